@@ -20,7 +20,7 @@ import (
 const (
 	readBytes  = 4 << 10  // read at once
 	keptBytes  = 64 << 10 // largest buffer that is kept for the next request or response
-	busyBytes  = 2 << 20  // the same for requests, if the next one comes within busyMax
+	busyBytes  = 2 << 20  // the same for requests, if the next one comes within busyMax and memory is scarce
 	busyMax    = time.Second
 	queuedsMax = 1 << 10 // responses that wait; then no more requests are read
 	readiesMax = 16      // the same if the next response is complete, and may be large
@@ -144,7 +144,7 @@ func (c *conn) readAll() error {
 		if err := c.apply(c.frame); err != nil {
 			return err
 		}
-		if cap(c.frame) > busyBytes {
+		if cap(c.frame) > busyBytes && c.broker.memory.isScarce() {
 			c.dropFrame()
 		}
 	}
@@ -162,18 +162,29 @@ func (c *conn) awaitRequest(r *bufio.Reader) error {
 		if cap(c.frame) > keptBytes {
 			wait = min(wait, busyMax)
 		}
-		if err := c.net.SetReadDeadline(time.Now().Add(wait)); err != nil {
+		if err := c.readWithin(wait); err != nil {
 			return err
 		}
-		if c.broker.stopping.Err() != nil { // read after the deadline was set, which Close sets again
-			return io.EOF
-		}
 		_, err := r.Peek(1)
+		if err == nil && wait < idleMax {
+			return c.readWithin(idleMax) // the rest of the request may take longer than busyMax
+		}
 		if !errors.Is(err, os.ErrDeadlineExceeded) || c.broker.stopping.Err() != nil || wait == idleMax && !c.waits() {
 			return err
 		}
 		c.dropFrame()
 	}
+}
+
+// readWithin sets the time that reads may take from now on. It returns io.EOF if the broker stops.
+func (c *conn) readWithin(d time.Duration) error {
+	if err := c.net.SetReadDeadline(time.Now().Add(d)); err != nil {
+		return err
+	}
+	if c.broker.stopping.Err() != nil { // read after the deadline was set, which Close sets again
+		return io.EOF
+	}
+	return nil
 }
 
 // apply applies one request and sends its response, or has it sent.

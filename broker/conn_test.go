@@ -217,3 +217,42 @@ func fetchRequest(topic string, offset int64, wait time.Duration) *kmsg.FetchReq
 	req.Topics = append(req.Topics, t)
 	return req
 }
+
+// largeRequest returns a Produce request of about size bytes, to a topic that does not exist.
+func largeRequest(size int) []byte {
+	req := kmsg.NewPtrProduceRequest()
+	req.Version, req.Acks = 7, -1
+	req.Topics = []kmsg.ProduceRequestTopic{{Topic: "absent", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: make([]byte, size)}}}}
+	return new(kmsg.RequestFormatter).AppendRequest(nil, req, 1)
+}
+
+// TestConn_SlowRequestAfterLargeOne: the short time for which a large buffer is kept does not
+// limit how long the next request takes to arrive.
+func TestConn_SlowRequestAfterLargeOne(t *testing.T) {
+	w, request := dial(t, start(t, "", broker.Options{})), largeRequest(200<<10)
+	w.send(request)
+	w.response()
+	w.send(request[:1000])
+	time.Sleep(1300 * time.Millisecond)
+	w.send(request[1000:])
+	if correlation, _ := w.response(); correlation != 1 {
+		t.Errorf("got the response to request %d", correlation)
+	}
+}
+
+// TestConn_LargeRequestsShareABuffer: a busy producer causes no allocation by the size of its
+// requests.
+func TestConn_LargeRequestsShareABuffer(t *testing.T) {
+	const size, requests = 6 << 20, 20
+	w, request := dial(t, start(t, "", broker.Options{})), largeRequest(size)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range requests {
+		w.send(request)
+		w.response()
+	}
+	runtime.ReadMemStats(&after)
+	if grown := after.TotalAlloc - before.TotalAlloc; grown > requests*size/2 {
+		t.Errorf("%d requests of %d MiB allocated %d MiB", requests, size>>20, grown>>20)
+	}
+}

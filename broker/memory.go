@@ -13,6 +13,8 @@ type memory struct {
 	max     int
 	patient time.Duration // a connection that makes no progress for longer may be closed
 
+	awaiting atomic.Int32 // calls of await
+
 	mu sync.Mutex // leaf
 	// Guarded by mu.
 	used    int // without what is being read
@@ -51,6 +53,14 @@ func (m *memory) keep(c *conn, reserved, bytes int) {
 	m.claimLocked(c, bytes)
 }
 
+// isScarce reports whether connections should release memory that they could use again: more than
+// a quarter is in use, or a request waits for some.
+func (m *memory) isScarce() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.used > m.max/4 || m.awaiting.Load() > 0
+}
+
 // claim counts bytes that a connection has.
 func (m *memory) claim(c *conn, bytes int) { m.keep(c, 0, bytes) }
 
@@ -63,6 +73,8 @@ func (m *memory) claimLocked(c *conn, bytes int) {
 
 // await claims bytes for a connection when they are available.
 func (m *memory) await(c *conn, bytes int) error {
+	m.awaiting.Add(1)
+	defer m.awaiting.Add(-1)
 	for {
 		m.mu.Lock()
 		if c.ctx.Err() == nil && (m.used+bytes <= m.max || m.used == m.held[c]) {
