@@ -181,6 +181,7 @@ func (o *BuilderOptions) attributes() int16 {
 // putHeader writes the header of b, whose records are already in place. It computes size
 // and checksum and ignores those of h.
 func putHeader(b Batch, h *Header) {
+	_ = b[HeaderSize-1] // one bounds check for all fields
 	binary.BigEndian.PutUint64(b[posBaseOffset:], uint64(h.BaseOffset))
 	binary.BigEndian.PutUint32(b[posLength:], uint32(len(b)-OverheadSize))
 	binary.BigEndian.PutUint32(b[posLeaderEpoch:], uint32(h.LeaderEpoch))

@@ -161,20 +161,26 @@ type Header struct {
 }
 
 // Header decodes the header.
-func (b Batch) Header() Header {
-	return Header{
-		BaseOffset:      b.BaseOffset(),
-		Size:            OverheadSize + int(binary.BigEndian.Uint32(b[posLength:])),
-		LeaderEpoch:     b.LeaderEpoch(),
-		CRC:             b.CRC(),
-		Attributes:      b.Attributes(),
-		LastOffsetDelta: b.LastOffsetDelta(),
-		BaseTimestamp:   b.BaseTimestamp(),
-		MaxTimestamp:    b.MaxTimestamp(),
-		Producer:        b.Producer(),
-		BaseSequence:    b.BaseSequence(),
-		RecordCount:     b.RecordCount(),
-	}
+func (b Batch) Header() (h Header) {
+	h.Decode(b)
+	return h
+}
+
+// Decode sets h to the header of b. Unlike Batch.Header it copies no struct, which takes longer
+// than decoding one.
+func (h *Header) Decode(b Batch) {
+	b = b[:HeaderSize:len(b)]
+	h.BaseOffset = b.BaseOffset()
+	h.Size = OverheadSize + int(binary.BigEndian.Uint32(b[posLength:]))
+	h.LeaderEpoch = b.LeaderEpoch()
+	h.CRC = b.CRC()
+	h.Attributes = b.Attributes()
+	h.LastOffsetDelta = b.LastOffsetDelta()
+	h.BaseTimestamp = b.BaseTimestamp()
+	h.MaxTimestamp = b.MaxTimestamp()
+	h.Producer = b.Producer()
+	h.BaseSequence = b.BaseSequence()
+	h.RecordCount = b.RecordCount()
 }
 
 func (h *Header) LastOffset() int64         { return h.BaseOffset + int64(h.LastOffsetDelta) }

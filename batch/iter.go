@@ -34,7 +34,7 @@ type Records struct {
 // of a codec.
 func (r *Records) Reset(b Batch) {
 	r.pos, r.index, r.err = 0, 0, nil
-	r.header = b.Header()
+	r.header.Decode(b)
 	r.b = b[HeaderSize:]
 	if r.header.RecordCount < 0 {
 		r.fail("record count is negative", ErrInvalidRecord)

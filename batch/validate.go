@@ -61,7 +61,8 @@ func (r *Rules) Validate(b Batch) (Validated, error) {
 	if err := r.checkFrame(b); err != nil {
 		return Validated{}, err
 	}
-	h := b.Header()
+	var h Header
+	h.Decode(b)
 	if err := r.checkHeader(&h); err != nil {
 		return Validated{}, err
 	}

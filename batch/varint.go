@@ -1,5 +1,7 @@
 package batch
 
+import "math/bits"
+
 // Zig-zag varints. Like Kafka's, the decoders accept an encoding that is longer than
 // necessary, and drop bits that do not fit in the last byte. They refuse only an encoding
 // that continues after 5 bytes (10 for 64 bits) or past the end of b. The returned
@@ -24,11 +26,6 @@ func varint(b []byte, pos int) (v int32, next int) {
 	if v, ok := short(b, pos); ok {
 		return v, pos + 1
 	}
-	return varintLong(b, pos)
-}
-
-//go:noinline
-func varintLong(b []byte, pos int) (int32, int) {
 	// Two bytes hold lengths from 64 to 8191.
 	if pos+1 < len(b) && b[pos+1] < 0x80 {
 		u := uint32(b[pos]&0x7f) | uint32(b[pos+1])<<7
@@ -86,10 +83,5 @@ func appendVarlong(dst []byte, v int64) []byte {
 // varlongSize returns the number of bytes that appendVarlong writes.
 func varlongSize(v int64) int {
 	u := uint64(v<<1) ^ uint64(v>>63)
-	n := 1
-	for u >= 0x80 {
-		u >>= 7
-		n++
-	}
-	return n
+	return (bits.Len64(u|1) + 6) / 7
 }
