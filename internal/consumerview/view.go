@@ -2,7 +2,6 @@ package consumerview
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -60,9 +59,9 @@ type View struct {
 	err   error
 
 	records batch.Records
-	inBatch bool // records is at the next record to check
-	ending  bool // the error of the batch is not yet checked
-	record  batch.Record
+	inBatch bool  // records may have more
+	ending  bool  // the error of the batch is not yet checked
+	left    int32 // records of the batch that are not read yet
 
 	waiting  []index.AbortedTxn // aborted transactions of the result, by first offset
 	begun    int                // number of aborted transactions that have begun
@@ -135,7 +134,7 @@ func (v *View) Count(most int64) (n int64, err error) {
 
 // Record returns the current record. Its Key, Value and Headers are valid until Next
 // reaches another batch.
-func (v *View) Record() *batch.Record { return &v.record }
+func (v *View) Record() *batch.Record { return v.records.Record() }
 
 // Batch returns the batch that contains Record.
 func (v *View) Batch() batch.Batch { return v.batch }
@@ -163,19 +162,21 @@ func (v *View) beginBatch() error {
 		return nil
 	}
 	v.decode(b)
-	v.inBatch, v.ending = v.records.Next(), true
+	v.inBatch, v.ending, v.left = true, true, b.RecordCount()
 	return nil
 }
 
 // nextOfBatch advances to the next record of the batch and reports whether a consumer
 // sees it.
 func (v *View) nextOfBatch() bool {
-	r := *v.records.Record()
-	// If bytes follow the last record of the batch, that record is not returned either.
-	v.inBatch = v.records.Next()
-	bad, ok := errors.AsType[*batch.RecordError](v.records.Err())
-	switch {
-	case ok && bad.Index == int(v.batch.RecordCount()):
+	if v.inBatch = v.records.Next(); !v.inBatch {
+		return false
+	}
+	if v.left--; v.left == 0 {
+		v.inBatch = v.records.Next() // finds bytes that follow the last record
+	}
+	switch r := v.records.Record(); {
+	case v.records.Err() != nil: // then that record is not returned either
 	case r.Offset < v.asked: // the batch begins before the requested offset
 	case r.Offset < v.Position:
 		v.Skipped.Repeated++
@@ -184,7 +185,6 @@ func (v *View) nextOfBatch() bool {
 		v.Position = r.Offset + 1
 	default:
 		v.Position = r.Offset + 1
-		v.record = r
 		return true
 	}
 	return false
