@@ -22,12 +22,11 @@ const pendingKept = 16 << 10
 // until its log wakes it. At the end it calls Waiting(-1). Journal explains why no wake-up is
 // lost.
 func (j *Journal) Waiting(n int) {
-	j.queue.mu.Lock()
-	j.queue.waiters += n
+	j.queue.waiters.Add(int32(n))
 	if n > 0 {
-		j.queue.wanted = j.queue.last
+		j.queue.arrived.Add(int32(n))
+		j.queue.want()
 	}
-	j.queue.mu.Unlock()
 }
 
 // TryFlush becomes the flusher, if there is none, and makes one run durable. It returns false
@@ -204,11 +203,8 @@ func (j *Journal) collect() bool {
 		j.pending = nil
 	}
 	q := &j.queue
-	q.mu.Lock()
-	others := q.waiters > 1
-	q.mu.Unlock()
-	if others {
-		runtime.Gosched() // lets the goroutines that the last flush released add their next append
+	if n == 0 {
+		j.gather()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -223,10 +219,34 @@ func (j *Journal) collect() bool {
 		q.entries = q.entries[:0]
 	}
 	q.bytes = 0
+	q.arrived.Store(0)
 	if plant.Enabled && plant.Is(plant.TicketIgnored) {
 		slices.SortStableFunc(j.pending, func(a, b entry) int { return bytes.Compare(a.frame.Topic[:], b.frame.Topic[:]) })
 	}
 	return true
+}
+
+// Limits of gather. The second one is for tests in which time stands still.
+const (
+	gatherMax       = 100 * time.Microsecond
+	gatherYieldsMax = 1000
+)
+
+// gather yields until the waiters that the last flush woke have run. Most of them append again at
+// once, and a larger run costs little more. It waits only for goroutines that are ready to run,
+// never for one that has returned to its caller.
+func (j *Journal) gather() {
+	q := &j.queue
+	if q.waiters.Load() <= 1 {
+		return
+	}
+	began := time.Now()
+	for range gatherYieldsMax {
+		runtime.Gosched()
+		if q.waiters.Load() <= q.arrived.Load() || time.Since(began) > gatherMax {
+			return
+		}
+	}
 }
 
 // nextRun returns the entries of the next run, and its size.

@@ -29,12 +29,15 @@ type queue struct {
 	done    int64      // all entries up to this ticket are durable or removed
 	// A flush is wanted until done reaches this ticket. Invariant: done ≤ last, wanted ≤ last.
 	wanted  int64
-	waiters int
 	err     error         // final: nothing is queued after it
 	changed chan struct{} // closed when done or err changes; nil if nothing waits for that
 	stuck   chan struct{} // closed while the journal is full and cannot be emptied
 	isStuck atomic.Bool   // likewise; read without mu
 	stats   Stats
+
+	// Not guarded: they decide only how long the flusher yields; see gather.
+	waiters atomic.Int32
+	arrived atomic.Int32 // waiters that came since the flusher last took the entries
 }
 
 // signal is what publishing has to do for the journal's goroutine.
