@@ -27,9 +27,10 @@ type accumulator struct {
 	mu       sync.Mutex     // held during an append, which keeps the batches in order
 	identity batch.Producer // NoProducer: the producer's own identity when the next batch begins
 	sequence int32
+	clock    recordClock
 	builder  batch.Builder
 	buffer   *bytebufferpool.ByteBuffer // memory of the batch; nil if there is none
-	size     int                        // approximate size of its records
+	size     int                        // uncompressed size of the batch; approximate until it is complete
 	most     int                        // maximum size of a batch that the topic certainly accepts, compressed or not
 	bytes    batch.Batch                // the batch, once it is complete
 	open     *sent                      // result of the current batch; nil if there is none
@@ -126,18 +127,22 @@ func sizeMost(m *Message, size int) int {
 // add adds a record to the current batch.
 func (l *accumulator) add(ctx context.Context, m *Message, identity batch.Producer) (Ack, error) {
 	o := &l.producer.o
-	at := m.Timestamp.UnixMilli()
+	size := sizeOf(m)
+	if !l.mu.TryLock() {
+		if err := ctxlock.Lock(ctx, &l.mu); err != nil {
+			return Ack{}, err
+		}
+	}
+	defer l.mu.Unlock()
+	var at int64
 	if m.Timestamp.IsZero() {
-		at = l.producer.store.now().UnixMilli()
+		at = l.clock.now(l.producer.store.options.Now)
+	} else {
+		at = m.Timestamp.UnixMilli()
 	}
 	if at < 0 {
 		return Ack{}, fmt.Errorf("%w: %s lies before 1970", batch.ErrInvalidTimestamp, m.Timestamp)
 	}
-	size := sizeOf(m)
-	if err := ctxlock.Lock(ctx, &l.mu); err != nil {
-		return Ack{}, err
-	}
-	defer l.mu.Unlock()
 	if l.open != nil && (l.bytes != nil || l.size+size > o.BatchBytes || l.builder.Len()+sizeMost(m, size) > l.most) {
 		if err := l.publish(ctx); err != nil && l.open != nil {
 			return Ack{}, err // the full batch could not be appended, so there is no room
@@ -200,6 +205,7 @@ func (l *accumulator) publish(ctx context.Context) error {
 		return nil
 	}
 	if l.bytes == nil {
+		l.size = l.builder.Len()
 		b, err := l.builder.Finish()
 		if err != nil {
 			return l.lose(err)
@@ -208,7 +214,7 @@ func (l *accumulator) publish(ctx context.Context) error {
 	}
 	p := l.producer
 	p.touched.Store(true)
-	o := AppendOptions{NoWait: true, TransactionalID: p.o.TransactionalID, Expect: l.expect, listed: l.listed}
+	o := AppendOptions{NoWait: true, TransactionalID: p.o.TransactionalID, Expect: l.expect, listed: l.listed, built: l.size <= batch.DefaultDecompressedMax}
 	l.listed = false
 	a, err := l.at.Append(ctx, l.bytes, o)
 	if err == nil && a.Duplicate { // this batch was not sent before, so it cannot be a duplicate

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -39,6 +40,8 @@ type AppendOptions struct {
 	// the batch. If a marker has ended the transaction since, it has raised the epoch, and the
 	// log refuses the batch.
 	listed bool
+	// built is set for the batches of a Producer; see log.Owner.AppendTo.
+	built bool
 }
 
 // Expectation is an offset that a batch must get, or none; see ExpectOffset.
@@ -72,31 +75,30 @@ type Appended = log.Appended
 // again later); ErrOutcomeUnknown (the write of the batch failed, or while it waited to be
 // durable ctx ended, or the partition failed or was closed); ErrLatched; ErrReadOnly;
 // ErrClosed.
-func (s *Store) Append(ctx context.Context, tp TopicPartition, b batch.Batch, o AppendOptions) (Appended, error) {
+func (s *Store) Append(ctx context.Context, tp TopicPartition, b batch.Batch, o AppendOptions) (a Appended, err error) {
 	l, err := s.writable(tp)
-	if err != nil {
-		return Appended{}, err
+	if err == nil {
+		err = s.appendTo(ctx, &a, l, b, &o)
 	}
-	return s.appendTo(ctx, l, tp, b, o)
+	return a, err
 }
 
-// appendTo appends to l, the log of the partition.
-func (s *Store) appendTo(ctx context.Context, l *log.Log, tp TopicPartition, b batch.Batch, o AppendOptions) (_ Appended, err error) {
-	lo := log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait, Expect: o.Expect}
+// appendTo appends to l, which is no log of a state topic, and stores the result in *a.
+func (s *Store) appendTo(ctx context.Context, a *Appended, l *log.Log, b batch.Batch, o *AppendOptions) (err error) {
+	lo := &log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait, Expect: o.Expect}
 	// A batch that is too short for a header is refused by the log.
 	if len(b) >= batch.HeaderSize && b.IsTransactional() && !b.IsControl() {
-		if lo.Guard, err = s.enlist(ctx, l, tp, b.Producer(), b.BaseSequence(), &o); err != nil {
-			return Appended{}, s.closedCause(tp, l, err)
+		if lo.Guard, err = s.enlist(ctx, l, l.Partition(), b.Producer(), b.BaseSequence(), o); err != nil {
+			return s.closedCause(l.Partition(), l, err)
 		}
 	}
-	a, err := l.Append(ctx, b, lo)
-	if err != nil {
-		if end, refused := errors.AsType[*UnexpectedEndError](err); refused && !o.NoWait {
-			_ = l.Await(ctx, end.End, DurabilityDefault) // if it fails, the next call reports why
-		}
-		return a, s.closedCause(tp, l, err)
+	if err = log.Own(l, owner.Key{}).AppendTo(ctx, a, b, lo, o.built); err == nil {
+		return nil
 	}
-	return a, nil
+	if end, refused := errors.AsType[*UnexpectedEndError](err); refused && !o.NoWait {
+		_ = l.Await(ctx, end.End, DurabilityDefault) // if it fails, the next call reports why
+	}
+	return s.closedCause(l.Partition(), l, err)
 }
 
 // writable returns the log of a partition to which programs may write. A foreign record in a

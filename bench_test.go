@@ -106,3 +106,28 @@ func BenchmarkTransaction(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkSend sends records at DurabilityOS, which the producer collects in batches.
+func BenchmarkSend(b *testing.B) {
+	s, err := oncelog.Open(b.TempDir(), oncelog.Options{Durability: oncelog.DurabilityOS})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer s.Close(context.Background())
+	ctx, tp, value := b.Context(), oncelog.TopicPartition{Topic: "t"}, make([]byte, 100)
+	if err := s.CreateTopic(ctx, tp.Topic, oncelog.TopicConfig{}); err != nil {
+		b.Fatal(err)
+	}
+	p, err := s.NewProducer(ctx, oncelog.ProducerOptions{})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer p.Close(ctx)
+	b.SetBytes(int64(len(value)))
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := p.SendTo(ctx, tp, oncelog.Message{Value: value}); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

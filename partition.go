@@ -57,15 +57,15 @@ func (p *Partition) readable() (*log.Log, error) {
 func (p *Partition) Name() TopicPartition { return p.name }
 
 // Append does the same as Store.Append for this partition.
-func (p *Partition) Append(ctx context.Context, b batch.Batch, o AppendOptions) (Appended, error) {
+func (p *Partition) Append(ctx context.Context, b batch.Batch, o AppendOptions) (a Appended, err error) {
 	if p.name.Internal() {
 		return Appended{}, fmt.Errorf("%w: %s is written by Transactions and Groups only", ErrInternalTopic, p.name.Topic)
 	}
 	l, err := p.writable()
-	if err != nil {
-		return Appended{}, err
+	if err == nil {
+		err = p.store.appendTo(ctx, &a, l, b, &o)
 	}
-	return p.store.appendTo(ctx, l, p.name, b, o)
+	return a, err
 }
 
 // Await waits until everything that was appended below the offset end is visible, and durable

@@ -73,6 +73,8 @@ type Producer struct {
 	joining   []TopicPartition // partitions that enlist adds to the transaction
 	joined    []*accumulator   // their accumulators
 
+	recent atomic.Pointer[accumulator] // of the last record: the next one often goes there too
+
 	mu           sync.Mutex // guards the accumulators and the partitioner
 	accumulators map[TopicPartition]*accumulator
 	order        []*accumulator // the same accumulators, in the order of their creation
@@ -181,7 +183,7 @@ func (p *Producer) send(ctx context.Context, t *Txn, topic string, to *TopicPart
 // arm starts the timer that appends incomplete batches. With Linger below 0 it is needed if a
 // batch could not be appended at once.
 func (p *Producer) arm() {
-	if !p.armed.Swap(true) {
+	if !p.armed.Load() && !p.armed.Swap(true) {
 		p.linger.Reset(cmp.Or(max(p.o.Linger, 0), defaultLinger))
 	}
 }
@@ -201,6 +203,10 @@ func (p *Producer) usable(t *Txn) error {
 
 // accumulator returns the accumulator for a record. It creates it if necessary.
 func (p *Producer) accumulator(topic string, to *TopicPartition, m *Message) (*accumulator, error) {
+	l := p.recent.Load()
+	if l != nil && to != nil && l.TopicPartition == *to {
+		return l, nil
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var tp TopicPartition
@@ -210,8 +216,10 @@ func (p *Producer) accumulator(topic string, to *TopicPartition, m *Message) (*a
 	} else if tp, err = p.partitioner.choose(topic, m.Key, sizeOf(m), p.o.BatchBytes); err != nil {
 		return nil, err
 	}
-	l := p.accumulators[tp]
-	if l == nil {
+	if l != nil && l.TopicPartition == tp {
+		return l, nil
+	}
+	if l = p.accumulators[tp]; l == nil {
 		if _, err := p.store.writable(tp); err != nil {
 			return nil, err
 		}
@@ -219,6 +227,7 @@ func (p *Producer) accumulator(topic string, to *TopicPartition, m *Message) (*a
 		p.accumulators[tp] = l
 		p.order = append(p.order, l)
 	}
+	p.recent.Store(l)
 	return l, nil
 }
 
@@ -302,7 +311,12 @@ func (p *Producer) Close(ctx context.Context) error {
 func (p *Producer) lock(ctx context.Context) error { return ctxlock.Lock(ctx, &p.gate) }
 
 // rlock locks the gate for reading.
-func (p *Producer) rlock(ctx context.Context) error { return ctxlock.Lock(ctx, reading{&p.gate}) }
+func (p *Producer) rlock(ctx context.Context) error {
+	if p.gate.TryRLock() {
+		return nil
+	}
+	return ctxlock.Lock(ctx, reading{&p.gate})
+}
 
 // reading is the gate as a lock for reading.
 type reading struct{ gate *sync.RWMutex }

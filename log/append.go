@@ -3,12 +3,11 @@ package log
 import (
 	"context"
 	"errors"
-	"fmt"
-	"math"
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/invariant"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -75,30 +74,38 @@ type Appended struct {
 	Duplicate bool // the batch was in the log already, and nothing was written
 }
 
-// request is one append on its way through the log.
+// request is one append on its way through the log. It stays on the stack, and the steps get
+// pointers to it and to the result: copying structs from call to call would take a quarter of
+// the time of a small append.
 type request struct {
 	batch  batch.Batch
 	header batch.Header
-	marker *batch.Marker
-	check  producerstate.Request
+	marker batch.Marker // if isMarker is set
+	guard  producerstate.Guard
+	expect Expectation
 
 	maxTimestamp int64 // to be stored
 	now          int64 // ms
-	appendTime   bool
 
-	try     bool // fail with ErrBusy instead of waiting
-	reserve Reserve
-	expect  Expectation
-	ended   batch.Marker // marker points to it
-	buffer  [2 * batch.HeaderSize]byte
+	origin     producerstate.Origin
+	reserve    Reserve
+	level      Durability
+	isMarker   bool
+	tv2        bool
+	appendTime bool
+	noWait     bool
+	try        bool // fail with ErrBusy instead of waiting
+
+	// Set with appendMu held.
+	safe promise // the append may be acknowledged once this is durable
 }
 
-// requests are reused, because the arguments of the producer checks escape to the heap.
-var requests = sync.Pool{New: func() any { return new(request) }}
-
-func (r *request) release() {
-	r.batch = nil // it belongs to the caller
-	requests.Put(r)
+// markerOrNil returns the marker that the batch holds, or nil.
+func (r *request) markerOrNil() *batch.Marker {
+	if r.isMarker {
+		return &r.marker
+	}
+	return nil
 }
 
 // Append gives b, exactly one batch as a producer built it, the next offsets and appends it.
@@ -113,47 +120,65 @@ func (r *request) release() {
 // ErrTruncated if a truncation removed the batch before it was durable; ErrOutcomeUnknown,
 // with the reason, if the write failed, or if ctx ended, appends were disabled or the log was
 // closed before the batch was durable: it may be there when the log is opened again.
-func (l *Log) Append(ctx context.Context, b batch.Batch, o AppendOptions) (Appended, error) {
-	if err := l.foreign(); err != nil {
-		return Appended{}, err
+func (l *Log) Append(ctx context.Context, b batch.Batch, o AppendOptions) (a Appended, err error) {
+	if err = l.foreign(); err == nil {
+		err = l.appendBatch(ctx, &a, b, &o, false)
 	}
-	return l.appendBatch(ctx, b, o)
+	return a, err
 }
 
-// appendBatch is Append without the check for state topics.
-func (l *Log) appendBatch(ctx context.Context, b batch.Batch, o AppendOptions) (Appended, error) {
+// appendBatch is Append without the check for state topics. It sets *a if the batch is in the
+// log. For built see Owner.AppendTo.
+func (l *Log) appendBatch(ctx context.Context, a *Appended, b batch.Batch, o *AppendOptions, built bool) error {
 	if err := l.admit(ctx); err != nil {
-		return Appended{}, l.refuse(b, err)
+		return l.refuse(b, err)
 	}
+	var r request
+	r.batch, r.guard, r.expect, r.reserve, r.level, r.noWait = b, o.Guard, o.Expect, o.Reserve, o.Durability, o.NoWait
+	if o.Origin == OriginCoordinator {
+		r.origin = producerstate.OriginCoordinator
+	}
+	if err := l.validate(&r, built); err != nil {
+		return l.refuse(b, err)
+	}
+	return l.append(ctx, a, &r)
+}
+
+// validate checks the batch of r, and sets its header and times. A built batch has a right
+// checksum and structure, so it is read only if the topic has a rule that it may break.
+func (l *Log) validate(r *request, built bool) error {
 	c := l.config.Load()
-	r := requests.Get().(*request)
-	defer r.release()
-	r.batch, r.marker, r.try, r.reserve, r.expect, r.appendTime = b, nil, false, o.Reserve, o.Expect, c.Timestamps == batch.LogAppendTime
-	if r.appendTime || c.TimestampBeforeMax != 0 || c.TimestampAfterMax != 0 {
+	r.appendTime = c.Timestamps == batch.LogAppendTime
+	limitsTimes := c.TimestampBeforeMax != 0 || c.TimestampAfterMax != 0
+	if r.appendTime || limitsTimes {
 		r.now = l.o.Now().UnixMilli()
 	} else {
 		r.now = l.coarse()
 	}
-	rules := batch.Rules{
-		SizeMax: c.BatchBytesMax, KeysRequired: c.Compact, Timestamps: c.Timestamps, Now: r.now,
-		BeforeMax: c.TimestampBeforeMax.Milliseconds(), AfterMax: c.TimestampAfterMax.Milliseconds(),
-		Coordinator: o.Origin == OriginCoordinator,
+	coordinator := r.origin == producerstate.OriginCoordinator // its records have keys
+	if built && !limitsTimes && (!c.Compact || coordinator) && len(r.batch) <= c.BatchBytesMax {
+		r.maxTimestamp = r.batch.MaxTimestamp()
+	} else {
+		var rules batch.Rules
+		rules.SizeMax, rules.KeysRequired, rules.Timestamps, rules.Coordinator = c.BatchBytesMax, c.Compact, c.Timestamps, coordinator
+		rules.Now, rules.BeforeMax, rules.AfterMax = r.now, c.TimestampBeforeMax.Milliseconds(), c.TimestampAfterMax.Milliseconds()
+		v, err := rules.Validate(r.batch)
+		if err != nil {
+			return err
+		}
+		r.maxTimestamp = v.MaxTimestamp
 	}
-	v, err := rules.Validate(b)
-	if err != nil {
-		return Appended{}, l.refuse(b, err)
+	if invariant.Enabled && built {
+		rules := batch.Rules{SizeMax: c.BatchBytesMax, KeysRequired: c.Compact, Coordinator: coordinator}
+		if v, err := rules.Validate(r.batch); err != nil || v.MaxTimestamp != r.maxTimestamp {
+			invariant.Check(false, "built batch with the times %d and %d: %v", r.maxTimestamp, v.MaxTimestamp, err)
+		}
 	}
-	r.header = b.Header()
-	r.maxTimestamp = v.MaxTimestamp
+	r.header.Decode(r.batch)
 	if r.appendTime {
 		r.maxTimestamp = r.now
 	}
-	origin := producerstate.OriginClient
-	if o.Origin == OriginCoordinator {
-		origin = producerstate.OriginCoordinator
-	}
-	r.check = producerstate.Request{Header: &r.header, Origin: origin, Guard: o.Guard}
-	return l.append(ctx, r, o.Durability, o.NoWait)
+	return nil
 }
 
 // MarkerOptions of AppendMarker.
@@ -172,22 +197,32 @@ type MarkerOptions struct {
 // and fences writes of older epochs. Only the transaction coordinator appends markers. With
 // TV2 a repeated marker is recognised and not written again: once the first one is safe,
 // AppendMarker returns Duplicate and offsets of -1. With NoWait it may return before.
-func (l *Log) AppendMarker(ctx context.Context, m batch.Marker, o MarkerOptions) (Appended, error) {
+func (l *Log) AppendMarker(ctx context.Context, m batch.Marker, o MarkerOptions) (a Appended, err error) {
 	if err := l.admit(ctx); err != nil {
-		return Appended{}, err
+		return a, err
 	}
-	r := requests.Get().(*request)
-	defer r.release()
-	*r = request{ended: m, now: l.o.Now().UnixMilli(), try: o.Try, reserve: ReserveAll}
-	r.batch = batch.AppendMarker(r.buffer[:0], m)
-	r.header, r.marker, r.maxTimestamp = r.batch.Header(), &r.ended, r.batch.MaxTimestamp()
-	if l.config.Load().Timestamps == batch.LogAppendTime {
-		r.appendTime, r.maxTimestamp = true, r.now
-		r.ended.Timestamp = r.now // readers get it
+	buffer := markerBuffers.Get().(*markerBuffer)
+	defer markerBuffers.Put(buffer)
+	var r request
+	r.batch, r.marker, r.isMarker = batch.AppendMarker(buffer[:0], m), m, true
+	r.origin, r.reserve, r.tv2, r.level, r.noWait, r.try = producerstate.OriginCoordinator, ReserveAll, o.TV2, o.Durability, o.NoWait, o.Try
+	r.header.Decode(r.batch)
+	if r.appendTime = l.config.Load().Timestamps == batch.LogAppendTime; r.appendTime {
+		r.now = l.o.Now().UnixMilli()
+		r.marker.Timestamp = r.now // readers get it
+	} else {
+		r.now = l.coarse()
 	}
-	r.check = producerstate.Request{Header: &r.header, Marker: r.marker, Origin: producerstate.OriginCoordinator, TV2: o.TV2}
-	return l.append(ctx, r, o.Durability, o.NoWait)
+	r.maxTimestamp = r.marker.Timestamp
+	err = l.append(ctx, &a, &r)
+	return a, err
 }
+
+// markerBuffer has room for the batch of a marker.
+type markerBuffer [2 * batch.HeaderSize]byte
+
+// markerBuffers are reused, because bytes that may be written to a file escape to the heap.
+var markerBuffers = sync.Pool{New: func() any { return new(markerBuffer) }}
 
 // admit returns an error if ctx has ended or the log takes no appends.
 func (l *Log) admit(ctx context.Context) error {
@@ -198,221 +233,168 @@ func (l *Log) admit(ctx context.Context) error {
 }
 
 // append writes and publishes a batch, then waits until it is durable if that is asked for.
-func (l *Log) append(ctx context.Context, r *request, level Durability, noWait bool) (Appended, error) {
-	var a Appended
-	var safe promise
-	var err error
-	relief := relief{log: l}
-	for again := true; again; {
-		if again, err = false, l.enterAppend(ctx, r.try); err == nil {
-			a, safe, err = l.appendLocked(r)
-			l.appendMu.Unlock()
-			if r.try && (err == wal.ErrNoBuffer || err == errUnsealed) {
-				return Appended{}, ErrBusy
-			}
-			again, err = l.again(ctx, err)
+func (l *Log) append(ctx context.Context, a *Appended, r *request) error {
+	if err := l.appendOnce(ctx, a, r); err != nil {
+		if err = l.appendAgain(ctx, a, r, err); err != nil {
+			return err
 		}
-		again = again || r.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && relief.make(ctx, r.try)
-	}
-	if err != nil {
-		return Appended{}, l.refuse(r.batch, l.refused(err))
-	}
-	if !a.Duplicate {
-		l.metrics.appendedBytes.Add(int64(len(r.batch)))
 	}
 	if plant.Enabled && (plant.Is(plant.AcknowledgedBefore) || a.Duplicate && plant.Is(plant.DuplicateEarly)) {
-		return a, nil
+		return nil
 	}
-	if noWait || max(level, l.level()) != DurabilityFsync {
-		l.flushIfDue(level, len(r.batch))
-		l.writeIfDue()
-		return a, nil
+	switch {
+	case max(r.level, l.level()) != DurabilityFsync:
+	case r.noWait:
+		l.flushIfDue(r.level, len(r.batch))
+	default:
+		if err := l.waitDurable(ctx, r.safe); err != nil {
+			l.doubt(r)
+			return unsure(err)
+		}
 	}
-	if err := l.waitDurable(ctx, safe); err != nil {
-		l.doubt(r)
-		return a, unsure(err)
-	}
-	return a, nil
+	return nil
 }
 
-// appendLocked checks and writes a batch. The caller may acknowledge it once safe is durable.
-func (l *Log) appendLocked(r *request) (a Appended, safe promise, err error) {
-	if err := l.writable(); err != nil {
-		return Appended{}, promise{}, err
+// appendOnce makes one attempt to write and publish a batch.
+func (l *Log) appendOnce(ctx context.Context, a *Appended, r *request) error {
+	if err := l.enterAppend(ctx, r.try); err != nil {
+		return err
 	}
-	safe = l.upTo()
-	end := safe.offset
-	r.check.Refused, r.check.Now = &l.refusals, r.now
-	verdict, err := l.table.Check(r.check)
+	err := l.appendLocked(a, r)
+	l.appendMu.Unlock()
+	return err
+}
+
+// appendAgain continues after an attempt that failed with err. It waits for what was lacking
+// and tries again, for as long as that can help.
+func (l *Log) appendAgain(ctx context.Context, a *Appended, r *request, err error) error {
+	relief := relief{log: l}
+	for ; err != nil; err = l.appendOnce(ctx, a, r) {
+		if r.try && (err == wal.ErrNoBuffer || err == errUnsealed) {
+			return ErrBusy
+		}
+		again, err := l.again(ctx, err)
+		if !again && !(r.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && relief.make(ctx, r.try)) {
+			return l.refuse(r.batch, l.refused(err))
+		}
+	}
+	return nil
+}
+
+// appendLocked checks and writes a batch. Unless it fails, it sets *a and r.safe.
+func (l *Log) appendLocked(a *Appended, r *request) error {
+	if err := l.writable(); err != nil {
+		return err
+	}
+	r.safe = l.upTo()
+	end := r.safe.offset
+	verdict, err := l.table.Check(&producerstate.Request{
+		Header: &r.header, Marker: r.markerOrNil(), Origin: r.origin, Guard: r.guard, Refused: &l.refusals, Now: r.now, TV2: r.tv2,
+	})
 	if err != nil {
-		return Appended{}, promise{}, err
+		return err
 	}
 	start := l.logStart.Load()
 	switch verdict.Kind {
 	case producerstate.Duplicate:
 		l.metrics.duplicates.Add(1)
-		a = Appended{BaseOffset: verdict.FirstOffset, LastOffset: verdict.LastOffset, Timestamp: verdict.Timestamp, LogStart: start, Duplicate: true}
-		safe.offset = a.LastOffset + 1
-		return a, safe, nil
+		*a = Appended{BaseOffset: verdict.FirstOffset, LastOffset: verdict.LastOffset, Timestamp: verdict.Timestamp, LogStart: start, Duplicate: true}
+		r.safe.offset = a.LastOffset + 1
+		return nil
 	case producerstate.DoneMarker: // the marker is in the log; its offset is not remembered
-		return Appended{BaseOffset: -1, LastOffset: -1, Timestamp: -1, LogStart: start, Duplicate: true}, safe, nil
+		*a = Appended{BaseOffset: -1, LastOffset: -1, Timestamp: -1, LogStart: start, Duplicate: true}
+		return nil
 	}
 	if r.expect != 0 && r.expect != ExpectOffset(end) {
-		return Appended{}, promise{}, &UnexpectedEndError{Expected: int64(r.expect) - 1, End: end}
+		return &UnexpectedEndError{Expected: int64(r.expect) - 1, End: end}
 	}
 	r.header.BaseOffset, r.header.MaxTimestamp = end, r.maxTimestamp
-	at, err := l.placeLocked(r)
+	var at wal.Target
+	if err = l.makeRoomLocked(&r.header, r.now, r.reserve); err == nil {
+		at, err = l.reserveLocked(end, r.header.Size)
+	}
 	if err != nil {
 		if isRetried(err) {
 			l.refusedLocked(&r.header, r.now)
 		}
-		return Appended{}, promise{}, err
+		return err
 	}
-	if err := l.writeLocked(r, at); passing(err) {
-		return Appended{}, promise{}, err // a part of it may be in the file, after the published bytes
-	} else if err != nil { // if it is completely in the file, recovery finds it there
-		return Appended{}, promise{}, unsure(l.latch("append to", err))
+	if err := l.writeLocked(r, at); err != nil {
+		if passing(err) {
+			return err // a part of it may be in the file, after the published bytes
+		}
+		return unsure(l.latch("append to", err)) // if it is completely in the file, recovery finds it there
 	}
-	a = Appended{BaseOffset: end, LastOffset: r.header.LastOffset(), Timestamp: batch.None, LogStart: start}
+	a.BaseOffset, a.LastOffset, a.Timestamp, a.LogStart, a.Duplicate = end, r.header.LastOffset(), batch.None, start, false
 	if r.appendTime {
 		a.Timestamp = r.now
 	}
-	safe.offset = r.header.NextOffset()
+	r.safe.offset = r.header.NextOffset()
 	if r.reserve != ReserveNone {
-		l.reservedEnd.Store(safe.offset)
+		l.reservedEnd.Store(r.safe.offset)
 	}
-	return a, safe, nil
-}
-
-// placeLocked makes room for a batch and returns where it lands.
-func (l *Log) placeLocked(r *request) (wal.Target, error) {
-	if err := l.makeRoomLocked(&r.header, r.now, r.reserve); err != nil {
-		return 0, err
-	}
-	return l.reserveLocked(r.header.BaseOffset, r.header.Size)
+	l.appends++
+	return nil
 }
 
 // writeLocked writes one checked batch, indexes and publishes it. After an error the batch is
 // at most in the bytes after the published ones, and the caller disables appends.
 func (l *Log) writeLocked(r *request, at wal.Target) error {
-	epoch, err := l.epochs.appended(r.header.BaseOffset)
-	if err != nil {
-		return err
-	}
-	head := batch.Batch(l.head[:])
-	copy(head, r.batch)
+	h := &r.header
+	epoch := l.epochs.appended(h.BaseOffset)
+	l.head = [batch.HeaderSize]byte(r.batch)
+	head, records := batch.Batch(l.head[:]), r.batch[batch.HeaderSize:]
 	if r.appendTime || r.maxTimestamp != r.batch.MaxTimestamp() || r.batch.Timestamps() != batch.CreateTime {
 		timestamps := batch.CreateTime
 		if r.appendTime {
 			timestamps = batch.LogAppendTime
 		}
-		batch.Restamp(head, r.batch[batch.HeaderSize:], timestamps, r.maxTimestamp)
+		batch.Restamp(head, records, timestamps, r.maxTimestamp)
+		h.Attributes, h.CRC = head.Attributes(), head.CRC()
 	}
-	head.Stamp(r.header.BaseOffset, epoch)
-	r.header.LeaderEpoch, r.header.Attributes = epoch, head.Attributes()
-	l.vecs[0], l.vecs[1] = head, r.batch[batch.HeaderSize:]
-	data, err := l.storeLocked(at, l.vecs[:])
-	l.vecs[1] = nil
+	head.Stamp(h.BaseOffset, epoch)
+	h.LeaderEpoch = epoch
+	data, err := l.storeLocked(at, head, records)
 	if err != nil {
 		return err
 	}
-	done, isDone, err := l.indexLocked(&r.header, r.marker, 0, r.now)
-	if err != nil {
+	return l.enterLocked(h, r.markerOrNil(), data, r.now)
+}
+
+// enterLocked adds a stored batch to the indexes and the producer table, and publishes it. m is
+// its marker, if it has one, and data the result of storeLocked.
+func (l *Log) enterLocked(h *batch.Header, m *batch.Marker, data []byte, now int64) error {
+	s := l.active
+	if err := s.Index(segment.Entry{LastOffset: h.LastOffset(), MaxTimestamp: h.MaxTimestamp, Size: h.Size}); err != nil {
 		return err
 	}
-	l.writer.Load().Publish(data, l.active.Base, l.active.Size(), r.header.Size, r.header.BaseOffset, r.header.NextOffset(), head.CRC())
-	l.active.Publish(int64(r.header.Size))
-	l.publishLocked(r.header.NextOffset(), done, isDone)
-	l.appends++
-	return nil
-}
-
-// indexLocked adds a written batch, which starts pos bytes after the published ones of the
-// active segment, to the indexes and the producer table.
-func (l *Log) indexLocked(h *batch.Header, m *batch.Marker, pos, now int64) (done producerstate.CompletedTxn, isDone bool, err error) {
-	err = l.active.Index(segment.Entry{LastOffset: h.LastOffset(), MaxTimestamp: h.MaxTimestamp, Size: h.Size}, pos)
-	if err != nil {
-		return done, false, err
+	var completed *producerstate.CompletedTxn
+	switch {
+	case h.Producer.ID < 0:
+	case !h.IsControl():
+		l.refusals.Remove(h.Producer.ID)
+		l.table.ApplyData(h, now)
+	case m != nil:
+		l.refusals.Remove(h.Producer.ID)
+		if done, isDone := l.table.Apply(h, m, now); isDone {
+			completed = &done
+		}
 	}
-	if h.Producer.ID < 0 || h.IsControl() && m == nil {
-		return done, false, nil
-	}
-	l.refusals.Remove(h.Producer.ID)
-	done, isDone = l.table.Apply(h, m, now)
-	if isDone && !done.Commit {
-		err = l.active.IndexAborted(index.AbortedTxn{ProducerID: done.ProducerID, First: done.First, Last: done.Last, LastStable: done.LastStable})
-	}
-	return done, isDone, err
-}
-
-// makeRoomLocked rolls or extends the active segment so that a batch fits into it.
-func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error {
-	c := l.config.Load()
-	if int64(h.Size) > c.SegmentBytes {
-		return fmt.Errorf("%w: %d bytes, segments of %d", ErrBatchTooLarge, h.Size, c.SegmentBytes)
-	}
-	if h.LastOffset() < h.BaseOffset {
-		return fmt.Errorf("%w: offsets are used up", batch.ErrInvalidRecord)
-	}
-	if reserve == ReserveNone {
-		if err := l.shortage(); err != nil {
+	if t := completed; t != nil && !t.Commit {
+		if err := s.IndexAborted(index.AbortedTxn{ProducerID: t.ProducerID, First: t.First, Last: t.Last, LastStable: t.LastStable}); err != nil {
 			return err
 		}
 	}
-	need := int64(h.Size) + reserve.left()
-	if l.mustRoll(c, h, now) {
-		err := l.mayRollLocked()
-		if err == nil {
-			err = l.rollLocked(h.BaseOffset, now, need)
-		}
-		if full := err == errUnsealed && l.noSpace || errors.Is(err, ErrNoSpace); full && reserve != ReserveNone && l.fitsReserve(h, need) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if l.active.Room() < need {
-		if err := l.active.Extend(need); passing(err) {
-			return err
-		} else if err != nil {
-			return l.latch("extend", err)
-		}
-	}
-	if reserve == ReserveNone { // other batches may have used the reserve
-		l.noSpace = false
+	pos, size := s.Size(), int64(h.Size)
+	l.writer.Load().Publish(data, s.Base, pos, h.Size, h.BaseOffset, h.NextOffset(), h.CRC)
+	s.Publish(size)
+	l.publishLocked(h.NextOffset(), completed)
+	l.metrics.appendedBytes.Add(size)
+	if pos/writeBackBytes != (pos+size)/writeBackBytes && l.journal() == nil {
+		l.writeSoon()
 	}
 	return nil
 }
-
-// fitsReserve reports whether a batch that ends a transaction may make the active segment a
-// little larger than configured, because there is no space for a new one.
-func (l *Log) fitsReserve(h *batch.Header, need int64) bool {
-	return l.active.Room() >= need && l.active.Size()+int64(h.Size) <= SegmentBytesLimit &&
-		h.LastOffset()-l.active.Base <= math.MaxInt32
-}
-
-// mustRoll reports whether the batch needs a new segment.
-func (l *Log) mustRoll(c *Config, h *batch.Header, now int64) bool {
-	size := l.active.Size()
-	if size == 0 {
-		return false
-	}
-	if size > c.SegmentBytes-int64(h.Size) || h.LastOffset()-l.active.Base > math.MaxInt32 || l.active.IndexesFull(c.IndexBytesMax) {
-		return true
-	}
-	// The age of a segment counts in the time of its records, if they have one.
-	waited := now - l.rollAfter
-	if first := l.active.FirstTimestamp(); first >= 0 && h.MaxTimestamp >= first && h.MaxTimestamp <= now+aheadMax {
-		waited = h.MaxTimestamp - first
-	}
-	return waited > c.SegmentAge.Milliseconds()
-}
-
-// aheadMax limits how far in the future, in ms, the time of a record may be to count for the
-// age of a segment. A later time is in another unit or from a wrong clock: with nanoseconds
-// each record would get a new segment.
-const aheadMax = 24 * 60 * 60 * 1000
 
 // again waits for what an append lacked, and reports whether to try it again.
 func (l *Log) again(ctx context.Context, err error) (bool, error) {

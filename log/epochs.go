@@ -82,12 +82,12 @@ func (c *epochCache) known() []checkpoint.EpochEntry {
 
 // appended returns the epoch that a leader stamps into a batch at offset: the latest one. If
 // there is none, epoch 0 begins there.
-func (c *epochCache) appended(offset int64) (int32, error) {
+func (c *epochCache) appended(offset int64) int32 {
 	if newest := c.newest.Load(); newest != nil {
-		return newest.Epoch, nil
+		return newest.Epoch
 	}
 	c.assign(0, offset)
-	return 0, nil
+	return 0
 }
 
 // assign records that epoch begins at offset. It removes later entries that contradict this. If

@@ -98,21 +98,22 @@ func (c *completed) min() int64 {
 }
 
 // publishLocked moves the log end after the bytes below it are visible in their segment.
-// The caller must hold appendMu.
-func (l *Log) publishLocked(end int64, done producerstate.CompletedTxn, isDone bool) {
+// done is the transaction that they end, or nil. The caller must hold appendMu.
+func (l *Log) publishLocked(end int64, done *producerstate.CompletedTxn) {
 	undecided, open := l.table.FirstUndecided()
 	if !open {
 		undecided = undecidedNone
 	}
 	l.frontierMu.Lock()
+	durable, highWatermark, lastStable := l.durable.Load(), l.highWatermark.Load(), l.lastStable.Load()
 	l.undecided = undecided
-	if isDone {
+	if done != nil {
 		l.completed.push(done.First, done.Last)
 	}
 	l.logEnd.Store(end)
 	// Records are queued in the journal before they are published. Their flush may
 	// already have ended, so update the durable frontier here.
-	if safe := min(l.journaled.next, end); safe > l.durable.Load() && l.journal() != nil {
+	if safe := min(l.journaled.next, end); safe > durable && l.journal() != nil {
 		l.durableLocked(safe)
 	}
 	if !l.o.Replicated && (l.level() == DurabilityOS || plant.Enabled && plant.Is(plant.WatermarkEarly)) {
@@ -120,8 +121,12 @@ func (l *Log) publishLocked(end int64, done producerstate.CompletedTxn, isDone b
 	} else {
 		l.deriveLocked()
 	}
+	moved := highWatermark != l.highWatermark.Load() || lastStable != l.lastStable.Load() || durable != l.durable.Load()
 	l.frontierMu.Unlock()
-	l.wake()
+	// At level fsync usually only the log end moves, while many appends wait for their flush.
+	if moved || l.endAwaited.Load() {
+		l.wake()
+	}
 }
 
 // raiseLocked raises the high watermark. The caller must hold frontierMu.

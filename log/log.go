@@ -87,7 +87,8 @@ type Log struct {
 	waitMu       sync.Mutex // leaf
 	waiting      []*waiter
 	waitingCount atomic.Int32
-	waiters      sync.Pool // of *waiter
+	endAwaited   atomic.Bool // there is or was a waiter for FrontierLogEnd
+	waiters      sync.Pool   // of *waiter
 
 	firstEra era
 	lastEra  atomic.Pointer[era] // nil if there was no truncation yet
@@ -274,7 +275,7 @@ func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g producers
 	if err := l.writable(); err != nil {
 		return 0, false, err
 	}
-	now := l.o.Now().UnixMilli()
+	now := l.coarse()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	g, needed = l.table.Verify(p, baseSequence, tv2, now)

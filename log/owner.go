@@ -96,8 +96,17 @@ type Owner struct{ *Log }
 func Own(l *Log, _ owner.Key) Owner { return Owner{l} }
 
 // Append does the same as Log.Append, also for state topics.
-func (o Owner) Append(ctx context.Context, b batch.Batch, options AppendOptions) (Appended, error) {
-	return o.appendBatch(ctx, b, options)
+func (o Owner) Append(ctx context.Context, b batch.Batch, options AppendOptions) (a Appended, err error) {
+	err = o.appendBatch(ctx, &a, b, &options, false)
+	return a, err
+}
+
+// AppendTo does the same as Append, and stores the result in *a. With built the caller promises
+// that it made b with a batch.Builder, as a producer or coordinator may send it, and that the
+// records have at most batch.DefaultDecompressedMax bytes. Checksum and structure are not
+// checked then; the rules of the topic are.
+func (o Owner) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options *AppendOptions, built bool) error {
+	return o.appendBatch(ctx, a, b, options, built)
 }
 
 // Close does the same as Log.Close.

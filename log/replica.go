@@ -46,7 +46,6 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 	if err != nil {
 		return Appended{}, l.refused(err)
 	}
-	l.metrics.appendedBytes.Add(int64(len(raw)))
 	a := Appended{BaseOffset: run.BaseOffset, LastOffset: run.LastOffset(), Timestamp: batch.None, LogStart: l.logStart.Load()}
 	if !o.NoWait && l.level() == DurabilityFsync {
 		return a, l.waitDurable(ctx, safe)
@@ -128,9 +127,7 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 		return err
 	}
 	if at != wal.TargetBuffer { // else batch by batch, as they are entered
-		l.vecs[0], l.vecs[1] = raw, nil
-		_, err = l.storeLocked(at, l.vecs[:1])
-		l.vecs[0] = nil
+		_, err = l.storeLocked(at, raw, nil)
 	}
 	if err == nil {
 		err = l.enterReplicaLocked(raw, now, at)
@@ -161,20 +158,14 @@ func (l *Log) enterReplicaLocked(raw []byte, now int64, at wal.Target) error {
 		}
 		var data []byte
 		if at == wal.TargetBuffer {
-			l.vecs[0] = b
-			data, err = l.storeLocked(at, l.vecs[:1])
-			l.vecs[0] = nil
+			data, err = l.storeLocked(at, b, nil)
+		}
+		if err == nil {
+			err = l.enterLocked(&h, marker, data, now)
 		}
 		if err != nil {
 			return err
 		}
-		done, isDone, err := l.indexLocked(&h, marker, 0, now)
-		if err != nil {
-			return err
-		}
-		l.writer.Load().Publish(data, l.active.Base, l.active.Size(), h.Size, h.BaseOffset, h.NextOffset(), b.CRC())
-		l.active.Publish(int64(h.Size))
-		l.publishLocked(h.NextOffset(), done, isDone)
 		pos += len(b)
 	}
 	return nil

@@ -261,7 +261,7 @@ func (l *Log) truncateMemory(v *view, i int, pos int64) error {
 		if j > i {
 			below = 0
 		}
-		if err := s.WriteBack(below, 0); err != nil {
+		if err := s.WriteBack(below); err != nil {
 			return err
 		}
 		s.Cut(below)

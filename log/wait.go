@@ -87,6 +87,9 @@ func (l *Log) register(f Frontier, offset int64, leads bool, on WaitsFor) *waite
 }
 
 func (l *Log) add(w *waiter) {
+	if w.frontier == FrontierLogEnd {
+		l.endAwaited.Store(true)
+	}
 	l.waitMu.Lock()
 	l.waiting = append(l.waiting, w)
 	l.waitingCount.Add(1)

@@ -95,20 +95,25 @@ func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 	return at, err
 }
 
-// storeLocked puts batches behind the published bytes, where reserveLocked has found room.
-// It returns their copy in the write buffer, or nil if they are in the segment file.
-func (l *Log) storeLocked(at wal.Target, bufs [][]byte) (data []byte, err error) {
-	switch at {
-	case wal.TargetBuffer:
-		data, err = l.active.Buffer().Put(bufs, l.active.Size())
-		if !errors.Is(err, vfs.ErrFault) {
+// storeLocked puts batches, given in two parts, behind the published bytes, where reserveLocked
+// has found room. It returns their copy in the write buffer, or nil if they are in the segment
+// file.
+func (l *Log) storeLocked(at wal.Target, head, rest []byte) (data []byte, err error) {
+	if at == wal.TargetBuffer {
+		data, err = l.active.Buffer().Put([][]byte{head, rest}, l.active.Size())
+		if err == nil || !errors.Is(err, vfs.ErrFault) {
 			return data, err
 		}
 		// The mapped file has no block for it; the segment has.
-	case wal.TargetSynced:
-		return nil, l.writeSynced(bufs)
 	}
-	return nil, l.active.Write(bufs)
+	l.vecs = [2][]byte{head, rest}
+	if at == wal.TargetSynced {
+		err = l.writeSynced(l.vecs[:])
+	} else {
+		err = l.active.Write(l.vecs[:])
+	}
+	clear(l.vecs[:]) // they belong to the caller
+	return nil, err
 }
 
 // writeSynced writes and syncs a large append before it is published. It releases appendMu
@@ -155,10 +160,13 @@ type member struct{ *Log }
 // Durable moves the durable frontier.
 func (m member) Durable(segment, pos, next int64) {
 	m.frontierMu.Lock()
+	before := m.journaled
 	m.journaled = reach{segment, pos, next}
 	m.frontierMu.Unlock()
 	m.flushed(next)
-	m.writeIfDue()
+	if before.pos/writeBackBytes != pos/writeBackBytes {
+		m.writeSoon()
+	}
 	m.o.Workers.releasable()
 	if m.unsealed.Load() > 0 {
 		m.o.Workers.submit(m.Log)

@@ -8,17 +8,13 @@ import (
 )
 
 // writeBackBytes is the size of the pieces in which the write buffer is written into
-// segments.
+// segments. They begin at multiples of it, so that the kernel can use large pages.
 const writeBackBytes = 256 << 10
 
-// writeIfDue asks the workers to write the write buffer back, once a piece of it is there.
-func (l *Log) writeIfDue() {
-	if l.o.Workers == nil || l.writeQueued.Load() {
-		return
-	}
-	segments := l.view.Load().segments
-	s := segments[len(segments)-1]
-	if s.Buffer().Unwritten(s.Size()) >= writeBackBytes && l.writeQueued.CompareAndSwap(false, true) {
+// writeSoon asks the workers to write back. The log calls it when a piece is complete and, if
+// there is a journal, durable there.
+func (l *Log) writeSoon() {
+	if l.o.Workers != nil && l.writeQueued.CompareAndSwap(false, true) {
 		l.o.Workers.writeDue(l)
 	}
 }
@@ -33,10 +29,7 @@ func (l *Log) writeBack(all bool) error {
 	if err := l.latched(); err != nil {
 		return err
 	}
-	at, atLeast := l.flushLimit(), writeBackBytes
-	if all {
-		atLeast = 0
-	}
+	at := l.flushLimit()
 	v := l.view.Load()
 	for i := max(v.find(l.filed.Load()), 0); i < len(v.segments); i++ {
 		s := v.segments[i]
@@ -49,7 +42,16 @@ func (l *Log) writeBack(all bool) error {
 				below = at.pos
 			}
 		}
-		if err := s.WriteBack(below, atLeast); errors.Is(err, ErrNoSpace) {
+		if !all {
+			below -= below % writeBackBytes
+		}
+		err := s.WriteBack(below)
+		if err == nil && !all && at.segment >= 0 {
+			// Otherwise a checkpoint hands the device many MiB at once, and flushes of the journal
+			// wait behind them.
+			err = s.StartSync(below)
+		}
+		if errors.Is(err, ErrNoSpace) {
 			return l.refused(l.runOut(err))
 		} else if vfs.IsOutOfFiles(err) {
 			return err // it stays in memory

@@ -46,7 +46,8 @@ func (c *Coordinator) publish(ctx context.Context, n int, l *log.Log, b batch.Ba
 	if err := l.Failed(); err != nil {
 		return position{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
-	a, err := log.Own(l, owner.Key{}).Append(ctx, b, log.AppendOptions{NoWait: true, Origin: log.OriginCoordinator, Reserve: reserve})
+	var a log.Appended
+	err := log.Own(l, owner.Key{}).AppendTo(ctx, &a, b, &log.AppendOptions{NoWait: true, Origin: log.OriginCoordinator, Reserve: reserve}, true)
 	switch {
 	case err == nil:
 		return position{l, a.LastOffset + 1}, nil

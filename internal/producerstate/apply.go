@@ -31,13 +31,13 @@ func (t *Table) Apply(h *batch.Header, m *batch.Marker, now int64) (CompletedTxn
 	case h.IsControl():
 		return t.applyMarker(h, m, now)
 	}
-	t.applyData(h, now)
+	t.ApplyData(h, now)
 	return CompletedTxn{}, false
 }
 
 // enter returns the entry of a producer for a change, and creates it if necessary.
 func (t *Table) enter(id int64) uint32 {
-	if handle := t.index.find(&t.entries, id); handle != 0 {
+	if handle := t.handleOf(id); handle != 0 {
 		t.preserve(handle)
 		return handle
 	}
@@ -47,14 +47,15 @@ func (t *Table) enter(id int64) uint32 {
 	return handle
 }
 
-func (t *Table) applyData(h *batch.Header, now int64) {
+// ApplyData is Apply for a batch that has a producer id and is no control batch.
+func (t *Table) ApplyData(h *batch.Header, now int64) {
 	handle := t.enter(h.Producer.ID)
 	e := t.entries.at(handle)
 	if e.epoch != h.Producer.Epoch {
 		t.forgetBatches(e)
 		e.epoch = h.Producer.Epoch
 	}
-	t.remember(handle, remembered{
+	t.remember(handle, e, remembered{
 		lastOffset:   h.LastOffset(),
 		timestamp:    h.MaxTimestamp,
 		lastSequence: h.LastSequence(),

@@ -19,7 +19,7 @@ func BenchmarkDuplicate(b *testing.B) {
 				h := batch.Header{BaseSequence: 4 - back}
 				for i := 0; b.Loop(); i++ {
 					h.Producer.ID = spread(i * 7919 % n)
-					if v, err := table.Check(Request{Header: &h}); err != nil || v.Kind != Duplicate {
+					if v, err := table.Check(&Request{Header: &h}); err != nil || v.Kind != Duplicate {
 						b.Fatal(v, err)
 					}
 				}
@@ -38,7 +38,7 @@ func BenchmarkNewBatch(b *testing.B) {
 			at := 0
 			for b.Loop() {
 				h.Producer.ID = spread(at)
-				if v, err := table.Check(Request{Header: &h}); err != nil || v.Kind != Accept {
+				if v, err := table.Check(&Request{Header: &h}); err != nil || v.Kind != Accept {
 					b.Fatal(v, err)
 				}
 				table.Apply(&h, nil, h.BaseOffset)
@@ -63,7 +63,7 @@ func BenchmarkNewProducer(b *testing.B) {
 			h := batch.Header{BaseOffset: int64(n)}
 			for i := n; b.Loop(); i++ {
 				h.Producer.ID = spread(i)
-				if v, err := table.Check(Request{Header: &h}); err != nil || v.Kind != Accept {
+				if v, err := table.Check(&Request{Header: &h}); err != nil || v.Kind != Accept {
 					b.Fatal(v, err)
 				}
 				table.Apply(&h, nil, h.BaseOffset)
@@ -91,7 +91,7 @@ func BenchmarkTransaction(b *testing.B) {
 				g, _ := table.Verify(p, 0, false, 0)
 				h := batch.Header{BaseOffset: offset, Producer: p, Attributes: bitTransactional}
 				if i < 16_000*1000 {
-					if v, err := table.Check(Request{Header: &h, Guard: g}); err != nil || v.Kind != Accept {
+					if v, err := table.Check(&Request{Header: &h, Guard: g}); err != nil || v.Kind != Accept {
 						b.Fatal(v, err)
 					}
 				}

@@ -77,12 +77,12 @@ type Verdict struct {
 // Errors: *EpochError (ErrInvalidProducerEpoch), *SequenceError (ErrOutOfOrderSequence,
 // ErrDuplicateSequence), ErrInvalidTxnState, ErrCoordinatorFenced. It allocates only to
 // refuse.
-func (t *Table) Check(r Request) (Verdict, error) {
+func (t *Table) Check(r *Request) (Verdict, error) {
 	if r.Origin == OriginReplica || r.Header.Producer.ID < 0 {
 		return Verdict{}, nil
 	}
 	if !r.Header.IsControl() {
-		return t.checkData(&r)
+		return t.checkData(r)
 	}
 	if r.Marker == nil { // M1
 		return Verdict{}, nil

@@ -181,7 +181,7 @@ func TestCheckData(t *testing.T) {
 				request.Guard = r.guard(p)
 			}
 			unchanged := p.table.AppendSnapshot(nil)
-			v, err := p.table.Check(request)
+			v, err := p.table.Check(&request)
 			if string(unchanged) != string(p.table.AppendSnapshot(nil)) {
 				t.Error("Check changed the table")
 			}
@@ -258,7 +258,7 @@ func TestCheckMarker(t *testing.T) {
 			p := newPartition()
 			r.before(p)
 			h, m := markerBatch(p.end, id1(r.epoch), true, r.coordinator)
-			v, err := p.table.Check(Request{Header: h, Marker: m, Origin: r.origin, TV2: r.tv2})
+			v, err := p.table.Check(&Request{Header: h, Marker: m, Origin: r.origin, TV2: r.tv2})
 			if !errors.Is(err, r.err) || (err == nil) != (r.err == nil) || v.Kind != r.kind {
 				t.Errorf("%v, %v; want %v, %v", v.Kind, err, r.kind, r.err)
 			}
@@ -274,7 +274,7 @@ func TestControlBatchWithoutMarker(t *testing.T) { // M1
 	opened(5, 2)(p)
 	before := p.table.AppendSnapshot(nil)
 	h, _ := markerBatch(p.end, id1(1), true, 0)
-	if v, err := p.table.Check(Request{Header: h, Origin: OriginCoordinator}); err != nil || v.Kind != Accept {
+	if v, err := p.table.Check(&Request{Header: h, Origin: OriginCoordinator}); err != nil || v.Kind != Accept {
 		t.Errorf("%v %v", v, err)
 	}
 	if _, ok := p.table.Apply(h, nil, p.clock); ok {

@@ -86,8 +86,7 @@ func (e *entry) info() Info {
 }
 
 // remember makes b the newest batch of e.
-func (t *Table) remember(handle uint32, b remembered) {
-	e := t.entries.at(handle)
+func (t *Table) remember(handle uint32, e *entry, b remembered) {
 	if e.batches > 0 {
 		if e.older == 0 {
 			e.older = t.older.push()

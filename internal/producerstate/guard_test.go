@@ -25,7 +25,7 @@ func TestGuardsAreUniqueOverTables(t *testing.T) {
 	p := batch.Producer{ID: 1}
 	g, _ := old.Verify(p, 0, false, 0)
 	rebuilt.Verify(p, 0, false, 0)
-	if _, err := rebuilt.Check(Request{Header: dataBatch(0, p, 0, 1, true), Guard: g}); err == nil {
+	if _, err := rebuilt.Check(&Request{Header: dataBatch(0, p, 0, 1, true), Guard: g}); err == nil {
 		t.Error("a guard of another table holds")
 	}
 }

@@ -144,7 +144,7 @@ func (h *history) marker() error {
 }
 
 func (h *history) ask(r Request) error {
-	got, err := h.table.Check(r)
+	got, err := h.table.Check(&r)
 	want, wantErr := h.model.check(r)
 	if !same(err, wantErr) || got != want {
 		return fmt.Errorf("%+v %+v: %+v %v, the model: %+v %v", *r.Header, r, got, err, want, wantErr)

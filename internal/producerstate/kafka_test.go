@@ -124,7 +124,7 @@ func (k kafkaPartition) states(snapshots map[int64][]byte) (at map[int64]*Table,
 	next := int64(0)
 	k.batches(func(h *batch.Header, m *batch.Marker) {
 		keep(h.BaseOffset)
-		if v, err := end.Check(Request{Header: h, Marker: m, Origin: OriginReplica}); err != nil || v.Kind != Accept {
+		if v, err := end.Check(&Request{Header: h, Marker: m, Origin: OriginReplica}); err != nil || v.Kind != Accept {
 			k.t.Errorf("batch of a replica: %v %v", v, err)
 		}
 		end.Apply(h, m, 0)

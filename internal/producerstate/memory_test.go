@@ -72,7 +72,7 @@ func TestNoAllocations(t *testing.T) {
 	for name, f := range map[string]func(i int){
 		"new batch": func(i int) {
 			h := batch.Header{BaseOffset: offset, Producer: batch.Producer{ID: spread(i)}, BaseSequence: sequence}
-			if v, err := table.Check(Request{Header: &h}); err != nil || v.Kind != Accept {
+			if v, err := table.Check(&Request{Header: &h}); err != nil || v.Kind != Accept {
 				t.Fatal(v, err)
 			}
 			table.Apply(&h, nil, offset)
@@ -80,7 +80,7 @@ func TestNoAllocations(t *testing.T) {
 		},
 		"duplicate": func(i int) {
 			h := batch.Header{Producer: batch.Producer{ID: spread(1000 + i)}, BaseSequence: 3}
-			if v, err := table.Check(Request{Header: &h}); err != nil || v.Kind != Duplicate {
+			if v, err := table.Check(&Request{Header: &h}); err != nil || v.Kind != Duplicate {
 				t.Fatal(v, err)
 			}
 		},
@@ -88,14 +88,14 @@ func TestNoAllocations(t *testing.T) {
 			p := batch.Producer{ID: spread(500 + i), Epoch: 1}
 			g, _ := table.Verify(p, 0, true, 0)
 			h := batch.Header{BaseOffset: offset, Producer: p, Attributes: bitTransactional}
-			if v, err := table.Check(Request{Header: &h, Guard: g}); err != nil || v.Kind != Accept {
+			if v, err := table.Check(&Request{Header: &h, Guard: g}); err != nil || v.Kind != Accept {
 				t.Fatal(v, err)
 			}
 			table.Apply(&h, nil, offset)
 			p.Epoch++
 			m := batch.Marker{Producer: p, Commit: true}
 			h = batch.Header{BaseOffset: offset + 1, Producer: p, Attributes: bitTransactional | bitControl}
-			if v, err := table.Check(Request{Header: &h, Marker: &m, Origin: OriginCoordinator, TV2: true}); err != nil || v.Kind != Accept {
+			if v, err := table.Check(&Request{Header: &h, Marker: &m, Origin: OriginCoordinator, TV2: true}); err != nil || v.Kind != Accept {
 				t.Fatal(v, err)
 			}
 			if _, ok := table.Apply(&h, &m, offset); ok {

@@ -186,7 +186,7 @@ func (c *replay) append(step int, topic string, number int64, b object, version 
 	if h.IsTransactional() {
 		request.Guard, _ = p.table.Verify(producer, h.BaseSequence, version >= 12, c.clock)
 	}
-	v, err := p.table.Check(request)
+	v, err := p.table.Check(&request)
 	base := v.FirstOffset
 	switch {
 	case err != nil:
@@ -219,7 +219,7 @@ func (c *replay) writeMarkers(step int, s object, request object) {
 				producer := batch.Producer{ID: c.number(marker, "ProducerID", -1), Epoch: int16(c.number(marker, "ProducerEpoch", 0))}
 				h, m := markerBatch(p.end, producer, marker.flag("Committed"), int32(c.number(marker, "CoordinatorEpoch", 0)))
 				m.Timestamp = c.clock
-				v, err := p.table.Check(Request{Header: h, Marker: m, Origin: OriginCoordinator,
+				v, err := p.table.Check(&Request{Header: h, Marker: m, Origin: OriginCoordinator,
 					TV2: c.number(marker, "TransactionVersion", 0) >= 2})
 				expected := answers(s, topic.topic(), strconv.Itoa(int(n.(float64))))
 				if len(expected) > 0 && c.number(expected[0], "ErrorCode", 0) == 3 {

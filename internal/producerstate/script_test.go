@@ -131,7 +131,7 @@ func (s *script) request(d *datadriven.TestData, origin Origin) Request {
 func (s *script) data(d *datadriven.TestData) string {
 	r := s.request(d, OriginClient)
 	r.Header = dataBatch(s.end, producer(d), int32(number(d, "seq", 0)), int32(number(d, "n", 1)), d.HasArg("txn"))
-	v, err := s.table.Check(r)
+	v, err := s.table.Check(&r)
 	switch {
 	case err != nil:
 		return refusal(err)
@@ -146,7 +146,7 @@ func (s *script) data(d *datadriven.TestData) string {
 func (s *script) marker(d *datadriven.TestData) string {
 	r := s.request(d, OriginCoordinator)
 	r.Header, r.Marker = markerBatch(s.end, producer(d), d.HasArg("commit"), int32(number(d, "coordinator", 0)))
-	v, err := s.table.Check(r)
+	v, err := s.table.Check(&r)
 	switch {
 	case err != nil:
 		return refusal(err)

@@ -23,6 +23,7 @@ type Table struct {
 	entries pool[entry] // dense: handles 1…n
 	older   pool[olderBatches]
 	index   index
+	recent  uint32 // handle that was looked up last; it may be of another id by now, or of none
 
 	// Each entry is in exactly one of these lists.
 	ongoing       list // producers with an ongoing transaction, by its first offset
@@ -101,10 +102,19 @@ func (t *Table) Equal(o *Table) bool {
 // lookup returns the entry of a producer id for reading. For an unknown id it returns
 // absent.
 func (t *Table) lookup(id int64) (e *entry, known bool) {
-	if handle := t.index.find(&t.entries, id); handle != 0 {
+	if handle := t.handleOf(id); handle != 0 {
 		return t.entries.at(handle), true
 	}
 	return &absent, false
+}
+
+// handleOf returns the handle of an id, or 0 if it has none. A batch is looked up for its check
+// and again when it is applied, and the next one is often of the same producer.
+func (t *Table) handleOf(id int64) uint32 {
+	if t.recent-1 >= t.entries.n || t.entries.at(t.recent).id != id {
+		t.recent = t.index.find(&t.entries, id)
+	}
+	return t.recent
 }
 
 // add creates an entry for a new id, without linking it to a list.

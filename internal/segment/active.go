@@ -212,9 +212,19 @@ func (s *Segment) Buffer() *wal.Buffer { return s.buffer.Load() }
 
 // WriteBack writes the write buffer to the file; see wal.Buffer. On a full disk it returns
 // ErrNoSpace.
-func (s *Segment) WriteBack(below int64, atLeast int) error {
-	_, err := s.buffer.Load().WriteBack(below, atLeast)
+func (s *Segment) WriteBack(below int64) error {
+	_, err := s.buffer.Load().WriteBack(below)
 	return NoSpace(err)
+}
+
+// StartSync starts to move what was written back below a position to the device; see
+// vfs.StartSync.
+func (s *Segment) StartSync(below int64) error {
+	b, from := s.buffer.Load(), s.synced.Load()
+	if b == nil || from >= below {
+		return nil
+	}
+	return NoSpace(b.StartSync(from, below-from))
 }
 
 // Cut ends the segment at byte pos, before the file is truncated there, and removes what
@@ -236,12 +246,12 @@ type Entry struct {
 	Size         int
 }
 
-// Index adds a written batch, which starts pos bytes after the published ones, to the
-// offset and time index. Only the writer may call it.
-func (s *Segment) Index(e Entry, pos int64) error {
+// Index adds the written batch after the published ones to the offset and time index.
+// Only the writer may call it.
+func (s *Segment) Index(e Entry) error {
 	s.timesMu.Lock()
 	defer s.timesMu.Unlock()
-	return s.active.indexer.Add(e.LastOffset, e.MaxTimestamp, s.size.Load()+pos, e.Size)
+	return s.active.indexer.Add(e.LastOffset, e.MaxTimestamp, s.size.Load(), e.Size)
 }
 
 // IndexAborted adds an aborted transaction whose marker is in this segment.

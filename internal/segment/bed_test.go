@@ -133,7 +133,7 @@ func (b *bed) append(s *Segment, v batch.Batch) {
 		b.ok(s.Extend(int64(len(v))))
 	}
 	b.ok(s.Write([][]byte{v[:30], v[30:]}))
-	b.ok(s.Index(Entry{LastOffset: v.LastOffset(), MaxTimestamp: v.MaxTimestamp(), Size: len(v)}, 0))
+	b.ok(s.Index(Entry{LastOffset: v.LastOffset(), MaxTimestamp: v.MaxTimestamp(), Size: len(v)}))
 	s.Publish(int64(len(v)))
 }
 

@@ -21,7 +21,7 @@ func (s *Segment) SyncTo(size int64) error {
 	if s.synced.Load() >= size {
 		return nil
 	}
-	if err := s.WriteBack(size, 0); err != nil {
+	if err := s.WriteBack(size); err != nil {
 		return err
 	}
 	h, err := s.Acquire()

@@ -258,6 +258,15 @@ func (w *writableFile) sync(do func(vfs.File) error) error {
 	return errors.Join(do(d.File), d.release())
 }
 
+// StartSync implements vfs.StartSync. A file without a descriptor is synced or given up.
+func (w *writableFile) StartSync(pos, n int64) error {
+	d := w.open.Load()
+	if d == nil || !tryRef(&d.refs) {
+		return nil
+	}
+	return errors.Join(vfs.StartSync(d.File, pos, n), d.release())
+}
+
 // Map implements vfs.File. The mapping does not need the descriptor.
 func (w *writableFile) Map(size int64, writable bool) (vfs.Mapping, error) {
 	d, err := w.acquire()

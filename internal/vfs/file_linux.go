@@ -62,6 +62,18 @@ func (f *machineFile) Datasync() error {
 	return f.pathError("datasync", err)
 }
 
+// StartSync implements the function StartSync.
+func (f *machineFile) StartSync(pos, n int64) error {
+	c := calls.Get().(*call)
+	c.pos, c.length = pos, n
+	err := f.run(c, (*call).startSync)
+	c.release()
+	if errors.Is(err, errors.ErrUnsupported) || err == unix.EINVAL || err == unix.EPERM { // EPERM: a sandbox
+		return nil
+	}
+	return f.pathError("start the sync of", err)
+}
+
 // Allocate writes zeros if the file system has no fallocate. Then no other write to the
 // file may run at the same time. After an error the file can be longer than before.
 func (f *machineFile) Allocate(size int64) error {
@@ -146,6 +158,7 @@ type call struct {
 	do      func(*call, int)
 	bufs    [][]byte
 	pos     int64
+	length  int64
 	vectors []unix.Iovec
 	n       int
 	err     error
@@ -168,6 +181,12 @@ func (c *call) release() {
 
 func (c *call) datasync(fd int) {
 	c.err = retry(func() error { return unix.Fdatasync(fd) })
+}
+
+// startSync does not use the flags that wait. With them it would receive the error of a failed
+// write, and the next sync would not.
+func (c *call) startSync(fd int) {
+	c.err = retry(func() error { return unix.SyncFileRange(fd, c.pos, c.length, unix.SYNC_FILE_RANGE_WRITE) })
 }
 
 // writeVectors writes bufs at pos. The kernel can write less than requested (more than 2

@@ -33,6 +33,7 @@ type Writer struct {
 	memory  buffer.Source    // nil: appends go directly to the segment file
 	journal *journal.Journal // nil: the log flushes its files itself
 	handle  *journal.Handle  // set by Join
+	sizeMax int              // of an append that goes into memory
 }
 
 // Journal returns the commit journal that orders the appends, or nil. It takes no lock.
@@ -64,11 +65,9 @@ func (w *Writer) Leave() {
 // segment file.
 func (w *Writer) Reserve(b *Buffer, pos, offset int64, size int) (at Target, pressed bool, err error) {
 	switch {
-	case w.memory == nil:
-		return TargetSegment, false, nil
-	case w.journal != nil && size > min(syncedBytes, int(w.journal.BatchMax()), w.memory.ChunkMax()):
+	case size > w.sizeMax && w.journal != nil:
 		return TargetSynced, false, nil
-	case size > w.memory.ChunkMax():
+	case size > w.sizeMax:
 		return TargetSegment, false, nil
 	case b.Reserve(w.memory, pos, offset, size):
 		return TargetBuffer, false, nil

@@ -30,7 +30,7 @@ func TestBuffer_NoAllocation(t *testing.T) {
 				if _, err := buffer.ReadAt(p[:100], pos-100); err != nil {
 					t.Fatal(err)
 				}
-				if _, err := buffer.WriteBack(math.MaxInt64, 0); err != nil {
+				if _, err := buffer.WriteBack(math.MaxInt64); err != nil {
 					t.Fatal(err)
 				}
 			})

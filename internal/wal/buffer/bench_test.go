@@ -97,7 +97,7 @@ func BenchmarkWriteBack(b *testing.B) {
 					buffer.Put([][]byte{batch}, pos)
 				}
 				b.StartTimer()
-				if _, err := buffer.WriteBack(math.MaxInt64, 0); err != nil {
+				if _, err := buffer.WriteBack(math.MaxInt64); err != nil {
 					b.Fatal(err)
 				}
 				b.StopTimer()

@@ -14,7 +14,7 @@ import (
 //
 // Methods marked "appender only" need the append lock of the log, so that one call runs at
 // a time. All others are safe for concurrent use. A nil Buffer is that of a segment whose
-// file has everything: WriteBack, Unwritten, Skip, Drop, Cut, Evict and MemoryBytes do nothing.
+// file has everything: WriteBack, Skip, Drop, Cut, Evict and MemoryBytes do nothing.
 type Buffer struct {
 	// Set by New.
 	file vfs.File

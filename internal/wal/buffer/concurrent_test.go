@@ -96,15 +96,14 @@ func (r *race) flush() {
 }
 
 func (r *race) write() {
-	random := rand.New(rand.NewPCG(5, 6))
 	for last := false; !last; {
 		last = r.done.Load()
 		below := r.flushed.Load()
-		if _, err := r.buffer.WriteBack(below, random.IntN(2)*20<<10); err != nil {
+		if _, err := r.buffer.WriteBack(below); err != nil {
 			r.t.Error(err)
 		}
 	}
-	_, err := r.buffer.WriteBack(r.published.Load(), 0)
+	_, err := r.buffer.WriteBack(r.published.Load())
 	if err != nil {
 		r.t.Error(err)
 	}

@@ -19,7 +19,7 @@ func TestEvict_AfterFailedWrite(t *testing.T) {
 	all := fill(t, buffer, pool, 1<<20, 1234)
 	fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{
 		Kinds: []faultfs.Kind{faultfs.Write}, N: 1, Effect: faultfs.Torn, Err: syscall.EIO}}})
-	if _, err := buffer.WriteBack(math.MaxInt64, 0); !errors.Is(err, syscall.EIO) {
+	if _, err := buffer.WriteBack(math.MaxInt64); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("write back: %v", err)
 	}
 	written := int64(len(all)) - buffer.Unwritten(math.MaxInt64)

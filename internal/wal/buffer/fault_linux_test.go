@@ -52,7 +52,7 @@ func TestSlots_DeviceFull(t *testing.T) {
 	if held.Grow(s, 4000, 4, 1000) {
 		t.Error("a slot was taken whose header cannot be written")
 	}
-	if _, err := drained.WriteBack(3000, 0); err != nil || !drained.Drop() {
+	if _, err := drained.WriteBack(3000); err != nil || !drained.Drop() {
 		t.Fatalf("write back: %v", err)
 	}
 	if err := s.Sync(); !errors.Is(err, vfs.ErrFault) {
@@ -108,7 +108,7 @@ func TestSlots_TruncatedFile(t *testing.T) {
 	f, err := vfs.Machine().OpenFile(filepath.Join(dir, "segment"), os.O_CREATE|os.O_RDWR, 0o644)
 	must(t, err)
 	buffer.file = f
-	if _, err := buffer.WriteBack(3000, 0); err == nil {
+	if _, err := buffer.WriteBack(3000); err == nil {
 		t.Error("written back")
 	}
 	must(t, buffer.Close())
@@ -120,7 +120,7 @@ func TestStartWarming_NotMarkedFree(t *testing.T) {
 	buffer := New(openFile(t, vfs.NewMem(), "segment"), identity(1))
 	all := fill(t, buffer, s, 9000, 3000)
 	refuse(t, s, true)
-	if _, err := buffer.WriteBack(9000, 0); err != nil || !buffer.Drop() {
+	if _, err := buffer.WriteBack(9000); err != nil || !buffer.Drop() {
 		t.Fatalf("write back: %v", err)
 	}
 	refuse(t, s, false)

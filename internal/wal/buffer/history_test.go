@@ -64,7 +64,7 @@ func (h *history) put(p *partition) {
 
 // drain writes back, and sometimes releases the current slot.
 func (h *history) drain(p *partition) {
-	_, err := p.buffer.WriteBack(p.ends[h.r.IntN(len(p.ends))], 0)
+	_, err := p.buffer.WriteBack(p.ends[h.r.IntN(len(p.ends))])
 	must(h.t, err)
 	if h.r.IntN(2) == 0 {
 		p.buffer.Drop()

@@ -53,7 +53,7 @@ func TestKill_BetweenStores(t *testing.T) {
 		{"second batch", put(tails[0], 1), putSpans(1)},
 		{"third batch", put(tails[0], 2), putSpans(2)},
 		{"cut", func() { tails[0].Cut(500 + size) }, []span{word, descriptor(1), descriptor(2)}},
-		{"drain", func() { _, _ = tails[0].WriteBack(1<<30, 0) }, headerSpans},
+		{"drain", func() { _, _ = tails[0].WriteBack(1 << 30) }, headerSpans},
 		{"take it again", grow(tails[1]), append([]span{word}, headerSpans...)},
 		{"first batch again", put(tails[1], 0), putSpans(0)},
 		{"second batch again", put(tails[1], 1), putSpans(1)},

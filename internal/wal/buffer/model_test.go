@@ -84,21 +84,16 @@ func (b *testBed) readAt() {
 
 func (b *testBed) writeBack() {
 	below := b.ends[b.r.IntN(len(b.ends))]
-	least := b.r.IntN(2) * b.r.IntN(40<<10)
 	before := b.buffer.Unwritten(below)
 	b.copies = slices.DeleteFunc(b.copies, func(k kept) bool { return k.pos < below })
-	n, err := b.buffer.WriteBack(below, least)
+	n, err := b.buffer.WriteBack(below)
 	must(b.t, err)
 	after := b.buffer.Unwritten(below)
 	switch {
 	case before-n != after:
 		b.t.Fatalf("%d unwritten, %d written, %d left", before, n, after)
-	case least == 0 && after != 0:
+	case after != 0:
 		b.t.Fatalf("%d bytes unwritten after WriteBack of all", after)
-	case before < int64(least) && n > 0:
-		b.t.Fatalf("wrote %d bytes, %d were due, at least %d wanted", n, before, least)
-	case before >= int64(least) && after >= pageBytes:
-		b.t.Fatalf("%d bytes left of %d", after, before)
 	}
 }
 
@@ -141,7 +136,7 @@ func (b *testBed) step() {
 		b.cut()
 	default:
 		b.copies = nil
-		_, err := b.buffer.WriteBack(int64(len(b.model)), 0)
+		_, err := b.buffer.WriteBack(int64(len(b.model)))
 		must(b.t, err)
 		if !b.buffer.Drop() || b.buffer.MemoryBytes() != 0 {
 			b.t.Fatal("memory left after all was written")
@@ -172,4 +167,13 @@ func TestBuffer_Model(t *testing.T) {
 			})
 		}
 	}
+}
+
+// Unwritten returns the number of bytes below a position that are only in memory.
+func (b *Buffer) Unwritten(below int64) int64 {
+	var total int64
+	for _, c := range *b.chunks.Load() {
+		total += max(0, min(c.end(), below)-c.start-c.written.Load())
+	}
+	return total
 }

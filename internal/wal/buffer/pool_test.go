@@ -79,7 +79,7 @@ func TestPool_ChunkSizes(t *testing.T) {
 	if first, last := list[0].size, list[len(list)-1].size; first != ChunkBytesMin || last != ChunkBytesMax {
 		t.Errorf("first chunk of %d bytes, last of %d", first, last)
 	}
-	_, err := buffer.WriteBack(1<<30, 0)
+	_, err := buffer.WriteBack(1 << 30)
 	must(t, err)
 	buffer.Drop()
 	pos, _ := buffer.Size()

@@ -32,7 +32,7 @@ func TestSlots_AllInUse(t *testing.T) {
 		t.Errorf("%d bytes fit, want %d; room for %d", pos, least, buffer.Room())
 	}
 	freed := s.Freed()
-	_, err := buffer.WriteBack(math.MaxInt64, 0)
+	_, err := buffer.WriteBack(math.MaxInt64)
 	must(t, err)
 	<-freed
 	if !buffer.Drop() || s.Stats().Taken != 0 {
@@ -139,7 +139,7 @@ func TestSlotsClose_WhileReading(t *testing.T) {
 	if !c.pin() {
 		t.Fatal("no pin")
 	}
-	_, err := buffer.WriteBack(math.MaxInt64, 0)
+	_, err := buffer.WriteBack(math.MaxInt64)
 	must(t, err)
 	must(t, buffer.Close())
 	must(t, s.Close(false))
@@ -245,7 +245,7 @@ func TestSlots_ReclaimedAgain(t *testing.T) {
 	s.Reclaim(identity(1).Topic, identity(1).Partition)
 	next := New(openFile(t, vfs.NewMem(), "segment"), identity(2))
 	fill(t, next, s, 3000, 1000)
-	if _, err := next.WriteBack(3000, 0); err != nil || !next.Drop() {
+	if _, err := next.WriteBack(3000); err != nil || !next.Drop() {
 		t.Fatalf("write back: %v", err)
 	}
 	if got := s.Stats().Taken; got != 0 {

@@ -21,7 +21,7 @@ func TestStartWarming(t *testing.T) {
 		if _, err := buffer.ReadAt(got, 0); err != nil || !bytes.Equal(got, want) {
 			t.Fatalf("what was put has changed: %v", err)
 		}
-		_, err = buffer.WriteBack(math.MaxInt64, 0)
+		_, err = buffer.WriteBack(math.MaxInt64)
 		must(t, err)
 		buffer.Drop()
 		must(t, buffer.Close())

@@ -13,15 +13,14 @@ const pieceBytes = 256 << 10
 // pageBytes is the size of a page in the kernel's cache.
 const pageBytes = 4 << 10
 
-// WriteBack writes to the file what is below position below and not there yet, unless that
-// is fewer than least bytes. Then it releases the chunks that are closed and written
-// completely. With least above 0 the last incomplete page of the current chunk waits for a
-// later call. On return the bytes are in the page cache, not synced.
+// WriteBack writes to the file what is below position below and not there yet. Then it releases
+// the chunks that are closed and written completely. On return the bytes are in the page cache,
+// not synced.
 //
 // written is the number of bytes that it wrote. After an error of the file the bytes stay in
 // memory. If the device is full, or no descriptor is left, a later call goes on; any other
 // error is final: every later call returns it and writes nothing.
-func (b *Buffer) WriteBack(below int64, least int) (written int64, err error) {
+func (b *Buffer) WriteBack(below int64) (written int64, err error) {
 	if b == nil {
 		return 0, nil
 	}
@@ -30,12 +29,8 @@ func (b *Buffer) WriteBack(below int64, least int) (written int64, err error) {
 	if b.failed != nil {
 		return 0, b.failed
 	}
-	if least > 0 && b.Unwritten(below) < int64(least) {
-		b.dropDrained()
-		return 0, nil
-	}
 	for _, c := range *b.chunks.Load() {
-		n, err := b.writeChunk(c, below, least > 0)
+		n, err := b.writeChunk(c, below)
 		written += n
 		if err != nil {
 			if !vfs.IsFull(err) && !vfs.IsOutOfFiles(err) {
@@ -48,15 +43,9 @@ func (b *Buffer) WriteBack(below int64, least int) (written int64, err error) {
 	return written, nil
 }
 
-// writeChunk writes the part of a chunk that is below a position. With wholePages set it
-// leaves out the last incomplete page, unless the chunk is closed.
-func (b *Buffer) writeChunk(c *Chunk, below int64, wholePages bool) (int64, error) {
-	// Loaded first: the end of a closed chunk is final.
-	closed := c.closed.Load()
+// writeChunk writes the part of a chunk that is below a position.
+func (b *Buffer) writeChunk(c *Chunk, below int64) (int64, error) {
 	from, to := c.start+c.written.Load(), min(c.end(), below)
-	if wholePages && !closed {
-		to -= to % pageBytes
-	}
 	if from >= to || !c.pin() {
 		return 0, nil
 	}
@@ -71,16 +60,4 @@ func (b *Buffer) writeChunk(c *Chunk, below int64, wholePages bool) (int64, erro
 		c.written.Store(from - c.start)
 	}
 	return from - first, nil
-}
-
-// Unwritten returns the number of bytes below a position that are only in memory.
-func (b *Buffer) Unwritten(below int64) int64 {
-	if b == nil {
-		return 0
-	}
-	var total int64
-	for _, c := range *b.chunks.Load() {
-		total += max(0, min(c.end(), below)-c.start-c.written.Load())
-	}
-	return total
 }

@@ -38,9 +38,9 @@ func TestWriteBack_Pieces(t *testing.T) {
 	buffer := New(openFile(t, fsys, "segment"), identity(1))
 	all := fill(t, buffer, NewPool(8<<20), 3<<20, 1000)
 
-	n, err := buffer.WriteBack(math.MaxInt64, 1)
+	n, err := buffer.WriteBack(math.MaxInt64)
 	must(t, err)
-	if left := int64(len(all)) - n; left >= pageBytes || (n%pageBytes) != 0 {
+	if n != int64(len(all)) {
 		t.Errorf("%d of %d bytes written", n, len(all))
 	}
 	aligned := 0
@@ -55,8 +55,8 @@ func TestWriteBack_Pieces(t *testing.T) {
 	if aligned < 11 {
 		t.Errorf("%d of %d writes end at a multiple of %d", aligned, len(writes), pieceBytes)
 	}
-	if n, err := buffer.WriteBack(math.MaxInt64, pageBytes); n != 0 || err != nil {
-		t.Errorf("a WriteBack with less than a page due wrote %d bytes: %v", n, err)
+	if n, err := buffer.WriteBack(math.MaxInt64); n != 0 || err != nil {
+		t.Errorf("a WriteBack with nothing due wrote %d bytes: %v", n, err)
 	}
 }
 
@@ -65,7 +65,7 @@ func TestWriteBack_Limit(t *testing.T) {
 	buffer := New(openFile(t, vfs.NewMem(), "segment"), identity(1))
 	all := fill(t, buffer, NewPool(1<<20), 100<<10, 777)
 	for below := int64(0); below < int64(len(all)); below += 9999 {
-		_, err := buffer.WriteBack(below, 0)
+		_, err := buffer.WriteBack(below)
 		must(t, err)
 		if size, _ := buffer.Size(); size != below {
 			t.Fatalf("the file has %d bytes after WriteBack below %d", size, below)
@@ -82,7 +82,7 @@ func TestWriteBack_Failed(t *testing.T) {
 			all := fill(t, buffer, NewPool(4<<20), 1<<20, 1234)
 			fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{
 				Kinds: []faultfs.Kind{faultfs.Write}, N: n, Effect: effect, Err: syscall.EIO}}})
-			_, err := buffer.WriteBack(math.MaxInt64, 0)
+			_, err := buffer.WriteBack(math.MaxInt64)
 			if fired := fsys.Fired(); fired != (err != nil) || fired && !errors.Is(err, syscall.EIO) {
 				t.Fatalf("write %d failed: %t, error %v", n, fired, err)
 			}
@@ -94,7 +94,7 @@ func TestWriteBack_Failed(t *testing.T) {
 				break
 			}
 			count := fsys.Count(faultfs.Write)
-			if _, again := buffer.WriteBack(math.MaxInt64, 0); again != err || fsys.Count(faultfs.Write) != count {
+			if _, again := buffer.WriteBack(math.MaxInt64); again != err || fsys.Count(faultfs.Write) != count {
 				t.Fatalf("a WriteBack after a failed one: %v", again)
 			}
 			if buffer.Drop() {
@@ -113,10 +113,10 @@ func TestWriteBack_FullDevice(t *testing.T) {
 		all := fill(t, buffer, NewPool(4<<20), 1<<20, 1234)
 		fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{
 			Kinds: []faultfs.Kind{faultfs.Write}, N: 1, Effect: effect, Err: syscall.ENOSPC}}})
-		if _, err := buffer.WriteBack(math.MaxInt64, 0); !errors.Is(err, syscall.ENOSPC) || buffer.Drop() {
+		if _, err := buffer.WriteBack(math.MaxInt64); !errors.Is(err, syscall.ENOSPC) || buffer.Drop() {
 			t.Fatalf("without room: %v", err)
 		}
-		_, err := buffer.WriteBack(math.MaxInt64, 0)
+		_, err := buffer.WriteBack(math.MaxInt64)
 		must(t, err)
 		got, err := vfs.ReadFile(mem, "segment", 1<<30)
 		must(t, err)
