@@ -27,7 +27,7 @@ func writtenFile(name string, size int64) (*os.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	zeros := make([]byte, 1<<20)
+	zeros := make([]byte, 64<<10) // as the journal does: flushes are fastest then
 	for pos := int64(0); pos < size && err == nil; pos += int64(len(zeros)) {
 		_, err = f.WriteAt(zeros[:min(int64(len(zeros)), size-pos)], pos)
 	}

@@ -27,3 +27,26 @@ const canPopulate = true
 
 // populate maps the pages of b for writing before they are used.
 func populate(b []byte) error { return unix.Madvise(b, unix.MADV_POPULATE_WRITE) }
+
+// syncFileSystem makes all files of the file system of f durable.
+func syncFileSystem(f *os.File) error { return control(f, unix.Syncfs) }
+
+// warmMemory touches and releases memory; see PrepareRound.
+func warmMemory(bytes int64) error {
+	var info unix.Sysinfo_t
+	if err := unix.Sysinfo(&info); err != nil {
+		return err
+	}
+	if bytes = min(bytes, int64(info.Freeram)*int64(info.Unit)/4); bytes <= 0 {
+		return nil
+	}
+	b, err := unix.Mmap(-1, 0, int(bytes), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANONYMOUS)
+	if err != nil {
+		return err
+	}
+	_ = unix.Madvise(b, unix.MADV_HUGEPAGE) // only faster; not every kernel has them
+	for pos := 0; pos < len(b); pos += os.Getpagesize() {
+		b[pos] = 1
+	}
+	return unix.Munmap(b)
+}

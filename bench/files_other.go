@@ -27,3 +27,9 @@ const canPopulate = false
 
 // populate returns errLinuxOnly.
 func populate([]byte) error { return errLinuxOnly }
+
+// syncFileSystem returns errLinuxOnly.
+func syncFileSystem(*os.File) error { return errLinuxOnly }
+
+// warmMemory does nothing.
+func warmMemory(int64) error { return nil }

@@ -29,7 +29,7 @@ func openBare(_ context.Context, dir string, w *work) (subject, error) {
 		return nil, err
 	}
 	b := &bare{file: f, flush: w.Flush, size: bareBytes, value: w.Size}
-	zeros := make([]byte, 1<<20)
+	zeros := make([]byte, 64<<10) // flushes are fastest after writes of this size
 	for pos := int64(0); pos < b.size && err == nil; pos += int64(len(zeros)) {
 		_, err = f.WriteAt(zeros, pos)
 	}

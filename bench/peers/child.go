@@ -74,6 +74,7 @@ func serve(in io.Reader, out io.Writer) error {
 // child has the log of a peer.
 type child struct {
 	work    work
+	dir     string
 	subject subject
 	value   []byte
 }
@@ -111,7 +112,7 @@ func (c *child) open(ctx context.Context, r *request) (answer, error) {
 	if err != nil {
 		return answer{}, err
 	}
-	c.work, c.value = r.Work, make([]byte, r.Work.Size)
+	c.work, c.dir, c.value = r.Work, r.Dir, make([]byte, r.Work.Size)
 	for i := range c.value {
 		c.value[i] = byte(i * 7)
 	}
@@ -164,6 +165,9 @@ func (c *child) round(ctx context.Context, length time.Duration) (answer, error)
 	}
 	if err := c.subject.trim(ctx); err != nil {
 		return answer{}, fmt.Errorf("remove the last round: %w", err)
+	}
+	if err := bench.PrepareRound(c.dir, c.work.Bytes+c.work.Bytes/2); err != nil {
+		return answer{}, err
 	}
 	writers := make([]writer, c.work.Writers)
 	var running sync.WaitGroup

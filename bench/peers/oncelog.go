@@ -18,7 +18,7 @@ type ours struct {
 	work      *work
 	partition *oncelog.Partition
 	writers   []ownWriter
-	producer  *oncelog.Producer // of transactions
+	producer  *oncelog.Producer // of transactions and buffered appends
 	to        []oncelog.TopicPartition
 }
 
@@ -57,6 +57,9 @@ func openOncelog(ctx context.Context, dir string, w *work) (subject, error) {
 	if w.Kind == transactions && err == nil {
 		o.producer, err = o.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "p"})
 	}
+	if w.Buffered && err == nil {
+		o.producer, err = o.store.NewProducer(ctx, oncelog.ProducerOptions{})
+	}
 	for i := range w.Partitions {
 		o.to = append(o.to, oncelog.TopicPartition{Topic: topicName, Index: int32(i)})
 	}
@@ -67,6 +70,10 @@ func openOncelog(ctx context.Context, dir string, w *work) (subject, error) {
 }
 
 func (o *ours) append(ctx context.Context, writer int, value []byte) (err error) {
+	if o.work.Buffered {
+		_, err = o.producer.SendTo(ctx, o.partition.Name(), oncelog.Message{Value: value})
+		return err
+	}
 	w := &o.writers[writer]
 	w.builder.Reset(w.buffer[:0], batch.BuilderOptions{Producer: w.producer, BaseSequence: w.sequence, LeaderEpoch: batch.None})
 	w.builder.Add(time.Now().UnixMilli(), nil, value)
@@ -78,7 +85,12 @@ func (o *ours) append(ctx context.Context, writer int, value []byte) (err error)
 	return err
 }
 
-func (o *ours) finish(context.Context) error { return nil }
+func (o *ours) finish(ctx context.Context) error {
+	if o.work.Buffered {
+		return o.producer.Flush(ctx)
+	}
+	return nil
+}
 
 func (o *ours) trim(ctx context.Context) error {
 	for i := range max(1, o.work.Partitions) {

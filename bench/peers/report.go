@@ -32,7 +32,7 @@ func (w *work) config(p *peer) bench.Config {
 	switch {
 	case w.Flush:
 		c.Level = "fsync"
-	case p.forgets():
+	case p.forgets() || w.Buffered:
 		c.Level = "memory"
 	}
 	if w.Bytes == sustainedBytes {
@@ -263,7 +263,7 @@ func (f *figures) equalRow(r *bench.Report, row *bench.Row) (equal bench.Row, ok
 		better = -1
 	}
 	among := keeps
-	if len(results) > 0 && results[0].Config.Level == "fsync" { // then all keep everything
+	if len(results) > 0 && results[0].Config.Level != "os" { // then all keep the same
 		among = isPeer
 	}
 	return rowOf(&work{}, results, better, f.of, among)

@@ -25,7 +25,10 @@ type work struct {
 	Size    int  // of a value, in bytes
 	Writers int
 	Bytes   int64 // a round ends after that many, if its time is not over before
-	Timed   bool  // the latency of each append is measured
+	// Buffered allows a log to keep appends in the memory of the process for a moment. Those that
+	// always do are measured as without it; oncelog uses a Producer.
+	Buffered bool
+	Timed    bool // the latency of each append is measured
 
 	Records, Partitions int // of a transaction
 
@@ -47,6 +50,8 @@ var works = []work{
 	{Name: "append/16KiB", What: "no flush, 1 writer, 16 KiB", Kind: appends, Size: 16 << 10, Writers: 1, Bytes: roundBytes, Goal: 1.3},
 	{Name: "append/64KiB", What: "no flush, 1 writer, 64 KiB", Kind: appends, Size: 64 << 10, Writers: 1, Bytes: roundBytes, Goal: 1.3},
 	{Name: "append/16", What: "no flush, 16 writers, 1 KiB", Kind: appends, Size: 1 << 10, Writers: 16, Bytes: roundBytes, Goal: 1.1},
+	{Name: "buffered/100B", What: "buffered, 1 writer, 100 B", Kind: appends, Buffered: true, Size: 100, Writers: 1, Bytes: roundBytes, Goal: 1.1},
+	{Name: "buffered/1KiB", What: "buffered, 1 writer, 1 KiB", Kind: appends, Buffered: true, Size: 1 << 10, Writers: 1, Bytes: roundBytes, Goal: 1.1},
 	{Name: "flush/100B", What: "flush each, 1 writer, 100 B", Kind: appends, Flush: true, Size: 100, Writers: 1, Bytes: roundBytes, Timed: true, Goal: 1.3},
 	{Name: "flush/1", What: "flush each, 1 writer, 1 KiB", Kind: appends, Flush: true, Size: 1 << 10, Writers: 1, Bytes: roundBytes, Timed: true, Goal: 1.3},
 	{Name: "flush/64KiB", What: "flush each, 1 writer, 64 KiB", Kind: appends, Flush: true, Size: 64 << 10, Writers: 1, Bytes: roundBytes, Timed: true, Goal: 1.3},
@@ -84,6 +89,8 @@ func (s *settings) wants(p *peer, w *work) bool {
 	switch {
 	case w.Kind == transactions:
 		return p.transactions
+	case w.Buffered:
+		return p.name == oursName || p.forgets()
 	case (w.Kind == opens || w.Bytes == sustainedBytes) && !p.reopens:
 		return false
 	}

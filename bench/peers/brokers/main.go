@@ -58,8 +58,8 @@ func main() {
 	flag.StringVar(&s.source, "source", "../..", "directory of the module oncelog; KAFKA_VERSION selects the version of Kafka")
 	only := flag.String("only", "", "work to measure, of "+strings.Join(workNames(), ",")+"; or how several of them begin")
 	without := flag.String("without", "", "brokers to leave out, of fsync,kafka,kfake")
-	flag.IntVar(&s.rounds, "rounds", 3, "rounds of each")
-	flag.DurationVar(&s.length, "time", 3*time.Second, "length of a round")
+	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each")
+	flag.DurationVar(&s.length, "time", 2*time.Second, "length of a round")
 	flag.IntVar(&s.partitions, "partitions", 1000, "partitions that a broker has when its start is measured")
 	flag.IntVar(&s.rate, "rate", 1000, "records a second when latencies are measured")
 	flag.Usage = func() {

@@ -24,9 +24,9 @@ func (u unit) format(v float64) string {
 		switch {
 		case d >= 100*time.Second:
 			return d.Round(time.Second).String()
-		case d >= time.Second:
+		case d >= 999_500*time.Microsecond: // rounds to 1 s
 			return fmt.Sprintf("%.3g s", d.Seconds())
-		case d >= time.Millisecond:
+		case d >= 999_500*time.Nanosecond:
 			return fmt.Sprintf("%.3g ms", d.Seconds()*1e3)
 		}
 		return fmt.Sprintf("%.3g µs", d.Seconds()*1e6)
@@ -76,7 +76,7 @@ func (r *row) ratio(first, other *broker) string {
 	if len(ratios) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%.3g×", median(ratios))
+	return count.format(median(ratios)) + "×"
 }
 
 func median(samples []float64) float64 {

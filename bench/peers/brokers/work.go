@@ -5,16 +5,20 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/bench"
 )
 
 // work is something that every broker does.
@@ -80,7 +84,10 @@ func (m *measurement) add(what string, value float64, u unit, less bool) {
 	m.figures = append(m.figures, figure{what, value, u, less})
 }
 
-const partitions = 6 // of the topic of a round
+const (
+	partitions = 6         // of the topic of a round
+	roundBytes = 512 << 20 // a round of producing ends after that many, if its time is not over before
+)
 
 // create creates the topic of the round.
 func (m *measurement) create(ctx context.Context, c *kgo.Client, partitions int) error {
@@ -109,7 +116,7 @@ func (m *measurement) prepare(ctx context.Context, clients int, options func(i i
 			}
 		}
 	}
-	return all, nil
+	return all, bench.PrepareRound(m.dir, 2*min(roundBytes, int64(m.length.Seconds()*roundBytes)))
 }
 
 func closeAll(clients []*kgo.Client) {
@@ -178,12 +185,13 @@ func (m *measurement) throughput(ctx context.Context) error {
 	}
 	value, began, sent := make([]byte, recordBytes), time.Now(), 0
 	var failed atomic.Pointer[error]
-	for ; time.Since(began) < m.length; sent++ {
-		all[0].Produce(ctx, &kgo.Record{Value: value}, func(_ *kgo.Record, err error) {
-			if err != nil {
-				failed.CompareAndSwap(nil, &err)
-			}
-		})
+	produced := func(_ *kgo.Record, err error) {
+		if err != nil {
+			failed.CompareAndSwap(nil, new(err))
+		}
+	}
+	for ; sent < roundBytes/recordBytes && (sent%64 != 0 || time.Since(began) < m.length); sent++ {
+		all[0].Produce(ctx, &kgo.Record{Value: value}, produced)
 	}
 	if err := all[0].Flush(ctx); err != nil {
 		return err
@@ -241,7 +249,7 @@ func (m *measurement) latency(ctx context.Context) error {
 	due := func(i int) time.Time { return began.Add(time.Duration(i) * time.Second / time.Duration(m.rate)) }
 	go func() {
 		for i := range records {
-			time.Sleep(time.Until(due(i)))
+			sleepUntil(due(i))
 			value := binary.LittleEndian.AppendUint64(make([]byte, 0, recordBytes), uint64(i))[:recordBytes]
 			all[0].Produce(ctx, &kgo.Record{Value: value}, func(_ *kgo.Record, err error) {
 				if err != nil {
@@ -268,6 +276,14 @@ func (m *measurement) latency(ctx context.Context) error {
 		m.add(fmt.Sprintf("end to end at %d/s, p%v", m.rate, percent), float64(h.ValueAtPercentile(percent))/1e9, seconds, true)
 	}
 	return nil
+}
+
+// sleepUntil sleeps in the kernel. time.Sleep is up to 1 ms late, more than a record takes.
+func sleepUntil(due time.Time) {
+	runtime.Gosched() // the goroutines that send the last record must not wait for this processor
+	for left := time.Until(due); left > 0; left = time.Until(due) {
+		_ = syscall.Nanosleep(new(syscall.NsecToTimespec(int64(left))), nil) // a signal ends it early
+	}
 }
 
 // starts measures how long the broker takes until it answers, with many partitions.

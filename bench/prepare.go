@@ -1,0 +1,18 @@
+package bench
+
+import (
+	"errors"
+	"os"
+)
+
+// PrepareRound prepares the machine for a round that writes so many bytes in a directory, so that
+// the round does not pay for the one before. It syncs the file system. Then it touches and
+// releases as much memory, at most a quarter of what is free: a virtual machine returns free
+// memory to its host, and the first touch afterwards costs several times as much as a write.
+func PrepareRound(dir string, bytes int64) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(syncFileSystem(f), f.Close(), warmMemory(bytes))
+}
