@@ -1,6 +1,7 @@
 package log
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -154,10 +155,8 @@ func onlyZeros(f vfs.File, pos, size int64) (bool, error) {
 		if _, err := f.ReadAt(b, pos); err != nil {
 			return false, err
 		}
-		for _, c := range b {
-			if c != 0 {
-				return false, nil
-			}
+		if bytes.Count(b, []byte{0}) != len(b) {
+			return false, nil
 		}
 		pos += int64(len(b))
 	}
@@ -185,8 +184,9 @@ func findBatch(f vfs.File, pos, size, next int64) (baseOffset, at int64, err err
 			return -1, -1, err
 		}
 		for i := 0; i+batch.HeaderSize <= len(w); i++ {
-			if w[i+batch.MagicEnd-1] != batch.Magic {
-				continue
+			skip := bytes.IndexByte(w[i+batch.MagicEnd-1:], batch.Magic)
+			if i += skip; skip < 0 || i+batch.HeaderSize > len(w) {
+				break
 			}
 			n, err := batch.Frame(w[i:])
 			head := batch.Batch(w[i:])
