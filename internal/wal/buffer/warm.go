@@ -6,8 +6,12 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// StartWarming writes to every page of the unused slots, on a goroutine of its own, so that
-// later appends do not wait for page faults. Slots that are taken meanwhile are left out. Close
+// writtenSlots is the number of slots that warming writes to: enough for a busy partition. It only
+// reads the others, because the kernel would have to write them to the device.
+const writtenSlots = 8
+
+// StartWarming touches every page of the unused slots, on a goroutine of its own, so that
+// later appends do not wait for memory. Slots that are taken meanwhile are left out. Close
 // ends it. Call it once, before Close.
 func (s *Slots) StartWarming() {
 	s.warmers.Go(func() {
@@ -16,7 +20,7 @@ func (s *Slots) StartWarming() {
 			if sl == nil {
 				return
 			}
-			sl.touch()
+			sl.touch(cold <= writtenSlots) // the last ones are used first
 			s.putWarm(sl)
 		}
 	})
@@ -46,11 +50,17 @@ func (s *Slots) putWarm(sl *slot) {
 	s.room.announce()
 }
 
-// touch writes to every data page. It stops at a page that cannot be written now.
-func (s *slot) touch() {
+// touch reads or writes every data page. It stops at a page where that fails. The result only
+// keeps the compiler from dropping the reads.
+func (s *slot) touch(write bool) (sum byte) {
 	var fault error
 	defer vfs.CatchFault(vfs.ExpectFault(), &fault)
 	for pos := 0; pos < len(s.area); pos += pageBytes {
-		s.area[pos] = 0
+		if write {
+			s.area[pos] = 0
+		} else {
+			sum += s.area[pos]
+		}
 	}
+	return sum
 }
