@@ -8,9 +8,8 @@ import (
 	"math"
 	"sync"
 
-	"github.com/valyala/bytebufferpool"
-
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/bufpool"
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -29,11 +28,11 @@ type accumulator struct {
 	sequence int32
 	clock    recordClock
 	builder  batch.Builder
-	buffer   *bytebufferpool.ByteBuffer // memory of the batch; nil if there is none
-	size     int                        // uncompressed size of the batch; approximate until it is complete
-	most     int                        // maximum size of a batch that the topic certainly accepts, compressed or not
-	bytes    batch.Batch                // the batch, once it is complete
-	open     *sent                      // result of the current batch; nil if there is none
+	buffer   *bufpool.Buffer // memory of the batch; nil if there is none
+	size     int             // uncompressed size of the batch; approximate until it is complete
+	most     int             // maximum size of a batch that the topic certainly accepts, compressed or not
+	bytes    batch.Batch     // the batch, once it is complete
+	open     *sent           // result of the current batch; nil if there is none
 
 	expect Expectation // of the next batch
 
@@ -149,7 +148,7 @@ func (l *accumulator) add(ctx context.Context, m *Message, identity batch.Produc
 		}
 	}
 	if l.open == nil {
-		l.begin(identity)
+		l.begin(identity, batch.HeaderSize+sizeMost(m, size))
 	}
 	l.builder.Add(at, m.Key, m.Value, m.Headers...)
 	l.size += size
@@ -162,12 +161,13 @@ func (l *accumulator) add(ctx context.Context, m *Message, identity batch.Produc
 	return a, nil
 }
 
-// begin starts a new batch.
-func (l *accumulator) begin(identity batch.Producer) {
+// begin starts a new batch, with room for at least size bytes.
+func (l *accumulator) begin(identity batch.Producer, size int) {
 	if l.producer.transactional() && l.identity != identity || l.identity == batch.NoProducer {
 		l.identity, l.sequence = identity, 0
 	}
-	l.open, l.size, l.buffer, l.listed = &sent{accumulator: l}, 0, bytebufferpool.Get(), false
+	l.buffer = bufpool.Get(max(size, min(l.size, 2*l.producer.o.BatchBytes))) // it will be like the last one
+	l.open, l.size, l.listed = &sent{accumulator: l}, 0, false
 	l.most = math.MaxInt
 	if at, err := l.at.writable(); err == nil { // otherwise the append returns the error
 		most := at.Config().BatchMost()
@@ -296,7 +296,7 @@ func (l *accumulator) lose(err error) error {
 
 // close releases the memory of the batch.
 func (l *accumulator) close() {
-	bytebufferpool.Put(l.buffer)
+	bufpool.Put(l.buffer)
 	l.open, l.bytes, l.buffer, l.expect = nil, nil, nil, Expectation(0)
 }
 

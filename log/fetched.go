@@ -6,10 +6,9 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/valyala/bytebufferpool"
-
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/bufpool"
 )
 
 // Fetched is the result of a read: whole batches, as stored. Its contents are valid until
@@ -26,17 +25,14 @@ type Fetched struct {
 	end        int64 // position after the batches in their segment
 	bytes      []byte
 	txns       resultTxns // at read_committed, in segments that existed when the log was loaded
-	buffer     *bytebufferpool.ByteBuffer
+	buffer     *bufpool.Buffer
 
 	// lease is increased each time this memory is taken from the pool or returned to it, so it
 	// is odd while it is in use.
 	lease atomic.Uint64
 }
 
-var (
-	fetchedPool sync.Pool
-	readBuffers bytebufferpool.Pool
-)
+var fetchedPool sync.Pool
 
 func newFetched() *Fetched {
 	f, ok := fetchedPool.Get().(*Fetched)
@@ -49,14 +45,11 @@ func newFetched() *Fetched {
 
 // grow returns a buffer of n bytes with undefined content.
 func (f *Fetched) grow(n int) []byte {
-	if f.buffer == nil {
-		f.buffer = readBuffers.Get()
+	if f.buffer == nil || cap(f.buffer.B) < n {
+		bufpool.Put(f.buffer)
+		f.buffer = bufpool.Get(n)
 	}
-	if cap(f.buffer.B) < n {
-		f.buffer.B = make([]byte, n)
-	}
-	f.buffer.B = f.buffer.B[:n]
-	return f.buffer.B
+	return f.buffer.B[:n]
 }
 
 // Bytes returns the batches, one after the other.
@@ -114,9 +107,7 @@ func (f *Fetched) CloseLease(lease uint64) {
 	if lease%2 == 0 || !f.lease.CompareAndSwap(lease, lease+1) {
 		return
 	}
-	if f.buffer != nil {
-		readBuffers.Put(f.buffer)
-	}
+	bufpool.Put(f.buffer)
 	f.Frontiers, f.Aborted = Frontiers{}, f.Aborted[:0]
 	f.from, f.next, f.end, f.bytes, f.buffer = 0, 0, 0, nil, nil
 	fetchedPool.Put(f)
