@@ -90,7 +90,7 @@ func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 		l.buffered = true
 		l.o.Workers.buffered(l)
 	case pressed:
-		l.o.Workers.pressed()
+		l.o.Workers.unbuffered()
 	}
 	return at, err
 }

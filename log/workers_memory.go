@@ -12,6 +12,7 @@ type memoryWork struct {
 	writes   []*Log // logs with a piece to write back
 	holders  map[*Log]struct{}
 	pressure bool          // release as much memory as possible
+	patience int           // calls of unbuffered before the next one asks for memory
 	ready    chan struct{} // there is something to do
 	waiting  atomic.Int32  // appends that wait for memory
 }
@@ -48,6 +49,26 @@ func (w *Workers) pressed() {
 	w.memory.pressure = true
 	w.mu.Unlock()
 	signal(w.memory.ready)
+}
+
+// unbufferedPerHolder is how many appends at DurabilityOS may go to their segment, for each log that
+// has memory, before all of these must release it. That costs each a write, so doing it for every
+// such append would make more busy logs than slots slower than no slots at all.
+const unbufferedPerHolder = 16
+
+// unbuffered records that an append found no memory, and went to its segment.
+func (w *Workers) unbuffered() {
+	w.mu.Lock()
+	due := w.memory.patience == 0
+	if due {
+		w.memory.patience = unbufferedPerHolder * len(w.memory.holders)
+	} else {
+		w.memory.patience--
+	}
+	w.mu.Unlock()
+	if due {
+		w.pressed()
+	}
 }
 
 // releasable asks for memory again if appends wait for it, since a log may be able to
