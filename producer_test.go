@@ -404,3 +404,32 @@ func TestNewProducer_ReportsAbort(t *testing.T) {
 		t.Errorf("shown are %q", got)
 	}
 }
+
+// TestProducer_RulesOfTopic: the batches of a producer are not parsed again, unless the topic has a
+// rule that they may break.
+func TestProducer_RulesOfTopic(t *testing.T) {
+	s := newStore(t, 1, oncelog.Options{})
+	for name, c := range map[string]struct {
+		config  oncelog.TopicConfig
+		message oncelog.Message
+		codec   batch.Codec
+		want    error
+	}{
+		"key":          {config: oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}, want: batch.ErrInvalidRecord},
+		"past":         {config: oncelog.TopicConfig{TimestampBeforeMax: time.Hour}, message: oncelog.Message{Timestamp: time.Now().Add(-2 * time.Hour)}, want: batch.ErrInvalidTimestamp},
+		"future":       {config: oncelog.TopicConfig{TimestampAfterMax: time.Hour}, message: oncelog.Message{Timestamp: time.Now().Add(2 * time.Hour)}, want: batch.ErrInvalidTimestamp},
+		"size":         {config: oncelog.TopicConfig{BatchBytesMax: 1000}, message: oncelog.Message{Value: make([]byte, 1000)}, want: batch.ErrTooLarge},
+		"decompressed": {message: oncelog.Message{Value: make([]byte, batch.DefaultDecompressedMax)}, codec: batch.CodecZstd, want: batch.ErrDecompressedTooLarge},
+	} {
+		if err := s.CreateTopic(t.Context(), name, c.config); err != nil {
+			t.Fatal(err)
+		}
+		p := newProducer(t, s, oncelog.ProducerOptions{Compression: c.codec})
+		if _, err := p.Send(t.Context(), name, c.message); err != nil {
+			t.Fatal(err)
+		}
+		if err := p.Flush(t.Context()); !errors.Is(err, c.want) {
+			t.Errorf("%s: %v, want %v", name, err, c.want)
+		}
+	}
+}
