@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 )
 
 // childEnv is the environment variable that selects the work of a child.
@@ -54,7 +55,7 @@ func drawOptions(random *rand.Rand) childOptions {
 		o.Direct = true
 		return o
 	}
-	o.MemoryBytes, o.JournalBytes, o.TailBytes = pick(2<<20, 0), pick(64<<10, 256<<10, 1<<20, 0), pick(256<<10, 1<<20, 0)
+	o.MemoryBytes, o.JournalBytes, o.TailBytes = pick(littleMemory, 0), pick(64<<10, 256<<10, 1<<20, 0), pick(256<<10, 1<<20, 0)
 	return o
 }
 
@@ -219,6 +220,9 @@ func (c *child) work(ctx context.Context) error {
 			do(fmt.Sprintf("deleting in %v", p.TopicPartition), func() error { return c.deleteAll(ctx, i) })
 		}
 	}
+	if o := &c.Options; o.MemoryBytes == littleMemory && (o.JournalBytes == 0 || o.JournalBytes >= 1<<20) {
+		do("ballast", func() error { return c.useUpMemory(ctx) })
+	}
 	if c.CloseAfter == 0 {
 		return <-failed
 	}
@@ -240,6 +244,31 @@ func (c *child) work(ctx context.Context) error {
 	}
 	fmt.Println(saysClosed)
 	select {} // until it is killed
+}
+
+// littleMemory is the smallest write buffer that a store accepts.
+const littleMemory = 2 << 20
+
+// useUpMemory repeatedly appends to a topic of its own, whose partitions together need more than
+// littleMemory: each takes a chunk of 256 KiB, and keeps it until an append waits. So appends wait
+// for memory however slow the device is. It returns only on error.
+func (c *child) useUpMemory(ctx context.Context) error {
+	const topic, partitions = "ballast", littleMemory / (256 << 10)
+	err := c.store.CreateTopic(ctx, topic, oncelog.TopicConfig{Partitions: partitions})
+	if err != nil && !errors.Is(err, oncelog.ErrTopicExists) {
+		return err
+	}
+	var builder batch.Builder
+	builder.Reset(nil, batch.Plain)
+	builder.Add(firstTimestamp, nil, make([]byte, 64<<10))
+	b, err := builder.Finish()
+	for n := int32(0); err == nil; n++ {
+		_, err = c.store.Append(ctx, oncelog.TopicPartition{Topic: topic, Index: n % partitions}, b, oncelog.AppendOptions{NoWait: true})
+		if n%partitions == partitions-1 {
+			time.Sleep(10 * time.Millisecond)
+		}
+	}
+	return err
 }
 
 // deleteAll repeatedly deletes records of one partition, by offset and by size.
