@@ -8,7 +8,8 @@ import (
 // PrepareRound prepares the machine for a round that writes so many bytes in a directory, so that
 // the round does not pay for the one before. It syncs the file system. Then it touches and
 // releases as much memory, at most a quarter of what is free: a virtual machine returns free
-// memory to its host, and the first touch afterwards costs several times as much as a write.
+// memory to its host, and the first touch afterwards costs several times as much as a write. Ask
+// for no more than the round needs: the device may stall while the host takes the rest back.
 func PrepareRound(dir string, bytes int64) error {
 	f, err := os.Open(dir)
 	if err != nil {

@@ -12,12 +12,12 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"golang.org/x/sys/unix"
 )
 
 // broker is one of the programs that are compared.
@@ -120,19 +120,18 @@ func (b *broker) end(by syscall.Signal) error {
 
 // usage returns the processor time that the broker has used, and its memory.
 func (b *broker) usage() (processor time.Duration, memory int64, err error) {
-	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", b.process.Process.Pid))
+	pid := b.process.Process.Pid
+	var used unix.Timespec
+	if err := unix.ClockGettime(int32(^pid<<3|2), &used); err != nil { // the clock of clock_getcpuclockid(3)
+		return 0, 0, err
+	}
+	statm, err := os.ReadFile(fmt.Sprintf("/proc/%d/statm", pid))
 	if err != nil {
 		return 0, 0, err
 	}
-	const userTime, pages, ticks = 11, 21, 100 // fields after the name of the program; ticks a second
-	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
-	var n [3]int64
-	for i, field := range []int{userTime, userTime + 1, pages} {
-		if n[i], err = strconv.ParseInt(fields[field], 10, 64); err != nil {
-			return 0, 0, err
-		}
-	}
-	return time.Duration(n[0]+n[1]) * time.Second / ticks, n[2] * int64(os.Getpagesize()), nil
+	var mapped, resident int64 // pages
+	_, err = fmt.Sscan(string(statm), &mapped, &resident)
+	return time.Duration(used.Nano()), resident * int64(os.Getpagesize()), err
 }
 
 func contains(list []string, name string) bool { return slices.Contains(list, name) }

@@ -27,7 +27,7 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const figures = 12
+	const figures = 14
 	if len(got.rows) != figures {
 		t.Errorf("%d figures, want %d", len(got.rows), figures)
 	}

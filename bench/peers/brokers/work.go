@@ -116,7 +116,7 @@ func (m *measurement) prepare(ctx context.Context, clients int, options func(i i
 			}
 		}
 	}
-	return all, bench.PrepareRound(m.dir, 2*min(roundBytes, int64(m.length.Seconds()*roundBytes)))
+	return all, bench.PrepareRound(m.dir, 0)
 }
 
 func closeAll(clients []*kgo.Client) {
@@ -155,6 +155,10 @@ func (m *measurement) transactions(ctx context.Context, clients int) error {
 	if err := each(transact); err != nil { // the first one gets a producer id
 		return err
 	}
+	usedBefore, _, err := m.broker.usage()
+	if err != nil {
+		return err
+	}
 	var done atomic.Int64
 	began := time.Now()
 	err = each(func(c *kgo.Client) error {
@@ -167,6 +171,11 @@ func (m *measurement) transactions(ctx context.Context, clients int) error {
 		return nil
 	})
 	m.add(fmt.Sprintf("transactions/s, clients: %d", clients), float64(done.Load())/time.Since(began).Seconds(), count, false)
+	if err != nil {
+		return err
+	}
+	used, _, err := m.broker.usage()
+	m.add(fmt.Sprintf("processor time for one, clients: %d", clients), (used-usedBefore).Seconds()/float64(done.Load()), seconds, true)
 	return err
 }
 
@@ -177,6 +186,9 @@ func (m *measurement) throughput(ctx context.Context) error {
 	all, err := m.prepare(ctx, 1, func(int) []kgo.Opt { return []kgo.Opt{kgo.MaxBufferedRecords(50_000)} })
 	defer closeAll(all)
 	if err != nil {
+		return err
+	}
+	if err := bench.PrepareRound(m.dir, min(roundBytes, int64(m.length.Seconds()*roundBytes))*5/4); err != nil {
 		return err
 	}
 	usedBefore, _, err := m.broker.usage()
