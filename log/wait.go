@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/wal"
@@ -18,6 +19,9 @@ type waiter struct {
 	on       WaitsFor
 	seen     time.Duration // when Stalled first saw it, 0: not yet; guarded by waitMu
 	ready    chan struct{}
+
+	changed chan<- int // of a Watch, in place of ready: it gets id, and the waiter is removed
+	id      int
 
 	flush   func()     // makes one flush of the log with flushMu held, and sends its error to flushed
 	flushed chan error // nil until the first flush
@@ -96,18 +100,20 @@ func (l *Log) add(w *waiter) {
 	l.waitMu.Unlock()
 }
 
-func (l *Log) remove(w *waiter) {
+// remove removes a waiter, and reports whether it was registered.
+func (l *Log) remove(w *waiter) bool {
 	l.waitMu.Lock()
+	defer l.waitMu.Unlock()
 	for i, other := range l.waiting {
 		if other == w {
 			last := len(l.waiting) - 1
 			l.waiting[i], l.waiting[last] = l.waiting[last], nil
 			l.waiting = l.waiting[:last]
 			l.waitingCount.Add(-1)
-			break
+			return true
 		}
 	}
-	l.waitMu.Unlock()
+	return false
 }
 
 // deregister removes the waiter. An unused token may have been the request to make the next
@@ -129,22 +135,26 @@ func (l *Log) wake() {
 	if l.waitingCount.Load() == 0 {
 		return
 	}
-	f := l.Frontiers()
-	l.waitMu.Lock()
-	for _, w := range l.waiting {
-		if f.Of(w.frontier) >= w.offset {
-			w.notify()
-		}
-	}
-	l.waitMu.Unlock()
+	l.wakeReached(false)
 }
 
 // wakeAll makes every waiter check again: the log is closed or has failed.
-func (l *Log) wakeAll() {
+func (l *Log) wakeAll() { l.wakeReached(true) }
+
+// wakeReached notifies the waiters whose offset is reached, or all. It removes those of watches.
+func (l *Log) wakeReached(all bool) {
+	f := l.Frontiers()
 	l.waitMu.Lock()
-	for _, w := range l.waiting {
-		w.notify()
-	}
+	l.waiting = slices.DeleteFunc(l.waiting, func(w *waiter) bool {
+		if !all && f.Of(w.frontier) < w.offset {
+			return false
+		}
+		if w.notify(); w.changed == nil {
+			return false
+		}
+		l.waitingCount.Add(-1)
+		return true
+	})
 	l.waitMu.Unlock()
 }
 
@@ -166,6 +176,13 @@ func (l *Log) lead() {
 }
 
 func (w *waiter) notify() {
+	if w.changed != nil {
+		select {
+		case w.changed <- w.id:
+		default:
+		}
+		return
+	}
 	select {
 	case w.ready <- struct{}{}:
 	default:

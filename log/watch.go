@@ -1,0 +1,33 @@
+package log
+
+import "sync/atomic"
+
+// Watch reports the next change of a frontier by sending a number to a channel. A reader of many
+// logs gives each log its own number, and reads only the logs whose numbers arrive. The zero
+// value is ready to use. A Watch can be started again after its number was received, and
+// allocates nothing in steady state.
+type Watch struct {
+	log    atomic.Pointer[Log]
+	waiter waiter
+}
+
+// Start sends id to changed once: when a frontier of l differs from seen, or when l is closed,
+// fails or is truncated. That can happen before Start returns. The channel must have capacity
+// for all watches that use it, because a number that does not fit is lost.
+func (w *Watch) Start(l *Log, f Frontier, seen int64, changed chan<- int, id int) {
+	w.Stop()
+	w.waiter = waiter{frontier: f, offset: seen + 1, changed: changed, id: id}
+	w.log.Store(l)
+	l.add(&w.waiter)
+	// Read the frontier again after registering, as in Wait.
+	if (l.Frontiers().Of(f) != seen || l.closed.Load()) && l.remove(&w.waiter) {
+		w.waiter.notify()
+	}
+}
+
+// Stop ends the watch. Its number is not sent after Stop returns.
+func (w *Watch) Stop() {
+	if l := w.log.Swap(nil); l != nil {
+		l.remove(&w.waiter)
+	}
+}
