@@ -240,11 +240,15 @@ func (s *Store) subscribe(tp TopicPartition, i Isolation, seen int64, ready chan
 		}
 		return nil
 	}
-	frontier := log.FrontierHighWatermark
+	return l.Subscribe(frontierOf(i), seen+1, ready)
+}
+
+// frontierOf returns the frontier up to which an isolation level shows records.
+func frontierOf(i Isolation) log.Frontier {
 	if i == ReadCommitted {
-		frontier = log.FrontierLastStable
+		return log.FrontierLastStable
 	}
-	return l.Subscribe(frontier, seen+1, ready)
+	return log.FrontierHighWatermark
 }
 
 func cancelAll(waits []awaited) {

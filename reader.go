@@ -103,9 +103,11 @@ type Reader struct {
 	byName  map[TopicPartition]*source // the same
 	results []FetchResult
 	asked   []FetchRequest
-	first   int // index in sources of the first request
-	next    int // the same for the next fetch
-	current int // index in results of the current one
+	reading []*source // the source of each request and result
+	due     []*source // the sources that a waiting fetch reads
+	watches watches   // of the other sources
+	next    int       // index in sources at which the next fetch begins
+	current int       // index in results of the current one
 	record  Record
 	closed  bool
 
@@ -117,6 +119,10 @@ type source struct {
 	TopicPartition
 	view  consumerview.View
 	start Start // where the reader began; Latest and AtTime are replaced by the offset
+
+	index   int  // in Reader.sources
+	due     bool // it is in Reader.due
+	watched bool // its watch was started, and its index has not been received since
 }
 
 // NewReader creates a reader. Close it.
@@ -142,7 +148,7 @@ func (s *Store) NewReader(o ReaderOptions) (*Reader, error) {
 		if r.find(tp) != nil {
 			return nil, fmt.Errorf("%w: %s is given twice: its records would be, too", ErrInvalidOptions, tp)
 		}
-		s := &source{TopicPartition: tp, view: consumerview.View{Isolation: o.Isolation}}
+		s := &source{TopicPartition: tp, index: len(r.sources), view: consumerview.View{Isolation: o.Isolation}}
 		r.sources, r.byName[tp] = append(r.sources, s), s
 		if err := r.SeekTo(tp, o.Start); err != nil {
 			return nil, err
@@ -221,6 +227,7 @@ func (r *Reader) Close() {
 	if r.options.Group != "" && !r.closed {
 		r.join(-1)
 	}
+	r.watches.close()
 	r.closeView()
 	r.closed = true
 }
@@ -273,6 +280,7 @@ func (r *Reader) SeekTo(tp TopicPartition, to Start) error {
 	}
 	r.drop()
 	s.view.Position = offset
+	r.markDue(s)
 	return nil
 }
 
@@ -307,7 +315,7 @@ func boundOf(f log.Frontiers, i Isolation) int64 {
 }
 
 // Next waits for the next record. The record is valid until the next call that moves the
-// reader.
+// reader. Next, Poll and Follow read only the partitions that have changed.
 //
 // If the store is open read-only, Next, Poll and Follow open the directory again while they
 // wait, at most every 200 ms, to see what another process has appended. Then the other methods
@@ -317,7 +325,7 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 		if found, err := r.deliver(); found || err != nil {
 			return &r.record, err
 		}
-		if _, err := r.fetch(ctx, math.MaxInt64); err != nil {
+		if _, err := r.fetch(ctx, true); err != nil {
 			return nil, err
 		}
 	}
@@ -326,14 +334,14 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 // Records iterates over the records that exist now: up to the end of each partition at the time
 // when it is reached. An error ends the iteration.
 func (r *Reader) Records(ctx context.Context) iter.Seq2[*Record, error] {
-	return r.iterate(ctx, 0)
+	return r.iterate(ctx, false)
 }
 
 // Follow iterates over the existing and all future records until ctx ends, which is not an
 // error. Any other error also ends the iteration.
 func (r *Reader) Follow(ctx context.Context) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
-		for record, err := range r.iterate(ctx, math.MaxInt64) {
+		for record, err := range r.iterate(ctx, true) {
 			if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 				return
 			}
@@ -344,7 +352,7 @@ func (r *Reader) Follow(ctx context.Context) iter.Seq2[*Record, error] {
 	}
 }
 
-func (r *Reader) iterate(ctx context.Context, wait time.Duration) iter.Seq2[*Record, error] {
+func (r *Reader) iterate(ctx context.Context, wait bool) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
 		for {
 			found, err := false, ctx.Err() // check ctx even if much was fetched already
@@ -368,25 +376,25 @@ func (r *Reader) iterate(ctx context.Context, wait time.Duration) iter.Seq2[*Rec
 	}
 }
 
-// fetch reads on in all partitions, and reports whether there are any records. Everything that
+// fetch reads on in the partitions, and reports whether there are any records. Everything that
 // was fetched before must have been returned.
-func (r *Reader) fetch(ctx context.Context, wait time.Duration) (bool, error) {
+func (r *Reader) fetch(ctx context.Context, wait bool) (bool, error) {
 	if r.closed {
 		return false, fmt.Errorf("read: the reader: %w", ErrClosed)
 	}
 	r.drop()
-	r.asked, r.first = r.asked[:0], r.next
-	for i := range r.sources {
-		s := r.source(i)
-		r.asked = append(r.asked, FetchRequest{TopicPartition: s.TopicPartition, Offset: s.view.Position})
-	}
 	var results []FetchResult
 	var err error
-	o := FetchOptions{Isolation: r.options.Isolation, BytesMax: r.options.BytesMax, WaitMax: wait, Results: r.results}
-	if r.store.options.ReadOnly && wait > 0 {
-		results, err = r.await(ctx, o)
-	} else {
+	o := FetchOptions{Isolation: r.options.Isolation, BytesMax: r.options.BytesMax, Results: r.results}
+	switch {
+	case !wait: // an append can return before it has ended the watches, so all sources are read
+		r.askAll()
 		results, err = r.view().Fetch(ctx, r.asked, o)
+	case r.store.options.ReadOnly:
+		r.askAll()
+		results, err = r.await(ctx, o)
+	default:
+		results, err = r.fetchChanged(ctx, o)
 	}
 	if err != nil {
 		return false, err
@@ -396,11 +404,11 @@ func (r *Reader) fetch(ctx context.Context, wait time.Duration) (bool, error) {
 		f := &results[i]
 		if f.Err != nil { // the results of the others are read again
 			closeAll(results)
-			err := r.reset(r.source(i), f.Err)
+			err := r.reset(r.reading[i], f.Err)
 			return err == nil, err
 		}
 		if len(f.Bytes()) > 0 { // start with the partitions after this one next time, because there may have been no room for them
-			any, r.next = true, (r.first+i+1)%len(r.sources)
+			any, r.next = true, (r.reading[i].index+1)%len(r.sources)
 		}
 	}
 	r.results, r.current = results, 0
@@ -408,20 +416,17 @@ func (r *Reader) fetch(ctx context.Context, wait time.Duration) (bool, error) {
 	return any, nil
 }
 
-// source returns the source of result i.
-func (r *Reader) source(i int) *source { return r.sources[(r.first+i)%len(r.sources)] }
-
 // begin starts with the current result.
 func (r *Reader) begin() {
 	if r.current < len(r.results) {
-		r.source(r.current).view.Reset(r.results[r.current].Fetched)
+		r.reading[r.current].view.Reset(r.results[r.current].Fetched)
 	}
 }
 
 // deliver moves to the next fetched record, and returns false if there is none.
 func (r *Reader) deliver() (bool, error) {
 	for r.current < len(r.results) {
-		s := r.source(r.current)
+		s := r.reading[r.current]
 		if s.view.Next() {
 			d := s.view.Record()
 			r.record = Record{s.TopicPartition, d.Offset, d.Timestamp, d.Key, d.Value, d.Headers}

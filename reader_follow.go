@@ -46,7 +46,6 @@ func (r *Reader) await(ctx context.Context, o FetchOptions) ([]FetchResult, erro
 }
 
 func (r *Reader) awaitAppends(ctx context.Context, o FetchOptions) ([]FetchResult, error) {
-	o.WaitMax = 0
 	for removed := 0; ; {
 		results, err := r.view().Fetch(ctx, r.asked, o)
 		if err != nil {
@@ -55,7 +54,7 @@ func (r *Reader) awaitAppends(ctx context.Context, o FetchOptions) ([]FetchResul
 		switch {
 		case removed < follow.Tries && slices.ContainsFunc(results, isRemoved):
 			removed++
-		case slices.ContainsFunc(results, func(f FetchResult) bool { return f.Err != nil || len(f.Bytes()) > 0 }):
+		case slices.ContainsFunc(results, endsWait):
 			return results, nil
 		default:
 			err = r.files().Await(ctx, r.followed.seen, r.followed.took)

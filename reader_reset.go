@@ -47,5 +47,6 @@ func (r *Reader) reset(s *source, err error) error {
 	}
 	r.store.catalog.Report(catalog.Event{Kind: catalog.EventOffsetReset, Partition: s.TopicPartition, From: s.view.Position, To: offset, Err: err})
 	s.view.Position = offset
+	r.markDue(s)
 	return nil
 }
