@@ -1,9 +1,9 @@
 package txn
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"regexp"
 	"slices"
 	"time"
@@ -60,14 +60,27 @@ func (c *Coordinator) Describe(ctx context.Context, id string) (Description, err
 }
 
 func (c *Coordinator) described(id string) (Description, error) {
+	d, found := c.describeMatch(id, &Filter{}, 0)
+	if !found {
+		return d, fmt.Errorf("%w: %q", ErrUnknownID, id)
+	}
+	return d, nil
+}
+
+// describeMatch describes an id, and returns false if it is unknown or does not match.
+func (c *Coordinator) describeMatch(id string, f *Filter, now int64) (Description, bool) {
 	s := c.shard(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.entries[id]
-	if e == nil || e.pending == Dead || e.t.Producer.Epoch < 0 {
-		return Description{}, fmt.Errorf("%w: %q", ErrUnknownID, id)
+	if one := s.summaries[id]; one != nil {
+		expanded := one.entry(id)
+		e = &expanded
 	}
-	return e.describe(), nil
+	if e == nil || !f.fits(e, now) {
+		return Description{}, false
+	}
+	return e.describe(), true
 }
 
 // Filter selects ids for List. An id must match all fields that are set.
@@ -98,20 +111,43 @@ func (f *Filter) fits(e *entry, now int64) bool {
 // List describes the matching ids in order. It omits ids that are not available; see
 // Missing.
 func (c *Coordinator) List(f Filter) []Description {
+	all, most := c.matching(f)
+	return slices.AppendSeq(slices.Grow([]Description(nil), most), all)
+}
+
+// All iterates over what List returns, without the memory for all descriptions. It describes
+// each id when the iteration reaches it, and omits ids that no longer match then.
+func (c *Coordinator) All(f Filter) iter.Seq[Description] {
+	all, _ := c.matching(f)
+	return all
+}
+
+// matching returns an iterator over the ids that match now, and their number.
+func (c *Coordinator) matching(f Filter) (iter.Seq[Description], int) {
 	if f.Pattern != nil { // the longest match is the whole id if that matches
 		longest := *f.Pattern
 		longest.Longest()
 		f.Pattern = &longest
 	}
-	var list []Description
+	var ids []string
+	if len(f.States)+len(f.ProducerIDs) == 0 && f.Pattern == nil { // growing the list would need twice its memory
+		ids = make([]string, 0, c.Metrics().IDs)
+	}
 	now := c.now()
 	c.each(func(e *entry) {
 		if f.fits(e, now) {
-			list = append(list, e.describe())
+			ids = append(ids, e.id)
 		}
 	})
-	slices.SortFunc(list, func(a, b Description) int { return cmp.Compare(a.TransactionalID, b.TransactionalID) })
-	return list
+	slices.Sort(ids)
+	f.Pattern = nil // an id does not change
+	return func(yield func(Description) bool) {
+		for _, id := range ids {
+			if d, found := c.describeMatch(id, &f, now); found && !yield(d) {
+				return
+			}
+		}
+	}, len(ids)
 }
 
 // Abort aborts the ongoing transaction of an id and fences its producer. It returns when

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
@@ -34,8 +35,8 @@ func (c *Coordinator) load(ctx context.Context, n int) error {
 
 // noteVersion stores the version of the newest record. New records are written in that
 // version, because the programs that use the log can read it.
-func (c *Coordinator) noteVersion(found table) {
-	for _, r := range found {
+func (c *Coordinator) noteVersion(found *table) {
+	for _, r := range found.records {
 		version := min(max(r.UpdatedMs, 0), math.MaxInt64/2-1)*2 + 2
 		if !r.V0 {
 			version++
@@ -57,18 +58,21 @@ type record struct {
 	at int64
 }
 
-// table has the newest record of each transactional id.
-type table map[string]record
+// table has the newest record of each transactional id, or its summary.
+type table struct {
+	records   map[string]record
+	summaries [shardCount]map[string]*summary // by shard
+}
 
 // replay returns the newest record of each id in a partition.
-func (c *Coordinator) replay(ctx context.Context, n int, l *log.Log) (table, error) {
-	found := table{}
+func (c *Coordinator) replay(ctx context.Context, n int, l *log.Log) (*table, error) {
+	found := &table{records: map[string]record{}}
 	var reader statetopic.Reader
 	err := reader.ReadAll(ctx, l, l.Frontiers().LogStart, func(b batch.Batch, r *batch.Record) error {
 		if b.IsControl() {
 			return nil
 		}
-		err := found.apply(r)
+		err := c.applyRecord(found, r)
 		if errors.Is(err, errVersion) {
 			c.states[n].foreign.Store(true)
 			c.o.Events(Event{Kind: EventSkipped, Partition: c.states[n].Partition, Err: fmt.Errorf("offset %d: %w", r.Offset, err)})
@@ -82,52 +86,68 @@ func (c *Coordinator) replay(ctx context.Context, n int, l *log.Log) (table, err
 	return found, err
 }
 
-// apply replaces the record of an id by a newer one, or deletes it.
-func (t table) apply(r *batch.Record) error {
+// applyRecord replaces the record of an id in a table by a newer one, or deletes it.
+func (c *Coordinator) applyRecord(t *table, r *batch.Record) error {
 	id, err := ReadKey(r.Key)
 	if err != nil {
 		return err
 	}
+	i := c.shardIndex(id)
 	if r.Value == nil {
-		delete(t, id)
+		delete(t.records, id)
+		delete(t.summaries[i], id)
 		return nil
 	}
 	x, err := ReadValue(r.Value)
-	if err == nil {
-		t[id] = record{x, r.Offset}
+	if err != nil {
+		return err
 	}
-	return err
+	if !c.summarizes(&x) {
+		t.records[id] = record{x, r.Offset}
+		delete(t.summaries[i], id)
+		return nil
+	}
+	if t.summaries[i] == nil {
+		t.summaries[i] = map[string]*summary{}
+	}
+	t.summaries[i][id] = summaryOf(&x)
+	delete(t.records, id)
+	return nil
 }
 
 // forgetMissing removes the ids of a partition that are not in its log any more.
-func (c *Coordinator) forgetMissing(n int, found table) {
+func (c *Coordinator) forgetMissing(n int, found *table) {
 	for i := range c.shards {
+		missing := func(id string) bool {
+			_, there := found.records[id]
+			return !there && found.summaries[i][id] == nil && c.statePartitionOf(id) == n
+		}
 		s := &c.shards[i]
 		s.mu.Lock()
 		for id, e := range s.entries {
-			if _, there := found[id]; there || c.statePartitionOf(id) != n {
-				continue
+			if missing(id) {
+				s.forget(e)
 			}
-			if e.t.State.prepared() {
-				e.t.State = Dead // wakes the goroutines that wait for its completion
-				e.settle()
-			}
-			delete(s.entries, id)
 		}
+		maps.DeleteFunc(s.summaries, func(id string, _ *summary) bool { return missing(id) })
 		s.mu.Unlock()
 	}
 }
 
 // install replaces the state of the ids by the records that were read. Changes in
 // progress fail afterwards, because they were written to the old log.
-func (c *Coordinator) install(found table) {
-	for id, r := range found {
+func (c *Coordinator) install(found *table) {
+	for i := range c.shards {
+		c.shards[i].installSummaries(found.summaries[i])
+	}
+	for id, r := range found.records {
 		s := c.shard(id)
 		s.mu.Lock()
 		e := s.entries[id]
 		if e == nil {
 			e = &entry{id: id, pending: pendingNone}
 			s.entries[id] = e
+			delete(s.summaries, id)
 		}
 		e.memory = nil // another goroutine may still use the list
 		r.due = c.dueOf(&r.Transaction)

@@ -24,6 +24,17 @@ const shardCount = 64
 type shard struct {
 	mu      sync.Mutex
 	entries map[string]*entry
+	// summaries has the ids that have no entry; see Coordinator.summarizes.
+	summaries map[string]*summary
+}
+
+// forget removes an entry. The caller must hold the lock.
+func (s *shard) forget(e *entry) {
+	if e.t.State.prepared() {
+		e.t.State = Dead // wakes the goroutines that wait for its completion
+		e.settle()
+	}
+	delete(s.entries, e.id)
 }
 
 // entry is the state of one transactional id. The lock of the shard guards it.
@@ -97,17 +108,25 @@ func (e *entry) settle() {
 	}
 }
 
-func (c *Coordinator) shard(id string) *shard {
-	return &c.shards[maphash.String(c.seed, id)%shardCount]
-}
+func (c *Coordinator) shard(id string) *shard { return &c.shards[c.shardIndex(id)] }
 
-// each calls do for every id, with its shard locked.
+func (c *Coordinator) shardIndex(id string) uint64 { return maphash.String(c.seed, id) % shardCount }
+
+// each calls do for every id, with its shard locked. The entry for a summary is valid only
+// during the call.
 func (c *Coordinator) each(do func(*entry)) {
 	for i := range c.shards {
 		s := &c.shards[i]
 		s.mu.Lock()
 		for _, e := range s.entries {
 			do(e)
+		}
+		if len(s.summaries) > 0 {
+			var e entry
+			for id, one := range s.summaries {
+				e = one.entry(id)
+				do(&e)
+			}
 		}
 		s.mu.Unlock()
 	}

@@ -48,7 +48,7 @@ func (i *inspection) list(f txn.Filter, longer time.Duration) error {
 	if i.noTransactions(); i.view.absent != nil {
 		i.unread = append(i.unread, i.view.absent)
 	}
-	for _, d := range i.view.store.Transactions().List(f) {
+	for d := range i.view.store.Transactions().All(f) {
 		if longer > 0 && (!isOpen(d.State) || i.view.time().Sub(d.Start) <= longer) {
 			continue
 		}
