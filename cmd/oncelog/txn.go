@@ -4,6 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"runtime/debug"
 	"slices"
 	"strings"
 
@@ -47,10 +49,17 @@ func (i *inspection) flags(cmd *cobra.Command, ages bool) {
 	}
 }
 
+// inspectionGCPercent limits the garbage beside the state that was read. With Go's default,
+// printing a long list doubles the memory of the process.
+const inspectionGCPercent = 30
+
 // run opens an output, calls look, and returns its error with an exit code.
 func (i *inspection) run(cmd *cobra.Command, dirs []string, look func() error) (err error) {
 	if i.out, err = newOutput(cmd.OutOrStdout(), i.format); err != nil {
 		return usageError(cmd, err)
+	}
+	if os.Getenv("GOGC") == "" {
+		defer debug.SetGCPercent(debug.SetGCPercent(inspectionGCPercent))
 	}
 	i.stderr = cmd.ErrOrStderr()
 	i.view.setDirs(dirs)
