@@ -178,6 +178,9 @@ func (g *Groups) List(ctx context.Context) ([]GroupInfo, error) {
 }
 
 // Describe returns one group. Errors: ErrUnknownGroup, ErrOffsetsDamaged.
+//
+// In a read-only store, the first call of List or Describe needs little memory beside its result.
+// Later calls read the offsets of all groups once more, and keep them.
 func (g *Groups) Describe(ctx context.Context, group string) (GroupDescription, error) {
 	if err := g.closed(); err != nil {
 		return GroupDescription{}, err

@@ -80,7 +80,7 @@ func joinDirectories(v *view, stores []*oncelog.Store, node bool, o txn.Options)
 			return nil, err
 		}
 	}
-	d.groups = groups.New(groups.Options{Now: o.Now}, offsetLogs{d})
+	d.groups = groups.New(groups.Options{Now: o.Now, Scan: true}, offsetLogs{d})
 	return d, nil
 }
 

@@ -233,6 +233,7 @@ func (b *bed) same() {
 		}
 		b.s.at(i).table.check(b.t)
 	}
+	b.sameScanned()
 }
 
 // text returns all that a table has, in a comparable form.
@@ -281,8 +282,9 @@ func (f *table) check(t testing.TB) {
 		if !g.isKnown() || g.name != name || g.transactions != groups[g] {
 			t.Errorf("group %q: %+v, open in %d", name, g, groups[g])
 		}
-		for topic, u := range g.topics {
-			if len(u.entries) == 0 || u.name != topic || u.group != g {
+		for _, u := range g.topics {
+			topic := u.name
+			if len(u.entries) == 0 || g.topic(topic) != u || u.group != g {
 				t.Errorf("group %q: topic %q is not in its place, or empty", name, topic)
 			}
 			if !slices.IsSortedFunc(u.entries, func(a, b *entry) int { return int(a.partition) - int(b.partition) }) {

@@ -72,7 +72,7 @@ func (s *Store) DeleteTopic(ctx context.Context, name string) (n int, err error)
 		e := s.flushed(ctx, p)
 		if e == nil {
 			var names []string
-			if names, e = s.names(ctx, p, func(g *groupState) bool { return g.topics[name] != nil }); e == nil {
+			if names, e = s.names(ctx, p, func(g *groupState) bool { return g.topic(name) != nil }); e == nil {
 				var deleted int
 				deleted, e = s.rewrite(ctx, p, names, func(g *groupState, r *rewrite) {
 					r.deleteEntries(g, func(e *entry) bool { return e.topic.name == name })

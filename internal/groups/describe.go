@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -38,10 +39,18 @@ type (
 func (s *Store) Groups(ctx context.Context) (all []Group, err error) {
 	err = s.logs.Complete()
 	for p := range s.present() {
+		if s.claimScan(p) {
+			var e error
+			if all, e = s.scanGroups(ctx, all, p); e != nil {
+				err = errors.Join(err, e)
+			}
+			continue
+		}
 		if _, e := s.follow(ctx, p); e != nil {
 			err = errors.Join(err, e)
 			continue
 		}
+		all = slices.Grow(all, len(p.table.groups))
 		for _, g := range p.table.groups {
 			all = append(all, g.describe())
 		}
@@ -53,19 +62,32 @@ func (s *Store) Groups(ctx context.Context) (all []Group, err error) {
 
 // Describe describes a group. Errors: ErrUnknownGroup, *DamageError.
 func (s *Store) Describe(ctx context.Context, group string) (Description, error) {
+	if tp, err := s.logs.PartitionOf(group); err == nil && s.claimScan(s.at(int(tp.Index))) {
+		t, err := s.scan(ctx, s.at(int(tp.Index)), func(_ *table, name []byte) bool { return string(name) == group })
+		if err == nil {
+			return descriptionOf(group, t.groups[group])
+		}
+		if !errors.Is(err, topic.ErrUnknownPartition) {
+			return Description{}, statetopic.NameID(err, group)
+		}
+	}
 	g, p, _, err := s.group(ctx, group)
 	if err != nil {
 		return Description{}, err
 	}
-	if p == nil {
-		return Description{}, fmt.Errorf("%w: %q", ErrUnknownGroup, group)
+	if p != nil {
+		defer p.mu.Unlock()
 	}
-	defer p.mu.Unlock()
+	return descriptionOf(group, g)
+}
+
+// descriptionOf describes a group with its offsets. g is nil if the group is unknown.
+func descriptionOf(group string, g *groupState) (Description, error) {
 	if g == nil {
 		return Description{}, fmt.Errorf("%w: %q", ErrUnknownGroup, group)
 	}
 	d := Description{Group: g.describe()}
-	for _, t := range g.sorted() {
+	for _, t := range g.topics {
 		for _, e := range t.entries {
 			tp := topic.Partition{Topic: t.name, Index: e.partition}
 			if e.isCommitted() {

@@ -2,8 +2,8 @@ package groups
 
 import (
 	"cmp"
-	"maps"
 	"slices"
+	"sort"
 
 	"github.com/oncelog/oncelog/batch"
 )
@@ -86,18 +86,32 @@ func (t *topicEntries) find(partition int32) (int, bool) {
 // groupState is one group of the table.
 type groupState struct {
 	name         string
-	topics       map[string]*topicEntries
-	transactions int          // ongoing, that wrote offsets of the group
-	records      groupRecords // of the group itself and of its members
+	topics       []*topicEntries // by name; a map would double the memory of a small group
+	transactions int             // ongoing, that wrote offsets of the group
+	records      groupRecords    // of the group itself and of its members
 }
 
 func (g *groupState) isKnown() bool {
 	return len(g.topics) > 0 || g.transactions > 0 || !g.records.isEmpty()
 }
 
+// findTopic returns the index of a topic in g.topics, as slices.BinarySearch does.
+func findTopic[Name string | []byte](g *groupState, name Name) (int, bool) {
+	i := sort.Search(len(g.topics), func(i int) bool { return g.topics[i].name >= string(name) })
+	return i, i < len(g.topics) && g.topics[i].name == string(name)
+}
+
+// topic returns the entries of a topic, or nil.
+func (g *groupState) topic(name string) *topicEntries {
+	if i, found := findTopic(g, name); found {
+		return g.topics[i]
+	}
+	return nil
+}
+
 // entry returns the entry of a partition, or nil.
 func (g *groupState) entry(topic string, partition int32) *entry {
-	t := g.topics[topic]
+	t := g.topic(topic)
 	if t == nil {
 		return nil
 	}
@@ -115,9 +129,4 @@ func (g *groupState) any(matches func(*entry) bool) bool {
 		}
 	}
 	return false
-}
-
-// sorted returns the topics, by name.
-func (g *groupState) sorted() []*topicEntries {
-	return slices.SortedFunc(maps.Values(g.topics), func(a, b *topicEntries) int { return cmp.Compare(a.name, b.name) })
 }

@@ -70,7 +70,7 @@ func (s *Store) FetchAll(ctx context.Context, dst []Committed, group string, o F
 	if err != nil || g == nil {
 		return dst, err
 	}
-	for _, t := range g.sorted() {
+	for _, t := range g.topics {
 		for _, e := range t.entries {
 			tp := topic.Partition{Topic: t.name, Index: e.partition}
 			switch {

@@ -28,6 +28,8 @@ type partition struct {
 	shown  int      // how many of the log's ShownEnds the table has
 	table  table
 	reader statetopic.Reader
+
+	scanned bool // claimScan was called
 }
 
 func newPartition(n int) *partition {

@@ -81,7 +81,7 @@ func (s *Store) misplaced(ctx context.Context, p *partition, group string) (offs
 	if g == nil || g.transactions > 0 {
 		return nil, g == nil, nil
 	}
-	for _, t := range g.sorted() {
+	for _, t := range g.topics {
 		for _, e := range t.entries {
 			if e.isCommitted() {
 				offsets = append(offsets, committed(topic.Partition{Topic: t.name, Index: e.partition}, &e.committed))

@@ -20,6 +20,8 @@ type table struct {
 	others       bool  // some records name no group, so that nothing is known of them
 	version      int16 // newest version of the values of offsets
 
+	keep func(t *table, group []byte) bool // selects the groups of a scan; nil: all
+
 	freePendings     []*pending
 	freeTransactions []*transaction
 }
@@ -28,7 +30,7 @@ type table struct {
 const freeMax = 1024
 
 func (t *table) reset() {
-	*t = table{groups: map[string]*groupState{}, transactions: map[int64]*transaction{}}
+	*t = table{keep: t.keep, groups: map[string]*groupState{}, transactions: map[int64]*transaction{}}
 }
 
 // apply applies the next record: an offset, a record of a group, or the marker that ends a
@@ -49,6 +51,11 @@ func (t *table) apply(b batch.Batch, r *batch.Record) error {
 		return nil
 	}
 	switch {
+	case t.keep != nil && !t.keep(t, k.group):
+		if k.isOffset() && r.Value != nil {
+			_, err = readValue(r.Value)
+		}
+		return err
 	case k.isOffset() && r.Value == nil:
 		t.delete(&k)
 	case k.isOffset():
@@ -205,12 +212,12 @@ func (t *table) entry(k *key) *entry {
 	if g == nil {
 		g = t.newGroup(string(k.group))
 	}
-	of := g.topics[string(k.topic)]
-	if of == nil {
+	n, found := findTopic(g, k.topic)
+	if !found {
 		// Groups read the same topics, whose names are in memory once.
-		of = &topicEntries{group: g, name: unique.Make(string(k.topic)).Value()}
-		g.topics[of.name] = of
+		g.topics = slices.Insert(g.topics, n, &topicEntries{group: g, name: unique.Make(string(k.topic)).Value()})
 	}
+	of := g.topics[n]
 	i, found := of.find(k.partition)
 	if found {
 		return of.entries[i]
@@ -221,7 +228,7 @@ func (t *table) entry(k *key) *entry {
 }
 
 func (t *table) newGroup(name string) *groupState {
-	g := &groupState{name: name, topics: map[string]*topicEntries{}}
+	g := &groupState{name: name}
 	t.groups[name] = g
 	return g
 }
@@ -236,7 +243,8 @@ func (t *table) drop(e *entry) {
 	i, _ := of.find(e.partition)
 	of.entries = slices.Delete(of.entries, i, i+1)
 	if len(of.entries) == 0 {
-		delete(of.group.topics, of.name)
+		n, _ := findTopic(of.group, of.name)
+		of.group.topics = slices.Delete(of.group.topics, n, n+1)
 		t.dropGroup(of.group)
 	}
 }
