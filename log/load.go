@@ -37,6 +37,9 @@ type loadPlan struct {
 	emptied     bool                    // the log ends before its start: everything in it was deleted
 	bad         []int64                 // unusable producer snapshots, which Recover removes
 	events      []Event
+
+	idle       bool // see checkIdle
+	timesEnded bool // the log is idle, and its time index has the entry that closing adds
 }
 
 // walkedSegment is a segment whose batches were scanned.

@@ -45,6 +45,7 @@ func (l *Log) recover(ctx context.Context) (Recovery, error) {
 	}
 	l.plan = nil // the plan is valid only once, because the files change
 	r := Recovery{Unclean: !l.o.Clean}
+	l.checkIdle(p)
 	steps := []func() error{
 		l.writePieces,
 		func() error { return l.finishSwaps(p) },
@@ -285,6 +286,9 @@ func (l *Log) dropSnapshots(p *loadPlan) error {
 func (l *Log) makeDurable(p *loadPlan) error {
 	if l.isNew(p) {
 		l.asLeft = true
+		if p.idle {
+			l.dirUnsync.Store(true)
+		}
 		if err := l.createIndexes(p); err != nil {
 			return err
 		}
@@ -298,6 +302,8 @@ func (l *Log) makeDurable(p *loadPlan) error {
 	}
 	if !l.o.Clean {
 		l.dirUnsync.Store(true)
+	}
+	if !l.o.Clean && !p.idle {
 		if err := l.active.FlushIndexes(); err != nil {
 			return err
 		}
@@ -328,13 +334,13 @@ func (l *Log) syncNames() error {
 // isNew reports whether the log never had a record. Then its files may all be empty. A file of
 // leader epochs that says otherwise must be corrected.
 func (l *Log) isNew(p *loadPlan) bool {
-	return l.o.Clean && l.loadedEnd == 0 && (p.epochsLost || !l.epochs.isDirty()) && l.table.Len()+len(l.epochs.known())+len(p.events)+len(p.cuts) == 0
+	return (l.o.Clean || p.idle) && l.loadedEnd == 0 && (p.epochsLost || !l.epochs.isDirty()) && l.table.Len()+len(l.epochs.known())+len(p.events)+len(p.cuts) == 0
 }
 
 // isAsLeft reports whether all files are there and complete, as a clean stop left them, and
 // recovery has changed nothing.
 func (l *Log) isAsLeft(p *loadPlan) bool {
-	if !l.o.Clean || l.dirUnsync.Load() || l.epochs.isDirty() || len(p.events)+len(p.cuts)+len(p.walked) != 1 {
+	if !l.o.Clean && !l.hasClosedIndexes(p) || l.dirUnsync.Load() || l.epochs.isDirty() || len(p.events)+len(p.cuts)+len(p.walked) != 1 {
 		return false
 	}
 	active := &p.walked[0].files

@@ -17,7 +17,8 @@ import (
 type byteRange struct{ base, from, to int64 }
 
 // rewrite writes the scanned parts of the log again in place, so that their pages are dirty,
-// and syncs them. It omits the pieces that Recover has just written.
+// and syncs them. It omits the pieces that Recover has just written, and the batches of an
+// idle log.
 //
 // A file system that copies blocks needs space for that. If there may be none, a log at
 // DurabilityOS does it with its next checkpoint. Until then the recovery point stays, and the
@@ -37,14 +38,18 @@ func (l *Log) rewrite(ctx context.Context, p *loadPlan, r *Recovery) error {
 		if mayWait && w.next > l.o.Points.RecoveryPoint && l.o.Workers != nil && l.o.Workers.Room().IsShort() {
 			from = w.size
 		}
+		if p.idle {
+			from = w.size
+		}
 		err := l.rewriteWalked(w, from)
 		if mayWait && vfs.IsFull(err) {
 			from, err = w.size, l.restoreLength(w)
+			p.idle, p.timesEnded = false, false // the length is not synced
 		}
 		if err != nil {
 			return err
 		}
-		if from > w.checkPos {
+		if from > w.checkPos && !p.idle {
 			l.postponed = append(l.postponed, byteRange{w.files.Base, w.checkPos, w.size})
 			l.owes.Store(true)
 			l.recoveryPoint = min(l.recoveryPoint, l.o.Points.RecoveryPoint)
