@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"slices"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/log"
@@ -103,42 +104,61 @@ var stateWorks = []scaledWork{
 	{"describe-group", "open read-only and describe one of the groups", "group", GrowthLinear, GrowthConstant},
 }
 
-// scaleState creates more and more transactional ids and groups in one store, and looks at
-// them as a command does.
+// stateLook is a work on a read-only store with n ids or groups. It returns how many it found.
+type stateLook struct {
+	work string
+	call func(s *oncelog.Store, n int) (int, error)
+}
+
+// scaleState creates more and more transactional ids in one store and groups in another, and
+// looks at them as a command does.
 func scaleState(ctx context.Context, m *scaleMeter, sizes []int) error {
+	err := growState(ctx, m, sizes, func(s *oncelog.Store, name string) error {
+		_, err := s.Transactions().InitProducerID(ctx, name, txn.InitOptions{})
+		return err
+	}, stateLook{"list-transactions", func(s *oncelog.Store, _ int) (found int, _ error) {
+		for range s.Transactions().All(txn.Filter{}) {
+			found++
+		}
+		return found, nil
+	}})
+	if err != nil {
+		return err
+	}
+	offsets := []oncelog.OffsetCommit{oncelog.OffsetOf(oncelog.TopicPartition{Topic: topicName}, 0)}
+	return growState(ctx, m, sizes, func(s *oncelog.Store, name string) error {
+		return s.Groups().Commit(ctx, name, offsets, oncelog.CommitOptions{})
+	}, stateLook{"list-groups", func(s *oncelog.Store, _ int) (int, error) {
+		all, err := s.Groups().List(ctx)
+		return len(all), err
+	}}, stateLook{"describe-group", func(s *oncelog.Store, n int) (int, error) {
+		_, err := s.Groups().Describe(ctx, stateName(n/2))
+		return n, err
+	}})
+}
+
+// growState fills a new store with add up to each size, and measures the wanted looks there.
+func growState(ctx context.Context, m *scaleMeter, sizes []int, add func(*oncelog.Store, string) error, looks ...stateLook) error {
+	if looks = slices.DeleteFunc(looks, func(l stateLook) bool { return !m.config.wants(l.work) }); len(looks) == 0 {
+		return nil
+	}
 	dir, err := m.directory()
 	if err != nil {
 		return err
 	}
 	made := 0
 	for _, n := range sizes {
-		if err := moreState(ctx, m, dir, made, n); err != nil {
+		if err := moreState(ctx, m, dir, made, n, add); err != nil {
 			return err
 		}
 		made = n
-		for _, look := range []struct {
-			work string
-			call func(s *oncelog.Store) (int, error)
-		}{
-			{"list-transactions", func(s *oncelog.Store) (int, error) { return len(s.Transactions().List(txn.Filter{})), nil }},
-			{"list-groups", func(s *oncelog.Store) (int, error) {
-				all, err := s.Groups().List(ctx)
-				return len(all), err
-			}},
-			{"describe-group", func(s *oncelog.Store) (int, error) {
-				_, err := s.Groups().Describe(ctx, stateName(n/2))
-				return n, err
-			}},
-		} {
-			if !m.config.wants(look.work) {
-				continue
-			}
+		for _, look := range looks {
 			var s *oncelog.Store
 			err := m.measure(look.work, n, n, func() (err error) {
 				if s, err = oncelog.Open(dir, oncelog.Options{FS: m.files, ReadOnly: true}); err != nil {
 					return err
 				}
-				found, err := look.call(s)
+				found, err := look.call(s, n)
 				if err == nil && found != n {
 					err = fmt.Errorf("found %d, not %d", found, n)
 				}
@@ -157,8 +177,8 @@ func scaleState(ctx context.Context, m *scaleMeter, sizes []int) error {
 
 func stateName(i int) string { return fmt.Sprintf("name-%d", i) }
 
-// moreState creates the transactional ids and groups [from, to).
-func moreState(ctx context.Context, m *scaleMeter, dir string, from, to int) (err error) {
+// moreState creates the transactional ids or groups [from, to).
+func moreState(ctx context.Context, m *scaleMeter, dir string, from, to int, add func(*oncelog.Store, string) error) (err error) {
 	o := m.options()
 	o.Durability = oncelog.DurabilityOS
 	s, err := oncelog.Open(dir, o)
@@ -166,16 +186,11 @@ func moreState(ctx context.Context, m *scaleMeter, dir string, from, to int) (er
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close(context.Background())) }()
-	tp := oncelog.TopicPartition{Topic: topicName}
 	if err := s.CreateTopic(ctx, topicName, oncelog.TopicConfig{}); err != nil && !errors.Is(err, oncelog.ErrTopicExists) {
 		return err
 	}
-	offsets := []oncelog.OffsetCommit{oncelog.OffsetOf(tp, 0)}
 	for i := from; i < to && ctx.Err() == nil; i++ {
-		if _, err := s.Transactions().InitProducerID(ctx, stateName(i), txn.InitOptions{}); err != nil {
-			return err
-		}
-		if err := s.Groups().Commit(ctx, stateName(i), offsets, oncelog.CommitOptions{}); err != nil {
+		if err := add(s, stateName(i)); err != nil {
 			return err
 		}
 	}

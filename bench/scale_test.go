@@ -15,12 +15,9 @@ import (
 
 // knownGrowth has the costs that grow faster than they should, and are known to.
 var knownGrowth = map[string]Growth{
-	"scale/next/allocations":          GrowthSublinear,
-	"scale/next/allocated":            GrowthSublinear,
 	"scale/another-topic/allocations": GrowthLinear,
 	"scale/another-topic/allocated":   GrowthLinear,
 	"scale/another-topic/written":     GrowthLinear,
-	"scale/describe-group/allocated":  GrowthLinear,
 }
 
 // TestScale_Growth checks by counting that no cost grows faster with the size of the work than
