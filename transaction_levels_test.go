@@ -1,6 +1,7 @@
 package oncelog_test
 
 import (
+	"context"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/log"
 )
 
 // TestCommit_WhileLevelIsLowered commits a transaction while its partition changes from
@@ -85,5 +87,54 @@ func wantWhole(t *testing.T, kill int, left *oncelog.MemFS) {
 	}
 	if err := s.Close(t.Context()); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestTransaction_AllAtOSInStoreAtFsync: a commit flushes its partitions only if the producer asks
+// for that, an abort always. A power loss that takes a marker leaves no transaction hanging.
+func TestTransaction_AllAtOSInStoreAtFsync(t *testing.T) {
+	for name, c := range map[string]struct {
+		level   oncelog.Durability
+		end     func(*oncelog.Txn, context.Context) error
+		durable int64 // offset; the record has 0, and the marker 1
+		left    int   // committed records after a power loss
+	}{
+		"commit":          {oncelog.DurabilityDefault, (*oncelog.Txn).Commit, 1, 0},
+		"commit at fsync": {oncelog.DurabilityFsync, (*oncelog.Txn).Commit, 2, 1},
+		"abort":           {oncelog.DurabilityDefault, (*oncelog.Txn).Abort, 2, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			check := func(err error) {
+				t.Helper()
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			offsets := func(s *oncelog.Store) log.Frontiers {
+				l, err := s.Partition(partition(0))
+				check(err)
+				return l.Frontiers()
+			}
+			ctx, mem := t.Context(), oncelog.NewMemFS()
+			o := oncelog.Options{FS: mem, JournalBytes: 1 << 20, TailBytes: 1 << 20}
+			s := newStore(t, 1, o)
+			check(s.AlterTopic(ctx, "t", oncelog.TopicConfig{Durability: oncelog.DurabilityOS}))
+			tx, err := newProducer(t, s, oncelog.ProducerOptions{TransactionalID: "p", Linger: -1, Durability: c.level}).Begin(ctx)
+			check(err)
+			_, err = tx.SendTo(ctx, partition(0), message("k", "v"))
+			check(err)
+			check(s.Sync(ctx))
+			check(c.end(tx, ctx))
+			if got := offsets(s); got.Durable != c.durable || got.LastStable != 2 {
+				t.Errorf("%+v, want durable below %d", got, c.durable)
+			}
+			o.FS = mem.CrashClone(oncelog.CrashOptions{})
+			after, err := oncelog.Open("data", o)
+			check(err)
+			defer after.Close(ctx)
+			if got, values := offsets(after), valuesOf(t, after, oncelog.ReadCommitted); got.LastStable != 2 || len(values) != c.left {
+				t.Errorf("after a power loss: %+v, records %q", got, values)
+			}
+		})
 	}
 }

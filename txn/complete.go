@@ -24,6 +24,9 @@ type completion struct {
 	// again is set if an earlier attempt, in this process or the last one, may have
 	// written some of the markers.
 	again bool
+	// ownLevels is set if the markers need only be as safe as the strongest of their partitions,
+	// and not as the transaction log; see orderMarkers.
+	ownLevels bool
 }
 
 var completions = sync.Pool{New: func() any { return new(completion) }}
@@ -145,11 +148,23 @@ func (c *Coordinator) mark(k *completion, tp topic.Partition, m batch.Marker, wa
 	return position{l, a.LastOffset + 1}, nil
 }
 
+// orderMarkers keeps the completion from surviving a crash without the markers.
+//
+// A commit whose partitions are all at DurabilityOS does without a flush of each, because a power
+// loss may tear it anyway: Open aborts what has lost its marker. An abort does not, because the
+// marker of a later commit could end its records.
+func (c *Coordinator) orderMarkers(k *completion) error {
+	if k.ownLevels {
+		return c.p.Barrier(c.background, k.t.Partitions, nil)
+	}
+	return c.barrier(c.background, k.id, k.t.Partitions, nil)
+}
+
 // logCompletion writes the completion of a transaction to the transaction log, and
 // releases the claim if that succeeds.
 func (c *Coordinator) logCompletion(k *completion) bool {
 	unsafe := plant.Enabled && plant.Is(plant.MarkersUnsafe)
-	if !unsafe && c.barrier(c.background, k.id, k.t.Partitions, nil) != nil {
+	if !unsafe && c.orderMarkers(k) != nil {
 		return false
 	}
 	target := decideComplete(&k.t, c.now())

@@ -89,6 +89,7 @@ func (c *Coordinator) finish(ctx context.Context, id string, at position, o EndO
 		return c.settled(ctx, id, o)
 	}
 	defer k.release()
+	k.ownLevels = k.t.State == PrepareCommit && o.Durability != log.DurabilityFsync
 	done, busy := c.complete(k, c.o.Manual)
 	if !done {
 		c.retryLater(id, busy)
