@@ -20,13 +20,13 @@ func newConsumeCommand() *cobra.Command {
 	c := &consumer{source: source{fs: vfs.Machine()}}
 	var output, format, from, isolation string
 	cmd := &cobra.Command{
-		Use:     "consume DIR... --topic T",
+		Use:     "consume {DIR... | --server HOST:PORT} --topic T",
 		Short:   "Print the records of a topic, as a consumer gets them",
 		Long:    consumeHelp,
 		Example: consumeExamples,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) == 0 {
-				return usageError(cmd, errors.New("consume needs a log directory"))
+			if c.broker.given() == (len(args) > 0) {
+				return usageError(cmd, errors.New("consume needs either a log directory or --server"))
 			}
 			return nil
 		},
@@ -55,6 +55,9 @@ func newConsumeCommand() *cobra.Command {
 			if terminalWidth(cmd.OutOrStdout()) == 0 { // otherwise the records show the progress
 				c.progress = newProgress(c.stderr)
 			}
+			if c.broker.given() {
+				return c.runRemote(ctx)
+			}
 			return c.run(ctx)
 		},
 	}
@@ -64,6 +67,7 @@ func newConsumeCommand() *cobra.Command {
 	cmd.Flags().StringVar(&isolation, "isolation", log.ReadUncommitted.String(), "read_uncommitted or read_committed")
 	cmd.Flags().Int64VarP(&c.max, "max", "n", 0, "print at most so many records; 0: all")
 	cmd.Flags().BoolVarP(&c.follow, "follow", "f", false, "wait for more at the end, until Ctrl-C")
+	c.broker.add(cmd)
 	outputFlag(cmd, &output)
 	cmd.Flags().BoolVar(&c.print.text, "text", false, "with -o json: add keys and values as text")
 	cmd.Flags().StringVar(&format, "format", "", "print each record in this format, such as '%k %v\\n'")
@@ -72,7 +76,8 @@ func newConsumeCommand() *cobra.Command {
 
 // consumer is one run of consume. Not safe for concurrent use.
 type consumer struct {
-	source    source
+	source    source // with a broker only its topic and index
+	broker    clientFlags
 	from      startingPoint
 	isolation log.Isolation
 	max       int64 // records; 0: all
@@ -256,7 +261,7 @@ func (c *consumer) merge(ctx context.Context) error {
 	for len(c.merged) > 0 && !c.full() {
 		p := c.merged[0]
 		c.merged = slices.Delete(c.merged, 0, 1)
-		c.print.record(p)
+		c.print.record(p.Partition, p.view.Record(), p.view.Batch().Timestamps(), p.view.Batch().LeaderEpoch())
 		p.ready = false
 		if c.shown++; c.full() {
 			return nil

@@ -46,6 +46,12 @@ a crash left can be read. What recovery would cut off the end of a log is not
 shown. A damaged batch ends the output of its partition, and the error says with
 which --from the output continues after it.
 
+With --server the records come from a running broker, oncelog's or any other, up
+to where its partitions ended at the start. They are printed as they arrive, not
+merged by time, and there is no summary. No group is joined.
+
+` + clientHelp + `
+
 Exit status: 0 all is printed, or Ctrl-C ended --follow, 1 damage found, 2 any
 other error (wrong usage and offsets out of range included), or stopped.`
 
@@ -64,4 +70,7 @@ const consumeExamples = `  # all committed records of a topic
       --from 2026-01-02T15:04:05Z | jq -r .value_text
 
   # new records, while a broker writes them
-  oncelog consume /var/lib/kafka/data --topic orders --from latest --follow`
+  oncelog consume /var/lib/kafka/data --topic orders --from latest --follow
+
+  # from a running broker
+  oncelog consume --server localhost:9092 --topic orders`

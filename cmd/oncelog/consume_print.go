@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/topic"
 )
 
 // recordPrinter prints the records that consume delivers.
@@ -32,13 +33,13 @@ func (p *recordPrinter) choose(given bool, format string) (err error) {
 	return err
 }
 
-// record prints the current record of a partition.
-func (p *recordPrinter) record(from *partitionReader) {
-	w, r := p.out, from.view.Record()
+// record prints a record. Timestamp type and leader epoch are those of its batch.
+func (p *recordPrinter) record(from topic.Partition, r *batch.Record, timestamps batch.TimestampType, leaderEpoch int32) {
+	w := p.out
 	if p.format != nil {
 		p.line = p.line[:0]
 		for _, piece := range p.format {
-			p.line = piece(p.line, from.Partition, r)
+			p.line = piece(p.line, from, r)
 		}
 		w.write(p.line)
 		return
@@ -56,11 +57,10 @@ func (p *recordPrinter) record(from *partitionReader) {
 		w.end()
 		return
 	}
-	b := from.view.Batch()
 	w.int("offset", r.Offset)
 	w.int("ts", r.Timestamp)
-	w.string("ts_type", b.Timestamps().String())
-	w.int("leader_epoch", int64(b.LeaderEpoch()))
+	w.string("ts_type", timestamps.String())
+	w.int("leader_epoch", int64(leaderEpoch))
 	w.bytes("key", r.Key)
 	w.bytes("value", r.Value)
 	w.object("headers", headersOf(r))

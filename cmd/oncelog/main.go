@@ -4,7 +4,8 @@
 // help is in <command>_help.go. Shared code: session.go (output streams of a command),
 // output.go and table.go (JSON lines or tables), terminal.go, progress.go, exit.go (exit
 // codes), open.go (read-only opening of a directory in use), logfile.go (batches of a segment
-// file), internaltopics.go (records of state topics), interrupt.go (Ctrl-C).
+// file), internaltopics.go (records of state topics), interrupt.go (Ctrl-C), client.go (connection
+// to a broker).
 //
 // Output goes to standard output, errors and progress to standard error. The only commands that
 // write to a data directory are recover, repair --apply, txn abort and txn hanging --end.

@@ -26,7 +26,7 @@ func newRootCommand() *cobra.Command {
 		return usageError(cmd, err)
 	})
 	wrapFlags(root)
-	root.AddCommand(newTopicsCommand(), newDumpCommand(), newRecoverCommand(), newBackupCommand(), newRepairCommand(), newConsumeCommand(), newVerifyCommand(), newTxnCommand(), newGroupCommand(), newBenchCommand(), newServeCommand(), newVersionCommand())
+	root.AddCommand(newTopicsCommand(), newDumpCommand(), newRecoverCommand(), newBackupCommand(), newRepairCommand(), newConsumeCommand(), newVerifyCommand(), newTxnCommand(), newGroupCommand(), newBenchCommand(), newServeCommand(), newProduceCommand(), newTopicCommand(), newVersionCommand())
 	return root
 }
 

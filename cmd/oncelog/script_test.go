@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"encoding/hex"
 	"errors"
 	"os"
@@ -10,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/rogpeppe/go-internal/testscript"
+
+	"github.com/oncelog/oncelog/broker"
 )
 
 func TestMain(m *testing.M) {
@@ -23,6 +26,7 @@ func TestMain(m *testing.M) {
 //	flip FILE POS          flip the lowest bit of the byte at POS
 //	cut FILE SIZE          truncate the file, or extend it with zeros
 //	hex FILE DIGITS        create a file with these bytes
+//	broker                 start a broker in memory, whose address is $BROKER
 //
 // and the condition [root].
 func TestScripts(t *testing.T) {
@@ -38,12 +42,20 @@ func TestScripts(t *testing.T) {
 		},
 		Condition: func(name string) (bool, error) { return name == "root" && os.Getuid() == 0, nil },
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			"exits": scriptExits,
-			"flip":  scriptFlip,
-			"cut":   scriptCut,
-			"hex":   scriptHex,
+			"exits":  scriptExits,
+			"broker": scriptBroker,
+			"flip":   scriptFlip,
+			"cut":    scriptCut,
+			"hex":    scriptHex,
 		},
 	})
+}
+
+func scriptBroker(ts *testscript.TestScript, _ bool, _ []string) {
+	b, err := broker.Start("", broker.Options{})
+	ts.Check(err)
+	ts.Defer(func() { ts.Check(b.Close(context.Background())) })
+	ts.Setenv("BROKER", b.Addr())
 }
 
 func scriptExits(ts *testscript.TestScript, neg bool, args []string) {

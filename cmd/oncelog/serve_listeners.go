@@ -110,20 +110,9 @@ func (c *configuration) protect(l *broker.Listener, name, protocol string) (err 
 
 // tlsConfig reads Kafka's properties for TLS, with keys and certificates in PEM.
 func tlsConfig(get func(string) string) (*tls.Config, error) {
-	chain, err := pem(get, "ssl.keystore", "ssl.keystore.certificate.chain")
+	pair, err := keyStore(get)
 	if err != nil {
 		return nil, err
-	}
-	key, err := pem(get, "ssl.keystore", "ssl.keystore.key")
-	if err != nil {
-		return nil, err
-	}
-	if get("ssl.key.password") != "" {
-		return nil, errors.New("ssl.key.password: encrypted keys are not supported; protect the file by its permissions: openssl pkey -in FILE -out PLAIN")
-	}
-	pair, err := tls.X509KeyPair(chain, key)
-	if err != nil {
-		return nil, fmt.Errorf("ssl.keystore: %w", err)
 	}
 	config := &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
 	if get("ssl.keystore.key") == "" {
@@ -142,14 +131,41 @@ func tlsConfig(get func(string) string) (*tls.Config, error) {
 	default:
 		return nil, fmt.Errorf("ssl.client.auth is %q, want none, requested or required", auth)
 	}
+	config.ClientCAs, err = trustStore(get)
+	return config, err
+}
+
+// keyStore returns the private key and its certificates.
+func keyStore(get func(string) string) (pair tls.Certificate, err error) {
+	chain, err := pem(get, "ssl.keystore", "ssl.keystore.certificate.chain")
+	if err != nil {
+		return pair, err
+	}
+	key, err := pem(get, "ssl.keystore", "ssl.keystore.key")
+	if err != nil {
+		return pair, err
+	}
+	if get("ssl.key.password") != "" {
+		return pair, errors.New("ssl.key.password: encrypted keys are not supported; protect the file by its permissions: openssl pkey -in FILE -out PLAIN")
+	}
+	pair, err = tls.X509KeyPair(chain, key)
+	if err != nil {
+		return pair, fmt.Errorf("ssl.keystore: %w", err)
+	}
+	return pair, nil
+}
+
+// trustStore returns the certificates of the trusted authorities.
+func trustStore(get func(string) string) (*x509.CertPool, error) {
 	trusted, err := pem(get, "ssl.truststore", "ssl.truststore.certificates")
 	if err != nil {
 		return nil, err
 	}
-	if config.ClientCAs = x509.NewCertPool(); !config.ClientCAs.AppendCertsFromPEM(trusted) {
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(trusted) {
 		return nil, errors.New("ssl.truststore has no certificate")
 	}
-	return config, nil
+	return pool, nil
 }
 
 // newest returns the certificate of a file for each new connection. A file that was replaced is read
@@ -187,13 +203,18 @@ func pem(get func(string) string, store, inline string) ([]byte, error) {
 }
 
 // jaasOption is an option of a login module, such as user_alice="secret".
-var jaasOption = regexp.MustCompile(`user_([^\s=]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s;"]+))`)
+var jaasOption = regexp.MustCompile(`([^\s=]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s;"]+))`)
 
 // jaasUsers returns the passwords in Kafka's configuration of the mechanism PLAIN.
-func jaasUsers(text string) map[string]string {
-	users := map[string]string{}
+func jaasUsers(text string) map[string]string { return jaasOptions(text, "user_") }
+
+// jaasOptions returns the options whose names have a prefix, by the rest of the name.
+func jaasOptions(text, prefix string) map[string]string {
+	options := map[string]string{}
 	for _, found := range jaasOption.FindAllStringSubmatch(text, -1) {
-		users[found[1]] = regexp.MustCompile(`\\(.)`).ReplaceAllString(found[2], "$1") + found[3]
+		if name, ok := strings.CutPrefix(found[1], prefix); ok && name != "" {
+			options[name] = regexp.MustCompile(`\\(.)`).ReplaceAllString(found[2], "$1") + found[3]
+		}
 	}
-	return users
+	return options
 }

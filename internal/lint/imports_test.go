@@ -71,7 +71,7 @@ var (
 		"github.com/valyala/bytebufferpool",
 	}
 	moreModules = map[string][]string{
-		"cmd":              {"github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/twmb/franz-go/pkg/kmsg"},
+		"cmd":              {"github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/twmb/franz-go"},
 		"bench":            {"github.com/spf13/cobra", "github.com/twmb/franz-go/pkg/kmsg", "github.com/HdrHistogram/hdrhistogram-go"},
 		"broker":           {"github.com/twmb/franz-go/pkg/kmsg"},
 		"internal/interop": {"github.com/twmb/franz-go"},
