@@ -20,7 +20,7 @@ import (
 const (
 	readBytes  = 4 << 10  // read at once
 	keptBytes  = 64 << 10 // largest buffer that is kept for the next request or response
-	busyBytes  = 2 << 20  // the same for requests, if the next one comes within busyMax and memory is scarce
+	busyBytes  = 2 << 20  // the same for requests that follow within busyMax; trimFrame may keep more
 	busyMax    = time.Second
 	queuedsMax = 1 << 10 // responses that wait; then no more requests are read
 	readiesMax = 16      // the same if the next response is complete, and may be large
@@ -38,9 +38,10 @@ type conn struct {
 	progress progress
 
 	// Of the goroutine that reads.
-	frame []byte
-	user  string // as in "User:alice"
-	login login
+	frame  []byte
+	filled time.Time // when a request last used much of a frame above busyBytes
+	user   string    // as in "User:alice"
+	login  login
 
 	// out is the buffer for responses, and answered reports whether linger was set. They belong to
 	// the goroutine that reads while writing is false, and to the one that writes while it is true.
@@ -144,9 +145,7 @@ func (c *conn) readAll() error {
 		if err := c.apply(c.frame); err != nil {
 			return err
 		}
-		if cap(c.frame) > busyBytes && c.broker.memory.isScarce() {
-			c.dropFrame()
-		}
+		c.trimFrame()
 	}
 }
 

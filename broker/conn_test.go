@@ -256,3 +256,27 @@ func TestConn_LargeRequestsShareABuffer(t *testing.T) {
 		t.Errorf("%d requests of %d MiB allocated %d MiB", requests, size>>20, grown>>20)
 	}
 }
+
+// TestConn_SmallRequestsReleaseALargeBuffer: a connection that stays busy does not keep the memory
+// of its largest request.
+func TestConn_SmallRequestsReleaseALargeBuffer(t *testing.T) {
+	const size = 40 << 20
+	heap := func() int64 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int64(m.HeapAlloc)
+	}
+	w := dial(t, start(t, "", broker.Options{}))
+	before := heap()
+	w.send(largeRequest(size))
+	w.response()
+	for range 14 {
+		time.Sleep(100 * time.Millisecond)
+		w.send(largeRequest(100))
+		w.response()
+	}
+	if held := heap() - before; held > size/2 {
+		t.Errorf("%d MiB are still held", held>>20)
+	}
+}

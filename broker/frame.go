@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -66,6 +67,20 @@ func (c *conn) growFrame(size int) error {
 	c.frame = append(make([]byte, 0, next), before...)
 	c.releaseFrame(before)
 	return nil
+}
+
+// trimFrame frees the memory of a very large frame after its request, unless requests of about that
+// size keep coming and the broker has memory to spare.
+func (c *conn) trimFrame() {
+	if cap(c.frame) <= busyBytes {
+		return
+	}
+	if len(c.frame) > cap(c.frame)/4 {
+		c.filled = time.Now()
+	}
+	if time.Since(c.filled) > busyMax || c.broker.memory.isScarce() {
+		c.dropFrame()
+	}
 }
 
 // dropFrame frees the memory of the last frame, if it is large.
