@@ -55,7 +55,8 @@ func TestOpen_KilledIdle(t *testing.T) {
 		t.Errorf("%d records", got)
 	}
 	ok(s.Close(t.Context()))
-	if want := 2 * int64(len(records)-1); flushes.Load() != want || writes.Load() > 0 {
+	// Segment and directory of three partitions, and the time index of the two with records.
+	if want := int64(3*2 + 2); flushes.Load() != want || writes.Load() > 0 {
 		t.Errorf("%d flushes and %d writes, want %d and none", flushes.Load(), writes.Load(), want)
 	}
 	after := mem.CrashClone(vfs.CrashOptions{Rand: rand.New(rand.NewPCG(1, 1))})

@@ -295,6 +295,9 @@ func (l *Log) makeDurable(p *loadPlan) error {
 		return l.syncNames()
 	}
 	l.asLeft = l.isAsLeft(p)
+	if err := l.syncTimeIndex(p); err != nil {
+		return err
+	}
 	// Write the corrected epochs: wrong entries of the file would be used again once the log
 	// has grown past them.
 	if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {

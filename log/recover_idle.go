@@ -2,6 +2,8 @@ package log
 
 import (
 	"bytes"
+	"errors"
+	"os"
 
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -39,7 +41,21 @@ func (l *Log) checkIdle(p *loadPlan) {
 
 // hasClosedIndexes reports whether the indexes of an idle log are complete and on the device,
 // provided that it has a producer snapshot at its end. Closing and sealing write that snapshot
-// after they have synced the indexes. Only a deletion of records writes one without.
+// after they have synced the indexes. Only a deletion of records writes one without. After a
+// truncation the snapshot can be older than the last entry of the time index; see syncTimeIndex.
 func (l *Log) hasClosedIndexes(p *loadPlan) bool {
 	return p.timesEnded && (l.loadedStart == 0 || p.walked[0].size == 0)
+}
+
+// syncTimeIndex syncs the time index of an idle log that Close will leave as it is. A Close that
+// was killed may have written the last entry without syncing it.
+func (l *Log) syncTimeIndex(p *loadPlan) error {
+	if !p.idle || !l.asLeft || p.walked[0].size == 0 {
+		return nil
+	}
+	f, err := l.o.FS.OpenFile(p.walked[0].files.Paths[segment.KindTimeIndex], os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
 }
