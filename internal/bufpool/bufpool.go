@@ -1,35 +1,41 @@
-// Package bufpool reuses byte buffers of very different sizes. A single bytebufferpool.Pool learns
-// the common size and drops larger buffers, so that many small reads or batches make each large
-// one allocate. This package has a pool for each power of two.
+// Package bufpool reuses byte buffers of very different sizes. It has a pool for each class of
+// sizes, four for each power of two, so a buffer is at most a quarter larger than requested.
 package bufpool
 
 import (
 	"math/bits"
-
-	"github.com/valyala/bytebufferpool"
+	"sync"
 )
 
-// Buffer has its bytes in the field B, which its user may replace by a larger slice.
-type Buffer = bytebufferpool.ByteBuffer
+// Buffer has its bytes in B, which its user may replace by a larger slice.
+type Buffer struct{ B []byte }
 
-// Buffers from 1<<classMin to 1<<classMax bytes are reused.
+// Buffers of these capacities are reused.
 const (
-	classMin = 9
-	classMax = 25
+	bytesMin = 512
+	bytesMax = 32 << 20
 )
 
-// pools[c] has buffers with a capacity of 1<<c.
-var pools [classMax + 1]bytebufferpool.Pool
+var pools = make([]sync.Pool, classOf(bytesMax)+1)
+
+// capacity returns the capacity of the buffers of a class: 4, 5, 6, 7, 8, 10, 12, 14, 16, 20 …
+func capacity(class int) int { return (4 + class%4) << (class / 4) }
+
+// classOf returns the largest class with a capacity of at most n, which is at least 4.
+func classOf(n int) int {
+	shift := bits.Len(uint(n)) - 3
+	return 4*shift + n>>shift - 4
+}
 
 // Get returns a buffer of n bytes with undefined content.
 func Get(n int) *Buffer {
-	class := bits.Len(uint(max(n, 1<<classMin) - 1))
-	if class > classMax {
-		return &Buffer{B: make([]byte, n)}
+	if n > bytesMax {
+		return &Buffer{make([]byte, n)}
 	}
-	b := pools[class].Get()
-	if cap(b.B) < 1<<class {
-		b.B = make([]byte, 1<<class)
+	class := classOf(max(n, bytesMin)-1) + 1
+	b, ok := pools[class].Get().(*Buffer)
+	if !ok {
+		return &Buffer{make([]byte, n, capacity(class))}
 	}
 	b.B = b.B[:n]
 	return b
@@ -37,11 +43,9 @@ func Get(n int) *Buffer {
 
 // Put releases a buffer. It does nothing for nil.
 func Put(b *Buffer) {
-	if b == nil {
-		return
-	}
-	if class := bits.Len(uint(cap(b.B))) - 1; classMin <= class && class <= classMax {
-		b.B = b.B[: 1<<class : 1<<class]
+	if b != nil && bytesMin <= cap(b.B) && cap(b.B) <= bytesMax {
+		class := classOf(cap(b.B))
+		b.B = b.B[:0:capacity(class)]
 		pools[class].Put(b)
 	}
 }

@@ -3,10 +3,10 @@ package bufpool
 import "testing"
 
 func TestGet_Sizes(t *testing.T) {
-	for _, n := range []int{0, 1, 512, 513, 1<<20 + 1, 1 << classMax, 1<<classMax + 1} {
+	for _, n := range []int{0, 1, 512, 513, 1<<20 + 1, bytesMax, bytesMax + 1} {
 		for range 3 {
 			b := Get(n)
-			if len(b.B) != n || cap(b.B) > max(2*n, 1<<classMin) {
+			if len(b.B) != n || cap(b.B) > max(n+n/4, bytesMin) {
 				t.Errorf("Get(%d) has %d bytes, and room for %d", n, len(b.B), cap(b.B))
 			}
 			b.B = append(b.B, make([]byte, 700)...)
@@ -15,8 +15,7 @@ func TestGet_Sizes(t *testing.T) {
 	}
 }
 
-// TestGet_LargeAmongSmall uses more small buffers than a bytebufferpool.Pool needs to learn their
-// size.
+// TestGet_LargeAmongSmall: large buffers are reused, however many small ones there are.
 func TestGet_LargeAmongSmall(t *testing.T) {
 	for range 100_000 {
 		Put(Get(100))
