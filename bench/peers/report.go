@@ -263,7 +263,7 @@ func (f *figures) equalRow(r *bench.Report, row *bench.Row) (equal bench.Row, ok
 		better = -1
 	}
 	among := keeps
-	if len(results) > 0 && results[0].Config.Level != "os" { // then all keep the same
+	if len(results) > 0 && slices.Contains([]string{"fsync", "memory"}, results[0].Config.Level) { // then all keep the same
 		among = isPeer
 	}
 	return rowOf(&work{}, results, better, f.of, among)

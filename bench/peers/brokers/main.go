@@ -85,6 +85,9 @@ func split(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
 }
 
+// warmUps is the number of rounds that do not count, at most. Java compiles Kafka meanwhile.
+const warmUps = 3
+
 // run starts the brokers, measures, and stops them. It returns what was measured before an error.
 func run(ctx context.Context, s *settings) (t *table, err error) {
 	chosen, err := s.selected()
@@ -116,10 +119,10 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 		}
 	}
 	for i := range chosen {
-		for round := range s.rounds + 1 { // the first one warms up
+		for round := 1 - min(s.rounds, warmUps); round <= s.rounds; round++ {
 			for _, b := range all {
-				s.progress(fmt.Sprintf("%s, round %d of %d: %s", chosen[i].name, round, s.rounds, b.title))
-				m := measurement{settings: s, broker: b, topic: fmt.Sprintf("%s-%d", chosen[i].name, round)}
+				s.progress(fmt.Sprintf("%s, round %d of %d: %s", chosen[i].name, max(round, 0), s.rounds, b.title))
+				m := measurement{settings: s, broker: b, topic: fmt.Sprintf("%s-%d", chosen[i].name, warmUps+round)}
 				if err := chosen[i].run(&m, ctx); err != nil {
 					return t, fmt.Errorf("%s with %s: %w", chosen[i].name, b.title, err)
 				}
