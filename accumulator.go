@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/bufpool"
 	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -30,6 +31,7 @@ type accumulator struct {
 	builder  batch.Builder
 	buffer   *bufpool.Buffer // memory of the batch; nil if there is none
 	size     int             // uncompressed size of the batch; approximate until it is complete
+	usual    int             // size of the largest recent batches, as stored
 	most     int             // maximum size of a batch that the topic certainly accepts, compressed or not
 	bytes    batch.Batch     // the batch, once it is complete
 	open     *sent           // result of the current batch; nil if there is none
@@ -148,7 +150,7 @@ func (l *accumulator) add(ctx context.Context, m *Message, identity batch.Produc
 		}
 	}
 	if l.open == nil {
-		l.begin(identity, batch.HeaderSize+sizeMost(m, size))
+		l.begin(identity)
 	}
 	l.builder.Add(at, m.Key, m.Value, m.Headers...)
 	l.size += size
@@ -161,12 +163,12 @@ func (l *accumulator) add(ctx context.Context, m *Message, identity batch.Produc
 	return a, nil
 }
 
-// begin starts a new batch, with room for at least size bytes.
-func (l *accumulator) begin(identity batch.Producer, size int) {
+// begin starts a new batch.
+func (l *accumulator) begin(identity batch.Producer) {
 	if l.producer.transactional() && l.identity != identity || l.identity == batch.NoProducer {
 		l.identity, l.sequence = identity, 0
 	}
-	l.buffer = bufpool.Get(max(size, min(l.size, 2*l.producer.o.BatchBytes))) // it will be like the last one
+	l.buffer = bufpool.Get(l.usual + l.usual/8)
 	l.open, l.size, l.listed = &sent{accumulator: l}, 0, false
 	l.most = math.MaxInt
 	if at, err := l.at.writable(); err == nil { // otherwise the append returns the error
@@ -210,11 +212,11 @@ func (l *accumulator) publish(ctx context.Context) error {
 		if err != nil {
 			return l.lose(err)
 		}
-		l.buffer.B, l.bytes = b, b
+		l.buffer.B, l.bytes, l.usual = b, b, max(len(b), l.usual-l.usual/16)
 	}
 	p := l.producer
 	p.touched.Store(true)
-	o := AppendOptions{NoWait: true, TransactionalID: p.o.TransactionalID, Expect: l.expect, listed: l.listed, built: l.size <= batch.DefaultDecompressedMax}
+	o := AppendOptions{NoWait: true, TransactionalID: p.o.TransactionalID, Expect: l.expect, listed: l.listed, built: owner.BuiltIf(l.size <= batch.DefaultDecompressedMax)}
 	l.listed = false
 	a, err := l.at.Append(ctx, l.bytes, o)
 	if err == nil && a.Duplicate { // this batch was not sent before, so it cannot be a duplicate

@@ -16,6 +16,7 @@ type AppendOptions struct {
 	// when readers see it.
 	Durability Durability
 	// NoWait returns once the batch is published. Partition.Await waits for its durability.
+	// At DurabilityFsync a batch above 256 KiB is synced in its segment before it is published.
 	NoWait bool
 	// Expect appends the batch only if it gets this offset, and otherwise returns an
 	// *UnexpectedEndError. So a writer that has read everything before that offset appends only
@@ -41,7 +42,7 @@ type AppendOptions struct {
 	// log refuses the batch.
 	listed bool
 	// built is set for the batches of a Producer; see log.Owner.AppendTo.
-	built bool
+	built owner.Built
 }
 
 // Expectation is an offset that a batch must get, or none; see ExpectOffset.

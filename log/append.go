@@ -31,7 +31,7 @@ type AppendOptions struct {
 	// topic's. It does not change when readers see it.
 	Durability Durability
 	// NoWait returns once the batch is published. The caller can wait for FrontierDurable
-	// or FrontierHighWatermark.
+	// or FrontierHighWatermark. With a journal, a batch above 256 KiB is synced before that.
 	NoWait bool
 	// Expect refuses the batch with an *UnexpectedEndError unless it gets the expected
 	// offset. A batch that is in the log already is still a duplicate.
@@ -235,7 +235,7 @@ func (l *Log) admit(ctx context.Context) error {
 // append writes and publishes a batch, then waits until it is durable if that is asked for.
 func (l *Log) append(ctx context.Context, a *Appended, r *request) error {
 	if err := l.appendOnce(ctx, a, r); err != nil {
-		if err = l.appendAgain(ctx, a, r, err); err != nil {
+		if err = l.retryAppend(ctx, a, r, err); err != nil {
 			return err
 		}
 	}
@@ -265,9 +265,9 @@ func (l *Log) appendOnce(ctx context.Context, a *Appended, r *request) error {
 	return err
 }
 
-// appendAgain continues after an attempt that failed with err. It waits for what was lacking
+// retryAppend continues after an attempt that failed with err. It waits for what was lacking
 // and tries again, for as long as that can help.
-func (l *Log) appendAgain(ctx context.Context, a *Appended, r *request, err error) error {
+func (l *Log) retryAppend(ctx context.Context, a *Appended, r *request, err error) error {
 	relief := relief{log: l}
 	for ; err != nil; err = l.appendOnce(ctx, a, r) {
 		if r.try && (err == wal.ErrNoBuffer || err == errUnsealed) {
@@ -358,12 +358,12 @@ func (l *Log) writeLocked(r *request, at wal.Target) error {
 	if err != nil {
 		return err
 	}
-	return l.enterLocked(h, r.markerOrNil(), data, r.now)
+	return l.applyLocked(h, r.markerOrNil(), data, r.now)
 }
 
-// enterLocked adds a stored batch to the indexes and the producer table, and publishes it. m is
+// applyLocked adds a stored batch to the indexes and the producer table, and publishes it. m is
 // its marker, if it has one, and data the result of storeLocked.
-func (l *Log) enterLocked(h *batch.Header, m *batch.Marker, data []byte, now int64) error {
+func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int64) error {
 	s := l.active
 	if err := s.Index(segment.Entry{LastOffset: h.LastOffset(), MaxTimestamp: h.MaxTimestamp, Size: h.Size}); err != nil {
 		return err

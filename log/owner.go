@@ -92,7 +92,7 @@ func (l *Log) foreign() error {
 // Owner adds to a log the methods that only its store may use.
 type Owner struct{ *Log }
 
-// Own returns the owner's view of a log. Only packages of this module can call it.
+// Own returns the owner's view of a log. It is for the packages of this module only.
 func Own(l *Log, _ owner.Key) Owner { return Owner{l} }
 
 // Append does the same as Log.Append, also for state topics.
@@ -105,8 +105,8 @@ func (o Owner) Append(ctx context.Context, b batch.Batch, options AppendOptions)
 // that it made b with a batch.Builder, as a producer or coordinator may send it, and that the
 // records have at most batch.DefaultDecompressedMax bytes. Checksum and structure are not
 // checked then; the rules of the topic are.
-func (o Owner) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options *AppendOptions, built bool) error {
-	return o.appendBatch(ctx, a, b, options, built)
+func (o Owner) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options *AppendOptions, built owner.Built) error {
+	return o.appendBatch(ctx, a, b, options, built.Is())
 }
 
 // Close does the same as Log.Close.

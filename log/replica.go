@@ -126,14 +126,14 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 	if err != nil {
 		return err
 	}
-	if at != wal.TargetBuffer { // else batch by batch, as they are entered
+	if at != wal.TargetBuffer { // else batch by batch, as they are applied
 		_, err = l.storeLocked(at, raw, nil)
 	}
 	if err == nil {
-		err = l.enterReplicaLocked(raw, now, at)
+		err = l.applyReplicaLocked(raw, now, at)
 	}
 	if passing(err) {
-		return err // what was entered before it stays
+		return err // what was applied before it stays
 	}
 	if err != nil {
 		return l.latch("append to", err)
@@ -142,9 +142,9 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 	return nil
 }
 
-// enterReplicaLocked adds written batches to the indexes and the producer state one by
+// applyReplicaLocked adds written batches to the indexes and the producer state one by
 // one, and publishes them.
-func (l *Log) enterReplicaLocked(raw []byte, now int64, at wal.Target) error {
+func (l *Log) applyReplicaLocked(raw []byte, now int64, at wal.Target) error {
 	for pos := 0; pos < len(raw); {
 		b, err := batch.Parse(raw[pos:])
 		if err != nil {
@@ -161,7 +161,7 @@ func (l *Log) enterReplicaLocked(raw []byte, now int64, at wal.Target) error {
 			data, err = l.storeLocked(at, b, nil)
 		}
 		if err == nil {
-			err = l.enterLocked(&h, marker, data, now)
+			err = l.applyLocked(&h, marker, data, now)
 		}
 		if err != nil {
 			return err

@@ -138,7 +138,7 @@ func (l *Log) wake() {
 	l.wakeReached(false)
 }
 
-// wakeAll makes every waiter check again: the log is closed or has failed.
+// wakeAll makes every waiter check again: the log is closed, truncated or has failed.
 func (l *Log) wakeAll() { l.wakeReached(true) }
 
 // wakeReached notifies the waiters whose offset is reached, or all. It removes those of watches.

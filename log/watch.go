@@ -12,7 +12,8 @@ type Watch struct {
 }
 
 // Start sends id to changed once: when a frontier of l differs from seen, or when l is closed,
-// fails or is truncated. That can happen before Start returns. The channel must have capacity
+// fails or is truncated. That can happen before Start returns. A log that failed before Start
+// sends nothing for that. The channel must have capacity
 // for all watches that use it, because a number that does not fit is lost.
 func (w *Watch) Start(l *Log, f Frontier, seen int64, changed chan<- int, id int) {
 	w.Stop()

@@ -9,12 +9,12 @@ import (
 // memoryWork is the part of Workers for write buffers. They write them to the segments in large
 // pieces while appends continue. When no memory is left, they release that of idle logs.
 type memoryWork struct {
-	writes   []*Log // logs with a piece to write back
-	holders  map[*Log]struct{}
-	pressure bool          // release as much memory as possible
-	patience int           // calls of unbuffered before the next one asks for memory
-	ready    chan struct{} // there is something to do
-	waiting  atomic.Int32  // appends that wait for memory
+	writes       []*Log // logs with a piece to write back
+	holders      map[*Log]struct{}
+	pressure     bool          // release as much memory as possible
+	untilReclaim int           // calls of unbuffered before the next one asks for memory
+	ready        chan struct{} // there is something to do
+	waiting      atomic.Int32  // appends that wait for memory
 }
 
 func newMemoryWork() *memoryWork {
@@ -52,18 +52,18 @@ func (w *Workers) pressed() {
 }
 
 // unbufferedPerHolder is how many appends at DurabilityOS may go to their segment, for each log that
-// has memory, before all of these must release it. That costs each a write, so doing it for every
-// such append would make more busy logs than slots slower than no slots at all.
+// has memory, before all of these must release it. Releasing costs each of them a write, and
+// gains nothing while they are busy.
 const unbufferedPerHolder = 16
 
 // unbuffered records that an append found no memory, and went to its segment.
 func (w *Workers) unbuffered() {
 	w.mu.Lock()
-	due := w.memory.patience == 0
+	due := w.memory.untilReclaim == 0
 	if due {
-		w.memory.patience = unbufferedPerHolder * len(w.memory.holders)
+		w.memory.untilReclaim = unbufferedPerHolder * len(w.memory.holders)
 	} else {
-		w.memory.patience--
+		w.memory.untilReclaim--
 	}
 	w.mu.Unlock()
 	if due {

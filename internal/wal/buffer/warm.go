@@ -20,7 +20,7 @@ func (s *Slots) StartWarming() {
 			if sl == nil {
 				return
 			}
-			sl.touch(cold <= writtenSlots) // the last ones are used first
+			sl.touch(cold <= writtenSlots) // appends take the slots that were warmed last
 			s.putWarm(sl)
 		}
 	})

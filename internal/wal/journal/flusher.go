@@ -204,7 +204,7 @@ func (j *Journal) collect() bool {
 	}
 	q := &j.queue
 	if n == 0 {
-		j.gather()
+		j.yieldToWoken()
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -226,24 +226,25 @@ func (j *Journal) collect() bool {
 	return true
 }
 
-// Limits of gather. The second one is for tests in which time stands still.
+// Limits of yieldToWoken, which are checked between two yields.
+// The second one is for tests in which time stands still.
 const (
-	gatherMax       = 100 * time.Microsecond
-	gatherYieldsMax = 1000
+	yieldTimeMax = 100 * time.Microsecond
+	yieldsMax    = 1000
 )
 
-// gather yields until the waiters that the last flush woke have run. Most of them append again at
-// once, and a larger run costs little more. It waits only for goroutines that are ready to run,
-// never for one that has returned to its caller.
-func (j *Journal) gather() {
+// yieldToWoken yields until the waiters that the last flush woke have run. Most of them append again at
+// once, and a larger run costs little more. They have run when all remaining waiters came after
+// that flush began, so the flusher does not wait for a writer that has stopped appending.
+func (j *Journal) yieldToWoken() {
 	q := &j.queue
 	if q.waiters.Load() <= 1 {
 		return
 	}
 	began := time.Now()
-	for range gatherYieldsMax {
+	for range yieldsMax {
 		runtime.Gosched()
-		if q.waiters.Load() <= q.arrived.Load() || time.Since(began) > gatherMax {
+		if q.waiters.Load() <= q.arrived.Load() || time.Since(began) > yieldTimeMax {
 			return
 		}
 	}

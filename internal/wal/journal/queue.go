@@ -35,7 +35,7 @@ type queue struct {
 	isStuck atomic.Bool   // likewise; read without mu
 	stats   Stats
 
-	// Not guarded: they decide only how long the flusher yields; see gather.
+	// Not guarded: they decide only how long the flusher yields; see yieldToWoken.
 	waiters atomic.Int32
 	arrived atomic.Int32 // waiters that came since the flusher last took the entries
 }
