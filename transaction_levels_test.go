@@ -132,9 +132,52 @@ func TestTransaction_AllAtOSInStoreAtFsync(t *testing.T) {
 			after, err := oncelog.Open("data", o)
 			check(err)
 			defer after.Close(ctx)
-			if got, values := offsets(after), valuesOf(t, after, oncelog.ReadCommitted); got.LastStable != 2 || len(values) != c.left {
+			if got, values := offsets(after), valuesOf(t, after, oncelog.ReadCommitted); got.LastStable != 2 || got.Durable != 2 || len(values) != c.left {
 				t.Errorf("after a power loss: %+v, records %q", got, values)
 			}
 		})
+	}
+}
+
+// TestTransaction_AtFsyncOverTopicAtOS loses power before each sync of a commit for which the producer
+// asks for DurabilityFsync. One of its two partitions has synced its record before.
+func TestTransaction_AtFsyncOverTopicAtOS(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	ctx, mem := t.Context(), oncelog.NewMemFS()
+	var crashes []oncelog.FS
+	committing := false
+	o := oncelog.Options{Manual: true, JournalBytes: 1 << 20, TailBytes: 1 << 20}
+	o.FS = faultfs.New(mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if committing && op.Kind == faultfs.Sync {
+			crashes = append(crashes, mem.CrashClone(oncelog.CrashOptions{}))
+		}
+		return nil
+	}})
+	s := newStore(t, 2, o)
+	check(s.AlterTopic(ctx, "t", oncelog.TopicConfig{Durability: oncelog.DurabilityOS}))
+	tx, err := newProducer(t, s, oncelog.ProducerOptions{TransactionalID: "p", Linger: -1, Durability: oncelog.DurabilityFsync}).Begin(ctx)
+	check(err)
+	for i := range 2 {
+		check(s.Sync(ctx))
+		_, err = tx.SendTo(ctx, partition(i), message("k", "v"))
+		check(err)
+	}
+	committing = true
+	check(tx.Commit(ctx))
+	committing = false
+	outcomes := map[int]int{} // by the number of committed records
+	for _, o.FS = range crashes {
+		after, err := oncelog.Open("data", o)
+		check(err)
+		outcomes[len(valuesOf(t, after, oncelog.ReadCommitted))]++
+		check(after.Close(ctx))
+	}
+	if outcomes[0] == 0 || outcomes[1] > 0 || outcomes[2] == 0 {
+		t.Errorf("crashes by the records that they leave: %v", outcomes)
 	}
 }

@@ -25,7 +25,7 @@ type completion struct {
 	// written some of the markers.
 	again bool
 	// ownLevels is set if the markers need only be as safe as the strongest of their partitions,
-	// and not as the transaction log; see orderMarkers.
+	// and not as the transaction log; see order.
 	ownLevels bool
 }
 
@@ -148,23 +148,20 @@ func (c *Coordinator) mark(k *completion, tp topic.Partition, m batch.Marker, wa
 	return position{l, a.LastOffset + 1}, nil
 }
 
-// orderMarkers keeps the completion from surviving a crash without the markers.
-//
-// A commit whose partitions are all at DurabilityOS does without a flush of each, because a power
-// loss may tear it anyway: Open aborts what has lost its marker. An abort does not, because the
-// marker of a later commit could end its records.
-func (c *Coordinator) orderMarkers(k *completion) error {
-	if k.ownLevels {
-		return c.p.Barrier(c.background, k.t.Partitions, nil)
+// order keeps the next record of id from surviving a crash without what the partitions have now.
+// With ownLevels that holds only for the crashes that the strongest of the partitions survives.
+func (c *Coordinator) order(ctx context.Context, id string, partitions []topic.Partition, ownLevels bool) error {
+	if ownLevels {
+		return c.p.Barrier(ctx, partitions, nil)
 	}
-	return c.barrier(c.background, k.id, k.t.Partitions, nil)
+	return c.barrier(ctx, id, partitions, nil)
 }
 
 // logCompletion writes the completion of a transaction to the transaction log, and
 // releases the claim if that succeeds.
 func (c *Coordinator) logCompletion(k *completion) bool {
 	unsafe := plant.Enabled && plant.Is(plant.MarkersUnsafe)
-	if !unsafe && c.orderMarkers(k) != nil {
+	if !unsafe && c.order(c.background, k.id, k.t.Partitions, k.ownLevels) != nil {
 		return false
 	}
 	target := decideComplete(&k.t, c.now())

@@ -20,6 +20,9 @@ type decision struct {
 	// NextID of a decided transaction.
 	fresh bool
 	fence bool // the caller must first abort the ongoing transaction, and then repeat the request
+	// durable is set for a commit whose caller asks for DurabilityFsync. Its data must be as safe as
+	// the transaction log before the decision is written.
+	durable bool
 	// memory is the pooled list that has target's partitions, if it differs from that of
 	// the last state; otherwise nil.
 	memory *partitionList

@@ -43,8 +43,10 @@ func (c *Coordinator) End(ctx context.Context, id string, p batch.Producer, o En
 	if err := c.usable(ctx, id); err != nil {
 		return none, err
 	}
-	d, at, err := c.change(ctx, id, func(s subject) (decision, error) {
-		return decideEnd(s, p, o.Commit, o.TV2, c.now())
+	d, at, err := c.change(ctx, id, func(s subject) (d decision, err error) {
+		d, err = decideEnd(s, p, o.Commit, o.TV2, c.now())
+		d.durable = o.Durability == log.DurabilityFsync
+		return d, err
 	})
 	if err != nil {
 		if errors.Is(err, log.ErrOutcomeUnknown) { // the decision may be in the log
@@ -89,7 +91,10 @@ func (c *Coordinator) finish(ctx context.Context, id string, at position, o EndO
 		return c.settled(ctx, id, o)
 	}
 	defer k.release()
-	k.ownLevels = k.t.State == PrepareCommit && o.Durability != log.DurabilityFsync
+	// A commit at DurabilityOS does without a flush of each partition, because a power loss may tear
+	// it anyway: Open aborts what has lost its marker. An abort does not, because the marker of a
+	// later commit could end its records.
+	k.ownLevels = k.t.State == PrepareCommit && o.Durability != log.DurabilityFsync && k.log.Config().Durability == log.DurabilityFsync
 	done, busy := c.complete(k, c.o.Manual)
 	if !done {
 		c.retryLater(id, busy)

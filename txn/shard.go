@@ -194,7 +194,7 @@ func (c *Coordinator) logDecision(ctx context.Context, id string, l *log.Log, d 
 		c.plantMarkers(&d.target)
 	}
 	if d.target.State == PrepareCommit && !(plant.Enabled && plant.Is(plant.DataUnsafe)) {
-		if err := c.p.Barrier(ctx, d.target.Partitions, nil); err != nil {
+		if err := c.order(ctx, id, d.target.Partitions, !d.durable); err != nil {
 			return position{}, fmt.Errorf("%w: order the data before its commit: %w", ErrUnavailable, err)
 		}
 	}

@@ -52,7 +52,11 @@ func (c *Coordinator) endOrphan(o orphan, tp topic.Partition, epoch int16) error
 		m.CoordinatorEpoch = max(info.CoordinatorEpoch, 0)
 	}
 	_, err = l.AppendMarker(c.background, m, log.MarkerOptions{NoWait: true})
-	return err
+	if err != nil || o.id == "" {
+		return err
+	}
+	// If a crash took this marker, that of the next commit of the id would end the orphan.
+	return c.order(c.background, o.id, []topic.Partition{tp}, false)
 }
 
 // orphans returns the orphaned transactions in order of producer ids.
