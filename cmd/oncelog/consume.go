@@ -96,7 +96,7 @@ type consumer struct {
 func (c *consumer) parse(from, isolation string) (err error) {
 	switch {
 	case c.source.topic == "":
-		return errors.New("consume needs --topic; 'oncelog topics DIR' lists the topics")
+		return errors.New("consume needs --topic; 'oncelog topics DIR' lists the topics, 'oncelog topic list' those of a broker")
 	case topic.CheckName(c.source.topic) != nil:
 		return fmt.Errorf("--topic: %w", topic.CheckName(c.source.topic))
 	case c.max < 0:

@@ -24,6 +24,7 @@ type remoteConsumer struct {
 	*consumer
 	client *kgo.Client
 	admin  *kadm.Client
+	moved  time.Time // of the last progress
 	level  kgo.IsolationLevel
 	left   map[int32]*unprinted // partitions that are not printed to their end
 }
@@ -133,7 +134,7 @@ const pollMax = 500 * time.Millisecond
 
 // printAll prints records until all partitions are at their end.
 func (r *remoteConsumer) printAll(ctx context.Context) error {
-	for last := time.Now(); len(r.left) > 0 && !r.full(); {
+	for r.moved = time.Now(); len(r.left) > 0 && !r.full(); {
 		poll, cancel := context.WithTimeout(ctx, pollMax)
 		fetches := r.client.PollFetches(poll)
 		cancel()
@@ -151,10 +152,10 @@ func (r *remoteConsumer) printAll(ctx context.Context) error {
 		case r.print.out.failed() || r.follow && r.print.out.flush() != nil:
 			return errOutput
 		case r.follow || !fetches.Empty():
-			last = time.Now()
+			r.moved = time.Now()
 		default:
 			// An error may pass, as when a leader changes.
-			if err := r.broker.within(ctx, r.skipHidden); len(r.left) > 0 && time.Since(last) > r.broker.timeout {
+			if err := r.broker.within(ctx, r.skipHidden); len(r.left) > 0 && time.Since(r.moved) > r.broker.timeout {
 				return cmp.Or(err, r.broker.timedOut())
 			}
 		}
@@ -230,7 +231,9 @@ func (r *remoteConsumer) skipHidden(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("read %s-%d: %w", d.Topic, p, err)
 			}
-			r.moveTo(p, next)
+			if r.moveTo(p, next); next > before {
+				r.moved = time.Now()
+			}
 		}
 	}
 	return nil

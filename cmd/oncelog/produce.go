@@ -56,6 +56,7 @@ func newProduceCommand() *cobra.Command {
 	cmd.Flags().Int32Var(&p.partition, "partition", 0, "only this partition (default by key)")
 	cmd.Flags().StringVarP(&p.separator, "key-separator", "K", "", `what comes before this text in a line is the key; \t is a tab`)
 	cmd.Flags().StringArrayVarP(&headers, "header", "H", nil, "add a header `NAME=VALUE` to every record; can be repeated")
+	cmd.Flags().Int32Var(&p.batchBytes, "batch-bytes", 1_000_000, "largest batch, and so line; at most max.message.bytes of the topic")
 	cmd.Flags().StringVar(&codec, "compression", "none", "none, gzip, snappy, lz4 or zstd")
 	cmd.Flags().StringVar(&p.transactionalID, "transactional-id", "", "send all lines in one transaction with this id")
 	return cmd
@@ -69,6 +70,8 @@ type producing struct {
 	topic           string
 	partition       int32
 	separator       string
+	batchBytes      int32
+	lineBytesMax    int // of a line that fits into a batch
 	headers         []kgo.RecordHeader
 	transactionalID string
 
@@ -78,8 +81,10 @@ type producing struct {
 
 // Limits of produce.
 const (
-	lineBytesMax       = 1 << 20 // about Kafka's default limit for a batch
-	unansweredMax      = 10_000  // records
+	batchOverhead      = 128 // of a batch with one record, without its headers
+	headerOverhead     = 10
+	interruptDelay     = 50 * time.Millisecond
+	unansweredMax      = 10_000 // records
 	unansweredBytesMax = 32 << 20
 	transactionTimeout = 10 * time.Minute
 )
@@ -100,15 +105,21 @@ func (p *producing) parse(headers []string, codec string, onePartition bool) ([]
 		return nil, fmt.Errorf("--compression %q: want none, gzip, snappy, lz4 or zstd", codec)
 	}
 	p.separator = strings.ReplaceAll(p.separator, `\t`, "\t")
+	p.lineBytesMax = int(p.batchBytes) - batchOverhead
 	for _, h := range headers {
+		p.lineBytesMax -= len(h) + headerOverhead
 		name, value, found := strings.Cut(h, "=")
 		if !found {
 			return nil, fmt.Errorf("--header %q: want NAME=VALUE", h)
 		}
 		p.headers = append(p.headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
 	}
+	if p.lineBytesMax <= 0 {
+		return nil, fmt.Errorf("--batch-bytes %d leaves no room for a line", p.batchBytes)
+	}
 	// The client counts a record until its callback has returned, so its limit is larger than ours.
-	options := []kgo.Opt{kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(compression), kgo.MaxBufferedRecords(2 * unansweredMax)}
+	options := []kgo.Opt{kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(compression), kgo.MaxBufferedRecords(2 * unansweredMax),
+		kgo.ProducerBatchMaxBytes(p.batchBytes), kgo.StopProducerOnDataLossDetected()}
 	if onePartition {
 		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	}
@@ -148,6 +159,10 @@ func (p *producing) transact(ctx context.Context, in io.Reader) error {
 		return fmt.Errorf("begin the transaction: %w", err)
 	}
 	failed := p.sendAll(ctx, in)
+	// Ctrl-C also ends the program that writes the input, and that can be noticed first.
+	if time.Sleep(interruptDelay); failed == nil && ctx.Err() != nil {
+		failed = errors.New("stopped")
+	}
 	err = p.broker.within(context.WithoutCancel(ctx), func(ctx context.Context) error {
 		if err := p.client.AbortBufferedRecords(ctx); err != nil { // there are some only after a failure
 			return err
@@ -198,7 +213,7 @@ func (p *producing) sendAll(ctx context.Context, in io.Reader) (err error) {
 				p.stored, p.bytes = p.stored+1, p.bytes+a.bytes
 				p.progress.add(p.topic, a.bytes)
 			} else if err == nil {
-				reading, err = false, fmt.Errorf("line %d: %w", a.line, topicError(p.topic, a.err, ""))
+				reading, err = false, fmt.Errorf("line %d is not stored, later ones may be: %w", a.line, topicError(p.topic, a.err, ""))
 			}
 		case e := <-ended:
 			reading, err = false, errors.Join(err, e)
@@ -216,8 +231,8 @@ func (p *producing) sendAll(ctx context.Context, in io.Reader) (err error) {
 // read sends a record for each line.
 func (p *producing) read(ctx context.Context, in io.Reader, records chan<- *kgo.Record) error {
 	lines, n := bufio.NewScanner(in), 1
-	lines.Buffer(make([]byte, 64<<10), lineBytesMax)
-	for ; lines.Scan(); n++ {
+	lines.Buffer(make([]byte, min(64<<10, p.lineBytesMax)), p.lineBytesMax)
+	for ; lines.Scan() && lines.Err() == nil; n++ { // after an error the line is incomplete
 		r := &kgo.Record{Topic: p.topic, Partition: p.partition, Headers: p.headers, Value: bytes.Clone(lines.Bytes())}
 		if n == 1 {
 			if r.Value = bytes.TrimPrefix(r.Value, []byte("\ufeff")); text.HasMark(r.Value) {
@@ -237,7 +252,7 @@ func (p *producing) read(ctx context.Context, in io.Reader, records chan<- *kgo.
 		}
 	}
 	if errors.Is(lines.Err(), bufio.ErrTooLong) {
-		return fmt.Errorf("line %d is longer than %s", n, sizeText(lineBytesMax))
+		return fmt.Errorf("line %d does not fit into a batch of %d bytes (--batch-bytes)", n, p.batchBytes)
 	}
 	return lines.Err()
 }

@@ -6,10 +6,12 @@ const produceHelp = `Send each line of FILE, or of standard input, as a record t
 waits until all replicas have the records. A key selects the same partition as
 with Kafka's Java client.
 
-Lines end with LF or CRLF, and have at most 1 MB. An empty line is a record with
-an empty value. The first error ends the command, and records that were sent
-until then stay. With --transactional-id consumers at read_committed get all
-lines or none; the input must then end within 10 minutes.
+Lines end with LF or CRLF. An empty line is a record with an empty value. The
+first error ends the command, and records that were sent until then stay.
+
+With --transactional-id consumers at read_committed get all lines or none. The
+input must then end within 10 minutes. A program before a pipe that fails looks
+like the end of the input, so prefer a file.
 
 ` + clientHelp + `
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -66,6 +67,7 @@ func (t *topicAdmin) command(use, short, examples string, run func(context.Conte
 		}
 		defer client.Close()
 		t.admin = kadm.NewClient(client)
+		t.admin.SetTimeoutMillis(int32(min(t.broker.timeout.Milliseconds(), math.MaxInt32)))
 		return errors.Join(t.broker.within(ctx, run), t.out.flush())
 	})
 	return cmd
