@@ -1,0 +1,62 @@
+package broker_test
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/broker"
+)
+
+// TestProduce_NamesAllBadRecords uses a compacted topic as Kafka Streams creates them: with a
+// retention, and with batches that may be larger than a segment.
+func TestProduce_NamesAllBadRecords(t *testing.T) {
+	b := start(t, "", broker.Options{})
+	configs := map[string]*string{"cleanup.policy": new("compact"), "retention.ms": new("1000"), "segment.bytes": new("1048576"), "max.message.bytes": new("2000000")}
+	if _, err := admin(t, b).CreateTopic(t.Context(), 1, 1, configs, "table"); err != nil {
+		t.Fatal(err)
+	}
+	var builder batch.Builder
+	builder.Reset(nil, batch.Plain)
+	for _, key := range [][]byte{nil, []byte("key"), nil} {
+		builder.Add(time.Now().UnixMilli(), key, nil)
+	}
+	records, err := builder.Finish()
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := dial(t, b)
+	w.request(1, &kmsg.ProduceRequest{Version: 8, Acks: -1, Topics: []kmsg.ProduceRequestTopic{{Topic: "table", Partitions: []kmsg.ProduceRequestTopicPartition{{Records: records}}}}})
+	_, body := w.response()
+	resp := kmsg.ProduceResponse{Version: 8}
+	if err := resp.ReadFrom(body); err != nil {
+		t.Fatal(err)
+	}
+	var bad []int32
+	answer := resp.Topics[0].Partitions[0]
+	for _, r := range answer.ErrorRecords {
+		bad = append(bad, r.RelativeOffset)
+	}
+	if answer.ErrorCode != kerr.InvalidRecord.Code || !slices.Equal(bad, []int32{0, 2}) {
+		t.Errorf("code %d for the records %v", answer.ErrorCode, bad)
+	}
+}
+
+func TestQuotas_Refused(t *testing.T) {
+	a := admin(t, start(t, "", broker.Options{}))
+	altered, err := a.AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
+		Entity: kadm.ClientQuotaEntity{{Type: "user", Name: new("alice")}}, Ops: []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1000}},
+	}})
+	if err != nil || len(altered) != 1 || !errors.Is(altered[0].Err, kerr.InvalidRequest) || altered[0].ErrMessage == "" {
+		t.Errorf("alter: %+v, %v", altered, err)
+	}
+	if all, err := a.DescribeClientQuotas(t.Context(), false, nil); err != nil || len(all) > 0 {
+		t.Errorf("describe: %+v, %v", all, err)
+	}
+}
