@@ -98,6 +98,9 @@ func (o *ours) trim(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if err := l.Roll(); err != nil { // as the others do, so that the file is removed
+			return err
+		}
 		if _, err := l.DeleteRecords(ctx, l.Frontiers().HighWatermark); err != nil {
 			return err
 		}

@@ -46,7 +46,6 @@ const (
 var works = []work{
 	{Name: "append/100B", What: "no flush, 1 writer, 100 B", Kind: appends, Size: 100, Writers: 1, Bytes: roundBytes, Goal: 1.1},
 	{Name: "append/1KiB", What: "no flush, 1 writer, 1 KiB", Kind: appends, Size: 1 << 10, Writers: 1, Bytes: roundBytes, Goal: 1.1},
-	{Name: "sustained/1KiB", What: "no flush, 1 writer, 1 KiB, up to 2 GiB", Kind: appends, Size: 1 << 10, Writers: 1, Bytes: sustainedBytes, Timed: true, Goal: 1.1},
 	{Name: "append/16KiB", What: "no flush, 1 writer, 16 KiB", Kind: appends, Size: 16 << 10, Writers: 1, Bytes: roundBytes, Goal: 1.3},
 	{Name: "append/64KiB", What: "no flush, 1 writer, 64 KiB", Kind: appends, Size: 64 << 10, Writers: 1, Bytes: roundBytes, Goal: 1.3},
 	{Name: "append/16", What: "no flush, 16 writers, 1 KiB", Kind: appends, Size: 1 << 10, Writers: 16, Bytes: roundBytes, Goal: 1.1},
@@ -62,6 +61,8 @@ var works = []work{
 	{Name: "transactions/1x1", What: "transactions of 1 record", Kind: transactions, Size: 100, Writers: 1, Records: 1, Partitions: 1, Bytes: roundBytes, Timed: true, Goal: 20},
 	{Name: "transactions/10x10", What: "transactions of 10 records in each of 10 partitions", Kind: transactions, Size: 100, Writers: 1, Records: 10, Partitions: 10, Bytes: roundBytes, Timed: true, Goal: 8},
 	{Name: "transactions/flush", What: "transactions of 1 record, flushed", Kind: transactions, Flush: true, Size: 100, Writers: 1, Records: 1, Partitions: 1, Bytes: roundBytes, Timed: true, Goal: 20},
+	// Last, because the machine is busy with its memory for a while afterwards.
+	{Name: "sustained/1KiB", What: "no flush, 1 writer, 1 KiB, up to 2 GiB", Kind: appends, Size: 1 << 10, Writers: 1, Bytes: sustainedBytes, Timed: true, Goal: 1.1},
 }
 
 func workNames() (names []string) {

@@ -188,7 +188,7 @@ func (m *measurement) throughput(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := bench.PrepareRound(m.dir, min(roundBytes, int64(m.length.Seconds()*roundBytes))*5/4); err != nil {
+	if err := bench.PrepareRound(m.dir, min(roundBytes, int64(m.length.Seconds()*roundBytes))*2); err != nil {
 		return err
 	}
 	usedBefore, _, err := m.broker.usage()
