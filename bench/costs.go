@@ -47,9 +47,10 @@ var negligible = costs{
 	costRead: 16 << 10, costWritten: 16 << 10, costCalls: 10, costFlushes: 5,
 }
 
-// growthNoise is how much an exponent can be too large by chance, for costs that others on the
-// machine influence.
-var growthNoise = costs{costProcessor: 0.2}
+// growthNoise is how much an exponent can be too large by chance. Others on the machine
+// influence the processor time, and a pool allocates another buffer when a goroutine moves to
+// another processor.
+var growthNoise = costs{costProcessor: 0.2, costAllocated: 0.2}
 
 // measureCosts returns what a call costs. The garbage collector runs before and after it.
 func measureCosts(files *fileCounts, call func() error) (costs, error) {

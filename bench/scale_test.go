@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math"
 	"os"
+	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -15,9 +16,8 @@ import (
 
 // knownGrowth has the costs that grow faster than they should, and are known to.
 var knownGrowth = map[string]Growth{
-	"scale/another-topic/allocations": GrowthLinear,
-	"scale/another-topic/allocated":   GrowthLinear,
-	"scale/another-topic/written":     GrowthLinear,
+	"scale/another-topic/allocated": GrowthLinear,
+	"scale/another-topic/written":   GrowthLinear,
 }
 
 // TestScale_Growth checks by counting that no cost grows faster with the size of the work than
@@ -26,6 +26,7 @@ func TestScale_Growth(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector allocates")
 	}
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // pools allocate a buffer for each processor
 	space := workspace(t)
 	synctest.Test(t, func(t *testing.T) { // background work comes at the same point of each run
 		r, err := Scale(t.Context(), space, ScaleConfig{divide: 2})
