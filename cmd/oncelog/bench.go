@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -138,13 +137,4 @@ func (r *benchRun) prepare(cmd *cobra.Command) *progress {
 	r.config.Crash = crashChild
 	r.config.AfterPowerLoss = anotherBoot{vfs.Machine()}
 	return p
-}
-
-// text shows what is being measured.
-func (p *progress) text(text string) {
-	if p.w == nil {
-		return
-	}
-	p.shown = time.Now()
-	p.show("%s", text)
 }

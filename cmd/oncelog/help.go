@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -36,8 +37,6 @@ const helpColumns = 80
 
 // wrapFlags makes a command and those below it wrap the descriptions of their flags.
 func wrapFlags(cmd *cobra.Command) {
-	cobra.AddTemplateFunc("wrapped", func(flags interface{ FlagUsagesWrapped(int) string }) string {
-		return flags.FlagUsagesWrapped(helpColumns)
-	})
-	cmd.SetUsageTemplate(strings.NewReplacer(".LocalFlags.FlagUsages", "wrapped .LocalFlags", ".InheritedFlags.FlagUsages", "wrapped .InheritedFlags").Replace(cmd.UsageTemplate()))
+	wrapped := fmt.Sprintf(".FlagUsagesWrapped %d", helpColumns)
+	cmd.SetUsageTemplate(strings.ReplaceAll(cmd.UsageTemplate(), ".FlagUsages", wrapped))
 }

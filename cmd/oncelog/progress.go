@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"sync"
 	"time"
 )
 
@@ -14,15 +15,17 @@ const (
 )
 
 // progress shows the progress of long work. It prints nothing in the first second, and only if
-// standard error is a terminal. The zero value prints nothing. It is not safe for concurrent
-// use.
+// standard error is a terminal. The zero value prints nothing. It is safe for concurrent use:
+// a store reads several partitions at once.
 type progress struct {
 	w       io.Writer // nil: silent
 	started time.Time
-	shown   time.Time
-	bytes   int64 // done
-	total   int64 // 0: unknown
+	total   int64 // 0: unknown; set before the work
 	columns int   // of the terminal
+
+	mu    sync.Mutex // guards all below, and writing
+	shown time.Time
+	bytes int64 // done
 }
 
 // newProgress returns the progress of work that starts now.
@@ -36,6 +39,8 @@ func newProgress(stderr io.Writer) *progress {
 
 // add adds n processed bytes of the file with that name.
 func (p *progress) add(name string, n int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.bytes += n
 	if !p.due() {
 		return
@@ -50,9 +55,22 @@ func (p *progress) add(name string, n int64) {
 
 // step shows that n of total partitions are done.
 func (p *progress) step(name string, n, total int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if p.due() {
 		p.show("%s: %d of %d partitions", name, n, total)
 	}
+}
+
+// text shows what is being measured.
+func (p *progress) text(text string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.w == nil {
+		return
+	}
+	p.shown = time.Now()
+	p.show("%s", text)
 }
 
 // show replaces the displayed line. It shortens the text to the width of the terminal, because
@@ -80,6 +98,8 @@ func (p *progress) due() bool {
 
 // done clears the line for the next output.
 func (p *progress) done() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if p.w != nil && !p.shown.IsZero() {
 		fmt.Fprint(p.w, "\r\x1b[K")
 	}
