@@ -3,6 +3,7 @@ package oncelog_test
 import (
 	"context"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -20,6 +21,7 @@ func TestCommit_WhileLevelIsLowered(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		mem, manifest := oncelog.NewMemFS(), make(chan struct{})
 		var altering atomic.Bool
+		var mu sync.Mutex // the journal is also filled in the background
 		var killed []*oncelog.MemFS
 		fsys := faultfs.New(mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
 			switch {
@@ -27,7 +29,9 @@ func TestCommit_WhileLevelIsLowered(t *testing.T) {
 			case op.Kind == faultfs.Rename && strings.Contains(op.Name, "oncelog.manifest"):
 				<-manifest
 			case op.Kind == faultfs.Write && strings.HasSuffix(op.Name, "oncelog.journal"):
-				killed = append(killed, mem.KillClone()) // one flush at a time
+				mu.Lock()
+				defer mu.Unlock()
+				killed = append(killed, mem.KillClone())
 			}
 			return nil
 		}})
@@ -61,6 +65,7 @@ func TestCommit_WhileLevelIsLowered(t *testing.T) {
 			t.Error(err)
 		}
 		altering.Store(false)
+		synctest.Wait()
 
 		for i, left := range append(killed, mem.KillClone()) {
 			wantWhole(t, i, left)
