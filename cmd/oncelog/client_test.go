@@ -58,6 +58,33 @@ func TestConsume_RemoteEndsBehindAbortedRecord(t *testing.T) {
 	}
 }
 
+// TestConsume_FollowAddedPartition: --follow prints the records of a partition that is added
+// meanwhile.
+func TestConsume_FollowAddedPartition(t *testing.T) {
+	for _, from := range []string{"broker", "directory"} {
+		t.Run(from, func(t *testing.T) {
+			source := t.TempDir()
+			var s *oncelog.Store
+			if from == "broker" {
+				b := brokertest.Start(t, "t")
+				s, source = b.Store(), "--server="+b.Addr()
+			} else {
+				s = openedStore(t, source, oncelog.DurabilityOS)
+				defer func() { mustSucceed(t, s.Close(t.Context())) }()
+				mustSucceed(t, s.CreateTopic(t.Context(), "t", oncelog.TopicConfig{}))
+			}
+			written(t, s, "old")
+			f := startFollow(t, source, "--topic", "t", "--max", "2")
+			f.want(t, "old")
+			mustSucceed(t, s.AddPartitions(t.Context(), "t", 5))
+			_, err := s.Append(t.Context(), oncelog.TopicPartition{Topic: "t", Index: 4}, built(t, 0, nil, "new"), oncelog.AppendOptions{})
+			mustSucceed(t, err)
+			f.want(t, "new")
+			f.wantEnd(t, 0)
+		})
+	}
+}
+
 // TestProduce_BrokerGone: the command ends although its input does not.
 func TestProduce_BrokerGone(t *testing.T) {
 	b, err := broker.Start("", broker.Options{})

@@ -25,6 +25,7 @@ type remoteConsumer struct {
 	client *kgo.Client
 	admin  *kadm.Client
 	moved  time.Time // of the last progress
+	listed time.Time // when the partitions were last asked for
 	level  kgo.IsolationLevel
 	left   map[int32]*unprinted // partitions that are not printed to their end
 }
@@ -74,7 +75,7 @@ func (r *remoteConsumer) assign(ctx context.Context) error {
 		}
 		partitions = []int32{r.source.index}
 	}
-	r.print.placed = len(partitions) > 1
+	r.print.placed, r.listed = len(partitions) > 1, time.Now()
 	starts, ends, err := r.listOffsets(ctx)
 	offsets := map[int32]kgo.Offset{}
 	var outside []error
@@ -151,6 +152,9 @@ func (r *remoteConsumer) printAll(ctx context.Context) error {
 		switch {
 		case r.print.out.failed() || r.follow && r.print.out.flush() != nil:
 			return errOutput
+		case r.follow && r.source.index == allPartitions && time.Since(r.listed) > listEvery:
+			_ = r.broker.within(ctx, r.assignAdded) // --follow outlasts a broker that is away, and asks again
+			r.listed = time.Now()
 		case r.follow || !fetches.Empty():
 			r.moved = time.Now()
 		default:
@@ -158,6 +162,25 @@ func (r *remoteConsumer) printAll(ctx context.Context) error {
 			if err := r.broker.within(ctx, r.skipHidden); len(r.left) > 0 && time.Since(r.moved) > r.broker.timeout {
 				return cmp.Or(err, r.broker.timedOut())
 			}
+		}
+	}
+	return nil
+}
+
+// listEvery is how often --follow asks for new partitions.
+const listEvery = 2 * time.Second
+
+// assignAdded starts fetching the partitions that were added to the topic, from their start.
+func (r *remoteConsumer) assignAdded(ctx context.Context) error {
+	d, err := topicDetail(ctx, r.admin, r.source.topic)
+	if err != nil {
+		return err
+	}
+	for p := range d.Partitions {
+		if r.left[p] == nil {
+			r.note("%s-%d is new: reading it too", d.Topic, p)
+			r.left[p] = &unprinted{0, math.MaxInt64}
+			r.client.AddConsumePartitions(map[string]map[int32]kgo.Offset{d.Topic: {p: kgo.NewOffset().AtStart()}})
 		}
 	}
 	return nil
