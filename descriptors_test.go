@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 )
 
 // TestOpen_MorePartitionsThanDescriptors runs a store with more partitions than files that its
@@ -64,6 +65,7 @@ func useFewDescriptors(t *testing.T, dir string) {
 	if lives == 1 {
 		succeed(t, store.CreateTopic(ctx, "many", oncelog.TopicConfig{Partitions: partitions}))
 	}
+	appendLeavesDescriptors(t, store, life, limit)
 	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "all", TransactionTimeout: 5 * time.Minute})
 	succeed(t, err)
 	for _, record := range []string{"a", "b"} {
@@ -87,6 +89,24 @@ func useFewDescriptors(t *testing.T, dir string) {
 	}
 	succeed(t, producer.Close(ctx))
 	succeed(t, store.Close(ctx))
+}
+
+// appendLeavesDescriptors appends to as many new partitions as the process may open files. After
+// each append the program must be able to open files of its own.
+func appendLeavesDescriptors(t *testing.T, store *oncelog.Store, name string, limit int) {
+	succeed(t, store.CreateTopic(t.Context(), name, oncelog.TopicConfig{Partitions: limit}))
+	var builder batch.Builder
+	builder.Reset(nil, batch.Plain)
+	builder.Add(time.Now().UnixMilli(), nil, []byte("v"))
+	b, err := builder.Finish()
+	succeed(t, err)
+	for p := range int32(limit) {
+		_, err := store.Append(t.Context(), oncelog.TopicPartition{Topic: name, Index: p}, b, oncelog.AppendOptions{})
+		succeed(t, err)
+		f, err := os.Open(os.DevNull)
+		succeed(t, err)
+		succeed(t, f.Close())
+	}
 }
 
 func countCommitted(t *testing.T, store *oncelog.Store, partition int) (n int) {

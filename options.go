@@ -55,7 +55,7 @@ type Options struct {
 	// group that is not here can exist elsewhere.
 	MetadataDir string
 
-	RecoveryParallelism int           // partitions opened, recovered or closed at the same time; 0: twice the number of processors, at least 16
+	RecoveryParallelism int           // partitions opened, recovered or closed at the same time; 0: twice the number of processors, at least 16, at most a 16th of ulimit -n
 	OpenSegmentsMax     int           // sealed segments kept open, each with up to 4 descriptors and mappings; 0: 1024, or a quarter of the files that the process may open
 	CheckpointInterval  time.Duration // maximum time from an append to the checkpoint, which limits recovery; 0: 30 s
 	CheckpointBytes     int64         // appended bytes after which a partition's checkpoint is due earlier; 0: 64 MiB

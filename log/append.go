@@ -239,6 +239,9 @@ func (l *Log) append(ctx context.Context, a *Appended, r *request) error {
 			return err
 		}
 	}
+	if l.o.Files.Crowded() {
+		l.o.Files.SyncAndClose(nil)
+	}
 	if plant.Enabled && (plant.Is(plant.AcknowledgedBefore) || a.Duplicate && plant.Is(plant.DuplicateEarly)) {
 		return nil
 	}

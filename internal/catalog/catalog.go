@@ -441,7 +441,7 @@ const syncParallelism = 32
 
 // SyncLogs waits until everything that was appended to the logs before the call is on the device.
 func (c *Catalog) SyncLogs(ctx context.Context, logs []*log.Log) error {
-	limit := syncParallelism
+	limit := withinDescriptors(syncParallelism)
 	if c.o.Parallelism == 1 || len(logs) == 1 {
 		limit = 1
 	}

@@ -45,7 +45,7 @@ type Options struct {
 	JournalBytes  int64  // of the commit journal; 0: 64 MiB
 	TailBytes     int64  // of the mapped file; 0: 64 MiB
 
-	Parallelism        int           // logs that are opened, recovered or closed at once; 0: twice the processors, at least 16
+	Parallelism        int           // logs that are opened, recovered or closed at once; 0: twice the processors, at least 16, as far as descriptors allow
 	CheckpointInterval time.Duration // 0: 30 s
 	CheckpointBytes    int64         // of a partition, appended since its last checkpoint: another one is due then, even before the interval ends; 0: 64 MiB
 	RetentionInterval  time.Duration // 0: 5 min
@@ -78,7 +78,7 @@ func (o Options) withDefaults() Options {
 		o.Parallelism = 1
 	}
 	if o.Parallelism == 0 {
-		o.Parallelism = max(2*runtime.GOMAXPROCS(0), 16) // most of them wait for the device
+		o.Parallelism = withinDescriptors(max(2*runtime.GOMAXPROCS(0), 16)) // most of them wait for the device
 	}
 	if o.CheckpointInterval == 0 {
 		o.CheckpointInterval = DefaultCheckpointInterval
@@ -97,3 +97,7 @@ func (o Options) withDefaults() Options {
 	}
 	return o
 }
+
+// withinDescriptors limits how many logs are worked on at once. Each needs two descriptors, and
+// together they get an eighth of those of the process.
+func withinDescriptors(logs int) int { return min(logs, max(vfs.DescriptorsMax()/16, 2)) }

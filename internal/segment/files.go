@@ -2,6 +2,7 @@ package segment
 
 import (
 	"sync"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -25,6 +26,13 @@ func (f *Files) Open() int { return f.sealed.len() }
 
 // Active returns the number of open files of segments that are written.
 func (f *Files) Active() int { return f.active.len() }
+
+// Crowded reports whether so many written files are open that a writer must call SyncAndClose.
+// They cannot be closed without a sync, and would soon take all descriptors of the process. It
+// takes no lock. A nil Files is never crowded.
+func (f *Files) Crowded() bool {
+	return f != nil && f.active.len()-f.active.limit > f.active.limit/4
+}
 
 // Relieve closes the least recently used quarter of the open files if an error means that
 // no descriptor is left. It reports whether it closed any; readers may still use the
@@ -68,6 +76,7 @@ type evictable interface {
 // ring has the open files in the order in which they are considered for closing.
 type ring struct {
 	limit int
+	count atomic.Int32 // len(list)
 
 	mu    sync.Mutex // leaf: guards the rest
 	list  []evictable
@@ -75,11 +84,7 @@ type ring struct {
 	hand  int
 }
 
-func (r *ring) len() int {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.list)
-}
+func (r *ring) len() int { return int(r.count.Load()) }
 
 // add adds an opened file, and closes others if there are too many. The caller must not
 // hold a lock that evict takes.
@@ -100,6 +105,7 @@ func (r *ring) addLocked(e evictable) {
 	}
 	r.index[e] = len(r.list)
 	r.list = append(r.list, e)
+	r.count.Add(1)
 }
 
 // shrink closes a quarter of the files and reports whether it closed any.
@@ -173,4 +179,5 @@ func (r *ring) removeLocked(i int) {
 	}
 	r.list[last] = nil
 	r.list = r.list[:last]
+	r.count.Add(-1)
 }
