@@ -227,13 +227,14 @@ func TestTransactions_TopicDeletedBeforeRestart(t *testing.T) {
 	if err := os.CopyFS(dir, os.DirFS("testdata/kafka-4.1.2/txn/data")); err != nil {
 		t.Fatal(err)
 	}
-	withStore(t, dir, oncelog.Options{}, func(s *oncelog.Store) {
+	o := oncelog.Options{Transactions: oncelog.TransactionOptions{Manual: true}} // their timeouts have passed
+	withStore(t, dir, o, func(s *oncelog.Store) {
 		if err := s.DeleteTopic(t.Context(), "orders"); err != nil {
 			t.Fatal(err)
 		}
 	})
 	for _, id := range []string{"left-open-one", "left-open-two"} { // each after a restart
-		withStore(t, dir, oncelog.Options{}, func(s *oncelog.Store) {
+		withStore(t, dir, o, func(s *oncelog.Store) {
 			p, err := s.NewProducer(t.Context(), oncelog.ProducerOptions{TransactionalID: id})
 			if err != nil {
 				t.Fatal(err)
@@ -246,7 +247,7 @@ func TestTransactions_TopicDeletedBeforeRestart(t *testing.T) {
 			}
 		})
 	}
-	withStore(t, dir, oncelog.Options{}, func(*oncelog.Store) {})
+	withStore(t, dir, o, func(*oncelog.Store) {})
 	b, err := os.ReadFile(filepath.Join(dir, "oncelog.manifest"))
 	if err != nil || strings.Contains(string(b), "orders") {
 		t.Errorf("%v, the manifest still names the topic:\n%s", err, b)

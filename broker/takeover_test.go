@@ -44,7 +44,13 @@ func TestStart_OfKafka(t *testing.T) {
 		t.Fatal("the fixture has no records")
 	}
 
-	b := start(t, dir, broker.Options{})
+	var o broker.Options // at the time of the recording, or its ongoing transactions are aborted
+	lines(t, filepath.Join(fixture, "truth", "capture.json"), func(capture struct {
+		At int64 `json:"captured_at"`
+	}) {
+		o.Store.Now = func() time.Time { return time.UnixMilli(capture.At) }
+	})
+	b := start(t, dir, o)
 	client := connect(t, b, kgo.ConsumeTopics("orders"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
