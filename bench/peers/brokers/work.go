@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -99,7 +100,38 @@ func (m *measurement) create(ctx context.Context, c *kgo.Client, partitions int)
 	if err != nil {
 		return err
 	}
-	return kerr.ErrorForCode(response.Topics[0].ErrorCode)
+	if err := kerr.ErrorForCode(response.Topics[0].ErrorCode); err != nil {
+		return err
+	}
+	return m.awaitPartitions(ctx, c, partitions)
+}
+
+// awaitPartitions waits until all partitions of the topic answer. Kafka opens them after it has
+// confirmed the topic, and a consumer that comes too early pauses for a second.
+func (m *measurement) awaitPartitions(ctx context.Context, c *kgo.Client, partitions int) error {
+	ctx, cancel := context.WithTimeout(ctx, startMax)
+	defer cancel()
+	request := kmsg.NewPtrListOffsetsRequest()
+	request.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: m.topic}}
+	for i := range int32(partitions) {
+		p := kmsg.NewListOffsetsRequestTopicPartition()
+		p.Partition, p.Timestamp = i, -1
+		request.Topics[0].Partitions = append(request.Topics[0].Partitions, p)
+	}
+	for ; ; time.Sleep(20 * time.Millisecond) {
+		response, err := request.RequestWith(ctx, c.SeedBrokers()[0])
+		if err != nil {
+			return err
+		}
+		for _, t := range response.Topics {
+			for _, p := range t.Partitions {
+				err = cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
+			}
+		}
+		if !kerr.IsRetriable(err) {
+			return err
+		}
+	}
 }
 
 // prepare creates the topic and clients that write to it.
