@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"errors"
+	"math"
 	"runtime/pprof"
 	"strconv"
 	"sync"
@@ -117,7 +118,7 @@ func (l *load) run(ctx context.Context, length time.Duration) (sample, error) {
 		running.Go(func() {
 			labels := pprof.Labels("stage", l.stage, "partition", strconv.Itoa(l.parts[i][0]))
 			pprof.Do(ctx, labels, func(ctx context.Context) {
-				if err := w.work(ctx, start); err != nil {
+				if err := w.span(func() error { return w.work(ctx, start) }); err != nil {
 					cancel(err)
 				}
 			})
@@ -155,16 +156,22 @@ func (l *load) flushBeside(ctx context.Context, cancel context.CancelCauseFunc) 
 	return func() { end(); running.Wait() }
 }
 
-// sumUp returns the sum of the workers. Its rate is the sum of their rates. The rate of a
-// worker counts only the time in which it appended, not the time in which it built
-// batches.
+// sumUp returns the sum of the workers. Its time is from the start of the first to the end of
+// the last, less the time that even the busiest one spent on other work, such as building
+// batches. Their rates cannot be added: more workers than processors may run one after another.
 func sumUp(workers []worker) sample {
 	var s sample
-	rate := 0.0
+	first, last, other := workers[0].began, workers[0].ended, time.Duration(math.MaxInt64)
 	for i := range workers {
 		w := &workers[i]
 		s.ops, s.bytes = s.ops+w.ops, s.bytes+w.bytes
-		rate += perSecond(w.ops, w.active)
+		if w.began.Before(first) {
+			first = w.began
+		}
+		if w.ended.After(last) {
+			last = w.ended
+		}
+		other = min(other, w.ended.Sub(w.began)-w.active)
 		if w.latency == nil {
 			continue
 		}
@@ -174,9 +181,7 @@ func sumUp(workers []worker) sample {
 			s.latency.Merge(w.latency)
 		}
 	}
-	if rate > 0 {
-		s.elapsed = time.Duration(float64(s.ops) / rate * float64(time.Second))
-	}
+	s.elapsed = last.Sub(first) - other
 	return s
 }
 
@@ -188,8 +193,17 @@ type worker struct {
 	bytesMax int64
 	latency  *hdrhistogram.Histogram // nil: the latency of single appends is not measured
 
-	ops, bytes int64
-	active     time.Duration
+	ops, bytes   int64
+	began, ended time.Time
+	active       time.Duration // the part of that time that is measured
+}
+
+// span runs the work of w, and notes when.
+func (w *worker) span(work func() error) error {
+	w.began = time.Now()
+	err := work()
+	w.ended = time.Now()
+	return err
 }
 
 func (w *worker) work(ctx context.Context, start time.Time) error {

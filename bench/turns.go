@@ -83,7 +83,7 @@ func (t *turns) run(ctx context.Context, length time.Duration) (sample, error) {
 		*w = worker{index: i, deadline: deadline, bytesMax: t.config.Bytes / int64(t.config.Writers), latency: newHistogram()}
 		running.Go(func() {
 			pprof.Do(ctx, pprof.Labels("stage", t.stage, "partition", strconv.Itoa(i)), func(ctx context.Context) {
-				if err := t.work(ctx, w); err != nil {
+				if err := w.span(func() error { return t.work(ctx, w) }); err != nil {
 					cancel(err)
 				}
 			})
