@@ -270,11 +270,13 @@ const snapshotsKept = 2
 // unnecessary older ones. The caller must hold maintainMu, and everything below offset must be
 // on the device.
 func (l *Log) writeSnapshot(s *producerstate.Snapshot, offset int64) error {
-	var file []byte
+	file := make([]byte, 0, s.Size())
+	var piece []byte // so that appends do not wait while new memory is touched
 	for more := true; more; {
 		l.appendMu.Lock()
-		file, more = s.Next(file, snapshotPiece)
+		piece, more = s.Next(piece[:0], snapshotPiece)
 		l.appendMu.Unlock()
+		file = append(file, piece...)
 	}
 	if plant.Enabled && plant.Is(plant.SnapshotAhead) {
 		file = l.table.AppendSnapshot(nil)

@@ -64,6 +64,9 @@ func (t *Table) BeginSnapshot() *Snapshot {
 	return s
 }
 
+// Size returns the number of bytes of the whole file. It needs no lock.
+func (s *Snapshot) Size() int { return snapshotHeaderSize + int(s.count)*snapshotEntrySize }
+
 // Next appends the next piece of the file, about n entries, to dst. After the last piece,
 // more is false and the snapshot has ended. Then call Seal to complete the file, without
 // the lock.
