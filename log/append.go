@@ -240,7 +240,7 @@ func (l *Log) append(ctx context.Context, a *Appended, r *request) error {
 		}
 	}
 	if l.o.Files.Crowded() {
-		l.o.Files.SyncAndClose(nil)
+		l.o.Files.CloseSome()
 	}
 	if plant.Enabled && (plant.Is(plant.AcknowledgedBefore) || a.Duplicate && plant.Is(plant.DuplicateEarly)) {
 		return nil

@@ -46,6 +46,9 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 	if err != nil {
 		return Appended{}, l.refused(err)
 	}
+	if l.o.Files.Crowded() {
+		l.o.Files.CloseSome()
+	}
 	a := Appended{BaseOffset: run.BaseOffset, LastOffset: run.LastOffset(), Timestamp: batch.None, LogStart: l.logStart.Load()}
 	if !o.NoWait && l.level() == DurabilityFsync {
 		return a, l.waitDurable(ctx, safe)

@@ -27,12 +27,16 @@ func (f *Files) Open() int { return f.sealed.len() }
 // Active returns the number of open files of segments that are written.
 func (f *Files) Active() int { return f.active.len() }
 
-// Crowded reports whether so many written files are open that a writer must call SyncAndClose.
+// Crowded reports whether so many written files are open that a writer must call CloseSome.
 // They cannot be closed without a sync, and would soon take all descriptors of the process. It
 // takes no lock. A nil Files is never crowded.
 func (f *Files) Crowded() bool {
 	return f != nil && f.active.len()-f.active.limit > f.active.limit/4
 }
+
+// CloseSome syncs and closes two written files, more than an append opens. The caller must not
+// hold a lock of a log.
+func (f *Files) CloseSome() { f.syncAndClose(2) }
 
 // Relieve closes the least recently used quarter of the open files if an error means that
 // no descriptor is left. It reports whether it closed any; readers may still use the
@@ -53,11 +57,12 @@ func (f *Files) SyncAndClose(err error) (closed bool) {
 	if vfs.IsOutOfFiles(err) {
 		n = max(n, (f.active.len()+3)/4)
 	}
-	if n <= 0 {
-		return false
-	}
+	return n > 0 && f.syncAndClose(n)
+}
+
+func (f *Files) syncAndClose(n int) (closed bool) {
 	for _, e := range f.active.oldest(n) {
-		if w := e.(*writableFile); w.dirty.Load() && w.segment.env.SyncLog != nil {
+		if w := e.(*writableFile); w.dirty() && w.segment.env.SyncLog != nil {
 			w.syncLog()
 		}
 	}
@@ -150,13 +155,15 @@ func (r *ring) take(keep evictable) evictable {
 	return nil
 }
 
-// oldest returns the next n files in the order of the hand, without removing them.
+// oldest returns the next n files in the order of the hand, without removing them. It moves
+// the hand, so that concurrent callers get different files.
 func (r *ring) oldest(n int) (next []evictable) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i := range min(n, len(r.list)) {
 		next = append(next, r.list[(r.hand+i)%len(r.list)])
 	}
+	r.hand += len(next)
 	return next
 }
 

@@ -22,9 +22,10 @@ type writableFile struct {
 	segment *Segment
 	write   bool // false in a read-only log
 
-	open  atomic.Pointer[descriptor]
-	used  atomic.Bool // used since the last check of Files
-	dirty atomic.Bool // written since the last sync
+	open   atomic.Pointer[descriptor]
+	used   atomic.Bool  // used since the last check of Files
+	writes atomic.Int64 // completed
+	synced atomic.Int64 // how many of them a sync has covered, at least
 
 	mu     sync.Mutex // guards opening and closing the descriptor; held during I/O
 	closed bool       // no more descriptors may be opened
@@ -104,7 +105,7 @@ func (d *descriptor) release() error {
 }
 
 // recent implements evictable.
-func (w *writableFile) recent() bool { return w.used.Swap(false) || w.dirty.Load() }
+func (w *writableFile) recent() bool { return w.used.Swap(false) || w.dirty() }
 
 // evict implements evictable.
 func (w *writableFile) evict() bool {
@@ -119,7 +120,7 @@ func (w *writableFile) evict() bool {
 	if !d.refs.CompareAndSwap(1, 0) {
 		return false
 	}
-	if w.dirty.Load() { // written since the caller's check
+	if w.dirty() { // written since the caller's check
 		d.refs.Store(1)
 		return false
 	}
@@ -130,11 +131,14 @@ func (w *writableFile) evict() bool {
 
 // syncLog makes the log sync the file, so that it can be closed.
 func (w *writableFile) syncLog() {
-	w.dirty.Store(false) // reset first, because the sync can miss a concurrent write
-	if !w.segment.env.SyncLog() {
-		w.dirty.Store(true)
+	writes := w.writes.Load() // first, because the sync can miss a concurrent write
+	if w.segment.env.SyncLog() {
+		w.synced.Store(writes)
 	}
 }
+
+// dirty reports whether the file was written since the last sync.
+func (w *writableFile) dirty() bool { return w.synced.Load() < w.writes.Load() }
 
 // keep opens the file and keeps it open until Close, for readers that continue after its
 // name may refer to another file. If it cannot be opened, readers get ErrGone.
@@ -168,11 +172,7 @@ func (w *writableFile) Close() error {
 
 // wrote marks the file as dirty. It is called after the write and before the descriptor
 // is released, so that neither a sync nor evict misses it.
-func (w *writableFile) wrote() {
-	if !w.dirty.Load() {
-		w.dirty.Store(true)
-	}
-}
+func (w *writableFile) wrote() { w.writes.Add(1) }
 
 // Name implements vfs.File.
 func (w *writableFile) Name() string { return w.segment.Path(KindLog) }
@@ -254,8 +254,10 @@ func (w *writableFile) sync(do func(vfs.File) error) error {
 	if err != nil {
 		return err
 	}
-	w.dirty.Store(false) // reset first, because the sync can miss a concurrent write
-	return errors.Join(do(d.File), d.release())
+	writes := w.writes.Load() // first, because the sync can miss a concurrent write
+	err = do(d.File)
+	w.synced.Store(writes)
+	return errors.Join(err, d.release())
 }
 
 // StartSync implements vfs.StartSync. A file without a descriptor is synced or given up.

@@ -84,3 +84,21 @@ func TestWritableFile_ReaderKeepsRemovedSegment(t *testing.T) {
 		t.Errorf("read after release: %v", err)
 	}
 }
+
+// TestFiles_OpenUntilSynced: while one caller waits for the sync of a file, another one must not
+// close it. An error of the device could get lost.
+func TestFiles_OpenUntilSynced(t *testing.T) {
+	b, _ := crowded(t)
+	open, asked := b.env.Files.Active(), false
+	b.env.SyncLog = func() bool {
+		if !asked {
+			asked = true
+			b.env.Files.SyncAndClose(nil)
+		}
+		return false
+	}
+	b.env.Files.SyncAndClose(nil)
+	if got := b.env.Files.Active(); got != open || !asked {
+		t.Errorf("%d files are open, want %d; a sync was asked for: %t", got, open, asked)
+	}
+}
