@@ -198,11 +198,13 @@ type worker struct {
 	active       time.Duration // the part of that time that is measured
 }
 
-// span runs the work of w, and notes when.
+// span runs the work of w, and notes when, unless the work does that itself.
 func (w *worker) span(work func() error) error {
 	w.began = time.Now()
 	err := work()
-	w.ended = time.Now()
+	if w.ended.IsZero() {
+		w.ended = time.Now()
+	}
 	return err
 }
 
@@ -300,6 +302,7 @@ func (w *worker) openLoop(ctx context.Context, start time.Time) error {
 		due = due.Add(interval)
 	}
 	w.active = max(time.Since(start), w.deadline.Sub(start))
+	w.began, w.ended = start, start.Add(w.active) // the time after its last append counts
 	return nil
 }
 
