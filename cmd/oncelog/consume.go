@@ -159,8 +159,8 @@ func (c *consumer) consume(ctx context.Context) error {
 	if err := c.source.open(); err != nil {
 		return err
 	}
-	c.print.placed = len(c.source.partitions) > 1
 	for {
+		c.print.placed = len(c.source.partitions) > 1
 		if err := c.begin(); err != nil {
 			return err
 		}

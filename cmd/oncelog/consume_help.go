@@ -48,8 +48,8 @@ which --from the output continues after it.
 
 With --server the records come from a running broker, oncelog's or any other, up
 to where its partitions ended at the start. They are printed as they arrive, not
-merged by time, and there is no summary. No group is joined. --follow reads the
-partitions that existed at the start, and waits for a broker that is gone.
+merged by time, and there is no summary. No group is joined. --follow also reads
+partitions that are added, and waits for a broker that is gone.
 
 ` + clientHelp + `
 

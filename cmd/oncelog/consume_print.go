@@ -44,7 +44,11 @@ func (p *recordPrinter) record(from topic.Partition, r *batch.Record, timestamps
 		w.write(p.line)
 		return
 	}
-	w.begin("record")
+	if p.placed && !w.json {
+		w.begin("placed record") // a new heading, if --follow finds a second partition
+	} else {
+		w.begin("record")
+	}
 	if !w.json {
 		if p.placed {
 			w.int("partition", int64(from.Index))

@@ -179,7 +179,7 @@ func (r *remoteConsumer) assignAdded(ctx context.Context) error {
 	for p := range d.Partitions {
 		if r.left[p] == nil {
 			r.note("%s-%d is new: reading it too", d.Topic, p)
-			r.left[p] = &unprinted{0, math.MaxInt64}
+			r.left[p], r.print.placed = &unprinted{0, math.MaxInt64}, true
 			r.client.AddConsumePartitions(map[string]map[int32]kgo.Offset{d.Topic: {p: kgo.NewOffset().AtStart()}})
 		}
 	}
