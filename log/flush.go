@@ -32,8 +32,14 @@ func (l *Log) flushOnce() error {
 
 // syncIdle implements segment.Environment.SyncLog. A log with disabled appends can close
 // its files without loss: missing data is written again when it is opened again.
-func (l *Log) syncIdle() bool {
-	return l.flushOnce() == nil || l.latched() != nil
+func (l *Log) syncIdle(wait bool) bool {
+	if wait {
+		l.flushMu.Lock()
+	} else if !l.flushMu.TryLock() {
+		return false
+	}
+	defer l.unlockFlush()
+	return l.flushLocked() == nil || l.latched() != nil
 }
 
 // mayReopen reports whether an operation failed because no descriptor was left, and can

@@ -34,9 +34,9 @@ func (f *Files) Crowded() bool {
 	return f != nil && f.active.len()-f.active.limit > f.active.limit/4
 }
 
-// CloseSome syncs and closes two written files, more than an append opens. The caller must not
-// hold a lock of a log.
-func (f *Files) CloseSome() { f.syncAndClose(2) }
+// CloseSome syncs and closes two written files, more than an append opens. It does not wait for
+// the syncs of others. The caller must not hold a lock of a log.
+func (f *Files) CloseSome() { f.syncAndClose(2, false) }
 
 // Relieve closes the least recently used quarter of the open files if an error means that
 // no descriptor is left. It reports whether it closed any; readers may still use the
@@ -57,13 +57,13 @@ func (f *Files) SyncAndClose(err error) (closed bool) {
 	if vfs.IsOutOfFiles(err) {
 		n = max(n, (f.active.len()+3)/4)
 	}
-	return n > 0 && f.syncAndClose(n)
+	return n > 0 && f.syncAndClose(n, true)
 }
 
-func (f *Files) syncAndClose(n int) (closed bool) {
+func (f *Files) syncAndClose(n int, wait bool) (closed bool) {
 	for _, e := range f.active.oldest(n) {
 		if w := e.(*writableFile); w.dirty() && w.segment.env.SyncLog != nil {
-			w.syncLog()
+			w.syncLog(wait)
 		}
 	}
 	return f.active.evict(n, nil)

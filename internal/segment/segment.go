@@ -34,7 +34,8 @@ type Environment struct {
 	// SyncLog syncs the written segments that are not sealed, so that Files can close
 	// them. It reports whether they can be closed without loss. nil: they stay open until
 	// they are synced for another reason.
-	SyncLog func() bool
+	// Without wait it returns false if another sync of the log is under way.
+	SyncLog func(wait bool) bool
 	// Txns rebuilds the index of aborted transactions of a sealed segment from the log if
 	// its file cannot be used. The segment alone is not sufficient, because a transaction
 	// can begin in an earlier one.

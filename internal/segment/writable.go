@@ -130,9 +130,9 @@ func (w *writableFile) evict() bool {
 }
 
 // syncLog makes the log sync the file, so that it can be closed.
-func (w *writableFile) syncLog() {
+func (w *writableFile) syncLog(wait bool) {
 	writes := w.writes.Load() // first, because the sync can miss a concurrent write
-	if w.segment.env.SyncLog() {
+	if w.segment.env.SyncLog(wait) {
 		w.synced.Store(writes)
 	}
 }

@@ -19,7 +19,7 @@ func crowded(t *testing.T) (*bed, []*Segment) {
 
 func TestWritableFile_ReopensAfterEviction(t *testing.T) {
 	b, segments := crowded(t)
-	b.env.SyncLog = func() bool {
+	b.env.SyncLog = func(bool) bool {
 		for _, s := range segments {
 			b.ok(s.Sync())
 		}
@@ -49,7 +49,7 @@ func TestWritableFile_ReopensAfterEviction(t *testing.T) {
 func TestWritableFile_StaysOpenUntilSynced(t *testing.T) {
 	b, segments := crowded(t)
 	safe := false
-	b.env.SyncLog = func() bool { return safe }
+	b.env.SyncLog = func(bool) bool { return safe }
 	for b.env.Files.Relieve(syscall.EMFILE) {
 	}
 	if closed := b.env.Files.SyncAndClose(syscall.EMFILE); closed || b.env.Files.Active() != 3 {
@@ -69,7 +69,7 @@ func TestWritableFile_ReaderKeepsRemovedSegment(t *testing.T) {
 	s := segments[0]
 	h, err := s.Acquire()
 	b.ok(err)
-	b.env.SyncLog = func() bool { return true }
+	b.env.SyncLog = func(bool) bool { return true }
 	for b.env.Files.SyncAndClose(syscall.EMFILE) {
 	}
 	b.ok(s.Retire())
@@ -90,7 +90,7 @@ func TestWritableFile_ReaderKeepsRemovedSegment(t *testing.T) {
 func TestFiles_OpenUntilSynced(t *testing.T) {
 	b, _ := crowded(t)
 	open, asked := b.env.Files.Active(), false
-	b.env.SyncLog = func() bool {
+	b.env.SyncLog = func(bool) bool {
 		if !asked {
 			asked = true
 			b.env.Files.SyncAndClose(nil)
