@@ -11,7 +11,15 @@ import (
 // TestAwait_SeveralPartitions: one call makes appends to several partitions durable, with one
 // flush.
 func TestAwait_SeveralPartitions(t *testing.T) {
-	s := openMem(t, oncelog.NewMemFS())
+	s, err := oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS(), Manual: true}) // no flushes in the background
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := s.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}()
 	const partitions = 5
 	if err := s.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Partitions: partitions}); err != nil {
 		t.Fatal(err)
@@ -45,8 +53,8 @@ func TestAwait_SeveralPartitions(t *testing.T) {
 			t.Errorf("%s: %+v, %v after Await up to %d", p.TopicPartition, f, err, p.End)
 		}
 	}
-	if n := s.Metrics().JournalFlushes - flushes; n > 2 { // one may have begun during the appends
-		t.Errorf("%d flushes for one Await", n)
+	if n := s.Metrics().JournalFlushes - flushes; n != 1 {
+		t.Errorf("%d flushes for the appends and one Await, want 1", n)
 	}
 
 	positions[1].Topic = "absent"
