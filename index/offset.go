@@ -135,8 +135,25 @@ func (x *Offset) lookup(offset int64) OffsetEntry {
 }
 
 // AfterPos returns the first entry whose position is greater than pos, or false if there
-// is none.
+// is none. If a mapped view cannot be read any more, it returns false with the position −1.
 func (x *Offset) AfterPos(pos int64) (OffsetEntry, bool) {
+	if !x.file.sealed {
+		return x.afterPos(pos)
+	}
+	e, ok, err := x.afterPosMapped(pos)
+	if err != nil {
+		return OffsetEntry{Offset: x.base, Pos: -1}, false
+	}
+	return e, ok
+}
+
+func (x *Offset) afterPosMapped(pos int64) (e OffsetEntry, ok bool, err error) {
+	defer vfs.CatchFault(vfs.ExpectFault(), &err)
+	e, ok = x.afterPos(pos)
+	return e, ok, nil
+}
+
+func (x *Offset) afterPos(pos int64) (OffsetEntry, bool) {
 	n := x.Len()
 	i := x.file.searchInt32(n, posOffsetPos, min(pos, math.MaxInt32)+1)
 	if i == n {

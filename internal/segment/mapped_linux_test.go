@@ -75,6 +75,11 @@ func TestSealed_IndexFilesCut(t *testing.T) {
 				b.Errorf("a search begins at %d, the batch lies at %d", pos, all[2000])
 			}
 		},
+		"after a position": func(b *bed, _ *Segment, h *Handle) {
+			if e, ok := h.Offsets.AfterPos(all[2000]); ok || e.Pos != -1 {
+				b.Errorf("the next entry is %+v, %t", e, ok)
+			}
+		},
 		"seek time": func(b *bed, s *Segment, h *Handle) {
 			if at := s.SeekTime(h, 1005); at > batches[6].LastOffset() {
 				b.Errorf("a search by time begins at offset %d", at)
