@@ -82,10 +82,10 @@ func BenchmarkDuplicate(b *testing.B) {
 // measures the minimum: reads of the same size and one CRC over them. The metric of-floor is
 // the ratio of the two rates.
 func BenchmarkRead(b *testing.B) {
-	for _, size := range []int{1 << 10, 16 << 10} {
+	for _, size := range []int{1 << 10, 16 << 10, 1_000_000} {
 		b.Run(fmt.Sprintf("bytes=%d", size), func(b *testing.B) {
 			t := diskBed(b, Config{Durability: DurabilityOS, SegmentBytes: 1 << 30})
-			v := sized(batch.Plain, 1, size)
+			v := sized(batch.Plain, 10, size) // of several records, so that the index leads to the batch before
 			for t.l.active.Size() < 64<<20 {
 				t.append(v)
 			}

@@ -167,10 +167,6 @@ func (r *segmentReader) checkEpoch(b batch.Batch, pos int64, rest []byte) error 
 	return fmt.Errorf("%w: the batch has %d, the log was in epoch %d", ErrStaleLeaderEpoch, epoch, r.epoch.Epoch)
 }
 
-// readSlack is how much is read in addition to the requested bytes: with small batches, the
-// index leads to a position about this far before the requested batch.
-const readSlack = 8 << 10
-
 // read starts at the batch at pos. It returns a *segment.TornError for invalid bytes before the
 // first batch of the result.
 func (r *segmentReader) read(pos int64) error {
@@ -181,8 +177,13 @@ func (r *segmentReader) read(pos int64) error {
 	if pos < 0 || pos > 0 && pos+batch.HeaderSize > r.size {
 		return &segment.TornError{Pos: pos, Err: fmt.Errorf("the segment holds %d bytes", r.size)}
 	}
+	visible := r.visibleEnd(pos)
 	for pos < r.size {
-		window, err := r.load(pos, int64(r.o.BytesMax)+readSlack)
+		n := r.wanted(pos, visible) + readSlack
+		if r.batches == 0 && r.maySkipLarge(pos, n) {
+			n = readSlack
+		}
+		window, err := r.load(pos, n)
 		if err != nil {
 			return err
 		}
@@ -204,7 +205,7 @@ func (r *segmentReader) read(pos int64) error {
 			return nil
 		}
 		// Load the whole first batch, and more up to the limit.
-		if need := max(int64(r.o.BytesMax), size); int64(len(window))-skipped < min(need, r.size-pos) {
+		if need := max(r.wanted(pos, visible), size); int64(len(window))-skipped < min(need, r.size-pos) {
 			if window, err = r.load(pos, need); err != nil {
 				return err
 			}

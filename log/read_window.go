@@ -1,0 +1,40 @@
+package log
+
+// The offset index helps a read to load few bytes that it does not return. These are only hints:
+// with a wrong index a read loads more, or returns fewer batches, but always the first.
+
+// readSlack is how much is read in addition to the requested bytes: with small batches, the
+// index leads to a position about this far before the requested batch.
+const readSlack = 8 << 10
+
+// maySkipLarge reports whether a read of n bytes at pos may have to skip more than readSlack, so
+// that it is better to load only headers first. Index entries have the last offset of a batch,
+// which leads a sequential reader to the batch before its own.
+func (r *segmentReader) maySkipLarge(pos, n int64) bool {
+	if r.entry.Offset == r.f.from || min(n, r.size-pos) <= 2*readSlack {
+		return false
+	}
+	next, ok := r.h.Offsets.AfterPos(pos)
+	return !ok || next.Pos-pos > readSlack
+}
+
+// visibleEnd returns the position of the first indexed batch that the reader may not see, or the
+// size of the segment. The read starts at pos.
+func (r *segmentReader) visibleEnd(pos int64) int64 {
+	if r.bound >= r.f.LogEnd || min(int64(r.o.BytesMax), r.size-pos) <= readSlack {
+		return r.size
+	}
+	if next, ok := r.h.Offsets.AfterPos(r.h.Offsets.Lookup(r.bound - 1).Pos); ok {
+		return next.Pos
+	}
+	return r.size
+}
+
+// wanted returns how many bytes a result that starts at pos can have, unless its first batch is
+// larger. visible is the result of visibleEnd.
+func (r *segmentReader) wanted(pos, visible int64) int64 {
+	if visible <= pos { // a wrong entry, or one for several batches as before Kafka 4.1
+		return int64(r.o.BytesMax)
+	}
+	return min(int64(r.o.BytesMax), visible-pos)
+}
