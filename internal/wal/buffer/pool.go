@@ -6,12 +6,13 @@ import (
 	"github.com/oncelog/oncelog/internal/invariant"
 )
 
-// Sizes of the chunks of a Pool: 16 KiB, 64 KiB, 256 KiB, 1 MiB.
+// Sizes of the chunks of a Pool: 4, 16, 64 and 256 KiB, 1 MiB. Each written partition needs one,
+// so the smallest decides how many a transaction can have without waiting for memory.
 const (
-	ChunkBytesMin = 16 << 10
+	ChunkBytesMin = 4 << 10
 	ChunkBytesMax = 1 << 20
 
-	classes = 4
+	classes = 5
 )
 
 // classBytes returns the size of the chunks of a class.

@@ -7,7 +7,7 @@ import (
 )
 
 func TestPool_Limit(t *testing.T) {
-	p := NewPool(1<<20 + 20<<10)
+	p := NewPool(1<<20 + 18<<10)
 	var taken []*Chunk
 	sizes := map[int]int{}
 	for {
@@ -47,7 +47,8 @@ func TestPool_Limit(t *testing.T) {
 
 func TestPool_Sizes(t *testing.T) {
 	for _, c := range []struct{ limit, size, hint, want int }{
-		{8 << 20, 1, 0, 16 << 10},
+		{8 << 20, 1, 0, 4 << 10},
+		{8 << 20, 4<<10 + 1, 0, 16 << 10},
 		{8 << 20, 16 << 10, 0, 16 << 10},
 		{8 << 20, 16<<10 + 1, 0, 64 << 10},
 		{8 << 20, 100, 65 << 10, 256 << 10},
@@ -56,7 +57,7 @@ func TestPool_Sizes(t *testing.T) {
 		{8 << 20, 1<<20 + 1, 0, 0},
 		{100 << 10, 100, 8 << 20, 64 << 10},
 		{100 << 10, 65 << 10, 8 << 20, 0},
-		{10 << 10, 100, 0, 0},
+		{3 << 10, 100, 0, 0},
 	} {
 		got := 0
 		p := NewPool(int64(c.limit))
