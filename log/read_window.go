@@ -1,7 +1,8 @@
 package log
 
 // The offset index helps a read to load few bytes that it does not return. These are only hints:
-// with a wrong index a read loads more, or returns fewer batches, but always the first.
+// with a wrong index a read loads more, or returns fewer batches, but always the first. It can
+// also return fewer if an entry stands for several batches, as before Kafka 4.1.
 
 // readSlack is how much is read in addition to the requested bytes: with small batches, the
 // index leads to a position about this far before the requested batch.
@@ -18,7 +19,7 @@ func (r *segmentReader) maySkipLarge(pos, n int64) bool {
 	return !ok || next.Pos-pos > readSlack
 }
 
-// visibleEnd returns the position of the first indexed batch that the reader may not see, or the
+// visibleEnd returns the position of the first index entry that reaches the bound, or the
 // size of the segment. The read starts at pos.
 func (r *segmentReader) visibleEnd(pos int64) int64 {
 	if r.bound >= r.f.LogEnd || min(int64(r.o.BytesMax), r.size-pos) <= readSlack {
@@ -33,7 +34,7 @@ func (r *segmentReader) visibleEnd(pos int64) int64 {
 // wanted returns how many bytes a result that starts at pos can have, unless its first batch is
 // larger. visible is the result of visibleEnd.
 func (r *segmentReader) wanted(pos, visible int64) int64 {
-	if visible <= pos { // a wrong entry, or one for several batches as before Kafka 4.1
+	if visible <= pos { // a wrong entry, or one for several batches
 		return int64(r.o.BytesMax)
 	}
 	return min(int64(r.o.BytesMax), visible-pos)
