@@ -59,9 +59,19 @@ rm -r java
 cp -r "$source/tests/java" . # javac writes where the linked file is
 make -C java KAFKA_PATH="$KAFKA_PATH" >"$LOGS/java.log" 2>&1 || fail "could not compile the Java programs of the tests: see $LOGS/java.log"
 allow_rules
-for scenario in default noautocreate; do
-	start_broker --virtual-brokers 3 --partitions 4 "$([[ $scenario == default ]] && echo --create-topics || echo --create-topics=false)"
+
+# run_tests SCENARIO runs the tests that stdin names, with a broker of their own.
+run_tests() {
+	local test names
+	mapfile -t names < <(grep -E "${TESTS:-.}")
+	start_broker --virtual-brokers 3 --partitions 4 "$([[ $1 == default ]] && echo --create-topics || echo --create-topics=false)"
 	printf 'metadata.broker.list=%s\nbroker.address.family=v4\n' "$BROKER" >"$RDKAFKA_TEST_CONF"
-	for test in $(tests "$scenario" | grep -E "${TESTS:-.}"); do run_test "$scenario" "$test"; done
+	for test in "${names[@]}"; do run_test "$1" "$test"; done
 	kill_broker TERM
-done
+}
+
+# This test needs both of its consumers in the first generation, as with Kafka's default delay.
+delayed=0118_commit_rebalance
+run_tests default < <(tests default | grep -vx "$delayed")
+run_tests noautocreate < <(tests noautocreate)
+KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS=3000 run_tests default <<<"$delayed"
