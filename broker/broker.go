@@ -29,6 +29,8 @@ type Broker struct {
 	sessions  sessions
 	memory    *memory
 
+	closedLog, loginLog clientLog
+
 	stopBy   atomic.Int64    // time in ns since 1970 at which clients that do not read are given up; set before stopping ends
 	stopping context.Context // ends when Close begins: nothing waits for records any more
 	stop     context.CancelFunc
@@ -103,6 +105,8 @@ func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, err
 	if b.logger == nil {
 		b.logger = slog.New(slog.DiscardHandler)
 	}
+	b.closedLog = clientLog{logger: b.logger, message: "closed a connection"}
+	b.loginLog = clientLog{logger: b.logger, message: "refused a login"}
 	var err error
 	if b.clusterID, err = clusterID(store); err != nil {
 		return nil, err
@@ -237,6 +241,8 @@ func (b *Broker) Close(ctx context.Context) error {
 		<-done
 	}
 	b.groups.close()
+	b.closedLog.flush()
+	b.loginLog.flush()
 	b.kill()
 	var err error
 	if b.owned {

@@ -104,7 +104,7 @@ func (c *conn) logIn(message []byte) (answer []byte, err error) {
 		err = errors.New("a client must not log in again as another user")
 	}
 	if err != nil {
-		c.broker.logger.Info("refused a login", "client", c.host, "mechanism", l.mechanism, "error", err)
+		c.broker.loginLog.warn(c.net.RemoteAddr(), err, "mechanism", l.mechanism)
 		select {
 		case <-time.After(loginDelay):
 		case <-c.ctx.Done():
