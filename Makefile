@@ -52,7 +52,7 @@ test: ## all tests, with invariants and the fuzz corpora
 	$(GO) test -tags $(TAGS) $(PKG)
 	$(GO) test -tags $(TAGS) ./internal/catalog -direct
 	$(GO) test -tags $(TAGS) ./log -backed
-	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/wal/buffer ./internal/sim ./internal/txnsim ./internal/stress ./internal/group
+	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/wal/buffer ./internal/test/sim ./internal/test/txnsim ./internal/test/stress ./broker/internal/membership
 	cd bench/peers && $(GO) test -tags few ./...
 
 test-peers: ## check bench/peers with all the logs that it measures: builds for minutes
@@ -71,24 +71,24 @@ fuzz: ## run each fuzz target for FUZZTIME (1m)
 	@GO="$(GO)" ./scripts/fuzz.sh "$(TAGS)" "$(FUZZTIME)" $(PKG)
 
 sim: ## the crash models of logs, transactions and groups, with random seeds, for SIMTIME (10m) each
-	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/wal/buffer ./internal/sim ./internal/txnsim ./internal/group
-	$(GO) test -tags $(TAGS) -count=1 -timeout 0 ./internal/sim -sim.duration=$(SIMTIME)
-	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/txnsim -txnsim.duration=$(SIMTIME)
-	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v -run Histories ./internal/group -group.duration=$(SIMTIME)
+	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/wal/buffer ./internal/test/sim ./internal/test/txnsim ./broker/internal/membership
+	$(GO) test -tags $(TAGS) -count=1 -timeout 0 ./internal/test/sim -sim.duration=$(SIMTIME)
+	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/txnsim -txnsim.duration=$(SIMTIME)
+	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v -run Histories ./broker/internal/membership -group.duration=$(SIMTIME)
 
 stress: ## all operations concurrently under the race detector, for STRESSTIME (1m) in memory and on disk
-	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/stress
-	$(GO) test -count=1 -race -tags $(TAGS) -timeout 0 -v -run '^TestStress$$' ./internal/stress -stress.duration=$(STRESSTIME)
+	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/test/stress
+	$(GO) test -count=1 -race -tags $(TAGS) -timeout 0 -v -run '^TestStress$$' ./internal/test/stress -stress.duration=$(STRESSTIME)
 
 kill: ## kill -9 a process that appends to a real disk KILLS (300) times, and as often one that runs a pipeline
-	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 20m -run Planted ./internal/kill
-	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestPipeline)$$' ./internal/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR)
+	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 20m -run Planted ./internal/test/kill
+	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestPipeline)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR)
 
 interop-kafka: ## exchange data directories with a real Apache Kafka, in both directions: KAFKA_VERSION="4.1.2 4.4.0"
-	@for v in $(KAFKA_VERSION); do echo "Apache Kafka $$v"; KAFKA_VERSION=$$v ./internal/interop/run.sh || exit 1; done
+	@for v in $(KAFKA_VERSION); do echo "Apache Kafka $$v"; KAFKA_VERSION=$$v ./internal/test/interop/run.sh || exit 1; done
 
 lint: vet tidy ## gofmt, vet, go.mod, import order, and the compatibility of the exported API
-	$(GO) test -count=1 ./internal/lint
+	$(GO) test -count=1 ./internal/test/lint
 
 vet: ## go vet for amd64 and arm64, with and without invariants
 	GOOS=linux GOARCH=amd64 $(GO) vet $(PKG)
@@ -102,7 +102,7 @@ tidy: ## fail if go mod tidy would change a go.mod
 	$(GO) mod tidy -diff
 
 api: ## add new exported names to the listings that keep the API compatible
-	$(GO) test -count=1 -run '^TestAPI_Compatible$$' ./internal/lint -api
+	$(GO) test -count=1 -run '^TestAPI_Compatible$$' ./internal/test/lint -api
 
 staticcheck: ## run staticcheck, which is downloaded if necessary
 	$(GO) run $(STATICCHECK) -tags $(TAGS) $(PKG)

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/groups"
+	"github.com/oncelog/oncelog/internal/offsets"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -15,13 +15,13 @@ import (
 
 // Errors of Groups.
 var (
-	ErrUnstable        = groups.ErrUnstable        // an ongoing transaction has an offset there; try again when it has ended
-	ErrInvalidGroup    = groups.ErrInvalidGroup    // the name cannot be stored in a record
-	ErrUnknownGroup    = groups.ErrUnknownGroup    // the group does not exist
-	ErrShareState      = groups.ErrShareState      // a share group, which only Kafka can delete completely
-	ErrInvalidCommit   = groups.ErrInvalidCommit   // an offset is invalid
-	ErrMetadataTooLong = groups.ErrMetadataTooLong // of an offset
-	ErrOffsetsDamaged  = groups.ErrDamaged         // the log of committed offsets is damaged
+	ErrUnstable        = offsets.ErrUnstable        // an ongoing transaction has an offset there; try again when it has ended
+	ErrInvalidGroup    = offsets.ErrInvalidGroup    // the name cannot be stored in a record
+	ErrUnknownGroup    = offsets.ErrUnknownGroup    // the group does not exist
+	ErrShareState      = offsets.ErrShareState      // a share group, which only Kafka can delete completely
+	ErrInvalidCommit   = offsets.ErrInvalidCommit   // an offset is invalid
+	ErrMetadataTooLong = offsets.ErrMetadataTooLong // of an offset
+	ErrOffsetsDamaged  = offsets.ErrDamaged         // the log of committed offsets is damaged
 )
 
 // OffsetOf returns the commit of an offset: next is the offset that the group reads next.
@@ -37,7 +37,7 @@ func OffsetOf(tp TopicPartition, next int64) OffsetCommit {
 // *StateError, which wraps ErrStateUnavailable.
 type Groups struct {
 	store   *Store
-	offsets *groups.Store
+	offsets *offsets.Store
 
 	mu      sync.Mutex           // leaf
 	readers map[subscription]int // open ones
@@ -93,8 +93,8 @@ func (g *Groups) CommitTransactional(ctx context.Context, c TransactionalCommit)
 	return err
 }
 
-func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit) (done groups.Published, err error) {
-	if err := groups.CheckNamed(c.Group); err != nil {
+func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit) (done offsets.Published, err error) {
+	if err := offsets.CheckNamed(c.Group); err != nil {
 		return done, err
 	}
 	if err := g.prepare(ctx, c.Group, c.Offsets); err != nil {
@@ -156,7 +156,7 @@ func (g *Groups) Fetch(ctx context.Context, dst []OffsetCommitted, group string,
 	if err := g.closed(); err != nil {
 		return dst, err
 	}
-	return g.offsets.Fetch(ctx, dst, group, partitions, groups.FetchOptions{RequireStable: stable})
+	return g.offsets.Fetch(ctx, dst, group, partitions, offsets.FetchOptions{RequireStable: stable})
 }
 
 // FetchAll appends all offsets that a group has committed, ordered by partition. Errors: the
@@ -165,7 +165,7 @@ func (g *Groups) FetchAll(ctx context.Context, dst []OffsetCommitted, group stri
 	if err := g.closed(); err != nil {
 		return dst, err
 	}
-	return g.offsets.FetchAll(ctx, dst, group, groups.FetchOptions{RequireStable: stable})
+	return g.offsets.FetchAll(ctx, dst, group, offsets.FetchOptions{RequireStable: stable})
 }
 
 // List returns all groups, ordered by name. If it cannot read some partitions, it returns an
@@ -230,7 +230,7 @@ func (g *Groups) Expire(ctx context.Context) (int, error) {
 	if err := g.closed(); err != nil {
 		return 0, err
 	}
-	return g.offsets.Expire(ctx, groups.ExpireOptions{Reads: g.reads})
+	return g.offsets.Expire(ctx, offsets.ExpireOptions{Reads: g.reads})
 }
 
 // relocate moves offsets to the right partitions, if an earlier Open did not know how many

@@ -6,9 +6,12 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/groups"
+	"github.com/oncelog/oncelog/internal/offsets"
 	"github.com/oncelog/oncelog/log"
 )
+
+// published is what a commit has appended.
+type published = offsets.Published
 
 // Publish commits offsets of a group without waiting until they are safe: Store.Await does
 // that, with the position that Publish returns. So a caller can hold a lock over Publish and
@@ -17,9 +20,9 @@ import (
 // Unlike Commit it commits the offsets that can be committed, if others cannot. The errors are
 // those of the offsets, in their order, and nil if all are committed. They are those of Commit.
 func (g *Groups) Publish(ctx context.Context, group string, offsets []OffsetCommit) (Position, []error) {
-	return g.publish(offsets, func(offsets []OffsetCommit) (groups.Published, error) {
+	return g.publish(offsets, func(offsets []OffsetCommit) (published, error) {
 		if err := g.prepare(ctx, group, offsets); err != nil {
-			return groups.Published{}, err
+			return published{}, err
 		}
 		return g.offsets.Commit(ctx, group, offsets, log.AppendOptions{NoWait: true})
 	})
@@ -29,14 +32,14 @@ func (g *Groups) Publish(ctx context.Context, group string, offsets []OffsetComm
 // CommitTransactional; NoWait of c has no effect.
 func (g *Groups) PublishTransactional(ctx context.Context, c TransactionalCommit) (Position, []error) {
 	c.NoWait = true
-	return g.publish(c.Offsets, func(offsets []OffsetCommit) (groups.Published, error) {
+	return g.publish(c.Offsets, func(offsets []OffsetCommit) (published, error) {
 		c.Offsets = offsets
 		return g.commitTransactional(ctx, c)
 	})
 }
 
 // publish calls commit with the offsets that can be committed.
-func (g *Groups) publish(offsets []OffsetCommit, commit func([]OffsetCommit) (groups.Published, error)) (Position, []error) {
+func (g *Groups) publish(offsets []OffsetCommit, commit func([]OffsetCommit) (published, error)) (Position, []error) {
 	errs := make([]error, len(offsets))
 	var possible []OffsetCommit
 	for i := range offsets {

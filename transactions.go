@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/groups"
+	"github.com/oncelog/oncelog/internal/offsets"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -73,7 +73,7 @@ func (s *Store) openTransactions(o Options) error {
 	if s.transactions, err = txn.Open(context.Background(), t, s.participants); err != nil {
 		return err
 	}
-	offsets := groups.New(groups.Options{Retention: o.OffsetsRetention, StateRecords: t.StateRecords, Now: s.now, Ago: s.clock.Ago, Scan: o.ReadOnly}, s.catalog.StateLogs(topic.ConsumerOffsets))
+	offsets := offsets.New(offsets.Options{Retention: o.OffsetsRetention, StateRecords: t.StateRecords, Now: s.now, Ago: s.clock.Ago, Scan: o.ReadOnly}, s.catalog.StateLogs(topic.ConsumerOffsets))
 	s.groups = &Groups{store: s, offsets: offsets, readers: map[subscription]int{}}
 	if t.ReadOnly {
 		return nil

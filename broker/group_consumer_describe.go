@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // consumerGroupDescribe answers ConsumerGroupDescribe, for groups of KIP-848.
@@ -21,7 +21,7 @@ func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kms
 			a.ErrorCode, a.ErrorMessage = int16(groupCode(err)), message(err)
 		case !d.Consumer:
 			text := "Group " + name + " is not a consumer group."
-			if d.State == group.Dead {
+			if d.State == membership.Dead {
 				text = "Group " + name + " not found."
 			}
 			a.ErrorCode, a.ErrorMessage = errorcode.GroupIDNotFound, &text
@@ -33,10 +33,10 @@ func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kms
 	return resp
 }
 
-func (c *call) describeConsumer(a *kmsg.ConsumerGroupDescribeResponseGroup, d *group.Description) {
+func (c *call) describeConsumer(a *kmsg.ConsumerGroupDescribeResponseGroup, d *membership.Description) {
 	topics := c.groups.topics.now()
-	assignment := func(p []group.Partition) (list kmsg.Assignment) {
-		eachTopic(p, func(id group.TopicID, partitions []int32) {
+	assignment := func(p []membership.Partition) (list kmsg.Assignment) {
+		eachTopic(p, func(id membership.TopicID, partitions []int32) {
 			if t := topics.Identified(id); t != nil {
 				list.TopicPartitions = append(list.TopicPartitions, kmsg.AssignmentTopicPartition{TopicID: id, Topic: t.Name, Partitions: partitions})
 			}

@@ -5,36 +5,36 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // consumerGroupHeartbeat answers ConsumerGroupHeartbeat, by which members of KIP-848 join, live,
 // learn what to read, and leave.
 func consumerGroupHeartbeat(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) reply {
-	return askGroup(c, req.Group, func(to any) group.Event {
-		e := &group.ConsumerHeartbeat{
+	return askGroup(c, req.Group, func(to any) membership.Event {
+		e := &membership.ConsumerHeartbeat{
 			To: to, Version: req.Version, MemberID: req.MemberID, NewID: newMemberID(c.clientID), Epoch: req.MemberEpoch,
 			InstanceID: req.InstanceID, Rack: req.RackID, Rebalance: milliseconds(req.RebalanceTimeoutMillis),
 			Topics: req.SubscribedTopicNames, Regex: req.SubscribedTopicRegex, Assignor: req.ServerAssignor,
 			ClientID: c.clientID, ClientHost: c.host,
 		}
 		if req.Topics != nil {
-			owned := []group.Partition{}
+			owned := []membership.Partition{}
 			for _, t := range req.Topics {
 				for _, index := range t.Partitions {
-					owned = append(owned, group.Partition{Topic: t.TopicID, Index: index})
+					owned = append(owned, membership.Partition{Topic: t.TopicID, Index: index})
 				}
 			}
-			e.Owned = group.NewPartitions(owned)
+			e.Owned = membership.NewPartitions(owned)
 		}
 		return e
-	}, func(a group.ConsumerHeard) kmsg.Response {
+	}, func(a membership.ConsumerHeard) kmsg.Response {
 		resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
 		resp.ErrorCode, resp.ErrorMessage, resp.MemberID = int16(a.Code), nullable(a.Message), nullable(a.MemberID)
 		resp.MemberEpoch, resp.HeartbeatIntervalMillis = a.Epoch, int32(a.Interval.Milliseconds())
 		if a.Assigned != nil {
 			resp.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{}
-			eachTopic(a.Assigned, func(id group.TopicID, partitions []int32) {
+			eachTopic(a.Assigned, func(id membership.TopicID, partitions []int32) {
 				t := kmsg.NewConsumerGroupHeartbeatResponseAssignmentTopic()
 				t.TopicID, t.Partitions = id, partitions
 				resp.Assignment.Topics = append(resp.Assignment.Topics, t)
@@ -45,9 +45,9 @@ func consumerGroupHeartbeat(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) re
 }
 
 // eachTopic calls visit for each topic of a set of partitions.
-func eachTopic(all []group.Partition, visit func(id group.TopicID, partitions []int32)) {
+func eachTopic(all []membership.Partition, visit func(id membership.TopicID, partitions []int32)) {
 	all = slices.Clone(all)
-	for sorted := group.NewPartitions(all); len(sorted) > 0; {
+	for sorted := membership.NewPartitions(all); len(sorted) > 0; {
 		id, partitions := sorted[0].Topic, []int32(nil)
 		for len(sorted) > 0 && sorted[0].Topic == id {
 			partitions = append(partitions, sorted[0].Index)

@@ -10,14 +10,14 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // coordinator runs the state machines of all groups: it passes them requests and timers, stores
 // their records, and holds their answers back until what they rest on is durable.
 type coordinator struct {
 	store  *oncelog.Store
-	config group.Config
+	config membership.Config
 	ctx    context.Context // ends with the broker
 
 	mu     sync.Mutex // leaf
@@ -39,15 +39,15 @@ func newCoordinator(ctx context.Context, store *oncelog.Store, o GroupOptions) *
 type liveGroup struct {
 	name string
 
-	mu      sync.Mutex   // held while a step runs and its records are appended, not over their flush
-	machine *group.Group // nil: not loaded
+	mu      sync.Mutex        // held while a step runs and its records are appended, not over their flush
+	machine *membership.Group // nil: not loaded
 	at      oncelog.Position
 	timers  map[timerName]*time.Timer
 	gone    bool // from the map of the coordinator
 }
 
 type timerName struct {
-	kind   group.TimerKind
+	kind   membership.TimerKind
 	member string
 }
 
@@ -108,16 +108,16 @@ func (c *coordinator) load(ctx context.Context, g *liveGroup) error {
 	if err != nil {
 		return err
 	}
-	m := &group.Group{Name: g.name}
+	m := &membership.Group{Name: g.name}
 	for _, r := range records {
-		_, record, err := group.Decode(r.Key, r.Value)
+		_, record, err := membership.Decode(r.Key, r.Value)
 		if err != nil {
 			return err
 		}
 		m.Apply(record)
 	}
 	g.machine = m
-	c.run(g, group.Loaded{})
+	c.run(g, membership.Loaded{})
 	return nil
 }
 
@@ -135,8 +135,8 @@ func (c *coordinator) loadAll() {
 }
 
 // run lets an event happen. Called with the mu of the group held.
-func (c *coordinator) run(g *liveGroup, e group.Event) {
-	env := group.Env{Now: time.Now(), Topics: c.topics.now(), Config: &c.config}
+func (c *coordinator) run(g *liveGroup, e membership.Event) {
+	env := membership.Env{Now: time.Now(), Topics: c.topics.now(), Config: &c.config}
 	out := g.machine.Step(env, e)
 	if len(out.Records) > 0 {
 		at, err := c.publish(g.name, out.Records)
@@ -147,7 +147,7 @@ func (c *coordinator) run(g *liveGroup, e group.Event) {
 		}
 		if err != nil {
 			c.arm(g, out.Timers)
-			out = g.machine.Step(env, group.Refused{Code: groupCode(err)})
+			out = g.machine.Step(env, membership.Refused{Code: groupCode(err)})
 		} else {
 			g.at = at
 		}
@@ -157,7 +157,7 @@ func (c *coordinator) run(g *liveGroup, e group.Event) {
 }
 
 // publish appends records as one batch.
-func (c *coordinator) publish(name string, records []group.Record) (oncelog.Position, error) {
+func (c *coordinator) publish(name string, records []membership.Record) (oncelog.Position, error) {
 	list := make([]oncelog.GroupRecord, len(records))
 	for i, r := range records {
 		list[i] = oncelog.GroupRecord{Key: r.AppendKey(nil, name), Value: r.Encode()}
@@ -167,14 +167,14 @@ func (c *coordinator) publish(name string, records []group.Record) (oncelog.Posi
 
 // groupCode returns the code for a group whose records cannot be read or written. Clients try
 // again with most of them.
-func groupCode(err error) group.Code {
+func groupCode(err error) membership.Code {
 	switch codeOf(err) {
 	case errorcode.InvalidGroupID:
-		return group.InvalidGroupID
+		return membership.InvalidGroupID
 	case errorcode.MessageTooLarge, errorcode.RecordListTooLarge:
-		return group.Unknown
+		return membership.Unknown
 	}
-	return group.CoordinatorNotAvailable
+	return membership.CoordinatorNotAvailable
 }
 
 // drop forgets the state of a group after an error: what is in the log decides, and it is loaded
@@ -183,7 +183,7 @@ func (c *coordinator) drop(g *liveGroup, err error) {
 	if g.machine == nil {
 		return
 	}
-	out := g.machine.Step(group.Env{Now: time.Now(), Config: &c.config}, group.Dropped{Code: groupCode(err)})
+	out := g.machine.Step(membership.Env{Now: time.Now(), Config: &c.config}, membership.Dropped{Code: groupCode(err)})
 	g.deliver(out.Answers, nil)
 	for _, t := range g.timers {
 		t.Stop()
@@ -192,7 +192,7 @@ func (c *coordinator) drop(g *liveGroup, err error) {
 }
 
 // arm sets and cancels timers.
-func (c *coordinator) arm(g *liveGroup, timers []group.Timer) {
+func (c *coordinator) arm(g *liveGroup, timers []membership.Timer) {
 	for _, t := range timers {
 		name := timerName{t.Kind, t.Member}
 		if before := g.timers[name]; before != nil {
@@ -205,7 +205,7 @@ func (c *coordinator) arm(g *liveGroup, timers []group.Timer) {
 		if g.timers == nil {
 			g.timers = map[timerName]*time.Timer{}
 		}
-		machine, fired := g.machine, group.Fired{Kind: t.Kind, Member: t.Member, Token: t.Token}
+		machine, fired := g.machine, membership.Fired{Kind: t.Kind, Member: t.Member, Token: t.Token}
 		g.timers[name] = time.AfterFunc(t.After, func() {
 			g.mu.Lock()
 			defer g.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // deleteGroups answers DeleteGroups: groups without members are forgotten with their offsets.
@@ -27,7 +27,7 @@ func (c *coordinator) delete(ctx context.Context, name string) error {
 		return err
 	}
 	defer g.mu.Unlock()
-	if code := g.machine.CheckDelete(); code != group.OK {
+	if code := g.machine.CheckDelete(); code != membership.OK {
 		return &refusal{int16(code), "the group has members, or is not a consumer group"}
 	}
 	err = c.store.Groups().Delete(ctx, name)

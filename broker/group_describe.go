@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // describeNotFound is the first version of DescribeGroups that has an error for unknown groups.
@@ -17,12 +17,12 @@ func describeGroups(c *call, req *kmsg.DescribeGroupsRequest) *kmsg.DescribeGrou
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	for _, name := range req.Groups {
 		a := kmsg.NewDescribeGroupsResponseGroup()
-		a.Group, a.State = name, string(group.Dead)
+		a.Group, a.State = name, string(membership.Dead)
 		d, err := c.groups.describe(c.ctx, name)
 		switch {
 		case err != nil:
 			a.ErrorCode, a.ErrorMessage = int16(groupCode(err)), message(err)
-		case d.State != group.Dead && !d.Consumer:
+		case d.State != membership.Dead && !d.Consumer:
 			describeClassic(&a, &d)
 		case req.Version >= describeNotFound:
 			text := "Group " + name + " not found."
@@ -36,7 +36,7 @@ func describeGroups(c *call, req *kmsg.DescribeGroupsRequest) *kmsg.DescribeGrou
 	return resp
 }
 
-func describeClassic(a *kmsg.DescribeGroupsResponseGroup, d *group.Description) {
+func describeClassic(a *kmsg.DescribeGroupsResponseGroup, d *membership.Description) {
 	a.State, a.ProtocolType, a.Protocol = string(d.State), d.ProtocolType, d.Protocol
 	for i := range d.Members {
 		m := &d.Members[i]
@@ -48,16 +48,16 @@ func describeClassic(a *kmsg.DescribeGroupsResponseGroup, d *group.Description) 
 }
 
 // describe describes a group. One that has only offsets is an empty classic group.
-func (c *coordinator) describe(ctx context.Context, name string) (group.Description, error) {
+func (c *coordinator) describe(ctx context.Context, name string) (membership.Description, error) {
 	g, err := c.lock(ctx, name)
 	if err != nil {
-		return group.Description{}, err
+		return membership.Description{}, err
 	}
 	known, d := g.machine.Known(), g.machine.Describe(&c.config)
 	g.mu.Unlock()
 	if !known {
 		if _, err := c.store.Groups().Describe(ctx, name); err == nil {
-			d.State = group.Empty
+			d.State = membership.Empty
 		}
 	}
 	return d, nil

@@ -3,14 +3,14 @@ package broker
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // heartbeat answers Heartbeat: a member of a classic group lives, and learns of rebalances.
 func heartbeat(c *call, req *kmsg.HeartbeatRequest) reply {
-	return askGroup(c, req.Group, func(to any) group.Event {
-		return &group.Heartbeat{To: to, MemberID: req.MemberID, InstanceID: textOf(req.InstanceID), Generation: req.Generation}
-	}, func(a group.Coded) kmsg.Response {
+	return askGroup(c, req.Group, func(to any) membership.Event {
+		return &membership.Heartbeat{To: to, MemberID: req.MemberID, InstanceID: textOf(req.InstanceID), Generation: req.Generation}
+	}, func(a membership.Coded) kmsg.Response {
 		resp := kmsg.NewPtrHeartbeatResponse()
 		resp.ErrorCode = int16(a.Code)
 		return resp

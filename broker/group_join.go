@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // Versions of JoinGroup that change what a client knows.
@@ -18,8 +18,8 @@ const (
 // joinGroup answers JoinGroup: the client becomes a member, when all others have joined too.
 func joinGroup(c *call, req *kmsg.JoinGroupRequest) reply {
 	instance := textOf(req.InstanceID)
-	return askGroup(c, req.Group, func(to any) group.Event {
-		e := &group.Join{
+	return askGroup(c, req.Group, func(to any) membership.Event {
+		e := &membership.Join{
 			To: to, MemberID: req.MemberID, InstanceID: instance, NewID: newMemberID(cmp.Or(instance, c.clientID)),
 			ClientID: c.clientID, ClientHost: c.host,
 			Session: milliseconds(req.SessionTimeoutMillis), Rebalance: milliseconds(req.RebalanceTimeoutMillis),
@@ -29,10 +29,10 @@ func joinGroup(c *call, req *kmsg.JoinGroupRequest) reply {
 			e.Rebalance = e.Session
 		}
 		for _, p := range req.Protocols {
-			e.Protocols = append(e.Protocols, group.Protocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
+			e.Protocols = append(e.Protocols, membership.Protocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
 		}
 		return e
-	}, func(a group.Joined) kmsg.Response {
+	}, func(a membership.Joined) kmsg.Response {
 		resp := kmsg.NewPtrJoinGroupResponse()
 		resp.ErrorCode, resp.Generation, resp.MemberID = int16(a.Code), a.Generation, a.MemberID
 		resp.ProtocolType, resp.Protocol = nullable(a.ProtocolType), nullable(a.Protocol)

@@ -3,7 +3,7 @@ package broker
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // leaveMany is the first version of LeaveGroup with several members.
@@ -11,16 +11,16 @@ const leaveMany = 3
 
 // leaveGroup answers LeaveGroup, which removes members.
 func leaveGroup(c *call, req *kmsg.LeaveGroupRequest) reply {
-	leaving := []group.Leaving{{MemberID: req.MemberID}}
+	leaving := []membership.Leaving{{MemberID: req.MemberID}}
 	if req.Version >= leaveMany {
 		leaving = nil
 		for _, m := range req.Members {
-			leaving = append(leaving, group.Leaving{MemberID: m.MemberID, InstanceID: textOf(m.InstanceID)})
+			leaving = append(leaving, membership.Leaving{MemberID: m.MemberID, InstanceID: textOf(m.InstanceID)})
 		}
 	}
-	return askGroup(c, req.Group, func(to any) group.Event {
-		return &group.Leave{To: to, Members: leaving}
-	}, func(a group.Left) kmsg.Response {
+	return askGroup(c, req.Group, func(to any) membership.Event {
+		return &membership.Leave{To: to, Members: leaving}
+	}, func(a membership.Left) kmsg.Response {
 		resp := kmsg.NewPtrLeaveGroupResponse()
 		if resp.ErrorCode = int16(a.Code); req.Version < leaveMany {
 			if len(a.Codes) > 0 {

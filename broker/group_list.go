@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // listGroups answers ListGroups.
@@ -43,13 +43,13 @@ func (c *coordinator) list(ctx context.Context, stored []oncelog.GroupInfo) (lis
 	}
 	for name, kind := range names {
 		a := kmsg.NewListGroupsResponseGroup()
-		a.Group, a.GroupState, a.GroupType = name, string(group.Empty), "classic"
+		a.Group, a.GroupState, a.GroupType = name, string(membership.Empty), "classic"
 		switch kind {
 		case oncelog.GroupShare, oncelog.GroupStreams: // only Kafka knows more of them
 			a.GroupType = strings.ToLower(kind.String())
 		case oncelog.GroupClassic, oncelog.GroupConsumer, unstored:
 			d, err := c.describe(ctx, name)
-			if err != nil || d.State == group.Dead || d.State == group.Empty && kind == unstored { // expired
+			if err != nil || d.State == membership.Dead || d.State == membership.Empty && kind == unstored { // expired
 				continue
 			}
 			if a.GroupState, a.ProtocolType = string(d.State), d.ProtocolType; d.Consumer {

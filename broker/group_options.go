@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // GroupOptions configures the coordinator of consumer groups. The zero value has Kafka's
@@ -25,8 +25,8 @@ type GroupOptions struct {
 	Session, Heartbeat time.Duration
 }
 
-func (o GroupOptions) config() group.Config {
-	c := group.DefaultConfig()
+func (o GroupOptions) config() membership.Config {
+	c := membership.DefaultConfig()
 	c.InitialDelay, c.MembersMax = o.InitialDelay, o.MembersMax
 	c.SessionMin, c.SessionMax = cmp.Or(o.SessionMin, c.SessionMin), cmp.Or(o.SessionMax, c.SessionMax)
 	c.ConsumerSession, c.ConsumerHeartbeat = cmp.Or(o.Session, c.ConsumerSession), cmp.Or(o.Heartbeat, c.ConsumerHeartbeat)

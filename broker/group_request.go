@@ -9,20 +9,20 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // groupAnswer is the answer of a group to a request. It may come much later, and must not leave
 // before what the group had published by then is durable.
 type groupAnswer struct {
 	ready chan struct{} // closed when the other fields are set
-	body  group.Body
+	body  membership.Body
 	at    oncelog.Position
 	group *liveGroup
 }
 
 // deliver passes answers on. With an error the requests failed.
-func (g *liveGroup) deliver(answers []group.Answer, err error) {
+func (g *liveGroup) deliver(answers []membership.Answer, err error) {
 	for _, a := range answers {
 		w := a.To.(*groupAnswer)
 		if w.body, w.at, w.group = a.Body, g.at, g; err != nil {
@@ -34,7 +34,7 @@ func (g *liveGroup) deliver(answers []group.Answer, err error) {
 
 // askGroup has a group handle a request. event returns the request with the address of its
 // answer.
-func askGroup[B group.Body](c *call, name string, event func(to any) group.Event, respond func(B) kmsg.Response) reply {
+func askGroup[B membership.Body](c *call, name string, event func(to any) membership.Event, respond func(B) kmsg.Response) reply {
 	var none B
 	fail := func(err error) kmsg.Response { return respond(none.Failed(groupCode(err)).(B)) }
 	g, err := c.groups.lock(c.ctx, name)

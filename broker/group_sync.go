@@ -5,13 +5,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // syncGroup answers SyncGroup: the leader assigns partitions, and each member gets its own.
 func syncGroup(c *call, req *kmsg.SyncGroupRequest) reply {
-	return askGroup(c, req.Group, func(to any) group.Event {
-		e := &group.Sync{
+	return askGroup(c, req.Group, func(to any) membership.Event {
+		e := &membership.Sync{
 			To: to, MemberID: req.MemberID, InstanceID: textOf(req.InstanceID), Generation: req.Generation,
 			ProtocolType: textOf(req.ProtocolType), Protocol: textOf(req.Protocol), Assignments: map[string][]byte{},
 		}
@@ -19,7 +19,7 @@ func syncGroup(c *call, req *kmsg.SyncGroupRequest) reply {
 			e.Assignments[a.MemberID] = bytes.Clone(a.MemberAssignment)
 		}
 		return e
-	}, func(a group.Synced) kmsg.Response {
+	}, func(a membership.Synced) kmsg.Response {
 		resp := kmsg.NewPtrSyncGroupResponse()
 		resp.ErrorCode, resp.MemberAssignment = int16(a.Code), a.Assignment
 		resp.ProtocolType, resp.Protocol = nullable(a.ProtocolType), nullable(a.Protocol)

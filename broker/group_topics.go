@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // topicsCache has the topics that groups may read. Listing them takes some milliseconds if there
@@ -16,29 +16,29 @@ type topicsCache struct {
 	store *oncelog.Store
 
 	mu    sync.Mutex // leaf
-	list  []group.Topic
-	set   *group.Topics
+	list  []membership.Topic
+	set   *membership.Topics
 	until time.Time
 }
 
 const topicsPause = 100 // in units of the time that listing takes
 
 // now returns the topics, the same pointer as before if nothing has changed.
-func (c *topicsCache) now() *group.Topics {
+func (c *topicsCache) now() *membership.Topics {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	begin := time.Now()
 	if begin.Before(c.until) {
 		return c.set
 	}
-	var list []group.Topic
+	var list []membership.Topic
 	for _, t := range c.store.Topics() {
 		if t.ID != (oncelog.TopicID{}) { // Kafka's oldest topics have none
-			list = append(list, group.Topic{Name: t.Name, ID: t.ID, Partitions: int32(max(t.Total, len(t.Partitions)))})
+			list = append(list, membership.Topic{Name: t.Name, ID: t.ID, Partitions: int32(max(t.Total, len(t.Partitions)))})
 		}
 	}
 	if c.set == nil || !slices.Equal(list, c.list) {
-		c.list, c.set = list, group.NewTopics(list)
+		c.list, c.set = list, membership.NewTopics(list)
 	}
 	end := time.Now()
 	c.until = end.Add(topicsPause * end.Sub(begin))

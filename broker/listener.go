@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/scram"
+	"github.com/oncelog/oncelog/broker/internal/scram"
 )
 
 // Listener is an address on which a Broker listens.

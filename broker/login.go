@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
-	"github.com/oncelog/oncelog/internal/scram"
+	"github.com/oncelog/oncelog/broker/internal/scram"
 )
 
 // A client logs in with SASL in two steps: SaslHandshake chooses the mechanism, and then the

@@ -5,7 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
-	"github.com/oncelog/oncelog/internal/group"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // committer is who commits offsets of a group.
@@ -31,19 +31,19 @@ func (c *call) asMember(by committer, publish func() error) error {
 		return err
 	}
 	defer g.mu.Unlock()
-	e := &group.Commit{
+	e := &membership.Commit{
 		MemberID: by.memberID, InstanceID: textOf(by.instanceID), Generation: by.generation,
 		Transactional: by.transactional, KnowsEpochs: by.version >= commitEpochs,
 	}
 	for i, topics := 0, c.groups.topics.now(); i < len(by.offsets); i++ {
 		if t := topics.Named(by.offsets[i].Partition.Topic); t != nil {
-			e.Partitions = append(e.Partitions, group.Partition{Topic: t.ID, Index: by.offsets[i].Partition.Index})
+			e.Partitions = append(e.Partitions, membership.Partition{Topic: t.ID, Index: by.offsets[i].Partition.Index})
 		}
 	}
 	w := &groupAnswer{ready: make(chan struct{})}
 	e.To = w
 	c.groups.run(g, e) // it answers at once
-	if code := w.body.(group.Coded).Code; code != group.OK {
+	if code := w.body.(membership.Coded).Code; code != membership.OK {
 		return &refusal{int16(code), "the client is no member of the group in this generation"}
 	}
 	return publish()
@@ -59,7 +59,7 @@ func (c *coordinator) checkRead(ctx context.Context, name string, member *string
 		return err
 	}
 	defer g.mu.Unlock()
-	if code := g.machine.CheckEpoch(*member, epoch); code != group.OK {
+	if code := g.machine.CheckEpoch(*member, epoch); code != membership.OK {
 		return &refusal{int16(code), "the client is no member of the group in this epoch"}
 	}
 	return nil

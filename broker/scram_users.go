@@ -7,7 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
-	"github.com/oncelog/oncelog/internal/scram"
+	"github.com/oncelog/oncelog/broker/internal/scram"
 )
 
 // scramByNumber has the mechanisms as requests name them.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
-	"github.com/oncelog/oncelog/internal/scram"
+	"github.com/oncelog/oncelog/broker/internal/scram"
 )
 
 // credentials are those of one user, by mechanism.

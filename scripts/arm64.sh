@@ -42,4 +42,4 @@ run() { "$go" test -count=1 -tags "$tags" -timeout 20m "${exec_flags[@]}" "$@"; 
 echo "== packages"
 run "${packages[@]/#/./}"
 echo "== the crash model"
-run -v -run '^TestHistories$' ./internal/sim -sim.histories="$histories"
+run -v -run '^TestHistories$' ./internal/test/sim -sim.histories="$histories"

@@ -78,7 +78,7 @@ step "build"
 run go build -o bin/oncelog ./cmd/oncelog
 mkdir -p bin
 "$go" build -o "$oncelog" ./cmd/oncelog
-"$go" build -o "$demo" ./internal/demo
+"$go" build -o "$demo" ./internal/test/demo
 "$oncelog" version | indent
 
 step "a directory that Apache Kafka 4.1.2 wrote ($scenario)"

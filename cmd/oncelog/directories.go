@@ -10,7 +10,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/groups"
+	"github.com/oncelog/oncelog/internal/offsets"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -26,7 +26,7 @@ type directories struct {
 	holders      map[topic.Partition]*oncelog.Store
 	topics       []oncelog.TopicInfo // by name
 	transactions *txn.Coordinator
-	groups       *groups.Store
+	groups       *offsets.Store
 	offsets      statetopic.Topic // __consumer_offsets
 	state        statetopic.Topic // __transaction_state
 }
@@ -80,7 +80,7 @@ func joinDirectories(v *view, stores []*oncelog.Store, node bool, o txn.Options)
 			return nil, err
 		}
 	}
-	d.groups = groups.New(groups.Options{Now: o.Now, Scan: true}, offsetLogs{d})
+	d.groups = offsets.New(offsets.Options{Now: o.Now, Scan: true}, offsetLogs{d})
 	return d, nil
 }
 
@@ -119,7 +119,7 @@ func (d *directories) Topics() []oncelog.TopicInfo { return d.topics }
 func (d *directories) Transactions() *txn.Coordinator { return d.transactions }
 
 // Groups returns the committed offsets in all directories.
-func (d *directories) Groups() *groups.Store { return d.groups }
+func (d *directories) Groups() *offsets.Store { return d.groups }
 
 // Undecided calls Store.Undecided of the directory that has the partition.
 func (d *directories) Undecided(tp topic.Partition) (oncelog.Undecided, bool, error) {

@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/groups"
+	"github.com/oncelog/oncelog/internal/offsets"
 	"github.com/oncelog/oncelog/internal/topic"
 )
 
@@ -64,7 +64,7 @@ func (i *inspection) noGroups() {
 }
 
 func (i *inspection) showGroup(g *oncelog.GroupInfo) {
-	o, classic := i.out, g.Kind == groups.KindClassic
+	o, classic := i.out, g.Kind == offsets.KindClassic
 	o.begin("group")
 	o.string("group", g.Name)
 	o.string("type", g.Kind.String())

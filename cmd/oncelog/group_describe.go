@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/groups"
+	"github.com/oncelog/oncelog/internal/offsets"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -147,7 +147,7 @@ func (d *groupDescription) showPending(tp topic.Partition, producer, offset, sen
 
 // transactionalIDs returns the transactional ids of the producers with pending offsets. It
 // looks up all of them at once, because each look-up reads all ids.
-func (d *groupDescription) transactionalIDs(pending []groups.Pending) map[int64]string {
+func (d *groupDescription) transactionalIDs(pending []offsets.Pending) map[int64]string {
 	ids := map[int64]string{}
 	for i := range pending {
 		ids[pending[i].ProducerID] = ""

@@ -1,5 +1,5 @@
 // Package statetopic has what the two state topics of Kafka share: __transaction_state,
-// which package txn reads and writes, and __consumer_offsets, of package internal/groups.
+// which package txn reads and writes, and __consumer_offsets, of package internal/offsets.
 //
 // Both are compacted topics that hold a table. A key begins with its type and an id: a
 // transactional id or the name of a group. All records of an id are in one partition, and

@@ -171,7 +171,7 @@ group.initial.rebalance.delay.ms=0
 // serveKafka formats the directory if it is new.
 func (s *settings) serveKafka(ctx context.Context, dir, address string) (*exec.Cmd, error) {
 	java := func(arguments ...string) *exec.Cmd {
-		c := exec.CommandContext(ctx, filepath.Join(s.source, "internal/interop/kafka/kafka.sh"), arguments...)
+		c := exec.CommandContext(ctx, filepath.Join(s.source, "internal/test/interop/kafka/kafka.sh"), arguments...)
 		c.Env = append(os.Environ(), "HEAP=-Xmx1g -Xms1g", "JOPTS="+kafkaOptions)
 		return c
 	}

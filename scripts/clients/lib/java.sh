@@ -1,5 +1,5 @@
 # Functions for suites that use the jars of Apache Kafka.
-kafka_run=$(cd "$here/../../internal/interop/kafka" && pwd)/kafka.sh
+kafka_run=$(cd "$here/../../internal/test/interop/kafka" && pwd)/kafka.sh
 need java "a JDK, 17 or newer (Debian: default-jdk-headless)"
 need javac "a JDK, 17 or newer (Debian: default-jdk-headless)"
 need mvn "Maven (Debian: maven)"

@@ -86,7 +86,7 @@ start_kafka() {
 	port=$(free_port)
 	[[ -z ${BROKER:-} ]] || port=${BROKER##*:}
 	[[ " $1 " != *" --create-topics "* ]] || create=true
-	KAFKA_VERSION=$KAFKA "$here/../../internal/interop/kafka/broker.sh" start "$WORK/kafka" "$port" "$((port + 1))" "auto.create.topics.enable=$create"
+	KAFKA_VERSION=$KAFKA "$here/../../internal/test/interop/kafka/broker.sh" start "$WORK/kafka" "$port" "$((port + 1))" "auto.create.topics.enable=$create"
 	cp "$WORK/kafka/pid" "$WORK/broker.pid"
 	BROKER=127.0.0.1:$port
 }

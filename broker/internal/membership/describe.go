@@ -1,0 +1,101 @@
+package membership
+
+import "slices"
+
+// Description describes a group to administrators. It shares no memory with the group.
+type Description struct {
+	State        State
+	Consumer     bool // a KIP-848 group
+	ProtocolType string
+	Protocol     string // of a classic group; the assignor of a KIP-848 group
+	Epoch        int32  // or generation
+	TargetEpoch  int32
+	Members      []MemberDescription // by id
+}
+
+// MemberDescription describes a member.
+type MemberDescription struct {
+	ID, Instance, Rack   string
+	ClientID, ClientHost string
+	Epoch                int32
+	Topics               []string
+	Regex                string
+	Classic              bool
+	Assigned, Target     Partitions
+	Metadata, Assignment []byte // of a member of a classic group
+}
+
+// Describe describes the group.
+func (g *Group) Describe(config *Config) Description {
+	switch {
+	case g.consumer != nil:
+		return g.consumer.describe(config)
+	case g.classic != nil:
+		return g.classic.describe()
+	}
+	return Description{State: Dead}
+}
+
+func (c *classic) describe() Description {
+	d := Description{State: c.state, ProtocolType: c.protocolType, Epoch: c.generation}
+	if c.state == Stable {
+		d.Protocol = c.protocol
+	}
+	for _, m := range c.sorted() {
+		o := MemberDescription{ID: m.id, Instance: m.instance, ClientID: m.clientID, ClientHost: m.clientHost, Classic: true, Assignment: m.assignment}
+		if c.state == Stable {
+			o.Metadata = m.metadata(c.protocol)
+		}
+		d.Members = append(d.Members, o)
+	}
+	return d
+}
+
+func (c *consumer) describe(config *Config) Description {
+	d := Description{
+		State: c.state(), Consumer: true, ProtocolType: protocolConsumer, Protocol: c.assignor(config.Assignors),
+		Epoch: c.epoch, TargetEpoch: c.targetEpoch,
+	}
+	for _, id := range c.sorted() {
+		m, now := c.members[id], c.at(id)
+		d.Members = append(d.Members, MemberDescription{
+			ID: id, Instance: m.Instance, Rack: m.Rack, ClientID: m.ClientID, ClientHost: m.ClientHost,
+			Epoch: now.Epoch, Topics: slices.Clone(m.Topics), Regex: m.Regex, Classic: m.Classic != nil,
+			Assigned: slices.Collect(now.held()), Target: c.targets[id],
+		})
+	}
+	return d
+}
+
+// CheckDelete returns the code for a request to delete the group.
+func (g *Group) CheckDelete() Code {
+	switch {
+	case len(g.foreign) > 0:
+		return GroupIDNotFound // half of its state is elsewhere
+	case g.consumer != nil && len(g.consumer.members) > 0, g.classic != nil && g.classic.state != Empty:
+		return NonEmptyGroup
+	}
+	return OK
+}
+
+// Reads reports whether a member subscribes to a topic. The offsets of such a topic neither
+// expire nor can be deleted. A classic group whose subscriptions are not known reads all topics.
+func (g *Group) Reads(topic string, topics *Topics) bool {
+	switch {
+	case g.consumer != nil:
+		return g.consumer.subscribed()[topic]
+	case g.classic == nil || len(g.classic.members) == 0:
+		return false
+	case g.classic.protocolType != protocolConsumer:
+		return true
+	}
+	for _, m := range g.classic.members {
+		for _, p := range m.protocols {
+			s, err := readSubscription(p.Metadata, topics)
+			if err != nil || slices.Contains(s.topics, topic) {
+				return true
+			}
+		}
+	}
+	return false
+}

@@ -1,0 +1,31 @@
+// Package membership decides what a group coordinator answers: who is a member of a consumer group,
+// and which partitions each member reads. It speaks Kafka's classic protocol (JoinGroup and
+// SyncGroup) and KIP-848 (ConsumerGroupHeartbeat), and moves groups between the two.
+//
+// A Group is a pure state machine: no clock, no I/O, no locks, no goroutines.
+//
+//	out := g.Step(env, event)
+//	out.Records    to be appended to __consumer_offsets as one batch
+//	out.Answers    to be released once all that the group has appended is durable
+//	out.Timers     to be set or cancelled
+//
+// # What the caller does
+//
+// The caller holds a lock for each group over Step and over the append of its records, not over
+// the wait for the flush. If the append is refused, the next event is Refused: it undoes the step
+// and answers its requests with an error. If a flush fails, it is not known what is in the log;
+// the caller then drops the group and loads it again.
+//
+// Answers share no memory that a later step changes.
+//
+// # State
+//
+// The state of a KIP-848 group is what its records say. It changes in Apply only, which
+// loading uses as well: Apply for each record, then the event Loaded. A classic group is stored
+// at the end of each rebalance, in one record, and lives in memory in between.
+//
+// # Not in this package
+//
+// Committed offsets are those of internal/offsets. Share and streams groups are recognised by
+// their records, and refused.
+package membership

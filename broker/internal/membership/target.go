@@ -1,0 +1,67 @@
+package membership
+
+import (
+	"maps"
+	"slices"
+)
+
+// The names of the assignors.
+const (
+	AssignorUniform = "uniform"
+	AssignorRange   = "range"
+)
+
+// subscriber is a member to an assignor.
+type subscriber struct {
+	id, instance string
+	topics       []*Topic   // sorted by id
+	before       Partitions // its target so far
+}
+
+// assign computes the targets of all members for the epoch of the group.
+func (g *Group) assign() {
+	c := g.consumer
+	members := make([]subscriber, 0, len(c.members))
+	for _, id := range c.sorted() {
+		m := c.members[id]
+		s := subscriber{id: id, instance: m.Instance, before: c.targets[id]}
+		for _, name := range c.topicsOf(m) {
+			if t := g.env.Topics.Named(name); t != nil {
+				s.topics = append(s.topics, t)
+			}
+		}
+		slices.SortFunc(s.topics, (*Topic).compare)
+		members = append(members, s)
+	}
+	var targets map[string]Partitions
+	if c.assignor(g.env.Config.Assignors) == AssignorRange {
+		targets = assignRange(members)
+	} else {
+		targets = assignUniform(members)
+	}
+	for i := range members {
+		id := members[i].id
+		if before, had := c.targets[id]; !had || !before.equal(targets[id]) {
+			g.write(Record{Key{TypeTarget, id}, Target(targets[id])})
+		}
+	}
+	g.write(Record{Key{Type: TypeTargetEpoch}, TargetEpoch(c.epoch)})
+}
+
+// assignor returns the assignor that most members name. Members without a name do not vote.
+func (c *consumer) assignor(offered []string) string {
+	votes := map[string]int{}
+	for _, m := range c.members {
+		if m.Assignor != "" {
+			votes[m.Assignor]++
+		}
+	}
+	if len(votes) == 0 {
+		return offered[0]
+	}
+	most := slices.Max(slices.Collect(maps.Values(votes)))
+	if votes[AssignorUniform] == most {
+		return AssignorUniform
+	}
+	return AssignorRange
+}

@@ -1,0 +1,130 @@
+package offsets
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// ExpireOptions of Expire.
+type ExpireOptions struct {
+	// Keep reports whether a group reads a topic: its offsets stay however old they are. It
+	// is called with locks held and must not call the store. nil: the offsets of groups with
+	// recorded members stay.
+	Keep func(group, topic string) bool
+	// Reads reports whether a consumer that is no recorded member reads a topic for a group.
+	// These offsets stay too. They are committed again when half of their time has passed, so
+	// that they do not expire after a restart, before the consumer is back. Reads is called
+	// in the same way as Keep.
+	Reads func(group, topic string) bool
+}
+
+// Expire deletes offsets that are older than Options.Retention or their own time, and groups
+// that have nothing left. It never deletes an offset that is pending in a transaction or has
+// just been committed, nor a group with an ongoing transaction or recorded members. It
+// returns how many offsets it deleted, once that is durable. It continues after an error of a
+// partition.
+//
+// The age of an offset counts from its commit or, if that was later, from when the group lost
+// its last member.
+func (s *Store) Expire(ctx context.Context, o ExpireOptions) (n int, err error) {
+	e := expiry{ExpireOptions: o, now: s.o.Now().UnixMilli(), old: s.o.Ago(s.o.Retention), half: s.o.Ago(s.o.Retention / 2), ago: s.o.Ago}
+	for p := range s.present() {
+		names, failed := s.names(ctx, p, e.concerns)
+		if failed == nil {
+			var deleted int
+			deleted, failed = s.rewrite(ctx, p, names, e.choose)
+			n += deleted
+		}
+		err = errors.Join(err, failed)
+	}
+	return n, err
+}
+
+// expiry is the rule by which offsets expire. It has no side effects.
+type expiry struct {
+	ExpireOptions
+	now int64 // ms
+	// old and half are the times in ms at which an offset was committed that has reached the
+	// retention, or half of it.
+	old, half int64
+	ago       func(time.Duration) int64
+}
+
+// concerns reports whether something of a group may expire.
+func (x *expiry) concerns(g *groupState) bool {
+	return g.any(func(e *entry) bool { return x.expired(e) || x.ages(e) }) || x.empty(g)
+}
+
+// kept reports whether a group still reads a topic.
+func (x *expiry) kept(g *groupState, topic string) bool {
+	if x.reads(g, topic) {
+		return true
+	}
+	if x.Keep != nil {
+		return x.Keep(g.name, topic)
+	}
+	return g.records.memberCount() != 0
+}
+
+func (x *expiry) reads(g *groupState, topic string) bool {
+	return x.Reads != nil && x.Reads(g.name, topic)
+}
+
+// ages reports whether an offset is to be committed again for its reader. This is not done
+// for an offset with its own time to expire.
+func (x *expiry) ages(e *entry) bool {
+	v := &e.committed
+	return e.isCommitted() && e.pending == nil && v.expireMs < 0 && v.commitMs <= x.half && x.reads(e.topic.group, e.topic.name)
+}
+
+// expired reports whether an offset is too old.
+func (x *expiry) expired(e *entry) bool {
+	g, v := e.topic.group, &e.committed
+	if !e.isCommitted() || e.pending != nil || x.kept(g, e.topic.name) {
+		return false
+	}
+	if v.expireMs >= 0 {
+		return v.commitMs <= x.ago(time.Duration(v.expireMs-v.commitMs)*time.Millisecond)
+	}
+	base := v.commitMs
+	if c := g.records.classic; c != nil && c.protocolType != "" && c.members == 0 {
+		base = max(base, c.stateMs)
+	}
+	return base <= x.old
+}
+
+// empty reports whether a group has only records of its own, no members, and lost its last
+// member long enough ago. Groups of the consumer protocol do not record when that was, and
+// expire at once.
+func (x *expiry) empty(g *groupState) bool {
+	if g.records.memberCount() != 0 || g.transactions > 0 || len(g.topics) > 0 || g.records.hasShareState() {
+		return false
+	}
+	return g.records.classic == nil || g.records.classic.stateMs <= x.old
+}
+
+// choose deletes what expires of a group, and the group itself with the last of it.
+func (x *expiry) choose(g *groupState, r *rewrite) {
+	if _, changing := r.changing[g.name]; changing { // a member may be joining
+		return
+	}
+	stays := false
+	r.deleteEntries(g, func(e *entry) bool {
+		unread := r.isUnread(e)
+		if !unread && x.expired(e) {
+			return true
+		}
+		if stays = true; !unread && x.ages(e) {
+			r.recommit(e, e.committed.offset, x.now)
+		}
+		return false
+	})
+	_, active := r.active[g.name]
+	if r.more || stays || active || g.transactions > 0 || g.records.memberCount() != 0 || g.records.hasShareState() {
+		return
+	}
+	if len(g.topics) > 0 || x.empty(g) {
+		r.deleteGroup(g)
+	}
+}

@@ -1,0 +1,52 @@
+package offsets
+
+import (
+	"context"
+	"errors"
+
+	"github.com/oncelog/oncelog/internal/topic"
+)
+
+// Rewind moves committed offsets back to the end of partitions that lost records: new records
+// take their offsets, and the groups have not read those. end returns the end of a partition,
+// or -1 if it lost nothing. It is called with locks held and must not call the store. Pending
+// offsets of ongoing transactions stay.
+//
+// Rewind is for a start, before anything is appended, and returns once its changes are
+// durable. all is false if a partition is absent or cannot be read; no offset of it is
+// returned either, and the next start calls Rewind again.
+//
+// Errors: that of ctx, those of log.Log.Append.
+func (s *Store) Rewind(ctx context.Context, end func(topic.Partition) int64) (all bool, err error) {
+	all = s.logs.Complete() == nil
+	for p := range s.present() {
+		if _, unread := s.follow(ctx, p); unread != nil {
+			all, err = false, errors.Join(err, ctx.Err())
+			continue
+		}
+		p.mu.Unlock()
+		err = errors.Join(err, s.rewind(ctx, p, end))
+	}
+	return all, err
+}
+
+func (s *Store) rewind(ctx context.Context, p *partition, end func(topic.Partition) int64) error {
+	if err := s.flushed(ctx, p); err != nil {
+		return err
+	}
+	endOf := func(e *entry) int64 { return end(topic.Partition{Topic: e.topic.name, Index: e.partition}) }
+	beyond := func(e *entry) bool { return e.isCommitted() && endOf(e) >= 0 && e.committed.offset > endOf(e) }
+	names, err := s.names(ctx, p, func(g *groupState) bool { return g.any(beyond) })
+	if err != nil {
+		return err
+	}
+	_, err = s.rewrite(ctx, p, names, func(g *groupState, r *rewrite) {
+		r.deleteEntries(g, func(e *entry) bool {
+			if beyond(e) {
+				r.recommit(e, endOf(e), r.at)
+			}
+			return false
+		})
+	})
+	return err
+}

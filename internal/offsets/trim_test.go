@@ -1,0 +1,47 @@
+package offsets
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog/log"
+)
+
+// TestTrimWithinLimits: the log accepts the rewritten records as it accepted the originals,
+// with long texts, in small segments, and long after their commit.
+func TestTrimWithinLimits(t *testing.T) {
+	for name, c := range map[string]log.Config{
+		"small batches":  {BatchBytesMax: 8192},
+		"small segments": {SegmentBytes: 8192},
+		"old records":    {TimestampBeforeMax: time.Hour},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newBed(t, 1, log.Options{Config: c})
+			b.o.StateRecords = 1
+			b.s = b.store()
+			const n = 100
+			for i := range int32(n) {
+				c := at(i, int64(i))
+				c.Metadata = strings.Repeat("x", DefaultMetadataBytesMax-150*int(i%2))
+				b.commit(fmt.Sprint("idle", i%3), c)
+			}
+			b.pass(2 * time.Hour)
+			for i := range int64(10 * n) {
+				b.commit("busy", at(0, i))
+			}
+			if err := b.s.Trim(ctx); err != nil {
+				t.Error(err)
+			}
+			if f := b.logs[0].Frontiers(); f.LogStart < n {
+				t.Errorf("the log is as long as it was: %+v", f)
+			}
+			b.same()
+			all := must(b.s.FetchAll(ctx, nil, "idle1", FetchOptions{}))
+			if len(all) != n/3 || all[0].Offset != 1 || all[0].CommitMs != at0 || len(all[0].Metadata) != DefaultMetadataBytesMax-150 {
+				t.Errorf("%d offsets are committed, the first %+v", len(all), all[0])
+			}
+		})
+	}
+}

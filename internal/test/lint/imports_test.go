@@ -1,0 +1,187 @@
+package lint
+
+import (
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// allowedImports lists the packages of this module that each package may import; "*" means all.
+// Packages import only packages further down in the architecture. Tests may import any
+// package.
+var allowedImports = map[string][]string{
+	"batch":                  {},
+	"log/storage":            {"batch"},
+	"internal/topic":         {"log/storage"},
+	"internal/clock":         {"internal/plant"},
+	"internal/invariant":     {},
+	"internal/owner":         {},
+	"internal/bufpool":       {},
+	"internal/ctxlock":       {},
+	"internal/wire":          {},
+	"internal/text":          {},
+	"internal/test/lint":     {},
+	"internal/vfs":           {"log/storage", "internal/invariant"},
+	"internal/vfs/faultfs":   {"internal/vfs", "internal/invariant"},
+	"internal/checkpoint":    {"internal/text", "log/storage", "internal/topic", "internal/vfs", "internal/invariant"},
+	"index":                  {"internal/vfs", "internal/invariant"},
+	"internal/kraft":         {"internal/wire", "batch", "internal/segment", "internal/topic", "internal/vfs"},
+	"internal/producerstate": {"log/storage", "batch", "internal/plant", "internal/invariant"},
+	"internal/plant":         {},
+	"internal/segment":       {"batch", "index", "internal/wal", "internal/plant", "internal/vfs", "internal/invariant"},
+	"internal/wal":           {"batch", "internal/wal/buffer", "internal/wal/journal", "internal/vfs"},
+	"internal/wal/buffer":    {"log/storage", "batch", "internal/plant", "internal/vfs", "internal/invariant"},
+	"internal/wal/journal":   {"internal/ctxlock", "internal/plant", "internal/vfs", "internal/invariant"},
+	"log": {"internal/bufpool", "internal/owner", "log/storage", "batch", "index", "internal/clock", "internal/producerstate", "internal/segment", "internal/wal",
+		"internal/checkpoint", "internal/ctxlock", "internal/plant", "internal/topic", "internal/vfs", "internal/invariant"},
+	"internal/catalog":      {"internal/statetopic", "internal/owner", "log/storage", "log", "internal/clock", "internal/kraft", "batch", "internal/wal", "internal/segment", "internal/checkpoint", "internal/ctxlock", "internal/plant", "internal/topic", "internal/vfs", "internal/invariant"},
+	"internal/follow":       {"internal/catalog", "internal/checkpoint", "internal/segment", "internal/wal", "internal/topic", "internal/vfs"},
+	"internal/statetopic":   {"log", "batch", "internal/topic", "internal/wire"},
+	"internal/consumerview": {"log", "batch", "index", "internal/invariant"},
+	"internal/offsets":      {"internal/statetopic", "internal/owner", "log/storage", "log", "internal/wire", "internal/clock", "batch", "internal/plant", "internal/topic", "internal/invariant"},
+	"txn":                   {"internal/statetopic", "internal/owner", "log/storage", "log", "internal/wire", "internal/ctxlock", "internal/clock", "batch", "internal/plant", "internal/topic", "internal/invariant"},
+	"": {"internal/bufpool", "internal/follow", "internal/statetopic", "internal/owner", "log/storage", "txn", "internal/offsets", "internal/consumerview", "internal/catalog", "internal/clock", "log", "internal/wal", "internal/segment",
+		"internal/producerstate", "index", "batch", "internal/checkpoint", "internal/topic", "internal/vfs", "internal/invariant", "internal/ctxlock"},
+	"broker/internal/membership": {"internal/wire", "internal/plant"},
+	"broker/internal/scram":      {},
+	"broker":                     {"", "log", "log/storage", "txn", "batch", "broker/errorcode", "broker/internal/membership", "broker/internal/scram"},
+	"broker/brokertest":          {"", "broker"},
+	"broker/errorcode":           {"", "log", "txn", "batch"},
+	"internal/test/replay":       {},
+	"internal/test/pipeline":     {"", "batch", "txn"},
+	"internal/test/demo":         {"", "internal/test/pipeline", "log", "batch"},
+	"internal/test/kill":         {},
+	"internal/test/store":        {},
+	"internal/test/stress":       {},
+	"internal/test/sim":          {"", "internal/catalog", "log", "batch", "index", "internal/producerstate", "internal/checkpoint", "internal/segment", "internal/wal", "internal/plant", "internal/topic", "internal/vfs", "internal/vfs/faultfs", "internal/invariant"},
+	"internal/test/txnsim":       {"", "log", "batch", "txn", "internal/plant", "internal/vfs", "internal/vfs/faultfs"},
+	"internal/test/interop":      {"*"},
+	"bench":                      {"internal/text", "", "txn", "log", "batch"},
+	"cmd/oncelog":                {"*"},
+}
+
+// Other modules that all packages may import, that some packages may import in addition,
+// and that tests may import.
+var (
+	libraryModules = []string{
+		"golang.org/x/sys/unix",
+		"github.com/cespare/xxhash/v2",
+		"github.com/klauspost/compress",
+		"github.com/pierrec/lz4/v4",
+		"github.com/valyala/bytebufferpool",
+	}
+	moreModules = map[string][]string{
+		"cmd":                   {"github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/twmb/franz-go"},
+		"bench":                 {"github.com/spf13/cobra", "github.com/twmb/franz-go/pkg/kmsg", "github.com/HdrHistogram/hdrhistogram-go"},
+		"broker":                {"github.com/twmb/franz-go/pkg/kmsg"},
+		"internal/test/interop": {"github.com/twmb/franz-go"},
+	}
+	testModules = []string{
+		"github.com/cockroachdb/datadriven",
+		"github.com/rogpeppe/go-internal",
+		"github.com/HdrHistogram/hdrhistogram-go",
+		"github.com/twmb/franz-go",
+	}
+)
+
+// checkOurs reports imports that are not in the table.
+func checkOurs(s *source) (complaints []string) {
+	allowed, known := allowedImports[s.pkg()]
+	if !known {
+		return []string{s.at(s.file.Package, "package %q has no row in the table of internal/test/lint/imports_test.go", s.pkg())}
+	}
+	if s.isTest() {
+		return nil
+	}
+	for _, i := range s.file.Imports {
+		name, ours := ourPackage(i.Path.Value)
+		if ours && !slices.Contains(allowed, name) && !slices.Contains(allowed, "*") {
+			complaints = append(complaints, s.at(i.Pos(), "%q may not import %q: imports point downward", s.pkg(), name))
+		}
+	}
+	return complaints
+}
+
+// ourPackage returns the folder of an imported package, and whether it is in this module.
+func ourPackage(quoted string) (string, bool) {
+	name, _ := strconv.Unquote(quoted)
+	if name == module {
+		return "", true
+	}
+	return strings.CutPrefix(name, module+"/")
+}
+
+// checkOthers reports imports of modules that are not listed, and of the standard log
+// package, because log means the package of this module.
+func checkOthers(s *source) (complaints []string) {
+	allowed := slices.Clone(libraryModules)
+	for folder, modules := range moreModules {
+		if within(s.pkg(), folder) {
+			allowed = append(allowed, modules...)
+		}
+	}
+	if s.isTest() {
+		allowed = append(allowed, testModules...)
+	}
+	for _, i := range s.file.Imports {
+		name, _ := strconv.Unquote(i.Path.Value)
+		if name == "log" {
+			complaints = append(complaints, s.at(i.Pos(), "the standard log is never imported: take a *slog.Logger, and log means ours"))
+		}
+		if importClass(i.Path.Value) != 1 {
+			continue
+		}
+		if !slices.ContainsFunc(allowed, func(m string) bool { return within(name, m) }) {
+			complaints = append(complaints, s.at(i.Pos(), "%q may not import %s", s.pkg(), name))
+		}
+	}
+	return complaints
+}
+
+// within reports whether a slash-separated name is folder or below it.
+func within(name, folder string) bool {
+	return name == folder || strings.HasPrefix(name, folder+"/")
+}
+
+// importClass returns 0 for the standard library, 1 for other modules, and 2 for this
+// module.
+func importClass(quoted string) int {
+	name, _ := strconv.Unquote(quoted)
+	if _, ours := ourPackage(quoted); ours {
+		return 2
+	}
+	first, _, _ := strings.Cut(name, "/")
+	if strings.Contains(first, ".") {
+		return 1
+	}
+	return 0
+}
+
+// checkImportGroups requires three groups of imports with a blank line between: standard
+// library, other modules, this module.
+func checkImportGroups(s *source) []string {
+	for n, i := range s.file.Imports {
+		if n == 0 {
+			continue
+		}
+		before := s.file.Imports[n-1]
+		class, classBefore := importClass(i.Path.Value), importClass(before.Path.Value)
+		lines := s.fset.Position(i.Pos()).Line - s.fset.Position(before.End()).Line
+		if class < classBefore || class > classBefore && lines < 2 {
+			return []string{s.at(i.Pos(), "imports stand in three groups with a blank line between: standard library, others, ours")}
+		}
+	}
+	return nil
+}
+
+// checkPackageName reports package names without a meaning.
+func checkPackageName(s *source) []string {
+	name := strings.TrimSuffix(s.file.Name.Name, "_test")
+	for _, bad := range []string{"util", "utils", "common", "misc", "types", "base", "helper", "helpers"} {
+		if name == bad || slices.Contains(strings.Split(path.Dir(s.path), "/"), bad) {
+			return []string{s.at(s.file.Name.Pos(), "a package is one noun; %q names nothing", bad)}
+		}
+	}
+	return nil
+}

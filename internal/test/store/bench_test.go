@@ -1,0 +1,133 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+)
+
+// BenchmarkAppend appends batches of one record from one producer at DurabilityOS to the mapped
+// write buffer. It measures the engine alone; `oncelog bench append` measures the rest.
+func BenchmarkAppend(b *testing.B) {
+	const burst = 16 << 20
+	for _, size := range []int{100, 1 << 10, 16 << 10} {
+		b.Run(fmt.Sprintf("level=os/size=%d", size), func(b *testing.B) {
+			s, err := oncelog.Open(b.TempDir(), oncelog.Options{Durability: oncelog.DurabilityOS})
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer s.Close(context.Background())
+			ctx, tp := context.Background(), oncelog.TopicPartition{Topic: "t"}
+			if err := s.CreateTopic(ctx, tp.Topic, oncelog.TopicConfig{Partitions: 1}); err != nil {
+				b.Fatal(err)
+			}
+			batches := make([]batch.Batch, max(burst/size, 1))
+			made := int32(0) // sequences used so far
+			refill := func() {
+				var w batch.Builder
+				value := make([]byte, size)
+				for i := range batches {
+					w.Reset(batches[i][:0], batch.BuilderOptions{Producer: batch.Producer{ID: 1}, BaseSequence: made})
+					w.Add(1_700_000_000_000, nil, value)
+					if batches[i], err = w.Finish(); err != nil {
+						b.Fatal(err)
+					}
+					made++
+				}
+			}
+			b.SetBytes(int64(size))
+			b.ReportAllocs()
+			for i := 0; b.Loop(); i++ {
+				if i%len(batches) == 0 {
+					b.StopTimer()
+					refill()
+					if err := s.Sync(ctx); err != nil {
+						b.Fatal(err)
+					}
+					b.StartTimer()
+				}
+				if _, err := s.Append(ctx, tp, batches[i%len(batches)], oncelog.AppendOptions{}); err != nil {
+					b.Fatal(err)
+				}
+			}
+		})
+	}
+}
+
+// BenchmarkTransaction runs transactions one after the other: begin, send records to each
+// partition, commit. They are visible when the commit returns.
+func BenchmarkTransaction(b *testing.B) {
+	for _, shape := range []struct {
+		level               oncelog.Durability
+		records, partitions int
+	}{
+		{oncelog.DurabilityOS, 1, 1}, {oncelog.DurabilityOS, 10, 10}, {oncelog.DurabilityOS, 1, 100},
+		{oncelog.DurabilityFsync, 1, 1}, {oncelog.DurabilityFsync, 10, 10}, {oncelog.DurabilityFsync, 1, 100},
+	} {
+		b.Run(fmt.Sprintf("level=%s/records=%d/partitions=%d", shape.level, shape.records, shape.partitions), func(b *testing.B) {
+			s, err := oncelog.Open(b.TempDir(), oncelog.Options{Durability: shape.level})
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer s.Close(context.Background())
+			ctx, value := b.Context(), make([]byte, 100) // can be cancelled, like that of a request
+			if err := s.CreateTopic(ctx, "t", oncelog.TopicConfig{Partitions: shape.partitions}); err != nil {
+				b.Fatal(err)
+			}
+			p, err := s.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "p"})
+			if err != nil {
+				b.Fatal(err)
+			}
+			defer p.Close(ctx)
+			transact := func() {
+				t, err := p.Begin(ctx)
+				for i := range shape.partitions {
+					for range shape.records {
+						if err == nil {
+							_, err = t.SendTo(ctx, oncelog.TopicPartition{Topic: "t", Index: int32(i)}, oncelog.Message{Value: value})
+						}
+					}
+				}
+				if err == nil {
+					err = t.Commit(ctx)
+				}
+				if err != nil {
+					b.Fatal(err)
+				}
+			}
+			transact() // creates the state topics
+			b.ReportAllocs()
+			for b.Loop() {
+				transact()
+			}
+		})
+	}
+}
+
+// BenchmarkSend sends records at DurabilityOS, which the producer collects in batches.
+func BenchmarkSend(b *testing.B) {
+	s, err := oncelog.Open(b.TempDir(), oncelog.Options{Durability: oncelog.DurabilityOS})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer s.Close(context.Background())
+	ctx, tp, value := b.Context(), oncelog.TopicPartition{Topic: "t"}, make([]byte, 100)
+	if err := s.CreateTopic(ctx, tp.Topic, oncelog.TopicConfig{}); err != nil {
+		b.Fatal(err)
+	}
+	p, err := s.NewProducer(ctx, oncelog.ProducerOptions{})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer p.Close(ctx)
+	b.SetBytes(int64(len(value)))
+	b.ReportAllocs()
+	for b.Loop() {
+		if _, err := p.SendTo(ctx, tp, oncelog.Message{Value: value}); err != nil {
+			b.Fatal(err)
+		}
+	}
+}

@@ -1,0 +1,346 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/txn"
+)
+
+// hungBed is a store with records, on a device that can hang.
+type hungBed struct {
+	store       *oncelog.Store
+	log         *log.Log
+	partition   *oncelog.Partition
+	producer    *oncelog.Producer // idempotent
+	transactor  *oncelog.Producer
+	idle        *oncelog.Producer // transactional, without a transaction
+	transaction *oncelog.Txn      // ongoing, of transactor
+	reader      *oncelog.Reader
+	at          oncelog.TopicPartition
+	next        int64 // the end of the log
+
+	hang   chan struct{} // after it is closed, every write and sync waits for resume
+	inside chan struct{} // receives a token from each waiting operation
+	resume chan struct{}
+}
+
+func newHungBed(t *testing.T) *hungBed {
+	b := &hungBed{at: oncelog.TopicPartition{Topic: "a"}, hang: make(chan struct{}), inside: make(chan struct{}, 100), resume: make(chan struct{})}
+	fsys := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{Hook: func(op faultfs.Op) error {
+		select {
+		case <-b.hang:
+		default:
+			return nil
+		}
+		switch op.Kind {
+		case faultfs.Sync, faultfs.SyncDir, faultfs.Write:
+			select {
+			case b.inside <- struct{}{}:
+			case <-b.resume:
+			}
+			<-b.resume
+		}
+		return nil
+	}})
+	ctx := context.Background()
+	b.store = must(oncelog.Open("data", oncelog.Options{FS: fsys, JournalBytes: 1 << 20})) // so small that it is filled at once
+	check := func(err error) {
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	check(b.store.CreateTopic(ctx, "a", oncelog.TopicConfig{}))
+	b.log, b.partition = must(b.store.Partition(b.at)), must(b.store.Find(b.at))
+	mustAppend(t, b.store, b.at, "1", "2")
+	check(b.store.Groups().Commit(ctx, "g", []oncelog.OffsetCommit{oncelog.OffsetOf(b.at, 1)}, oncelog.CommitOptions{}))
+	b.producer = must(b.store.NewProducer(ctx, oncelog.ProducerOptions{}))
+	b.idle = must(b.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "idle"}))
+	b.transactor = must(b.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "id"}))
+	b.transaction = must(b.transactor.Begin(ctx))
+	must(must(b.transaction.SendTo(ctx, b.at, oncelog.Message{Value: []byte("3")})).Wait(ctx))
+	must(b.producer.SendTo(ctx, b.at, oncelog.Message{Value: []byte("4")}))
+	check(b.producer.Flush(ctx))
+	b.reader = must(b.store.NewReader(oncelog.ReaderOptions{Topic: "a", Group: "g"}))
+	b.next = b.log.Frontiers().LogEnd
+	return b
+}
+
+// hungCalls has the methods with a context, by type and name. Each is called on a device that
+// hangs.
+var hungCalls = map[string]func(ctx context.Context, b *hungBed){
+	"Store.AddPartitions": func(ctx context.Context, b *hungBed) { _ = b.store.AddPartitions(ctx, "a", 2) },
+	"Store.AlterTopic": func(ctx context.Context, b *hungBed) {
+		_ = b.store.AlterTopic(ctx, "a", oncelog.TopicConfig{Durability: oncelog.DurabilityOS})
+	},
+	"Store.Append": func(ctx context.Context, b *hungBed) {
+		_, _ = b.store.Append(ctx, b.at, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{})
+	},
+	"Store.Await": func(ctx context.Context, b *hungBed) {
+		a, _ := b.store.Append(ctx, b.at, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{NoWait: true})
+		b.store.Await(ctx, []oncelog.Position{{TopicPartition: b.at, End: a.LastOffset + 1}}, oncelog.DurabilityFsync)
+	},
+	"Store.ChangeTopic": func(ctx context.Context, b *hungBed) {
+		_ = b.store.ChangeTopic(ctx, "a", func(c *oncelog.TopicConfig) error {
+			c.SegmentBytes = 1 << 20
+			return nil
+		})
+	},
+	"Store.Close":       func(ctx context.Context, b *hungBed) { _ = b.store.Close(ctx) },
+	"Store.CreateTopic": func(ctx context.Context, b *hungBed) { _ = b.store.CreateTopic(ctx, "b", oncelog.TopicConfig{}) },
+	"Store.DeleteTopic": func(ctx context.Context, b *hungBed) { _ = b.store.DeleteTopic(ctx, "a") },
+	"Store.Fetch": func(ctx context.Context, b *hungBed) {
+		_, _ = b.store.Fetch(ctx, []oncelog.FetchRequest{{TopicPartition: b.at, Offset: b.next}}, oncelog.FetchOptions{BytesMin: 1, WaitMax: time.Hour})
+	},
+	"Store.NewProducer": func(ctx context.Context, b *hungBed) {
+		_, _ = b.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "new"})
+	},
+	"Store.Reopen":      func(ctx context.Context, b *hungBed) { _ = b.store.Reopen(ctx, b.at) },
+	"Store.SetProperty": func(ctx context.Context, b *hungBed) { _ = b.store.SetProperty(ctx, "name", "value") },
+	"Store.Snapshot":    func(ctx context.Context, b *hungBed) { _ = b.store.Snapshot(ctx, "copy") },
+	"Store.Sync":        func(ctx context.Context, b *hungBed) { _ = b.store.Sync(ctx) },
+	"Store.Work":        func(ctx context.Context, b *hungBed) { b.store.Work(ctx) },
+
+	"Producer.Begin": func(ctx context.Context, b *hungBed) { _, _ = b.idle.Begin(ctx) },
+	"Producer.Close": func(ctx context.Context, b *hungBed) { _ = b.transactor.Close(ctx) },
+	"Producer.Flush": func(ctx context.Context, b *hungBed) {
+		_, _ = b.producer.SendTo(ctx, b.at, oncelog.Message{})
+		_ = b.producer.Flush(ctx)
+	},
+	"Producer.Send":   func(ctx context.Context, b *hungBed) { _, _ = b.producer.Send(ctx, "a", oncelog.Message{}) },
+	"Producer.SendTo": func(ctx context.Context, b *hungBed) { _, _ = b.producer.SendTo(ctx, b.at, oncelog.Message{}) },
+	"Producer.Transact": func(ctx context.Context, b *hungBed) {
+		_ = b.idle.Transact(ctx, func(ctx context.Context, t *oncelog.Txn) error {
+			_, err := t.SendTo(ctx, b.at, oncelog.Message{})
+			return err
+		})
+	},
+
+	"Txn.Abort":  func(ctx context.Context, b *hungBed) { _ = b.transaction.Abort(ctx) },
+	"Txn.Commit": func(ctx context.Context, b *hungBed) { _ = b.transaction.Commit(ctx) },
+	"Txn.Expect": func(ctx context.Context, b *hungBed) { _ = b.transaction.Expect(ctx, b.at, b.next) },
+	"Txn.Send":   func(ctx context.Context, b *hungBed) { _, _ = b.transaction.Send(ctx, "a", oncelog.Message{}) },
+	"Txn.SendOffsets": func(ctx context.Context, b *hungBed) {
+		_ = b.transaction.SendOffsets(ctx, "g", oncelog.OffsetOf(b.at, 2))
+	},
+	"Txn.SendTo": func(ctx context.Context, b *hungBed) { _, _ = b.transaction.SendTo(ctx, b.at, oncelog.Message{}) },
+
+	"Reader.Follow": func(ctx context.Context, b *hungBed) {
+		for _, err := range b.reader.Follow(ctx) {
+			if err != nil {
+				return
+			}
+		}
+	},
+	"Reader.Next": func(ctx context.Context, b *hungBed) { _, _ = b.reader.Next(ctx) },
+	"Reader.Poll": func(ctx context.Context, b *hungBed) { _, _ = b.reader.Poll(ctx, 1) },
+	"Reader.Records": func(ctx context.Context, b *hungBed) {
+		for _, err := range b.reader.Records(ctx) {
+			if err != nil {
+				return
+			}
+		}
+	},
+	"Reader.ToCommitted": func(ctx context.Context, b *hungBed) { _ = b.reader.ToCommitted(ctx) },
+
+	"Groups.Commit": func(ctx context.Context, b *hungBed) {
+		_ = b.store.Groups().Commit(ctx, "g", []oncelog.OffsetCommit{oncelog.OffsetOf(b.at, 2)}, oncelog.CommitOptions{})
+	},
+	"Groups.CommitTransactional": func(ctx context.Context, b *hungBed) {
+		_ = b.store.Groups().CommitTransactional(ctx, oncelog.TransactionalCommit{
+			Group: "g", TransactionalID: "id", Producer: b.transactor.ID(), Offsets: []oncelog.OffsetCommit{oncelog.OffsetOf(b.at, 2)},
+		})
+	},
+	"Groups.Delete": func(ctx context.Context, b *hungBed) { _ = b.store.Groups().Delete(ctx, "g") },
+	"Groups.DeleteOffsets": func(ctx context.Context, b *hungBed) {
+		_, _ = b.store.Groups().DeleteOffsets(ctx, "g", []oncelog.TopicPartition{b.at})
+	},
+	"Groups.Describe": func(ctx context.Context, b *hungBed) { _, _ = b.store.Groups().Describe(ctx, "g") },
+	"Groups.Expire":   func(ctx context.Context, b *hungBed) { _, _ = b.store.Groups().Expire(ctx) },
+	"Groups.Fetch": func(ctx context.Context, b *hungBed) {
+		_, _ = b.store.Groups().Fetch(ctx, nil, "g", []oncelog.TopicPartition{b.at}, true)
+	},
+	"Groups.FetchAll": func(ctx context.Context, b *hungBed) { _, _ = b.store.Groups().FetchAll(ctx, nil, "g", true) },
+	"Groups.List":     func(ctx context.Context, b *hungBed) { _, _ = b.store.Groups().List(ctx) },
+	"Groups.PublishRecords": func(ctx context.Context, b *hungBed) {
+		_, _ = b.store.Groups().PublishRecords(ctx, "g", []oncelog.GroupRecord{{Key: []byte("\x00\x03\x00\x01g"), Value: []byte("epoch")}})
+	},
+	"Groups.Records": func(ctx context.Context, b *hungBed) { _, _ = b.store.Groups().Records(ctx, "g") },
+
+	"Partition.Append": func(ctx context.Context, b *hungBed) {
+		_, _ = b.partition.Append(ctx, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{})
+	},
+	"Partition.Await": func(ctx context.Context, b *hungBed) {
+		a, _ := b.partition.Append(ctx, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{NoWait: true})
+		_ = b.partition.Await(ctx, a.LastOffset+1, oncelog.DurabilityFsync)
+	},
+	"Partition.DeleteRecords": func(ctx context.Context, b *hungBed) { _, _ = b.partition.DeleteRecords(ctx, 1) },
+	"Partition.Truncate": func(ctx context.Context, b *hungBed) {
+		a, _ := b.partition.Append(ctx, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{NoWait: true})
+		_ = b.partition.Truncate(ctx, a.BaseOffset)
+	},
+	"Partition.Wait": func(ctx context.Context, b *hungBed) { _ = b.partition.Wait(ctx, log.FrontierDurable, b.next+1) },
+
+	"Coordinator.Abort": func(ctx context.Context, b *hungBed) { _ = b.store.Transactions().Abort(ctx, "id") },
+	"Coordinator.AddOffsets": func(ctx context.Context, b *hungBed) {
+		_ = b.store.Transactions().AddOffsets(ctx, "id", b.transactor.ID(), "g")
+	},
+	"Coordinator.AddPartitions": func(ctx context.Context, b *hungBed) {
+		_ = b.store.Transactions().AddPartitions(ctx, "idle", b.idle.ID(), []oncelog.TopicPartition{b.at})
+	},
+	"Coordinator.Describe": func(ctx context.Context, b *hungBed) { _, _ = b.store.Transactions().Describe(ctx, "id") },
+	"Coordinator.End": func(ctx context.Context, b *hungBed) {
+		_, _ = b.store.Transactions().End(ctx, "id", b.transactor.ID(), txn.EndOptions{Commit: true, TV2: true})
+	},
+	"Coordinator.EndHanging": func(ctx context.Context, b *hungBed) {
+		_ = b.store.Transactions().EndHanging(ctx, txn.Hanging{Partition: b.at, Producer: b.transactor.ID(), First: 2})
+	},
+	"Coordinator.Enlist": func(ctx context.Context, b *hungBed) {
+		_ = b.store.Transactions().Enlist(ctx, "idle", b.idle.ID(), []oncelog.TopicPartition{b.at})
+	},
+	"Coordinator.Hanging": func(ctx context.Context, b *hungBed) { _, _ = b.store.Transactions().Hanging(ctx, 0) },
+	"Coordinator.InitProducerID": func(ctx context.Context, b *hungBed) {
+		_, _ = b.store.Transactions().InitProducerID(ctx, "id", txn.InitOptions{Wait: true})
+	},
+	"Coordinator.Missing":       func(ctx context.Context, b *hungBed) { _ = b.store.Transactions().Missing(ctx) },
+	"Coordinator.NewProducerID": func(ctx context.Context, b *hungBed) { _, _ = b.store.Transactions().NewProducerID(ctx) },
+	"Coordinator.Settle":        func(ctx context.Context, b *hungBed) { _ = b.store.Transactions().Settle(ctx, "id") },
+	"Coordinator.Verify": func(ctx context.Context, b *hungBed) {
+		_ = b.store.Transactions().Verify(ctx, "id", b.transactor.ID(), []oncelog.TopicPartition{b.at})
+	},
+	"Coordinator.Work": func(ctx context.Context, b *hungBed) { b.store.Transactions().Work(ctx) },
+	"Coordinator.WriteMarkers": func(ctx context.Context, b *hungBed) {
+		b.store.Transactions().WriteMarkers(ctx, []txn.MarkerRequest{{
+			Marker: batch.Marker{Producer: b.transactor.ID()}, Partitions: []oncelog.TopicPartition{b.at},
+		}})
+	},
+
+	"Groups.Publish": func(ctx context.Context, b *hungBed) {
+		b.store.Groups().Publish(ctx, "g", []oncelog.OffsetCommit{oncelog.OffsetOf(b.at, 2)})
+	},
+	"Groups.PublishTransactional": func(ctx context.Context, b *hungBed) {
+		b.store.Groups().PublishTransactional(ctx, oncelog.TransactionalCommit{
+			Group: "g", TransactionalID: "id", Producer: b.transactor.ID(), Offsets: []oncelog.OffsetCommit{oncelog.OffsetOf(b.at, 2)},
+		})
+	},
+
+	"Log.Append": func(ctx context.Context, b *hungBed) {
+		_, _ = b.log.Append(ctx, recordsOf(batch.Plain, "x"), log.AppendOptions{})
+	},
+	"Log.AppendMarker": func(ctx context.Context, b *hungBed) {
+		_, _ = b.log.AppendMarker(ctx, batch.Marker{Producer: b.transactor.ID()}, log.MarkerOptions{})
+	},
+	"Log.AppendReplica": func(ctx context.Context, b *hungBed) {
+		raw := recordsOf(batch.Plain, "x")
+		raw.Stamp(b.next, 0)
+		_, _ = b.log.AppendReplica(ctx, raw, log.ReplicaOptions{})
+	},
+	"Log.Await": func(ctx context.Context, b *hungBed) {
+		a, _ := b.log.Append(ctx, recordsOf(batch.Plain, "x"), log.AppendOptions{NoWait: true})
+		_ = b.log.Await(ctx, a.LastOffset+1, log.DurabilityFsync)
+	},
+	"Log.Check":            func(ctx context.Context, b *hungBed) { _ = b.log.Check(ctx) },
+	"Log.Checkpoint":       func(ctx context.Context, b *hungBed) { _, _ = b.log.Checkpoint(ctx) },
+	"Log.CheckpointTo":     func(ctx context.Context, b *hungBed) { _ = b.log.CheckpointTo(ctx, func(log.Points) {}) },
+	"Log.Close":            func(ctx context.Context, b *hungBed) { _, _ = b.log.Close(ctx) },
+	"Log.DeleteRecords":    func(ctx context.Context, b *hungBed) { _, _ = b.log.DeleteRecords(ctx, 1) },
+	"Log.DeleteSuperseded": func(ctx context.Context, b *hungBed) { _, _ = b.log.DeleteSuperseded(ctx, 1) },
+	"Log.Recover":          func(ctx context.Context, b *hungBed) { _, _ = b.log.Recover(ctx) },
+	"Log.Retain":           func(ctx context.Context, b *hungBed) { _, _ = b.log.Retain(ctx) },
+	"Log.Sync":             func(ctx context.Context, b *hungBed) { _ = b.log.Sync(ctx) },
+	"Log.Truncate": func(ctx context.Context, b *hungBed) {
+		a, _ := b.log.Append(ctx, recordsOf(batch.Plain, "x"), log.AppendOptions{NoWait: true})
+		_ = b.log.Truncate(ctx, a.BaseOffset)
+	},
+	"Log.Wait": func(ctx context.Context, b *hungBed) { _ = b.log.Wait(ctx, log.FrontierDurable, b.next+1) },
+}
+
+// TestContext_HungDevice calls every method with a context while the device hangs, after an
+// append, and after an append and a checkpoint. Each must return when its context ends.
+func TestContext_HungDevice(t *testing.T) {
+	takesContext := reflect.TypeFor[context.Context]()
+	for _, of := range []reflect.Type{
+		reflect.TypeFor[*oncelog.Store](), reflect.TypeFor[*oncelog.Producer](), reflect.TypeFor[*oncelog.Txn](),
+		reflect.TypeFor[*oncelog.Reader](), reflect.TypeFor[*oncelog.Groups](), reflect.TypeFor[*log.Log](),
+		reflect.TypeFor[*oncelog.Partition](), reflect.TypeFor[*txn.Coordinator](),
+	} {
+		for m := range of.NumMethod() {
+			method := of.Method(m)
+			if method.Type.NumIn() < 2 || method.Type.In(1) != takesContext {
+				continue
+			}
+			name := of.Elem().Name() + "." + method.Name
+			call := hungCalls[name]
+			if call == nil {
+				t.Errorf("%s takes a context: add it to hungCalls", name)
+				continue
+			}
+			t.Run(name+"/append", func(t *testing.T) { testHung(t, call, "Store.Append") })
+			t.Run(name+"/checkpoint", func(t *testing.T) { testHung(t, call, "Store.Append", "Log.Checkpoint") })
+		}
+	}
+}
+
+func testHung(t *testing.T, call func(context.Context, *hungBed), before ...string) {
+	t.Parallel()
+	b := newHungBed(t)
+	var others sync.WaitGroup
+	close(b.hang)
+	for _, name := range before {
+		others.Go(func() { hungCalls[name](context.Background(), b) })
+		<-b.inside
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	call(ctx, b)
+	close(b.resume)
+	others.Wait()
+	_ = b.store.Close(context.Background()) // the call may have closed it, or one of its logs
+}
+
+// TestContext_HungAppend ends a call of a transactional producer while an append of it hangs.
+func TestContext_HungAppend(t *testing.T) {
+	for name, call := range map[string]func(context.Context, *oncelog.Producer, *oncelog.Txn) error{
+		"Flush":  func(ctx context.Context, p *oncelog.Producer, _ *oncelog.Txn) error { return p.Flush(ctx) },
+		"Commit": func(ctx context.Context, _ *oncelog.Producer, t *oncelog.Txn) error { return t.Commit(ctx) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := newHungBed(t)
+			p := must(b.store.NewProducer(t.Context(), oncelog.ProducerOptions{TransactionalID: "large", BatchBytes: 1 << 20, Linger: time.Hour}))
+			transaction := must(p.Begin(t.Context()))
+			ack := must(transaction.SendTo(t.Context(), b.at, oncelog.Message{Value: make([]byte, 512<<10)}))
+			close(b.hang)
+			var others sync.WaitGroup
+			others.Go(func() { _, _ = ack.Wait(context.Background()) })
+			<-b.inside
+			ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+			defer cancel()
+			returned := make(chan error, 1)
+			others.Go(func() { returned <- call(ctx, p, transaction) })
+			select {
+			case err := <-returned:
+				if !errors.Is(err, context.DeadlineExceeded) {
+					t.Error(err)
+				}
+			case <-time.After(10 * time.Second):
+				t.Error("the call does not end with its context")
+			}
+			close(b.resume)
+			others.Wait()
+			if err := transaction.Commit(t.Context()); err != nil {
+				t.Error(err)
+			}
+			if err := b.store.Close(t.Context()); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+}

@@ -1,0 +1,65 @@
+package store
+
+import (
+	"context"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/log"
+)
+
+// TestEventStalled makes an append wait for a frozen log for a minute.
+func TestEventStalled(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reported := make(chan oncelog.Event, 10)
+		store, err := oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS(), Events: func(e oncelog.Event) {
+			if e.Kind == oncelog.EventStalled {
+				reported <- e
+			}
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ctx := context.Background()
+		if err := store.CreateTopic(ctx, "a", oncelog.TopicConfig{}); err != nil {
+			t.Fatal(err)
+		}
+		tp := oncelog.TopicPartition{Topic: "a"}
+		l, err := store.Partition(tp)
+		if err != nil {
+			t.Fatal(err)
+		}
+		log.Own(l, owner.Key{}).Freeze(context.Background())
+		ended := make(chan error, 1)
+		go func() {
+			_, err := store.Append(ctx, tp, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{})
+			ended <- err
+		}()
+		time.Sleep(time.Minute)
+		if m := store.Metrics(); m.Stalled != 1 || m.Stalls != 1 {
+			t.Errorf("%d operations are stalled, %d times it began", m.Stalled, m.Stalls)
+		}
+		log.Own(l, owner.Key{}).Thaw()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+		time.Sleep(time.Minute)
+		if m := store.Metrics(); m.Stalled != 0 || m.Stalls != 1 {
+			t.Errorf("%d operations are stalled after the end, %d times it began", m.Stalled, m.Stalls)
+		}
+		if err := store.Close(ctx); err != nil {
+			t.Fatal(err)
+		}
+		if len(reported) != 1 {
+			t.Fatalf("%d events", len(reported))
+		}
+		e := <-reported
+		if e.WaitsFor != oncelog.WaitsForThaw || e.Partition != tp || e.Count != 1 || e.Waited < 5*time.Second || e.Waited > 10*time.Second {
+			t.Errorf("got %+v", e)
+		}
+	})
+}

@@ -1,0 +1,128 @@
+package store
+
+import (
+	"errors"
+	"io/fs"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/log"
+)
+
+// startingFS has files that implement vfs.StartSync.
+type startingFS struct {
+	oncelog.FS
+	ends []int64 // of the ranges
+	err  error
+}
+
+type startingFile struct {
+	vfs.File
+	fs *startingFS
+}
+
+func (s *startingFS) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	f, err := s.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return startingFile{f, s}, nil
+}
+
+func (f startingFile) StartSync(pos, n int64) error {
+	f.fs.ends = append(f.fs.ends, pos+n)
+	return f.fs.err
+}
+
+// TestWriteBack_StartsSync: at level fsync each piece starts for the device when it is written, so
+// that no checkpoint has much to write.
+func TestWriteBack_StartsSync(t *testing.T) {
+	for level, want := range map[oncelog.Durability][]int64{oncelog.DurabilityFsync: {256 << 10, 512 << 10, 768 << 10}, oncelog.DurabilityOS: nil} {
+		fsys := &startingFS{FS: oncelog.NewMemFS()}
+		s := newStore(t, 1, oncelog.Options{FS: fsys, Manual: true, Durability: level, JournalBytes: 4 << 20})
+		for range 10 {
+			mustAppend(t, s, partition(0), strings.Repeat("x", 100<<10))
+			s.Work(t.Context())
+		}
+		if !slices.Equal(fsys.ends, want) {
+			t.Errorf("level %v: started up to %v, want %v", level, fsys.ends, want)
+		}
+	}
+}
+
+func TestWriteBack_StartSyncFails(t *testing.T) {
+	s := newStore(t, 1, oncelog.Options{FS: &startingFS{FS: oncelog.NewMemFS(), err: syscall.EIO}, Manual: true, JournalBytes: 4 << 20})
+	for range 3 {
+		mustAppend(t, s, partition(0), strings.Repeat("x", 100<<10))
+	}
+	s.Work(t.Context())
+	if _, err := s.Append(t.Context(), partition(0), oneRecord(t), oncelog.AppendOptions{}); !errors.Is(err, oncelog.ErrLatched) || !errors.Is(err, syscall.EIO) {
+		t.Errorf("the append after the failure: %v", err)
+	}
+	if err := s.Reopen(t.Context(), partition(0)); err != nil {
+		t.Fatal(err)
+	}
+	if got := valuesOf(t, s, oncelog.ReadUncommitted); len(got) != 3 {
+		t.Errorf("%d of 3 records are left", len(got))
+	}
+}
+
+func oneRecord(t *testing.T) batch.Batch {
+	var builder batch.Builder
+	builder.Reset(nil, batch.Plain)
+	builder.Add(1_700_000_000_000, nil, []byte("value"))
+	b, err := builder.Finish()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// TestWriteBack_MorePartitionsThanSlots: the partitions that have a slot keep it for many appends,
+// and one without gets a slot when the others are idle.
+func TestWriteBack_MorePartitionsThanSlots(t *testing.T) {
+	const partitions, rounds = 20, 100 // 15 slots
+	fsys := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{})
+	s := newStore(t, partitions, oncelog.Options{FS: fsys, Manual: true, Durability: oncelog.DurabilityOS, TailBytes: 1 << 20})
+	writes := func(appends int, to func(i int) int) int {
+		before := fsys.Count(faultfs.Write)
+		for i := range appends {
+			mustAppend(t, s, partition(to(i)), "value")
+			s.Work(t.Context())
+		}
+		return fsys.Count(faultfs.Write) - before
+	}
+	if n := writes(partitions*rounds, func(i int) int { return i % partitions }); n > partitions*rounds/3 {
+		t.Errorf("%d writes for %d appends, of which a quarter has no slot", n, partitions*rounds)
+	}
+	for p := range partitions {
+		writes(250, func(int) int { return p })
+		if n := writes(10, func(int) int { return p }); n > 0 {
+			t.Errorf("partition %d is the only busy one, and made %d writes", p, n)
+		}
+	}
+}
+
+// TestSubscribe_LogEndBeforeFlush: an append that moves no other frontier wakes waiters for the log
+// end.
+func TestSubscribe_LogEndBeforeFlush(t *testing.T) {
+	s := newStore(t, 1, oncelog.Options{FS: oncelog.NewMemFS(), Manual: true, JournalBytes: 1 << 20})
+	l, err := s.Partition(partition(0))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ready := make(chan struct{}, 1)
+	defer l.Subscribe(log.FrontierLogEnd, 1, ready)()
+	if _, err := s.Append(t.Context(), partition(0), oneRecord(t), oncelog.AppendOptions{NoWait: true}); err != nil {
+		t.Fatal(err)
+	}
+	if f := l.Frontiers(); len(ready) != 1 || f.Durable != 0 {
+		t.Errorf("%d wake-ups at %+v", len(ready), f)
+	}
+}

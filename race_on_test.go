@@ -1,5 +1,0 @@
-//go:build race
-
-package oncelog_test
-
-const raceEnabled = true
