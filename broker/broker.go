@@ -11,23 +11,26 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/memory"
 )
 
 // Broker serves one store. All methods are safe for concurrent use.
 type Broker struct {
 	// Set by New.
-	options   Options
-	logger    *slog.Logger
-	listeners []*listener
-	store     *oncelog.Store
-	owned     bool // Close closes the store
-	clusterID string
-	users     *users
-	access    *access
-	groups    *coordinator
-	apis      map[int16]api
-	sessions  sessions
-	memory    *memory
+	options     Options
+	logger      *slog.Logger
+	listeners   []*listener
+	store       *oncelog.Store
+	owned       bool // Close closes the store
+	clusterID   string
+	users       *users
+	access      *access
+	groups      *coordinator
+	apis        map[int16]api
+	sessions    sessions
+	memory      *buffers
+	account     *memory.Account
+	groupMemory *memory.Share // of account, for groups and their members
 
 	closedLog, loginLog clientLog
 
@@ -102,6 +105,8 @@ func New(store *oncelog.Store, o Options) (*Broker, error) {
 
 func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, error) {
 	b := &Broker{options: o, logger: o.Store.Logger, listeners: listeners, store: store, memory: newMemory(o.MemoryMax), conns: map[*conn]struct{}{}, hosts: map[string]int{}}
+	b.account = memory.NewAccount(o.MemoryMax)
+	b.groupMemory = b.account.Share(o.MemoryMax / 2)
 	if b.logger == nil {
 		b.logger = slog.New(slog.DiscardHandler)
 	}

@@ -6,10 +6,10 @@ import (
 	"time"
 )
 
-// memory limits what the large requests and responses of all connections take together. When
+// buffers limits what the large requests and responses of all connections take together. When
 // it is used up, large requests wait, responses to Fetch get smaller, and a client that keeps
 // memory without sending or receiving loses its connection.
-type memory struct {
+type buffers struct {
 	max     int
 	patient time.Duration // a connection that makes no progress for longer may be closed
 
@@ -28,13 +28,13 @@ const (
 	memoryCheck = 200 * time.Millisecond // how often a waiting request looks for stalled connections
 )
 
-func newMemory(max int) *memory {
-	return &memory{max: max, patient: patientMax, held: map[*conn]int{}, freed: make(chan struct{})}
+func newMemory(max int) *buffers {
+	return &buffers{max: max, patient: patientMax, held: map[*conn]int{}, freed: make(chan struct{})}
 }
 
 // reserve returns how many bytes can be read for a response: as many as it wants, or what is
 // left, but never less than least. keep must follow.
-func (m *memory) reserve(want, least int) int {
+func (m *buffers) reserve(want, least int) int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.used+least > m.max {
@@ -46,7 +46,7 @@ func (m *memory) reserve(want, least int) int {
 }
 
 // keep replaces a reservation by what a connection really has read.
-func (m *memory) keep(c *conn, reserved, bytes int) {
+func (m *buffers) keep(c *conn, reserved, bytes int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.reading -= reserved
@@ -55,16 +55,16 @@ func (m *memory) keep(c *conn, reserved, bytes int) {
 
 // isScarce reports whether connections should release memory that they could use again: more than
 // a quarter is in use, or a request waits for some.
-func (m *memory) isScarce() bool {
+func (m *buffers) isScarce() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.used > m.max/4 || m.awaiting.Load() > 0
 }
 
 // claim counts bytes that a connection has.
-func (m *memory) claim(c *conn, bytes int) { m.keep(c, 0, bytes) }
+func (m *buffers) claim(c *conn, bytes int) { m.keep(c, 0, bytes) }
 
-func (m *memory) claimLocked(c *conn, bytes int) {
+func (m *buffers) claimLocked(c *conn, bytes int) {
 	if bytes > 0 {
 		m.used += bytes
 		m.held[c] += bytes
@@ -72,7 +72,7 @@ func (m *memory) claimLocked(c *conn, bytes int) {
 }
 
 // await claims bytes for a connection when they are available.
-func (m *memory) await(c *conn, bytes int) error {
+func (m *buffers) await(c *conn, bytes int) error {
 	m.awaiting.Add(1)
 	defer m.awaiting.Add(-1)
 	for {
@@ -97,7 +97,7 @@ func (m *memory) await(c *conn, bytes int) error {
 }
 
 // release gives bytes back that a connection has claimed.
-func (m *memory) release(c *conn, bytes int) {
+func (m *buffers) release(c *conn, bytes int) {
 	if bytes == 0 {
 		return
 	}
@@ -113,7 +113,7 @@ func (m *memory) release(c *conn, bytes int) {
 
 // closeStalledLocked closes the connection that has held memory without progress for the longest
 // time, if that is too long.
-func (m *memory) closeStalledLocked() {
+func (m *buffers) closeStalledLocked() {
 	var stalled *conn
 	oldest := time.Now().Add(-m.patient).UnixNano()
 	for c := range m.held {
