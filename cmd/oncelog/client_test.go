@@ -6,13 +6,13 @@ import (
 	"io"
 	"net"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/broker/brokertest"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -77,7 +77,7 @@ func TestConsume_FollowAddedPartition(t *testing.T) {
 			f := startFollow(t, source, "--topic", "t", "--max", "2")
 			f.want(t, "old")
 			mustSucceed(t, s.AddPartitions(t.Context(), "t", 5))
-			_, err := s.Append(t.Context(), oncelog.TopicPartition{Topic: "t", Index: 4}, built(t, 0, nil, "new"), oncelog.AppendOptions{})
+			_, err := s.Append(t.Context(), oncelog.TopicPartition{Topic: "t", Index: 4}, clitest.Built(t, 0, nil, "new"), oncelog.AppendOptions{})
 			mustSucceed(t, err)
 			f.want(t, "new")
 			f.wantEnd(t, 0)
@@ -116,35 +116,5 @@ func TestClient_SilentServer(t *testing.T) {
 	defer l.Close()
 	if _, err := runClient(nil, "topic", "list", "--server", l.Addr().String(), "--timeout", "100ms"); !strings.Contains(fmt.Sprint(err), "did not answer within 100ms") {
 		t.Error(err)
-	}
-}
-
-// TestClient_Security connects with certificates on both sides and a password.
-func TestClient_Security(t *testing.T) {
-	store, file := filepath.Join(t.TempDir(), "store.pem"), filepath.Join(t.TempDir(), "client.properties")
-	mustSucceed(t, os.WriteFile(store, pemFile(t, 1), 0o600))
-	key, trust := "ssl.keystore.type=PEM\nssl.keystore.location="+store+"\n", "ssl.truststore.type=PEM\nssl.truststore.location="+store+"\n"
-	s, err := configure(t, key+trust+"log.dir=/a\nlisteners=SASL_SSL://127.0.0.1:0\nssl.client.auth=required\noncelog.user.alice=a secret", nil)
-	mustSucceed(t, err)
-	b, err := broker.Start("", s.options)
-	mustSucceed(t, err)
-	defer b.Close(context.Background())
-	const login = "sasl.username=alice\nsasl.password=a secret\nsasl.mechanism="
-	const jaas = `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="alice" password="a secret";`
-	for properties, want := range map[string]string{
-		key + trust + login + "PLAIN":                         "",
-		key + trust + login + "SCRAM-SHA-256":                 "",
-		key + trust + jaas + "\nsasl.mechanism=SCRAM-SHA-512": "",
-		key + trust + login + "PLAIN\nsasl.password=wrong":    "SASL_AUTHENTICATION_FAILED",
-		key + trust + login + "GSSAPI":                        "want PLAIN",
-		key + trust:                                           "password is missing",
-		key + login + "PLAIN":                                 "unknown authority",
-		key + trust + login + "PLAIN\nsecurity.protocol=TLS":  "want PLAINTEXT",
-	} {
-		mustSucceed(t, os.WriteFile(file, []byte("security.protocol=SASL_SSL\nbootstrap.servers="+b.Addr()+"\n"+properties), 0o600))
-		_, err := runClient(nil, "topic", "list", "--client-config", file)
-		if (err == nil) != (want == "") || !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%s\ngives %v, want %q", properties, err, want)
-		}
 	}
 }

@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/topic"
 )
 
@@ -26,8 +28,8 @@ type consumerTruth struct {
 	data string // the log directory
 	tp   topic.Partition
 
-	records []object // as a read_uncommitted consumer received them, except for "committed"
-	only    []object // those that a read_committed consumer received
+	records []clitest.Object // as a read_uncommitted consumer received them, except for "committed"
+	only    []clitest.Object // those that a read_committed consumer received
 	about   partitionAbout
 	lists   []truthList
 }
@@ -59,15 +61,15 @@ func (c *consumerTruth) gaps() bool {
 }
 
 // of returns what a consumer at an isolation level receives from an offset on.
-func (c *consumerTruth) of(t testing.TB, isolation string, from int64) []object {
+func (c *consumerTruth) of(t testing.TB, isolation string, from int64) []clitest.Object {
 	all := c.records
 	if isolation == "read_committed" {
 		all = c.only
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(o object) bool { return o.number(t, "offset") < from })
+	return slices.DeleteFunc(slices.Clone(all), func(o clitest.Object) bool { return o.Number(t, "offset") < from })
 }
 
-func readObjects(t testing.TB, path string) (all []object) {
+func readObjects(t testing.TB, path string) (all []clitest.Object) {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if err != nil {
@@ -76,7 +78,7 @@ func readObjects(t testing.TB, path string) (all []object) {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.UseNumber()
 	for d.More() {
-		var o object
+		var o clitest.Object
 		if err := d.Decode(&o); err != nil {
 			t.Fatalf("%s: %v", path, err)
 		}
@@ -88,7 +90,7 @@ func readObjects(t testing.TB, path string) (all []object) {
 // consumerTruths reads the expected results for the partitions of one scenario.
 func consumerTruths(t testing.TB, scenario string) (all []*consumerTruth) {
 	t.Helper()
-	truth := filepath.Join(kafkaDir, scenario, "truth")
+	truth := filepath.Join(clitest.KafkaDir, scenario, "truth")
 	entries, err := os.ReadDir(truth)
 	if err != nil {
 		t.Fatal(err)
@@ -98,7 +100,7 @@ func consumerTruths(t testing.TB, scenario string) (all []*consumerTruth) {
 		if err != nil || !e.IsDir() {
 			continue
 		}
-		c := &consumerTruth{name: scenario + "/" + e.Name(), data: filepath.Join(kafkaDir, scenario, "data"), tp: tp}
+		c := &consumerTruth{name: scenario + "/" + e.Name(), data: filepath.Join(clitest.KafkaDir, scenario, "data"), tp: tp}
 		c.records = readObjects(t, filepath.Join(truth, e.Name(), "records.jsonl"))
 		for _, o := range c.records {
 			committed := o["committed"] == true
@@ -118,7 +120,7 @@ func consumerTruths(t testing.TB, scenario string) (all []*consumerTruth) {
 		}
 		decode("partition.json", &c.about)
 		for _, o := range readObjects(t, filepath.Join(truth, e.Name(), "list_offsets.jsonl")) {
-			c.lists = append(c.lists, truthList{o.text("isolation"), o.number(t, "query"), int(o.number(t, "error")), o.number(t, "offset")})
+			c.lists = append(c.lists, truthList{o.Text("isolation"), o.Number(t, "query"), int(o.Number(t, "error")), o.Number(t, "offset")})
 		}
 		all = append(all, c)
 	}
@@ -126,7 +128,7 @@ func consumerTruths(t testing.TB, scenario string) (all []*consumerTruth) {
 }
 
 // consume runs the command on the partition.
-func (c *consumerTruth) consume(t testing.TB, data, isolation, from string) (got []object, stderr string, code int) {
+func (c *consumerTruth) consume(t testing.TB, data, isolation, from string) (got []clitest.Object, stderr string, code int) {
 	t.Helper()
 	kinds, stderr, code := runJSON(t, "consume", data, "--topic", c.tp.Topic, "--partition", strconv.Itoa(int(c.tp.Index)), "--isolation", isolation, "--from", from)
 	for kind := range kinds {
@@ -138,7 +140,7 @@ func (c *consumerTruth) consume(t testing.TB, data, isolation, from string) (got
 }
 
 // same compares delivered records with the expected ones, field by field.
-func (c *consumerTruth) same(t testing.TB, what string, got, want []object) {
+func (c *consumerTruth) same(t testing.TB, what string, got, want []clitest.Object) {
 	t.Helper()
 	if len(got) != len(want) {
 		t.Errorf("%s, %s: %d records, want %d", c.name, what, len(got), len(want))
@@ -147,15 +149,15 @@ func (c *consumerTruth) same(t testing.TB, what string, got, want []object) {
 	for i := range got {
 		o := maps.Clone(got[i])
 		delete(o, "kind")
-		if o.number(t, "partition") != int64(c.tp.Index) {
-			t.Errorf("%s, %s: record %d names partition %s", c.name, what, i, o.text("partition"))
+		if o.Number(t, "partition") != int64(c.tp.Index) {
+			t.Errorf("%s, %s: record %d names partition %s", c.name, what, i, o.Text("partition"))
 		}
 		delete(o, "partition")
 		for _, name := range []string{"key", "value"} { // the expected results have only a hash of long ones
 			if want[i][name+"_sha256"] == nil {
 				continue
 			}
-			b, err := hex.DecodeString(o.text(name))
+			b, err := hex.DecodeString(o.Text(name))
 			if err != nil {
 				t.Fatalf("%s, %s: %v", c.name, what, err)
 			}
@@ -175,9 +177,9 @@ var isolations = []string{"read_uncommitted", "read_committed"}
 // TestConsume_SameAsKafka compares the output with what Kafka's own consumer received, from
 // offsets and from times. The directories must not change.
 func TestConsume_SameAsKafka(t *testing.T) {
-	before := fileStates(t, kafkaDir)
+	before := fileStates(t, clitest.KafkaDir)
 	var whole, fromOffset, fromTime, uncommitted int
-	for _, data := range logDirectories(t) {
+	for _, data := range clitest.LogDirectories(t) {
 		scenario := filepath.Dir(data)
 		if filepath.Base(scenario) == "crashed" {
 			continue // another test checks these after recovery
@@ -195,7 +197,7 @@ func TestConsume_SameAsKafka(t *testing.T) {
 	if whole == 0 || fromOffset == 0 || fromTime == 0 || uncommitted == 0 {
 		t.Error("nothing compared")
 	}
-	if !maps.Equal(before, fileStates(t, kafkaDir)) {
+	if !maps.Equal(before, fileStates(t, clitest.KafkaDir)) {
 		t.Error("the directories have changed")
 	}
 }
@@ -205,7 +207,7 @@ func (c *consumerTruth) whole(t *testing.T, isolation string) int {
 	t.Helper()
 	want := c.of(t, isolation, 0)
 	got, stderr, code := c.consume(t, c.data, isolation, "earliest")
-	if code != exitOK {
+	if code != ui.ExitOK {
 		t.Errorf("%s, %s: exit code %d: %s", c.name, isolation, code, stderr)
 	}
 	c.same(t, isolation, got, want)
@@ -213,7 +215,7 @@ func (c *consumerTruth) whole(t *testing.T, isolation string) int {
 	if isolation == "read_committed" {
 		end = c.about.Committed
 		for _, o := range c.records {
-			if o.number(t, "offset") < c.about.LastStable {
+			if o.Number(t, "offset") < c.about.LastStable {
 				aborted++
 			}
 		}
@@ -274,7 +276,7 @@ func (c *consumerTruth) fromOffsets(t *testing.T, isolation string) (compared in
 			continue
 		}
 		got, stderr, code := c.consume(t, c.data, isolation, strconv.FormatInt(offset, 10))
-		if len(got) > 0 || code != exitFailed || !strings.Contains(stderr, fmt.Sprintf("offset %d is out of range: %s holds", offset, c.tp)) ||
+		if len(got) > 0 || code != ui.ExitFailed || !strings.Contains(stderr, fmt.Sprintf("offset %d is out of range: %s holds", offset, c.tp)) ||
 			end > start && !strings.Contains(stderr, fmt.Sprintf("offsets %d to %d, and the next is %d", start, end-1, end)) ||
 			end > start && strings.Contains(stderr, fmt.Sprintf("--from %d begins", start)) != (offset < start) {
 			t.Errorf("%s, %s from %d: exit code %d, %s", c.name, isolation, offset, code, stderr)
@@ -288,7 +290,7 @@ func (c *consumerTruth) fromOffsets(t *testing.T, isolation string) (compared in
 			continue
 		}
 		got, stderr, code := c.consume(t, c.data, isolation, strconv.FormatInt(offset, 10))
-		if code != exitOK {
+		if code != ui.ExitOK {
 			t.Errorf("%s, %s from %d: exit code %d, %s", c.name, isolation, offset, code, stderr)
 		}
 		c.same(t, fmt.Sprintf("%s from %d", isolation, offset), got, c.of(t, isolation, offset))
@@ -310,7 +312,7 @@ func (c *consumerTruth) fromTimes(t *testing.T, isolation string) (compared int)
 		if i%2 == 0 {
 			from = time.UnixMilli(list.Query).In(time.FixedZone("", 2*3600)).Format(time.RFC3339Nano)
 		}
-		var want []object
+		var want []clitest.Object
 		switch {
 		case list.Query == latest:
 			from = "latest"
@@ -318,7 +320,7 @@ func (c *consumerTruth) fromTimes(t *testing.T, isolation string) (compared int)
 			want = c.of(t, isolation, list.Offset)
 		}
 		got, stderr, code := c.consume(t, c.data, isolation, from)
-		if code != exitOK {
+		if code != ui.ExitOK {
 			t.Errorf("%s, %s from %s: exit code %d, %s", c.name, isolation, from, code, stderr)
 		}
 		c.same(t, isolation+" from "+from, got, want)
@@ -330,8 +332,8 @@ func (c *consumerTruth) fromTimes(t *testing.T, isolation string) (compared int)
 // TestConsume_AfterCrash checks that a directory after a crash, damaged or not, is read as it
 // would be after recovery, and does not change.
 func TestConsume_AfterCrash(t *testing.T) {
-	crashes := map[string]string{"unclean": copied(t, "unclean/crashed/data"), "unclean-prepare": copied(t, "unclean-prepare/crashed/data"),
-		"unclean/torn": damagedCopy(t, "torn"), "unclean/flipped": damagedCopy(t, "flipped")}
+	crashes := map[string]string{"unclean": clitest.Copied(t, "unclean/crashed/data"), "unclean-prepare": clitest.Copied(t, "unclean-prepare/crashed/data"),
+		"unclean/torn": clitest.DamagedCopy(t, "torn"), "unclean/flipped": clitest.DamagedCopy(t, "flipped")}
 	compared, tails := 0, 0
 	for name, data := range crashes {
 		before := fileStates(t, data)
@@ -340,7 +342,7 @@ func TestConsume_AfterCrash(t *testing.T) {
 				continue // Kafka's coordinators wrote more after the recovery
 			}
 			got, stderr, code := c.consume(t, data, "read_uncommitted", "earliest")
-			if code != exitOK {
+			if code != ui.ExitOK {
 				t.Errorf("%s: exit code %d: %s", c.name, code, stderr)
 			}
 			c.same(t, name, got, c.of(t, "read_uncommitted", 0))
@@ -356,5 +358,44 @@ func TestConsume_AfterCrash(t *testing.T) {
 	t.Logf("%d records compared, %d tails reported", compared, tails)
 	if compared == 0 || tails == 0 {
 		t.Error("nothing compared")
+	}
+}
+
+// TestTopics_SameAsKafka compares offsets and times with those that Kafka's clients returned.
+func TestTopics_SameAsKafka(t *testing.T) {
+	compared, timed := 0, 0
+	for _, data := range clitest.LogDirectories(t) {
+		scenario := filepath.Dir(data)
+		if filepath.Base(scenario) == "crashed" {
+			continue // Kafka's results are from after the recovery
+		}
+		kinds, stderr, code := runJSON(t, "topics", "--partitions", filepath.Join(clitest.KafkaDir, data))
+		if code != ui.ExitOK {
+			t.Errorf("%s: %s", data, stderr)
+		}
+		found := map[string]clitest.Object{}
+		for _, p := range kinds["partition"] {
+			found[p.Text("topic")+"-"+p.Text("partition")] = p
+		}
+		for _, c := range consumerTruths(t, scenario) {
+			p := found[c.tp.String()]
+			if p == nil {
+				t.Errorf("%s is missing", c.name)
+				continue
+			}
+			compared++
+			if start, end := p.Number(t, "log_start"), p.Number(t, "log_end"); start != c.about.LogStart || end != c.about.High {
+				t.Errorf("%s: offsets %d to %d, want %d to %d", c.name, start, end, c.about.LogStart, c.about.High)
+			}
+			if len(c.records) > 0 && c.records[0].Number(t, "offset") == 0 && !c.gaps() {
+				timed++
+				if got, want := p.Text("first_ms"), c.records[0].Text("ts"); got != want {
+					t.Errorf("%s: the first record is of %s, want %s", c.name, got, want)
+				}
+			}
+		}
+	}
+	if compared == 0 || timed == 0 {
+		t.Errorf("compared %d partitions, %d times", compared, timed)
 	}
 }

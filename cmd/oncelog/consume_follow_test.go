@@ -15,6 +15,8 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -68,7 +70,7 @@ func (f *following) wantEnd(t testing.TB, code int) {
 // written appends a record to t-0 of a store.
 func written(t testing.TB, s *oncelog.Store, value string) {
 	t.Helper()
-	if _, err := s.Append(t.Context(), oncelog.TopicPartition{Topic: "t"}, built(t, 0, nil, value), oncelog.AppendOptions{}); err != nil {
+	if _, err := s.Append(t.Context(), oncelog.TopicPartition{Topic: "t"}, clitest.Built(t, 0, nil, value), oncelog.AppendOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -116,7 +118,7 @@ func consumeFollows(t *testing.T, d oncelog.Durability) {
 	if err := syscall.Kill(os.Getpid(), syscall.SIGINT); err != nil {
 		t.Fatal(err)
 	}
-	f.wantEnd(t, exitOK)
+	f.wantEnd(t, ui.ExitOK)
 	if f.stderr.Len() > 0 {
 		t.Errorf("standard error: %s", f.stderr.String())
 	}
@@ -170,10 +172,10 @@ func TestConsume_FollowTransactions(t *testing.T) {
 		all.want(t, "one", "committed", "two")
 	}, true)
 	committed.want(t, "committed", "two")
-	committed.wantEnd(t, exitOK)
+	committed.wantEnd(t, ui.ExitOK)
 	written(t, s, "last")
 	all.want(t, "last")
-	all.wantEnd(t, exitOK)
+	all.wantEnd(t, ui.ExitOK)
 	if got := committed.stderr.String(); !strings.Contains(got, "left out: 1 control record, 1 record of aborted transactions\n") {
 		t.Errorf("standard error: %s", got)
 	}
@@ -185,7 +187,7 @@ func TestConsume_FollowTransactions(t *testing.T) {
 // TestConsume_FollowKafka follows a log to which another program appends, using only its files,
 // over an incomplete batch and into a new segment.
 func TestConsume_FollowKafka(t *testing.T) {
-	dir := logDirectoryOf(t, built(t, 0, nil, "a"))
+	dir := clitest.LogDirectoryOf(t, clitest.Built(t, 0, nil, "a"))
 	appended := func(name string, b []byte) {
 		w, err := os.OpenFile(filepath.Join(dir, "t-0", name), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 		if err != nil {
@@ -200,20 +202,20 @@ func TestConsume_FollowKafka(t *testing.T) {
 	}
 	f := startFollow(t, dir, "--topic", "t", "--max", "6")
 	f.want(t, "a")
-	first, second, b := "00000000000000000000.log", "00000000000000000004.log", built(t, 1, nil, "b", "c")
+	first, second, b := "00000000000000000000.log", "00000000000000000004.log", clitest.Built(t, 1, nil, "b", "c")
 	appended(first, b[:70])
 	appended(first, b[70:])
 	f.want(t, "b", "c")
-	appended(first, append(built(t, 3, nil, "d"), b[:30]...))
+	appended(first, append(clitest.Built(t, 3, nil, "d"), b[:30]...))
 	f.want(t, "d")
-	if err := os.Truncate(filepath.Join(dir, "t-0", first), int64(2*len(built(t, 0, nil, "a"))+len(b))); err != nil {
+	if err := os.Truncate(filepath.Join(dir, "t-0", first), int64(2*len(clitest.Built(t, 0, nil, "a"))+len(b))); err != nil {
 		t.Fatal(err)
 	}
-	appended(second, built(t, 4, nil, "e"))
+	appended(second, clitest.Built(t, 4, nil, "e"))
 	f.want(t, "e")
-	appended(second, built(t, 5, nil, "f"))
+	appended(second, clitest.Built(t, 5, nil, "f"))
 	f.want(t, "f")
-	f.wantEnd(t, exitOK)
+	f.wantEnd(t, ui.ExitOK)
 	if f.stderr.Len() > 0 {
 		t.Errorf("standard error: %s", f.stderr.String())
 	}
@@ -230,7 +232,7 @@ func TestConsume_FollowAllPartitions(t *testing.T) {
 	write := func(partition int32, value string) {
 		t.Helper()
 		tp := oncelog.TopicPartition{Topic: "t", Index: partition}
-		if _, err := s.Append(t.Context(), tp, built(t, 0, nil, value), oncelog.AppendOptions{}); err != nil {
+		if _, err := s.Append(t.Context(), tp, clitest.Built(t, 0, nil, value), oncelog.AppendOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -246,7 +248,7 @@ func TestConsume_FollowAllPartitions(t *testing.T) {
 	f.want(t, "third")
 	write(1, "fourth")
 	f.want(t, "fourth")
-	f.wantEnd(t, exitOK)
+	f.wantEnd(t, ui.ExitOK)
 	if f.stderr.Len() > 0 {
 		t.Errorf("standard error: %s", f.stderr.String())
 	}

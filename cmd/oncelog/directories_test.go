@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // splitBroker copies a directory of Kafka with a decided transaction without a marker to a
@@ -47,13 +49,13 @@ func TestDirectories_OfOneBroker(t *testing.T) {
 
 func TestDirectories_NotOfOneBroker(t *testing.T) {
 	whole, first, second := splitBroker(t)
-	if _, stderr, code := runJSON(t, "txn", "hanging", first, whole); code != exitFailed || !strings.Contains(stderr, "orders-0 is in "+first+" and in "+whole+": name the log directories of one broker") {
+	if _, stderr, code := runJSON(t, "txn", "hanging", first, whole); code != ui.ExitFailed || !strings.Contains(stderr, "orders-0 is in "+first+" and in "+whole+": name the log directories of one broker") {
 		t.Errorf("a partition twice: exit code %d, %s", code, stderr)
 	}
 	if err := os.WriteFile(filepath.Join(second, "meta.properties"), []byte("version=1\ncluster.id=another\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if _, stderr, code := runJSON(t, "txn", "list", first, second); code != exitFailed || !strings.Contains(stderr, "cluster another: name the log directories of one broker") {
+	if _, stderr, code := runJSON(t, "txn", "list", first, second); code != ui.ExitFailed || !strings.Contains(stderr, "cluster another: name the log directories of one broker") {
 		t.Errorf("two clusters: exit code %d, %s", code, stderr)
 	}
 }
@@ -64,16 +66,16 @@ func TestDirectories_WithMetadata(t *testing.T) {
 	kafka := filepath.Join("..", "..", "testdata", "kafka-4.1.2", "plain")
 	data, meta := filepath.Join(kafka, "data"), filepath.Join(kafka, "meta")
 	for _, kind := range []string{"txn", "group"} {
-		if _, stderr, code := runJSON(t, kind, "list", data); code != exitFailed || !strings.Contains(stderr, "name the directory with __cluster_metadata-0 too") {
+		if _, stderr, code := runJSON(t, kind, "list", data); code != ui.ExitFailed || !strings.Contains(stderr, "name the directory with __cluster_metadata-0 too") {
 			t.Errorf("%s list: exit code %d, %s", kind, code, stderr)
 		}
 		for _, dirs := range [][]string{{data, meta}, {meta, data}} {
-			if _, stderr, code := runJSON(t, kind, "list", dirs[0], dirs[1]); code != exitOK || !strings.Contains(stderr, data+" has no __") {
+			if _, stderr, code := runJSON(t, kind, "list", dirs[0], dirs[1]); code != ui.ExitOK || !strings.Contains(stderr, data+" has no __") {
 				t.Errorf("%s list %v: exit code %d, %s", kind, dirs, code, stderr)
 			}
 		}
 	}
-	if _, stderr, code := runJSON(t, "txn", "list", data, data+"/"); code != exitFailed || !strings.Contains(stderr, "is named twice") {
+	if _, stderr, code := runJSON(t, "txn", "list", data, data+"/"); code != ui.ExitFailed || !strings.Contains(stderr, "is named twice") {
 		t.Errorf("twice the same: exit code %d, %s", code, stderr)
 	}
 }
@@ -86,7 +88,7 @@ func TestDirectories_PartitionAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, args := range [][]string{{"txn", "list", dir}, {"txn", "hanging", dir}, {"txn", "hanging", dir, "--end"}, {"group", "list", dir}} {
-		if kinds, stderr, code := runJSON(t, args...); code != exitFailed || len(kinds) > 0 || !strings.Contains(stderr, "is not available: this is a directory of a Kafka node") {
+		if kinds, stderr, code := runJSON(t, args...); code != ui.ExitFailed || len(kinds) > 0 || !strings.Contains(stderr, "is not available: this is a directory of a Kafka node") {
 			t.Errorf("%v: exit code %d, %s, %v", args, code, stderr, kinds)
 		}
 	}
@@ -104,7 +106,7 @@ func TestTransactionsAbort_PartitionElsewhere(t *testing.T) {
 		t.Fatal(err)
 	}
 	kinds, stderr, code := runJSON(t, "txn", "abort", dir, "left-open-two")
-	if code != exitFailed || len(kinds["partition"]) != 1 || !strings.Contains(stderr, "orders-1: the transaction is aborted and stays open here: the partition lies in another directory") {
+	if code != ui.ExitFailed || len(kinds["partition"]) != 1 || !strings.Contains(stderr, "orders-1: the transaction is aborted and stays open here: the partition lies in another directory") {
 		t.Errorf("exit code %d, %s, %v", code, stderr, kinds)
 	}
 }

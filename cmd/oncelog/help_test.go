@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/spf13/cobra"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // badWords must not be in the help, because new users do not know what they mean here.
@@ -38,8 +40,8 @@ func TestHelp_Complete(t *testing.T) {
 		}
 		for line := range strings.Lines(help.String()) {
 			line = strings.TrimSuffix(line, "\n")
-			if widthOf(line) > helpColumns {
-				t.Errorf("%s: wider than %d columns: %s", cmd.CommandPath(), helpColumns, line)
+			if ui.WidthOf(line) > ui.HelpColumns {
+				t.Errorf("%s: wider than %d columns: %s", cmd.CommandPath(), ui.HelpColumns, line)
 			}
 			if word := badWords.FindString(line); word != "" {
 				t.Errorf("%s: %q in %s", cmd.CommandPath(), word, line)

@@ -1,20 +1,12 @@
-// Command oncelog reads the log directories of Kafka and of the engine.
-//
-// A subcommand is in the file with its name, or in several files whose names begin with it. Its
-// help is in <command>_help.go. Shared code: session.go (output streams of a command),
-// output.go and table.go (JSON lines or tables), terminal.go, progress.go, exit.go (exit
-// codes), open.go (read-only opening of a directory in use), logfile.go (batches of a segment
-// file), internaltopics.go (records of state topics), interrupt.go (Ctrl-C), client.go (connection
-// to a broker).
-//
-// Output goes to standard output, errors and progress to standard error. The only commands that
-// write to a data directory are recover, repair --apply, txn abort and txn hanging --end.
+// Command oncelog is a broker, a client of any broker, and a tool for the log directories of Kafka
+// and of the engine. The subcommands are in the packages below internal; root.go lists them.
 package main
 
 import (
-	"fmt"
 	"io"
 	"os"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 func main() {
@@ -23,16 +15,5 @@ func main() {
 
 // run executes one command line and returns the exit code.
 func run(args []string, stdout, stderr io.Writer) int {
-	root := newRootCommand()
-	root.SetArgs(args)
-	root.SetOut(stdout)
-	root.SetErr(stderr)
-	err := root.Execute()
-	if err == nil {
-		return exitOK
-	}
-	if text := err.Error(); text != "" {
-		fmt.Fprintf(stderr, "oncelog: %s\n", text)
-	}
-	return exitCode(err)
+	return ui.Execute(newRootCommand(), args, stdout, stderr)
 }

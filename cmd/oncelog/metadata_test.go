@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -28,7 +29,7 @@ func metadataOf(t testing.TB, scenario, data string) []string {
 	if !slices.Contains(unproven, scenario) {
 		return nil
 	}
-	c, err := listContents(vfs.Machine(), data)
+	c, err := offline.ListContents(vfs.Machine(), data)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +40,7 @@ func metadataOf(t testing.TB, scenario, data string) []string {
 	var w batch.Builder
 	w.Reset(nil, batch.Plain)
 	known := map[string]bool{}
-	for _, tp := range c.partitions {
+	for _, tp := range c.Partitions {
 		id := make([]byte, 16)
 		copy(id, tp.Topic[max(len(tp.Topic)-len(id), 0):])
 		if !known[tp.Topic] {

@@ -13,6 +13,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 )
 
 func TestMain(m *testing.M) {
@@ -30,7 +31,7 @@ func TestMain(m *testing.M) {
 //
 // and the condition [root].
 func TestScripts(t *testing.T) {
-	kafka, err := filepath.Abs(kafkaDir)
+	kafka, err := filepath.Abs(clitest.KafkaDir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"net"
 	"os"
@@ -15,6 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // servedVariable makes the test binary serve the directory that it names.
@@ -110,5 +113,15 @@ func TestServe_Killed(t *testing.T) {
 	ends, err := kadm.NewClient(client).ListEndOffsets(t.Context(), "orders")
 	if err != nil || ends["orders"][0].Offset != n {
 		t.Errorf("after the kill the partition ends at %+v, %v, want %d", ends, err, n)
+	}
+}
+
+// TestServe_WrongUsage: the errors say what to do.
+func TestServe_WrongUsage(t *testing.T) {
+	for _, args := range [][]string{{"serve"}, {"serve", "--data", "x", "--durability", "none"}, {"serve", "--data", t.TempDir(), "--listen", "nowhere"}} {
+		var stdout, stderr bytes.Buffer
+		if code := run(args, &stdout, &stderr); code != ui.ExitFailed || stderr.Len() == 0 {
+			t.Errorf("%v: exit %d, %q", args, code, stderr.String())
+		}
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 )
 
 // TestDump_IndexesSameAsKafka compares the entries of the three indexes with those that Kafka
@@ -69,7 +71,7 @@ func TestDump_SnapshotsSameAsKafka(t *testing.T) {
 			if _, batch := kafka["lastOffset"]; !batch {
 				kafka["lastOffset"] = "-1"
 			}
-			i := slices.IndexFunc(ours, func(o object) bool { return o.text("producer_id") == kafka["producerId"] })
+			i := slices.IndexFunc(ours, func(o clitest.Object) bool { return o.Text("producer_id") == kafka["producerId"] })
 			if i < 0 {
 				t.Errorf("%s: no producer %s", file.name, kafka["producerId"])
 				continue

@@ -1,12 +1,13 @@
 package main
 
 import (
-	"encoding/hex"
 	"fmt"
 	"regexp"
 	"strings"
 	"testing"
 	"unicode/utf8"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 )
 
 // batchNames maps Kafka's names of the header fields of a batch to ours.
@@ -82,7 +83,7 @@ func TestDump_LogsSameAsKafka(t *testing.T) {
 	}
 }
 
-func sameBatch(t *testing.T, file truthFile, line string, ours object) {
+func sameBatch(t *testing.T, file truthFile, line string, ours clitest.Object) {
 	t.Helper()
 	kafka := fields(line)
 	kafka["deleteHorizonMs"] = optionalLong(kafka["deleteHorizonMs"], "null")
@@ -90,13 +91,13 @@ func sameBatch(t *testing.T, file truthFile, line string, ours object) {
 	if len(kafka) != len(batchNames)-1 {
 		t.Errorf("%s: %d facts, want %d", where, len(kafka), len(batchNames)-1)
 	}
-	if _, ok := kafka[ours.text("ts_type")]; !ok {
+	if _, ok := kafka[ours.Text("ts_type")]; !ok {
 		t.Errorf("%s: ts_type is %s", where, ours["ts_type"])
 	}
 	sameFields(t, where, kafka, ours, batchNames)
 }
 
-func sameRecord(t *testing.T, file truthFile, line string, ours object) {
+func sameRecord(t *testing.T, file truthFile, line string, ours clitest.Object) {
 	t.Helper()
 	parts := dumpedRecord.FindStringSubmatch(line)
 	if parts == nil {
@@ -105,7 +106,7 @@ func sameRecord(t *testing.T, file truthFile, line string, ours object) {
 	}
 	kafka := fields(parts[1])
 	where := file.name + " offset " + kafka["offset"]
-	if _, ok := kafka[ours.text("ts_type")]; !ok {
+	if _, ok := kafka[ours.Text("ts_type")]; !ok {
 		t.Errorf("%s: ts_type is %s", where, ours["ts_type"])
 	}
 	sameFields(t, where, kafka, ours, recordNames)
@@ -141,32 +142,24 @@ func sameRecord(t *testing.T, file truthFile, line string, ours object) {
 	}
 }
 
-func sameMarker(t *testing.T, where string, kafka map[string]string, ours object) {
+func sameMarker(t *testing.T, where string, kafka map[string]string, ours clitest.Object) {
 	t.Helper()
 	control, _ := ours["control"].(map[string]any)
-	if object(control).text("type") != kafka["endTxnMarker"] || object(control).text("coordinator_epoch") != kafka["coordinatorEpoch"] {
+	if clitest.Object(control).Text("type") != kafka["endTxnMarker"] || clitest.Object(control).Text("coordinator_epoch") != kafka["coordinatorEpoch"] {
 		t.Errorf("%s: control is %v, want %v", where, control, kafka)
 	}
 }
 
 // printedByKafka returns key and value of a line of our output in Kafka's form.
-func printedByKafka(ours object) string {
+func printedByKafka(ours clitest.Object) string {
 	var parts []string
 	if key, ok := ours["key"].(string); ok {
-		parts = append(parts, "key: "+unhex(key))
+		parts = append(parts, "key: "+clitest.Unhex(key))
 	}
 	if value, ok := ours["value"].(string); ok {
-		parts = append(parts, "payload: "+unhex(value))
+		parts = append(parts, "payload: "+clitest.Unhex(value))
 	}
 	return strings.Join(parts, " ")
-}
-
-func unhex(s string) string {
-	b, err := hex.DecodeString(s)
-	if err != nil {
-		return "bad hex " + s
-	}
-	return string(b)
 }
 
 // readable replaces each sequence of bytes that are not UTF-8 by one mark, because Java and Go

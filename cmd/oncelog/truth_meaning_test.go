@@ -8,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 )
 
 // meaningNames maps Kafka's names in the records of its internal topics to ours, if these
@@ -25,7 +27,7 @@ var meaningNames = map[string]string{
 
 // sameMeaning compares the decoded key and value of a record with the output of Kafka's
 // decoders: {"type":…,"data":{…}} and {"version":…,"data":{…}}.
-func sameMeaning(t *testing.T, where, kafka string, ours object) {
+func sameMeaning(t *testing.T, where, kafka string, ours clitest.Object) {
 	t.Helper()
 	key, value, ok := strings.Cut(strings.TrimPrefix(kafka, "key: "), " payload: ")
 	if !ok {
@@ -70,7 +72,7 @@ func withoutDefaults(ours any, kafka map[string]any) any {
 	for name, missing := range map[string]string{
 		"previous_producer_id": "-1", "next_producer_id": "-1", "client_transaction_version": "0", "next_epoch": "-1",
 	} {
-		if _, printed := kafka[name]; !printed && object(got).text(name) == missing {
+		if _, printed := kafka[name]; !printed && clitest.Object(got).Text(name) == missing {
 			delete(got, name)
 		}
 	}

@@ -10,13 +10,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 )
 
 // TestDump_RecordsSameAsKafka compares the dump of a partition with what the Java consumer
 // received: keys, values, headers, times, and whether a read_committed consumer received it.
 func TestDump_RecordsSameAsKafka(t *testing.T) {
 	compared, uncommitted := 0, 0
-	err := filepath.WalkDir(kafkaDir, func(path string, e fs.DirEntry, err error) error {
+	err := filepath.WalkDir(clitest.KafkaDir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.Name() != "records.jsonl" {
 			return err
 		}
@@ -32,9 +34,9 @@ func TestDump_RecordsSameAsKafka(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		ours := make(map[string]object)
+		ours := make(map[string]clitest.Object)
 		for _, r := range dumpJSON(t, "--records", data)["record"] {
-			ours[r.text("offset")] = r
+			ours[r.Text("offset")] = r
 		}
 		for _, line := range strings.Split(strings.TrimSpace(string(truth)), "\n") {
 			if line == "" {
@@ -42,11 +44,11 @@ func TestDump_RecordsSameAsKafka(t *testing.T) {
 			}
 			d := json.NewDecoder(strings.NewReader(line))
 			d.UseNumber()
-			var want object
+			var want clitest.Object
 			if err := d.Decode(&want); err != nil {
 				return err
 			}
-			got, ok := ours[want.text("offset")]
+			got, ok := ours[want.Text("offset")]
 			if !ok {
 				t.Errorf("%s: offset %s is missing", path, want["offset"])
 				continue
@@ -68,23 +70,23 @@ func TestDump_RecordsSameAsKafka(t *testing.T) {
 	}
 }
 
-func sameDelivery(t *testing.T, path string, want, got object) {
+func sameDelivery(t *testing.T, path string, want, got clitest.Object) {
 	t.Helper()
 	for name := range want {
 		switch name {
 		case "value_bytes", "value_sha256":
-			b, err := hex.DecodeString(got.text("value"))
+			b, err := hex.DecodeString(got.Text("value"))
 			if err != nil {
 				t.Errorf("%s offset %s: %v", path, want["offset"], err)
 				continue
 			}
 			sum := sha256.Sum256(b)
-			if fmt.Sprint(len(b)) != want.text("value_bytes") || hex.EncodeToString(sum[:]) != want.text("value_sha256") {
+			if fmt.Sprint(len(b)) != want.Text("value_bytes") || hex.EncodeToString(sum[:]) != want.Text("value_sha256") {
 				t.Errorf("%s offset %s: value of %d bytes differs", path, want["offset"], len(b))
 			}
 		default:
-			if got.text(name) != want.text(name) {
-				t.Errorf("%s offset %s: %s is %s, want %s", path, want["offset"], name, got.text(name), want.text(name))
+			if got.Text(name) != want.Text(name) {
+				t.Errorf("%s offset %s: %s is %s, want %s", path, want["offset"], name, got.Text(name), want.Text(name))
 			}
 		}
 	}

@@ -9,6 +9,9 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // stateTruths returns the scenarios with expected results for transactions or groups:
@@ -16,14 +19,14 @@ import (
 func stateTruths(t testing.TB, file string) (scenarios []string) {
 	t.Helper()
 	for _, pattern := range []string{"*", "*/*"} {
-		found, err := filepath.Glob(filepath.Join(kafkaDir, pattern, "truth", file))
+		found, err := filepath.Glob(filepath.Join(clitest.KafkaDir, pattern, "truth", file))
 		if err != nil {
 			t.Fatal(err)
 		}
 		for _, path := range found {
 			scenario := filepath.Dir(filepath.Dir(path))
 			if _, err := os.Stat(filepath.Join(scenario, "data", "meta.properties")); err == nil {
-				scenarios = append(scenarios, strings.TrimPrefix(scenario, kafkaDir+"/"))
+				scenarios = append(scenarios, strings.TrimPrefix(scenario, clitest.KafkaDir+"/"))
 			}
 		}
 	}
@@ -34,15 +37,15 @@ func stateTruths(t testing.TB, file string) (scenarios []string) {
 }
 
 // truthObjects reads a file with expected results.
-func truthObjects(t testing.TB, scenario, file string) []object {
+func truthObjects(t testing.TB, scenario, file string) []clitest.Object {
 	t.Helper()
-	return readObjects(t, filepath.Join(kafkaDir, scenario, "truth", file))
+	return readObjects(t, filepath.Join(clitest.KafkaDir, scenario, "truth", file))
 }
 
 // lookOnly runs a command on the data of a scenario, which must not change.
-func lookOnly(t testing.TB, scenario string, args ...string) (kinds map[string][]object, code int) {
+func lookOnly(t testing.TB, scenario string, args ...string) (kinds map[string][]clitest.Object, code int) {
 	t.Helper()
-	dir := filepath.Join(kafkaDir, scenario, "data")
+	dir := filepath.Join(clitest.KafkaDir, scenario, "data")
 	before := fileStates(t, dir)
 	kinds, stderr, code := runJSON(t, slices.Concat(args[:2], []string{dir}, metadataOf(t, scenario, dir), args[2:])...)
 	says := func(what string) bool { return strings.Contains(stderr, what) }
@@ -59,7 +62,7 @@ func lookOnly(t testing.TB, scenario string, args ...string) (kinds map[string][
 // and producer id.
 func openIn(t testing.TB, scenario string) map[string]map[string]int64 {
 	t.Helper()
-	found, err := filepath.Glob(filepath.Join(kafkaDir, scenario, "truth", "*", "partition.json"))
+	found, err := filepath.Glob(filepath.Join(clitest.KafkaDir, scenario, "truth", "*", "partition.json"))
 	if err != nil || len(found) == 0 {
 		t.Fatalf("%s: %v, %v", scenario, found, err)
 	}
@@ -68,8 +71,8 @@ func openIn(t testing.TB, scenario string) map[string]map[string]int64 {
 		name := filepath.Base(filepath.Dir(path))
 		all[name] = map[string]int64{}
 		for _, p := range readObjects(t, path)[0]["producers"].([]any) {
-			if first := object(p.(map[string]any)).number(t, "txn_start"); first >= 0 {
-				all[name][object(p.(map[string]any)).text("producer_id")] = first
+			if first := clitest.Object(p.(map[string]any)).Number(t, "txn_start"); first >= 0 {
+				all[name][clitest.Object(p.(map[string]any)).Text("producer_id")] = first
 			}
 		}
 	}
@@ -83,9 +86,9 @@ func TestTxn_SameAsKafka(t *testing.T) {
 	for _, scenario := range stateTruths(t, "transactions.jsonl") {
 		want := truthObjects(t, scenario, "transactions.jsonl")
 		kinds, code := lookOnly(t, scenario, "txn", "list")
-		got, wantCode := kinds["transaction"], exitOK
-		if _, err := os.Stat(filepath.Join(kafkaDir, scenario, "data", "__transaction_state-0")); err != nil {
-			wantCode = exitFailed // it may be in another directory of the node
+		got, wantCode := kinds["transaction"], ui.ExitOK
+		if _, err := os.Stat(filepath.Join(clitest.KafkaDir, scenario, "data", "__transaction_state-0")); err != nil {
+			wantCode = ui.ExitFailed // it may be in another directory of the node
 		}
 		if code != wantCode || len(got) != len(want) {
 			t.Errorf("%s: exit code %d, %d ids, want %d", scenario, code, len(got), len(want))
@@ -95,9 +98,9 @@ func TestTxn_SameAsKafka(t *testing.T) {
 		for n, w := range want {
 			sameTransaction(t, scenario, w, got[n])
 			ids++
-			kinds, code := lookOnly(t, scenario, "txn", "describe", w.text("transactional_id"))
-			if code != exitOK || len(kinds["transaction"]) != 1 {
-				t.Errorf("%s: describe %s: exit code %d, %v", scenario, w.text("transactional_id"), code, kinds)
+			kinds, code := lookOnly(t, scenario, "txn", "describe", w.Text("transactional_id"))
+			if code != ui.ExitOK || len(kinds["transaction"]) != 1 {
+				t.Errorf("%s: describe %s: exit code %d, %v", scenario, w.Text("transactional_id"), code, kinds)
 				continue
 			}
 			sameTransaction(t, scenario, w, kinds["transaction"][0])
@@ -110,29 +113,29 @@ func TestTxn_SameAsKafka(t *testing.T) {
 	}
 }
 
-func sameTransaction(t *testing.T, scenario string, kafka, ours object) {
+func sameTransaction(t *testing.T, scenario string, kafka, ours clitest.Object) {
 	t.Helper()
 	partitions, _ := kafka["partitions"].([]any)
-	start := kafka.text("start_ms")
+	start := kafka.Text("start_ms")
 	if start == "-1" {
 		start = "null"
 	}
 	for name, want := range map[string]string{
-		"transactional_id": kafka.text("transactional_id"), "state": kafka.text("state"), "producer_id": kafka.text("producer_id"),
-		"epoch": kafka.text("epoch"), "timeout_ms": kafka.text("timeout_ms"), "start_ms": start, "partitions": strconv.Itoa(len(partitions)),
+		"transactional_id": kafka.Text("transactional_id"), "state": kafka.Text("state"), "producer_id": kafka.Text("producer_id"),
+		"epoch": kafka.Text("epoch"), "timeout_ms": kafka.Text("timeout_ms"), "start_ms": start, "partitions": strconv.Itoa(len(partitions)),
 	} {
-		if got := ours.text(name); got != want {
-			t.Errorf("%s: %s of %s is %s, want %s", scenario, name, kafka.text("transactional_id"), got, want)
+		if got := ours.Text(name); got != want {
+			t.Errorf("%s: %s of %s is %s, want %s", scenario, name, kafka.Text("transactional_id"), got, want)
 		}
 	}
-	if open := kafka.text("state") == "Ongoing"; (ours.text("open_for_ms") != "null") != open {
-		t.Errorf("%s: %s is open for %s", scenario, kafka.text("transactional_id"), ours.text("open_for_ms"))
+	if open := kafka.Text("state") == "Ongoing"; (ours.Text("open_for_ms") != "null") != open {
+		t.Errorf("%s: %s is open for %s", scenario, kafka.Text("transactional_id"), ours.Text("open_for_ms"))
 	}
 }
 
 // sameParticipants compares the partitions of an ongoing transaction. The records that it holds
 // back are those that a read_uncommitted consumer received from its start on.
-func sameParticipants(t *testing.T, scenario string, kafka object, ours []object, open map[string]map[string]int64) int {
+func sameParticipants(t *testing.T, scenario string, kafka clitest.Object, ours []clitest.Object, open map[string]map[string]int64) int {
 	t.Helper()
 	var names []string
 	for _, p := range kafka["partitions"].([]any) {
@@ -143,28 +146,28 @@ func sameParticipants(t *testing.T, scenario string, kafka object, ours []object
 		return 0
 	}
 	for _, p := range ours {
-		name, id := p.text("partition"), kafka.text("producer_id")
+		name, id := p.Text("partition"), kafka.Text("producer_id")
 		about := truthObjects(t, scenario, name+"/partition.json")[0]
 		first, written := open[name][id]
 		want := "null"
 		if written {
 			want = strconv.FormatInt(first, 10)
 		}
-		lowest := max(about.number(t, "lso"), about.number(t, "log_start")) // Kafka may report one below the log start
+		lowest := max(about.Number(t, "lso"), about.Number(t, "log_start")) // Kafka may report one below the log start
 		held := 0
-		if !slices.Contains(names, name) || p.text("first_offset") != want || p.number(t, "last_stable") != lowest || p.text("log_end") != about.text("hw") ||
-			p.text("holds_back") != strconv.FormatBool(written && first <= lowest) {
-			t.Errorf("%s: %v, want first offset %s, last stable %d, end %s", scenario, p, want, lowest, about.text("hw"))
+		if !slices.Contains(names, name) || p.Text("first_offset") != want || p.Number(t, "last_stable") != lowest || p.Text("log_end") != about.Text("hw") ||
+			p.Text("holds_back") != strconv.FormatBool(written && first <= lowest) {
+			t.Errorf("%s: %v, want first offset %s, last stable %d, end %s", scenario, p, want, lowest, about.Text("hw"))
 		}
-		if lowest == about.number(t, "hw") {
+		if lowest == about.Number(t, "hw") {
 			continue
 		}
 		for _, r := range truthObjects(t, scenario, name+"/records.jsonl") {
-			if r.number(t, "offset") >= lowest {
+			if r.Number(t, "offset") >= lowest {
 				held++
 			}
 		}
-		if p.text("held_records") != strconv.Itoa(held) || p.number(t, "held_bytes") <= 0 {
+		if p.Text("held_records") != strconv.Itoa(held) || p.Number(t, "held_bytes") <= 0 {
 			t.Errorf("%s: %v, want %d records held back", scenario, p, held)
 		}
 	}
@@ -180,7 +183,7 @@ func TestHanging_SameAsKafka(t *testing.T) {
 		listed := map[string]bool{}
 		for _, w := range truthObjects(t, scenario, "transactions.jsonl") {
 			for _, p := range w["partitions"].([]any) {
-				listed[fmt.Sprint(p, " ", w.text("producer_id"))] = true
+				listed[fmt.Sprint(p, " ", w.Text("producer_id"))] = true
 			}
 		}
 		for name, producers := range openIn(t, scenario) {
@@ -190,19 +193,19 @@ func TestHanging_SameAsKafka(t *testing.T) {
 				}
 			}
 		}
-		captured := truthObjects(t, scenario, "capture.json")[0].number(t, "captured_at")
+		captured := truthObjects(t, scenario, "capture.json")[0].Number(t, "captured_at")
 		kinds, code := lookOnly(t, scenario, "txn", "hanging", "--at", fmt.Sprintf("@%d", captured+21*60*1000))
 		for _, h := range kinds["hanging"] {
-			got = append(got, fmt.Sprintf("%s %s from %s", h.text("partition"), h.text("producer_id"), h.text("first_offset")))
+			got = append(got, fmt.Sprintf("%s %s from %s", h.Text("partition"), h.Text("producer_id"), h.Text("first_offset")))
 		}
 		slices.Sort(want)
 		slices.Sort(got)
-		if !slices.Equal(got, want) || (code == exitDamaged) != (len(want) > 0) || code == exitFailed {
+		if !slices.Equal(got, want) || (code == ui.ExitDamaged) != (len(want) > 0) || code == ui.ExitFailed {
 			t.Errorf("%s: exit code %d, hanging %q, want %q", scenario, code, got, want)
 		}
 		count += len(want)
 		// At that time they were too young.
-		if kinds, code := lookOnly(t, scenario, "txn", "hanging", "--at", fmt.Sprintf("@%d", captured)); code != exitOK || len(kinds["hanging"]) > 0 {
+		if kinds, code := lookOnly(t, scenario, "txn", "hanging", "--at", fmt.Sprintf("@%d", captured)); code != ui.ExitOK || len(kinds["hanging"]) > 0 {
 			t.Errorf("%s: at the time of the capture: exit code %d, %v", scenario, code, kinds["hanging"])
 		}
 	}
@@ -218,24 +221,24 @@ func TestGroup_SameAsKafka(t *testing.T) {
 	groups, offsets, pending, lags := 0, 0, 0, 0
 	for _, scenario := range stateTruths(t, "groups.jsonl") {
 		kinds, code := lookOnly(t, scenario, "group", "list")
-		if code != exitOK {
+		if code != ui.ExitOK {
 			t.Errorf("%s: exit code %d", scenario, code)
 		}
 		sameGroups(t, scenario, kinds["group"])
 		groups += len(kinds["group"])
 		want := offsetTruths(t, scenario)
 		for _, g := range kinds["group"] {
-			name := g.text("group")
+			name := g.Text("group")
 			for _, isolation := range []string{"read_uncommitted", "read_committed"} {
 				kinds, code := lookOnly(t, scenario, "group", "describe", name, "--isolation", isolation)
-				if code != exitOK {
+				if code != ui.ExitOK {
 					t.Errorf("%s: describe %q: exit code %d", scenario, name, code)
 				}
 				o, l := sameOffsets(t, scenario, want[name], kinds["offset"], isolation)
 				offsets, lags = offsets+o, lags+l
 				for _, p := range kinds["pending"] {
-					want[name].unstable[p.text("topic")+"-"+p.text("partition")]++
-					if id := idOfProducer(t, scenario, p.text("producer_id")); p.text("transactional_id") != id {
+					want[name].unstable[p.Text("topic")+"-"+p.Text("partition")]++
+					if id := idOfProducer(t, scenario, p.Text("producer_id")); p.Text("transactional_id") != id {
 						t.Errorf("%s: %v, want the transactional id %q", scenario, p, id)
 					}
 				}
@@ -261,8 +264,8 @@ func TestGroup_SameAsKafka(t *testing.T) {
 func idOfProducer(t *testing.T, scenario, producer string) string {
 	t.Helper()
 	for _, w := range truthObjects(t, scenario, "transactions.jsonl") {
-		if w.text("producer_id") == producer {
-			return w.text("transactional_id")
+		if w.Text("producer_id") == producer {
+			return w.Text("transactional_id")
 		}
 	}
 	return ""
@@ -270,15 +273,15 @@ func idOfProducer(t *testing.T, scenario, producer string) string {
 
 // sameGroups compares names and types. Kafka also uses the type classic for a group without
 // members that only has committed offsets.
-func sameGroups(t *testing.T, scenario string, ours []object) {
+func sameGroups(t *testing.T, scenario string, ours []clitest.Object) {
 	t.Helper()
 	var want, got []string
 	for _, g := range truthObjects(t, scenario, "groups.jsonl") {
-		want = append(want, fmt.Sprintf("%q %s", g.text("group"), g.text("type")))
+		want = append(want, fmt.Sprintf("%q %s", g.Text("group"), g.Text("type")))
 	}
 	for _, g := range ours {
-		kind := map[string]string{"simple": "Classic", "classic": "Classic", "consumer": "Consumer"}[g.text("type")]
-		got = append(got, fmt.Sprintf("%q %s", g.text("group"), kind))
+		kind := map[string]string{"simple": "Classic", "classic": "Classic", "consumer": "Consumer"}[g.Text("type")]
+		got = append(got, fmt.Sprintf("%q %s", g.Text("group"), kind))
 	}
 	slices.Sort(want)
 	slices.Sort(got)
@@ -289,7 +292,7 @@ func sameGroups(t *testing.T, scenario string, ours []object) {
 
 // offsetTruth has the offsets of a group by partition.
 type offsetTruth struct {
-	committed map[string]object
+	committed map[string]clitest.Object
 	unstable  map[string]int
 }
 
@@ -297,18 +300,18 @@ func offsetTruths(t testing.TB, scenario string) map[string]*offsetTruth {
 	t.Helper()
 	all := map[string]*offsetTruth{}
 	for _, line := range truthObjects(t, scenario, "group_offsets.jsonl") {
-		g := all[line.text("group")]
+		g := all[line.Text("group")]
 		if g == nil {
-			g = &offsetTruth{map[string]object{}, map[string]int{}}
-			all[line.text("group")] = g
+			g = &offsetTruth{map[string]clitest.Object{}, map[string]int{}}
+			all[line.Text("group")] = g
 		}
 		for _, o := range line["offsets"].([]any) {
-			c := object(o.(map[string]any))
-			at := c.text("topic") + "-" + c.text("partition")
+			c := clitest.Object(o.(map[string]any))
+			at := c.Text("topic") + "-" + c.Text("partition")
 			switch {
-			case c.text("error") != "0":
+			case c.Text("error") != "0":
 				g.unstable[at] = 0
-			case line["require_stable"] == false && line.text("topics") == "all":
+			case line["require_stable"] == false && line.Text("topics") == "all":
 				g.committed[at] = c
 			}
 		}
@@ -316,24 +319,24 @@ func offsetTruths(t testing.TB, scenario string) map[string]*offsetTruth {
 	return all
 }
 
-func sameOffsets(t *testing.T, scenario string, want *offsetTruth, ours []object, isolation string) (offsets, lags int) {
+func sameOffsets(t *testing.T, scenario string, want *offsetTruth, ours []clitest.Object, isolation string) (offsets, lags int) {
 	t.Helper()
 	seen := 0
 	for _, o := range ours {
-		at := o.text("topic") + "-" + o.text("partition")
+		at := o.Text("topic") + "-" + o.Text("partition")
 		c, committed := want.committed[at]
 		if !committed {
-			if _, unstable := want.unstable[at]; !unstable || o.text("offset") != "null" {
+			if _, unstable := want.unstable[at]; !unstable || o.Text("offset") != "null" {
 				t.Errorf("%s: %v is not committed", scenario, o)
 			}
 			continue
 		}
 		seen++
-		epoch := c.text("leader_epoch")
+		epoch := c.Text("leader_epoch")
 		if epoch == "-1" {
 			epoch = "null"
 		}
-		if o.text("offset") != c.text("offset") || o.text("leader_epoch") != epoch || o.text("metadata") != c.text("metadata") {
+		if o.Text("offset") != c.Text("offset") || o.Text("leader_epoch") != epoch || o.Text("metadata") != c.Text("metadata") {
 			t.Errorf("%s: %v, want %v", scenario, o, c)
 		}
 		if sameLag(t, scenario, at, o, isolation) {
@@ -347,32 +350,32 @@ func sameOffsets(t *testing.T, scenario string, want *offsetTruth, ours []object
 }
 
 // sameLag compares the lag with the records that a consumer received.
-func sameLag(t *testing.T, scenario, at string, o object, isolation string) bool {
+func sameLag(t *testing.T, scenario, at string, o clitest.Object, isolation string) bool {
 	t.Helper()
-	if _, err := os.Stat(filepath.Join(kafkaDir, scenario, "truth", at)); err != nil {
-		if o.text("log_end") != "null" || o.text("lag") != "null" {
+	if _, err := os.Stat(filepath.Join(clitest.KafkaDir, scenario, "truth", at)); err != nil {
+		if o.Text("log_end") != "null" || o.Text("lag") != "null" {
 			t.Errorf("%s: %v, but there is no such partition", scenario, o)
 		}
 		return false
 	}
 	about := truthObjects(t, scenario, at+"/partition.json")[0]
-	if o.text("last_stable") != about.text("lso") || o.text("log_end") != about.text("hw") {
-		t.Errorf("%s: %v, want last stable %s, end %s", scenario, o, about.text("lso"), about.text("hw"))
+	if o.Text("last_stable") != about.Text("lso") || o.Text("log_end") != about.Text("hw") {
+		t.Errorf("%s: %v, want last stable %s, end %s", scenario, o, about.Text("lso"), about.Text("hw"))
 	}
-	offset := o.number(t, "offset")
-	if offset < about.number(t, "log_start") || offset > about.number(t, "hw") {
-		if o.text("lag") != "null" {
+	offset := o.Number(t, "offset")
+	if offset < about.Number(t, "log_start") || offset > about.Number(t, "hw") {
+		if o.Text("lag") != "null" {
 			t.Errorf("%s: %v, but the offset lies outside of the log", scenario, o)
 		}
 		return false
 	}
 	want := 0
 	for _, r := range truthObjects(t, scenario, at+"/records.jsonl") {
-		if r.number(t, "offset") >= offset && (isolation == "read_uncommitted" || r["committed"] == true) {
+		if r.Number(t, "offset") >= offset && (isolation == "read_uncommitted" || r["committed"] == true) {
 			want++
 		}
 	}
-	if o.text("lag") != strconv.Itoa(want) || o["lag_exact"] != true {
+	if o.Text("lag") != strconv.Itoa(want) || o["lag_exact"] != true {
 		t.Errorf("%s: %v, want a lag of %d", scenario, o, want)
 	}
 	return true

@@ -3,45 +3,32 @@ package main
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
-// kafkaDir has log directories that Kafka 4.1.2 wrote, and the output of its own tools for
-// them.
-const kafkaDir = "../../testdata/kafka-4.1.2"
-
-// object is one line of our JSON.
-type object map[string]any
-
-// text returns a member as text. Numbers keep their form.
-func (o object) text(name string) string {
-	if v, ok := o[name]; ok && v != nil {
-		return fmt.Sprint(v)
-	}
-	return "null"
-}
-
 // dumpJSON runs dump in this process and returns its lines by kind.
-func dumpJSON(t testing.TB, args ...string) map[string][]object {
+func dumpJSON(t testing.TB, args ...string) map[string][]clitest.Object {
 	t.Helper()
 	var stdout, stderr bytes.Buffer
-	if code := run(append([]string{"dump", "-o", "json"}, args...), &stdout, &stderr); code != exitOK {
+	if code := run(append([]string{"dump", "-o", "json"}, args...), &stdout, &stderr); code != ui.ExitOK {
 		t.Fatalf("dump %v: exit code %d\n%s", args, code, stderr.Bytes())
 	}
-	kinds := make(map[string][]object)
+	kinds := make(map[string][]clitest.Object)
 	d := json.NewDecoder(&stdout)
 	d.UseNumber()
 	for d.More() {
-		var o object
+		var o clitest.Object
 		if err := d.Decode(&o); err != nil {
 			t.Fatalf("dump %v: %v", args, err)
 		}
-		kind := o.text("kind")
+		kind := o.Text("kind")
 		kinds[kind] = append(kinds[kind], o)
 	}
 	return kinds
@@ -59,7 +46,7 @@ type truthFile struct {
 func truthFiles(t testing.TB, suffix string) []truthFile {
 	t.Helper()
 	var all []truthFile
-	err := filepath.WalkDir(kafkaDir, func(path string, e fs.DirEntry, err error) error {
+	err := filepath.WalkDir(clitest.KafkaDir, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() || !strings.HasSuffix(path, suffix+".txt") || filepath.Base(filepath.Dir(path)) != "dump" {
 			return err
 		}
@@ -70,7 +57,7 @@ func truthFiles(t testing.TB, suffix string) []truthFile {
 		partition := filepath.Dir(filepath.Dir(path))
 		scenario := filepath.Dir(filepath.Dir(partition))
 		file := truthFile{
-			name:      strings.TrimPrefix(path, kafkaDir+"/"),
+			name:      strings.TrimPrefix(path, clitest.KafkaDir+"/"),
 			data:      filepath.Join(scenario, "data", filepath.Base(partition), strings.TrimSuffix(e.Name(), ".txt")),
 			partition: filepath.Base(partition),
 			text:      string(text),
@@ -85,7 +72,7 @@ func truthFiles(t testing.TB, suffix string) []truthFile {
 		t.Fatal(err)
 	}
 	if len(all) == 0 {
-		t.Fatalf("no truth about %s files under %s", suffix, kafkaDir)
+		t.Fatalf("no truth about %s files under %s", suffix, clitest.KafkaDir)
 	}
 	return all
 }
@@ -109,7 +96,7 @@ func fields(line string) map[string]string {
 }
 
 // sameFields compares Kafka's fields with a line of this command. names must have every name of Kafka.
-func sameFields(t *testing.T, where string, kafka map[string]string, ours object, names map[string]string) {
+func sameFields(t *testing.T, where string, kafka map[string]string, ours clitest.Object, names map[string]string) {
 	t.Helper()
 	for name, want := range kafka {
 		our, known := names[name]
@@ -117,7 +104,7 @@ func sameFields(t *testing.T, where string, kafka map[string]string, ours object
 			t.Errorf("%s: Kafka says %s, which the test does not know", where, name)
 			continue
 		}
-		if got := ours.text(our); our != "" && got != want {
+		if got := ours.Text(our); our != "" && got != want {
 			t.Errorf("%s: %s is %s, want %s", where, our, got, want)
 		}
 	}

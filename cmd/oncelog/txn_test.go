@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // openStore returns a store in use, with an ongoing transaction in two partitions that also has
@@ -62,41 +63,41 @@ func TestTxn_DirectoryInUse(t *testing.T) {
 	}
 	before := contentsOf(t, dir)
 	kinds, stderr, code := runJSON(t, "txn", "list", dir)
-	if code != exitOK || stderr != "" || len(kinds["transaction"]) != 1 {
+	if code != ui.ExitOK || stderr != "" || len(kinds["transaction"]) != 1 {
 		t.Fatalf("exit code %d, %s, %v", code, stderr, kinds)
 	}
 	one := kinds["transaction"][0]
-	if one.text("transactional_id") != "billing" || one.text("state") != "Ongoing" || one.text("partitions") != "3" {
+	if one.Text("transactional_id") != "billing" || one.Text("state") != "Ongoing" || one.Text("partitions") != "3" {
 		t.Errorf("%v, want billing, open in 3 partitions", one)
 	}
 	kinds, stderr, code = runJSON(t, "txn", "describe", dir, "billing")
-	if code != exitOK || stderr != "" || len(kinds["partition"]) != 3 {
+	if code != ui.ExitOK || stderr != "" || len(kinds["partition"]) != 3 {
 		t.Errorf("exit code %d, %s, %v", code, stderr, kinds)
 	}
 	for _, p := range kinds["partition"] {
 		// Before it there are one record and one marker in each partition.
-		if p.text("first_offset") != "2" || p.text("last_stable") != "2" || p.text("log_end") != "3" || p.text("held_records") != "1" || p.text("holds_back") != "true" {
+		if p.Text("first_offset") != "2" || p.Text("last_stable") != "2" || p.Text("log_end") != "3" || p.Text("held_records") != "1" || p.Text("holds_back") != "true" {
 			t.Errorf("%v, want one record held back at offset 2", p)
 		}
 	}
 	kinds, stderr, code = runJSON(t, "group", "describe", dir, "billers")
-	if code != exitOK || stderr != "" || len(kinds["offset"]) != 1 || len(kinds["pending"]) != 1 {
+	if code != ui.ExitOK || stderr != "" || len(kinds["offset"]) != 1 || len(kinds["pending"]) != 1 {
 		t.Fatalf("exit code %d, %s, %v", code, stderr, kinds)
 	}
-	if o := kinds["offset"][0]; o.text("offset") != "1" || o.text("log_end") != "3" || o.text("lag") != "1" {
+	if o := kinds["offset"][0]; o.Text("offset") != "1" || o.Text("log_end") != "3" || o.Text("lag") != "1" {
 		t.Errorf("%v, want offset 1, end 3, lag 1", o)
 	}
-	if p := kinds["pending"][0]; p.text("pending_offset") != "1" || p.text("transactional_id") != "billing" {
+	if p := kinds["pending"][0]; p.Text("pending_offset") != "1" || p.Text("transactional_id") != "billing" {
 		t.Errorf("%v, want offset 1 of billing", p)
 	}
-	if kinds, stderr, code := runJSON(t, "group", "list", dir); code != exitOK || stderr != "" || len(kinds["group"]) != 1 {
+	if kinds, stderr, code := runJSON(t, "group", "list", dir); code != ui.ExitOK || stderr != "" || len(kinds["group"]) != 1 {
 		t.Errorf("group list: exit code %d, %s, %v", code, stderr, kinds)
 	}
 	later := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
-	if kinds, stderr, code := runJSON(t, "txn", "hanging", dir, "--at", later); code != exitOK || stderr != "" || len(kinds["hanging"]) > 0 {
+	if kinds, stderr, code := runJSON(t, "txn", "hanging", dir, "--at", later); code != ui.ExitOK || stderr != "" || len(kinds["hanging"]) > 0 {
 		t.Errorf("hanging: exit code %d, %s, %v", code, stderr, kinds)
 	}
-	if _, stderr, code := runJSON(t, "txn", "abort", dir, "billing"); code != exitFailed ||
+	if _, stderr, code := runJSON(t, "txn", "abort", dir, "billing"); code != ui.ExitFailed ||
 		!strings.Contains(stderr, "has it open already") || !strings.HasSuffix(stderr, "or end the transaction there; nothing was changed\n") {
 		t.Errorf("abort: exit code %d, %s", code, stderr)
 	}
@@ -124,27 +125,27 @@ func TestTxn_CrashedDirectory(t *testing.T) {
 	}
 	before := contentsOf(t, crashed)
 	kinds, stderr, code := runJSON(t, "txn", "describe", crashed, "billing")
-	if code != exitOK || stderr != "" || len(kinds["partition"]) != 3 || kinds["transaction"][0].text("state") != "Ongoing" {
+	if code != ui.ExitOK || stderr != "" || len(kinds["partition"]) != 3 || kinds["transaction"][0].Text("state") != "Ongoing" {
 		t.Fatalf("exit code %d, %s, %v", code, stderr, kinds)
 	}
 	if after := contentsOf(t, crashed); !maps.Equal(before, after) {
 		t.Error("describe changed the directory")
 	}
 	kinds, stderr, code = runJSON(t, "txn", "abort", crashed, "billing")
-	if code != exitOK || !strings.Contains(stderr, "was not stopped cleanly: it was recovered") || kinds["transaction"][0].text("state") != "CompleteAbort" {
+	if code != ui.ExitOK || !strings.Contains(stderr, "was not stopped cleanly: it was recovered") || kinds["transaction"][0].Text("state") != "CompleteAbort" {
 		t.Fatalf("exit code %d, %s, %v", code, stderr, kinds)
 	}
 	for _, p := range kinds["partition"] {
 		// The record of the transaction, and its marker.
-		if p.text("last_stable") != "4" || p.text("log_end") != "4" {
+		if p.Text("last_stable") != "4" || p.Text("log_end") != "4" {
 			t.Errorf("%v, want nothing held back before offset 4", p)
 		}
 	}
 	kinds, stderr, code = runJSON(t, "group", "describe", crashed, "billers", "--isolation", "read_committed")
-	if code != exitOK || stderr != "" || len(kinds["pending"]) > 0 || kinds["offset"][0].text("offset") != "1" || kinds["offset"][0].text("lag") != "0" {
+	if code != ui.ExitOK || stderr != "" || len(kinds["pending"]) > 0 || kinds["offset"][0].Text("offset") != "1" || kinds["offset"][0].Text("lag") != "0" {
 		t.Errorf("exit code %d, %s, %v", code, stderr, kinds)
 	}
-	if kinds, stderr, code := runJSON(t, "verify", crashed); code != exitOK || kinds["summary"][0].text("verdict") != "sound" {
+	if kinds, stderr, code := runJSON(t, "verify", crashed); code != ui.ExitOK || kinds["summary"][0].Text("verdict") != "sound" {
 		t.Errorf("verify: exit code %d, %s, %v", code, stderr, kinds)
 	}
 }
@@ -166,19 +167,19 @@ func TestTxn_MissingPartition(t *testing.T) {
 	}
 	missing := "bills-0: catalog: partition directory missing: bills-0; put it back, or delete the topic"
 	kinds, stderr, code := runJSON(t, "txn", "describe", dir, "billing")
-	if code != exitDamaged || stderr != "oncelog: "+missing+"\n" || len(kinds["partition"]) != 3 ||
-		kinds["partition"][1].text("log_end") != "null" || kinds["partition"][2].text("first_offset") != "2" {
+	if code != ui.ExitDamaged || stderr != "oncelog: "+missing+"\n" || len(kinds["partition"]) != 3 ||
+		kinds["partition"][1].Text("log_end") != "null" || kinds["partition"][2].Text("first_offset") != "2" {
 		t.Errorf("describe: exit code %d, %s, %v", code, stderr, kinds)
 	}
 	kinds, stderr, code = runJSON(t, "group", "describe", dir, "billers")
-	if code != exitDamaged || stderr != "oncelog: "+missing+"\n" || len(kinds["pending"]) != 1 || kinds["offset"][0].text("lag") != "null" {
+	if code != ui.ExitDamaged || stderr != "oncelog: "+missing+"\n" || len(kinds["pending"]) != 1 || kinds["offset"][0].Text("lag") != "null" {
 		t.Errorf("group: exit code %d, %s, %v", code, stderr, kinds)
 	}
-	if kinds, stderr, code := runJSON(t, "txn", "hanging", dir); code != exitDamaged || stderr != "oncelog: "+missing+"\n" || len(kinds["hanging"]) > 0 {
+	if kinds, stderr, code := runJSON(t, "txn", "hanging", dir); code != ui.ExitDamaged || stderr != "oncelog: "+missing+"\n" || len(kinds["hanging"]) > 0 {
 		t.Errorf("hanging: exit code %d, %s, %v", code, stderr, kinds)
 	}
 	kinds, stderr, code = runJSON(t, "txn", "abort", dir, "billing")
-	if code != exitDamaged || kinds["transaction"][0].text("state") != "PrepareAbort" || len(kinds["partition"]) != 2 ||
+	if code != ui.ExitDamaged || kinds["transaction"][0].Text("state") != "PrepareAbort" || len(kinds["partition"]) != 2 ||
 		!strings.Contains(stderr, "oncelog: bills-0: the transaction is aborted and stays open here until a store is opened that can write the marker: ") {
 		t.Errorf("abort: exit code %d, %s, %v", code, stderr, kinds)
 	}
@@ -193,18 +194,7 @@ func TestTxn_MissingPartition(t *testing.T) {
 	if err := again.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if kinds, stderr, code := runJSON(t, "txn", "describe", dir, "billing"); code != exitOK || kinds["transaction"][0].text("state") != "CompleteAbort" {
+	if kinds, stderr, code := runJSON(t, "txn", "describe", dir, "billing"); code != ui.ExitOK || kinds["transaction"][0].Text("state") != "CompleteAbort" {
 		t.Errorf("in place again: exit code %d, %s, %v", code, stderr, kinds)
-	}
-}
-
-func TestDurationText(t *testing.T) {
-	for d, want := range map[time.Duration]string{
-		0: "0s", 1500 * time.Microsecond: "2ms", 59 * time.Second: "59s", time.Minute: "1m", 90 * time.Second: "1m30s", time.Hour: "1h",
-		2*time.Hour + time.Second: "2h0m1s", 24 * time.Hour: "1d", 49*time.Hour + 10*time.Minute: "2d1h10m", -90 * time.Minute: "-1h30m",
-	} {
-		if got := durationText(d); got != want {
-			t.Errorf("%d ns is %q, want %q", d, got, want)
-		}
 	}
 }

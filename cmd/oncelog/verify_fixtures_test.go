@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -9,46 +8,19 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // runJSON runs a command with -o json, and returns its lines by kind, its standard error, and
 // its exit code.
-func runJSON(t testing.TB, args ...string) (kinds map[string][]object, stderr string, code int) {
+func runJSON(t testing.TB, args ...string) (kinds map[string][]clitest.Object, stderr string, code int) {
 	t.Helper()
-	var out, errs bytes.Buffer
-	code = run(append(args, "-o", "json"), &out, &errs)
-	return objectsByKind(t, out.Bytes()), errs.String(), code
-}
-
-func objectsByKind(t testing.TB, out []byte) map[string][]object {
-	t.Helper()
-	kinds := map[string][]object{}
-	d := json.NewDecoder(bytes.NewReader(out))
-	d.UseNumber()
-	for d.More() {
-		var o object
-		if err := d.Decode(&o); err != nil {
-			t.Fatalf("%v\n%s", err, out)
-		}
-		kinds[o.text("kind")] = append(kinds[o.text("kind")], o)
-	}
-	return kinds
-}
-
-// number returns a member that must be a number.
-func (o object) number(t testing.TB, name string) int64 {
-	t.Helper()
-	n, err := strconv.ParseInt(o.text(name), 10, 64)
-	if err != nil {
-		t.Fatalf("%s of %v: %v", name, o, err)
-	}
-	return n
+	return clitest.RunJSON(t, newRootCommand(), args...)
 }
 
 // fileStates describes every file and directory below dir: mode, modification time, size, and
@@ -81,84 +53,13 @@ func fileStates(t testing.TB, dir string) map[string]string {
 	return states
 }
 
-// copied copies directories of Kafka into one. Files of later ones replace those of earlier
-// ones.
-func copied(t testing.TB, names ...string) string {
-	t.Helper()
-	dir := filepath.Join(t.TempDir(), "data")
-	for _, name := range names {
-		err := filepath.WalkDir(filepath.Join(kafkaDir, name), func(path string, e fs.DirEntry, err error) error {
-			if err != nil {
-				return err
-			}
-			below, err := filepath.Rel(filepath.Join(kafkaDir, name), path)
-			if err != nil {
-				return err
-			}
-			if e.IsDir() {
-				return os.MkdirAll(filepath.Join(dir, below), 0o755)
-			}
-			b, err := os.ReadFile(path)
-			if err != nil {
-				return err
-			}
-			return os.WriteFile(filepath.Join(dir, below), b, 0o644)
-		})
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	return dir
-}
-
-// damagedCopy copies the crashed directory "unclean" with the damage in one of its
-// subdirectories.
-func damagedCopy(t testing.TB, child string) string {
-	t.Helper()
-	dir := copied(t, "unclean/crashed/data", "unclean/"+child+"/crashed/data")
-	b, err := os.ReadFile(filepath.Join(kafkaDir, "unclean", child, "crashed/damage.jsonl"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	for line := range bytes.Lines(b) {
-		var d struct{ Damage, File string }
-		if err := json.Unmarshal(line, &d); err != nil {
-			t.Fatal(err)
-		}
-		if d.Damage == "delete" {
-			if err := os.Remove(filepath.Join(dir, d.File)); err != nil {
-				t.Fatal(err)
-			}
-		}
-	}
-	return dir
-}
-
-// logDirectories returns the paths of all complete log directories below kafkaDir.
-func logDirectories(t testing.TB) (names []string) {
-	t.Helper()
-	err := filepath.WalkDir(kafkaDir, func(path string, e fs.DirEntry, err error) error {
-		if err != nil || !e.IsDir() || e.Name() != "data" {
-			return err
-		}
-		if _, err := os.Stat(filepath.Join(path, checkpoint.MetaFile)); err == nil {
-			names = append(names, strings.TrimPrefix(path, kafkaDir+"/"))
-		}
-		return filepath.SkipDir
-	})
-	if err != nil || len(names) == 0 {
-		t.Fatalf("log directories: %v, %v", names, err)
-	}
-	return names
-}
-
 // partitionTruth is what Kafka's tools report for a partition; -1: unknown.
 type partitionTruth struct{ batches, records, logStart, logEnd, open int64 }
 
 // truthOf reads the expected results for a partition of a log directory.
 func truthOf(t testing.TB, directory, partition string) partitionTruth {
 	t.Helper()
-	dir := filepath.Join(kafkaDir, filepath.Dir(directory), "truth", partition)
+	dir := filepath.Join(clitest.KafkaDir, filepath.Dir(directory), "truth", partition)
 	p := partitionTruth{logStart: -1, logEnd: -1, open: -1}
 	dumps, err := filepath.Glob(filepath.Join(dir, "dump", "*.log.txt"))
 	if err != nil || len(dumps) == 0 {
@@ -209,12 +110,12 @@ func truthOf(t testing.TB, directory, partition string) partitionTruth {
 // changes.
 func TestVerify_KafkaDirectories(t *testing.T) {
 	var compared partitionTruth
-	for _, name := range logDirectories(t) {
+	for _, name := range clitest.LogDirectories(t) {
 		t.Run(name, func(t *testing.T) {
-			dir := filepath.Join(kafkaDir, name)
+			dir := filepath.Join(clitest.KafkaDir, name)
 			before := fileStates(t, dir)
 			kinds, stderr, code := runJSON(t, "verify", dir)
-			if code != exitOK || stderr != "" {
+			if code != ui.ExitOK || stderr != "" {
 				t.Errorf("exit code %d, %s", code, stderr)
 			}
 			if !maps.Equal(before, fileStates(t, dir)) {
@@ -223,22 +124,22 @@ func TestVerify_KafkaDirectories(t *testing.T) {
 			for _, f := range kinds["finding"] {
 				// The plain topics deliberately have batches that Kafka stores but should not.
 				// Two directories are copies of some partitions.
-				partition := f.text("partition")
+				partition := f.Text("partition")
 				_, err := os.Stat(filepath.Join(dir, partition))
-				if left := f.text("about") == "points" && os.IsNotExist(err); !left && !strings.HasPrefix(partition, "refused") {
+				if left := f.Text("about") == "points" && os.IsNotExist(err); !left && !strings.HasPrefix(partition, "refused") {
 					t.Errorf("found %v", f)
 				}
 			}
 			var sum partitionTruth
 			for _, p := range kinds["partition"] {
-				want := truthOf(t, name, p.text("partition"))
+				want := truthOf(t, name, p.Text("partition"))
 				sameCounts(t, p, want)
 				sum.batches, sum.records = sum.batches+want.batches, sum.records+want.records
 				compared.logEnd += max(want.logEnd, 0)
 				compared.open += max(want.open, 0)
 			}
 			s := kinds["summary"][0]
-			if s.text("verdict") != "sound" || s.number(t, "batches") != sum.batches || s.number(t, "records") != sum.records || s.number(t, "damage") != 0 {
+			if s.Text("verdict") != "sound" || s.Number(t, "batches") != sum.batches || s.Number(t, "records") != sum.records || s.Number(t, "damage") != 0 {
 				t.Errorf("summary is %v, want %+v", s, sum)
 			}
 			compared.batches, compared.records = compared.batches+sum.batches, compared.records+sum.records
@@ -250,12 +151,12 @@ func TestVerify_KafkaDirectories(t *testing.T) {
 	}
 }
 
-func sameCounts(t *testing.T, p object, want partitionTruth) {
+func sameCounts(t *testing.T, p clitest.Object, want partitionTruth) {
 	t.Helper()
-	if p.text("complete") != "true" || p.number(t, "batches") != want.batches || p.number(t, "records") != want.records {
+	if p.Text("complete") != "true" || p.Number(t, "batches") != want.batches || p.Number(t, "records") != want.records {
 		t.Errorf("%v, want %+v", p, want)
 	}
-	if want.logEnd >= 0 && (p.number(t, "log_start") != want.logStart || p.number(t, "log_end") != want.logEnd || p.number(t, "open") != want.open) {
+	if want.logEnd >= 0 && (p.Number(t, "log_start") != want.logStart || p.Number(t, "log_end") != want.logEnd || p.Number(t, "open") != want.open) {
 		t.Errorf("%v, want %+v", p, want)
 	}
 }
@@ -268,10 +169,10 @@ func TestVerify_AfterCrash(t *testing.T) {
 		"flipped": {"orders-0": "recovery cuts 439 bytes", "plain-0": "torn tail of 897 bytes", "orders-2": "recovery cuts 420 bytes"},
 	} {
 		t.Run(child, func(t *testing.T) {
-			dir := damagedCopy(t, child)
+			dir := clitest.DamagedCopy(t, child)
 			before := fileStates(t, dir)
 			kinds, stderr, code := runJSON(t, "verify", dir)
-			if code != exitOK || stderr != "" || kinds["directory"][0].text("stopped_cleanly") != "false" {
+			if code != ui.ExitOK || stderr != "" || kinds["directory"][0].Text("stopped_cleanly") != "false" {
 				t.Errorf("exit code %d, %s", code, stderr)
 			}
 			if !maps.Equal(before, fileStates(t, dir)) {
@@ -279,7 +180,7 @@ func TestVerify_AfterCrash(t *testing.T) {
 			}
 			said := map[string]string{}
 			for _, f := range kinds["finding"] {
-				said[f.text("partition")] += f.text("severity") + ": " + f.text("text") + "\n"
+				said[f.Text("partition")] += f.Text("severity") + ": " + f.Text("text") + "\n"
 			}
 			for partition, text := range want {
 				if !strings.Contains(said[partition], text) {
@@ -296,7 +197,7 @@ func TestVerify_OldSegments(t *testing.T) {
 	const dir = "../../testdata/kafka-3.1.0"
 	before := fileStates(t, dir)
 	kinds, stderr, code := runJSON(t, "verify", dir)
-	if code != exitOK || stderr != "" || len(kinds["partition"]) == 0 {
+	if code != ui.ExitOK || stderr != "" || len(kinds["partition"]) == 0 {
 		t.Errorf("exit code %d, %s", code, stderr)
 	}
 	if !maps.Equal(before, fileStates(t, dir)) {
@@ -305,7 +206,7 @@ func TestVerify_OldSegments(t *testing.T) {
 	compared := int64(0)
 	for _, p := range kinds["partition"] {
 		var batches, records, end int64
-		paths, err := filepath.Glob(filepath.Join(dir, p.text("partition"), "*.log"))
+		paths, err := filepath.Glob(filepath.Join(dir, p.Text("partition"), "*.log"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -326,7 +227,7 @@ func TestVerify_OldSegments(t *testing.T) {
 				content = content[len(b):]
 			}
 		}
-		if p.number(t, "batches") != batches || p.number(t, "records") != records || p.number(t, "log_end") != end || p.number(t, "damage") != 0 {
+		if p.Number(t, "batches") != batches || p.Number(t, "records") != records || p.Number(t, "log_end") != end || p.Number(t, "damage") != 0 {
 			t.Errorf("%v, want %d batches, %d records, end %d", p, batches, records, end)
 		}
 		compared += records

@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // flips are bits of a file of one class.
@@ -70,8 +72,8 @@ func inEntries(entrySize, from, to int) func(content []byte) []int {
 // TestVerify_FlippedBits checks that every flipped bit of a partition that was closed cleanly
 // causes exit code 1 and a finding about the file.
 func TestVerify_FlippedBits(t *testing.T) {
-	dir := copied(t, "epochs/data")
-	orders := copied(t, "txn/data")
+	dir := clitest.Copied(t, "epochs/data")
+	orders := clitest.Copied(t, "txn/data")
 	for _, f := range []flips{
 		{"base offset", "ep-0", "00000000000000000000.log", inBatches(0, 8*8, 1)},
 		{"batch length", "ep-0", "00000000000000000000.log", inBatches(8*8, 12*8, 1)},
@@ -105,7 +107,7 @@ func (f flips) run(t *testing.T, root string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, code := runJSON(t, "verify", verified); code != exitOK {
+	if _, _, code := runJSON(t, "verify", verified); code != ui.ExitOK {
 		t.Fatalf("exit code %d before any flip", code)
 	}
 	bits := f.bits(content)
@@ -116,15 +118,15 @@ func (f flips) run(t *testing.T, root string) {
 		}
 		content[bit/8] ^= 1 << (bit % 8)
 		kinds, stderr, code := runJSON(t, "verify", verified)
-		if code != exitDamaged || !strings.HasPrefix(stderr, "oncelog: there is damage: 'oncelog repair ") {
+		if code != ui.ExitDamaged || !strings.HasPrefix(stderr, "oncelog: there is damage: 'oncelog repair ") {
 			t.Errorf("bit %d of byte %d: exit code %d, %s", bit%8, bit/8, code, stderr)
 			continue
 		}
 		named := false
 		for _, found := range kinds["finding"] {
-			named = named || found.text("severity") == "damage" && strings.Contains(found.text("path")+found.text("text"), f.file)
+			named = named || found.Text("severity") == "damage" && strings.Contains(found.Text("path")+found.Text("text"), f.file)
 		}
-		if !named || kinds["summary"][0].text("verdict") != "damaged" {
+		if !named || kinds["summary"][0].Text("verdict") != "damaged" {
 			t.Errorf("bit %d of byte %d: no damage names the file: %v", bit%8, bit/8, kinds["finding"])
 		}
 	}
@@ -139,7 +141,7 @@ func (f flips) run(t *testing.T, root string) {
 
 // TestVerify_WrongEpochs changes the file of leader epochs, which must match the batches.
 func TestVerify_WrongEpochs(t *testing.T) {
-	dir := copied(t, "epochs/data")
+	dir := clitest.Copied(t, "epochs/data")
 	path := filepath.Join(dir, "ep-0", "leader-epoch-checkpoint")
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -157,7 +159,7 @@ func TestVerify_WrongEpochs(t *testing.T) {
 				t.Fatal(err)
 			}
 			kinds, _, code := runJSON(t, "verify", dir)
-			if code != exitDamaged || len(kinds["finding"]) == 0 || kinds["finding"][0].text("about") != "epochs" {
+			if code != ui.ExitDamaged || len(kinds["finding"]) == 0 || kinds["finding"][0].Text("about") != "epochs" {
 				t.Errorf("%q instead of %q: exit code %d, %v", wrong, lines[i], code, kinds["finding"])
 			}
 		}
@@ -168,7 +170,7 @@ func TestVerify_WrongEpochs(t *testing.T) {
 // end means that records are lost.
 func TestVerify_LostEnd(t *testing.T) {
 	for _, name := range []string{"recovery-point-offset-checkpoint", "replication-offset-checkpoint"} {
-		dir := copied(t, "txn/data")
+		dir := clitest.Copied(t, "txn/data")
 		path := filepath.Join(dir, name)
 		content, err := os.ReadFile(path)
 		if err != nil {
@@ -182,7 +184,7 @@ func TestVerify_LostEnd(t *testing.T) {
 			t.Fatal(err)
 		}
 		kinds, _, code := runJSON(t, "verify", dir)
-		if code != exitDamaged || len(kinds["finding"]) != 1 || kinds["finding"][0].text("partition") != "orders-0" || kinds["finding"][0].text("offset") != "572" {
+		if code != ui.ExitDamaged || len(kinds["finding"]) != 1 || kinds["finding"][0].Text("partition") != "orders-0" || kinds["finding"][0].Text("offset") != "572" {
 			t.Errorf("%s: exit code %d, %v", name, code, kinds["finding"])
 		}
 	}

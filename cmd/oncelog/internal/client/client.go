@@ -1,0 +1,155 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
+)
+
+// Flags are the flags of the commands that connect to a broker, oncelog's or any other.
+type Flags struct {
+	servers string
+	config  string
+	Timeout time.Duration
+}
+
+// Add adds the flags to a command.
+func (f *Flags) Add(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&f.servers, "server", "", "broker, as HOST:PORT; several with commas")
+	cmd.Flags().StringVar(&f.config, "client-config", "", "file with Kafka's client properties for TLS and passwords")
+	cmd.Flags().DurationVar(&f.Timeout, "timeout", 30*time.Second, "how long the broker may take to answer")
+}
+
+// Given reports whether the command line names a broker.
+func (f *Flags) Given() bool { return f.servers != "" || f.config != "" }
+
+// Connect returns a client that a broker has answered. Close it.
+func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, error) {
+	if f.Timeout <= 0 {
+		return nil, fmt.Errorf("--timeout %v: want a time such as 30s", f.Timeout)
+	}
+	c, err := settings.Read(f.config, nil)
+	if err != nil {
+		return nil, fmt.Errorf("--client-config: %w", err)
+	}
+	if f.servers != "" {
+		c.Set("bootstrap.servers", f.servers, "--server")
+	}
+	servers := c.List("bootstrap.servers", ",")
+	if f.servers = strings.Join(servers, ","); len(servers) == 0 {
+		return nil, errors.New("name a broker, such as --server localhost:9092")
+	}
+	options, err := clientSecurity(c)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", f.config, err)
+	}
+	options = append(options, kgo.SeedBrokers(servers...), kgo.ClientID("oncelog"), kgo.MetadataMinAge(250*time.Millisecond))
+	client, err := kgo.NewClient(append(options, more...)...)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.Within(ctx, client.Ping); err != nil {
+		client.Close()
+		return nil, fmt.Errorf("connect to %s: %w", f.servers, err)
+	}
+	return client, nil
+}
+
+// Within calls do with a context that ends after the timeout.
+func (f *Flags) Within(ctx context.Context, do func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, f.Timeout)
+	defer cancel()
+	err := do(ctx)
+	if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return f.TimedOut()
+	}
+	return err
+}
+
+func (f *Flags) TimedOut() error {
+	return fmt.Errorf("the broker did not answer within %v (--timeout)", f.Timeout)
+}
+
+// topicError returns the error of a broker about a topic, with the broker's message if there is one.
+// It returns nil for nil.
+func topicError(name string, err error, message string) error {
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, kerr.UnknownTopicOrPartition):
+		return fmt.Errorf("the broker has no topic %q: see 'oncelog topic list' and 'oncelog topic create'", name)
+	case message != "":
+		return fmt.Errorf("topic %q: %s", name, message)
+	}
+	return fmt.Errorf("topic %q: %w", name, err)
+}
+
+// clientSecurity returns the options for TLS and passwords.
+func clientSecurity(c *settings.Properties) (options []kgo.Opt, err error) {
+	transport, logsIn := strings.CutPrefix(strings.ToUpper(cmp.Or(c.Get("security.protocol"), "PLAINTEXT")), "SASL_")
+	switch transport {
+	case "PLAINTEXT":
+	case "SSL":
+		config, err := clientTLS(c.Get)
+		if err != nil {
+			return nil, err
+		}
+		options = append(options, kgo.DialTLSConfig(config))
+	default:
+		return nil, c.Invalid("security.protocol", "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
+	}
+	if !logsIn {
+		return options, nil
+	}
+	mechanism, err := clientLogin(c)
+	return append(options, kgo.SASL(mechanism)), err
+}
+
+// clientTLS trusts the authorities of the system, unless there is a trust store.
+func clientTLS(get func(string) string) (config *tls.Config, err error) {
+	config = &tls.Config{MinVersion: tls.VersionTLS12}
+	if get("ssl.truststore.location")+get("ssl.truststore.certificates") != "" {
+		if config.RootCAs, err = settings.TrustStore(get); err != nil {
+			return nil, err
+		}
+	}
+	if get("ssl.keystore.location")+get("ssl.keystore.key") != "" {
+		pair, err := settings.KeyStore(get)
+		if err != nil {
+			return nil, err
+		}
+		config.Certificates = []tls.Certificate{pair}
+	}
+	return config, nil
+}
+
+// clientLogin takes user and password from the properties of Java's client, or of librdkafka.
+func clientLogin(c *settings.Properties) (sasl.Mechanism, error) {
+	jaas := settings.JAASOptions(c.Get("sasl.jaas.config"), "")
+	user, password := cmp.Or(c.Get("sasl.username"), jaas["username"]), cmp.Or(c.Get("sasl.password"), jaas["password"])
+	if user == "" || password == "" {
+		return nil, errors.New("user or password is missing: set sasl.username and sasl.password, or sasl.jaas.config")
+	}
+	switch strings.ToUpper(cmp.Or(c.Get("sasl.mechanism"), c.Get("sasl.mechanisms"))) {
+	case "PLAIN":
+		return plain.Auth{User: user, Pass: password}.AsMechanism(), nil
+	case "SCRAM-SHA-256":
+		return scram.Auth{User: user, Pass: password}.AsSha256Mechanism(), nil
+	case "SCRAM-SHA-512":
+		return scram.Auth{User: user, Pass: password}.AsSha512Mechanism(), nil
+	}
+	return nil, c.Invalid("sasl.mechanism", "PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")
+}

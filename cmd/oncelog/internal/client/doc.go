@@ -1,0 +1,2 @@
+// Package client has the connection to any broker, and the commands produce and topic.
+package client

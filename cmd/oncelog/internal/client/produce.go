@@ -1,0 +1,260 @@
+package client
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/topic"
+)
+
+// NewProduceCommand returns the command produce.
+func NewProduceCommand() *cobra.Command {
+	p := &producing{}
+	var headers []string
+	var codec string
+	cmd := &cobra.Command{
+		Use:     "produce [FILE] --server HOST:PORT --topic T",
+		Short:   "Send lines as records to a broker",
+		Long:    produceHelp,
+		Example: produceExamples,
+		Args:    ui.Usage(cobra.MaximumNArgs(1)),
+	}
+	p.Bind(cmd, func(ctx context.Context, args []string) error {
+		options, err := p.parse(headers, codec, cmd.Flags().Changed("partition"))
+		if err != nil {
+			return ui.UsageError(cmd, err)
+		}
+		in := cmd.InOrStdin()
+		if len(args) == 1 && args[0] != "-" {
+			f, err := os.Open(args[0])
+			if err != nil {
+				return err
+			}
+			defer f.Close()
+			in = f
+		}
+		ctx, stop := ui.Interruptible(ctx)
+		defer stop()
+		if p.client, err = p.broker.Connect(ctx, options...); err != nil {
+			return err
+		}
+		defer p.client.Close()
+		return p.run(ctx, in)
+	})
+	p.broker.Add(cmd)
+	cmd.Flags().StringVar(&p.topic, "topic", "", "topic (required)")
+	cmd.Flags().Int32Var(&p.partition, "partition", 0, "only this partition (default by key)")
+	cmd.Flags().StringVarP(&p.separator, "key-separator", "K", "", `what comes before this text in a line is the key; \t is a tab`)
+	cmd.Flags().StringArrayVarP(&headers, "header", "H", nil, "add a header `NAME=VALUE` to every record; can be repeated")
+	cmd.Flags().Int32Var(&p.batchBytes, "batch-bytes", 1_000_000, "largest batch, and so line; at most max.message.bytes of the topic")
+	cmd.Flags().StringVar(&codec, "compression", "none", "none, gzip, snappy, lz4 or zstd")
+	cmd.Flags().StringVar(&p.transactionalID, "transactional-id", "", "send all lines in one transaction with this id")
+	return cmd
+}
+
+// producing is one run of produce.
+type producing struct {
+	ui.Session
+	broker          Flags
+	client          *kgo.Client
+	topic           string
+	partition       int32
+	separator       string
+	batchBytes      int32
+	lineBytesMax    int // of a line that fits into a batch
+	headers         []kgo.RecordHeader
+	transactionalID string
+
+	sent, stored int64 // records
+	bytes        int64 // of the keys and values that are stored
+}
+
+// Limits of produce.
+const (
+	batchOverhead      = 128 // of a batch with one record, without its headers
+	headerOverhead     = 10
+	interruptDelay     = 50 * time.Millisecond
+	unansweredMax      = 10_000 // records
+	unansweredBytesMax = 32 << 20
+	transactionTimeout = 10 * time.Minute
+)
+
+// parse checks the flags, and returns the options of the client.
+func (p *producing) parse(headers []string, codec string, onePartition bool) ([]kgo.Opt, error) {
+	compression, known := map[string]kgo.CompressionCodec{
+		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+	}[strings.ToLower(codec)]
+	switch {
+	case p.topic == "":
+		return nil, errors.New("produce needs --topic")
+	case topic.CheckName(p.topic) != nil:
+		return nil, fmt.Errorf("--topic: %w", topic.CheckName(p.topic))
+	case p.partition < 0:
+		return nil, fmt.Errorf("--partition %d: partitions are counted from 0", p.partition)
+	case !known:
+		return nil, fmt.Errorf("--compression %q: want none, gzip, snappy, lz4 or zstd", codec)
+	}
+	p.separator = strings.ReplaceAll(p.separator, `\t`, "\t")
+	p.lineBytesMax = int(p.batchBytes) - batchOverhead
+	for _, h := range headers {
+		p.lineBytesMax -= len(h) + headerOverhead
+		name, value, found := strings.Cut(h, "=")
+		if !found {
+			return nil, fmt.Errorf("--header %q: want NAME=VALUE", h)
+		}
+		p.headers = append(p.headers, kgo.RecordHeader{Key: name, Value: []byte(value)})
+	}
+	if p.lineBytesMax <= 0 {
+		return nil, fmt.Errorf("--batch-bytes %d leaves no room for a line", p.batchBytes)
+	}
+	// The client counts a record until its callback has returned, so its limit is larger than ours.
+	options := []kgo.Opt{kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(compression), kgo.MaxBufferedRecords(2 * unansweredMax),
+		kgo.ProducerBatchMaxBytes(p.batchBytes), kgo.StopProducerOnDataLossDetected()}
+	if onePartition {
+		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	}
+	if p.transactionalID != "" {
+		options = append(options, kgo.TransactionalID(p.transactionalID), kgo.TransactionTimeout(transactionTimeout))
+	}
+	return options, nil
+}
+
+// run sends the lines, and prints how many are stored.
+func (p *producing) run(ctx context.Context, in io.Reader) (err error) {
+	if p.transactionalID != "" {
+		err = p.transact(ctx, in)
+	} else if err = p.sendAll(ctx, in); err != nil {
+		err = fmt.Errorf("%w\nRecords sent: %d, acknowledged: %d", err, p.sent, p.stored)
+	}
+	if p.Progress.Done(); err != nil {
+		return err
+	}
+	p.Out.Begin("produced")
+	p.Out.String("topic", p.topic)
+	p.Out.Int("records", p.stored)
+	p.Out.Size("bytes", p.bytes)
+	p.Out.End()
+	return p.Out.Flush()
+}
+
+// transact sends the lines in one transaction.
+func (p *producing) transact(ctx context.Context, in io.Reader) error {
+	err := p.broker.Within(ctx, func(ctx context.Context) error {
+		if _, _, err := p.client.ProducerID(ctx); err != nil {
+			return err
+		}
+		return p.client.BeginTransaction()
+	})
+	if err != nil {
+		return fmt.Errorf("begin the transaction: %w", err)
+	}
+	failed := p.sendAll(ctx, in)
+	// Ctrl-C also ends the program that writes the input, and that can be noticed first.
+	if time.Sleep(interruptDelay); failed == nil && ctx.Err() != nil {
+		failed = errors.New("stopped")
+	}
+	err = p.broker.Within(context.WithoutCancel(ctx), func(ctx context.Context) error {
+		if err := p.client.AbortBufferedRecords(ctx); err != nil { // there are some only after a failure
+			return err
+		}
+		return p.client.EndTransaction(ctx, failed == nil)
+	})
+	switch {
+	case failed != nil && err != nil:
+		return fmt.Errorf("%w\nNothing is committed. The next producer with this id aborts the transaction, which failed now: %w", failed, err)
+	case failed != nil:
+		return fmt.Errorf("%w\nThe transaction is aborted", failed)
+	case err != nil:
+		return fmt.Errorf("the transaction may be committed or not: %w", err)
+	}
+	return nil
+}
+
+// sendAll sends lines until their end or the first error, and waits for the answers.
+func (p *producing) sendAll(ctx context.Context, in io.Reader) (err error) {
+	type answer struct {
+		line, bytes int64
+		err         error
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	records, answers, ended := make(chan *kgo.Record), make(chan answer, unansweredMax), make(chan error, 1)
+	go func() { ended <- p.read(ctx, in, records) }() // ends with the input, or at the next line after ctx
+	timer := time.NewTimer(p.broker.Timeout)
+	defer timer.Stop()
+	var unanswered, unansweredBytes int64
+	for reading := true; reading || unanswered > 0; {
+		next := records
+		if !reading || unanswered >= unansweredMax || unansweredBytes >= unansweredBytesMax {
+			next = nil
+		}
+		select {
+		case r := <-next:
+			if p.sent++; unanswered == 0 {
+				timer.Reset(p.broker.Timeout)
+			}
+			line, size := p.sent, int64(len(r.Key)+len(r.Value))
+			unanswered, unansweredBytes = unanswered+1, unansweredBytes+size
+			p.client.Produce(ctx, r, func(_ *kgo.Record, err error) { answers <- answer{line, size, err} })
+		case a := <-answers:
+			timer.Reset(p.broker.Timeout)
+			unanswered, unansweredBytes = unanswered-1, unansweredBytes-a.bytes
+			if a.err == nil {
+				p.stored, p.bytes = p.stored+1, p.bytes+a.bytes
+				p.Progress.Add(p.topic, a.bytes)
+			} else if err == nil {
+				reading, err = false, fmt.Errorf("line %d is not stored, later ones may be: %w", a.line, topicError(p.topic, a.err, ""))
+			}
+		case e := <-ended:
+			reading, err = false, errors.Join(err, e)
+		case <-timer.C:
+			if unanswered > 0 {
+				return errors.Join(err, p.broker.TimedOut())
+			}
+		case <-ctx.Done():
+			return errors.Join(err, errors.New("stopped"))
+		}
+	}
+	return err
+}
+
+// read sends a record for each line.
+func (p *producing) read(ctx context.Context, in io.Reader, records chan<- *kgo.Record) error {
+	lines, n := bufio.NewScanner(in), 1
+	lines.Buffer(make([]byte, min(64<<10, p.lineBytesMax)), p.lineBytesMax)
+	for ; lines.Scan() && lines.Err() == nil; n++ { // after an error the line is incomplete
+		r := &kgo.Record{Topic: p.topic, Partition: p.partition, Headers: p.headers, Value: bytes.Clone(lines.Bytes())}
+		if n == 1 {
+			if r.Value = bytes.TrimPrefix(r.Value, []byte("\ufeff")); text.HasMark(r.Value) {
+				return errors.New("the input is in UTF-16; convert it: iconv -f UTF-16 -t UTF-8")
+			}
+		}
+		if p.separator != "" {
+			var found bool
+			if r.Key, r.Value, found = bytes.Cut(r.Value, []byte(p.separator)); !found {
+				return fmt.Errorf("line %d has no %q between key and value", n, p.separator)
+			}
+		}
+		select {
+		case records <- r:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return fmt.Errorf("line %d does not fit into a batch of %d bytes (--batch-bytes)", n, p.batchBytes)
+	}
+	return lines.Err()
+}

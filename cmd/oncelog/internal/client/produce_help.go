@@ -1,0 +1,26 @@
+package client
+
+import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+
+// produceHelp is the description in 'oncelog produce --help'.
+const produceHelp = `Send each line of FILE, or of standard input, as a record to a broker:
+'oncelog serve', Apache Kafka, or another one. The producer is idempotent, and
+waits until all replicas have the records. A key selects the same partition as
+with Kafka's Java client.
+
+Lines end with LF or CRLF. An empty line is a record with an empty value. The
+first error ends the command, and records that were sent until then stay.
+
+With --transactional-id consumers at read_committed get all lines or none. The
+input must then end within 10 minutes. A program before a pipe that fails looks
+like the end of the input, so prefer a file.
+
+` + ui.ClientHelp + `
+
+Exit status: 0 all lines are stored, 2 any error, or stopped.`
+
+const produceExamples = `  echo apples | oncelog produce --server localhost:9092 --topic orders
+
+  # lines such as 'alice:apples', all or none of them
+  oncelog produce orders.txt --server localhost:9092 --topic orders -K : \
+      --transactional-id import`

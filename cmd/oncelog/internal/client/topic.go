@@ -1,0 +1,211 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+)
+
+// NewTopicCommand returns the command topic.
+func NewTopicCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "topic",
+		Short:   "List, create, change and delete the topics of a broker",
+		Long:    topicHelp + topicHelpEnd,
+		Example: topicListExamples + "\n" + topicCreateExamples,
+		Args:    ui.UnknownCommand,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	t := &topicAdmin{}
+	list := t.command("list", "List the topics", topicListExamples, t.list)
+	list.Args = ui.Usage(cobra.NoArgs)
+	create := t.command("create TOPIC", "Create a topic", topicCreateExamples, t.create)
+	create.Flags().Int32Var(&t.partitions, "partitions", 0, "number of partitions (default the broker's)")
+	create.Flags().Int16Var(&t.replicas, "replicas", 0, "replication factor (default the broker's)")
+	alter := t.command("alter TOPIC", "Add partitions to a topic, or change its configuration", topicAlterExamples, t.alter)
+	alter.Flags().Int32Var(&t.partitions, "partitions", 0, "new number of partitions, larger than before")
+	alter.Flags().StringArrayVar(&t.unset, "unset", nil, "return the configuration `NAME` to its default; can be repeated")
+	for _, c := range []*cobra.Command{create, alter} {
+		c.Flags().StringArrayVar(&t.set, "config", nil, "set a configuration, `NAME=VALUE`; can be repeated")
+	}
+	cmd.AddCommand(list, create, alter,
+		t.command("describe TOPIC", "Show the partitions of a topic, and what is configured for it", topicDescribeExamples, t.describe),
+		t.command("delete TOPIC", "Delete a topic with all its records", topicDeleteExamples, t.delete))
+	return cmd
+}
+
+// topicAdmin is one run of a subcommand of topic.
+type topicAdmin struct {
+	ui.Session
+	broker     Flags
+	admin      *kadm.Client
+	name       string
+	partitions int32
+	replicas   int16
+	set, unset []string
+	configs    map[string]*string // set, parsed
+}
+
+// command returns a subcommand that connects to the broker and calls run.
+func (t *topicAdmin) command(use, short, examples string, run func(context.Context) error) *cobra.Command {
+	cmd := &cobra.Command{Use: use + " --server HOST:PORT", Short: short, Long: short + "." + topicHelpEnd, Example: examples, Args: ui.Usage(cobra.ExactArgs(1))}
+	t.broker.Add(cmd)
+	t.Bind(cmd, func(ctx context.Context, args []string) error {
+		if err := t.parse(args); err != nil {
+			return ui.UsageError(cmd, err)
+		}
+		client, err := t.broker.Connect(ctx)
+		if err != nil {
+			return err
+		}
+		defer client.Close()
+		t.admin = kadm.NewClient(client)
+		t.admin.SetTimeoutMillis(int32(min(t.broker.Timeout.Milliseconds(), math.MaxInt32)))
+		return errors.Join(t.broker.Within(ctx, run), t.Out.Flush())
+	})
+	return cmd
+}
+
+func (t *topicAdmin) parse(args []string) error {
+	if len(args) > 0 {
+		t.name = args[0]
+	}
+	if t.partitions < 0 || t.replicas < 0 {
+		return errors.New("--partitions and --replicas cannot be negative")
+	}
+	t.configs = map[string]*string{}
+	for _, one := range t.set {
+		name, value, found := strings.Cut(one, "=")
+		if !found {
+			return fmt.Errorf("--config %q: want NAME=VALUE, such as retention.ms=86400000", one)
+		}
+		t.configs[name] = &value
+	}
+	return nil
+}
+
+func (t *topicAdmin) list(ctx context.Context) error {
+	topics, err := t.admin.ListTopicsWithInternal(ctx)
+	if err == nil && len(topics) == 0 {
+		fmt.Fprintln(t.Stderr, "oncelog: the broker shows no topics")
+	}
+	for _, d := range topics.Sorted() {
+		if d.Err != nil {
+			err = errors.Join(err, topicError(d.Topic, d.Err, ""))
+			continue
+		}
+		t.Out.Begin("topic")
+		t.Out.String("topic", d.Topic)
+		t.Out.Int("partitions", int64(len(d.Partitions)))
+		t.Out.Int("replicas", int64(d.Partitions.NumReplicas()))
+		t.Out.Bool("internal", d.IsInternal)
+		t.Out.End()
+	}
+	return err
+}
+
+// TopicDetail returns the partitions of a topic and their leaders.
+func TopicDetail(ctx context.Context, admin *kadm.Client, name string) (kadm.TopicDetail, error) {
+	topics, err := admin.ListTopicsWithInternal(ctx, name)
+	return topics[name], topicError(name, errors.Join(err, topics[name].Err), "")
+}
+
+func (t *topicAdmin) describe(ctx context.Context) error {
+	d, err := TopicDetail(ctx, t.admin, t.name)
+	if err != nil {
+		return err
+	}
+	starts, startErr := t.admin.ListStartOffsets(ctx, t.name)
+	stable, stableErr := t.admin.ListCommittedOffsets(ctx, t.name)
+	ends, endErr := t.admin.ListEndOffsets(ctx, t.name)
+	for _, p := range d.Partitions.Sorted() {
+		offset := func(name string, of kadm.ListedOffsets) {
+			o, found := of.Lookup(t.name, p.Partition)
+			t.Out.OptionalInt(name, o.Offset, found && o.Err == nil)
+		}
+		t.Out.Begin("partition")
+		t.Out.Int("partition", int64(p.Partition))
+		t.Out.OptionalInt("leader", int64(p.Leader), p.Leader >= 0)
+		t.Out.Object("replicas", p.Replicas)
+		t.Out.Object("in_sync", p.ISR)
+		offset("log_start", starts)
+		offset("last_stable", stable)
+		offset("high_watermark", ends)
+		t.Out.End()
+	}
+	err = cmp.Or(startErr, stableErr, endErr, starts.Error(), stable.Error(), ends.Error())
+	return errors.Join(topicError(t.name, err, ""), t.describeConfigs(ctx))
+}
+
+// describeConfigs prints the configurations that the topic sets itself.
+func (t *topicAdmin) describeConfigs(ctx context.Context) error {
+	all, err := t.admin.DescribeTopicConfigs(ctx, t.name)
+	for _, r := range all {
+		err = errors.Join(err, topicError(t.name, r.Err, r.ErrMessage))
+		slices.SortFunc(r.Configs, func(a, b kadm.Config) int { return strings.Compare(a.Key, b.Key) })
+		for _, c := range r.Configs {
+			if c.Source == kmsg.ConfigSourceDynamicTopicConfig {
+				t.Out.Begin("config")
+				t.Out.String("config", c.Key)
+				t.Out.String("value", c.MaybeValue())
+				t.Out.End()
+			}
+		}
+	}
+	return err
+}
+
+func (t *topicAdmin) create(ctx context.Context) error {
+	r, err := t.admin.CreateTopic(ctx, cmp.Or(t.partitions, -1), cmp.Or(t.replicas, -1), t.configs, t.name)
+	return t.done("created", err, r.ErrMessage)
+}
+
+// alter changes the configuration first, because new partitions cannot be taken back.
+func (t *topicAdmin) alter(ctx context.Context) error {
+	var changes []kadm.AlterConfig
+	for name, value := range t.configs {
+		changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: value})
+	}
+	for _, name := range t.unset {
+		changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
+	}
+	if len(changes) == 0 && t.partitions == 0 {
+		return errors.New("nothing to change: give --partitions, --config or --unset")
+	}
+	if len(changes) > 0 {
+		all, err := t.admin.AlterTopicConfigs(ctx, changes, t.name)
+		r, missing := all.On(t.name, nil)
+		if err := t.done("configured", cmp.Or(err, missing, r.Err), r.ErrMessage); err != nil || t.partitions == 0 {
+			return err
+		}
+	}
+	all, err := t.admin.UpdatePartitions(ctx, int(t.partitions), t.name)
+	r, missing := all.On(t.name, nil)
+	return t.done("partitions added", cmp.Or(err, missing, r.Err), r.ErrMessage)
+}
+
+func (t *topicAdmin) delete(ctx context.Context) error {
+	r, err := t.admin.DeleteTopic(ctx, t.name)
+	return t.done("deleted", err, r.ErrMessage)
+}
+
+// done prints a change, or returns the error with which the broker refused it.
+func (t *topicAdmin) done(change string, err error, message string) error {
+	if err == nil {
+		t.Out.Begin("change")
+		t.Out.String("topic", t.name)
+		t.Out.String("change", change)
+		t.Out.End()
+	}
+	return topicError(t.name, err, message)
+}

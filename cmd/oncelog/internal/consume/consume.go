@@ -1,0 +1,334 @@
+package consume
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/follow"
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+)
+
+// NewCommand returns the command consume.
+func NewCommand() *cobra.Command {
+	c := &consumer{source: source{fs: vfs.Machine()}}
+	var output, format, from, isolation string
+	cmd := &cobra.Command{
+		Use:     "consume {DIR... | --server HOST:PORT} --topic T",
+		Short:   "Print the records of a topic, as a consumer gets them",
+		Long:    consumeHelp,
+		Example: consumeExamples,
+		Args: func(cmd *cobra.Command, args []string) error {
+			if c.broker.Given() == (len(args) > 0) {
+				return ui.UsageError(cmd, errors.New("consume needs either a log directory or --server"))
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if !cmd.Flags().Changed("partition") {
+				c.source.index = allPartitions
+			} else if c.source.index < 0 {
+				return ui.UsageError(cmd, fmt.Errorf("--partition %d: partitions are counted from 0", c.source.index))
+			}
+			c.source.dirs = args
+			if err := c.source.choosePartition(); err != nil {
+				return err
+			}
+			if err := c.parse(from, isolation); err != nil {
+				return ui.UsageError(cmd, err)
+			}
+			if c.print.out, err = ui.NewOutput(cmd.OutOrStdout(), output); err != nil {
+				return ui.UsageError(cmd, err)
+			}
+			if err := c.print.choose(cmd.Flags().Changed("format"), format); err != nil {
+				return ui.UsageError(cmd, err)
+			}
+			ctx, stop := ui.Interruptible(cmd.Context())
+			defer stop()
+			c.stderr, c.progress = cmd.ErrOrStderr(), &ui.Progress{}
+			if ui.TerminalWidth(cmd.OutOrStdout()) == 0 { // otherwise the records show the progress
+				c.progress = ui.NewProgress(c.stderr)
+			}
+			if c.broker.Given() {
+				return c.runRemote(ctx)
+			}
+			return c.run(ctx)
+		},
+	}
+	cmd.Flags().StringVar(&c.source.topic, "topic", "", "topic (required)")
+	cmd.Flags().Int32Var(&c.source.index, "partition", 0, "only this partition (default all)")
+	cmd.Flags().StringVar(&from, "from", "earliest", "earliest, earliest-local, latest, an offset, a time or @milliseconds")
+	cmd.Flags().StringVar(&isolation, "isolation", log.ReadUncommitted.String(), "read_uncommitted or read_committed")
+	cmd.Flags().Int64VarP(&c.max, "max", "n", 0, "print at most so many records; 0: all")
+	cmd.Flags().BoolVarP(&c.follow, "follow", "f", false, "wait for more at the end, until Ctrl-C")
+	c.broker.Add(cmd)
+	ui.OutputFlag(cmd, &output)
+	cmd.Flags().BoolVar(&c.print.text, "text", false, "with -o json: add keys and values as text")
+	cmd.Flags().StringVar(&format, "format", "", "print each record in this format, such as '%k %v\\n'")
+	return cmd
+}
+
+// consumer is one run of consume. Not safe for concurrent use.
+type consumer struct {
+	source    source // with a broker only its topic and index
+	broker    client.Flags
+	from      startingPoint
+	isolation log.Isolation
+	max       int64 // records; 0: all
+	follow    bool
+	print     recordPrinter
+	stderr    io.Writer
+	progress  *ui.Progress
+
+	merged []*partitionReader // partitions with a current record, ordered by its timestamp
+	shown  int64              // records
+	ended  bool               // everything available was printed
+	code   int                // exit code of partitions that failed while others were read
+}
+
+// parse checks the flags that cobra does not check.
+func (c *consumer) parse(from, isolation string) (err error) {
+	switch {
+	case c.source.topic == "":
+		return errors.New("consume needs --topic; 'oncelog topics DIR' lists the topics, 'oncelog topic list' those of a broker")
+	case topic.CheckName(c.source.topic) != nil:
+		return fmt.Errorf("--topic: %w", topic.CheckName(c.source.topic))
+	case c.max < 0:
+		return fmt.Errorf("--max %d: want a number of records, or 0 for all", c.max)
+	}
+	if c.isolation, err = offline.ParseIsolation(isolation); err != nil {
+		return err
+	}
+	c.from, err = parseStartingPoint(from)
+	return err
+}
+
+// run prints the records, and then reports which were skipped.
+func (c *consumer) run(ctx context.Context) error {
+	c.source.fs = &offline.InterruptibleFS{FS: c.source.fs, Ctx: ctx, Read: c.read}
+	defer c.source.close()
+	err := c.consume(ctx)
+	c.progress.Done()
+	if e := c.print.out.Flush(); e != nil && (err == nil || errors.Is(err, ui.ErrOutput)) {
+		err = fmt.Errorf("write the output: %w", e)
+	}
+	c.reportLeftOut()
+	if c.ended {
+		c.reportEnds()
+	}
+	switch {
+	case err != nil && ctx.Err() != nil && c.follow:
+		return nil
+	case err != nil && ctx.Err() != nil:
+		return &ui.ExitError{Code: ui.ExitFailed, Err: c.stopped()}
+	case err != nil:
+		return &ui.ExitError{Code: exitCodeOf(err), Err: err}
+	case c.code != ui.ExitOK:
+		return &ui.ExitError{Code: c.code}
+	}
+	return nil
+}
+
+// exitCodeOf returns the exit code for an error of reading.
+func exitCodeOf(err error) int {
+	if offline.IsDamage(err) {
+		return ui.ExitDamaged
+	}
+	return ui.ExitFailed
+}
+
+// consume prints the records from the starting point to the end, and with --follow also new
+// ones.
+func (c *consumer) consume(ctx context.Context) error {
+	if err := c.source.open(); err != nil {
+		return err
+	}
+	for {
+		c.print.placed = len(c.source.partitions) > 1
+		if err := c.begin(); err != nil {
+			return err
+		}
+		if err := c.drain(ctx); err != nil || c.full() || !c.follow {
+			return err
+		}
+		if !slices.ContainsFunc(c.source.partitions, func(p *partitionReader) bool { return p.failed == nil }) {
+			return nil // the errors were reported
+		}
+		if err := c.print.out.Flush(); err != nil {
+			return ui.ErrOutput
+		}
+		if err := c.source.await(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+// begin reports partitions that could not be loaded, and sets the starting points of new
+// partitions.
+func (c *consumer) begin() error {
+	var outside []error
+	fresh := 0
+	for _, p := range c.source.partitions {
+		if p.failed != nil && !p.reported {
+			if err := c.fail(p, p.failed); err != nil {
+				return err
+			}
+		}
+		if !p.fresh || p.failed != nil {
+			continue
+		}
+		fresh++
+		p.view.Isolation = c.isolation
+		at, err := p.find(c.from)
+		if out, ok := errors.AsType[*rangeError](err); ok {
+			outside = append(outside, err)
+			at = out.nearest()
+		} else if err != nil {
+			if err = c.fail(p, err); err != nil {
+				return err
+			}
+		}
+		p.view.Position, p.fresh = at, false
+	}
+	c.from = startingPoint{} // partitions that are created later are read from their start
+	if len(outside) > 0 && len(outside) == fresh {
+		return outside[0]
+	}
+	for _, err := range outside {
+		c.note("%v", err)
+	}
+	return nil
+}
+
+// fail stops reading a partition. If it is the only one, its error ends the run. Otherwise the
+// error is reported, and the others are read.
+func (c *consumer) fail(p *partitionReader, err error) error {
+	p.failed, p.reported = err, true
+	if len(c.source.partitions) == 1 {
+		return err
+	}
+	c.progress.Done()
+	c.note("%s: %v", p, err)
+	c.code = max(c.code, exitCodeOf(err))
+	return nil
+}
+
+// drain prints all available records. It loads the partitions again if files were removed.
+func (c *consumer) drain(ctx context.Context) error {
+	for try := 1; ; try++ {
+		before := c.shown
+		err := c.merge(ctx)
+		if c.shown > before {
+			try = 1
+		}
+		if !errors.Is(err, errRemovedFile) || try >= follow.Tries {
+			return err
+		}
+		if err := c.source.load(); err != nil {
+			return err
+		}
+		if err := c.begin(); err != nil {
+			return err
+		}
+	}
+}
+
+// merge prints the records of all partitions, ordered by timestamp. Each partition keeps its
+// order.
+func (c *consumer) merge(ctx context.Context) error {
+	c.ended, c.merged = false, c.merged[:0]
+	for _, p := range c.source.partitions {
+		if err := c.advance(ctx, p); err != nil {
+			return err
+		}
+	}
+	for len(c.merged) > 0 && !c.full() {
+		p := c.merged[0]
+		c.merged = slices.Delete(c.merged, 0, 1)
+		c.print.record(p.Partition, p.view.Record(), p.view.Batch().Timestamps(), p.view.Batch().LeaderEpoch())
+		p.ready = false
+		if c.shown++; c.full() {
+			return nil
+		}
+		if err := c.advance(ctx, p); err != nil {
+			return err
+		}
+	}
+	c.ended = !c.full()
+	return nil
+}
+
+// readBytes is how much is read at once from all partitions together, and readBytesMin the
+// minimum for each.
+const (
+	readBytes    = 16 << 20
+	readBytesMin = 64 << 10
+)
+
+// advance moves to the next record of a partition, and inserts the partition into merged.
+func (c *consumer) advance(ctx context.Context, p *partitionReader) error {
+	if p.failed != nil {
+		return nil
+	}
+	there := p.ready
+	if !there {
+		if p.fetched == nil && c.print.out.Failed() {
+			return ui.ErrOutput
+		}
+		var err error
+		there, err = p.next(ctx, min(log.DefaultReadBytes, max(readBytes/len(c.source.partitions), readBytesMin)))
+		if err != nil && (ctx.Err() != nil || errors.Is(err, errRemovedFile)) {
+			return err
+		}
+		if err != nil {
+			return c.fail(p, err)
+		}
+	}
+	if there {
+		at := p.view.Record().Timestamp
+		i, _ := slices.BinarySearchFunc(c.merged, at, func(o *partitionReader, at int64) int {
+			if o.view.Record().Timestamp <= at {
+				return -1
+			}
+			return 1
+		})
+		c.merged = slices.Insert(c.merged, i, p)
+	}
+	return nil
+}
+
+func (c *consumer) full() bool { return c.max > 0 && c.shown >= c.max }
+
+// stopped returns the error of a run that Ctrl-C stopped.
+func (c *consumer) stopped() error {
+	switch n := len(c.source.partitions); {
+	case n == 0:
+		return errors.New("stopped before the first record")
+	case n == 1:
+		return fmt.Errorf("stopped: continue with %s", c.source.partitions[0].from(c.source.partitions[0].position()))
+	}
+	var all []string
+	for _, p := range c.source.partitions {
+		all = append(all, p.from(p.position()))
+	}
+	return fmt.Errorf("stopped: continue each partition with its own offset: %s", ui.JoinSome(all))
+}
+
+// read adds n bytes to the progress, and shows the position in the log.
+func (c *consumer) read(n int) {
+	name := c.source.topic
+	if len(c.source.partitions) == 1 && c.source.partitions[0].log != nil {
+		p := c.source.partitions[0]
+		name = fmt.Sprintf("%s: offset %d of %d", p, p.view.Position, p.log.Frontiers().LogEnd)
+	}
+	c.progress.Add(name, int64(n))
+}

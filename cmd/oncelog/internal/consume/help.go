@@ -1,0 +1,79 @@
+package consume
+
+import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+
+// consumeHelp is the description in 'oncelog consume --help'.
+const consumeHelp = `Print the records that Kafka's Java consumer would deliver from a topic, in
+order and once. DIR is a log directory; name all directories of a broker that
+has several (log.dirs). A copy of one partition's directory is taken too, under
+any name and without --topic.
+
+Without --partition, the records of all partitions are merged by their
+timestamps. Each partition keeps its order, and the output names the partition
+of each record.
+
+--from says where to begin in each partition:
+  earliest              the log start
+  earliest-local        the first record on this disk: of a topic with tiered
+                        storage, older ones are in the remote store
+  latest                the end of what the isolation level shows
+  1234                  an offset. One outside of the partition is refused; of
+                        several partitions, those that do not have it begin at
+                        their nearest end
+  '2026-01-02 15:04'    the first record that is not older than this time, or
+                        the end if all are older. Date alone, seconds and RFC
+                        3339 are taken too; without a zone it is in UTC
+  @1700000000000        the same, in ms since 1970
+
+Tables show times in UTC, bytes that are not printable as 0x and hex, and the
+first 120 bytes of long keys and values. JSON (-o json) has all bytes of keys
+and values in hex; --text adds key_text and value_text, which are null unless
+the bytes are UTF-8.
+
+--format takes the format of 'kcat -f', and adds no line end of its own:
+  %k  key                   %K  its length, -1 for null
+  %v  value, also %s        %S  its length, -1 for null
+  %t  topic                 %p  partition
+  %o  offset                %T  timestamp in ms
+  %h  headers               %%  a percent sign
+  \n  line end              \t  tab; also \r, \\, and \x1f for a byte in hex
+
+Control records are left out, and with --isolation read_committed the records of
+aborted transactions and everything from the first ongoing transaction on. A
+summary on standard error says what was left out. The end of the log counts as
+the high watermark.
+
+Nothing is written and no lock is taken: directories in use and directories that
+a crash left can be read. What recovery would cut off the end of a log is not
+shown. A damaged batch ends the output of its partition, and the error says with
+which --from the output continues after it.
+
+With --server the records come from a running broker, oncelog's or any other, up
+to where its partitions ended at the start. They are printed as they arrive, not
+merged by time, and there is no summary. No group is joined. --follow also reads
+partitions that are added, and waits for a broker that is gone.
+
+` + ui.ClientHelp + `
+
+Exit status: 0 all is printed, or Ctrl-C ended --follow, 1 damage found, 2 any
+other error (wrong usage and offsets out of range included), or stopped.`
+
+const consumeExamples = `  # all committed records of a topic
+  oncelog consume /var/lib/kafka/data --topic orders --isolation read_committed
+
+  # key and value, as kcat -f prints them
+  oncelog consume /var/lib/kafka/data --topic orders --format '%p:%o %k %v\n'
+
+  # ten records of one partition from an offset on
+  oncelog consume /var/lib/kafka/data --topic orders --partition 2 \
+      --from 1234 --max 10
+
+  # values from a time on, as JSON
+  oncelog consume /var/lib/kafka/data --topic orders -o json --text \
+      --from 2026-01-02T15:04:05Z | jq -r .value_text
+
+  # new records, while a broker writes them
+  oncelog consume /var/lib/kafka/data --topic orders --from latest --follow
+
+  # from a running broker
+  oncelog consume --server localhost:9092 --topic orders`

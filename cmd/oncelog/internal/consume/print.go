@@ -1,0 +1,86 @@
+package consume
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/topic"
+)
+
+// recordPrinter prints the records that consume delivers.
+type recordPrinter struct {
+	out    *ui.Output
+	text   bool // add keys and values as text to JSON
+	format recordFormat
+	line   []byte // buffer for a record in this format
+	placed bool   // the table has a column for the partition
+}
+
+// choose sets the format if one is given, and refuses options that exclude each other.
+func (p *recordPrinter) choose(given bool, format string) (err error) {
+	switch {
+	case given && p.out.JSON:
+		return errors.New("--format and -o json exclude each other")
+	case p.text && !p.out.JSON:
+		return errors.New("--text belongs to -o json; tables and --format show text anyway")
+	case given:
+		p.format, err = parseFormat(format)
+	}
+	return err
+}
+
+// record prints a record. Timestamp type and leader epoch are those of its batch.
+func (p *recordPrinter) record(from topic.Partition, r *batch.Record, timestamps batch.TimestampType, leaderEpoch int32) {
+	w := p.out
+	if p.format != nil {
+		p.line = p.line[:0]
+		for _, piece := range p.format {
+			p.line = piece(p.line, from, r)
+		}
+		w.Write(p.line)
+		return
+	}
+	if p.placed && !w.JSON {
+		w.Begin("placed record") // a new heading, if --follow finds a second partition
+	} else {
+		w.Begin("record")
+	}
+	if !w.JSON {
+		if p.placed {
+			w.Int("partition", int64(from.Index))
+		}
+		w.Int("offset", r.Offset)
+		w.String("time", ui.TimeText(r.Timestamp))
+		w.Bytes("key", r.Key)
+		w.Bytes("value", r.Value)
+		w.String("headers", headersText(r))
+		w.End()
+		return
+	}
+	w.Int("offset", r.Offset)
+	w.Int("ts", r.Timestamp)
+	w.String("ts_type", timestamps.String())
+	w.Int("leader_epoch", int64(leaderEpoch))
+	w.Bytes("key", r.Key)
+	w.Bytes("value", r.Value)
+	w.Object("headers", ui.HeadersOf(r))
+	w.Int("partition", int64(from.Index))
+	if p.text {
+		w.Text("key_text", r.Key)
+		w.Text("value_text", r.Value)
+	}
+	w.End()
+}
+
+func headersText(r *batch.Record) string {
+	if r.Headers.Len() == 0 {
+		return "-"
+	}
+	var all []string
+	for key, value := range r.Headers.All() {
+		all = append(all, ui.Printable(string(key))+"="+ui.BytesText(value))
+	}
+	return strings.Join(all, " ")
+}

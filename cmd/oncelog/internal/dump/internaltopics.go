@@ -1,0 +1,164 @@
+package dump
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/oncelog/oncelog/internal/topic"
+)
+
+// recordDecoder decodes the keys and values of a state topic.
+type recordDecoder uint8
+
+const (
+	decodeNothing      recordDecoder = iota
+	decodeTransactions               // __transaction_state
+	decodeOffsets                    // __consumer_offsets
+)
+
+// Names of the decoders on the command line.
+const (
+	decoderAuto         = "auto"
+	decoderNone         = "none"
+	decoderTransactions = "transactions"
+	decoderOffsets      = "offsets"
+)
+
+// decoderOfTopic returns the decoder of a state topic, decodeNothing for other topics.
+func decoderOfTopic(name string) recordDecoder {
+	switch name {
+	case topic.TransactionState:
+		return decodeTransactions
+	case topic.ConsumerOffsets:
+		return decodeOffsets
+	}
+	return decodeNothing
+}
+
+// decoderOfName returns the decoder that the command line names. auto is true if the name
+// of the topic decides.
+func decoderOfName(name string) (d recordDecoder, auto bool, err error) {
+	switch name {
+	case decoderAuto:
+		return decodeNothing, true, nil
+	case decoderNone:
+		return decodeNothing, false, nil
+	case decoderTransactions:
+		return decodeTransactions, false, nil
+	case decoderOffsets:
+		return decodeOffsets, false, nil
+	}
+	return 0, false, fmt.Errorf("decoder %q is unknown: want %s, %s, %s or %s",
+		name, decoderAuto, decoderNone, decoderTransactions, decoderOffsets)
+}
+
+// Why a record of a state topic is not decoded. Kafka skips records of an unknown type or
+// version: a newer release wrote them.
+var (
+	errNoType         = errors.New("too short to have a record type")
+	errNoVersion      = errors.New("too short to have a version")
+	errUnknownType    = errors.New("record type is unknown to this program")
+	errUnknownVersion = errors.New("version of the value is unknown to this program")
+)
+
+// undecoded is printed for a key or value that cannot be decoded.
+type undecoded struct {
+	Type    *int16 `json:"type,omitempty"`    // of a key
+	Version *int16 `json:"version,omitempty"` // of a value
+	Error   string `json:"error"`
+}
+
+// decode returns key and value for encoding/json. The result is nil for null, and for
+// topics without a decoder, and an undecoded for bytes that cannot be decoded.
+func (d recordDecoder) decode(key, value []byte) (_, _ any) {
+	if d == decodeNothing || key == nil {
+		return nil, nil
+	}
+	var number int16
+	if _, err := binary.Decode(key, binary.BigEndian, &number); err != nil {
+		return undecoded{Error: errNoType.Error()}, nil
+	}
+	kind, known := recordKindOf(d, number)
+	if !known {
+		return undecoded{Type: &number, Error: errUnknownType.Error()}, nil
+	}
+	k, err := kind.key(key)
+	if err != nil {
+		k = undecoded{Type: &number, Error: err.Error()}
+	}
+	if value == nil {
+		return k, nil
+	}
+	var version int16
+	_, err = binary.Decode(value, binary.BigEndian, &version)
+	switch {
+	case err != nil:
+		return k, undecoded{Error: errNoVersion.Error()}
+	case version < 0 || version > kind.versionMax:
+		return k, undecoded{Version: &version, Error: errUnknownVersion.Error()}
+	}
+	v, err := kind.value(value)
+	if err != nil {
+		v = undecoded{Version: &version, Error: err.Error()}
+	}
+	return k, v
+}
+
+// recordKind is one type of record of a state topic.
+type recordKind struct {
+	versionMax int16 // newest version of the value that value reads
+	key, value func([]byte) (any, error)
+}
+
+// recordKindOf returns the kind of record by the number at the start of its key.
+func recordKindOf(d recordDecoder, number int16) (recordKind, bool) {
+	if d == decodeTransactions {
+		return recordKind{1, transactionKey, transactionValue}, number == 0
+	}
+	if number < 0 || int(number) >= len(offsetsRecords) {
+		return recordKind{}, false
+	}
+	return offsetsRecords[number], true
+}
+
+// offsetsRecords are the kinds of records of __consumer_offsets, by type. Only early
+// releases of their protocols wrote types 9 and 18.
+var offsetsRecords = [...]recordKind{
+	0:  {4, offsetKey, offsetValue},
+	1:  {4, offsetKey, offsetValue},
+	2:  {4, classicGroupKey, classicGroupValue},
+	3:  {0, groupKey, valueOf[consumerGroupFields]},
+	4:  {0, groupKey, valueOf[groupPartitionsFields]},
+	5:  {0, memberKey, valueOf[memberFields]},
+	6:  {0, groupKey, valueOf[targetFields]},
+	7:  {0, memberKey, valueOf[targetMemberFields]},
+	8:  {0, memberKey, valueOf[currentAssignmentFields]},
+	9:  {0, groupKey, valueOf[groupPartitionsFields]},
+	10: {0, memberKey, valueOf[shareMemberFields]},
+	11: {0, groupKey, valueOf[epochFields]},
+	12: {0, groupKey, valueOf[targetFields]},
+	13: {0, memberKey, valueOf[targetMemberFields]},
+	14: {0, memberKey, valueOf[shareAssignmentFields]},
+	15: {0, groupKey, valueOf[shareStateFields]},
+	16: {0, expressionKey, valueOf[expressionFields]},
+	17: {0, groupKey, valueOf[epochFields]},
+	18: {0, groupKey, valueOf[groupPartitionsFields]},
+	19: {0, memberKey, valueOf[streamsMemberFields]},
+	20: {0, groupKey, valueOf[targetFields]},
+	21: {0, memberKey, valueOf[streamsTargetFields]},
+	22: {0, memberKey, valueOf[streamsAssignmentFields]},
+	23: {0, groupKey, valueOf[topologyFields]},
+}
+
+// offsetsRecordNames are Kafka's names of the types, of their schemas.
+var offsetsRecordNames = [...]string{
+	"LegacyOffsetCommit", "OffsetCommit", "GroupMetadata",
+	"ConsumerGroupMetadata", "ConsumerGroupPartitionMetadata", "ConsumerGroupMemberMetadata",
+	"ConsumerGroupTargetAssignmentMetadata", "ConsumerGroupTargetAssignmentMember", "ConsumerGroupCurrentMemberAssignment",
+	"ShareGroupPartitionMetadata", "ShareGroupMemberMetadata", "ShareGroupMetadata", "ShareGroupTargetAssignmentMetadata",
+	"ShareGroupTargetAssignmentMember", "ShareGroupCurrentMemberAssignment", "ShareGroupStatePartitionMetadata",
+	"ConsumerGroupRegularExpression",
+	"StreamsGroupMetadata", "StreamsGroupPartitionMetadata", "StreamsGroupMemberMetadata", "StreamsGroupTargetAssignmentMetadata",
+	"StreamsGroupTargetAssignmentMember", "StreamsGroupCurrentMemberAssignment", "StreamsGroupTopology",
+}

@@ -1,0 +1,217 @@
+package dump
+
+import (
+	"encoding/hex"
+	"errors"
+	"io/fs"
+	"path/filepath"
+	"strconv"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/internal/wal/buffer"
+	"github.com/oncelog/oncelog/internal/wal/journal"
+)
+
+// memory has the contents of commit journal and write buffer of the current log directory.
+type memory struct {
+	root string
+	*catalog.Unwritten
+
+	fs   vfs.FS // of the current partition: its segments with these contents applied
+	held []catalog.Held
+}
+
+// beginMemory reads the commit journal and the write buffer of a log directory. Damage to them
+// is reported when their files are printed.
+func (d *dumper) beginMemory(root string) {
+	if d.memory.root == root {
+		return
+	}
+	d.memory = memory{root: root}
+	if m, err := catalog.ReadUnwritten(d.fs, root); err == nil {
+		d.memory.Unwritten = m
+	}
+}
+
+// overlayMemory makes the segments of a partition in dir appear as after recovery.
+func (d *dumper) overlayMemory(dir string, tp topic.Partition) {
+	d.memory.fs, d.memory.held = d.memory.Over(d.fs, dir, tp)
+}
+
+// segments returns the file system to read segments from.
+func (d *dumper) segments() vfs.FS {
+	if d.memory.fs != nil {
+		return d.memory.fs
+	}
+	return d.fs
+}
+
+// heldOf prints which bytes of a segment file are in the commit journal or the write
+// buffer.
+func (d *dumper) heldOf(path string) {
+	n, ok := segment.ParseName(filepath.Base(path))
+	if !ok || n.Suffix != segment.SuffixNone {
+		return
+	}
+	for _, h := range d.memory.held {
+		if h.Segment != n.Offset {
+			continue
+		}
+		d.Out.Begin("held")
+		d.Out.String("held_by", h.Source)
+		d.Out.Int("pos", h.Pos)
+		d.Out.Int("bytes", h.Length)
+		d.Out.Int("base_offset", h.First)
+		d.Out.Int("last_offset", h.Next-1)
+		d.Out.End()
+	}
+}
+
+// topicNames returns the names of topics by their ids in commit journal and write buffer.
+func (d *dumper) topicNames(root string) map[[16]byte]string {
+	names := map[[16]byte]string{}
+	info, err := catalog.ReadManifest(d.fs, root)
+	if err != nil {
+		return names
+	}
+	for i := range info.Topics {
+		names[info.Topics[i].MemoryID()] = info.Topics[i].Name
+	}
+	return names
+}
+
+// partitionName returns the name of a partition in the commit journal or the write buffer, with
+// the topic id if the topic is not in the manifest any more.
+func partitionName(names map[[16]byte]string, id [16]byte, index int32) string {
+	name, known := names[id]
+	if !known {
+		name = hex.EncodeToString(id[:])
+	}
+	return name + "-" + strconv.Itoa(int(index))
+}
+
+// journalFile prints oncelog.journal: the frames of all complete runs, in the order of
+// publishing.
+func (d *dumper) journalFile(path string) error { return d.frames(path, journal.Read) }
+
+// rescueFile prints oncelog.rescue.
+func (d *dumper) rescueFile(path string) error { return d.frames(path, journal.ReadRescue) }
+
+func (d *dumper) frames(path string, read func(vfs.FS, string) (*journal.Contents, error)) error {
+	root := filepath.Dir(path)
+	c, err := read(d.fs, root)
+	d.Out.File(path)
+	if errors.Is(err, journal.ErrDamaged) {
+		d.damage(damageMemory, 0, 0, err.Error())
+		return nil
+	}
+	if err != nil {
+		return ui.Unreadable(path, err)
+	}
+	defer c.Close()
+	names := d.topicNames(root)
+	for i := range c.Frames {
+		f := &c.Frames[i]
+		d.Out.Begin("frame")
+		d.Out.String("partition", partitionName(names, f.Topic, f.Partition))
+		d.Out.String("frame", f.Kind.String())
+		d.Out.Int("segment", f.Segment)
+		d.Out.Int("pos", f.Pos)
+		d.Out.Int("bytes", f.Length)
+		d.Out.Int("base_offset", f.First)
+		d.Out.Int("next_offset", f.Next)
+		d.Out.End()
+	}
+	if c.DroppedRun != nil {
+		d.tail("torn", c.DroppedRun.Pos, 0, "run "+strconv.FormatUint(c.DroppedRun.Sequence, 10)+" was begun and is not whole: it was never acknowledged")
+	}
+	d.Out.Begin("summary")
+	d.Out.Int("runs", int64(c.Runs))
+	d.Out.Int("frames", int64(len(c.Frames)))
+	d.Out.End()
+	return nil
+}
+
+// tailFile prints oncelog.tail: the slots with batches.
+func (d *dumper) tailFile(path string) error {
+	root := filepath.Dir(path)
+	place, err := d.fs.Place(root)
+	if err != nil {
+		return ui.Unreadable(path, err)
+	}
+	slots, err := buffer.ReadSlots(d.fs, root, place.Boot)
+	d.Out.File(path)
+	names := d.topicNames(root)
+	for i := range slots {
+		s := &slots[i]
+		d.Out.Begin("slot")
+		d.Out.Int("slot", int64(s.Number))
+		d.Out.String("partition", partitionName(names, s.Topic, s.Partition))
+		d.Out.Int("segment", s.Segment)
+		d.Out.Int("pos", s.Pos)
+		d.Out.Int("bytes", int64(len(s.Bytes)))
+		d.Out.Int("batches", int64(s.Batches))
+		d.Out.Int("base_offset", s.BaseOffset)
+		d.Out.Int("next_offset", s.NextOffset)
+		d.Out.Bool("same_boot", s.SameBoot)
+		d.Out.End()
+	}
+	if err != nil {
+		if wal.IsDamage(err) {
+			d.damage(damageMemory, 0, 0, err.Error())
+			return nil
+		}
+		return ui.Unreadable(path, err)
+	}
+	d.Out.Begin("summary")
+	d.Out.Int("slots", int64(len(slots)))
+	d.Out.End()
+	return nil
+}
+
+// manifestFile prints oncelog.manifest.
+func (d *dumper) manifestFile(path string) error {
+	m, err := catalog.ReadManifest(d.fs, filepath.Dir(path))
+	if errors.Is(err, fs.ErrNotExist) {
+		return ui.Unreadable(path, err)
+	}
+	d.Out.File(path)
+	if errors.Is(err, catalog.ErrManifest) {
+		d.damage(damageMemory, 0, 0, err.Error())
+		return nil
+	}
+	if err != nil {
+		return ui.Unreadable(path, err)
+	}
+	for i := range m.Topics {
+		t := &m.Topics[i]
+		d.Out.Begin("topic")
+		d.Out.String("topic", t.Name)
+		d.Out.String("topic_id", topicIDText(t.ID))
+		d.Out.Int("partitions", int64(len(t.Partitions)))
+		d.Out.Bool("foreign", t.Foreign)
+		d.Out.Bool("stored", t.Stored)
+		d.Out.String("durability", t.Config.Durability.String())
+		d.Out.String("cleanup", t.Config.Cleanup.String())
+		d.Out.Int("retention_ms", t.Config.RetentionAge.Milliseconds())
+		d.Out.Int("retention_bytes", t.Config.RetentionBytes)
+		d.Out.Int("segment_bytes", t.Config.SegmentBytes)
+		d.Out.End()
+	}
+	for _, name := range m.Deletions {
+		d.Out.Begin("deletion")
+		d.Out.String("topic", name)
+		d.Out.End()
+	}
+	d.Out.Begin("in_use")
+	d.Out.Bool("journal", m.Journal)
+	d.Out.Bool("tail", m.Tail)
+	d.Out.String("durability", m.Durability.String())
+	d.Out.End()
+	return nil
+}

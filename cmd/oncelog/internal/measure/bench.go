@@ -1,0 +1,142 @@
+package measure
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// exitStopped is the exit code of a bench that Ctrl-C stopped. It has printed the results of
+// the completed rounds.
+const exitStopped = 3
+
+// benchDirName is the directory that a bench creates for its files.
+const benchDirName = "oncelog-bench"
+
+// NewCommand returns the command bench.
+func NewCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "bench",
+		Short:   "Measure the engine and the limits of this machine",
+		Long:    benchHelp,
+		Example: benchExamples,
+		Args:    ui.UnknownCommand,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	for _, w := range benchWorkloads {
+		cmd.AddCommand(newBenchWorkloadCommand(w))
+	}
+	cmd.AddCommand(newBenchSuiteCommand(), newBenchScaleCommand(), newBenchCompareCommand(), newBenchCrashCommand())
+	return cmd
+}
+
+// benchRun has the options that all measuring commands share.
+type benchRun struct {
+	dir, format, profile string
+	page                 benchPage
+	keep                 bool
+	config               bench.Config
+}
+
+// commonFlags adds the flags that all measuring commands share.
+func (r *benchRun) commonFlags(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&r.dir, "dir", ".", "where to make the directory "+benchDirName+": on the file system to measure")
+	f.BoolVar(&r.keep, "keep", false, "leave the files; the next bench in the same place removes them")
+	f.StringVarP(&r.format, "output", "o", ui.FormatText, "format: text (tables), json (one object a line) or go (Go benchmarks, for benchstat)")
+	r.page.flags(cmd)
+	f.StringVar(&r.profile, "profile", "", "leave CPU, heap, mutex and block profiles and an execution trace in this directory; costs time")
+}
+
+// flags adds the flags that all commands with rounds of a given length share.
+func (r *benchRun) flags(cmd *cobra.Command) {
+	r.commonFlags(cmd)
+	f := cmd.Flags()
+	f.BoolVar(&r.config.Direct, "direct", false, "open the store without mapped tail and journal")
+	f.IntVar(&r.config.Rounds, "rounds", 0, "rounds of each side (default 5, or the suite's)")
+	f.DurationVar(&r.config.Length, "length", 0, "length of a round (default 1s, or the suite's)")
+	f.Var(ui.SizeFlag{Size: &r.config.Bytes}, "bytes", "a round ends with this many bytes at the latest; what read, aborted and recovery write first (default 256MiB, or the suite's)")
+}
+
+// run creates the workspace, measures and prints.
+func (r *benchRun) run(cmd *cobra.Command, estimate bench.Estimate, measure func(context.Context, *bench.Workspace) (*bench.Report, error)) (err error) {
+	out, err := newBenchOutput(cmd.OutOrStdout(), r.format)
+	if err != nil {
+		return ui.UsageError(cmd, err)
+	}
+	if err := r.page.check(); err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
+	}
+	dir := filepath.Join(r.dir, benchDirName)
+	if info, err := os.Stat(r.dir); err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: ui.Unreadable(r.dir, err)}
+	} else if !info.IsDir() {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: fmt.Errorf("%s is not a directory", r.dir)}
+	}
+	ctx, stop := ui.Interruptible(cmd.Context())
+	defer stop()
+	fmt.Fprintf(cmd.ErrOrStderr(), "%s in %s: %s\n", cmd.CommandPath(), dir, estimate)
+	w, err := bench.OpenWorkspace(dir)
+	if err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: trimPackage(err)}
+	}
+	defer func() { err = errors.Join(err, w.Close(r.keep)) }()
+	if err := w.Check(estimate.Disk); err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: trimPackage(err)}
+	}
+	report, err := r.measure(ctx, cmd, w, measure)
+	if report != nil && (err == nil || len(report.Results)+len(report.Rows) > 0) {
+		report.Engine = ui.Version()
+		if err := errors.Join(out.report(report), r.page.write(cmd, report, nil)); err != nil {
+			return err
+		}
+	}
+	switch {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
+		return &ui.ExitError{Code: exitStopped, Err: errors.New("stopped; the figures are of the rounds that were done")}
+	case errors.Is(err, bench.ErrInvalidConfig):
+		return ui.UsageError(cmd, err)
+	}
+	return &ui.ExitError{Code: ui.ExitFailed, Err: err}
+}
+
+// measure runs a measurement, and writes profiles if requested.
+func (r *benchRun) measure(ctx context.Context, cmd *cobra.Command, w *bench.Workspace, measure func(context.Context, *bench.Workspace) (*bench.Report, error)) (_ *bench.Report, err error) {
+	if r.profile != "" {
+		profiles, err := bench.StartProfiles(r.profile)
+		if err != nil {
+			if errors.Is(err, fs.ErrExist) || errors.Is(err, fs.ErrPermission) {
+				return nil, fmt.Errorf("--profile: %w", err)
+			}
+			return nil, err
+		}
+		defer func() {
+			if e := profiles.Stop(); e != nil {
+				err = errors.Join(err, e)
+				return
+			}
+			fmt.Fprintf(cmd.ErrOrStderr(), "profiles are in %s; do not use figures measured with them\n", r.profile)
+		}()
+	}
+	return measure(ctx, w)
+}
+
+// prepare sets the options that have no flag.
+func (r *benchRun) prepare(cmd *cobra.Command) *ui.Progress {
+	p := ui.NewProgress(cmd.ErrOrStderr())
+	r.config.Progress = p.Text
+	r.config.Crash = crashChild
+	r.config.AfterPowerLoss = anotherBoot{vfs.Machine()}
+	return p
+}

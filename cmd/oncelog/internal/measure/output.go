@@ -1,0 +1,185 @@
+package measure
+
+import (
+	"fmt"
+	"io"
+	"math"
+	"strconv"
+
+	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+)
+
+// formatGo is the format of Go's benchmarks.
+const formatGo = "go"
+
+// benchOutput prints reports in one of three formats.
+type benchOutput struct {
+	w      io.Writer
+	format string
+}
+
+func newBenchOutput(w io.Writer, format string) (*benchOutput, error) {
+	switch format {
+	case ui.FormatText, ui.FormatJSON, formatGo:
+		return &benchOutput{w: w, format: format}, nil
+	}
+	return nil, fmt.Errorf("output format %q is unknown: want %s, %s or %s", format, ui.FormatText, ui.FormatJSON, formatGo)
+}
+
+func (b *benchOutput) report(r *bench.Report) error {
+	switch b.format {
+	case ui.FormatJSON:
+		return r.WriteJSON(b.w)
+	case formatGo:
+		return r.WriteGo(b.w)
+	}
+	m := &r.Machine
+	fmt.Fprintf(b.w, "%s, %d cores, %s %s, %s %s/%s\n", m.CPU, m.Cores, m.OS, m.Kernel, m.Go, m.OS, m.Arch)
+	fmt.Fprintf(b.w, "%s on %s %s, write cache %s; a flush takes %s µs (p50), %s µs (p99)\n\n",
+		m.FileSystem, m.Device, m.Model, m.WriteCache, decimalText(m.FlushP50), decimalText(m.FlushP99))
+	out, err := ui.NewOutput(b.w, ui.FormatText)
+	if err != nil {
+		return err
+	}
+	switch r.Profile {
+	case bench.ScaleProfile:
+		showScaled(out, r)
+	case "":
+		showResults(out, r)
+		showRows(out, r)
+	default:
+		showRows(out, r)
+	}
+	return out.Flush()
+}
+
+func showResults(out *ui.Output, r *bench.Report) {
+	name := ""
+	for i := range r.Results {
+		one := &r.Results[i]
+		if one.Name != name {
+			name = one.Name
+			out.File(name)
+		}
+		out.Begin("result")
+		out.String("side", one.Side)
+		out.String("unit", string(one.Metric))
+		addSpread(out, "median", one.Measured)
+		l, known := one.Latency, one.Latency != nil
+		if !known {
+			l = &bench.Latency{}
+		}
+		for _, q := range []struct {
+			name  string
+			value float64
+		}{{"p50_us", l.P50}, {"p99_us", l.P99}, {"p99.9_us", l.P999}, {"max_us", l.Max}} {
+			out.Cell(q.name, optionalText(q.value, known), true)
+		}
+		out.Int("rounds", int64(one.Rounds))
+		out.End()
+	}
+}
+
+func showRows(out *ui.Output, r *bench.Report) {
+	if len(r.Rows) == 0 {
+		return
+	}
+	out.File("")
+	if r.Profile == "" {
+		fmt.Fprintln(out.Writer())
+	}
+	for i := range r.Rows {
+		row := &r.Rows[i]
+		out.Begin("row")
+		if r.Profile != "" {
+			out.String("what", row.What)
+		} else {
+			out.String("id", row.ID)
+		}
+		out.String("unit", string(row.Metric))
+		out.Cell("reached", pointerText(row.Measured), true)
+		out.Cell("reference", pointerText(row.Reference), true)
+		out.Cell("ratio", pointerText(row.Ratio), true)
+		spread := "-"
+		if row.Spread != nil {
+			spread = fmt.Sprintf("%s … %s", decimalText(row.Spread.Min), decimalText(row.Spread.Max))
+		}
+		out.Cell("range", spread, false)
+		if r.Profile != "" {
+			out.Cell("goal", row.Goal, false)
+			out.Cell("holds", holdsText(row), false)
+			out.Cell("id", row.ID, false)
+		} else {
+			out.Cell("what", row.What, false)
+		}
+		out.End()
+	}
+	out.File("")
+	if r.Profile != "" {
+		fmt.Fprintf(out.Writer(), "\n%s\n", summary(r))
+	}
+}
+
+func holdsText(row *bench.Row) string {
+	switch {
+	case row.Disturbed:
+		return "busy"
+	case row.Holds == nil:
+		return "-"
+	case *row.Holds:
+		return "yes"
+	}
+	return "NO"
+}
+
+// summary returns how many goals hold, and why others cannot be judged.
+func summary(r *bench.Report) string {
+	held, missed, busy := 0, 0, 0
+	for i := range r.Rows {
+		switch row := &r.Rows[i]; {
+		case row.Disturbed:
+			busy++
+		case row.Holds != nil && *row.Holds:
+			held++
+		case row.Holds != nil:
+			missed++
+		}
+	}
+	text := fmt.Sprintf("Goals that hold: %d, that do not: %d", held, missed)
+	if busy > 0 {
+		text += fmt.Sprintf(", that cannot be judged (busy): %d.\nOther programs used %.0f %% of the processors. Measure again when the machine is idle", busy, 100*r.Others())
+	}
+	return text + "."
+}
+
+func pointerText(v *float64) string {
+	if v == nil {
+		return "-"
+	}
+	return decimalText(*v)
+}
+
+func optionalText(v float64, known bool) string {
+	if !known {
+		return "-"
+	}
+	return decimalText(v)
+}
+
+// decimalText returns a number with about three significant digits.
+func decimalText(v float64) string {
+	digits := 0
+	switch a := math.Abs(v); {
+	case a == 0 || a >= 100:
+	case a >= 10:
+		digits = 1
+	case a >= 1:
+		digits = 2
+	case a >= 0.01:
+		digits = 3
+	default:
+		return strconv.FormatFloat(v, 'g', 2, 64)
+	}
+	return strconv.FormatFloat(v, 'f', digits, 64)
+}

@@ -1,0 +1,65 @@
+package measure
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+)
+
+// benchPage writes a report as a web page, if that is requested.
+type benchPage struct {
+	name, peers string
+	others      *bench.Report // that of peers
+}
+
+func (p *benchPage) flags(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&p.name, "html", "", "also write the results as a web page to this `file`, which needs no other")
+	cmd.Flags().StringVar(&p.peers, "peers", "", "show these results of other logs on the page: a `file` of 'make bench-peers SAVE=file'")
+}
+
+// check returns what is wrong with the flags, before something is measured.
+func (p *benchPage) check() (err error) {
+	if p.peers != "" {
+		if p.name == "" {
+			return errors.New("--peers is for the page: give --html too")
+		}
+		if p.others, err = readReport(p.peers); err != nil {
+			return err
+		}
+	}
+	if p.name == "" {
+		return nil
+	}
+	if info, err := os.Stat(filepath.Dir(p.name)); err != nil {
+		return ui.Unreadable(filepath.Dir(p.name), err)
+	} else if !info.IsDir() {
+		return fmt.Errorf("%s is not a directory", filepath.Dir(p.name))
+	}
+	if info, err := os.Stat(p.name); err == nil && !info.Mode().IsRegular() {
+		return fmt.Errorf("%s is not a file; name a new one, or one to replace", p.name)
+	}
+	return nil
+}
+
+// write writes the page. before has the results to compare with; nil: none.
+func (p *benchPage) write(cmd *cobra.Command, r, before *bench.Report) (err error) {
+	if p.name == "" {
+		return nil
+	}
+	f, err := os.Create(p.name)
+	if err != nil {
+		return ui.Unreadable(p.name, err)
+	}
+	page := bench.Page{Report: r, Peers: p.others, Before: before}
+	if err := errors.Join(page.WriteHTML(f), f.Close()); err != nil {
+		return fmt.Errorf("write %s: %w", p.name, err)
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "the page is in %s\n", p.name)
+	return nil
+}

@@ -1,0 +1,161 @@
+package offline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+)
+
+// NewBackupCommand returns the command backup.
+func NewBackupCommand() *cobra.Command {
+	b := &backup{fs: vfs.Machine()}
+	cmd := &cobra.Command{
+		Use:     "backup DIR TO",
+		Short:   "Copy a log directory, also while it is in use",
+		Long:    backupHelp,
+		Example: backupExamples,
+		Args:    ui.Usage(cobra.ExactArgs(2)),
+	}
+	b.Bind(cmd, func(ctx context.Context, args []string) error {
+		ctx, stop := ui.Interruptible(ctx)
+		defer stop()
+		b.dir, b.to = args[0], args[1]
+		b.watch.progress, b.watch.name = b.Progress, b.dir
+		return b.run(ctx)
+	})
+	cmd.Flags().BoolVar(&b.noLinks, "no-links", false, "copy what could only be shared by hard links: for a copy that Kafka will write to while the original exists")
+	return cmd
+}
+
+// backup is one run of the command.
+type backup struct {
+	ui.Session
+	fs      vfs.FS
+	dir, to string
+	noLinks bool
+	watch   recoveryWatch
+}
+
+func (b *backup) run(ctx context.Context) error {
+	err := checkLogDirectory(b.fs, b.dir)
+	var made []catalog.SnapshotPartition
+	if err == nil {
+		made, err = b.copy(ctx)
+	}
+	b.watch.done()
+	if err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
+	}
+	refused := b.show(made)
+	if err := b.Out.Flush(); err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: fmt.Errorf("%s is complete, but: write the output: %w", b.to, err)}
+	}
+	if refused > 0 {
+		return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%d of %d partitions are damaged: they are copied as they are, the others are in order", refused, len(made))}
+	}
+	return nil
+}
+
+// copy copies the directory.
+func (b *backup) copy(ctx context.Context) ([]catalog.SnapshotPartition, error) {
+	dir, err := filepath.Abs(b.dir)
+	if err != nil {
+		return nil, err
+	}
+	if holder := vfs.Holder(b.fs, filepath.Join(dir, catalog.LockFile)); holder != "" {
+		fmt.Fprintf(b.Stderr, "oncelog: %s is in use by %s: 'oncelog backup --help' says what is in a copy then\n", b.dir, holder)
+	}
+	fsys := &InterruptibleFS{FS: b.fs, Ctx: ctx, Read: b.watch.read}
+	c, err := catalog.Open(catalog.Options{
+		Dir: dir, Log: log.Options{FS: linking{fsys, b.fs, !b.noLinks}, Files: segment.NewFiles(openSegmentsMax, openSegmentsMax)}, ReadOnly: true, Events: b.event,
+	})
+	if err != nil {
+		return nil, stoppedBackup(ctx, err)
+	}
+	fsys.release() // the snapshot checks ctx itself, and removes what it wrote
+	made, err := c.Snapshot(ctx, b.to)
+	return made, stoppedBackup(ctx, errors.Join(err, c.Close(context.WithoutCancel(ctx))))
+}
+
+// openSegmentsMax is how many sealed segments are open at once.
+const openSegmentsMax = 256
+
+// stoppedBackup returns the error for a run that Ctrl-C stopped, or err if none did.
+func stoppedBackup(ctx context.Context, err error) error {
+	if err != nil && ctx.Err() != nil {
+		return errors.New("stopped: there is no copy")
+	}
+	return err
+}
+
+func (b *backup) event(e catalog.Event) {
+	if e.Kind == catalog.EventProgress {
+		b.watch.stage(fmt.Sprintf("%s: %d of %d partitions", e.File, e.Count, e.Total))
+	}
+}
+
+// linking is a file system with the clones and, unless they are disabled, the hard links of
+// another one.
+type linking struct {
+	vfs.FS
+	under vfs.FS
+	links bool
+}
+
+// Link implements links for vfs.Link.
+func (l linking) Link(oldname, newname string) error {
+	if !l.links {
+		return errors.ErrUnsupported
+	}
+	return vfs.Link(l.under, oldname, newname)
+}
+
+// Clone implements clones for vfs.Clone.
+func (l linking) Clone(oldname, newname string) error { return vfs.Clone(l.under, oldname, newname) }
+
+// Resolve implements vfs.Resolve.
+func (l linking) Resolve(name string) (string, error) { return vfs.Resolve(l.under, name) }
+
+// show writes a row for each partition, and the sums. It returns how many are damaged.
+func (b *backup) show(made []catalog.SnapshotPartition) (refused int) {
+	w := b.Out
+	var bytes, shared int64
+	for _, p := range made {
+		state := "copied"
+		if p.Refused != nil {
+			state = stateRefused
+			refused++
+		}
+		bytes, shared = bytes+p.Bytes, shared+p.Shared
+		w.Begin("partition")
+		w.String("partition", p.String())
+		w.String("state", state)
+		w.OptionalInt("log_start", p.LogStart, p.Refused == nil)
+		w.OptionalInt("log_end", p.LogEnd, p.Refused == nil)
+		w.Size("bytes", p.Bytes)
+		w.Size("shared_bytes", p.Shared)
+		w.End()
+		if p.Refused != nil {
+			w.BeginChild("refused")
+			w.String("reason", p.Refused.Error())
+			w.End()
+		}
+	}
+	w.Begin("summary")
+	w.String("copy", b.to)
+	w.Int("partitions", int64(len(made)))
+	w.Int("refused", int64(refused))
+	w.Size("bytes", bytes)
+	w.Size("shared_bytes", shared)
+	w.End()
+	return refused
+}

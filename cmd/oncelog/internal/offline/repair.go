@@ -1,0 +1,105 @@
+package offline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/kraft"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// NewRepairCommand returns the command repair.
+func NewRepairCommand() *cobra.Command {
+	r := &repair{}
+	cmd := &cobra.Command{
+		Use:     "repair DIR...",
+		Short:   "Make damaged partitions writable again (--apply writes)",
+		Long:    repairHelp,
+		Example: repairExamples,
+		Args:    ui.Usage(cobra.MinimumNArgs(1)),
+	}
+	r.Bind(cmd, func(ctx context.Context, args []string) error {
+		ctx, stop := ui.Interruptible(ctx)
+		defer stop()
+		return eachDirectory(ctx, &r.Session, vfs.Machine(), args, func(dir string) error {
+			one := &repair{Session: r.Session, dir: dir, apply: r.apply}
+			one.Progress = ui.NewProgress(r.Stderr)
+			return one.run(ctx)
+		})
+	})
+	cmd.Flags().BoolVar(&r.apply, "apply", false, "repair the directory; without it nothing is changed")
+	return cmd
+}
+
+// repair is one run of the command.
+type repair struct {
+	ui.Session
+	dir    string
+	apply  bool
+	report *oncelog.RepairReport
+}
+
+func (r *repair) run(ctx context.Context) error {
+	err := checkLogDirectory(vfs.Machine(), r.dir)
+	if err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
+	}
+	r.report, err = oncelog.Repair(ctx, r.dir, oncelog.RepairOptions{Apply: r.apply,
+		Progress: func(tp oncelog.TopicPartition, bytes int64) { r.Progress.Add(tp.String(), bytes) }})
+	r.Progress.Done()
+	r.show(err)
+	r.warnReplicated()
+	if flushErr := r.Out.Flush(); flushErr != nil && err == nil {
+		err = fmt.Errorf("write the output: %w", flushErr)
+	}
+	if ctx.Err() != nil {
+		err = errors.New("stopped: nothing is worse than before; run it again to continue")
+	}
+	if err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
+	}
+	return r.verdict()
+}
+
+// warnReplicated reports which damaged partitions have replicas on other brokers, if Kafka's
+// metadata log is in the directory.
+func (r *repair) warnReplicated() {
+	if r.report == nil {
+		return
+	}
+	list, err := kraft.ReadReplicated(vfs.Machine(), r.dir)
+	if err != nil {
+		fmt.Fprintf(r.Stderr, "oncelog: whether damaged partitions have replicas on other brokers is not known: %v\n", err)
+	}
+	for _, other := range list {
+		if slices.ContainsFunc(r.report.Partitions, func(p oncelog.PartitionRepair) bool { return p.Partition == other.Partition && p.Needed() }) {
+			fmt.Fprintf(r.Stderr, "oncelog: %s has %d replicas: a repaired one differs from the others, and Kafka does not notice; if another is undamaged, remove this one instead, and Kafka copies it\n",
+				other.Partition, other.Replicas)
+		}
+	}
+}
+
+// verdict returns the error of a completed run, or nil if nothing is damaged.
+func (r *repair) verdict() error {
+	unrepairable := 0
+	for i := range r.report.Partitions {
+		if r.report.Partitions[i].Err != nil {
+			unrepairable++
+		}
+	}
+	switch {
+	case unrepairable > 0:
+		return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%d of %d partitions cannot be repaired: the lines above say why", unrepairable, len(r.report.Partitions))}
+	case r.report.Sound:
+		return nil
+	case r.apply:
+		return &ui.ExitError{Code: ui.ExitDamaged, Err: errors.New("some damage is left; run it again, and report it if that does not help")}
+	}
+	return &ui.ExitError{Code: ui.ExitDamaged, Err: errors.New("there is damage; nothing was changed: 'oncelog repair " + r.dir + " --apply' repairs it")}
+}

@@ -1,0 +1,163 @@
+package offline
+
+import (
+	"errors"
+	"io/fs"
+	"math"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// extent has the size and the limits of a partition. It is determined from the names and sizes
+// of the files, the offset indexes, and a few batches at both ends.
+type extent struct {
+	segments   int
+	bytes      int64 // of batches, without allocated space
+	logStart   int64
+	localStart int64 // above logStart if older segments are in a remote store
+	logEnd     int64 // the next offset
+	first      int64 // time of the first record in ms; batch.None if there is none
+	last       int64 // time of the last record in ms; batch.None if there is none
+	damage     error // why the batches end before the file does, or nil
+}
+
+// extentReader reads extents.
+type extentReader struct {
+	fs vfs.FS
+	// checked verifies the checksums of the batches at the end of a log. After a crash they may
+	// be wrong.
+	checked bool
+}
+
+// read returns the extent of the partition in dir. start is its log start in the checkpoint
+// file, or batch.None.
+func (r extentReader) read(dir string, start int64) (extent, error) {
+	listing, err := segment.List(r.fs, dir)
+	if err != nil {
+		return extent{}, err
+	}
+	e := extent{segments: len(listing.Segments), logStart: max(start, 0), first: batch.None, last: batch.None}
+	if e.segments == 0 {
+		e.localStart, e.logEnd = e.logStart, e.logStart
+		return e, nil
+	}
+	for i := range listing.Segments {
+		e.bytes += listing.Segments[i].Size
+	}
+	e.localStart = listing.Segments[0].Base
+	if start < 0 {
+		e.logStart = e.localStart
+	}
+	e.localStart = max(e.localStart, e.logStart)
+	if err := r.readEnd(&e, listing.Segments); err != nil {
+		return extent{}, err
+	}
+	if e.logEnd = max(e.logEnd, e.logStart); e.logEnd == e.localStart {
+		e.last = batch.None // everything in the log was deleted
+		return e, nil
+	}
+	return e, r.readStart(&e, listing.Segments)
+}
+
+// readEnd finds the last batch, starting with the last segment, which may be empty.
+func (r extentReader) readEnd(e *extent, segments []segment.SegmentFiles) error {
+	e.logEnd = segments[len(segments)-1].Base
+	for i := len(segments) - 1; i >= 0 && e.last == batch.None; i-- {
+		f := &segments[i]
+		end, err := r.walk(f, math.MaxInt64, func(b batch.Batch) bool {
+			e.logEnd, e.last = b.NextOffset(), b.MaxTimestamp()
+			return false
+		})
+		if err != nil {
+			return err
+		}
+		e.bytes -= end.Rest
+		if end.Kind == EndLegacy || end.Kind == EndDamage || end.Kind == EndTorn && !r.checked {
+			e.damage = end.Err
+		}
+	}
+	return nil
+}
+
+// readStart finds the first batch at or after the log start.
+func (r extentReader) readStart(e *extent, segments []segment.SegmentFiles) error {
+	for i := range segments {
+		if i+1 < len(segments) && segments[i+1].Base <= e.localStart {
+			continue
+		}
+		_, err := r.walk(&segments[i], e.localStart, func(b batch.Batch) bool {
+			if b.LastOffset() < e.localStart {
+				return false
+			}
+			if e.first = b.BaseTimestamp(); b.Timestamps() == batch.LogAppendTime {
+				e.first = b.MaxTimestamp()
+			}
+			return true
+		})
+		if err != nil || e.first != batch.None {
+			return err
+		}
+	}
+	return nil
+}
+
+// errFound ends a walk.
+var errFound = errors.New("found")
+
+// walk calls found for the batches of a segment until it returns true. It starts at the last
+// batch before offset that the offset index has.
+func (r extentReader) walk(f *segment.SegmentFiles, offset int64, found func(batch.Batch) bool) (LogEnd, error) {
+	file, err := r.fs.Open(f.Paths[segment.KindLog])
+	if err != nil {
+		return LogEnd{}, err
+	}
+	defer file.Close()
+	pos, err := r.indexed(file, f, offset)
+	if err != nil {
+		return LogEnd{}, err
+	}
+	end, err := walkBatches(file, segment.NewScanner(file, pos, f.Size, r.checked), f.Size, func(_ int64, b batch.Batch) error {
+		if found(b) {
+			return errFound
+		}
+		return nil
+	})
+	if errors.Is(err, errFound) {
+		err = nil
+	}
+	return end, err
+}
+
+// indexTries is how many index entries are tried before a segment is scanned from its start.
+// After a crash the last ones may be wrong.
+const indexTries = 4
+
+// indexed returns the position of a batch at or before an offset, using the offset index, or 0
+// if no index entry leads to a valid batch.
+func (r extentReader) indexed(file vfs.File, f *segment.SegmentFiles, offset int64) (int64, error) {
+	path := f.Paths[segment.KindOffsetIndex]
+	if path == "" || offset <= f.Base {
+		return 0, nil
+	}
+	b, err := vfs.ReadFile(r.fs, path, IndexBytesMax)
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, vfs.ErrTooLarge) {
+		return 0, nil
+	}
+	if err != nil {
+		return 0, err
+	}
+	x := index.LoadOffset(f.Base, b, offset, f.Size)
+	for n := x.Len(); n > max(0, x.Len()-indexTries); n-- {
+		entry := x.At(n - 1)
+		s := segment.NewScanner(file, entry.Pos, f.Size, true)
+		good := s.Next() && s.Batch().LastOffset() <= entry.Offset && s.Batch().BaseOffset() >= f.Base
+		s.Close()
+		if good {
+			return entry.Pos, nil
+		}
+	}
+	return 0, nil
+}

@@ -1,0 +1,145 @@
+package offline
+
+import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+
+const txnHelp = `Show the transactions that __transaction_state and the partitions of a log
+directory have, as kafka-transactions.sh does for a cluster:
+
+  list      the transactional ids, and the state of their transactions
+  describe  one of them, with its partitions and what it holds back there
+  hanging   transactions that are ongoing in a partition and unknown to the
+            coordinator: they never end, and read_committed consumers wait
+  abort     abort the ongoing transaction of an id (writes)
+
+Only 'abort' and 'hanging --end' write. The others also read directories that
+are in use or crashed.
+
+` + ui.ExitCodesHelp
+
+const txnExamples = `  oncelog txn list /var/lib/kafka/data --state Ongoing
+  oncelog txn describe /var/lib/kafka/data billing`
+
+// stateTopicDirsHelp explains DIR for the commands that read a state topic.
+const stateTopicDirsHelp = `DIR is a log directory; name all directories of a broker that has several
+(log.dirs).`
+
+const txnListHelp = `Print the transactional ids in the transaction log of a log directory, as
+kafka-transactions.sh list and describe do.
+
+` + stateTopicDirsHelp + `
+
+If a partition of __transaction_state is elsewhere, its ids are missing: the
+command says so, and the exit status is 2. A DIR with only the metadata of the
+cluster (metadata.log.dir) shows whether the cluster has that topic at all.
+
+Columns: transactional id, producer id and epoch, state; start of the last
+transaction, and how long it has been open; its timeout; the time of the last
+change of state; the number of partitions in which it is open. The states are
+Kafka's: Empty, Ongoing, PrepareCommit and PrepareAbort (decided, markers are
+being written), CompleteCommit, CompleteAbort.
+
+--longer-than selects transactions that have been ongoing, or decided and not
+completed, for longer. Kafka's --duration-filter also selects ids without one.
+
+` + ui.ReadsOnlyHelp + `
+
+` + ui.ExitCodesHelp
+
+const txnListExamples = `  # ongoing transactions
+  oncelog txn list /var/lib/kafka/data --state Ongoing
+
+  # ids whose transaction has been open for more than ten minutes
+  oncelog txn list /var/lib/kafka/data --longer-than 10m -o json |
+      jq -r .transactional_id
+
+  # a broker with two disks
+  oncelog txn list /d1/kafka /d2/kafka
+
+  # the transactional id of a producer id
+  oncelog txn list /var/lib/kafka/data --producer-id 4711`
+
+const txnDescribeHelp = `Print a transactional id, as kafka-transactions.sh describe does, and the
+partitions in which its transaction is open.
+
+` + stateTopicDirsHelp + `
+
+Whether an id exists is known only where its partition of __transaction_state
+is.
+
+Columns for each partition: offset of the transaction's first record there, - if
+it has none; last stable offset, where read_committed consumers stop; whether
+this transaction holds it back; end of the log; number of records and bytes
+between the two, including those of others. More than 64 MiB are not counted
+into records. A partition that is missing or cannot be read has - in all
+columns.
+
+` + ui.ReadsOnlyHelp + `
+
+` + ui.ExitCodesHelp
+
+const txnDescribeExamples = `  oncelog txn describe /var/lib/kafka/data billing
+
+  # a broker with two disks
+  oncelog txn describe /d1/kafka /d2/kafka billing
+
+  # bytes that wait for it, by partition
+  oncelog txn describe /var/lib/kafka/data billing -o json |
+      jq -c 'select(.kind == "partition") | [.partition, .held_bytes]'`
+
+const txnHangingHelp = `Print the transactions that are ongoing in a partition and unknown to the
+transaction log, as kafka-transactions.sh find-hanging does. They never end, and
+read_committed consumers of the partition wait forever.
+
+` + stateTopicDirsHelp + `
+
+An ongoing transaction of an unknown producer hangs only if all of
+__transaction_state is here. If not, the command leaves it out and says so, the
+exit status is 2, and --end ends nothing.
+
+A transaction is printed when its last batch, by its own timestamp, is older
+than --max-transaction-timeout and five minutes: a younger one may be about to
+begin.
+
+Columns: partition; producer id and epoch; offset of the transaction's first
+record there; time of its last batch; records and bytes behind the last stable
+offset of the partition.
+
+--end aborts each of them in its partition, with the epoch that its producer has
+there. This writes, and a directory in use is refused. It also recovers what a
+crash left and completes decided transactions, as every start of a store does.
+It never ends a transaction that is in the transaction log. Without --end
+nothing is written, and directories that are in use or crashed can be read.
+
+Exit status: 0 none, or all are ended, 1 there are some, or damage, 2 any other
+error (wrong usage included).`
+
+const txnHangingExamples = `  oncelog txn hanging /var/lib/kafka/data
+
+  # end them
+  oncelog txn hanging /var/lib/kafka/data --end
+
+  # a broker with two disks
+  oncelog txn hanging /d1/kafka /d2/kafka`
+
+const txnAbortHelp = `Abort the ongoing transaction of a transactional id in all its partitions, so
+that read_committed consumers continue after it. Its producer is fenced, and a
+new one with the same id can begin. DIR is a log directory.
+
+This writes, and a directory in use is refused: use Store.Transactions().Abort
+in the program that has it open, or kafka-transactions.sh with a Kafka cluster.
+As every start of a store does, the command also recovers what a crash left,
+completes decided transactions, and ends transactions of known producers in
+partitions that the transaction log does not list. It ends nothing else: no
+other ongoing transaction, however old, and no producer or record expires.
+
+A decided transaction, such as one in PrepareCommit, cannot be aborted. It
+completes as decided.
+
+Exit status: 0 aborted, 1 damage found, 2 not aborted: nothing is ongoing, the
+id is unknown, or the directory is in use (wrong usage included).`
+
+const txnAbortExamples = `  # what is ongoing, and what it holds back
+  oncelog txn list /var/lib/kafka/data --state Ongoing
+  oncelog txn describe /var/lib/kafka/data billing
+
+  oncelog txn abort /var/lib/kafka/data billing`

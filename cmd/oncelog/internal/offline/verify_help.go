@@ -1,0 +1,35 @@
+package offline
+
+import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+
+const verifyHelp = `Read every batch of every partition, and compare it with its checksum, its
+records, the batches around it, the indexes, the producer snapshots, the leader
+epochs and the checkpoints. DIR is a log directory, or the directory of one
+partition in it.
+
+Findings are of three kinds, and only damage makes the exit status 1:
+
+  damage   files contradict themselves or each other
+  warning  nothing is damaged, but something may go wrong, such as a batch that
+           Kafka stored and that a consumer cannot read
+  note     what is worth knowing, such as a torn tail that recovery will cut
+
+A directory without Kafka's mark of a clean stop is judged as after a crash:
+what is wrong above the recovery point is not damage.
+
+` + ui.ReadsOnlyHelp + `
+Ctrl-C stops, and shows what was found so far.
+
+Exit status: 0 sound, 1 damage found, 2 could not check everything (wrong
+usage included), or stopped.`
+
+const verifyExamples = `  # a whole log directory
+  oncelog verify /var/lib/kafka/data
+
+  # one partition, one topic
+  oncelog verify /var/lib/kafka/data/orders-0
+  oncelog verify /var/lib/kafka/data --topic orders
+
+  # all damage, as JSON
+  oncelog verify /var/lib/kafka/data -o json |
+      jq -c 'select(.severity == "damage")'`

@@ -1,0 +1,54 @@
+package serve
+
+import (
+	"encoding/json"
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// TestDeploy_Commands: the container image and the unit of systemd start the command with flags that
+// it has.
+func TestDeploy_Commands(t *testing.T) {
+	for file, command := range map[string]*regexp.Regexp{
+		"../../deploy/Dockerfile":      regexp.MustCompile(`(?m)^ENTRYPOINT (.+)$`),
+		"../../deploy/oncelog.service": regexp.MustCompile(`(?m)^ExecStart=(.+)$`),
+	} {
+		content, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		found := command.FindSubmatch(content)
+		if found == nil {
+			t.Errorf("%s starts nothing", file)
+			continue
+		}
+		args := strings.Fields(string(found[1]))
+		if strings.HasPrefix(args[0], "[") {
+			if err := json.Unmarshal(found[1], &args); err != nil {
+				t.Errorf("%s: %v", file, err)
+				continue
+			}
+		}
+		s, err := configure(t, "", nil, args[2:]...)
+		if err != nil || s.admin == "" || len(s.options.Listeners) != 1 || s.options.Listeners[0].Address != ":9092" {
+			t.Errorf("%s: %+v, %v", file, s, err)
+		}
+	}
+}
+
+// TestDeploy_Unit has systemd check its files, where it is installed.
+func TestDeploy_Unit(t *testing.T) {
+	analyze, err := exec.LookPath("systemd-analyze")
+	if err != nil {
+		t.Skip("systemd is not installed")
+	}
+	out, _ := exec.Command(analyze, "verify", "../../deploy/oncelog.service", "../../deploy/oncelog.socket").CombinedOutput()
+	for line := range strings.Lines(string(out)) {
+		if strings.Contains(line, "oncelog") && !strings.Contains(line, "is not executable") { // it is not installed here
+			t.Error(line)
+		}
+	}
+}

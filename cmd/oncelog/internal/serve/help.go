@@ -1,0 +1,33 @@
+package serve
+
+const serveHelp = `Serve a log directory to the clients of Apache Kafka: producers, consumers and
+administration tools, with transactions. DIR may be new, or come from a Kafka
+node that was stopped.
+
+The command prints one line when it is ready: what is served, where, and what
+acknowledged records survive. Clients that connect earlier wait. Warnings go to
+standard error.
+
+Without --config there are no passwords and no encryption. Listen on an address
+that only trusted programs reach; the default is this machine. --config takes
+Kafka's server.properties, with its listeners, TLS, passwords and access rules.
+Environment variables set properties too: KAFKA_NUM_PARTITIONS is
+num.partitions. docs/broker.md has all that have an effect.
+
+Ctrl-C or SIGTERM stops it cleanly. After kill -9 or a power loss the next start
+recovers the directory.
+
+Exit status: 0 stopped cleanly, 2 could not start (port or directory in use,
+wrong usage), or did not stop cleanly.`
+
+const serveExamples = `  oncelog serve --data /var/lib/oncelog
+
+  # for the tests of an application that expects its topics
+  oncelog serve --data /tmp/test --listen 127.0.0.1:0 --create-topics
+
+  # reachable from other machines, with metrics for Prometheus
+  oncelog serve --data /var/lib/oncelog --listen :9092 \
+      --advertise log1.example --admin localhost:9644
+
+  # as Kafka was configured
+  oncelog serve --config /etc/kafka/server.properties`

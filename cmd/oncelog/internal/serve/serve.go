@@ -1,0 +1,173 @@
+package serve
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/admin"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+)
+
+// flagProperties are the properties that flags set.
+var flagProperties = map[string]string{
+	"data": "log.dirs", "listen": "listeners", "advertise": "advertised.listeners", "durability": "oncelog.durability",
+	"create-topics": "auto.create.topics.enable", "partitions": "num.partitions",
+	"virtual-brokers": "oncelog.virtual.brokers", "any-replication": "oncelog.any.replication", "admin": "oncelog.admin.address",
+}
+
+// NewCommand returns the command serve.
+func NewCommand() *cobra.Command {
+	var file string
+	cmd := &cobra.Command{
+		Use:     "serve --data DIR",
+		Short:   "Serve a log directory to Kafka's clients",
+		Long:    serveHelp,
+		Example: serveExamples,
+		Args:    ui.Usage(cobra.NoArgs),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			c, err := readConfiguration(file, os.Environ())
+			if err != nil {
+				return ui.UsageError(cmd, err)
+			}
+			c.setFlags(cmd.Flags())
+			s := &serving{}
+			if err := s.apply(c); err != nil {
+				return ui.UsageError(cmd, err)
+			}
+			if err := inherit(s.options.Listeners, firstSocket); err != nil {
+				return &ui.ExitError{Code: ui.ExitFailed, Err: err}
+			}
+			ctx, stop := ui.Interruptible(cmd.Context())
+			defer stop()
+			return s.run(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr())
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&file, "config", "", "file with Kafka's properties; flags and environment variables come before it")
+	f.String("data", "", "the log directory; if it is missing, it is made")
+	f.StringArray("listen", []string{"localhost:9092"}, "address and port, or PROTOCOL://address:port as in Kafka's listeners; port 0: a free one; may be repeated")
+	f.String("advertise", "", "host or host:port that clients are to use, if it is not the one of --listen")
+	f.String("admin", "", "address for metrics (Prometheus), health and profiles; without password")
+	f.String("durability", oncelog.DurabilityFsync.String(), "what acknowledged records survive: fsync (power loss) or os (kill -9)")
+	f.Bool("create-topics", false, "make topics that clients name and that do not exist")
+	f.Int("partitions", 1, "partitions of topics whose creator does not say it")
+	f.Int("virtual-brokers", 1, "brokers that clients see, each on the next port, for programs that need several; there is one copy of the data")
+	f.Bool("any-replication", false, "accept every replication factor; there is one copy of the data")
+	return cmd
+}
+
+// setFlags sets the properties of flags that were given, and the defaults of others where there is
+// no value.
+func (c *configuration) setFlags(flags *pflag.FlagSet) {
+	flags.VisitAll(func(f *pflag.Flag) {
+		property := flagProperties[f.Name]
+		if property == "" || !f.Changed && c.Values[property] != "" {
+			return
+		}
+		value := f.Value.String()
+		if list, ok := f.Value.(pflag.SliceValue); ok {
+			value = strings.Join(list.GetSlice(), ",")
+		}
+		if value != "" {
+			c.Set(property, value, "--"+f.Name)
+		}
+	})
+}
+
+// serving is one run of the command.
+type serving struct {
+	dir, admin string
+	options    broker.Options
+	ignored    []string // properties
+}
+
+// stopMax is how long clients get to receive their last responses, and the store to close.
+const stopMax = 30 * time.Second
+
+// run serves until ctx ends.
+func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
+	dir, err := filepath.Abs(s.dir)
+	if err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
+	}
+	logger := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
+	if len(s.ignored) > 0 {
+		logger.Warn("some properties have no effect here", "properties", strings.Join(s.ignored, ", "))
+	}
+	s.options.Store.Logger = logger
+	var recovered atomic.Int64 // partitions: after a kill that is normal, and needs no line for each
+	s.options.Store.Events = func(e oncelog.Event) {
+		switch e.Kind {
+		case oncelog.EventProgress:
+		case oncelog.EventRecovered:
+			recovered.Add(1)
+		default:
+			logger.Warn(e.String())
+		}
+	}
+	admin, err := admin.Start(s.admin, logger)
+	if err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
+	}
+	defer admin.Close()
+	began := time.Now()
+	b, err := broker.Start(dir, s.options)
+	if err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
+	}
+	admin.Serves(b)
+	if n := recovered.Load(); n > 0 {
+		logger.Warn("recovered after an unclean stop", "partitions", n)
+	}
+	fmt.Fprintf(stdout, "oncelog serves %s on %s, ready in %v. Acknowledged records survive %s.\n",
+		dir, s.listening(b), time.Since(began).Round(time.Millisecond), s.survived())
+	if err := notify("READY=1"); err != nil {
+		logger.Warn(err.Error())
+	}
+	<-ctx.Done()
+	admin.Serves(nil)
+	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopMax)
+	defer cancel()
+	if err := b.Close(closing); err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: fmt.Errorf("the next start recovers %s: %w", dir, err)}
+	}
+	return nil
+}
+
+// survived returns what acknowledged records survive.
+func (s *serving) survived() string {
+	if s.options.Store.Durability == oncelog.DurabilityOS {
+		return "kill -9, not power loss"
+	}
+	return "power loss"
+}
+
+// listening returns the addresses with their protection.
+func (s *serving) listening(b *broker.Broker) string {
+	list := b.Addrs()
+	for i, l := range s.options.Listeners {
+		var protection []string
+		if l.TLS != nil {
+			protection = append(protection, "TLS")
+		}
+		if len(l.SASL) > 0 {
+			protection = append(protection, "password")
+		}
+		if len(protection) > 0 {
+			list[i] += " (" + strings.Join(protection, ", ") + ")"
+		}
+	}
+	return strings.Join(list, " and ")
+}

@@ -1,0 +1,28 @@
+package ui
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+// ExitCodesHelp is the last paragraph of commands that have no exit codes of their own.
+const ExitCodesHelp = `Exit status: 0 sound, 1 damage found, 2 any other error (wrong usage included).`
+
+// ReadsOnlyHelp is a paragraph for commands that never write.
+const ReadsOnlyHelp = `Nothing is written and no lock is taken: the directory may be in use or crashed.`
+
+// ClientHelp is a paragraph for commands that connect to a broker.
+const ClientHelp = `--client-config takes Kafka's client properties: bootstrap.servers,
+security.protocol, sasl.mechanism, sasl.jaas.config (or sasl.username and
+sasl.password), and ssl.truststore.* and ssl.keystore.* of the type PEM.`
+
+// HelpColumns is the width of all help.
+const HelpColumns = 80
+
+// WrapFlags makes a command and those below it wrap the descriptions of their flags.
+func WrapFlags(cmd *cobra.Command) {
+	wrapped := fmt.Sprintf(".FlagUsagesWrapped %d", HelpColumns)
+	cmd.SetUsageTemplate(strings.ReplaceAll(cmd.UsageTemplate(), ".FlagUsages", wrapped))
+}

@@ -1,0 +1,336 @@
+package ui
+
+import (
+	"bufio"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"io"
+	"strconv"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/oncelog/oncelog/batch"
+)
+
+// Formats of output.
+const (
+	FormatText = "text"
+	formatWide = "wide"
+	FormatJSON = "json"
+)
+
+// Output writes rows. A row has named values in a fixed order, which depends on its kind. In
+// JSON each row is an object on a line of its own, which begins with its kind and the file that
+// it is about. As text, the rows about a file are aligned tables, one for each kind, below the
+// name of the file. It is not safe for concurrent use.
+//
+//	out.file("orders-0/00000000000000000000.index")
+//	out.begin("offset_index")
+//	out.int("offset", 8)
+//	out.int("pos", 356)
+//	out.end()
+//
+// An error of the writer is kept, and returned by flush.
+type Output struct {
+	w    *bufio.Writer
+	JSON bool
+	// terminal is set if the output goes to a terminal, not to a program.
+	terminal bool
+	label    string // name of the file, for JSON
+	line     []byte // the current row in JSON
+	table    table  // text
+	err      error  // of w
+}
+
+// NewOutput returns an output of one of these formats.
+func NewOutput(w io.Writer, format string) (*Output, error) {
+	o := &Output{w: bufio.NewWriterSize(w, 1<<16), JSON: format == FormatJSON}
+	o.table.w = o.w
+	switch columns := TerminalWidth(w); format {
+	case FormatText:
+		o.table.columns, o.terminal = columns, columns > 0
+	case formatWide:
+		o.terminal = columns > 0
+	case FormatJSON:
+	default:
+		return nil, fmt.Errorf("output format %q is unknown: want %s, %s or %s", format, FormatText, formatWide, FormatJSON)
+	}
+	return o, nil
+}
+
+// File sets the file that the next rows are about; "" for none.
+func (o *Output) File(path string) {
+	o.label = path
+	if !o.JSON {
+		o.table.title(path)
+	}
+}
+
+// Begin starts a row. All rows of a kind have the same names in the same order.
+func (o *Output) Begin(kind string) { o.start(kind, false) }
+
+// BeginChild starts a row that belongs to the row of another kind above it.
+func (o *Output) BeginChild(kind string) { o.start(kind, true) }
+
+func (o *Output) start(kind string, child bool) {
+	if !o.JSON {
+		o.table.begin(kind, child)
+		return
+	}
+	o.line = append(o.line[:0], `{"kind":`...)
+	o.line = appendJSONString(o.line, kind)
+	if o.label != "" {
+		o.String("file", o.label)
+	}
+}
+
+// name begins a member of the JSON object.
+func (o *Output) name(name string) {
+	o.line = append(o.line, ',', '"')
+	o.line = append(o.line, name...)
+	o.line = append(o.line, '"', ':')
+}
+
+// Int adds a number.
+func (o *Output) Int(name string, v int64) {
+	if !o.JSON {
+		o.table.number(name, v)
+		return
+	}
+	o.name(name)
+	o.line = strconv.AppendInt(o.line, v, 10)
+}
+
+// Cell adds text to a table, aligned to the right if it is a number. Do not use it for JSON.
+func (o *Output) Cell(name, text string, number bool) { o.table.cell(name, text, number) }
+
+// Writer returns the output for text between tables.
+func (o *Output) Writer() io.Writer { return o.w }
+
+// Size adds a number of bytes. On a terminal it has a unit.
+func (o *Output) Size(name string, bytes int64) {
+	if o.terminal {
+		o.table.cell(name, SizeText(bytes), true)
+		return
+	}
+	o.Int(name, bytes)
+}
+
+// OptionalInt adds an int, or null if ok is false.
+func (o *Output) OptionalInt(name string, v int64, ok bool) {
+	switch {
+	case ok:
+		o.Int(name, v)
+	case o.JSON:
+		o.name(name)
+		o.line = append(o.line, "null"...)
+	default:
+		o.table.cell(name, "-", false)
+	}
+}
+
+// OptionalBool adds a bool. JSON omits it if it is unknown.
+func (o *Output) OptionalBool(name string, v, known bool) {
+	switch {
+	case known:
+		o.Bool(name, v)
+	case !o.JSON:
+		o.table.cell(name, "-", false)
+	}
+}
+
+// Bool adds true or false.
+func (o *Output) Bool(name string, v bool) {
+	if !o.JSON {
+		o.table.cell(name, strconv.FormatBool(v), false)
+		return
+	}
+	o.name(name)
+	o.line = strconv.AppendBool(o.line, v)
+}
+
+// String adds text, which a table shows quoted if it is not printable.
+func (o *Output) String(name, v string) {
+	if !o.JSON {
+		o.table.cell(name, Printable(v), false)
+		return
+	}
+	o.name(name)
+	o.line = appendJSONString(o.line, v)
+}
+
+// Bytes adds a key or value: hex in JSON, and in a table quoted text if it is printable. nil is
+// null.
+func (o *Output) Bytes(name string, v []byte) {
+	switch {
+	case !o.JSON:
+		o.table.cell(name, BytesText(v), false)
+	case v == nil:
+		o.name(name)
+		o.line = append(o.line, "null"...)
+	default:
+		o.name(name)
+		o.line = append(o.line, '"')
+		o.line = hex.AppendEncode(o.line, v)
+		o.line = append(o.line, '"')
+	}
+}
+
+// Decoded adds a key or value and its decoded form. JSON has both, the decoded one with the
+// suffix "_decoded" in its name. A table has the decoded one if there is one.
+func (o *Output) Decoded(name string, v []byte, meaning any) {
+	switch {
+	case meaning == nil:
+		o.Bytes(name, v)
+	case o.JSON:
+		o.Bytes(name, v)
+		o.Object(name+"_decoded", meaning)
+	default:
+		o.Object(name, meaning)
+	}
+}
+
+// Object adds a value that encoding/json can marshal. JSON omits nil.
+func (o *Output) Object(name string, v any) {
+	text := []byte("-")
+	if v != nil {
+		b, err := json.Marshal(v)
+		if err != nil { // impossible for the types that are used here
+			b, _ = json.Marshal(err.Error())
+		}
+		text = b
+	}
+	switch {
+	case !o.JSON:
+		o.table.cell(name, string(text), false)
+	case v != nil:
+		o.name(name)
+		o.line = append(o.line, text...)
+	}
+}
+
+// End completes the row.
+func (o *Output) End() {
+	if !o.JSON {
+		o.table.end()
+		return
+	}
+	o.line = append(o.line, '}', '\n')
+	o.Write(o.line)
+}
+
+// Write writes bytes unchanged. It keeps the error of the writer.
+func (o *Output) Write(b []byte) {
+	if _, err := o.w.Write(b); err != nil {
+		o.err = err
+	}
+}
+
+// Failed reports whether the writer has failed, so that more output is useless.
+func (o *Output) Failed() bool {
+	if !o.JSON {
+		// The table writes to w directly; an empty write returns its error.
+		o.Write(nil)
+	}
+	return o.err != nil
+}
+
+// Flush writes the buffered rows, and returns the first error of the writer.
+func (o *Output) Flush() error {
+	if !o.JSON {
+		o.table.flush()
+	}
+	return o.w.Flush()
+}
+
+// appendJSONString appends s as a JSON string.
+func appendJSONString(dst []byte, s string) []byte {
+	for i := range len(s) {
+		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
+			b, err := json.Marshal(s)
+			if err != nil {
+				return append(dst, `""`...) // a string always marshals
+			}
+			return append(dst, b...)
+		}
+	}
+	dst = append(dst, '"')
+	dst = append(dst, s...)
+	return append(dst, '"')
+}
+
+// textBytesMax is how many bytes of a key or value a table shows. JSON shows all.
+const textBytesMax = 120
+
+// BytesText returns a key or value for a table: quoted if it is printable text, otherwise hex
+// with 0x. A long one is shortened, with its size.
+func BytesText(v []byte) string {
+	if v == nil {
+		return "null"
+	}
+	head := v[:min(len(v), textBytesMax)]
+	for cut := 0; len(head) < len(v) && cut < utf8.UTFMax-1 && !utf8.Valid(head); cut++ {
+		head = head[:len(head)-1] // do not cut a character
+	}
+	text := "0x" + hex.EncodeToString(head)
+	if isText(head) {
+		text = strconv.Quote(string(head))
+	}
+	if len(head) < len(v) {
+		text += fmt.Sprintf("… (%d bytes)", len(v))
+	}
+	return text
+}
+
+func isText(b []byte) bool {
+	for len(b) > 0 {
+		r, size := utf8.DecodeRune(b)
+		if r == utf8.RuneError && size == 1 || !unicode.IsPrint(r) && r != '\n' && r != '\t' {
+			return false
+		}
+		b = b[size:]
+	}
+	return true
+}
+
+// Printable returns s, quoted if it is not printable.
+func Printable(s string) string {
+	for _, r := range s {
+		if r == utf8.RuneError || !unicode.IsPrint(r) {
+			return strconv.Quote(s)
+		}
+	}
+	if s == "" {
+		return `""`
+	}
+	return s
+}
+
+// Text adds bytes as a JSON string, or null if they are not UTF-8.
+func (o *Output) Text(name string, v []byte) {
+	if v == nil || !utf8.Valid(v) {
+		o.name(name)
+		o.line = append(o.line, "null"...)
+		return
+	}
+	o.String(name, string(v))
+}
+
+// HeadersOf returns the headers of a record as pairs of name and hex, or nil if there are none.
+func HeadersOf(r *batch.Record) any {
+	if r.Headers.Len() == 0 {
+		return nil
+	}
+	var all [][2]*string
+	for key, value := range r.Headers.All() {
+		name := string(key)
+		pair := [2]*string{&name, nil}
+		if value != nil {
+			text := hex.EncodeToString(value)
+			pair[1] = &text
+		}
+		all = append(all, pair)
+	}
+	return all
+}

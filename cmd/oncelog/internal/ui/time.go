@@ -1,0 +1,106 @@
+package ui
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// ParseMillis returns the first millisecond since 1970 that is not before a time, which is written
+// as a date or as @milliseconds. ok is false if the text is neither.
+func ParseMillis(text string) (ms int64, ok bool, err error) {
+	if digits, found := strings.CutPrefix(text, "@"); found {
+		if ms, err = ParseDigits(digits); err != nil {
+			return 0, false, fmt.Errorf("%w after the @", err)
+		}
+		return ms, true, nil
+	}
+	t, ok := parseTime(text)
+	if ms = t.UnixMilli(); t.After(time.UnixMilli(ms)) {
+		ms++
+	}
+	return ms, ok, nil
+}
+
+// parseTime parses a time in RFC 3339, or as the tables print it. Without a zone it is in
+// UTC, like those.
+func parseTime(text string) (time.Time, bool) {
+	for _, layout := range []string{time.RFC3339, time.DateTime, "2006-01-02T15:04:05", "2006-01-02 15:04", "2006-01-02T15:04", time.DateOnly} {
+		if t, err := time.Parse(layout, text); err == nil {
+			return t, true
+		}
+	}
+	return time.Time{}, false
+}
+
+// ParseDigits parses a number without a sign.
+func ParseDigits(text string) (int64, error) {
+	n, err := strconv.ParseUint(text, 10, 63)
+	switch {
+	case errors.Is(err, strconv.ErrRange):
+		return 0, fmt.Errorf("the number does not fit in 63 bits: %w", strconv.ErrRange)
+	case err != nil:
+		return 0, errors.New("want digits")
+	}
+	return int64(n), nil
+}
+
+// TimeText returns a timestamp in ms as text that --from accepts.
+func TimeText(ms int64) string {
+	if ms < 0 {
+		return "-"
+	}
+	t := time.UnixMilli(ms).UTC()
+	if t.Year() > 9999 {
+		return fmt.Sprintf("@%d", ms)
+	}
+	return t.Format("2006-01-02T15:04:05.000Z")
+}
+
+// Time adds a time. JSON has it in ms since 1970, under the name with "_ms", or null.
+func (o *Output) Time(name string, t time.Time) {
+	switch {
+	case o.JSON:
+		o.OptionalInt(name+"_ms", t.UnixMilli(), !t.IsZero())
+	case t.IsZero():
+		o.Cell(name, "-", false)
+	default:
+		o.Cell(name, TimeText(t.UnixMilli()), false)
+	}
+}
+
+// Duration adds a duration. JSON has it in ms, under the name with "_ms", or null.
+func (o *Output) Duration(name string, d time.Duration, known bool) {
+	switch {
+	case o.JSON:
+		o.OptionalInt(name+"_ms", d.Milliseconds(), known)
+	case !known:
+		o.Cell(name, "-", true)
+	default:
+		o.Cell(name, durationText(d), true)
+	}
+}
+
+// durationText returns a duration in days, hours, minutes and seconds.
+func durationText(d time.Duration) string {
+	if d.Abs() < time.Minute {
+		return d.Round(time.Millisecond).String()
+	}
+	d = d.Round(time.Second)
+	text := ""
+	if days := d / (24 * time.Hour); days != 0 {
+		text, d = fmt.Sprintf("%dd", days), (d % (24 * time.Hour)).Abs()
+	}
+	if d == 0 && text != "" {
+		return text
+	}
+	rest := d.String()
+	for _, zero := range []string{"m0s", "h0m"} {
+		if strings.HasSuffix(rest, zero) {
+			rest = rest[:len(rest)-2]
+		}
+	}
+	return text + rest
+}
