@@ -1,12 +1,15 @@
 #!/usr/bin/env bash
 # The tests of librdkafka that need a broker, each in a process of its own. Many clients are made
-# of this library. The source comes with a package of npm. TESTS is a regular expression for names.
+# of this library. The source comes with its makers' client for JavaScript.
+# TESTS is a regular expression for names.
 source "$(dirname "$0")/lib/suite.sh"
 source "$here/lib/java.sh"
-package=node-rdkafka@3.6.1
+package=@confluentinc/kafka-javascript@1.6.0
+sha256=d9d83f228353833957e38bd3af5ca9a423d363885839ba2d34f258d9cfed3263
 
 install_librdkafka() {
 	npm pack "$package"
+	sha256sum -c <<<"$sha256  $(echo ./*.tgz)" || return
 	tar xzf ./*.tgz
 	rm ./*.tgz
 	cd package/deps/librdkafka
@@ -16,9 +19,9 @@ install_librdkafka() {
 }
 need npm "Node.js"
 debian gcc g++ make zlib1g-dev libssl-dev rapidjson-dev
-once "librdkafka-${package#*@}" install_librdkafka
-source=$CACHE/librdkafka-${package#*@}/package/deps/librdkafka
-version "librdkafka $(sed -n 's/^# librdkafka v//p' "$source/CHANGELOG.md" | head -1) ($package)"
+once "librdkafka-${sha256:0:8}" install_librdkafka
+source=$CACHE/librdkafka-${sha256:0:8}/package/deps/librdkafka
+version "librdkafka $(sed -n 's/^# librdkafka v//p' "$source/CHANGELOG.md" | head -1)"
 
 # tests SCENARIO: the tests that need a broker. Left out are those of authentication, for which the
 # broker needs other settings, and of share groups.
