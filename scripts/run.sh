@@ -4,29 +4,24 @@
 #   1. builds the command
 #   2. reads and verifies a copy of a directory that Apache Kafka wrote, and
 #      compares the records with those that Kafka's own consumer got
-#   3. appends to it until kill -9
-#   4. recovers, verifies, and looks for every acknowledged record
-#   5. continues: batches that are sent again are not stored twice, and open
-#      transactions are aborted
-#   6. consumes, transforms and produces in transactions, with three kill -9 in
-#      between, and checks that each record was processed exactly once
-#   7. measures the engine and the limits of this machine, in short rounds
+#   3. consumes, transforms and produces in that directory, in transactions, with three
+#      kill -9 in between, and checks after each that every acknowledged commit is there
+#   4. recovers, finishes, and checks that each record was processed exactly once
+#   5. measures the engine and the limits of this machine, in short rounds
 #
 # The exit status is 1 if any check fails. All files are in a temporary directory,
-# which is removed at the end; KEEP=1 keeps it and prints its path. SECONDS_OF_WORK
-# (2) is how long step 3 appends.
+# which is removed at the end; KEEP=1 keeps it and prints its path.
 set -euo pipefail
 
 cd "$(dirname "$0")/.."
 go=${GO:-go}
-work_seconds=${SECONDS_OF_WORK:-2}
 scenario=testdata/kafka-4.1.2/txn
 topic=orders   # of Kafka's, in that directory
 partitions=3
-orders=100000
+purchases=100000
 work=$(mktemp -d "${TMPDIR:-/tmp}/oncelog-run.XXXXXX")
 data=$work/data
-acks=$work/acknowledged
+notes=$work/notes
 oncelog=bin/oncelog
 demo=$work/demo
 writer=
@@ -94,7 +89,6 @@ cut -c 1-110 "$work/dumped" | head -n 8 | indent
 echo "  … ($(wc -l <"$work/dumped") lines)"
 run oncelog consume DIR --topic $topic --partition N --isolation ISOLATION
 table partition read_uncommitted read_committed "Kafka's own consumer"
-before=()
 for ((p = 0; p < partitions; p++)); do
 	truth=$scenario/truth/$topic-$p/records.jsonl
 	want_all=$(wc -l <"$truth")
@@ -104,26 +98,26 @@ for ((p = 0; p < partitions; p++)); do
 	table "$topic-$p" "$all" "$committed" "$want_all, $want_committed"
 	same "$topic-$p at read_uncommitted" "$all" "$want_all"
 	same "$topic-$p at read_committed" "$committed" "$want_committed"
-	before+=("$all")
 done
 
-step "append for $work_seconds s at level fsync, then kill -9"
-echo "  8 idempotent producers append to demo-0, 4 transactional ones to demo-1, 2 more to Kafka's"
-echo "  $topic-0, in batches of 16 records of 1 KiB. Each acknowledgement is noted when it arrives."
-"$demo" append -dir "$data" -acks "$acks" -foreign $topic >"$work/append.out" 2>&1 &
-writer=$!
-disown "$writer"
-for ((i = 0; i < 200; i++)); do # until it appends
-	[[ -s $acks ]] && break
-	kill -0 "$writer" 2>/dev/null || fail "the writer ended: $(cat "$work/append.out")"
-	sleep 0.05
+step "exactly once, in the same directory: consume, transform, produce, kill -9, continue"
+echo "  4 workers make a bill of each of $purchases purchases, about 20 in a transaction with their offsets."
+echo "  Some transactions are aborted and repeated, some workers are fenced by another one of their id."
+"$demo" feed -dir "$data" -acks "$notes" -records "$purchases" || fail "could not feed"
+for kill in 1 2 3; do
+	"$demo" work -round "$kill" -dir "$data" -acks "$notes" >"$work/work.out" 2>&1 &
+	writer=$!
+	disown "$writer"
+	while (($(grep -c '^C' "$notes" || true) < kill * purchases / 100)); do # about a fifth of the work each
+		kill -0 "$writer" 2>/dev/null || fail "the pipeline ended: $(cat "$work/work.out")"
+		sleep 0.01
+	done
+	kill -9 "$writer" || fail "the pipeline was done before it could be killed"
+	while kill -0 "$writer" 2>/dev/null; do sleep 0.01; done
+	writer=
+	printf '  kill -9  '
+	"$demo" tally -dir "$data" -acks "$notes" || fail "the pipeline broke its promise"
 done
-sleep "$work_seconds"
-kill -0 "$writer" 2>/dev/null || fail "the writer ended: $(cat "$work/append.out")"
-kill -9 "$writer"
-while kill -0 "$writer" 2>/dev/null; do sleep 0.01; done
-writer=
-echo "  killed; $(wc -l <"$acks") acknowledgements, $(du -sm "$data" | cut -f 1) MiB in the directory"
 
 step "recover"
 run oncelog recover DIR
@@ -135,52 +129,7 @@ echo "  took $recover_ms ms"
 [[ -e $data/.kafka_cleanshutdown ]] || fail "recover left no clean mark"
 verify 3
 
-step "is every acknowledged record there?"
-"$demo" check -dir "$data" -acks "$acks" -foreign $topic | tee "$work/checked" || fail "a record was lost, or a record of an aborted transaction was read"
-
-step "continue after the crash"
-"$demo" finish -dir "$data" -acks "$acks" -foreign $topic || fail "the writers could not continue"
-"$demo" check -ended -dir "$data" -acks "$acks" -foreign $topic >"$work/ended" || fail "after the end: $(cat "$work/ended")"
-verify 3
-
-# figure NAME FIELD: a figure that check printed.
-figure() { awk -v name="$1" -v field="$2" '$1 == name { print $field }' "$work/ended"; }
-run oncelog consume DIR --topic TOPIC --partition N --isolation ISOLATION
-table partition read_uncommitted read_committed "the library's own count"
-for tp in demo-1 "$topic-0"; do
-	all=$(count "${tp%-*}" "${tp##*-}" read_uncommitted)
-	committed=$(count "${tp%-*}" "${tp##*-}" read_committed)
-	table "$tp" "$all" "$committed" "$(figure "$tp" 2), $(figure "$tp" 3)"
-	same "$tp at read_uncommitted" "$all" "$(figure "$tp" 2)"
-	same "$tp at read_committed" "$committed" "$(figure "$tp" 3)"
-done
-((all > before[0])) || fail "nothing was appended to Kafka's topic"
-
-step "figures"
-awk '$1 ~ /^(acknowledged|found|lost|damaged|stored)$/' "$work/ended"
-echo "  recovered in  $recover_ms ms (process start to end)"
-
-step "exactly once: consume, transform, produce, kill -9, continue"
-data=$work/shop
-notes=$work/notes
-echo "  4 workers make a bill of each of $orders orders, about 20 in a transaction with their offsets."
-echo "  Some transactions are aborted and repeated, some workers are fenced by another one of their id."
-mkdir "$data"
-"$demo" feed -dir "$data" -acks "$notes" -records "$orders" || fail "could not feed"
-for kill in 1 2 3; do
-	"$demo" work -round "$kill" -dir "$data" -acks "$notes" >"$work/work.out" 2>&1 &
-	writer=$!
-	disown "$writer"
-	while (($(grep -c '^C' "$notes" || true) < kill * orders / 100)); do # about a fifth of the work each
-		kill -0 "$writer" 2>/dev/null || fail "the pipeline ended: $(cat "$work/work.out")"
-		sleep 0.01
-	done
-	kill -9 "$writer" || fail "the pipeline was done before it could be killed"
-	while kill -0 "$writer" 2>/dev/null; do sleep 0.01; done
-	writer=
-	printf '  kill -9  '
-	"$demo" tally -dir "$data" -acks "$notes" || fail "the pipeline broke its promise"
-done
+step "continue to the end"
 "$demo" work -round 4 -dir "$data" -acks "$notes" || fail "the pipeline could not continue"
 "$demo" tally -ended -dir "$data" -acks "$notes" || fail "the pipeline broke its promise"
 verify 2
@@ -192,7 +141,7 @@ for ((p = 0; p < partitions; p++)); do
 	table "bills-$p" "$(count bills "$p" read_uncommitted)" "$committed" ""
 	bills=$((bills + committed))
 done
-same "bills" "$bills" "$orders"
+same "bills" "$bills" "$purchases"
 
 step "the engine and the limits of this machine"
 run oncelog bench suite quick --dir DIR

@@ -10,10 +10,10 @@ import (
 	"github.com/oncelog/oncelog/internal/test/pipeline"
 )
 
-// billing is the plan of the pipeline: each order becomes a bill.
+// billing is the plan of the pipeline: each purchase becomes a bill.
 var billing = pipeline.Plan{
 	Seed:         1,
-	Input:        pipeline.Topic{Name: "orders", Partitions: 4, Level: oncelog.DurabilityFsync},
+	Input:        pipeline.Topic{Name: "purchases", Partitions: 4, Level: oncelog.DurabilityFsync},
 	Outputs:      []pipeline.Topic{{Name: "bills", Partitions: 3, Level: oncelog.DurabilityFsync}},
 	Workers:      4,
 	SegmentBytes: 4 << 20, ValueBytes: 300,
@@ -38,7 +38,7 @@ func pipe(s settings) (run *pipeline.Run, closeAll func(context.Context) error, 
 	}, nil
 }
 
-// feed appends the orders.
+// feed appends the purchases.
 func feed(ctx context.Context, s settings) (err error) {
 	run, closeAll, err := pipe(s)
 	if err != nil {
@@ -56,7 +56,7 @@ func feed(ctx context.Context, s settings) (err error) {
 	return nil
 }
 
-// work continues after the last commit, until all orders are processed or the process is
+// work continues after the last commit, until all purchases are processed or the process is
 // killed.
 func work(ctx context.Context, s settings) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, s.limit)
@@ -90,7 +90,7 @@ func tallyUp(ctx context.Context, s settings) (err error) {
 	}
 	c := state.Count(notes)
 	if !s.ended {
-		fmt.Printf("%d of %d orders are billed: %d commits acknowledged, %d attempts given up\n", c.Offsets, c.In, c.Acked, c.GivenUp)
+		fmt.Printf("%d of %d purchases are billed: %d commits acknowledged, %d attempts given up\n", c.Offsets, c.In, c.Acked, c.GivenUp)
 	} else {
 		printPipeline(&c)
 	}
@@ -109,14 +109,14 @@ func printPipeline(c *pipeline.Counts) {
 		n     int64
 		about string
 	}{
-		{"records in", c.In, "orders, each fed once"},
+		{"records in", c.In, "purchases, each fed once"},
 		{"committed", c.Offsets, "offsets of the group, over all partitions"},
 		{"out", c.Committed, "bills that read_committed shows"},
 		{"in the log", c.Uncommitted, "bills that read_uncommitted shows: with those of transactions that were aborted"},
 		{"commits", int64(c.Acked), "transactions whose commit was acknowledged: all are there"},
 		{"given up", int64(c.GivenUp), "transactions aborted, or fenced, on purpose: none is shown"},
-		{"lost", c.Lost, "orders without a bill"},
-		{"doubled", c.Doubled, "orders with more than one"},
+		{"lost", c.Lost, "purchases without a bill"},
+		{"doubled", c.Doubled, "purchases with more than one"},
 	} {
 		fmt.Printf("  %-12s %9d   %s\n", row.name, row.n, row.about)
 	}

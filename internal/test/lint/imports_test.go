@@ -52,7 +52,7 @@ var allowedImports = map[string][]string{
 	"broker/errorcode":              {"", "log", "txn", "batch"},
 	"internal/test/replay":          {},
 	"internal/test/pipeline":        {"", "batch", "txn"},
-	"internal/test/demo":            {"", "internal/test/pipeline", "log", "batch"},
+	"internal/test/demo":            {"", "internal/test/pipeline"},
 	"internal/test/kill":            {},
 	"internal/test/store":           {},
 	"internal/test/stress":          {},
