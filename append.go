@@ -37,6 +37,9 @@ type AppendOptions struct {
 	// transactions end without EndOptions.TV2. Its sequences continue from one transaction to
 	// the next, and a topic that was deleted and created again accepts them only then.
 	Verify bool
+	// Budget is asked for the memory to decompress the batch; nil: none. It may wait. Append
+	// returns its error.
+	Budget batch.Budget
 	// listed is set if the partition was added to the transaction under the producer epoch of
 	// the batch. If a marker has ended the transaction since, it has raised the epoch, and the
 	// log refuses the batch.
@@ -86,7 +89,7 @@ func (s *Store) Append(ctx context.Context, tp TopicPartition, b batch.Batch, o 
 
 // appendTo appends to l, which is no log of a state topic, and stores the result in *a.
 func (s *Store) appendTo(ctx context.Context, a *Appended, l *log.Log, b batch.Batch, o *AppendOptions) (err error) {
-	lo := &log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait, Expect: o.Expect}
+	lo := &log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait, Expect: o.Expect, Budget: o.Budget}
 	// A batch that is too short for a header is refused by the log.
 	if len(b) >= batch.HeaderSize && b.IsTransactional() && !b.IsControl() {
 		if lo.Guard, err = s.enlist(ctx, l, l.Partition(), b.Producer(), b.BaseSequence(), o); err != nil {

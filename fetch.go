@@ -45,6 +45,9 @@ type FetchOptions struct {
 	// Unchecked skips the checksums of the returned batches, for a caller that passes them to a
 	// client that checks them.
 	Unchecked bool
+	// Budget is asked for the memory of the batches, each time they are read; nil: none. It must
+	// not wait. Its error is that of the partition.
+	Budget batch.Budget
 	// Results is reused for the result if its capacity suffices.
 	Results []FetchResult
 }
@@ -114,7 +117,7 @@ func (s *Store) read(results []FetchResult, requests []FetchRequest, o *FetchOpt
 			most = log.DefaultReadBytes
 		}
 		f, err := s.readOne(r, log.ReadOptions{
-			Isolation: o.Isolation, Unchecked: o.Unchecked,
+			Isolation: o.Isolation, Unchecked: o.Unchecked, Budget: o.Budget,
 			BytesMax: max(min(most, left), 1), NoOversize: total > 0,
 		})
 		results[i].Fetched, results[i].Err, results[i].lease = f, err, f.Lease()

@@ -28,34 +28,55 @@ var (
 	gzipWriters [gzipLevelMax + 1]sync.Pool // by level, of *gzipWriter
 )
 
-// gzipDecompress decompresses all members of src.
-func gzipDecompress(dst, src []byte, limit int) ([]byte, error) {
+// gzipMembers calls read for each member of src.
+func gzipMembers(src []byte, read func(*gzipReader) error) error {
 	r := gzipReaders.Get().(*gzipReader)
 	defer func() {
 		r.src.Reset(nil)
 		gzipReaders.Put(r)
 	}()
 	r.src.Reset(src)
-	start := len(dst)
-	// Most data is text, which compresses to half its size or less.
-	dst = grow(dst, min(max(2*len(src), gzipRoomMin), limit+gzipRoomMin), start+limit+gzipRoomMin)
 	for first := true; first || r.src.Len() > 0; first = false {
 		if err := r.z.Reset(&r.src); err != nil {
 			switch {
 			case !first: // no further member: ignored
-				return dst, nil
+				return nil
 			case errors.Is(err, io.EOF):
-				return dst, errTruncated
+				return errTruncated
 			}
-			return dst, err
+			return err
 		}
 		r.z.Multistream(false)
-		var err error
-		if dst, err = r.member(dst, start+limit); err != nil {
-			return dst, err
+		if err := read(r); err != nil {
+			return err
 		}
 	}
-	return dst, nil
+	return nil
+}
+
+// gzipDecompress decompresses all members of src.
+func gzipDecompress(dst, src []byte, limit int) ([]byte, error) {
+	most := len(dst) + limit
+	// Most data is text, which compresses to half its size or less.
+	dst = grow(dst, min(max(2*len(src), gzipRoomMin), limit+gzipRoomMin), most+gzipRoomMin)
+	err := gzipMembers(src, func(r *gzipReader) (err error) {
+		dst, err = r.member(dst, most)
+		return err
+	})
+	return dst, err
+}
+
+// gzipMeasure returns the decompressed size of src, without keeping the output.
+func gzipMeasure(src []byte, limit int) (int, error) {
+	var size int64
+	err := gzipMembers(src, func(r *gzipReader) error {
+		n, err := io.Copy(io.Discard, io.LimitReader(&r.z, int64(limit)-size+1))
+		if size += n; size > int64(limit) {
+			return ErrDecompressedTooLarge
+		}
+		return err
+	})
+	return int(size), err
 }
 
 // member decompresses one member. It stops once dst is longer than most.

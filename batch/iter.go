@@ -41,11 +41,8 @@ func (r *Records) Reset(b Batch) {
 		return
 	}
 	if c := b.Codec(); c != CodecNone && len(r.b) > 0 {
-		if r.buffer == nil {
-			r.buffer = getBuffer()
-		}
 		var err error
-		r.buffer.b, err = Decompress(r.buffer.b[:0], r.b, c, r.Limit)
+		r.buffer, err = unpack(r.buffer, r.b, c, r.Limit, nil)
 		if r.b = r.buffer.b; err != nil {
 			r.fail("none can be decompressed", err)
 		}
@@ -105,9 +102,7 @@ func (r *Records) Err() error { return r.err }
 
 // Close releases the buffer. r can be used again after Reset.
 func (r *Records) Close() {
-	if r.buffer != nil {
-		putBuffer(r.buffer)
-	}
+	putBuffer(r.buffer)
 	*r = Records{Limit: r.Limit}
 }
 

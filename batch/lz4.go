@@ -89,15 +89,36 @@ func readLZ4Header(src []byte) (f lz4Frame, err error) {
 }
 
 func lz4Decompress(dst, src []byte, limit int) ([]byte, error) {
+	most := len(dst) + limit
+	err := lz4EachBlock(src, func(block []byte, stored bool, room int) (err error) {
+		dst, err = lz4AppendBlock(grow(dst, room, most), block, stored, room)
+		if err == nil && len(dst) > most {
+			return ErrDecompressedTooLarge
+		}
+		return err
+	})
+	return dst, err
+}
+
+// lz4Size returns an upper bound of the decompressed size of the blocks of src up to the first error.
+func lz4Size(src []byte) (size int64) {
+	_ = lz4EachBlock(src, func(_ []byte, _ bool, room int) error { // lz4Decompress reports the error
+		size += int64(room)
+		return nil
+	})
+	return size
+}
+
+// lz4EachBlock calls do for each block of a frame. room is the most that the block can decompress to.
+func lz4EachBlock(src []byte, do func(block []byte, stored bool, room int) error) error {
 	f, err := readLZ4Header(src)
 	if err != nil {
-		return dst, err
+		return err
 	}
 	src = src[f.headerBytes:]
-	most := len(dst) + limit
 	for {
 		if len(src) < 4 {
-			return dst, errTruncated
+			return errTruncated
 		}
 		size := binary.LittleEndian.Uint32(src)
 		src = src[4:]
@@ -107,52 +128,46 @@ func lz4Decompress(dst, src []byte, limit int) ([]byte, error) {
 		stored := size&lz4Stored != 0
 		size &^= lz4Stored
 		if int64(size) > int64(f.blockSize) {
-			return dst, errLZ4Block
+			return errLZ4Block
 		}
 		if int64(size) > int64(len(src)) {
-			return dst, errTruncated
+			return errTruncated
 		}
 		block := src[:size]
 		src = src[size:]
 		if f.blockSum {
 			if len(src) < 4 {
-				return dst, errTruncated
+				return errTruncated
 			}
 			if xxh32(block) != binary.LittleEndian.Uint32(src) {
-				return dst, errLZ4BlockSum
+				return errLZ4BlockSum
 			}
 			src = src[4:]
 		}
-		if dst, err = f.appendBlock(dst, block, stored, most); err != nil {
-			return dst, err
+		room := len(block)
+		if !stored {
+			room = min(f.blockSize, lz4RatioMax*len(block))
+		}
+		if err := do(block, stored, room); err != nil {
+			return err
 		}
 	}
 	if f.contentSum && len(src) < 4 {
-		return dst, errTruncated
+		return errTruncated
 	}
-	return dst, nil
+	return nil
 }
 
-func (f *lz4Frame) appendBlock(dst, block []byte, stored bool, most int) ([]byte, error) {
-	room := len(block)
-	if !stored {
-		room = min(f.blockSize, lz4RatioMax*len(block))
-	}
-	dst = grow(dst, room, most)
-	pos := len(dst)
+// lz4AppendBlock decompresses a block into the capacity of dst, which has room more bytes.
+func lz4AppendBlock(dst, block []byte, stored bool, room int) ([]byte, error) {
 	if stored {
-		dst = append(dst, block...)
-	} else {
-		n, err := lz4.UncompressBlock(block, dst[pos:pos+room])
-		if err != nil {
-			return dst, errLZ4Block
-		}
-		dst = dst[:pos+n]
+		return append(dst, block...), nil
 	}
-	if len(dst) > most {
-		return dst, ErrDecompressedTooLarge
+	n, err := lz4.UncompressBlock(block, dst[len(dst):len(dst)+room])
+	if err != nil {
+		return dst, errLZ4Block
 	}
-	return dst, nil
+	return dst[:len(dst)+n], nil
 }
 
 var (

@@ -31,34 +31,52 @@ var (
 
 func snappyDecompress(dst, src []byte, limit int) ([]byte, error) {
 	most := len(dst) + limit
+	err := snappyBlocks(src, func(block []byte) (err error) {
+		dst, err = snappyBlock(dst, block, most)
+		return err
+	})
+	return dst, err
+}
+
+// snappySize returns the decompressed size of the blocks of src up to the first error.
+func snappySize(src []byte) (size int64) {
+	_ = snappyBlocks(src, func(block []byte) error { // snappyDecompress reports the error
+		claim, _ := binary.Uvarint(block)
+		size += int64(min(claim, uint64(len(block))*snappyRatioMax))
+		return nil
+	})
+	return size
+}
+
+// snappyBlocks calls do for each raw block of src.
+func snappyBlocks(src []byte, do func(block []byte) error) error {
 	if len(src) < xerialHeaderSize || string(src[:len(xerialMagic)]) != xerialMagic {
-		return snappyBlock(dst, src, most)
+		return do(src)
 	}
 	for len(src) > 0 {
 		// In concatenated streams another header can follow in place of a length. Read as
 		// a length it would be negative.
 		if len(src) >= xerialHeaderSize && string(src[:len(xerialMagic)]) == xerialMagic {
 			if int32(binary.BigEndian.Uint32(src[len(xerialMagic):])) < 1 {
-				return dst, errXerialVersion
+				return errXerialVersion
 			}
 			src = src[xerialHeaderSize:]
 			continue
 		}
 		if len(src) < 4 {
-			return dst, errTruncated
+			return errTruncated
 		}
 		size := int64(int32(binary.BigEndian.Uint32(src)))
 		src = src[4:]
 		if size < 0 || size > int64(len(src)) {
-			return dst, errTruncated
+			return errTruncated
 		}
-		var err error
-		if dst, err = snappyBlock(dst, src[:size], most); err != nil {
-			return dst, err
+		if err := do(src[:size]); err != nil {
+			return err
 		}
 		src = src[size:]
 	}
-	return dst, nil
+	return nil
 }
 
 // snappyBlock decompresses one raw block and appends the result to dst. The block begins

@@ -38,6 +38,8 @@ type Rules struct {
 	// Coordinator is set for batches from the local transaction or group coordinator. It
 	// may write control records, and data without a sequence.
 	Coordinator bool
+	// Budget is asked for the memory of decompression; nil: none.
+	Budget Budget
 }
 
 // Validated is the result of Validate for a valid batch.
@@ -73,10 +75,9 @@ func (r *Rules) Validate(b Batch) (Validated, error) {
 }
 
 func (r *Rules) walkCompressed(h *Header, packed []byte) (Validated, error) {
-	scratch := getBuffer()
+	scratch, err := unpack(nil, packed, h.Codec(), r.DecompressedMax, r.Budget)
 	defer putBuffer(scratch)
-	var err error
-	if scratch.b, err = Decompress(scratch.b[:0], packed, h.Codec(), r.DecompressedMax); err != nil {
+	if err != nil {
 		return Validated{}, err
 	}
 	return r.walk(h, scratch.b)

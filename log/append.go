@@ -38,6 +38,8 @@ type AppendOptions struct {
 	Expect Expectation
 	// Reserve allows the batch space that is kept for a full device.
 	Reserve Reserve
+	// Budget is asked for the memory to decompress the batch; nil: none. It may wait.
+	Budget batch.Budget
 }
 
 // Reserve says how much of the space that is kept for ends of transactions a batch may use.
@@ -138,7 +140,7 @@ func (l *Log) appendBatch(ctx context.Context, a *Appended, b batch.Batch, o *Ap
 	if o.Origin == OriginCoordinator {
 		r.origin = producerstate.OriginCoordinator
 	}
-	if err := l.validate(&r, built); err != nil {
+	if err := l.validate(&r, built, o.Budget); err != nil {
 		return l.refuse(b, err)
 	}
 	return l.append(ctx, a, &r)
@@ -146,7 +148,7 @@ func (l *Log) appendBatch(ctx context.Context, a *Appended, b batch.Batch, o *Ap
 
 // validate checks the batch of r, and sets its header and times. A built batch has a right
 // checksum and structure, so it is read only if the topic has a rule that it may break.
-func (l *Log) validate(r *request, built bool) error {
+func (l *Log) validate(r *request, built bool, budget batch.Budget) error {
 	c := l.config.Load()
 	r.appendTime = c.Timestamps == batch.LogAppendTime
 	limitsTimes := c.TimestampBeforeMax != 0 || c.TimestampAfterMax != 0
@@ -162,6 +164,7 @@ func (l *Log) validate(r *request, built bool) error {
 		var rules batch.Rules
 		rules.SizeMax, rules.KeysRequired, rules.Timestamps, rules.Coordinator = c.BatchBytesMax, c.Compact, c.Timestamps, coordinator
 		rules.Now, rules.BeforeMax, rules.AfterMax = r.now, c.TimestampBeforeMax.Milliseconds(), c.TimestampAfterMax.Milliseconds()
+		rules.Budget = budget
 		v, err := rules.Validate(r.batch)
 		if err != nil {
 			return err

@@ -43,6 +43,14 @@ func newFetched() *Fetched {
 	return f
 }
 
+// capacity returns the size of the buffer.
+func (f *Fetched) capacity() int {
+	if f.buffer == nil {
+		return 0
+	}
+	return cap(f.buffer.B)
+}
+
 // grow returns a buffer of n bytes with undefined content.
 func (f *Fetched) grow(n int) []byte {
 	if f.buffer == nil || cap(f.buffer.B) < n {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/segment"
 )
@@ -40,6 +41,9 @@ type ReadOptions struct {
 	Unchecked bool
 	// Replica reads to the log end, as a replica that copies the log does.
 	Replica bool
+	// Budget is asked for the memory of the result; nil: none. It must not wait, because the
+	// read keeps its segment open. Read returns its error.
+	Budget batch.Budget
 }
 
 // Read returns whole batches, as stored and from one segment, starting with the batch

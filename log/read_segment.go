@@ -220,6 +220,11 @@ func (r *segmentReader) read(pos int64) error {
 // load reads up to n bytes at pos into the buffer of the result.
 func (r *segmentReader) load(pos, n int64) ([]byte, error) {
 	n = min(n, r.size-pos)
+	if more := int(n) - r.f.capacity(); more > 0 && r.o.Budget != nil {
+		if err := r.o.Budget.Take(more); err != nil {
+			return nil, err
+		}
+	}
 	buffer := r.f.grow(int(n))
 	read, err := r.h.File.ReadAt(buffer, pos)
 	if int64(read) < n && r.s.Size() < r.size {

@@ -1,0 +1,94 @@
+package batch
+
+import (
+	"encoding/binary"
+	"errors"
+	"math"
+)
+
+// Budget limits the memory of an operation, for a server that bounds the memory of all its
+// clients together. The operation calls Take before it allocates. If Take returns an error, the
+// operation fails with that error. The owner of the Budget releases what was taken.
+type Budget interface {
+	Take(bytes int) error
+}
+
+// unpack decompresses src into a buffer, which the caller passes to putBuffer, also after an error.
+// b is a buffer to use, or nil. limit is that of Decompress, and budget may be nil.
+func unpack(b *buffer, src []byte, c Codec, limit int, budget Budget) (*buffer, error) {
+	if limit <= 0 {
+		limit = DefaultDecompressedMax
+	}
+	limit = min(limit, math.MaxInt32)
+	usual := min(limit, bufferKeepMax)
+	if budget != nil {
+		stated := statedSize(src, c)
+		if stated > int64(usual) {
+			return unpackLarge(b, src, c, limit, budget)
+		}
+		usual = max(int(stated), 1)
+		if err := budget.Take(2 * (usual + blockSize(src, c))); err != nil {
+			return b, err
+		}
+	}
+	if b == nil {
+		b = getBuffer()
+	}
+	var err error
+	if b.b, err = Decompress(b.b[:0], src, c, usual); usual == limit || !errors.Is(err, ErrDecompressedTooLarge) {
+		return b, err
+	}
+	return unpackLarge(b, src, c, limit, budget)
+}
+
+// unpackLarge measures src and decompresses it into one buffer of that size, because a buffer that
+// grows step by step takes twice as much.
+func unpackLarge(b *buffer, src []byte, c Codec, limit int, budget Budget) (_ *buffer, err error) {
+	size := int(min(statedSize(src, c), int64(limit)))
+	if c == CodecGzip {
+		if size, err = gzipMeasure(src, limit); err != nil {
+			return b, codecError(c, err)
+		}
+	}
+	room := size + blockSize(src, c)
+	if budget != nil {
+		if err := budget.Take(room); err != nil {
+			return b, err
+		}
+	}
+	if b == nil || cap(b.b) < room {
+		putBuffer(b)
+		b = getLargeBuffer(room)
+	}
+	b.b, err = Decompress(b.b[:0], src, c, max(size, 1))
+	return b, err
+}
+
+// statedSize returns the decompressed size according to the framing of src. It is an upper bound,
+// except for gzip, which states the size of its last member only.
+func statedSize(src []byte, c Codec) int64 {
+	switch {
+	case c == CodecGzip && len(src) >= 4:
+		return int64(binary.LittleEndian.Uint32(src[len(src)-4:]))
+	case c == CodecSnappy:
+		return snappySize(src)
+	case c == CodecLZ4:
+		return lz4Size(src)
+	case c == CodecZstd:
+		size, _ := zstdSizeOf(src) // Decompress reports the error
+		return size.most
+	}
+	return 0
+}
+
+// blockSize returns the space that a codec needs behind its output.
+func blockSize(src []byte, c Codec) int {
+	switch c {
+	case CodecLZ4:
+		f, _ := readLZ4Header(src) // Decompress reports the error
+		return min(f.blockSize, lz4RatioMax*len(src))
+	case CodecZstd:
+		return zstdBlockSize + zstdSlack
+	}
+	return gzipRoomMin
+}

@@ -1,0 +1,85 @@
+package batch
+
+import (
+	"errors"
+	"runtime"
+	"testing"
+)
+
+// purse is a Budget that counts, and refuses more than max.
+type purse struct{ taken, max int }
+
+var errPurse = errors.New("the purse is empty")
+
+func (p *purse) Take(bytes int) error {
+	if p.taken+bytes > p.max {
+		return errPurse
+	}
+	p.taken += bytes
+	return nil
+}
+
+// allocated returns the bytes that do allocates while all pools are empty.
+func allocated(do func()) int {
+	var before, after runtime.MemStats
+	runtime.GC()
+	runtime.GC()
+	runtime.ReadMemStats(&before)
+	do()
+	runtime.ReadMemStats(&after)
+	return int(after.TotalAlloc - before.TotalAlloc)
+}
+
+// TestUnpack_Budget: every codec asks the budget before it allocates, and for not much more.
+func TestUnpack_Budget(t *testing.T) {
+	const tables = 1 << 20 // of a codec
+	for _, size := range []int{100_000, 3 << 20, 30 << 20} {
+		for c := CodecGzip; c <= CodecZstd; c++ {
+			packed, err := Compress(nil, make([]byte, size), c, 1)
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, most := range []int{size / 2, min(2*size, size+2*bufferKeepMax) + tables} {
+				p := purse{max: most}
+				var b *buffer
+				took := allocated(func() { b, err = unpack(nil, packed, c, 0, &p) })
+				if most < size && !errors.Is(err, errPurse) || most > size && (err != nil || len(b.b) != size) {
+					t.Errorf("%v, %d bytes with a budget of %d: %v", c, size, most, err)
+				}
+				// The smaller buffers from which one has grown are garbage.
+				if took > p.taken+min(size, bufferKeepMax)+tables {
+					t.Errorf("%v, %d bytes: %d are allocated and %d charged", c, size, took, p.taken)
+				}
+			}
+		}
+	}
+}
+
+// TestUnpack_GzipMembers: the size at the end of gzip is that of its last member, or any bytes.
+func TestUnpack_GzipMembers(t *testing.T) {
+	const size = 1 << 20
+	first, _ := Compress(nil, make([]byte, size), CodecGzip, 0) // the codec exists
+	both, _ := Compress(first[:len(first):len(first)], []byte("x"), CodecGzip, 0)
+	for want, packed := range map[int][]byte{size + 1: both, size: append(first, 0, 0, 0, 0)} {
+		p := purse{max: 2 * size}
+		if b, err := unpack(nil, packed, CodecGzip, 0, &p); err != nil || len(b.b) != want || p.taken < want {
+			t.Errorf("%d bytes: %d are charged: %v", want, p.taken, err)
+		}
+		if _, err := unpack(nil, packed, CodecGzip, want-1, &p); !errors.Is(err, ErrDecompressedTooLarge) {
+			t.Errorf("%d bytes with a lower limit: %v", want, err)
+		}
+	}
+}
+
+// TestUnpack_ZstdWindow: the window that a frame states takes no memory.
+func TestUnpack_ZstdWindow(t *testing.T) {
+	frame := []byte{0x28, 0xb5, 0x2f, 0xfd, 0, 17 << 3, 1<<3 | 1, 0, 0, 'x'} // 128 MiB, and one stored byte
+	took := allocated(func() {
+		if b, err := unpack(nil, frame, CodecZstd, 0, &purse{max: 1 << 20}); err != nil || string(b.b) != "x" {
+			t.Error(err)
+		}
+	})
+	if took > 2<<20 {
+		t.Errorf("%d bytes are allocated", took)
+	}
+}
