@@ -54,6 +54,7 @@ var allowedImports = map[string][]string{
 	"internal/test/pipeline":        {"", "batch", "txn"},
 	"internal/test/demo":            {"", "internal/test/pipeline"},
 	"internal/test/kill":            {},
+	"internal/test/releases":        {},
 	"internal/test/store":           {},
 	"internal/test/stress":          {},
 	"internal/test/sim":             {"", "internal/catalog", "log", "batch", "index", "internal/producerstate", "internal/checkpoint", "internal/segment", "internal/wal", "internal/plant", "internal/topic", "internal/vfs", "internal/vfs/faultfs", "internal/invariant"},
