@@ -20,5 +20,5 @@ allow_rules
 start_broker --create-topics --listen SASL_PLAINTEXT://localhost:9093 --config "$WORK/properties"
 cd "$(cat "$CACHE/kafka-go-$kafka_go_version/source")"
 KAFKA_VERSION=3.7.0 "$CACHE/kafka-go-$kafka_go_version/kafka-go.test" -test.v -test.timeout 10m \
-	-test.skip 'TestReaderConsumerGroup/(consumer_group_commits_on_close|verify_offset_committed)' ${TESTS:+-test.run "$TESTS"} >"$LOGS/kafka-go.log" 2>&1 || true
+	-test.skip "TestReaderConsumerGroup/(consumer_group_commits_on_close|verify_offset_committed)|$(elsewhere kafka-go)" ${TESTS:+-test.run "$TESTS"} >"$LOGS/kafka-go.log" 2>&1 || true
 go_results "$LOGS/kafka-go.log"

@@ -34,7 +34,7 @@ tests() {
 			name = $0; sub(/.*_TEST\(/, "", name); sub(/,.*/, "", name); flags = ""
 		}
 		{ flags = flags $0 }
-		/\{NULL\}/ { exit }' "$source/tests/test.c" | grep -vE '^(0097|0115|0119|0126|0135|0142|017|018|019)'
+		/\{NULL\}/ { exit }' "$source/tests/test.c" | grep -vE '^(0097|0115|0119|0126|0135|0142|017|018|019)' | grep -vE "$(elsewhere librdkafka)"
 }
 
 # Some tests make their topics and transactions with tools of Kafka.

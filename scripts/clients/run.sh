@@ -9,7 +9,7 @@
 # files are in a temporary directory, which is removed.
 #
 # known.txt names the tests that do not pass, with the reason. The exit status is 1 if another one
-# failed.
+# failed. elsewhere.txt names those that are left out because they connect to other addresses.
 #
 # INSTALL=1 installs suites and does not run them. KAFKA=4.1.2 runs a suite against that version of Apache Kafka instead, to see
 # what it answers.

@@ -39,6 +39,9 @@ once() {
 	touch "$dir/.complete"
 }
 
+# elsewhere SUITE prints a regular expression for its tests in elsewhere.txt.
+elsewhere() { awk -F '\t' -v suite="$1" '$1 == suite { printf "%s%s", n++ ? "|" : "", $2 }' "$here/elsewhere.txt"; }
+
 # free_port prints a port that nothing listens on. The system does not give it to clients either, which
 # would take it while the broker restarts.
 free_port() {
