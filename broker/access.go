@@ -76,6 +76,9 @@ func (a *access) change(ctx context.Context, edit func([]rule) []rule) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	next := newRuleSet(edit(slices.Clone(a.rules.Load().list)))
+	if slices.Equal(next.list, a.rules.Load().list) {
+		return nil
+	}
 	if err := storeProperty(ctx, a.store, rulesProperty, next.list); err != nil {
 		return err
 	}
@@ -139,7 +142,7 @@ func (c *call) mayProduce() error {
 	return err
 }
 
-// operationsOf are the operations that resources have.
+// operationsOf are the operations that responses list for a resource.
 var operationsOf = map[kmsg.ACLResourceType][]kmsg.ACLOperation{
 	kmsg.ACLResourceTypeTopic: {kmsg.ACLOperationRead, kmsg.ACLOperationWrite, kmsg.ACLOperationCreate, kmsg.ACLOperationDelete,
 		kmsg.ACLOperationAlter, kmsg.ACLOperationDescribe, kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs},
@@ -147,6 +150,14 @@ var operationsOf = map[kmsg.ACLResourceType][]kmsg.ACLOperation{
 		kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs},
 	kmsg.ACLResourceTypeCluster: {kmsg.ACLOperationCreate, kmsg.ACLOperationAlter, kmsg.ACLOperationDescribe, kmsg.ACLOperationClusterAction,
 		kmsg.ACLOperationDescribeConfigs, kmsg.ACLOperationAlterConfigs, kmsg.ACLOperationIdempotentWrite},
+}
+
+// clusterOperations returns what the user may do with the cluster, as far as the user may know it.
+func (c *call) clusterOperations() int32 {
+	if c.mayCluster(kmsg.ACLOperationDescribe) != nil {
+		return 0
+	}
+	return c.operations(kmsg.ACLResourceTypeCluster, clusterName)
 }
 
 // operations returns what the user may do with a resource: a bit for each operation.

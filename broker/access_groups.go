@@ -13,9 +13,6 @@ func guardGroups(list []api) []api {
 		guard := groupGuards[a.key]
 		guarded[i] = a
 		guarded[i].handle = func(c *call, req kmsg.Request) reply {
-			if c.access.free(c.user) {
-				return a.handle(c, req)
-			}
 			if guard == nil {
 				return hangUp
 			}
@@ -72,6 +69,11 @@ func guardDescribe(c *call, req kmsg.Request, handle func(*call, kmsg.Request) r
 	r.Groups, denied = c.allowed(kmsg.ACLOperationDescribe, r.Groups)
 	answer := handle(c, r)
 	resp := answer.response.(*kmsg.DescribeGroupsResponse)
+	for i := range resp.Groups {
+		if g := &resp.Groups[i]; r.IncludeAuthorizedOperations && g.ErrorCode == errorcode.None {
+			g.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeGroup, g.Group)
+		}
+	}
 	for _, name := range denied {
 		a := kmsg.NewDescribeGroupsResponseGroup()
 		a.Group, a.ErrorCode = name, errorcode.GroupDenied
@@ -91,6 +93,8 @@ func guardConsumerDescribe(c *call, req kmsg.Request, handle func(*call, kmsg.Re
 			name := g.Group
 			*g = kmsg.NewConsumerGroupDescribeResponseGroup()
 			g.Group, g.ErrorCode = name, errorcode.TopicDenied
+		} else if r.IncludeAuthorizedOperations && g.ErrorCode == errorcode.None {
+			g.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeGroup, g.Group)
 		}
 	}
 	for _, name := range denied {

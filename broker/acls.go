@@ -1,8 +1,11 @@
 package broker
 
 import (
+	"fmt"
+	"math"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -48,9 +51,15 @@ func describeACLs(c *call, req *kmsg.DescribeACLsRequest) *kmsg.DescribeACLsResp
 	return resp
 }
 
+// lastOperation is TwoPhaseCommit, which this version of kmsg does not name.
+const lastOperation kmsg.ACLOperation = 15
+
 // check returns an error for a filter with values that do not exist.
 func (f *filter) check() error {
-	if f.kind == kmsg.ACLResourceTypeUnknown || f.pattern == kmsg.ACLResourcePatternTypeUnknown || f.operation == kmsg.ACLOperationUnknown || f.permission == kmsg.ACLPermissionTypeUnknown {
+	if f.kind < kmsg.ACLResourceTypeAny || f.kind > kmsg.ACLResourceTypeUser ||
+		f.pattern < kmsg.ACLResourcePatternTypeAny || f.pattern > kmsg.ACLResourcePatternTypePrefixed ||
+		f.operation < kmsg.ACLOperationAny || f.operation > lastOperation ||
+		f.permission < kmsg.ACLPermissionTypeAny || f.permission > kmsg.ACLPermissionTypeAllow {
 		return &refusal{errorcode.InvalidRequest, "the filter has an unknown type, pattern, operation or permission"}
 	}
 	return nil
@@ -86,60 +95,86 @@ func createACLs(c *call, req *kmsg.CreateACLsRequest) *kmsg.CreateACLsResponse {
 	return resp
 }
 
-// check returns an error for a rule that could never apply.
+// check returns an error for a rule that Kafka refuses too, or that could not be read back. As in
+// Kafka, a rule may have an operation that its type of resource does not have.
 func (r *rule) check() error {
 	bad := func(text string) error { return &refusal{errorcode.InvalidRequest, text} }
-	kind, name, found := strings.Cut(r.User, ":")
 	switch {
-	case operationsOf[r.Kind] == nil:
-		return bad("the rule is for an unknown type of resource, want topic, group, cluster or transactional id")
+	case r.Kind <= kmsg.ACLResourceTypeAny || r.Kind > kmsg.ACLResourceTypeUser:
+		return bad("the rule is for an unknown type of resource")
 	case r.Pattern != kmsg.ACLResourcePatternTypeLiteral && r.Pattern != kmsg.ACLResourcePatternTypePrefixed:
 		return bad("the pattern type of the resource must be literal or prefixed")
 	case r.Name == "":
 		return bad("the rule has no resource name")
 	case r.Kind == kmsg.ACLResourceTypeCluster && r.Name != clusterName:
 		return bad("the only name of a cluster is " + clusterName)
-	case !found || kind == "" || name == "":
+	case !strings.Contains(r.User, ":"):
 		return bad("the user must have the form User:alice")
-	case r.Operation != kmsg.ACLOperationAll && !slices.Contains(operationsOf[r.Kind], r.Operation):
-		return bad("resources of this type do not have the operation")
+	case r.Operation <= kmsg.ACLOperationAny || r.Operation > lastOperation:
+		return bad("the rule has an unknown operation")
 	case r.Permission != kmsg.ACLPermissionTypeAllow && r.Permission != kmsg.ACLPermissionTypeDeny:
 		return bad("the permission must be allow or deny")
+	case !storable(r.Name) || !storable(r.User) || !storable(r.Host):
+		return bad("a text of the rule is not UTF-8, or too long")
 	}
 	return nil
 }
 
-// deleteACLs answers DeleteAcls, which deletes the rules that filters select.
+// storable reports whether a text stays the same in JSON, and fits into every version of a response.
+func storable(text string) bool { return utf8.ValidString(text) && len(text) <= math.MaxInt16 }
+
+// deleteACLs answers DeleteAcls, which deletes the rules that filters select, in one change. Each
+// filter reports all rules that it selects, also those that another one selects.
 func deleteACLs(c *call, req *kmsg.DeleteACLsRequest) *kmsg.DeleteACLsResponse {
 	resp := kmsg.NewPtrDeleteACLsResponse()
-	for _, x := range req.Filters {
-		f := filter{x.ResourceType, x.ResourcePatternType, x.ResourceName, x.Principal, x.Host, x.Operation, x.PermissionType}
-		a := kmsg.NewDeleteACLsResponseResult()
-		err := c.mayRules(kmsg.ACLOperationAlter)
-		if err == nil {
-			err = f.check()
+	resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
+	failed := c.mayRules(kmsg.ACLOperationAlter)
+	if failed == nil {
+		failed = c.access.change(c.ctx, func(list []rule) []rule { return deleteSelected(list, req.Filters, resp.Results) })
+	}
+	if failed != nil {
+		for i := range resp.Results {
+			resp.Results[i] = kmsg.DeleteACLsResponseResult{ErrorCode: codeOf(failed), ErrorMessage: message(failed)}
 		}
-		var deleted []rule
-		if err == nil {
-			err = c.access.change(c.ctx, func(list []rule) []rule {
-				return slices.DeleteFunc(list, func(r rule) bool {
-					if f.selects(&r) {
-						deleted = append(deleted, r)
-						return true
-					}
-					return false
-				})
-			})
-		}
-		if a.ErrorCode, a.ErrorMessage = codeOf(err), message(err); err == nil {
-			for _, r := range deleted {
-				m := kmsg.NewDeleteACLsResponseResultMatchingACL()
-				m.ResourceType, m.ResourcePatternType, m.ResourceName = r.Kind, r.Pattern, r.Name
-				m.Principal, m.Host, m.Operation, m.PermissionType = r.User, r.Host, r.Operation, r.Permission
-				a.MatchingACLs = append(a.MatchingACLs, m)
-			}
-		}
-		resp.Results = append(resp.Results, a)
 	}
 	return resp
+}
+
+// selectedMax limits the rules that one DeleteAcls reports, as in Kafka.
+const selectedMax = 10_000
+
+// deleteSelected returns the rules that no filter selects, and fills in the result of each filter.
+func deleteSelected(list []rule, filters []kmsg.DeleteACLsRequestFilter, results []kmsg.DeleteACLsResponseResult) []rule {
+	deleted, left := map[rule]bool{}, selectedMax
+	for i, x := range filters {
+		f := filter{x.ResourceType, x.ResourcePatternType, x.ResourceName, x.Principal, x.Host, x.Operation, x.PermissionType}
+		selected, err := f.among(list, left)
+		results[i].ErrorCode, results[i].ErrorMessage = codeOf(err), message(err)
+		left -= len(selected)
+		for _, r := range selected {
+			deleted[r] = true
+			m := kmsg.NewDeleteACLsResponseResultMatchingACL()
+			m.ResourceType, m.ResourcePatternType, m.ResourceName = r.Kind, r.Pattern, r.Name
+			m.Principal, m.Host, m.Operation, m.PermissionType = r.User, r.Host, r.Operation, r.Permission
+			results[i].MatchingACLs = append(results[i].MatchingACLs, m)
+		}
+	}
+	return slices.DeleteFunc(list, func(r rule) bool { return deleted[r] })
+}
+
+// among returns the rules that a filter selects, or an error if there are more than most.
+func (f *filter) among(list []rule, most int) (selected []rule, err error) {
+	if err := f.check(); err != nil {
+		return nil, err
+	}
+	for i := range list {
+		if !f.selects(&list[i]) {
+			continue
+		}
+		if len(selected) == most {
+			return nil, &refusal{errorcode.InvalidRequest, fmt.Sprintf("one request deletes at most %d rules: use narrower filters", selectedMax)}
+		}
+		selected = append(selected, list[i])
+	}
+	return selected, nil
 }

@@ -59,7 +59,7 @@ type Broker struct {
 // Errors: oncelog.ErrInvalidOptions; those of oncelog.Open; those of the network.
 func Start(dir string, o Options) (*Broker, error) {
 	o = o.withDefaults()
-	if err := o.validate(); err != nil {
+	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	listeners, err := listen(o.Listeners, o.VirtualBrokers)
@@ -89,7 +89,7 @@ func Start(dir string, o Options) (*Broker, error) {
 // Errors: as Start.
 func New(store *oncelog.Store, o Options) (*Broker, error) {
 	o = o.withDefaults()
-	if err := o.validate(); err != nil {
+	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	listeners, err := listen(o.Listeners, o.VirtualBrokers)
@@ -170,7 +170,11 @@ func (b *Broker) accept(l *listener) {
 			continue
 		}
 		c := newConn(b, l, n)
-		if !b.add(c) {
+		if err := b.add(c); err != nil {
+			if !errors.Is(err, errClosing) {
+				b.refused.Add(1)
+				c.logClosed(err)
+			}
 			c.close()
 			continue
 		}
@@ -181,36 +185,10 @@ func (b *Broker) accept(l *listener) {
 	}
 }
 
-// add counts a connection, if there are not too many.
-func (b *Broker) add(c *conn) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	most := b.options.ConnectionsOfHostMax
-	if b.closing {
-		return false
-	}
-	if len(b.conns) >= b.options.ConnectionsMax || most > 0 && b.hosts[c.host] >= most {
-		b.refused.Add(1)
-		return false
-	}
-	b.conns[c] = struct{}{}
-	b.hosts[c.host]++
-	return true
-}
-
 func (b *Broker) isClosing() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.closing
-}
-
-func (b *Broker) remove(c *conn) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	delete(b.conns, c)
-	if b.hosts[c.host]--; b.hosts[c.host] == 0 {
-		delete(b.hosts, c.host)
-	}
 }
 
 // Close stops the broker: it takes no more requests, answers those that it has, and closes

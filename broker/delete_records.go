@@ -30,11 +30,11 @@ func deleteRecords(c *call, req *kmsg.DeleteRecordsRequest) *kmsg.DeleteRecordsR
 // deleteBelow deletes the records below an offset, and returns where the partition starts then.
 // -1 means all records that consumers see.
 func (c *call) deleteBelow(tp oncelog.TopicPartition, offset int64) (int64, error) {
-	if tp.Internal() {
-		return 0, &refusal{errorcode.InvalidTopic, "the topic holds the state of transactions or groups"}
-	}
 	if err := c.mayTopic(kmsg.ACLOperationDelete, tp.Topic); err != nil {
 		return 0, err
+	}
+	if tp.Internal() {
+		return 0, &refusal{errorcode.InvalidTopic, "the topic holds the state of transactions or groups"}
 	}
 	p, err := c.store.Find(tp)
 	if err != nil {

@@ -26,7 +26,7 @@ func describeCluster(c *call, req *kmsg.DescribeClusterRequest) *kmsg.DescribeCl
 	}
 	resp.ClusterID, resp.ControllerID = c.clusterID, firstNode
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = c.operations(kmsg.ACLResourceTypeCluster, clusterName)
+		resp.ClusterAuthorizedOperations = c.clusterOperations()
 	}
 	for i := range int32(c.options.VirtualBrokers) {
 		node, at := kmsg.NewDescribeClusterResponseBroker(), c.address(firstNode+i)

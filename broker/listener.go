@@ -29,6 +29,14 @@ type Listener struct {
 	// SASL lists how clients can log in: MechanismPlain, MechanismSCRAM256, MechanismSCRAM512.
 	// Until they have, they get nothing else. If it is empty, they need no password.
 	SASL []string
+	// Users has passwords by name that count on this listener only, beside Options.Users. If it is
+	// not nil, stored users cannot log in with PLAIN here, as with Kafka's PlainLoginModule.
+	Users map[string]string
+	// LoginMax replaces Options.LoginMax on this listener, unless it is 0.
+	LoginMax time.Duration
+
+	// ConnectionsMax limits the connections of this listener, beside Options.ConnectionsMax; 0: no limit.
+	ConnectionsMax int
 }
 
 // Mechanisms with which clients log in. PLAIN sends the password as it is: use TLS with it.
@@ -43,10 +51,17 @@ var scramMechanisms = map[string]scram.Mechanism{MechanismSCRAM256: scram.SHA256
 // listener is an open Listener, or one of several for virtual brokers: each has a port of its own,
 // because some clients know a broker by its address. All of them serve everything.
 type listener struct {
-	Listener
+	*entrance
 	net   net.Listener
 	nodes []address // of all brokers
 	node  int       // index in nodes
+}
+
+// entrance is what the ports of one Listener share.
+type entrance struct {
+	Listener
+	users passwords // of Listener.Users; nil if that is
+	conns int       // guarded by Broker.mu
 }
 
 // address is a host and port as clients get them. The host is "" if it depends on the
@@ -73,9 +88,15 @@ func (o *Listener) protocol() string {
 // listen opens all listeners, or none.
 func listen(list []Listener, brokers int) (all []*listener, err error) {
 	for _, o := range list {
+		shared := &entrance{Listener: o}
+		if o.Users != nil {
+			if shared.users, err = hashed(o.Users); err != nil {
+				return nil, errors.Join(err, closeAll(all))
+			}
+		}
 		nodes := make([]address, brokers)
 		for i := range nodes {
-			l := &listener{Listener: o, net: o.Open, nodes: nodes, node: i}
+			l := &listener{entrance: shared, net: o.Open, nodes: nodes, node: i}
 			if o.Open != nil && i > 0 { // there is one
 				nodes[i] = nodes[0]
 				continue
@@ -128,6 +149,12 @@ func closeAll(all []*listener) error {
 
 // validate returns an ErrInvalidOptions if the listener cannot work.
 func (o *Listener) validate() error {
+	if o.LoginMax < 0 || o.ConnectionsMax < 0 {
+		return fmt.Errorf("%w: LoginMax or ConnectionsMax of a listener is negative", oncelog.ErrInvalidOptions)
+	}
+	if len(o.Users) > 0 && len(o.SASL) == 0 {
+		return fmt.Errorf("%w: a listener has Users, and would not ask for their passwords: set SASL", oncelog.ErrInvalidOptions)
+	}
 	for _, m := range o.SASL {
 		if _, known := scramMechanisms[m]; !known && m != MechanismPlain {
 			return fmt.Errorf("%w: there is no SASL mechanism %q, want PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512", oncelog.ErrInvalidOptions, m)

@@ -46,17 +46,25 @@ const (
 	saslAuthenticateKey = 36
 )
 
+// Reasons for which a login is refused.
+var (
+	errLogin     = errors.New("wrong user or password")
+	errLoginStep = &refusal{errorcode.IllegalSASLState, "the client needs no login, has logged in already, or left out a step"}
+	errMechanism = &refusal{errorcode.UnsupportedSASLMechanism, "the listener does not have the mechanism"}
+)
+
 // saslHandshake answers SaslHandshake, with which a client chooses how to log in.
 func saslHandshake(c *call, req *kmsg.SASLHandshakeRequest) reply {
 	resp := kmsg.NewPtrSASLHandshakeResponse()
 	l := &c.conn.login
 	if !l.open() || l.mechanism != "" {
-		resp.ErrorCode = errorcode.IllegalSASLState
-		return ready(resp)
+		resp.ErrorCode = errLoginStep.code
+		return c.conn.wrongStep(resp)
 	}
 	resp.SupportedMechanisms = c.conn.listener.SASL
 	if !slices.Contains(resp.SupportedMechanisms, req.Mechanism) {
-		resp.ErrorCode = errorcode.UnsupportedSASLMechanism
+		resp.ErrorCode = errMechanism.code
+		c.conn.logRefused(errMechanism, req.Mechanism, "")
 		return reply{response: resp, closes: true}
 	}
 	l.mechanism, l.bare = req.Mechanism, req.Version == 0
@@ -66,10 +74,10 @@ func saslHandshake(c *call, req *kmsg.SASLHandshakeRequest) reply {
 // saslAuthenticate answers SaslAuthenticate, which has a message of the mechanism.
 func saslAuthenticate(c *call, req *kmsg.SASLAuthenticateRequest) reply {
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
-	if l := &c.conn.login; !l.open() || l.mechanism == "" {
-		err := &refusal{errorcode.IllegalSASLState, "the client has logged in already, or not chosen a mechanism"}
-		resp.ErrorCode, resp.ErrorMessage = err.code, &err.text
-		return ready(resp)
+	l := &c.conn.login
+	if l.mechanism == "" {
+		resp.ErrorCode, resp.ErrorMessage = errLoginStep.code, message(errLoginStep)
+		return c.conn.wrongStep(resp)
 	}
 	answer, err := c.conn.logIn(req.SASLAuthBytes)
 	if err != nil {
@@ -77,55 +85,69 @@ func saslAuthenticate(c *call, req *kmsg.SASLAuthenticateRequest) reply {
 		return reply{response: resp, closes: true}
 	}
 	resp.SASLAuthBytes = answer
-	if l := &c.conn.login; l.mechanism == "" && c.options.LoginMax > 0 { // the client has logged in
-		l.until = time.Now().Add(c.options.LoginMax)
-		resp.SessionLifetimeMillis = c.options.LoginMax.Milliseconds()
+	if l.mechanism == "" { // the client has logged in
+		resp.SessionLifetimeMillis = c.conn.listener.LoginMax.Milliseconds()
 	}
 	return ready(resp)
+}
+
+// wrongStep is the reply to a step of a login at the wrong time. As with Kafka, a client that needs
+// no login keeps its connection.
+func (c *conn) wrongStep(resp kmsg.Response) reply {
+	c.logRefused(errLoginStep, c.login.mechanism, "")
+	return reply{response: resp, closes: c.login.needed}
+}
+
+func (c *conn) logRefused(reason error, mechanism, user string) {
+	c.broker.loginLog.warn(c.net.RemoteAddr(), reason, "mechanism", mechanism, "user", user)
 }
 
 // logIn applies a message of the chosen mechanism, and returns the answer.
 func (c *conn) logIn(message []byte) (answer []byte, err error) {
 	l := &c.login
-	name := ""
+	name, complete := "", true
 	switch {
 	case l.mechanism == MechanismPlain:
-		name, err = c.broker.users.plain(message)
+		name, err = c.plain(message)
 	case l.exchange == nil:
 		m := scramMechanisms[l.mechanism]
-		l.exchange, answer, err = scram.Begin(m, message, func(user string) scram.Credential { return c.broker.users.find(user, m) })
+		l.exchange, answer, err = scram.Begin(m, message, func(user string) scram.Credential { return c.broker.users.find(user, m, c.listener.users) })
+		complete = false
 	default:
 		name = l.exchange.User
 		if answer, err = l.exchange.Finish(message); errors.Is(err, scram.ErrDenied) {
 			err = errLogin
 		}
 	}
-	if err == nil && name != "" && !l.needed && c.user != "User:"+name {
+	if err == nil && complete && !l.needed && c.user != "User:"+name {
 		err = errors.New("a client must not log in again as another user")
 	}
 	if err != nil {
-		c.broker.loginLog.warn(c.net.RemoteAddr(), err, "mechanism", l.mechanism)
+		c.logRefused(err, l.mechanism, name)
 		select {
 		case <-time.After(loginDelay):
 		case <-c.ctx.Done():
 		}
 		return nil, err
 	}
-	if name != "" {
+	if complete {
 		c.user, c.login = "User:"+name, login{}
+		if most := c.listener.LoginMax; most > 0 {
+			c.login.until = time.Now().Add(most)
+		}
 	}
 	return answer, nil
 }
 
-// plain returns the user of a message of the mechanism PLAIN: another user to act for, the user,
-// and the password, with a zero byte between them.
-func (u *users) plain(message []byte) (name string, err error) {
-	parts := bytes.Split(message, []byte{0})
+// plain checks a message of the mechanism PLAIN: another user to act for, the user, and the
+// password, with a zero byte between them. It returns the user, also with errLogin.
+func (c *conn) plain(message []byte) (name string, err error) {
+	parts := bytes.SplitN(message, []byte{0}, 4)
 	if len(parts) != 3 || len(parts[1]) == 0 || len(parts[0]) > 0 && !bytes.Equal(parts[0], parts[1]) {
 		return "", errors.New("malformed message, or a user who wants to act for another one")
 	}
-	if name = string(parts[1]); !u.matches(name, string(parts[2])) {
-		return "", errLogin
+	if name = string(parts[1]); len(parts[2]) == 0 || !c.broker.users.matches(name, string(parts[2]), c.listener.users) {
+		return name, errLogin
 	}
 	return name, nil
 }

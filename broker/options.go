@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -58,7 +59,10 @@ type Options struct {
 	ConnectionsMax int
 	// ConnectionsOfHostMax limits the connections from one IP address; 0: no limit.
 	ConnectionsOfHostMax int
-	IdleMax              time.Duration // a connection without requests is closed after this time; 0: 10 min
+	// ConnectionsOfHosts replaces that limit for each address in a network. Here 0 admits no
+	// connection. Of several networks with the address the smallest counts.
+	ConnectionsOfHosts map[netip.Prefix]int
+	IdleMax            time.Duration // a connection without requests is closed after this time; 0: 10 min
 }
 
 const virtualBrokersMax = 100
@@ -70,17 +74,21 @@ func (o Options) withDefaults() Options {
 	o.Listeners = slices.Clone(o.Listeners)
 	for i := range o.Listeners {
 		o.Listeners[i].Address = cmp.Or(o.Listeners[i].Address, "127.0.0.1:0")
+		o.Listeners[i].LoginMax = cmp.Or(o.Listeners[i].LoginMax, o.LoginMax)
 	}
 	o.Partitions = cmp.Or(o.Partitions, 1)
 	o.VirtualBrokers = cmp.Or(o.VirtualBrokers, 1)
 	o.RequestBytesMax = cmp.Or(o.RequestBytesMax, 100<<20)
-	o.MemoryMax = cmp.Or(o.MemoryMax, 512<<20)
+	o.MemoryMax = cmp.Or(o.MemoryMax, max(512<<20, o.RequestBytesMax))
 	o.ConnectionsMax = cmp.Or(o.ConnectionsMax, connectionsMax())
 	o.IdleMax = cmp.Or(o.IdleMax, 10*time.Minute)
 	return o
 }
 
-func (o *Options) validate() error {
+// Validate returns an oncelog.ErrInvalidOptions if a broker cannot work with the options. It does
+// not check Store. Start and New call it.
+func (o Options) Validate() error {
+	o = o.withDefaults()
 	bad := func(format string, args ...any) error {
 		return fmt.Errorf("%w: "+format, append([]any{oncelog.ErrInvalidOptions}, args...)...)
 	}
@@ -103,6 +111,11 @@ func (o *Options) validate() error {
 	for name, value := range o.Topics {
 		if err := new(settings).set(name, value); err != nil {
 			return bad("Topics: %w", err)
+		}
+	}
+	for network, most := range o.ConnectionsOfHosts {
+		if !network.IsValid() || most < 0 {
+			return bad("ConnectionsOfHosts has %d for %v, want a network and 0 or more", most, network)
 		}
 	}
 	for i := range o.Listeners {

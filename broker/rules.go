@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"maps"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -70,15 +71,18 @@ type ruleKey struct {
 
 // ruleSet is a set of rules. It never changes.
 type ruleSet struct {
-	list     []rule // sorted, without duplicates
-	byName   map[ruleKey][]rule
-	prefixes []int // lengths of names that are beginnings, ascending
+	list     []rule             // sorted, without duplicates
+	byName   map[ruleKey][]rule // with hosts as connections have them
+	prefixes []int              // lengths of names that are beginnings, ascending
 }
 
 func newRuleSet(list []rule) *ruleSet {
 	s := &ruleSet{list: slices.Compact(slices.SortedFunc(slices.Values(list), compareRules)), byName: map[ruleKey][]rule{}}
 	lengths := map[int]bool{}
 	for _, r := range s.list {
+		if ip, err := netip.ParseAddr(r.Host); err == nil {
+			r.Host = ip.Unmap().String() // Kafka writes ::1 as 0:0:0:0:0:0:0:1
+		}
 		key := ruleKey{r.Kind, r.Pattern, r.Name}
 		s.byName[key] = append(s.byName[key], r)
 		if r.Pattern == kmsg.ACLResourcePatternTypePrefixed {
@@ -124,23 +128,27 @@ func (s *ruleSet) allows(a *action, otherwise bool) bool {
 	return allowed && !denied
 }
 
-// allowsSome reports whether the rules allow an action on some resource of the kind.
+// allowsSome reports whether the rules allow an action on some resource of the kind. The action has
+// no name.
 func (s *ruleSet) allowsSome(a *action, otherwise bool) bool {
-	var denying []*rule
-	for i := range s.list {
-		if r := &s.list[i]; r.Kind == a.kind && r.Permission == kmsg.ACLPermissionTypeDeny && r.concerns(a) {
-			denying = append(denying, r)
+	if s.allows(a, otherwise) { // on a resource that no rule names
+		return true
+	}
+	var allowing, denying []*rule
+	for key, rules := range s.byName {
+		for i := range rules {
+			switch r := &rules[i]; {
+			case key.kind != a.kind || !r.concerns(a):
+			case r.Permission == kmsg.ACLPermissionTypeAllow:
+				allowing = append(allowing, r)
+			default:
+				denying = append(denying, r)
+			}
 		}
 	}
-	free := func(r *rule) bool {
+	return slices.ContainsFunc(allowing, func(r *rule) bool {
 		return !slices.ContainsFunc(denying, func(d *rule) bool { return d.covers(r) })
-	}
-	for i := range s.list {
-		if r := &s.list[i]; r.Kind == a.kind && r.Permission == kmsg.ACLPermissionTypeAllow && r.concerns(a) && free(r) {
-			return true
-		}
-	}
-	return otherwise && free(&rule{Pattern: kmsg.ACLResourcePatternTypePrefixed})
+	})
 }
 
 // filter selects rules. The zero value of a field that is a pointer selects all.

@@ -40,6 +40,8 @@ func TestRuleSet(t *testing.T) {
 		{"prefix", []rule{on("ab", prefixed, "User:alice", "*", read, allow)}, alice(read, "abc"), true, true},
 		{"another prefix", []rule{on("ab", prefixed, "User:alice", "*", read, allow)}, alice(read, "a"), false, true},
 		{"every user, one host", []rule{on("a", literal, "User:*", "10.0.0.1", read, allow)}, alice(read, "a"), true, true},
+		{"a host with another spelling", []rule{on("a", literal, "User:alice", "*", read, allow), on("a", literal, "User:*", "0:0:0:0:0:0:0:1", read, deny)},
+			action{"User:alice", "::1", read, topic, "a"}, false, false},
 		{"another host", []rule{on("a", literal, "User:alice", "10.0.0.2", read, allow)}, alice(read, "a"), false, false},
 	} {
 		s := newRuleSet(c.rules)
@@ -65,5 +67,8 @@ func TestRuleSet(t *testing.T) {
 		if got := newRuleSet(c.rules).allowsSome(&some, false); got != c.want {
 			t.Errorf("some topic, %s: %v, want %v", c.name, got, c.want)
 		}
+	}
+	if newRuleSet([]rule{on("*", literal, "User:bob", "*", read, allow)}).allowsSome(&some, true) {
+		t.Error("some topic is without a rule, beside a rule for every topic")
 	}
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -56,74 +57,75 @@ func describeUsers(c *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) *kmsg
 	return resp
 }
 
+// userEdit changes the credential of one mechanism.
+type userEdit struct {
+	mechanism int8
+	set       *kmsg.AlterUserSCRAMCredentialsRequestUpsertion // nil: the credential is deleted
+}
+
 // alterUsers answers AlterUserScramCredentials, which makes and deletes users and changes their
-// passwords.
+// passwords, in one change of the store.
 func alterUsers(c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) *kmsg.AlterUserSCRAMCredentialsResponse {
-	denied := c.mayCluster(kmsg.ACLOperationAlter)
-	edits, names := map[string][]func(credentials) error{}, []string{}
-	seen := map[string]map[int8]bool{}
-	edit := func(name string, mechanism int8, do func(credentials) error) {
-		if seen[name] == nil {
-			seen[name], names = map[int8]bool{}, append(names, name)
-		}
-		if seen[name][mechanism] {
-			do = func(credentials) error {
-				return &refusal{errorcode.DuplicateResource, "the request changes the credential twice"}
-			}
-		}
-		seen[name][mechanism] = true
-		edits[name] = append(edits[name], do)
-	}
+	edits := map[string][]userEdit{}
 	for _, x := range req.Deletions {
-		edit(x.Name, x.Mechanism, func(all credentials) error {
-			m, known := scramByNumber[x.Mechanism]
-			if _, found := all[m.Name]; !known || !found {
-				return errNoUser
+		edits[x.Name] = append(edits[x.Name], userEdit{mechanism: x.Mechanism})
+	}
+	for i, x := range req.Upsertions {
+		edits[x.Name] = append(edits[x.Name], userEdit{x.Mechanism, &req.Upsertions[i]})
+	}
+	refused := map[string]error{}
+	failed := c.mayCluster(kmsg.ACLOperationAlter)
+	if failed == nil {
+		failed = c.users.change(c.ctx, func(all passwords) bool {
+			for name, list := range edits {
+				if c.users.fixed[name] != nil {
+					refused[name] = &refusal{errorcode.UnacceptableCredential, "the password of this user is in the configuration of the broker"}
+				} else if err := all.edit(name, list); err != nil {
+					refused[name] = err
+				}
 			}
-			delete(all, m.Name)
-			return nil
+			return len(refused) < len(edits)
 		})
 	}
-	for _, x := range req.Upsertions {
-		edit(x.Name, x.Mechanism, func(all credentials) error { return setCredential(all, &x) })
-	}
 	resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
-	for _, name := range names {
-		err := denied
-		if err == nil {
-			err = c.users.change(c.ctx, name, func(all credentials) error {
-				for _, do := range edits[name] {
-					if err := do(all); err != nil {
-						return err
-					}
-				}
-				return nil
-			})
-		}
-		a := kmsg.NewAlterUserSCRAMCredentialsResponseResult()
+	for _, name := range slices.Sorted(maps.Keys(edits)) {
+		a, err := kmsg.NewAlterUserSCRAMCredentialsResponseResult(), cmp.Or(refused[name], failed)
 		a.User, a.ErrorCode, a.ErrorMessage = name, codeOf(err), message(err)
 		resp.Results = append(resp.Results, a)
 	}
 	return resp
 }
 
-// setCredential adds a credential that a client has made from a password.
-func setCredential(all credentials, x *kmsg.AlterUserSCRAMCredentialsRequestUpsertion) error {
-	m, known := scramByNumber[x.Mechanism]
-	bad := ""
-	switch {
-	case !known:
-		return &refusal{errorcode.UnsupportedSASLMechanism, "there is no such mechanism"}
-	case x.Name == "":
-		bad = "the user has no name"
-	case x.Iterations < scram.IterationsMin || x.Iterations > scram.IterationsMax:
-		bad = "the number of iterations must be 4096 to 16384"
-	case len(x.Salt) == 0 || len(x.SaltedPassword) == 0:
-		bad = "the salt or the password is empty"
+// edit applies all edits of a user, or none.
+func (p passwords) edit(name string, edits []userEdit) error {
+	if name == "" || !storable(name) {
+		return &refusal{errorcode.UnacceptableCredential, "the name of the user is empty, too long or not UTF-8"}
 	}
-	if bad != "" {
-		return &refusal{errorcode.UnacceptableCredential, bad}
+	next, seen := credentials{}, map[int8]bool{}
+	maps.Copy(next, p[name])
+	for _, e := range edits {
+		m, known := scramByNumber[e.mechanism]
+		_, found := next[m.Name]
+		switch {
+		case !known:
+			return &refusal{errorcode.UnsupportedSASLMechanism, "there is no such mechanism"}
+		case seen[e.mechanism]:
+			return &refusal{errorcode.DuplicateResource, "the request changes the credential twice"}
+		case e.set == nil && !found:
+			return errNoUser
+		case e.set == nil:
+			delete(next, m.Name)
+		case e.set.Iterations < scram.IterationsMin || e.set.Iterations > scram.IterationsMax:
+			return &refusal{errorcode.UnacceptableCredential, "the number of iterations must be 4096 to 16384"}
+		case len(e.set.Salt) == 0 || len(e.set.SaltedPassword) == 0:
+			return &refusal{errorcode.UnacceptableCredential, "the salt or the password is empty"}
+		default:
+			next[m.Name] = m.FromSalted(e.set.SaltedPassword, slices.Clone(e.set.Salt), int(e.set.Iterations))
+		}
+		seen[e.mechanism] = true
 	}
-	all[m.Name] = m.FromSalted(x.SaltedPassword, slices.Clone(x.Salt), int(x.Iterations))
+	if p[name] = next; len(next) == 0 {
+		delete(p, name)
+	}
 	return nil
 }

@@ -5,13 +5,11 @@ import (
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
-	"errors"
 	"maps"
 	"sync"
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/scram"
 )
 
@@ -21,29 +19,41 @@ type credentials map[string]scram.Credential
 // usersProperty is where the credentials are stored.
 const usersProperty = "access.users"
 
-// users knows the passwords of users, as far as it needs to check them.
-type users struct {
-	store  *oncelog.Store
-	fixed  map[string]credentials // of Options.Users; never changed
-	secret []byte                 // makes up credentials for users that do not exist
+// passwords are the credentials of users, by name.
+type passwords map[string]credentials
 
-	stored atomic.Pointer[map[string]credentials]
-	mu     sync.Mutex // held while stored changes
-}
-
-func newUsers(passwords map[string]string, store *oncelog.Store) (*users, error) {
-	u := &users{store: store, fixed: map[string]credentials{}, secret: random(sha256.Size)}
-	for name, password := range passwords {
-		u.fixed[name] = credentials{}
+// hashed returns the credentials for passwords of the configuration.
+func hashed(plain map[string]string) (passwords, error) {
+	all := passwords{}
+	for name, password := range plain {
+		all[name] = credentials{}
 		for _, m := range scramMechanisms {
 			c, err := m.New(password, random(sha256.Size), scram.IterationsMin)
 			if err != nil {
 				return nil, err
 			}
-			u.fixed[name][m.Name] = c
+			all[name][m.Name] = c
 		}
 	}
-	stored := map[string]credentials{}
+	return all, nil
+}
+
+// users knows the passwords of users, as far as it needs to check them.
+type users struct {
+	store  *oncelog.Store
+	fixed  passwords // of Options.Users; never changed
+	secret []byte    // makes up credentials for users that do not exist
+
+	stored atomic.Pointer[passwords]
+	mu     sync.Mutex // held while stored changes
+}
+
+func newUsers(plain map[string]string, store *oncelog.Store) (u *users, err error) {
+	u = &users{store: store, secret: random(sha256.Size)}
+	if u.fixed, err = hashed(plain); err != nil {
+		return nil, err
+	}
+	stored := passwords{}
 	if err := loadProperty(store, usersProperty, &stored); err != nil {
 		return nil, err
 	}
@@ -57,55 +67,47 @@ func random(size int) []byte {
 	return b
 }
 
-// of returns the credentials of a user, or nil.
-func (u *users) of(name string) credentials {
-	if c := u.fixed[name]; c != nil {
-		return c
+// find returns the credential of a user for SCRAM, at a listener with these users of its own. If
+// there is none, it returns one that fits no password, and that stays the same for the name.
+func (u *users) find(name string, m scram.Mechanism, own passwords) scram.Credential {
+	for _, all := range []passwords{u.fixed, *u.stored.Load(), own} {
+		if c, found := all[name][m.Name]; found {
+			return c
+		}
 	}
-	return (*u.stored.Load())[name]
+	return u.madeUp(name, m)
 }
 
-// find returns the credential of a user. If there is none, it returns one that fits no password,
-// and that stays the same for the name.
-func (u *users) find(name string, m scram.Mechanism) scram.Credential {
-	if c, found := u.of(name)[m.Name]; found {
-		return c
-	}
+func (u *users) madeUp(name string, m scram.Mechanism) scram.Credential {
 	h := hmac.New(sha256.New, u.secret)
 	h.Write([]byte(m.Name + name))
 	return scram.Credential{Salt: h.Sum(nil), Iterations: scram.IterationsMin, StoredKey: random(sha256.Size), ServerKey: u.secret}
 }
 
-// matches reports whether the password of a user is right.
-func (u *users) matches(name, password string) bool {
-	m := scram.SHA512
-	if _, found := u.of(name)[m.Name]; !found {
-		m = scram.SHA256
+// matches reports whether a password that came with PLAIN is right. The users of a listener replace
+// the stored ones, unless own is nil.
+func (u *users) matches(name, password string, own passwords) bool {
+	if own == nil {
+		own = *u.stored.Load()
 	}
-	return m.Matches(u.find(name, m), password)
+	for _, all := range []passwords{u.fixed, own} {
+		for _, m := range []scram.Mechanism{scram.SHA512, scram.SHA256} {
+			if c, found := all[name][m.Name]; found {
+				return m.Matches(c, password)
+			}
+		}
+	}
+	return scram.SHA512.Matches(u.madeUp(name, scram.SHA512), password) // takes as long as for a user who exists
 }
 
-// errFixedUser is returned for changes to a user whose password is not stored.
-var errFixedUser = &refusal{errorcode.UnacceptableCredential, "the password of this user is in the configuration of the broker"}
-
-// change replaces the credentials of a user by what edit makes of them. They count when they are
-// durable.
-func (u *users) change(ctx context.Context, name string, edit func(credentials) error) error {
-	if u.fixed[name] != nil {
-		return errFixedUser
-	}
+// change replaces the stored users by what edit makes of them. They count when they are durable.
+// edit may change the map, but not the credentials in it.
+func (u *users) change(ctx context.Context, edit func(passwords) (changed bool)) error {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	next := maps.Clone(*u.stored.Load())
-	c := maps.Clone(next[name])
-	if c == nil {
-		c = credentials{}
-	}
-	if err := edit(c); err != nil {
-		return err
-	}
-	if next[name] = c; len(c) == 0 {
-		delete(next, name)
+	if !edit(next) {
+		return nil
 	}
 	if err := storeProperty(ctx, u.store, usersProperty, next); err != nil {
 		return err
@@ -113,6 +115,3 @@ func (u *users) change(ctx context.Context, name string, edit func(credentials) 
 	u.stored.Store(&next)
 	return nil
 }
-
-// errLogin is returned for a wrong user and for a wrong password.
-var errLogin = errors.New("wrong user or password")

@@ -40,8 +40,8 @@ func Begin(m Mechanism, first []byte, lookup func(user string) Credential) (e *E
 	if len(fields) < 2 || !strings.HasPrefix(fields[0], "n=") || !strings.HasPrefix(fields[1], "r=") || len(fields[1]) == len("r=") {
 		return nil, nil, fmt.Errorf("%w: it has no user or no nonce", ErrMalformed)
 	}
-	if len(fields) > 2 { // such as tokenauth=true, for delegation tokens
-		return nil, nil, fmt.Errorf("%w: extensions are not supported", ErrMalformed)
+	if err := checkExtensions(fields[2:]); err != nil {
+		return nil, nil, err
 	}
 	user, err := decodeName(fields[0][len("n="):])
 	if err != nil {
@@ -52,6 +52,22 @@ func Begin(m Mechanism, first []byte, lookup func(user string) Credential) (e *E
 	reply := fmt.Sprintf("r=%s,s=%s,i=%d", e.nonce, base64.StdEncoding.EncodeToString(e.credential.Salt), e.credential.Iterations)
 	e.messages = bare + "," + reply
 	return e, []byte(reply), nil
+}
+
+// checkExtensions returns an error for extensions that must not be ignored (RFC 5802, 5.1). With
+// tokenauth=true the name is that of one of Kafka's delegation tokens, not of a user.
+func checkExtensions(list []string) error {
+	for _, text := range list {
+		switch name, value, found := strings.Cut(text, "="); {
+		case !found || name == "":
+			return fmt.Errorf("%w: an extension has no name or no value", ErrMalformed)
+		case name == "m":
+			return fmt.Errorf("%w: mandatory extensions are not supported", ErrMalformed)
+		case name == "tokenauth" && strings.EqualFold(value, "true"):
+			return fmt.Errorf("%w: delegation tokens are not supported", ErrMalformed)
+		}
+	}
+	return nil
 }
 
 // splitFirst splits the first message into its beginning, which is about channels and another
@@ -83,7 +99,8 @@ func decodeName(s string) (string, error) {
 // Errors: ErrMalformed, ErrDenied.
 func (e *Exchange) Finish(final []byte) (answer []byte, err error) {
 	without, proofText, found := strings.Cut(string(final), ",p=")
-	binding, nonce, more := strings.Cut(without, ",")
+	binding, rest, more := strings.Cut(without, ",")
+	nonce, _, _ := strings.Cut(rest, ",") // extensions may follow
 	proof, err := base64.StdEncoding.DecodeString(proofText)
 	if !found || !more || err != nil || len(proof) != e.mechanism.size {
 		return nil, fmt.Errorf("%w: it has no proof", ErrMalformed)

@@ -36,18 +36,21 @@ func TestExchange_RFC7677(t *testing.T) {
 
 func TestBegin(t *testing.T) {
 	for first, user := range map[string]string{
-		"n,,n=a=2Cb=3Dc=3D2C,r=x": "a,b=c=2C", // encoded characters
-		"y,,n=a,r=x":              "a",
-		"n,a=a,n=a,r=x":           "a", // a user may act for itself
-		"n,a=b,n=a,r=x":           "",
-		"p=tls-unique,,n=a,r=x":   "",
-		"n,,n=a=,r=x":             "",
-		"n,,n=,r=x":               "",
-		"n,,n=a,r=":               "",
-		"n,,n=a":                  "",
-		"n,,n=a,r=x,tokenauth=1":  "",
-		"n":                       "",
-		"":                        "",
+		"n,,n=a=2Cb=3Dc=3D2C,r=x":        "a,b=c=2C", // encoded characters
+		"y,,n=a,r=x":                     "a",
+		"n,a=a,n=a,r=x":                  "a", // a user may act for itself
+		"n,a=b,n=a,r=x":                  "",
+		"p=tls-unique,,n=a,r=x":          "",
+		"n,,n=a=,r=x":                    "",
+		"n,,n=,r=x":                      "",
+		"n,,n=a,r=":                      "",
+		"n,,n=a":                         "",
+		"n,,n=a,r=x,tokenauth=True":      "",
+		"n,,n=a,r=x,tokenauth=false,x=y": "a",
+		"n,,n=a,r=x,m=y":                 "",
+		"n,,n=a,r=x,y":                   "",
+		"n":                              "",
+		"":                               "",
 	} {
 		e, _, err := Begin(SHA512, []byte(first), func(string) Credential { return Credential{} })
 		if user == "" && !errors.Is(err, ErrMalformed) || user != "" && (err != nil || e.User != user) {

@@ -52,6 +52,7 @@ var allowedImports = map[string][]string{
 	"broker/errorcode":              {"", "log", "txn", "batch"},
 	"internal/test/replay":          {},
 	"internal/test/pipeline":        {"", "batch", "txn"},
+	"internal/test/access":          {"*"},
 	"internal/test/demo":            {"", "internal/test/pipeline"},
 	"internal/test/kill":            {},
 	"internal/test/releases":        {},
