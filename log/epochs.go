@@ -30,6 +30,10 @@ type epochCache struct {
 
 	newest atomic.Pointer[checkpoint.EpochEntry]   // the last of entries, nil if there are none
 	all    atomic.Pointer[[]checkpoint.EpochEntry] // entries, for readers; nil if there never were any
+
+	// least is the epoch that the store began, or 0. While it is above the last entry, it begins
+	// at the log end and is in no file of the log. It is written under appendMu.
+	least atomic.Int32
 }
 
 func (c *epochCache) latest() (checkpoint.EpochEntry, bool) {
@@ -81,13 +85,44 @@ func (c *epochCache) known() []checkpoint.EpochEntry {
 }
 
 // appended returns the epoch that a leader stamps into a batch at offset: the latest one. If
-// there is none, epoch 0 begins there.
+// there is none, or it is below least, that begins there.
 func (c *epochCache) appended(offset int64) int32 {
-	if newest := c.newest.Load(); newest != nil {
+	least := c.least.Load()
+	if newest := c.newest.Load(); newest != nil && newest.Epoch >= least {
 		return newest.Epoch
 	}
-	c.assign(0, offset)
-	return 0
+	c.assign(least, offset)
+	return least
+}
+
+// choose is assign for an epoch that the caller of the log chose. The caller counts the epochs
+// then, so a greater one of the store that has no batch gives way.
+func (c *epochCache) choose(epoch int32, offset int64) {
+	if epoch < c.least.Load() {
+		c.least.Store(0)
+	}
+	c.assign(epoch, offset)
+}
+
+// stored returns the entries, which must not be modified.
+func (c *epochCache) stored() []checkpoint.EpochEntry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.entries
+}
+
+// shown returns the epochs that callers see, which must not be modified. end is the log end, read
+// before the call: if least has no entry afterwards, no batch was appended in between.
+func (c *epochCache) shown(end int64) []checkpoint.EpochEntry {
+	entries, least := c.stored(), c.least.Load()
+	n := len(entries)
+	if least == 0 || n > 0 && entries[n-1].Epoch >= least {
+		return entries
+	}
+	for n > 0 && entries[n-1].Start >= end {
+		n--
+	}
+	return append(entries[:n:n], checkpoint.EpochEntry{Epoch: least, Start: end})
 }
 
 // assign records that epoch begins at offset. It removes later entries that contradict this. If
@@ -284,9 +319,7 @@ type EpochEnd struct {
 // EpochEnd returns where a leader epoch ends in this log.
 func (l *Log) EpochEnd(epoch int32) EpochEnd {
 	end := l.logEnd.Load()
-	l.epochs.mu.Lock()
-	defer l.epochs.mu.Unlock()
-	entries := l.epochs.entries
+	entries := l.epochs.shown(end)
 	if epoch < 0 || len(entries) == 0 || epoch > entries[len(entries)-1].Epoch {
 		return EpochEnd{Epoch: -1, EndOffset: -1}
 	}
@@ -305,10 +338,8 @@ func (l *Log) EpochEnd(epoch int32) EpochEnd {
 
 // EpochFor returns the leader epoch of an offset, or -1 if it is unknown.
 func (l *Log) EpochFor(offset int64) int32 {
-	l.epochs.mu.Lock()
-	defer l.epochs.mu.Unlock()
 	epoch := int32(-1)
-	for _, e := range l.epochs.entries {
+	for _, e := range l.Epochs() {
 		if e.Start > offset {
 			break
 		}
@@ -319,16 +350,15 @@ func (l *Log) EpochFor(offset int64) int32 {
 
 // Epochs returns the known leader epochs and where they began, ascending. The caller must not
 // modify the slice.
-func (l *Log) Epochs() []checkpoint.EpochEntry {
-	l.epochs.mu.Lock()
-	defer l.epochs.mu.Unlock()
-	return l.epochs.entries
-}
+func (l *Log) Epochs() []checkpoint.EpochEntry { return l.epochs.shown(l.logEnd.Load()) }
 
 // BeginEpoch durably begins a leader epoch at the log end: batches appended from now on have
 // it. Beginning the current epoch again changes nothing. It returns ErrStaleLeaderEpoch for an
 // older one. After ErrNoSpace the epoch applies, but is not durable until BeginEpoch succeeds
 // for it.
+//
+// A store begins an epoch by itself after a loss of records. Until a batch has that epoch,
+// BeginEpoch and AppendReplica take a lower one in its place.
 func (l *Log) BeginEpoch(epoch int32) error {
 	if err := l.writable(); err != nil {
 		return err
@@ -346,7 +376,7 @@ func (l *Log) BeginEpoch(epoch int32) error {
 		return err
 	}
 	begin := l.upTo()
-	l.epochs.assign(epoch, begin.offset)
+	l.epochs.choose(epoch, begin.offset)
 	l.appendMu.Unlock()
 	// After a crash, an epoch that begins after the end of the log is forgotten, so wait for
 	// the records below it.

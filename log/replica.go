@@ -154,7 +154,7 @@ func (l *Log) applyReplicaLocked(raw []byte, now int64, at wal.Target) error {
 			return err
 		}
 		h := b.Header()
-		l.epochs.assign(h.LeaderEpoch, h.BaseOffset)
+		l.epochs.choose(h.LeaderEpoch, h.BaseOffset)
 		marker, err := markerOf(b)
 		if err != nil {
 			return err

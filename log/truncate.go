@@ -214,7 +214,7 @@ func (l *Log) lockSealed(ctx context.Context) error {
 // changes nothing: if they were removed only in memory, they would return after a restart, for
 // the batches that follow. The caller must hold appendMu.
 func (l *Log) dropEpochs(offset int64) error {
-	before := l.Epochs()
+	before := l.epochs.stored()
 	l.epochs.truncateEnd(offset)
 	switch err := l.epochs.write(l.o.FS, l.o.Dir); {
 	case passing(err):

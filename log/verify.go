@@ -219,7 +219,7 @@ func (l *Log) check(ctx context.Context) error {
 		v.segments = append(v.segments, f)
 	}
 	v.memory, v.memoryEnd = l.table.AppendSnapshot(nil), l.logEnd.Load()
-	v.epochs.entries = l.Epochs()
+	v.epochs.entries = l.epochs.stored()
 	l.appendMu.Unlock()
 	thaw()
 

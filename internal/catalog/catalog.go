@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/invariant"
 	"github.com/oncelog/oncelog/internal/kraft"
+	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -55,9 +56,10 @@ type Catalog struct {
 
 	changeMu sync.Mutex // held during a change of topics or partitions, also over I/O
 	// Guarded by changeMu.
-	manifest *manifest   // as it is durable, or will be once inDoubt is false
-	texts    topicTexts  // of the topics in it
-	inDoubt  atomic.Bool // a write of the manifest failed, and the file may differ. Also read without the lock
+	manifest *manifest         // as it is durable, or will be once inDoubt is false
+	epochs   leaderepoch.Table // as it is durable
+	texts    topicTexts        // of the topics in it
+	inDoubt  atomic.Bool       // a write of the manifest failed, and the file may differ. Also read without the lock
 
 	// freeMu is held to free half of the journal and to change the rescue file, which freeing
 	// reads. It is locked after changeMu.
@@ -82,6 +84,7 @@ type partition struct {
 	log     *log.Log // nil if the partition does not serve
 	err     error    // why it does not serve
 	around  *log.Log // for reading what is not damaged; nil if nothing is damaged or nothing can be read
+	visible int64    // the high watermark of the log that Reopen has closed
 	missing bool     // the directory is gone, and no file has anything of the partition
 }
 
@@ -111,7 +114,7 @@ func (c *Catalog) Partition(tp topic.Partition) (*log.Log, error) {
 func (c *Catalog) Lookups() int64 { return c.lookups.Load() }
 
 // own returns the owner's methods of a log, which only its store may call.
-func own(l *log.Log) log.Owner { return log.Own(l, owner.Key{}) }
+var own = owner.Bind(log.Hold)
 
 // Width returns how many partitions of a topic are in this directory, 0 if there is no such
 // topic. Like Nth it takes no lock and allocates nothing.

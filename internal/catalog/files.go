@@ -32,6 +32,7 @@ import (
 //	oncelog.manifest                     our topics and stored configuration    read, written
 //	oncelog.reserve                      room for what frees a full device      there while open
 //	oncelog.clock                        when the directory was in use          read, written
+//	oncelog.epochs                       leader epochs that began after a loss  package leaderepoch
 //
 // Anything else is left alone.
 const (

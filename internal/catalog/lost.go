@@ -35,12 +35,16 @@ func (m *manifest) afterPowerLoss(standard log.Durability) (n *manifest, changed
 		return m, false
 	}
 	return m.withLost(func(t *manifestTopic) bool {
-		level := standard
-		if t.config != nil && t.config.Durability != log.DurabilityDefault {
-			level = t.config.Durability
-		}
-		return t.lost || level == log.DurabilityOS
+		return t.lost || t.durability(standard) == log.DurabilityOS
 	})
+}
+
+// durability returns the level of a topic. standard is that of the store.
+func (t *manifestTopic) durability(standard log.Durability) log.Durability {
+	if t.config != nil && t.config.Durability != log.DurabilityDefault {
+		return t.config.Durability
+	}
+	return standard
 }
 
 // Lost returns the topics that may have lost records which readers had seen, since the last

@@ -136,6 +136,10 @@ type survey struct {
 	members  []member
 	future   []topic.Partition // to which Kafka is moving replicas; it continues after a restart
 	recovery *wal.Recovery     // nil after a clean stop
+	// restarted is set if the machine may have stopped while the store was open. Then standard is
+	// the level that topics without one of their own had.
+	restarted bool
+	standard  log.Durability
 }
 
 // close closes the files that recovery reads from.
@@ -195,6 +199,7 @@ func (c *Catalog) read() (*survey, error) {
 			if standard == log.DurabilityDefault { // direct: assume the present level
 				standard = c.durability()
 			}
+			s.restarted, s.standard = true, standard
 			var lost bool
 			s.manifest, lost = s.manifest.afterPowerLoss(standard)
 			s.changed = s.changed || lost
@@ -204,10 +209,13 @@ func (c *Catalog) read() (*survey, error) {
 		}
 	}
 	c.recovery = s.recovery
+	if err := c.readEpochs(s.members); err != nil {
+		return s, err
+	}
 	if err := c.loadAll(s); err != nil || !c.o.ReadOnly {
 		return s, err
 	}
-	return s, c.sameFiles(m)
+	return s, errors.Join(c.beginEpochs(s), c.sameFiles(m))
 }
 
 // sameBoot reports whether the machine has not stopped since the directory was written, so
@@ -369,11 +377,7 @@ func (c *Catalog) logOptions(m member, points log.Points, clean bool) log.Option
 		}
 	}
 	if c.recovery != nil {
-		level := c.manifest.inUse.durability
-		if t := m.topic.config; t != nil && t.Durability != log.DurabilityDefault {
-			level = t.Durability
-		}
-		recoverWith(&o, c.recovery, c.manifest.inUse, level)
+		recoverWith(&o, c.recovery, c.manifest.inUse, m.topic.durability(c.manifest.inUse.durability))
 		// The journal has the end of a log only together with the recovery point: it no longer
 		// has what was checkpointed.
 		o.Journaled = o.Journaled && !c.noPoints
@@ -395,6 +399,9 @@ func (c *Catalog) begin(s *survey) error {
 	}
 	c.resumeClock()
 	if err := c.reserve.open(); err != nil {
+		return err
+	}
+	if err := c.beginEpochs(s); err != nil {
 		return err
 	}
 	if !(plant.Enabled && plant.Is(plant.RunNotRewritten)) {

@@ -58,14 +58,15 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 	}
 	defer func() { c.recovery = nil }()
 	var final log.Metrics
+	visible := p.visible
 	if p.log != nil {
 		// Its appends had stopped: an error of closing the files means nothing new.
 		_ = own(p.log).Abandon()
-		final = p.log.Metrics()
+		final, visible = p.log.Metrics(), p.log.Frontiers().HighWatermark
 	}
 	i, _ := c.manifest.find(tp.Topic)
 	m := member{partition: tp, topic: c.manifest.topics[i]}
-	l, err := c.reload(ctx, m)
+	l, err := c.reload(ctx, m, visible)
 	around, err := c.readAround(m, false, err)
 	c.freeMu.Lock() // until the partition is known to serve: otherwise it might be written to the rescue file again
 	defer c.freeMu.Unlock()
@@ -79,7 +80,7 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 		c.backing.release(c.keyOf(tp))
 	}
 	c.mu.Lock()
-	c.placeLocked(&partition{Partition: tp, log: l, err: err, around: around, missing: errors.Is(err, fs.ErrNotExist)})
+	c.placeLocked(&partition{Partition: tp, log: l, err: err, around: around, visible: visible, missing: errors.Is(err, fs.ErrNotExist)})
 	c.retireLocked(final)
 	c.mu.Unlock()
 	if p.log == nil {
@@ -88,8 +89,8 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 	return err
 }
 
-// reload loads and recovers the log of a partition.
-func (c *Catalog) reload(ctx context.Context, m member) (*log.Log, error) {
+// reload loads and recovers the log of a partition. Readers have seen the offsets below visible.
+func (c *Catalog) reload(ctx context.Context, m member, visible int64) (*log.Log, error) {
 	d := directory{partition: m.partition}
 	if err := d.inspect(c.fs, c.dir); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: %w", ErrPartitionMissing, err)
@@ -106,7 +107,10 @@ func (c *Catalog) reload(ctx context.Context, m member) (*log.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err = l.Recover(ctx); err == nil {
+	if err = c.beginEpochAgain(m, l, visible); err == nil {
+		_, err = l.Recover(ctx)
+	}
+	if err == nil {
 		err = c.checkpoints.Record(ctx, m.partition, l.Points())
 	}
 	if err != nil {

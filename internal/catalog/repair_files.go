@@ -82,6 +82,11 @@ func (v *repairView) replaceFiles(ctx context.Context) error {
 	if err := c.fs.SyncDir(c.dir); err != nil {
 		return err
 	}
+	if v.salvaged {
+		if err := c.loseAllRecords(); err != nil {
+			return err
+		}
+	}
 	if v.writesFirst() {
 		if err := v.writeUnwritten(); err != nil {
 			return err
@@ -239,8 +244,18 @@ func (v *repairView) writeRescued() (settled bool, err error) {
 }
 
 // noteLost marks the topics that lose records in the manifest. When the store is opened, their
-// ongoing transactions are aborted, so that none is committed in part.
+// ongoing transactions are aborted, so that none is committed in part, and the partitions
+// begin a new leader epoch.
 func (v *repairView) noteLost() error {
+	var losing []topic.Partition
+	for i := range v.partitions {
+		if p := &v.partitions[i]; p.LostOffsets() > 0 || p.LostBytes() > 0 {
+			losing = append(losing, p.Partition)
+		}
+	}
+	if err := v.c.loseRecords(losing); err != nil {
+		return err
+	}
 	_, transactions := v.c.manifest.find(topic.TransactionState)
 	_, groups := v.c.manifest.find(topic.ConsumerOffsets)
 	if !transactions && !groups {

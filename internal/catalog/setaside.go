@@ -43,6 +43,9 @@ func (c *Catalog) keptBefore() bool {
 // setFilesAside renames journal, rescue file and mapped file, all of them. From then on only
 // the segments are valid.
 func (c *Catalog) setFilesAside() error {
+	if err := c.loseAllRecords(); err != nil {
+		return err
+	}
 	stamp := c.o.Log.Now().UnixMilli()
 	for _, name := range []string{wal.JournalFile, wal.RescueFile, wal.BufferFile} {
 		path := filepath.Join(c.dir, name)

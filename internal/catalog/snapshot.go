@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -91,7 +92,8 @@ type snapshot struct {
 	replaced     bool        // dir existed, and was empty
 	mode         fs.FileMode // of dir if it existed, otherwise of the data directory
 
-	manifest   *manifest // of the copy
+	manifest   *manifest         // of the copy
+	epochs     leaderepoch.Table // of the copy
 	members    []*partition
 	copies     []*log.Copy  // of members; nil for those that are not served
 	recorded   []log.Points // of members
@@ -248,7 +250,7 @@ func (s *snapshot) cut(ctx context.Context) error {
 		return log.ErrClosed
 	}
 	s.members = slices.DeleteFunc(c.all(), func(p *partition) bool { return p.missing })
-	s.manifest = c.copiedManifest()
+	s.manifest, s.epochs = c.copiedManifest(), c.copiedEpochs(s.members)
 	for _, p := range s.members {
 		s.recorded = append(s.recorded, c.checkpoints.get(p.Partition))
 	}

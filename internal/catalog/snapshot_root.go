@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -47,7 +48,7 @@ func (m *manifest) omitting(name string) *manifest {
 // writtenAnew lists the files at the root that are not copied: the copy gets its own.
 var writtenAnew = []string{
 	ManifestFile, LockFile, checkpoint.CleanShutdownFile, checkpointNames[fileRecoveryPoint], checkpointNames[fileLogStart], checkpointNames[fileHighWatermark],
-	wal.JournalFile, wal.RescueFile, wal.BufferFile, ReserveFile,
+	wal.JournalFile, wal.RescueFile, wal.BufferFile, ReserveFile, leaderepoch.File,
 }
 
 // writeRoot writes the files at the root, the clean mark last.
@@ -68,6 +69,9 @@ func (s *snapshot) writeRoot(ctx context.Context) error {
 		}
 	}
 	if err := checkpoints.write(ctx, true); err != nil {
+		return err
+	}
+	if err := s.epochs.Write(fsys, s.partial); err != nil {
 		return err
 	}
 	b, err := s.manifest.encode(nil)

@@ -1,12 +1,24 @@
 // Package owner separates what a store does with its logs from what programs may do. Only
-// packages of this module can name its types.
+// packages of this module can name its types. A program can still get their zero values, so these
+// grant nothing.
 package owner
 
-// Key opens the life cycle of a log.
-type Key struct{}
+// Key opens what only the store may do.
+type Key struct{ fits bool }
+
+// Store returns the key of the store.
+func Store() Key { return Key{fits: true} }
+
+// Fits reports whether the key is that of the store.
+func (k Key) Fits() bool { return k.fits }
+
+// Bind returns hold with the key of the store filled in.
+func Bind[T, H any](hold func(T, Key) H) func(T) H {
+	return func(t T) H { return hold(t, Store()) }
+}
 
 // Built records whether the store built a batch itself, so that its checksum and structure need no
-// check. Programs can only get the zero value, which is false.
+// check.
 type Built struct{ is bool }
 
 // BuiltIf returns a Built with that value.

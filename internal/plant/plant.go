@@ -72,6 +72,8 @@ const (
 	// ProducersAged: when a log is opened, producers that were idle by the wall clock are
 	// forgotten.
 	ProducersAged Bug = "producers expire by the wall clock at opening"
+	// LeaderEpochKept: a power loss at level os begins no new leader epoch.
+	LeaderEpochKept Bug = "leader epoch kept after a power loss"
 	// GapsLived: a step of the wall clock counts as elapsed time.
 	GapsLived Bug = "a step of the clock counts as age"
 )
@@ -170,5 +172,5 @@ var All = []Bug{
 	TicketIgnored, TornRun, HalfReused, HeaderLazy, PointAhead, RunNotRewritten,
 	WatermarkEarly, AcknowledgedBefore, NoFlush, TruncationEarly, LargeUnsynced, AboveJournal, QueueDropped, ForeignOverwritten,
 	CopyTorn, RoomIgnored, GapPassed, PlaceIgnored,
-	ProducersAged, GapsLived,
+	ProducersAged, GapsLived, LeaderEpochKept,
 }

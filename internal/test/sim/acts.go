@@ -114,7 +114,7 @@ func (h *history) truncate(p *partition, l *log.Log) {
 // may be either version.
 func (h *history) adoptEpochs(p *partition, l *log.Log, offset int64) {
 	dropped := dropEpochs(p.epochs, p.epochsEnd(offset))
-	if slices.Equal(l.Epochs(), entriesOf(dropped)) {
+	if slices.Equal(storedEpochs(l), entriesOf(dropped)) {
 		if n := len(p.epochs); n > len(dropped) {
 			p.possibleEpochs = append(p.possibleEpochs, p.epochs[n-1])
 		}
@@ -127,12 +127,15 @@ func (h *history) beginEpoch(p *partition, l *log.Log) {
 	next := epoch{begun: true}
 	next.Epoch, next.Start = e, p.end()
 	known := len(p.epochs) > 0
-	stale := e < 0 || known && e < p.epoch()
+	stale := e < 0 || known && e < p.storedEpoch()
 	if !stale {
 		p.possibleEpochs = append(p.possibleEpochs[max(len(p.possibleEpochs)-5, 0):], next)
 	}
 	before := p.epochs
 	if !stale {
+		if e < p.awaited {
+			p.awaited = 0
+		}
 		if p.epochsBefore == nil {
 			p.epochsBefore = before
 		}

@@ -142,11 +142,13 @@ func (h *history) reconcile(p *partition, l *log.Log, lost loss) {
 		h.fail("%s was opened with %+v", p.tp, f)
 	}
 	p.killSafe, p.powerSafe = f.Durable, f.Durable
+	again := p.end() < p.maxVisible
 	p.maxVisible, p.highWatermark = min(p.maxVisible, p.end()), f.HighWatermark
 	clear(p.verified)
-	if !p.reconcileEpochs(l.Epochs(), p.start) {
-		h.fail("%s has leader epochs %+v, the model %+v", p.tp, l.Epochs(), p.epochs)
+	if !p.reconcileEpochs(storedEpochs(l), p.start) {
+		h.fail("%s has leader epochs %+v, the model %+v", p.tp, storedEpochs(l), p.epochs)
 	}
+	h.checkNewEpoch(p, l, again)
 	p.truncateTo = -1
 	h.observe(p, l)
 	h.scan(p, l)

@@ -124,6 +124,9 @@ func (h *history) compareCopy(p *partition, l *log.Log) {
 	if stable := then.lastStable(f.LogStart, f.HighWatermark); f.LastStable != stable {
 		h.fail("%s has %+v in the copy, and the last stable offset should be %d", p.tp, f, stable)
 	}
+	if e := l.EpochFor(f.LogEnd); !p.replicated && (e <= p.given || e <= l.EpochFor(f.LogEnd-1)) {
+		h.fail("%s continues in leader epoch %d in the copy; the original began %d", p.tp, e, p.given)
+	}
 	h.scan(then, l)
 	h.checkProducers(then, l.Producers(), " in the copy")
 	if found, err := l.Aborted(then.start, then.end()); err != nil || f.LogStart < then.end() && !then.equalAborted(found, then.start, then.end(), f.LogStart) {

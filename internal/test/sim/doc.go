@@ -35,6 +35,8 @@
 //   - producers, transactions, aborted transactions, leader epochs and lookups by time are
 //     those that a replay of the whole log gives; while the log begins at offset 0, so are
 //     those of the same files without indexes and snapshots;
+//   - if offsets that a reader could have seen are given out again, and in a copy, a leader
+//     epoch begins that is above all that the store began before;
 //   - a retry of a batch that survived is a duplicate with the original offsets, and a retry
 //     of a lost one is accepted;
 //   - at level fsync, with a journal, no batch survives without everything that was published

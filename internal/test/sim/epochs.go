@@ -4,6 +4,8 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/log"
 )
 
 // epoch is a leader epoch with its first offset.
@@ -14,11 +16,37 @@ type epoch struct {
 }
 
 // epoch returns the leader epoch that an append now gets.
-func (p *partition) epoch() int32 {
+func (p *partition) epoch() int32 { return max(p.storedEpoch(), p.awaited) }
+
+// storedEpoch returns the last epoch that the log has in its own files and batches.
+func (p *partition) storedEpoch() int32 {
 	if n := len(p.epochs); n > 0 {
 		return p.epochs[n-1].Epoch
 	}
 	return 0
+}
+
+// checkNewEpoch checks the epoch of a log that was just opened, and adopts it. If readers have seen
+// offsets beyond its end, the epoch must be one that they have not seen. Epochs that the caller
+// chose and the log lost are the caller's concern.
+func (h *history) checkNewEpoch(p *partition, l *log.Log, again bool) {
+	p.awaited = 0
+	if shown := l.Epochs(); len(shown) > 0 && shown[len(shown)-1].Epoch != p.storedEpoch() {
+		last := shown[len(shown)-1]
+		if p.replicated || last.Start != p.end() || last.Epoch < max(p.storedEpoch(), p.given) {
+			h.fail("%s opens with leader epochs %+v; it ends at %d, and the store began %d before", p.tp, shown, p.end(), p.given)
+		}
+		p.awaited = last.Epoch
+	}
+	if again && !p.replicated && p.awaited <= p.given {
+		h.fail("%s gives out offsets from %d again in leader epoch %d; the store began %d before", p.tp, p.end(), p.epoch(), p.given)
+	}
+	p.given = max(p.given, p.awaited)
+}
+
+// storedEpochs returns the epochs of a log without one that awaits its first batch.
+func storedEpochs(l *log.Log) []checkpoint.EpochEntry {
+	return log.Hold(l, owner.Store()).StoredEpochs()
 }
 
 // assign adds an epoch, and removes those that contradict it.

@@ -43,6 +43,9 @@ type partition struct {
 	state *fold
 	// epochs has the leader epochs, as if the log began at 0.
 	epochs []epoch
+	// awaited is the epoch that the store began at the last opening, or 0; given is the greatest
+	// that it ever began.
+	awaited, given int32
 
 	// Guarantees: the end of the process loses nothing below killSafe, and a power loss nothing
 	// below powerSafe.

@@ -31,6 +31,7 @@ var plantedSetups = map[plant.Bug]func(s *setup) bool{
 	plant.QueueDropped:       (*setup).journaled,
 	plant.ForeignOverwritten: (*setup).journaled,
 	plant.RoomIgnored:        (*setup).journaled,
+	plant.LeaderEpochKept:    func(s *setup) bool { return !s.replicated },
 	plant.AcknowledgedBefore: nil,
 }
 

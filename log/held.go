@@ -1,0 +1,114 @@
+package log
+
+import (
+	"context"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/leaderepoch"
+	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/producerstate"
+)
+
+// held has the methods of a log that only its store may use.
+type held struct{ log *Log }
+
+// Hold is for the packages of this module. It returns what only the store may do with a log.
+// Programs cannot get a key; with one that is made up, the result has no log.
+func Hold(l *Log, k owner.Key) held {
+	if !k.Fits() {
+		return held{}
+	}
+	return held{l}
+}
+
+// Append does the same as Log.Append, also for state topics.
+func (h held) Append(ctx context.Context, b batch.Batch, options AppendOptions) (a Appended, err error) {
+	err = h.log.appendBatch(ctx, &a, b, &options, false)
+	return a, err
+}
+
+// AppendTo does the same as Append, and stores the result in *a. With built the caller promises
+// that it made b with a batch.Builder, as a producer or coordinator may send it, and that the
+// records have at most batch.DefaultDecompressedMax bytes. Checksum and structure are not
+// checked then; the rules of the topic are.
+func (h held) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options *AppendOptions, built owner.Built) error {
+	return h.log.appendBatch(ctx, a, b, options, built.Is())
+}
+
+// Close does the same as Log.Close.
+func (h held) Close(ctx context.Context) (Points, error) { return h.log.shut(ctx) }
+
+// Abandon does the same as Log.Abandon.
+func (h held) Abandon() error { return h.log.abandon() }
+
+// Unseat does the same as Log.Unseat.
+func (h held) Unseat() error { return h.log.releaseBuffer() }
+
+// StopAppends does the same as Log.StopAppends.
+func (h held) StopAppends() { _ = h.log.refuseAppends(context.Background()) } // fails with its context only
+
+// SetConfig does the same as Log.SetConfig.
+func (h held) SetConfig(c Config) { h.log.setConfig(c) }
+
+// Freeze makes appends wait until Thaw. It waits for another Freeze to end, unless ctx ends
+// first.
+func (h held) Freeze(ctx context.Context) error { return h.log.freeze(ctx) }
+
+// Thaw ends a Freeze.
+func (h held) Thaw() { h.log.thaw() }
+
+// Ended reports whether the log is closed, or refuses appends because it will be.
+func (h held) Ended() bool { return h.log.closed.Load() || h.log.closing.Load() }
+
+// Frozen reports whether a Freeze keeps appends out. The configuration may have changed
+// when it ends.
+func (h held) Frozen() bool { return h.log.isFrozen() }
+
+// BeginCopy begins a copy; see Copy. Until Copy.End the log removes no segments and no producer
+// snapshots, unless the device is full.
+func (h held) BeginCopy() *Copy { return h.log.beginCopy() }
+
+// Refusals returns the refused batches that the log expects to be sent again, for the log that
+// replaces it.
+func (h held) Refusals() producerstate.Refusals { return h.log.refusalsNow() }
+
+// Stalled returns what the longest waiting operation waits for, and since when. now is the
+// time since a fixed moment, and above 0. A wait counts from the first call that saw it.
+func (h held) Stalled(now time.Duration) (on WaitsFor, since time.Duration) {
+	return h.log.stalledOn(now)
+}
+
+// ShowEnded makes a read-only log show a decided transaction as ended, as the marker will
+// that recovery appends. It changes nothing on disk. Errors: ErrClosed, ErrNotReadOnly.
+func (h held) ShowEnded(m batch.Marker) error { return h.log.showEnded(m) }
+
+// ShownEnds returns the markers of ShowEnded for transactions that were ongoing here.
+func (h held) ShownEnds() []batch.Marker { return h.log.shownEnds() }
+
+// Found describes the end of a log between Load and Recover.
+func (h held) Found() leaderepoch.Found {
+	l := h.log
+	f := leaderepoch.Found{End: l.logEnd.Load(), Latest: batch.None}
+	if e, ok := l.epochs.latest(); ok {
+		f.Latest = e.Epoch
+	}
+	f.Greatest, f.Cut = f.Latest, f.End < max(l.o.Points.RecoveryPoint, l.o.Points.HighWatermark)
+	if p := l.plan; p != nil {
+		for _, e := range p.epochsFiled {
+			f.Greatest = max(f.Greatest, e.Epoch)
+		}
+		for _, c := range p.cuts {
+			f.Cut = f.Cut || !c.zeros && c.files.Size > c.pos
+		}
+	}
+	return f
+}
+
+// AwaitEpoch begins a leader epoch at the log end without writing it: the next batch does that.
+// The store must call it again at each opening until then, before the log is used.
+func (h held) AwaitEpoch(epoch int32) { h.log.epochs.least.Store(epoch) }
+
+// StoredEpochs returns the leader epochs without one that awaits its first batch.
+func (h held) StoredEpochs() []checkpoint.EpochEntry { return h.log.epochs.stored() }
