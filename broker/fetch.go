@@ -88,6 +88,9 @@ func (c *call) newFetching(req *kmsg.FetchRequest) (*fetching, error) {
 		if err == nil {
 			err = c.checkEpoch(tp, p.leaderEpoch)
 		}
+		if err == nil && p.lastEpoch >= 0 {
+			err = c.checkDivergence(tp, p.lastEpoch, p.offset)
+		}
 		if err != nil { // nothing is read
 			tp.Topic = ""
 		}
@@ -176,6 +179,10 @@ func (f *fetching) partition(r *oncelog.FetchResult, refused error) kmsg.FetchRe
 	a.RecordBatches = []byte{} // some clients fail on null
 	if refused == nil {
 		refused = r.Err
+	}
+	if d, ok := refused.(*divergence); ok {
+		d.fill(&a)
+		return a
 	}
 	if refused != nil {
 		a.ErrorCode, a.HighWatermark = codeOf(refused), -1

@@ -141,5 +141,10 @@ func (p *pieces) partition(a *kmsg.FetchResponseTopicPartition, version int16, f
 		p.int32(a.PreferredReadReplica)
 	}
 	p.records(a.RecordBatches, flexible)
+	if d := &a.DivergingEpoch; flexible && d.EndOffset >= 0 {
+		p.buf = append(p.buf, 1, 0, 4+8+1) // one tagged field, its tag and size; it ends without tags itself
+		p.int32(d.Epoch)
+		p.int64(d.EndOffset)
+	}
 	p.noTags(flexible)
 }

@@ -32,6 +32,7 @@ const (
 type fetchPartition struct {
 	partitionKey
 	leaderEpoch int32
+	lastEpoch   int32 // of the record before offset; -1: the client does not say
 	offset      int64
 	bytesMax    int32
 }
@@ -48,7 +49,7 @@ func partitionsOf(req *kmsg.FetchRequest) []fetchPartition {
 	var list []fetchPartition
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			list = append(list, fetchPartition{partitionKey{t.Topic, t.TopicID, p.Partition}, p.CurrentLeaderEpoch, p.FetchOffset, p.PartitionMaxBytes})
+			list = append(list, fetchPartition{partitionKey{t.Topic, t.TopicID, p.Partition}, p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.FetchOffset, p.PartitionMaxBytes})
 		}
 	}
 	return list
@@ -223,7 +224,7 @@ func (r *sessionRequest) changed(answers []kmsg.FetchResponseTopicPartition) []b
 	var first, last []sessionPartition
 	for i := range answers {
 		a, p := &answers[i], x.partitions[i]
-		news[i] = len(a.RecordBatches) > 0 || a.ErrorCode != errorcode.None || a.HighWatermark != p.highWatermark || a.LogStartOffset != p.logStart
+		news[i] = len(a.RecordBatches) > 0 || a.ErrorCode != errorcode.None || a.HighWatermark != p.highWatermark || a.LogStartOffset != p.logStart || a.DivergingEpoch.EndOffset >= 0
 		p.highWatermark, p.logStart = a.HighWatermark, a.LogStartOffset
 		if len(a.RecordBatches) > 0 {
 			last = append(last, p)

@@ -58,8 +58,7 @@ func (c *call) listOffset(tp oncelog.TopicPartition, p *kmsg.ListOffsetsRequestT
 		return err
 	}
 	if a.Timestamp, a.Offset, err = offsetFor(found, p.Timestamp, isolation); err == nil && a.Offset >= 0 {
-		a.LeaderEpoch, err = found.EpochFor(a.Offset)
-		a.LeaderEpoch = max(a.LeaderEpoch, 0)
+		a.LeaderEpoch, err = listedEpoch(found, p.Timestamp, a.Offset)
 	}
 	return err
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -41,6 +42,11 @@ func (c *call) epochEnd(tp oncelog.TopicPartition, current, epoch int32) (end lo
 	if err != nil {
 		return end, err
 	}
+	return endOfEpoch(p, epoch)
+}
+
+// endOfEpoch returns where a leader epoch of a partition ends.
+func endOfEpoch(p *oncelog.Partition, epoch int32) (end log.EpochEnd, err error) {
 	epochs, err := p.Epochs()
 	if err == nil && len(epochs) == 0 && epoch == 0 { // without records there is only the first epoch
 		offsets, err := p.Offsets()
@@ -50,4 +56,52 @@ func (c *call) epochEnd(tp oncelog.TopicPartition, current, epoch int32) (end lo
 		return end, err
 	}
 	return p.EpochEnd(epoch)
+}
+
+// listedEpoch returns the leader epoch for the offset that ListOffsets found for a timestamp. The
+// latest offset has the current epoch, also if it is the last stable one.
+func listedEpoch(p *oncelog.Partition, timestamp, offset int64) (int32, error) {
+	if timestamp == latest {
+		return leaderEpoch(p)
+	}
+	epoch, err := p.EpochFor(offset)
+	return max(epoch, 0), err
+}
+
+// divergence is the reason why a Fetch gets no records: the client has read some that the partition
+// has lost.
+type divergence struct {
+	end     log.EpochEnd // up to where both have the same records
+	offsets log.Frontiers
+}
+
+func (*divergence) Error() string { return "the client has records that the partition does not have" }
+
+// fill completes the answer for the partition, which has no error code.
+func (d *divergence) fill(a *kmsg.FetchResponseTopicPartition) {
+	a.HighWatermark, a.LastStableOffset, a.LogStartOffset = d.offsets.HighWatermark, d.offsets.LastStable, d.offsets.LogStart
+	a.DivergingEpoch.Epoch, a.DivergingEpoch.EndOffset = d.end.Epoch, d.end.EndOffset
+}
+
+// checkDivergence returns a *divergence if the record before offset cannot have the leader epoch
+// that it had when the client read it.
+func (b *Broker) checkDivergence(tp oncelog.TopicPartition, epoch int32, offset int64) error {
+	p, err := b.store.Find(tp)
+	if err != nil {
+		return err
+	}
+	end, err := endOfEpoch(p, epoch)
+	if err != nil {
+		return err
+	}
+	offsets, err := p.Offsets()
+	switch {
+	case err != nil:
+		return err
+	case end.Epoch < 0 || offset < offsets.LogStart:
+		return &refusal{errorcode.OffsetOutOfRange, "the partition does not have the last fetched epoch or offset"}
+	case end.Epoch < epoch || end.EndOffset < offset:
+		return &divergence{end, offsets}
+	}
+	return nil
 }
