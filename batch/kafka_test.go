@@ -1,52 +1,19 @@
 package batch
 
 import (
-	"bufio"
 	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 )
 
 const kafkaDir = "../testdata/kafka-4.1.2"
-
-// kafkaRecord is a line of a truth file: a record that the Java consumer returned.
-type kafkaRecord struct {
-	Offset      int64        `json:"offset"`
-	Timestamp   int64        `json:"ts"`
-	Type        string       `json:"ts_type"`
-	LeaderEpoch int32        `json:"leader_epoch"`
-	Key         *string      `json:"key"`
-	Value       *string      `json:"value"`
-	ValueBytes  *int         `json:"value_bytes"`
-	ValueSHA256 string       `json:"value_sha256"`
-	Headers     [][2]*string `json:"headers"`
-}
-
-// lines decodes a file with one JSON object per line.
-func lines[T any](t testing.TB, path string) []T {
-	t.Helper()
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	var all []T
-	scanner := bufio.NewScanner(bytes.NewReader(text))
-	scanner.Buffer(nil, 64<<20)
-	for scanner.Scan() {
-		var v T
-		if err := json.Unmarshal(scanner.Bytes(), &v); err != nil {
-			t.Fatalf("%s: %v", path, err)
-		}
-		all = append(all, v)
-	}
-	return all
-}
 
 // kafkaPartitions lists the partitions that have a truth file, each as its data directory
 // and truth directory.
@@ -107,14 +74,14 @@ func fromHex(t testing.TB, s *string) []byte {
 	return b
 }
 
-func (k *kafkaRecord) equal(t testing.TB, b Batch, r *Record) bool {
+func sameAsKafka(t testing.TB, k *kafkadir.Record, b Batch, r *Record) bool {
 	want := plain{offset: k.Offset, timestamp: k.Timestamp, key: fromHex(t, k.Key), value: fromHex(t, k.Value)}
 	for _, h := range k.Headers {
 		want.headers = append(want.headers, RecordHeader{*h[0], fromHex(t, h[1])})
 	}
-	if k.ValueBytes != nil {
+	if k.ValueSHA256 != "" {
 		sum := sha256.Sum256(r.Value)
-		if len(r.Value) != *k.ValueBytes || hex.EncodeToString(sum[:]) != k.ValueSHA256 {
+		if len(r.Value) != k.ValueBytes || hex.EncodeToString(sum[:]) != k.ValueSHA256 {
 			return false
 		}
 		want.value = r.Value
@@ -128,17 +95,8 @@ func TestKafkaLogs(t *testing.T) {
 	batches, records := 0, 0
 	codecs := map[Codec]int{}
 	for _, p := range kafkaPartitions(t) {
-		var partition struct {
-			LogStart int64 `json:"log_start"`
-		}
-		text, err := os.ReadFile(filepath.Join(p[1], "partition.json"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := json.Unmarshal(text, &partition); err != nil {
-			t.Fatal(err)
-		}
-		want := lines[kafkaRecord](t, filepath.Join(p[1], "records.jsonl"))
+		partition := kafkadir.Read[kafkadir.Partition](t, filepath.Join(p[1], "partition.json"))
+		want := kafkadir.Lines[kafkadir.Record](t, filepath.Join(p[1], "records.jsonl"))
 		position := partition.LogStart
 		var it Records
 		for _, b := range kafkaBatches(t, p[0]) {
@@ -157,7 +115,7 @@ func TestKafkaLogs(t *testing.T) {
 				if len(want) == 0 {
 					t.Fatalf("%s: record at offset %d, which the consumer did not see", p[0], r.Offset)
 				}
-				if !want[0].equal(t, b, r) {
+				if !sameAsKafka(t, &want[0], b, r) {
 					t.Errorf("%s: %+v, want %+v", p[0], r.plain(), want[0])
 				}
 				want = want[1:]

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"path/filepath"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 )
 
 // Kafka's error codes for a produced batch.
@@ -64,10 +66,8 @@ func TestRefusedByKafka(t *testing.T) {
 	}
 	seen := map[string]bool{}
 	checked, refused := 0, 0
-	capture := lines[struct {
-		CapturedAt int64 `json:"captured_at"`
-	}](t, filepath.Join(kafkaDir, "plain/truth/capture.json"))[0]
-	for _, s := range lines[step](t, filepath.Join(kafkaDir, "plain/truth/steps.jsonl")) {
+	capture := kafkadir.Read[kafkadir.Capture](t, filepath.Join(kafkaDir, "plain/truth/capture.json"))
+	for _, s := range kafkadir.Lines[step](t, filepath.Join(kafkaDir, "plain/truth/steps.jsonl")) {
 		if s.Op != "Produce" || s.Batch.Hex == "" {
 			continue
 		}
@@ -75,7 +75,7 @@ func TestRefusedByKafka(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		rules := Rules{SizeMax: 3000, Now: capture.CapturedAt, AfterMax: 3600_000}
+		rules := Rules{SizeMax: 3000, Now: capture.At, AfterMax: 3600_000}
 		if s.Request.TopicData[0].Name == "refused-appendtime" {
 			rules.Timestamps = LogAppendTime
 		}

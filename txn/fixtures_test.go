@@ -1,8 +1,6 @@
 package txn
 
 import (
-	"bufio"
-	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
@@ -13,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -21,36 +20,6 @@ import (
 // fixtures has log directories of real brokers with the brokers' answers; see its
 // README.md.
 const fixtures = "../testdata/kafka-4.1.2"
-
-// truth is a line of transactions.jsonl: a response to DescribeTransactions.
-type truth struct {
-	TransactionalID string   `json:"transactional_id"`
-	Error           int      `json:"error"`
-	State           string   `json:"state"`
-	ProducerID      int64    `json:"producer_id"`
-	Epoch           int16    `json:"epoch"`
-	TimeoutMs       int64    `json:"timeout_ms"`
-	StartMs         int64    `json:"start_ms"`
-	Partitions      []string `json:"partitions"`
-}
-
-func readLines[T any](t testing.TB, path string) (all []T) {
-	t.Helper()
-	f, err := os.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	lines := bufio.NewScanner(f)
-	for lines.Buffer(nil, 1<<20); lines.Scan(); {
-		var v T
-		if err := json.Unmarshal(lines.Bytes(), &v); err != nil {
-			t.Fatalf("%s: %v", path, err)
-		}
-		all = append(all, v)
-	}
-	return all
-}
 
 // openDirectory returns a bed with the partitions of a directory that Kafka wrote.
 func openDirectory(t testing.TB, dir string, o Options) *bed {
@@ -110,11 +79,11 @@ func TestFixtures(t *testing.T) {
 			}
 			return nil
 		}
-		lines := readLines[truth](t, path)
+		lines := kafkadir.Lines[kafkadir.Transaction](t, path)
 		for _, want := range lines {
-			got, err := b.c.Describe(ctx, want.TransactionalID)
+			got, err := b.c.Describe(ctx, want.ID)
 			if err != nil || want.Error != 0 {
-				t.Errorf("%s: %s: %v, Kafka answers error %d", scenario, want.TransactionalID, err, want.Error)
+				t.Errorf("%s: %s: %v, Kafka answers error %d", scenario, want.ID, err, want.Error)
 				continue
 			}
 			b.wantTruth(scenario, want, got)
@@ -134,7 +103,7 @@ func TestFixtures(t *testing.T) {
 	}
 }
 
-func (b *bed) wantTruth(scenario string, want truth, got Description) {
+func (b *bed) wantTruth(scenario string, want kafkadir.Transaction, got Description) {
 	b.t.Helper()
 	start, partitions := int64(-1), []string{}
 	if !got.Start.IsZero() {
@@ -168,8 +137,8 @@ func TestFixturesResumed(t *testing.T) {
 	if len(b.events(EventResumed)) == 0 {
 		t.Error("there was nothing to resume")
 	}
-	for _, want := range readLines[truth](t, filepath.Join(scenario, "recovered", "truth", "transactions.jsonl")) {
-		got, err := b.c.Describe(ctx, want.TransactionalID)
+	for _, want := range kafkadir.Lines[kafkadir.Transaction](t, filepath.Join(scenario, "recovered", "truth", "transactions.jsonl")) {
+		got, err := b.c.Describe(ctx, want.ID)
 		if err != nil {
 			t.Error(err)
 			continue
@@ -178,7 +147,7 @@ func TestFixturesResumed(t *testing.T) {
 	}
 	checked := 0
 	for _, path := range must(filepath.Glob(filepath.Join(scenario, "recovered", "truth", "*", "partition.json"))) {
-		for _, want := range readLines[partition](t, path) {
+		for _, want := range kafkadir.Lines[partition](t, path) {
 			l := b.logs[topic.Partition{Topic: want.Topic, Index: want.Partition}]
 			for _, p := range want.Producers {
 				checked++

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/internal/topic"
 )
 
@@ -30,29 +30,8 @@ type consumerTruth struct {
 
 	records []clitest.Object // as a read_uncommitted consumer received them, except for "committed"
 	only    []clitest.Object // those that a read_committed consumer received
-	about   partitionAbout
-	lists   []truthList
-}
-
-// partitionAbout is the content of partition.json.
-type partitionAbout struct {
-	LogStart   int64 `json:"log_start"`
-	LastStable int64 `json:"lso"`
-	High       int64 `json:"hw"`
-	Committed  int64 `json:"position_read_committed"`
-	Producers  []struct {
-		ID       int64 `json:"producer_id"`
-		Epoch    int   `json:"epoch"`
-		TxnStart int64 `json:"txn_start"`
-	} `json:"producers"`
-}
-
-// truthList is a line of list_offsets.jsonl.
-type truthList struct {
-	Isolation string `json:"isolation"`
-	Query     int64  `json:"query"`
-	Error     int    `json:"error"`
-	Offset    int64  `json:"offset"`
+	about   kafkadir.Partition
+	lists   []kafkadir.Offset
 }
 
 // gaps reports whether offsets are missing, because the log was compacted, or repeated.
@@ -69,24 +48,6 @@ func (c *consumerTruth) of(t testing.TB, isolation string, from int64) []clitest
 	return slices.DeleteFunc(slices.Clone(all), func(o clitest.Object) bool { return o.Number(t, "offset") < from })
 }
 
-func readObjects(t testing.TB, path string) (all []clitest.Object) {
-	t.Helper()
-	b, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	d := json.NewDecoder(bytes.NewReader(b))
-	d.UseNumber()
-	for d.More() {
-		var o clitest.Object
-		if err := d.Decode(&o); err != nil {
-			t.Fatalf("%s: %v", path, err)
-		}
-		all = append(all, o)
-	}
-	return all
-}
-
 // consumerTruths reads the expected results for the partitions of one scenario.
 func consumerTruths(t testing.TB, scenario string) (all []*consumerTruth) {
 	t.Helper()
@@ -101,7 +62,7 @@ func consumerTruths(t testing.TB, scenario string) (all []*consumerTruth) {
 			continue
 		}
 		c := &consumerTruth{name: scenario + "/" + e.Name(), data: filepath.Join(clitest.KafkaDir, scenario, "data"), tp: tp}
-		c.records = readObjects(t, filepath.Join(truth, e.Name(), "records.jsonl"))
+		c.records = kafkadir.Lines[clitest.Object](t, filepath.Join(truth, e.Name(), "records.jsonl"))
 		for _, o := range c.records {
 			committed := o["committed"] == true
 			delete(o, "committed")
@@ -109,19 +70,8 @@ func consumerTruths(t testing.TB, scenario string) (all []*consumerTruth) {
 				c.only = append(c.only, o)
 			}
 		}
-		decode := func(name string, v any) {
-			b, err := os.ReadFile(filepath.Join(truth, e.Name(), name))
-			if err == nil {
-				err = json.Unmarshal(b, v)
-			}
-			if err != nil {
-				t.Fatalf("%s: %v", c.name, err)
-			}
-		}
-		decode("partition.json", &c.about)
-		for _, o := range readObjects(t, filepath.Join(truth, e.Name(), "list_offsets.jsonl")) {
-			c.lists = append(c.lists, truthList{o.Text("isolation"), o.Number(t, "query"), int(o.Number(t, "error")), o.Number(t, "offset")})
-		}
+		c.about = kafkadir.Read[kafkadir.Partition](t, filepath.Join(truth, e.Name(), "partition.json"))
+		c.lists = kafkadir.Lines[kafkadir.Offset](t, filepath.Join(truth, e.Name(), "list_offsets.jsonl"))
 		all = append(all, c)
 	}
 	return all

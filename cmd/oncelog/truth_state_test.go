@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 )
 
 // stateTruths returns the scenarios with expected results for transactions or groups:
@@ -39,7 +40,7 @@ func stateTruths(t testing.TB, file string) (scenarios []string) {
 // truthObjects reads a file with expected results.
 func truthObjects(t testing.TB, scenario, file string) []clitest.Object {
 	t.Helper()
-	return readObjects(t, filepath.Join(clitest.KafkaDir, scenario, "truth", file))
+	return kafkadir.Lines[clitest.Object](t, filepath.Join(clitest.KafkaDir, scenario, "truth", file))
 }
 
 // lookOnly runs a command on the data of a scenario, which must not change.
@@ -70,7 +71,7 @@ func openIn(t testing.TB, scenario string) map[string]map[string]int64 {
 	for _, path := range found {
 		name := filepath.Base(filepath.Dir(path))
 		all[name] = map[string]int64{}
-		for _, p := range readObjects(t, path)[0]["producers"].([]any) {
+		for _, p := range kafkadir.Lines[clitest.Object](t, path)[0]["producers"].([]any) {
 			if first := clitest.Object(p.(map[string]any)).Number(t, "txn_start"); first >= 0 {
 				all[name][clitest.Object(p.(map[string]any)).Text("producer_id")] = first
 			}

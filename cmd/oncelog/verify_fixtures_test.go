@@ -2,7 +2,6 @@ package main
 
 import (
 	"crypto/sha256"
-	"encoding/json"
 	"fmt"
 	"io/fs"
 	"maps"
@@ -14,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 )
 
 // runJSON runs a command with -o json, and returns its lines by kind, its standard error, and
@@ -79,23 +79,11 @@ func truthOf(t testing.TB, directory, partition string) partitionTruth {
 			}
 		}
 	}
-	b, err := os.ReadFile(filepath.Join(dir, "partition.json"))
-	if os.IsNotExist(err) {
+	about := filepath.Join(dir, "partition.json")
+	if _, err := os.Stat(about); os.IsNotExist(err) {
 		return p // Kafka was not asked before the crash
 	}
-	var truth struct {
-		LogStart  int64 `json:"log_start"`
-		High      int64 `json:"hw"`
-		Producers []struct {
-			TxnStart int64 `json:"txn_start"`
-		}
-	}
-	if err == nil {
-		err = json.Unmarshal(b, &truth)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	truth := kafkadir.Read[kafkadir.Partition](t, about)
 	p.logStart, p.logEnd, p.open = truth.LogStart, truth.High, 0
 	for _, producer := range truth.Producers {
 		if producer.TxnStart >= 0 {

@@ -1,15 +1,14 @@
 package offsets
 
 import (
-	"bufio"
 	"bytes"
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"slices"
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -18,49 +17,6 @@ import (
 // fixtures has log directories that real brokers wrote, with the brokers' answers about
 // them; see its README.md.
 const fixtures = "../../testdata/kafka-4.1.2"
-
-// truth is a line of group_offsets.jsonl: OffsetFetch. Partitions without an
-// offset or an error are left out.
-type truth struct {
-	Group         string `json:"group"`
-	RequireStable bool   `json:"require_stable"`
-	Topics        string `json:"topics"`
-	Error         int    `json:"error"`
-	Offsets       []struct {
-		Topic       string `json:"topic"`
-		Partition   int32  `json:"partition"`
-		Error       int    `json:"error"`
-		Offset      int64  `json:"offset"`
-		LeaderEpoch int32  `json:"leader_epoch"`
-		Metadata    string `json:"metadata"`
-	} `json:"offsets"`
-}
-
-// truthGroup is a line of groups.jsonl: ListGroups.
-type truthGroup struct {
-	Group    string `json:"group"`
-	Type     string `json:"type"`
-	Protocol string `json:"protocol"`
-	State    string `json:"state"`
-}
-
-func readLines[T any](t testing.TB, path string) (all []T) {
-	t.Helper()
-	f, err := os.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	lines := bufio.NewScanner(f)
-	for lines.Buffer(nil, 1<<20); lines.Scan(); {
-		var v T
-		if err := json.Unmarshal(lines.Bytes(), &v); err != nil {
-			t.Fatalf("%s: %v", path, err)
-		}
-		all = append(all, v)
-	}
-	return all
-}
 
 // openDirectory returns a bed for a directory that Kafka wrote, and the partitions of all
 // its topics.
@@ -102,7 +58,7 @@ func TestFixtures(t *testing.T) {
 		dir := filepath.Dir(filepath.Dir(path))
 		t.Run(filepath.Base(dir), func(t *testing.T) {
 			b, partitions := openDirectory(t, filepath.Join(dir, "data"))
-			for _, line := range readLines[truth](t, path) {
+			for _, line := range kafkadir.Lines[kafkadir.GroupOffsets](t, path) {
 				got := b.answer(line, partitions)
 				var want []Committed
 				for _, o := range line.Offsets {
@@ -117,14 +73,14 @@ func TestFixtures(t *testing.T) {
 				}
 				slices.SortFunc(want, func(a, b Committed) int { return a.Partition.Compare(b.Partition) })
 				if !slices.Equal(got, want) || line.Error != 0 {
-					t.Errorf("%q, stable %v, %s:\ngot  %+v\nwant %+v", line.Group, line.RequireStable, line.Topics, got, want)
+					t.Errorf("%q, stable %v, %s:\ngot  %+v\nwant %+v", line.Group, line.Stable, line.Topics, got, want)
 				}
-				if line.RequireStable {
+				if line.Stable {
 					stable++
 				}
 			}
 			if listed := filepath.Join(dir, "truth", "groups.jsonl"); exists(listed) {
-				groups += b.listed(readLines[truthGroup](t, listed))
+				groups += b.listed(kafkadir.Lines[kafkadir.Group](t, listed))
 			}
 			b.same()
 		})
@@ -141,9 +97,9 @@ func exists(path string) bool {
 
 // answer returns the fields that Kafka's answers have: no time of the commit, and no offset
 // -1.
-func (b *bed) answer(line truth, partitions []topic.Partition) (all []Committed) {
+func (b *bed) answer(line kafkadir.GroupOffsets, partitions []topic.Partition) (all []Committed) {
 	b.t.Helper()
-	o := FetchOptions{RequireStable: line.RequireStable}
+	o := FetchOptions{RequireStable: line.Stable}
 	var err error
 	if line.Topics == "all" {
 		all, err = b.s.FetchAll(ctx, nil, line.Group, o)
@@ -164,10 +120,10 @@ func (b *bed) answer(line truth, partitions []topic.Partition) (all []Committed)
 }
 
 // listed compares the groups with those that Kafka lists, and counts them.
-func (b *bed) listed(want []truthGroup) int {
+func (b *bed) listed(want []kafkadir.Group) int {
 	b.t.Helper()
 	got := must(b.s.Groups(ctx))
-	slices.SortFunc(want, func(x, y truthGroup) int { return bytes.Compare([]byte(x.Group), []byte(y.Group)) })
+	slices.SortFunc(want, func(x, y kafkadir.Group) int { return bytes.Compare([]byte(x.Group), []byte(y.Group)) })
 	if len(got) != len(want) {
 		b.t.Errorf("groups\n%+v\nwant\n%+v", got, want)
 		return 0

@@ -1,7 +1,6 @@
 package producerstate
 
 import (
-	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -11,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 )
 
 // kafkaFixtures has log directories of a real broker with the broker's answers.
@@ -276,32 +276,14 @@ func dumpLine(i *Info) string {
 func TestDescribeProducers(t *testing.T) {
 	producers := 0
 	for _, k := range kafkaFixtures(t) {
-		b, err := os.ReadFile(filepath.Join(k.truth, "partition.json"))
-		if err != nil {
-			t.Fatal(err)
-		}
-		var truth struct {
-			HW        int64 `json:"hw"`
-			LSO       int64 `json:"lso"`
-			LogStart  int64 `json:"log_start"`
-			Producers []struct {
-				ID               int64 `json:"producer_id"`
-				Epoch            int16 `json:"epoch"`
-				LastSequence     int32 `json:"last_sequence"`
-				LastTimestamp    int64 `json:"last_timestamp"`
-				CoordinatorEpoch int32 `json:"coordinator_epoch"`
-				TxnStart         int64 `json:"txn_start"`
-			} `json:"producers"`
-		}
-		if err := json.Unmarshal(b, &truth); err != nil {
-			t.Fatal(err)
-		}
+		truth := kafkadir.Read[kafkadir.Partition](t, filepath.Join(k.truth, "partition.json"))
 		t.Run(k.name, func(t *testing.T) {
 			k.t = t
 			snapshots := k.snapshots()
 			_, end := k.states(snapshots)
 			if k.compacted() { // the state of removed batches is in the last snapshot
-				if end, err = LoadSnapshot(Options{}, snapshots[truth.HW], 0, 0); err != nil {
+				var err error
+				if end, err = LoadSnapshot(Options{}, snapshots[truth.High], 0, 0); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -317,12 +299,12 @@ func TestDescribeProducers(t *testing.T) {
 					t.Errorf("%+v %v, the broker has %+v", got, ok, want)
 				}
 			}
-			lso := truth.HW
+			lso := truth.High
 			if first, ok := end.FirstUndecided(); ok {
 				lso = max(first, truth.LogStart)
 			}
-			if lso != truth.LSO && !(strings.Contains(k.name, "cut-open") && truth.LSO < truth.LogStart) {
-				t.Errorf("last stable offset %d, the broker has %d", lso, truth.LSO)
+			if lso != truth.LastStable && !(strings.Contains(k.name, "cut-open") && truth.LastStable < truth.LogStart) {
+				t.Errorf("last stable offset %d, the broker has %d", lso, truth.LastStable)
 			}
 		})
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -18,7 +19,7 @@ const longValue = 200
 type consumer struct {
 	isolation log.Isolation
 	position  int64
-	records   []truthRecord
+	records   []kafkadir.Record
 	skipped   int // records with an offset below that of an earlier one
 	batches   int
 }
@@ -95,8 +96,8 @@ func (c *consumer) deliver(t testing.TB, b batch.Batch) {
 }
 
 // spell returns a record in the form of the expected results.
-func spell(b batch.Batch, r *batch.Record) truthRecord {
-	s := truthRecord{Offset: r.Offset, Timestamp: r.Timestamp, Type: b.Timestamps().String(), LeaderEpoch: b.LeaderEpoch(), Key: spellBytes(r.Key)}
+func spell(b batch.Batch, r *batch.Record) kafkadir.Record {
+	s := kafkadir.Record{Offset: r.Offset, Timestamp: r.Timestamp, Type: b.Timestamps().String(), LeaderEpoch: b.LeaderEpoch(), Key: spellBytes(r.Key)}
 	if len(r.Value) > longValue {
 		s.ValueBytes, s.ValueSHA256 = len(r.Value), digest(r.Value)
 	} else {
@@ -104,7 +105,7 @@ func spell(b batch.Batch, r *batch.Record) truthRecord {
 	}
 	for key, value := range r.Headers.All() {
 		name := string(key)
-		s.Headers = append(s.Headers, []*string{&name, spellBytes(value)})
+		s.Headers = append(s.Headers, [2]*string{&name, spellBytes(value)})
 	}
 	return s
 }

@@ -10,39 +10,12 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
-
-// truthTransaction is a line of transactions.jsonl.
-type truthTransaction struct {
-	ID         string   `json:"transactional_id"`
-	State      string   `json:"state"`
-	ProducerID int64    `json:"producer_id"`
-	Epoch      int16    `json:"epoch"`
-	TimeoutMs  int64    `json:"timeout_ms"`
-	StartMs    int64    `json:"start_ms"`
-	Partitions []string `json:"partitions"`
-}
-
-// truthGroup is a line of group_offsets.jsonl.
-type truthGroup struct {
-	Group   string `json:"group"`
-	Stable  bool   `json:"require_stable"`
-	Topics  string `json:"topics"`
-	Offsets []truthCommitted
-}
-
-type truthCommitted struct {
-	Topic       string
-	Partition   int32
-	Error       int16
-	Offset      int64
-	LeaderEpoch int32 `json:"leader_epoch"`
-	Metadata    string
-}
 
 // errorUnstable is Kafka's UNSTABLE_OFFSET_COMMIT.
 const errorUnstable = 88
@@ -66,9 +39,7 @@ func openCopy(t *testing.T, scenario, from, truth string, readOnly bool) *kafkaC
 		writeClusterMetadata(t, vfs.Machine(), dir, nil)
 	}
 	c := &kafkaCopy{t: t, truth: filepath.Join(fixturesDir, scenario, truth)}
-	c.clock = newClock(time.UnixMilli(readJSON[struct {
-		CapturedAt int64 `json:"captured_at"`
-	}](t, filepath.Join(c.truth, "capture.json")).CapturedAt))
+	c.clock = newClock(time.UnixMilli(kafkadir.Read[kafkadir.Capture](t, filepath.Join(c.truth, "capture.json")).At))
 	var err error
 	c.store, err = oncelog.Open(dir, oncelog.Options{ReadOnly: readOnly, Transactions: txn.Options{Manual: true}, Now: c.clock.Now})
 	if err != nil {
@@ -90,7 +61,7 @@ const hangs, hangsRaised = "hanging", 4
 // returned.
 func (c *kafkaCopy) compareState(fenced bool) (transactions, offsets int) {
 	c.t.Helper()
-	lines := readLines[truthTransaction](c.t, filepath.Join(c.truth, "transactions.jsonl"))
+	lines := kafkadir.Lines[kafkadir.Transaction](c.t, filepath.Join(c.truth, "transactions.jsonl"))
 	for _, want := range lines {
 		if fenced && want.ID == hangs {
 			want.Epoch = hangsRaised
@@ -103,19 +74,19 @@ func (c *kafkaCopy) compareState(fenced bool) (transactions, offsets int) {
 	if !exists(filepath.Join(c.truth, "group_offsets.jsonl")) {
 		return len(lines), 0
 	}
-	for _, want := range readLines[truthGroup](c.t, filepath.Join(c.truth, "group_offsets.jsonl")) {
+	for _, want := range kafkadir.Lines[kafkadir.GroupOffsets](c.t, filepath.Join(c.truth, "group_offsets.jsonl")) {
 		offsets += c.wantGroup(want)
 	}
 	return len(lines), offsets
 }
 
-func (c *kafkaCopy) wantTransaction(want truthTransaction) {
+func (c *kafkaCopy) wantTransaction(want kafkadir.Transaction) {
 	c.t.Helper()
 	d, err := c.store.Transactions().Describe(c.t.Context(), want.ID)
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	got := truthTransaction{d.TransactionalID, d.State.String(), d.Producer.ID, d.Producer.Epoch, d.Timeout.Milliseconds(), -1, nil}
+	got := kafkadir.Transaction{ID: d.TransactionalID, State: d.State.String(), ProducerID: d.Producer.ID, Epoch: d.Producer.Epoch, TimeoutMs: d.Timeout.Milliseconds(), StartMs: -1}
 	if !d.Start.IsZero() {
 		got.StartMs = d.Start.UnixMilli()
 	}
@@ -134,7 +105,7 @@ func (c *kafkaCopy) wantTransaction(want truthTransaction) {
 
 // wantGroup compares the committed offsets of a group, for all partitions, or for those listed
 // in want. In the latter case the expected results omit partitions without an offset.
-func (c *kafkaCopy) wantGroup(want truthGroup) int {
+func (c *kafkaCopy) wantGroup(want kafkadir.GroupOffsets) int {
 	c.t.Helper()
 	var all []oncelog.OffsetCommitted
 	var err error
@@ -152,14 +123,14 @@ func (c *kafkaCopy) wantGroup(want truthGroup) int {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	var got []truthCommitted
+	var got []kafkadir.Committed
 	for _, o := range all {
 		code := int16(0)
 		if errors.Is(o.Err, oncelog.ErrUnstable) {
 			code = errorUnstable
 		}
 		if o.Offset >= 0 || code != 0 {
-			got = append(got, truthCommitted{o.Partition.Topic, o.Partition.Index, code, o.Offset, o.LeaderEpoch, o.Metadata})
+			got = append(got, kafkadir.Committed{o.Partition.Topic, o.Partition.Index, code, o.Offset, o.LeaderEpoch, o.Metadata})
 		}
 	}
 	if !slices.Equal(got, want.Offsets) {
@@ -226,7 +197,7 @@ func (c *kafkaCopy) wantCommitted(tp topic.Partition, then ...int64) {
 	for _, r := range consume(c.t, l, log.ReadCommitted).records {
 		got = append(got, r.Offset)
 	}
-	for _, r := range readLines[truthRecord](c.t, filepath.Join(c.truth, tp.String(), "records.jsonl")) {
+	for _, r := range kafkadir.Lines[kafkadir.Record](c.t, filepath.Join(c.truth, tp.String(), "records.jsonl")) {
 		if r.Committed {
 			want = append(want, r.Offset)
 		}
@@ -267,11 +238,11 @@ func TestFixtures_ContinueTransactions(t *testing.T) {
 	c.stable(orders1, 294)
 	// The markers in Kafka's dump of the partition, and this transaction.
 	c.wantCommitted(orders1, 256, 257, 258, 259, 260, 261, 262, 263, 267, 268, 274, 289, 290, 292)
-	c.wantGroup(truthGroup{Group: "g-pending", Stable: true, Topics: "explicit", Offsets: []truthCommitted{
+	c.wantGroup(kafkadir.GroupOffsets{Group: "g-pending", Stable: true, Topics: "explicit", Offsets: []kafkadir.Committed{
 		{"orders", 0, 0, 12, 0, ""}, {"orders", 1, 0, 111, 0, "pending"}}})
 
 	// Its timeout is 2·10⁹ ms. Kafka increases the epoch of a transaction that it aborts.
-	one := truthTransaction{ID: "left-open-one", State: "Ongoing", ProducerID: 17, TimeoutMs: 2000000000, StartMs: 1796077533156, Partitions: []string{"orders-2"}}
+	one := kafkadir.Transaction{ID: "left-open-one", State: "Ongoing", ProducerID: 17, TimeoutMs: 2000000000, StartMs: 1796077533156, Partitions: []string{"orders-2"}}
 	for end := time.UnixMilli(one.StartMs + one.TimeoutMs); c.clock.Now().Before(end); { // a single step would not count as time
 		c.clock.add(min(time.Minute, end.Sub(c.clock.Now())))
 		c.store.Transactions().Work(ctx)
@@ -324,7 +295,7 @@ func TestFixtures_CompleteDecided(t *testing.T) {
 	}
 	for i := range int32(3) {
 		tp := topic.Partition{Topic: "orders", Index: i}
-		about := readJSON[truthPartition](t, filepath.Join(c.truth, tp.String(), "partition.json"))
+		about := kafkadir.Read[kafkadir.Partition](t, filepath.Join(c.truth, tp.String(), "partition.json"))
 		c.stable(tp, about.LastStable)
 		c.wantCommitted(tp)
 		l, err := c.store.Partition(tp)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -55,13 +56,13 @@ func (f *fixture) crashed(t *testing.T) {
 
 // crashedCopy copies the directory. One with damage has only the files that differ from the
 // crashed directory.
-func (f *fixture) crashedCopy(t testing.TB, now int64) (opening, []truthDamage) {
+func (f *fixture) crashedCopy(t testing.TB, now int64) (opening, []kafkadir.Damage) {
 	t.Helper()
 	dir := t.TempDir()
-	var damages []truthDamage
+	var damages []kafkadir.Damage
 	if file := f.path("damage.jsonl"); exists(file) {
 		copyTree(t, dir, filepath.Join(f.root, filepath.Dir(filepath.Dir(f.scenario)), "crashed", "data"))
-		damages = readLines[truthDamage](t, file)
+		damages = kafkadir.Lines[kafkadir.Damage](t, file)
 	}
 	copyTree(t, dir, f.path("data"))
 	for _, damage := range damages {
@@ -87,7 +88,7 @@ func (f *fixture) compareRecovered(t *testing.T, d *opened, recovered *fixture) 
 		}
 		n++
 		t.Run(tp.String(), func(t *testing.T) {
-			want := readLines[truthRecord](t, file)
+			want := kafkadir.Lines[kafkadir.Record](t, file)
 			for i := range want {
 				want[i].Committed = false
 			}
@@ -107,7 +108,7 @@ func compareReplay(t *testing.T, d *opened, c *tally) {
 	for _, tp := range d.partitions() {
 		l := d.logs[tp]
 		r := replay(t, readPartitionFiles(t, filepath.Join(d.dir, tp.String())).batchesOf())
-		var got []truthProducer
+		var got []kafkadir.Producer
 		for _, i := range l.Producers() {
 			got = append(got, producerOf(i))
 		}
@@ -184,7 +185,7 @@ func (f *fixture) compareCuts(t *testing.T, d *opened, before map[string][]byte)
 }
 
 // reported checks that there is an event for a damage. Zeros at the end need none.
-func (f *fixture) reported(t *testing.T, d *opened, damage truthDamage) {
+func (f *fixture) reported(t *testing.T, d *opened, damage kafkadir.Damage) {
 	tp, err := topic.ParseDir(path.Dir(damage.File))
 	if err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -20,7 +21,7 @@ type comparison struct {
 	dir   string // of the partition
 	log   *log.Log
 	files partitionFiles // as Kafka left them
-	about truthPartition
+	about kafkadir.Partition
 
 	d *differences
 	c *tally
@@ -29,7 +30,7 @@ type comparison struct {
 // all compares everything that does not change when the engine opens the directory, appends
 // nothing and closes it.
 func (p *comparison) all(t *testing.T) {
-	p.about = readJSON[truthPartition](t, filepath.Join(p.truth, "partition.json"))
+	p.about = kafkadir.Read[kafkadir.Partition](t, filepath.Join(p.truth, "partition.json"))
 	p.partition(t)
 	p.records(t)
 	p.lookups(t)
@@ -57,7 +58,7 @@ func (p *comparison) partition(t *testing.T) {
 		t.Errorf("log start, high watermark, log end: %d, %d, %d; want %d, %d, %[5]d", f.LogStart, f.HighWatermark, f.LogEnd, p.about.LogStart, p.about.High)
 	}
 	p.lastStable(t, "partition", f)
-	var got []truthProducer
+	var got []kafkadir.Producer
 	for _, i := range p.log.Producers() {
 		got = append(got, producerOf(i))
 	}
@@ -70,8 +71,8 @@ func (p *comparison) partition(t *testing.T) {
 	p.c.add("producers", len(got))
 }
 
-func producerOf(i producerstate.Info) truthProducer {
-	return truthProducer{ID: i.Producer.ID, Epoch: i.Producer.Epoch, LastSequence: i.LastSequence,
+func producerOf(i producerstate.Info) kafkadir.Producer {
+	return kafkadir.Producer{ID: i.Producer.ID, Epoch: i.Producer.Epoch, LastSequence: i.LastSequence,
 		LastTimestamp: i.LastTimestamp, CoordinatorEpoch: i.CoordinatorEpoch, TxnStart: i.TxnFirst}
 }
 
@@ -88,8 +89,8 @@ func (p *comparison) lastStable(t *testing.T, function string, f log.Frontiers) 
 	}
 }
 
-func sortProducers(p []truthProducer) {
-	slices.SortFunc(p, func(a, b truthProducer) int { return cmp.Compare(a.ID, b.ID) })
+func sortProducers(p []kafkadir.Producer) {
+	slices.SortFunc(p, func(a, b kafkadir.Producer) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 func (p *comparison) latestEpoch() int32 {
@@ -101,8 +102,8 @@ func (p *comparison) latestEpoch() int32 {
 }
 
 func (p *comparison) records(t *testing.T) {
-	want := readLines[truthRecord](t, filepath.Join(p.truth, "records.jsonl"))
-	var committed []truthRecord
+	want := kafkadir.Lines[kafkadir.Record](t, filepath.Join(p.truth, "records.jsonl"))
+	var committed []kafkadir.Record
 	for i := range want {
 		if want[i].Committed {
 			committed = append(committed, want[i])
@@ -114,7 +115,7 @@ func (p *comparison) records(t *testing.T) {
 	}
 	for _, c := range []struct {
 		isolation log.Isolation
-		want      []truthRecord
+		want      []kafkadir.Record
 		position  int64
 	}{{log.ReadUncommitted, want, p.about.Uncommitted}, {log.ReadCommitted, committed, p.about.Committed}} {
 		got := consume(t, p.log, c.isolation)
@@ -127,7 +128,7 @@ func (p *comparison) records(t *testing.T) {
 	}
 }
 
-func compareRecords(t *testing.T, got, want []truthRecord) {
+func compareRecords(t *testing.T, got, want []kafkadir.Record) {
 	t.Helper()
 	for i := range min(len(got), len(want)) {
 		if !reflect.DeepEqual(got[i], want[i]) {
@@ -150,8 +151,8 @@ const (
 )
 
 func (p *comparison) lookups(t *testing.T) {
-	for _, want := range readLines[truthOffset](t, filepath.Join(p.truth, "list_offsets.jsonl")) {
-		got := truthOffset{Isolation: want.Isolation, Query: want.Query, Timestamp: -1, Offset: -1, LeaderEpoch: -1}
+	for _, want := range kafkadir.Lines[kafkadir.Offset](t, filepath.Join(p.truth, "list_offsets.jsonl")) {
+		got := kafkadir.Offset{Isolation: want.Isolation, Query: want.Query, Timestamp: -1, Offset: -1, LeaderEpoch: -1}
 		f, i := p.log.Frontiers(), isolation(t, want.Isolation)
 		switch want.Query {
 		case queryLatest:
@@ -179,7 +180,7 @@ func (p *comparison) lookups(t *testing.T) {
 	}
 }
 
-func (p *comparison) byTime(t *testing.T, got *truthOffset, find func() (log.TimeOffset, error)) {
+func (p *comparison) byTime(t *testing.T, got *kafkadir.Offset, find func() (log.TimeOffset, error)) {
 	t.Helper()
 	found, err := find()
 	if err != nil {
@@ -193,7 +194,7 @@ func (p *comparison) byTime(t *testing.T, got *truthOffset, find func() (log.Tim
 
 // lookupDifference returns the kind of the difference between two results, or "" if it is
 // unknown.
-func (p *comparison) lookupDifference(got, want truthOffset) string {
+func (p *comparison) lookupDifference(got, want kafkadir.Offset) string {
 	if got.Query == queryLatest && want.Offset < p.about.LogStart && got.Offset <= p.about.LogStart {
 		return "last-stable-below-start"
 	}
@@ -201,7 +202,7 @@ func (p *comparison) lookupDifference(got, want truthOffset) string {
 }
 
 func (p *comparison) epochs(t *testing.T) {
-	for _, want := range readLines[truthEpoch](t, filepath.Join(p.truth, "epochs.jsonl")) {
+	for _, want := range kafkadir.Lines[kafkadir.Epoch](t, filepath.Join(p.truth, "epochs.jsonl")) {
 		e := p.log.EpochEnd(want.Query)
 		if want.Error != 0 || e.Epoch != want.LeaderEpoch || e.EndOffset != want.EndOffset {
 			t.Errorf("end of epoch %d: %+v, want %+v", want.Query, e, want)
@@ -217,12 +218,12 @@ const (
 )
 
 func (p *comparison) fetches(t *testing.T) {
-	for _, want := range readLines[truthFetch](t, filepath.Join(p.truth, "fetch.jsonl")) {
+	for _, want := range kafkadir.Lines[kafkadir.Fetch](t, filepath.Join(p.truth, "fetch.jsonl")) {
 		p.fetch(t, want)
 	}
 }
 
-func (p *comparison) fetch(t *testing.T, want truthFetch) {
+func (p *comparison) fetch(t *testing.T, want kafkadir.Fetch) {
 	f, err := p.log.Read(want.Offset, log.ReadOptions{Isolation: isolation(t, want.Isolation), BytesMax: want.MaxBytes})
 	p.c.add("fetches", 1)
 	if want.Error == errorOffsetOutOfRange {
@@ -262,7 +263,7 @@ func (p *comparison) fetch(t *testing.T, want truthFetch) {
 
 // aborted compares the aborted transactions of a result: those that overlap it must be the
 // expected ones, in their order. There may be more expected ones.
-func (p *comparison) aborted(t *testing.T, want truthFetch, f *log.Fetched) {
+func (p *comparison) aborted(t *testing.T, want kafkadir.Fetch, f *log.Fetched) {
 	overlaps := func(a index.AbortedTxn) bool { return a.Last >= want.Offset && a.First < f.NextOffset() }
 	all := p.files.abortedOf()
 	var wanted []index.AbortedTxn

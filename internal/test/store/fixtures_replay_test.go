@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 )
 
 // A naive replay of a log from its batches alone. It gives the correct producer state and
@@ -18,7 +19,7 @@ type replayed struct {
 }
 
 type replayedProducer struct {
-	truthProducer
+	kafkadir.Producer
 	lastOffset  int64 // of the last data batch of this epoch; -1: none
 	offsetDelta int32
 }
@@ -50,7 +51,7 @@ func replay(t testing.TB, batches []placedBatch) *replayed {
 func (r *replayed) producer(id int64, epoch int16) *replayedProducer {
 	p := r.producers[id]
 	if p == nil {
-		p = &replayedProducer{truthProducer: truthProducer{ID: id, CoordinatorEpoch: -1, TxnStart: -1, LastSequence: -1, Epoch: epoch}, lastOffset: -1}
+		p = &replayedProducer{Producer: kafkadir.Producer{ID: id, CoordinatorEpoch: -1, TxnStart: -1, LastSequence: -1, Epoch: epoch}, lastOffset: -1}
 		r.producers[id] = p
 	}
 	if p.Epoch != epoch {
@@ -94,9 +95,9 @@ func (r *replayed) list() (all []replayedProducer) {
 }
 
 // truths returns the producers by id in the form of partition.json.
-func (r *replayed) truths() (all []truthProducer) {
+func (r *replayed) truths() (all []kafkadir.Producer) {
 	for _, p := range r.list() {
-		all = append(all, p.truthProducer)
+		all = append(all, p.Producer)
 	}
 	return all
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/internal/topic"
 )
 
@@ -93,9 +94,7 @@ func errFirst(a, b error) error {
 // capturedAt returns the time of the capture, in ms.
 func (f *fixture) capturedAt(t testing.TB) int64 {
 	t.Helper()
-	return readJSON[struct {
-		CapturedAt int64 `json:"captured_at"`
-	}](t, f.path("truth", "capture.json")).CapturedAt
+	return kafkadir.Read[kafkadir.Capture](t, f.path("truth", "capture.json")).At
 }
 
 // copied copies the directory without the files with the extensions in remove, and returns how
