@@ -8,13 +8,13 @@ import (
 	"testing"
 )
 
-// docs/compatibility.md lists the allowed differences from Kafka for users, and the test
+// testdata/differences.md lists the allowed differences from Kafka, and the test
 // reads them from there. The table has the columns kind, where, Kafka, oncelog and
 // reason. This test uses the rows whose "where" begins with "interop", followed by
 // patterns of partitions.
 const (
-	differencesFile    = "../../../docs/compatibility.md"
-	differencesHeading = "## Differences that tests allow"
+	differencesFile    = "../../../testdata/differences.md"
+	differencesHeading = "## Files and the engine"
 	differencesWhere   = "interop"
 )
 
@@ -82,7 +82,7 @@ func (a *differencesAllowed) check(t *testing.T) {
 	}
 	for kind, n := range used {
 		if n == 0 {
-			t.Errorf("docs/compatibility.md allows the difference %s, but it does not occur", kind)
+			t.Errorf("testdata/differences.md allows the difference %s, but it does not occur", kind)
 		}
 	}
 }

@@ -51,7 +51,8 @@ var allowedImports = map[string][]string{
 	"broker":                        {"", "log", "log/storage", "txn", "batch", "internal/bufpool", "broker/errorcode", "broker/internal/memory", "broker/internal/weight", "broker/internal/membership", "broker/internal/scram"},
 	"broker/brokertest":             {"", "broker"},
 	"broker/errorcode":              {"", "log", "txn", "batch"},
-	"internal/test/replay":          {},
+	"internal/test/replay":          {"", "batch", "txn", "broker", "broker/errorcode"},
+	"internal/test/differential":    {"internal/test/replay", "broker/errorcode"},
 	"internal/test/pipeline":        {"", "batch", "txn"},
 	"internal/test/access":          {"*"},
 	"internal/test/demo":            {"", "internal/test/pipeline"},
@@ -88,10 +89,12 @@ var (
 		"github.com/valyala/bytebufferpool",
 	}
 	moreModules = map[string][]string{
-		"cmd":                   {"github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/twmb/franz-go"},
-		"bench":                 {"github.com/spf13/cobra", "github.com/twmb/franz-go/pkg/kmsg", "github.com/HdrHistogram/hdrhistogram-go"},
-		"broker":                {"github.com/twmb/franz-go/pkg/kmsg"},
-		"internal/test/interop": {"github.com/twmb/franz-go"},
+		"cmd":                        {"github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/twmb/franz-go"},
+		"bench":                      {"github.com/spf13/cobra", "github.com/twmb/franz-go/pkg/kmsg", "github.com/HdrHistogram/hdrhistogram-go"},
+		"broker":                     {"github.com/twmb/franz-go/pkg/kmsg"},
+		"internal/test/interop":      {"github.com/twmb/franz-go"},
+		"internal/test/replay":       {"github.com/twmb/franz-go"},
+		"internal/test/differential": {"github.com/twmb/franz-go/pkg/kmsg"},
 	}
 	testModules = []string{
 		"github.com/cockroachdb/datadriven",

@@ -1,4 +1,6 @@
-// Package replay sends recorded requests to a broker, over connections within the process, and
-// compares its answers with those of a real Apache Kafka broker. It has only tests. The README
-// beside the recordings describes their format.
+// Package replay sends the requests of recordings to a broker, and compares its answers with
+// those of a real Apache Kafka broker. The README beside the recordings describes their format.
+//
+// Its test replays all recordings against package broker, within the process and in artificial
+// time. Package differential uses the same [Player] to make recordings.
 package replay

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 )
 
 // recordings is the directory of the recordings, unless the environment variable
@@ -17,16 +18,22 @@ const (
 	recordingsVariable = "ONCELOG_CONVERSATIONS"
 )
 
+const intendedFile = "../../../testdata/differences.md"
+
 // TestReplay replays all recordings of Kafka. Every response of the store must equal that
 // of Kafka in its errors, offsets, epochs and frontiers, except for the differences that
-// docs/compatibility.md lists.
+// testdata/differences.md lists.
 func TestReplay(t *testing.T) {
 	root, other := recordings, os.Getenv(recordingsVariable)
 	if other != "" {
 		root = other
 	}
-	all := &tally{allowed: readAllowed(t)}
-	err := filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
+	intended, err := ReadIntended(intendedFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := &tally{intended: intended}
+	err = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() || filepath.Ext(path) != ".json" {
 			return err
 		}
@@ -35,6 +42,7 @@ func TestReplay(t *testing.T) {
 			return err
 		}
 		name = strings.TrimSuffix(filepath.ToSlash(name), ".json")
+		all.files++
 		t.Run(name, func(t *testing.T) { all.play(t, name, path) })
 		return nil
 	})
@@ -42,15 +50,17 @@ func TestReplay(t *testing.T) {
 		t.Fatalf("%d answers were compared: %v", all.answers, err)
 	}
 	t.Logf("replayed %d recordings with %d responses; skipped %d steps that follow a difference from Kafka", all.played, all.answers, all.after)
-	if other == "" {
-		all.allowed.check(t)
+	for _, r := range intended.Rows() {
+		if r.Count == 0 && other == "" && all.played == all.files {
+			t.Errorf("no recording shows the intended difference %s", r)
+		}
 	}
 }
 
 // tally has the totals over all recordings.
 type tally struct {
-	allowed                *allowed
-	played, answers, after int
+	intended                      *Intended
+	files, played, answers, after int
 }
 
 // play replays one recording.
@@ -59,12 +69,12 @@ func (a *tally) play(t *testing.T, name, path string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	v, err := parse(data)
+	v, err := Parse(data)
 	if err != nil {
 		t.Fatal(err)
 	}
 	answers := a.answers
-	inTime(t, data, func(t *testing.T) { a.talk(t, name, v.(object)) })
+	inTime(t, data, func(t *testing.T) { a.talk(t, name, v.(Object)) })
 	if a.answers > answers {
 		a.played++
 	} else {
@@ -83,45 +93,63 @@ func inTime(t *testing.T, data []byte, f func(*testing.T)) {
 	synctest.Test(t, f)
 }
 
-func (a *tally) talk(t *testing.T, name string, c object) {
-	profile, _ := c["profile"].(string)
-	p := newPlayer(t, profile)
-	p.holds = strings.Contains(name, "prepare")
-	defer p.close()
-	topics, _ := c["topics"].(object)
-	p.createTopics(topics)
-	steps := c["steps"].([]any)
+func (a *tally) talk(t *testing.T, name string, recording Object) {
+	profile, _ := recording["profile"].(string)
+	options, err := Profile(profile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	server, err := StartLocal(options)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := server.Close(); err != nil {
+			t.Error(err)
+		}
+	}()
+	o := Options{Strict: recording["strict"] == true, Patience: 15 * time.Second, Pause: 150 * time.Millisecond}
+	if strings.Contains(name, "prepare") { // transactions that are decided and not complete
+		h := newHolder(t, server)
+		defer h.release()
+		o.Intercept = h.intercept
+	}
+	p := NewPlayer(server, o)
+	defer p.Close()
+	topics, _ := recording["topics"].(Object)
+	if err := p.CreateTopics(topics); err != nil {
+		t.Fatal(err)
+	}
+	steps := recording["steps"].([]any)
 	for i, s := range steps {
-		step := s.(object)
-		got := p.play(step)
+		step := s.(Object)
+		answer, err := p.Play(step)
+		if err != nil {
+			t.Fatalf("step %d: %v", i+1, err)
+		}
 		if step["expect"] == nil {
 			continue
 		}
 		a.answers++
-		if !a.compare(t, name, i+1, step, p.against(step, got)) {
+		if !a.compare(t, name, i+1, answer.To, p.Against(step, answer)) {
 			a.after += len(steps) - i - 1
 			return // later steps depend on this one
 		}
 	}
 }
 
-// compare fails the test for differences that are not listed, and reports whether the
-// replay can continue. It cannot if Kafka completed a request that the store refused, or
-// ended in another state. Other differences of such a response follow from that.
-func (a *tally) compare(t *testing.T, name string, n int, step object, found []difference) bool {
+// compare fails the test for differences that are not intended, and reports whether the
+// replay can continue.
+func (a *tally) compare(t *testing.T, name string, n int, sent Object, found []Difference) bool {
 	t.Helper()
-	api, _ := step["send"].(string)
-	var unlisted []difference
+	api, _ := sent["send"].(string)
+	continues := true
 	for _, d := range found {
-		switch listed := a.allowed.allow(name, api, d); {
-		case !listed:
-			unlisted = append(unlisted, d)
-		case d.is("ErrorCode") && d.want == int64(0), d.is("State"):
-			return false
+		if a.intended.Find(name, sent, d) == nil {
+			t.Errorf("step %d %s v%v %s", n, api, sent["version"], d)
+		} else if d.Parts(api) {
+			continues = false
 		}
 	}
-	for _, d := range unlisted {
-		t.Errorf("step %d %s v%v %s", n, api, step["version"], d)
-	}
-	return true
+	return continues
 }

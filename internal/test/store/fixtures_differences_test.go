@@ -10,10 +10,10 @@ import (
 	"testing"
 )
 
-// The differences from Kafka that these tests allow are documented for users in
-// docs/compatibility.md. The tests read them from there.
+// The differences from Kafka that these tests allow are listed in
+// testdata/differences.md. The tests read them from there.
 
-const differencesHeading = "## Differences that tests allow"
+const differencesHeading = "## Files and the engine"
 
 // difference is a row of the table: its kind, the function in which it shows, and a pattern of
 // "scenario/partition".
@@ -35,13 +35,13 @@ type differences struct {
 // where has a function and patterns of partitions.
 func readDifferences(t testing.TB) *differences {
 	t.Helper()
-	b, err := os.ReadFile("../../../docs/compatibility.md")
+	b, err := os.ReadFile("../../../testdata/differences.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, section, ok := strings.Cut(string(b), differencesHeading)
 	if !ok {
-		t.Fatalf("docs/compatibility.md has no section %q", differencesHeading)
+		t.Fatalf("testdata/differences.md has no section %q", differencesHeading)
 	}
 	section, _, _ = strings.Cut(section, "\n## ")
 	d := &differences{}
@@ -52,12 +52,12 @@ func readDifferences(t testing.TB) *differences {
 		}
 		const columns = 5
 		if len(cells) != columns+2 {
-			t.Fatalf("docs/compatibility.md: want %d columns: %s", columns, line)
+			t.Fatalf("testdata/differences.md: want %d columns: %s", columns, line)
 		}
 		kind := strings.Trim(strings.TrimSpace(cells[1]), "`")
 		where := strings.Fields(strings.NewReplacer("`", "", ",", " ").Replace(cells[2]))
 		if kind == "" || len(where) < 2 {
-			t.Fatalf("docs/compatibility.md: want a kind, and a function with partitions: %s", line)
+			t.Fatalf("testdata/differences.md: want a kind, and a function with partitions: %s", line)
 		}
 		if !slices.Contains(functions, where[0]) {
 			continue
@@ -98,7 +98,7 @@ func (d *differences) check(t testing.TB) {
 	t.Helper()
 	for _, r := range d.rows {
 		if r.used == 0 {
-			t.Errorf("docs/compatibility.md allows the difference %s in %s for %s, but it does not occur", r.kind, r.function, r.pattern)
+			t.Errorf("testdata/differences.md allows the difference %s in %s for %s, but it does not occur", r.kind, r.function, r.pattern)
 			continue
 		}
 		t.Logf("%6d × difference %s in %s for %s", r.used, r.kind, r.function, r.pattern)

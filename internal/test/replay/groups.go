@@ -12,7 +12,7 @@ import (
 
 // consumerProtocol returns the bytes by which classic consumers exchange what they
 // subscribe to, {"subscribe": ["$t"]}, and which partitions they get, {"assign": {"$t": [0]}}.
-func (n *names) consumerProtocol(o object) ([]byte, error) {
+func (n *names) consumerProtocol(o Object) ([]byte, error) {
 	text := func(b []byte, s string) []byte { return append(binary.BigEndian.AppendUint16(b, uint16(len(s))), s...) }
 	count := func(b []byte, count int) []byte { return binary.BigEndian.AppendUint32(b, uint32(count)) }
 	b := []byte{0, 0} // version
@@ -21,7 +21,7 @@ func (n *names) consumerProtocol(o object) ([]byte, error) {
 		for _, t := range topics {
 			b = text(b, n.text(t.(string)))
 		}
-	} else if topics, ok := o["assign"].(object); ok {
+	} else if topics, ok := o["assign"].(Object); ok {
 		b = count(b, len(topics))
 		for _, t := range slices.Sorted(maps.Keys(topics)) {
 			partitions := topics[t].([]any)
@@ -46,14 +46,14 @@ func (n *names) describeBytes(b []byte) any {
 	case b == nil:
 		return nil
 	case utf8.Valid(b) && !strings.ContainsFunc(string(b), func(c rune) bool { return c < ' ' }):
-		return named.ReplaceAllString(string(b), "$$$1")
+		return n.words(string(b))
 	}
 	return "hex:" + hex.EncodeToString(b)
 }
 
 // member returns the variable of a member id that the broker made up: $member1, $member2.
 func (n *names) member(id string) string {
-	if known := named.ReplaceAllString(id, "$$$1"); id == "" || n.sent[id] || known != id {
+	if known := n.words(id); id == "" || n.sent[id] || known != id {
 		return known
 	}
 	for name, known := range n.members {

@@ -1,19 +1,23 @@
 package replay
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 	"reflect"
 	"slices"
 	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // How the fields of responses are compared.
 var (
 	// notCompared are fields that clients cannot rely on, or that differ between brokers.
 	notCompared = set("Version", "UnknownTags", "ThrottleMillis", "ErrorMessage", "Host", "Port", "Rack", "ClientHost", "ClusterID", "Brokers",
-		"AuthorizedOperations", "ClusterAuthorizedOperations", "TotalBytes", "UsableBytes", "Size", "Dir", "FinalizedFeaturesEpoch",
+		"TotalBytes", "UsableBytes", "Size", "Dir", "FinalizedFeaturesEpoch",
 		"HeartbeatIntervalMillis")
+	// rights are compared only in strict recordings.
+	rights = set("AuthorizedOperations", "ClusterAuthorizedOperations")
 	// declared are timestamps. The recording sets them, or the broker's clock.
 	declared = set("Timestamp", "LogAppendTime", "LogAppendTimeMillis", "StartTimestamp", "LastTimestamp")
 	epochs   = set("LeaderEpoch", "CoordinatorEpoch")
@@ -23,6 +27,8 @@ var (
 		"LowWatermark", "State", "Generation", "MemberEpoch", "LastSequence", "CurrentTxnStartOffset", "Partition", "CoordinatorEpoch")
 	// order lists the fields by which the elements of a list are sorted.
 	order = []string{"Topic", "Name", "Group", "TransactionalID", "InstanceID", "Partition", "ProducerID", "FirstOffset", "MemberID", "TopicID", "ErrorCode"}
+	// positional are the APIs whose results belong to the elements of the request by position.
+	positional = set("CreateACLs", "DeleteACLs")
 )
 
 func set(names ...string) map[string]bool {
@@ -33,102 +39,168 @@ func set(names ...string) map[string]bool {
 	return m
 }
 
-// answer converts a response to the form of the recordings, which has only those fields
-// of each struct that differ from their default.
-func (n *names) answer(v reflect.Value) any {
+// describer converts one response to the form of the recordings.
+type describer struct {
+	*names
+	api     string
+	strict  bool
+	ignored []any // names of fields
+}
+
+func (d *describer) response(resp kmsg.Response) Object {
+	return d.object(reflect.ValueOf(resp).Elem())
+}
+
+// object converts a struct. The result has only those fields that differ from their default.
+func (d *describer) object(v reflect.Value) Object {
 	fresh := reflect.New(v.Type())
 	defaults(fresh)
-	o := object{}
+	o := Object{}
 	described := v.FieldByName("StartTimestamp").IsValid() // the description of a transactional id; with an error its other fields are not compared
 	for i := range v.NumField() {
 		name, field := v.Type().Field(i).Name, v.Field(i)
 		switch {
-		case notCompared[name], described && v.FieldByName("ErrorCode").Int() != 0 && name != "ErrorCode" && name != "TransactionalID":
+		case notCompared[name], rights[name] && !d.strict, slices.Contains(d.ignored, any(name)):
+		case described && v.FieldByName("ErrorCode").Int() != 0 && name != "ErrorCode" && name != "TransactionalID":
 		case name == "RecordBatches":
-			o[name] = n.describe(field.Bytes())
-		case always[name] || !same(field, fresh.Elem().Field(i)):
-			o[name] = n.field(name, field)
+			o[name] = d.describe(field.Bytes())
+		case always[name] || !d.same(field, fresh.Elem().Field(i)):
+			o[name] = d.field(name, field)
 		}
 	}
 	return o
 }
 
-func same(a, b reflect.Value) bool {
-	if a.Kind() == reflect.Slice && a.Len() == 0 && b.Len() == 0 {
+func (d *describer) same(a, b reflect.Value) bool {
+	if !d.strict && a.Kind() == reflect.Slice && a.Len() == 0 && b.Len() == 0 {
 		return true
 	}
 	return reflect.DeepEqual(a.Interface(), b.Interface())
 }
 
-func (n *names) field(name string, v reflect.Value) any {
+func (d *describer) field(name string, v reflect.Value) any {
 	switch v.Kind() {
 	case reflect.Pointer:
 		if v.IsNil() {
 			return nil
 		}
-		return n.field(name, v.Elem())
+		return d.field(name, v.Elem())
 	case reflect.Bool:
 		return v.Bool()
 	case reflect.String:
 		if name == "MemberID" || name == "LeaderID" {
-			return n.member(v.String())
+			return d.member(v.String())
 		}
-		return named.ReplaceAllString(v.String(), "$$$1")
+		return d.words(v.String())
 	case reflect.Array:
-		return n.topicID(v.Interface().([16]byte))
+		return d.topicID(v.Interface().([16]byte))
 	case reflect.Struct:
-		return n.answer(v)
+		return d.object(v)
+	case reflect.Float64:
+		return fmt.Sprint(v.Float())
 	case reflect.Slice:
 		if v.Type().Elem().Kind() == reflect.Uint8 {
-			return n.describeBytes(v.Bytes())
+			return d.describeBytes(v.Bytes())
 		}
-		list := []any{}
-		for i := range v.Len() {
-			list = append(list, n.field(name, v.Index(i)))
-		}
-		slices.SortStableFunc(list, compareElements)
-		return list
+		return d.list(name, v)
 	}
-	i := v.Int()
+	return d.integer(name, v.Int())
+}
+
+// list converts a slice, and sorts it. Topics are converted in the order of their names, so
+// that the variables of their ids do not depend on the order of the response.
+func (d *describer) list(name string, v reflect.Value) []any {
+	elements := make([]reflect.Value, v.Len())
+	for i := range elements {
+		elements[i] = v.Index(i)
+	}
+	slices.SortStableFunc(elements, func(a, b reflect.Value) int { return strings.Compare(topicOf(a), topicOf(b)) })
+	list := []any{}
+	for _, e := range elements {
+		if x := d.field(name, e); !d.strict || name != "Topics" || !onlyNames(e, x) {
+			list = append(list, x)
+		}
+	}
+	if name != "Results" || !positional[d.api] {
+		slices.SortStableFunc(list, d.compareElements)
+	}
+	return list
+}
+
+// topicOf returns the name of the topic that an element of a list is about, or "".
+func topicOf(e reflect.Value) string {
+	if e.Kind() != reflect.Struct {
+		return ""
+	}
+	if name := reflect.Indirect(e.FieldByName("Topic")); name.IsValid() {
+		return name.String()
+	}
+	return ""
+}
+
+// onlyNames reports whether an element is a topic without partitions and without an error. It
+// means the same to a client as no element.
+func onlyNames(e reflect.Value, converted any) bool {
+	o, ok := converted.(Object)
+	return ok && o["ErrorCode"] == nil && e.FieldByName("Partitions").IsValid() && isEmpty(o["Partitions"])
+}
+
+func (d *describer) integer(name string, i int64) any {
 	switch {
 	case name == "ProducerID" && i >= 0:
-		return n.variable("$pid", i)
-	case n.memberEpochs && i > 0 && (name == "MemberEpoch" || name == "Epoch" || name == "AssignmentEpoch"):
-		return n.variable("$e", i)
+		return d.variable("$pid", i)
+	case strings.HasPrefix(d.api, "ConsumerGroup") && i > 0 && (name == "MemberEpoch" || name == "Epoch" || name == "AssignmentEpoch"):
+		return d.variable("$e", i)
 	case name == "SessionID" && i > 0:
-		return n.variable("$session", i)
+		return d.variable("$session", i)
 	case brokers[name] && i == brokerID:
 		return "$broker"
 	case declared[name]:
-		return n.time(i)
+		return d.time(i)
+	case d.strict && d.api == "OffsetFetch": // its leader epochs are those that the client committed
 	case epochs[name] && i >= 0:
 		return "<epoch>"
 	}
 	return i
 }
 
-// compareElements compares two elements by the fields in order.
-func compareElements(a, b any) int {
-	x, isObject := a.(object)
-	y, _ := b.(object)
+// compareElements compares two elements by the fields in order. In strict recordings all
+// other fields follow.
+func (d *describer) compareElements(a, b any) int {
+	x, isObject := a.(Object)
+	y, _ := b.(Object)
 	if !isObject {
 		return compareValues(a, b)
 	}
 	for _, name := range order {
 		v, ok := x[name]
 		w, isToo := y[name]
-		if c := compareValues(v, w); ok && isToo && c != 0 {
+		if d.strict && name == "ErrorCode" {
+			break
+		}
+		if c := compareValues(v, w); (ok && isToo || d.strict) && c != 0 {
 			return c
 		}
 	}
-	return 0
+	if !d.strict {
+		return 0
+	}
+	for _, name := range strictOrder {
+		if c := compareValues(x[name], y[name]); c != 0 {
+			return c
+		}
+	}
+	return compareValues(a, b)
 }
+
+// strictOrder lists further fields that identify elements.
+var strictOrder = []string{"ResourceType", "ResourceName", "User", "Key", "Feature", "baseOffset"}
 
 func compareValues(a, b any) int {
 	i, isNumber := a.(int64)
 	j, isToo := b.(int64)
 	if isNumber && isToo {
-		return int(min(max(i-j, -1), 1))
+		return cmp.Compare(i, j)
 	}
 	return strings.Compare(fmt.Sprint(a), fmt.Sprint(b))
 }
@@ -190,69 +262,4 @@ func (n *names) topicID(id [16]byte) string {
 	name := fmt.Sprint("$topic", count)
 	n.ids[name] = id
 	return name
-}
-
-// difference is a difference between the store's response and Kafka's.
-type difference struct {
-	path      string
-	want, got any
-}
-
-// is reports whether the difference is in that field.
-func (d difference) is(field string) bool { return strings.HasSuffix(d.path, "."+field) }
-
-func (d difference) String() string { return fmt.Sprintf("%s: want %v, got %v", d.path, d.want, d.got) }
-
-// compare returns the differences. A missing field equals an empty list.
-func compare(path string, want, got any) (all []difference) {
-	switch w := want.(type) {
-	case object:
-		g, ok := got.(object)
-		if !ok {
-			return []difference{{path, want, got}}
-		}
-		both := maps.Clone(w)
-		maps.Copy(both, g)
-		for _, name := range slices.Sorted(maps.Keys(both)) {
-			x, y := w[name], g[name]
-			if x == nil && isEmpty(y) || y == nil && isEmpty(x) {
-				continue
-			}
-			all = append(all, compare(path+"."+name, x, y)...)
-		}
-		return all
-	case []any:
-		g, ok := got.([]any)
-		if !ok || len(g) != len(w) {
-			return []difference{{path, want, got}}
-		}
-		for i := range w {
-			all = append(all, compare(fmt.Sprintf("%s[%d]", path, i), w[i], g[i])...)
-		}
-		return all
-	}
-	if want == "<any>" || reflect.DeepEqual(want, got) {
-		return nil
-	}
-	return []difference{{path, want, got}}
-}
-
-func isEmpty(v any) bool {
-	list, ok := v.([]any)
-	return v == nil || v == "" || ok && len(list) == 0
-}
-
-// hasCode reports whether a response has one of these error codes.
-func hasCode(v any, codes []any) bool {
-	switch v := v.(type) {
-	case object:
-		for name, e := range v {
-			if name == "ErrorCode" && slices.Contains(codes, e) || hasCode(e, codes) {
-				return true
-			}
-		}
-	case []any:
-		return slices.ContainsFunc(v, func(e any) bool { return hasCode(e, codes) })
-	}
-	return false
 }

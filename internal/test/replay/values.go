@@ -10,13 +10,16 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// object is a JSON object. Values are nil, bool, int64, string, []any and object.
-type object = map[string]any
+// Object is a JSON object. Values are nil, bool, int64, string, []any and Object.
+type Object = map[string]any
 
-// parse decodes one JSON value. All numbers must be integers.
-func parse(data []byte) (any, error) {
+// Parse decodes one JSON value. All numbers must be integers.
+func Parse(data []byte) (any, error) {
 	d := json.NewDecoder(bytes.NewReader(data))
 	d.UseNumber()
 	var v any
@@ -39,7 +42,7 @@ func whole(v any) (_ any, err error) {
 				return nil, err
 			}
 		}
-	case object:
+	case Object:
 		for k := range v {
 			if v[k], err = whole(v[k]); err != nil {
 				return nil, err
@@ -50,24 +53,30 @@ func whole(v any) (_ any, err error) {
 }
 
 // names has the variables of a recording: numbers ($pid1), topic ids ($t.id), and words.
-// A word $x becomes v_x, because topic names cannot contain $.
+// A word $x gets the prefix in place of $, which topic names cannot contain.
 type names struct {
+	prefix  string
 	start   int64 // $now, in ms
-	clock   func() int64
 	numbers map[string]int64
 	ids     map[string][16]byte
 
 	// Of groups:
-	members      map[string]string // $member1: the id that the broker gave out
-	sent         map[string]bool   // words of requests that are no variables
-	built        map[string]any    // subscriptions and assignments by their bytes
-	memberEpochs bool              // epochs of the response are variables ($e1)
+	members map[string]string // $member1: the id that the broker gave out
+	sent    map[string]bool   // words of requests that are no variables
+	built   map[string]any    // subscriptions and assignments by their bytes
 }
 
-var (
-	variable = regexp.MustCompile(`\$[a-z][a-zA-Z0-9]*`)
-	named    = regexp.MustCompile(`v_([a-z][a-zA-Z0-9]*)`)
-)
+func newNames(prefix string, start time.Time) *names {
+	return &names{
+		prefix: prefix, start: start.UnixMilli(), numbers: map[string]int64{"$broker": brokerID}, ids: map[string][16]byte{},
+		members: map[string]string{}, sent: map[string]bool{}, built: map[string]any{},
+	}
+}
+
+var variable = regexp.MustCompile(`\$[a-z][a-zA-Z0-9]*`)
+
+// words is the inverse of text for words.
+func (n *names) words(s string) string { return strings.ReplaceAll(s, n.prefix, "$") }
 
 func (n *names) text(s string) string {
 	return variable.ReplaceAllStringFunc(s, func(name string) string {
@@ -77,7 +86,7 @@ func (n *names) text(s string) string {
 		if id, ok := n.members[name]; ok {
 			return id
 		}
-		return "v_" + name[1:]
+		return n.prefix + name[1:]
 	})
 }
 
@@ -96,7 +105,7 @@ func (n *names) number(v any) (int64, error) {
 	case name == "$now":
 		base = n.start
 	case name == "$clock":
-		base = n.clock()
+		base = time.Now().UnixMilli()
 	case !known:
 		return 0, fmt.Errorf("%q is not a number", s)
 	}
@@ -129,7 +138,7 @@ func (n *names) bytes(v any) ([]byte, error) {
 	if batches, ok := v.([]any); ok {
 		return n.batches(batches)
 	}
-	if o, ok := v.(object); ok {
+	if o, ok := v.(Object); ok {
 		return n.consumerProtocol(o)
 	}
 	s, ok := v.(string)
@@ -142,8 +151,46 @@ func (n *names) bytes(v any) ([]byte, error) {
 	return []byte(n.text(s)), nil
 }
 
+// keys has the keys of the requests by the names of their types.
+var keys = func() map[string]int16 {
+	found := map[string]int16{}
+	for key := range int16(kmsg.MaxKey + 1) {
+		if name := APIName(key); name != "" {
+			found[name] = key
+		}
+	}
+	return found
+}()
+
+// APIName returns the name that recordings have for an API, or "" for an unknown key.
+func APIName(key int16) string {
+	req := kmsg.RequestForKey(key)
+	if req == nil {
+		return ""
+	}
+	return strings.TrimSuffix(reflect.TypeOf(req).Elem().Name(), "Request")
+}
+
+// request returns the request of a step.
+func (n *names) request(step Object) (kmsg.Request, error) {
+	name, _ := step["send"].(string)
+	key, known := keys[name]
+	version, numbered := step["version"].(int64)
+	if !known || !numbered {
+		return nil, fmt.Errorf("there is no request %q of version %v", name, step["version"])
+	}
+	req := kmsg.RequestForKey(key)
+	defaults(reflect.ValueOf(req))
+	body, _ := step["request"].(Object)
+	if err := n.fill(reflect.ValueOf(req).Elem(), body); err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	req.SetVersion(int16(version))
+	return req, nil
+}
+
 // fill sets the given fields of a request. The others keep their defaults.
-func (n *names) fill(to reflect.Value, from object) error {
+func (n *names) fill(to reflect.Value, from Object) error {
 	for name, v := range from {
 		field := to.FieldByName(name)
 		if !field.IsValid() {
@@ -182,7 +229,7 @@ func (n *names) set(to reflect.Value, v any) error {
 		}
 		return nil
 	case to.Kind() == reflect.Struct:
-		return n.fill(to, v.(object))
+		return n.fill(to, v.(Object))
 	case to.Kind() == reflect.Bool:
 		to.SetBool(v.(bool))
 		return nil
@@ -192,7 +239,11 @@ func (n *names) set(to reflect.Value, v any) error {
 		return nil
 	}
 	i, err := n.number(v)
-	to.SetInt(i)
+	if to.CanFloat() {
+		to.SetFloat(float64(i))
+	} else {
+		to.SetInt(i)
+	}
 	return err
 }
 

@@ -10,13 +10,13 @@ import (
 
 // spec is the description of a batch in a recording, with the first error in it.
 type spec struct {
-	object
+	Object
 	names *names
 	err   error
 }
 
 func (s *spec) number(name string, otherwise int64) int64 {
-	v, ok := s.object[name]
+	v, ok := s.Object[name]
 	if !ok {
 		return otherwise
 	}
@@ -27,8 +27,8 @@ func (s *spec) number(name string, otherwise int64) int64 {
 	return i
 }
 
-func (s *spec) flag(name string) bool   { b, _ := s.object[name].(bool); return b }
-func (s *spec) text(name string) string { t, _ := s.object[name].(string); return t }
+func (s *spec) flag(name string) bool   { b, _ := s.Object[name].(bool); return b }
+func (s *spec) text(name string) string { t, _ := s.Object[name].(string); return t }
 
 // batches returns the records of a request. Elements of the list are descriptions of
 // batches, or bytes.
@@ -38,8 +38,8 @@ func (n *names) batches(list []any) (all []byte, err error) {
 		switch e := e.(type) {
 		case string:
 			b, err = n.bytes(e)
-		case object:
-			b, err = (&spec{object: e, names: n}).build()
+		case Object:
+			b, err = (&spec{Object: e, names: n}).build()
 		}
 		if err != nil {
 			return nil, err
@@ -51,16 +51,19 @@ func (n *names) batches(list []any) (all []byte, err error) {
 
 // Positions in a batch.
 const (
-	posLength, posCRC, posAttributes, posProducer, posEpoch, posSequence = 8, 17, 21, 43, 51, 53
-	headerBytes                                                          = 61
+	posLength, posMagic, posCRC, posAttributes, posProducer, posEpoch, posSequence = 8, 16, 17, 21, 43, 51, 53
+	headerBytes                                                                    = 61
 )
+
+// controlBit is the attribute of batches with markers.
+const controlBit = 0x20
 
 // known are the fields of a description that build supports.
 var known = map[string]bool{"producer": true, "epoch": true, "sequence": true, "records": true, "transactional": true, "codec": true,
-	"time": true, "timeStep": true, "key": true, "value": true, "valueBytes": true}
+	"time": true, "timeStep": true, "key": true, "value": true, "valueBytes": true, "damage": true}
 
 func (s *spec) build() (batch.Batch, error) {
-	for name := range s.object {
+	for name := range s.Object {
 		if !known[name] {
 			return nil, fmt.Errorf("a batch with %s: this player cannot build it", name)
 		}
@@ -90,8 +93,33 @@ func (s *spec) build() (batch.Batch, error) {
 	binary.BigEndian.PutUint64(b[posProducer:], uint64(s.number("producer", -1)))
 	binary.BigEndian.PutUint16(b[posEpoch:], uint16(s.number("epoch", -1)))
 	binary.BigEndian.PutUint32(b[posSequence:], uint32(s.number("sequence", -1)))
-	binary.BigEndian.PutUint32(b[posCRC:], crc32.Checksum(b[posAttributes:], crc32.MakeTable(crc32.Castagnoli)))
+	b = s.seal(b)
 	return b, s.err
+}
+
+// seal sets the checksum of a batch, and does the damage that its description asks for.
+func (s *spec) seal(b batch.Batch) batch.Batch {
+	var wrongBits uint32
+	cut := 0
+	switch damage := s.text("damage"); damage {
+	case "":
+	case "crc":
+		wrongBits = 1
+	case "cut":
+		cut = 1
+	case "magic":
+		b[posMagic]++
+	case "control":
+		b[posAttributes+1] |= controlBit
+	case "count":
+		b[headerBytes-1]++
+	case "baseOffset":
+		b[posLength-1]++
+	default:
+		s.err = fmt.Errorf("a batch with the damage %q: this player cannot build it", damage)
+	}
+	binary.BigEndian.PutUint32(b[posCRC:], crc32.Checksum(b[posAttributes:], crc32.MakeTable(crc32.Castagnoli))^wrongBits)
+	return b[:len(b)-cut]
 }
 
 func orElse(s, otherwise string) string {
@@ -118,8 +146,8 @@ func (n *names) describe(data []byte) []any {
 	return all
 }
 
-func (n *names) describeBatch(b batch.Batch) object {
-	o := object{"baseOffset": b.BaseOffset(), "lastOffset": b.LastOffset(), "records": int64(b.RecordCount())}
+func (n *names) describeBatch(b batch.Batch) Object {
+	o := Object{"baseOffset": b.BaseOffset(), "lastOffset": b.LastOffset(), "records": int64(b.RecordCount())}
 	if b.ProducerID() >= 0 {
 		o["producer"], o["epoch"], o["sequence"] = n.variable("$pid", b.ProducerID()), int64(b.ProducerEpoch()), int64(b.BaseSequence())
 	}
