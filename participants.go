@@ -147,6 +147,11 @@ func (p *participants) raise(ctx context.Context, coming Durability) error {
 		if err := p.catalog.AlterTopic(ctx, t.Name, t.Config); err != nil {
 			return err
 		}
+		// Until now transactions were written in no order, and the transaction log must not be
+		// ahead of them. A log that cannot be synced has failed, and reports that itself.
+		if name == topic.TransactionState {
+			_ = p.catalog.Sync(ctx)
+		}
 	}
 	return nil
 }
@@ -186,6 +191,11 @@ func (p *participants) Barrier(ctx context.Context, set, next []TopicPartition) 
 		}
 	}
 	return p.catalog.SyncLogs(ctx, unordered)
+}
+
+// SyncLogs syncs logs side by side, for commits that ask for more than their topics do.
+func (p *participants) SyncLogs(ctx context.Context, logs []*log.Log) error {
+	return p.catalog.SyncLogs(ctx, logs)
 }
 
 // journaled reports whether everything published in a log is durable only in the order of the

@@ -75,7 +75,7 @@ func (s *Store) openTransactions(o Options) error {
 	}
 	offsets := offsets.New(offsets.Options{Retention: o.OffsetsRetention, StateRecords: t.StateRecords, Now: s.now, Ago: s.clock.Ago, Scan: o.ReadOnly}, s.catalog.StateLogs(topic.ConsumerOffsets))
 	s.groups = &Groups{store: s, offsets: offsets, readers: map[subscription]int{}}
-	if t.ReadOnly {
+	if t.ReadOnly && !whole { // with CompleteDecided it has ended what lost records
 		return nil
 	}
 	if err := s.groups.relocate(context.Background()); err != nil {
@@ -89,9 +89,11 @@ func (s *Store) openTransactions(o Options) error {
 	}
 	// If this fails the next Open does it.
 	_ = s.participants.forgetDeleted(context.Background(), s.transactions)
+	// If this fails the next Open fences a few producers that lost nothing.
 	if whole && rewound {
-		// If this fails the next Open aborts a few transactions that lost nothing.
 		_ = s.catalog.ForgetLost(context.Background())
+	} else if whole {
+		_ = s.catalog.ForgetLost(context.Background(), topic.TransactionState)
 	}
 	return nil
 }

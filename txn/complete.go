@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -24,9 +23,9 @@ type completion struct {
 	// again is set if an earlier attempt, in this process or the last one, may have
 	// written some of the markers.
 	again bool
-	// ownLevels is set if the markers need only be as safe as the strongest of their partitions,
-	// and not as the transaction log; see order.
-	ownLevels bool
+	// durable is set if the transaction must be whole after a power loss, whatever the level of the
+	// transaction log. That does not record who asked for it, so it is set with again too.
+	durable bool
 }
 
 var completions = sync.Pool{New: func() any { return new(completion) }}
@@ -51,6 +50,7 @@ func (c *Coordinator) claim(id string, again bool) *completion {
 	e.completing = true
 	k := completions.Get().(*completion)
 	k.entry, k.id, k.t, k.log, k.again = e, id, e.t, p.log.Load(), again
+	k.durable = again && !(plant.Enabled && plant.Is(plant.ResumedUnsafe))
 	k.left = append(k.left[:0], e.left...)
 	return k
 }
@@ -60,7 +60,7 @@ func (c *Coordinator) claim(id string, again bool) *completion {
 // to wait for, and busy is true then. If done is false, the caller must try again later.
 func (c *Coordinator) complete(k *completion, wait bool) (done, busy bool) {
 	unsafe := plant.Enabled && plant.Is(plant.DecisionUnsafe)
-	if unsafe || c.barrier(c.background, k.id, nil, k.left) == nil { // a marker must not survive without its decision
+	if unsafe || c.orderDecision(k) == nil {
 		busy = c.markAll(k, wait)
 		done = len(k.left) == 0 && c.logCompletion(k)
 	}
@@ -123,9 +123,7 @@ func (c *Coordinator) mark(k *completion, tp topic.Partition, m batch.Marker, wa
 	if err != nil {
 		return position{}, err
 	}
-	// At the last epoch the data can have the same epoch as the marker. That is safe,
-	// because no other transaction can follow at this epoch.
-	tv2 := k.t.ClientVersion == 2 && k.t.Producer.Epoch != lastEpoch
+	tv2 := k.t.raised()
 	if info, known := l.Producer(m.Producer.ID); known {
 		m.CoordinatorEpoch = max(m.CoordinatorEpoch, info.CoordinatorEpoch)
 		switch {
@@ -136,6 +134,8 @@ func (c *Coordinator) mark(k *completion, tp topic.Partition, m batch.Marker, wa
 			return position{}, nil
 		case k.again && info.Producer.Epoch == m.Producer.Epoch && (info.TxnFirst < 0 || tv2):
 			return position{}, nil // the ongoing transaction there is the next one
+		case info.TxnFirst >= 0:
+			m.Commit = k.t.commits(tp, info)
 		}
 	}
 	a, err := l.AppendMarker(c.background, m, log.MarkerOptions{TV2: tv2, NoWait: true, Try: !wait})
@@ -148,20 +148,11 @@ func (c *Coordinator) mark(k *completion, tp topic.Partition, m batch.Marker, wa
 	return position{l, a.LastOffset + 1}, nil
 }
 
-// order keeps the next record of id from surviving a crash without what the partitions have now.
-// With ownLevels that holds only for the crashes that the strongest of the partitions survives.
-func (c *Coordinator) order(ctx context.Context, id string, partitions []topic.Partition, ownLevels bool) error {
-	if ownLevels {
-		return c.p.Barrier(ctx, partitions, nil)
-	}
-	return c.barrier(ctx, id, partitions, nil)
-}
-
 // logCompletion writes the completion of a transaction to the transaction log, and
 // releases the claim if that succeeds.
 func (c *Coordinator) logCompletion(k *completion) bool {
 	unsafe := plant.Enabled && plant.Is(plant.MarkersUnsafe)
-	if !unsafe && c.order(c.background, k.id, k.t.Partitions, k.ownLevels) != nil {
+	if !unsafe && c.orderPartitions(c.background, k.id, k.t.Partitions, k.durable) != nil {
 		return false
 	}
 	target := decideComplete(&k.t, c.now())
@@ -192,19 +183,6 @@ func epochOf(l *log.Log) int32 {
 	return 0
 }
 
-// barrier calls Participants.Barrier for partitions and the partition of the transaction
-// log that has id, before records are published there or in the partitions next.
-func (c *Coordinator) barrier(ctx context.Context, id string, partitions, next []topic.Partition) error {
-	b := barriers.Get().(*barrierSet)
-	defer barriers.Put(b)
-	b.set = append(append(b.set[:0], partitions...), c.states[c.statePartitionOf(id)].Partition)
-	return c.p.Barrier(ctx, b.set, next)
-}
-
-type barrierSet struct{ set []topic.Partition }
-
-var barriers = sync.Pool{New: func() any { return new(barrierSet) }}
-
 // showDecided makes decided transactions visible in read-only partitions that lack their
 // markers. Otherwise readers would see only a part of these transactions.
 func (c *Coordinator) showDecided() (err error) {
@@ -212,12 +190,16 @@ func (c *Coordinator) showDecided() (err error) {
 		if !e.t.State.prepared() {
 			return
 		}
-		m := batch.Marker{Producer: e.t.Producer, Commit: e.t.State == PrepareCommit, Timestamp: c.now()}
 		for _, tp := range e.t.Partitions {
 			l, unavailable := c.p.Partition(tp)
 			if unavailable != nil {
 				continue // its readers get the error
 			}
+			info, known := l.Producer(e.t.Producer.ID)
+			if !known || e.t.raised() && info.Producer.Epoch == e.t.Producer.Epoch {
+				continue // an ongoing transaction there is the next one
+			}
+			m := batch.Marker{Producer: e.t.Producer, Commit: e.t.commits(tp, info), Timestamp: c.now()}
 			if e := log.Own(l, owner.Key{}).ShowEnded(m); e != nil && !errors.Is(e, log.ErrNotReadOnly) {
 				err = errors.Join(err, fmt.Errorf("show the end of a transaction in %s: %w", tp, e))
 			}

@@ -27,6 +27,7 @@ type Coordinator struct {
 	background context.Context
 	stop       context.CancelFunc
 	closed     atomic.Bool
+	someStale  atomic.Bool    // an id could not be renewed at once; see entry.stale
 	work       sync.WaitGroup // the loops, and goroutines that wait for a partition
 	retries    retries
 	slow       chan struct{} // has a token for each goroutine that waits for a partition
@@ -48,8 +49,8 @@ type statePartition struct {
 	// unsure is set after a failed write that may still be in the log. The log is read
 	// again before the next decision.
 	unsure atomic.Bool
-	// unread is set if Open could not read the partition. Its ongoing transactions that
-	// lost records must be aborted before the next decision.
+	// unread is set if Open could not read the partition. What a crash has left of its
+	// ids must be ended before the next decision.
 	unread atomic.Bool
 	// foreign is set if some records have an unknown version. They cannot be rewritten.
 	foreign atomic.Bool
@@ -62,7 +63,8 @@ type counters struct {
 
 // Open reads the transaction log, completes decided transactions, and aborts ongoing ones
 // that are in partitions but not in the transaction log. When it returns, the records for
-// this are published, and the aborts of transactions that lost records are durable.
+// this are published, and the aborts of transactions that lost records are durable. If the
+// transaction log itself may have lost records, every id gets a new producer id.
 //
 // Open succeeds even if a partition of the transaction log cannot be read. Requests for
 // its ids return ErrUnavailable, with the reason (a *RecordError, or an error of the
@@ -134,22 +136,17 @@ func (c *Coordinator) start(ctx context.Context) error {
 	// Each step iterates over all ids once, not once for each of the 50 partitions.
 	all := func(*entry) bool { return true }
 	ends := c.resume(all)
-	if c.o.ReadOnly {
+	if c.o.ReadOnly && !c.anyTorn() { // the next program cannot know what was lost
 		return nil
 	}
 	// Wait until readers see complete transactions. Ignore the error: a log that has
 	// failed refuses later requests itself, and must not affect the others.
 	_ = c.wait(ctx, ends, log.DurabilityDefault)
-	if err := c.abortTorn(ctx, all); err != nil {
-		return fmt.Errorf("abort transactions that lost records: %w", err)
-	}
-	if whole {
+	done, err := c.endLost(ctx, all, whole)
+	if done && whole {
 		c.o.Whole()
 	}
-	if err := c.sweep(ctx, whole); err != nil {
-		return fmt.Errorf("end orphaned transactions: %w", err)
-	}
-	return nil
+	return err
 }
 
 // Close stops the background work of the coordinator. The next Open completes the

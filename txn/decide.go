@@ -20,9 +20,10 @@ type decision struct {
 	// NextID of a decided transaction.
 	fresh bool
 	fence bool // the caller must first abort the ongoing transaction, and then repeat the request
-	// durable is set for a commit whose caller asks for DurabilityFsync. Its data must be as safe as
-	// the transaction log before the decision is written.
+	// durable is set for a commit whose caller asks for DurabilityFsync. Its data must be on the
+	// device before the decision is written.
 	durable bool
+	renews  bool // the id is not stale afterwards
 	// memory is the pooled list that has target's partitions, if it differs from that of
 	// the last state; otherwise nil.
 	memory *partitionList
@@ -45,7 +46,7 @@ type subject struct {
 func decideInit(s subject, expected batch.Producer, timeoutMs int32, now int64) (decision, error) {
 	current := s.client()
 	epoch := current.Epoch
-	asks := expected != none
+	asks := expected != none && !s.succeeds(expected)
 	switch {
 	case s.pending != pendingNone:
 		return decision{}, ErrConcurrent
@@ -270,10 +271,34 @@ func decideRaise(s subject, known int16, tv2 bool, now int64) (d decision, marke
 	return d, t.Producer.Epoch
 }
 
+// decideRenew gives a stale id a new producer id, which no client has. The record keeps the old
+// one, and the lowest epoch that was not fenced, for succeeds. The time stays, because the id
+// was not used.
+func decideRenew(s subject) decision {
+	if s.pending != pendingRenewal {
+		return decision{}
+	}
+	d := decision{log: true, target: *s.Transaction, fresh: true, renews: true}
+	t, client := &d.target, s.client()
+	t.State, t.Partitions, t.StartMs, t.ClientVersion = Empty, nil, -1, 0
+	t.Producer.Epoch, t.PrevID, t.NextID, t.NextEpoch = 0, client.ID, batch.None, batch.None
+	if t.LastEpoch < 0 || t.LastEpoch > client.Epoch {
+		t.LastEpoch = client.Epoch
+	}
+	return d
+}
+
+// succeeds reports whether the id was renewed, has had no producer since, and p may have been
+// its last one. Then p can be initialised again, as a new producer.
+func (s subject) succeeds(p batch.Producer) bool {
+	renewed := s.State == Empty && s.Producer.Epoch == 0 && s.PrevID != s.Producer.ID && s.LastEpoch >= 0 && s.LastEpoch < epochsUsed
+	return renewed && p.ID == s.PrevID && p.Epoch >= s.LastEpoch
+}
+
 // decideComplete returns the state of a transaction after all its markers are written.
 func decideComplete(t *Transaction, now int64) Transaction {
 	done := *t
-	done.State, done.Partitions, done.UpdatedMs = t.State.complete(), nil, now
+	done.State, done.Partitions, done.firsts, done.UpdatedMs = t.State.complete(), nil, nil, now
 	done.Producer, done.NextID, done.NextEpoch = t.next(), batch.None, batch.None
 	if t.NextEpoch < 0 { // otherwise the decision already has the client's producer id
 		done.PrevID = t.Producer.ID

@@ -21,8 +21,8 @@ type EndOptions struct {
 	// not available, requests for the id return ErrConcurrent until its marker is
 	// written.
 	Async bool
-	// Durability is the level to wait for, if it is stronger than the levels of the
-	// partitions.
+	// Durability is the level of the transaction, if it is stronger than that of the
+	// transaction log. At DurabilityFsync it is whole or absent after a power loss.
 	Durability log.Durability
 }
 
@@ -91,10 +91,7 @@ func (c *Coordinator) finish(ctx context.Context, id string, at position, o EndO
 		return c.settled(ctx, id, o)
 	}
 	defer k.release()
-	// A commit at DurabilityOS does without a flush of each partition, because a power loss may tear
-	// it anyway: Open aborts what has lost its marker. An abort does not, because the marker of a
-	// later commit could end its records.
-	k.ownLevels = k.t.State == PrepareCommit && o.Durability != log.DurabilityFsync && k.log.Config().Durability == log.DurabilityFsync
+	k.durable = o.Durability == log.DurabilityFsync
 	done, busy := c.complete(k, c.o.Manual)
 	if !done {
 		c.retryLater(id, busy)
@@ -107,6 +104,10 @@ func (c *Coordinator) finish(ctx context.Context, id string, at position, o EndO
 		return unsure(c.wait(ctx, []position{at}, o.Durability))
 	case !done:
 		return c.settled(ctx, id, o)
+	}
+	// Open can write the completion again, so that is not worth a flush of its own.
+	if last := len(k.ends) - 1; !slices.ContainsFunc(k.ends[:last], func(p position) bool { return p.log.Ordered() }) {
+		k.ends[last] = at
 	}
 	return unsure(c.wait(ctx, k.ends, o.Durability))
 }

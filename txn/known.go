@@ -32,6 +32,11 @@ func (c *Coordinator) usable(ctx context.Context, id string) error {
 	if n := c.statePartitionOf(id); c.states[n].log.Load() == nil {
 		return c.begin(ctx, n)
 	}
+	if c.someStale.Load() {
+		if _, err := c.renew(ctx, id); err != nil {
+			return unavailable(id, fmt.Errorf("give it a new producer id after a loss of records: %w", err))
+		}
+	}
 	return nil
 }
 

@@ -99,6 +99,9 @@ func (c *Coordinator) applyRecord(t *table, r *batch.Record) error {
 		return nil
 	}
 	x, err := ReadValue(r.Value)
+	if err == nil && x.State == PrepareCommit {
+		x.firsts, err = readFirsts(r.Headers, len(x.Partitions))
+	}
 	if err != nil {
 		return err
 	}
@@ -195,7 +198,7 @@ func (c *Coordinator) readAgain(ctx context.Context, n int) (bool, error) {
 	// and is not in the log.
 	p.unsure.Store(false)
 	if unread && !c.o.ReadOnly {
-		if err := c.abortTorn(ctx, c.in(n)); err != nil {
+		if _, err := c.endLost(ctx, c.in(n), false); err != nil {
 			return false, err
 		}
 	}

@@ -45,13 +45,15 @@ type Options struct {
 	// Calls that would change something return log.ErrReadOnly.
 	ReadOnly bool
 	// CompleteDecided makes Open complete decided transactions even with ReadOnly. It is
-	// for programs that prepare a directory for another program.
+	// for programs that prepare a directory for another program. If partitions are Torn, Open
+	// also ends what may have lost records, which that program could not know.
 	CompleteDecided bool
 	// Torn reports whether a partition may have lost published records, because they were
 	// only in the page cache when the power was lost. Open aborts the ongoing
-	// transactions in such partitions. nil: none.
+	// transactions in such partitions. The ids in such a partition of the transaction log get
+	// new producer ids, which fences their producers. nil: none.
 	Torn func(topic.Partition) bool
-	// Whole is called by Open after the aborts of all transactions in torn partitions are
+	// Whole is called by Open after the records for all of that are
 	// durable. Torn need not report these partitions at the next Open. May be nil.
 	Whole func()
 

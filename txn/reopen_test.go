@@ -258,7 +258,7 @@ func TestBarriers(t *testing.T) {
 	}{
 		{[]topic.Partition{stateLog}, 2},                             // Ongoing, before data of t-0
 		{[]topic.Partition{stateLog}, 3},                             // Ongoing, before data of t-1
-		{[]topic.Partition{part("t", 0), part("t", 1)}, 3},           // data, before the decision
+		{[]topic.Partition{part("t", 0), part("t", 1), stateLog}, 3}, // data, before the decision
 		{[]topic.Partition{stateLog}, 4},                             // the decision, before markers
 		{[]topic.Partition{part("t", 0), part("t", 1), stateLog}, 4}, // markers, before the completion
 	} {

@@ -125,7 +125,7 @@ func TestCompletionLater(t *testing.T) {
 	p := b.init("x")
 	b.mustSend("x", p, part("t", 0), 0, 1)
 	b.barrier = func(set []topic.Partition) error {
-		if len(set) > 1 { // the barrier before the completion
+		if len(set) > 1 && b.state("x") != Ongoing { // the barrier before the completion
 			return errors.New("not now")
 		}
 		return nil

@@ -56,6 +56,9 @@ type entry struct {
 	// goroutine could otherwise write Complete for the next transaction.
 	completing bool
 	reported   bool // a failed marker was reported
+	// stale is set if later records of the id may be lost. It begins no transaction before it has
+	// a new producer id.
+	stale bool
 	// scheduled is the earliest deadline in Coordinator.deadlines; 0: none.
 	scheduled int64
 	// settled is closed when the change in progress ends; nil: no goroutine waits.
@@ -79,6 +82,9 @@ func (e *entry) hold(m *partitionList) {
 func (e *entry) subject() subject {
 	if e == nil || e.pending == Dead {
 		return subject{nil, pendingNone}
+	}
+	if e.stale && e.pending == pendingNone && e.t.State.expirable() {
+		return subject{&e.t, pendingRenewal}
 	}
 	return subject{&e.t, e.pending}
 }
@@ -165,6 +171,7 @@ func (c *Coordinator) change(ctx context.Context, id string, decide func(subject
 			}
 		}
 		e.apply(d.target, at.end-1)
+		e.stale = e.stale && !d.renews
 		c.schedule(e)
 		if d.memory != nil || len(d.target.Partitions) == 0 {
 			e.hold(d.memory)
@@ -194,7 +201,7 @@ func (c *Coordinator) logDecision(ctx context.Context, id string, l *log.Log, d 
 		c.plantMarkers(&d.target)
 	}
 	if d.target.State == PrepareCommit && !(plant.Enabled && plant.Is(plant.DataUnsafe)) {
-		if err := c.order(ctx, id, d.target.Partitions, !d.durable); err != nil {
+		if err := c.orderPartitions(ctx, id, d.target.Partitions, d.durable); err != nil {
 			return position{}, fmt.Errorf("%w: order the data before its commit: %w", ErrUnavailable, err)
 		}
 	}

@@ -18,11 +18,11 @@ type orphan struct {
 	partitions []topic.Partition
 }
 
-// sweep aborts orphaned transactions. It leaves those of producers with ids that this
-// coordinator has not assigned to the operator; see Hanging. If a part of the transaction
-// log is not available, only transactions of known ids are certainly orphaned.
-func (c *Coordinator) sweep(ctx context.Context, whole bool) error {
-	found, err := c.orphans(ctx, whole)
+// sweep aborts the orphaned transactions of some ids. With whole set these are all ids, and
+// the transactions of other producers are orphaned too. It leaves those of producers with ids
+// that this coordinator has not assigned to the operator; see Hanging.
+func (c *Coordinator) sweep(ctx context.Context, of func(*entry) bool, whole bool) error {
+	found, err := c.orphans(ctx, of, whole)
 	if err != nil {
 		return err
 	}
@@ -56,13 +56,17 @@ func (c *Coordinator) endOrphan(o orphan, tp topic.Partition, epoch int16) error
 		return err
 	}
 	// If a crash took this marker, that of the next commit of the id would end the orphan.
-	return c.order(c.background, o.id, []topic.Partition{tp}, false)
+	return c.orderPartitions(c.background, o.id, []topic.Partition{tp}, false)
 }
 
 // orphans returns the orphaned transactions in order of producer ids.
-func (c *Coordinator) orphans(ctx context.Context, whole bool) ([]orphan, error) {
+func (c *Coordinator) orphans(ctx context.Context, of func(*entry) bool, whole bool) ([]orphan, error) {
 	ids := map[int64]*entry{}
-	c.each(func(e *entry) { ids[e.t.Producer.ID] = e })
+	c.each(func(e *entry) {
+		if of(e) {
+			ids[e.t.Producer.ID] = e
+		}
+	})
 	found := map[int64]*orphan{}
 	for tp := range c.p.All() {
 		if err := ctx.Err(); err != nil {
@@ -96,11 +100,9 @@ func (c *Coordinator) orphans(ctx context.Context, whole bool) ([]orphan, error)
 	return list, nil
 }
 
-// lists reports whether an ongoing transaction in a partition, with that epoch, is t. The
-// decision may have raised the epoch above that of the data.
+// lists reports whether the end of t ends an ongoing transaction in a partition with that epoch.
 func (t *Transaction) lists(tp topic.Partition, epoch int16) bool {
-	mine := epoch == t.Producer.Epoch || t.State.prepared() && epoch == t.Producer.Epoch-1
-	return mine && t.has(tp) && (t.State == Ongoing || t.State.prepared())
+	return t.ends(tp) && t.wroteAt(epoch)
 }
 
 // raise returns the epoch for the markers of an orphan. It is above all epochs of the
@@ -132,25 +134,4 @@ func (c *Coordinator) raise(ctx context.Context, o orphan) (epoch int16, err err
 		c.completeUnattended(o.id, false)
 	}
 	return epoch, nil
-}
-
-// abortTorn aborts the ongoing transactions of some ids that may have lost records.
-func (c *Coordinator) abortTorn(ctx context.Context, of func(*entry) bool) error {
-	var ids []string
-	c.each(func(e *entry) {
-		if e.t.State == Ongoing && of(e) && slices.ContainsFunc(e.t.Partitions, c.o.Torn) {
-			ids = append(ids, e.id)
-		}
-	})
-	var ends []position
-	for _, id := range ids {
-		at, err := c.fence(ctx, id, EventTorn)
-		if err != nil {
-			return fmt.Errorf("%q: %w", id, err)
-		}
-		if at.log != nil {
-			ends = append(ends, at)
-		}
-	}
-	return c.wait(ctx, ends, log.DurabilityDefault)
 }

@@ -38,6 +38,10 @@ type Transaction struct {
 	V0   bool
 	more moreTags // removed by the next transition, as in Kafka
 
+	// firsts has the first offset in each of the partitions, for a commit that was read from the
+	// log; see firstsHeader. nil: not known.
+	firsts []int64
+
 	// due is the deadline of an ongoing transaction, in ms of running time; see
 	// deadlines. 0: not yet determined, or none.
 	due int64

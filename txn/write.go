@@ -17,7 +17,7 @@ func (c *Coordinator) write(ctx context.Context, id string, l *log.Log, t *Trans
 	t.V0, t.more = t.V0 && c.writesV0(), moreTags{}
 	w := statetopic.NewWriter()
 	defer w.Release()
-	b, err := buildRecord(w, id, t)
+	b, err := c.buildRecord(w, id, t, l.Config().BatchMost())
 	if err != nil {
 		return position{}, err
 	}
@@ -58,10 +58,20 @@ func (c *Coordinator) publish(ctx context.Context, n int, l *log.Log, b batch.Ba
 	return position{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
 }
 
-// buildRecord returns a batch with the record of an id.
-func buildRecord(w *statetopic.Writer, id string, t *Transaction) (batch.Batch, error) {
+// buildRecord returns a batch with the record of an id. A commit with so many partitions that
+// its header would exceed most bytes has none.
+func (c *Coordinator) buildRecord(w *statetopic.Writer, id string, t *Transaction, most int) (batch.Batch, error) {
 	w.Reset(batch.Plain)
 	w.Key, w.Value = AppendKey(w.Key[:0], id), AppendValue(w.Value[:0], t)
+	if size := len(w.Value); t.needsFirsts() {
+		w.Value = c.appendFirsts(w.Value, t)
+		w.Add(t.UpdatedMs, w.Key, w.Value[:size], batch.RecordHeader{Key: firstsHeader, Value: w.Value[size:]})
+		if b, err := w.Finish(); err != nil || len(b) <= most {
+			return b, err
+		}
+		w.Reset(batch.Plain)
+		w.Value = w.Value[:size]
+	}
 	w.Add(t.UpdatedMs, w.Key, w.Value)
 	return w.Finish()
 }

@@ -60,15 +60,15 @@ func (c *Catalog) Lost() (names []string) {
 	return names
 }
 
-// ForgetLost resets Lost. Call it when all transactions that may have lost records have ended,
-// and the offsets of groups were corrected. Errors: log.ErrReadOnly, log.ErrClosed, those of
-// the file system.
-func (c *Catalog) ForgetLost(ctx context.Context) error {
-	return c.change(ctx, func() error { return c.forgetLostLocked(ctx) })
+// ForgetLost removes the named topics from Lost, or all if it gets no names. Call it when all
+// transactions that may have lost records have ended, and the offsets of groups were corrected.
+// Errors: log.ErrReadOnly, log.ErrClosed, those of the file system.
+func (c *Catalog) ForgetLost(ctx context.Context, names ...string) error {
+	return c.change(ctx, func() error { return c.forgetLostLocked(ctx, names) })
 }
 
-func (c *Catalog) forgetLostLocked(ctx context.Context) error {
-	m, changed := c.manifest.withLost(func(*manifestTopic) bool { return false })
+func (c *Catalog) forgetLostLocked(ctx context.Context, names []string) error {
+	m, changed := c.manifest.withLost(func(t *manifestTopic) bool { return t.lost && len(names) > 0 && !slices.Contains(names, t.name) })
 	if !changed {
 		return nil
 	}

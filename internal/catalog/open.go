@@ -195,13 +195,9 @@ func (c *Catalog) read() (*survey, error) {
 	if !c.clean {
 		s.loaded = c.o.ReadOnly
 		if !c.sameBoot() {
-			standard := m.inUse.durability
-			if standard == log.DurabilityDefault { // direct: assume the present level
-				standard = c.durability()
-			}
-			s.restarted, s.standard = true, standard
+			s.restarted, s.standard = true, c.formerLevel(m)
 			var lost bool
-			s.manifest, lost = s.manifest.afterPowerLoss(standard)
+			s.manifest, lost = s.manifest.afterPowerLoss(s.standard)
 			s.changed = s.changed || lost
 		}
 		if s.recovery, err = c.readRecovery(m.inUse.State); err != nil {
@@ -216,17 +212,6 @@ func (c *Catalog) read() (*survey, error) {
 		return s, err
 	}
 	return s, errors.Join(c.beginEpochs(s), c.sameFiles(m))
-}
-
-// sameBoot reports whether the machine has not stopped since the directory was written, so
-// that the page cache still has everything.
-func (c *Catalog) sameBoot() bool {
-	place, err := c.fs.Place(c.dir)
-	if err != nil {
-		return false
-	}
-	boot, err := wal.ReadBoot(c.fs, c.dir)
-	return err == nil && !place.NoBoot && boot == place.Boot
 }
 
 // errPointsLost reports a missing file of recovery points, which is written before the journal
@@ -445,7 +430,7 @@ func (c *Catalog) begin(s *survey) error {
 	}
 	c.reserve.Regain()
 	c.catchUp()
-	return nil
+	return c.noteBoot()
 }
 
 // recoverAll recovers the logs in parallel.

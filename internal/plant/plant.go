@@ -114,12 +114,33 @@ const (
 	// SupersededPending: an offset is written again although a transaction has a newer one
 	// pending.
 	SupersededPending Bug = "offset written again over a pending one"
+	// OwnLevels: a commit is only as safe as its partitions, whatever the level of the store.
+	OwnLevels Bug = "commit at the level of its partitions"
+	// CallLevelIgnored: the stages of a commit that asks for level fsync are not ordered in a
+	// store at level os.
+	CallLevelIgnored Bug = "level of a commit ignored"
+	// ResumedUnsafe: a commit that is completed after a crash does not wait for its markers in a
+	// store at level os.
+	ResumedUnsafe Bug = "resumed commit before its markers are safe"
+	// CommitBlind: a decision commits whatever its producer has ongoing in a partition.
+	CommitBlind Bug = "decision commits another transaction"
+	// IdentityKept: ids keep their producer ids after the transaction log lost records.
+	IdentityKept Bug = "identities kept after a power loss"
+	// TornKept: transactions that may have lost records stay ongoing.
+	TornKept Bug = "torn transaction stays ongoing"
+	// SweepLate: torn transactions are aborted without regard to the epochs in their partitions,
+	// and ids keep their producer ids.
+	SweepLate Bug = "torn transaction fenced below its successor"
+	// LevelForgotten: without a mapped file, a store counts as having had the level that it is
+	// opened with.
+	LevelForgotten Bug = "level before a power loss forgotten"
 )
 
 // Transactional has the bugs that show only with a coordinator.
 var Transactional = []Bug{
 	MarkerEarly, MarkerLost, EpochKept, EndEarly, LateMarker, OffsetsEarly, WrongEnd, ListedLate, DataUnsafe, DecisionUnsafe, MarkersUnsafe,
 	SupersededPending, WallClock, AbsentEmpty,
+	OwnLevels, CallLevelIgnored, ResumedUnsafe, CommitBlind, IdentityKept, TornKept, SweepLate, LevelForgotten,
 }
 
 // Bugs of group coordinators.

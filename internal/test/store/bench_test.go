@@ -60,24 +60,30 @@ func BenchmarkAppend(b *testing.B) {
 // BenchmarkTransaction runs transactions one after the other: begin, send records to each
 // partition, commit. They are visible when the commit returns.
 func BenchmarkTransaction(b *testing.B) {
+	const os, fsync = oncelog.DurabilityOS, oncelog.DurabilityFsync
 	for _, shape := range []struct {
-		level               oncelog.Durability
+		level, topic, call  oncelog.Durability
 		records, partitions int
 	}{
-		{oncelog.DurabilityOS, 1, 1}, {oncelog.DurabilityOS, 10, 10}, {oncelog.DurabilityOS, 1, 100},
-		{oncelog.DurabilityFsync, 1, 1}, {oncelog.DurabilityFsync, 10, 10}, {oncelog.DurabilityFsync, 1, 100},
+		{os, os, os, 1, 1}, {os, os, os, 10, 10}, {os, os, os, 1, 100},
+		{fsync, fsync, os, 1, 1}, {fsync, fsync, os, 10, 10}, {fsync, fsync, os, 1, 100},
+		{fsync, os, os, 1, 1}, {fsync, os, os, 10, 10}, {os, os, fsync, 1, 1}, {os, os, fsync, 10, 10},
 	} {
-		b.Run(fmt.Sprintf("level=%s/records=%d/partitions=%d", shape.level, shape.records, shape.partitions), func(b *testing.B) {
+		name := fmt.Sprintf("level=%s/records=%d/partitions=%d", shape.level, shape.records, shape.partitions)
+		if shape.topic != shape.level || shape.call != os {
+			name += fmt.Sprintf("/topic=%s/call=%s", shape.topic, shape.call)
+		}
+		b.Run(name, func(b *testing.B) {
 			s, err := oncelog.Open(b.TempDir(), oncelog.Options{Durability: shape.level})
 			if err != nil {
 				b.Fatal(err)
 			}
 			defer s.Close(context.Background())
 			ctx, value := b.Context(), make([]byte, 100) // can be cancelled, like that of a request
-			if err := s.CreateTopic(ctx, "t", oncelog.TopicConfig{Partitions: shape.partitions}); err != nil {
+			if err := s.CreateTopic(ctx, "t", oncelog.TopicConfig{Partitions: shape.partitions, Durability: shape.topic}); err != nil {
 				b.Fatal(err)
 			}
-			p, err := s.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "p"})
+			p, err := s.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "p", Durability: shape.call})
 			if err != nil {
 				b.Fatal(err)
 			}

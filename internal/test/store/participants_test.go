@@ -309,7 +309,7 @@ func TestTransaction_SetAside(t *testing.T) {
 	if got := valuesOf(t, again, oncelog.ReadUncommitted); !slices.Equal(got, []string{"x", "other"}) {
 		t.Errorf("the logs have %q", got)
 	}
-	if d, err := again.Transactions().Describe(t.Context(), "id"); err != nil || d.State != txn.CompleteAbort {
+	if d, err := again.Transactions().Describe(t.Context(), "id"); err != nil || d.State != txn.Empty { // aborted, and renewed
 		t.Errorf("the transaction is %+v, %v", d, err)
 	}
 }

@@ -74,7 +74,8 @@ func TestStateTopics_Trimmed(t *testing.T) {
 						t.Fatalf("after a %s: %v", name, err)
 					}
 					wantShort(again)
-					if got := describe(t, again, "idle3"); got.Producer != before.Producer || got.State != txn.CompleteCommit || !got.Updated.Equal(before.Updated) {
+					got, renewed := describe(t, again, "idle3"), name == "power loss" && o.Durability == oncelog.DurabilityOS
+					if same := got.Producer == before.Producer && got.State == txn.CompleteCommit; same == renewed || !got.Updated.Equal(before.Updated) {
 						t.Errorf("after a %s: %+v, was %+v", name, got, before)
 					}
 					for i := range 5 {

@@ -1,16 +1,15 @@
 package store
 
 import (
-	"context"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
-	"github.com/oncelog/oncelog/log"
 )
 
 // TestCommit_WhileLevelIsLowered commits a transaction while its partition changes from
@@ -95,50 +94,49 @@ func wantWhole(t *testing.T, kill int, left *oncelog.MemFS) {
 	}
 }
 
-// TestTransaction_AllAtOSInStoreAtFsync: a commit flushes its partitions only if the producer asks
-// for that, an abort always. A power loss that takes a marker leaves no transaction hanging.
-func TestTransaction_AllAtOSInStoreAtFsync(t *testing.T) {
+// TestTransaction_Flushes counts the flushes of a transaction over ten partitions, by file.
+func TestTransaction_Flushes(t *testing.T) {
+	const os, fsync = oncelog.DurabilityOS, oncelog.DurabilityFsync
 	for name, c := range map[string]struct {
-		level   oncelog.Durability
-		end     func(*oncelog.Txn, context.Context) error
-		durable int64 // offset; the record has 0, and the marker 1
-		left    int   // committed records after a power loss
+		store, topic, call oncelog.Durability
+		direct             bool
+		state, data        int // flushes of the journal or the transaction log, and of each partition
 	}{
-		"commit":          {oncelog.DurabilityDefault, (*oncelog.Txn).Commit, 1, 0},
-		"commit at fsync": {oncelog.DurabilityFsync, (*oncelog.Txn).Commit, 2, 1},
-		"abort":           {oncelog.DurabilityDefault, (*oncelog.Txn).Abort, 2, 0},
+		"all at os":             {os, os, os, false, 0, 0},
+		"all at fsync":          {fsync, fsync, fsync, false, 1, 0},
+		"topic at os":           {fsync, os, os, false, 2, 2}, // listing, records, decision, markers
+		"topic at fsync":        {os, fsync, os, false, 1, 0},
+		"call at fsync":         {os, os, fsync, false, 1, 2}, // records, decision, markers
+		"direct, all at fsync":  {fsync, fsync, fsync, true, 2, 2},
+		"direct, call at fsync": {os, os, fsync, true, 1, 2},
 	} {
 		t.Run(name, func(t *testing.T) {
-			check := func(err error) {
-				t.Helper()
-				if err != nil {
-					t.Fatal(err)
+			var state, data int
+			fsys := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{Hook: func(op faultfs.Op) error {
+				if op.Kind == faultfs.Sync && strings.Contains(op.Name, "/t-") {
+					data++
+				} else if op.Kind == faultfs.Sync || op.Kind == faultfs.SyncDir {
+					state++
 				}
+				return nil
+			}})
+			o := oncelog.Options{FS: fsys, Manual: true, Durability: c.store, Direct: c.direct}
+			if !c.direct {
+				o.JournalBytes, o.TailBytes = 1<<20, 1<<20
 			}
-			offsets := func(s *oncelog.Store) log.Frontiers {
-				l, err := s.Partition(partition(0))
-				check(err)
-				return l.Frontiers()
+			s := newStore(t, 10, o)
+			check(s.AlterTopic(t.Context(), "t", oncelog.TopicConfig{Durability: c.topic}))
+			p := newProducer(t, s, oncelog.ProducerOptions{TransactionalID: "id", Linger: time.Hour, Durability: c.call})
+			for range 3 { // the first one creates the files
+				state, data = 0, 0
+				tx := must(p.Begin(t.Context()))
+				for i := range 10 {
+					must(tx.SendTo(t.Context(), partition(i), message("", "v")))
+				}
+				check(tx.Commit(t.Context()))
 			}
-			ctx, mem := t.Context(), oncelog.NewMemFS()
-			o := oncelog.Options{FS: mem, JournalBytes: 1 << 20, TailBytes: 1 << 20}
-			s := newStore(t, 1, o)
-			check(s.AlterTopic(ctx, "t", oncelog.TopicConfig{Durability: oncelog.DurabilityOS}))
-			tx, err := newProducer(t, s, oncelog.ProducerOptions{TransactionalID: "p", Linger: -1, Durability: c.level}).Begin(ctx)
-			check(err)
-			_, err = tx.SendTo(ctx, partition(0), message("k", "v"))
-			check(err)
-			check(s.Sync(ctx))
-			check(c.end(tx, ctx))
-			if got := offsets(s); got.Durable != c.durable || got.LastStable != 2 {
-				t.Errorf("%+v, want durable below %d", got, c.durable)
-			}
-			o.FS = mem.CrashClone(oncelog.CrashOptions{})
-			after, err := oncelog.Open("data", o)
-			check(err)
-			defer after.Close(ctx)
-			if got, values := offsets(after), valuesOf(t, after, oncelog.ReadCommitted); got.LastStable != 2 || got.Durable != 2 || len(values) != c.left {
-				t.Errorf("after a power loss: %+v, records %q", got, values)
+			if state != c.state || data != 10*c.data {
+				t.Errorf("%d flushes of the state and %d of partitions, want %d and %d", state, data, c.state, 10*c.data)
 			}
 		})
 	}

@@ -1,0 +1,110 @@
+package txn
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/log"
+)
+
+// After a power loss at DurabilityOS every log has a prefix of what it had, independently of
+// the others. If the transaction log is one of them, nothing tells which epochs were given out,
+// which partitions and clients have them, or whether a client is in a transaction that left no
+// trace. So each of its ids is stale: it gets a producer id that nobody has had. Only the
+// commit that was read is still written under the old one; see Transaction.commits.
+
+// pendingRenewal is the pending state of a stale id between two transactions.
+const pendingRenewal State = -2
+
+// endLost ends what a crash has left of some ids: transactions that the log does not list, those
+// that may have lost records, and stale identities. With whole set, the ids are all that exist.
+// done is false if an id is still stale, so that the next Open must do it again.
+func (c *Coordinator) endLost(ctx context.Context, of func(*entry) bool, whole bool) (done bool, err error) {
+	if plant.Enabled && plant.Is(plant.SweepLate) {
+		return true, errors.Join(c.abortTorn(ctx, of), c.sweep(ctx, of, whole))
+	}
+	// The sweep is first, because it knows the epochs that the partitions have.
+	if err := c.sweep(ctx, of, whole); err != nil {
+		return false, fmt.Errorf("end orphaned transactions: %w", err)
+	}
+	if err := c.abortTorn(ctx, of); err != nil {
+		return false, fmt.Errorf("abort transactions that lost records: %w", err)
+	}
+	return c.renewAll(ctx, of), nil
+}
+
+// anyTorn reports whether any partition may have lost records.
+func (c *Coordinator) anyTorn() bool {
+	for tp := range c.p.All() {
+		if c.o.Torn(tp) {
+			return true
+		}
+	}
+	return false
+}
+
+// stateTorn reports whether the transaction log may have lost records of an id.
+func (c *Coordinator) stateTorn(id string) bool {
+	return c.o.Torn(c.states[c.statePartitionOf(id)].Partition)
+}
+
+// abortTorn aborts the ongoing transactions of some ids that may have lost records.
+func (c *Coordinator) abortTorn(ctx context.Context, of func(*entry) bool) error {
+	if plant.Enabled && plant.Is(plant.TornKept) {
+		return nil
+	}
+	var ids []string
+	c.each(func(e *entry) {
+		if e.t.State == Ongoing && of(e) && (c.stateTorn(e.id) || slices.ContainsFunc(e.t.Partitions, c.o.Torn)) {
+			ids = append(ids, e.id)
+		}
+	})
+	var ends []position
+	for _, id := range ids {
+		at, err := c.fence(ctx, id, EventTorn)
+		if err != nil {
+			return fmt.Errorf("%q: %w", id, err)
+		}
+		if at.log != nil {
+			ends = append(ends, at)
+		}
+	}
+	return c.wait(ctx, ends, log.DurabilityDefault)
+}
+
+// renewAll gives new producer ids to those of some ids whose records may be lost, and reports
+// whether all have one. An id whose decision is not complete, or whose record finds no room,
+// stays stale. Its next request tries again, and gets the error.
+func (c *Coordinator) renewAll(ctx context.Context, of func(*entry) bool) (all bool) {
+	if plant.Enabled && plant.Is(plant.IdentityKept) {
+		return true
+	}
+	var ids []string
+	c.each(func(e *entry) {
+		if of(e) && c.stateTorn(e.id) {
+			e.stale, ids = true, append(ids, e.id)
+		}
+	})
+	slices.Sort(ids) // so that the same directory gives the same producer ids
+	all = true
+	var ends []position
+	for _, id := range ids {
+		if at, err := c.renew(ctx, id); err == nil && at.log != nil {
+			ends = append(ends, at)
+		} else {
+			all = false
+			c.someStale.Store(true)
+		}
+	}
+	return c.wait(ctx, ends, log.DurabilityDefault) == nil && all
+}
+
+// renew gives an id a new producer id if it is stale and between two transactions. Otherwise
+// the position has no log.
+func (c *Coordinator) renew(ctx context.Context, id string) (position, error) {
+	_, at, err := c.change(ctx, id, func(s subject) (decision, error) { return decideRenew(s), nil })
+	return at, err
+}

@@ -1,0 +1,85 @@
+package txn
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/log"
+)
+
+// A transaction is written in stages: the record that lists a partition, the data, the
+// decision, the markers, the completion. No stage may survive a crash without the one before.
+// That is as safe as the transaction log, or as DurabilityFsync for a durable end: one whose
+// caller asks for that level.
+
+// barrier calls Participants.Barrier for partitions and the partition of the transaction
+// log that has id, before records are published there or in the partitions next.
+func (c *Coordinator) barrier(ctx context.Context, id string, partitions, next []topic.Partition) error {
+	b := barriers.Get().(*barrierSet)
+	defer barriers.Put(b)
+	b.set = append(append(b.set[:0], partitions...), c.states[c.statePartitionOf(id)].Partition)
+	return c.p.Barrier(ctx, b.set, next)
+}
+
+type barrierSet struct{ set []topic.Partition }
+
+var barriers = sync.Pool{New: func() any { return new(barrierSet) }}
+
+// orderPartitions keeps the next record of id from surviving a crash without what the
+// partitions have now.
+func (c *Coordinator) orderPartitions(ctx context.Context, id string, partitions []topic.Partition, durable bool) error {
+	if plant.Enabled && plant.Is(plant.OwnLevels) && !durable {
+		return c.p.Barrier(ctx, partitions, nil)
+	}
+	if c.exceedsBarrier(id, durable) {
+		if err := c.syncPartitions(ctx, partitions); err != nil {
+			return err
+		}
+	}
+	return c.barrier(ctx, id, partitions, nil)
+}
+
+// orderDecision keeps the markers of a transaction from surviving a crash without its decision.
+func (c *Coordinator) orderDecision(k *completion) error {
+	if c.exceedsBarrier(k.id, k.durable) {
+		if err := k.log.Sync(c.background); err != nil {
+			return err
+		}
+	}
+	return c.barrier(c.background, k.id, nil, k.left)
+}
+
+// exceedsBarrier reports whether an end needs more than Participants.Barrier, which does not
+// prepare for a power loss if the transaction log is at DurabilityOS.
+func (c *Coordinator) exceedsBarrier(id string, durable bool) bool {
+	if plant.Enabled && plant.Is(plant.CallLevelIgnored) {
+		return false
+	}
+	return durable && c.states[c.statePartitionOf(id)].log.Load().Config().Durability != log.DurabilityFsync
+}
+
+// syncer is implemented by Participants that can sync logs side by side.
+type syncer interface {
+	SyncLogs(ctx context.Context, logs []*log.Log) error
+}
+
+// syncPartitions waits until the device has what the partitions have now.
+func (c *Coordinator) syncPartitions(ctx context.Context, partitions []topic.Partition) (err error) {
+	logs := make([]*log.Log, 0, len(partitions))
+	for _, tp := range partitions {
+		// A partition that is missing or not available has nothing to wait for.
+		if l, err := c.p.Partition(tp); err == nil {
+			logs = append(logs, l)
+		}
+	}
+	if s, ok := c.p.(syncer); ok {
+		return s.SyncLogs(ctx, logs)
+	}
+	for _, l := range logs {
+		err = errors.Join(err, l.Sync(ctx))
+	}
+	return err
+}
