@@ -1,8 +1,8 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -12,17 +12,21 @@ import (
 	"github.com/oncelog/oncelog/txn"
 )
 
-// addPartitionsBatched is the first version of AddPartitionsToTxn with several transactions.
+// addPartitionsBatched is the first version of AddPartitionsToTxn with several transactions. Only
+// brokers send it.
 const addPartitionsBatched = 4
 
 // addPartitionsToTxn answers AddPartitionsToTxn, which adds all partitions of a transaction or
 // none.
 func addPartitionsToTxn(c *call, req *kmsg.AddPartitionsToTxnRequest) *kmsg.AddPartitionsToTxnResponse {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
-	for i := range req.Transactions {
-		resp.Transactions = append(resp.Transactions, c.addPartitions(&req.Transactions[i]))
-	}
 	if req.Version >= addPartitionsBatched {
+		if resp.ErrorCode = codeOf(c.mayCluster(kmsg.ACLOperationClusterAction)); resp.ErrorCode != errorcode.None {
+			return resp
+		}
+		for i := range req.Transactions {
+			resp.Transactions = append(resp.Transactions, c.addPartitions(&req.Transactions[i]))
+		}
 		return resp
 	}
 	one := kmsg.AddPartitionsToTxnRequestTransaction{TransactionalID: req.TransactionalID, ProducerID: req.ProducerID, ProducerEpoch: req.ProducerEpoch}
@@ -42,70 +46,70 @@ func addPartitionsToTxn(c *call, req *kmsg.AddPartitionsToTxnRequest) *kmsg.AddP
 
 // addPartitions adds partitions to one transaction, or only checks that they are part of it.
 func (c *call) addPartitions(t *kmsg.AddPartitionsToTxnRequestTransaction) kmsg.AddPartitionsToTxnResponseTransaction {
-	var list, absent []oncelog.TopicPartition
-	var denied []string
+	var list []oncelog.TopicPartition
 	for _, topic := range t.Topics {
-		if c.mayTopic(kmsg.ACLOperationWrite, topic.Topic) != nil {
-			denied = append(denied, topic.Topic)
-		}
 		for _, i := range topic.Partitions {
-			tp := oncelog.TopicPartition{Topic: topic.Topic, Index: i}
-			list = append(list, tp)
-			if _, err := c.store.Find(tp); errors.Is(err, oncelog.ErrUnknownPartition) {
-				absent = append(absent, tp)
-			}
+			list = append(list, oncelog.TopicPartition{Topic: topic.Topic, Index: i})
 		}
 	}
-	producer := batch.Producer{ID: t.ProducerID, Epoch: t.ProducerEpoch}
-	err := c.mayTxn(kmsg.ACLOperationWrite, t.TransactionalID)
-	switch {
-	case err != nil:
-	case len(denied) > 0:
-		err = &deniedTopics{denied}
-	case len(absent) > 0:
-		err = &txn.UnknownPartitionsError{Partitions: absent}
-	case t.VerifyOnly:
-		err = c.store.Transactions().Verify(c.ctx, t.TransactionalID, producer, list)
-	default:
-		err = c.store.Transactions().AddPartitions(c.ctx, t.TransactionalID, producer, list)
-	}
+	own, others := c.addAll(t, list)
 	a := kmsg.NewAddPartitionsToTxnResponseTransaction()
 	a.TransactionalID = t.TransactionalID
 	for _, topic := range t.Topics {
 		answers := kmsg.NewAddPartitionsToTxnResponseTransactionTopic()
 		answers.Topic = topic.Topic
 		for _, i := range topic.Partitions {
-			answers.Partitions = append(answers.Partitions, kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{
-				Partition: i, ErrorCode: c.addedCode(err, oncelog.TopicPartition{Topic: topic.Topic, Index: i})})
+			code := cmp.Or(own[oncelog.TopicPartition{Topic: topic.Topic, Index: i}], others)
+			answers.Partitions = append(answers.Partitions, kmsg.AddPartitionsToTxnResponseTransactionTopicPartition{Partition: i, ErrorCode: code})
 		}
 		a.Topics = append(a.Topics, answers)
 	}
 	return a
 }
 
-// deniedTopics is the error for a transaction with topics to which the user may not write.
-type deniedTopics struct{ topics []string }
+// partitionCodes are the error codes of some partitions.
+type partitionCodes map[oncelog.TopicPartition]int16
 
-func (e *deniedTopics) Error() string { return "the user may not write to some of the topics" }
+// addAll adds or verifies the partitions of a transaction. It returns the codes of those that have
+// their own, and the code of the others.
+func (c *call) addAll(t *kmsg.AddPartitionsToTxnRequestTransaction, list []oncelog.TopicPartition) (own partitionCodes, others int16) {
+	byClient := c.version < addPartitionsBatched
+	if byClient {
+		if err := c.mayTxn(kmsg.ACLOperationWrite, t.TransactionalID); err != nil {
+			return nil, codeOf(err)
+		}
+	}
+	own = partitionCodes{}
+	for _, tp := range list {
+		if byClient && (tp.Internal() || c.mayTopic(kmsg.ACLOperationWrite, tp.Topic) != nil) {
+			own[tp] = errorcode.TopicDenied
+		} else if _, err := c.store.Find(tp); errors.Is(err, oncelog.ErrUnknownPartition) {
+			own[tp] = errorcode.UnknownTopicOrPartition
+		}
+	}
+	if len(own) > 0 {
+		return own, errorcode.OperationNotAttempted
+	}
+	apply := c.store.Transactions().AddPartitions
+	if t.VerifyOnly {
+		apply = c.store.Transactions().Verify
+	}
+	err := apply(c.ctx, t.TransactionalID, batch.Producer{ID: t.ProducerID, Epoch: t.ProducerEpoch}, list)
+	code := transactionCode(err, kmsg.AddPartitionsToTxn, c.version)
+	if unknown, ok := errors.AsType[*txn.UnknownPartitionsError](err); ok { // deleted meanwhile
+		return own.set(unknown.Partitions, errorcode.UnknownTopicOrPartition), errorcode.OperationNotAttempted
+	}
+	if outside, ok := errors.AsType[*txn.PartitionsError](err); ok {
+		return own.set(outside.Partitions, code), errorcode.None
+	}
+	return nil, code
+}
 
-// addedCode returns the error code of one partition, after err for all of them.
-func (c *call) addedCode(err error, tp oncelog.TopicPartition) int16 {
-	if denied, ok := errors.AsType[*deniedTopics](err); ok {
-		if slices.Contains(denied.topics, tp.Topic) {
-			return errorcode.TopicDenied
-		}
-		return errorcode.OperationNotAttempted
+func (codes partitionCodes) set(partitions []oncelog.TopicPartition, code int16) partitionCodes {
+	for _, tp := range partitions {
+		codes[tp] = code
 	}
-	if unknown, ok := errors.AsType[*txn.UnknownPartitionsError](err); ok {
-		if slices.Contains(unknown.Partitions, tp) {
-			return errorcode.UnknownTopicOrPartition
-		}
-		return errorcode.OperationNotAttempted
-	}
-	if outside, ok := errors.AsType[*txn.PartitionsError](err); ok && !slices.Contains(outside.Partitions, tp) {
-		return errorcode.None
-	}
-	return c.fencedCode(err, 2)
+	return codes
 }
 
 // addOffsetsToTxn answers AddOffsetsToTxn, which makes offsets of a group a part of a
@@ -121,6 +125,6 @@ func addOffsetsToTxn(c *call, req *kmsg.AddOffsetsToTxnRequest) *kmsg.AddOffsets
 		return resp
 	}
 	err = c.store.Transactions().AddOffsets(c.ctx, req.TransactionalID, batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, req.Group)
-	resp.ErrorCode = c.fencedCode(err, 2)
+	resp.ErrorCode = transactionCode(err, kmsg.AddOffsetsToTxn, req.Version)
 	return resp
 }

@@ -28,9 +28,9 @@ type Broker struct {
 	groups      *coordinator
 	apis        map[int16]api
 	sessions    sessions
-	memory      *buffers
 	account     *memory.Account
 	groupMemory *memory.Share // of account, for groups and their members
+	patient     atomic.Int64  // patientMax, except in tests
 
 	closedLog, loginLog clientLog
 
@@ -104,9 +104,11 @@ func New(store *oncelog.Store, o Options) (*Broker, error) {
 }
 
 func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, error) {
-	b := &Broker{options: o, logger: o.Store.Logger, listeners: listeners, store: store, memory: newMemory(o.MemoryMax), conns: map[*conn]struct{}{}, hosts: map[string]int{}}
+	b := &Broker{options: o, logger: o.Store.Logger, listeners: listeners, store: store, conns: map[*conn]struct{}{}, hosts: map[string]int{}}
 	b.account = memory.NewAccount(o.MemoryMax)
 	b.groupMemory = b.account.Share(o.MemoryMax / 2)
+	b.sessions.init(b.account.Share(o.MemoryMax/4), b.weightMax())
+	b.patient.Store(int64(patientMax))
 	if b.logger == nil {
 		b.logger = slog.New(slog.DiscardHandler)
 	}
@@ -127,6 +129,7 @@ func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, err
 	b.stopping, b.stop = context.WithCancel(b.running)
 	b.groups = newCoordinator(b.running, store, o.Groups)
 	b.work.Go(b.groups.loadAll) // ends when all groups with members are loaded
+	b.work.Go(b.reclaim)        // ends when the broker stops
 	for _, l := range listeners {
 		b.work.Go(func() { b.accept(l) }) // ends when the listener is closed
 	}

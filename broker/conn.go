@@ -2,30 +2,26 @@ package broker
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net"
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
+	"syscall"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Limits of one connection.
-const (
-	readBytes  = 4 << 10  // read at once
-	keptBytes  = 64 << 10 // largest buffer that is kept for the next request or response
-	busyBytes  = 2 << 20  // the same for requests that follow within busyMax; trimFrame may keep more
-	busyMax    = time.Second
-	queuedsMax = 1 << 10 // responses that wait; then no more requests are read
-	readiesMax = 16      // the same if the next response is complete, and may be large
-	writeBytes = 1 << 20 // written at once
-)
+// readBytes is read at once.
+const readBytes = 4 << 10
 
 // conn is the connection of one client.
 type conn struct {
@@ -35,31 +31,27 @@ type conn struct {
 	host     string          // as in call
 	ctx      context.Context // ends with the connection, or when the broker is closed by force
 	cancel   context.CancelFunc
-	progress progress
+
+	// For Broker.reclaim.
+	sending, receiving transfer
+	charged            atomic.Bool // the latest request has taken memory of the account
 
 	// Of the goroutine that reads.
-	frame  []byte
-	filled time.Time // when a request last used much of a frame above busyBytes
-	user   string    // as in "User:alice"
-	login  login
+	largest int    // size of the largest request so far
+	user    string // as in "User:alice"
+	login   login
+	unseen  unseen
 
-	// out is the buffer for responses, and answered reports whether linger was set. They belong to
-	// the goroutine that reads while writing is false, and to the one that writes while it is true.
-	out      []byte
+	// answered reports whether linger was set. It belongs to the goroutine that reads while writing
+	// is false, and to the one that writes while it is true.
 	answered bool
 
-	mu      sync.Mutex
-	written sync.Cond // a response left the queue, or writing ended
-	queue   []queued  // in the order of the requests
-	writing bool      // a second goroutine writes the queue
-}
-
-// queued is a response that waits, or waits for others.
-type queued struct {
-	header
-	reply
-	stats *requestStats
-	began time.Time
+	mu       sync.Mutex
+	written  sync.Cond          // a response left the queue, or writing ended
+	queue    []*call            // in the order of the requests
+	queueKey int16              // the API of all requests that wait
+	writing  bool               // a second goroutine writes the queue
+	endWait  context.CancelFunc // of a Fetch that waits, or nil
 }
 
 func newConn(b *Broker, l *listener, n net.Conn) *conn {
@@ -95,15 +87,33 @@ func (c *conn) serve() {
 	if err == nil {
 		err = c.readAll()
 	}
-	if errors.Is(err, errMalformed) {
-		c.broker.logger.Info("closed a connection", slog.String("client", c.host), slog.Any("error", err))
-	}
+	c.logEnd(err)
 	if c.broker.stopping.Err() == nil {
 		c.cancel() // the client does not read the responses that still wait
 	}
 	c.drain()
 	c.close()
 }
+
+// logEnd logs the error that ends the connection, if the broker has decided to end it.
+func (c *conn) logEnd(err error) {
+	if c.ctx.Err() != nil || c.broker.stopping.Err() != nil {
+		return
+	}
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
+		c.logClosed(errIdle)
+	case errors.Is(err, errMalformed), errors.Is(err, errTooHeavy), errors.Is(err, errHangUp):
+		c.logClosed(err)
+	}
+}
+
+// Reasons for which the broker ends a connection.
+var (
+	errIdle    = errors.New("broker: the client has sent or received nothing for too long")
+	errHangUp  = errors.New("broker: a request is refused")
+	errLastOne = errors.New("broker: the response was the last one") // its handler has logged why
+)
 
 // secure sets up encryption, if the listener has it. The client may have a certificate that says
 // who it is.
@@ -115,8 +125,11 @@ func (c *conn) secure() error {
 	ctx, cancel := context.WithTimeout(c.ctx, loginMax)
 	defer cancel()
 	if err := secure.HandshakeContext(ctx); err != nil {
-		c.linger(-1) // the client gets the reason
-		return fmt.Errorf("%w: %w", errMalformed, err)
+		c.linger(-1)                                                      // the client gets the reason
+		if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) { // a check of the port
+			return err
+		}
+		return fmt.Errorf("%w: TLS handshake: %w", errMalformed, err)
 	}
 	if state := secure.ConnectionState(); len(state.VerifiedChains) > 0 {
 		c.user = "User:" + subjectOf(state.PeerCertificates[0])
@@ -124,54 +137,37 @@ func (c *conn) secure() error {
 	return nil
 }
 
-// errHangUp ends a connection without a word.
-var errHangUp = errors.New("broker: the connection is closed on purpose")
-
 func (c *conn) readAll() error {
-	defer c.dropFrame()
 	r := bufio.NewReaderSize(c.net, readBytes)
 	for {
 		if err := c.awaitRequest(r); err != nil {
 			return err
 		}
-		bytesMax := c.broker.options.RequestBytesMax
-		if c.login.needed {
-			bytesMax = min(bytesMax, loginBytesMax)
-		}
-		if err := c.readFrame(r, bytesMax); err != nil {
+		if err := c.serveRequest(r); err != nil {
 			return err
 		}
-		c.broker.received.Add(int64(len(c.frame)))
-		if err := c.apply(c.frame); err != nil {
-			return err
-		}
-		c.trimFrame()
 	}
+}
+
+// idleMax returns how long the client may send nothing.
+func (c *conn) idleMax() time.Duration {
+	if c.login.needed {
+		return min(c.broker.options.IdleMax, loginMax)
+	}
+	return c.broker.options.IdleMax
 }
 
 // awaitRequest returns when the first byte of a request is there. A connection whose
 // responses still wait is not idle.
 func (c *conn) awaitRequest(r *bufio.Reader) error {
-	idleMax := c.broker.options.IdleMax
-	if c.login.needed {
-		idleMax = min(idleMax, loginMax)
-	}
 	for {
-		wait := idleMax
-		if cap(c.frame) > keptBytes {
-			wait = min(wait, busyMax)
-		}
-		if err := c.readWithin(wait); err != nil {
+		if err := c.readWithin(c.idleMax()); err != nil {
 			return err
 		}
 		_, err := r.Peek(1)
-		if err == nil && wait < idleMax {
-			return c.readWithin(idleMax) // the rest of the request may take longer than busyMax
-		}
-		if !errors.Is(err, os.ErrDeadlineExceeded) || c.broker.stopping.Err() != nil || wait == idleMax && !c.waits() {
+		if !errors.Is(err, os.ErrDeadlineExceeded) || c.broker.stopping.Err() != nil || !c.waits() {
 			return err
 		}
-		c.dropFrame()
 	}
 }
 
@@ -186,12 +182,45 @@ func (c *conn) readWithin(d time.Duration) error {
 	return nil
 }
 
-// apply applies one request and sends its response, or has it sent.
-func (c *conn) apply(frame []byte) error {
-	if c.login.bare {
-		return c.applyBare(frame)
+// serveRequest reads and applies one request, and sends its response or has it sent. The request
+// takes no memory before its turn.
+func (c *conn) serveRequest(r *bufio.Reader) error {
+	size, key, err := c.readSize(r)
+	if err != nil {
+		return err
 	}
-	h, body, err := readHeader(frame)
+	free := freeBytes
+	if c.awaitTurn(key) >= freeRequests {
+		free = 0
+	}
+	c.charged.Store(false)
+	q := &call{Broker: c.broker, ctx: c.ctx, host: c.host, user: c.user, conn: c, claim: c.broker.account.Claim(free)}
+	if err = q.readFrame(r, size); err == nil {
+		c.broker.received.Add(int64(size))
+		err = c.apply(q)
+	}
+	q.dropFrame()
+	switch {
+	case err != nil || q.reply.response == nil && q.reply.wait == nil:
+		q.end()
+		return err
+	case q.reply.wait != nil && !q.prepaid():
+		q.claim.Close() // a wait for the members of a group is long, and the group has what it keeps
+		q.paid = 0
+	}
+	closes := q.reply.closes // send passes q to another goroutine
+	if err = c.send(q); err == nil && closes {
+		return errLastOne
+	}
+	return err
+}
+
+// apply applies the request in q.frame, and sets q.reply.
+func (c *conn) apply(q *call) error {
+	if c.login.bare {
+		return c.applyBare(q.frame.B)
+	}
+	h, body, err := readHeader(q.frame.B)
 	if err != nil {
 		return err
 	}
@@ -201,26 +230,26 @@ func (c *conn) apply(frame []byte) error {
 	a, known := c.broker.apis[h.key]
 	if h.key == apiVersionsKey && h.version > a.max {
 		h.version = 0
-		return c.send(queued{header: h, reply: ready(unsupportedVersion(a)), stats: a.stats, began: time.Now()})
+		q.header, q.api, q.began, q.reply = h, a.apiState, time.Now(), ready(unsupportedVersion(a))
+		return nil
 	}
 	if !known || h.version < a.min || h.version > a.max {
-		return errMalformed
+		return fmt.Errorf("%w: version %d of the API %d (%s) is not served", errMalformed, h.version, h.key, kmsg.NameForKey(h.key))
 	}
-	req, err := readRequest(h, body)
+	q.header, q.version, q.clientID = h, h.version, h.clientID
+	req, err := q.decode(a.layouts[h.version](), body)
+	if err == nil {
+		err = q.payResponse(a.expected.get())
+	}
 	if err != nil {
 		return err
 	}
-	began := time.Now()
-	r := a.handle(&call{Broker: c.broker, ctx: c.ctx, version: h.version, clientID: h.clientID, host: c.host, user: c.user, conn: c}, req)
-	if r.response != nil || r.wait != nil {
-		err = c.send(queued{h, r, a.stats, began})
-	} else {
-		a.stats.done(began)
+	q.api, q.began = a.apiState, time.Now()
+	q.reply = a.handle(q, req)
+	if q.reply.closes && q.reply.response == nil {
+		return fmt.Errorf("%w: %s: %s", errHangUp, kmsg.NameForKey(h.key), cmp.Or(q.reply.reason, "it is not allowed here"))
 	}
-	if r.closes {
-		return errHangUp
-	}
-	return err
+	return q.refused
 }
 
 // applyBare applies a message of a SASL mechanism that has no header.
@@ -229,138 +258,7 @@ func (c *conn) applyBare(message []byte) error {
 	if err != nil {
 		return err
 	}
-	c.out = binary.BigEndian.AppendUint32(c.out[:0], uint32(len(answer)))
-	c.out = append(c.out, answer...)
-	_, err = c.net.Write(c.out)
-	return err
-}
-
-// send writes a response at once if it is complete and no earlier one waits. Otherwise it
-// goes into the queue.
-func (c *conn) send(q queued) error {
-	c.mu.Lock()
-	if !c.writing && q.wait == nil {
-		c.mu.Unlock()
-		return c.write(q)
-	}
-	defer c.mu.Unlock()
-	most := queuedsMax
-	if q.wait == nil && q.key != produceKey {
-		most = readiesMax
-	}
-	for len(c.queue) >= most {
-		c.written.Wait() // the goroutine that writes ends: with the queue, or with the connection
-	}
-	c.queue = append(c.queue, q)
-	if !c.writing {
-		c.writing = true
-		c.broker.work.Go(c.writeQueue) // ends when the queue is empty
-	}
-	return nil
-}
-
-// waits reports whether a response still waits.
-func (c *conn) waits() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.writing
-}
-
-// drain returns when no response waits any more.
-func (c *conn) drain() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for c.writing {
-		c.written.Wait()
-	}
-}
-
-// writeQueue waits for the responses in the queue, one after the other, and writes them.
-func (c *conn) writeQueue() {
-	for {
-		c.mu.Lock()
-		c.written.Broadcast()
-		if len(c.queue) == 0 {
-			c.queue, c.writing = nil, false
-			c.mu.Unlock()
-			return
-		}
-		q := c.queue[0]
-		c.queue[0] = queued{}
-		c.queue = c.queue[1:]
-		c.mu.Unlock()
-		if q.wait != nil {
-			q.response = q.wait(c.ctx)
-		}
-		if c.write(q) != nil {
-			c.close() // the goroutine that reads notices, and the other responses fail too
-		}
-	}
-}
-
-// write writes one response.
-func (c *conn) write(q queued) error {
-	h, resp := q.header, q.response
-	defer q.stats.done(q.began)
-	if !c.answered && h.key != apiVersionsKey {
-		c.answered = true
-		c.linger(-1)
-	}
-	resp.SetVersion(h.version)
-	if f, ok := resp.(*fetchResponse); ok {
-		defer f.release()
-		var frame net.Buffers
-		frame, c.out = f.encode(c.out, h)
-		return c.writeAll(frame)
-	}
-	c.out = appendResponse(c.out[:0], h, resp)
-	if large := cap(c.out); large > keptBytes {
-		c.broker.memory.claim(c, large)
-		defer func() {
-			c.out = nil
-			c.broker.memory.release(c, large)
-		}()
-	}
-	return c.writeAll(net.Buffers{c.out})
-}
-
-// writeAll writes a frame in parts, so that the broker knows whether the client receives it.
-func (c *conn) writeAll(frame net.Buffers) error {
-	for len(frame) > 0 {
-		part := frame
-		if part, frame = cutBuffers(frame, writeBytes); len(frame) > 0 {
-			c.progress.mark()
-		}
-		until := time.Now().Add(c.broker.options.IdleMax)
-		if c.broker.stopping.Err() != nil {
-			until = time.Unix(0, c.broker.stopBy.Load())
-		}
-		if err := c.net.SetWriteDeadline(until); err != nil {
-			return err
-		}
-		n, err := part.WriteTo(c.net)
-		if c.broker.sent.Add(n); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// cutBuffers splits a message after a number of bytes. It changes the message.
-func cutBuffers(all net.Buffers, bytes int) (first, rest net.Buffers) {
-	for i, b := range all {
-		if len(b) <= bytes {
-			bytes -= len(b)
-			continue
-		}
-		if bytes == 0 {
-			return all[:i:i], all[i:]
-		}
-		first = append(all[:i:i], b[:bytes])
-		all[i] = b[bytes:]
-		return first, all[i:]
-	}
-	return all, nil
+	return c.writeAll(net.Buffers{append(binary.BigEndian.AppendUint32(nil, uint32(len(answer))), answer...)})
 }
 
 // stoppingMax is how long a client that does not read keeps a broker from stopping.
@@ -378,4 +276,13 @@ func (c *conn) stopReading() {
 func (c *conn) close() {
 	_ = c.net.Close() // the client may have closed it
 	c.cancel()        // afterwards, so that what waited for it sends nothing
+}
+
+// abort closes the connection without the last message of TLS, for which close waits some seconds
+// if the client does not read.
+func (c *conn) abort() {
+	if secure, ok := c.net.(*tls.Conn); ok {
+		_ = secure.NetConn().Close() // the client may have closed it
+	}
+	c.close()
 }

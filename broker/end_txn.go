@@ -21,7 +21,11 @@ func endTxn(c *call, req *kmsg.EndTxnRequest) *kmsg.EndTxnResponse {
 	}
 	next, err := c.store.Transactions().End(c.ctx, req.TransactionalID, batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},
 		txn.EndOptions{Commit: req.Commit, TV2: req.Version >= endTxnRaises, Async: true})
-	if resp.ErrorCode = c.fencedCode(err, 2); err == nil && req.Version >= endTxnRaises {
+	if resp.ErrorCode = transactionCode(err, kmsg.EndTxn, req.Version); err != nil {
+		return resp
+	}
+	c.conn.unseen.transaction = req.TransactionalID
+	if req.Version >= endTxnRaises {
 		resp.ProducerID, resp.ProducerEpoch = next.ID, next.Epoch
 	}
 	return resp

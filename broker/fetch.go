@@ -2,16 +2,22 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/log"
 )
 
-// fetchByID is the first version of Fetch that names topics by id.
-const fetchByID = 13
+// Versions of Fetch that change its fields.
+const (
+	fetchByID         = 13 // it names topics by id
+	fetchReplicaState = 15 // the id of a replica is in ReplicaState
+)
 
 // fetchBytesMax limits the records of one response, whatever a client asks for.
 const fetchBytesMax = 55 << 20
@@ -24,30 +30,21 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 		resp.ErrorCode = codeOf(err)
 		return ready(resp)
 	}
-	// Records for a response that cannot be written yet would only take memory.
-	looked := !c.conn.waits()
-	if looked {
-		resp := f.read(c.ctx, 0)
-		if resp == nil {
-			return hangUp
-		}
-		if f.enough(resp) {
-			return ready(f.complete(resp))
-		}
-		resp.release()
+	resp := f.read(c.ctx, 0)
+	if resp == nil {
+		return noResponse // the connection has ended
 	}
+	if f.enough(resp) {
+		return ready(f.complete(resp))
+	}
+	resp.release()
+	f.budget.release()
 	return later(func(ctx context.Context) kmsg.Response {
-		if !looked {
-			resp := f.read(context.WithoutCancel(ctx), 0)
-			if f.enough(resp) {
-				return f.complete(resp)
-			}
-			resp.release()
-		}
 		waiting, cancel := c.untilStop(ctx)
 		defer cancel()
+		c.conn.mayHurry(cancel)
 		resp := f.read(waiting, time.Duration(req.MaxWaitMillis)*time.Millisecond)
-		if resp == nil { // the broker stops, or the client is gone: what there is now
+		if resp == nil { // the broker stops or needs the memory, or the client is gone: what there is now
 			resp = f.read(context.WithoutCancel(ctx), 0)
 		}
 		return f.complete(resp)
@@ -69,20 +66,21 @@ type fetching struct {
 	asked   []oncelog.FetchRequest
 	refused []error // of the partitions in asked; nil: it is read
 	failed  bool
+	budget  readBudget
 }
 
 func (c *call) newFetching(req *kmsg.FetchRequest) (*fetching, error) {
-	s, err := c.sessions.begin(req)
+	s, err := c.sessions.begin(c, req)
 	if err != nil {
 		return nil, err
 	}
-	f := &fetching{call: c, req: req, sessionRequest: s}
+	f := &fetching{call: c, req: req, sessionRequest: s, budget: readBudget{call: c}}
 	f.asked, f.refused = make([]oncelog.FetchRequest, len(s.partitions)), make([]error, len(s.partitions))
 	for i := range s.partitions {
 		p := &s.partitions[i]
 		name, err := c.topicName(p.topic, p.id, req.Version >= fetchByID)
 		if err == nil {
-			err = c.mayTopic(kmsg.ACLOperationRead, name)
+			err = c.mayFetch(req, name)
 		}
 		tp := oncelog.TopicPartition{Topic: name, Index: p.index}
 		if err == nil {
@@ -101,39 +99,52 @@ func (c *call) newFetching(req *kmsg.FetchRequest) (*fetching, error) {
 	return f, nil
 }
 
-// readLeast is what a response may have if the memory of the broker is used up, and after a wait.
+// mayFetch returns an error unless the user may read a topic. A request of a replica needs the
+// rights of a broker instead.
+func (c *call) mayFetch(req *kmsg.FetchRequest, topic string) error {
+	replica := req.ReplicaID
+	if req.Version >= fetchReplicaState {
+		replica = req.ReplicaState.ID
+	}
+	if replica < 0 {
+		return c.mayTopic(kmsg.ACLOperationRead, topic)
+	}
+	if err := c.mayCluster(kmsg.ACLOperationClusterAction); err != nil {
+		return &refusal{errorcode.TopicDenied, err.Error()}
+	}
+	return nil
+}
+
+// readLeast is what a response may have if the memory of the broker is used up.
 const readLeast = 1 << 20
 
 // read reads all partitions, and waits for more records for at most wait. It returns nil if ctx
-// ends before.
+// ends before. A partition for whose records there is no memory has errNoMemory. If that leaves
+// the response without records, read waits for memory.
 func (f *fetching) read(ctx context.Context, wait time.Duration) *fetchResponse {
-	want := f.bytesMax()
-	if wait > 0 { // it must not keep memory from others meanwhile
-		want = min(want, max(readLeast, int(f.req.MinBytes)))
-	}
-	reserved := 0
-	if wait <= 0 {
-		reserved = f.memory.reserve(want, min(want, readLeast))
-		want = reserved
-	}
-	o := oncelog.FetchOptions{BytesMax: want, BytesMin: int(f.req.MinBytes), WaitMax: wait, Unchecked: true}
+	o := oncelog.FetchOptions{BytesMin: int(f.req.MinBytes), WaitMax: wait, Unchecked: true, Budget: &f.budget}
+	o.BytesMax = min(f.bytesMax(), max(f.account.Room()/2, readLeast))
 	if f.req.IsolationLevel == 1 {
 		o.Isolation = oncelog.ReadCommitted
 	}
 	if f.failed {
 		o.WaitMax = 0
 	}
-	results, err := f.store.Fetch(ctx, f.asked, o)
-	resp := &fetchResponse{results: results, conn: f.conn}
-	for i := range results {
-		resp.held += len(results[i].Bytes())
+	for {
+		results, err := f.store.Fetch(ctx, f.asked, o)
+		if err != nil {
+			f.budget.release()
+			return nil
+		}
+		resp := &fetchResponse{results: results}
+		resp.Default()
+		if f.budget.lacked == 0 || resp.recordBytes() > 0 || f.ctx.Err() != nil {
+			return resp
+		}
+		resp.release()
+		f.budget.await()
+		ctx, o.WaitMax = context.WithoutCancel(ctx), 0
 	}
-	f.memory.keep(f.conn, reserved, resp.held)
-	if err != nil {
-		return nil
-	}
-	resp.Default()
-	return resp
 }
 
 // bytesMax returns how many bytes of records the client takes at most.
@@ -172,6 +183,9 @@ func (f *fetching) complete(resp *fetchResponse) *fetchResponse {
 	return resp
 }
 
+// abortedBytes is the memory of an aborted transaction in a result, a response and its frame.
+const abortedBytes = 96
+
 // partition returns the answer for one partition. Its records are those of the result.
 func (f *fetching) partition(r *oncelog.FetchResult, refused error) kmsg.FetchResponseTopicPartition {
 	a := kmsg.NewFetchResponseTopicPartition()
@@ -184,17 +198,25 @@ func (f *fetching) partition(r *oncelog.FetchResult, refused error) kmsg.FetchRe
 		d.fill(&a)
 		return a
 	}
+	var at log.Frontiers
+	var aborted []index.AbortedTxn
+	if errors.Is(refused, errNoMemory) { // its records are left for the next response
+		at, refused = offsetsOf(f.store, r.TopicPartition)
+	} else if refused == nil {
+		at, aborted = r.Frontiers, r.Aborted
+	}
 	if refused != nil {
-		a.ErrorCode, a.HighWatermark = codeOf(refused), -1
+		a.ErrorCode, a.HighWatermark = fetchCode(refused, f.version), -1
 		return a
 	}
-	a.HighWatermark, a.LastStableOffset, a.LogStartOffset = r.HighWatermark, r.LastStable, r.LogStart
+	a.HighWatermark, a.LastStableOffset, a.LogStartOffset = at.HighWatermark, at.LastStable, at.LogStart
 	if records := r.Bytes(); len(records) > 0 {
 		a.RecordBatches = records
 	}
 	if f.req.IsolationLevel == 1 {
-		a.AbortedTransactions = make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(r.Aborted))
-		for i, x := range r.Aborted {
+		_ = f.Take(abortedBytes * len(aborted)) // if it fails, the connection has ended
+		a.AbortedTransactions = make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(aborted))
+		for i, x := range aborted {
 			a.AbortedTransactions[i].ProducerID, a.AbortedTransactions[i].FirstOffset = x.ProducerID, x.First
 		}
 	}
@@ -206,14 +228,12 @@ func (f *fetching) enough(resp *fetchResponse) bool {
 	if f.failed || f.req.MaxWaitMillis <= 0 || len(f.asked) == 0 {
 		return true
 	}
-	total := 0
 	for i := range resp.results {
 		if resp.results[i].Err != nil {
 			return true
 		}
-		total += len(resp.results[i].Bytes())
 	}
-	return total >= min(int(f.req.MinBytes), int(f.req.MaxBytes))
+	return resp.recordBytes() >= min(int(f.req.MinBytes), int(f.req.MaxBytes))
 }
 
 // checkEpoch refuses a client that has another leader epoch than the partition.

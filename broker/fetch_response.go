@@ -17,8 +17,6 @@ const copiedMax = 4 << 10
 type fetchResponse struct {
 	kmsg.FetchResponse
 	results []oncelog.FetchResult
-	conn    *conn
-	held    int // bytes of the results, counted in the memory of the broker
 }
 
 // release gives the memory of the records back.
@@ -26,10 +24,14 @@ func (r *fetchResponse) release() {
 	for i := range r.results {
 		r.results[i].Close()
 	}
-	if r.held > 0 {
-		r.conn.broker.memory.release(r.conn, r.held)
-		r.held = 0
+}
+
+// recordBytes returns the size of all records.
+func (r *fetchResponse) recordBytes() (total int) {
+	for i := range r.results {
+		total += len(r.results[i].Bytes())
 	}
+	return total
 }
 
 // pieces collects a message from a buffer and from memory that is not copied.

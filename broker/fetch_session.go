@@ -11,15 +11,22 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/memory"
+	"github.com/oncelog/oncelog/broker/internal/weight"
 )
 
 // A client with many partitions names them once, in a session. Its next requests have only
 // those whose offset has changed, and the responses only those with something new.
 
-// Limits of sessions. When all are in use, a client gets none and names all partitions each time.
+// Limits of sessions. When all are in use, or their share of the memory is, a client gets none and
+// names all partitions each time.
 const (
 	sessionsMax    = 1000
-	sessionIdleMax = 2 * time.Minute // then another client may take its place
+	sessionIdleMax = 2 * time.Minute // then it is removed
+
+	sessionPartitionBytes = 128 // of a partition in a session, without the name of its topic
+	// sessionWeight times the memory of a session is what a request in it takes.
+	sessionWeight = weight.Element / sessionPartitionBytes
 )
 
 // Epochs of a request that do not continue a session.
@@ -66,6 +73,10 @@ type session struct {
 	id   int32
 	byID bool // topics are given by id
 
+	// Guarded by sessions.mu.
+	used  time.Time
+	bytes int // charged to sessions.memory
+
 	mu sync.Mutex // leaf
 	// Guarded by mu.
 	epoch      int32 // of the next request
@@ -74,10 +85,18 @@ type session struct {
 
 // sessions are the sessions of all clients.
 type sessions struct {
-	mu sync.Mutex // leaf
+	// Set by init.
+	memory   *memory.Share
+	bytesMax int // of one session
+
+	mu sync.Mutex // before the lock of the account
 	// Guarded by mu.
 	open map[int32]*session
-	used map[int32]time.Time
+}
+
+// init sets the memory of all sessions, and the most that a request in one may take.
+func (s *sessions) init(share *memory.Share, weightMax int) {
+	s.memory, s.bytesMax, s.open = share, weightMax/sessionWeight, map[int32]*session{}
 }
 
 // sessionRequest is what a request reads.
@@ -87,8 +106,10 @@ type sessionRequest struct {
 	partitions []fetchPartition
 }
 
-// begin applies what a request says about its session.
-func (s *sessions) begin(req *kmsg.FetchRequest) (sessionRequest, error) {
+var errNoSession = &refusal{errorcode.FetchSessionIDNotFound, "there is no such session"}
+
+// begin applies what a request says about its session, and charges it for the partitions of the session.
+func (s *sessions) begin(c *call, req *kmsg.FetchRequest) (sessionRequest, error) {
 	named := partitionsOf(req)
 	if req.SessionEpoch == epochOpens || req.SessionEpoch == epochCloses || req.Version < 7 {
 		s.close(req.SessionID)
@@ -97,64 +118,113 @@ func (s *sessions) begin(req *kmsg.FetchRequest) (sessionRequest, error) {
 		}
 		return sessionRequest{s.new(named, req.Version >= fetchByID), 1, named}, nil
 	}
-	s.mu.Lock()
-	x := s.open[req.SessionID]
-	if x != nil {
-		s.used[x.id] = time.Now()
-	}
-	s.mu.Unlock()
+	x, bytes := s.use(req.SessionID)
 	switch {
 	case x == nil:
-		return sessionRequest{}, &refusal{errorcode.FetchSessionIDNotFound, "there is no such session"}
+		return sessionRequest{}, errNoSession
 	case x.byID != (req.Version >= fetchByID):
 		return sessionRequest{}, &refusal{errorcode.FetchSessionTopicIDError, "the session has topics by id, or by name, and the request has not"}
 	}
+	if err := c.Take(sessionWeight * bytes); err != nil {
+		return sessionRequest{}, err
+	}
 	r, err := x.update(req, named)
-	if err == nil && len(r.partitions) == 0 {
+	switch next := sessionBytes(r.partitions); {
+	case err != nil:
+	case next == 0:
 		s.close(x.id)
 		return sessionRequest{}, nil
+	case next != bytes && !s.resize(x, next):
+		return sessionRequest{}, errNoSession // the client names all partitions again
 	}
 	return r, err
 }
 
-// new opens a session. It returns nil if there are as many as possible and all are in use.
+// sessionBytes returns the memory of a session with these partitions.
+func sessionBytes(partitions []fetchPartition) (bytes int) {
+	for i := range partitions {
+		bytes += sessionPartitionBytes + len(partitions[i].topic)
+	}
+	return bytes
+}
+
+// use returns a session with its memory, or nil.
+func (s *sessions) use(id int32) (x *session, bytes int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if x = s.open[id]; x == nil {
+		return nil, 0
+	}
+	x.used = time.Now()
+	return x, x.bytes
+}
+
+// new opens a session. It returns nil if there is no room for it.
 func (s *sessions) new(named []fetchPartition, byID bool) *session {
-	x := &session{byID: byID, epoch: 1}
-	for _, p := range named {
-		x.partitions = append(x.partitions, sessionPartition{p, -1, -1})
+	x := &session{byID: byID, epoch: 1, used: time.Now(), bytes: sessionBytes(named)}
+	if x.bytes > s.bytesMax || !s.memory.TryTake(x.bytes) {
+		return nil
+	}
+	x.partitions = make([]sessionPartition, len(named))
+	for i, p := range named {
+		x.partitions[i] = sessionPartition{p, -1, -1}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.open == nil {
-		s.open, s.used = map[int32]*session{}, map[int32]time.Time{}
-	}
-	if len(s.open) >= sessionsMax && !s.evictLocked() {
+	if len(s.open) >= sessionsMax {
+		s.memory.Release(x.bytes)
 		return nil
 	}
 	for x.id == 0 || s.open[x.id] != nil {
 		x.id = rand.Int32()
 	}
-	s.open[x.id], s.used[x.id] = x, time.Now()
+	s.open[x.id] = x
 	return x
 }
 
-// evictLocked removes a session that was not used for long, and reports whether there was one.
-func (s *sessions) evictLocked() bool {
-	for id, used := range s.used {
-		if time.Since(used) > sessionIdleMax {
-			delete(s.open, id)
-			delete(s.used, id)
-			return true
+// resize changes the memory of a session, and reports whether the session is open. It closes a
+// session for which there is no room.
+func (s *sessions) resize(x *session, bytes int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.open[x.id] != x:
+		return false
+	case bytes <= x.bytes:
+		s.memory.Release(x.bytes - bytes)
+	case bytes > s.bytesMax || !s.memory.TryTake(bytes-x.bytes):
+		s.closeLocked(x)
+		return false
+	}
+	x.bytes = bytes
+	return true
+}
+
+// expire closes the sessions that were last used before a time.
+func (s *sessions) expire(before time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, x := range s.open {
+		if x.used.Before(before) {
+			s.closeLocked(x)
 		}
 	}
-	return false
 }
 
 func (s *sessions) close(id int32) {
+	if id == 0 {
+		return
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.open, id)
-	delete(s.used, id)
+	if x := s.open[id]; x != nil {
+		s.closeLocked(x)
+	}
+}
+
+func (s *sessions) closeLocked(x *session) {
+	delete(s.open, x.id)
+	s.memory.Release(x.bytes)
 }
 
 // update adds, changes and removes the partitions that a request names, and returns all.

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/broker/internal/weight"
+	"github.com/oncelog/oncelog/internal/bufpool"
 )
 
 // A request is a frame: its size as int32, the header, and the body.
@@ -24,78 +27,90 @@ import (
 // errMalformed is returned for bytes that are no request of Kafka's protocol.
 var errMalformed = errors.New("broker: malformed request")
 
-// frameStep is how much memory a frame gets before more of it has arrived. A client that
-// announces more than it sends costs no more than twice of what it sent.
-const frameStep = 64 << 10
+// Sizes of the parts of a frame.
+const (
+	frameFirst = 8 << 10  // memory that a frame gets before any of it has arrived
+	frameStep  = 64 << 10 // a client that transfers so much has made progress
+)
 
-// readFrame reads one frame without its size into c.frame, which it grows if necessary.
-func (c *conn) readFrame(r *bufio.Reader, sizeMax int) error {
-	var head [4]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
-		return err
+// readSize reads the size of a frame. It returns the key of its API too, or -1 if it has none.
+func (c *conn) readSize(r *bufio.Reader) (size int, key int16, err error) {
+	head, err := r.Peek(4)
+	if err != nil {
+		return 0, 0, err
 	}
-	size := int(int32(binary.BigEndian.Uint32(head[:])))
-	if size < 0 || size > sizeMax {
-		return fmt.Errorf("%w: its size is %d, at most %d is possible", errMalformed, size, sizeMax)
+	sizeMax := c.broker.options.RequestBytesMax
+	if c.login.needed {
+		sizeMax = min(sizeMax, loginBytesMax)
 	}
-	c.frame = c.frame[:0]
-	for len(c.frame) < size {
-		if len(c.frame) == cap(c.frame) {
-			if err := c.growFrame(size); err != nil {
+	if size = int(int32(binary.BigEndian.Uint32(head))); size < 0 || size > sizeMax {
+		return 0, 0, fmt.Errorf("%w: its size is %d, at most %d is possible", errMalformed, size, sizeMax)
+	}
+	if _, err = r.Discard(4); err != nil || size < 2 {
+		return size, -1, err
+	}
+	if head, err = r.Peek(2); err != nil {
+		return 0, 0, err
+	}
+	return size, int16(binary.BigEndian.Uint16(head)), nil
+}
+
+// readFrame reads a frame into c.frame. A client that announces more than it sends gets no more
+// memory than twice of what it has sent, in this request or an earlier one.
+func (c *call) readFrame(r *bufio.Reader, size int) error {
+	receiving := &c.conn.receiving
+	defer receiving.end()
+	for have := 0; c.frame == nil || have < size; {
+		receiving.end() // a wait for memory is not the client's delay
+		if err := c.growFrame(min(size, max(frameFirst, 2*have, 2*c.conn.largest))); err != nil {
+			return err
+		}
+		if r.Buffered() < size-have {
+			if err := c.conn.readWithin(c.conn.idleMax()); err != nil {
 				return err
 			}
 		}
-		c.progress.mark()
-		part := c.frame[len(c.frame):min(size, cap(c.frame), len(c.frame)+frameStep)]
-		n, err := io.ReadFull(r, part)
-		if c.frame = c.frame[:len(c.frame)+n]; err != nil {
-			return fmt.Errorf("%w: %d of %d bytes: %w", errMalformed, len(c.frame), size, err)
+		for b := c.frame.B; have < len(b); {
+			if c.claim.Charged() {
+				receiving.step(time.Now())
+			}
+			n, err := io.ReadFull(r, b[have:min(len(b), have+frameStep)])
+			if have += n; err != nil {
+				return err
+			}
 		}
 	}
+	c.conn.largest = max(c.conn.largest, size)
 	return nil
 }
 
-// growFrame doubles the memory of a frame, up to its size.
-func (c *conn) growFrame(size int) error {
-	next := min(size, max(frameStep, 2*cap(c.frame)))
-	if next > keptBytes {
-		if err := c.broker.memory.await(c, next); err != nil {
-			return err
-		}
+// frameWeight returns the most that a buffer of the pool takes for a frame.
+func frameWeight(size int) int { return size + size/4 }
+
+// growFrame replaces the frame by a larger one that begins with its bytes.
+func (c *call) growFrame(size int) error {
+	if err := c.Take(frameWeight(size)); err != nil {
+		return err
 	}
-	before := c.frame
-	c.frame = append(make([]byte, 0, next), before...)
-	c.releaseFrame(before)
+	larger := bufpool.Get(size)
+	if c.frame != nil {
+		copy(larger.B, c.frame.B)
+	}
+	c.dropFrame()
+	c.frame = larger
 	return nil
 }
 
-// trimFrame frees the memory of a very large frame after its request, unless requests of about that
-// size keep coming and the broker has memory to spare.
-func (c *conn) trimFrame() {
-	if cap(c.frame) <= busyBytes {
+// dropFrame releases the frame, if there is one. A connection keeps no buffer between requests.
+func (c *call) dropFrame() {
+	if c.frame == nil {
 		return
 	}
-	if len(c.frame) > cap(c.frame)/4 {
-		c.filled = time.Now()
+	c.claim.Release(frameWeight(len(c.frame.B)))
+	if c.ctx.Err() == nil { // otherwise a write to a slow device may still use it
+		bufpool.Put(c.frame)
 	}
-	if time.Since(c.filled) > busyMax || c.broker.memory.isScarce() {
-		c.dropFrame()
-	}
-}
-
-// dropFrame frees the memory of the last frame, if it is large.
-func (c *conn) dropFrame() {
-	if cap(c.frame) > keptBytes {
-		c.releaseFrame(c.frame)
-		c.frame = nil
-	}
-}
-
-// releaseFrame gives the memory of a large frame back.
-func (c *conn) releaseFrame(frame []byte) {
-	if cap(frame) > keptBytes {
-		c.broker.memory.release(c, cap(frame))
-	}
+	c.frame = nil
 }
 
 // header is the header of a request.
@@ -145,18 +160,37 @@ func skipTags(b []byte) ([]byte, error) {
 	return b, nil
 }
 
-// readRequest decodes the body of a request. Its byte slices alias the body.
-func readRequest(h header, body []byte) (kmsg.Request, error) {
+// decode charges the request for what it takes decoded and answered, and decodes it. Its byte
+// slices alias the body.
+func (c *call) decode(layout *weight.Layout, body []byte) (_ kmsg.Request, err error) {
+	h := c.header
+	malformed := func(err error) error {
+		return fmt.Errorf("%w: %s version %d: %w", errMalformed, kmsg.NameForKey(h.key), h.version, err)
+	}
 	req := kmsg.RequestForKey(h.key)
 	req.SetVersion(h.version)
 	if req.IsFlexible() {
-		var err error
 		if body, err = skipTags(body); err != nil {
 			return nil, err
 		}
 	}
+	w, err := layout.Weigh(body)
+	if err != nil {
+		return nil, malformed(err)
+	}
+	if w.Fields > int64(c.weightMax()) {
+		return nil, c.tooHeavy()
+	}
+	c.fields = int(w.Fields)
+	bytes := callBytes + len(h.clientID) + c.fields
+	if h.key != produceKey { // other handlers copy the bytes, and put them into a record
+		bytes += 2 * int(w.Blobs)
+	}
+	if err := c.Take(bytes); err != nil {
+		return nil, err
+	}
 	if err := req.ReadFrom(body); err != nil {
-		return nil, fmt.Errorf("%w: %s version %d: %w", errMalformed, kmsg.NameForKey(h.key), h.version, err)
+		return nil, malformed(err)
 	}
 	return req, nil
 }

@@ -1,7 +1,10 @@
 package broker
 
 import (
+	"bufio"
+	"bytes"
 	"context"
+	"encoding/binary"
 	"io"
 	"net"
 	"reflect"
@@ -35,7 +38,7 @@ func FuzzRequest(f *testing.F) {
 		client, server := net.Pipe()
 		go func() { _, _ = io.Copy(io.Discard, client) }() // ends when the other end is closed
 		c := newConn(b, b.listeners[0], server)
-		_ = c.apply(frame) // most are refused
+		_ = c.serveRequest(bufio.NewReader(bytes.NewReader(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...)))) // most are refused
 		c.cancel()
 		c.drain()
 		c.close()

@@ -19,17 +19,17 @@ func initProducerID(c *call, req *kmsg.InitProducerIDRequest) *kmsg.InitProducer
 		producer = batch.Plain.Producer
 	}
 	resp.ProducerID, resp.ProducerEpoch = producer.ID, producer.Epoch
-	resp.ErrorCode = c.fencedCode(err, 4)
+	resp.ErrorCode = transactionCode(err, kmsg.InitProducerID, req.Version)
 	return resp
 }
 
 func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error) {
 	if req.TransactionalID == nil {
-		if (req.ProducerID < 0) != (req.ProducerEpoch < 0) {
-			return batch.Producer{}, &refusal{errorcode.InvalidRequest, "a producer id needs an epoch"}
-		}
 		if err := c.mayProduce(); err != nil {
 			return batch.Producer{}, err
+		}
+		if (req.ProducerID < 0) != (req.ProducerEpoch < 0) {
+			return batch.Producer{}, &refusal{errorcode.InvalidRequest, "a producer id needs an epoch"}
 		}
 		return c.store.Transactions().NewProducerID(c.ctx)
 	}
@@ -44,14 +44,4 @@ func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error)
 		o.Expected = &batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	}
 	return c.store.Transactions().InitProducerID(c.ctx, *req.TransactionalID, o)
-}
-
-// fencedCode returns the error code for an error of the transaction coordinator. Before the
-// version since, clients have another code for a fenced producer.
-func (c *call) fencedCode(err error, since int16) int16 {
-	code := codeOf(err)
-	if c.version < since {
-		return errorcode.Older(code)
-	}
-	return code
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/log"
 )
@@ -19,12 +20,21 @@ const (
 
 var timestampsSince = map[int64]int16{latest: 0, earliest: 0, greatest: 7, earliestLocal: 8, latestTiered: 9}
 
+// searchBytes is charged for a search by time, which decompresses a batch of unknown size.
+const searchBytes = batch.DefaultDecompressedMax
+
 // listOffsets answers ListOffsets: where partitions begin and end, and lookups by time.
 func listOffsets(c *call, req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsResponse {
 	resp := kmsg.NewPtrListOffsetsResponse()
 	isolation := oncelog.ReadUncommitted
 	if req.IsolationLevel == 1 {
 		isolation = oncelog.ReadCommitted
+	}
+	named := map[oncelog.TopicPartition]int{}
+	for _, t := range req.Topics {
+		for _, p := range t.Partitions {
+			named[oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}]++
+		}
 	}
 	for _, t := range req.Topics {
 		answers := kmsg.NewListOffsetsResponseTopic()
@@ -33,7 +43,14 @@ func listOffsets(c *call, req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsRespons
 			a := kmsg.NewListOffsetsResponseTopicPartition()
 			a.Partition = p.Partition
 			tp := oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}
-			if err := c.listOffset(tp, &p, isolation, &a); err != nil {
+			err := c.mayTopic(kmsg.ACLOperationDescribe, tp.Topic)
+			if err == nil && named[tp] > 1 {
+				err = &refusal{errorcode.InvalidRequest, "the request names the partition more than once"}
+			}
+			if err == nil {
+				err = c.listOffset(tp, &p, isolation, &a)
+			}
+			if err != nil {
 				a.ErrorCode, a.Offset, a.Timestamp, a.LeaderEpoch = codeOf(err), -1, -1, -1
 			}
 			answers.Partitions = append(answers.Partitions, a)
@@ -47,15 +64,18 @@ func (c *call) listOffset(tp oncelog.TopicPartition, p *kmsg.ListOffsetsRequestT
 	if since, known := timestampsSince[p.Timestamp]; p.Timestamp < 0 && (!known || c.version < since) {
 		return &refusal{errorcode.UnsupportedVersion, "the timestamp has no meaning in this version"}
 	}
-	if err := c.mayTopic(kmsg.ACLOperationDescribe, tp.Topic); err != nil {
-		return err
-	}
 	if err := c.checkEpoch(tp, p.CurrentLeaderEpoch); err != nil {
 		return err
 	}
 	found, err := c.store.Find(tp)
 	if err != nil {
 		return err
+	}
+	if p.Timestamp >= 0 || p.Timestamp == greatest {
+		defer c.releaseTo(c.claim.Held())
+		if err := c.Take(searchBytes); err != nil {
+			return err
+		}
 	}
 	if a.Timestamp, a.Offset, err = offsetFor(found, p.Timestamp, isolation); err == nil && a.Offset >= 0 {
 		a.LeaderEpoch, err = listedEpoch(found, p.Timestamp, a.Offset)

@@ -1,133 +1,177 @@
 package broker
 
 import (
-	"sync"
+	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
+
+	"github.com/oncelog/oncelog/broker/internal/weight"
 )
 
-// buffers limits what the large requests and responses of all connections take together. When
-// it is used up, large requests wait, responses to Fetch get smaller, and a client that keeps
-// memory without sending or receiving loses its connection.
-type buffers struct {
-	max     int
-	patient time.Duration // a connection that makes no progress for longer may be closed
-
-	awaiting atomic.Int32 // calls of await
-
-	mu sync.Mutex // leaf
-	// Guarded by mu.
-	used    int // without what is being read
-	reading int
-	held    map[*conn]int
-	freed   chan struct{} // closed when memory was released, and then replaced
-}
-
+// Limits of the memory of a request, in bytes.
 const (
-	patientMax  = 5 * time.Second
-	memoryCheck = 200 * time.Millisecond // how often a waiting request looks for stalled connections
+	// freeBytes are not charged to the account, so that small requests such as heartbeats never wait.
+	// That holds for freeRequests requests of a connection at a time.
+	freeBytes    = 16 << 10
+	freeRequests = 5
+	// weightLeast is the least value of weightMax.
+	weightLeast = 64 << 20
 )
 
-func newMemory(max int) *buffers {
-	return &buffers{max: max, patient: patientMax, held: map[*conn]int{}, freed: make(chan struct{})}
+// weightMax limits the memory for the elements of one request, and that for the elements of its
+// response. It bounds how far a request can overdraw the account.
+func (b *Broker) weightMax() int { return max(b.options.MemoryMax/2, weightLeast) }
+
+// errTooHeavy is the reason to close a connection whose request exceeds weightMax.
+var errTooHeavy = errors.New("broker: a request takes too much memory")
+
+func (c *call) tooHeavy() error {
+	return fmt.Errorf("%w: more than %d MiB; name fewer topics, partitions or groups in one request, or raise queued.max.request.bytes",
+		errTooHeavy, c.weightMax()>>20)
 }
 
-// reserve returns how many bytes can be read for a response: as many as it wants, or what is
-// left, but never less than least. keep must follow.
-func (m *buffers) reserve(want, least int) int {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.used+least > m.max {
-		m.closeStalledLocked()
+// Take charges bytes to the request, and waits for them if necessary. The caller holds no lock. It
+// fails only if the connection has ended. It makes a call a batch.Budget.
+func (c *call) Take(bytes int) error {
+	if c.tryTake(bytes) {
+		return nil
 	}
-	granted := min(want, max(m.max-m.used-m.reading, least))
-	m.reading += granted
-	return granted
+	err := c.claim.Take(c.ctx, bytes)
+	c.conn.charged.Store(true)
+	return err
 }
 
-// keep replaces a reservation by what a connection really has read.
-func (m *buffers) keep(c *conn, reserved, bytes int) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.reading -= reserved
-	m.claimLocked(c, bytes)
+// tryTake charges bytes to the request if that needs no wait, and reports whether it did.
+func (c *call) tryTake(bytes int) bool {
+	taken := c.claim.TryTake(bytes)
+	if c.claim.Charged() {
+		c.conn.charged.Store(true)
+	}
+	return taken
 }
 
-// isScarce reports whether connections should release memory that they could use again: more than
-// a quarter is in use, or a request waits for some.
-func (m *buffers) isScarce() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.used > m.max/4 || m.awaiting.Load() > 0
+// releaseTo gives back what was charged since the request held so many bytes.
+func (c *call) releaseTo(held int) { c.claim.Release(c.claim.Held() - held) }
+
+// affords charges a part of the response, given by a pointer. A handler calls it for each element of
+// a request whose answer can be much larger than the element, because a request can repeat it. If
+// the result is false, the handler returns at once, and the connection is closed.
+func (c *call) affords(part any) bool {
+	if c.built += weight.Of(part); c.refused == nil && c.built > c.weightMax() {
+		c.refused = c.tooHeavy()
+	}
+	if c.refused == nil {
+		c.refused = c.payResponse(c.built)
+	}
+	return c.refused == nil
 }
 
-// claim counts bytes that a connection has.
-func (m *buffers) claim(c *conn, bytes int) { m.keep(c, 0, bytes) }
+// payResponse raises what is charged for the response to so many bytes.
+func (c *call) payResponse(bytes int) error {
+	if bytes <= c.paid {
+		return nil
+	}
+	if err := c.Take(bytes - c.paid); err != nil {
+		return err
+	}
+	c.paid = bytes
+	return nil
+}
 
-func (m *buffers) claimLocked(c *conn, bytes int) {
-	if bytes > 0 {
-		m.used += bytes
-		m.held[c] += bytes
+// expectation is the weight of the recent large responses of an API. A request is charged that much
+// before its handler runs, because a response that lists what the broker has is built in one piece.
+type expectation struct{ bytes atomic.Int64 }
+
+func (e *expectation) get() int { return int(e.bytes.Load()) }
+
+// learn takes the weight of a response into account. Concurrent calls may overwrite each other.
+func (e *expectation) learn(bytes int) {
+	old := e.get()
+	next := max(bytes, old-old/8)
+	if next <= freeBytes {
+		next = 0
+	}
+	if next != old {
+		e.bytes.Store(int64(next))
 	}
 }
 
-// await claims bytes for a connection when they are available.
-func (m *buffers) await(c *conn, bytes int) error {
-	m.awaiting.Add(1)
-	defer m.awaiting.Add(-1)
-	for {
-		m.mu.Lock()
-		if c.ctx.Err() == nil && (m.used+bytes <= m.max || m.used == m.held[c]) {
-			m.claimLocked(c, bytes)
-			m.mu.Unlock()
-			return nil
-		}
-		freed := m.freed
-		if c.ctx.Err() == nil {
-			m.closeStalledLocked()
-		}
-		m.mu.Unlock()
+// Times of reclaim.
+const (
+	reclaimPause = 100 * time.Millisecond // between two rounds while requests wait for memory
+	sweepPause   = 30 * time.Second       // between two rounds otherwise
+	patientMax   = 5 * time.Second        // a client that transfers nothing for longer has stalled
+	// slowFactor times the patience is how long the transfer of one message may take.
+	slowFactor = 12
+)
+
+// reclaim frees the memory that does not come back by itself, until the broker stops. While requests
+// wait, it first gives up what clients do not miss. If that is not enough, it closes the
+// connections that have stalled.
+func (b *Broker) reclaim() {
+	timer := time.NewTimer(sweepPause)
+	defer timer.Stop()
+	for wanted := b.account.Wanted(); ; {
 		select {
-		case <-freed:
-		case <-time.After(memoryCheck):
-		case <-c.ctx.Done():
-			return c.ctx.Err()
+		case <-b.stopping.Done():
+			return
+		case <-wanted:
+			wanted = nil
+			timer.Reset(reclaimPause)
+			continue
+		case <-timer.C:
+		}
+		b.reclaimOnce(time.Now(), b.account.Waited())
+		if b.account.Scarce() {
+			timer.Reset(reclaimPause)
+		} else {
+			wanted = b.account.Wanted()
+			timer.Reset(sweepPause)
 		}
 	}
 }
 
-// release gives bytes back that a connection has claimed.
-func (m *buffers) release(c *conn, bytes int) {
-	if bytes == 0 {
+// reclaimOnce is a round of reclaim, in which the longest wait for memory has lasted waited.
+func (b *Broker) reclaimOnce(now time.Time, waited time.Duration) {
+	if waited < reclaimPause {
+		b.sessions.expire(now.Add(-sessionIdleMax))
 		return
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.used -= bytes
-	if m.held[c] -= bytes; m.held[c] == 0 {
-		delete(m.held, c)
-	}
-	close(m.freed)
-	m.freed = make(chan struct{})
-}
-
-// closeStalledLocked closes the connection that has held memory without progress for the longest
-// time, if that is too long.
-func (m *buffers) closeStalledLocked() {
-	var stalled *conn
-	oldest := time.Now().Add(-m.patient).UnixNano()
-	for c := range m.held {
-		if at := c.progress.Load(); at < oldest && c.ctx.Err() == nil {
-			stalled, oldest = c, at
+	patient := time.Duration(b.patient.Load())
+	b.sessions.expire(now.Add(-patient / 5))
+	var all []*conn
+	b.eachConn(func(c *conn) { all = append(all, c) })
+	for _, c := range all {
+		if c.charged.Load() {
+			c.hurry()
+		}
+		stalled := c.sending.stalled(now, patient) || c.receiving.stalled(now, patient)
+		if stalled && waited >= patient/5 && c.ctx.Err() == nil {
+			c.logClosed(errStalled)
+			c.abort()
 		}
 	}
-	if stalled != nil {
-		stalled.broker.logger.Warn("closed a connection that keeps memory and makes no progress", "client", stalled.host)
-		stalled.close()
-	}
 }
 
-// progress is when a client has last sent or received a part of a large message.
-type progress struct{ atomic.Int64 }
+var errStalled = errors.New("broker: the client holds memory that others wait for, and sends or receives too slowly")
 
-func (p *progress) mark() { p.Store(time.Now().UnixNano()) }
+// transfer is the progress of a message on its way from or to a client, in ns since 1970.
+type transfer struct {
+	began atomic.Int64 // 0: there is none, or it holds no memory, or the broker makes it wait
+	last  atomic.Int64 // when its last part began
+}
+
+// step records that a part begins.
+func (t *transfer) step(now time.Time) {
+	t.last.Store(now.UnixNano())
+	t.began.CompareAndSwap(0, now.UnixNano())
+}
+
+func (t *transfer) end() { t.began.Store(0) }
+
+// stalled reports whether the current part, or the whole message, takes too long.
+func (t *transfer) stalled(now time.Time, patient time.Duration) bool {
+	began := t.began.Load()
+	return began != 0 && (now.UnixNano()-t.last.Load() > int64(patient) || now.UnixNano()-began > slowFactor*int64(patient))
+}

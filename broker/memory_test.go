@@ -38,9 +38,9 @@ func client(t *testing.T, b *Broker, o ...kgo.Opt) *kgo.Client {
 func TestMemory_HalfFrames(t *testing.T) {
 	const size = 1 << 20
 	b := limited(t, Options{RequestBytesMax: 2 * size, MemoryMax: 4 * size})
-	b.memory.patient = 300 * time.Millisecond
+	b.patient.Store(int64(300 * time.Millisecond))
 	var half []net.Conn
-	for range 4 {
+	for range 6 {
 		c, err := net.Dial("tcp", b.Addr())
 		if err != nil {
 			t.Fatal(err)
@@ -70,10 +70,8 @@ func TestMemory_HalfFrames(t *testing.T) {
 	if open == len(half) {
 		t.Error("no half request was given up")
 	}
-	b.memory.mu.Lock()
-	defer b.memory.mu.Unlock()
-	if b.memory.used > 4*size {
-		t.Errorf("%d bytes are used, %d are the limit", b.memory.used, 4*size)
+	if used := b.account.Used(); used > 6*size { // with one request beyond the limit
+		t.Errorf("%d bytes are used, %d are the limit", used, 4*size)
 	}
 }
 
@@ -98,7 +96,7 @@ func isTimeout(err error) bool {
 func TestMemory_NeverRead(t *testing.T) {
 	const size = 1 << 20
 	b := limited(t, Options{RequestBytesMax: 2 * size, MemoryMax: 16 * size})
-	b.memory.patient = 200 * time.Millisecond
+	b.patient.Store(int64(200 * time.Millisecond))
 	producer := client(t, b)
 	for range 40 {
 		if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "orders", Value: make([]byte, 900_000)}).FirstErr(); err != nil {
@@ -127,10 +125,8 @@ func TestMemory_NeverRead(t *testing.T) {
 	runtime.GC()
 	runtime.ReadMemStats(&stats)
 	t.Logf("%d MiB of heap", stats.HeapAlloc>>20)
-	b.memory.mu.Lock()
-	defer b.memory.mu.Unlock()
-	if most := 16*size + 50*size; b.memory.used > most { // each may have one batch
-		t.Errorf("%d bytes are used, %d are the limit", b.memory.used, most)
+	if used := b.account.Used(); used > 16*size+12*size { // with one response beyond the limit
+		t.Errorf("%d bytes are used, %d are the limit", used, 16*size)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 type Metrics struct {
 	Connections        int
 	ConnectionsRefused int64 // because there were too many
-	MemoryBytes        int   // of large requests and responses; see Options.MemoryMax
+	MemoryBytes        int   // that clients make the broker hold; see Options.MemoryMax
 	ReceivedBytes      int64
 	SentBytes          int64
 	Requests           []RequestMetrics // by API, without those that were never used
@@ -64,9 +64,7 @@ func (b *Broker) Metrics() Metrics {
 	b.mu.Lock()
 	m.Connections = len(b.conns)
 	b.mu.Unlock()
-	b.memory.mu.Lock()
-	m.MemoryBytes = b.memory.used
-	b.memory.mu.Unlock()
+	m.MemoryBytes = b.account.Used()
 	for key, a := range b.apis {
 		r := RequestMetrics{API: kmsg.NameForKey(key), Count: a.stats.count.Load(), Duration: time.Duration(a.stats.nanos.Load())}
 		if r.Count == 0 {

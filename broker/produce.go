@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -32,20 +33,21 @@ type appended struct {
 	*kmsg.ProduceResponse
 	positions []oncelog.Position
 	answers   []*kmsg.ProduceResponseTopicPartition // of the positions
-	failed    bool
+	failed    error                                 // of the first batch that was refused
 }
 
 // produce answers Produce. It appends all batches in the order of the request, and then waits
 // once for all of them.
 func produce(c *call, req *kmsg.ProduceRequest) reply {
 	if req.Version < produceOldest {
-		return hangUp
+		return hangUpFor("versions below 3 have no record batches")
 	}
 	a := c.appendAll(req)
 	switch {
-	case req.Acks == 0 && a.failed:
-		return hangUp
+	case req.Acks == 0 && a.failed != nil:
+		return hangUpFor("with acks=0: " + a.failed.Error())
 	case req.Acks == 0:
+		c.conn.unseen.add(a.positions)
 		return noResponse
 	case visible(c.store, a.positions...):
 		return ready(a.ProduceResponse)
@@ -63,9 +65,12 @@ func produce(c *call, req *kmsg.ProduceRequest) reply {
 // appendAll appends the batches of a request. It does not wait for the device.
 func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 	a := &appended{ProduceResponse: kmsg.NewPtrProduceResponse()}
-	whole := refusedWhole(req)
-	if whole == nil && req.TransactionID != nil {
-		whole = c.mayTxn(kmsg.ACLOperationWrite, *req.TransactionID)
+	transactional, whole := refusedWhole(req)
+	var denied error
+	if transactional && req.TransactionID == nil {
+		denied = oncelog.ErrNoTransactionalID
+	} else if transactional {
+		denied = c.mayTxn(kmsg.ACLOperationWrite, *req.TransactionID)
 	}
 	seen := map[oncelog.TopicPartition]bool{}
 	for i := range req.Topics {
@@ -90,34 +95,45 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 			answers.Partitions = append(answers.Partitions, kmsg.NewProduceResponseTopicPartition())
 			answer := &answers.Partitions[len(answers.Partitions)-1]
 			answer.Partition, answer.BaseOffset = p.Partition, -1
-			if err := errors.Join(whole, refused); err != nil {
+			err := cmp.Or(denied, refused, whole)
+			if err == nil {
+				err = c.appendOne(req, tp, p.Records, answer)
+			}
+			if err != nil {
 				refuseBatch(answer, err, req.Version)
-			} else if err := c.appendOne(req, tp, p.Records, answer); err != nil {
-				refuseBatch(answer, err, req.Version)
+				a.failed = cmp.Or(a.failed, err)
 			} else {
 				a.positions = append(a.positions, oncelog.Position{TopicPartition: tp, End: answer.BaseOffset + int64(batch.Batch(p.Records).LastOffsetDelta()) + 1})
 				a.answers = append(a.answers, answer)
 			}
-			a.failed = a.failed || answer.ErrorCode != errorcode.None
 		}
 		a.Topics = append(a.Topics, answers)
 	}
 	return a
 }
 
+// badRecordBytes is the memory of a refused record in a response and its frame.
+const badRecordBytes = 256
+
 // appendOne appends the batch for one partition.
 func (c *call) appendOne(req *kmsg.ProduceRequest, tp oncelog.TopicPartition, records []byte, answer *kmsg.ProduceResponseTopicPartition) error {
 	if err := oneBatch(records, req.Version); err != nil {
 		return err
 	}
-	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists}
+	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists, Budget: c}
 	if req.TransactionID != nil {
 		o.TransactionalID = *req.TransactionID
 	}
+	held := c.claim.Held()
 	done, err := c.store.Append(c.ctx, tp, batch.Batch(records), o)
+	bad := badRecords(records, err) // decompresses the batch again, in the memory that is charged
+	c.releaseTo(held)
 	if err != nil {
 		answer.LogStartOffset = c.logStart(tp, records, err)
-		answer.ErrorRecords = badRecords(records, err)
+		// The list is optional: without it all records of the batch fail with the code.
+		if len(bad) > 0 && c.tryTake(badRecordBytes*len(bad)) {
+			answer.ErrorRecords = bad
+		}
 		return err
 	}
 	answer.BaseOffset, answer.LogAppendTime, answer.LogStartOffset = done.BaseOffset, done.Timestamp, done.LogStart
@@ -146,46 +162,42 @@ func oneBatch(records []byte, version int16) error {
 	return nil
 }
 
-// refusedWhole returns why no batch of a request is taken, or nil.
-func refusedWhole(req *kmsg.ProduceRequest) error {
-	if req.Acks < -1 || req.Acks > 1 {
-		return &refusal{errorcode.InvalidRequiredAcks, "acks must be 0, 1 or -1 (all)"}
-	}
-	if req.TransactionID != nil && *req.TransactionID == "" {
-		return &refusal{errorcode.InvalidRequest, "the transactional id is empty"}
-	}
-	transactional, producer := false, int64(-1)
+// refusedWhole reports whether a request has transactional batches, and returns why none of its
+// batches is taken, or nil.
+func refusedWhole(req *kmsg.ProduceRequest) (transactional bool, err error) {
+	producer := int64(-1)
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			b := batch.Batch(p.Records)
 			if len(b) < batch.HeaderSize || !b.IsTransactional() {
 				continue
 			}
-			if transactional && b.ProducerID() != producer {
-				return &refusal{errorcode.InvalidProducerIDMapping, "the request has transactional batches of several producers"}
+			if transactional && b.ProducerID() != producer && err == nil {
+				err = &refusal{errorcode.InvalidProducerIDMapping, "the request has transactional batches of several producers"}
 			}
 			transactional, producer = true, b.ProducerID()
 		}
 	}
-	if transactional && req.TransactionID == nil {
-		return oncelog.ErrNoTransactionalID
+	switch {
+	case req.Acks < -1 || req.Acks > 1:
+		err = &refusal{errorcode.InvalidRequiredAcks, "acks must be 0, 1 or -1 (all)"}
+	case req.TransactionID != nil && *req.TransactionID == "":
+		err = &refusal{errorcode.InvalidRequest, "the transactional id is empty"}
 	}
-	return nil
+	return transactional, err
 }
 
 // refuseBatch puts an error into the answer for a partition.
 func refuseBatch(a *kmsg.ProduceResponseTopicPartition, err error, version int16) {
-	a.BaseOffset, a.LogAppendTime, a.ErrorMessage = -1, -1, message(err)
-	// Also an error of the coordinator has the code of an error of the partition here.
-	a.ErrorCode = errorcode.Older(codeOf(err))
-	if a.ErrorCode == errorcode.TransactionAbortable && version < produceAbortable {
-		a.ErrorCode = errorcode.InvalidTxnState
-	}
+	a.BaseOffset, a.LogAppendTime, a.ErrorCode, a.ErrorMessage = -1, -1, produceCode(err, version), message(err)
 }
 
 // badRecords returns the records for which a batch was refused. Clients send the others again,
 // so there are none if the batch cannot be read.
 func badRecords(b batch.Batch, err error) (list []kmsg.ProduceResponseTopicPartitionErrorRecord) {
+	if err == nil {
+		return nil
+	}
 	bad := batch.BadRecords(err)
 	if len(bad) == 0 || !readable(b) {
 		return nil

@@ -3,15 +3,22 @@ package broker
 import (
 	"context"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/broker/internal/memory"
+	"github.com/oncelog/oncelog/broker/internal/weight"
+	"github.com/oncelog/oncelog/internal/bufpool"
 )
 
 // reply is what a handler returns.
 type reply struct {
 	response kmsg.Response // nil: none, or that of wait
 	wait     func(context.Context) kmsg.Response
-	closes   bool // the connection is closed, after the response if there is one
+	closes   bool   // the connection is closed, after the response if there is one
+	reason   string // for the log, if it is closed without a response
 }
 
 // noResponse is the reply to a request that gets none.
@@ -19,6 +26,9 @@ var noResponse = reply{}
 
 // hangUp closes the connection, where the protocol has no other way to refuse a request.
 var hangUp = reply{closes: true}
+
+// hangUpFor is hangUp with a reason for the log.
+func hangUpFor(reason string) reply { return reply{closes: true, reason: reason} }
 
 // ready is a reply with a complete response.
 func ready(r kmsg.Response) reply { return reply{response: r} }
@@ -37,6 +47,35 @@ type call struct {
 	host     string // of the client, as Kafka writes it: "/" and the IP address
 	user     string // as in "User:alice"
 	conn     *conn
+
+	// Of the connection.
+	header header
+	frame  *bufpool.Buffer // nil after the handler
+	api    *apiState       // nil before the handler
+	began  time.Time
+	reply  reply
+
+	// Memory, in bytes; see memory.go.
+	claim   memory.Claim
+	fields  int   // charged for the elements of the request, and their usual answers
+	built   int   // of the parts of the response that were passed to affords
+	paid    int   // charged for the response beside fields
+	refused error // why affords has failed
+}
+
+// callBytes is what a call takes with its request and response, without their elements.
+const callBytes = 1 << 10
+
+// prepaid reports whether the response is charged with the request, or by its handler. A response
+// in the queue must not wait for memory, because the requests behind it hold some.
+func (c *call) prepaid() bool { return overlaps(c.header.key) || c.header.key == kmsg.Fetch.Int16() }
+
+// end releases the memory of a request, and counts it.
+func (c *call) end() {
+	c.claim.Close()
+	if c.api != nil {
+		c.api.stats.done(c.began)
+	}
 }
 
 // ip returns the address of the client.
@@ -44,10 +83,17 @@ func (c *call) ip() string { return strings.TrimPrefix(c.host, "/") }
 
 // api is an entry of the table of APIs.
 type api struct {
-	key      int16
-	min, max int16 // versions that ApiVersions lists
-	handle   func(*call, kmsg.Request) reply
-	stats    *requestStats // set by tableOf
+	key       int16
+	min, max  int16 // versions that ApiVersions lists
+	handle    func(*call, kmsg.Request) reply
+	*apiState // set by tableOf
+}
+
+// apiState is what a broker knows of an API.
+type apiState struct {
+	stats    requestStats
+	expected expectation
+	layouts  []func() *weight.Layout // by version
 }
 
 // answer is an entry whose handler returns the response itself.
@@ -67,7 +113,10 @@ func tableOf(lists ...[]api) map[int16]api {
 	table := map[int16]api{}
 	for _, list := range lists {
 		for _, a := range list {
-			a.stats = new(requestStats)
+			a.apiState = new(apiState)
+			for version := range a.max + 1 {
+				a.layouts = append(a.layouts, sync.OnceValue(func() *weight.Layout { return weight.LayoutOf(a.key, version) }))
+			}
 			table[a.key] = a
 		}
 	}

@@ -4,7 +4,10 @@
 package errorcode
 
 import (
+	"context"
 	"errors"
+	"io/fs"
+	"syscall"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
@@ -22,6 +25,7 @@ const (
 	OffsetOutOfRange            Code = 1
 	CorruptMessage              Code = 2
 	UnknownTopicOrPartition     Code = 3
+	NotLeaderOrFollower         Code = 6
 	RequestTimedOut             Code = 7
 	MessageTooLarge             Code = 10
 	OffsetMetadataTooLarge      Code = 12
@@ -29,6 +33,7 @@ const (
 	CoordinatorNotAvailable     Code = 15
 	InvalidTopic                Code = 17
 	RecordListTooLarge          Code = 18
+	NotEnoughReplicas           Code = 19
 	InvalidRequiredAcks         Code = 21
 	IllegalGeneration           Code = 22
 	InconsistentGroupProtocol   Code = 23
@@ -134,6 +139,7 @@ var table = []struct {
 	{batch.ErrUnsupportedCodec, UnsupportedCompression},
 	{batch.ErrInvalidTimestamp, InvalidTimestamp},
 	{batch.ErrTooLarge, MessageTooLarge},
+	{batch.ErrDecompressedTooLarge, MessageTooLarge},
 	{batch.ErrLegacyMagic, UnsupportedForMessageFormat},
 	{batch.ErrInvalidRecord, InvalidRecord},
 	{batch.ErrShort, CorruptMessage},
@@ -158,6 +164,8 @@ var table = []struct {
 	{log.ErrCorrupt, StorageError},
 	{log.ErrReadOnly, StorageError},
 	{log.ErrClosed, StorageError},
+	{context.Canceled, RequestTimedOut},
+	{context.DeadlineExceeded, RequestTimedOut},
 }
 
 // Of returns the code of an error. The code of nil is None.
@@ -169,6 +177,10 @@ func Of(err error) Code {
 		if errors.Is(err, row.err) {
 			return row.code
 		}
+	}
+	_, ofFile := errors.AsType[*fs.PathError](err)
+	if _, ofSystem := errors.AsType[syscall.Errno](err); ofFile || ofSystem { // such as a failed read
+		return StorageError
 	}
 	return Unknown
 }

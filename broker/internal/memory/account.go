@@ -21,6 +21,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // Account is safe for concurrent use. It takes no lock while there is room.
@@ -44,6 +45,7 @@ type Account struct {
 type waiter struct {
 	claim   *Claim
 	bytes   int64
+	since   time.Time
 	granted chan struct{}
 }
 
@@ -73,6 +75,17 @@ func (a *Account) Room() int {
 // Scarce reports whether a claim waits.
 func (a *Account) Scarce() bool { return a.waiting.Load() > 0 }
 
+// Waited returns how long the longest current wait has lasted.
+func (a *Account) Waited() (longest time.Duration) {
+	now := time.Now()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, w := range a.waiters {
+		longest = max(longest, now.Sub(w.since))
+	}
+	return longest
+}
+
 // Wanted returns a channel that receives a value when a claim has begun to wait.
 func (a *Account) Wanted() <-chan struct{} { return a.wanted }
 
@@ -91,7 +104,7 @@ func (a *Account) fit(bytes int64) bool {
 
 // await charges bytes to a claim when they fit, or when the claim may overdraw.
 func (a *Account) await(ctx context.Context, c *Claim, bytes int64) error {
-	w := &waiter{claim: c, bytes: bytes, granted: make(chan struct{})}
+	w := &waiter{claim: c, bytes: bytes, since: time.Now(), granted: make(chan struct{})}
 	a.mu.Lock()
 	at, _ := slices.BinarySearchFunc(a.waiters, c.ticket, func(w *waiter, ticket int64) int { return cmp.Compare(w.claim.ticket, ticket) })
 	a.waiters = slices.Insert(a.waiters, at, w)

@@ -48,7 +48,7 @@ var allowedImports = map[string][]string{
 	"broker/internal/memory":        {},
 	"broker/internal/weight":        {},
 	"broker/internal/scram":         {},
-	"broker":                        {"", "log", "log/storage", "txn", "batch", "internal/bufpool", "broker/errorcode", "broker/internal/memory", "broker/internal/weight", "broker/internal/membership", "broker/internal/scram"},
+	"broker":                        {"", "log", "log/storage", "txn", "batch", "index", "internal/bufpool", "broker/errorcode", "broker/internal/memory", "broker/internal/weight", "broker/internal/membership", "broker/internal/scram"},
 	"broker/brokertest":             {"", "broker"},
 	"broker/errorcode":              {"", "log", "txn", "batch"},
 	"internal/test/replay":          {"", "batch", "txn", "broker", "broker/errorcode"},

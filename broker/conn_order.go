@@ -1,0 +1,172 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog"
+)
+
+// queuedsMax is the number of responses of a connection that can wait. Then it reads no requests.
+const queuedsMax = 1 << 10
+
+// overlaps reports whether a request of an API is applied while earlier ones of the same API wait.
+// These APIs append in their handler and wait only for the flush, which they then share.
+func overlaps(key int16) bool {
+	switch kmsg.Key(key) {
+	case kmsg.Produce, kmsg.OffsetCommit, kmsg.TxnOffsetCommit:
+		return true
+	}
+	return false
+}
+
+// appends reports whether an API decides on what was appended, and not on what readers see.
+func appends(key int16) bool {
+	switch kmsg.Key(key) {
+	case kmsg.InitProducerID, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.EndTxn:
+		return true
+	}
+	return overlaps(key)
+}
+
+// awaitTurn returns when a request of an API may be applied: when all earlier requests of the
+// connection are answered and their effects are visible, unless it overlaps them. It returns the
+// number of responses that still wait.
+func (c *conn) awaitTurn(key int16) (ahead int) {
+	c.mu.Lock()
+	if c.writing && c.queueKey == kmsg.Fetch.Int16() {
+		// The connection is not read meanwhile, so it does not notice if the client is gone.
+		defer time.AfterFunc(c.broker.options.IdleMax, c.hurry).Stop()
+	}
+	for c.writing && (key != c.queueKey || !overlaps(key) || len(c.queue) >= queuedsMax) {
+		c.written.Wait() // the goroutine that writes ends: with the queue, or with the connection
+	}
+	if c.writing {
+		ahead = len(c.queue) + 1
+	}
+	c.mu.Unlock()
+	if !appends(key) || len(c.unseen.ends) >= unseenMax {
+		c.unseen.await(c.ctx, c.broker.store)
+	}
+	return ahead
+}
+
+// unseen are the effects of answered requests that readers may not see yet.
+type unseen struct {
+	ends        map[oncelog.TopicPartition]int64 // of batches that were sent with acks=0
+	transaction string                           // id of a decided transaction, or ""
+}
+
+// Limits of unseen.
+const (
+	unseenMax     = 1 << 10         // partitions
+	unseenWaitMax = 5 * time.Second // a partition that takes no marker must not stop the connection
+)
+
+// add records batches that get no response.
+func (u *unseen) add(positions []oncelog.Position) {
+	if u.ends == nil {
+		u.ends = map[oncelog.TopicPartition]int64{}
+	}
+	for _, p := range positions {
+		u.ends[p.TopicPartition] = max(u.ends[p.TopicPartition], p.End)
+	}
+}
+
+// await returns when the effects are visible or have failed. The client is not told of a failure: it
+// has its responses, and the next request gets the error of a failed partition by itself.
+func (u *unseen) await(ctx context.Context, store *oncelog.Store) {
+	if len(u.ends) == 0 && u.transaction == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, unseenWaitMax)
+	defer cancel()
+	if u.transaction != "" {
+		_ = store.Transactions().Settle(ctx, u.transaction)
+	}
+	positions := make([]oncelog.Position, 0, len(u.ends))
+	for tp, end := range u.ends {
+		positions = append(positions, oncelog.Position{TopicPartition: tp, End: end})
+	}
+	if !visible(store, positions...) {
+		_ = store.Await(ctx, positions, oncelog.DurabilityDefault)
+	}
+	*u = unseen{}
+}
+
+// send writes the response of a request at once if it is complete and no earlier one waits.
+// Otherwise it goes into the queue.
+func (c *conn) send(q *call) error {
+	c.mu.Lock()
+	if !c.writing && q.reply.wait == nil {
+		c.mu.Unlock()
+		return c.write(q)
+	}
+	defer c.mu.Unlock()
+	c.queue, c.queueKey = append(c.queue, q), q.header.key
+	if !c.writing {
+		c.writing = true
+		c.broker.work.Go(c.writeQueue) // ends when the queue is empty
+	}
+	return nil
+}
+
+// waits reports whether a response still waits.
+func (c *conn) waits() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.writing
+}
+
+// drain returns when no response waits any more.
+func (c *conn) drain() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for c.writing {
+		c.written.Wait()
+	}
+}
+
+// writeQueue waits for the responses in the queue, one after the other, and writes them.
+func (c *conn) writeQueue() {
+	for {
+		c.mu.Lock()
+		c.written.Broadcast()
+		c.endWait = nil
+		if len(c.queue) == 0 {
+			c.queue, c.writing = nil, false
+			c.mu.Unlock()
+			return
+		}
+		q := c.queue[0]
+		c.queue[0] = nil
+		c.queue = c.queue[1:]
+		c.mu.Unlock()
+		if q.reply.wait != nil {
+			q.reply.response = q.reply.wait(c.ctx)
+		}
+		if err := c.write(q); err != nil {
+			c.logEnd(err)
+			c.close() // the goroutine that reads notices, and the other responses fail too
+		}
+	}
+}
+
+// mayHurry sets the function with which hurry ends the current wait.
+func (c *conn) mayHurry(endWait context.CancelFunc) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.endWait = endWait
+}
+
+// hurry ends a wait for records, so that the response leaves with what there is.
+func (c *conn) hurry() {
+	c.mu.Lock()
+	endWait := c.endWait
+	c.mu.Unlock()
+	if endWait != nil {
+		endWait()
+	}
+}

@@ -1,0 +1,87 @@
+package broker
+
+import (
+	"net"
+	"time"
+
+	"github.com/oncelog/oncelog/broker/internal/weight"
+	"github.com/oncelog/oncelog/internal/bufpool"
+)
+
+// writeBytes is written at once, or frameStep while memory is scarce.
+const writeBytes = 1 << 20
+
+// write writes the response of a request, and releases its memory.
+func (c *conn) write(q *call) error {
+	defer q.end()
+	h, resp := q.header, q.reply.response
+	if !c.answered && h.key != apiVersionsKey {
+		c.answered = true
+		c.linger(-1)
+	}
+	resp.SetVersion(h.version)
+	records, isFetch := resp.(*fetchResponse)
+	if isFetch {
+		defer records.release()
+	}
+	size := q.fields / 4 // more than the usual answer for each element
+	if !q.prepaid() {
+		size = weight.Of(resp)
+		q.api.expected.learn(size)
+		if err := q.payResponse(2*size + size/4); err != nil { // the response and its buffer
+			return err
+		}
+	}
+	out := bufpool.Get(size)
+	defer bufpool.Put(out)
+	if isFetch {
+		var frame net.Buffers
+		frame, out.B = records.encode(out.B, h)
+		return c.writeAll(frame)
+	}
+	out.B = appendResponse(out.B[:0], h, resp)
+	return c.writeAll(net.Buffers{out.B})
+}
+
+// writeAll writes a frame in parts, so that the broker knows whether the client receives it.
+func (c *conn) writeAll(frame net.Buffers) error {
+	defer c.sending.end()
+	for len(frame) > 0 {
+		most, now := writeBytes, time.Now()
+		if c.broker.account.Scarce() {
+			most = frameStep
+		}
+		var part net.Buffers
+		part, frame = cutBuffers(frame, most)
+		c.sending.step(now)
+		until := now.Add(c.broker.options.IdleMax)
+		if c.broker.stopping.Err() != nil {
+			until = time.Unix(0, c.broker.stopBy.Load())
+		}
+		if err := c.net.SetWriteDeadline(until); err != nil {
+			return err
+		}
+		n, err := part.WriteTo(c.net)
+		if c.broker.sent.Add(n); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// cutBuffers splits a message after a number of bytes. It changes the message.
+func cutBuffers(all net.Buffers, bytes int) (first, rest net.Buffers) {
+	for i, b := range all {
+		if len(b) <= bytes {
+			bytes -= len(b)
+			continue
+		}
+		if bytes == 0 {
+			return all[:i:i], all[i:]
+		}
+		first = append(all[:i:i], b[:bytes])
+		all[i] = b[bytes:]
+		return first, all[i:]
+	}
+	return all, nil
+}
