@@ -207,6 +207,10 @@ func (g *Groups) DeleteOffsets(ctx context.Context, group string, partitions []T
 	return g.offsets.Delete(ctx, group, partitions)
 }
 
+// MemoryBytes returns about how much memory the store takes for groups and their offsets. It counts
+// what was read so far, and takes no lock.
+func (g *Groups) MemoryBytes() int64 { return g.offsets.MemoryBytes() }
+
 // count adds more to the number of open readers of a topic for a group.
 func (g *Groups) count(group, topic string, more int) {
 	g.mu.Lock()
@@ -225,7 +229,8 @@ func (g *Groups) reads(group, topic string) bool {
 
 // Expire removes offsets older than Options.OffsetsRetention of groups without members. It
 // keeps an offset while an ongoing transaction commits to the partition, or a Reader of the
-// group for the topic is open. The store calls it every ten minutes.
+// group for the topic is open. It also removes groups that have had neither members nor offsets
+// for ten minutes. The store calls it every ten minutes.
 func (g *Groups) Expire(ctx context.Context) (int, error) {
 	if err := g.closed(); err != nil {
 		return 0, err

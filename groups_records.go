@@ -30,7 +30,7 @@ func (g *Groups) PublishRecords(ctx context.Context, group string, records []Gro
 
 // Records returns the records of a group and of its members that are current, in the order in
 // which they were written. A coordinator reads them when it first needs the group. The call
-// waits until all that was published before is safe. The caller must not change the records.
+// waits until those that were published before are safe. The caller must not change the records.
 //
 // Errors: ErrOffsetsDamaged, that of ctx, ErrClosed.
 func (g *Groups) Records(ctx context.Context, group string) ([]GroupRecord, error) {

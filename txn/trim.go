@@ -29,25 +29,41 @@ func (c *Coordinator) trimLoop() {
 
 // trimAll trims the partitions of the transaction log that have grown too long.
 func (c *Coordinator) trimAll(ctx context.Context) {
-	var live []int // ids by partition
+	var live []statetopic.Live // by partition
 	for n := range c.states {
 		l := c.states[n].log.Load()
 		if l == nil || c.states[n].foreign.Load() {
 			continue
 		}
-		f := l.Frontiers()
-		if _, due := statetopic.TrimPoint(f.LogStart, f.HighWatermark, 0, c.o.StateRecords); !due {
+		end := l.Frontiers().HighWatermark
+		if _, due := statetopic.TrimPoint(l, end, statetopic.Live{}, c.o.StateRecords); !due {
 			continue
 		}
 		if live == nil {
-			live = make([]int, len(c.states))
-			c.each(func(e *entry) { live[c.statePartitionOf(e.id)]++ })
+			live = c.live()
 		}
-		if until, due := statetopic.TrimPoint(f.LogStart, f.HighWatermark, live[n], c.o.StateRecords); due {
+		if until, due := statetopic.TrimPoint(l, end, live[n], c.o.StateRecords); due {
 			// Ignore the error: the next round tries again.
 			_ = c.trim(ctx, n, l, until)
 		}
 	}
+}
+
+// live returns about what the current records take in each partition.
+func (c *Coordinator) live() []statetopic.Live {
+	const recordBytes, topicBytes, partitionBytes = 80, 8, 4
+	live := make([]statetopic.Live, len(c.states))
+	c.each(func(e *entry) {
+		bytes := recordBytes + len(e.id) + partitionBytes*len(e.t.Partitions)
+		for i, p := range e.t.Partitions {
+			if i == 0 || p.Topic != e.t.Partitions[i-1].Topic {
+				bytes += topicBytes + len(p.Topic)
+			}
+		}
+		of := &live[c.statePartitionOf(e.id)]
+		of.Records, of.Bytes = of.Records+1, of.Bytes+int64(bytes)
+	})
+	return live
 }
 
 // trim writes the current records below until again, and moves the log start to until. If
@@ -59,6 +75,9 @@ func (c *Coordinator) trim(ctx context.Context, n int, l *log.Log, until int64) 
 	defer p.mu.Unlock()
 	if p.log.Load() != l {
 		return nil
+	}
+	if err := statetopic.Begin(l, until); err != nil {
+		return err
 	}
 	var ids []string
 	below := func(e *entry) bool { return e.at < until && c.statePartitionOf(e.id) == n }

@@ -62,3 +62,23 @@ func TestTrim_UnknownRecords(t *testing.T) {
 		t.Errorf("%+v, reported %+v", f, b.events(EventSkipped))
 	}
 }
+
+// TestTrim_LongIDs: a few large records are trimmed by their bytes.
+func TestTrim_LongIDs(t *testing.T) {
+	b := newBed(t, Options{})
+	b.init("idle")
+	for range 1100 {
+		b.init(strings.Repeat("x", 32_000))
+	}
+	b.c.Work(ctx)
+	bytes := int64(0)
+	for s := range b.logs[stateLog].Segments() {
+		bytes += s.Bytes
+	}
+	if bytes > 17<<20 {
+		t.Errorf("the log has %d bytes", bytes)
+	}
+	if b.crash(); len(b.c.List(Filter{})) != 2 {
+		t.Errorf("%d ids are known, want 2", len(b.c.List(Filter{})))
+	}
+}

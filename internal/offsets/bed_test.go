@@ -232,8 +232,30 @@ func (b *bed) same() {
 			b.t.Fatalf("partition %d: live\n%sreplayed\n%s", i, live, replayed)
 		}
 		b.s.at(i).table.check(b.t)
+		if table := &b.s.at(i).table; table.size != table.sizeAnew() {
+			b.t.Fatalf("partition %d: the size is %+v, want %+v", i, table.size, table.sizeAnew())
+		}
 	}
 	b.sameScanned()
+}
+
+// sizeAnew counts the size of a table.
+func (t *table) sizeAnew() (s size) {
+	for name, g := range t.groups {
+		s.names += len(name)
+		for id, r := range g.records.current {
+			s.keys, s.values = s.keys+len(name), s.values+len(id.rest)+len(r.value)
+		}
+		for _, of := range g.topics {
+			for _, e := range of.entries {
+				s.keys, s.values = s.keys+len(name)+len(of.name), s.values+len(e.committed.metadata)
+				for p := e.pending; p != nil; p = p.next {
+					s.values += len(p.metadata)
+				}
+			}
+		}
+	}
+	return s
 }
 
 // text returns all that a table has, in a comparable form.

@@ -95,6 +95,10 @@ func (s *Store) publish(ctx context.Context, group string, commits []Commit, hea
 	if nothing.Partition = p.Partition; len(commits) == 0 {
 		return nothing, nil
 	}
+	if least, most := batchBytesLeast(group, commits), l.Config().BatchBytesMax; least > most { // before it takes the memory
+		return nothing, fmt.Errorf("%w: the offsets take %d bytes or more, and a batch of %s may have %d; commit fewer at once",
+			batch.ErrTooLarge, least, topic.ConsumerOffsets, most)
+	}
 	w := statetopic.NewWriter()
 	defer w.Release()
 	b, err := buildCommits(w, group, commits, header, s.o.Now().UnixMilli(), s.valueVersionFor(newest))
@@ -120,6 +124,16 @@ func (p *partition) append(ctx context.Context, l *log.Log, b batch.Batch, o log
 		return Published{Partition: p.Partition, End: unknown}, err
 	}
 	return Published{Partition: p.Partition, End: a.LastOffset + 1}, nil
+}
+
+// batchBytesLeast returns a lower bound of the size of a batch with offsets. Each record repeats the
+// names of the group and the topic.
+func batchBytesLeast(group string, commits []Commit) (n int) {
+	const numbersBytes = 30
+	for i := range commits {
+		n += numbersBytes + len(group) + len(commits[i].Partition.Topic) + len(commits[i].Metadata)
+	}
+	return n
 }
 
 // buildCommits returns a batch with offsets of a group.

@@ -4,7 +4,9 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"hash/maphash"
 	"slices"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/statetopic"
@@ -50,14 +52,40 @@ func (s *Store) PublishRecords(ctx context.Context, group string, records []Grou
 		return nothing, err
 	}
 	defer p.unlockTurn()
-	return p.append(ctx, l, b, log.AppendOptions{})
+	done, err := p.append(ctx, l, b, log.AppendOptions{})
+	p.recordsEnd(group).Store(l.Frontiers().LogEnd) // also if the outcome is not known
+	return done, err
+}
+
+// recordsSeed is the seed for partition.recordsEnds.
+var recordsSeed = maphash.MakeSeed()
+
+func (p *partition) recordsEnd(group string) *atomic.Int64 {
+	return &p.recordsEnds[maphash.String(recordsSeed, group)%uint64(len(p.recordsEnds))]
+}
+
+// awaitRecords returns once the records that were published for a group are below the high
+// watermark.
+func (s *Store) awaitRecords(ctx context.Context, group string) error {
+	_, p, l, err := s.group(ctx, group)
+	if err != nil || p == nil {
+		return err
+	}
+	p.mu.Unlock()
+	f := l.Frontiers()
+	if end := min(p.recordsEnd(group).Load(), f.LogEnd); end > f.HighWatermark { // a log that was opened again can be shorter
+		return l.Await(ctx, end, log.DurabilityDefault)
+	}
+	return nil
 }
 
 // Records returns the current records of a group and of its members, in the order of the log. It
-// waits until all that was published before is durable. The caller must not change them.
+// waits until those that were published before are durable. The caller must not change them.
 func (s *Store) Records(ctx context.Context, group string) ([]GroupRecord, error) {
-	p, err := s.flushedGroup(ctx, group)
-	if err != nil || p == nil {
+	if err := checkGroup(group); err != nil {
+		return nil, err
+	}
+	if err := s.awaitRecords(ctx, group); err != nil {
 		return nil, err
 	}
 	g, p, _, err := s.group(ctx, group)

@@ -3,6 +3,7 @@ package offsets
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -369,15 +370,29 @@ func TestExpireJoined(t *testing.T) {
 	}
 }
 
-// TestExpireEmptyGroup: empty groups without offsets expire after the same time.
+// TestExpireEmptyGroup: empty groups without offsets expire at the next check but one, as in Kafka.
 func TestExpireEmptyGroup(t *testing.T) {
 	b := newBed(t, 1, log.Options{})
 	b.group("g", "consumer", 0)
 	must(b.s.Expire(ctx, ExpireOptions{}))
 	must(b.s.Describe(ctx, "g"))
-	b.pass(DefaultRetention)
+	b.pass(10 * time.Minute)
 	must(b.s.Expire(ctx, ExpireOptions{}))
 	if _, err := b.s.Describe(ctx, "g"); !errors.Is(err, ErrUnknownGroup) {
 		t.Errorf("got %v, want ErrUnknownGroup", err)
 	}
+	if n := b.s.MemoryBytes(); n != 0 {
+		t.Errorf("%d bytes of memory are left", n)
+	}
+}
+
+// TestExpire_LongestRetention: clients ask for the largest number to keep an offset for ever.
+func TestExpire_LongestRetention(t *testing.T) {
+	b := newBed(t, 1, log.Options{})
+	c := at(0, 7)
+	c.ExpireMs = math.MaxInt64
+	b.commit("g", c)
+	b.pass(2 * DefaultRetention)
+	must(b.s.Expire(ctx, ExpireOptions{}))
+	b.want("g", 0, 7, 7)
 }

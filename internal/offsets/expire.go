@@ -29,6 +29,7 @@ type ExpireOptions struct {
 // its last member.
 func (s *Store) Expire(ctx context.Context, o ExpireOptions) (n int, err error) {
 	e := expiry{ExpireOptions: o, now: s.o.Now().UnixMilli(), old: s.o.Ago(s.o.Retention), half: s.o.Ago(s.o.Retention / 2), ago: s.o.Ago}
+	e.emptied = s.o.Ago(min(s.o.Retention, emptyAgeMax))
 	for p := range s.present() {
 		names, failed := s.names(ctx, p, e.concerns)
 		if failed == nil {
@@ -41,6 +42,10 @@ func (s *Store) Expire(ctx context.Context, o ExpireOptions) (n int, err error) 
 	return n, err
 }
 
+// emptyAgeMax is how long a group without members and offsets is kept. Kafka deletes it at its next
+// check, which is as often.
+const emptyAgeMax = 10 * time.Minute
+
 // expiry is the rule by which offsets expire. It has no side effects.
 type expiry struct {
 	ExpireOptions
@@ -48,6 +53,7 @@ type expiry struct {
 	// old and half are the times in ms at which an offset was committed that has reached the
 	// retention, or half of it.
 	old, half int64
+	emptied   int64 // the same for emptyAgeMax
 	ago       func(time.Duration) int64
 }
 
@@ -85,7 +91,8 @@ func (x *expiry) expired(e *entry) bool {
 		return false
 	}
 	if v.expireMs >= 0 {
-		return v.commitMs <= x.ago(time.Duration(v.expireMs-v.commitMs)*time.Millisecond)
+		const longest = 100 * 365 * 24 * time.Hour // a Duration overflows at 292 years
+		return v.commitMs <= x.ago(time.Duration(min(v.expireMs-v.commitMs, longest.Milliseconds()))*time.Millisecond)
 	}
 	base := v.commitMs
 	if c := g.records.classic; c != nil && c.protocolType != "" && c.members == 0 {
@@ -101,7 +108,7 @@ func (x *expiry) empty(g *groupState) bool {
 	if g.records.memberCount() != 0 || g.transactions > 0 || len(g.topics) > 0 || g.records.hasShareState() {
 		return false
 	}
-	return g.records.classic == nil || g.records.classic.stateMs <= x.old
+	return g.records.classic == nil || g.records.classic.stateMs <= x.emptied
 }
 
 // choose deletes what expires of a group, and the group itself with the last of it.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/owner"
@@ -19,6 +20,11 @@ type partition struct {
 	// turn is held to append, so that deletion and expiry can decide on everything that is
 	// appended. It is acquired before mu, and never held while waiting for a flush.
 	turn chan struct{}
+
+	memoryBytes atomic.Int64 // of the table
+	// recordsEnds has the offsets after the last records that PublishRecords appended, for groups
+	// by a hash of their name. Records waits for these, and not for every commit of the partition.
+	recordsEnds [64]atomic.Int64
 
 	mu sync.Mutex // held for at most one read of the log
 	// Guarded by mu.
@@ -58,6 +64,7 @@ func (s *Store) follow(ctx context.Context, p *partition) (*log.Log, error) {
 		}
 		p.mu.Lock()
 		done, err := p.step(l, until)
+		p.memoryBytes.Store(p.table.memoryBytes())
 		if done {
 			p.endShown(l)
 			return l, nil

@@ -16,7 +16,8 @@ type table struct {
 	transactions map[int64]*transaction // ongoing, by producer id
 	offsets      int                    // committed
 	pending      int
-	records      int   // of groups and their members
+	records      int // of groups and their members
+	size         size
 	others       bool  // some records name no group, so that nothing is known of them
 	version      int16 // newest version of the values of offsets
 
@@ -75,6 +76,7 @@ func (t *table) apply(b batch.Batch, r *batch.Record) error {
 func (t *table) set(k *key, producer int64, v *fields, record int64) {
 	e := t.entry(k)
 	if producer < 0 || plant.Enabled && plant.Is(plant.OffsetsEarly) {
+		t.size.values += len(v.metadata) - len(e.committed.metadata)
 		t.committed(e).set(v, record)
 		return
 	}
@@ -92,7 +94,9 @@ func (t *table) set(k *key, producer int64, v *fields, record int64) {
 		e.pending = p
 		x.list = append(x.list, p)
 		t.pending++
+		t.size.values += len(p.metadata)
 	}
+	t.size.values += len(v.metadata) - len(p.metadata)
 	p.set(v, record)
 }
 
@@ -139,6 +143,7 @@ func (t *table) delete(k *key) {
 		t.deletePending(e.pending)
 	}
 	if e.isCommitted() {
+		t.size.values -= len(e.committed.metadata)
 		e.committed = none
 		t.offsets--
 	}
@@ -156,6 +161,7 @@ func (t *table) end(producer int64, commit bool) {
 		p := x.list[len(x.list)-1]
 		e := p.entry
 		if commit && p.record > e.committed.record {
+			t.size.values += len(p.metadata) - len(e.committed.metadata)
 			*t.committed(e) = p.value
 		}
 		t.deletePending(p)
@@ -185,6 +191,7 @@ func (t *table) deletePending(p *pending) {
 	list[len(list)-1] = nil
 	p.of.list = list[:len(list)-1]
 	t.pending--
+	t.size.values -= len(p.metadata)
 	*p = pending{}
 	if len(t.freePendings) < freeMax {
 		t.freePendings = append(t.freePendings, p)
@@ -200,10 +207,20 @@ func (t *table) setGroup(k *key, v []byte, record int64) {
 		}
 		g = t.newGroup(string(k.group))
 	}
-	t.records -= len(g.records.current)
-	g.records.set(recordID{k.version, string(k.rest)}, v, record)
-	t.records += len(g.records.current)
+	id := recordID{k.version, string(k.rest)}
+	t.countRecord(g, id, -1)
+	g.records.set(id, v, record)
+	t.countRecord(g, id, 1)
 	t.dropGroup(g)
+}
+
+// countRecord adds a record of a group n times to the counts, if there is one.
+func (t *table) countRecord(g *groupState, id recordID, n int) {
+	if r, has := g.records.current[id]; has {
+		t.records += n
+		t.size.keys += n * len(g.name)
+		t.size.values += n * (len(id.rest) + len(r.value))
+	}
 }
 
 // entry returns the entry of a key. It adds one if there is none.
@@ -224,12 +241,14 @@ func (t *table) entry(k *key) *entry {
 	}
 	e := &entry{topic: of, partition: k.partition, committed: none}
 	of.entries = slices.Insert(of.entries, i, e)
+	t.size.keys += len(g.name) + len(of.name)
 	return e
 }
 
 func (t *table) newGroup(name string) *groupState {
 	g := &groupState{name: name}
 	t.groups[name] = g
+	t.size.names += len(name)
 	return g
 }
 
@@ -242,6 +261,7 @@ func (t *table) drop(e *entry) {
 	of := e.topic
 	i, _ := of.find(e.partition)
 	of.entries = slices.Delete(of.entries, i, i+1)
+	t.size.keys -= len(of.group.name) + len(of.name)
 	if len(of.entries) == 0 {
 		n, _ := findTopic(of.group, of.name)
 		of.group.topics = slices.Delete(of.group.topics, n, n+1)
@@ -252,6 +272,7 @@ func (t *table) drop(e *entry) {
 func (t *table) dropGroup(g *groupState) {
 	if !g.isKnown() {
 		delete(t.groups, g.name)
+		t.size.names -= len(g.name)
 	}
 }
 

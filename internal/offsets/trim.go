@@ -9,7 +9,7 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// Trim trims partitions that have too many records: it appends the current ones of their older
+// Trim trims partitions that have too many records or bytes: it appends the current ones of their older
 // part again, and moves the log start. A partition with records that name no group is left to
 // compaction. Trim continues after an error of a partition.
 func (s *Store) Trim(ctx context.Context) (err error) {
@@ -22,6 +22,9 @@ func (s *Store) Trim(ctx context.Context) (err error) {
 func (s *Store) trim(ctx context.Context, p *partition) error {
 	l, until, due, err := s.trimPoint(ctx, p)
 	if err != nil || !due {
+		return err
+	}
+	if err := statetopic.Begin(l, until); err != nil {
 		return err
 	}
 	if err := s.recommitBelow(ctx, p, until); err != nil {
@@ -47,7 +50,7 @@ func (s *Store) trimPoint(ctx context.Context, p *partition) (l *log.Log, until 
 		return nil, 0, false, err
 	}
 	defer p.mu.Unlock()
-	until, due = statetopic.TrimPoint(l.Frontiers().LogStart, p.next, p.table.offsets+p.table.records, s.o.StateRecords)
+	until, due = statetopic.TrimPoint(l, p.next, p.table.live(), s.o.StateRecords)
 	return l, until, due && !p.table.others, nil
 }
 

@@ -45,3 +45,32 @@ func TestTrimWithinLimits(t *testing.T) {
 		})
 	}
 }
+
+// TestTrim_LargeRecords: a few large records are trimmed by their bytes, whatever the size of the
+// segments, and what is current stays.
+func TestTrim_LargeRecords(t *testing.T) {
+	for _, segmentBytes := range []int64{4 << 20, 1 << 30} {
+		b := newBed(t, 1, log.Options{Config: log.Config{SegmentBytes: segmentBytes, Durability: log.DurabilityOS}})
+		b.commit("idle", at(0, 7))
+		record := GroupRecord{Key: appendGroupKey(nil, 3, "large"), Value: make([]byte, 900<<10)}
+		for range 40 {
+			must(b.s.PublishRecords(ctx, "large", []GroupRecord{record}))
+		}
+		must(b.s.Records(ctx, "large"))
+		if err := b.s.Trim(ctx); err != nil {
+			t.Fatal(err)
+		}
+		bytes := int64(0)
+		for s := range b.logs[0].Segments() {
+			bytes += s.Bytes
+		}
+		if bytes > 17<<20 {
+			t.Errorf("with segments of %d bytes the log has %d", segmentBytes, bytes)
+		}
+		b.same()
+		b.want("idle", 0, 7, 7)
+		if records := must(b.s.Records(ctx, "large")); len(records) != 1 || len(records[0].Value) != len(record.Value) {
+			t.Errorf("%d records are current, want the large one", len(records))
+		}
+	}
+}

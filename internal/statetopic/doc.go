@@ -8,7 +8,7 @@
 //	where are the records of an id?     PartitionOf, Topic, Parts
 //	what do they say?                   Reader
 //	write records                       Writer
-//	drop what newer records replaced    TrimPoint, Trim
+//	drop what newer records replaced    TrimPoint, Begin, Trim
 //
 // The tables themselves differ, and are with their owners. The transaction coordinator
 // decides on records that are not flushed yet, so it changes its table when it appends. The

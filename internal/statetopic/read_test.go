@@ -141,8 +141,7 @@ func TestTopic(t *testing.T) {
 func TestTrimPoint(t *testing.T) {
 	got := []int64{}
 	for _, end := range []int64{200, 201, 800, 801} {
-		until, due := TrimPoint(0, end, int(end/801*100), 100)
-		if due {
+		if until := pointByRecords(0, end, int(end/801*100), 100); until > 0 {
 			got = append(got, until)
 		}
 	}
