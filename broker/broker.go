@@ -127,9 +127,9 @@ func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, err
 	b.apis = tableOf(ownAPIs, guardGroups(groupAPIs))
 	b.running, b.kill = context.WithCancel(context.Background())
 	b.stopping, b.stop = context.WithCancel(b.running)
-	b.groups = newCoordinator(b.running, store, o.Groups)
-	b.work.Go(b.groups.loadAll) // ends when all groups with members are loaded
-	b.work.Go(b.reclaim)        // ends when the broker stops
+	b.groups = newCoordinator(b)
+	b.work.Go(func() { b.groups.keepLoaded(b.stopping) }) // ends when Close begins
+	b.work.Go(b.reclaim)                                  // ends when the broker stops
 	for _, l := range listeners {
 		b.work.Go(func() { b.accept(l) }) // ends when the listener is closed
 	}

@@ -13,11 +13,16 @@ const (
 	coordinatorTxn   = 1
 )
 
+// coordinatorsMany is the first version of FindCoordinator with several keys.
+const coordinatorsMany = 4
+
 // findCoordinator answers FindCoordinator: this broker coordinates all groups and transactions.
 func findCoordinator(c *call, req *kmsg.FindCoordinatorRequest) *kmsg.FindCoordinatorResponse {
 	resp := kmsg.NewPtrFindCoordinatorResponse()
-	one := c.coordinatorOf(req.CoordinatorType, req.CoordinatorKey)
-	resp.NodeID, resp.Host, resp.Port, resp.ErrorCode, resp.ErrorMessage = one.NodeID, one.Host, one.Port, one.ErrorCode, one.ErrorMessage
+	if req.Version < coordinatorsMany {
+		one := c.coordinatorOf(req.CoordinatorType, req.CoordinatorKey)
+		resp.NodeID, resp.Host, resp.Port, resp.ErrorCode, resp.ErrorMessage = one.NodeID, one.Host, one.Port, one.ErrorCode, one.ErrorMessage
+	}
 	for _, key := range req.CoordinatorKeys {
 		resp.Coordinators = append(resp.Coordinators, c.coordinatorOf(req.CoordinatorType, key))
 	}
@@ -36,12 +41,12 @@ func (c *call) coordinatorOf(kind int8, key string) kmsg.FindCoordinatorResponse
 		if err = c.mayGroup(kmsg.ACLOperationDescribe, key); err == nil {
 			// Committing nothing makes the topic of offsets, as with Kafka. The group does not have
 			// to wait for that later.
-			err = c.store.Groups().Commit(c.ctx, "", nil, oncelog.CommitOptions{})
+			err = c.store.Groups().Commit(c.ctx, key, nil, oncelog.CommitOptions{})
 		}
 	default:
 		err = &refusal{errorcode.InvalidRequest, "there are coordinators of groups and of transactions only"}
 	}
-	if a.ErrorCode, a.ErrorMessage = codeOf(err), message(err); err == nil {
+	if a.ErrorCode, a.ErrorMessage = int16(memberCode(err)), message(err); err == nil {
 		at := c.address(firstNode)
 		a.NodeID, a.Host, a.Port = firstNode, at.host, at.port
 	}

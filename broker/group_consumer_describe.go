@@ -10,21 +10,18 @@ import (
 // consumerGroupDescribe answers ConsumerGroupDescribe, for groups of KIP-848.
 func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kmsg.ConsumerGroupDescribeResponse {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
+	describe := c.describer()
 	for _, name := range req.Groups {
 		a := kmsg.NewConsumerGroupDescribeResponseGroup()
 		a.Group = name
-		d, err := c.groups.describe(c.ctx, name)
+		d, err := describe(name)
 		switch {
 		case name == "":
 			a.ErrorCode = errorcode.InvalidGroupID
 		case err != nil:
-			a.ErrorCode, a.ErrorMessage = int16(groupCode(err)), message(err)
+			a.ErrorCode, a.ErrorMessage = groupCode(err), message(err)
 		case !d.Consumer:
-			text := "Group " + name + " is not a consumer group."
-			if d.State == membership.Dead {
-				text = "Group " + name + " not found."
-			}
-			a.ErrorCode, a.ErrorMessage = errorcode.GroupIDNotFound, &text
+			a.ErrorCode, a.ErrorMessage = errorcode.GroupIDNotFound, notFound(name, &d, "consumer")
 		default:
 			c.describeConsumer(&a, &d)
 		}
@@ -34,7 +31,7 @@ func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kms
 }
 
 func (c *call) describeConsumer(a *kmsg.ConsumerGroupDescribeResponseGroup, d *membership.Description) {
-	topics := c.groups.topics.now()
+	topics := c.groups.topics.now().topics
 	assignment := func(p []membership.Partition) (list kmsg.Assignment) {
 		eachTopic(p, func(id membership.TopicID, partitions []int32) {
 			if t := topics.Identified(id); t != nil {

@@ -18,6 +18,9 @@ func consumerGroupHeartbeat(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) re
 			Topics: req.SubscribedTopicNames, Regex: req.SubscribedTopicRegex, Assignor: req.ServerAssignor,
 			ClientID: c.clientID, ClientHost: c.host,
 		}
+		if !c.access.free(c.user) {
+			e.Viewer = viewer{c.Broker, c.user, c.host}
+		}
 		if req.Topics != nil {
 			owned := []membership.Partition{}
 			for _, t := range req.Topics {
@@ -42,6 +45,18 @@ func consumerGroupHeartbeat(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) re
 		}
 		return resp
 	})
+}
+
+// viewer is a user at an address, for whom access rules decide which topics a regular expression
+// matches.
+type viewer struct {
+	broker     *Broker
+	user, host string
+}
+
+func (v viewer) MayDescribe(topic string) bool {
+	c := call{Broker: v.broker, user: v.user, host: v.host}
+	return c.mayTopic(kmsg.ACLOperationDescribe, topic) == nil
 }
 
 // eachTopic calls visit for each topic of a set of partitions.

@@ -13,7 +13,7 @@ func deleteGroups(c *call, req *kmsg.DeleteGroupsRequest) *kmsg.DeleteGroupsResp
 	resp := kmsg.NewPtrDeleteGroupsResponse()
 	for _, name := range req.Groups {
 		a := kmsg.NewDeleteGroupsResponseGroup()
-		a.Group, a.ErrorCode = name, codeOf(c.groups.delete(c.ctx, name))
+		a.Group, a.ErrorCode = name, int16(memberCode(c.groups.delete(c.ctx, name)))
 		resp.Groups = append(resp.Groups, a)
 	}
 	return resp
@@ -26,7 +26,7 @@ func (c *coordinator) delete(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	defer g.mu.Unlock()
+	defer c.unlock(g)
 	if code := g.machine.CheckDelete(); code != membership.OK {
 		return &refusal{int16(code), "the group has members, or is not a consumer group"}
 	}

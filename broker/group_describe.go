@@ -2,9 +2,12 @@ package broker
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 )
@@ -15,25 +18,30 @@ const describeNotFound = 6
 // describeGroups answers DescribeGroups, for classic groups.
 func describeGroups(c *call, req *kmsg.DescribeGroupsRequest) *kmsg.DescribeGroupsResponse {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
+	describe := c.describer()
 	for _, name := range req.Groups {
 		a := kmsg.NewDescribeGroupsResponseGroup()
 		a.Group, a.State = name, string(membership.Dead)
-		d, err := c.groups.describe(c.ctx, name)
+		d, err := describe(name)
 		switch {
 		case err != nil:
-			a.ErrorCode, a.ErrorMessage = int16(groupCode(err)), message(err)
+			a.State, a.ErrorCode, a.ErrorMessage = "", groupCode(err), message(err)
 		case d.State != membership.Dead && !d.Consumer:
 			describeClassic(&a, &d)
 		case req.Version >= describeNotFound:
-			text := "Group " + name + " not found."
-			if d.Consumer {
-				text = "Group " + name + " is not a classic group."
-			}
-			a.ErrorCode, a.ErrorMessage = errorcode.GroupIDNotFound, &text
+			a.ErrorCode, a.ErrorMessage = errorcode.GroupIDNotFound, notFound(name, &d, "classic")
 		}
 		resp.Groups = append(resp.Groups, a)
 	}
 	return resp
+}
+
+// notFound returns the message for a group that does not exist, or is not of the wanted type.
+func notFound(name string, d *membership.Description, wanted string) *string {
+	if d.State == membership.Dead {
+		return nullable(fmt.Sprintf("Group %.1000s not found.", name))
+	}
+	return nullable(fmt.Sprintf("Group %.1000s is not a %s group.", name, wanted))
 }
 
 func describeClassic(a *kmsg.DescribeGroupsResponseGroup, d *membership.Description) {
@@ -54,11 +62,29 @@ func (c *coordinator) describe(ctx context.Context, name string) (membership.Des
 		return membership.Description{}, err
 	}
 	known, d := g.machine.Known(), g.machine.Describe(&c.config)
-	g.mu.Unlock()
-	if !known {
-		if _, err := c.store.Groups().Describe(ctx, name); err == nil {
-			d.State = membership.Empty
-		}
+	c.unlock(g)
+	if known {
+		return d, nil
 	}
-	return d, nil
+	if _, err = c.store.Groups().Describe(ctx, name); errors.Is(err, oncelog.ErrUnknownGroup) {
+		return d, nil
+	}
+	d.State = membership.Empty
+	return d, err
+}
+
+// describer returns describe for one request, which may name a group very often. Describing a group
+// can take much longer than writing its description.
+func (c *call) describer() func(name string) (membership.Description, error) {
+	described := map[string]*membership.Description{}
+	return func(name string) (membership.Description, error) {
+		if d := described[name]; d != nil {
+			return *d, nil
+		}
+		d, err := c.groups.describe(c.ctx, name)
+		if err == nil && d.State != membership.Dead {
+			described[name] = &d
+		}
+		return d, err
+	}
 }

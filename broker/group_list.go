@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strings"
 
@@ -11,53 +13,58 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
-// listGroups answers ListGroups.
+// listGroups answers ListGroups. An error stands beside the groups that can be read.
 func listGroups(c *call, req *kmsg.ListGroupsRequest) *kmsg.ListGroupsResponse {
 	resp := kmsg.NewPtrListGroupsResponse()
-	stored, err := c.store.Groups().List(c.ctx)
-	resp.ErrorCode = codeOf(err) // beside the groups that can be read
-	wanted := func(filter []string, value string) bool {
-		return len(filter) == 0 || slices.ContainsFunc(filter, func(f string) bool { return strings.EqualFold(f, value) })
-	}
-	for _, g := range c.groups.list(c.ctx, stored) {
-		if wanted(req.StatesFilter, g.GroupState) && wanted(req.TypesFilter, g.GroupType) {
+	all, err := c.groups.list(c.ctx)
+	resp.ErrorCode = int16(memberCode(err))
+	states, types := filterOf(req.StatesFilter), filterOf(req.TypesFilter)
+	for _, g := range all {
+		if states(g.GroupState) && types(g.GroupType) {
 			resp.Groups = append(resp.Groups, g)
 		}
 	}
 	return resp
 }
 
-// unstored is the kind of a group that the store does not know, or not yet.
-const unstored oncelog.GroupKind = 255
+// filterOf returns a function that reports whether a word is in a list, in any case, or the list is
+// empty.
+func filterOf(list []string) func(string) bool {
+	words := map[string]bool{}
+	for _, word := range list {
+		words[strings.ToLower(strings.TrimSpace(word))] = true
+	}
+	return func(word string) bool { return len(words) == 0 || words[strings.ToLower(word)] }
+}
 
-// list returns the stored groups as they are now, and those that are not stored yet.
-func (c *coordinator) list(ctx context.Context, stored []oncelog.GroupInfo) (list []kmsg.ListGroupsResponseGroup) {
-	names := map[string]oncelog.GroupKind{}
-	c.mu.Lock()
-	for name := range c.groups {
-		names[name] = unstored
-	}
-	c.mu.Unlock()
+// list returns the groups of the store, and those in memory as they are now, by name.
+func (c *coordinator) list(ctx context.Context) (list []kmsg.ListGroupsResponseGroup, err error) {
+	live := c.names()
+	stored, err := c.store.Groups().List(ctx)
+	groups := make(map[string]kmsg.ListGroupsResponseGroup, len(stored))
 	for _, info := range stored {
-		names[info.Name] = info.Kind
-	}
-	for name, kind := range names {
-		a := kmsg.NewListGroupsResponseGroup()
-		a.Group, a.GroupState, a.GroupType = name, string(membership.Empty), "classic"
-		switch kind {
+		a := kmsg.ListGroupsResponseGroup{Group: info.Name, GroupState: string(membership.Empty), GroupType: "classic", ProtocolType: info.ProtocolType}
+		switch info.Kind {
 		case oncelog.GroupShare, oncelog.GroupStreams: // only Kafka knows more of them
-			a.GroupType = strings.ToLower(kind.String())
-		case oncelog.GroupClassic, oncelog.GroupConsumer, unstored:
-			d, err := c.describe(ctx, name)
-			if err != nil || d.State == membership.Dead || d.State == membership.Empty && kind == unstored { // expired
-				continue
-			}
-			if a.GroupState, a.ProtocolType = string(d.State), d.ProtocolType; d.Consumer {
-				a.GroupType = "consumer"
-			}
+			a.GroupType = strings.ToLower(info.Kind.String())
+		case oncelog.GroupConsumer:
+			a.GroupType, a.ProtocolType = "consumer", "consumer"
 		}
-		list = append(list, a)
+		if groups[info.Name] = a; info.Members != 0 {
+			live = append(live, info.Name)
+		}
 	}
-	slices.SortFunc(list, func(a, b kmsg.ListGroupsResponseGroup) int { return strings.Compare(a.Group, b.Group) })
-	return list
+	slices.Sort(live)
+	for _, name := range slices.Compact(live) {
+		d, failed := c.describe(ctx, name)
+		if err = cmp.Or(err, failed); failed != nil || d.State == membership.Dead {
+			continue
+		}
+		a := kmsg.ListGroupsResponseGroup{Group: name, GroupState: string(d.State), GroupType: "classic", ProtocolType: d.ProtocolType}
+		if d.Consumer {
+			a.GroupType = "consumer"
+		}
+		groups[name] = a
+	}
+	return slices.SortedFunc(maps.Values(groups), func(a, b kmsg.ListGroupsResponseGroup) int { return strings.Compare(a.Group, b.Group) }), err
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"math"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,18 +17,18 @@ import (
 // groupAnswer is the answer of a group to a request. It may come much later, and must not leave
 // before what the group had published by then is durable.
 type groupAnswer struct {
-	ready chan struct{} // closed when the other fields are set
-	body  membership.Body
-	at    oncelog.Position
-	group *liveGroup
+	ready   chan struct{} // closed when the other fields are set
+	body    membership.Body
+	at      oncelog.Position
+	machine *membership.Group // that gave the answer
 }
 
 // deliver passes answers on. With an error the requests failed.
 func (g *liveGroup) deliver(answers []membership.Answer, err error) {
 	for _, a := range answers {
 		w := a.To.(*groupAnswer)
-		if w.body, w.at, w.group = a.Body, g.at, g; err != nil {
-			w.body = a.Body.Failed(groupCode(err))
+		if w.body, w.at, w.machine = a.Body, g.at, g.machine; err != nil {
+			w.body = a.Body.Failed(memberCode(err))
 		}
 		close(w.ready)
 	}
@@ -36,14 +38,15 @@ func (g *liveGroup) deliver(answers []membership.Answer, err error) {
 // answer.
 func askGroup[B membership.Body](c *call, name string, event func(to any) membership.Event, respond func(B) kmsg.Response) reply {
 	var none B
-	fail := func(err error) kmsg.Response { return respond(none.Failed(groupCode(err)).(B)) }
+	fail := func(err error) kmsg.Response { return respond(none.Failed(memberCode(err)).(B)) }
 	g, err := c.groups.lock(c.ctx, name)
 	if err != nil {
 		return ready(fail(err))
 	}
 	w := &groupAnswer{ready: make(chan struct{})}
-	c.groups.run(g, event(w))
-	g.mu.Unlock()
+	refused := c.groups.run(g, event(w))
+	c.groups.unlock(g)
+	c.logRefusal(name, refused)
 	if w.isDurable(c.store) {
 		return ready(respond(w.body.(B)))
 	}
@@ -82,14 +85,29 @@ func (c *coordinator) await(ctx context.Context, w *groupAnswer) error {
 	if errs == nil || ctx.Err() != nil {
 		return ctx.Err()
 	}
-	w.group.mu.Lock()
-	defer w.group.mu.Unlock()
-	c.drop(w.group, errs[0])
+	g := c.enter(w.machine.Name)
+	defer c.unlock(g)
+	if g.machine == w.machine {
+		c.drop(g, errs[0])
+	}
 	return errs[0]
 }
 
-// newMemberID returns an id for a member, which begins with what the client calls itself.
+// logRefusal logs why the coordinator could not do what a client asked, unless that is nil. Most
+// responses have room for a code only.
+func (c *call) logRefusal(group string, reason error) {
+	if reason != nil {
+		c.groups.refusals.warn(c.conn.net.RemoteAddr(), reason, "group", group)
+	}
+}
+
+// newMemberID returns an id for a member, which begins with what the client calls itself, as far
+// as a string of the protocol has room for that.
 func newMemberID(prefix string) string {
+	const prefixMax = math.MaxInt16 - len("-00000000-0000-0000-0000-000000000000")
+	if len(prefix) > prefixMax {
+		prefix = strings.ToValidUTF8(prefix[:prefixMax], "")
+	}
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // it never fails
 	return fmt.Sprintf("%s-%x-%x-%x-%x-%x", prefix, b[:4], b[4:6], b[6:8], b[8:10], b[10:])

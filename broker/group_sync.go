@@ -8,8 +8,16 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
+// syncNamesProtocol is the first version of SyncGroup that must name the protocol and its type.
+const syncNamesProtocol = 5
+
 // syncGroup answers SyncGroup: the leader assigns partitions, and each member gets its own.
 func syncGroup(c *call, req *kmsg.SyncGroupRequest) reply {
+	if req.Version >= syncNamesProtocol && (req.ProtocolType == nil || req.Protocol == nil) {
+		resp := kmsg.NewPtrSyncGroupResponse()
+		resp.ErrorCode = int16(membership.InconsistentProtocol)
+		return ready(resp)
+	}
 	return askGroup(c, req.Group, func(to any) membership.Event {
 		e := &membership.Sync{
 			To: to, MemberID: req.MemberID, InstanceID: textOf(req.InstanceID), Generation: req.Generation,

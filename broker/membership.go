@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
@@ -15,9 +14,10 @@ type committer struct {
 	instanceID *string // nil: not a static member
 	generation int32   // or the epoch of a member; below 0: not a member
 	// transactional commits need no generation from a client that has none.
-	transactional bool
-	version       int16 // of the request
-	offsets       []oncelog.OffsetCommit
+	transactional   bool
+	transactionalID string
+	version         int16 // of the request
+	offsets         []oncelog.OffsetCommit
 }
 
 // commitEpochs is the first version of OffsetCommit whose generation may be an epoch.
@@ -30,19 +30,19 @@ func (c *call) asMember(by committer, publish func() error) error {
 	if err != nil {
 		return err
 	}
-	defer g.mu.Unlock()
+	defer c.groups.unlock(g)
 	e := &membership.Commit{
 		MemberID: by.memberID, InstanceID: textOf(by.instanceID), Generation: by.generation,
 		Transactional: by.transactional, KnowsEpochs: by.version >= commitEpochs,
 	}
-	for i, topics := 0, c.groups.topics.now(); i < len(by.offsets); i++ {
+	for i, topics := 0, c.groups.topics.now().topics; i < len(by.offsets); i++ {
 		if t := topics.Named(by.offsets[i].Partition.Topic); t != nil {
 			e.Partitions = append(e.Partitions, membership.Partition{Topic: t.ID, Index: by.offsets[i].Partition.Index})
 		}
 	}
 	w := &groupAnswer{ready: make(chan struct{})}
 	e.To = w
-	c.groups.run(g, e) // it answers at once
+	_ = c.groups.run(g, e) // it answers at once, and writes nothing
 	if code := w.body.(membership.Coded).Code; code != membership.OK {
 		return &refusal{int16(code), "the client is no member of the group in this generation"}
 	}
@@ -58,23 +58,9 @@ func (c *coordinator) checkRead(ctx context.Context, name string, member *string
 	if err != nil {
 		return err
 	}
-	defer g.mu.Unlock()
+	defer c.unlock(g)
 	if code := g.machine.CheckEpoch(*member, epoch); code != membership.OK {
 		return &refusal{int16(code), "the client is no member of the group in this epoch"}
-	}
-	return nil
-}
-
-// checkForget returns an error if offsets for a topic are not to be deleted, because members read
-// it.
-func (c *coordinator) checkForget(ctx context.Context, name, topic string) error {
-	g, err := c.lock(ctx, name)
-	if err != nil {
-		return err
-	}
-	defer g.mu.Unlock()
-	if g.machine.Reads(topic, c.topics.now()) {
-		return &refusal{errorcode.GroupSubscribedToTopic, "members of the group read the topic"}
 	}
 	return nil
 }

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -17,7 +18,8 @@ import (
 func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 	expires := int64(0)
 	if req.RetentionTimeMillis >= 0 { // versions 2 to 4
-		expires = time.Now().UnixMilli() + req.RetentionTimeMillis
+		now := time.Now().UnixMilli()
+		expires = now + min(req.RetentionTimeMillis, math.MaxInt64-now)
 	}
 	var offsets []oncelog.OffsetCommit
 	for _, t := range req.Topics {
@@ -38,7 +40,7 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 			answers.Topic = t.Topic
 			for _, p := range t.Partitions {
 				a := kmsg.NewOffsetCommitResponseTopicPartition()
-				a.Partition, a.ErrorCode = p.Partition, codeOf(errs[0])
+				a.Partition, a.ErrorCode = p.Partition, groupCode(errs[0])
 				errs = errs[1:]
 				answers.Partitions = append(answers.Partitions, a)
 			}
@@ -59,11 +61,9 @@ func txnOffsetCommit(c *call, req *kmsg.TxnOffsetCommitRequest) reply {
 	}
 	commit := oncelog.TransactionalCommit{Group: req.Group, TransactionalID: req.TransactionalID,
 		Producer: batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Verify: req.Version < txnOffsetEnlists}
-	published := c.publishAs(committer{group: req.Group, memberID: req.MemberID, instanceID: req.InstanceID, generation: req.Generation, transactional: true, version: req.Version, offsets: offsets},
+	published := c.publishAs(committer{group: req.Group, memberID: req.MemberID, instanceID: req.InstanceID, generation: req.Generation,
+		transactional: true, transactionalID: req.TransactionalID, version: req.Version, offsets: offsets},
 		func(some []oncelog.OffsetCommit) (oncelog.Position, []error) {
-			if err := c.mayTxn(kmsg.ACLOperationWrite, req.TransactionalID); err != nil {
-				return oncelog.Position{}, slices.Repeat([]error{err}, len(some))
-			}
 			commit.Offsets = some
 			return c.store.Groups().PublishTransactional(c.ctx, commit)
 		})
@@ -92,7 +92,7 @@ const (
 )
 
 func txnOffsetCode(err error, version int16) int16 {
-	code := errorcode.Older(codeOf(err))
+	code := errorcode.Older(groupCode(err))
 	if code == errorcode.TransactionAbortable && version < txnOffsetAbortable {
 		return errorcode.InvalidTxnState
 	}
@@ -113,21 +113,31 @@ type publishedOffsets struct {
 	errs []error // one for each offset
 }
 
-// publishAs publishes offsets if the committer may commit, without those of topics that the user
-// may not read.
+// publishAs publishes offsets if the committer may commit, without those that are refused one by
+// one.
 func (c *call) publishAs(by committer, publish func([]oncelog.OffsetCommit) (oncelog.Position, []error)) publishedOffsets {
 	p := publishedOffsets{errs: make([]error, len(by.offsets))}
-	if err := c.mayGroup(kmsg.ACLOperationRead, by.group); err != nil {
+	if err := c.mayCommit(&by); err != nil {
 		p.refuse(err)
 		return p
 	}
 	var some []oncelog.OffsetCommit
+	full := c.groups.isFull()
 	for i, o := range by.offsets {
-		if p.errs[i] = c.mayTopic(kmsg.ACLOperationRead, o.Partition.Topic); p.errs[i] == nil {
+		err := c.mayTopic(kmsg.ACLOperationRead, o.Partition.Topic)
+		if err == nil {
+			err = c.checkExists(o.Partition)
+		}
+		if err == nil && full {
+			err = c.checkReplaces(by.group, &o)
+		}
+		if p.errs[i] = err; err == nil {
 			some = append(some, o)
 		}
 	}
-	by.offsets = some
+	if by.offsets = some; len(some) == 0 {
+		return p
+	}
 	err := c.asMember(by, func() error {
 		at, errs := publish(some)
 		p.at = at
@@ -141,7 +151,33 @@ func (c *call) publishAs(by committer, publish func([]oncelog.OffsetCommit) (onc
 	if err != nil {
 		p.refuse(err)
 	}
+	if i := slices.IndexFunc(p.errs, func(err error) bool { return groupCode(err) == errorcode.Unknown }); i >= 0 {
+		c.logRefusal(by.group, p.errs[i])
+	}
 	return p
+}
+
+// mayCommit returns an error if the user may commit nothing for the group.
+func (c *call) mayCommit(by *committer) error {
+	if by.transactional {
+		if err := c.mayTxn(kmsg.ACLOperationWrite, by.transactionalID); err != nil {
+			return err
+		}
+	}
+	return c.mayGroup(kmsg.ACLOperationRead, by.group)
+}
+
+// metadataFree is how many bytes of metadata an offset may have however full the memory is.
+const metadataFree = 64
+
+// checkReplaces returns an error unless an offset replaces one that takes about as much memory.
+func (c *call) checkReplaces(group string, o *oncelog.OffsetCommit) error {
+	before, err := c.store.Groups().Fetch(c.ctx, nil, group, []oncelog.TopicPartition{o.Partition}, false)
+	if err == nil && (before[0].Offset < 0 || len(o.Metadata) > max(len(before[0].Metadata), metadataFree)) {
+		err = errOffsetsMemory
+		c.logRefusal(group, err)
+	}
+	return err
 }
 
 // refuse puts an error where there is none.
@@ -156,7 +192,7 @@ func (p *publishedOffsets) refuse(err error) {
 // await returns the errors of the offsets when the others are durable.
 func (p *publishedOffsets) await(ctx context.Context, b *Broker) []error {
 	if errs := b.store.Await(ctx, []oncelog.Position{p.at}, oncelog.DurabilityDefault); errs != nil {
-		p.refuse(errs[0])
+		p.refuse(&refusal{int16(memberCode(errs[0])), errs[0].Error()})
 	}
 	return p.errs
 }

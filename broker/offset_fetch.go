@@ -4,10 +4,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
 )
 
-// offsetFetchGroups is the first version of OffsetFetch with several groups.
-const offsetFetchGroups = 8
+// Versions of OffsetFetch that change the response.
+const (
+	offsetFetchError  = 2 // the first with an error for the whole group
+	offsetFetchGroups = 8 // the first with several groups
+)
 
 // offsetFetch answers OffsetFetch. An unknown group or partition has no offset, which is no
 // error.
@@ -24,7 +28,11 @@ func offsetFetch(c *call, req *kmsg.OffsetFetchRequest) *kmsg.OffsetFetchRespons
 		if req.Topics != nil && g.Topics == nil { // an empty list is none, null is all
 			g.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
 		}
-		singleGroup(resp, c.offsetsOf(&g, req.RequireStable))
+		a := c.offsetsOf(&g, req.RequireStable)
+		if req.Version < offsetFetchError && a.ErrorCode != errorcode.None {
+			a.Topics = refusedPartitions(g.Topics, a.ErrorCode)
+		}
+		singleGroup(resp, a)
 		return resp
 	}
 	for i := range req.Groups {
@@ -43,7 +51,7 @@ func (c *call) offsetsOf(g *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.Offs
 		err = c.groups.checkRead(c.ctx, g.Group, g.MemberID, g.MemberEpoch)
 	}
 	if err != nil {
-		a.ErrorCode = codeOf(err)
+		a.ErrorCode = offsetFetchCode(err)
 		return a
 	}
 	if g.Topics == nil {
@@ -57,7 +65,7 @@ func (c *call) offsetsOf(g *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.Offs
 		}
 		committed, err = c.store.Groups().Fetch(c.ctx, nil, g.Group, asked, stable)
 	}
-	if a.ErrorCode = codeOf(err); err != nil {
+	if a.ErrorCode = offsetFetchCode(err); err != nil {
 		return a
 	}
 	for _, o := range committed { // those of a topic follow each other
@@ -78,6 +86,22 @@ func (c *call) offsetsOf(g *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.Offs
 		t.Partitions = append(t.Partitions, p)
 	}
 	return a
+}
+
+// refusedPartitions returns the partitions of a request with a code. Without them the response
+// would say that nothing was ever committed.
+func refusedPartitions(asked []kmsg.OffsetFetchRequestGroupTopic, code int16) (topics []kmsg.OffsetFetchResponseGroupTopic) {
+	for _, t := range asked {
+		a := kmsg.NewOffsetFetchResponseGroupTopic()
+		a.Topic = t.Topic
+		for _, index := range t.Partitions {
+			p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
+			p.Partition, p.Offset, p.Metadata, p.ErrorCode = index, -1, new(string), code
+			a.Partitions = append(a.Partitions, p)
+		}
+		topics = append(topics, a)
+	}
+	return topics
 }
 
 // singleGroup puts the offsets of a group where older versions have them.

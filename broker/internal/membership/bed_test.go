@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	recordbatch "github.com/oncelog/oncelog/batch"
 )
 
 // bed is a coordinator with one group, in a time and on a log of its own.
@@ -22,6 +24,9 @@ type bed struct {
 	refuse  Code // of appends
 }
 
+// ample are limits that no test reaches by accident.
+var ample = Limits{Room: 1 << 30, GroupBytes: 1 << 30, BatchBytes: 1 << 20}
+
 // running is a timer that is set.
 type running struct {
 	token uint64
@@ -30,7 +35,7 @@ type running struct {
 
 func newBed(t *testing.T) *bed {
 	b := &bed{t: t, config: DefaultConfig(), timers: map[timerID]running{}, answers: map[int]Body{}}
-	b.env = Env{Now: time.UnixMilli(1_700_000_000_000), Config: &b.config}
+	b.env = Env{Now: time.UnixMilli(1_700_000_000_000), Config: &b.config, Limits: ample}
 	b.g = &Group{Name: "g"}
 	b.topic("t", 4)
 	return b
@@ -53,14 +58,18 @@ func topicID(name string) (id TopicID) {
 // step does what the shell of a coordinator does.
 func (b *bed) step(e Event) {
 	out := b.g.Step(b.env, e)
-	if b.refuse != 0 && len(out.Records) > 0 {
+	batches, refuse := b.g.Batches(), b.refuse
+	if slices.ContainsFunc(batches, func(records []Encoded) bool { return batchSize(records) > b.env.Limits.BatchBytes }) {
+		refuse = Unknown
+	}
+	if refuse != 0 && len(batches) > 0 {
 		for _, t := range out.Timers {
 			b.arm(t)
 		}
-		out = b.g.Step(b.env, Refused{b.refuse})
+		out, batches = b.g.Step(b.env, Refused{refuse}), nil
 	}
-	for _, r := range out.Records {
-		b.log = append(b.log, [2][]byte{r.AppendKey(nil, b.g.Name), r.Encode()})
+	for _, r := range slices.Concat(batches...) {
+		b.log = append(b.log, [2][]byte{r.Key, r.Value})
 	}
 	for _, t := range out.Timers {
 		b.arm(t)
@@ -71,6 +80,20 @@ func (b *bed) step(e Event) {
 		}
 		b.answers[a.To.(int)] = a.Body
 	}
+}
+
+// batchSize returns the size of a batch in the log.
+func batchSize(records []Encoded) int {
+	var w recordbatch.Builder
+	w.Reset(nil, recordbatch.Plain)
+	for _, r := range records {
+		w.Add(0, r.Key, r.Value)
+	}
+	raw, err := w.Finish()
+	if err != nil {
+		panic(err)
+	}
+	return len(raw)
 }
 
 func (b *bed) arm(t Timer) {

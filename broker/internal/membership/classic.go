@@ -1,8 +1,7 @@
 package membership
 
 import (
-	"cmp"
-	"maps"
+	"container/list"
 	"slices"
 	"time"
 )
@@ -23,16 +22,14 @@ const (
 
 // classic is a group of the classic protocol.
 type classic struct {
+	roster
 	state        State
 	changed      time.Time // when the group became what its record says
 	generation   int32
 	protocolType string
 	protocol     string // chosen for the generation
 	leader       string // "": none
-	members      map[string]*classicMember
-	pending      map[string]bool // ids that were given out and have not joined yet
-	joined       uint64          // number of members that were ever added
-	restored     bool            // loaded from the log, which lacks a generation whose SyncGroup did not come in time
+	restored     bool   // loaded from the log, which lacks a generation whose SyncGroup did not come in time
 
 	// While state is Preparing:
 	initial   bool          // the group was empty: the initial delay ends the phase
@@ -41,14 +38,15 @@ type classic struct {
 	remaining time.Duration // by which the delay may be extended
 }
 
-// classicMember is a member of a classic group.
+// classicMember is a member of a classic group. The roster changes the fields that it counts: the
+// texts, protocols, assignment and join.
 type classicMember struct {
 	id, instance         string // instance "": a dynamic member
 	clientID, clientHost string
 	session, rebalance   time.Duration
 	protocols            []Protocol
 	assignment           []byte
-	order                uint64 // of joining
+	place                *list.Element // in the order of joining
 
 	isNew  bool  // its first JoinGroup is parked
 	synced bool  // it sent a SyncGroup in this generation
@@ -63,24 +61,9 @@ type Protocol struct {
 }
 
 func newClassic() *classic {
-	return &classic{state: Empty, members: map[string]*classicMember{}, pending: map[string]bool{}}
-}
-
-// sorted returns the members in the order of joining.
-func (c *classic) sorted() []*classicMember {
-	return slices.SortedFunc(maps.Values(c.members), func(a, b *classicMember) int { return cmp.Compare(a.order, b.order) })
-}
-
-// static returns the member with an instance id, or nil.
-func (c *classic) static(instance string) *classicMember {
-	if instance != "" {
-		for _, m := range c.members {
-			if m.instance == instance {
-				return m
-			}
-		}
-	}
-	return nil
+	c := &classic{state: Empty}
+	c.init()
+	return c
 }
 
 // check returns the code for a request of a member that is not one.
@@ -105,28 +88,15 @@ func (c *classic) supports(protocolType string, protocols []Protocol) bool {
 	if len(c.members) == 0 {
 		return protocolType != "" && len(protocols) > 0
 	}
-	common := c.common()
-	return protocolType == c.protocolType && slices.ContainsFunc(protocols, func(p Protocol) bool { return common[p.Name] })
-}
-
-// common returns the names of the protocols that all members support.
-func (c *classic) common() map[string]bool {
-	count, names := map[string]int{}, map[string]bool{}
-	for _, m := range c.members {
-		for _, p := range m.protocols {
-			count[p.Name]++
-			names[p.Name] = count[p.Name] == len(c.members)
-		}
-	}
-	return names
+	return protocolType == c.protocolType && c.support.first(protocols, len(c.members)) >= 0
 }
 
 // vote returns the protocol that most members prefer among those that all support. In a tie it
 // is the one that was named first.
 func (c *classic) vote() string {
-	common, votes, best := c.common(), map[string]int{}, ""
+	votes, best := map[string]int{}, ""
 	for _, m := range c.sorted() {
-		i := slices.IndexFunc(m.protocols, func(p Protocol) bool { return common[p.Name] })
+		i := c.support.first(m.protocols, len(c.members))
 		if i < 0 {
 			continue
 		}
@@ -152,16 +122,6 @@ func (c *classic) rebalanceTimeout() time.Duration {
 		longest = max(longest, m.rebalance)
 	}
 	return longest
-}
-
-// joinedAll reports whether nothing more is to be waited for in the join phase.
-func (c *classic) joinedAll() bool {
-	for _, m := range c.members {
-		if m.join == nil {
-			return false
-		}
-	}
-	return len(c.pending) == 0
 }
 
 // elect chooses a leader that has joined, and reports whether there is one.

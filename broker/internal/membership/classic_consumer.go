@@ -1,6 +1,7 @@
 package membership
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -29,8 +30,8 @@ func (m *Member) assignment(p Partitions, topics *Topics) []byte {
 	return appendAssignment(version, p, topics)
 }
 
-// checkClassic returns the code for a request of a classic member that is not one.
-func (c *consumer) checkClassic(id, instance string) Code {
+// check returns the code for a request that names no member.
+func (c *consumer) check(id, instance string) Code {
 	if instance != "" {
 		switch owner := c.instances[instance]; {
 		case owner == "":
@@ -39,71 +40,78 @@ func (c *consumer) checkClassic(id, instance string) Code {
 			return FencedInstanceID
 		}
 	}
-	if m := c.members[id]; m == nil || m.Classic == nil {
+	if c.members[id] == nil {
 		return UnknownMemberID
 	}
 	return OK
 }
 
+// checkClassic returns the code for a request of a classic member that is not one.
+func (c *consumer) checkClassic(id, instance string) Code {
+	code := c.check(id, instance)
+	if code == OK && c.members[id].Classic == nil {
+		return UnknownMemberID
+	}
+	return code
+}
+
 // supports reports whether all classic members know one of the protocols.
 func (c *consumer) supports(e *Join) bool {
-	if e.ProtocolType != protocolConsumer || len(e.Protocols) == 0 {
-		return false
-	}
-	others := newClassic()
-	for id, m := range c.members {
-		if m.Classic != nil {
-			others.members[id] = &classicMember{id: id, protocols: m.Classic.Protocols}
-		}
-	}
-	others.protocolType = protocolConsumer
-	return others.supports(e.ProtocolType, e.Protocols)
+	return e.ProtocolType == protocolConsumer && c.support.first(e.Protocols, c.classics) >= 0
 }
 
 func (g *Group) joinConsumer(e *Join) {
 	c := g.consumer
 	s, err := readSubscription(firstMetadata(e.Protocols), g.env.Topics)
-	owner := c.instances[e.InstanceID]
-	switch known := c.members[e.MemberID]; {
-	case !c.supports(e) || err != nil:
+	if err != nil {
 		g.refuseJoin(e, InconsistentProtocol)
 		return
-	case e.MemberID != "" && owner != "" && owner != e.MemberID:
-		g.refuseJoin(e, FencedInstanceID)
-		return
-	case known != nil && known.Classic == nil, e.MemberID != "" && !c.hasAll(e.MemberID, s.owned):
-		g.refuseJoin(e, UnknownMemberID)
-		return
-	case known == nil && owner == "" && g.env.Config.full(len(c.members)):
-		g.refuseJoin(e, GroupMaxSizeReached)
-		return
-	case e.MemberID == "" && e.InstanceID == "" && e.NeedsID:
-		g.answer(e.To, Joined{Code: MemberIDRequired, Generation: -1, MemberID: e.NewID})
-		return
 	}
-	id := e.MemberID
-	if id == "" {
-		id = e.NewID
-		g.replaceInstance(e.InstanceID, id)
-	}
-	member := &Member{
+	id, member := cmp.Or(e.MemberID, e.NewID), &Member{
 		Instance: e.InstanceID, Rack: s.rack, ClientID: e.ClientID, ClientHost: e.ClientHost, Topics: s.topics, Rebalance: e.Rebalance,
 		Classic: &ClassicMembership{e.Session, e.Protocols},
 	}
-	if owner != "" && g.lastUpgraded(id) {
-		g.write(Record{Key{TypeMember, id}, member})
-		g.downgrade()
-		e.MemberID = id
-		g.joinClassic(e)
+	code := g.checkJoinConsumer(e, s.owned)
+	if code == OK {
+		code = g.admitMember(id, member)
+	}
+	if code != OK {
+		g.refuseJoin(e, code)
 		return
 	}
+	if e.MemberID == "" && e.InstanceID == "" && e.NeedsID {
+		g.answer(e.To, Joined{Code: MemberIDRequired, Generation: -1, MemberID: e.NewID})
+		return
+	}
+	former, epoch := c.members[c.instances[e.InstanceID]], c.epoch
+	g.replaceInstance(e.InstanceID, id)
 	// Kafka ignores what a member has if that is of another generation. The member may have lost
 	// an answer, and still read those partitions.
-	g.advance(id, member, append(Partitions{}, s.owned...))
+	g.advance(id, member, append(Partitions{}, s.owned...), false)
 	g.set(TimerSession, id, e.Session)
+	if former != nil && former.Classic == nil && g.canDowngrade() {
+		g.downgradeFor(e, id, c.epoch == epoch && c.state() == Stable)
+		return
+	}
 	g.set(TimerFirstSync, id, e.Rebalance)
 	g.cancel(TimerRejoin, id)
 	g.answer(e.To, Joined{Generation: c.at(id).Epoch, ProtocolType: protocolConsumer, Protocol: e.Protocols[0].Name, MemberID: id})
+}
+
+// checkJoinConsumer returns the code for a JoinGroup that is refused.
+func (g *Group) checkJoinConsumer(e *Join, owned Partitions) Code {
+	c := g.consumer
+	switch known, owner := c.members[e.MemberID], c.instances[e.InstanceID]; {
+	case !c.supports(e):
+		return InconsistentProtocol
+	case e.MemberID != "" && owner != "" && owner != e.MemberID:
+		return FencedInstanceID
+	case known != nil && known.Classic == nil, e.MemberID != "" && !c.hasAll(e.MemberID, owned):
+		return UnknownMemberID
+	case known == nil && owner == "" && g.env.Config.full(len(c.members)):
+		return GroupMaxSizeReached
+	}
+	return OK
 }
 
 // hasAll reports whether a member has what it says. One that was silent for too long may believe
@@ -111,21 +119,6 @@ func (g *Group) joinConsumer(e *Join) {
 func (c *consumer) hasAll(id string, owned Partitions) bool {
 	return plant.Enabled && plant.Is(plant.FormerJoins) ||
 		!slices.ContainsFunc(owned, func(p Partition) bool { return c.owners[p] != id })
-}
-
-// lastUpgraded reports whether a member is the only one that speaks KIP-848, and the group may
-// become a classic one without it.
-func (g *Group) lastUpgraded(id string) bool {
-	c := g.consumer
-	if c.members[id] == nil || c.members[id].Classic != nil || g.env.Config.NoDowngrade {
-		return false
-	}
-	for other, m := range c.members {
-		if other != id && m.Classic == nil {
-			return false
-		}
-	}
-	return true
 }
 
 func firstMetadata(p []Protocol) []byte {
@@ -181,16 +174,18 @@ func (g *Group) heartbeatConsumer(e *Heartbeat) Code {
 	return RebalanceInProgress
 }
 
-// leaveConsumer removes classic members, and static ones that an administrator names.
+// leaveConsumer removes classic members, and members of either protocol that an administrator
+// names.
 func (g *Group) leaveConsumer(members []Leaving) []Code {
 	c, codes := g.consumer, make([]Code, len(members))
 	var removed []string
+	seen := map[string]bool{}
 	for i, l := range members {
-		if owner := c.instances[l.InstanceID]; l.MemberID == "" && owner != "" {
-			l.MemberID = owner
+		if l.MemberID == "" {
+			l.MemberID = c.instances[l.InstanceID]
 		}
-		if codes[i] = c.checkClassic(l.MemberID, l.InstanceID); codes[i] == OK {
-			removed = append(removed, l.MemberID)
+		if codes[i] = c.check(l.MemberID, l.InstanceID); codes[i] == OK && !seen[l.MemberID] {
+			seen[l.MemberID], removed = true, append(removed, l.MemberID)
 		}
 	}
 	if len(removed) > 0 {

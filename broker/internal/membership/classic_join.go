@@ -1,6 +1,8 @@
 package membership
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/plant"
@@ -44,12 +46,15 @@ func (g *Group) refuseJoin(e *Join, code Code) {
 }
 
 func (e *Join) step(g *Group) {
+	e.Protocols = distinct(e.Protocols)
 	switch {
-	case g.Name == "":
+	case g.Name == "" || tooLong(g.Name):
 		g.refuseJoin(e, InvalidGroupID)
 	case e.Session < g.env.Config.SessionMin || e.Session > g.env.Config.SessionMax:
 		g.refuseJoin(e, InvalidSessionTimeout)
-	case len(g.foreign) > 0:
+	case tooLong(e.MemberID, e.NewID, e.InstanceID, e.ClientID):
+		g.refuseJoin(e, InvalidRequest)
+	case len(g.foreign) > 0, tooLong(e.ProtocolType), slices.ContainsFunc(e.Protocols, func(p Protocol) bool { return tooLong(p.Name) }):
 		g.refuseJoin(e, InconsistentProtocol)
 	case g.consumer != nil && len(g.consumer.members) > 0:
 		g.joinConsumer(e)
@@ -64,6 +69,10 @@ func (g *Group) joinClassic(e *Join) {
 		g.refuseJoin(e, UnknownMemberID)
 		return
 	}
+	if code := g.admit(e.bytes(c)); code != OK {
+		g.refuseJoin(e, code)
+		return
+	}
 	if c == nil {
 		c = g.createClassic()
 	}
@@ -72,19 +81,33 @@ func (g *Group) joinClassic(e *Join) {
 		g.refuseJoin(e, GroupMaxSizeReached)
 	case !c.supports(e.ProtocolType, e.Protocols):
 		g.refuseJoin(e, InconsistentProtocol)
-	case e.MemberID != "" && !c.pending[e.MemberID]:
+	case e.MemberID != "" && !c.expects(e.MemberID):
 		g.joinAgain(e)
+	case e.MemberID != "" && c.static(e.InstanceID) != nil:
+		g.refuseJoin(e, FencedInstanceID)
 	case e.MemberID != "":
 		g.addClassic(e, e.MemberID)
 	case c.static(e.InstanceID) != nil:
 		g.replaceStatic(e, c.static(e.InstanceID))
 	case e.InstanceID == "" && e.NeedsID:
-		c.pending[e.NewID] = true
+		c.expect(e.NewID, e.Session)
 		g.set(TimerSession, e.NewID, e.Session)
 		g.answer(e.To, Joined{Code: MemberIDRequired, Generation: -1, MemberID: e.NewID})
 	default:
 		g.addClassic(e, e.NewID)
 	}
+}
+
+// bytes returns what the member takes in memory before and after the request. The group may be
+// nil.
+func (e *Join) bytes(c *classic) (before, after int) {
+	next := classicMember{id: cmp.Or(e.MemberID, e.NewID), instance: e.InstanceID, clientID: e.ClientID, clientHost: e.ClientHost, protocols: e.Protocols}
+	if c != nil {
+		if m := cmp.Or(c.members[e.MemberID], c.static(e.InstanceID)); m != nil {
+			before, next.assignment = m.bytes(), m.assignment
+		}
+	}
+	return before, next.bytes()
 }
 
 // createClassic makes the group a classic one, and stores that. A group that had KIP-848
@@ -107,13 +130,7 @@ func (c *classic) accepts(id string, config *Config) bool {
 	if c.state != Preparing {
 		return m != nil || !config.full(len(c.members))
 	}
-	waiting := 0
-	for _, m := range c.members {
-		if m.join != nil {
-			waiting++
-		}
-	}
-	return m != nil && m.join != nil || !config.full(waiting)
+	return m != nil && m.join != nil || !config.full(c.waiting)
 }
 
 // addClassic adds a member, which starts a rebalance.
@@ -125,10 +142,9 @@ func (g *Group) addClassic(e *Join, id string) {
 	if c.leader == "" {
 		c.leader = id
 	}
-	c.joined++
-	m := &classicMember{id: id, instance: e.InstanceID, order: c.joined, isNew: true}
-	c.members[id] = m
-	delete(c.pending, id)
+	m := &classicMember{id: id, instance: e.InstanceID, isNew: true}
+	c.add(m)
+	c.forget(id)
 	c.grown = true
 	g.set(TimerSession, id, newMemberTimeout)
 	g.park(m, e)
@@ -140,9 +156,14 @@ func (g *Group) park(m *classicMember, e *Join) {
 	if m.join != nil { // sent again over another connection
 		g.refuseJoin(m.join, RebalanceInProgress)
 	}
-	m.join = e
-	m.clientID, m.clientHost = e.ClientID, e.ClientHost
-	m.session, m.rebalance, m.protocols = e.Session, e.Rebalance, e.Protocols
+	g.classic.change(m, func() {
+		m.join = e
+		m.clientID, m.clientHost = e.ClientID, e.ClientHost
+		m.session, m.rebalance, m.protocols = e.Session, e.Rebalance, e.Protocols
+	})
+	if !m.isNew {
+		g.set(TimerSession, m.id, m.session)
+	}
 }
 
 // joinAgain is the JoinGroup of a member.

@@ -20,6 +20,10 @@ type Left struct {
 func (Left) Failed(code Code) Body { return Left{Code: code} }
 
 func (e *Leave) step(g *Group) {
+	if g.Name == "" {
+		g.answer(e.To, Left{Code: InvalidGroupID})
+		return
+	}
 	if g.consumer != nil {
 		g.answer(e.To, Left{Codes: g.leaveConsumer(e.Members)})
 		return
@@ -43,8 +47,7 @@ func (g *Group) leaveClassic(l Leaving) Code {
 	if c == nil {
 		return UnknownMemberID
 	}
-	if c.pending[l.MemberID] {
-		delete(c.pending, l.MemberID)
+	if c.forget(l.MemberID) {
 		g.cancelAll(l.MemberID)
 		return OK
 	}

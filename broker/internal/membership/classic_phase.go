@@ -1,6 +1,11 @@
 package membership
 
-import "github.com/oncelog/oncelog/internal/plant"
+import (
+	"maps"
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/plant"
+)
 
 // rebalance starts the join phase, or ends it if it runs and all members have joined.
 func (g *Group) rebalance() {
@@ -17,6 +22,7 @@ func (g *Group) rebalance() {
 		}
 		if m.sync != nil {
 			g.refuseSync(m, RebalanceInProgress)
+			g.set(TimerSession, m.id, m.session) // it could send no heartbeat so far
 		}
 	}
 	g.cancel(TimerSync, "")
@@ -62,7 +68,7 @@ func (g *Group) endJoin() {
 		}
 	}
 	if len(c.members) > 0 && !c.elect() {
-		g.set(TimerJoin, "", c.rebalanceTimeout())
+		g.set(TimerJoin, "", max(c.rebalanceTimeout(), retryInterval))
 		return
 	}
 	g.cancel(TimerJoin, "")
@@ -71,18 +77,25 @@ func (g *Group) endJoin() {
 	if len(c.members) == 0 {
 		c.protocol, c.leader, c.state = "", "", Empty
 		c.changed = g.env.Now
-		g.storeClassic()
+		g.storeEmpty()
 		return
 	}
 	c.protocol, c.state = c.vote(), Completing
 	for _, m := range c.sorted() {
-		if m.isNew, m.synced = false, false; m.join != nil {
-			g.answer(m.join.To, c.joinedAs(m))
-			m.join = nil
+		m.isNew, m.synced = false, false
+		if e := c.takeJoin(m); e != nil {
+			g.answer(e.To, c.joinedAs(m))
 		}
 		g.set(TimerSession, m.id, m.session)
 	}
 	g.set(TimerSync, "", c.rebalanceTimeout())
+}
+
+// storeEmpty stores that the last member is gone. If the record is refused, it is written again:
+// the log still names members, which would keep the offsets of the group for ever.
+func (g *Group) storeEmpty() {
+	g.storeClassic()
+	g.undo = append(g.undo, func() { g.set(TimerStore, "", retryInterval) })
 }
 
 // syncTimeout removes the members that sent no SyncGroup since their JoinGroup was answered.
@@ -104,19 +117,15 @@ func (g *Group) dropClassic(m *classicMember) {
 	c := g.classic
 	g.unpark(m, UnknownMemberID)
 	g.cancelAll(m.id)
-	delete(c.members, m.id)
-	if c.leader == m.id {
-		if c.leader = ""; len(c.members) > 0 {
-			c.leader = c.sorted()[0].id
-		}
+	if c.remove(m); c.leader == m.id {
+		c.leader = c.firstID()
 	}
 }
 
 // unpark answers the parked requests of a member with a code.
 func (g *Group) unpark(m *classicMember, code Code) {
-	if m.join != nil {
-		g.refuseJoin(m.join, code)
-		m.join = nil
+	if e := g.classic.takeJoin(m); e != nil {
+		g.refuseJoin(e, code)
 	}
 	if m.sync != nil {
 		g.refuseSync(m, code)
@@ -131,15 +140,20 @@ func (g *Group) classicFired(e Fired) {
 		g.joinTimeout()
 	case TimerSync:
 		g.syncTimeout()
+	case TimerStore:
+		if c.state == Empty {
+			g.storeEmpty()
+		}
 	case TimerSession:
 		m := c.members[e.Member]
 		switch {
-		case c.pending[e.Member]:
-			delete(c.pending, e.Member)
+		case c.forget(e.Member):
 			if c.state == Preparing {
 				g.rebalance()
 			}
-		case m == nil || !m.isNew && (m.join != nil || m.sync != nil): // it waits for us, not we for it
+		case m == nil:
+		case !m.isNew && (m.join != nil || m.sync != nil): // it waits for us, not we for it
+			g.set(TimerSession, m.id, max(m.session, retryInterval))
 		default:
 			g.dropClassic(m)
 			g.rebalance()
@@ -151,8 +165,13 @@ func (g *Group) classicFired(e Fired) {
 func (g *Group) restoreClassicTimers() {
 	c := g.classic
 	for _, m := range c.sorted() {
-		if !g.isSet(TimerSession, m.id) && m.join == nil && m.sync == nil {
+		if !g.isSet(TimerSession, m.id) {
 			g.set(TimerSession, m.id, m.session)
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(c.pending)) {
+		if !g.isSet(TimerSession, id) {
+			g.set(TimerSession, id, c.pending[id])
 		}
 	}
 	if c.state == Preparing && !g.isSet(TimerJoin, "") {

@@ -7,9 +7,7 @@ func (g *Group) replaceStatic(e *Join, m *classicMember) {
 	formerID, formerLeader := m.id, c.leader
 	g.unpark(m, FencedInstanceID)
 	g.cancelAll(formerID)
-	delete(c.members, formerID)
-	m.id = e.NewID
-	c.members[m.id] = m
+	c.change(m, func() { m.id = e.NewID })
 	if c.leader == formerID {
 		c.leader = m.id
 	}
@@ -19,11 +17,17 @@ func (g *Group) replaceStatic(e *Join, m *classicMember) {
 		g.rebalance()
 		return
 	}
-	// The assignment stays. A new one would cost a rebalance each time that a member restarts.
-	m.join = nil
-	a := c.joinedAs(m)
+	c.takeJoin(m)
+	g.keepAssignment(e, m, formerLeader)
+}
+
+// keepAssignment answers the JoinGroup of a static member without a rebalance, which would
+// otherwise follow each restart of a member. A client that cannot be asked not to assign is told
+// of another leader.
+func (g *Group) keepAssignment(e *Join, m *classicMember, otherLeader string) {
+	a := g.classic.joinedAs(m)
 	if a.SkipAssignment = e.SkipsAssignment && a.Leader == m.id; !e.SkipsAssignment {
-		a.Leader, a.Members = formerLeader, nil // so that the member does not assign
+		a.Leader, a.Members = otherLeader, nil
 	}
 	g.storeClassic()
 	g.answer(e.To, a)

@@ -25,6 +25,10 @@ func (g *Group) refuseSync(m *classicMember, code Code) {
 }
 
 func (e *Sync) step(g *Group) {
+	if g.Name == "" {
+		g.answer(e.To, Synced{Code: InvalidGroupID})
+		return
+	}
 	if g.consumer != nil {
 		g.syncConsumer(e)
 		return
@@ -44,17 +48,32 @@ func (e *Sync) step(g *Group) {
 		g.refuseSync(m, RebalanceInProgress)
 	}
 	if m.sync = e; m.id != c.leader {
+		e.Assignments = nil
+		return
+	}
+	if code := g.admit(e.bytes(c)); code != OK {
+		g.refuseSync(m, code)
+		g.set(TimerSession, m.id, m.session)
+		g.rebalance()
 		return
 	}
 	c.state, c.changed = Stable, g.env.Now
 	for _, o := range c.sorted() {
-		if o.assignment = e.Assignments[o.id]; o.sync != nil {
+		if c.assign(o, e.Assignments[o.id]); o.sync != nil {
 			g.syncAnswer(o.sync, o)
 			o.sync = nil
 		}
 	}
 	g.storeClassic()
 	g.undo = append(g.undo, g.rebalance)
+}
+
+// bytes returns what the assignments take in memory before and after the request of the leader.
+func (e *Sync) bytes(c *classic) (before, after int) {
+	for id, m := range c.members {
+		before, after = before+len(m.assignment), after+len(e.Assignments[id])
+	}
+	return before, after
 }
 
 func (g *Group) syncAnswer(e *Sync, m *classicMember) {
@@ -99,11 +118,14 @@ type Coded struct{ Code Code }
 func (Coded) Failed(code Code) Body { return Coded{code} }
 
 func (e *Heartbeat) step(g *Group) {
-	if g.consumer != nil {
+	switch {
+	case g.Name == "":
+		g.answer(e.To, Coded{InvalidGroupID})
+	case g.consumer != nil:
 		g.answer(e.To, Coded{g.heartbeatConsumer(e)})
-		return
+	default:
+		g.answer(e.To, Coded{g.heartbeatClassic(e)})
 	}
-	g.answer(e.To, Coded{g.heartbeatClassic(e)})
 }
 
 func (g *Group) heartbeatClassic(e *Heartbeat) Code {

@@ -13,6 +13,10 @@ type Config struct {
 	Assignors         []string      // group.consumer.assignors; the first is used without votes
 	NoUpgrade         bool          // group.consumer.migration.policy: downgrade or disabled
 	NoDowngrade       bool          // the same: upgrade or disabled
+	// AssignAtOnceMax is the size of the largest KIP-848 group that gets new targets with each new
+	// member. A larger one gets them once in assignInterval, so that n members do not take the
+	// time of n assignments to join.
+	AssignAtOnceMax int
 }
 
 // DefaultConfig returns Kafka's defaults.
@@ -20,9 +24,15 @@ func DefaultConfig() Config {
 	return Config{
 		InitialDelay: 3 * time.Second, SessionMin: 6 * time.Second, SessionMax: 30 * time.Minute,
 		ConsumerSession: 45 * time.Second, ConsumerHeartbeat: 5 * time.Second,
-		Assignors: []string{AssignorUniform, AssignorRange},
+		Assignors: []string{AssignorUniform, AssignorRange}, AssignAtOnceMax: 100,
 	}
 }
+
+// assignInterval is the default of group.consumer.assignment.interval.ms in Kafka 4.4.
+const assignInterval = time.Second
+
+// retryInterval is the time after which a group tries again what it could not do.
+const retryInterval = time.Second
 
 // newMemberTimeout is how long the first JoinGroup of a member may be parked. No heartbeat can
 // arrive in that time, so a client that is gone would stay.

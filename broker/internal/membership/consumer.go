@@ -19,19 +19,25 @@ type consumer struct {
 	regexes            map[string]*Resolved
 
 	// Derived from the records:
-	owners    map[Partition]string // who has it assigned or is giving it up
-	instances map[string]string    // member ids of static members
+	owners      map[Partition]string // who has it assigned or is giving it up
+	instances   map[string]string    // member ids of static members
+	names       map[string]int       // members by the name of a topic that they subscribe to
+	expressions map[string]*expression
+	classics    int     // members that speak the classic protocol
+	support     support // of these
+	bytes       int     // in memory
 
 	// Not in records:
-	topics         *Topics // that hash was compared with; nil: none since loading
-	resolvedTopics *Topics // that the regular expressions were resolved with, likewise
-	resolvedAt     time.Time
+	topics     *Topics  // that hash was compared with; nil: none since loading
+	unresolved []string // regular expressions that wait for TimerResolve
+	assignedAt time.Time
 }
 
 func newConsumer() *consumer {
 	return &consumer{
 		members: map[string]*Member{}, current: map[string]*Current{}, targets: map[string]Partitions{}, regexes: map[string]*Resolved{},
 		owners: map[Partition]string{}, instances: map[string]string{},
+		names: map[string]int{}, expressions: map[string]*expression{}, support: support{},
 	}
 }
 
@@ -70,21 +76,13 @@ func (g *Group) applyConsumer(r Record) (undo func()) {
 		current := c.setCurrent(name, v)
 		change = func() { c.setCurrent(name, current) }
 	case TypeTarget:
-		target, had := c.targets[name]
-		if v, ok := r.Value.(Target); ok {
-			c.targets[name] = Partitions(v)
-		} else {
-			delete(c.targets, name)
-		}
-		change = func() {
-			if c.targets[name] = target; !had {
-				delete(c.targets, name)
-			}
-		}
+		v, has := r.Value.(Target)
+		target, had := c.setTarget(name, Partitions(v), has)
+		change = func() { c.setTarget(name, target, had) }
 	case TypeRegex:
 		v, _ := r.Value.(*Resolved)
-		resolved := swap(c.regexes, name, v)
-		change = func() { swap(c.regexes, name, resolved) }
+		resolved := c.setResolved(name, v)
+		change = func() { c.setResolved(name, resolved) }
 	}
 	return func() {
 		if change != nil {
@@ -111,6 +109,30 @@ func (c *consumer) setMember(id string, m *Member) (before *Member) {
 	if m != nil && m.Instance != "" {
 		c.instances[m.Instance] = id
 	}
+	c.countRegex(id, c.count(id, before, -1), c.count(id, m, 1))
+	return before
+}
+
+// count adds a member n times to the counts, and returns its regular expression. The member may be
+// nil.
+func (c *consumer) count(id string, m *Member, n int) (regex string) {
+	if m == nil {
+		return ""
+	}
+	for _, name := range m.Topics {
+		addCount(c.names, name, n)
+	}
+	if m.Classic != nil {
+		c.classics += n
+		c.support.add(m.Classic.Protocols, n)
+	}
+	c.bytes += n * m.bytes(id)
+	return m.Regex
+}
+
+func (c *consumer) setResolved(regex string, r *Resolved) (before *Resolved) {
+	before = swap(c.regexes, regex, r)
+	c.bytes += r.bytes() - before.bytes()
 	return before
 }
 
@@ -124,7 +146,17 @@ func (c *consumer) setCurrent(id string, now *Current) (before *Current) {
 		}
 	}
 	c.own(id, now)
+	c.bytes += now.bytes() - before.bytes()
 	return before
+}
+
+func (c *consumer) setTarget(id string, target Partitions, has bool) (before Partitions, had bool) {
+	before, had = c.targets[id]
+	if c.targets[id] = target; !has {
+		delete(c.targets, id)
+	}
+	c.bytes += targetOverhead * (len(target) - len(before))
+	return before, had
 }
 
 func (c *consumer) own(id string, now *Current) {

@@ -11,6 +11,7 @@ func (g *Group) removeConsumers(ids []string) {
 	}
 	if g.canDowngrade() {
 		g.downgrade()
+		g.rebalance()
 		return
 	}
 	g.refresh(true)

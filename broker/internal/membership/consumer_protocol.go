@@ -3,7 +3,6 @@ package membership
 import (
 	"encoding/binary"
 	"errors"
-	"slices"
 
 	"github.com/oncelog/oncelog/internal/wire"
 )
@@ -48,8 +47,7 @@ func readSubscription(b []byte, topics *Topics) (s subscription, err error) {
 	if s.version >= subscriptionRack {
 		s.rack = string(r.Nullable())
 	}
-	slices.Sort(s.topics)
-	s.topics = slices.Compact(s.topics)
+	s.topics = sortedSet(s.topics)
 	return s, r.Err // newer versions have more behind it
 }
 

@@ -78,24 +78,29 @@ func (g *Group) CheckDelete() Code {
 	return OK
 }
 
-// Reads reports whether a member subscribes to a topic. The offsets of such a topic neither
-// expire nor can be deleted. A classic group whose subscriptions are not known reads all topics.
-func (g *Group) Reads(topic string, topics *Topics) bool {
-	switch {
+// Subscribed returns a function that reports whether a member subscribes to a topic. The offsets
+// of such a topic cannot be deleted. A classic group whose subscriptions cannot be read subscribes
+// to all topics, and one whose members are no consumers has the code NonEmptyGroup.
+func (g *Group) Subscribed(topics *Topics) (func(topic string) bool, Code) {
+	names := map[string]bool{}
+	switch c := g.classic; {
 	case g.consumer != nil:
-		return g.consumer.subscribed()[topic]
-	case g.classic == nil || len(g.classic.members) == 0:
-		return false
-	case g.classic.protocolType != protocolConsumer:
-		return true
-	}
-	for _, m := range g.classic.members {
-		for _, p := range m.protocols {
-			s, err := readSubscription(p.Metadata, topics)
-			if err != nil || slices.Contains(s.topics, topic) {
-				return true
+		names = g.consumer.subscribed()
+	case c == nil || len(c.members) == 0:
+	case c.protocolType != protocolConsumer:
+		return nil, NonEmptyGroup
+	default:
+		for _, m := range c.members {
+			for _, p := range m.protocols {
+				s, err := readSubscription(p.Metadata, topics)
+				if err != nil {
+					return func(string) bool { return true }, OK
+				}
+				for _, name := range s.topics {
+					names[name] = true
+				}
 			}
 		}
 	}
-	return false
+	return func(topic string) bool { return names[topic] }, OK
 }

@@ -5,7 +5,7 @@
 // A Group is a pure state machine: no clock, no I/O, no locks, no goroutines.
 //
 //	out := g.Step(env, event)
-//	out.Records    to be appended to __consumer_offsets as one batch
+//	out.Records    to be appended to __consumer_offsets, as g.Batches() has them
 //	out.Answers    to be released once all that the group has appended is durable
 //	out.Timers     to be set or cancelled
 //
@@ -13,8 +13,12 @@
 //
 // The caller holds a lock for each group over Step and over the append of its records, not over
 // the wait for the flush. If the append is refused, the next event is Refused: it undoes the step
-// and answers its requests with an error. If a flush fails, it is not known what is in the log;
-// the caller then drops the group and loads it again.
+// and answers its requests with an error. If a flush fails, or a batch after the first is
+// refused, the log does not have what the group says; the caller then drops the group and loads
+// it again.
+//
+// Every member, and every id that was given out, has a session timer at all times. A group without
+// timers is Idle: it is what its records say, and the caller need not keep it.
 //
 // Answers share no memory that a later step changes.
 //

@@ -22,6 +22,7 @@ type Group struct {
 	// Of the current step:
 	env  Env
 	out  Output
+	cuts []int    // indexes of records that may begin a batch, ascending
 	undo []func() // what Refused runs, last first
 }
 
@@ -30,6 +31,7 @@ type Env struct {
 	Now    time.Time
 	Topics *Topics
 	Config *Config
+	Limits Limits
 }
 
 // Event is something that happens to a group: a request, a timer, the result of an append. The
@@ -41,6 +43,7 @@ type Output struct {
 	Records []Record
 	Answers []Answer
 	Timers  []Timer
+	Short   bool // a request was refused for lack of memory
 }
 
 // Answer answers a request.
@@ -58,8 +61,7 @@ type Body interface {
 // Step lets an event happen.
 func (g *Group) Step(env Env, e Event) Output {
 	if _, refused := e.(Refused); !refused {
-		g.undo = g.undo[:0]
-		g.out = Output{}
+		g.out, g.cuts, g.undo = Output{}, nil, nil
 	}
 	g.env = env
 	e.step(g)
@@ -102,13 +104,16 @@ func (g *Group) apply(r Record) (undo func()) {
 // of it.
 func (g *Group) Known() bool { return g.classic != nil || g.consumer != nil || len(g.foreign) > 0 }
 
+// Idle reports whether the group has no members, and waits for nothing.
+func (g *Group) Idle() bool { return len(g.timers) == 0 }
+
 // Refused is the event that the records of the last step could not be appended, and never will
 // be. The step is undone, and its requests are answered with the code.
 type Refused struct{ Code Code }
 
 func (e Refused) step(g *Group) {
 	failed, undo := g.out.Answers, g.undo
-	g.out, g.undo = Output{}, nil
+	g.out, g.cuts, g.undo = Output{}, nil, nil
 	if plant.Enabled && plant.Is(plant.RefusedKept) {
 		undo = nil
 	}
@@ -119,7 +124,8 @@ func (e Refused) step(g *Group) {
 		g.answer(a.To, a.Body.Failed(e.Code))
 	}
 	if c := g.consumer; c != nil && !(plant.Enabled && plant.Is(plant.TopicsKept)) { // what was found in the topics was not stored
-		c.topics, c.resolvedTopics = nil, nil
+		c.topics, c.assignedAt = nil, time.Time{}
+		c.forgetResolving()
 	}
 	g.restoreTimers()
 }
@@ -137,14 +143,20 @@ func (e Dropped) step(g *Group) {
 }
 
 // Loaded is the event that all records of the group are applied.
-type Loaded struct{}
+type Loaded struct {
+	Started time.Time // when the coordinator started; zero: just now
+}
 
-func (Loaded) step(g *Group) {
+func (e Loaded) step(g *Group) {
 	if g.consumer != nil {
 		g.consumer.index()
 	}
-	if g.classic != nil {
-		g.classic.restored = true
+	if c := g.classic; c != nil {
+		c.restored = len(c.members) > 0 || e.Started.IsZero() || c.changed.UnixMilli() < e.Started.UnixMilli()
+		if len(c.members) > 0 && c.leader == "" { // the record was too large for the assignments
+			c.leader = c.firstID()
+			g.rebalance()
+		}
 	}
 	if !(plant.Enabled && plant.Is(plant.TimersForgotten)) {
 		g.restoreTimers()
@@ -173,7 +185,7 @@ func (g *Group) hasMember(id string) bool {
 	case g.consumer != nil:
 		return g.consumer.members[id] != nil
 	case g.classic != nil:
-		return g.classic.members[id] != nil || g.classic.pending[id]
+		return g.classic.members[id] != nil || g.classic.expects(id)
 	}
 	return false
 }

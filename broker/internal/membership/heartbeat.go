@@ -25,6 +25,7 @@ type ConsumerHeartbeat struct {
 	Regex, Assignor      *string
 	Owned                Partitions // not nil: what the member has
 	ClientID, ClientHost string
+	Viewer               Viewer // nil: the user may describe all topics
 }
 
 // ConsumerHeard answers a ConsumerHeartbeat.
@@ -48,6 +49,9 @@ func (e *ConsumerHeartbeat) step(g *Group) {
 	if e.MemberID == "" {
 		e.MemberID = e.NewID
 	}
+	if e.Topics != nil {
+		e.Topics = sortedSet(e.Topics)
+	}
 	switch c := g.consumer; {
 	case e.Epoch == EpochLeave:
 		g.removeConsumers([]string{e.MemberID})
@@ -59,7 +63,12 @@ func (e *ConsumerHeartbeat) step(g *Group) {
 		g.write(Record{Key{TypeCurrent, e.MemberID}, &away})
 		g.answer(e.To, ConsumerHeard{MemberID: e.MemberID, Epoch: e.Epoch})
 		return
-	case g.classic != nil:
+	}
+	if code := g.admitMember(e.MemberID, e.member(g)); code != OK {
+		g.answer(e.To, *bad(code, "Group %s cannot have the memory that member %s needs.", g.Name, e.MemberID))
+		return
+	}
+	if g.classic != nil {
 		g.upgrade()
 	}
 	g.takeOver(e)
@@ -70,9 +79,9 @@ func (e *ConsumerHeartbeat) step(g *Group) {
 func (g *Group) heard(e *ConsumerHeartbeat) {
 	id, member := e.MemberID, e.member(g)
 	before := g.currentOf(id)
-	g.advance(id, member, e.Owned)
+	g.advance(id, member, e.Owned, g.narrow(member.Regex, id, e.Viewer))
 	if member.Regex != "" {
-		g.scheduleResolve()
+		g.scheduleResolve(member.Regex, id, e.Viewer)
 	}
 	g.set(TimerSession, id, g.env.Config.ConsumerSession)
 	now := g.consumer.at(id)
@@ -93,19 +102,23 @@ func (g *Group) currentOf(id string) Partitions {
 }
 
 // advance updates a member: its record, the epoch of the group, the targets of all members,
-// and its own assignment.
-func (g *Group) advance(id string, next *Member, owned Partitions) {
+// and its own assignment. narrowed says that its regular expression has lost topics.
+func (g *Group) advance(id string, next *Member, owned Partitions, narrowed bool) {
 	var before Member
-	if g.consumer != nil && g.consumer.members[id] != nil {
+	known := g.consumer != nil && g.consumer.members[id] != nil
+	if known {
 		before = *g.consumer.members[id]
 	}
-	raise := g.consumer == nil || g.consumer.epoch == 0
+	first := g.consumer == nil || g.consumer.epoch == 0
 	if !before.equal(next) {
 		g.write(Record{Key{TypeMember, id}, next})
 	}
-	raise = raise || !slices.Equal(before.Topics, next.Topics) || g.changeRegex(&before, next)
-	g.refresh(raise)
-	if g.consumer.epoch > g.consumer.targetEpoch {
+	changed := g.changeRegex(&before, next) || !slices.Equal(before.Topics, next.Topics)
+	g.refresh(first || changed || narrowed)
+	// A member must not be given topics that it no longer reads, and a classic one would join
+	// again and again until it has its target.
+	urgent := known && changed || narrowed || next.Classic != nil
+	if c := g.consumer; c.epoch > c.targetEpoch && (urgent || g.assignDue()) {
 		g.assign()
 	}
 	g.reconcile(id, owned)
@@ -128,9 +141,14 @@ func (g *Group) refresh(raise bool) {
 // subscribed returns the names of all topics that members subscribe to.
 func (c *consumer) subscribed() map[string]bool {
 	names := map[string]bool{}
-	for _, m := range c.members {
-		for _, name := range c.topicsOf(m) {
-			names[name] = true
+	for name := range c.names {
+		names[name] = true
+	}
+	for regex, matched := range c.regexes {
+		for _, name := range matched.Topics {
+			if c.expressions[regex] != nil {
+				names[name] = true
+			}
 		}
 	}
 	return names
@@ -142,9 +160,13 @@ func (c *consumer) topicsOf(m *Member) []string {
 	if m.Regex == "" || matched == nil {
 		return m.Topics
 	}
-	names := slices.Concat(m.Topics, matched.Topics)
-	slices.Sort(names)
-	return slices.Compact(names)
+	return sortedSet(slices.Concat(m.Topics, matched.Topics))
+}
+
+// sortedSet returns each of the names once, sorted, in a list that is not nil and has no room to
+// spare.
+func sortedSet(names []string) []string {
+	return append([]string{}, slices.Compact(slices.Sorted(slices.Values(names)))...)
 }
 
 // member returns the record of the member after the request.
@@ -161,9 +183,7 @@ func (e *ConsumerHeartbeat) member(g *Group) *Member {
 		m.Rebalance = e.Rebalance
 	}
 	if e.Topics != nil {
-		m.Topics = slices.Clone(e.Topics)
-		slices.Sort(m.Topics)
-		m.Topics = slices.Compact(m.Topics)
+		m.Topics = e.Topics
 	}
 	return &m
 }

@@ -2,13 +2,16 @@ package membership
 
 import (
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 )
 
 func bad(code Code, format string, args ...any) *ConsumerHeard {
-	return &ConsumerHeard{Code: code, Message: fmt.Sprintf(format, args...)}
+	message := fmt.Sprintf(format, args...)
+	if tooLong(message) {
+		message = strings.ToValidUTF8(message[:textBytesMax], "")
+	}
+	return &ConsumerHeard{Code: code, Message: message}
 }
 
 // check returns the answer that refuses a request, or nil.
@@ -28,11 +31,26 @@ func (e *ConsumerHeartbeat) check(g *Group) *ConsumerHeard {
 		// Kafka answers that there is no such group, which ends Java consumers for good.
 		return bad(UnknownMemberID, "Member %s is not a member of group %s.", e.MemberID, g.Name)
 	}
-	if r := e.checkMember(g); r != nil || e.Regex == nil || *e.Regex == "" {
+	if r := e.checkMember(g); r != nil || e.Epoch < EpochJoin {
 		return r
 	}
-	if _, err := compileRegex(*e.Regex); err != nil {
-		return bad(InvalidRegularExpression, "SubscribedTopicRegex `%s` is not a valid regular expression: %v.", *e.Regex, err)
+	return e.checkRegex(g)
+}
+
+// checkRegex checks the regular expression that the member has after the request.
+func (e *ConsumerHeartbeat) checkRegex(g *Group) *ConsumerHeard {
+	regex := e.member(g).Regex
+	if regex == "" {
+		return nil
+	}
+	if c := g.consumer; c != nil && c.expressions[regex] != nil {
+		if c.expressions[regex].tooLarge {
+			return bad(InvalidRegularExpression, "SubscribedTopicRegex `%s` matches more topics than one record of __consumer_offsets can name.", regex)
+		}
+		return nil
+	}
+	if err := checkRegex(regex); err != nil {
+		return bad(InvalidRegularExpression, "SubscribedTopicRegex `%.10000s` is not a valid regular expression: %v.", regex, err)
 	}
 	return nil
 }
@@ -45,6 +63,10 @@ func (e *ConsumerHeartbeat) checkFields(group string, config *Config) *ConsumerH
 		return bad(InvalidRequest, "MemberId can't be empty.")
 	case blank(&group):
 		return bad(InvalidRequest, "GroupId can't be empty.")
+	case tooLong(group):
+		return bad(InvalidGroupID, "GroupId can't be longer than %d bytes.", textBytesMax)
+	case tooLong(e.MemberID, e.NewID, e.ClientID, given(e.InstanceID, ""), given(e.Rack, "")) || tooLong(e.Topics...):
+		return bad(InvalidRequest, "Ids and names can't be longer than %d bytes.", textBytesMax)
 	case blank(e.InstanceID):
 		return bad(InvalidRequest, "InstanceId can't be empty.")
 	case blank(e.Rack):
@@ -69,7 +91,7 @@ func (e *ConsumerHeartbeat) checkFields(group string, config *Config) *ConsumerH
 func (e *ConsumerHeartbeat) checkMember(g *Group) *ConsumerHeard {
 	c := g.consumer
 	if c == nil {
-		c = newConsumer()
+		c = new(consumer)
 	}
 	known := c.members[e.MemberID] != nil && e.MemberID != ""
 	if e.InstanceID != nil {
@@ -110,12 +132,4 @@ func (e *ConsumerHeartbeat) checkEpoch(now *Current) *ConsumerHeard {
 	}
 	return bad(FencedMemberEpoch, "The consumer group member has a %s member epoch (%d) than the one known by the group coordinator (%d). "+
 		"The member must abandon all its partitions and rejoin.", compared, e.Epoch, now.Epoch)
-}
-
-// compileRegex compiles a regular expression that is to match the whole name of a topic.
-func compileRegex(expression string) (*regexp.Regexp, error) {
-	if _, err := regexp.Compile(expression); err != nil {
-		return nil, err
-	}
-	return regexp.Compile(`^(?:` + expression + `)$`)
 }

@@ -20,7 +20,7 @@ const (
 type ClassicGroup struct {
 	ProtocolType, Protocol string
 	Generation             int32
-	Leader                 string
+	Leader                 string    // "" with members: the record has no subscriptions and assignments
 	Changed                time.Time // of the state
 	Members                []ClassicMember
 }
@@ -66,14 +66,14 @@ func decodeClassic(r *wire.Reader, version int16) (Value, error) {
 		return nil, errVersion
 	}
 	r.Flexible = version >= classicVersionMax
-	c := &ClassicGroup{ProtocolType: r.Text(), Generation: r.Int32(), Protocol: string(r.Nullable()), Leader: string(r.Nullable())}
+	c := &ClassicGroup{ProtocolType: r.Text(), Generation: r.Int32(), Protocol: string(r.Nullable()), Leader: readID(r)}
 	c.Changed = time.UnixMilli(-1) // not known
 	if version >= classicVersionTime {
 		c.Changed = time.UnixMilli(r.Int64())
 	}
 	const memberBytesMin = 5
 	for n := r.Count(memberBytesMin); n > 0 && r.Err == nil; n-- {
-		m := ClassicMember{ID: r.Text()}
+		m := ClassicMember{ID: readID(r)}
 		if version >= classicVersionInstance {
 			m.Instance = string(r.Nullable())
 		}
@@ -98,6 +98,16 @@ func decodeClassic(r *wire.Reader, version int16) (Value, error) {
 	return c, r.EndOf("value")
 }
 
+// readID reads a member id, or "" for null. Release 0.2.0 stored ids that are longer than
+// textBytesMax, so a length of two bytes is read without a sign.
+func readID(r *wire.Reader) string {
+	n := r.Length()
+	if n < -1 {
+		n += 1 << 16
+	}
+	return string(r.Take(max(n, 0)))
+}
+
 // longBytes reads bytes, whose length has four bytes if it is not compact.
 func longBytes(r *wire.Reader) []byte {
 	n := r.Count(1)
@@ -116,7 +126,41 @@ func (g *Group) storeClassic() {
 			Rebalance: m.rebalance, Session: m.session, Subscription: m.metadata(c.protocol), Assignment: m.assignment,
 		})
 	}
+	v.shrink(g.batchLeft() - g.keyBytes(""))
 	g.out.Records = append(g.out.Records, Record{Key{Type: TypeClassic}, v})
+}
+
+// What the record of a classic group, and each member in it, takes beside texts and bytes.
+const (
+	classicHeadBytes   = 24
+	classicMemberBytes = 24
+)
+
+func (m *ClassicMember) bytes() int {
+	return classicMemberBytes + len(m.ID) + len(m.Instance) + len(m.ClientID) + len(m.ClientHost) + len(m.Subscription) + len(m.Assignment)
+}
+
+// shrink makes the record fit into so many bytes. If it is larger, it loses the leader, the
+// subscriptions and the assignments, and then the members that are still too many. The group
+// goes on in memory. When it is loaded from such a record, its members join again.
+func (c *ClassicGroup) shrink(most int) {
+	most -= classicHeadBytes + len(c.ProtocolType) + len(c.Protocol)
+	whole := len(c.Leader)
+	for i := range c.Members {
+		whole += c.Members[i].bytes()
+	}
+	if whole <= most {
+		return
+	}
+	c.Leader = ""
+	for i := range c.Members {
+		m := &c.Members[i]
+		m.Subscription, m.Assignment = nil, nil
+		if most -= m.bytes(); most < 0 {
+			c.Members = c.Members[:i]
+			return
+		}
+	}
 }
 
 // applyClassic makes the group what its record says. Until its members join again, it supports
@@ -129,11 +173,10 @@ func (g *Group) applyClassic(r Record) (undo func()) {
 		c.protocolType, c.protocol, c.generation, c.leader, c.changed = v.ProtocolType, v.Protocol, v.Generation, v.Leader, v.Changed
 		for i := range v.Members {
 			m := &v.Members[i]
-			c.joined++
-			c.members[m.ID] = &classicMember{
+			c.add(&classicMember{
 				id: m.ID, instance: m.Instance, clientID: m.ClientID, clientHost: m.ClientHost, rebalance: m.Rebalance, session: m.Session,
-				protocols: []Protocol{{v.Protocol, m.Subscription}}, assignment: m.Assignment, order: c.joined, synced: true,
-			}
+				protocols: []Protocol{{v.Protocol, m.Subscription}}, assignment: m.Assignment, synced: true,
+			})
 			c.state = Stable
 		}
 		g.classic = c

@@ -152,6 +152,7 @@ func decodeMember(r *wire.Reader) Value {
 			c.Protocols = append(c.Protocols, p)
 		}
 		f.Tags(nil)
+		c.Protocols = distinct(c.Protocols)
 		m.Classic = c
 	})
 	return m

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"time"
@@ -19,6 +20,7 @@ func (w *world) check() {
 	}
 	w.epoch = epoch
 	w.checkOwners()
+	w.checkCounts()
 	if g.consumer != nil {
 		w.checkConsumer()
 	}
@@ -32,16 +34,15 @@ func (w *world) checkTimers() int32 {
 	switch g := w.g; {
 	case g.consumer != nil:
 		for id := range g.consumer.members {
-			if !g.isSet(TimerSession, id) {
-				w.fail("member %s has no session timer", id)
-			}
+			w.checkSession(id)
 		}
 		return g.consumer.epoch
 	case g.classic != nil:
+		for id := range g.classic.pending {
+			w.checkSession(id)
+		}
 		for id, m := range g.classic.members {
-			if !g.isSet(TimerSession, id) && m.join == nil && m.sync == nil {
-				w.fail("member %s has no session timer", id)
-			}
+			w.checkSession(id)
 			if (m.join != nil || m.sync != nil) && g.classic.state == Stable {
 				w.fail("a request of %s is parked in a stable group", id)
 			}
@@ -52,6 +53,56 @@ func (w *world) checkTimers() int32 {
 		return g.classic.generation
 	}
 	return w.epoch
+}
+
+// checkSession checks that the caller runs the session timer of a member or a pending id.
+func (w *world) checkSession(id string) {
+	name := timerID{TimerSession, id}
+	if token := w.g.timers[name]; token == 0 || w.timers[name].token != token {
+		w.fail("member %s has no session timer", id)
+	}
+}
+
+// checkCounts checks the counts of the group against its members.
+func (w *world) checkCounts() {
+	if c := w.g.classic; c != nil {
+		want := newClassic()
+		for _, m := range c.sorted() {
+			want.count(m)
+		}
+		for id := range c.pending {
+			want.expect(id, 0)
+		}
+		if !maps.Equal(c.members, want.members) || !maps.Equal(c.instances, want.instances) || !maps.Equal(c.support, want.support) ||
+			c.waiting != want.waiting || c.bytes != want.bytes {
+			w.fail("the roster is %+v, want %+v", &c.roster, &want.roster)
+		}
+	}
+	if c := w.g.consumer; c != nil {
+		for regex := range c.regexes {
+			if c.expressions[regex] == nil {
+				w.fail("the expression %s has a record and no member", regex)
+			}
+		}
+	}
+}
+
+// silence has all clients die. The group must become empty, in memory and in the log, and keep no
+// timer.
+func (w *world) silence() {
+	w.note("silence")
+	w.pass(time.Minute) // appends may still be refused
+	w.calm = true
+	w.pass(newMemberTimeout + time.Minute)
+	w.flush()
+	for _, g := range []*Group{w.g, w.load(w.compacted())} {
+		if d := g.Describe(&w.config); len(d.Members) > 0 || d.State != Empty && d.State != Dead {
+			w.fail("after a long silence the group is %+v", d)
+		}
+	}
+	if !w.g.Idle() || len(w.timers) > 0 || w.g.Bytes() > groupOverhead+len("g"+protocolConsumer) {
+		w.fail("after a long silence the group has %d bytes and the timers %v", w.g.Bytes(), w.timers)
+	}
 }
 
 // checkOwners checks that no two members believe that they have the same partition. A client
@@ -117,12 +168,12 @@ func (w *world) checkConsumer() {
 			held[p] = id
 		}
 		for _, p := range c.targets[id] {
-			if targets[p] != "" {
+			if targets[p] != "" && c.targetEpoch == c.epoch { // a crash may leave a part of new targets
 				w.fail("%v is in the targets of %s and %s", p, targets[p], id)
 			}
 			targets[p] = id
 		}
-		if now.State == MemberStable && now.Epoch == c.targetEpoch && !now.Assigned.partitions().equal(c.targets[id]) {
+		if now.State == MemberStable && now.Epoch == c.epoch && !now.Assigned.partitions().equal(c.targets[id]) {
 			w.fail("stable member %s has %v, its target is %v", id, now.Assigned, c.targets[id])
 		}
 	}
@@ -146,7 +197,7 @@ func describeLoaded(g *Group) string {
 		return fmt.Sprint("no consumer group; classic: ", g.classic != nil)
 	}
 	c := g.consumer
-	s := fmt.Sprintln(c.epoch, c.targetEpoch, c.hash, c.instances)
+	s := fmt.Sprintln(c.epoch, c.targetEpoch, c.hash, c.instances, c.names, c.classics, c.support, c.bytes, slices.Sorted(maps.Keys(c.expressions)))
 	for _, id := range c.sorted() {
 		now := c.at(id)
 		s += fmt.Sprintln(id, c.members[id].Topics, c.members[id].Regex, c.targets[id], now.Epoch, now.Previous, now.State, now.Assigned, now.Revoking)

@@ -25,7 +25,7 @@ func (c *client) actClassic(w *world) {
 		c.phase = toJoin
 		c.send(w, func(to *request) Event {
 			return &Join{
-				To: to, MemberID: c.id, InstanceID: c.instance, NewID: newID, Session: 20 * time.Second, Rebalance: 15 * time.Second,
+				To: to, MemberID: c.id, InstanceID: c.instance, NewID: newID, Session: c.session, Rebalance: 15 * time.Second,
 				ProtocolType: "consumer", Protocols: []Protocol{{"p", c.subscription(w)}}, NeedsID: c.instance == "", SkipsAssignment: true,
 			}
 		})

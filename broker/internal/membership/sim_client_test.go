@@ -26,6 +26,7 @@ type client struct {
 	// Of the classic protocol:
 	classic     bool
 	cooperative bool
+	session     time.Duration
 	phase       phase
 	leads       []JoinedMember
 	led         *Topics // that the leader last assigned
@@ -43,12 +44,13 @@ const (
 
 func (w *world) newClient(n int, classic bool) *client {
 	c := &client{name: fmt.Sprint("c", n), classic: classic, cooperative: w.chance(0.4), topics: []string{"t"}}
+	c.session = []time.Duration{10 * time.Second, 20 * time.Second}[w.rng.IntN(2)] // around the rebalance timeout
 	if w.chance(0.3) {
 		c.instance = c.name
 	}
 	switch {
 	case !classic && w.chance(0.2):
-		c.topics, c.regex = nil, "t.*"
+		c.topics, c.regex = nil, []string{"t.*", "t.?"}[w.rng.IntN(2)]
 	case w.chance(0.3):
 		c.topics = []string{"t", "u"}
 	}
@@ -82,6 +84,9 @@ func (c *client) act(w *world) {
 	case c.stopped:
 		if c.stopped = w.rare(0.8); !c.stopped {
 			w.note("%s starts", c.name)
+			if c.instance != "" && w.rare(0.3) { // with the other protocol
+				c.classic, c.id, c.regex, c.topics = !c.classic, "", "", []string{"t"}
+			}
 			if c.classic {
 				c.id = ""
 			}

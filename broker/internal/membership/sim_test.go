@@ -15,7 +15,8 @@ import (
 // regular expressions; requests and answers that are lost, requests that arrive twice; members
 // that die, leave and come back; topics that come and go; appends that are refused; crashes at
 // any moment, which lose what is not flushed; timers. After each step it checks what must always
-// hold (sim_check_test.go), and at the end that the group comes to rest.
+// hold (sim_check_test.go), and at the end that the group comes to rest, or that it becomes empty
+// when all members are silent.
 
 var (
 	seedFlag     = flag.Uint64("group.seed", 0, "run the history of this seed alone, with its trace")
@@ -58,7 +59,7 @@ type world struct {
 	calm      bool // nothing rare happens
 }
 
-// batch is what one step appended.
+// batch is what one append stored.
 type batch []encoded
 
 type encoded struct{ key, value []byte }
@@ -107,7 +108,10 @@ func run(seed uint64, keep bool) (err error) {
 	w.config = DefaultConfig()
 	w.config.InitialDelay = []time.Duration{0, 3 * time.Second}[w.rng.IntN(2)]
 	w.config.NoUpgrade, w.config.NoDowngrade = w.chance(0.1), w.chance(0.1)
-	w.env = Env{Now: time.UnixMilli(1_700_000_000_000), Config: &w.config}
+	w.env = Env{Now: time.UnixMilli(1_700_000_000_000), Config: &w.config, Limits: ample}
+	if w.chance(0.3) {
+		w.config.AssignAtOnceMax = 1
+	}
 	w.g = &Group{Name: "g"}
 	w.changeTopic("t", int32(1+w.rng.IntN(6)))
 	kinds := w.rng.IntN(3) // all classic, all KIP-848, both
@@ -116,6 +120,10 @@ func run(seed uint64, keep bool) (err error) {
 	}
 	for range 50 + w.rng.IntN(250) {
 		w.act()
+	}
+	if w.chance(0.3) {
+		w.silence()
+		return nil
 	}
 	w.rest()
 	return nil
@@ -186,6 +194,12 @@ func (w *world) pass(d time.Duration) {
 // step does what the shell of a coordinator does.
 func (w *world) step(e Event) {
 	w.note("%T%+v", e, e)
+	if w.env.Limits = ample; w.rare(0.03) {
+		w.env.Limits.Room = 0
+	}
+	if w.rare(0.1) { // it makes the group cut batches and shrink records; the log takes all
+		w.env.Limits.BatchBytes = 400 + w.rng.IntN(400)
+	}
 	out := w.g.Step(w.env, e)
 	w.arm(out)
 	if len(out.Records) > 0 && w.rare(0.02) {
@@ -194,7 +208,6 @@ func (w *world) step(e Event) {
 		w.arm(out)
 		w.epoch = 0
 	}
-	var b batch
 	for _, r := range out.Records {
 		w.note("  record %+v %+v", r.Key, r.Value)
 		switch v := r.Value.(type) {
@@ -203,9 +216,12 @@ func (w *world) step(e Event) {
 		case *ClassicGroup:
 			w.stored = v.Generation
 		}
-		b = append(b, encoded{r.AppendKey(nil, "g"), r.Encode()})
 	}
-	if b != nil {
+	for _, records := range w.g.Batches() {
+		var b batch
+		for _, r := range records {
+			b = append(b, encoded{r.Key, r.Value})
+		}
 		w.log = append(w.log, b)
 	}
 	if commit, is := e.(*Commit); is && out.Answers[0].Body.(Coded).Code == OK {

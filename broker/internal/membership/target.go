@@ -18,9 +18,18 @@ type subscriber struct {
 	before       Partitions // its target so far
 }
 
-// assign computes the targets of all members for the epoch of the group.
+// assignDue reports whether targets may be computed now; see Config.AssignAtOnceMax.
+func (g *Group) assignDue() bool {
+	c := g.consumer
+	return len(c.members) <= g.env.Config.AssignAtOnceMax || g.env.Now.Sub(c.assignedAt) >= assignInterval
+}
+
+// assign computes the targets of all members for the epoch of the group. They may take several
+// batches: after a crash between these the target epoch is the old one, so that they are computed
+// again before any member gets them.
 func (g *Group) assign() {
 	c := g.consumer
+	c.assignedAt = g.env.Now
 	members := make([]subscriber, 0, len(c.members))
 	for _, id := range c.sorted() {
 		m := c.members[id]
@@ -42,10 +51,12 @@ func (g *Group) assign() {
 	for i := range members {
 		id := members[i].id
 		if before, had := c.targets[id]; !had || !before.equal(targets[id]) {
+			g.mayCut()
 			g.write(Record{Key{TypeTarget, id}, Target(targets[id])})
 		}
 	}
 	g.write(Record{Key{Type: TypeTargetEpoch}, TargetEpoch(c.epoch)})
+	g.mayCut()
 }
 
 // assignor returns the assignor that most members name. Members without a name do not vote.

@@ -14,6 +14,7 @@ const (
 	TimerRejoin                     // a classic member of a KIP-848 group has not joined again
 	TimerFirstSync                  // the same has sent no SyncGroup after it joined
 	TimerResolve                    // regular expressions are to be resolved
+	TimerStore                      // the record of an empty classic group was refused, and is to be written again
 )
 
 type timerID struct {

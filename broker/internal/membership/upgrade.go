@@ -1,9 +1,6 @@
 package membership
 
-import (
-	"fmt"
-	"slices"
-)
+import "fmt"
 
 // upgraded is a member of a classic group as one of a KIP-848 group.
 type upgraded struct {
@@ -94,48 +91,4 @@ func (g *Group) upgrade() {
 		g.write(Record{Key{TypeCurrent, m.id}, now})
 		g.set(TimerSession, m.id, m.member.Classic.Session)
 	}
-}
-
-// canDowngrade reports whether the group may become a classic one, as all members are classic.
-func (g *Group) canDowngrade() bool {
-	for _, m := range g.consumer.members {
-		if m.Classic == nil {
-			return false
-		}
-	}
-	return len(g.consumer.members) > 0 && !g.env.Config.NoDowngrade
-}
-
-// downgrade makes the group a classic one, in the generation that its epoch says, and has its
-// members join again. Until they have, the record names no members: after a crash they could
-// not know that others have left.
-func (g *Group) downgrade() {
-	members, generation := g.consumer.downgraded(g.env.Topics), g.consumer.epoch
-	g.deleteConsumer()
-	g.write(Record{Key{Type: TypeClassic}, &ClassicGroup{ProtocolType: protocolConsumer, Generation: generation, Changed: g.env.Now}})
-	c := g.classic
-	for _, m := range members {
-		c.joined++
-		m.order, c.members[m.id] = c.joined, m
-		for _, kind := range []TimerKind{TimerRevoke, TimerRejoin, TimerFirstSync} {
-			g.cancel(kind, m.id)
-		}
-	}
-	c.protocol, c.state, c.leader = c.vote(), Stable, members[0].id
-	g.cancel(TimerResolve, "")
-	g.rebalance()
-}
-
-// downgraded returns the members, which all speak the classic protocol, as those of a classic
-// group.
-func (c *consumer) downgraded(topics *Topics) (all []*classicMember) {
-	for _, id := range c.sorted() {
-		m := c.members[id]
-		all = append(all, &classicMember{
-			id: id, instance: m.Instance, clientID: m.ClientID, clientHost: m.ClientHost,
-			session: m.Classic.Session, rebalance: m.Rebalance, protocols: m.Classic.Protocols,
-			assignment: m.assignment(NewPartitions(slices.Collect(c.at(id).held())), topics),
-		})
-	}
-	return all
 }

@@ -1,0 +1,56 @@
+package broker
+
+import (
+	"errors"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/membership"
+)
+
+// Errors of the coordinator that pass. Clients try again after them.
+var (
+	errStopped     = &refusal{errorcode.CoordinatorNotAvailable, "the broker stops"}
+	errGroupMemory = &refusal{errorcode.CoordinatorNotAvailable, "groups use all the memory that they may; delete groups, or raise queued.max.request.bytes"}
+)
+
+// errOffsetsMemory refuses an offset that would take more memory.
+var errOffsetsMemory = &refusal{errorcode.InvalidCommitOffsetSize, errGroupMemory.text}
+
+// groupCode returns the code for an error of a request about groups or committed offsets. Clients
+// expect the codes of a log only from Produce and Fetch, and give up after them elsewhere. So
+// whatever keeps the store from reading or writing is a coordinator that is not available.
+func groupCode(err error) int16 {
+	if errors.Is(err, oncelog.ErrShareState) {
+		return errorcode.GroupIDNotFound // half of its state is elsewhere
+	}
+	switch code := codeOf(err); code {
+	case errorcode.MessageTooLarge, errorcode.RecordListTooLarge:
+		return errorcode.Unknown // as Kafka; repeating the request would not help
+	case errorcode.StorageError, errorcode.RequestTimedOut, errorcode.CorruptMessage, errorcode.OffsetOutOfRange, errorcode.Unknown:
+		return errorcode.CoordinatorNotAvailable
+	default:
+		return code
+	}
+}
+
+// memberCode is groupCode for the requests of members. They name no partition, so an unknown one is
+// that of the group.
+func memberCode(err error) membership.Code {
+	if code := groupCode(err); code != errorcode.UnknownTopicOrPartition {
+		return membership.Code(code)
+	}
+	return membership.CoordinatorNotAvailable
+}
+
+// notCoordinator is Kafka's NOT_COORDINATOR.
+const notCoordinator = 16
+
+// offsetFetchCode is groupCode for OffsetFetch. Java's consumers before 3.9 try again after
+// NOT_COORDINATOR, and give up after COORDINATOR_NOT_AVAILABLE.
+func offsetFetchCode(err error) int16 {
+	if code := groupCode(err); code != errorcode.CoordinatorNotAvailable {
+		return code
+	}
+	return notCoordinator
+}
