@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Errors of the operations of a log. Test them with errors.Is. Invalid batches are
@@ -53,7 +54,7 @@ var (
 	// ErrRemote: the offset is not on this disk; see *RemoteError.
 	ErrRemote = errors.New("log: offset is not on this disk")
 	// ErrCorrupt: bytes that were durable are damaged; see *CorruptionError.
-	ErrCorrupt = errors.New("log: damaged")
+	ErrCorrupt = storage.ErrCorrupt
 )
 
 // OffsetError has the range of the log. It wraps ErrOffsetOutOfRange.
@@ -82,24 +83,9 @@ func (e *RemoteError) Unwrap() error { return ErrRemote }
 
 // CorruptionError reports damage in a part of a file that was durable. It wraps
 // ErrCorrupt and the cause.
-type CorruptionError struct {
-	File   string
-	Pos    int64 // byte position of the damage
-	Offset int64 // log offset expected there
-	// ReadableFrom is the base offset of the next valid batch after the damage, or -1 if
-	// none was found.
-	ReadableFrom int64
-	Err          error
-}
-
-func (e *CorruptionError) Error() string {
-	after := "nothing readable was found after it"
-	if e.ReadableFrom >= 0 {
-		after = fmt.Sprintf("readable again from offset %d", e.ReadableFrom)
-	}
-	return fmt.Sprintf("log: %s is damaged at byte %d (offset %d): %v; %s", e.File, e.Pos, e.Offset, e.Err, after)
-}
-func (e *CorruptionError) Unwrap() []error { return []error{ErrCorrupt, e.Err} }
+//
+// [storage.CorruptionError] describes the fields: File, Pos, Offset, ReadableFrom, Err.
+type CorruptionError = storage.CorruptionError
 
 // UnexpectedEndError has the actual log end. Read from Expected on, decide again, and
 // expect End. It wraps ErrUnexpectedEnd, and nothing was written.
@@ -110,3 +96,10 @@ func (e *UnexpectedEndError) Error() string {
 }
 
 func (e *UnexpectedEndError) Unwrap() error { return ErrUnexpectedEnd }
+
+// ForeignWriterError reports that another program wrote into a log after a crash: where the
+// commit journal or the mapped file has a batch of this log, the segment has another valid
+// one. Using either would lose the other.
+//
+// [storage.ForeignWriterError] describes the fields: File, Pos, Offset, Reason.
+type ForeignWriterError = storage.ForeignWriterError

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Durability is the level of durability that an append has when it returns. Greater values are
@@ -98,15 +99,9 @@ func orDefault[T int | int64 | time.Duration](v, otherwise T) T {
 
 // Points has the offsets of a partition that are stored outside of its directory, in Kafka's
 // checkpoint files.
-type Points struct {
-	RecoveryPoint int64 // everything below is on the device
-	LogStart      int64
-	HighWatermark int64
-	// Listed is set if the log start is in its checkpoint file. Kafka omits a log start that
-	// equals the start of the first segment, unless the topic has tiered storage. Then the
-	// segments from the log start on may be in the remote store only.
-	Listed bool
-}
+//
+// [storage.Points] describes the fields: RecoveryPoint, LogStart, HighWatermark, Listed.
+type Points = storage.Points
 
 // Checkpoints makes the points of a partition durable. Package catalog implements it.
 type Checkpoints interface {
@@ -190,9 +185,6 @@ func (o Options) withDefaults() Options {
 }
 
 // Reference is a large batch that the commit journal refers to.
-type Reference struct {
-	Segment int64 // base offset
-	Pos     int64 // byte position
-	First   int64 // base offset of the batch
-	CRC     uint32
-}
+//
+// [storage.Reference] describes the fields: Segment, Pos, First, CRC.
+type Reference = storage.Reference

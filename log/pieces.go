@@ -16,21 +16,6 @@ import (
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
-// ForeignWriterError reports that another program wrote into a log after a crash: where the
-// commit journal or the mapped file has a batch of this log, the segment has another valid
-// one. Using either would lose the other.
-type ForeignWriterError struct {
-	File   string // .log
-	Pos    int64  // byte position
-	Offset int64  // of this log's batch
-	Reason string
-}
-
-func (e *ForeignWriterError) Error() string {
-	return fmt.Sprintf("log: another program wrote to %s at byte %d, where our batch of offset %d belongs: %s; "+
-		"recover with the choice to accept what it wrote sets our journal aside", e.File, e.Pos, e.Offset, e.Reason)
-}
-
 // limit returns the offset at which the log ends, whatever its files have.
 func (l *Log) limit() int64 {
 	if l.o.Clean || !l.o.Journaled || plant.Enabled && plant.Is(plant.AboveJournal) {

@@ -27,7 +27,7 @@ func (v *verifier) readEpochs() error {
 	b, err := vfs.ReadFile(v.o.FS, path, smallFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		if slices.ContainsFunc(v.segments, func(f segment.SegmentFiles) bool { return f.Size > 0 }) {
-			v.addFinding(Finding{SeverityNote, FindingEpochs, path, -1, -1, "there is no file of leader epochs: they are compared with each other only"})
+			v.addFinding(finding(SeverityNote, FindingEpochs, path, -1, -1, "there is no file of leader epochs: they are compared with each other only"))
 		}
 		return nil
 	}
@@ -39,19 +39,19 @@ func (v *verifier) readEpochs() error {
 		entries, err = checkpoint.ReadEpochs(b)
 	}
 	if err != nil {
-		v.addFinding(Finding{SeverityDamage, FindingEpochs, path, -1, -1, err.Error()})
+		v.addFinding(finding(SeverityDamage, FindingEpochs, path, -1, -1, err.Error()))
 		return nil
 	}
 	for i, e := range entries {
 		if i > 0 && (e.Epoch <= entries[i-1].Epoch || e.Start <= entries[i-1].Start) || e.Epoch < 0 || e.Start < 0 {
-			v.addFinding(Finding{SeverityDamage, FindingEpochs, path, -1, e.Start,
-				fmt.Sprintf("epoch %d from offset %d is out of order", e.Epoch, e.Start)})
+			v.addFinding(finding(SeverityDamage, FindingEpochs, path, -1, e.Start,
+				fmt.Sprintf("epoch %d from offset %d is out of order", e.Epoch, e.Start)))
 			return nil
 		}
 	}
 	v.epochs.entries = entries
 	if err := checkpoint.CheckEntries(b); err != nil {
-		v.addFinding(Finding{SeverityWarning, FindingEpochs, path, -1, -1, err.Error()})
+		v.addFinding(finding(SeverityWarning, FindingEpochs, path, -1, -1, err.Error()))
 	}
 	return nil
 }
@@ -106,8 +106,8 @@ func (c *epochCheck) finish(v *verifier, end int64) {
 		if v.o.Clean {
 			severity = SeverityDamage
 		}
-		v.addFinding(Finding{severity, FindingEpochs, filepath.Join(v.o.Dir, EpochsName), -1, c.entries[n-1].Start,
-			fmt.Sprintf("epoch %d begins at offset %d, after the log end %d", c.entries[n-1].Epoch, c.entries[n-1].Start, end)})
+		v.addFinding(finding(severity, FindingEpochs, filepath.Join(v.o.Dir, EpochsName), -1, c.entries[n-1].Start,
+			fmt.Sprintf("epoch %d begins at offset %d, after the log end %d", c.entries[n-1].Epoch, c.entries[n-1].Start, end)))
 	}
 }
 
@@ -125,7 +125,7 @@ func (v *verifier) checkHead() {
 		return
 	}
 	start := v.o.startOf(first.Base, v.epochs.entries)
-	f := Finding{SeverityDamage, FindingOffsets, first.Paths[segment.KindLog], -1, start, ""}
+	f := finding(SeverityDamage, FindingOffsets, first.Paths[segment.KindLog], -1, start, "")
 	switch {
 	case start >= first.Base:
 		return

@@ -25,7 +25,7 @@ func (v *verifier) readFiles() error {
 			text = "an index without its log; opening the log removes it"
 		}
 		if text != "" {
-			v.addFinding(Finding{SeverityNote, FindingFile, filepath.Join(v.o.Dir, e.Name()), -1, -1, text})
+			v.addFinding(finding(SeverityNote, FindingFile, filepath.Join(v.o.Dir, e.Name()), -1, -1, text))
 		}
 	}
 	if err := v.readEpochs(); err != nil {
@@ -39,11 +39,11 @@ func (v *verifier) readFiles() error {
 	if err == nil {
 		_, err = checkpoint.ReadPartitionMetadata(b)
 		if refused := checkpoint.CheckPartitionMetadata(b); err == nil && refused != nil {
-			v.addFinding(Finding{SeverityWarning, FindingFile, path, -1, -1, refused.Error()})
+			v.addFinding(finding(SeverityWarning, FindingFile, path, -1, -1, refused.Error()))
 		}
 	}
 	if bad := (*checkpoint.FormatError)(nil); errors.As(err, &bad) {
-		v.addFinding(Finding{SeverityDamage, FindingFile, path, -1, -1, err.Error()})
+		v.addFinding(finding(SeverityDamage, FindingFile, path, -1, -1, err.Error()))
 		return nil
 	}
 	return err
@@ -112,14 +112,14 @@ func (v *verifier) concludePoints(end int64) {
 	}
 	beyond := func(what string, offset int64) {
 		if offset > end {
-			v.addFinding(Finding{severity, FindingPoints, v.o.Dir, -1, offset, fmt.Sprintf("the recorded %s is %d, the log ends at %d: %s", what, offset, end, text)})
+			v.addFinding(finding(severity, FindingPoints, v.o.Dir, -1, offset, fmt.Sprintf("the recorded %s is %d, the log ends at %d: %s", what, offset, end, text)))
 		}
 	}
 	beyond("recovery point", p.RecoveryPoint)
 	beyond("high watermark", p.HighWatermark)
 	if p.LogStart > end {
-		v.addFinding(Finding{max(severity, SeverityWarning), FindingPoints, v.o.Dir, -1, p.LogStart,
-			fmt.Sprintf("the recorded log start is %d, the log ends at %d: opening the log deletes all of it", p.LogStart, end)})
+		v.addFinding(finding(max(severity, SeverityWarning), FindingPoints, v.o.Dir, -1, p.LogStart,
+			fmt.Sprintf("the recorded log start is %d, the log ends at %d: opening the log deletes all of it", p.LogStart, end)))
 	}
 }
 
@@ -134,13 +134,13 @@ func (v *verifier) concludeSnapshots(end int64) {
 	case v.memoryEnd >= 0 || end == 0:
 	case newest < 0 && first > 0 && v.replay.removed:
 	case newest < 0 && first > 0:
-		v.addFinding(Finding{SeverityDamage, FindingSnapshot, v.o.Dir, -1, end,
-			fmt.Sprintf("there is no usable snapshot and the log before offset %d is gone: sequences and epochs of its producers are lost", first)})
+		v.addFinding(finding(SeverityDamage, FindingSnapshot, v.o.Dir, -1, end,
+			fmt.Sprintf("there is no usable snapshot and the log before offset %d is gone: sequences and epochs of its producers are lost", first)))
 	case newest < 0 && v.o.Clean && v.report.Batches > 0:
-		v.addFinding(Finding{SeverityWarning, FindingSnapshot, v.o.Dir, -1, end,
-			"there is no snapshot: Kafka would forget all producers, oncelog replays the log"})
+		v.addFinding(finding(SeverityWarning, FindingSnapshot, v.o.Dir, -1, end,
+			"there is no snapshot: Kafka would forget all producers, oncelog replays the log"))
 	case newest < end && v.o.Clean && newest >= 0:
-		v.addFinding(Finding{SeverityDamage, FindingSnapshot, v.snapshotPath(newest), -1, newest,
-			fmt.Sprintf("a clean stop leaves a snapshot at the log end, which is %d; the newest is of offset %d", end, newest)})
+		v.addFinding(finding(SeverityDamage, FindingSnapshot, v.snapshotPath(newest), -1, newest,
+			fmt.Sprintf("a clean stop leaves a snapshot at the log end, which is %d; the newest is of offset %d", end, newest)))
 	}
 }

@@ -54,7 +54,7 @@ func (v *verifier) openIndexes(i int) (*indexCheck, error) {
 	}
 	for k, kind := range map[segment.Kind]string{segment.KindOffsetIndex: FindingOffsetIndex, segment.KindTimeIndex: FindingTimeIndex} {
 		if f.Paths[k] == "" && f.Base < v.point {
-			v.addFinding(Finding{SeverityNote, kind, filepath.Join(v.o.Dir, segment.FileName(f.Base, k)), -1, f.Base, "the index is missing; recovery rebuilds it"})
+			v.addFinding(finding(SeverityNote, kind, filepath.Join(v.o.Dir, segment.FileName(f.Base, k)), -1, f.Base, "the index is missing; recovery rebuilds it"))
 		}
 	}
 	if f.Paths[segment.KindOffsetIndex] != "" {
@@ -102,7 +102,7 @@ func (x *indexCheck) openClean(content [segment.KindSnapshot][]byte) {
 func (x *indexCheck) readable(k segment.Kind, kind string, err error) bool {
 	switch {
 	case x.f.Paths[k] == "":
-		x.addFinding(Finding{SeverityWarning, kind, filepath.Join(x.v.o.Dir, segment.FileName(x.f.Base, k)), -1, x.f.Base, "the index is missing; opening the log rebuilds it"})
+		x.addFinding(finding(SeverityWarning, kind, filepath.Join(x.v.o.Dir, segment.FileName(x.f.Base, k)), -1, x.f.Base, "the index is missing; opening the log rebuilds it"))
 	case err != nil:
 		x.reportf(k, kind, SeverityDamage, posOf(err), -1, "%v", err)
 	default:
@@ -121,7 +121,7 @@ func posOf(err error) int64 {
 func (x *indexCheck) addFinding(f Finding) { x.v.addFinding(f) }
 
 func (x *indexCheck) reportf(k segment.Kind, kind string, s Severity, pos, offset int64, format string, args ...any) {
-	x.addFinding(Finding{s, kind, x.f.Paths[k], pos, offset, fmt.Sprintf(format, args...)})
+	x.addFinding(finding(s, kind, x.f.Paths[k], pos, offset, fmt.Sprintf(format, args...)))
 }
 
 // batch compares the indexes with a batch at pos.

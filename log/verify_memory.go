@@ -16,8 +16,8 @@ func (v *verifier) overlayPieces() error {
 	l := &Log{o: v.o, env: &segment.Environment{}}
 	err := l.layPieces()
 	if other, ok := errors.AsType[*ForeignWriterError](err); ok {
-		v.addFinding(Finding{SeverityDamage, FindingMemory, other.File, other.Pos, other.Offset,
-			"another program wrote where oncelog keeps a batch that is not in its segment yet: " + other.Reason})
+		v.addFinding(finding(SeverityDamage, FindingMemory, other.File, other.Pos, other.Offset,
+			"another program wrote where oncelog keeps a batch that is not in its segment yet: "+other.Reason))
 		return nil
 	}
 	if err == nil {
@@ -34,10 +34,10 @@ func (v *verifier) checkJournaled() {
 	}
 	switch {
 	case end < journaled:
-		v.addFinding(Finding{SeverityDamage, FindingMemory, v.o.Dir, -1, end,
-			fmt.Sprintf("the journal has records up to offset %d, the log ends at %d", journaled, end)})
+		v.addFinding(finding(SeverityDamage, FindingMemory, v.o.Dir, -1, end,
+			fmt.Sprintf("the journal has records up to offset %d, the log ends at %d", journaled, end)))
 	case end > max(journaled, v.o.Points.RecoveryPoint):
-		v.addFinding(Finding{SeverityNote, FindingMemory, v.o.Dir, -1, max(journaled, v.o.Points.RecoveryPoint),
-			fmt.Sprintf("batches up to offset %d are not in the journal: they were not acknowledged, and recovery cuts them", end)})
+		v.addFinding(finding(SeverityNote, FindingMemory, v.o.Dir, -1, max(journaled, v.o.Points.RecoveryPoint),
+			fmt.Sprintf("batches up to offset %d are not in the journal: they were not acknowledged, and recovery cuts them", end)))
 	}
 }

@@ -46,7 +46,7 @@ func (r *replay) start(v *verifier) {
 	}
 	r.complete, r.since = first == 0, first
 	for len(r.pending) > 0 && r.pending[0] < first {
-		v.addFinding(Finding{SeverityNote, FindingSnapshot, v.snapshotPath(r.pending[0]), -1, r.pending[0], fmt.Sprintf("the snapshot is of an offset before the first, %d", first)})
+		v.addFinding(finding(SeverityNote, FindingSnapshot, v.snapshotPath(r.pending[0]), -1, r.pending[0], fmt.Sprintf("the snapshot is of an offset before the first, %d", first)))
 		r.pending = r.pending[1:]
 	}
 	if !r.complete && len(r.pending) > 0 && r.pending[0] == first {
@@ -76,8 +76,8 @@ func (r *replay) batch(v *verifier, b batch.Batch, at position, x *indexCheck) e
 		offset := r.pending[0]
 		r.pending = r.pending[1:]
 		if offset > b.BaseOffset() {
-			v.addFinding(Finding{SeverityDamage, FindingSnapshot, v.snapshotPath(offset), -1, offset,
-				fmt.Sprintf("the snapshot is of an offset inside the batch %d to %d", b.BaseOffset(), b.LastOffset())})
+			v.addFinding(finding(SeverityDamage, FindingSnapshot, v.snapshotPath(offset), -1, offset,
+				fmt.Sprintf("the snapshot is of an offset inside the batch %d to %d", b.BaseOffset(), b.LastOffset())))
 			continue
 		}
 		if err := r.snapshot(v, offset, false); err != nil {
@@ -148,8 +148,8 @@ func (r *replay) finish(v *verifier) error {
 			if v.o.Clean {
 				severity, text = SeverityDamage, "what lies between is lost"
 			}
-			v.addFinding(Finding{severity, FindingSnapshot, v.snapshotPath(offset), -1, offset,
-				fmt.Sprintf("the snapshot is of offset %d, the log ends at %d: %s", offset, end, text)})
+			v.addFinding(finding(severity, FindingSnapshot, v.snapshotPath(offset), -1, offset,
+				fmt.Sprintf("the snapshot is of offset %d, the log ends at %d: %s", offset, end, text)))
 			continue
 		}
 		if err := r.snapshot(v, offset, offset == end); err != nil {
@@ -195,8 +195,8 @@ func (x *indexCheck) aborted(producer int64, at position, t producerstate.Comple
 			if path == "" {
 				path = filepath.Join(x.v.o.Dir, segment.FileName(x.f.Base, segment.KindTxnIndex))
 			}
-			x.addFinding(Finding{SeverityDamage, FindingTxnIndex, path, int64(x.txnNext) * index.TxnEntrySize, at.offset,
-				fmt.Sprintf("the transaction of producer %d from offset %d, aborted at %d, has no entry", producer, t.First, at.offset)})
+			x.addFinding(finding(SeverityDamage, FindingTxnIndex, path, int64(x.txnNext)*index.TxnEntrySize, at.offset,
+				fmt.Sprintf("the transaction of producer %d from offset %d, aborted at %d, has no entry", producer, t.First, at.offset)))
 		}
 		return
 	}
@@ -241,9 +241,9 @@ func (x *indexCheck) replayEnd(end int64) {
 // wrongTxn reports an entry that contradicts the log. If certain is false, compaction may be
 // the reason.
 func (x *indexCheck) wrongTxn(e index.AbortedTxn, certain bool, format string, args ...any) {
-	f := Finding{SeverityDamage, FindingTxnIndex, x.f.Paths[segment.KindTxnIndex], int64(x.txnNext-1) * index.TxnEntrySize, e.Last,
+	f := finding(SeverityDamage, FindingTxnIndex, x.f.Paths[segment.KindTxnIndex], int64(x.txnNext-1)*index.TxnEntrySize, e.Last,
 		fmt.Sprintf("entry for producer %d, offsets %d to %d, last stable offset %d: "+format,
-			append([]any{e.ProducerID, e.First, e.Last, e.LastStable}, args...)...)}
+			append([]any{e.ProducerID, e.First, e.Last, e.LastStable}, args...)...))
 	if certain {
 		x.addFinding(f)
 	} else {

@@ -24,7 +24,7 @@ func (v *verifier) readSnapshot(offset int64) ([]producerstate.Info, *producerst
 		v.replay.removed = true // the directory is in use
 		return nil, nil
 	}
-	v.addFinding(Finding{v.severityAt(offset, SeverityWarning), FindingSnapshot, path, -1, offset, fmt.Sprintf("the snapshot cannot be read: %v", err)})
+	v.addFinding(finding(v.severityAt(offset, SeverityWarning), FindingSnapshot, path, -1, offset, fmt.Sprintf("the snapshot cannot be read: %v", err)))
 	return nil, nil
 }
 
@@ -87,14 +87,14 @@ func (c *snapshotCheck) compare(infos []producerstate.Info, table *producerstate
 		c.expired++
 	}
 	if c.expired > 0 && c.r.complete && !c.v.compacted && c.v.memoryEnd < 0 {
-		c.v.addFinding(Finding{SeverityNote, FindingSnapshot, c.name, -1, c.offset, fmt.Sprintf("%d producers of the log are not in the snapshot: they were idle, and expired", c.expired)})
+		c.v.addFinding(finding(SeverityNote, FindingSnapshot, c.name, -1, c.offset, fmt.Sprintf("%d producers of the log are not in the snapshot: they were idle, and expired", c.expired)))
 	}
 }
 
 // reportf reports a contradiction. If certain is false, compaction may be the reason.
 func (c *snapshotCheck) reportf(certain bool, format string, args ...any) {
 	c.differs = true
-	f := Finding{SeverityDamage, FindingSnapshot, c.name, -1, c.offset, fmt.Sprintf(format, args...)}
+	f := finding(SeverityDamage, FindingSnapshot, c.name, -1, c.offset, fmt.Sprintf(format, args...))
 	if certain {
 		c.v.addFinding(f)
 	} else {

@@ -61,7 +61,7 @@ func (v *verifier) segment(i int) (stop bool, err error) {
 			return false, err
 		}
 		if left > 0 {
-			v.addFinding(Finding{SeverityNote, FindingFile, f.Paths[segment.KindLog], -1, f.Base, "nothing was ever written into the segment, and the log went on without it; recovery removes it"})
+			v.addFinding(finding(SeverityNote, FindingFile, f.Paths[segment.KindLog], -1, f.Base, "nothing was ever written into the segment, and the log went on without it; recovery removes it"))
 			return false, nil
 		}
 	}
@@ -115,7 +115,7 @@ func (v *verifier) deletedMeanwhile(f segment.SegmentFiles, err error) bool {
 	if v.o.Clean || !errors.Is(err, fs.ErrNotExist) {
 		return false
 	}
-	v.addFinding(Finding{SeverityNote, FindingFile, f.Paths[segment.KindLog], -1, f.Base, "the segment was deleted meanwhile: the directory is in use"})
+	v.addFinding(finding(SeverityNote, FindingFile, f.Paths[segment.KindLog], -1, f.Base, "the segment was deleted meanwhile: the directory is in use"))
 	v.follow.unsure, v.follow.gone = true, true
 	return true
 }
@@ -143,8 +143,8 @@ func (v *verifier) checkContiguous(i int) (cut bool) {
 	case f.Base < w.next:
 		severity := v.severityAt(f.Base, SeverityWarning)
 		v.resolveGap(false)
-		v.addFinding(Finding{severity, FindingOffsets, f.Paths[segment.KindLog], 0, f.Base,
-			fmt.Sprintf("the segment begins at offset %d, the one before it ends at %d%s", f.Base, w.next, cutText(severity))})
+		v.addFinding(finding(severity, FindingOffsets, f.Paths[segment.KindLog], 0, f.Base,
+			fmt.Sprintf("the segment begins at offset %d, the one before it ends at %d%s", f.Base, w.next, cutText(severity))))
 		if cut = severity != SeverityDamage; !cut {
 			w.next = f.Base
 			v.replay.reset(f.Base)
@@ -161,8 +161,8 @@ func (v *verifier) checkContiguous(i int) (cut bool) {
 		if v.o.lostBetween(v.kept, w.next, f.Base) {
 			find, text = v.addFinding, ": Kafka compacts less than that"
 		}
-		find(Finding{severity, FindingOffsets, f.Paths[segment.KindLog], 0, w.next,
-			fmt.Sprintf("offsets %d to %d are missing before the segment%s", w.next, f.Base-1, text)})
+		find(finding(severity, FindingOffsets, f.Paths[segment.KindLog], 0, w.next,
+			fmt.Sprintf("offsets %d to %d are missing before the segment%s", w.next, f.Base-1, text)))
 		if !cut {
 			w.next = f.Base
 		}
@@ -282,7 +282,7 @@ type position struct {
 }
 
 func (p position) finding(s Severity, kind, format string, args ...any) Finding {
-	return Finding{s, kind, p.file, p.pos, p.offset, fmt.Sprintf(format, args...)}
+	return finding(s, kind, p.file, p.pos, p.offset, fmt.Sprintf(format, args...))
 }
 
 // checkPlace checks that a batch follows the previous one and is in the right segment.

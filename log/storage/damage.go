@@ -5,6 +5,46 @@ import (
 	"fmt"
 )
 
+// ErrCorrupt reports that bytes that were durable are damaged; see *CorruptionError.
+var ErrCorrupt = errors.New("log: damaged")
+
+// CorruptionError reports damage in a part of a file that was durable. It wraps
+// ErrCorrupt and the cause.
+type CorruptionError struct {
+	File   string
+	Pos    int64 // byte position of the damage
+	Offset int64 // log offset expected there
+	// ReadableFrom is the base offset of the next valid batch after the damage, or -1 if
+	// none was found.
+	ReadableFrom int64
+	Err          error
+}
+
+func (e *CorruptionError) Error() string {
+	after := "nothing readable was found after it"
+	if e.ReadableFrom >= 0 {
+		after = fmt.Sprintf("readable again from offset %d", e.ReadableFrom)
+	}
+	return fmt.Sprintf("log: %s is damaged at byte %d (offset %d): %v; %s", e.File, e.Pos, e.Offset, e.Err, after)
+}
+
+func (e *CorruptionError) Unwrap() []error { return []error{ErrCorrupt, e.Err} }
+
+// ForeignWriterError reports that another program wrote into a log after a crash: where the
+// commit journal or the mapped file has a batch of this log, the segment has another valid
+// one. Using either would lose the other.
+type ForeignWriterError struct {
+	File   string // .log
+	Pos    int64  // byte position
+	Offset int64  // of this log's batch
+	Reason string
+}
+
+func (e *ForeignWriterError) Error() string {
+	return fmt.Sprintf("log: another program wrote to %s at byte %d, where our batch of offset %d belongs: %s; "+
+		"recover with the choice to accept what it wrote sets our journal aside", e.File, e.Pos, e.Offset, e.Reason)
+}
+
 // ErrManifest reports that the manifest of a data directory is damaged; see *ManifestError.
 var ErrManifest = errors.New("catalog: damaged manifest")
 
