@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -120,7 +121,7 @@ func (c *Copy) producers() error {
 		if !ok || n.Kind != segment.KindSnapshot || n.Suffix != segment.SuffixNone || n.Offset > c.at.HighWatermark {
 			continue
 		}
-		b, err := vfs.ReadFile(c.to.FS, filepath.Join(c.log.o.Dir, e.Name()), snapshotMax)
+		b, err := vfs.ReadFile(c.to.FS, filepath.Join(c.log.o.Dir, e.Name()), logscan.SnapshotMax)
 		if errors.Is(err, fs.ErrNotExist) { // its removal was under way when the copy began
 			continue
 		}
@@ -245,7 +246,7 @@ func copyHead(ctx context.Context, fsys vfs.FS, path string, from vfs.File, size
 	}
 	for pos := int64(0); pos < size && err == nil; pos += copyStep {
 		if err = ctx.Err(); err == nil {
-			err = copyRange(to, pos, from, pos, min(size-pos, copyStep))
+			err = logscan.CopyRange(to, pos, from, pos, min(size-pos, copyStep))
 		}
 	}
 	if err == nil {
@@ -260,7 +261,7 @@ func (c *Copy) finish(ctx context.Context) error {
 	o := c.log.o
 	copied, err := Load(Options{
 		FS: c.to.FS, Dir: c.to.Dir, Partition: o.Partition, Config: c.log.Config(), Points: c.made.Points,
-		OwnOnly: o.OwnOnly, TopicID: o.TopicID, Now: o.Now,
+		OwnOnly: c.log.gaps.source.Gaps.None(), TopicID: o.TopicID, Now: o.Now,
 	})
 	if err != nil {
 		return err

@@ -3,8 +3,6 @@ package log
 import (
 	"cmp"
 	"context"
-	"errors"
-	"fmt"
 	"math"
 	"path/filepath"
 	"slices"
@@ -166,72 +164,6 @@ func (c *epochCache) learn(epoch int32, offset int64) {
 	}
 	c.entries = slices.Concat(c.entries[:i], []checkpoint.EpochEntry{{Epoch: epoch, Start: offset}}, c.entries[after:])
 	c.dirty = true
-}
-
-// scanEpochs rebuilds the leader epochs from all batches after their file was lost. Epochs
-// never decrease along a log. If batches contradict that, the wrong ones must not get into the
-// new file, or the right ones would be reported as damaged afterwards.
-func (l *Log) scanEpochs(p *loadPlan) error {
-	var runs []epochRun
-	for i, s := range l.view.Load().segments {
-		h, err := s.Acquire()
-		if err != nil {
-			return err
-		}
-		pos := int64(0)
-		err = l.eachBatch(s, h.File, 0, func(b batch.Batch) (more bool, err error) {
-			if n := len(runs); n > 0 && runs[n-1].epoch == b.LeaderEpoch() {
-				runs[n-1].batches++
-			} else if b.LeaderEpoch() >= 0 {
-				runs = append(runs, epochRun{epoch: b.LeaderEpoch(), batches: 1, segment: i, from: pos, first: b.BaseOffset()})
-			}
-			pos += int64(len(b))
-			return true, nil
-		})
-		if err := errors.Join(err, h.Release()); err != nil {
-			return err
-		}
-	}
-	if len(runs) <= epochRunsMax {
-		judgeEpochs(runs)
-	}
-	l.epochs.truncateEnd(0)
-	for i, r := range runs {
-		if r.verdict == epochRight {
-			l.epochs.learn(r.epoch, r.first)
-			continue
-		}
-		next := int64(-1)
-		if i+1 < len(runs) {
-			next = runs[i+1].first
-		}
-		cause := fmt.Errorf("%w: %d, which other batches contradict", ErrStaleLeaderEpoch, r.epoch)
-		if err := l.addDamage(p, newDamage(p.kept[r.segment], r.from, r.from, r.first, next, cause)); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// emptyEpochs reports whether the file of leader epochs has no entries although the newest
-// batches have an epoch. Then its content was lost.
-func (l *Log) emptyEpochs(p *loadPlan) (bool, error) {
-	if !p.epochsEmpty {
-		return false, nil
-	}
-	for _, f := range slices.Backward(p.kept) {
-		if f.Size < batch.HeaderSize {
-			continue
-		}
-		file, err := l.o.FS.Open(f.Paths[segment.KindLog])
-		if err != nil {
-			return false, err
-		}
-		var head [batch.HeaderSize]byte
-		_, err = file.ReadAt(head[:], 0)
-		return batch.Batch(head[:]).LeaderEpoch() >= 0, errors.Join(err, file.Close())
-	}
-	return false, nil
 }
 
 // truncateEnd removes the epochs that began at or after offset.

@@ -95,12 +95,12 @@ func (h held) Found() leaderepoch.Found {
 		f.Latest = e.Epoch
 	}
 	f.Greatest, f.Cut = f.Latest, f.End < max(l.o.Points.RecoveryPoint, l.o.Points.HighWatermark)
-	if p := l.plan; p != nil {
-		for _, e := range p.epochsFiled {
+	if p := l.loader; p != nil {
+		for _, e := range p.plan.Epochs.Entries {
 			f.Greatest = max(f.Greatest, e.Epoch)
 		}
-		for _, c := range p.cuts {
-			f.Cut = f.Cut || !c.zeros && c.files.Size > c.pos
+		for _, c := range p.plan.Cuts {
+			f.Cut = f.Cut || !c.Zeros && c.Files.Size > c.Pos
 		}
 	}
 	return f

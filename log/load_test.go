@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -174,9 +175,7 @@ func TestLoad_ProducerStateLost(t *testing.T) {
 	table := producerstate.New(producerstate.Options{})
 	for _, b := range m.batches[:n] {
 		h := b.Header()
-		marker, err := markerOf(b)
-		m.ok(err)
-		table.Apply(&h, marker, 0)
+		table.Apply(&h, logscan.MarkerOf(b), 0)
 	}
 	for _, name := range m.names(".snapshot") {
 		m.remove(name)

@@ -13,24 +13,18 @@ import (
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
-	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // Log is the log of one partition. All methods are safe for concurrent use.
 type Log struct {
 	// Set by Load.
-	o           Options     // FS shows the segments with the overlay pieces applied, until Recover has written them
-	disk        vfs.FS      // the file system without the overlay; nil if there is none
-	written     []wal.Piece // pieces that Recover has written, in order; nil afterwards
-	env         *segment.Environment
-	damage      []*CorruptionError // known damage, with Options.ReadAround
-	shownEnded  sync.Map           // ids of producers whose transactions ShowEnded ended
-	kept        []int64            // see keptOffsets; set if the log may have gaps
-	loadedStart int64              // the log start at that time
-	loadedEnd   int64              // the log end at that time
-	asLeft      bool               // Recover found all files as a clean stop leaves them
-	markers     farMarkers
+	o          Options // FS shows the segments with the overlay pieces applied, until Recover has written them
+	env        *segment.Environment
+	opening    opening
+	gaps       gapCheck
+	shownEnded sync.Map // ids of producers whose transactions ShowEnded ended
+	markers    farMarkers
 
 	config atomic.Pointer[Config]
 	view   atomic.Pointer[view] // what readers see; replaced under appendMu
@@ -44,13 +38,13 @@ type Log struct {
 	maintainMu maintainLock // one seal, checkpoint, retention, truncation or close at a time
 	// Guarded by maintainMu.
 	recoveryPoint int64
-	postponed     []byteRange        // ranges that recovery could not rewrite for lack of space
+	postponed     postponed
 	indexed       map[int64]int64    // by base of the active segment: how many bytes of the log its index files cover
 	snapshots     []int64            // offsets of the snapshot files, ascending
 	leftover      []*segment.Segment // deleted segments whose files could not be removed yet
 	markOffered   int64              // high watermark of the last checkpoint, which the caller of the checkpoint records
 	markRecorded  int64              // high watermark after a crash
-	plan          *loadPlan
+	loader        *loader            // nil after Recover
 
 	flushMu   sync.Mutex   // held by the goroutine that flushes
 	pace      ctxlock.Pace // measures the device
@@ -96,8 +90,6 @@ type Log struct {
 	outbox outbox
 
 	epochs      epochCache
-	compacted   atomic.Bool  // the batches show that the log was compacted
-	lost        atomic.Int64 // where the log continues after the last gap that compaction does not explain
 	failure     atomic.Pointer[error]
 	closed      atomic.Bool
 	closing     atomic.Bool                // Close has begun: appends are refused
@@ -105,7 +97,6 @@ type Log struct {
 	flushQueued atomic.Bool                // the workers have the log in their list for the next flush
 	unflushed   atomic.Int64               // approximate bytes published since the last flush began, of appends whose caller does not wait
 	writer      atomic.Pointer[wal.Writer] // nil until the first append at the current durability level
-	owes        atomic.Bool                // postponed is not empty
 	writeQueued atomic.Bool                // the workers have the log in their list for writing back the write buffer
 	filed       atomic.Int64               // offsets below are synced in their segment files
 	unsealed    atomic.Int32               // rolled segments that are not sealed yet
@@ -293,7 +284,7 @@ func (l *Log) ExpireProducers() int {
 	for {
 		l.appendMu.Lock()
 		n := l.table.ExpireSome(now, now-ago, piece)
-		l.asLeft = l.asLeft && n == 0 // the snapshot at the log end still has them
+		l.opening.asLeft = l.opening.asLeft && n == 0 // the snapshot at the log end still has them
 		l.appendMu.Unlock()
 		total += n
 		if n < piece {

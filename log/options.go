@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/clock"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -165,6 +166,35 @@ type Options struct {
 	Clock       *clock.Clock // measures ages. A store shares one, and calls its Look every second; nil: one that uses Now
 	Logger      *slog.Logger
 	Events      func(Event) // called without a lock held, possibly delayed; nil: none
+
+	gaps *logscan.Gaps // of SetSource; it overrides OwnOnly, Chained, LocalOnly and CompactedTo
+}
+
+// SetSource sets the options that describe the files of the log. It is for the store.
+func (o *Options) SetSource(s logscan.Source) {
+	o.FS, o.Dir, o.Partition, o.TopicID, o.Clean, o.Points, o.gaps = s.FS, s.Dir, s.Partition, s.TopicID, s.Clean, s.Points, &s.Gaps
+	o.Pieces, o.References, o.Journaled, o.JournalEnd = s.Pieces, s.References, s.Journaled, s.JournalEnd
+}
+
+// source returns what the options say about the files of the log.
+func (o *Options) source() logscan.Source {
+	s := logscan.Source{FS: o.FS, Dir: o.Dir, Partition: o.Partition, TopicID: o.TopicID, Clean: o.Clean, Points: o.Points,
+		Pieces: o.Pieces, References: o.References, Journaled: o.Journaled, JournalEnd: o.JournalEnd}
+	if s.FS == nil {
+		s.FS = vfs.Machine()
+	}
+	if o.gaps != nil {
+		s.Gaps = *o.gaps
+		return s
+	}
+	s.Gaps = logscan.Gaps{Compacted: o.Config.Compact || o.Partition.Internal(), CompactedTo: o.CompactedTo}
+	s.Gaps.Tiered = !o.OwnOnly && !o.LocalOnly && !s.Gaps.Compacted && o.CompactedTo == 0
+	if o.OwnOnly {
+		s.Gaps.Scope = logscan.GapsNowhere
+	} else if o.Chained {
+		s.Gaps.Scope = logscan.GapsInSegments
+	}
+	return s
 }
 
 func (o Options) withDefaults() Options {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
@@ -28,7 +29,7 @@ var errNoEntry = errors.New("it lacks a transaction that the log aborted")
 func (l *Log) addAborted(f *Fetched, v *view, i int) error {
 	s := v.segments[i]
 	known := s.Outcomes.Load()
-	if known == nil || f.from >= l.loadedEnd {
+	if known == nil || f.from >= l.opening.end {
 		return nil
 	}
 	if known.Until < f.next {
@@ -142,10 +143,8 @@ func (w *outcomeWalk) segment(s *segment.Segment, first bool) error {
 		if len(w.open) == 0 && (!first || b.BaseOffset() >= w.stable) {
 			return false, nil
 		}
-		marker, err := markerOf(b)
+		marker := logscan.MarkerOf(b)
 		switch from, open := w.open[b.ProducerID()]; {
-		case err != nil:
-			return false, err
 		case marker == nil && !open && first && b.BaseOffset() < w.stable && b.IsTransactional() && !b.IsControl() && b.RecordCount() > 0:
 			w.open[b.ProducerID()] = b.BaseOffset()
 		case marker != nil && open:
@@ -156,7 +155,7 @@ func (w *outcomeWalk) segment(s *segment.Segment, first bool) error {
 		}
 		return true, nil
 	})
-	if _, damaged := errors.AsType[*CorruptionError](err); damaged || w.l.damaged(s.Base, w.next) {
+	if _, damaged := errors.AsType[*CorruptionError](err); damaged || w.l.gaps.damaged(s.Base, w.next) {
 		clear(w.open) // a marker may have been there: the index has the transaction if it was aborted
 		err = nil
 	}
@@ -164,11 +163,6 @@ func (w *outcomeWalk) segment(s *segment.Segment, first bool) error {
 		w.l.indexRebuilt(filepath.Join(w.l.o.Dir, segment.FileName(s.Base, segment.KindTxnIndex)), errNoEntry)
 	}
 	return errors.Join(err, h.Release())
-}
-
-// damaged reports whether these offsets have known damage (Options.ReadAround).
-func (l *Log) damaged(from, next int64) bool {
-	return slices.ContainsFunc(l.damage, func(d *CorruptionError) bool { return d.Offset >= from && d.Offset < next })
 }
 
 // hasAborted reports whether an index has the aborted transaction with the marker at an offset.

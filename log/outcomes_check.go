@@ -171,7 +171,7 @@ func (c *markerSearch) segment(s *segment.Segment, h *segment.Handle, pos int64)
 		for ; at+batch.HeaderSize <= int64(len(window)) && len(c.ongoing) > 0; batches++ {
 			b := batch.Batch(window[at:])
 			n, err := batch.Frame(b)
-			if err != nil || n > size-pos-at || misplaced(b, s.Base, c.next, gapless) != nil {
+			if err != nil || n > size-pos-at || !fits(b, s.Base, c.next, gapless) {
 				return false, nil
 			}
 			if b.IsControl() {
@@ -274,4 +274,9 @@ func (m *farMarkers) add(found *farMarker) { m.slot(found.producerID).Store(foun
 func (m *farMarkers) cover(id, offset int64) bool {
 	found := m.slot(id).Load()
 	return found != nil && found.producerID == id && found.from <= offset && offset <= found.at
+}
+
+// fits reports whether a batch can be in the segment at base where the offset next follows.
+func fits(b batch.Batch, base, next int64, gapless bool) bool {
+	return (b.BaseOffset() == next || b.BaseOffset() > next && !gapless) && b.LastOffset()-base <= math.MaxInt32
 }

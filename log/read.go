@@ -89,7 +89,7 @@ func (l *Log) read(offset int64, o ReadOptions) (*Fetched, error) {
 		return nil, err
 	}
 	if offset >= bound {
-		if err := l.lostMarkerErr(offset, f.Frontiers); err != nil {
+		if err := l.gaps.lostMarkerErr(offset, f.Frontiers); err != nil {
 			f.Close()
 			return nil, err
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
@@ -41,7 +42,7 @@ func (l *Log) readSegment(f *Fetched, v *view, i int, bound int64, o ReadOptions
 		return false, err
 	}
 	r := segmentReader{f: f, epochs: &l.epochs, s: s, h: h, size: s.Size(), bound: bound, o: o, lastPos: -1}
-	r.txns = o.Isolation == ReadCommitted && f.from < l.loadedEnd && s.Outcomes.Load() != nil
+	r.txns = o.Isolation == ReadCommitted && f.from < l.opening.end && s.Outcomes.Load() != nil
 	r.sequence = segment.NewSequence(h.File, s.Base, r.size, -1, l.gapless())
 	if i+1 < len(v.segments) {
 		r.sequence.Until = v.segments[i+1].Base
@@ -79,7 +80,7 @@ func (r *segmentReader) resume(err error) error {
 		if r.skippedDamaged() { // its length is wrong, so valid batches were skipped
 			from, next = r.lastPos, r.lastFrom
 		}
-		after, pos, e := findBatch(r.h.File, from+1, r.size, max(next, r.s.Base))
+		after, pos, e := logscan.FindBatch(r.h.File, from+1, r.size, max(next, r.s.Base))
 		if e != nil || after < 0 || after > r.f.from {
 			return r.explain(err)
 		}
@@ -107,7 +108,7 @@ func (r *segmentReader) explain(err error) error {
 		return err
 	}
 	c := &CorruptionError{File: r.s.Path(segment.KindLog), Pos: bad.Pos, Offset: max(r.f.next, r.s.Base), ReadableFrom: -1, Err: bad.Err}
-	if after, _, e := findBatch(r.h.File, bad.Pos+1, r.size, r.f.next); e == nil && after >= 0 && after < r.sequence.Until {
+	if after, _, e := logscan.FindBatch(r.h.File, bad.Pos+1, r.size, r.f.next); e == nil && after >= 0 && after < r.sequence.Until {
 		c.ReadableFrom = after
 	} else if e == nil && r.sequence.Until < math.MaxInt64 {
 		c.ReadableFrom = r.sequence.Until

@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -39,117 +39,142 @@ func (l *Log) recover(ctx context.Context) (Recovery, error) {
 	if l.o.ReadOnly {
 		return Recovery{}, ErrReadOnly
 	}
-	p := l.plan
+	p := l.loader
 	if p == nil {
 		return Recovery{}, errors.New("log: recovered before; load the log again")
 	}
-	l.plan = nil // the plan is valid only once, because the files change
+	l.loader = nil // the plan is valid only once, because the files change
+	return p.recover(ctx)
+}
+
+// WritePieces writes what journal and write buffer of a crashed store have of the log into
+// its segments. Recover does that too. A store does it for all its logs before it recovers
+// the first, because what Recover writes again may take the space that this needs.
+func (l *Log) WritePieces() error {
+	l.maintainMu.Lock()
+	defer l.maintainMu.Unlock()
+	if l.loader == nil {
+		return nil
+	}
+	return l.loader.writePieces()
+}
+
+func (p *loader) recover(ctx context.Context) (Recovery, error) {
+	l := p.log
 	r := Recovery{Unclean: !l.o.Clean}
-	l.checkIdle(p)
+	p.checkIdle()
 	steps := []func() error{
-		l.writePieces,
-		func() error { return l.finishSwaps(p) },
-		func() error { return l.applyCuts(p, &r) },
-		func() error { return l.rewrite(ctx, p, &r) },
-		func() error { return l.reopenWalked(p) },
-		func() error { return l.repairIndexes() },
-		func() error { return l.dropSnapshots(p) },
+		p.writePieces,
+		p.finishSwaps,
+		func() error { return p.applyCuts(&r) },
+		func() error { return p.rewrite(ctx, &r) },
+		p.reopenWalked,
+		l.repairIndexes,
+		p.dropSnapshots,
+		p.makeDurable,
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
 			return r, fmt.Errorf("recover %s: %w", l.o.Partition, err)
 		}
 	}
-	if err := l.makeDurable(p); err != nil {
-		return r, fmt.Errorf("recover %s: %w", l.o.Partition, err)
-	}
-	l.written = nil
 	l.opened.Store(true)
-	for _, e := range p.events {
-		r.StateLost = r.StateLost || e.Kind == EventProducerStateLost
-	}
-	l.emitPlanned(p)
-	if r.Unclean && (r.CheckedBytes > 0 || len(p.cuts) > 0) {
-		l.event(Event{Kind: EventRecovered, From: l.logStart.Load(), To: l.logEnd.Load(), Bytes: r.CheckedBytes})
+	r.StateLost = slices.ContainsFunc(p.events, func(e Event) bool { return e.Kind == EventProducerStateLost })
+	p.report()
+	if r.Unclean && (r.CheckedBytes > 0 || len(p.plan.Cuts) > 0) {
+		l.event(Event{Kind: EventRecovered, From: p.plan.Start, To: p.plan.Offset, Bytes: r.CheckedBytes})
 	}
 	return r, nil
 }
 
+// writePieces writes the pieces into the segments. At DurabilityOS it leaves bytes that are
+// there already to rewrite.
+func (p *loader) writePieces() error {
+	l := p.log
+	if p.wrote || l.o.Clean || len(p.source.Pieces) == 0 {
+		return nil
+	}
+	written, err := p.source.WritePieces(p.pieces, l.o.Config.Durability == DurabilityOS && !l.o.Journaled)
+	if err == nil {
+		l.o.FS, l.env.FS, p.pieces, p.wrote = p.source.FS, p.source.FS, written, true
+	}
+	return err
+}
+
 // finishSwaps finishes interrupted swaps and deletions.
-func (l *Log) finishSwaps(p *loadPlan) error {
-	if err := p.listing.Apply(l.o.FS); err != nil {
+func (p *loader) finishSwaps() error {
+	if err := p.plan.Listing.Apply(p.log.o.FS); err != nil {
 		return err
 	}
 	byBase := map[int64]segment.Paths{}
-	for _, f := range p.listing.Segments {
+	for _, f := range p.plan.Listing.Segments {
 		byBase[f.Base] = f.Paths
 	}
-	for i := range p.kept {
-		p.kept[i].Paths = byBase[p.kept[i].Base]
+	for i := range p.plan.Walked {
+		p.plan.Walked[i].Files.Paths = byBase[p.plan.Walked[i].Files.Base]
 	}
-	for i := range p.walked {
-		p.walked[i].files.Paths = byBase[p.walked[i].files.Base]
+	for i := range p.plan.Cuts {
+		p.plan.Cuts[i].Files.Paths = byBase[p.plan.Cuts[i].Files.Base]
 	}
-	for i := range p.cuts {
-		p.cuts[i].files.Paths = byBase[p.cuts[i].files.Base]
-	}
-	for _, s := range l.view.Load().segments {
+	for _, s := range p.log.view.Load().segments {
 		s.SetPaths(byBase[s.Base])
 	}
 	return nil
 }
 
 // applyCuts saves what is cut in another file, syncs that, and then cuts.
-func (l *Log) applyCuts(p *loadPlan, r *Recovery) (err error) {
-	for i, c := range p.cuts {
-		reported := Event{Kind: EventTailCut, From: c.offset, To: c.offset, Bytes: c.files.Size - c.pos, ValidAfter: c.validAfter, Err: c.cause}
-		if i+1 < len(p.cuts) && p.cuts[i+1].whole {
-			reported.To = p.cuts[i+1].offset
+func (p *loader) applyCuts(r *Recovery) (err error) {
+	l := p.log
+	for i, c := range p.plan.Cuts {
+		reported := Event{Kind: EventTailCut, From: c.Offset, To: c.Offset, Bytes: c.Files.Size - c.Pos, ValidAfter: c.ValidAfter, Err: c.Err}
+		if i+1 < len(p.plan.Cuts) && p.plan.Cuts[i+1].Whole {
+			reported.To = p.plan.Cuts[i+1].Offset
 		}
-		if c.zeros && c.validAfter {
+		if c.Zeros && c.ValidAfter {
 			p.events = append(p.events, reported)
 		}
-		if c.zeros || reported.Bytes == 0 {
+		if c.Zeros || reported.Bytes == 0 {
 			continue
 		}
-		if reported.File, err = l.saveCut(c); err != nil {
+		if reported.File, err = p.saveCut(c); err != nil {
 			return err
 		}
 		r.CutFiles = append(r.CutFiles, reported.File)
 		r.CutBytes += reported.Bytes
-		r.ValidAfter = r.ValidAfter || c.validAfter
+		r.ValidAfter = r.ValidAfter || c.ValidAfter
 		p.events = append(p.events, reported)
 	}
-	if len(p.cuts) > 0 {
+	if len(p.plan.Cuts) > 0 {
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 			return err
 		}
 	}
-	for i := len(p.cuts) - 1; i >= 0; i-- { // from the last segment to the first, so that the log never has a gap
-		c := p.cuts[i]
-		if c.whole {
-			if err := segment.Remove(l.env, segment.OpenSealed(l.env, c.files)); err != nil {
+	for i := len(p.plan.Cuts) - 1; i >= 0; i-- { // from the last segment to the first, so that the log never has a gap
+		c := p.plan.Cuts[i]
+		if c.Whole {
+			if err := segment.Remove(l.env, segment.OpenSealed(l.env, c.Files)); err != nil {
 				return err
 			}
 			continue
 		}
-		if err := l.truncateFile(c.files.Paths[segment.KindLog], c.pos); err != nil {
+		if err := p.truncateFile(c.Files.Paths[segment.KindLog], c.Pos); err != nil {
 			return err
 		}
 	}
-	if !p.emptied {
+	if !p.plan.Emptied {
 		return nil
 	}
 	var all []*segment.Segment
-	for _, f := range p.listing.Segments {
+	for _, f := range p.plan.Listing.Segments {
 		all = append(all, segment.OpenSealed(l.env, f))
 	}
 	return segment.Remove(l.env, all...)
 }
 
 // saveCut saves a part of the log that is about to be cut, and syncs the copy.
-func (l *Log) saveCut(c cut) (string, error) {
-	from, err := l.o.FS.Open(c.files.Paths[segment.KindLog])
+func (p *loader) saveCut(c logscan.Cut) (string, error) {
+	l := p.log
+	from, err := l.o.FS.Open(c.Files.Paths[segment.KindLog])
 	if err != nil {
 		return "", err
 	}
@@ -157,7 +182,7 @@ func (l *Log) saveCut(c cut) (string, error) {
 	var to vfs.File
 	var name string
 	for at := l.o.Now().UnixMilli(); ; at++ {
-		name = filepath.Join(l.o.Dir, segment.CutName(c.files.Base, at))
+		name = filepath.Join(l.o.Dir, segment.CutName(c.Files.Base, at))
 		to, err = l.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644)
 		if err == nil {
 			break
@@ -166,31 +191,15 @@ func (l *Log) saveCut(c cut) (string, error) {
 			return "", err
 		}
 	}
-	err = copyRange(to, 0, from, c.pos, c.files.Size-c.pos)
+	err = logscan.CopyRange(to, 0, from, c.Pos, c.Files.Size-c.Pos)
 	if err == nil {
 		err = to.Sync()
 	}
 	return name, errors.Join(err, to.Close())
 }
 
-// copyRange copies n bytes between positions of two files, which may be the same.
-func copyRange(to vfs.File, at int64, from vfs.File, pos, n int64) error {
-	buffer := make([]byte, min(n, 1<<20))
-	for n > 0 {
-		b := buffer[:min(n, int64(len(buffer)))]
-		if n, err := from.ReadAt(b, pos); err != nil && (err != io.EOF || n < len(b)) {
-			return err
-		}
-		if _, err := to.WriteAt(b, at); err != nil {
-			return err
-		}
-		pos, at, n = pos+int64(len(b)), at+int64(len(b)), n-int64(len(b))
-	}
-	return nil
-}
-
-func (l *Log) truncateFile(path string, size int64) error {
-	f, err := l.o.FS.OpenFile(path, os.O_RDWR, 0)
+func (p *loader) truncateFile(path string, size int64) error {
+	f, err := p.log.o.FS.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
@@ -203,25 +212,26 @@ func (l *Log) truncateFile(path string, size int64) error {
 
 // reopenWalked opens the scanned segments again as sealed ones and the last as the active
 // segment. If the log is empty it creates the first segment.
-func (l *Log) reopenWalked(p *loadPlan) error {
+func (p *loader) reopenWalked() error {
+	l := p.log
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	c := l.config.Load()
-	segments := l.view.Load().segments[:max(len(p.kept)-len(p.walked), 0):max(len(p.kept)-len(p.walked), 0)]
-	for i := range p.walked {
-		w := &p.walked[i]
-		w.files.Size = w.size
-		s, err := segment.Continue(l.env, w.files, w.indexer, w.txns, w.size, c.SegmentBytes, true)
+	loaded, sealed := l.view.Load().segments, len(p.plan.Sealed)
+	segments := loaded[:sealed:sealed]
+	for i := range p.plan.Walked {
+		w := &p.plan.Walked[i]
+		w.Files.Size = w.End.Pos
+		s, err := segment.Continue(l.env, w.Files, w.Indexer, w.Txns, w.End.Pos, c.SegmentBytes, true)
 		if err != nil {
 			return err
 		}
-		if err := w.segment.Retire(); err != nil {
+		if err := loaded[sealed+i].Retire(); err != nil {
 			return err
 		}
 		s.Outcomes.Store(&unknownOutcomes)
-		w.segment = s
 		segments = append(segments, s)
-		if i < len(p.walked)-1 {
+		if i < len(p.plan.Walked)-1 {
 			if err := errors.Join(s.Trim(), s.Seal()); err != nil {
 				return err
 			}
@@ -262,13 +272,14 @@ func (l *Log) repairIndexes() error {
 }
 
 // dropSnapshots removes snapshots that are unusable or beyond the log end.
-func (l *Log) dropSnapshots(p *loadPlan) error {
+func (p *loader) dropSnapshots() error {
+	l := p.log
 	end := l.logEnd.Load()
 	bad := map[int64]bool{}
 	for _, at := range p.bad {
 		bad[at] = true
 	}
-	for _, at := range p.listing.Snapshots {
+	for _, at := range p.plan.Listing.Snapshots {
 		if at <= end && !bad[at] {
 			l.snapshots = append(l.snapshots, at)
 			continue
@@ -283,19 +294,20 @@ func (l *Log) dropSnapshots(p *loadPlan) error {
 
 // makeDurable ends recovery: it syncs what recovery created, so that the whole log is below the
 // recovery point.
-func (l *Log) makeDurable(p *loadPlan) error {
-	if l.isNew(p) {
-		l.asLeft = true
+func (p *loader) makeDurable() error {
+	l := p.log
+	if p.isNew() {
+		l.opening.asLeft = true
 		if p.idle {
 			l.dirUnsync.Store(true)
 		}
-		if err := l.createIndexes(p); err != nil {
+		if err := p.createIndexes(); err != nil {
 			return err
 		}
 		return l.syncNames()
 	}
-	l.asLeft = l.isAsLeft(p)
-	if err := l.syncTimeIndex(p); err != nil {
+	l.opening.asLeft = p.isAsLeft()
+	if err := p.syncTimeIndex(); err != nil {
 		return err
 	}
 	// Write the corrected epochs: wrong entries of the file would be used again once the log
@@ -316,14 +328,14 @@ func (l *Log) makeDurable(p *loadPlan) error {
 
 // createIndexes creates the empty indexes of a new log, because Kafka reports an error for each
 // one that is missing after a clean stop.
-func (l *Log) createIndexes(p *loadPlan) error {
-	if len(p.walked) > 0 {
-		if paths := &p.walked[0].files.Paths; paths[segment.KindOffsetIndex] != "" && paths[segment.KindTimeIndex] != "" {
+func (p *loader) createIndexes() error {
+	if len(p.plan.Walked) > 0 {
+		if paths := &p.plan.Walked[0].Files.Paths; paths[segment.KindOffsetIndex] != "" && paths[segment.KindTimeIndex] != "" {
 			return nil
 		}
 	}
-	l.dirUnsync.Store(true)
-	return l.active.CreateIndexes()
+	p.log.dirUnsync.Store(true)
+	return p.log.active.CreateIndexes()
 }
 
 // syncNames makes the names of new files durable.
@@ -336,17 +348,19 @@ func (l *Log) syncNames() error {
 
 // isNew reports whether the log never had a record. Then its files may all be empty. A file of
 // leader epochs that says otherwise must be corrected.
-func (l *Log) isNew(p *loadPlan) bool {
-	return (l.o.Clean || p.idle) && l.loadedEnd == 0 && (p.epochsLost || !l.epochs.isDirty()) && l.table.Len()+len(l.epochs.known())+len(p.events)+len(p.cuts) == 0
+func (p *loader) isNew() bool {
+	l := p.log
+	return (l.o.Clean || p.idle) && l.opening.end == 0 && (p.plan.Epochs.Err != nil || !l.epochs.isDirty()) && l.table.Len()+len(l.epochs.known())+len(p.events)+len(p.plan.Cuts) == 0
 }
 
 // isAsLeft reports whether all files are there and complete, as a clean stop left them, and
 // recovery has changed nothing.
-func (l *Log) isAsLeft(p *loadPlan) bool {
-	if !l.o.Clean && !l.hasClosedIndexes(p) || l.dirUnsync.Load() || l.epochs.isDirty() || len(p.events)+len(p.cuts)+len(p.walked) != 1 {
+func (p *loader) isAsLeft() bool {
+	l := p.log
+	if !l.o.Clean && !p.hasClosedIndexes() || l.dirUnsync.Load() || l.epochs.isDirty() || len(p.events)+len(p.plan.Cuts)+len(p.plan.Walked) != 1 {
 		return false
 	}
-	active := &p.walked[0].files
+	active := &p.plan.Walked[0].Files
 	if active.Paths[segment.KindOffsetIndex] == "" || active.Paths[segment.KindTimeIndex] == "" {
 		return false
 	}
@@ -362,6 +376,6 @@ func (l *Log) isAsLeft(p *loadPlan) bool {
 func (l *Log) isUntouched() bool {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return l.asLeft && l.appends == 0 && !l.prepared && !l.dirUnsync.Load() && !l.active.IsExtended() && l.logEnd.Load() == l.loadedEnd && l.logStart.Load() == l.loadedStart &&
+	return l.opening.asLeft && l.appends == 0 && !l.prepared && !l.dirUnsync.Load() && !l.active.IsExtended() && l.logEnd.Load() == l.opening.end && l.logStart.Load() == l.opening.start &&
 		(len(l.epochs.known()) == 0 || !l.epochs.isDirty())
 }

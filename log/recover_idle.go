@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -16,25 +17,26 @@ import (
 // interrupted before its syncs leaves files that look the same.
 
 // checkIdle sets p.idle and p.timesEnded. It is called before recovery changes a file.
-func (l *Log) checkIdle(p *loadPlan) {
-	if l.o.Clean || !l.o.OwnOnly || len(p.walked) != 1 || len(p.cuts)+len(p.events)+len(l.o.Pieces) > 0 ||
-		p.listing.Pending() || l.loadedEnd != l.o.Points.RecoveryPoint {
+func (p *loader) checkIdle() {
+	l := p.log
+	if l.o.Clean || !p.source.Gaps.None() || len(p.plan.Walked) != 1 || len(p.plan.Cuts)+len(p.events) > 0 || len(p.pieces) > 0 && !p.wrote ||
+		p.plan.Listing.Pending() || l.opening.end != l.o.Points.RecoveryPoint {
 		return
 	}
-	w := &p.walked[0]
+	w := &p.plan.Walked[0]
 	has := func(k segment.Kind, entries []byte) bool {
-		if w.files.Paths[k] == "" {
+		if w.Files.Paths[k] == "" {
 			return k == segment.KindTxnIndex && len(entries) == 0
 		}
-		file, err := vfs.ReadFile(l.o.FS, w.files.Paths[k], smallFileMax)
+		file, err := vfs.ReadFile(l.o.FS, w.Files.Paths[k], logscan.SmallFileMax)
 		return err == nil && bytes.Equal(file, entries) // a file that cannot be read is replaced
 	}
-	if !has(segment.KindOffsetIndex, w.indexer.Offsets.AppendTo(nil, 0)) || !has(segment.KindTxnIndex, w.txns.AppendTo(nil, 0)) {
+	if !has(segment.KindOffsetIndex, w.Indexer.Offsets.AppendTo(nil, 0)) || !has(segment.KindTxnIndex, w.Txns.AppendTo(nil, 0)) {
 		return
 	}
-	times := w.indexer.TimeIndex.AppendTo(nil, 0)
-	ended := index.LoadTime(w.files.Base, bytes.Clone(times), w.next)
-	_, err := ended.MaybeAppend(w.indexer.Times.Max)
+	times := w.Indexer.TimeIndex.AppendTo(nil, 0)
+	ended := index.LoadTime(w.Files.Base, bytes.Clone(times), w.End.Offset)
+	_, err := ended.MaybeAppend(w.Indexer.Times.Max)
 	p.timesEnded = err == nil && has(segment.KindTimeIndex, ended.AppendTo(nil, 0))
 	p.idle = p.timesEnded || has(segment.KindTimeIndex, times)
 }
@@ -43,17 +45,17 @@ func (l *Log) checkIdle(p *loadPlan) {
 // provided that it has a producer snapshot at its end. Closing and sealing write that snapshot
 // after they have synced the indexes. Only a deletion of records writes one without. After a
 // truncation the snapshot can be older than the last entry of the time index; see syncTimeIndex.
-func (l *Log) hasClosedIndexes(p *loadPlan) bool {
-	return p.timesEnded && (l.loadedStart == 0 || p.walked[0].size == 0)
+func (p *loader) hasClosedIndexes() bool {
+	return p.timesEnded && (p.log.opening.start == 0 || p.plan.Walked[0].End.Pos == 0)
 }
 
 // syncTimeIndex syncs the time index of an idle log that Close will leave as it is. A Close that
 // was killed may have written the last entry without syncing it.
-func (l *Log) syncTimeIndex(p *loadPlan) error {
-	if !p.idle || !l.asLeft || p.walked[0].size == 0 {
+func (p *loader) syncTimeIndex() error {
+	if !p.idle || !p.log.opening.asLeft || p.plan.Walked[0].End.Pos == 0 {
 		return nil
 	}
-	f, err := l.o.FS.OpenFile(p.walked[0].files.Paths[segment.KindTimeIndex], os.O_RDWR, 0)
+	f, err := p.log.o.FS.OpenFile(p.plan.Walked[0].Files.Paths[segment.KindTimeIndex], os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}

@@ -340,7 +340,7 @@ func TestRecover_GapAboveRecoveryPoint(t *testing.T) {
 			if _, err := m.l.Read(gone.Offset, ReadOptions{}); !errors.As(err, &c) || c.Offset != gone.Offset || c.ReadableFrom != after.Offset {
 				t.Errorf("reading in the gap: %v", err)
 			}
-			m.l.o.CompactedTo = after.Offset
+			m.l.gaps.source.Gaps.CompactedTo = after.Offset
 			r, err := m.l.Read(gone.Offset, ReadOptions{})
 			m.ok(err)
 			for b := range r.Batches() {

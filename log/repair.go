@@ -7,11 +7,12 @@ import (
 	"math"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -46,46 +47,15 @@ const (
 type RepairTransaction = storage.RepairTransaction
 
 // RepairPlan describes the repair of one partition and what is left afterwards.
-type RepairPlan struct {
-	Partition    topic.Partition
-	LogStart     int64
-	LogEnd       int64
-	Batches      int64 // number of batches that are kept
-	Bytes        int64 // size of these batches
-	Steps        []RepairStep
-	Transactions []RepairTransaction
+//
+// [storage.RepairPlan] describes the methods and the fields: Partition, LogStart, LogEnd, Batches,
+// Bytes, Steps, Transactions, Work.
+type RepairPlan = storage.RepairPlan
 
-	o        Options
-	segments []*repairedSegment
-	removed  []string // files to remove, after a copy was saved
-	names    []named  // segments to rename, and those between them
-	metadata []byte   // the new partition.metadata; nil: it is not replaced
-}
-
-// Needed reports whether there is anything to repair.
-func (p *RepairPlan) Needed() bool {
-	return slices.ContainsFunc(p.Steps, func(s RepairStep) bool { return s.Kind != RepairLeave })
-}
-
-// Renames reports whether the plan only renames segments that have the wrong name. Afterwards
-// the partition needs another plan.
-func (p *RepairPlan) Renames() bool { return len(p.names) > 0 }
-
-// LostBytes returns how many bytes of log the repair removes.
-func (p *RepairPlan) LostBytes() (n int64) {
-	for i := range p.Steps {
-		n += p.Steps[i].Bytes
-	}
-	return n
-}
-
-// LostOffsets returns how many offsets have no records after the repair.
-func (p *RepairPlan) LostOffsets() (n int64) {
-	for i := range p.Steps {
-		n += p.Steps[i].Next - p.Steps[i].First
-	}
-	return n
-}
+// PreparedRepair is a repair of one partition that only has to rename and remove files.
+//
+// [storage.PreparedRepair] describes the methods and the fields: Kept, Work.
+type PreparedRepair = storage.PreparedRepair
 
 // RepairOptions of PlanRepair.
 //
@@ -106,37 +76,96 @@ type RepairWatch = storage.RepairWatch
 //
 // Errors: those of Verify; ErrCorrupt if the recovery point is impossible.
 func PlanRepair(ctx context.Context, o Options, ro RepairOptions) (*RepairPlan, error) {
-	o = o.withDefaults()
-	if p, err := PlanNames(ctx, o); p != nil || err != nil {
+	return o.repaired().Plan(ctx, ro)
+}
+
+// PlanNames plans to rename segment files that have each other's names. It returns nil if there
+// are none. Other damage can be found only with the right names, so this is done first, before
+// anything writes to a segment by its name.
+func PlanNames(ctx context.Context, o Options) (*RepairPlan, error) {
+	return o.repaired().PlanNames(ctx)
+}
+
+// RestoreTopicID writes o.TopicID to the partition.metadata of a partition. It returns the
+// directory with a copy of the old file.
+func RestoreTopicID(ctx context.Context, o Options, reason string) (kept string, err error) {
+	return o.repaired().RestoreTopicID(ctx, reason)
+}
+
+// SettlePieces writes the parts of a log that are in the journal and the write buffer to its
+// segments and syncs them. That is the first step of recovery. If it is interrupted, it can be
+// repeated.
+func SettlePieces(o Options) error { return o.repaired().Settle() }
+
+// Vouch prepares a log for a recovery point at its end. Indexes below the recovery point are
+// trusted, so Vouch removes those that may be older than their segment. They are rebuilt when
+// the log is opened.
+func Vouch(o Options) error { return o.repaired().Vouch() }
+
+func (o Options) repaired() repairPartition {
+	return repairPartition{Source: o.source(), Now: o.withDefaults().Now}
+}
+
+// repairPartition is a partition at rest that is repaired.
+type repairPartition struct {
+	logscan.Source
+	Now func() time.Time // names the directory with the copies
+}
+
+// repairPlan is a RepairPlan with the changes of files that it needs.
+type repairPlan struct {
+	RepairPlan
+	o        repairPartition
+	segments []*repairedSegment
+	removed  []string // files to remove, after a copy was saved
+	names    []named  // segments to rename, and those between them
+	metadata []byte   // the new partition.metadata; nil: it is not replaced
+}
+
+func (o repairPartition) newPlan() *repairPlan {
+	p := &repairPlan{o: o}
+	p.Partition, p.Work = o.Partition, p
+	return p
+}
+
+// Plan reads the whole partition and decides how to repair it; log.PlanRepair describes that.
+func (o repairPartition) Plan(ctx context.Context, ro RepairOptions) (*RepairPlan, error) {
+	if p, err := o.PlanNames(ctx); p != nil || err != nil {
 		return p, err
 	}
-	report, err := Verify(ctx, o, VerifyOptions{Progress: ro.Progress})
+	report, err := verifyPartition(ctx, o.Source, VerifyOptions{Progress: ro.Progress})
 	if err != nil {
 		return nil, err
 	}
-	p, err := planRepair(ctx, o, ro, &report)
-	if err == nil && report.Segments > 0 && o.tiered(report.LogStart) {
-		p.Steps = append(p.Steps, RepairStep{Kind: RepairLeave, File: o.pathOf(report.LogStart, segment.KindLog), First: report.LogStart, Next: report.LogStart, Producer: batch.NoProducer,
+	p := o.newPlan()
+	p.LogStart, p.LogEnd, p.Batches, p.Bytes = report.LogStart, report.LogEnd, report.Batches, report.Bytes
+	if report.Damage > 0 || errors.Is(ro.Refused, ErrCorrupt) || cutsSound(&o.Source, &report) {
+		if p, err = o.planSteps(ctx, ro, &report); err != nil {
+			return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
+		}
+	}
+	if report.Segments > 0 && o.Before(report.LogStart) == logscan.GapRemote {
+		p.Steps = append(p.Steps, RepairStep{Kind: RepairLeave, File: o.Path(report.LogStart, segment.KindLog), First: report.LogStart, Next: report.LogStart, Producer: batch.NoProducer,
 			Reason: fmt.Sprintf("the log starts at offset %d: what lies before this segment is in the remote store if the topic has tiered storage, else it is lost", o.Points.LogStart)})
 	}
-	return p, err
+	return &p.RepairPlan, nil
 }
 
-// planRepair plans the repair of a partition that was verified.
-func planRepair(ctx context.Context, o Options, ro RepairOptions, report *VerifyReport) (*RepairPlan, error) {
-	if report.Damage == 0 && !errors.Is(ro.Refused, ErrCorrupt) && !cutsSound(&o, report) {
-		return &RepairPlan{Partition: o.Partition, LogStart: report.LogStart, LogEnd: report.LogEnd, Batches: report.Batches, Bytes: report.Bytes}, nil
+// planSteps plans the repair of a partition in which something was found.
+func (o repairPartition) planSteps(ctx context.Context, ro RepairOptions, report *VerifyReport) (_ *repairPlan, err error) {
+	o.Source, err = o.Overlay()
+	if _, foreign := errors.AsType[*ForeignWriterError](err); foreign { // the report has it
+		o.Journaled = false
+	} else if err != nil {
+		return nil, err
 	}
-	v := newVerifier(ctx, o, VerifyOptions{})
-	if err := v.overlayPieces(); err != nil {
-		return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
-	}
-	p, found, err := planOnce(ctx, v.o, report, ro, nil)
+	o.Pieces = nil
+	p, found, err := o.planOnce(ctx, report, ro, nil)
 	if err == nil && len(found) > 0 {
-		p, _, err = planOnce(ctx, v.o, report, ro, found)
+		p, _, err = o.planOnce(ctx, report, ro, found)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
+		return nil, err
 	}
 	if !p.Needed() { // otherwise what contradicts the log now may match it afterwards
 		p.rebuildFiles(report)
@@ -145,15 +174,15 @@ func planRepair(ctx context.Context, o Options, ro RepairOptions, report *Verify
 	if !p.Needed() && report.Damage > 0 && (o.Clean || o.Points.RecoveryPoint < math.MaxInt64) {
 		if len(p.Steps) > 0 {
 			leave := p.Steps[0]
-			return nil, fmt.Errorf("repair %s: %w", o.Partition, &CorruptionError{File: leave.File, Pos: leave.Pos, Offset: leave.First, ReadableFrom: -1, Err: errors.New(leave.Reason)})
+			return nil, &CorruptionError{File: leave.File, Pos: leave.Pos, Offset: leave.First, ReadableFrom: -1, Err: errors.New(leave.Reason)}
 		}
-		return nil, fmt.Errorf("repair %s: no repair is possible: %w", o.Partition, report.Err())
+		return nil, fmt.Errorf("no repair is possible: %w", report.Err())
 	}
 	return p, nil
 }
 
 // cutsSound reports whether recovery would cut valid batches because of damage before them.
-func cutsSound(o *Options, report *VerifyReport) bool {
+func cutsSound(o *logscan.Source, report *VerifyReport) bool {
 	return !o.Clean && !o.Journaled && slices.ContainsFunc(report.Findings, func(f Finding) bool {
 		return f.Severity == SeverityWarning && (f.Kind == FindingTail || f.Kind == FindingOffsets)
 	})
@@ -161,8 +190,8 @@ func cutsSound(o *Options, report *VerifyReport) bool {
 
 // planOnce scans the log once. commits has the missing COMMIT markers that an earlier scan
 // found; found has those that this scan finds.
-func planOnce(ctx context.Context, o Options, report *VerifyReport, ro RepairOptions, commits lostCommits) (p *RepairPlan, found lostCommits, err error) {
-	p = &RepairPlan{Partition: o.Partition, o: o}
+func (o repairPartition) planOnce(ctx context.Context, report *VerifyReport, ro RepairOptions, commits lostCommits) (p *repairPlan, found lostCommits, err error) {
+	p = o.newPlan()
 	s, err := newRepairScan(ctx, p, report, ro)
 	if err != nil {
 		return nil, nil, err
@@ -172,7 +201,7 @@ func planOnce(ctx context.Context, o Options, report *VerifyReport, ro RepairOpt
 }
 
 // rebuildFiles plans the removal of other files that contradict the segments.
-func (p *RepairPlan) rebuildFiles(report *VerifyReport) {
+func (p *repairPlan) rebuildFiles(report *VerifyReport) {
 	for _, f := range report.Findings {
 		if f.Severity != SeverityDamage {
 			continue
@@ -183,7 +212,7 @@ func (p *RepairPlan) rebuildFiles(report *VerifyReport) {
 		case ours && name.Kind == segment.KindTxnIndex:
 			// Remove all three: the transaction index is rebuilt only if the others are
 			// missing. Otherwise its absence means that nothing was aborted.
-			p.remove(f.Text, f.File, p.o.pathOf(name.Offset, segment.KindOffsetIndex), p.o.pathOf(name.Offset, segment.KindTimeIndex))
+			p.remove(f.Text, f.File, p.o.Path(name.Offset, segment.KindOffsetIndex), p.o.Path(name.Offset, segment.KindTimeIndex))
 		case ours && name.Kind != segment.KindLog, base == EpochsName && f.Kind == FindingEpochs:
 			p.remove(f.Text, f.File)
 		case base == checkpoint.PartitionMetadataFile:
@@ -199,8 +228,8 @@ func (p *RepairPlan) rebuildFiles(report *VerifyReport) {
 
 // RestoreTopicID writes o.TopicID to the partition.metadata of a partition. It returns the
 // directory with a copy of the old file.
-func RestoreTopicID(ctx context.Context, o Options, reason string) (kept string, err error) {
-	p := &RepairPlan{Partition: o.Partition, o: o.withDefaults()}
+func (o repairPartition) RestoreTopicID(ctx context.Context, reason string) (kept string, err error) {
+	p := o.newPlan()
 	p.metadata = checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: o.TopicID})
 	p.remove(reason, filepath.Join(o.Dir, checkpoint.PartitionMetadataFile))
 	return p.Apply(ctx)
@@ -208,7 +237,7 @@ func RestoreTopicID(ctx context.Context, o Options, reason string) (kept string,
 
 // remove plans the removal of existing files that can be rebuilt. The reason is that of the
 // first file.
-func (p *RepairPlan) remove(reason string, paths ...string) {
+func (p *repairPlan) remove(reason string, paths ...string) {
 	n := len(p.removed)
 	for _, path := range paths {
 		if _, err := p.o.FS.Stat(path); err == nil && !slices.Contains(p.removed, path) {

@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -61,11 +62,6 @@ func (r *repairedSegment) changed() bool {
 	return r.base != r.old.Base || path == "" || !whole && (r.old.Size > 0 || len(r.parts) > 0)
 }
 
-// pathOf returns the path of a file of the segment at base.
-func (o *Options) pathOf(base int64, k segment.Kind) string {
-	return filepath.Join(o.Dir, segment.FileName(base, k))
-}
-
 // KeptPrefix is the start of the name of the directory, inside that of a partition, in which a
 // repair saves what it replaces or removes. The time in ms follows.
 const KeptPrefix = "oncelog.repair."
@@ -73,37 +69,23 @@ const KeptPrefix = "oncelog.repair."
 // keptReadme is the file in it with instructions to undo the repair.
 const keptReadme = "README"
 
-// Apply repairs the partition as planned, with Prepare and Replace. It returns the directory
-// with copies of all files that it replaced or removed, or "" if there was nothing to repair.
-func (p *RepairPlan) Apply(ctx context.Context) (kept string, err error) {
-	if !p.Needed() {
-		return "", nil
-	}
-	r, err := p.Prepare(ctx)
-	if err != nil {
-		return "", err
-	}
-	return r.Kept, r.Replace()
-}
+// Renames implements the Work of a RepairPlan.
+func (p *repairPlan) Renames() bool { return len(p.names) > 0 }
 
-// Prepare does everything that needs disk space. It saves a copy of each file that will be
-// replaced or removed, with a README on how to restore them, and writes the new segments under
-// temporary names. All of it is synced. If Prepare fails, the partition has not changed.
-//
-// Errors: ErrNoSpace, the error of ctx, errors of the file system.
-func (p *RepairPlan) Prepare(ctx context.Context) (*PreparedRepair, error) {
-	a := &PreparedRepair{p: p, fs: p.o.FS, dir: p.o.Dir}
+// Prepare implements the Work of a RepairPlan.
+func (p *repairPlan) Prepare(ctx context.Context) (*PreparedRepair, error) {
+	a := &prepared{p: p, fs: p.o.FS, dir: p.o.Dir}
 	if err := a.prepare(ctx); err != nil {
 		return nil, fmt.Errorf("repair %s: nothing was changed: %w", p.Partition, errors.Join(segment.NoSpace(err), a.Discard()))
 	}
-	return a, nil
+	return &PreparedRepair{Kept: a.Kept, Work: a}, nil
 }
 
-// PreparedRepair is a repair of one partition that only has to rename and remove files.
-type PreparedRepair struct {
+// prepared is a repair of one partition that only has to rename and remove files.
+type prepared struct {
 	Kept string // directory with the copies
 
-	p     *RepairPlan
+	p     *repairPlan
 	fs    vfs.FS
 	dir   string
 	files []string // in Kept
@@ -117,7 +99,7 @@ type PreparedRepair struct {
 const newSuffix = ".tmp"
 
 // prepare writes the copies and the new segments.
-func (a *PreparedRepair) prepare(ctx context.Context) error {
+func (a *prepared) prepare(ctx context.Context) error {
 	for at := a.p.o.Now().UnixMilli(); ; at++ {
 		a.Kept = filepath.Join(a.dir, fmt.Sprint(KeptPrefix, at))
 		err := a.fs.Mkdir(a.Kept, 0o755)
@@ -144,7 +126,7 @@ func (a *PreparedRepair) prepare(ctx context.Context) error {
 		}
 		for _, base := range bases {
 			for k := segment.KindLog; k < segment.KindSnapshot; k++ {
-				if err := a.save(ctx, a.p.o.pathOf(base, k)); err != nil {
+				if err := a.save(ctx, a.p.o.Path(base, k)); err != nil {
 					return err
 				}
 			}
@@ -163,7 +145,7 @@ func (a *PreparedRepair) prepare(ctx context.Context) error {
 }
 
 // save saves a file once, as a hard link or a copy. A missing file is ignored.
-func (a *PreparedRepair) save(ctx context.Context, path string) error {
+func (a *prepared) save(ctx context.Context, path string) error {
 	name := filepath.Base(path)
 	if slices.Contains(a.files, name) {
 		return nil
@@ -184,11 +166,11 @@ func (a *PreparedRepair) save(ctx context.Context, path string) error {
 }
 
 // write writes a repaired segment under its temporary name.
-func (a *PreparedRepair) write(ctx context.Context, r *repairedSegment) error {
+func (a *prepared) write(ctx context.Context, r *repairedSegment) error {
 	if len(r.parts) == 0 && r.base != r.old.Base {
 		return nil // other segments have all of it
 	}
-	path := a.p.o.pathOf(r.base, segment.KindLog)
+	path := a.p.o.Path(r.base, segment.KindLog)
 	like := r.old.Paths[segment.KindLog]
 	if like == "" {
 		like = a.neighbour()
@@ -205,7 +187,7 @@ func (a *PreparedRepair) write(ctx context.Context, r *repairedSegment) error {
 }
 
 // neighbour returns a segment file whose owner and mode a new one gets.
-func (a *PreparedRepair) neighbour() string {
+func (a *prepared) neighbour() string {
 	for _, r := range a.p.segments {
 		if path := r.old.Paths[segment.KindLog]; path != "" {
 			return path
@@ -216,7 +198,7 @@ func (a *PreparedRepair) neighbour() string {
 
 // file writes and syncs a file with these parts and the mode of like. It allocates the blocks
 // first, so that a full disk is noticed early.
-func (a *PreparedRepair) file(ctx context.Context, path string, like fs.FileInfo, parts []repairPart) error {
+func (a *prepared) file(ctx context.Context, path string, like fs.FileInfo, parts []repairPart) error {
 	to, err := a.fs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, like.Mode().Perm()&^0o111)
 	if err != nil {
 		return err
@@ -242,7 +224,7 @@ func (a *PreparedRepair) file(ctx context.Context, path string, like fs.FileInfo
 	return errors.Join(err, to.Close())
 }
 
-func (a *PreparedRepair) part(to vfs.File, at int64, part *repairPart) error {
+func (a *prepared) part(to vfs.File, at int64, part *repairPart) error {
 	if part.path == "" {
 		_, err := to.WriteAt(part.bytes, at)
 		return err
@@ -251,11 +233,11 @@ func (a *PreparedRepair) part(to vfs.File, at int64, part *repairPart) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(copyRange(to, at, from, part.pos, part.size), from.Close())
+	return errors.Join(logscan.CopyRange(to, at, from, part.pos, part.size), from.Close())
 }
 
 // explain writes the README with instructions to restore the copies.
-func (a *PreparedRepair) explain() error {
+func (a *prepared) explain() error {
 	var text strings.Builder
 	dir, err := filepath.Abs(a.dir)
 	if err != nil {
@@ -278,8 +260,8 @@ func (a *PreparedRepair) explain() error {
 	return vfs.WriteTemp(a.fs, filepath.Join(a.Kept, keptReadme), []byte(text.String()))
 }
 
-// Discard removes the files that Prepare created. Call it instead of Replace.
-func (a *PreparedRepair) Discard() error {
+// Discard implements the Work of a PreparedRepair.
+func (a *prepared) Discard() error {
 	err := a.discardNames()
 	remove := func(path string) {
 		if e := a.fs.Remove(path); e != nil && !errors.Is(e, fs.ErrNotExist) {
@@ -299,10 +281,8 @@ func (a *PreparedRepair) Discard() error {
 	return err
 }
 
-// Replace moves the new segments to their places. If it is interrupted, the partition is no
-// more damaged than before, and a new plan does the rest. Afterwards load and recover the log,
-// which rebuilds the indexes.
-func (a *PreparedRepair) Replace() error {
+// Replace implements the Work of a PreparedRepair.
+func (a *prepared) Replace() error {
 	if err := a.replace(); err != nil {
 		return fmt.Errorf("repair %s: %w; repair it again to continue", a.p.Partition, err)
 	}
@@ -311,14 +291,14 @@ func (a *PreparedRepair) Replace() error {
 
 // replace removes the indexes of a segment first, because they have positions in the old one.
 // It removes a segment that gets another name only after the new one is in place.
-func (a *PreparedRepair) replace() error {
+func (a *prepared) replace() error {
 	if err := a.replaceNames(); err != nil {
 		return err
 	}
 	var stale []string
 	for _, r := range a.p.segments {
 		if r.changed() {
-			stale = append(stale, a.p.o.pathOf(r.base, segment.KindOffsetIndex), a.p.o.pathOf(r.base, segment.KindTimeIndex))
+			stale = append(stale, a.p.o.Path(r.base, segment.KindOffsetIndex), a.p.o.Path(r.base, segment.KindTimeIndex))
 		}
 	}
 	if err := a.remove(append(stale, a.p.removed...)); err != nil {
@@ -339,19 +319,19 @@ func (a *PreparedRepair) replace() error {
 	}
 	var moved []string
 	for _, r := range a.p.segments {
-		if r.base == r.old.Base || slices.Contains(a.made, a.p.o.pathOf(r.old.Base, segment.KindLog)) {
+		if r.base == r.old.Base || slices.Contains(a.made, a.p.o.Path(r.old.Base, segment.KindLog)) {
 			continue
 		}
 		for k := segment.KindOffsetIndex; k < segment.KindSnapshot; k++ {
-			moved = append(moved, a.p.o.pathOf(r.old.Base, k))
+			moved = append(moved, a.p.o.Path(r.old.Base, k))
 		}
-		moved = append(moved, a.p.o.pathOf(r.old.Base, segment.KindLog))
+		moved = append(moved, a.p.o.Path(r.old.Base, segment.KindLog))
 	}
 	return a.remove(moved)
 }
 
 // remove durably removes files. Missing ones are ignored.
-func (a *PreparedRepair) remove(paths []string) error {
+func (a *prepared) remove(paths []string) error {
 	if len(paths) == 0 {
 		return nil
 	}
@@ -363,15 +343,14 @@ func (a *PreparedRepair) remove(paths []string) error {
 	return a.fs.SyncDir(a.dir)
 }
 
-// SettlePieces writes the parts of a log that are in the journal and the write buffer to its
-// segments and syncs them. That is the first step of recovery. If it is interrupted, it can be
-// repeated.
-func SettlePieces(o Options) error {
-	l := &Log{o: o.withDefaults(), env: &segment.Environment{}}
-	if err := l.layPieces(); err != nil {
-		return fmt.Errorf("settle %s: %w", o.Partition, err)
+// Settle writes the parts of a log that are in the journal and the write buffer to its segments
+// and syncs them. It can be repeated.
+func (o repairPartition) Settle() error {
+	over, err := o.Overlay()
+	if err == nil && !o.Clean && len(o.Pieces) > 0 {
+		_, err = o.WritePieces(over.Pieces, false)
 	}
-	if err := l.writePieces(); err != nil {
+	if err != nil {
 		return fmt.Errorf("settle %s: %w", o.Partition, err)
 	}
 	return nil
@@ -380,13 +359,12 @@ func SettlePieces(o Options) error {
 // Vouch prepares a log for a recovery point at its end. Indexes below the recovery point are
 // trusted, so Vouch removes those that may be older than their segment. They are rebuilt when
 // the log is opened.
-func Vouch(o Options) error {
-	o = o.withDefaults()
+func (o repairPartition) Vouch() error {
 	listing, err := segment.List(o.FS, o.Dir)
 	if err != nil {
 		return fmt.Errorf("vouch for %s: %w", o.Partition, err)
 	}
-	a := &PreparedRepair{fs: o.FS, dir: o.Dir}
+	a := &prepared{fs: o.FS, dir: o.Dir}
 	var lagging []string
 	for i, f := range listing.Segments {
 		if i+1 < len(listing.Segments) && listing.Segments[i+1].Base <= o.Points.RecoveryPoint {

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
@@ -114,11 +115,11 @@ func (s *repairScan) soundFrom(pos int64) (int64, error) {
 		}
 	}
 	// In steps of half the search range, because a batch may cross its end.
-	for from := pos + 1; from+batch.HeaderSize <= size; from += findBytesMax / 2 {
+	for from := pos + 1; from+batch.HeaderSize <= size; from += logscan.FindBytesMax / 2 {
 		if err := s.ctx.Err(); err != nil {
 			return 0, err
 		}
-		_, at, err := findBatch(s.file, from, size, s.next)
+		_, at, err := logscan.FindBatch(s.file, from, size, s.next)
 		if err != nil || at >= 0 {
 			return at, err
 		}
@@ -133,18 +134,11 @@ func (s *repairScan) eachSound(pos int64, do func(b batch.Batch, pos int64) (mor
 		if err := s.ctx.Err(); err != nil {
 			return err
 		}
-		scan := segment.NewScanner(s.file, pos, s.from.Size, true)
-		more := true
-		for more && scan.Next() {
-			more = do(scan.Batch(), scan.Pos())
-		}
-		err := scan.Err()
-		pos = scan.Pos()
-		scan.Close()
-		if _, torn := errors.AsType[*segment.TornError](err); !more || !torn {
+		tail, err := logscan.Batches(s.file, pos, s.from.Size, true, func(b batch.Batch, pos int64) (bool, error) { return do(b, pos), nil })
+		if err != nil || tail.Kind == logscan.TailNone {
 			return err
 		}
-		if pos, err = s.soundFrom(pos); err != nil {
+		if pos, err = s.soundFrom(tail.Pos); err != nil {
 			return err
 		}
 	}
@@ -256,7 +250,7 @@ func (s *repairScan) recordLost(next int64, of *batch.Header) {
 }
 
 // extend merges a step with the last one, if both are about the same damage.
-func (p *RepairPlan) extend(step *RepairStep) bool {
+func (p *repairPlan) extend(step *RepairStep) bool {
 	if len(p.Steps) == 0 {
 		return false
 	}
@@ -285,13 +279,13 @@ func (s *repairScan) fillMissing(next int64, reason string) error {
 		// The indexes of the missing segment may still exist, and are valid.
 		gone := segment.SegmentFiles{Base: first}
 		for k := segment.KindOffsetIndex; k < segment.KindSnapshot; k++ {
-			gone.Paths[k] = s.o.pathOf(first, k)
+			gone.Paths[k] = s.o.Path(first, k)
 		}
 		if err := s.txns.segment(s.o.FS, gone); err != nil {
 			return err
 		}
 		end := min(next, first+math.MaxInt32)
-		s.plan.Steps = append(s.plan.Steps, RepairStep{Kind: RepairSkip, File: s.o.pathOf(first, segment.KindLog), First: first, Next: end, Producer: batch.NoProducer, Reason: reason})
+		s.plan.Steps = append(s.plan.Steps, RepairStep{Kind: RepairSkip, File: s.o.Path(first, segment.KindLog), First: first, Next: end, Producer: batch.NoProducer, Reason: reason})
 		s.recordLost(end, nil)
 		s.fillOffsets(end, nil)
 	}

@@ -2,13 +2,11 @@ package log
 
 import (
 	"errors"
-	"io/fs"
-	"path/filepath"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // repairEpochs has the leader epochs of a log during its repair.
@@ -16,29 +14,16 @@ type repairEpochs struct {
 	entries []checkpoint.EpochEntry // of the file; empty if that is missing or damaged
 	before  int32                   // of the previous batch
 	wrong   bool                    // the file is wrong
-	fixes   []epochRun              // batches whose epoch is wrong
+	fixes   []logscan.EpochRun      // batches whose epoch is wrong, with the right one
 }
 
-func (e *repairEpochs) load(fsys vfs.FS, dir string) error {
+func (e *repairEpochs) load(s *logscan.Source) error {
+	f, err := s.ReadEpochs()
+	if _, disorder := f.OutOfOrder(); !disorder { // otherwise the epochs are taken from the batches
+		e.entries = f.Entries
+	}
 	e.before = batch.None
-	b, err := vfs.ReadFile(fsys, filepath.Join(dir, EpochsName), smallFileMax)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, vfs.ErrTooLarge) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	entries, err := checkpoint.ReadEpochs(b)
-	if err != nil {
-		return nil // the epochs are taken from the batches
-	}
-	for i, entry := range entries {
-		if entry.Epoch < 0 || entry.Start < 0 || i > 0 && (entry.Epoch <= entries[i-1].Epoch || entry.Start <= entries[i-1].Start) {
-			return nil
-		}
-	}
-	e.entries = entries
-	return nil
+	return err
 }
 
 // recordedEpoch returns the epoch of an offset according to the file, or batch.None.
@@ -58,8 +43,8 @@ func (e *repairEpochs) keep(epoch int32) { e.before = epoch }
 // correctEpoch returns the correct leader epoch of a batch at a position in the i-th segment.
 func (e *repairEpochs) correctEpoch(b batch.Batch, i int, pos int64) int32 {
 	for _, r := range e.fixes {
-		if r.segment == i && pos >= r.from && pos <= r.to {
-			return r.right
+		if r.Segment == i && pos >= r.From && pos <= r.To {
+			return r.Epoch
 		}
 	}
 	return b.LeaderEpoch()

@@ -18,13 +18,13 @@ import (
 // PlanNames plans to rename segment files that have each other's names. It returns nil if there
 // are none. Other damage can be found only with the right names, so this is done first, before
 // anything writes to a segment by its name.
-func PlanNames(ctx context.Context, o Options) (*RepairPlan, error) {
-	o = o.withDefaults()
+func (o repairPartition) PlanNames(ctx context.Context) (*RepairPlan, error) {
 	listing, err := segment.List(o.FS, o.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
 	}
-	p := &RepairPlan{Partition: o.Partition, LogStart: o.Points.LogStart, o: o}
+	p := o.newPlan()
+	p.LogStart = o.Points.LogStart
 	s := &repairScan{ctx: ctx, o: o, plan: p, segments: listing.Segments}
 	if p.names, err = s.exchangedNames(); err != nil {
 		return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
@@ -39,7 +39,7 @@ func PlanNames(ctx context.Context, o Options) (*RepairPlan, error) {
 				Reason: fmt.Sprintf("it holds offsets %d to %d: it gets the name %s back", n.first, n.end-1, segment.FileName(n.base, segment.KindLog))})
 		}
 	}
-	return p, nil
+	return &p.RepairPlan, nil
 }
 
 // named is a segment file and the base offset that its name should have.
@@ -135,16 +135,16 @@ func (s *repairScan) nameOf(f segment.SegmentFiles) (named, error) {
 // range. So after a crash either all names are old or all are new.
 
 // unfinished returns the file that keeps the new names from being used.
-func (a *PreparedRepair) unfinished() string {
+func (a *prepared) unfinished() string {
 	return a.swapPath(a.p.names[0].files.Base, segment.KindLog, segment.SuffixCleaned)
 }
 
-func (a *PreparedRepair) swapPath(base int64, k segment.Kind, suffix segment.Suffix) string {
+func (a *prepared) swapPath(base int64, k segment.Kind, suffix segment.Suffix) string {
 	return filepath.Join(a.dir, segment.Name{Offset: base, Kind: k, Suffix: suffix}.String())
 }
 
 // prepareNames creates the new names with the suffix .swap.
-func (a *PreparedRepair) prepareNames(ctx context.Context) error {
+func (a *prepared) prepareNames(ctx context.Context) error {
 	if len(a.p.names) == 0 {
 		return nil
 	}
@@ -160,11 +160,11 @@ func (a *PreparedRepair) prepareNames(ctx context.Context) error {
 		return err
 	}
 	for _, n := range a.p.names {
-		if err := a.linkOrCopy(ctx, a.p.o.pathOf(n.files.Base, segment.KindLog), a.swapPath(n.base, segment.KindLog, segment.SuffixSwap)); err != nil {
+		if err := a.linkOrCopy(ctx, a.p.o.Path(n.files.Base, segment.KindLog), a.swapPath(n.base, segment.KindLog, segment.SuffixSwap)); err != nil {
 			return err
 		}
 		// Snapshots belong to offsets, and were not exchanged with the batches.
-		snapshot := a.p.o.pathOf(n.files.Base, segment.KindSnapshot)
+		snapshot := a.p.o.Path(n.files.Base, segment.KindSnapshot)
 		err := a.linkOrCopy(ctx, snapshot, a.swapPath(n.files.Base, segment.KindSnapshot, segment.SuffixSwap))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
@@ -174,7 +174,7 @@ func (a *PreparedRepair) prepareNames(ctx context.Context) error {
 }
 
 // linkOrCopy creates a hard link, or a copy if the file system has no links.
-func (a *PreparedRepair) linkOrCopy(ctx context.Context, path, name string) error {
+func (a *prepared) linkOrCopy(ctx context.Context, path, name string) error {
 	info, err := a.fs.Stat(path)
 	if err != nil {
 		return err
@@ -187,14 +187,14 @@ func (a *PreparedRepair) linkOrCopy(ctx context.Context, path, name string) erro
 }
 
 // replaceNames makes the new names effective and removes the old ones.
-func (a *PreparedRepair) replaceNames() error {
+func (a *prepared) replaceNames() error {
 	if len(a.p.names) == 0 {
 		return nil
 	}
 	var stale []string // indexes of the segments under their old names
 	for _, n := range a.p.names {
 		for k := segment.KindOffsetIndex; k < segment.KindSnapshot; k++ {
-			stale = append(stale, a.p.o.pathOf(n.files.Base, k))
+			stale = append(stale, a.p.o.Path(n.files.Base, k))
 		}
 	}
 	for _, paths := range [][]string{stale, {a.unfinished()}} {
@@ -206,7 +206,7 @@ func (a *PreparedRepair) replaceNames() error {
 }
 
 // applyListing finishes or undoes interrupted replacements of segments.
-func (a *PreparedRepair) applyListing() error {
+func (a *prepared) applyListing() error {
 	listing, err := segment.List(a.fs, a.dir)
 	if err != nil {
 		return err
@@ -215,7 +215,7 @@ func (a *PreparedRepair) applyListing() error {
 }
 
 // discardNames removes what prepareNames created. It removes the .cleaned file last.
-func (a *PreparedRepair) discardNames() error {
+func (a *prepared) discardNames() error {
 	if len(a.p.names) == 0 {
 		return nil
 	}

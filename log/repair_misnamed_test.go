@@ -9,7 +9,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // exchange gives two segments each other's names.
@@ -64,11 +63,8 @@ func TestRepair_ExchangedInterrupted(t *testing.T) {
 		d := *origin
 		d.t, d.mem = t, origin.mem.KillClone()
 		d.o.FS = d.mem
-		p, err := PlanRepair(t.Context(), d.o, RepairOptions{})
-		d.ok(err)
-		fsys := faultfs.New(d.mem, dies(n, r))
-		p.o.FS = fsys
-		_, err = p.Apply(t.Context())
+		p, fsys := d.planFailing(dies(n, r))
+		_, err := p.Apply(t.Context())
 		if !fsys.Fired() {
 			d.ok(err)
 			if n < 10 {

@@ -217,11 +217,8 @@ func TestRepair_Interrupted(t *testing.T) {
 	for n := 0; ; n += stride(n) {
 		r := rand.New(rand.NewPCG(uint64(n), 9))
 		d := damage()
-		p, err := PlanRepair(t.Context(), d.o, RepairOptions{})
-		d.ok(err)
-		fsys := faultfs.New(d.mem, dies(n, r))
-		p.o.FS = fsys
-		_, err = p.Apply(t.Context())
+		p, fsys := d.planFailing(dies(n, r))
+		_, err := p.Apply(t.Context())
 		if !fsys.Fired() {
 			d.ok(err)
 			return
@@ -258,11 +255,8 @@ func TestRepair_NoSpace(t *testing.T) {
 		d.flipBody(60)
 		d.noise(40)
 		before := d.tree()
-		p, err := PlanRepair(t.Context(), d.o, RepairOptions{})
-		d.ok(err)
-		fsys := faultfs.New(d.mem, faultfs.FailNth(n, syscall.ENOSPC, faultfs.Write, faultfs.Allocate, faultfs.Mkdir))
-		p.o.FS = fsys
-		_, err = p.Apply(t.Context())
+		p, fsys := d.planFailing(faultfs.FailNth(n, syscall.ENOSPC, faultfs.Write, faultfs.Allocate, faultfs.Mkdir))
+		_, err := p.Apply(t.Context())
 		if !fsys.Fired() {
 			d.ok(err)
 			return

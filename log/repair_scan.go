@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,16 +11,18 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// repairScan scans all segments of a damaged partition and decides what each contains after the
-// repair.
+// repairScan is the Visitor of a walk over a damaged partition. It decides what each segment
+// contains after the repair.
 type repairScan struct {
 	ctx       context.Context
-	o         Options
-	plan      *RepairPlan
+	o         repairPartition
+	plan      *repairPlan
+	listing   *segment.Listing
 	watch     RepairWatch // may be nil
 	segments  []segment.SegmentFiles
 	orphans   []segment.SegmentFiles // segments of which only the indexes exist
@@ -39,26 +42,28 @@ type repairScan struct {
 	out    *repairedSegment
 	unsure string // added to the reason if an offset is a guess
 	placed bool   // the current position follows the previous batch
-	cause  error  // why the last sequence of valid batches ended
+	cause  error  // why the bytes at the current position are not a batch
 }
 
-func newRepairScan(ctx context.Context, p *RepairPlan, report *VerifyReport, ro RepairOptions) (*repairScan, error) {
-	s := &repairScan{ctx: ctx, watch: ro.Watch, o: p.o, plan: p, compacted: report.Compacted && !p.o.OwnOnly, point: p.o.Points.RecoveryPoint, end: -1}
-	if s.o.Clean || cutsSound(&s.o, report) {
+func newRepairScan(ctx context.Context, p *repairPlan, report *VerifyReport, ro RepairOptions) (*repairScan, error) {
+	s := &repairScan{ctx: ctx, watch: ro.Watch, o: p.o, plan: p, compacted: report.Compacted && !p.o.Gaps.None(), point: p.o.Durable(), end: -1}
+	if cutsSound(&s.o.Source, report) {
 		s.point = math.MaxInt64
 	}
-	if (s.o.Clean || errors.Is(ro.Refused, ErrCorrupt)) && s.o.Points.RecoveryPoint > 0 && s.o.Points.RecoveryPoint < math.MaxInt64 {
+	short := slices.ContainsFunc(report.Findings, func(f Finding) bool { return f.Severity == SeverityDamage && f.Kind == FindingPoints })
+	if (s.o.Clean || short || errors.Is(ro.Refused, ErrCorrupt)) && s.o.Points.RecoveryPoint > 0 && s.o.Points.RecoveryPoint < math.MaxInt64 {
 		s.end = s.o.Points.RecoveryPoint
 	}
 	listing, err := segment.List(s.o.FS, s.o.Dir)
 	if err != nil {
 		return nil, err
 	}
-	s.segments, s.orphans = listing.Segments, s.o.orphans(listing, 0, math.MaxInt64)
+	s.listing, s.segments, s.orphans = listing, listing.Segments, s.o.Orphans(listing, 0, math.MaxInt64)
 	if err := s.txns.load(s.o.FS, listing); err != nil {
 		return nil, err
 	}
-	if err := s.epochs.load(s.o.FS, s.o.Dir); err != nil {
+	s.o.Gaps.Kept = logscan.KeptOffsets(s.txns.later)
+	if err := s.epochs.load(&s.o.Source); err != nil {
 		return nil, err
 	}
 	return s, s.decideEpochs()
@@ -66,18 +71,19 @@ func newRepairScan(ctx context.Context, p *RepairPlan, report *VerifyReport, ro 
 
 // run processes all segments and the log end.
 func (s *repairScan) run() error {
-	s.plan.Batches, s.plan.Bytes = 0, 0
 	s.next = s.logStart()
 	s.plan.LogStart = max(s.o.Points.LogStart, s.next)
-	for s.i = range s.segments {
-		stop, err := s.segment()
-		if err != nil {
-			return err
-		}
-		if stop { // recovery decides on what follows
-			s.end = -1
-			break
-		}
+	walked := s.o.Source
+	if !walked.Clean {
+		walked.Points.RecoveryPoint = s.point
+	}
+	walk := logscan.Walk{Source: &walked, Listing: s.listing, Epochs: s.epochs.entries, Visitor: s}
+	end, err := walk.Run()
+	if err != nil {
+		return err
+	}
+	if len(end.Cuts) > 0 { // the rest is left to recovery
+		s.end = -1
 	}
 	if s.end-s.next > missingMax {
 		return fmt.Errorf("%w: the recovery point is %d, and the log ends at %d: correct the point in %s", ErrCorrupt, s.end, s.next, checkpoint.RecoveryPointFile)
@@ -87,7 +93,7 @@ func (s *repairScan) run() error {
 			return err
 		}
 	}
-	s.plan.LogEnd = s.next
+	s.plan.LogEnd = max(s.next, s.plan.LogStart)
 	s.plan.Transactions = s.txns.list
 	for _, at := range s.txns.misleading() {
 		path := s.txns.listing.SnapshotPath(at)
@@ -110,55 +116,64 @@ func (s *repairScan) logStart() int64 {
 		return s.o.Points.LogStart
 	}
 	first := s.segments[0].Base
-	if s.o.tiered(first) {
+	if s.o.Before(first) == logscan.GapRemote {
 		return first
 	}
-	return min(s.o.startOf(first, s.epochs.entries), first)
+	return min(s.o.Start(first, s.epochs.entries), first)
 }
 
-// segment processes one segment. stop is true if recovery decides on the rest of the log.
-func (s *repairScan) segment() (stop bool, err error) {
-	f := s.segments[s.i]
-	if f.Base != s.next && s.next >= s.point {
-		return true, nil
-	}
-	if f.Base > s.next && s.lacksSegment(f.Base) {
+// Gap implements logscan.Visitor. Segment fills gaps, because there may be one before the first.
+func (s *repairScan) Gap(logscan.Gap, *logscan.Damage) error { return nil }
+
+// Segment implements logscan.Visitor.
+func (s *repairScan) Segment(i int, f segment.SegmentFiles, file vfs.File) (start logscan.Place, err error) {
+	if s.i = i; f.Base > s.next && s.lacksSegment(f.Base) {
 		if err := s.fillMissing(f.Base, "the segment that held them is missing"); err != nil {
-			return false, err
+			return start, err
 		}
 	}
-	if s.file, err = s.o.FS.Open(f.Paths[segment.KindLog]); err != nil {
-		return false, err
-	}
-	defer s.file.Close()
-	s.from, s.next, s.placed = f, max(s.next, f.Base), f.Base >= s.next
+	s.from, s.file, s.next, s.placed = f, file, max(s.next, f.Base), f.Base >= s.next
 	if err := s.txns.segment(s.o.FS, f); err != nil {
-		return false, err
+		return start, err
 	}
 	s.begin(s.next, f)
-	if misnamed, err := s.misnamed(); misnamed || err != nil {
-		return false, err
+	misnamed, err := s.misnamed()
+	if misnamed {
+		start.Pos = f.Size
 	}
-	for pos := int64(0); pos < f.Size; {
-		if pos, err = s.batches(pos); err != nil || pos == f.Size {
-			return false, err
-		}
-		if s.next >= s.point {
-			s.out.copy(f.Paths[segment.KindLog], pos, f.Size-pos)
-			return true, nil
-		}
-		if pos, err = s.damage(pos); err != nil {
-			return false, err
-		}
+	start.Offset = s.next
+	return start, err
+}
+
+// Damage implements logscan.Visitor.
+func (s *repairScan) Damage(d *logscan.Damage) (resume logscan.Place, err error) {
+	if d.Batch != nil {
+		resume.Pos, err = d.Pos+int64(len(d.Batch)), s.batch(d.Batch, d.Pos)
+	} else {
+		s.cause = d.Err
+		resume.Pos, err = s.damage(d.Pos)
 	}
-	return false, nil
+	resume.Offset = s.next
+	return resume, cmp.Or(err, s.ctx.Err())
+}
+
+// Batch implements logscan.Visitor.
+func (s *repairScan) Batch(b batch.Batch, pos int64) (next int64, err error) {
+	err = cmp.Or(s.batch(b, pos), s.ctx.Err())
+	return s.next, err
+}
+
+// SegmentEnd implements logscan.Visitor. What recovery cuts stays in the file.
+func (s *repairScan) SegmentEnd(end logscan.Place) error {
+	s.out.copy(s.from.Paths[segment.KindLog], end.Pos, s.from.Size-end.Pos)
+	return nil
 }
 
 // lacksSegment reports whether a segment is missing between the expected offset and next, where
 // another segment begins. Compaction leaves gaps too, but never before the first segment, and
 // never an index without its segment.
 func (s *repairScan) lacksSegment(next int64) bool {
-	if !s.compacted || s.i == 0 || s.o.lostBetween(keptOffsets(s.txns.later), s.next, next) {
+	if gap := s.o.Between(s.next, next); !s.compacted || s.i == 0 || gap == logscan.GapDamage || gap == logscan.GapLost {
 		return true
 	}
 	i := slices.IndexFunc(s.orphans, func(f segment.SegmentFiles) bool { return f.Base >= s.next && f.Base < next })
@@ -166,32 +181,6 @@ func (s *repairScan) lacksSegment(next int64) bool {
 		s.next = s.orphans[i].Base
 	}
 	return i >= 0
-}
-
-// batches processes the valid batches from pos on and returns where they end.
-func (s *repairScan) batches(pos int64) (int64, error) {
-	scan := segment.NewScanner(s.file, pos, s.from.Size, true)
-	defer scan.Close()
-	for n := 0; scan.Next(); n++ {
-		if n%1024 == 0 && s.ctx.Err() != nil {
-			return 0, s.ctx.Err()
-		}
-		b := scan.Batch()
-		if s.next >= s.point && misplaced(b, s.out.base, s.next, s.o.OwnOnly) != nil {
-			return scan.Pos(), nil
-		}
-		if err := s.batch(b, scan.Pos()); err != nil {
-			return 0, err
-		}
-	}
-	if _, torn := errors.AsType[*segment.TornError](scan.Err()); scan.Err() != nil && !torn {
-		return 0, scan.Err()
-	}
-	s.cause = errors.Unwrap(scan.Err())
-	if errors.Is(scan.Err(), batch.ErrLegacyMagic) {
-		return scan.Pos(), legacy(s.file, scan.Pos(), s.from.Size, scan.Err())
-	}
-	return scan.Pos(), nil
 }
 
 // batch processes a batch with a valid checksum. The checksum covers neither the base offset

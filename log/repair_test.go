@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // damagedLog is a partition that Kafka wrote, in memory, for tests that damage and repair it.
@@ -236,7 +237,7 @@ func TestRepair_EachDamage(t *testing.T) {
 					return // inside a gap it cannot be known
 				}
 				d.same(values, batches, lost)
-				if !d.o.Points.sameEnd(p) {
+				if !sameEnd(d.o.Points, p) {
 					t.Errorf("the log ends at %d, planned %d", d.o.Points.RecoveryPoint, p.LogEnd)
 				}
 			})
@@ -248,7 +249,7 @@ func TestRepair_EachDamage(t *testing.T) {
 	}
 }
 
-func (p Points) sameEnd(plan *RepairPlan) bool { return p.RecoveryPoint == plan.LogEnd }
+func sameEnd(p Points, plan *RepairPlan) bool { return p.RecoveryPoint == plan.LogEnd }
 
 // eachClean calls do for each partition that a real Kafka closed cleanly, with a function that
 // returns a new copy of it.
@@ -335,4 +336,14 @@ func (d *damagedLog) remove(path string) {
 	if err := d.mem.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		d.t.Fatal(err)
 	}
+}
+
+// planFailing plans a repair that is applied on a file system with faults.
+func (d *damagedLog) planFailing(faults faultfs.Plan) (*RepairPlan, *faultfs.FS) {
+	fsys, o := faultfs.New(d.mem, faultfs.Plan{}), d.o
+	o.FS = fsys
+	p, err := PlanRepair(d.t.Context(), o, RepairOptions{})
+	d.ok(err)
+	fsys.SetPlan(faults)
+	return p, fsys
 }

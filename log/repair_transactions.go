@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -61,7 +62,7 @@ func (t *repairTransactions) load(fsys vfs.FS, listing *segment.Listing) error {
 
 // read reads a snapshot. A damaged one is treated as empty.
 func (t *repairTransactions) read(offset int64) (*producerstate.Table, error) {
-	b, err := vfs.ReadFile(t.fs, t.listing.SnapshotPath(offset), snapshotMax)
+	b, err := vfs.ReadFile(t.fs, t.listing.SnapshotPath(offset), logscan.SnapshotMax)
 	if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
 		return nil, err
 	}
@@ -121,7 +122,7 @@ func (t *repairTransactions) segment(fsys vfs.FS, f segment.SegmentFiles) error 
 	if f.Paths[segment.KindTxnIndex] == "" {
 		return nil
 	}
-	b, err := vfs.ReadFile(fsys, f.Paths[segment.KindTxnIndex], max(smallFileMax, f.Size))
+	b, err := vfs.ReadFile(fsys, f.Paths[segment.KindTxnIndex], max(logscan.SmallFileMax, f.Size))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -187,7 +188,7 @@ func (t *repairTransactions) apply(b batch.Batch) {
 		return
 	}
 	h := b.Header()
-	marker, _ := markerOf(b)
+	marker := logscan.MarkerOf(b)
 	t.table.Apply(&h, marker, 0)
 	n, open := t.open[h.Producer.ID]
 	if marker == nil || !open {

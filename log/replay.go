@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -18,10 +19,11 @@ import (
 // loadProducers builds the producer state at the log end from the newest valid snapshot and the
 // batches after it. Meanwhile it adds the aborted transactions to the indexes of the scanned
 // segments, and records the transactions that end above the high watermark.
-func (l *Log) loadProducers(p *loadPlan, end int64) error {
+func (p *loader) loadProducers() error {
+	l, end, walked := p.log, p.plan.Offset, p.plan.Walked
 	indexFrom := end // start of the missing index entries, or of the transactions that are not stable
-	for _, w := range p.walked {
-		indexFrom = min(indexFrom, w.txnFrom)
+	for _, w := range walked {
+		indexFrom = min(indexFrom, w.TxnFrom)
 	}
 	highWatermark := l.loadedHighWatermark(end)
 	indexFrom = min(indexFrom, highWatermark)
@@ -29,21 +31,21 @@ func (l *Log) loadProducers(p *loadPlan, end int64) error {
 		if t.Last >= highWatermark { // not stable yet
 			l.completed.push(t.First, t.Last)
 		}
-		for i := len(p.walked) - 1; i >= 0; i-- {
-			if w := &p.walked[i]; t.Last >= w.files.Base {
-				if t.Commit || t.Last < w.txnFrom {
+		for i := len(walked) - 1; i >= 0; i-- {
+			if w := &walked[i]; t.Last >= w.Files.Base {
+				if t.Commit || t.Last < w.TxnFrom {
 					return nil
 				}
-				return w.txns.Append(index.AbortedTxn{ProducerID: t.ProducerID, First: t.First, Last: t.Last, LastStable: t.LastStable})
+				return w.Txns.Append(index.AbortedTxn{ProducerID: t.ProducerID, First: t.First, Last: t.Last, LastStable: t.LastStable})
 			}
 		}
 		return nil
 	}
 	head := end // start of the remaining log
-	if len(p.kept) > 0 {
-		head = p.kept[0].Base
+	if len(walked) > 0 {
+		head = p.plan.Segment(0).Base
 	}
-	table, at, err := l.newestSnapshot(p, head, min(end, p.decidedTo()))
+	table, at, err := l.newestSnapshot(p.plan.Listing, head, min(end, p.plan.DecidedTo()), p.dropLater)
 	if err != nil {
 		return err
 	}
@@ -57,7 +59,7 @@ func (l *Log) loadProducers(p *loadPlan, end int64) error {
 			return err
 		}
 		l.table = table
-		early, from, err := l.newestSnapshot(p, head, indexFrom)
+		early, from, err := l.newestSnapshot(p.plan.Listing, head, indexFrom, p.dropLater)
 		if err != nil {
 			return err
 		}
@@ -74,40 +76,50 @@ func (l *Log) loadProducers(p *loadPlan, end int64) error {
 	return l.replay(table, at, end, enter)
 }
 
-func ignoreCompleted(producerstate.CompletedTxn) error { return nil }
-
-func (l *Log) tableOptions() producerstate.Options {
-	return producerstate.Options{ProducersMax: l.o.Config.ProducersMax}
+// dropLater records a damaged snapshot for removal.
+func (p *loader) dropLater(at int64, cause error) {
+	p.events = append(p.events, Event{Kind: EventSnapshotBad, File: p.plan.Listing.SnapshotPath(at), From: at, Err: cause})
+	p.bad = append(p.bad, at)
 }
 
+// producersAt returns the producer state at an offset, from a snapshot and the batches after it.
+// The caller must hold maintainMu.
+func (l *Log) producersAt(offset int64) (*producerstate.Table, error) {
+	table, at, err := l.newestSnapshot(segment.SnapshotsOnly(l.o.Dir, l.snapshots), l.view.Load().segments[0].Base, offset, func(int64, error) {})
+	if err != nil {
+		return nil, err
+	}
+	return table, l.replay(table, at, offset, ignoreCompleted)
+}
+
+func ignoreCompleted(producerstate.CompletedTxn) error { return nil }
+
 // newestSnapshot reads the newest usable snapshot at or below offset. It returns an empty table
-// and -1 if there is none. Damaged snapshots are recorded for removal. A snapshot from before
+// and -1 if there is none. It calls bad for a damaged one. A snapshot from before
 // the first segment is not usable: because the batches between them are missing, transactions
 // would stay ongoing in it forever.
-func (l *Log) newestSnapshot(p *loadPlan, head, offset int64) (*producerstate.Table, int64, error) {
-	for i := len(p.listing.Snapshots) - 1; i >= 0; i-- {
-		at := p.listing.Snapshots[i]
+func (l *Log) newestSnapshot(listing *segment.Listing, head, offset int64, bad func(at int64, cause error)) (*producerstate.Table, int64, error) {
+	options := producerstate.Options{ProducersMax: l.o.Config.ProducersMax}
+	for _, at := range slices.Backward(listing.Snapshots) {
 		if at > offset || at < head {
 			continue
 		}
-		path := p.listing.SnapshotPath(at)
-		b, err := vfs.ReadFile(l.o.FS, path, snapshotMax)
+		b, err := vfs.ReadFile(l.o.FS, listing.SnapshotPath(at), logscan.SnapshotMax)
 		if err == nil {
 			var t *producerstate.Table
 			idle := int64(0) // keeps all producers, because their idle time is unknown
 			if plant.Enabled && plant.Is(plant.ProducersAged) {
 				idle = l.config.Load().ProducerExpiration.Milliseconds()
 			}
-			if t, err = producerstate.LoadSnapshot(l.tableOptions(), b, l.o.Now().UnixMilli(), idle); err == nil {
+			if t, err = producerstate.LoadSnapshot(options, b, l.o.Now().UnixMilli(), idle); err == nil {
 				return t, at, nil
 			}
 		} else if !errors.Is(err, vfs.ErrTooLarge) {
 			return nil, -1, err // the file may be valid
 		}
-		p.events = append(p.events, Event{Kind: EventSnapshotBad, File: path, From: at, Err: err})
-		p.bad = append(p.bad, at)
+		bad(at, err)
 	}
-	return producerstate.New(l.tableOptions()), -1, nil
+	return producerstate.New(options), -1, nil
 }
 
 // replay applies the batches of [from, to) to a table and calls done for every transaction that
@@ -153,9 +165,9 @@ func applyBatch(t *producerstate.Table, b batch.Batch, to, now int64, done func(
 	if b.ProducerID() < 0 || b.BaseOffset() >= to {
 		return nil
 	}
-	marker, err := markerOf(b)
-	if err != nil || marker == nil && b.IsControl() {
-		return err
+	marker := logscan.MarkerOf(b)
+	if marker == nil && b.IsControl() {
+		return nil
 	}
 	header := b.Header()
 	if completed, ok := t.Apply(&header, marker, now); ok {
@@ -205,7 +217,7 @@ func (l *Log) snapshotBelow(head, offset int64) (*producerstate.Table, int64, er
 		if !ok || n.Kind != segment.KindSnapshot || n.Suffix != segment.SuffixNone || n.Offset > offset || n.Offset < head {
 			continue
 		}
-		b, err := vfs.ReadFile(l.o.FS, filepath.Join(l.o.Dir, e.Name()), snapshotMax)
+		b, err := vfs.ReadFile(l.o.FS, filepath.Join(l.o.Dir, e.Name()), logscan.SnapshotMax)
 		if err != nil {
 			continue
 		}
@@ -239,4 +251,44 @@ func (l *Log) replayForIndex(t *producerstate.Table, segments []*segment.Segment
 		}
 	}
 	return nil
+}
+
+// eachBatch calls each for the batches of a segment from the one at pos on, until each returns
+// false or an error. file is the segment's. Damage is returned as a *CorruptionError, or
+// skipped with Options.ReadAround.
+func (l *Log) eachBatch(s *segment.Segment, file vfs.File, pos int64, each func(b batch.Batch) (more bool, err error)) error {
+	sequence := segment.NewSequence(file, s.Base, s.Size(), -1, l.gapless())
+	if pos == 0 {
+		sequence.Next = s.Base
+	}
+	for {
+		var misplaced logscan.Tail
+		tail, err := logscan.Batches(file, pos, s.Size(), false, func(b batch.Batch, pos int64) (more bool, err error) {
+			if err = sequence.Accept(b, pos); err == nil {
+				return each(b)
+			} else if segment.Misplaced(err) {
+				misplaced, err = logscan.Tail{Kind: logscan.TailInvalid, Pos: pos, Err: err}, nil
+			}
+			return false, err
+		})
+		if misplaced.Err != nil {
+			tail = misplaced
+		}
+		if err != nil || tail.Kind == logscan.TailNone {
+			return err
+		}
+		damage := &CorruptionError{File: s.Path(segment.KindLog), Pos: tail.Pos, Offset: max(sequence.Next, s.Base), Err: tail.Err}
+		if sequence.Next, pos, err = logscan.FindBatch(file, tail.Pos+1, s.Size(), damage.Offset); err != nil {
+			return err
+		}
+		if damage.ReadableFrom = sequence.Next; damage.ReadableFrom < 0 {
+			damage.ReadableFrom = l.view.Load().after(s)
+		}
+		if !l.o.ReadAround {
+			return damage
+		}
+		if sequence.Next < 0 {
+			return nil
+		}
+	}
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
@@ -155,10 +156,7 @@ func (l *Log) applyReplicaLocked(raw []byte, now int64, at wal.Target) error {
 		}
 		h := b.Header()
 		l.epochs.choose(h.LeaderEpoch, h.BaseOffset)
-		marker, err := markerOf(b)
-		if err != nil {
-			return err
-		}
+		marker := logscan.MarkerOf(b)
 		var data []byte
 		if at == wal.TargetBuffer {
 			data, err = l.storeLocked(at, b, nil)
@@ -172,17 +170,4 @@ func (l *Log) applyReplicaLocked(raw []byte, now int64, at wal.Target) error {
 		pos += len(b)
 	}
 	return nil
-}
-
-// markerOf returns the marker in a control batch, or nil if it has none. A control record
-// that cannot be decoded has no effect, because a leader has stored it.
-func markerOf(b batch.Batch) (*batch.Marker, error) {
-	if !b.IsControl() {
-		return nil, nil
-	}
-	m, ok, err := batch.ReadMarker(b)
-	if err != nil || !ok {
-		return nil, nil
-	}
-	return &m, nil
 }

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -16,6 +18,12 @@ import (
 // missing on the device, because an earlier process may have failed to sync it.
 type byteRange struct{ base, from, to int64 }
 
+// postponed has the ranges that recovery could not rewrite for lack of space.
+type postponed struct {
+	ranges []byteRange // guarded by maintainMu
+	any    atomic.Bool // ranges is not empty
+}
+
 // rewrite writes the scanned parts of the log again in place, so that their pages are dirty,
 // and syncs them. It omits the pieces that Recover has just written, and the batches of an
 // idle log.
@@ -23,35 +31,36 @@ type byteRange struct{ base, from, to int64 }
 // A file system that copies blocks needs space for that. If there may be none, a log at
 // DurabilityOS does it with its next checkpoint. Until then the recovery point stays, and the
 // log is as durable as before the crash.
-func (l *Log) rewrite(ctx context.Context, p *loadPlan, r *Recovery) error {
+func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
+	l := p.log
 	if l.o.Clean || plant.Enabled && plant.Is(plant.NotRewritten) {
 		return nil
 	}
 	mayWait := l.level() == DurabilityOS && !l.o.Journaled
-	for i := range p.walked {
-		w := &p.walked[i]
+	for i := range p.plan.Walked {
+		w := &p.plan.Walked[i]
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		r.CheckedBytes += w.size - w.checkPos
-		from := w.checkPos
-		if mayWait && w.next > l.o.Points.RecoveryPoint && l.o.Workers != nil && l.o.Workers.Room().IsShort() {
-			from = w.size
+		r.CheckedBytes += w.End.Pos - w.From
+		from := w.From
+		if mayWait && w.End.Offset > l.o.Points.RecoveryPoint && l.o.Workers != nil && l.o.Workers.Room().IsShort() {
+			from = w.End.Pos
 		}
 		if p.idle {
-			from = w.size
+			from = w.End.Pos
 		}
-		err := l.rewriteWalked(w, from)
+		err := p.rewriteWalked(w, from)
 		if mayWait && vfs.IsFull(err) {
-			from, err = w.size, l.restoreLength(w)
+			from, err = w.End.Pos, p.restoreLength(w)
 			p.idle, p.timesEnded = false, false // the length is not synced
 		}
 		if err != nil {
 			return err
 		}
-		if from > w.checkPos && !p.idle {
-			l.postponed = append(l.postponed, byteRange{w.files.Base, w.checkPos, w.size})
-			l.owes.Store(true)
+		if from > w.From && !p.idle {
+			l.postponed.ranges = append(l.postponed.ranges, byteRange{w.Files.Base, w.From, w.End.Pos})
+			l.postponed.any.Store(true)
 			l.recoveryPoint = min(l.recoveryPoint, l.o.Points.RecoveryPoint)
 		}
 	}
@@ -59,16 +68,16 @@ func (l *Log) rewrite(ctx context.Context, p *loadPlan, r *Recovery) error {
 }
 
 // rewriteWalked writes the length of a segment again, and its bytes from a position on.
-func (l *Log) rewriteWalked(w *walkedSegment, from int64) error {
-	f, err := l.o.FS.OpenFile(w.files.Paths[segment.KindLog], os.O_RDWR, 0)
+func (p *loader) rewriteWalked(w *logscan.Walked, from int64) error {
+	f, err := p.log.o.FS.OpenFile(w.Files.Paths[segment.KindLog], os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	if w.next >= l.o.Points.RecoveryPoint {
-		err = segment.RewriteLength(f, w.size)
+	if w.End.Offset >= p.log.o.Points.RecoveryPoint {
+		err = segment.RewriteLength(f, w.End.Pos)
 	}
 	if err == nil {
-		err = l.rewriteRange(f, w.files.Base, from, w.size)
+		err = p.rewriteRange(f, w.Files.Base, from, w.End.Pos)
 	}
 	if err == nil {
 		err = f.Datasync()
@@ -78,30 +87,30 @@ func (l *Log) rewriteWalked(w *walkedSegment, from int64) error {
 
 // restoreLength truncates a segment to its length if RewriteLength extended it and then failed
 // on a full device. In a log that is closed cleanly the additional byte would be damage.
-func (l *Log) restoreLength(w *walkedSegment) error {
-	f, err := l.o.FS.OpenFile(w.files.Paths[segment.KindLog], os.O_RDWR, 0)
+func (p *loader) restoreLength(w *logscan.Walked) error {
+	f, err := p.log.o.FS.OpenFile(w.Files.Paths[segment.KindLog], os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
 	size, err := f.Size()
-	if err == nil && size > w.size && w.next >= l.o.Points.RecoveryPoint {
-		err = f.Truncate(w.size)
+	if err == nil && size > w.End.Pos && w.End.Offset >= p.log.o.Points.RecoveryPoint {
+		err = f.Truncate(w.End.Pos)
 	}
 	return errors.Join(err, f.Close())
 }
 
 // rewriteRange writes bytes [from, to) of the segment at base again.
-func (l *Log) rewriteRange(f vfs.File, base, from, to int64) error {
-	for _, p := range l.written {
-		if p.Segment != base || p.Pos >= to || p.Pos+p.Length <= from {
+func (p *loader) rewriteRange(f vfs.File, base, from, to int64) error {
+	for _, w := range p.pieces {
+		if w.Segment != base || w.Pos >= to || w.Pos+w.Length <= from {
 			continue
 		}
-		if p.Pos > from {
-			if err := copyInPlace(f, from, p.Pos-from); err != nil {
+		if w.Pos > from {
+			if err := copyInPlace(f, from, w.Pos-from); err != nil {
 				return err
 			}
 		}
-		from = p.Pos + p.Length
+		from = w.Pos + w.Length
 	}
 	if from >= to {
 		return nil
@@ -120,11 +129,11 @@ const (
 func copyInPlace(f vfs.File, pos, n int64) error {
 	for step := int64(rewriteBytes); n > 0; {
 		step = min(step, n)
-		err := copyRange(f, pos, f, pos, step)
+		err := logscan.CopyRange(f, pos, f, pos, step)
 		if vfs.IsFull(err) {
 			step = min(step, rewriteBytesFull)
 			if err = f.Datasync(); err == nil {
-				err = copyRange(f, pos, f, pos, step)
+				err = logscan.CopyRange(f, pos, f, pos, step)
 			}
 		}
 		if err != nil {
@@ -137,29 +146,29 @@ func copyInPlace(f vfs.File, pos, n int64) error {
 
 // Postponed reports whether the next checkpoint has to rewrite something for which recovery had
 // no space.
-func (l *Log) Postponed() bool { return l.owes.Load() }
+func (l *Log) Postponed() bool { return l.postponed.any.Load() }
 
 // catchUp rewrites what recovery had no space for. The next flush syncs it. The caller must
 // hold maintainMu.
 func (l *Log) catchUp(ctx context.Context) error {
-	for len(l.postponed) > 0 {
+	for len(l.postponed.ranges) > 0 {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		s := l.postponed[0]
+		s := l.postponed.ranges[0]
 		if slices.ContainsFunc(l.view.Load().segments, func(other *segment.Segment) bool { return other.Base == s.base }) {
 			if err := l.rewriteByteRange(s); err != nil {
 				return l.unwritten("write again", segment.NoSpace(err))
 			}
 		}
-		l.postponed = l.postponed[1:]
+		l.postponed.ranges = l.postponed.ranges[1:]
 	}
-	l.owes.Store(false)
+	l.postponed.any.Store(false)
 	return nil
 }
 
 func (l *Log) rewriteByteRange(s byteRange) error {
-	f, err := l.o.FS.OpenFile(l.pathOf(s.base), os.O_RDWR, 0)
+	f, err := l.o.FS.OpenFile(l.gaps.source.Path(s.base, segment.KindLog), os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
@@ -181,12 +190,12 @@ func (l *Log) catchUpContext(ctx context.Context) error {
 	return l.catchUp(ctx)
 }
 
-// cutPostponed drops the ranges that a truncation at byte pos of the segment at base removes.
-func (l *Log) cutPostponed(base, pos int64) {
-	for i := range l.postponed {
-		if s := &l.postponed[i]; s.base == base {
+// cut drops the ranges that a truncation at byte pos of the segment at base removes.
+func (p *postponed) cut(base, pos int64) {
+	for i := range p.ranges {
+		if s := &p.ranges[i]; s.base == base {
 			s.to = max(min(s.to, pos), s.from)
 		}
 	}
-	l.postponed = slices.DeleteFunc(l.postponed, func(s byteRange) bool { return s.base > base })
+	p.ranges = slices.DeleteFunc(p.ranges, func(s byteRange) bool { return s.base > base })
 }

@@ -112,7 +112,7 @@ func (l *Log) activateLocked(base, now, room int64) error {
 	if err != nil {
 		return err
 	}
-	l.active, l.rollAfter, l.asLeft = s, now, false
+	l.active, l.rollAfter, l.opening.asLeft = s, now, false
 	l.dirUnsync.Store(true)
 	var segments []*segment.Segment
 	if v := l.view.Load(); v != nil {
@@ -392,12 +392,8 @@ func (l *Log) snapshotNow() error {
 // batches after it. The caller must hold maintainMu, and everything below offset must be on the
 // device.
 func (l *Log) snapshotAt(offset int64) error {
-	p := &loadPlan{listing: segment.SnapshotsOnly(l.o.Dir, l.snapshots)}
-	table, at, err := l.newestSnapshot(p, l.view.Load().segments[0].Base, offset)
+	table, err := l.producersAt(offset)
 	if err != nil {
-		return err
-	}
-	if err := l.replay(table, at, offset, ignoreCompleted); err != nil {
 		return err
 	}
 	return l.storeSnapshot(table.AppendSnapshot(nil), offset)

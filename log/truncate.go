@@ -266,7 +266,7 @@ func (l *Log) truncateMemory(v *view, i int, pos int64) error {
 		}
 		s.Cut(below)
 	}
-	l.cutPostponed(v.segments[i].Base, pos)
+	l.postponed.cut(v.segments[i].Base, pos)
 	return l.writer.Load().SyncCut()
 }
 
@@ -343,12 +343,8 @@ func (l *Log) removeSnapshotsAbove(offset int64) error {
 // whose marker was removed limit the last stable offset as completed ones do, because none of
 // these markers was below the high watermark.
 func (l *Log) rebuildProducers(end int64) error {
-	p := &loadPlan{listing: segment.SnapshotsOnly(l.o.Dir, l.snapshots)}
-	table, at, err := l.newestSnapshot(p, l.view.Load().segments[0].Base, end)
+	table, err := l.producersAt(end)
 	if err != nil {
-		return err
-	}
-	if err := l.replay(table, at, end, ignoreCompleted); err != nil {
 		return err
 	}
 	l.table = table

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"slices"
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -65,53 +66,84 @@ type VerifyReport = storage.VerifyReport
 // Verify reads everything in the directory of a partition and checks whether it is consistent:
 // each batch with its checksum, its records and its neighbours; leader epochs with their file;
 // the three indexes, the producer snapshots and the aborted transactions with a replay of the
-// log; the recorded points with the log end. It does not rely on the checks of Load. It writes
+// log; the recorded points with the log end. It writes
 // nothing, takes no lock, and works on directories that are in use or were left by a crash.
 // Idle producers do not expire.
 //
-// Of o it uses FS, Dir, Partition, Config.Compact, OwnOnly, Clean, Points, and the parts of the
-// log in journal and write buffer: Pieces, Journaled, JournalEnd. An inconsistency below the
-// recovery point is damage, or anywhere if o.Clean is set. Above it, it is a normal consequence
-// of a crash and reported as a note, or as a warning if whole batches follow.
+// Of o it uses Config.Compact, and the options that describe the files: from FS to JournalEnd.
+// An inconsistency below the recovery point is damage, or anywhere if o.Clean is set. Above it,
+// it is a normal consequence of a crash and reported as a note, or as a warning if whole batches
+// follow. The log end in the report is the one that Recover leaves.
 //
 // An error means that Verify could not finish: an error of the file system,
 // batch.ErrLegacyMagic for a log in a format older than record batches, or the error of ctx.
 // The report has what was found until then.
 func Verify(ctx context.Context, o Options, vo VerifyOptions) (VerifyReport, error) {
-	o = o.withDefaults()
-	v := newVerifier(ctx, o, vo)
-	if err := v.overlayPieces(); err != nil {
-		return v.report, fmt.Errorf("verify %s: %w", o.Partition, err)
+	return verifyPartition(ctx, o.source(), vo)
+}
+
+// verifyPartition checks a partition at rest; log.Verify describes it.
+func verifyPartition(ctx context.Context, s logscan.Source, o VerifyOptions) (VerifyReport, error) {
+	v := newVerifier(ctx, s, o)
+	if !s.Clean {
+		v.walk.Gone = v.deletedMeanwhile
 	}
-	listing, err := v.list()
-	if err != nil {
-		return v.report, fmt.Errorf("verify %s: %w", o.Partition, err)
-	}
-	v.segments, v.snapshotPath = listing.Segments, listing.SnapshotPath
-	v.replay.pending = listing.Snapshots
-	if err := v.readFiles(); err != nil {
-		return v.report, fmt.Errorf("verify %s: %w", o.Partition, err)
-	}
-	if err := v.run(); err != nil {
-		return v.report, fmt.Errorf("verify %s: %w", o.Partition, err)
-	}
-	v.checkJournaled()
-	for _, f := range o.orphans(listing, v.report.LogStart, v.report.LogEnd) {
-		v.addFinding(Finding{Severity: SeverityDamage, Kind: FindingOffsets, File: f.Paths[segment.KindLog], Offset: f.Base, Text: errOrphan.Error()})
+	for _, step := range []func() error{v.overlay, v.list, v.readFiles, v.run} {
+		if err := step(); err != nil {
+			return v.report, fmt.Errorf("verify %s: %w", s.Partition, err)
+		}
 	}
 	return v.report, nil
 }
 
+// verifyOpen checks the files of an open log up to its end, and compares its state in memory with
+// a replay.
+func verifyOpen(ctx context.Context, s logscan.Source, m verifyMemory) (VerifyReport, error) {
+	v := newVerifier(ctx, s, VerifyOptions{})
+	v.walk.Listing, v.epochs.entries, v.memory = m.Listing, m.Epochs, &m
+	err := v.run()
+	return v.report, err
+}
+
+// verifyMemory is the state of an open log at one moment.
+type verifyMemory struct {
+	Listing   *segment.Listing // segments with the sizes of their batches, and snapshots
+	Epochs    []checkpoint.EpochEntry
+	Producers []byte // a snapshot at End
+	End       int64
+}
+
+// overlay makes the verifier read the log as it will be after recovery, which writes the contents
+// of journal and write buffer to the segments.
+func (v *verifier) overlay() (err error) {
+	if v.src, err = v.src.Overlay(); v.foreign(err) {
+		v.src.Pieces, v.src.Journaled = nil, false
+		return nil
+	}
+	return err
+}
+
+// foreign reports whether an error is about another program that wrote to the log, and adds a
+// finding.
+func (v *verifier) foreign(err error) bool {
+	other, ok := errors.AsType[*ForeignWriterError](err)
+	if ok {
+		v.addFinding(finding(SeverityDamage, FindingMemory, other.File, other.Pos, other.Offset,
+			"another program wrote where oncelog keeps a batch that is not in its segment yet: "+other.Reason))
+	}
+	return ok
+}
+
 // list lists the directory. It tries again if files are removed meanwhile.
-func (v *verifier) list() (*segment.Listing, error) {
+func (v *verifier) list() (err error) {
 	const tries = 20
 	for try := 1; ; try++ {
-		l, err := segment.List(v.o.FS, v.o.Dir)
-		if v.o.Clean || try == tries || !errors.Is(err, fs.ErrNotExist) {
-			return l, err
+		v.walk.Listing, err = segment.List(v.src.FS, v.src.Dir)
+		if v.src.Clean || try == tries || !errors.Is(err, fs.ErrNotExist) {
+			return err
 		}
-		if _, e := v.o.FS.Stat(v.o.Dir); e != nil {
-			return l, err
+		if _, e := v.src.FS.Stat(v.src.Dir); e != nil {
+			return err
 		}
 	}
 }
@@ -143,9 +175,12 @@ func (l *Log) check(ctx context.Context) error {
 	if l.closed.Load() {
 		return ErrClosed
 	}
-	o := l.o
-	o.Clean, o.Points = false, l.points()
-	v := newVerifier(ctx, o, VerifyOptions{Compacted: l.config.Load().Compact})
+	src := logscan.Source{FS: l.o.FS, Dir: l.o.Dir, Partition: l.o.Partition, Points: l.points(), Gaps: l.gaps.source.Gaps}
+	src.Gaps.Compacted = src.Gaps.Compacted || l.config.Load().Compact
+	if !l.gapless() {
+		src.Gaps.Scope = logscan.GapsAnywhere
+	}
+	m := verifyMemory{Listing: segment.SnapshotsOnly(l.o.Dir, l.snapshots)}
 
 	l.appendMu.Lock()
 	for i, s := range l.view.Load().segments {
@@ -154,47 +189,42 @@ func (l *Log) check(ctx context.Context) error {
 			f.Paths[k] = s.Path(k)
 		}
 		if i < len(l.view.Load().segments)-1 && s.Unsealed() {
-			v.point = min(v.point, s.Base) // its indexes are not written yet
+			src.Points.RecoveryPoint = min(src.Points.RecoveryPoint, s.Base) // its indexes are not written yet
 		}
-		v.segments = append(v.segments, f)
+		m.Listing.Segments = append(m.Listing.Segments, f)
 	}
-	v.memory, v.memoryEnd = l.table.AppendSnapshot(nil), l.logEnd.Load()
-	v.epochs.entries = l.epochs.stored()
+	m.Producers, m.End, m.Epochs = l.table.AppendSnapshot(nil), l.logEnd.Load(), l.epochs.stored()
 	l.appendMu.Unlock()
 	thaw()
 
-	for i := range v.segments {
-		f := &v.segments[i]
+	for i := range m.Listing.Segments {
+		f := &m.Listing.Segments[i]
 		for k := segment.KindOffsetIndex; k < segment.KindSnapshot; k++ {
-			if _, err := o.FS.Stat(f.Paths[k]); errors.Is(err, fs.ErrNotExist) {
+			if _, err := src.FS.Stat(f.Paths[k]); errors.Is(err, fs.ErrNotExist) {
 				f.Paths[k] = ""
 			}
 		}
 	}
-	v.replay.pending = l.snapshots
-	v.snapshotPath = segment.SnapshotsOnly(o.Dir, l.snapshots).SnapshotPath
-	if err := v.run(); err != nil {
-		return fmt.Errorf("check %s: %w", o.Partition, err)
+	report, err := verifyOpen(ctx, src, m)
+	if err != nil {
+		return fmt.Errorf("check %s: %w", src.Partition, err)
 	}
-	return v.report.Err()
+	return report.Err()
 }
 
-// verifier is one run of Verify. Not safe for concurrent use.
+// verifier is one run of Verify, and the Visitor of its walk. Not safe for concurrent use.
 type verifier struct {
 	ctx    context.Context
-	o      Options
+	src    logscan.Source
 	vo     VerifyOptions
 	report VerifyReport
 
-	// What is checked.
-	segments     []segment.SegmentFiles
-	snapshotPath func(offset int64) string
-	kept         []int64 // see keptOffsets
-	point        int64   // below this offset everything must be consistent
-	memory       []byte  // of an open log: a snapshot of its producer state at memoryEnd
-	memoryEnd    int64   // -1: not an open log
+	walk   logscan.Walk
+	point  int64         // below this offset everything must be consistent
+	memory *verifyMemory // nil: not an open log
 
 	follow  follow
+	indexes *indexCheck // of the current segment
 	epochs  epochCheck
 	records recordCheck
 	replay  replay
@@ -204,43 +234,32 @@ type verifier struct {
 	least     Severity  // when the report is full: all its findings are at least this severe
 }
 
-func newVerifier(ctx context.Context, o Options, vo VerifyOptions) *verifier {
-	vo.FindingsMax = orDefaultInt(vo.FindingsMax, DefaultFindingsMax)
-	v := &verifier{ctx: ctx, o: o, vo: vo, memoryEnd: -1}
-	v.epochs.last = batch.None
-	v.report.Partition = o.Partition
-	v.compacted = vo.Compacted || o.Config.Compact || o.Partition.Internal()
-	v.point = o.Points.RecoveryPoint
-	if o.Clean {
-		v.point = math.MaxInt64
+func newVerifier(ctx context.Context, s logscan.Source, o VerifyOptions) *verifier {
+	if o.FindingsMax <= 0 {
+		o.FindingsMax = DefaultFindingsMax
 	}
+	v := &verifier{ctx: ctx, src: s, vo: o, point: s.Durable(), compacted: o.Compacted || s.Gaps.Compacted}
+	v.walk = logscan.Walk{Source: &v.src, Visitor: v}
+	v.epochs.last = batch.None
+	v.report.Partition = s.Partition
 	return v
 }
 
-func orDefaultInt(n, otherwise int) int {
-	if n <= 0 {
-		return otherwise
-	}
-	return n
-}
-
-// run scans the segments and completes the report.
+// run walks the segments and completes the report.
 func (v *verifier) run() error {
 	v.checkHead()
 	v.start()
-	for i := range v.segments {
-		stop, err := v.segment(i)
-		if err != nil {
-			return err
-		}
-		if stop {
-			break
-		}
-	}
-	if err := v.replay.finish(v); err != nil {
+	end, err := v.walk.Run()
+	if v.foreign(err) {
+		end.Offset, v.follow.unsure = v.follow.next, true
+	} else if err != nil {
 		return err
 	}
-	v.conclude()
+	v.reportCuts(end.Cuts)
+	if err := v.replay.finish(v, end.Offset); err != nil {
+		return err
+	}
+	v.conclude(&end)
 	return nil
 }
 
@@ -282,7 +301,7 @@ func (v *verifier) addFinding(f Finding) {
 
 // findUnlessCompacted adds a finding that is normal in a compacted partition.
 func (v *verifier) findUnlessCompacted(f Finding) {
-	if v.o.OwnOnly {
+	if v.src.Gaps.None() {
 		v.addFinding(f)
 		return
 	}

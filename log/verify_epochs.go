@@ -9,8 +9,8 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // epochCheck compares the leader epochs of batches with those of the file.
@@ -23,35 +23,22 @@ type epochCheck struct {
 
 // readEpochs reads the file of leader epochs.
 func (v *verifier) readEpochs() error {
-	path := filepath.Join(v.o.Dir, EpochsName)
-	b, err := vfs.ReadFile(v.o.FS, path, smallFileMax)
-	if errors.Is(err, fs.ErrNotExist) {
-		if slices.ContainsFunc(v.segments, func(f segment.SegmentFiles) bool { return f.Size > 0 }) {
-			v.addFinding(finding(SeverityNote, FindingEpochs, path, -1, -1, "there is no file of leader epochs: they are compared with each other only"))
-		}
-		return nil
-	}
-	if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
+	f, err := v.src.ReadEpochs()
+	switch e, disorder := f.OutOfOrder(); {
+	case err != nil:
 		return err
-	}
-	var entries []checkpoint.EpochEntry
-	if err == nil {
-		entries, err = checkpoint.ReadEpochs(b)
-	}
-	if err != nil {
-		v.addFinding(finding(SeverityDamage, FindingEpochs, path, -1, -1, err.Error()))
-		return nil
-	}
-	for i, e := range entries {
-		if i > 0 && (e.Epoch <= entries[i-1].Epoch || e.Start <= entries[i-1].Start) || e.Epoch < 0 || e.Start < 0 {
-			v.addFinding(finding(SeverityDamage, FindingEpochs, path, -1, e.Start,
-				fmt.Sprintf("epoch %d from offset %d is out of order", e.Epoch, e.Start)))
-			return nil
+	case errors.Is(f.Err, fs.ErrNotExist):
+		if slices.ContainsFunc(v.walk.Listing.Segments, func(f segment.SegmentFiles) bool { return f.Size > 0 }) {
+			v.addFinding(finding(SeverityNote, FindingEpochs, f.Path, -1, -1, "there is no file of leader epochs: they are compared with each other only"))
 		}
-	}
-	v.epochs.entries = entries
-	if err := checkpoint.CheckEntries(b); err != nil {
-		v.addFinding(finding(SeverityWarning, FindingEpochs, path, -1, -1, err.Error()))
+	case f.Err != nil:
+		v.addFinding(finding(SeverityDamage, FindingEpochs, f.Path, -1, -1, f.Err.Error()))
+	case disorder:
+		v.addFinding(finding(SeverityDamage, FindingEpochs, f.Path, -1, e.Start, fmt.Sprintf("epoch %d from offset %d is out of order", e.Epoch, e.Start)))
+	default:
+		if v.epochs.entries = f.Entries; f.Refused != nil {
+			v.addFinding(finding(SeverityWarning, FindingEpochs, f.Path, -1, -1, f.Refused.Error()))
+		}
 	}
 	return nil
 }
@@ -103,10 +90,10 @@ func (c *epochCheck) reportWrong(v *verifier, at position, epoch, right int32, f
 func (c *epochCheck) finish(v *verifier, end int64) {
 	if n := len(c.entries); n > 0 && c.entries[n-1].Start > end {
 		severity := SeverityNote
-		if v.o.Clean {
+		if v.src.Clean {
 			severity = SeverityDamage
 		}
-		v.addFinding(finding(severity, FindingEpochs, filepath.Join(v.o.Dir, EpochsName), -1, c.entries[n-1].Start,
+		v.addFinding(finding(severity, FindingEpochs, filepath.Join(v.src.Dir, EpochsName), -1, c.entries[n-1].Start,
 			fmt.Sprintf("epoch %d begins at offset %d, after the log end %d", c.entries[n-1].Epoch, c.entries[n-1].Start, end)))
 	}
 }
@@ -114,22 +101,22 @@ func (c *epochCheck) finish(v *verifier, end int64) {
 // checkHead checks that no segments are missing at the start of the log. It uses the recorded log
 // start and the first leader epoch, which moves up with it.
 func (v *verifier) checkHead() {
-	if len(v.segments) == 0 || v.memoryEnd >= 0 {
+	if len(v.walk.Listing.Segments) == 0 || v.memory != nil {
 		return
 	}
-	p, first := &v.o.Points, v.segments[0]
-	if p.LogStart < first.Base && !v.o.Clean && v.vo.LogStart != nil {
+	p, first := &v.src.Points, v.walk.Listing.Segments[0]
+	if p.LogStart < first.Base && !v.src.Clean && v.vo.LogStart != nil {
 		p.LogStart = v.vo.LogStart() // retention may have raised it meanwhile
 	}
 	if p.LogStart >= first.Base {
 		return
 	}
-	start := v.o.startOf(first.Base, v.epochs.entries)
+	start := v.src.Start(first.Base, v.epochs.entries)
 	f := finding(SeverityDamage, FindingOffsets, first.Paths[segment.KindLog], -1, start, "")
 	switch {
 	case start >= first.Base:
 		return
-	case v.o.tiered(first.Base):
+	case v.src.Before(first.Base) == logscan.GapRemote:
 		f.Severity = SeverityWarning
 		f.Text = fmt.Sprintf("the log starts at offset %d, and the first segment at %d: what lies between is in the remote store if the topic has tiered storage, else it is lost", start, first.Base)
 	case start == p.LogStart:

@@ -9,13 +9,14 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // readFiles checks the files in the directory that are not segments.
 func (v *verifier) readFiles() error {
-	entries, err := v.o.FS.ReadDir(v.o.Dir)
+	entries, err := v.src.FS.ReadDir(v.src.Dir)
 	if err != nil {
 		return err
 	}
@@ -25,14 +26,14 @@ func (v *verifier) readFiles() error {
 			text = "an index without its log; opening the log removes it"
 		}
 		if text != "" {
-			v.addFinding(finding(SeverityNote, FindingFile, filepath.Join(v.o.Dir, e.Name()), -1, -1, text))
+			v.addFinding(finding(SeverityNote, FindingFile, filepath.Join(v.src.Dir, e.Name()), -1, -1, text))
 		}
 	}
 	if err := v.readEpochs(); err != nil {
 		return err
 	}
-	path := filepath.Join(v.o.Dir, checkpoint.PartitionMetadataFile)
-	b, err := vfs.ReadFile(v.o.FS, path, smallFileMax)
+	path := filepath.Join(v.src.Dir, checkpoint.PartitionMetadataFile)
+	b, err := vfs.ReadFile(v.src.FS, path, logscan.SmallFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -50,7 +51,7 @@ func (v *verifier) readFiles() error {
 }
 
 func (v *verifier) hasSegment(base int64) bool {
-	return slices.ContainsFunc(v.segments, func(f segment.SegmentFiles) bool { return f.Base == base })
+	return slices.ContainsFunc(v.walk.Listing.Segments, func(f segment.SegmentFiles) bool { return f.Base == base })
 }
 
 // fileText describes a file that does not belong to the log, or returns "".
@@ -76,19 +77,21 @@ func fileText(e fs.DirEntry) string {
 	return "belongs to no log"
 }
 
-// end returns the log end that was found.
-func (v *verifier) end() int64 {
-	if len(v.segments) == 0 {
-		return v.o.Points.LogStart
-	}
-	return v.follow.next
-}
-
 // conclude compares the log end with the recorded points, and adds the findings that depend on
 // whether the partition was compacted.
-func (v *verifier) conclude() {
-	r, end := &v.report, v.end()
-	r.LogEnd, r.Compacted = end, v.compacted
+func (v *verifier) conclude(e *logscan.End) {
+	r, end := &v.report, e.Offset
+	r.LogEnd = max(end, e.Start)
+	for _, m := range e.Missing {
+		f := finding(SeverityDamage, m.Kind, m.File, m.Pos, m.Offset, m.Err.Error())
+		if m.Kind == FindingPoints {
+			f = finding(SeverityDamage, m.Kind, v.src.Dir, -1, m.Until, beyondText("recovery point", m.Until, end, "what lies between is lost"))
+		}
+		v.addFinding(f)
+	}
+	if point := v.src.Points.RecoveryPoint; e.PointBeyond {
+		v.addFinding(finding(SeverityNote, FindingPoints, v.src.Dir, -1, point, beyondText("recovery point", point, end, "recovery corrects it")))
+	}
 	if !v.follow.unsure {
 		v.concludePoints(end)
 		v.epochs.finish(v, end)
@@ -103,44 +106,40 @@ func (v *verifier) conclude() {
 	r.Compacted = v.compacted
 }
 
-// concludePoints compares the recorded points with the log end.
+// concludePoints compares the other recorded points with the log end.
 func (v *verifier) concludePoints(end int64) {
-	p := v.o.Points
+	p := v.src.Points
 	severity, text := SeverityNote, "recovery corrects it"
-	if v.o.Clean {
+	if v.src.Clean {
 		severity, text = SeverityDamage, "what lies between is lost"
 	}
-	beyond := func(what string, offset int64) {
-		if offset > end {
-			v.addFinding(finding(severity, FindingPoints, v.o.Dir, -1, offset, fmt.Sprintf("the recorded %s is %d, the log ends at %d: %s", what, offset, end, text)))
-		}
+	if p.HighWatermark > end {
+		v.addFinding(finding(severity, FindingPoints, v.src.Dir, -1, p.HighWatermark, beyondText("high watermark", p.HighWatermark, end, text)))
 	}
-	beyond("recovery point", p.RecoveryPoint)
-	beyond("high watermark", p.HighWatermark)
 	if p.LogStart > end {
-		v.addFinding(finding(max(severity, SeverityWarning), FindingPoints, v.o.Dir, -1, p.LogStart,
-			fmt.Sprintf("the recorded log start is %d, the log ends at %d: opening the log deletes all of it", p.LogStart, end)))
+		v.addFinding(finding(max(severity, SeverityWarning), FindingPoints, v.src.Dir, -1, p.LogStart, beyondText("log start", p.LogStart, end, "opening the log deletes all of it")))
 	}
+}
+
+// beyondText describes a recorded point after the log end.
+func beyondText(what string, point, end int64, effect string) string {
+	return fmt.Sprintf("the recorded %s is %d, the log ends at %d: %s", what, point, end, effect)
 }
 
 // concludeSnapshots checks that the producer state at the log end is known.
 func (v *verifier) concludeSnapshots(end int64) {
-	newest := v.replay.newest
-	first := v.o.Points.LogStart
-	if len(v.segments) > 0 {
-		first = v.segments[0].Base
-	}
+	newest, first := v.replay.newest, v.first()
 	switch {
-	case v.memoryEnd >= 0 || end == 0:
+	case v.memory != nil || end == 0:
 	case newest < 0 && first > 0 && v.replay.removed:
 	case newest < 0 && first > 0:
-		v.addFinding(finding(SeverityDamage, FindingSnapshot, v.o.Dir, -1, end,
+		v.addFinding(finding(SeverityDamage, FindingSnapshot, v.src.Dir, -1, end,
 			fmt.Sprintf("there is no usable snapshot and the log before offset %d is gone: sequences and epochs of its producers are lost", first)))
-	case newest < 0 && v.o.Clean && v.report.Batches > 0:
-		v.addFinding(finding(SeverityWarning, FindingSnapshot, v.o.Dir, -1, end,
+	case newest < 0 && v.src.Clean && v.report.Batches > 0:
+		v.addFinding(finding(SeverityWarning, FindingSnapshot, v.src.Dir, -1, end,
 			"there is no snapshot: Kafka would forget all producers, oncelog replays the log"))
-	case newest < end && v.o.Clean && newest >= 0:
-		v.addFinding(finding(SeverityDamage, FindingSnapshot, v.snapshotPath(newest), -1, newest,
+	case newest < end && v.src.Clean && newest >= 0:
+		v.addFinding(finding(SeverityDamage, FindingSnapshot, v.walk.Listing.SnapshotPath(newest), -1, newest,
 			fmt.Sprintf("a clean stop leaves a snapshot at the log end, which is %d; the newest is of offset %d", end, newest)))
 	}
 }

@@ -3,6 +3,8 @@ package log
 import (
 	"fmt"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/logscan"
 )
 
 // Many minor findings must not hide damage: all are counted, and the worst are kept, the
@@ -20,7 +22,7 @@ func TestVerify_KeepsWorstFindings(t *testing.T) {
 		{100, 100, 100, [...]int{0, 0, kept}},
 		{2, 3, 4, [...]int{2, 3, 4}},
 	} {
-		v := newVerifier(t.Context(), Options{}.withDefaults(), VerifyOptions{FindingsMax: kept})
+		v := newVerifier(t.Context(), logscan.Source{}, VerifyOptions{FindingsMax: kept})
 		for severity, n := range []int{c.notes, c.warnings, c.damage} {
 			for i := range n {
 				v.addFinding(Finding{Severity: Severity(severity), Pos: int64(i)})

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"path/filepath"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
@@ -34,27 +33,26 @@ type indexCheck struct {
 
 // openIndexes reads the index files of a segment. Unless the log was closed cleanly, it omits
 // the entries above the recovery point, which are not used.
-func (v *verifier) openIndexes(i int) (*indexCheck, error) {
-	f := v.segments[i]
-	x := &indexCheck{v: v, f: f, last: i == len(v.segments)-1, max: index.TimeEntry{Timestamp: batch.None}}
+func (v *verifier) openIndexes(i int, f segment.SegmentFiles) (*indexCheck, error) {
+	x := &indexCheck{v: v, f: f, last: i == len(v.walk.Listing.Segments)-1, max: index.TimeEntry{Timestamp: batch.None}}
 	var content [segment.KindSnapshot][]byte
 	for k := segment.KindOffsetIndex; k < segment.KindSnapshot; k++ {
 		if f.Paths[k] == "" {
 			continue
 		}
-		b, err := vfs.ReadFile(v.o.FS, f.Paths[k], math.MaxInt32)
+		b, err := vfs.ReadFile(v.src.FS, f.Paths[k], math.MaxInt32)
 		if err != nil {
 			return nil, err
 		}
 		content[k] = b
 	}
-	if v.o.Clean {
+	if v.src.Clean {
 		x.openClean(content)
 		return x, nil
 	}
 	for k, kind := range map[segment.Kind]string{segment.KindOffsetIndex: FindingOffsetIndex, segment.KindTimeIndex: FindingTimeIndex} {
 		if f.Paths[k] == "" && f.Base < v.point {
-			v.addFinding(finding(SeverityNote, kind, filepath.Join(v.o.Dir, segment.FileName(f.Base, k)), -1, f.Base, "the index is missing; recovery rebuilds it"))
+			v.addFinding(finding(SeverityNote, kind, v.src.Path(f.Base, k), -1, f.Base, "the index is missing; recovery rebuilds it"))
 		}
 	}
 	if f.Paths[segment.KindOffsetIndex] != "" {
@@ -102,7 +100,7 @@ func (x *indexCheck) openClean(content [segment.KindSnapshot][]byte) {
 func (x *indexCheck) readable(k segment.Kind, kind string, err error) bool {
 	switch {
 	case x.f.Paths[k] == "":
-		x.addFinding(finding(SeverityWarning, kind, filepath.Join(x.v.o.Dir, segment.FileName(x.f.Base, k)), -1, x.f.Base, "the index is missing; opening the log rebuilds it"))
+		x.addFinding(finding(SeverityWarning, kind, x.v.src.Path(x.f.Base, k), -1, x.f.Base, "the index is missing; opening the log rebuilds it"))
 	case err != nil:
 		x.reportf(k, kind, SeverityDamage, posOf(err), -1, "%v", err)
 	default:
@@ -227,7 +225,7 @@ func (x *indexCheck) finish(end int64) {
 		return
 	}
 	// In a segment that takes no more appends, the last entry has the greatest timestamp.
-	finished := (x.v.o.Clean || !x.last && end <= x.v.point) && x.v.follow.broken == 0
+	finished := (x.v.src.Clean || !x.last && end <= x.v.point) && x.v.follow.broken == 0
 	last, _ := x.times.Last()
 	if finished && x.max.Timestamp >= 0 && (x.times.Len() == 0 || last.Timestamp != x.max.Timestamp) {
 		x.reportf(segment.KindTimeIndex, FindingTimeIndex, SeverityDamage, int64(x.times.Len())*index.TimeEntrySize, x.max.Offset,

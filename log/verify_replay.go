@@ -2,10 +2,10 @@ package log
 
 import (
 	"fmt"
-	"path/filepath"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 )
@@ -38,15 +38,11 @@ type replay struct {
 // one.
 func (r *replay) start(v *verifier) {
 	r.table, r.newest, r.written = producerstate.New(producerstate.Options{}), -1, map[int64]bool{}
-	first := int64(0)
-	if len(v.segments) > 0 {
-		first = v.segments[0].Base
-	} else {
-		first = v.o.Points.LogStart
-	}
+	first := v.first()
+	r.pending = v.walk.Listing.Snapshots
 	r.complete, r.since = first == 0, first
 	for len(r.pending) > 0 && r.pending[0] < first {
-		v.addFinding(finding(SeverityNote, FindingSnapshot, v.snapshotPath(r.pending[0]), -1, r.pending[0], fmt.Sprintf("the snapshot is of an offset before the first, %d", first)))
+		v.addFinding(finding(SeverityNote, FindingSnapshot, v.walk.Listing.SnapshotPath(r.pending[0]), -1, r.pending[0], fmt.Sprintf("the snapshot is of an offset before the first, %d", first)))
 		r.pending = r.pending[1:]
 	}
 	if !r.complete && len(r.pending) > 0 && r.pending[0] == first {
@@ -76,7 +72,7 @@ func (r *replay) batch(v *verifier, b batch.Batch, at position, x *indexCheck) e
 		offset := r.pending[0]
 		r.pending = r.pending[1:]
 		if offset > b.BaseOffset() {
-			v.addFinding(finding(SeverityDamage, FindingSnapshot, v.snapshotPath(offset), -1, offset,
+			v.addFinding(finding(SeverityDamage, FindingSnapshot, v.walk.Listing.SnapshotPath(offset), -1, offset,
 				fmt.Sprintf("the snapshot is of an offset inside the batch %d to %d", b.BaseOffset(), b.LastOffset())))
 			continue
 		}
@@ -94,9 +90,9 @@ func (r *replay) batch(v *verifier, b batch.Batch, at position, x *indexCheck) e
 	if _, _, err := batch.ReadMarker(b); err != nil {
 		v.addFinding(at.finding(SeverityWarning, FindingTransaction, "the control record cannot be read, and ends no transaction: %v", err))
 	}
-	marker, err := markerOf(b)
-	if err != nil || marker == nil && b.IsControl() {
-		return err
+	marker := logscan.MarkerOf(b)
+	if marker == nil && b.IsControl() {
+		return nil
 	}
 	if marker == nil {
 		r.checkSequence(v, &header, at)
@@ -140,15 +136,14 @@ func (r *replay) checkSequence(v *verifier, h *batch.Header, at position) {
 }
 
 // finish compares the snapshots at and after the log end.
-func (r *replay) finish(v *verifier) error {
-	end := v.end()
+func (r *replay) finish(v *verifier, end int64) error {
 	for _, offset := range r.pending {
 		if offset > end {
 			severity, text := SeverityNote, "recovery removes it"
-			if v.o.Clean {
+			if v.src.Clean {
 				severity, text = SeverityDamage, "what lies between is lost"
 			}
-			v.addFinding(finding(severity, FindingSnapshot, v.snapshotPath(offset), -1, offset,
+			v.addFinding(finding(severity, FindingSnapshot, v.walk.Listing.SnapshotPath(offset), -1, offset,
 				fmt.Sprintf("the snapshot is of offset %d, the log ends at %d: %s", offset, end, text)))
 			continue
 		}
@@ -156,12 +151,12 @@ func (r *replay) finish(v *verifier) error {
 			return err
 		}
 	}
-	if v.memoryEnd >= 0 && !v.follow.unsure {
-		infos, table, err := parseSnapshot(v.memory)
+	if v.memory != nil && !v.follow.unsure {
+		infos, table, err := parseSnapshot(v.memory.Producers)
 		if err != nil {
 			return err
 		}
-		c := snapshotCheck{v: v, r: r, offset: v.memoryEnd, name: "memory", last: true}
+		c := snapshotCheck{v: v, r: r, offset: v.memory.End, name: "memory", last: true}
 		c.compare(infos, table)
 	}
 	if r.jumps > 0 && !v.compacted {
@@ -193,7 +188,7 @@ func (x *indexCheck) aborted(producer int64, at position, t producerstate.Comple
 		if ended && r.written[producer] && at.offset < x.v.point && !x.v.deleted(t.First) {
 			path := x.f.Paths[segment.KindTxnIndex]
 			if path == "" {
-				path = filepath.Join(x.v.o.Dir, segment.FileName(x.f.Base, segment.KindTxnIndex))
+				path = x.v.src.Path(x.f.Base, segment.KindTxnIndex)
 			}
 			x.addFinding(finding(SeverityDamage, FindingTxnIndex, path, int64(x.txnNext)*index.TxnEntrySize, at.offset,
 				fmt.Sprintf("the transaction of producer %d from offset %d, aborted at %d, has no entry", producer, t.First, at.offset)))

@@ -5,14 +5,15 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // readSnapshot reads a snapshot. If it is unusable, it adds a finding and returns nil.
 func (v *verifier) readSnapshot(offset int64) ([]producerstate.Info, *producerstate.Table) {
-	path := v.snapshotPath(offset)
-	b, err := vfs.ReadFile(v.o.FS, path, snapshotMax)
+	path := v.walk.Listing.SnapshotPath(offset)
+	b, err := vfs.ReadFile(v.src.FS, path, logscan.SnapshotMax)
 	if err == nil {
 		var infos []producerstate.Info
 		var table *producerstate.Table
@@ -20,7 +21,7 @@ func (v *verifier) readSnapshot(offset int64) ([]producerstate.Info, *producerst
 			return infos, table
 		}
 	}
-	if errors.Is(err, fs.ErrNotExist) && !v.o.Clean {
+	if errors.Is(err, fs.ErrNotExist) && !v.src.Clean {
 		v.replay.removed = true // the directory is in use
 		return nil, nil
 	}
@@ -53,7 +54,7 @@ func (r *replay) snapshot(v *verifier, offset int64, last bool) error {
 	if r.mayLack(offset) {
 		return nil // the state there is unknown
 	}
-	c := snapshotCheck{v: v, r: r, offset: offset, name: v.snapshotPath(offset), last: last}
+	c := snapshotCheck{v: v, r: r, offset: offset, name: v.walk.Listing.SnapshotPath(offset), last: last}
 	if c.compare(infos, table); c.differs || !r.complete {
 		r.adopt(table)
 	}
@@ -86,7 +87,7 @@ func (c *snapshotCheck) compare(infos []producerstate.Info, table *producerstate
 		}
 		c.expired++
 	}
-	if c.expired > 0 && c.r.complete && !c.v.compacted && c.v.memoryEnd < 0 {
+	if c.expired > 0 && c.r.complete && !c.v.compacted && c.v.memory == nil {
 		c.v.addFinding(finding(SeverityNote, FindingSnapshot, c.name, -1, c.offset, fmt.Sprintf("%d producers of the log are not in the snapshot: they were idle, and expired", c.expired)))
 	}
 }

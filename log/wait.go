@@ -193,7 +193,7 @@ func (w *waiter) notify() {
 // other goroutine is flushing. It returns ErrTruncated if the append was truncated: the
 // frontier can reach its offset again later, with other batches below.
 func (l *Log) waitDurable(ctx context.Context, p promise) error {
-	if l.owes.Load() {
+	if l.postponed.any.Load() {
 		if err := l.catchUpContext(ctx); err != nil {
 			return unsure(err)
 		}

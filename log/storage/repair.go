@@ -1,6 +1,12 @@
 package storage
 
-import "github.com/oncelog/oncelog/batch"
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/oncelog/oncelog/batch"
+)
 
 // RepairKind is the kind of a RepairStep.
 type RepairKind string
@@ -58,6 +64,92 @@ type RepairTransaction struct {
 	Outcome string
 	Marker  int64 // offset of that marker; -1: none
 }
+
+// RepairPlan describes the repair of one partition and what is left afterwards.
+type RepairPlan struct {
+	Partition    TopicPartition
+	LogStart     int64
+	LogEnd       int64
+	Batches      int64 // number of batches that are kept
+	Bytes        int64 // size of these batches
+	Steps        []RepairStep
+	Transactions []RepairTransaction
+
+	// Work has the files that Prepare writes. Programs do not use it.
+	Work interface {
+		Renames() bool
+		Prepare(context.Context) (*PreparedRepair, error)
+	} `json:"-"`
+}
+
+// Needed reports whether there is anything to repair.
+func (p *RepairPlan) Needed() bool {
+	return slices.ContainsFunc(p.Steps, func(s RepairStep) bool { return s.Kind != RepairLeave })
+}
+
+// Renames reports whether the plan only renames segments that have the wrong name. Afterwards
+// the partition needs another plan.
+func (p *RepairPlan) Renames() bool { return p.Work != nil && p.Work.Renames() }
+
+// LostBytes returns how many bytes of log the repair removes.
+func (p *RepairPlan) LostBytes() (n int64) {
+	for i := range p.Steps {
+		n += p.Steps[i].Bytes
+	}
+	return n
+}
+
+// LostOffsets returns how many offsets have no records after the repair.
+func (p *RepairPlan) LostOffsets() (n int64) {
+	for i := range p.Steps {
+		n += p.Steps[i].Next - p.Steps[i].First
+	}
+	return n
+}
+
+// Apply repairs the partition as planned, with Prepare and Replace. It returns the directory
+// with copies of all files that it replaced or removed, or "" if there was nothing to repair.
+func (p *RepairPlan) Apply(ctx context.Context) (kept string, err error) {
+	if !p.Needed() {
+		return "", nil
+	}
+	r, err := p.Prepare(ctx)
+	if err != nil {
+		return "", err
+	}
+	return r.Kept, r.Replace()
+}
+
+// Prepare does everything that needs disk space. It saves a copy of each file that will be
+// replaced or removed, with a README on how to restore them, and writes the new segments under
+// temporary names. All of it is synced. If Prepare fails, the partition has not changed.
+//
+// Errors: log.ErrNoSpace, the error of ctx, errors of the file system.
+func (p *RepairPlan) Prepare(ctx context.Context) (*PreparedRepair, error) {
+	if p.Work == nil {
+		return nil, fmt.Errorf("repair %s: there is no plan for it", p.Partition)
+	}
+	return p.Work.Prepare(ctx)
+}
+
+// PreparedRepair is a repair of one partition that only has to rename and remove files.
+type PreparedRepair struct {
+	Kept string // directory with the copies
+
+	// Work has the files that Prepare wrote. Programs do not use it.
+	Work interface {
+		Replace() error
+		Discard() error
+	} `json:"-"`
+}
+
+// Replace moves the new segments to their places. If it is interrupted, the partition is no
+// more damaged than before, and a new plan does the rest. Afterwards load and recover the log,
+// which rebuilds the indexes.
+func (r *PreparedRepair) Replace() error { return r.Work.Replace() }
+
+// Discard removes the files that Prepare created. Call it instead of Replace.
+func (r *PreparedRepair) Discard() error { return r.Work.Discard() }
 
 // RepairOptions of log.PlanRepair.
 type RepairOptions struct {

@@ -1,10 +1,9 @@
-package log
+package logscan
 
 import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -22,19 +21,19 @@ type loadedIndexes struct {
 
 // readIndexes reads the index files of a segment. Entries above the recovery point are ignored,
 // and the files may end with zeros. If the offset or time index is missing, both are rebuilt.
-func (l *Log) readIndexes(f segment.SegmentFiles, point int64) (x loadedIndexes, err error) {
+func (p *planner) readIndexes(f segment.SegmentFiles, point int64) (x loadedIndexes, err error) {
 	var bytes [segment.KindSnapshot][]byte
 	var damage [segment.KindSnapshot]error
 	// No index is larger than the log file it describes.
-	limit := max(smallFileMax, f.Size)
+	limit := max(SmallFileMax, f.Size)
 	for k := segment.KindOffsetIndex; k < segment.KindSnapshot; k++ {
 		if f.Paths[k] == "" {
 			if k != segment.KindTxnIndex {
-				l.reportMissing(f, k)
+				p.reportMissing(f, k)
 			}
 			continue
 		}
-		bytes[k], err = vfs.ReadFile(l.o.FS, f.Paths[k], limit)
+		bytes[k], err = vfs.ReadFile(p.walk.Source.FS, f.Paths[k], limit)
 		if errors.Is(err, vfs.ErrTooLarge) {
 			damage[k] = err
 		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -44,21 +43,21 @@ func (l *Log) readIndexes(f segment.SegmentFiles, point int64) (x loadedIndexes,
 	x.offsets = index.LoadOffset(f.Base, bytes[segment.KindOffsetIndex], point, f.Size)
 	x.times = index.LoadTime(f.Base, bytes[segment.KindTimeIndex], point)
 	if damage[segment.KindTimeIndex] == nil {
-		damage[segment.KindTimeIndex] = l.timeIndexErr(x.times, bytes[segment.KindTimeIndex], f.Base, point)
+		damage[segment.KindTimeIndex] = p.timeIndexErr(x.times, bytes[segment.KindTimeIndex], f.Base, point)
 	}
 	if f.Paths[segment.KindOffsetIndex] == "" || f.Paths[segment.KindTimeIndex] == "" || damage[segment.KindTimeIndex] != nil {
 		x.offsets = index.NewOffset(f.Base)
 	}
 	x.txns = index.LoadTxn(f.Base, bytes[segment.KindTxnIndex], point)
 	if damage[segment.KindTxnIndex] == nil {
-		x.beyond, damage[segment.KindTxnIndex] = l.txnIndexErr(x.txns, bytes[segment.KindTxnIndex], point)
+		x.beyond, damage[segment.KindTxnIndex] = p.txnIndexErr(x.txns, bytes[segment.KindTxnIndex], point)
 	}
 	if damage[segment.KindTxnIndex] != nil {
 		x.txns = nil
 	}
 	for k, reason := range damage {
 		if reason != nil {
-			l.plan.events = append(l.plan.events, Event{Kind: EventIndexRebuilt, File: f.Paths[k], From: f.Base, Err: reason})
+			p.Rebuilt = append(p.Rebuilt, RebuiltIndex{f.Paths[k], f.Base, reason})
 		}
 	}
 	return x, nil
@@ -66,20 +65,20 @@ func (l *Log) readIndexes(f segment.SegmentFiles, point int64) (x loadedIndexes,
 
 // reportMissing reports an index file that is missing and must have existed. After a crash the
 // segment with the recovery point may not have had its two indexes yet.
-func (l *Log) reportMissing(f segment.SegmentFiles, k segment.Kind) {
+func (p *planner) reportMissing(f segment.SegmentFiles, k segment.Kind) {
 	another := f.Paths[segment.KindOffsetIndex] != "" || f.Paths[segment.KindTimeIndex] != ""
-	if f.Size > 0 && (l.o.Clean || another) {
-		name := filepath.Join(l.o.Dir, segment.FileName(f.Base, k))
-		l.plan.events = append(l.plan.events, Event{Kind: EventIndexRebuilt, File: name, From: f.Base, Err: fs.ErrNotExist})
+	if f.Size > 0 && (p.walk.Source.Clean || another) {
+		name := p.walk.Source.Path(f.Base, k)
+		p.Rebuilt = append(p.Rebuilt, RebuiltIndex{name, f.Base, fs.ErrNotExist})
 	}
 }
 
 // timeIndexErr returns why the valid entries of a time index end before the recovery point, or nil
 // if they do not. With entries missing, the greatest timestamp would be too small.
-func (l *Log) timeIndexErr(times *index.Time, file []byte, base, point int64) error {
+func (p *planner) timeIndexErr(times *index.Time, file []byte, base, point int64) error {
 	rest := file[times.Len()*index.TimeEntrySize:]
 	if len(rest) < index.TimeEntrySize {
-		return l.tornEntry(rest, "time", times.Len())
+		return p.tornEntry(rest, "time", times.Len())
 	}
 	if [index.TimeEntrySize]byte(rest) == [index.TimeEntrySize]byte{} {
 		return nil
@@ -93,8 +92,8 @@ func (l *Log) timeIndexErr(times *index.Time, file []byte, base, point int64) er
 
 // tornEntry returns an error if an index of a log that was closed cleanly ends with a part of
 // an entry. After a crash that is normal above the recovery point.
-func (l *Log) tornEntry(rest []byte, which string, n int) error {
-	if !l.o.Clean || len(rest) == 0 {
+func (p *planner) tornEntry(rest []byte, which string, n int) error {
+	if !p.walk.Source.Clean || len(rest) == 0 {
 		return nil
 	}
 	return fmt.Errorf("entry %d of the %s index is torn", n, which)
@@ -102,10 +101,10 @@ func (l *Log) tornEntry(rest []byte, which string, n int) error {
 
 // txnIndexErr returns why the valid entries of a transaction index end before the recovery point,
 // or nil if they do not. beyond is the marker offset of the next entry, or -1.
-func (l *Log) txnIndexErr(txns *index.Txn, file []byte, point int64) (beyond int64, reason error) {
+func (p *planner) txnIndexErr(txns *index.Txn, file []byte, point int64) (beyond int64, reason error) {
 	rest := file[txns.Len()*index.TxnEntrySize:]
 	if len(rest) < index.TxnEntrySize {
-		return -1, l.tornEntry(rest, "transaction", txns.Len())
+		return -1, p.tornEntry(rest, "transaction", txns.Len())
 	}
 	next, err := index.ViewTxn(0, rest[:index.TxnEntrySize])
 	if err == nil && next.At(0).Last >= point {
@@ -122,7 +121,7 @@ const trustTries = 4
 // which ends at the entry's offset, or before it if one entry was made for an append of several
 // batches. It returns the start of the segment if there is no such entry, or if the time index
 // up to there is wrong.
-func (l *Log) lastValidEntry(file vfs.File, f segment.SegmentFiles, x loadedIndexes, point int64) (index.OffsetEntry, error) {
+func (p *planner) lastValidEntry(file vfs.File, f segment.SegmentFiles, x loadedIndexes, point int64) (index.OffsetEntry, error) {
 	start := index.OffsetEntry{Offset: f.Base}
 	// The two files may be older than the recovery point, and after a crash one may be older
 	// than the other. So the batches after the last time entry are scanned again: otherwise a
@@ -134,7 +133,7 @@ func (l *Log) lastValidEntry(file vfs.File, f segment.SegmentFiles, x loadedInde
 	tries := 0
 	for n := x.offsets.Len(); n > 0 && tries < trustTries; n-- {
 		e := x.offsets.At(n - 1)
-		if e.Offset >= point || !l.o.Clean && e.Offset > timed {
+		if e.Offset >= point || !p.walk.Source.Clean && e.Offset > timed {
 			continue
 		}
 		tries++
@@ -147,15 +146,14 @@ func (l *Log) lastValidEntry(file vfs.File, f segment.SegmentFiles, x loadedInde
 		}
 	}
 	if tries > 1 || tries == 1 && start.Pos == 0 {
-		l.plan.events = append(l.plan.events, Event{Kind: EventIndexRebuilt, File: f.Paths[segment.KindOffsetIndex], From: f.Base,
-			Err: errors.New("an entry of the offset index does not lead to its batch")})
+		p.Rebuilt = append(p.Rebuilt, RebuiltIndex{f.Paths[segment.KindOffsetIndex], f.Base, errors.New("an entry of the offset index does not lead to its batch")})
 	}
 	if start.Pos == 0 {
 		return start, nil
 	}
 	err := segment.CheckTimes(file, f.Size, x.offsets, x.times.Truncated(start.Offset+1))
 	if _, wrong := errors.AsType[*index.FormatError](err); wrong {
-		l.plan.events = append(l.plan.events, Event{Kind: EventIndexRebuilt, File: f.Paths[segment.KindTimeIndex], From: f.Base, Err: err})
+		p.Rebuilt = append(p.Rebuilt, RebuiltIndex{f.Paths[segment.KindTimeIndex], f.Base, err})
 		return index.OffsetEntry{Offset: f.Base}, nil
 	}
 	return start, err

@@ -1,4 +1,4 @@
-package log
+package logscan
 
 import (
 	"encoding/binary"
@@ -42,7 +42,7 @@ func TestFindBatch_Limits(t *testing.T) {
 			binary.BigEndian.PutUint32(h[8:], uint32(len(h)-batch.OverheadSize))
 			h[batch.MagicEnd-1] = batch.Magic
 		}
-		good := plain(2, "good")
+		good := batch.Batch(batch.AppendMarker(nil, batch.Marker{Producer: batch.Producer{ID: 1}}))
 		good.Stamp(77, 0)
 		at := int64(5000*step + 1000)
 		copy(b[at:], good)
@@ -50,7 +50,7 @@ func TestFindBatch_Limits(t *testing.T) {
 			t.Fatal(err)
 		}
 		file := &counted{File: f}
-		base, pos, err := findBatch(file, 0, size, 50)
+		base, pos, err := FindBatch(file, 0, size, 50)
 		if err != nil || base != c.want || base >= 0 && pos != at {
 			t.Errorf("%d lies: found %d at %d, %v, want %d at %d", c.lies, base, pos, err, c.want, at)
 		}

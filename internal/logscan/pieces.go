@@ -1,0 +1,214 @@
+package logscan
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// Overlay returns the Source with a file system that shows the pieces in their places in the
+// segments, and with only those pieces that recovery has to write.
+//
+// Errors: a *storage.ForeignWriterError, those of the file system. Then it returns s.
+func (s *Source) Overlay() (Source, error) {
+	over := *s
+	if over.Pieces = nil; s.Clean {
+		return over, nil
+	}
+	for i := range s.References {
+		if err := s.checkReference(&s.References[i]); err != nil {
+			return *s, err
+		}
+	}
+	for _, p := range s.Pieces {
+		err := s.checkPiece(p)
+		if _, foreign := errors.AsType[*storage.ForeignWriterError](err); foreign && (!p.Certain || plant.Enabled && plant.Is(plant.ForeignOverwritten)) {
+			continue
+		}
+		if err != nil {
+			return *s, err
+		}
+		if p.Next > s.Points.RecoveryPoint { // otherwise it is in the file
+			over.Pieces = append(over.Pieces, p)
+		}
+	}
+	over.FS = s.View(over.Pieces)
+	return over, nil
+}
+
+// View returns a file system that shows pieces in their places, whatever the files have there.
+func (s *Source) View(pieces []wal.Piece) vfs.FS {
+	if len(pieces) == 0 {
+		return s.FS
+	}
+	files := wal.Files{}
+	files.Add(pieces, s.logPath)
+	return wal.View(s.FS, files)
+}
+
+// WritePieces writes the pieces that Overlay chose into the segments, syncs them, and returns what
+// it wrote. With missing it leaves out bytes that are there already. It can be repeated.
+func (s *Source) WritePieces(pieces []wal.Piece, missing bool) ([]wal.Piece, error) {
+	// On a full device the file of the next segment may have the only space.
+	if err := segment.RemovePrepared(&segment.Environment{FS: s.FS, Dir: s.Dir}); err != nil {
+		return nil, err
+	}
+	return wal.WritePieces(s.FS, s.Dir, pieces, wal.WriteOptions{Path: s.logPath, Missing: missing})
+}
+
+// checkPiece compares the batches of a piece with what the file has in their places. That is
+// the same, torn, or not written yet; a complete different batch is from another program.
+func (s *Source) checkPiece(p wal.Piece) error {
+	path := s.logPath(p.Segment)
+	under, err := s.FS.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer under.Close()
+	size, err := under.Size()
+	if err != nil {
+		return err
+	}
+	over, err := s.View([]wal.Piece{p}).Open(path)
+	if err != nil {
+		return err
+	}
+	defer over.Close()
+	scan := segment.NewScanner(over, p.Pos, p.Pos+p.Length, false)
+	defer scan.Close()
+	window := window{file: under, size: size}
+	for scan.Next() {
+		b, pos := scan.Batch(), scan.Pos()
+		if size-pos < batch.HeaderSize {
+			return nil
+		}
+		other, err := window.batch(pos)
+		if err != nil {
+			return err
+		}
+		if len(other) > 0 && other.Check() == nil && other.BaseOffset() >= p.Segment && !sameBody(other, b) {
+			return &storage.ForeignWriterError{File: path, Pos: pos, Offset: b.BaseOffset(),
+				Reason: fmt.Sprintf("a batch of %d bytes at offset %d stands there", len(other), other.BaseOffset())}
+		}
+	}
+	return scan.Err()
+}
+
+// overrun returns an error for two segments that both have batches for the same offsets, if
+// the journal shows which of them this program wrote: another program continued the other.
+func (s *Source) overrun(before, f segment.SegmentFiles) error {
+	if s.Clean || !s.Journaled || f.Base < s.Durable() || f.Base >= s.JournalEnd || plant.Enabled && plant.Is(plant.ForeignOverwritten) {
+		return nil
+	}
+	ours := func(in segment.SegmentFiles) bool {
+		return slices.ContainsFunc(s.Pieces, func(p wal.Piece) bool { return p.Certain && p.Segment == in.Base && p.Next > f.Base })
+	}
+	if ours(f) {
+		return s.overrunIn(before, f.Base, "our segment ends there")
+	}
+	if ours(before) { // f is left from a roll that failed
+		return s.overrunIn(f, f.Base, "our segment before it goes on there")
+	}
+	return nil
+}
+
+// overrunIn returns the error for the first batch of a segment that is not below an offset.
+func (s *Source) overrunIn(f segment.SegmentFiles, offset int64, why string) error {
+	path := f.Paths[segment.KindLog]
+	file, err := s.FS.Open(path)
+	if err != nil {
+		return err
+	}
+	defer file.Close()
+	scan := segment.NewScanner(file, 0, f.Size, true)
+	defer scan.Close()
+	for scan.Next() {
+		if b := scan.Batch(); b.BaseOffset() >= offset {
+			return &storage.ForeignWriterError{File: path, Pos: scan.Pos(), Offset: offset,
+				Reason: fmt.Sprintf("%s, and a batch of %d bytes at offset %d stands there", why, len(b), b.BaseOffset())}
+		}
+	}
+	return nil
+}
+
+// checkReference compares a large batch with what the journal has of it. If the batch is
+// damaged, checkJournal reports that.
+func (s *Source) checkReference(r *storage.Reference) error {
+	path := s.logPath(r.Segment)
+	f, err := s.FS.Open(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	size, err := f.Size()
+	if err != nil || size-r.Pos < batch.HeaderSize {
+		return err
+	}
+	w := window{file: f, size: size}
+	other, err := w.batch(r.Pos)
+	if err != nil || len(other) == 0 || other.Check() != nil || other.CRC() == r.CRC && other.BaseOffset() == r.First {
+		return err
+	}
+	return &storage.ForeignWriterError{File: path, Pos: r.Pos, Offset: r.First,
+		Reason: fmt.Sprintf("a batch of %d bytes at offset %d stands there", len(other), other.BaseOffset())}
+}
+
+// sameBody reports whether two batches differ at most in what no checksum covers, as after
+// a write that was torn between sectors.
+func sameBody(a, b batch.Batch) bool {
+	const covered = batch.MagicEnd - 1
+	return len(a) == len(b) && bytes.Equal(a[covered:], b[covered:])
+}
+
+// window reads a file from front to back.
+type window struct {
+	file  vfs.File
+	size  int64
+	at    int64
+	bytes []byte
+}
+
+// windowBytes is the number of bytes that are read at once.
+const windowBytes = 256 << 10
+
+// show returns n bytes at pos, which must be in the file. They are valid until the next call.
+func (w *window) show(pos int64, n int) ([]byte, error) {
+	if pos < w.at || pos+int64(n) > w.at+int64(len(w.bytes)) {
+		more := max(int64(n), min(windowBytes, w.size-pos))
+		w.at, w.bytes = pos, slices.Grow(w.bytes[:0], int(more))[:more]
+		if k, err := w.file.ReadAt(w.bytes, pos); k < len(w.bytes) {
+			w.bytes = w.bytes[:0]
+			return nil, err
+		}
+	}
+	return w.bytes[pos-w.at:][:n], nil
+}
+
+// batch returns the batch whose header is at pos, or nil if it does not end in the file. The
+// file must have a header at pos.
+func (w *window) batch(pos int64) (batch.Batch, error) {
+	head, err := w.show(pos, batch.HeaderSize)
+	if err != nil {
+		return nil, err
+	}
+	n, err := batch.Frame(head)
+	if err != nil || n > w.size-pos {
+		return nil, nil
+	}
+	return w.show(pos, int(n))
+}

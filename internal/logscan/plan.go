@@ -1,0 +1,237 @@
+package logscan
+
+import (
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// Plan is what opening a log finds in its files: the segments and the end that it has after
+// recovery, and the indexes of those segments that are not wholly below the recovery point.
+type Plan struct {
+	End
+	Listing *segment.Listing
+	Epochs  EpochFile
+	// Begun has the first batch of each leader epoch that was read.
+	Begun   []checkpoint.EpochEntry
+	Sealed  []segment.SegmentFiles // the first segments, which were not read
+	Walked  []Walked               // the others; the last is the active one
+	Damage  []*Damage              // in the order in which it was found; with PlanOptions.ReadAround
+	Rebuilt []RebuiltIndex
+	// Emptied is set if the batches end before the log start. Then recovery removes all segments,
+	// and the log continues at its start.
+	Emptied bool
+
+	options PlanOptions
+}
+
+// PlanOptions of NewPlan.
+type PlanOptions struct {
+	IndexIntervalBytes int
+	ReadAround         bool // damage is listed in the Plan; otherwise it is the error of NewPlan
+}
+
+// Walked is a segment whose batches were read.
+type Walked struct {
+	Files   segment.SegmentFiles
+	From    int64 // position at which the reading began
+	End     Place // after the last batch that is kept
+	Indexer *segment.Indexer
+	Txns    *index.Txn // the entries of the transaction index below TxnFrom
+	TxnFrom int64
+}
+
+// RebuiltIndex is an index file that cannot be used.
+type RebuiltIndex struct {
+	File string
+	Base int64 // of its segment
+	Err  error
+}
+
+// NewPlan reads a log from its recovery point on. The pieces of s must be laid over its files.
+//
+// Errors: a *storage.CorruptionError for damage, and those of Walk.Run.
+func NewPlan(s *Source, o PlanOptions) (*Plan, error) {
+	listing, err := segment.List(s.FS, s.Dir)
+	if err != nil {
+		return nil, err
+	}
+	epochs, err := s.ReadEpochs()
+	if err != nil {
+		return nil, err
+	}
+	// A segment that ends exactly at the recovery point may not be sealed yet.
+	first := max(len(listing.Segments)-1, 0)
+	for first > 0 && listing.Segments[first].Base >= s.Durable() {
+		first--
+	}
+	for indexed := true; ; indexed = false {
+		p := &planner{indexed: indexed, Plan: Plan{Listing: listing, Epochs: epochs, Sealed: slices.Clone(listing.Segments[:first]), options: o}}
+		p.walk = Walk{Source: s, Listing: listing, Epochs: epochs.Entries, First: first, Visitor: p}
+		err := p.run()
+		if err == nil {
+			return &p.Plan, nil
+		}
+		if !indexed || !errors.Is(err, index.ErrUnordered) { // otherwise the index belongs to another part of the log
+			return nil, err
+		}
+	}
+}
+
+// Segment returns the i-th segment of the recovered log, which has len(Sealed) + len(Walked).
+func (p *Plan) Segment(i int) *segment.SegmentFiles {
+	if i < len(p.Sealed) {
+		return &p.Sealed[i]
+	}
+	return &p.Walked[i-len(p.Sealed)].Files
+}
+
+// AddDamage returns damage as an error, or lists it with PlanOptions.ReadAround.
+func (p *Plan) AddDamage(d *Damage) error {
+	if d.Batch = nil; !p.options.ReadAround {
+		return &d.CorruptionError
+	}
+	p.Damage = append(p.Damage, d)
+	return nil
+}
+
+// DecidedTo returns the offset up to which producer snapshots can be used. If damage may have
+// contained a marker, a later snapshot shows that the transaction has ended, but nothing shows
+// whether it was committed.
+func (p *Plan) DecidedTo() int64 {
+	to := int64(math.MaxInt64)
+	for _, d := range p.Damage {
+		indexed := d.To > d.Pos && slices.ContainsFunc(p.Walked, func(w Walked) bool { return w.Files.Base == d.Base && w.TxnFrom > d.Offset })
+		if !indexed {
+			to = min(to, d.Offset)
+		}
+	}
+	return to
+}
+
+// planner is the Visitor that makes a Plan.
+type planner struct {
+	Plan
+	walk    Walk
+	indexed bool  // reading begins at an entry of the offset index
+	beyond  int64 // of the current segment; see loadedIndexes
+}
+
+func (p *planner) run() (err error) {
+	// A segment that is followed by others had batches, unless compaction removed them.
+	for i, f := range p.Sealed {
+		if f.Size == 0 && p.walk.Source.Gaps.None() {
+			cause := errors.New("the segment is empty, and others follow")
+			if err := p.AddDamage(NewDamage(f, 0, f.Base, p.Listing.Segments[i+1].Base, cause)); err != nil {
+				return err
+			}
+		}
+	}
+	if p.End, err = p.walk.Run(); err != nil {
+		return err
+	}
+	for _, m := range p.Missing {
+		if err := p.AddDamage(m.Damage); err != nil {
+			return err
+		}
+		p.Offset = max(p.Offset, m.Until)
+	}
+	if p.Offset < p.Start {
+		p.Emptied, p.Sealed, p.Walked, p.Offset = true, nil, nil, p.Start
+	}
+	return nil
+}
+
+func (p *planner) current() *Walked { return &p.Walked[len(p.Walked)-1] }
+
+// Gap implements Visitor. A reader decides on a gap that is not certain to be damage.
+func (p *planner) Gap(g Gap, d *Damage) error {
+	if g != GapDamage {
+		return nil
+	}
+	return p.AddDamage(d)
+}
+
+// Segment implements Visitor. Reading begins at the last valid index entry below the recovery
+// point, or at the start of the segment.
+func (p *planner) Segment(_ int, f segment.SegmentFiles, file vfs.File) (Place, error) {
+	point := p.walk.Source.Durable()
+	believed := point // the indexes are used below this offset
+	if plant.Enabled && plant.Is(plant.IndexBelieved) {
+		believed = math.MaxInt64
+	}
+	x, err := p.readIndexes(f, believed)
+	if err != nil {
+		return Place{}, err
+	}
+	entry, err := p.lastValidEntry(file, f, x, believed)
+	if err != nil {
+		return Place{}, err
+	}
+	start, offsets, times := Place{0, f.Base}, index.NewOffset(f.Base), index.NewTime(f.Base)
+	if entry.Pos > 0 && p.indexed {
+		var head [batch.HeaderSize]byte
+		if _, err := file.ReadAt(head[:], entry.Pos); err != nil {
+			return Place{}, err
+		}
+		start = Place{entry.Pos, batch.Batch(head[:]).BaseOffset()}
+		offsets, times = x.offsets.Truncated(entry.Offset+1), x.times.Truncated(entry.Offset+1)
+	}
+	w := Walked{Files: f, From: start.Pos, TxnFrom: start.Offset, Indexer: segment.NewIndexer(f.Base, offsets, times, int64(p.options.IndexIntervalBytes))}
+	// Below the recovery point the transaction index is used as it is: it may have entries of
+	// transactions whose records were compacted or deleted.
+	switch {
+	case x.txns == nil:
+		w.TxnFrom, x.txns = f.Base, index.NewTxn(f.Base)
+	case f.Paths[segment.KindTxnIndex] != "" || f.Paths[segment.KindOffsetIndex] != "":
+		w.TxnFrom = max(start.Offset, point)
+	}
+	w.Txns = x.txns.Truncated(w.TxnFrom)
+	p.Walked, p.beyond = append(p.Walked, w), x.beyond
+	return start, nil
+}
+
+// Batch implements Visitor.
+func (p *planner) Batch(b batch.Batch, pos int64) (int64, error) {
+	if n := len(p.Begun); !p.walk.Source.Clean && (n == 0 || p.Begun[n-1].Epoch != b.LeaderEpoch()) {
+		p.Begun = append(p.Begun, checkpoint.EpochEntry{Epoch: b.LeaderEpoch(), Start: b.BaseOffset()})
+	}
+	return b.NextOffset(), p.current().Indexer.Add(b.LastOffset(), b.MaxTimestamp(), pos, len(b))
+}
+
+// Damage implements Visitor.
+func (p *planner) Damage(d *Damage) (Place, error) {
+	if err := p.walk.FindReadable(d); err != nil {
+		return Place{}, err
+	}
+	resume := Place{d.To, d.ReadableFrom}
+	if d.ReadableFrom < 0 { // the log ends there, and has lost at least one offset
+		resume.Offset = max(p.walk.Source.Points.RecoveryPoint, d.Offset+1)
+	}
+	return resume, p.AddDamage(d)
+}
+
+// SegmentEnd implements Visitor. It completes the indexes.
+func (p *planner) SegmentEnd(end Place) (err error) {
+	w := p.current()
+	w.End = end
+	if last, ok := w.Txns.Last(); max(p.beyond, last.Last) >= end.Offset && (ok || p.beyond >= 0) {
+		// The index has a marker that the log does not have. Either the log lost its end, or
+		// the index is damaged and may lack others.
+		w.TxnFrom, w.Txns = w.Files.Base, index.NewTxn(w.Files.Base)
+	}
+	if w.Indexer.Times.First, err = segment.FirstTimestamp(p.walk.file, end.Pos); err != nil {
+		return err
+	}
+	if p.walk.i < len(p.Listing.Segments)-1 {
+		return w.Indexer.Finish()
+	}
+	return nil
+}

@@ -1,0 +1,57 @@
+package logscan
+
+import (
+	"math"
+	"path/filepath"
+
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// SmallFileMax limits the size of checkpoints and other small files that are read whole.
+// SnapshotMax is the limit for producer snapshots (some 20 million producers).
+const (
+	SmallFileMax = 64 << 20
+	SnapshotMax  = 1 << 30
+)
+
+// Source describes a partition at rest: where it is, and what files outside of its directory say
+// about it. Package datadir makes it for the partitions of a data directory.
+type Source struct {
+	FS        vfs.FS
+	Dir       string
+	Partition topic.Partition
+	TopicID   [16]byte // in the journal and the write buffer
+
+	Clean  bool // the log was closed cleanly: all of it is on the device
+	Points storage.Points
+	Gaps   Gaps
+
+	// Pieces has the parts of the log that are in the journal and the write buffer; see Overlay.
+	Pieces []wal.Piece
+	// References has the large batches that the journal refers to.
+	References []storage.Reference
+	// Journaled is set if, after an unclean stop, the journal alone determines the log end:
+	// JournalEnd or the recovery point, whichever is later.
+	Journaled  bool
+	JournalEnd int64
+}
+
+// Durable returns the offset below which everything was on the device: the recovery point, or
+// more than any offset if the log was closed cleanly.
+func (s *Source) Durable() int64 {
+	if s.Clean {
+		return math.MaxInt64
+	}
+	return s.Points.RecoveryPoint
+}
+
+// Path returns the path of a file of the segment at base.
+func (s *Source) Path(base int64, k segment.Kind) string {
+	return filepath.Join(s.Dir, segment.FileName(base, k))
+}
+
+func (s *Source) logPath(base int64) string { return s.Path(base, segment.KindLog) }
