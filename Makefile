@@ -31,10 +31,15 @@ FORMAT ?= go
 # make bench-peers: a web page to write, and a file for oncelog bench --peers; empty: none.
 HTML ?=
 SAVE ?=
+# make differential: the seed of its first sequence (empty: a random one), how long it plays
+# sequences (0: only that one), and how many of them restart the brokers.
+SEED ?=
+DIFFTIME ?= 3m
+DIFFRESTARTS ?= 2
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: help run clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
+.PHONY: help run clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -87,6 +92,10 @@ kill: ## kill -9 a process that appends to a real disk KILLS (300) times, and as
 interop-kafka: ## exchange data directories with a real Apache Kafka, in both directions: KAFKA_VERSION="4.1.2 4.4.0"
 	@for v in $(KAFKA_VERSION); do echo "Apache Kafka $$v"; KAFKA_VERSION=$$v ./internal/test/interop/run.sh || exit 1; done
 
+differential: ## send random requests to oncelog serve and to a real Apache Kafka, and compare the answers: SEED=n DIFFTIME=3m
+	cd internal/test/differential && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) test -count=1 -tags differential -timeout 0 -v \
+		-run '^(TestKafka|TestPlanted)$$' -differential.seed=$(or $(SEED),0) -differential.duration=$(DIFFTIME) -differential.restarts=$(DIFFRESTARTS)
+
 lint: vet tidy ## gofmt, vet, go.mod, import order, and the compatibility of the exported API
 	$(GO) test -count=1 ./internal/test/lint
 
@@ -95,7 +104,7 @@ vet: ## go vet for amd64 and arm64, with and without invariants
 	GOOS=linux GOARCH=arm64 $(GO) vet $(PKG)
 	GOOS=linux GOARCH=amd64 $(GO) vet -tags $(TAGS) $(PKG)
 	GOOS=linux GOARCH=amd64 $(GO) vet -tags '$(TAGS) plant' $(PKG)
-	GOOS=linux GOARCH=amd64 $(GO) vet -tags '$(TAGS) interop' $(PKG)
+	GOOS=linux GOARCH=amd64 $(GO) vet -tags '$(TAGS) interop differential' $(PKG)
 	cd bench/peers && $(GO) vet -tags few ./...
 
 tidy: ## fail if go mod tidy would change a go.mod

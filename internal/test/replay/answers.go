@@ -64,15 +64,21 @@ func (d *describer) object(v reflect.Value) Object {
 		case described && v.FieldByName("ErrorCode").Int() != 0 && name != "ErrorCode" && name != "TransactionalID":
 		case name == "RecordBatches":
 			o[name] = d.describe(field.Bytes())
-		case always[name] || !d.same(field, fresh.Elem().Field(i)):
+		case d.strict && name == "Topics":
+			if topics := d.list(name, mergeTopics(field)); len(topics) > 0 {
+				o[name] = topics
+			}
+		case always[name] || !d.same(name, field, fresh.Elem().Field(i)):
 			o[name] = d.field(name, field)
 		}
 	}
 	return o
 }
 
-func (d *describer) same(a, b reflect.Value) bool {
-	if !d.strict && a.Kind() == reflect.Slice && a.Len() == 0 && b.Len() == 0 {
+// same reports whether a field has its default value. Clients have to read both forms of "no
+// aborted transactions", because Kafka sends both.
+func (d *describer) same(name string, a, b reflect.Value) bool {
+	if (!d.strict || name == "AbortedTransactions") && a.Kind() == reflect.Slice && a.Len() == 0 && b.Len() == 0 {
 		return true
 	}
 	return reflect.DeepEqual(a.Interface(), b.Interface())
@@ -117,9 +123,7 @@ func (d *describer) list(name string, v reflect.Value) []any {
 	slices.SortStableFunc(elements, func(a, b reflect.Value) int { return strings.Compare(topicOf(a), topicOf(b)) })
 	list := []any{}
 	for _, e := range elements {
-		if x := d.field(name, e); !d.strict || name != "Topics" || !onlyNames(e, x) {
-			list = append(list, x)
-		}
+		list = append(list, d.field(name, e))
 	}
 	if name != "Results" || !positional[d.api] {
 		slices.SortStableFunc(list, d.compareElements)
@@ -138,11 +142,25 @@ func topicOf(e reflect.Value) string {
 	return ""
 }
 
-// onlyNames reports whether an element is a topic without partitions and without an error. It
-// means the same to a client as no element.
-func onlyNames(e reflect.Value, converted any) bool {
-	o, ok := converted.(Object)
-	return ok && o["ErrorCode"] == nil && e.FieldByName("Partitions").IsValid() && isEmpty(o["Partitions"])
+// mergeTopics returns a list of topics in which each has all its partitions in one element, and
+// none is without partitions. That is the same to a client. Topics with a result of their own
+// stay as they are.
+func mergeTopics(topics reflect.Value) reflect.Value {
+	if _, own := topics.Type().Elem().FieldByName("ErrorCode"); own {
+		return topics
+	}
+	merged, at := reflect.Zero(topics.Type()), map[string]int{}
+	for i := range topics.Len() {
+		t := topics.Index(i)
+		key, partitions := fmt.Sprint(topicOf(t), t.FieldByName("TopicID")), t.FieldByName("Partitions")
+		if first, known := at[key]; known {
+			all := merged.Index(first).FieldByName("Partitions")
+			all.Set(reflect.AppendSlice(all, partitions))
+		} else if partitions.Len() > 0 {
+			at[key], merged = merged.Len(), reflect.Append(merged, t)
+		}
+	}
+	return merged
 }
 
 func (d *describer) integer(name string, i int64) any {

@@ -53,7 +53,7 @@ func (n *names) describeBytes(b []byte) any {
 
 // member returns the variable of a member id that the broker made up: $member1, $member2.
 func (n *names) member(id string) string {
-	if known := n.words(id); id == "" || n.sent[id] || known != id {
+	if known := n.words(id); id == "" || n.sent[known] {
 		return known
 	}
 	for name, known := range n.members {

@@ -1,0 +1,12 @@
+// Package differential sends seeded random sequences of requests to a real Apache Kafka and to
+// oncelog, and compares the answers: make differential.
+//
+// A sequence is a list of moves, such as "produce" or "a member joins". Each move has a seed of
+// its own, and builds its requests from that and from what Kafka has answered so far: producer
+// ids, epochs, generations. So a sequence without some of its moves is a sequence too, and a
+// difference can be shrunk. The result is a recording that package replay plays without Kafka.
+//
+// Both brokers live for the whole run. Each sequence has fresh names, and removes what it has
+// made. Kafka answers some requests before they take effect, so the run asks Kafka until they
+// have. It never waits for oncelog in this way: there a request takes effect before its answer.
+package differential

@@ -1,0 +1,138 @@
+//go:build differential
+
+package differential
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/test/replay"
+)
+
+var (
+	seedFlag     = flag.Uint64("differential.seed", 0, "the seed of the first sequence; 0: a random one")
+	durationFlag = flag.Duration("differential.duration", 3*time.Minute, "how long sequences are played; 0: only that of the seed")
+	restartsFlag = flag.Int("differential.restarts", 2, "how many sequences restart the brokers")
+	shrinksFlag  = flag.Int("differential.shrinks", 60, "how many sequences are played to shrink one difference")
+	outFlag      = flag.String("differential.out", "../../../bin/differential", "the directory for the recordings of differences")
+	portFlag     = flag.Int("differential.port", 0, "the first of five ports to use; 0: free ones")
+	keepFlag     = flag.String("differential.keep", "", "a directory for Kafka, which then goes on running for the next run; needs the port")
+)
+
+// Set by TestMain.
+var (
+	theKafka    *kafka
+	ourPorts    addresses
+	ourBinary   string
+	interrupted context.Context
+)
+
+func TestMain(m *testing.M) {
+	flag.Parse()
+	if *seedFlag == 0 {
+		*seedFlag = 1 + rand.Uint64N(1<<32)
+	}
+	var stop func()
+	interrupted, stop = signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	code, err := withBrokers(m)
+	if stop(); err != nil {
+		fmt.Fprintln(os.Stderr, "differential:", err)
+		code = 1
+	}
+	os.Exit(code)
+}
+
+// withBrokers builds the command, starts Kafka, and runs the tests.
+func withBrokers(m *testing.M) (code int, err error) {
+	work, err := os.MkdirTemp("", "oncelog-differential")
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
+	ourBinary = filepath.Join(work, "oncelog")
+	fmt.Println("building oncelog, starting Apache Kafka")
+	if out, err := exec.Command("go", "build", "-tags", "invariants plant", "-o", ourBinary, "../../../cmd/oncelog").CombinedOutput(); err != nil {
+		return 0, fmt.Errorf("build the command: %w\n%s", err, out)
+	}
+	p, err := ports(*portFlag, 5)
+	if err != nil {
+		return 0, err
+	}
+	theKafka, ourPorts = &kafka{addresses{p[0], p[1]}, p[2], *keepFlag}, addresses{p[3], p[4]}
+	if *keepFlag == "" {
+		theKafka.dir = filepath.Join(work, "kafka")
+		defer func() { err = errors.Join(err, theKafka.script("kill")) }()
+	} else if _, err := os.Stat(filepath.Join(*keepFlag, "pid")); err == nil {
+		return m.Run(), nil
+	}
+	if err := theKafka.start(); err != nil {
+		return 0, fmt.Errorf("%w\nKafka needs Java 17 or newer, and Maven the first time", err)
+	}
+	return m.Run(), nil
+}
+
+// startRun starts oncelog serve, with a seeded bug or none, to compare it with Kafka.
+func startRun(t *testing.T, bug, out string) *Run {
+	ours := &serve{addresses: ourPorts, binary: ourBinary, dir: t.TempDir(), bug: bug}
+	if err := ours.start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := ours.stop(syscall.SIGTERM); err != nil {
+			t.Error(err)
+		}
+	})
+	intended, err := replay.ReadIntended(intendedFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if out, err = filepath.Abs(out); err != nil {
+		t.Fatal(err)
+	}
+	r, err := NewRun(Config{Kafka: theKafka, Ours: ours, Intended: intended, Patience: 20 * time.Second, Shrinks: *shrinksFlag, Dir: out, Progress: os.Stdout})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return r
+}
+
+// coveringMax is the number of sequences after which a version that was never sent is an error,
+// even if the time is up.
+const coveringMax = 1000
+
+// TestKafka compares oncelog serve with Apache Kafka.
+func TestKafka(t *testing.T) {
+	r, seed, end := startRun(t, "", *outFlag), *seedFlag, time.Now().Add(*durationFlag)
+	fmt.Printf("SEED=%d\n", seed)
+	err := r.Explore(interrupted, seed, func(n int) bool {
+		if *durationFlag == 0 {
+			return n == 1
+		}
+		return time.Now().After(end) && (len(r.Missing()) == 0 || n >= coveringMax)
+	})
+	for i := 0; i < *restartsFlag && err == nil; i++ {
+		err = errors.Join(interrupted.Err(), r.Restart(seed+uint64(100*i), []string{"kill", "clean"}[i%2]))
+	}
+	if err := errors.Join(err, r.Summarize()); err != nil {
+		t.Error(err)
+	}
+	for _, f := range r.Found {
+		t.Errorf("%s\n%s", f.Text, f.File)
+	}
+	if missing := r.Missing(); len(missing) > 0 && *durationFlag > 0 {
+		t.Errorf("never sent: %v", missing)
+	}
+	if n := len(r.Unreliable); n > 2+r.Sequences()/20 {
+		t.Errorf("%d of %d sequences are not reliable", n, r.Sequences())
+	}
+}

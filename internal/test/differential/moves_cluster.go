@@ -1,0 +1,96 @@
+package differential
+
+var clusterMoves = family{apiVersions, describeCluster, describeQuorum, findCoordinator, findCoordinator, describeLogDirs, alterLogDirs,
+	electLeaders, reassign, listReassignments, updateFeatures, describeQuotas, alterQuotas}
+
+func apiVersions(g *gen) {
+	g.ask("ApiVersions", object{
+		"ClientSoftwareName": g.odd("client", "", "a b", "-a", "a.b-c"), "ClientSoftwareVersion": g.odd("1.0", "", "1_0", "1."),
+	}, object{"only": []any{"ErrorCode"}})
+}
+
+func describeCluster(g *gen) {
+	g.ask("DescribeCluster", object{
+		"IncludeClusterAuthorizedOperations": g.flag(), "EndpointType": g.one(1, 1, 1, 1, 0, 2, 3), "IncludeFencedBrokers": g.flag(),
+	})
+}
+
+// describeQuorum leaves out what describes Kafka's metadata log.
+func describeQuorum(g *gen) {
+	list := g.list(func() any {
+		return object{"Topic": g.odd("__cluster_metadata", "$t", ""), "Partitions": []any{object{"Partition": g.odd(0, 1, -1)}}}
+	})
+	g.ask("DescribeQuorum", object{"Topics": list}, object{"ignore": []any{
+		"HighWatermark", "LogEndOffset", "LastFetchTimestamp", "LastCaughtUpTimestamp", "ReplicaDirectoryID", "LeaderEpoch", "Listeners",
+	}})
+}
+
+func findCoordinator(g *gen) {
+	key := func() string { return g.odd(g.one("$g", "$txn", "$other"), "").(string) }
+	version, request := g.version("FindCoordinator"), object{"CoordinatorType": g.odd(g.one(0, 1), 2, 3, -1)}
+	if version < 4 {
+		request["CoordinatorKey"] = key()
+	} else {
+		request["CoordinatorKeys"] = some(g, key)
+	}
+	g.send("FindCoordinator", version, request)
+}
+
+func describeLogDirs(g *gen) {
+	g.ask("DescribeLogDirs", object{"Topics": g.orNull(g.partitions())}, mine)
+}
+
+func alterLogDirs(g *gen) {
+	g.ask("AlterReplicaLogDirs", object{"Dirs": []any{object{"Dir": g.one("/no/such/dir", "relative", ""), "Topics": g.partitions()}}})
+}
+
+func electLeaders(g *gen) {
+	g.ask("ElectLeaders", object{"ElectionType": g.odd(g.one(0, 1), 2), "Topics": g.orNull(g.partitions()), "TimeoutMillis": timeout}, mine)
+}
+
+func reassign(g *gen) {
+	list := g.byTopic(false, func(_ string, i int) any {
+		return object{"Partition": i, "Replicas": g.one([]any{1}, []any{1}, nil, []any{}, []any{2}, []any{1, 1}, []any{-1})}
+	})
+	g.ask("AlterPartitionAssignments", object{"Topics": list, "AllowReplicationFactorChange": g.flag(), "TimeoutMillis": timeout})
+}
+
+func listReassignments(g *gen) {
+	g.ask("ListPartitionReassignments", object{"Topics": g.orNull(g.partitions()), "TimeoutMillis": timeout})
+}
+
+// updateFeatures asks for nothing that would change the Kafka that all sequences share.
+func updateFeatures(g *gen) {
+	levels := map[string]int{"transaction.version": 2, "group.version": 1, "no.such.feature": 1, "": 1}
+	name := func() string {
+		return g.odd(g.one("transaction.version", "group.version"), "no.such.feature", "").(string)
+	}
+	updates := distinct(g, name, func(name string) any {
+		return object{"Feature": name, "MaxVersionLevel": g.odd(levels[name], 99, -1), "UpgradeType": g.odd(1, 0, 2, 3, 9)}
+	})
+	g.ask("UpdateFeatures", object{"FeatureUpdates": updates, "ValidateOnly": g.flag(), "TimeoutMillis": timeout})
+}
+
+func (g *gen) entityType() string {
+	return g.odd(g.one("user", "client-id"), "ip", "other", "").(string)
+}
+
+func describeQuotas(g *gen) {
+	components := g.list(func() any {
+		c := object{"EntityType": g.entityType(), "MatchType": g.odd(g.one(0, 1, 2), 3)}
+		if (c["MatchType"] == 0) != g.percent(7) {
+			c["Match"] = "$name"
+		}
+		return c
+	})
+	g.ask("DescribeClientQuotas", object{"Components": components, "Strict": g.flag()})
+}
+
+// alterQuotas only validates, because a quota would slow down later sequences.
+func alterQuotas(g *gen) {
+	entry := object{
+		"Entity": []any{object{"Type": g.entityType(), "Name": g.one("$name", nil)}},
+		"Ops":    []any{object{"Key": g.odd("producer_byte_rate", "other"), "Value": 1_000_000, "Remove": g.flag()}},
+	}
+	g.ask("AlterClientQuotas", object{"Entries": g.odd([]any{entry}, []any{}), "ValidateOnly": true})
+}

@@ -1,0 +1,50 @@
+package differential
+
+import "strings"
+
+var offsetMoves = family{commitOffsets, commitOffsets, fetchOffsets, fetchOffsets, deleteOffsets}
+
+// group returns the id of a group: $g may have members, $o has only offsets.
+func (g *gen) group() string { return g.odd(g.one("$g", "$g", "$o"), "$none", "$none", "").(string) }
+
+// committer returns the fields of a commit that say who commits.
+func (g *gen) committer(group string) object {
+	if m := g.member(); g.percent(85) && group == "$g" && m.id != nil || g.percent(5) {
+		return m.request(g, object{"Group": group})
+	}
+	return object{"Group": group, "Generation": -1}
+}
+
+func (g *gen) offsets() []any {
+	return g.byTopic(false, func(_ string, i int) any {
+		return object{"Partition": i, "Offset": g.odd(g.IntN(100), 0, 0, 0, 1<<31, 1<<62, -1), "LeaderEpoch": g.one(-1, 0, 7),
+			"Metadata": g.odd(g.one(nil, "", "note"), "é", "é", strings.Repeat("m", 4097))}
+	})
+}
+
+func commitOffsets(g *gen) {
+	request := g.committer(g.group())
+	request["Topics"], request["RetentionTimeMillis"] = g.offsets(), g.one(-1, 100*long)
+	g.ask("OffsetCommit", request)
+}
+
+func fetchOffsets(g *gen) {
+	version := g.version("OffsetFetch")
+	of := func(group string) any {
+		r := object{"Group": group, "Topics": g.orNull(g.partitions())}
+		if m := g.member(); g.percent(30) && version >= 9 {
+			r["MemberID"], r["MemberEpoch"] = m.identity(g)
+		}
+		return r
+	}
+	request := of(g.group()).(object)
+	if version >= 8 {
+		request = object{"Groups": distinct(g, g.group, of)}
+	}
+	request["RequireStable"] = g.flag()
+	g.send("OffsetFetch", version, request)
+}
+
+func deleteOffsets(g *gen) {
+	g.ask("OffsetDelete", object{"Group": g.group(), "Topics": g.byTopic(false, func(_ string, i int) any { return object{"Partition": i} })})
+}

@@ -1,0 +1,216 @@
+package differential
+
+import (
+	"fmt"
+	"maps"
+
+	"github.com/oncelog/oncelog/broker/errorcode"
+)
+
+var recordMoves = family{produce, produce, produce, produce, fetch, fetch, fetchInSession, listOffsets, listOffsets, deleteRecords,
+	offsetForEpoch, describeProducers}
+
+// Versions that name topics by their ids.
+const (
+	produceByID = 13
+	fetchByID   = 13
+)
+
+// batch returns the description of a batch without a producer.
+func (g *gen) batch() object {
+	b := object{"records": 1 + g.IntN(3)}
+	if g.flag() {
+		b["time"], b["timeStep"] = g.odd(g.time(), "$now+7200000", "$now-7200000", -1, 0), g.one(0, 1000, -1000)
+	}
+	if g.percent(70) {
+		b["key"] = "k"
+	}
+	if g.percent(10) {
+		b["codec"] = g.word("gzip", "snappy", "lz4", "zstd")
+	}
+	if g.percent(10) {
+		b["valueBytes"] = 300
+	}
+	if g.percent(4) {
+		b["damage"] = g.word("crc", "cut", "magic", "control", "count", "baseOffset")
+	}
+	return b
+}
+
+func (g *gen) time() string { return fmt.Sprint("$now-", 100_000+1000*g.IntN(6)) }
+
+// produce sends batches without a producer, or those of the idempotent one.
+func produce(g *gen) {
+	p := &g.producers[idempotent]
+	if p.pid == nil || g.flag() {
+		p = nil
+	}
+	g.produce(p, g.version("Produce"), nil)
+}
+
+// produce sends batches of a producer, if there is one, to some partitions, or to those of to.
+func (g *gen) produce(p *producer, version int, to []any) {
+	var names []string // of the topics of the request
+	next := map[string]int{}
+	records := func(topic string, i int) any {
+		b := g.batch()
+		if p != nil {
+			at := fmt.Sprint(topic, "/", i)
+			maps.Copy(b, p.stamp(g, at))
+			next[at] = b["sequence"].(int) + b["records"].(int)
+		}
+		// Kafka does not answer a request whose records are null.
+		return object{"Partition": i, "Records": g.odd([]any{b}, []any{b}, []any{b}, "", []any{b, g.batch()})}
+	}
+	if to == nil {
+		to = g.partitions()
+	}
+	list := []any{}
+	for _, t := range to {
+		name, partitions := at(t, "Topic").(string), []any{}
+		for _, i := range elements(t, "Partitions") {
+			partitions = append(partitions, records(name, i.(int)))
+		}
+		if names = append(names, name); version >= produceByID {
+			list = append(list, object{"TopicID": g.topicID(name), "Partitions": partitions})
+		} else {
+			list = append(list, object{"Topic": name, "Partitions": partitions})
+		}
+	}
+	request := object{"Acks": g.odd(g.one(-1, -1, 1), 2, -2), "TimeoutMillis": timeout, "Topics": list}
+	if p != nil && p.id != nil {
+		request["TransactionID"] = g.odd(p.id, p.id, p.id, nil, "$other")
+	}
+	if g.queue == nil && p == nil && g.percent(10) {
+		g.produceUnanswered(version, request)
+		return
+	}
+	answer := g.send("Produce", version, request)
+	for _, name := range names {
+		for _, t := range elements(answer, "Topics") {
+			for _, a := range elements(t, "Partitions") {
+				if p != nil && code(a) == errorcode.None && (at(t, "Topic") == name || at(t, "TopicID") == g.topicID(name)) {
+					at := fmt.Sprint(name, "/", at(a, "Partition"))
+					p.last[at], p.next[at] = p.next[at], max(p.next[at], next[at])
+				}
+			}
+		}
+	}
+}
+
+// produceUnanswered sends a request with acks=0. The next one on the connection shows its
+// effect, or that the broker has closed the connection.
+func (g *gen) produceUnanswered(version int, request object) {
+	request["Acks"] = 0
+	on := object{"on": "unanswered"}
+	g.send("Produce", version, request, on, object{"async": true})
+	latest := []any{object{"Partition": 0, "Timestamp": -1}, object{"Partition": 1, "Timestamp": -1}}
+	g.send("ListOffsets", 7, object{"Topics": []any{object{"Topic": "$t", "Partitions": latest}}}, on)
+}
+
+func (g *gen) offset() any { return g.odd(g.one(0, 0, 0, 1, 2, 3, 5), -1, -2, 1000) }
+
+// leaderEpoch returns one that a client may believe in. Kafka's rise with a restart.
+func (g *gen) leaderEpoch() any {
+	if epoch := g.odd(g.one(-1, 0), 1, -2); !g.restarted {
+		return epoch
+	}
+	return -1
+}
+
+func (g *gen) fetchRequest(version int) object {
+	return object{
+		"MaxBytes": g.odd(1<<20, 0, 1, 150), "MinBytes": g.IntN(2), "IsolationLevel": g.IntN(2), "SessionEpoch": -1,
+		"Topics": g.byTopic(version >= fetchByID, func(_ string, i int) any {
+			return object{"Partition": i, "FetchOffset": g.offset(), "PartitionMaxBytes": g.odd(1<<20, 0, 1, 150), "CurrentLeaderEpoch": g.leaderEpoch()}
+		}),
+	}
+}
+
+func fetch(g *gen) {
+	version := g.version("Fetch")
+	g.send("Fetch", version, g.fetchRequest(version))
+}
+
+// fetchInSession begins a fetch session, or continues it.
+func fetchInSession(g *gen) {
+	s := &g.session
+	version, begins := g.between("Fetch", 7, fetchByID-1), s.id == nil || g.percent(15)
+	if byID := g.flag(); begins && byID || !begins && s.byID != g.percent(3) {
+		version = g.between("Fetch", fetchByID, 1<<15)
+	}
+	request := g.fetchRequest(version)
+	request["SessionID"], request["SessionEpoch"] = s.id, 0
+	if !begins {
+		request["SessionEpoch"] = g.odd(s.epoch, s.epoch+1, -1)
+		if g.flag() {
+			request["Topics"] = nil
+		}
+		if g.percent(20) {
+			request["ForgottenTopics"] = g.byTopic(version >= fetchByID, func(_ string, i int) any { return i })
+		}
+	}
+	answer := g.send("Fetch", version, request)
+	if code(answer) != errorcode.None {
+		return
+	}
+	if s.id = at(answer, "SessionID"); begins {
+		s.epoch, s.byID = 0, version >= fetchByID
+	}
+	s.epoch++
+}
+
+func listOffsets(g *gen) {
+	list := g.byTopic(false, func(_ string, i int) any {
+		return object{"Partition": i, "Timestamp": g.odd(g.one(-1, -1, -2, -3, 0, g.time(), g.time()), -4, -5, -6, -7, "$now+7200000"),
+			"CurrentLeaderEpoch": g.leaderEpoch()}
+	})
+	g.ask("ListOffsets", object{"IsolationLevel": g.IntN(2), "Topics": list, "TimeoutMillis": timeout})
+}
+
+func deleteRecords(g *gen) {
+	list := g.byTopic(false, func(_ string, i int) any { return object{"Partition": i, "Offset": g.offset()} })
+	g.ask("DeleteRecords", object{"Topics": list, "TimeoutMillis": timeout})
+}
+
+func offsetForEpoch(g *gen) {
+	list := g.byTopic(false, func(_ string, i int) any {
+		return object{"Partition": i, "CurrentLeaderEpoch": g.leaderEpoch(), "LeaderEpoch": g.one(0, 0, -1, 1, 1000)}
+	})
+	g.ask("OffsetForLeaderEpoch", object{"ReplicaID": -1, "Topics": list})
+}
+
+func describeProducers(g *gen) {
+	g.ask("DescribeProducers", object{"Topics": g.partitions()})
+}
+
+// pipeline sends several requests in one write. Each must see the effect of those before it.
+func pipeline(g *gen) {
+	var steps []object
+	g.queue = &steps
+	moves := family{produce, produce, fetch, listOffsets, commitOffsets, commitOffsets, fetchOffsets, fetchOffsets, deleteOffsets, describeGroups}
+	for range 2 + g.IntN(5) {
+		moves[g.IntN(len(moves))](g)
+	}
+	g.queue = nil
+	for i, step := range steps {
+		if step["on"], step["async"] = "pipeline", true; i < len(steps)-1 {
+			step["more"] = true
+		}
+		g.trial.play(step)
+	}
+	for range steps {
+		g.receive("pipeline")
+	}
+}
+
+// receive returns Kafka's next answer on a connection.
+func (g *gen) receive(on string) any { return g.trial.play(g.receiving(on)) }
+
+func (g *gen) receiving(on string) object {
+	step := object{"on": on, "receive": true}
+	if g.user != "" {
+		step["as"] = g.user
+	}
+	return step
+}

@@ -1,0 +1,183 @@
+//go:build differential
+
+package differential
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"time"
+)
+
+// addresses are those of a broker's listeners, without and with passwords.
+type addresses struct{ open, guarded int }
+
+func (a addresses) Dial(guarded bool) (net.Conn, error) {
+	port := a.open
+	if guarded {
+		port = a.guarded
+	}
+	return net.DialTimeout("tcp", fmt.Sprint("127.0.0.1:", port), time.Minute)
+}
+
+func (a addresses) listeners() string {
+	return fmt.Sprintf("PLAINTEXT://127.0.0.1:%d,SASL_PLAINTEXT://127.0.0.1:%d", a.open, a.guarded)
+}
+
+// properties is the configuration of both brokers. The profile replay.Guarded corresponds to it.
+func (a addresses) properties() []string {
+	const jaas = "listener.name.sasl_plaintext.%s.sasl.jaas.config=org.apache.kafka.common.security.%s required%s;"
+	return []string{
+		"advertised.listeners=" + a.listeners(),
+		"sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+		fmt.Sprintf(jaas, "plain", "plain.PlainLoginModule", ` user_alice="secret" user_bob="secret"`),
+		fmt.Sprintf(jaas, "scram-sha-256", "scram.ScramLoginModule", ""),
+		fmt.Sprintf(jaas, "scram-sha-512", "scram.ScramLoginModule", ""),
+		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+		"super.users=User:ANONYMOUS",
+		"auto.create.topics.enable=true",
+		"log.retention.ms=-1",
+		"transaction.max.timeout.ms=900000",
+		"group.consumer.session.timeout.ms=600000",
+	}
+}
+
+// kafka is a process of Apache Kafka.
+type kafka struct {
+	addresses
+	controller int
+	dir        string
+}
+
+const kafkaScript = "../interop/kafka/broker.sh"
+
+func (k *kafka) script(command string, args ...string) error {
+	if out, err := exec.Command(kafkaScript, append([]string{command, k.dir}, args...)...).CombinedOutput(); err != nil {
+		return fmt.Errorf("%s Kafka: %w\n%s", command, err, out)
+	}
+	return nil
+}
+
+// start starts Kafka without the work that it does in the background, and without its pauses.
+func (k *kafka) start() error {
+	return k.script("start", slices.Concat([]string{strconv.Itoa(k.open), strconv.Itoa(k.controller)}, k.properties(), []string{
+		fmt.Sprintf("listeners=%s,CONTROLLER://127.0.0.1:%d", k.listeners(), k.controller),
+		"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT",
+		"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
+		"log.cleaner.enable=false", "log.initial.task.delay.ms=86400000", "connection.failed.authentication.delay.ms=0",
+		"controller.quorum.append.linger.ms=0", "group.coordinator.append.linger.ms=0", "broker.session.timeout.ms=20000",
+		"group.consumer.max.session.timeout.ms=600000", "max.incremental.fetch.session.cache.slots=100000",
+	})...)
+}
+
+func (k *kafka) Restart(how string) error {
+	command := "stop"
+	if how == "kill" {
+		command = how
+	}
+	if err := k.script(command); err != nil {
+		return err
+	}
+	return k.start()
+}
+
+// serve is a process of oncelog serve.
+type serve struct {
+	addresses
+	binary, dir string
+	bug         string // the seeded bug that it has
+	cmd         *exec.Cmd
+}
+
+func (s *serve) logFile() string { return filepath.Join(s.dir, "serve.log") }
+
+// start returns when the broker is ready.
+func (s *serve) start() error {
+	config := filepath.Join(s.dir, "server.properties")
+	lines := append(s.properties(), "listeners="+s.listeners(), "log.dirs="+filepath.Join(s.dir, "data"))
+	if err := os.WriteFile(config, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
+		return err
+	}
+	log, err := os.OpenFile(s.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	cmd := exec.Command(s.binary, "serve", "--config", config)
+	cmd.Env, cmd.Stderr = []string{"ONCELOG_PLANT=" + s.bug}, log // without the KAFKA_… of the caller, which are properties
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	defer time.AfterFunc(time.Minute, func() { cmd.Process.Kill() }).Stop()
+	for lines := bufio.NewScanner(out); lines.Scan(); {
+		if strings.HasPrefix(lines.Text(), "oncelog serves") {
+			s.cmd = cmd
+			return nil
+		}
+	}
+	return fmt.Errorf("start oncelog serve: %w\n%s", cmd.Wait(), s.log())
+}
+
+// stop ends the process. It returns an error if the process had ended, or does not end cleanly.
+func (s *serve) stop(signal syscall.Signal) error {
+	cmd := s.cmd
+	if s.cmd = nil; cmd == nil {
+		return nil
+	}
+	defer time.AfterFunc(time.Minute, func() { cmd.Process.Kill() }).Stop()
+	err := errors.Join(cmd.Process.Signal(signal), cmd.Wait())
+	if status := cmd.ProcessState.Sys().(syscall.WaitStatus); err != nil && (signal != syscall.SIGKILL || status.Signal() != signal) {
+		return fmt.Errorf("oncelog serve: %w\n%s", err, s.log())
+	}
+	return nil
+}
+
+func (s *serve) Restart(how string) error {
+	signal := syscall.SIGTERM
+	if how == "kill" {
+		signal = syscall.SIGKILL
+	}
+	if err := s.stop(signal); err != nil {
+		return err
+	}
+	return s.start()
+}
+
+// log returns the end of what the process has logged.
+func (s *serve) log() string {
+	b, err := os.ReadFile(s.logFile())
+	if err != nil {
+		return err.Error()
+	}
+	return string(b[max(0, len(b)-6000):])
+}
+
+// ports returns n ports of 127.0.0.1: from first on, or if that is 0 free ones.
+func ports(first, n int) (all []int, err error) {
+	for i := range n {
+		if first > 0 {
+			all = append(all, first+i)
+			continue
+		}
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			return nil, err
+		}
+		defer l.Close()
+		all = append(all, l.Addr().(*net.TCPAddr).Port)
+	}
+	return all, nil
+}

@@ -1,0 +1,3 @@
+package differential
+
+const intendedFile = "../../../testdata/differences.md"
