@@ -50,9 +50,10 @@ type Options struct {
 	Groups GroupOptions
 
 	RequestBytesMax int // a connection that announces a larger request is closed; 0: 100 MiB
-	// MemoryMax limits what the requests and responses above 64 KiB take together; 0: 512 MiB.
-	// When it is used up, requests wait, responses are smaller, and clients that do not
-	// go on sending or receiving lose their connection.
+	// MemoryMax limits the memory that clients make the broker hold: requests, their decompressed
+	// records, responses, fetch sessions and groups; 0: 512 MiB. When it is used up, requests wait,
+	// responses to Fetch are smaller, and clients that stall lose their connection. One request at a
+	// time may exceed it.
 	MemoryMax int
 	// ConnectionsMax limits the connections: the next client is refused. 0: half of the files
 	// that the process may open, but at most 20000.

@@ -1,6 +1,7 @@
 package text
 
 import (
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -127,7 +128,7 @@ func unescape(s string) (string, error) {
 			digits := string(runes[i+1 : min(i+5, len(runes))])
 			unit, err := strconv.ParseUint(digits, 16, 16)
 			if err != nil || len(digits) != 4 {
-				return "", fmt.Errorf(`\u%s is no character, want four digits, 0 to f`, digits)
+				return "", errors.New(`\u needs four digits, 0 to f; write a backslash twice`) // without the text, which may be a password
 			}
 			units = append(units, uint16(unit))
 			i += 4

@@ -2,6 +2,8 @@
 # docker run -p 9092:9092 -v oncelog:/data oncelog --advertise localhost
 #
 # Environment variables set Kafka's properties: -e KAFKA_NUM_PARTITIONS=3
+# So does a file at /mnt/shared/config/server.properties, as with Kafka's image. Both override the
+# defaults in the last line.
 
 FROM golang:1.26 AS build
 WORKDIR /src
@@ -13,8 +15,11 @@ RUN CGO_ENABLED=0 go build -trimpath -ldflags=-s -o /oncelog ./cmd/oncelog && mk
 FROM scratch
 COPY --from=build /oncelog /oncelog
 COPY --from=build --chown=65532:65532 /empty /data
+# Configurations for Kafka's images have their log.dirs in these.
+COPY --from=build --chown=65532:65532 /empty /var/lib/kafka/data
+COPY --from=build --chown=65532:65532 /empty /tmp
 USER 65532:65532
 VOLUME /data
 EXPOSE 9092 9644
 STOPSIGNAL SIGTERM
-ENTRYPOINT ["/oncelog", "serve", "--data", "/data", "--listen", ":9092", "--admin", ":9644"]
+ENTRYPOINT ["/oncelog", "serve", "--default-data", "/data", "--default-listen", ":9092", "--default-admin", ":9644", "--default-config=/mnt/shared/config/server.properties"]

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 	"time"
 
@@ -41,20 +42,20 @@ func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, erro
 	if f.Timeout <= 0 {
 		return nil, fmt.Errorf("--timeout %v: want a time such as 30s", f.Timeout)
 	}
-	c, err := settings.Read(f.config, nil)
+	c, err := settings.Read(f.config, os.Environ())
 	if err != nil {
 		return nil, fmt.Errorf("--client-config: %w", err)
 	}
 	if f.servers != "" {
-		c.Set("bootstrap.servers", f.servers, "--server")
+		c.Set("bootstrap.servers", f.servers, settings.FromFlag, "--server")
 	}
-	servers := c.List("bootstrap.servers", ",")
+	servers := c.Get("bootstrap.servers").List(",")
 	if f.servers = strings.Join(servers, ","); len(servers) == 0 {
 		return nil, errors.New("name a broker, such as --server localhost:9092")
 	}
-	options, err := clientSecurity(c)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", f.config, err)
+	options := clientSecurity(c)
+	if err := c.Err(); err != nil {
+		return nil, fmt.Errorf("--client-config: %w", err)
 	}
 	options = append(options, kgo.SeedBrokers(servers...), kgo.ClientID("oncelog"), kgo.MetadataMinAge(250*time.Millisecond))
 	client, err := kgo.NewClient(append(options, more...)...)
@@ -97,59 +98,48 @@ func topicError(name string, err error, message string) error {
 	return fmt.Errorf("topic %q: %w", name, err)
 }
 
-// clientSecurity returns the options for TLS and passwords.
-func clientSecurity(c *settings.Properties) (options []kgo.Opt, err error) {
-	transport, logsIn := strings.CutPrefix(strings.ToUpper(cmp.Or(c.Get("security.protocol"), "PLAINTEXT")), "SASL_")
-	switch transport {
-	case "PLAINTEXT":
-	case "SSL":
-		config, err := clientTLS(c.Get)
-		if err != nil {
-			return nil, err
-		}
-		options = append(options, kgo.DialTLSConfig(config))
-	default:
-		return nil, c.Invalid("security.protocol", "PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL")
+// clientSecurity returns the options for TLS and passwords, and records the problems of their properties.
+func clientSecurity(c *settings.Properties) (options []kgo.Opt) {
+	protocol := c.Get("security.protocol").Choice("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+	if strings.HasSuffix(protocol, "SSL") {
+		options = append(options, kgo.DialTLSConfig(clientTLS(c.Get)))
 	}
-	if !logsIn {
-		return options, nil
+	if strings.HasPrefix(protocol, "SASL_") {
+		options = append(options, kgo.SASL(clientLogin(c)))
 	}
-	mechanism, err := clientLogin(c)
-	return append(options, kgo.SASL(mechanism)), err
+	return options
 }
 
 // clientTLS trusts the authorities of the system, unless there is a trust store.
-func clientTLS(get func(string) string) (config *tls.Config, err error) {
-	config = &tls.Config{MinVersion: tls.VersionTLS12}
-	if get("ssl.truststore.location")+get("ssl.truststore.certificates") != "" {
-		if config.RootCAs, err = settings.TrustStore(get); err != nil {
-			return nil, err
+func clientTLS(get settings.Getter) *tls.Config {
+	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	if get("ssl.truststore.location").Text+get("ssl.truststore.certificates").Text != "" {
+		config.RootCAs = settings.TrustStore(get)
+	}
+	if get("ssl.keystore.location").Text+get("ssl.keystore.key").Text != "" {
+		if pair, ok := settings.KeyStore(get); ok {
+			config.Certificates = []tls.Certificate{pair}
 		}
 	}
-	if get("ssl.keystore.location")+get("ssl.keystore.key") != "" {
-		pair, err := settings.KeyStore(get)
-		if err != nil {
-			return nil, err
-		}
-		config.Certificates = []tls.Certificate{pair}
-	}
-	return config, nil
+	return config
 }
 
 // clientLogin takes user and password from the properties of Java's client, or of librdkafka.
-func clientLogin(c *settings.Properties) (sasl.Mechanism, error) {
-	jaas := settings.JAASOptions(c.Get("sasl.jaas.config"), "")
-	user, password := cmp.Or(c.Get("sasl.username"), jaas["username"]), cmp.Or(c.Get("sasl.password"), jaas["password"])
+func clientLogin(c *settings.Properties) sasl.Mechanism {
+	jaas, _ := c.Get("sasl.jaas.config").Module()
+	user, password := cmp.Or(c.Get("sasl.username").Text, jaas.Options["username"]), cmp.Or(c.Get("sasl.password").Text, jaas.Options["password"])
 	if user == "" || password == "" {
-		return nil, errors.New("user or password is missing: set sasl.username and sasl.password, or sasl.jaas.config")
+		c.Refuse("user or password is missing: set sasl.username and sasl.password, or sasl.jaas.config")
 	}
-	switch strings.ToUpper(cmp.Or(c.Get("sasl.mechanism"), c.Get("sasl.mechanisms"))) {
-	case "PLAIN":
-		return plain.Auth{User: user, Pass: password}.AsMechanism(), nil
+	mechanism := c.Get("sasl.mechanism")
+	if other := c.Get("sasl.mechanisms"); mechanism.Text == "" && other.Text != "" {
+		mechanism = other
+	}
+	switch mechanism.ChoicePart(mechanism.Text, "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512") {
 	case "SCRAM-SHA-256":
-		return scram.Auth{User: user, Pass: password}.AsSha256Mechanism(), nil
+		return scram.Auth{User: user, Pass: password}.AsSha256Mechanism()
 	case "SCRAM-SHA-512":
-		return scram.Auth{User: user, Pass: password}.AsSha512Mechanism(), nil
+		return scram.Auth{User: user, Pass: password}.AsSha512Mechanism()
 	}
-	return nil, c.Invalid("sasl.mechanism", "PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512")
+	return plain.Auth{User: user, Pass: password}.AsMechanism()
 }

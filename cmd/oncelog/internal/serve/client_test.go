@@ -19,7 +19,7 @@ func TestClient_Security(t *testing.T) {
 	store, file := filepath.Join(t.TempDir(), "store.pem"), filepath.Join(t.TempDir(), "client.properties")
 	mustSucceed(t, os.WriteFile(store, clitest.PEMFile(t, 1), 0o600))
 	key, trust := "ssl.keystore.type=PEM\nssl.keystore.location="+store+"\n", "ssl.truststore.type=PEM\nssl.truststore.location="+store+"\n"
-	s, err := configure(t, key+trust+"log.dir=/a\nlisteners=SASL_SSL://127.0.0.1:0\nssl.client.auth=required\noncelog.user.alice=a secret", nil)
+	s, err := configured(t, key+trust+"log.dir=/a\nlisteners=SASL_SSL://127.0.0.1:0\nssl.client.auth=required\noncelog.user.alice=a secret", nil)
 	mustSucceed(t, err)
 	b, err := broker.Start("", s.options)
 	mustSucceed(t, err)

@@ -10,7 +10,7 @@ import (
 )
 
 // TestDeploy_Commands: the container image and the unit of systemd start the command with flags that
-// it has.
+// it has, and that do not override the listeners of the user.
 func TestDeploy_Commands(t *testing.T) {
 	for file, command := range map[string]*regexp.Regexp{
 		"../../deploy/Dockerfile":      regexp.MustCompile(`(?m)^ENTRYPOINT (.+)$`),
@@ -32,9 +32,13 @@ func TestDeploy_Commands(t *testing.T) {
 				continue
 			}
 		}
-		s, err := configure(t, "", nil, args[2:]...)
+		s, err := configured(t, "", nil, args[2:]...)
 		if err != nil || s.admin == "" || len(s.options.Listeners) != 1 || s.options.Listeners[0].Address != ":9092" {
 			t.Errorf("%s: %+v, %v", file, s, err)
+		}
+		s, err = configured(t, "", []string{"KAFKA_LISTENERS=SASL_PLAINTEXT://:1,PLAINTEXT://localhost:2"}, args[2:]...)
+		if err != nil || summary(s) != ":1 SASL; localhost:2" {
+			t.Errorf("%s with listeners in the environment: %+v, %v", file, s, err)
 		}
 	}
 }

@@ -14,17 +14,10 @@ func TestDocument_Properties(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := readConfiguration("", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	c.Set("log.dirs", "data", "--data")
-	c.Set("listeners", ":9092", "--listen")
-	if err := new(serving).apply(c); err != nil {
-		t.Fatal(err)
-	}
 	var documented []string
-	for line := range strings.Lines(string(content)) {
+	_, table, _ := strings.Cut(string(content), "| Property | |\n")
+	table, _, _ = strings.Cut(table, "\n\n")
+	for line := range strings.Lines(table) {
 		if !strings.HasPrefix(line, "| `") {
 			continue
 		}
@@ -33,13 +26,17 @@ func TestDocument_Properties(t *testing.T) {
 			documented = append(documented, found[1])
 		}
 	}
-	for name := range c.Used {
-		if !slices.Contains(documented, name) && !strings.HasPrefix(name, "ssl.") && !strings.HasPrefix(name, "sasl.") && name != "controller.listener.names" {
+	effective := []string{"oncelog.user.NAME", "config.providers"}
+	for _, row := range new(serving).effective() {
+		effective = append(effective, row.name)
+	}
+	for _, name := range effective {
+		if !slices.Contains(documented, name) {
 			t.Errorf("docs/broker.md lacks %s", name)
 		}
 	}
 	for _, name := range documented {
-		if !c.Used[name] && name != "oncelog.user.NAME" {
+		if !slices.Contains(effective, name) {
 			t.Errorf("%s in docs/broker.md has no effect", name)
 		}
 	}

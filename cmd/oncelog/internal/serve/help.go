@@ -6,13 +6,15 @@ node that was stopped.
 
 The command prints one line when it is ready: what is served, where, and what
 acknowledged records survive. Clients that connect earlier wait. Warnings go to
-standard error.
+standard error, such as refused logins with their addresses.
 
 Without --config there are no passwords and no encryption. Listen on an address
 that only trusted programs reach; the default is this machine. --config takes
 Kafka's server.properties, with its listeners, TLS, passwords and access rules.
 Environment variables set properties too: KAFKA_NUM_PARTITIONS is
-num.partitions. docs/broker.md has all that have an effect.
+num.partitions. docs/broker.md has all that have an effect. One that protects
+something and is not supported refuses the start, and so does a --listen with
+less protection than the listeners that it replaces.
 
 Ctrl-C or SIGTERM stops it cleanly. After kill -9 or a power loss the next start
 recovers the directory.

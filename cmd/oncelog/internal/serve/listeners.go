@@ -1,157 +1,180 @@
 package serve
 
 import (
-	"crypto/tls"
-	"errors"
-	"fmt"
-	"net"
-	"os"
+	"math"
 	"slices"
 	"strings"
-	"sync"
+	"time"
 
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 )
 
-// endpoint is an element of Kafka's listeners, such as SASL_SSL://log1.example:9093.
-type endpoint struct{ name, address string }
-
-// endpoints reads a list of endpoints. Without a name, an address is PLAINTEXT.
-func (c *configuration) endpoints(property string) (list []endpoint, err error) {
-	for _, text := range c.List(property, ",") {
-		name, address, found := strings.Cut(text, "://")
-		if !found {
-			name, address = "PLAINTEXT", text
-		}
-		if slices.ContainsFunc(list, func(e endpoint) bool { return e.name == name && found }) {
-			return nil, c.Invalid(property, "each name once")
-		}
-		list = append(list, endpoint{name, address})
+// setListeners reads where clients connect, and with which protection.
+func (s *serving) setListeners(p *settings.Properties, line *commandLine) {
+	r := newEndpointReader(p)
+	advertised := r.read(p.Get("advertised.listeners"))
+	from := p.Get("listeners")
+	list := r.read(from)
+	p.Set("listeners", line.defaultListen, settings.FromDefault, "--default-listen")
+	switch standard := p.Get("listeners"); {
+	case from.Source != settings.Absent:
+	case slices.ContainsFunc(advertised, func(e endpoint) bool { return e.name != plaintext }):
+		host, _, _ := splitAddress(standard.Text)
+		from, list = advertised[0].from, listeningFor(advertised, host)
+	default:
+		from, list = standard, r.read(standard)
 	}
-	return list, nil
-}
-
-// listeners returns where clients connect, and with which protection.
-func (c *configuration) listeners() (list []broker.Listener, err error) {
-	endpoints, err := c.endpoints("listeners")
-	if err != nil {
-		return nil, err
-	}
-	advertised, err := c.endpoints("advertised.listeners")
-	if err != nil {
-		return nil, err
-	}
-	protocols := map[string]string{}
-	for _, pair := range c.List("listener.security.protocol.map", ",") {
-		name, protocol, _ := strings.Cut(pair, ":")
-		protocols[name] = protocol
-	}
-	controllers := c.List("controller.listener.names", ",")
-	for _, e := range endpoints {
-		if slices.Contains(controllers, e.name) { // there is no controller of its own
-			continue
-		}
-		protocol := protocols[e.name]
-		if protocol == "" {
-			protocol = e.name
-		}
-		l := broker.Listener{Address: e.address}
-		for _, a := range advertised {
-			if a.name == e.name || len(advertised) == 1 && c.From["advertised.listeners"] != "" {
-				l.Advertise = a.address
-			}
-		}
-		if host, _, err := net.SplitHostPort(l.Advertise); err == nil && net.ParseIP(host).IsUnspecified() && host != "" {
-			return nil, c.Invalid("advertised.listeners", "an address that clients can reach")
-		}
-		if err := c.protect(&l, e.name, protocol); err != nil {
-			return nil, fmt.Errorf("listener %s: %w", e.name, err)
-		}
-		list = append(list, l)
+	if given := strings.Join(line.listen, ","); given != "" {
+		p.Set("listeners", given, settings.FromFlag, "--listen")
+		from = p.Get("listeners")
+		replaced := list
+		list = r.read(from)
+		checkReplacing(p, list, replaced)
 	}
 	if len(list) == 0 {
-		return nil, errors.New("there is no listener for clients")
+		from.Refuse("has no listener for clients")
 	}
-	return list, nil
+	for _, a := range advertised {
+		checkAdvertised(a)
+		if a.named && from.Source != settings.FromFlag && !slices.ContainsFunc(list, func(e endpoint) bool { return e.name == a.name }) {
+			a.from.WantPart(a.name, "a name that listeners has too")
+		}
+	}
+	s.controllers, s.listenSource = r.controllers, from.Source
+	for _, e := range list {
+		r.check(e)
+		l := s.listener(scope{p, e}, list)
+		l.Advertise = advertisedFor(e, advertised, len(list) == 1)
+		s.options.Listeners = append(s.options.Listeners, l)
+	}
 }
 
-// protect adds what a security protocol of Kafka has.
-func (c *configuration) protect(l *broker.Listener, name, protocol string) (err error) {
-	get := func(property string) string { // that of the listener comes first
-		all := c.Get(property)
-		if own := c.Get("listener.name." + strings.ToLower(name) + "." + property); own != "" {
-			return own
+// advertisedFor returns the advertised address of an endpoint, or "". One without a name is for all.
+func advertisedFor(e endpoint, advertised []endpoint, alone bool) (address string) {
+	for _, a := range advertised {
+		if a.named && a.name == e.name {
+			return a.address
 		}
-		return all
-	}
-	switch protocol {
-	case "PLAINTEXT", "SASL_PLAINTEXT":
-	case "SSL", "SASL_SSL":
-		if l.TLS, err = tlsConfig(get); err != nil {
-			return err
+		if !a.named || alone && len(advertised) == 1 && a.from.Source != settings.FromFile {
+			address = a.address
 		}
-	default:
-		return fmt.Errorf("there is no security protocol %q, want PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL", protocol)
 	}
-	if strings.HasPrefix(protocol, "SASL") {
-		for m := range strings.SplitSeq(get("sasl.enabled.mechanisms"), ",") {
-			if m = strings.TrimSpace(m); m != "" {
-				l.SASL = append(l.SASL, m)
+	return address
+}
+
+// listener returns the listener for one of all endpoints.
+func (s *serving) listener(of scope, all []endpoint) broker.Listener {
+	l := broker.Listener{Address: of.address}
+	number(1, &l.ConnectionsMax)(of.own("max.connections"))
+	protection := of.protection()
+	if protection&encrypted != 0 {
+		s.checkClientAuth(of, all)
+		l.TLS = tlsConfig(of)
+	}
+	if protection&password != 0 {
+		l.SASL = mechanisms(of.get("sasl.enabled.mechanisms"))
+		if slices.Contains(l.SASL, broker.MechanismPlain) {
+			l.Users = plainUsers(of)
+		}
+		l.LoginMax = loginMax(of, l.SASL)
+	}
+	return l
+}
+
+// loginMax returns the shortest time after which a client of one of the mechanisms has to log in
+// again, or 0.
+func loginMax(of scope, mechanisms []string) (shortest time.Duration) {
+	const name = "connections.max.reauth.ms"
+	for _, m := range mechanisms {
+		v := of.own(m + "." + name)
+		if v.Source == settings.Absent {
+			v = of.get(name)
+		}
+		var d time.Duration
+		if n, ok := v.Number(math.MinInt64); ok && n > 0 {
+			duration(1, time.Millisecond, &d)(v)
+		}
+		if d > 0 && (shortest == 0 || d < shortest) {
+			shortest = d
+		}
+	}
+	return shortest
+}
+
+// listenerPrefix begins the properties of one listener.
+const listenerPrefix = "listener.name."
+
+// scope reads the properties of one listener.
+type scope struct {
+	all *settings.Properties
+	endpoint
+}
+
+// folded returns a name in lower case, with dots for dashes and underscores. Names of listeners and
+// mechanisms have them, and the name of a variable easily loses them.
+func folded(name string) string { return strings.ToLower(folder.Replace(name)) }
+
+var folder = strings.NewReplacer("_", ".", "-", ".")
+
+// own returns a property that is set for this listener only. Of several spellings a variable
+// overrides the file.
+func (s scope) own(name string) settings.Value {
+	want := folded(listenerPrefix + s.name + "." + name)
+	found := s.all.Get(listenerPrefix + strings.ToLower(s.name+"."+name))
+	for _, other := range s.all.Names() {
+		if folded(other) == want {
+			if v := s.all.Get(other); v.Source > found.Source {
+				found = v
 			}
 		}
-		if len(l.SASL) == 0 {
-			l.SASL = []string{broker.MechanismSCRAM512, broker.MechanismSCRAM256, broker.MechanismPlain}
-		}
 	}
-	return nil
+	return found
 }
 
-// tlsConfig reads Kafka's properties for TLS, with keys and certificates in PEM.
-func tlsConfig(get func(string) string) (*tls.Config, error) {
-	pair, err := settings.KeyStore(get)
-	if err != nil {
-		return nil, err
+// get returns the property of this listener, or else that of all.
+func (s scope) get(name string) settings.Value {
+	if own := s.own(name); own.Text != "" {
+		return own
 	}
-	config := &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
-	if get("ssl.keystore.key") == "" {
-		config.Certificates, config.GetCertificate = nil, newest(get("ssl.keystore.location"), &pair)
-	}
-	if versions := get("ssl.enabled.protocols"); versions != "" && !strings.Contains(versions, "TLSv1.2") {
-		config.MinVersion = tls.VersionTLS13
-	}
-	switch auth := get("ssl.client.auth"); auth {
-	case "", "none":
-		return config, nil
-	case "requested":
-		config.ClientAuth = tls.VerifyClientCertIfGiven
-	case "required":
-		config.ClientAuth = tls.RequireAndVerifyClientCert
-	default:
-		return nil, fmt.Errorf("ssl.client.auth is %q, want none, requested or required", auth)
-	}
-	config.ClientCAs, err = settings.TrustStore(get)
-	return config, err
+	return s.all.Get(name)
 }
 
-// newest returns the certificate of a file for each new connection. A file that was replaced is read
-// again; until it is complete the last certificate stays.
-func newest(file string, last *tls.Certificate) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	var mu sync.Mutex
-	var read os.FileInfo
-	return func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		info, err := os.Stat(file)
-		if err != nil || read != nil && os.SameFile(info, read) && info.ModTime().Equal(read.ModTime()) {
-			return last, nil
-		}
-		if pair, err := tls.LoadX509KeyPair(file, file); err == nil {
-			last, read = &pair, info
-		}
-		return last, nil
+// protection is a set of what a listener demands of clients.
+type protection int
+
+const (
+	encrypted protection = 1 << iota
+	password
+	certificate
+)
+
+func (s scope) protection() (p protection) {
+	if strings.HasPrefix(s.protocol, "SASL_") {
+		p |= password
 	}
+	if strings.HasSuffix(s.protocol, "SSL") {
+		if p |= encrypted; strings.EqualFold(s.get("ssl.client.auth").Text, "required") {
+			p |= certificate
+		}
+	}
+	return p
 }
 
-// jaasUsers returns the passwords in Kafka's configuration of the mechanism PLAIN.
-func jaasUsers(text string) map[string]string { return settings.JAASOptions(text, "user_") }
+// checkReplacing refuses the endpoints of a flag that protect less than those that they replace. An
+// endpoint is compared with those that the flag drops, and must be as protected as one at least.
+func checkReplacing(p *settings.Properties, list, replaced []endpoint) {
+	for _, e := range list {
+		stronger := slices.DeleteFunc(slices.Clone(replaced), func(old endpoint) bool {
+			return scope{p, old}.protection()&^scope{p, e}.protection() == 0
+		})
+		for _, old := range stronger {
+			kept := slices.ContainsFunc(list, func(other endpoint) bool { return other.name == old.name })
+			if !kept || len(stronger) == len(replaced) {
+				p.Refuse("--listen %s would replace the listener %s of %s, which is %s, by one with less protection: remove the flag, or write %s://%s",
+					e.address, old.name, old.from.Origin, old.protocol, old.name, e.address)
+				break
+			}
+		}
+	}
+}

@@ -17,19 +17,13 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/admin"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
-// flagProperties are the properties that flags set.
-var flagProperties = map[string]string{
-	"data": "log.dirs", "listen": "listeners", "advertise": "advertised.listeners", "durability": "oncelog.durability",
-	"create-topics": "auto.create.topics.enable", "partitions": "num.partitions",
-	"virtual-brokers": "oncelog.virtual.brokers", "any-replication": "oncelog.any.replication", "admin": "oncelog.admin.address",
-}
-
 // NewCommand returns the command serve.
 func NewCommand() *cobra.Command {
-	var file string
+	var line commandLine
 	cmd := &cobra.Command{
 		Use:     "serve --data DIR",
 		Short:   "Serve a log directory to Kafka's clients",
@@ -37,16 +31,11 @@ func NewCommand() *cobra.Command {
 		Example: serveExamples,
 		Args:    ui.Usage(cobra.NoArgs),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			c, err := readConfiguration(file, os.Environ())
+			s, err := configure(&line, cmd.Flags(), os.Environ())
 			if err != nil {
 				return ui.UsageError(cmd, err)
 			}
-			c.setFlags(cmd.Flags())
-			s := &serving{}
-			if err := s.apply(c); err != nil {
-				return ui.UsageError(cmd, err)
-			}
-			if err := inherit(s.options.Listeners, firstSocket); err != nil {
+			if err := s.inherit(firstSocket); err != nil {
 				return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 			}
 			ctx, stop := ui.Interruptible(cmd.Context())
@@ -54,10 +43,14 @@ func NewCommand() *cobra.Command {
 			return s.run(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr())
 		},
 	}
-	f := cmd.Flags()
-	f.StringVar(&file, "config", "", "file with Kafka's properties; flags and environment variables come before it")
+	line.addFlags(cmd.Flags())
+	return cmd
+}
+
+func (line *commandLine) addFlags(f *pflag.FlagSet) {
+	f.StringVar(&line.config, "config", "", "file with Kafka's properties; flags and environment variables override it")
 	f.String("data", "", "the log directory; if it is missing, it is made")
-	f.StringArray("listen", []string{"localhost:9092"}, "address and port, or PROTOCOL://address:port as in Kafka's listeners; port 0: a free one; may be repeated")
+	f.StringArrayVar(&line.listen, "listen", nil, "address and port, or PROTOCOL://address:port as in Kafka's listeners; port 0: a free one; may be repeated")
 	f.String("advertise", "", "host or host:port that clients are to use, if it is not the one of --listen")
 	f.String("admin", "", "address for metrics (Prometheus), health and profiles; without password")
 	f.String("durability", oncelog.DurabilityFsync.String(), "what acknowledged records survive: fsync (power loss) or os (kill -9)")
@@ -65,32 +58,20 @@ func NewCommand() *cobra.Command {
 	f.Int("partitions", 1, "partitions of topics whose creator does not say it")
 	f.Int("virtual-brokers", 1, "brokers that clients see, each on the next port, for programs that need several; there is one copy of the data")
 	f.Bool("any-replication", false, "accept every replication factor; there is one copy of the data")
-	return cmd
-}
-
-// setFlags sets the properties of flags that were given, and the defaults of others where there is
-// no value.
-func (c *configuration) setFlags(flags *pflag.FlagSet) {
-	flags.VisitAll(func(f *pflag.Flag) {
-		property := flagProperties[f.Name]
-		if property == "" || !f.Changed && c.Values[property] != "" {
-			return
-		}
-		value := f.Value.String()
-		if list, ok := f.Value.(pflag.SliceValue); ok {
-			value = strings.Join(list.GetSlice(), ",")
-		}
-		if value != "" {
-			c.Set(property, value, "--"+f.Name)
-		}
-	})
+	f.StringVar(&line.defaultConfig, "default-config", "", "file that is read without --config, if it exists")
+	f.StringVar(&line.defaultData, "default-data", "", "the log directory if no flag or property names one")
+	f.StringVar(&line.defaultListen, "default-listen", "localhost:9092", "the address if no flag or property names one")
+	f.StringVar(&line.defaultAdmin, "default-admin", "", "the admin address if no flag or property names one")
 }
 
 // serving is one run of the command.
 type serving struct {
-	dir, admin string
-	options    broker.Options
-	ignored    []string // properties
+	dir, admin   string
+	options      broker.Options
+	listenSource settings.Source // of the listeners
+	controllers  []string        // names of listeners that are left out
+	ignored      []string        // properties without an effect
+	warnings     []string
 }
 
 // stopMax is how long clients get to receive their last responses, and the store to close.
@@ -105,6 +86,9 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	logger := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
 	if len(s.ignored) > 0 {
 		logger.Warn("some properties have no effect here", "properties", strings.Join(s.ignored, ", "))
+	}
+	for _, text := range s.warnings {
+		logger.Warn(text)
 	}
 	s.options.Store.Logger = logger
 	var recovered atomic.Int64 // partitions: after a kill that is normal, and needs no line for each

@@ -15,8 +15,8 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 )
 
-// configure returns what the command would run with these arguments.
-func configure(t *testing.T, file string, environment []string, args ...string) (*serving, error) {
+// configured returns what the command would run with these arguments.
+func configured(t *testing.T, file string, environment []string, args ...string) (*serving, error) {
 	t.Helper()
 	path := ""
 	if file != "" {
@@ -25,17 +25,12 @@ func configure(t *testing.T, file string, environment []string, args ...string) 
 			t.Fatal(err)
 		}
 	}
-	c, err := readConfiguration(path, environment)
-	if err != nil {
-		return nil, err
-	}
-	var flags *pflag.FlagSet = NewCommand().Flags()
-	if err := flags.Parse(args); err != nil {
+	line, flags := &commandLine{}, pflag.NewFlagSet("serve", pflag.ContinueOnError)
+	line.addFlags(flags)
+	if err := flags.Parse(append(args, "--config", path)); err != nil {
 		t.Fatal(err)
 	}
-	c.setFlags(flags)
-	s := &serving{}
-	return s, s.apply(c)
+	return configure(line, flags, environment)
 }
 
 // kafkaProperties has the properties of config/server.properties in Kafka 4, and others that people set.
@@ -64,18 +59,18 @@ transaction.max.timeout.ms=2147483646
 `
 
 func TestSettings_Kafka(t *testing.T) {
-	s, err := configure(t, kafkaProperties, nil)
+	s, err := configured(t, kafkaProperties, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	o := s.options
 	want := []broker.Listener{{Address: ":9092", Advertise: "localhost:9092"},
-		{Address: "0.0.0.0:29093", Advertise: "log1.example:443", SASL: []string{"PLAIN", "SCRAM-SHA-512"}}}
+		{Address: "0.0.0.0:29093", Advertise: "log1.example:443", SASL: []string{"PLAIN", "SCRAM-SHA-512"}, Users: map[string]string{"admin": `a"b;c`, "alice": "apples"}}}
 	if !reflect.DeepEqual(o.Listeners, want) {
 		t.Errorf("listeners %+v", o.Listeners)
 	}
-	if want := map[string]string{"admin": `a"b;c`, "alice": "apples"}; !reflect.DeepEqual(o.Users, want) {
-		t.Errorf("users %q", o.Users)
+	if len(o.Users) > 0 {
+		t.Errorf("users of all listeners: %q", o.Users)
 	}
 	if want := (broker.AccessOptions{Enforce: true, SuperUsers: []string{"User:admin", "User:CN=log1,O=Example"}}); !reflect.DeepEqual(o.Access, want) {
 		t.Errorf("access %+v", o.Access)
@@ -94,14 +89,14 @@ func TestSettings_Kafka(t *testing.T) {
 // TestSettings_Order: flags come before the environment, and that before the file.
 func TestSettings_Order(t *testing.T) {
 	file, environment := "log.dirs=/file\nnum.partitions=2\nlisteners=PLAINTEXT://:1", []string{"KAFKA_NUM_PARTITIONS=3", "KAFKA_AUTO_CREATE_TOPICS_ENABLE=TRUE", "KAFKA_HEAP_OPTS=-Xmx1g", "ONCELOG_VIRTUAL_BROKERS=3"}
-	s, err := configure(t, file, environment, "--data", "/a,b")
+	s, err := configured(t, file, environment, "--data", "/a,b")
 	if err != nil {
 		t.Fatal(err)
 	}
 	if s.dir != "/a,b" || s.options.Partitions != 3 || !s.options.AutoCreateTopics || s.options.VirtualBrokers != 3 || s.options.Listeners[0].Address != ":1" {
 		t.Errorf("%q, %+v", s.dir, s.options)
 	}
-	if s, err = configure(t, file, environment, "--partitions", "1", "--listen", ":2", "--listen", "[::1]:3", "--advertise", "log1.example"); err != nil {
+	if s, err = configured(t, file, environment, "--partitions", "1", "--listen", ":2", "--listen", "[::1]:3", "--advertise", "log1.example"); err != nil {
 		t.Fatal(err)
 	}
 	if want := []broker.Listener{{Address: ":2", Advertise: "log1.example"}, {Address: "[::1]:3", Advertise: "log1.example"}}; s.options.Partitions != 1 || !reflect.DeepEqual(s.options.Listeners, want) {
@@ -126,7 +121,7 @@ func TestSettings_Refused(t *testing.T) {
 		"log.dir=/a\nadvertised.listeners=PLAINTEXT://0.0.0.0:1":                      "clients can reach",
 		"log.dir=/a\nlisteners=CONTROLLER://:1\ncontroller.listener.names=CONTROLLER": "no listener",
 	} {
-		if _, err := configure(t, file, nil); err == nil || !strings.Contains(err.Error()+" ", want) {
+		if _, err := configured(t, file, nil); err == nil || !strings.Contains(err.Error()+" ", want) {
 			t.Errorf("%q: %v, want %q in it", file, err, want)
 		}
 	}
@@ -139,7 +134,7 @@ func TestSettings_TLS(t *testing.T) {
 	if err := os.WriteFile(store, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s, err := configure(t, "log.dir=/a\nlisteners=SASL_SSL://:1,PLAINTEXT://:2\nssl.keystore.type=PEM\nssl.truststore.type=PEM\nssl.client.auth=required\nlistener.name.sasl_ssl.ssl.keystore.location="+store+"\nssl.truststore.location="+store, nil)
+	s, err := configured(t, "log.dir=/a\nlisteners=SASL_SSL://:1,PLAINTEXT://:2\nssl.keystore.type=PEM\nssl.truststore.type=PEM\nssl.client.auth=required\nlistener.name.sasl_ssl.ssl.keystore.location="+store+"\nssl.truststore.location="+store, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

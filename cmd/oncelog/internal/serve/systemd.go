@@ -3,36 +3,72 @@ package serve
 import (
 	"fmt"
 	"net"
+	"net/netip"
 	"os"
+	"slices"
 	"strconv"
 
-	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 )
 
 // firstSocket is the descriptor of the first socket that systemd passes on.
 const firstSocket = 3
 
-// inherit uses the sockets that systemd has opened for the process, if there are any, in the order
-// of the listeners. They stay open while the process restarts, so that clients wait.
-func inherit(list []broker.Listener, first int) error {
+// inherit uses the sockets that systemd has opened for the process, if there are any. They stay open
+// while the process restarts, so that clients wait. A listener without one opens its own.
+func (s *serving) inherit(first int) error {
 	if os.Getenv("LISTEN_PID") != strconv.Itoa(os.Getpid()) {
 		return nil
 	}
 	n, err := strconv.Atoi(os.Getenv("LISTEN_FDS"))
-	if err != nil || n != len(list) {
-		return fmt.Errorf("systemd passes on %s sockets, and there are %d listeners for clients: give each a ListenStream", os.Getenv("LISTEN_FDS"), len(list))
+	if err != nil || n < 0 || n > len(s.options.Listeners) {
+		return fmt.Errorf("systemd passes on %s sockets, and there are %d listeners for clients: give each one ListenStream", os.Getenv("LISTEN_FDS"), len(s.options.Listeners))
 	}
-	for i := range list {
+	sockets := make([]net.Listener, n)
+	for i := range sockets {
 		file := os.NewFile(uintptr(first+i), "socket of systemd")
-		list[i].Open, err = net.FileListener(file)
-		if err != nil {
+		if sockets[i], err = net.FileListener(file); err != nil {
 			return fmt.Errorf("socket %d of systemd: %w", i+1, err)
 		}
 		if err := file.Close(); err != nil { // the listener has a copy
 			return err
 		}
 	}
+	return s.assign(sockets)
+}
+
+// assign gives each socket to the listener with its port. The other sockets go in order to listeners
+// whose port no property has chosen. A socket never reaches further than its listener.
+func (s *serving) assign(sockets []net.Listener) error {
+	chosen := s.listenSource == settings.FromFile || s.listenSource == settings.FromVariable
+	for _, samePort := range []bool{true, false} {
+		sockets = slices.DeleteFunc(sockets, func(socket net.Listener) bool {
+			at, _ := netip.ParseAddrPort(socket.Addr().String()) // it is invalid for a socket of another kind
+			for i := range s.options.Listeners {
+				l := &s.options.Listeners[i]
+				host, port, _ := splitAddress(l.Address)
+				fits := port == int(at.Port()) || !samePort && (port == 0 || !chosen)
+				if l.Open == nil && fits && (s.listenSource == settings.FromDefault || within(at.Addr(), host)) {
+					l.Open = socket
+					return true
+				}
+			}
+			return false
+		})
+	}
+	if len(sockets) > 0 {
+		return fmt.Errorf("systemd passes on a socket for %s, and no listener has this address: set ListenStream to the addresses of the listeners (systemctl edit oncelog.socket)", sockets[0].Addr())
+	}
 	return nil
+}
+
+// within reports whether a listener on a host would accept the connections to an address.
+func within(ip netip.Addr, host string) bool {
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		return true
+	}
+	list, err := addressesOf(host)
+	return err == nil && slices.ContainsFunc(list, func(other netip.Addr) bool { return other.Unmap() == ip.Unmap() })
 }
 
 // notify sends the state of the process to systemd, if that waits for it.

@@ -2,8 +2,10 @@ package serve
 
 import (
 	"net"
+	"net/netip"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"syscall"
 	"testing"
@@ -31,17 +33,47 @@ func TestInherit(t *testing.T) {
 	t.Setenv("LISTEN_FDS", "1")
 	t.Setenv("LISTEN_PID", "1")
 	list := []broker.Listener{{}}
-	if err := inherit(list, first); err != nil || list[0].Open != nil {
+	s := &serving{options: broker.Options{Listeners: list}}
+	if err := s.inherit(first); err != nil || list[0].Open != nil {
 		t.Errorf("sockets of another process: %v, %v", list[0].Open, err)
 	}
 	t.Setenv("LISTEN_PID", strconv.Itoa(os.Getpid()))
-	if err := inherit(make([]broker.Listener, 2), first); err == nil {
-		t.Error("one socket is enough for two listeners")
+	if err := new(serving).inherit(first); err == nil {
+		t.Error("a socket needs no listener")
 	}
-	if err := inherit(list, first); err != nil || list[0].Open.Addr().String() != l.Addr().String() {
+	if err := s.inherit(first); err != nil || list[0].Open.Addr().String() != l.Addr().String() {
 		t.Fatalf("%v, %v", list[0].Open, err)
 	}
 	list[0].Open.Close()
+}
+
+// socketAt is a socket that only has an address.
+type socketAt struct {
+	net.Listener
+	at string
+}
+
+func (s socketAt) Addr() net.Addr { return net.TCPAddrFromAddrPort(netip.MustParseAddrPort(s.at)) }
+
+// TestAssign: a socket does not change the address that the user has chosen for a listener.
+func TestAssign(t *testing.T) {
+	for _, c := range []struct {
+		listeners, socket string
+		want              int // the listener that gets it; -1: the start is refused
+	}{
+		{"", "[::]:19092", 0},
+		{"SASL_PLAINTEXT://:9093,PLAINTEXT://:9092", "[::]:9092", 1},
+		{"PLAINTEXT://127.0.0.1:9092", "127.0.0.1:9092", 0},
+		{"PLAINTEXT://127.0.0.1:9092", "[::]:9092", -1},
+		{"PLAINTEXT://:9094,SASL_PLAINTEXT://:9093", "[::]:9092", -1},
+	} {
+		s, err := configured(t, "log.dir=/a", []string{"KAFKA_LISTENERS=" + c.listeners})
+		mustSucceed(t, err)
+		err = s.assign([]net.Listener{socketAt{at: c.socket}})
+		if got := slices.IndexFunc(s.options.Listeners, func(l broker.Listener) bool { return l.Open != nil }); got != c.want || (err != nil) != (got < 0) {
+			t.Errorf("%+v: listener %d, %v", c, got, err)
+		}
+	}
 }
 
 // TestNotify: systemd gets the state.

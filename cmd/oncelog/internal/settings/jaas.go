@@ -1,20 +1,124 @@
 package settings
 
 import (
-	"regexp"
+	"fmt"
+	"slices"
 	"strings"
+
+	"github.com/oncelog/oncelog/internal/text"
 )
 
-// jaasOption is an option of a login module, such as user_alice="secret".
-var jaasOption = regexp.MustCompile(`([^\s=]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s;"]+))`)
+// Module is an entry of Java's configuration of logins (JAAS):
+//
+//	class required|requisite|sufficient|optional name=value … ;
+type Module struct {
+	Class   string
+	Options map[string]string
+}
 
-// JAASOptions returns the options whose names have a prefix, by the rest of the name.
-func JAASOptions(text, prefix string) map[string]string {
-	options := map[string]string{}
-	for _, found := range jaasOption.FindAllStringSubmatch(text, -1) {
-		if name, ok := strings.CutPrefix(found[1], prefix); ok && name != "" {
-			options[name] = regexp.MustCompile(`\\(.)`).ReplaceAllString(found[2], "$1") + found[3]
+// Module reads a value of sasl.jaas.config, which has one module. It reports false if the value is
+// empty or wrong.
+func (v Value) Module() (Module, bool) {
+	if v.Text == "" {
+		return Module{}, false
+	}
+	modules, err := (&scanner{text: []rune(v.Text)}).modules(tokenEnd)
+	switch {
+	case err != nil:
+		v.Refuse("is wrong %v", err)
+	case len(modules) != 1:
+		v.Refuse("has %d login modules, want one", len(modules))
+	default:
+		return modules[0], true
+	}
+	return Module{}, false
+}
+
+// ReadJAAS reads a file with modules, by the names of their sections:
+//
+//	name { module … };
+func ReadJAAS(file string) (map[string][]Module, error) {
+	content, err := ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	sections, err := (&scanner{text: []rune(string(text.Decode(content)))}).sections()
+	if err != nil {
+		return nil, fmt.Errorf("%s is wrong %w", file, err)
+	}
+	return sections, nil
+}
+
+func (s *scanner) sections() (map[string][]Module, error) {
+	sections := map[string][]Module{}
+	for {
+		name, err := s.expect("want the name of a section", tokenText, tokenEnd)
+		if err != nil || name.kind == tokenEnd {
+			return sections, err
+		}
+		if _, twice := sections[name.text]; twice {
+			return nil, s.errorAt(name.pos, "there is an earlier section with this name")
+		}
+		if _, err := s.expect("want { after the name of a section", '{'); err != nil {
+			return nil, err
+		}
+		if sections[name.text], err = s.modules('}'); err != nil {
+			return nil, err
+		}
+		if _, err := s.expect("want ; after a section", ';'); err != nil {
+			return nil, err
 		}
 	}
-	return options
+}
+
+// modules reads modules, and the token that ends them.
+func (s *scanner) modules(end rune) (list []Module, err error) {
+	for {
+		class, err := s.expect("want the class of a login module", tokenText, end)
+		if err != nil || class.kind == end {
+			return list, err
+		}
+		const wantFlag = "want required, requisite, sufficient or optional after the class"
+		flag, err := s.expect(wantFlag, tokenText)
+		if err != nil {
+			return nil, err
+		}
+		if !slices.Contains([]string{"required", "requisite", "sufficient", "optional"}, strings.ToLower(flag.text)) {
+			return nil, s.errorAt(flag.pos, wantFlag)
+		}
+		options, err := s.options()
+		if err != nil {
+			return nil, err
+		}
+		list = append(list, Module{class.text, options})
+	}
+}
+
+// options reads the options of a module, and the semicolon behind them.
+func (s *scanner) options() (map[string]string, error) {
+	const quote = "; put a name or value with special characters in quotes"
+	options := map[string]string{}
+	for {
+		name, err := s.expect("want an option, or ; at the end"+quote, tokenText, ';')
+		if err != nil || name.kind == ';' {
+			return options, err
+		}
+		if _, err := s.expect("want = after the name of an option"+quote, '='); err != nil {
+			return nil, err
+		}
+		value, err := s.expect("want a value"+quote, tokenText)
+		if err != nil {
+			return nil, err
+		}
+		options[name.text] = value.text
+	}
+}
+
+// expect returns the next token, or an error if it has none of the kinds.
+func (s *scanner) expect(problem string, kinds ...rune) (token, error) {
+	t, err := s.next()
+	if err == nil && !slices.Contains(kinds, t.kind) {
+		err = s.errorAt(t.pos, problem)
+	}
+	return t, err
 }

@@ -1,57 +1,84 @@
 package settings
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
-	"fmt"
-	"os"
+	"regexp"
+	"strings"
 )
 
-// KeyStore returns the private key and its certificates.
-func KeyStore(get func(string) string) (pair tls.Certificate, err error) {
-	chain, err := pem(get, "ssl.keystore", "ssl.keystore.certificate.chain")
+// KeyStore returns the private key and its certificates. It reports false after a problem.
+func KeyStore(get Getter) (tls.Certificate, bool) {
+	chain, _ := pemOf(get, "ssl.keystore", "ssl.keystore.certificate.chain")
+	key, origin := pemOf(get, "ssl.keystore", "ssl.keystore.key")
+	if chain == nil || key == nil {
+		return tls.Certificate{}, false
+	}
+	pair, err := keyPair(chain, key)
 	if err != nil {
-		return pair, err
+		origin.Refuse("cannot be used: %v", err)
 	}
-	key, err := pem(get, "ssl.keystore", "ssl.keystore.key")
-	if err != nil {
-		return pair, err
-	}
-	if get("ssl.key.password") != "" {
-		return pair, errors.New("ssl.key.password: encrypted keys are not supported; protect the file by its permissions: openssl pkey -in FILE -out PLAIN")
-	}
-	pair, err = tls.X509KeyPair(chain, key)
-	if err != nil {
-		return pair, fmt.Errorf("ssl.keystore: %w", err)
-	}
-	return pair, nil
+	return pair, err == nil
 }
 
-// TrustStore returns the certificates of the trusted authorities.
-func TrustStore(get func(string) string) (*x509.CertPool, error) {
-	trusted, err := pem(get, "ssl.truststore", "ssl.truststore.certificates")
+// ReadKeyStore returns the private key and the certificates of a file.
+func ReadKeyStore(file string) (tls.Certificate, error) {
+	content, err := ReadFile(file)
 	if err != nil {
-		return nil, err
+		return tls.Certificate{}, err
 	}
+	return keyPair(content, content)
+}
+
+func keyPair(chain, key []byte) (tls.Certificate, error) {
+	if bytes.Contains(key, []byte("ENCRYPTED PRIVATE KEY")) || bytes.Contains(key, []byte("Proc-Type: 4,ENCRYPTED")) {
+		return tls.Certificate{}, errors.New("the key is encrypted; decrypt it (openssl pkey -in FILE -out PLAIN) and protect the file by its permissions")
+	}
+	return tls.X509KeyPair(withLines(chain), withLines(key))
+}
+
+// TrustStore returns the certificates of the trusted authorities. After a problem there are none.
+func TrustStore(get Getter) *x509.CertPool {
 	pool := x509.NewCertPool()
-	if !pool.AppendCertsFromPEM(trusted) {
-		return nil, errors.New("ssl.truststore has no certificate")
+	trusted, origin := pemOf(get, "ssl.truststore", "ssl.truststore.certificates")
+	if trusted != nil && !pool.AppendCertsFromPEM(withLines(trusted)) {
+		origin.Refuse("has no certificate in PEM")
 	}
-	return pool, nil
+	return pool
 }
 
-// pem returns the text of a property, or of the file that a store names.
-func pem(get func(string) string, store, inline string) ([]byte, error) {
+// pemOf returns the text of a property, or of the file that a store names, and the property that it
+// comes from. The text is nil after a problem.
+func pemOf(get Getter, store, inline string) ([]byte, Value) {
 	kind, file, text := get(store+".type"), get(store+".location"), get(inline)
-	get(store + ".password") // of other types
 	switch {
-	case text != "":
-		return []byte(text), nil
-	case file == "":
-		return nil, fmt.Errorf("%s.location is missing: name a file in PEM", store)
-	case kind != "PEM":
-		return nil, fmt.Errorf("%s.type must be PEM; convert the store: openssl pkcs12 -in %s -nodes -out store.pem", store, file)
+	case text.Text != "" || text.failed:
+		return []byte(text.Text), text
+	case file.Text == "":
+		file.Refuse("is missing: name a file in PEM")
+	case !strings.EqualFold(kind.Text, "PEM"):
+		file.Refuse("needs %s.type=PEM; convert another store: openssl pkcs12 -in STORE -nodes -out store.pem", store)
+	default:
+		content, err := ReadFile(file.Text)
+		if err == nil {
+			return content, file
+		}
+		file.Refuse("cannot be read: %v", err)
 	}
-	return os.ReadFile(file)
+	return nil, file
+}
+
+// pemBlock matches a block of PEM, whatever has become of its line breaks.
+var pemBlock = regexp.MustCompile(`-----BEGIN ([A-Z0-9 ]+)-----([A-Za-z0-9+/=\s]*)-----END [A-Z0-9 ]+-----`)
+
+// withLines returns the blocks of PEM in a text, with line breaks. A file of properties joins
+// continued lines.
+func withLines(text []byte) (blocks []byte) {
+	for _, found := range pemBlock.FindAllSubmatch(text, -1) {
+		kind, content := string(found[1]), string(bytes.Join(bytes.Fields(found[2]), nil))
+		blocks = append(blocks, "-----BEGIN "+kind+"-----\n"+content+"\n-----END "+kind+"-----\n"...)
+	}
+	return blocks
 }

@@ -1,128 +1,127 @@
 package settings
 
 import (
+	"errors"
 	"fmt"
+	"io"
+	"maps"
 	"os"
-	"strconv"
+	"slices"
 	"strings"
-	"time"
 
 	"github.com/oncelog/oncelog/internal/text"
 )
 
 // Properties has the properties of one run. The name of a property is Kafka's, or begins with
-// "oncelog." if Kafka has none.
+// "oncelog." if Kafka has none. Flags override variables, and variables override the file.
 type Properties struct {
-	Values map[string]string
-	From   map[string]string // where a value comes from, for errors; missing: the file
-	Used   map[string]bool
+	values      map[string]Value
+	used        map[string]bool
+	environment map[string]string
+	problems    []string
 }
 
-// A property comes from a flag, the environment or the file, in this order.
-
-// Read reads a file, which may be missing, and the environment: KAFKA_NUM_PARTITIONS is
-// num.partitions, as in Kafka's container images.
+// Read reads a file, unless its name is "". Placeholders and SetVariables use the environment.
 func Read(file string, environment []string) (*Properties, error) {
-	c := &Properties{Values: map[string]string{}, From: map[string]string{}, Used: map[string]bool{}}
+	p := &Properties{values: map[string]Value{}, used: map[string]bool{}, environment: map[string]string{}}
 	if file != "" {
-		content, err := os.ReadFile(file)
+		list, err := readProperties(file)
 		if err != nil {
 			return nil, err
 		}
-		list, err := text.Properties(content)
-		if err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
-		}
-		for _, p := range list {
-			c.Values[p.Key] = strings.TrimSpace(p.Value) // as in Kafka
+		for _, line := range list {
+			p.Set(line.Key, line.Value, FromFile, fmt.Sprintf("%s:%d", file, line.Line))
 		}
 	}
 	for _, variable := range environment {
 		name, value, _ := strings.Cut(variable, "=")
-		if property := propertyOf(name); property != "" {
-			c.Set(property, value, name)
+		p.environment[name] = value
+	}
+	return p, nil
+}
+
+func readProperties(file string) ([]text.Property, error) {
+	content, err := ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	list, err := text.Properties(content)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return list, nil
+}
+
+// fileBytesMax limits the files of a configuration.
+const fileBytesMax = 16 << 20
+
+// ReadFile reads a file of a configuration. It may be a pipe.
+func ReadFile(name string) ([]byte, error) {
+	f, err := os.Open(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	content, err := io.ReadAll(io.LimitReader(f, fileBytesMax+1))
+	if err == nil && len(content) > fileBytesMax {
+		return nil, fmt.Errorf("%s has more than %d MiB: it is no part of a configuration", name, fileBytesMax>>20)
+	}
+	return content, err
+}
+
+// Set gives a property its value. The origin is a file and line, a variable or a flag.
+func (p *Properties) Set(name, value string, source Source, origin string) {
+	p.values[name] = Value{Name: name, Text: trim(value), Source: source, Origin: origin, of: p}
+}
+
+// trim removes what Java's String.trim removes.
+func trim(s string) string { return strings.TrimFunc(s, func(r rune) bool { return r <= ' ' }) }
+
+// Get returns a property, with its placeholders replaced, and marks it as used.
+func (p *Properties) Get(name string) Value {
+	v := p.literal(name)
+	if v.Source == FromFile || v.Source == FromVariable {
+		v = p.resolve(v)
+	}
+	return v
+}
+
+// literal is Get without placeholders.
+func (p *Properties) literal(name string) Value {
+	p.used[name] = true
+	if v, found := p.values[name]; found {
+		return v
+	}
+	return Value{Name: name, of: p}
+}
+
+// Names returns the names of all properties that are given, sorted.
+func (p *Properties) Names() []string { return slices.Sorted(maps.Keys(p.values)) }
+
+// Unused returns the properties that Get has not returned, sorted by name.
+func (p *Properties) Unused() (list []Value) {
+	for _, name := range p.Names() {
+		if !p.used[name] {
+			list = append(list, p.values[name])
 		}
 	}
-	return c, nil
+	return list
 }
 
-// propertyOf returns the property that an environment variable sets, or "". One underscore is a
-// dot, two are an underscore, and three a dash.
-func propertyOf(variable string) string {
-	name, found := strings.CutPrefix(variable, "KAFKA_")
-	if !found {
-		if !strings.HasPrefix(variable, "ONCELOG_") {
-			return ""
-		}
-		name = variable
+// Refuse records a problem.
+func (p *Properties) Refuse(format string, args ...any) {
+	if problem := fmt.Sprintf(format, args...); !slices.Contains(p.problems, problem) {
+		p.problems = append(p.problems, problem)
 	}
-	return strings.ToLower(strings.NewReplacer("___", "-", "__", "_", "_", ".").Replace(name))
 }
 
-// Set gives a property its value, and records where that comes from.
-func (c *Properties) Set(name, value, from string) {
-	c.Values[name], c.From[name] = strings.TrimSpace(value), from
-}
-
-// Get returns the value of a property, and "" if it is not set.
-func (c *Properties) Get(name string) string {
-	c.Used[name] = true
-	return c.Values[name]
-}
-
-// Invalid returns the error for a property that cannot have its value.
-func (c *Properties) Invalid(name, want string) error {
-	from := c.From[name]
-	if from == "" {
-		from = name
-	}
-	return fmt.Errorf("%s is %q, want %s", from, c.Values[name], want)
-}
-
-// Number reads a number that is not negative, if the property is set.
-func (c *Properties) Number(name string, into *int) error {
-	text := c.Get(name)
-	if text == "" {
+// Err returns all problems, each on a line, or nil.
+func (p *Properties) Err() error {
+	switch len(p.problems) {
+	case 0:
 		return nil
+	case 1:
+		return errors.New(p.problems[0])
 	}
-	n, err := strconv.ParseInt(text, 10, 64)
-	if err != nil || n < 0 {
-		return c.Invalid(name, "a number")
-	}
-	*into = int(n)
-	return nil
-}
-
-// Time reads a time in units, if the property is set.
-func (c *Properties) Time(name string, unit time.Duration, into *time.Duration) error {
-	var n int
-	if err := c.Number(name, &n); err != nil || c.Get(name) == "" {
-		return err
-	}
-	*into = time.Duration(min(int64(n), int64(1<<62/unit))) * unit
-	return nil
-}
-
-// Flag reads true or false, if the property is set.
-func (c *Properties) Flag(name string, into *bool) error {
-	switch strings.ToLower(c.Get(name)) {
-	case "":
-	case "true":
-		*into = true
-	case "false":
-		*into = false
-	default:
-		return c.Invalid(name, "true or false")
-	}
-	return nil
-}
-
-// List returns the parts of a list.
-func (c *Properties) List(name, separator string) (parts []string) {
-	for part := range strings.SplitSeq(c.Get(name), separator) {
-		if part = strings.TrimSpace(part); part != "" {
-			parts = append(parts, part)
-		}
-	}
-	return parts
+	return fmt.Errorf("the configuration has %d problems:\n  %s", len(p.problems), strings.Join(p.problems, "\n  "))
 }

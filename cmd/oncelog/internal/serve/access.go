@@ -1,0 +1,112 @@
+package serve
+
+import (
+	"context"
+	"math"
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
+)
+
+// authorizers are Kafka's own classes for access rules, of today and of earlier releases.
+var authorizers = []string{"org.apache.kafka.metadata.authorizer.StandardAuthorizer", "kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"}
+
+func (s *serving) setAuthorizer(v settings.Value) {
+	s.options.Access.Enforce = true
+	if !slices.Contains(authorizers, v.Text) && v.Text != "StandardAuthorizer" {
+		v.Want(authorizers[0] + ": other authorizers are not supported")
+	}
+}
+
+func (s *serving) setSuperUsers(v settings.Value) {
+	s.options.Access.SuperUsers = v.List(";")
+	for _, user := range s.options.Access.SuperUsers {
+		if !strings.Contains(user, ":") {
+			v.WantPart(user, "users such as User:admin, with ; between them")
+		}
+	}
+}
+
+// userPrefix begins the properties with the passwords of users of all listeners.
+const userPrefix = "oncelog.user."
+
+// unexpanded matches a password that a shell or a template was meant to replace.
+var unexpanded = regexp.MustCompile(`^\$\{[^}]*\}$`)
+
+const unexpandedProblem = "has a password of the form ${…}, which nothing has replaced: use ${env:NAME} with config.providers"
+
+// setUsers reads the users of all listeners. It follows setListeners.
+func (s *serving) setUsers(p *settings.Properties) {
+	s.options.Users = map[string]string{}
+	asked := slices.ContainsFunc(s.options.Listeners, func(l broker.Listener) bool { return len(l.SASL) > 0 })
+	for _, name := range p.Names() {
+		user, found := strings.CutPrefix(name, userPrefix)
+		if !found {
+			continue
+		}
+		switch v := p.Get(name); {
+		case user == "" || v.Text == "":
+			v.Refuse("needs the name of a user and a password")
+		case unexpanded.MatchString(v.Text):
+			v.Refuse(unexpandedProblem)
+		default:
+			s.options.Users[user] = v.Text
+		}
+	}
+	if len(s.options.Users) > 0 && !asked {
+		s.warn("no listener asks for the passwords of %sNAME: use SASL_SSL:// or SASL_PLAINTEXT:// in listeners", userPrefix)
+	}
+}
+
+// setLimitsOfHosts reads a list such as "10.0.0.1:100,log2.example:5".
+func (s *serving) setLimitsOfHosts(v settings.Value) {
+	s.options.ConnectionsOfHosts = map[netip.Prefix]int{}
+	for _, part := range v.List(",") {
+		at := strings.LastIndexByte(part, ':')
+		most, err := strconv.Atoi(strings.TrimSpace(part[at+1:]))
+		if at < 1 || err != nil || most < 0 {
+			v.WantPart(part, "host:number")
+			continue
+		}
+		list, err := addressesOf(strings.Trim(part[:at], "[] \t"))
+		if err != nil {
+			v.WantPart(part, "an IP address or a name that can be resolved")
+		}
+		for _, ip := range list {
+			ip = ip.Unmap()
+			s.options.ConnectionsOfHosts[netip.PrefixFrom(ip, ip.BitLen())] = most
+		}
+	}
+}
+
+// lookupMax is how long the start waits for the addresses of a name.
+const lookupMax = 10 * time.Second
+
+func addressesOf(host string) ([]netip.Addr, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), lookupMax)
+	defer cancel()
+	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+}
+
+// setLimitOfHost follows setLimitsOfHosts. With 0 only the hosts of that list are served.
+func (s *serving) setLimitOfHost(v settings.Value) {
+	o := &s.options
+	most, ok := v.Number(0)
+	switch {
+	case !ok:
+	case most > 0:
+		o.ConnectionsOfHostMax = int(min(most, math.MaxInt32))
+	case o.ConnectionsOfHosts == nil:
+		v.Refuse("is 0, so that no client is served: list hosts in max.connections.per.ip.overrides")
+	default:
+		o.ConnectionsOfHosts[netip.PrefixFrom(netip.IPv4Unspecified(), 0)] = 0
+		o.ConnectionsOfHosts[netip.PrefixFrom(netip.IPv6Unspecified(), 0)] = 0
+	}
+}

@@ -1,0 +1,99 @@
+package serve
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
+)
+
+// mechanisms returns how clients can log in: all ways, unless the property lists some.
+func mechanisms(v settings.Value) (list []string) {
+	all := []string{broker.MechanismSCRAM512, broker.MechanismSCRAM256, broker.MechanismPlain}
+	for _, name := range v.List(",") {
+		if m := v.ChoicePart(name, all...); m != "" && !slices.Contains(list, m) {
+			list = append(list, m)
+		}
+	}
+	if len(list) > 0 {
+		return list
+	}
+	if v.Source != settings.Absent && len(v.List(",")) == 0 {
+		v.Refuse("is empty: list PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, or remove it")
+	}
+	return all
+}
+
+const (
+	plainModule = "org.apache.kafka.common.security.plain.PlainLoginModule"
+	scramModule = "org.apache.kafka.common.security.scram.ScramLoginModule"
+)
+
+// plainUsers returns the users of a listener for the mechanism PLAIN, or nil if the configuration
+// has no list for it. Kafka takes the property of the listener and the mechanism, or else the file of
+// the Java machine. It does not start with only one of the other two properties.
+func plainUsers(of scope) map[string]string {
+	v := of.own("plain.sasl.jaas.config")
+	if file := of.all.Java("java.security.auth.login.config"); v.Text == "" && file.Text != "" {
+		return usersOfFile(file, of.name)
+	}
+	shared := v.Text == ""
+	if shared {
+		v = of.get("sasl.jaas.config")
+	}
+	m, ok := v.Module()
+	switch {
+	case !ok || shared && m.Class == scramModule:
+		return nil
+	case !isPlain(m):
+		v.Refuse("has a login module that is not supported, want %s", plainModule)
+	}
+	return usersOf(v, m)
+}
+
+func isPlain(m settings.Module) bool { return m.Class == plainModule || m.Class == "PlainLoginModule" }
+
+// usersOfFile returns the users in the section of a listener, or else in that of all listeners.
+func usersOfFile(file settings.Value, listener string) map[string]string {
+	sections, err := settings.ReadJAAS(strings.TrimPrefix(strings.TrimPrefix(file.Text, "="), "file:"))
+	if err != nil {
+		file.Refuse("cannot be used: %v", err)
+		return nil
+	}
+	own := strings.ToLower(listener) + ".KafkaServer"
+	modules, found := sections[own]
+	if !found {
+		if modules, found = sections["KafkaServer"]; !found {
+			file.Refuse("names a file without a section KafkaServer or %s", own)
+		}
+	}
+	users := map[string]string{}
+	for _, m := range slices.Backward(modules) { // the first module with a user counts
+		if !isPlain(m) {
+			continue
+		}
+		for name, password := range usersOf(file, m) {
+			if users[name] = password; strings.Contains(password, "${") {
+				file.Refuse("names a file with ${…} in a password: properties of the Java machine are not replaced")
+			}
+		}
+	}
+	return users
+}
+
+// usersOf returns the passwords in the options user_NAME of a module.
+func usersOf(from settings.Value, m settings.Module) map[string]string {
+	users := map[string]string{}
+	for option, password := range m.Options {
+		name, found := strings.CutPrefix(option, "user_")
+		switch {
+		case !found || name == "" || password == "": // nobody can log in with an empty password
+		case unexpanded.MatchString(password):
+			from.Refuse(unexpandedProblem)
+		default:
+			users[name] = password
+		}
+	}
+	return users
+}

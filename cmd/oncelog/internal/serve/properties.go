@@ -1,0 +1,236 @@
+package serve
+
+import (
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
+)
+
+// property is a row of the table of properties.
+type property struct {
+	name string
+	// apply reads a value that is not empty, or records its problem. nil: see the comment in the table.
+	apply func(settings.Value)
+}
+
+// effective returns the properties that have an effect. Of several for one option the last counts.
+func (s *serving) effective() []property {
+	const ms = time.Millisecond
+	o := &s.options
+	return append(s.topicDefaults(), []property{
+		{"log.dir", s.setDir},
+		{"log.dirs", s.setDirs},
+		{"metadata.log.dir", s.setMetadataDir},
+		{"num.partitions", number(1, &o.Partitions)},
+		{"auto.create.topics.enable", boolean(&o.AutoCreateTopics)},
+		{"log.retention.check.interval.ms", duration(1, ms, &o.Store.RetentionInterval)},
+		{"offsets.retention.minutes", duration(1, time.Minute, &o.Store.OffsetsRetention)},
+		{"producer.id.expiration.ms", duration(1, ms, &o.Store.ProducerExpiration)},
+		{"transaction.max.timeout.ms", duration(1, ms, &o.Store.Transactions.TimeoutMax)},
+		{"transactional.id.expiration.ms", duration(1, ms, &o.Store.Transactions.Expiration)},
+		{"transaction.version", func(v settings.Value) { o.Store.Transactions.TV1 = v.Choice("1", "2") == "1" }},
+
+		{"group.initial.rebalance.delay.ms", duration(0, ms, &o.Groups.InitialDelay)},
+		{"group.max.size", number(1, &o.Groups.MembersMax)},
+		{"group.min.session.timeout.ms", func(v settings.Value) {
+			duration(0, ms, &o.Groups.SessionMin)(v)
+			o.Groups.SessionMin = max(o.Groups.SessionMin, 1) // 0 would be the default
+		}},
+		{"group.max.session.timeout.ms", duration(1, ms, &o.Groups.SessionMax)},
+		{"group.consumer.session.timeout.ms", duration(1, ms, &o.Groups.Session)},
+		{"group.consumer.heartbeat.interval.ms", duration(1, ms, &o.Groups.Heartbeat)},
+
+		{"socket.request.max.bytes", number(1<<10, &o.RequestBytesMax)},
+		{"queued.max.request.bytes", orNoLimit(0, number(1, &o.MemoryMax))},
+		{"max.connections", number(1, &o.ConnectionsMax)},
+		{"max.connections.per.ip.overrides", s.setLimitsOfHosts},
+		{"max.connections.per.ip", s.setLimitOfHost},
+		{"connections.max.idle.ms", orNoLimit(-1, duration(1, ms, &o.IdleMax))},
+
+		{"authorizer.class.name", s.setAuthorizer},
+		{"super.users", s.setSuperUsers},
+		{"allow.everyone.if.no.acl.found", boolean(&o.Access.AllowWithoutRule)},
+
+		{"oncelog.durability", s.setDurability},
+		{"oncelog.virtual.brokers", number(1, &o.VirtualBrokers)},
+		{"oncelog.any.replication", boolean(&o.AnyReplication)},
+		{"oncelog.admin.address", s.setAdmin},
+
+		// setListeners reads these, and those with "listener.name.NAME." before them.
+		{"listeners", nil}, {"advertised.listeners", nil}, {"listener.security.protocol.map", nil}, {"controller.listener.names", nil},
+		{"sasl.enabled.mechanisms", nil}, {"sasl.jaas.config", nil}, {"connections.max.reauth.ms", nil},
+		{"ssl.keystore.type", nil}, {"ssl.keystore.location", nil}, {"ssl.keystore.key", nil}, {"ssl.keystore.certificate.chain", nil},
+		{"ssl.truststore.type", nil}, {"ssl.truststore.location", nil}, {"ssl.truststore.certificates", nil},
+		{"ssl.client.auth", nil}, {"ssl.enabled.protocols", nil},
+	}...)
+}
+
+// topicDefaults returns the properties for the configurations of topics that do not set them.
+func (s *serving) topicDefaults() []property {
+	return []property{
+		{"compression.type", s.topic("compression.type")},
+		{"log.cleaner.delete.retention.ms", s.topic("delete.retention.ms")},
+		{"log.cleaner.max.compaction.lag.ms", s.topic("max.compaction.lag.ms")},
+		{"log.cleaner.min.cleanable.ratio", s.topic("min.cleanable.dirty.ratio")},
+		{"log.cleaner.min.compaction.lag.ms", s.topic("min.compaction.lag.ms")},
+		{"log.cleanup.policy", s.topic("cleanup.policy")},
+		{"log.flush.interval.messages", s.topic("flush.messages")},
+		{"log.flush.interval.ms", s.topic("flush.ms")},
+		{"log.index.interval.bytes", s.topic("index.interval.bytes")},
+		{"log.index.size.max.bytes", s.topic("segment.index.bytes")},
+		{"log.message.timestamp.after.max.ms", s.topic("message.timestamp.after.max.ms")},
+		{"log.message.timestamp.before.max.ms", s.topic("message.timestamp.before.max.ms")},
+		{"log.message.timestamp.type", s.topic("message.timestamp.type")},
+		{"log.preallocate", s.topic("preallocate")},
+		{"log.retention.bytes", s.topic("retention.bytes")},
+		{"log.retention.hours", s.topicTime("retention.ms", time.Hour)},
+		{"log.retention.minutes", s.topicTime("retention.ms", time.Minute)},
+		{"log.retention.ms", s.topicTime("retention.ms", time.Millisecond)},
+		{"log.roll.hours", s.topicTime("segment.ms", time.Hour)},
+		{"log.roll.ms", s.topicTime("segment.ms", time.Millisecond)},
+		{"log.roll.jitter.hours", s.topicTime("segment.jitter.ms", time.Hour)},
+		{"log.roll.jitter.ms", s.topic("segment.jitter.ms")},
+		{"log.segment.bytes", s.topic("segment.bytes")},
+		{"log.segment.delete.delay.ms", s.topic("file.delete.delay.ms")},
+		{"message.max.bytes", s.topic("max.message.bytes")},
+		{"min.insync.replicas", s.topic("min.insync.replicas")},
+		{"unclean.leader.election.enable", s.topic("unclean.leader.election.enable")},
+	}
+}
+
+// protecting are the beginnings of names of properties that protect something. Such a property must
+// have an effect, or be in ineffective.
+var protecting = []string{"ssl.", "sasl.", "tls.", "security.", "listener.name.", "authorizer.", "super.", "principal.", "delegation.",
+	"allow.everyone.", "max.connection", "oncelog.", "client.users", "client.passwords"}
+
+// ineffective has the properties without an effect that may protect something. apply refuses a value
+// with which Kafka would protect more.
+var ineffective = []property{
+	{"alter.config.policy.class.name", only()},
+	{"create.topic.policy.class.name", only()},
+	{"client.quota.callback.class", only()},
+	{"quota.producer.default", atLeast(math.MaxInt64)},
+	{"quota.consumer.default", atLeast(math.MaxInt64)},
+	{"max.connection.creation.rate", atLeast(math.MaxInt32)},
+	{"sasl.server.max.receive.size", atLeast(512 << 10)},
+	{"connection.failed.authentication.delay.ms", atMost(100)},
+	{"principal.builder.class", only("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")},
+	{"sasl.server.callback.handler.class", only("org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler")},
+	{"ssl.engine.factory.class", only("org.apache.kafka.common.security.ssl.DefaultSslEngineFactory")},
+	{"ssl.principal.mapping.rules", only("DEFAULT")},
+	{"ssl.cipher.suites", only()},
+
+	// These concern connections between brokers, Java's implementation, stores that are not PEM, or
+	// mechanisms and tokens that cannot be enabled.
+	{"security.inter.broker.protocol", nil}, {"sasl.mechanism.inter.broker.protocol", nil}, {"sasl.mechanism.controller.protocol", nil},
+	{"sasl.client.callback.handler.class", nil}, {"sasl.login.", nil}, {"ssl.endpoint.identification.algorithm", nil},
+	{"security.providers", nil}, {"ssl.provider", nil}, {"ssl.protocol", nil}, {"ssl.secure.random.implementation", nil},
+	{"ssl.keymanager.algorithm", nil}, {"ssl.trustmanager.algorithm", nil}, {"ssl.allow.", nil}, {"num.network.threads", nil},
+	{"ssl.keystore.password", nil}, {"ssl.truststore.password", nil}, {"ssl.key.password", nil},
+	{"ssl.keystore.credentials", nil}, {"ssl.truststore.credentials", nil}, {"ssl.key.credentials", nil},
+	{"sasl.kerberos.", nil}, {"sasl.oauthbearer.", nil}, {"delegation.token.expiry.", nil}, {"delegation.token.max.lifetime.ms", nil},
+}
+
+// matches reports whether the row is for a name, which may have a listener and a mechanism before it.
+// A row whose name ends with a dot is for all names that begin so.
+func (p property) matches(name string) bool {
+	if strings.HasPrefix(name, listenerPrefix) {
+		return strings.HasSuffix(name, "."+p.name) || strings.HasSuffix(p.name, ".") && strings.Contains(name, "."+p.name)
+	}
+	return name == p.name || strings.HasSuffix(p.name, ".") && strings.HasPrefix(name, p.name)
+}
+
+func number(least int64, into *int) func(settings.Value) {
+	return func(v settings.Value) {
+		if n, ok := v.Number(least); ok {
+			*into = int(min(n, math.MaxInt))
+		}
+	}
+}
+
+// unlimited stands for no limit, in bytes or milliseconds. Sums with it do not overflow.
+const unlimited = 1 << 42
+
+func duration(least int64, unit time.Duration, into *time.Duration) func(settings.Value) {
+	return func(v settings.Value) {
+		if n, ok := v.Number(least); ok {
+			*into = time.Duration(min(n, int64(unlimited*time.Millisecond/unit))) * unit
+		}
+	}
+}
+
+// orNoLimit takes a number up to most as no limit, as Kafka does.
+func orNoLimit(most int64, apply func(settings.Value)) func(settings.Value) {
+	return func(v settings.Value) {
+		if n, err := strconv.ParseInt(v.Text, 10, 64); err == nil && n <= most {
+			v.Text = strconv.FormatInt(unlimited, 10)
+		}
+		apply(v)
+	}
+}
+
+func boolean(into *bool) func(settings.Value) {
+	return func(v settings.Value) { *into = v.Choice("true", "false") == "true" }
+}
+
+// unsupported is the problem of a property that would be a protection in Kafka.
+const unsupported = "is not supported: remove it if nothing depends on it"
+
+// only refuses all values but these.
+func only(harmless ...string) func(settings.Value) {
+	return func(v settings.Value) {
+		if !slices.Contains(harmless, v.Text) {
+			v.Refuse(unsupported)
+		}
+	}
+}
+
+func atLeast(least int64) func(settings.Value) {
+	return func(v settings.Value) {
+		if n, ok := v.Number(math.MinInt64); ok && n < least {
+			v.Refuse("below %d "+unsupported, least)
+		}
+	}
+}
+
+func atMost(most int64) func(settings.Value) {
+	return func(v settings.Value) {
+		if n, ok := v.Number(0); ok && n > most {
+			v.Refuse("above %d "+unsupported, most)
+		}
+	}
+}
+
+// topic sets a configuration of all topics.
+func (s *serving) topic(name string) func(settings.Value) {
+	return func(v settings.Value) {
+		if check(broker.Options{Topics: map[string]string{name: v.Text}}, v) {
+			s.options.Topics[name] = v.Text
+		}
+	}
+}
+
+// topicTime sets a configuration in milliseconds from a time in units. A negative one is no limit.
+func (s *serving) topicTime(name string, unit time.Duration) func(settings.Value) {
+	return func(v settings.Value) {
+		if n, ok := v.Number(math.MinInt64); ok {
+			if v.Text = "-1"; n >= 0 {
+				v.Text = strconv.FormatInt(min(n, math.MaxInt64/unit.Milliseconds())*unit.Milliseconds(), 10)
+			}
+			s.topic(name)(v)
+		}
+	}
+}
+
+func (s *serving) setDurability(v settings.Value) {
+	s.options.Store.Durability = oncelog.DurabilityFsync
+	if v.Choice(oncelog.DurabilityFsync.String(), oncelog.DurabilityOS.String()) == oncelog.DurabilityOS.String() {
+		s.options.Store.Durability = oncelog.DurabilityOS
+	}
+}
