@@ -44,7 +44,7 @@ type AppendOptions struct {
 	// the batch. If a marker has ended the transaction since, it has raised the epoch, and the
 	// log refuses the batch.
 	listed bool
-	// built is set for the batches of a Producer; see log.Owner.AppendTo.
+	// built is set for the batches of a Producer; see AppendTo of log.Hold.
 	built owner.Built
 }
 
@@ -96,7 +96,7 @@ func (s *Store) appendTo(ctx context.Context, a *Appended, l *log.Log, b batch.B
 			return s.closedCause(l.Partition(), l, err)
 		}
 	}
-	if err = log.Own(l, owner.Key{}).AppendTo(ctx, a, b, lo, o.built); err == nil {
+	if err = log.Hold(l, owner.Store()).AppendTo(ctx, a, b, lo, o.built); err == nil {
 		return nil
 	}
 	if end, refused := errors.AsType[*UnexpectedEndError](err); refused && !o.NoWait {
@@ -109,7 +109,7 @@ func (s *Store) appendTo(ctx context.Context, a *Appended, l *log.Log, b batch.B
 // state topic would make the whole partition unreadable, and its transactional ids and groups
 // with it.
 func (s *Store) writable(tp TopicPartition) (*log.Log, error) {
-	l, err := s.Partition(tp)
+	l, err := s.catalog.Partition(tp)
 	if err == nil && tp.Internal() {
 		return nil, fmt.Errorf("%w: %s is written by Transactions and Groups only", ErrInternalTopic, tp.Topic)
 	}
@@ -122,7 +122,7 @@ func (s *Store) closedCause(tp TopicPartition, l *log.Log, err error) error {
 	if !errors.Is(err, log.ErrClosed) {
 		return err
 	}
-	_, e := s.Partition(tp)
+	_, e := s.catalog.Partition(tp)
 	switch failed := l.Failed(); {
 	case errors.Is(e, ErrUnknownPartition):
 		return fmt.Errorf("%w: %w", e, err)

@@ -34,7 +34,7 @@ func (s *Store) await(ctx context.Context, p Position, level Durability) error {
 	if p.End == 0 {
 		return nil
 	}
-	l, err := s.Partition(p.TopicPartition)
+	l, err := s.catalog.Partition(p.TopicPartition)
 	if err != nil {
 		// What was appended before the partition was closed or deleted may be there.
 		return errors.Join(ErrOutcomeUnknown, err)

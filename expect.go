@@ -56,7 +56,7 @@ func (p *Producer) awaitConflict(ctx context.Context) error {
 	if c == nil {
 		return nil
 	}
-	if l, err := p.store.Partition(c.TopicPartition); err == nil {
+	if l, err := p.store.catalog.Partition(c.TopicPartition); err == nil {
 		_ = l.Wait(ctx, log.FrontierLastStable, c.end) // the next Send returns the error of a failed partition
 	}
 	if err := ctx.Err(); err != nil {

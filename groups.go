@@ -123,7 +123,7 @@ func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit)
 // prepare checks that the partitions exist, and creates __consumer_offsets if necessary.
 func (g *Groups) prepare(ctx context.Context, group string, offsets []OffsetCommit) error {
 	for i := range offsets {
-		if _, err := g.store.Partition(offsets[i].Partition); errors.Is(err, ErrUnknownPartition) {
+		if _, err := g.store.catalog.Partition(offsets[i].Partition); errors.Is(err, ErrUnknownPartition) {
 			return fmt.Errorf("commit an offset: %w", err)
 		}
 	}
@@ -140,7 +140,7 @@ func (g *Groups) closed() error {
 	if g.store.catalog.Total(topic.ConsumerOffsets) > 0 {
 		return nil
 	}
-	if _, err := g.store.Partition(TopicPartition{Topic: topic.ConsumerOffsets}); errors.Is(err, ErrClosed) {
+	if _, err := g.store.catalog.Partition(TopicPartition{Topic: topic.ConsumerOffsets}); errors.Is(err, ErrClosed) {
 		return fmt.Errorf("committed offsets: %w", err)
 	}
 	return nil

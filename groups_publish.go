@@ -63,7 +63,7 @@ func (g *Groups) publish(offsets []OffsetCommit, commit func([]OffsetCommit) (pu
 
 // check returns why an offset cannot be committed, or nil.
 func (g *Groups) check(c *OffsetCommit) error {
-	if _, err := g.store.Partition(c.Partition); errors.Is(err, ErrUnknownPartition) {
+	if _, err := g.store.catalog.Partition(c.Partition); errors.Is(err, ErrUnknownPartition) {
 		return fmt.Errorf("commit an offset: %w", err)
 	}
 	return g.offsets.Check(c)

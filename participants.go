@@ -171,7 +171,7 @@ func (p *participants) Barrier(ctx context.Context, set, next []TopicPartition) 
 		// A partition that is not available, or whose level is being changed, may be at
 		// DurabilityOS at the next append. Frozen is called first: if a change begins later,
 		// everything published until now is in the journal.
-		ordered = ordered && err == nil && !log.Own(l, owner.Key{}).Frozen() && journaled(l)
+		ordered = ordered && err == nil && !log.Hold(l, owner.Store()).Frozen() && journaled(l)
 	}
 	strongest, safe := DurabilityOS, ordered
 	for _, tp := range set {

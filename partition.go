@@ -34,10 +34,10 @@ func (s *Store) Find(tp TopicPartition) (*Partition, error) {
 
 // writable returns the log of the partition, and looks it up again if it was closed.
 func (p *Partition) writable() (*log.Log, error) {
-	if l := p.log.Load(); l != nil && !log.Own(l, owner.Key{}).Ended() {
+	if l := p.log.Load(); l != nil && !log.Hold(l, owner.Store()).Ended() {
 		return l, nil
 	}
-	l, err := p.store.Partition(p.name)
+	l, err := p.store.catalog.Partition(p.name)
 	if err != nil {
 		return nil, err
 	}

@@ -90,7 +90,7 @@ func (r *Reader) reopen(ctx context.Context) error {
 	seen, dir := files.Look(), files.Dirs[0]
 	whole := map[topic.Partition]int64{}
 	for _, s := range r.sources {
-		if l, err := r.view().Partition(s.TopicPartition); err == nil {
+		if l, err := r.view().catalog.Partition(s.TopicPartition); err == nil {
 			whole[s.TopicPartition] = l.Frontiers().LogEnd
 		}
 	}

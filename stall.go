@@ -58,7 +58,7 @@ func (s *Store) reportStalls(now time.Duration, reported map[WaitsFor]bool) {
 		if l == nil {
 			return
 		}
-		if on, since := log.Own(l, owner.Key{}).Stalled(now); now-since > stallAfter {
+		if on, since := log.Hold(l, owner.Store()).Stalled(now); now-since > stallAfter {
 			add(on, 1, now-since, tp)
 		}
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -25,10 +26,11 @@ type Store struct {
 	now     func() time.Time
 	clock   *clock.Clock // measures ages, for expiration
 
-	participants *participants
-	transactions *txn.Coordinator
-	groups       *Groups
-	topicsMu     sync.Mutex // held while a topic is created, altered or deleted, together with its committed offsets
+	participants      *participants
+	transactions      *txn.Coordinator
+	closeTransactions func()
+	groups            *Groups
+	topicsMu          sync.Mutex // held while a topic is created, altered or deleted, together with its committed offsets
 
 	background context.Context // context of background work; ends with Close
 	stop       context.CancelFunc
@@ -109,14 +111,14 @@ func (s *Store) keepOffsets() {
 // state, and a Fetch without requests, which returns nothing.
 func (s *Store) Close(ctx context.Context) error {
 	if s.stop == nil { // there is no background work
-		s.transactions.Close()
+		s.closeTransactions()
 		return s.catalog.Close(ctx)
 	}
 	ended := make(chan struct{})
 	go func() { // ends with the last call of the file system
 		defer close(ended)
 		s.stop()
-		s.transactions.Close()
+		s.closeTransactions()
 		s.work.Wait()
 	}()
 	select {
@@ -154,6 +156,15 @@ func (s *Store) workOnce(ctx context.Context) {
 //
 // Deprecated: use Find. Its Partition stays usable, and has no methods that only the store may call.
 func (s *Store) Partition(tp TopicPartition) (*log.Log, error) { return s.catalog.Partition(tp) }
+
+// HeldLog is for the packages of this module: tools and tests that look into a log. It returns
+// what Partition does. Programs cannot get a key, and get ErrOwned.
+func (s *Store) HeldLog(k owner.Key, tp TopicPartition) (*log.Log, error) {
+	if !k.Fits() {
+		return nil, ErrOwned
+	}
+	return s.catalog.Partition(tp)
+}
 
 // readable returns the log for reading a partition, even if the partition is damaged and takes
 // no appends.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/offsets"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -73,18 +74,19 @@ func (s *Store) openTransactions(o Options) error {
 	if s.transactions, err = txn.Open(context.Background(), t, s.participants); err != nil {
 		return err
 	}
+	s.closeTransactions = s.transactions.Hold(owner.Store())
 	offsets := offsets.New(offsets.Options{Retention: o.OffsetsRetention, StateRecords: t.StateRecords, Now: s.now, Ago: s.clock.Ago, Scan: o.ReadOnly}, s.catalog.StateLogs(topic.ConsumerOffsets))
 	s.groups = &Groups{store: s, offsets: offsets, readers: map[subscription]int{}}
 	if t.ReadOnly && !whole { // with CompleteDecided it has ended what lost records
 		return nil
 	}
 	if err := s.groups.relocate(context.Background()); err != nil {
-		s.transactions.Close()
+		s.closeTransactions()
 		return err
 	}
 	rewound, err := s.rewindGroups()
 	if err != nil {
-		s.transactions.Close()
+		s.closeTransactions()
 		return err
 	}
 	// If this fails the next Open does it.

@@ -28,7 +28,7 @@ type Undecided struct {
 //
 // Errors: ErrUnknownPartition, the error with which the partition failed to open.
 func (s *Store) Undecided(tp TopicPartition) (u Undecided, held bool, err error) {
-	l, err := s.Partition(tp)
+	l, err := s.catalog.Partition(tp)
 	if err != nil {
 		return u, false, err
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
 )
 
 // topicName is the topic that workloads append to.
@@ -101,7 +102,7 @@ func (e *engine) reset(ctx context.Context) (fresh bool, err error) {
 // trim deletes the records of all partitions, and thereby their sealed segments.
 func (e *engine) trim(ctx context.Context) error {
 	for _, tp := range e.partitions {
-		l, err := e.store.Partition(tp)
+		l, err := e.store.HeldLog(owner.Store(), tp)
 		if err != nil {
 			return err
 		}

@@ -235,7 +235,7 @@ func emptyTail(name string) error {
 // checkPartitions returns the error of a partition that did not open.
 func (e *engine) checkPartitions() error {
 	for i := range e.config.Partitions {
-		if _, err := e.store.Partition(oncelog.TopicPartition{Topic: topicName, Index: int32(i)}); err != nil {
+		if _, err := e.store.Find(oncelog.TopicPartition{Topic: topicName, Index: int32(i)}); err != nil {
 			return err
 		}
 	}

@@ -115,18 +115,24 @@ func (w *wide) repeat(ctx context.Context, work string, linger time.Duration) er
 // transact commits a transaction with a record in each partition. With appended, it waits
 // until the producer has appended the records because their time was over.
 func (w *wide) transact(ctx context.Context, p *oncelog.Producer, appended bool) error {
-	last, err := w.store.Partition(w.partitions[w.n-1])
+	last, err := w.store.Find(w.partitions[w.n-1])
 	if err != nil {
 		return err
 	}
-	end := last.Frontiers().LogEnd
+	before, err := last.Offsets()
+	if err != nil {
+		return err
+	}
 	return p.Transact(ctx, func(ctx context.Context, t *oncelog.Txn) error {
 		for _, tp := range w.partitions {
 			if _, err := t.SendTo(ctx, tp, oncelog.Message{Value: []byte("value")}); err != nil {
 				return err
 			}
 		}
-		for appended && last.Frontiers().LogEnd == end && ctx.Err() == nil {
+		for appended && ctx.Err() == nil {
+			if now, err := last.Offsets(); err != nil || now.LogEnd != before.LogEnd {
+				return err
+			}
 			time.Sleep(100 * time.Microsecond)
 		}
 		return ctx.Err()

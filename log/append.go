@@ -130,7 +130,7 @@ func (l *Log) Append(ctx context.Context, b batch.Batch, o AppendOptions) (a App
 }
 
 // appendBatch is Append without the check for state topics. It sets *a if the batch is in the
-// log. For built see Owner.AppendTo.
+// log. For built see held.AppendTo.
 func (l *Log) appendBatch(ctx context.Context, a *Appended, b batch.Batch, o *AppendOptions, built bool) error {
 	if err := l.admit(ctx); err != nil {
 		return l.refuse(b, err)

@@ -17,13 +17,14 @@ import (
 
 // Copy copies a log while the log is in use. It must be used by one goroutine at a time.
 type Copy struct {
-	log    *Log
-	at     Frontiers               // what the copy contains; set by CutCopies
-	epochs []checkpoint.EpochEntry // those of the log at that instant; set by CutCopies
-	first  int64                   // base offset of the first segment when the copy began
-	from   int64                   // first offset that the producer snapshots need; segments are copied from there on
-	to     CopyOptions
-	made   Copied
+	log     *Log
+	at      Frontiers               // what the copy contains; set by CutCopies
+	epochs  []checkpoint.EpochEntry // those of the log at that instant; set by CutCopies
+	first   int64                   // base offset of the first segment when the copy began
+	from    int64                   // first offset that the producer snapshots need; segments are copied from there on
+	to      CopyOptions
+	made    Copied
+	refused error // why the copy has not begun, or nil
 }
 
 // CopyOptions say where a copy goes.
@@ -52,7 +53,11 @@ func (l *Log) beginCopy() *Copy {
 }
 
 // End ends the copy. The log may remove files again.
-func (c *Copy) End() { c.log.copies.Add(-1) }
+func (c *Copy) End() {
+	if c.refused == nil {
+		c.log.copies.Add(-1)
+	}
+}
 
 // keepsFiles reports whether a copy in progress forbids the removal of segments.
 func (l *Log) keepsFiles() bool {
@@ -87,6 +92,9 @@ func CutCopies(copies []*Copy) {
 // Errors: ErrClosed, also if the topic was deleted meanwhile; ErrNoSpace; that of ctx;
 // a *CorruptionError if the end of the log cannot be read.
 func (c *Copy) Write(ctx context.Context, to CopyOptions) (Copied, error) {
+	if c.refused != nil {
+		return Copied{}, c.refused
+	}
 	if plant.Enabled && plant.Is(plant.CopyTorn) {
 		c.at = c.log.Frontiers()
 	}

@@ -173,8 +173,12 @@ func (l *Log) durableLocked(end int64) {
 }
 
 // AdvanceHighWatermark raises the high watermark of a replicated log to offset, but not
-// above the log end or the offset of a truncation in progress. It never lowers it.
+// above the log end or the offset of a truncation in progress. It never lowers it. A store
+// moves the high watermark of its logs itself, and for them the call does nothing.
 func (l *Log) AdvanceHighWatermark(offset int64) {
+	if !l.o.Replicated && storeOnly(l) != nil {
+		return
+	}
 	l.frontierMu.Lock()
 	l.raiseLocked(offset)
 	l.frontierMu.Unlock()

@@ -37,6 +37,11 @@ func (h held) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options 
 	return h.log.appendBatch(ctx, a, b, options, built.Is())
 }
 
+// DeleteSuperseded does the same as Log.DeleteSuperseded, also for state topics.
+func (h held) DeleteSuperseded(ctx context.Context, offset int64) (int64, error) {
+	return finished(ctx, h.log, func() (int64, error) { return h.log.deleteBelow(ctx, offset, true) })
+}
+
 // Close does the same as Log.Close.
 func (h held) Close(ctx context.Context) (Points, error) { return h.log.shut(ctx) }
 

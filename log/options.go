@@ -8,6 +8,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -151,6 +152,8 @@ type Options struct {
 	// Owned is set if the log belongs to a store. Then the methods that end, freeze or
 	// configure it return ErrOwned or do nothing, and state topics take no appends.
 	Owned bool
+	// Store is set by a store, together with Owned. Programs leave it zero.
+	Store owner.Key
 	// ReadAround opens a log that is damaged below its recovery point, so that the undamaged
 	// part can be read. Log.Damage returns the damage. It requires ReadOnly, because a damaged
 	// log takes no appends.
@@ -159,7 +162,7 @@ type Options struct {
 	Checkpoints Checkpoints            // nil: only the caller stores the points
 	Workers     *Workers               // run background work; nil: the callers do it themselves
 	Backing     Backing                // write buffer and journal; requires Workers; nil: appends go straight into the segments
-	Refusals    producerstate.Refusals // of the log that this one replaces; see Owner.Refusals
+	Refusals    producerstate.Refusals // of the log that this one replaces
 	TopicID     [16]byte               // the id of the topic in what Backing stores
 	Files       *segment.Files         // nil: no limit on open segments
 	Now         func() time.Time

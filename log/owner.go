@@ -4,11 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
-	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/owner"
-	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -89,72 +85,19 @@ func (l *Log) foreign() error {
 	return nil
 }
 
-// Owner adds to a log the methods that only its store may use.
-type Owner struct{ *Log }
-
-// Own returns the owner's view of a log. It is for the packages of this module only.
-func Own(l *Log, _ owner.Key) Owner { return Owner{l} }
-
-// Append does the same as Log.Append, also for state topics.
-func (o Owner) Append(ctx context.Context, b batch.Batch, options AppendOptions) (a Appended, err error) {
-	err = o.appendBatch(ctx, &a, b, &options, false)
-	return a, err
+// storeOnly returns ErrOwned if the log is that of a store.
+func storeOnly(l *Log) error {
+	if l.o.Store.Fits() {
+		return ErrOwned
+	}
+	return nil
 }
 
-// AppendTo does the same as Append, and stores the result in *a. With built the caller promises
-// that it made b with a batch.Builder, as a producer or coordinator may send it, and that the
-// records have at most batch.DefaultDecompressedMax bytes. Checksum and structure are not
-// checked then; the rules of the topic are.
-func (o Owner) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options *AppendOptions, built owner.Built) error {
-	return o.appendBatch(ctx, a, b, options, built.Is())
+// stateOfStore returns ErrInternalTopic if the log is that of a store's state topic. The
+// coordinator and the groups have its content in memory, so only they may change it.
+func stateOfStore(l *Log) error {
+	if l.o.Store.Fits() {
+		return l.foreign()
+	}
+	return nil
 }
-
-// Close does the same as Log.Close.
-func (o Owner) Close(ctx context.Context) (Points, error) { return o.shut(ctx) }
-
-// Abandon does the same as Log.Abandon.
-func (o Owner) Abandon() error { return o.abandon() }
-
-// Unseat does the same as Log.Unseat.
-func (o Owner) Unseat() error { return o.releaseBuffer() }
-
-// StopAppends does the same as Log.StopAppends.
-func (o Owner) StopAppends() { _ = o.refuseAppends(context.Background()) } // fails with its context only
-
-// SetConfig does the same as Log.SetConfig.
-func (o Owner) SetConfig(c Config) { o.setConfig(c) }
-
-// Freeze makes appends wait until Thaw. It waits for another Freeze to end, unless ctx ends
-// first.
-func (o Owner) Freeze(ctx context.Context) error { return o.freeze(ctx) }
-
-// Thaw ends a Freeze.
-func (o Owner) Thaw() { o.thaw() }
-
-// Ended reports whether the log is closed, or refuses appends because it will be.
-func (o Owner) Ended() bool { return o.closed.Load() || o.closing.Load() }
-
-// Frozen reports whether a Freeze keeps appends out. The configuration may have changed
-// when it ends.
-func (o Owner) Frozen() bool { return o.isFrozen() }
-
-// BeginCopy begins a copy; see Copy. Until Copy.End the log removes no segments and no producer
-// snapshots, unless the device is full.
-func (o Owner) BeginCopy() *Copy { return o.beginCopy() }
-
-// Refusals returns the refused batches that the log expects to be sent again, for the log that
-// replaces it.
-func (o Owner) Refusals() producerstate.Refusals { return o.refusalsNow() }
-
-// Stalled returns what the longest waiting operation waits for, and since when. now is the
-// time since a fixed moment, and above 0. A wait counts from the first call that saw it.
-func (o Owner) Stalled(now time.Duration) (on WaitsFor, since time.Duration) {
-	return o.stalledOn(now)
-}
-
-// ShowEnded makes a read-only log show a decided transaction as ended, as the marker will
-// that recovery appends. It changes nothing on disk. Errors: ErrClosed, ErrNotReadOnly.
-func (o Owner) ShowEnded(m batch.Marker) error { return o.showEnded(m) }
-
-// ShownEnds returns the markers of ShowEnded for transactions that were ongoing here.
-func (o Owner) ShownEnds() []batch.Marker { return o.shownEnds() }

@@ -21,8 +21,11 @@ type ReplicaOptions struct {
 // offsets and leader epochs, but not the records, because the leader has checked them.
 // The effect on producer state, indexes and epochs is the same as on the leader. Either
 // all batches are appended or none. Only an I/O error or a crash can leave the first ones
-// in the log, each complete.
+// in the log, each complete. For a state topic of a store it returns ErrInternalTopic.
 func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (Appended, error) {
+	if err := stateOfStore(l); err != nil {
+		return Appended{}, err
+	}
 	if err := l.admit(ctx); err != nil {
 		return Appended{}, err
 	}

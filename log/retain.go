@@ -28,9 +28,12 @@ func (l *Log) DeleteRecords(ctx context.Context, offset int64) (int64, error) {
 
 // DeleteSuperseded does the same as DeleteRecords for the owner of a state topic, which
 // is compacted. The caller must first have durably rewritten the current records below
-// offset.
+// offset. For a state topic of a store it returns ErrInternalTopic.
 func (l *Log) DeleteSuperseded(ctx context.Context, offset int64) (int64, error) {
-	return finished(ctx, l, func() (int64, error) { return l.deleteBelow(ctx, offset, true) })
+	if err := stateOfStore(l); err != nil {
+		return 0, err
+	}
+	return held{l}.DeleteSuperseded(ctx, offset)
 }
 
 func (l *Log) deleteBelow(ctx context.Context, offset int64, superseded bool) (int64, error) {

@@ -22,7 +22,11 @@ import (
 // Appends wait meanwhile. Those that are removed before they were durable return
 // ErrTruncated. An I/O error disables appends (ErrLatched). If ctx ends after the truncation
 // has begun, the error is ErrOutcomeUnknown: it continues, and appends wait until it is done.
+// For a state topic of a store it returns ErrInternalTopic.
 func (l *Log) Truncate(ctx context.Context, offset int64) error {
+	if err := stateOfStore(l); err != nil {
+		return err
+	}
 	return l.finish(ctx, func() error { return l.truncateAt(ctx, offset) })
 }
 

@@ -200,7 +200,7 @@ func (c *Coordinator) showDecided() (err error) {
 				continue // an ongoing transaction there is the next one
 			}
 			m := batch.Marker{Producer: e.t.Producer, Commit: e.t.commits(tp, info), Timestamp: c.now()}
-			if e := log.Own(l, owner.Key{}).ShowEnded(m); e != nil && !errors.Is(e, log.ErrNotReadOnly) {
+			if e := log.Hold(l, owner.Store()).ShowEnded(m); e != nil && !errors.Is(e, log.ErrNotReadOnly) {
 				err = errors.Join(err, fmt.Errorf("show the end of a transaction in %s: %w", tp, e))
 			}
 		}

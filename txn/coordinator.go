@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -28,6 +29,7 @@ type Coordinator struct {
 	stop       context.CancelFunc
 	closed     atomic.Bool
 	someStale  atomic.Bool    // an id could not be renewed at once; see entry.stale
+	held       atomic.Bool    // by a store
 	work       sync.WaitGroup // the loops, and goroutines that wait for a partition
 	retries    retries
 	slow       chan struct{} // has a token for each goroutine that waits for a partition
@@ -150,8 +152,25 @@ func (c *Coordinator) start(ctx context.Context) error {
 }
 
 // Close stops the background work of the coordinator. The next Open completes the
-// transactions that are decided but not complete. Close does not close any log.
+// transactions that are decided but not complete. Close does not close any log. On the
+// coordinator of a store it does nothing: close the store.
 func (c *Coordinator) Close() {
+	if !c.held.Load() {
+		c.close()
+	}
+}
+
+// Hold is for the packages of this module. It makes the coordinator that of a store, and returns
+// the function that closes it. Programs cannot get a key.
+func (c *Coordinator) Hold(k owner.Key) (close func()) {
+	if !k.Fits() {
+		return c.Close
+	}
+	c.held.Store(true)
+	return c.close
+}
+
+func (c *Coordinator) close() {
 	if c.closed.Swap(true) {
 		return
 	}

@@ -47,7 +47,7 @@ func (c *Coordinator) publish(ctx context.Context, n int, l *log.Log, b batch.Ba
 		return position{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	var a log.Appended
-	err := log.Own(l, owner.Key{}).AppendTo(ctx, &a, b, &log.AppendOptions{NoWait: true, Origin: log.OriginCoordinator, Reserve: reserve}, owner.BuiltIf(true))
+	err := log.Hold(l, owner.Store()).AppendTo(ctx, &a, b, &log.AppendOptions{NoWait: true, Origin: log.OriginCoordinator, Reserve: reserve}, owner.BuiltIf(true))
 	switch {
 	case err == nil:
 		return position{l, a.LastOffset + 1}, nil

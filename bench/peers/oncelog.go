@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
 )
 
 // topicName is the topic in all systems that have topics.
@@ -94,7 +95,7 @@ func (o *ours) finish(ctx context.Context) error {
 
 func (o *ours) trim(ctx context.Context) error {
 	for i := range max(1, o.work.Partitions) {
-		l, err := o.store.Partition(oncelog.TopicPartition{Topic: topicName, Index: int32(i)})
+		l, err := o.store.HeldLog(owner.Store(), oncelog.TopicPartition{Topic: topicName, Index: int32(i)})
 		if err != nil {
 			return err
 		}

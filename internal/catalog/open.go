@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -348,7 +349,7 @@ func (c *Catalog) logOptions(m member, points log.Points, clean bool) log.Option
 	kafkaWasLast := c.manifest.inUse == (inUse{}) && c.checkpoints.cleaned != nil
 	o.Chained = !m.topic.foreign && !clean && !cleaned && !kafkaWasLast
 	o.LocalOnly = points.Listed && !o.OwnOnly && localOnly(c.topicsOf)(m.partition.Topic)
-	o.ReadOnly, o.Events, o.Owned = c.o.ReadOnly, c.logEvent, true
+	o.ReadOnly, o.Events, o.Owned, o.Store = c.o.ReadOnly, c.logEvent, true, owner.Store()
 	o.TopicID = walTopicID(m.partition.Topic, m.topic.id)
 	if !c.o.ReadOnly {
 		c.mu.RLock()

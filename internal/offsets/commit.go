@@ -119,7 +119,7 @@ func (s *Store) publish(ctx context.Context, group string, commits []Commit, hea
 // append appends a batch. The caller holds the turn.
 func (p *partition) append(ctx context.Context, l *log.Log, b batch.Batch, o log.AppendOptions) (Published, error) {
 	o.Origin, o.NoWait = log.OriginCoordinator, true
-	a, err := log.Own(l, owner.Key{}).Append(ctx, b, o)
+	a, err := log.Hold(l, owner.Store()).Append(ctx, b, o)
 	if err != nil {
 		return Published{Partition: p.Partition, End: unknown}, err
 	}

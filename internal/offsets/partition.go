@@ -111,7 +111,7 @@ func (p *partition) step(l *log.Log, until int64) (done bool, err error) {
 // endShown ends the transactions that are decided and lack their marker in a log that is
 // open read-only. Called with mu held, after all records were read.
 func (p *partition) endShown(l *log.Log) {
-	for _, m := range log.Own(l, owner.Key{}).ShownEnds()[p.shown:] {
+	for _, m := range log.Hold(l, owner.Store()).ShownEnds()[p.shown:] {
 		p.table.end(m.Producer.ID, m.Commit)
 		p.shown++
 	}

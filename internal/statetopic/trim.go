@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -72,6 +73,6 @@ func Trim(ctx context.Context, l *log.Log, until int64) error {
 	if err := l.Await(ctx, l.Frontiers().LogEnd, log.DurabilityFsync); err != nil {
 		return err
 	}
-	_, err := l.DeleteSuperseded(ctx, until)
+	_, err := log.Hold(l, owner.Store()).DeleteSuperseded(ctx, until)
 	return err
 }

@@ -70,8 +70,24 @@ type api struct {
 // loadAPI reads the API from what the compiler exports.
 func loadAPI(t *testing.T) *api {
 	t.Helper()
-	args := []string{"list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Export}}"}
+	from := compiled(t, public)
+	a := &api{packages: map[string]*types.Package{}, names: map[string]string{}, from: from}
 	for _, pkg := range public {
+		var err error
+		if a.packages[pkg], err = from.Import(path.Join(module, pkg)); err != nil {
+			t.Fatal(err)
+		}
+		a.name(pkg)
+	}
+	return a
+}
+
+// compiled returns an importer of what the compiler exports for folders of the module and their
+// dependencies.
+func compiled(t *testing.T, folders []string) types.Importer {
+	t.Helper()
+	args := []string{"list", "-export", "-deps", "-f", "{{.ImportPath}}\t{{.Export}}"}
+	for _, pkg := range folders {
 		args = append(args, path.Join(module, pkg))
 	}
 	cmd := exec.Command("go", args...)
@@ -85,15 +101,7 @@ func loadAPI(t *testing.T) *api {
 		name, file, _ := strings.Cut(s.Text(), "\t")
 		exports[name] = file
 	}
-	from := importer.ForCompiler(token.NewFileSet(), "gc", func(name string) (io.ReadCloser, error) { return os.Open(exports[name]) })
-	a := &api{packages: map[string]*types.Package{}, names: map[string]string{}, from: from}
-	for _, pkg := range public {
-		if a.packages[pkg], err = from.Import(path.Join(module, pkg)); err != nil {
-			t.Fatal(err)
-		}
-		a.name(pkg)
-	}
-	return a
+	return importer.ForCompiler(token.NewFileSet(), "gc", func(name string) (io.ReadCloser, error) { return os.Open(exports[name]) })
 }
 
 // name chooses the names of the types of a package. A name that is listed comes before one

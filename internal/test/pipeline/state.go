@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/owner"
 )
 
 // Found is an output record.
@@ -83,7 +84,7 @@ func (p *Plan) readInput(ctx context.Context, store *oncelog.Store, partition in
 }
 
 func (p *Plan) readOutput(ctx context.Context, store *oncelog.Store, o *Output) error {
-	l, err := store.Partition(o.TopicPartition)
+	l, err := store.HeldLog(owner.Store(), o.TopicPartition)
 	if err != nil {
 		return err
 	}

@@ -59,12 +59,12 @@ func (h *holder) freeze(tp oncelog.TopicPartition) {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	log.Own(l, owner.Key{}).Freeze(context.Background())
+	log.Hold(l, owner.Store()).Freeze(context.Background())
 	h.held = append(h.held, l)
 }
 
 func (h *holder) release() {
 	for _, l := range h.held {
-		log.Own(l, owner.Key{}).Thaw()
+		log.Hold(l, owner.Store()).Thaw()
 	}
 }

@@ -33,13 +33,13 @@ func unknownOutcome(t *testing.T) (s *oncelog.Store, p *oncelog.Producer, tx *on
 	if err != nil {
 		t.Fatal(err)
 	}
-	log.Own(l, owner.Key{}).Freeze(context.Background())
+	log.Hold(l, owner.Store()).Freeze(context.Background())
 	short, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	if err := tx.Commit(short); !errors.Is(err, oncelog.ErrOutcomeUnknown) || oncelog.ClassOf(err) != oncelog.ClassUnknown {
 		t.Fatalf("commit: %v, %v", err, oncelog.ClassOf(err))
 	}
-	return s, p, tx, log.Own(l, owner.Key{}).Thaw
+	return s, p, tx, log.Hold(l, owner.Store()).Thaw
 }
 
 // TestOutcomeUnknown checks that a decided commit is completed even if its caller gave up, and
@@ -155,13 +155,13 @@ func TestAbort_Again(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		log.Own(l, owner.Key{}).Freeze(context.Background())
+		log.Hold(l, owner.Store()).Freeze(context.Background())
 		short, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := tx.Abort(short); !errors.Is(err, oncelog.ErrOutcomeUnknown) {
 			t.Errorf("abort: %v", err)
 		}
-		log.Own(l, owner.Key{}).Thaw()
+		log.Hold(l, owner.Store()).Thaw()
 		time.Sleep(time.Minute)
 		if err := tx.Abort(t.Context()); err != nil {
 			t.Errorf("abort again: %v", err)

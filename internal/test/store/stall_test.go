@@ -33,7 +33,7 @@ func TestEventStalled(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		log.Own(l, owner.Key{}).Freeze(context.Background())
+		log.Hold(l, owner.Store()).Freeze(context.Background())
 		ended := make(chan error, 1)
 		go func() {
 			_, err := store.Append(ctx, tp, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{})
@@ -43,7 +43,7 @@ func TestEventStalled(t *testing.T) {
 		if m := store.Metrics(); m.Stalled != 1 || m.Stalls != 1 {
 			t.Errorf("%d operations are stalled, %d times it began", m.Stalled, m.Stalls)
 		}
-		log.Own(l, owner.Key{}).Thaw()
+		log.Hold(l, owner.Store()).Thaw()
 		if err := <-ended; err != nil {
 			t.Error(err)
 		}

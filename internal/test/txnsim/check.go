@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -61,7 +62,7 @@ func (h *history) checkAll() {
 // readPartition reads the committed records of a partition in two ways, by the markers in its
 // log and with a Reader. Both must agree.
 func (h *history) readPartition(tp oncelog.TopicPartition, visible seen) {
-	l, err := h.store.Partition(tp)
+	l, err := h.store.HeldLog(owner.Store(), tp)
 	if err != nil {
 		h.fail("%s: %v", tp, err)
 	}
@@ -256,7 +257,7 @@ func (h *history) checkLastStable() {
 			continue
 		}
 		for tp, first := range t.first {
-			l, err := h.store.Partition(tp)
+			l, err := h.store.HeldLog(owner.Store(), tp)
 			if err != nil {
 				h.fail("%s: %v", tp, err)
 			}
@@ -287,7 +288,7 @@ func (h *history) endAll() {
 	h.check()
 	for _, info := range h.store.Topics() {
 		for _, i := range info.Partitions {
-			l, err := h.store.Partition(oncelog.TopicPartition{Topic: info.Name, Index: i})
+			l, err := h.store.HeldLog(owner.Store(), oncelog.TopicPartition{Topic: info.Name, Index: i})
 			if err != nil {
 				h.fail("%v", err)
 			}

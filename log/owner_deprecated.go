@@ -1,0 +1,124 @@
+package log
+
+import (
+	"context"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/producerstate"
+)
+
+// Owner has the methods that Options.Owned takes from a log, for the program that loaded it. On
+// the log of a store they return ErrOwned or do nothing.
+//
+// Deprecated: load the log without Options.Owned, and use the methods of Log.
+type Owner struct{ *Log }
+
+// Own returns the Owner of a log.
+//
+// Deprecated: see Owner.
+func Own(l *Log, _ struct{}) Owner { return Owner{l} }
+
+// do calls f unless the log is that of a store.
+func (o Owner) do(f func(held) error) error {
+	if err := storeOnly(o.Log); err != nil {
+		return err
+	}
+	return f(held{o.Log})
+}
+
+// Append does the same as Log.Append; in the program's own log also for a state topic.
+func (o Owner) Append(ctx context.Context, b batch.Batch, options AppendOptions) (a Appended, err error) {
+	err = o.AppendTo(ctx, &a, b, &options, owner.Built{})
+	return a, err
+}
+
+// AppendTo does the same as Append, and stores the result in *a.
+func (o Owner) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options *AppendOptions, _ owner.Built) error {
+	if err := stateOfStore(o.Log); err != nil {
+		return err
+	}
+	return o.appendBatch(ctx, a, b, options, false)
+}
+
+// Close does the same as Log.Close.
+func (o Owner) Close(ctx context.Context) (Points, error) {
+	if err := storeOnly(o.Log); err != nil {
+		return Points{}, err
+	}
+	return o.shut(ctx)
+}
+
+// Abandon does the same as Log.Abandon.
+func (o Owner) Abandon() error { return o.do(held.Abandon) }
+
+// Unseat does the same as Log.Unseat.
+func (o Owner) Unseat() error { return o.do(held.Unseat) }
+
+// StopAppends does the same as Log.StopAppends.
+func (o Owner) StopAppends() {
+	if storeOnly(o.Log) == nil {
+		held{o.Log}.StopAppends()
+	}
+}
+
+// SetConfig does the same as Log.SetConfig.
+func (o Owner) SetConfig(c Config) {
+	if storeOnly(o.Log) == nil {
+		o.setConfig(c)
+	}
+}
+
+// Freeze makes appends wait until Thaw. It waits for another Freeze to end, unless ctx ends
+// first.
+func (o Owner) Freeze(ctx context.Context) error {
+	return o.do(func(h held) error { return h.Freeze(ctx) })
+}
+
+// Thaw ends a Freeze.
+func (o Owner) Thaw() {
+	if storeOnly(o.Log) == nil {
+		o.thaw()
+	}
+}
+
+// Ended reports whether the log is closed, or refuses appends because it will be.
+func (o Owner) Ended() bool { return held{o.Log}.Ended() }
+
+// Frozen reports whether a Freeze keeps appends out. The configuration may have changed
+// when it ends.
+func (o Owner) Frozen() bool { return held{o.Log}.Frozen() }
+
+// BeginCopy begins a copy; see Copy. Until Copy.End the log removes no segments and no producer
+// snapshots, unless the device is full. For the log of a store Copy.Write returns ErrOwned: use
+// Store.Snapshot.
+func (o Owner) BeginCopy() *Copy {
+	if err := storeOnly(o.Log); err != nil {
+		return &Copy{log: o.Log, refused: err}
+	}
+	return o.beginCopy()
+}
+
+// Refusals returns the refused batches that the log expects to be sent again, for the log that
+// replaces it.
+func (o Owner) Refusals() producerstate.Refusals { return held{o.Log}.Refusals() }
+
+// Stalled returns what the longest waiting operation waits for, and since when. now is the
+// time since a fixed moment, and above 0. A wait counts from the first call that saw it. A store
+// reports that itself, with EventStalled.
+func (o Owner) Stalled(now time.Duration) (on WaitsFor, since time.Duration) {
+	if storeOnly(o.Log) != nil {
+		return WaitsForNothing, now
+	}
+	return held{o.Log}.Stalled(now)
+}
+
+// ShowEnded makes a read-only log show a decided transaction as ended, as the marker will
+// that recovery appends. It changes nothing on disk. Errors: ErrClosed, ErrNotReadOnly.
+func (o Owner) ShowEnded(m batch.Marker) error {
+	return o.do(func(h held) error { return h.ShowEnded(m) })
+}
+
+// ShownEnds returns the markers of ShowEnded for transactions that were ongoing here.
+func (o Owner) ShownEnds() []batch.Marker { return held{o.Log}.ShownEnds() }
