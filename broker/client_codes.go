@@ -1,9 +1,12 @@
 package broker
 
 import (
+	"errors"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/log"
 )
 
 // A client handles only some codes in the response of an API, and gives up after the others. The
@@ -15,10 +18,19 @@ const (
 	fetchStorageError   = 6
 )
 
+// writeCode returns the code of an error of a write. Damage in the store is no fault of what the
+// client has sent, though its error wraps that of a batch.
+func writeCode(err error) int16 {
+	if errors.Is(err, log.ErrCorrupt) {
+		return errorcode.StorageError
+	}
+	return codeOf(err)
+}
+
 // produceCode returns the code of a refused batch.
 func produceCode(err error, version int16) int16 {
 	// Also an error of the coordinator has the code of an error of the partition here.
-	switch code := errorcode.Older(codeOf(err)); {
+	switch code := errorcode.Older(writeCode(err)); {
 	case code == errorcode.StorageError && version < produceStorageError:
 		return errorcode.NotLeaderOrFollower
 	case code == errorcode.CoordinatorNotAvailable, code == errorcode.ConcurrentTransactions && version < produceEnlists:
@@ -54,7 +66,7 @@ var transactionCodes = map[kmsg.Key]struct{ fenced, abortable int16 }{
 
 // transactionCode returns the code for an error of the transaction coordinator.
 func transactionCode(err error, key kmsg.Key, version int16) int16 {
-	switch code := codeOf(err); {
+	switch code := writeCode(err); {
 	case code == errorcode.StorageError, code == errorcode.RequestTimedOut:
 		return errorcode.CoordinatorNotAvailable // producers repeat the request; these two are fatal for some
 	case code == errorcode.ProducerFenced && version < transactionCodes[key].fenced:

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"strings"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 )
@@ -25,11 +26,18 @@ type refusal struct {
 
 func (r *refusal) Error() string { return r.text }
 
+// messageBytesMax limits the text of an error in a response. It can quote a name of any length, and
+// a response repeats it for each partition.
+const messageBytesMax = 2 << 10
+
 // message returns the text of an error for a response, or nil.
 func message(err error) *string {
 	if err == nil {
 		return nil
 	}
 	text := err.Error()
+	if len(text) > messageBytesMax {
+		text = strings.ToValidUTF8(text[:messageBytesMax], "") + "…"
+	}
 	return &text
 }

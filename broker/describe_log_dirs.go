@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
@@ -22,9 +20,19 @@ func describeLogDirs(c *call, req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLo
 			dir.Topics = append(dir.Topics, c.sizesOf(info, nil))
 		}
 	}
+	var names []string
+	asked := map[string]map[int32]bool{} // a request can repeat a topic
 	for _, t := range req.Topics {
-		if info, err := c.store.Topic(t.Topic); err == nil { // what is not here is in no directory
-			dir.Topics = append(dir.Topics, c.sizesOf(info, t.Partitions))
+		if asked[t.Topic] == nil {
+			names, asked[t.Topic] = append(names, t.Topic), map[int32]bool{}
+		}
+		for _, i := range t.Partitions {
+			asked[t.Topic][i] = true
+		}
+	}
+	for _, name := range names {
+		if info, err := c.store.Topic(name); err == nil { // what is not here is in no directory
+			dir.Topics = append(dir.Topics, c.sizesOf(info, asked[name]))
 		}
 	}
 	resp.Dirs = append(resp.Dirs, dir)
@@ -32,11 +40,11 @@ func describeLogDirs(c *call, req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLo
 }
 
 // sizesOf returns the sizes of some partitions of a topic, or of all if the list is nil.
-func (c *call) sizesOf(info oncelog.TopicInfo, some []int32) kmsg.DescribeLogDirsResponseDirTopic {
+func (c *call) sizesOf(info oncelog.TopicInfo, some map[int32]bool) kmsg.DescribeLogDirsResponseDirTopic {
 	t := kmsg.NewDescribeLogDirsResponseDirTopic()
 	t.Topic = info.Name
 	for _, i := range info.Partitions {
-		if some != nil && !slices.Contains(some, i) {
+		if len(some) > 0 && !some[i] {
 			continue
 		}
 		found, err := c.store.Find(oncelog.TopicPartition{Topic: info.Name, Index: i})

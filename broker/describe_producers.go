@@ -21,6 +21,9 @@ func describeProducers(c *call, req *kmsg.DescribeProducersRequest) *kmsg.Descri
 				err = invalid
 			}
 			a.ActiveProducers, a.ErrorCode, a.ErrorMessage = producers, codeOf(err), message(err)
+			if !c.affords(&producers) {
+				return resp
+			}
 			answers.Partitions = append(answers.Partitions, a)
 		}
 		resp.Topics = append(resp.Topics, answers)

@@ -26,6 +26,9 @@ func describeTransactions(c *call, req *kmsg.DescribeTransactionsRequest) *kmsg.
 			d.Partitions = slices.DeleteFunc(d.Partitions, func(tp oncelog.TopicPartition) bool { return c.mayTopic(kmsg.ACLOperationDescribe, tp.Topic) != nil })
 			describeTransaction(&a, &d)
 		}
+		if !c.affords(&a) {
+			break
+		}
 		resp.TransactionStates = append(resp.TransactionStates, a)
 	}
 	return resp
@@ -72,7 +75,7 @@ func listTransactions(c *call, req *kmsg.ListTransactionsRequest) *kmsg.ListTran
 			return resp
 		}
 	}
-	for _, d := range c.store.Transactions().List(f) {
+	for d := range c.store.Transactions().All(f) {
 		if c.mayTxn(kmsg.ACLOperationDescribe, d.TransactionalID) != nil {
 			continue
 		}

@@ -20,11 +20,19 @@
 // # Connections
 //
 // A connection has one goroutine. It reads a request, applies it, and writes the response.
-// If a response has to wait, for the device or for records, the goroutine reads on, and a
-// second one waits and writes. So requests are applied in the order in which they came, and
-// responses leave in that order too. The second goroutine ends when nothing waits.
+// If a response has to wait, for the device or for records, a second goroutine waits and writes.
+// It ends when nothing waits.
 //
-// Options.MemoryMax limits what large requests and responses take together; see memory.go.
+// A request sees the effect of all earlier ones of its connection: it is applied when they are
+// answered. Only requests that append, such as Produce after Produce, are applied earlier, so
+// that they share a flush; see conn_order.go.
+//
+// # Memory
+//
+// Options.MemoryMax is the limit of one account. A request is charged before it takes memory: for
+// its bytes, for its decoded form with an answer for each element, for decompression and records,
+// and for its response. It waits if the account is full. Fetch sessions and groups have shares of
+// the account. memory.go has the rules, and what is given up when requests wait.
 //
 // # Users
 //
@@ -54,6 +62,9 @@
 // Handlers of different connections run concurrently. Byte slices in a request are valid
 // until its handler returns; strings and everything else stay valid. A response belongs to the
 // connection: it must not share memory that changes later.
+//
+// If the answer to one element of a request can be large, such as a topic with its partitions,
+// the handler passes it to c.affords. TestMemory_RepeatedNames fails for a handler that does not.
 //
 // Before it reads or changes something, a handler asks whether the user may do so: c.mayTopic,
 // mayGroup, mayTxn and mayCluster in access.go return an error for the response. For the APIs of

@@ -20,6 +20,9 @@ func initProducerID(c *call, req *kmsg.InitProducerIDRequest) *kmsg.InitProducer
 	}
 	resp.ProducerID, resp.ProducerEpoch = producer.ID, producer.Epoch
 	resp.ErrorCode = transactionCode(err, kmsg.InitProducerID, req.Version)
+	if resp.ErrorCode == errorcode.CoordinatorNotAvailable && req.TransactionalID == nil {
+		resp.ErrorCode = errorcode.CoordinatorLoadInProgress // as Kafka: this producer has no coordinator to look for
+	}
 	return resp
 }
 

@@ -15,13 +15,14 @@ const (
 	// That holds for freeRequests requests of a connection at a time.
 	freeBytes    = 16 << 10
 	freeRequests = 5
-	// weightLeast is the least value of weightMax.
+	// The range of weightMax.
 	weightLeast = 64 << 20
+	weightMost  = 1 << 30
 )
 
 // weightMax limits the memory for the elements of one request, and that for the elements of its
 // response. It bounds how far a request can overdraw the account.
-func (b *Broker) weightMax() int { return max(b.options.MemoryMax/2, weightLeast) }
+func (b *Broker) weightMax() int { return min(max(b.options.MemoryMax/2, weightLeast), weightMost) }
 
 // errTooHeavy is the reason to close a connection whose request exceeds weightMax.
 var errTooHeavy = errors.New("broker: a request takes too much memory")

@@ -97,7 +97,7 @@ func (f *Filter) fits(e *entry, now int64) bool {
 		return false
 	case len(f.States) > 0 && !slices.Contains(f.States, e.t.State):
 		return false
-	case len(f.ProducerIDs) > 0 && !slices.Contains(f.ProducerIDs, e.t.Producer.ID):
+	case len(f.ProducerIDs) > 0 && !f.hasProducer(e.t.Producer.ID):
 		return false
 	case f.Longer > 0 && now-e.t.StartMs <= f.Longer.Milliseconds():
 		return false
@@ -106,6 +106,12 @@ func (f *Filter) fits(e *entry, now int64) bool {
 		return m != nil && m[0] == 0 && m[1] == len(e.id)
 	}
 	return true
+}
+
+// hasProducer reports whether f.ProducerIDs, which is sorted, has an id.
+func (f *Filter) hasProducer(id int64) bool {
+	_, found := slices.BinarySearch(f.ProducerIDs, id)
+	return found
 }
 
 // List describes the matching ids in order. It omits ids that are not available; see
@@ -129,6 +135,8 @@ func (c *Coordinator) matching(f Filter) (iter.Seq[Description], int) {
 		longest.Longest()
 		f.Pattern = &longest
 	}
+	// The lists can be long, and each id is looked up in them.
+	f.States, f.ProducerIDs = slices.Compact(slices.Sorted(slices.Values(f.States))), slices.Sorted(slices.Values(f.ProducerIDs))
 	var ids []string
 	if len(f.States)+len(f.ProducerIDs) == 0 && f.Pattern == nil { // growing the list would need twice its memory
 		ids = make([]string, 0, c.Metrics().IDs)

@@ -82,7 +82,7 @@ func (s *scale) add(f *field, names int) int {
 	case kindArray:
 		element := &f.fields[0]
 		for n := s.length(4); n > 0 && s.err == nil; n-- {
-			s.Fields += int64(element.size + Element + 3*names)
+			s.Fields += int64(element.size + Element + 4*names)
 			s.add(element, names)
 		}
 	case kindOptional:

@@ -1,0 +1,111 @@
+package broker
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/batch"
+)
+
+func endOffset(p *pipeline) int64 {
+	p.t.Helper()
+	return responseTo[*kmsg.ListOffsetsResponse](p, offsetOfOrders(latest)).Topics[0].Partitions[0].Offset
+}
+
+func TestOrder_CommitThenFetch(t *testing.T) {
+	p := newPipeline(t, withOrders(t, Options{}, 1))
+	fetch := &kmsg.OffsetFetchRequest{Version: 7, Group: "billing"}
+	for offset := range int64(50) {
+		commit := commitOrders("billing", offset, "")
+		p.post(commit, fetch)
+		responseTo[*kmsg.OffsetCommitResponse](p, commit)
+		if got := responseTo[*kmsg.OffsetFetchResponse](p, fetch).Topics; len(got) != 1 || got[0].Partitions[0].Offset != offset {
+			t.Fatalf("after the commit of %d: %+v", offset, got)
+		}
+	}
+}
+
+func TestOrder_ProduceThenRead(t *testing.T) {
+	for _, acks := range []int16{-1, 0} {
+		p := newPipeline(t, withOrders(t, Options{}, 1))
+		produce, fetch := produceOrders(zeros(t, batch.Plain, 1)), fetchOrders(1, 0)
+		produce.Acks = acks
+		for i := range int64(20) {
+			read := []kmsg.Request{offsetOfOrders(latest), fetch}[i%2]
+			if p.post(produce, read); acks != 0 {
+				responseTo[*kmsg.ProduceResponse](p, produce)
+			}
+			var end int64
+			if read == fetch {
+				end = responseTo[*kmsg.FetchResponse](p, fetch).Topics[0].Partitions[0].HighWatermark
+			} else {
+				end = endOffset(p)
+			}
+			if end != i+1 {
+				t.Fatalf("acks=%d: after %d records %s shows %d", acks, i+1, kmsg.NameForKey(read.Key()), end)
+			}
+		}
+	}
+}
+
+// TestOrder_EndThenRead: another producer keeps the journal busy, so that a decision and its markers
+// can be in different flushes.
+func TestOrder_EndThenRead(t *testing.T) {
+	b := withOrders(t, Options{}, 2)
+	p, other := newPipeline(t, b), newPipeline(t, b)
+	noise := produceOrders(zeros(t, batch.Plain, 1))
+	noise.Topics[0].Partitions[0].Partition = 1
+	go func() { // ends with its connection
+		for err := error(nil); err == nil; {
+			if _, err = other.Write(framed(noise)); err == nil {
+				_, err = other.receive(noise)
+			}
+		}
+	}()
+	id, producer := "billing", p.newProducer("billing")
+	for i := range int32(100) {
+		produce := produceOrders(zeros(t, batch.BuilderOptions{Producer: producer, BaseSequence: i, Transactional: true}, 1))
+		produce.TransactionID = &id
+		writes := []kmsg.Request{addOrders(id, producer, 1), produce,
+			&kmsg.EndTxnRequest{Version: 3, TransactionalID: id, ProducerID: producer.ID, ProducerEpoch: producer.Epoch, Commit: true}}
+		p.post(append(writes, offsetOfOrders(latest))...)
+		for _, req := range writes {
+			responseTo[kmsg.Response](p, req)
+		}
+		if got, want := endOffset(p), 2*int64(i+1); got != want {
+			t.Fatalf("after %d transactions the last stable offset is %d, want %d", i+1, got, want)
+		}
+	}
+}
+
+// TestOrder_Turn: a request that appends is applied while one of its API waits, and no other is.
+func TestOrder_Turn(t *testing.T) {
+	c := &conn{broker: withOrders(t, Options{}, 1), ctx: t.Context(), writing: true, queueKey: produceKey}
+	c.written.L = &c.mu
+	if ahead := c.awaitTurn(produceKey); ahead != 1 {
+		t.Errorf("%d responses are ahead", ahead)
+	}
+	turn := make(chan int, 1)
+	go func() { turn <- c.awaitTurn(kmsg.OffsetCommit.Int16()) }()
+	select {
+	case <-turn:
+		t.Error("OffsetCommit is applied while Produce waits")
+	case <-time.After(50 * time.Millisecond):
+		c.writeQueue()
+		<-turn
+	}
+}
+
+// TestOrder_WaitingFetches: requests behind a waiting one take no memory, and do not wait for ever.
+func TestOrder_WaitingFetches(t *testing.T) {
+	b := withOrders(t, Options{IdleMax: 200 * time.Millisecond}, 50)
+	p, fetch := newPipeline(t, b), fetchOrders(50, time.Hour)
+	p.post(slices.Repeat([]kmsg.Request{fetch}, 20)...)
+	responseTo[*kmsg.FetchResponse](p, fetch)
+	if used := b.account.Used(); used > 50<<10 {
+		t.Errorf("%d bytes are used, more than by one request", used)
+	}
+}

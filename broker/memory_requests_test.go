@@ -1,0 +1,178 @@
+package broker
+
+import (
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+)
+
+const mib = 1 << 20
+
+var smallMemory = Options{RequestBytesMax: 4 * mib, MemoryMax: 4 * mib}
+
+// occupy fills the account and overdraws it, so that every charge waits until the result is called.
+func occupy(t *testing.T, b *Broker) (release func()) {
+	t.Helper()
+	c := b.account.Claim(0)
+	for _, bytes := range []int{b.account.Room(), b.account.Max()} {
+		if err := c.Take(t.Context(), bytes); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return c.Close
+}
+
+func compressed(c batch.Codec) batch.BuilderOptions {
+	o := batch.Plain
+	o.Codec, o.Level = c, 1
+	return o
+}
+
+// TestMemory_Charged: whatever makes a small request take much memory waits for the account, is
+// served afterwards, and gives all of it back. Other small requests go on meanwhile.
+func TestMemory_Charged(t *testing.T) {
+	b := withOrders(t, smallMemory, 1)
+	p, other := newPipeline(t, b), newPipeline(t, b)
+	roundTrip[kmsg.Response](p, produceOrders(zeros(t, batch.Plain, 3*mib)))
+	for i := range 20 {
+		roundTrip[kmsg.Response](p, commitOrders(strings.Repeat("g", 2000+i), 1, ""))
+	}
+	for name, req := range map[string]kmsg.Request{
+		"bytes":          produceOrders(zeros(t, batch.Plain, mib/10)),
+		"elements":       &kmsg.MetadataRequest{Version: 9, Topics: slices.Repeat([]kmsg.MetadataRequestTopic{{Topic: kmsg.StringPtr("orders")}}, 200)},
+		"gzip":           produceOrders(zeros(t, compressed(batch.CodecGzip), mib/10)),
+		"snappy":         produceOrders(zeros(t, compressed(batch.CodecSnappy), mib/10)),
+		"lz4":            produceOrders(zeros(t, compressed(batch.CodecLZ4), mib/10)),
+		"zstd":           produceOrders(zeros(t, compressed(batch.CodecZstd), 20*mib)),
+		"search by time": offsetOfOrders(0),
+		"records":        fetchOrders(1, 0),
+		"response":       &kmsg.ListGroupsRequest{},
+	} {
+		until(t, "all memory is back", func() bool { return b.account.Used() == b.groupMemory.Used() })
+		release := occupy(t, b)
+		p.post(req)
+		until(t, "the request waits for its "+name, b.account.Scarce)
+		roundTrip[kmsg.Response](other, &kmsg.ApiVersionsRequest{})
+		release()
+		resp := responseTo[kmsg.Response](p, req)
+		if codes, _ := found(reflect.ValueOf(resp).Elem()); slices.Max(codes) != 0 || slices.Min(codes) != 0 {
+			t.Errorf("%s: codes %v", name, codes)
+		}
+		if f, ok := resp.(*kmsg.FetchResponse); ok && len(f.Topics[0].Partitions[0].RecordBatches) < 3*mib {
+			t.Error("the response lacks the first batch")
+		}
+	}
+}
+
+// TestMemory_LargestRequests: producers and consumers whose messages are each as large as the account
+// wait for each other, and keep their connections.
+func TestMemory_LargestRequests(t *testing.T) {
+	b := withOrders(t, smallMemory, 1)
+	b.patient.Store(int64(time.Hour))
+	produce := produceOrders(zeros(t, batch.Plain, 4*mib-200))
+	var clients sync.WaitGroup
+	for range 6 {
+		p := newPipeline(t, b)
+		clients.Go(func() {
+			for _, req := range []kmsg.Request{produce, fetchOrders(1, 0)} {
+				_, err := p.Write(framed(req))
+				if err == nil {
+					_, err = p.receive(req)
+				}
+				if err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	clients.Wait()
+	if at, err := offsetsOf(b.store, oncelog.TopicPartition{Topic: "orders"}); err != nil || at.HighWatermark != 6 {
+		t.Errorf("%d batches are stored: %v", at.HighWatermark, err)
+	}
+	until(t, "all memory is back", func() bool { return b.account.Used() == 0 })
+}
+
+// TestMemory_PartOfTheRecords: a response has the partitions for which there is memory.
+func TestMemory_PartOfTheRecords(t *testing.T) {
+	b := withOrders(t, smallMemory, 2)
+	p := newPipeline(t, b)
+	roundTrip[kmsg.Response](p, produceOrders(zeros(t, batch.Plain, 10), zeros(t, batch.Plain, mib/10)))
+	until(t, "all memory is back", func() bool { return b.account.Used() == 0 })
+	defer occupy(t, b)()
+	got := roundTrip[*kmsg.FetchResponse](p, fetchOrders(2, time.Hour)).Topics[0].Partitions
+	if len(got[0].RecordBatches) == 0 || len(got[1].RecordBatches) > 0 || got[1].ErrorCode != 0 || got[1].HighWatermark != 1 {
+		t.Errorf("%d and %d bytes; the second partition has code %d and ends at %d", len(got[0].RecordBatches), len(got[1].RecordBatches), got[1].ErrorCode, got[1].HighWatermark)
+	}
+}
+
+// TestMemory_GivenUpFirst: when a request waits for memory, waiting fetches are answered and idle
+// sessions end. Their clients keep their connections.
+func TestMemory_GivenUpFirst(t *testing.T) {
+	b := withOrders(t, smallMemory, 50)
+	b.patient.Store(int64(time.Second))
+	idle, waiting, producer := newPipeline(t, b), newPipeline(t, b), newPipeline(t, b)
+	opens, waits := fetchOrders(50, 0), fetchOrders(50, time.Hour)
+	opens.SessionEpoch = epochOpens
+	next := fetchOrders(0, 0)
+	next.SessionID, next.SessionEpoch = roundTrip[*kmsg.FetchResponse](idle, opens).SessionID, 1
+	waiting.post(waits)
+	until(t, "the fetch waits", func() bool { return b.store.Metrics().FetchWaits > 0 })
+	defer occupy(t, b)()
+	producer.post(produceOrders(zeros(t, compressed(batch.CodecZstd), mib)))
+	responseTo[*kmsg.FetchResponse](waiting, waits)
+	until(t, "the session has ended", func() bool { return b.sessions.memory.Used() == 0 })
+	if code := roundTrip[*kmsg.FetchResponse](idle, next).ErrorCode; next.SessionID == 0 || code != 70 {
+		t.Errorf("session %d has the code %d, want 70", next.SessionID, code)
+	}
+}
+
+// TestSessions_Bounded: a session cannot grow beyond its share, and ends when it is not used.
+func TestSessions_Bounded(t *testing.T) {
+	b := withOrders(t, smallMemory, 1)
+	p, req := newPipeline(t, b), fetchOrders(1000, 0)
+	req.SessionEpoch = epochOpens
+	roundTrip[kmsg.Response](p, req)
+	if b.reclaimOnce(time.Now(), 0); b.sessions.memory.Used() == 0 {
+		t.Error("a new session takes no memory")
+	}
+	if b.reclaimOnce(time.Now().Add(sessionIdleMax+time.Second), 0); b.sessions.memory.Used() > 0 {
+		t.Error("an old session is kept")
+	}
+	req.SessionID = roundTrip[*kmsg.FetchResponse](p, req).SessionID
+	for code := int16(0); code != 70; code = roundTrip[*kmsg.FetchResponse](p, req).ErrorCode {
+		req.Topics[0].Topic += "x"
+		if req.SessionEpoch++; req.SessionEpoch > 20 || code != 0 {
+			t.Fatalf("the session has %d partitions, and the code %d", 1000*req.SessionEpoch, code)
+		}
+	}
+	if used := b.sessions.memory.Used(); used > 0 {
+		t.Errorf("%d bytes are left of the session", used)
+	}
+}
+
+// TestMemory_Refused: a request beyond a limit closes its connection, and leaves nothing behind.
+func TestMemory_Refused(t *testing.T) {
+	b := withOrders(t, smallMemory, 1)
+	longName := addOrders("billing", batch.Producer{}, 1000)
+	longName.Topics[0].Topic = strings.Repeat("t", 30_000)
+	for name, req := range map[string]kmsg.Request{
+		"elements":          &kmsg.DescribeGroupsRequest{Version: 5, Groups: make([]string, 200_000)},
+		"long name, echoed": longName,
+		"long string":       initProducer(strings.Repeat("x", 32768)),
+	} {
+		p := newPipeline(t, b)
+		p.post(req)
+		if _, err := p.receive(req); err == nil || isTimeout(err) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	until(t, "all memory is back", func() bool { return b.account.Used() == 0 })
+}
