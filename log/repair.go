@@ -2,19 +2,15 @@ package log
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"math"
-	"path/filepath"
-	"slices"
-	"time"
 
-	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/logscan/repair"
 	"github.com/oncelog/oncelog/log/storage"
 )
+
+// KeptPrefix is the start of the name of the directory, inside that of a partition, in which a
+// repair saves what it replaces or removes. The time in ms follows.
+const KeptPrefix = logscan.KeptPrefix
 
 // RepairKind is the kind of a RepairStep.
 type RepairKind = storage.RepairKind
@@ -102,149 +98,6 @@ func SettlePieces(o Options) error { return o.repaired().Settle() }
 // the log is opened.
 func Vouch(o Options) error { return o.repaired().Vouch() }
 
-func (o Options) repaired() repairPartition {
-	return repairPartition{Source: o.source(), Now: o.withDefaults().Now}
-}
-
-// repairPartition is a partition at rest that is repaired.
-type repairPartition struct {
-	logscan.Source
-	Now func() time.Time // names the directory with the copies
-}
-
-// repairPlan is a RepairPlan with the changes of files that it needs.
-type repairPlan struct {
-	RepairPlan
-	o        repairPartition
-	segments []*repairedSegment
-	removed  []string // files to remove, after a copy was saved
-	names    []named  // segments to rename, and those between them
-	metadata []byte   // the new partition.metadata; nil: it is not replaced
-}
-
-func (o repairPartition) newPlan() *repairPlan {
-	p := &repairPlan{o: o}
-	p.Partition, p.Work = o.Partition, p
-	return p
-}
-
-// Plan reads the whole partition and decides how to repair it; log.PlanRepair describes that.
-func (o repairPartition) Plan(ctx context.Context, ro RepairOptions) (*RepairPlan, error) {
-	if p, err := o.PlanNames(ctx); p != nil || err != nil {
-		return p, err
-	}
-	report, err := verifyPartition(ctx, o.Source, VerifyOptions{Progress: ro.Progress})
-	if err != nil {
-		return nil, err
-	}
-	p := o.newPlan()
-	p.LogStart, p.LogEnd, p.Batches, p.Bytes = report.LogStart, report.LogEnd, report.Batches, report.Bytes
-	if report.Damage > 0 || errors.Is(ro.Refused, ErrCorrupt) || cutsSound(&o.Source, &report) {
-		if p, err = o.planSteps(ctx, ro, &report); err != nil {
-			return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
-		}
-	}
-	if report.Segments > 0 && o.Before(report.LogStart) == logscan.GapRemote {
-		p.Steps = append(p.Steps, RepairStep{Kind: RepairLeave, File: o.Path(report.LogStart, segment.KindLog), First: report.LogStart, Next: report.LogStart, Producer: batch.NoProducer,
-			Reason: fmt.Sprintf("the log starts at offset %d: what lies before this segment is in the remote store if the topic has tiered storage, else it is lost", o.Points.LogStart)})
-	}
-	return &p.RepairPlan, nil
-}
-
-// planSteps plans the repair of a partition in which something was found.
-func (o repairPartition) planSteps(ctx context.Context, ro RepairOptions, report *VerifyReport) (_ *repairPlan, err error) {
-	o.Source, err = o.Overlay()
-	if _, foreign := errors.AsType[*ForeignWriterError](err); foreign { // the report has it
-		o.Journaled = false
-	} else if err != nil {
-		return nil, err
-	}
-	o.Pieces = nil
-	p, found, err := o.planOnce(ctx, report, ro, nil)
-	if err == nil && len(found) > 0 {
-		p, _, err = o.planOnce(ctx, report, ro, found)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if !p.Needed() { // otherwise what contradicts the log now may match it afterwards
-		p.rebuildFiles(report)
-	}
-	// Without a recovery point the unwritten end of a log counts as damage too.
-	if !p.Needed() && report.Damage > 0 && (o.Clean || o.Points.RecoveryPoint < math.MaxInt64) {
-		if len(p.Steps) > 0 {
-			leave := p.Steps[0]
-			return nil, &CorruptionError{File: leave.File, Pos: leave.Pos, Offset: leave.First, ReadableFrom: -1, Err: errors.New(leave.Reason)}
-		}
-		return nil, fmt.Errorf("no repair is possible: %w", report.Err())
-	}
-	return p, nil
-}
-
-// cutsSound reports whether recovery would cut valid batches because of damage before them.
-func cutsSound(o *logscan.Source, report *VerifyReport) bool {
-	return !o.Clean && !o.Journaled && slices.ContainsFunc(report.Findings, func(f Finding) bool {
-		return f.Severity == SeverityWarning && (f.Kind == FindingTail || f.Kind == FindingOffsets)
-	})
-}
-
-// planOnce scans the log once. commits has the missing COMMIT markers that an earlier scan
-// found; found has those that this scan finds.
-func (o repairPartition) planOnce(ctx context.Context, report *VerifyReport, ro RepairOptions, commits lostCommits) (p *repairPlan, found lostCommits, err error) {
-	p = o.newPlan()
-	s, err := newRepairScan(ctx, p, report, ro)
-	if err != nil {
-		return nil, nil, err
-	}
-	s.txns.commits = commits
-	return p, s.txns.found, s.run()
-}
-
-// rebuildFiles plans the removal of other files that contradict the segments.
-func (p *repairPlan) rebuildFiles(report *VerifyReport) {
-	for _, f := range report.Findings {
-		if f.Severity != SeverityDamage {
-			continue
-		}
-		base := filepath.Base(f.File)
-		name, ours := segment.ParseName(base)
-		switch {
-		case ours && name.Kind == segment.KindTxnIndex:
-			// Remove all three: the transaction index is rebuilt only if the others are
-			// missing. Otherwise its absence means that nothing was aborted.
-			p.remove(f.Text, f.File, p.o.Path(name.Offset, segment.KindOffsetIndex), p.o.Path(name.Offset, segment.KindTimeIndex))
-		case ours && name.Kind != segment.KindLog, base == EpochsName && f.Kind == FindingEpochs:
-			p.remove(f.Text, f.File)
-		case base == checkpoint.PartitionMetadataFile:
-			p.remove(f.Text, f.File)
-			// If the topic has no id, the first half is zero. Kafka creates the file if it is
-			// missing.
-			if id := p.o.TopicID; [8]byte(id[:8]) != ([8]byte{}) {
-				p.metadata = checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: id})
-			}
-		}
-	}
-}
-
-// RestoreTopicID writes o.TopicID to the partition.metadata of a partition. It returns the
-// directory with a copy of the old file.
-func (o repairPartition) RestoreTopicID(ctx context.Context, reason string) (kept string, err error) {
-	p := o.newPlan()
-	p.metadata = checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: o.TopicID})
-	p.remove(reason, filepath.Join(o.Dir, checkpoint.PartitionMetadataFile))
-	return p.Apply(ctx)
-}
-
-// remove plans the removal of existing files that can be rebuilt. The reason is that of the
-// first file.
-func (p *repairPlan) remove(reason string, paths ...string) {
-	n := len(p.removed)
-	for _, path := range paths {
-		if _, err := p.o.FS.Stat(path); err == nil && !slices.Contains(p.removed, path) {
-			p.removed = append(p.removed, path)
-		}
-	}
-	if len(p.removed) > n {
-		p.Steps = append(p.Steps, RepairStep{Kind: RepairRebuild, File: paths[0], Producer: batch.NoProducer, Reason: reason})
-	}
+func (o Options) repaired() repair.Partition {
+	return repair.Partition{Source: o.source(), Now: o.withDefaults().Now}
 }

@@ -120,7 +120,7 @@ func TestRepair_EpochsFromWrongBatch(t *testing.T) {
 func TestRepair_EpochOfRestoredBatch(t *testing.T) {
 	for _, epochs := range [][]int32{{0, 0, 1, 1, 1}, {0, 0, 0, 1, 1}} {
 		d := withEpochs(t, epochs)
-		d.flip(4, crcPos, 2)
+		d.flip(4, batch.MagicEnd, 2)
 		d.repair()
 		if got := d.epochs(); !slices.Equal(got, epochs) {
 			t.Errorf("epochs %v, want %v", got, epochs)

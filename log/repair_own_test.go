@@ -158,18 +158,18 @@ func TestRepair_Transactions(t *testing.T) {
 		want   []RepairTransaction
 		kind   RepairKind
 	}{
-		{"records", func(d *damagedLog) { d.flipBody(4) }, []RepairTransaction{{seven, 1, true, OutcomeCommitted, 7}}, RepairCut},
-		{"all records", func(d *damagedLog) { d.flipBody(14) }, []RepairTransaction{{seven, 14, true, OutcomeCommitted, 18}}, RepairCut},
-		{"something", func(d *damagedLog) { d.noise(4) }, []RepairTransaction{{seven, 1, false, OutcomeCommitted, 7}}, RepairCut},
-		{"an ABORT marker", func(d *damagedLog) { d.noise(13) }, []RepairTransaction{{seven, 8, false, OutcomeAborted, 13}}, RepairCut},
+		{"records", func(d *damagedLog) { d.flipBody(4) }, []RepairTransaction{{Producer: seven, First: 1, Certain: true, Outcome: OutcomeCommitted, Marker: 7}}, RepairCut},
+		{"all records", func(d *damagedLog) { d.flipBody(14) }, []RepairTransaction{{Producer: seven, First: 14, Certain: true, Outcome: OutcomeCommitted, Marker: 18}}, RepairCut},
+		{"something", func(d *damagedLog) { d.noise(4) }, []RepairTransaction{{Producer: seven, First: 1, Certain: false, Outcome: OutcomeCommitted, Marker: 7}}, RepairCut},
+		{"an ABORT marker", func(d *damagedLog) { d.noise(13) }, []RepairTransaction{{Producer: seven, First: 8, Certain: false, Outcome: OutcomeAborted, Marker: 13}}, RepairCut},
 		{"a bit of a COMMIT marker", func(d *damagedLog) { d.flip(7, batch.HeaderSize+8, 1) }, nil, RepairRestore},
-		{"the last COMMIT marker", func(d *damagedLog) { d.noise(18) }, []RepairTransaction{{seven, 14, false, OutcomeCommitted, 18}}, RepairCut},
+		{"the last COMMIT marker", func(d *damagedLog) { d.noise(18) }, []RepairTransaction{{Producer: seven, First: 14, Certain: false, Outcome: OutcomeCommitted, Marker: 18}}, RepairCut},
 		{"a marker that nothing else knows", func(d *damagedLog) {
 			d.noise(18)
 			for _, name := range []string{".index", ".timeindex", ".txnindex"} {
 				d.remove(strings.TrimSuffix(d.logs[0], ".log") + name)
 			}
-		}, []RepairTransaction{{seven, 14, false, OutcomeOngoing, -1}}, RepairCut},
+		}, []RepairTransaction{{Producer: seven, First: 14, Certain: false, Outcome: OutcomeOngoing, Marker: -1}}, RepairCut},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := closedLog(t, transactions)

@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"slices"
 	"sync"
 
-	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/logscan/verify"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -79,73 +77,7 @@ type VerifyReport = storage.VerifyReport
 // batch.ErrLegacyMagic for a log in a format older than record batches, or the error of ctx.
 // The report has what was found until then.
 func Verify(ctx context.Context, o Options, vo VerifyOptions) (VerifyReport, error) {
-	return verifyPartition(ctx, o.source(), vo)
-}
-
-// verifyPartition checks a partition at rest; log.Verify describes it.
-func verifyPartition(ctx context.Context, s logscan.Source, o VerifyOptions) (VerifyReport, error) {
-	v := newVerifier(ctx, s, o)
-	if !s.Clean {
-		v.walk.Gone = v.deletedMeanwhile
-	}
-	for _, step := range []func() error{v.overlay, v.list, v.readFiles, v.run} {
-		if err := step(); err != nil {
-			return v.report, fmt.Errorf("verify %s: %w", s.Partition, err)
-		}
-	}
-	return v.report, nil
-}
-
-// verifyOpen checks the files of an open log up to its end, and compares its state in memory with
-// a replay.
-func verifyOpen(ctx context.Context, s logscan.Source, m verifyMemory) (VerifyReport, error) {
-	v := newVerifier(ctx, s, VerifyOptions{})
-	v.walk.Listing, v.epochs.entries, v.memory = m.Listing, m.Epochs, &m
-	err := v.run()
-	return v.report, err
-}
-
-// verifyMemory is the state of an open log at one moment.
-type verifyMemory struct {
-	Listing   *segment.Listing // segments with the sizes of their batches, and snapshots
-	Epochs    []checkpoint.EpochEntry
-	Producers []byte // a snapshot at End
-	End       int64
-}
-
-// overlay makes the verifier read the log as it will be after recovery, which writes the contents
-// of journal and write buffer to the segments.
-func (v *verifier) overlay() (err error) {
-	if v.src, err = v.src.Overlay(); v.foreign(err) {
-		v.src.Pieces, v.src.Journaled = nil, false
-		return nil
-	}
-	return err
-}
-
-// foreign reports whether an error is about another program that wrote to the log, and adds a
-// finding.
-func (v *verifier) foreign(err error) bool {
-	other, ok := errors.AsType[*ForeignWriterError](err)
-	if ok {
-		v.addFinding(finding(SeverityDamage, FindingMemory, other.File, other.Pos, other.Offset,
-			"another program wrote where oncelog keeps a batch that is not in its segment yet: "+other.Reason))
-	}
-	return ok
-}
-
-// list lists the directory. It tries again if files are removed meanwhile.
-func (v *verifier) list() (err error) {
-	const tries = 20
-	for try := 1; ; try++ {
-		v.walk.Listing, err = segment.List(v.src.FS, v.src.Dir)
-		if v.src.Clean || try == tries || !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		if _, e := v.src.FS.Stat(v.src.Dir); e != nil {
-			return err
-		}
-	}
+	return verify.Partition(ctx, o.source(), vo)
 }
 
 // Check does the same as Verify for an open log, up to its log end, and compares the state in
@@ -180,7 +112,7 @@ func (l *Log) check(ctx context.Context) error {
 	if !l.gapless() {
 		src.Gaps.Scope = logscan.GapsAnywhere
 	}
-	m := verifyMemory{Listing: segment.SnapshotsOnly(l.o.Dir, l.snapshots)}
+	m := verify.Memory{Listing: segment.SnapshotsOnly(l.o.Dir, l.snapshots)}
 
 	l.appendMu.Lock()
 	for i, s := range l.view.Load().segments {
@@ -205,112 +137,9 @@ func (l *Log) check(ctx context.Context) error {
 			}
 		}
 	}
-	report, err := verifyOpen(ctx, src, m)
+	report, err := verify.Running(ctx, src, m)
 	if err != nil {
 		return fmt.Errorf("check %s: %w", src.Partition, err)
 	}
 	return report.Err()
-}
-
-// verifier is one run of Verify, and the Visitor of its walk. Not safe for concurrent use.
-type verifier struct {
-	ctx    context.Context
-	src    logscan.Source
-	vo     VerifyOptions
-	report VerifyReport
-
-	walk   logscan.Walk
-	point  int64         // below this offset everything must be consistent
-	memory *verifyMemory // nil: not an open log
-
-	follow  follow
-	indexes *indexCheck // of the current segment
-	epochs  epochCheck
-	records recordCheck
-	replay  replay
-
-	compacted bool      // known from the options, or detected
-	excused   []Finding // findings that are damage unless the partition turns out to be compacted
-	least     Severity  // when the report is full: all its findings are at least this severe
-}
-
-func newVerifier(ctx context.Context, s logscan.Source, o VerifyOptions) *verifier {
-	if o.FindingsMax <= 0 {
-		o.FindingsMax = DefaultFindingsMax
-	}
-	v := &verifier{ctx: ctx, src: s, vo: o, point: s.Durable(), compacted: o.Compacted || s.Gaps.Compacted}
-	v.walk = logscan.Walk{Source: &v.src, Visitor: v}
-	v.epochs.last = batch.None
-	v.report.Partition = s.Partition
-	return v
-}
-
-// run walks the segments and completes the report.
-func (v *verifier) run() error {
-	v.checkHead()
-	v.start()
-	end, err := v.walk.Run()
-	if v.foreign(err) {
-		end.Offset, v.follow.unsure = v.follow.next, true
-	} else if err != nil {
-		return err
-	}
-	v.reportCuts(end.Cuts)
-	if err := v.replay.finish(v, end.Offset); err != nil {
-		return err
-	}
-	v.conclude(&end)
-	return nil
-}
-
-// severityAt returns the severity of an inconsistency at offset: damage below the recovery point,
-// otherwise as given.
-func (v *verifier) severityAt(offset int64, otherwise Severity) Severity {
-	if offset < v.point {
-		return SeverityDamage
-	}
-	return otherwise
-}
-
-// addFinding adds a finding.
-func (v *verifier) addFinding(f Finding) {
-	switch f.Severity {
-	case SeverityDamage:
-		v.report.Damage++
-	case SeverityWarning:
-		v.report.Warnings++
-	default:
-		v.report.Notes++
-	}
-	kept := v.report.Findings
-	if len(kept) < v.vo.FindingsMax {
-		v.report.Findings = append(kept, f)
-		return
-	}
-	// Replace a less severe one, so that many notes do not hide damage.
-	if f.Severity <= v.least {
-		return
-	}
-	least := slices.IndexFunc(kept, func(k Finding) bool { return k.Severity < f.Severity })
-	if least < 0 {
-		v.least = f.Severity
-		return
-	}
-	v.report.Findings = append(slices.Delete(kept, least, least+1), f)
-}
-
-// findUnlessCompacted adds a finding that is normal in a compacted partition.
-func (v *verifier) findUnlessCompacted(f Finding) {
-	if v.src.Gaps.None() {
-		v.addFinding(f)
-		return
-	}
-	if !v.compacted && len(v.excused) < v.vo.FindingsMax {
-		v.excused = append(v.excused, f)
-	}
-}
-
-// finding returns a Finding. pos and offset are -1 if they do not apply.
-func finding(s Severity, kind, file string, pos, offset int64, text string) Finding {
-	return Finding{Severity: s, Kind: kind, File: file, Pos: pos, Offset: offset, Text: text}
 }

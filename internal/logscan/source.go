@@ -18,6 +18,10 @@ const (
 	SnapshotMax  = 1 << 30
 )
 
+// KeptPrefix is the start of the name of the directory, inside that of a partition, in which a
+// repair saves what it replaces or removes. The time in ms follows.
+const KeptPrefix = "oncelog.repair."
+
 // Source describes a partition at rest: where it is, and what files outside of its directory say
 // about it. Package datadir makes it for the partitions of a data directory.
 type Source struct {

@@ -1,4 +1,4 @@
-package log
+package repair
 
 import (
 	"cmp"
@@ -13,19 +13,20 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // PlanNames plans to rename segment files that have each other's names. It returns nil if there
 // are none. Other damage can be found only with the right names, so this is done first, before
 // anything writes to a segment by its name.
-func (o repairPartition) PlanNames(ctx context.Context) (*RepairPlan, error) {
+func (o Partition) PlanNames(ctx context.Context) (*storage.RepairPlan, error) {
 	listing, err := segment.List(o.FS, o.Dir)
 	if err != nil {
 		return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
 	}
 	p := o.newPlan()
 	p.LogStart = o.Points.LogStart
-	s := &repairScan{ctx: ctx, o: o, plan: p, segments: listing.Segments}
+	s := &scan{ctx: ctx, o: o, plan: p, segments: listing.Segments}
 	if p.names, err = s.exchangedNames(); err != nil {
 		return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
 	}
@@ -35,7 +36,7 @@ func (o repairPartition) PlanNames(ctx context.Context) (*RepairPlan, error) {
 	for _, n := range p.names {
 		p.Batches, p.Bytes, p.LogEnd = p.Batches+n.batches, p.Bytes+n.files.Size, max(p.LogEnd, n.end)
 		if n.files.Base != n.base {
-			p.Steps = append(p.Steps, RepairStep{Kind: RepairRestore, File: n.files.Paths[segment.KindLog], First: n.base, Next: n.base, Producer: batch.NoProducer,
+			p.Steps = append(p.Steps, storage.RepairStep{Kind: storage.RepairRestore, File: n.files.Paths[segment.KindLog], First: n.base, Next: n.base, Producer: batch.NoProducer,
 				Reason: fmt.Sprintf("it holds offsets %d to %d: it gets the name %s back", n.first, n.end-1, segment.FileName(n.base, segment.KindLog))})
 		}
 	}
@@ -52,7 +53,7 @@ type named struct {
 
 // exchangedNames returns the segments from the first to the last with a wrong name, or nil if they do
 // not have each other's names. The name of a segment is the one that most of its batches match.
-func (s *repairScan) exchangedNames() ([]named, error) {
+func (s *scan) exchangedNames() ([]named, error) {
 	if wrong, err := s.suspect(); err != nil || !wrong {
 		return nil, err
 	}
@@ -79,7 +80,7 @@ func (s *repairScan) exchangedNames() ([]named, error) {
 }
 
 // nameCovering returns the index of the segment whose name covers an offset, or -1.
-func (s *repairScan) nameCovering(offset int64) int {
+func (s *scan) nameCovering(offset int64) int {
 	i, exact := slices.BinarySearchFunc(s.segments, offset, func(f segment.SegmentFiles, o int64) int { return cmp.Compare(f.Base, o) })
 	if exact {
 		return i
@@ -88,7 +89,7 @@ func (s *repairScan) nameCovering(offset int64) int {
 }
 
 // suspect reports whether a segment begins with a batch that belongs to another one.
-func (s *repairScan) suspect() (bool, error) {
+func (s *scan) suspect() (bool, error) {
 	for i, f := range s.segments {
 		at := *s
 		var err error
@@ -108,7 +109,7 @@ func (s *repairScan) suspect() (bool, error) {
 }
 
 // nameOf determines the right name of a segment file.
-func (s *repairScan) nameOf(f segment.SegmentFiles) (named, error) {
+func (s *scan) nameOf(f segment.SegmentFiles) (named, error) {
 	n, in := named{files: f, base: f.Base, first: math.MaxInt64}, map[int]int64{}
 	at := *s
 	var err error
@@ -183,7 +184,7 @@ func (a *prepared) linkOrCopy(ctx context.Context, path, name string) error {
 	if vfs.Link(a.fs, path, name) == nil {
 		return nil
 	}
-	return a.file(ctx, name, info, []repairPart{{path: path, size: info.Size()}})
+	return a.file(ctx, name, info, []filePart{{path: path, size: info.Size()}})
 }
 
 // replaceNames makes the new names effective and removes the old ones.

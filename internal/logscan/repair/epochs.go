@@ -1,4 +1,4 @@
-package log
+package repair
 
 import (
 	"errors"
@@ -9,15 +9,15 @@ import (
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
-// repairEpochs has the leader epochs of a log during its repair.
-type repairEpochs struct {
+// epochs has the leader epochs of a log during its repair.
+type epochs struct {
 	entries []checkpoint.EpochEntry // of the file; empty if that is missing or damaged
 	before  int32                   // of the previous batch
 	wrong   bool                    // the file is wrong
 	fixes   []logscan.EpochRun      // batches whose epoch is wrong, with the right one
 }
 
-func (e *repairEpochs) load(s *logscan.Source) error {
+func (e *epochs) load(s *logscan.Source) error {
 	f, err := s.ReadEpochs()
 	if _, disorder := f.OutOfOrder(); !disorder { // otherwise the epochs are taken from the batches
 		e.entries = f.Entries
@@ -27,7 +27,7 @@ func (e *repairEpochs) load(s *logscan.Source) error {
 }
 
 // recordedEpoch returns the epoch of an offset according to the file, or batch.None.
-func (e *repairEpochs) recordedEpoch(offset int64) int32 {
+func (e *epochs) recordedEpoch(offset int64) int32 {
 	epoch := int32(batch.None)
 	for _, entry := range e.entries {
 		if entry.Start <= offset {
@@ -38,10 +38,10 @@ func (e *repairEpochs) recordedEpoch(offset int64) int32 {
 }
 
 // keep records the epoch of a batch that is kept.
-func (e *repairEpochs) keep(epoch int32) { e.before = epoch }
+func (e *epochs) keep(epoch int32) { e.before = epoch }
 
 // correctEpoch returns the correct leader epoch of a batch at a position in the i-th segment.
-func (e *repairEpochs) correctEpoch(b batch.Batch, i int, pos int64) int32 {
+func (e *epochs) correctEpoch(b batch.Batch, i int, pos int64) int32 {
 	for _, r := range e.fixes {
 		if r.Segment == i && pos >= r.From && pos <= r.To {
 			return r.Epoch
@@ -55,7 +55,7 @@ const epochNeighbours = 1
 
 // restoredEpoch returns the leader epoch of a batch that was corrected and ends at pos. Without
 // a file of epochs that is the one in its header, if the next batch has the same.
-func (s *repairScan) restoredEpoch(b batch.Batch, pos, due int64) (int32, error) {
+func (s *scan) restoredEpoch(b batch.Batch, pos, due int64) (int32, error) {
 	epoch := b.LeaderEpoch()
 	if s.epochs.recordedEpoch(due) < 0 && epoch != s.epochs.before {
 		after, err := s.epochsAfter(pos, due+int64(b.LastOffsetDelta())+1)
@@ -68,7 +68,7 @@ func (s *repairScan) restoredEpoch(b batch.Batch, pos, due int64) (int32, error)
 
 // epochsAfter returns the leader epochs of the next valid batches after pos, where offset next
 // is expected. It includes batches after damage and in later segments.
-func (s *repairScan) epochsAfter(pos, next int64) (after []int32, err error) {
+func (s *scan) epochsAfter(pos, next int64) (after []int32, err error) {
 	ahead := *s
 	ahead.next = next
 	add := func(b batch.Batch, _ int64) (more bool) {
@@ -92,7 +92,7 @@ func (s *repairScan) epochsAfter(pos, next int64) (after []int32, err error) {
 
 // likelyEpoch returns the epoch of an offset according to the file, otherwise that of the previous
 // batch, otherwise epoch.
-func (e *repairEpochs) likelyEpoch(offset int64, epoch int32) int32 {
+func (e *epochs) likelyEpoch(offset int64, epoch int32) int32 {
 	if filed := e.recordedEpoch(offset); filed >= 0 {
 		return filed
 	}

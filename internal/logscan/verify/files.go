@@ -1,4 +1,4 @@
-package log
+package verify
 
 import (
 	"errors"
@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // readFiles checks the files in the directory that are not segments.
@@ -26,7 +27,7 @@ func (v *verifier) readFiles() error {
 			text = "an index without its log; opening the log removes it"
 		}
 		if text != "" {
-			v.addFinding(finding(SeverityNote, FindingFile, filepath.Join(v.src.Dir, e.Name()), -1, -1, text))
+			v.addFinding(finding(storage.SeverityNote, storage.FindingFile, filepath.Join(v.src.Dir, e.Name()), -1, -1, text))
 		}
 	}
 	if err := v.readEpochs(); err != nil {
@@ -40,11 +41,11 @@ func (v *verifier) readFiles() error {
 	if err == nil {
 		_, err = checkpoint.ReadPartitionMetadata(b)
 		if refused := checkpoint.CheckPartitionMetadata(b); err == nil && refused != nil {
-			v.addFinding(finding(SeverityWarning, FindingFile, path, -1, -1, refused.Error()))
+			v.addFinding(finding(storage.SeverityWarning, storage.FindingFile, path, -1, -1, refused.Error()))
 		}
 	}
 	if bad := (*checkpoint.FormatError)(nil); errors.As(err, &bad) {
-		v.addFinding(finding(SeverityDamage, FindingFile, path, -1, -1, err.Error()))
+		v.addFinding(finding(storage.SeverityDamage, storage.FindingFile, path, -1, -1, err.Error()))
 		return nil
 	}
 	return err
@@ -59,7 +60,7 @@ func fileText(e fs.DirEntry) string {
 	name := e.Name()
 	parsed, ours := segment.ParseName(name)
 	switch {
-	case e.IsDir() && strings.HasPrefix(name, KeptPrefix):
+	case e.IsDir() && strings.HasPrefix(name, logscan.KeptPrefix):
 		return "what a repair took away; its README says how to put it back"
 	case e.IsDir():
 		return "a directory, which belongs to no log"
@@ -67,9 +68,9 @@ func fileText(e fs.DirEntry) string {
 		return "part of an unfinished compaction; opening the log completes or undoes it"
 	case ours && parsed.Suffix != segment.SuffixNone, name == segment.PreparedName:
 		return "left over; opening the log removes it"
-	case ours, name == EpochsName, name == checkpoint.PartitionMetadataFile:
+	case ours, name == checkpoint.LeaderEpochFile, name == checkpoint.PartitionMetadataFile:
 		return ""
-	case name == EpochsName+".tmp", name == checkpoint.PartitionMetadataFile+".tmp", strings.HasSuffix(name, "index.tmp"), strings.HasSuffix(name, ".snapshot.tmp"):
+	case name == checkpoint.LeaderEpochFile+".tmp", name == checkpoint.PartitionMetadataFile+".tmp", strings.HasSuffix(name, "index.tmp"), strings.HasSuffix(name, ".snapshot.tmp"):
 		return "an unfinished write; it is never read"
 	case strings.HasSuffix(name, ".cut"):
 		return "a torn tail that a recovery cut and kept"
@@ -83,14 +84,14 @@ func (v *verifier) conclude(e *logscan.End) {
 	r, end := &v.report, e.Offset
 	r.LogEnd = max(end, e.Start)
 	for _, m := range e.Missing {
-		f := finding(SeverityDamage, m.Kind, m.File, m.Pos, m.Offset, m.Err.Error())
-		if m.Kind == FindingPoints {
-			f = finding(SeverityDamage, m.Kind, v.src.Dir, -1, m.Until, beyondText("recovery point", m.Until, end, "what lies between is lost"))
+		f := finding(storage.SeverityDamage, m.Kind, m.File, m.Pos, m.Offset, m.Err.Error())
+		if m.Kind == storage.FindingPoints {
+			f = finding(storage.SeverityDamage, m.Kind, v.src.Dir, -1, m.Until, beyondText("recovery point", m.Until, end, "what lies between is lost"))
 		}
 		v.addFinding(f)
 	}
 	if point := v.src.Points.RecoveryPoint; e.PointBeyond {
-		v.addFinding(finding(SeverityNote, FindingPoints, v.src.Dir, -1, point, beyondText("recovery point", point, end, "recovery corrects it")))
+		v.addFinding(finding(storage.SeverityNote, storage.FindingPoints, v.src.Dir, -1, point, beyondText("recovery point", point, end, "recovery corrects it")))
 	}
 	if !v.follow.unsure {
 		v.concludePoints(end)
@@ -109,15 +110,15 @@ func (v *verifier) conclude(e *logscan.End) {
 // concludePoints compares the other recorded points with the log end.
 func (v *verifier) concludePoints(end int64) {
 	p := v.src.Points
-	severity, text := SeverityNote, "recovery corrects it"
+	severity, text := storage.SeverityNote, "recovery corrects it"
 	if v.src.Clean {
-		severity, text = SeverityDamage, "what lies between is lost"
+		severity, text = storage.SeverityDamage, "what lies between is lost"
 	}
 	if p.HighWatermark > end {
-		v.addFinding(finding(severity, FindingPoints, v.src.Dir, -1, p.HighWatermark, beyondText("high watermark", p.HighWatermark, end, text)))
+		v.addFinding(finding(severity, storage.FindingPoints, v.src.Dir, -1, p.HighWatermark, beyondText("high watermark", p.HighWatermark, end, text)))
 	}
 	if p.LogStart > end {
-		v.addFinding(finding(max(severity, SeverityWarning), FindingPoints, v.src.Dir, -1, p.LogStart, beyondText("log start", p.LogStart, end, "opening the log deletes all of it")))
+		v.addFinding(finding(max(severity, storage.SeverityWarning), storage.FindingPoints, v.src.Dir, -1, p.LogStart, beyondText("log start", p.LogStart, end, "opening the log deletes all of it")))
 	}
 }
 
@@ -133,13 +134,13 @@ func (v *verifier) concludeSnapshots(end int64) {
 	case v.memory != nil || end == 0:
 	case newest < 0 && first > 0 && v.replay.removed:
 	case newest < 0 && first > 0:
-		v.addFinding(finding(SeverityDamage, FindingSnapshot, v.src.Dir, -1, end,
+		v.addFinding(finding(storage.SeverityDamage, storage.FindingSnapshot, v.src.Dir, -1, end,
 			fmt.Sprintf("there is no usable snapshot and the log before offset %d is gone: sequences and epochs of its producers are lost", first)))
 	case newest < 0 && v.src.Clean && v.report.Batches > 0:
-		v.addFinding(finding(SeverityWarning, FindingSnapshot, v.src.Dir, -1, end,
+		v.addFinding(finding(storage.SeverityWarning, storage.FindingSnapshot, v.src.Dir, -1, end,
 			"there is no snapshot: Kafka would forget all producers, oncelog replays the log"))
 	case newest < end && v.src.Clean && newest >= 0:
-		v.addFinding(finding(SeverityDamage, FindingSnapshot, v.walk.Listing.SnapshotPath(newest), -1, newest,
+		v.addFinding(finding(storage.SeverityDamage, storage.FindingSnapshot, v.walk.Listing.SnapshotPath(newest), -1, newest,
 			fmt.Sprintf("a clean stop leaves a snapshot at the log end, which is %d; the newest is of offset %d", end, newest)))
 	}
 }

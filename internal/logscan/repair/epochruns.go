@@ -1,4 +1,4 @@
-package log
+package repair
 
 import (
 	"errors"
@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // decideEpochs finds the batches whose leader epoch is wrong. The checksum does not cover the
@@ -17,7 +18,7 @@ import (
 // change to achieve that is wrong, if there is only one such set. The file of epochs has
 // priority, unless more batches would be wrong by it than an error in the file itself explains,
 // because the file may have been rebuilt from a wrong batch.
-func (s *repairScan) decideEpochs() error {
+func (s *scan) decideEpochs() error {
 	runs, recorded, err := s.epochRuns()
 	if err != nil || len(runs) > logscan.EpochRunsMax {
 		return err
@@ -59,8 +60,8 @@ func (s *repairScan) decideEpochs() error {
 			r.Verdict = logscan.EpochUnsure
 		}
 		if r.Verdict == logscan.EpochUnsure {
-			s.plan.Steps = append(s.plan.Steps, RepairStep{Kind: RepairLeave, File: s.segments[r.Segment].Paths[segment.KindLog], Pos: r.From, First: r.First, Next: r.First, Producer: batch.NoProducer,
-				Reason: fmt.Sprintf("leader epoch %d contradicts other batches, and nothing shows which is wrong: put %s back, or write what is right into it, and repair again", r.Epoch, EpochsName)})
+			s.plan.Steps = append(s.plan.Steps, storage.RepairStep{Kind: storage.RepairLeave, File: s.segments[r.Segment].Paths[segment.KindLog], Pos: r.From, First: r.First, Next: r.First, Producer: batch.NoProducer,
+				Reason: fmt.Sprintf("leader epoch %d contradicts other batches, and nothing shows which is wrong: put %s back, or write what is right into it, and repair again", r.Epoch, checkpoint.LeaderEpochFile)})
 		} else if e.wrong && (len(e.entries) == 0 || e.entries[len(e.entries)-1].Epoch < r.Epoch) {
 			e.entries = append(e.entries, checkpoint.EpochEntry{Epoch: r.Epoch, Start: r.First})
 		}
@@ -69,14 +70,14 @@ func (s *repairScan) decideEpochs() error {
 }
 
 // fix records the right epoch of a run.
-func (e *repairEpochs) fix(r logscan.EpochRun, right int32) {
+func (e *epochs) fix(r logscan.EpochRun, right int32) {
 	r.Epoch = right
 	e.fixes = append(e.fixes, r)
 }
 
 // epochRuns reads the leader epochs of all valid batches. recorded has for each run the epoch
 // according to the file, or batch.None.
-func (s *repairScan) epochRuns() (runs []logscan.EpochRun, recorded []int32, err error) {
+func (s *scan) epochRuns() (runs []logscan.EpochRun, recorded []int32, err error) {
 	ahead, next := *s, int64(0)
 	for i, f := range s.segments {
 		if ahead.file, err = s.o.FS.Open(f.Paths[segment.KindLog]); err != nil {

@@ -1,4 +1,4 @@
-package log
+package repair
 
 import (
 	"cmp"
@@ -14,23 +14,24 @@ import (
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
-// repairScan is the Visitor of a walk over a damaged partition. It decides what each segment
+// scan is the Visitor of a walk over a damaged partition. It decides what each segment
 // contains after the repair.
-type repairScan struct {
+type scan struct {
 	ctx       context.Context
-	o         repairPartition
-	plan      *repairPlan
+	o         Partition
+	plan      *plan
 	listing   *segment.Listing
-	watch     RepairWatch // may be nil
+	watch     storage.RepairWatch // may be nil
 	segments  []segment.SegmentFiles
 	orphans   []segment.SegmentFiles // segments of which only the indexes exist
 	compacted bool                   // offsets may have gaps
 	point     int64                  // recovery decides from this offset on
 	end       int64                  // minimum log end; -1: unknown
-	epochs    repairEpochs
-	txns      repairTransactions
+	epochs    epochs
+	txns      transactions
 
 	next      int64 // next expected offset
 	exchanged bool  // a segment had the name of another one
@@ -45,13 +46,15 @@ type repairScan struct {
 	cause  error  // why the bytes at the current position are not a batch
 }
 
-func newRepairScan(ctx context.Context, p *repairPlan, report *VerifyReport, ro RepairOptions) (*repairScan, error) {
-	s := &repairScan{ctx: ctx, watch: ro.Watch, o: p.o, plan: p, compacted: report.Compacted && !p.o.Gaps.None(), point: p.o.Durable(), end: -1}
+func newScan(ctx context.Context, p *plan, report *storage.VerifyReport, ro storage.RepairOptions) (*scan, error) {
+	s := &scan{ctx: ctx, watch: ro.Watch, o: p.o, plan: p, compacted: report.Compacted && !p.o.Gaps.None(), point: p.o.Durable(), end: -1}
 	if cutsSound(&s.o.Source, report) {
 		s.point = math.MaxInt64
 	}
-	short := slices.ContainsFunc(report.Findings, func(f Finding) bool { return f.Severity == SeverityDamage && f.Kind == FindingPoints })
-	if (s.o.Clean || short || errors.Is(ro.Refused, ErrCorrupt)) && s.o.Points.RecoveryPoint > 0 && s.o.Points.RecoveryPoint < math.MaxInt64 {
+	short := slices.ContainsFunc(report.Findings, func(f storage.Finding) bool {
+		return f.Severity == storage.SeverityDamage && f.Kind == storage.FindingPoints
+	})
+	if (s.o.Clean || short || errors.Is(ro.Refused, storage.ErrCorrupt)) && s.o.Points.RecoveryPoint > 0 && s.o.Points.RecoveryPoint < math.MaxInt64 {
 		s.end = s.o.Points.RecoveryPoint
 	}
 	listing, err := segment.List(s.o.FS, s.o.Dir)
@@ -70,7 +73,7 @@ func newRepairScan(ctx context.Context, p *repairPlan, report *VerifyReport, ro 
 }
 
 // run processes all segments and the log end.
-func (s *repairScan) run() error {
+func (s *scan) run() error {
 	s.next = s.logStart()
 	s.plan.LogStart = max(s.o.Points.LogStart, s.next)
 	walked := s.o.Source
@@ -86,7 +89,7 @@ func (s *repairScan) run() error {
 		s.end = -1
 	}
 	if s.end-s.next > missingMax {
-		return fmt.Errorf("%w: the recovery point is %d, and the log ends at %d: correct the point in %s", ErrCorrupt, s.end, s.next, checkpoint.RecoveryPointFile)
+		return fmt.Errorf("%w: the recovery point is %d, and the log ends at %d: correct the point in %s", storage.ErrCorrupt, s.end, s.next, checkpoint.RecoveryPointFile)
 	}
 	if s.end > s.next {
 		if err := s.fillMissing(s.end, "the log was on the device up to there, and ends before"); err != nil {
@@ -100,7 +103,7 @@ func (s *repairScan) run() error {
 		s.plan.remove("it says that a transaction is over whose marker is lost, and not how", path)
 	}
 	if s.epochs.wrong {
-		s.plan.remove("the batches have other leader epochs", filepath.Join(s.o.Dir, EpochsName))
+		s.plan.remove("the batches have other leader epochs", filepath.Join(s.o.Dir, checkpoint.LeaderEpochFile))
 	}
 	return nil
 }
@@ -111,7 +114,7 @@ const missingMax = 16 * math.MaxInt32
 
 // logStart returns where the log has to begin. That is before the first existing segment if others
 // are missing. With tiered storage they are in the remote store.
-func (s *repairScan) logStart() int64 {
+func (s *scan) logStart() int64 {
 	if len(s.segments) == 0 {
 		return s.o.Points.LogStart
 	}
@@ -123,10 +126,10 @@ func (s *repairScan) logStart() int64 {
 }
 
 // Gap implements logscan.Visitor. Segment fills gaps, because there may be one before the first.
-func (s *repairScan) Gap(logscan.Gap, *logscan.Damage) error { return nil }
+func (s *scan) Gap(logscan.Gap, *logscan.Damage) error { return nil }
 
 // Segment implements logscan.Visitor.
-func (s *repairScan) Segment(i int, f segment.SegmentFiles, file vfs.File) (start logscan.Place, err error) {
+func (s *scan) Segment(i int, f segment.SegmentFiles, file vfs.File) (start logscan.Place, err error) {
 	if s.i = i; f.Base > s.next && s.lacksSegment(f.Base) {
 		if err := s.fillMissing(f.Base, "the segment that held them is missing"); err != nil {
 			return start, err
@@ -146,7 +149,7 @@ func (s *repairScan) Segment(i int, f segment.SegmentFiles, file vfs.File) (star
 }
 
 // Damage implements logscan.Visitor.
-func (s *repairScan) Damage(d *logscan.Damage) (resume logscan.Place, err error) {
+func (s *scan) Damage(d *logscan.Damage) (resume logscan.Place, err error) {
 	if d.Batch != nil {
 		resume.Pos, err = d.Pos+int64(len(d.Batch)), s.batch(d.Batch, d.Pos)
 	} else {
@@ -158,13 +161,13 @@ func (s *repairScan) Damage(d *logscan.Damage) (resume logscan.Place, err error)
 }
 
 // Batch implements logscan.Visitor.
-func (s *repairScan) Batch(b batch.Batch, pos int64) (next int64, err error) {
+func (s *scan) Batch(b batch.Batch, pos int64) (next int64, err error) {
 	err = cmp.Or(s.batch(b, pos), s.ctx.Err())
 	return s.next, err
 }
 
 // SegmentEnd implements logscan.Visitor. What recovery cuts stays in the file.
-func (s *repairScan) SegmentEnd(end logscan.Place) error {
+func (s *scan) SegmentEnd(end logscan.Place) error {
 	s.out.copy(s.from.Paths[segment.KindLog], end.Pos, s.from.Size-end.Pos)
 	return nil
 }
@@ -172,7 +175,7 @@ func (s *repairScan) SegmentEnd(end logscan.Place) error {
 // lacksSegment reports whether a segment is missing between the expected offset and next, where
 // another segment begins. Compaction leaves gaps too, but never before the first segment, and
 // never an index without its segment.
-func (s *repairScan) lacksSegment(next int64) bool {
+func (s *scan) lacksSegment(next int64) bool {
 	if gap := s.o.Between(s.next, next); !s.compacted || s.i == 0 || gap == logscan.GapDamage || gap == logscan.GapLost {
 		return true
 	}
@@ -185,7 +188,7 @@ func (s *repairScan) lacksSegment(next int64) bool {
 
 // batch processes a batch with a valid checksum. The checksum covers neither the base offset
 // nor the leader epoch.
-func (s *repairScan) batch(b batch.Batch, pos int64) error {
+func (s *scan) batch(b batch.Batch, pos int64) error {
 	base, size, due := b.BaseOffset(), b.NextOffset()-b.BaseOffset(), s.next
 	if base != due {
 		after, err := s.offsetAt(pos + int64(len(b)))
@@ -217,7 +220,7 @@ func (s *repairScan) batch(b batch.Batch, pos int64) error {
 }
 
 // placeBatch keeps a batch at an offset and corrects its leader epoch.
-func (s *repairScan) placeBatch(b batch.Batch, pos, due int64) error {
+func (s *scan) placeBatch(b batch.Batch, pos, due int64) error {
 	base, epoch := b.BaseOffset(), b.LeaderEpoch()
 	right := s.epochs.correctEpoch(b, s.i, pos)
 	if base == due && right == epoch {
@@ -236,8 +239,8 @@ func (s *repairScan) placeBatch(b batch.Batch, pos, due int64) error {
 }
 
 // restore keeps a batch of which the header, or everything if it is a marker, was corrected.
-func (s *repairScan) restore(b batch.Batch, pos int64, reason string) {
-	s.plan.Steps = append(s.plan.Steps, RepairStep{Kind: RepairRestore, File: s.from.Paths[segment.KindLog], Pos: pos,
+func (s *scan) restore(b batch.Batch, pos int64, reason string) {
+	s.plan.Steps = append(s.plan.Steps, storage.RepairStep{Kind: storage.RepairRestore, File: s.from.Paths[segment.KindLog], Pos: pos,
 		First: b.BaseOffset(), Next: b.BaseOffset(), Producer: b.Producer(), Reason: reason})
 	written := batch.HeaderSize
 	if b.IsControl() {
@@ -247,7 +250,7 @@ func (s *repairScan) restore(b batch.Batch, pos int64, reason string) {
 }
 
 // keep copies a batch to the repaired segment, its first written bytes from memory.
-func (s *repairScan) keep(b batch.Batch, pos int64, written int) {
+func (s *scan) keep(b batch.Batch, pos int64, written int) {
 	s.out.write(b[:written])
 	s.out.copy(s.from.Paths[segment.KindLog], pos+int64(written), int64(len(b)-written))
 	s.plan.Batches, s.plan.Bytes = s.plan.Batches+1, s.plan.Bytes+int64(len(b))

@@ -1,4 +1,4 @@
-package log
+package verify
 
 import (
 	"errors"
@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // indexCheck compares the three indexes of one segment with its batches during the scan.
@@ -50,9 +51,9 @@ func (v *verifier) openIndexes(i int, f segment.SegmentFiles) (*indexCheck, erro
 		x.openClean(content)
 		return x, nil
 	}
-	for k, kind := range map[segment.Kind]string{segment.KindOffsetIndex: FindingOffsetIndex, segment.KindTimeIndex: FindingTimeIndex} {
+	for k, kind := range map[segment.Kind]string{segment.KindOffsetIndex: storage.FindingOffsetIndex, segment.KindTimeIndex: storage.FindingTimeIndex} {
 		if f.Paths[k] == "" && f.Base < v.point {
-			v.addFinding(finding(SeverityNote, kind, v.src.Path(f.Base, k), -1, f.Base, "the index is missing; recovery rebuilds it"))
+			v.addFinding(finding(storage.SeverityNote, kind, v.src.Path(f.Base, k), -1, f.Base, "the index is missing; recovery rebuilds it"))
 		}
 	}
 	if f.Paths[segment.KindOffsetIndex] != "" {
@@ -71,14 +72,14 @@ func (x *indexCheck) openClean(content [segment.KindSnapshot][]byte) {
 	if err == nil {
 		err = offsets.Check()
 	}
-	if x.readable(segment.KindOffsetIndex, FindingOffsetIndex, err) {
+	if x.readable(segment.KindOffsetIndex, storage.FindingOffsetIndex, err) {
 		x.offsets = offsets
 	}
 	times, err := index.ViewTime(x.f.Base, content[segment.KindTimeIndex])
 	if err == nil {
 		err = times.Check()
 	}
-	if x.readable(segment.KindTimeIndex, FindingTimeIndex, err) {
+	if x.readable(segment.KindTimeIndex, storage.FindingTimeIndex, err) {
 		x.times = times
 	}
 	b := content[segment.KindTxnIndex]
@@ -91,7 +92,7 @@ func (x *indexCheck) openClean(content [segment.KindSnapshot][]byte) {
 	}
 	x.txns = txns
 	if err != nil {
-		x.reportf(segment.KindTxnIndex, FindingTxnIndex, SeverityDamage, posOf(err), -1, "%v", err)
+		x.reportf(segment.KindTxnIndex, storage.FindingTxnIndex, storage.SeverityDamage, posOf(err), -1, "%v", err)
 		x.txns = index.LoadTxn(x.f.Base, b, math.MaxInt64)
 	}
 }
@@ -100,9 +101,9 @@ func (x *indexCheck) openClean(content [segment.KindSnapshot][]byte) {
 func (x *indexCheck) readable(k segment.Kind, kind string, err error) bool {
 	switch {
 	case x.f.Paths[k] == "":
-		x.addFinding(finding(SeverityWarning, kind, x.v.src.Path(x.f.Base, k), -1, x.f.Base, "the index is missing; opening the log rebuilds it"))
+		x.addFinding(finding(storage.SeverityWarning, kind, x.v.src.Path(x.f.Base, k), -1, x.f.Base, "the index is missing; opening the log rebuilds it"))
 	case err != nil:
-		x.reportf(k, kind, SeverityDamage, posOf(err), -1, "%v", err)
+		x.reportf(k, kind, storage.SeverityDamage, posOf(err), -1, "%v", err)
 	default:
 		return true
 	}
@@ -116,9 +117,9 @@ func posOf(err error) int64 {
 	return -1
 }
 
-func (x *indexCheck) addFinding(f Finding) { x.v.addFinding(f) }
+func (x *indexCheck) addFinding(f storage.Finding) { x.v.addFinding(f) }
 
-func (x *indexCheck) reportf(k segment.Kind, kind string, s Severity, pos, offset int64, format string, args ...any) {
+func (x *indexCheck) reportf(k segment.Kind, kind string, s storage.Severity, pos, offset int64, format string, args ...any) {
 	x.addFinding(finding(s, kind, x.f.Paths[k], pos, offset, fmt.Sprintf(format, args...)))
 }
 
@@ -164,7 +165,7 @@ func (x *indexCheck) offset(b batch.Batch, pos int64) {
 
 func (x *indexCheck) wrongOffset(e index.OffsetEntry, why string) {
 	pos := int64(x.offsetNext-1) * index.OffsetEntrySize
-	x.reportf(segment.KindOffsetIndex, FindingOffsetIndex, SeverityDamage, pos, e.Offset,
+	x.reportf(segment.KindOffsetIndex, storage.FindingOffsetIndex, storage.SeverityDamage, pos, e.Offset,
 		"the entry leads from offset %d to byte %d of the log: %s", e.Offset, e.Pos, why)
 }
 
@@ -189,7 +190,7 @@ func (x *indexCheck) time(b batch.Batch) {
 			if x.v.follow.broken > 0 {
 				continue // the batch may be one of those that cannot be read
 			}
-			x.reportf(segment.KindTimeIndex, FindingTimeIndex, SeverityDamage, int64(x.timeNext-1)*index.TimeEntrySize, e.Offset,
+			x.reportf(segment.KindTimeIndex, storage.FindingTimeIndex, storage.SeverityDamage, int64(x.timeNext-1)*index.TimeEntrySize, e.Offset,
 				"the entry says that timestamp %d is first reached at offset %d; there the greatest timestamp is %d", e.Timestamp, e.Offset, x.max.Timestamp)
 		}
 	}
@@ -200,8 +201,8 @@ func (x *indexCheck) finish(end int64) {
 	x.replayEnd(end)
 	for i, n := range x.loose {
 		if k := segment.KindOffsetIndex + segment.Kind(i); n > 0 {
-			kind := [2]string{FindingOffsetIndex, FindingTimeIndex}[i]
-			x.reportf(k, kind, SeverityNote, -1, -1, "%d entries name another offset than the end of the batch, as Kafka before 4.1 does", n)
+			kind := [2]string{storage.FindingOffsetIndex, storage.FindingTimeIndex}[i]
+			x.reportf(k, kind, storage.SeverityNote, -1, -1, "%d entries name another offset than the end of the batch, as Kafka before 4.1 does", n)
 		}
 	}
 	if x.torn || x.v.follow.unsure {
@@ -220,7 +221,7 @@ func (x *indexCheck) finish(end int64) {
 	}
 	if x.timeNext < x.times.Len() {
 		e := x.times.At(x.timeNext)
-		x.reportf(segment.KindTimeIndex, FindingTimeIndex, SeverityDamage, int64(x.timeNext)*index.TimeEntrySize, e.Offset,
+		x.reportf(segment.KindTimeIndex, storage.FindingTimeIndex, storage.SeverityDamage, int64(x.timeNext)*index.TimeEntrySize, e.Offset,
 			"the entry is of offset %d, the segment ends at %d", e.Offset, end)
 		return
 	}
@@ -228,7 +229,7 @@ func (x *indexCheck) finish(end int64) {
 	finished := (x.v.src.Clean || !x.last && end <= x.v.point) && x.v.follow.broken == 0
 	last, _ := x.times.Last()
 	if finished && x.max.Timestamp >= 0 && (x.times.Len() == 0 || last.Timestamp != x.max.Timestamp) {
-		x.reportf(segment.KindTimeIndex, FindingTimeIndex, SeverityDamage, int64(x.times.Len())*index.TimeEntrySize, x.max.Offset,
+		x.reportf(segment.KindTimeIndex, storage.FindingTimeIndex, storage.SeverityDamage, int64(x.times.Len())*index.TimeEntrySize, x.max.Offset,
 			"the greatest timestamp of the segment, %d at offset %d, is not the last entry", x.max.Timestamp, x.max.Offset)
 	}
 }

@@ -1,4 +1,4 @@
-package log
+package repair
 
 import (
 	"context"
@@ -14,24 +14,25 @@ import (
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // repairedSegment is a segment after the repair.
 type repairedSegment struct {
 	base  int64
 	old   segment.SegmentFiles // without a .log if it is new
-	parts []repairPart
+	parts []filePart
 }
 
-// repairPart is a range of an old .log file, or new bytes.
-type repairPart struct {
+// filePart is a range of an old .log file, or new bytes.
+type filePart struct {
 	path      string
 	pos, size int64
 	bytes     []byte
 }
 
 // begin starts a segment that replaces old.
-func (s *repairScan) begin(base int64, old segment.SegmentFiles) {
+func (s *scan) begin(base int64, old segment.SegmentFiles) {
 	s.out = &repairedSegment{base: base, old: old}
 	s.plan.segments = append(s.plan.segments, s.out)
 }
@@ -45,13 +46,13 @@ func (r *repairedSegment) copy(path string, pos, size int64) {
 		r.parts[n-1].size += size
 		return
 	}
-	r.parts = append(r.parts, repairPart{path: path, pos: pos, size: size})
+	r.parts = append(r.parts, filePart{path: path, pos: pos, size: size})
 }
 
 // write appends new bytes.
 func (r *repairedSegment) write(b []byte) {
 	if len(b) > 0 {
-		r.parts = append(r.parts, repairPart{bytes: slices.Clone(b), size: int64(len(b))})
+		r.parts = append(r.parts, filePart{bytes: slices.Clone(b), size: int64(len(b))})
 	}
 }
 
@@ -62,30 +63,26 @@ func (r *repairedSegment) changed() bool {
 	return r.base != r.old.Base || path == "" || !whole && (r.old.Size > 0 || len(r.parts) > 0)
 }
 
-// KeptPrefix is the start of the name of the directory, inside that of a partition, in which a
-// repair saves what it replaces or removes. The time in ms follows.
-const KeptPrefix = "oncelog.repair."
-
 // keptReadme is the file in it with instructions to undo the repair.
 const keptReadme = "README"
 
 // Renames implements the Work of a RepairPlan.
-func (p *repairPlan) Renames() bool { return len(p.names) > 0 }
+func (p *plan) Renames() bool { return len(p.names) > 0 }
 
 // Prepare implements the Work of a RepairPlan.
-func (p *repairPlan) Prepare(ctx context.Context) (*PreparedRepair, error) {
+func (p *plan) Prepare(ctx context.Context) (*storage.PreparedRepair, error) {
 	a := &prepared{p: p, fs: p.o.FS, dir: p.o.Dir}
 	if err := a.prepare(ctx); err != nil {
 		return nil, fmt.Errorf("repair %s: nothing was changed: %w", p.Partition, errors.Join(segment.NoSpace(err), a.Discard()))
 	}
-	return &PreparedRepair{Kept: a.Kept, Work: a}, nil
+	return &storage.PreparedRepair{Kept: a.Kept, Work: a}, nil
 }
 
 // prepared is a repair of one partition that only has to rename and remove files.
 type prepared struct {
 	Kept string // directory with the copies
 
-	p     *repairPlan
+	p     *plan
 	fs    vfs.FS
 	dir   string
 	files []string // in Kept
@@ -101,7 +98,7 @@ const newSuffix = ".tmp"
 // prepare writes the copies and the new segments.
 func (a *prepared) prepare(ctx context.Context) error {
 	for at := a.p.o.Now().UnixMilli(); ; at++ {
-		a.Kept = filepath.Join(a.dir, fmt.Sprint(KeptPrefix, at))
+		a.Kept = filepath.Join(a.dir, fmt.Sprint(logscan.KeptPrefix, at))
 		err := a.fs.Mkdir(a.Kept, 0o755)
 		if err == nil {
 			break
@@ -162,7 +159,7 @@ func (a *prepared) save(ctx context.Context, path string) error {
 	if n, ours := segment.ParseName(name); ours && n.Kind != segment.KindTxnIndex && vfs.Link(a.fs, path, filepath.Join(a.Kept, name)) == nil {
 		return nil
 	}
-	return a.file(ctx, filepath.Join(a.Kept, name), info, []repairPart{{path: path, size: info.Size()}})
+	return a.file(ctx, filepath.Join(a.Kept, name), info, []filePart{{path: path, size: info.Size()}})
 }
 
 // write writes a repaired segment under its temporary name.
@@ -198,7 +195,7 @@ func (a *prepared) neighbour() string {
 
 // file writes and syncs a file with these parts and the mode of like. It allocates the blocks
 // first, so that a full disk is noticed early.
-func (a *prepared) file(ctx context.Context, path string, like fs.FileInfo, parts []repairPart) error {
+func (a *prepared) file(ctx context.Context, path string, like fs.FileInfo, parts []filePart) error {
 	to, err := a.fs.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, like.Mode().Perm()&^0o111)
 	if err != nil {
 		return err
@@ -224,7 +221,7 @@ func (a *prepared) file(ctx context.Context, path string, like fs.FileInfo, part
 	return errors.Join(err, to.Close())
 }
 
-func (a *prepared) part(to vfs.File, at int64, part *repairPart) error {
+func (a *prepared) part(to vfs.File, at int64, part *filePart) error {
 	if part.path == "" {
 		_, err := to.WriteAt(part.bytes, at)
 		return err
@@ -345,7 +342,7 @@ func (a *prepared) remove(paths []string) error {
 
 // Settle writes the parts of a log that are in the journal and the write buffer to its segments
 // and syncs them. It can be repeated.
-func (o repairPartition) Settle() error {
+func (o Partition) Settle() error {
 	over, err := o.Overlay()
 	if err == nil && !o.Clean && len(o.Pieces) > 0 {
 		_, err = o.WritePieces(over.Pieces, false)
@@ -359,7 +356,7 @@ func (o repairPartition) Settle() error {
 // Vouch prepares a log for a recovery point at its end. Indexes below the recovery point are
 // trusted, so Vouch removes those that may be older than their segment. They are rebuilt when
 // the log is opened.
-func (o repairPartition) Vouch() error {
+func (o Partition) Vouch() error {
 	listing, err := segment.List(o.FS, o.Dir)
 	if err != nil {
 		return fmt.Errorf("vouch for %s: %w", o.Partition, err)

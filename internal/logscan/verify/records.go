@@ -1,4 +1,4 @@
-package log
+package verify
 
 import (
 	"errors"
@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // recordCheck checks the records inside batches. The checksums are valid, so invalid records
@@ -18,7 +19,7 @@ type recordCheck struct {
 // check makes the checks that a leader makes before it accepts a batch.
 func (c *recordCheck) check(v *verifier, b batch.Batch, at position) {
 	warn := func(format string, args ...any) {
-		v.addFinding(at.finding(SeverityWarning, FindingRecords, format, args...))
+		v.addFinding(at.finding(storage.SeverityWarning, storage.FindingRecords, format, args...))
 	}
 	h := b.Header()
 	switch {

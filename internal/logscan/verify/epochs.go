@@ -1,4 +1,4 @@
-package log
+package verify
 
 import (
 	"errors"
@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // epochCheck compares the leader epochs of batches with those of the file.
@@ -29,15 +30,15 @@ func (v *verifier) readEpochs() error {
 		return err
 	case errors.Is(f.Err, fs.ErrNotExist):
 		if slices.ContainsFunc(v.walk.Listing.Segments, func(f segment.SegmentFiles) bool { return f.Size > 0 }) {
-			v.addFinding(finding(SeverityNote, FindingEpochs, f.Path, -1, -1, "there is no file of leader epochs: they are compared with each other only"))
+			v.addFinding(finding(storage.SeverityNote, storage.FindingEpochs, f.Path, -1, -1, "there is no file of leader epochs: they are compared with each other only"))
 		}
 	case f.Err != nil:
-		v.addFinding(finding(SeverityDamage, FindingEpochs, f.Path, -1, -1, f.Err.Error()))
+		v.addFinding(finding(storage.SeverityDamage, storage.FindingEpochs, f.Path, -1, -1, f.Err.Error()))
 	case disorder:
-		v.addFinding(finding(SeverityDamage, FindingEpochs, f.Path, -1, e.Start, fmt.Sprintf("epoch %d from offset %d is out of order", e.Epoch, e.Start)))
+		v.addFinding(finding(storage.SeverityDamage, storage.FindingEpochs, f.Path, -1, e.Start, fmt.Sprintf("epoch %d from offset %d is out of order", e.Epoch, e.Start)))
 	default:
 		if v.epochs.entries = f.Entries; f.Refused != nil {
-			v.addFinding(finding(SeverityWarning, FindingEpochs, f.Path, -1, -1, f.Refused.Error()))
+			v.addFinding(finding(storage.SeverityWarning, storage.FindingEpochs, f.Path, -1, -1, f.Refused.Error()))
 		}
 	}
 	return nil
@@ -63,10 +64,10 @@ func (c *epochCheck) check(v *verifier, b batch.Batch, at position) {
 	}
 	switch {
 	case c.guessed && i == n && n > 1 && epoch == c.entries[n-2].Epoch:
-		v.addFinding(at.finding(SeverityDamage, FindingEpochs, "the batch has leader epoch %d after one with epoch %d", epoch, c.entries[n-1].Epoch))
+		v.addFinding(at.finding(storage.SeverityDamage, storage.FindingEpochs, "the batch has leader epoch %d after one with epoch %d", epoch, c.entries[n-1].Epoch))
 		c.entries, c.guessed = c.entries[:n-1], false
 	case i > 0 && epoch != c.entries[i-1].Epoch:
-		c.reportWrong(v, at, epoch, c.entries[i-1].Epoch, "%s says %d", EpochsName, c.entries[i-1].Epoch)
+		c.reportWrong(v, at, epoch, c.entries[i-1].Epoch, "%s says %d", checkpoint.LeaderEpochFile, c.entries[i-1].Epoch)
 		c.last = before
 	case i == 0 && n > 0 && epoch > c.entries[0].Epoch:
 		c.reportWrong(v, at, epoch, c.entries[0].Epoch, "epoch %d begins later", c.entries[0].Epoch)
@@ -82,18 +83,18 @@ func (c *epochCheck) check(v *verifier, b batch.Batch, at position) {
 func (c *epochCheck) reportWrong(v *verifier, at position, epoch, right int32, format string, args ...any) {
 	if pair := [2]int32{epoch, right}; c.reported != pair {
 		c.reported = pair
-		v.addFinding(at.finding(SeverityDamage, FindingEpochs, "the batch has leader epoch %d, "+format, append([]any{epoch}, args...)...))
+		v.addFinding(at.finding(storage.SeverityDamage, storage.FindingEpochs, "the batch has leader epoch %d, "+format, append([]any{epoch}, args...)...))
 	}
 }
 
 // finish compares the epochs with the log end.
 func (c *epochCheck) finish(v *verifier, end int64) {
 	if n := len(c.entries); n > 0 && c.entries[n-1].Start > end {
-		severity := SeverityNote
+		severity := storage.SeverityNote
 		if v.src.Clean {
-			severity = SeverityDamage
+			severity = storage.SeverityDamage
 		}
-		v.addFinding(finding(severity, FindingEpochs, filepath.Join(v.src.Dir, EpochsName), -1, c.entries[n-1].Start,
+		v.addFinding(finding(severity, storage.FindingEpochs, filepath.Join(v.src.Dir, checkpoint.LeaderEpochFile), -1, c.entries[n-1].Start,
 			fmt.Sprintf("epoch %d begins at offset %d, after the log end %d", c.entries[n-1].Epoch, c.entries[n-1].Start, end)))
 	}
 }
@@ -112,12 +113,12 @@ func (v *verifier) checkHead() {
 		return
 	}
 	start := v.src.Start(first.Base, v.epochs.entries)
-	f := finding(SeverityDamage, FindingOffsets, first.Paths[segment.KindLog], -1, start, "")
+	f := finding(storage.SeverityDamage, storage.FindingOffsets, first.Paths[segment.KindLog], -1, start, "")
 	switch {
 	case start >= first.Base:
 		return
 	case v.src.Before(first.Base) == logscan.GapRemote:
-		f.Severity = SeverityWarning
+		f.Severity = storage.SeverityWarning
 		f.Text = fmt.Sprintf("the log starts at offset %d, and the first segment at %d: what lies between is in the remote store if the topic has tiered storage, else it is lost", start, first.Base)
 	case start == p.LogStart:
 		f.Text = fmt.Sprintf("the log starts at offset %d: those from there to %d are missing", start, first.Base-1)

@@ -1,4 +1,4 @@
-package log
+package repair
 
 import (
 	"encoding/binary"

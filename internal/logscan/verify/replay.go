@@ -1,4 +1,4 @@
-package log
+package verify
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // replay computes the producer state from the log, and compares it with the snapshots and
@@ -42,7 +43,7 @@ func (r *replay) start(v *verifier) {
 	r.pending = v.walk.Listing.Snapshots
 	r.complete, r.since = first == 0, first
 	for len(r.pending) > 0 && r.pending[0] < first {
-		v.addFinding(finding(SeverityNote, FindingSnapshot, v.walk.Listing.SnapshotPath(r.pending[0]), -1, r.pending[0], fmt.Sprintf("the snapshot is of an offset before the first, %d", first)))
+		v.addFinding(finding(storage.SeverityNote, storage.FindingSnapshot, v.walk.Listing.SnapshotPath(r.pending[0]), -1, r.pending[0], fmt.Sprintf("the snapshot is of an offset before the first, %d", first)))
 		r.pending = r.pending[1:]
 	}
 	if !r.complete && len(r.pending) > 0 && r.pending[0] == first {
@@ -72,7 +73,7 @@ func (r *replay) batch(v *verifier, b batch.Batch, at position, x *indexCheck) e
 		offset := r.pending[0]
 		r.pending = r.pending[1:]
 		if offset > b.BaseOffset() {
-			v.addFinding(finding(SeverityDamage, FindingSnapshot, v.walk.Listing.SnapshotPath(offset), -1, offset,
+			v.addFinding(finding(storage.SeverityDamage, storage.FindingSnapshot, v.walk.Listing.SnapshotPath(offset), -1, offset,
 				fmt.Sprintf("the snapshot is of an offset inside the batch %d to %d", b.BaseOffset(), b.LastOffset())))
 			continue
 		}
@@ -82,13 +83,13 @@ func (r *replay) batch(v *verifier, b batch.Batch, at position, x *indexCheck) e
 	}
 	if b.ProducerID() < 0 {
 		if b.IsTransactional() {
-			v.addFinding(at.finding(SeverityWarning, FindingTransaction, "the batch is transactional and has no producer id"))
+			v.addFinding(at.finding(storage.SeverityWarning, storage.FindingTransaction, "the batch is transactional and has no producer id"))
 		}
 		return nil
 	}
 	header := b.Header()
 	if _, _, err := batch.ReadMarker(b); err != nil {
-		v.addFinding(at.finding(SeverityWarning, FindingTransaction, "the control record cannot be read, and ends no transaction: %v", err))
+		v.addFinding(at.finding(storage.SeverityWarning, storage.FindingTransaction, "the control record cannot be read, and ends no transaction: %v", err))
 	}
 	marker := logscan.MarkerOf(b)
 	if marker == nil && b.IsControl() {
@@ -118,7 +119,7 @@ func (r *replay) checkSequence(v *verifier, h *batch.Header, at position) {
 		return
 	}
 	if !h.IsTransactional() && e.TxnFirst >= 0 {
-		v.addFinding(at.finding(SeverityWarning, FindingTransaction,
+		v.addFinding(at.finding(storage.SeverityWarning, storage.FindingTransaction,
 			"producer %d writes outside of its open transaction, which began at offset %d; Kafka would not load this log", h.Producer.ID, e.TxnFirst))
 	}
 	switch {
@@ -139,11 +140,11 @@ func (r *replay) checkSequence(v *verifier, h *batch.Header, at position) {
 func (r *replay) finish(v *verifier, end int64) error {
 	for _, offset := range r.pending {
 		if offset > end {
-			severity, text := SeverityNote, "recovery removes it"
+			severity, text := storage.SeverityNote, "recovery removes it"
 			if v.src.Clean {
-				severity, text = SeverityDamage, "what lies between is lost"
+				severity, text = storage.SeverityDamage, "what lies between is lost"
 			}
-			v.addFinding(finding(severity, FindingSnapshot, v.walk.Listing.SnapshotPath(offset), -1, offset,
+			v.addFinding(finding(severity, storage.FindingSnapshot, v.walk.Listing.SnapshotPath(offset), -1, offset,
 				fmt.Sprintf("the snapshot is of offset %d, the log ends at %d: %s", offset, end, text)))
 			continue
 		}
@@ -160,10 +161,10 @@ func (r *replay) finish(v *verifier, end int64) error {
 		c.compare(infos, table)
 	}
 	if r.jumps > 0 && !v.compacted {
-		v.addFinding(r.firstJump.finding(SeverityNote, FindingProducer, "%d batches do not continue the sequence of their producer, this is the first: the log had forgotten it", r.jumps))
+		v.addFinding(r.firstJump.finding(storage.SeverityNote, storage.FindingProducer, "%d batches do not continue the sequence of their producer, this is the first: the log had forgotten it", r.jumps))
 	}
 	if r.overtaken > 0 {
-		v.addFinding(r.firstStale.finding(SeverityWarning, FindingProducer, "%d batches have a lower producer epoch than one before them, this is the first", r.overtaken))
+		v.addFinding(r.firstStale.finding(storage.SeverityWarning, storage.FindingProducer, "%d batches have a lower producer epoch than one before them, this is the first", r.overtaken))
 	}
 	for range r.table.Ongoing() {
 		v.report.Open++
@@ -190,7 +191,7 @@ func (x *indexCheck) aborted(producer int64, at position, t producerstate.Comple
 			if path == "" {
 				path = x.v.src.Path(x.f.Base, segment.KindTxnIndex)
 			}
-			x.addFinding(finding(SeverityDamage, FindingTxnIndex, path, int64(x.txnNext)*index.TxnEntrySize, at.offset,
+			x.addFinding(finding(storage.SeverityDamage, storage.FindingTxnIndex, path, int64(x.txnNext)*index.TxnEntrySize, at.offset,
 				fmt.Sprintf("the transaction of producer %d from offset %d, aborted at %d, has no entry", producer, t.First, at.offset)))
 		}
 		return
@@ -236,7 +237,7 @@ func (x *indexCheck) replayEnd(end int64) {
 // wrongTxn reports an entry that contradicts the log. If certain is false, compaction may be
 // the reason.
 func (x *indexCheck) wrongTxn(e index.AbortedTxn, certain bool, format string, args ...any) {
-	f := finding(SeverityDamage, FindingTxnIndex, x.f.Paths[segment.KindTxnIndex], int64(x.txnNext-1)*index.TxnEntrySize, e.Last,
+	f := finding(storage.SeverityDamage, storage.FindingTxnIndex, x.f.Paths[segment.KindTxnIndex], int64(x.txnNext-1)*index.TxnEntrySize, e.Last,
 		fmt.Sprintf("entry for producer %d, offsets %d to %d, last stable offset %d: "+format,
 			append([]any{e.ProducerID, e.First, e.Last, e.LastStable}, args...)...))
 	if certain {

@@ -1,4 +1,4 @@
-package log
+package repair
 
 import (
 	"cmp"
@@ -13,11 +13,12 @@ import (
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
-// repairTransactions tracks producers and transactions during a repair, and collects the
+// transactions tracks producers and transactions during a repair, and collects the
 // transactions that lose something.
-type repairTransactions struct {
+type transactions struct {
 	fs        vfs.FS
 	listing   *segment.Listing
 	snapshots []int64 // offsets of the snapshots that the scan has not reached
@@ -25,7 +26,7 @@ type repairTransactions struct {
 	table  *producerstate.Table // state at the next expected offset
 	later  *producerstate.Table // state at the newest snapshot
 	aborts *index.Txn           // transaction index of the current segment
-	list   []RepairTransaction
+	list   []storage.RepairTransaction
 	open   map[int64]noted // transactions of list without a marker so far, by producer
 
 	indexed bool // aborts is complete
@@ -46,7 +47,7 @@ type noted struct {
 }
 
 // load prepares a scan.
-func (t *repairTransactions) load(fsys vfs.FS, listing *segment.Listing) error {
+func (t *transactions) load(fsys vfs.FS, listing *segment.Listing) error {
 	t.fs, t.listing, t.snapshots = fsys, listing, listing.Snapshots
 	t.open, t.found = map[int64]noted{}, lostCommits{}
 	var err error
@@ -61,7 +62,7 @@ func (t *repairTransactions) load(fsys vfs.FS, listing *segment.Listing) error {
 }
 
 // read reads a snapshot. A damaged one is treated as empty.
-func (t *repairTransactions) read(offset int64) (*producerstate.Table, error) {
+func (t *transactions) read(offset int64) (*producerstate.Table, error) {
 	b, err := vfs.ReadFile(t.fs, t.listing.SnapshotPath(offset), logscan.SnapshotMax)
 	if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
 		return nil, err
@@ -76,7 +77,7 @@ func (t *repairTransactions) read(offset int64) (*producerstate.Table, error) {
 // compareSnapshot compares the transactions that may have lost their marker with the snapshot at an
 // offset, if there is one. If a transaction has ended there, its marker was in the lost part.
 // It was committed, because the index of aborted transactions does not have it.
-func (t *repairTransactions) compareSnapshot(offset int64) {
+func (t *transactions) compareSnapshot(offset int64) {
 	for len(t.snapshots) > 0 && t.snapshots[0] < offset {
 		t.snapshots = t.snapshots[1:]
 	}
@@ -99,7 +100,7 @@ func (t *repairTransactions) compareSnapshot(offset int64) {
 
 // misleading returns the offsets of the snapshots after the lost marker of a transaction that
 // is ongoing after the repair. Because of them, readers would treat it as committed.
-func (t *repairTransactions) misleading() (all []int64) {
+func (t *transactions) misleading() (all []int64) {
 	from := int64(math.MaxInt64)
 	for _, n := range t.open {
 		from = min(from, n.lost)
@@ -113,7 +114,7 @@ func (t *repairTransactions) misleading() (all []int64) {
 }
 
 // segment reads the aborted transactions of a segment.
-func (t *repairTransactions) segment(fsys vfs.FS, f segment.SegmentFiles) error {
+func (t *transactions) segment(fsys vfs.FS, f segment.SegmentFiles) error {
 	t.aborts, t.indexed = index.NewTxn(f.Base), false
 	if path := f.Paths[segment.KindOffsetIndex]; path != "" {
 		_, err := fsys.Stat(path)
@@ -139,7 +140,7 @@ func (t *repairTransactions) segment(fsys vfs.FS, f segment.SegmentFiles) error 
 
 // known returns what was in [first, next) and can be restored from other files, in order:
 // markers, and the last batches of producers, without their records.
-func (t *repairTransactions) known(first, next int64) []batch.Batch {
+func (t *transactions) known(first, next int64) []batch.Batch {
 	var all []batch.Batch
 	enter := func(b batch.Batch) {
 		overlaps := func(o batch.Batch) bool { return b.BaseOffset() < o.NextOffset() && o.BaseOffset() < b.NextOffset() }
@@ -183,7 +184,7 @@ func (t *repairTransactions) known(first, next int64) []batch.Batch {
 }
 
 // apply updates the state with a batch that is in the log after the repair.
-func (t *repairTransactions) apply(b batch.Batch) {
+func (t *transactions) apply(b batch.Batch) {
 	if b.ProducerID() < 0 {
 		return
 	}
@@ -195,15 +196,15 @@ func (t *repairTransactions) apply(b batch.Batch) {
 		return
 	}
 	delete(t.open, h.Producer.ID)
-	t.list[n.place].Marker, t.list[n.place].Outcome = h.BaseOffset, OutcomeAborted
+	t.list[n.place].Marker, t.list[n.place].Outcome = h.BaseOffset, storage.OutcomeAborted
 	if marker.Commit {
-		t.list[n.place].Outcome = OutcomeCommitted
+		t.list[n.place].Outcome = storage.OutcomeCommitted
 	}
 }
 
 // plausible reports whether the producer in the header of a damaged batch is credible: it is
 // known with this epoch, and the sequence is the next one.
-func (t *repairTransactions) plausible(h *batch.Header) bool {
+func (t *transactions) plausible(h *batch.Header) bool {
 	if h.Producer.ID < 0 {
 		return h.Producer == batch.NoProducer && !h.IsTransactional() && !h.IsControl()
 	}
@@ -219,7 +220,7 @@ func (t *repairTransactions) plausible(h *batch.Header) bool {
 
 // recordLost records the transactions that lose something in [first, next): the one in the header of
 // the damaged batch, or without a header all ongoing ones.
-func (t *repairTransactions) recordLost(first, next int64, of *batch.Header) {
+func (t *transactions) recordLost(first, next int64, of *batch.Header) {
 	if first >= next {
 		return
 	}
@@ -235,7 +236,7 @@ func (t *repairTransactions) recordLost(first, next int64, of *batch.Header) {
 }
 
 // addLost records a transaction that loses something in the part that begins at lost.
-func (t *repairTransactions) addLost(p batch.Producer, lost int64, certain bool) {
+func (t *transactions) addLost(p batch.Producer, lost int64, certain bool) {
 	if n, noted := t.open[p.ID]; noted {
 		t.list[n.place].Certain = t.list[n.place].Certain || certain
 		n.lost, n.indexed = lost, t.indexed // the marker may have been here
@@ -247,5 +248,5 @@ func (t *repairTransactions) addLost(p batch.Producer, lost int64, certain bool)
 		first = info.TxnFirst
 	}
 	t.open[p.ID] = noted{len(t.list), lost, t.indexed}
-	t.list = append(t.list, RepairTransaction{Producer: p, First: first, Certain: certain, Outcome: OutcomeOngoing, Marker: -1})
+	t.list = append(t.list, storage.RepairTransaction{Producer: p, First: first, Certain: certain, Outcome: storage.OutcomeOngoing, Marker: -1})
 }

@@ -1,10 +1,11 @@
-package log
+package verify
 
 import (
 	"fmt"
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Many minor findings must not hide damage: all are counted, and the worst are kept, the
@@ -13,7 +14,7 @@ func TestVerify_KeepsWorstFindings(t *testing.T) {
 	const kept = 10
 	for _, c := range []struct {
 		notes, warnings, damage int
-		want                    [SeverityDamage + 1]int
+		want                    [storage.SeverityDamage + 1]int
 	}{
 		{100, 0, 0, [...]int{kept, 0, 0}},
 		{100, 3, 0, [...]int{7, 3, 0}},
@@ -22,14 +23,14 @@ func TestVerify_KeepsWorstFindings(t *testing.T) {
 		{100, 100, 100, [...]int{0, 0, kept}},
 		{2, 3, 4, [...]int{2, 3, 4}},
 	} {
-		v := newVerifier(t.Context(), logscan.Source{}, VerifyOptions{FindingsMax: kept})
+		v := newVerifier(t.Context(), logscan.Source{}, storage.VerifyOptions{FindingsMax: kept})
 		for severity, n := range []int{c.notes, c.warnings, c.damage} {
 			for i := range n {
-				v.addFinding(Finding{Severity: Severity(severity), Pos: int64(i)})
+				v.addFinding(storage.Finding{Severity: storage.Severity(severity), Pos: int64(i)})
 			}
-			v.addFinding(Finding{Severity: SeverityNote, Pos: 1 << 40}) // one too many, which must not replace another
+			v.addFinding(storage.Finding{Severity: storage.SeverityNote, Pos: 1 << 40}) // one too many, which must not replace another
 		}
-		var got [SeverityDamage + 1]int
+		var got [storage.SeverityDamage + 1]int
 		for _, f := range v.report.Findings {
 			if f.Pos < 1<<40 {
 				if f.Pos != int64(got[f.Severity]) && c.want[f.Severity] == kept {

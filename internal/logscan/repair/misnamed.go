@@ -1,4 +1,4 @@
-package log
+package repair
 
 import (
 	"fmt"
@@ -16,7 +16,7 @@ import (
 // Recovery would cut such a segment without reporting what it is. It is left to recovery only
 // if no other segment has a wrong name. If two were exchanged, both are reported with their
 // offsets.
-func (s *repairScan) misnamed() (bool, error) {
+func (s *scan) misnamed() (bool, error) {
 	scan := segment.NewScanner(s.file, 0, s.from.Size, false)
 	defer scan.Close()
 	first, next, n := int64(0), int64(0), 0
@@ -55,7 +55,7 @@ const heldMax = 16
 
 // heldOffsets returns the offsets of the valid batches in the segment, including those after damage,
 // the number of these batches, and the offset after the highest.
-func (s *repairScan) heldOffsets() (offsets string, batches, last int64, err error) {
+func (s *scan) heldOffsets() (offsets string, batches, last int64, err error) {
 	var ranges []string
 	first, next, more := int64(-1), int64(-1), 0
 	end := func() {

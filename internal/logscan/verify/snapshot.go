@@ -1,4 +1,4 @@
-package log
+package verify
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // readSnapshot reads a snapshot. If it is unusable, it adds a finding and returns nil.
@@ -25,7 +26,7 @@ func (v *verifier) readSnapshot(offset int64) ([]producerstate.Info, *producerst
 		v.replay.removed = true // the directory is in use
 		return nil, nil
 	}
-	v.addFinding(finding(v.severityAt(offset, SeverityWarning), FindingSnapshot, path, -1, offset, fmt.Sprintf("the snapshot cannot be read: %v", err)))
+	v.addFinding(finding(v.severityAt(offset, storage.SeverityWarning), storage.FindingSnapshot, path, -1, offset, fmt.Sprintf("the snapshot cannot be read: %v", err)))
 	return nil, nil
 }
 
@@ -88,14 +89,14 @@ func (c *snapshotCheck) compare(infos []producerstate.Info, table *producerstate
 		c.expired++
 	}
 	if c.expired > 0 && c.r.complete && !c.v.compacted && c.v.memory == nil {
-		c.v.addFinding(finding(SeverityNote, FindingSnapshot, c.name, -1, c.offset, fmt.Sprintf("%d producers of the log are not in the snapshot: they were idle, and expired", c.expired)))
+		c.v.addFinding(finding(storage.SeverityNote, storage.FindingSnapshot, c.name, -1, c.offset, fmt.Sprintf("%d producers of the log are not in the snapshot: they were idle, and expired", c.expired)))
 	}
 }
 
 // reportf reports a contradiction. If certain is false, compaction may be the reason.
 func (c *snapshotCheck) reportf(certain bool, format string, args ...any) {
 	c.differs = true
-	f := finding(SeverityDamage, FindingSnapshot, c.name, -1, c.offset, fmt.Sprintf(format, args...))
+	f := finding(storage.SeverityDamage, storage.FindingSnapshot, c.name, -1, c.offset, fmt.Sprintf(format, args...))
 	if certain {
 		c.v.addFinding(f)
 	} else {

@@ -1,4 +1,4 @@
-package log
+package repair
 
 import (
 	"errors"
@@ -8,11 +8,12 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // damage decides what happens to invalid bytes, and returns the position of the next valid
 // batch.
-func (s *repairScan) damage(pos int64) (int64, error) {
+func (s *scan) damage(pos int64) (int64, error) {
 	again, err := s.soundFrom(pos)
 	if err != nil {
 		return 0, err
@@ -70,7 +71,7 @@ const damageBytesMax = 128 << 20
 // after it has the offset after (-1: unknown). In a compacted log several offsets may be
 // possible. Then it returns the one that differs in a single bit, or otherwise the lowest with
 // exact set to false. fits reports whether there are enough offsets for the batch.
-func (s *repairScan) offsetOf(b batch.Batch, after int64) (due int64, exact, fits bool) {
+func (s *scan) offsetOf(b batch.Batch, after int64) (due int64, exact, fits bool) {
 	size := int64(b.LastOffsetDelta()) + 1
 	if !s.compacted || after == s.next+size {
 		return s.next, true, after < 0 || after == s.next+size
@@ -100,7 +101,7 @@ func (s *repairScan) offsetOf(b batch.Batch, after int64) (due int64, exact, fit
 
 // soundFrom returns the position of the next valid batch after damage at pos, or the end of the
 // file.
-func (s *repairScan) soundFrom(pos int64) (int64, error) {
+func (s *scan) soundFrom(pos int64) (int64, error) {
 	size := s.from.Size
 	head, err := s.head(pos)
 	if err != nil {
@@ -129,7 +130,7 @@ func (s *repairScan) soundFrom(pos int64) (int64, error) {
 
 // eachSound calls do with the valid batches of the segment from pos on, including those after
 // damage, until do returns false.
-func (s *repairScan) eachSound(pos int64, do func(b batch.Batch, pos int64) (more bool)) error {
+func (s *scan) eachSound(pos int64, do func(b batch.Batch, pos int64) (more bool)) error {
 	for pos < s.from.Size {
 		if err := s.ctx.Err(); err != nil {
 			return err
@@ -146,7 +147,7 @@ func (s *repairScan) eachSound(pos int64, do func(b batch.Batch, pos int64) (mor
 }
 
 // head returns the header of the batch at a position, or nil if no batch can begin there.
-func (s *repairScan) head(pos int64) (batch.Batch, error) {
+func (s *scan) head(pos int64) (batch.Batch, error) {
 	if pos+batch.HeaderSize > s.from.Size {
 		return nil, nil
 	}
@@ -166,7 +167,7 @@ const votersMax = 5
 // offsetAt returns the offset at a position, or -1 if it is unknown. It is the one that agrees
 // with most of the next batches and with the end of the segment or log, so a single wrong base
 // offset does not matter.
-func (s *repairScan) offsetAt(pos int64) (int64, error) {
+func (s *scan) offsetAt(pos int64) (int64, error) {
 	var said [votersMax]int64
 	n, passed := 0, int64(0)
 	for n < votersMax {
@@ -212,7 +213,7 @@ func (s *repairScan) offsetAt(pos int64) (int64, error) {
 }
 
 // limit returns the highest offset at which the segment can end.
-func (s *repairScan) limit() int64 {
+func (s *scan) limit() int64 {
 	if s.i+1 < len(s.segments) && s.segments[s.i+1].Base > s.next {
 		return s.segments[s.i+1].Base
 	}
@@ -224,8 +225,8 @@ func (s *repairScan) limit() int64 {
 
 // removeBytes removes n bytes from the segment, so that the offsets up to next have no records. b is
 // the damaged batch, or at least its header, or nil.
-func (s *repairScan) removeBytes(pos int64, b batch.Batch, n, next int64, reason string) {
-	step := RepairStep{Kind: RepairCut, File: s.from.Paths[segment.KindLog], Pos: pos, Bytes: n, First: s.next, Next: next, Producer: batch.NoProducer, Reason: reason}
+func (s *scan) removeBytes(pos int64, b batch.Batch, n, next int64, reason string) {
+	step := storage.RepairStep{Kind: storage.RepairCut, File: s.from.Paths[segment.KindLog], Pos: pos, Bytes: n, First: s.next, Next: next, Producer: batch.NoProducer, Reason: reason}
 	var of *batch.Header
 	if b != nil {
 		step.Batches = 1
@@ -242,7 +243,7 @@ func (s *repairScan) removeBytes(pos int64, b batch.Batch, n, next int64, reason
 
 // recordLost records that the offsets up to next have no records. of is the header of the batch that
 // had them, or nil.
-func (s *repairScan) recordLost(next int64, of *batch.Header) {
+func (s *scan) recordLost(next int64, of *batch.Header) {
 	s.txns.recordLost(s.next, next, of)
 	if s.watch != nil && next > s.next {
 		s.watch.Lost()
@@ -250,7 +251,7 @@ func (s *repairScan) recordLost(next int64, of *batch.Header) {
 }
 
 // extend merges a step with the last one, if both are about the same damage.
-func (p *repairPlan) extend(step *RepairStep) bool {
+func (p *plan) extend(step *storage.RepairStep) bool {
 	if len(p.Steps) == 0 {
 		return false
 	}
@@ -264,14 +265,14 @@ func (p *repairPlan) extend(step *RepairStep) bool {
 }
 
 // fillSkipped covers offsets in the middle of a segment for which there is no batch.
-func (s *repairScan) fillSkipped(pos, next int64, reason string) {
-	s.plan.Steps = append(s.plan.Steps, RepairStep{Kind: RepairSkip, File: s.from.Paths[segment.KindLog], Pos: pos, First: s.next, Next: next, Producer: batch.NoProducer, Reason: reason})
+func (s *scan) fillSkipped(pos, next int64, reason string) {
+	s.plan.Steps = append(s.plan.Steps, storage.RepairStep{Kind: storage.RepairSkip, File: s.from.Paths[segment.KindLog], Pos: pos, First: s.next, Next: next, Producer: batch.NoProducer, Reason: reason})
 	s.recordLost(next, nil)
 	s.fillOffsets(next, nil)
 }
 
 // fillMissing covers offsets between two segments, or at the log end, with new segments.
-func (s *repairScan) fillMissing(next int64, reason string) error {
+func (s *scan) fillMissing(next int64, reason string) error {
 	for first := s.next; first < next; first = s.next {
 		if s.out == nil || s.out.base != first { // otherwise there is an empty one already
 			s.begin(first, segment.SegmentFiles{Base: first})
@@ -285,7 +286,7 @@ func (s *repairScan) fillMissing(next int64, reason string) error {
 			return err
 		}
 		end := min(next, first+math.MaxInt32)
-		s.plan.Steps = append(s.plan.Steps, RepairStep{Kind: RepairSkip, File: s.o.Path(first, segment.KindLog), First: first, Next: end, Producer: batch.NoProducer, Reason: reason})
+		s.plan.Steps = append(s.plan.Steps, storage.RepairStep{Kind: storage.RepairSkip, File: s.o.Path(first, segment.KindLog), First: first, Next: end, Producer: batch.NoProducer, Reason: reason})
 		s.recordLost(end, nil)
 		s.fillOffsets(end, nil)
 	}
@@ -296,7 +297,7 @@ func (s *repairScan) fillMissing(next int64, reason string) error {
 // or nil. It writes again what is known from other files: the last batches of producers,
 // without records, and markers. Without the markers readers would wait forever, or skip what
 // the producer wrote later.
-func (s *repairScan) fillOffsets(next int64, of *batch.Header) {
+func (s *scan) fillOffsets(next int64, of *batch.Header) {
 	if of == nil || of.IsControl() {
 		for _, b := range s.txns.known(s.next, next) {
 			s.fillEmpty(b.BaseOffset(), nil)
@@ -309,14 +310,14 @@ func (s *repairScan) fillOffsets(next int64, of *batch.Header) {
 }
 
 // fillEmpty writes batches without records up to an offset.
-func (s *repairScan) fillEmpty(next int64, of *batch.Header) {
+func (s *scan) fillEmpty(next int64, of *batch.Header) {
 	for _, b := range fillers(s.next, next, s.epochs.entries, s.epochs.before, of) {
 		s.add(b)
 	}
 }
 
 // add appends a new batch to the repaired segment.
-func (s *repairScan) add(b batch.Batch) {
+func (s *scan) add(b batch.Batch) {
 	s.out.write(b)
 	s.next = b.NextOffset()
 	s.txns.apply(b)

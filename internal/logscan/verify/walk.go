@@ -1,4 +1,4 @@
-package log
+package verify
 
 import (
 	"errors"
@@ -8,6 +8,7 @@ import (
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // follow checks during the scan that each batch follows the previous one.
@@ -18,13 +19,13 @@ import (
 // the last batch proves nothing: only the recorded log end can show that its base offset is
 // wrong.
 type follow struct {
-	next    int64    // next expected offset
-	unsure  bool     // next is unknown because of damage
-	pending *Finding // a gap that is not proven to be due to compaction
-	broken  int64    // end position of the last damage in this segment's file
-	gone    bool     // all segments before the current one were deleted during the check
-	head    int64    // base offset of the first existing segment
-	unread  int64    // bytes that were not reported as progress yet
+	next    int64            // next expected offset
+	unsure  bool             // next is unknown because of damage
+	pending *storage.Finding // a gap that is not proven to be due to compaction
+	broken  int64            // end position of the last damage in this segment's file
+	gone    bool             // all segments before the current one were deleted during the check
+	head    int64            // base offset of the first existing segment
+	unread  int64            // bytes that were not reported as progress yet
 }
 
 // start prepares the walk.
@@ -52,7 +53,7 @@ func (v *verifier) first() int64 {
 
 // deletedMeanwhile notes a segment that retention of a log in use deleted during the check.
 func (v *verifier) deletedMeanwhile(f segment.SegmentFiles) {
-	v.addFinding(finding(SeverityNote, FindingFile, f.Paths[segment.KindLog], -1, f.Base, "the segment was deleted meanwhile: the directory is in use"))
+	v.addFinding(finding(storage.SeverityNote, storage.FindingFile, f.Paths[segment.KindLog], -1, f.Base, "the segment was deleted meanwhile: the directory is in use"))
 	v.follow.unsure, v.follow.gone = true, true
 }
 
@@ -63,14 +64,14 @@ func (v *verifier) Gap(g logscan.Gap, d *logscan.Damage) error {
 	v.resolveGap(base > end)
 	switch {
 	case base < end:
-		v.addFinding(at.finding(SeverityDamage, FindingOffsets, "%s", boundaryText(end, base)))
+		v.addFinding(at.finding(storage.SeverityDamage, storage.FindingOffsets, "%s", boundaryText(end, base)))
 		v.replay.reset(base)
 	case g == logscan.GapDamage && v.src.Clean && !v.src.Gaps.None():
-		v.addFinding(at.finding(SeverityDamage, FindingOffsets, "%s: Kafka compacts less than that", boundaryText(end, base)))
+		v.addFinding(at.finding(storage.SeverityDamage, storage.FindingOffsets, "%s: Kafka compacts less than that", boundaryText(end, base)))
 	case g == logscan.GapDamage:
-		v.addFinding(at.finding(SeverityDamage, FindingOffsets, "%s, and nothing shows that the partition was compacted", boundaryText(end, base)))
+		v.addFinding(at.finding(storage.SeverityDamage, storage.FindingOffsets, "%s, and nothing shows that the partition was compacted", boundaryText(end, base)))
 	case g == logscan.GapUnproven:
-		v.findUnlessCompacted(at.finding(v.severityAt(end, SeverityWarning), FindingOffsets, "%s, and nothing shows that the partition was compacted", boundaryText(end, base)))
+		v.findUnlessCompacted(at.finding(v.severityAt(end, storage.SeverityWarning), storage.FindingOffsets, "%s, and nothing shows that the partition was compacted", boundaryText(end, base)))
 	}
 	return nil
 }
@@ -125,7 +126,7 @@ func (v *verifier) Batch(b batch.Batch, pos int64) (next int64, err error) {
 	if w.unsure {
 		v.replay.reset(at.offset)
 	} else if v.resolveGap(true); at.offset > w.next {
-		gap := at.finding(v.severityAt(w.next, SeverityWarning), FindingOffsets,
+		gap := at.finding(v.severityAt(w.next, storage.SeverityWarning), storage.FindingOffsets,
 			"the batch has base offset %d where %d follows, and nothing shows that the partition was compacted", at.offset, w.next)
 		w.pending = &gap
 	}
@@ -164,7 +165,7 @@ func (v *verifier) Damage(d *logscan.Damage) (logscan.Place, error) {
 	if d.To == v.indexes.f.Size || d.ReadableFrom < 0 {
 		again.Pos, v.indexes.torn = 0, true
 	}
-	v.addFinding(v.position(d.Pos, d.Offset).finding(SeverityDamage, FindingBatch, "%v; %s", d.Err, readableText(again)))
+	v.addFinding(v.position(d.Pos, d.Offset).finding(storage.SeverityDamage, storage.FindingBatch, "%v; %s", d.Err, readableText(again)))
 	v.resolveGap(true)
 	v.follow.unsure, v.follow.broken = true, d.To
 	v.replay.reset(d.Offset)
@@ -185,9 +186,9 @@ func (v *verifier) misplaced(d *logscan.Damage) (resume logscan.Place, err error
 		err = v.checkBatch(b, at)
 	}
 	if !stale {
-		v.addFinding(at.finding(SeverityDamage, FindingOffsets, "%v", d.Err))
+		v.addFinding(at.finding(storage.SeverityDamage, storage.FindingOffsets, "%v", d.Err))
 	} else if v.report.Damage == before { // the file of epochs does not show it
-		v.addFinding(at.finding(SeverityDamage, FindingEpochs, "%v", d.Err))
+		v.addFinding(at.finding(storage.SeverityDamage, storage.FindingEpochs, "%v", d.Err))
 	}
 	return resume, err
 }
@@ -206,23 +207,23 @@ func (v *verifier) reportCuts(cuts []logscan.Cut) {
 		at, rest := position{c.Files.Paths[segment.KindLog], c.Pos, c.Offset}, c.Files.Size-c.Pos
 		switch {
 		case c.Zeros && c.Whole:
-			v.addFinding(finding(SeverityNote, FindingFile, at.file, -1, at.offset, "nothing was ever written into the segment, and the log went on without it; recovery removes it"))
+			v.addFinding(finding(storage.SeverityNote, storage.FindingFile, at.file, -1, at.offset, "nothing was ever written into the segment, and the log went on without it; recovery removes it"))
 			continue
 		case c.Zeros && !c.ValidAfter:
 			v.resolveGap(true)
-			v.addFinding(at.finding(SeverityNote, FindingTail, "%d zero bytes follow the last batch: allocated, never written", rest))
+			v.addFinding(at.finding(storage.SeverityNote, storage.FindingTail, "%d zero bytes follow the last batch: allocated, never written", rest))
 			continue
 		case c.Err == logscan.ErrNotJournaled:
-			v.addFinding(finding(SeverityNote, FindingMemory, v.src.Dir, -1, v.follow.next,
+			v.addFinding(finding(storage.SeverityNote, storage.FindingMemory, v.src.Dir, -1, v.follow.next,
 				fmt.Sprintf("batches from offset %d on are not in the journal: they were not acknowledged, and recovery cuts them", v.follow.next)))
 		case c.Whole:
 			at.offset = min(at.offset, v.follow.next)
-			v.addFinding(at.finding(SeverityWarning, FindingOffsets, "%s; recovery cuts it and all after it, and keeps a copy", boundaryText(v.follow.next, c.Offset)))
+			v.addFinding(at.finding(storage.SeverityWarning, storage.FindingOffsets, "%s; recovery cuts it and all after it, and keeps a copy", boundaryText(v.follow.next, c.Offset)))
 		case c.ValidAfter:
-			v.addFinding(at.finding(SeverityWarning, FindingTail, "%v; %s; recovery cuts %d bytes of the file and %d later segments, and keeps a copy",
+			v.addFinding(at.finding(storage.SeverityWarning, storage.FindingTail, "%v; %s; recovery cuts %d bytes of the file and %d later segments, and keeps a copy",
 				c.Err, readableText(c.Again), rest, len(cuts)-1-i))
 		default:
-			v.addFinding(at.finding(SeverityNote, FindingTail, "torn tail of %d bytes, which recovery cuts, keeping a copy: %v", rest, c.Err))
+			v.addFinding(at.finding(storage.SeverityNote, storage.FindingTail, "torn tail of %d bytes, which recovery cuts, keeping a copy: %v", rest, c.Err))
 		}
 		v.resolveGap(c.Offset >= v.follow.next)
 		return
@@ -253,7 +254,7 @@ type position struct {
 	offset int64
 }
 
-func (p position) finding(s Severity, kind, format string, args ...any) Finding {
+func (p position) finding(s storage.Severity, kind, format string, args ...any) storage.Finding {
 	return finding(s, kind, p.file, p.pos, p.offset, fmt.Sprintf(format, args...))
 }
 

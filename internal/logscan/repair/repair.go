@@ -1,0 +1,165 @@
+// Package repair plans and makes the repair of a damaged partition. It visits the walk of package
+// logscan: it keeps every valid batch at its offset, corrects what a checksum or the neighbours
+// prove, and covers lost offsets with batches without records. What the walk cuts is left to
+// recovery, unless valid batches would be lost.
+package repair
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/logscan/verify"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// Partition is a partition at rest that is repaired.
+type Partition struct {
+	logscan.Source
+	Now func() time.Time // names the directory with the copies
+}
+
+// plan is a RepairPlan with the changes of files that it needs.
+type plan struct {
+	storage.RepairPlan
+	o        Partition
+	segments []*repairedSegment
+	removed  []string // files to remove, after a copy was saved
+	names    []named  // segments to rename, and those between them
+	metadata []byte   // the new partition.metadata; nil: it is not replaced
+}
+
+func (o Partition) newPlan() *plan {
+	p := &plan{o: o}
+	p.Partition, p.Work = o.Partition, p
+	return p
+}
+
+// Plan reads the whole partition and decides how to repair it; log.PlanRepair describes that.
+func (o Partition) Plan(ctx context.Context, ro storage.RepairOptions) (*storage.RepairPlan, error) {
+	if p, err := o.PlanNames(ctx); p != nil || err != nil {
+		return p, err
+	}
+	report, err := verify.Partition(ctx, o.Source, storage.VerifyOptions{Progress: ro.Progress})
+	if err != nil {
+		return nil, err
+	}
+	p := o.newPlan()
+	p.LogStart, p.LogEnd, p.Batches, p.Bytes = report.LogStart, report.LogEnd, report.Batches, report.Bytes
+	if report.Damage > 0 || errors.Is(ro.Refused, storage.ErrCorrupt) || cutsSound(&o.Source, &report) {
+		if p, err = o.planSteps(ctx, ro, &report); err != nil {
+			return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
+		}
+	}
+	if report.Segments > 0 && o.Before(report.LogStart) == logscan.GapRemote {
+		p.Steps = append(p.Steps, storage.RepairStep{Kind: storage.RepairLeave, File: o.Path(report.LogStart, segment.KindLog), First: report.LogStart, Next: report.LogStart, Producer: batch.NoProducer,
+			Reason: fmt.Sprintf("the log starts at offset %d: what lies before this segment is in the remote store if the topic has tiered storage, else it is lost", o.Points.LogStart)})
+	}
+	return &p.RepairPlan, nil
+}
+
+// planSteps plans the repair of a partition in which something was found.
+func (o Partition) planSteps(ctx context.Context, ro storage.RepairOptions, report *storage.VerifyReport) (_ *plan, err error) {
+	o.Source, err = o.Overlay()
+	if _, foreign := errors.AsType[*storage.ForeignWriterError](err); foreign { // the report has it
+		o.Journaled = false
+	} else if err != nil {
+		return nil, err
+	}
+	o.Pieces = nil
+	p, found, err := o.planOnce(ctx, report, ro, nil)
+	if err == nil && len(found) > 0 {
+		p, _, err = o.planOnce(ctx, report, ro, found)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if !p.Needed() { // otherwise what contradicts the log now may match it afterwards
+		p.rebuildFiles(report)
+	}
+	// Without a recovery point the unwritten end of a log counts as damage too.
+	if !p.Needed() && report.Damage > 0 && (o.Clean || o.Points.RecoveryPoint < math.MaxInt64) {
+		if len(p.Steps) > 0 {
+			leave := p.Steps[0]
+			return nil, &storage.CorruptionError{File: leave.File, Pos: leave.Pos, Offset: leave.First, ReadableFrom: -1, Err: errors.New(leave.Reason)}
+		}
+		return nil, fmt.Errorf("no repair is possible: %w", report.Err())
+	}
+	return p, nil
+}
+
+// cutsSound reports whether recovery would cut valid batches because of damage before them.
+func cutsSound(o *logscan.Source, report *storage.VerifyReport) bool {
+	return !o.Clean && !o.Journaled && slices.ContainsFunc(report.Findings, func(f storage.Finding) bool {
+		return f.Severity == storage.SeverityWarning && (f.Kind == storage.FindingTail || f.Kind == storage.FindingOffsets)
+	})
+}
+
+// planOnce scans the log once. commits has the missing COMMIT markers that an earlier scan
+// found; found has those that this scan finds.
+func (o Partition) planOnce(ctx context.Context, report *storage.VerifyReport, ro storage.RepairOptions, commits lostCommits) (p *plan, found lostCommits, err error) {
+	p = o.newPlan()
+	s, err := newScan(ctx, p, report, ro)
+	if err != nil {
+		return nil, nil, err
+	}
+	s.txns.commits = commits
+	return p, s.txns.found, s.run()
+}
+
+// rebuildFiles plans the removal of other files that contradict the segments.
+func (p *plan) rebuildFiles(report *storage.VerifyReport) {
+	for _, f := range report.Findings {
+		if f.Severity != storage.SeverityDamage {
+			continue
+		}
+		base := filepath.Base(f.File)
+		name, ours := segment.ParseName(base)
+		switch {
+		case ours && name.Kind == segment.KindTxnIndex:
+			// Remove all three: the transaction index is rebuilt only if the others are
+			// missing. Otherwise its absence means that nothing was aborted.
+			p.remove(f.Text, f.File, p.o.Path(name.Offset, segment.KindOffsetIndex), p.o.Path(name.Offset, segment.KindTimeIndex))
+		case ours && name.Kind != segment.KindLog, base == checkpoint.LeaderEpochFile && f.Kind == storage.FindingEpochs:
+			p.remove(f.Text, f.File)
+		case base == checkpoint.PartitionMetadataFile:
+			p.remove(f.Text, f.File)
+			// If the topic has no id, the first half is zero. Kafka creates the file if it is
+			// missing.
+			if id := p.o.TopicID; [8]byte(id[:8]) != ([8]byte{}) {
+				p.metadata = checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: id})
+			}
+		}
+	}
+}
+
+// RestoreTopicID writes o.TopicID to the partition.metadata of a partition. It returns the
+// directory with a copy of the old file.
+func (o Partition) RestoreTopicID(ctx context.Context, reason string) (kept string, err error) {
+	p := o.newPlan()
+	p.metadata = checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: o.TopicID})
+	p.remove(reason, filepath.Join(o.Dir, checkpoint.PartitionMetadataFile))
+	return p.Apply(ctx)
+}
+
+// remove plans the removal of existing files that can be rebuilt. The reason is that of the
+// first file.
+func (p *plan) remove(reason string, paths ...string) {
+	n := len(p.removed)
+	for _, path := range paths {
+		if _, err := p.o.FS.Stat(path); err == nil && !slices.Contains(p.removed, path) {
+			p.removed = append(p.removed, path)
+		}
+	}
+	if len(p.removed) > n {
+		p.Steps = append(p.Steps, storage.RepairStep{Kind: storage.RepairRebuild, File: paths[0], Producer: batch.NoProducer, Reason: reason})
+	}
+}
