@@ -52,7 +52,7 @@ func Batches(f vfs.File, pos, size int64, check bool, each func(b batch.Batch, p
 	case errors.Is(t.Err, batch.ErrShort):
 		t.Kind = TailTorn
 	case errors.Is(t.Err, segment.ErrZeros):
-		if is, err = onlyZeros(f, t.Pos, size); is {
+		if is, err = OnlyZeros(f, t.Pos, size); is {
 			t.Kind = TailZeros
 		}
 	case errors.Is(t.Err, batch.ErrLegacyMagic):
@@ -84,9 +84,9 @@ func isLegacy(f vfs.File, pos, size int64) (bool, error) {
 	return err == nil && sum.Sum32() == binary.BigEndian.Uint32(head[crcPos:]), err
 }
 
-// onlyZeros reports whether [pos, size) of a file is all zeros, or what is left of that if another
+// OnlyZeros reports whether [pos, size) of a file is all zeros, or what is left of that if another
 // process trims the file.
-func onlyZeros(f vfs.File, pos, size int64) (bool, error) {
+func OnlyZeros(f vfs.File, pos, size int64) (bool, error) {
 	buffer := make([]byte, min(size-pos, 1<<20))
 	for pos < size {
 		n, err := f.ReadAt(buffer[:min(size-pos, int64(len(buffer)))], pos)

@@ -148,7 +148,7 @@ func (w *Walk) leftovers(segments []segment.SegmentFiles) (n int, err error) {
 		if err != nil {
 			return 0, err
 		}
-		zeros, err := onlyZeros(file, 0, segments[n].Size)
+		zeros, err := OnlyZeros(file, 0, segments[n].Size)
 		file.Close()
 		if err != nil || !zeros {
 			return n, err

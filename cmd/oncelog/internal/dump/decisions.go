@@ -5,7 +5,7 @@ import (
 	"sort"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -26,9 +26,9 @@ func newDecisions() *decisions {
 
 // readLog adds the batches of the next segment file of the partition.
 func (d *decisions) readLog(f vfs.File, size int64) error {
-	_, err := offline.WalkLog(f, size, func(_ int64, b batch.Batch) error {
+	_, err := logscan.Batches(f, 0, size, false, func(b batch.Batch, _ int64) (more bool, err error) {
 		d.add(b)
-		return nil
+		return true, nil
 	})
 	return err
 }

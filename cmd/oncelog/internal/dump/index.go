@@ -7,6 +7,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -19,7 +20,7 @@ func (d *dumper) entries(path string, entrySize int) (b []byte, size int64, err 
 	d.Progress.Add(path, int64(len(b)))
 	d.Out.File(path)
 	size = int64(len(b))
-	zeros := offline.ZeroTail(b)
+	zeros := zeroTail(b)
 	used := (len(b) - zeros + entrySize - 1) / entrySize * entrySize // an entry may end in zeros
 	whole := min(used, len(b)/entrySize*entrySize)
 	return b[:whole], size, nil
@@ -36,7 +37,7 @@ func (d *dumper) indexTail(path string, used int, size int64, entrySize int) err
 		return err
 	}
 	defer f.Close()
-	zeros, err := offline.AllZeros(f, int64(used), size)
+	zeros, err := logscan.OnlyZeros(f, int64(used), size)
 	if err != nil {
 		return ui.Unreadable(path, err)
 	}
@@ -134,4 +135,13 @@ func (d *dumper) txnIndex(path string, base int64) error {
 	d.summary(x.Len(), size)
 	d.indexDamage(damage, size)
 	return d.indexTail(path, len(b), size, index.TxnEntrySize)
+}
+
+// zeroTail returns the number of zeros at the end of b.
+func zeroTail(b []byte) int {
+	n := 0
+	for n < len(b) && b[len(b)-1-n] == 0 {
+		n++
+	}
+	return n
 }

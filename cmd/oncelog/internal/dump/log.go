@@ -5,8 +5,8 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -44,7 +44,7 @@ func (d *dumper) log(path string) error {
 	var records batch.Records
 	defer records.Close()
 	batches, count := int64(0), int64(0)
-	end, err := offline.WalkLog(f, size, func(pos int64, b batch.Batch) error {
+	tail, err := logscan.Batches(f, 0, size, false, func(b batch.Batch, pos int64) (more bool, err error) {
 		batches++
 		count += int64(b.RecordCount())
 		d.batch(pos, b)
@@ -52,13 +52,10 @@ func (d *dumper) log(path string) error {
 			d.batchRecords(&records, pos, b)
 		}
 		d.Progress.Add(path, int64(len(b)))
-		if d.Out.Failed() {
-			return ui.ErrOutput
-		}
-		return nil
+		return !d.Out.Failed(), nil
 	})
-	if errors.Is(err, ui.ErrOutput) {
-		return err
+	if d.Out.Failed() {
+		return ui.ErrOutput
 	}
 	if err != nil {
 		return ui.Unreadable(path, err)
@@ -69,21 +66,24 @@ func (d *dumper) log(path string) error {
 	d.Out.Int("bytes", size)
 	d.Out.End()
 	d.heldOf(path)
-	return d.logEnd(path, end)
+	return d.logTail(path, tail, size-tail.Pos)
 }
 
-// logEnd reports what follows the last batch.
-func (d *dumper) logEnd(path string, end offline.LogEnd) error {
-	switch end.Kind {
-	case offline.EndZeros:
-		d.tail("zeros", end.Pos, end.Rest, "allocated and not written")
-	case offline.EndTorn:
-		d.tail("torn", end.Pos, end.Rest, end.Err.Error())
-	case offline.EndDamage:
-		d.damage(damageFraming, end.Pos, end.Rest, end.Err.Error())
-	case offline.EndLegacy:
-		d.tail("legacy", end.Pos, end.Rest, end.Err.Error())
-		return fmt.Errorf("%s at byte %d: %w; let a Kafka of version 3 rewrite the topic, or copy it to a new one", path, end.Pos, end.Err)
+// logTail reports the rest bytes that follow the last batch.
+func (d *dumper) logTail(path string, t logscan.Tail, rest int64) error {
+	if t.Kind == logscan.TailZeros && rest < batch.OverheadSize {
+		t.Kind = logscan.TailTorn // these may be the first bytes of a base offset
+	}
+	switch t.Kind {
+	case logscan.TailZeros:
+		d.tail("zeros", t.Pos, rest, "allocated and not written")
+	case logscan.TailTorn:
+		d.tail("torn", t.Pos, rest, t.Err.Error())
+	case logscan.TailInvalid:
+		d.damage(damageFraming, t.Pos, rest, t.Err.Error())
+	case logscan.TailLegacy:
+		d.tail("legacy", t.Pos, rest, t.Err.Error())
+		return fmt.Errorf("%s at byte %d: %w; let a Kafka of version 3 rewrite the topic, or copy it to a new one", path, t.Pos, t.Err)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -74,8 +75,8 @@ func (r extentReader) readEnd(e *extent, segments []segment.SegmentFiles) error 
 		if err != nil {
 			return err
 		}
-		e.bytes -= end.Rest
-		if end.Kind == EndLegacy || end.Kind == EndDamage || end.Kind == EndTorn && !r.checked {
+		e.bytes -= f.Size - end.Pos
+		if end.Kind == logscan.TailLegacy || end.Kind == logscan.TailInvalid || end.Kind == logscan.TailTorn && !r.checked {
 			e.damage = end.Err
 		}
 	}
@@ -104,31 +105,19 @@ func (r extentReader) readStart(e *extent, segments []segment.SegmentFiles) erro
 	return nil
 }
 
-// errFound ends a walk.
-var errFound = errors.New("found")
-
 // walk calls found for the batches of a segment until it returns true. It starts at the last
 // batch before offset that the offset index has.
-func (r extentReader) walk(f *segment.SegmentFiles, offset int64, found func(batch.Batch) bool) (LogEnd, error) {
+func (r extentReader) walk(f *segment.SegmentFiles, offset int64, found func(batch.Batch) bool) (logscan.Tail, error) {
 	file, err := r.fs.Open(f.Paths[segment.KindLog])
 	if err != nil {
-		return LogEnd{}, err
+		return logscan.Tail{}, err
 	}
 	defer file.Close()
 	pos, err := r.indexed(file, f, offset)
 	if err != nil {
-		return LogEnd{}, err
+		return logscan.Tail{}, err
 	}
-	end, err := walkBatches(file, segment.NewScanner(file, pos, f.Size, r.checked), f.Size, func(_ int64, b batch.Batch) error {
-		if found(b) {
-			return errFound
-		}
-		return nil
-	})
-	if errors.Is(err, errFound) {
-		err = nil
-	}
-	return end, err
+	return logscan.Batches(file, pos, f.Size, r.checked, func(b batch.Batch, _ int64) (more bool, err error) { return !found(b), nil })
 }
 
 // indexTries is how many index entries are tried before a segment is scanned from its start.
@@ -161,3 +150,7 @@ func (r extentReader) indexed(file vfs.File, f *segment.SegmentFiles, offset int
 	}
 	return 0, nil
 }
+
+// IndexBytesMax is the maximum size of index files. Kafka's have 10 MiB, and their sizes are
+// int32.
+const IndexBytesMax = math.MaxInt32
