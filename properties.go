@@ -13,7 +13,9 @@ func (s *Store) Dir() string { return s.catalog.Dir() }
 func (s *Store) Property(name string) (string, error) { return s.catalog.Property(name) }
 
 // SetProperty stores a small text under a name, such as an identity or a setting of the
-// program; "" removes it. On return it is durable. Store.Snapshot copies it.
+// program; "" removes it. On return it is durable. Store.Snapshot copies it. With the name
+// "access.users", under which a broker keeps hashes of passwords, only the owner of the files can
+// open the directory and its copies.
 //
 // Errors: ErrInvalidConfig if all texts together have more than 8 MiB, ErrReadOnly,
 // ErrClosed, those of the file system.

@@ -77,7 +77,11 @@ func saslAuthenticate(c *call, req *kmsg.SASLAuthenticateRequest) reply {
 	l := &c.conn.login
 	if l.mechanism == "" {
 		resp.ErrorCode, resp.ErrorMessage = errLoginStep.code, message(errLoginStep)
-		return c.conn.wrongStep(resp)
+		r := c.conn.wrongStep(resp)
+		if r.closes { // Kafka does not answer before a handshake
+			r.response = nil
+		}
+		return r
 	}
 	answer, err := c.conn.logIn(req.SASLAuthBytes)
 	if err != nil {

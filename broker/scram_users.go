@@ -22,6 +22,7 @@ func describeUsers(c *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) *kmsg
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	if err := c.mayCluster(kmsg.ACLOperationDescribe); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = codeOf(err), message(err)
+		resp.Results = slices.Repeat([]kmsg.DescribeUserSCRAMCredentialsResponseResult{{ErrorCode: resp.ErrorCode, ErrorMessage: resp.ErrorMessage}}, len(req.Users))
 		return resp
 	}
 	names := map[string]int{}
@@ -96,36 +97,45 @@ func alterUsers(c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) *kmsg.Alter
 	return resp
 }
 
-// edit applies all edits of a user, or none.
+// edit applies all edits of a user, or none. Kafka takes one edit of a user in a request, and
+// answers any further one as a duplicate. Here a valid one for another mechanism is taken too.
 func (p passwords) edit(name string, edits []userEdit) error {
 	if name == "" || !storable(name) {
 		return &refusal{errorcode.UnacceptableCredential, "the name of the user is empty, too long or not UTF-8"}
 	}
-	next, seen := credentials{}, map[int8]bool{}
+	next := credentials{}
 	maps.Copy(next, p[name])
-	for _, e := range edits {
-		m, known := scramByNumber[e.mechanism]
-		_, found := next[m.Name]
-		switch {
-		case !known:
-			return &refusal{errorcode.UnsupportedSASLMechanism, "there is no such mechanism"}
-		case seen[e.mechanism]:
-			return &refusal{errorcode.DuplicateResource, "the request changes the credential twice"}
-		case e.set == nil && !found:
-			return errNoUser
-		case e.set == nil:
-			delete(next, m.Name)
-		case e.set.Iterations < scram.IterationsMin || e.set.Iterations > scram.IterationsMax:
-			return &refusal{errorcode.UnacceptableCredential, "the number of iterations must be 4096 to 16384"}
-		case len(e.set.Salt) == 0 || len(e.set.SaltedPassword) == 0:
-			return &refusal{errorcode.UnacceptableCredential, "the salt or the password is empty"}
-		default:
-			next[m.Name] = m.FromSalted(e.set.SaltedPassword, slices.Clone(e.set.Salt), int(e.set.Iterations))
+	for i, e := range edits {
+		err := next.edit(e)
+		if i > 0 && (err != nil || slices.ContainsFunc(edits[:i], func(other userEdit) bool { return other.mechanism == e.mechanism })) {
+			return &refusal{errorcode.DuplicateResource, "the request changes the user twice"}
 		}
-		seen[e.mechanism] = true
+		if err != nil {
+			return err
+		}
 	}
 	if p[name] = next; len(next) == 0 {
 		delete(p, name)
+	}
+	return nil
+}
+
+func (c credentials) edit(e userEdit) error {
+	m, known := scramByNumber[e.mechanism]
+	_, found := c[m.Name]
+	switch {
+	case !known:
+		return &refusal{errorcode.UnsupportedSASLMechanism, "there is no such mechanism"}
+	case e.set == nil && !found:
+		return errNoUser
+	case e.set == nil:
+		delete(c, m.Name)
+	case e.set.Iterations < scram.IterationsMin || e.set.Iterations > scram.IterationsMax:
+		return &refusal{errorcode.UnacceptableCredential, "the number of iterations must be 4096 to 16384"}
+	case len(e.set.Salt) == 0 || len(e.set.SaltedPassword) == 0:
+		return &refusal{errorcode.UnacceptableCredential, "the salt or the password is empty"}
+	default:
+		c[m.Name] = m.FromSalted(e.set.SaltedPassword, slices.Clone(e.set.Salt), int(e.set.Iterations))
 	}
 	return nil
 }

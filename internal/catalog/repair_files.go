@@ -70,7 +70,7 @@ func (v *repairView) replaceFiles(ctx context.Context) error {
 		if name == wal.JournalFile || name == wal.BufferFile {
 			continue // these are renamed
 		}
-		if err = errors.Join(err, copyFile(c.fs, f.Path, f.Kept)); err != nil {
+		if err = errors.Join(err, copyFile(copying(c.fs, f.Path), f.Path, f.Kept)); err != nil {
 			err = fmt.Errorf("keep a copy of %s: nothing was changed: %w", f.Path, segment.NoSpace(err))
 			for j := range v.files[:i+1] {
 				err = errors.Join(err, removeFile(c.fs, keep(filepath.Base(v.files[j].Path))))

@@ -78,7 +78,7 @@ func (s *snapshot) writeRoot(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := vfs.Replace(fsys, filepath.Join(s.partial, ManifestFile), b); err != nil || refused || c.unseen {
+	if err := vfs.Replace(s.manifest.fs(fsys), filepath.Join(s.partial, ManifestFile), b); err != nil || refused || c.unseen {
 		return err
 	}
 	mark := checkpoint.CleanShutdown{BrokerEpoch: c.brokerEpoch}
@@ -99,9 +99,9 @@ func (s *snapshot) copyForeign(ctx context.Context, checkpoints *checkpoints) er
 		p, future := parseFuture(name)
 		switch {
 		case e.IsDir() && (future || name == (topic.Partition{Topic: topic.ClusterMetadata}).String()):
-			_, err = copyTree(ctx, s.fs, from, to)
+			_, err = copyTree(ctx, copying(s.fs, from), from, to)
 		case e.Type().IsRegular() && !slices.Contains(writtenAnew, name) && !strings.HasSuffix(name, ".tmp") && !strings.HasSuffix(name, ".kept"):
-			err = vfs.Copy(s.fs, from, to)
+			err = vfs.Copy(copying(s.fs, from), from, to)
 		}
 		if err != nil {
 			return err

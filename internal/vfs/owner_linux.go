@@ -33,7 +33,7 @@ func openOrCreate(name string, flag int, perm fs.FileMode) (*os.File, error) {
 		}
 		f, err := os.OpenFile(name, flag|os.O_EXCL, perm)
 		if err == nil {
-			if err = handOver(f, name); err == nil {
+			if err = handOver(f, name, perm); err == nil {
 				return f, nil
 			}
 			return nil, errors.Join(err, f.Close())
@@ -54,14 +54,14 @@ func makeDir(name string, perm fs.FileMode) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(handOver(f, name), f.Close())
+	return errors.Join(handOver(f, name, perm), f.Close())
 }
 
 // handOver sets the owner, group and mode of a new file. They are those of the file that
 // it will replace, or otherwise the owner and group of the directory, with access for the
 // group if the group may write to the directory. Changes that the system does not allow
-// to an unprivileged process are skipped.
-func handOver(f *os.File, name string) error {
+// to an unprivileged process are skipped. A file that was asked for as private stays so.
+func handOver(f *os.File, name string, perm fs.FileMode) error {
 	created, err := f.Stat()
 	if err != nil {
 		return err
@@ -74,6 +74,9 @@ func handOver(f *os.File, name string) error {
 		return err
 	} else if model.Mode()&groupWrite != 0 {
 		mode |= mode >> 3 & groupAll
+	}
+	if IsPrivate(perm) {
+		mode &^= othersAll
 	}
 	have, want := created.Sys().(*syscall.Stat_t), model.Sys().(*syscall.Stat_t)
 	if have.Uid != want.Uid || have.Gid != want.Gid {

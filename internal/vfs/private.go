@@ -1,0 +1,34 @@
+package vfs
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+)
+
+// othersAll are the permissions of everybody but the owner.
+const othersAll fs.FileMode = 0o077
+
+// IsPrivate reports whether only the owner has access to a file with this mode.
+func IsPrivate(mode fs.FileMode) bool { return mode&othersAll == 0 }
+
+// Private returns a file system that creates files and directories for their owner only, whatever
+// the umask, the directory and a replaced file allow. It is for small files: it does not clone.
+func Private(fsys FS) FS { return privateFS{fsys} }
+
+type privateFS struct{ FS }
+
+// OpenFile creates a file anew instead of emptying it, because the old one has its own mode, and
+// another user may have it open.
+func (p privateFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
+	if anew := os.O_CREATE | os.O_TRUNC; flag&anew == anew {
+		if err := p.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, err
+		}
+	}
+	return p.FS.OpenFile(name, flag, perm&^othersAll)
+}
+
+func (p privateFS) Mkdir(name string, perm fs.FileMode) error {
+	return p.FS.Mkdir(name, perm&^othersAll)
+}
