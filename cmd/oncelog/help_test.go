@@ -14,6 +14,9 @@ import (
 // badWords must not be in the help, because new users do not know what they mean here.
 var badWords = regexp.MustCompile(`(?i)\b(whoever|somebody|nobody|tells?|told|doors?|latched|carried out|latest word)\b`)
 
+// plainSize matches a flag for a size that is a plain number.
+var plainSize = regexp.MustCompile(`--\S*(bytes|size|memory)\S* u?int`)
+
 // TestHelp_Complete checks that the help of every command has examples and exit codes, and fits
 // a terminal of 80 columns.
 func TestHelp_Complete(t *testing.T) {
@@ -29,6 +32,9 @@ func TestHelp_Complete(t *testing.T) {
 		commands++
 		if !strings.Contains(cmd.Example, cmd.CommandPath()) {
 			t.Errorf("%s: no example", cmd.CommandPath())
+		}
+		if line := plainSize.FindString(cmd.Flags().FlagUsages()); line != "" {
+			t.Errorf("%s: a size takes no unit: %s", cmd.CommandPath(), line)
 		}
 		var help bytes.Buffer
 		cmd.SetOut(&help)

@@ -8,7 +8,6 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -35,9 +34,8 @@ func (e *exposition) begin(name, kind, help string) {
 // sample adds a value with its labels, which are names and values in turn.
 func (e *exposition) sample(name string, value float64, labels ...string) {
 	e.WriteString(name)
-	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`, "\n", `\n`)
 	for i := 0; i < len(labels); i += 2 {
-		fmt.Fprintf(e, `%c%s="%s"`, "{,"[min(i, 1)], labels[i], escape.Replace(labels[i+1]))
+		fmt.Fprintf(e, `%c%s="%s"`, "{,"[min(i, 1)], labels[i], labelValue(labels[i+1]))
 	}
 	if len(labels) > 0 {
 		e.WriteByte('}')

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // Flags are the flags of the commands that connect to a broker, oncelog's or any other.
@@ -93,7 +94,7 @@ func topicError(name string, err error, message string) error {
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return fmt.Errorf("the broker has no topic %q: see 'oncelog topic list' and 'oncelog topic create'", name)
 	case message != "":
-		return fmt.Errorf("topic %q: %s", name, message)
+		return fmt.Errorf("topic %q: %s", name, ui.InertLine(message))
 	}
 	return fmt.Errorf("topic %q: %w", name, err)
 }

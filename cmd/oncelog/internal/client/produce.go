@@ -58,7 +58,8 @@ func NewProduceCommand() *cobra.Command {
 	cmd.Flags().Int32Var(&p.partition, "partition", 0, "only this partition (default by key)")
 	cmd.Flags().StringVarP(&p.separator, "key-separator", "K", "", `what comes before this text in a line is the key; \t is a tab`)
 	cmd.Flags().StringArrayVarP(&headers, "header", "H", nil, "add a header `NAME=VALUE` to every record; can be repeated")
-	cmd.Flags().Int32Var(&p.batchBytes, "batch-bytes", 1_000_000, "largest batch, and so line; at most max.message.bytes of the topic")
+	p.batchBytes = 1_000_000
+	cmd.Flags().Var(ui.IntSizeFlag{Size: &p.batchBytes}, "batch-bytes", "largest batch, and so line; at most max.message.bytes of the topic")
 	cmd.Flags().StringVar(&codec, "compression", "none", "none, gzip, snappy, lz4 or zstd")
 	cmd.Flags().StringVar(&p.transactionalID, "transactional-id", "", "send all lines in one transaction with this id")
 	return cmd
@@ -72,7 +73,7 @@ type producing struct {
 	topic           string
 	partition       int32
 	separator       string
-	batchBytes      int32
+	batchBytes      int
 	lineBytesMax    int // of a line that fits into a batch
 	headers         []kgo.RecordHeader
 	transactionalID string
@@ -107,7 +108,7 @@ func (p *producing) parse(headers []string, codec string, onePartition bool) ([]
 		return nil, fmt.Errorf("--compression %q: want none, gzip, snappy, lz4 or zstd", codec)
 	}
 	p.separator = strings.ReplaceAll(p.separator, `\t`, "\t")
-	p.lineBytesMax = int(p.batchBytes) - batchOverhead
+	p.lineBytesMax = p.batchBytes - batchOverhead
 	for _, h := range headers {
 		p.lineBytesMax -= len(h) + headerOverhead
 		name, value, found := strings.Cut(h, "=")
@@ -121,7 +122,7 @@ func (p *producing) parse(headers []string, codec string, onePartition bool) ([]
 	}
 	// The client counts a record until its callback has returned, so its limit is larger than ours.
 	options := []kgo.Opt{kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(compression), kgo.MaxBufferedRecords(2 * unansweredMax),
-		kgo.ProducerBatchMaxBytes(p.batchBytes), kgo.StopProducerOnDataLossDetected()}
+		kgo.ProducerBatchMaxBytes(int32(p.batchBytes)), kgo.StopProducerOnDataLossDetected()}
 	if onePartition {
 		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	}

@@ -7,14 +7,17 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/topic"
 )
 
 // recordFormat is a parsed --format: functions that each append a part of the output.
-type recordFormat []func(dst []byte, tp topic.Partition, r *batch.Record) []byte
+type recordFormat []formatPart
+
+type formatPart func(dst []byte, tp topic.Partition, r *batch.Record) []byte
 
 // formatTokens are the tokens after a percent sign, the same as in kcat; %v is the same as %s.
-var formatTokens = map[byte]func(dst []byte, tp topic.Partition, r *batch.Record) []byte{
+var formatTokens = map[byte]formatPart{
 	'k': func(dst []byte, _ topic.Partition, r *batch.Record) []byte { return append(dst, r.Key...) },
 	'v': func(dst []byte, _ topic.Partition, r *batch.Record) []byte { return append(dst, r.Value...) },
 	's': func(dst []byte, _ topic.Partition, r *batch.Record) []byte { return append(dst, r.Value...) },
@@ -59,8 +62,15 @@ func appendHeaders(dst []byte, r *batch.Record) []byte {
 	return dst
 }
 
-// parseFormat parses a --format.
-func parseFormat(text string) (f recordFormat, err error) {
+// inert returns a token whose text a terminal shows and does not obey.
+func inert(token formatPart) formatPart {
+	return func(dst []byte, tp topic.Partition, r *batch.Record) []byte {
+		return ui.AppendInert(dst, token(nil, tp, r))
+	}
+}
+
+// parseFormat parses a --format. Programs get the bytes of records as they are.
+func parseFormat(text string, terminal bool) (f recordFormat, err error) {
 	literal := []byte{}
 	flush := func() {
 		if len(literal) > 0 {
@@ -78,7 +88,11 @@ func parseFormat(text string) (f recordFormat, err error) {
 				return nil, fmt.Errorf("--format %q: %q is unknown: want %%k, %%v, %%s, %%K, %%S, %%h, %%t, %%p, %%o, %%T or %%%%", text, "%"+firstRune(rest))
 			}
 			flush()
-			f = append(f, formatTokens[rest[0]])
+			token := formatTokens[rest[0]]
+			if terminal {
+				token = inert(token)
+			}
+			f = append(f, token)
 			rest = rest[1:]
 		case '\\':
 			var b byte

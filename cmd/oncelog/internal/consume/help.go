@@ -37,6 +37,7 @@ the bytes are UTF-8.
   %o  offset                %T  timestamp in ms
   %h  headers               %%  a percent sign
   \n  line end              \t  tab; also \r, \\, and \x1f for a byte in hex
+A terminal gets escapes such as \x1b for the control characters in a record.
 
 Control records are left out, and with --isolation read_committed the records of
 aborted transactions and everything from the first ongoing transaction on. A

@@ -26,7 +26,7 @@ func (p *recordPrinter) choose(given bool, format string) (err error) {
 	case p.text && !p.out.JSON:
 		return errors.New("--text belongs to -o json; tables and --format show text anyway")
 	case given:
-		p.format, err = parseFormat(format)
+		p.format, err = parseFormat(format, p.out.Terminal())
 	}
 	return err
 }

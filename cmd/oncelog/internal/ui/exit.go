@@ -63,6 +63,7 @@ var ErrOutput = errors.New("the output takes no more")
 
 // Execute runs one command line, prints its error, and returns the exit code.
 func Execute(root *cobra.Command, args []string, stdout, stderr io.Writer) int {
+	stderr = inertWriter{stderr}
 	root.SilenceUsage, root.SilenceErrors = true, true
 	root.SetArgs(args)
 	root.SetOut(stdout)

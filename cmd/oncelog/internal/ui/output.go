@@ -105,6 +105,9 @@ func (o *Output) Int(name string, v int64) {
 // Cell adds text to a table, aligned to the right if it is a number. Do not use it for JSON.
 func (o *Output) Cell(name, text string, number bool) { o.table.cell(name, text, number) }
 
+// Terminal reports whether the output goes to a terminal, not to a program.
+func (o *Output) Terminal() bool { return o.terminal }
+
 // Writer returns the output for text between tables.
 func (o *Output) Writer() io.Writer { return o.w }
 
@@ -199,7 +202,7 @@ func (o *Output) Object(name string, v any) {
 		if err != nil { // impossible for the types that are used here
 			b, _ = json.Marshal(err.Error())
 		}
-		text = b
+		text = appendInertJSON(nil, b)
 	}
 	switch {
 	case !o.JSON:
@@ -252,7 +255,7 @@ func appendJSONString(dst []byte, s string) []byte {
 			if err != nil {
 				return append(dst, `""`...) // a string always marshals
 			}
-			return append(dst, b...)
+			return appendInertJSON(dst, b)
 		}
 	}
 	dst = append(dst, '"')

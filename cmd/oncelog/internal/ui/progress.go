@@ -32,7 +32,7 @@ type Progress struct {
 func NewProgress(stderr io.Writer) *Progress {
 	p := &Progress{Started: time.Now()}
 	if p.columns = TerminalWidth(stderr); p.columns > 0 && os.Getenv("TERM") != "dumb" {
-		p.W = stderr
+		p.W = rawWriter(stderr)
 	}
 	return p
 }
@@ -79,7 +79,7 @@ func (p *Progress) Text(text string) {
 // show replaces the displayed line. It shortens the text to the width of the terminal, because
 // a wrapped line could not be replaced.
 func (p *Progress) show(format string, args ...any) {
-	text := fmt.Sprintf(format, args...)
+	text := InertLine(fmt.Sprintf(format, args...))
 	if p.columns > 1 {
 		text = fmt.Sprintf("%.*s", p.columns-1, text)
 	}

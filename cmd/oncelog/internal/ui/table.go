@@ -105,7 +105,7 @@ func (t *table) title(name string) {
 		t.w.WriteByte('\n')
 	}
 	t.titled = true
-	t.w.WriteString(name)
+	t.w.WriteString(InertLine(name))
 	t.w.WriteByte('\n')
 }
 
@@ -129,6 +129,7 @@ func (t *table) number(name string, v int64) { t.cell(name, strconv.FormatInt(v,
 
 // cell adds the next cell of the row.
 func (t *table) cell(name, text string, right bool) {
+	text = InertLine(text)
 	k, i := t.current.kind, len(t.current.cells)
 	if i == len(k.columns) {
 		k.columns = append(k.columns, column{name: name, width: WidthOf(name)})

@@ -10,7 +10,7 @@ import (
 // TerminalWidth returns the number of columns of the terminal that w writes to, or 0 if w is
 // not a terminal.
 func TerminalWidth(w io.Writer) int {
-	f, ok := w.(*os.File)
+	f, ok := rawWriter(w).(*os.File)
 	if !ok {
 		return 0
 	}

@@ -1,0 +1,78 @@
+package ui
+
+import (
+	"fmt"
+	"io"
+	"strconv"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Names, records and the messages of brokers are chosen by others. A terminal must show them, and
+// not obey them.
+
+// acts reports whether a terminal does something for a character other than to show it: it moves
+// the cursor, begins an escape sequence, or turns the direction of the text.
+func acts(r rune) bool {
+	return unicode.IsControl(r) || r > unicode.MaxLatin1 && unicode.In(r, unicode.Bidi_Control, unicode.Zl, unicode.Zp)
+}
+
+// AppendInert appends text with escapes such as \x1b for the characters that a terminal would obey,
+// and for bytes that are not UTF-8. Line feeds and tabs stay.
+func AppendInert(dst, text []byte) []byte { return appendInert(dst, string(text), true) }
+
+// InertLine is AppendInert for a text that is to stay on its line.
+func InertLine(text string) string {
+	for i := range len(text) {
+		if text[i] < ' ' || text[i] > '~' {
+			return string(appendInert(nil, text, false))
+		}
+	}
+	return text
+}
+
+func appendInert(dst []byte, text string, lines bool) []byte {
+	for text != "" {
+		r, size := utf8.DecodeRuneInString(text)
+		if r == utf8.RuneError && size == 1 || acts(r) && !(lines && (r == '\n' || r == '\t')) {
+			quoted := strconv.Quote(text[:size])
+			dst = append(dst, quoted[1:len(quoted)-1]...)
+		} else {
+			dst = append(dst, text[:size]...)
+		}
+		text = text[size:]
+	}
+	return dst
+}
+
+// appendInertJSON appends what encoding/json wrote, with escapes for the characters that a terminal
+// would obey. Those can only be in strings, whose values stay the same.
+func appendInertJSON(dst, text []byte) []byte {
+	for _, r := range string(text) {
+		if acts(r) {
+			dst = fmt.Appendf(dst, `\u%04x`, r)
+		} else {
+			dst = utf8.AppendRune(dst, r)
+		}
+	}
+	return dst
+}
+
+// inertWriter passes text on as AppendInert has it. Each write consists of whole characters.
+// Standard error is one, so that no message and no line of a log needs to care.
+type inertWriter struct{ raw io.Writer }
+
+func (w inertWriter) Write(text []byte) (int, error) {
+	if _, err := w.raw.Write(AppendInert(nil, text)); err != nil {
+		return 0, err
+	}
+	return len(text), nil
+}
+
+// rawWriter returns the writer behind an inertWriter, or w.
+func rawWriter(w io.Writer) io.Writer {
+	if inert, ok := w.(inertWriter); ok {
+		return inert.raw
+	}
+	return w
+}
