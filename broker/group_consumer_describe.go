@@ -26,6 +26,9 @@ func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kms
 			c.describeConsumer(&a, &d)
 		}
 		resp.Groups = append(resp.Groups, a)
+		if !c.affords(&resp.Groups[len(resp.Groups)-1]) {
+			break
+		}
 	}
 	return resp
 }

@@ -32,6 +32,9 @@ func describeGroups(c *call, req *kmsg.DescribeGroupsRequest) *kmsg.DescribeGrou
 			a.ErrorCode, a.ErrorMessage = errorcode.GroupIDNotFound, notFound(name, &d, "classic")
 		}
 		resp.Groups = append(resp.Groups, a)
+		if !c.affords(&resp.Groups[len(resp.Groups)-1]) {
+			break
+		}
 	}
 	return resp
 }

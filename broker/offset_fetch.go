@@ -32,11 +32,16 @@ func offsetFetch(c *call, req *kmsg.OffsetFetchRequest) *kmsg.OffsetFetchRespons
 		if req.Version < offsetFetchError && a.ErrorCode != errorcode.None {
 			a.Topics = refusedPartitions(g.Topics, a.ErrorCode)
 		}
-		singleGroup(resp, a)
+		if c.affords(&a) {
+			singleGroup(resp, a)
+		}
 		return resp
 	}
 	for i := range req.Groups {
 		resp.Groups = append(resp.Groups, c.offsetsOf(&req.Groups[i], req.RequireStable))
+		if !c.affords(&resp.Groups[len(resp.Groups)-1]) {
+			break
+		}
 	}
 	return resp
 }

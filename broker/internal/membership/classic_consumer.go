@@ -64,7 +64,7 @@ func (g *Group) joinConsumer(e *Join) {
 	c := g.consumer
 	s, err := readSubscription(firstMetadata(e.Protocols), g.env.Topics)
 	if err != nil {
-		g.refuseJoin(e, InconsistentProtocol)
+		g.answer(e.To, Joined{}.Failed(InconsistentProtocol))
 		return
 	}
 	id, member := cmp.Or(e.MemberID, e.NewID), &Member{
@@ -76,7 +76,7 @@ func (g *Group) joinConsumer(e *Join) {
 		code = g.admitMember(id, member)
 	}
 	if code != OK {
-		g.refuseJoin(e, code)
+		g.answer(e.To, Joined{}.Failed(code))
 		return
 	}
 	if e.MemberID == "" && e.InstanceID == "" && e.NeedsID {

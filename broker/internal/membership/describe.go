@@ -42,9 +42,9 @@ func (c *classic) describe() Description {
 		d.Protocol = c.protocol
 	}
 	for _, m := range c.sorted() {
-		o := MemberDescription{ID: m.id, Instance: m.instance, ClientID: m.clientID, ClientHost: m.clientHost, Classic: true, Assignment: m.assignment}
+		o := MemberDescription{ID: m.id, Instance: m.instance, ClientID: m.clientID, ClientHost: m.clientHost, Classic: true}
 		if c.state == Stable {
-			o.Metadata = m.metadata(c.protocol)
+			o.Metadata, o.Assignment = m.metadata(c.protocol), m.assignment
 		}
 		d.Members = append(d.Members, o)
 	}
