@@ -1,6 +1,6 @@
 // Package kraft reads the metadata log of a Kafka cluster, which is in one of the log
-// directories of each node. It finds the number of partitions of each topic, the number
-// of their replicas, and whether a topic has tiered storage.
+// directories of each node. It finds the topics with their partitions, replicas and
+// configurations, the configurations of brokers, the access rules and the SCRAM users.
 package kraft
 
 import (
@@ -17,24 +17,10 @@ import (
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/wire"
 )
 
 // Dir is the directory of the metadata log in a log directory.
 const Dir = topic.ClusterMetadata + "-0"
-
-// Types of metadata records, and constants of their fields.
-const (
-	topicRecord           = 2
-	partitionRecord       = 3
-	configRecord          = 4
-	partitionChangeRecord = 5
-	removeTopicRecord     = 9
-
-	replicasTag   = 2 // of a partitionChangeRecord
-	topicResource = 2 // of a configRecord
-	idBytes       = 4 // of a replica
-)
 
 // Replicated is a partition with replicas on other brokers.
 type Replicated struct {
@@ -46,16 +32,6 @@ type Replicated struct {
 type partitionKey struct {
 	topic [16]byte
 	index int32
-}
-
-// metadata is the state of the log after all its records. It has only replicas and tiered
-// storage.
-type metadata struct {
-	topics   map[[16]byte]string
-	replicas map[partitionKey]int
-	tiered   map[string]bool
-	torn     bool // the last file that was read has a torn end
-	whole    bool // no records are missing, except possibly at the end
 }
 
 // ReadReplicated returns the partitions with several replicas, in order, from the
@@ -110,7 +86,7 @@ func ReadTopics(fsys vfs.FS, dir string) (map[string]Topic, error) {
 	}
 	all := make(map[string]Topic, len(m.topics))
 	for id, name := range m.topics {
-		all[name] = Topic{ID: id, Tiered: m.tiered[name]}
+		all[name] = Topic{ID: id, Tiered: strings.EqualFold(strings.TrimSpace(m.configs[resource{topicResource, name}]["remote.storage.enable"]), "true")}
 	}
 	return all, nil
 }
@@ -122,22 +98,35 @@ func readMetadata(fsys vfs.FS, dir string) (*metadata, error) {
 	if err != nil {
 		return nil, err
 	}
-	m := &metadata{topics: map[[16]byte]string{}, replicas: map[partitionKey]int{}, tiered: map[string]bool{}, whole: true}
+	m := newMetadata()
 	snapshot, from := newestSnapshot(entries)
 	if snapshot != "" {
 		if err := m.read(fsys, filepath.Join(dir, snapshot), 0); err != nil {
 			return nil, err
 		}
+		if !m.footer {
+			m.suspect("%s lacks its end", snapshot)
+		}
 	}
-	torn, first := m.torn, true
+	m.end = from
+	torn, first, reached := m.torn, true, int64(0)
 	for _, e := range entries { // sorted, and so in the order of the log
-		if n, ok := segment.ParseName(e.Name()); ok && n.Kind == segment.KindLog && n.Suffix == segment.SuffixNone {
+		n, ok := segment.ParseName(e.Name())
+		if ok && n.Suffix == segment.SuffixNone { // each such file is named by an offset that the log has reached
+			reached = max(reached, n.Offset)
+		}
+		if ok && n.Kind == segment.KindLog && n.Suffix == segment.SuffixNone {
 			m.whole = m.whole && !torn && (!first || n.Offset <= from)
 			if err := m.read(fsys, filepath.Join(dir, e.Name()), from); err != nil {
 				return nil, err
 			}
 			torn, first = m.torn, false // only the last file may have a torn end, because a broker may be writing it
 		}
+	}
+	if m.end == 0 {
+		m.suspect("it has no records")
+	} else if m.end < reached && m.lostEnd == nil {
+		m.lostEnd = fmt.Errorf("the records from offset %d on are missing", m.end)
 	}
 	m.whole = m.whole && !first
 	return m, nil
@@ -172,7 +161,14 @@ func (m *metadata) read(fsys vfs.FS, path string, from int64) error {
 	defer records.Close()
 	for scan.Next() {
 		b := scan.Batch()
-		if b.IsControl() || b.LastOffset() < from {
+		if b.LastOffset() < from {
+			continue
+		}
+		if b.BaseOffset() > m.end {
+			m.suspect("the records from offset %d to %d are missing", m.end, b.BaseOffset()-1)
+		}
+		m.end, m.footer = b.LastOffset()+1, b.IsControl() && isFooter(&records, b)
+		if b.IsControl() {
 			continue
 		}
 		for records.Reset(b); records.Next(); {
@@ -186,11 +182,21 @@ func (m *metadata) read(fsys vfs.FS, path string, from int64) error {
 	}
 	var torn *segment.TornError
 	if torn, m.torn = errors.AsType[*segment.TornError](scan.Err()); m.torn {
+		m.lostEnd = fmt.Errorf("%s is damaged or torn at byte %d", filepath.Base(path), torn.Pos)
 		damaged, err := soundFrom(f, torn.Pos+1, size)
 		m.whole = m.whole && !damaged
 		return err
 	}
 	return scan.Err()
+}
+
+// footerKey is the key of the control record that ends a snapshot: version 0, type 4.
+const footerKey = "\x00\x00\x00\x04"
+
+// isFooter reports whether a control batch ends a snapshot.
+func isFooter(records *batch.Records, b batch.Batch) bool {
+	records.Reset(b)
+	return records.Next() && string(records.Record().Key) == footerKey
 }
 
 // searchBytes is the distance after a bad batch within which soundFrom searches for a
@@ -210,46 +216,6 @@ func soundFrom(f vfs.File, pos, size int64) (bool, error) {
 		}
 	}
 	return false, nil
-}
-
-// apply applies one record to the state. It ignores records of other types, and those
-// with an unexpected form.
-func (m *metadata) apply(value []byte) {
-	r := wire.Reader{Rest: value, Flexible: true}
-	frame, kind := r.Uvarint(), r.Uvarint()
-	r.Uvarint() // version: the fields that are read here are the same in all
-	if frame != 1 {
-		return
-	}
-	switch kind {
-	case topicRecord:
-		name, id := r.Text(), r.UUID()
-		if r.Err == nil {
-			m.topics[id] = name
-		}
-	case configRecord:
-		resource, name, key, value := r.Int8(), r.Text(), r.Text(), r.Nullable()
-		if r.Err == nil && resource == topicResource && key == "remote.storage.enable" {
-			m.tiered[name] = string(value) == "true"
-		}
-	case removeTopicRecord:
-		delete(m.topics, r.UUID())
-	case partitionRecord:
-		k := partitionKey{index: r.Int32(), topic: r.UUID()}
-		if n := r.Count(idBytes); r.Err == nil {
-			m.replicas[k] = n
-		}
-	case partitionChangeRecord:
-		k := partitionKey{index: r.Int32(), topic: r.UUID()}
-		r.Tags(func(number uint32, field *wire.Reader) {
-			if number != replicasTag {
-				return
-			}
-			if n := field.Count(idBytes); field.Err == nil && n >= 0 {
-				m.replicas[k] = n
-			}
-		})
-	}
 }
 
 func (m *metadata) replicated() (list []Replicated) {

@@ -74,7 +74,7 @@ func TestReadReplicated_Kafka(t *testing.T) {
 	if got, err := ReadReplicated(vfs.Machine(), dir); err != nil || len(got) != 0 {
 		t.Errorf("got %v, %v", got, err)
 	}
-	m := &metadata{topics: map[[16]byte]string{}, replicas: map[partitionKey]int{}, tiered: map[string]bool{}}
+	m := newMetadata()
 	if err := m.read(vfs.Machine(), filepath.Join(dir, Dir, "00000000000000000000.log"), 0); err != nil {
 		t.Fatal(err)
 	}

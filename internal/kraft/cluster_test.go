@@ -1,0 +1,139 @@
+package kraft
+
+import (
+	"encoding/hex"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+const (
+	nodeDir      = "../../testdata/kafka-4.1.2-node/meta"
+	nodeLog      = "00000000000000000000.log"
+	nodeSnapshot = "00000000000000000057-0000000001.checkpoint"
+)
+
+// files returns the metadata log of the Kafka node, by the names of its files.
+func files(t *testing.T) map[string][]byte {
+	entries, err := os.ReadDir(filepath.Join(nodeDir, Dir))
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := map[string][]byte{}
+	for _, e := range entries {
+		if all[e.Name()], err = os.ReadFile(filepath.Join(nodeDir, Dir, e.Name())); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return all
+}
+
+func readFiles(t *testing.T, all map[string][]byte, tornEnd bool) (*Cluster, error) {
+	mem := vfs.NewMem()
+	if err := mem.Mkdir(Dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	for name, b := range all {
+		if err := vfs.Replace(mem, filepath.Join(Dir, name), b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return ReadCluster(mem, ".", tornEnd)
+}
+
+// starts returns the positions of the batches of a file.
+func starts(t *testing.T, file []byte) (list []int) {
+	for pos := 0; pos < len(file); {
+		b, err := batch.Parse(file[pos:])
+		if err != nil {
+			t.Fatal(err)
+		}
+		list, pos = append(list, pos), pos+len(b)
+	}
+	return list
+}
+
+// TestReadCluster_Kafka gets the last state of the node, with and without its snapshot.
+func TestReadCluster_Kafka(t *testing.T) {
+	for _, without := range []string{"", nodeSnapshot} {
+		all := files(t)
+		delete(all, without)
+		c, err := readFiles(t, all, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		topics := map[string]map[string]string{}
+		for _, topic := range c.Topics {
+			topics[topic.Name] = topic.Configs
+		}
+		want := map[string]map[string]string{
+			"accounts": {"cleanup.policy": "compact", "delete.retention.ms": "1000"}, "clicks": nil, "again": nil, "payroll": {"retention.ms": "-1"},
+			"orders": {"retention.ms": "2592000000", "max.message.bytes": "5000000", "message.timestamp.type": " LogAppendTime", "preallocate": "FALSE"},
+		}
+		if len(c.Topics) != len(want) || !maps.EqualFunc(topics, want, maps.Equal) {
+			t.Errorf("topics: %v", c.Topics)
+		}
+		if c.Brokers[""]["message.max.bytes"] != "3000000" || c.Brokers["3"]["log.index.interval.bytes"] != "8192" {
+			t.Errorf("brokers: %v", c.Brokers)
+		}
+		if len(c.Rules) != 2 || !slices.Contains(c.Rules, Rule{2, "payroll", 3, "User:hr", "*", 3, 3}) || !slices.Contains(c.Rules, Rule{3, "hr-", 4, "User:hr", "*", 3, 3}) {
+			t.Errorf("rules: %v", c.Rules)
+		}
+		if len(c.Credentials) != 2 || !slices.Equal(c.Users(), []string{"hr"}) {
+			t.Errorf("%d credentials of %v", len(c.Credentials), c.Users())
+		}
+	}
+}
+
+// TestReadCluster_Damaged: no damage gives an earlier state, in which payroll has a retention of
+// one second. Only the loss of the end is accepted, and only if the caller asks for that.
+func TestReadCluster_Damaged(t *testing.T) {
+	log, snapshot := starts(t, files(t)[nodeLog]), starts(t, files(t)[nodeSnapshot])
+	last, middle := log[len(log)-1], len(log)-4
+	for name, c := range map[string]struct {
+		damage func(map[string][]byte)
+		end    bool
+	}{
+		"last batch torn":    {func(f map[string][]byte) { f[nodeLog] = f[nodeLog][:len(f[nodeLog])-1] }, true},
+		"last batch flipped": {func(f map[string][]byte) { f[nodeLog][last+70] ^= 1 }, true},
+		"last batch gone":    {func(f map[string][]byte) { f[nodeLog] = f[nodeLog][:last] }, true},
+		"batch flipped":      {func(f map[string][]byte) { f[nodeLog][log[middle]+70] ^= 1 }, false},
+		"batch gone":         {func(f map[string][]byte) { f[nodeLog] = slices.Delete(f[nodeLog], log[middle], log[middle+1]) }, false},
+		"log gone":           {func(f map[string][]byte) { delete(f, nodeLog) }, false},
+		"snapshot cut":       {func(f map[string][]byte) { f[nodeSnapshot] = f[nodeSnapshot][:snapshot[1]] }, false},
+		"snapshot flipped":   {func(f map[string][]byte) { f[nodeSnapshot][snapshot[1]+70] ^= 1 }, false},
+		"empty":              {func(f map[string][]byte) { clear(f); f[nodeLog] = nil }, false},
+	} {
+		all := files(t)
+		c.damage(all)
+		if _, err := readFiles(t, all, false); err == nil {
+			t.Errorf("%s: no error", name)
+		}
+		if _, err := readFiles(t, all, true); (err == nil) != c.end {
+			t.Errorf("%s, a torn end accepted: %v", name, err)
+		}
+	}
+}
+
+// TestReadCluster_Transactions: records of a transaction count only if it ends.
+func TestReadCluster_Transactions(t *testing.T) {
+	const begin, end, abort = "01 17 00 00", "01 18 00 00", "01 19 00 00"
+	set := func(key string) string {
+		return hex.EncodeToString([]byte("\x01\x04\x00\x02\x07orders\x02" + key + "\x021\x00"))
+	}
+	log := batchOf(t, []string{ordersTopic, begin, set("a"), end, begin, set("b"), abort, set("c"), begin, set("d"), ordersRemoved})
+	c, err := readFiles(t, map[string][]byte{nodeLog: log}, false)
+	if err != nil || len(c.Topics) != 1 {
+		t.Fatalf("%v, %v", c, err)
+	}
+	for _, topic := range c.Topics {
+		if !maps.Equal(topic.Configs, map[string]string{"a": "1", "c": "1"}) {
+			t.Errorf("got %v", topic.Configs)
+		}
+	}
+}

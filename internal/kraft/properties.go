@@ -1,0 +1,23 @@
+package kraft
+
+// StateProperty is the property of a store that says what became of the metadata of the Kafka node
+// that had the directory. It is missing if there was no such node, or if the directory was in use
+// before this was recorded.
+const StateProperty = "kafka.metadata"
+
+// Values of StateProperty.
+const (
+	Pending = "pending"
+	Taken   = "taken"
+	Ignored = "ignored"
+)
+
+// AccessProperty is the property of a store with the JSON of an Access, from the time it is taken
+// until a broker has added it to its own rules and users.
+const AccessProperty = "kafka.access"
+
+// Properties of a store that identify the node. They have the same names in meta.properties.
+const (
+	NodeProperty    = "node.id"
+	ClusterProperty = "cluster.id"
+)
