@@ -55,6 +55,10 @@ type Options struct {
 	// group that is not here can exist elsewhere.
 	MetadataDir string
 
+	// Kafka makes Open call Configure before anything is removed: the topics of a Kafka node get
+	// the configurations that they had there. nil: they keep all records until AlterTopic.
+	Kafka *KafkaOptions
+
 	RecoveryParallelism int           // partitions opened, recovered or closed at the same time; 0: twice the number of processors, at least 16, at most a 16th of ulimit -n
 	OpenSegmentsMax     int           // sealed segments kept open, each with up to 4 descriptors and mappings; 0: 1024, or a quarter of the files that the process may open
 	CheckpointInterval  time.Duration // maximum time from an append to the checkpoint, which limits recovery; 0: 30 s
@@ -153,6 +157,6 @@ func (o Options) catalog(dir string, files *segment.Files, ages *clock.Clock) ca
 		ProducerExpiration: o.ProducerExpiration, ProducersMax: o.ProducersMax,
 		Direct: o.Direct, AcceptForeign: o.AcceptForeign, MetadataDir: o.MetadataDir, MemoryBytes: o.MemoryBytes, JournalBytes: o.JournalBytes, TailBytes: o.TailBytes,
 		Parallelism: o.RecoveryParallelism, CheckpointInterval: o.CheckpointInterval, CheckpointBytes: o.CheckpointBytes,
-		RetentionInterval: o.RetentionInterval, Events: eventsTo(o.Events), Manual: o.Manual,
+		RetentionInterval: o.RetentionInterval, Events: eventsTo(o.Events), Manual: o.Manual, HoldRetention: o.Kafka != nil,
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/topicconfig"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -31,6 +32,8 @@ type Store struct {
 	closeTransactions func()
 	groups            *Groups
 	topicsMu          sync.Mutex // held while a topic is created, altered or deleted, together with its committed offsets
+
+	defaults atomic.Pointer[topicconfig.Defaults] // of topics; nil until Configure. Replaced with topicsMu held
 
 	background context.Context // context of background work; ends with Close
 	stop       context.CancelFunc
@@ -66,6 +69,11 @@ func Open(dir string, o Options) (*Store, error) {
 	}
 	if err := s.openTransactions(o); err != nil {
 		return nil, errors.Join(fmt.Errorf("open %s: %w", dir, err), c.Close(context.Background()))
+	}
+	if o.Kafka != nil {
+		if err := s.Configure(context.Background(), *o.Kafka); err != nil {
+			return nil, errors.Join(fmt.Errorf("open %s: %w", dir, err), s.Close(context.Background()))
+		}
 	}
 	if !o.ReadOnly && !o.Manual {
 		s.background, s.stop = context.WithCancel(context.Background())

@@ -2,6 +2,7 @@ package oncelog
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
 // TopicConfig is the configuration of a topic, stored in the data directory. The zero value is
@@ -27,6 +29,9 @@ type TopicConfig struct {
 	TimestampAfterMax  time.Duration       // how much younger; 0: any
 	IndexIntervalBytes int                 // bytes of log between two index entries; 0: 4096
 	Extra              string              // any text of the program, which the store keeps with the topic and does not read
+	// Settings has what was set for the topic by Kafka's names, by a client of the broker or on a
+	// Kafka node. Leave it as it is, or empty it to make all other fields count as set.
+	Settings string
 }
 
 // Validate returns nil, or an ErrInvalidConfig that names the invalid field and its valid
@@ -52,6 +57,12 @@ func (t *TopicInfo) MemoryID() [16]byte {
 	return (&catalog.TopicInfo{Name: t.Name, ID: t.ID}).MemoryID()
 }
 
+// Cleanup returns what may be removed from the topic. It returns false if that is not known,
+// because the topic was found in the directory without its configuration; then nothing is removed.
+func (t *TopicInfo) Cleanup() (policy Cleanup, known bool) {
+	return topicconfig.Cleanup(&catalog.TopicInfo{Name: t.Name, Config: catalog.TopicConfig(t.Config), Stored: t.Stored, Foreign: t.Foreign})
+}
+
 // topicInfo converts the catalog's description of a topic.
 func topicInfo(t catalog.TopicInfo) TopicInfo {
 	return TopicInfo{Name: t.Name, ID: t.ID, Partitions: t.Partitions, Total: t.Total,
@@ -75,7 +86,26 @@ func (s *Store) CreateTopic(ctx context.Context, name string, c TopicConfig) err
 	if s.catalog.Total(name) == 0 { // DeleteTopic may have been interrupted by a crash before that
 		s.forgetOffsets(ctx, name)
 	}
-	return s.catalog.CreateTopic(ctx, name, s.participants.strong(name, catalog.TopicConfig(c)))
+	config, err := s.settled(name, c)
+	if err != nil {
+		return err
+	}
+	return s.catalog.CreateTopic(ctx, name, config)
+}
+
+// CreateStateTopic creates __consumer_offsets or __transaction_state as the first commit or
+// transaction would, unless it exists. It is for brokers, whose clients may ask for them earlier.
+//
+// Errors: ErrInvalidTopicName for other topics; a *StateError if it may exist in another
+// directory; those of CreateTopic.
+func (s *Store) CreateStateTopic(ctx context.Context, name string) error {
+	if !(TopicPartition{Topic: name}).Internal() {
+		return fmt.Errorf("%w: %q is no state topic", ErrInvalidTopicName, name)
+	}
+	if _, err := s.catalog.StatePartitionOf(name, ""); !errors.Is(err, ErrUnknownPartition) {
+		return err
+	}
+	return s.participants.Create(ctx, name)
 }
 
 // AlterTopic replaces the configuration of a topic, also of one that Kafka created. It applies
@@ -94,7 +124,11 @@ func (s *Store) alterLocked(ctx context.Context, name string, c TopicConfig) err
 	if err := s.participants.raise(ctx, c.Durability); err != nil {
 		return err
 	}
-	return s.catalog.AlterTopic(ctx, name, s.participants.strong(name, catalog.TopicConfig(c)))
+	config, err := s.settled(name, c)
+	if err != nil {
+		return err
+	}
+	return s.catalog.AlterTopic(ctx, name, config)
 }
 
 // AddPartitions increases the number of partitions of a topic to total. Errors:
@@ -170,7 +204,7 @@ func (s *Store) TopicName(id TopicID) (string, error) {
 
 // ChangeTopic changes some of the configuration of a topic. The function change modifies the
 // present one, and no other change comes in between. If it returns an error, ChangeTopic
-// returns that and changes nothing. It must not call the store.
+// returns that and changes nothing. It must not call methods of the store that change topics.
 //
 // Errors: as AlterTopic.
 func (s *Store) ChangeTopic(ctx context.Context, name string, change func(*TopicConfig) error) error {

@@ -25,6 +25,9 @@ func (c *Catalog) commit(m *manifest) error {
 	if err != nil {
 		return err
 	}
+	if len(b) > rootFileMax {
+		return fmt.Errorf("%w: topics and properties would take %d bytes in the manifest, at most %d are possible", ErrInvalidConfig, len(b), rootFileMax)
+	}
 	path := filepath.Join(c.dir, ManifestFile)
 	if err := vfs.WriteTemp(c.fs, path+".tmp", b); err != nil {
 		return fmt.Errorf("write the manifest: %w%s", err, advice(err))

@@ -244,6 +244,9 @@ func (c *Catalog) checkpointAll(ctx context.Context, list []*partition) error {
 }
 
 func (c *Catalog) retain() {
+	if c.retentionHeld() {
+		return
+	}
 	for _, p := range c.serving() {
 		if _, err := p.log.Retain(c.background); err != nil {
 			c.failed(p.Partition, "retention", err)

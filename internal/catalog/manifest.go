@@ -308,7 +308,7 @@ func encodeConfig(t *TopicConfig) *configJSON {
 		SegmentBytes: t.SegmentBytes, SegmentAge: encodeDuration(t.SegmentAge), BatchBytesMax: t.BatchBytesMax,
 		LogAppendTime:      t.Timestamps == batch.LogAppendTime,
 		TimestampBeforeMax: encodeDuration(t.TimestampBeforeMax), TimestampAfterMax: encodeDuration(t.TimestampAfterMax),
-		IndexIntervalBytes: t.IndexIntervalBytes, Extra: t.Extra,
+		IndexIntervalBytes: t.IndexIntervalBytes, Extra: joinExtra(t.Settings, t.Extra),
 	}
 	if t.Durability != log.DurabilityDefault {
 		c.Durability = t.Durability.String()
@@ -320,7 +320,8 @@ func decodeConfig(c *configJSON) (*TopicConfig, error) {
 	if c == nil {
 		return nil, nil
 	}
-	t := &TopicConfig{RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, BatchBytesMax: c.BatchBytesMax, IndexIntervalBytes: c.IndexIntervalBytes, Extra: c.Extra}
+	t := &TopicConfig{RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, BatchBytesMax: c.BatchBytesMax, IndexIntervalBytes: c.IndexIntervalBytes}
+	t.Settings, t.Extra = splitExtra(c.Extra)
 	if c.LogAppendTime {
 		t.Timestamps = batch.LogAppendTime
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"strings"
 
 	"github.com/oncelog/oncelog/internal/invariant"
 )
@@ -92,4 +93,31 @@ func (t *manifestTopic) encode(known topicTexts) ([]byte, error) {
 		known[t.name] = topicText{*t, b}
 	}
 	return b, err
+}
+
+// noSettings precedes a text of the program that looks like settings.
+const noSettings = SettingsPrefix + "0}"
+
+// joinExtra returns the field "extra": a line of settings, then the text of the program. They
+// share a field because earlier releases refuse a manifest with fields that they do not know.
+func joinExtra(settings, extra string) string {
+	switch {
+	case settings == "" && strings.HasPrefix(extra, SettingsPrefix):
+		return noSettings + "\n" + extra
+	case settings == "":
+		return extra
+	}
+	return settings + "\n" + extra
+}
+
+// splitExtra is the inverse of joinExtra.
+func splitExtra(field string) (settings, extra string) {
+	settings, extra, found := strings.Cut(field, "\n")
+	switch {
+	case !found || !strings.HasPrefix(settings, SettingsPrefix):
+		return "", field
+	case settings == noSettings:
+		return "", extra
+	}
+	return settings, extra
 }

@@ -383,6 +383,9 @@ func (c *Catalog) begin(s *survey) error {
 	if err := c.fs.SyncDir(c.dir); err != nil {
 		return err
 	}
+	if err := c.markArrival(s); err != nil {
+		return err
+	}
 	c.resumeClock()
 	if err := c.reserve.open(); err != nil {
 		return err

@@ -53,10 +53,14 @@ type Options struct {
 	// Manual starts no goroutines: Work and Checkpoint do what is due. It is for simulations.
 	Manual       bool
 	machineClock bool
-	Events       func(Event) // may be nil; must not call methods that change the catalog, since changeMu may be held
+	// HoldRetention postpones retention until the first Reconfigure, which may change it.
+	HoldRetention bool
+	sizes         *sizes
+	Events        func(Event) // may be nil; must not call methods that change the catalog, since changeMu may be held
 }
 
 func (o Options) withDefaults() Options {
+	o.sizes = new(sizes)
 	if o.Log.FS == nil {
 		o.Log.FS = vfs.Machine()
 	}

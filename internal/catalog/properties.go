@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
@@ -19,10 +18,7 @@ const PropertiesBytesMax = 8 << 20
 // Property returns a text that SetProperty stored or, if there is none, the one that Kafka's
 // meta.properties has under this name, or "".
 func (c *Catalog) Property(name string) (string, error) {
-	c.mu.RLock()
-	value, stored := c.properties[name]
-	c.mu.RUnlock()
-	if stored {
+	if value := c.StoredProperty(name); value != "" {
 		return value, nil
 	}
 	b, err := vfs.ReadFile(c.fs, filepath.Join(c.dir, checkpoint.MetaFile), rootFileMax)
@@ -39,6 +35,13 @@ func (c *Catalog) Property(name string) (string, error) {
 	return meta.Properties[name], nil
 }
 
+// StoredProperty returns a text that SetProperty stored, or "".
+func (c *Catalog) StoredProperty(name string) string {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return c.properties[name]
+}
+
 // SetProperty stores a text under a name, durably; "" removes it. Errors: ErrInvalidConfig if
 // the properties are too large, log.ErrReadOnly, log.ErrClosed, those of the file system.
 func (c *Catalog) SetProperty(ctx context.Context, name, value string) error {
@@ -52,15 +55,7 @@ func (c *Catalog) setPropertyLocked(ctx context.Context, name, value string) err
 	if err := errors.Join(c.changeable(), ctx.Err()); err != nil {
 		return err
 	}
-	m := *c.manifest
-	m.properties = maps.Clone(m.properties)
-	if m.properties == nil {
-		m.properties = map[string]string{}
-	}
-	m.properties[name] = value
-	if value == "" {
-		delete(m.properties, name)
-	}
+	m := c.manifest.withProperties(map[string]string{name: value})
 	size := 0
 	for name, value := range m.properties {
 		size += len(name) + len(value)
@@ -68,7 +63,7 @@ func (c *Catalog) setPropertyLocked(ctx context.Context, name, value string) err
 	if size > PropertiesBytesMax {
 		return fmt.Errorf("%w: all properties together have %d bytes, at most %d are possible", ErrInvalidConfig, size, PropertiesBytesMax)
 	}
-	if err := c.commit(&m); err != nil {
+	if err := c.commit(m); err != nil {
 		return err
 	}
 	c.mu.Lock()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
@@ -45,7 +46,11 @@ type TopicConfig struct {
 	TimestampAfterMax  time.Duration       // how much newer than the clock; 0: any
 	IndexIntervalBytes int                 // bytes of the log between two index entries; 0: 4096
 	Extra              string              // text that the program stores with the topic
+	Settings           string              // what package topicconfig stores with the topic: one line that begins with SettingsPrefix
 }
+
+// SettingsPrefix begins TopicConfig.Settings.
+const SettingsPrefix = `{"oncelog":`
 
 // Validate returns an error if a field is invalid. Its text has the possible values.
 func (t TopicConfig) Validate() error {
@@ -74,6 +79,8 @@ func (t TopicConfig) Validate() error {
 			t.BatchBytesMax, t.SegmentBytes, t.BatchBytesMax, t.SegmentBytes)
 	case t.Timestamps != batch.CreateTime && t.Timestamps != batch.LogAppendTime:
 		return bad("Timestamps is %d, want batch.CreateTime or batch.LogAppendTime", t.Timestamps)
+	case t.Settings != "" && (!strings.HasPrefix(t.Settings, SettingsPrefix) || strings.Contains(t.Settings, "\n")):
+		return bad("Settings is %.40q, want it empty or as the store returned it; Extra is for texts of the program", t.Settings)
 	}
 	return nil
 }
@@ -107,6 +114,12 @@ func (o *Options) logConfig(name string, t *TopicConfig) log.Config {
 	}
 	if (topic.Partition{Topic: name}).Internal() {
 		c.Compact, c.Delete = true, false
+	} else if d := o.sizes.load(); d != nil {
+		if t == nil || t.SegmentBytes == 0 {
+			c.SegmentBytes = cmp.Or(d.SegmentBytes, c.SegmentBytes)
+		}
+		c.SegmentAge, c.BatchBytesMax = cmp.Or(c.SegmentAge, d.SegmentAge), cmp.Or(c.BatchBytesMax, d.BatchBytesMax)
+		c.IndexIntervalBytes = cmp.Or(c.IndexIntervalBytes, d.IndexIntervalBytes)
 	}
 	return c
 }

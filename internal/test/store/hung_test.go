@@ -94,9 +94,18 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 			return nil
 		})
 	},
-	"Store.Close":       func(ctx context.Context, b *hungBed) { _ = b.store.Close(ctx) },
-	"Store.CreateTopic": func(ctx context.Context, b *hungBed) { _ = b.store.CreateTopic(ctx, "b", oncelog.TopicConfig{}) },
-	"Store.DeleteTopic": func(ctx context.Context, b *hungBed) { _ = b.store.DeleteTopic(ctx, "a") },
+	"Store.ChangeTopicDefaults": func(ctx context.Context, b *hungBed) {
+		_ = b.store.Configure(ctx, oncelog.KafkaOptions{})
+		_ = b.store.ChangeTopicDefaults(ctx, func(d *oncelog.TopicDefaults) error {
+			d.Node["retention.ms"] = "1"
+			return nil
+		})
+	},
+	"Store.Configure":        func(ctx context.Context, b *hungBed) { _ = b.store.Configure(ctx, oncelog.KafkaOptions{}) },
+	"Store.CreateStateTopic": func(ctx context.Context, b *hungBed) { _ = b.store.CreateStateTopic(ctx, "__transaction_state") },
+	"Store.Close":            func(ctx context.Context, b *hungBed) { _ = b.store.Close(ctx) },
+	"Store.CreateTopic":      func(ctx context.Context, b *hungBed) { _ = b.store.CreateTopic(ctx, "b", oncelog.TopicConfig{}) },
+	"Store.DeleteTopic":      func(ctx context.Context, b *hungBed) { _ = b.store.DeleteTopic(ctx, "a") },
 	"Store.Fetch": func(ctx context.Context, b *hungBed) {
 		_, _ = b.store.Fetch(ctx, []oncelog.FetchRequest{{TopicPartition: b.at, Offset: b.next}}, oncelog.FetchOptions{BytesMin: 1, WaitMax: time.Hour})
 	},

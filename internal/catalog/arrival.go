@@ -1,0 +1,64 @@
+package catalog
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/kraft"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// FromKafka reports whether a Kafka node had the directory, or some of its topics.
+func (c *Catalog) FromKafka() bool { return c.node || c.o.MetadataDir != "" }
+
+// markArrival records that the directory comes straight from a Kafka node. It runs before any
+// other file of the store is written: after a crash these would show an earlier use.
+func (c *Catalog) markArrival(s *survey) error {
+	if !c.FromKafka() {
+		return nil
+	}
+	for _, name := range []string{ManifestFile, ClockFile} {
+		if _, err := c.fs.Stat(filepath.Join(c.dir, name)); !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	pending := map[string]string{kraft.StateProperty: kraft.Pending}
+	s.manifest = s.manifest.withProperties(pending)
+	return c.commit(c.manifest.withProperties(pending))
+}
+
+// Cluster reads the metadata log of the Kafka node that had the directory. See kraft.ReadCluster.
+func (c *Catalog) Cluster(tornEnd bool) (*kraft.Cluster, error) {
+	ours, err := c.clusterID(c.dir)
+	if err != nil {
+		return nil, err
+	}
+	theirs, err := c.clusterID(c.metadataDir())
+	if err != nil {
+		return nil, err
+	}
+	if ours != "" && theirs != "" && ours != theirs {
+		return nil, fmt.Errorf("%s belongs to the cluster %s, and the data to %s", c.metadataDir(), theirs, ours)
+	}
+	return kraft.ReadCluster(c.fs, c.metadataDir(), tornEnd)
+}
+
+// clusterID returns the id in the meta.properties of a directory, or "" if it has none.
+func (c *Catalog) clusterID(dir string) (string, error) {
+	path := filepath.Join(dir, checkpoint.MetaFile)
+	b, err := vfs.ReadFile(c.fs, path, rootFileMax)
+	if errors.Is(err, fs.ErrNotExist) {
+		return "", nil
+	}
+	if err != nil {
+		return "", err
+	}
+	meta, err := checkpoint.ReadMeta(b)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", path, err)
+	}
+	return meta.Properties[kraft.ClusterProperty], nil
+}

@@ -1,0 +1,105 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+)
+
+// Reconfiguration is a change of many topics and properties that happens in one step.
+type Reconfiguration struct {
+	Topics     map[string]TopicConfig // by name; each keeps its level of durability
+	Properties map[string]string      // "" removes one
+	// Sizes has SegmentBytes, SegmentAge, BatchBytesMax and IndexIntervalBytes for topics in
+	// which they are 0, except state topics. They are not stored.
+	Sizes TopicConfig
+	// Applied is called when the change is in effect, also if the caller has stopped waiting for it.
+	Applied func()
+}
+
+// sizes holds Reconfiguration.Sizes of the last Reconfigure.
+type sizes struct{ last atomic.Pointer[TopicConfig] }
+
+func (s *sizes) load() *TopicConfig {
+	if s == nil {
+		return nil
+	}
+	return s.last.Load()
+}
+
+// retentionHeld reports whether retention waits for the first Reconfigure.
+func (c *Catalog) retentionHeld() bool { return c.o.HoldRetention && c.o.sizes.load() == nil }
+
+// Reconfigure stores and applies a change. After a crash all of it is there, or nothing. A change
+// without topics and properties writes nothing.
+//
+// Errors: ErrUnknownPartition, ErrInvalidConfig, those of CreateTopic.
+func (c *Catalog) Reconfigure(ctx context.Context, r Reconfiguration) error {
+	if err := c.change(ctx, func() error { return c.reconfigureLocked(ctx, &r) }); err != nil {
+		return fmt.Errorf("configure topics: %w%s", err, advice(err))
+	}
+	return nil
+}
+
+func (c *Catalog) reconfigureLocked(ctx context.Context, r *Reconfiguration) error {
+	if len(r.Topics)+len(r.Properties) > 0 {
+		if err := errors.Join(c.changeable(), ctx.Err()); err != nil {
+			return err
+		}
+		m, err := c.reconfigured(r)
+		if err != nil {
+			return err
+		}
+		if err := c.commit(m); err != nil {
+			return err
+		}
+		c.setTopics(m)
+	}
+	// The logs get their configuration before retention is released.
+	o := c.o
+	o.sizes = new(sizes)
+	o.sizes.last.Store(&r.Sizes)
+	for _, p := range c.all() {
+		if i, found := c.manifest.find(p.Topic); found && p.log != nil && p.log.Failed() == nil {
+			own(p.log).SetConfig(o.logConfig(p.Topic, c.manifest.topics[i].config))
+		}
+	}
+	c.o.sizes.last.Store(&r.Sizes)
+	r.Applied()
+	return nil
+}
+
+// reconfigured returns the manifest after a change.
+func (c *Catalog) reconfigured(r *Reconfiguration) (*manifest, error) {
+	m := c.manifest.withProperties(r.Properties)
+	m.topics = slices.Clone(m.topics)
+	for name, config := range r.Topics {
+		i, found := m.find(name)
+		if !found {
+			return nil, fmt.Errorf("topic %q: %w", name, ErrUnknownPartition)
+		}
+		t := &m.topics[i]
+		config.Partitions, config.Durability = 0, 0
+		if t.config != nil {
+			config.Durability = t.config.Durability
+		}
+		if err := c.o.validate(config); err != nil {
+			return nil, fmt.Errorf("topic %q: %w", name, err)
+		}
+		t.config, t.compacted = &config, t.compacted || config.Cleanup&CleanupCompact != 0
+	}
+	return m, nil
+}
+
+// withProperties returns a copy of the manifest in which some properties are changed.
+func (m *manifest) withProperties(changed map[string]string) *manifest {
+	n := *m
+	n.properties = map[string]string{}
+	maps.Copy(n.properties, m.properties)
+	maps.Copy(n.properties, changed)
+	maps.DeleteFunc(n.properties, func(_, value string) bool { return value == "" })
+	return &n
+}
