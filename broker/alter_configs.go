@@ -3,131 +3,188 @@ package broker
 import (
 	"fmt"
 	"maps"
-	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
-// alterConfigs answers AlterConfigs, which replaces everything that was set for a topic.
+// configResource is something that has configurations.
+type configResource struct {
+	kind kmsg.ConfigResourceType
+	name string
+}
+
+// alteration is a change of the configurations of one resource.
+type alteration struct {
+	configResource
+	replace    bool // what the operations do not set is deleted
+	operations []kmsg.IncrementalAlterConfigsRequestResourceConfig
+}
+
+// alterConfigs answers AlterConfigs, which replaces everything that was set.
 func alterConfigs(c *call, req *kmsg.AlterConfigsRequest) *kmsg.AlterConfigsResponse {
+	list := make([]alteration, len(req.Resources))
+	for i, r := range req.Resources {
+		list[i] = alteration{configResource: configResource{r.ResourceType, r.ResourceName}, replace: true}
+		for _, x := range r.Configs {
+			list[i].operations = append(list[i].operations, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: x.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: x.Value})
+		}
+	}
 	resp := kmsg.NewPtrAlterConfigsResponse()
-	for _, r := range req.Resources {
-		a := kmsg.NewAlterConfigsResponseResource()
-		a.ResourceType, a.ResourceName = r.ResourceType, r.ResourceName
-		err := c.alter(r.ResourceType, r.ResourceName, req.ValidateOnly, func(s *settings) error {
-			s.Configs = nil
-			for _, x := range r.Configs {
-				if _, twice := s.Configs[x.Name]; twice || x.Value == nil {
-					return &refusal{errorcode.InvalidRequest, fmt.Sprintf("configuration %s is there twice, or has no value", x.Name)}
-				}
-				if err := s.set(x.Name, *x.Value); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
-		resp.Resources = append(resp.Resources, a)
+	for i, err := range c.alterAll(list, req.ValidateOnly) {
+		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource{
+			ResourceType: list[i].kind, ResourceName: list[i].name, ErrorCode: codeOf(err), ErrorMessage: message(err)})
 	}
 	return resp
 }
 
 // incrementalAlterConfigs answers IncrementalAlterConfigs, which changes single configurations.
 func incrementalAlterConfigs(c *call, req *kmsg.IncrementalAlterConfigsRequest) *kmsg.IncrementalAlterConfigsResponse {
+	list := make([]alteration, len(req.Resources))
+	for i, r := range req.Resources {
+		list[i] = alteration{configResource: configResource{r.ResourceType, r.ResourceName}, operations: r.Configs}
+	}
 	resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
-	for _, r := range req.Resources {
-		a := kmsg.NewIncrementalAlterConfigsResponseResource()
-		a.ResourceType, a.ResourceName = r.ResourceType, r.ResourceName
-		err := c.alter(r.ResourceType, r.ResourceName, req.ValidateOnly, func(s *settings) error {
-			seen := map[string]bool{}
-			for _, x := range r.Configs {
-				if seen[x.Name] || x.Value == nil && x.Op != kmsg.IncrementalAlterConfigOpDelete {
-					return &refusal{errorcode.InvalidRequest, fmt.Sprintf("configuration %s is there twice, or has no value", x.Name)}
-				}
-				seen[x.Name] = true
-				if err := s.changeOne(x.Name, x.Op, textOf(x.Value)); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
-		resp.Resources = append(resp.Resources, a)
+	for i, err := range c.alterAll(list, req.ValidateOnly) {
+		resp.Resources = append(resp.Resources, kmsg.IncrementalAlterConfigsResponseResource{
+			ResourceType: list[i].kind, ResourceName: list[i].name, ErrorCode: codeOf(err), ErrorMessage: message(err)})
 	}
 	return resp
 }
 
-// alter changes the settings of a topic, or only checks whether that is possible.
-func (c *call) alter(kind kmsg.ConfigResourceType, name string, validateOnly bool, change func(*settings) error) error {
-	switch kind {
-	case kmsg.ConfigResourceTypeTopic:
-		if err := c.mayTopic(kmsg.ACLOperationAlterConfigs, name); err != nil {
-			return err
+// alterAll makes changes, or only checks whether they are possible, and returns the error of each.
+func (c *call) alterAll(list []alteration, validateOnly bool) []error {
+	named := map[configResource]int{}
+	for _, a := range list {
+		named[a.configResource]++
+	}
+	errs := make([]error, len(list))
+	for i := range list {
+		if named[list[i].configResource] > 1 {
+			errs[i] = &refusal{errorcode.InvalidRequest, "the request has the resource twice"}
+		} else {
+			errs[i] = c.alter(&list[i], validateOnly)
 		}
-	case kmsg.ConfigResourceTypeBroker:
-		if err := c.mayCluster(kmsg.ACLOperationAlterConfigs); err != nil {
-			return err
-		}
-		return &refusal{errorcode.InvalidConfig, "the configuration of the broker is set when it starts"}
-	default:
-		return &refusal{errorcode.InvalidRequest, fmt.Sprintf("only topics have configurations that can be changed here, not %s", kind)}
 	}
-	info, err := c.topicFor(c.ctx, name, false)
-	if err != nil {
-		return err
-	}
-	apply := func(config *oncelog.TopicConfig) error {
-		before := c.settingsOf(config)
-		next := before
-		if err := change(&next); err != nil {
-			return err
-		}
-		return before.change(config, &next)
-	}
-	if !validateOnly {
-		return c.store.ChangeTopic(c.ctx, name, apply)
-	}
-	if err := apply(&info.Config); err != nil {
-		return err
-	}
-	return info.Config.Validate()
+	return errs
 }
 
-// changeOne applies one operation to a configuration.
-func (s *settings) changeOne(name string, op kmsg.IncrementalAlterConfigOp, value string) error {
-	k := findTopicKey(name)
-	if k == nil {
-		return s.set(name, value) // returns the error
-	}
-	present, set := s.Configs[name]
-	if !set {
-		present = s.standard(k)
-	}
-	list := listOf(present)
-	switch op {
-	case kmsg.IncrementalAlterConfigOpSet:
-		return s.set(name, value)
-	case kmsg.IncrementalAlterConfigOpDelete:
-		s.Configs = maps.Clone(s.Configs)
-		delete(s.Configs, name)
-		return nil
-	case kmsg.IncrementalAlterConfigOpAppend:
-		for _, part := range listOf(value) {
-			if !slices.Contains(list, part) {
-				list = append(list, part)
-			}
+func (c *call) alter(a *alteration, validateOnly bool) error {
+	seen := map[string]bool{}
+	for _, x := range a.operations {
+		if seen[x.Name] || x.Value == nil && x.Op != kmsg.IncrementalAlterConfigOpDelete {
+			return &refusal{errorcode.InvalidRequest, fmt.Sprintf("configuration %.100q is there twice, or has no value", x.Name)}
 		}
-	case kmsg.IncrementalAlterConfigOpSubtract:
-		list = slices.DeleteFunc(list, func(part string) bool { return slices.Contains(listOf(value), part) })
-	default:
-		return fmt.Errorf("configuration %s: there is no operation %d", name, op)
+		seen[x.Name] = true
 	}
-	if k.kind != kindList {
-		return fmt.Errorf("%w: %s is not a list", oncelog.ErrInvalidConfig, name)
+	if err := c.mayConfigs(kmsg.ACLOperationAlterConfigs, a.configResource); err != nil {
+		return err
 	}
-	return s.set(name, strings.Join(list, ","))
+	switch a.kind {
+	case kmsg.ConfigResourceTypeTopic:
+		return c.alterTopic(a, validateOnly)
+	case kmsg.ConfigResourceTypeBroker:
+		return c.alterBroker(a, validateOnly)
+	}
+	return &refusal{errorcode.InvalidRequest, fmt.Sprintf("only topics and brokers have configurations here, not %s", a.kind)}
+}
+
+// mayConfigs returns an error if the user may not describe or alter the configurations of a resource.
+func (c *call) mayConfigs(do kmsg.ACLOperation, r configResource) error {
+	switch r.kind {
+	case kmsg.ConfigResourceTypeTopic:
+		return c.mayTopic(do, r.name)
+	case resourceGroup:
+		return c.mayGroup(do, r.name)
+	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger, resourceClientMetrics:
+		return c.mayCluster(do)
+	}
+	return nil
+}
+
+func (c *call) alterTopic(a *alteration, validateOnly bool) error {
+	if a.name == "" {
+		return &refusal{errorcode.InvalidRequest, "the topic has no name; the defaults of topics are configurations of the broker"}
+	}
+	if err := oncelog.CheckTopicName(a.name); err != nil {
+		return err
+	}
+	change := func(s *topicconfig.Settings) error {
+		d := c.defaults()
+		texts, err := a.apply(s.Configs, topicconfig.Find, func(k *topicconfig.Key) string { return s.Values(k, d)[0].Text })
+		if err != nil {
+			return err
+		}
+		return s.Replace(texts, d)
+	}
+	info, absent := c.store.Topic(a.name)
+	if absent == nil && !validateOnly {
+		return c.changeSettings(c.ctx, a.name, change)
+	}
+	s := settingsOf(&info)
+	if err := change(&s); err != nil { // as in Kafka, a wrong value is named before a missing topic
+		return err
+	}
+	return absent
+}
+
+// alterBroker changes the dynamic defaults of topics: those of the broker, or without a name those
+// of all brokers.
+func (c *call) alterBroker(a *alteration, validateOnly bool) error {
+	if err := c.checkBroker(a.name); err != nil {
+		return err
+	}
+	for _, x := range a.operations {
+		if topicconfig.FindOfBroker(x.Name) == nil && x.Op != kmsg.IncrementalAlterConfigOpDelete {
+			return &refusal{errorcode.InvalidConfig, fmt.Sprintf("%.100q is set when the broker starts; only defaults of topics can be changed while it runs", x.Name)}
+		}
+	}
+	change := func(all *oncelog.TopicDefaults) error {
+		d, layer := (*topicconfig.Defaults)(all), &all.Node
+		if a.name == "" {
+			d, layer = &topicconfig.Defaults{Cluster: all.Cluster}, &all.Cluster
+		}
+		texts, err := a.apply(*layer, topicconfig.FindOfBroker, func(k *topicconfig.Key) string { return d.Values(k)[0].Text })
+		if err == nil {
+			*layer, err = topicconfig.Parse(texts)
+		}
+		return err
+	}
+	if validateOnly {
+		return change(new(c.store.TopicDefaults()))
+	}
+	return c.store.ChangeTopicDefaults(c.ctx, change)
+}
+
+// apply returns what is set after the change, by the names of keys; the values are not checked yet.
+// find returns the key for a name in the request, and present the value that is in effect.
+func (a *alteration) apply(set map[string]string, find func(string) *topicconfig.Key, present func(*topicconfig.Key) string) (map[string]string, error) {
+	next := map[string]string{}
+	if !a.replace {
+		maps.Copy(next, set)
+	}
+	for _, x := range a.operations {
+		k := find(x.Name)
+		switch {
+		case x.Op < kmsg.IncrementalAlterConfigOpSet || x.Op > kmsg.IncrementalAlterConfigOpSubtract:
+			return nil, fmt.Errorf("configuration %.100q: there is no operation %d", x.Name, x.Op)
+		case k == nil && x.Op == kmsg.IncrementalAlterConfigOpDelete: // it is not set
+		case k == nil:
+			return nil, fmt.Errorf("%w: there is no topic configuration %.100q", oncelog.ErrInvalidConfig, x.Name)
+		case x.Op == kmsg.IncrementalAlterConfigOpSet:
+			next[k.Name] = *x.Value
+		case x.Op == kmsg.IncrementalAlterConfigOpDelete:
+			delete(next, k.Name)
+		case k.Kind != topicconfig.List:
+			return nil, fmt.Errorf("%w: %s is not a list", oncelog.ErrInvalidConfig, x.Name)
+		case x.Op == kmsg.IncrementalAlterConfigOpAppend:
+			next[k.Name] = topicconfig.Append(present(k), *x.Value)
+		default:
+			next[k.Name] = topicconfig.Subtract(present(k), *x.Value)
+		}
+	}
+	return next, nil
 }

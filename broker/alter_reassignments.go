@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
 // errNoReassignment is returned for a reassignment that cannot be cancelled: all end at once.
@@ -49,21 +50,15 @@ func (c *call) reassign(tp oncelog.TopicPartition, replicas []int32, resize bool
 	case !c.areBrokers(replicas):
 		return &refusal{errorcode.InvalidReplicaAssignment, "the assignment needs different brokers of the cluster"}
 	}
-	s := c.settingsOf(&info.Config)
-	before := s.replicas(tp.Index, c.options.VirtualBrokers)
+	before := c.placementOf(&info).replicas(tp.Index)
 	if len(before) != len(replicas) && !resize {
 		return &refusal{errorcode.InvalidReplicationFactor, "the assignment changes the replication factor, which the request does not allow"}
 	}
 	if slices.Equal(before, replicas) {
 		return nil
 	}
-	return c.store.ChangeTopic(c.ctx, tp.Topic, func(config *oncelog.TopicConfig) error {
-		s := c.settingsOf(config)
-		assigned := make([][]int32, len(info.Partitions))
-		for i := range assigned {
-			assigned[i] = s.replicas(int32(i), c.options.VirtualBrokers)
-		}
-		assigned[tp.Index], s.Assigned = replicas, assigned
-		return s.store(config)
+	return c.changeSettings(c.ctx, tp.Topic, func(s *topicconfig.Settings) error {
+		s.Placement = c.placement(s.Placement).with(tp.Index, replicas)
+		return nil
 	})
 }

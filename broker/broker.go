@@ -96,6 +96,9 @@ func New(store *oncelog.Store, o Options) (*Broker, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := store.Configure(context.Background(), *o.Store.Kafka); err != nil {
+		return nil, errors.Join(err, closeAll(listeners))
+	}
 	b, err := serve(listeners, store, o)
 	if err != nil {
 		return nil, errors.Join(err, closeAll(listeners))
@@ -122,6 +125,9 @@ func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, err
 		return nil, err
 	}
 	if b.access, err = newAccess(o.Access, store); err != nil {
+		return nil, err
+	}
+	if err := b.takeOver(context.Background()); err != nil {
 		return nil, err
 	}
 	b.apis = tableOf(ownAPIs, guardGroups(groupAPIs))

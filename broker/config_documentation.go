@@ -40,11 +40,10 @@ var configDocumentation = map[string]string{
 
 	"advertised.listeners":       "Where clients reach the broker.",
 	"auto.create.topics.enable":  "Whether a topic that a client names is created.",
+	"broker.id":                  "Number of the broker.",
 	"default.replication.factor": "Replicas of topics whose creator does not say it.",
 	"delete.topic.enable":        "Whether topics can be deleted.",
-	"log.retention.ms":           "Default of retention.ms.",
 	"log.dirs":                   "The data directory.",
-	"message.max.bytes":          "Default of max.message.bytes.",
 	"node.id":                    "Number of the broker.",
 	"num.partitions":             "Partitions of topics whose creator does not say it.",
 	"offset.metadata.max.bytes":  "Largest text that a group may commit with an offset.",
@@ -53,9 +52,12 @@ var configDocumentation = map[string]string{
 }
 
 // document returns what a configuration means, and whether it has an effect.
-func (v *configValue) document(ofTopic bool) *string {
-	text := configDocumentation[v.name]
-	if ofTopic && v.apply == nil {
+func (v *configValue) document() *string {
+	text := configDocumentation[v.key.Name]
+	if v.name != v.key.Name {
+		text = "Default of " + v.key.Name + ". " + text
+	}
+	if !v.fixed && !v.key.HasEffect() {
 		text += " Stored, and without effect here."
 	}
 	return &text

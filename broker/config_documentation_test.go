@@ -3,6 +3,8 @@ package broker
 import (
 	"net"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
 // TestConfigs_Documented: every configuration that clients see says what it is.
@@ -16,15 +18,9 @@ func TestConfigs_Documented(t *testing.T) {
 	defer end.Close()
 	defer other.Close()
 	c := &call{Broker: b, conn: newConn(b, b.listeners[0], end)}
-	for _, v := range append(c.brokerConfigs(), topicValues()...) {
-		if configDocumentation[v.name] == "" {
+	for _, v := range append(c.brokerConfigs(), topicConfigs(&topicconfig.Settings{}, b.defaults())...) {
+		if configDocumentation[v.key.Name] == "" {
 			t.Errorf("%s has no documentation", v.name)
 		}
 	}
-}
-
-func topicValues() []configValue {
-	s := new(settings)
-	effect := s.effect()
-	return s.values(&effect)
 }

@@ -3,123 +3,184 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/topicconfig"
+)
+
+// newPartitionsMax is how many partitions one request may create, as in Kafka.
+const newPartitionsMax = 10_000
+
+var (
+	errTopicTwice        = &refusal{errorcode.InvalidRequest, "the request has the topic twice"}
+	errTooManyPartitions = &refusal{errorcode.PolicyViolation, fmt.Sprintf("one request may create at most %d partitions; use several", newPartitionsMax)}
 )
 
 // createTopics answers CreateTopics.
 func createTopics(c *call, req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResponse {
-	resp := kmsg.NewPtrCreateTopicsResponse()
 	named := map[string]int{}
 	for _, t := range req.Topics {
 		named[t.Topic]++
 	}
+	var partitions int64
+	for _, t := range req.Topics {
+		if named[t.Topic] == 1 && c.mayCreate(t.Topic) == nil {
+			partitions += int64(max(c.partitionsOf(&t), 0))
+		}
+	}
+	resp, creation := kmsg.NewPtrCreateTopicsResponse(), creation{call: c, validateOnly: req.ValidateOnly}
 	for _, t := range req.Topics {
 		if named[t.Topic] == 0 {
 			continue // answered already
 		}
-		twice := named[t.Topic] > 1
-		named[t.Topic] = 0
 		a := kmsg.NewCreateTopicsResponseTopic()
 		a.Topic, a.Configs = t.Topic, nil
 		var err error
-		if twice {
-			err = &refusal{errorcode.InvalidRequest, "the request has the topic twice"}
-		} else {
-			err = c.createOne(&t, req.ValidateOnly, &a)
+		switch {
+		case partitions > newPartitionsMax:
+			err = errTooManyPartitions
+		case named[t.Topic] > 1:
+			err = errTopicTwice
+		default:
+			err = creation.create(&t, &a)
 		}
+		named[t.Topic] = 0
 		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
 		resp.Topics = append(resp.Topics, a)
+		if !c.affords(&resp.Topics[len(resp.Topics)-1]) {
+			break
+		}
 	}
 	return resp
 }
 
-// createOne creates one topic, or only checks whether that is possible, and describes it.
-func (c *call) createOne(t *kmsg.CreateTopicsRequestTopic, validateOnly bool, a *kmsg.CreateTopicsResponseTopic) error {
-	if err := oncelog.CheckTopicName(t.Topic); err != nil {
+// partitionsOf returns how many partitions a client asks for.
+func (c *call) partitionsOf(t *kmsg.CreateTopicsRequestTopic) int {
+	switch {
+	case len(t.ReplicaAssignment) > 0:
+		return len(t.ReplicaAssignment)
+	case t.NumPartitions == -1:
+		return c.options.Partitions
+	}
+	return int(t.NumPartitions)
+}
+
+// creation is the work on one CreateTopics.
+type creation struct {
+	*call
+	validateOnly bool
+	existing     map[string]string // topics by their names in metrics; made when it is needed
+}
+
+// create creates one topic, or only checks whether that is possible, and describes it.
+func (c *creation) create(t *kmsg.CreateTopicsRequestTopic, a *kmsg.CreateTopicsResponseTopic) error {
+	if err := c.checkNew(t.Topic); err != nil {
 		return err
 	}
-	if err := c.mayCreate(t.Topic); err != nil {
-		return err
-	}
-	internal := oncelog.TopicPartition{Topic: t.Topic}.Internal() // the store makes them when it needs them
-	if _, err := c.store.Topic(t.Topic); err == nil || internal {
-		return fmt.Errorf("%w: %s", oncelog.ErrTopicExists, t.Topic)
-	}
-	partitions, s, err := c.requested(t)
+	s, err := c.requested(t)
 	if err != nil {
 		return err
 	}
-	config, err := s.config()
-	if err == nil {
-		config.Partitions = partitions
-		err = config.Validate()
+	partitions := c.partitionsOf(t)
+	if !c.validateOnly {
+		if err := c.createTopic(c.ctx, t.Topic, partitions, &s); errors.Is(err, oncelog.ErrTopicExists) {
+			return errExists(t.Topic, err)
+		} else if err != nil {
+			return err
+		}
 	}
-	if err == nil && !validateOnly {
-		err = c.store.CreateTopic(c.ctx, t.Topic, config)
-	}
-	if err != nil {
-		return err
-	}
-	a.NumPartitions, a.ReplicationFactor = int32(partitions), int16(max(s.Factor, 1))
 	if info, err := c.store.Topic(t.Topic); err == nil {
 		a.TopicID = info.ID
 	}
 	if err := c.mayTopic(kmsg.ACLOperationDescribeConfigs, t.Topic); err != nil {
-		a.ConfigErrorCode, a.NumPartitions, a.ReplicationFactor = codeOf(err), -1, -1
+		a.ConfigErrorCode = codeOf(err)
 		return nil
 	}
-	for _, v := range s.values(&config) {
-		x := kmsg.NewCreateTopicsResponseTopicConfig()
-		x.Name, x.Value, x.Source = v.name, &v.value, int8(v.source())
-		a.Configs = append(a.Configs, x)
+	a.NumPartitions, a.ReplicationFactor = int32(partitions), int16(s.Factor)
+	for _, v := range topicConfigs(&s, c.defaults()) {
+		a.Configs = append(a.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: v.name, Value: &v.values[0].Text, Source: int8(v.values[0].Source)})
 	}
 	return nil
 }
 
-// partitionsMax is how many partitions a topic may have in the store.
-const partitionsMax = 100_000
+// errExists returns the error for a topic that exists. Scripts look for Kafka's words in its text.
+func errExists(name string, cause error) error {
+	text := fmt.Sprintf("Topic '%s' already exists.", name)
+	if cause != nil {
+		text += " (" + cause.Error() + ")"
+	}
+	return &refusal{errorcode.TopicAlreadyExists, text}
+}
 
-// requested returns the number of partitions and the settings of a topic to be made.
-func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (partitions int, s settings, err error) {
-	s = c.newSettings()
-	partitions, s.Factor = int(t.NumPartitions), int(t.ReplicationFactor)
-	if len(t.ReplicaAssignment) > 0 {
-		if partitions != -1 || s.Factor != -1 {
-			return 0, s, &refusal{errorcode.InvalidRequest, "the number of partitions or replicas is given beside an assignment of replicas"}
-		}
-		if s.Assigned, err = c.assigned(t.ReplicaAssignment); err != nil {
-			return 0, s, err
-		}
-		partitions, s.Factor = len(s.Assigned), len(s.Assigned[0])
+// checkNew returns an error if the user cannot create a topic of that name.
+func (c *creation) checkNew(name string) error {
+	if name == "__cluster_metadata" {
+		return &refusal{errorcode.InvalidRequest, "the name of this topic is reserved for Kafka's metadata"}
 	}
-	if partitions == -1 {
-		partitions = c.options.Partitions
+	if err := c.mayCreate(name); err != nil {
+		return err
 	}
-	if s.Factor == -1 {
-		s.Factor = 1
-	}
+	// The store decides what state topics are like. They exist as soon as a client names them.
+	_, err := c.topicFor(c.ctx, name, oncelog.TopicPartition{Topic: name}.Internal())
 	switch {
-	case partitions < 1:
-		return 0, s, &refusal{errorcode.InvalidPartitions, fmt.Sprintf("%d partitions are not possible: a topic has one at least", partitions)}
-	case partitions > partitionsMax:
-		return 0, s, &refusal{errorcode.PolicyViolation, fmt.Sprintf("%d partitions are not possible: a topic has at most %d", partitions, partitionsMax)}
-	case s.Factor < 1 || s.Factor > c.options.VirtualBrokers && !c.options.AnyReplication:
-		return 0, s, &refusal{errorcode.InvalidReplicationFactor,
-			fmt.Sprintf("replication factor %d is not possible: there are %d brokers", s.Factor, c.options.VirtualBrokers)}
+	case err == nil:
+		return errExists(name, nil)
+	case !errors.Is(err, oncelog.ErrUnknownPartition) || oncelog.TopicPartition{Topic: name}.Internal():
+		return err
+	case !c.validateOnly: // the store checks the rest
+		return nil
 	}
+	if c.existing == nil {
+		c.existing = map[string]string{}
+		for _, t := range c.store.Topics() {
+			c.existing[strings.ReplaceAll(t.Name, ".", "_")] = t.Name
+		}
+	}
+	if other, found := c.existing[strings.ReplaceAll(name, ".", "_")]; found {
+		return fmt.Errorf("%w: it collides with topic %q, as '.' and '_' are one in Kafka's metrics", oncelog.ErrInvalidTopicName, other)
+	}
+	return nil
+}
+
+// requested returns the settings of a new topic.
+func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settings, err error) {
+	texts := map[string]string{}
 	for _, x := range t.Configs {
 		if x.Value == nil {
-			return 0, s, &refusal{errorcode.InvalidConfig, fmt.Sprintf("configuration %s has no value", x.Name)}
+			return s, &refusal{errorcode.InvalidConfig, fmt.Sprintf("configuration %.100q has no value", x.Name)}
 		}
-		if err := s.set(x.Name, *x.Value); err != nil {
-			return 0, s, err
-		}
+		texts[x.Name] = *x.Value
 	}
-	return partitions, s, nil
+	if err := s.Replace(texts, c.defaults()); err != nil {
+		return s, err
+	}
+	if s.Factor = int(t.ReplicationFactor); s.Factor == -1 {
+		s.Factor = 1
+	}
+	if len(t.ReplicaAssignment) > 0 {
+		if t.NumPartitions != -1 || t.ReplicationFactor != -1 {
+			return s, &refusal{errorcode.InvalidRequest, "the number of partitions or replicas is given beside an assignment of replicas"}
+		}
+		assigned, err := c.assigned(t.ReplicaAssignment)
+		if err != nil {
+			return s, err
+		}
+		s.Placement = c.placement(topicconfig.Placement{Factor: len(assigned[0])}).with(0, assigned...)
+	}
+	errFactor := &refusal{errorcode.InvalidReplicationFactor, fmt.Sprintf("replication factor %d is not possible: there are %d brokers", s.Factor, c.options.VirtualBrokers)}
+	switch n := c.partitionsOf(t); {
+	case s.Factor < 1:
+		return s, errFactor
+	case n < 1:
+		return s, &refusal{errorcode.InvalidPartitions, fmt.Sprintf("%d partitions are not possible: a topic has one at least", n)}
+	case s.Factor > c.options.VirtualBrokers && !c.options.AnyReplication:
+		return s, errFactor
+	}
+	return s, nil
 }
 
 // errAssignment is returned for replicas that clients cannot assign.
@@ -142,76 +203,10 @@ func (c *call) assigned(list []kmsg.CreateTopicsRequestTopicReplicaAssignment) (
 func (c *call) areBrokers(nodes []int32) bool {
 	seen := map[int32]bool{}
 	for _, n := range nodes {
-		if n < firstNode || int(n) >= firstNode+c.options.VirtualBrokers || seen[n] {
+		if n < c.node() || int(n-c.node()) >= c.options.VirtualBrokers || seen[n] {
 			return false
 		}
 		seen[n] = true
 	}
 	return len(nodes) > 0
-}
-
-// createPartitions answers CreatePartitions, which makes topics larger.
-func createPartitions(c *call, req *kmsg.CreatePartitionsRequest) *kmsg.CreatePartitionsResponse {
-	resp := kmsg.NewPtrCreatePartitionsResponse()
-	for _, t := range req.Topics {
-		a := kmsg.NewCreatePartitionsResponseTopic()
-		a.Topic = t.Topic
-		err := c.grow(&t, req.ValidateOnly)
-		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
-		resp.Topics = append(resp.Topics, a)
-	}
-	return resp
-}
-
-func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic, validateOnly bool) error {
-	if err := c.mayTopic(kmsg.ACLOperationAlter, t.Topic); err != nil {
-		return err
-	}
-	info, err := c.store.Topic(t.Topic)
-	if err != nil {
-		return err
-	}
-	added := int(t.Count) - max(info.Total, len(info.Partitions))
-	if added <= 0 {
-		return &refusal{errorcode.InvalidPartitions, fmt.Sprintf("the topic has %d partitions, and %d are not more", info.Total, t.Count)}
-	}
-	factor := len(c.replicas(&info))
-	for _, a := range t.Assignment {
-		if len(t.Assignment) != added || len(a.Replicas) != factor || !c.areBrokers(a.Replicas) {
-			return errAssignment
-		}
-	}
-	if validateOnly {
-		return nil
-	}
-	err = c.store.AddPartitions(c.ctx, t.Topic, int(t.Count))
-	if errors.Is(err, oncelog.ErrInvalidConfig) { // there are more than are possible, or another client was faster
-		return &refusal{errorcode.InvalidPartitions, err.Error()}
-	}
-	if err == nil && len(t.Assignment) > 0 {
-		err = c.store.ChangeTopic(c.ctx, t.Topic, func(config *oncelog.TopicConfig) error {
-			return c.assignMore(config, t)
-		})
-	}
-	return err
-}
-
-// replicas returns the replicas of the first partition of a topic.
-func (c *call) replicas(info *oncelog.TopicInfo) []int32 {
-	s := c.settingsOf(&info.Config)
-	return s.replicas(0, c.options.VirtualBrokers)
-}
-
-// assignMore stores the replicas of added partitions.
-func (c *call) assignMore(config *oncelog.TopicConfig, t *kmsg.CreatePartitionsRequestTopic) error {
-	s := c.settingsOf(config)
-	var all [][]int32
-	for i := range t.Count - int32(len(t.Assignment)) {
-		all = append(all, s.replicas(i, c.options.VirtualBrokers))
-	}
-	for _, a := range t.Assignment {
-		all = append(all, a.Replicas)
-	}
-	s.Assigned = all
-	return s.store(config)
 }

@@ -3,34 +3,52 @@ package broker
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
 )
 
+// deletion is a topic that a request names, by name or by id.
+type deletion struct {
+	named bool
+	name  string
+	id    oncelog.TopicID
+}
+
 // deleteTopics answers DeleteTopics. What groups committed for a topic goes with it.
 func deleteTopics(c *call, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResponse {
-	resp := kmsg.NewPtrDeleteTopicsResponse()
-	topics := req.Topics
+	var list []deletion
+	for _, t := range req.Topics {
+		list = append(list, deletion{t.Topic != nil, textOf(t.Topic), t.TopicID})
+	}
 	for _, name := range req.TopicNames { // below version 6
-		t := kmsg.NewDeleteTopicsRequestTopic()
-		t.Topic = &name
-		topics = append(topics, t)
+		list = append(list, deletion{named: true, name: name})
 	}
-	named := map[string]int{}
-	for _, t := range topics {
-		named[textOf(t.Topic)]++
+	asked := map[deletion]int{}
+	for _, d := range list {
+		asked[d]++
 	}
-	for _, t := range topics {
-		if t.Topic != nil && named[*t.Topic] == 0 {
-			continue // answered already
+	resp, answered := kmsg.NewPtrDeleteTopicsResponse(), map[deletion]bool{}
+	for _, d := range list {
+		if answered[d] || d.named && c.alsoByID(d, asked) {
+			continue
 		}
+		answered[d] = true
 		a := kmsg.NewDeleteTopicsResponseTopic()
-		a.Topic, a.TopicID = t.Topic, t.TopicID
+		if a.TopicID = d.id; d.named {
+			a.Topic = &d.name
+		}
 		var err error
-		if t.Topic != nil && (named[*t.Topic] > 1 || t.TopicID != [16]byte{}) {
-			err = &refusal{errorcode.InvalidRequest, "the request has the topic twice, or both by name and by id"}
-			named[*t.Topic] = 0
-		} else {
-			err = c.deleteOne(&t, &a)
+		switch {
+		case c.options.KeepTopics && req.Version < 3: // these do not have the other code
+			err = &refusal{errorcode.InvalidRequest, errKeepTopics.text}
+		case c.options.KeepTopics:
+			err = errKeepTopics
+		case d.named == (d.id != oncelog.TopicID{}):
+			err = &refusal{errorcode.InvalidRequest, "a topic needs either its name or its id"}
+		case asked[d] > 1:
+			err = errTopicTwice
+		default:
+			err = c.deleteOne(d, asked, &a)
 		}
 		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
 		resp.Topics = append(resp.Topics, a)
@@ -38,20 +56,38 @@ func deleteTopics(c *call, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResp
 	return resp
 }
 
-func (c *call) deleteOne(t *kmsg.DeleteTopicsRequestTopic, a *kmsg.DeleteTopicsResponseTopic) error {
-	name, err := "", error(nil)
-	if t.Topic != nil {
-		name = *t.Topic
-	} else if name, err = c.topicName("", t.TopicID, true); err != nil {
+var errKeepTopics = &refusal{errorcode.TopicDeletionDisabled, "topics cannot be deleted: the broker has delete.topic.enable=false"}
+
+// alsoByID reports whether the request has the id of a named topic too. As in Kafka, it then gets
+// one answer, which refuses both.
+func (c *call) alsoByID(d deletion, asked map[deletion]int) bool {
+	info, err := c.store.Topic(d.name)
+	return err == nil && info.ID != oncelog.TopicID{} && asked[deletion{id: info.ID}] > 0 && c.mayTopic(kmsg.ACLOperationDescribe, d.name) == nil
+}
+
+// deleteOne deletes a topic. It adds its name and id to the answer, if the user may know them.
+func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopicsResponseTopic) error {
+	name, err := c.topicName(d.name, d.id, !d.named)
+	if err != nil {
 		return err
 	}
-	if err := c.mayTopic(kmsg.ACLOperationDelete, name); err != nil {
-		return err
+	var hidden, denied error
+	if c.mayCluster(kmsg.ACLOperationDelete) != nil {
+		hidden, denied = c.mayTopic(kmsg.ACLOperationDescribe, name), c.mayTopic(kmsg.ACLOperationDelete, name)
 	}
+	if hidden != nil && (d.named || denied != nil) {
+		return hidden
+	}
+	a.Topic = &name
 	info, err := c.store.Topic(name)
 	if err != nil {
 		return err
 	}
-	a.Topic, a.TopicID = &name, info.ID
+	if denied != nil {
+		return denied
+	}
+	if a.TopicID = info.ID; !d.named && asked[deletion{named: true, name: name}] > 0 {
+		return errTopicTwice
+	}
 	return c.store.DeleteTopic(c.ctx, name)
 }

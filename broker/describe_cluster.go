@@ -24,13 +24,13 @@ func describeCluster(c *call, req *kmsg.DescribeClusterRequest) *kmsg.DescribeCl
 		resp.ErrorCode, resp.ErrorMessage = err.code, &err.text
 		return resp
 	}
-	resp.ClusterID, resp.ControllerID = c.clusterID, firstNode
+	resp.ClusterID, resp.ControllerID = c.clusterID, c.node()
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = c.clusterOperations()
 	}
 	for i := range int32(c.options.VirtualBrokers) {
-		node, at := kmsg.NewDescribeClusterResponseBroker(), c.address(firstNode+i)
-		node.NodeID, node.Host, node.Port = firstNode+i, at.host, at.port
+		node, at := kmsg.NewDescribeClusterResponseBroker(), c.address(c.node()+i)
+		node.NodeID, node.Host, node.Port = c.node()+i, at.host, at.port
 		resp.Brokers = append(resp.Brokers, node)
 	}
 	return resp

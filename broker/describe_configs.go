@@ -1,116 +1,157 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
 // describeConfigs answers DescribeConfigs, for topics and for the broker.
 func describeConfigs(c *call, req *kmsg.DescribeConfigsRequest) *kmsg.DescribeConfigsResponse {
 	resp := kmsg.NewPtrDescribeConfigsResponse()
+	strange := slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool {
+		return !slices.Contains(configResources, int8(r.ResourceType))
+	})
 	for _, r := range req.Resources {
 		a := kmsg.NewDescribeConfigsResponseResource()
 		a.ResourceType, a.ResourceName = r.ResourceType, r.ResourceName
-		values, err := c.configsOf(r.ResourceType, r.ResourceName)
+		values, err := c.configsOf(configResource{r.ResourceType, r.ResourceName})
+		if strange { // Kafka refuses the whole request
+			values, err = nil, &refusal{errorcode.InvalidRequest, "the request has a resource of an unknown type"}
+		}
 		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
 		for _, v := range values {
-			if r.ConfigNames == nil || slices.Contains(r.ConfigNames, v.name) {
-				a.Configs = append(a.Configs, v.describe(r.ResourceType, req.IncludeSynonyms))
-				if req.IncludeDocumentation {
-					a.Configs[len(a.Configs)-1].Documentation = v.document(r.ResourceType == kmsg.ConfigResourceTypeTopic)
-				}
+			if len(r.ConfigNames) == 0 || slices.Contains(r.ConfigNames, v.name) {
+				a.Configs = append(a.Configs, v.describe(req.IncludeSynonyms, req.IncludeDocumentation))
 			}
 		}
 		resp.Resources = append(resp.Resources, a)
+		if !c.affords(&resp.Resources[len(resp.Resources)-1]) {
+			break
+		}
 	}
 	return resp
 }
 
-// configsOf returns the configurations of a topic or of the broker.
-func (c *call) configsOf(kind kmsg.ConfigResourceType, name string) ([]configValue, error) {
-	switch kind {
+// configValue is a configuration of a topic or of the broker.
+type configValue struct {
+	name   string
+	key    *topicconfig.Key
+	values []topicconfig.Value // the first one is in effect
+	fixed  bool                // clients cannot change it
+}
+
+func (c *call) configsOf(r configResource) ([]configValue, error) {
+	if err := c.mayConfigs(kmsg.ACLOperationDescribeConfigs, r); err != nil {
+		return nil, err
+	}
+	switch r.kind {
 	case kmsg.ConfigResourceTypeTopic:
-		if err := c.mayTopic(kmsg.ACLOperationDescribeConfigs, name); err != nil {
-			return nil, err
-		}
-		info, err := c.topicFor(c.ctx, name, false)
+		info, err := c.topicFor(c.ctx, r.name, false)
 		if err != nil {
 			return nil, err
 		}
-		s := c.settingsOf(&info.Config)
-		return s.values(&info.Config), nil
+		return topicConfigs(new(settingsOf(&info)), c.defaults()), nil
 	case kmsg.ConfigResourceTypeBroker:
-		if err := c.mayCluster(kmsg.ACLOperationDescribeConfigs); err != nil {
+		if err := c.checkBroker(r.name); err != nil {
 			return nil, err
 		}
-		if name == "" { // what is set for all brokers: nothing
-			return nil, nil
-		}
-		if id, err := strconv.Atoi(name); err != nil || !c.areBrokers([]int32{int32(id)}) {
-			return nil, &refusal{errorcode.InvalidRequest, fmt.Sprintf("there is no broker %q", name)}
+		if r.name == "" {
+			return clusterConfigs(c.defaults()), nil
 		}
 		return c.brokerConfigs(), nil
 	}
-	return nil, &refusal{errorcode.InvalidRequest, fmt.Sprintf("only topics and brokers have configurations here, not %s", kind)}
+	return nil, &refusal{errorcode.InvalidRequest, fmt.Sprintf("only topics and brokers have configurations here, not %s", r.kind)}
 }
 
-// describe returns the value as clients get it.
-func (v *configValue) describe(resource kmsg.ConfigResourceType, synonyms bool) kmsg.DescribeConfigsResponseResourceConfig {
+// checkBroker returns an error unless a name is the id of a broker, or empty for all brokers.
+func (c *call) checkBroker(name string) error {
+	if id, err := strconv.ParseInt(name, 10, 32); name != "" && (err != nil || !c.areBrokers([]int32{int32(id)})) {
+		return &refusal{errorcode.InvalidRequest, fmt.Sprintf("there is no broker %.100q", name)}
+	}
+	return nil
+}
+
+// describe returns the configuration as clients get it.
+func (v *configValue) describe(synonyms, documentation bool) kmsg.DescribeConfigsResponseResourceConfig {
 	a := kmsg.NewDescribeConfigsResponseResourceConfig()
-	a.Name, a.Value, a.ConfigType = v.name, &v.value, kmsg.ConfigType(v.kind)
-	a.Source, a.IsDefault = v.source(), !v.set
-	if resource == kmsg.ConfigResourceTypeBroker {
-		a.ReadOnly = true
-		if v.set {
-			a.Source = kmsg.ConfigSourceStaticBrokerConfig
+	a.Name, a.Value, a.ConfigType, a.ReadOnly = v.name, &v.values[0].Text, kmsg.ConfigType(v.key.Kind), v.fixed
+	a.Source, a.IsDefault = kmsg.ConfigSource(v.values[0].Source), v.values[0].Source == topicconfig.FromStandard
+	if v.name == v.key.Name && !v.fixed { // in version 0 everything that a topic does not set is its default
+		a.IsDefault = v.values[0].Source != topicconfig.FromTopic
+	}
+	if documentation {
+		a.Documentation = v.document()
+	}
+	for i := 0; synonyms && i < len(v.values); i++ {
+		value, name := &v.values[i], v.key.Broker
+		if value.Source == topicconfig.FromTopic {
+			name = v.name
 		}
-	}
-	if synonyms && v.set {
-		a.ConfigSynonyms = append(a.ConfigSynonyms, synonym(v.name, v.value, a.Source))
-	}
-	if synonyms && v.ofBroker != v.standard {
-		a.ConfigSynonyms = append(a.ConfigSynonyms, synonym(v.name, v.ofBroker, kmsg.ConfigSourceStaticBrokerConfig))
-	}
-	if synonyms {
-		a.ConfigSynonyms = append(a.ConfigSynonyms, synonym(v.name, v.standard, kmsg.ConfigSourceDefaultConfig))
+		if name != "" && !(value.Source == topicconfig.FromStandard && v.key.Derived) {
+			a.ConfigSynonyms = append(a.ConfigSynonyms, kmsg.DescribeConfigsResponseResourceConfigConfigSynonym{Name: name, Value: &value.Text, Source: kmsg.ConfigSource(value.Source)})
+		}
 	}
 	return a
 }
 
-func synonym(name, value string, source kmsg.ConfigSource) kmsg.DescribeConfigsResponseResourceConfigConfigSynonym {
-	s := kmsg.NewDescribeConfigsResponseResourceConfigConfigSynonym()
-	s.Name, s.Value, s.Source = name, &value, source
-	return s
-}
-
-// brokerConfigs returns what clients look up about a broker, by Kafka's names.
-func (c *call) brokerConfigs() []configValue {
-	var list []configValue
-	add := func(name string, kind kind, standard, value string) {
-		list = append(list, configValue{topicKey: &topicKey{name: name, kind: kind, standard: standard}, value: value, set: value != standard, ofBroker: standard})
+// topicConfigs returns the configurations of a topic with these settings.
+func topicConfigs(s *topicconfig.Settings, d *topicconfig.Defaults) []configValue {
+	list := make([]configValue, 0, len(topicconfig.Keys))
+	for i := range topicconfig.Keys {
+		k := &topicconfig.Keys[i]
+		if values := s.Values(k, d); !k.Retired || len(values) > 1 {
+			list = append(list, configValue{name: k.Name, key: k, values: values})
+		}
 	}
-	o, defaults := &c.options, c.newSettings()
-	add("advertised.listeners", kindList, "", c.conn.listener.protocol()+"://"+c.address(firstNode).String())
-	add("auto.create.topics.enable", kindBool, "true", strconv.FormatBool(o.AutoCreateTopics))
-	add("default.replication.factor", kindInt, "1", "1")
-	add("delete.topic.enable", kindBool, "true", "true")
-	add("log.dirs", kindList, "/tmp/kafka-logs", c.store.Dir())
-	add("log.retention.ms", kindLong, "604800000", defaults.standard(findTopicKey(retentionKey)))
-	add("message.max.bytes", kindInt, "1048588", defaults.standard(findTopicKey("max.message.bytes")))
-	add("min.insync.replicas", kindInt, "1", "1")
-	add("node.id", kindInt, "", strconv.Itoa(firstNode))
-	add("num.partitions", kindInt, "1", strconv.Itoa(o.Partitions))
-	add("offset.metadata.max.bytes", kindInt, "4096", "4096")
-	add("socket.request.max.bytes", kindInt, "104857600", strconv.Itoa(o.RequestBytesMax))
-	add("transaction.max.timeout.ms", kindInt, "900000", c.transactionTimeoutMax())
 	return list
 }
 
-func (c *call) transactionTimeoutMax() string {
-	return limitText(c.options.Store.Transactions.TimeoutMax, "900000")
+// clusterConfigs returns what clients have set for all brokers.
+func clusterConfigs(d *topicconfig.Defaults) (list []configValue) {
+	for i := range topicconfig.Keys {
+		k := &topicconfig.Keys[i]
+		if text, set := d.Cluster[k.Name]; set {
+			list = append(list, configValue{name: k.Broker, key: k, values: []topicconfig.Value{{Text: text, Source: topicconfig.FromCluster}}})
+		}
+	}
+	return list
+}
+
+// brokerConfigs returns what clients look up about a broker, by Kafka's names.
+func (c *call) brokerConfigs() (list []configValue) {
+	o, d := &c.options, c.defaults()
+	for i := range topicconfig.Keys {
+		if k := &topicconfig.Keys[i]; k.Broker != "" {
+			list = append(list, configValue{name: k.Broker, key: k, values: d.Values(k)})
+		}
+	}
+	add := func(name string, kind topicconfig.Kind, standard, value string) {
+		k := &topicconfig.Key{Name: name, Broker: name, Kind: kind, Standard: standard, Derived: standard == ""}
+		var given topicconfig.Defaults
+		if value != standard {
+			given.Static = map[string]string{name: value}
+		}
+		list = append(list, configValue{name: name, key: k, values: given.Values(k), fixed: true})
+	}
+	add("advertised.listeners", topicconfig.List, "", c.conn.listener.protocol()+"://"+c.address(c.node()).String())
+	add("auto.create.topics.enable", topicconfig.Bool, "true", strconv.FormatBool(o.AutoCreateTopics))
+	add("broker.id", topicconfig.Int, "-1", strconv.Itoa(int(c.node())))
+	add("default.replication.factor", topicconfig.Int, "1", "1")
+	add("delete.topic.enable", topicconfig.Bool, "true", strconv.FormatBool(!o.KeepTopics))
+	add("log.dirs", topicconfig.String, "", c.store.Dir())
+	add("node.id", topicconfig.Int, "", strconv.Itoa(int(c.node())))
+	add("num.partitions", topicconfig.Int, "1", strconv.Itoa(o.Partitions))
+	add("offset.metadata.max.bytes", topicconfig.Int, "4096", "4096")
+	add("socket.request.max.bytes", topicconfig.Int, "104857600", strconv.Itoa(o.RequestBytesMax))
+	add("transaction.max.timeout.ms", topicconfig.Int, "900000", strconv.FormatInt(cmp.Or(o.Store.Transactions.TimeoutMax.Milliseconds(), 900_000), 10))
+	slices.SortFunc(list, func(a, b configValue) int { return strings.Compare(a.name, b.name) })
+	return list
 }

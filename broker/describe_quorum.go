@@ -22,20 +22,20 @@ func describeQuorum(c *call, req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuor
 		answers.Topic = t.Topic
 		for _, p := range t.Partitions {
 			a := kmsg.NewDescribeQuorumResponseTopicPartition()
-			a.Partition, a.LeaderID = p.Partition, firstNode
+			a.Partition, a.LeaderID = p.Partition, c.node()
 			if t.Topic != metadataTopic || p.Partition != 0 {
 				a.ErrorCode, a.LeaderID = errorcode.UnknownTopicOrPartition, -1
 			} else {
 				voter := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-				voter.ReplicaID = firstNode
+				voter.ReplicaID = c.node()
 				a.CurrentVoters = append(a.CurrentVoters, voter)
 			}
 			answers.Partitions = append(answers.Partitions, a)
 		}
 		resp.Topics = append(resp.Topics, answers)
 	}
-	at, node := c.address(firstNode), kmsg.NewDescribeQuorumResponseNode()
-	node.NodeID = firstNode
+	at, node := c.address(c.node()), kmsg.NewDescribeQuorumResponseNode()
+	node.NodeID = c.node()
 	node.Listeners = []kmsg.DescribeQuorumResponseNodeListener{{Name: "CONTROLLER", Host: at.host, Port: uint16(at.port)}}
 	resp.Nodes = append(resp.Nodes, node)
 	return resp

@@ -47,8 +47,8 @@ func (c *call) coordinatorOf(kind int8, key string) kmsg.FindCoordinatorResponse
 		err = &refusal{errorcode.InvalidRequest, "there are coordinators of groups and of transactions only"}
 	}
 	if a.ErrorCode, a.ErrorMessage = int16(memberCode(err)), message(err); err == nil {
-		at := c.address(firstNode)
-		a.NodeID, a.Host, a.Port = firstNode, at.host, at.port
+		at := c.address(c.node())
+		a.NodeID, a.Host, a.Port = c.node(), at.host, at.port
 	}
 	return a
 }

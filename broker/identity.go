@@ -8,9 +8,6 @@ import (
 	"github.com/oncelog/oncelog"
 )
 
-// firstNode is the id of the broker. Virtual brokers have the ids that follow.
-const firstNode = 1
-
 // clusterProperty is the name of the cluster id, in the store and in Kafka's directories.
 const clusterProperty = "cluster.id"
 

@@ -53,7 +53,7 @@ func (c *call) configured(kind kmsg.ConfigResourceType) (names []string) {
 		}
 	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger:
 		for i := range c.options.VirtualBrokers {
-			names = append(names, strconv.Itoa(firstNode+i))
+			names = append(names, strconv.Itoa(int(c.node())+i))
 		}
 	}
 	return names

@@ -3,6 +3,7 @@ package broker
 import (
 	"errors"
 	"net"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,38 +14,48 @@ import (
 // metadata answers Metadata: the brokers, and the partitions of some or all topics.
 func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	resp := kmsg.NewPtrMetadataResponse()
-	resp.ClusterID, resp.ControllerID = &c.clusterID, firstNode
+	resp.ClusterID, resp.ControllerID = &c.clusterID, c.node()
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeCluster, clusterName)
+		resp.AuthorizedOperations = c.clusterOperations()
 	}
 	for i := range int32(c.options.VirtualBrokers) {
-		node, at := kmsg.NewMetadataResponseBroker(), c.address(firstNode+i)
-		node.NodeID, node.Host, node.Port = firstNode+i, at.host, at.port
+		node, at := kmsg.NewMetadataResponseBroker(), c.address(c.node()+i)
+		node.NodeID, node.Host, node.Port = c.node()+i, at.host, at.port
 		resp.Brokers = append(resp.Brokers, node)
 	}
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
 		for _, info := range c.store.Topics() {
 			if c.mayTopic(kmsg.ACLOperationDescribe, info.Name) == nil {
 				resp.Topics = append(resp.Topics, c.describe(info, req.IncludeTopicAuthorizedOperations))
+				if !c.affords(&resp.Topics[len(resp.Topics)-1]) {
+					break
+				}
 			}
 		}
 		return resp
 	}
 	create := c.options.AutoCreateTopics && (req.AllowAutoTopicCreation || req.Version < 4)
-	named := map[string]bool{}
+	// As in Kafka, a request with ids is answered for these only, whatever names it has.
+	byID := slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.TopicID != [16]byte{} })
+	names, ids := map[string]bool{}, map[[16]byte]bool{}
 	for _, t := range req.Topics {
-		if t.Topic != nil && named[*t.Topic] {
+		if byID && (t.TopicID == [16]byte{} || ids[t.TopicID]) || !byID && names[textOf(t.Topic)] {
 			continue
 		}
-		named[textOf(t.Topic)] = true
+		if names[textOf(t.Topic)], ids[t.TopicID] = true, true; byID {
+			t.Topic = nil
+		}
 		resp.Topics = append(resp.Topics, c.metadataOf(t, create, req.IncludeTopicAuthorizedOperations))
+		if !c.affords(&resp.Topics[len(resp.Topics)-1]) {
+			break
+		}
 	}
 	return resp
 }
 
 // address returns the address of a broker for this client.
 func (c *call) address(node int32) address {
-	at := c.conn.listener.nodes[node-firstNode]
+	at := c.conn.listener.nodes[node-c.node()]
 	if at.host == "" {
 		at.host, _, _ = net.SplitHostPort(c.conn.net.LocalAddr().String())
 	}
@@ -61,7 +72,7 @@ func (c *call) metadataOf(t kmsg.MetadataRequestTopic, create, operations bool) 
 	if err == nil {
 		info, err = c.topicFor(c.ctx, name, false)
 	}
-	if create && t.Topic != nil && errors.Is(err, oncelog.ErrUnknownPartition) {
+	if create && t.Topic != nil && (errors.Is(err, oncelog.ErrUnknownPartition) || errors.Is(err, oncelog.ErrInvalidTopicName)) {
 		if err = c.mayCreate(name); err == nil {
 			info, err = c.topicFor(c.ctx, name, true)
 		}
@@ -69,6 +80,10 @@ func (c *call) metadataOf(t kmsg.MetadataRequestTopic, create, operations bool) 
 	if err != nil {
 		failed := kmsg.NewMetadataResponseTopic()
 		failed.Topic, failed.TopicID, failed.ErrorCode = t.Topic, t.TopicID, codeOf(err)
+		failed.IsInternal = failed.ErrorCode == errorcode.UnknownTopicOrPartition && oncelog.TopicPartition{Topic: name}.Internal()
+		if operations && (failed.ErrorCode == errorcode.UnknownTopicOrPartition || failed.ErrorCode == errorcode.InvalidTopic) {
+			failed.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeTopic, name)
+		}
 		if failed.Topic == nil && c.version < 12 { // older versions need a name
 			failed.Topic = kmsg.StringPtr("")
 		}
@@ -86,10 +101,10 @@ func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataRe
 	}
 	t.Topic, t.TopicID = &info.Name, info.ID
 	t.IsInternal = oncelog.TopicPartition{Topic: info.Name}.Internal()
-	s := c.settingsOf(&info.Config)
+	placed := c.placementOf(&info)
 	for _, i := range info.Partitions {
 		p := kmsg.NewMetadataResponseTopicPartition()
-		p.Partition, p.Replicas = i, s.replicas(i, c.options.VirtualBrokers)
+		p.Partition, p.Replicas = i, placed.replicas(i)
 		p.ISR, p.Leader = p.Replicas, p.Replicas[0]
 		found, err := c.store.Find(oncelog.TopicPartition{Topic: info.Name, Index: i})
 		if err == nil {

@@ -43,9 +43,18 @@ type Options struct {
 	VirtualBrokers int
 	// AnyReplication accepts every replication factor. There is one copy of the data in any case.
 	AnyReplication bool
-	// Topics has configurations of new topics that do not set them, by Kafka's names, such as
-	// "retention.ms". The others have Kafka's defaults.
+	// Topics has configurations of topics that do not set them, by Kafka's names, such as
+	// "retention.ms". The others have Kafka's defaults. See oncelog.TopicDefaults.
 	Topics map[string]string
+	// KeepTopics refuses to delete topics, as delete.topic.enable=false does in Kafka.
+	KeepTopics bool
+
+	// NodeID is the id of the broker; nil: that of the Kafka node that had the directory, or 1.
+	NodeID *int
+	// TakeOver says when the topic configurations, access rules and users of that node are taken
+	// over; see oncelog.Store.Configure. Kafka's defaults remove records from its topics only if
+	// NodeID is set, or Topics has cleanup.policy or retention.ms. These options replace Store.Kafka.
+	TakeOver oncelog.TakeOver
 
 	Groups GroupOptions
 
@@ -77,6 +86,7 @@ func (o Options) withDefaults() Options {
 		o.Listeners[i].Address = cmp.Or(o.Listeners[i].Address, "127.0.0.1:0")
 		o.Listeners[i].LoginMax = cmp.Or(o.Listeners[i].LoginMax, o.LoginMax)
 	}
+	o.Store.Kafka = o.kafka()
 	o.Partitions = cmp.Or(o.Partitions, 1)
 	o.VirtualBrokers = cmp.Or(o.VirtualBrokers, 1)
 	o.RequestBytesMax = cmp.Or(o.RequestBytesMax, 100<<20)
@@ -109,10 +119,8 @@ func (o Options) Validate() error {
 	case o.IdleMax < 0:
 		return bad("IdleMax is %v, want 0 (10 min) or more", o.IdleMax)
 	}
-	for name, value := range o.Topics {
-		if err := new(settings).set(name, value); err != nil {
-			return bad("Topics: %w", err)
-		}
+	if err := o.checkKafka(); err != nil {
+		return err
 	}
 	for network, most := range o.ConnectionsOfHosts {
 		if !network.IsValid() || most < 0 {

@@ -6,17 +6,17 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/topicconfig"
 	"github.com/oncelog/oncelog/log"
 )
 
 // createTopic makes a topic with these settings.
-func (b *Broker) createTopic(ctx context.Context, name string, partitions int, s settings) error {
-	c, err := s.config()
-	if err != nil {
+func (b *Broker) createTopic(ctx context.Context, name string, partitions int, s *topicconfig.Settings) error {
+	c := topicconfig.Config{Partitions: partitions}
+	if err := s.Apply(&c, b.defaults()); err != nil {
 		return err
 	}
-	c.Partitions = partitions
-	return b.store.CreateTopic(ctx, name, c)
+	return b.store.CreateTopic(ctx, name, oncelog.TopicConfig(c))
 }
 
 // topicFor describes a topic that a client names. If it does not exist and create is set, it is
@@ -32,7 +32,14 @@ func (b *Broker) topicFor(ctx context.Context, name string, create bool) (oncelo
 	if !create {
 		return info, err
 	}
-	err = b.createTopic(ctx, name, b.options.Partitions, b.newSettings())
+	if (oncelog.TopicPartition{Topic: name}).Internal() {
+		err = b.store.CreateStateTopic(ctx, name)
+	} else {
+		err = b.createTopic(ctx, name, b.options.Partitions, &topicconfig.Settings{})
+	}
+	if _, elsewhere := errors.AsType[*oncelog.StateError](err); elsewhere {
+		return info, fmt.Errorf("%w: %s", oncelog.ErrUnknownPartition, err.Error())
+	}
 	if err != nil && !errors.Is(err, oncelog.ErrTopicExists) { // another client may have made it
 		return info, err
 	}

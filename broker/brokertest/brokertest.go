@@ -58,7 +58,7 @@ func StartWith(t testing.TB, dir string, o broker.Options, topics ...string) *Br
 	b.startLocked()
 	b.address = b.broker.Addr()
 	for _, name := range topics {
-		if err := b.store.CreateTopic(context.Background(), name, oncelog.TopicConfig{Partitions: max(o.Partitions, 1)}); err != nil {
+		if err := b.store.CreateTopic(context.Background(), name, oncelog.TopicConfig{Partitions: max(o.Partitions, 1), Cleanup: oncelog.CleanupDelete}); err != nil {
 			t.Fatalf("create topic %s: %v", name, err)
 		}
 	}

@@ -1,0 +1,83 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/topicconfig"
+)
+
+// createPartitions answers CreatePartitions, which makes topics larger.
+func createPartitions(c *call, req *kmsg.CreatePartitionsRequest) *kmsg.CreatePartitionsResponse {
+	named := map[string]int{}
+	for _, t := range req.Topics {
+		named[t.Topic]++
+	}
+	resp, left := kmsg.NewPtrCreatePartitionsResponse(), newPartitionsMax
+	for _, t := range req.Topics {
+		if named[t.Topic] == 0 {
+			continue // answered already
+		}
+		added, err := 0, error(errTopicTwice)
+		if named[t.Topic] == 1 {
+			added, err = c.checkGrowth(&t, left)
+		}
+		if left -= added; err == nil && !req.ValidateOnly {
+			err = c.grow(&t)
+		}
+		named[t.Topic] = 0
+		a := kmsg.NewCreatePartitionsResponseTopic()
+		a.Topic, a.ErrorCode, a.ErrorMessage = t.Topic, codeOf(err), message(err)
+		resp.Topics = append(resp.Topics, a)
+	}
+	return resp
+}
+
+// checkGrowth returns how many partitions a topic gets, which may not be more than most.
+func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (added int, err error) {
+	if err := c.mayTopic(kmsg.ACLOperationAlter, t.Topic); err != nil {
+		return 0, err
+	}
+	info, err := c.store.Topic(t.Topic)
+	if err != nil {
+		return 0, err
+	}
+	added = int(t.Count) - max(info.Total, len(info.Partitions))
+	switch {
+	case added <= 0:
+		return 0, &refusal{errorcode.InvalidPartitions, fmt.Sprintf("the topic has %d partitions, and %d are not more", info.Total, t.Count)}
+	case t.Assignment != nil && len(t.Assignment) != added:
+		return 0, errAssignment
+	case added > most:
+		return 0, errTooManyPartitions
+	}
+	factor := len(c.placementOf(&info).replicas(0))
+	for _, a := range t.Assignment {
+		if len(a.Replicas) != factor || !c.areBrokers(a.Replicas) {
+			return 0, errAssignment
+		}
+	}
+	return added, nil
+}
+
+func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic) error {
+	err := c.store.AddPartitions(c.ctx, t.Topic, int(t.Count))
+	if errors.Is(err, oncelog.ErrInvalidConfig) { // there are more than are possible, or another client was faster
+		return &refusal{errorcode.InvalidPartitions, err.Error()}
+	}
+	if err != nil || len(t.Assignment) == 0 {
+		return err
+	}
+	var assigned [][]int32
+	for _, a := range t.Assignment {
+		assigned = append(assigned, a.Replicas)
+	}
+	return c.changeSettings(c.ctx, t.Topic, func(s *topicconfig.Settings) error {
+		s.Placement = c.placement(s.Placement).with(t.Count-int32(len(assigned)), assigned...)
+		return nil
+	})
+}
