@@ -32,7 +32,11 @@ func (h *history) act() {
 		h.store.Work(h.ctx)
 	case n < 20:
 		h.resendLate()
-	case n < 24 || !c.ready:
+	case n < 21:
+		h.changeLevel()
+	case n < 29:
+		h.syncOne()
+	case n < 33 || !c.ready:
 		h.initialise(c)
 	default:
 		h.continueTxn(c)
@@ -60,11 +64,6 @@ func (h *history) actDuringSync() {
 	}
 }
 
-// ordered reports whether the commit journal orders all writes.
-func (h *history) ordered() bool {
-	return !h.options.Direct && h.levels["a"] == oncelog.DurabilityFsync && h.levels["b"] == oncelog.DurabilityFsync
-}
-
 // initialise gives a client an identity, and fences the previous user of the transactional id.
 func (h *history) initialise(c *client) {
 	o := txn.InitOptions{Timeout: timeout}
@@ -76,9 +75,7 @@ func (h *history) initialise(c *client) {
 	switch {
 	case err == nil:
 		c.restart()
-		if !c.tv2 || got.ID != c.identity.ID || got.Epoch <= c.identity.Epoch {
-			c.sequence = nil
-		}
+		h.given(c, got)
 		c.identity, c.ready, c.maybeFenced, c.sequence = got, true, false, map[oncelog.TopicPartition]int32{}
 		h.settleUnknown(c)
 	case h.disk.dead:
@@ -163,6 +160,9 @@ func (h *history) sendTo(c *client, tp oncelog.TopicPartition, inside bool) {
 	}
 	b, values := h.build(t, tp)
 	o := oncelog.AppendOptions{TransactionalID: c.id, Verify: !c.tv2, NoWait: inside || h.chance(0.6)}
+	if !o.NoWait {
+		o.Durability = h.callLevel(0.2)
+	}
 	got, err := h.store.Append(h.ctx, tp, b, o)
 	h.tracef("%s: send %v to %s as %v from sequence %d, no wait %v: %+v, %v", c.id, values, tp, t.identity, c.sequence[tp], o.NoWait, got, err)
 	if err != nil {
@@ -225,16 +225,19 @@ func (h *history) offsets(c *client) {
 // end commits or aborts a client's transaction, and sometimes repeats the request.
 func (h *history) end(c *client, commit bool) {
 	t := c.current
-	o := txn.EndOptions{Commit: commit, TV2: c.tv2, Async: h.chance(0.3)}
+	o := txn.EndOptions{Commit: commit, TV2: c.tv2, Async: h.chance(0.3), Durability: h.callLevel(0.25)}
 	if t.empty() && !c.tv2 && !t.offsetIn && len(t.joined) == 0 || t.empty() && commit {
 		c.current, t.outcome = nil, aborted // clients do not end an empty transaction
 		return
 	}
 	if commit {
-		t.outcome = outcomeUnknown
+		t.outcome, t.exposed = outcomeUnknown, o.Durability != oncelog.DurabilityFsync && h.allAt(oncelog.DurabilityOS)
+	}
+	if h.disk.crashAt != never && h.chance(0.1) { // between its stages
+		h.disk.crashSoon(12)
 	}
 	next, err := h.store.Transactions().End(h.ctx, c.id, t.identity, o)
-	h.tracef("%s: end %v of %s, async %v: %v, %v", c.id, commit, t, o.Async, next, err)
+	h.tracef("%s: end %v of %s, async %v, level %v: %v, %v", c.id, commit, t, o.Async, o.Durability, next, err)
 	if err != nil {
 		if commit && !h.disk.dead && !errors.Is(err, txn.ErrOutcomeUnknown) {
 			t.outcome = ongoing // a definite refusal
@@ -243,6 +246,9 @@ func (h *history) end(c *client, commit bool) {
 		return
 	}
 	h.setOutcome(t, commit)
+	if c.tv2 {
+		h.given(c, next)
+	}
 	c.current, c.identity = nil, next
 	r := request{transaction: t, identity: t.identity, end: true, commit: commit, next: next}
 	if h.remember(r); h.chance(0.3) {

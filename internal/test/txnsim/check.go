@@ -40,8 +40,8 @@ func (h *history) untilDead(do func()) {
 }
 
 func (h *history) checkAll() {
-	if err := h.store.Sync(h.ctx); err != nil && !h.disk.dead {
-		h.fail("sync: %v", err)
+	for _, tp := range h.everyPartition() { // readers see the others at once
+		h.sync(tp, oncelog.DurabilityFsync)
 	}
 	if h.disk.dead {
 		return
@@ -165,6 +165,7 @@ func (h *history) checkTransaction(t *transaction, got map[sent]int) {
 	}
 	switch {
 	case t.mayLoseRecords && (t.outcome == committed || t.outcome == outcomeUnknown):
+		h.checkTorn(t, got)
 		return
 	case len(got) == 0 && (t.outcome != committed || len(t.sent) == 0):
 		return
@@ -233,9 +234,9 @@ func (h *history) checkOffset(c *client) {
 	for _, t := range c.transactions {
 		switch {
 		case !t.offset:
-		case t.outcome == committed:
+		case t.outcome == committed && !t.mayLoseRecords:
 			allowed = []int64{int64(t.serial)}
-		case t.outcome == outcomeUnknown:
+		case t.outcome == committed, t.outcome == outcomeUnknown:
 			allowed = append(allowed, int64(t.serial))
 		}
 	}
@@ -286,17 +287,15 @@ func (h *history) endAll() {
 		h.settleUnknown(c)
 	}
 	h.check()
-	for _, info := range h.store.Topics() {
-		for _, i := range info.Partitions {
-			l, err := h.store.HeldLog(owner.Store(), oncelog.TopicPartition{Topic: info.Name, Index: i})
-			if err != nil {
-				h.fail("%v", err)
-			}
-			if f := l.Frontiers(); f.LastStable != f.LogEnd || f.HighWatermark != f.LogEnd {
-				h.fail("%s is not stable up to its end: %+v", l.Partition(), f)
-			} else if l.Partition().Internal() && f.LogStart > 0 {
-				h.count.Trimmed++
-			}
+	for _, tp := range h.everyPartition() {
+		l, err := h.store.HeldLog(owner.Store(), tp)
+		if err != nil {
+			h.fail("%v", err)
+		}
+		if f := l.Frontiers(); f.LastStable != f.LogEnd || f.HighWatermark != f.LogEnd {
+			h.fail("%s is not stable up to its end: %+v", tp, f)
+		} else if tp.Internal() && f.LogStart > 0 {
+			h.count.Trimmed++
 		}
 	}
 }

@@ -10,7 +10,11 @@
 // history exactly. The store runs without background goroutines (oncelog.Options.Manual), with
 // its coordinator and its groups, and is used through the public API. At a sync of the file
 // system another client may act, so something happens between any two stages of an end that
-// wait for the device. Topics are at both levels, with a commit journal and without.
+// wait for the device.
+//
+// The store, each topic, and single appends and ends are at either level, with a commit journal
+// and without. Levels change while the store runs and between two openings. Single partitions,
+// those of the state topics too, are synced at times of their own.
 //
 // A history consists of lives. A life opens the store, checks everything, works, and ends:
 // cleanly, or because an operation of the file system and all after it fail. Some clients
@@ -24,7 +28,11 @@
 // between:
 //
 //   - of a transaction either all accepted records are visible at ReadCommitted, in all
-//     partitions and once each, or none is; its offset is committed with them or not at all;
+//     partitions and once each, or none is; its offset is committed with them or not at all.
+//     Only a commit at level os, in a store that is all at that level, may lose any part in a
+//     power loss before the next opening; what is left of it stays;
+//   - nothing is visible of a transaction whose commit was not requested, also read-only;
+//   - no identity is given out twice;
 //   - the outcome agrees with every answer that a client got, and never changes once it was
 //     visible;
 //   - the last stable offset is not above the first record of an ongoing transaction, and at
@@ -32,15 +40,14 @@
 //   - a reader returns what the markers in the log say;
 //   - a late request changes nothing: none of its batches is appended, and an end is answered
 //     only if its transaction ended that way;
-//   - no client is refused without a reason;
+//   - no client is refused without a reason, so the first new producer of an id commits;
 //   - the state of the coordinator and the groups is the same after a clean stop, also without
 //     indexes and snapshots.
 //
 // # What is left out
 //
-// Where all topics are at level os, the power does not fail, because nothing is guaranteed
-// then. Disks have no other failures than crashes. Topics are not deleted. Groups have no
-// members.
+// Disks have no other failures than crashes. Topics are not deleted. Groups have no members.
+// Epochs are not used up.
 //
 // # How the model is tested
 //

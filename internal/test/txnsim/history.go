@@ -4,13 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"runtime/debug"
-	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -30,6 +29,7 @@ type Counts struct {
 	Transactions, Committed, Aborted, Late, DuringSync int64
 	Trimmed                                            int64 // internal partitions whose oldest records were trimmed
 	Steps, WithoutLog                                  int64 // of the clock; openings without the transaction log
+	LevelChanges, ReadOnly, Torn                       int64 // of topics and the store; openings; commits of which a part is left
 }
 
 func (c *Counts) add(d Counts) {
@@ -46,6 +46,9 @@ func (c *Counts) add(d Counts) {
 	c.Trimmed += d.Trimmed
 	c.Steps += d.Steps
 	c.WithoutLog += d.WithoutLog
+	c.LevelChanges += d.LevelChanges
+	c.ReadOnly += d.ReadOnly
+	c.Torn += d.Torn
 }
 
 // history is the state of one history.
@@ -57,7 +60,6 @@ type history struct {
 	count Counts
 
 	options    oncelog.Options
-	power      bool // the power may fail
 	partitions []oncelog.TopicPartition
 	levels     map[string]oncelog.Durability // of topics
 	ctx        context.Context               // context of the process; ends when it dies
@@ -69,6 +71,7 @@ type history struct {
 	warm       bool // everything that is created on first use exists
 	serial     int
 	late       []request
+	identities map[batch.Producer]bool // that clients got
 }
 
 // Run runs the history of a seed. The error is a *Violation, also for a panic of the engine.
@@ -134,27 +137,16 @@ const expiration = time.Hour
 
 // setUp draws the options, topics and clients of the history.
 func (h *history) setUp() {
-	h.levels = map[string]oncelog.Durability{"a": oncelog.DurabilityFsync, "b": oncelog.DurabilityFsync}
+	h.identities = map[batch.Producer]bool{}
 	h.options = oncelog.Options{
-		Manual: true, Direct: h.chance(0.3),
-		SegmentBytes: 64 << 10, Now: func() time.Time { return time.UnixMilli(h.now) },
+		Manual: true, SegmentBytes: 64 << 10, Now: func() time.Time { return time.UnixMilli(h.now) },
 		OffsetsRetention: 1 << 62, ProducerExpiration: expiration,
 		Transactions: oncelog.TransactionOptions{Expiration: expiration, Events: func(e txn.Event) {
 			h.tracef("  event: %v, %s %v %v", e.Kind, e.TransactionalID, e.Partition, e.Err)
 		}},
 	}
-	if !h.options.Direct {
-		h.options.MemoryBytes, h.options.JournalBytes, h.options.TailBytes = 2<<20, 1<<20, 1<<20
-	}
-	h.power = true
-	switch h.rng.IntN(4) {
-	case 0:
-		h.levels["b"] = oncelog.DurabilityOS
-	case 1:
-		h.levels = map[string]oncelog.Durability{"a": oncelog.DurabilityOS, "b": oncelog.DurabilityOS}
-		h.options.Durability, h.power = oncelog.DurabilityOS, false
-	}
-	for _, name := range []string{"a", "b"} {
+	h.drawLevels()
+	for _, name := range topics {
 		for i := range 1 + int32(h.rng.IntN(2)) {
 			h.partitions = append(h.partitions, oncelog.TopicPartition{Topic: name, Index: i})
 		}
@@ -167,7 +159,7 @@ func (h *history) setUp() {
 		h.clients = append(h.clients, &client{id: fmt.Sprint("x", i), tv2: h.chance(0.6)})
 	}
 	h.newDisk(vfs.NewMem())
-	h.tracef("levels %v, direct %v, partitions %v, power %v", h.levels, h.options.Direct, h.partitions, h.power)
+	h.tracef("levels %v, partitions %v", h.levels, h.partitions)
 }
 
 func (h *history) newDisk(mem *vfs.Mem) {
@@ -177,7 +169,10 @@ func (h *history) newDisk(mem *vfs.Mem) {
 
 // life runs one life of the store. The last one ends cleanly, with no transaction left.
 func (h *history) life(last bool) {
-	h.count.Lives++
+	if h.count.Lives++; h.count.Lives > 1 && h.chance(0.2) {
+		h.count.LevelChanges++
+		h.drawOpening()
+	}
 	if crashes := !last && h.chance(0.8); crashes {
 		h.disk.crashSoon([...]int{100, 400, 1200}[h.rng.IntN(3)])
 	}
@@ -209,7 +204,7 @@ func (h *history) life(last bool) {
 // open opens the store, creates missing topics, and checks everything. It returns false if the
 // process died.
 func (h *history) open() bool {
-	h.tracef("open")
+	h.tracef("open at level %v, direct %v", h.options.Durability, h.options.Direct)
 	o := h.options
 	o.FS = h.disk.fs
 	var err error
@@ -221,11 +216,14 @@ func (h *history) open() bool {
 	if err != nil {
 		h.fail("open: %v", err)
 	}
+	h.noneExposed()
 	there := map[string]bool{}
 	for _, info := range h.store.Topics() {
-		there[info.Name] = true
+		if _, mine := h.levels[info.Name]; mine {
+			there[info.Name], h.levels[info.Name] = true, info.Config.Durability
+		}
 	}
-	for _, name := range slices.Sorted(maps.Keys(h.levels)) { // in the same order for a seed
+	for _, name := range topics {
 		if there[name] {
 			continue
 		}
@@ -282,7 +280,7 @@ func (h *history) abandon() {
 
 // crash ends a life. The next one finds what the end of the process leaves, or a power loss.
 func (h *history) crash() {
-	power := h.power && h.chance(0.5)
+	power := h.chance(0.6)
 	if h.count.Kills++; power {
 		h.count.Kills--
 		h.count.PowerLosses++
@@ -303,20 +301,12 @@ func (h *history) crash() {
 		}
 		c.maybeFenced = true
 		for _, t := range c.transactions {
-			t.mayLoseRecords = t.mayLoseRecords || power && h.atOS(t)
+			t.mayLoseRecords = t.mayLoseRecords || power && t.exposed
 		}
 	}
-}
-
-// atOS reports whether a transaction is only in topics at level os. A power loss may then lose
-// any part of it.
-func (h *history) atOS(t *transaction) bool {
-	for _, s := range t.sent {
-		if h.levels[s.tp.Topic] != oncelog.DurabilityOS {
-			return false
-		}
+	if len(h.identities) > 0 && h.chance(0.3) { // the topics exist
+		h.checkReadOnly()
 	}
-	return !t.offset
 }
 
 // stop closes the store cleanly. Its state must be the same afterwards, also without indexes

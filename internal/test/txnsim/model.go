@@ -19,18 +19,22 @@ const (
 
 // transaction is one transaction of a client.
 type transaction struct {
-	serial         int
-	client         *client
-	identity       batch.Producer
-	sent           []sent
-	first          map[oncelog.TopicPartition]int64 // offset of the first record
-	joined         map[oncelog.TopicPartition]bool  // in version 1: partitions that were added
-	offset         bool                             // it commits its serial number as an offset of the client's group
-	offsetIn       bool                             // in version 1: the group was added
-	notDurable     bool                             // something was sent without waiting until it is durable
-	outcome        outcome
-	settled        bool // its final outcome was answered, or became visible
-	mayLoseRecords bool // only in topics at level os, and the power failed since: it may have lost any part
+	serial     int
+	client     *client
+	identity   batch.Producer
+	sent       []sent
+	first      map[oncelog.TopicPartition]int64 // offset of the first record
+	joined     map[oncelog.TopicPartition]bool  // in version 1: partitions that were added
+	offset     bool                             // it commits its serial number as an offset of the client's group
+	offsetIn   bool                             // in version 1: the group was added
+	notDurable bool                             // something was sent without waiting until it is durable
+	outcome    outcome
+	settled    bool // its final outcome was answered, or became visible
+	// exposed is set if its commit was requested at level os in a store that is all at that level,
+	// and nothing has made it durable since.
+	exposed        bool
+	mayLoseRecords bool         // the power failed while it was exposed: it may have lost any part
+	left           map[sent]int // with mayLoseRecords: what was visible after that; nil: not looked at yet
 }
 
 // sent is a record that was accepted.

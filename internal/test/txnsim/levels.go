@@ -1,0 +1,190 @@
+package txnsim
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"strconv"
+	"strings"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+)
+
+// Levels of the store, its topics and single calls, and what a power loss may take at each.
+
+// topics are the names of the topics of a history.
+var topics = []string{"a", "b"}
+
+// drawLevels draws the levels of the store and its topics. Stores that are all at one level are
+// frequent, because they have rules of their own.
+func (h *history) drawLevels() {
+	h.levels = map[string]oncelog.Durability{"a": oncelog.DurabilityDefault, "b": oncelog.DurabilityDefault}
+	h.drawOpening()
+	if h.chance(0.5) {
+		for _, name := range topics {
+			h.levels[name] = h.drawLevel()
+		}
+	}
+}
+
+func (h *history) drawLevel() oncelog.Durability {
+	return [...]oncelog.Durability{oncelog.DurabilityDefault, oncelog.DurabilityOS, oncelog.DurabilityFsync}[h.rng.IntN(3)]
+}
+
+// drawOpening draws the options that may differ from one opening to the next.
+func (h *history) drawOpening() {
+	o := &h.options
+	if o.Durability = oncelog.DurabilityFsync; h.chance(0.55) {
+		o.Durability = oncelog.DurabilityOS
+	}
+	o.MemoryBytes, o.JournalBytes, o.TailBytes = 2<<20, 1<<20, 1<<20
+	if o.Direct = h.chance(0.35); o.Direct {
+		o.MemoryBytes, o.JournalBytes, o.TailBytes = 0, 0, 0
+	}
+}
+
+// callLevel returns the level of a call: fsync with probability p.
+func (h *history) callLevel(p float64) oncelog.Durability {
+	if h.chance(p) {
+		return oncelog.DurabilityFsync
+	}
+	return oncelog.DurabilityDefault
+}
+
+// allAt reports whether the store and its topics are at a level.
+func (h *history) allAt(level oncelog.Durability) bool {
+	for of := range maps.Values(h.levels) {
+		if cmp.Or(of, h.options.Durability) != level {
+			return false
+		}
+	}
+	return h.options.Durability == level
+}
+
+// ordered reports whether the commit journal orders all writes.
+func (h *history) ordered() bool {
+	for _, tp := range h.everyPartition() {
+		if l, err := h.store.Partition(tp); err != nil || !l.Ordered() {
+			return false
+		}
+	}
+	return true
+}
+
+// everyPartition returns the partitions of the store, with those of the state topics.
+func (h *history) everyPartition() (all []oncelog.TopicPartition) {
+	for _, info := range h.store.Topics() {
+		for _, i := range info.Partitions {
+			all = append(all, oncelog.TopicPartition{Topic: info.Name, Index: i})
+		}
+	}
+	return all
+}
+
+// changeLevel gives a topic another level while the store runs.
+func (h *history) changeLevel() {
+	name, level := topics[h.rng.IntN(len(topics))], h.drawLevel()
+	h.warm = false // its appends wait meanwhile, and the next ones may have to create a file
+	err := h.store.AlterTopic(h.ctx, name, oncelog.TopicConfig{Durability: level})
+	h.tracef("level of %s: %v, %v", name, level, err)
+	if h.disk.dead {
+		return // the next opening shows the level
+	}
+	if err != nil {
+		h.fail("level of %s: %v", name, err)
+	}
+	h.count.LevelChanges++
+	if h.levels[name] = level; !h.allAt(oncelog.DurabilityOS) {
+		h.noneExposed()
+	}
+}
+
+// syncOne syncs one partition, as its checkpoint does at a time of its own.
+func (h *history) syncOne() {
+	all := h.everyPartition()
+	tp := all[h.rng.IntN(len(all))]
+	h.tracef("sync %s", tp)
+	h.sync(tp, oncelog.DurabilityOS)
+}
+
+// sync syncs a partition if it is at least at a level.
+func (h *history) sync(tp oncelog.TopicPartition, least oncelog.Durability) {
+	l, err := h.store.Partition(tp)
+	if err == nil && l.Config().Durability >= least {
+		err = l.Sync(h.ctx)
+	}
+	if err != nil && !h.disk.dead {
+		h.fail("sync %s: %v", tp, err)
+	}
+}
+
+// noneExposed notes that no power loss may tear the transactions so far.
+func (h *history) noneExposed() {
+	for _, c := range h.clients {
+		for _, t := range c.transactions {
+			t.exposed = false
+		}
+	}
+}
+
+// given notes that a client got a new identity. No client may have had it: one that outlived a
+// power loss would write into the transactions of the other.
+func (h *history) given(c *client, p batch.Producer) {
+	if h.identities[p] {
+		h.fail("%s: %v is given out a second time", c.id, p)
+	}
+	h.identities[p] = true
+}
+
+// checkTorn checks a commit of which a power loss may have taken any part. What is left stays.
+func (h *history) checkTorn(t *transaction, got map[sent]int) {
+	for s, n := range got {
+		if n > 1 {
+			h.fail("%s: %v is visible %d times", t, s, n)
+		}
+	}
+	if t.left == nil {
+		t.left = map[sent]int{}
+		if maps.Copy(t.left, got); len(got) > 0 && len(got) < len(t.sent) {
+			h.count.Torn++
+		}
+	}
+	if !maps.Equal(t.left, got) {
+		h.fail("of %s a power loss left %v, and %v is visible", t, t.left, got)
+	}
+}
+
+// checkReadOnly opens what a crash left read-only. Nothing uncommitted may be visible.
+func (h *history) checkReadOnly() {
+	h.count.ReadOnly++
+	o := h.options
+	o.FS, o.ReadOnly = h.disk.mem, true
+	s, err := oncelog.Open("data", o)
+	if err != nil {
+		h.fail("open read-only: %v", err)
+	}
+	h.store = s
+	asked := map[string]bool{"-1": true} // serial numbers of transactions whose commit was requested
+	for _, c := range h.clients {
+		for _, t := range c.transactions {
+			asked[strconv.Itoa(t.serial)] = t.outcome == committed || t.outcome == outcomeUnknown
+		}
+	}
+	var shown []string
+	for _, tp := range h.partitions {
+		shown = append(shown, h.read(tp)...)
+	}
+	for _, c := range h.clients {
+		shown = append(shown, strconv.FormatInt(h.committedOffset(c, false), 10))
+	}
+	for _, value := range shown {
+		if serial, _, _ := strings.Cut(value, "."); !asked[serial] {
+			h.fail("read-only: %s is visible, and transaction %s is not committed", value, serial)
+		}
+	}
+	if err := s.Close(context.Background()); err != nil {
+		h.fail("close read-only: %v", err)
+	}
+	h.store = nil
+}
