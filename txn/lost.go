@@ -53,11 +53,11 @@ func (c *Coordinator) stateTorn(id string) bool {
 
 // abortTorn aborts the ongoing transactions of some ids that may have lost records.
 func (c *Coordinator) abortTorn(ctx context.Context, of func(*entry) bool) error {
-	if plant.Enabled && plant.Is(plant.TornKept) {
-		return nil
-	}
 	var ids []string
 	c.each(func(e *entry) {
+		if plant.Enabled && plant.Is(plant.TornKept) && !c.stateTorn(e.id) {
+			return
+		}
 		if e.t.State == Ongoing && of(e) && (c.stateTorn(e.id) || slices.ContainsFunc(e.t.Partitions, c.o.Torn)) {
 			ids = append(ids, e.id)
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -102,7 +103,7 @@ func (c *Coordinator) orphans(ctx context.Context, of func(*entry) bool, whole b
 
 // lists reports whether the end of t ends an ongoing transaction in a partition with that epoch.
 func (t *Transaction) lists(tp topic.Partition, epoch int16) bool {
-	return t.ends(tp) && t.wroteAt(epoch)
+	return t.ends(tp) && (t.wroteAt(epoch) || plant.Enabled && plant.Is(plant.SweepLate) && epoch == t.Producer.Epoch)
 }
 
 // raise returns the epoch for the markers of an orphan. It is above all epochs of the

@@ -75,7 +75,7 @@ func (h *history) initialise(c *client) {
 	switch {
 	case err == nil:
 		c.restart()
-		h.given(c, got)
+		h.given(got)
 		c.identity, c.ready, c.maybeFenced, c.sequence = got, true, false, map[oncelog.TopicPartition]int32{}
 		h.settleUnknown(c)
 	case h.disk.dead:
@@ -161,7 +161,7 @@ func (h *history) sendTo(c *client, tp oncelog.TopicPartition, inside bool) {
 	b, values := h.build(t, tp)
 	o := oncelog.AppendOptions{TransactionalID: c.id, Verify: !c.tv2, NoWait: inside || h.chance(0.6)}
 	if !o.NoWait {
-		o.Durability = h.callLevel(0.2)
+		o.Durability = h.callLevel()
 	}
 	got, err := h.store.Append(h.ctx, tp, b, o)
 	h.tracef("%s: send %v to %s as %v from sequence %d, no wait %v: %+v, %v", c.id, values, tp, t.identity, c.sequence[tp], o.NoWait, got, err)
@@ -186,6 +186,9 @@ func (h *history) sendTo(c *client, tp oncelog.TopicPartition, inside bool) {
 		if err == nil && (!again.Duplicate || again.BaseOffset != got.BaseOffset) {
 			h.fail("%s: sent again: %+v, before: %+v", c.id, again, got)
 		}
+	}
+	if o.Durability == oncelog.DurabilityFsync && h.warm {
+		h.mayFail(0)
 	}
 }
 
@@ -225,7 +228,7 @@ func (h *history) offsets(c *client) {
 // end commits or aborts a client's transaction, and sometimes repeats the request.
 func (h *history) end(c *client, commit bool) {
 	t := c.current
-	o := txn.EndOptions{Commit: commit, TV2: c.tv2, Async: h.chance(0.3), Durability: h.callLevel(0.25)}
+	o := txn.EndOptions{Commit: commit, TV2: c.tv2, Async: h.chance(0.3), Durability: h.callLevel()}
 	if t.empty() && !c.tv2 && !t.offsetIn && len(t.joined) == 0 || t.empty() && commit {
 		c.current, t.outcome = nil, aborted // clients do not end an empty transaction
 		return
@@ -233,8 +236,8 @@ func (h *history) end(c *client, commit bool) {
 	if commit {
 		t.outcome, t.exposed = outcomeUnknown, o.Durability != oncelog.DurabilityFsync && h.allAt(oncelog.DurabilityOS)
 	}
-	if h.disk.crashAt != never && h.chance(0.1) { // between its stages
-		h.disk.crashSoon(12)
+	if h.warm {
+		h.mayFail(12) // between its stages
 	}
 	next, err := h.store.Transactions().End(h.ctx, c.id, t.identity, o)
 	h.tracef("%s: end %v of %s, async %v, level %v: %v, %v", c.id, commit, t, o.Async, o.Durability, next, err)
@@ -247,7 +250,7 @@ func (h *history) end(c *client, commit bool) {
 	}
 	h.setOutcome(t, commit)
 	if c.tv2 {
-		h.given(c, next)
+		h.given(next)
 	}
 	c.current, c.identity = nil, next
 	r := request{transaction: t, identity: t.identity, end: true, commit: commit, next: next}

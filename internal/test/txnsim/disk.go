@@ -40,8 +40,7 @@ func newDisk(mem *vfs.Mem, rng *rand.Rand, now func() time.Time) *disk {
 func (d *disk) hook(op faultfs.Op) error {
 	sync := op.Kind == faultfs.Sync || op.Kind == faultfs.SyncDir
 	if !d.dead && op.N >= d.crashAt && (sync || !d.onSync) {
-		d.dead = true
-		d.died()
+		d.die()
 	}
 	if !d.dead && sync && d.duringSync != nil && !d.inSync {
 		d.inSync = true
@@ -54,16 +53,25 @@ func (d *disk) hook(op faultfs.Op) error {
 	return nil
 }
 
+func (d *disk) die() {
+	d.dead = true
+	d.died()
+}
+
 // crashSoon makes the process die within n operations.
 func (d *disk) crashSoon(n int) {
 	d.crashAt, d.onSync = d.fs.Count()+d.rng.IntN(n), d.rng.IntN(3) == 0
 }
 
-// afterCrash returns the file system as the next life finds it.
-func (d *disk) afterCrash(power bool) *vfs.Mem {
+// afterCrash returns the file system as the next life finds it. With bare set, a power loss
+// more often keeps nothing that was not synced.
+func (d *disk) afterCrash(power, bare bool) *vfs.Mem {
 	if !power {
 		return d.mem.KillClone()
 	}
 	keep := [...]float64{vfs.KeepNone, vfs.KeepAll, 0.5, 0.2, 0.8}[d.rng.IntN(5)]
+	if bare && d.rng.IntN(2) == 0 {
+		keep = vfs.KeepNone
+	}
 	return d.mem.CrashClone(vfs.CrashOptions{Rand: d.rng, KeepUnsynced: keep, Tear: d.rng.IntN(2) == 0})
 }

@@ -32,6 +32,7 @@
 //     Only a commit at level os, in a store that is all at that level, may lose any part in a
 //     power loss before the next opening; what is left of it stays;
 //   - nothing is visible of a transaction whose commit was not requested, also read-only;
+//   - an opening leaves no transaction that the coordinator does not know;
 //   - no identity is given out twice;
 //   - the outcome agrees with every answer that a client got, and never changes once it was
 //     visible;

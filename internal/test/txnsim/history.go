@@ -72,6 +72,11 @@ type history struct {
 	serial     int
 	late       []request
 	identities map[batch.Producer]bool // that clients got
+	twice      []batch.Producer        // those that were given out again
+	// outages is set if the store begins all at level os, many calls ask for level fsync, and the
+	// power fails often.
+	outages bool
+	mortal  bool // this life may end in a crash
 }
 
 // Run runs the history of a seed. The error is a *Violation, also for a panic of the engine.
@@ -95,10 +100,16 @@ func Run(seed uint64, keep bool) (_ Counts, err error) {
 	h.count.Histories = 1
 	h.setUp()
 	lives := 1 + h.rng.IntN(4)
+	if h.outages {
+		lives += 3
+	}
 	for range lives {
 		h.life(false)
 	}
 	h.life(true)
+	if len(h.twice) > 0 {
+		h.fail("given out a second time: %v", h.twice)
+	}
 	return h.count, nil
 }
 
@@ -155,8 +166,12 @@ func (h *history) setUp() {
 		h.options.Transactions.StateRecords = 1 + h.rng.IntN(20)
 	}
 	h.clients = []*client{{id: "warm", tv2: true}}
-	for i := range 1 + h.rng.IntN(3) {
-		h.clients = append(h.clients, &client{id: fmt.Sprint("x", i), tv2: h.chance(0.6)})
+	clients := 1 + h.rng.IntN(3)
+	if h.outages && h.chance(0.7) { // several transactions of one id between two crashes
+		clients = 1
+	}
+	for i := range clients {
+		h.clients = append(h.clients, &client{id: fmt.Sprint("x", i), tv2: h.chance(0.55)})
 	}
 	h.newDisk(vfs.NewMem())
 	h.tracef("levels %v, partitions %v", h.levels, h.partitions)
@@ -173,7 +188,7 @@ func (h *history) life(last bool) {
 		h.count.LevelChanges++
 		h.drawOpening()
 	}
-	if crashes := !last && h.chance(0.8); crashes {
+	if h.mortal = !last; h.mortal && h.chance(0.8) && (!h.outages || h.chance(0.3)) {
 		h.disk.crashSoon([...]int{100, 400, 1200}[h.rng.IntN(3)])
 	}
 	if !h.open() {
@@ -193,7 +208,7 @@ func (h *history) life(last bool) {
 	if last {
 		h.endAll()
 	}
-	h.disk.crashAt = never
+	h.disk.crashAt, h.mortal = never, false
 	if h.disk.dead || !last && h.chance(0.3) {
 		h.crash()
 		return
@@ -241,6 +256,7 @@ func (h *history) open() bool {
 		return false
 	}
 	h.check()
+	h.untilDead(h.checkNoneHangs)
 	return !h.disk.dead
 }
 
@@ -280,7 +296,7 @@ func (h *history) abandon() {
 
 // crash ends a life. The next one finds what the end of the process leaves, or a power loss.
 func (h *history) crash() {
-	power := h.chance(0.6)
+	power := h.chance(0.5) || h.outages && h.chance(0.8)
 	if h.count.Kills++; power {
 		h.count.Kills--
 		h.count.PowerLosses++
@@ -288,7 +304,7 @@ func (h *history) crash() {
 	if h.chance(0.2) {
 		h.stepClock()
 	}
-	left := h.disk.afterCrash(power)
+	left := h.disk.afterCrash(power, h.outages)
 	h.disk.dead = true
 	h.abandon()
 	h.tracef("crash, power lost: %v", power)

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"context"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/txn"
 )
 
 // Levels of the store, its topics and single calls, and what a power loss may take at each.
@@ -21,7 +23,9 @@ var topics = []string{"a", "b"}
 func (h *history) drawLevels() {
 	h.levels = map[string]oncelog.Durability{"a": oncelog.DurabilityDefault, "b": oncelog.DurabilityDefault}
 	h.drawOpening()
-	if h.chance(0.5) {
+	if h.outages = h.chance(0.3); h.outages {
+		h.options.Durability = oncelog.DurabilityOS
+	} else if h.chance(0.65) {
 		for _, name := range topics {
 			h.levels[name] = h.drawLevel()
 		}
@@ -35,7 +39,7 @@ func (h *history) drawLevel() oncelog.Durability {
 // drawOpening draws the options that may differ from one opening to the next.
 func (h *history) drawOpening() {
 	o := &h.options
-	if o.Durability = oncelog.DurabilityFsync; h.chance(0.55) {
+	if o.Durability = oncelog.DurabilityFsync; h.chance(0.4) {
 		o.Durability = oncelog.DurabilityOS
 	}
 	o.MemoryBytes, o.JournalBytes, o.TailBytes = 2<<20, 1<<20, 1<<20
@@ -44,9 +48,9 @@ func (h *history) drawOpening() {
 	}
 }
 
-// callLevel returns the level of a call: fsync with probability p.
-func (h *history) callLevel(p float64) oncelog.Durability {
-	if h.chance(p) {
+// callLevel returns the level of a call: fsync or none.
+func (h *history) callLevel() oncelog.Durability {
+	if h.chance(0.2) || h.outages && h.chance(0.4) {
 		return oncelog.DurabilityFsync
 	}
 	return oncelog.DurabilityDefault
@@ -106,6 +110,19 @@ func (h *history) syncOne() {
 	tp := all[h.rng.IntN(len(all))]
 	h.tracef("sync %s", tp)
 	h.sync(tp, oncelog.DurabilityOS)
+	h.mayFail(0)
+}
+
+// mayFail sometimes makes the process die within n operations, or at once if n is 0. It is called
+// where the logs differ most in what they have on the device.
+func (h *history) mayFail(n int) {
+	switch {
+	case !h.mortal || h.disk.dead || !h.chance(0.05) && !(h.outages && h.chance(0.25)):
+	case n == 0:
+		h.disk.die()
+	default:
+		h.disk.crashSoon(n)
+	}
 }
 
 // sync syncs a partition if it is at least at a level.
@@ -129,10 +146,12 @@ func (h *history) noneExposed() {
 }
 
 // given notes that a client got a new identity. No client may have had it: one that outlived a
-// power loss would write into the transactions of the other.
-func (h *history) given(c *client, p batch.Producer) {
+// power loss would write into the transactions of the other. That is reported when the history
+// ends, so that graver violations come first.
+func (h *history) given(p batch.Producer) {
 	if h.identities[p] {
-		h.fail("%s: %v is given out a second time", c.id, p)
+		h.tracef("%v is given out a second time", p)
+		h.twice = append(h.twice, p)
 	}
 	h.identities[p] = true
 }
@@ -152,6 +171,26 @@ func (h *history) checkTorn(t *transaction, got map[sent]int) {
 	}
 	if !maps.Equal(t.left, got) {
 		h.fail("of %s a power loss left %v, and %v is visible", t, t.left, got)
+	}
+}
+
+// checkNoneHangs checks after an opening that the coordinator knows every ongoing transaction of
+// every partition. The next commit of its producer would end it otherwise.
+func (h *history) checkNoneHangs() {
+	listed := map[batch.Producer][]oncelog.TopicPartition{}
+	for _, d := range h.store.Transactions().List(txn.Filter{States: []txn.State{txn.Ongoing}}) {
+		listed[d.Producer] = d.Partitions
+	}
+	for _, tp := range h.everyPartition() {
+		l, err := h.store.Partition(tp)
+		if err != nil {
+			h.fail("%s: %v", tp, err)
+		}
+		for _, open := range l.Ongoing() {
+			if !slices.Contains(listed[open.Producer], tp) {
+				h.fail("%s: the transaction of %v from offset %d on hangs", tp, open.Producer, open.First)
+			}
+		}
 	}
 }
 

@@ -15,6 +15,9 @@ import (
 // plantedHistories is the number of histories within which a seeded bug must be found.
 const plantedHistories = 20_000
 
+// harms has what must be reported of a bug that does lesser harm too.
+var harms = map[plant.Bug]string{plant.SweepLate: "hangs", plant.CommitBlind: "is not committed"}
+
 // TestPlanted checks that the model finds each seeded bug, and that the same history passes
 // without it.
 func TestPlanted(t *testing.T) {
@@ -23,7 +26,7 @@ func TestPlanted(t *testing.T) {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
 			plant.Set(bug)
 			begin, n, seeds := time.Now(), 0, rand.New(rand.NewPCG(3, 5))
-			counts, err := runAll(func() (uint64, bool) { n++; return seeds.Uint64(), n <= plantedHistories })
+			counts, err := runAll(func() (uint64, bool) { n++; return seeds.Uint64(), n <= plantedHistories }, harms[bug])
 			v, found := errors.AsType[*Violation](err)
 			if !found {
 				t.Fatalf("not found in %d histories, %s", counts.Histories, time.Since(begin).Round(time.Millisecond))

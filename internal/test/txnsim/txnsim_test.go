@@ -43,8 +43,8 @@ func report(t *testing.T, err error) {
 }
 
 // runAll runs the seeds that next returns, on all processors, until there are no more or one
-// fails.
-func runAll(next func() (seed uint64, ok bool)) (total Counts, failed error) {
+// fails with a text that contains harm.
+func runAll(next func() (seed uint64, ok bool), harm string) (total Counts, failed error) {
 	var group sync.WaitGroup
 	var mu sync.Mutex
 	var stop atomic.Bool
@@ -60,7 +60,7 @@ func runAll(next func() (seed uint64, ok bool)) (total Counts, failed error) {
 				counts, err := Run(seed, false)
 				mu.Lock()
 				total.add(counts)
-				if err != nil && failed == nil {
+				if err != nil && failed == nil && strings.Contains(err.Error(), harm) {
 					failed = err
 					stop.Store(true)
 				}
@@ -95,7 +95,7 @@ func TestHistories(t *testing.T) {
 			return rand.Uint64(), time.Since(begin) < *durationFlag
 		}
 		return rand.Uint64(), n <= fixedHistories+random
-	})
+	}, "")
 	t.Logf("%s: %+v", time.Since(begin).Round(time.Millisecond), counts)
 	if err != nil {
 		report(t, err)
