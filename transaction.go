@@ -236,8 +236,8 @@ func (p *Producer) enlist(ctx context.Context) {
 }
 
 // Commit sends the remaining records and commits. When it returns without error, everything
-// that was sent is visible, and has the strongest durability level of all its partitions, of
-// the producer, and of the committed offsets.
+// that was sent is visible, and has the strongest durability level of the store, of any of its
+// topics, and of the producer.
 //
 // Errors, by class (ClassOf):
 //

@@ -36,5 +36,6 @@
 // A producer's epoch rises when the producer is initialised. With transactions of version
 // 2 it also rises with every transaction, so that a late batch, marker, commit or abort
 // cannot affect the next transaction. After its last epoch, a transactional id gets
-// another producer id.
+// another producer id. So does every id whose records the transaction log may have lost
+// in a power loss; see Options.Torn.
 package txn
