@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -59,7 +60,7 @@ func (m *powered) losePower(synced ...string) *powered {
 
 func (m *powered) sync(topics ...string) {
 	for _, name := range topics {
-		check(must(m.Partition(oncelog.TopicPartition{Topic: name})).Sync(m.t.Context()))
+		check(must(m.HeldLog(owner.Store(), oncelog.TopicPartition{Topic: name})).Sync(m.t.Context()))
 	}
 }
 
@@ -265,7 +266,7 @@ func TestPowerLoss_PreparedForAnother(t *testing.T) {
 		m.begin(p, "never committed")
 		m.o.Durability, m.o.Transactions = 0, oncelog.TransactionOptions{ReadOnly: true, CompleteDecided: true}
 		m = m.losePower("b")
-		if open := must(m.Partition(oncelog.TopicPartition{Topic: "b"})).Ongoing(); len(open) > 0 {
+		if open := must(m.HeldLog(owner.Store(), oncelog.TopicPartition{Topic: "b"})).Ongoing(); len(open) > 0 {
 			t.Errorf("ongoing are %+v", open)
 		}
 	})

@@ -1,6 +1,7 @@
 package txnsim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strconv"
@@ -172,8 +173,10 @@ func (h *history) sendTo(c *client, tp oncelog.TopicPartition, inside bool) {
 	if got.Duplicate {
 		h.fail("%s: %v of %s is taken for a duplicate: %+v", c.id, values, t, got)
 	}
-	t.notDurable = t.notDurable || o.NoWait
-	if _, there := t.first[tp]; !there {
+	atOS := cmp.Or(h.levels[tp.Topic], h.options.Durability) == oncelog.DurabilityOS // there is nothing to wait for
+	t.notDurable = t.notDurable || o.NoWait && !atOS
+	_, there := t.first[tp]
+	if !there {
 		t.first[tp] = got.BaseOffset
 	}
 	for _, v := range values {
@@ -187,7 +190,7 @@ func (h *history) sendTo(c *client, tp oncelog.TopicPartition, inside bool) {
 			h.fail("%s: sent again: %+v, before: %+v", c.id, again, got)
 		}
 	}
-	if o.Durability == oncelog.DurabilityFsync && h.warm {
+	if h.warm && !inside && (o.Durability == oncelog.DurabilityFsync || atOS && !there && !h.outages) {
 		h.mayFail(0)
 	}
 }

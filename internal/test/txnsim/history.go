@@ -312,7 +312,7 @@ func (h *history) crash() {
 	for _, c := range h.clients {
 		// Some clients survive, as those of a broker do, and continue if all they sent is
 		// acknowledged as durable.
-		if t := c.current; !c.ready || t != nil && t.notDurable || h.chance(0.4) {
+		if t := c.current; !c.ready || t != nil && t.notDurable || h.chance(0.25) {
 			c.restart()
 		}
 		c.maybeFenced = true

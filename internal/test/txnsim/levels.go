@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -69,7 +70,7 @@ func (h *history) allAt(level oncelog.Durability) bool {
 // ordered reports whether the commit journal orders all writes.
 func (h *history) ordered() bool {
 	for _, tp := range h.everyPartition() {
-		if l, err := h.store.Partition(tp); err != nil || !l.Ordered() {
+		if l, err := h.store.HeldLog(owner.Store(), tp); err != nil || !l.Ordered() {
 			return false
 		}
 	}
@@ -127,7 +128,7 @@ func (h *history) mayFail(n int) {
 
 // sync syncs a partition if it is at least at a level.
 func (h *history) sync(tp oncelog.TopicPartition, least oncelog.Durability) {
-	l, err := h.store.Partition(tp)
+	l, err := h.store.HeldLog(owner.Store(), tp)
 	if err == nil && l.Config().Durability >= least {
 		err = l.Sync(h.ctx)
 	}
@@ -182,7 +183,7 @@ func (h *history) checkNoneHangs() {
 		listed[d.Producer] = d.Partitions
 	}
 	for _, tp := range h.everyPartition() {
-		l, err := h.store.Partition(tp)
+		l, err := h.store.HeldLog(owner.Store(), tp)
 		if err != nil {
 			h.fail("%s: %v", tp, err)
 		}
