@@ -292,7 +292,7 @@ func (l *Log) appendLocked(a *Appended, r *request) error {
 	if err := l.writable(); err != nil {
 		return err
 	}
-	r.safe = l.upTo()
+	r.safe = l.front.upTo()
 	end := r.safe.offset
 	verdict, err := l.table.Check(&producerstate.Request{
 		Header: &r.header, Marker: r.markerOrNil(), Origin: r.origin, Guard: r.guard, Refused: &l.refusals, Now: r.now, TV2: r.tv2,
@@ -300,7 +300,7 @@ func (l *Log) appendLocked(a *Appended, r *request) error {
 	if err != nil {
 		return err
 	}
-	start := l.logStart.Load()
+	start := l.front.logStart.Load()
 	switch verdict.Kind {
 	case producerstate.Duplicate:
 		l.metrics.duplicates.Add(1)
@@ -394,7 +394,7 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 	pos, size := s.Size(), int64(h.Size)
 	l.writer.Load().Publish(data, s.Base, pos, h.Size, h.BaseOffset, h.NextOffset(), h.CRC)
 	s.Publish(size)
-	l.publishLocked(h.NextOffset(), completed)
+	l.front.publish(h.NextOffset(), firstUndecided(l.table), completed)
 	l.metrics.appendedBytes.Add(size)
 	if pos/writeBackBytes != (pos+size)/writeBackBytes && l.journal() == nil {
 		l.writeSoon()

@@ -16,7 +16,7 @@ import (
 // steady state.
 func (l *Log) Await(ctx context.Context, end int64, level Durability) error {
 	if max(level, l.level()) == DurabilityFsync {
-		p := l.upTo()
+		p := l.front.upTo()
 		if p.offset < end {
 			return ErrTruncated
 		}

@@ -58,7 +58,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	// or at its end. It must not be lower either: the journal is freed on the condition
 	// that the point is above everything that the journal held before.
 	l.appendMu.Lock()
-	last, end := l.active, l.logEnd.Load()
+	last, end := l.active, l.front.logEnd.Load()
 	if len(l.sealing) > 0 {
 		last, end = l.sealing[0].segment, l.sealing[0].end
 	}
@@ -138,7 +138,7 @@ func (l *Log) unwritten(deed string, cause error) error {
 // points returns the points from which a recovery would start now. The caller must hold
 // maintainMu.
 func (l *Log) points() Points {
-	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.logStart.Load(), HighWatermark: l.highWatermark.Load(), Listed: l.o.Points.Listed}
+	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.front.logStart.Load(), HighWatermark: l.front.highWatermark.Load(), Listed: l.o.Points.Listed}
 	if !l.opened.Load() && !l.o.Clean { // the loaded files may not be synced
 		p.RecoveryPoint = min(p.RecoveryPoint, l.o.Points.RecoveryPoint)
 	}
@@ -181,16 +181,16 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 	defer l.unlockFlush()
 	l.appendMu.Lock()
 	l.closed.Store(true)
-	l.wakeFrozenLocked()
+	l.appendMu.endLocked()
 	l.appendMu.Unlock()
-	l.wakeAll()
+	l.front.wakeAll()
 	return l.points(), joinClose(err, l.view.Load())
 }
 
 // refuseAppends makes new appends fail with ErrClosed. If ctx ends before all earlier
 // appends are published, it returns the error of ctx.
 func (l *Log) refuseAppends(ctx context.Context) error {
-	err := l.lockThawed(ctx, nil)
+	err := l.appendMu.lockThawed(ctx, nil)
 	l.closing.Store(true)
 	if err == nil {
 		l.appendMu.Unlock()
@@ -236,7 +236,7 @@ func (l *Log) closeCleanly() error {
 	if err := l.repairIndexes(); err != nil {
 		return err
 	}
-	end := l.logEnd.Load()
+	end := l.front.logEnd.Load()
 	if err := l.active.EndTimes(); err != nil {
 		return err
 	}
@@ -284,9 +284,9 @@ func (l *Log) abandon() error {
 	defer l.unlockFlush()
 	l.appendMu.Lock()
 	already := l.closed.Swap(true)
-	l.wakeFrozenLocked()
+	l.appendMu.endLocked()
 	l.appendMu.Unlock()
-	l.wakeAll()
+	l.front.wakeAll()
 	if already {
 		return nil
 	}

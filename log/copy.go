@@ -73,16 +73,15 @@ func (l *Log) keepsFiles() bool {
 // see of all the logs at one instant. That is a prefix of what was published in them. Appends
 // wait while the frontiers are read, some nanoseconds per log.
 func CutCopies(copies []*Copy) {
-	// frontierMu is a leaf, and no other code locks that of two logs.
-	for _, c := range copies {
-		c.log.frontierMu.Lock()
+	all := make([]*frontiers, len(copies))
+	for i, c := range copies {
+		all[i] = &c.log.front
 	}
-	for _, c := range copies {
-		c.at, c.epochs = c.log.Frontiers(), c.log.epochs.known()
-	}
-	for _, c := range copies {
-		c.log.frontierMu.Unlock()
-	}
+	atOneInstant(all, func() {
+		for _, c := range copies {
+			c.at, c.epochs = c.log.Frontiers(), c.log.epochs.known()
+		}
+	})
 }
 
 // Write makes the copy: the log from its start to the high watermark as of CutCopies, in the

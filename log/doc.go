@@ -33,10 +33,21 @@
 // offset is the high watermark or, if earlier, the first offset of the earliest
 // transaction whose marker is not below the high watermark.
 //
+// # What each type owns
+//
+//	Log            the segments, the producer table, and the order of operations on them
+//	frontiers      the offsets above, the goroutines that wait for them, the eras between truncations
+//	appendLock     the order of appends, and keeping them out
+//	epochCache     the leader epochs and their file
+//	snapshotFiles  the files of producer snapshots
+//	loader         what Load found, until Recover has acted on it
+//	Workers        background work and the reserve for a full device, for all logs of a store
+//	held           the methods that only the store may call
+//
 // # Locks
 //
 // Lock order: maintainMu (one seal, checkpoint, retention, truncation or close at a time) →
-// flushMu (one flush at a time) → appendMu (order of appends) → frontierMu and waitMu (leaves).
+// flushMu (one flush at a time) → appendMu (order of appends) → the two locks of frontiers (leaves).
 // The goroutine that releases flushMu wakes an append that needs a flush and could not lock it.
 //
 // No file is flushed with appendMu held. What happens under it is a write to the segment file

@@ -250,7 +250,7 @@ type EpochEnd struct {
 
 // EpochEnd returns where a leader epoch ends in this log.
 func (l *Log) EpochEnd(epoch int32) EpochEnd {
-	end := l.logEnd.Load()
+	end := l.front.logEnd.Load()
 	entries := l.epochs.shown(end)
 	if epoch < 0 || len(entries) == 0 || epoch > entries[len(entries)-1].Epoch {
 		return EpochEnd{Epoch: -1, EndOffset: -1}
@@ -282,7 +282,7 @@ func (l *Log) EpochFor(offset int64) int32 {
 
 // Epochs returns the known leader epochs and where they began, ascending. The caller must not
 // modify the slice.
-func (l *Log) Epochs() []checkpoint.EpochEntry { return l.epochs.shown(l.logEnd.Load()) }
+func (l *Log) Epochs() []checkpoint.EpochEntry { return l.epochs.shown(l.front.logEnd.Load()) }
 
 // BeginEpoch durably begins a leader epoch at the log end: batches appended from now on have
 // it. Beginning the current epoch again changes nothing. It returns ErrStaleLeaderEpoch for an
@@ -295,7 +295,7 @@ func (l *Log) BeginEpoch(epoch int32) error {
 	if err := l.writable(); err != nil {
 		return err
 	}
-	if err := l.lockThawed(context.Background(), nil); err != nil {
+	if err := l.appendMu.lockThawed(context.Background(), nil); err != nil {
 		return err
 	}
 	latest, ok := l.epochs.latest()
@@ -307,7 +307,7 @@ func (l *Log) BeginEpoch(epoch int32) error {
 		l.appendMu.Unlock()
 		return err
 	}
-	begin := l.upTo()
+	begin := l.front.upTo()
 	l.epochs.choose(epoch, begin.offset)
 	l.appendMu.Unlock()
 	// After a crash, an epoch that begins after the end of the log is forgotten, so wait for

@@ -24,20 +24,20 @@ func (e *era) took(offset int64) bool {
 }
 
 // era returns the current era.
-func (l *Log) era() *era {
-	if e := l.lastEra.Load(); e != nil {
+func (f *frontiers) era() *era {
+	if e := f.lastEra.Load(); e != nil {
 		return e
 	}
-	return &l.firstEra
+	return &f.firstEra
 }
 
-// endEraLocked begins the next era before the log is truncated at offset. The caller must
-// hold appendMu, call it before any append at that offset, and wake all waiters
+// endEra begins the next era before the log is truncated at offset. The caller must
+// hold the append lock, call it before any append at that offset, and wake all waiters
 // afterwards.
-func (l *Log) endEraLocked(offset int64) {
-	e, next := l.era(), new(era)
+func (f *frontiers) endEra(offset int64) {
+	e, next := f.era(), new(era)
 	e.cut = offset
-	l.lastEra.Store(next)
+	f.lastEra.Store(next)
 	e.next.Store(next)
 }
 
@@ -49,7 +49,12 @@ type promise struct {
 }
 
 // upTo returns the promise for all records below the current log end.
-func (l *Log) upTo() promise {
-	e := l.era() // load the era first: a truncation in between lowers the log end
-	return promise{l.logEnd.Load(), e}
+func (f *frontiers) upTo() promise {
+	e := f.era() // load the era first: a truncation in between lowers the log end
+	return promise{f.logEnd.Load(), e}
+}
+
+// awaited reports whether the promised offset is neither durable nor truncated yet.
+func (f *frontiers) awaited(p promise) bool {
+	return f.durable.Load() < p.offset && !p.era.took(p.offset)
 }

@@ -14,14 +14,14 @@ import (
 // TestEra checks which offsets were truncated since, over any number of truncations.
 func TestEra(t *testing.T) {
 	var l Log
-	first := l.era()
+	first := l.front.era()
 	if first.ended() || first.took(1<<40) {
 		t.Error("the first era began ended")
 	}
 	for i, cut := range []int64{50, 80, 30, 90} {
-		before := l.era()
-		l.endEraLocked(cut)
-		if !before.ended() || !before.took(cut+1) || before.took(cut) || l.era().ended() {
+		before := l.front.era()
+		l.front.endEra(cut)
+		if !before.ended() || !before.took(cut+1) || before.took(cut) || l.front.era().ended() {
 			t.Errorf("truncation %d", i)
 		}
 		least := min(cut, 50)
@@ -41,7 +41,7 @@ func TestAppend_TruncatedIsNotAcknowledged(t *testing.T) {
 		b.replicated()
 		b.replicate(plain(1, "stays"), ReplicaOptions{})
 		b.replicate(plain(1, "goes"), ReplicaOptions{NoWait: true})
-		late := b.l.upTo() // as an append that has been published and will wait a little later
+		late := b.l.front.upTo() // as an append that has been published and will wait a little later
 		stays := promise{1, late.era}
 		if err := b.l.Truncate(t.Context(), 1); err != nil {
 			t.Fatal(err)
@@ -75,13 +75,13 @@ func TestTruncate_WakesWaiters(t *testing.T) {
 		_, err := b.l.AppendReplica(context.Background(), v, ReplicaOptions{})
 		done <- err
 	}()
-	for b.l.waitingCount.Load() == 0 {
+	for b.l.front.waitingCount.Load() == 0 {
 		runtime.Gosched()
 	}
 	b.l.appendMu.Lock()
-	b.l.endEraLocked(0)
+	b.l.front.endEra(0)
 	b.l.appendMu.Unlock()
-	b.l.wakeAll()
+	b.l.front.wakeAll()
 	if err := <-done; !errors.Is(err, ErrTruncated) {
 		t.Errorf("ended with %v", err)
 	}

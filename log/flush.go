@@ -53,7 +53,7 @@ func (l *Log) mayReopen(err error) bool {
 // acquire it and are waiting, so unlockFlush wakes one of them.
 func (l *Log) unlockFlush() {
 	l.flushMu.Unlock()
-	l.lead()
+	l.front.lead()
 }
 
 // flushLocked does the same as flush with flushMu held, for the records that are
@@ -68,7 +68,7 @@ func (l *Log) flushLocked() error {
 	if err := l.latched(); err != nil {
 		return err
 	}
-	if l.waitingCount.Load() > 1 {
+	if l.front.waitingCount.Load() > 1 {
 		runtime.Gosched() // lets the callers that were just woken append again
 	}
 	l.unflushed.Store(0)
@@ -78,7 +78,7 @@ func (l *Log) flushLocked() error {
 	}
 	began := time.Now()
 	if err := l.syncSegments(at); errors.Is(err, ErrNoSpace) {
-		return l.runOut(err) // data in memory waits for space
+		return l.o.Workers.runOut(err) // data in memory waits for space
 	} else if vfs.IsOutOfFiles(err) {
 		return err // the log does not count any file as synced
 	} else if err != nil {
@@ -98,7 +98,7 @@ func (l *Log) flushLocked() error {
 	if at.next > l.filed.Load() {
 		l.filed.Store(at.next)
 	}
-	l.flushed(at.next)
+	l.front.flushed(at.next)
 	return nil
 }
 
@@ -154,8 +154,8 @@ func (l *Log) Sync(ctx context.Context) error {
 		return err
 	}
 	for {
-		p := l.upTo()
-		if l.durable.Load() >= p.offset && !l.dirUnsync.Load() {
+		p := l.front.upTo()
+		if l.front.durable.Load() >= p.offset && !l.dirUnsync.Load() {
 			return nil
 		}
 		err := l.waitDurable(ctx, p)

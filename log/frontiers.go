@@ -1,7 +1,9 @@
 package log
 
 import (
-	"math"
+	"fmt"
+	"sync"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
@@ -43,134 +45,8 @@ func (f Frontiers) Of(which Frontier) int64 {
 	}
 }
 
-// Frontiers returns the current frontiers. It loads the last stable offset before the
-// high watermark, and that before the log end, so that their order is right even if they
-// move meanwhile.
-func (l *Log) Frontiers() Frontiers {
-	var f Frontiers
-	f.LogStart = l.logStart.Load()
-	f.LastStable = l.lastStable.Load()
-	f.Durable = l.durable.Load()
-	f.HighWatermark = l.highWatermark.Load()
-	f.LogEnd = l.logEnd.Load()
-	return f
-}
-
-// undecidedNone means that no transaction is ongoing.
-const undecidedNone = math.MaxInt64
-
-// completed has the transactions whose marker is not yet below the high watermark, as far
-// as they can limit the last stable offset. A transaction never does if another one began
-// at or before it and completed later. So both first and marker increase in the list.
-type completed struct {
-	queue []completedTxn
-	head  int
-}
-
-type completedTxn struct{ first, marker int64 }
-
-func (c *completed) push(first, marker int64) {
-	for len(c.queue) > c.head && c.queue[len(c.queue)-1].first >= first {
-		c.queue = c.queue[:len(c.queue)-1]
-	}
-	if c.head > 0 && len(c.queue) == cap(c.queue) {
-		c.queue = c.queue[:copy(c.queue, c.queue[c.head:])]
-		c.head = 0
-	}
-	c.queue = append(c.queue, completedTxn{first, marker})
-}
-
-// dropStable removes the transactions whose marker is below the high watermark.
-func (c *completed) dropStable(highWatermark int64) {
-	for c.head < len(c.queue) && c.queue[c.head].marker < highWatermark {
-		c.head++
-	}
-	if c.head == len(c.queue) {
-		c.queue, c.head = c.queue[:0], 0
-	}
-}
-
-func (c *completed) min() int64 {
-	if c.head == len(c.queue) {
-		return undecidedNone
-	}
-	return c.queue[c.head].first
-}
-
-// publishLocked moves the log end after the bytes below it are visible in their segment.
-// done is the transaction that they end, or nil. The caller must hold appendMu.
-func (l *Log) publishLocked(end int64, done *producerstate.CompletedTxn) {
-	undecided, open := l.table.FirstUndecided()
-	if !open {
-		undecided = undecidedNone
-	}
-	l.frontierMu.Lock()
-	durable, highWatermark, lastStable := l.durable.Load(), l.highWatermark.Load(), l.lastStable.Load()
-	l.undecided = undecided
-	if done != nil {
-		l.completed.push(done.First, done.Last)
-	}
-	l.logEnd.Store(end)
-	// Records are queued in the journal before they are published. Their flush may
-	// already have ended, so update the durable frontier here.
-	if safe := min(l.journaled.next, end); safe > durable && l.journal() != nil {
-		l.durableLocked(safe)
-	}
-	if !l.o.Replicated && (l.level() == DurabilityOS || plant.Enabled && plant.Is(plant.WatermarkEarly)) {
-		l.raiseLocked(end)
-	} else {
-		l.deriveLocked()
-	}
-	moved := highWatermark != l.highWatermark.Load() || lastStable != l.lastStable.Load() || durable != l.durable.Load()
-	l.frontierMu.Unlock()
-	// At level fsync usually only the log end moves, while many appends wait for their flush.
-	if moved || l.endAwaited.Load() {
-		l.wake()
-	}
-}
-
-// raiseLocked raises the high watermark. The caller must hold frontierMu.
-func (l *Log) raiseLocked(highWatermark int64) {
-	highWatermark = min(highWatermark, l.logEnd.Load())
-	if l.cutting {
-		highWatermark = min(highWatermark, l.cutAt)
-	}
-	if highWatermark > l.highWatermark.Load() {
-		l.highWatermark.Store(highWatermark)
-	}
-	l.deriveLocked()
-}
-
-// deriveLocked computes the last stable offset. The caller must hold frontierMu. A
-// transaction that began below the log start limits it to the log start, because the rest
-// of its records follow there.
-func (l *Log) deriveLocked() {
-	highWatermark := l.highWatermark.Load()
-	l.completed.dropStable(highWatermark)
-	unstable := max(min(l.undecided, l.completed.min()), l.logStart.Load())
-	l.lastStable.Store(min(highWatermark, unstable))
-}
-
-// flushed moves the durable frontier. If the level requires it, it moves the high
-// watermark first, so that records are readable when they are reported as durable.
-func (l *Log) flushed(end int64) {
-	l.frontierMu.Lock()
-	// Records that are not published yet become durable when they are published. Records
-	// that a truncation is removing do not count.
-	l.durableLocked(min(end, l.logEnd.Load()))
-	l.frontierMu.Unlock()
-	l.wake()
-}
-
-// durableLocked does the same as flushed with frontierMu held.
-func (l *Log) durableLocked(end int64) {
-	if !l.o.Replicated && l.level() == DurabilityFsync {
-		l.raiseLocked(end)
-	}
-	if end > l.durable.Load() {
-		l.durable.Store(end)
-	}
-}
+// Frontiers returns the current frontiers. Their order is right even if they move meanwhile.
+func (l *Log) Frontiers() Frontiers { return l.front.now() }
 
 // AdvanceHighWatermark raises the high watermark of a replicated log to offset, but not
 // above the log end or the offset of a truncation in progress. It never lowers it. A store
@@ -179,11 +55,259 @@ func (l *Log) AdvanceHighWatermark(offset int64) {
 	if !l.o.Replicated && storeOnly(l) != nil {
 		return
 	}
-	l.frontierMu.Lock()
-	l.raiseLocked(offset)
-	l.frontierMu.Unlock()
-	l.wake()
+	l.front.advance(offset)
 }
 
-// level returns the current durability of the topic.
-func (l *Log) level() Durability { return l.config.Load().Durability }
+// frontiers owns how far a log reaches, and who waits for that: the offsets of Frontiers, the
+// waiters (waiters.go), and the eras between truncations (era.go). It knows no files. The log
+// reports what was published, flushed and truncated, and frontiers decides what readers see.
+//
+// The log loads the offsets directly. Only methods of frontiers store them, or take its locks.
+type frontiers struct {
+	// Written with mu held.
+	logStart, lastStable, highWatermark, logEnd, durable atomic.Int64
+
+	mu sync.Mutex // leaf
+	// Guarded by mu.
+	rule      watermarkRule
+	ordered   bool  // appends go through the journal
+	journaled reach // everything below is in the journal
+	undecided int64 // first offset of the earliest ongoing transaction
+	completed completed
+	cutting   bool  // a truncation is beginning,
+	cutAt     int64 // at an offset that the high watermark must not pass
+
+	waitMu       sync.Mutex // leaf
+	waiting      []*waiter  // guarded by waitMu
+	waitingCount atomic.Int32
+	endAwaited   atomic.Bool // there is or was a waiter for FrontierLogEnd
+	waiters      sync.Pool   // of *waiter
+
+	firstEra era
+	lastEra  atomic.Pointer[era] // nil if there was no truncation yet
+}
+
+// watermarkRule is what the high watermark follows.
+type watermarkRule uint8
+
+const (
+	followsDurable watermarkRule = iota // DurabilityFsync
+	followsEnd                          // DurabilityOS
+	followsCaller                       // a replicated log, at any level
+)
+
+// ruleFor returns the rule of a log.
+func ruleFor(level Durability, replicated bool) watermarkRule {
+	switch {
+	case replicated:
+		return followsCaller
+	case level == DurabilityOS:
+		return followsEnd
+	}
+	return followsDurable
+}
+
+// now returns the frontiers. It loads the last stable offset before the high watermark, and
+// that before the log end, so that their order is right even if they move meanwhile.
+func (f *frontiers) now() Frontiers {
+	var now Frontiers
+	now.LogStart = f.logStart.Load()
+	now.LastStable = f.lastStable.Load()
+	now.Durable = f.durable.Load()
+	now.HighWatermark = f.highWatermark.Load()
+	now.LogEnd = f.logEnd.Load()
+	return now
+}
+
+// atOneInstant calls read while none of the frontiers moves. No other code locks two of them.
+func atOneInstant(all []*frontiers, read func()) {
+	for _, f := range all {
+		f.mu.Lock()
+	}
+	read()
+	for _, f := range all {
+		f.mu.Unlock()
+	}
+}
+
+// foundUnstable adds a transaction of a log that is being loaded, whose marker is not below the
+// high watermark.
+func (f *frontiers) foundUnstable(t producerstate.CompletedTxn) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.completed.push(t.First, t.Last)
+}
+
+// start sets the frontiers of a loaded log, which is durable up to its end.
+func (f *frontiers) start(rule watermarkRule, highWatermark, end, undecided int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.rule, f.undecided, f.waiters.New = rule, undecided, newWaiter
+	f.logEnd.Store(end)
+	f.durable.Store(end)
+	f.highWatermark.Store(highWatermark)
+	f.deriveLocked()
+}
+
+// follow changes the rule. leftJournal is set if appends take another path from now on.
+func (f *frontiers) follow(rule watermarkRule, leftJournal bool) {
+	f.mu.Lock()
+	f.rule, f.ordered = rule, f.ordered && !leftJournal
+	if rule == followsEnd {
+		f.raiseLocked(f.logEnd.Load())
+	}
+	f.mu.Unlock()
+	f.wake()
+}
+
+// publish moves the log end after the bytes below it are visible in their segment. done is the
+// transaction that they end, or nil. The caller must hold the append lock of the log.
+func (f *frontiers) publish(end, undecided int64, done *producerstate.CompletedTxn) {
+	f.mu.Lock()
+	durable, highWatermark, lastStable := f.durable.Load(), f.highWatermark.Load(), f.lastStable.Load()
+	f.undecided = undecided
+	if done != nil {
+		f.completed.push(done.First, done.Last)
+	}
+	f.logEnd.Store(end)
+	// Records are queued in the journal before they are published. Their flush may
+	// already have ended, so update the durable frontier here.
+	if safe := min(f.journaled.next, end); safe > durable && f.ordered {
+		f.durableLocked(safe)
+	}
+	if f.rule == followsEnd || plant.Enabled && plant.Is(plant.WatermarkEarly) && f.rule != followsCaller {
+		f.raiseLocked(end)
+	} else {
+		f.deriveLocked()
+	}
+	moved := highWatermark != f.highWatermark.Load() || lastStable != f.lastStable.Load() || durable != f.durable.Load()
+	f.mu.Unlock()
+	// At level fsync usually only the log end moves, while many appends wait for their flush.
+	if moved || f.endAwaited.Load() {
+		f.wake()
+	}
+}
+
+// advance raises the high watermark for a caller that moves it.
+func (f *frontiers) advance(highWatermark int64) {
+	f.mu.Lock()
+	f.raiseLocked(highWatermark)
+	f.mu.Unlock()
+	f.wake()
+}
+
+// raiseLocked raises the high watermark.
+func (f *frontiers) raiseLocked(highWatermark int64) {
+	highWatermark = min(highWatermark, f.logEnd.Load())
+	if f.cutting {
+		highWatermark = min(highWatermark, f.cutAt)
+	}
+	if highWatermark > f.highWatermark.Load() {
+		f.highWatermark.Store(highWatermark)
+	}
+	f.deriveLocked()
+}
+
+// deriveLocked computes the last stable offset. A transaction that began below the log start
+// limits it to the log start, because the rest of its records follow there.
+func (f *frontiers) deriveLocked() {
+	highWatermark := f.highWatermark.Load()
+	f.completed.dropStable(highWatermark)
+	unstable := max(min(f.undecided, f.completed.min()), f.logStart.Load())
+	f.lastStable.Store(min(highWatermark, unstable))
+}
+
+// flushed moves the durable frontier. If the rule requires it, it moves the high
+// watermark first, so that records are readable when they are reported as durable.
+func (f *frontiers) flushed(end int64) {
+	f.mu.Lock()
+	// Records that are not published yet become durable when they are published. Records
+	// that a truncation is removing do not count.
+	f.durableLocked(min(end, f.logEnd.Load()))
+	f.mu.Unlock()
+	f.wake()
+}
+
+func (f *frontiers) durableLocked(end int64) {
+	if f.rule == followsDurable {
+		f.raiseLocked(end)
+	}
+	if end > f.durable.Load() {
+		f.durable.Store(end)
+	}
+}
+
+// enterJournal records that appends from a place on go through the journal: after the log has
+// joined it, and after a truncation.
+func (f *frontiers) enterJournal(at reach) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.ordered, f.journaled = true, at
+}
+
+// journalFlushed is flushed for a flush of the journal. It returns how far the journal held the
+// log before.
+func (f *frontiers) journalFlushed(to reach) (before reach) {
+	f.mu.Lock()
+	before, f.journaled = f.journaled, to
+	f.durableLocked(min(to.next, f.logEnd.Load()))
+	f.mu.Unlock()
+	f.wake()
+	return before
+}
+
+// journalEnd returns how far the journal holds the log.
+func (f *frontiers) journalEnd() reach {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.journaled
+}
+
+// setStart moves the log start, and the last stable offset if that is below. The caller wakes the
+// waiters.
+func (f *frontiers) setStart(start int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.logStart.Store(start)
+	f.deriveLocked()
+}
+
+// setUndecided is for producer state that has changed without an append. It also forgets the
+// transactions whose marker was truncated.
+func (f *frontiers) setUndecided(undecided int64) {
+	f.mu.Lock()
+	f.undecided = undecided
+	f.completed.truncate(f.logEnd.Load())
+	f.deriveLocked()
+	f.mu.Unlock()
+	f.wake()
+}
+
+// holdHighWatermark keeps a high watermark that is moved from outside below the offset of a
+// truncation while that begins. Afterwards the log end does that. It returns
+// ErrBelowHighWatermark if the high watermark is above the offset already.
+func (f *frontiers) holdHighWatermark(offset int64) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if seen := f.highWatermark.Load(); offset < seen {
+		return fmt.Errorf("%w: truncation to %d, readers have seen up to %d", ErrBelowHighWatermark, offset, seen)
+	}
+	f.cutting, f.cutAt = true, offset
+	return nil
+}
+
+func (f *frontiers) freeHighWatermark() {
+	f.mu.Lock()
+	f.cutting = false
+	f.mu.Unlock()
+}
+
+// truncate lowers the log end, and ends the era. The caller must hold the append lock of the log.
+func (f *frontiers) truncate(offset int64) {
+	f.mu.Lock()
+	f.logEnd.Store(offset)
+	f.durable.Store(min(f.durable.Load(), offset))
+	f.mu.Unlock()
+	f.endEra(offset)
+	f.wakeAll()
+}

@@ -59,7 +59,7 @@ func (h held) SetConfig(c Config) { h.log.setConfig(c) }
 
 // Freeze makes appends wait until Thaw. It waits for another Freeze to end, unless ctx ends
 // first.
-func (h held) Freeze(ctx context.Context) error { return h.log.freeze(ctx) }
+func (h held) Freeze(ctx context.Context) error { return h.log.appendMu.freeze(ctx) }
 
 // Thaw ends a Freeze.
 func (h held) Thaw() { h.log.thaw() }
@@ -69,7 +69,7 @@ func (h held) Ended() bool { return h.log.closed.Load() || h.log.closing.Load() 
 
 // Frozen reports whether a Freeze keeps appends out. The configuration may have changed
 // when it ends.
-func (h held) Frozen() bool { return h.log.isFrozen() }
+func (h held) Frozen() bool { return h.log.appendMu.frozen.Load() }
 
 // BeginCopy begins a copy; see Copy. Until Copy.End the log removes no segments and no producer
 // snapshots, unless the device is full.
@@ -95,7 +95,7 @@ func (h held) ShownEnds() []batch.Marker { return h.log.shownEnds() }
 // Found describes the end of a log between Load and Recover.
 func (h held) Found() leaderepoch.Found {
 	l := h.log
-	f := leaderepoch.Found{End: l.logEnd.Load(), Latest: batch.None}
+	f := leaderepoch.Found{End: l.front.logEnd.Load(), Latest: batch.None}
 	if e, ok := l.epochs.latest(); ok {
 		f.Latest = e.Epoch
 	}

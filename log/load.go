@@ -39,13 +39,13 @@ type opening struct {
 // Errors: a *CorruptionError for damage below the recovery point, batch.ErrLegacyMagic for logs
 // in a format older than record batches, errors of the file system.
 func Load(o Options) (*Log, error) {
-	l := &Log{o: o.withDefaults(), undecided: undecidedNone, refusals: o.Refusals}
+	l := &Log{o: o.withDefaults(), refusals: o.Refusals}
 	l.config.Store(&l.o.Config)
-	l.waiters.New = newWaiter
 	l.indexed = map[int64]int64{}
 	l.maintainMu.unlocked = l.deliver
 	l.env = &segment.Environment{FS: l.o.FS, Dir: l.o.Dir, Files: l.o.Files, IndexIntervalBytes: l.o.Config.IndexIntervalBytes,
 		SyncLog: l.syncIdle, Txns: l.rebuildTxns, Rebuilt: l.indexRebuilt, Buffered: l.o.Backing != nil, Topic: l.o.TopicID, Partition: l.o.Partition.Index}
+	l.snapshots.env = l.env
 	p := &loader{log: l, source: l.o.source()}
 	l.o.Pieces, l.o.References = nil, nil
 	l.gaps.source = l.o.source()
@@ -94,7 +94,7 @@ func (p *loader) load() error {
 	if err := p.openSegments(); err != nil {
 		return err
 	}
-	l.logStart.Store(start)
+	l.front.setStart(start)
 	if err := p.loadEpochs(); err != nil {
 		return err
 	}
@@ -137,27 +137,17 @@ func (l *Log) indexRebuilt(file string, cause error) {
 // startFrontiers sets the frontiers of a loaded log. All of it is visible, unless the log is
 // replicated.
 func (l *Log) startFrontiers(end int64) {
-	undecided, open := l.table.FirstUndecided()
-	if !open {
-		undecided = undecidedNone
-	}
-	l.frontierMu.Lock()
-	defer l.frontierMu.Unlock()
-	l.undecided = undecided
-	l.logEnd.Store(end)
-	l.durable.Store(end)
+	l.front.start(ruleFor(l.level(), l.o.Replicated), l.loadedHighWatermark(end), end, firstUndecided(l.table))
 	l.filed.Store(end)
-	l.highWatermark.Store(l.loadedHighWatermark(end))
-	l.deriveLocked()
 	l.recoveryPoint = end
-	l.markRecorded = l.highWatermark.Load()
+	l.markRecorded = l.front.highWatermark.Load()
 	l.markOffered = l.markRecorded
 }
 
 // loadedHighWatermark returns the initial high watermark of a log that ends at end.
 func (l *Log) loadedHighWatermark(end int64) int64 {
 	if l.o.Replicated {
-		return min(max(l.o.Points.HighWatermark, l.logStart.Load()), end)
+		return min(max(l.o.Points.HighWatermark, l.front.logStart.Load()), end)
 	}
 	return end
 }

@@ -29,9 +29,7 @@ type Log struct {
 	config atomic.Pointer[Config]
 	view   atomic.Pointer[view] // what readers see; replaced under appendMu
 
-	// Published frontiers. They are written with frontierMu held, except for logStart, which
-	// maintainMu guards.
-	logStart, lastStable, highWatermark, logEnd, durable atomic.Int64
+	front frontiers // how far the log reaches, and who waits for that
 
 	reservedEnd atomic.Int64 // end of the last batch that was appended with AppendOptions.Reserve
 
@@ -39,8 +37,8 @@ type Log struct {
 	// Guarded by maintainMu.
 	recoveryPoint int64
 	postponed     postponed
-	indexed       map[int64]int64    // by base of the active segment: how many bytes of the log its index files cover
-	snapshots     []int64            // offsets of the snapshot files, ascending
+	indexed       map[int64]int64 // by base of the active segment: how many bytes of the log its index files cover
+	snapshots     snapshotFiles
 	leftover      []*segment.Segment // deleted segments whose files could not be removed yet
 	markOffered   int64              // high watermark of the last checkpoint, which the caller of the checkpoint records
 	markRecorded  int64              // high watermark after a crash
@@ -50,7 +48,7 @@ type Log struct {
 	pace      ctxlock.Pace // measures the device
 	dirUnsync atomic.Bool  // a segment file was created whose name is not durable yet
 
-	appendMu sync.Mutex
+	appendMu appendLock
 	// Guarded by appendMu.
 	table     *producerstate.Table
 	shown     []batch.Marker // of the transactions that ShowEnded ended
@@ -66,26 +64,7 @@ type Log struct {
 	// snapshotting is set while snapshotNow runs: at most one snapshot of a table is made at a
 	// time.
 	snapshotting bool
-	buffered     bool          // the log is registered with Workers as having write buffer
-	busy         bool          // appends wait, because the log is frozen or writing is set
-	writing      bool          // an append is being written with appendMu released
-	thawed       chan struct{} // closed when busy becomes false; nil if no goroutine waits for that
-
-	frontierMu sync.Mutex // leaf
-	journaled  reach      // everything below is in the journal
-	undecided  int64      // first offset of the earliest ongoing transaction
-	completed  completed
-	cutting    bool  // a truncation is beginning,
-	cutAt      int64 // at an offset that the high watermark must not pass
-
-	waitMu       sync.Mutex // leaf
-	waiting      []*waiter
-	waitingCount atomic.Int32
-	endAwaited   atomic.Bool // there is or was a waiter for FrontierLogEnd
-	waiters      sync.Pool   // of *waiter
-
-	firstEra era
-	lastEra  atomic.Pointer[era] // nil if there was no truncation yet
+	buffered     bool // the log is registered with Workers as having write buffer
 
 	outbox outbox
 
@@ -101,7 +80,6 @@ type Log struct {
 	filed       atomic.Int64               // offsets below are synced in their segment files
 	unsealed    atomic.Int32               // rolled segments that are not sealed yet
 	copies      atomic.Int32               // in progress; segment files stay until they end
-	frozen      atomic.Bool                // by freeze
 	metrics     counters
 }
 
@@ -152,23 +130,22 @@ func (l *Log) TopicID() [16]byte { return l.o.TopicID }
 // Config returns the current configuration.
 func (l *Log) Config() Config { return *l.config.Load() }
 
+// level returns the current durability of the topic.
+func (l *Log) level() Durability { return l.config.Load().Durability }
+
 // setConfig does the same as SetConfig, also for a log that belongs to a store.
 func (l *Log) setConfig(c Config) {
 	c = c.withDefaults()
 	l.appendMu.Lock()
-	if w := l.writer.Load(); w != nil && c.Durability != l.level() {
+	changed := c.Durability != l.level()
+	if w := l.writer.Load(); w != nil && changed {
 		w.Leave()
 		l.writer.Store(nil)
 	}
 	l.config.Store(&c)
 	l.table.SetProducersMax(c.ProducersMax)
-	l.frontierMu.Lock()
-	if !l.o.Replicated && c.Durability == DurabilityOS {
-		l.raiseLocked(l.logEnd.Load())
-	}
-	l.frontierMu.Unlock()
+	l.front.follow(ruleFor(c.Durability, l.o.Replicated), changed)
 	l.appendMu.Unlock()
-	l.wake()
 }
 
 // latched returns the error that disabled appends, or nil.
@@ -194,7 +171,7 @@ func (l *Log) latch(deed string, cause error) error {
 	if !l.failure.CompareAndSwap(nil, &err) {
 		return l.latched()
 	}
-	l.wakeAll()
+	l.front.wakeAll()
 	l.o.Workers.releasable()
 	return err
 }

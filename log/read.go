@@ -56,7 +56,7 @@ type ReadOptions struct {
 func (l *Log) Read(offset int64, o ReadOptions) (*Fetched, error) {
 	o.BytesMax = min(max(orDefault(o.BytesMax, DefaultReadBytes), 1), SegmentBytesLimit)
 	for {
-		e := l.era()
+		e := l.front.era()
 		f, err := l.read(offset, o)
 		// If the log was truncated meanwhile, the bytes read there may be anything. Only
 		// replicas read that far; for others the lookup may have gone a little farther.
@@ -110,7 +110,7 @@ func (l *Log) fill(f *Fetched, bound int64, o ReadOptions) error {
 	for range readRetries {
 		v := l.view.Load()
 		err := l.fillFrom(f, v, bound, o)
-		if err == nil || !errors.Is(err, segment.ErrGone) && f.from >= l.logStart.Load() {
+		if err == nil || !errors.Is(err, segment.ErrGone) && f.from >= l.front.logStart.Load() {
 			return err
 		}
 		// The segment was deleted or truncated between the load of the list and its use:
@@ -118,8 +118,8 @@ func (l *Log) fill(f *Fetched, bound int64, o ReadOptions) error {
 		if l.closed.Load() {
 			return ErrClosed
 		}
-		if start := l.logStart.Load(); f.from < start {
-			return &OffsetError{Requested: f.from, LogStart: start, LogEnd: l.logEnd.Load()}
+		if start := l.front.logStart.Load(); f.from < start {
+			return &OffsetError{Requested: f.from, LogStart: start, LogEnd: l.front.logEnd.Load()}
 		}
 	}
 	return fmt.Errorf("read offset %d: %w", f.from, segment.ErrGone)
@@ -212,7 +212,7 @@ func (l *Log) withView(up func(v *view) error) (err error) {
 		if l.closed.Load() {
 			return ErrClosed
 		}
-		e := l.era()
+		e := l.front.era()
 		if err = up(l.view.Load()); err == nil || !errors.Is(err, segment.ErrGone) && !e.ended() {
 			break
 		}

@@ -242,7 +242,7 @@ func (p *loader) reopenWalked() error {
 	l.view.Store(&view{segments})
 	l.rollAfter = l.o.Now().UnixMilli()
 	if l.active == nil {
-		if err := l.activateLocked(l.logEnd.Load(), l.rollAfter, 0); err != nil {
+		if err := l.activateLocked(l.front.logEnd.Load(), l.rollAfter, 0); err != nil {
 			return err
 		}
 	}
@@ -274,17 +274,17 @@ func (l *Log) repairIndexes() error {
 // dropSnapshots removes snapshots that are unusable or beyond the log end.
 func (p *loader) dropSnapshots() error {
 	l := p.log
-	end := l.logEnd.Load()
+	end := l.front.logEnd.Load()
 	bad := map[int64]bool{}
 	for _, at := range p.bad {
 		bad[at] = true
 	}
 	for _, at := range p.plan.Listing.Snapshots {
 		if at <= end && !bad[at] {
-			l.snapshots = append(l.snapshots, at)
+			l.snapshots.offsets = append(l.snapshots.offsets, at)
 			continue
 		}
-		if err := l.removeSnapshot(at); err != nil {
+		if err := l.snapshots.remove(at); err != nil {
 			return err
 		}
 		l.dirUnsync.Store(true)
@@ -367,8 +367,8 @@ func (p *loader) isAsLeft() bool {
 	if _, open := l.table.FirstUndecided(); open { // space was reserved for its end
 		return false
 	}
-	end := l.logEnd.Load()
-	return slices.Contains(l.snapshots, end) || end == 0 && l.table.Len() == 0
+	end := l.front.logEnd.Load()
+	return slices.Contains(l.snapshots.offsets, end) || end == 0 && l.table.Len() == 0
 }
 
 // isUntouched reports whether the files are still as the last clean stop left them, or as those
@@ -376,6 +376,6 @@ func (p *loader) isAsLeft() bool {
 func (l *Log) isUntouched() bool {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return l.opening.asLeft && l.appends == 0 && !l.prepared && !l.dirUnsync.Load() && !l.active.IsExtended() && l.logEnd.Load() == l.opening.end && l.logStart.Load() == l.opening.start &&
+	return l.opening.asLeft && l.appends == 0 && !l.prepared && !l.dirUnsync.Load() && !l.active.IsExtended() && l.front.logEnd.Load() == l.opening.end && l.front.logStart.Load() == l.opening.start &&
 		(len(l.epochs.known()) == 0 || !l.epochs.isDirty())
 }

@@ -29,7 +29,7 @@ func (p *loader) loadProducers() error {
 	indexFrom = min(indexFrom, highWatermark)
 	enter := func(t producerstate.CompletedTxn) error {
 		if t.Last >= highWatermark { // not stable yet
-			l.completed.push(t.First, t.Last)
+			l.front.foundUnstable(t)
 		}
 		for i := len(walked) - 1; i >= 0; i-- {
 			if w := &walked[i]; t.Last >= w.Files.Base {
@@ -50,7 +50,7 @@ func (p *loader) loadProducers() error {
 		return err
 	}
 	if head > 0 && at < 0 {
-		p.events = append(p.events, Event{Kind: EventProducerStateLost, From: l.logStart.Load(), To: end})
+		p.events = append(p.events, Event{Kind: EventProducerStateLost, From: l.front.logStart.Load(), To: end})
 	}
 	if at > indexFrom {
 		// The snapshot is newer than the indexes. A second replay from an older snapshot adds
@@ -85,7 +85,7 @@ func (p *loader) dropLater(at int64, cause error) {
 // producersAt returns the producer state at an offset, from a snapshot and the batches after it.
 // The caller must hold maintainMu.
 func (l *Log) producersAt(offset int64) (*producerstate.Table, error) {
-	table, at, err := l.newestSnapshot(segment.SnapshotsOnly(l.o.Dir, l.snapshots), l.view.Load().segments[0].Base, offset, func(int64, error) {})
+	table, at, err := l.newestSnapshot(l.snapshots.listing(), l.view.Load().segments[0].Base, offset, func(int64, error) {})
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func (l *Log) rebuildTxns(base, size int64) (*index.Txn, error) {
 	if i < 0 || v.segments[i].Base != base {
 		return nil, segment.ErrGone
 	}
-	end := l.logEnd.Load()
+	end := l.front.logEnd.Load()
 	if i+1 < len(v.segments) {
 		end = v.segments[i+1].Base
 	}

@@ -42,7 +42,7 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 		if err = l.enterAppend(ctx, false); err != nil {
 			break
 		}
-		safe.era = l.era()
+		safe.era = l.front.era()
 		err = l.appendReplicaLocked(raw, &run, now)
 		l.appendMu.Unlock()
 		again, err = l.again(ctx, err)
@@ -53,7 +53,7 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 	if l.o.Files.Crowded() {
 		l.o.Files.CloseSome()
 	}
-	a := Appended{BaseOffset: run.BaseOffset, LastOffset: run.LastOffset(), Timestamp: batch.None, LogStart: l.logStart.Load()}
+	a := Appended{BaseOffset: run.BaseOffset, LastOffset: run.LastOffset(), Timestamp: batch.None, LogStart: l.front.logStart.Load()}
 	if !o.NoWait && l.level() == DurabilityFsync {
 		return a, l.waitDurable(ctx, safe)
 	}
@@ -110,7 +110,7 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 	if err := l.writable(); err != nil {
 		return err
 	}
-	end := l.logEnd.Load()
+	end := l.front.logEnd.Load()
 	if run.BaseOffset < end || run.BaseOffset > end && l.gapless() {
 		return fmt.Errorf("%w: offset %d, the log ends at %d", ErrUnexpectedOffset, run.BaseOffset, end)
 	}

@@ -67,7 +67,7 @@ func (l *Log) deleteBelow(ctx context.Context, offset int64, superseded bool) (i
 		}
 	}
 	if err := l.advanceStart(ctx, offset); err != nil {
-		return l.logStart.Load(), err
+		return l.front.logStart.Load(), err
 	}
 	if cut.Count > 0 {
 		l.event(cut)
@@ -115,7 +115,7 @@ func (l *Log) retain(ctx context.Context) (int, error) {
 			}
 		}
 	}
-	if err := l.advanceStart(ctx, max(start, l.logStart.Load())); err != nil {
+	if err := l.advanceStart(ctx, max(start, l.front.logStart.Load())); err != nil {
 		return 0, err
 	}
 	return before - len(l.view.Load().segments), nil
@@ -124,13 +124,13 @@ func (l *Log) retain(ctx context.Context) (int, error) {
 func (l *Log) rollForRetention() error {
 	now := l.o.Now().UnixMilli()
 	l.appendMu.Lock()
-	if l.busy { // the operation that blocks appends may be waiting for maintainMu: try another time
+	if l.appendMu.busy { // the operation that blocks appends may be waiting for maintainMu: try another time
 		l.appendMu.Unlock()
 		return nil
 	}
 	err := l.writable()
 	if err == nil && l.active.Size() > 0 {
-		err = l.rollLocked(l.logEnd.Load(), now, 0)
+		err = l.rollLocked(l.front.logEnd.Load(), now, 0)
 	}
 	l.appendMu.Unlock()
 	if err != nil {
@@ -143,8 +143,8 @@ func (l *Log) rollForRetention() error {
 // segment to keep. all is set if no segment must be kept.
 func (l *Log) retained() (start int64, all bool, err error) {
 	c, v := l.config.Load(), l.view.Load()
-	start = l.logStart.Load()
-	lastStable, end := l.lastStable.Load(), l.logEnd.Load()
+	start = l.front.logStart.Load()
+	lastStable, end := l.front.lastStable.Load(), l.front.logEnd.Load()
 	excess := int64(-1)
 	if c.Delete && c.RetentionBytes > 0 {
 		excess = -c.RetentionBytes
@@ -200,7 +200,7 @@ func (l *Log) isOlder(s *segment.Segment, now, than int64) (bool, error) {
 // advanceStart durably raises the log start, and then removes the segments below it. The
 // caller must hold maintainMu.
 func (l *Log) advanceStart(ctx context.Context, start int64) error {
-	if start == l.logStart.Load() && l.segmentsBelow(start) == 0 {
+	if start == l.front.logStart.Load() && l.segmentsBelow(start) == 0 {
 		return nil
 	}
 	if err := l.syncAll(ctx); err != nil {
@@ -209,25 +209,25 @@ func (l *Log) advanceStart(ctx context.Context, start int64) error {
 	points := l.points()
 	points.LogStart = start
 	if plant.Enabled && plant.Is(plant.StartNotRecorded) {
-		points.LogStart = l.logStart.Load()
+		points.LogStart = l.front.logStart.Load()
 	}
 	if err := l.record(ctx, points); err != nil {
 		return fmt.Errorf("record the log start %d: %w", start, err)
 	}
-	l.setLogStart(start)
+	l.front.setStart(start)
 	l.epochs.truncateStart(start)
 	if l.o.Checkpoints == nil { // only the leader epochs show the next opening that the segments below are not lost
 		if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {
 			return fmt.Errorf("write the leader epochs from %d on: %w", start, err)
 		}
 	}
-	l.wake()
+	l.front.wake()
 	for {
 		n := l.segmentsBelow(start)
 		if n == 0 || l.keepsFiles() {
 			return nil
 		}
-		if err := l.withReserve(func() error { return l.ensureSnapshot(n) }); err != nil && !errors.Is(err, ErrNoSpace) {
+		if err := l.o.Workers.withReserve(func() error { return l.ensureSnapshot(n) }); err != nil && !errors.Is(err, ErrNoSpace) {
 			return err
 		}
 		// Without room for a new snapshot those go that need none, and make room
@@ -238,7 +238,7 @@ func (l *Log) advanceStart(ctx context.Context, start int64) error {
 		if err := l.removeSegments(n); err != nil {
 			return err
 		}
-		l.notifySpace()
+		l.o.Workers.notifySpace()
 	}
 }
 
@@ -246,7 +246,7 @@ func (l *Log) advanceStart(ctx context.Context, start int64) error {
 // never counts the last one.
 func (l *Log) segmentsBelow(offset int64) (n int) {
 	v := l.view.Load()
-	offset = min(offset, l.durable.Load())
+	offset = min(offset, l.front.durable.Load())
 	for n < len(v.segments)-1 && v.segments[n+1].Base <= offset {
 		n++
 	}
@@ -270,19 +270,11 @@ func (l *Log) syncAll(ctx context.Context) error {
 		return err
 	}
 	// The records may be all that has the leader epochs.
-	err = l.withReserve(func() error { return l.epochs.write(l.o.FS, l.o.Dir) })
+	err = l.o.Workers.withReserve(func() error { return l.epochs.write(l.o.FS, l.o.Dir) })
 	if err != nil && !errors.Is(err, ErrNoSpace) {
 		return err
 	}
-	return l.withReserve(l.flush)
-}
-
-// setLogStart moves the log start, and the last stable offset if that is below.
-func (l *Log) setLogStart(start int64) {
-	l.frontierMu.Lock()
-	l.logStart.Store(start)
-	l.deriveLocked()
-	l.frontierMu.Unlock()
+	return l.o.Workers.withReserve(l.flush)
 }
 
 // ensureSnapshot makes sure that the first n segments can be removed. Apart from them,
@@ -292,7 +284,7 @@ func (l *Log) ensureSnapshot(n int) error {
 	if l.coveredBySnapshots(n) == n {
 		return nil
 	}
-	if l.truncatedFrom() < l.logEnd.Load() {
+	if l.truncatedFrom() < l.front.logEnd.Load() {
 		return l.snapshotAt(l.view.Load().segments[n].Base)
 	}
 	return l.snapshotNow()
@@ -303,7 +295,7 @@ func (l *Log) ensureSnapshot(n int) error {
 func (l *Log) coveredBySnapshots(n int) int {
 	v, last := l.view.Load(), l.truncatedFrom()
 	for ; n > 0; n-- {
-		for _, at := range l.snapshots {
+		for _, at := range l.snapshots.offsets {
 			if at >= v.segments[n].Base && at <= last {
 				return n
 			}

@@ -5,14 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // sealingMax is how many rolled segments may wait to be sealed. They use memory and open files,
@@ -48,7 +45,7 @@ func (l *Log) mayRollLocked() error {
 // relieve seals the waiting segments in addition to the workers. A segment can be sealed only
 // when the journal has all of it, so relieve flushes the journal first.
 func (l *Log) relieve(ctx context.Context) error {
-	defer l.deregister(l.register(FrontierDurable, math.MaxInt64, false, WaitsForSeal))
+	defer l.front.deregister(l.front.register(FrontierDurable, math.MaxInt64, false, WaitsForSeal))
 	if j := l.journal(); j != nil {
 		for !l.sealable() {
 			if err := l.writable(); err != nil {
@@ -138,7 +135,7 @@ func (l *Log) Roll() error {
 		if err = l.writable(); err == nil && l.active.Size() > 0 {
 			err = l.mayRollLocked()
 			if err == nil {
-				err = l.rollLocked(l.logEnd.Load(), l.o.Now().UnixMilli(), 0)
+				err = l.rollLocked(l.front.logEnd.Load(), l.o.Now().UnixMilli(), 0)
 			}
 		}
 		l.appendMu.Unlock()
@@ -262,10 +259,6 @@ func (l *Log) seal(s sealing) error {
 // snapshotPiece is how many producers are copied at once with the append lock held.
 const snapshotPiece = 512
 
-// snapshotsKept is the minimum number of snapshots: the newest, and the one before it in case
-// the newest is damaged.
-const snapshotsKept = 2
-
 // writeSnapshot finishes a snapshot of the producer state at offset, writes it, and removes
 // unnecessary older ones. The caller must hold maintainMu, and everything below offset must be
 // on the device.
@@ -285,73 +278,23 @@ func (l *Log) writeSnapshot(s *producerstate.Snapshot, offset int64) error {
 	return l.storeSnapshot(file, offset)
 }
 
+// storeSnapshot writes a snapshot, and removes those that neither recovery (from the recovery
+// point) nor a truncation (to the high watermark or above) needs any more.
 func (l *Log) storeSnapshot(file []byte, offset int64) error {
-	path := l.snapshotPath(offset)
-	if err := vfs.Replace(l.o.FS, path, file); err != nil {
-		// A partial file takes up space on a full disk; leaving it does no harm.
-		_ = l.o.FS.Remove(path + ".tmp")
-		return segment.NoSpace(err)
+	if err := l.snapshots.store(file, offset); err != nil || l.copies.Load() > 0 {
+		return err // during a copy, the next one removes what is spare
 	}
-	i, found := slices.BinarySearch(l.snapshots, offset)
-	if !found {
-		l.snapshots = slices.Insert(l.snapshots, i, offset)
-	}
-	if l.copies.Load() > 0 {
-		return nil // the next one removes what is spare
-	}
-	for _, at := range l.unneededSnapshots() {
-		if err := l.removeSnapshot(at); err != nil {
-			return err
-		}
-		l.snapshots = slices.DeleteFunc(l.snapshots, func(s int64) bool { return s == at })
-	}
-	return nil
-}
-
-// unneededSnapshots returns the snapshots that are not needed. Needed are the newest two, and the
-// newest from which recovery (from the recovery point) or a truncation (to the high watermark
-// or above) can continue. Snapshots from before the first segment are useless for that. If
-// there is none between them, the oldest one after that is needed, because the batches before
-// it are deleted.
-func (l *Log) unneededSnapshots() (spare []int64) {
-	return unneededOf(l.snapshots, l.view.Load().segments[0].Base, min(l.recoveryPoint, l.truncatedFrom()))
+	return l.snapshots.removeAll(unneededOf(l.snapshots.offsets, l.view.Load().segments[0].Base, min(l.recoveryPoint, l.truncatedFrom())))
 }
 
 // truncatedFrom returns the lowest offset to which the log can be truncated, now and after a
 // crash. The caller must hold maintainMu.
 func (l *Log) truncatedFrom() int64 {
-	highWatermark := l.highWatermark.Load()
+	highWatermark := l.front.highWatermark.Load()
 	if l.o.Replicated { // transactions that were completed above it are not stable after a crash
 		return min(highWatermark, l.markRecorded)
 	}
 	return highWatermark
-}
-
-func unneededOf(snapshots []int64, head, needed int64) (spare []int64) {
-	first, _ := slices.BinarySearch(snapshots, head)
-	after, _ := slices.BinarySearch(snapshots, needed+1)
-	keep := after - 1
-	if head > 0 {
-		keep = max(keep, first)
-	}
-	for i, at := range snapshots[:max(len(snapshots)-snapshotsKept, 0)] {
-		if i != keep {
-			spare = append(spare, at)
-		}
-	}
-	return spare
-}
-
-func (l *Log) snapshotPath(offset int64) string {
-	return filepath.Join(l.o.Dir, segment.FileName(offset, segment.KindSnapshot))
-}
-
-func (l *Log) removeSnapshot(offset int64) error {
-	err := l.o.FS.Remove(l.snapshotPath(offset))
-	if errors.Is(err, os.ErrNotExist) {
-		return nil
-	}
-	return err
 }
 
 // snapshotNow writes a snapshot at the log end, or at the end of the last sealed segment if
@@ -366,7 +309,7 @@ func (l *Log) snapshotNow() error {
 		l.appendMu.Unlock()
 		return l.snapshotAt(base)
 	}
-	end := l.logEnd.Load()
+	end := l.front.logEnd.Load()
 	if limit := l.flushLimit(); limit.next < end {
 		l.appendMu.Unlock()
 		return l.snapshotAt(limit.next)

@@ -95,12 +95,14 @@ func (l *Log) shortage() error {
 // it changed nothing, and may succeed later.
 func passing(err error) bool { return errors.Is(err, ErrNoSpace) || vfs.IsOutOfFiles(err) }
 
+// The next methods of Workers accept nil, as in a log without workers.
+
 // withReserve runs an operation that frees space or ends a transaction. After ErrNoSpace it runs
 // it again with the space that the store reserves for that.
-func (l *Log) withReserve(do func() error) error {
+func (w *Workers) withReserve(do func() error) error {
 	for tries := 1; ; tries++ {
-		given := l.reserveReleases()
-		if err := do(); !errors.Is(err, ErrNoSpace) || tries == reliefTries || !l.releaseReserve(given) {
+		given := w.reserveReleases()
+		if err := do(); !errors.Is(err, ErrNoSpace) || tries == reliefTries || !w.releaseReserve(given) {
 			return err
 		}
 	}
@@ -111,8 +113,8 @@ func (l *Log) withReserve(do func() error) error {
 const reliefTries = 4
 
 // reserveReleases returns how often the store has released reserved space.
-func (l *Log) reserveReleases() int64 {
-	if w := l.o.Workers; w != nil {
+func (w *Workers) reserveReleases() int64 {
+	if w != nil {
 		return w.room.given.Load()
 	}
 	return 0
@@ -120,12 +122,11 @@ func (l *Log) reserveReleases() int64 {
 
 // releaseReserve releases reserved space, unless another goroutine did so since given was read. It
 // reports whether more space is available than then.
-func (l *Log) releaseReserve(given int64) bool {
-	w := l.o.Workers
+func (w *Workers) releaseReserve(given int64) bool {
 	if w == nil || w.room.keeper == nil {
 		return false
 	}
-	return l.reserveReleases() != given || w.room.keeper.GiveUp() || l.reserveReleases() != given
+	return w.reserveReleases() != given || w.room.keeper.GiveUp() || w.reserveReleases() != given
 }
 
 // relief helps a reserved append on a full device.
@@ -140,10 +141,10 @@ type relief struct {
 // already. With try it does not wait for that.
 func (r *relief) make(ctx context.Context, try bool) bool {
 	l := r.log
-	if r.tries == reliefTries || r.tries > 0 && !l.releaseReserve(r.given) {
+	if r.tries == reliefTries || r.tries > 0 && !l.o.Workers.releaseReserve(r.given) {
 		return false
 	}
-	r.tries, r.given = r.tries+1, l.reserveReleases()
+	r.tries, r.given = r.tries+1, l.o.Workers.reserveReleases()
 	if !try && l.journal() != nil {
 		_ = l.finish(ctx, l.drainMemory) // the append is tried again, and returns the cause if it fails
 	}
@@ -162,19 +163,19 @@ func (l *Log) drainMemory() error {
 // store reserves. It reports whether the journal has room again.
 func (l *Log) unstick(ctx context.Context, p promise) bool {
 	return p.offset <= l.reservedEnd.Load() &&
-		l.finish(ctx, func() error { return l.withReserve(l.o.Backing.Unblock) }) == nil
+		l.finish(ctx, func() error { return l.o.Workers.withReserve(l.o.Backing.Unblock) }) == nil
 }
 
 // notifySpace notifies the store that there may be more space.
-func (l *Log) notifySpace() {
-	if w := l.o.Workers; w != nil && w.room.IsShort() {
+func (w *Workers) notifySpace() {
+	if w != nil && w.room.IsShort() {
 		w.room.keeper.Regain()
 	}
 }
 
 // runOut notifies the store that there is no space for data that was accepted, and returns err.
-func (l *Log) runOut(err error) error {
-	if w := l.o.Workers; w != nil {
+func (w *Workers) runOut(err error) error {
+	if w != nil {
 		w.room.RunOut()
 	}
 	return err

@@ -29,23 +29,7 @@ func (w WaitsFor) String() string {
 // time since any fixed moment, and must be above 0. The caller calls it regularly. A wait is
 // measured from the first call that saw it, so that waiting operations need not read the clock.
 func (l *Log) stalledOn(now time.Duration) (on WaitsFor, since time.Duration) {
-	if l.waitingCount.Load() == 0 {
-		return WaitsForNothing, now
-	}
-	since = now
-	l.waitMu.Lock()
-	for _, w := range l.waiting {
-		if w.on == WaitsForNothing {
-			continue
-		}
-		if w.seen == 0 {
-			w.seen = now
-		}
-		if on == WaitsForNothing || w.seen < since {
-			on, since = w.on, w.seen
-		}
-	}
-	l.waitMu.Unlock()
+	on, since = l.front.longestWait(now)
 	if j := l.journal(); on == WaitsForFlush && j != nil && j.LacksRoom() {
 		on = WaitsForRoom
 	}

@@ -41,7 +41,7 @@ func (l *Log) truncateAt(ctx context.Context, offset int64) error {
 			return l.refused(err)
 		}
 	}
-	if err := l.freeze(ctx); err != nil {
+	if err := l.appendMu.freeze(ctx); err != nil {
 		return err
 	}
 	base, pos, err := l.beginTruncation(ctx, offset)
@@ -64,9 +64,7 @@ func (l *Log) truncate(base, pos, offset int64) error {
 		if err != nil {
 			return l.latch("truncate", err)
 		}
-		l.frontierMu.Lock()
-		l.journaled = reach{base, pos, offset}
-		l.frontierMu.Unlock()
+		l.front.enterJournal(reach{base, pos, offset})
 	}
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
@@ -146,10 +144,10 @@ func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int6
 	case offset < f.LogStart:
 		return 0, -1, &OffsetError{Requested: offset, LogStart: f.LogStart, LogEnd: f.LogEnd}
 	}
-	if err := l.holdHighWatermark(offset); err != nil {
+	if err := l.front.holdHighWatermark(offset); err != nil {
 		return 0, -1, err
 	}
-	defer l.freeHighWatermark()
+	defer l.front.freeHighWatermark()
 	v := l.view.Load()
 	s := v.segments[v.find(offset)]
 	if pos, err = batchStart(s, offset); err != nil {
@@ -164,32 +162,8 @@ func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int6
 		return 0, -1, l.latch("truncate", err)
 	}
 	l.recoveryPoint = points.RecoveryPoint
-	l.frontierMu.Lock()
-	l.logEnd.Store(offset)
-	l.durable.Store(min(l.durable.Load(), offset))
-	l.frontierMu.Unlock()
-	l.endEraLocked(offset)
-	l.wakeAll()
+	l.front.truncate(offset)
 	return s.Base, pos, nil
-}
-
-// holdHighWatermark keeps a high watermark that is moved from outside below the offset of a
-// truncation while that begins. Afterwards the log end does that. It returns
-// ErrBelowHighWatermark if the high watermark is above the offset already.
-func (l *Log) holdHighWatermark(offset int64) error {
-	l.frontierMu.Lock()
-	defer l.frontierMu.Unlock()
-	if seen := l.highWatermark.Load(); offset < seen {
-		return fmt.Errorf("%w: truncation to %d, readers have seen up to %d", ErrBelowHighWatermark, offset, seen)
-	}
-	l.cutting, l.cutAt = true, offset
-	return nil
-}
-
-func (l *Log) freeHighWatermark() {
-	l.frontierMu.Lock()
-	l.cutting = false
-	l.frontierMu.Unlock()
 }
 
 // lockSealed locks maintainMu when no rolled segment is left to seal. Appends must be frozen.
@@ -278,13 +252,9 @@ func (l *Log) truncateMemory(v *view, i int, pos int64) error {
 // point, after truncateMemory. Readers continue meanwhile, since the list of segments that
 // they load never has a retired one.
 func (l *Log) truncateLocked(v *view, i int, offset, pos int64, cut *[]*segment.Segment) error {
-	l.frontierMu.Lock()
-	l.logEnd.Store(offset)
-	l.durable.Store(min(l.durable.Load(), offset))
 	l.filed.Store(min(l.filed.Load(), offset))
-	l.frontierMu.Unlock()
 	l.recoveryPoint = min(l.recoveryPoint, offset)
-	if err := l.removeSnapshotsAbove(offset); err != nil {
+	if err := l.snapshots.removeAbove(offset); err != nil {
 		return err
 	}
 	l.view.Store(&view{v.segments[: i+1 : i+1]}) // earlier lists keep what was behind it
@@ -314,7 +284,7 @@ func (l *Log) truncateLocked(v *view, i int, offset, pos int64, cut *[]*segment.
 	if err := old.Retire(); err != nil {
 		return err
 	}
-	if start := l.logStart.Load(); start > 0 {
+	if start := l.front.logStart.Load(); start > 0 {
 		// The epoch of the log start stays, although its batches were deleted: a leader must
 		// not use an older one.
 		l.epochs.truncateEnd(max(offset, start+1))
@@ -330,19 +300,6 @@ func (l *Log) truncateLocked(v *view, i int, offset, pos int64, cut *[]*segment.
 	return l.rebuildProducers(offset)
 }
 
-func (l *Log) removeSnapshotsAbove(offset int64) error {
-	kept := l.snapshots[:0]
-	for _, at := range l.snapshots {
-		if at <= offset {
-			kept = append(kept, at)
-		} else if err := l.removeSnapshot(at); err != nil {
-			return err
-		}
-	}
-	l.snapshots = kept
-	return nil
-}
-
 // rebuildProducers rebuilds the producer state of the truncated log. Until then transactions
 // whose marker was removed limit the last stable offset as completed ones do, because none of
 // these markers was below the high watermark.
@@ -352,23 +309,6 @@ func (l *Log) rebuildProducers(end int64) error {
 		return err
 	}
 	l.table = table
-	undecided, open := table.FirstUndecided()
-	if !open {
-		undecided = undecidedNone
-	}
-	l.frontierMu.Lock()
-	l.undecided = undecided
-	l.completed.truncate(end)
-	l.deriveLocked()
-	l.frontierMu.Unlock()
-	l.wake()
+	l.front.setUndecided(firstUndecided(table))
 	return nil
-}
-
-// truncate removes transactions whose marker was cut. An entry that a later transaction had
-// replaced is not restored: that transaction is ongoing again, or was cut as well.
-func (c *completed) truncate(offset int64) {
-	for len(c.queue) > c.head && c.queue[len(c.queue)-1].marker >= offset {
-		c.queue = c.queue[:len(c.queue)-1]
-	}
 }

@@ -91,7 +91,7 @@ func (l *Log) Check(ctx context.Context) error {
 func (l *Log) check(ctx context.Context) error {
 	thaw := func() {}
 	if l.o.Backing != nil { // write the write buffer to the files
-		if err := l.freeze(ctx); err != nil {
+		if err := l.appendMu.freeze(ctx); err != nil {
 			return err
 		}
 		thaw = sync.OnceFunc(l.thaw)
@@ -112,7 +112,7 @@ func (l *Log) check(ctx context.Context) error {
 	if !l.gapless() {
 		src.Gaps.Scope = logscan.GapsAnywhere
 	}
-	m := verify.Memory{Listing: segment.SnapshotsOnly(l.o.Dir, l.snapshots)}
+	m := verify.Memory{Listing: l.snapshots.listing()}
 
 	l.appendMu.Lock()
 	for i, s := range l.view.Load().segments {
@@ -125,7 +125,7 @@ func (l *Log) check(ctx context.Context) error {
 		}
 		m.Listing.Segments = append(m.Listing.Segments, f)
 	}
-	m.Producers, m.End, m.Epochs = l.table.AppendSnapshot(nil), l.logEnd.Load(), l.epochs.stored()
+	m.Producers, m.End, m.Epochs = l.table.AppendSnapshot(nil), l.front.logEnd.Load(), l.epochs.stored()
 	l.appendMu.Unlock()
 	thaw()
 

@@ -4,33 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"time"
 
 	"github.com/oncelog/oncelog/internal/wal"
 )
-
-// waiter waits for a frontier to reach an offset. Its channel holds one
-// token at most and is reused.
-type waiter struct {
-	frontier Frontier
-	offset   int64
-	leads    bool // makes the next flush itself when it is woken for that
-	on       WaitsFor
-	seen     time.Duration // when Stalled first saw it, 0: not yet; guarded by waitMu
-	ready    chan struct{}
-
-	changed chan<- int // of a Watch, in place of ready: it gets id, and the waiter is removed
-	id      int
-
-	flush   func()     // makes one flush of the log with flushMu held, and sends its error to flushed
-	flushed chan error // nil until the first flush
-	left    bool       // the waiter returned while its flush was in progress
-}
-
-// newWaiter returns a waiter for the log's own pool. A shared pool would not work in tests
-// with package synctest, which cannot use channels from outside their bubble.
-func newWaiter() any { return &waiter{ready: make(chan struct{}, 1)} }
 
 // Wait returns once the frontier is at least offset. It fails when ctx ends, when the log
 // is closed, and, for every frontier but the log start, when an I/O error has disabled
@@ -39,8 +15,8 @@ func (l *Log) Wait(ctx context.Context, f Frontier, offset int64) error {
 	if l.Frontiers().Of(f) >= offset {
 		return nil
 	}
-	w := l.register(f, offset, false, WaitsForNothing)
-	defer l.deregister(w)
+	w := l.front.register(f, offset, false, WaitsForNothing)
+	defer l.front.deregister(w)
 	for {
 		// Read the frontier again after registering: a goroutine that moves it later sees
 		// the waiter, and an earlier move is seen here.
@@ -75,118 +51,12 @@ func (l *Log) stopped(f Frontier) error {
 // partitions waits in one place. cancel ends the subscription and can be called repeatedly.
 func (l *Log) Subscribe(f Frontier, offset int64, ready chan struct{}) (cancel func()) {
 	w := &waiter{frontier: f, offset: offset, ready: ready}
-	l.add(w)
+	l.front.add(w)
 	// Read the frontier again after registering, as in Wait.
 	if l.Frontiers().Of(f) >= offset || l.closed.Load() {
 		w.notify()
 	}
-	return func() { l.remove(w) }
-}
-
-func (l *Log) register(f Frontier, offset int64, leads bool, on WaitsFor) *waiter {
-	w := l.waiters.Get().(*waiter)
-	w.frontier, w.offset, w.leads, w.on, w.seen = f, offset, leads, on, 0
-	l.add(w)
-	return w
-}
-
-func (l *Log) add(w *waiter) {
-	if w.frontier == FrontierLogEnd {
-		l.endAwaited.Store(true)
-	}
-	l.waitMu.Lock()
-	l.waiting = append(l.waiting, w)
-	l.waitingCount.Add(1)
-	l.waitMu.Unlock()
-}
-
-// remove removes a waiter, and reports whether it was registered.
-func (l *Log) remove(w *waiter) bool {
-	l.waitMu.Lock()
-	defer l.waitMu.Unlock()
-	for i, other := range l.waiting {
-		if other == w {
-			last := len(l.waiting) - 1
-			l.waiting[i], l.waiting[last] = l.waiting[last], nil
-			l.waiting = l.waiting[:last]
-			l.waitingCount.Add(-1)
-			return true
-		}
-	}
-	return false
-}
-
-// deregister removes the waiter. An unused token may have been the request to make the next
-// flush, so it is passed on to another waiter.
-func (l *Log) deregister(w *waiter) {
-	l.remove(w)
-	select {
-	case <-w.ready:
-		l.lead()
-	default:
-	}
-	if !w.left {
-		l.waiters.Put(w)
-	}
-}
-
-// wake notifies the waiters whose frontier has reached their offset.
-func (l *Log) wake() {
-	if l.waitingCount.Load() == 0 {
-		return
-	}
-	l.wakeReached(false)
-}
-
-// wakeAll makes every waiter check again: the log is closed, truncated or has failed.
-func (l *Log) wakeAll() { l.wakeReached(true) }
-
-// wakeReached notifies the waiters whose offset is reached, or all. It removes those of watches.
-func (l *Log) wakeReached(all bool) {
-	f := l.Frontiers()
-	l.waitMu.Lock()
-	l.waiting = slices.DeleteFunc(l.waiting, func(w *waiter) bool {
-		if !all && f.Of(w.frontier) < w.offset {
-			return false
-		}
-		if w.notify(); w.changed == nil {
-			return false
-		}
-		l.waitingCount.Add(-1)
-		return true
-	})
-	l.waitMu.Unlock()
-}
-
-// lead wakes one waiter to make the next flush. It chooses one that makes flushes, because
-// others would ignore the request.
-func (l *Log) lead() {
-	if l.waitingCount.Load() == 0 {
-		return
-	}
-	durable := l.durable.Load()
-	l.waitMu.Lock()
-	for _, w := range l.waiting {
-		if w.leads && w.offset > durable {
-			w.notify()
-			break
-		}
-	}
-	l.waitMu.Unlock()
-}
-
-func (w *waiter) notify() {
-	if w.changed != nil {
-		select {
-		case w.changed <- w.id:
-		default:
-		}
-		return
-	}
-	select {
-	case w.ready <- struct{}{}:
-	default:
-	}
+	return func() { l.front.remove(w) }
 }
 
 // waitDurable waits until the promised append is on the device, and flushes itself if no
@@ -200,7 +70,7 @@ func (l *Log) waitDurable(ctx context.Context, p promise) error {
 	}
 	var err error
 	switch j := l.journal(); {
-	case l.durable.Load() >= p.offset:
+	case l.front.durable.Load() >= p.offset:
 	case j != nil:
 		err = l.waitJournal(ctx, j, p)
 	default:
@@ -213,16 +83,11 @@ func (l *Log) waitDurable(ctx context.Context, p promise) error {
 	return err
 }
 
-// awaited reports whether the promised offset is neither durable nor truncated yet.
-func (l *Log) awaited(p promise) bool {
-	return l.durable.Load() < p.offset && !p.era.took(p.offset)
-}
-
 // waitFlush does the same as waitDurable for a log that flushes its own files.
 func (l *Log) waitFlush(ctx context.Context, p promise) error {
-	w := l.register(FrontierDurable, p.offset, true, WaitsForFlush)
-	defer l.deregister(w)
-	for l.awaited(p) {
+	w := l.front.register(FrontierDurable, p.offset, true, WaitsForFlush)
+	defer l.front.deregister(w)
+	for l.front.awaited(p) {
 		if err := l.stopped(FrontierDurable); err != nil {
 			if errors.Is(err, ErrClosed) { // abandoned after the append
 				err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
@@ -290,11 +155,11 @@ var errFull = fmt.Errorf("%w: the journal is full, and what would empty it finds
 // tries to flush. So a concurrent flusher either collects the append and wakes this waiter,
 // or finds it waiting at the end and hands the next flush over to it.
 func (l *Log) waitJournal(ctx context.Context, j *wal.Journal, p promise) error {
-	w := l.register(FrontierDurable, p.offset, false, WaitsForFlush)
-	defer l.deregister(w)
+	w := l.front.register(FrontierDurable, p.offset, false, WaitsForFlush)
+	defer l.front.deregister(w)
 	j.Waiting(1)
 	defer j.Waiting(-1)
-	for l.awaited(p) {
+	for l.front.awaited(p) {
 		if err := l.stopped(FrontierDurable); err != nil {
 			if errors.Is(err, ErrClosed) {
 				err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
@@ -306,7 +171,7 @@ func (l *Log) waitJournal(ctx context.Context, j *wal.Journal, p promise) error 
 		}
 		if l.o.Workers.manual {
 			before := j.Stats().Runs
-			if l.o.Backing.Help(); l.awaited(p) && j.Stats().Runs == before && l.latched() == nil && !l.unstick(ctx, p) {
+			if l.o.Backing.Help(); l.front.awaited(p) && j.Stats().Runs == before && l.latched() == nil && !l.unstick(ctx, p) {
 				return errStuck
 			}
 			continue
@@ -314,7 +179,7 @@ func (l *Log) waitJournal(ctx context.Context, j *wal.Journal, p promise) error 
 		select {
 		case <-w.ready:
 		case <-j.Stuck():
-			if l.awaited(p) && !l.unstick(ctx, p) {
+			if l.front.awaited(p) && !l.unstick(ctx, p) {
 				return l.refused(errStuck)
 			}
 		case <-ctx.Done():

@@ -60,9 +60,7 @@ func (l *Log) setWriter() error {
 	}
 	if w.Journal() != nil {
 		w.Join(wal.Key{Topic: l.o.TopicID, Partition: l.o.Partition.Index}, member{l})
-		l.frontierMu.Lock()
-		l.journaled = reach{l.active.Base, l.active.Size(), l.logEnd.Load()}
-		l.frontierMu.Unlock()
+		l.front.enterJournal(reach{l.active.Base, l.active.Size(), l.front.logEnd.Load()})
 	}
 	l.writer.Store(w)
 	return nil
@@ -120,7 +118,7 @@ func (l *Log) storeLocked(at wal.Target, head, rest []byte) (data []byte, err er
 // meanwhile and keeps other appends out.
 func (l *Log) writeSynced(bufs [][]byte) error {
 	s := l.active
-	l.busy, l.writing = true, true
+	l.appendMu.busy, l.appendMu.writing = true, true
 	l.appendMu.Unlock()
 	err := s.Write(bufs)
 	if err == nil {
@@ -135,7 +133,7 @@ func (l *Log) writeSynced(bufs [][]byte) error {
 		l.unlockFlush()
 	}
 	l.appendMu.Lock()
-	l.writing = false
+	l.appendMu.writing = false
 	l.thawLocked()
 	return err
 }
@@ -147,11 +145,9 @@ type reach struct{ segment, pos, next int64 }
 // log, or to the log end without one.
 func (l *Log) flushLimit() reach {
 	if l.journal() == nil {
-		return reach{segment: -1, next: l.logEnd.Load()}
+		return reach{segment: -1, next: l.front.logEnd.Load()}
 	}
-	l.frontierMu.Lock()
-	defer l.frontierMu.Unlock()
-	return l.journaled
+	return l.front.journalEnd()
 }
 
 // member is the log as the journal sees it.
@@ -159,11 +155,7 @@ type member struct{ *Log }
 
 // Durable moves the durable frontier.
 func (m member) Durable(segment, pos, next int64) {
-	m.frontierMu.Lock()
-	before := m.journaled
-	m.journaled = reach{segment, pos, next}
-	m.frontierMu.Unlock()
-	m.flushed(next)
+	before := m.front.journalFlushed(reach{segment, pos, next})
 	if before.pos/writeBackBytes != pos/writeBackBytes {
 		m.writeSoon()
 	}
@@ -217,8 +209,8 @@ func (l *Log) waitMemory(ctx context.Context) error {
 	if writer.Freed() == nil {
 		return nil
 	}
-	w := l.register(FrontierDurable, math.MaxInt64, false, WaitsForMemory) // woken when the log fails or closes
-	defer l.deregister(w)
+	w := l.front.register(FrontierDurable, math.MaxInt64, false, WaitsForMemory) // woken when the log fails or closes
+	defer l.front.deregister(w)
 	if err := l.writable(); err != nil {
 		return err
 	}

@@ -19,9 +19,9 @@ func (w *Watch) Start(l *Log, f Frontier, seen int64, changed chan<- int, id int
 	w.Stop()
 	w.waiter = waiter{frontier: f, offset: seen + 1, changed: changed, id: id}
 	w.log.Store(l)
-	l.add(&w.waiter)
+	l.front.add(&w.waiter)
 	// Read the frontier again after registering, as in Wait.
-	if (l.Frontiers().Of(f) != seen || l.closed.Load()) && l.remove(&w.waiter) {
+	if (l.Frontiers().Of(f) != seen || l.closed.Load()) && l.front.remove(&w.waiter) {
 		w.waiter.notify()
 	}
 }
@@ -29,6 +29,6 @@ func (w *Watch) Start(l *Log, f Frontier, seen int64, changed chan<- int, id int
 // Stop ends the watch. Its number is not sent after Stop returns.
 func (w *Watch) Stop() {
 	if l := w.log.Swap(nil); l != nil {
-		l.remove(&w.waiter)
+		l.front.remove(&w.waiter)
 	}
 }

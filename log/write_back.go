@@ -52,7 +52,7 @@ func (l *Log) writeBack(all bool) error {
 			err = s.StartSync(below)
 		}
 		if errors.Is(err, ErrNoSpace) {
-			return l.refused(l.runOut(err))
+			return l.refused(l.o.Workers.runOut(err))
 		} else if vfs.IsOutOfFiles(err) {
 			return err // it stays in memory
 		} else if err != nil {
@@ -71,7 +71,7 @@ func (l *Log) releaseBuffer() error {
 	}
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if !l.closed.Load() && !l.writing && l.active.Buffer().Drop() && l.unsealed.Load() == 0 {
+	if !l.closed.Load() && !l.appendMu.writing && l.active.Buffer().Drop() && l.unsealed.Load() == 0 {
 		l.buffered = false
 		l.o.Workers.released(l)
 	}
@@ -88,11 +88,11 @@ func (l *Log) evict() {
 	}
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if l.closed.Load() || l.busy { // thawLocked asks again
+	if l.closed.Load() || l.appendMu.busy { // thawLocked asks again
 		return
 	}
 	at := l.flushLimit()
-	if at.next >= l.logEnd.Load() { // what follows is part of no append
+	if at.next >= l.front.logEnd.Load() { // what follows is part of no append
 		at = reach{segment: -1}
 	}
 	empty := true

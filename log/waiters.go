@@ -1,0 +1,157 @@
+package log
+
+import (
+	"slices"
+	"time"
+)
+
+// waiter waits for a frontier to reach an offset. Its channel holds one
+// token at most and is reused.
+type waiter struct {
+	frontier Frontier
+	offset   int64
+	leads    bool // makes the next flush itself when it is woken for that
+	on       WaitsFor
+	seen     time.Duration // when Stalled first saw it, 0: not yet; guarded by waitMu
+	ready    chan struct{}
+
+	changed chan<- int // of a Watch, in place of ready: it gets id, and the waiter is removed
+	id      int
+
+	flush   func()     // makes one flush of the log with flushMu held, and sends its error to flushed
+	flushed chan error // nil until the first flush
+	left    bool       // the waiter returned while its flush was in progress
+}
+
+// newWaiter returns a waiter for the log's own pool. A shared pool would not work in tests
+// with package synctest, which cannot use channels from outside their bubble.
+func newWaiter() any { return &waiter{ready: make(chan struct{}, 1)} }
+
+func (f *frontiers) register(which Frontier, offset int64, leads bool, on WaitsFor) *waiter {
+	w := f.waiters.Get().(*waiter)
+	w.frontier, w.offset, w.leads, w.on, w.seen = which, offset, leads, on, 0
+	f.add(w)
+	return w
+}
+
+func (f *frontiers) add(w *waiter) {
+	if w.frontier == FrontierLogEnd {
+		f.endAwaited.Store(true)
+	}
+	f.waitMu.Lock()
+	f.waiting = append(f.waiting, w)
+	f.waitingCount.Add(1)
+	f.waitMu.Unlock()
+}
+
+// remove removes a waiter, and reports whether it was registered.
+func (f *frontiers) remove(w *waiter) bool {
+	f.waitMu.Lock()
+	defer f.waitMu.Unlock()
+	for i, other := range f.waiting {
+		if other == w {
+			last := len(f.waiting) - 1
+			f.waiting[i], f.waiting[last] = f.waiting[last], nil
+			f.waiting = f.waiting[:last]
+			f.waitingCount.Add(-1)
+			return true
+		}
+	}
+	return false
+}
+
+// deregister removes the waiter. An unused token may have been the request to make the next
+// flush, so it is passed on to another waiter.
+func (f *frontiers) deregister(w *waiter) {
+	f.remove(w)
+	select {
+	case <-w.ready:
+		f.lead()
+	default:
+	}
+	if !w.left {
+		f.waiters.Put(w)
+	}
+}
+
+// wake notifies the waiters whose frontier has reached their offset.
+func (f *frontiers) wake() {
+	if f.waitingCount.Load() == 0 {
+		return
+	}
+	f.wakeReached(false)
+}
+
+// wakeAll makes every waiter check again: the log is closed, truncated or has failed.
+func (f *frontiers) wakeAll() { f.wakeReached(true) }
+
+// wakeReached notifies the waiters whose offset is reached, or all. It removes those of watches.
+func (f *frontiers) wakeReached(all bool) {
+	now := f.now()
+	f.waitMu.Lock()
+	f.waiting = slices.DeleteFunc(f.waiting, func(w *waiter) bool {
+		if !all && now.Of(w.frontier) < w.offset {
+			return false
+		}
+		if w.notify(); w.changed == nil {
+			return false
+		}
+		f.waitingCount.Add(-1)
+		return true
+	})
+	f.waitMu.Unlock()
+}
+
+// lead wakes one waiter to make the next flush. It chooses one that makes flushes, because
+// others would ignore the request.
+func (f *frontiers) lead() {
+	if f.waitingCount.Load() == 0 {
+		return
+	}
+	durable := f.durable.Load()
+	f.waitMu.Lock()
+	for _, w := range f.waiting {
+		if w.leads && w.offset > durable {
+			w.notify()
+			break
+		}
+	}
+	f.waitMu.Unlock()
+}
+
+func (w *waiter) notify() {
+	if w.changed != nil {
+		select {
+		case w.changed <- w.id:
+		default:
+		}
+		return
+	}
+	select {
+	case w.ready <- struct{}{}:
+	default:
+	}
+}
+
+// longestWait returns what the operation waits for that has waited longest, and since when; see
+// held.Stalled.
+func (f *frontiers) longestWait(now time.Duration) (on WaitsFor, since time.Duration) {
+	if f.waitingCount.Load() == 0 {
+		return WaitsForNothing, now
+	}
+	since = now
+	f.waitMu.Lock()
+	for _, w := range f.waiting {
+		if w.on == WaitsForNothing {
+			continue
+		}
+		if w.seen == 0 {
+			w.seen = now
+		}
+		if on == WaitsForNothing || w.seen < since {
+			on, since = w.on, w.seen
+		}
+	}
+	f.waitMu.Unlock()
+	return on, since
+}
