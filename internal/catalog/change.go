@@ -29,7 +29,7 @@ func (c *Catalog) commit(m *manifest) error {
 		return fmt.Errorf("%w: topics and properties would take %d bytes in the manifest, at most %d are possible", ErrInvalidConfig, len(b), rootFileMax)
 	}
 	path := filepath.Join(c.dir, ManifestFile)
-	if err := vfs.WriteTemp(c.fs, path+".tmp", b); err != nil {
+	if err := vfs.WriteTemp(m.fs(c.fs), path+".tmp", b); err != nil {
 		return fmt.Errorf("write the manifest: %w%s", err, advice(err))
 	}
 	if err = c.fs.Rename(path+".tmp", path); err == nil {
@@ -54,7 +54,7 @@ func (c *Catalog) resolveDoubt() error {
 	if c.inDoubt.Load() {
 		b, err := c.manifest.encode(c.texts)
 		if err == nil {
-			err = vfs.Replace(c.fs, filepath.Join(c.dir, ManifestFile), b)
+			err = vfs.Replace(c.manifest.fs(c.fs), filepath.Join(c.dir, ManifestFile), b)
 		}
 		if err != nil {
 			return fmt.Errorf("write the manifest: %w%s", err, advice(err))
