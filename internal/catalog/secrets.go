@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -19,7 +20,9 @@ const bootstrapFile = "bootstrap.checkpoint"
 
 // hasSecrets reports whether only the owner may read the manifest. Other manifests follow the umask,
 // so that other users can inspect the directory.
-func (m *manifest) hasSecrets() bool { return m.properties[usersProperty] != "" }
+func (m *manifest) hasSecrets() bool {
+	return m.properties[usersProperty] != "" || m.properties[kraft.AccessProperty] != ""
+}
 
 // fs returns the file system through which the manifest is written.
 func (m *manifest) fs(fsys vfs.FS) vfs.FS {
