@@ -52,17 +52,28 @@ func (b *Broker) takeOver(ctx context.Context) error {
 	if err := b.takeAccess(ctx); err != nil {
 		return fmt.Errorf("take over Kafka's access rules and users: %w", err)
 	}
+	return b.checkProtection()
+}
+
+// checkProtection returns an error if the options ask for access rules, and what those of the Kafka
+// node protected would be open. It logs rules that nothing enforces.
+func (b *Broker) checkProtection() error {
 	state, err := b.store.Property(kraft.StateProperty)
 	if err != nil {
 		return err
 	}
-	o := &b.options.Access
-	if state == kraft.Pending && o.Enforce && o.AllowWithoutRule {
-		return fmt.Errorf("%w: the access rules of the Kafka node are not known, and with allow.everyone.if.no.acl.found=true all that they protected would be open: "+
-			"name the directory that has %s in metadata.log.dir, or start without its rules with oncelog.take.over=never", oncelog.ErrInvalidOptions, kraft.Dir)
+	refuse := func(why, remedy string) error {
+		return fmt.Errorf("%w: the access rules of the Kafka node %s, and with allow.everyone.if.no.acl.found=true all that they protected would be open: "+
+			"%s, or start without them with oncelog.take.over=never", oncelog.ErrInvalidOptions, why, remedy)
 	}
-	if n := len(b.access.rules.Load().list); n > 0 && !o.Enforce {
-		b.logger.Warn("the directory has access rules, but they protect nothing: every client may do everything. Set authorizer.class.name to enforce them", "access_rules", n)
+	o, rules := &b.options.Access, len(b.access.rules.Load().list)
+	switch {
+	case o.Enforce && o.AllowWithoutRule && state == kraft.Pending:
+		return refuse("are not known", "name the directory that has "+kraft.Dir+" in metadata.log.dir")
+	case o.Enforce && o.AllowWithoutRule && state == kraft.Withheld && rules == 0:
+		return refuse("were not taken over", "take them with oncelog.take.over=force")
+	case !o.Enforce && rules > 0:
+		b.logger.Warn("the directory has access rules, but they protect nothing: every client may do everything. Set authorizer.class.name to enforce them", "access_rules", rules)
 	}
 	return nil
 }

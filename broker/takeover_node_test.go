@@ -19,6 +19,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/kraft"
 )
 
 const nodeFixture = "../testdata/kafka-4.1.2-node"
@@ -135,5 +136,32 @@ func TestTakeOver_NoMetadata(t *testing.T) {
 	b = start(t, dir, with)
 	if accounts, clicks := inEffect(t, b.Store(), "accounts"), inEffect(t, b.Store(), "clicks"); accounts.Delete || !accounts.Compact || clicks.RetentionAge.Seconds() != 1 {
 		t.Errorf("accounts has %+v, clicks %+v", accounts, clicks)
+	}
+}
+
+// TestTakeOver_InUseBefore: the broker does not start open until the operator has decided on the
+// rules, and remembers the decision.
+func TestTakeOver_InUseBefore(t *testing.T) {
+	for decision, want := range map[oncelog.TakeOver]int16{oncelog.TakeOverForce: 29, oncelog.TakeOverNever: 0} {
+		dir, o := kafkaNode(t)
+		store, err := oncelog.Open(dir, o.Store)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := errors.Join(store.SetProperty(t.Context(), kraft.StateProperty, ""), store.Close(t.Context())); err != nil { // as earlier releases left it
+			t.Fatal(err)
+		}
+		o.Access = broker.AccessOptions{Enforce: true, AllowWithoutRule: true}
+		if b, err := broker.Start(dir, o); err == nil {
+			stop(t, b)
+			t.Fatal("it starts without the rules")
+		}
+		for _, o.TakeOver = range []oncelog.TakeOver{decision, oncelog.TakeOverAuto} {
+			b := start(t, dir, o)
+			if got := answer[*kmsg.MetadataResponse](t, connect(t, b), &kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new("payroll")}}}).Topics[0].ErrorCode; got != want {
+				t.Errorf("decision %d: code %d, want %d", decision, got, want)
+			}
+			stop(t, b)
+		}
 	}
 }

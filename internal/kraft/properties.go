@@ -7,9 +7,10 @@ const StateProperty = "kafka.metadata"
 
 // Values of StateProperty.
 const (
-	Pending = "pending"
-	Taken   = "taken"
-	Ignored = "ignored"
+	Pending  = "pending"  // it is taken as soon as it can be read
+	Withheld = "withheld" // it has access rules, but the directory was in use before
+	Taken    = "taken"
+	Ignored  = "ignored"
 )
 
 // AccessProperty is the property of a store with the JSON of an Access, from the time it is taken

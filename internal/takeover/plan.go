@@ -42,7 +42,7 @@ func (p *Plan) Prepare(c *catalog.Catalog, mode Mode) error {
 	state, topics := c.StoredProperty(kraft.StateProperty), c.Topics()
 	topics = slices.DeleteFunc(topics, func(t catalog.TopicInfo) bool { return topicconfig.Of(&t).Origin != topicconfig.Unknown })
 	switch {
-	case mode == Never && state == kraft.Pending:
+	case mode == Never && (state == kraft.Pending || state == kraft.Withheld):
 		p.Properties[kraft.StateProperty] = kraft.Ignored
 		return nil
 	case mode == Never, mode == Auto && (state == kraft.Taken || state == kraft.Ignored):
@@ -51,8 +51,10 @@ func (p *Plan) Prepare(c *catalog.Catalog, mode Mode) error {
 		return nil
 	}
 	cluster, err := c.Cluster(mode == Force)
-	if mode == Auto && state == "" {
-		p.withheld = cluster // without metadata, Report only names the topics that are not known
+	if mode == Auto && state != kraft.Pending { // without metadata, Report only names the topics that are not known
+		if p.withheld = cluster; err == nil && len(cluster.Rules) > 0 {
+			p.Properties[kraft.StateProperty] = kraft.Withheld
+		}
 		return nil
 	}
 	if err == nil && state != kraft.Taken {

@@ -80,6 +80,9 @@ func TestTakeOver_Once(t *testing.T) {
 
 	s, said := moveIn(t, mem, "meta", complete(oncelog.TakeOverAuto))
 	wantSaid(t, said, "node.id=3", "access_rules=2", "users=hr", "payroll (retention.ms=-1)", "max.message.bytes=3000000")
+	if mode := must(mem.Stat("data/oncelog.manifest")).Mode(); !vfs.IsPrivate(mode) {
+		t.Errorf("the manifest has hashes of passwords, and the mode %v", mode)
+	}
 	check(s.ChangeTopic(t.Context(), "clicks", func(c *oncelog.TopicConfig) error { c.RetentionAge = 0; return nil }))
 	check(s.SetProperty(t.Context(), kraft.AccessProperty, ""))
 	check(s.Close(t.Context()))

@@ -27,6 +27,9 @@ func (s *serving) effective() []property {
 		{"log.dir", s.setDir},
 		{"log.dirs", s.setDirs},
 		{"metadata.log.dir", s.setMetadataDir},
+		{"broker.id", s.setNode},
+		{"node.id", s.setNode},
+		{"delete.topic.enable", func(v settings.Value) { o.KeepTopics = v.Choice("true", "false") == "false" }},
 		{"num.partitions", number(1, &o.Partitions)},
 		{"auto.create.topics.enable", boolean(&o.AutoCreateTopics)},
 		{"log.retention.check.interval.ms", duration(1, ms, &o.Store.RetentionInterval)},
@@ -57,6 +60,7 @@ func (s *serving) effective() []property {
 		{"super.users", s.setSuperUsers},
 		{"allow.everyone.if.no.acl.found", boolean(&o.Access.AllowWithoutRule)},
 
+		{"oncelog.take.over", s.setTakeOver},
 		{"oncelog.durability", s.setDurability},
 		{"oncelog.virtual.brokers", number(1, &o.VirtualBrokers)},
 		{"oncelog.any.replication", boolean(&o.AnyReplication)},
@@ -74,6 +78,9 @@ func (s *serving) effective() []property {
 // topicDefaults returns the properties for the configurations of topics that do not set them.
 func (s *serving) topicDefaults() []property {
 	return []property{
+		{"compression.gzip.level", s.topic("compression.gzip.level")},
+		{"compression.lz4.level", s.topic("compression.lz4.level")},
+		{"compression.zstd.level", s.topic("compression.zstd.level")},
 		{"compression.type", s.topic("compression.type")},
 		{"log.cleaner.delete.retention.ms", s.topic("delete.retention.ms")},
 		{"log.cleaner.max.compaction.lag.ms", s.topic("max.compaction.lag.ms")},
@@ -233,4 +240,18 @@ func (s *serving) setDurability(v settings.Value) {
 	if v.Choice(oncelog.DurabilityFsync.String(), oncelog.DurabilityOS.String()) == oncelog.DurabilityOS.String() {
 		s.options.Store.Durability = oncelog.DurabilityOS
 	}
+}
+
+// setNode sets the id of the broker. In Kafka -1 stands for none.
+func (s *serving) setNode(v settings.Value) {
+	if n, ok := v.Number(-1); ok && n >= 0 {
+		if id := new(int(min(n, math.MaxInt32))); check(broker.Options{NodeID: id}, v) {
+			s.options.NodeID = id
+		}
+	}
+}
+
+func (s *serving) setTakeOver(v settings.Value) {
+	choices := map[string]oncelog.TakeOver{"auto": oncelog.TakeOverAuto, "force": oncelog.TakeOverForce, "never": oncelog.TakeOverNever}
+	s.options.TakeOver = choices[v.Choice("auto", "force", "never")]
 }

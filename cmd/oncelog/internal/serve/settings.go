@@ -59,7 +59,8 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 		if row.apply == nil {
 			continue
 		}
-		if v := p.Get(row.name); v.Text != "" {
+		// An empty policy keeps all records. Other empty values are as if they were not set.
+		if v := p.Get(row.name); v.Text != "" || row.name == "log.cleanup.policy" && v.Source != settings.Absent {
 			row.apply(v)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 )
@@ -152,5 +153,17 @@ func TestSettings_TLS(t *testing.T) {
 		if got, err := l[0].TLS.GetCertificate(nil); err != nil || got.Leaf.SerialNumber.Int64() != serial {
 			t.Errorf("after the file was replaced: %v, %v, want number %d", got, err, serial)
 		}
+	}
+}
+
+// TestSettings_Node: the properties about a node that moves in, and those that keep records.
+func TestSettings_Node(t *testing.T) {
+	s, err := configured(t, "log.dir=/a\nbroker.id=-1\nnode.id=0\nlog.cleanup.policy=\noncelog.take.over=never", []string{"KAFKA_DELETE_TOPIC_ENABLE=False"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	o := s.options
+	if policy, set := o.Topics["cleanup.policy"]; !set || policy != "" || o.NodeID == nil || *o.NodeID != 0 || !o.KeepTopics || o.TakeOver != oncelog.TakeOverNever {
+		t.Errorf("%+v", o)
 	}
 }
