@@ -13,6 +13,10 @@ type Budget interface {
 	Take(bytes int) error
 }
 
+// usualMax is the size up to which a buffer grows step by step. With one more block of any codec it
+// still goes back to the pool.
+const usualMax = bufferKeepMax / 2
+
 // unpack decompresses src into a buffer, which the caller passes to putBuffer, also after an error.
 // b is a buffer to use, or nil. limit is that of Decompress, and budget may be nil.
 func unpack(b *buffer, src []byte, c Codec, limit int, budget Budget) (*buffer, error) {
@@ -20,7 +24,11 @@ func unpack(b *buffer, src []byte, c Codec, limit int, budget Budget) (*buffer, 
 		limit = DefaultDecompressedMax
 	}
 	limit = min(limit, math.MaxInt32)
-	usual := min(limit, bufferKeepMax)
+	usual := usualMax
+	if b != nil {
+		usual = max(usual, cap(b.b)-blockSize(src, c))
+	}
+	usual = min(usual, limit)
 	if budget != nil {
 		stated := statedSize(src, c)
 		if stated > int64(usual) {
@@ -56,9 +64,13 @@ func unpackLarge(b *buffer, src []byte, c Codec, limit int, budget Budget) (_ *b
 			return b, err
 		}
 	}
-	if b == nil || cap(b.b) < room {
-		putBuffer(b)
+	if b == nil {
+		b = getBuffer()
+	}
+	if cap(b.b) < room {
+		small := b
 		b = getLargeBuffer(room)
+		putBuffer(small)
 	}
 	b.b, err = Decompress(b.b[:0], src, c, max(size, 1))
 	return b, err

@@ -3,6 +3,7 @@ package batch
 import (
 	"errors"
 	"runtime"
+	"runtime/debug"
 	"testing"
 )
 
@@ -52,6 +53,24 @@ func TestUnpack_Budget(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+// TestUnpack_LargeInARow: large batches that are read one after the other share one buffer.
+func TestUnpack_LargeInARow(t *testing.T) {
+	const size = 40 << 20
+	defer debug.SetGCPercent(debug.SetGCPercent(-1))
+	packed := snappyCompress(nil, make([]byte, size))
+	took := allocated(func() {
+		for range 5 {
+			b, err := unpack(nil, packed, CodecSnappy, 0, nil)
+			if putBuffer(b); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	if took > 3*size {
+		t.Errorf("%d MiB are allocated", took>>20)
 	}
 }
 
