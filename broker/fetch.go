@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/log"
@@ -238,7 +239,7 @@ func (f *fetching) enough(resp *fetchResponse) bool {
 
 // checkEpoch refuses a client that has another leader epoch than the partition.
 func (b *Broker) checkEpoch(tp oncelog.TopicPartition, asked int32) error {
-	if asked < 0 {
+	if asked == batch.None {
 		return nil
 	}
 	p, err := b.store.Find(tp)

@@ -113,7 +113,7 @@ func (s *sessions) begin(c *call, req *kmsg.FetchRequest) (sessionRequest, error
 	named := partitionsOf(req)
 	if req.SessionEpoch == epochOpens || req.SessionEpoch == epochCloses || req.Version < 7 {
 		s.close(req.SessionID)
-		if req.SessionEpoch != epochOpens || req.Version < 7 || len(named) == 0 {
+		if req.SessionEpoch != epochOpens || req.Version < 7 {
 			return sessionRequest{partitions: named}, nil
 		}
 		return sessionRequest{s.new(named, req.Version >= fetchByID), 1, named}, nil

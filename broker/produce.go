@@ -95,9 +95,9 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 			answers.Partitions = append(answers.Partitions, kmsg.NewProduceResponseTopicPartition())
 			answer := &answers.Partitions[len(answers.Partitions)-1]
 			answer.Partition, answer.BaseOffset = p.Partition, -1
-			err := cmp.Or(denied, refused, whole)
+			err := cmp.Or(denied, refused)
 			if err == nil {
-				err = c.appendOne(req, tp, p.Records, answer)
+				err = c.appendOne(req, tp, p.Records, whole, answer)
 			}
 			if err != nil {
 				refuseBatch(answer, err, req.Version)
@@ -115,9 +115,12 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 // badRecordBytes is the memory of a refused record in a response and its frame.
 const badRecordBytes = 256
 
-// appendOne appends the batch for one partition.
-func (c *call) appendOne(req *kmsg.ProduceRequest, tp oncelog.TopicPartition, records []byte, answer *kmsg.ProduceResponseTopicPartition) error {
-	if err := oneBatch(records, req.Version); err != nil {
+// appendOne appends the batch for one partition, unless the whole request is refused.
+func (c *call) appendOne(req *kmsg.ProduceRequest, tp oncelog.TopicPartition, records []byte, whole error, answer *kmsg.ProduceResponseTopicPartition) error {
+	if err := cmp.Or(whole, oneBatch(records, req.Version)); err != nil {
+		if _, absent := c.store.Find(tp); errors.Is(absent, oncelog.ErrUnknownPartition) { // Kafka looks at that first
+			return absent
+		}
 		return err
 	}
 	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists, Budget: c}
