@@ -20,7 +20,8 @@ type Options struct {
 	ExpiryBatch   int           // number of ids that are removed at a time; 0: 1000
 	// StateRecords is the smallest number of records that trimming leaves in a partition
 	// of the transaction log. A partition is trimmed when it has more than twice as many
-	// records, and more than eight times as many as ids. 0: 30 000.
+	// records, and more than eight times as many as ids. 0: 30 000. Large records are trimmed
+	// earlier: when they take more than 32 MiB, and eight times as much as the current ones.
 	StateRecords int
 	// TV1 makes the coordinator fence ongoing transactions like a cluster at
 	// transaction.version 1: their clients cannot continue. It does not affect which

@@ -90,6 +90,7 @@ func (g *Group) joinClassic(e *Join) {
 	case c.static(e.InstanceID) != nil:
 		g.replaceStatic(e, c.static(e.InstanceID))
 	case e.InstanceID == "" && e.NeedsID:
+		g.limitPending()
 		c.expect(e.NewID, e.Session)
 		g.set(TimerSession, e.NewID, e.Session)
 		g.answer(e.To, Joined{Code: MemberIDRequired, Generation: -1, MemberID: e.NewID})

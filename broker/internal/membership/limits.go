@@ -41,7 +41,7 @@ const (
 func (g *Group) Bytes() int {
 	n := groupOverhead + len(g.Name)
 	if c := g.classic; c != nil {
-		n += c.bytes + len(c.protocolType)
+		n += c.bytes + c.pendingBytes + len(c.protocolType)
 	}
 	if c := g.consumer; c != nil {
 		n += c.bytes
@@ -64,6 +64,23 @@ func (g *Group) admit(before, after int) Code {
 	}
 	return OK
 }
+
+// limitPending forgets pending ids, any of them, while they take more than a quarter of what the
+// group may. A client that asks for ids without end then keeps no other out of the group: one
+// whose id is forgotten asks for another.
+func (g *Group) limitPending() {
+	c := g.classic
+	for id := range c.pending {
+		if c.pendingBytes <= min(g.env.Limits.GroupBytes/4, pendingBytesMax) {
+			return
+		}
+		c.forget(id)
+		g.cancelAll(id)
+	}
+}
+
+// pendingBytesMax is enough for some 7000 pending ids of the usual length.
+const pendingBytesMax = 4 << 20
 
 // admitMember is admit for a member of a KIP-848 group, which replaces the one with its id or
 // instance id.

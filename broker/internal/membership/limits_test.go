@@ -63,6 +63,18 @@ func TestGroup_NoRoom(t *testing.T) {
 	b.state("Stable 7")
 }
 
+func TestJoin_ManyPendingIDs(t *testing.T) {
+	b := newBed(t)
+	b.config.InitialDelay, b.env.Limits.GroupBytes = 0, 100_000
+	for i := range 1000 {
+		b.want("id", b.say(b.enter(fmt.Sprint(i), func(e *Join) { e.NeedsID = true })), "79")
+	}
+	if b.g.Bytes() > 30_000 || len(b.timers) > 50 {
+		t.Errorf("the group has %d bytes and %d timers", b.g.Bytes(), len(b.timers))
+	}
+	b.want("join", b.say(b.join(joining("999"))), "1 range leader=999 members=1")
+}
+
 // TestSync_RecordTooLarge: a group whose assignments do not fit into a batch works, and joins
 // again after a restart.
 func TestSync_RecordTooLarge(t *testing.T) {

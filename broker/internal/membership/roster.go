@@ -13,11 +13,12 @@ type roster struct {
 	pending map[string]time.Duration // ids that were given out and have not joined yet, with their session timeouts
 
 	// Derived from the members:
-	order     list.List                 // of joining
-	instances map[string]*classicMember // static members
-	support   support
-	waiting   int // members whose JoinGroup is parked
-	bytes     int // of members and pending ids
+	order        list.List                 // of joining
+	instances    map[string]*classicMember // static members
+	support      support
+	waiting      int // members whose JoinGroup is parked
+	bytes        int // of members
+	pendingBytes int
 }
 
 func (r *roster) init() {
@@ -82,7 +83,7 @@ func (r *roster) assign(m *classicMember, assignment []byte) {
 func (r *roster) expect(id string, session time.Duration) {
 	r.forget(id)
 	r.pending[id] = session
-	r.bytes += pendingOverhead + len(id)
+	r.pendingBytes += pendingOverhead + len(id)
 }
 
 func (r *roster) expects(id string) bool {
@@ -96,7 +97,7 @@ func (r *roster) forget(id string) bool {
 		return false
 	}
 	delete(r.pending, id)
-	r.bytes -= pendingOverhead + len(id)
+	r.pendingBytes -= pendingOverhead + len(id)
 	return true
 }
 

@@ -74,7 +74,7 @@ func (w *world) checkCounts() {
 			want.expect(id, 0)
 		}
 		if !maps.Equal(c.members, want.members) || !maps.Equal(c.instances, want.instances) || !maps.Equal(c.support, want.support) ||
-			c.waiting != want.waiting || c.bytes != want.bytes {
+			c.waiting != want.waiting || c.bytes != want.bytes || c.pendingBytes != want.pendingBytes {
 			w.fail("the roster is %+v, want %+v", &c.roster, &want.roster)
 		}
 	}

@@ -131,6 +131,11 @@ func run(seed uint64, keep bool) (err error) {
 
 // act is one event of a history.
 func (w *world) act() {
+	if w.g.Idle() && w.chance(0.5) { // the caller need not keep it
+		w.flush()
+		w.g = w.load(w.compacted())
+		w.step(Loaded{})
+	}
 	switch n := w.rng.IntN(100); {
 	case n < 70:
 		w.clients[w.rng.IntN(len(w.clients))].act(w)
