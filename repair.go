@@ -4,12 +4,16 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -19,6 +23,31 @@ type RepairOptions struct {
 	FS       FS                                   // nil: the machine's
 	Progress func(tp TopicPartition, bytes int64) // called with the number of bytes of a partition read since the last call; nil: it is not called
 }
+
+// RepairReport is the result of Repair. Its method Needed reports whether there is anything to
+// repair.
+//
+//	Files      []RepairFile      // at the root of the directory, and topic ids of partitions
+//	Partitions []PartitionRepair // all partitions, in order
+//	Sound      bool              // nothing is left to repair
+type RepairReport = storage.RepairReport
+
+// RepairFile is a damaged file at the root of a data directory, or a partition.metadata
+// with a wrong topic id.
+//
+//	Path   string
+//	Reason string // what is wrong with it
+//	Effect string // what happens to its content
+//	Kept   string // the copy; "" if there is none, or nothing was changed yet
+type RepairFile = storage.RepairFile
+
+// PartitionRepair is the repair of one partition.
+//
+//	storage.RepairPlan
+//	Unsure []string // of a state topic: ids and groups whose newest record may be lost
+//	Kept   []string // directories with copies of the removed data, and a README
+//	Err    error    // why the partition cannot be repaired, or nil
+type PartitionRepair = storage.PartitionRepair
 
 // Repair repairs a damaged data directory, so that every partition takes appends again, or
 // shows what it would do. The directory must not be open.
@@ -35,14 +64,18 @@ type RepairOptions struct {
 // Errors: ErrLocked, ErrNewerFormat, ErrNoSpace, that of ctx, those of the file system. The
 // report has what was found until then.
 func Repair(ctx context.Context, dir string, o RepairOptions) (*RepairReport, error) {
-	report, err := catalog.Repair(ctx, catalog.Options{Dir: dir, Log: log.Options{FS: o.FS}},
-		catalog.RepairOptions{Apply: o.Apply, Progress: o.Progress, State: watchState})
-	return repairReport(report), err
+	if o.FS == nil {
+		o.FS = vfs.Machine()
+	}
+	return fsck.Repair(ctx, fsck.RepairOptions{FS: o.FS, Dir: dir, Now: time.Now, Apply: o.Apply, Progress: o.Progress, State: watchState,
+		Recover: func(ctx context.Context) error {
+			return catalog.Recover(ctx, catalog.Options{Dir: dir, Log: log.Options{FS: o.FS}})
+		}})
 }
 
 // watchState returns a watcher that finds the transactional ids or groups whose newest record
 // in a state topic may be lost.
-func watchState(tp TopicPartition) catalog.StateWatch {
+func watchState(tp TopicPartition) fsck.StateWatch {
 	return &stateWatch{transactions: tp.Topic == topic.TransactionState, stale: map[string]bool{}, fresh: map[string]bool{}}
 }
 
@@ -90,7 +123,7 @@ func (w *stateWatch) read(r *batch.Record) (name string, open bool) {
 	return name, name != ""
 }
 
-// Unsure implements catalog.StateWatch.
+// Unsure implements fsck.StateWatch.
 func (w *stateWatch) Unsure() (names []string) {
 	for name, open := range w.stale {
 		if open {

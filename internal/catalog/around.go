@@ -6,17 +6,18 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/log"
 )
 
 // readAround opens a partition that refuses to open because of damage, so that readers get
 // what is not damaged. The log takes no appends and changes nothing. The returned error is
 // refusal, joined with the reason if nothing can be read.
-func (c *Catalog) readAround(m member, clean bool, refusal error) (*log.Log, error) {
+func (c *Catalog) readAround(m datadir.Member, clean bool, refusal error) (*log.Log, error) {
 	if !errors.Is(refusal, log.ErrCorrupt) {
 		return nil, refusal
 	}
-	o := c.logOptions(m, c.checkpoints.get(m.partition), clean)
+	o := c.logOptions(m, c.checkpoints.Get(m.Partition), clean)
 	o.ReadOnly, o.ReadAround = true, true
 	o.Checkpoints, o.Workers, o.Backing = nil, nil, nil
 	o.Events = nil // refusal is reported by the caller

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -20,14 +21,14 @@ func (c *Catalog) markArrival(s *survey) error {
 	if !c.FromKafka() {
 		return nil
 	}
-	for _, name := range []string{ManifestFile, ClockFile} {
+	for _, name := range []string{datadir.ManifestFile, ClockFile} {
 		if _, err := c.fs.Stat(filepath.Join(c.dir, name)); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	pending := map[string]string{kraft.StateProperty: kraft.Pending}
-	s.manifest = s.manifest.withProperties(pending)
-	return c.commit(c.manifest.withProperties(pending))
+	s.manifest = s.manifest.WithProperties(pending)
+	return c.commit(c.manifest.WithProperties(pending))
 }
 
 // Cluster reads the metadata log of the Kafka node that had the directory. See kraft.ReadCluster.
@@ -49,7 +50,7 @@ func (c *Catalog) Cluster(tornEnd bool) (*kraft.Cluster, error) {
 // clusterID returns the id in the meta.properties of a directory, or "" if it has none.
 func (c *Catalog) clusterID(dir string) (string, error) {
 	path := filepath.Join(dir, checkpoint.MetaFile)
-	b, err := vfs.ReadFile(c.fs, path, rootFileMax)
+	b, err := vfs.ReadFile(c.fs, path, datadir.RootFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

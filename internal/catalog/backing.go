@@ -2,11 +2,10 @@ package catalog
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -44,7 +43,7 @@ func (b *backing) Writer(level log.Durability) (*wal.Writer, error) {
 		make, what = b.startJournal, "start the journal"
 	}
 	if err := make(); err != nil {
-		return nil, fmt.Errorf("%s: %w%s", what, segment.NoSpace(err), advice(err))
+		return nil, fmt.Errorf("%s: %w%s", what, segment.NoSpace(err), datadir.Advice(err))
 	}
 	return b.Manager.Writer(fsync), nil
 }
@@ -95,20 +94,20 @@ func (b *backing) startJournal() error {
 	if b.Journal() != nil {
 		return nil
 	}
-	s := b.c.manifest.inUse.named()
+	s := b.c.manifest.InUse.Named()
 	err := b.StartJournal(s.Store, func() error {
-		if s.Journal && s.Store == b.c.manifest.inUse.Store {
+		if s.Journal && s.Store == b.c.manifest.InUse.Store {
 			return nil
 		}
 		// From now on recovery takes a missing file of recovery points for a lost one, so
 		// there must be one.
-		if !b.c.checkpoints.hasPoints() {
-			if err := b.c.checkpoints.write(b.c.background, false); err != nil {
+		if !b.c.checkpoints.HasPoints() {
+			if err := b.c.checkpoints.Write(b.c.background, false); err != nil {
 				return fmt.Errorf("write the checkpoints: %w", err)
 			}
 		}
-		s.Journal, s.durability = true, b.c.durability()
-		return b.c.commit(b.c.manifest.withInUse(s))
+		s.Journal, s.Durability = true, b.c.durability()
+		return b.c.commit(b.c.manifest.WithInUse(s))
 	})
 	if err != nil {
 		return err
@@ -117,15 +116,6 @@ func (b *backing) startJournal() error {
 		b.c.reserve.forRecovery(b.c.o.JournalBytes)
 	}
 	return nil
-}
-
-// named returns the state with an identifier for this use of the files.
-func (s inUse) named() inUse {
-	if s.Store == ([16]byte{}) {
-		binary.LittleEndian.PutUint64(s.Store[:], rand.Uint64())
-		binary.LittleEndian.PutUint64(s.Store[8:], rand.Uint64())
-	}
-	return s
 }
 
 // mapFile creates the mapped file, as startJournal does the journal. On file systems whose
@@ -150,13 +140,13 @@ func (b *backing) mapFile() error {
 	if place.Kind == vfs.PlaceVolatile {
 		b.c.event(Event{Kind: EventVolatile, File: place.Name})
 	}
-	s := b.c.manifest.inUse.named()
+	s := b.c.manifest.InUse.Named()
 	return b.MapFile(s.Store, place.Boot, !s.Mapped, func() error {
-		if s.Mapped && s.Store == b.c.manifest.inUse.Store {
+		if s.Mapped && s.Store == b.c.manifest.InUse.Store {
 			return nil
 		}
-		s.Mapped, s.durability = true, b.c.durability()
-		return b.c.commit(b.c.manifest.withInUse(s))
+		s.Mapped, s.Durability = true, b.c.durability()
+		return b.c.commit(b.c.manifest.WithInUse(s))
 	})
 }
 
@@ -184,13 +174,13 @@ func (c *Catalog) Starting() bool {
 		return true
 	}
 	c.changeMu.Unlock()
-	return !c.checkpoints.hasPoints()
+	return !c.checkpoints.HasPoints()
 }
 
 // resume takes over the files that a crash left. Everything in them must be in the segments
 // and durable.
 func (b *backing) resume() error {
-	s := b.c.manifest.inUse
+	s := b.c.manifest.InUse
 	if s.Journal {
 		if err := b.startJournal(); err != nil {
 			return err

@@ -240,3 +240,12 @@ func numbers(n int) (all []string) {
 	}
 	return all
 }
+
+func content(t testing.TB, fsys vfs.FS, name string) string {
+	t.Helper()
+	b, err := vfs.ReadFile(fsys, filepath.Join(dataDir, name), 1<<20)
+	if err != nil {
+		return err.Error()
+	}
+	return string(b)
+}

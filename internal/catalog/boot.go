@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -24,7 +25,7 @@ func bootText(boot [16]byte) []byte { return append(hex.AppendEncode(nil, boot[:
 
 // readBoot returns the content of BootFile. A file that cannot be read exists, and names no boot.
 func (c *Catalog) readBoot() (text []byte, exists bool) {
-	text, err := vfs.ReadFile(c.fs, filepath.Join(c.dir, BootFile), rootFileMax)
+	text, err := vfs.ReadFile(c.fs, filepath.Join(c.dir, BootFile), datadir.RootFileMax)
 	return text, !errors.Is(err, fs.ErrNotExist)
 }
 
@@ -45,12 +46,12 @@ func (c *Catalog) sameBoot() bool {
 
 // formerLevel returns the level that the store had before a crash. If nothing records it, that
 // is the present one.
-func (c *Catalog) formerLevel(m *manifest) log.Durability {
+func (c *Catalog) formerLevel(m *datadir.Manifest) log.Durability {
 	_, exists := c.readBoot()
-	if exists && m.inUse.durability == log.DurabilityDefault && !(plant.Enabled && plant.Is(plant.LevelForgotten)) {
+	if exists && m.InUse.Durability == log.DurabilityDefault && !(plant.Enabled && plant.Is(plant.LevelForgotten)) {
 		return log.DurabilityOS
 	}
-	return cmp.Or(m.inUse.durability, c.durability())
+	return cmp.Or(m.InUse.Durability, c.durability())
 }
 
 // noteBoot writes or removes BootFile. Call it when the logs are recovered and the manifest has
@@ -62,7 +63,7 @@ func (c *Catalog) noteBoot() error {
 		if !exists {
 			return nil
 		}
-		return removeFile(c.fs, path)
+		return datadir.RemoveFile(c.fs, path)
 	}
 	place, err := c.fs.Place(c.dir)
 	if err != nil || bytes.Equal(text, bootText(place.Boot)) {

@@ -7,13 +7,14 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -30,36 +31,33 @@ type Catalog struct {
 	o           Options
 	fs          vfs.FS
 	dir         string
-	lock        *dirLock // nil if read-only
-	checkpoints *checkpoints
+	lock        *datadir.Lock // nil if read-only
+	checkpoints *datadir.Checkpoints
 	workers     *log.Workers  // nil if read-only
 	backing     *backing      // nil if read-only or direct
 	reserve     *reserve      // nil if read-only
 	full        chan struct{} // half of the journal is full
 	drained     atomic.Bool   // Close has flushed the journal, and no half is freed any more
 	background  context.Context
-	stop        context.CancelFunc            // ends background
-	loop        sync.WaitGroup                // the maintenance loop
-	clean       bool                          // there was a clean mark
-	noPoints    bool                          // the file of recovery points is missing or damaged
-	unseen      bool                          // some logs were not opened, and may be unclean
-	brokerEpoch int64                         // from the clean mark; -1 if it has none
-	node        bool                          // the directory belongs to a Kafka node, or has one of its topics
-	cluster     map[string]int32              // partitions of each topic according to the cluster's metadata; nil: not known
-	maintained  maintenance                   // used by the maintenance loop only
-	spanSaved   int64                         // Clock.Since in ClockFile; used by the maintenance loop only
-	savedAt     int64                         // ms, when ClockFile was written
-	recovery    *wal.Recovery                 // set while Open recovers
-	topicsOf    func() map[string]kraft.Topic // see clusterTopics
-	ended       chan struct{}                 // closed at the end of close; then closeErr is set
+	stop        context.CancelFunc // ends background
+	loop        sync.WaitGroup     // the maintenance loop
+	found       datadir.Dir        // as Open read it
+	unseen      bool               // some logs were not opened, and may be unclean
+	node        bool               // the directory belongs to a Kafka node, or has one of its topics
+	cluster     map[string]int32   // partitions of each topic according to the cluster's metadata; nil: not known
+	maintained  maintenance        // used by the maintenance loop only
+	spanSaved   int64              // Clock.Since in ClockFile; used by the maintenance loop only
+	savedAt     int64              // ms, when ClockFile was written
+	recovery    *wal.Recovery      // set while Open recovers
+	ended       chan struct{}      // closed at the end of close; then closeErr is set
 	closeErr    error
 
 	changeMu sync.Mutex // held during a change of topics or partitions, also over I/O
 	// Guarded by changeMu.
-	manifest *manifest         // as it is durable, or will be once inDoubt is false
-	epochs   leaderepoch.Table // as it is durable
-	texts    topicTexts        // of the topics in it
-	inDoubt  atomic.Bool       // a write of the manifest failed, and the file may differ. Also read without the lock
+	manifest *datadir.Manifest  // as it is durable, or will be once inDoubt is false
+	epochs   leaderepoch.Table  // as it is durable
+	texts    datadir.TopicTexts // of the topics in it
+	inDoubt  atomic.Bool        // a write of the manifest failed, and the file may differ. Also read without the lock
 
 	// freeMu is held to free half of the journal and to change the rescue file, which freeing
 	// reads. It is locked after changeMu.
@@ -70,7 +68,7 @@ type Catalog struct {
 
 	mu sync.RWMutex // only the lock of checkpoints is locked after it
 	// Guarded by mu. The values are never modified, only replaced.
-	topics     map[string]manifestTopic
+	topics     map[string]datadir.Topic
 	names      map[checkpoint.TopicID]string // of the topics that have an id
 	properties map[string]string             // of the manifest
 	partitions map[topic.Partition]*partition
@@ -135,7 +133,7 @@ func (c *Catalog) Nth(name string, n int) (topic.Partition, bool) {
 func (c *Catalog) Total(name string) int {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return int(c.topics[name].partitions)
+	return int(c.topics[name].Partitions)
 }
 
 // placeLocked adds partitions, or replaces those with the same name.
@@ -178,7 +176,7 @@ func (c *Catalog) Topics() []TopicInfo {
 		topics = append(topics, c.infoLocked(t))
 	}
 	c.mu.RUnlock()
-	slices.SortFunc(topics, func(a, b TopicInfo) int { return compareNames(a.Name, b.Name) })
+	slices.SortFunc(topics, func(a, b TopicInfo) int { return strings.Compare(a.Name, b.Name) })
 	return topics
 }
 
@@ -195,8 +193,8 @@ func (c *Catalog) Strongest() (level log.Durability) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	for _, t := range c.topics {
-		if t.config != nil {
-			level = max(level, t.config.Durability)
+		if t.Config != nil {
+			level = max(level, t.Config.Durability)
 		}
 	}
 	return level
@@ -234,9 +232,9 @@ func (c *Catalog) CheckpointWrites() int64 {
 	if c.checkpoints == nil {
 		return 0
 	}
-	c.checkpoints.mu.Lock()
-	defer c.checkpoints.mu.Unlock()
-	return c.checkpoints.writes
+	c.checkpoints.Mu.Lock()
+	defer c.checkpoints.Mu.Unlock()
+	return c.checkpoints.Writes
 }
 
 // JournalFlushes returns how often the commit journal was written and synced.
@@ -330,7 +328,7 @@ func (c *Catalog) close(ctx context.Context) error {
 	}
 	err = errors.Join(err, spent, settled, doubt)
 	whole := err == nil && !c.unseen && !c.deletionInPlace() && !slices.ContainsFunc(list, func(p *partition) bool { return p.err != nil && !p.missing })
-	if e := c.checkpoints.write(context.WithoutCancel(ctx), true); e != nil {
+	if e := c.checkpoints.Write(context.WithoutCancel(ctx), true); e != nil {
 		err = errors.Join(err, fmt.Errorf("write the checkpoints of %s: %w", c.dir, e))
 	}
 	c.closeClock()
@@ -345,7 +343,7 @@ func (c *Catalog) close(ctx context.Context) error {
 			err = fmt.Errorf("write the clean mark of %s: %w", c.dir, e)
 		}
 	}
-	return errors.Join(err, c.lock.release())
+	return errors.Join(err, c.lock.Release())
 }
 
 // endChanges resolves changes that are in doubt and tries pending deletions again. It returns
@@ -423,7 +421,7 @@ func (c *Catalog) closeLog(ctx context.Context, p *partition) error {
 	if err != nil {
 		return fmt.Errorf("close %s: %w", p.Partition, err)
 	}
-	c.checkpoints.set(p.Partition, points)
+	c.checkpoints.Set(p.Partition, points)
 	return nil
 }
 
@@ -434,7 +432,7 @@ func (c *Catalog) markClean() error {
 	if err := c.fs.SyncDir(c.dir); err != nil {
 		return err
 	}
-	mark := checkpoint.CleanShutdown{BrokerEpoch: c.brokerEpoch}
+	mark := checkpoint.CleanShutdown{BrokerEpoch: c.found.BrokerEpoch}
 	return vfs.Replace(c.fs, filepath.Join(c.dir, checkpoint.CleanShutdownFile), checkpoint.AppendCleanShutdown(nil, mark))
 }
 

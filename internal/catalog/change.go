@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -20,17 +21,17 @@ import (
 // commit makes a manifest durable. The caller holds changeMu, or is Open. If that fails,
 // commit writes the old manifest again. If that fails too, the change is in doubt: the error
 // wraps log.ErrOutcomeUnknown, and resolveDoubt tries again later.
-func (c *Catalog) commit(m *manifest) error {
-	b, err := m.encode(c.texts)
+func (c *Catalog) commit(m *datadir.Manifest) error {
+	b, err := m.Encode(c.texts)
 	if err != nil {
 		return err
 	}
-	if len(b) > rootFileMax {
-		return fmt.Errorf("%w: topics and properties would take %d bytes in the manifest, at most %d are possible", ErrInvalidConfig, len(b), rootFileMax)
+	if len(b) > datadir.RootFileMax {
+		return fmt.Errorf("%w: topics and properties would take %d bytes in the manifest, at most %d are possible", ErrInvalidConfig, len(b), datadir.RootFileMax)
 	}
-	path := filepath.Join(c.dir, ManifestFile)
-	if err := vfs.WriteTemp(m.fs(c.fs), path+".tmp", b); err != nil {
-		return fmt.Errorf("write the manifest: %w%s", err, advice(err))
+	path := filepath.Join(c.dir, datadir.ManifestFile)
+	if err := vfs.WriteTemp(m.FS(c.fs), path+".tmp", b); err != nil {
+		return fmt.Errorf("write the manifest: %w%s", err, datadir.Advice(err))
 	}
 	if err = c.fs.Rename(path+".tmp", path); err == nil {
 		err = c.fs.SyncDir(c.dir)
@@ -40,7 +41,7 @@ func (c *Catalog) commit(m *manifest) error {
 		c.inDoubt.Store(false)
 		return nil
 	}
-	err = fmt.Errorf("write the manifest: %w%s", err, advice(err))
+	err = fmt.Errorf("write the manifest: %w%s", err, datadir.Advice(err))
 	c.inDoubt.Store(true)
 	if e := c.resolveDoubt(); e != nil {
 		err = fmt.Errorf("%w: %w", log.ErrOutcomeUnknown, err)
@@ -52,12 +53,12 @@ func (c *Catalog) commit(m *manifest) error {
 // failed. The caller holds changeMu.
 func (c *Catalog) resolveDoubt() error {
 	if c.inDoubt.Load() {
-		b, err := c.manifest.encode(c.texts)
+		b, err := c.manifest.Encode(c.texts)
 		if err == nil {
-			err = vfs.Replace(c.manifest.fs(c.fs), filepath.Join(c.dir, ManifestFile), b)
+			err = vfs.Replace(c.manifest.FS(c.fs), filepath.Join(c.dir, datadir.ManifestFile), b)
 		}
 		if err != nil {
-			return fmt.Errorf("write the manifest: %w%s", err, advice(err))
+			return fmt.Errorf("write the manifest: %w%s", err, datadir.Advice(err))
 		}
 		c.inDoubt.Store(false)
 	}
@@ -136,7 +137,7 @@ func (c *Catalog) CreateTopic(ctx context.Context, name string, config TopicConf
 		return fmt.Errorf("create topic %q: %w", name, err)
 	}
 	if err := c.change(ctx, func() error { return c.createLocked(ctx, name, config) }); err != nil {
-		return fmt.Errorf("create topic %q: %w%s", name, segment.NoSpace(err), advice(err))
+		return fmt.Errorf("create topic %q: %w%s", name, segment.NoSpace(err), datadir.Advice(err))
 	}
 	return nil
 }
@@ -145,23 +146,23 @@ func (c *Catalog) createLocked(ctx context.Context, name string, config TopicCon
 	if err := errors.Join(c.changeable(), ctx.Err()); err != nil {
 		return err
 	}
-	if i, found := c.manifest.find(name); found && !c.vacant(&c.manifest.topics[i]) {
+	if i, found := c.manifest.Find(name); found && !c.vacant(&c.manifest.Topics[i]) {
 		return ErrTopicExists
 	}
-	for _, t := range c.manifest.topics {
-		if topic.Collide(t.name, name) {
-			return fmt.Errorf("%w: it collides with topic %q, as '.' and '_' are one in Kafka's metrics", topic.ErrInvalidName, t.name)
+	for _, t := range c.manifest.Topics {
+		if topic.Collide(t.Name, name) {
+			return fmt.Errorf("%w: it collides with topic %q, as '.' and '_' are one in Kafka's metrics", topic.ErrInvalidName, t.Name)
 		}
 	}
 	if err := c.finishDeletions(name); err != nil {
 		return err
 	}
-	t := manifestTopic{name: name, partitions: int32(config.Partitions), compacted: config.Cleanup&CleanupCompact != 0}
-	if _, err := rand.Read(t.id[:]); err != nil {
+	t := datadir.Topic{Name: name, Partitions: int32(config.Partitions), Compacted: config.Cleanup&CleanupCompact != 0}
+	if _, err := rand.Read(t.ID[:]); err != nil {
 		return err
 	}
 	config.Partitions = 0 // manifestTopic.partitions has it
-	t.config = &config
+	t.Config = &config
 	return c.grow(ctx, t, 0)
 }
 
@@ -169,7 +170,7 @@ func (c *Catalog) createLocked(ctx context.Context, name string, config TopicCon
 // ErrUnknownPartition, ErrInvalidConfig if it has as many already, ErrInternalTopic.
 func (c *Catalog) AddPartitions(ctx context.Context, name string, total int) error {
 	if err := c.change(ctx, func() error { return c.addLocked(ctx, name, total) }); err != nil {
-		return fmt.Errorf("add partitions to topic %q: %w%s", name, segment.NoSpace(err), advice(err))
+		return fmt.Errorf("add partitions to topic %q: %w%s", name, segment.NoSpace(err), datadir.Advice(err))
 	}
 	return nil
 }
@@ -178,28 +179,28 @@ func (c *Catalog) addLocked(ctx context.Context, name string, total int) error {
 	if err := errors.Join(c.changeable(), ctx.Err()); err != nil {
 		return err
 	}
-	i, found := c.manifest.find(name)
+	i, found := c.manifest.Find(name)
 	if !found {
 		return ErrUnknownPartition
 	}
-	t := c.manifest.topics[i]
+	t := c.manifest.Topics[i]
 	switch {
 	case (topic.Partition{Topic: name}).Internal():
 		return fmt.Errorf("%w: its number of partitions never changes", ErrInternalTopic)
-	case total <= int(t.partitions) || total > PartitionsMax:
-		return fmt.Errorf("%w: it has %d partitions, want more than that and at most %d", ErrInvalidConfig, t.partitions, PartitionsMax)
+	case total <= int(t.Partitions) || total > PartitionsMax:
+		return fmt.Errorf("%w: it has %d partitions, want more than that and at most %d", ErrInvalidConfig, t.Partitions, PartitionsMax)
 	}
-	from := t.partitions
-	t.partitions = int32(total)
+	from := t.Partitions
+	t.Partitions = int32(total)
 	return c.grow(ctx, t, from)
 }
 
 // grow creates the partitions of a topic from an index on: first the directories, then the
 // manifest, then the logs.
-func (c *Catalog) grow(ctx context.Context, t manifestTopic, from int32) error {
-	var members []member
-	for i := from; i < t.partitions; i++ {
-		members = append(members, member{partition: topic.Partition{Topic: t.name, Index: i}, topic: t})
+func (c *Catalog) grow(ctx context.Context, t datadir.Topic, from int32) error {
+	var members []datadir.Member
+	for i := from; i < t.Partitions; i++ {
+		members = append(members, datadir.Member{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t})
 	}
 	if err := c.reserve.roomForMore(); err != nil {
 		return err
@@ -209,14 +210,14 @@ func (c *Catalog) grow(ctx context.Context, t manifestTopic, from int32) error {
 		return err
 	}
 	before := c.manifest
-	if err := c.commit(before.with(t)); err != nil {
+	if err := c.commit(before.With(t)); err != nil {
 		if !c.inDoubt.Load() { // otherwise the file may name them
 			c.unmakeDirs(members)
 		}
 		return err
 	}
 	for _, m := range members {
-		c.checkpoints.add(m.partition, log.Points{})
+		c.checkpoints.Add(m.Partition, log.Points{})
 	}
 	list, err := c.openMembers(ctx, members)
 	if err != nil {
@@ -230,7 +231,7 @@ func (c *Catalog) grow(ctx context.Context, t manifestTopic, from int32) error {
 }
 
 // makeDirs creates the directories of new partitions, durably.
-func (c *Catalog) makeDirs(members []member) error {
+func (c *Catalog) makeDirs(members []datadir.Member) error {
 	err := inParallel(len(members), c.o.Parallelism, func(i int) error { return c.makeDir(members[i]) })
 	if err != nil {
 		return err
@@ -238,35 +239,35 @@ func (c *Catalog) makeDirs(members []member) error {
 	return c.fs.SyncDir(c.dir)
 }
 
-func (c *Catalog) makeDir(m member) error {
+func (c *Catalog) makeDir(m datadir.Member) error {
 	fsys := c.o.Log.FS // the reserve is only for operations that free space
-	dir := filepath.Join(c.dir, m.partition.String())
+	dir := filepath.Join(c.dir, m.Partition.String())
 	if err := fsys.Mkdir(dir, 0o755); err != nil {
 		if !errors.Is(err, fs.ErrExist) {
 			return err
 		}
 		// What an unfinished creation left is reused; anything else is not.
-		var found directory
-		if e := found.look(fsys, dir); e != nil {
+		var found datadir.PartitionDir
+		if e := found.Look(fsys, dir); e != nil {
 			return e
 		}
-		if found.segments || found.unrelated {
+		if found.Segments || found.Unrelated {
 			return fmt.Errorf("%w: there is a directory %s that holds something; move it away", ErrTopicExists, dir)
 		}
 	}
 	path := filepath.Join(dir, checkpoint.PartitionMetadataFile)
-	if m.topic.id == (checkpoint.TopicID{}) { // an old topic of Kafka: its partitions have no such file
-		return removeFile(fsys, path)
+	if m.Topic.ID == (checkpoint.TopicID{}) { // an old topic of Kafka: its partitions have no such file
+		return datadir.RemoveFile(fsys, path)
 	}
-	return vfs.Replace(fsys, path, checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: m.topic.id}))
+	return vfs.Replace(fsys, path, checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: m.Topic.ID}))
 }
 
 // unmakeDirs removes directories without segments, as far as possible. Open ignores those that
 // stay, and a later creation reuses them.
-func (c *Catalog) unmakeDirs(members []member) {
+func (c *Catalog) unmakeDirs(members []datadir.Member) {
 	for _, m := range members {
-		dir := filepath.Join(c.dir, m.partition.String())
-		if found := (directory{}); found.look(c.fs, dir) != nil || found.segments || found.unrelated {
+		dir := filepath.Join(c.dir, m.Partition.String())
+		if found := (datadir.PartitionDir{}); found.Look(c.fs, dir) != nil || found.Segments || found.Unrelated {
 			continue
 		}
 		_ = removeTree(c.fs, dir)
@@ -274,7 +275,7 @@ func (c *Catalog) unmakeDirs(members []member) {
 }
 
 // openMembers opens the logs of new partitions.
-func (c *Catalog) openMembers(ctx context.Context, members []member) ([]*partition, error) {
+func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]*partition, error) {
 	if err := c.reserve.roomForMore(); err != nil { // the manifest may have taken the space
 		return nil, err
 	}
@@ -285,7 +286,7 @@ func (c *Catalog) openMembers(ctx context.Context, members []member) ([]*partiti
 		if err != nil {
 			return err
 		}
-		list[i] = &partition{Partition: members[i].partition, log: l}
+		list[i] = &partition{Partition: members[i].Partition, log: l}
 		_, err = l.Recover(ctx)
 		return err
 	})
@@ -303,26 +304,26 @@ func (c *Catalog) openMembers(ctx context.Context, members []member) ([]*partiti
 // undoGrow removes new partitions whose logs did not open because of cause: a new topic is
 // deleted, another one gets back its old number. If that cannot be written, the partitions
 // exist and are refused, and Reopen tries again.
-func (c *Catalog) undoGrow(before *manifest, t manifestTopic, from int32, members []member, cause error) error {
+func (c *Catalog) undoGrow(before *datadir.Manifest, t datadir.Topic, from int32, members []datadir.Member, cause error) error {
 	back := before
 	if from == 0 {
-		back = c.manifest.without(t.name)
+		back = c.manifest.Without(t.Name)
 	}
 	if err := c.commit(back); err != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		c.enterLocked(t)
 		for _, m := range members {
-			c.placeLocked(&partition{Partition: m.partition, err: cause})
+			c.placeLocked(&partition{Partition: m.Partition, err: cause})
 		}
 		return fmt.Errorf("take it back: %w", err)
 	}
 	if from == 0 {
-		return c.finishDeletions(t.name)
+		return c.finishDeletions(t.Name)
 	}
 	for _, m := range members {
-		c.checkpoints.drop([]topic.Partition{m.partition})
-		if err := removeTree(c.fs, filepath.Join(c.dir, m.partition.String())); err != nil {
+		c.checkpoints.Drop([]topic.Partition{m.Partition})
+		if err := removeTree(c.fs, filepath.Join(c.dir, m.Partition.String())); err != nil {
 			return err
 		}
 	}
@@ -338,7 +339,7 @@ func (c *Catalog) undoGrow(before *manifest, t manifestTopic, from int32, member
 // until Reopen. The level cannot change while a partition has failed: log.ErrLatched.
 func (c *Catalog) AlterTopic(ctx context.Context, name string, config TopicConfig) error {
 	if err := c.change(ctx, func() error { return c.alterLocked(ctx, name, config) }); err != nil {
-		return fmt.Errorf("alter topic %q: %w%s", name, err, advice(err))
+		return fmt.Errorf("alter topic %q: %w%s", name, err, datadir.Advice(err))
 	}
 	return nil
 }
@@ -347,18 +348,18 @@ func (c *Catalog) alterLocked(ctx context.Context, name string, config TopicConf
 	if err := errors.Join(c.changeable(), ctx.Err(), c.o.validate(config)); err != nil {
 		return err
 	}
-	i, found := c.manifest.find(name)
+	i, found := c.manifest.Find(name)
 	if !found {
 		return ErrUnknownPartition
 	}
-	t := c.manifest.topics[i]
-	if config.Partitions != 0 && config.Partitions != int(t.partitions) {
-		return fmt.Errorf("%w: it has %d partitions; AddPartitions changes that", ErrInvalidConfig, t.partitions)
+	t := c.manifest.Topics[i]
+	if config.Partitions != 0 && config.Partitions != int(t.Partitions) {
+		return fmt.Errorf("%w: it has %d partitions; AddPartitions changes that", ErrInvalidConfig, t.Partitions)
 	}
 	config.Partitions = 0
-	old := c.o.logConfig(name, t.config)
-	t.config, t.compacted = &config, t.compacted || config.Cleanup&CleanupCompact != 0
-	wanted := c.o.logConfig(name, t.config)
+	old := c.o.logConfig(name, t.Config)
+	t.Config, t.Compacted = &config, t.Compacted || config.Cleanup&CleanupCompact != 0
+	wanted := c.o.logConfig(name, t.Config)
 	list := slices.DeleteFunc(c.all(), func(p *partition) bool { return p.Topic != name || p.log == nil || p.log.Failed() != nil })
 	levelChanges := old.Durability != wanted.Durability
 	if levelChanges {
@@ -377,7 +378,7 @@ func (c *Catalog) alterLocked(ctx context.Context, name string, config TopicConf
 			return err
 		}
 	}
-	if err := c.commit(c.manifest.with(t)); err != nil {
+	if err := c.commit(c.manifest.With(t)); err != nil {
 		if levelChanges && c.inDoubt.Load() {
 			c.refuse(list, err)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/clock"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -49,7 +50,7 @@ func (c *Catalog) resumeClock() {
 // readClock reads ClockFile. If there is none, saved is false and the spans are estimated.
 func (c *Catalog) readClock() (spans []clock.Span, saved bool) {
 	path := filepath.Join(c.dir, ClockFile)
-	b, err := vfs.ReadFile(c.fs, path, rootFileMax)
+	b, err := vfs.ReadFile(c.fs, path, datadir.RootFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return c.usedBefore(), false
 	}

@@ -95,7 +95,7 @@ func TestClose_ContextEnded(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 	again := mustOpen(t, on(mem))
-	if again.clean {
+	if again.found.Clean {
 		t.Error("the stop counts as clean")
 	}
 	if got := values(t, again, at("a", 0)); !slices.Equal(got, []string{"1"}) {

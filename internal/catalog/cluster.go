@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -16,7 +17,7 @@ import (
 
 // readCluster finds out whether the directory belongs to a Kafka node, and which topics the
 // cluster has.
-func (c *Catalog) readCluster(m *manifest) error {
+func (c *Catalog) readCluster(m *datadir.Manifest) error {
 	_, err := c.fs.Stat(filepath.Join(c.dir, checkpoint.MetaFile))
 	if c.node = err == nil; err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -27,8 +28,8 @@ func (c *Catalog) readCluster(m *manifest) error {
 	if c.cluster == nil && c.o.MetadataDir != "" {
 		return fmt.Errorf("%s cannot be read or is not whole; MetadataDir is the directory that has it", filepath.Join(c.o.MetadataDir, kraft.Dir))
 	}
-	made := func(name string) bool { i, found := m.find(name); return found && !m.topics[i].foreign }
-	if !Covers(c.cluster, c.checkpoints.statePartitions(), made) {
+	made := func(name string) bool { i, found := m.Find(name); return found && !m.Topics[i].Foreign }
+	if !Covers(c.cluster, c.checkpoints.StatePartitions(), made) {
 		c.cluster = nil
 	}
 	return nil

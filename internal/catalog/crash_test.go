@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -313,7 +314,7 @@ func TestOpen_RemovesCleanMarkFirst(t *testing.T) {
 		default:
 			return nil
 		}
-		if op.Name == dataDir+"/"+LockFile || op.Name == dataDir+"/"+checkpoint.CleanShutdownFile {
+		if op.Name == dataDir+"/"+datadir.LockFile || op.Name == dataDir+"/"+checkpoint.CleanShutdownFile {
 			return nil
 		}
 		writes.Add(1)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -43,7 +44,7 @@ func newCrashedStore(t *testing.T) crashedStore {
 		}
 	}
 	b.mem = b.mem.KillClone()
-	if err := b.mem.Remove(dataDir + "/" + LockFile); err != nil {
+	if err := b.mem.Remove(dataDir + "/" + datadir.LockFile); err != nil {
 		t.Fatal(err)
 	}
 	return b
@@ -83,8 +84,8 @@ func (b crashedStore) judge(t *testing.T, mem *vfs.Mem, what string) (outcome st
 			t.Errorf("%s: refused with %v, which is of no kind", what, err)
 		}
 		after := tree(t, mem, dataDir)
-		delete(after, dataDir+"/"+LockFile)
-		delete(before, dataDir+"/"+LockFile)
+		delete(after, dataDir+"/"+datadir.LockFile)
+		delete(before, dataDir+"/"+datadir.LockFile)
 		sameTree(t, after, before)
 		return "refused"
 	}

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"context"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,6 +10,7 @@ import (
 	"syscall"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -26,7 +28,7 @@ import (
 // maintenance, with the next change, and in Close.
 func (c *Catalog) DeleteTopic(ctx context.Context, name string) error {
 	if err := c.change(ctx, func() error { return c.deleteLocked(ctx, name) }); err != nil {
-		return fmt.Errorf("delete topic %q: %w%s", name, err, advice(err))
+		return fmt.Errorf("delete topic %q: %w%s", name, err, datadir.Advice(err))
 	}
 	return nil
 }
@@ -35,13 +37,13 @@ func (c *Catalog) deleteLocked(ctx context.Context, name string) error {
 	if err := errors.Join(c.changeable(), ctx.Err()); err != nil {
 		return err
 	}
-	if _, found := c.manifest.find(name); !found {
+	if _, found := c.manifest.Find(name); !found {
 		return ErrUnknownPartition
 	}
 	if (topic.Partition{Topic: name}).Internal() {
 		return fmt.Errorf("%w: it holds the state of transactions or groups", ErrInternalTopic)
 	}
-	next := c.manifest.without(name)
+	next := c.manifest.Without(name)
 	doubt := c.commit(next)
 	if doubt != nil && !c.inDoubt.Load() {
 		return doubt
@@ -50,7 +52,7 @@ func (c *Catalog) deleteLocked(ctx context.Context, name string) error {
 	// gone after a crash, and the caller wants it gone.
 	c.manifest = next
 	c.mu.Lock()
-	delete(c.names, c.topics[name].id)
+	delete(c.names, c.topics[name].ID)
 	delete(c.topics, name)
 	var gone, refused []*partition
 	for tp, p := range c.partitions {
@@ -105,26 +107,26 @@ func (c *Catalog) abandonLeaving() {
 // finishDeletions completes the pending deletions in the manifest, of one topic, or of all if
 // name is "". If it is interrupted, it is called again.
 func (c *Catalog) finishDeletions(name string) error {
-	for _, d := range c.manifest.deletions {
-		if d.partitions == 0 || name != "" && d.name != name {
+	for _, d := range c.manifest.Deletions {
+		if d.Partitions == 0 || name != "" && d.Name != name {
 			continue
 		}
 		if err := c.finishDeletion(d); err != nil {
-			err = fmt.Errorf("remove deleted topic %q: %w", d.name, err)
+			err = fmt.Errorf("remove deleted topic %q: %w", d.Name, err)
 			if name != "" {
 				return err
 			}
 			// The store must open even if a topic cannot be removed.
-			c.event(Event{Kind: EventDeletionPending, File: d.name, Err: err})
+			c.event(Event{Kind: EventDeletionPending, File: d.Name, Err: err})
 		}
 	}
 	return nil
 }
 
-func (c *Catalog) finishDeletion(d manifestDeletion) error {
-	partitions := make([]topic.Partition, d.partitions)
+func (c *Catalog) finishDeletion(d datadir.Deletion) error {
+	partitions := make([]topic.Partition, d.Partitions)
 	for i := range partitions {
-		partitions[i] = topic.Partition{Topic: d.name, Index: int32(i)}
+		partitions[i] = topic.Partition{Topic: d.Name, Index: int32(i)}
 	}
 	for _, tp := range partitions {
 		if err := c.setAside(tp, d); err != nil {
@@ -134,17 +136,17 @@ func (c *Catalog) finishDeletion(d manifestDeletion) error {
 	if err := c.fs.SyncDir(c.dir); err != nil {
 		return err
 	}
-	if _, again := c.manifest.find(d.name); !again { // otherwise Kafka created another topic of that name
-		c.checkpoints.drop(partitions)
-		if err := c.checkpoints.write(c.background, true); err != nil {
+	if _, again := c.manifest.Find(d.Name); !again { // otherwise Kafka created another topic of that name
+		c.checkpoints.Drop(partitions)
+		if err := c.checkpoints.Write(c.background, true); err != nil {
 			return err
 		}
-		if err := dropCleaner(c.fs, c.dir, d.name); err != nil {
+		if err := datadir.DropCleaner(c.fs, c.dir, d.Name); err != nil {
 			return err
 		}
 	}
 	err := inParallel(len(partitions), c.o.Parallelism, func(i int) error {
-		return removeTree(c.fs, filepath.Join(c.dir, deletedName(partitions[i], d.id)))
+		return removeTree(c.fs, filepath.Join(c.dir, deletedName(partitions[i], d.ID)))
 	})
 	if err != nil {
 		return err
@@ -152,22 +154,22 @@ func (c *Catalog) finishDeletion(d manifestDeletion) error {
 	if err := c.fs.SyncDir(c.dir); err != nil {
 		return err
 	}
-	return c.commit(c.manifest.deleted(d, c.partOfBroker()))
+	return c.commit(c.manifest.Deleted(d, c.partOfBroker()))
 }
 
 // setAside renames the directory of a deleted partition, unless it belongs to another topic.
-func (c *Catalog) setAside(tp topic.Partition, d manifestDeletion) error {
-	found := directory{partition: tp}
-	if err := found.inspect(c.fs, c.dir); errors.Is(err, fs.ErrNotExist) {
+func (c *Catalog) setAside(tp topic.Partition, d datadir.Deletion) error {
+	found := datadir.PartitionDir{Partition: tp}
+	if err := found.Inspect(c.fs, c.dir); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	if found.contradicts(d.id) || found.unrelated {
+	if found.Contradicts(d.ID) || found.Unrelated {
 		return nil
 	}
 	path := filepath.Join(c.dir, tp.String())
-	err := c.fs.Rename(path, filepath.Join(c.dir, deletedName(tp, d.id)))
+	err := c.fs.Rename(path, filepath.Join(c.dir, deletedName(tp, d.ID)))
 	if errors.Is(err, syscall.EXDEV) || errors.Is(err, syscall.EBUSY) {
 		return removeInPlace(c.fs, path)
 	}
@@ -199,7 +201,7 @@ func removeInPlace(fsys vfs.FS, dir string) error {
 	if err := fsys.SyncDir(dir); err != nil {
 		return err
 	}
-	if err := removeFile(fsys, filepath.Join(dir, checkpoint.PartitionMetadataFile)); err != nil {
+	if err := datadir.RemoveFile(fsys, filepath.Join(dir, checkpoint.PartitionMetadataFile)); err != nil {
 		return err
 	}
 	if err := fsys.Remove(dir); !errors.Is(err, syscall.EBUSY) {
@@ -211,14 +213,53 @@ func removeInPlace(fsys vfs.FS, dir string) error {
 // deletionInPlace reports whether the directory of a deleted partition still has its old name.
 // Its log is as after a crash, so a clean mark would be wrong.
 func (c *Catalog) deletionInPlace() bool {
-	for _, d := range c.manifest.deletions {
-		for i := range d.partitions {
-			found := directory{partition: topic.Partition{Topic: d.name, Index: i}}
-			err := found.inspect(c.fs, c.dir)
-			if !errors.Is(err, fs.ErrNotExist) && (err != nil || !found.contradicts(d.id) && !found.unrelated) {
+	for _, d := range c.manifest.Deletions {
+		for i := range d.Partitions {
+			found := datadir.PartitionDir{Partition: topic.Partition{Topic: d.Name, Index: i}}
+			err := found.Inspect(c.fs, c.dir)
+			if !errors.Is(err, fs.ErrNotExist) && (err != nil || !found.Contradicts(d.ID) && !found.Unrelated) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+const (
+	deletedSuffix = "-delete" // ends Kafka's names of directories that will be removed
+	dirNameMax    = 255       // greatest length of a directory's name
+)
+
+// deletedName returns the name, in Kafka's form, that the directory of a deleted partition has
+// until it is removed. With the topic id in it no other topic can have that name, so the
+// manifest suffices to recognise it.
+func deletedName(p topic.Partition, id checkpoint.TopicID) string {
+	suffix := fmt.Sprintf("-%d.%s%s", p.Index, hex.EncodeToString(id[:]), deletedSuffix)
+	return p.Topic[:min(len(p.Topic), dirNameMax-len(suffix))] + suffix
+}
+
+// removeTree removes a directory with everything in it. It ignores what is gone already.
+func removeTree(fsys vfs.FS, dir string) error {
+	entries, err := fsys.ReadDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	for _, e := range entries {
+		path := filepath.Join(dir, e.Name())
+		if e.IsDir() {
+			err = removeTree(fsys, path)
+		} else {
+			err = fsys.Remove(path)
+		}
+		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if err := fsys.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }

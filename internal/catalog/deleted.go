@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 )
 
@@ -14,8 +15,8 @@ import (
 // partOfBroker reports whether partitions may be in other directories. The caller holds
 // changeMu.
 func (c *Catalog) partOfBroker() bool {
-	i, found := c.manifest.find(topic.TransactionState)
-	return c.node || found && c.manifest.topics[i].foreign
+	i, found := c.manifest.Find(topic.TransactionState)
+	return c.node || found && c.manifest.Topics[i].Foreign
 }
 
 // Elsewhere reports whether partitions of a topic that are not here may be in another
@@ -26,8 +27,8 @@ func (c *Catalog) Elsewhere(name string) bool { return c.cluster == nil || c.clu
 func (c *Catalog) Deleted() (names []string) {
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
-	for _, d := range c.manifest.deletions {
-		names = append(names, d.name)
+	for _, d := range c.manifest.Deletions {
+		names = append(names, d.Name)
 	}
 	return names
 }
@@ -40,8 +41,8 @@ func (c *Catalog) ForgetDeleted(ctx context.Context, keep func(name string) bool
 
 func (c *Catalog) forgetDeletedLocked(keep func(name string) bool) error {
 	next := *c.manifest
-	next.deletions = slices.DeleteFunc(slices.Clone(next.deletions), func(d manifestDeletion) bool { return d.partitions == 0 && !keep(d.name) })
-	if len(next.deletions) == len(c.manifest.deletions) {
+	next.Deletions = slices.DeleteFunc(slices.Clone(next.Deletions), func(d datadir.Deletion) bool { return d.Partitions == 0 && !keep(d.Name) })
+	if len(next.Deletions) == len(c.manifest.Deletions) {
 		return nil
 	}
 	if err := c.changeable(); err != nil {

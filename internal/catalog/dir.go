@@ -5,10 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
-	"strings"
 
-	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -66,7 +64,7 @@ func (c *Catalog) unmake(made bool) error {
 // syncParent makes the name of an unused directory durable: the process that created it may
 // have died before doing that.
 func (c *Catalog) syncParent() error {
-	_, err := c.fs.Stat(filepath.Join(c.dir, ManifestFile))
+	_, err := c.fs.Stat(filepath.Join(c.dir, datadir.ManifestFile))
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -89,21 +87,10 @@ func (c *Catalog) refusePartition() error {
 		if _, err := topic.ParseDir(e.Name()); err == nil && !e.Type().IsRegular() {
 			return nil
 		}
-		holds = holds || e.Type().IsRegular() && isPartitionFile(e.Name())
+		holds = holds || e.Type().IsRegular() && datadir.IsPartitionFile(e.Name())
 	}
 	if !holds {
 		return nil
 	}
 	return fmt.Errorf("%w; open %s, and in it the partition %s", ErrPartitionDir, filepath.Dir(filepath.Clean(c.dir)), filepath.Base(c.dir))
-}
-
-// offsetDigits is the number of digits of the offset in the name of a segment file.
-const offsetDigits = 20
-
-// isPartitionFile reports whether a file of that name is found in directories of partitions
-// only.
-func isPartitionFile(name string) bool {
-	_, ok := segment.ParseName(name)
-	ok = ok && strings.IndexByte(name, '.') == offsetDigits // others, such as 20260101.log, may belong to other programs
-	return ok || name == checkpoint.PartitionMetadataFile || name == checkpoint.LeaderEpochFile
 }

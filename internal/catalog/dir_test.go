@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -63,5 +65,19 @@ func TestOpen_NoSuchPlace(t *testing.T) {
 		if c, err := Open(Options{Dir: dir}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, %v", dir, c, err)
 		}
+	}
+}
+
+func TestDeletedName(t *testing.T) {
+	id := checkpoint.TopicID{0xde, 0xad, 15: 0x01}
+	if got := deletedName(at("orders", 12), id); got != "orders-12.dead0000000000000000000000000001-delete" {
+		t.Errorf("got %s", got)
+	}
+	long := deletedName(at(strings.Repeat("x", topic.NameBytesMax), 12), id)
+	if len(long) != dirNameMax || !strings.HasSuffix(long, "x-12.dead0000000000000000000000000001-delete") {
+		t.Errorf("got %s, %d bytes", long, len(long))
+	}
+	if _, err := topic.ParseDir(long); !errors.Is(err, topic.ErrNotPartition) {
+		t.Errorf("got %v", err)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -21,7 +22,7 @@ import (
 func manifestFault() faultfs.Plan {
 	var renamed, failed atomic.Bool
 	return faultfs.Plan{Hook: func(op faultfs.Op) error {
-		ours := strings.HasPrefix(op.Name, dataDir+"/"+ManifestFile)
+		ours := strings.HasPrefix(op.Name, dataDir+"/"+datadir.ManifestFile)
 		switch {
 		case !renamed.Load():
 			renamed.Store(ours && op.Kind == faultfs.Rename)
@@ -72,7 +73,7 @@ func TestDeleteTopic_InDoubt(t *testing.T) {
 				}
 			case "tick":
 				c.tryResolveDoubt()
-				if exists(mem, "a-0") || len(c.manifest.deletions) > 0 {
+				if exists(mem, "a-0") || len(c.manifest.Deletions) > 0 {
 					t.Error("the deletion is not finished")
 				}
 			case "close":
@@ -104,10 +105,10 @@ func TestDeleteTopic_InDoubt(t *testing.T) {
 func TestDeleteTopic_InDoubtThenCrash(t *testing.T) {
 	var old string
 	c, mem, fsys := doubtful(t, func(c *Catalog) error {
-		old = content(t, c.fs, ManifestFile)
+		old = content(t, c.fs, datadir.ManifestFile)
 		return c.DeleteTopic(t.Context(), "a")
 	})
-	put(t, mem, ManifestFile, old) // as if the rename was lost
+	put(t, mem, datadir.ManifestFile, old) // as if the rename was lost
 	if j := c.journal(); j != nil {
 		j.CloseHalf()
 		if err := c.freeJournal(t.Context()); !errors.Is(err, log.ErrOutcomeUnknown) {

@@ -37,7 +37,7 @@ func TestCheckpoint_FailedPointsDoNotApply(t *testing.T) {
 	c := mustOpen(t, on(fsys))
 	mustCreate(t, c, "t", TopicConfig{Cleanup: CleanupDelete})
 	mustAppend(t, c, at("t", 0), numbers(5)...)
-	before := c.checkpoints.get(at("t", 0))
+	before := c.checkpoints.Get(at("t", 0))
 	fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{
 		Kinds: []faultfs.Kind{faultfs.Write}, Err: syscall.EIO,
 		Match: func(op faultfs.Op) bool { return op.Name == dataDir+"/log-start-offset-checkpoint.tmp" },
@@ -49,7 +49,7 @@ func TestCheckpoint_FailedPointsDoNotApply(t *testing.T) {
 	if _, err := l.DeleteRecords(t.Context(), 3); !errors.Is(err, syscall.EIO) {
 		t.Fatalf("got %v, want EIO", err)
 	}
-	if got := c.checkpoints.get(at("t", 0)); got.LogStart != before.LogStart {
+	if got := c.checkpoints.Get(at("t", 0)); got.LogStart != before.LogStart {
 		t.Fatalf("the points are %+v after a failure, they were %+v", got, before)
 	}
 	if got := l.Frontiers().LogStart; got != 0 {

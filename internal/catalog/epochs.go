@@ -5,31 +5,17 @@ import (
 	"maps"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/plant"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
 
 // process has the epochs that the stores of this process began by the machine's clock.
 var process leaderepoch.Process
 
-// epochKey returns the name of a partition in the table of leader epochs.
-func (m member) epochKey() leaderepoch.Key {
-	return leaderepoch.Key{Partition: m.partition, ID: m.topic.id}
-}
-
-// epochKey returns the name of a partition of the manifest in the table of leader epochs.
-func (m *manifest) epochKey(tp topic.Partition) leaderepoch.Key {
-	k := leaderepoch.Key{Partition: tp}
-	if i, found := m.find(tp.Topic); found {
-		k.ID = m.topics[i].id
-	}
-	return k
-}
-
 // readEpochs reads the table of leader epochs. It keeps the entries of the members only.
-func (c *Catalog) readEpochs(members []member) error {
+func (c *Catalog) readEpochs(members []datadir.Member) error {
 	filed, err := leaderepoch.Read(c.fs, c.dir)
 	damaged := errors.Is(err, leaderepoch.ErrDamaged)
 	if damaged {
@@ -39,10 +25,10 @@ func (c *Catalog) readEpochs(members []member) error {
 	}
 	c.epochs = leaderepoch.Table{}
 	for _, m := range members {
-		if e, found := filed[m.epochKey()]; found {
-			c.epochs[m.epochKey()] = e
+		if e, found := filed[m.EpochKey()]; found {
+			c.epochs[m.EpochKey()] = e
 		} else if damaged {
-			c.epochs.Require(m.epochKey(), leaderepoch.NeedRestored)
+			c.epochs.Require(m.EpochKey(), leaderepoch.NeedRestored)
 		}
 	}
 	return nil
@@ -54,13 +40,13 @@ func (c *Catalog) readEpochs(members []member) error {
 func (c *Catalog) beginEpochs(s *survey) error {
 	next, byClock := maps.Clone(c.epochs), c.epochByClock()
 	for _, m := range s.members {
-		if s.restarted && m.topic.durability(s.standard) == log.DurabilityOS && !(plant.Enabled && plant.Is(plant.LeaderEpochKept)) {
-			next.Require(m.epochKey(), leaderepoch.NeedLost)
+		if s.restarted && m.Topic.Durability(s.standard) == log.DurabilityOS && !(plant.Enabled && plant.Is(plant.LeaderEpochKept)) {
+			next.Require(m.EpochKey(), leaderepoch.NeedLost)
 		}
-		if p := c.partitionMap.find(m.partition); p.log != nil {
+		if p := c.partitionMap.find(m.Partition); p.log != nil {
 			c.beginEpoch(next, m, p.log, byClock)
 		} else if p.around != nil {
-			awaitEpoch(p.around, next[m.epochKey()])
+			awaitEpoch(p.around, next[m.EpochKey()])
 		}
 	}
 	return c.recordEpochs(next)
@@ -68,28 +54,28 @@ func (c *Catalog) beginEpochs(s *survey) error {
 
 // beginEpochAgain is beginEpochs for a log that is reopened. Readers have seen the offsets below
 // visible. The caller holds changeMu.
-func (c *Catalog) beginEpochAgain(m member, l *log.Log, visible int64) error {
+func (c *Catalog) beginEpochAgain(m datadir.Member, l *log.Log, visible int64) error {
 	next := maps.Clone(c.epochs)
 	if l.Frontiers().LogEnd < visible {
-		next.Require(m.epochKey(), leaderepoch.NeedLost)
+		next.Require(m.EpochKey(), leaderepoch.NeedLost)
 	}
 	c.beginEpoch(next, m, l, c.epochByClock())
 	return c.recordEpochs(next)
 }
 
 // beginEpoch decides on the epoch of one log, and updates its entry in next.
-func (c *Catalog) beginEpoch(next leaderepoch.Table, m member, l *log.Log, byClock int32) {
+func (c *Catalog) beginEpoch(next leaderepoch.Table, m datadir.Member, l *log.Log, byClock int32) {
 	if c.o.Log.Replicated { // the caller elects the leaders
 		return
 	}
 	// Kafka's controller counts the epochs of its topics, and continues with its own number when it
 	// gets the directory back. An epoch by the clock would be far above that.
-	if m.topic.foreign {
+	if m.Topic.Foreign {
 		byClock = 0
 	}
-	e := next[m.epochKey()]
+	e := next[m.EpochKey()]
 	if now := e.Opened(own(l).Found(), byClock); now != e && !c.o.ReadOnly {
-		e, next[m.epochKey()] = now, now
+		e, next[m.EpochKey()] = now, now
 		if c.o.machineClock {
 			process.Began(e.Epoch, c.o.Log.Now())
 		}
@@ -129,32 +115,9 @@ func (c *Catalog) recordEpochs(next leaderepoch.Table) error {
 func (c *Catalog) copiedEpochs(members []*partition) leaderepoch.Table {
 	copied := leaderepoch.Table{}
 	for _, p := range members {
-		k := c.manifest.epochKey(p.Partition)
+		k := c.manifest.EpochKey(p.Partition)
 		copied[k] = c.epochs[k]
 		copied.Require(k, leaderepoch.NeedRestored)
 	}
 	return copied
-}
-
-// loseRecords makes partitions begin a new epoch at the next opening. Call it before their files
-// change.
-func (c *Catalog) loseRecords(list []topic.Partition) error {
-	keys := make([]leaderepoch.Key, len(list))
-	for i, tp := range list {
-		keys[i] = c.manifest.epochKey(tp)
-	}
-	return leaderepoch.Lose(c.fs, c.dir, keys)
-}
-
-// loseAllRecords is loseRecords for every partition that has a directory.
-func (c *Catalog) loseAllRecords() error {
-	dirs, _, err := listPartitions(c.fs, c.dir)
-	if err != nil {
-		return err
-	}
-	list := make([]topic.Partition, len(dirs))
-	for i, d := range dirs {
-		list[i] = d.partition
-	}
-	return c.loseRecords(list)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -82,7 +83,7 @@ func TestAppend_BesideFailedPartitions(t *testing.T) {
 				t.Error("there is no rescue file")
 			}
 			killed := mem.KillClone()
-			if err := killed.Remove(dataDir + "/" + LockFile); err != nil {
+			if err := killed.Remove(dataDir + "/" + datadir.LockFile); err != nil {
 				t.Fatal(err)
 			}
 			fsys.SetPlan(faultfs.Plan{})

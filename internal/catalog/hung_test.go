@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -52,7 +53,7 @@ func TestChange_EndsWithContext(t *testing.T) {
 }
 
 // manifestNow returns the manifest once no change is in progress.
-func (c *Catalog) manifestNow() *manifest {
+func (c *Catalog) manifestNow() *datadir.Manifest {
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
 	return c.manifest

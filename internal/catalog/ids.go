@@ -9,15 +9,8 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 )
-
-// idRange is a range of producer ids: from first on, below end.
-type idRange struct{ first, end int64 }
-
-// kafkaIDs is the first producer id that is assigned in the directory of a Kafka node. The
-// cluster assigns ids from 0 on and does not know of these. Two producers with the same id
-// would be taken for one, and batches of the second for duplicates.
-const kafkaIDs = 1 << 48
 
 // ReserveIDs reserves n producer ids, durably, and returns the first of them. They are greater
 // than least and than all that were reserved before. Errors: log.ErrReadOnly, log.ErrClosed,
@@ -40,20 +33,20 @@ func (c *Catalog) reserveIDsLocked(ctx context.Context, n int, least int64) (fir
 		return 0, err
 	}
 	m := *c.manifest
-	first = max(m.ids.end, least+1)
-	if m.ids == (idRange{}) {
+	first = max(m.IDs.End, least+1)
+	if m.IDs == (datadir.IDRange{}) {
 		switch _, err := c.fs.Stat(filepath.Join(c.dir, checkpoint.MetaFile)); {
 		case err == nil:
-			first = max(first, kafkaIDs)
+			first = max(first, datadir.KafkaIDs)
 		case !errors.Is(err, fs.ErrNotExist):
 			return 0, err
 		}
-		m.ids.first = first
+		m.IDs.First = first
 	}
 	if first > math.MaxInt64-int64(n) {
 		return 0, fmt.Errorf("catalog: producer ids end at %d, there are not %d above %d", int64(math.MaxInt64), n, first)
 	}
-	m.ids.end = first + int64(n)
+	m.IDs.End = first + int64(n)
 	if err := c.commit(&m); err != nil {
 		return 0, err
 	}
@@ -65,5 +58,5 @@ func (c *Catalog) reserveIDsLocked(ctx context.Context, n int, least int64) (fir
 func (c *Catalog) ReservedIDs() (first, end int64) {
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
-	return c.manifest.ids.first, c.manifest.ids.end
+	return c.manifest.IDs.First, c.manifest.IDs.End
 }

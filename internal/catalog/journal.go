@@ -2,13 +2,10 @@ package catalog
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 
-	"github.com/cespare/xxhash/v2"
-
-	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -16,16 +13,6 @@ import (
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
-
-// walTopicID returns the id of a topic in the journal and the mapped file: its own id or, if
-// Kafka gave it none, a hash of its name that cannot be an id.
-func walTopicID(name string, id checkpoint.TopicID) (key [16]byte) {
-	if id != (checkpoint.TopicID{}) {
-		return id
-	}
-	binary.BigEndian.PutUint64(key[8:], xxhash.Sum64String(name))
-	return key
-}
 
 // journalFull wakes the maintenance loop, which makes the checkpoints that free half of the
 // journal.
@@ -127,5 +114,5 @@ func (c *Catalog) owners(keys []wal.Key) (serving []*partition, lost []topic.Par
 func (c *Catalog) keyOf(tp topic.Partition) wal.Key {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return wal.Key{Topic: walTopicID(tp.Topic, c.topics[tp.Topic].id), Partition: tp.Index}
+	return wal.Key{Topic: datadir.WALTopicID(tp.Topic, c.topics[tp.Topic].ID), Partition: tp.Index}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -100,7 +101,7 @@ func TestOpenReadOnly_CrashedStore(t *testing.T) {
 	c := mustOpen(t, on(mem))
 	mustAppend(t, c, at("a", 0), "unclean")
 	crashed := mem.KillClone()
-	if err := crashed.Remove(dataDir + "/" + LockFile); err != nil {
+	if err := crashed.Remove(dataDir + "/" + datadir.LockFile); err != nil {
 		t.Fatal(err)
 	}
 	before := tree(t, crashed, dataDir)

@@ -214,7 +214,7 @@ func (c *Catalog) checkpointSome(ctx context.Context, list []*partition) map[top
 		errs[i] = list[i].log.CheckpointTo(ctx, func(points log.Points) { c.enter(list[i], points) })
 		return nil
 	})
-	err := c.checkpoints.write(ctx, true)
+	err := c.checkpoints.Write(ctx, true)
 	failed := map[topic.Partition]error{}
 	for i, p := range list {
 		if e := errors.Join(errs[i], err); e != nil {
@@ -230,7 +230,7 @@ func (c *Catalog) enter(p *partition, points log.Points) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if c.partitions[p.Partition] == p {
-		c.checkpoints.set(p.Partition, points)
+		c.checkpoints.Set(p.Partition, points)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -19,11 +20,11 @@ import (
 // recordedPoint returns the recovery point of a-0 that a power loss would leave.
 func recordedPoint(t *testing.T, mem *vfs.Mem) int64 {
 	t.Helper()
-	b, err := readCheckpoints(mem.CrashClone(vfs.CrashOptions{}), dataDir, func(file string, err error) { t.Errorf("%s: %v", file, err) })
-	if err != nil {
-		t.Fatal(err)
+	b, flaws := datadir.ReadCheckpoints(mem.CrashClone(vfs.CrashOptions{}), dataDir)
+	if len(flaws) > 0 {
+		t.Fatal(flaws)
 	}
-	return b.points[at("a", 0)].RecoveryPoint
+	return b.Points[at("a", 0)].RecoveryPoint
 }
 
 func TestMaintenance_Checkpoints(t *testing.T) {

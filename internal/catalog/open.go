@@ -9,11 +9,11 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -36,14 +36,14 @@ func Open(o Options) (*Catalog, error) {
 	if files := o.Log.Files; files != nil {
 		o.Log.FS = &vfs.Retry{FS: o.Log.FS, Relieve: files.Relieve}
 	}
-	c := &Catalog{o: o, fs: o.Log.FS, dir: o.Dir, brokerEpoch: -1, topicsOf: clusterTopics(o.Log.FS, cmp.Or(o.MetadataDir, o.Dir)), full: make(chan struct{}, 1), ended: make(chan struct{}), texts: topicTexts{}}
+	c := &Catalog{o: o, fs: o.Log.FS, dir: o.Dir, full: make(chan struct{}, 1), ended: make(chan struct{}), texts: datadir.TopicTexts{}}
 	if !o.Direct && !o.ReadOnly {
 		c.backing = newBacking(c)
 	}
 	c.background, c.stop = context.WithCancel(context.Background())
 	if err := c.open(); err != nil {
 		c.stop()
-		return nil, fmt.Errorf("open data directory %s: %w%s", c.dir, err, advice(err))
+		return nil, fmt.Errorf("open data directory %s: %w%s", c.dir, err, datadir.Advice(err))
 	}
 	return c, nil
 }
@@ -54,7 +54,7 @@ func (c *Catalog) open() error {
 		return err
 	}
 	if !c.o.ReadOnly {
-		if c.lock, err = lockDir(c.fs, c.dir); err != nil {
+		if c.lock, err = datadir.LockDir(c.fs, c.dir); err != nil {
 			return errors.Join(err, c.unmake(made))
 		}
 		if c.o.Manual {
@@ -67,7 +67,7 @@ func (c *Catalog) open() error {
 		c.fs = c.reserve.withReserve()
 	}
 	survey, err := c.read()
-	for try := 1; err != nil && c.o.ReadOnly && c.mayBeRunning(err) && try < loadTries; try++ {
+	for try := 1; err != nil && c.o.ReadOnly && c.mayBeRunning(err) && try < datadir.LiveTries; try++ {
 		if err = c.abandonAll(); err == nil {
 			survey, err = c.read()
 		}
@@ -86,7 +86,7 @@ func (c *Catalog) open() error {
 	if err != nil {
 		err = errors.Join(err, c.abandonAll(), survey.close())
 		if c.lock != nil {
-			err = errors.Join(err, c.lock.undo())
+			err = errors.Join(err, c.lock.Undo())
 		}
 		return errors.Join(err, c.unmake(made))
 	}
@@ -98,7 +98,7 @@ func (c *Catalog) open() error {
 		return nil
 	}
 	if err := c.begin(survey); err != nil {
-		return errors.Join(err, c.abandonAll(), c.lock.release())
+		return errors.Join(err, c.abandonAll(), c.lock.Release())
 	}
 	c.reportRefused()
 	c.warnReplicated()
@@ -130,11 +130,10 @@ func (c *Catalog) abandonLogs() error {
 
 // survey is the result of reading a directory.
 type survey struct {
-	marked   bool      // there is a clean mark
-	loaded   bool      // recovery reads from memory, not from files
-	manifest *manifest // as it should be
-	changed  bool      // the file has something else
-	members  []member
+	loaded   bool              // recovery reads from memory, not from files
+	manifest *datadir.Manifest // as it should be
+	changed  bool              // the file has something else
+	members  []datadir.Member
 	future   []topic.Partition // to which Kafka is moving replicas; it continues after a restart
 	recovery *wal.Recovery     // nil after a clean stop
 	// restarted is set if the machine may have stopped while the store was open. Then standard is
@@ -153,59 +152,40 @@ func (s *survey) close() error {
 
 // read reads everything and changes nothing.
 func (c *Catalog) read() (*survey, error) {
-	m, err := readManifest(c.fs, c.dir)
-	if err != nil {
+	d := datadir.Read(c.fs, c.dir, c.o.MetadataDir)
+	m := d.Manifest
+	if err := cmp.Or(d.Flaws.Of(datadir.ManifestFile), d.Flaws.Unreadable()); err != nil {
 		return nil, err
 	}
-	if c.clean, err = c.readMark(); err != nil {
-		return nil, err
-	}
-	if c.checkpoints, err = readCheckpoints(c.fs, c.dir, func(file string, err error) {
-		c.noPoints = c.noPoints || filepath.Base(file) == checkpoint.RecoveryPointFile
-		c.event(Event{Kind: EventCheckpointBad, File: file, Err: err})
-	}); err != nil {
-		return nil, err
-	}
-	if m.inUse.Journal && len(c.checkpoints.content[fileRecoveryPoint]) == 0 {
-		c.noPoints = true
-		c.event(Event{Kind: EventCheckpointBad, File: filepath.Join(c.dir, checkpoint.RecoveryPointFile), Err: errPointsLost})
-	}
-	c.checkpoints.replicated = c.o.Log.Replicated
+	c.reportFlaws(d)
+	c.found, c.manifest, c.checkpoints = *d, m, d.Checkpoints
 	if err := c.readCluster(m); err != nil {
 		return nil, err
 	}
-	dirs, future, err := listPartitions(c.fs, c.dir)
+	dirs, future, err := d.List(datadir.ListOptions{Live: c.o.ReadOnly, Each: func(n int, do func(int) error) error { return inParallel(n, c.o.Parallelism, do) }})
 	if err != nil {
 		return nil, err
 	}
-	if dirs, err = c.inspectAll(dirs); err != nil {
-		return nil, err
-	}
-	c.manifest = m
-	c.unseen = len(future) > 0 && !c.clean
-	s := &survey{future: future, marked: c.clean}
-	s.manifest, s.members = resolve(m, dirs)
-	s.changed = !equalTopics(m, s.manifest)
+	c.unseen = len(future) > 0 && !d.Marked
+	s := &survey{future: future}
+	s.manifest, s.members = datadir.Resolve(m, dirs)
+	s.changed = !datadir.EqualTopics(m, s.manifest)
 	c.reportLeftOut(dirs, s.members)
 	c.reportWrongIDs(s.manifest, dirs)
-	// The clean mark is not valid while journal or mapped file are in use: another program
-	// made it, which knew nothing of these files.
-	if m.inUse != (inUse{}) {
-		c.clean = false
-	}
-	if !c.clean {
+	if !c.found.Clean {
 		s.loaded = c.o.ReadOnly
 		if !c.sameBoot() {
 			s.restarted, s.standard = true, c.formerLevel(m)
 			var lost bool
-			s.manifest, lost = s.manifest.afterPowerLoss(s.standard)
+			s.manifest, lost = s.manifest.AfterPowerLoss(s.standard)
 			s.changed = s.changed || lost
 		}
-		if s.recovery, err = c.readRecovery(m.inUse.State); err != nil {
+		if err := d.ReadRecovery(c.o.ReadOnly); err != nil {
 			return nil, err
 		}
 	}
-	c.recovery = s.recovery
+	s.recovery, c.recovery, c.checkpoints = d.Recovery, d.Recovery, d.Checkpoints
+	c.checkpoints.Replicated = c.o.Log.Replicated
 	if err := c.readEpochs(s.members); err != nil {
 		return s, err
 	}
@@ -215,50 +195,22 @@ func (c *Catalog) read() (*survey, error) {
 	return s, errors.Join(c.beginEpochs(s), c.sameFiles(m))
 }
 
+// reportFlaws reports the damaged files of points, which count as empty.
+func (c *Catalog) reportFlaws(d *datadir.Dir) {
+	for _, name := range []string{checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile} {
+		err := d.Flaws.Of(name)
+		if err == nil && d.NoPoints && name == checkpoint.RecoveryPointFile {
+			err = errPointsLost
+		}
+		if err != nil {
+			c.event(Event{Kind: EventCheckpointBad, File: filepath.Join(c.dir, name), Err: err})
+		}
+	}
+}
+
 // errPointsLost reports a missing file of recovery points, which is written before the journal
 // is used.
 var errPointsLost = errors.New("the file is missing or empty")
-
-// readMark reports whether there is a clean mark.
-func (c *Catalog) readMark() (bool, error) {
-	b, err := vfs.ReadFile(c.fs, filepath.Join(c.dir, checkpoint.CleanShutdownFile), rootFileMax)
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	if err != nil {
-		return false, err
-	}
-	// Its content may be damaged: that it exists is enough.
-	if mark, err := checkpoint.ReadCleanShutdown(b); err == nil {
-		c.brokerEpoch = mark.BrokerEpoch
-	}
-	return true, nil
-}
-
-// inspectAll inspects the directories. In a read-only opening it leaves out those that are
-// deleted at the same time.
-func (c *Catalog) inspectAll(dirs []directory) ([]directory, error) {
-	gone := make([]bool, len(dirs))
-	err := inParallel(len(dirs), c.o.Parallelism, func(i int) error {
-		err := dirs[i].inspect(c.fs, c.dir)
-		if c.o.ReadOnly && errors.Is(err, fs.ErrNotExist) {
-			gone[i] = true
-			return nil
-		}
-		if concernsFile(err) { // the error concerns one partition, which is refused
-			dirs[i].segments, dirs[i].err = true, err
-			return nil
-		}
-		return err
-	})
-	kept := dirs[:0]
-	for i, d := range dirs {
-		if !gone[i] {
-			kept = append(kept, d)
-		}
-	}
-	return kept, err
-}
 
 // loadAll loads the logs in parallel. It sets the partitions also after an error, so that they
 // can be closed.
@@ -279,39 +231,36 @@ func (c *Catalog) loadAll(s *survey) error {
 	return err
 }
 
-// loadTries is how often a log is loaded that another process changes at the same time.
-const loadTries = 20
-
 // load loads one log. It returns an error only if the whole directory cannot be opened; an
 // error of the partition is in the result.
-func (c *Catalog) load(m member) (*partition, error) {
-	p := &partition{Partition: m.partition, err: m.err, missing: m.missing}
-	if m.err != nil {
+func (c *Catalog) load(m datadir.Member) (*partition, error) {
+	p := &partition{Partition: m.Partition, err: m.Err, missing: m.Missing}
+	if m.Err != nil {
 		return p, nil
 	}
 	if err := c.lostRescue(m); err != nil {
-		p.around, p.err = c.readAround(m, c.clean, err)
+		p.around, p.err = c.readAround(m, c.found.Clean, err)
 		return p, nil
 	}
 	for try := 1; ; try++ {
-		p.log, p.err = log.Load(c.logOptions(m, c.checkpoints.get(m.partition), c.clean))
+		p.log, p.err = log.Load(c.logOptions(m, c.checkpoints.Get(m.Partition), c.found.Clean))
 		switch {
-		case p.err == nil && c.o.ReadOnly && try < loadTries && p.log.LocalStart() > p.log.Frontiers().LogStart && c.changedMeanwhile(m.partition, log.ErrCorrupt):
+		case p.err == nil && c.o.ReadOnly && try < datadir.LiveTries && p.log.LocalStart() > p.log.Frontiers().LogStart && c.changedMeanwhile(m.Partition, log.ErrCorrupt):
 			if p.err = own(p.log).Abandon(); p.err != nil { // retention moved the log start during the load
 				return nil, p.err
 			}
 		case p.err == nil:
 			return p, nil
-		case c.o.ReadOnly && try < loadTries && c.changedMeanwhile(m.partition, p.err):
+		case c.o.ReadOnly && try < datadir.LiveTries && c.changedMeanwhile(m.Partition, p.err):
 			continue
 		case errors.Is(p.err, log.ErrCorrupt) || errors.Is(p.err, batch.ErrLegacyMagic):
-			p.around, p.err = c.readAround(m, c.clean, repairable(c.dir, p.err))
+			p.around, p.err = c.readAround(m, c.found.Clean, repairable(c.dir, p.err))
 			return p, nil
 		case c.o.ReadOnly && errors.Is(p.err, fs.ErrNotExist):
 			p.missing = true // its topic was deleted during the load
 			return p, nil
-		case concernsFile(p.err):
-			p.err = unusable(m.partition, p.err)
+		case datadir.ConcernsFile(p.err):
+			p.err = datadir.Unusable(m.Partition, p.err)
 			return p, nil
 		}
 		return nil, p.err
@@ -326,34 +275,34 @@ func (c *Catalog) changedMeanwhile(tp topic.Partition, err error) bool {
 	if !moved && !errors.Is(err, log.ErrCorrupt) {
 		return false
 	}
-	now, e := readCheckpoints(c.fs, c.dir, func(string, error) {})
-	if e != nil {
+	now, flaws := datadir.ReadCheckpoints(c.fs, c.dir)
+	if flaws.Unreadable() != nil {
 		return false
 	}
-	old, next := c.checkpoints.get(tp), now.points[tp]
+	old, next := c.checkpoints.Get(tp), now.Get(tp)
 	// A higher point is newer than the journal that was read, and than the other partitions.
 	next.RecoveryPoint = min(next.RecoveryPoint, old.RecoveryPoint)
-	c.checkpoints.add(tp, next)
-	return moved || now.points[tp] != old
+	c.checkpoints.Add(tp, next)
+	return moved || now.Get(tp) != old
+}
+
+// atRest returns the directory as it is for a log that is loaded now.
+func (c *Catalog) atRest(clean bool) datadir.Dir {
+	d := c.found
+	d.FS, d.Manifest, d.Checkpoints, d.Recovery, d.Clean = c.o.Log.FS, c.manifest, c.checkpoints, c.recovery, clean
+	return d
 }
 
 // logOptions returns the options for the log of a partition.
-func (c *Catalog) logOptions(m member, points log.Points, clean bool) log.Options {
-	o := c.o.Log
-	o.Dir, o.Partition = filepath.Join(c.dir, m.partition.String()), m.partition
-	o.Config = c.o.logConfig(m.partition.Topic, m.topic.config)
-	o.Clean, o.Points, o.OwnOnly = clean, points, !m.topic.foreign && !m.topic.compacted
-	cleaned := false
-	o.CompactedTo, cleaned = c.checkpoints.cleaned[m.partition]
-	// Kafka records a compaction at its end, in a file that it creates when it starts.
-	kafkaWasLast := c.manifest.inUse == (inUse{}) && c.checkpoints.cleaned != nil
-	o.Chained = !m.topic.foreign && !clean && !cleaned && !kafkaWasLast
-	o.LocalOnly = points.Listed && !o.OwnOnly && localOnly(c.topicsOf)(m.partition.Topic)
+func (c *Catalog) logOptions(m datadir.Member, points log.Points, clean bool) log.Options {
+	o, d := c.o.Log, c.atRest(clean)
+	o.SetSource(d.Source(m))
+	o.Config = c.o.logConfig(m.Partition.Topic, m.Topic.Config)
+	o.Points = points
 	o.ReadOnly, o.Events, o.Owned, o.Store = c.o.ReadOnly, c.logEvent, true, owner.Store()
-	o.TopicID = walTopicID(m.partition.Topic, m.topic.id)
 	if !c.o.ReadOnly {
 		c.mu.RLock()
-		if before := c.partitions[m.partition]; before != nil && before.log != nil {
+		if before := c.partitions[m.Partition]; before != nil && before.log != nil {
 			o.Refusals = own(before.log).Refusals()
 		}
 		c.mu.RUnlock()
@@ -362,18 +311,12 @@ func (c *Catalog) logOptions(m member, points log.Points, clean bool) log.Option
 			o.Backing = c.backing
 		}
 	}
-	if c.recovery != nil {
-		recoverWith(&o, c.recovery, c.manifest.inUse, m.topic.durability(c.manifest.inUse.durability))
-		// The journal has the end of a log only together with the recovery point: it no longer
-		// has what was checkpointed.
-		o.Journaled = o.Journaled && !c.noPoints
-	}
 	return o
 }
 
 // begin runs recovery. From here on the directory changes.
 func (c *Catalog) begin(s *survey) error {
-	if s.marked { // valid or not: the next opening might take it for valid
+	if c.found.Marked { // valid or not: the next opening might take it for valid
 		if err := c.fs.Remove(filepath.Join(c.dir, checkpoint.CleanShutdownFile)); err != nil {
 			return err
 		}
@@ -403,15 +346,15 @@ func (c *Catalog) begin(s *survey) error {
 	}
 	kept := make([]topic.Partition, len(s.members))
 	for i, m := range s.members {
-		kept[i] = m.partition
+		kept[i] = m.Partition
 	}
 	// Partitions of state topics that are not here still count: they determine which partition
 	// an id belongs to.
-	c.checkpoints.keep(kept, slices.Concat(s.future, c.checkpoints.statePartitions()))
+	c.checkpoints.Keep(kept, slices.Concat(s.future, c.checkpoints.StatePartitions()))
 	if err := c.recoverAll(); err != nil {
 		return err
 	}
-	if err := c.checkpoints.write(c.background, false); err != nil {
+	if err := c.checkpoints.Write(c.background, false); err != nil {
 		return fmt.Errorf("write the checkpoints: %w", err)
 	}
 	if err := c.proveStates(s); err != nil {
@@ -449,19 +392,19 @@ func (c *Catalog) recoverAll() error {
 			return nil
 		}
 		if _, err := p.log.Recover(c.background); err != nil {
-			if !concernsFile(err) && !errors.Is(err, log.ErrCorrupt) {
+			if !datadir.ConcernsFile(err) && !errors.Is(err, log.ErrCorrupt) {
 				return err
 			}
 			// This partition stays as after a crash during its recovery; the others serve.
-			err = errors.Join(unusable(p.Partition, err), own(p.log).Abandon())
+			err = errors.Join(datadir.Unusable(p.Partition, err), own(p.log).Abandon())
 			c.mu.Lock()
 			c.placeLocked(&partition{Partition: p.Partition, err: err})
 			c.mu.Unlock()
 			return nil
 		}
-		c.checkpoints.set(p.Partition, p.log.Points())
+		c.checkpoints.Set(p.Partition, p.log.Points())
 		if bar.due() {
-			return c.checkpoints.write(c.background, false)
+			return c.checkpoints.Write(c.background, false)
 		}
 		return nil
 	})
@@ -469,15 +412,15 @@ func (c *Catalog) recoverAll() error {
 
 // reportLeftOut reports directories that cannot be inspected and are not in the manifest. They
 // may be partitions, cleanly closed or not.
-func (c *Catalog) reportLeftOut(dirs []directory, members []member) {
+func (c *Catalog) reportLeftOut(dirs []datadir.PartitionDir, members []datadir.Member) {
 	for _, d := range dirs {
-		known := func(m member) bool { return m.partition == d.partition }
-		if d.err == nil || slices.ContainsFunc(members, known) {
+		known := func(m datadir.Member) bool { return m.Partition == d.Partition }
+		if d.Err == nil || slices.ContainsFunc(members, known) {
 			continue
 		}
 		c.unseen = true
-		c.event(Event{Kind: EventPartitionRefused, Partition: d.partition,
-			Err: fmt.Errorf("look into %s: %w; it is left out until the data directory is opened again", d.partition, d.err)})
+		c.event(Event{Kind: EventPartitionRefused, Partition: d.Partition,
+			Err: fmt.Errorf("look into %s: %w; it is left out until the data directory is opened again", d.Partition, d.Err)})
 	}
 }
 
@@ -490,4 +433,25 @@ func (c *Catalog) reportRefused() {
 	}
 }
 
-func compareNames(a, b string) int { return strings.Compare(a, b) }
+// reportWrongIDs reports partitions whose topic id differs from that of their topic in one
+// bit.
+func (c *Catalog) reportWrongIDs(m *datadir.Manifest, dirs []datadir.PartitionDir) {
+	datadir.EachWrongID(m, dirs, func(d datadir.PartitionDir, id checkpoint.TopicID) {
+		c.event(Event{Kind: EventCheckpointBad, Partition: d.Partition, File: filepath.Join(c.dir, d.Partition.String(), checkpoint.PartitionMetadataFile),
+			Err: fmt.Errorf("it has topic id %s, and the topic %s: one bit differs; Kafka sets a partition with a wrong id aside, and 'oncelog repair' corrects it if it can be known", d.ID, id)})
+	})
+}
+
+// forever is longer than every expiration.
+const forever = 100 * 365 * 24 * time.Hour
+
+// Recover opens a data directory and closes it, which rebuilds everything that can be derived.
+// Nothing expires.
+func Recover(ctx context.Context, o Options) error {
+	o.ReadOnly, o.AcceptForeign, o.RetentionInterval, o.ProducerExpiration = false, false, forever, forever
+	c, err := Open(o)
+	if err != nil {
+		return err
+	}
+	return c.Close(ctx)
+}

@@ -12,8 +12,11 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -105,7 +108,7 @@ func TestCleanMark(t *testing.T) {
 	for _, e := range entries {
 		names = append(names, e.Name())
 	}
-	if want := []string{checkpoint.CleanShutdownFile, LockFile, "a-0", ClockFile, ManifestFile, checkpoint.RecoveryPointFile, checkpoint.HighWatermarkFile}; !slices.Equal(names, want) {
+	if want := []string{checkpoint.CleanShutdownFile, datadir.LockFile, "a-0", ClockFile, datadir.ManifestFile, checkpoint.RecoveryPointFile, checkpoint.HighWatermarkFile}; !slices.Equal(names, want) {
 		t.Errorf("root holds %v, want %v", names, want)
 	}
 }
@@ -155,7 +158,7 @@ func TestOpen_FailureChangesNothing(t *testing.T) {
 				mustAppend(t, c, at("a", 0), "lost?")
 				mem = mem.KillClone()
 				// The id of the dead process, which the next lock removes.
-				put(t, mem, LockFile, "")
+				put(t, mem, datadir.LockFile, "")
 			case "missing":
 				mem = vfs.NewMem()
 			}
@@ -209,7 +212,8 @@ func TestOpen_FailureChangesNothing(t *testing.T) {
 func TestOpen_DirectoryRefused(t *testing.T) {
 	filledMem := newMem(t)
 	filled(t, filledMem)
-	newer := string(signed("{\n  \"version\": 7,\n"))
+	newer := "{\n  \"version\": 7,\n"
+	newer += fmt.Sprintf("  \"checksum\": \"%016x\"\n}\n", xxhash.Sum64String(newer))
 	for _, c := range []struct {
 		name    string
 		prepare func(t *testing.T, mem *vfs.Mem)
@@ -218,13 +222,13 @@ func TestOpen_DirectoryRefused(t *testing.T) {
 		want    error
 		text    string
 	}{
-		{"newer manifest", func(t *testing.T, mem *vfs.Mem) { put(t, mem, ManifestFile, newer) }, faultfs.Plan{}, nil, ErrNewerFormat, "use a newer one"},
-		{"damaged manifest", func(t *testing.T, mem *vfs.Mem) { flip(t, mem, ManifestFile, 20) }, faultfs.Plan{}, nil, ErrManifest, "data/oncelog.manifest"},
+		{"newer manifest", func(t *testing.T, mem *vfs.Mem) { put(t, mem, datadir.ManifestFile, newer) }, faultfs.Plan{}, nil, ErrNewerFormat, "use a newer one"},
+		{"damaged manifest", func(t *testing.T, mem *vfs.Mem) { flip(t, mem, datadir.ManifestFile, 20) }, faultfs.Plan{}, nil, ErrManifest, "data/oncelog.manifest"},
 		{"no permission", nil, failAll(syscall.EACCES, faultfs.Lock), nil, fs.ErrPermission, "give this user"},
 		{"no permission to read", nil, failAll(syscall.EACCES, faultfs.ReadDir), nil, fs.ErrPermission, "give this user"},
 		{"read-only file system", nil, failAll(syscall.EROFS, faultfs.Lock), nil, syscall.EROFS, "open the directory read-only"},
 		{"too many files", nil, faultfs.FailFrom(20, syscall.EMFILE, faultfs.Open), nil, syscall.EMFILE, "ulimit"},
-		{"file", nil, faultfs.Plan{}, func(o *Options) { o.Dir = dataDir + "/" + ManifestFile }, nil, "it is a file"},
+		{"file", nil, faultfs.Plan{}, func(o *Options) { o.Dir = dataDir + "/" + datadir.ManifestFile }, nil, "it is a file"},
 		{"partition", nil, faultfs.Plan{}, func(o *Options) { o.Dir = dataDir + "/a-1" }, ErrPartitionDir, "open data, and in it the partition a-1"},
 		{"partition, read-only", nil, faultfs.Plan{}, func(o *Options) { o.Dir, o.ReadOnly = dataDir+"/a-1", true }, ErrPartitionDir, "open data"},
 		{"no parent", nil, faultfs.Plan{}, func(o *Options) { o.Dir = "x/y" }, fs.ErrNotExist, "parent directory"},
@@ -348,7 +352,7 @@ func TestOpen_UnusableFiles(t *testing.T) {
 		{"bad sector", faultfs.Read, logFile, syscall.EIO},
 		{"no permission", faultfs.Open, logFile, syscall.EACCES},
 		{"directory without permission", faultfs.ReadDir, itself, syscall.EACCES},
-		{"damaged file system", faultfs.Open, inside, errDirty},
+		{"damaged file system", faultfs.Open, inside, syscall.Errno(117)},
 		{"write of recovery", faultfs.Write, inside, syscall.EIO},
 		{"sync of recovery", faultfs.Sync, inside, syscall.EIO},
 	} {

@@ -32,7 +32,7 @@ func TestDeleteTopic_DirectoryCannotBeRenamed(t *testing.T) {
 				if err := store.DeleteTopic(t.Context(), "a"); err != nil {
 					t.Fatal(err)
 				}
-				if left := store.manifest.deletions; len(left) > 0 {
+				if left := store.manifest.Deletions; len(left) > 0 {
 					t.Errorf("%d deletions are pending", len(left))
 				}
 				entries, err := store.fs.ReadDir(dir)

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -21,7 +22,7 @@ func (c *Catalog) Property(name string) (string, error) {
 	if value := c.StoredProperty(name); value != "" {
 		return value, nil
 	}
-	b, err := vfs.ReadFile(c.fs, filepath.Join(c.dir, checkpoint.MetaFile), rootFileMax)
+	b, err := vfs.ReadFile(c.fs, filepath.Join(c.dir, checkpoint.MetaFile), datadir.RootFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}
@@ -46,7 +47,7 @@ func (c *Catalog) StoredProperty(name string) string {
 // the properties are too large, log.ErrReadOnly, log.ErrClosed, those of the file system.
 func (c *Catalog) SetProperty(ctx context.Context, name, value string) error {
 	if err := c.change(ctx, func() error { return c.setPropertyLocked(ctx, name, value) }); err != nil {
-		return fmt.Errorf("set property %q: %w%s", name, err, advice(err))
+		return fmt.Errorf("set property %q: %w%s", name, err, datadir.Advice(err))
 	}
 	return nil
 }
@@ -55,9 +56,9 @@ func (c *Catalog) setPropertyLocked(ctx context.Context, name, value string) err
 	if err := errors.Join(c.changeable(), ctx.Err()); err != nil {
 		return err
 	}
-	m := c.manifest.withProperties(map[string]string{name: value})
+	m := c.manifest.WithProperties(map[string]string{name: value})
 	size := 0
-	for name, value := range m.properties {
+	for name, value := range m.Properties {
 		size += len(name) + len(value)
 	}
 	if size > PropertiesBytesMax {
@@ -68,6 +69,6 @@ func (c *Catalog) setPropertyLocked(ctx context.Context, name, value string) err
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.properties = m.properties
+	c.properties = m.Properties
 	return nil
 }

@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync/atomic"
+
+	"github.com/oncelog/oncelog/internal/datadir"
 )
 
 // Reconfiguration is a change of many topics and properties that happens in one step.
@@ -39,7 +40,7 @@ func (c *Catalog) retentionHeld() bool { return c.o.HoldRetention && c.o.sizes.l
 // Errors: ErrUnknownPartition, ErrInvalidConfig, those of CreateTopic.
 func (c *Catalog) Reconfigure(ctx context.Context, r Reconfiguration) error {
 	if err := c.change(ctx, func() error { return c.reconfigureLocked(ctx, &r) }); err != nil {
-		return fmt.Errorf("configure topics: %w%s", err, advice(err))
+		return fmt.Errorf("configure topics: %w%s", err, datadir.Advice(err))
 	}
 	return nil
 }
@@ -63,8 +64,8 @@ func (c *Catalog) reconfigureLocked(ctx context.Context, r *Reconfiguration) err
 	o.sizes = new(sizes)
 	o.sizes.last.Store(&r.Sizes)
 	for _, p := range c.all() {
-		if i, found := c.manifest.find(p.Topic); found && p.log != nil && p.log.Failed() == nil {
-			own(p.log).SetConfig(o.logConfig(p.Topic, c.manifest.topics[i].config))
+		if i, found := c.manifest.Find(p.Topic); found && p.log != nil && p.log.Failed() == nil {
+			own(p.log).SetConfig(o.logConfig(p.Topic, c.manifest.Topics[i].Config))
 		}
 	}
 	c.o.sizes.last.Store(&r.Sizes)
@@ -73,33 +74,23 @@ func (c *Catalog) reconfigureLocked(ctx context.Context, r *Reconfiguration) err
 }
 
 // reconfigured returns the manifest after a change.
-func (c *Catalog) reconfigured(r *Reconfiguration) (*manifest, error) {
-	m := c.manifest.withProperties(r.Properties)
-	m.topics = slices.Clone(m.topics)
+func (c *Catalog) reconfigured(r *Reconfiguration) (*datadir.Manifest, error) {
+	m := c.manifest.WithProperties(r.Properties)
+	m.Topics = slices.Clone(m.Topics)
 	for name, config := range r.Topics {
-		i, found := m.find(name)
+		i, found := m.Find(name)
 		if !found {
 			return nil, fmt.Errorf("topic %q: %w", name, ErrUnknownPartition)
 		}
-		t := &m.topics[i]
+		t := &m.Topics[i]
 		config.Partitions, config.Durability = 0, 0
-		if t.config != nil {
-			config.Durability = t.config.Durability
+		if t.Config != nil {
+			config.Durability = t.Config.Durability
 		}
 		if err := c.o.validate(config); err != nil {
 			return nil, fmt.Errorf("topic %q: %w", name, err)
 		}
-		t.config, t.compacted = &config, t.compacted || config.Cleanup&CleanupCompact != 0
+		t.Config, t.Compacted = &config, t.Compacted || config.Cleanup&CleanupCompact != 0
 	}
 	return m, nil
-}
-
-// withProperties returns a copy of the manifest in which some properties are changed.
-func (m *manifest) withProperties(changed map[string]string) *manifest {
-	n := *m
-	n.properties = map[string]string{}
-	maps.Copy(n.properties, m.properties)
-	maps.Copy(n.properties, changed)
-	maps.DeleteFunc(n.properties, func(_, value string) bool { return value == "" })
-	return &n
 }

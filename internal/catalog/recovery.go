@@ -3,35 +3,14 @@ package catalog
 import (
 	"errors"
 	"fmt"
-	"io/fs"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
-	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
-
-// readRecovery reads what journal, rescue file and mapped file have, and checkpoints of the
-// same moment. A running store frees half of its journal when the recovery points cover what
-// was in it. With older points and the newer journal, the end of some partitions would be
-// missing.
-func (c *Catalog) readRecovery(s wal.State) (*wal.Recovery, error) {
-	for try := 1; ; try++ {
-		r, err := wal.ReadRecovery(c.fs, c.dir, s, c.o.ReadOnly)
-		if err != nil || !c.o.ReadOnly || try == loadTries {
-			return r, err
-		}
-		now, err := readCheckpoints(c.fs, c.dir, func(string, error) {}) // damage was reported before
-		if err != nil || maps.Equal(now.points, c.checkpoints.points) {
-			return r, err
-		}
-		now.replicated, c.checkpoints = c.checkpoints.replicated, now
-	}
-}
 
 // readRunning reads what the files of the open store have of partitions that are not open.
 func (c *Catalog) readRunning() (*wal.Recovery, error) {
@@ -43,42 +22,18 @@ func (c *Catalog) readRunning() (*wal.Recovery, error) {
 
 // sameFiles returns an error if journal or mapped file are in use now, and neither was when
 // the manifest was read: then each log was read at another moment.
-func (c *Catalog) sameFiles(m *manifest) error {
-	now, err := readManifest(c.fs, c.dir)
-	if err == nil && m.inUse == (inUse{}) && now.inUse != m.inUse {
+func (c *Catalog) sameFiles(m *datadir.Manifest) error {
+	now, err := datadir.ReadManifest(c.fs, c.dir)
+	if err == nil && m.InUse == (datadir.InUse{}) && now.InUse != m.InUse {
 		err = fmt.Errorf("%w: its store began to write", wal.ErrBusy)
 	}
 	return err
 }
 
-// recoverWith sets the options of a log that depend on r. level is the level of its topic.
-func recoverWith(o *log.Options, r *wal.Recovery, s inUse, level log.Durability) {
-	if r == nil {
-		return
-	}
-	key := wal.Key{Topic: o.TopicID, Partition: o.Partition.Index}
-	o.Pieces = slices.DeleteFunc(r.Pieces(key), func(p wal.Piece) bool { return p.Next <= o.Points.LogStart })
-	for _, f := range r.References(key) {
-		if f.Next > o.Points.LogStart {
-			o.References = append(o.References, log.Reference{Segment: f.Segment, Pos: f.Pos, First: f.First, CRC: f.CRC})
-		}
-	}
-	o.Journaled, o.JournalEnd = s.Journal && level == log.DurabilityFsync, r.End(key)
-}
-
-// lacks returns the error for a partition whose records the rescue file has lost, or nil.
-// point is its recovery point.
-func lacks(r *wal.Recovery, key wal.Key, point int64) error {
-	if err := r.Lacks(key, point); err != nil {
-		return fmt.Errorf("%w: %w", log.ErrCorrupt, err)
-	}
-	return nil
-}
-
-// lostRescue returns the error of lacks for a partition that is being opened.
-func (c *Catalog) lostRescue(m member) error {
-	key := wal.Key{Topic: walTopicID(m.partition.Topic, m.topic.id), Partition: m.partition.Index}
-	return repairable(c.dir, lacks(c.recovery, key, c.checkpoints.get(m.partition).RecoveryPoint))
+// lostRescue returns the error for a partition whose records the rescue file has lost, or nil.
+func (c *Catalog) lostRescue(m datadir.Member) error {
+	d := c.atRest(false)
+	return repairable(c.dir, d.Lacks(m))
 }
 
 // endRecovery ends recovery, when everything is in the segments: it writes what belongs to
@@ -88,7 +43,7 @@ func (c *Catalog) endRecovery(r *wal.Recovery) error {
 	for _, p := range c.all() {
 		if p.log == nil {
 			key := c.keyOf(p.Partition)
-			found := rescue.Add(r, key, r.Lacks(key, c.checkpoints.get(p.Partition).RecoveryPoint) != nil)
+			found := rescue.Add(r, key, r.Lacks(key, c.checkpoints.Get(p.Partition).RecoveryPoint) != nil)
 			p.missing = p.missing && !found // its directory may be put back
 		}
 	}
@@ -103,13 +58,13 @@ func (c *Catalog) endRecovery(r *wal.Recovery) error {
 	if err := r.Close(); err != nil {
 		return err
 	}
-	if s := c.manifest.inUse; (s.Journal || s.Mapped) && s.durability != c.durability() {
-		s.durability = c.durability()
-		if err := c.commit(c.manifest.withInUse(s)); err != nil {
+	if s := c.manifest.InUse; (s.Journal || s.Mapped) && s.Durability != c.durability() {
+		s.Durability = c.durability()
+		if err := c.commit(c.manifest.WithInUse(s)); err != nil {
 			return err
 		}
 	}
-	if err := wal.RemoveUnused(c.fs, c.dir, c.manifest.inUse.State); err != nil {
+	if err := wal.RemoveUnused(c.fs, c.dir, c.manifest.InUse.State); err != nil {
 		return err
 	}
 	if c.backing == nil { // appends go directly to the segments now
@@ -125,9 +80,9 @@ func (c *Catalog) keepDamagedRescue(r *wal.Recovery) error {
 		return nil
 	}
 	path := filepath.Join(c.dir, wal.RescueFile)
-	kept := fmt.Sprintf("%s.%d%s", path, c.o.Log.Now().UnixMilli(), keptSuffix)
-	if err := copyFile(c.fs, path, kept); err != nil {
-		return errors.Join(fmt.Errorf("keep a copy of the damaged %s: %w", path, err), removeFile(c.fs, kept))
+	kept := fmt.Sprintf("%s.%d%s", path, c.o.Log.Now().UnixMilli(), datadir.KeptSuffix)
+	if err := datadir.CopyFile(c.fs, path, kept); err != nil {
+		return errors.Join(fmt.Errorf("keep a copy of the damaged %s: %w", path, err), datadir.RemoveFile(c.fs, kept))
 	}
 	c.event(Event{Kind: EventSetAside, File: kept, Err: damage})
 	return c.fs.SyncDir(c.dir)
@@ -135,11 +90,11 @@ func (c *Catalog) keepDamagedRescue(r *wal.Recovery) error {
 
 // dropFiles removes journal and mapped file, whose contents are in the segments.
 func (c *Catalog) dropFiles() error {
-	s := c.manifest.inUse.State
+	s := c.manifest.InUse.State
 	if !s.Journal && !s.Mapped {
 		return nil
 	}
-	if err := c.commit(c.manifest.withInUse(inUse{})); err != nil {
+	if err := c.commit(c.manifest.WithInUse(datadir.InUse{})); err != nil {
 		return err
 	}
 	return wal.Remove(c.fs, c.dir, s)
@@ -147,17 +102,17 @@ func (c *Catalog) dropFiles() error {
 
 // dropMappedFile removes a mapped file that is not used again. What it had is in the segments.
 func (c *Catalog) dropMappedFile() error {
-	s := c.manifest.inUse
+	s := c.manifest.InUse
 	if !s.Mapped {
 		return nil
 	}
 	if s.Mapped = false; !s.Journal {
-		s = inUse{}
+		s = datadir.InUse{}
 	}
-	if err := c.commit(c.manifest.withInUse(s)); err != nil {
+	if err := c.commit(c.manifest.WithInUse(s)); err != nil {
 		return err
 	}
-	return removeFile(c.fs, filepath.Join(c.dir, wal.BufferFile))
+	return datadir.RemoveFile(c.fs, filepath.Join(c.dir, wal.BufferFile))
 }
 
 // yieldMappedFile is dropMappedFile for a device that has no space for a new manifest: it
@@ -182,7 +137,7 @@ func (c *Catalog) yieldMappedFile() error {
 	if err := c.dropMappedFile(); err != nil {
 		return err
 	}
-	return removeFile(c.fs, path)
+	return datadir.RemoveFile(c.fs, path)
 }
 
 // rescue copies what the journal has of partitions, which cannot write it into their segments,
@@ -199,14 +154,6 @@ func (c *Catalog) rescue(lost []topic.Partition) error {
 // file. The caller holds freeMu.
 func (c *Catalog) dropRescued(tp topic.Partition) error {
 	return wal.DropRescued(c.fs, c.dir, c.keyOf(tp))
-}
-
-// removeFile removes a file of the data directory durably, if there is one.
-func removeFile(fsys vfs.FS, path string) error {
-	if err := fsys.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return fsys.SyncDir(filepath.Dir(path))
 }
 
 // mayBeRunning reports whether an error of a read-only opening may be caused by another

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -17,7 +18,7 @@ import (
 // partition serves.
 func (c *Catalog) Reopen(ctx context.Context, tp topic.Partition) error {
 	if err := c.change(ctx, func() error { return c.reopenLocked(ctx, tp) }); err != nil {
-		return fmt.Errorf("reopen %s: %w%s", tp, err, advice(err))
+		return fmt.Errorf("reopen %s: %w%s", tp, err, datadir.Advice(err))
 	}
 	return nil
 }
@@ -64,8 +65,7 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 		_ = own(p.log).Abandon()
 		final, visible = p.log.Metrics(), p.log.Frontiers().HighWatermark
 	}
-	i, _ := c.manifest.find(tp.Topic)
-	m := member{partition: tp, topic: c.manifest.topics[i]}
+	m := c.manifest.Member(tp)
 	l, err := c.reload(ctx, m, visible)
 	around, err := c.readAround(m, false, err)
 	c.freeMu.Lock() // until the partition is known to serve: otherwise it might be written to the rescue file again
@@ -90,20 +90,20 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 }
 
 // reload loads and recovers the log of a partition. Readers have seen the offsets below visible.
-func (c *Catalog) reload(ctx context.Context, m member, visible int64) (*log.Log, error) {
-	d := directory{partition: m.partition}
-	if err := d.inspect(c.fs, c.dir); errors.Is(err, fs.ErrNotExist) {
+func (c *Catalog) reload(ctx context.Context, m datadir.Member, visible int64) (*log.Log, error) {
+	d := datadir.PartitionDir{Partition: m.Partition}
+	if err := d.Inspect(c.fs, c.dir); errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("%w: %w", ErrPartitionMissing, err)
 	} else if err != nil {
 		return nil, err
 	}
-	if d.contradicts(m.topic.id) {
-		return nil, d.belongsElsewhere(m.topic.id)
+	if d.Contradicts(m.Topic.ID) {
+		return nil, d.BelongsElsewhere(m.Topic.ID)
 	}
 	if err := c.lostRescue(m); err != nil {
 		return nil, err
 	}
-	l, err := log.Load(c.logOptions(m, c.checkpoints.get(m.partition), false))
+	l, err := log.Load(c.logOptions(m, c.checkpoints.Get(m.Partition), false))
 	if err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (c *Catalog) reload(ctx context.Context, m member, visible int64) (*log.Log
 		_, err = l.Recover(ctx)
 	}
 	if err == nil {
-		err = c.checkpoints.Record(ctx, m.partition, l.Points())
+		err = c.checkpoints.Record(ctx, m.Partition, l.Points())
 	}
 	if err != nil {
 		return nil, errors.Join(err, own(l).Abandon())

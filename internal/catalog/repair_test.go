@@ -15,11 +15,14 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/internal/wal/journal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // usedDirectory returns a directory with two topics, one at each level, whose records are in
@@ -84,9 +87,15 @@ func flipRun(t testing.TB, fsys vfs.FS) {
 	}
 }
 
-func mustRepair(t testing.TB, fsys vfs.FS, apply bool) *RepairReport {
+// repairWith repairs the directory that is opened with o.
+func repairWith(ctx context.Context, o Options, apply bool) (*storage.RepairReport, error) {
+	return fsck.Repair(ctx, fsck.RepairOptions{FS: o.Log.FS, Dir: o.Dir, Now: o.withDefaults().Log.Now, Apply: apply,
+		Recover: func(ctx context.Context) error { return Recover(ctx, o) }})
+}
+
+func mustRepair(t testing.TB, fsys vfs.FS, apply bool) *storage.RepairReport {
 	t.Helper()
-	r, err := Repair(t.Context(), on(fsys), RepairOptions{Apply: apply})
+	r, err := repairWith(t.Context(), on(fsys), apply)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,9 +138,9 @@ var damageCases = []damageCase{
 	{name: "killed", killed: true, damage: func(testing.TB, vfs.FS) {}, a: 120, b: 120, nothing: true},
 	{name: "a batch", damage: func(t testing.TB, f vfs.FS) { flipIn(t, f, segmentOf(t, f, "a-0", 0), batch.HeaderSize+9) }, a: 99, b: 100},
 	{name: "a batch, killed", killed: true, damage: func(t testing.TB, f vfs.FS) { flipIn(t, f, segmentOf(t, f, "b-0", 0), batch.HeaderSize+9) }, a: 120, b: 119},
-	{name: "manifest, a bit", damage: func(t testing.TB, f vfs.FS) { flipBit(t, f, ManifestFile) }, files: 1, a: 100, b: 100},
-	{name: "manifest", damage: func(t testing.TB, f vfs.FS) { flipIn(t, f, ManifestFile, 30) }, files: 1, a: 100, b: 100},
-	{name: "manifest, killed", killed: true, damage: func(t testing.TB, f vfs.FS) { flipIn(t, f, ManifestFile, 30) }, files: 1, a: 120, b: 120},
+	{name: "manifest, a bit", damage: func(t testing.TB, f vfs.FS) { flipBit(t, f, datadir.ManifestFile) }, files: 1, a: 100, b: 100},
+	{name: "manifest", damage: func(t testing.TB, f vfs.FS) { flipIn(t, f, datadir.ManifestFile, 30) }, files: 1, a: 100, b: 100},
+	{name: "manifest, killed", killed: true, damage: func(t testing.TB, f vfs.FS) { flipIn(t, f, datadir.ManifestFile, 30) }, files: 1, a: 120, b: 120},
 	{name: "journal", killed: true, memory: true, damage: flipRun, files: 1, a: 119, b: 120},
 	{name: "no journal", killed: true, memory: true, damage: func(t testing.TB, f vfs.FS) { removeIn(t, f, wal.JournalFile) }, files: 1, a: 100, b: 120},
 	{name: "write buffer", killed: true, memory: true, damage: func(t testing.TB, f vfs.FS) { flipIn(t, f, wal.BufferFile, 0) }, files: 1, a: 120, b: 100},
@@ -221,7 +230,7 @@ func TestRepair_Interrupted(t *testing.T) {
 					return nil
 				}}))
 				o.Manual = true
-				_, err := Repair(context.Background(), o, RepairOptions{Apply: true})
+				_, err := repairWith(context.Background(), o, true)
 				return err
 			}
 			if err := run(damaged.KillClone(), math.MaxInt); err != nil {
@@ -251,7 +260,7 @@ func same(t testing.TB, fsys vfs.FS, before map[string]string) {
 	t.Helper()
 	after := tree(t, fsys, dataDir)
 	for name, content := range before {
-		if now, there := after[name]; !there || now != content && filepath.Base(name) != LockFile { // the lock file has the id of a dead process
+		if now, there := after[name]; !there || now != content && filepath.Base(name) != datadir.LockFile { // the lock file has the id of a dead process
 			t.Errorf("%s has changed", name)
 		}
 	}
@@ -284,13 +293,13 @@ func TestRepair_DirectoryInUse(t *testing.T) {
 	mem := newMem(t)
 	mustOpen(t, on(mem))
 	for _, apply := range []bool{false, true} {
-		if _, err := Repair(t.Context(), on(mem), RepairOptions{Apply: apply}); !errors.Is(err, vfs.ErrLocked) {
+		if _, err := repairWith(t.Context(), on(mem), apply); !errors.Is(err, vfs.ErrLocked) {
 			t.Errorf("apply %v: %v", apply, err)
 		}
 	}
 	o := on(mem)
 	o.Dir = "none"
-	if _, err := Repair(t.Context(), o, RepairOptions{}); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := repairWith(t.Context(), o, false); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("no directory: %v", err)
 	}
 }
@@ -348,7 +357,7 @@ func TestRepair_DeviceFull(t *testing.T) {
 	for room := int64(0); ; room += 4096 {
 		tight := mem.KillClone()
 		tight.SetCapacity(tight.Used() + room)
-		_, err := Repair(t.Context(), on(tight), RepairOptions{Apply: true})
+		_, err := repairWith(t.Context(), on(tight), true)
 		if err == nil {
 			break
 		}
@@ -367,4 +376,29 @@ func TestRepair_DeviceFull(t *testing.T) {
 	if full == 0 {
 		t.Error("it was never full")
 	}
+}
+
+// flipID changes one bit of the topic id in a partition.metadata, so that it is another id.
+func flipID(t testing.TB, fsys vfs.FS, partition string) {
+	t.Helper()
+	path := filepath.Join(dataDir, partition, checkpoint.PartitionMetadataFile)
+	b, err := vfs.ReadFile(fsys, path, 1000)
+	if err != nil {
+		t.Fatal(err)
+	}
+	is, err := checkpoint.ReadPartitionMetadata(b)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for bit := range 7 {
+		b[len(b)-5] ^= 1 << bit
+		if m, err := checkpoint.ReadPartitionMetadata(b); err == nil && m.TopicID != is.TopicID {
+			if err := errors.Join(vfs.WriteTemp(fsys, path, b), fsys.SyncDir(filepath.Dir(path))); err != nil {
+				t.Fatal(err)
+			}
+			return
+		}
+		b[len(b)-5] ^= 1 << bit
+	}
+	t.Fatal("no bit gives another id")
 }

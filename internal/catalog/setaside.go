@@ -6,12 +6,10 @@ import (
 	"io/fs"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
-
-// keptSuffix ends the names of journal, mapped file and rescue file after they were set aside.
-const keptSuffix = ".kept"
 
 // acceptsForeign reports whether Options.AcceptForeign applies to an error of reading the
 // directory: another program wrote into it after a crash, or setting the files aside was
@@ -33,7 +31,7 @@ func (c *Catalog) keptBefore() bool {
 		return false
 	}
 	for _, e := range entries {
-		if filepath.Ext(e.Name()) == keptSuffix {
+		if filepath.Ext(e.Name()) == datadir.KeptSuffix {
 			return true
 		}
 	}
@@ -43,19 +41,19 @@ func (c *Catalog) keptBefore() bool {
 // setFilesAside renames journal, rescue file and mapped file, all of them. From then on only
 // the segments are valid.
 func (c *Catalog) setFilesAside() error {
-	if err := c.loseAllRecords(); err != nil {
+	if err := c.found.LoseAllRecords(); err != nil {
 		return err
 	}
 	stamp := c.o.Log.Now().UnixMilli()
 	for _, name := range []string{wal.JournalFile, wal.RescueFile, wal.BufferFile} {
 		path := filepath.Join(c.dir, name)
-		kept := fmt.Sprintf("%s.%d%s", path, stamp, keptSuffix)
+		kept := fmt.Sprintf("%s.%d%s", path, stamp, datadir.KeptSuffix)
 		err := c.fs.Rename(path, kept)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
-			return fmt.Errorf("set %s aside: %w%s", path, err, advice(err))
+			return fmt.Errorf("set %s aside: %w%s", path, err, datadir.Advice(err))
 		}
 		c.event(Event{Kind: EventSetAside, File: kept})
 	}
@@ -64,6 +62,6 @@ func (c *Catalog) setFilesAside() error {
 	if err := c.fs.SyncDir(c.dir); err != nil {
 		return err
 	}
-	m, _ := c.manifest.withInUse(inUse{}).withLost(func(*manifestTopic) bool { return true })
+	m, _ := c.manifest.WithInUse(datadir.InUse{}).WithLost(func(*datadir.Topic) bool { return true })
 	return c.commit(m)
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -35,7 +36,7 @@ func writtenOver(t *testing.T) *vfs.Mem {
 		other := record("other")
 		other.Stamp(0, 0)
 		_, err = f.WriteAt(other, 0)
-		err = errors.Join(err, f.Sync(), f.Close(), killed.Remove(dataDir+"/"+LockFile))
+		err = errors.Join(err, f.Sync(), f.Close(), killed.Remove(dataDir+"/"+datadir.LockFile))
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -46,7 +47,7 @@ func writtenOver(t *testing.T) *vfs.Mem {
 func kept(t *testing.T, mem *vfs.Mem) (names []string) {
 	t.Helper()
 	for name := range tree(t, mem, dataDir) {
-		if strings.HasSuffix(name, keptSuffix) {
+		if strings.HasSuffix(name, datadir.KeptSuffix) {
 			names = append(names, strings.SplitN(filepath.Base(name), ".", 3)[1])
 		}
 	}
@@ -122,8 +123,8 @@ func TestAcceptForeign_FailedOperation(t *testing.T) {
 			}
 		}
 		left := mem.KillClone()
-		if _, err := left.Stat(dataDir + "/" + LockFile); err == nil {
-			if err := left.Remove(dataDir + "/" + LockFile); err != nil {
+		if _, err := left.Stat(dataDir + "/" + datadir.LockFile); err == nil {
+			if err := left.Remove(dataDir + "/" + datadir.LockFile); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -88,11 +89,11 @@ type snapshot struct {
 	c            *Catalog
 	fs           vfs.FS // of the directory and the copy
 	dir, partial string
-	lock         *dirLock    // on partial
-	replaced     bool        // dir existed, and was empty
-	mode         fs.FileMode // of dir if it existed, otherwise of the data directory
+	lock         *datadir.Lock // on partial
+	replaced     bool          // dir existed, and was empty
+	mode         fs.FileMode   // of dir if it existed, otherwise of the data directory
 
-	manifest   *manifest         // of the copy
+	manifest   *datadir.Manifest // of the copy
 	epochs     leaderepoch.Table // of the copy
 	members    []*partition
 	copies     []*log.Copy  // of members; nil for those that are not served
@@ -146,7 +147,7 @@ func (s *snapshot) reserve() error {
 // take locks the directory that the copy is written to. If several snapshots have the same
 // target, the first one that locks it continues, whichever created it.
 func (s *snapshot) take(made bool) error {
-	lock, err := lockDir(s.fs, s.partial)
+	lock, err := datadir.LockDir(s.fs, s.partial)
 	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("%w: another snapshot is being written there: %w", ErrSnapshotTarget, err)
 	}
@@ -161,11 +162,11 @@ func (s *snapshot) take(made bool) error {
 	}
 	if !made {
 		entries, err := s.fs.ReadDir(s.partial)
-		if err == nil && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != LockFile }) {
+		if err == nil && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != datadir.LockFile }) {
 			err = fmt.Errorf("%w: %s is there, left by a snapshot that was killed; it is incomplete: remove it", ErrSnapshotTarget, s.partial)
 		}
 		if err != nil {
-			return errors.Join(err, lock.undo())
+			return errors.Join(err, lock.Undo())
 		}
 	}
 	s.lock = lock
@@ -198,7 +199,7 @@ func (s *snapshot) takeMode(dir string) error {
 func (s *snapshot) discard() error {
 	var err error
 	if s.lock != nil {
-		err = s.lock.release()
+		err = s.lock.Release()
 	}
 	if err = errors.Join(err, removeTree(s.fs, s.partial), s.restore()); err != nil {
 		return fmt.Errorf("remove %s: %w", s.partial, err)
@@ -208,7 +209,7 @@ func (s *snapshot) discard() error {
 
 // publish renames the complete copy to its target.
 func (s *snapshot) publish() error {
-	err := s.lock.release()
+	err := s.lock.Release()
 	s.lock = nil
 	if err == nil {
 		err = s.fs.Rename(s.partial, s.dir)
@@ -252,10 +253,10 @@ func (s *snapshot) cut(ctx context.Context) error {
 	s.members = slices.DeleteFunc(c.all(), func(p *partition) bool { return p.missing })
 	s.manifest, s.epochs = c.copiedManifest(), c.copiedEpochs(s.members)
 	for _, p := range s.members {
-		s.recorded = append(s.recorded, c.checkpoints.get(p.Partition))
+		s.recorded = append(s.recorded, c.checkpoints.Get(p.Partition))
 	}
 	// For example on a full device the points cannot be written now. Then no files are shared.
-	s.durable = c.o.ReadOnly || c.checkpoints.write(ctx, false) == nil
+	s.durable = c.o.ReadOnly || c.checkpoints.Write(ctx, false) == nil
 	var begun []*log.Copy
 	s.copies = make([]*log.Copy, len(s.members))
 	for i, p := range s.members {
@@ -295,11 +296,11 @@ func (s *snapshot) copyPartitions(ctx context.Context) error {
 	}
 	for i, p := range s.members {
 		if deleted[i] {
-			s.manifest = s.manifest.omitting(p.Topic)
+			s.manifest = s.manifest.Omitting(p.Topic)
 		}
 	}
 	for i, p := range s.members {
-		if _, kept := s.manifest.find(p.Topic); kept {
+		if _, kept := s.manifest.Find(p.Topic); kept {
 			s.partitions, s.points = append(s.partitions, copied[i]), append(s.points, points[i])
 		} else if err := removeTree(s.fs, filepath.Join(s.partial, p.String())); err != nil {
 			return err

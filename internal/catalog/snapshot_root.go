@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -18,49 +19,42 @@ import (
 
 // copiedManifest returns the manifest of a copy: the present topics, with everything in their
 // segments. The caller holds changeMu.
-func (c *Catalog) copiedManifest() *manifest {
-	m := &manifest{ids: c.manifest.ids, properties: c.manifest.properties}
+func (c *Catalog) copiedManifest() *datadir.Manifest {
+	m := &datadir.Manifest{IDs: c.manifest.IDs, Properties: c.manifest.Properties}
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	for _, t := range c.topics {
-		m.topics = append(m.topics, t)
+		m.Topics = append(m.Topics, t)
 	}
-	slices.SortFunc(m.topics, func(a, b manifestTopic) int { return compareNames(a.name, b.name) })
+	slices.SortFunc(m.Topics, func(a, b datadir.Topic) int { return strings.Compare(a.Name, b.Name) })
 	return m
 }
 
 // has reports whether a topic of m still exists.
-func (c *Catalog) has(name string, m *manifest) bool {
-	i, found := m.find(name)
+func (c *Catalog) has(name string, m *datadir.Manifest) bool {
+	i, found := m.Find(name)
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	now, there := c.topics[name]
-	return found && there && now.id == m.topics[i].id
-}
-
-// omitting returns a copy of the manifest without a topic.
-func (m *manifest) omitting(name string) *manifest {
-	n := *m
-	n.topics = slices.DeleteFunc(slices.Clone(m.topics), func(t manifestTopic) bool { return t.name == name })
-	return &n
+	return found && there && now.ID == m.Topics[i].ID
 }
 
 // writtenAnew lists the files at the root that are not copied: the copy gets its own.
 var writtenAnew = []string{
-	ManifestFile, LockFile, checkpoint.CleanShutdownFile, checkpointNames[fileRecoveryPoint], checkpointNames[fileLogStart], checkpointNames[fileHighWatermark],
+	datadir.ManifestFile, datadir.LockFile, checkpoint.CleanShutdownFile, datadir.CheckpointNames[datadir.FileRecoveryPoint], datadir.CheckpointNames[datadir.FileLogStart], datadir.CheckpointNames[datadir.FileHighWatermark],
 	wal.JournalFile, wal.RescueFile, wal.BufferFile, ReserveFile, leaderepoch.File,
 }
 
 // writeRoot writes the files at the root, the clean mark last.
 func (s *snapshot) writeRoot(ctx context.Context) error {
 	c, fsys := s.c, s.fs
-	checkpoints := &checkpoints{fs: fsys, dir: s.partial, points: map[topic.Partition]log.Points{}}
+	checkpoints := &datadir.Checkpoints{FS: fsys, Dir: s.partial, Points: map[topic.Partition]log.Points{}}
 	if err := s.copyForeign(ctx, checkpoints); err != nil {
 		return err
 	}
 	refused := false
 	for i, p := range s.partitions {
-		checkpoints.add(p.Partition, s.points[i])
+		checkpoints.Add(p.Partition, s.points[i])
 		refused = refused || p.Refused != nil
 	}
 	if refused {
@@ -68,27 +62,27 @@ func (s *snapshot) writeRoot(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := checkpoints.write(ctx, true); err != nil {
+	if err := checkpoints.Write(ctx, true); err != nil {
 		return err
 	}
 	if err := s.epochs.Write(fsys, s.partial); err != nil {
 		return err
 	}
-	b, err := s.manifest.encode(nil)
+	b, err := s.manifest.Encode(nil)
 	if err != nil {
 		return err
 	}
-	if err := vfs.Replace(s.manifest.fs(fsys), filepath.Join(s.partial, ManifestFile), b); err != nil || refused || c.unseen {
+	if err := vfs.Replace(s.manifest.FS(fsys), filepath.Join(s.partial, datadir.ManifestFile), b); err != nil || refused || c.unseen {
 		return err
 	}
-	mark := checkpoint.CleanShutdown{BrokerEpoch: c.brokerEpoch}
+	mark := checkpoint.CleanShutdown{BrokerEpoch: c.found.BrokerEpoch}
 	return vfs.Replace(fsys, filepath.Join(s.partial, checkpoint.CleanShutdownFile), checkpoint.AppendCleanShutdown(nil, mark))
 }
 
 // copyForeign copies the files of Kafka at the root, which do not change while the store is
 // open: the identity of the node, its metadata log, unfinished moves of replicas. It adds the
 // points of the latter to the checkpoints of the copy.
-func (s *snapshot) copyForeign(ctx context.Context, checkpoints *checkpoints) error {
+func (s *snapshot) copyForeign(ctx context.Context, checkpoints *datadir.Checkpoints) error {
 	entries, err := s.fs.ReadDir(s.c.dir)
 	if err != nil {
 		return err
@@ -96,18 +90,18 @@ func (s *snapshot) copyForeign(ctx context.Context, checkpoints *checkpoints) er
 	for _, e := range entries {
 		name := e.Name()
 		from, to := filepath.Join(s.c.dir, name), filepath.Join(s.partial, name)
-		p, future := parseFuture(name)
+		p, future := datadir.ParseFuture(name)
 		switch {
 		case e.IsDir() && (future || name == (topic.Partition{Topic: topic.ClusterMetadata}).String()):
-			_, err = copyTree(ctx, copying(s.fs, from), from, to)
+			_, err = copyTree(ctx, datadir.Copying(s.fs, from), from, to)
 		case e.Type().IsRegular() && !slices.Contains(writtenAnew, name) && !strings.HasSuffix(name, ".tmp") && !strings.HasSuffix(name, ".kept"):
-			err = vfs.Copy(copying(s.fs, from), from, to)
+			err = vfs.Copy(datadir.Copying(s.fs, from), from, to)
 		}
 		if err != nil {
 			return err
 		}
 		if future {
-			checkpoints.add(p, s.c.checkpoints.get(p))
+			checkpoints.Add(p, s.c.checkpoints.Get(p))
 		}
 	}
 	return nil
@@ -126,7 +120,7 @@ func (s *snapshot) copyRescue() error {
 
 // copyMetadata copies the file with the topic id of a partition, if there is one.
 func copyMetadata(fsys vfs.FS, from, to string) error {
-	b, err := vfs.ReadFile(fsys, filepath.Join(from, checkpoint.PartitionMetadataFile), rootFileMax)
+	b, err := vfs.ReadFile(fsys, filepath.Join(from, checkpoint.PartitionMetadataFile), datadir.RootFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -51,7 +51,7 @@ func wantCopy(t testing.TB, fsys vfs.FS, dir string) {
 	o.Dir = dir
 	c := mustOpen(t, o)
 	defer mustClose(t, c)
-	if !c.clean {
+	if !c.found.Clean {
 		t.Error("the copy has no mark of a clean stop")
 	}
 	for i, tp := range snapshotTopics {
@@ -318,7 +318,7 @@ func TestSnapshot_Refused(t *testing.T) {
 	}
 	o.Dir = copyDir
 	copied := mustOpen(t, o)
-	if copied.clean {
+	if copied.found.Clean {
 		t.Error("a copy with a damaged partition is marked clean")
 	}
 	if _, err := copied.Partition(at("os", 0)); !errors.Is(err, log.ErrCorrupt) {

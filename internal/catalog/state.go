@@ -3,6 +3,7 @@ package catalog
 import (
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -22,8 +23,8 @@ func (c *Catalog) stateTopic(name string) statetopic.Topic {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	if t, exists := c.topics[name]; exists {
-		s := statetopic.Topic{Name: name, Exists: true, Node: c.node, Total: t.partitions, Assumed: t.assumed}
-		if t.unproven {
+		s := statetopic.Topic{Name: name, Exists: true, Node: c.node, Total: t.Partitions, Assumed: t.Assumed}
+		if t.Unproven {
 			s.Total = 0
 		}
 		return s
@@ -75,21 +76,21 @@ func (s StateLogs) Partition(tp topic.Partition) (*log.Log, error) { return s.ca
 // proveStates determines how many partitions the state topics that Kafka created have, and
 // corrects numbers that an earlier opening stored.
 func (c *Catalog) proveStates(s *survey) error {
-	c.node = c.node || slices.ContainsFunc(s.manifest.topics, func(t manifestTopic) bool { return t.foreign })
+	c.node = c.node || slices.ContainsFunc(s.manifest.Topics, func(t datadir.Topic) bool { return t.Foreign })
 	for _, name := range [...]string{topic.ConsumerOffsets, topic.TransactionState} {
-		i, found := s.manifest.find(name)
-		if !found || !s.manifest.topics[i].foreign {
+		i, found := s.manifest.Find(name)
+		if !found || !s.manifest.Topics[i].Foreign {
 			continue
 		}
-		t := s.manifest.topics[i]
-		if t.partitions, t.assumed = c.countPartitions(t); t.partitions == 0 {
-			t.partitions, t.unproven = max(s.manifest.topics[i].partitions, 1), true
+		t := s.manifest.Topics[i]
+		if t.Partitions, t.Assumed = c.countPartitions(t); t.Partitions == 0 {
+			t.Partitions, t.Unproven = max(s.manifest.Topics[i].Partitions, 1), true
 		}
-		if stored := c.stored(t); name == topic.ConsumerOffsets && !t.unproven && stored > 0 && stored != t.partitions {
-			t.former = stored
+		if stored := c.stored(t); name == topic.ConsumerOffsets && !t.Unproven && stored > 0 && stored != t.Partitions {
+			t.Former = stored
 		}
-		if t != s.manifest.topics[i] {
-			s.manifest, s.changed = s.manifest.with(t), true
+		if t != s.manifest.Topics[i] {
+			s.manifest, s.changed = s.manifest.With(t), true
 		}
 	}
 	c.setTopics(s.manifest)
@@ -98,32 +99,32 @@ func (c *Catalog) proveStates(s *survey) error {
 
 // countPartitions returns how many partitions a state topic has, or 0 if that is not known.
 // assumed is set if others may be in another directory.
-func (c *Catalog) countPartitions(t manifestTopic) (total int32, assumed bool) {
-	if total := c.cluster[t.name]; total > 0 {
+func (c *Catalog) countPartitions(t datadir.Topic) (total int32, assumed bool) {
+	if total := c.cluster[t.Name]; total > 0 {
 		return total, false
 	}
 	parts := statetopic.Parts{Stored: c.stored(t)}
-	for _, p := range c.partitionMap.of(t.name) {
+	for _, p := range c.partitionMap.of(t.Name) {
 		parts.Here = append(parts.Here, statetopic.Part{Index: p.Index, Log: p.log})
 	}
-	parts.AddNamed(t.name, c.checkpoints.statePartitions())
+	parts.AddNamed(t.Name, c.checkpoints.StatePartitions())
 	total, proven := parts.Count()
 	return total, !proven
 }
 
 // stored returns the number of partitions that an earlier opening stored, or 0.
-func (c *Catalog) stored(t manifestTopic) int32 {
-	if i, found := c.manifest.find(t.name); found && c.manifest.topics[i].id == t.id {
-		return c.manifest.topics[i].partitions
+func (c *Catalog) stored(t datadir.Topic) int32 {
+	if i, found := c.manifest.Find(t.Name); found && c.manifest.Topics[i].ID == t.ID {
+		return c.manifest.Topics[i].Partitions
 	}
 	return 0
 }
 
 // vacant reports whether a state topic has no partition left, so that CreateTopic may create
 // it again. A state topic that was created here has one partition.
-func (c *Catalog) vacant(t *manifestTopic) bool {
-	here := c.partitionMap.of(t.name)
-	return isState(t.name) && (t.foreign && len(here) == 0 || !t.foreign && len(here) == 1 && here[0].missing)
+func (c *Catalog) vacant(t *datadir.Topic) bool {
+	here := c.partitionMap.of(t.Name)
+	return datadir.IsState(t.Name) && (t.Foreign && len(here) == 0 || !t.Foreign && len(here) == 1 && here[0].missing)
 }
 
 // Former reports whether an earlier opening may have put records of a state topic into wrong
@@ -131,7 +132,7 @@ func (c *Catalog) vacant(t *manifestTopic) bool {
 func (c *Catalog) Former(name string) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	return c.topics[name].former > 0
+	return c.topics[name].Former > 0
 }
 
 // ForgetFormer resets Former. Call it when these records were moved. Errors: log.ErrReadOnly,
@@ -139,16 +140,16 @@ func (c *Catalog) Former(name string) bool {
 func (c *Catalog) ForgetFormer(name string) error {
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
-	i, found := c.manifest.find(name)
-	if !found || c.manifest.topics[i].former == 0 {
+	i, found := c.manifest.Find(name)
+	if !found || c.manifest.Topics[i].Former == 0 {
 		return nil
 	}
 	if err := c.changeable(); err != nil {
 		return err
 	}
-	t := c.manifest.topics[i]
-	t.former = 0
-	if err := c.commit(c.manifest.with(t)); err != nil {
+	t := c.manifest.Topics[i]
+	t.Former = 0
+	if err := c.commit(c.manifest.With(t)); err != nil {
 		return err
 	}
 	c.setTopics(c.manifest)

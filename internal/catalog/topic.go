@@ -2,13 +2,10 @@ package catalog
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
-	"strings"
-	"time"
 
-	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -23,67 +20,15 @@ const (
 	CleanupCompact = storage.CleanupCompact
 )
 
-// PartitionsMax is the largest number of partitions of a topic.
-const PartitionsMax = 100_000
+// TopicConfig is the configuration of a topic, as the manifest stores it.
+type TopicConfig = datadir.TopicConfig
 
-// SegmentBytesMin is the smallest value of SegmentBytes: enough for a batch with a small
-// record, or a transaction marker.
-const SegmentBytesMin = 256
-
-// TopicConfig is the configuration of a topic. Package oncelog has the same fields in a public
-// type, and converts.
-type TopicConfig struct {
-	Partitions         int                 // of a new topic; 0: 1
-	Durability         log.Durability      // 0: the store's
-	Cleanup            Cleanup             // 0: nothing is removed
-	RetentionAge       time.Duration       // with CleanupDelete; 0: no limit
-	RetentionBytes     int64               // of one partition, with CleanupDelete; 0: no limit
-	SegmentBytes       int64               // a segment is sealed before it exceeds this, and no append may be larger; 0: the store's
-	SegmentAge         time.Duration       // a segment is sealed when its first record is this old; 0: 7 days
-	BatchBytesMax      int                 // largest batch that clients may append, at most SegmentBytes; 0: 1 MiB + 12, or what fits into a segment
-	Timestamps         batch.TimestampType // CreateTime or LogAppendTime
-	TimestampBeforeMax time.Duration       // how much older than the clock a record may be; 0: any
-	TimestampAfterMax  time.Duration       // how much newer than the clock; 0: any
-	IndexIntervalBytes int                 // bytes of the log between two index entries; 0: 4096
-	Extra              string              // text that the program stores with the topic
-	Settings           string              // what package topicconfig stores with the topic: one line that begins with SettingsPrefix
-}
-
-// SettingsPrefix begins TopicConfig.Settings.
-const SettingsPrefix = `{"oncelog":`
-
-// Validate returns an error if a field is invalid. Its text has the possible values.
-func (t TopicConfig) Validate() error {
-	bad := func(format string, args ...any) error {
-		return fmt.Errorf("%w: "+format, append([]any{ErrInvalidConfig}, args...)...)
-	}
-	switch {
-	case t.Partitions < 0 || t.Partitions > PartitionsMax:
-		return bad("Partitions is %d, want 0 (one) to %d", t.Partitions, PartitionsMax)
-	case t.Durability > log.DurabilityFsync:
-		return bad("Durability is %d, want DurabilityFsync or DurabilityOS", t.Durability)
-	case t.Cleanup > CleanupDelete|CleanupCompact:
-		return bad("Cleanup is %d, want CleanupDelete, CleanupCompact or both", t.Cleanup)
-	case t.RetentionAge < 0 || t.RetentionBytes < 0:
-		return bad("RetentionAge is %v, RetentionBytes %d; 0 means no limit", t.RetentionAge, t.RetentionBytes)
-	case (t.RetentionAge > 0 || t.RetentionBytes > 0) && t.Cleanup&CleanupDelete == 0:
-		return bad("retention is set, but Cleanup keeps everything: add CleanupDelete")
-	case t.SegmentBytes != 0 && (t.SegmentBytes < SegmentBytesMin || t.SegmentBytes > log.SegmentBytesLimit):
-		return bad("SegmentBytes is %d, want 0 (the store's) or %d to %d", t.SegmentBytes, SegmentBytesMin, log.SegmentBytesLimit)
-	case t.SegmentAge < 0 || t.TimestampBeforeMax < 0 || t.TimestampAfterMax < 0:
-		return bad("a duration is negative (SegmentAge %v, TimestampBeforeMax %v, TimestampAfterMax %v)", t.SegmentAge, t.TimestampBeforeMax, t.TimestampAfterMax)
-	case t.BatchBytesMax < 0 || t.IndexIntervalBytes < 0:
-		return bad("BatchBytesMax is %d, IndexIntervalBytes %d, want 0 (default) or more", t.BatchBytesMax, t.IndexIntervalBytes)
-	case t.SegmentBytes != 0 && int64(t.BatchBytesMax) > t.SegmentBytes:
-		return bad("BatchBytesMax is %d and SegmentBytes %d, but a batch has to fit into a segment: set SegmentBytes to %d or more, or BatchBytesMax to %d or less",
-			t.BatchBytesMax, t.SegmentBytes, t.BatchBytesMax, t.SegmentBytes)
-	case t.Timestamps != batch.CreateTime && t.Timestamps != batch.LogAppendTime:
-		return bad("Timestamps is %d, want batch.CreateTime or batch.LogAppendTime", t.Timestamps)
-	case t.Settings != "" && (!strings.HasPrefix(t.Settings, SettingsPrefix) || strings.Contains(t.Settings, "\n")):
-		return bad("Settings is %.40q, want it empty or as the store returned it; Extra is for texts of the program", t.Settings)
-	}
-	return nil
-}
+// Limits and texts of a TopicConfig.
+const (
+	PartitionsMax   = datadir.PartitionsMax
+	SegmentBytesMin = datadir.SegmentBytesMin
+	SettingsPrefix  = datadir.SettingsPrefix
+)
 
 // validate is TopicConfig.Validate, with the store's value for a SegmentBytes of 0.
 func (o *Options) validate(t TopicConfig) error {
@@ -139,22 +84,22 @@ type TopicInfo struct {
 
 // setTopics replaces the topics and properties that other methods return by those of a
 // manifest.
-func (c *Catalog) setTopics(m *manifest) {
+func (c *Catalog) setTopics(m *datadir.Manifest) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.topics = make(map[string]manifestTopic, len(m.topics))
-	c.names = make(map[checkpoint.TopicID]string, len(m.topics))
-	c.properties = m.properties
-	for _, t := range m.topics {
+	c.topics = make(map[string]datadir.Topic, len(m.Topics))
+	c.names = make(map[checkpoint.TopicID]string, len(m.Topics))
+	c.properties = m.Properties
+	for _, t := range m.Topics {
 		c.enterLocked(t)
 	}
 }
 
 // enterLocked adds or replaces a topic.
-func (c *Catalog) enterLocked(t manifestTopic) {
-	c.topics[t.name] = t
-	if t.id != (checkpoint.TopicID{}) {
-		c.names[t.id] = t.name
+func (c *Catalog) enterLocked(t datadir.Topic) {
+	c.topics[t.Name] = t
+	if t.ID != (checkpoint.TopicID{}) {
+		c.names[t.ID] = t.Name
 	}
 }
 
@@ -176,18 +121,21 @@ func (c *Catalog) TopicName(id checkpoint.TopicID) string {
 	return c.names[id]
 }
 
-func (c *Catalog) infoLocked(t manifestTopic) TopicInfo {
-	info := TopicInfo{Name: t.name, ID: t.id, Total: int(t.partitions), Foreign: t.foreign}
-	if t.unproven {
+func (c *Catalog) infoLocked(t datadir.Topic) TopicInfo {
+	info := TopicInfo{Name: t.Name, ID: t.ID, Total: int(t.Partitions), Foreign: t.Foreign}
+	if t.Unproven {
 		info.Total = 0
 	}
-	if t.config != nil {
-		info.Config, info.Stored = *t.config, true
+	if t.Config != nil {
+		info.Config, info.Stored = *t.Config, true
 	}
-	here := c.partitionMap.of(t.name)
+	here := c.partitionMap.of(t.Name)
 	info.Partitions = slices.Grow(info.Partitions, len(here))
 	for _, p := range here {
 		info.Partitions = append(info.Partitions, p.Index)
 	}
 	return info
 }
+
+// MemoryID returns the id of the topic in the journal and the mapped file.
+func (i *TopicInfo) MemoryID() [16]byte { return datadir.WALTopicID(i.Name, i.ID) }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -377,8 +378,8 @@ func TestDeleteTopic_NewTopicOfSameName(t *testing.T) {
 		if got := values(t, again, at("a", 0)); !slices.Equal(got, []string{"old"}) {
 			t.Errorf("got %v", got)
 		}
-		unfinished := func(d manifestDeletion) bool { return d.partitions > 0 }
-		if slices.ContainsFunc(again.manifest.deletions, unfinished) || exists(left, "a-1") {
+		unfinished := func(d datadir.Deletion) bool { return d.Partitions > 0 }
+		if slices.ContainsFunc(again.manifest.Deletions, unfinished) || exists(left, "a-1") {
 			t.Error("the deletion is not finished")
 		}
 		mustClose(t, again)

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -78,9 +79,9 @@ func TestOpen_ManifestMissing(t *testing.T) {
 		mustCreate(t, c, "t", TopicConfig{Durability: level})
 		mustAppend(t, c, at("t", 0), "a")
 		killed := mem.KillClone()
-		manifest, err := vfs.ReadFile(killed, filepath.Join(dataDir, ManifestFile), 1<<20)
+		manifest, err := vfs.ReadFile(killed, filepath.Join(dataDir, datadir.ManifestFile), 1<<20)
 		if err == nil {
-			err = killed.Remove(filepath.Join(dataDir, ManifestFile))
+			err = killed.Remove(filepath.Join(dataDir, datadir.ManifestFile))
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -89,7 +90,7 @@ func TestOpen_ManifestMissing(t *testing.T) {
 		if _, ok := errors.AsType[*ManifestError](err); !ok || !strings.Contains(err.Error(), name) {
 			t.Errorf("level %s: opens without a manifest: %v, want a *ManifestError that names %s", level, err, name)
 		}
-		if err := vfs.Replace(killed, filepath.Join(dataDir, ManifestFile), manifest); err != nil {
+		if err := vfs.Replace(killed, filepath.Join(dataDir, datadir.ManifestFile), manifest); err != nil {
 			t.Fatal(err)
 		}
 		again := mustOpen(t, on(killed))

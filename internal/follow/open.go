@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -67,7 +67,7 @@ func (f *someFS) ReadDir(name string) ([]fs.DirEntry, error) {
 // the opening does not read that part again: Kafka raises the recovery point rarely. An
 // oncelog store raises it often, so its directory is shown as it is.
 func Checked(fsys vfs.FS, dir string, whole map[topic.Partition]int64) vfs.FS {
-	_, err := fsys.Stat(filepath.Join(dir, catalog.ManifestFile))
+	_, err := fsys.Stat(filepath.Join(dir, datadir.ManifestFile))
 	if len(whole) == 0 || !errors.Is(err, fs.ErrNotExist) {
 		return fsys
 	}

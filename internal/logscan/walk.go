@@ -21,8 +21,9 @@ type Walk struct {
 	First   int                     // index of the segment at which the walk begins
 	Visitor Visitor
 	// Gone is set if another process may be writing the log. Then a segment is read with the
-	// size that it has, and Gone is called for one that was deleted since it was listed.
-	Gone func(f segment.SegmentFiles)
+	// size that it has. Gone is called for one that was deleted since it was listed, and reports
+	// whether to continue without it.
+	Gone func(f segment.SegmentFiles) bool
 
 	i      int                  // index of the segment that is read, or about to be
 	files  segment.SegmentFiles // of the last segment that was opened
@@ -84,8 +85,7 @@ func (w *Walk) Run() (End, error) {
 	w.at.Offset = w.Source.Points.LogStart
 	for w.i = w.First; w.i < len(segments) && !w.ended; w.i++ {
 		err := w.segment(segments[w.i])
-		if w.Gone != nil && errors.Is(err, fs.ErrNotExist) {
-			w.Gone(segments[w.i])
+		if w.Gone != nil && errors.Is(err, fs.ErrNotExist) && w.Gone(segments[w.i]) {
 			w.unsure = true
 		} else if err != nil {
 			return End{}, err

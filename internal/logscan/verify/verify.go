@@ -21,9 +21,7 @@ import (
 // Partition checks a partition at rest; log.Verify describes it.
 func Partition(ctx context.Context, s logscan.Source, o storage.VerifyOptions) (storage.VerifyReport, error) {
 	v := newVerifier(ctx, s, o)
-	if !s.Clean {
-		v.walk.Gone = v.deletedMeanwhile
-	}
+	v.walk.Gone = v.deletedMeanwhile
 	for _, step := range []func() error{v.overlay, v.list, v.readFiles, v.run} {
 		if err := step(); err != nil {
 			return v.report, fmt.Errorf("verify %s: %w", s.Partition, err)

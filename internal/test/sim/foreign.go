@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -41,7 +41,7 @@ func (h *history) runForeignWriter() {
 	// Without a journal its writes simply count, also if a power loss takes the manifest that
 	// names the journal.
 	for _, files := range []*vfs.Mem{mem, mem.CrashClone(vfs.CrashOptions{})} {
-		if m, err := catalog.ReadManifest(files, dir); err != nil || !m.Journal {
+		if m, err := datadir.ReadManifest(files, dir); err != nil || !m.InUse.Journal {
 			return
 		}
 	}

@@ -1,29 +1,32 @@
 package dump
 
 import (
+	"cmp"
 	"encoding/hex"
 	"errors"
-	"io/fs"
 	"path/filepath"
 	"strconv"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/internal/wal/buffer"
 	"github.com/oncelog/oncelog/internal/wal/journal"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // memory has the contents of commit journal and write buffer of the current log directory.
 type memory struct {
 	root string
-	*catalog.Unwritten
+	dir  *datadir.Dir
 
-	fs   vfs.FS // of the current partition: its segments with these contents applied
-	held []catalog.Held
+	fs     vfs.FS      // of the current partition: its segments with these contents applied
+	key    wal.Key     // of that partition
+	pieces []wal.Piece // the contents
 }
 
 // beginMemory reads the commit journal and the write buffer of a log directory. Damage to them
@@ -32,15 +35,20 @@ func (d *dumper) beginMemory(root string) {
 	if d.memory.root == root {
 		return
 	}
-	d.memory = memory{root: root}
-	if m, err := catalog.ReadUnwritten(d.fs, root); err == nil {
-		d.memory.Unwritten = m
+	d.memory = memory{root: root, dir: datadir.Read(d.fs, root, "")}
+	if m := &d.memory; m.dir.Flaws.Of(datadir.ManifestFile) != nil || m.dir.ReadRecovery(true) != nil {
+		m.dir = nil
 	}
 }
 
 // overlayMemory makes the segments of a partition in dir appear as after recovery.
 func (d *dumper) overlayMemory(dir string, tp topic.Partition) {
-	d.memory.fs, d.memory.held = d.memory.Over(d.fs, dir, tp)
+	m := &d.memory
+	if m.fs, m.pieces = nil, nil; m.dir != nil {
+		member := m.dir.Manifest.Member(tp)
+		m.key, m.pieces = member.Key(), m.dir.Recovery.Pieces(member.Key())
+		m.fs = (&logscan.Source{FS: d.fs, Dir: dir}).View(m.pieces)
+	}
 }
 
 // segments returns the file system to read segments from.
@@ -58,12 +66,12 @@ func (d *dumper) heldOf(path string) {
 	if !ok || n.Suffix != segment.SuffixNone {
 		return
 	}
-	for _, h := range d.memory.held {
+	for _, h := range d.memory.pieces {
 		if h.Segment != n.Offset {
 			continue
 		}
 		d.Out.Begin("held")
-		d.Out.String("held_by", h.Source)
+		d.Out.String("held_by", d.memory.dir.Recovery.SourceOf(d.memory.key, h))
 		d.Out.Int("pos", h.Pos)
 		d.Out.Int("bytes", h.Length)
 		d.Out.Int("base_offset", h.First)
@@ -75,12 +83,12 @@ func (d *dumper) heldOf(path string) {
 // topicNames returns the names of topics by their ids in commit journal and write buffer.
 func (d *dumper) topicNames(root string) map[[16]byte]string {
 	names := map[[16]byte]string{}
-	info, err := catalog.ReadManifest(d.fs, root)
+	info, err := datadir.ReadManifest(d.fs, root)
 	if err != nil {
 		return names
 	}
-	for i := range info.Topics {
-		names[info.Topics[i].MemoryID()] = info.Topics[i].Name
+	for _, t := range info.Topics {
+		names[datadir.WALTopicID(t.Name, t.ID)] = t.Name
 	}
 	return names
 }
@@ -176,12 +184,12 @@ func (d *dumper) tailFile(path string) error {
 
 // manifestFile prints oncelog.manifest.
 func (d *dumper) manifestFile(path string) error {
-	m, err := catalog.ReadManifest(d.fs, filepath.Dir(path))
-	if errors.Is(err, fs.ErrNotExist) {
+	if _, err := d.fs.Stat(path); err != nil {
 		return ui.Unreadable(path, err)
 	}
+	m, err := datadir.ReadManifest(d.fs, filepath.Dir(path))
 	d.Out.File(path)
-	if errors.Is(err, catalog.ErrManifest) {
+	if errors.Is(err, storage.ErrManifest) {
 		d.damage(damageMemory, 0, 0, err.Error())
 		return nil
 	}
@@ -189,29 +197,32 @@ func (d *dumper) manifestFile(path string) error {
 		return ui.Unreadable(path, err)
 	}
 	for i := range m.Topics {
-		t := &m.Topics[i]
+		t, config := &m.Topics[i], cmp.Or(m.Topics[i].Config, &datadir.TopicConfig{})
 		d.Out.Begin("topic")
 		d.Out.String("topic", t.Name)
 		d.Out.String("topic_id", topicIDText(t.ID))
-		d.Out.Int("partitions", int64(len(t.Partitions)))
+		d.Out.Int("partitions", int64(t.Partitions))
 		d.Out.Bool("foreign", t.Foreign)
-		d.Out.Bool("stored", t.Stored)
-		d.Out.String("durability", t.Config.Durability.String())
-		d.Out.String("cleanup", t.Config.Cleanup.String())
-		d.Out.Int("retention_ms", t.Config.RetentionAge.Milliseconds())
-		d.Out.Int("retention_bytes", t.Config.RetentionBytes)
-		d.Out.Int("segment_bytes", t.Config.SegmentBytes)
+		d.Out.Bool("stored", t.Config != nil)
+		d.Out.String("durability", config.Durability.String())
+		d.Out.String("cleanup", config.Cleanup.String())
+		d.Out.Int("retention_ms", config.RetentionAge.Milliseconds())
+		d.Out.Int("retention_bytes", config.RetentionBytes)
+		d.Out.Int("segment_bytes", config.SegmentBytes)
 		d.Out.End()
 	}
-	for _, name := range m.Deletions {
+	for _, deletion := range m.Deletions {
+		if deletion.Partitions == 0 { // only its name is left
+			continue
+		}
 		d.Out.Begin("deletion")
-		d.Out.String("topic", name)
+		d.Out.String("topic", deletion.Name)
 		d.Out.End()
 	}
 	d.Out.Begin("in_use")
-	d.Out.Bool("journal", m.Journal)
-	d.Out.Bool("tail", m.Tail)
-	d.Out.String("durability", m.Durability.String())
+	d.Out.Bool("journal", m.InUse.Journal)
+	d.Out.Bool("tail", m.InUse.Mapped)
+	d.Out.String("durability", m.InUse.Durability.String())
 	d.Out.End()
 	return nil
 }

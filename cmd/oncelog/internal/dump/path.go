@@ -13,8 +13,8 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -38,7 +38,7 @@ func (d *dumper) fileDumper(name string) func(path string) error {
 		return d.meta
 	case checkpoint.CleanShutdownFile:
 		return d.cleanShutdown
-	case catalog.ManifestFile:
+	case datadir.ManifestFile:
 		return d.manifestFile
 	case wal.JournalFile:
 		return d.journalFile

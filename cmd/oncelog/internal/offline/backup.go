@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -71,7 +72,7 @@ func (b *backup) copy(ctx context.Context) ([]catalog.SnapshotPartition, error) 
 	if err != nil {
 		return nil, err
 	}
-	if holder := vfs.Holder(b.fs, filepath.Join(dir, catalog.LockFile)); holder != "" {
+	if holder := vfs.Holder(b.fs, filepath.Join(dir, datadir.LockFile)); holder != "" {
 		fmt.Fprintf(b.Stderr, "oncelog: %s is in use by %s: 'oncelog backup --help' says what is in a copy then\n", b.dir, holder)
 	}
 	fsys := &InterruptibleFS{FS: b.fs, Ctx: ctx, Read: b.watch.read}

@@ -11,8 +11,8 @@ import (
 	"syscall"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -32,7 +32,7 @@ type Contents struct {
 // rootFiles are the files that exist only at the root of log directories.
 var rootFiles = []string{
 	checkpoint.CleanShutdownFile, checkpoint.MetaFile, checkpoint.RecoveryPointFile, checkpoint.LogStartFile,
-	checkpoint.HighWatermarkFile, checkpoint.CleanerFile, catalog.ManifestFile,
+	checkpoint.HighWatermarkFile, checkpoint.CleanerFile, datadir.ManifestFile,
 }
 
 // pendingSuffixes are suffixes of directories that Kafka will remove, claim, or move to another

@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/offsets"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/statetopic"
@@ -58,11 +59,11 @@ func joinDirectories(v *view, stores []*oncelog.Store, node bool, o txn.Options)
 	}
 	var named []topic.Partition
 	for _, dir := range v.dirs {
-		of, err := catalog.NamedStatePartitions(v.fs, dir)
-		if err != nil {
+		points, flaws := datadir.ReadCheckpoints(v.fs, dir)
+		if err := flaws.Unreadable(); err != nil {
 			return nil, err
 		}
-		named = append(named, of...)
+		named = append(named, points.StatePartitions()...)
 	}
 	made := func(name string) bool {
 		return slices.ContainsFunc(d.topics, func(t oncelog.TopicInfo) bool { return t.Name == name && !t.Foreign })
@@ -177,8 +178,12 @@ func holdsKafkas(fsys vfs.FS, dir string) bool {
 	if err != nil { // opening it returns the error
 		return false
 	}
-	made, err := catalog.MadeHere(fsys, dir)
-	return err == nil && slices.ContainsFunc(c.Partitions, func(tp topic.Partition) bool { return !slices.Contains(made, tp) })
+	m, err := datadir.ReadManifest(fsys, dir)
+	if err != nil {
+		return false
+	}
+	made := m.MadeHere()
+	return slices.ContainsFunc(c.Partitions, func(tp topic.Partition) bool { return !slices.Contains(made, tp) })
 }
 
 // CheckOneCluster returns an error for log directories of different clusters. It reports

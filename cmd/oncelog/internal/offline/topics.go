@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -13,9 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/follow"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -111,8 +108,10 @@ func (t *topicsListing) read(dir string) error {
 	if err := c.Refusal(dir); err != nil {
 		return err
 	}
-	clean := follow.HasCleanMark(t.fs, dir)
-	memory, err := catalog.ReadUnwritten(t.fs, dir)
+	d := datadir.Read(t.fs, dir, "")
+	if err = d.Flaws.Of(datadir.ManifestFile); err == nil {
+		err = d.ReadRecovery(true)
+	}
 	if err != nil {
 		code := ui.ExitFailed
 		if wal.IsDamage(err) {
@@ -120,22 +119,17 @@ func (t *topicsListing) read(dir string) error {
 		}
 		t.report(code, fmt.Errorf("%s: %w; sizes and offsets are those of the segment files", dir, err))
 	}
-	starts := map[topic.Partition]int64{}
-	for _, e := range follow.ReadCheckpoint(t.fs, filepath.Join(dir, checkpoint.LogStartFile)) {
-		starts[e.Partition] = e.Offset
-	}
 	for i, tp := range c.Partitions {
 		if t.topic != "" && tp.Topic != t.topic {
 			continue
 		}
 		t.Progress.Step(dir, i, len(c.Partitions))
-		path := filepath.Join(dir, tp.String())
-		start, listed := starts[tp]
-		if !listed {
+		s := d.Source(d.Manifest.Member(tp))
+		path, start := s.Dir, s.Points.LogStart
+		if !s.Points.Listed {
 			start = batch.None
 		}
-		fsys, _ := memory.Over(t.fs, path, tp)
-		e, err := extentReader{fs: fsys, checked: !clean || memory.InUse()}.read(path, start)
+		e, err := extentReader{fs: s.View(s.Pieces), checked: !s.Clean}.read(path, start)
 		if errors.Is(err, fs.ErrNotExist) && !isThere(t.fs, path) { // it was deleted meanwhile
 			continue
 		}
@@ -143,7 +137,7 @@ func (t *topicsListing) read(dir string) error {
 			t.report(ui.ExitFailed, cannotVerify(path, err))
 			continue
 		}
-		if e.damage != nil && clean && !memory.InUse() {
+		if e.damage != nil && s.Clean {
 			t.report(ui.ExitDamaged, fmt.Errorf("%s: what follows offset %d cannot be read: %w; 'oncelog verify' shows all of the damage", path, e.logEnd-1, e.damage))
 		}
 		t.found = append(t.found, placedExtent{tp, e, dir})

@@ -8,9 +8,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
 )
 
 // NewVerifyCommand returns the command verify.
@@ -118,12 +121,11 @@ func (v *verification) directory(ctx context.Context, dir string) error {
 		return v.logDirectory(ctx, dir, c)
 	}
 	tp, err := topic.ParseDir(filepath.Base(absolute))
-	var root *logRoot
+	root := v.verifier(filepath.Dir(absolute))
 	if err == nil {
-		root = v.readRoot(filepath.Dir(absolute))
+		root.ReadRoot()
 	} else { // a copy, which the log directory does not know
 		tp = topic.Partition{Topic: filepath.Base(absolute), Index: unnamed}
-		root = &logRoot{dir: filepath.Dir(absolute), ids: map[string]identified{}}
 	}
 	v.directoryRow(dir, root, 1)
 	v.measure([]string{dir})
@@ -146,7 +148,8 @@ func (v *verification) logDirectory(ctx context.Context, dir string, c *Contents
 	if len(chosen) == 0 && v.topic != "" {
 		return fmt.Errorf("%s: no partition of topic %q", dir, v.topic)
 	}
-	root := v.readRoot(dir)
+	root := v.verifier(dir)
+	root.ReadRoot()
 	v.directoryRow(dir, root, len(chosen))
 	v.measure(paths)
 	for i, tp := range chosen {
@@ -162,6 +165,34 @@ func (v *verification) logDirectory(ctx context.Context, dir string, c *Contents
 		v.surroundings(root, c)
 	}
 	return nil
+}
+
+// verifier returns the Verifier of a log directory.
+func (v *verification) verifier(dir string) *fsck.Verifier {
+	return &fsck.Verifier{FS: v.fs, Dir: dir, Found: v.found, Unreadable: func(path string, err error) {
+		if !errors.Is(err, oncelog.ErrNewerFormat) { // that one has its advice
+			err = ui.Unreadable(path, err)
+		}
+		v.report(err)
+	}}
+}
+
+// surroundings checks the other files at the root, and that every partition in them exists.
+func (v *verification) surroundings(r *fsck.Verifier, c *Contents) {
+	r.CheckMeta()
+	for _, name := range c.pending {
+		r.Note(log.SeverityNote, name, "not checked: a directory that waits for Kafka to remove, claim or complete it")
+	}
+	for _, name := range c.others {
+		if name == topic.ClusterMetadata+"-0" {
+			r.Note(log.SeverityNote, name, "not checked: Kafka's metadata log")
+			continue
+		}
+		if inside, err := ListContents(v.fs, filepath.Join(r.Dir, name)); err == nil && inside.IsPartition() {
+			r.Note(log.SeverityWarning, name, "not checked: it holds the files of a partition, but has not the name of one")
+		}
+	}
+	r.CheckMissing(c.pendingOf)
 }
 
 // measure adds up the sizes of the segments, for the progress.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -38,16 +38,10 @@ const heldMax = 10_000
 
 // partition verifies one partition and prints its row. If it cannot be read completely, the row
 // has what was read.
-func (v *verification) partition(ctx context.Context, root *logRoot, dir string, tp topic.Partition) error {
-	r, err := v.look(ctx, root, dir, tp)
-	if root.clean && (err != nil || r.Damage > 0) && !v.stillClean(root) {
-		// Another program has opened the directory. The log may have changed meanwhile, so
-		// verify it as one in use.
-		*root = *v.readRoot(root.dir)
-		r, err = v.look(ctx, root, dir, tp)
-	}
-	if v.deleted(root, dir, err) {
-		v.rootFinding(log.SeverityNote, root.dir, filepath.Base(dir), "the partition was deleted meanwhile: the directory is in use")
+func (v *verification) partition(ctx context.Context, root *fsck.Verifier, dir string, tp topic.Partition) error {
+	r, err := root.Partition(ctx, dir, tp, func(n int64) { v.Progress.Add(dir, n) })
+	if errors.Is(err, fsck.ErrDeleted) {
+		root.Note(log.SeverityNote, filepath.Base(dir), "%v", err)
 		return nil
 	}
 	v.partitions++
@@ -56,7 +50,7 @@ func (v *verification) partition(ctx context.Context, root *logRoot, dir string,
 	}
 	v.add(&r)
 	v.partitionRow(&r, err == nil)
-	v.identify(root, dir, tp)
+	root.CheckID(dir, tp)
 	slices.SortStableFunc(r.Findings, func(a, b log.Finding) int { return int(b.Severity) - int(a.Severity) })
 	for _, f := range r.Findings {
 		v.show(partitionTitle(tp), f)
@@ -74,32 +68,6 @@ func (v *verification) partition(ctx context.Context, root *logRoot, dir string,
 		return cannotVerify(dir, err)
 	}
 	return nil
-}
-
-// deleted reports whether an error occurred because the partition was deleted after it was
-// listed.
-func (v *verification) deleted(root *logRoot, dir string, err error) bool {
-	if root.clean || !errors.Is(err, fs.ErrNotExist) {
-		return false
-	}
-	_, err = v.fs.Stat(dir)
-	return errors.Is(err, fs.ErrNotExist)
-}
-
-// look verifies a partition with package log.
-func (v *verification) look(ctx context.Context, root *logRoot, dir string, tp topic.Partition) (log.VerifyReport, error) {
-	if ctx.Err() != nil {
-		return log.VerifyReport{Partition: tp}, ctx.Err()
-	}
-	_, compacted := root.compacted[tp]
-	start, listed := root.start[tp]
-	localOnly := listed && !root.gapless[tp.Topic] && root.localOnly(tp.Topic)
-	o := log.Options{FS: v.fs, Dir: dir, Partition: tp, ReadOnly: true, Clean: root.clean, OwnOnly: root.gapless[tp.Topic] && !compacted,
-		CompactedTo: root.compacted[tp], LocalOnly: localOnly,
-		Points: log.Points{RecoveryPoint: root.recovery[tp], LogStart: start, HighWatermark: root.high[tp], Listed: listed}}
-	root.memory.Apply(&o)
-	return log.Verify(ctx, o, log.VerifyOptions{Compacted: compacted, Progress: func(n int64) { v.Progress.Add(dir, n) },
-		LogStart: func() int64 { return v.offsets(root.dir, checkpoint.LogStartFile)[tp] }})
 }
 
 // cannotVerify adds advice and the path to the error of a partition that cannot be read.
@@ -151,12 +119,12 @@ func (v *verification) showHeld() {
 
 // directoryRow prints the directory of the following partitions, and whether it was closed
 // cleanly.
-func (v *verification) directoryRow(dir string, root *logRoot, partitions int) {
+func (v *verification) directoryRow(dir string, root *fsck.Verifier, partitions int) {
 	v.directories++
 	w := v.Out
 	w.Begin("directory")
 	w.String("directory", dir)
-	w.Bool("stopped_cleanly", root.clean)
+	w.Bool("stopped_cleanly", root.Clean())
 	w.Int("partitions", int64(partitions))
 	w.End()
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
-	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/datadir"
 )
 
 // flagProperties are the properties that flags set, besides --listen, which setListeners reads.
@@ -103,8 +103,8 @@ func (s *serving) setDefaultDir(p *settings.Properties, standard string) {
 	if standard == "" || p.Get("log.dirs").Source == settings.FromFlag {
 		return
 	}
-	_, errDefault := os.Stat(filepath.Join(standard, catalog.ManifestFile))
-	_, errNamed := os.Stat(filepath.Join(s.dir, catalog.ManifestFile))
+	_, errDefault := os.Stat(filepath.Join(standard, datadir.ManifestFile))
+	_, errNamed := os.Stat(filepath.Join(s.dir, datadir.ManifestFile))
 	if errDefault == nil && errors.Is(errNamed, fs.ErrNotExist) {
 		p.Refuse("log.dirs or log.dir is %s, and the data is in %s: remove the property, or choose one with --data", s.dir, standard)
 	}

@@ -1,4 +1,4 @@
-package catalog
+package datadir
 
 import (
 	"bytes"
@@ -12,20 +12,22 @@ import (
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
-func sampleManifest() *manifest {
-	m := &manifest{}
-	m = m.with(manifestTopic{name: "orders", id: checkpoint.TopicID{1, 2, 3}, partitions: 3, config: &TopicConfig{
-		Durability: log.DurabilityOS, Cleanup: CleanupDelete | CleanupCompact, RetentionAge: 36 * time.Hour, RetentionBytes: 1 << 40,
+func sampleManifest() *Manifest {
+	m := &Manifest{}
+	m = m.With(Topic{Name: "orders", ID: checkpoint.TopicID{1, 2, 3}, Partitions: 3, Config: &TopicConfig{
+		Durability: log.DurabilityOS, Cleanup: storage.CleanupDelete | storage.CleanupCompact, RetentionAge: 36 * time.Hour, RetentionBytes: 1 << 40,
 		SegmentBytes: 1 << 20, SegmentAge: time.Minute + time.Microsecond, BatchBytesMax: 4096, Timestamps: batch.LogAppendTime,
 		TimestampBeforeMax: time.Hour, TimestampAfterMax: time.Second, IndexIntervalBytes: 100,
-	}, compacted: true})
-	m = m.with(manifestTopic{name: "__consumer_offsets", id: checkpoint.TopicID{9}, partitions: 50, foreign: true})
-	m = m.with(manifestTopic{name: "ancient", partitions: 1, foreign: true, lost: true, config: &TopicConfig{}})
-	m = m.with(manifestTopic{name: "gone", id: checkpoint.TopicID{7}, partitions: 2})
-	return m.without("gone")
+	}, Compacted: true})
+	m = m.With(Topic{Name: "__consumer_offsets", ID: checkpoint.TopicID{9}, Partitions: 50, Foreign: true})
+	m = m.With(Topic{Name: "ancient", Partitions: 1, Foreign: true, Lost: true, Config: &TopicConfig{}})
+	m = m.With(Topic{Name: "gone", ID: checkpoint.TopicID{7}, Partitions: 2})
+	return m.Without("gone")
 }
 
 const sampleFile = `{
@@ -75,39 +77,39 @@ const sampleFile = `{
 
 func TestManifest_File(t *testing.T) {
 	want := sampleManifest()
-	b, err := want.encode(nil)
+	b, err := want.Encode(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !strings.HasPrefix(string(b), sampleFile) || len(b) != len(sampleFile)+16+len(checksumTail) {
 		t.Errorf("got %s", b)
 	}
-	got, err := decodeManifest(b)
+	got, err := DecodeManifest(b)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !equalTopics(got, want) || len(got.deletions) != 1 || got.deletions[0] != want.deletions[0] {
+	if !EqualTopics(got, want) || len(got.Deletions) != 1 || got.Deletions[0] != want.Deletions[0] {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
-	empty, err := (&manifest{}).encode(nil)
+	empty, err := (&Manifest{}).Encode(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if m, err := decodeManifest(empty); err != nil || len(m.topics)+len(m.deletions) > 0 {
+	if m, err := DecodeManifest(empty); err != nil || len(m.Topics)+len(m.Deletions) > 0 {
 		t.Errorf("of nothing: %+v, %v", m, err)
 	}
 }
 
 // Every changed bit is noticed, and every missing or additional byte.
 func TestManifest_Damage(t *testing.T) {
-	b, err := sampleManifest().encode(nil)
+	b, err := sampleManifest().Encode(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	check := func(what string, pos int, b []byte) {
 		t.Helper()
-		m, err := decodeManifest(b)
-		if damage, ok := errors.AsType[*ManifestError](err); !ok || !errors.Is(damage, ErrManifest) || m != nil {
+		m, err := DecodeManifest(b)
+		if damage, ok := errors.AsType[*storage.ManifestError](err); !ok || !errors.Is(damage, storage.ErrManifest) || m != nil {
 			t.Errorf("%s at byte %d: got %v, want a *ManifestError", what, pos, err)
 		}
 	}
@@ -144,10 +146,10 @@ func TestManifest_InvalidContent(t *testing.T) {
 		{"bad config", `{"version": 1, "topics": [{"name": "a", "partitions": 1, "config": {"segment_bytes": -1}}],`, "SegmentBytes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			_, err := decodeManifest(signed(c.body))
-			want := ErrManifest
+			_, err := DecodeManifest(signed(c.body))
+			want := storage.ErrManifest
 			if c.name == "newer" {
-				want = ErrNewerFormat
+				want = wal.ErrNewerFormat
 			}
 			if !errors.Is(err, want) || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %v, want %v with %q", err, want, c.want)
@@ -157,25 +159,25 @@ func TestManifest_InvalidContent(t *testing.T) {
 }
 
 func FuzzDecodeManifest(f *testing.F) {
-	b, err := sampleManifest().encode(nil)
+	b, err := sampleManifest().Encode(nil)
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(b[:len(b)-len(checksumHead)-16-len(checksumTail)])
 	f.Add([]byte("{\n  \"version\": 1,\n  \"topics\": [],\n"))
 	f.Fuzz(func(t *testing.T, body []byte) {
-		m, err := decodeManifest(signed(string(body))) // with a valid checksum
+		m, err := DecodeManifest(signed(string(body))) // with a valid checksum
 		if err != nil {
-			if _, ok := errors.AsType[*ManifestError](err); !ok && !errors.Is(err, ErrNewerFormat) {
+			if _, ok := errors.AsType[*storage.ManifestError](err); !ok && !errors.Is(err, wal.ErrNewerFormat) {
 				t.Fatalf("untyped: %v", err)
 			}
 			return
 		}
-		again, err := m.encode(nil)
+		again, err := m.Encode(nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n, err := decodeManifest(again); err != nil || !equalTopics(m, n) {
+		if n, err := DecodeManifest(again); err != nil || !EqualTopics(m, n) {
 			t.Fatalf("%+v became %+v, %v", m, n, err)
 		}
 	})
@@ -184,11 +186,11 @@ func FuzzDecodeManifest(f *testing.F) {
 // MadeHere returns what was created here according to the manifest, and nothing else.
 func TestMadeHere(t *testing.T) {
 	mem := vfs.NewMem()
-	if made, err := MadeHere(mem, "."); err != nil || len(made) != 0 {
-		t.Errorf("without a manifest: %v, %v", made, err)
+	if d := Read(mem, ".", ""); len(d.Flaws)+len(d.Manifest.MadeHere()) != 0 {
+		t.Errorf("without a manifest: %+v", d)
 	}
-	m := &manifest{topics: []manifestTopic{{name: "a", partitions: 2}, {name: "b", partitions: 3, foreign: true}}, deletions: []manifestDeletion{{name: "c", partitions: 1}}}
-	b, err := m.encode(nil)
+	m := &Manifest{Topics: []Topic{{Name: "a", Partitions: 2}, {Name: "b", Partitions: 3, Foreign: true}}, Deletions: []Deletion{{Name: "c", Partitions: 1}}}
+	b, err := m.Encode(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -196,13 +198,13 @@ func TestMadeHere(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []topic.Partition{{Topic: "a", Index: 0}, {Topic: "a", Index: 1}}
-	if made, err := MadeHere(mem, "."); err != nil || !slices.Equal(made, want) {
-		t.Errorf("got %v, %v, want %v", made, err, want)
+	if made := Read(mem, ".", "").Manifest.MadeHere(); !slices.Equal(made, want) {
+		t.Errorf("got %v, want %v", made, want)
 	}
 	if err := vfs.WriteTemp(mem, ManifestFile, b[1:]); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := MadeHere(mem, "."); !errors.Is(err, ErrManifest) {
+	if err := Read(mem, ".", "").Flaws.Of(ManifestFile); !errors.Is(err, storage.ErrManifest) {
 		t.Errorf("got %v, want ErrManifest", err)
 	}
 }

@@ -1,4 +1,4 @@
-package catalog
+package fsck
 
 import (
 	"context"
@@ -10,12 +10,21 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
-	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // RepairOptions configures Repair.
 type RepairOptions struct {
+	FS  vfs.FS
+	Dir string
+	Now func() time.Time
+	// Recover opens the directory and closes it, which rebuilds everything that can be derived.
+	// Nothing may expire.
+	Recover func(context.Context) error
 	// Apply repairs the directory. Without it Repair changes nothing.
 	Apply bool
 	// Progress is called during reading, with the partition and how many more bytes of it were
@@ -28,40 +37,8 @@ type RepairOptions struct {
 // StateWatch finds the names (transactional ids, groups) whose newest record may be lost from
 // a partition of a state topic.
 type StateWatch interface {
-	log.RepairWatch
+	storage.RepairWatch
 	Unsure() []string
-}
-
-// RepairReport lists what a repair of a data directory keeps, and what it does.
-type RepairReport struct {
-	Files      []RepairFile      // at the root of the directory, and topic ids of partitions
-	Partitions []PartitionRepair // all partitions, in order
-	// Sound is set if nothing is left to repair.
-	Sound bool
-}
-
-// RepairFile is a damaged file at the root of a data directory, or a partition.metadata with a
-// wrong topic id.
-type RepairFile struct {
-	Path   string
-	Reason string // what is wrong with it
-	Effect string // what happens to its contents
-	Kept   string // path of the copy; "" if there was nothing to copy, or nothing was changed yet
-}
-
-// PartitionRepair is the result for one partition.
-type PartitionRepair struct {
-	log.RepairPlan
-	// Unsure has names from a state topic: transactional ids whose decision may be lost, or
-	// groups whose committed offsets may be.
-	Unsure []string
-	Kept   []string // directories with a README and copies of what was removed
-	Err    error    // why the partition cannot be repaired, or nil
-}
-
-// Needed reports whether there is anything to repair.
-func (r *RepairReport) Needed() bool {
-	return len(r.Files) > 0 || slices.ContainsFunc(r.Partitions, func(p PartitionRepair) bool { return p.Needed() })
 }
 
 // repairRounds is the largest number of rounds: one for the files at the root, one for what
@@ -69,43 +46,39 @@ func (r *RepairReport) Needed() bool {
 // found when these are read again.
 const repairRounds = 8
 
-// forever is longer than every expiration.
-const forever = 100 * 365 * 24 * time.Hour
-
 // Repair repairs a damaged data directory, or returns what it would do. It keeps everything
-// that can be read; for partitions see log.PlanRepair. Of each file that it replaces or
+// that can be read; for partitions see package repair. Of each file that it replaces or
 // removes it keeps a copy. If it is interrupted at any moment, call it again. It does not
 // change a sound directory.
 //
 // Errors: vfs.ErrLocked, ErrNewerFormat, log.ErrNoSpace (nothing was changed in the partition
 // that the text names), that of ctx, those of the file system. With an error it returns what
 // was found so far.
-func Repair(ctx context.Context, o Options, ro RepairOptions) (*RepairReport, error) {
-	r := &repairer{o: o.withDefaults(), ro: ro, report: &RepairReport{}, sound: map[topic.Partition]*PartitionRepair{}}
+func Repair(ctx context.Context, o RepairOptions) (*storage.RepairReport, error) {
+	r := &repairer{o: o, report: &storage.RepairReport{}, sound: map[topic.Partition]*storage.PartitionRepair{}}
 	var err error
 	for round := 1; ; round++ {
 		var again bool
 		if again, err = r.round(ctx, round == repairRounds); err != nil || !again {
 			break
 		}
-		if err = r.recover(ctx); err != nil {
+		if err = o.Recover(ctx); err != nil {
 			break
 		}
 	}
 	if err != nil {
-		return r.report, fmt.Errorf("repair data directory %s: %w%s", o.Dir, err, advice(err))
+		return r.report, fmt.Errorf("repair data directory %s: %w%s", o.Dir, err, datadir.Advice(err))
 	}
 	return r.report, nil
 }
 
 // repairer is the state of one call of Repair.
 type repairer struct {
-	o      Options
-	ro     RepairOptions
-	report *RepairReport
-	ids    []RepairFile                         // whose topic id was corrected
-	looked bool                                 // the report has the partitions
-	sound  map[topic.Partition]*PartitionRepair // partitions without damage, which need not be read again
+	o      RepairOptions
+	report *storage.RepairReport
+	ids    []storage.RepairFile                         // whose topic id was corrected
+	looked bool                                         // the report has the partitions
+	sound  map[topic.Partition]*storage.PartitionRepair // partitions without damage, which need not be read again
 }
 
 // round reads the directory and, with Apply, does the next step. again reports that the
@@ -116,7 +89,7 @@ func (r *repairer) round(ctx context.Context, last bool) (again bool, err error)
 		return false, err
 	}
 	defer func() { err = errors.Join(err, release()) }()
-	if r.ro.Apply {
+	if r.o.Apply {
 		err := r.restoreIDs(ctx)
 		if !r.looked {
 			r.report.Files = r.ids
@@ -134,7 +107,7 @@ func (r *repairer) round(ctx context.Context, last bool) (again bool, err error)
 		r.report.Files, r.report.Partitions, r.looked = slices.Concat(r.ids, v.files), slices.Clone(v.partitions), true
 	}
 	renamed := false
-	if r.ro.Apply && !last {
+	if r.o.Apply && !last {
 		if renamed, err = r.restoreNames(ctx, v); err != nil {
 			return false, err
 		}
@@ -149,9 +122,9 @@ func (r *repairer) round(ctx context.Context, last bool) (again bool, err error)
 			}
 		}
 	}
-	needed := renamed || len(v.files) > 0 || slices.ContainsFunc(v.partitions, func(p PartitionRepair) bool { return p.Needed() })
-	if !needed || !r.ro.Apply || last {
-		r.report.Sound = !needed && !slices.ContainsFunc(v.partitions, func(p PartitionRepair) bool { return p.Err != nil })
+	needed := renamed || len(v.files) > 0 || slices.ContainsFunc(v.partitions, func(p storage.PartitionRepair) bool { return p.Needed() })
+	if !needed || !r.o.Apply || last {
+		r.report.Sound = !needed && !slices.ContainsFunc(v.partitions, func(p storage.PartitionRepair) bool { return p.Err != nil })
 		return false, nil
 	}
 	if len(v.files) > 0 {
@@ -159,7 +132,7 @@ func (r *repairer) round(ctx context.Context, last bool) (again bool, err error)
 		r.report.Files = slices.Concat(r.ids, v.files)
 		return true, err
 	}
-	if v.c.manifest.inUse != (inUse{}) {
+	if v.Manifest.InUse != (datadir.InUse{}) {
 		// Recovery brings what journal and write buffer hold into the segments, but not of
 		// damaged partitions, and does not keep all of it.
 		return true, v.writeDamaged(ctx)
@@ -194,7 +167,7 @@ func (r *repairer) apply(ctx context.Context, v *repairView) (err error) {
 	if err != nil || settled {
 		return err
 	}
-	ready := make([]*log.PreparedRepair, len(v.partitions))
+	ready := make([]*storage.PreparedRepair, len(v.partitions))
 	for i := range v.partitions {
 		if v.partitions[i].Needed() && err == nil {
 			ready[i], err = v.partitions[i].Prepare(ctx)
@@ -211,7 +184,7 @@ func (r *repairer) apply(ctx context.Context, v *repairView) (err error) {
 		}
 		return err
 	}
-	if err := removeFile(v.c.fs, filepath.Join(v.c.dir, cleanMark)); err != nil {
+	if err := datadir.RemoveFile(v.FS, filepath.Join(v.Path, checkpoint.CleanShutdownFile)); err != nil {
 		return err
 	}
 	for i, p := range ready {
@@ -227,8 +200,8 @@ func (r *repairer) apply(ctx context.Context, v *repairView) (err error) {
 }
 
 // applied adds a repair of a partition to the report, after those of earlier rounds.
-func (r *repairer) applied(p *PartitionRepair, kept string) {
-	i := slices.IndexFunc(r.report.Partitions, func(o PartitionRepair) bool { return o.Partition == p.Partition })
+func (r *repairer) applied(p *storage.PartitionRepair, kept string) {
+	i := slices.IndexFunc(r.report.Partitions, func(o storage.PartitionRepair) bool { return o.Partition == p.Partition })
 	if i < 0 {
 		r.report.Partitions = append(r.report.Partitions, *p)
 		i = len(r.report.Partitions) - 1
@@ -244,35 +217,23 @@ func (r *repairer) applied(p *PartitionRepair, kept string) {
 	}
 }
 
-// recover opens the directory and closes it, which rebuilds everything that can be derived.
-// Nothing expires.
-func (r *repairer) recover(ctx context.Context) error {
-	o := r.o
-	o.ReadOnly, o.AcceptForeign, o.RetentionInterval, o.ProducerExpiration = false, false, forever, forever
-	c, err := Open(o)
-	if err != nil {
-		return err
-	}
-	return c.Close(ctx)
-}
-
 // lock locks the directory. It is not needed for reading a directory that this user cannot
 // write to.
 func (r *repairer) lock() (release func() error, err error) {
-	if info, err := r.o.Log.FS.Stat(r.o.Dir); err != nil {
+	if info, err := r.o.FS.Stat(r.o.Dir); err != nil {
 		return nil, err
 	} else if !info.IsDir() {
 		return nil, errors.New("it is a file: name a log directory")
 	}
-	l, err := lockDir(r.o.Log.FS, r.o.Dir)
-	if !r.ro.Apply && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS)) {
+	l, err := datadir.LockDir(r.o.FS, r.o.Dir)
+	if !r.o.Apply && (errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.EROFS)) {
 		return func() error { return nil }, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	if l.made {
-		return l.undo, nil
+	if l.Made {
+		return l.Undo, nil
 	}
-	return l.release, nil
+	return l.Release, nil
 }

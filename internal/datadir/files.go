@@ -1,10 +1,9 @@
-package catalog
+package datadir
 
 import (
-	"encoding/hex"
 	"errors"
-	"fmt"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -41,43 +40,33 @@ const (
 	ManifestFile = "oncelog.manifest"
 	// LockFile is the lock file, which Kafka uses too.
 	LockFile = ".lock"
-	// deletedSuffix ends Kafka's names of directories that will be removed.
-	deletedSuffix = "-delete"
+	// KeptSuffix ends the names of files that were set aside, and of copies of damaged ones.
+	KeptSuffix = ".kept"
 	// futureSuffix ends Kafka's names of directories that a replica is being moved to.
 	futureSuffix = "-future"
-	// dirNameMax is the greatest length of a directory's name.
-	dirNameMax = 255
-	// rootFileMax limits how much is read of a file at the root; it is enough for some million
+	// RootFileMax limits how much is read of a file at the root; it is enough for some million
 	// partitions.
-	rootFileMax = 64 << 20
+	RootFileMax = 64 << 20
 )
 
-// deletedName returns the name, in Kafka's form, that the directory of a deleted partition has
-// until it is removed. With the topic id in it no other topic can have that name, so the
-// manifest suffices to recognise it.
-func deletedName(p topic.Partition, id checkpoint.TopicID) string {
-	suffix := fmt.Sprintf("-%d.%s%s", p.Index, hex.EncodeToString(id[:]), deletedSuffix)
-	return p.Topic[:min(len(p.Topic), dirNameMax-len(suffix))] + suffix
-}
-
-// directory is what is known of the directory of a partition without opening its log.
-type directory struct {
-	partition topic.Partition
-	id        checkpoint.TopicID // zero if it has none or it cannot be read
-	segments  bool               // it has a segment, or remains of one
-	unrelated bool               // it has no segment, but files that no partition has: it is something else with such a name
-	err       error              // why it could not be inspected, or nil
+// PartitionDir is what is known of the directory of a partition without opening its log.
+type PartitionDir struct {
+	Partition topic.Partition
+	ID        checkpoint.TopicID // zero if it has none or it cannot be read
+	Segments  bool               // it has a segment, or remains of one
+	Unrelated bool               // it has no segment, but files that no partition has: it is something else with such a name
+	Err       error              // why it could not be inspected, or nil
 }
 
 // listPartitions returns the directories with names of partitions, and the partitions to which
 // Kafka is moving a replica here, which have a log too.
-func listPartitions(fsys vfs.FS, dir string) (found []directory, future []topic.Partition, err error) {
+func listPartitions(fsys vfs.FS, dir string) (found []PartitionDir, future []topic.Partition, err error) {
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, e := range entries {
-		if p, ok := parseFuture(e.Name()); ok && e.IsDir() {
+		if p, ok := ParseFuture(e.Name()); ok && e.IsDir() {
 			future = append(future, p)
 		}
 		p, err := topic.ParseDir(e.Name())
@@ -90,15 +79,15 @@ func listPartitions(fsys vfs.FS, dir string) (found []directory, future []topic.
 			isDir = err == nil && info.IsDir()
 		}
 		if isDir {
-			found = append(found, directory{partition: p})
+			found = append(found, PartitionDir{Partition: p})
 		}
 	}
 	return found, future, nil
 }
 
-// parseFuture parses <topic>-<n>.<unique>-future. Kafka shortens long names. Then p may be a
+// ParseFuture parses <topic>-<n>.<unique>-future. Kafka shortens long names. Then p may be a
 // wrong partition or none, and only shows that there is a log.
-func parseFuture(name string) (p topic.Partition, ok bool) {
+func ParseFuture(name string) (p topic.Partition, ok bool) {
 	name, ok = strings.CutSuffix(name, futureSuffix)
 	if i := strings.LastIndexByte(name, '.'); ok && i > 0 {
 		p, _ = topic.ParseDir(name[:i])
@@ -106,66 +95,87 @@ func parseFuture(name string) (p topic.Partition, ok bool) {
 	return p, ok
 }
 
-// inspect reads what is in the directory. A partition.metadata that cannot be read counts as
+// Inspect reads what is in the directory. A partition.metadata that cannot be read counts as
 // missing: the manifest has the topic id too, if it is known.
-func (d *directory) inspect(fsys vfs.FS, root string) error {
-	path := filepath.Join(root, d.partition.String())
-	b, err := vfs.ReadFile(fsys, filepath.Join(path, checkpoint.PartitionMetadataFile), rootFileMax)
+func (d *PartitionDir) Inspect(fsys vfs.FS, root string) error {
+	path := filepath.Join(root, d.Partition.String())
+	b, err := vfs.ReadFile(fsys, filepath.Join(path, checkpoint.PartitionMetadataFile), RootFileMax)
 	switch {
 	case err == nil:
 		if m, err := checkpoint.ReadPartitionMetadata(b); err == nil {
-			d.id = m.TopicID
+			d.ID = m.TopicID
 		}
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, vfs.ErrTooLarge), errors.Is(err, syscall.EISDIR):
 	default:
 		return err
 	}
-	return d.look(fsys, path)
+	return d.Look(fsys, path)
 }
 
-// look determines from its files what a directory with the name of a partition is. Without
+// Look determines from its files what a directory with the name of a partition is. Without
 // segments it is what an unfinished creation left, or something else: kafka-1 may be a log
 // directory.
-func (d *directory) look(fsys vfs.FS, path string) error {
+func (d *PartitionDir) Look(fsys vfs.FS, path string) error {
 	entries, err := fsys.ReadDir(path)
 	if err != nil {
 		return err
 	}
-	d.segments, d.unrelated = false, false
+	d.Segments, d.Unrelated = false, false
 	for _, e := range entries {
 		n, ok := segment.ParseName(e.Name())
 		// The .log file is created first: a directory that has an index or a snapshot but no
 		// .log has lost it.
-		d.segments = d.segments || ok && !e.IsDir() && (n.Suffix == segment.SuffixNone || n.Kind == segment.KindLog && n.Suffix == segment.SuffixSwap)
-		known := ok || isPartitionFile(strings.TrimSuffix(e.Name(), ".tmp")) || e.Name() == segment.PreparedName || strings.HasSuffix(e.Name(), ".cut") || e.Name() == "lost+found"
-		d.unrelated = d.unrelated || !known
+		d.Segments = d.Segments || ok && !e.IsDir() && (n.Suffix == segment.SuffixNone || n.Kind == segment.KindLog && n.Suffix == segment.SuffixSwap)
+		known := ok || IsPartitionFile(strings.TrimSuffix(e.Name(), ".tmp")) || e.Name() == segment.PreparedName || strings.HasSuffix(e.Name(), ".cut") || e.Name() == "lost+found"
+		d.Unrelated = d.Unrelated || !known
 	}
-	d.unrelated = d.unrelated && !d.segments
+	d.Unrelated = d.Unrelated && !d.Segments
 	return nil
 }
 
-// removeTree removes a directory with everything in it. It ignores what is gone already.
-func removeTree(fsys vfs.FS, dir string) error {
-	entries, err := fsys.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
+// offsetDigits is the number of digits of the offset in the name of a segment file.
+const offsetDigits = 20
+
+// IsPartitionFile reports whether a file of that name is found in directories of partitions
+// only.
+func IsPartitionFile(name string) bool {
+	_, ok := segment.ParseName(name)
+	ok = ok && strings.IndexByte(name, '.') == offsetDigits // others, such as 20260101.log, may belong to other programs
+	return ok || name == checkpoint.PartitionMetadataFile || name == checkpoint.LeaderEpochFile
+}
+
+// RemoveFile removes a file of the data directory durably, if there is one.
+func RemoveFile(fsys vfs.FS, path string) error {
+	if err := fsys.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
 	}
+	return fsys.SyncDir(filepath.Dir(path))
+}
+
+// copyBytes is how much copyFile reads at once.
+const copyBytes = 256 << 10
+
+// CopyFile copies a file and syncs the copy.
+func CopyFile(fsys vfs.FS, from, to string) error {
+	source, err := fsys.Open(from)
 	if err != nil {
 		return err
 	}
-	for _, e := range entries {
-		path := filepath.Join(dir, e.Name())
-		if e.IsDir() {
-			err = removeTree(fsys, path)
-		} else {
-			err = fsys.Remove(path)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	if err := fsys.Remove(dir); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	defer source.Close()
+	target, err := fsys.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	if err != nil {
 		return err
 	}
-	return nil
+	size, err := source.Size()
+	buffer := make([]byte, min(size, copyBytes))
+	for pos := int64(0); pos < size && err == nil; pos += copyBytes {
+		piece := buffer[:min(size-pos, copyBytes)]
+		if _, err = source.ReadAt(piece, pos); err == nil {
+			_, err = target.WriteAt(piece, pos)
+		}
+	}
+	if err == nil {
+		err = target.Sync()
+	}
+	return errors.Join(err, target.Close())
 }

@@ -1,14 +1,17 @@
-package catalog
+package datadir
 
 import (
 	"bytes"
 	"cmp"
+	"encoding/binary"
 	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"time"
@@ -21,12 +24,21 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
+
+// IDRange is a range of producer ids: from first on, below end.
+type IDRange struct{ First, End int64 }
+
+// KafkaIDs is the first producer id that is assigned in the directory of a Kafka node. The
+// cluster assigns ids from 0 on and does not know of these. Two producers with the same id
+// would be taken for one, and batches of the second for duplicates.
+const KafkaIDs = 1 << 48
 
 // manifestVersion is the version that is written, and the newest that can be read.
 const manifestVersion = 1
 
-// manifest has the topics, and what else is not in their directories. It is not modified once
+// Manifest has the topics, and what else is not in their directories. It is not modified once
 // it is written: a change makes a copy.
 //
 // The file is one indented JSON object. In every version it begins and ends like this:
@@ -39,95 +51,95 @@ const manifestVersion = 1
 //
 // The checksum is xxHash64 of all bytes before its own line. It is checked before anything is
 // parsed.
-type manifest struct {
-	inUse     inUse
-	topics    []manifestTopic    // ascending by name
-	deletions []manifestDeletion // topics whose directories are being removed
-	ids       idRange            // producer ids reserved in this directory
-	// properties are texts that the program stores by name. The map is not modified.
-	properties map[string]string
+type Manifest struct {
+	InUse     InUse
+	Topics    []Topic    // ascending by name
+	Deletions []Deletion // topics whose directories are being removed
+	IDs       IDRange    // producer ids reserved in this directory
+	// Properties are texts that the program stores by name. The map is not modified.
+	Properties map[string]string
 }
 
-type manifestTopic struct {
-	name       string
-	id         checkpoint.TopicID // zero if Kafka gave it none
-	partitions int32              // indexes are below this
-	foreign    bool               // found in the directory, not created here
-	compacted  bool               // is or was compacted, so that its offsets may have gaps
-	lost       bool               // ongoing transactions may have lost records in it; see Lost
-	config     *TopicConfig       // nil: none stored
-	// unproven is set for a state topic whose other partitions may be in other directories:
+type Topic struct {
+	Name       string
+	ID         checkpoint.TopicID // zero if Kafka gave it none
+	Partitions int32              // indexes are below this
+	Foreign    bool               // found in the directory, not created here
+	Compacted  bool               // is or was compacted, so that its offsets may have gaps
+	Lost       bool               // ongoing transactions may have lost records in it; see Lost
+	Config     *TopicConfig       // nil: none stored
+	// Unproven is set for a state topic whose other partitions may be in other directories:
 	// then partitions is the least possible number. Every Open determines it; it is not
 	// stored.
-	unproven bool
-	// assumed is set if partitions is only right when the directory is complete, and little
+	Unproven bool
+	// Assumed is set if partitions is only right when the directory is complete, and little
 	// proves that. It is not stored either.
-	assumed bool
-	// former is a wrong number of partitions that an earlier opening placed records by; 0:
+	Assumed bool
+	// Former is a wrong number of partitions that an earlier opening placed records by; 0:
 	// there was none. The file keeps it until ForgetFormer.
-	former int32
+	Former int32
 }
 
-type manifestDeletion struct {
-	name       string
-	id         checkpoint.TopicID
-	partitions int32 // 0: everything is removed, and only the name is kept; see Deleted
+type Deletion struct {
+	Name       string
+	ID         checkpoint.TopicID
+	Partitions int32 // 0: everything is removed, and only the name is kept; see Deleted
 }
 
-// inUse has which files of the write-ahead path are in use while the store is open, and after
+// InUse has which files of the write-ahead path are in use while the store is open, and after
 // a crash.
-type inUse struct {
+type InUse struct {
 	wal.State
-	// durability is the level of topics whose configuration has none. Recovery needs it while
+	// Durability is the level of topics whose configuration has none. Recovery needs it while
 	// a file is in use.
-	durability log.Durability
+	Durability log.Durability
 }
 
-// withInUse returns a copy of the manifest with s.
-func (m *manifest) withInUse(s inUse) *manifest {
+// WithInUse returns a copy of the manifest with s.
+func (m *Manifest) WithInUse(s InUse) *Manifest {
 	n := *m
-	n.inUse = s
+	n.InUse = s
 	return &n
 }
 
-func (m *manifest) find(name string) (int, bool) {
-	return slices.BinarySearchFunc(m.topics, name, func(t manifestTopic, name string) int { return cmp.Compare(t.name, name) })
+func (m *Manifest) Find(name string) (int, bool) {
+	return slices.BinarySearchFunc(m.Topics, name, func(t Topic, name string) int { return cmp.Compare(t.Name, name) })
 }
 
-// with returns a copy of the manifest with a topic added or replaced.
-func (m *manifest) with(t manifestTopic) *manifest {
+// With returns a copy of the manifest with a topic added or replaced.
+func (m *Manifest) With(t Topic) *Manifest {
 	n := *m
-	n.topics = slices.Clone(m.topics)
-	i, found := n.find(t.name)
+	n.Topics = slices.Clone(m.Topics)
+	i, found := n.Find(t.Name)
 	if found {
-		n.topics[i] = t
+		n.Topics[i] = t
 	} else {
-		n.topics = slices.Insert(n.topics, i, t)
+		n.Topics = slices.Insert(n.Topics, i, t)
 	}
 	return &n
 }
 
-// without returns a copy of the manifest in which a topic is being deleted.
-func (m *manifest) without(name string) *manifest {
+// Without returns a copy of the manifest in which a topic is being deleted.
+func (m *Manifest) Without(name string) *Manifest {
 	n := *m
-	n.topics, n.deletions = slices.Clone(m.topics), slices.Clone(m.deletions)
-	if i, found := n.find(name); found {
-		t := n.topics[i]
-		n.topics = slices.Delete(n.topics, i, i+1)
-		n.deletions = append(n.deletions, manifestDeletion{name: name, id: t.id, partitions: t.partitions})
+	n.Topics, n.Deletions = slices.Clone(m.Topics), slices.Clone(m.Deletions)
+	if i, found := n.Find(name); found {
+		t := n.Topics[i]
+		n.Topics = slices.Delete(n.Topics, i, i+1)
+		n.Deletions = append(n.Deletions, Deletion{Name: name, ID: t.ID, Partitions: t.Partitions})
 	}
 	return &n
 }
 
-// deleted returns a copy of the manifest without a deletion that is finished. With keepName
+// Deleted returns a copy of the manifest without a deletion that is finished. With keepName
 // set it keeps the topic's name.
-func (m *manifest) deleted(d manifestDeletion, keepName bool) *manifest {
+func (m *Manifest) Deleted(d Deletion, keepName bool) *Manifest {
 	n := *m
-	n.deletions = slices.DeleteFunc(slices.Clone(m.deletions), func(o manifestDeletion) bool {
-		return o == d || o.name == d.name && o.partitions == 0
+	n.Deletions = slices.DeleteFunc(slices.Clone(m.Deletions), func(o Deletion) bool {
+		return o == d || o.Name == d.Name && o.Partitions == 0
 	})
 	if keepName {
-		n.deletions = append(n.deletions, manifestDeletion{name: d.name})
+		n.Deletions = append(n.Deletions, Deletion{Name: d.Name})
 	}
 	return &n
 }
@@ -193,9 +205,11 @@ const (
 
 func checksum(b []byte) string { return fmt.Sprintf("%016x", xxhash.Sum64(b)) }
 
-// decodeManifest decodes the contents of the file. Errors: *ManifestError, ErrNewerFormat.
-func decodeManifest(b []byte) (*manifest, error) {
-	bad := func(format string, args ...any) error { return &ManifestError{Reason: fmt.Sprintf(format, args...)} }
+// DecodeManifest decodes the contents of the file. Errors: *ManifestError, ErrNewerFormat.
+func DecodeManifest(b []byte) (*Manifest, error) {
+	bad := func(format string, args ...any) error {
+		return &storage.ManifestError{Reason: fmt.Sprintf(format, args...)}
+	}
 	n := len(b) - len(checksumHead) - checksumChars - len(checksumTail)
 	if n < 0 {
 		return nil, bad("%d bytes are too few", len(b))
@@ -208,7 +222,7 @@ func decodeManifest(b []byte) (*manifest, error) {
 		return nil, bad("%v", err)
 	}
 	if head.Version > manifestVersion {
-		return nil, fmt.Errorf("%w: %s has version %d, this program reads up to %d; use a newer one", ErrNewerFormat, ManifestFile, head.Version, manifestVersion)
+		return nil, fmt.Errorf("%w: %s has version %d, this program reads up to %d; use a newer one", wal.ErrNewerFormat, ManifestFile, head.Version, manifestVersion)
 	}
 	var file manifestJSON
 	d := json.NewDecoder(bytes.NewReader(b))
@@ -226,22 +240,22 @@ func decodeManifest(b []byte) (*manifest, error) {
 	return m, nil
 }
 
-func (file *manifestJSON) manifest() (*manifest, error) {
-	m := &manifest{properties: file.Properties}
+func (file *manifestJSON) manifest() (*Manifest, error) {
+	m := &Manifest{Properties: file.Properties}
 	if s := file.Memory; s != nil {
-		m.inUse = inUse{State: wal.State{Journal: s.Journal, Mapped: s.Tail}}
+		m.InUse = InUse{State: wal.State{Journal: s.Journal, Mapped: s.Tail}}
 		var err error
-		if m.inUse.durability, err = decodeDurability(s.Durability); err != nil {
+		if m.InUse.Durability, err = decodeDurability(s.Durability); err != nil {
 			return nil, err
 		}
 		id, err := hex.DecodeString(s.Store)
-		if err != nil || len(id) != 0 && len(id) != len(m.inUse.Store) {
-			return nil, &ManifestError{Reason: fmt.Sprintf("the store of memory is %q, want 32 hexadecimal digits", s.Store)}
+		if err != nil || len(id) != 0 && len(id) != len(m.InUse.Store) {
+			return nil, &storage.ManifestError{Reason: fmt.Sprintf("the store of memory is %q, want 32 hexadecimal digits", s.Store)}
 		}
-		copy(m.inUse.Store[:], id)
+		copy(m.InUse.Store[:], id)
 	}
 	if r := file.IDs; r != nil {
-		m.ids = idRange{r.First, r.End}
+		m.IDs = IDRange{r.First, r.End}
 		if r.First < 0 || r.End <= r.First {
 			return nil, fmt.Errorf("producer ids from %d to %d", r.First, r.End)
 		}
@@ -255,27 +269,20 @@ func (file *manifestJSON) manifest() (*manifest, error) {
 		if err != nil {
 			return nil, fmt.Errorf("topic %q: %w", t.Name, err)
 		}
-		i, found := m.find(t.Name)
+		i, found := m.Find(t.Name)
 		if found {
 			return nil, fmt.Errorf("topic %q is there twice", t.Name)
 		}
-		m.topics = slices.Insert(m.topics, i, manifestTopic{name: t.Name, id: id, partitions: t.Partitions, foreign: t.Foreign, compacted: t.Compacted, lost: t.Lost, config: config})
+		m.Topics = slices.Insert(m.Topics, i, Topic{Name: t.Name, ID: id, Partitions: t.Partitions, Foreign: t.Foreign, Compacted: t.Compacted, Lost: t.Lost, Config: config})
 	}
 	for _, d := range file.Deletions {
 		id, err := decodeID(d.Name, d.ID, d.Partitions)
 		if err != nil {
 			return nil, err
 		}
-		m.deletions = append(m.deletions, manifestDeletion{name: d.Name, id: id, partitions: d.Partitions})
+		m.Deletions = append(m.Deletions, Deletion{Name: d.Name, ID: id, Partitions: d.Partitions})
 	}
 	return m, nil
-}
-
-func encodeID(id checkpoint.TopicID) string {
-	if id == (checkpoint.TopicID{}) {
-		return ""
-	}
-	return id.String()
 }
 
 // decodeID checks the fields that identify a topic.
@@ -290,30 +297,6 @@ func decodeID(name, text string, partitions int32) (id checkpoint.TopicID, err e
 		id, err = checkpoint.ParseTopicID(text)
 	}
 	return id, err
-}
-
-func encodeDuration(d time.Duration) string {
-	if d == 0 {
-		return ""
-	}
-	return d.String()
-}
-
-func encodeConfig(t *TopicConfig) *configJSON {
-	if t == nil {
-		return nil
-	}
-	c := &configJSON{
-		Cleanup: t.Cleanup.String(), RetentionAge: encodeDuration(t.RetentionAge), RetentionBytes: t.RetentionBytes,
-		SegmentBytes: t.SegmentBytes, SegmentAge: encodeDuration(t.SegmentAge), BatchBytesMax: t.BatchBytesMax,
-		LogAppendTime:      t.Timestamps == batch.LogAppendTime,
-		TimestampBeforeMax: encodeDuration(t.TimestampBeforeMax), TimestampAfterMax: encodeDuration(t.TimestampAfterMax),
-		IndexIntervalBytes: t.IndexIntervalBytes, Extra: joinExtra(t.Settings, t.Extra),
-	}
-	if t.Durability != log.DurabilityDefault {
-		c.Durability = t.Durability.String()
-	}
-	return c
 }
 
 func decodeConfig(c *configJSON) (*TopicConfig, error) {
@@ -332,7 +315,7 @@ func decodeConfig(c *configJSON) (*TopicConfig, error) {
 		}
 	}
 	for t.Cleanup.String() != c.Cleanup {
-		if t.Cleanup++; t.Cleanup > CleanupDelete|CleanupCompact {
+		if t.Cleanup++; t.Cleanup > storage.CleanupDelete|storage.CleanupCompact {
 			return nil, fmt.Errorf("unknown cleanup %q", c.Cleanup)
 		}
 	}
@@ -364,19 +347,19 @@ func decodeDurability(text string) (log.Durability, error) {
 	return 0, fmt.Errorf("unknown durability %q", text)
 }
 
-// readManifest reads the manifest of a directory. It returns an empty one if the directory has
+// ReadManifest reads the manifest of a directory. It returns an empty one if the directory has
 // none and needs none.
-func readManifest(fsys vfs.FS, dir string) (*manifest, error) {
+func ReadManifest(fsys vfs.FS, dir string) (*Manifest, error) {
 	path := filepath.Join(dir, ManifestFile)
-	b, err := vfs.ReadFile(fsys, path, rootFileMax)
+	b, err := vfs.ReadFile(fsys, path, RootFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
-		return &manifest{}, checkMissingManifest(fsys, dir)
+		return &Manifest{}, checkMissingManifest(fsys, dir)
 	}
 	if err != nil {
 		return nil, err
 	}
-	m, err := decodeManifest(b)
-	if e, ok := errors.AsType[*ManifestError](err); ok {
+	m, err := DecodeManifest(b)
+	if e, ok := errors.AsType[*storage.ManifestError](err); ok {
 		e.File = path
 	}
 	return m, err
@@ -388,7 +371,7 @@ func checkMissingManifest(fsys vfs.FS, dir string) error {
 	for _, name := range []string{wal.JournalFile, wal.RescueFile, wal.BufferFile} {
 		_, err := fsys.Stat(filepath.Join(dir, name))
 		if err == nil {
-			return &ManifestError{File: filepath.Join(dir, ManifestFile), Reason: "it is gone, and " + name +
+			return &storage.ManifestError{File: filepath.Join(dir, ManifestFile), Reason: "it is gone, and " + name +
 				" is there, with appends of topics that only the manifest names; put the manifest back"}
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -398,34 +381,39 @@ func checkMissingManifest(fsys vfs.FS, dir string) error {
 	return nil
 }
 
-// Gapless reports for each topic whether it was created in this directory and never compacted:
-// then its offsets have no gaps. Errors are those of MadeHere.
-func Gapless(fsys vfs.FS, dir string) (map[string]bool, error) {
-	m, err := readManifest(fsys, dir)
-	if err != nil {
-		return nil, err
-	}
-	gapless := map[string]bool{}
-	for _, t := range m.topics {
-		gapless[t.name] = !t.foreign && !t.compacted
-	}
-	return gapless, nil
-}
-
-// MadeHere returns the partitions of the topics that were created in a directory and not
-// deleted, in order. Each must have its directory. It reads only the manifest, and returns
-// none if there is no manifest. Errors: *ManifestError, ErrNewerFormat, those of the file
-// system.
-func MadeHere(fsys vfs.FS, dir string) ([]topic.Partition, error) {
-	m, err := readManifest(fsys, dir)
-	if err != nil {
-		return nil, err
-	}
-	var made []topic.Partition
-	for _, t := range m.topics {
-		for i := int32(0); !t.foreign && i < t.partitions; i++ {
-			made = append(made, topic.Partition{Topic: t.name, Index: i})
+// MadeHere returns the partitions of the topics that were created in the directory and not
+// deleted, in order. Each must have its directory.
+func (m *Manifest) MadeHere() (made []topic.Partition) {
+	for _, t := range m.Topics {
+		for i := int32(0); !t.Foreign && i < t.Partitions; i++ {
+			made = append(made, topic.Partition{Topic: t.Name, Index: i})
 		}
 	}
-	return made, nil
+	return made
+}
+
+// Omitting returns a copy of the manifest without a topic.
+func (m *Manifest) Omitting(name string) *Manifest {
+	n := *m
+	n.Topics = slices.DeleteFunc(slices.Clone(m.Topics), func(t Topic) bool { return t.Name == name })
+	return &n
+}
+
+// WithProperties returns a copy of the manifest in which some properties are changed.
+func (m *Manifest) WithProperties(changed map[string]string) *Manifest {
+	n := *m
+	n.Properties = map[string]string{}
+	maps.Copy(n.Properties, m.Properties)
+	maps.Copy(n.Properties, changed)
+	maps.DeleteFunc(n.Properties, func(_, value string) bool { return value == "" })
+	return &n
+}
+
+// Named returns the state with an identifier for this use of the files.
+func (s InUse) Named() InUse {
+	if s.Store == ([16]byte{}) {
+		binary.LittleEndian.PutUint64(s.Store[:], rand.Uint64())
+		binary.LittleEndian.PutUint64(s.Store[8:], rand.Uint64())
+	}
+	return s
 }

@@ -1,68 +1,65 @@
-package catalog
+package fsck
 
 import (
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
-	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
-	"github.com/oncelog/oncelog/log"
 )
 
 // readRecovery reads what journal, write buffer and rescue file have, also if they are
 // damaged.
 func (v *repairView) readRecovery() error {
-	c := v.c
-	if c.clean && !v.salvaged {
+	if v.Clean && !v.salvaged {
 		return nil
 	}
 	if !v.salvaged { // otherwise it is not known which files are in use
-		r, err := wal.ReadRecovery(c.fs, c.dir, c.manifest.inUse.State, false)
+		err := v.ReadRecovery(false)
 		if err != nil && !wal.IsDamage(err) {
 			return err
 		}
 		if err == nil {
-			if r.IsWhole() {
-				c.recovery = r
+			if v.Recovery.IsWhole() {
 				return nil
 			}
-			if err := r.Close(); err != nil {
+			if err := v.Recovery.Close(); err != nil {
 				return err
 			}
 		}
 		v.salvaged = true
 	}
-	r, damage, err := wal.Salvage(c.fs, c.dir, c.manifest.inUse.State, len(v.files) > 0)
+	r, damage, err := wal.Salvage(v.FS, v.Path, v.Manifest.InUse.State, len(v.files) > 0)
 	if err != nil {
 		return err
 	}
-	c.recovery = r
+	v.Recovery = r
 	for _, d := range damage {
 		v.find(d.File, d.Reason, d.Effect)
 	}
 	// If there is something in them, another program made the clean mark, which ignores these
 	// files.
-	c.clean = c.clean && r.IsEmpty()
+	v.Clean = v.Clean && r.IsEmpty()
 	return nil
 }
 
 // replaceFiles keeps copies of the damaged files and replaces them. If it is interrupted, it
 // is called again. The rescue file may then have something twice, which does no harm.
 func (v *repairView) replaceFiles(ctx context.Context) error {
-	c := v.c
-	stamp := c.o.Log.Now().UnixMilli()
-	keep := func(name string) string { return filepath.Join(c.dir, fmt.Sprintf("%s.%d%s", name, stamp, keptSuffix)) }
+	stamp := v.now().UnixMilli()
+	keep := func(name string) string {
+		return filepath.Join(v.Path, fmt.Sprintf("%s.%d%s", name, stamp, datadir.KeptSuffix))
+	}
 	for i := range v.files {
 		f := &v.files[i]
 		name := filepath.Base(f.Path)
-		_, err := c.fs.Stat(f.Path)
+		_, err := v.FS.Stat(f.Path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -70,20 +67,20 @@ func (v *repairView) replaceFiles(ctx context.Context) error {
 		if name == wal.JournalFile || name == wal.BufferFile {
 			continue // these are renamed
 		}
-		if err = errors.Join(err, copyFile(copying(c.fs, f.Path), f.Path, f.Kept)); err != nil {
+		if err = errors.Join(err, datadir.CopyFile(datadir.Copying(v.FS, f.Path), f.Path, f.Kept)); err != nil {
 			err = fmt.Errorf("keep a copy of %s: nothing was changed: %w", f.Path, segment.NoSpace(err))
 			for j := range v.files[:i+1] {
-				err = errors.Join(err, removeFile(c.fs, keep(filepath.Base(v.files[j].Path))))
+				err = errors.Join(err, datadir.RemoveFile(v.FS, keep(filepath.Base(v.files[j].Path))))
 				v.files[j].Kept = ""
 			}
 			return err
 		}
 	}
-	if err := c.fs.SyncDir(c.dir); err != nil {
+	if err := v.FS.SyncDir(v.Path); err != nil {
 		return err
 	}
 	if v.salvaged {
-		if err := c.loseAllRecords(); err != nil {
+		if err := v.LoseAllRecords(); err != nil {
 			return err
 		}
 	}
@@ -95,61 +92,32 @@ func (v *repairView) replaceFiles(ctx context.Context) error {
 	if err := v.writePoints(ctx); err != nil {
 		return err
 	}
-	if v.cleanerBad {
-		if err := removeFile(c.fs, filepath.Join(c.dir, checkpoint.CleanerFile)); err != nil {
+	if v.damaged(checkpoint.CleanerFile) {
+		if err := datadir.RemoveFile(v.FS, filepath.Join(v.Path, checkpoint.CleanerFile)); err != nil {
 			return err
 		}
 	}
-	m := c.manifest
+	m := v.Manifest
 	if v.salvaged {
 		if err := v.renameUnwritten(keep); err != nil {
 			return err
 		}
-		m, _ = m.withInUse(inUse{}).withLost(func(*manifestTopic) bool { return true })
+		m, _ = m.WithInUse(datadir.InUse{}).WithLost(func(*datadir.Topic) bool { return true })
 	}
-	if !v.salvaged && !v.manifestBad {
+	if !v.salvaged && !v.damaged(datadir.ManifestFile) {
 		return nil
 	}
-	return c.commit(m)
-}
-
-// copyBytes is how much copyFile reads at once.
-const copyBytes = 256 << 10
-
-// copyFile copies a file and syncs the copy.
-func copyFile(fsys vfs.FS, from, to string) error {
-	source, err := fsys.Open(from)
-	if err != nil {
-		return err
-	}
-	defer source.Close()
-	target, err := fsys.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
-	if err != nil {
-		return err
-	}
-	size, err := source.Size()
-	buffer := make([]byte, min(size, copyBytes))
-	for pos := int64(0); pos < size && err == nil; pos += copyBytes {
-		piece := buffer[:min(size-pos, copyBytes)]
-		if _, err = source.ReadAt(piece, pos); err == nil {
-			_, err = target.WriteAt(piece, pos)
-		}
-	}
-	if err == nil {
-		err = target.Sync()
-	}
-	return errors.Join(err, target.Close())
+	return m.Write(v.FS, v.Path)
 }
 
 // writeUnwritten writes what was read from journal, write buffer and rescue file into the
 // segments. What belongs to partitions that cannot be used goes into a new rescue file.
 func (v *repairView) writeUnwritten() error {
-	c := v.c
 	var rescue wal.Rescue
 	for i, m := range v.members {
-		key := c.keyOf(m.partition)
+		key := m.Key()
 		if v.partitions[i].Err != nil {
-			rescue.Add(c.recovery, key, c.recovery.IsLost(key))
+			rescue.Add(v.Recovery, key, v.Recovery.IsLost(key))
 			continue
 		}
 		if err := v.writePartition(i); err != nil {
@@ -159,37 +127,35 @@ func (v *repairView) writeUnwritten() error {
 	if !v.salvaged {
 		return nil
 	}
-	return rescue.Write(c.fs, c.dir)
+	return rescue.Write(v.FS, v.Path)
 }
 
 // writePoints writes the checkpoint files, with what the logs have instead of damaged points.
 func (v *repairView) writePoints(ctx context.Context) error {
-	b := v.c.checkpoints
+	b := v.Checkpoints
 	for _, p := range v.partitions {
-		points := b.get(p.Partition)
-		if v.pointsBad[fileLogStart] && p.Err == nil {
+		points := b.Get(p.Partition)
+		if v.damaged(checkpoint.LogStartFile) && p.Err == nil {
 			points.LogStart = p.LogStart
 		}
-		if v.pointsBad[fileHighWatermark] && p.Err == nil {
+		if v.damaged(checkpoint.HighWatermarkFile) && p.Err == nil {
 			points.HighWatermark = p.LogEnd
 		}
-		b.add(p.Partition, points)
+		b.Add(p.Partition, points)
 	}
-	b.content = [checkpointFiles][]byte{}
-	return b.write(ctx, true)
+	return b.Rewrite(ctx)
 }
 
 // renameUnwritten renames journal and write buffer, whose contents are in the segments.
 func (v *repairView) renameUnwritten(keep func(string) string) error {
-	c := v.c
 	for _, name := range []string{wal.JournalFile, wal.BufferFile} {
-		if err := c.fs.Rename(filepath.Join(c.dir, name), keep(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := v.FS.Rename(filepath.Join(v.Path, name), keep(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 	}
 	// First make the new names durable: with a manifest that does not have the files in use,
 	// the next opening would remove them.
-	return c.fs.SyncDir(c.dir)
+	return v.FS.SyncDir(v.Path)
 }
 
 // writePartition writes what was read of a partition into its segments. If the partition is
@@ -197,19 +163,19 @@ func (v *repairView) renameUnwritten(keep func(string) string) error {
 // end of the log, and cut what follows.
 func (v *repairView) writePartition(i int) error {
 	m := v.members[i]
-	o := v.options(m)
-	if err := log.SettlePieces(o); err != nil {
+	o := v.partition(m)
+	if err := o.Settle(); err != nil {
 		return err
 	}
 	if !v.partitions[i].Needed() {
 		return nil
 	}
-	if err := log.Vouch(o); err != nil {
+	if err := o.Vouch(); err != nil {
 		return err
 	}
-	points := v.c.checkpoints.get(m.partition)
+	points := v.Checkpoints.Get(m.Partition)
 	points.RecoveryPoint = max(points.RecoveryPoint, v.partitions[i].LogEnd)
-	v.c.checkpoints.add(m.partition, points)
+	v.Checkpoints.Add(m.Partition, points)
 	return nil
 }
 
@@ -229,13 +195,13 @@ func (v *repairView) writeDamaged(ctx context.Context) error {
 // removes it from the file: the file has positions, which change when a segment is repaired.
 func (v *repairView) writeRescued() (settled bool, err error) {
 	for i, m := range v.members {
-		if !v.partitions[i].Needed() || !v.c.recovery.IsRescued(v.c.keyOf(m.partition)) {
+		if !v.partitions[i].Needed() || !v.Recovery.IsRescued(m.Key()) {
 			continue
 		}
-		if err := log.SettlePieces(v.options(m)); err != nil {
+		if err := v.partition(m).Settle(); err != nil {
 			return false, err
 		}
-		if err := v.c.dropRescued(m.partition); err != nil {
+		if err := wal.DropRescued(v.FS, v.Path, m.Key()); err != nil {
 			return false, err
 		}
 		settled = true
@@ -253,11 +219,11 @@ func (v *repairView) noteLost() error {
 			losing = append(losing, p.Partition)
 		}
 	}
-	if err := v.c.loseRecords(losing); err != nil {
+	if err := v.LoseRecords(losing); err != nil {
 		return err
 	}
-	_, transactions := v.c.manifest.find(topic.TransactionState)
-	_, groups := v.c.manifest.find(topic.ConsumerOffsets)
+	_, transactions := v.Manifest.Find(topic.TransactionState)
+	_, groups := v.Manifest.Find(topic.ConsumerOffsets)
 	if !transactions && !groups {
 		return nil
 	}
@@ -265,9 +231,9 @@ func (v *repairView) noteLost() error {
 	for i := range v.partitions {
 		lost[v.partitions[i].Partition.Topic] = lost[v.partitions[i].Partition.Topic] || v.partitions[i].LostOffsets() > 0
 	}
-	m, changed := v.c.manifest.withLost(func(t *manifestTopic) bool { return t.lost || lost[t.name] })
+	m, changed := v.Manifest.WithLost(func(t *datadir.Topic) bool { return t.Lost || lost[t.Name] })
 	if !changed {
 		return nil
 	}
-	return v.c.commit(m)
+	return m.Write(v.FS, v.Path)
 }

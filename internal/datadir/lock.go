@@ -1,0 +1,43 @@
+package datadir
+
+import (
+	"errors"
+	"io"
+	"io/fs"
+	"path/filepath"
+
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// Lock is the lock on a data directory.
+type Lock struct {
+	fs     vfs.FS
+	path   string
+	closer io.Closer
+	Made   bool // the file did not exist before
+}
+
+// LockDir locks the directory, with Kafka's lock file. It never waits. An error that wraps
+// vfs.ErrLocked names the process that has the lock.
+func LockDir(fsys vfs.FS, dir string) (*Lock, error) {
+	l := &Lock{fs: fsys, path: filepath.Join(dir, LockFile)}
+	_, err := fsys.Stat(l.path)
+	l.Made = errors.Is(err, fs.ErrNotExist)
+	if l.closer, err = fsys.Lock(l.path); err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
+// Release unlocks the directory. The file stays, as Kafka's does.
+func (l *Lock) Release() error { return l.closer.Close() }
+
+// Undo unlocks the directory and removes the file if lockDir created it. It removes it before
+// unlocking, so that it cannot be the file of another process.
+func (l *Lock) Undo() error {
+	var err error
+	if l.Made {
+		err = l.fs.Remove(l.path)
+	}
+	return errors.Join(err, l.closer.Close())
+}

@@ -1,0 +1,95 @@
+package datadir
+
+import (
+	"encoding/binary"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// Source describes the files of a partition, for opening, verifying or repairing it.
+func (d *Dir) Source(m Member) logscan.Source {
+	key := m.Key()
+	s := logscan.Source{FS: d.FS, Dir: filepath.Join(d.Path, m.Partition.String()), Partition: m.Partition, TopicID: key.Topic,
+		Clean: d.Clean, Points: d.Checkpoints.Get(m.Partition)}
+	s.Gaps = d.gaps(m, s.Points)
+	r, use := d.Recovery, d.Manifest.InUse
+	if r == nil || d.Clean {
+		return s
+	}
+	s.Pieces = slices.DeleteFunc(r.Pieces(key), func(p wal.Piece) bool { return p.Next <= s.Points.LogStart })
+	for _, f := range r.References(key) {
+		if f.Next > s.Points.LogStart {
+			s.References = append(s.References, storage.Reference{Segment: f.Segment, Pos: f.Pos, First: f.First, CRC: f.CRC})
+		}
+	}
+	// The journal has the end of a log only together with the recovery point: it does not have
+	// what was checkpointed.
+	s.Journaled = use.Journal && m.Topic.Durability(use.Durability) == log.DurabilityFsync && !d.NoPoints
+	s.JournalEnd = r.End(key)
+	return s
+}
+
+// gaps returns which offsets of a partition may have no batch, from who wrote it and who may have
+// compacted or uploaded its segments.
+func (d *Dir) gaps(m Member, points storage.Points) (g logscan.Gaps) {
+	t := &m.Topic
+	g.CompactedTo, g.Compacted = d.Checkpoints.compactedTo(m.Partition)
+	// Kafka records a compaction at its end, in a file that it creates when it starts.
+	kafkaWasLast := d.Manifest.InUse == (InUse{}) && d.Checkpoints.cleaner != nil
+	switch {
+	case t.Foreign || g.Compacted:
+	case !t.Compacted:
+		g.Scope = logscan.GapsNowhere
+	case !d.Clean && !kafkaWasLast:
+		g.Scope = logscan.GapsInSegments
+	}
+	g.Compacted = g.Compacted || m.Partition.Internal()
+	// Kafka has no tiered storage for compacted topics and its internal topics.
+	if points.Listed && !g.None() && !g.Compacted && (t.Config == nil || t.Config.Cleanup&storage.CleanupCompact == 0) {
+		of, known := d.Cluster()[t.Name]
+		g.Tiered = !known || of.Tiered
+	}
+	return g
+}
+
+// Lacks returns the error for a partition whose records the rescue file has lost, or nil.
+func (d *Dir) Lacks(m Member) error {
+	if err := d.Recovery.Lacks(m.Key(), d.Checkpoints.Get(m.Partition).RecoveryPoint); err != nil {
+		return fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
+	}
+	return nil
+}
+
+// Member returns a partition with what the manifest has of its topic. Without an entry that is a
+// topic of Kafka.
+func (m *Manifest) Member(tp topic.Partition) Member {
+	if i, found := m.Find(tp.Topic); found {
+		return Member{Partition: tp, Topic: m.Topics[i]}
+	}
+	return Member{Partition: tp, Topic: Topic{Name: tp.Topic, Foreign: true}}
+}
+
+// Key returns the name of the partition in the journal and the mapped file.
+func (m *Member) Key() wal.Key {
+	return wal.Key{Topic: WALTopicID(m.Partition.Topic, m.Topic.ID), Partition: m.Partition.Index}
+}
+
+// WALTopicID returns the id of a topic in the journal and the mapped file: its own id or, if
+// Kafka gave it none, a hash of its name that cannot be an id.
+func WALTopicID(name string, id checkpoint.TopicID) (key [16]byte) {
+	if id != (checkpoint.TopicID{}) {
+		return id
+	}
+	binary.BigEndian.PutUint64(key[8:], xxhash.Sum64String(name))
+	return key
+}

@@ -1,0 +1,282 @@
+package fsck
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/logscan/repair"
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// repairView is a data directory as Repair reads it: like a read-only opening, which however
+// does not fail because of damaged files.
+type repairView struct {
+	*datadir.Dir // with the manifest as it should be
+	now          func() time.Time
+	members      []datadir.Member
+	partitions   []storage.PartitionRepair
+	files        []storage.RepairFile // damaged, at the root
+
+	salvaged bool             // the contents of Recovery replace journal, write buffer and rescue file
+	foreign  map[wal.Key]bool // partitions into which another program wrote after a crash
+}
+
+func (v *repairView) close() error { return v.Recovery.Close() }
+
+// find adds a damaged file to the report.
+func (v *repairView) find(name, reason, effect string) {
+	v.files = append(v.files, storage.RepairFile{Path: filepath.Join(v.Path, name), Reason: reason, Effect: effect})
+}
+
+// read reads the files at the root and lists the partitions. wrong has the indexes of the
+// directories whose topic id it has corrected.
+func (r *repairer) read() (v *repairView, dirs []datadir.PartitionDir, future []topic.Partition, wrong []int, err error) {
+	v = &repairView{Dir: datadir.Read(r.o.FS, r.o.Dir, ""), now: r.o.Now, foreign: map[wal.Key]bool{}}
+	if err = v.Flaws.Unreadable(); err == nil {
+		err = v.mendManifest()
+	}
+	if err == nil {
+		dirs, future, err = v.List(datadir.ListOptions{Live: true})
+	}
+	if err != nil {
+		return nil, nil, nil, nil, err
+	}
+	return v, dirs, future, correctIDs(v.Manifest, dirs, v.Cluster()), nil
+}
+
+// effects has what happens to the contents of a damaged checkpoint file.
+var effects = map[string]string{
+	checkpoint.RecoveryPointFile: "each log ends where its batches do; what journal and write buffer hold is written into the logs",
+	checkpoint.LogStartFile:      "logs start with their first segment: deleted records in it are back",
+	checkpoint.HighWatermarkFile: "high watermarks are taken to be where the logs end",
+	checkpoint.CleanerFile:       "Kafka compacts logs from their start again",
+}
+
+// damaged reports whether a file at the root is damaged.
+func (v *repairView) damaged(name string) bool { return v.Flaws.Of(name) != nil }
+
+// look reads the whole directory and changes nothing.
+func (r *repairer) look(ctx context.Context) (*repairView, error) {
+	v, dirs, future, wrong, err := r.read()
+	if err != nil {
+		return nil, err
+	}
+	for _, f := range v.Flaws {
+		if effect := effects[f.Name]; effect != "" {
+			v.find(f.Name, f.Err.Error(), effect)
+		}
+	}
+	for _, i := range wrong {
+		v.files = append(v.files, v.wrongID(dirs[i]))
+	}
+	v.Manifest, v.members = datadir.Resolve(v.Manifest, dirs)
+	kept := make([]topic.Partition, len(v.members))
+	for i, m := range v.members {
+		kept[i] = m.Partition
+	}
+	v.Checkpoints.Keep(kept, future)
+	if err := v.readRecovery(); err != nil {
+		return nil, err
+	}
+	// Without recovery points the journal does not show where a log ends.
+	v.salvaged = v.salvaged || v.damaged(checkpoint.RecoveryPointFile) && !v.Clean
+	for _, m := range v.members {
+		p, err := r.plan(ctx, v, m)
+		if err != nil {
+			return nil, errors.Join(err, v.close())
+		}
+		v.partitions = append(v.partitions, p)
+	}
+	v.leaveIDs(dirs)
+	v.reportForeign()
+	return v, nil
+}
+
+// partition returns a partition as it would be opened.
+func (v *repairView) partition(m datadir.Member) repair.Partition {
+	o := repair.Partition{Source: v.Source(m), Now: v.now}
+	o.FS = patientFS{o.FS}
+	if o.Gaps.None() && v.damaged(checkpoint.LogStartFile) {
+		o.Gaps.Scope = logscan.GapsInSegments // it is not known whether the first segment was deleted
+	}
+	if v.foreign[m.Key()] {
+		o.Pieces, o.References, o.Journaled = nil, nil, false
+	}
+	return o
+}
+
+// writesFirst reports whether the contents of journal and write buffer must be written into
+// the segments before the damaged files are replaced.
+func (v *repairView) writesFirst() bool {
+	return !v.Clean && v.salvaged
+}
+
+// written returns a partition as it is after that. Then everything in the segments was on the
+// device, so that a gap is damage and not the end of the log. If no recovery point is known, it is
+// above everything.
+func (v *repairView) written(m datadir.Member) repair.Partition {
+	o := v.partition(m)
+	if !v.writesFirst() {
+		return o
+	}
+	certain := slices.DeleteFunc(o.Pieces, func(p wal.Piece) bool { return !p.Certain })
+	for _, p := range certain {
+		o.Points.RecoveryPoint = max(o.Points.RecoveryPoint, p.Next)
+	}
+	if v.damaged(checkpoint.RecoveryPointFile) {
+		o.Points.RecoveryPoint = math.MaxInt64
+	}
+	o.FS, o.Pieces, o.References, o.Journaled = o.View(certain), nil, nil, false
+	return o
+}
+
+// plan decides what to do about one partition.
+func (r *repairer) plan(ctx context.Context, v *repairView, m datadir.Member) (storage.PartitionRepair, error) {
+	p := storage.PartitionRepair{RepairPlan: storage.RepairPlan{Partition: m.Partition}, Err: m.Err}
+	if m.Err != nil {
+		return p, nil
+	}
+	if sound := r.sound[m.Partition]; sound != nil {
+		return *sound, nil
+	}
+	names, err := v.partition(m).PlanNames(ctx)
+	if err != nil && !datadir.ConcernsFile(err) {
+		return p, err
+	}
+	if names != nil {
+		p.RepairPlan = *names
+		return p, nil
+	}
+	refused := v.load(m)
+	if _, foreign := errors.AsType[*storage.ForeignWriterError](refused); foreign {
+		v.foreign[m.Key()] = true
+		refused = v.load(m)
+	}
+	if refused != nil && !errors.Is(refused, storage.ErrCorrupt) {
+		if !datadir.ConcernsFile(refused) && !errors.Is(refused, batch.ErrLegacyMagic) {
+			return p, refused
+		}
+		p.Err = refused
+		return p, nil
+	}
+	ro := storage.RepairOptions{Refused: refused}
+	if r.o.Progress != nil {
+		ro.Progress = func(bytes int64) { r.o.Progress(m.Partition, bytes) }
+	}
+	var state StateWatch
+	if r.o.State != nil && m.Partition.Internal() {
+		state = r.o.State(m.Partition)
+		ro.Watch = state
+	}
+	settled := v.written(m)
+	plan, err := settled.Plan(ctx, ro)
+	if v.writesFirst() && errors.Is(err, storage.ErrCorrupt) {
+		// The error may be about the unwritten end of a segment, which is below the new
+		// recovery point until recovery cuts it. The next round finds what is left.
+		settled.Points.RecoveryPoint = math.MaxInt64
+		plan, err = settled.Plan(ctx, ro)
+	}
+	if errors.Is(err, storage.ErrCorrupt) {
+		p.Err = err
+		return p, nil
+	}
+	if err != nil && datadir.ConcernsFile(err) {
+		p.Err = datadir.Unusable(m.Partition, err)
+		return p, nil
+	}
+	if err != nil {
+		return p, err
+	}
+	p.RepairPlan = *plan
+	if state != nil {
+		p.Unsure = state.Unsure()
+	}
+	if !p.Needed() && !v.writesFirst() {
+		r.sound[m.Partition] = &p
+	}
+	return p, nil
+}
+
+// load returns the error with which a partition is refused, or nil.
+func (v *repairView) load(m datadir.Member) error {
+	o := log.Options{ReadOnly: true, Now: v.now}
+	o.SetSource(v.partition(m).Source)
+	l, err := log.Load(o)
+	if err != nil {
+		return err
+	}
+	return l.Abandon()
+}
+
+// reportForeign adds to the report what the journal has of logs into which another program
+// wrote after a crash.
+func (v *repairView) reportForeign() {
+	for _, m := range v.members {
+		key := m.Key()
+		if !v.foreign[key] {
+			continue
+		}
+		var bytes int64
+		for _, piece := range v.Recovery.Pieces(key) {
+			bytes += piece.Length
+		}
+		v.salvaged = true
+		v.find(v.Recovery.FrameFile(), fmt.Sprintf("another program wrote to %s after a crash of this one, where the journal has other batches", m.Partition),
+			fmt.Sprintf("what the other program wrote stays; %d bytes of ours are left out of the log", bytes))
+	}
+}
+
+// mendManifest corrects a damaged manifest, or makes a new one.
+func (v *repairView) mendManifest() error {
+	damage := v.Flaws.Of(datadir.ManifestFile)
+	if damage == nil {
+		return nil
+	}
+	var flaws datadir.Flaws
+	if m := correctManifest(flaws.Read(v.FS, v.Path, datadir.ManifestFile)); m != nil {
+		v.find(datadir.ManifestFile, damage.Error(), "one wrong bit is corrected by the checksum: nothing is lost")
+		v.UseManifest(m)
+		return nil
+	}
+	v.find(datadir.ManifestFile, damage.Error(), "it is made anew from the directories; the configuration of topics is lost, so that nothing is deleted by age or size until they have one again; "+
+		"a broker's access rules and users are lost too")
+	v.salvaged = true
+	// Greater than all ids that were reserved: those are fewer than the milliseconds since 1970.
+	first := datadir.KafkaIDs + v.now().UnixMilli()
+	v.UseManifest(&datadir.Manifest{IDs: datadir.IDRange{First: first, End: first + 1}})
+	return flaws.Unreadable()
+}
+
+// correctBytesMax is the largest manifest in which a wrong bit is searched: the time grows
+// with the square of the size.
+const correctBytesMax = 32 << 10
+
+// correctManifest corrects a single wrong bit, which it finds by the checksum. It returns nil
+// if there is none.
+func correctManifest(b []byte) *datadir.Manifest {
+	if len(b) > correctBytesMax {
+		return nil
+	}
+	for i := range b {
+		for bit := range 8 {
+			b[i] ^= 1 << bit
+			if m, err := datadir.DecodeManifest(b); err == nil {
+				return m
+			}
+			b[i] ^= 1 << bit
+		}
+	}
+	return nil
+}
