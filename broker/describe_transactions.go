@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -69,8 +70,11 @@ func listTransactions(c *call, req *kmsg.ListTransactionsRequest) *kmsg.ListTran
 		return resp
 	}
 	if pattern := textOf(req.TransactionalIDPattern); pattern != "" {
-		var err error
-		if f.Pattern, err = regexp.Compile(pattern); err != nil {
+		err := membership.CheckRegex(pattern)
+		if err == nil {
+			f.Pattern, err = regexp.Compile(pattern)
+		}
+		if err != nil {
 			resp.ErrorCode = errorcode.InvalidRegularExpression
 			return resp
 		}

@@ -176,3 +176,25 @@ func TestMemory_Refused(t *testing.T) {
 	}
 	until(t, "all memory is back", func() bool { return b.account.Used() == 0 })
 }
+
+// TestListTransactions_LargePattern: a short expression can stand for millions of instructions.
+func TestListTransactions_LargePattern(t *testing.T) {
+	p := newPipeline(t, limited(t, Options{}))
+	for times, want := range map[int]int16{1: 0, 2000: 128} {
+		req := &kmsg.ListTransactionsRequest{Version: 2, TransactionalIDPattern: kmsg.StringPtr(strings.Repeat("x{1000}", times))}
+		if got := roundTrip[*kmsg.ListTransactionsResponse](p, req).ErrorCode; got != want {
+			t.Errorf("%d repetitions: code %d, want %d", times, got, want)
+		}
+	}
+}
+
+// TestAddPartitions_ManyUnknown: each of many partitions gets its own code.
+func TestAddPartitions_ManyUnknown(t *testing.T) {
+	p := newPipeline(t, withOrders(t, smallMemory, 2))
+	answers := roundTrip[*kmsg.AddPartitionsToTxnResponse](p, addOrders("billing", p.newProducer("billing"), 70_000)).Topics[0].Partitions
+	for i, a := range answers {
+		if want := map[bool]int16{true: 55, false: 3}[i < 2]; a.ErrorCode != want || len(answers) != 70_000 {
+			t.Fatalf("partition %d of %d: code %d, want %d", i, len(answers), a.ErrorCode, want)
+		}
+	}
+}

@@ -49,7 +49,7 @@ func (e *ConsumerHeartbeat) checkRegex(g *Group) *ConsumerHeard {
 		}
 		return nil
 	}
-	if err := checkRegex(regex); err != nil {
+	if err := CheckRegex(regex); err != nil {
 		return bad(InvalidRegularExpression, "SubscribedTopicRegex `%.10000s` is not a valid regular expression: %v.", regex, err)
 	}
 	return nil

@@ -20,8 +20,8 @@ const (
 
 var beyondASCII = regexp.MustCompile(`\\[pP]|\\x\{|[^\x00-\x7f]`)
 
-// checkRegex returns why a member cannot subscribe with a regular expression, or nil.
-func checkRegex(expression string) error {
+// CheckRegex returns why a regular expression from a client is invalid or too costly, or nil.
+func CheckRegex(expression string) error {
 	if len(expression) > regexSizeMax {
 		return fmt.Errorf("it has %d bytes, and at most %d are possible", len(expression), regexSizeMax)
 	}
