@@ -1,153 +1,50 @@
 package oncelog
 
-import (
-	"fmt"
-	"strings"
-	"time"
+import "github.com/oncelog/oncelog/log/storage"
 
-	"github.com/oncelog/oncelog/internal/catalog"
-)
-
-// EventKind is the kind of an Event.
-type EventKind uint8
+// EventKind is the kind of an Event. It prints in a few words.
+type EventKind = storage.EventKind
 
 // Kinds of events.
 const (
-	EventRecovered         EventKind = EventKind(catalog.EventRecovered)         // a log was recovered after an unclean stop
-	EventTailCut           EventKind = EventKind(catalog.EventTailCut)           // a torn tail was cut; File is its copy
-	EventIndexRebuilt      EventKind = EventKind(catalog.EventIndexRebuilt)      // an index was unusable and was rebuilt
-	EventSnapshotBad       EventKind = EventKind(catalog.EventSnapshotBad)       // a producer snapshot was ignored
-	EventProducerStateLost EventKind = EventKind(catalog.EventProducerStateLost) // there is no producer snapshot, and the start of the log is missing
-	EventLatched           EventKind = EventKind(catalog.EventLatched)           // an I/O error disabled appends to a partition
-	EventNoSpace           EventKind = EventKind(catalog.EventNoSpace)           // the device is full; once per shortage
-	EventSegmentsDeleted   EventKind = EventKind(catalog.EventSegmentsDeleted)   // retention or DeleteRecords removed segments
-	EventProducersExpired  EventKind = EventKind(catalog.EventProducersExpired)  // the state of idle producers was removed
-	EventPointBeyondEnd    EventKind = EventKind(catalog.EventPointBeyondEnd)    // the recovery point is after the log end
-	EventTransactionCut    EventKind = EventKind(catalog.EventTransactionCut)    // DeleteRecords removed records of Count ongoing transactions, from offset From up to To
-	EventPartitionRefused  EventKind = EventKind(catalog.EventPartitionRefused)  // a partition is damaged and takes no appends
-	EventCheckpointBad     EventKind = EventKind(catalog.EventCheckpointBad)     // a checkpoint file could not be read and is treated as empty
-	EventMaintenanceFailed EventKind = EventKind(catalog.EventMaintenanceFailed) // background work failed and will be repeated
-	EventDeletionPending   EventKind = EventKind(catalog.EventDeletionPending)   // files of a deleted topic could not be removed yet
-	EventProgress          EventKind = EventKind(catalog.EventProgress)          // of Open and Snapshot: Count of Total partitions
-	EventNoTail            EventKind = EventKind(catalog.EventNoTail)            // the file system does not support the mapped file of the write buffer
-	EventVolatile          EventKind = EventKind(catalog.EventVolatile)          // the directory is lost with the machine or container
-	EventRunDropped        EventKind = EventKind(catalog.EventRunDropped)        // the last write of the commit journal was incomplete; none of it was acknowledged
-	EventSetAside          EventKind = EventKind(catalog.EventSetAside)          // journal, rescue file or mapped file was set aside: because of Options.AcceptForeign, or Err says that it is damaged
-	EventReplicated        EventKind = EventKind(catalog.EventReplicated)        // Count partitions have replicas on other brokers, which do not get what is appended here
-	EventOffsetReset       EventKind = EventKind(catalog.EventOffsetReset)       // offset From of a reader does not exist any more, and it continued at To; see ReaderOptions.Reset
-	EventStalled           EventKind = EventKind(catalog.EventStalled)           // Count appends, flushes or ends of transactions wait for WaitsFor, the longest for Waited, in Partition; reported once until none does
+	EventRecovered         = storage.EventRecovered         // a log was recovered after an unclean stop
+	EventTailCut           = storage.EventTailCut           // a torn tail was cut; File is its copy
+	EventIndexRebuilt      = storage.EventIndexRebuilt      // an index was unusable and was rebuilt
+	EventSnapshotBad       = storage.EventSnapshotBad       // a producer snapshot was ignored
+	EventProducerStateLost = storage.EventProducerStateLost // there is no producer snapshot, and the start of the log is missing
+	EventLatched           = storage.EventLatched           // an I/O error disabled appends to a partition
+	EventNoSpace           = storage.EventNoSpace           // the device is full; once per shortage
+	EventSegmentsDeleted   = storage.EventSegmentsDeleted   // retention or DeleteRecords removed segments
+	EventProducersExpired  = storage.EventProducersExpired  // the state of idle producers was removed
+	EventPointBeyondEnd    = storage.EventPointBeyondEnd    // the recovery point is after the log end
+	EventTransactionCut    = storage.EventTransactionCut    // DeleteRecords removed records of Count ongoing transactions, from offset From up to To
+	EventPartitionRefused  = storage.EventPartitionRefused  // a partition is damaged and takes no appends
+	EventCheckpointBad     = storage.EventCheckpointBad     // a checkpoint file could not be read and is treated as empty
+	EventMaintenanceFailed = storage.EventMaintenanceFailed // background work failed and will be repeated
+	EventDeletionPending   = storage.EventDeletionPending   // files of a deleted topic could not be removed yet
+	EventProgress          = storage.EventProgress          // of Open and Snapshot: Count of Total partitions
+	EventNoTail            = storage.EventNoTail            // the file system does not support the mapped file of the write buffer
+	EventVolatile          = storage.EventVolatile          // the directory is lost with the machine or container
+	EventRunDropped        = storage.EventRunDropped        // the last write of the commit journal was incomplete; none of it was acknowledged
+	EventSetAside          = storage.EventSetAside          // journal, rescue file or mapped file was set aside: because of Options.AcceptForeign, or Err says that it is damaged
+	EventReplicated        = storage.EventReplicated        // Count partitions have replicas on other brokers, which do not get what is appended here
+	EventOffsetReset       = storage.EventOffsetReset       // offset From of a reader does not exist any more, and it continued at To; see ReaderOptions.Reset
+	EventStalled           = storage.EventStalled           // Count appends, flushes or ends of transactions wait for WaitsFor, the longest for Waited, in Partition; reported once until none does
 )
 
-// String returns the kind in a few words.
-func (k EventKind) String() string { return catalog.EventKind(k).String() }
-
 // Event reports something that can be of interest to an operator or the embedding program; see
-// Options.Events. Fields that do not apply are zero.
-type Event struct {
-	Kind       EventKind
-	Partition  TopicPartition
-	File       string
-	From, To   int64 // offsets
-	Bytes      int64
-	Count      int
-	Total      int
-	ValidAfter bool // of EventTailCut: whole batches follow the damage
-	Err        error
-
-	WaitsFor WaitsFor      // of EventStalled
-	Waited   time.Duration // of EventStalled: duration of the longest wait
-}
-
-// eventsTo returns a function that converts events of the catalog and passes them to f.
-func eventsTo(f func(Event)) func(catalog.Event) {
-	if f == nil {
-		return nil
-	}
-	return func(e catalog.Event) {
-		f(Event{EventKind(e.Kind), e.Partition, e.File, e.From, e.To, e.Bytes, e.Count, e.Total, e.ValidAfter, e.Err, e.WaitsFor, e.Waited})
-	}
-}
-
-// String returns the event as a sentence, for logs.
-func (e Event) String() string {
-	var b strings.Builder
-	if e.Partition != (TopicPartition{}) {
-		b.WriteString(e.Partition.String() + ": ")
-	}
-	b.WriteString(e.what())
-	if e.Err != nil && e.Kind != EventStalled { // its text has the error already
-		b.WriteString(": " + e.Err.Error())
-	}
-	return b.String()
-}
-
-// what describes the event, without the partition and the error.
-func (e *Event) what() string {
-	switch e.Kind {
-	case EventRecovered:
-		return fmt.Sprintf("recovered after an unclean stop: offsets %d to %d, %d bytes checked", e.From, e.To, e.Bytes)
-	case EventTailCut:
-		return fmt.Sprintf("the torn end of the log, %d bytes from offset %d on, was cut%s", e.Bytes, e.From, e.file("; a copy is in %s"))
-	case EventIndexRebuilt:
-		return "an index was built again" + e.file(": %s")
-	case EventSnapshotBad:
-		return "a producer snapshot was ignored" + e.file(": %s")
-	case EventProducerStateLost:
-		return "nothing is known of producers before offset " + fmt.Sprint(e.From)
-	case EventLatched:
-		return "appends are disabled until Reopen, after an I/O error"
-	case EventNoSpace:
-		return "the device is full; appends are refused until there is room"
-	case EventSegmentsDeleted:
-		return fmt.Sprintf("%d segments with %d bytes were deleted; the log starts at offset %d now", e.Count, e.Bytes, e.To)
-	case EventProducersExpired:
-		return fmt.Sprintf("%d idle producers were forgotten", e.Count)
-	case EventPointBeyondEnd:
-		return fmt.Sprintf("the recovery point %d is after the end of the log, %d", e.To, e.From)
-	case EventTransactionCut:
-		return fmt.Sprintf("records of %d ongoing transactions were deleted, from offset %d up to %d", e.Count, e.From, e.To)
-	case EventPartitionRefused:
-		return "the partition is damaged and takes no appends"
-	case EventCheckpointBad:
-		return "a checkpoint file could not be read and was taken for empty" + e.file(": %s")
-	case EventMaintenanceFailed:
-		return "background work failed and will be tried again" + e.file(": %s")
-	}
-	return e.whatOfStore()
-}
-
-// whatOfStore does the same as what for the events about the whole directory.
-func (e *Event) whatOfStore() string {
-	switch e.Kind {
-	case EventDeletionPending:
-		return "files of a deleted topic could not be removed yet" + e.file(": %s")
-	case EventProgress:
-		return fmt.Sprintf("%s%d of %d partitions are done", e.file("%s: "), e.Count, e.Total)
-	case EventNoTail:
-		return "the file system" + e.file(" (%s)") + " does not support the mapped tail; appends at DurabilityOS go straight into the segments"
-	case EventVolatile:
-		return "the data directory is lost with the machine or container" + e.file(": it lies on %s")
-	case EventRunDropped:
-		return "the last write of the commit journal was torn and dropped; none of it was acknowledged"
-	case EventSetAside:
-		if e.Err != nil {
-			return "the rescue file is damaged; a copy was set aside" + e.file(" in %s")
-		}
-		return "another program wrote after a crash; what only the journal or tail held was set aside" + e.file(" in %s")
-	case EventReplicated:
-		return fmt.Sprintf("%d partitions have replicas on other brokers, which do not get what is appended here", e.Count)
-	case EventOffsetReset:
-		return fmt.Sprintf("a reader wanted offset %d, which does not exist, and continued at %d", e.From, e.To)
-	case EventStalled:
-		return fmt.Sprintf("%d operations wait for %s, the longest for %v", e.Count, e.WaitsFor, e.Waited.Round(time.Second))
-	}
-	return e.Kind.String()
-}
-
-// file formats the file of the event, or returns "" if it has none.
-func (e *Event) file(format string) string {
-	if e.File == "" {
-		return ""
-	}
-	return fmt.Sprintf(format, e.File)
-}
+// Options.Events. It prints as a sentence. Fields that do not apply are zero.
+//
+//	Kind       EventKind
+//	Partition  TopicPartition
+//	File       string
+//	From, To   int64 // offsets
+//	Bytes      int64
+//	Count      int
+//	Total      int
+//	ValidAfter bool // of EventTailCut: whole batches follow the damage
+//	Err        error
+//
+//	WaitsFor WaitsFor      // of EventStalled
+//	Waited   time.Duration // of EventStalled: duration of the longest wait
+type Event = storage.Event

@@ -2,11 +2,8 @@ package oncelog
 
 import (
 	"errors"
-	"reflect"
 	"testing"
 	"time"
-
-	"github.com/oncelog/oncelog/internal/catalog"
 )
 
 func TestEvent_String(t *testing.T) {
@@ -36,39 +33,10 @@ func TestEvent_String(t *testing.T) {
 			}
 		}
 	}
+	if EventTransactionCut != 11 || EventPartitionRefused != 64 || EventOffsetReset != 73 || EventStalled != 75 {
+		t.Error("the numbers of kinds have changed")
+	}
 	if kinds != 23 {
 		t.Errorf("%d kinds have names, want 23", kinds)
 	}
-}
-
-// TestEventsTo_AllFields checks that no field is lost when an event of the catalog is
-// converted.
-func TestEventsTo_AllFields(t *testing.T) {
-	var from catalog.Event
-	v := reflect.ValueOf(&from).Elem()
-	for i := range v.NumField() {
-		switch f := v.Field(i); f.Kind() {
-		case reflect.Uint8:
-			f.SetUint(uint64(i) + 1)
-		case reflect.Int, reflect.Int64:
-			f.SetInt(int64(i) + 1)
-		case reflect.String:
-			f.SetString(v.Type().Field(i).Name)
-		case reflect.Bool:
-			f.SetBool(true)
-		}
-	}
-	from.Partition, from.Err = TopicPartition{Topic: "t"}, errors.New("x")
-	eventsTo(func(to Event) {
-		w := reflect.ValueOf(to)
-		if w.NumField() != v.NumField() {
-			t.Errorf("%d fields, want %d", w.NumField(), v.NumField())
-		}
-		for i := range v.NumField() {
-			name := v.Type().Field(i).Name
-			if got := w.FieldByName(name); !got.IsValid() || !got.Convert(v.Field(i).Type()).Equal(v.Field(i)) {
-				t.Errorf("%s is %v, want %v", name, got, v.Field(i))
-			}
-		}
-	})(from)
 }

@@ -157,6 +157,6 @@ func (o Options) catalog(dir string, files *segment.Files, ages *clock.Clock) ca
 		ProducerExpiration: o.ProducerExpiration, ProducersMax: o.ProducersMax,
 		Direct: o.Direct, AcceptForeign: o.AcceptForeign, MetadataDir: o.MetadataDir, MemoryBytes: o.MemoryBytes, JournalBytes: o.JournalBytes, TailBytes: o.TailBytes,
 		Parallelism: o.RecoveryParallelism, CheckpointInterval: o.CheckpointInterval, CheckpointBytes: o.CheckpointBytes,
-		RetentionInterval: o.RetentionInterval, Events: eventsTo(o.Events), Manual: o.Manual, HoldRetention: o.Kafka != nil,
+		RetentionInterval: o.RetentionInterval, Events: o.Events, Manual: o.Manual, HoldRetention: o.Kafka != nil,
 	}
 }

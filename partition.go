@@ -68,6 +68,15 @@ func (p *Partition) Append(ctx context.Context, b batch.Batch, o AppendOptions) 
 	return a, err
 }
 
+// BatchBytesMax returns the size of the largest batch that Append takes.
+func (p *Partition) BatchBytesMax() (int, error) {
+	l, err := p.writable()
+	if err != nil {
+		return 0, err
+	}
+	return l.Config().BatchMost(), nil
+}
+
 // Await waits until everything that was appended below the offset end is visible, and durable
 // if level is stronger than that of the topic. Call it after appends with NoWait.
 //

@@ -3,8 +3,6 @@ package oncelog
 import (
 	"errors"
 	"fmt"
-
-	"github.com/oncelog/oncelog/internal/catalog"
 )
 
 // Reset is where a reader continues in a partition that does not have the required offset, as
@@ -45,7 +43,7 @@ func (r *Reader) reset(s *source, err error) error {
 	if e != nil {
 		return fmt.Errorf("read %s: %w", s.TopicPartition, e)
 	}
-	r.store.catalog.Report(catalog.Event{Kind: catalog.EventOffsetReset, Partition: s.TopicPartition, From: s.view.Position, To: offset, Err: err})
+	r.store.catalog.Report(Event{Kind: EventOffsetReset, Partition: s.TopicPartition, From: s.view.Position, To: offset, Err: err})
 	s.view.Position = offset
 	r.markDue(s)
 	return nil

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/log"
 )
@@ -46,7 +45,7 @@ func (s *Store) watchStalls() {
 
 // reportStalls reports each reason once, until no operation stalls for it any more.
 func (s *Store) reportStalls(now time.Duration, reported map[WaitsFor]bool) {
-	found := map[WaitsFor]catalog.Event{}
+	found := map[WaitsFor]Event{}
 	add := func(on WaitsFor, n int, waited time.Duration, tp TopicPartition) {
 		e := found[on]
 		if e.Count += n; waited > e.Waited {
@@ -70,7 +69,7 @@ func (s *Store) reportStalls(now time.Duration, reported map[WaitsFor]bool) {
 		stalled += e.Count
 		if !reported[on] {
 			s.stalls.Add(1)
-			e.Kind, e.WaitsFor = catalog.EventStalled, on
+			e.Kind, e.WaitsFor = EventStalled, on
 			e.Err = fmt.Errorf("waits for %s since %v", on, e.Waited.Round(time.Second))
 			s.catalog.Report(e)
 		}

@@ -66,8 +66,12 @@ func (c *topicsCache) now() topicsView {
 // takes no batch of any size.
 func (c *topicsCache) batchBytes(t *oncelog.TopicInfo) int {
 	for _, index := range t.Partitions {
-		if l, err := c.store.Partition(oncelog.TopicPartition{Topic: t.Name, Index: index}); err == nil {
-			return l.Config().BatchMost()
+		p, err := c.store.Find(oncelog.TopicPartition{Topic: t.Name, Index: index})
+		if err != nil {
+			continue
+		}
+		if n, err := p.BatchBytesMax(); err == nil {
+			return n
 		}
 	}
 	return batch.DefaultSizeMax

@@ -78,7 +78,7 @@ var errNoPartition = &refusal{errorcode.UnknownTopicOrPartition, "the partition 
 // checkExists returns an error if a partition does not exist. One that cannot be read has offsets
 // like any other.
 func (c *call) checkExists(tp oncelog.TopicPartition) error {
-	if _, err := c.store.Partition(tp); errors.Is(err, oncelog.ErrUnknownPartition) {
+	if _, err := c.store.Find(tp); errors.Is(err, oncelog.ErrUnknownPartition) {
 		return errNoPartition
 	}
 	return nil

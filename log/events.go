@@ -5,37 +5,31 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // EventKind is the kind of an Event.
 type EventKind uint8
 
+// Kinds of events.
 const (
-	EventRecovered         EventKind = iota + 1 // a log was recovered after an unclean stop
-	EventTailCut                                // a torn tail was removed; File is the file that keeps it, or "" if it was zeros before segments that were removed too
-	EventIndexRebuilt                           // an index could not be used and was rebuilt
-	EventSnapshotBad                            // a producer snapshot was ignored
-	EventProducerStateLost                      // there is no snapshot, and the start of the log is missing
-	EventLatched                                // an I/O error disabled appends
-	EventNoSpace                                // the device is full; once per shortage
-	EventSegmentsDeleted                        // retention or DeleteRecords removed segments
-	EventProducersExpired                       // the state of idle producers was removed
-	EventPointBeyondEnd                         // the recovery point is after the log end
-	EventTransactionCut                         // DeleteRecords removed the records [From, To) of Count ongoing transactions
+	EventRecovered         = EventKind(storage.EventRecovered)         // a log was recovered after an unclean stop
+	EventTailCut           = EventKind(storage.EventTailCut)           // a torn tail was removed; File is the file that keeps it, or "" if it was zeros before segments that were removed too
+	EventIndexRebuilt      = EventKind(storage.EventIndexRebuilt)      // an index could not be used and was rebuilt
+	EventSnapshotBad       = EventKind(storage.EventSnapshotBad)       // a producer snapshot was ignored
+	EventProducerStateLost = EventKind(storage.EventProducerStateLost) // there is no snapshot, and the start of the log is missing
+	EventLatched           = EventKind(storage.EventLatched)           // an I/O error disabled appends
+	EventNoSpace           = EventKind(storage.EventNoSpace)           // the device is full; once per shortage
+	EventSegmentsDeleted   = EventKind(storage.EventSegmentsDeleted)   // retention or DeleteRecords removed segments
+	EventProducersExpired  = EventKind(storage.EventProducersExpired)  // the state of idle producers was removed
+	EventPointBeyondEnd    = EventKind(storage.EventPointBeyondEnd)    // the recovery point is after the log end
+	EventTransactionCut    = EventKind(storage.EventTransactionCut)    // DeleteRecords removed the records [From, To) of Count ongoing transactions
 )
 
-var eventNames = [...]string{"", "recovered", "tail cut", "index rebuilt", "snapshot ignored", "producer state lost",
-	"latched", "no space", "segments deleted", "producers expired", "recovery point beyond the log end", "records of ongoing transactions deleted"}
-
-func (k EventKind) String() string {
-	if int(k) < len(eventNames) {
-		return eventNames[k]
-	}
-	return "unknown"
-}
+func (k EventKind) String() string { return storage.EventKind(k).String() }
 
 // Event reports something that can be of interest to an operator or the embedding
-// program.
+// program. A store passes it on as an oncelog.Event, which has more fields.
 type Event struct {
 	Kind      EventKind
 	Partition topic.Partition

@@ -1,29 +1,24 @@
 package log
 
-import "time"
+import (
+	"time"
 
-// WaitsFor is what an append, a flush or a marker waits for.
-type WaitsFor uint8
-
-const (
-	WaitsForNothing WaitsFor = iota
-	WaitsForFlush            // a flush that the device has not finished
-	WaitsForRoom             // space in the commit journal, which checkpoints free
-	WaitsForMemory           // memory of the write buffer, which is free after it is written back
-	WaitsForThaw             // a truncation, a change of level or a large append that keeps appends out
-	WaitsForSeal             // rolled segments that are not sealed yet
-	WaitsForMarker           // a partition that accepts no marker, so that a transaction cannot be completed
+	"github.com/oncelog/oncelog/log/storage"
 )
 
-var waitsForNames = [...]string{"nothing", "the device to flush", "room in the journal", "memory", "a frozen log", "segments to be sealed", "a partition's marker"}
+// WaitsFor is what an append, a flush or a marker waits for.
+type WaitsFor = storage.WaitsFor
 
-// String describes the reason.
-func (w WaitsFor) String() string {
-	if int(w) < len(waitsForNames) {
-		return waitsForNames[w]
-	}
-	return "unknown"
-}
+// Reasons of a wait.
+const (
+	WaitsForNothing = storage.WaitsForNothing
+	WaitsForFlush   = storage.WaitsForFlush  // a flush that the device has not finished
+	WaitsForRoom    = storage.WaitsForRoom   // space in the commit journal, which checkpoints free
+	WaitsForMemory  = storage.WaitsForMemory // memory of the write buffer, which is free after it is written back
+	WaitsForThaw    = storage.WaitsForThaw   // a truncation, a change of level or a large append that keeps appends out
+	WaitsForSeal    = storage.WaitsForSeal   // rolled segments that are not sealed yet
+	WaitsForMarker  = storage.WaitsForMarker // a partition that accepts no marker, so that a transaction cannot be completed
+)
 
 // stalledOn returns what the longest waiting operation waits for, and since when. now is the
 // time since any fixed moment, and must be above 0. The caller calls it regularly. A wait is

@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // backing gives the logs of a store its write-ahead path: it implements log.Backing. It
@@ -134,11 +135,11 @@ func (b *backing) mapFile() error {
 			place.Name += " (no /proc/sys/kernel/random/boot_id)"
 		}
 		b.NoMapping()
-		b.c.event(Event{Kind: EventNoTail, File: place.Name})
+		b.c.event(Event{Kind: storage.EventNoTail, File: place.Name})
 		return b.c.dropMappedFile()
 	}
 	if place.Kind == vfs.PlaceVolatile {
-		b.c.event(Event{Kind: EventVolatile, File: place.Name})
+		b.c.event(Event{Kind: storage.EventVolatile, File: place.Name})
 	}
 	s := b.c.manifest.InUse.Named()
 	return b.MapFile(s.Store, place.Boot, !s.Mapped, func() error {

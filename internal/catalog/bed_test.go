@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // dataDir is the directory under test in a vfs.Mem.
@@ -222,7 +223,7 @@ func (e *events) add(v Event) {
 	e.all = append(e.all, v)
 }
 
-func (e *events) of(k EventKind) (found []Event) {
+func (e *events) of(k storage.EventKind) (found []Event) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	for _, v := range e.all {

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // BootFile exists if the store was last opened at DurabilityOS, and has the boot of the machine
@@ -71,7 +72,7 @@ func (c *Catalog) noteBoot() error {
 	}
 	if err = vfs.Replace(c.fs, path, bootText(place.Boot)); vfs.IsFull(err) {
 		// A full device must open, so that it can be freed. The next crash counts as a power loss.
-		c.event(Event{Kind: EventMaintenanceFailed, File: path, Err: err})
+		c.event(Event{Kind: storage.EventMaintenanceFailed, File: path, Err: err})
 		return nil
 	}
 	return err

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // ClockFile has the times in which the directory was in use, so that time during which no
@@ -62,7 +63,7 @@ func (c *Catalog) readClock() (spans []clock.Span, saved bool) {
 		err = fmt.Errorf("version %d, want %d", l.Version, clockVersion)
 	}
 	if err != nil {
-		c.event(Event{Kind: EventCheckpointBad, File: path, Err: err})
+		c.event(Event{Kind: storage.EventCheckpointBad, File: path, Err: err})
 		return c.usedBefore(), false
 	}
 	return l.Spans, true
@@ -102,6 +103,6 @@ func (c *Catalog) saveClock() {
 		err = vfs.Replace(c.fs, path, append(b, '\n'))
 	}
 	if err != nil {
-		c.event(Event{Kind: EventMaintenanceFailed, File: path, Err: err})
+		c.event(Event{Kind: storage.EventMaintenanceFailed, File: path, Err: err})
 	}
 }

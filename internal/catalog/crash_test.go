@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // life is a program that uses a directory step by step, and remembers what was acknowledged.
@@ -343,10 +344,10 @@ func TestOpen_RemovesCleanMarkFirst(t *testing.T) {
 	if got := values(t, c, at("b", 0)); !slices.Equal(got, numbers(99)) {
 		t.Errorf("%d records, want the 99 before the damage", len(got))
 	}
-	if got := reported.of(EventTailCut); len(got) != 1 || got[0].Partition != at("b", 0) || got[0].From != 99 {
+	if got := reported.of(storage.EventTailCut); len(got) != 1 || got[0].Partition != at("b", 0) || got[0].From != 99 {
 		t.Errorf("reported %+v", got)
 	}
-	if got := reported.of(EventPointBeyondEnd); len(got) != 1 || got[0].Partition != at("a", 0) {
+	if got := reported.of(storage.EventPointBeyondEnd); len(got) != 1 || got[0].Partition != at("a", 0) {
 		t.Errorf("reported %+v", got)
 	}
 }

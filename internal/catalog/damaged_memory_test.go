@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // crashedStore is the directory of a killed process. Its appends are only in journal and
@@ -66,7 +67,7 @@ func (b crashedStore) judge(t *testing.T, mem *vfs.Mem, what string) (outcome st
 	o := b.options(mem)
 	var dropped atomic.Bool
 	o.Events = func(e Event) {
-		if e.Kind == EventRunDropped {
+		if e.Kind == storage.EventRunDropped {
 			dropped.Store(true)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // DeleteTopic deletes a topic with all its records and producer state. Once the manifest is
@@ -79,7 +80,7 @@ func (c *Catalog) deleteLocked(ctx context.Context, name string) error {
 	}
 	c.abandonLeaving()
 	if err := c.finishDeletions(name); err != nil {
-		c.event(Event{Kind: EventDeletionPending, File: name, Err: err})
+		c.event(Event{Kind: storage.EventDeletionPending, File: name, Err: err})
 	}
 	c.regainRoom()
 	return nil
@@ -117,7 +118,7 @@ func (c *Catalog) finishDeletions(name string) error {
 				return err
 			}
 			// The store must open even if a topic cannot be removed.
-			c.event(Event{Kind: EventDeletionPending, File: d.Name, Err: err})
+			c.event(Event{Kind: storage.EventDeletionPending, File: d.Name, Err: err})
 		}
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // manifestFault lets the next manifest be renamed, but not durably, and lets all later writes
@@ -245,7 +246,7 @@ func TestMaintenance_ResolvesDoubt(t *testing.T) {
 			t.Fatalf("got %v", err)
 		}
 		time.Sleep(5 * time.Second)
-		if got := reported.of(EventMaintenanceFailed); len(got) == 0 || got[0].File != "manifest" || got[0].Partition != (topic.Partition{}) {
+		if got := reported.of(storage.EventMaintenanceFailed); len(got) == 0 || got[0].File != "manifest" || got[0].Partition != (topic.Partition{}) {
 			t.Errorf("reported %+v", reported.all)
 		}
 		fsys.SetPlan(faultfs.Plan{})

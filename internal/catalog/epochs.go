@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // process has the epochs that the stores of this process began by the machine's clock.
@@ -19,7 +20,7 @@ func (c *Catalog) readEpochs(members []datadir.Member) error {
 	filed, err := leaderepoch.Read(c.fs, c.dir)
 	damaged := errors.Is(err, leaderepoch.ErrDamaged)
 	if damaged {
-		c.event(Event{Kind: EventCheckpointBad, File: filepath.Join(c.dir, leaderepoch.File), Err: err})
+		c.event(Event{Kind: storage.EventCheckpointBad, File: filepath.Join(c.dir, leaderepoch.File), Err: err})
 	} else if err != nil {
 		return err
 	}
@@ -36,7 +37,7 @@ func (c *Catalog) readEpochs(members []datadir.Member) error {
 
 // beginEpochs gives the loaded logs their leader epochs, and new ones where offsets may be given
 // out again. It comes before recovery, which removes the signs of a loss. A read-only store
-// begins none: it cannot tell a running store from one that has crashed.
+// begins none: to it a running store looks like one that has crashed.
 func (c *Catalog) beginEpochs(s *survey) error {
 	next, byClock := maps.Clone(c.epochs), c.epochByClock()
 	for _, m := range s.members {

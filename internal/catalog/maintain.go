@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // The maintenance loop runs more often while there are appends, since a fast writer appends
@@ -274,5 +275,5 @@ func (c *Catalog) failed(tp topic.Partition, what string, err error) {
 	if errors.Is(err, log.ErrClosed) || c.background.Err() != nil {
 		return
 	}
-	c.event(Event{Kind: EventMaintenanceFailed, Partition: tp, File: what, Err: err})
+	c.event(Event{Kind: storage.EventMaintenanceFailed, Partition: tp, File: what, Err: err})
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // recordedPoint returns the recovery point of a-0 that a power loss would leave.
@@ -87,7 +88,7 @@ func TestMaintenance_RetentionAndExpiry(t *testing.T) {
 		if n := a.Metrics().Producers + kept.Metrics().Producers; n != 0 {
 			t.Errorf("%d producers are remembered", n)
 		}
-		if len(reported.of(EventProducersExpired)) != 2 || len(reported.of(EventSegmentsDeleted)) != 1 {
+		if len(reported.of(storage.EventProducersExpired)) != 2 || len(reported.of(storage.EventSegmentsDeleted)) != 1 {
 			t.Errorf("reported %+v", reported.all)
 		}
 		mustClose(t, c)
@@ -120,7 +121,7 @@ func TestMaintenance_PartitionFails(t *testing.T) {
 		if n := tries.Load(); n < 2 || n > 3 {
 			t.Errorf("%d tries in three intervals", n)
 		}
-		failures := reported.of(EventMaintenanceFailed)
+		failures := reported.of(storage.EventMaintenanceFailed)
 		if len(failures) != 2*int(tries.Load()) || !errors.Is(failures[0].Err, syscall.EIO) {
 			t.Errorf("reported %+v", failures)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Open opens a data directory: one of Kafka, one of oncelog, or an empty one. If only the last
@@ -203,7 +204,7 @@ func (c *Catalog) reportFlaws(d *datadir.Dir) {
 			err = errPointsLost
 		}
 		if err != nil {
-			c.event(Event{Kind: EventCheckpointBad, File: filepath.Join(c.dir, name), Err: err})
+			c.event(Event{Kind: storage.EventCheckpointBad, File: filepath.Join(c.dir, name), Err: err})
 		}
 	}
 }
@@ -341,7 +342,7 @@ func (c *Catalog) begin(s *survey) error {
 			return fmt.Errorf("make the journal durable: %w", err)
 		}
 		if pos, dropped := s.recovery.Dropped(); dropped {
-			c.event(Event{Kind: EventRunDropped, File: filepath.Join(c.dir, wal.JournalFile), From: pos})
+			c.event(Event{Kind: storage.EventRunDropped, File: filepath.Join(c.dir, wal.JournalFile), From: pos})
 		}
 	}
 	kept := make([]topic.Partition, len(s.members))
@@ -419,7 +420,7 @@ func (c *Catalog) reportLeftOut(dirs []datadir.PartitionDir, members []datadir.M
 			continue
 		}
 		c.unseen = true
-		c.event(Event{Kind: EventPartitionRefused, Partition: d.Partition,
+		c.event(Event{Kind: storage.EventPartitionRefused, Partition: d.Partition,
 			Err: fmt.Errorf("look into %s: %w; it is left out until the data directory is opened again", d.Partition, d.Err)})
 	}
 }
@@ -428,7 +429,7 @@ func (c *Catalog) reportLeftOut(dirs []datadir.PartitionDir, members []datadir.M
 func (c *Catalog) reportRefused() {
 	for _, p := range c.all() {
 		if p.err != nil {
-			c.event(Event{Kind: EventPartitionRefused, Partition: p.Partition, Err: p.err})
+			c.event(Event{Kind: storage.EventPartitionRefused, Partition: p.Partition, Err: p.err})
 		}
 	}
 }
@@ -437,7 +438,7 @@ func (c *Catalog) reportRefused() {
 // bit.
 func (c *Catalog) reportWrongIDs(m *datadir.Manifest, dirs []datadir.PartitionDir) {
 	datadir.EachWrongID(m, dirs, func(d datadir.PartitionDir, id checkpoint.TopicID) {
-		c.event(Event{Kind: EventCheckpointBad, Partition: d.Partition, File: filepath.Join(c.dir, d.Partition.String(), checkpoint.PartitionMetadataFile),
+		c.event(Event{Kind: storage.EventCheckpointBad, Partition: d.Partition, File: filepath.Join(c.dir, d.Partition.String(), checkpoint.PartitionMetadataFile),
 			Err: fmt.Errorf("it has topic id %s, and the topic %s: one bit differs; Kafka sets a partition with a wrong id aside, and 'oncelog repair' corrects it if it can be known", d.ID, id)})
 	})
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // filled creates a directory with two topics and 100 records in each of three partitions, over
@@ -310,7 +311,7 @@ func TestOpen_PartitionRefused(t *testing.T) {
 			if !errors.Is(err, c.want) {
 				t.Errorf("got %v, want %v", err, c.want)
 			}
-			if got := reported.of(EventPartitionRefused); len(got) != 1 || got[0].Partition != at("a", 1) || !errors.Is(got[0].Err, c.want) {
+			if got := reported.of(storage.EventPartitionRefused); len(got) != 1 || got[0].Partition != at("a", 1) || !errors.Is(got[0].Err, c.want) {
 				t.Errorf("reported %+v", got)
 			}
 			mustAppend(t, s, at("a", 0), "x")
@@ -419,7 +420,7 @@ func TestOpen_UnknownDirectoryUnreadable(t *testing.T) {
 	o.Events = reported.add
 	c := mustOpen(t, o)
 	checkFilled(t, c)
-	if got := reported.of(EventPartitionRefused); len(got) != 2 || !errors.Is(got[0].Err, syscall.EIO) {
+	if got := reported.of(storage.EventPartitionRefused); len(got) != 2 || !errors.Is(got[0].Err, syscall.EIO) {
 		t.Errorf("reported %+v", got)
 	}
 	mustClose(t, c)

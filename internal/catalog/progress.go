@@ -3,6 +3,8 @@ package catalog
 import (
 	"sync"
 	"time"
+
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // progressInterval is the time between two reports of progress. As often recovery records the
@@ -36,7 +38,7 @@ func (p *progress) step() {
 	}
 	p.mu.Unlock()
 	if due {
-		p.c.event(Event{Kind: EventProgress, File: p.stage, Count: n, Total: p.total})
+		p.c.event(Event{Kind: storage.EventProgress, File: p.stage, Count: n, Total: p.total})
 	}
 }
 

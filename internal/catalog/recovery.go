@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // readRunning reads what the files of the open store have of partitions that are not open.
@@ -84,7 +85,7 @@ func (c *Catalog) keepDamagedRescue(r *wal.Recovery) error {
 	if err := datadir.CopyFile(c.fs, path, kept); err != nil {
 		return errors.Join(fmt.Errorf("keep a copy of the damaged %s: %w", path, err), datadir.RemoveFile(c.fs, kept))
 	}
-	c.event(Event{Kind: EventSetAside, File: kept, Err: damage})
+	c.event(Event{Kind: storage.EventSetAside, File: kept, Err: damage})
 	return c.fs.SyncDir(c.dir)
 }
 

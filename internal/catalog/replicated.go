@@ -6,13 +6,14 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/kraft"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // warnReplicated reports partitions of this directory that have replicas on other brokers,
 // according to Kafka's metadata, if that is here. Kafka compares replicas by offset and leader
 // epoch, and does not notice records that only one of them has.
 func (c *Catalog) warnReplicated() {
-	e := Event{Kind: EventReplicated, File: filepath.Join(c.metadataDir(), kraft.Dir)}
+	e := Event{Kind: storage.EventReplicated, File: filepath.Join(c.metadataDir(), kraft.Dir)}
 	list, err := kraft.ReadReplicated(c.fs, c.metadataDir())
 	if err != nil {
 		e.Err = fmt.Errorf("whether partitions have replicas on other brokers is not known: %w", err)

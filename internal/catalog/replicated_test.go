@@ -8,6 +8,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // TestOpen_ReplicasElsewhere checks that an event reports partitions that other brokers have
@@ -37,7 +38,7 @@ func TestOpen_ReplicasElsewhere(t *testing.T) {
 		o := on(mem)
 		o.ReadOnly, o.Events = readOnly, reported.add
 		mustClose(t, mustOpen(t, o))
-		got := reported.of(EventReplicated)
+		got := reported.of(storage.EventReplicated)
 		if readOnly && len(got) != 0 {
 			t.Errorf("a read-only store reported %+v", got)
 		}

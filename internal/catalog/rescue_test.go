@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // heldBack returns a directory whose rescue file has records of a-0 and b-0. Their directories
@@ -44,7 +45,7 @@ func refusedIn(t *testing.T, mem *vfs.Mem, want map[topic.Partition]int) (refuse
 	o.Events = func(e Event) {
 		mu.Lock()
 		defer mu.Unlock()
-		reported[e.Partition] = reported[e.Partition] || e.Kind == EventPartitionRefused
+		reported[e.Partition] = reported[e.Partition] || e.Kind == storage.EventPartitionRefused
 	}
 	c := mustOpen(t, o)
 	defer mustClose(t, c)

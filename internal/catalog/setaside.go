@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // acceptsForeign reports whether Options.AcceptForeign applies to an error of reading the
@@ -55,7 +56,7 @@ func (c *Catalog) setFilesAside() error {
 		if err != nil {
 			return fmt.Errorf("set %s aside: %w%s", path, err, datadir.Advice(err))
 		}
-		c.event(Event{Kind: EventSetAside, File: kept})
+		c.event(Event{Kind: storage.EventSetAside, File: kept})
 	}
 	// First make the new names durable: with a manifest that does not have the files in use,
 	// the next opening would remove them.

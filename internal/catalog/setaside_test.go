@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // writtenOver returns what a killed process left, with "ours" at level fsync and at level os
@@ -71,7 +72,7 @@ func TestAcceptForeign(t *testing.T) {
 	o.AcceptForeign = true
 	var reported []string
 	o.Events = func(e Event) {
-		if e.Kind == EventSetAside {
+		if e.Kind == storage.EventSetAside {
 			reported = append(reported, filepath.Base(e.File))
 		}
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // PartialSuffix ends the name of the directory that a snapshot is written to. It is renamed
@@ -315,7 +316,7 @@ func (s *snapshot) copyPartition(ctx context.Context, i int) (SnapshotPartition,
 	from, to := filepath.Join(s.c.dir, p.String()), filepath.Join(s.partial, p.String())
 	made := SnapshotPartition{Partition: p.Partition, Refused: p.err}
 	if p.log == nil {
-		s.c.event(Event{Kind: EventPartitionRefused, Partition: p.Partition, Err: fmt.Errorf("copied as it is: %w", p.err)})
+		s.c.event(Event{Kind: storage.EventPartitionRefused, Partition: p.Partition, Err: fmt.Errorf("copied as it is: %w", p.err)})
 		bytes, err := copyTree(ctx, s.fs, from, to)
 		made.Bytes = bytes
 		return made, s.recorded[i], err

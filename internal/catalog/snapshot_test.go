@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // copyDir is the target of the copies.
@@ -313,7 +314,7 @@ func TestSnapshot_Refused(t *testing.T) {
 	if p := made[2]; p.Partition != at("os", 0) || p.Refused == nil || made[0].Refused != nil {
 		t.Errorf("made %+v", made)
 	}
-	if n := len(reported.of(EventPartitionRefused)); n != 2 {
+	if n := len(reported.of(storage.EventPartitionRefused)); n != 2 {
 		t.Errorf("reported %d refused partitions, want one when it opened and one when it was copied", n)
 	}
 	o.Dir = copyDir

@@ -20,6 +20,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 func TestTopics_Errors(t *testing.T) {
@@ -262,7 +263,7 @@ func TestDeleteTopic_FilesRemovedLater(t *testing.T) {
 	if err := c.DeleteTopic(t.Context(), "a"); err != nil {
 		t.Fatal(err)
 	}
-	if len(reported.of(EventDeletionPending)) != 1 {
+	if len(reported.of(storage.EventDeletionPending)) != 1 {
 		t.Errorf("reported %+v", reported.all)
 	}
 	if err := c.CreateTopic(t.Context(), "a", TopicConfig{}); !errors.Is(err, syscall.EIO) {

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // NewBackupCommand returns the command backup.
@@ -98,8 +99,8 @@ func stoppedBackup(ctx context.Context, err error) error {
 	return err
 }
 
-func (b *backup) event(e catalog.Event) {
-	if e.Kind == catalog.EventProgress {
+func (b *backup) event(e storage.Event) {
+	if e.Kind == storage.EventProgress {
 		b.watch.stage(fmt.Sprintf("%s: %d of %d partitions", e.File, e.Count, e.Total))
 	}
 }

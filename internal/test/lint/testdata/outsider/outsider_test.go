@@ -103,7 +103,7 @@ func TestKey_MadeUp(t *testing.T) {
 	}
 	s.Transactions().Hold(key)()
 	s.Transactions().Close()
-	must(t, failure(s.Transactions().InitProducerID(ctx, "id", txn.InitOptions{Current: batch.NoProducer, Timeout: 1e9})))
+	must(t, failure(s.Transactions().InitProducerID(ctx, "id", txn.InitOptions{})))
 }
 
 func TestOwner_OwnLog(t *testing.T) {

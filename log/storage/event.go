@@ -1,0 +1,157 @@
+package storage
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// EventKind is the kind of an Event.
+type EventKind uint8
+
+// Kinds of events of one log.
+const (
+	EventRecovered         EventKind = iota + 1 // a log was recovered after an unclean stop
+	EventTailCut                                // a torn tail was cut; File is its copy
+	EventIndexRebuilt                           // an index was unusable and was rebuilt
+	EventSnapshotBad                            // a producer snapshot was ignored
+	EventProducerStateLost                      // there is no producer snapshot, and the start of the log is missing
+	EventLatched                                // an I/O error disabled appends to a partition
+	EventNoSpace                                // the device is full; once per shortage
+	EventSegmentsDeleted                        // retention or DeleteRecords removed segments
+	EventProducersExpired                       // the state of idle producers was removed
+	EventPointBeyondEnd                         // the recovery point is after the log end
+	EventTransactionCut                         // DeleteRecords removed records of Count ongoing transactions, from offset From up to To
+)
+
+// Kinds of events of a store.
+const (
+	EventPartitionRefused  EventKind = iota + 64 // a partition is damaged and takes no appends
+	EventCheckpointBad                           // a checkpoint file could not be read and is treated as empty
+	EventMaintenanceFailed                       // background work failed and will be repeated
+	EventDeletionPending                         // files of a deleted topic could not be removed yet
+	EventProgress                                // of Open and Snapshot: Count of Total partitions
+	EventNoTail                                  // the file system does not support the mapped file of the write buffer
+	EventVolatile                                // the directory is lost with the machine or container
+	EventRunDropped                              // the last write of the commit journal was incomplete; none of it was acknowledged
+	EventSetAside                                // journal, rescue file or mapped file was set aside: because of Options.AcceptForeign, or Err says that it is damaged
+	EventOffsetReset                             // offset From of a reader does not exist any more, and it continued at To; see ReaderOptions.Reset
+	EventReplicated                              // Count partitions have replicas on other brokers, which do not get what is appended here
+	EventStalled                                 // Count appends, flushes or ends of transactions wait for WaitsFor, the longest for Waited, in Partition; reported once until none does
+)
+
+var eventNames = [...]string{
+	EventRecovered: "recovered", "tail cut", "index rebuilt", "snapshot ignored", "producer state lost", "latched", "no space",
+	"segments deleted", "producers expired", "recovery point beyond the log end", "records of ongoing transactions deleted",
+	EventPartitionRefused: "partition refused", "checkpoint file ignored", "maintenance failed", "deletion pending", "progress",
+	"no mapped tail", "volatile file system", "unfinished run dropped", "set aside", "offset of a reader reset", "replicas elsewhere", "stalled",
+}
+
+// String returns the kind in a few words.
+func (k EventKind) String() string {
+	if k == 0 || int(k) < len(eventNames) && eventNames[k] != "" {
+		return eventNames[k]
+	}
+	return "unknown"
+}
+
+// Event reports something that can be of interest to an operator or the embedding program.
+// Fields that do not apply are zero.
+type Event struct {
+	Kind       EventKind
+	Partition  TopicPartition
+	File       string
+	From, To   int64 // offsets
+	Bytes      int64
+	Count      int
+	Total      int
+	ValidAfter bool // of EventTailCut: whole batches follow the damage
+	Err        error
+
+	WaitsFor WaitsFor      // of EventStalled
+	Waited   time.Duration // of EventStalled: duration of the longest wait
+}
+
+// String returns the event as a sentence, for logs.
+func (e Event) String() string {
+	var b strings.Builder
+	if e.Partition != (TopicPartition{}) {
+		b.WriteString(e.Partition.String() + ": ")
+	}
+	b.WriteString(e.what())
+	if e.Err != nil && e.Kind != EventStalled { // its text has the error already
+		b.WriteString(": " + e.Err.Error())
+	}
+	return b.String()
+}
+
+// what describes the event, without the partition and the error.
+func (e *Event) what() string {
+	switch e.Kind {
+	case EventRecovered:
+		return fmt.Sprintf("recovered after an unclean stop: offsets %d to %d, %d bytes checked", e.From, e.To, e.Bytes)
+	case EventTailCut:
+		return fmt.Sprintf("the torn end of the log, %d bytes from offset %d on, was cut%s", e.Bytes, e.From, e.file("; a copy is in %s"))
+	case EventIndexRebuilt:
+		return "an index was built again" + e.file(": %s")
+	case EventSnapshotBad:
+		return "a producer snapshot was ignored" + e.file(": %s")
+	case EventProducerStateLost:
+		return "nothing is known of producers before offset " + fmt.Sprint(e.From)
+	case EventLatched:
+		return "appends are disabled until Reopen, after an I/O error"
+	case EventNoSpace:
+		return "the device is full; appends are refused until there is room"
+	case EventSegmentsDeleted:
+		return fmt.Sprintf("%d segments with %d bytes were deleted; the log starts at offset %d now", e.Count, e.Bytes, e.To)
+	case EventProducersExpired:
+		return fmt.Sprintf("%d idle producers were forgotten", e.Count)
+	case EventPointBeyondEnd:
+		return fmt.Sprintf("the recovery point %d is after the end of the log, %d", e.To, e.From)
+	case EventTransactionCut:
+		return fmt.Sprintf("records of %d ongoing transactions were deleted, from offset %d up to %d", e.Count, e.From, e.To)
+	case EventPartitionRefused:
+		return "the partition is damaged and takes no appends"
+	case EventCheckpointBad:
+		return "a checkpoint file could not be read and was taken for empty" + e.file(": %s")
+	case EventMaintenanceFailed:
+		return "background work failed and will be tried again" + e.file(": %s")
+	}
+	return e.whatOfStore()
+}
+
+// whatOfStore does the same as what for the events about the whole directory.
+func (e *Event) whatOfStore() string {
+	switch e.Kind {
+	case EventDeletionPending:
+		return "files of a deleted topic could not be removed yet" + e.file(": %s")
+	case EventProgress:
+		return fmt.Sprintf("%s%d of %d partitions are done", e.file("%s: "), e.Count, e.Total)
+	case EventNoTail:
+		return "the file system" + e.file(" (%s)") + " does not support the mapped tail; appends at DurabilityOS go straight into the segments"
+	case EventVolatile:
+		return "the data directory is lost with the machine or container" + e.file(": it lies on %s")
+	case EventRunDropped:
+		return "the last write of the commit journal was torn and dropped; none of it was acknowledged"
+	case EventSetAside:
+		if e.Err != nil {
+			return "the rescue file is damaged; a copy was set aside" + e.file(" in %s")
+		}
+		return "another program wrote after a crash; what only the journal or tail held was set aside" + e.file(" in %s")
+	case EventReplicated:
+		return fmt.Sprintf("%d partitions have replicas on other brokers, which do not get what is appended here", e.Count)
+	case EventOffsetReset:
+		return fmt.Sprintf("a reader wanted offset %d, which does not exist, and continued at %d", e.From, e.To)
+	case EventStalled:
+		return fmt.Sprintf("%d operations wait for %s, the longest for %v", e.Count, e.WaitsFor, e.Waited.Round(time.Second))
+	}
+	return e.Kind.String()
+}
+
+// file formats the file of the event, or returns "" if it has none.
+func (e *Event) file(format string) string {
+	if e.File == "" {
+		return ""
+	}
+	return fmt.Sprintf(format, e.File)
+}
