@@ -11,9 +11,9 @@ import (
 )
 
 // After a power loss at DurabilityOS every log has a prefix of what it had, independently of
-// the others. If the transaction log is one of them, nothing tells which epochs were given out,
+// the others. If the transaction log is one of them, it is not known which epochs were given out,
 // which partitions and clients have them, or whether a client is in a transaction that left no
-// trace. So each of its ids is stale: it gets a producer id that nobody has had. Only the
+// trace. So each of its ids is stale: it gets a producer id that was never used. Only the
 // commit that was read is still written under the old one; see Transaction.commits.
 
 // pendingRenewal is the pending state of a stale id between two transactions.

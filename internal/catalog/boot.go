@@ -17,7 +17,7 @@ import (
 )
 
 // BootFile exists if the store was last opened at DurabilityOS, and has the boot of the machine
-// at that time. After a crash without a mapped file, it tells a power loss from the death of the
+// at that time. After a crash without a mapped file, it shows whether the power failed or only the
 // process, and which level the appends had.
 const BootFile = "oncelog.boot"
 
