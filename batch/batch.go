@@ -3,12 +3,10 @@ package batch
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"math"
-)
 
-// castagnoli makes hash/crc32 use the processor's CRC instruction if it has one.
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
+	"github.com/oncelog/oncelog/internal/crc32c"
+)
 
 // lengthMinV2 is the smallest batchLength of magic 2: a header without records.
 const lengthMinV2 = HeaderSize - OverheadSize
@@ -60,7 +58,7 @@ func Parse(b []byte) (Batch, error) {
 
 // CRC returns the CRC-32C of b from the attributes to the end. b must have at least
 // HeaderSize bytes.
-func CRC(b Batch) uint32 { return crc32.Checksum(b[posAttributes:], castagnoli) }
+func CRC(b Batch) uint32 { return crc32c.Sum(b[posAttributes:]) }
 
 // CheckCRC compares the checksum in the header of b, which Parse returned,
 // with that of its bytes. The error is a *FormatError with ErrCorrupt.

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"math"
 	"os"
 	"testing"
@@ -84,7 +83,7 @@ func TestGoldenEmpty(t *testing.T) {
 
 // TestCRC compares checksums with those of another implementation.
 func TestCRC(t *testing.T) {
-	if got := crc32.Checksum([]byte("123456789"), castagnoli); got != 0xE3069283 {
+	if got := CRC(append(make(Batch, posAttributes), "123456789"...)); got != 0xE3069283 {
 		t.Errorf("check value %08x", got)
 	}
 	text, err := os.ReadFile("testdata/captured/kafkajs/crc32c_samples.json")

@@ -2,7 +2,8 @@ package batch
 
 import (
 	"encoding/binary"
-	"hash/crc32"
+
+	"github.com/oncelog/oncelog/internal/crc32c"
 )
 
 // Restamp does the same as SetMaxTimestamp for a caller that must not write to the batch.
@@ -11,8 +12,8 @@ import (
 func Restamp(head Batch, body []byte, t TimestampType, max int64) {
 	head[posAttributes+1] = head[posAttributes+1]&^attrAppendTime | byte(t)<<3
 	binary.BigEndian.PutUint64(head[posMaxTimestamp:], uint64(max))
-	crc := crc32.Checksum(head[posAttributes:HeaderSize], castagnoli)
-	binary.BigEndian.PutUint32(head[posCRC:], crc32.Update(crc, castagnoli, body))
+	crc := crc32c.Sum(head[posAttributes:HeaderSize])
+	binary.BigEndian.PutUint32(head[posCRC:], crc32c.Update(crc, body))
 }
 
 // Retarget sets producer id, epoch and base sequence of a batch in place and recomputes

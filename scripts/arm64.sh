@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 go=${GO:-go}
 tags=$1
 histories=${HISTORIES:-500}
-packages=(batch index internal/checkpoint internal/producerstate internal/topic internal/wal internal/wal/buffer internal/wal/journal)
+packages=(internal/crc32c batch index internal/checkpoint internal/producerstate internal/topic internal/wal internal/wal/buffer internal/wal/journal)
 
 # find_emulator prints the path of the emulator.
 find_emulator() { command -v qemu-aarch64-static || command -v qemu-aarch64; }

@@ -3,10 +3,10 @@ package producerstate
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/crc32c"
 	"github.com/oncelog/oncelog/internal/invariant"
 )
 
@@ -33,8 +33,6 @@ const (
 	posSnapshotCRC   = 2
 	posSnapshotCount = 6
 )
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Snapshot encodes a table in several steps. The result is the state at BeginSnapshot,
 // regardless of later changes. Call Next and Discard under the lock of the table.
@@ -109,7 +107,7 @@ func (s *Snapshot) Discard() {
 
 // Seal completes a file that has all pieces of a snapshot, by setting its checksum.
 func Seal(file []byte) {
-	binary.BigEndian.PutUint32(file[posSnapshotCRC:], crc32.Checksum(file[posSnapshotCount:], castagnoli))
+	binary.BigEndian.PutUint32(file[posSnapshotCRC:], crc32c.Sum(file[posSnapshotCount:]))
 }
 
 // AppendSnapshot appends the complete snapshot file of the table to dst. It can be used
@@ -207,7 +205,7 @@ func checkSnapshot(b []byte) error {
 	if v := int16(binary.BigEndian.Uint16(b)); v != snapshotVersion {
 		return &SnapshotError{Reason: fmt.Sprintf("version %d, only %d is known", v, snapshotVersion)}
 	}
-	want, got := binary.BigEndian.Uint32(b[posSnapshotCRC:]), crc32.Checksum(b[posSnapshotCount:], castagnoli)
+	want, got := binary.BigEndian.Uint32(b[posSnapshotCRC:]), crc32c.Sum(b[posSnapshotCount:])
 	if want != got {
 		return &SnapshotError{Pos: posSnapshotCRC, Reason: fmt.Sprintf("checksum %#08x, of the bytes %#08x", want, got)}
 	}

@@ -11,7 +11,8 @@ import (
 // Packages import only packages further down in the architecture. Tests may import any
 // package.
 var allowedImports = map[string][]string{
-	"batch":                   {},
+	"internal/crc32c":         {},
+	"batch":                   {"internal/crc32c"},
 	"log/storage":             {"batch"},
 	"internal/topic":          {"log/storage"},
 	"internal/clock":          {"internal/plant"},
@@ -27,7 +28,7 @@ var allowedImports = map[string][]string{
 	"internal/checkpoint":     {"internal/text", "log/storage", "internal/topic", "internal/vfs", "internal/invariant"},
 	"index":                   {"internal/vfs", "internal/invariant"},
 	"internal/kraft":          {"internal/wire", "batch", "internal/segment", "internal/topic", "internal/vfs"},
-	"internal/producerstate":  {"log/storage", "batch", "internal/plant", "internal/invariant"},
+	"internal/producerstate":  {"internal/crc32c", "log/storage", "batch", "internal/plant", "internal/invariant"},
 	"internal/leaderepoch":    {"internal/checkpoint", "internal/topic", "internal/vfs"},
 	"internal/plant":          {},
 	"internal/segment":        {"batch", "index", "internal/wal", "internal/plant", "internal/vfs", "internal/invariant"},

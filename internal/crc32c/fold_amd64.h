@@ -1,0 +1,97 @@
+// The body of fold and foldCopy. AX: the checksum, SI: the input, CX: its length. KEEP and COPY
+// store what was read at DI, or do nothing.
+
+	NOTL AX
+	CMPQ CX, $256
+	JB   words
+
+	UNIT(Y0, 0)
+	XORL AX, AX
+	UNIT(Y1, 64)
+	XORL AX, AX
+	UNIT(Y2, 128)
+	XORL AX, AX
+	UNIT(Y3, 192)
+	VBROADCASTI128 BY(256), Y4
+	JMP next256
+
+loop256:
+	TAKE(Y0, 0)
+	TAKE(Y1, 64)
+	TAKE(Y2, 128)
+	TAKE(Y3, 192)
+
+next256:
+	ADVANCE(256)
+	CMPQ CX, $256
+	JAE  loop256
+
+	VBROADCASTI128 BY(192), Y4
+	MOVE(Y0, Y3, Y3, Y4, Y5)
+	VBROADCASTI128 BY(128), Y4
+	MOVE(Y1, Y3, Y3, Y4, Y5)
+	VBROADCASTI128 BY(64), Y4
+	MOVE(Y2, Y3, Y3, Y4, Y5)
+	JMP next64
+
+loop64:
+	TAKE(Y3, 0)
+	ADVANCE(64)
+
+next64:
+	CMPQ CX, $64
+	JAE  loop64
+
+	VEXTRACTI128 $1, Y3, X0
+	VMOVDQU BY(16), X4
+	MOVE(X3, X0, X0, X4, X5)
+	VMOVQ   X0, DX
+	VPEXTRQ $1, X0, BX
+	VZEROUPPER
+	XORL    AX, AX
+	CRC32Q  DX, AX
+	CRC32Q  BX, AX
+	JMP     words
+
+loop:
+	SCALAR(MOVQ, CRC32Q, 0)
+	SCALAR(MOVQ, CRC32Q, 8)
+	SCALAR(MOVQ, CRC32Q, 16)
+	SCALAR(MOVQ, CRC32Q, 24)
+	ADVANCE(32)
+
+words:
+	CMPQ CX, $32
+	JAE  loop
+
+	TESTB $16, CX
+	JZ    rest8
+	SCALAR(MOVQ, CRC32Q, 0)
+	SCALAR(MOVQ, CRC32Q, 8)
+	ADVANCE(16)
+
+rest8:
+	TESTB $8, CX
+	JZ    rest4
+	SCALAR(MOVQ, CRC32Q, 0)
+	ADVANCE(8)
+
+rest4:
+	TESTB $4, CX
+	JZ    rest2
+	SCALAR(MOVL, CRC32L, 0)
+	ADVANCE(4)
+
+rest2:
+	TESTB $2, CX
+	JZ    rest1
+	SCALAR(MOVW, CRC32W, 0)
+	ADVANCE(2)
+
+rest1:
+	TESTB $1, CX
+	JZ    done
+	SCALAR(MOVB, CRC32B, 0)
+
+done:
+	NOTL AX
