@@ -33,7 +33,7 @@ func (l *Log) checkpointTo(ctx context.Context, enter func(Points)) error {
 		return err
 	}
 	defer l.maintainMu.Unlock()
-	if err := l.writable(); err != nil && !(l.closing.Load() && !l.closed.Load() && l.latched() == nil) {
+	if err := l.writable(); err != nil && !(l.life.closing.Load() && !l.life.closed.Load() && l.life.latched() == nil) {
 		return err
 	}
 	p, err := l.checkpoint(ctx)
@@ -139,7 +139,7 @@ func (l *Log) unwritten(deed string, cause error) error {
 // maintainMu.
 func (l *Log) points() Points {
 	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.front.logStart.Load(), HighWatermark: l.front.highWatermark.Load(), Listed: l.o.Points.Listed}
-	if !l.opened.Load() && !l.o.Clean { // the loaded files may not be synced
+	if !l.life.opened.Load() && !l.o.Clean { // the loaded files may not be synced
 		p.RecoveryPoint = min(p.RecoveryPoint, l.o.Points.RecoveryPoint)
 	}
 	return p
@@ -170,17 +170,17 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 	err := l.stopAppends(ctx)
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
-	if l.closed.Load() {
+	if l.life.closed.Load() {
 		return l.points(), ErrClosed
 	}
-	if err == nil && l.opened.Load() {
+	if err == nil && l.life.opened.Load() {
 		err = l.closeCleanly()
 	}
 	l.leaveJournal()
 	l.flushMu.Lock()
 	defer l.unlockFlush()
 	l.appendMu.Lock()
-	l.closed.Store(true)
+	l.life.closed.Store(true)
 	l.appendMu.endLocked()
 	l.appendMu.Unlock()
 	l.front.wakeAll()
@@ -191,7 +191,7 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 // appends are published, it returns the error of ctx.
 func (l *Log) refuseAppends(ctx context.Context) error {
 	err := l.appendMu.lockThawed(ctx, nil)
-	l.closing.Store(true)
+	l.life.closing.Store(true)
 	if err == nil {
 		l.appendMu.Unlock()
 	}
@@ -200,13 +200,13 @@ func (l *Log) refuseAppends(ctx context.Context) error {
 
 // stopAppends refuses new appends and waits until the journal holds the earlier ones.
 func (l *Log) stopAppends(ctx context.Context) error {
-	if !l.opened.Load() || l.closed.Load() {
+	if !l.life.opened.Load() || l.life.closed.Load() {
 		return nil
 	}
 	if err := l.refuseAppends(ctx); err != nil {
 		return err
 	}
-	if j := l.journal(); j != nil && l.latched() == nil {
+	if j := l.journal(); j != nil && l.life.latched() == nil {
 		return l.flushJournal(ctx, j)
 	}
 	return nil
@@ -215,7 +215,7 @@ func (l *Log) stopAppends(ctx context.Context) error {
 // closeCleanly writes everything that the next Load needs to begin at the log end. An untouched
 // log has it already.
 func (l *Log) closeCleanly() error {
-	if err := l.latched(); err != nil || l.isUntouched() {
+	if err := l.life.latched(); err != nil || l.isUntouched() {
 		return err
 	}
 	if err := segment.RemovePrepared(l.env); err != nil { // first, because it may free the space that the rest needs
@@ -283,7 +283,7 @@ func (l *Log) abandon() error {
 	l.flushMu.Lock()
 	defer l.unlockFlush()
 	l.appendMu.Lock()
-	already := l.closed.Swap(true)
+	already := l.life.closed.Swap(true)
 	l.appendMu.endLocked()
 	l.appendMu.Unlock()
 	l.front.wakeAll()

@@ -37,6 +37,7 @@
 //
 //	Log            the segments, the producer table, and the order of operations on them
 //	frontiers      the offsets above, the goroutines that wait for them, the eras between truncations
+//	lifecycle      whether the log is opened, closing, closed, or has failed
 //	appendLock     the order of appends, and keeping them out
 //	epochCache     the leader epochs and their file
 //	snapshotFiles  the files of producer snapshots

@@ -39,7 +39,7 @@ func (l *Log) syncIdle(wait bool) bool {
 		return false
 	}
 	defer l.unlockFlush()
-	return l.flushLocked() == nil || l.latched() != nil
+	return l.flushLocked() == nil || l.life.latched() != nil
 }
 
 // mayReopen reports whether an operation failed because no descriptor was left, and can
@@ -62,10 +62,10 @@ func (l *Log) unlockFlush() {
 // it (refused) after releasing flushMu. After the log is closed it returns ErrClosed,
 // because the files are closed with flushMu held.
 func (l *Log) flushLocked() error {
-	if l.closed.Load() {
+	if l.life.closed.Load() {
 		return ErrClosed
 	}
-	if err := l.latched(); err != nil {
+	if err := l.life.latched(); err != nil {
 		return err
 	}
 	if l.front.waitingCount.Load() > 1 {

@@ -103,7 +103,7 @@ func (l *Log) thaw() {
 
 func (l *Log) thawLocked() {
 	l.appendMu.admitLocked()
-	if l.latched() != nil {
+	if l.life.latched() != nil {
 		l.o.Workers.releasable()
 	}
 }

@@ -65,7 +65,7 @@ func (h held) Freeze(ctx context.Context) error { return h.log.appendMu.freeze(c
 func (h held) Thaw() { h.log.thaw() }
 
 // Ended reports whether the log is closed, or refuses appends because it will be.
-func (h held) Ended() bool { return h.log.closed.Load() || h.log.closing.Load() }
+func (h held) Ended() bool { return h.log.life.ended() }
 
 // Frozen reports whether a Freeze keeps appends out. The configuration may have changed
 // when it ends.

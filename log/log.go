@@ -29,6 +29,7 @@ type Log struct {
 	config atomic.Pointer[Config]
 	view   atomic.Pointer[view] // what readers see; replaced under appendMu
 
+	life  lifecycle // whether the log takes appends
 	front frontiers // how far the log reaches, and who waits for that
 
 	reservedEnd atomic.Int64 // end of the last batch that was appended with AppendOptions.Reserve
@@ -69,10 +70,6 @@ type Log struct {
 	outbox outbox
 
 	epochs      epochCache
-	failure     atomic.Pointer[error]
-	closed      atomic.Bool
-	closing     atomic.Bool                // Close has begun: appends are refused
-	opened      atomic.Bool                // Recover has finished: appends are accepted
 	flushQueued atomic.Bool                // the workers have the log in their list for the next flush
 	unflushed   atomic.Int64               // approximate bytes published since the last flush began, of appends whose caller does not wait
 	writer      atomic.Pointer[wal.Writer] // nil until the first append at the current durability level
@@ -148,19 +145,11 @@ func (l *Log) setConfig(c Config) {
 	l.appendMu.Unlock()
 }
 
-// latched returns the error that disabled appends, or nil.
-func (l *Log) latched() error {
-	if p := l.failure.Load(); p != nil {
-		return *p
-	}
-	return nil
-}
-
 // latch disables appends until the log is opened again, because the page cache may differ from
 // the device after an I/O error. It wakes all waiters with the error. If the log is closed, the
 // error comes from its closed files, and latch returns ErrClosed.
 func (l *Log) latch(deed string, cause error) error {
-	if l.closed.Load() {
+	if l.life.closed.Load() {
 		return fmt.Errorf("%w: %s %s: %w", ErrClosed, deed, l.o.Partition, cause)
 	}
 	advice := "reopen the partition"
@@ -168,8 +157,8 @@ func (l *Log) latch(deed string, cause error) error {
 		advice = "close the store and open it again"
 	}
 	err := fmt.Errorf("%w; %s: %s %s: %w", ErrLatched, advice, deed, l.o.Partition, cause)
-	if !l.failure.CompareAndSwap(nil, &err) {
-		return l.latched()
+	if !l.life.failure.CompareAndSwap(nil, &err) {
+		return l.life.latched()
 	}
 	l.front.wakeAll()
 	l.o.Workers.releasable()
@@ -179,18 +168,18 @@ func (l *Log) latch(deed string, cause error) error {
 // writable returns why the log takes no appends, or nil if it does.
 func (l *Log) writable() error {
 	switch {
-	case l.closed.Load() || l.closing.Load():
+	case l.life.ended():
 		return ErrClosed
 	case l.o.ReadOnly:
 		return ErrReadOnly
-	case !l.opened.Load():
+	case !l.life.opened.Load():
 		return errors.New("log: not recovered yet")
 	}
-	return l.latched()
+	return l.life.latched()
 }
 
 // Failed returns the I/O error that disabled appends, or nil.
-func (l *Log) Failed() error { return l.latched() }
+func (l *Log) Failed() error { return l.life.latched() }
 
 // Producers returns the state of every producer id that the partition remembers, in no order.
 // It holds the append lock meanwhile, so it is meant for tools.

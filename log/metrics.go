@@ -48,7 +48,7 @@ func (l *Log) Metrics() Metrics {
 		Reads:         l.metrics.reads.Load(), ReadBytes: l.metrics.readBytes.Load(),
 		Flushes: l.metrics.flushes.Load(), Rolls: l.metrics.rolls.Load(), Checkpoints: l.metrics.checkpoints.Load(),
 		NoSpace: l.metrics.noSpace.Load(), IndexFallbacks: l.metrics.indexFallbacks.Load(), MemoryWaits: l.metrics.memoryWaits.Load(),
-		Failed: l.latched(),
+		Failed: l.life.latched(),
 	}
 	for s := range l.Segments() {
 		m.Segments++

@@ -184,7 +184,7 @@ func (l *Log) catchUpContext(ctx context.Context) error {
 		return err
 	}
 	defer l.maintainMu.Unlock()
-	if l.closed.Load() {
+	if l.life.closed.Load() {
 		return ErrClosed
 	}
 	return l.catchUp(ctx)

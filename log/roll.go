@@ -237,7 +237,7 @@ func (l *Log) seal(s sealing) error {
 		// older version of its index files.
 		err = l.o.FS.SyncDir(l.o.Dir)
 	}
-	if passing(err) && l.latched() == nil {
+	if passing(err) && l.life.latched() == nil {
 		return l.refused(err)
 	}
 	if err == nil && s.snapshot != nil {
@@ -247,7 +247,7 @@ func (l *Log) seal(s sealing) error {
 			err = nil
 		}
 	}
-	if err != nil && l.latched() == nil {
+	if err != nil && l.life.latched() == nil {
 		err = l.latch("seal a segment of", err)
 	}
 	if err != nil {

@@ -104,7 +104,7 @@ func (l *Log) check(ctx context.Context) error {
 		return err
 	}
 	defer l.maintainMu.Unlock()
-	if l.closed.Load() {
+	if l.life.closed.Load() {
 		return ErrClosed
 	}
 	src := logscan.Source{FS: l.o.FS, Dir: l.o.Dir, Partition: l.o.Partition, Points: l.points(), Gaps: l.gaps.source.Gaps}

@@ -23,7 +23,7 @@ func (l *Log) Wait(ctx context.Context, f Frontier, offset int64) error {
 		if l.Frontiers().Of(f) >= offset {
 			return nil
 		}
-		if err := l.stopped(f); err != nil {
+		if err := l.life.stopped(f); err != nil {
 			return err
 		}
 		select {
@@ -34,17 +34,6 @@ func (l *Log) Wait(ctx context.Context, f Frontier, offset int64) error {
 	}
 }
 
-// stopped returns the error after which the frontier no longer moves, or nil.
-func (l *Log) stopped(f Frontier) error {
-	if l.closed.Load() {
-		return ErrClosed
-	}
-	if f != FrontierLogStart {
-		return l.latched()
-	}
-	return nil
-}
-
 // Subscribe sends a token to ready once the frontier has reached offset, and when the log
 // is closed. It never blocks on ready. A token can arrive at once, and sometimes without
 // need. One channel of capacity 1 can serve many logs, so that a long poll over many
@@ -53,7 +42,7 @@ func (l *Log) Subscribe(f Frontier, offset int64, ready chan struct{}) (cancel f
 	w := &waiter{frontier: f, offset: offset, ready: ready}
 	l.front.add(w)
 	// Read the frontier again after registering, as in Wait.
-	if l.Frontiers().Of(f) >= offset || l.closed.Load() {
+	if l.Frontiers().Of(f) >= offset || l.life.closed.Load() {
 		w.notify()
 	}
 	return func() { l.front.remove(w) }
@@ -88,7 +77,7 @@ func (l *Log) waitFlush(ctx context.Context, p promise) error {
 	w := l.front.register(FrontierDurable, p.offset, true, WaitsForFlush)
 	defer l.front.deregister(w)
 	for l.front.awaited(p) {
-		if err := l.stopped(FrontierDurable); err != nil {
+		if err := l.life.stopped(FrontierDurable); err != nil {
 			if errors.Is(err, ErrClosed) { // abandoned after the append
 				err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 			}
@@ -160,7 +149,7 @@ func (l *Log) waitJournal(ctx context.Context, j *wal.Journal, p promise) error 
 	j.Waiting(1)
 	defer j.Waiting(-1)
 	for l.front.awaited(p) {
-		if err := l.stopped(FrontierDurable); err != nil {
+		if err := l.life.stopped(FrontierDurable); err != nil {
 			if errors.Is(err, ErrClosed) {
 				err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 			}
@@ -171,7 +160,7 @@ func (l *Log) waitJournal(ctx context.Context, j *wal.Journal, p promise) error 
 		}
 		if l.o.Workers.manual {
 			before := j.Stats().Runs
-			if l.o.Backing.Help(); l.front.awaited(p) && j.Stats().Runs == before && l.latched() == nil && !l.unstick(ctx, p) {
+			if l.o.Backing.Help(); l.front.awaited(p) && j.Stats().Runs == before && l.life.latched() == nil && !l.unstick(ctx, p) {
 				return errStuck
 			}
 			continue

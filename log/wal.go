@@ -231,7 +231,7 @@ func (l *Log) waitMemory(ctx context.Context) error {
 	}
 	select {
 	case <-freed:
-		return l.latched()
+		return l.life.latched()
 	case <-w.ready: // the append is tried again, and returns the error
 		return nil
 	case <-stuck:
@@ -252,7 +252,7 @@ func (l *Log) helpMemory(freed <-chan struct{}) error {
 		l.o.Backing.Help()
 		select {
 		case <-freed:
-			return l.latched()
+			return l.life.latched()
 		default:
 		}
 	}

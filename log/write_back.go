@@ -23,10 +23,10 @@ func (l *Log) writeSoon() {
 // pieces only, unless all is set.
 func (l *Log) writeBack(all bool) error {
 	l.writeQueued.Store(false)
-	if l.closed.Load() {
+	if l.life.closed.Load() {
 		return ErrClosed
 	}
-	if err := l.latched(); err != nil {
+	if err := l.life.latched(); err != nil {
 		return err
 	}
 	at := l.flushLimit()
@@ -71,7 +71,7 @@ func (l *Log) releaseBuffer() error {
 	}
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if !l.closed.Load() && !l.appendMu.writing && l.active.Buffer().Drop() && l.unsealed.Load() == 0 {
+	if !l.life.closed.Load() && !l.appendMu.writing && l.active.Buffer().Drop() && l.unsealed.Load() == 0 {
 		l.buffered = false
 		l.o.Workers.released(l)
 	}
@@ -82,13 +82,13 @@ func (l *Log) releaseBuffer() error {
 // other logs need the memory. Readers get the failure for bytes that are not in the
 // segments, until the partition is reopened.
 func (l *Log) evict() {
-	failure, j := l.latched(), l.journal()
+	failure, j := l.life.latched(), l.journal()
 	if failure == nil || j == nil || j.Err() != nil { // if the journal has failed, no append needs memory
 		return
 	}
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if l.closed.Load() || l.appendMu.busy { // thawLocked asks again
+	if l.life.closed.Load() || l.appendMu.busy { // thawLocked asks again
 		return
 	}
 	at := l.flushLimit()
