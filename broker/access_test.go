@@ -63,7 +63,7 @@ func TestAccess_EveryAPI(t *testing.T) {
 				r.StateFilters = nil
 			}
 			ask := func(user string) any {
-				c := &call{Broker: b, ctx: t.Context(), version: version, user: user, host: "/127.0.0.1", conn: newConn(b, b.listeners[0], end)}
+				c := &call{Broker: b, ctx: t.Context(), version: version, user: user, host: "/127.0.0.1", conn: newConn(b, b.listeners[0], end), claim: b.account.Claim(0)}
 				r := a.handle(c, req)
 				if r.wait != nil {
 					r.response = r.wait(t.Context())
