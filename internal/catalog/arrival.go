@@ -15,20 +15,29 @@ import (
 // FromKafka reports whether a Kafka node had the directory, or some of its topics.
 func (c *Catalog) FromKafka() bool { return c.node || c.o.MetadataDir != "" }
 
-// markArrival records that the directory comes straight from a Kafka node. It runs before any
-// other file of the store is written: after a crash these would show an earlier use.
-func (c *Catalog) markArrival(s *survey) error {
+// arrived returns the property that marks a directory that comes straight from a Kafka node, or nil
+// if a store has written to it.
+func (c *Catalog) arrived() (map[string]string, error) {
 	if !c.FromKafka() {
-		return nil
+		return nil, nil
 	}
 	for _, name := range []string{datadir.ManifestFile, ClockFile} {
 		if _, err := c.fs.Stat(filepath.Join(c.dir, name)); !errors.Is(err, fs.ErrNotExist) {
-			return err
+			return nil, err
 		}
 	}
-	pending := map[string]string{kraft.StateProperty: kraft.Pending}
-	s.manifest = s.manifest.WithProperties(pending)
-	return c.commit(c.manifest.WithProperties(pending))
+	return map[string]string{kraft.StateProperty: kraft.Pending}, nil
+}
+
+// markArrival stores that mark. It runs before any other file of the store is written: after a
+// crash these would show an earlier use.
+func (c *Catalog) markArrival(s *survey) error {
+	mark, err := c.arrived()
+	if mark == nil {
+		return err
+	}
+	s.manifest = s.manifest.WithProperties(mark)
+	return c.commit(c.manifest.WithProperties(mark))
 }
 
 // Cluster reads the metadata log of the Kafka node that had the directory. See kraft.ReadCluster.

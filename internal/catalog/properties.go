@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -59,7 +60,9 @@ func (c *Catalog) setPropertyLocked(ctx context.Context, name, value string) err
 	m := c.manifest.WithProperties(map[string]string{name: value})
 	size := 0
 	for name, value := range m.Properties {
-		size += len(name) + len(value)
+		if name != kraft.AccessProperty { // the broker replaces it by properties that count
+			size += len(name) + len(value)
+		}
 	}
 	if size > PropertiesBytesMax {
 		return fmt.Errorf("%w: all properties together have %d bytes, at most %d are possible", ErrInvalidConfig, size, PropertiesBytesMax)

@@ -68,7 +68,11 @@ func (s *snapshot) writeRoot(ctx context.Context) error {
 	if err := s.epochs.Write(fsys, s.partial); err != nil {
 		return err
 	}
-	b, err := s.manifest.Encode(nil)
+	arrival, err := c.arrived() // the copy of a Kafka node can be taken over like the original
+	if err != nil {
+		return err
+	}
+	b, err := s.manifest.WithProperties(arrival).Encode(nil)
 	if err != nil {
 		return err
 	}

@@ -216,3 +216,11 @@ func TestTopicConfig_ExtraStays(t *testing.T) {
 		check(s.Close(t.Context()))
 	}
 }
+
+// TestTakeOver_Copy: a backup of a Kafka node does not count as a directory that was in use.
+func TestTakeOver_Copy(t *testing.T) {
+	mem := kafkaNode(t)
+	s := must(oncelog.Open("data", oncelog.Options{FS: mem, ReadOnly: true}))
+	check(errors.Join(s.Snapshot(t.Context(), "copy"), s.Close(t.Context())))
+	wantTrimmed(t, must(oncelog.Open("copy", oncelog.Options{FS: mem, MetadataDir: "meta", Kafka: complete(oncelog.TakeOverAuto)})), dueOnNode...)
+}
