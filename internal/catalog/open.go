@@ -376,6 +376,9 @@ func (c *Catalog) begin(s *survey) error {
 	if err := c.finishDeletions(""); err != nil {
 		return err
 	}
+	if err := c.hideSecrets(); err != nil {
+		return err
+	}
 	c.reserve.Regain()
 	c.catchUp()
 	return c.noteBoot()
