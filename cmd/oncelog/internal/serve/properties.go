@@ -113,8 +113,15 @@ func (s *serving) topicDefaults() []property {
 
 // protecting are the beginnings of names of properties that protect something. Such a property must
 // have an effect, or be in ineffective.
-var protecting = []string{"ssl.", "sasl.", "tls.", "security.", "listener.name.", "authorizer.", "super.", "principal.", "delegation.",
-	"allow.everyone.", "max.connection", "oncelog.", "client.users", "client.passwords"}
+var protecting = []string{"ssl.", "sasl.", "tls.", "security.", "listener", "authorizer.", "super.", "principal.", "delegation.",
+	"allow.everyone.", "delete.topic", "max.connection", "oncelog.", "client.users", "client.passwords"}
+
+// protects reports whether a name is meant as such a property, also in a wrong spelling: in upper
+// case, as a variable, or behind an invisible character.
+func protects(name string) bool {
+	name = strings.TrimPrefix(strings.TrimLeftFunc(folded(name), func(r rune) bool { return r < 'a' || r > 'z' }), "kafka.")
+	return slices.ContainsFunc(protecting, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+}
 
 // ineffective has the properties without an effect that may protect something. apply refuses a value
 // with which Kafka would protect more.

@@ -69,6 +69,10 @@ func TestSettings_Listeners(t *testing.T) {
 		{"", "KAFKA_LISTENERS=SASL_PLAINTEXT://:1|KAFKA_LISTENER_NAME_SASL__PLAINTEXT_PLAIN_SASL_JAAS_CONFIG=" + module + "\\\n user_a=x;", "", ":1 SASL map[a:x]"},
 		{"", "KAFKA_CFG_LISTENERS=SASL_PLAINTEXT://:1|KAFKA_LISTENER_NAME_SASL_PLAINTEXT_PLAIN_SASL_JAAS_CONFIG=" + module + "user_a=x;", "", ":1 SASL map[a:x]"},
 		{"listeners=SASL_PLAINTEXT://:1", "KAFKA_LISTENERS=", "", ":1 SASL"},
+		{keys + "listeners=SSL://:1\nssl.client.auth=required", "KAFKA_SSL_CLIENT_AUTH=", "", "!would remove the value"},
+		{"KAFKA_LISTENERS=SASL_PLAINTEXT://:1", "", "", "!:2: this line is not"},
+		{"Listeners=SASL_PLAINTEXT://:1", "", "", "!:2: Listeners is not"},
+		{"\u00a0listeners=SASL_PLAINTEXT://:1", "", "", "!:2: this line is not"},
 		{"listeners=", "", "", "!no listener"},
 		{"listeners=A_B://:1,A-B://:2\nlistener.security.protocol.map=A_B:PLAINTEXT,A-B:PLAINTEXT", "", "", "!each name once"},
 

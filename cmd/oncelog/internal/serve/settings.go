@@ -181,8 +181,8 @@ func (s *serving) checkUnused(p *settings.Properties) {
 		if at >= 0 && known[at].apply != nil {
 			known[at].apply(p.Get(v.Name))
 		}
-		if at < 0 && slices.ContainsFunc(protecting, func(prefix string) bool { return strings.HasPrefix(strings.ToLower(v.Name), prefix) }) {
-			v.Refuse(unsupported)
+		if at < 0 && protects(v.Name) {
+			v.Refuse("is not known, or not supported: correct its name, or remove it if nothing depends on it")
 		}
 	}
 }

@@ -22,6 +22,10 @@ var secretFiles = map[string]string{
 	"KAFKA_SSL_TRUSTSTORE_FILENAME": "ssl.truststore.location",
 }
 
+// mayBeEmpty are the properties for which an empty value means something. For another one, an empty
+// variable is a problem if it would remove a value of the file.
+var mayBeEmpty = []string{"authorizer.class.name", "super.users", "max.connections.per.ip.overrides", "log.cleanup.policy", "advertised.listeners", "oncelog.admin.address"}
+
 // SetVariables sets the properties of variables, as Kafka's container images do.
 func (p *Properties) SetVariables() {
 	for _, name := range slices.Sorted(maps.Keys(p.environment)) {
@@ -34,6 +38,9 @@ func (p *Properties) SetVariables() {
 			if value, readable = unescaped(value); !readable {
 				p.Refuse(`%s has \u without four digits: write a backslash twice`, name)
 			}
+		}
+		if before := p.values[property]; trim(value) == "" && before.Text != "" && !slices.Contains(mayBeEmpty, property) {
+			p.emptied[property] = before.Origin
 		}
 		p.Set(property, value, FromVariable, name)
 	}

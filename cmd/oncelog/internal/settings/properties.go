@@ -17,13 +17,14 @@ import (
 type Properties struct {
 	values      map[string]Value
 	used        map[string]bool
+	emptied     map[string]string // origins of values that an empty variable has replaced
 	environment map[string]string
 	problems    []string
 }
 
 // Read reads a file, unless its name is "". Placeholders and SetVariables use the environment.
 func Read(file string, environment []string) (*Properties, error) {
-	p := &Properties{values: map[string]Value{}, used: map[string]bool{}, environment: map[string]string{}}
+	p := &Properties{values: map[string]Value{}, used: map[string]bool{}, emptied: map[string]string{}, environment: map[string]string{}}
 	if file != "" {
 		list, err := readProperties(file)
 		if err != nil {
@@ -80,6 +81,9 @@ func trim(s string) string { return strings.TrimFunc(s, func(r rune) bool { retu
 // Get returns a property, with its placeholders replaced, and marks it as used.
 func (p *Properties) Get(name string) Value {
 	v := p.literal(name)
+	if origin := p.emptied[name]; origin != "" && v.Source == FromVariable {
+		v.Refuse("is empty, and would remove the value of %s: remove one of them", origin)
+	}
 	if v.Source == FromFile || v.Source == FromVariable {
 		v = p.resolve(v)
 	}
