@@ -83,8 +83,8 @@ func (u *unseen) await(ctx context.Context, store *oncelog.Store) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, unseenWaitMax)
 	defer cancel()
-	if u.transaction != "" {
-		_ = store.Transactions().Settle(ctx, u.transaction)
+	if t := store.Transactions(); u.transaction != "" && t.Settle(ctx, u.transaction) == nil {
+		_, _ = t.Describe(ctx, u.transaction) // returns when readers see the complete transaction
 	}
 	positions := make([]oncelog.Position, 0, len(u.ends))
 	for tp, end := range u.ends {

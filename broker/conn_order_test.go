@@ -7,6 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 )
 
@@ -54,7 +55,16 @@ func TestOrder_ProduceThenRead(t *testing.T) {
 // TestOrder_EndThenRead: another producer keeps the journal busy, so that a decision and its markers
 // can be in different flushes.
 func TestOrder_EndThenRead(t *testing.T) {
-	b := withOrders(t, Options{}, 2)
+	for _, level := range []oncelog.Durability{oncelog.DurabilityFsync, oncelog.DurabilityOS} {
+		b := limited(t, Options{Store: oncelog.Options{Durability: level}})
+		if err := b.store.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Partitions: 2, Durability: oncelog.DurabilityFsync}); err != nil {
+			t.Fatal(err)
+		}
+		endThenRead(t, b)
+	}
+}
+
+func endThenRead(t *testing.T, b *Broker) {
 	p, other := newPipeline(t, b), newPipeline(t, b)
 	noise := produceOrders(zeros(t, batch.Plain, 1))
 	noise.Topics[0].Partitions[0].Partition = 1
