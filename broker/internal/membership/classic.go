@@ -22,13 +22,14 @@ const (
 
 // classic is a group of the classic protocol.
 type classic struct {
-	roster
+	memberSet
 	state        State
 	changed      time.Time // when the group became what its record says
 	generation   int32
 	protocolType string
 	protocol     string // chosen for the generation
 	leader       string // "": none
+	void         bool   // a rebalance began before the leader assigned: the assignments are of an earlier generation
 	restored     bool   // loaded from the log, which lacks a generation whose SyncGroup did not come in time
 
 	// While state is Preparing:
@@ -38,7 +39,7 @@ type classic struct {
 	remaining time.Duration // by which the delay may be extended
 }
 
-// classicMember is a member of a classic group. The roster changes the fields that it counts: the
+// classicMember is a member of a classic group. The memberSet changes the fields that it counts: the
 // texts, protocols, assignment and join.
 type classicMember struct {
 	id, instance         string // instance "": a dynamic member

@@ -254,3 +254,14 @@ func TestLeave_LastClassicMember(t *testing.T) {
 	b.crash()
 	b.state("Empty 6")
 }
+
+// TestDescribe_Rebalance: as in Kafka, the old assignment is shown during a rebalance, until that is
+// itself interrupted.
+func TestDescribe_Rebalance(t *testing.T) {
+	b := newBed(t)
+	shown := func() string { return string(b.g.Describe(&b.config).Members[0].Assignment) }
+	b.completing(5)
+	b.want("in a rebalance", shown(), string(assigned(0, 1, 2, 3)))
+	b.enter("x", nil)
+	b.want("in the next one", shown(), "")
+}

@@ -26,6 +26,7 @@ func (g *Group) rebalance() {
 		}
 	}
 	g.cancel(TimerSync, "")
+	c.void = c.void || c.state == Completing
 	c.initial, c.state = c.state == Empty, Preparing
 	if !c.initial {
 		g.set(TimerJoin, "", c.rebalanceTimeout())

@@ -22,8 +22,8 @@ func (g *Group) replaceStatic(e *Join, m *classicMember) {
 }
 
 // keepAssignment answers the JoinGroup of a static member without a rebalance, which would
-// otherwise follow each restart of a member. A client that cannot be asked not to assign is told
-// of another leader.
+// otherwise follow each restart of a member. A client that cannot be asked not to assign gets
+// the id of another leader.
 func (g *Group) keepAssignment(e *Join, m *classicMember, otherLeader string) {
 	a := g.classic.joinedAs(m)
 	if a.SkipAssignment = e.SkipsAssignment && a.Leader == m.id; !e.SkipsAssignment {

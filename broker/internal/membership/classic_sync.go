@@ -57,7 +57,7 @@ func (e *Sync) step(g *Group) {
 		g.rebalance()
 		return
 	}
-	c.state, c.changed = Stable, g.env.Now
+	c.state, c.changed, c.void = Stable, g.env.Now, false
 	for _, o := range c.sorted() {
 		if c.assign(o, e.Assignments[o.id]); o.sync != nil {
 			g.syncAnswer(o.sync, o)

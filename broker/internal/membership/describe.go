@@ -44,7 +44,10 @@ func (c *classic) describe() Description {
 	for _, m := range c.sorted() {
 		o := MemberDescription{ID: m.id, Instance: m.instance, ClientID: m.clientID, ClientHost: m.clientHost, Classic: true}
 		if c.state == Stable {
-			o.Metadata, o.Assignment = m.metadata(c.protocol), m.assignment
+			o.Metadata = m.metadata(c.protocol)
+		}
+		if !c.void {
+			o.Assignment = m.assignment
 		}
 		d.Members = append(d.Members, o)
 	}

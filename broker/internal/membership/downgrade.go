@@ -46,7 +46,7 @@ func (g *Group) downgradeFor(e *Join, id string, settled bool) {
 	g.downgrade()
 	c := g.classic
 	m := c.members[id]
-	// Each member was told that the protocol is its first one.
+	// The JoinGroup of each member was answered with its first protocol.
 	if !settled || slices.ContainsFunc(c.sorted(), func(o *classicMember) bool { return o.protocols[0].Name != c.protocol }) {
 		g.park(m, e)
 		g.rebalance()

@@ -75,7 +75,7 @@ func (w *world) checkCounts() {
 		}
 		if !maps.Equal(c.members, want.members) || !maps.Equal(c.instances, want.instances) || !maps.Equal(c.support, want.support) ||
 			c.waiting != want.waiting || c.bytes != want.bytes || c.pendingBytes != want.pendingBytes {
-			w.fail("the roster is %+v, want %+v", &c.roster, &want.roster)
+			w.fail("the members are %+v, want %+v", &c.memberSet, &want.memberSet)
 		}
 	}
 	if c := w.g.consumer; c != nil {

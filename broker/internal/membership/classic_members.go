@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// roster has the members of a classic group, and counts of them. With these a request of one
+// memberSet has the members of a classic group, and counts of them. With these a request of one
 // member need not look at the others.
-type roster struct {
+type memberSet struct {
 	members map[string]*classicMember
 	pending map[string]time.Duration // ids that were given out and have not joined yet, with their session timeouts
 
@@ -21,108 +21,108 @@ type roster struct {
 	pendingBytes int
 }
 
-func (r *roster) init() {
-	r.members, r.pending = map[string]*classicMember{}, map[string]time.Duration{}
-	r.instances, r.support = map[string]*classicMember{}, support{}
+func (s *memberSet) init() {
+	s.members, s.pending = map[string]*classicMember{}, map[string]time.Duration{}
+	s.instances, s.support = map[string]*classicMember{}, support{}
 }
 
 // add adds a member behind the others.
-func (r *roster) add(m *classicMember) {
-	m.place = r.order.PushBack(m)
-	r.count(m)
+func (s *memberSet) add(m *classicMember) {
+	m.place = s.order.PushBack(m)
+	s.count(m)
 }
 
-func (r *roster) remove(m *classicMember) {
-	r.order.Remove(m.place)
-	r.discount(m)
+func (s *memberSet) remove(m *classicMember) {
+	s.order.Remove(m.place)
+	s.discount(m)
 }
 
 // change calls edit, which may change anything of a member.
-func (r *roster) change(m *classicMember, edit func()) {
-	r.discount(m)
+func (s *memberSet) change(m *classicMember, edit func()) {
+	s.discount(m)
 	edit()
-	r.count(m)
+	s.count(m)
 }
 
-func (r *roster) count(m *classicMember) {
-	if r.members[m.id] = m; m.instance != "" {
-		r.instances[m.instance] = m
+func (s *memberSet) count(m *classicMember) {
+	if s.members[m.id] = m; m.instance != "" {
+		s.instances[m.instance] = m
 	}
-	r.support.add(m.protocols, 1)
-	if r.bytes += m.bytes(); m.join != nil {
-		r.waiting++
+	s.support.add(m.protocols, 1)
+	if s.bytes += m.bytes(); m.join != nil {
+		s.waiting++
 	}
 }
 
-func (r *roster) discount(m *classicMember) {
-	if delete(r.members, m.id); r.instances[m.instance] == m {
-		delete(r.instances, m.instance)
+func (s *memberSet) discount(m *classicMember) {
+	if delete(s.members, m.id); s.instances[m.instance] == m {
+		delete(s.instances, m.instance)
 	}
-	r.support.add(m.protocols, -1)
-	if r.bytes -= m.bytes(); m.join != nil {
-		r.waiting--
+	s.support.add(m.protocols, -1)
+	if s.bytes -= m.bytes(); m.join != nil {
+		s.waiting--
 	}
 }
 
 // takeJoin removes the parked JoinGroup of a member and returns it, or nil.
-func (r *roster) takeJoin(m *classicMember) *Join {
+func (s *memberSet) takeJoin(m *classicMember) *Join {
 	e := m.join
 	if m.join = nil; e != nil {
-		r.waiting--
+		s.waiting--
 	}
 	return e
 }
 
 // assign replaces the assignment of a member.
-func (r *roster) assign(m *classicMember, assignment []byte) {
-	r.bytes += len(assignment) - len(m.assignment)
+func (s *memberSet) assign(m *classicMember, assignment []byte) {
+	s.bytes += len(assignment) - len(m.assignment)
 	m.assignment = assignment
 }
 
 // expect adds a pending id.
-func (r *roster) expect(id string, session time.Duration) {
-	r.forget(id)
-	r.pending[id] = session
-	r.pendingBytes += pendingOverhead + len(id)
+func (s *memberSet) expect(id string, session time.Duration) {
+	s.forget(id)
+	s.pending[id] = session
+	s.pendingBytes += pendingOverhead + len(id)
 }
 
-func (r *roster) expects(id string) bool {
-	_, is := r.pending[id]
+func (s *memberSet) expects(id string) bool {
+	_, is := s.pending[id]
 	return is
 }
 
 // forget removes an id if it is pending, and reports whether it was.
-func (r *roster) forget(id string) bool {
-	if !r.expects(id) {
+func (s *memberSet) forget(id string) bool {
+	if !s.expects(id) {
 		return false
 	}
-	delete(r.pending, id)
-	r.pendingBytes -= pendingOverhead + len(id)
+	delete(s.pending, id)
+	s.pendingBytes -= pendingOverhead + len(id)
 	return true
 }
 
 // sorted returns the members in the order of joining.
-func (r *roster) sorted() []*classicMember {
-	all := make([]*classicMember, 0, len(r.members))
-	for e := r.order.Front(); e != nil; e = e.Next() {
+func (s *memberSet) sorted() []*classicMember {
+	all := make([]*classicMember, 0, len(s.members))
+	for e := s.order.Front(); e != nil; e = e.Next() {
 		all = append(all, e.Value.(*classicMember))
 	}
 	return all
 }
 
 // firstID returns the id of the member that joined first, or "".
-func (r *roster) firstID() string {
-	if e := r.order.Front(); e != nil {
+func (s *memberSet) firstID() string {
+	if e := s.order.Front(); e != nil {
 		return e.Value.(*classicMember).id
 	}
 	return ""
 }
 
 // static returns the member with an instance id, or nil.
-func (r *roster) static(instance string) *classicMember { return r.instances[instance] }
+func (s *memberSet) static(instance string) *classicMember { return s.instances[instance] }
 
 // joinedAll reports whether nothing more is to be waited for in the join phase.
-func (r *roster) joinedAll() bool { return r.waiting == len(r.members) && len(r.pending) == 0 }
+func (s *memberSet) joinedAll() bool { return s.waiting == len(s.members) && len(s.pending) == 0 }
 
 // support has the number of members that support a protocol, by its name.
 type support map[string]int
