@@ -194,10 +194,10 @@ func (s *accessScene) answers(request func(*accessScene) kmsg.Request) string {
 	return strings.Join(lines, "\n")
 }
 
-// accessCodes are the error codes that deny something or tell whether it exists.
+// accessCodes are the error codes that deny something or show whether it exists.
 var accessCodes = []int64{3, 29, 30, 31, 53, 55, 100}
 
-// shown returns what a response tells a user: error codes, the names of the scene, whether there
+// shown returns what a response shows a user: error codes, the names of the scene, whether there
 // are ids and details, and authorized operations.
 func shown(v reflect.Value, allCodes bool) (words []string) {
 	switch v = reflect.Indirect(v); v.Kind() {

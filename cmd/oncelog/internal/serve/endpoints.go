@@ -92,7 +92,7 @@ func splitAddress(address string) (host string, port int, ok bool) {
 	return host, int(number), err == nil && !strings.ContainsAny(host, " \t\"'/")
 }
 
-// checkAdvertised records the problems of an endpoint that clients are told. It may lack the port.
+// checkAdvertised records the problems of an advertised endpoint. It may lack the port.
 func checkAdvertised(e endpoint) {
 	host, port, err := net.SplitHostPort(e.address)
 	if err != nil {

@@ -88,7 +88,7 @@ func usersOf(from settings.Value, m settings.Module) map[string]string {
 	for option, password := range m.Options {
 		name, found := strings.CutPrefix(option, "user_")
 		switch {
-		case !found || name == "" || password == "": // nobody can log in with an empty password
+		case !found || name == "" || password == "": // no client can log in with an empty password
 		case unexpanded.MatchString(password):
 			from.Refuse(unexpandedProblem)
 		default:
