@@ -75,8 +75,8 @@ func (u *unseen) add(positions []oncelog.Position) {
 	}
 }
 
-// await returns when the effects are visible or have failed. The client is not told of a failure: it
-// has its responses, and the next request gets the error of a failed partition by itself.
+// await returns when the effects are visible or have failed. It reports no failure: the client has
+// its responses, and the next request gets the error of a failed partition by itself.
 func (u *unseen) await(ctx context.Context, store *oncelog.Store) {
 	if len(u.ends) == 0 && u.transaction == "" {
 		return

@@ -264,6 +264,7 @@ func TestConn_SmallRequestsReleaseALargeBuffer(t *testing.T) {
 	heap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()
+		runtime.GC() // a pool keeps its buffers over one collection
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
 	}
