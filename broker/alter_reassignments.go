@@ -17,16 +17,18 @@ var errNoReassignment = &refusal{errorcode.NoReassignmentInProgress, "the partit
 // brokers. There is one copy of the data, so this takes effect at once.
 func alterReassignments(c *call, req *kmsg.AlterPartitionAssignmentsRequest) *kmsg.AlterPartitionAssignmentsResponse {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
-	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
-	if denied := c.mayCluster(kmsg.ACLOperationAlter); denied != nil {
-		resp.ErrorCode, resp.ErrorMessage = codeOf(denied), message(denied)
-		return resp
+	denied := c.mayCluster(kmsg.ACLOperationAlter)
+	if resp.ErrorCode, resp.ErrorMessage = codeOf(denied), message(denied); denied == nil {
+		resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	}
 	for _, t := range req.Topics {
 		answers := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		answers.Topic = t.Topic
 		for _, p := range t.Partitions {
-			err := c.reassign(oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}, p.Replicas, req.Version == 0 || req.AllowReplicationFactorChange)
+			err := denied
+			if err == nil {
+				err = c.reassign(oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}, p.Replicas, req.Version == 0 || req.AllowReplicationFactorChange)
+			}
 			a := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
 			a.Partition, a.ErrorCode, a.ErrorMessage = p.Partition, codeOf(err), message(err)
 			answers.Partitions = append(answers.Partitions, a)

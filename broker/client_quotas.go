@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"cmp"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
@@ -8,12 +10,35 @@ import (
 
 // describeQuotas answers DescribeClientQuotas: there are none. Kafka's tools ask for them with the
 // credentials of users.
-func describeQuotas(c *call, _ *kmsg.DescribeClientQuotasRequest) *kmsg.DescribeClientQuotasResponse {
+func describeQuotas(c *call, req *kmsg.DescribeClientQuotasRequest) *kmsg.DescribeClientQuotasResponse {
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
-	err := c.mayCluster(kmsg.ACLOperationDescribeConfigs)
-	resp.ErrorCode, resp.ErrorMessage = codeOf(err), message(err)
-	resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
+	err := cmp.Or(c.mayCluster(kmsg.ACLOperationDescribeConfigs), checkQuotaFilter(req.Components))
+	if resp.ErrorCode, resp.ErrorMessage = codeOf(err), message(err); err == nil {
+		resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
+	}
 	return resp
+}
+
+// checkQuotaFilter returns an error for a filter that Kafka refuses.
+func checkQuotaFilter(filter []kmsg.DescribeClientQuotasRequestComponent) error {
+	seen := map[string]bool{}
+	for _, c := range filter {
+		switch {
+		case c.EntityType == "" || seen[c.EntityType]:
+			return &refusal{errorcode.InvalidRequest, "a type of entity is empty, or is in the filter twice"}
+		case c.EntityType != "user" && c.EntityType != "client-id" && c.EntityType != "ip":
+			return &refusal{errorcode.UnsupportedVersion, "the types of entities are user, client-id and ip"}
+		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny:
+			return &refusal{errorcode.InvalidRequest, "there is no such type of match"}
+		case (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
+			return &refusal{errorcode.InvalidRequest, "an exact match needs a name, and the others have none"}
+		}
+		seen[c.EntityType] = true
+	}
+	if seen["ip"] && len(seen) > 1 {
+		return &refusal{errorcode.InvalidRequest, "a filter for ip cannot have other types of entities"}
+	}
+	return nil
 }
 
 // alterQuotas answers AlterClientQuotas, and refuses all quotas.

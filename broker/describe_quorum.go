@@ -17,22 +17,26 @@ func describeQuorum(c *call, req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuor
 		resp.ErrorCode, resp.ErrorMessage = codeOf(err), message(err)
 		return resp
 	}
+	// As in Kafka, the request is for the one partition of the metadata topic, and nothing else.
+	known := len(req.Topics) == 1 && req.Topics[0].Topic == metadataTopic &&
+		len(req.Topics[0].Partitions) == 1 && req.Topics[0].Partitions[0].Partition == 0
 	for _, t := range req.Topics {
 		answers := kmsg.NewDescribeQuorumResponseTopic()
 		answers.Topic = t.Topic
 		for _, p := range t.Partitions {
 			a := kmsg.NewDescribeQuorumResponseTopicPartition()
-			a.Partition, a.LeaderID = p.Partition, c.node()
-			if t.Topic != metadataTopic || p.Partition != 0 {
-				a.ErrorCode, a.LeaderID = errorcode.UnknownTopicOrPartition, -1
-			} else {
+			a.Partition, a.ErrorCode = p.Partition, errorcode.UnknownTopicOrPartition
+			if known {
 				voter := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
 				voter.ReplicaID = c.node()
-				a.CurrentVoters = append(a.CurrentVoters, voter)
+				a.ErrorCode, a.LeaderID, a.CurrentVoters = errorcode.None, c.node(), append(a.CurrentVoters, voter)
 			}
 			answers.Partitions = append(answers.Partitions, a)
 		}
 		resp.Topics = append(resp.Topics, answers)
+	}
+	if !known {
+		return resp
 	}
 	at, node := c.address(c.node()), kmsg.NewDescribeQuorumResponseNode()
 	node.NodeID = c.node()

@@ -12,37 +12,58 @@ import (
 // describedMax is how many partitions one response describes, as in Kafka.
 const describedMax = 2000
 
-// describeTopicPartitions answers DescribeTopicPartitions: the same as Metadata, in pages.
+// describeTopicPartitions answers DescribeTopicPartitions: the same as Metadata, in pages. Topics
+// that the user must not know are refused on every page.
 func describeTopicPartitions(c *call, req *kmsg.DescribeTopicPartitionsRequest) *kmsg.DescribeTopicPartitionsResponse {
 	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
+	refuse := func(name string, code errorcode.Code) {
+		t := kmsg.NewDescribeTopicPartitionsResponseTopic()
+		t.Topic, t.ErrorCode = &name, code
+		resp.Topics = append(resp.Topics, t)
+	}
 	var from kmsg.DescribeTopicPartitionsRequestCursor
 	if req.Cursor != nil {
 		from = *req.Cursor
 	}
+	names := c.pageOf(req.Topics, from.Topic)
+	if req.Cursor != nil && (from.Partition < 0 || len(req.Topics) > 0 && !slices.Contains(names, from.Topic)) {
+		for _, t := range req.Topics {
+			refuse(t.Topic, errorcode.InvalidRequest)
+		}
+		return resp
+	}
 	left := max(min(int(req.ResponsePartitionLimit), describedMax), 1)
-	for _, name := range c.pageOf(req.Topics, from.Topic) {
+	for _, name := range names {
 		first := 0
 		if name == from.Topic {
-			first = max(int(from.Partition), 0)
+			first = int(from.Partition)
 		}
-		if left == 0 {
+		switch denied := c.mayTopic(kmsg.ACLOperationDescribe, name); {
+		case denied != nil && len(req.Topics) > 0:
+			refuse(name, codeOf(denied))
+		case denied != nil, resp.NextCursor != nil:
+		case left == 0:
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: int32(first)}
-			return resp
-		}
-		described := c.metadataOf(kmsg.MetadataRequestTopic{Topic: &name}, false, true)
-		if len(req.Topics) == 0 && described.ErrorCode != errorcode.None { // hidden from this user, or deleted meanwhile
-			continue
-		}
-		all := described.Partitions
-		described.Partitions = all[min(first, len(all)):min(first+left, len(all))]
-		resp.Topics = append(resp.Topics, withELR(&described))
-		left -= len(described.Partitions)
-		if next := first + len(described.Partitions); next < len(all) {
-			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: all[next].Partition}
-			return resp
+		default:
+			described := c.metadataOf(kmsg.MetadataRequestTopic{Topic: &name}, false, true)
+			if len(req.Topics) > 0 || described.ErrorCode == errorcode.None { // else it was deleted meanwhile
+				left -= addPage(resp, &described, first, left)
+			}
 		}
 	}
 	return resp
+}
+
+// addPage adds a topic with at most n of its partitions, and returns how many it has. If more
+// follow, it sets the cursor.
+func addPage(resp *kmsg.DescribeTopicPartitionsResponse, t *kmsg.MetadataResponseTopic, first, n int) int {
+	all := t.Partitions
+	t.Partitions = all[min(first, len(all)):min(first+n, len(all))]
+	resp.Topics = append(resp.Topics, withELR(t))
+	if next := first + len(t.Partitions); next < len(all) {
+		resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: *t.Topic, Partition: all[next].Partition}
+	}
+	return len(t.Partitions)
 }
 
 // pageOf returns the names of the topics to describe, from one on, sorted. Without any all are meant.

@@ -39,6 +39,9 @@ func writeTxnMarkers(c *call, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMa
 		}
 	}
 	for i, errs := range outcome {
+		if len(errs) == 0 && denied == nil {
+			continue
+		}
 		m := &req.Markers[i]
 		a := kmsg.NewWriteTxnMarkersResponseMarker()
 		a.ProducerID = m.ProducerID
