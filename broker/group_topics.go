@@ -12,7 +12,7 @@ import (
 
 // topicsCache has what groups need to know of topics. Listing them takes some milliseconds if there
 // are thousands, so they are listed again after a hundred times as long, or after topicsAgeMax: a
-// new topic may be seen a moment late.
+// topic that a program makes in the store may be seen a moment late. Those of clients are not.
 type topicsCache struct {
 	store *oncelog.Store
 
@@ -60,6 +60,13 @@ func (c *topicsCache) now() topicsView {
 	end := time.Now()
 	c.until = end.Add(topicsAge(end.Sub(begin)))
 	return c.view
+}
+
+// expire makes the next call of now list the topics. Handlers call it after they change topics.
+func (c *topicsCache) expire() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.until = time.Time{}
 }
 
 // batchBytes returns the size of the largest batch of a topic. If no partition is open, the topic

@@ -16,6 +16,7 @@ func (b *Broker) createTopic(ctx context.Context, name string, partitions int, s
 	if err := s.Apply(&c, b.defaults()); err != nil {
 		return err
 	}
+	defer b.groups.topics.expire()
 	return b.store.CreateTopic(ctx, name, oncelog.TopicConfig(c))
 }
 
