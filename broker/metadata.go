@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // metadata answers Metadata: the brokers, and the partitions of some or all topics.
@@ -42,7 +43,7 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		if byID && (t.TopicID == [16]byte{} || ids[t.TopicID]) || !byID && names[textOf(t.Topic)] {
 			continue
 		}
-		if names[textOf(t.Topic)], ids[t.TopicID] = true, true; byID {
+		if names[textOf(t.Topic)], ids[t.TopicID] = true, true; byID && !(plant.Enabled && plant.Is(plant.NameOverID)) {
 			t.Topic = nil
 		}
 		resp.Topics = append(resp.Topics, c.metadataOf(t, create, req.IncludeTopicAuthorizedOperations))

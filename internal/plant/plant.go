@@ -171,6 +171,19 @@ var Grouped = []Bug{
 	OwnedAssumed, RevokingFree, EpochRestarted, SyncForgotten, TimersForgotten, RefusedKept, TopicsKept, FormerJoins, StrangerCommits,
 }
 
+// Bugs in the answers of the broker, which a comparison with Kafka finds.
+const (
+	// TxnRuleRefused: an access rule for a transactional id is refused.
+	TxnRuleRefused Bug = "rule for a transactional id refused"
+	// BooleanCase: "False" is no value of a boolean configuration.
+	BooleanCase Bug = "booleans in lower case only"
+	// NameOverID: Metadata takes an empty name beside a topic id for the name of the topic.
+	NameOverID Bug = "empty name preferred to the topic id"
+)
+
+// Answers are these.
+var Answers = []Bug{TxnRuleRefused, BooleanCase, NameOverID}
+
 // HandOverLost: the journal's lock is released without a check for goroutines that failed to
 // take it, unless something was flushed. Only package stress, which runs in real time, finds
 // it.

@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // Kind is the type of a configuration, with its number in DescribeConfigs.
@@ -139,7 +140,7 @@ func (k *Key) Parse(text string) (string, error) {
 func (k *Key) read(text string) (value, want string) {
 	switch k.Kind {
 	case Bool:
-		if value = strings.ToLower(text); value != "true" && value != "false" {
+		if value = strings.ToLower(text); value != "true" && value != "false" || plant.Enabled && plant.Is(plant.BooleanCase) && value != text {
 			return "", "true or false"
 		}
 		return value, ""

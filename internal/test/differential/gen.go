@@ -21,6 +21,7 @@ type gen struct {
 // model is what a sequence has learnt. Values are as in recordings, such as "$pid1".
 type model struct {
 	topicIDs  map[string]any
+	anchored  map[string]bool // groups
 	producers [3]producer
 	members   []member
 	session   struct {
@@ -33,7 +34,7 @@ type model struct {
 }
 
 func newModel(members int) *model {
-	m := &model{topicIDs: map[string]any{}, members: make([]member, members)}
+	m := &model{topicIDs: map[string]any{}, anchored: map[string]bool{}, members: make([]member, members)}
 	for name := range topics {
 		m.topicIDs[name] = name + ".id"
 	}

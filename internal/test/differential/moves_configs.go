@@ -82,7 +82,7 @@ func describeConfigs(g *gen) {
 	resources := distinct(g, func() string { return g.odd(g.one("$c", "$c", "$t", "$z"), "", "$t?").(string) }, func(name string) any {
 		return object{"ResourceType": g.odd(topicResource, 0, 1, 64), "ResourceName": name, "ConfigNames": g.orNull(some(g, g.configName))}
 	})
-	more := object{"ignore": []any{"Documentation"}}
+	more := object{"ignore": []any{"Documentation", "IsDefault"}} // only version 0 has the latter, and Kafka does not have that
 	if g.percent(10) {
 		resources = []any{object{"ResourceType": brokerResource, "ResourceName": g.one("1", "1", "2", "x"), "ConfigNames": []any{"num.partitions"}}}
 	}
@@ -112,6 +112,12 @@ func (g *gen) alter(api string) {
 		r := g.resource()
 		r["Configs"] = g.configs(g.configName, api == "IncrementalAlterConfigs")
 		resources = append(resources, r)
+	}
+	if api == "AlterConfigs" { // Kafka may not answer it if a resource is named twice, or a value is null
+		resources = slices.CompactFunc(resources, func(a, b any) bool { return at(a, "ResourceName") == at(b, "ResourceName") })
+		for _, r := range resources {
+			r.(object)["Configs"] = slices.DeleteFunc(elements(r, "Configs"), func(c any) bool { return at(c, "Value") == nil })
+		}
 	}
 	g.ask(api, object{"Resources": resources, "ValidateOnly": g.percent(15)})
 	g.checkConfigs(resources)

@@ -66,7 +66,7 @@ func (m *member) leave() { *m = member{name: m.name} }
 func (g *gen) changeProtocol(consumers bool) {
 	if (consumers && g.classics || !consumers && g.consumers) && !slices.ContainsFunc(g.members, func(m member) bool { return m.id != nil }) {
 		if code(g.administrator().send("DeleteGroups", 2, object{"Groups": []any{"$g"}}), "Groups", 0) == errorcode.None {
-			g.consumers, g.classics = false, false
+			g.consumers, g.classics, g.anchored["$g"] = false, false, false
 		}
 	}
 }
@@ -95,7 +95,10 @@ func listGroups(g *gen) {
 	g.ask("ListGroups", request)
 }
 
-func deleteGroups(g *gen) { g.ask("DeleteGroups", object{"Groups": some(g, g.group)}) }
+func deleteGroups(g *gen) {
+	g.ask("DeleteGroups", object{"Groups": some(g, g.group)})
+	clear(g.anchored)
+}
 
 // leaveGroup lets a member leave, or removes it as an administrator does.
 func leaveGroup(g *gen) {

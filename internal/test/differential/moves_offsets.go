@@ -1,6 +1,10 @@
 package differential
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/oncelog/oncelog/broker/errorcode"
+)
 
 var offsetMoves = family{commitOffsets, commitOffsets, fetchOffsets, fetchOffsets, deleteOffsets}
 
@@ -10,9 +14,27 @@ func (g *gen) group() string { return g.odd(g.one("$g", "$g", "$o"), "$none", "$
 // committer returns the fields of a commit that say who commits.
 func (g *gen) committer(group string) object {
 	if m := g.member(); g.percent(85) && group == "$g" && m.id != nil || g.percent(5) {
-		return m.request(g, object{"Group": group})
+		request := m.request(g, object{"Group": group})
+		if request["Generation"] == -1 {
+			g.anchor(group)
+		}
+		return request
 	}
+	g.anchor(group)
 	return object{"Group": group, "Generation": -1}
+}
+
+// anchor gives a group an offset that no move deletes. A group that never had members and has no
+// offsets is gone in oncelog, and stays for some minutes in Kafka.
+func (g *gen) anchor(group string) {
+	if g.anchored[group] {
+		return
+	}
+	a := g.administrator()
+	a.queue = nil
+	offsets := []any{object{"Topic": "$c", "Partitions": []any{object{"Partition": 0, "Offset": 1}}}}
+	answer := a.send("OffsetCommit", 8, object{"Group": group, "Generation": -1, "Topics": offsets})
+	g.anchored[group] = code(answer, "Topics", 0, "Partitions", 0) == errorcode.None
 }
 
 func (g *gen) offsets() []any {

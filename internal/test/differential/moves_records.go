@@ -20,7 +20,10 @@ const (
 func (g *gen) batch() object {
 	b := object{"records": 1 + g.IntN(3)}
 	if g.flag() {
-		b["time"], b["timeStep"] = g.odd(g.time(), "$now+7200000", "$now-7200000", -1, 0), g.one(0, 1000, -1000)
+		b["time"], b["timeStep"] = g.odd(g.time(), "$now+7200000", "$now-7200000", 2000), g.one(0, 1000, -1000)
+	}
+	if g.percent(2) {
+		b["time"], b["timeStep"] = -1, 0
 	}
 	if g.percent(70) {
 		b["key"] = "k"
@@ -78,8 +81,8 @@ func (g *gen) produce(p *producer, version int, to []any) {
 		}
 	}
 	request := object{"Acks": g.odd(g.one(-1, -1, 1), 2, -2), "TimeoutMillis": timeout, "Topics": list}
-	if p != nil && p.id != nil {
-		request["TransactionID"] = g.odd(p.id, p.id, p.id, nil, "$other")
+	if p != nil && p.id != nil { // with other acks Kafka would refuse the batch, yet add its partition to the transaction
+		request["TransactionID"], request["Acks"] = g.odd(p.id, p.id, p.id, nil, "$other"), g.one(-1, -1, 1)
 	}
 	if g.queue == nil && p == nil && g.percent(10) {
 		g.produceUnanswered(version, request)

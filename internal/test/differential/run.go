@@ -148,9 +148,12 @@ func (r *Run) report(s *shrinker) error {
 		s.left = 0 // each trial would restart Kafka
 	} else if s.err == nil {
 		again, err := r.try(q, false)
-		if s.err = err; err == nil && !sameAnswers(s.best.steps[:s.found.steps], again.steps) {
-			r.unreliable(q, fmt.Sprint("Kafka's answers vary: ", s.found.api, s.found.Difference))
-			return nil
+		if s.err = err; err == nil {
+			if i := firstOther(s.best.steps[:s.found.steps], again.steps); i >= 0 {
+				r.unreliable(q, fmt.Sprintf("Kafka's answer varies in step %d: %.1000s, then %.1000s",
+					i+1, fmt.Sprint(s.best.steps[i]), fmt.Sprint(at(again.steps[i], "expect"))))
+				return nil
+			}
 		}
 	}
 	s.dropMoves()
@@ -162,10 +165,14 @@ func (r *Run) report(s *shrinker) error {
 	return errors.Join(s.err, os.MkdirAll(r.Dir, 0o755), os.WriteFile(f.File, s.recording(), 0o644))
 }
 
-// sameAnswers reports whether a second trial had the answers of the first, as far as both got.
-func sameAnswers(first, second []any) bool {
-	n := min(len(first), len(second))
-	return reflect.DeepEqual(first[:n], second[:n])
+// firstOther returns the index of the first step in which two trials differ, or -1.
+func firstOther(first, second []any) int {
+	for i := range min(len(first), len(second)) {
+		if !reflect.DeepEqual(first[i], second[i]) {
+			return i
+		}
+	}
+	return -1
 }
 
 func (r *Run) progress() {

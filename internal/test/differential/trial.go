@@ -148,7 +148,7 @@ func (t *trial) askKafka(step object) replay.Answer {
 func (t *trial) compare(step object, got replay.Answer) {
 	api, _ := got.To["send"].(string)
 	for _, d := range t.ours.Against(step, got) {
-		if t.run.Intended.Find("", got.To, d) != nil {
+		if t.run.Intended.Find("", got.To, step["expect"], d) != nil {
 			t.ended = t.ended || d.Parts(api)
 			continue
 		}

@@ -75,10 +75,10 @@ func (d *describer) object(v reflect.Value) Object {
 	return o
 }
 
-// same reports whether a field has its default value. Clients have to read both forms of "no
-// aborted transactions", because Kafka sends both.
+// same reports whether a field has its default value. Where Kafka sends both null and an empty
+// list for "none", clients read both.
 func (d *describer) same(name string, a, b reflect.Value) bool {
-	if (!d.strict || name == "AbortedTransactions") && a.Kind() == reflect.Slice && a.Len() == 0 && b.Len() == 0 {
+	if (!d.strict || name == "AbortedTransactions" || name == "Configs") && a.Kind() == reflect.Slice && a.Len() == 0 && b.Len() == 0 {
 		return true
 	}
 	return reflect.DeepEqual(a.Interface(), b.Interface())

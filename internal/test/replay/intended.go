@@ -69,14 +69,15 @@ func parseRow(line string) (*Row, error) {
 // Rows returns the rows of the table.
 func (in *Intended) Rows() []*Row { return in.rows }
 
-// Find returns the row that allows a difference in the answer to the request of a step, or nil.
-func (in *Intended) Find(recording string, step Object, d Difference) *Row {
+// Find returns the row that allows a difference from Kafka's answer to the request of a step, or
+// nil.
+func (in *Intended) Find(recording string, step Object, kafka any, d Difference) *Row {
 	api, _ := step["send"].(string)
 	subject := fmt.Sprintf("%s v%v", recording, step["version"])
 	if user, ok := step["as"].(string); ok {
 		subject += " as " + user
 	}
-	subject += " " + compact(step["request"])
+	subject += " " + compact(step["request"]) + " => " + compact(kafka)
 	for _, r := range in.rows {
 		inField := slices.ContainsFunc(r.fields, d.In) || d.Path == "" && slices.Contains(r.fields, "answer")
 		if slices.Contains(r.apis, api) && inField && hasValue(r.kafka, d.Want) && hasValue(r.ours, d.Got) && r.when.MatchString(subject) {

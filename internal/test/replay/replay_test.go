@@ -131,7 +131,7 @@ func (a *tally) talk(t *testing.T, name string, recording Object) {
 			continue
 		}
 		a.answers++
-		if !a.compare(t, name, i+1, answer.To, p.Against(step, answer)) {
+		if !a.compare(t, name, i+1, answer.To, step["expect"], p.Against(step, answer)) {
 			a.after += len(steps) - i - 1
 			return // later steps depend on this one
 		}
@@ -140,12 +140,12 @@ func (a *tally) talk(t *testing.T, name string, recording Object) {
 
 // compare fails the test for differences that are not intended, and reports whether the
 // replay can continue.
-func (a *tally) compare(t *testing.T, name string, n int, sent Object, found []Difference) bool {
+func (a *tally) compare(t *testing.T, name string, n int, sent Object, kafka any, found []Difference) bool {
 	t.Helper()
 	api, _ := sent["send"].(string)
 	continues := true
 	for _, d := range found {
-		if a.intended.Find(name, sent, d) == nil {
+		if a.intended.Find(name, sent, kafka, d) == nil {
 			t.Errorf("step %d %s v%v %s", n, api, sent["version"], d)
 		} else if d.Parts(api) {
 			continues = false
