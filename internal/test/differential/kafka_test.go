@@ -90,6 +90,8 @@ func startRun(t *testing.T, bug, out string) *Run {
 	t.Cleanup(func() {
 		if err := ours.stop(syscall.SIGTERM); err != nil {
 			t.Error(err)
+		} else if t.Failed() {
+			t.Logf("the end of the log of oncelog serve:\n%s", ours.log())
 		}
 	})
 	intended, err := replay.ReadIntended(intendedFile)
