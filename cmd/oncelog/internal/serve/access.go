@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"cmp"
 	"context"
 	"math"
 	"net"
@@ -10,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
@@ -26,6 +28,7 @@ func (s *serving) setAuthorizer(v settings.Value) {
 }
 
 func (s *serving) setSuperUsers(v settings.Value) {
+	v.WarnOfEscapes()
 	s.options.Access.SuperUsers = v.List(";")
 	for _, user := range s.options.Access.SuperUsers {
 		if !strings.Contains(user, ":") {
@@ -44,7 +47,6 @@ const unexpandedProblem = "has a password of the form ${…}, which nothing has 
 
 // setUsers reads the users of all listeners. It follows setListeners.
 func (s *serving) setUsers(p *settings.Properties) {
-	s.options.Users = map[string]string{}
 	asked := slices.ContainsFunc(s.options.Listeners, func(l broker.Listener) bool { return len(l.SASL) > 0 })
 	for _, name := range p.Names() {
 		user, found := strings.CutPrefix(name, userPrefix)
@@ -60,8 +62,28 @@ func (s *serving) setUsers(p *settings.Properties) {
 			s.options.Users[user] = v.Text
 		}
 	}
+	s.addListedUsers(p.Get("client.users"), p.Get("client.passwords"))
 	if len(s.options.Users) > 0 && !asked {
-		s.warn("no listener asks for the passwords of %sNAME: use SASL_SSL:// or SASL_PLAINTEXT:// in listeners", userPrefix)
+		p.Warn("no listener asks for the passwords of the configured users: use SASL_SSL:// or SASL_PLAINTEXT:// in listeners")
+	}
+}
+
+// addListedUsers adds the users of two lists, as Bitnami's image has them in KAFKA_CLIENT_USERS and
+// KAFKA_CLIENT_PASSWORDS.
+func (s *serving) addListedUsers(users, passwords settings.Value) {
+	split := func(v settings.Value) []string {
+		return strings.FieldsFunc(v.Text, func(r rune) bool { return r == ',' || r == ';' || unicode.IsSpace(r) })
+	}
+	names, list := split(users), split(passwords)
+	if len(names) != len(list) {
+		passwords.Refuse("has %d passwords, and %s has %d users: want one for each, with commas between them", len(list), users.Title(), len(names))
+		return
+	}
+	for i, name := range names {
+		if unexpanded.MatchString(list[i]) {
+			passwords.Refuse(unexpandedProblem)
+		}
+		s.options.Users[name] = cmp.Or(s.options.Users[name], list[i])
 	}
 }
 

@@ -24,6 +24,9 @@ func (s *serving) setListeners(p *settings.Properties, line *commandLine) {
 		from, list = advertised[0].from, listeningFor(advertised, host)
 	default:
 		from, list = standard, r.read(standard)
+		if len(advertised) == 1 && len(line.listen) == 0 {
+			checkDefaultPort(advertised[0], standard.Text)
+		}
 	}
 	if given := strings.Join(line.listen, ","); given != "" {
 		p.Set("listeners", given, settings.FromFlag, "--listen")
@@ -38,15 +41,33 @@ func (s *serving) setListeners(p *settings.Properties, line *commandLine) {
 	for _, a := range advertised {
 		checkAdvertised(a)
 		if a.named && from.Source != settings.FromFlag && !slices.ContainsFunc(list, func(e endpoint) bool { return e.name == a.name }) {
-			a.from.WantPart(a.name, "a name that listeners has too")
+			checkUnserved(a, list)
 		}
 	}
 	s.controllers, s.listenSource = r.controllers, from.Source
 	for _, e := range list {
 		r.check(e)
-		l := s.listener(scope{p, e}, list)
+		l := s.listener(scope{p, e})
 		l.Advertise = advertisedFor(e, advertised, len(list) == 1)
 		s.options.Listeners = append(s.options.Listeners, l)
+	}
+}
+
+// checkDefaultPort warns of an advertised variable on whose port Kafka's images would listen.
+func checkDefaultPort(a endpoint, address string) {
+	_, port, _ := splitAddress(address)
+	if _, other, ok := splitAddress(a.address); ok && other != port && a.from.Source == settings.FromVariable {
+		a.from.Warn("has port %d, and the broker listens on %d: forward that port, or set KAFKA_LISTENERS", other, port)
+	}
+}
+
+// checkUnserved reports an advertised endpoint whose name no listener has. It is a problem if it
+// promises a protection that some listener lacks.
+func checkUnserved(a endpoint, list []endpoint) {
+	if a.protocol != "" && a.protocol != plaintext && slices.ContainsFunc(list, func(e endpoint) bool { return e.protocol != a.protocol }) {
+		a.from.WantPart(a.name, "a name that listeners has too")
+	} else if a.from.Showable() {
+		a.from.Warn("has the name %s, and no listener has it", a.name)
 	}
 }
 
@@ -63,13 +84,13 @@ func advertisedFor(e endpoint, advertised []endpoint, alone bool) (address strin
 	return address
 }
 
-// listener returns the listener for one of all endpoints.
-func (s *serving) listener(of scope, all []endpoint) broker.Listener {
+// listener returns the listener for an endpoint.
+func (s *serving) listener(of scope) broker.Listener {
 	l := broker.Listener{Address: of.address}
 	number(1, &l.ConnectionsMax)(of.own("max.connections"))
 	protection := of.protection()
 	if protection&encrypted != 0 {
-		s.checkClientAuth(of, all)
+		checkClientAuth(of)
 		l.TLS = tlsConfig(of)
 	}
 	if protection&password != 0 {
@@ -77,6 +98,7 @@ func (s *serving) listener(of scope, all []endpoint) broker.Listener {
 		if slices.Contains(l.SASL, broker.MechanismPlain) {
 			l.Users = plainUsers(of)
 		}
+		s.addSharedUsers(of, &l)
 		l.LoginMax = loginMax(of, l.SASL)
 	}
 	return l

@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -30,26 +31,48 @@ const (
 	scramModule = "org.apache.kafka.common.security.scram.ScramLoginModule"
 )
 
+// javaLogins is the property of the Java machine that names a file with JAAS text.
+const javaLogins = "java.security.auth.login.config"
+
 // plainUsers returns the users of a listener for the mechanism PLAIN, or nil if the configuration
 // has no list for it. Kafka takes the property of the listener and the mechanism, or else the file of
-// the Java machine. It does not start with only one of the other two properties.
+// the Java machine.
 func plainUsers(of scope) map[string]string {
 	v := of.own("plain.sasl.jaas.config")
-	if file := of.all.Java("java.security.auth.login.config"); v.Text == "" && file.Text != "" {
+	if file := of.all.Java(javaLogins); v.Text == "" && file.Text != "" {
 		return usersOfFile(file, of.name)
 	}
-	shared := v.Text == ""
-	if shared {
-		v = of.get("sasl.jaas.config")
-	}
 	m, ok := v.Module()
-	switch {
-	case !ok || shared && m.Class == scramModule:
+	if !ok {
 		return nil
-	case !isPlain(m):
-		v.Refuse("has a login module that is not supported, want %s", plainModule)
+	}
+	if !isPlain(m) {
+		v.Refuse(unknownModule)
 	}
 	return usersOf(v, m)
+}
+
+const unknownModule = "has a login module that is not supported, want " + plainModule
+
+// addSharedUsers adds the users of a sasl.jaas.config that names no mechanism, for all mechanisms.
+// Kafka ignores such a property, and so it counts only where Kafka would lack JAAS text.
+func (s *serving) addSharedUsers(of scope, l *broker.Listener) {
+	lacks := func(mechanism string) bool { return of.own(mechanism+".sasl.jaas.config").Text == "" }
+	if l.Users != nil || of.all.Java(javaLogins).Text != "" || !slices.ContainsFunc(l.SASL, lacks) {
+		return
+	}
+	v := of.get("sasl.jaas.config")
+	switch m, ok := v.Module(); {
+	case !ok:
+	case !isPlain(m) && m.Class != scramModule:
+		v.Refuse(unknownModule)
+	case v.Name == "sasl.jaas.config":
+		maps.Copy(s.options.Users, usersOf(v, m))
+	default:
+		if users := usersOf(v, m); isPlain(m) || len(users) > 0 {
+			l.Users = users
+		}
+	}
 }
 
 func isPlain(m settings.Module) bool { return m.Class == plainModule || m.Class == "PlainLoginModule" }

@@ -30,31 +30,31 @@ func (s *serving) effective() []property {
 		{"broker.id", s.setNode},
 		{"node.id", s.setNode},
 		{"delete.topic.enable", func(v settings.Value) { o.KeepTopics = v.Choice("true", "false") == "false" }},
-		{"num.partitions", number(1, &o.Partitions)},
+		{"num.partitions", orDefault(number(1, &o.Partitions))},
 		{"auto.create.topics.enable", boolean(&o.AutoCreateTopics)},
-		{"log.retention.check.interval.ms", duration(1, ms, &o.Store.RetentionInterval)},
-		{"offsets.retention.minutes", duration(1, time.Minute, &o.Store.OffsetsRetention)},
-		{"producer.id.expiration.ms", duration(1, ms, &o.Store.ProducerExpiration)},
-		{"transaction.max.timeout.ms", duration(1, ms, &o.Store.Transactions.TimeoutMax)},
-		{"transactional.id.expiration.ms", duration(1, ms, &o.Store.Transactions.Expiration)},
+		{"log.retention.check.interval.ms", orDefault(duration(1, ms, &o.Store.RetentionInterval))},
+		{"offsets.retention.minutes", orDefault(duration(1, time.Minute, &o.Store.OffsetsRetention))},
+		{"producer.id.expiration.ms", orDefault(duration(1, ms, &o.Store.ProducerExpiration))},
+		{"transaction.max.timeout.ms", orDefault(duration(1, ms, &o.Store.Transactions.TimeoutMax))},
+		{"transactional.id.expiration.ms", orDefault(duration(1, ms, &o.Store.Transactions.Expiration))},
 		{"transaction.version", func(v settings.Value) { o.Store.Transactions.TV1 = v.Choice("1", "2") == "1" }},
 
 		{"group.initial.rebalance.delay.ms", duration(0, ms, &o.Groups.InitialDelay)},
-		{"group.max.size", number(1, &o.Groups.MembersMax)},
+		{"group.max.size", orDefault(number(1, &o.Groups.MembersMax))},
 		{"group.min.session.timeout.ms", func(v settings.Value) {
 			duration(0, ms, &o.Groups.SessionMin)(v)
 			o.Groups.SessionMin = max(o.Groups.SessionMin, 1) // 0 would be the default
 		}},
-		{"group.max.session.timeout.ms", duration(1, ms, &o.Groups.SessionMax)},
-		{"group.consumer.session.timeout.ms", duration(1, ms, &o.Groups.Session)},
-		{"group.consumer.heartbeat.interval.ms", duration(1, ms, &o.Groups.Heartbeat)},
+		{"group.max.session.timeout.ms", orDefault(duration(1, ms, &o.Groups.SessionMax))},
+		{"group.consumer.session.timeout.ms", orDefault(duration(1, ms, &o.Groups.Session))},
+		{"group.consumer.heartbeat.interval.ms", orDefault(duration(1, ms, &o.Groups.Heartbeat))},
 
-		{"socket.request.max.bytes", number(1<<10, &o.RequestBytesMax)},
-		{"queued.max.request.bytes", orNoLimit(0, number(1, &o.MemoryMax))},
+		{"socket.request.max.bytes", orDefault(number(1<<10, &o.RequestBytesMax))},
+		{"queued.max.request.bytes", orNoLimit(orDefault(number(1, &o.MemoryMax)))},
 		{"max.connections", number(1, &o.ConnectionsMax)},
 		{"max.connections.per.ip.overrides", s.setLimitsOfHosts},
 		{"max.connections.per.ip", s.setLimitOfHost},
-		{"connections.max.idle.ms", orNoLimit(-1, duration(1, ms, &o.IdleMax))},
+		{"connections.max.idle.ms", orNoLimit(orDefault(duration(1, ms, &o.IdleMax)))},
 
 		{"authorizer.class.name", s.setAuthorizer},
 		{"super.users", s.setSuperUsers},
@@ -62,7 +62,7 @@ func (s *serving) effective() []property {
 
 		{"oncelog.take.over", s.setTakeOver},
 		{"oncelog.durability", s.setDurability},
-		{"oncelog.virtual.brokers", number(1, &o.VirtualBrokers)},
+		{"oncelog.virtual.brokers", orDefault(number(1, &o.VirtualBrokers))},
 		{"oncelog.any.replication", boolean(&o.AnyReplication)},
 		{"oncelog.admin.address", s.setAdmin},
 
@@ -72,6 +72,8 @@ func (s *serving) effective() []property {
 		{"ssl.keystore.type", nil}, {"ssl.keystore.location", nil}, {"ssl.keystore.key", nil}, {"ssl.keystore.certificate.chain", nil},
 		{"ssl.truststore.type", nil}, {"ssl.truststore.location", nil}, {"ssl.truststore.certificates", nil},
 		{"ssl.client.auth", nil}, {"ssl.enabled.protocols", nil},
+		// setUsers reads these.
+		{"client.users", nil}, {"client.passwords", nil},
 	}...)
 }
 
@@ -114,7 +116,7 @@ func (s *serving) topicDefaults() []property {
 // protecting are the beginnings of names of properties that protect something. Such a property must
 // have an effect, or be in ineffective.
 var protecting = []string{"ssl.", "sasl.", "tls.", "security.", "listener", "authorizer.", "super.", "principal.", "delegation.",
-	"allow.everyone.", "delete.topic", "max.connection", "oncelog.", "client.users", "client.passwords"}
+	"allow.everyone.", "delete.topic", "max.connection", "oncelog."}
 
 // protects reports whether a name is meant as such a property, also in a wrong spelling: in upper
 // case, as a variable, or behind an invisible character.
@@ -148,7 +150,7 @@ var ineffective = []property{
 	{"ssl.keymanager.algorithm", nil}, {"ssl.trustmanager.algorithm", nil}, {"ssl.allow.", nil}, {"num.network.threads", nil},
 	{"ssl.keystore.password", nil}, {"ssl.truststore.password", nil}, {"ssl.key.password", nil},
 	{"ssl.keystore.credentials", nil}, {"ssl.truststore.credentials", nil}, {"ssl.key.credentials", nil},
-	{"sasl.kerberos.", nil}, {"sasl.oauthbearer.", nil}, {"delegation.token.expiry.", nil}, {"delegation.token.max.lifetime.ms", nil},
+	{"tls.type", nil}, {"sasl.kerberos.", nil}, {"sasl.oauthbearer.", nil}, {"delegation.token.expiry.", nil}, {"delegation.token.max.lifetime.ms", nil},
 }
 
 // matches reports whether the row is for a name, which may have a listener and a mechanism before it.
@@ -179,10 +181,22 @@ func duration(least int64, unit time.Duration, into *time.Duration) func(setting
 	}
 }
 
-// orNoLimit takes a number up to most as no limit, as Kafka does.
-func orNoLimit(most int64, apply func(settings.Value)) func(settings.Value) {
+// orDefault takes 0 as the default. It is not for limits of connections, where 0 admits no client
+// in Kafka.
+func orDefault(apply func(settings.Value)) func(settings.Value) {
 	return func(v settings.Value) {
-		if n, err := strconv.ParseInt(v.Text, 10, 64); err == nil && n <= most {
+		if n, err := strconv.ParseInt(v.Text, 10, 64); err == nil && n == 0 {
+			v.Warn("is 0, which stands for its default")
+			return
+		}
+		apply(v)
+	}
+}
+
+// orNoLimit takes a negative number as no limit, as Kafka does.
+func orNoLimit(apply func(settings.Value)) func(settings.Value) {
+	return func(v settings.Value) {
+		if n, err := strconv.ParseInt(v.Text, 10, 64); err == nil && n < 0 {
 			v.Text = strconv.FormatInt(unlimited, 10)
 		}
 		apply(v)

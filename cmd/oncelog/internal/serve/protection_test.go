@@ -91,7 +91,7 @@ func TestSettings_Listeners(t *testing.T) {
 
 		{keys + "listeners=SSL://:1\nssl.client.auth=REQUIRED", "", "", ":1 TLS certificate"},
 		{keys + "listeners=SSL://:1,SASL_SSL://:2\nlistener.name.ssl.ssl.client.auth=required", "", "", ":1 TLS certificate; :2 TLS SASL"},
-		{keys + "listeners=SSL://:1,SASL_SSL://:2\nssl.client.auth=required", "", "", "!listener.name.sasl_ssl.ssl.client.auth"},
+		{keys + "listeners=SSL://:1,SASL_SSL://:2\nssl.client.auth=required", "", "", ":1 TLS certificate; :2 TLS certificate SASL"},
 		{keys + "listeners=SSL://:1\nssl.enabled.protocols=TLSv1.1", "", "", "!want TLSv1.2 or TLSv1.3"},
 		{keys + "listeners=SSL://:1\nssl.principal.mapping.rules=DEFAULT", "", "", ":1 TLS"},
 		{keys + "listeners=SSL://:1\nssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/", "", "", "!mapping.rules is not supported"},
@@ -157,7 +157,10 @@ func TestSettings_Defaults(t *testing.T) {
 		t.Errorf("%+v, %v", s, err)
 	}
 	mustSucceed(t, os.WriteFile(filepath.Join(data, "oncelog.manifest"), nil, 0o600))
-	if _, err := configured(t, "", []string{"KAFKA_LOG_DIRS=/absent"}, flags...); !strings.Contains(fmt.Sprint(err), "the data is in "+data) {
+	if s, err := configured(t, "", []string{"KAFKA_LOG_DIRS=/absent"}, flags...); err != nil || s.dir != data || len(s.warnings) != 1 {
+		t.Errorf("%+v, %v", s, err)
+	}
+	if _, err := configured(t, "", []string{"KAFKA_LOG_DIRS=" + filepath.Dir(writeFile(t, ""))}, flags...); !strings.Contains(fmt.Sprint(err), "the data is in "+data) {
 		t.Error(err)
 	}
 }

@@ -2,7 +2,6 @@ package serve
 
 import (
 	"errors"
-	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/kraft"
 )
 
 // flagProperties are the properties that flags set, besides --listen, which setListeners reads.
@@ -54,7 +54,7 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 	if p.Get("oncelog.admin.address").Source == settings.Absent {
 		p.Set("oncelog.admin.address", line.defaultAdmin, settings.FromDefault, "--default-admin")
 	}
-	s := &serving{options: broker.Options{Topics: map[string]string{}}}
+	s := &serving{options: broker.Options{Topics: map[string]string{}, Users: map[string]string{}}}
 	for _, row := range s.effective() {
 		if row.apply == nil {
 			continue
@@ -69,11 +69,8 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 	s.setUsers(p)
 	s.checkTogether(p)
 	s.checkUnused(p)
+	s.warnings = p.Warnings()
 	return s, p.Err()
-}
-
-func (s *serving) warn(format string, args ...any) {
-	s.warnings = append(s.warnings, fmt.Sprintf(format, args...))
 }
 
 func (s *serving) setDir(v settings.Value) { s.dir = v.Text }
@@ -91,7 +88,7 @@ func (s *serving) setDirs(v settings.Value) {
 	}
 }
 
-// setDefaultDir uses the default directory if the configuration names none. It refuses to leave data
+// setDefaultDir uses the default directory if the configuration names none. It never leaves data
 // behind there, with its users and rules.
 func (s *serving) setDefaultDir(p *settings.Properties, standard string) {
 	if s.dir == "" {
@@ -105,17 +102,24 @@ func (s *serving) setDefaultDir(p *settings.Properties, standard string) {
 	}
 	_, errDefault := os.Stat(filepath.Join(standard, datadir.ManifestFile))
 	_, errNamed := os.Stat(filepath.Join(s.dir, datadir.ManifestFile))
-	if errDefault == nil && errors.Is(errNamed, fs.ErrNotExist) {
-		p.Refuse("log.dirs or log.dir is %s, and the data is in %s: remove the property, or choose one with --data", s.dir, standard)
+	if errDefault != nil || !errors.Is(errNamed, fs.ErrNotExist) {
+		return
 	}
+	if entries, err := os.ReadDir(s.dir); len(entries) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		p.Refuse("log.dirs or log.dir is %s, and the data is in %s: remove the property, or choose one with --data", s.dir, standard)
+		return
+	}
+	p.Warn("log.dirs or log.dir has no effect: %s is empty, and the data is in %s. Remove the property, or choose one with --data", s.dir, standard)
+	s.dir = standard
 }
 
+// setMetadataDir ignores a directory without metadata. The store says so if it lacks what Kafka knew.
 func (s *serving) setMetadataDir(v settings.Value) {
-	switch _, err := os.Stat(v.Text); {
+	switch _, err := os.Stat(filepath.Join(v.Text, kraft.Dir)); {
 	case err == nil:
 		s.options.Store.MetadataDir = v.Text
 	case errors.Is(err, fs.ErrNotExist): // Kafka has not run with this configuration
-		s.ignored = append(s.ignored, v.Title())
+		v.Warn("has no effect: the directory has no %s", kraft.Dir)
 	default:
 		v.Refuse("cannot be read: %v", err)
 	}
@@ -159,7 +163,7 @@ func (s *serving) checkTogether(p *settings.Properties) {
 	check(broker.Options{Groups: broker.GroupOptions{Session: g.Session, Heartbeat: g.Heartbeat}},
 		p.Get("group.consumer.heartbeat.interval.ms"), p.Get("group.consumer.session.timeout.ms"))
 	if !o.Access.Enforce && (len(o.Access.SuperUsers) > 0 || p.Get("allow.everyone.if.no.acl.found").Text != "") {
-		s.warn("every user may do everything: super.users and allow.everyone.if.no.acl.found need authorizer.class.name")
+		p.Warn("every user may do everything: super.users and allow.everyone.if.no.acl.found need authorizer.class.name")
 	}
 }
 

@@ -54,19 +54,12 @@ func versions(v settings.Value) (oldest, newest uint16) {
 	return tls.VersionTLS12, 0
 }
 
-// checkClientAuth reports an ssl.client.auth=required that counts for a listener with passwords.
-// Kafka applies it there only with the name of the listener before it. Beside a listener SSL, for
-// which it may be meant, the configuration has to say it.
-func (s *serving) checkClientAuth(of scope, all []endpoint) {
-	v := of.get("ssl.client.auth")
-	if of.protection() != encrypted|password|certificate || v.Name != "ssl.client.auth" {
-		return
-	}
-	own := listenerPrefix + strings.ToLower(of.name) + "." + v.Name
-	if slices.ContainsFunc(all, func(e endpoint) bool { return e.protocol == "SSL" }) {
-		v.Refuse("may or may not be meant for the listener %s: set %s to required, or to none as in Kafka", of.name, own)
-	} else {
-		s.warn("clients of the listener %s need a certificate besides their password; for Kafka's behaviour set %s=none", of.name, own)
+// checkClientAuth warns of an ssl.client.auth=required that counts for a listener with passwords.
+// Kafka applies it there only with the name of the listener before it.
+func checkClientAuth(of scope) {
+	if v := of.get("ssl.client.auth"); of.protection() == encrypted|password|certificate && v.Name == "ssl.client.auth" {
+		own := listenerPrefix + strings.ToLower(of.name) + "." + v.Name
+		v.Warn("makes clients of the listener %s need a certificate besides their password: for Kafka's behaviour set %s=none", of.name, own)
 	}
 }
 

@@ -3,6 +3,7 @@ package settings
 import (
 	"maps"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -26,7 +27,11 @@ var secretFiles = map[string]string{
 // variable is a problem if it would remove a value of the file.
 var mayBeEmpty = []string{"authorizer.class.name", "super.users", "max.connections.per.ip.overrides", "log.cleanup.policy", "advertised.listeners", "oncelog.admin.address"}
 
-// SetVariables sets the properties of variables, as Kafka's container images do.
+// continuation matches a backslash that joins a line with the next one, after those that are pairs.
+var continuation = regexp.MustCompile(`((?:^|[^\\])(?:\\\\)*)\\\r?\n[ \t]*`)
+
+// SetVariables sets the properties of variables, as Kafka's container images do. Unlike there, a
+// backslash within a line is no escape, so that a password is what the variable has.
 func (p *Properties) SetVariables() {
 	for _, name := range slices.Sorted(maps.Keys(p.environment)) {
 		property, value := propertyOf(name), p.environment[name]
@@ -34,10 +39,7 @@ func (p *Properties) SetVariables() {
 			continue
 		}
 		if strings.HasPrefix(name, "KAFKA_") {
-			var readable bool
-			if value, readable = unescaped(value); !readable {
-				p.Refuse(`%s has \u without four digits: write a backslash twice`, name)
-			}
+			value = continuation.ReplaceAllString(value, "$1")
 		}
 		if before := p.values[property]; trim(value) == "" && before.Text != "" && !slices.Contains(mayBeEmpty, property) {
 			p.emptied[property] = before.Origin
@@ -62,24 +64,27 @@ func propertyOf(variable string) string {
 	return strings.ToLower(strings.NewReplacer("___", "-", "__", "_", "_", ".").Replace(name))
 }
 
-// unescaped returns what Kafka gets of a variable: the images write it into a file of properties,
-// where a backslash is an escape. Line breaks stay.
-func unescaped(value string) (string, bool) {
-	if !strings.Contains(value, `\`) {
-		return value, true
+// inImage returns what Kafka would get of a value. Its images write variables into a file of
+// properties, where a backslash is an escape.
+func (v Value) inImage() string {
+	if v.Source != FromVariable || v.provided || !strings.Contains(v.Text, `\`) {
+		return v.Text
 	}
-	lines := strings.Split(strings.ReplaceAll(value, "\r", ""), "\n")
-	for i, line := range lines {
-		if backslashes := len(line) - len(strings.TrimRight(line, `\`)); backslashes%2 == 0 {
-			lines[i] += `\n\`
-		}
-	}
-	list, err := text.Properties([]byte("name=" + strings.Join(lines, "\n")))
+	list, err := text.Properties([]byte("name=" + strings.NewReplacer("\r", `\r`, "\n", `\n`).Replace(v.Text)))
 	if err != nil {
-		return "", false
+		return v.Text
 	}
-	return list[0].Value, true
+	return list[0].Value
 }
+
+// WarnOfEscapes records a warning if Kafka's images would read the value differently.
+func (v Value) WarnOfEscapes() {
+	if v.inImage() != v.Text {
+		v.Warn(backslashWarning)
+	}
+}
+
+const backslashWarning = "has a backslash that Kafka's images take as an escape, and oncelog does not: if the variable was written for them, write \\\\ as \\"
 
 // javaVariables have options of the Java machine. Later ones override earlier ones.
 var javaVariables = []string{"JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "KAFKA_HEAP_OPTS", "KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_JMX_OPTS", "KAFKA_OPTS", "EXTRA_ARGS"}

@@ -2,6 +2,7 @@ package settings
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -17,21 +18,38 @@ type Module struct {
 }
 
 // Module reads a value of sasl.jaas.config, which has one module. It reports false if the value is
-// empty or wrong.
+// empty or wrong. Text that only a lenient scanner reads gets a warning, since Kafka refuses it.
 func (v Value) Module() (Module, bool) {
 	if v.Text == "" {
 		return Module{}, false
 	}
-	modules, err := (&scanner{text: []rune(v.Text)}).modules(tokenEnd)
-	switch {
-	case err != nil:
-		v.Refuse("is wrong %v", err)
-	case len(modules) != 1:
-		v.Refuse("has %d login modules, want one", len(modules))
-	default:
-		return modules[0], true
+	m, err := readModule(v.Text, false)
+	if err != nil {
+		m, err = readModule(v.Text, true)
 	}
-	return Module{}, false
+	switch inKafka, errKafka := readModule(v.inImage(), false); {
+	case err != nil && errKafka != nil:
+		v.Refuse("%v", errKafka)
+		return Module{}, false
+	case err != nil:
+		return inKafka, true
+	case errKafka != nil:
+		v.Warn("is accepted, but check that it is complete: for Kafka it %v", errKafka)
+	case !maps.Equal(m.Options, inKafka.Options):
+		v.WarnOfEscapes()
+	}
+	return m, true
+}
+
+func readModule(text string, lenient bool) (Module, error) {
+	modules, err := (&scanner{text: []rune(text), lenient: lenient}).modules(tokenEnd)
+	if err != nil {
+		return Module{}, fmt.Errorf("is wrong %w", err)
+	}
+	if len(modules) != 1 {
+		return Module{}, fmt.Errorf("has %d login modules, want one", len(modules))
+	}
+	return modules[0], nil
 }
 
 // ReadJAAS reads a file with modules, by the names of their sections:
@@ -99,6 +117,9 @@ func (s *scanner) options() (map[string]string, error) {
 	const quote = "; put a name or value with special characters in quotes"
 	options := map[string]string{}
 	for {
+		if s.skipSpace(); s.lenient && s.pos == len(s.text) {
+			return options, nil
+		}
 		name, err := s.expect("want an option, or ; at the end"+quote, tokenText, ';')
 		if err != nil || name.kind == ';' {
 			return options, err
@@ -106,7 +127,9 @@ func (s *scanner) options() (map[string]string, error) {
 		if _, err := s.expect("want = after the name of an option"+quote, '='); err != nil {
 			return nil, err
 		}
+		s.inValue = true
 		value, err := s.expect("want a value"+quote, tokenText)
+		s.inValue = false
 		if err != nil {
 			return nil, err
 		}

@@ -22,6 +22,11 @@ const (
 type scanner struct {
 	text []rune
 	pos  int
+
+	// lenient takes special characters in words, a backslash before a space as a space, and the end
+	// of the text as a semicolon.
+	lenient bool
+	inValue bool // the value of an option comes next
 }
 
 // errorAt returns an error with a position, and without any of the text, which has passwords.
@@ -40,6 +45,7 @@ func (s *scanner) next() (token, error) {
 		return t, nil
 	}
 	t.kind = s.text[s.pos]
+	word := s.atWord()
 	s.pos++
 	switch {
 	case t.kind == '"' || t.kind == '\'':
@@ -47,8 +53,8 @@ func (s *scanner) next() (token, error) {
 		if t.kind, t.text = tokenText, text; !closed {
 			return t, s.errorAt(t.pos, "the quote is not closed on its line")
 		}
-	case inWord(t.kind):
-		for s.pos < len(s.text) && inWord(s.text[s.pos]) {
+	case word:
+		for s.pos < len(s.text) && s.atWord() {
 			s.pos++
 		}
 		t.kind, t.text = tokenText, string(s.text[t.pos:s.pos])
@@ -56,7 +62,12 @@ func (s *scanner) next() (token, error) {
 	return t, nil
 }
 
-func inWord(r rune) bool {
+// atWord reports whether the next character belongs to a word.
+func (s *scanner) atWord() bool {
+	r := s.text[s.pos]
+	if s.lenient {
+		return r > ' ' && r != ';' && r != '"' && (s.inValue || !strings.ContainsRune(`=,'\`, r))
+	}
 	return 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || r >= 0xa0 || strings.ContainsRune(".-_$", r)
 }
 
@@ -66,6 +77,9 @@ func (s *scanner) skipSpace() {
 		switch {
 		case s.text[s.pos] <= ' ':
 			s.pos++
+		case s.lenient && s.skip(`\ `):
+		case s.lenient && s.inValue:
+			return
 		case s.skip("/*"):
 			for s.pos < len(s.text) && !s.skip("*/") {
 				s.pos++

@@ -55,7 +55,7 @@ func pemOf(get Getter, store, inline string) ([]byte, Value) {
 	kind, file, text := get(store+".type"), get(store+".location"), get(inline)
 	switch {
 	case text.Text != "" || text.failed:
-		return []byte(text.Text), text
+		return []byte(text.inImage()), text // a variable may have \n for its line breaks
 	case file.Text == "":
 		file.Refuse("is missing: name a file in PEM")
 	case !strings.EqualFold(kind.Text, "PEM"):

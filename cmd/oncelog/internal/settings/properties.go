@@ -20,6 +20,7 @@ type Properties struct {
 	emptied     map[string]string // origins of values that an empty variable has replaced
 	environment map[string]string
 	problems    []string
+	warnings    []string
 }
 
 // Read reads a file, unless its name is "". Placeholders and SetVariables use the environment.
@@ -118,6 +119,16 @@ func (p *Properties) Refuse(format string, args ...any) {
 		p.problems = append(p.problems, problem)
 	}
 }
+
+// Warn records something that works, but may not be meant.
+func (p *Properties) Warn(format string, args ...any) {
+	if warning := fmt.Sprintf(format, args...); !slices.Contains(p.warnings, warning) {
+		p.warnings = append(p.warnings, warning)
+	}
+}
+
+// Warnings returns what Warn has recorded.
+func (p *Properties) Warnings() []string { return p.warnings }
 
 // Err returns all problems, each on a line, or nil.
 func (p *Properties) Err() error {

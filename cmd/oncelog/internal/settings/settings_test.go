@@ -29,9 +29,6 @@ var jaasOptions = map[string]map[string]string{
 	`"user_a@b"="";`:                         {"user_a@b": ""},
 	"/* a=b; */ c=d // e=f\n g=\"//h\"; //i": {"c": "d", "g": "//h"},
 	`a=b a=c;`:                               {"a": "c"},
-	`a=secret`:                               nil,
-	`a=sec@ret;`:                             nil,
-	`a=sec/ret;`:                             nil,
 	`a="secret;`:                             nil,
 	`a=;`:                                    nil,
 	`secret;`:                                nil,
@@ -48,11 +45,30 @@ func TestModule_AsKafka(t *testing.T) {
 	}
 }
 
+// TestModule_Lenient: text that Kafka refuses is read with a warning, and no password is cut short.
+func TestModule_Lenient(t *testing.T) {
+	for text, want := range map[string]map[string]string{
+		`a=secret`:               {"a": "secret"},
+		`a="x" b='y' // comment`: {"a": "x", "b": "y"},
+		`a@b=sec@ret;`:           {"a@b": "sec@ret"},
+		`a=sec/ret== b=/sec;`:    {"a": "sec/ret==", "b": "/sec"},
+		`a=sec//ret`:             {"a": "sec//ret"},
+	} {
+		p := given(t, nil, "sasl.jaas.config", "a.Module required "+text)
+		if m, ok := p.Get("sasl.jaas.config").Module(); !ok || !maps.Equal(m.Options, want) || len(p.Warnings()) != 1 || strings.Contains(p.Warnings()[0], "sec") {
+			t.Errorf("%s: %q, %v, %q, want %q", text, m.Options, p.Err(), p.Warnings(), want)
+		}
+	}
+}
+
 func FuzzJAAS(f *testing.F) {
 	for text := range jaasOptions {
 		f.Add("S { M required " + text + " };")
 	}
 	f.Fuzz(func(t *testing.T, text string) {
+		if m, err := readModule(text, true); (m.Options == nil) == (err == nil) {
+			t.Errorf("%v, %v", m, err)
+		}
 		if sections, err := (&scanner{text: []rune(text)}).sections(); (sections == nil) == (err == nil) {
 			t.Errorf("%v, %v", sections, err)
 		}
@@ -101,7 +117,7 @@ func TestSetVariables_AsImages(t *testing.T) {
 	for _, v := range p.Unused() {
 		got[v.Name] = v.Text
 	}
-	if want := map[string]string{"a.b_c-d": "1", "e": "x\\y\tz", "f": "ab\nc", "oncelog.user.g": `x\y`}; !maps.Equal(got, want) {
+	if want := map[string]string{"a.b_c-d": "1", "e": `x\\y\tz`, "f": "ab\nc", "oncelog.user.g": `x\y`}; !maps.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
 	}
 }

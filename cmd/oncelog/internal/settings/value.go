@@ -64,6 +64,11 @@ func (v Value) Refuse(format string, args ...any) {
 	}
 }
 
+// Warn records a warning about the value. The text follows the name of the property.
+func (v Value) Warn(format string, args ...any) {
+	v.of.Warn("%s %s", v, fmt.Sprintf(format, args...))
+}
+
 // Want records that the value is wrong. The property must not be a secret.
 func (v Value) Want(want string) { v.WantPart(v.Text, want) }
 
