@@ -18,6 +18,8 @@ type Cluster struct {
 	// Brokers has the dynamic configurations by node id, and under "" those of all brokers.
 	Brokers map[string]map[string]string
 	Access
+	// Others describes the quotas, the configurations of groups and metrics, and the delegation tokens.
+	Others []string
 }
 
 // Configured is a topic with the configurations that were set for it, as the client spelled them.
@@ -72,7 +74,7 @@ func ReadCluster(fsys vfs.FS, dir string, tornEnd bool) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	if !m.whole || m.doubt != nil || m.lostEnd != nil && !tornEnd {
+	if !m.sound() || m.lostEnd != nil && !tornEnd {
 		return nil, fmt.Errorf("%s: %w", filepath.Join(dir, Dir), cmp.Or(m.doubt, m.lostEnd, errors.New("its first records are missing")))
 	}
 	c := &Cluster{Topics: map[[16]byte]Configured{}, Brokers: map[string]map[string]string{}}
@@ -90,5 +92,23 @@ func ReadCluster(fsys vfs.FS, dir string, tornEnd bool) (*Cluster, error) {
 	c.Credentials = slices.SortedFunc(maps.Values(m.credentials), func(a, b Credential) int {
 		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Mechanism, b.Mechanism))
 	})
+	c.Others = m.others()
 	return c, nil
+}
+
+// others returns Cluster.Others.
+func (m *metadata) others() []string {
+	list := slices.Collect(maps.Keys(m.quotas))
+	kinds := map[int8]string{groupResource: "group", metricsResource: "client metrics"}
+	for of, configs := range m.configs {
+		for key := range configs {
+			if kind := kinds[of.kind]; kind != "" {
+				list = append(list, key+" of "+kind+" "+of.name)
+			}
+		}
+	}
+	if slices.Sort(list); len(m.tokens) > 0 {
+		list = slices.Insert(list, 0, fmt.Sprintf("delegation tokens (%d)", len(m.tokens)))
+	}
+	return list
 }

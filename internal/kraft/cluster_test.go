@@ -5,6 +5,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -105,9 +106,11 @@ func TestReadCluster_Damaged(t *testing.T) {
 		"batch flipped":      {func(f map[string][]byte) { f[nodeLog][log[middle]+70] ^= 1 }, false},
 		"batch gone":         {func(f map[string][]byte) { f[nodeLog] = slices.Delete(f[nodeLog], log[middle], log[middle+1]) }, false},
 		"log gone":           {func(f map[string][]byte) { delete(f, nodeLog) }, false},
-		"snapshot cut":       {func(f map[string][]byte) { f[nodeSnapshot] = f[nodeSnapshot][:snapshot[1]] }, false},
-		"snapshot flipped":   {func(f map[string][]byte) { f[nodeSnapshot][snapshot[1]+70] ^= 1 }, false},
-		"empty":              {func(f map[string][]byte) { clear(f); f[nodeLog] = nil }, false},
+		"snapshot cut, start of the log gone": {func(f map[string][]byte) {
+			f[nodeSnapshot], f[nodeLog] = f[nodeSnapshot][:snapshot[1]], f[nodeLog][log[1]:]
+		}, false},
+		"snapshot flipped, log short": {func(f map[string][]byte) { f[nodeSnapshot][snapshot[1]+70] ^= 1; f[nodeLog] = f[nodeLog][:log[2]] }, false},
+		"empty":                       {func(f map[string][]byte) { clear(f); f[nodeLog] = nil }, false},
 	} {
 		all := files(t)
 		c.damage(all)
@@ -117,6 +120,46 @@ func TestReadCluster_Damaged(t *testing.T) {
 		if _, err := readFiles(t, all, true); (err == nil) != c.end {
 			t.Errorf("%s, a torn end accepted: %v", name, err)
 		}
+	}
+}
+
+// TestReadCluster_DamagedSnapshot: an older snapshot or the whole log replaces it.
+func TestReadCluster_DamagedSnapshot(t *testing.T) {
+	want, err := readFiles(t, files(t), false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	second := starts(t, files(t)[nodeSnapshot])[1]
+	for name, damage := range map[string]func(map[string][]byte){
+		"cut":     func(f map[string][]byte) { f[nodeSnapshot] = f[nodeSnapshot][:second] },
+		"flipped": func(f map[string][]byte) { f[nodeSnapshot][second+70] ^= 1 },
+		"newer one": func(f map[string][]byte) {
+			f["00000000000000000058-0000000001.checkpoint"], f[nodeLog] = nil, f[nodeLog][starts(t, f[nodeLog])[1]:]
+		},
+	} {
+		all := files(t)
+		damage(all)
+		if got, err := readFiles(t, all, false); err != nil || !reflect.DeepEqual(got.Access, want.Access) || !reflect.DeepEqual(got.Topics, want.Topics) {
+			t.Errorf("%s: %+v, %v", name, got, err)
+		}
+	}
+}
+
+// TestReadCluster_Others: what is not taken over is named, unless it was removed.
+func TestReadCluster_Others(t *testing.T) {
+	quota := func(key, remove string) string { // of the user hr, with any client id
+		return "\x01\x0e\x00\x03\x05user\x03hr\x00\x0aclient-id\x00\x00\x02" + key + "\x40\x90\x00\x00\x00\x00\x00\x00" + remove + "\x00"
+	}
+	token := func(id string) string {
+		return "\x01\x0a\x00\x02o\x02o\x02\x02r" + string(make([]byte, 24)) + "\x02" + id + "\x00"
+	}
+	records := []string{quota("a", "\x00"), quota("b", "\x00"), quota("a", "\x01"), token("x"), token("y"), "\x01\x1a\x00\x02x\x00", "\x01\x04\x00\x20\x02g\x02c\x021\x00"}
+	for i, r := range records {
+		records[i] = hex.EncodeToString([]byte(r))
+	}
+	c, err := readFiles(t, map[string][]byte{nodeLog: batchOf(t, records)}, false)
+	if want := []string{"delegation tokens (1)", "c of group g", "quota b of client-id <default> and user hr"}; err != nil || !slices.Equal(c.Others, want) {
+		t.Errorf("%+v, %v", c, err)
 	}
 }
 

@@ -91,21 +91,36 @@ func ReadTopics(fsys vfs.FS, dir string) (map[string]Topic, error) {
 	return all, nil
 }
 
-// readMetadata reads the newest snapshot and the log after it.
+// readMetadata reads the newest snapshot and the log after it. If records are missing, an older
+// snapshot or the log alone replaces them, provided that the log has all records from there on.
 func readMetadata(fsys vfs.FS, dir string) (*metadata, error) {
 	dir = filepath.Join(dir, Dir)
 	entries, err := fsys.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	m := newMetadata()
-	snapshot, from := newestSnapshot(entries)
-	if snapshot != "" {
-		if err := m.read(fsys, filepath.Join(dir, snapshot), 0); err != nil {
+	starts := snapshots(entries)
+	m, err := readFrom(fsys, dir, entries, starts[0])
+	if err != nil || m.sound() {
+		return m, err
+	}
+	for _, start := range starts[1:] {
+		if older, err := readFrom(fsys, dir, entries, start); err == nil && older.sound() && older.end >= starts[0].offset {
+			return older, nil
+		}
+	}
+	return m, nil
+}
+
+// readFrom reads a snapshot and the log after it.
+func readFrom(fsys vfs.FS, dir string, entries []fs.DirEntry, start snapshot) (*metadata, error) {
+	m, from := newMetadata(), start.offset
+	if start.name != "" {
+		if err := m.read(fsys, filepath.Join(dir, start.name), 0); err != nil {
 			return nil, err
 		}
 		if !m.footer {
-			m.suspect("%s lacks its end", snapshot)
+			m.suspect("%s lacks its end", start.name)
 		}
 	}
 	m.end = from
@@ -132,16 +147,23 @@ func readMetadata(fsys vfs.FS, dir string) (*metadata, error) {
 	return m, nil
 }
 
-// newestSnapshot returns the last file <offset>-<epoch>.checkpoint and its offset.
-func newestSnapshot(entries []fs.DirEntry) (name string, offset int64) {
-	for _, e := range entries {
+// snapshot is a file <offset>-<epoch>.checkpoint, with the state before the offset. The zero value
+// stands for the empty state.
+type snapshot struct {
+	name   string
+	offset int64
+}
+
+// snapshots returns the snapshots from the newest to the oldest, and then the zero value.
+func snapshots(entries []fs.DirEntry) (list []snapshot) {
+	for _, e := range slices.Backward(entries) {
 		id, ok := strings.CutSuffix(e.Name(), ".checkpoint")
 		digits, _, _ := strings.Cut(id, "-")
 		if n, err := strconv.ParseInt(digits, 10, 64); ok && err == nil {
-			name, offset = e.Name(), n
+			list = append(list, snapshot{e.Name(), n})
 		}
 	}
-	return name, offset
+	return append(list, snapshot{})
 }
 
 // read applies the records of a file from an offset on.

@@ -3,6 +3,8 @@ package kraft
 import (
 	"bytes"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/oncelog/oncelog/internal/wire"
 )
@@ -14,18 +16,23 @@ const (
 	configRecord           = 4
 	partitionChangeRecord  = 5
 	removeTopicRecord      = 9
+	tokenRecord            = 10
 	credentialRecord       = 11
+	quotaRecord            = 14
 	ruleRecord             = 18
 	removeRuleRecord       = 19
 	removeCredentialRecord = 22
 	beginRecord            = 23
 	endRecord              = 24
 	abortRecord            = 25
+	removeTokenRecord      = 26
 
-	replicasTag    = 2 // of a partitionChangeRecord
-	topicResource  = 2 // of a configRecord
-	brokerResource = 4
-	idBytes        = 4 // of a replica
+	replicasTag     = 2 // of a partitionChangeRecord
+	topicResource   = 2 // of a configRecord
+	brokerResource  = 4
+	metricsResource = 16
+	groupResource   = 32
+	idBytes         = 4 // of a replica
 )
 
 // resource is what has configurations: a topic, a broker, or with an empty name all brokers.
@@ -47,6 +54,8 @@ type metadata struct {
 	configs     map[resource]map[string]string
 	rules       map[[16]byte]Rule
 	credentials map[credentialKey]Credential
+	quotas      map[string]bool // by their descriptions
+	tokens      map[string]bool // by id
 
 	ongoing bool     // a transaction has begun
 	held    [][]byte // its records, which count when it ends
@@ -61,8 +70,11 @@ type metadata struct {
 
 func newMetadata() *metadata {
 	return &metadata{topics: map[[16]byte]string{}, replicas: map[partitionKey]int{}, configs: map[resource]map[string]string{},
-		rules: map[[16]byte]Rule{}, credentials: map[credentialKey]Credential{}, whole: true}
+		rules: map[[16]byte]Rule{}, credentials: map[credentialKey]Credential{}, quotas: map[string]bool{}, tokens: map[string]bool{}, whole: true}
 }
+
+// sound reports whether no records are missing, except possibly at the end.
+func (m *metadata) sound() bool { return m.whole && m.doubt == nil }
 
 // suspect records a sign that the state is not the last one of the cluster.
 func (m *metadata) suspect(format string, args ...any) {
@@ -92,6 +104,7 @@ func (m *metadata) apply(value []byte) {
 	default:
 		m.applyTopic(kind, &r)
 		m.applyAccess(kind, &r)
+		m.applyOther(kind, r)
 		if r.Err != nil {
 			m.suspect("a record of type %d before offset %d cannot be read: %w", kind, m.end, r.Err)
 		}
@@ -157,5 +170,37 @@ func (m *metadata) applyAccess(kind uint32, r *wire.Reader) {
 		}
 	case removeCredentialRecord:
 		delete(m.credentials, credentialKey{r.Text(), r.Int8()})
+	}
+}
+
+// applyOther applies a record about quotas or delegation tokens, and ignores others. These are only
+// reported, so one that cannot be read does not stop the rest.
+func (m *metadata) applyOther(kind uint32, r wire.Reader) {
+	switch kind {
+	case quotaRecord:
+		var entities []string
+		for range r.Count(3) {
+			of, name := r.Text(), r.Nullable()
+			if r.Tags(func(uint32, *wire.Reader) {}); name == nil {
+				name = []byte("<default>")
+			}
+			entities = append(entities, of+" "+string(name))
+		}
+		slices.Sort(entities)
+		quota := "quota " + r.Text() + " of " + strings.Join(entities, " and ")
+		r.Int64() // its value
+		if m.quotas[quota] = true; r.Int8() != 0 {
+			delete(m.quotas, quota)
+		}
+	case tokenRecord:
+		r.Text() // its owner
+		r.Text() // who asked for it
+		for range r.Count(1) {
+			r.Text() // who may renew it
+		}
+		r.Take(3 * 8) // its times
+		m.tokens[r.Text()] = true
+	case removeTokenRecord:
+		delete(m.tokens, r.Text())
 	}
 }

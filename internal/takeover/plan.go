@@ -106,7 +106,7 @@ func (p *Plan) takeNode(c *catalog.Catalog, cluster *kraft.Cluster) error {
 		p.Properties[kraft.AccessProperty] = string(access)
 	}
 	p.Defaults.Node, p.Defaults.Cluster = merged(ofNode, p.Defaults.Node), merged(ofCluster, p.Defaults.Cluster)
-	p.taken, p.left = cluster, left
+	p.taken, p.left = cluster, append(left, cluster.Others...)
 	return nil
 }
 
