@@ -174,7 +174,7 @@ const LiveTries = 20
 func (d *Dir) ReadRecovery(live bool) (err error) {
 	for try := 1; ; try++ {
 		d.Recovery, err = wal.ReadRecovery(d.FS, d.Path, d.Manifest.InUse.State, live)
-		if err != nil || !live || try == LiveTries {
+		if err != nil || !live || try == LiveTries || d.Flaws.Unreadable() != nil {
 			return err
 		}
 		now, flaws := ReadCheckpoints(d.FS, d.Path) // damage is known already

@@ -1,0 +1,149 @@
+package fsck_test
+
+import (
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/fsck"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+)
+
+var seeds = flag.Int("seeds", 30, "damaged copies of each directory")
+
+// TestTools_PredictRecovery crashes and damages directories at random. What verify and repair say
+// before a recovery must be what that recovery does.
+func TestTools_PredictRecovery(t *testing.T) {
+	seen := map[string]int{}
+	for _, o := range origins(t) {
+		for seed := range *seeds {
+			t.Run(fmt.Sprint(o.name, "/", seed), func(t *testing.T) {
+				d := &directory{T: t, mem: o.mem.KillClone(), tp: o.tp, rand: rand.New(rand.NewPCG(uint64(seed), uint64(len(o.name))))}
+				d.damage(seed)
+				verified, recovered := d.verify(), d.recover()
+				d.compareVerify(&verified, recovered)
+				seen[d.compareRepair(&verified, recovered)]++
+				seen[recovered.kind()]++
+			})
+		}
+	}
+	t.Log(seen)
+	for _, kind := range []string{"whole", "cut", "batches cut", "refused", "sound", "repaired"} {
+		if seen[kind] == 0 && len(seen) > 2 { // otherwise a single case was run
+			t.Errorf("no directory was %s", kind)
+		}
+	}
+}
+
+// recovery is what opening a directory did to a partition.
+type recovery struct {
+	refused    error
+	start, end int64
+	cuts       []oncelog.Event
+}
+
+func (r recovery) kind() string {
+	switch {
+	case r.refused != nil:
+		return "refused"
+	case slices.ContainsFunc(r.cuts, func(e oncelog.Event) bool { return e.ValidAfter }):
+		return "batches cut"
+	case len(r.cuts) > 0:
+		return "cut"
+	}
+	return "whole"
+}
+
+// recover opens a copy of the directory.
+func (d *directory) recover() (r recovery) {
+	events := make(chan oncelog.Event, 1000)
+	s, err := oncelog.Open(dir, oncelog.Options{FS: d.mem.KillClone(), Direct: true, Events: func(e oncelog.Event) {
+		if e.Kind == oncelog.EventTailCut && e.Partition == d.tp {
+			events <- e
+		}
+	}})
+	if _, foreign := errors.AsType[*oncelog.ForeignWriterError](err); foreign {
+		return recovery{refused: err}
+	}
+	d.ok(err)
+	l, err := s.Partition(d.tp)
+	if r.refused = err; err == nil {
+		r.start, r.end = l.LocalStart(), l.Frontiers().LogEnd
+	}
+	d.ok(s.Close(d.Context()))
+	for len(events) > 0 {
+		r.cuts = append(r.cuts, <-events)
+	}
+	return r
+}
+
+// verify returns the report on the partition, with the damage at the root.
+func (d *directory) verify() log.VerifyReport {
+	damage := 0
+	v := fsck.Verifier{FS: d.mem, Dir: dir, Unreadable: func(_ string, err error) { d.ok(err) }, Found: func(_ string, f log.Finding) {
+		if f.Severity == log.SeverityDamage {
+			damage++
+		}
+	}}
+	v.ReadRoot()
+	r, err := v.Partition(d.Context(), d.path(""), d.tp, nil)
+	d.ok(err)
+	r.Damage += damage
+	return r
+}
+
+// repair returns the plan for the partition.
+func (d *directory) repair(mem *vfs.Mem, apply bool) (*oncelog.RepairReport, *oncelog.PartitionRepair) {
+	r, err := oncelog.Repair(d.Context(), dir, oncelog.RepairOptions{FS: mem, Apply: apply})
+	d.ok(err)
+	return r, &r.Partitions[slices.IndexFunc(r.Partitions, func(p oncelog.PartitionRepair) bool { return p.Partition == d.tp })]
+}
+
+func (d *directory) compareVerify(v *log.VerifyReport, r recovery) {
+	announced := func(least log.Severity, kinds ...string) bool {
+		return slices.ContainsFunc(v.Findings, func(f log.Finding) bool { return f.Severity >= least && slices.Contains(kinds, f.Kind) })
+	}
+	switch {
+	case r.refused != nil:
+		if v.Damage == 0 {
+			d.Errorf("verify finds no damage, and recovery refuses: %v\n%+v", r.refused, v)
+		}
+	case v.LogStart != r.start || v.LogEnd != r.end:
+		d.Errorf("verify shows the offsets %d to %d, recovery leaves %d to %d\n%+v", v.LogStart, v.LogEnd, r.start, r.end, v)
+	case r.kind() == "batches cut" && !announced(log.SeverityWarning, log.FindingTail, log.FindingOffsets) && !announced(log.SeverityNote, log.FindingMemory),
+		r.kind() == "cut" && !announced(log.SeverityNote, log.FindingTail, log.FindingOffsets, log.FindingMemory):
+		d.Errorf("verify does not announce the cuts %+v\n%+v", r.cuts, v)
+	}
+}
+
+// compareRepair compares the plan with the recovery without it, or with one after it.
+func (d *directory) compareRepair(v *log.VerifyReport, r recovery) (kind string) {
+	shown, plan := d.repair(d.mem, false)
+	switch {
+	case plan.Err != nil:
+		if v.Damage == 0 || shown.Sound {
+			d.Errorf("repair gives up: %v\n%+v", plan.Err, v)
+		}
+		d.Log(plan.Err)
+		return "given up"
+	case !shown.Needed():
+		if r.refused != nil || v.Damage > 0 || plan.LogEnd != r.end {
+			d.Errorf("repair calls the log sound up to %d; recovery: %+v\n%+v", plan.LogEnd, r, v)
+		}
+		if r.kind() == "batches cut" && d.wholeBatchesAfter(r.end) && !d.journaled() {
+			d.Errorf("repair calls the log sound, and recovery cuts %+v", r.cuts)
+		}
+		return "sound"
+	}
+	done, _ := d.repair(d.mem, true)
+	after, verified := d.recover(), d.verify()
+	if !done.Sound || after.kind() != "whole" || verified.Damage > 0 || after.end != plan.LogEnd {
+		d.Errorf("planned %+v\nsound afterwards: %v; recovery: %+v\n%+v", plan.RepairPlan, done.Sound, after, verified)
+	}
+	return "repaired"
+}
