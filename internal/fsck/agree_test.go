@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog"
@@ -125,11 +126,10 @@ func (d *directory) compareVerify(v *log.VerifyReport, r recovery) {
 func (d *directory) compareRepair(v *log.VerifyReport, r recovery) (kind string) {
 	shown, plan := d.repair(d.mem, false)
 	switch {
-	case plan.Err != nil:
-		if v.Damage == 0 || shown.Sound {
+	case plan.Err != nil: // only between two leader epochs can it fail to decide
+		if v.Damage == 0 || shown.Sound || !strings.Contains(plan.Err.Error(), "nothing shows which is wrong") {
 			d.Errorf("repair gives up: %v\n%+v", plan.Err, v)
 		}
-		d.Log(plan.Err)
 		return "given up"
 	case !shown.Needed():
 		if r.refused != nil || v.Damage > 0 || plan.LogEnd != r.end {

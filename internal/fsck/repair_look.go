@@ -139,6 +139,7 @@ func (v *repairView) written(m datadir.Member) repair.Partition {
 		o.Points.RecoveryPoint = math.MaxInt64
 	}
 	o.FS, o.Pieces, o.References, o.Journaled = o.View(certain), nil, nil, false
+	o.Unrecovered = true
 	return o
 }
 

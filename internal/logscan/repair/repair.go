@@ -25,6 +25,9 @@ import (
 type Partition struct {
 	logscan.Source
 	Now func() time.Time // names the directory with the copies
+	// Unrecovered is set if the recovery point is one that a recovery has yet to reach. Then
+	// segments below it may still end with unwritten space.
+	Unrecovered bool
 }
 
 // plan is a RepairPlan with the changes of files that it needs.

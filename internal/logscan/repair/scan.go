@@ -135,6 +135,10 @@ func (s *scan) Segment(i int, f segment.SegmentFiles, file vfs.File) (start logs
 			return start, err
 		}
 	}
+	if f.Size == 0 && f.Base < s.next {
+		s.plan.Steps = append(s.plan.Steps, storage.RepairStep{Kind: storage.RepairRebuild, File: f.Paths[segment.KindLog], Producer: batch.NoProducer,
+			Reason: "the segment is empty, and the one before it has its offsets"})
+	}
 	s.from, s.file, s.next, s.placed = f, file, max(s.next, f.Base), f.Base >= s.next
 	if err := s.txns.segment(s.o.FS, f); err != nil {
 		return start, err
