@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
-	"time"
 
 	"github.com/oncelog/oncelog/internal/follow"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -20,7 +19,6 @@ import (
 type followed struct {
 	store *Store
 	seen  follow.Sighting // state of the files before store was opened
-	took  time.Duration   // how long opening it took
 }
 
 // view returns the store from which the reader reads. After the reader's store is closed, it
@@ -57,7 +55,7 @@ func (r *Reader) awaitAppends(ctx context.Context, o FetchOptions) ([]FetchResul
 		case slices.ContainsFunc(results, endsWait):
 			return results, nil
 		default:
-			err = r.files().Await(ctx, r.followed.seen, r.followed.took)
+			err = r.files().Await(ctx, r.followed.seen)
 		}
 		closeAll(results)
 		if err == nil {
@@ -86,8 +84,7 @@ func (r *Reader) files() follow.Files {
 // reopen opens the directory again and replaces the view of the reader. It loads only the
 // reader's partitions, and the transaction log, which shows what is committed.
 func (r *Reader) reopen(ctx context.Context) error {
-	files, begun := r.files(), time.Now()
-	seen, dir := files.Look(), files.Dirs[0]
+	files := r.files()
 	whole := map[topic.Partition]int64{}
 	for _, s := range r.sources {
 		if l, err := r.view().catalog.Partition(s.TopicPartition); err == nil {
@@ -96,19 +93,17 @@ func (r *Reader) reopen(ctx context.Context) error {
 	}
 	o := r.store.options
 	o.Events, o.Transactions.Events, o.Logger = nil, nil, nil // they were reported when the store was opened
-	o.FS = follow.Some(follow.Checked(files.FS, dir, whole), dir, func(tp topic.Partition) bool {
-		return tp.Topic == topic.TransactionState || files.Wants(tp)
-	})
 	type opened struct {
-		store *Store
-		err   error
+		followed
+		err error
 	}
 	done := make(chan opened)
 	go func() { // ends with the last call of the file system
 		var s opened
-		s.err = follow.WhileStable(files.FS, dir, func() (err error) {
+		s.seen, s.err = files.Open(func(string) map[topic.Partition]int64 { return whole }, func(dir string, fsys vfs.FS) (_ bool, err error) {
+			o.FS = follow.Some(fsys, dir, func(tp topic.Partition) bool { return tp.Topic == topic.TransactionState || files.Wants(tp) })
 			s.store, err = Open(dir, o)
-			return err
+			return err == nil, err
 		})
 		select {
 		case done <- s:
@@ -124,7 +119,7 @@ func (r *Reader) reopen(ctx context.Context) error {
 			return fmt.Errorf("read what was appended since: %w", s.err)
 		}
 		r.closeView()
-		r.followed = followed{store: s.store, seen: seen, took: time.Since(begun)}
+		r.followed = s.followed
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()

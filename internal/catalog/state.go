@@ -103,12 +103,9 @@ func (c *Catalog) countPartitions(t datadir.Topic) (total int32, assumed bool) {
 	if total := c.cluster[t.Name]; total > 0 {
 		return total, false
 	}
-	parts := statetopic.Parts{Stored: c.stored(t)}
-	for _, p := range c.partitionMap.of(t.Name) {
-		parts.Here = append(parts.Here, statetopic.Part{Index: p.Index, Log: p.log})
-	}
-	parts.AddNamed(t.Name, c.checkpoints.StatePartitions())
-	total, proven := parts.Count()
+	found := c.StateTopic(t.Name)
+	found.Total = c.stored(t)
+	total, proven := statetopic.Count(found, c.checkpoints.StatePartitions(), func(tp topic.Partition) *log.Log { return c.partitionMap.find(tp).log })
 	return total, !proven
 }
 

@@ -39,6 +39,7 @@ type Sighting struct {
 	// settled reports whether the files are unchanged if nothing looks different later: none
 	// changed just before, and each shows when it does.
 	settled bool
+	took    time.Duration // how long the opening after it lasted
 }
 
 // File is one file of a Sighting.
@@ -48,8 +49,8 @@ type File struct {
 	Changed int64 // ns since 1970
 }
 
-// Look returns how the files look now. It leaves out files that it cannot access.
-func (f Files) Look() Sighting {
+// look returns how the files look now. It leaves out files that it cannot access.
+func (f Files) look() Sighting {
 	now := time.Now()
 	at := Sighting{settled: true}
 	var paths []string
@@ -90,11 +91,10 @@ func (f Files) logs(dir string) (paths []string, err error) {
 	return paths, err
 }
 
-// Await waits until the files may hold more than when they were opened. seen is how they
-// looked before that, and took is how long it lasted. It returns the error of the context if
-// that ends first.
-func (f Files) Await(ctx context.Context, seen Sighting, took time.Duration) error {
-	pause := time.NewTimer(max(lookEvery, restFactor*took))
+// Await waits until the files may hold more than when they were opened. seen is the
+// result of Open. It returns the error of the context if that ends first.
+func (f Files) Await(ctx context.Context, seen Sighting) error {
+	pause := time.NewTimer(max(lookEvery, restFactor*seen.took))
 	defer pause.Stop()
 	for {
 		select {
@@ -102,7 +102,7 @@ func (f Files) Await(ctx context.Context, seen Sighting, took time.Duration) err
 			return ctx.Err()
 		case <-pause.C:
 		}
-		if now := f.Look(); !seen.settled || !slices.Equal(now.Files, seen.Files) {
+		if now := f.look(); !seen.settled || !slices.Equal(now.Files, seen.Files) {
 			return nil
 		}
 		pause.Reset(lookEvery)

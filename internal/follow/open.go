@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
@@ -15,6 +16,26 @@ import (
 // Tries limits how often a log directory is opened again because another process changes it
 // meanwhile.
 const Tries = 20
+
+// Open calls open for each directory with the file system to open it from, and returns how the
+// files looked before. whole returns the offsets up to which the partitions of a directory were
+// found whole the last time. open is called again as by WhileStable. An error ends Open only if
+// the directory is not opened: otherwise it is that of a partition.
+func (f Files) Open(whole func(dir string) map[topic.Partition]int64, open func(dir string, fsys vfs.FS) (opened bool, err error)) (Sighting, error) {
+	seen, begun := f.look(), time.Now()
+	for _, dir := range f.Dirs {
+		opened := false
+		err := WhileStable(f.FS, dir, func() (err error) {
+			opened, err = open(dir, checked(f.FS, dir, whole(dir)))
+			return err
+		})
+		if !opened {
+			return seen, err
+		}
+	}
+	seen.took = time.Since(begun)
+	return seen, nil
+}
 
 // WhileStable calls open, and calls it again if it fails while another process starts or
 // stops in the directory.
@@ -62,11 +83,11 @@ func (f *someFS) ReadDir(name string) ([]fs.DirEntry, error) {
 	return kept, err
 }
 
-// Checked returns the file system from which to open a log directory again. It shows the
+// checked returns the file system from which to open a log directory again. It shows the
 // offsets up to which each partition was found whole before as its recovery point, so that
 // the opening does not read that part again: Kafka raises the recovery point rarely. An
 // oncelog store raises it often, so its directory is shown as it is.
-func Checked(fsys vfs.FS, dir string, whole map[topic.Partition]int64) vfs.FS {
+func checked(fsys vfs.FS, dir string, whole map[topic.Partition]int64) vfs.FS {
 	_, err := fsys.Stat(filepath.Join(dir, datadir.ManifestFile))
 	if len(whole) == 0 || !errors.Is(err, fs.ErrNotExist) {
 		return fsys
@@ -85,7 +106,9 @@ func (f *checkedFS) Open(name string) (vfs.File, error) {
 	if name != f.path {
 		return f.FS.Open(name)
 	}
-	entries := slices.DeleteFunc(ReadCheckpoint(f.FS, name), func(e checkpoint.OffsetEntry) bool {
+	// A file with a flaw counts as empty: the store has reported it.
+	entries, _ := checkpoint.ReadOffsets(new(datadir.Flaws).Read(f.FS, filepath.Dir(name), filepath.Base(name)))
+	entries = slices.DeleteFunc(entries, func(e checkpoint.OffsetEntry) bool {
 		return f.least[e.Partition] > e.Offset
 	})
 	for tp, offset := range f.least {
@@ -98,20 +121,4 @@ func (f *checkedFS) Open(name string) (vfs.File, error) {
 		return nil, err
 	}
 	return shown.Open(filepath.Base(name))
-}
-
-// checkpointMax limits the size of a checkpoint file.
-const checkpointMax = 256 << 20
-
-// ReadCheckpoint returns the entries of a checkpoint file, none if it cannot be read.
-func ReadCheckpoint(fsys vfs.FS, path string) []checkpoint.OffsetEntry {
-	b, err := vfs.ReadFile(fsys, path, checkpointMax)
-	if err != nil {
-		return nil
-	}
-	entries, err := checkpoint.ReadOffsets(b)
-	if err != nil {
-		return nil
-	}
-	return entries
 }

@@ -9,39 +9,50 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// Part is a partition of a state topic that is present.
-type Part struct {
+// Count returns how many partitions a state topic has that Kafka made, or 0 if that is not known,
+// from what the log directories contain. It is proven if more supports it than that nothing
+// contradicts. t has the partitions that are here, and as Total the number that an earlier opening
+// found. named has the state partitions in the checkpoint files. logOf returns nil for a partition
+// that cannot be read.
+func Count(t Topic, named []topic.Partition, logOf func(topic.Partition) *log.Log) (total int32, proven bool) {
+	s := parts{Stored: t.Total}
+	for _, index := range t.Here {
+		s.Here = append(s.Here, part{index, logOf(topic.Partition{Topic: t.Name, Index: index})})
+	}
+	s.addNamed(t.Name, named)
+	return s.count()
+}
+
+// part is a partition of a state topic that is present.
+type part struct {
 	Index int32
 	Log   *log.Log // nil if it cannot be read
 }
 
-// Parts finds out how many partitions a state topic has that Kafka made, from what the log
-// directories contain.
-type Parts struct {
-	Here   []Part // by index
+// parts is what the log directories contain of a state topic.
+type parts struct {
+	Here   []part // by index
 	Stored int32  // number that an earlier opening found; 0: none
 
 	other int32 // least number of the other state topic, which mostly has as many
 }
 
-// AddNamed adds the partitions that checkpoint files name: those of the topic were present
+// addNamed adds the partitions that checkpoint files name: those of the topic were present
 // when the directory was last in use.
-func (s *Parts) AddNamed(name string, named []topic.Partition) {
+func (s *parts) addNamed(name string, named []topic.Partition) {
 	for _, tp := range named {
 		if tp.Topic != name {
 			s.other = max(s.other, tp.Index+1)
 			continue
 		}
-		i, here := slices.BinarySearchFunc(s.Here, tp.Index, func(p Part, index int32) int { return int(p.Index - index) })
+		i, here := slices.BinarySearchFunc(s.Here, tp.Index, func(p part, index int32) int { return int(p.Index - index) })
 		if !here {
-			s.Here = slices.Insert(s.Here, i, Part{Index: tp.Index})
+			s.Here = slices.Insert(s.Here, i, part{Index: tp.Index})
 		}
 	}
 }
 
-// Count returns how many partitions the topic has, or 0 if that is not known. It is proven
-// if more supports it than that nothing contradicts.
-func (s *Parts) Count() (total int32, proven bool) {
+func (s *parts) count() (total int32, proven bool) {
 	if len(s.Here) == 0 {
 		return s.Stored, s.Stored > 0
 	}
@@ -61,7 +72,7 @@ func (s *Parts) Count() (total int32, proven bool) {
 
 // gather adds up to count ids of a partition, from its first bytes. It passes over what
 // cannot be read: the other ids are evidence enough.
-func (e *evidence) gather(p Part, bytes int64, count int) {
+func (e *evidence) gather(p part, bytes int64, count int) {
 	if p.Log == nil {
 		return
 	}

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"syscall"
-	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
@@ -34,7 +33,6 @@ type source struct {
 	partitions []*partitionReader // by index; they are kept when the logs are loaded again
 	stores     []*oncelog.Store
 	seen       follow.Sighting // state of the files before they were loaded
-	took       time.Duration   // time that loading took
 }
 
 // wants reports whether a partition should be read.
@@ -81,31 +79,25 @@ func (s *source) absent(there *offline.Contents) error {
 
 // load loads the current state of the partitions. Readers keep their positions.
 func (s *source) load() error {
-	seen, begun := s.files().Look(), time.Now()
-	var stores []*oncelog.Store
-	var found []loadedPartition
-	for _, dir := range s.dirs {
+	var stores []*oncelog.Store // with those of earlier tries
+	found := make([][]loadedPartition, len(s.dirs))
+	seen, err := s.files().Open(s.whole, func(dir string, fsys vfs.FS) (opened bool, err error) {
 		var store *oncelog.Store
-		var here []loadedPartition
-		err := follow.WhileStable(s.fs, dir, func() (err error) {
-			if store != nil {
-				offline.CloseAll([]*oncelog.Store{store})
-			}
-			store, here, err = s.loadDirectory(dir)
-			return err
-		})
-		if store == nil {
-			offline.CloseAll(stores)
-			return err
+		if store, found[slices.Index(s.dirs, dir)], err = s.loadDirectory(fsys, dir); store != nil {
+			stores = append(stores, store)
 		}
-		stores, found = append(stores, store), append(found, here...)
+		return store != nil, err
+	})
+	if err != nil {
+		offline.CloseAll(stores)
+		return err
 	}
 	for _, p := range s.partitions {
 		p.rewind()
 	}
 	offline.CloseAll(s.stores)
-	s.stores, s.seen, s.took = stores, seen, time.Since(begun)
-	return s.enter(found)
+	s.stores, s.seen = stores, seen
+	return s.enter(slices.Concat(found...))
 }
 
 // files returns the files that contain the records.
@@ -116,22 +108,21 @@ func (s *source) files() follow.Files {
 // await waits until the files may have more than was loaded, and loads them again. It returns
 // the error of the context if that ends first.
 func (s *source) await(ctx context.Context) error {
-	if err := s.files().Await(ctx, s.seen, s.took); err != nil {
+	if err := s.files().Await(ctx, s.seen); err != nil {
 		return err
 	}
 	return s.load()
 }
 
-// unchecked returns a file system for loading a log directory again, without checking again
-// what was found valid.
-func (s *source) unchecked(dir string) vfs.FS {
+// whole returns the ends of the logs of a directory, which need not be checked again.
+func (s *source) whole(dir string) map[topic.Partition]int64 {
 	whole := map[topic.Partition]int64{}
 	for _, p := range s.partitions {
 		if p.dir == dir && p.log != nil {
 			whole[p.Partition] = p.log.Frontiers().LogEnd
 		}
 	}
-	return follow.Checked(s.fs, dir, whole)
+	return whole
 }
 
 // loadedPartition is a partition of a store, or the error of opening it.
@@ -144,8 +135,8 @@ type loadedPartition struct {
 
 // loadDirectory opens a log directory, and damaged partitions as far as they can be read. The
 // store is nil only if none can be opened; the error may be that of one partition.
-func (s *source) loadDirectory(dir string) (*oncelog.Store, []loadedPartition, error) {
-	store, err := offline.OpenPartitions(s.unchecked(dir), dir, s.wants, oncelog.Options{})
+func (s *source) loadDirectory(fsys vfs.FS, dir string) (*oncelog.Store, []loadedPartition, error) {
+	store, err := offline.OpenPartitions(fsys, dir, s.wants, oncelog.Options{})
 	if err != nil {
 		return nil, nil, err
 	}

@@ -153,13 +153,10 @@ func (d *directories) stateTopic(name string, cluster map[string]int32, named []
 		}
 		state.Exists, state.Total, state.Here = true, int32(t.Total), t.Partitions
 		if t.Foreign {
-			parts := statetopic.Parts{Stored: int32(t.Total)}
-			for _, index := range t.Partitions {
-				l, _ := d.Partition(topic.Partition{Topic: t.Name, Index: index})
-				parts.Here = append(parts.Here, statetopic.Part{Index: index, Log: l})
-			}
-			parts.AddNamed(name, named)
-			total, proven := parts.Count()
+			total, proven := statetopic.Count(state, named, func(tp topic.Partition) *log.Log {
+				l, _ := d.Partition(tp)
+				return l
+			})
 			state.Total, state.Assumed = total, !proven
 		}
 	}
