@@ -69,4 +69,7 @@
 // closed cleanly, every batch from the recovery point on is checked. What fails the check there
 // is a torn tail: it is cut, saved beside the log, and reported. Below the recovery point it is
 // damage: Load returns a *CorruptionError and changes nothing.
+//
+// Where a log ends is decided in internal/logscan, for Load, Verify and PlanRepair alike. This
+// package builds its state in memory from that plan, and applies it to the files.
 package log

@@ -5,7 +5,7 @@
 // transactional id or the name of a group. All records of an id are in one partition, and
 // the newest record of a key is current; a record without a value deletes the key.
 //
-//	where are the records of an id?     PartitionOf, Topic, Parts
+//	where are the records of an id?     PartitionOf, Topic, Count
 //	what do they say?                   Reader
 //	write records                       Writer
 //	drop what newer records replaced    TrimPoint, Begin, Trim
