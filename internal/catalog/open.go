@@ -250,6 +250,7 @@ func (c *Catalog) load(m datadir.Member) (*partition, error) {
 			if p.err = own(p.log).Abandon(); p.err != nil { // retention moved the log start during the load
 				return nil, p.err
 			}
+			continue
 		case p.err == nil:
 			return p, nil
 		case c.o.ReadOnly && try < datadir.LiveTries && c.changedMeanwhile(m.Partition, p.err):
