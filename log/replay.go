@@ -129,51 +129,41 @@ func (l *Log) replay(t *producerstate.Table, from, to int64, done func(producers
 		return nil
 	}
 	v := l.view.Load()
-	now := l.o.Now().UnixMilli()
+	apply := replayer(t, from, to, l.o.Now().UnixMilli(), done)
 	for _, s := range v.segments[max(min(v.find(from), len(v.segments)), 0):] {
 		if s.Base >= to {
 			break
 		}
-		if err := l.replaySegment(t, s, from, to, now, done); err != nil {
+		h, err := s.Acquire()
+		if err != nil {
+			return err
+		}
+		pos := int64(0)
+		if from > s.Base {
+			pos = s.Seek(h, from)
+		}
+		if err := errors.Join(l.eachBatch(s, h.File, pos, apply), h.Release()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (l *Log) replaySegment(t *producerstate.Table, s *segment.Segment, from, to, now int64, done func(producerstate.CompletedTxn) error) error {
-	h, err := s.Acquire()
-	if err != nil {
-		return err
-	}
-	defer h.Release()
-	pos := int64(0)
-	if from > s.Base {
-		pos = s.Seek(h, from)
-	}
-	return l.eachBatch(s, h.File, pos, func(b batch.Batch) (more bool, err error) {
-		if b.LastOffset() < from {
-			return true, nil
+// replayer returns the function for eachBatch that applies the batches of [from, to) to a table,
+// and calls done for each transaction that ends.
+func replayer(t *producerstate.Table, from, to, now int64, done func(producerstate.CompletedTxn) error) func(batch.Batch) (bool, error) {
+	return func(b batch.Batch) (more bool, err error) {
+		more = b.BaseOffset() < to
+		if !more || b.LastOffset() < from || b.ProducerID() < 0 {
+			return more, nil
 		}
-		return b.BaseOffset() < to, applyBatch(t, b, to, now, done)
-	})
-}
-
-// applyBatch applies a batch to a table if it begins below to, and calls done if it ends a
-// transaction.
-func applyBatch(t *producerstate.Table, b batch.Batch, to, now int64, done func(producerstate.CompletedTxn) error) error {
-	if b.ProducerID() < 0 || b.BaseOffset() >= to {
-		return nil
+		if header, marker := b.Header(), logscan.MarkerOf(b); marker != nil || !b.IsControl() {
+			if completed, ok := t.Apply(&header, marker, now); ok {
+				err = done(completed)
+			}
+		}
+		return true, err
 	}
-	marker := logscan.MarkerOf(b)
-	if marker == nil && b.IsControl() {
-		return nil
-	}
-	header := b.Header()
-	if completed, ok := t.Apply(&header, marker, now); ok {
-		return done(completed)
-	}
-	return nil
 }
 
 // rebuildTxns rebuilds the transaction index of a sealed segment.
@@ -231,7 +221,7 @@ func (l *Log) snapshotBelow(head, offset int64) (*producerstate.Table, int64, er
 // replayForIndex replays the batches of [from, to) from the files of the segments, because the
 // handle of the last segment does not exist yet.
 func (l *Log) replayForIndex(t *producerstate.Table, segments []*segment.Segment, from, to int64, done func(producerstate.CompletedTxn) error) error {
-	now := l.o.Now().UnixMilli()
+	apply := replayer(t, from, to, l.o.Now().UnixMilli(), done)
 	for _, s := range segments {
 		f, err := l.o.FS.Open(s.Path(segment.KindLog))
 		if errors.Is(err, fs.ErrNotExist) { // deleted meanwhile, because nothing pins it
@@ -240,13 +230,7 @@ func (l *Log) replayForIndex(t *producerstate.Table, segments []*segment.Segment
 		if err != nil {
 			return err
 		}
-		err = l.eachBatch(s, f, 0, func(b batch.Batch) (more bool, err error) {
-			if b.LastOffset() < from {
-				return true, nil
-			}
-			return b.BaseOffset() < to, applyBatch(t, b, to, now, done)
-		})
-		if err = errors.Join(err, f.Close()); err != nil {
+		if err = errors.Join(l.eachBatch(s, f, 0, apply), f.Close()); err != nil {
 			return err
 		}
 	}

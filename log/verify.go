@@ -64,9 +64,8 @@ type VerifyReport = storage.VerifyReport
 // Verify reads everything in the directory of a partition and checks whether it is consistent:
 // each batch with its checksum, its records and its neighbours; leader epochs with their file;
 // the three indexes, the producer snapshots and the aborted transactions with a replay of the
-// log; the recorded points with the log end. It writes
-// nothing, takes no lock, and works on directories that are in use or were left by a crash.
-// Idle producers do not expire.
+// log; the recorded points with the log end. It writes nothing, takes no lock, and works on
+// directories that are in use or were left by a crash. Idle producers do not expire.
 //
 // Of o it uses Config.Compact, and the options that describe the files: from FS to JournalEnd.
 // An inconsistency below the recovery point is damage, or anywhere if o.Clean is set. Above it,

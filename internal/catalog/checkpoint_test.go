@@ -6,7 +6,6 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -34,7 +33,7 @@ func TestCheckpoints_DeletedTopic(t *testing.T) {
 	if err := c.checkpoints.Write(t.Context(), true); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range datadir.CheckpointNames {
+	for _, name := range []string{checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile} {
 		if got := content(t, mem, name); strings.Contains(got, "a 0") {
 			t.Errorf("%s is %q", name, got)
 		}

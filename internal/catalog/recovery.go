@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -82,7 +83,7 @@ func (c *Catalog) keepDamagedRescue(r *wal.Recovery) error {
 	}
 	path := filepath.Join(c.dir, wal.RescueFile)
 	kept := fmt.Sprintf("%s.%d%s", path, c.o.Log.Now().UnixMilli(), datadir.KeptSuffix)
-	if err := datadir.CopyFile(c.fs, path, kept); err != nil {
+	if err := vfs.Copy(c.fs, path, kept); err != nil {
 		return errors.Join(fmt.Errorf("keep a copy of the damaged %s: %w", path, err), datadir.RemoveFile(c.fs, kept))
 	}
 	c.event(Event{Kind: storage.EventSetAside, File: kept, Err: damage})

@@ -41,7 +41,7 @@ func (c *Catalog) has(name string, m *datadir.Manifest) bool {
 
 // writtenAnew lists the files at the root that are not copied: the copy gets its own.
 var writtenAnew = []string{
-	datadir.ManifestFile, datadir.LockFile, checkpoint.CleanShutdownFile, datadir.CheckpointNames[datadir.FileRecoveryPoint], datadir.CheckpointNames[datadir.FileLogStart], datadir.CheckpointNames[datadir.FileHighWatermark],
+	datadir.ManifestFile, datadir.LockFile, checkpoint.CleanShutdownFile, checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile,
 	wal.JournalFile, wal.RescueFile, wal.BufferFile, ReserveFile, leaderepoch.File,
 }
 

@@ -19,13 +19,13 @@ import (
 
 // Indexes of the checkpoint files.
 const (
-	FileRecoveryPoint = iota
-	FileLogStart
-	FileHighWatermark
+	fileRecoveryPoint = iota
+	fileLogStart
+	fileHighWatermark
 	checkpointFiles
 )
 
-var CheckpointNames = [checkpointFiles]string{checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile}
+var checkpointNames = [checkpointFiles]string{checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile}
 
 // Checkpoints has the points of all partitions, which it stores in Kafka's checkpoint files.
 // It implements log.Checkpoints. Partitions that record points at the same time share one
@@ -63,17 +63,17 @@ type round struct {
 // in Kafka: it costs a longer recovery.
 func ReadCheckpoints(fsys vfs.FS, dir string) (b *Checkpoints, flaws Flaws) {
 	b = &Checkpoints{FS: fsys, Dir: dir, Points: map[topic.Partition]log.Points{}}
-	for i, name := range CheckpointNames {
+	for i, name := range checkpointNames {
 		var entries []checkpoint.OffsetEntry
 		b.content[i], entries = flaws.readOffsets(fsys, dir, name)
 		for _, e := range entries {
 			p := b.Points[e.Partition]
 			switch i {
-			case FileRecoveryPoint:
+			case fileRecoveryPoint:
 				p.RecoveryPoint = e.Offset
-			case FileLogStart:
+			case fileLogStart:
 				p.LogStart, p.Listed = e.Offset, true
-			case FileHighWatermark:
+			case fileHighWatermark:
 				p.HighWatermark = e.Offset
 			}
 			b.Points[e.Partition] = p
@@ -93,7 +93,7 @@ func ReadCheckpoints(fsys vfs.FS, dir string) (b *Checkpoints, flaws Flaws) {
 func (b *Checkpoints) Content(name string) []byte {
 	b.Mu.Lock()
 	defer b.Mu.Unlock()
-	if i := slices.Index(CheckpointNames[:], name); i >= 0 {
+	if i := slices.Index(checkpointNames[:], name); i >= 0 {
 		return b.content[i]
 	}
 	return b.cleaner
@@ -265,11 +265,11 @@ func (b *Checkpoints) rewriteLocked() error {
 	r := &round{done: make(chan struct{}), version: b.version}
 	b.round = r
 	next := b.content
-	next[FileRecoveryPoint] = b.renderLocked(FileRecoveryPoint)
-	next[FileLogStart] = b.renderLocked(FileLogStart)
+	next[fileRecoveryPoint] = b.renderLocked(fileRecoveryPoint)
+	next[fileLogStart] = b.renderLocked(fileLogStart)
 	marks := b.marks || b.Replicated
 	if marks {
-		next[FileHighWatermark] = b.renderLocked(FileHighWatermark)
+		next[fileHighWatermark] = b.renderLocked(fileHighWatermark)
 	}
 	old := b.content
 	b.Mu.Unlock()
@@ -293,7 +293,7 @@ func (b *Checkpoints) rewriteLocked() error {
 func (b *Checkpoints) HasPoints() bool {
 	b.Mu.Lock()
 	defer b.Mu.Unlock()
-	return len(b.content[FileRecoveryPoint]) > len(checkpoint.AppendOffsets(nil, nil))
+	return len(b.content[fileRecoveryPoint]) > len(checkpoint.AppendOffsets(nil, nil))
 }
 
 // renderLocked returns the new content of a file. Like Kafka it lists log starts only if they
@@ -304,13 +304,13 @@ func (b *Checkpoints) renderLocked(file int) []byte {
 		points := b.Points[p]
 		e := checkpoint.OffsetEntry{Partition: p}
 		switch file {
-		case FileRecoveryPoint:
+		case fileRecoveryPoint:
 			e.Offset = points.RecoveryPoint
-		case FileLogStart:
+		case fileLogStart:
 			if e.Offset = points.LogStart; e.Offset == 0 && !points.Listed {
 				continue
 			}
-		case FileHighWatermark:
+		case fileHighWatermark:
 			e.Offset = points.HighWatermark
 		}
 		entries = append(entries, e)
@@ -323,7 +323,7 @@ func (b *Checkpoints) renderLocked(file int) []byte {
 func (b *Checkpoints) replace(old, next [checkpointFiles][]byte) error {
 	empty := checkpoint.AppendOffsets(nil, nil)
 	var changed []string
-	for i, name := range CheckpointNames {
+	for i, name := range checkpointNames {
 		if bytes.Equal(old[i], next[i]) || len(old[i]) == 0 && bytes.Equal(next[i], empty) && b.absent(name) {
 			continue
 		}

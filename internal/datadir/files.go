@@ -3,7 +3,6 @@ package datadir
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -150,32 +149,4 @@ func RemoveFile(fsys vfs.FS, path string) error {
 		return err
 	}
 	return fsys.SyncDir(filepath.Dir(path))
-}
-
-// copyBytes is how much copyFile reads at once.
-const copyBytes = 256 << 10
-
-// CopyFile copies a file and syncs the copy.
-func CopyFile(fsys vfs.FS, from, to string) error {
-	source, err := fsys.Open(from)
-	if err != nil {
-		return err
-	}
-	defer source.Close()
-	target, err := fsys.OpenFile(to, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
-	if err != nil {
-		return err
-	}
-	size, err := source.Size()
-	buffer := make([]byte, min(size, copyBytes))
-	for pos := int64(0); pos < size && err == nil; pos += copyBytes {
-		piece := buffer[:min(size-pos, copyBytes)]
-		if _, err = source.ReadAt(piece, pos); err == nil {
-			_, err = target.WriteAt(piece, pos)
-		}
-	}
-	if err == nil {
-		err = target.Sync()
-	}
-	return errors.Join(err, target.Close())
 }

@@ -60,6 +60,7 @@ type Manifest struct {
 	Properties map[string]string
 }
 
+// Topic is the entry of a topic in the manifest.
 type Topic struct {
 	Name       string
 	ID         checkpoint.TopicID // zero if Kafka gave it none
@@ -80,6 +81,7 @@ type Topic struct {
 	Former int32
 }
 
+// Deletion is a topic whose directories are being removed, or were.
 type Deletion struct {
 	Name       string
 	ID         checkpoint.TopicID

@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
@@ -67,7 +68,7 @@ func (v *repairView) replaceFiles(ctx context.Context) error {
 		if name == wal.JournalFile || name == wal.BufferFile {
 			continue // these are renamed
 		}
-		if err = errors.Join(err, datadir.CopyFile(datadir.Copying(v.FS, f.Path), f.Path, f.Kept)); err != nil {
+		if err = errors.Join(err, vfs.Copy(datadir.Copying(v.FS, f.Path), f.Path, f.Kept)); err != nil {
 			err = fmt.Errorf("keep a copy of %s: nothing was changed: %w", f.Path, segment.NoSpace(err))
 			for j := range v.files[:i+1] {
 				err = errors.Join(err, datadir.RemoveFile(v.FS, keep(filepath.Base(v.files[j].Path))))

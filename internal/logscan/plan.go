@@ -171,7 +171,7 @@ func (p *planner) Segment(_ int, f segment.SegmentFiles, file vfs.File) (Place, 
 	if err != nil {
 		return Place{}, err
 	}
-	entry, err := p.lastValidEntry(file, f, x, believed)
+	entry, err := p.firstRead(file, f, x, believed)
 	if err != nil {
 		return Place{}, err
 	}

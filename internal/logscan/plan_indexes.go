@@ -117,35 +117,39 @@ func (p *planner) txnIndexErr(txns *index.Txn, file []byte, point int64) (beyond
 // If one entry is wrong, others often are too.
 const trustTries = 4
 
-// lastValidEntry returns the last index entry below the recovery point that leads to a valid batch
-// which ends at the entry's offset, or before it if one entry was made for an append of several
-// batches. It returns the start of the segment if there is no such entry, or if the time index
-// up to there is wrong.
-func (p *planner) lastValidEntry(file vfs.File, f segment.SegmentFiles, x loadedIndexes, point int64) (index.OffsetEntry, error) {
-	start := index.OffsetEntry{Offset: f.Base}
+// LastValidEntry returns the last entry of an offset index below an offset that leads to a valid
+// batch which ends at the entry's offset, or before it if one entry was made for an append of
+// several batches. It returns the start of the segment if there is none. wrong reports whether an
+// entry led elsewhere.
+func LastValidEntry(file vfs.File, f segment.SegmentFiles, offsets *index.Offset, below int64) (e index.OffsetEntry, wrong bool) {
+	tries := 0
+	for n := offsets.Len(); n > 0 && tries < trustTries; n-- {
+		if e = offsets.At(n - 1); e.Offset >= below {
+			continue
+		}
+		s := segment.NewScanner(file, e.Pos, f.Size, true)
+		good := s.Next() && s.Batch().LastOffset() <= e.Offset && s.Batch().BaseOffset() >= f.Base
+		if s.Close(); good {
+			return e, tries > 0 || e.Pos == 0
+		}
+		tries++
+	}
+	return index.OffsetEntry{Offset: f.Base}, tries > 0
+}
+
+// firstRead returns the entry below the recovery point at which reading begins. That is the start
+// of the segment if the time index up to there is wrong.
+func (p *planner) firstRead(file vfs.File, f segment.SegmentFiles, x loadedIndexes, point int64) (index.OffsetEntry, error) {
 	// The two files may be older than the recovery point, and after a crash one may be older
 	// than the other. So the batches after the last time entry are scanned again: otherwise a
 	// greater timestamp there would be missed.
-	timed := int64(-1)
-	if last, ok := x.times.Last(); ok {
-		timed = last.Offset
+	if last, ok := x.times.Last(); !p.walk.Source.Clean && ok {
+		point = min(point, last.Offset+1)
+	} else if !p.walk.Source.Clean {
+		point = 0
 	}
-	tries := 0
-	for n := x.offsets.Len(); n > 0 && tries < trustTries; n-- {
-		e := x.offsets.At(n - 1)
-		if e.Offset >= point || !p.walk.Source.Clean && e.Offset > timed {
-			continue
-		}
-		tries++
-		s := segment.NewScanner(file, e.Pos, f.Size, true)
-		good := s.Next() && s.Batch().LastOffset() <= e.Offset && s.Batch().BaseOffset() >= f.Base
-		s.Close()
-		if good {
-			start = e
-			break
-		}
-	}
-	if tries > 1 || tries == 1 && start.Pos == 0 {
+	start, wrong := LastValidEntry(file, f, x.offsets, point)
+	if wrong {
 		p.Rebuilt = append(p.Rebuilt, RebuiltIndex{f.Paths[segment.KindOffsetIndex], f.Base, errors.New("an entry of the offset index does not lead to its batch")})
 	}
 	if start.Pos == 0 {

@@ -147,6 +147,21 @@ func (s *scan) eachSound(pos int64, do func(b batch.Batch, pos int64) (more bool
 	return nil
 }
 
+// inSegment calls do with a copy of the scan that is in another segment, and expects any offset.
+func (s *scan) inSegment(f segment.SegmentFiles, do func(in *scan) error) (err error) {
+	in := *s
+	if in.file, err = s.o.FS.Open(f.Paths[segment.KindLog]); err != nil {
+		return err
+	}
+	in.from, in.next = f, 0
+	return errors.Join(do(&in), in.file.Close())
+}
+
+// eachSoundIn is eachSound for the whole of another segment.
+func (s *scan) eachSoundIn(f segment.SegmentFiles, do func(b batch.Batch, pos int64) (more bool)) error {
+	return s.inSegment(f, func(in *scan) error { return in.eachSound(0, do) })
+}
+
 // head returns the header of the batch at a position, or nil if no batch can begin there.
 func (s *scan) head(pos int64) (batch.Batch, error) {
 	if pos+batch.HeaderSize > s.from.Size {

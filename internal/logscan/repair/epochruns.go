@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"errors"
 	"fmt"
 	"math"
 	"math/bits"
@@ -78,17 +77,14 @@ func (e *epochs) fix(r logscan.EpochRun, right int32) {
 // epochRuns reads the leader epochs of all valid batches. recorded has for each run the epoch
 // according to the file, or batch.None.
 func (s *scan) epochRuns() (runs []logscan.EpochRun, recorded []int32, err error) {
-	ahead, next := *s, int64(0)
+	next := int64(0)
 	for i, f := range s.segments {
-		if ahead.file, err = s.o.FS.Open(f.Paths[segment.KindLog]); err != nil {
-			return nil, nil, err
-		}
-		ahead.i, ahead.from, ahead.next, next = i, f, 0, max(next, f.Base)
+		next = max(next, f.Base)
 		limit := int64(math.MaxInt64)
 		if i+1 < len(s.segments) {
 			limit = s.segments[i+1].Base
 		}
-		err = ahead.eachSound(0, func(b batch.Batch, pos int64) bool {
+		err = s.eachSoundIn(f, func(b batch.Batch, pos int64) bool {
 			first := next
 			if base := b.BaseOffset(); base > next && b.NextOffset() <= limit {
 				first = base
@@ -102,7 +98,7 @@ func (s *scan) epochRuns() (runs []logscan.EpochRun, recorded []int32, err error
 			}
 			return len(runs) <= logscan.EpochRunsMax
 		})
-		if err = errors.Join(err, ahead.file.Close()); err != nil {
+		if err != nil {
 			return nil, nil, err
 		}
 	}

@@ -1,12 +1,9 @@
 package repair
 
 import (
-	"errors"
-
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/segment"
 )
 
 // epochs has the leader epochs of a log during its repair.
@@ -50,44 +47,33 @@ func (e *epochs) correctEpoch(b batch.Batch, i int, pos int64) int32 {
 	return b.LeaderEpoch()
 }
 
-// epochNeighbours is how many batches after a damaged one are compared with its epoch.
-const epochNeighbours = 1
-
 // restoredEpoch returns the leader epoch of a batch that was corrected and ends at pos. Without
 // a file of epochs that is the one in its header, if the next batch has the same.
 func (s *scan) restoredEpoch(b batch.Batch, pos, due int64) (int32, error) {
 	epoch := b.LeaderEpoch()
 	if s.epochs.recordedEpoch(due) < 0 && epoch != s.epochs.before {
-		after, err := s.epochsAfter(pos, due+int64(b.LastOffsetDelta())+1)
-		if err != nil || len(after) > 0 && after[0] == epoch {
+		after, found, err := s.epochAfter(pos, due+int64(b.LastOffsetDelta())+1)
+		if err != nil || found && after == epoch {
 			return epoch, err
 		}
 	}
 	return s.epochs.likelyEpoch(due, epoch), nil
 }
 
-// epochsAfter returns the leader epochs of the next valid batches after pos, where offset next
-// is expected. It includes batches after damage and in later segments.
-func (s *scan) epochsAfter(pos, next int64) (after []int32, err error) {
+// epochAfter returns the leader epoch of the next valid batch after pos, where offset next is
+// expected. That may be after damage, or in a later segment.
+func (s *scan) epochAfter(pos, next int64) (epoch int32, found bool, err error) {
 	ahead := *s
 	ahead.next = next
-	add := func(b batch.Batch, _ int64) (more bool) {
-		if b.BaseOffset() >= ahead.next { // otherwise it is misplaced
-			after, ahead.next = append(after, b.LeaderEpoch()), b.NextOffset()
-		}
-		return len(after) < epochNeighbours
+	look := func(b batch.Batch, _ int64) (more bool) {
+		epoch, found = b.LeaderEpoch(), b.BaseOffset() >= next // otherwise it is misplaced
+		return !found
 	}
-	err = ahead.eachSound(pos, add)
-	for _, f := range s.segments[s.i+1:] {
-		if err != nil || len(after) == epochNeighbours {
-			break
-		}
-		if ahead.file, err = s.o.FS.Open(f.Paths[segment.KindLog]); err == nil {
-			ahead.from = f
-			err = errors.Join(ahead.eachSound(0, add), ahead.file.Close())
-		}
+	err = ahead.eachSound(pos, look)
+	for i := s.i + 1; i < len(s.segments) && !found && err == nil; i++ {
+		err = s.eachSoundIn(s.segments[i], look)
 	}
-	return after, err
+	return epoch, found, err
 }
 
 // likelyEpoch returns the epoch of an offset according to the file, otherwise that of the previous

@@ -89,35 +89,21 @@ func (s *scan) nameCovering(offset int64) int {
 }
 
 // suspect reports whether a segment begins with a batch that belongs to another one.
-func (s *scan) suspect() (bool, error) {
-	for i, f := range s.segments {
-		at := *s
-		var err error
-		if at.file, err = s.o.FS.Open(f.Paths[segment.KindLog]); err != nil {
-			return false, err
-		}
-		at.from = f
-		head, err := at.head(0)
-		if err = errors.Join(err, at.file.Close()); err != nil {
-			return false, err
-		}
-		if head != nil && s.nameCovering(head.BaseOffset()) != i {
-			return true, nil
-		}
+func (s *scan) suspect() (wrong bool, err error) {
+	for i := 0; i < len(s.segments) && !wrong && err == nil; i++ {
+		err = s.inSegment(s.segments[i], func(in *scan) error {
+			head, err := in.head(0)
+			wrong = head != nil && s.nameCovering(head.BaseOffset()) != i
+			return err
+		})
 	}
-	return false, nil
+	return wrong, err
 }
 
 // nameOf determines the right name of a segment file.
 func (s *scan) nameOf(f segment.SegmentFiles) (named, error) {
 	n, in := named{files: f, base: f.Base, first: math.MaxInt64}, map[int]int64{}
-	at := *s
-	var err error
-	if at.file, err = s.o.FS.Open(f.Paths[segment.KindLog]); err != nil {
-		return n, err
-	}
-	at.from, at.next = f, 0
-	err = at.eachSound(0, func(b batch.Batch, _ int64) bool {
+	err := s.eachSoundIn(f, func(b batch.Batch, _ int64) bool {
 		n.batches, n.first, n.end = n.batches+1, min(n.first, b.BaseOffset()), max(n.end, b.NextOffset())
 		in[s.nameCovering(b.BaseOffset())]++
 		return true
@@ -127,7 +113,7 @@ func (s *scan) nameOf(f segment.SegmentFiles) (named, error) {
 			n.base = s.segments[i].Base
 		}
 	}
-	return n, errors.Join(err, at.file.Close())
+	return n, err
 }
 
 // Segments are renamed in the same way as compaction replaces them, here and in Kafka. Each

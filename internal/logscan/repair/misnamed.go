@@ -65,9 +65,7 @@ func (s *scan) heldOffsets() (offsets string, batches, last int64, err error) {
 			more++
 		}
 	}
-	all := *s
-	all.next = 0
-	err = all.eachSound(0, func(b batch.Batch, _ int64) bool {
+	err = s.eachSoundIn(s.from, func(b batch.Batch, _ int64) bool {
 		base := b.BaseOffset()
 		if base < next || base > next && !s.compacted || first < 0 {
 			end()

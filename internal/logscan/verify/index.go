@@ -101,7 +101,7 @@ func (x *indexCheck) openClean(content [segment.KindSnapshot][]byte) {
 func (x *indexCheck) readable(k segment.Kind, kind string, err error) bool {
 	switch {
 	case x.f.Paths[k] == "":
-		x.addFinding(finding(storage.SeverityWarning, kind, x.v.src.Path(x.f.Base, k), -1, x.f.Base, "the index is missing; opening the log rebuilds it"))
+		x.v.addFinding(finding(storage.SeverityWarning, kind, x.v.src.Path(x.f.Base, k), -1, x.f.Base, "the index is missing; opening the log rebuilds it"))
 	case err != nil:
 		x.reportf(k, kind, storage.SeverityDamage, posOf(err), -1, "%v", err)
 	default:
@@ -117,10 +117,8 @@ func posOf(err error) int64 {
 	return -1
 }
 
-func (x *indexCheck) addFinding(f storage.Finding) { x.v.addFinding(f) }
-
 func (x *indexCheck) reportf(k segment.Kind, kind string, s storage.Severity, pos, offset int64, format string, args ...any) {
-	x.addFinding(finding(s, kind, x.f.Paths[k], pos, offset, fmt.Sprintf(format, args...)))
+	x.v.addFinding(finding(s, kind, x.f.Paths[k], pos, offset, fmt.Sprintf(format, args...)))
 }
 
 // batch compares the indexes with a batch at pos.

@@ -191,7 +191,7 @@ func (x *indexCheck) aborted(producer int64, at position, t producerstate.Comple
 			if path == "" {
 				path = x.v.src.Path(x.f.Base, segment.KindTxnIndex)
 			}
-			x.addFinding(finding(storage.SeverityDamage, storage.FindingTxnIndex, path, int64(x.txnNext)*index.TxnEntrySize, at.offset,
+			x.v.addFinding(finding(storage.SeverityDamage, storage.FindingTxnIndex, path, int64(x.txnNext)*index.TxnEntrySize, at.offset,
 				fmt.Sprintf("the transaction of producer %d from offset %d, aborted at %d, has no entry", producer, t.First, at.offset)))
 		}
 		return
@@ -241,7 +241,7 @@ func (x *indexCheck) wrongTxn(e index.AbortedTxn, certain bool, format string, a
 		fmt.Sprintf("entry for producer %d, offsets %d to %d, last stable offset %d: "+format,
 			append([]any{e.ProducerID, e.First, e.Last, e.LastStable}, args...)...))
 	if certain {
-		x.addFinding(f)
+		x.v.addFinding(f)
 	} else {
 		x.v.findUnlessCompacted(f)
 	}

@@ -120,10 +120,6 @@ func (r extentReader) walk(f *segment.SegmentFiles, offset int64, found func(bat
 	return logscan.Batches(file, pos, f.Size, r.checked, func(b batch.Batch, _ int64) (more bool, err error) { return !found(b), nil })
 }
 
-// indexTries is how many index entries are tried before a segment is scanned from its start.
-// After a crash the last ones may be wrong.
-const indexTries = 4
-
 // indexed returns the position of a batch at or before an offset, using the offset index, or 0
 // if no index entry leads to a valid batch.
 func (r extentReader) indexed(file vfs.File, f *segment.SegmentFiles, offset int64) (int64, error) {
@@ -138,17 +134,8 @@ func (r extentReader) indexed(file vfs.File, f *segment.SegmentFiles, offset int
 	if err != nil {
 		return 0, err
 	}
-	x := index.LoadOffset(f.Base, b, offset, f.Size)
-	for n := x.Len(); n > max(0, x.Len()-indexTries); n-- {
-		entry := x.At(n - 1)
-		s := segment.NewScanner(file, entry.Pos, f.Size, true)
-		good := s.Next() && s.Batch().LastOffset() <= entry.Offset && s.Batch().BaseOffset() >= f.Base
-		s.Close()
-		if good {
-			return entry.Pos, nil
-		}
-	}
-	return 0, nil
+	entry, _ := logscan.LastValidEntry(file, *f, index.LoadOffset(f.Base, b, offset, f.Size), offset)
+	return entry.Pos, nil
 }
 
 // IndexBytesMax is the maximum size of index files. Kafka's have 10 MiB, and their sizes are
