@@ -1,5 +1,5 @@
-// Package catalog manages a data directory: its topics and partitions, the open log of each
-// partition, and the files at the root of the directory.
+// Package catalog manages an open data directory: its topics and partitions, and the open log of
+// each partition. Package datadir reads the files at its root, and has their formats.
 //
 // # Opening
 //

@@ -32,7 +32,7 @@ func LockDir(fsys vfs.FS, dir string) (*Lock, error) {
 // Release unlocks the directory. The file stays, as Kafka's does.
 func (l *Lock) Release() error { return l.closer.Close() }
 
-// Undo unlocks the directory and removes the file if lockDir created it. It removes it before
+// Undo unlocks the directory and removes the file if LockDir created it. It removes it before
 // unlocking, so that it cannot be the file of another process.
 func (l *Lock) Undo() error {
 	var err error

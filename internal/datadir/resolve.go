@@ -44,7 +44,7 @@ func (d *PartitionDir) BelongsElsewhere(id checkpoint.TopicID) error {
 //     its name does not apply to it.
 //   - Of a state topic that Kafka created, every partition with a directory counts, also if it
 //     cannot be inspected: the number of partitions determines where an id belongs.
-//     proveStates decides on that. The topic stays known when no partition of it is left, as
+//     The catalog decides on that. The topic stays known when no partition of it is left, as
 //     others may be in other directories.
 //   - A topic that was created here must have all its partitions. Of one that Kafka created,
 //     those that are missing were never here, or were moved away.
