@@ -78,7 +78,9 @@ func kafkas(t *testing.T, name string) origin {
 // before, so that its recovery point is inside the log.
 func ours(t *testing.T, name string, cleanup oncelog.Cleanup, o oncelog.Options) (all []origin) {
 	d := &directory{T: t, mem: vfs.NewMem(), tp: oncelog.TopicPartition{Topic: "t"}}
-	add := func(how string, mem *vfs.Mem) { all = append(all, origin{fmt.Sprint(name, " ", cleanup, " ", how), mem, d.tp}) }
+	add := func(how string, mem *vfs.Mem) {
+		all = append(all, origin{fmt.Sprint(name, " ", cleanup, " ", how), mem, d.tp})
+	}
 	o.FS = d.mem
 	for round := range 2 {
 		s, err := oncelog.Open(dir, o)
