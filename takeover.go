@@ -25,10 +25,12 @@ type TakeOver int
 // The choices for taking over.
 const (
 	// TakeOverAuto takes it once, if it is complete, and if the directory came straight from Kafka
-	// to a release that can do this.
+	// to a release that can do this. If the directory goes back to Kafka and returns, topics get the
+	// configurations that Kafka has changed.
 	TakeOverAuto = TakeOver(takeover.Auto)
 	// TakeOverForce also takes it into a directory that was in use before, and also if its last
-	// records are torn. Rules and users are taken only once; what was set here stays.
+	// records are torn. Rules and users are added again only if Kafka has changed some; what was set
+	// here stays.
 	TakeOverForce = TakeOver(takeover.Force)
 	// TakeOverNever leaves it, and TakeOverAuto then leaves it too.
 	TakeOverNever = TakeOver(takeover.Never)

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/scram"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
@@ -52,7 +54,28 @@ func (b *Broker) takeOver(ctx context.Context) error {
 	if err := b.takeAccess(ctx); err != nil {
 		return fmt.Errorf("take over Kafka's access rules and users: %w", err)
 	}
-	return b.checkProtection()
+	if err := b.checkProtection(); err != nil {
+		return err
+	}
+	return b.checkLost(ctx)
+}
+
+// checkLost logs once that a repair has lost the access rules and users. It returns an error instead
+// if the options ask for rules, and what these protected would be open.
+func (b *Broker) checkLost(ctx context.Context) error {
+	if lost, err := b.store.Property(datadir.AccessLostProperty); err != nil || lost == "" {
+		return err
+	}
+	const what = "a repair has made " + datadir.ManifestFile + " anew, so that all stored access rules and users are lost"
+	if o := &b.options.Access; o.Enforce && o.AllowWithoutRule {
+		return fmt.Errorf("%w: %s, and with allow.everyone.if.no.acl.found=true all that they protected would be open: "+
+			"restore a backup, or start once with false and make the rules again", oncelog.ErrInvalidOptions, what)
+	}
+	b.logger.Warn(what + ": make them again, if there were any")
+	if err := b.store.SetProperty(ctx, datadir.AccessLostProperty, ""); !errors.Is(err, oncelog.ErrReadOnly) {
+		return err
+	}
+	return nil
 }
 
 // checkProtection returns an error if the options ask for access rules, and what those of the Kafka

@@ -256,7 +256,7 @@ func (v *repairView) mendManifest() error {
 	v.salvaged = true
 	// Greater than all ids that were reserved: those are fewer than the milliseconds since 1970.
 	first := datadir.KafkaIDs + v.now().UnixMilli()
-	v.UseManifest(&datadir.Manifest{IDs: datadir.IDRange{First: first, End: first + 1}})
+	v.UseManifest(&datadir.Manifest{IDs: datadir.IDRange{First: first, End: first + 1}, Properties: map[string]string{datadir.AccessLostProperty: "repair"}})
 	return flaws.Unreadable()
 }
 

@@ -20,6 +20,7 @@ type Cluster struct {
 	Access
 	// Others describes the quotas, the configurations of groups and metrics, and the delegation tokens.
 	Others []string
+	End    int64 // the offset after the last record
 }
 
 // Configured is a topic with the configurations that were set for it, as the client spelled them.
@@ -82,7 +83,7 @@ func ReadCluster(fsys vfs.FS, dir string, tornEnd bool) (*Cluster, error) {
 		c.Topics[id] = Configured{name, m.configs[resource{topicResource, name}]}
 	}
 	for of, configs := range m.configs {
-		if of.kind == brokerResource {
+		if of.kind == brokerResource && len(configs) > 0 {
 			c.Brokers[of.name] = configs
 		}
 	}
@@ -92,7 +93,7 @@ func ReadCluster(fsys vfs.FS, dir string, tornEnd bool) (*Cluster, error) {
 	c.Credentials = slices.SortedFunc(maps.Values(m.credentials), func(a, b Credential) int {
 		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Mechanism, b.Mechanism))
 	})
-	c.Others = m.others()
+	c.Others, c.End = m.others(), m.end
 	return c, nil
 }
 

@@ -13,6 +13,10 @@ const (
 	Ignored  = "ignored"
 )
 
+// TakenProperty is the property of a store that identifies the metadata that was taken, so that later
+// changes by Kafka are noticed.
+const TakenProperty = "kafka.taken"
+
 // AccessProperty is the property of a store with the JSON of an Access, from the time it is taken
 // until a broker has added it to its own rules and users.
 const AccessProperty = "kafka.access"

@@ -32,6 +32,7 @@ type Plan struct {
 
 	taken    *kraft.Cluster // if it is taken for the first time
 	withheld *kraft.Cluster // if it is not taken, because the directory was in use before
+	changed  bool           // Kafka has changed rules, users or defaults since they were taken
 	unread   error          // why the metadata that should be taken cannot be
 	left     []string       // configurations that are not possible here
 }
@@ -45,26 +46,35 @@ func (p *Plan) Prepare(c *catalog.Catalog, mode Mode) error {
 	case mode == Never && (state == kraft.Pending || state == kraft.Withheld):
 		p.Properties[kraft.StateProperty] = kraft.Ignored
 		return nil
-	case mode == Never, mode == Auto && (state == kraft.Taken || state == kraft.Ignored):
-		return nil
-	case state == kraft.Taken && len(topics) == 0, state == "" && !c.FromKafka():
+	case mode == Never, mode == Auto && state == kraft.Ignored, state == "" && !c.FromKafka():
 		return nil
 	}
 	cluster, err := c.Cluster(mode == Force)
-	if mode == Auto && state != kraft.Pending { // without metadata, Report only names the topics that are not known
-		if p.withheld = cluster; err == nil && len(cluster.Rules) > 0 {
+	switch {
+	case state == kraft.Taken && err != nil && (mode == Auto || len(topics) == 0): // the metadata may be removed
+		return nil
+	case err != nil && mode == Auto && state != kraft.Pending: // Report names the topics that are not known
+		return nil
+	case err != nil:
+	case state == kraft.Taken:
+		if err = p.takeChanges(c, cluster, mode); err != nil || mode == Auto {
+			return err
+		}
+	case mode == Auto && state != kraft.Pending:
+		if p.withheld = cluster; len(cluster.Rules) > 0 {
 			p.Properties[kraft.StateProperty] = kraft.Withheld
 		}
 		return nil
-	}
-	if err == nil && state != kraft.Taken {
+	default:
 		err = p.takeNode(c, cluster)
 	}
 	if err != nil && mode == Force {
 		return fmt.Errorf("take over Kafka's metadata: %w", err)
 	}
 	if p.unread = err; err == nil {
-		p.takeTopics(topics, cluster)
+		for _, t := range topics {
+			p.takeTopic(&t, topicconfig.Of(&t), cluster)
+		}
 	}
 	return nil
 }
@@ -107,7 +117,7 @@ func (p *Plan) takeNode(c *catalog.Catalog, cluster *kraft.Cluster) error {
 	}
 	p.Defaults.Node, p.Defaults.Cluster = merged(ofNode, p.Defaults.Node), merged(ofCluster, p.Defaults.Cluster)
 	p.taken, p.left = cluster, append(left, cluster.Others...)
-	return nil
+	return p.setMark(markOf(cluster))
 }
 
 // merged returns the values of Kafka, replaced by those that were set here.
@@ -118,18 +128,15 @@ func merged(kafka, here map[string]string) map[string]string {
 	return all
 }
 
-// takeTopics takes the configurations of those topics that the cluster has with the same id: a
-// topic of the same name may be an earlier or a later one.
-func (p *Plan) takeTopics(topics []catalog.TopicInfo, cluster *kraft.Cluster) {
-	for _, t := range topics {
-		theirs, found := cluster.Topics[t.ID]
-		if !found || theirs.Name != t.Name {
-			continue
-		}
-		s := topicconfig.Of(&t)
-		for _, name := range s.Move(theirs.Configs) {
-			p.left = append(p.left, name+" of "+t.Name)
-		}
-		p.Settings[t.Name] = s
+// takeTopic adds Kafka's configurations to the settings of a topic, if the cluster has it with the
+// same id: a topic of the same name may be an earlier or a later one.
+func (p *Plan) takeTopic(t *catalog.TopicInfo, s topicconfig.Settings, cluster *kraft.Cluster) {
+	theirs, found := cluster.Topics[t.ID]
+	if _, taken := p.Settings[t.Name]; taken || !found || theirs.Name != t.Name {
+		return
 	}
+	for _, name := range s.Move(theirs.Configs) {
+		p.left = append(p.left, name+" of "+t.Name)
+	}
+	p.Settings[t.Name] = s
 }

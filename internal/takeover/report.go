@@ -29,6 +29,10 @@ func (p *Plan) Report(logger *slog.Logger, topics []catalog.TopicInfo, d *topicc
 	if len(p.left) > 0 {
 		logger.Warn("some of Kafka's configurations are not possible here, and were not taken over", "configurations", some(p.left))
 	}
+	if p.changed {
+		logger.Warn("Kafka has changed access rules, users or defaults of topics since they were taken over, and these changes have no effect. " +
+			"Start once with oncelog.take.over=force to add what is new, and repeat the other changes here")
+	}
 	if p.unread != nil {
 		logger.Warn("Kafka's metadata cannot be read, so its topic configurations, access rules and users are not known. "+
 			"Name the directory that has "+kraft.Dir+" in metadata.log.dir and start again. "+
