@@ -28,11 +28,12 @@ type Broker struct {
 	groups      *coordinator
 	apis        map[int16]api
 	sessions    sessions
+	ids         transactionalIDs
 	account     *memory.Account
 	groupMemory *memory.Share // of account, for groups and their members
 	patient     atomic.Int64  // patientMax, except in tests
 
-	closedLog, loginLog clientLog
+	closedLog, loginLog, refusedLog clientLog
 
 	stopBy   atomic.Int64    // time in ns since 1970 at which clients that do not read are given up; set before stopping ends
 	stopping context.Context // ends when Close begins: nothing waits for records any more
@@ -117,6 +118,8 @@ func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, err
 	}
 	b.closedLog = clientLog{logger: b.logger, message: "closed a connection"}
 	b.loginLog = clientLog{logger: b.logger, message: "refused a login"}
+	b.refusedLog = clientLog{logger: b.logger, message: "refused a request"}
+	b.ids.init(store.Transactions(), b.storedMax())
 	var err error
 	if b.clusterID, err = clusterID(store); err != nil {
 		return nil, err
@@ -235,6 +238,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	b.groups.close()
 	b.closedLog.flush()
 	b.loginLog.flush()
+	b.refusedLog.flush()
 	b.kill()
 	var err error
 	if b.owned {

@@ -49,8 +49,9 @@ type conn struct {
 	mu       sync.Mutex
 	written  sync.Cond          // a response left the queue, or writing ended
 	queue    []*call            // in the order of the requests
-	queueKey int16              // the API of all requests that wait
+	queueKey int16              // the API of the last request that waits
 	writing  bool               // a second goroutine writes the queue
+	drained  time.Time          // when writing last ended
 	endWait  context.CancelFunc // of a Fetch that waits, or nil
 }
 
@@ -157,15 +158,18 @@ func (c *conn) idleMax() time.Duration {
 	return c.broker.options.IdleMax
 }
 
-// awaitRequest returns when the first byte of a request is there. A connection whose
-// responses still wait is not idle.
+// awaitRequest returns when the first byte of a request is there. A connection is idle from its
+// last response on.
 func (c *conn) awaitRequest(r *bufio.Reader) error {
-	for {
-		if err := c.readWithin(c.idleMax()); err != nil {
+	for left := c.idleMax(); ; {
+		if err := c.readWithin(left); err != nil {
 			return err
 		}
 		_, err := r.Peek(1)
-		if !errors.Is(err, os.ErrDeadlineExceeded) || c.broker.stopping.Err() != nil || !c.waits() {
+		if !errors.Is(err, os.ErrDeadlineExceeded) || c.broker.stopping.Err() != nil {
+			return err
+		}
+		if left = c.idleMax() - c.quiet(); left <= 0 {
 			return err
 		}
 	}
@@ -237,19 +241,27 @@ func (c *conn) apply(q *call) error {
 		return fmt.Errorf("%w: version %d of the API %d (%s) is not served", errMalformed, h.version, h.key, kmsg.NameForKey(h.key))
 	}
 	q.header, q.version, q.clientID = h, h.version, h.clientID
-	req, err := q.decode(a.layouts[h.version](), body)
+	if err = q.handle(a, body); errors.Is(err, errTooHeavy) {
+		return q.refuseHeavy(err)
+	}
+	return err
+}
+
+// handle decodes a request, and runs its handler.
+func (c *call) handle(a api, body []byte) error {
+	req, err := c.decode(a.layouts[c.version](), body)
 	if err == nil {
-		err = q.payResponse(a.expected.get())
+		err = c.payResponse(a.expected.get())
 	}
 	if err != nil {
 		return err
 	}
-	q.api, q.began = a.apiState, time.Now()
-	q.reply = a.handle(q, req)
-	if q.reply.closes && q.reply.response == nil {
-		return fmt.Errorf("%w: %s: %s", errHangUp, kmsg.NameForKey(h.key), cmp.Or(q.reply.reason, "it is not allowed here"))
+	c.api, c.began = a.apiState, time.Now()
+	c.reply = a.handle(c, req)
+	if c.reply.closes && c.reply.response == nil {
+		return fmt.Errorf("%w: %s: %s", errHangUp, kmsg.NameForKey(a.key), cmp.Or(c.reply.reason, "it is not allowed here"))
 	}
-	return q.refused
+	return c.refused
 }
 
 // applyBare applies a message of a SASL mechanism that has no header.

@@ -12,27 +12,19 @@ import (
 // queuedsMax is the number of responses of a connection that can wait. Then it reads no requests.
 const queuedsMax = 1 << 10
 
-// overlaps reports whether a request of an API is applied while earlier ones of the same API wait.
-// These APIs append in their handler and wait only for the flush, which they then share.
-func overlaps(key int16) bool {
+// appends reports whether an API decides on what was appended, and not on what readers see. Its
+// requests are applied while earlier ones of such APIs wait for their flush, which they then share.
+func appends(key int16) bool {
 	switch kmsg.Key(key) {
-	case kmsg.Produce, kmsg.OffsetCommit, kmsg.TxnOffsetCommit:
+	case kmsg.Produce, kmsg.OffsetCommit, kmsg.TxnOffsetCommit,
+		kmsg.InitProducerID, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.EndTxn:
 		return true
 	}
 	return false
 }
 
-// appends reports whether an API decides on what was appended, and not on what readers see.
-func appends(key int16) bool {
-	switch kmsg.Key(key) {
-	case kmsg.InitProducerID, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.EndTxn:
-		return true
-	}
-	return overlaps(key)
-}
-
 // awaitTurn returns when a request of an API may be applied: when all earlier requests of the
-// connection are answered and their effects are visible, unless it overlaps them. It returns the
+// connection are answered and their effects are visible, unless it and they append. It returns the
 // number of responses that still wait.
 func (c *conn) awaitTurn(key int16) (ahead int) {
 	c.mu.Lock()
@@ -40,7 +32,7 @@ func (c *conn) awaitTurn(key int16) (ahead int) {
 		// The connection is not read meanwhile, so it does not notice if the client is gone.
 		defer time.AfterFunc(c.broker.options.IdleMax, c.hurry).Stop()
 	}
-	for c.writing && (key != c.queueKey || !overlaps(key) || len(c.queue) >= queuedsMax) {
+	for c.writing && (!appends(key) || !appends(c.queueKey) || len(c.queue) >= queuedsMax) {
 		c.written.Wait() // the goroutine that writes ends: with the queue, or with the connection
 	}
 	if c.writing {
@@ -73,6 +65,14 @@ func (u *unseen) add(positions []oncelog.Position) {
 	for _, p := range positions {
 		u.ends[p.TopicPartition] = max(u.ends[p.TopicPartition], p.End)
 	}
+}
+
+// decided records the end of a transaction. It first waits for that of another transactional id.
+func (u *unseen) decided(ctx context.Context, store *oncelog.Store, id string) {
+	if u.transaction != "" && u.transaction != id {
+		u.await(ctx, store)
+	}
+	u.transaction = id
 }
 
 // await returns when the effects are visible or have failed. It reports no failure: the client has
@@ -113,11 +113,14 @@ func (c *conn) send(q *call) error {
 	return nil
 }
 
-// waits reports whether a response still waits.
-func (c *conn) waits() bool {
+// quiet returns for how long no response has waited.
+func (c *conn) quiet() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.writing
+	if c.writing {
+		return 0
+	}
+	return time.Since(c.drained)
 }
 
 // drain returns when no response waits any more.
@@ -136,7 +139,7 @@ func (c *conn) writeQueue() {
 		c.written.Broadcast()
 		c.endWait = nil
 		if len(c.queue) == 0 {
-			c.queue, c.writing = nil, false
+			c.queue, c.writing, c.drained = nil, false, time.Now()
 			c.mu.Unlock()
 			return
 		}

@@ -91,18 +91,20 @@ func endThenRead(t *testing.T, b *Broker) {
 	}
 }
 
-// TestOrder_Turn: a request that appends is applied while one of its API waits, and no other is.
+// TestOrder_Turn: a request that appends is applied while another such request waits, and no other is.
 func TestOrder_Turn(t *testing.T) {
 	c := &conn{broker: withOrders(t, Options{}, 1), ctx: t.Context(), writing: true, queueKey: produceKey}
 	c.written.L = &c.mu
-	if ahead := c.awaitTurn(produceKey); ahead != 1 {
-		t.Errorf("%d responses are ahead", ahead)
+	for _, key := range []kmsg.Key{kmsg.Produce, kmsg.AddPartitionsToTxn, kmsg.TxnOffsetCommit, kmsg.EndTxn} {
+		if ahead := c.awaitTurn(key.Int16()); ahead != 1 {
+			t.Errorf("%d responses are ahead of %s", ahead, key.Name())
+		}
 	}
 	turn := make(chan int, 1)
-	go func() { turn <- c.awaitTurn(kmsg.OffsetCommit.Int16()) }()
+	go func() { turn <- c.awaitTurn(kmsg.OffsetFetch.Int16()) }()
 	select {
 	case <-turn:
-		t.Error("OffsetCommit is applied while Produce waits")
+		t.Error("OffsetFetch is applied while Produce waits")
 	case <-time.After(50 * time.Millisecond):
 		c.writeQueue()
 		<-turn
@@ -117,5 +119,16 @@ func TestOrder_WaitingFetches(t *testing.T) {
 	responseTo[*kmsg.FetchResponse](p, fetch)
 	if used := b.account.Used(); used > 50<<10 {
 		t.Errorf("%d bytes are used, more than by one request", used)
+	}
+}
+
+// TestOrder_IdleAfterResponse: the time for which a response has waited is no silence of the client.
+func TestOrder_IdleAfterResponse(t *testing.T) {
+	const idleMax, wait = 400 * time.Millisecond, 300 * time.Millisecond
+	p := newPipeline(t, withOrders(t, Options{IdleMax: idleMax}, 1))
+	began := time.Now()
+	roundTrip[kmsg.Response](p, fetchOrders(1, wait))
+	if _, err := p.Read(make([]byte, 1)); err == nil || isTimeout(err) || time.Since(began) < wait+idleMax {
+		t.Errorf("after %v: %v, want the end after %v", time.Since(began), err, wait+idleMax)
 	}
 }

@@ -54,11 +54,7 @@ func (c *conn) writeAll(frame net.Buffers) error {
 		var part net.Buffers
 		part, frame = cutBuffers(frame, most)
 		c.sending.step(now)
-		until := now.Add(c.broker.options.IdleMax)
-		if c.broker.stopping.Err() != nil {
-			until = time.Unix(0, c.broker.stopBy.Load())
-		}
-		if err := c.net.SetWriteDeadline(until); err != nil {
+		if err := c.writeUntil(now.Add(c.broker.options.IdleMax)); err != nil {
 			return err
 		}
 		n, err := part.WriteTo(c.net)
@@ -67,6 +63,15 @@ func (c *conn) writeAll(frame net.Buffers) error {
 		}
 	}
 	return nil
+}
+
+// writeUntil sets the time by which writes must end. If the broker stops, it sets an earlier one.
+func (c *conn) writeUntil(t time.Time) error {
+	err := c.net.SetWriteDeadline(t)
+	if err == nil && c.broker.stopping.Err() != nil { // read after the deadline was set, which Close sets again
+		err = c.net.SetWriteDeadline(time.Unix(0, c.broker.stopBy.Load()))
+	}
+	return err
 }
 
 // cutBuffers splits a message after a number of bytes. It changes the message.

@@ -24,7 +24,7 @@ func endTxn(c *call, req *kmsg.EndTxnRequest) *kmsg.EndTxnResponse {
 	if resp.ErrorCode = transactionCode(err, kmsg.EndTxn, req.Version); err != nil {
 		return resp
 	}
-	c.conn.unseen.transaction = req.TransactionalID
+	c.conn.unseen.decided(c.ctx, c.store, req.TransactionalID)
 	if req.Version >= endTxnRaises {
 		resp.ProducerID, resp.ProducerEpoch = next.ID, next.Epoch
 	}

@@ -51,12 +51,22 @@ type partitionKey struct {
 	index int32
 }
 
-// partitionsOf returns the partitions that a request names.
+// partitionsOf returns the partitions that a request names. One that is named again keeps its place
+// and gets the last values, as in Kafka.
 func partitionsOf(req *kmsg.FetchRequest) []fetchPartition {
-	var list []fetchPartition
+	count := 0
+	for i := range req.Topics {
+		count += len(req.Topics[i].Partitions)
+	}
+	list, at := make([]fetchPartition, 0, count), make(map[partitionKey]int, count)
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			list = append(list, fetchPartition{partitionKey{t.Topic, t.TopicID, p.Partition}, p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.FetchOffset, p.PartitionMaxBytes})
+			named := fetchPartition{partitionKey{t.Topic, t.TopicID, p.Partition}, p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.FetchOffset, p.PartitionMaxBytes}
+			if i, again := at[named.partitionKey]; again {
+				list[i] = named
+			} else {
+				at[named.partitionKey], list = len(list), append(list, named)
+			}
 		}
 	}
 	return list

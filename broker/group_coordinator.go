@@ -25,9 +25,10 @@ type coordinator struct {
 	ctx       context.Context // ends with the broker
 	started   time.Time
 	memory    *memory.Share // for the groups in the map
-	storedMax int64         // memory of the store for groups and offsets, above which there are no new ones
+	storedMax int64         // see Broker.storedMax
 
 	closed   atomic.Bool
+	fullAt   atomic.Int64 // memory of the store for groups and offsets, above which there are no new ones; 0: not known yet
 	topics   topicsCache
 	refusals clientLog
 
@@ -35,13 +36,10 @@ type coordinator struct {
 	groups map[string]*liveGroup
 }
 
-// storedLeast is the lowest value of storedMax: some 400 000 offsets.
-const storedLeast = 64 << 20
-
 func newCoordinator(b *Broker) *coordinator {
 	return &coordinator{
 		store: b.store, config: b.options.Groups.config(), ctx: b.running, started: time.Now(),
-		memory: b.groupMemory, storedMax: max(int64(b.options.MemoryMax), storedLeast),
+		memory: b.groupMemory, storedMax: b.storedMax(),
 		topics: topicsCache{store: b.store}, refusals: clientLog{logger: b.logger, message: "refused a request of a group"},
 		groups: map[string]*liveGroup{},
 	}
@@ -143,6 +141,7 @@ func (c *coordinator) keepLoaded(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		groups, _ := c.store.Groups().List(ctx) // what cannot be read is tried again, and fails when it is used
+		c.fullAt.CompareAndSwap(0, c.store.Groups().MemoryBytes()+c.storedMax)
 		for _, info := range groups {
 			if info.Members == 0 || ctx.Err() != nil {
 				continue
@@ -160,7 +159,10 @@ func (c *coordinator) keepLoaded(ctx context.Context) {
 }
 
 // isFull reports whether the groups and offsets of the store take all the memory that they may.
-func (c *coordinator) isFull() bool { return c.store.Groups().MemoryBytes() > c.storedMax }
+func (c *coordinator) isFull() bool {
+	fullAt := c.fullAt.Load()
+	return fullAt > 0 && c.store.Groups().MemoryBytes() > fullAt
+}
 
 // names returns the names of the groups in memory.
 func (c *coordinator) names() []string {

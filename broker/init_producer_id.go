@@ -39,6 +39,9 @@ func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error)
 	if err := c.mayTxn(kmsg.ACLOperationWrite, *req.TransactionalID); err != nil {
 		return batch.Producer{}, err
 	}
+	if err := c.admitID(*req.TransactionalID); err != nil {
+		return batch.Producer{}, err
+	}
 	o := txn.InitOptions{Timeout: time.Duration(req.TransactionTimeoutMillis) * time.Millisecond}
 	if o.Timeout == 0 { // the default of InitOptions, and invalid in a request
 		o.Timeout = -1

@@ -3,9 +3,14 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"reflect"
+	"slices"
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/weight"
 )
 
@@ -24,12 +29,32 @@ const (
 // response. It bounds how far a request can overdraw the account.
 func (b *Broker) weightMax() int { return min(max(b.options.MemoryMax/2, weightLeast), weightMost) }
 
-// errTooHeavy is the reason to close a connection whose request exceeds weightMax.
+// errTooHeavy is the reason to refuse a request that exceeds weightMax.
 var errTooHeavy = errors.New("broker: a request takes too much memory")
 
 func (c *call) tooHeavy() error {
 	return fmt.Errorf("%w: more than %d MiB; name fewer topics, partitions or groups in one request, or raise queued.max.request.bytes",
 		errTooHeavy, c.weightMax()>>20)
+}
+
+// refuseHeavy answers a request that exceeds weightMax with a code for the whole request. If the
+// version of the response has no such code, it returns the reason, which closes the connection.
+func (c *call) refuseHeavy(reason error) error {
+	resp := kmsg.ResponseForKey(c.header.key)
+	resp.SetVersion(c.version)
+	fields, plain := reflect.ValueOf(resp).Elem(), resp.AppendTo(nil)
+	if code := fields.FieldByName("ErrorCode"); code.IsValid() {
+		code.SetInt(int64(errorcode.InvalidRequest))
+	}
+	if slices.Equal(plain, resp.AppendTo(nil)) {
+		return reason
+	}
+	if text := fields.FieldByName("ErrorMessage"); text.Kind() == reflect.Pointer {
+		text.Set(reflect.ValueOf(message(reason)))
+	}
+	c.refusedLog.warn(c.conn.net.RemoteAddr(), reason, "api", kmsg.NameForKey(c.header.key))
+	c.api, c.began, c.reply = c.apis[c.header.key].apiState, time.Now(), ready(resp)
+	return nil
 }
 
 // Take charges bytes to the request, and waits for them if necessary. The caller holds no lock. It
@@ -57,7 +82,7 @@ func (c *call) releaseTo(held int) { c.claim.Release(c.claim.Held() - held) }
 
 // affords charges a part of the response, given by a pointer. A handler calls it for each element of
 // a request whose answer can be much larger than the element, because a request can repeat it. If
-// the result is false, the handler returns at once, and the connection is closed.
+// the result is false, the handler returns at once, and the request is refused.
 func (c *call) affords(part any) bool {
 	if c.built += weight.Of(part); c.refused == nil && c.built > c.weightMax() {
 		c.refused = c.tooHeavy()

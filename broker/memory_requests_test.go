@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"io"
+	"math/rand/v2"
 	"reflect"
 	"slices"
 	"strings"
@@ -197,4 +199,87 @@ func TestAddPartitions_ManyUnknown(t *testing.T) {
 			t.Fatalf("partition %d of %d: code %d, want %d", i, len(answers), a.ErrorCode, want)
 		}
 	}
+}
+
+// TestMemory_RefusedWithCode: where a response has a code for the whole request, a request with too
+// many elements gets it, and the connection goes on.
+func TestMemory_RefusedWithCode(t *testing.T) {
+	b := withOrders(t, smallMemory, 1)
+	p := newPipeline(t, b)
+	for _, req := range []kmsg.Request{
+		fetchOrders(110_000, 0),
+		&kmsg.LeaveGroupRequest{Version: 5, Group: "billing", Members: make([]kmsg.LeaveGroupRequestMember, 200_000)},
+		&kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: "billing", SubscribedTopicNames: make([]string, 200_000)},
+	} {
+		if codes, _ := found(reflect.ValueOf(roundTrip[kmsg.Response](p, req)).Elem()); !slices.Equal(codes, []int16{42}) {
+			t.Errorf("%s: codes %v, want 42", kmsg.NameForKey(req.Key()), codes)
+		}
+	}
+	until(t, "all memory is back", func() bool { return b.account.Used() == 0 })
+}
+
+// TestFetch_RepeatedPartition: a partition is read once, with the last values of the request.
+func TestFetch_RepeatedPartition(t *testing.T) {
+	p, req := newPipeline(t, withOrders(t, Options{}, 2)), fetchOrders(3, 0)
+	named := req.Topics[0].Partitions
+	named[2].Partition, named[2].FetchOffset = 0, 7
+	got := roundTrip[*kmsg.FetchResponse](p, req).Topics[0].Partitions
+	if len(got) != 2 || got[0].Partition != 0 || got[0].ErrorCode != 1 || got[1].ErrorCode != 0 {
+		t.Errorf("got %+v, want partition 0 out of range, and partition 1", got)
+	}
+}
+
+// TestMemory_AllComesBack: clients pipeline any requests, and leave at any byte. The account ends at
+// zero, also if the broker stops meanwhile.
+func TestMemory_AllComesBack(t *testing.T) {
+	opens := fetchOrders(50, 0)
+	opens.SessionEpoch = epochOpens
+	silent := produceOrders(zeros(t, batch.Plain, mib/10))
+	silent.Acks = 0
+	waits := fetchOrders(50, 20*time.Millisecond)
+	waits.MinBytes = 50 * mib
+	var frames [][]byte
+	for _, req := range []kmsg.Request{
+		opens, silent, waits, fetchOrders(50, 0), offsetOfOrders(0), commitOrders("billing", 1, ""), initProducer("billing"),
+		produceOrders(zeros(t, batch.Plain, mib)), produceOrders(zeros(t, compressed(batch.CodecZstd), 2*mib)),
+		addOrders("billing", batch.Producer{}, 1000), &kmsg.MetadataRequest{Version: 9}, &kmsg.ProduceRequest{Version: 2},
+		&kmsg.JoinGroupRequest{Version: 3, Group: "billing", SessionTimeoutMillis: 10, RebalanceTimeoutMillis: 10, ProtocolType: "connect",
+			Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "p", Metadata: make([]byte, 50_000)}}},
+	} {
+		frames = append(frames, framed(req))
+	}
+	for _, stops := range []bool{false, true} {
+		o := smallMemory
+		o.Groups.SessionMin = time.Millisecond
+		b := withOrders(t, o, 50)
+		b.patient.Store(int64(200 * time.Millisecond))
+		var clients sync.WaitGroup
+		for seed := range uint64(60) {
+			p, r := newPipeline(t, b), rand.New(rand.NewPCG(seed, 0))
+			clients.Go(func() { p.sendAndLeave(r, frames) })
+		}
+		if stops {
+			until(t, "memory is charged", func() bool { return b.received.Load() > mib })
+			if err := b.Close(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		clients.Wait()
+		until(t, "all connections have ended", func() bool { return b.Metrics().Connections == 0 })
+		b.sessions.expire(time.Now().Add(time.Hour))
+		until(t, "all memory is back", func() bool { return b.account.Used() == 0 && !b.account.Scarce() })
+	}
+}
+
+// sendAndLeave sends some frames and a part of one, reads a part of the responses, and closes the
+// connection. Errors are those of a broker that has closed it.
+func (p *pipeline) sendAndLeave(r *rand.Rand, frames [][]byte) {
+	defer p.Close()
+	var message []byte
+	for range 1 + r.IntN(8) {
+		message = append(message, frames[r.IntN(len(frames))]...)
+	}
+	_ = p.SetDeadline(time.Now().Add(time.Duration(r.IntN(500)) * time.Millisecond))
+	_, _ = p.Write(message[:len(message)-r.IntN(2)*r.IntN(len(message))])
+	_, _ = io.CopyN(io.Discard, p, r.Int64N(2*mib))
 }

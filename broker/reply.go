@@ -68,7 +68,7 @@ const callBytes = 1 << 10
 
 // prepaid reports whether the response is charged with the request, or by its handler. A response
 // in the queue must not wait for memory, because the requests behind it hold some.
-func (c *call) prepaid() bool { return overlaps(c.header.key) || c.header.key == kmsg.Fetch.Int16() }
+func (c *call) prepaid() bool { return appends(c.header.key) || c.header.key == kmsg.Fetch.Int16() }
 
 // end releases the memory of a request, and counts it.
 func (c *call) end() {

@@ -307,7 +307,11 @@ func TestExpiration(t *testing.T) {
 	if got := len(b.c.List(Filter{})); got != 2 {
 		t.Fatalf("%d ids are known, want 2", got)
 	}
+	both := b.c.MemoryBytes()
 	b.sleep(2 * time.Hour) // y was aborted meanwhile, which counts as a use
+	if left := b.c.MemoryBytes(); left == 0 || 2*left != both {
+		t.Errorf("two ids took %d bytes, and one takes %d", both, left)
+	}
 	if got := b.c.List(Filter{}); len(got) != 1 || got[0].TransactionalID != "y" {
 		t.Fatalf("known are %+v", got)
 	}

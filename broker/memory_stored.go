@@ -1,0 +1,74 @@
+package broker
+
+import (
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/txn"
+)
+
+// storedLeast is the lowest value of storedMax: some 400 000 offsets.
+const storedLeast = 64 << 20
+
+// storedMax returns how much memory clients may add to the store in groups and offsets, and again
+// in transactional ids. What the store has at the start does not count, so every store can be served.
+func (b *Broker) storedMax() int64 {
+	const most = 1 << 60 // a sum with it does not overflow
+	return min(max(int64(b.options.MemoryMax), storedLeast), most)
+}
+
+// transactionalIDs limits the memory of transactional ids. Measuring it takes time in proportion to
+// their number. So each InitProducerId counts as a new id, until that sum reaches the limit.
+type transactionalIDs struct {
+	// Set by init.
+	coordinator *txn.Coordinator
+	fullAt      int64
+
+	mu sync.Mutex // before the locks of the coordinator
+	// Guarded by mu.
+	bytes    int64 // the last measurement, and what was admitted since
+	measured time.Time
+}
+
+const (
+	idBytes      = 512 // more than an id takes beside its name
+	measurePause = time.Second
+)
+
+var errIDsMemory = &refusal{errorcode.CoordinatorNotAvailable,
+	"transactional ids use all the memory that they may; lower transactional.id.expiration.ms, or raise queued.max.request.bytes"}
+
+// init sets by how many bytes the ids may grow.
+func (l *transactionalIDs) init(c *txn.Coordinator, growth int64) {
+	l.coordinator, l.bytes = c, c.MemoryBytes()
+	l.fullAt = l.bytes + growth
+}
+
+// take reports whether there is room for a new id, and counts it then.
+func (l *transactionalIDs) take(id string) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.bytes > l.fullAt && time.Since(l.measured) >= measurePause {
+		l.bytes, l.measured = l.coordinator.MemoryBytes(), time.Now()
+	}
+	if l.bytes > l.fullAt {
+		return false
+	}
+	l.bytes += int64(idBytes + len(id))
+	return true
+}
+
+// admitID returns an error for a new transactional id for which there is no memory.
+func (c *call) admitID(id string) error {
+	if c.ids.take(id) {
+		return nil
+	}
+	_, err := c.store.Transactions().Describe(c.ctx, id)
+	if errors.Is(err, txn.ErrUnknownID) {
+		c.refusedLog.warn(c.conn.net.RemoteAddr(), errIDsMemory, "transactional_id", id)
+		return errIDsMemory
+	}
+	return err
+}

@@ -1,0 +1,19 @@
+package txn
+
+import (
+	"unsafe"
+
+	"github.com/oncelog/oncelog/internal/topic"
+)
+
+// entryBytes is the memory of an id without its name and partitions: the entry, and its places in
+// the shard and among the deadlines.
+const entryBytes = int(unsafe.Sizeof(entry{})) + 96
+
+// MemoryBytes returns about how much memory the transactional ids take. It iterates over all ids.
+func (c *Coordinator) MemoryBytes() (n int64) {
+	c.each(func(e *entry) {
+		n += int64(entryBytes + len(e.id) + cap(e.t.Partitions)*int(unsafe.Sizeof(topic.Partition{})))
+	})
+	return n
+}
