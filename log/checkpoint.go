@@ -33,7 +33,7 @@ func (l *Log) checkpointTo(ctx context.Context, enter func(Points)) error {
 		return err
 	}
 	defer l.maintainMu.Unlock()
-	if err := l.writable(); err != nil && !(l.life.closing.Load() && !l.life.closed.Load() && l.life.latched() == nil) {
+	if err := l.writable(); err != nil && !(l.life.is(stageClosing) && !l.life.is(stageClosed) && l.life.latched() == nil) {
 		return err
 	}
 	p, err := l.checkpoint(ctx)
@@ -139,7 +139,7 @@ func (l *Log) unwritten(deed string, cause error) error {
 // maintainMu.
 func (l *Log) points() Points {
 	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.front.logStart.Load(), HighWatermark: l.front.highWatermark.Load(), Listed: l.o.Points.Listed}
-	if !l.life.opened.Load() && !l.o.Clean { // the loaded files may not be synced
+	if !l.life.is(stageOpened) && !l.o.Clean { // the loaded files may not be synced
 		p.RecoveryPoint = min(p.RecoveryPoint, l.o.Points.RecoveryPoint)
 	}
 	return p
@@ -170,17 +170,17 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 	err := l.stopAppends(ctx)
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
-	if l.life.closed.Load() {
+	if l.life.is(stageClosed) {
 		return l.points(), ErrClosed
 	}
-	if err == nil && l.life.opened.Load() {
+	if err == nil && l.life.is(stageOpened) {
 		err = l.closeCleanly()
 	}
 	l.leaveJournal()
 	l.flushMu.Lock()
 	defer l.unlockFlush()
 	l.appendMu.Lock()
-	l.life.closed.Store(true)
+	l.life.enter(stageClosed)
 	l.appendMu.endLocked()
 	l.appendMu.Unlock()
 	l.front.wakeAll()
@@ -191,7 +191,7 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 // appends are published, it returns the error of ctx.
 func (l *Log) refuseAppends(ctx context.Context) error {
 	err := l.appendMu.lockThawed(ctx, nil)
-	l.life.closing.Store(true)
+	l.life.enter(stageClosing)
 	if err == nil {
 		l.appendMu.Unlock()
 	}
@@ -200,7 +200,7 @@ func (l *Log) refuseAppends(ctx context.Context) error {
 
 // stopAppends refuses new appends and waits until the journal holds the earlier ones.
 func (l *Log) stopAppends(ctx context.Context) error {
-	if !l.life.opened.Load() || l.life.closed.Load() {
+	if !l.life.is(stageOpened) || l.life.is(stageClosed) {
 		return nil
 	}
 	if err := l.refuseAppends(ctx); err != nil {
@@ -283,7 +283,7 @@ func (l *Log) abandon() error {
 	l.flushMu.Lock()
 	defer l.unlockFlush()
 	l.appendMu.Lock()
-	already := l.life.closed.Swap(true)
+	already := l.life.enter(stageClosed)
 	l.appendMu.endLocked()
 	l.appendMu.Unlock()
 	l.front.wakeAll()

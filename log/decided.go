@@ -13,7 +13,7 @@ import (
 // takes the marker itself.
 func (l *Log) showEnded(m batch.Marker) error {
 	switch {
-	case l.life.closed.Load():
+	case l.life.is(stageClosed):
 		return ErrClosed
 	case !l.o.ReadOnly:
 		return ErrNotReadOnly

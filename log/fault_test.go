@@ -80,7 +80,7 @@ func (m *machine) failed(err error) {
 	if err != nil && !errors.As(err, &path) && !errors.Is(err, ErrLatched) && !errors.Is(err, ErrNoSpace) {
 		t.Errorf("error without a type: %v", err)
 	}
-	if m.l == nil || m.l.life.closed.Load() {
+	if m.l == nil || m.l.life.is(stageClosed) {
 		return
 	}
 	m.readable(m.l.Frontiers())

@@ -62,7 +62,7 @@ func (l *Log) unlockFlush() {
 // it (refused) after releasing flushMu. After the log is closed it returns ErrClosed,
 // because the files are closed with flushMu held.
 func (l *Log) flushLocked() error {
-	if l.life.closed.Load() {
+	if l.life.is(stageClosed) {
 		return ErrClosed
 	}
 	if err := l.life.latched(); err != nil {

@@ -149,7 +149,7 @@ func (l *Log) setConfig(c Config) {
 // the device after an I/O error. It wakes all waiters with the error. If the log is closed, the
 // error comes from its closed files, and latch returns ErrClosed.
 func (l *Log) latch(deed string, cause error) error {
-	if l.life.closed.Load() {
+	if l.life.is(stageClosed) {
 		return fmt.Errorf("%w: %s %s: %w", ErrClosed, deed, l.o.Partition, cause)
 	}
 	advice := "reopen the partition"
@@ -157,7 +157,7 @@ func (l *Log) latch(deed string, cause error) error {
 		advice = "close the store and open it again"
 	}
 	err := fmt.Errorf("%w; %s: %s %s: %w", ErrLatched, advice, deed, l.o.Partition, cause)
-	if !l.life.failure.CompareAndSwap(nil, &err) {
+	if !l.life.fail(err) {
 		return l.life.latched()
 	}
 	l.front.wakeAll()
@@ -167,12 +167,20 @@ func (l *Log) latch(deed string, cause error) error {
 
 // writable returns why the log takes no appends, or nil if it does.
 func (l *Log) writable() error {
+	if l.life.stages.Load() == stageOpened {
+		return nil
+	}
+	return l.whyUnwritable()
+}
+
+// whyUnwritable is the part of writable that appends rarely need, and that is not inlined.
+func (l *Log) whyUnwritable() error {
 	switch {
 	case l.life.ended():
 		return ErrClosed
 	case l.o.ReadOnly:
 		return ErrReadOnly
-	case !l.life.opened.Load():
+	case !l.life.is(stageOpened):
 		return errors.New("log: not recovered yet")
 	}
 	return l.life.latched()

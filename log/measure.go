@@ -19,7 +19,7 @@ type Measured struct {
 // reading the data repeatedly. It makes no checks: after an error, call Read to find out
 // the cause. Measure allocates nothing in steady state.
 func (l *Log) Measure(offset int64, i Isolation) (Measured, error) {
-	if l.life.closed.Load() {
+	if l.life.is(stageClosed) {
 		return Measured{}, ErrClosed
 	}
 	m := Measured{Next: offset, Bound: l.visibleEnd(i)} // before the list of segments

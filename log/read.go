@@ -70,7 +70,7 @@ func (l *Log) Read(offset int64, o ReadOptions) (*Fetched, error) {
 }
 
 func (l *Log) read(offset int64, o ReadOptions) (*Fetched, error) {
-	if l.life.closed.Load() {
+	if l.life.is(stageClosed) {
 		return nil, ErrClosed
 	}
 	f := newFetched()
@@ -115,7 +115,7 @@ func (l *Log) fill(f *Fetched, bound int64, o ReadOptions) error {
 		}
 		// The segment was deleted or truncated between the load of the list and its use:
 		// load the new list, and check that the offset still exists.
-		if l.life.closed.Load() {
+		if l.life.is(stageClosed) {
 			return ErrClosed
 		}
 		if start := l.front.logStart.Load(); f.from < start {
@@ -209,7 +209,7 @@ func (l *Log) Aborted(from, upper int64) (found []index.AbortedTxn, err error) {
 // was deleted or truncated before or during the call.
 func (l *Log) withView(up func(v *view) error) (err error) {
 	for range readRetries {
-		if l.life.closed.Load() {
+		if l.life.is(stageClosed) {
 			return ErrClosed
 		}
 		e := l.front.era()

@@ -78,7 +78,7 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 			return r, fmt.Errorf("recover %s: %w", l.o.Partition, err)
 		}
 	}
-	l.life.opened.Store(true)
+	l.life.enter(stageOpened)
 	r.StateLost = slices.ContainsFunc(p.events, func(e Event) bool { return e.Kind == EventProducerStateLost })
 	p.report()
 	if r.Unclean && (r.CheckedBytes > 0 || len(p.plan.Cuts) > 0) {

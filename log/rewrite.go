@@ -184,7 +184,7 @@ func (l *Log) catchUpContext(ctx context.Context) error {
 		return err
 	}
 	defer l.maintainMu.Unlock()
-	if l.life.closed.Load() {
+	if l.life.is(stageClosed) {
 		return ErrClosed
 	}
 	return l.catchUp(ctx)

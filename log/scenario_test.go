@@ -242,7 +242,7 @@ func TestScenarios(t *testing.T) {
 			if err := s.run(m); err != nil {
 				t.Fatal(err)
 			}
-			if m.l.life.closed.Load() {
+			if m.l.life.is(stageClosed) {
 				m.ok(m.open())
 			}
 			m.compare()

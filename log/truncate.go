@@ -90,7 +90,7 @@ const (
 // can go on: after idle files were closed, or after a pause in which others may close some.
 // The caller holds maintainMu and no other lock.
 func (l *Log) mayTruncateAgain(err error, try int) bool {
-	if !vfs.IsOutOfFiles(err) || try > truncateTries || l.life.closing.Load() {
+	if !vfs.IsOutOfFiles(err) || try > truncateTries || l.life.is(stageClosing) {
 		return false
 	}
 	if !l.mayReopen(err) && (l.o.Workers == nil || !l.o.Workers.manual) {
@@ -107,7 +107,7 @@ func (l *Log) truncateFiles(base, pos, offset int64, cut *[]*segment.Segment) er
 	defer l.unlockFlush()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if l.life.closed.Load() {
+	if l.life.is(stageClosed) {
 		return ErrClosed
 	}
 	v := l.view.Load()

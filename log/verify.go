@@ -103,7 +103,7 @@ func (l *Log) check(ctx context.Context) error {
 		return err
 	}
 	defer l.maintainMu.Unlock()
-	if l.life.closed.Load() {
+	if l.life.is(stageClosed) {
 		return ErrClosed
 	}
 	src := logscan.Source{FS: l.o.FS, Dir: l.o.Dir, Partition: l.o.Partition, Points: l.points(), Gaps: l.gaps.source.Gaps}

@@ -42,7 +42,7 @@ func (l *Log) Subscribe(f Frontier, offset int64, ready chan struct{}) (cancel f
 	w := &waiter{frontier: f, offset: offset, ready: ready}
 	l.front.add(w)
 	// Read the frontier again after registering, as in Wait.
-	if l.Frontiers().Of(f) >= offset || l.life.closed.Load() {
+	if l.Frontiers().Of(f) >= offset || l.life.is(stageClosed) {
 		w.notify()
 	}
 	return func() { l.front.remove(w) }

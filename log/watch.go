@@ -21,7 +21,7 @@ func (w *Watch) Start(l *Log, f Frontier, seen int64, changed chan<- int, id int
 	w.log.Store(l)
 	l.front.add(&w.waiter)
 	// Read the frontier again after registering, as in Wait.
-	if (l.Frontiers().Of(f) != seen || l.life.closed.Load()) && l.front.remove(&w.waiter) {
+	if (l.Frontiers().Of(f) != seen || l.life.is(stageClosed)) && l.front.remove(&w.waiter) {
 		w.waiter.notify()
 	}
 }

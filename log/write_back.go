@@ -23,7 +23,7 @@ func (l *Log) writeSoon() {
 // pieces only, unless all is set.
 func (l *Log) writeBack(all bool) error {
 	l.writeQueued.Store(false)
-	if l.life.closed.Load() {
+	if l.life.is(stageClosed) {
 		return ErrClosed
 	}
 	if err := l.life.latched(); err != nil {
@@ -71,7 +71,7 @@ func (l *Log) releaseBuffer() error {
 	}
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if !l.life.closed.Load() && !l.appendMu.writing && l.active.Buffer().Drop() && l.unsealed.Load() == 0 {
+	if !l.life.is(stageClosed) && !l.appendMu.writing && l.active.Buffer().Drop() && l.unsealed.Load() == 0 {
 		l.buffered = false
 		l.o.Workers.released(l)
 	}
@@ -88,7 +88,7 @@ func (l *Log) evict() {
 	}
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if l.life.closed.Load() || l.appendMu.busy { // thawLocked asks again
+	if l.life.is(stageClosed) || l.appendMu.busy { // thawLocked asks again
 		return
 	}
 	at := l.flushLimit()
