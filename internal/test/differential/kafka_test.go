@@ -33,7 +33,6 @@ var (
 var (
 	theKafka    *kafka
 	ourPorts    addresses
-	ourBinary   string
 	interrupted context.Context
 )
 
@@ -44,7 +43,7 @@ func TestMain(m *testing.M) {
 	}
 	var stop func()
 	interrupted, stop = signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	code, err := withBrokers(m)
+	code, err := withKafka(m)
 	if stop(); err != nil {
 		fmt.Fprintln(os.Stderr, "differential:", err)
 		code = 1
@@ -52,18 +51,13 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// withBrokers builds the command, starts Kafka, and runs the tests.
-func withBrokers(m *testing.M) (code int, err error) {
+// withKafka starts Kafka, and runs the tests.
+func withKafka(m *testing.M) (code int, err error) {
 	work, err := os.MkdirTemp("", "oncelog-differential")
 	if err != nil {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	ourBinary = filepath.Join(work, "oncelog")
-	fmt.Println("building oncelog, starting Apache Kafka")
-	if out, err := exec.Command("go", "build", "-tags", "invariants plant", "-o", ourBinary, "../../../cmd/oncelog").CombinedOutput(); err != nil {
-		return 0, fmt.Errorf("build the command: %w\n%s", err, out)
-	}
 	p, err := ports(*portFlag, 5)
 	if err != nil {
 		return 0, err
@@ -75,15 +69,25 @@ func withBrokers(m *testing.M) (code int, err error) {
 	} else if _, err := os.Stat(filepath.Join(*keepFlag, "pid")); err == nil {
 		return m.Run(), nil
 	}
+	fmt.Println("starting Apache Kafka")
 	if err := theKafka.start(); err != nil {
 		return 0, fmt.Errorf("%w\nKafka needs Java 17 or newer, and Maven the first time", err)
 	}
 	return m.Run(), nil
 }
 
+// build returns the file of the command, built with these tags.
+func build(t *testing.T, tags string) string {
+	binary := filepath.Join(t.TempDir(), "oncelog")
+	if out, err := exec.CommandContext(interrupted, "go", "build", "-tags", tags, "-o", binary, "../../../cmd/oncelog").CombinedOutput(); err != nil {
+		t.Fatalf("build the command: %v\n%s", err, out)
+	}
+	return binary
+}
+
 // startRun starts oncelog serve, with a seeded bug or none, to compare it with Kafka.
-func startRun(t *testing.T, bug, out string) *Run {
-	ours := &serve{addresses: ourPorts, binary: ourBinary, dir: t.TempDir(), bug: bug}
+func startRun(t *testing.T, binary, bug, out string) *Run {
+	ours := &serve{addresses: ourPorts, binary: binary, dir: t.TempDir(), bug: bug}
 	if err := ours.start(); err != nil {
 		t.Fatal(err)
 	}
@@ -114,7 +118,8 @@ const coveringMax = 1000
 
 // TestKafka compares oncelog serve with Apache Kafka.
 func TestKafka(t *testing.T) {
-	r, seed, end := startRun(t, "", *outFlag), *seedFlag, time.Now().Add(*durationFlag)
+	r := startRun(t, build(t, "invariants"), "", *outFlag)
+	seed, end := *seedFlag, time.Now().Add(*durationFlag)
 	fmt.Printf("SEED=%d\n", seed)
 	err := r.Explore(interrupted, seed, func(n int) bool {
 		if *durationFlag == 0 {

@@ -19,9 +19,10 @@ func TestPlanted(t *testing.T) {
 	if *durationFlag == 0 {
 		t.Skip("one sequence is asked for")
 	}
+	binary := build(t, "invariants plant")
 	for _, bug := range plant.Answers {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
-			r := startRun(t, string(bug), t.TempDir())
+			r := startRun(t, binary, string(bug), t.TempDir())
 			err := r.Explore(interrupted, *seedFlag, func(n int) bool { return len(r.Found) > 0 || n == plantedSequences })
 			if err != nil || len(r.Found) == 0 {
 				t.Fatalf("not found in %d sequences: %v", r.Sequences(), err)

@@ -112,8 +112,8 @@ func (s *serve) start() error {
 	}
 	defer log.Close()
 	cmd := exec.Command(s.binary, "serve", "--config", config)
-	cmd.Env, cmd.Stderr = []string{"ONCELOG_PLANT=" + s.bug}, log // without the KAFKA_… of the caller, which are properties
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Env, cmd.Stderr = []string{"ONCELOG_PLANT=" + s.bug}, log                     // without the KAFKA_… of the caller, which are properties
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL} // Ctrl-C reaches the test, which stops it
 	out, err := cmd.StdoutPipe()
 	if err != nil {
 		return err
