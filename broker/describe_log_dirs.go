@@ -31,7 +31,7 @@ func describeLogDirs(c *call, req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLo
 		}
 	}
 	for _, name := range names {
-		if info, err := c.store.Topic(name); err == nil { // what is not here is in no directory
+		if info, err := c.store.Topic(name); err == nil && len(asked[name]) > 0 { // what is not here is in no directory
 			dir.Topics = append(dir.Topics, c.sizesOf(info, asked[name]))
 		}
 	}
@@ -44,7 +44,7 @@ func (c *call) sizesOf(info oncelog.TopicInfo, some map[int32]bool) kmsg.Describ
 	t := kmsg.NewDescribeLogDirsResponseDirTopic()
 	t.Topic = info.Name
 	for _, i := range info.Partitions {
-		if len(some) > 0 && !some[i] {
+		if some != nil && !some[i] {
 			continue
 		}
 		found, err := c.store.Find(oncelog.TopicPartition{Topic: info.Name, Index: i})

@@ -11,13 +11,16 @@ import (
 // for, Kafka names only those with an election or an error, which are none.
 func electLeaders(c *call, req *kmsg.ElectLeadersRequest) *kmsg.ElectLeadersResponse {
 	resp := kmsg.NewPtrElectLeadersResponse()
-	denied := c.mayCluster(kmsg.ACLOperationAlter)
-	resp.ErrorCode = codeOf(denied)
+	refused := c.mayCluster(kmsg.ACLOperationAlter)
+	if refused == nil && req.ElectionType != 0 && req.ElectionType != 1 {
+		refused = &refusal{errorcode.InvalidRequest, "the types of elections are 0 (preferred) and 1 (unclean)"}
+	}
+	resp.ErrorCode = codeOf(refused)
 	for _, t := range req.Topics {
 		answers := kmsg.NewElectLeadersResponseTopic()
 		answers.Topic = t.Topic
 		for _, i := range t.Partitions {
-			err := denied
+			err := refused
 			if err == nil {
 				_, err = c.store.Find(oncelog.TopicPartition{Topic: t.Topic, Index: i})
 			}

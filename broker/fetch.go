@@ -84,7 +84,7 @@ func (c *call) newFetching(req *kmsg.FetchRequest) (*fetching, error) {
 			err = c.mayFetch(req, name)
 		}
 		tp := oncelog.TopicPartition{Topic: name, Index: p.index}
-		if err == nil {
+		if err == nil && p.leaderEpoch >= 0 { // only in this request every negative epoch means none
 			err = c.checkEpoch(tp, p.leaderEpoch)
 		}
 		if err == nil && p.lastEpoch >= 0 {

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
@@ -44,6 +45,14 @@ func (c *call) asMember(by committer, publish func() error) error {
 	e.To = w
 	_ = c.groups.run(g, e) // it answers at once, and writes nothing
 	if code := w.body.(membership.Coded).Code; code != membership.OK {
+		if !g.machine.Known() {
+			switch _, err := c.store.Groups().Describe(c.ctx, by.group); {
+			case err == nil: // it has offsets: to clients that is a group without members
+				code = membership.UnknownMemberID
+			case !errors.Is(err, oncelog.ErrUnknownGroup):
+				return err
+			}
+		}
 		return &refusal{int16(code), "the client is no member of the group in this generation"}
 	}
 	return publish()

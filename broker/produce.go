@@ -159,11 +159,10 @@ func oneBatch(records []byte, version int16) error {
 	switch size := int64(int32(binary.BigEndian.Uint32(records[lengthPos:]))) + lengthPos + 4; {
 	case size > int64(len(records)):
 		return &refusal{errorcode.InvalidRecord, "the batch is shorter than its length says"}
+	case batch.Batch(records).Codec() == batch.CodecZstd && version < produceZstd:
+		return &refusal{errorcode.UnsupportedCompression, "zstd needs a newer version of the request"}
 	case size >= batch.HeaderSize && size < int64(len(records)):
 		return &refusal{errorcode.InvalidRecord, "there is more than one batch for the partition"}
-	}
-	if batch.Batch(records).Codec() == batch.CodecZstd && version < produceZstd {
-		return &refusal{errorcode.UnsupportedCompression, "zstd needs a newer version of the request"}
 	}
 	return nil
 }
