@@ -30,6 +30,8 @@ type model struct {
 		byID  bool
 	}
 	consumers, classics bool // the group has had members of KIP-848, of the classic protocol
+	deleted             bool // records were deleted
+	spaced              bool // a list in a configuration had spaces
 	restarted           bool
 }
 

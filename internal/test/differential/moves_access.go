@@ -160,7 +160,11 @@ func alterUsers(g *gen) {
 }
 
 func describeUsers(g *gen) {
-	g.ask("DescribeUserSCRAMCredentials", object{"Users": g.orNull(g.list(func() any { return object{"Name": g.scramUser()} }))})
+	users := g.orNull(g.list(func() any { return object{"Name": g.scramUser()} }))
+	if users == nil && g.user != "" { // Kafka does not answer null if it refuses the request
+		users = []any{}
+	}
+	g.ask("DescribeUserSCRAMCredentials", object{"Users": users})
 }
 
 func scramLogin(g *gen) {

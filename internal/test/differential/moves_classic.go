@@ -77,7 +77,7 @@ func (g *gen) join(m *member, version int, request object) any {
 	}
 	g.send("JoinGroup", version, request, object{"on": m.name, "async": true})
 	if a := g.administrator(); g.trial.parked(g.receiving(m.name)) {
-		a.send("DescribeGroups", 5, object{"Groups": []any{"$g"}}, object{"until": object{"Groups": []any{object{"State": preparing}}}})
+		a.send("DescribeGroups", 5, object{"Groups": []any{"$g"}}, g.described(), object{"until": object{"Groups": []any{object{"State": preparing}}}})
 		between := family{heartbeat, commitOffsets, listGroups, deleteGroups, fetchOffsets}
 		between[g.IntN(len(between))](a)
 		a.rejoin(other)

@@ -63,10 +63,16 @@ func (g *gen) configs(name func() string, incremental bool) []any {
 			values = numbers
 		}
 		c := object{"Name": n, "Value": g.spell(g.word(values...))}
+		isList := strings.HasSuffix(n, "policy") || strings.HasSuffix(n, "replicas")
+		if value, _ := c["Value"].(string); isList && strings.ContainsAny(value, " \t") {
+			g.spaced = true
+		}
 		if incremental {
 			c["Op"] = g.odd(g.one(0, 0, 0, 1), 2, 3) // any other stops Kafka's controller
-			if strings.HasSuffix(n, "policy") || strings.HasSuffix(n, "replicas") {
-				c["Op"] = g.IntN(4)
+			if op := g.IntN(4); isList && g.spaced { // Kafka appends and subtracts elements with their spaces
+				c["Op"] = op % 2
+			} else if isList {
+				c["Op"] = op
 			}
 		}
 		return c
@@ -125,7 +131,7 @@ func (g *gen) alter(api string) {
 
 // alterLimits changes a configuration that decides what becomes of a produced batch.
 func alterLimits(g *gen) {
-	name, value, _ := strings.Cut(g.word("max.message.bytes=200", "max.message.bytes=0", "message.timestamp.type=LogAppendTime",
+	name, value, _ := strings.Cut(g.word("max.message.bytes=200", "max.message.bytes=100", "message.timestamp.type=LogAppendTime",
 		"cleanup.policy=compact", "message.timestamp.before.max.ms=3600000", "message.timestamp.after.max.ms=86400000", "min.insync.replicas=2"), "=")
 	config := object{"Name": name, "Value": value, "Op": g.one(0, 0, 1)}
 	g.ask("IncrementalAlterConfigs", object{"Resources": []any{object{"ResourceType": topicResource, "ResourceName": g.one("$t", "$u"), "Configs": []any{config}}}})

@@ -65,9 +65,7 @@ func (m *member) leave() { *m = member{name: m.name} }
 // has a current epoch.
 func (g *gen) changeProtocol(consumers bool) {
 	if (consumers && g.classics || !consumers && g.consumers) && !slices.ContainsFunc(g.members, func(m member) bool { return m.id != nil }) {
-		if code(g.administrator().send("DeleteGroups", 2, object{"Groups": []any{"$g"}}), "Groups", 0) == errorcode.None {
-			g.consumers, g.classics, g.anchored["$g"] = false, false, false
-		}
+		g.learnDeleted(g.administrator().send("DeleteGroups", 2, object{"Groups": []any{"$g"}}))
 	}
 }
 
@@ -75,7 +73,16 @@ func (g *gen) changeProtocol(consumers bool) {
 func (g *gen) ownGroup() any { return g.odd("$g", "$g", "$none", "") }
 
 func describeGroups(g *gen) {
-	g.ask("DescribeGroups", object{"Groups": some(g, g.group), "IncludeAuthorizedOperations": g.flag()})
+	g.ask("DescribeGroups", object{"Groups": some(g, g.group), "IncludeAuthorizedOperations": g.flag()}, g.described())
+}
+
+// described returns what is not compared in a DescribeGroups. When a group goes back to the
+// classic protocol, Kafka shows what its members shall get, and oncelog what they have.
+func (g *gen) described() object {
+	if g.consumers && g.classics {
+		return object{"ignore": []any{"MemberAssignment"}}
+	}
+	return nil
 }
 
 func describeConsumers(g *gen) {
@@ -96,8 +103,24 @@ func listGroups(g *gen) {
 }
 
 func deleteGroups(g *gen) {
-	g.ask("DeleteGroups", object{"Groups": some(g, g.group)})
-	clear(g.anchored)
+	g.learnDeleted(g.ask("DeleteGroups", object{"Groups": some(g, g.group)}))
+}
+
+// learnDeleted forgets the groups that an answer has deleted. One that an ongoing transaction may
+// have written to gets an offset, because oncelog knows it until the transaction ends.
+func (g *gen) learnDeleted(answer any) {
+	for _, e := range elements(answer, "Groups") {
+		if code(e) != errorcode.None {
+			continue
+		}
+		name, _ := at(e, "Group").(string)
+		if g.anchored[name] = false; g.trial.ongoing() {
+			g.anchor(name)
+		}
+		if name == "$g" {
+			g.consumers, g.classics = false, false
+		}
+	}
 }
 
 // leaveGroup lets a member leave, or removes it as an administrator does.
@@ -179,6 +202,9 @@ func (g *gen) consumerJoin(m *member, request object, version int) {
 	}
 	request["RebalanceTimeoutMillis"], request["ServerAssignor"] = g.odd(long, long, -1), g.assignor()
 	request["SubscribedTopicNames"], request["Topics"] = g.odd(g.subscription(), []any{"$t"}, nil), g.odd([]any{}, []any{}, nil)
+	if list, ok := request["SubscribedTopicNames"].([]any); ok && len(list) == 0 && len(g.members) > 1 {
+		request["SubscribedTopicNames"] = []any{"$u"} // without one Kafka begins no epoch for the member
+	}
 	request["RackID"] = g.odd(nil, "rack", "rack", "")
 	if g.percent(4) { // Kafka resolves valid expressions in the background, at a time that no answer shows
 		request["SubscribedTopicRegex"] = g.one("(", "")

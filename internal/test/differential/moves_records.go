@@ -165,15 +165,22 @@ func fetchInSession(g *gen) {
 
 func listOffsets(g *gen) {
 	list := g.byTopic(false, func(_ string, i int) any {
-		return object{"Partition": i, "Timestamp": g.odd(g.one(-1, -1, -2, -3, 0, g.time(), g.time()), -4, -5, -6, -7, "$now+7200000"),
-			"CurrentLeaderEpoch": g.leaderEpoch()}
+		const latest, earliest, newest = -1, -2, -3
+		time := g.odd(g.one(latest, latest, earliest, newest, 0, g.time(), g.time()), -4, -5, -6, -7, "$now+7200000")
+		if time == newest && g.deleted { // see max-timestamp-below-log-start
+			time = earliest
+		}
+		return object{"Partition": i, "Timestamp": time, "CurrentLeaderEpoch": g.leaderEpoch()}
 	})
 	g.ask("ListOffsets", object{"IsolationLevel": g.IntN(2), "Topics": list, "TimeoutMillis": timeout})
 }
 
 func deleteRecords(g *gen) {
 	list := g.byTopic(false, func(_ string, i int) any { return object{"Partition": i, "Offset": g.offset()} })
-	g.ask("DeleteRecords", object{"Topics": list, "TimeoutMillis": timeout})
+	if !g.trial.ongoing() { // see last-stable-below-start
+		g.ask("DeleteRecords", object{"Topics": list, "TimeoutMillis": timeout})
+		g.deleted = true
+	}
 }
 
 func offsetForEpoch(g *gen) {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -90,12 +89,18 @@ func (r *Run) awaitGroups(p *replay.Player) error {
 // awaitMarkers waits until the transactions of the sequence that are decided are complete.
 func (r *Run) awaitMarkers(p *replay.Player) error {
 	return r.await("transactions are complete", func() (bool, error) {
-		resp, err := p.Ask(&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.Text("$txn"), p.Text("$txn2")}})
-		return err == nil && !slices.ContainsFunc(resp.(*kmsg.DescribeTransactionsResponse).TransactionStates,
-			func(s kmsg.DescribeTransactionsResponseTransactionState) bool {
-				return strings.HasPrefix(s.State, "Prepare")
-			}), err
+		decided, err := hasTransaction(p, "PrepareCommit", "PrepareAbort", "PrepareEpochFence")
+		return !decided, err
 	})
+}
+
+// hasTransaction reports whether a transactional id of the sequence is in one of these states.
+func hasTransaction(p *replay.Player, states ...string) (bool, error) {
+	resp, err := p.Ask(&kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{p.Text("$txn"), p.Text("$txn2")}})
+	return err == nil && slices.ContainsFunc(resp.(*kmsg.DescribeTransactionsResponse).TransactionStates,
+		func(s kmsg.DescribeTransactionsResponseTransactionState) bool {
+			return slices.Contains(states, s.State)
+		}), err
 }
 
 // awaitReady waits until a broker that has just started has its coordinators and producer ids.

@@ -169,6 +169,16 @@ func (t *trial) groupState() string {
 	return resp.(*kmsg.DescribeGroupsResponse).Groups[0].State
 }
 
+// ongoing reports whether a transaction of the sequence is ongoing in Kafka.
+func (t *trial) ongoing() bool {
+	if t.ended {
+		return false
+	}
+	is, err := hasTransaction(t.kafka, "Ongoing")
+	t.fail(err)
+	return is
+}
+
 // parked waits until Kafka has answered a JoinGroup or has begun a rebalance for it, and reports
 // whether the request waits for that.
 func (t *trial) parked(receive object) (parked bool) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"reflect"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -14,8 +15,12 @@ type Difference struct {
 	Want, Got any    // Kafka's value and the other one; nil if absent
 }
 
-// In reports whether the difference is in that field.
-func (d Difference) In(field string) bool { return strings.HasSuffix(d.Path, "."+field) }
+var index = regexp.MustCompile(`\[\d+\]`)
+
+// In reports whether the path ends with that field, or with those fields, without indexes.
+func (d Difference) In(field string) bool {
+	return strings.HasSuffix(index.ReplaceAllString(d.Path, ""), "."+field)
+}
 
 func (d Difference) String() string {
 	return fmt.Sprintf("%s: want %.400s, got %.400s", d.Path, compact(d.Want), compact(d.Got))
