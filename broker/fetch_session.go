@@ -248,10 +248,10 @@ func (x *session) update(req *kmsg.FetchRequest, named []fetchPartition) (sessio
 		x.epoch = 0
 	}
 	x.epoch++
-	x.forgetLocked(req.ForgottenTopics)
 	if len(named) > 0 {
 		x.nameLocked(named)
 	}
+	x.forgetLocked(req.ForgottenTopics) // also what the request names, as in Kafka
 	r := sessionRequest{x, x.epoch, make([]fetchPartition, len(x.partitions))}
 	for i := range x.partitions {
 		r.partitions[i] = x.partitions[i].fetchPartition

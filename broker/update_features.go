@@ -14,6 +14,9 @@ func updateFeatures(c *call, req *kmsg.UpdateFeaturesRequest) *kmsg.UpdateFeatur
 	resp := kmsg.NewPtrUpdateFeaturesResponse()
 	err := c.mayCluster(kmsg.ACLOperationAlter)
 	for _, u := range req.FeatureUpdates {
+		if err == nil && req.Version >= 1 && (u.UpgradeType < 1 || u.UpgradeType > 3) {
+			err = &refusal{errorcode.InvalidUpdateVersion, "the types of updates are 1 (upgrade), 2 and 3 (safe and unsafe downgrade)"}
+		}
 		if err == nil {
 			err = c.checkLevel(u.Feature, u.MaxVersionLevel)
 		}
