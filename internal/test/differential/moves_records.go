@@ -1,8 +1,8 @@
 package differential
 
 import (
+	"cmp"
 	"fmt"
-	"maps"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 )
@@ -53,49 +53,42 @@ func produce(g *gen) {
 
 // produce sends batches of a producer, if there is one, to some partitions, or to those of to.
 func (g *gen) produce(p *producer, version int, to []any) {
-	var names []string // of the topics of the request
-	next := map[string]int{}
-	records := func(topic string, i int) any {
-		b := g.batch()
-		if p != nil {
-			at := fmt.Sprint(topic, "/", i)
-			maps.Copy(b, p.stamp(g, at))
-			next[at] = b["sequence"].(int) + b["records"].(int)
-		}
-		// Kafka does not answer a request whose records are null.
-		return object{"Partition": i, "Records": g.odd([]any{b}, []any{b}, []any{b}, "", []any{b, g.batch()})}
-	}
 	if to == nil {
 		to = g.partitions()
 	}
-	list := []any{}
+	var identity object
+	if p != nil {
+		identity = p.stamp(g)
+	}
+	list, batches := []any{}, map[[2]any]*sentBatch{} // by topic and partition, as in the answer
 	for _, t := range to {
 		name, partitions := at(t, "Topic").(string), []any{}
+		field, topic := "Topic", any(name)
+		if version >= produceByID {
+			field, topic = "TopicID", g.topicID(name)
+		}
 		for _, i := range elements(t, "Partitions") {
-			partitions = append(partitions, records(name, i.(int)))
+			b := g.batch()
+			if p != nil {
+				batches[[2]any{topic, int64(i.(int))}] = p.fill(g, b, identity, fmt.Sprint(name, "/", i))
+			}
+			// Kafka does not answer a request whose records are null.
+			partitions = append(partitions, object{"Partition": i, "Records": g.odd([]any{b}, []any{b}, []any{b}, "", []any{b, g.batch()})})
 		}
-		if names = append(names, name); version >= produceByID {
-			list = append(list, object{"TopicID": g.topicID(name), "Partitions": partitions})
-		} else {
-			list = append(list, object{"Topic": name, "Partitions": partitions})
-		}
+		list = append(list, object{field: topic, "Partitions": partitions})
 	}
 	request := object{"Acks": g.odd(g.one(-1, -1, 1), 2, -2), "TimeoutMillis": timeout, "Topics": list}
-	if p != nil && p.id != nil { // with other acks Kafka would refuse the batch, yet add its partition to the transaction
+	if p != nil && p.id != nil {
 		request["TransactionID"], request["Acks"] = g.odd(p.id, p.id, p.id, nil, "$other"), g.one(-1, -1, 1)
 	}
 	if g.queue == nil && p == nil && g.percent(10) {
 		g.produceUnanswered(version, request)
 		return
 	}
-	answer := g.send("Produce", version, request)
-	for _, name := range names {
-		for _, t := range elements(answer, "Topics") {
-			for _, a := range elements(t, "Partitions") {
-				if p != nil && code(a) == errorcode.None && (at(t, "Topic") == name || at(t, "TopicID") == g.topicID(name)) {
-					at := fmt.Sprint(name, "/", at(a, "Partition"))
-					p.last[at], p.next[at] = p.next[at], max(p.next[at], next[at])
-				}
+	for _, t := range elements(g.send("Produce", version, request), "Topics") {
+		for _, a := range elements(t, "Partitions") {
+			if b := batches[[2]any{cmp.Or(at(t, "TopicID"), at(t, "Topic")), at(a, "Partition")}]; b != nil {
+				p.learn(g, b, version, a)
 			}
 		}
 	}

@@ -70,7 +70,11 @@ func createTopics(g *gen) {
 		}
 		return t
 	})
-	g.ask("CreateTopics", object{"Topics": list, "ValidateOnly": g.percent(20), "TimeoutMillis": timeout})
+	request, more := object{"Topics": list, "TimeoutMillis": timeout}, object{}
+	if g.percent(20) { // Kafka makes up ids, which would take the variables of later topics
+		request["ValidateOnly"], more["ignore"] = true, []any{"TopicID"}
+	}
+	g.ask("CreateTopics", request, more)
 	g.learnTopics()
 }
 

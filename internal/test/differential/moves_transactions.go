@@ -2,6 +2,7 @@ package differential
 
 import (
 	"fmt"
+	"maps"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 )
@@ -44,15 +45,43 @@ func (p *producer) request(g *gen, fields object) object {
 	return fields
 }
 
-// stamp returns the fields of the producer's next batch for a partition, or of a retry.
-func (p *producer) stamp(g *gen, partition string) object {
+// stamp returns the fields that the batches of one request have in common.
+func (p *producer) stamp(g *gen) object {
 	pid, epoch := p.identity(g)
+	return object{"producer": pid, "epoch": epoch, "transactional": (p.id != nil) != g.percent(2)}
+}
+
+// sentBatch is a batch of a producer whose answer has not come yet.
+type sentBatch struct {
+	partition string
+	next      int // the sequence after it
+}
+
+// fill makes a batch the producer's next one for a partition, or a retry.
+func (p *producer) fill(g *gen, b, stamp object, partition string) *sentBatch {
 	next := p.next[partition]
-	return object{
-		"producer": pid, "epoch": epoch, "sequence": g.odd(next, p.last[partition], p.last[partition], next+1, 0),
-		"transactional": (p.id != nil) != g.percent(2),
+	sequence := g.odd(next, p.last[partition], p.last[partition], next+1, 0).(int)
+	maps.Copy(b, stamp)
+	if b["sequence"] = sequence; p.id != nil {
+		delete(b, "damage")
+	}
+	return &sentBatch{partition, sequence + b["records"].(int)}
+}
+
+// learn takes the answer to a batch. If a request that adds partitions implicitly has a batch that
+// is not valid, Kafka adds the partition and oncelog does not, so the sequence ends.
+func (p *producer) learn(g *gen, b *sentBatch, version int, answer any) {
+	switch code(answer) {
+	case errorcode.None:
+		p.last[b.partition], p.next[b.partition] = p.next[b.partition], max(p.next[b.partition], b.next)
+	case errorcode.InvalidRecord, errorcode.InvalidTimestamp, errorcode.MessageTooLarge:
+		byLog := at(answer, "LogStartOffset") != int64(-1) || code(answer) == errorcode.MessageTooLarge
+		g.trial.ended = g.trial.ended || p.id != nil && version >= produceEnlists && byLog
 	}
 }
+
+// produceEnlists is the first version of Produce that adds partitions implicitly.
+const produceEnlists = 12
 
 // version returns a version of an API for the producer's protocol of transactions. The newer
 // one begins with tv2.
@@ -104,7 +133,7 @@ func produceInTransaction(g *gen) {
 		g.send("AddPartitionsToTxn", 3, object{"TransactionalID": p.id, "ProducerID": p.pid, "ProducerEpoch": p.epoch, "Topics": to})
 	}
 	if p.pid != nil {
-		g.produce(p, max(p.version(g, "Produce", 12), 3), to)
+		g.produce(p, max(p.version(g, "Produce", produceEnlists), 3), to)
 	}
 }
 

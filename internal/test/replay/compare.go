@@ -30,7 +30,7 @@ func (d Difference) String() string {
 // did what the other refused, or they say so.
 func (d Difference) Parts(api string) bool {
 	refusedByOne := d.In("ErrorCode") && (d.Want == int64(0) || d.Got == int64(0))
-	return d.In("State") || !Reads(api) && (refusedByOne || d.Path == "")
+	return d.In("State") || !Reads(api) && (refusedByOne || d.Path == "" || d.In("MemberEpoch"))
 }
 
 // Reads reports whether an API leaves the state of a broker as it is.
