@@ -30,8 +30,11 @@ func (d Difference) String() string {
 // did what the other refused, or they say so.
 func (d Difference) Parts(api string) bool {
 	refusedByOne := d.In("ErrorCode") && (d.Want == int64(0) || d.Got == int64(0))
-	return d.In("State") || !Reads(api) && (refusedByOne || d.Path == "" || d.In("MemberEpoch"))
+	return d.In("State") || !Reads(api) && (refusedByOne || d.Path == "" || slices.ContainsFunc(ofMembers, d.In))
 }
+
+// ofMembers are the fields on which the next requests of a member depend.
+var ofMembers = []string{"MemberEpoch", "Generation", "LeaderID"}
 
 // Reads reports whether an API leaves the state of a broker as it is.
 func Reads(api string) bool {
