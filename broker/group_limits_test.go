@@ -177,6 +177,19 @@ func TestGroup_MemoryOfMembers(t *testing.T) {
 	eventually(t, "no memory is charged", func() bool { return b.Metrics().MemoryBytes == 0 })
 }
 
+// TestGroup_MemoryOfManyGroups: a group that has members rebalances when there is no room for new groups.
+func TestGroup_MemoryOfManyGroups(t *testing.T) {
+	w := dial(t, start(t, "", broker.Options{RequestBytesMax: 1 << 20, MemoryMax: 1 << 20}))
+	joined := askCoordinator[*kmsg.JoinGroupResponse](w, joinRequest(3, "running", nil))
+	for i := 0; askCoordinator[*kmsg.JoinGroupResponse](w, joinRequest(3, fmt.Sprint(i), nil)).ErrorCode == 0; i++ {
+		if i > 1000 {
+			t.Fatal("there is no limit")
+		}
+	}
+	wantCodes(w, &kmsg.SyncGroupRequest{Version: 3, Group: "running", MemberID: joined.MemberID, Generation: joined.Generation,
+		GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{{MemberID: joined.MemberID, MemberAssignment: make([]byte, 20_000)}}})
+}
+
 // TestGroup_MemoryOfOffsets: when offsets take all that they may, there are no new ones and no new
 // groups until some are deleted. Those that exist can be committed.
 func TestGroup_MemoryOfOffsets(t *testing.T) {

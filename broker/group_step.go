@@ -33,9 +33,13 @@ func (c *coordinator) run(g *liveGroup, e membership.Event) error {
 	return err
 }
 
-// limits returns what a group may take. No group gets more than half of the memory of all.
+// limits returns what a group may take. No group gets more than half of the memory of all. The last
+// eighth is for groups that have members, so that they can rebalance however many others begin.
 func (c *coordinator) limits(g *liveGroup, batchBytes int) membership.Limits {
 	l := membership.Limits{Room: c.memory.Max() - c.memory.Used(), GroupBytes: c.memory.Max() / 2, BatchBytes: batchBytes}
+	if g.machine.Idle() {
+		l.Room -= c.memory.Max() / 8
+	}
 	if !g.machine.Known() && c.isFull() {
 		l.Room = 0
 	}

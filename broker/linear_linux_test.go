@@ -66,10 +66,10 @@ func workOf(t *testing.T, b *Broker, req kmsg.Request) time.Duration {
 	return now() - began
 }
 
-// TestLinear_EveryAPI: sixteen times the elements take far less than 256 times the work, whether
+// TestLinear_EveryAPI: 32 times the elements take far less than 1024 times the work, whether
 // they are the same, or have other numbers or names.
 func TestLinear_EveryAPI(t *testing.T) {
-	const few, many, factorMax = 500, 8000, 64
+	const few, many, factorMax = 250, 8000, 128
 	changes := map[string]func(reflect.Value, int){
 		"the same": func(reflect.Value, int) {},
 		"numbers":  func(v reflect.Value, i int) { vary(v, i, false) },

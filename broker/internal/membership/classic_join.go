@@ -158,7 +158,7 @@ func (g *Group) park(m *classicMember, e *Join) {
 		g.refuseJoin(m.join, RebalanceInProgress)
 	}
 	g.classic.change(m, func() {
-		m.join = e
+		m.join, e.ProtocolType = e, g.classic.protocolType // the same text, kept once
 		m.clientID, m.clientHost = e.ClientID, e.ClientHost
 		m.session, m.rebalance, m.protocols = e.Session, e.Rebalance, e.Protocols
 	})

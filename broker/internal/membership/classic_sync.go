@@ -48,7 +48,7 @@ func (e *Sync) step(g *Group) {
 		g.refuseSync(m, RebalanceInProgress)
 	}
 	if m.sync = e; m.id != c.leader {
-		e.Assignments = nil
+		*e = Sync{To: e.To} // the rest is not counted as memory of the group
 		return
 	}
 	if code := g.admit(e.bytes(c)); code != OK {
