@@ -16,7 +16,10 @@ type KafkaOptions struct {
 	// DefaultsComplete says that Kafka's own defaults are right for what Defaults lacks. Without
 	// it they remove nothing from topics that were taken over: the node may have had others.
 	DefaultsComplete bool
-	TakeOver         TakeOver
+	// NodeID, if it is not nil, is the node.id that goes with Defaults. It counts as DefaultsComplete
+	// unless the directory has another id.
+	NodeID   *int
+	TakeOver TakeOver
 }
 
 // TakeOver says when the metadata of the Kafka node that had the directory is taken over.
@@ -59,7 +62,7 @@ func (s *Store) Configure(ctx context.Context, o KafkaOptions) error {
 	if err != nil {
 		return err
 	}
-	d.Static, d.Complete = o.Defaults, o.DefaultsComplete
+	d.Static, d.Complete = o.Defaults, o.DefaultsComplete || o.NodeID != nil && takeover.IsNode(s.catalog, *o.NodeID)
 	plan := &takeover.Plan{Defaults: d}
 	if !s.options.ReadOnly {
 		if plan, err = s.planTakeOver(ctx, takeover.Mode(o.TakeOver), plan); err != nil {

@@ -23,7 +23,7 @@ import (
 type TopicDefaults struct {
 	Node, Cluster map[string]string // Kafka's dynamic defaults of one broker, and of all; they are stored
 	Static        map[string]string // KafkaOptions.Defaults
-	Complete      bool              // KafkaOptions.DefaultsComplete
+	Complete      bool              // KafkaOptions.DefaultsComplete, or what its NodeID implies
 }
 
 // defaultsProperty has the dynamic defaults, as JSON.

@@ -53,7 +53,7 @@ type Options struct {
 	NodeID *int
 	// TakeOver says when the topic configurations, access rules and users of that node are taken
 	// over; see oncelog.Store.Configure. Kafka's defaults remove records from its topics only if
-	// NodeID is set, or Topics has cleanup.policy or retention.ms. These options replace Store.Kafka.
+	// NodeID is its id, or Topics has cleanup.policy or retention.ms. These options replace Store.Kafka.
 	TakeOver oncelog.TakeOver
 
 	Groups GroupOptions

@@ -11,7 +11,6 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/scram"
-	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
@@ -21,7 +20,7 @@ import (
 func (o *Options) kafka() *oncelog.KafkaOptions {
 	_, policy := o.Topics["cleanup.policy"]
 	_, retention := o.Topics["retention.ms"]
-	return &oncelog.KafkaOptions{Defaults: o.Topics, DefaultsComplete: o.NodeID != nil || policy || retention, TakeOver: o.TakeOver}
+	return &oncelog.KafkaOptions{Defaults: o.Topics, DefaultsComplete: policy || retention, NodeID: o.NodeID, TakeOver: o.TakeOver}
 }
 
 // nodeMax leaves ids for virtual brokers.
@@ -63,16 +62,16 @@ func (b *Broker) takeOver(ctx context.Context) error {
 // checkLost logs once that a repair has lost the access rules and users. It returns an error instead
 // if the options ask for rules, and what these protected would be open.
 func (b *Broker) checkLost(ctx context.Context) error {
-	if lost, err := b.store.Property(datadir.AccessLostProperty); err != nil || lost == "" {
+	if lost, err := b.store.Property(kraft.AccessLostProperty); err != nil || lost == "" {
 		return err
 	}
-	const what = "a repair has made " + datadir.ManifestFile + " anew, so that all stored access rules and users are lost"
+	const what = "a repair has made the manifest anew, so that all stored access rules and users are lost"
 	if o := &b.options.Access; o.Enforce && o.AllowWithoutRule {
 		return fmt.Errorf("%w: %s, and with allow.everyone.if.no.acl.found=true all that they protected would be open: "+
 			"restore a backup, or start once with false and make the rules again", oncelog.ErrInvalidOptions, what)
 	}
 	b.logger.Warn(what + ": make them again, if there were any")
-	if err := b.store.SetProperty(ctx, datadir.AccessLostProperty, ""); !errors.Is(err, oncelog.ErrReadOnly) {
+	if err := b.store.SetProperty(ctx, kraft.AccessLostProperty, ""); !errors.Is(err, oncelog.ErrReadOnly) {
 		return err
 	}
 	return nil

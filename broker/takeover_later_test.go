@@ -107,3 +107,16 @@ func TestStart_RulesLostByRepair(t *testing.T) {
 		t.Errorf("the next start logs %q", text)
 	}
 }
+
+// TestTakeOver_OtherNodeID: options with the id of another node say nothing about this one's retention.
+func TestTakeOver_OtherNodeID(t *testing.T) {
+	dir, o := kafkaNode(t)
+	for _, id := range []int{1, 3} {
+		o.NodeID = &id
+		b := start(t, dir, o)
+		if clicks := inEffect(t, b.Store(), "clicks"); (clicks.RetentionAge > 0) != (id == 3) {
+			t.Errorf("with id %d clicks has %+v", id, clicks)
+		}
+		stop(t, b)
+	}
+}

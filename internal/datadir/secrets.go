@@ -11,10 +11,6 @@ import (
 // usersProperty has the hashes of the passwords of a broker's users.
 const usersProperty = "access.users"
 
-// AccessLostProperty marks a manifest that a repair made anew, until a broker has said that its access
-// rules and users are lost.
-const AccessLostProperty = "access.lost"
-
 // bootstrapFile has the first records of Kafka's metadata log, users included.
 const bootstrapFile = "bootstrap.checkpoint"
 

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/logscan/repair"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -256,7 +257,7 @@ func (v *repairView) mendManifest() error {
 	v.salvaged = true
 	// Greater than all ids that were reserved: those are fewer than the milliseconds since 1970.
 	first := datadir.KafkaIDs + v.now().UnixMilli()
-	v.UseManifest(&datadir.Manifest{IDs: datadir.IDRange{First: first, End: first + 1}, Properties: map[string]string{datadir.AccessLostProperty: "repair"}})
+	v.UseManifest(&datadir.Manifest{IDs: datadir.IDRange{First: first, End: first + 1}, Properties: map[string]string{kraft.AccessLostProperty: "repair"}})
 	return flaws.Unreadable()
 }
 

@@ -21,6 +21,10 @@ const TakenProperty = "kafka.taken"
 // until a broker has added it to its own rules and users.
 const AccessProperty = "kafka.access"
 
+// AccessLostProperty marks a store whose manifest a repair has made anew, until a broker has reported
+// that its access rules and users are lost.
+const AccessLostProperty = "access.lost"
+
 // Properties of a store that identify the node. They have the same names in meta.properties.
 const (
 	NodeProperty    = "node.id"

@@ -42,7 +42,7 @@ func (p *Plan) setMark(m mark) error {
 
 // takeChanges takes what Kafka has changed since the metadata was taken. A topic gets Kafka's
 // configuration if Kafka has changed it, since an earlier one may remove records. Rules, users and
-// defaults are only added, and only with Force: they cannot be told from those that were set here.
+// defaults are only added, and only with Force: the store does not record which are Kafka's.
 func (p *Plan) takeChanges(c *catalog.Catalog, cluster *kraft.Cluster, mode Mode) error {
 	var before mark
 	text := c.StoredProperty(kraft.TakenProperty)

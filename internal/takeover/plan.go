@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/kraft"
@@ -35,6 +36,13 @@ type Plan struct {
 	changed  bool           // Kafka has changed rules, users or defaults since they were taken
 	unread   error          // why the metadata that should be taken cannot be
 	left     []string       // configurations that are not possible here
+}
+
+// IsNode reports whether the directory has this node id, or none. A damaged meta.properties confirms
+// no id.
+func IsNode(c *catalog.Catalog, id int) bool {
+	node, err := c.Property(kraft.NodeProperty)
+	return err == nil && (node == "" || node == strconv.Itoa(id))
 }
 
 // Prepare reads the metadata, if the state of the directory and the mode call for that.

@@ -33,6 +33,8 @@ func (s *serving) setSuperUsers(v settings.Value) {
 	for _, user := range s.options.Access.SuperUsers {
 		if !strings.Contains(user, ":") {
 			v.WantPart(user, "users such as User:admin, with ; between them")
+		} else if strings.Count(user, "User:") > 1 {
+			v.Warn("has a user with User: in its name: list users with ; between them")
 		}
 	}
 }

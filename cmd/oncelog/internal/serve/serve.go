@@ -2,6 +2,7 @@ package serve
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -108,6 +109,9 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	defer admin.Close()
 	began := time.Now()
 	b, err := broker.Start(dir, s.options)
+	if errors.Is(err, oncelog.ErrInvalidOptions) {
+		err = errors.New(strings.TrimPrefix(err.Error(), "oncelog: ")) // the command adds its name
+	}
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/kraft"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // flagProperties are the properties that flags set, besides --listen, which setListeners reads.
@@ -113,15 +114,15 @@ func (s *serving) setDefaultDir(p *settings.Properties, standard string) {
 	s.dir = standard
 }
 
-// setMetadataDir ignores a directory without metadata. The store says so if it lacks what Kafka knew.
+// setMetadataDir ignores a directory without usable metadata. The store says what it then lacks.
 func (s *serving) setMetadataDir(v settings.Value) {
-	switch _, err := os.Stat(filepath.Join(v.Text, kraft.Dir)); {
-	case err == nil:
-		s.options.Store.MetadataDir = v.Text
-	case errors.Is(err, fs.ErrNotExist): // Kafka has not run with this configuration
-		v.Warn("has no effect: the directory has no %s", kraft.Dir)
-	default:
+	switch partitions, err := kraft.CountPartitions(vfs.Machine(), v.Text); {
+	case err != nil:
 		v.Refuse("cannot be read: %v", err)
+	case partitions == nil:
+		v.Warn("has no effect: its %s is missing or damaged", kraft.Dir)
+	default:
+		s.options.Store.MetadataDir = v.Text
 	}
 }
 
@@ -131,6 +132,12 @@ func (s *serving) setAdmin(v settings.Value) {
 	}
 	s.admin = v.Text
 }
+
+// inProperties rewrites an error about the options of a broker with the names of their properties.
+var inProperties = strings.NewReplacer(oncelog.ErrInvalidOptions.Error()+": ", "", "Topics: "+oncelog.ErrInvalidConfig.Error()+": ", "for topics, ",
+	"MemoryMax", "queued.max.request.bytes", "RequestBytesMax", "socket.request.max.bytes", "NodeID", "node.id", "VirtualBrokers", "oncelog.virtual.brokers",
+	"Groups.SessionMax", "group.max.session.timeout.ms", "SessionMin", "group.min.session.timeout.ms",
+	"Groups.Session", "group.consumer.session.timeout.ms", "Heartbeat", "group.consumer.heartbeat.interval.ms")
 
 // check reports whether the broker takes options that come from these values. If not, it records the
 // problem for the last one that is set.
@@ -144,7 +151,7 @@ func check(o broker.Options, from ...settings.Value) bool {
 			continue
 		}
 		if v.Showable() {
-			v.Refuse("is not possible: %s", strings.TrimPrefix(err.Error(), oncelog.ErrInvalidOptions.Error()+": "))
+			v.Refuse("is not possible: %s", inProperties.Replace(err.Error()))
 		} else {
 			v.Refuse("is not possible")
 		}

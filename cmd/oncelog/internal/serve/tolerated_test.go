@@ -50,7 +50,10 @@ func TestSettings_Tolerated(t *testing.T) {
 		{"listeners=PLAINTEXT://:1\nadvertised.listeners=PLAINTEXT://a:1,HOST://b:2", "", ":1 as a:1 map[]", "HOST, and no listener"},
 		{sasl, "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:2", ":1 as a:2 SASL map[]", "PLAINTEXT, and no listener"},
 		{"", "KAFKA_ADVERTISED_LISTENERS=PLAINTEXT://a:2", "localhost:9092 as a:2 map[]", "listens on 9092"},
-		{"metadata.log.dir=" + t.TempDir(), "", "localhost:9092 map[]", "no __cluster_metadata-0"},
+		{"metadata.log.dir=" + t.TempDir(), "", "localhost:9092 map[]", "__cluster_metadata-0 is missing"},
+		{"queued.max.request.bytes=5000", "", "", "want at least socket.request.max.bytes"},
+		{"log.segment.bytes=1", "", "", "possible: for topics, segment.bytes is"},
+		{"authorizer.class.name=StandardAuthorizer\nsuper.users=User:a, User:b", "", "localhost:9092 map[]", "with ; between them"},
 	} {
 		s, err := configured(t, "log.dir=/a\n"+c.file, strings.Split(c.variables, "|"))
 		got, said := fmt.Sprint(summary(s), " ", s.options.Users), strings.Join(s.warnings, "\n")
