@@ -7,7 +7,7 @@ import (
 
 // appendAny appends a random batch to a partition. During another operation it never waits.
 func (h *history) appendAny(p *partition, l *log.Log) {
-	nested := h.disk.inSync
+	nested := h.disk.InSync
 	o := log.AppendOptions{NoWait: nested || h.chance(0.4)}
 	if h.chance(0.15) {
 		o.Durability = log.DurabilityFsync

@@ -45,7 +45,7 @@ func (h *history) entry(p *partition, o batch.BuilderOptions, n int) entry {
 		size = h.rng.IntN(900 / n)
 	}
 	// Not during another operation: such a batch is synced by the goroutine that appends it.
-	if most := int(min(p.config.SegmentBytes/2, 32<<10)); most >= largeBytes && !h.disk.inSync && h.chance(0.06) {
+	if most := int(min(p.config.SegmentBytes/2, 32<<10)); most >= largeBytes && !h.disk.InSync && h.chance(0.06) {
 		size = (largeBytes/2 + h.rng.IntN(most-largeBytes/2)) / n
 	}
 	return h.batchOf(p, o, n, size, nil)
@@ -92,7 +92,7 @@ func (h *history) stamped(p *partition, b batch.Batch, m *batch.Marker, times []
 // content distinguishes the two.
 func (h *history) plainBatch(p *partition) entry {
 	i := slices.IndexFunc(p.truncated, func(e entry) bool { return e.header.BaseOffset == p.end() })
-	if i >= 0 && h.chance(0.7) && p.truncated[i].marker == nil && !h.disk.inSync {
+	if i >= 0 && h.chance(0.7) && p.truncated[i].marker == nil && !h.disk.InSync {
 		e := &p.truncated[i]
 		return h.batchOf(p, plainOptions(), len(e.times), e.size, slices.Clone(e.times))
 	}

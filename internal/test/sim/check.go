@@ -360,7 +360,7 @@ func (h *history) retryAll(p *partition, l *log.Log) {
 		}
 		b := s.batches[len(s.batches)-1]
 		if e := h.producerBatch(p, batch.Producer{ID: id, Epoch: s.epoch}, b.first, int(b.end-b.base)+1, isTransactional(id)); !h.dead() {
-			h.append(p, l, e, log.AppendOptions{NoWait: h.disk.inSync})
+			h.append(p, l, e, log.AppendOptions{NoWait: h.disk.InSync})
 		}
 	}
 }
@@ -369,7 +369,7 @@ func (h *history) retryAll(p *partition, l *log.Log) {
 func (h *history) checkLeftovers() {
 	for _, p := range h.partitions() {
 		path := filepath.Join(dir, p.tp.String())
-		entries, err := h.disk.mem.ReadDir(path)
+		entries, err := h.disk.Mem.ReadDir(path)
 		if err != nil {
 			h.fail("%s: %v", p.tp, err)
 		}

@@ -52,13 +52,13 @@ func (h *history) copyStore() {
 	h.copies.made++
 	to := fmt.Sprintf("copy%d", h.copies.made)
 	instants := []instant{h.instant()}
-	between := h.disk.duringSync
-	h.disk.duringSync = func() {
+	between := h.disk.DuringSync
+	h.disk.DuringSync = func() {
 		between()
 		instants = append(instants, h.instant())
 	}
 	_, err := s.c.Snapshot(ctx, to)
-	h.disk.duringSync = between
+	h.disk.DuringSync = between
 	h.tracef("copy to %s: %v", to, err)
 	if h.dead() {
 		return
@@ -69,7 +69,7 @@ func (h *history) copyStore() {
 			h.fail("the store cannot be copied: %v", err)
 		}
 		for _, left := range []string{to, to + catalog.PartialSuffix} {
-			if _, err := h.disk.mem.Stat(left); !errors.Is(err, fs.ErrNotExist) {
+			if _, err := h.disk.Mem.Stat(left); !errors.Is(err, fs.ErrNotExist) {
 				h.fail("a copy that failed leaves %s: %v", left, err)
 			}
 		}
@@ -82,7 +82,7 @@ func (h *history) copyStore() {
 
 // openCopy opens the last copy after a power loss, and compares it with the model.
 func (h *history) openCopy(to string, instants []instant) {
-	mem := h.disk.mem.CrashClone(vfs.CrashOptions{})
+	mem := h.disk.Mem.CrashClone(vfs.CrashOptions{})
 	mem.SetCapacity(0)
 	c, err := catalog.Open(catalog.Options{Dir: to, Log: log.Options{FS: mem, Now: h.clock, Replicated: h.setup.replicated}, Manual: true, Direct: true})
 	if err != nil {
@@ -152,7 +152,7 @@ func (h *history) checkCopy() {
 // dropCopy removes the last copy.
 func (h *history) dropCopy() {
 	for _, path := range slices.Backward(slices.Sorted(maps.Keys(h.copies.tree))) {
-		if err := h.disk.mem.Remove(path); err != nil {
+		if err := h.disk.Mem.Remove(path); err != nil {
 			h.fail("remove a copy: %v", err)
 		}
 	}
@@ -162,7 +162,7 @@ func (h *history) dropCopy() {
 // files returns the content of all files below a directory by path, with "" for directories.
 func (h *history) files(dir string) map[string]string {
 	all := map[string]string{dir: ""}
-	entries, err := h.disk.mem.ReadDir(dir)
+	entries, err := h.disk.Mem.ReadDir(dir)
 	if err != nil {
 		h.fail("a copy is gone: %v", err)
 	}
@@ -172,7 +172,7 @@ func (h *history) files(dir string) map[string]string {
 			maps.Copy(all, h.files(path))
 			continue
 		}
-		b, err := vfs.ReadFile(h.disk.mem, path, 1<<30)
+		b, err := vfs.ReadFile(h.disk.Mem, path, 1<<30)
 		if err != nil {
 			h.fail("read a copy: %v", err)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -28,9 +29,9 @@ var faults = []fault{
 	{"short_write", func(h *history, n int) { h.disk.failIn(n, faultfs.Short, syscall.EIO, faultfs.Write) }},
 	{"torn_write", func(h *history, n int) { h.disk.failIn(n, faultfs.Torn, syscall.EIO, faultfs.Write) }},
 	{"lost_sync", func(h *history, n int) { h.disk.failIn(n, faultfs.Lose, syscall.EIO, faultfs.Sync) }},
-	{"kill", func(h *history, n int) { h.disk.crashIn(n, false) }},
-	{"power", func(h *history, n int) { h.disk.crashIn(n, false) }},
-	{"torn_power", func(h *history, n int) { h.disk.crashIn(n, true) }},
+	{"kill", func(h *history, n int) { h.disk.CrashIn(n, false) }},
+	{"power", func(h *history, n int) { h.disk.CrashIn(n, false) }},
+	{"torn_power", func(h *history, n int) { h.disk.CrashIn(n, true) }},
 }
 
 // TestEveryOperationFails runs a script of all writing operations with the n-th operation of
@@ -78,7 +79,7 @@ func runScript(t *testing.T, f fault, life int, bare bool, n int) (at int, came 
 		case nil:
 		case inconclusive:
 			at, came = armed.happenedAt-from, true
-		case *Violation:
+		case *rig.Violation:
 			t.Fatalf("operation %d: %s\n%s\n%s", n, r.What, strings.Join(r.Trace[max(len(r.Trace)-40, 0):], "\n"), r.What)
 		default:
 			panic(r)
@@ -87,11 +88,11 @@ func runScript(t *testing.T, f fault, life int, bare bool, n int) (at int, came 
 	for i := range life {
 		h.runActs(script[i])
 	}
-	armed, from = h.disk, h.disk.fs.Count()
+	armed, from = h.disk, h.disk.FS.Count()
 	f.arm(h, n)
 	h.runActs(script[life])
 	came = armed.happened
-	h.disk.crashAt = never
+	h.disk.CrashAt = rig.Never
 	h.disk.disarm()
 	if f.name == "kill" || n%2 == 0 && !came {
 		h.nextLife(lossKill)

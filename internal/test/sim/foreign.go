@@ -36,7 +36,7 @@ func (h *history) runForeignWriter() {
 	if p.unopened != lossNone || !h.ordered(p) || h.find(p.tp.Topic).pending != nil || h.find(p.tp.Topic).uncertain {
 		return
 	}
-	mem := h.disk.mem
+	mem := h.disk.Mem
 	before := mem.KillClone()
 	// Without a journal its writes simply count, also if a power loss takes the manifest that
 	// names the journal.
@@ -139,7 +139,7 @@ func (h *history) detectedForeign(err error, found *vfs.Mem) bool {
 	if f == nil || !f.wrote || !other {
 		return false
 	}
-	if !sameFiles(found, h.disk.mem, dir) {
+	if !sameFiles(found, h.disk.Mem, dir) {
 		h.fail("the store does not open, and changed something: %v", err)
 	}
 	h.tracef("detected: %v", err)

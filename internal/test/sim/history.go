@@ -10,22 +10,12 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
-
-// Violation is a broken guarantee of the engine.
-type Violation struct {
-	Seed  uint64
-	What  string
-	Trace []string // what happened, if it was recorded
-}
-
-func (v *Violation) Error() string {
-	return fmt.Sprintf("sim: seed %d: %s", v.Seed, v.What)
-}
 
 // Counts reports how much was tested.
 type Counts struct {
@@ -134,7 +124,7 @@ func (h *history) use(s setup) {
 // newDisk returns a disk with the given files.
 func (h *history) newDisk(mem *vfs.Mem) *disk {
 	mem.SetCopyOnWrite(h.copyOnWrite())
-	return newDisk(mem, h.rng, func() int64 { return h.now })
+	return newDisk(mem, h.rng, h.clock)
 }
 
 func (h *history) clock() time.Time { return time.UnixMilli(h.now) }
@@ -198,17 +188,17 @@ func (h *history) logConfig(c catalog.TopicConfig) log.Config {
 func (h *history) tracef(format string, args ...any) {
 	if h.keep {
 		line := fmt.Sprintf(format, args...)
-		h.trace = append(h.trace, fmt.Sprintf("%6d  %s", h.disk.fs.Count(), line))
+		h.trace = append(h.trace, fmt.Sprintf("%6d  %s", h.disk.FS.Count(), line))
 	}
 }
 
 // fail ends the history with a violation.
 func (h *history) fail(format string, args ...any) {
-	panic(&Violation{Seed: h.seed, What: fmt.Sprintf(format, args...), Trace: h.trace})
+	panic(&rig.Violation{Seed: h.seed, What: fmt.Sprintf(format, args...), Trace: h.trace})
 }
 
 // dead reports whether the process died. Its answers are then lost.
-func (h *history) dead() bool { return h.disk.dead }
+func (h *history) dead() bool { return h.disk.Dead }
 
 // partitions returns the partitions of all topics that certainly exist.
 func (h *history) partitions() (list []*partition) {
@@ -285,7 +275,7 @@ func (h *history) journalFailed(err error) bool {
 		return false
 	}
 	h.tracef("the journal failed: %v", err)
-	h.disk.dead = true
+	h.disk.Dead = true
 	return true
 }
 
@@ -306,7 +296,7 @@ func (h *history) checkLatched(p *partition, l *log.Log) {
 // freeSpace ends a shortage of disk space.
 func (h *history) freeSpace() {
 	if h.full {
-		h.disk.mem.SetCapacity(0)
+		h.disk.Mem.SetCapacity(0)
 		h.full = false
 		h.tracef("space again")
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -62,7 +63,7 @@ func liveRound(t *testing.T, mem *vfs.Mem, writers []*liveWriter, limit int64) {
 	var n atomic.Int64
 	fsys := faultfs.New(mem, faultfs.Plan{Hook: func(faultfs.Op) error {
 		if n.Add(1) > limit {
-			return errCrashed
+			return rig.ErrCrashed
 		}
 		return nil
 	}})

@@ -3,12 +3,12 @@
 package sim
 
 import (
-	"errors"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/test/rig"
 )
 
 // plantedHistories is the number of histories within which a seeded bug must be found.
@@ -42,40 +42,35 @@ func TestPlanted(t *testing.T) {
 	for _, bug := range plant.All {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
 			plant.Set(bug)
-			counts, begin := plantedRun(plantedSetups[bug])
-			v, found := errors.AsType[*Violation](begin.err)
-			if !found {
-				t.Fatalf("not found in %d histories, %s", counts.Histories, begin.took.Round(time.Millisecond))
+			begin := time.Now()
+			counts, v := plantedRun(plantedSetups[bug])
+			took := time.Since(begin).Round(time.Millisecond)
+			if v == nil {
+				t.Fatalf("not found in %d histories, %s", counts.Histories, took)
 			}
 			plant.Set(plant.None)
-			if v := Replay(v.Seed); v != nil {
+			if v := runner.Replay(v.Seed); v != nil {
 				t.Fatalf("seed %d fails without any bug: %s", v.Seed, v.What)
 			}
-			t.Logf("found in history %d, after %s: seed %d: %s", counts.Histories, begin.took.Round(time.Millisecond), v.Seed, firstLine(v.What))
+			t.Logf("found in history %d, after %s: seed %d: %s", counts.Histories, took, v.Seed, firstLine(v.What))
 		})
 	}
 	plant.Set(plant.None)
 	n := uint64(0)
-	if _, err := runAll(func() (uint64, bool) { n++; return n, n <= 200 }); err != nil {
+	if _, err := runner.RunAll(func() (uint64, bool) { n++; return n, n <= 200 }, ""); err != nil {
 		t.Fatalf("found without any bug: %v", err)
 	}
 }
 
-type outcome struct {
-	err  error
-	took time.Duration
-}
-
 // plantedRun runs seeds 1, 2, 3 … whose setups fit.
-func plantedRun(fits func(*setup) bool) (Counts, outcome) {
-	begin, seed, n := time.Now(), uint64(0), 0
-	counts, err := runAll(func() (uint64, bool) {
+func plantedRun(fits func(*setup) bool) (Counts, *rig.Violation) {
+	seed, n := uint64(0), 0
+	return runner.RunAll(func() (uint64, bool) {
 		for seed++; fits != nil && !fits(&newHistory(seed, false).setup); seed++ {
 		}
 		n++
 		return seed, n <= plantedHistories
-	})
-	return counts, outcome{err, time.Since(begin)}
+	}, "")
 }
 
 func firstLine(s string) string {

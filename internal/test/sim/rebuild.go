@@ -22,7 +22,7 @@ func (h *history) readOnly(mem *vfs.Mem, p *partition) log.Options {
 // inspect checks the files that a clean close left: Verify finds no damage, and the logs give
 // the same state without indexes and snapshots.
 func (h *history) inspect() {
-	mem := h.disk.mem.KillClone()
+	mem := h.disk.Mem.KillClone()
 	for _, p := range h.partitions() {
 		report, err := log.Verify(context.Background(), h.readOnly(mem, p), log.VerifyOptions{})
 		if err != nil {

@@ -2,12 +2,9 @@ package sim
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"runtime/debug"
 	"strings"
-	"time"
 
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 )
@@ -15,49 +12,23 @@ import (
 // ctx never ends: an operation that waits for something else would hang the history.
 var ctx = context.Background()
 
-// Run runs the history of a seed. The error is a *Violation, also for a panic of the engine.
-// With keep, the violation has a trace of what happened.
-func Run(seed uint64, keep bool) (Counts, error) {
+// Run runs the history of a seed. With keep, a violation has a trace of what happened.
+func Run(seed uint64, keep bool) (Counts, *rig.Violation) {
 	h := newHistory(seed, keep)
-	defer stuckAfter(seed).Stop()
-	err := h.run()
+	v := rig.Guard(seed, &h.trace, h.run)
 	h.count.Histories = 1
-	h.count.Operations = int64(h.base + h.disk.fs.Count())
-	return h.count, err
-}
-
-// stuckTime limits a history, which normally takes milliseconds, to find operations that wait
-// forever. It is long because a busy machine can suspend a process for a while.
-const stuckTime = 5 * time.Minute
-
-// stuckAfter ends the program with the stacks of all goroutines after stuckTime, unless it is
-// stopped.
-func stuckAfter(seed uint64) *time.Timer {
-	return time.AfterFunc(stuckTime, func() {
-		debug.SetTraceback("all")
-		panic(fmt.Sprintf("sim: seed %d is stuck", seed))
-	})
-}
-
-// Replay runs a seed again and keeps its trace.
-func Replay(seed uint64) *Violation {
-	_, err := Run(seed, true)
-	v, _ := errors.AsType[*Violation](err)
-	return v
+	h.count.Operations = int64(h.base + h.disk.FS.Count())
+	return h.count, v
 }
 
 // inconclusive is the panic value that ends a history without a result. If a directory cannot
 // be read while the store opens, the rest of an unfinished creation counts as a topic.
 type inconclusive struct{}
 
-func (h *history) run() (err error) {
+func (h *history) run() {
 	defer func() {
-		switch r := recover().(type) {
-		case nil, inconclusive:
-		case *Violation:
-			err = r
-		default:
-			err = &Violation{Seed: h.seed, What: fmt.Sprintf("panic: %v\n%s", r, debug.Stack()), Trace: h.trace}
+		if r := recover(); r != nil && r != (inconclusive{}) {
+			panic(r)
 		}
 	}()
 	lives := 2 + h.rng.IntN(5)
@@ -68,7 +39,6 @@ func (h *history) run() (err error) {
 	}
 	h.nextLife(lossNone)
 	h.verifyEnd()
-	return nil
 }
 
 // life runs one life of the process. The last one ends cleanly.
@@ -83,7 +53,8 @@ func (h *history) life(last bool) {
 	// The crash comes while the store opens, or at any time later.
 	switch {
 	case h.crashInOpen && !last:
-		h.disk.crashAt, h.disk.syncs, end = h.disk.fs.Count(), 1+h.rng.IntN(12), 9
+		h.disk.CrashAtSync(1 + h.rng.IntN(12))
+		end = 9
 	case end >= 6:
 		h.disk.crashSoon(80)
 	case end >= 2:
@@ -92,7 +63,7 @@ func (h *history) life(last bool) {
 		h.armFailure(60)
 	}
 	if h.begin() {
-		h.disk.duringSync = h.actDuringSync
+		h.disk.DuringSync = h.actDuringSync
 		for range 5 + h.rng.IntN(60) {
 			if h.dead() {
 				break
@@ -102,12 +73,12 @@ func (h *history) life(last bool) {
 		if last && !h.dead() {
 			h.quiesce()
 		}
-		h.disk.duringSync = nil
+		h.disk.DuringSync = nil
 	} else if h.dead() {
 		h.count.InRecovery++
 	}
 	if !h.dead() {
-		h.disk.crashAt = never
+		h.disk.CrashAt = rig.Never
 		if end < 2 || last {
 			h.end(last)
 		}
@@ -123,9 +94,9 @@ func (h *history) begin() bool {
 		h.tracef("open, after %s", h.loss)
 		var found *vfs.Mem
 		if h.foreign != nil {
-			found = h.disk.mem.KillClone()
+			found = h.disk.Mem.KillClone()
 		}
-		sys, err := h.open(h.disk.fs, h.clock)
+		sys, err := h.open(h.disk.FS, h.clock)
 		if failed = h.disk.failed; failed {
 			h.disk.disarm()
 			h.count.Failures++
@@ -234,7 +205,7 @@ func (l loss) String() string {
 
 // setFiles continues the history on a new disk with the given files.
 func (h *history) setFiles(mem *vfs.Mem) {
-	h.base += h.disk.fs.Count()
+	h.base += h.disk.FS.Count()
 	h.count.Freed += h.disk.headers / 2
 	broken := h.disk.broken
 	if h.chance(0.5) {

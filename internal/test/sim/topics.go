@@ -55,7 +55,7 @@ func (h *history) recreateTopic() {
 	h.tracef("background")
 	h.sys.work()
 	if !h.last && !h.dead() && h.chance(0.5) {
-		h.disk.crashIn(0, false)
+		h.disk.CrashIn(0, false)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -84,7 +85,7 @@ func (h *history) act() {
 	case 6:
 		if !h.full && h.chance(0.3) {
 			h.full = true
-			h.disk.mem.SetCapacity(max(h.disk.mem.Used()+int64(h.rng.IntN(100_000)), 1))
+			h.disk.Mem.SetCapacity(max(h.disk.Mem.Used()+int64(h.rng.IntN(100_000)), 1))
 			h.tracef("the disk is full")
 		}
 		return
@@ -158,7 +159,7 @@ func (h *history) actOn(p *partition, l *log.Log) {
 // writeBack writes back some dirty pages, as the kernel may at any time.
 func (h *history) writeBack() {
 	h.tracef("the kernel writes back")
-	h.disk.mem.WriteBack(vfs.CrashOptions{Rand: h.rng, KeepUnsynced: h.rng.Float64()})
+	h.disk.Mem.WriteBack(vfs.CrashOptions{Rand: h.rng, KeepUnsynced: h.rng.Float64()})
 }
 
 // burst appends many batches to many partitions without waiting: more than a run of the journal
@@ -184,7 +185,7 @@ func (h *history) burst(list []*partition) {
 
 // crashSoon sometimes makes the process die soon. It is called after rare operations.
 func (h *history) crashSoon() {
-	if !h.last && h.disk.crashAt == never && h.chance(0.25) {
+	if !h.last && h.disk.CrashAt == rig.Never && h.chance(0.25) {
 		h.disk.crashSoon(20)
 	}
 }
@@ -250,10 +251,10 @@ func (h *history) mayWait(p *partition) bool {
 
 // alone runs f, which holds locks that appends need, without any operation during its syncs.
 func (h *history) alone(f func()) {
-	inside := h.disk.inSync
-	h.disk.inSync = true
+	inside := h.disk.InSync
+	h.disk.InSync = true
 	f()
-	h.disk.inSync = inside
+	h.disk.InSync = inside
 }
 
 func (h *history) checkpoint() {
@@ -306,7 +307,7 @@ func (h *history) anyLatched() bool {
 func (h *history) quiesce() {
 	h.freeSpace()
 	h.repairSegments()
-	h.disk.duringSync = nil
+	h.disk.DuringSync = nil
 	h.sys.work() // empties a journal that was full
 	// Open all of them first: a latched log may block the others.
 	for _, p := range h.partitions() {

@@ -79,7 +79,7 @@ func (h *history) initialise(c *client) {
 		h.given(got)
 		c.identity, c.ready, c.maybeFenced, c.sequence = got, true, false, map[oncelog.TopicPartition]int32{}
 		h.settleUnknown(c)
-	case h.disk.dead:
+	case h.disk.Dead:
 		c.restart()
 	case errors.Is(err, txn.ErrConcurrent): // its ongoing transaction is being aborted
 		c.maybeFenced = true
@@ -121,7 +121,7 @@ func (h *history) begin(c *client) {
 func (h *history) checkError(c *client, what string, err error) {
 	h.tracef("%s: %s: %v", c.id, what, err)
 	switch {
-	case h.disk.dead:
+	case h.disk.Dead:
 	case errors.Is(err, txn.ErrConcurrent): // a real client could retry; this one starts again
 	case !c.maybeFenced:
 		h.fail("%s: %s: %v, but nothing can have fenced it", c.id, what, err)
@@ -245,7 +245,7 @@ func (h *history) end(c *client, commit bool) {
 	next, err := h.store.Transactions().End(h.ctx, c.id, t.identity, o)
 	h.tracef("%s: end %v of %s, async %v, level %v: %v, %v", c.id, commit, t, o.Async, o.Durability, next, err)
 	if err != nil {
-		if commit && !h.disk.dead && !errors.Is(err, txn.ErrOutcomeUnknown) {
+		if commit && !h.disk.Dead && !errors.Is(err, txn.ErrOutcomeUnknown) {
 			t.outcome = ongoing // a definite refusal
 		}
 		h.checkError(c, "end", err)
@@ -263,7 +263,7 @@ func (h *history) end(c *client, commit bool) {
 		if err == nil && again != next {
 			h.fail("%s: end of %s is answered %v, and once more %v", c.id, t, next, again)
 		}
-		if err != nil && !h.disk.dead && !errors.Is(err, txn.ErrConcurrent) {
+		if err != nil && !h.disk.Dead && !errors.Is(err, txn.ErrConcurrent) {
 			h.fail("%s: end of %s once more: %v", c.id, t, err)
 		}
 	}

@@ -43,7 +43,7 @@ func (h *history) checkAll() {
 	for _, tp := range h.everyPartition() { // readers see the others at once
 		h.sync(tp, oncelog.DurabilityFsync)
 	}
-	if h.disk.dead {
+	if h.disk.Dead {
 		return
 	}
 	visible := seen{}
@@ -189,7 +189,7 @@ func (h *history) settleUnknown(c *client) {
 
 func (h *history) settleUnknownAll(c *client) {
 	h.checkAll()
-	if h.disk.dead {
+	if h.disk.Dead {
 		return
 	}
 	for _, t := range c.transactions {
@@ -323,7 +323,7 @@ func (h *history) dumpState() (all []string) {
 // checkReopened opens a copy of a cleanly closed store, optionally without the files that can
 // be rebuilt. The state must be the same.
 func (h *history) checkReopened(without bool, before []string) {
-	mem := h.disk.mem.KillClone()
+	mem := h.disk.Mem.KillClone()
 	if without {
 		h.strip(mem)
 	}

@@ -33,13 +33,13 @@ func (h *history) passTime(d time.Duration) {
 // transactional id must be refused, and the state must be unchanged once the log is back.
 func (h *history) withoutLog() {
 	const state, away = "data/__transaction_state-0", "data/away"
-	if h.disk.mem.Rename(state, away) != nil {
+	if h.disk.Mem.Rename(state, away) != nil {
 		return // it does not exist yet
 	}
 	h.count.WithoutLog++
 	h.tracef("without the transaction log")
 	o := h.options
-	o.FS = h.disk.fs
+	o.FS = h.disk.FS
 	s, err := oncelog.Open("data", o)
 	if err != nil {
 		h.fail("open without the transaction log: %v", err)
@@ -57,7 +57,7 @@ func (h *history) withoutLog() {
 	if err := s.Close(context.Background()); err != nil {
 		h.fail("close without the transaction log: %v", err)
 	}
-	if err := errors.Join(h.disk.mem.Rename(away, state), h.disk.mem.SyncDir("data")); err != nil {
+	if err := errors.Join(h.disk.Mem.Rename(away, state), h.disk.Mem.SyncDir("data")); err != nil {
 		h.fail("put the transaction log back: %v", err)
 	}
 }

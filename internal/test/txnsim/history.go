@@ -2,26 +2,17 @@ package txnsim
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"runtime/debug"
 	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
-
-// Violation is a broken guarantee.
-type Violation struct {
-	Seed  uint64
-	What  string
-	Trace []string
-}
-
-func (v *Violation) Error() string { return fmt.Sprintf("seed %d: %s", v.Seed, v.What) }
 
 // Counts reports how much was tested.
 type Counts struct {
@@ -63,7 +54,7 @@ type history struct {
 	partitions []oncelog.TopicPartition
 	levels     map[string]oncelog.Durability // of topics
 	ctx        context.Context               // context of the process; ends when it dies
-	disk       *disk
+	disk       *rig.Disk
 	store      *oncelog.Store
 	now        int64     // ms
 	clients    []*client // the first one only warms up
@@ -79,25 +70,15 @@ type history struct {
 	mortal  bool // this life may end in a crash
 }
 
-// Run runs the history of a seed. The error is a *Violation, also for a panic of the engine.
-// With keep, the violation has a trace of what happened.
-func Run(seed uint64, keep bool) (_ Counts, err error) {
+// Run runs the history of a seed. With keep, a violation has a trace of what happened.
+func Run(seed uint64, keep bool) (Counts, *rig.Violation) {
 	h := &history{seed: seed, keep: keep, rng: rand.New(rand.NewPCG(seed, 7)), now: 1_700_000_000_000}
-	stuck := time.AfterFunc(stuckTime, func() {
-		debug.SetTraceback("all")
-		panic(fmt.Sprintf("txnsim: seed %d is stuck", seed))
-	})
-	defer stuck.Stop()
-	defer func() {
-		switch r := recover().(type) {
-		case nil:
-		case *Violation:
-			err = r
-		default:
-			err = &Violation{Seed: seed, What: fmt.Sprintf("panic: %v\n%s", r, debug.Stack()), Trace: h.trace}
-		}
-	}()
 	h.count.Histories = 1
+	v := rig.Guard(seed, &h.trace, h.run)
+	return h.count, v
+}
+
+func (h *history) run() {
 	h.setUp()
 	lives := 1 + h.rng.IntN(4)
 	if h.outages {
@@ -110,17 +91,6 @@ func Run(seed uint64, keep bool) (_ Counts, err error) {
 	if len(h.twice) > 0 {
 		h.fail("given out a second time: %v", h.twice)
 	}
-	return h.count, nil
-}
-
-// stuckTime limits a history, which normally takes milliseconds.
-const stuckTime = 5 * time.Minute
-
-// Replay runs a seed again and keeps its trace.
-func Replay(seed uint64) *Violation {
-	_, err := Run(seed, true)
-	v, _ := errors.AsType[*Violation](err)
-	return v
 }
 
 func (h *history) tracef(format string, args ...any) {
@@ -130,12 +100,12 @@ func (h *history) tracef(format string, args ...any) {
 }
 
 func (h *history) fail(format string, args ...any) {
-	if h.disk.dead {
+	if h.disk.Dead {
 		panic(processDied{}) // what was read is meaningless then
 	}
 	what := fmt.Sprintf(format, args...)
 	h.tracef("%s", what)
-	panic(&Violation{Seed: h.seed, What: what, Trace: h.trace})
+	panic(&rig.Violation{Seed: h.seed, What: what, Trace: h.trace})
 }
 
 func (h *history) chance(p float64) bool { return h.rng.Float64() < p }
@@ -178,8 +148,16 @@ func (h *history) setUp() {
 }
 
 func (h *history) newDisk(mem *vfs.Mem) {
-	h.disk = newDisk(mem, h.rng, h.options.Now)
-	h.ctx, h.disk.died = context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.Background())
+	h.ctx, h.disk = ctx, rig.NewDisk(mem, h.rng, h.options.Now)
+	h.disk.Died = func(faultfs.Op) { cancel() }
+}
+
+// crashSoon makes the process die within n operations, or at the first sync after that.
+func (h *history) crashSoon(n int) {
+	if h.disk.CrashIn(h.rng.IntN(n), false); h.rng.IntN(3) == 0 {
+		h.disk.Syncs = 1
+	}
 }
 
 // life runs one life of the store. The last one ends cleanly, with no transaction left.
@@ -189,7 +167,7 @@ func (h *history) life(last bool) {
 		h.drawOpening()
 	}
 	if h.mortal = !last; h.mortal && h.chance(0.8) && (!h.outages || h.chance(0.3)) {
-		h.disk.crashSoon([...]int{100, 400, 1200}[h.rng.IntN(3)])
+		h.crashSoon([...]int{100, 400, 1200}[h.rng.IntN(3)])
 	}
 	if !h.open() {
 		h.count.InRecovery++
@@ -197,19 +175,19 @@ func (h *history) life(last bool) {
 		return
 	}
 	h.warmUp()
-	h.disk.duringSync = h.actDuringSync
+	h.disk.DuringSync = h.actDuringSync
 	for range 10 + h.rng.IntN(50) {
-		if h.disk.dead {
+		if h.disk.Dead {
 			break
 		}
 		h.act()
 	}
-	h.disk.duringSync = nil
+	h.disk.DuringSync = nil
 	if last {
 		h.endAll()
 	}
-	h.disk.crashAt, h.mortal = never, false
-	if h.disk.dead || !last && h.chance(0.3) {
+	h.disk.CrashAt, h.mortal = rig.Never, false
+	if h.disk.Dead || !last && h.chance(0.3) {
 		h.crash()
 		return
 	}
@@ -221,10 +199,10 @@ func (h *history) life(last bool) {
 func (h *history) open() bool {
 	h.tracef("open at level %v, direct %v", h.options.Durability, h.options.Direct)
 	o := h.options
-	o.FS = h.disk.fs
+	o.FS = h.disk.FS
 	var err error
 	h.store, err = oncelog.Open("data", o)
-	if h.disk.dead {
+	if h.disk.Dead {
 		h.abandon()
 		return false
 	}
@@ -248,16 +226,16 @@ func (h *history) open() bool {
 				n++
 			}
 		}
-		if err := h.store.CreateTopic(h.ctx, name, oncelog.TopicConfig{Partitions: n, Durability: h.levels[name]}); err != nil && !h.disk.dead {
+		if err := h.store.CreateTopic(h.ctx, name, oncelog.TopicConfig{Partitions: n, Durability: h.levels[name]}); err != nil && !h.disk.Dead {
 			h.fail("create %s: %v", name, err)
 		}
 	}
-	if h.disk.dead {
+	if h.disk.Dead {
 		return false
 	}
 	h.check()
 	h.untilDead(h.checkNoneHangs)
-	return !h.disk.dead
+	return !h.disk.Dead
 }
 
 // warmUp causes everything to be created that is created on first use. A client that acts
@@ -268,19 +246,19 @@ func (h *history) warmUp() {
 	h.warm = false
 	h.tracef("warm up")
 	h.initialise(c)
-	if h.disk.dead || !c.ready {
+	if h.disk.Dead || !c.ready {
 		return
 	}
 	h.begin(c)
 	for _, tp := range h.partitions {
-		if !h.disk.dead && c.current != nil {
+		if !h.disk.Dead && c.current != nil {
 			h.sendTo(c, tp, false)
 		}
 	}
-	if !h.disk.dead && c.current != nil {
+	if !h.disk.Dead && c.current != nil {
 		h.offsets(c)
 	}
-	if !h.disk.dead && c.current != nil {
+	if !h.disk.Dead && c.current != nil {
 		h.end(c, true)
 		h.warm = c.ready
 	}
@@ -304,8 +282,8 @@ func (h *history) crash() {
 	if h.chance(0.2) {
 		h.stepClock()
 	}
-	left := h.disk.afterCrash(power, h.outages)
-	h.disk.dead = true
+	left := h.disk.AfterCrash(power, h.outages)
+	h.disk.Dead = true
 	h.abandon()
 	h.tracef("crash, power lost: %v", power)
 	h.newDisk(left)

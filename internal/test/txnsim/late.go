@@ -39,7 +39,7 @@ func (h *history) lateBatch() {
 		return
 	}
 	r := h.late[h.rng.IntN(len(h.late))]
-	if r.batch == nil || h.disk.inSync && r.transaction.client == h.acting { // it would wait for itself
+	if r.batch == nil || h.disk.InSync && r.transaction.client == h.acting { // it would wait for itself
 		return
 	}
 	h.count.Late++

@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -93,7 +94,7 @@ func (h *history) changeLevel() {
 	h.warm = false // its appends wait meanwhile, and the next ones may have to create a file
 	err := h.store.AlterTopic(h.ctx, name, oncelog.TopicConfig{Durability: level})
 	h.tracef("level of %s: %v, %v", name, level, err)
-	if h.disk.dead {
+	if h.disk.Dead {
 		return // the next opening shows the level
 	}
 	if err != nil {
@@ -118,11 +119,11 @@ func (h *history) syncOne() {
 // where the logs differ most in what they have on the device.
 func (h *history) mayFail(n int) {
 	switch {
-	case !h.mortal || h.disk.dead || !h.chance(0.05) && !(h.outages && h.chance(0.25)):
+	case !h.mortal || h.disk.Dead || !h.chance(0.05) && !(h.outages && h.chance(0.25)):
 	case n == 0:
-		h.disk.die()
+		h.disk.Die(faultfs.Op{})
 	default:
-		h.disk.crashSoon(n)
+		h.crashSoon(n)
 	}
 }
 
@@ -132,7 +133,7 @@ func (h *history) sync(tp oncelog.TopicPartition, least oncelog.Durability) {
 	if err == nil && l.Config().Durability >= least {
 		err = l.Sync(h.ctx)
 	}
-	if err != nil && !h.disk.dead {
+	if err != nil && !h.disk.Dead {
 		h.fail("sync %s: %v", tp, err)
 	}
 }
@@ -199,7 +200,7 @@ func (h *history) checkNoneHangs() {
 func (h *history) checkReadOnly() {
 	h.count.ReadOnly++
 	o := h.options
-	o.FS, o.ReadOnly = h.disk.mem, true
+	o.FS, o.ReadOnly = h.disk.Mem, true
 	s, err := oncelog.Open("data", o)
 	if err != nil {
 		h.fail("open read-only: %v", err)

@@ -3,7 +3,6 @@
 package txnsim
 
 import (
-	"errors"
 	"math/rand/v2"
 	"strings"
 	"testing"
@@ -26,13 +25,12 @@ func TestPlanted(t *testing.T) {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
 			plant.Set(bug)
 			begin, n, seeds := time.Now(), 0, rand.New(rand.NewPCG(3, 5))
-			counts, err := runAll(func() (uint64, bool) { n++; return seeds.Uint64(), n <= plantedHistories }, harms[bug])
-			v, found := errors.AsType[*Violation](err)
-			if !found {
+			counts, v := runner.RunAll(func() (uint64, bool) { n++; return seeds.Uint64(), n <= plantedHistories }, harms[bug])
+			if v == nil {
 				t.Fatalf("not found in %d histories, %s", counts.Histories, time.Since(begin).Round(time.Millisecond))
 			}
 			plant.Set(plant.None)
-			if v := Replay(v.Seed); v != nil {
+			if v := runner.Replay(v.Seed); v != nil {
 				t.Fatalf("seed %d fails without any bug: %s", v.Seed, v.What)
 			}
 			what, _, _ := strings.Cut(v.What, "\n")
