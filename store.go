@@ -30,6 +30,7 @@ type Store struct {
 	participants      *participants
 	transactions      *txn.Coordinator
 	closeTransactions func()
+	reopened          func(ctx context.Context, tp TopicPartition, lost bool) error
 	groups            *Groups
 	topicsMu          sync.Mutex // held while a topic is created, altered or deleted, together with its committed offsets
 
@@ -191,7 +192,11 @@ func (s *Store) Sync(ctx context.Context) error { return s.catalog.Sync(ctx) }
 
 // Reopen opens a partition again after an I/O error disabled its appends, or after it failed to
 // open with the store and was repaired since. It is read again from its recovery point on.
-// Reopen does nothing if the partition is available.
+// If it has lost records, its ongoing transactions are aborted, and groups that are beyond its end
+// go back. Reopen does nothing if the partition is available.
 func (s *Store) Reopen(ctx context.Context, tp TopicPartition) error {
-	return s.catalog.Reopen(ctx, tp)
+	if err := s.catalog.Reopen(ctx, tp); err != nil {
+		return err
+	}
+	return s.afterReopen(ctx, tp)
 }

@@ -74,7 +74,7 @@ func (s *Store) openTransactions(o Options) error {
 	if s.transactions, err = txn.Open(context.Background(), t, s.participants); err != nil {
 		return err
 	}
-	s.closeTransactions = s.transactions.Hold(owner.Store())
+	s.closeTransactions, s.reopened = s.transactions.Hold(owner.Store())
 	offsets := offsets.New(offsets.Options{Retention: o.OffsetsRetention, StateRecords: t.StateRecords, Now: s.now, Ago: s.clock.Ago, Scan: o.ReadOnly}, s.catalog.StateLogs(topic.ConsumerOffsets))
 	s.groups = &Groups{store: s, offsets: offsets, readers: map[subscription]int{}}
 	if t.ReadOnly && !whole { // with CompleteDecided it has ended what lost records
@@ -84,7 +84,7 @@ func (s *Store) openTransactions(o Options) error {
 		s.closeTransactions()
 		return err
 	}
-	rewound, err := s.rewindGroups()
+	rewound, err := s.rewindGroups(context.Background(), s.lostEnds())
 	if err != nil {
 		s.closeTransactions()
 		return err
@@ -100,19 +100,42 @@ func (s *Store) openTransactions(o Options) error {
 	return nil
 }
 
-// rewindGroups sets the committed offsets of groups back to the log end in partitions that lost
-// their last records in a power loss. It reports whether that was done for all groups.
-func (s *Store) rewindGroups() (all bool, err error) {
+// afterReopen brings transactions and groups in line with a partition that was reopened.
+func (s *Store) afterReopen(ctx context.Context, tp TopicPartition) error {
+	end, lost := s.catalog.TakeShortened(tp)
+	err := s.reopened(ctx, tp, lost)
+	if lost && !tp.Internal() {
+		_, e := s.rewindGroups(ctx, map[TopicPartition]int64{tp: end})
+		err = errors.Join(err, e)
+	}
+	if err != nil {
+		return fmt.Errorf("%s is open again, but its transactions or groups were not corrected: %w", tp, err)
+	}
+	return nil
+}
+
+// lostEnds returns the log ends of the partitions that may have lost their last records before the
+// store was opened. That includes those that were not available at the first opening after the loss.
+func (s *Store) lostEnds() map[TopicPartition]int64 {
 	ends := map[TopicPartition]int64{}
 	s.catalog.Each(func(tp TopicPartition, l *log.Log, _ error) {
-		if l != nil && !tp.Internal() && s.participants.torn(tp) {
+		if l == nil {
+			return
+		}
+		if _, shortened := s.catalog.TakeShortened(tp); !tp.Internal() && (shortened || s.participants.torn(tp)) {
 			ends[tp] = l.Frontiers().LogEnd
 		}
 	})
+	return ends
+}
+
+// rewindGroups sets committed offsets that lie beyond the ends of these partitions back. It reports
+// whether that was done for all groups.
+func (s *Store) rewindGroups(ctx context.Context, ends map[TopicPartition]int64) (all bool, err error) {
 	if len(ends) == 0 {
 		return true, nil
 	}
-	all, err = s.groups.offsets.Rewind(context.Background(), func(tp TopicPartition) int64 {
+	all, err = s.groups.offsets.Rewind(ctx, func(tp TopicPartition) int64 {
 		if end, torn := ends[tp]; torn {
 			return end
 		}

@@ -22,10 +22,8 @@ type completion struct {
 	ends  []position        // log positions of the published records
 	// again is set if an earlier attempt, in this process or the last one, may have
 	// written some of the markers.
-	again bool
-	// durable is set if the transaction must be whole after a power loss, whatever the level of the
-	// transaction log. That does not record who asked for it, so it is set with again too.
-	durable bool
+	again   bool
+	durable bool // see entry.durable
 }
 
 var completions = sync.Pool{New: func() any { return new(completion) }}
@@ -50,7 +48,7 @@ func (c *Coordinator) claim(id string, again bool) *completion {
 	e.completing = true
 	k := completions.Get().(*completion)
 	k.entry, k.id, k.t, k.log, k.again = e, id, e.t, p.log.Load(), again
-	k.durable = again && !(plant.Enabled && plant.Is(plant.ResumedUnsafe))
+	k.durable = e.durable && !(again && plant.Enabled && plant.Is(plant.ResumedUnsafe))
 	k.left = append(k.left[:0], e.left...)
 	return k
 }
@@ -156,7 +154,7 @@ func (c *Coordinator) logCompletion(k *completion) bool {
 		return false
 	}
 	target := decideComplete(&k.t, c.now())
-	at, err := c.write(c.background, k.id, k.log, &target)
+	at, err := c.write(c.background, k.id, k.log, &target, k.durable)
 	if err != nil {
 		return false
 	}

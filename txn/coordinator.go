@@ -54,6 +54,8 @@ type statePartition struct {
 	// unread is set if Open could not read the partition. What a crash has left of its
 	// ids must be ended before the next decision.
 	unread atomic.Bool
+	// lost is set if the partition had lost records when it was reopened.
+	lost atomic.Bool
 	// foreign is set if some records have an unknown version. They cannot be rewritten.
 	foreign atomic.Bool
 	mu      sync.Mutex // held while the partition is read again
@@ -136,15 +138,14 @@ func (c *Coordinator) start(ctx context.Context) error {
 		return nil
 	}
 	// Each step iterates over all ids once, not once for each of the 50 partitions.
-	all := func(*entry) bool { return true }
-	ends := c.resume(all)
+	ends := c.resume(every)
 	if c.o.ReadOnly && !c.anyTorn() { // the next program cannot know what was lost
 		return nil
 	}
 	// Wait until readers see complete transactions. Ignore the error: a log that has
 	// failed refuses later requests itself, and must not affect the others.
 	_ = c.wait(ctx, ends, log.DurabilityDefault)
-	done, err := c.endLost(ctx, all, whole)
+	done, err := c.endLost(ctx, every, whole)
 	if done && whole {
 		c.o.Whole()
 	}
@@ -161,13 +162,14 @@ func (c *Coordinator) Close() {
 }
 
 // Hold is for the packages of this module. It makes the coordinator that of a store, and returns
-// the function that closes it. Programs cannot get a key.
-func (c *Coordinator) Hold(k owner.Key) (close func()) {
+// the functions that the store calls to close it, and after it has reopened a partition. Programs
+// cannot get a key.
+func (c *Coordinator) Hold(k owner.Key) (close func(), reopened func(ctx context.Context, tp topic.Partition, lost bool) error) {
 	if !k.Fits() {
-		return c.Close
+		return c.Close, nil
 	}
 	c.held.Store(true)
-	return c.close
+	return c.close, c.reopened
 }
 
 func (c *Coordinator) close() {

@@ -91,7 +91,6 @@ func (c *Coordinator) finish(ctx context.Context, id string, at position, o EndO
 		return c.settled(ctx, id, o)
 	}
 	defer k.release()
-	k.durable = o.Durability == log.DurabilityFsync
 	done, busy := c.complete(k, c.o.Manual)
 	if !done {
 		c.retryLater(id, busy)

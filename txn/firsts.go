@@ -17,9 +17,13 @@ import (
 //
 // With transactions of version 2 the epoch does that. Otherwise the record of the decision has
 // a header, which Kafka ignores: a varint for each partition, in their order, with the first
-// offset of the transaction there.
+// offset of the transaction there. A commit whose record has no room for that is made durable.
+// Then the partitions have the markers of earlier transactions before it is decided, and its own
+// before the next one begins.
 
 const firstsHeader = "oncelog.firsts"
+
+var errNoFirsts = errors.New("no room for the header " + firstsHeader)
 
 // firstUnknown is the first offset in a partition that was not available. Where the
 // transaction has no records it is batch.None.

@@ -155,6 +155,7 @@ func (c *Coordinator) install(found *table) {
 		e.memory = nil // another goroutine may still use the list
 		r.due = c.dueOf(&r.Transaction)
 		e.apply(r.Transaction, r.at)
+		e.durable = true
 		c.schedule(e)
 		e.settle()
 		s.mu.Unlock()

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -23,17 +25,66 @@ const pendingRenewal State = -2
 // that may have lost records, and stale identities. With whole set, the ids are all that exist.
 // done is false if an id is still stale, so that the next Open must do it again.
 func (c *Coordinator) endLost(ctx context.Context, of func(*entry) bool, whole bool) (done bool, err error) {
+	torn := func(e *entry) bool {
+		kept := plant.Enabled && plant.Is(plant.TornKept)
+		return of(e) && (c.stateTorn(e.id) || !kept && slices.ContainsFunc(e.t.Partitions, c.o.Torn))
+	}
 	if plant.Enabled && plant.Is(plant.SweepLate) {
-		return true, errors.Join(c.abortTorn(ctx, of), c.sweep(ctx, of, whole))
+		return true, errors.Join(c.abortTorn(ctx, torn), c.sweep(ctx, c.p.All(), of, whole))
 	}
 	// The sweep is first, because it knows the epochs that the partitions have.
-	if err := c.sweep(ctx, of, whole); err != nil {
+	if err := c.sweep(ctx, c.p.All(), of, whole); err != nil {
 		return false, fmt.Errorf("end orphaned transactions: %w", err)
 	}
-	if err := c.abortTorn(ctx, of); err != nil {
+	if err := c.abortTorn(ctx, torn); err != nil {
 		return false, fmt.Errorf("abort transactions that lost records: %w", err)
 	}
 	return c.renewAll(ctx, of), nil
+}
+
+// reopened does for one partition what Open does for all. lost is set if it may have lost records.
+func (c *Coordinator) reopened(ctx context.Context, tp topic.Partition, lost bool) error {
+	if c.writable() != nil || c.o.Unplaced != nil {
+		return nil
+	}
+	if tp.Topic == topic.TransactionState {
+		if !lost || int(tp.Index) >= len(c.states) {
+			return nil // the next request reads it
+		}
+		c.states[tp.Index].lost.Store(true)
+		c.states[tp.Index].unread.Store(true)
+		return c.untilAlone(ctx, func() error {
+			if err := c.read(ctx, int(tp.Index)); err != nil {
+				return err
+			}
+			return c.sweep(ctx, c.p.All(), every, c.Missing(ctx) == nil) // for ids that it has lost entirely
+		})
+	}
+	return c.untilAlone(ctx, func() error {
+		if err := c.sweep(ctx, slices.Values([]topic.Partition{tp}), every, c.Missing(ctx) == nil); err != nil || !lost {
+			return err
+		}
+		return c.abortTorn(ctx, func(e *entry) bool { return e.t.has(tp) })
+	})
+}
+
+// every selects all ids.
+func every(*entry) bool { return true }
+
+// untilAlone repeats do for as long as it meets the change of a request in progress.
+func (c *Coordinator) untilAlone(ctx context.Context, do func() error) error {
+	for {
+		if err := do(); !errors.Is(err, ErrConcurrent) {
+			return err
+		}
+		select {
+		case <-time.After(time.Millisecond):
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-c.background.Done():
+			return ErrClosed
+		}
+	}
 }
 
 // anyTorn reports whether any partition may have lost records.
@@ -48,17 +99,15 @@ func (c *Coordinator) anyTorn() bool {
 
 // stateTorn reports whether the transaction log may have lost records of an id.
 func (c *Coordinator) stateTorn(id string) bool {
-	return c.o.Torn(c.states[c.statePartitionOf(id)].Partition)
+	p := &c.states[c.statePartitionOf(id)]
+	return p.lost.Load() || c.o.Torn(p.Partition)
 }
 
-// abortTorn aborts the ongoing transactions of some ids that may have lost records.
-func (c *Coordinator) abortTorn(ctx context.Context, of func(*entry) bool) error {
+// abortTorn aborts the ongoing transactions of the ids that torn selects.
+func (c *Coordinator) abortTorn(ctx context.Context, torn func(*entry) bool) error {
 	var ids []string
 	c.each(func(e *entry) {
-		if plant.Enabled && plant.Is(plant.TornKept) && !c.stateTorn(e.id) {
-			return
-		}
-		if e.t.State == Ongoing && of(e) && (c.stateTorn(e.id) || slices.ContainsFunc(e.t.Partitions, c.o.Torn)) {
+		if e.t.State == Ongoing && torn(e) {
 			ids = append(ids, e.id)
 		}
 	})

@@ -160,3 +160,47 @@ func TestReadFirsts_Damaged(t *testing.T) {
 		r.Close()
 	}
 }
+
+// TestCommitWithoutRoomForFirsts: the record of a commit has no room for its header. Its
+// partition had synced an aborted transaction, without the marker.
+func TestCommitWithoutRoomForFirsts(t *testing.T) {
+	b, list := wide(t, 100)
+	p := b.init("x")
+	b.mustSend("x", p, part("t", 0), 0, 1)
+	b.sync(part("t", 0))
+	_, err := b.c.End(ctx, "x", p, EndOptions{})
+	b.want(err, nil, "abort")
+	b.mustSend("x", p, part("t", 0), 1, 1)
+	c := b.logs[stateLog].Config()
+	c.BatchBytesMax = 500
+	b.logs[stateLog].SetConfig(c)
+	for i := 0; err == nil; i++ {
+		err = b.c.AddPartitions(ctx, "x", p, list[i:i+1])
+	}
+	b.want(err, ErrTooManyPartitions, "one too many")
+	b.commitAndSyncDecision(p, false)
+	b.mustSend("x", p, part("t", 0), 2, 1)
+	b.losePower()
+	b.open()
+	b.wantVisible(part("t", 0), "1")
+	b.wantStable()
+}
+
+// TestRetryKeepsLevel: a commit whose marker is written later is synced only if it asked for that.
+func TestRetryKeepsLevel(t *testing.T) {
+	for _, level := range []log.Durability{log.DurabilityDefault, log.DurabilityFsync} {
+		b := newBed(t, Options{})
+		p := b.init("x")
+		b.mustSend("x", p, part("t", 0), 0, 1)
+		b.serve(part("t", 0), errors.New("not now"))
+		_, err := b.c.End(ctx, "x", p, EndOptions{Commit: true, TV2: true, Async: true, Durability: level})
+		b.want(err, nil, "commit")
+		b.serve(part("t", 0), nil)
+		b.c.Work(ctx)
+		b.wantVisible(part("t", 0), "0")
+		b.losePower()
+		if synced := b.logs[part("t", 0)].Frontiers().LogEnd == 2; synced != (level == log.DurabilityFsync) {
+			t.Errorf("at level %v the marker is synced: %v", level, synced)
+		}
+	}
+}

@@ -56,6 +56,9 @@ type entry struct {
 	// goroutine could otherwise write Complete for the next transaction.
 	completing bool
 	reported   bool // a failed marker was reported
+	// durable is decision.durable of the decided transaction. The log does not record that, so it
+	// is set for every decision that was read.
+	durable bool
 	// stale is set if later records of the id may be lost. It begins no transaction before it has
 	// a new producer id.
 	stale bool
@@ -171,7 +174,7 @@ func (c *Coordinator) change(ctx context.Context, id string, decide func(subject
 			}
 		}
 		e.apply(d.target, at.end-1)
-		e.stale = e.stale && !d.renews
+		e.stale, e.durable = e.stale && !d.renews, d.durable
 		c.schedule(e)
 		if d.memory != nil || len(d.target.Partitions) == 0 {
 			e.hold(d.memory)
@@ -200,12 +203,22 @@ func (c *Coordinator) logDecision(ctx context.Context, id string, l *log.Log, d 
 	if plant.Enabled && plant.Is(plant.MarkerEarly) && d.target.State == PrepareCommit {
 		c.plantMarkers(&d.target)
 	}
+	at, err := c.logInOrder(ctx, id, l, d)
+	if err == errNoFirsts {
+		d.durable = true
+		return c.logInOrder(ctx, id, l, d)
+	}
+	return at, err
+}
+
+// logInOrder publishes the record of a decision, after the data that it commits.
+func (c *Coordinator) logInOrder(ctx context.Context, id string, l *log.Log, d *decision) (position, error) {
 	if d.target.State == PrepareCommit && !(plant.Enabled && plant.Is(plant.DataUnsafe)) {
 		if err := c.orderPartitions(ctx, id, d.target.Partitions, d.durable); err != nil {
 			return position{}, fmt.Errorf("%w: order the data before its commit: %w", ErrUnavailable, err)
 		}
 	}
-	return c.write(ctx, id, l, &d.target)
+	return c.write(ctx, id, l, &d.target, d.durable)
 }
 
 // breaks returns the reason why a transition is invalid, or "".

@@ -3,6 +3,8 @@ package txn
 import (
 	"context"
 	"fmt"
+	"iter"
+	"maps"
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
@@ -19,11 +21,11 @@ type orphan struct {
 	partitions []topic.Partition
 }
 
-// sweep aborts the orphaned transactions of some ids. With whole set these are all ids, and
-// the transactions of other producers are orphaned too. It leaves those of producers with ids
-// that this coordinator has not assigned to the operator; see Hanging.
-func (c *Coordinator) sweep(ctx context.Context, of func(*entry) bool, whole bool) error {
-	found, err := c.orphans(ctx, of, whole)
+// sweep aborts the orphaned transactions of some ids in some partitions. With whole set these are
+// all ids, and the transactions of other producers are orphaned too. It leaves those of producers
+// with ids that this coordinator has not assigned to the operator; see Hanging.
+func (c *Coordinator) sweep(ctx context.Context, in iter.Seq[topic.Partition], of func(*entry) bool, whole bool) error {
+	found, err := c.orphans(ctx, in, of, whole)
 	if err != nil {
 		return err
 	}
@@ -60,44 +62,49 @@ func (c *Coordinator) endOrphan(o orphan, tp topic.Partition, epoch int16) error
 	return c.orderPartitions(c.background, o.id, []topic.Partition{tp}, false)
 }
 
-// orphans returns the orphaned transactions in order of producer ids.
-func (c *Coordinator) orphans(ctx context.Context, of func(*entry) bool, whole bool) ([]orphan, error) {
-	ids := map[int64]*entry{}
-	c.each(func(e *entry) {
-		if of(e) {
-			ids[e.t.Producer.ID] = e
-		}
-	})
-	found := map[int64]*orphan{}
-	for tp := range c.p.All() {
+// ongoing is a transaction that a partition had at some time.
+type ongoing struct {
+	partition topic.Partition
+	log       *log.Log
+	epoch     int16
+	first     int64
+}
+
+// orphans returns the orphaned transactions in order of producer ids. Requests may run meanwhile:
+// a transaction is listed before its first batch and until its marker, so one that a partition
+// has both before and after the ids were looked at is not mistaken for an orphan.
+func (c *Coordinator) orphans(ctx context.Context, in iter.Seq[topic.Partition], of func(*entry) bool, whole bool) (list []orphan, err error) {
+	open := map[int64][]ongoing{}
+	for tp := range in {
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
 		l, err := c.p.Partition(tp)
 		if err != nil {
-			continue // the next Open checks it
+			continue // it is swept when it is reopened
 		}
-		for _, open := range l.Ongoing() {
-			e := ids[open.Producer.ID]
-			if e == nil && !(whole && c.p.Reserved(open.Producer.ID)) || e != nil && e.t.lists(tp, open.Producer.Epoch) {
-				continue
-			}
-			o := found[open.Producer.ID]
-			if o == nil {
-				o = &orphan{producer: open.Producer.ID}
-				found[o.producer] = o
-			}
-			if e != nil {
-				o.id = e.id
-			}
-			o.partitions = append(o.partitions, tp)
+		for _, t := range l.Ongoing() {
+			open[t.Producer.ID] = append(open[t.Producer.ID], ongoing{tp, l, t.Producer.Epoch, t.First})
 		}
 	}
-	list := make([]orphan, 0, len(found))
-	for _, o := range found {
-		list = append(list, *o)
+	ids := map[int64]string{}
+	c.each(func(e *entry) {
+		if p := e.t.Producer.ID; len(open[p]) > 0 && of(e) {
+			ids[p] = e.id
+			open[p] = slices.DeleteFunc(open[p], func(t ongoing) bool { return e.t.lists(t.partition, t.epoch) })
+		}
+	})
+	for _, p := range slices.Sorted(maps.Keys(open)) {
+		o := orphan{producer: p, id: ids[p]}
+		for _, t := range open[p] {
+			if info, known := t.log.Producer(p); known && info.TxnFirst == t.first {
+				o.partitions = append(o.partitions, t.partition)
+			}
+		}
+		if len(o.partitions) > 0 && (o.id != "" || whole && c.p.Reserved(p)) {
+			list = append(list, o)
+		}
 	}
-	slices.SortFunc(list, func(a, b orphan) int { return int(min(max(a.producer-b.producer, -1), 1)) })
 	return list, nil
 }
 
@@ -122,6 +129,9 @@ func (c *Coordinator) raise(ctx context.Context, o orphan) (epoch int16, err err
 		return min(known, lastEpoch-1) + 1, nil
 	}
 	d, at, err := c.change(ctx, o.id, func(s subject) (d decision, err error) {
+		if s.Transaction == nil || s.pending != pendingNone && s.pending != pendingRenewal && !s.State.prepared() {
+			return d, ErrConcurrent
+		}
 		d, epoch = decideRaise(s, known, !c.o.TV1, c.now())
 		return d, nil
 	})

@@ -13,11 +13,11 @@ import (
 
 // write publishes a record in the log from which the state of an id was read. After an
 // error with an unknown outcome, the log is read again before the next decision.
-func (c *Coordinator) write(ctx context.Context, id string, l *log.Log, t *Transaction) (position, error) {
+func (c *Coordinator) write(ctx context.Context, id string, l *log.Log, t *Transaction, durable bool) (position, error) {
 	t.V0, t.more = t.V0 && c.writesV0(), moreTags{}
 	w := statetopic.NewWriter()
 	defer w.Release()
-	b, err := c.buildRecord(w, id, t, l.Config().BatchMost())
+	b, err := c.buildRecord(w, id, t, l.Config().BatchMost(), durable)
 	if err != nil {
 		return position{}, err
 	}
@@ -59,8 +59,8 @@ func (c *Coordinator) publish(ctx context.Context, n int, l *log.Log, b batch.Ba
 }
 
 // buildRecord returns a batch with the record of an id. A commit with so many partitions that
-// its header would exceed most bytes has none.
-func (c *Coordinator) buildRecord(w *statetopic.Writer, id string, t *Transaction, most int) (batch.Batch, error) {
+// its header would exceed most bytes has none if it is durable, and fails with errNoFirsts otherwise.
+func (c *Coordinator) buildRecord(w *statetopic.Writer, id string, t *Transaction, most int, durable bool) (batch.Batch, error) {
 	w.Reset(batch.Plain)
 	w.Key, w.Value = AppendKey(w.Key[:0], id), AppendValue(w.Value[:0], t)
 	if size := len(w.Value); t.needsFirsts() {
@@ -68,6 +68,9 @@ func (c *Coordinator) buildRecord(w *statetopic.Writer, id string, t *Transactio
 		w.Add(t.UpdatedMs, w.Key, w.Value[:size], batch.RecordHeader{Key: firstsHeader, Value: w.Value[size:]})
 		if b, err := w.Finish(); err != nil || len(b) <= most {
 			return b, err
+		}
+		if !durable {
+			return nil, errNoFirsts
 		}
 		w.Reset(batch.Plain)
 		w.Value = w.Value[:size]

@@ -3,10 +3,12 @@ package catalog
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"encoding/hex"
 	"errors"
 	"io/fs"
 	"path/filepath"
+	"slices"
 
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/plant"
@@ -16,13 +18,21 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// BootFile exists if the store was last opened at DurabilityOS, and has the boot of the machine
-// at that time. After a crash without a mapped file, it shows whether the power failed or only the
-// process, and which level the appends had.
+// BootFile exists if the store or one of its topics is at DurabilityOS, and has the boot of the
+// machine and the level of the store at the last opening. After a crash without a mapped file, it
+// shows whether the power failed or only the process, and which level the appends had.
 const BootFile = "oncelog.boot"
 
-// bootText returns the content of BootFile for a boot.
-func bootText(boot [16]byte) []byte { return append(hex.AppendEncode(nil, boot[:]), '\n') }
+// bootFsync ends BootFile if the store is at DurabilityFsync.
+const bootFsync = " fsync\n"
+
+// bootText returns the content of BootFile for a boot and the level of the store.
+func bootText(boot [16]byte, level log.Durability) []byte {
+	if level == log.DurabilityFsync {
+		return append(hex.AppendEncode(nil, boot[:]), bootFsync...)
+	}
+	return append(hex.AppendEncode(nil, boot[:]), '\n')
+}
 
 // readBoot returns the content of BootFile. A file that cannot be read exists, and names no boot.
 func (c *Catalog) readBoot() (text []byte, exists bool) {
@@ -40,7 +50,7 @@ func (c *Catalog) sameBoot() bool {
 	boot, err := wal.ReadBoot(c.fs, c.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		text, _ := c.readBoot()
-		return bytes.Equal(text, bootText(place.Boot))
+		return bytes.Equal(text, bootText(place.Boot, log.DurabilityOS)) || bytes.Equal(text, bootText(place.Boot, log.DurabilityFsync))
 	}
 	return err == nil && boot == place.Boot
 }
@@ -48,8 +58,11 @@ func (c *Catalog) sameBoot() bool {
 // formerLevel returns the level that the store had before a crash. If nothing records it, that
 // is the present one.
 func (c *Catalog) formerLevel(m *datadir.Manifest) log.Durability {
-	_, exists := c.readBoot()
+	text, exists := c.readBoot()
 	if exists && m.InUse.Durability == log.DurabilityDefault && !(plant.Enabled && plant.Is(plant.LevelForgotten)) {
+		if bytes.HasSuffix(text, []byte(bootFsync)) {
+			return log.DurabilityFsync
+		}
 		return log.DurabilityOS
 	}
 	return cmp.Or(m.InUse.Durability, c.durability())
@@ -60,20 +73,36 @@ func (c *Catalog) formerLevel(m *datadir.Manifest) log.Durability {
 func (c *Catalog) noteBoot() error {
 	path := filepath.Join(c.dir, BootFile)
 	text, exists := c.readBoot()
-	if c.durability() != log.DurabilityOS {
+	atOS := func(t datadir.Topic) bool { return t.Durability(c.durability()) == log.DurabilityOS }
+	if c.durability() != log.DurabilityOS && !slices.ContainsFunc(c.manifest.Topics, atOS) {
 		if !exists {
 			return nil
 		}
 		return datadir.RemoveFile(c.fs, path)
 	}
 	place, err := c.fs.Place(c.dir)
-	if err != nil || bytes.Equal(text, bootText(place.Boot)) {
+	now := bootText(place.Boot, c.durability())
+	if err != nil || bytes.Equal(text, now) {
 		return err
 	}
-	if err = vfs.Replace(c.fs, path, bootText(place.Boot)); vfs.IsFull(err) {
+	if err = vfs.Replace(c.fs, path, now); vfs.IsFull(err) {
 		// A full device must open, so that it can be freed. The next crash counts as a power loss.
 		c.event(Event{Kind: storage.EventMaintenanceFailed, File: path, Err: err})
 		return nil
 	}
 	return err
+}
+
+// configure runs a change that gives a topic a configuration, and writes BootFile if the topic
+// needs it. If that fails, the change holds, and a crash may count as a power loss.
+func (c *Catalog) configure(ctx context.Context, config TopicConfig, do func() error) error {
+	return c.change(ctx, func() error {
+		if err := do(); err != nil || config.Durability != log.DurabilityOS {
+			return err
+		}
+		if err := c.noteBoot(); err != nil {
+			c.event(Event{Kind: storage.EventMaintenanceFailed, File: filepath.Join(c.dir, BootFile), Err: err})
+		}
+		return nil
+	})
 }

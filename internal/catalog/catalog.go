@@ -54,10 +54,13 @@ type Catalog struct {
 
 	changeMu sync.Mutex // held during a change of topics or partitions, also over I/O
 	// Guarded by changeMu.
-	manifest *datadir.Manifest  // as it is durable, or will be once inDoubt is false
-	epochs   leaderepoch.Table  // as it is durable
-	texts    datadir.TopicTexts // of the topics in it
-	inDoubt  atomic.Bool        // a write of the manifest failed, and the file may differ. Also read without the lock
+	manifest *datadir.Manifest // as it is durable, or will be once inDoubt is false
+	epochs   leaderepoch.Table // as it is durable
+
+	shortened sync.Map // log ends by topic.Partition; see TakeShortened
+
+	texts   datadir.TopicTexts // of the topics in it
+	inDoubt atomic.Bool        // a write of the manifest failed, and the file may differ. Also read without the lock
 
 	// freeMu is held to free half of the journal and to change the rescue file, which freeing
 	// reads. It is locked after changeMu.

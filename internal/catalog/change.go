@@ -136,7 +136,7 @@ func (c *Catalog) CreateTopic(ctx context.Context, name string, config TopicConf
 	if err != nil {
 		return fmt.Errorf("create topic %q: %w", name, err)
 	}
-	if err := c.change(ctx, func() error { return c.createLocked(ctx, name, config) }); err != nil {
+	if err := c.configure(ctx, config, func() error { return c.createLocked(ctx, name, config) }); err != nil {
 		return fmt.Errorf("create topic %q: %w%s", name, segment.NoSpace(err), datadir.Advice(err))
 	}
 	return nil
@@ -338,7 +338,7 @@ func (c *Catalog) undoGrow(before *datadir.Manifest, t datadir.Topic, from int32
 // changes. If a change of the level returns log.ErrOutcomeUnknown, the partitions are refused
 // until Reopen. The level cannot change while a partition has failed: log.ErrLatched.
 func (c *Catalog) AlterTopic(ctx context.Context, name string, config TopicConfig) error {
-	if err := c.change(ctx, func() error { return c.alterLocked(ctx, name, config) }); err != nil {
+	if err := c.configure(ctx, config, func() error { return c.alterLocked(ctx, name, config) }); err != nil {
 		return fmt.Errorf("alter topic %q: %w%s", name, err, datadir.Advice(err))
 	}
 	return nil

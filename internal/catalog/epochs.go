@@ -75,6 +75,9 @@ func (c *Catalog) beginEpoch(next leaderepoch.Table, m datadir.Member, l *log.Lo
 		byClock = 0
 	}
 	e := next[m.EpochKey()]
+	if e.Need == leaderepoch.NeedLost && !c.o.ReadOnly {
+		c.shortened.Store(m.Partition, own(l).Found().End)
+	}
 	if now := e.Opened(own(l).Found(), byClock); now != e && !c.o.ReadOnly {
 		e, next[m.EpochKey()] = now, now
 		if c.o.machineClock {

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/topic"
 )
 
 // After a power loss, appends at DurabilityOS may be lost; after journal and mapped file were
@@ -23,6 +24,30 @@ func (c *Catalog) Lost() (names []string) {
 		}
 	}
 	return names
+}
+
+// TakeShortened reports, once, that a partition may have lost records which readers had seen when
+// it was opened or reopened, and where it ended then. The loss may be older than Lost knows, if
+// the partition was not available.
+func (c *Catalog) TakeShortened(tp topic.Partition) (end int64, shortened bool) {
+	found, shortened := c.shortened.LoadAndDelete(tp)
+	end, _ = found.(int64)
+	return end, shortened
+}
+
+// lostInCopy marks the topics in the manifest of a copy whose transactions and groups its first
+// opening must correct. The caller holds changeMu.
+func (c *Catalog) lostInCopy(m *datadir.Manifest) *datadir.Manifest {
+	switch {
+	case !c.o.ReadOnly: // the topics in memory keep the marks that they had at the opening
+		m, _ = m.WithLost(func(t *datadir.Topic) bool {
+			i, found := c.manifest.Find(t.Name)
+			return found && c.manifest.Topics[i].Lost
+		})
+	case !c.found.Clean: // a store may be running, and its logs at DurabilityOS were read one by one
+		m, _ = m.AfterPowerLoss(c.formerLevel(c.manifest))
+	}
+	return m
 }
 
 // ForgetLost removes the named topics from Lost, or all if it gets no names. Call it when all

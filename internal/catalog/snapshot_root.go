@@ -27,7 +27,7 @@ func (c *Catalog) copiedManifest() *datadir.Manifest {
 		m.Topics = append(m.Topics, t)
 	}
 	slices.SortFunc(m.Topics, func(a, b datadir.Topic) int { return strings.Compare(a.Name, b.Name) })
-	return m
+	return c.lostInCopy(m)
 }
 
 // has reports whether a topic of m still exists.

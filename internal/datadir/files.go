@@ -29,7 +29,7 @@ import (
 //	bootstrap.checkpoint                 Kafka's                                untouched
 //	oncelog.manifest                     our topics and stored configuration    read, written
 //	oncelog.reserve                      room for what frees a full device      there while open
-//	oncelog.boot                         the boot of an opening at level os     read, written
+//	oncelog.boot                         the boot, if a topic is at level os    read, written
 //	oncelog.clock                        when the directory was in use          read, written
 //	oncelog.epochs                       leader epochs that began after a loss  package leaderepoch
 //

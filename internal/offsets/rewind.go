@@ -12,9 +12,10 @@ import (
 // or -1 if it lost nothing. It is called with locks held and must not call the store. Pending
 // offsets of ongoing transactions stay.
 //
-// Rewind is for a start, before anything is appended, and returns once its changes are
-// durable. all is false if a partition is absent or cannot be read; no offset of it is
-// returned either, and the next start calls Rewind again.
+// Rewind returns once its changes are on the device, at any level: after another power loss the
+// log may have grown beyond the old offsets, which would look right then. all is false if a
+// partition is absent or cannot be read; no offset of it is returned either, and the next start
+// calls Rewind again.
 //
 // Errors: that of ctx, those of log.Log.Append.
 func (s *Store) Rewind(ctx context.Context, end func(topic.Partition) int64) (all bool, err error) {
@@ -37,7 +38,7 @@ func (s *Store) rewind(ctx context.Context, p *partition, end func(topic.Partiti
 	endOf := func(e *entry) int64 { return end(topic.Partition{Topic: e.topic.name, Index: e.partition}) }
 	beyond := func(e *entry) bool { return e.isCommitted() && endOf(e) >= 0 && e.committed.offset > endOf(e) }
 	names, err := s.names(ctx, p, func(g *groupState) bool { return g.any(beyond) })
-	if err != nil {
+	if err != nil || len(names) == 0 {
 		return err
 	}
 	_, err = s.rewrite(ctx, p, names, func(g *groupState, r *rewrite) {
@@ -48,5 +49,13 @@ func (s *Store) rewind(ctx context.Context, p *partition, end func(topic.Partiti
 			return false
 		})
 	})
-	return err
+	if err != nil {
+		return err
+	}
+	l, err := s.follow(ctx, p)
+	if err != nil {
+		return err
+	}
+	p.mu.Unlock()
+	return l.Sync(ctx)
 }

@@ -101,7 +101,8 @@ func TestKey_MadeUp(t *testing.T) {
 	if log.Hold(l, key) != log.Hold(nil, key) {
 		t.Error("Hold gives the log away")
 	}
-	s.Transactions().Hold(key)()
+	closeIt, _ := s.Transactions().Hold(key)
+	closeIt()
 	s.Transactions().Close()
 	must(t, failure(s.Transactions().InitProducerID(ctx, "id", txn.InitOptions{})))
 }
