@@ -58,12 +58,12 @@ type Runner[C any] struct {
 
 // NewRunner returns the runner of the simulator in a package, and declares its flags. run runs the
 // history of a seed.
-func NewRunner[C any](name string, run func(seed uint64, trace bool) (C, *Violation), add func(*C, C)) *Runner[C] {
+func NewRunner[C any](flags *flag.FlagSet, name string, run func(seed uint64, trace bool) (C, *Violation), add func(*C, C)) *Runner[C] {
 	return &Runner[C]{
 		name: name, run: run, add: add,
-		seed:      flag.Uint64(name+".seed", 0, "run the history of this seed alone, with its trace"),
-		duration:  flag.Duration(name+".duration", 0, "run random histories for so long, and at least the fixed ones"),
-		histories: flag.Int64(name+".histories", 0, "run so many random histories"),
+		seed:      flags.Uint64(name+".seed", 0, "run the history of this seed alone, with its trace"),
+		duration:  flags.Duration(name+".duration", 0, "run random histories for so long, and at least the fixed ones"),
+		histories: flags.Int64(name+".histories", 0, "run so many random histories"),
 	}
 }
 

@@ -1,12 +1,13 @@
 package sim
 
 import (
+	"flag"
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/test/rig"
 )
 
-var runner = rig.NewRunner("sim", Run, (*Counts).add)
+var runner = rig.NewRunner(flag.CommandLine, "sim", Run, (*Counts).add)
 
 func TestHistories(t *testing.T) {
 	fixed, random := int64(1000), int64(2000)

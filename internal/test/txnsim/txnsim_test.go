@@ -1,11 +1,12 @@
 package txnsim
 
 import (
+	"flag"
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/test/rig"
 )
 
-var runner = rig.NewRunner("txnsim", Run, (*Counts).add)
+var runner = rig.NewRunner(flag.CommandLine, "txnsim", Run, (*Counts).add)
 
 func TestHistories(t *testing.T) { runner.Test(t, 300, 300) }
