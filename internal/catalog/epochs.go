@@ -114,12 +114,13 @@ func (c *Catalog) recordEpochs(next leaderepoch.Table) error {
 	return nil
 }
 
-// copiedEpochs returns the table of a copy, in which every partition begins a new epoch. The
+// copiedEpochs returns the table of a copy, in which every partition begins a new epoch. m is
+// the manifest of the copy: that of a read-only store lacks the topics that were only found. The
 // caller holds changeMu.
-func (c *Catalog) copiedEpochs(members []*partition) leaderepoch.Table {
+func (c *Catalog) copiedEpochs(m *datadir.Manifest, members []*partition) leaderepoch.Table {
 	copied := leaderepoch.Table{}
 	for _, p := range members {
-		k := c.manifest.EpochKey(p.Partition)
+		k := m.EpochKey(p.Partition)
 		copied[k] = c.epochs[k]
 		copied.Require(k, leaderepoch.NeedRestored)
 	}

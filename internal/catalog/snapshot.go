@@ -252,7 +252,8 @@ func (s *snapshot) cut(ctx context.Context) error {
 		return log.ErrClosed
 	}
 	s.members = slices.DeleteFunc(c.all(), func(p *partition) bool { return p.missing })
-	s.manifest, s.epochs = c.copiedManifest(), c.copiedEpochs(s.members)
+	s.manifest = c.copiedManifest()
+	s.epochs = c.copiedEpochs(s.manifest, s.members)
 	for _, p := range s.members {
 		s.recorded = append(s.recorded, c.checkpoints.Get(p.Partition))
 	}

@@ -167,8 +167,10 @@ func TestLeaderEpoch_RestoredTopicOfKafkaRisesByOne(t *testing.T) {
 	mustAppend(t, m.Store, partition(0), "a")
 	m.must(m.Close(t.Context()))
 	m.must(m.mem.Remove("data/oncelog.manifest")) // the topic is found, not created
+	m.o.ReadOnly = true
 	m.open(m.mem, "data")
 	m.must(m.Snapshot(t.Context(), "backup"))
+	m.o.ReadOnly = false
 	m.open(m.mem, "backup")
 	m.must(m.Close(t.Context()))
 	m.open(m.mem, "backup")
@@ -190,10 +192,18 @@ func TestLeaderEpoch_TornTail(t *testing.T) {
 }
 
 func TestLeaderEpoch_Repair(t *testing.T) {
+	t.Run("created", func(t *testing.T) { testEpochAfterRepair(t, false) })
+	t.Run("found", func(t *testing.T) { testEpochAfterRepair(t, true) })
+}
+
+func testEpochAfterRepair(t *testing.T, found bool) {
 	m := newLives(t, 2, oncelog.DurabilityFsync)
 	mustAppend(t, m.Store, partition(0), "a")
 	mustAppend(t, m.Store, partition(0), "damaged")
 	m.must(m.Close(t.Context()))
+	if found {
+		m.must(m.mem.Remove("data/oncelog.manifest"))
+	}
 	info, err := m.mem.Stat(firstOfT)
 	m.must(err)
 	m.overwrite(firstOfT, info.Size()-5, "xxxx")
