@@ -10,7 +10,9 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/fsck"
+	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -20,8 +22,8 @@ var seeds = flag.Int("seeds", 30, "damaged copies of each directory")
 // TestTools_PredictRecovery crashes and damages directories at random. What verify and repair say
 // before a recovery must be what that recovery does.
 func TestTools_PredictRecovery(t *testing.T) {
-	seen := map[string]int{}
-	for _, o := range origins(t) {
+	all, seen, runs := origins(t), map[string]int{}, 0
+	for _, o := range all {
 		for seed := range *seeds {
 			t.Run(fmt.Sprint(o.name, "/", seed), func(t *testing.T) {
 				d := &directory{T: t, mem: o.mem.KillClone(), tp: o.tp, rand: rand.New(rand.NewPCG(uint64(seed), uint64(len(o.name))))}
@@ -30,14 +32,38 @@ func TestTools_PredictRecovery(t *testing.T) {
 				d.compareVerify(&verified, recovered)
 				seen[d.compareRepair(&verified, recovered)]++
 				seen[recovered.kind()]++
+				runs++
 			})
 		}
 	}
 	t.Log(seen)
 	for _, kind := range []string{"whole", "cut", "batches cut", "refused", "sound", "repaired"} {
-		if seen[kind] == 0 && len(seen) > 2 { // otherwise a single case was run
+		if seen[kind] == 0 && runs == len(all)**seeds { // otherwise some cases were chosen
 			t.Errorf("no directory was %s", kind)
 		}
+	}
+}
+
+// A wrong base offset just below the recovery point looks as if another program had continued the
+// segment. It is damage of one partition, and its repair keeps what the journal has.
+func TestRepair_BaseOffsetBelowJournal(t *testing.T) {
+	origins := ours(t, "fsync", oncelog.CleanupDelete, oncelog.Options{JournalBytes: 256 << 10})
+	d := &directory{T: t, mem: origins[0].mem, tp: origins[0].tp}
+	want := d.recover()
+	point := datadir.Read(d.mem, dir, "").Checkpoints.Get(d.tp).RecoveryPoint
+	segments := d.listing().Segments
+	f := segments[slices.IndexFunc(segments, func(f segment.SegmentFiles) bool { return f.Base == point })-1]
+	b, err := vfs.ReadFile(d.mem, f.Paths[segment.KindLog], f.Size)
+	d.ok(err)
+	places := d.batches(f)
+	b[places[len(places)-1].Pos+7] ^= 0x80
+	d.ok(vfs.Replace(d.mem, f.Paths[segment.KindLog], b))
+	if r := d.recover(); !errors.Is(r.refused, log.ErrCorrupt) {
+		t.Errorf("opened with %v, want damage", r.refused)
+	}
+	d.repair(d.mem, true)
+	if r := d.recover(); r.refused != nil || r.end != want.end {
+		t.Errorf("after the repair: %+v, want the end %d", r, want.end)
 	}
 }
 

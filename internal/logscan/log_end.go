@@ -99,7 +99,8 @@ func (w *Walk) atInvalid(t Tail, b batch.Batch) error {
 		}
 		continued = f.Base == next || f.Base > next && s.Between(next, f.Base) != GapLost
 	}
-	if next < s.Durable() {
+	// A segment that another one follows below the recovery point was complete, whatever its offsets.
+	if next < s.Durable() || len(later) > 0 && later[0].Base < s.Durable() {
 		return w.damage(t, b)
 	}
 	c := Cut{Files: w.files, Place: w.at, Zeros: t.Kind == TailZeros, Err: t.Err}

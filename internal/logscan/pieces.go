@@ -134,8 +134,11 @@ func (s *Source) overrunIn(f segment.SegmentFiles, offset int64, why string) err
 	defer file.Close()
 	scan := segment.NewScanner(file, 0, f.Size, true)
 	defer scan.Close()
-	for scan.Next() {
+	for next := f.Base; scan.Next(); next = scan.Batch().NextOffset() {
 		if b := scan.Batch(); b.BaseOffset() >= offset {
+			if b.BaseOffset() > next && next < s.Durable() { // the batch was on the device before: its offset is damaged
+				return nil
+			}
 			return &storage.ForeignWriterError{File: path, Pos: scan.Pos(), Offset: offset,
 				Reason: fmt.Sprintf("%s, and a batch of %d bytes at offset %d stands there", why, len(b), b.BaseOffset())}
 		}
