@@ -42,11 +42,11 @@ once() {
 # elsewhere SUITE prints a regular expression for its tests in elsewhere.txt.
 elsewhere() { awk -F '\t' -v suite="$1" '$1 == suite { printf "%s%s", n++ ? "|" : "", $2 }' "$here/elsewhere.txt"; }
 
-# free_port prints a port that nothing listens on. The system does not give it to clients either, which
+# free_port prints a port that no socket has. The system does not give it to clients either, which
 # would take it while the broker restarts.
 free_port() {
 	local port
-	while port=$((20000 + RANDOM % 9000)) && (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; do :; done
+	while port=$((20000 + RANDOM % 9000)) && grep -qs ":$(printf %04X "$port") " /proc/net/tcp /proc/net/tcp6; do :; done
 	echo "$port"
 }
 
