@@ -45,12 +45,12 @@ type RepairTransaction = storage.RepairTransaction
 // RepairPlan describes the repair of one partition and what is left afterwards.
 //
 // [storage.RepairPlan] describes the methods and the fields: Partition, LogStart, LogEnd, Batches,
-// Bytes, Steps, Transactions, Work.
+// Bytes, Steps, Transactions.
 type RepairPlan = storage.RepairPlan
 
 // PreparedRepair is a repair of one partition that only has to rename and remove files.
 //
-// [storage.PreparedRepair] describes the methods and the fields: Kept, Work.
+// [storage.PreparedRepair] describes the methods and the field Kept.
 type PreparedRepair = storage.PreparedRepair
 
 // RepairOptions of PlanRepair.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
 )
 
 // RepairKind is the kind of a RepairStep.
@@ -75,11 +76,14 @@ type RepairPlan struct {
 	Steps        []RepairStep
 	Transactions []RepairTransaction
 
-	// Work has the files that Prepare writes. Programs do not use it.
-	Work interface {
-		Renames() bool
-		Prepare(context.Context) (*PreparedRepair, error)
-	} `json:"-"`
+	changes owner.Changes // nil in a plan that a program made
+}
+
+// SetChanges is for the packages of this module: programs cannot get a key.
+func SetChanges(k owner.Key, p *RepairPlan, c owner.Changes) {
+	if k.Fits() {
+		p.changes = c
+	}
 }
 
 // Needed reports whether there is anything to repair.
@@ -89,7 +93,7 @@ func (p *RepairPlan) Needed() bool {
 
 // Renames reports whether the plan only renames segments that have the wrong name. Afterwards
 // the partition needs another plan.
-func (p *RepairPlan) Renames() bool { return p.Work != nil && p.Work.Renames() }
+func (p *RepairPlan) Renames() bool { return p.changes != nil && p.changes.Renames() }
 
 // LostBytes returns how many bytes of log the repair removes.
 func (p *RepairPlan) LostBytes() (n int64) {
@@ -126,30 +130,30 @@ func (p *RepairPlan) Apply(ctx context.Context) (kept string, err error) {
 //
 // Errors: log.ErrNoSpace, the error of ctx, errors of the file system.
 func (p *RepairPlan) Prepare(ctx context.Context) (*PreparedRepair, error) {
-	if p.Work == nil {
+	if p.changes == nil {
 		return nil, fmt.Errorf("repair %s: there is no plan for it", p.Partition)
 	}
-	return p.Work.Prepare(ctx)
+	kept, files, err := p.changes.Prepare(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &PreparedRepair{Kept: kept, files: files}, nil
 }
 
 // PreparedRepair is a repair of one partition that only has to rename and remove files.
 type PreparedRepair struct {
 	Kept string // directory with the copies
 
-	// Work has the files that Prepare wrote. Programs do not use it.
-	Work interface {
-		Replace() error
-		Discard() error
-	} `json:"-"`
+	files owner.Prepared
 }
 
 // Replace moves the new segments to their places. If it is interrupted, the partition is no
 // more damaged than before, and a new plan does the rest. Afterwards load and recover the log,
 // which rebuilds the indexes.
-func (r *PreparedRepair) Replace() error { return r.Work.Replace() }
+func (r *PreparedRepair) Replace() error { return r.files.Replace() }
 
 // Discard removes the files that Prepare created. Call it instead of Replace.
-func (r *PreparedRepair) Discard() error { return r.Work.Discard() }
+func (r *PreparedRepair) Discard() error { return r.files.Discard() }
 
 // RepairOptions of log.PlanRepair.
 type RepairOptions struct {

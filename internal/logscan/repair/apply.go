@@ -12,9 +12,9 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // repairedSegment is a segment after the repair.
@@ -66,16 +66,16 @@ func (r *repairedSegment) changed() bool {
 // keptReadme is the file in it with instructions to undo the repair.
 const keptReadme = "README"
 
-// Renames implements the Work of a RepairPlan.
+// Renames implements owner.Changes.
 func (p *plan) Renames() bool { return len(p.names) > 0 }
 
-// Prepare implements the Work of a RepairPlan.
-func (p *plan) Prepare(ctx context.Context) (*storage.PreparedRepair, error) {
+// Prepare implements owner.Changes.
+func (p *plan) Prepare(ctx context.Context) (kept string, _ owner.Prepared, _ error) {
 	a := &prepared{p: p, fs: p.o.FS, dir: p.o.Dir}
 	if err := a.prepare(ctx); err != nil {
-		return nil, fmt.Errorf("repair %s: nothing was changed: %w", p.Partition, errors.Join(segment.NoSpace(err), a.Discard()))
+		return "", nil, fmt.Errorf("repair %s: nothing was changed: %w", p.Partition, errors.Join(segment.NoSpace(err), a.Discard()))
 	}
-	return &storage.PreparedRepair{Kept: a.Kept, Work: a}, nil
+	return a.Kept, a, nil
 }
 
 // prepared is a repair of one partition that only has to rename and remove files.
@@ -257,7 +257,7 @@ func (a *prepared) explain() error {
 	return vfs.WriteTemp(a.fs, filepath.Join(a.Kept, keptReadme), []byte(text.String()))
 }
 
-// Discard implements the Work of a PreparedRepair.
+// Discard implements owner.Prepared.
 func (a *prepared) Discard() error {
 	err := a.discardNames()
 	remove := func(path string) {
@@ -278,7 +278,7 @@ func (a *prepared) Discard() error {
 	return err
 }
 
-// Replace implements the Work of a PreparedRepair.
+// Replace implements owner.Prepared.
 func (a *prepared) Replace() error {
 	if err := a.replace(); err != nil {
 		return fmt.Errorf("repair %s: %w; repair it again to continue", a.p.Partition, err)

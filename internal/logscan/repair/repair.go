@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/logscan/verify"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -42,7 +43,8 @@ type plan struct {
 
 func (o Partition) newPlan() *plan {
 	p := &plan{o: o}
-	p.Partition, p.Work = o.Partition, p
+	p.Partition = o.Partition
+	storage.SetChanges(owner.Store(), &p.RepairPlan, p)
 	return p
 }
 

@@ -13,7 +13,7 @@ import (
 var allowedImports = map[string][]string{
 	"internal/crc32c":         {},
 	"batch":                   {"internal/crc32c"},
-	"log/storage":             {"batch"},
+	"log/storage":             {"batch", "internal/owner"},
 	"internal/topic":          {"log/storage"},
 	"internal/clock":          {"internal/plant"},
 	"internal/invariant":      {},
@@ -37,7 +37,7 @@ var allowedImports = map[string][]string{
 	"internal/wal/journal":    {"internal/ctxlock", "internal/plant", "internal/vfs", "internal/invariant"},
 	"internal/logscan":        {"log/storage", "batch", "index", "internal/checkpoint", "internal/producerstate", "internal/segment", "internal/wal", "internal/plant", "internal/topic", "internal/vfs"},
 	"internal/logscan/verify": {"internal/logscan", "log/storage", "batch", "index", "internal/checkpoint", "internal/producerstate", "internal/segment", "internal/topic", "internal/vfs"},
-	"internal/logscan/repair": {"internal/logscan/verify", "internal/logscan", "log/storage", "batch", "index", "internal/checkpoint", "internal/producerstate", "internal/segment", "internal/vfs"},
+	"internal/logscan/repair": {"internal/owner", "internal/logscan/verify", "internal/logscan", "log/storage", "batch", "index", "internal/checkpoint", "internal/producerstate", "internal/segment", "internal/vfs"},
 	"log": {"internal/logscan/verify", "internal/logscan/repair", "internal/logscan", "internal/leaderepoch", "internal/bufpool", "internal/owner", "log/storage", "batch", "index", "internal/clock", "internal/producerstate", "internal/segment", "internal/wal",
 		"internal/checkpoint", "internal/ctxlock", "internal/plant", "internal/topic", "internal/vfs", "internal/invariant"},
 	"internal/datadir":      {"log", "internal/logscan", "log/storage", "batch", "internal/kraft", "internal/leaderepoch", "internal/wal", "internal/segment", "internal/checkpoint", "internal/topic", "internal/vfs", "internal/invariant"},
