@@ -130,7 +130,7 @@ func (c *kafkaCopy) wantGroup(want kafkadir.GroupOffsets) int {
 			code = errorUnstable
 		}
 		if o.Offset >= 0 || code != 0 {
-			got = append(got, kafkadir.Committed{o.Partition.Topic, o.Partition.Index, code, o.Offset, o.LeaderEpoch, o.Metadata})
+			got = append(got, kafkadir.Committed{Topic: o.Partition.Topic, Partition: o.Partition.Index, Error: code, Offset: o.Offset, LeaderEpoch: o.LeaderEpoch, Metadata: o.Metadata})
 		}
 	}
 	if !slices.Equal(got, want.Offsets) {
@@ -239,7 +239,7 @@ func TestFixtures_ContinueTransactions(t *testing.T) {
 	// The markers in Kafka's dump of the partition, and this transaction.
 	c.wantCommitted(orders1, 256, 257, 258, 259, 260, 261, 262, 263, 267, 268, 274, 289, 290, 292)
 	c.wantGroup(kafkadir.GroupOffsets{Group: "g-pending", Stable: true, Topics: "explicit", Offsets: []kafkadir.Committed{
-		{"orders", 0, 0, 12, 0, ""}, {"orders", 1, 0, 111, 0, "pending"}}})
+		{Topic: "orders", Offset: 12}, {Topic: "orders", Partition: 1, Offset: 111, Metadata: "pending"}}})
 
 	// Its timeout is 2·10⁹ ms. Kafka increases the epoch of a transaction that it aborts.
 	one := kafkadir.Transaction{ID: "left-open-one", State: "Ongoing", ProducerID: 17, TimeoutMs: 2000000000, StartMs: 1796077533156, Partitions: []string{"orders-2"}}
