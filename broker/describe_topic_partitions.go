@@ -12,8 +12,7 @@ import (
 // describedMax is how many partitions one response describes, as in Kafka.
 const describedMax = 2000
 
-// describeTopicPartitions answers DescribeTopicPartitions: the same as Metadata, in pages. Topics
-// that the user must not know are refused on every page.
+// describeTopicPartitions answers DescribeTopicPartitions: the same as Metadata, in pages.
 func describeTopicPartitions(c *call, req *kmsg.DescribeTopicPartitionsRequest) *kmsg.DescribeTopicPartitionsResponse {
 	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
 	refuse := func(name string, code errorcode.Code) {
@@ -41,7 +40,7 @@ func describeTopicPartitions(c *call, req *kmsg.DescribeTopicPartitionsRequest) 
 		switch denied := c.mayTopic(kmsg.ACLOperationDescribe, name); {
 		case denied != nil && len(req.Topics) > 0:
 			refuse(name, codeOf(denied))
-		case denied != nil, resp.NextCursor != nil:
+		case denied != nil:
 		case left == 0:
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: int32(first)}
 		default:
@@ -49,6 +48,9 @@ func describeTopicPartitions(c *call, req *kmsg.DescribeTopicPartitionsRequest) 
 			if len(req.Topics) > 0 || described.ErrorCode == errorcode.None { // else it was deleted meanwhile
 				left -= addPage(resp, &described, first, left)
 			}
+		}
+		if resp.NextCursor != nil {
+			break
 		}
 	}
 	return resp

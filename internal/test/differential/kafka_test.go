@@ -119,16 +119,19 @@ const coveringMax = 1000
 // TestKafka compares oncelog serve with Apache Kafka.
 func TestKafka(t *testing.T) {
 	r := startRun(t, build(t, "invariants"), "", *outFlag)
-	seed, end := *seedFlag, time.Now().Add(*durationFlag)
+	seed := *seedFlag
 	fmt.Printf("SEED=%d\n", seed)
-	err := r.Explore(interrupted, seed, func(n int) bool {
-		if *durationFlag == 0 {
-			return n == 1
-		}
-		return time.Now().After(end) && (len(r.Missing()) == 0 || n >= coveringMax)
-	})
-	for i := 0; i < *restartsFlag && err == nil; i++ {
+	var err error
+	for i := 0; i < *restartsFlag && err == nil; i++ { // first, while Kafka has little to recover
 		err = errors.Join(interrupted.Err(), r.Restart(seed+uint64(100*i), []string{"kill", "clean"}[i%2]))
+	}
+	if end := time.Now().Add(*durationFlag); err == nil {
+		err = r.Explore(interrupted, seed, func(n int) bool {
+			if *durationFlag == 0 {
+				return n == 1
+			}
+			return time.Now().After(end) && (len(r.Missing()) == 0 || n >= coveringMax)
+		})
 	}
 	if err := errors.Join(err, r.Summarize()); err != nil {
 		t.Error(err)

@@ -164,7 +164,7 @@ func describeUsers(g *gen) {
 	if users == nil && g.user != "" { // Kafka does not answer null if it refuses the request
 		users = []any{}
 	}
-	g.ask("DescribeUserSCRAMCredentials", object{"Users": users})
+	g.ask("DescribeUserSCRAMCredentials", object{"Users": users}, object{"mine": len(users) == 0})
 }
 
 func scramLogin(g *gen) {

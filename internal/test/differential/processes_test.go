@@ -72,7 +72,7 @@ func (k *kafka) start() error {
 		fmt.Sprintf("listeners=%s,CONTROLLER://127.0.0.1:%d", k.listeners(), k.controller),
 		"listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SASL_PLAINTEXT:SASL_PLAINTEXT",
 		"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1",
-		"log.cleaner.enable=false", "log.initial.task.delay.ms=86400000", "connection.failed.authentication.delay.ms=0",
+		"log.cleaner.enable=false", "connection.failed.authentication.delay.ms=0",
 		"controller.quorum.append.linger.ms=0", "group.coordinator.append.linger.ms=0", "broker.session.timeout.ms=20000",
 		"group.consumer.max.session.timeout.ms=600000", "max.incremental.fetch.session.cache.slots=100000",
 	})...)

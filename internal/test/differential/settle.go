@@ -124,6 +124,19 @@ func (r *Run) awaitReady(p *replay.Player) error {
 	return r.awaitMetadata(p)
 }
 
+// addOwnUser makes a user that stays. Kafka can lose new users of a mechanism when it applies them
+// together with the deletion of its last one.
+func addOwnUser(p *replay.Player) error {
+	for _, mechanism := range []int8{1, 2} {
+		if _, err := p.Ask(&kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{
+			Name: own, Mechanism: mechanism, Iterations: scramIterations, Salt: []byte(scramSalt), SaltedPassword: make([]byte, 32*mechanism),
+		}}}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // cleanUp removes what a later sequence could see: topics, access rules, users, and the group
 // with the empty id.
 func cleanUp(p *replay.Player) error {
@@ -145,6 +158,9 @@ func cleanUp(p *replay.Player) error {
 	}}}
 	requests := []kmsg.Request{topics, rules, &kmsg.DeleteGroupsRequest{Groups: []string{""}}}
 	for _, u := range listed.(*kmsg.DescribeUserSCRAMCredentialsResponse).Results {
+		if u.User == own {
+			continue
+		}
 		for _, c := range u.CredentialInfos { // a request can name a user once
 			requests = append(requests, &kmsg.AlterUserSCRAMCredentialsRequest{
 				Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: u.User, Mechanism: c.Mechanism}},

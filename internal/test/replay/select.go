@@ -7,9 +7,9 @@ import (
 )
 
 // owners are the fields that say whose an element of a list is.
-var owners = []string{"Topic", "Group", "TransactionalID", "Name"}
+var owners = []string{"Topic", "Group", "TransactionalID", "User", "Name"}
 
-// keepMine removes the topics, groups and transactional ids whose names lack a prefix from the
+// keepMine removes the topics, groups, transactional ids and users whose names lack a prefix from the
 // lists of a response, at any depth.
 func keepMine(resp any, prefix string) {
 	v := reflect.Indirect(reflect.ValueOf(resp))
