@@ -18,7 +18,7 @@ var errNoReassignment = &refusal{errorcode.NoReassignmentInProgress, "the partit
 func alterReassignments(c *call, req *kmsg.AlterPartitionAssignmentsRequest) *kmsg.AlterPartitionAssignmentsResponse {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	denied := c.mayCluster(kmsg.ACLOperationAlter)
-	if resp.ErrorCode, resp.ErrorMessage = codeOf(denied), message(denied); denied == nil {
+	if resp.ErrorCode, resp.ErrorMessage = codeOf(denied), message(denied); denied == nil && len(req.Topics) > 0 {
 		resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	}
 	for _, t := range req.Topics {

@@ -129,11 +129,8 @@ func (s *sessions) begin(c *call, req *kmsg.FetchRequest) (sessionRequest, error
 		return sessionRequest{s.new(named, req.Version >= fetchByID), 1, named}, nil
 	}
 	x, bytes := s.use(req.SessionID)
-	switch {
-	case x == nil:
+	if x == nil {
 		return sessionRequest{}, errNoSession
-	case x.byID != (req.Version >= fetchByID):
-		return sessionRequest{}, &refusal{errorcode.FetchSessionTopicIDError, "the session has topics by id, or by name, and the request has not"}
 	}
 	if err := c.Take(sessionWeight * bytes); err != nil {
 		return sessionRequest{}, err
@@ -143,7 +140,7 @@ func (s *sessions) begin(c *call, req *kmsg.FetchRequest) (sessionRequest, error
 	case err != nil:
 	case next == 0:
 		s.close(x.id)
-		return sessionRequest{}, nil
+		return sessionRequest{partitions: named}, nil
 	case next != bytes && !s.resize(x, next):
 		return sessionRequest{}, errNoSession // the client names all partitions again
 	}
@@ -243,6 +240,9 @@ func (x *session) update(req *kmsg.FetchRequest, named []fetchPartition) (sessio
 	defer x.mu.Unlock()
 	if req.SessionEpoch != x.epoch {
 		return sessionRequest{}, &refusal{errorcode.InvalidFetchSessionEpoch, "the request is not the next one of its session"}
+	}
+	if x.byID != (req.Version >= fetchByID) {
+		return sessionRequest{}, &refusal{errorcode.FetchSessionTopicIDError, "the session has topics by id, or by name, and the request has not"}
 	}
 	if x.epoch == math.MaxInt32 {
 		x.epoch = 0

@@ -72,7 +72,7 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 	} else if transactional {
 		denied = c.mayTxn(kmsg.ACLOperationWrite, *req.TransactionID)
 	}
-	seen := map[oncelog.TopicPartition]bool{}
+	seen := map[partitionKey]bool{} // as the client names them: an unknown id has no name
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		if len(t.Partitions) == 0 {
@@ -88,10 +88,11 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 		answers.Partitions = make([]kmsg.ProduceResponseTopicPartition, 0, len(t.Partitions))
 		for _, p := range t.Partitions {
 			tp := oncelog.TopicPartition{Topic: name, Index: p.Partition}
-			if seen[tp] { // one batch a partition and request
+			key := partitionKey{t.Topic, t.TopicID, p.Partition}
+			if seen[key] { // one batch a partition and request
 				continue
 			}
-			seen[tp] = true
+			seen[key] = true
 			answers.Partitions = append(answers.Partitions, kmsg.NewProduceResponseTopicPartition())
 			answer := &answers.Partitions[len(answers.Partitions)-1]
 			answer.Partition, answer.BaseOffset = p.Partition, -1
@@ -117,7 +118,7 @@ const badRecordBytes = 256
 
 // appendOne appends the batch for one partition, unless the whole request is refused.
 func (c *call) appendOne(req *kmsg.ProduceRequest, tp oncelog.TopicPartition, records []byte, whole error, answer *kmsg.ProduceResponseTopicPartition) error {
-	if err := cmp.Or(whole, oneBatch(records, req.Version)); err != nil {
+	if err := cmp.Or(oneBatch(records, req.Version), whole); err != nil {
 		if _, absent := c.store.Find(tp); errors.Is(absent, oncelog.ErrUnknownPartition) { // Kafka looks at that first
 			return absent
 		}

@@ -59,7 +59,7 @@ func (e *ConsumerHeartbeat) step(g *Group) {
 		return
 	case e.Epoch == EpochAway:
 		away := *c.at(e.MemberID)
-		away.Epoch = EpochAway
+		away.Epoch, away.Revoking = EpochAway, nil // it reads nothing any more, so others need not wait for it
 		g.write(Record{Key{TypeCurrent, e.MemberID}, &away})
 		g.answer(e.To, ConsumerHeard{MemberID: e.MemberID, Epoch: e.Epoch})
 		return
