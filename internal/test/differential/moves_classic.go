@@ -40,7 +40,8 @@ func joinGroup(g *gen) {
 }
 
 func (g *gen) joinRequest(m *member, version int) object {
-	protocol := func(name string) any { return object{"Name": name, "Metadata": object{"subscribe": g.subscription()}} }
+	subscription := object{"subscribe": g.subscription()}
+	protocol := func(name string) any { return object{"Name": name, "Metadata": subscription} }
 	request := object{
 		"Group": g.odd("$g", "$g", ""), "SessionTimeoutMillis": g.odd(long, long, 1, 10*long), "RebalanceTimeoutMillis": long,
 		"MemberID": g.odd(m.id, m.id, "$stranger"), "InstanceID": m.instance, "ProtocolType": g.odd("consumer", "consumer", "other", ""),

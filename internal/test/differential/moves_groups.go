@@ -161,6 +161,9 @@ func consumerHeartbeat(g *gen) {
 	if m.id != nil && !m.consumer {
 		return
 	}
+	if g.consumers && g.classics && slices.Contains([]string{preparing, completing}, g.trial.groupState()) {
+		return // it has gone back to the classic protocol: see described
+	}
 	request := object{"Group": g.ownGroup()}
 	request["MemberID"], request["MemberEpoch"] = m.identity(g)
 	if request["MemberEpoch"] == nil || request["MemberEpoch"] == -1 { // which would join or leave

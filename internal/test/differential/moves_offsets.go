@@ -68,5 +68,8 @@ func fetchOffsets(g *gen) {
 }
 
 func deleteOffsets(g *gen) {
+	if g.trial.groupState() == preparing { // Kafka has the subscriptions of the last generation, oncelog those of the members
+		return
+	}
 	g.ask("OffsetDelete", object{"Group": g.group(), "Topics": g.byTopic(false, func(_ string, i int) any { return object{"Partition": i} })})
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/test/replay"
 )
 
 var recordMoves = family{produce, produce, produce, produce, fetch, fetch, fetchInSession, listOffsets, listOffsets, deleteRecords,
@@ -100,8 +101,15 @@ func (g *gen) produceUnanswered(version int, request object) {
 	request["Acks"] = 0
 	on := object{"on": "unanswered"}
 	g.send("Produce", version, request, on, object{"async": true})
-	latest := []any{object{"Partition": 0, "Timestamp": -1}, object{"Partition": 1, "Timestamp": -1}}
-	g.send("ListOffsets", 7, object{"Topics": []any{object{"Topic": "$t", "Partitions": latest}}}, on)
+	var ends []any
+	for _, name := range []string{"$t", "$u", "$w"} {
+		ends = append(ends, object{"Topic": name, "Partitions": []any{
+			object{"Partition": 0, "Timestamp": -1}, object{"Partition": 1, "Timestamp": -1}, object{"Partition": 2, "Timestamp": -1},
+		}})
+	}
+	if g.send("ListOffsets", 7, object{"Topics": ends}, on) == replay.Closed { // other connections see records when they are durable
+		g.administrator().send("ListOffsets", 7, object{"Topics": ends}, object{"until": object{}})
+	}
 }
 
 func (g *gen) offset() any { return g.odd(g.one(0, 0, 0, 1, 2, 3, 5), -1, -2, 1000) }

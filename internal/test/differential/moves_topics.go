@@ -1,6 +1,7 @@
 package differential
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
@@ -73,6 +74,12 @@ func createTopics(g *gen) {
 	request, more := object{"Topics": list, "TimeoutMillis": timeout}, object{}
 	if g.percent(20) { // Kafka makes up ids, which would take the variables of later topics
 		request["ValidateOnly"], more["ignore"] = true, []any{"TopicID"}
+	}
+	has := func(name string) bool {
+		return slices.ContainsFunc(list, func(t any) bool { return at(t, "Topic") == name })
+	}
+	if has("$x.y") && has("$x_y") { // Kafka makes both
+		more["ignore"] = []any{"TopicID"}
 	}
 	g.ask("CreateTopics", request, more)
 	g.learnTopics()

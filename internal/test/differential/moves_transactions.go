@@ -93,12 +93,17 @@ func (p *producer) version(g *gen, api string, tv2 int) int {
 	return older
 }
 
+// initRetries repeats InitProducerID while Kafka aborts a transaction, or waits for more ids.
+var initRetries = object{"retry": []any{errorcode.ConcurrentTransactions, coordinatorLoading}}
+
+const coordinatorLoading = 14
+
 // transactional returns a producer with a transactional id, which has mostly been initialised.
 func (g *gen) transactional() *producer {
 	p := &g.producers[g.IntN(4)/3]
 	if other := g.Uint64(); p.pid == nil && other%20 > 0 {
 		p.tv2 = other%2 == 0
-		p.become(g.send("InitProducerID", 4, object{"TransactionalID": p.id, "TransactionTimeoutMillis": long}))
+		p.become(g.send("InitProducerID", 4, object{"TransactionalID": p.id, "TransactionTimeoutMillis": long}, initRetries))
 	}
 	return p
 }
@@ -110,7 +115,7 @@ func initProducer(g *gen) {
 		request["ProducerID"], request["ProducerEpoch"] = p.identity(g)
 	}
 	p.tv2 = g.flag()
-	p.become(g.ask("InitProducerID", request, object{"retry": []any{errorcode.ConcurrentTransactions}}))
+	p.become(g.ask("InitProducerID", request, initRetries))
 }
 
 func addPartitions(g *gen) {

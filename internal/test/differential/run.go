@@ -64,7 +64,7 @@ func NewRun(c Config) (r *Run, err error) {
 	if r.served, err = versionsOf(ours); err != nil {
 		return nil, err
 	}
-	return r, errors.Join(r.awaitReady(kafka), r.awaitReady(ours), addOwnUser(kafka), cleanUp(kafka))
+	return r, errors.Join(r.awaitReady(kafka), r.awaitReady(ours), cleanUp(kafka))
 }
 
 // prefixes is the number of words of five digits and letters.

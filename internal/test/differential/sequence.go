@@ -83,14 +83,15 @@ func newSequence(seed uint64) sequence {
 }
 
 // newRestart returns a sequence that builds state of all kinds, restarts the brokers, reads the
-// state and goes on. It deletes no records, because Kafka forgets that if it is killed.
+// state and goes on. It deletes no records, because Kafka forgets that if it is killed, and has no
+// users of SCRAM, because Kafka can lose them in a restart (see addOwnUser).
 func newRestart(seed uint64, how string) sequence {
 	r := rand.New(rand.NewPCG(seed, 1))
 	s := sequence{seed: seed, theme: "restart", members: 2}
 	writes := slices.Concat(transactionMoves, offsetMoves, family{produce, produce, produce, incrementalAlterConfigs, createPartitions,
-		createTopics, grant, alterUsers, consumerHeartbeat, consumerHeartbeat})
+		createTopics, grant, consumerHeartbeat, consumerHeartbeat})
 	reads := family{metadata, describeConfigs, listOffsets, fetch, fetchOffsets, describeGroups, describeConsumers, listGroups,
-		describeTransactions, listTransactions, describeProducers, describeRules, describeUsers, scramLogin}
+		describeTransactions, listTransactions, describeProducers, describeRules}
 	s.add(r, writes, 2*sequenceMoves)
 	s.restart = len(s.moves)
 	s.add(r, family{func(g *gen) { g.restart(how) }}, 1)

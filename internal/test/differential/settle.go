@@ -1,6 +1,7 @@
 package differential
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -116,12 +117,17 @@ func (r *Run) awaitReady(p *replay.Player) error {
 				return false, err
 			}
 		}
-		resp, err := p.Ask(&kmsg.InitProducerIDRequest{TransactionalID: new(own), TransactionTimeoutMillis: long})
-		return err == nil && resp.(*kmsg.InitProducerIDResponse).ErrorCode == errorcode.None, err
+		for _, id := range []*string{nil, new(own)} {
+			resp, err := p.Ask(&kmsg.InitProducerIDRequest{TransactionalID: id, TransactionTimeoutMillis: long})
+			if err != nil || resp.(*kmsg.InitProducerIDResponse).ErrorCode != errorcode.None {
+				return false, err
+			}
+		}
+		return true, nil
 	}); err != nil {
 		return err
 	}
-	return r.awaitMetadata(p)
+	return errors.Join(addOwnUser(p), r.awaitMetadata(p))
 }
 
 // addOwnUser makes a user that stays. Kafka can lose new users of a mechanism when it applies them
