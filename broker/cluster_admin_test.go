@@ -150,7 +150,7 @@ func TestUpdateFeatures(t *testing.T) {
 		{"flying.version", 1, kerr.InvalidUpdateVersion.Code},
 	} {
 		req := kmsg.NewPtrUpdateFeaturesRequest()
-		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: c.name, MaxVersionLevel: c.level}}
+		req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: c.name, MaxVersionLevel: c.level, UpgradeType: 1}}
 		resp, err := req.RequestWith(t.Context(), connect(t, b))
 		if err != nil {
 			t.Fatal(err)

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
-	"github.com/oncelog/oncelog/internal/test/replay"
 )
 
 var recordMoves = family{produce, produce, produce, produce, fetch, fetch, fetchInSession, listOffsets, listOffsets, deleteRecords,
@@ -82,7 +81,7 @@ func (g *gen) produce(p *producer, version int, to []any) {
 	if p != nil && p.id != nil {
 		request["TransactionID"], request["Acks"] = g.odd(p.id, p.id, p.id, nil, "$other"), g.one(-1, -1, 1)
 	}
-	if g.queue == nil && p == nil && g.percent(10) {
+	if g.percent(25) && g.queue == nil && p == nil && len(list) == 1 && len(elements(list, 0, "Partitions")) == 1 {
 		g.produceUnanswered(version, request)
 		return
 	}
@@ -96,20 +95,14 @@ func (g *gen) produce(p *producer, version int, to []any) {
 }
 
 // produceUnanswered sends a request with acks=0. The next one on the connection shows its
-// effect, or that the broker has closed the connection.
+// effect, or that the broker has closed the connection. The request has one batch: after the
+// close, nothing would wait until the others are durable, and so visible.
 func (g *gen) produceUnanswered(version int, request object) {
 	request["Acks"] = 0
 	on := object{"on": "unanswered"}
 	g.send("Produce", version, request, on, object{"async": true})
-	var ends []any
-	for _, name := range []string{"$t", "$u", "$w"} {
-		ends = append(ends, object{"Topic": name, "Partitions": []any{
-			object{"Partition": 0, "Timestamp": -1}, object{"Partition": 1, "Timestamp": -1}, object{"Partition": 2, "Timestamp": -1},
-		}})
-	}
-	if g.send("ListOffsets", 7, object{"Topics": ends}, on) == replay.Closed { // other connections see records when they are durable
-		g.administrator().send("ListOffsets", 7, object{"Topics": ends}, object{"until": object{}})
-	}
+	latest := []any{object{"Partition": 0, "Timestamp": -1}, object{"Partition": 1, "Timestamp": -1}}
+	g.send("ListOffsets", 7, object{"Topics": []any{object{"Topic": "$t", "Partitions": latest}, object{"Topic": "$u", "Partitions": latest}}}, on)
 }
 
 func (g *gen) offset() any { return g.odd(g.one(0, 0, 0, 1, 2, 3, 5), -1, -2, 1000) }
