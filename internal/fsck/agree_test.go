@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -24,13 +25,14 @@ var seeds = flag.Int("seeds", 30, "damaged copies of each directory")
 func TestTools_PredictRecovery(t *testing.T) {
 	all, seen, runs := origins(t), map[string]int{}, 0
 	for _, o := range all {
+		written := (&directory{T: t, mem: o.mem, tp: o.tp}).unacknowledgedEnd()
 		for seed := range *seeds {
 			t.Run(fmt.Sprint(o.name, "/", seed), func(t *testing.T) {
 				d := &directory{T: t, mem: o.mem.KillClone(), tp: o.tp, rand: rand.New(rand.NewPCG(uint64(seed), uint64(len(o.name))))}
 				d.damage(seed)
 				verified, recovered := d.verify(), d.recover()
 				d.compareVerify(&verified, recovered)
-				seen[d.compareRepair(&verified, recovered)]++
+				seen[d.compareRepair(&verified, recovered, written)]++
 				seen[recovered.kind()]++
 				runs++
 			})
@@ -148,12 +150,31 @@ func (d *directory) compareVerify(v *log.VerifyReport, r recovery) {
 	}
 }
 
-// compareRepair compares the plan with the recovery without it, or with one after it.
-func (d *directory) compareRepair(v *log.VerifyReport, r recovery) (kind string) {
+// unacknowledgedEnd returns the end of the whole batches that recovery cuts because the journal
+// does not have them, or -1 if there are none.
+func (d *directory) unacknowledgedEnd() (end int64) {
+	root := datadir.Read(d.mem, dir, "")
+	d.ok(root.ReadRecovery(true))
+	defer root.Recovery.Close()
+	s := root.Source(root.Manifest.Member(d.tp))
+	for _, f := range d.listing().Segments {
+		d.eachBatch(s.View(s.Pieces), f, func(b batch.Batch, _ int64) { end = b.NextOffset() })
+	}
+	if !d.journaled() || end <= d.recover().end {
+		return -1
+	}
+	return end
+}
+
+// compareRepair compares the plan with the recovery without it, or with one after it. A repair
+// keeps whole batches that were never acknowledged: they end at written.
+func (d *directory) compareRepair(v *log.VerifyReport, r recovery, written int64) (kind string) {
 	shown, plan := d.repair(d.mem, false)
 	switch {
-	case plan.Err != nil: // only between two leader epochs can it fail to decide
-		if v.Damage == 0 || shown.Sound || !strings.Contains(plan.Err.Error(), "nothing shows which is wrong") {
+	case plan.Err != nil: // it cannot decide between two leader epochs, or bring producers back
+		text := plan.Err.Error()
+		beyond := strings.Contains(text, "nothing shows which is wrong") || r.refused == nil && strings.Contains(text, "no usable snapshot")
+		if v.Damage == 0 || shown.Sound || !beyond {
 			d.Errorf("repair gives up: %v\n%+v", plan.Err, v)
 		}
 		return "given up"
@@ -168,7 +189,7 @@ func (d *directory) compareRepair(v *log.VerifyReport, r recovery) (kind string)
 	}
 	done, _ := d.repair(d.mem, true)
 	after, verified := d.recover(), d.verify()
-	if !done.Sound || after.kind() != "whole" || verified.Damage > 0 || after.end != plan.LogEnd {
+	if !done.Sound || after.kind() != "whole" || verified.Damage > 0 || after.end != plan.LogEnd && after.end != written {
 		d.Errorf("planned %+v\nsound afterwards: %v; recovery: %+v\n%+v", plan.RepairPlan, done.Sound, after, verified)
 	}
 	return "repaired"

@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wal"
 )
 
 const dir = "d"
@@ -40,7 +41,39 @@ func origins(t *testing.T) (all []origin) {
 			ours(t, "os", cleanup, oncelog.Options{Durability: oncelog.DurabilityOS, TailBytes: 256 << 10}),
 			ours(t, "direct", cleanup, oncelog.Options{Direct: true}))
 	}
-	return all
+	return slices.Concat(append(all, tiered(t), rescued(t)),
+		ours(t, "large", oncelog.CleanupDelete, oncelog.Options{JournalBytes: 256 << 10}),
+		ours(t, "raised start", oncelog.CleanupDelete, oncelog.Options{JournalBytes: 256 << 10}),
+		ours(t, "raised start direct", oncelog.CleanupDelete, oncelog.Options{Direct: true}))
+}
+
+// tiered returns a directory of Kafka whose first segment is in a remote store.
+func tiered(t *testing.T) origin {
+	o := kafkas(t, "4.1.2/epochs")
+	d := &directory{T: t, mem: o.mem, tp: o.tp}
+	first := d.listing().Segments[0]
+	for _, path := range first.Paths {
+		if path != "" {
+			d.ok(d.mem.Remove(path))
+		}
+	}
+	d.ok(vfs.Replace(d.mem, path.Join(dir, checkpoint.LogStartFile), checkpoint.AppendOffsets(nil, []checkpoint.OffsetEntry{{Partition: d.tp, Offset: first.Base}})))
+	return origin{"kafka tiered", d.mem, d.tp}
+}
+
+// rescued returns a directory whose newest records are in the rescue file, because the partition
+// was away when the store was opened after a kill.
+func rescued(t *testing.T) origin {
+	o := ours(t, "fsync", oncelog.CleanupDelete, oncelog.Options{JournalBytes: 256 << 10})[0]
+	d := &directory{T: t, mem: o.mem, tp: o.tp}
+	d.ok(d.mem.Rename(d.path(""), dir+"/away"))
+	s, err := oncelog.Open(dir, oncelog.Options{FS: d.mem, JournalBytes: 256 << 10})
+	d.ok(err)
+	d.ok(s.Close(t.Context()))
+	d.ok(d.mem.Rename(dir+"/away", d.path("")))
+	_, err = d.mem.Stat(path.Join(dir, wal.RescueFile))
+	d.ok(err)
+	return origin{"rescued", d.mem, d.tp}
 }
 
 // kafkas returns a directory of Kafka with only the partition that has the most segments.
@@ -75,28 +108,39 @@ func kafkas(t *testing.T, name string) origin {
 }
 
 // ours returns what a store leaves that is closed, is killed, or loses power. It was closed once
-// before, so that its recovery point is inside the log.
+// before, so that its recovery point is inside the log. The name chooses whether it has batches that
+// the journal only refers to, or a log start inside a segment.
 func ours(t *testing.T, name string, cleanup oncelog.Cleanup, o oncelog.Options) (all []origin) {
 	d := &directory{T: t, mem: vfs.NewMem(), tp: oncelog.TopicPartition{Topic: "t"}}
 	add := func(how string, mem *vfs.Mem) {
 		all = append(all, origin{fmt.Sprint(name, " ", cleanup, " ", how), mem, d.tp})
 	}
 	o.FS = d.mem
+	segmentBytes, sizes := int64(1500), []int{120}
+	if name == "large" {
+		segmentBytes, sizes = 150<<10, []int{120, 120, 120, 70 << 10, 120, 120}
+	}
 	for round := range 2 {
 		s, err := oncelog.Open(dir, o)
 		d.ok(err)
 		if round == 0 {
-			d.ok(s.CreateTopic(t.Context(), d.tp.Topic, oncelog.TopicConfig{Cleanup: cleanup, SegmentBytes: 1500}))
+			d.ok(s.CreateTopic(t.Context(), d.tp.Topic, oncelog.TopicConfig{Cleanup: cleanup, SegmentBytes: segmentBytes}))
 		}
 		for i := range 14 {
 			var build batch.Builder
 			build.Reset(nil, batch.Plain)
 			for range 1 + i%3 {
-				build.Add(4e12, []byte("key"), []byte(strings.Repeat("v", 120)))
+				build.Add(4e12, []byte("key"), []byte(strings.Repeat("v", sizes[i%len(sizes)])))
 			}
 			b, err := build.Finish()
 			d.ok(err)
 			_, err = s.Append(t.Context(), d.tp, b, oncelog.AppendOptions{NoWait: i > 8})
+			d.ok(err)
+		}
+		if round == 1 && strings.HasPrefix(name, "raised start") {
+			p, err := s.Find(d.tp)
+			d.ok(err)
+			_, err = p.DeleteRecords(t.Context(), 13)
 			d.ok(err)
 		}
 		if round == 1 {
@@ -133,15 +177,19 @@ func (d *directory) listing() *segment.Listing {
 
 // batches returns the positions and base offsets of the whole batches of a segment.
 func (d *directory) batches(f segment.SegmentFiles) (all []logscan.Place) {
-	file, err := d.mem.Open(f.Paths[segment.KindLog])
+	d.eachBatch(d.mem, f, func(b batch.Batch, pos int64) { all = append(all, logscan.Place{Pos: pos, Offset: b.BaseOffset()}) })
+	return all
+}
+
+func (d *directory) eachBatch(fsys vfs.FS, f segment.SegmentFiles, do func(b batch.Batch, pos int64)) {
+	file, err := fsys.Open(f.Paths[segment.KindLog])
 	d.ok(err)
 	defer file.Close()
 	_, err = logscan.Batches(file, 0, f.Size, true, func(b batch.Batch, pos int64) (bool, error) {
-		all = append(all, logscan.Place{Pos: pos, Offset: b.BaseOffset()})
+		do(b, pos)
 		return true, nil
 	})
 	d.ok(err)
-	return all
 }
 
 // wholeBatchesAfter reports whether a segment that begins after an offset has a whole batch.

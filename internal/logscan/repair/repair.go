@@ -80,6 +80,10 @@ func (o Partition) planSteps(ctx context.Context, ro storage.RepairOptions, repo
 		return nil, err
 	}
 	o.Pieces = nil
+	// What the journal has or refers to was acknowledged, so damage in it does not end the log.
+	if !o.Clean && o.Journaled && o.JournalEnd > o.Points.RecoveryPoint && endsShort(report, ro) {
+		o.Points.RecoveryPoint, o.Unrecovered = o.JournalEnd, true
+	}
 	p, found, err := o.planOnce(ctx, report, ro, nil)
 	if err == nil && len(found) > 0 {
 		p, _, err = o.planOnce(ctx, report, ro, found)
@@ -105,6 +109,13 @@ func (o Partition) planSteps(ctx context.Context, ro storage.RepairOptions, repo
 func cutsSound(o *logscan.Source, report *storage.VerifyReport) bool {
 	return !o.Clean && !o.Journaled && slices.ContainsFunc(report.Findings, func(f storage.Finding) bool {
 		return f.Severity == storage.SeverityWarning && (f.Kind == storage.FindingTail || f.Kind == storage.FindingOffsets)
+	})
+}
+
+// endsShort reports whether the log may end before offsets that were on the device.
+func endsShort(report *storage.VerifyReport, ro storage.RepairOptions) bool {
+	return errors.Is(ro.Refused, storage.ErrCorrupt) || slices.ContainsFunc(report.Findings, func(f storage.Finding) bool {
+		return f.Severity == storage.SeverityDamage && f.Kind == storage.FindingPoints
 	})
 }
 

@@ -3,7 +3,6 @@ package repair
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -51,10 +50,7 @@ func newScan(ctx context.Context, p *plan, report *storage.VerifyReport, ro stor
 	if cutsSound(&s.o.Source, report) {
 		s.point = math.MaxInt64
 	}
-	short := slices.ContainsFunc(report.Findings, func(f storage.Finding) bool {
-		return f.Severity == storage.SeverityDamage && f.Kind == storage.FindingPoints
-	})
-	if (s.o.Clean || short || errors.Is(ro.Refused, storage.ErrCorrupt)) && s.o.Points.RecoveryPoint > 0 && s.o.Points.RecoveryPoint < math.MaxInt64 {
+	if (s.o.Clean || endsShort(report, ro)) && s.o.Points.RecoveryPoint > 0 && s.o.Points.RecoveryPoint < math.MaxInt64 {
 		s.end = s.o.Points.RecoveryPoint
 	}
 	listing, err := segment.List(s.o.FS, s.o.Dir)
