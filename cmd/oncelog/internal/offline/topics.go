@@ -119,6 +119,7 @@ func (t *topicsListing) read(dir string) error {
 		}
 		t.report(code, fmt.Errorf("%s: %w; sizes and offsets are those of the segment files", dir, err))
 	}
+	before := len(t.found)
 	for i, tp := range c.Partitions {
 		if t.topic != "" && tp.Topic != t.topic {
 			continue
@@ -141,6 +142,9 @@ func (t *topicsListing) read(dir string) error {
 			t.report(ui.ExitDamaged, fmt.Errorf("%s: what follows offset %d cannot be read: %w; 'oncelog verify' shows all of the damage", path, e.logEnd-1, e.damage))
 		}
 		t.found = append(t.found, placedExtent{tp, e, dir})
+	}
+	if !d.Clean && len(t.found) > before {
+		t.report(ui.ExitOK, fmt.Errorf("%s is in use or was not stopped cleanly: the ends are estimates; 'oncelog verify' shows what recovery keeps", dir))
 	}
 	return nil
 }
@@ -187,7 +191,7 @@ func (t *topicsListing) showTopic(of []placedExtent) {
 		if sum.first == batch.None || e.first != batch.None && e.first < sum.first {
 			sum.first = e.first
 		}
-		sum.last = max(sum.last, e.last)
+		sum.last, sum.estimated = max(sum.last, e.last), sum.estimated || e.estimated
 	}
 	w.Begin("topic")
 	w.String("topic", of[0].Topic)
@@ -208,6 +212,9 @@ func addExtent(o *ui.Output, e *extent) {
 		o.Int("log_end", e.logEnd)
 		o.Time("first", timeOf(e.first))
 		o.Time("last", timeOf(e.last))
+		if e.estimated {
+			o.Bool("estimated", true)
+		}
 		return
 	}
 	offsets := "-"

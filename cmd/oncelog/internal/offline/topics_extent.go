@@ -23,6 +23,9 @@ type extent struct {
 	first      int64 // time of the first record in ms; batch.None if there is none
 	last       int64 // time of the last record in ms; batch.None if there is none
 	damage     error // why the batches end before the file does, or nil
+	// estimated is set after a crash. Then only the walk of package logscan finds the log end, and
+	// it reads everything from the recovery point on.
+	estimated bool
 }
 
 // extentReader reads extents.
@@ -40,7 +43,7 @@ func (r extentReader) read(dir string, start int64) (extent, error) {
 	if err != nil {
 		return extent{}, err
 	}
-	e := extent{segments: len(listing.Segments), logStart: max(start, 0), first: batch.None, last: batch.None}
+	e := extent{segments: len(listing.Segments), logStart: max(start, 0), first: batch.None, last: batch.None, estimated: r.checked}
 	if e.segments == 0 {
 		e.localStart, e.logEnd = e.logStart, e.logStart
 		return e, nil
