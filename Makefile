@@ -28,7 +28,7 @@ SUITE ?=
 PROFILE ?= quick
 DIR ?= .
 FORMAT ?= go
-# make bench-peers: a web page to write, and a file for oncelog bench --peers; empty: none.
+# make bench-peers and bench-kafka: a web page to write; bench-peers: a file for oncelog bench --peers; empty: none.
 HTML ?=
 SAVE ?=
 # make differential: the seed of its first sequence (empty: a random one), how long it plays
@@ -126,8 +126,8 @@ bench-peers: FORMAT = text
 bench-peers: ## the same work with oncelog and the logs that a Go program could use instead: DIR=dir FORMAT=markdown HTML=page SAVE=file
 	@cd bench/peers && $(GO) run . -dir $(abspath $(DIR)) -o $(FORMAT) -html '$(if $(HTML),$(abspath $(HTML)))' -save '$(if $(SAVE),$(abspath $(SAVE)))'
 
-bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same client: DIR=dir KAFKA_VERSION=4.1.2
-	@cd bench/peers && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) run ./brokers -dir $(abspath $(DIR))
+bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same client: DIR=dir KAFKA_VERSION=4.1.2 HTML=page
+	@cd bench/peers && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) run ./brokers -dir $(abspath $(DIR)) -html '$(if $(HTML),$(abspath $(HTML)))'
 
 cover: ## coverage by function, and bin/cover.html
 	@mkdir -p bin

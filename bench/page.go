@@ -183,13 +183,16 @@ func goalGroups(rows []Row) (groups []goalGroup) {
 	return groups
 }
 
-// reachedText returns how many goals are reached.
+// reachedText returns how many goals are reached, or "" if there are none.
 func reachedText(groups []goalGroup) string {
 	counts := map[string]int{}
 	for i := range groups {
 		for _, r := range groups[i].Rows {
 			counts[r.Class]++
 		}
+	}
+	if counts["yes"]+counts["no"]+counts["busy"] == 0 {
+		return ""
 	}
 	text := fmt.Sprintf("%s reached, %d missed", counted(counts["yes"], "goal"), counts["no"])
 	if n := counts["busy"]; n > 0 {

@@ -38,6 +38,9 @@ func whoText(r *Result) string {
 
 // describe returns what a result is about, in words.
 func describe(name string, c *Config) string {
+	if strings.Contains(name, " ") { // no name of a benchmark, but words already
+		return name
+	}
 	if c == nil || c.Workload == "" || !strings.HasPrefix(name, string(c.Workload)+"/") && !strings.HasPrefix(name, "peers/") {
 		return strings.ReplaceAll(name, "/", ", ")
 	}

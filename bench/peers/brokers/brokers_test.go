@@ -3,9 +3,12 @@ package main
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/bench"
 )
 
 // TestMain lets this program serve kfake, as main does.
@@ -28,17 +31,13 @@ func TestRun(t *testing.T) {
 		t.Fatal(err)
 	}
 	const figures = 14
-	if len(got.rows) != figures {
-		t.Errorf("%d figures, want %d", len(got.rows), figures)
-	}
-	for _, r := range got.rows {
+	for _, r := range got.Results {
 		for _, b := range got.brokers {
-			samples := r.samples[b]
-			if b.forgets && strings.Contains(r.what, "start") || r.what == "memory then" {
+			if b.forgets && strings.Contains(r.Name, "start") || r.Name == "memory then" {
 				continue
 			}
-			if len(samples) != 1 || samples[0] <= 0 {
-				t.Errorf("%s with %s: %v", r.what, b.title, samples)
+			if one := got.result(r.Name, b); one == nil || len(one.Samples) != 1 || one.Samples[0] <= 0 {
+				t.Errorf("%s with %s: %+v", r.Name, b.title, one)
 			}
 		}
 	}
@@ -65,15 +64,31 @@ func TestTable(t *testing.T) {
 	a, b := &broker{title: "a"}, &broker{title: "b"}
 	got := table{brokers: []*broker{a, b}}
 	for _, x := range [][2]float64{{3, 1}, {4, 2}, {10, 2}} { // ratios 3, 2 and 5
-		got.add(a, []figure{{"rate", x[0], count, false}, {"time", x[1], seconds, true}})
-		got.add(b, []figure{{"rate", x[1], count, false}, {"time", x[0], seconds, true}})
+		got.add(a, []figure{{"in n/s", x[0], bench.MetricOps}, {"time", x[1], bench.MetricSeconds}})
+		got.add(b, []figure{{"in n/s", x[1], bench.MetricOps}, {"time", x[0], bench.MetricSeconds}})
 	}
-	const want = `        a    b  than b
-rate    4    2      3×
-time  2 s  4 s      3×
+	const want = `          a    b  than b
+in n/s    4    2      3×
+time    2 s  4 s      3×
 `
 	var out strings.Builder
 	if got.write(&out); out.String() != want {
 		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
+	}
+	name := filepath.Join(t.TempDir(), "page.html")
+	if err := got.writePage(name); err != nil {
+		t.Fatal(err)
+	}
+	page, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"beside b", "<td>in n/s</td><td>a</td>", `"ratio">3.00<`, `"ratio">0.33<`, "4.00 s"} {
+		if !strings.Contains(string(page), want) {
+			t.Errorf("the page lacks %s", want)
+		}
+	}
+	if strings.Contains(string(page), "goals reached") {
+		t.Error("the page counts goals, and there are none")
 	}
 }

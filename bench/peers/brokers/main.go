@@ -19,6 +19,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/oncelog/oncelog/bench"
 )
 
 const usage = `Measure "oncelog serve" beside Apache Kafka and kfake, with the same client.
@@ -37,6 +39,7 @@ everything in memory.
 type settings struct {
 	dir           string
 	source        string // module oncelog
+	html          string // file to write too; "": none
 	only, without []string
 	rounds        int
 	length        time.Duration
@@ -56,6 +59,7 @@ func main() {
 	s := settings{progress: func(text string) { fmt.Fprintf(os.Stderr, "\r%-90s\r%s", "", text) }}
 	flag.StringVar(&s.dir, "dir", ".", "where to make a directory for the data: on the file system to measure")
 	flag.StringVar(&s.source, "source", "../..", "directory of the module oncelog; KAFKA_VERSION selects the version of Kafka")
+	flag.StringVar(&s.html, "html", "", "also write the results to this file, as a web page")
 	only := flag.String("only", "", "work to measure, of "+strings.Join(workNames(), ",")+"; or how several of them begin")
 	without := flag.String("without", "", "brokers to leave out, of fsync,kafka,kfake")
 	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each")
@@ -74,6 +78,10 @@ func main() {
 	s.progress("")
 	if t != nil {
 		t.write(os.Stdout)
+	}
+	if t != nil && s.html != "" && len(t.Results) > 0 {
+		t.Interrupted = err != nil
+		err = errors.Join(err, t.writePage(s.html))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "brokers:", err)
@@ -106,7 +114,10 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 	if err != nil {
 		return nil, err
 	}
-	t = &table{brokers: all}
+	t = &table{brokers: all, Report: bench.Report{Started: time.Now(), Profile: "peers"}}
+	if t.Machine, err = machine(ctx, dir); err != nil {
+		return nil, err
+	}
 	defer func() {
 		for _, b := range all {
 			err = errors.Join(err, b.stop())
@@ -136,6 +147,16 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 		}
 	}
 	return t, nil
+}
+
+// machine describes the machine, and the device of a directory.
+func machine(ctx context.Context, dir string) (bench.Machine, error) {
+	space, err := bench.OpenWorkspace(filepath.Join(dir, "machine"))
+	if err != nil {
+		return bench.Machine{}, err
+	}
+	m, err := bench.ThisMachine(ctx, space)
+	return m, errors.Join(err, space.Close(false))
 }
 
 // brokers returns the brokers to compare, the one first that the others are compared with.

@@ -1,92 +1,123 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/oncelog/oncelog/bench"
 )
 
-type unit int
-
-const (
-	count unit = iota
-	seconds
-	size // in bytes
-)
+const metricMiB bench.Metric = "MiB"
 
 // format formats a value with three digits.
-func (u unit) format(v float64) string {
-	switch u {
-	case seconds:
-		d := time.Duration(v * float64(time.Second))
-		switch {
-		case d >= 100*time.Second:
-			return d.Round(time.Second).String()
-		case d >= 999_500*time.Microsecond: // rounds to 1 s
-			return fmt.Sprintf("%.3g s", d.Seconds())
-		case d >= 999_500*time.Nanosecond:
-			return fmt.Sprintf("%.3g ms", d.Seconds()*1e3)
-		}
-		return fmt.Sprintf("%.3g µs", d.Seconds()*1e6)
-	case size:
-		return fmt.Sprintf("%.0f MiB", v/(1<<20))
-	}
-	if v >= 100 {
+func format(m bench.Metric, v float64) string {
+	switch {
+	case m == metricMiB:
+		return fmt.Sprintf("%.0f MiB", v)
+	case m != bench.MetricSeconds && v >= 100:
 		return fmt.Sprintf("%.0f", v)
+	case m != bench.MetricSeconds:
+		return fmt.Sprintf("%.3g", v)
+	case v >= 100:
+		return time.Duration(v * float64(time.Second)).Round(time.Second).String()
+	case v >= 0.9995: // rounds to 1 s
+		return fmt.Sprintf("%.3g s", v)
+	case v >= 0.9995e-3:
+		return fmt.Sprintf("%.3g ms", v*1e3)
 	}
-	return fmt.Sprintf("%.3g", v)
+	return fmt.Sprintf("%.3g µs", v*1e6)
 }
 
-// table has the figures of all rounds.
+// table is a report with a result for each figure and broker.
 type table struct {
-	brokers []*broker
-	rows    []row
+	bench.Report
+	brokers []*broker // the others are compared with the first
 }
 
-type row struct {
-	figure
-	samples map[*broker][]float64
+// result returns the rounds of a figure with a broker, or nil.
+func (t *table) result(what string, b *broker) *bench.Result {
+	if i := slices.IndexFunc(t.Results, func(r bench.Result) bool { return r.Name == what && r.Side == b.title }); i >= 0 {
+		return &t.Results[i]
+	}
+	return nil
 }
 
 // add adds the figures of a round.
 func (t *table) add(b *broker, figures []figure) {
 	for _, f := range figures {
-		i := slices.IndexFunc(t.rows, func(r row) bool { return r.what == f.what })
-		if i < 0 {
-			i = len(t.rows)
-			t.rows = append(t.rows, row{f, map[*broker][]float64{}})
+		if t.result(f.what, b) == nil {
+			t.Results = append(t.Results, bench.Result{Name: f.what, Side: b.title, Metric: f.metric})
 		}
-		t.rows[i].samples[b] = append(t.rows[i].samples[b], f.value)
+		r := t.result(f.what, b)
+		r.Rounds, r.Samples = r.Rounds+1, append(r.Samples, f.value)
+		r.Measured = spread(r.Samples)
 	}
 }
 
-// ratio returns how much better the first broker is than another one: the median of the rounds.
-func (r *row) ratio(first, other *broker) string {
-	a, b := r.samples[first], r.samples[other]
-	var ratios []float64
-	for i := range min(len(a), len(b)) {
-		if r.less {
-			ratios = append(ratios, b[i]/a[i])
-		} else {
-			ratios = append(ratios, a[i]/b[i])
-		}
+// ratios returns the spread of a to b over the rounds that both have.
+func ratios(a, b *bench.Result) bench.Spread {
+	var all []float64
+	for i := range min(a.Rounds, b.Rounds) {
+		all = append(all, a.Samples[i]/b.Samples[i])
 	}
-	if len(ratios) == 0 {
-		return ""
-	}
-	return count.format(median(ratios)) + "×"
+	return spread(all)
 }
 
-func median(samples []float64) float64 {
+func spread(samples []float64) bench.Spread {
 	s := slices.Sorted(slices.Values(samples))
-	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
+	return bench.Spread{Median: (s[(len(s)-1)/2] + s[len(s)/2]) / 2, Min: s[0], Max: s[len(s)-1]}
 }
 
-// write prints a line for each figure: the medians, and how much better the first broker is.
+// writePage writes the results to a file as a web page, with a row for each comparison.
+func (t *table) writePage(name string) error {
+	r := t.Report
+	for _, b := range t.brokers[1:] {
+		for i := range r.Results {
+			ours := &r.Results[i]
+			if other := t.result(ours.Name, b); other != nil && ours.Side == t.brokers[0].title {
+				s := ratios(ours, other)
+				r.Rows = append(r.Rows, bench.Row{ID: "beside " + b.title, What: ours.Name, Metric: ours.Metric,
+					Measured: &ours.Measured.Median, Reference: &other.Measured.Median, Ratio: &s.Median, Spread: &s})
+			}
+		}
+	}
+	f, err := os.Create(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join((&bench.Page{Report: &r}).WriteHTML(f), f.Close())
+}
+
+// line returns the cells of a figure: the medians, and how much better the first broker is.
+func (t *table) line(ours *bench.Result) []string {
+	n := len(t.brokers)
+	cells := make([]string, 2*n)
+	cells[0] = ours.Name
+	for i, b := range t.brokers {
+		other := t.result(ours.Name, b)
+		if other == nil {
+			continue
+		}
+		cells[1+i] = format(other.Metric, other.Measured.Median)
+		better := ratios(ours, other)
+		if ours.Metric == bench.MetricSeconds || ours.Metric == metricMiB {
+			better = ratios(other, ours)
+		}
+		if i > 0 {
+			cells[n+i] = format("", better.Median) + "×"
+		}
+	}
+	return cells
+}
+
+// write prints a line for each figure.
 func (t *table) write(w io.Writer) {
-	if len(t.rows) == 0 {
+	if len(t.Results) == 0 {
 		return
 	}
 	lines := [][]string{{""}}
@@ -96,20 +127,10 @@ func (t *table) write(w io.Writer) {
 	for _, b := range t.brokers[1:] {
 		lines[0] = append(lines[0], "than "+b.title)
 	}
-	for i := range t.rows {
-		r := &t.rows[i]
-		line := []string{r.what}
-		for _, b := range t.brokers {
-			text := ""
-			if s := r.samples[b]; len(s) > 0 {
-				text = r.unit.format(median(s))
-			}
-			line = append(line, text)
+	for i := range t.Results {
+		if r := &t.Results[i]; r.Side == t.brokers[0].title {
+			lines = append(lines, t.line(r))
 		}
-		for _, b := range t.brokers[1:] {
-			line = append(line, r.ratio(t.brokers[0], b))
-		}
-		lines = append(lines, line)
 	}
 	widths := make([]int, len(lines[0]))
 	for _, line := range lines {

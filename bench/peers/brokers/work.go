@@ -73,16 +73,15 @@ type measurement struct {
 	figures []figure
 }
 
-// figure is a result. Of two brokers the one with more is better, or the one with less.
+// figure is a result.
 type figure struct {
-	what  string
-	value float64
-	unit  unit
-	less  bool // is better
+	what   string
+	value  float64
+	metric bench.Metric
 }
 
-func (m *measurement) add(what string, value float64, u unit, less bool) {
-	m.figures = append(m.figures, figure{what, value, u, less})
+func (m *measurement) add(what string, value float64, metric bench.Metric) {
+	m.figures = append(m.figures, figure{what, value, metric})
 }
 
 const (
@@ -202,12 +201,12 @@ func (m *measurement) transactions(ctx context.Context, clients int) error {
 		}
 		return nil
 	})
-	m.add(fmt.Sprintf("transactions/s, clients: %d", clients), float64(done.Load())/time.Since(began).Seconds(), count, false)
+	m.add(fmt.Sprintf("transactions/s, clients: %d", clients), float64(done.Load())/time.Since(began).Seconds(), bench.MetricOps)
 	if err != nil {
 		return err
 	}
 	used, _, err := m.broker.usage()
-	m.add(fmt.Sprintf("processor time for one, clients: %d", clients), (used-usedBefore).Seconds()/float64(done.Load()), seconds, true)
+	m.add(fmt.Sprintf("processor time for one, clients: %d", clients), (used-usedBefore).Seconds()/float64(done.Load()), bench.MetricSeconds)
 	return err
 }
 
@@ -243,7 +242,7 @@ func (m *measurement) throughput(ctx context.Context) error {
 	if err := failed.Load(); err != nil {
 		return *err
 	}
-	m.add("produced 1 KiB records, MB/s", float64(sent)*recordBytes/1e6/time.Since(began).Seconds(), count, false)
+	m.add("produced 1 KiB records, MB/s", float64(sent)*recordBytes/1e6/time.Since(began).Seconds(), bench.MetricMBps)
 
 	reader, err := m.broker.client(kgo.ConsumeTopics(m.topic))
 	if err != nil {
@@ -258,13 +257,13 @@ func (m *measurement) throughput(ctx context.Context) error {
 		}
 		read += fetched.NumRecords()
 	}
-	m.add("consumed, MB/s", float64(sent)*recordBytes/1e6/time.Since(began).Seconds(), count, false)
+	m.add("consumed, MB/s", float64(sent)*recordBytes/1e6/time.Since(began).Seconds(), bench.MetricMBps)
 	used, memory, err := m.broker.usage()
 	if err != nil {
 		return err
 	}
-	m.add("processor time for a GiB of both", (used-usedBefore).Seconds()*float64(1<<30)/(float64(sent)*recordBytes), seconds, true)
-	m.add("memory after that", float64(memory), size, true)
+	m.add("processor time for a GiB of both", (used-usedBefore).Seconds()*float64(1<<30)/(float64(sent)*recordBytes), bench.MetricSeconds)
+	m.add("memory after that", float64(memory)/(1<<20), metricMiB)
 	return nil
 }
 
@@ -317,7 +316,7 @@ func (m *measurement) latency(ctx context.Context) error {
 		}
 	}
 	for _, percent := range []float64{50, 99, 99.9} {
-		m.add(fmt.Sprintf("end to end at %d/s, p%v", m.rate, percent), float64(h.ValueAtPercentile(percent))/1e9, seconds, true)
+		m.add(fmt.Sprintf("end to end at %d/s, p%v", m.rate, percent), float64(h.ValueAtPercentile(percent))/1e9, bench.MetricSeconds)
 	}
 	return nil
 }
@@ -355,9 +354,9 @@ func (m *measurement) starts(ctx context.Context) error {
 		if err := m.broker.start(ctx); err != nil {
 			return err
 		}
-		m.add(fmt.Sprintf("start after %s, partitions: %d", way.what, m.settings.partitions), time.Since(began).Seconds(), seconds, true)
+		m.add(fmt.Sprintf("start after %s, partitions: %d", way.what, m.settings.partitions), time.Since(began).Seconds(), bench.MetricSeconds)
 	}
 	_, memory, err := m.broker.usage()
-	m.add("memory then", float64(memory), size, true)
+	m.add("memory then", float64(memory)/(1<<20), metricMiB)
 	return err
 }
