@@ -32,10 +32,12 @@ FORMAT ?= go
 HTML ?=
 SAVE ?=
 # make differential: the seed of its first sequence (empty: a random one), how long it plays
-# sequences (0: only that one), and how many of them restart the brokers.
+# sequences (0: only that one), how many of them restart the brokers, and the first of its
+# five ports (0: free ones).
 SEED ?=
 DIFFTIME ?= 3m
 DIFFRESTARTS ?= 2
+DIFFPORT ?= 0
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
@@ -94,7 +96,8 @@ interop-kafka: ## exchange data directories with a real Apache Kafka, in both di
 
 differential: ## send random requests to oncelog serve and to a real Apache Kafka, and compare the answers: SEED=n DIFFTIME=3m
 	cd internal/test/differential && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) test -count=1 -tags differential -timeout 0 -v \
-		-run '^(TestKafka|TestPlanted)$$' -differential.seed=$(or $(SEED),0) -differential.duration=$(DIFFTIME) -differential.restarts=$(DIFFRESTARTS)
+		-run '^(TestKafka|TestPlanted)$$' -differential.seed=$(or $(SEED),0) -differential.duration=$(DIFFTIME) \
+		-differential.restarts=$(DIFFRESTARTS) -differential.port=$(DIFFPORT)
 
 lint: vet tidy ## gofmt, vet, go.mod, import order, and the compatibility of the exported API
 	$(GO) test -count=1 ./internal/test/lint

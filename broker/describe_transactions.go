@@ -75,7 +75,7 @@ func listTransactions(c *call, req *kmsg.ListTransactionsRequest) *kmsg.ListTran
 			f.Pattern, err = regexp.Compile(pattern)
 		}
 		if err != nil {
-			resp.ErrorCode = errorcode.InvalidRegularExpression
+			resp.ErrorCode, resp.UnknownStateFilters = errorcode.InvalidRegularExpression, nil
 			return resp
 		}
 	}
