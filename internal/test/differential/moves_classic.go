@@ -40,7 +40,7 @@ func joinGroup(g *gen) {
 }
 
 func (g *gen) joinRequest(m *member, version int) object {
-	subscription := object{"subscribe": g.subscription()}
+	subscription := object{"subscribe": g.firstSubscription()}
 	protocol := func(name string) any { return object{"Name": name, "Metadata": subscription} }
 	request := object{
 		"Group": g.odd("$g", "$g", ""), "SessionTimeoutMillis": g.odd(long, long, 1, 10*long), "RebalanceTimeoutMillis": long,

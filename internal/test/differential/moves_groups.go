@@ -145,6 +145,15 @@ func (g *gen) subscription() []any {
 	return g.one([]any{"$t"}, []any{"$t"}, []any{"$t", "$u"}, []any{"$u", "$w"}, []any{}).([]any)
 }
 
+// firstSubscription returns that of a member that joins. Beside another member it is not empty,
+// because Kafka then begins no epoch.
+func (g *gen) firstSubscription() []any {
+	if topics := g.subscription(); len(topics) > 0 || len(g.members) == 1 {
+		return topics
+	}
+	return []any{"$u"}
+}
+
 // assignor returns the name of one. Two members use "range": what "uniform" gives to which
 // member is not specified.
 func (g *gen) assignor() any {
@@ -161,8 +170,8 @@ func consumerHeartbeat(g *gen) {
 	if m.id != nil && !m.consumer {
 		return
 	}
-	if g.consumers && g.classics && slices.Contains([]string{preparing, completing}, g.trial.groupState()) {
-		return // it has gone back to the classic protocol: see described
+	if g.classics && slices.Contains([]string{preparing, completing}, g.trial.groupState()) {
+		return // the brokers differ in which partitions classic members have during a rebalance
 	}
 	request := object{"Group": g.ownGroup()}
 	request["MemberID"], request["MemberEpoch"] = m.identity(g)
@@ -204,10 +213,7 @@ func (g *gen) consumerJoin(m *member, request object, version int) {
 		}
 	}
 	request["RebalanceTimeoutMillis"], request["ServerAssignor"] = g.odd(long, long, -1), g.assignor()
-	request["SubscribedTopicNames"], request["Topics"] = g.odd(g.subscription(), []any{"$t"}, nil), g.odd([]any{}, []any{}, nil)
-	if list, ok := request["SubscribedTopicNames"].([]any); ok && len(list) == 0 && len(g.members) > 1 {
-		request["SubscribedTopicNames"] = []any{"$u"} // without one Kafka begins no epoch for the member
-	}
+	request["SubscribedTopicNames"], request["Topics"] = g.odd(g.firstSubscription(), []any{"$t"}, nil), g.odd([]any{}, []any{}, nil)
 	request["RackID"] = g.odd(nil, "rack", "rack", "")
 	if g.percent(4) { // Kafka resolves valid expressions in the background, at a time that no answer shows
 		request["SubscribedTopicRegex"] = g.one("(", "")

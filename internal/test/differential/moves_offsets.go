@@ -24,6 +24,8 @@ func (g *gen) committer(group string) object {
 	return object{"Group": group, "Generation": -1}
 }
 
+var anchorOffsets = []any{object{"Topic": "$c", "Partitions": []any{object{"Partition": 0, "Offset": 1}}}}
+
 // anchor gives a group an offset that no move deletes. A group that never had members and has no
 // offsets is gone in oncelog, and stays for some minutes in Kafka.
 func (g *gen) anchor(group string) {
@@ -32,8 +34,7 @@ func (g *gen) anchor(group string) {
 	}
 	a := g.administrator()
 	a.queue = nil
-	offsets := []any{object{"Topic": "$c", "Partitions": []any{object{"Partition": 0, "Offset": 1}}}}
-	answer := a.send("OffsetCommit", 8, object{"Group": group, "Generation": -1, "Topics": offsets})
+	answer := a.send("OffsetCommit", 8, object{"Group": group, "Generation": -1, "Topics": anchorOffsets})
 	g.anchored[group] = code(answer, "Topics", 0, "Partitions", 0) == errorcode.None
 }
 

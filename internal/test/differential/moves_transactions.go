@@ -3,8 +3,10 @@ package differential
 import (
 	"fmt"
 	"maps"
+	"slices"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/test/replay"
 )
 
 var transactionMoves = family{initProducer, addPartitions, produceInTransaction, produceInTransaction, produceInTransaction,
@@ -142,6 +144,13 @@ func produceInTransaction(g *gen) {
 	}
 }
 
+// commitEnlists is the first version of TxnOffsetCommit that adds the group implicitly.
+const commitEnlists = 5
+
+// refusalsOfGroups are the error codes for metadata that is too long, and for a wrong generation,
+// member id and instance id.
+var refusalsOfGroups = []int64{12, 22, 25, 82}
+
 func commitInTransaction(g *gen) {
 	p, group := g.transactional(), g.group()
 	if g.percent(90) != p.tv2 {
@@ -149,7 +158,17 @@ func commitInTransaction(g *gen) {
 	}
 	request := p.request(g, g.committer(group))
 	request["Topics"] = g.offsets()
-	g.send("TxnOffsetCommit", p.version(g, "TxnOffsetCommit", 5), request)
+	version := p.version(g, "TxnOffsetCommit", commitEnlists)
+	answer := g.send("TxnOffsetCommit", version, request)
+	byGroup := func(code int64) bool { return slices.Contains(refusalsOfGroups, code) }
+	if version >= commitEnlists && replay.HasCode(answer, byGroup) && g.trial.ongoing() {
+		// Kafka has added the group to the transaction, and oncelog does with a valid commit.
+		g.anchor("$o")
+		g.administrator().send("TxnOffsetCommit", version, object{
+			"TransactionalID": request["TransactionalID"], "ProducerID": request["ProducerID"], "ProducerEpoch": request["ProducerEpoch"],
+			"Group": "$o", "Generation": -1, "Topics": anchorOffsets,
+		})
+	}
 }
 
 func endTransaction(g *gen) {
