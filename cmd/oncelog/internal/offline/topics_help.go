@@ -13,10 +13,10 @@ directory too. Sizes are those of the record batches, without indexes and
 allocated space. Offsets run from the lowest first offset of the partitions to
 the highest last one. Transaction markers count as records. Times are in UTC.
 
-In a directory that is in use or was not stopped cleanly, the ends are estimates:
-recovery may cut more, for example behind a gap. The command says so on stderr,
-and JSON has "estimated": true. 'oncelog verify' shows where recovery will end
-each log.
+In a directory that is in use or was not stopped cleanly, the ends are
+estimates: recovery may cut more, for example behind a gap. The command says so
+on stderr, and JSON has "estimated": true. 'oncelog verify' shows where recovery
+will end each log.
 
 JSON has log_start and log_end (the next offset), sizes in bytes, and times in
 ms since 1970, or null if there is no record. For a partition it also has
