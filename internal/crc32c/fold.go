@@ -21,6 +21,8 @@ func fold(crc uint32, p []byte) uint32
 func foldCopy(crc uint32, dst, src []byte) uint32
 
 // multipliers[n] moves the lower and the upper half of 16 bytes on by 16 n bytes.
+//
+//lint:ignore U1000 the assembly reads it
 var multipliers = func() (m [17][2]uint64) {
 	for n := 1; n < len(m); n++ {
 		m[n] = [2]uint64{power(128*n + 31), power(128*n - 33)}
