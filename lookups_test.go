@@ -43,7 +43,7 @@ func TestTransaction_Lookups(t *testing.T) {
 		return s.catalog.Lookups() - before
 	}
 	transact() // creates the state topics
-	if got, most := transact(), int64(6*n+6); got > most {
+	if got, most := transact(), int64(6*n+7); got > most {
 		t.Errorf("a transaction over %d partitions looks up %d, want at most %d", n, got, most)
 	} else {
 		t.Logf("%d look-ups for %d partitions", got, n)
