@@ -142,6 +142,10 @@ func (d *directory) compareVerify(v *log.VerifyReport, r recovery) {
 		if v.Damage == 0 {
 			d.Errorf("verify finds no damage, and recovery refuses: %v\n%+v", r.refused, v)
 		}
+		short := slices.ContainsFunc(v.Findings, func(f log.Finding) bool { return strings.Contains(f.Text, "the journal has offsets up to") })
+		if short && announced(log.SeverityWarning, log.FindingTail) {
+			d.Errorf("verify announces a cut, and recovery refuses: %v\n%+v", r.refused, v)
+		}
 	case v.LogStart != r.start || v.LogEnd != r.end:
 		d.Errorf("verify shows the offsets %d to %d, recovery leaves %d to %d\n%+v", v.LogStart, v.LogEnd, r.start, r.end, v)
 	case r.kind() == "batches cut" && !announced(log.SeverityWarning, log.FindingTail, log.FindingOffsets) && !announced(log.SeverityNote, log.FindingMemory),

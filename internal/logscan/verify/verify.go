@@ -125,7 +125,7 @@ func (v *verifier) run() error {
 	} else if err != nil {
 		return err
 	}
-	v.reportCuts(end.Cuts)
+	v.reportCuts(&end)
 	if err := v.replay.finish(v, end.Offset); err != nil {
 		return err
 	}

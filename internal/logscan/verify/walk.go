@@ -3,6 +3,7 @@ package verify
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/logscan"
@@ -206,7 +207,10 @@ func readableText(again logscan.Place) string {
 }
 
 // reportCuts reports what recovery removes. The cut that ends the log stands for those after it.
-func (v *verifier) reportCuts(cuts []logscan.Cut) {
+func (v *verifier) reportCuts(end *logscan.End) {
+	cuts := end.Cuts
+	// Recovery refuses a log that ends before the journal does, and cuts nothing.
+	refused := slices.ContainsFunc(end.Missing, func(m logscan.Missing) bool { return m.Kind == storage.FindingMemory })
 	for i, c := range cuts {
 		at, rest := position{c.Files.Paths[segment.KindLog], c.Pos, c.Offset}, c.Files.Size-c.Pos
 		switch {
@@ -220,6 +224,10 @@ func (v *verifier) reportCuts(cuts []logscan.Cut) {
 		case c.Err == logscan.ErrNotJournaled:
 			v.addFinding(finding(storage.SeverityNote, storage.FindingMemory, v.src.Dir, -1, v.follow.next,
 				fmt.Sprintf("batches from offset %d on are not in the journal: they were not acknowledged, and recovery cuts them", v.follow.next)))
+		case refused && c.Whole:
+			v.addFinding(at.finding(storage.SeverityDamage, storage.FindingOffsets, "%s", boundaryText(v.follow.next, c.Offset)))
+		case refused:
+			v.addFinding(at.finding(storage.SeverityDamage, storage.FindingBatch, "%v; %s", c.Err, readableText(c.Again)))
 		case c.Whole:
 			at.offset = min(at.offset, v.follow.next)
 			v.addFinding(at.finding(storage.SeverityWarning, storage.FindingOffsets, "%s; recovery cuts it and all after it, and keeps a copy", boundaryText(v.follow.next, c.Offset)))
