@@ -72,8 +72,11 @@ func (g *gen) produce(p *producer, version int, to []any) {
 			if p != nil {
 				batches[[2]any{topic, int64(i.(int))}] = p.fill(g, b, identity, fmt.Sprint(name, "/", i))
 			}
-			// Kafka does not answer a request whose records are null.
-			partitions = append(partitions, object{"Partition": i, "Records": g.odd([]any{b}, []any{b}, []any{b}, "", []any{b, g.batch()})})
+			records := g.odd([]any{b}, []any{b}, []any{b}, "", []any{b, g.batch()}) // Kafka does not answer null
+			if b["damage"] == "cut" {                                               // the next batch would fill it up
+				records = []any{b}
+			}
+			partitions = append(partitions, object{"Partition": i, "Records": records})
 		}
 		list = append(list, object{field: topic, "Partitions": partitions})
 	}
@@ -138,6 +141,12 @@ func fetchInSession(g *gen) {
 	}
 	request := g.fetchRequest(version)
 	request["SessionID"], request["SessionEpoch"] = s.id, 0
+	request["MaxBytes"] = 1 << 20 // with less, the brokers let partitions take turns in different orders
+	for _, t := range elements(request, "Topics") {
+		for _, p := range elements(t, "Partitions") {
+			p.(object)["PartitionMaxBytes"] = 1 << 20
+		}
+	}
 	if !begins {
 		request["SessionEpoch"] = g.odd(s.epoch, s.epoch+1, -1)
 		if g.flag() {
