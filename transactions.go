@@ -135,16 +135,29 @@ func (s *Store) rewindGroups(ctx context.Context, ends map[TopicPartition]int64)
 	if len(ends) == 0 {
 		return true, nil
 	}
-	all, err = s.groups.offsets.Rewind(ctx, func(tp TopicPartition) int64 {
+	endOf := func(tp TopicPartition) int64 {
 		if end, torn := ends[tp]; torn {
 			return end
 		}
 		return batch.None
-	})
-	if err != nil {
+	}
+	aborted := s.abortProducers(ctx, s.groups.offsets.Overtaken(ctx, endOf))
+	if all, err = s.groups.offsets.Rewind(ctx, endOf); err != nil {
 		return false, fmt.Errorf("rewind groups that have read what is lost: %w", err)
 	}
-	return all, nil
+	return all && aborted, nil
+}
+
+// abortProducers aborts the ongoing transactions of these producers, and reports whether none is left.
+func (s *Store) abortProducers(ctx context.Context, ids []int64) (all bool) {
+	if len(ids) == 0 { // which as a filter means every producer
+		return true
+	}
+	all = true
+	for _, d := range s.transactions.List(txn.Filter{States: []txn.State{txn.Ongoing}, ProducerIDs: ids}) {
+		all = s.transactions.Abort(ctx, d.TransactionalID) == nil && all
+	}
+	return all
 }
 
 // ErrNoTransactionalID: a transactional batch was appended without

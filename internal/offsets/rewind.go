@@ -3,6 +3,7 @@ package offsets
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/oncelog/oncelog/internal/topic"
 )
@@ -10,7 +11,7 @@ import (
 // Rewind moves committed offsets back to the end of partitions that lost records: new records
 // take their offsets, and the groups have not read those. end returns the end of a partition,
 // or -1 if it lost nothing. It is called with locks held and must not call the store. Pending
-// offsets of ongoing transactions stay.
+// offsets stay: abort the transactions of Overtaken first.
 //
 // Rewind returns once its changes are on the device, at any level: after another power loss the
 // log may have grown beyond the old offsets, which would look right then. all is false if a
@@ -29,6 +30,30 @@ func (s *Store) Rewind(ctx context.Context, end func(topic.Partition) int64) (al
 		err = errors.Join(err, s.rewind(ctx, p, end))
 	}
 	return all, err
+}
+
+// Overtaken returns the producers whose ongoing transactions cannot commit their offsets after a
+// Rewind with the same end: a pending offset lies beyond the end, or would lose against the record
+// that moves the committed one back. It leaves out the partitions for which Rewind reports false.
+func (s *Store) Overtaken(ctx context.Context, end func(topic.Partition) int64) (producers []int64) {
+	for p := range s.present() {
+		if s.flushed(ctx, p) != nil {
+			continue
+		}
+		if _, err := s.follow(ctx, p); err != nil {
+			continue
+		}
+		for id, x := range p.table.transactions {
+			if slices.ContainsFunc(x.list, func(v *pending) bool {
+				at := end(topic.Partition{Topic: v.entry.topic.name, Index: v.entry.partition})
+				return at >= 0 && max(v.offset, v.entry.committed.offset) > at
+			}) {
+				producers = append(producers, id)
+			}
+		}
+		p.mu.Unlock()
+	}
+	return producers
 }
 
 func (s *Store) rewind(ctx context.Context, p *partition, end func(topic.Partition) int64) error {

@@ -63,6 +63,40 @@ func TestPowerLoss_TwiceUnderGroup(t *testing.T) {
 	})
 }
 
+// TestPowerLoss_UnderPendingOffset: a transaction that is safe on the device has an offset of a
+// partition that loses records. It commits only if that offset then counts, and is in the log.
+func TestPowerLoss_UnderPendingOffset(t *testing.T) {
+	for _, c := range []struct {
+		committed, pending int64 // two of four records are left
+		commits            bool
+		want               int64
+	}{
+		{1, 2, true, 2},
+		{1, 4, false, 1},
+		{3, 4, false, 2},
+		{3, 1, false, 2},
+	} {
+		ctx, mem := t.Context(), oncelog.NewMemFS()
+		s := newStore(t, 1, oncelog.Options{FS: mem, Manual: true})
+		check(s.CreateTopic(ctx, "a", oncelog.TopicConfig{Durability: oncelog.DurabilityOS}))
+		mustAppend(t, s, partitionA, "kept", "kept")
+		check(s.Sync(ctx))
+		mustAppend(t, s, partitionA, "lost", "lost")
+		check(s.Groups().Commit(ctx, "g", []oncelog.OffsetCommit{oncelog.OffsetOf(partitionA, c.committed)}, oncelog.CommitOptions{}))
+		tx := must(must(s.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "id"})).Begin(ctx))
+		check(tx.SendOffsets(ctx, "g", oncelog.OffsetOf(partitionA, c.pending)))
+		check(s.Groups().Commit(ctx, "other", []oncelog.OffsetCommit{oncelog.OffsetOf(partitionA, 0)}, oncelog.CommitOptions{})) // flushes the journal
+		before := describe(t, s, "id")
+
+		m := &powered{t: t, Store: must(oncelog.Open(s.Dir(), oncelog.Options{FS: mem.CrashClone(oncelog.CrashOptions{}), Manual: true}))}
+		if err := m.commitAs(before); (err == nil) != c.commits {
+			t.Errorf("%+v: the commit returns %v", c, err)
+		}
+		m.wantCommitted(c.want)
+		check(m.Close(ctx))
+	}
+}
+
 // TestPowerLoss_PartitionComesLate: a partition is not available at the first opening after the
 // loss. It has a transaction that the transaction log lost, and a group is beyond its end.
 func TestPowerLoss_PartitionComesLate(t *testing.T) {
