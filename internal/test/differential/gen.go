@@ -40,6 +40,9 @@ func newModel(members int) *model {
 	for name := range topics {
 		m.topicIDs[name] = name + ".id"
 	}
+	for i := range m.producers {
+		m.producers[i].refused = map[string]bool{}
+	}
 	m.producers[0].id, m.producers[1].id = "$txn", "$txn2"
 	return m
 }

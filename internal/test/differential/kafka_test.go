@@ -36,6 +36,9 @@ var (
 	interrupted context.Context
 )
 
+// reported has the kinds of differences for which a test has failed.
+var reported = map[string]bool{}
+
 func TestMain(m *testing.M) {
 	flag.Parse()
 	if *seedFlag == 0 {
@@ -137,6 +140,7 @@ func TestKafka(t *testing.T) {
 		t.Error(err)
 	}
 	for _, f := range r.Found {
+		reported[f.Kind] = true
 		t.Errorf("%s\n%s", f.Text, f.File)
 	}
 	if missing := r.Missing(); len(missing) > 0 && *durationFlag > 0 {

@@ -72,11 +72,7 @@ func (g *gen) produce(p *producer, version int, to []any) {
 			if p != nil {
 				batches[[2]any{topic, int64(i.(int))}] = p.fill(g, b, identity, fmt.Sprint(name, "/", i))
 			}
-			records := g.odd([]any{b}, []any{b}, []any{b}, "", []any{b, g.batch()}) // Kafka does not answer null
-			if b["damage"] == "cut" {                                               // the next batch would fill it up
-				records = []any{b}
-			}
-			partitions = append(partitions, object{"Partition": i, "Records": records})
+			partitions = append(partitions, object{"Partition": i, "Records": g.records(b)})
 		}
 		list = append(list, object{field: topic, "Partitions": partitions})
 	}
@@ -95,6 +91,20 @@ func (g *gen) produce(p *producer, version int, to []any) {
 			}
 		}
 	}
+}
+
+// records returns the records for a partition: a batch, and now and then none or two. They are
+// never null, which Kafka does not answer.
+func (g *gen) records(b object) any {
+	second := g.batch()
+	if second["damage"] == "cut" { // see cut-batch-behind-whole
+		delete(second, "damage")
+	}
+	records := g.odd([]any{b}, []any{b}, []any{b}, "", []any{b, second})
+	if b["damage"] == "cut" { // the next batch would fill it up
+		return []any{b}
+	}
+	return records
 }
 
 // produceUnanswered sends a request with acks=0. The next one on the connection shows its

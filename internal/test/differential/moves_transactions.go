@@ -20,8 +20,9 @@ type producer struct {
 	id         any // transactional; nil: none
 	pid        any // nil: it has none yet
 	epoch      int64
-	tv2        bool           // it mostly uses the versions of requests that add partitions implicitly
-	next, last map[string]int // sequences, by partition
+	tv2        bool            // it mostly uses the versions of requests that add partitions implicitly
+	next, last map[string]int  // sequences, by partition
+	refused    map[string]bool // partitions that refused a transactional batch, and have taken none since
 }
 
 // become takes the identity of an answer.
@@ -55,8 +56,9 @@ func (p *producer) stamp(g *gen) object {
 
 // sentBatch is a batch of a producer whose answer has not come yet.
 type sentBatch struct {
-	partition string
-	next      int // the sequence after it
+	partition     string
+	transactional bool
+	next          int // the sequence after it
 }
 
 // fill makes a batch the producer's next one for a partition, or a retry.
@@ -67,12 +69,20 @@ func (p *producer) fill(g *gen, b, stamp object, partition string) *sentBatch {
 	if b["sequence"] = sequence; p.id != nil {
 		delete(b, "damage")
 	}
-	return &sentBatch{partition, sequence + b["records"].(int)}
+	if _, ancient := b["time"].(int); ancient && g.trial.sequence.restart > 0 { // see old-timestamp-and-restart
+		delete(b, "time")
+	}
+	return &sentBatch{partition, b["transactional"] == true, sequence + b["records"].(int)}
 }
 
 // learn takes the answer to a batch. If a request that adds partitions implicitly has a batch that
 // is not valid, Kafka adds the partition and oncelog does not, so the sequence ends.
 func (p *producer) learn(g *gen, b *sentBatch, version int, answer any) {
+	if taken := code(answer) == errorcode.None; b.transactional {
+		p.refused[b.partition] = !taken
+	} else if taken && p.refused[b.partition] { // see sequence-after-refused-batch
+		g.trial.ended = true
+	}
 	switch code(answer) {
 	case errorcode.None:
 		p.last[b.partition], p.next[b.partition] = p.next[b.partition], max(p.next[b.partition], b.next)
