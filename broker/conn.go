@@ -89,6 +89,9 @@ func (c *conn) serve() {
 		err = c.readAll()
 	}
 	c.logEnd(err)
+	if refusesRequest(err) {
+		c.answerAppends()
+	}
 	if c.broker.stopping.Err() == nil {
 		c.cancel() // the client does not read the responses that still wait
 	}
@@ -104,9 +107,14 @@ func (c *conn) logEnd(err error) {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.logClosed(errIdle)
-	case errors.Is(err, errMalformed), errors.Is(err, errTooHeavy), errors.Is(err, errHangUp):
+	case refusesRequest(err):
 		c.logClosed(err)
 	}
+}
+
+// refusesRequest reports whether an error ends a connection because of what the client has sent.
+func refusesRequest(err error) bool {
+	return errors.Is(err, errMalformed) || errors.Is(err, errTooHeavy) || errors.Is(err, errHangUp)
 }
 
 // Reasons for which the broker ends a connection.

@@ -132,6 +132,18 @@ func (c *conn) drain() {
 	}
 }
 
+// answerAppends returns when the requests that append have their responses. They have had their
+// effect, and a wait that is ended would answer that they failed.
+func (c *conn) answerAppends() {
+	c.mu.Lock()
+	waits := c.writing && appends(c.queueKey)
+	c.mu.Unlock()
+	if waits {
+		defer time.AfterFunc(c.broker.options.IdleMax, c.close).Stop()
+		c.drain()
+	}
+}
+
 // writeQueue waits for the responses in the queue, one after the other, and writes them.
 func (c *conn) writeQueue() {
 	for {

@@ -132,3 +132,34 @@ func TestOrder_IdleAfterResponse(t *testing.T) {
 		t.Errorf("after %v: %v, want the end after %v", time.Since(began), err, wait+idleMax)
 	}
 }
+
+// TestOrder_WriteThenRefusal: a request for which the broker closes the connection does not change
+// the answers to the writes before it.
+func TestOrder_WriteThenRefusal(t *testing.T) {
+	b := withOrders(t, Options{}, 1)
+	produce, commit := produceOrders(zeros(t, batch.Plain, 1)), commitOrders("billing", 1, "")
+	unanswered := produceOrders(nil)
+	unanswered.Acks = 0
+	for name, refused := range map[string][]byte{
+		"an old version":     framed(&kmsg.ProduceRequest{Version: 1}),
+		"an unknown version": framed(&kmsg.OffsetCommitRequest{Version: 100}),
+		"a fault, acks=0":    framed(unanswered),
+		"a negative size":    {0xff, 0xff, 0xff, 0xff, 0, 0},
+	} {
+		for range 10 {
+			p := newPipeline(t, b)
+			if _, err := p.Write(slices.Concat(framed(produce), framed(commit), refused)); err != nil {
+				t.Fatal(err)
+			}
+			produced := responseTo[*kmsg.ProduceResponse](p, produce).Topics[0].Partitions[0].ErrorCode
+			committed := responseTo[*kmsg.OffsetCommitResponse](p, commit).Topics[0].Partitions[0].ErrorCode
+			if produced != 0 || committed != 0 {
+				t.Errorf("before %s, Produce has the code %d and OffsetCommit %d", name, produced, committed)
+				break
+			}
+			if _, err := p.receive(produce); err == nil {
+				t.Errorf("%s is answered", name)
+			}
+		}
+	}
+}
