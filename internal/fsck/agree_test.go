@@ -69,6 +69,25 @@ func TestRepair_BaseOffsetBelowJournal(t *testing.T) {
 	}
 }
 
+// Zeros after the batches of a sealed segment are damage also while the journal has later batches.
+// Without snapshots recovery reads that segment, and refuses the partition.
+func TestRepair_ZerosBelowJournal(t *testing.T) {
+	o := ours(t, "fsync", oncelog.CleanupDelete, oncelog.Options{JournalBytes: 256 << 10})[0]
+	d := &directory{T: t, mem: o.mem, tp: o.tp}
+	listing := d.listing()
+	for _, at := range listing.Snapshots {
+		d.ok(d.mem.Remove(listing.SnapshotPath(at)))
+	}
+	f := listing.Segments[0]
+	b, err := vfs.ReadFile(d.mem, f.Paths[segment.KindLog], f.Size)
+	d.ok(err)
+	d.ok(vfs.Replace(d.mem, f.Paths[segment.KindLog], append(b, make([]byte, 100)...)))
+	verified := d.verify()
+	if kind := d.compareRepair(&verified, d.recover(), d.unacknowledgedEnd()); kind != "repaired" {
+		t.Errorf("the directory is %s, want repaired", kind)
+	}
+}
+
 // recovery is what opening a directory did to a partition.
 type recovery struct {
 	refused    error

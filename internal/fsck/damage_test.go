@@ -115,7 +115,7 @@ func ours(t *testing.T, name string, cleanup oncelog.Cleanup, o oncelog.Options)
 	add := func(how string, mem *vfs.Mem) {
 		all = append(all, origin{fmt.Sprint(name, " ", cleanup, " ", how), mem, d.tp})
 	}
-	o.FS = d.mem
+	o.FS, o.Manual = d.mem, true // background work would make the directories differ from run to run
 	segmentBytes, sizes := int64(1500), []int{120}
 	if name == "large" {
 		segmentBytes, sizes = 150<<10, []int{120, 120, 120, 70 << 10, 120, 120}

@@ -25,7 +25,7 @@ func (s *scan) damage(pos int64) (int64, error) {
 	if !s.o.Clean && again == s.from.Size {
 		last := s.i+1 == len(s.segments)
 		above := s.next >= s.o.Points.RecoveryPoint
-		if zeros := after <= s.next && errors.Is(s.cause, segment.ErrZeros) && (above || s.o.Unrecovered || s.o.Points.RecoveryPoint == math.MaxInt64); last && (zeros || above) {
+		if zeros := after <= s.next && errors.Is(s.cause, segment.ErrZeros) && (above || s.o.Unrecovered && s.next >= s.o.sealed || s.o.Points.RecoveryPoint == math.MaxInt64); last && (zeros || above) {
 			s.out.copy(s.from.Paths[segment.KindLog], pos, again-pos) // recovery cuts it
 			return again, nil
 		} else if zeros {

@@ -29,6 +29,7 @@ type Partition struct {
 	// Unrecovered is set if the recovery point is one that a recovery has yet to reach. Then
 	// segments below it may still end with unwritten space.
 	Unrecovered bool
+	sealed      int64 // with Unrecovered: segments that end below this offset do not
 }
 
 // plan is a RepairPlan with the changes of files that it needs.
@@ -82,7 +83,7 @@ func (o Partition) planSteps(ctx context.Context, ro storage.RepairOptions, repo
 	o.Pieces = nil
 	// What the journal has or refers to was acknowledged, so damage in it does not end the log.
 	if !o.Clean && o.Journaled && o.JournalEnd > o.Points.RecoveryPoint && endsShort(report, ro) {
-		o.Points.RecoveryPoint, o.Unrecovered = o.JournalEnd, true
+		o.sealed, o.Points.RecoveryPoint, o.Unrecovered = o.Points.RecoveryPoint, o.JournalEnd, true
 	}
 	p, found, err := o.planOnce(ctx, report, ro, nil)
 	if err == nil && len(found) > 0 {
