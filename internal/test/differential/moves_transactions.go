@@ -58,6 +58,7 @@ func (p *producer) stamp(g *gen) object {
 type sentBatch struct {
 	partition     string
 	transactional bool
+	first         int // its sequence
 	next          int // the sequence after it
 }
 
@@ -72,7 +73,7 @@ func (p *producer) fill(g *gen, b, stamp object, partition string) *sentBatch {
 	if _, ancient := b["time"].(int); ancient && g.trial.sequence.restart > 0 { // see old-timestamp-and-restart
 		delete(b, "time")
 	}
-	return &sentBatch{partition, b["transactional"] == true, sequence + b["records"].(int)}
+	return &sentBatch{partition, b["transactional"] == true, sequence, sequence + b["records"].(int)}
 }
 
 // learn takes the answer to a batch. If a request that adds partitions implicitly has a batch that
@@ -86,6 +87,8 @@ func (p *producer) learn(g *gen, b *sentBatch, version int, answer any) {
 	switch code(answer) {
 	case errorcode.None:
 		p.last[b.partition], p.next[b.partition] = p.next[b.partition], max(p.next[b.partition], b.next)
+	case errorcode.InvalidTxnState, errorcode.TransactionAbortable: // see sequence-after-refused-retry
+		g.trial.ended = g.trial.ended || b.transactional && b.first < p.next[b.partition]
 	case errorcode.InvalidRecord, errorcode.InvalidTimestamp, errorcode.MessageTooLarge:
 		byLog := at(answer, "LogStartOffset") != int64(-1) || code(answer) == errorcode.MessageTooLarge
 		g.trial.ended = g.trial.ended || p.id != nil && version >= produceEnlists && byLog
