@@ -216,17 +216,19 @@ func (c *Copy) pin(base int64) (s *segment.Segment, h *segment.Handle, err error
 	return s, h, err
 }
 
-// endBelow returns the position of the first batch at or above offset.
+// endBelow returns the position of the first batch at or above offset. It does not need that batch,
+// which a truncation may remove meanwhile.
 func endBelow(s *segment.Segment, h *segment.Handle, offset int64) (int64, error) {
-	pos := int64(0)
-	if offset > s.Base {
-		pos = s.Seek(h, offset)
+	if offset <= s.Base {
+		return 0, nil
 	}
-	scan := segment.NewScanner(h.File, pos, s.Size(), false)
+	scan := segment.NewScanner(h.File, s.Seek(h, offset-1), s.Size(), false)
 	defer scan.Close()
 	for scan.Next() {
-		if scan.Batch().BaseOffset() >= offset {
+		if b := scan.Batch(); b.BaseOffset() >= offset {
 			break
+		} else if b.NextOffset() >= offset {
+			return scan.Pos() + int64(len(b)), nil
 		}
 	}
 	return scan.Pos(), damaged(s, scan.Err())

@@ -3,11 +3,13 @@ package log
 import (
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -99,5 +101,30 @@ func TestCopy_EpochsBesideDeletion(t *testing.T) {
 	b.open()
 	if got, want := b.l.Epochs(), []checkpoint.EpochEntry{{Epoch: 1, Start: 0}, {Epoch: 2, Start: 3}}; !slices.Equal(got, want) {
 		t.Errorf("the copy has the epochs %+v, want %+v", got, want)
+	}
+}
+
+// A truncation above the end of a copy may cut the file after the copy has pinned its segment.
+func TestCopy_FileCutAboveItsEnd(t *testing.T) {
+	b := newBed(t, Config{})
+	first := idempotent(batch.Producer{ID: 7}, 0, 3)
+	b.append(first)
+	c := b.l.beginCopy()
+	defer c.End()
+	CutCopies([]*Copy{c})
+	b.append(idempotent(batch.Producer{ID: 7}, 3, 3))
+	_, err := b.l.Checkpoint(t.Context())
+	if err := errors.Join(err, b.fs.Mkdir("copy", 0o755)); err != nil {
+		t.Fatal(err)
+	}
+	f, err := b.fs.OpenFile(b.l.view.Load().segments[0].Path(segment.KindLog), os.O_RDWR, 0)
+	if err == nil {
+		err = errors.Join(f.Truncate(int64(len(first))), f.Close())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if made, err := c.Write(t.Context(), CopyOptions{FS: b.fs, Dir: "copy"}); err != nil || made.Bytes != int64(len(first)) {
+		t.Errorf("copied %d bytes, %v, want %d", made.Bytes, err, len(first))
 	}
 }
