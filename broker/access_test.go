@@ -27,18 +27,18 @@ func TestAccess_EveryAPI(t *testing.T) {
 	}
 	defer b.Close(t.Context())
 	const name = "secret"
-	if err := b.store.CreateTopic(t.Context(), name, oncelog.TopicConfig{}); err != nil {
+	if err := b.Store().CreateTopic(t.Context(), name, oncelog.TopicConfig{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := b.store.Groups().Commit(t.Context(), name, []oncelog.OffsetCommit{oncelog.OffsetOf(oncelog.TopicPartition{Topic: name}, 0)}, oncelog.CommitOptions{}); err != nil {
+	if err := b.Store().Groups().Commit(t.Context(), name, []oncelog.OffsetCommit{oncelog.OffsetOf(oncelog.TopicPartition{Topic: name}, 0)}, oncelog.CommitOptions{}); err != nil {
 		t.Fatal(err)
 	}
-	producer, err := b.store.NewProducer(t.Context(), oncelog.ProducerOptions{TransactionalID: name})
+	producer, err := b.Store().NewProducer(t.Context(), oncelog.ProducerOptions{TransactionalID: name})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer producer.Close(t.Context())
-	info, err := b.store.Topic(name)
+	info, err := b.Store().Topic(name)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,7 +63,7 @@ func TestAccess_EveryAPI(t *testing.T) {
 				r.StateFilters = nil
 			}
 			ask := func(user string) any {
-				c := &call{Broker: b, ctx: t.Context(), version: version, user: user, host: "/127.0.0.1", conn: newConn(b, b.listeners[0], end), claim: b.account.Claim(0)}
+				c := &call{role: b.role(), ctx: t.Context(), version: version, user: user, host: "/127.0.0.1", conn: newConn(b, b.listeners[0], end), claim: b.account.Claim(0)}
 				r := a.handle(c, req)
 				if r.wait != nil {
 					r.response = r.wait(t.Context())
@@ -80,7 +80,7 @@ func TestAccess_EveryAPI(t *testing.T) {
 			}
 		}
 	}
-	if _, err := b.store.Topic(name); err != nil {
+	if _, err := b.Store().Topic(name); err != nil {
 		t.Errorf("the topic is gone: %v", err)
 	}
 }

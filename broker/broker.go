@@ -20,18 +20,15 @@ type Broker struct {
 	options     Options
 	logger      *slog.Logger
 	listeners   []*listener
-	store       *oncelog.Store
-	owned       bool // Close closes the store
-	clusterID   string
-	users       *users
-	access      *access
-	groups      *coordinator
+	owned       bool   // Close closes the store
+	fixedUsers  *users // those of the options only
 	apis        map[int16]api
 	sessions    sessions
-	ids         transactionalIDs
 	account     *memory.Account
 	groupMemory *memory.Share // of account, for groups and their members
 	patient     atomic.Int64  // patientMax, except in tests
+
+	present atomic.Pointer[role]
 
 	closedLog, loginLog, refusedLog clientLog
 
@@ -108,7 +105,7 @@ func New(store *oncelog.Store, o Options) (*Broker, error) {
 }
 
 func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, error) {
-	b := &Broker{options: o, logger: o.Store.Logger, listeners: listeners, store: store, conns: map[*conn]struct{}{}, hosts: map[string]int{}}
+	b := &Broker{options: o, logger: o.Store.Logger, listeners: listeners, conns: map[*conn]struct{}{}, hosts: map[string]int{}}
 	b.account = memory.NewAccount(o.MemoryMax)
 	b.groupMemory = b.account.Share(o.MemoryMax / 2)
 	b.sessions.init(b.account.Share(o.MemoryMax/4), b.weightMax())
@@ -119,26 +116,20 @@ func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, err
 	b.closedLog = clientLog{logger: b.logger, message: "closed a connection"}
 	b.loginLog = clientLog{logger: b.logger, message: "refused a login"}
 	b.refusedLog = clientLog{logger: b.logger, message: "refused a request"}
-	b.ids.init(store.Transactions(), b.storedMax())
 	var err error
-	if b.clusterID, err = clusterID(store); err != nil {
-		return nil, err
-	}
-	if b.users, err = newUsers(o.Users, store); err != nil {
-		return nil, err
-	}
-	if b.access, err = newAccess(o.Access, store); err != nil {
-		return nil, err
-	}
-	if err := b.takeOver(context.Background()); err != nil {
+	if b.fixedUsers, err = newUsers(o.Users); err != nil {
 		return nil, err
 	}
 	b.apis = tableOf(ownAPIs, guardGroups(groupAPIs))
 	b.running, b.kill = context.WithCancel(context.Background())
 	b.stopping, b.stop = context.WithCancel(b.running)
-	b.groups = newCoordinator(b)
-	b.work.Go(func() { b.groups.keepLoaded(b.stopping) }) // ends when Close begins
-	b.work.Go(b.reclaim)                                  // ends when the broker stops
+	r, err := b.lead(b.stopping, store)
+	if err != nil {
+		b.kill()
+		return nil, err
+	}
+	b.present.Store(r)
+	b.work.Go(b.reclaim) // ends when the broker stops
 	for _, l := range listeners {
 		b.work.Go(func() { b.accept(l) }) // ends when the listener is closed
 	}
@@ -149,7 +140,7 @@ func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, err
 func (b *Broker) Addr() string { return b.listeners[0].net.Addr().String() }
 
 // Store returns the store that the broker serves. It can be used beside the clients.
-func (b *Broker) Store() *oncelog.Store { return b.store }
+func (b *Broker) Store() *oncelog.Store { return b.role().store }
 
 // Addrs returns the addresses of all listeners, in the order of the options, without those of
 // virtual brokers.
@@ -235,14 +226,14 @@ func (b *Broker) Close(ctx context.Context) error {
 		b.eachConn((*conn).close)
 		<-done
 	}
-	b.groups.close()
+	b.role().close()
 	b.closedLog.flush()
 	b.loginLog.flush()
 	b.refusedLog.flush()
 	b.kill()
 	var err error
 	if b.owned {
-		if err = b.store.Close(ctx); err != nil {
+		if err = b.Store().Close(ctx); err != nil {
 			err = fmt.Errorf("close the store: %w", err)
 		}
 	}

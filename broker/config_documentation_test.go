@@ -17,8 +17,8 @@ func TestConfigs_Documented(t *testing.T) {
 	end, other := net.Pipe()
 	defer end.Close()
 	defer other.Close()
-	c := &call{Broker: b, conn: newConn(b, b.listeners[0], end)}
-	for _, v := range append(c.brokerConfigs(), topicConfigs(&topicconfig.Settings{}, b.defaults())...) {
+	c := &call{role: b.role(), conn: newConn(b, b.listeners[0], end)}
+	for _, v := range append(c.brokerConfigs(), topicConfigs(&topicconfig.Settings{}, c.defaults())...) {
 		if configDocumentation[v.key.Name] == "" {
 			t.Errorf("%s has no documentation", v.name)
 		}

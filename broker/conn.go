@@ -206,7 +206,7 @@ func (c *conn) serveRequest(r *bufio.Reader) error {
 		free = 0
 	}
 	c.charged.Store(false)
-	q := &call{Broker: c.broker, ctx: c.ctx, host: c.host, user: c.user, conn: c, claim: c.broker.account.Claim(free)}
+	q := &call{role: c.broker.role(), ctx: c.ctx, host: c.host, user: c.user, conn: c, claim: c.broker.account.Claim(free)}
 	if err = q.readFrame(r, size); err == nil {
 		c.broker.received.Add(int64(size))
 		err = c.apply(q)

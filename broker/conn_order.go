@@ -40,7 +40,7 @@ func (c *conn) awaitTurn(key int16) (ahead int) {
 	}
 	c.mu.Unlock()
 	if !appends(key) || len(c.unseen.ends) >= unseenMax {
-		c.unseen.await(c.ctx, c.broker.store)
+		c.unseen.await(c.ctx, c.broker.Store())
 	}
 	return ahead
 }

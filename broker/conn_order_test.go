@@ -57,7 +57,7 @@ func TestOrder_ProduceThenRead(t *testing.T) {
 func TestOrder_EndThenRead(t *testing.T) {
 	for _, level := range []oncelog.Durability{oncelog.DurabilityFsync, oncelog.DurabilityOS} {
 		b := limited(t, Options{Store: oncelog.Options{Durability: level}})
-		if err := b.store.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Partitions: 2, Durability: oncelog.DurabilityFsync}); err != nil {
+		if err := b.Store().CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Partitions: 2, Durability: oncelog.DurabilityFsync}); err != nil {
 			t.Fatal(err)
 		}
 		endThenRead(t, b)

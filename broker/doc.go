@@ -56,7 +56,7 @@
 //   - later(func(ctx) response): the response has to wait. The function waits, and runs on the
 //     second goroutine when all earlier responses are written. ctx ends when the client is
 //     gone. A wait that may be long (for records, for other members of a group) also ends
-//     with c.stopping, so that a broker can stop.
+//     with c.ending, so that a broker can stop.
 //   - noResponse, and hangUp, which closes the connection.
 //
 // Handlers of different connections run concurrently. Byte slices in a request are valid

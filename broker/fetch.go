@@ -52,10 +52,10 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 	})
 }
 
-// untilStop returns a context that also ends when the broker stops.
-func (b *Broker) untilStop(ctx context.Context) (context.Context, context.CancelFunc) {
+// untilStop returns a context that also ends with the role.
+func (r *role) untilStop(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	release := context.AfterFunc(b.stopping, cancel)
+	release := context.AfterFunc(r.ending, cancel)
 	return ctx, func() { release(); cancel() }
 }
 
@@ -238,11 +238,11 @@ func (f *fetching) enough(resp *fetchResponse) bool {
 }
 
 // checkEpoch refuses a client that has another leader epoch than the partition.
-func (b *Broker) checkEpoch(tp oncelog.TopicPartition, asked int32) error {
+func (r *role) checkEpoch(tp oncelog.TopicPartition, asked int32) error {
 	if asked == batch.None {
 		return nil
 	}
-	p, err := b.store.Find(tp)
+	p, err := r.store.Find(tp)
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ func consumerGroupHeartbeat(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) re
 			ClientID: c.clientID, ClientHost: c.host,
 		}
 		if !c.access.free(c.user) {
-			e.Viewer = viewer{c.Broker, c.user, c.host}
+			e.Viewer = viewer{c.role, c.user, c.host}
 		}
 		if req.Topics != nil {
 			owned := []membership.Partition{}
@@ -50,12 +50,12 @@ func consumerGroupHeartbeat(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) re
 // viewer is a user at an address, for whom access rules decide which topics a regular expression
 // matches.
 type viewer struct {
-	broker     *Broker
+	role       *role
 	user, host string
 }
 
 func (v viewer) MayDescribe(topic string) bool {
-	c := call{Broker: v.broker, user: v.user, host: v.host}
+	c := call{role: v.role, user: v.user, host: v.host}
 	return c.mayTopic(kmsg.ACLOperationDescribe, topic) == nil
 }
 

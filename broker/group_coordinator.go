@@ -36,11 +36,11 @@ type coordinator struct {
 	groups map[string]*liveGroup
 }
 
-func newCoordinator(b *Broker) *coordinator {
+func newCoordinator(b *Broker, store *oncelog.Store) *coordinator {
 	return &coordinator{
-		store: b.store, config: b.options.Groups.config(), ctx: b.running, started: time.Now(),
+		store: store, config: b.options.Groups.config(), ctx: b.running, started: time.Now(),
 		memory: b.groupMemory, storedMax: b.storedMax(),
-		topics: topicsCache{store: b.store}, refusals: clientLog{logger: b.logger, message: "refused a request of a group"},
+		topics: topicsCache{store: store}, refusals: clientLog{logger: b.logger, message: "refused a request of a group"},
 		groups: map[string]*liveGroup{},
 	}
 }

@@ -55,7 +55,7 @@ func askGroup[B membership.Body](c *call, name string, event func(to any) member
 		case <-w.ready:
 		case <-ctx.Done():
 			return fail(ctx.Err())
-		case <-c.stopping.Done():
+		case <-c.ending.Done():
 			return fail(errStopped)
 		}
 		if err := c.groups.await(ctx, w); err != nil {

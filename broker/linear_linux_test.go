@@ -86,7 +86,7 @@ func TestLinear_EveryAPI(t *testing.T) {
 			for name, change := range changes {
 				for depth := range 3 {
 					work := func(n int) time.Duration {
-						info, _ := b.store.Topic("orders") // DeleteTopics leaves none
+						info, _ := b.Store().Topic("orders") // DeleteTopics leaves none
 						req := kmsg.RequestForKey(a.key)
 						req.SetVersion(version)
 						v := reflect.ValueOf(req).Elem()

@@ -115,7 +115,7 @@ func (c *conn) logIn(message []byte) (answer []byte, err error) {
 		name, err = c.plain(message)
 	case l.exchange == nil:
 		m := scramMechanisms[l.mechanism]
-		l.exchange, answer, err = scram.Begin(m, message, func(user string) scram.Credential { return c.broker.users.find(user, m, c.listener.users) })
+		l.exchange, answer, err = scram.Begin(m, message, func(user string) scram.Credential { return c.broker.role().users.find(user, m, c.listener.users) })
 		complete = false
 	default:
 		name = l.exchange.User
@@ -150,7 +150,7 @@ func (c *conn) plain(message []byte) (name string, err error) {
 	if len(parts) != 3 || len(parts[1]) == 0 || len(parts[0]) > 0 && !bytes.Equal(parts[0], parts[1]) {
 		return "", errors.New("malformed message, or a user who wants to act for another one")
 	}
-	if name = string(parts[1]); len(parts[2]) == 0 || !c.broker.users.matches(name, string(parts[2]), c.listener.users) {
+	if name = string(parts[1]); len(parts[2]) == 0 || !c.broker.role().users.matches(name, string(parts[2]), c.listener.users) {
 		return name, errLogin
 	}
 	return name, nil

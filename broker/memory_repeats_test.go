@@ -67,7 +67,7 @@ func withMuchState(t *testing.T) *Broker {
 func TestMemory_RepeatedNames(t *testing.T) {
 	const single = 64 << 10 // more than the answer to a name
 	b := withMuchState(t)
-	info, err := b.store.Topic("orders")
+	info, err := b.Store().Topic("orders")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ func applied(t *testing.T, b *Broker, req kmsg.Request) (charged int, resp kmsg.
 	defer c.close()
 	ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
 	defer cancel()
-	q := &call{Broker: b, ctx: ctx, user: c.user, conn: c, claim: b.account.Claim(0), frame: &bufpool.Buffer{B: framed(req)[4:]}}
+	q := &call{role: b.role(), ctx: ctx, user: c.user, conn: c, claim: b.account.Claim(0), frame: &bufpool.Buffer{B: framed(req)[4:]}}
 	defer q.end()
 	if err := c.apply(q); err != nil {
 		t.Logf("%s: %v", kmsg.NameForKey(req.Key()), err)

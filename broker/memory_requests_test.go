@@ -96,7 +96,7 @@ func TestMemory_LargestRequests(t *testing.T) {
 		})
 	}
 	clients.Wait()
-	if at, err := offsetsOf(b.store, oncelog.TopicPartition{Topic: "orders"}); err != nil || at.HighWatermark != 6 {
+	if at, err := offsetsOf(b.Store(), oncelog.TopicPartition{Topic: "orders"}); err != nil || at.HighWatermark != 6 {
 		t.Errorf("%d batches are stored: %v", at.HighWatermark, err)
 	}
 	until(t, "all memory is back", func() bool { return b.account.Used() == 0 })
@@ -126,7 +126,7 @@ func TestMemory_GivenUpFirst(t *testing.T) {
 	next := fetchOrders(0, 0)
 	next.SessionID, next.SessionEpoch = roundTrip[*kmsg.FetchResponse](idle, opens).SessionID, 1
 	waiting.post(waits)
-	until(t, "the fetch waits", func() bool { return b.store.Metrics().FetchWaits > 0 })
+	until(t, "the fetch waits", func() bool { return b.Store().Metrics().FetchWaits > 0 })
 	defer occupy(t, b)()
 	producer.post(produceOrders(zeros(t, compressed(batch.CodecZstd), mib)))
 	responseTo[*kmsg.FetchResponse](waiting, waits)

@@ -17,16 +17,16 @@ func longName(i int) string { return fmt.Sprint(i, strings.Repeat("x", 32_000)) 
 // exist go on, and count once.
 func TestStored_TransactionalIDs(t *testing.T) {
 	b := limited(t, Options{Store: oncelog.Options{Durability: oncelog.DurabilityOS}})
-	b.ids.mu.Lock()
-	b.ids.fullAt = mib
-	b.ids.mu.Unlock()
+	b.role().ids.mu.Lock()
+	b.role().ids.fullAt = mib
+	b.role().ids.mu.Unlock()
 	p := newPipeline(t, b)
 	code := func(id string) int16 { return roundTrip[*kmsg.InitProducerIDResponse](p, initProducer(id)).ErrorCode }
 	for range 100 {
 		p.newProducer(longName(0))
-		b.ids.mu.Lock()
-		b.ids.measured = time.Time{}
-		b.ids.mu.Unlock()
+		b.role().ids.mu.Lock()
+		b.role().ids.measured = time.Time{}
+		b.role().ids.mu.Unlock()
 	}
 	n := 1
 	for n < 100 && code(longName(n)) == 0 {
@@ -36,7 +36,7 @@ func TestStored_TransactionalIDs(t *testing.T) {
 		if n < 100 && code(longName(n)) == 0 {
 			n++
 		}
-		return b.store.Transactions().MemoryBytes() > mib
+		return b.Store().Transactions().MemoryBytes() > mib
 	})
 	if got := code("new"); n != 33 || got != 15 {
 		t.Errorf("%d ids of 32 kB fit into 1 MiB, want 33; the next has the code %d, want 15", n, got)
@@ -50,8 +50,8 @@ func TestStored_MoreThanTheLimit(t *testing.T) {
 	o.Store = oncelog.Options{FS: oncelog.NewMemFS(), Durability: oncelog.DurabilityOS}
 	b := withOrders(t, o, 1)
 	offset := []oncelog.OffsetCommit{{Partition: oncelog.TopicPartition{Topic: "orders"}}}
-	for i := 0; b.store.Groups().MemoryBytes() <= storedLeast+mib; i++ {
-		if _, errs := b.store.Groups().Publish(t.Context(), longName(i), offset); len(errs) > 0 && errs[0] != nil {
+	for i := 0; b.Store().Groups().MemoryBytes() <= storedLeast+mib; i++ {
+		if _, errs := b.Store().Groups().Publish(t.Context(), longName(i), offset); len(errs) > 0 && errs[0] != nil {
 			t.Fatal(errs[0])
 		}
 	}
@@ -59,7 +59,7 @@ func TestStored_MoreThanTheLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	b = limited(t, o)
-	until(t, "the groups are read", func() bool { return b.groups.fullAt.Load() > 2*storedLeast })
+	until(t, "the groups are read", func() bool { return b.role().groups.fullAt.Load() > 2*storedLeast })
 	if code := roundTrip[*kmsg.OffsetCommitResponse](newPipeline(t, b), commitOrders("new", 1, "")).Topics[0].Partitions[0].ErrorCode; code != 0 {
 		t.Errorf("the offset of a new group has the code %d", code)
 	}

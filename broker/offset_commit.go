@@ -33,7 +33,7 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 			return c.store.Groups().Publish(c.ctx, req.Group, some)
 		})
 	return later(func(ctx context.Context) kmsg.Response {
-		errs := published.await(ctx, c.Broker)
+		errs := published.await(ctx, c.store)
 		resp := kmsg.NewPtrOffsetCommitResponse()
 		for _, t := range req.Topics {
 			answers := kmsg.NewOffsetCommitResponseTopic()
@@ -68,7 +68,7 @@ func txnOffsetCommit(c *call, req *kmsg.TxnOffsetCommitRequest) reply {
 			return c.store.Groups().PublishTransactional(c.ctx, commit)
 		})
 	return later(func(ctx context.Context) kmsg.Response {
-		errs := published.await(ctx, c.Broker)
+		errs := published.await(ctx, c.store)
 		resp := kmsg.NewPtrTxnOffsetCommitResponse()
 		for _, t := range req.Topics {
 			answers := kmsg.NewTxnOffsetCommitResponseTopic()
@@ -190,8 +190,8 @@ func (p *publishedOffsets) refuse(err error) {
 }
 
 // await returns the errors of the offsets when the others are durable.
-func (p *publishedOffsets) await(ctx context.Context, b *Broker) []error {
-	if errs := b.store.Await(ctx, []oncelog.Position{p.at}, oncelog.DurabilityDefault); errs != nil {
+func (p *publishedOffsets) await(ctx context.Context, store *oncelog.Store) []error {
+	if errs := store.Await(ctx, []oncelog.Position{p.at}, oncelog.DurabilityDefault); errs != nil {
 		p.refuse(&refusal{int16(memberCode(errs[0])), errs[0].Error()})
 	}
 	return p.errs

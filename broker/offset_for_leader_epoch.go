@@ -85,8 +85,8 @@ func (d *divergence) fill(a *kmsg.FetchResponseTopicPartition) {
 
 // checkDivergence returns a *divergence if the record before offset cannot have the leader epoch
 // that it had when the client read it.
-func (b *Broker) checkDivergence(tp oncelog.TopicPartition, epoch int32, offset int64) error {
-	p, err := b.store.Find(tp)
+func (r *role) checkDivergence(tp oncelog.TopicPartition, epoch int32, offset int64) error {
+	p, err := r.store.Find(tp)
 	if err != nil {
 		return err
 	}

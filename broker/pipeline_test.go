@@ -85,7 +85,7 @@ func roundTrip[R kmsg.Response](p *pipeline, req kmsg.Request) R {
 func withOrders(t *testing.T, o Options, partitions int) *Broker {
 	t.Helper()
 	b := limited(t, o)
-	if err := b.store.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Partitions: partitions, BatchBytesMax: 16 << 20}); err != nil {
+	if err := b.Store().CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Partitions: partitions, BatchBytesMax: 16 << 20}); err != nil {
 		t.Fatal(err)
 	}
 	return b

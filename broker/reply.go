@@ -39,7 +39,7 @@ func later(wait func(context.Context) kmsg.Response) reply { return reply{wait: 
 
 // call is one request, with what handlers need to know of its connection.
 type call struct {
-	*Broker
+	*role
 	// ctx ends when the client is gone or the broker must stop.
 	ctx      context.Context
 	version  int16 // of the request

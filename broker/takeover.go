@@ -42,36 +42,36 @@ func (b *Broker) node() int32 { return int32(*b.options.NodeID) }
 
 // takeOver gives the broker what a Kafka node left in the store: its id, rules and users. It runs
 // before any client is served.
-func (b *Broker) takeOver(ctx context.Context) error {
-	if b.options.NodeID == nil {
-		id, err := storedNode(b.store)
+func (r *role) takeOver(ctx context.Context) error {
+	if r.options.NodeID == nil {
+		id, err := storedNode(r.store)
 		if err != nil {
 			return err
 		}
-		b.options.NodeID = &id
+		r.options.NodeID = &id
 	}
-	if err := b.takeAccess(ctx); err != nil {
+	if err := r.takeAccess(ctx); err != nil {
 		return fmt.Errorf("take over Kafka's access rules and users: %w", err)
 	}
-	if err := b.checkProtection(); err != nil {
+	if err := r.checkProtection(); err != nil {
 		return err
 	}
-	return b.checkLost(ctx)
+	return r.checkLost(ctx)
 }
 
 // checkLost logs once that a repair has lost the access rules and users. It returns an error instead
 // if the options ask for rules, and what these protected would be open.
-func (b *Broker) checkLost(ctx context.Context) error {
-	if lost, err := b.store.Property(kraft.AccessLostProperty); err != nil || lost == "" {
+func (r *role) checkLost(ctx context.Context) error {
+	if lost, err := r.store.Property(kraft.AccessLostProperty); err != nil || lost == "" {
 		return err
 	}
 	const what = "a repair has made the manifest anew, so that all stored access rules and users are lost"
-	if o := &b.options.Access; o.Enforce && o.AllowWithoutRule {
+	if o := &r.options.Access; o.Enforce && o.AllowWithoutRule {
 		return fmt.Errorf("%w: %s, and with allow.everyone.if.no.acl.found=true all that they protected would be open: "+
 			"restore a backup, or start once with false and make the rules again", oncelog.ErrInvalidOptions, what)
 	}
-	b.logger.Warn(what + ": make them again, if there were any")
-	if err := b.store.SetProperty(ctx, kraft.AccessLostProperty, ""); !errors.Is(err, oncelog.ErrReadOnly) {
+	r.logger.Warn(what + ": make them again, if there were any")
+	if err := r.store.SetProperty(ctx, kraft.AccessLostProperty, ""); !errors.Is(err, oncelog.ErrReadOnly) {
 		return err
 	}
 	return nil
@@ -79,8 +79,8 @@ func (b *Broker) checkLost(ctx context.Context) error {
 
 // checkProtection returns an error if the options ask for access rules, and what those of the Kafka
 // node protected would be open. It logs rules that nothing enforces.
-func (b *Broker) checkProtection() error {
-	state, err := b.store.Property(kraft.StateProperty)
+func (r *role) checkProtection() error {
+	state, err := r.store.Property(kraft.StateProperty)
 	if err != nil {
 		return err
 	}
@@ -88,14 +88,14 @@ func (b *Broker) checkProtection() error {
 		return fmt.Errorf("%w: the access rules of the Kafka node %s, and with allow.everyone.if.no.acl.found=true all that they protected would be open: "+
 			"%s, or start without them with oncelog.take.over=never", oncelog.ErrInvalidOptions, why, remedy)
 	}
-	o, rules := &b.options.Access, len(b.access.rules.Load().list)
+	o, rules := &r.options.Access, len(r.access.rules.Load().list)
 	switch {
 	case o.Enforce && o.AllowWithoutRule && state == kraft.Pending:
 		return refuse("are not known", "name the directory that has "+kraft.Dir+" in metadata.log.dir")
 	case o.Enforce && o.AllowWithoutRule && state == kraft.Withheld && rules == 0:
 		return refuse("were not taken over", "take them with oncelog.take.over=force")
 	case !o.Enforce && rules > 0:
-		b.logger.Warn("the directory has access rules, but they protect nothing: every client may do everything. Set authorizer.class.name to enforce them", "access_rules", rules)
+		r.logger.Warn("the directory has access rules, but they protect nothing: every client may do everything. Set authorizer.class.name to enforce them", "access_rules", rules)
 	}
 	return nil
 }
@@ -115,15 +115,15 @@ func storedNode(store *oncelog.Store) (int, error) {
 
 // takeAccess adds the rules and users that the store has taken over to the broker's. After a crash
 // it begins again; no client has changed them in between. A user that exists here stays as it is.
-func (b *Broker) takeAccess(ctx context.Context) error {
+func (r *role) takeAccess(ctx context.Context) error {
 	var theirs *kraft.Access
-	if err := loadProperty(b.store, kraft.AccessProperty, &theirs); err != nil || theirs == nil {
+	if err := loadProperty(r.store, kraft.AccessProperty, &theirs); err != nil || theirs == nil {
 		return err
 	}
-	err := b.access.change(ctx, func(list []rule) []rule {
-		for _, r := range theirs.Rules {
-			list = append(list, rule{Kind: kmsg.ACLResourceType(r.Resource), Pattern: kmsg.ACLResourcePatternType(r.Pattern), Name: r.Name,
-				User: r.Principal, Host: r.Host, Operation: kmsg.ACLOperation(r.Operation), Permission: kmsg.ACLPermissionType(r.Permission)})
+	err := r.access.change(ctx, func(list []rule) []rule {
+		for _, x := range theirs.Rules {
+			list = append(list, rule{Kind: kmsg.ACLResourceType(x.Resource), Pattern: kmsg.ACLResourcePatternType(x.Pattern), Name: x.Name,
+				User: x.Principal, Host: x.Host, Operation: kmsg.ACLOperation(x.Operation), Permission: kmsg.ACLPermissionType(x.Permission)})
 		}
 		return list
 	})
@@ -134,7 +134,7 @@ func (b *Broker) takeAccess(ctx context.Context) error {
 	for _, c := range theirs.Credentials {
 		m, known := scramByNumber[c.Mechanism]
 		if !known {
-			b.logger.Warn("a password of Kafka has an unknown mechanism, and was not taken over", "user", c.User, "mechanism", c.Mechanism)
+			r.logger.Warn("a password of Kafka has an unknown mechanism, and was not taken over", "user", c.User, "mechanism", c.Mechanism)
 			continue
 		}
 		if moved[c.User] == nil {
@@ -142,7 +142,7 @@ func (b *Broker) takeAccess(ctx context.Context) error {
 		}
 		moved[c.User][m.Name] = scram.Credential{Salt: c.Salt, Iterations: int(c.Iterations), StoredKey: c.StoredKey, ServerKey: c.ServerKey}
 	}
-	err = b.users.change(ctx, func(all passwords) bool {
+	err = r.users.change(ctx, func(all passwords) bool {
 		for name, c := range moved {
 			if all[name] == nil {
 				all[name] = c
@@ -153,5 +153,5 @@ func (b *Broker) takeAccess(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return b.store.SetProperty(ctx, kraft.AccessProperty, "")
+	return r.store.SetProperty(ctx, kraft.AccessProperty, "")
 }

@@ -8,8 +8,8 @@ import (
 )
 
 // defaults returns the configurations of topics that do not set them.
-func (b *Broker) defaults() *topicconfig.Defaults {
-	d := topicconfig.Defaults(b.store.TopicDefaults())
+func (r *role) defaults() *topicconfig.Defaults {
+	d := topicconfig.Defaults(r.store.TopicDefaults())
 	return &d
 }
 
@@ -20,9 +20,9 @@ func settingsOf(t *oncelog.TopicInfo) topicconfig.Settings {
 
 // changeSettings stores what change makes of the settings of a topic. No other change comes in
 // between.
-func (b *Broker) changeSettings(ctx context.Context, name string, change func(*topicconfig.Settings) error) error {
-	return b.store.ChangeTopic(ctx, name, func(c *oncelog.TopicConfig) error {
-		info, err := b.store.Topic(name) // for what the configuration does not say
+func (r *role) changeSettings(ctx context.Context, name string, change func(*topicconfig.Settings) error) error {
+	return r.store.ChangeTopic(ctx, name, func(c *oncelog.TopicConfig) error {
+		info, err := r.store.Topic(name) // for what the configuration does not say
 		if err != nil {
 			return err
 		}
@@ -30,7 +30,7 @@ func (b *Broker) changeSettings(ctx context.Context, name string, change func(*t
 		if err := change(&s); err != nil {
 			return err
 		}
-		return s.Apply((*topicconfig.Config)(c), b.defaults())
+		return s.Apply((*topicconfig.Config)(c), r.defaults())
 	})
 }
 

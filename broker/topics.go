@@ -11,19 +11,19 @@ import (
 )
 
 // createTopic makes a topic with these settings.
-func (b *Broker) createTopic(ctx context.Context, name string, partitions int, s *topicconfig.Settings) error {
+func (r *role) createTopic(ctx context.Context, name string, partitions int, s *topicconfig.Settings) error {
 	c := topicconfig.Config{Partitions: partitions}
-	if err := s.Apply(&c, b.defaults()); err != nil {
+	if err := s.Apply(&c, r.defaults()); err != nil {
 		return err
 	}
-	defer b.groups.topics.expire()
-	return b.store.CreateTopic(ctx, name, oncelog.TopicConfig(c))
+	defer r.groups.topics.expire()
+	return r.store.CreateTopic(ctx, name, oncelog.TopicConfig(c))
 }
 
 // topicFor describes a topic that a client names. If it does not exist and create is set, it is
 // made.
-func (b *Broker) topicFor(ctx context.Context, name string, create bool) (oncelog.TopicInfo, error) {
-	info, err := b.store.Topic(name)
+func (r *role) topicFor(ctx context.Context, name string, create bool) (oncelog.TopicInfo, error) {
+	info, err := r.store.Topic(name)
 	if err == nil {
 		return info, nil
 	}
@@ -34,9 +34,9 @@ func (b *Broker) topicFor(ctx context.Context, name string, create bool) (oncelo
 		return info, err
 	}
 	if (oncelog.TopicPartition{Topic: name}).Internal() {
-		err = b.store.CreateStateTopic(ctx, name)
+		err = r.store.CreateStateTopic(ctx, name)
 	} else {
-		err = b.createTopic(ctx, name, b.options.Partitions, &topicconfig.Settings{})
+		err = r.createTopic(ctx, name, r.options.Partitions, &topicconfig.Settings{})
 	}
 	if _, elsewhere := errors.AsType[*oncelog.StateError](err); elsewhere {
 		return info, fmt.Errorf("%w: %s", oncelog.ErrUnknownPartition, err.Error())
@@ -44,7 +44,7 @@ func (b *Broker) topicFor(ctx context.Context, name string, create bool) (oncelo
 	if err != nil && !errors.Is(err, oncelog.ErrTopicExists) { // another client may have made it
 		return info, err
 	}
-	return b.store.Topic(name)
+	return r.store.Topic(name)
 }
 
 // errUnknownTopicID is returned for an id that no topic has.
@@ -52,11 +52,11 @@ var errUnknownTopicID = errors.New("broker: there is no topic with this id")
 
 // topicName returns the name of a topic that a request names, or in newer versions gives by
 // its id.
-func (b *Broker) topicName(name string, id oncelog.TopicID, byID bool) (string, error) {
+func (r *role) topicName(name string, id oncelog.TopicID, byID bool) (string, error) {
 	if !byID {
 		return name, nil
 	}
-	name, err := b.store.TopicName(id)
+	name, err := r.store.TopicName(id)
 	if err != nil {
 		return "", fmt.Errorf("%w: %w", errUnknownTopicID, err)
 	}

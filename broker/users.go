@@ -48,17 +48,21 @@ type users struct {
 	mu     sync.Mutex // held while stored changes
 }
 
-func newUsers(plain map[string]string, store *oncelog.Store) (u *users, err error) {
-	u = &users{store: store, secret: random(sha256.Size)}
-	if u.fixed, err = hashed(plain); err != nil {
-		return nil, err
-	}
+// newUsers returns the users of the options.
+func newUsers(plain map[string]string) (*users, error) {
+	fixed, err := hashed(plain)
+	return &users{fixed: fixed, secret: random(sha256.Size)}, err
+}
+
+// with returns the users of the options together with those of a store.
+func (u *users) with(store *oncelog.Store) (*users, error) {
+	all := &users{store: store, fixed: u.fixed, secret: u.secret}
 	stored := passwords{}
 	if err := loadProperty(store, usersProperty, &stored); err != nil {
 		return nil, err
 	}
-	u.stored.Store(&stored)
-	return u, nil
+	all.stored.Store(&stored)
+	return all, nil
 }
 
 func random(size int) []byte {
