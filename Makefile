@@ -28,9 +28,11 @@ SUITE ?=
 PROFILE ?= quick
 DIR ?= .
 FORMAT ?= go
-# make bench-peers and bench-kafka: a web page to write; bench-peers: a file for oncelog bench --peers; empty: none.
+# make bench-peers and bench-kafka: a web page to write; a file for oncelog bench --peers; bench-kafka: such a file
+# of bench-peers, whose results the page shows too; empty: none.
 HTML ?=
 SAVE ?=
+WITH ?=
 # make differential: the seed of its first sequence (empty: a random one), how long it plays
 # sequences (0: only that one), how many of them restart the brokers, and the first of its
 # five ports (0: free ones).
@@ -129,8 +131,9 @@ bench-peers: FORMAT = text
 bench-peers: ## the same work with oncelog and the logs that a Go program could use instead: DIR=dir FORMAT=markdown HTML=page SAVE=file
 	@cd bench/peers && $(GO) run . -dir $(abspath $(DIR)) -o $(FORMAT) -html '$(if $(HTML),$(abspath $(HTML)))' -save '$(if $(SAVE),$(abspath $(SAVE)))'
 
-bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same client: DIR=dir KAFKA_VERSION=4.1.2 HTML=page
-	@cd bench/peers && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) run ./brokers -dir $(abspath $(DIR)) -html '$(if $(HTML),$(abspath $(HTML)))'
+bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same client: DIR=dir KAFKA_VERSION=4.1.2 HTML=page SAVE=file WITH=file
+	@cd bench/peers && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) run ./brokers -dir $(abspath $(DIR)) \
+		-html '$(abspath $(HTML))' -save '$(abspath $(SAVE))' -with '$(abspath $(WITH))'
 
 cover: ## coverage by function, and bin/cover.html
 	@mkdir -p bin

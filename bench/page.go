@@ -16,6 +16,8 @@ type Page struct {
 	Report *Report
 	Peers  *Report // of other logs, which is shown too; nil: none
 	Before *Report // results to compare with; nil: none
+	// Brokers has results of other brokers, which are shown too; nil: none.
+	Brokers *Report
 }
 
 //go:embed page.gohtml
@@ -28,13 +30,17 @@ var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{
 // WriteHTML writes the page. The error is ErrNotComparable, or that of w.
 func (p *Page) WriteHTML(w io.Writer) error {
 	view := pageView{Page: p, Machine: machineFacts(p.Report), Busy: p.Report.Others() > BusyShare, Others: p.Report.Others()}
-	all := p.Report.Results
-	if p.Peers != nil {
-		all = slices.Concat(all, p.Peers.Results)
-		view.Goals = goalGroups(p.Peers.Rows)
+	var all []Result
+	for _, r := range []*Report{p.Report, p.Peers, p.Brokers} {
+		if r == nil {
+			continue
+		}
+		all, view.Headlines = append(all, r.Results...), append(view.Headlines, headlinesOf(r.Rows)...)
+		if groups := goalGroups(r.Rows); groups != nil {
+			title := cmp.Or(sectionTitles[r.Profile], "Beside the limits of the machine")
+			view.Sections = append(view.Sections, section{Title: title, Reached: reachedText(groups), Groups: groups})
+		}
 	}
-	view.Goals = append(goalGroups(p.Report.Rows), view.Goals...)
-	view.Reached = reachedText(view.Goals)
 	view.Charts, view.Latencies, view.Results = chartsOf(all), latenciesOf(all), all
 	if p.Before != nil {
 		c, err := Compare(p.Before, p.Report)
@@ -52,8 +58,8 @@ type pageView struct {
 	Machine   []fact
 	Busy      bool
 	Others    float64
-	Goals     []goalGroup
-	Reached   string
+	Headlines []headline
+	Sections  []section
 	Charts    []chart
 	Latencies []latencyGroup
 	Results   []Result
@@ -63,6 +69,37 @@ type pageView struct {
 	Changed    []differenceView
 	Unchanged  []differenceView
 	MachineA   []fact
+}
+
+// section has the rows of one report.
+type section struct {
+	Title, Reached string
+	Groups         []goalGroup
+}
+
+// sectionTitles are by the profile of a report.
+var sectionTitles = map[string]string{"peers": "Beside other logs", "brokers": "Beside other brokers"}
+
+// headline is a ratio with which a page opens.
+type headline struct{ Times, How, Beside, What, Class string }
+
+// headlinesOf says of each headline row how many times better oncelog is. Below 1 it is behind.
+func headlinesOf(rows []Row) (all []headline) {
+	for i := range rows {
+		r := &rows[i]
+		if !r.Headline || r.Ratio == nil || *r.Ratio <= 0 {
+			continue
+		}
+		times, how, class := *r.Ratio, "the rate of", "yes"
+		if !r.Metric.moreIsBetter() {
+			times, how = 1/times, "as good as"
+		}
+		if times < 1 {
+			class = "no"
+		}
+		all = append(all, headline{digits(times), how, sideText(r.ReferenceKind), viewOf(r).What, class})
+	}
+	return all
 }
 
 type fact struct{ Name, Value string }

@@ -87,11 +87,30 @@ func TestPage_Structure(t *testing.T) {
 	if charts != 2 {
 		t.Errorf("%d charts, want one of sizes and one of writers", charts)
 	}
-	for _, want := range []string{"A &amp; B, 8 cores", "v1 &lt;script&gt;", "71.0 µs (p50), 1.11 ms (p99)", "2 goals reached, 2 missed, 2 not judged.", "✓ reached", "✗ missed", "? busy",
+	for _, want := range []string{"A &amp; B, 8 cores", "v1 &lt;script&gt;", "71.0 µs (p50), 1.11 ms (p99)", "1 goal reached, 1 missed, 1 not judged.", "✓ reached", "✗ missed", "? busy",
 		"appends at level fsync, one writer", "Pebble&#39;s log (memory)", "3.00 ms", "≤ 1.15 ×<"} {
 		if !bytes.Contains(page, []byte(want)) {
 			t.Errorf("no %q", want)
 		}
+	}
+}
+
+// TestPage_Headlines opens with how many times better oncelog is, whichever way a metric points.
+func TestPage_Headlines(t *testing.T) {
+	logs, brokers := pageReport(1), pageReport(1)
+	logs.Profile, logs.Rows[0].Headline = "peers", true                                         // half the time
+	brokers.Profile, brokers.Rows[1].Headline, brokers.Rows[3].Headline = "brokers", true, true // half the rate; not measured
+	page := string(pageOf(t, &Page{Report: logs, Brokers: brokers}))
+	rest := page
+	for _, want := range []string{`<b class="yes">2.00 ×</b> as good as bare write and flush<p>append, p50</p>`, `<b class="no">0.5 ×</b> the rate of`,
+		"The machine", "<h2>Beside other logs</h2>", "<h2>Beside other brokers</h2>"} {
+		var found bool
+		if _, rest, found = strings.Cut(rest, want); !found {
+			t.Fatalf("no %q, or not in this order", want)
+		}
+	}
+	if n := strings.Count(page, " ×</b>"); n != 2 {
+		t.Errorf("%d headlines, want 2", n)
 	}
 }
 

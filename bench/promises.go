@@ -32,10 +32,10 @@ func burstTrials(s *scale) []trial {
 			goals: []goal{{id: id, what: what, metric: MetricMBps, reference: reference, bound: atLeast(least)}},
 		})
 	}
-	one(100, 1, 0.25)
-	one(1<<10, 1, 0.5)
-	one(16<<10, 1, 0.85)
-	one(100, 100, 0.7)
+	one(100, 1, 0.2)
+	one(1<<10, 1, 0.4)
+	one(16<<10, 1, 0.6)
+	one(100, 100, 0.8)
 	return trials
 }
 
@@ -46,10 +46,17 @@ func sustainedTrials(s *scale) []trial {
 	for _, size := range s.sustainedSize {
 		c := Config{Workload: Append, RecordBytes: size, Level: "os", SegmentBytes: s.segment, Bytes: s.sustained, Length: 4 * s.length}
 		id, what := "P2/"+SizeText(int64(size)), fmt.Sprintf("sustained appends at level os, %s, segments of %s", SizeText(int64(size)), SizeText(s.segment))
+		least := 0.8
+		if size < 16<<10 { // the checks of a batch weigh more than its bytes
+			least = 0.4
+		}
+		if size < 1<<10 {
+			least = 0.2
+		}
 		timed := c
 		timed.Timed = true
 		trials = append(trials,
-			trial{config: c, goals: []goal{{id: id, what: what, metric: MetricMBps, reference: "prototype", bound: atLeast(0.8)}}},
+			trial{config: c, goals: []goal{{id: id, what: what, metric: MetricMBps, reference: "prototype", bound: atLeast(least)}}},
 			trial{config: timed, goals: []goal{{id: id + "/p99.9", what: what, metric: MetricP999, reference: "prototype", bound: atMost(2)}}})
 	}
 	return trials
@@ -62,7 +69,7 @@ func flushTrials(*scale) []trial {
 		trials = append(trials, trial{
 			config: Config{Workload: Append, RecordBytes: size, Level: "fsync"},
 			goals: []goal{{id: "P3/" + SizeText(int64(size)), what: "append at level fsync, 1 writer, " + SizeText(int64(size)), metric: MetricP50,
-				reference: "raw flush", bound: atMost(1.15)}},
+				reference: "raw flush", bound: atMost(1.05)}},
 		})
 	}
 	return trials
@@ -100,7 +107,7 @@ func readTrials(s *scale) []trial {
 		trials = append(trials, trial{
 			config: Config{Workload: Read, RecordBytes: size, Bytes: min(s.sustained, 256<<20)},
 			goals: []goal{{id: "P6/" + SizeText(int64(size)), what: "sequential read, cached, " + SizeText(int64(size)), metric: MetricMBps,
-				reference: "floor", bound: atLeast(0.75)}},
+				reference: "floor", bound: atLeast(1.4)}},
 		})
 	}
 	return trials

@@ -76,6 +76,7 @@ type Row struct {
 	Spread        *Spread  `json:"spread"`              // of the ratio over the rounds, or of the measured figure if there is no ratio
 	Note          string   `json:"note,omitempty"`
 	Interrupted   bool     `json:"interrupted"`
+	Headline      bool     `json:"headline,omitempty"` // a page opens with its ratio
 }
 
 // add adds a result for each series that has samples.

@@ -30,7 +30,7 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const figures = 14
+	const figures = 26
 	for _, r := range got.Results {
 		for _, b := range got.brokers {
 			if b.forgets && strings.Contains(r.Name, "start") || r.Name == "memory then" {
@@ -61,7 +61,7 @@ func TestRun_Usage(t *testing.T) {
 }
 
 func TestTable(t *testing.T) {
-	a, b := &broker{title: "a"}, &broker{title: "b"}
+	a, b := &broker{title: "a"}, &broker{title: "b", name: "kafka"}
 	got := table{brokers: []*broker{a, b}}
 	for _, x := range [][2]float64{{3, 1}, {4, 2}, {10, 2}} { // ratios 3, 2 and 5
 		got.add(a, []figure{{"in n/s", x[0], bench.MetricOps}, {"time", x[1], bench.MetricSeconds}})
@@ -76,7 +76,7 @@ time    2 s  4 s      3×
 		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
 	}
 	name := filepath.Join(t.TempDir(), "page.html")
-	if err := got.writePage(name); err != nil {
+	if err := writeFile(name, (&bench.Page{Report: got.report()}).WriteHTML); err != nil {
 		t.Fatal(err)
 	}
 	page, err := os.ReadFile(name)

@@ -9,13 +9,16 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -28,10 +31,14 @@ const usage = `Measure "oncelog serve" beside Apache Kafka and kfake, with the s
   go run ./brokers -dir /mnt/nvme
   go run ./brokers -only transactions -rounds 9 -time 5s
   go run ./brokers -without kafka          # needs no Java
+  go run ./brokers -only lean -save brokers.json -html page.html -with peers.json
 
 Kafka answers before its records are on the device, so it is compared with
 oncelog at level os. What oncelog does at level fsync is shown too. kfake keeps
 everything in memory.
+
+The work that begins with "lean" has a client that sends prebuilt batches and
+drops what it fetches, so it shows the broker. All other work uses franz-go.
 
 `
 
@@ -39,7 +46,9 @@ everything in memory.
 type settings struct {
 	dir           string
 	source        string // module oncelog
-	html          string // file to write too; "": none
+	program       string // oncelog; "": it is built
+	html, save    string // files to write too; "": none
+	with          string // results of other logs, for the page
 	only, without []string
 	rounds        int
 	length        time.Duration
@@ -60,6 +69,9 @@ func main() {
 	flag.StringVar(&s.dir, "dir", ".", "where to make a directory for the data: on the file system to measure")
 	flag.StringVar(&s.source, "source", "../..", "directory of the module oncelog; KAFKA_VERSION selects the version of Kafka")
 	flag.StringVar(&s.html, "html", "", "also write the results to this file, as a web page")
+	flag.StringVar(&s.save, "save", "", "also write the results to this file, for the flag --peers of oncelog bench")
+	flag.StringVar(&s.with, "with", "", "show these results of other logs on the page too: a file of 'make bench-peers SAVE=file'")
+	flag.StringVar(&s.program, "program", "", "measure this oncelog, and build none")
 	only := flag.String("only", "", "work to measure, of "+strings.Join(workNames(), ",")+"; or how several of them begin")
 	without := flag.String("without", "", "brokers to leave out, of fsync,kafka,kfake")
 	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each")
@@ -74,19 +86,55 @@ func main() {
 	s.only, s.without = split(*only), split(*without)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	t, err := run(ctx, &s)
-	s.progress("")
-	if t != nil {
-		t.write(os.Stdout)
-	}
-	if t != nil && s.html != "" && len(t.Results) > 0 {
-		t.Interrupted = err != nil
-		err = errors.Join(err, t.writePage(s.html))
-	}
-	if err != nil {
+	if err := s.measureAndShow(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "brokers:", err)
 		os.Exit(1)
 	}
+}
+
+// measureAndShow prints the results and writes their files, also those before an error.
+func (s *settings) measureAndShow(ctx context.Context) error {
+	logs, err := readReport(s.with)
+	if err != nil {
+		return err
+	}
+	t, err := run(ctx, s)
+	s.progress("")
+	if t == nil || len(t.Results) == 0 {
+		return err
+	}
+	t.Interrupted = err != nil
+	t.write(os.Stdout)
+	r := t.report()
+	return errors.Join(err, writeFile(s.save, r.WriteJSON), writeFile(s.html, (&bench.Page{Report: r, Peers: logs}).WriteHTML))
+}
+
+// readReport returns the report in a file, or nil if the name is empty.
+func readReport(name string) (*bench.Report, error) {
+	if name == "" {
+		return nil, nil
+	}
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
+	}
+	r, err := bench.ReadReport(bytes.NewReader(text))
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	return r, nil
+}
+
+// writeFile does nothing if the name is empty.
+func writeFile(name string, write func(io.Writer) error) error {
+	if name == "" {
+		return nil
+	}
+	f, err := os.Create(name)
+	if err != nil {
+		return err
+	}
+	return errors.Join(write(f), f.Close())
 }
 
 func split(list string) []string {
@@ -114,7 +162,7 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 	if err != nil {
 		return nil, err
 	}
-	t = &table{brokers: all, Report: bench.Report{Started: time.Now(), Profile: "peers"}}
+	t = &table{brokers: all, Report: bench.Report{Started: time.Now(), Profile: "brokers"}}
 	if t.Machine, err = machine(ctx, dir); err != nil {
 		return nil, err
 	}
@@ -134,7 +182,7 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 			for _, b := range all {
 				s.progress(fmt.Sprintf("%s, round %d of %d: %s", chosen[i].name, max(round, 0), s.rounds, b.title))
 				m := measurement{settings: s, broker: b, topic: fmt.Sprintf("%s-%d", chosen[i].name, warmUps+round)}
-				if err := chosen[i].run(&m, ctx); err != nil {
+				if err := m.do(ctx, &chosen[i]); err != nil {
 					return t, fmt.Errorf("%s with %s: %w", chosen[i].name, b.title, err)
 				}
 				if round > 0 || chosen[i].once {
@@ -161,23 +209,25 @@ func machine(ctx context.Context, dir string) (bench.Machine, error) {
 
 // brokers returns the brokers to compare, the one first that the others are compared with.
 func (s *settings) brokers(ctx context.Context, dir string) ([]*broker, error) {
-	program := filepath.Join(dir, "oncelog")
-	s.progress("build oncelog")
-	if err := build(ctx, s.source, program); err != nil {
-		return nil, err
+	program := s.program
+	if program == "" {
+		program = filepath.Join(dir, "oncelog")
+		s.progress("build oncelog")
+		if err := build(ctx, s.source, program); err != nil {
+			return nil, err
+		}
 	}
 	all := []*broker{
 		{name: "os", title: "oncelog", command: serveOncelog(program, "os")},
-		{name: "fsync", title: "flushed", command: serveOncelog(program, "fsync")},
-		{name: "kafka", title: "Kafka", command: s.serveKafka},
+		{name: "fsync", title: "flushed", own: true, command: serveOncelog(program, "fsync")},
+		{name: "kafka", title: "Kafka", command: s.serveKafka("")},
 		{name: "kfake", title: "kfake", command: serveSelf, forgets: true},
 	}
-	var kept []*broker
+	all = slices.DeleteFunc(all, func(b *broker) bool { return slices.Contains(s.without, b.name) })
 	for _, b := range all {
-		if !contains(s.without, b.name) {
-			b.dir = filepath.Join(dir, b.name)
-			kept = append(kept, b)
+		if err := b.place(filepath.Join(dir, b.name), 1); err != nil {
+			return nil, err
 		}
 	}
-	return kept, nil
+	return all, nil
 }

@@ -1,10 +1,8 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -73,44 +71,62 @@ func spread(samples []float64) bench.Spread {
 	return bench.Spread{Median: (s[(len(s)-1)/2] + s[len(s)/2]) / 2, Min: s[0], Max: s[len(s)-1]}
 }
 
-// writePage writes the results to a file as a web page, with a row for each comparison.
-func (t *table) writePage(name string) error {
+// headlines are the figures with which a page opens, beside Kafka.
+var headlines = []string{"transactions/s, clients: 1", "transactions/s, clients: 64", producedPlain, producedSmall, "consumed by 1, MB/s"}
+
+// report returns the results with a row for each comparison.
+func (t *table) report() *bench.Report {
 	r := t.Report
-	for _, b := range t.brokers[1:] {
+	for _, pair := range t.pairs() {
 		for i := range r.Results {
 			ours := &r.Results[i]
-			if other := t.result(ours.Name, b); other != nil && ours.Side == t.brokers[0].title {
-				s := ratios(ours, other)
-				r.Rows = append(r.Rows, bench.Row{ID: "beside " + b.title, What: ours.Name, Metric: ours.Metric,
-					Measured: &ours.Measured.Median, Reference: &other.Measured.Median, Ratio: &s.Median, Spread: &s})
+			other := t.result(ours.Name, pair.other)
+			if other == nil || ours.Side != pair.ours.title {
+				continue
+			}
+			s := ratios(ours, other)
+			r.Rows = append(r.Rows, bench.Row{ID: pair.ours.title + " beside " + pair.other.title, What: ours.Name, Metric: ours.Metric,
+				Measured: &ours.Measured.Median, Reference: &other.Measured.Median, ReferenceKind: pair.other.title, Ratio: &s.Median, Spread: &s,
+				Headline: pair.ours == t.brokers[0] && pair.other.name == "kafka" && slices.Contains(headlines, ours.Name)})
+		}
+	}
+	return &r
+}
+
+// pair is a comparison.
+type pair struct{ ours, other *broker }
+
+// pairs compares the first broker with all that are not oncelog, and oncelog's other settings with Kafka.
+func (t *table) pairs() (all []pair) {
+	for i, ours := range t.brokers {
+		for _, other := range t.brokers[1:] {
+			if !other.own && (i == 0 || ours.own && other.name == "kafka") {
+				all = append(all, pair{ours, other})
 			}
 		}
 	}
-	f, err := os.Create(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join((&bench.Page{Report: &r}).WriteHTML(f), f.Close())
+	return all
 }
 
-// line returns the cells of a figure: the medians, and how much better the first broker is.
-func (t *table) line(ours *bench.Result) []string {
-	n := len(t.brokers)
-	cells := make([]string, 2*n)
-	cells[0] = ours.Name
-	for i, b := range t.brokers {
-		other := t.result(ours.Name, b)
-		if other == nil {
-			continue
+// line returns the cells of a figure: the medians, and how much better oncelog is.
+func (t *table) line(what string) []string {
+	cells := []string{what}
+	for _, b := range t.brokers {
+		cell := ""
+		if r := t.result(what, b); r != nil {
+			cell = format(r.Metric, r.Measured.Median)
 		}
-		cells[1+i] = format(other.Metric, other.Measured.Median)
-		better := ratios(ours, other)
-		if ours.Metric == bench.MetricSeconds || ours.Metric == metricMiB {
-			better = ratios(other, ours)
+		cells = append(cells, cell)
+	}
+	for _, p := range t.pairs() {
+		cell := ""
+		if ours, other := t.result(what, p.ours), t.result(what, p.other); ours != nil && other != nil {
+			if ours.Metric == bench.MetricSeconds || ours.Metric == metricMiB {
+				ours, other = other, ours
+			}
+			cell = format("", ratios(ours, other).Median) + "×"
 		}
-		if i > 0 {
-			cells[n+i] = format("", better.Median) + "×"
-		}
+		cells = append(cells, cell)
 	}
 	return cells
 }
@@ -124,12 +140,16 @@ func (t *table) write(w io.Writer) {
 	for _, b := range t.brokers {
 		lines[0] = append(lines[0], b.title)
 	}
-	for _, b := range t.brokers[1:] {
-		lines[0] = append(lines[0], "than "+b.title)
+	for _, p := range t.pairs() {
+		head := "than " + p.other.title
+		if p.ours != t.brokers[0] {
+			head = p.ours.title + " " + head
+		}
+		lines[0] = append(lines[0], head)
 	}
 	for i := range t.Results {
 		if r := &t.Results[i]; r.Side == t.brokers[0].title {
-			lines = append(lines, t.line(r))
+			lines = append(lines, t.line(r.Name))
 		}
 	}
 	widths := make([]int, len(lines[0]))

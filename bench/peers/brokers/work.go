@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
 )
 
@@ -33,6 +34,10 @@ var works = []work{
 	{"transactions-1", false, func(m *measurement, ctx context.Context) error { return m.transactions(ctx, 1) }},
 	{"transactions-64", false, func(m *measurement, ctx context.Context) error { return m.transactions(ctx, 64) }},
 	{"throughput", false, (*measurement).throughput},
+	{"lean-plain", false, (*measurement).leanPlain},
+	{"lean-lz4", false, func(m *measurement, ctx context.Context) error { return m.leanCompressed(ctx, batch.CodecLZ4) }},
+	{"lean-zstd", false, func(m *measurement, ctx context.Context) error { return m.leanCompressed(ctx, batch.CodecZstd) }},
+	{"lean-small", false, (*measurement).leanSmall},
 	{"latency", false, (*measurement).latency},
 	{"start", true, (*measurement).starts},
 }
@@ -50,7 +55,7 @@ func (s *settings) selected() (found []work, err error) {
 		return nil, fmt.Errorf("%d rounds of %v, %d partitions, %d records a second: all must be positive", s.rounds, s.length, s.partitions, s.rate)
 	}
 	for _, name := range s.without {
-		if !contains([]string{"fsync", "kafka", "kfake"}, name) {
+		if !slices.Contains([]string{"fsync", "kafka", "kfake"}, name) {
 			return nil, fmt.Errorf("-without %q: want some of fsync,kafka,kfake", name)
 		}
 	}
@@ -70,7 +75,28 @@ type measurement struct {
 	*settings
 	broker  *broker
 	topic   string // of this round
+	created bool   // the topic
 	figures []figure
+}
+
+// do does the work, and deletes its topic, so that a long run needs no more room than a short one.
+func (m *measurement) do(ctx context.Context, w *work) error {
+	if err := w.run(m, ctx); err != nil || !m.created {
+		return err
+	}
+	c, err := m.broker.client()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	request := kmsg.NewPtrDeleteTopicsRequest()
+	request.TopicNames, request.Topics = []string{m.topic}, []kmsg.DeleteTopicsRequestTopic{{Topic: &m.topic}}
+	request.TimeoutMillis = int32(startMax.Milliseconds())
+	response, err := request.RequestWith(ctx, c)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(response.Topics[0].ErrorCode)
 }
 
 // figure is a result.
@@ -92,7 +118,7 @@ const (
 // create creates the topic of the round.
 func (m *measurement) create(ctx context.Context, c *kgo.Client, partitions int) error {
 	topic := kmsg.NewCreateTopicsRequestTopic()
-	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = m.topic, int32(partitions), 1
+	topic.Topic, topic.NumPartitions, topic.ReplicationFactor = m.topic, int32(partitions), int16(len(m.broker.nodes))
 	request := kmsg.NewPtrCreateTopicsRequest()
 	request.Topics, request.TimeoutMillis = append(request.Topics, topic), int32(startMax.Milliseconds())
 	response, err := request.RequestWith(ctx, c)
@@ -102,6 +128,7 @@ func (m *measurement) create(ctx context.Context, c *kgo.Client, partitions int)
 	if err := kerr.ErrorForCode(response.Topics[0].ErrorCode); err != nil {
 		return err
 	}
+	m.created = true
 	return m.awaitPartitions(ctx, c, partitions)
 }
 
@@ -149,6 +176,8 @@ func (m *measurement) prepare(ctx context.Context, clients int, options func(i i
 	}
 	return all, bench.PrepareRound(m.dir, 0)
 }
+
+func noOptions(int) []kgo.Opt { return nil }
 
 func closeAll(clients []*kgo.Client) {
 	for _, c := range clients {

@@ -14,23 +14,33 @@ import (
 
 // benchPage writes a report as a web page, if that is requested.
 type benchPage struct {
-	name, peers string
-	others      *bench.Report // that of peers
+	name  string
+	peers []string
+	page  bench.Page // with the reports of peers
 }
 
 func (p *benchPage) flags(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&p.name, "html", "", "also write the results as a web page to this `file`, which needs no other")
-	cmd.Flags().StringVar(&p.peers, "peers", "", "show these results of other logs on the page: a `file` of 'make bench-peers SAVE=file'")
+	cmd.Flags().StringArrayVar(&p.peers, "peers", nil, "show these results on the page: a `file` of 'make bench-peers SAVE=file' or of 'make bench-kafka SAVE=file'; give it twice for both")
 }
 
 // check returns what is wrong with the flags, before something is measured.
-func (p *benchPage) check() (err error) {
-	if p.peers != "" {
+func (p *benchPage) check() error {
+	for _, name := range p.peers {
+		if name == "" {
+			continue
+		}
 		if p.name == "" {
 			return errors.New("--peers is for the page: give --html too")
 		}
-		if p.others, err = readReport(p.peers); err != nil {
+		r, err := readReport(name)
+		if err != nil {
 			return err
+		}
+		if r.Profile == "brokers" {
+			p.page.Brokers = r
+		} else {
+			p.page.Peers = r
 		}
 	}
 	if p.name == "" {
@@ -56,8 +66,8 @@ func (p *benchPage) write(cmd *cobra.Command, r, before *bench.Report) (err erro
 	if err != nil {
 		return ui.Unreadable(p.name, err)
 	}
-	page := bench.Page{Report: r, Peers: p.others, Before: before}
-	if err := errors.Join(page.WriteHTML(f), f.Close()); err != nil {
+	p.page.Report, p.page.Before = r, before
+	if err := errors.Join(p.page.WriteHTML(f), f.Close()); err != nil {
 		return fmt.Errorf("write %s: %w", p.name, err)
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "the page is in %s\n", p.name)

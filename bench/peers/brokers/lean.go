@@ -1,0 +1,205 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"net"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/bench"
+)
+
+const (
+	largeRecords = 64 // of recordBytes, in a large batch
+	smallBytes   = 100
+
+	producedPlain = "produced in batches of 64 KiB, MB/s"
+	producedSmall = "requests of one record of 100 B, a second"
+)
+
+// leanPlain measures producing large batches, and fetching them with one and with four consumers.
+func (m *measurement) leanPlain(ctx context.Context) error {
+	ends, err := m.leanLarge(ctx, batch.CodecNone, producedPlain, "  processor time for a GiB produced")
+	if err != nil || len(m.broker.nodes) > 1 { // a lean consumer knows one node
+		return err
+	}
+	if err := m.leanConsume(ctx, 1, ends); err != nil {
+		return err
+	}
+	return m.leanConsume(ctx, 4, ends)
+}
+
+// leanCompressed measures producing large batches that the broker has to decompress for its checks.
+func (m *measurement) leanCompressed(ctx context.Context, codec batch.Codec) error {
+	_, err := m.leanLarge(ctx, codec, fmt.Sprintf("the same with %v, MB/s before it", codec), fmt.Sprintf("  processor time for a GiB, %v", codec))
+	return err
+}
+
+// leanLarge produces large batches, and returns where the partitions end.
+func (m *measurement) leanLarge(ctx context.Context, codec batch.Codec, rate, cost string) (ends []int64, err error) {
+	records, err := eventBatch(codec, largeRecords, recordBytes)
+	if err != nil {
+		return nil, err
+	}
+	ends, took, err := m.leanProduce(ctx, records)
+	if err != nil {
+		return nil, err
+	}
+	size := float64(sum(ends)) * recordBytes
+	m.add(rate, size/1e6/took.elapsed.Seconds(), bench.MetricMBps)
+	m.add(cost, took.processor.Seconds()*(1<<30)/size, bench.MetricSeconds)
+	return ends, nil
+}
+
+// leanSmall measures requests with one small record each.
+func (m *measurement) leanSmall(ctx context.Context) error {
+	records, err := eventBatch(batch.CodecNone, 1, smallBytes)
+	if err != nil {
+		return err
+	}
+	ends, took, err := m.leanProduce(ctx, records)
+	if err != nil {
+		return err
+	}
+	m.add(producedSmall, float64(sum(ends))/took.elapsed.Seconds(), bench.MetricOps)
+	m.add("  processor time for one", took.processor.Seconds()/float64(sum(ends)), bench.MetricSeconds)
+	return nil
+}
+
+// leanProduce sends a batch again and again, over one connection for each partition, and returns
+// where the partitions end.
+func (m *measurement) leanProduce(ctx context.Context, records batch.Batch) (ends []int64, took cost, err error) {
+	all, err := m.prepare(ctx, 1, noOptions)
+	defer closeAll(all)
+	if err != nil {
+		return nil, took, err
+	}
+	leaders, err := m.leaders(ctx, all[0])
+	if err != nil {
+		return nil, took, err
+	}
+	room := min(roundBytes, int64(m.length.Seconds()*4*roundBytes))
+	if err := bench.PrepareRound(m.dir, room*int64(len(m.broker.nodes))*5/4); err != nil {
+		return nil, took, err
+	}
+	most := int(room) / partitions / len(records)
+	ends = make([]int64, partitions)
+	took, err = m.withLeanClients(ctx, leaders, func(i int, c *leanClient, until time.Time) error {
+		done, err := c.produce(m.topic, produceRequest(m.topic, int32(i), records), most, until)
+		ends[i] = int64(done) * int64(records.RecordCount())
+		return err
+	})
+	return ends, took, err
+}
+
+// leanConsume lets each consumer read the whole topic, as often as half of a round allows.
+func (m *measurement) leanConsume(ctx context.Context, consumers int, ends []int64) error {
+	if err := bench.PrepareRound(m.dir, 0); err != nil {
+		return err
+	}
+	addresses, sizes := make([]string, consumers), make([]int64, consumers)
+	for i := range addresses {
+		addresses[i] = m.broker.nodes[0].address
+	}
+	took, err := m.withLeanClients(ctx, addresses, func(i int, c *leanClient, until time.Time) error {
+		for sizes[i] == 0 || time.Until(until) > m.length/2 {
+			size, err := c.consume(m.topic, ends)
+			if sizes[i] += size; err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	size := float64(sum(sizes))
+	m.add(fmt.Sprintf("consumed by %d, MB/s", consumers), size/1e6/took.elapsed.Seconds(), bench.MetricMBps)
+	m.add(fmt.Sprintf("  processor time for a GiB, by %d", consumers), took.processor.Seconds()*(1<<30)/size, bench.MetricSeconds)
+	return nil
+}
+
+// cost is the time that some work took, and the broker's processor time for it.
+type cost struct{ elapsed, processor time.Duration }
+
+// withLeanClients connects to each address, and then lets all work side by side for a round.
+func (m *measurement) withLeanClients(ctx context.Context, addresses []string, work func(i int, c *leanClient, until time.Time) error) (cost, error) {
+	var clients []*leanClient
+	for _, address := range addresses {
+		c, err := dialLean(ctx, address)
+		if err != nil {
+			return cost{}, err
+		}
+		defer c.close()
+		clients = append(clients, c)
+	}
+	before, _, err := m.broker.usage()
+	if err != nil {
+		return cost{}, err
+	}
+	var wait sync.WaitGroup
+	errs, began := make([]error, len(clients)), time.Now()
+	for i, c := range clients {
+		wait.Go(func() { errs[i] = work(i, c, began.Add(m.length)) })
+	}
+	wait.Wait()
+	elapsed := time.Since(began)
+	after, _, err := m.broker.usage()
+	return cost{elapsed, after - before}, errors.Join(append(errs, err)...)
+}
+
+// leaders returns the address of the leader of each partition of the topic.
+func (m *measurement) leaders(ctx context.Context, c kmsg.Requestor) ([]string, error) {
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &m.topic}}
+	response, err := request.RequestWith(ctx, c)
+	if err != nil {
+		return nil, err
+	}
+	addresses := map[int32]string{}
+	for _, b := range response.Brokers {
+		addresses[b.NodeID] = net.JoinHostPort(b.Host, strconv.Itoa(int(b.Port)))
+	}
+	topic := &response.Topics[0]
+	leaders := make([]string, len(topic.Partitions))
+	for _, p := range topic.Partitions {
+		if leaders[p.Partition] = addresses[p.Leader]; leaders[p.Partition] == "" {
+			return nil, kerr.LeaderNotAvailable
+		}
+	}
+	return leaders, kerr.ErrorForCode(topic.ErrorCode)
+}
+
+// eventBatch returns a batch of records like events in JSON, which compress to about a third.
+func eventBatch(codec batch.Codec, records, size int) (batch.Batch, error) {
+	random, now := rand.New(rand.NewPCG(1, 2)), time.Now().UnixMilli()
+	options := batch.Plain
+	options.Codec = codec
+	var builder batch.Builder
+	builder.Reset(nil, options)
+	for range records {
+		var value []byte
+		for len(value) < size {
+			value = fmt.Appendf(value, `{"order":%d,"customer":"%08x","state":"paid","currency":"EUR","cents":%d},`,
+				random.IntN(math.MaxInt32), random.Uint32(), random.IntN(100_000))
+		}
+		builder.Add(now, nil, value[:size])
+	}
+	return builder.Finish()
+}
+
+func sum(all []int64) (total int64) {
+	for _, n := range all {
+		total += n
+	}
+	return total
+}

@@ -1,0 +1,113 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"os/signal"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+)
+
+func build(ctx context.Context, source, program string) error {
+	c := exec.CommandContext(ctx, "go", "build", "-C", source, "-o", program, "./cmd/oncelog")
+	if out, err := c.CombinedOutput(); err != nil {
+		return fmt.Errorf("build oncelog: %w\n%s", err, out)
+	}
+	return nil
+}
+
+// members returns the numbers of the nodes with the addresses at which they find each other.
+func (b *broker) members(between string) string {
+	var all []string
+	for _, n := range b.nodes {
+		all = append(all, strconv.Itoa(n.id)+between+n.peerAddress)
+	}
+	return strings.Join(all, ",")
+}
+
+func serveOncelog(program, level string) command {
+	return func(_ context.Context, b *broker, n *node) (*exec.Cmd, error) {
+		c := exec.Command(program, "serve", "--data", n.dir, "--listen", n.address, "--durability", level)
+		if len(b.nodes) > 1 {
+			c.Args = append(c.Args, "--node", strconv.Itoa(n.id), "--cluster", b.members("="))
+		}
+		return c, nil
+	}
+}
+
+// kafkaOptions are those of Kafka's own start script.
+const kafkaOptions = "-XX:TieredStopAtLevel=4 -XX:-UseSerialGC -XX:+UseG1GC -XX:MaxGCPauseMillis=20 -XX:InitiatingHeapOccupancyPercent=35 -XX:+ExplicitGCInvokesConcurrent"
+
+// kafkaProperties has Kafka's defaults, with a replica on each node, of which a majority must answer.
+const kafkaProperties = `process.roles=broker,controller
+node.id=%[1]d
+controller.quorum.voters=%[2]s
+listeners=PLAINTEXT://%[3]s,CONTROLLER://%[4]s
+advertised.listeners=PLAINTEXT://%[3]s
+controller.listener.names=CONTROLLER
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+log.dirs=%[5]s/data
+offsets.topic.replication.factor=%[6]d
+transaction.state.log.replication.factor=%[6]d
+transaction.state.log.min.isr=%[7]d
+min.insync.replicas=%[7]d
+group.initial.rebalance.delay.ms=0
+`
+
+// serveKafka starts Kafka with more properties. It formats the directory if it is new.
+func (s *settings) serveKafka(more string) command {
+	return func(ctx context.Context, b *broker, n *node) (*exec.Cmd, error) {
+		java := func(arguments ...string) *exec.Cmd {
+			c := exec.CommandContext(ctx, filepath.Join(s.source, "internal/test/interop/kafka/kafka.sh"), arguments...)
+			c.Env = append(os.Environ(), "HEAP=-Xmx1g -Xms1g", "JOPTS="+kafkaOptions)
+			return c
+		}
+		properties := filepath.Join(n.dir, "server.properties")
+		if _, err := os.Stat(properties); err != nil {
+			text := fmt.Sprintf(kafkaProperties, n.id, b.members("@"), n.address, n.peerAddress, n.dir, len(b.nodes), len(b.nodes)/2+1) + more
+			if err := errors.Join(os.MkdirAll(n.dir, 0o755), os.WriteFile(properties, []byte(text), 0o644)); err != nil {
+				return nil, err
+			}
+			if out, err := java("kafka.tools.StorageTool", "format", "-t", "b25jZWxvZy1pbnRlcm9wMQ", "-c", properties).CombinedOutput(); err != nil {
+				return nil, fmt.Errorf("format the directory: %w\n%s", err, out)
+			}
+		}
+		return java("kafka.Kafka", properties), nil
+	}
+}
+
+// kfakeArgument makes this program serve kfake.
+const kfakeArgument = "kfake-process"
+
+func serveSelf(_ context.Context, _ *broker, n *node) (*exec.Cmd, error) {
+	program, err := os.Executable()
+	return exec.Command(program, kfakeArgument, n.address), err
+}
+
+func serveKfake(address string) error {
+	_, port, err := net.SplitHostPort(address)
+	if err != nil {
+		return err
+	}
+	n, err := strconv.Atoi(port)
+	if err != nil {
+		return err
+	}
+	c, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.Ports(n))
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	stop := make(chan os.Signal, 1)
+	signal.Notify(stop, syscall.SIGTERM)
+	<-stop
+	return nil
+}
