@@ -33,6 +33,8 @@ FORMAT ?= go
 HTML ?=
 SAVE ?=
 WITH ?=
+# make bench-kafka: not empty: three nodes of each broker.
+CLUSTER ?=
 # make differential: the seed of its first sequence (empty: a random one), how long it plays
 # sequences (0: only that one), how many of them restart the brokers, and the first of its
 # five ports (0: free ones).
@@ -131,9 +133,9 @@ bench-peers: FORMAT = text
 bench-peers: ## the same work with oncelog and the logs that a Go program could use instead: DIR=dir FORMAT=markdown HTML=page SAVE=file
 	@cd bench/peers && $(GO) run . -dir $(abspath $(DIR)) -o $(FORMAT) -html '$(if $(HTML),$(abspath $(HTML)))' -save '$(if $(SAVE),$(abspath $(SAVE)))'
 
-bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same client: DIR=dir KAFKA_VERSION=4.1.2 HTML=page SAVE=file WITH=file
+bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same client: DIR=dir KAFKA_VERSION=4.1.2 HTML=page SAVE=file WITH=file CLUSTER=1
 	@cd bench/peers && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) run ./brokers -dir $(abspath $(DIR)) \
-		-html '$(abspath $(HTML))' -save '$(abspath $(SAVE))' -with '$(abspath $(WITH))'
+		-html '$(abspath $(HTML))' -save '$(abspath $(SAVE))' -with '$(abspath $(WITH))' $(if $(CLUSTER),-cluster)
 
 cover: ## coverage by function, and bin/cover.html
 	@mkdir -p bin

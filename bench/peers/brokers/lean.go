@@ -29,7 +29,12 @@ const (
 // leanPlain measures producing large batches, and fetching them with one and with four consumers.
 func (m *measurement) leanPlain(ctx context.Context) error {
 	ends, err := m.leanLarge(ctx, batch.CodecNone, producedPlain, "  processor time for a GiB produced")
-	if err != nil || len(m.broker.nodes) > 1 { // a lean consumer knows one node
+	if err != nil {
+		return err
+	}
+	if len(m.broker.nodes) > 1 { // a lean consumer knows one node only
+		_, memory, err := m.broker.usage()
+		m.add("memory of the largest node", float64(memory)/(1<<20), metricMiB)
 		return err
 	}
 	if err := m.leanConsume(ctx, 1, ends); err != nil {

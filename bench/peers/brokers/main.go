@@ -31,6 +31,7 @@ const usage = `Measure "oncelog serve" beside Apache Kafka and kfake, with the s
   go run ./brokers -dir /mnt/nvme
   go run ./brokers -only transactions -rounds 9 -time 5s
   go run ./brokers -without kafka          # needs no Java
+  go run ./brokers -cluster                # three nodes, also beside a Kafka that syncs
   go run ./brokers -only lean -save brokers.json -html page.html -with peers.json
 
 Kafka answers before its records are on the device, so it is compared with
@@ -50,6 +51,7 @@ type settings struct {
 	html, save    string // files to write too; "": none
 	with          string // results of other logs, for the page
 	only, without []string
+	cluster       bool // three nodes of each
 	rounds        int
 	length        time.Duration
 	partitions    int // for the time that a start takes
@@ -72,8 +74,9 @@ func main() {
 	flag.StringVar(&s.save, "save", "", "also write the results to this file, for the flag --peers of oncelog bench")
 	flag.StringVar(&s.with, "with", "", "show these results of other logs on the page too: a file of 'make bench-peers SAVE=file'")
 	flag.StringVar(&s.program, "program", "", "measure this oncelog, and build none")
-	only := flag.String("only", "", "work to measure, of "+strings.Join(workNames(), ",")+"; or how several of them begin")
-	without := flag.String("without", "", "brokers to leave out, of fsync,kafka,kfake")
+	only := flag.String("only", "", "work to measure, of "+strings.Join(workNames(works), ",")+"; with -cluster of "+strings.Join(workNames(clusterWorks), ",")+"; or how several of them begin")
+	without := flag.String("without", "", "brokers to leave out, of fsync,kafka,kfake; with -cluster of kafka,synced")
+	flag.BoolVar(&s.cluster, "cluster", false, "measure three nodes of each, with three replicas of which two must answer")
 	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each")
 	flag.DurationVar(&s.length, "time", 2*time.Second, "length of a round")
 	flag.IntVar(&s.partitions, "partitions", 1000, "partitions that a broker has when its start is measured")
@@ -223,9 +226,17 @@ func (s *settings) brokers(ctx context.Context, dir string) ([]*broker, error) {
 		{name: "kafka", title: "Kafka", command: s.serveKafka("")},
 		{name: "kfake", title: "kfake", command: serveSelf, forgets: true},
 	}
+	nodes := 1
+	if s.cluster {
+		nodes, all = 3, []*broker{
+			{name: "oncelog", title: "oncelog", command: serveOncelog(program, "fsync")},
+			{name: "kafka", title: "Kafka", command: s.serveKafka("")},
+			{name: "synced", title: "synced Kafka", command: s.serveKafka("log.flush.interval.messages=1\n")},
+		}
+	}
 	all = slices.DeleteFunc(all, func(b *broker) bool { return slices.Contains(s.without, b.name) })
 	for _, b := range all {
-		if err := b.place(filepath.Join(dir, b.name), 1); err != nil {
+		if err := b.place(filepath.Join(dir, b.name), nodes); err != nil {
 			return nil, err
 		}
 	}

@@ -42,9 +42,12 @@ var works = []work{
 	{"start", true, (*measurement).starts},
 }
 
-func workNames() (names []string) {
-	for i := range works {
-		names = append(names, works[i].name)
+// clusterWorks is the work of three nodes.
+var clusterWorks = []work{works[0], works[1], works[3], {"failover", true, (*measurement).failovers}}
+
+func workNames(of []work) (names []string) {
+	for i := range of {
+		names = append(names, of[i].name)
 	}
 	return names
 }
@@ -55,17 +58,21 @@ func (s *settings) selected() (found []work, err error) {
 		return nil, fmt.Errorf("%d rounds of %v, %d partitions, %d records a second: all must be positive", s.rounds, s.length, s.partitions, s.rate)
 	}
 	for _, name := range s.without {
-		if !slices.Contains([]string{"fsync", "kafka", "kfake"}, name) {
-			return nil, fmt.Errorf("-without %q: want some of fsync,kafka,kfake", name)
+		if !slices.Contains([]string{"fsync", "kafka", "synced", "kfake"}, name) {
+			return nil, fmt.Errorf("-without %q: want some of fsync,kafka,synced,kfake", name)
 		}
 	}
-	for _, w := range works {
+	all := works
+	if s.cluster {
+		all = clusterWorks
+	}
+	for _, w := range all {
 		if len(s.only) == 0 || slices.ContainsFunc(s.only, func(name string) bool { return strings.HasPrefix(w.name, name) }) {
 			found = append(found, w)
 		}
 	}
 	if len(found) == 0 {
-		return nil, fmt.Errorf("-only %s: want some of %s", strings.Join(s.only, ","), strings.Join(workNames(), ","))
+		return nil, fmt.Errorf("-only %s: want some of %s", strings.Join(s.only, ","), strings.Join(workNames(all), ","))
 	}
 	return found, nil
 }
@@ -144,8 +151,12 @@ func (m *measurement) awaitPartitions(ctx context.Context, c *kgo.Client, partit
 		p.Partition, p.Timestamp = i, -1
 		request.Topics[0].Partitions = append(request.Topics[0].Partitions, p)
 	}
+	var leader kmsg.Requestor = c.SeedBrokers()[0]
+	if len(m.broker.nodes) > 1 {
+		leader = c // which finds that of each partition
+	}
 	for ; ; time.Sleep(20 * time.Millisecond) {
-		response, err := request.RequestWith(ctx, c.SeedBrokers()[0])
+		response, err := request.RequestWith(ctx, leader)
 		if err != nil {
 			return err
 		}
