@@ -52,6 +52,7 @@ var allowedImports = map[string][]string{
 	"txn":                   {"internal/statetopic", "internal/owner", "log/storage", "log", "internal/wire", "internal/ctxlock", "internal/clock", "batch", "internal/plant", "internal/topic", "internal/invariant"},
 	"": {"internal/fsck", "internal/takeover", "internal/topicconfig", "internal/bufpool", "internal/follow", "internal/statetopic", "internal/owner", "log/storage", "txn", "internal/offsets", "internal/consumerview", "internal/catalog", "internal/clock", "log", "internal/wal", "internal/segment",
 		"internal/producerstate", "index", "batch", "internal/checkpoint", "internal/topic", "internal/vfs", "internal/invariant", "internal/ctxlock"},
+	"internal/cluster/transport":    {"internal/cluster/peer", "internal/bufpool"},
 	"internal/cluster/peer":         {"internal/bufpool"},
 	"broker/internal/membership":    {"internal/wire", "internal/plant"},
 	"broker/internal/memory":        {},

@@ -1,0 +1,156 @@
+// Package transport connects the nodes of a cluster over TCP. It implements peer.Transport.
+//
+// With a key every connection is TLS 1.3, verified both ways. Without one only loopback addresses
+// are used, unless Options.Plaintext is set. Whatever arrives is bounded before it takes memory. A
+// connection that breaks a rule is closed with a line in the log, and the others go on.
+//
+// A connection begins with the dialler's preamble, which the other side accepts or refuses in a
+// frame. A stream then has its user's bytes. The other kinds have frames:
+//
+//	preamble: "ONCE" | version:uint8 | kind:uint8
+//	frame:    length of the body:uint32 | type:uint8 | body
+package transport
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"log/slog"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+)
+
+// Options configures a Transport.
+type Options struct {
+	Security
+	// Listener accepts the connections of other nodes. The transport closes it.
+	Listener net.Listener
+	// Peers has the addresses of the nodes that are known at the start. If each node has its own
+	// certificate, it must be valid for the host of one of these, or of an address dialled later.
+	Peers  []string
+	Logger *slog.Logger // nil: no logging
+
+	stallMax time.Duration // 0: peer.StreamTimeout
+}
+
+// Transport is the connections of one node. All methods are safe for concurrent use.
+type Transport struct {
+	// Set by New and Start.
+	dialer   *Dialer
+	server   *tls.Config // nil: no encryption
+	listener net.Listener
+	receiver peer.Receiver
+	log      *refusalLog
+	accepted accepted
+
+	ctx  context.Context // ends with Close
+	stop context.CancelFunc
+	work sync.WaitGroup
+
+	mu sync.Mutex // before the lock of a link
+	// Guarded by mu.
+	links map[linkKey]*link
+	hosts map[string]bool // of nodes
+}
+
+type linkKey struct {
+	address string
+	kind    kind
+}
+
+// New returns a transport that accepts connections from Start on. After an error the listener is
+// still the caller's.
+func New(o Options) (*Transport, error) {
+	d, err := NewDialer(o.Security)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.CheckAddress(o.Listener.Addr().String()); err != nil {
+		return nil, err
+	}
+	if o.stallMax > 0 {
+		d.stallMax = o.stallMax
+	}
+	t := &Transport{dialer: d, listener: o.Listener, log: newRefusalLog(o.Logger), links: map[linkKey]*link{}, hosts: map[string]bool{}}
+	t.server = o.serverConfig(t.checkHost)
+	t.ctx, t.stop = context.WithCancel(context.Background())
+	for _, address := range o.Peers {
+		t.hosts[hostOf(address)] = true
+	}
+	return t, nil
+}
+
+// Start implements peer.Transport.
+func (t *Transport) Start(r peer.Receiver) {
+	t.receiver = r
+	t.work.Go(t.accept) // ends with the listener
+}
+
+// Send implements peer.Transport.
+func (t *Transport) Send(address string, which peer.Lane, m peer.Outgoing) bool {
+	k := kindControl
+	if which == peer.LaneData {
+		k = kindData
+	}
+	if l := t.link(address, k); l != nil && l.send(m) {
+		return true
+	}
+	if m.Done != nil {
+		m.Done()
+	}
+	return false
+}
+
+// Greet implements peer.Transport.
+func (t *Transport) Greet(address string, greeting []byte) {
+	if l := t.link(address, kindControl); l != nil {
+		l.greet(greeting)
+	}
+}
+
+// link returns the link to an address, or nil if the transport is closed.
+func (t *Transport) link(address string, k kind) *link {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	l := t.links[linkKey{address, k}]
+	if l == nil && t.ctx.Err() == nil {
+		l = newLink(t, address, k)
+		t.links[l.linkKey], t.hosts[hostOf(address)] = l, true
+		t.work.Go(l.run) // ends with Forget or Close
+	}
+	return l
+}
+
+// Forget implements peer.Transport.
+func (t *Transport) Forget(address string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, k := range []kind{kindControl, kindData} {
+		if l := t.links[linkKey{address, k}]; l != nil {
+			l.stop()
+			delete(t.links, l.linkKey)
+		}
+	}
+}
+
+// Dial implements peer.Dialer.
+func (t *Transport) Dial(ctx context.Context, address string) (peer.Stream, error) {
+	return t.dialer.Dial(ctx, address)
+}
+
+// Close closes the listener and all connections but the streams that Dial returned. It waits for
+// the calls of the receiver, and drops what is queued.
+func (t *Transport) Close() error {
+	t.mu.Lock()
+	t.stop()
+	t.mu.Unlock()
+	err := t.listener.Close()
+	t.work.Wait()
+	if errors.Is(err, net.ErrClosed) {
+		return nil
+	}
+	return err
+}
