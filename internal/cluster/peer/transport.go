@@ -12,21 +12,21 @@ import (
 
 // Limits that a transport enforces in both directions, before it allocates.
 const (
-	ControlBytesMax = 64 << 10       // of a greeting, its answer, or a message of LaneControl
-	DataBytesMax    = 64<<20 + 1<<20 // of a message of LaneData
+	ControlBytesMax = 64 << 10 // of a greeting, its answer, or a message of ChannelControl
+	DataBytesMax    = 66 << 20 // of a message of ChannelData
 	// StreamTimeout is how long a Read or Write of a stream waits without progress.
 	StreamTimeout = 30 * time.Second
 	// GreetTimeout is how long a greeting waits for its answer, including the time to connect.
 	GreetTimeout = 2 * time.Second
 )
 
-// Lane selects one of the two connections to an address.
-type Lane uint8
+// Channel selects one of the two connections to an address.
+type Channel uint8
 
 // Heartbeats, votes and answers have their own connection, so that they never wait behind data.
 const (
-	LaneControl Lane = iota
-	LaneData
+	ChannelControl Channel = iota
+	ChannelData
 )
 
 // Outgoing is a message on its way.
@@ -44,8 +44,8 @@ type Transport interface {
 	// Send queues a message, and connects if necessary. It reports false if it has dropped the
 	// message, because the queue is full or the address cannot be reached. An empty queue takes a
 	// message of any valid size. Done is called in both cases.
-	Send(address string, lane Lane, m Outgoing) bool
-	// Greet sends a greeting on the connection of LaneControl. Receiver.Answered gets the outcome.
+	Send(address string, c Channel, m Outgoing) bool
+	// Greet sends a greeting on the connection of ChannelControl. Receiver.Answered gets the outcome.
 	// Greet does nothing while an earlier greeting to the address waits for its answer.
 	Greet(address string, greeting []byte)
 	// Forget closes the connections to an address and drops its queues.
@@ -76,7 +76,7 @@ type Receiver interface {
 	// Answered takes the answer to Greet, or the reason why there is none. It neither blocks nor
 	// keeps answer.
 	Answered(address string, answer []byte, err error)
-	// Lost reports at once that the other side has closed or reset the connection of LaneControl
+	// Lost reports at once that the other side has closed or reset the connection of ChannelControl
 	// that this node dialled. It does not block.
 	Lost(address string)
 	// Serve handles a stream. The transport closes it afterwards, and logs the error.

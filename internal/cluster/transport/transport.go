@@ -90,9 +90,9 @@ func (t *Transport) Start(r peer.Receiver) {
 }
 
 // Send implements peer.Transport.
-func (t *Transport) Send(address string, which peer.Lane, m peer.Outgoing) bool {
+func (t *Transport) Send(address string, which peer.Channel, m peer.Outgoing) bool {
 	k := kindControl
-	if which == peer.LaneData {
+	if which == peer.ChannelData {
 		k = kindData
 	}
 	if l := t.link(address, k); l != nil && l.send(m) {

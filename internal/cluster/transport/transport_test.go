@@ -136,7 +136,7 @@ func TestTransport_Delivers(t *testing.T) {
 			var done sync.WaitGroup
 			for _, size := range sizes {
 				done.Add(1)
-				if !a.Send(b.address, peer.LaneData, peer.Outgoing{Parts: [][]byte{data[:size/2], data[size/2 : size]}, Done: done.Done}) {
+				if !a.Send(b.address, peer.ChannelData, peer.Outgoing{Parts: [][]byte{data[:size/2], data[size/2 : size]}, Done: done.Done}) {
 					t.Fatalf("%d bytes are dropped", size)
 				}
 			}
@@ -170,12 +170,12 @@ func TestSend_ReceiverStalls(t *testing.T) {
 	m := peer.Outgoing{Parts: [][]byte{make([]byte, 1<<20)}, Done: func() { unfinished.Add(-1) }}
 	for range 1000 {
 		unfinished.Add(1)
-		a.Send(b.address, peer.LaneData, m)
+		a.Send(b.address, peer.ChannelData, m)
 	}
 	if n := unfinished.Load(); n > 2*dataBytesMax>>20 {
 		t.Errorf("%d MiB are kept", n)
 	}
-	if unfinished.Add(1); a.Send(b.address, peer.LaneControl, m) {
+	if unfinished.Add(1); a.Send(b.address, peer.ChannelControl, m) {
 		t.Error("a message of 1 MiB is queued before the heartbeats")
 	}
 	if err := a.greet(b, "hello"); err != nil {

@@ -1,0 +1,102 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+)
+
+// LevelMax is the highest feature level that this program supports.
+const LevelMax = 1
+
+// Limits of what the layers above pass through a node.
+const (
+	InfoBytesMax = 8 << 10
+	CallBytesMax = 16 << 20
+)
+
+// Options configures a Node.
+type Options struct {
+	Node      int32
+	Peers     map[int32]string // the addresses of all nodes, including this one
+	Transport peer.Transport
+	Store     oncelog.Options
+
+	Version string // of the program
+	Info    []byte // every node sees it in MemberStatus.Info
+	// Answer serves Node.Call of other nodes. nil: they get an error.
+	Answer func(ctx context.Context, from int32, request []byte) ([]byte, error)
+	Events func(Event) // must not block; nil: none
+
+	CopyBytesPerSecond int64 // of all copies that this node sends; 0: 100 MiB
+	FreeBytesMin       int64 // data is refused while the leader or a majority has less; 0: 512 MiB
+
+	// The rest is for tests and simulations.
+
+	CheckpointBytes int64     // of entries, after which the store records its index; 0: 256 MiB
+	KeepBytes       int64     // of the Raft log, for members that are behind; 0: 1 GiB
+	LogFileBytes    int64     // of a file of the Raft log; 0: 64 MiB
+	LevelMax        int       // 0: LevelMax
+	Scheduler       Scheduler // nil: goroutines and the machine's clock
+}
+
+// Scheduler runs the tasks of a node one at a time, so that a simulation is reproducible. It needs
+// oncelog.Options.Manual.
+type Scheduler interface {
+	Now() time.Time
+	Go(task func())
+	// Wait suspends the calling task until ready has returned true, or until a time that is not zero.
+	Wait(ready func() bool, until time.Time)
+	// Alone suspends the calling task until no other one is between Alone and leave. A task that waits
+	// inside the store holds locks of the store, on which a second task would block the scheduler.
+	Alone() (leave func())
+}
+
+func (o Options) withDefaults() Options {
+	o.CopyBytesPerSecond = cmp.Or(o.CopyBytesPerSecond, 100<<20)
+	o.FreeBytesMin = cmp.Or(o.FreeBytesMin, 512<<20)
+	o.CheckpointBytes = cmp.Or(o.CheckpointBytes, 256<<20)
+	o.KeepBytes = cmp.Or(o.KeepBytes, 1<<30)
+	o.LogFileBytes = cmp.Or(o.LogFileBytes, 64<<20)
+	o.LevelMax = cmp.Or(o.LevelMax, LevelMax)
+	return o
+}
+
+// copyRateMin keeps a piece of a copy within peer.StreamTimeout.
+const copyRateMin = 64 << 10
+
+func (o Options) validate() error {
+	bad := func(format string, args ...any) error {
+		return fmt.Errorf("%w: "+format, append([]any{oncelog.ErrInvalidOptions}, args...)...)
+	}
+	if err := o.listed().Check(); err != nil {
+		return bad("the list of nodes: %v", err)
+	}
+	switch {
+	case o.Peers[o.Node] == "":
+		return bad("node %d is not in the list of nodes %q: add its address", o.Node, o.listed())
+	case o.Transport == nil:
+		return bad("there is no transport")
+	case len(o.Info) > InfoBytesMax:
+		return bad("the addresses and the rack of the node take %d bytes, want at most %d", len(o.Info), InfoBytesMax)
+	case o.CopyBytesPerSecond != 0 && o.CopyBytesPerSecond < copyRateMin:
+		return bad("CopyBytesPerSecond is %d, want 0 (100 MiB) or at least %d", o.CopyBytesPerSecond, copyRateMin)
+	case o.FreeBytesMin < 0:
+		return bad("FreeBytesMin is %d, want 0 (512 MiB) or more", o.FreeBytesMin)
+	case o.Store.Manual && o.Scheduler == nil:
+		return bad("Manual is set, but a node of a cluster works in the background")
+	}
+	return nil
+}
+
+// listed returns Peers as members that have not joined.
+func (o Options) listed() (m peer.Members) {
+	for node, address := range o.Peers {
+		m = m.With(peer.Member{Node: node, Address: address})
+	}
+	return m
+}

@@ -1,0 +1,95 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+)
+
+// Role is a store while it follows, or while it leads in one term. The node closes the store.
+type Role struct {
+	Store *oncelog.Store
+	Leads bool
+	Term  int32 // if Leads: the leader epoch of every partition
+	// Context ends with the role, before the store begins to refuse or fail.
+	Context context.Context
+}
+
+// State is what a node does with its store.
+type State = peer.State
+
+// The states.
+const (
+	StateUnknown  = peer.StateUnknown
+	StateWaiting  = peer.StateWaiting
+	StateCopying  = peer.StateCopying
+	StateOpening  = peer.StateOpening
+	StateFollower = peer.StateFollower
+	StateLeader   = peer.StateLeader
+	StateClosing  = peer.StateClosing
+)
+
+// Status is what a node knows of its cluster. It must not be changed.
+type Status struct {
+	Node     int32
+	Leader   int32    // -1: none
+	Founding [16]byte // zero until the node belongs to a cluster
+	Term     int32
+	Commit   uint64
+	Applied  uint64
+	Level    int
+	Members  []MemberStatus // by number; before the node has joined, the nodes that it was started with
+
+	Tolerates int    // how many more voters may fail; -1: no majority is in sync
+	Full      bool   // data is refused, because devices are nearly full
+	Waiting   string // for whom and why the node waits, or ""
+
+	Elections   int64 // leaders that this node has seen
+	Copies      int64 // that it has completed
+	CopiedBytes int64 // that it has received in copies and healings
+	Heals       int64 // partitions that it has healed
+}
+
+// MemberStatus is what a node knows of a member, or of itself.
+type MemberStatus struct {
+	Node    int32
+	Address string
+	Replica uint64 // 0 until it has joined
+	Voter   bool
+	Alive   bool // it has answered within 2 s, and not hung up since
+	InSync  bool // a sound voter that was caught up within 2 s
+
+	// From its last greeting.
+	State       State
+	Last        uint64 // index of its last entry
+	Applied     uint64
+	Lag         uint64    // entries that the leader has applied, and it has not
+	LastContact time.Time // zero: never
+	Version     string
+	LevelMax    int
+	FreeBytes   int64 // -1: unknown
+	Damaged     int   // partitions
+	Info        []byte
+}
+
+// Member returns the status of a node.
+func (s *Status) Member(node int32) (MemberStatus, bool) {
+	if i := slices.IndexFunc(s.Members, func(m MemberStatus) bool { return m.Node == node }); i >= 0 {
+		return s.Members[i], true
+	}
+	return MemberStatus{}, false
+}
+
+// InSync reports whether this node is in sync.
+func (s *Status) InSync() bool {
+	m, _ := s.Member(s.Node)
+	return m.InSync
+}
+
+// AllInSync reports whether all members are in sync.
+func (s *Status) AllInSync() bool {
+	return len(s.Members) > 0 && !slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return !m.InSync })
+}

@@ -1,0 +1,150 @@
+// Package nodefile reads and writes oncelog.node: who a node is, and what it has promised.
+//
+// The file has two equal copies of the state, which are overwritten one after the other, each with
+// a sync. So saving needs no free space, and either copy alone is safe to use: if the first is torn,
+// the second has the last state that was acted on; if one rots later, the other is equal to it.
+//
+//	magic 8 | version 4 | length 4 | CRC-32C 4 of version, length and text | JSON | zeros up to 16 KiB
+package nodefile
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/crc32c"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+const (
+	magic     = "oncenode"
+	version   = 1
+	headBytes = 20
+	copyBytes = 16 << 10
+)
+
+// Errors of Read.
+var (
+	ErrDamaged = errors.New("both copies in the node file are damaged")
+	ErrNewer   = errors.New("the node file was written by a newer program")
+)
+
+// State is the content of the file.
+type State struct {
+	Node     int32         `json:"node"`
+	Founding peer.Founding `json:"founding"`
+	Replica  uint64        `json:"replica"`
+	Term     uint64        `json:"term"`
+	Vote     uint64        `json:"vote"`
+	Members  peer.Members  `json:"members"`
+
+	// The Raft log began after this entry. Files of a log that began elsewhere do not count.
+	OriginIndex uint64 `json:"originIndex"`
+	OriginTerm  uint64 `json:"originTerm"`
+	// Begun is set once that log has a file. From then on a missing log is damage.
+	Begun bool `json:"begun"`
+	// Founds is set until the store of a founder has become a member's.
+	Founds bool `json:"founds,omitempty"`
+}
+
+// Read returns the state in a file. Errors: fs.ErrNotExist, ErrDamaged, ErrNewer, those of the file
+// system. The state may not be durable yet: save it before acting on it.
+func Read(fsys vfs.FS, name string) (State, error) {
+	f, err := fsys.Open(name)
+	if err != nil {
+		return State{}, err
+	}
+	defer f.Close()
+	b := make([]byte, 2*copyBytes)
+	if _, err := f.ReadAt(b, 0); err != nil && err != io.EOF {
+		return State{}, err
+	}
+	s, err := decode(b[:copyBytes])
+	if errors.Is(err, ErrDamaged) {
+		s, err = decode(b[copyBytes:])
+	}
+	if err != nil {
+		return State{}, fmt.Errorf("%s: %w", name, err)
+	}
+	return s, nil
+}
+
+func decode(b []byte) (s State, err error) {
+	size := int(binary.BigEndian.Uint32(b[12:]))
+	if string(b[:len(magic)]) != magic || size > len(b)-headBytes || binary.BigEndian.Uint32(b[16:]) != checksum(b, size) {
+		return s, ErrDamaged
+	}
+	if binary.BigEndian.Uint32(b[8:]) != version {
+		return s, ErrNewer
+	}
+	if json.Unmarshal(b[headBytes:headBytes+size], &s) != nil || s.Members.Check() != nil || s.Replica == 0 {
+		return State{}, ErrDamaged
+	}
+	return s, nil
+}
+
+func checksum(b []byte, size int) uint32 {
+	return crc32c.Update(crc32c.Sum(b[8:16]), b[headBytes:headBytes+size])
+}
+
+func encode(s State) ([]byte, error) {
+	text, err := json.Marshal(s)
+	if err != nil {
+		return nil, err
+	}
+	if len(text) > copyBytes-headBytes {
+		return nil, fmt.Errorf("the state of the node has %d bytes, at most %d fit", len(text), copyBytes-headBytes)
+	}
+	b := make([]byte, copyBytes)
+	copy(b, magic)
+	binary.BigEndian.PutUint32(b[8:], version)
+	binary.BigEndian.PutUint32(b[12:], uint32(len(text)))
+	copy(b[headBytes:], text)
+	binary.BigEndian.PutUint32(b[16:], checksum(b, len(text)))
+	return b, nil
+}
+
+// Save makes a state durable, and creates the file if it is missing. After an error or a crash the
+// file has the old or the new state.
+func Save(fsys vfs.FS, name string, s State) error {
+	b, err := encode(s)
+	if err != nil {
+		return err
+	}
+	f, err := fsys.OpenFile(name, os.O_RDWR, 0)
+	if errors.Is(err, os.ErrNotExist) {
+		return vfs.Replace(fsys, name, slices.Concat(b, b))
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(overwrite(f, b), f.Close())
+}
+
+// overwrite writes both copies. It begins with the second one if that is not equal to a sound first
+// one, since a torn first copy would then leave nothing, or an older state.
+func overwrite(f vfs.File, b []byte) error {
+	old := make([]byte, 2*copyBytes)
+	if _, err := f.ReadAt(old, 0); err != nil && err != io.EOF {
+		return err
+	}
+	order := [2]int64{0, copyBytes}
+	if _, err := decode(old[:copyBytes]); err == nil && !bytes.Equal(old[:copyBytes], old[copyBytes:]) {
+		order = [2]int64{copyBytes, 0}
+	}
+	for _, pos := range order {
+		if _, err := f.WriteAt(b, pos); err != nil {
+			return err
+		}
+		if err := f.Datasync(); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,84 @@
+package peer
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+)
+
+// ErrMalformed: bytes from another node are not what they should be.
+var ErrMalformed = errors.New("malformed")
+
+// State is what a node does with its store.
+type State uint8
+
+// The states. Their numbers are part of the greeting.
+const (
+	StateUnknown  State = iota // the node has not answered
+	StateWaiting               // for the cluster to be founded, or to be admitted to it
+	StateCopying               // from another node
+	StateOpening               // its store, or it replays the Raft log
+	StateFollower              // it applies what the leader commits
+	StateLeader                // it takes appends
+	StateClosing               // the node is being stopped
+)
+
+func (s State) String() string {
+	names := [...]string{"unknown", "waiting", "copying", "opening", "follower", "leader", "closing"}
+	if int(s) >= len(names) {
+		s = StateUnknown
+	}
+	return names[s]
+}
+
+// Greeting is what a node says of itself several times a second, and what it answers. It is JSON,
+// so that a later version can add fields.
+type Greeting struct {
+	Node     int32    `json:"node"`
+	Address  string   `json:"address"` // at which it listens, by its own list
+	Founding Founding `json:"founding"`
+	Replica  uint64   `json:"replica"`
+	Started  int64    `json:"started"` // Unix time of the node's start in nanoseconds; identifies the process
+	Serial   uint64   `json:"serial"`  // rises while the node's loop runs
+
+	// Of a node without a cluster.
+	Listed Members `json:"listed,omitzero"`  // the nodes that it was started with
+	Topics int     `json:"topics,omitempty"` // in its plain store
+
+	Members Members `json:"members,omitzero"`
+	State   State   `json:"state"`
+	Term    uint64  `json:"term"`
+	Leads   bool    `json:"leads,omitempty"`  // it is Raft's leader in Term
+	InSync  []int32 `json:"inSync,omitempty"` // of a leader: the voters that are caught up
+	Last    uint64  `json:"last"`             // index of its last entry
+	Applied uint64  `json:"applied"`
+	Needs   uint64  `json:"needs"`             // it needs no entry up to this index from others
+	Damaged int     `json:"damaged,omitempty"` // partitions
+
+	Version   string `json:"version,omitempty"`
+	LevelMax  int    `json:"levelMax"`
+	FreeBytes int64  `json:"freeBytes"` // -1: unknown
+	Info      []byte `json:"info,omitempty"`
+}
+
+// Encode returns the bytes of a greeting.
+func (g *Greeting) Encode() []byte {
+	b, _ := json.Marshal(g) // no field can fail
+	return b
+}
+
+// DecodeGreeting returns a greeting that does not alias b. Errors: ErrMalformed.
+func DecodeGreeting(b []byte) (*Greeting, error) {
+	g := new(Greeting)
+	err := json.Unmarshal(b, g)
+	if err == nil {
+		err = errors.Join(g.Listed.Check(), g.Members.Check())
+	}
+	if err == nil && (g.Replica == 0 || g.Node < 0) {
+		err = errors.New("it names no node")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w greeting: %w", ErrMalformed, err)
+	}
+	return g, nil
+}
