@@ -36,6 +36,7 @@ var (
 	ErrNoSpace          = log.ErrNoSpace                        // the device is full; try again later
 	ErrRemote           = log.ErrRemote                         // see *log.RemoteError
 	ErrCorrupt          = log.ErrCorrupt                        // see *CorruptionError
+	ErrFault            = log.ErrFault                          // a file was cut or its device failed while its records were used in place; read again
 	ErrBatchTooLarge    = log.ErrBatchTooLarge                  // larger than a segment may be
 	ErrOutOfOrder       = producerstate.ErrOutOfOrderSequence   // a batch of the producer is missing before this one
 	ErrDuplicate        = producerstate.ErrDuplicateSequence    // stored before, but too long ago to return its offset

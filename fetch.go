@@ -18,7 +18,8 @@ const (
 )
 
 // Fetched is the result of reading one partition: whole batches, as stored. Batches and Bytes
-// return them, and NextOffset the offset to read next. All of it is valid until Close.
+// return them, and NextOffset the offset to read next. All of it is valid until Close. View
+// uses batches that were read in place without a copy.
 //
 //	Frontiers                  // when the read began: LogStart, LastStable, HighWatermark, LogEnd
 //	Aborted []index.AbortedTxn // at ReadCommitted: skip the batches of each producer from First to its ABORT marker
@@ -45,6 +46,10 @@ type FetchOptions struct {
 	// Unchecked skips the checksums of the returned batches, for a caller that passes them to a
 	// client that checks them.
 	Unchecked bool
+	// InPlace leaves the batches in the mapped segments if they are many, written back and in the
+	// page cache. Use them in Fetched.View. Such a result takes nothing of the Budget, and keeps
+	// the disk space of a deleted segment until Close.
+	InPlace bool
 	// Budget is asked for the memory of the batches, each time they are read; nil: none. It must
 	// not wait. Its error is that of the partition.
 	Budget batch.Budget
@@ -117,7 +122,7 @@ func (s *Store) read(results []FetchResult, requests []FetchRequest, o *FetchOpt
 			most = log.DefaultReadBytes
 		}
 		f, err := s.readOne(r, log.ReadOptions{
-			Isolation: o.Isolation, Unchecked: o.Unchecked, Budget: o.Budget,
+			Isolation: o.Isolation, Unchecked: o.Unchecked, InPlace: o.InPlace, Budget: o.Budget,
 			BytesMax: max(min(most, left), 1), NoOversize: total > 0,
 		})
 		results[i].Fetched, results[i].Err, results[i].lease = f, err, f.Lease()
@@ -125,8 +130,8 @@ func (s *Store) read(results []FetchResult, requests []FetchRequest, o *FetchOpt
 			enough = true
 			continue
 		}
-		total += len(f.Bytes())
-		left -= len(f.Bytes())
+		total += f.Len()
+		left -= f.Len()
 		more = more || f.NextOffset() < shown(f, o.Isolation)
 	}
 	// If there is more to read, in the next segment or in a batch that does not fit, waiting
@@ -209,7 +214,7 @@ func await(waits []awaited, results []FetchResult, o *FetchOptions) (missing int
 	for i := range results {
 		f := results[i].Fetched
 		waits[i] = awaited{next: f.NextOffset(), shown: shown(f, o.Isolation)}
-		missing -= int64(len(f.Bytes()))
+		missing -= int64(f.Len())
 	}
 	return missing
 }

@@ -1,6 +1,9 @@
 package oncelog
 
-import "github.com/oncelog/oncelog/log"
+import (
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/log"
+)
 
 // Metrics has the counters and sizes of a store. Counters count since Open and never decrease:
 // they include topics deleted and partitions reopened since. Partition.Metrics returns those of
@@ -25,6 +28,7 @@ type Metrics struct {
 	IndexFallbacks         int64 // how often an index was wrong, which required a scan of the log
 	Segments, OpenSegments int
 	Bytes                  int64 // of all segments
+	MappedBytes            int64 // of the mapped windows of segments; see Options.MappedBytes
 	Producers              int
 	ProducerBytes          int64 // memory of their state
 	ProducersEvicted       int64
@@ -37,6 +41,7 @@ func (s *Store) Metrics() Metrics {
 	m := Metrics{
 		Topics: s.catalog.TopicCount(), CheckpointWrites: s.catalog.CheckpointWrites(), JournalFlushes: s.catalog.JournalFlushes(), OpenSegments: s.files.Open(),
 		Fetches: s.fetches.Load(), FetchWaits: s.waits.Load(), Stalled: int(s.stalled.Load()), Stalls: s.stalls.Load(),
+		MappedBytes: int64(s.files.Windows()) * segment.WindowStride,
 	}
 	closed := s.catalog.Count(func(_ TopicPartition, l *log.Log, err error) {
 		m.Partitions++

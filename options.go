@@ -1,9 +1,11 @@
 package oncelog
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
+	"math/bits"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/catalog"
@@ -41,6 +43,12 @@ type Options struct {
 	JournalBytes int64 // size of the commit journal; 0: 64 MiB
 	TailBytes    int64 // size of the mapped file; appends that do not fit go straight into the segments; 0: 64 MiB
 	Direct       bool  // use neither write buffer nor journal: every append is written to its segment, and each partition flushes its own files
+
+	// Reader.Scan and fetches with InPlace use segments through read-only mappings, in windows of
+	// 16 MiB that take twice as much address space. Their pages are those of the page cache, and
+	// count as resident memory of the process. A store that writes unmaps idle windows after 20 s.
+	MappedBytes int64 // of all windows; further reads copy; at most 256 GiB are used; 0: 4 GiB, or 256 MiB on 32 bits
+	Pread       bool  // map no segments: all reads copy, which is faster on some older kernels
 
 	// AcceptForeign makes Open continue where it would return a *ForeignWriterError: after a
 	// crash of oncelog, another program wrote to a log where the journal or the mapped file has
@@ -101,6 +109,21 @@ const openSegmentsMin = 8
 // process may open.
 func activeSegmentsMax() int { return max(vfs.DescriptorsMax()/2, openSegmentsMin) }
 
+// mappedBytesDefault is 4 GiB, or 256 MiB with addresses of 32 bits.
+const mappedBytesDefault int64 = 256 << 20 << (4 * (bits.UintSize / 64))
+
+// windows returns the limits of mapped segments.
+func (o Options) windows() segment.WindowLimits {
+	if o.Pread {
+		return segment.WindowLimits{}
+	}
+	count := min(cmp.Or(o.MappedBytes, mappedBytesDefault)/segment.WindowStride, windowsMax)
+	return segment.WindowLimits{Count: int(count), Stride: segment.WindowStride, ReadMin: segment.WindowReadMin}
+}
+
+// windowsMax is a quarter of the mappings that Linux allows a process by default.
+const windowsMax = 16 << 10
+
 // ErrInvalidOptions: an option is invalid. The text says which, and what is valid.
 var ErrInvalidOptions = errors.New("oncelog: invalid options")
 
@@ -129,6 +152,10 @@ func (o Options) validate() error {
 		return bad("TailBytes is %d, want 0 (64 MiB) or at least %d", o.TailBytes, tailBytesMin)
 	case o.Direct && (o.MemoryBytes != 0 || o.JournalBytes != 0 || o.TailBytes != 0):
 		return bad("Direct is set, and so is MemoryBytes, JournalBytes or TailBytes, which it leaves unused")
+	case o.MappedBytes != 0 && o.MappedBytes < segment.WindowStride:
+		return bad("MappedBytes is %d, want 0 (default) or at least %d; Pread maps nothing", o.MappedBytes, segment.WindowStride)
+	case o.Pread && o.MappedBytes != 0:
+		return bad("Pread is set, and so is MappedBytes, which it leaves unused")
 	case o.RecoveryParallelism < 0:
 		return bad("RecoveryParallelism is %d, want 0 (default) or more", o.RecoveryParallelism)
 	case o.OpenSegmentsMax < 0:

@@ -109,6 +109,7 @@ type Reader struct {
 	next    int       // index in sources at which the next fetch begins
 	current int       // index in results of the current one
 	record  Record
+	drops   int // how often results were dropped
 	closed  bool
 
 	followed followed // for a read-only store
@@ -236,6 +237,7 @@ func (r *Reader) Close() {
 func (r *Reader) drop() {
 	closeAll(r.results)
 	r.results, r.current = r.results[:0], 0
+	r.drops++
 }
 
 // Position returns the next offset to read in a partition, which is what a consumer commits, or
@@ -325,7 +327,7 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 		if found, err := r.deliver(); found || err != nil {
 			return &r.record, err
 		}
-		if _, err := r.fetch(ctx, true); err != nil {
+		if _, err := r.fetch(ctx, readWaiting); err != nil {
 			return nil, err
 		}
 	}
@@ -334,14 +336,14 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 // Records iterates over the records that exist now: up to the end of each partition at the time
 // when it is reached. An error ends the iteration.
 func (r *Reader) Records(ctx context.Context) iter.Seq2[*Record, error] {
-	return r.iterate(ctx, false)
+	return r.iterate(ctx, readCopies)
 }
 
 // Follow iterates over the existing and all future records until ctx ends, which is not an
 // error. Any other error also ends the iteration.
 func (r *Reader) Follow(ctx context.Context) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
-		for record, err := range r.iterate(ctx, true) {
+		for record, err := range r.iterate(ctx, readWaiting) {
 			if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 				return
 			}
@@ -352,7 +354,7 @@ func (r *Reader) Follow(ctx context.Context) iter.Seq2[*Record, error] {
 	}
 }
 
-func (r *Reader) iterate(ctx context.Context, wait bool) iter.Seq2[*Record, error] {
+func (r *Reader) iterate(ctx context.Context, mode readMode) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
 		for {
 			found, err := false, ctx.Err() // check ctx even if much was fetched already
@@ -361,7 +363,7 @@ func (r *Reader) iterate(ctx context.Context, wait bool) iter.Seq2[*Record, erro
 			}
 			if err == nil && !found {
 				var any bool
-				if any, err = r.fetch(ctx, wait); err == nil && !any {
+				if any, err = r.fetch(ctx, mode); err == nil && !any {
 					return
 				}
 			}
@@ -374,72 +376,6 @@ func (r *Reader) iterate(ctx context.Context, wait bool) iter.Seq2[*Record, erro
 			}
 		}
 	}
-}
-
-// fetch reads on in the partitions, and reports whether there are any records. Everything that
-// was fetched before must have been returned.
-func (r *Reader) fetch(ctx context.Context, wait bool) (bool, error) {
-	if r.closed {
-		return false, fmt.Errorf("read: the reader: %w", ErrClosed)
-	}
-	r.drop()
-	var results []FetchResult
-	var err error
-	o := FetchOptions{Isolation: r.options.Isolation, BytesMax: r.options.BytesMax, Results: r.results}
-	switch {
-	case !wait: // an append can return before it has ended the watches, so all sources are read
-		r.askAll()
-		results, err = r.view().Fetch(ctx, r.asked, o)
-	case r.store.options.ReadOnly:
-		r.askAll()
-		results, err = r.await(ctx, o)
-	default:
-		results, err = r.fetchChanged(ctx, o)
-	}
-	if err != nil {
-		return false, err
-	}
-	any := false
-	for i := range results {
-		f := &results[i]
-		if f.Err != nil { // the results of the others are read again
-			closeAll(results)
-			err := r.reset(r.reading[i], f.Err)
-			return err == nil, err
-		}
-		if len(f.Bytes()) > 0 { // start with the partitions after this one next time, because there may have been no room for them
-			any, r.next = true, (r.reading[i].index+1)%len(r.sources)
-		}
-	}
-	r.results, r.current = results, 0
-	r.begin()
-	return any, nil
-}
-
-// begin starts with the current result.
-func (r *Reader) begin() {
-	if r.current < len(r.results) {
-		r.reading[r.current].view.Reset(r.results[r.current].Fetched)
-	}
-}
-
-// deliver moves to the next fetched record, and returns false if there is none.
-func (r *Reader) deliver() (bool, error) {
-	for r.current < len(r.results) {
-		s := r.reading[r.current]
-		if s.view.Next() {
-			d := s.view.Record()
-			r.record = Record{s.TopicPartition, d.Offset, d.Timestamp, d.Key, d.Value, d.Headers}
-			return true, nil
-		}
-		if err := s.view.Err(); err != nil {
-			r.drop()
-			return false, fmt.Errorf("read %s: %w", s.TopicPartition, err)
-		}
-		r.current++
-		r.begin()
-	}
-	return false, nil
 }
 
 // CaughtUp reports whether the reader has returned every record that the isolation level shows
@@ -461,7 +397,7 @@ func (r *Reader) behind(most int64) (n int64, err error) {
 		v := consumerview.View{Isolation: r.options.Isolation, Position: s.view.Position}
 		for n < most {
 			f, err := r.view().readOne(&FetchRequest{TopicPartition: s.TopicPartition, Offset: v.Position},
-				log.ReadOptions{Isolation: r.options.Isolation, Unchecked: true})
+				log.ReadOptions{Isolation: r.options.Isolation, Unchecked: true, InPlace: true})
 			if to, resets := r.resetsTo(err); resets {
 				v.Position, err = r.view().locate(s.TopicPartition, to, r.options.Isolation)
 				if err == nil {
@@ -471,10 +407,13 @@ func (r *Reader) behind(most int64) (n int64, err error) {
 			if err != nil {
 				return n, fmt.Errorf("read %s from offset %d: %w", s.TopicPartition, v.Position, err)
 			}
-			empty := len(f.Bytes()) == 0
-			v.Reset(f)
-			left, err := v.Count(most - n)
-			n += left
+			empty := f.Len() == 0
+			err = f.View(func() error {
+				v.Reset(f)
+				left, err := v.Count(most - n)
+				n += left
+				return err
+			})
 			f.Close()
 			if err != nil {
 				return n, fmt.Errorf("read %s: %w", s.TopicPartition, err)

@@ -99,7 +99,7 @@ func (r *Reader) fetchChanged(ctx context.Context, o FetchOptions) ([]FetchResul
 }
 
 // endsWait reports whether a result has batches or an error.
-func endsWait(f FetchResult) bool { return f.Err != nil || len(f.Bytes()) > 0 }
+func endsWait(f FetchResult) bool { return f.Err != nil || f.Len() > 0 }
 
 // watchIdle watches the sources that had nothing to read. The others stay due. If found is set,
 // a result can be empty because its batches did not fit beside those of another.

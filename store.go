@@ -59,7 +59,7 @@ func Open(dir string, o Options) (*Store, error) {
 	}
 	given := o
 	o = o.withDefaults()
-	files, ages := segment.NewFiles(o.OpenSegmentsMax, activeSegmentsMax()), clock.New(o.Now)
+	files, ages := segment.NewFiles(o.OpenSegmentsMax, activeSegmentsMax()).WithWindows(o.windows()), clock.New(o.Now)
 	c, err := catalog.Open(o.catalog(dir, files, ages))
 	if err != nil {
 		return nil, err
@@ -90,7 +90,7 @@ const offsetsInterval = 10 * time.Minute
 // trimInterval is how often superseded records are removed from the log of committed offsets.
 const trimInterval = 10 * time.Second
 
-// keepOffsets removes expired offsets and superseded records, until Close.
+// keepOffsets removes expired offsets and superseded records, and unmaps idle windows, until Close.
 func (s *Store) keepOffsets() {
 	tick, trim := time.NewTicker(offsetsInterval), time.NewTicker(trimInterval)
 	defer tick.Stop()
@@ -103,6 +103,7 @@ func (s *Store) keepOffsets() {
 			// After an error it is tried again at the next tick.
 			_, _ = s.groups.Expire(s.background)
 		case <-trim.C:
+			s.files.UnmapIdle()
 			_ = s.groups.offsets.Trim(s.background)
 		}
 	}

@@ -24,6 +24,7 @@ type engine struct {
 	parent string // directory that contains the directories of the stores
 	made   int    // number of stores created
 	noWait bool   // appends return once they are published
+	pread  bool   // the store maps no segments
 
 	trimmed    int64 // bytes appended until the last trim
 	dir        string
@@ -68,7 +69,7 @@ func (e *engine) reopen(ctx context.Context) (err error) {
 	e.trimmed = 0
 	pprof.Do(ctx, pprof.Labels("stage", stageEngine), func(context.Context) {
 		e.store, err = oncelog.Open(e.dir, oncelog.Options{
-			Durability: e.config.durability(), SegmentBytes: e.config.SegmentBytes, Direct: e.config.Direct, FS: e.config.FS,
+			Durability: e.config.durability(), SegmentBytes: e.config.SegmentBytes, Direct: e.config.Direct, FS: e.config.FS, Pread: e.pread,
 		})
 	})
 	return err

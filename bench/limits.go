@@ -8,7 +8,7 @@ import (
 )
 
 // limitsSides is the approximate number of sides that limits measures.
-const limitsSides = 18
+const limitsSides = 19
 
 // limits measures the machine in four groups, each in turn with the engine: appends to
 // memory and page cache, flushes of one writer, flushes that writers share, and reads.
@@ -104,9 +104,12 @@ func sharedLimits(c *Config, dir string) (Config, []namedSide, []goal) {
 func readLimits(c *Config, dir string) (Config, []namedSide, []goal) {
 	g := limited(c, "os", false)
 	g.Workload, g.Writers = Read, 1
+	copying := newEngineRead(&g, filepath.Join(dir, "pread"))
+	copying.engine.pread = true
 	sides := []namedSide{
 		{name: "pread and checksum", params: g.name(), metric: MetricMBps, side: newRawRead(&g, filepath.Join(dir, "raw"))},
 		{name: "engine", params: g.name(), metric: MetricMBps, side: newEngineRead(&g, filepath.Join(dir, "engine"))},
+		{name: "engine with pread", params: g.name(), metric: MetricMBps, side: copying},
 	}
 	return g, sides, compareAll("limits/read", MetricMBps, sides)
 }

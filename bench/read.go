@@ -115,19 +115,32 @@ func fill(ctx context.Context, c *Config, s sink) error {
 
 func (r *engineRead) round(ctx context.Context) (sample, error) {
 	if r.config.Cache == Cold {
-		if err := dropTree(r.engine.dir); err != nil {
+		if err := r.cool(ctx); err != nil {
 			return sample{}, err
 		}
 	}
 	return r.read(ctx, r.config.Length)
 }
 
+// cool drops the store from the page cache. It opens the store again first, because the kernel
+// drops no pages that are mapped.
+func (r *engineRead) cool(ctx context.Context) error {
+	if err := r.engine.store.Close(ctx); err != nil {
+		return err
+	}
+	if err := r.engine.reopen(ctx); err != nil {
+		return err
+	}
+	return dropTree(r.engine.dir)
+}
+
 func (r *engineRead) close() error { return r.engine.close() }
 
-// pass fetches a partition from its first offset to its high watermark.
+// pass fetches a partition from its first offset to its high watermark, in place and with the
+// checksums verified.
 func (r *engineRead) pass(ctx context.Context, _, partition int, until time.Time) (ops, bytes int64, err error) {
 	request := []oncelog.FetchRequest{{TopicPartition: r.engine.partitions[partition], BytesMax: readBytes}}
-	var o oncelog.FetchOptions
+	o := oncelog.FetchOptions{InPlace: true}
 	for ops == 0 || r.config.Cache == Cold || time.Now().Before(until) {
 		results, err := r.engine.store.Fetch(ctx, request, o)
 		if err != nil {
@@ -138,7 +151,7 @@ func (r *engineRead) pass(ctx context.Context, _, partition int, until time.Time
 		if f.Err != nil {
 			return ops, bytes, f.Err
 		}
-		n, next := len(f.Bytes()), f.NextOffset()
+		n, next := f.Len(), f.NextOffset()
 		f.Close()
 		if n == 0 {
 			return ops, bytes, nil

@@ -26,6 +26,7 @@ type Fetched struct {
 	bytes      []byte
 	txns       resultTxns // at read_committed, in segments that existed when the log was loaded
 	buffer     *bufpool.Buffer
+	inPlace
 
 	// lease is increased each time this memory is taken from the pool or returned to it, so it
 	// is odd while it is in use.
@@ -60,10 +61,24 @@ func (f *Fetched) grow(n int) []byte {
 	return f.buffer.B[:n]
 }
 
+// Len returns the size of the batches in bytes.
+func (f *Fetched) Len() int {
+	if f == nil {
+		return 0
+	}
+	return len(f.bytes)
+}
+
 // Bytes returns the batches, one after the other.
+//
+// Outside of View it first copies batches that were read in place. If their file has failed, the
+// result becomes empty and NextOffset goes back, so that the next read returns them or the error.
 func (f *Fetched) Bytes() []byte {
 	if f == nil {
 		return nil
+	}
+	if f.window != nil && !f.viewing {
+		f.detach()
 	}
 	return f.bytes
 }
@@ -115,6 +130,7 @@ func (f *Fetched) CloseLease(lease uint64) {
 	if lease%2 == 0 || !f.lease.CompareAndSwap(lease, lease+1) {
 		return
 	}
+	f.hold(nil)
 	bufpool.Put(f.buffer)
 	f.Frontiers, f.Aborted = Frontiers{}, f.Aborted[:0]
 	f.from, f.next, f.end, f.bytes, f.buffer = 0, 0, 0, nil, nil

@@ -48,7 +48,7 @@ func (l *Log) addAborted(f *Fetched, v *view, i int) error {
 		f.Aborted = withMissing(f.Aborted, known, f.from, f.next)
 	}
 	if len(known.Lost) > 0 {
-		return f.endBeforeLost(s, known.Lost)
+		return f.View(func() error { return f.endBeforeLost(s, known.Lost) })
 	}
 	return nil
 }

@@ -39,6 +39,11 @@ type ReadOptions struct {
 	// Unchecked skips the CRC check of the returned batches, for a caller that passes
 	// them to a client that checks them.
 	Unchecked bool
+	// InPlace leaves the batches in the mapped segment if they are many, written back and in the
+	// page cache. Use them in Fetched.View. Such a result takes nothing of the Budget, and keeps
+	// the disk space of a deleted segment until Close. Only the logs of a store are mapped, and
+	// never for a Replica, whose batches a truncation can replace.
+	InPlace bool
 	// Replica reads to the log end, as a replica that copies the log does.
 	Replica bool
 	// Budget is asked for the memory of the result; nil: none. It must not wait, because the
@@ -55,6 +60,7 @@ type ReadOptions struct {
 // release its memory. Read takes no lock and allocates nothing in steady state.
 func (l *Log) Read(offset int64, o ReadOptions) (*Fetched, error) {
 	o.BytesMax = min(max(orDefault(o.BytesMax, DefaultReadBytes), 1), SegmentBytesLimit)
+	o.InPlace = o.InPlace && !o.Replica
 	for {
 		e := l.front.era()
 		f, err := l.read(offset, o)

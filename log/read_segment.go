@@ -48,14 +48,14 @@ func (l *Log) readSegment(f *Fetched, v *view, i int, bound int64, o ReadOptions
 		r.sequence.Until = v.segments[i+1].Base
 	}
 	r.entry = h.Offsets.Lookup(f.from)
-	err = r.read(r.entry.Pos)
+	err = r.readFrom(r.entry.Pos)
 	if bad, ok := errors.AsType[*segment.TornError](err); ok && r.entry.Pos != 0 && r.batches == 0 {
 		// The index led to a position without a valid batch. That is no proof of damage in the
 		// log. If a scan from the start of the segment finds the batch, the index is wrong, or
 		// has the offset of a damaged batch.
 		l.metrics.indexFallbacks.Add(1)
 		r.entry = index.OffsetEntry{}
-		if err = r.read(0); err == nil || segment.Misplaced(err) {
+		if err = r.readFrom(0); err == nil || segment.Misplaced(err) {
 			s.RebuildIndexes(bad)
 		}
 	}
@@ -84,7 +84,7 @@ func (r *segmentReader) resume(err error) error {
 		if e != nil || after < 0 || after > r.f.from {
 			return r.explain(err)
 		}
-		if err = r.read(pos); err == nil {
+		if err = r.readFrom(pos); err == nil {
 			return nil
 		}
 	}
@@ -218,9 +218,12 @@ func (r *segmentReader) read(pos int64) error {
 	return nil
 }
 
-// load reads up to n bytes at pos into the buffer of the result.
+// load reads up to n bytes at pos into the buffer of the result, or returns them in place.
 func (r *segmentReader) load(pos, n int64) ([]byte, error) {
 	n = min(n, r.size-pos)
+	if b := r.mapped(pos, n); b != nil {
+		return b, nil
+	}
 	if more := int(n) - r.f.capacity(); more > 0 && r.o.Budget != nil {
 		if err := r.o.Budget.Take(more); err != nil {
 			return nil, err

@@ -118,13 +118,10 @@ func (o *ours) read(ctx context.Context, each func(value []byte)) error {
 		return err
 	}
 	defer r.Close()
-	for record, err := range r.Records(ctx) {
-		if err != nil {
-			return err
-		}
+	return r.Scan(ctx, func(record *oncelog.Record) error {
 		each(record.Value)
-	}
-	return nil
+		return nil
+	})
 }
 
 // transact implements transactor. When it returns, readers see the transaction.

@@ -5,7 +5,8 @@
 // (List), iterates over the batches of a file (Scanner), appends to the active segment,
 // seals it, and rebuilds indexes from the batches. The bytes below Segment.Size are
 // always complete batches. A Handle from Acquire stays readable until Release, even if
-// the segment is deleted meanwhile. Package log assigns offsets, tracks durability and
+// the segment is deleted meanwhile, and so does a Window, through which readers use the
+// file without a copy. Package log assigns offsets, tracks durability and
 // producers, and decides when to roll, sync and seal.
 //
 // One writer at a time appends to, seals and truncates a segment, under the append lock

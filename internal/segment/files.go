@@ -7,12 +7,16 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// Files limits the number of open segment files of a store. Beyond the limit it closes
+// Files limits the number of open segment files and windows of a store. Beyond the limit it closes
 // the least recently used file (by second chance), and the next use opens it again. Files
 // is safe for concurrent use.
 type Files struct {
 	sealed ring // sealed segments, with their mappings
 	active ring // files of segments that are not sealed
+
+	limits  WindowLimits // set by WithWindows
+	windows ring         // those that segments hold
+	mapped  atomic.Int32 // all windows, and the places that are reserved for them
 }
 
 // NewFiles returns a Files with limits for open sealed segments and for open files of

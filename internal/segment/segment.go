@@ -67,6 +67,8 @@ type Segment struct {
 
 	buffer atomic.Pointer[wal.Buffer] // of an unsealed segment; nil: the file has everything
 
+	windows windowList
+
 	abortedMin atomic.Pointer[int64] // of a sealed segment, set at first use
 
 	// Outcomes is set by the log that loads the segment; nil: the indexes have all
@@ -282,6 +284,7 @@ func (s *Segment) Retire() error {
 	s.mu.Unlock()
 	if s.env.Files != nil {
 		s.env.Files.sealed.forget(s)
+		s.dropWindows()
 	}
 	if h != nil {
 		return h.end()

@@ -278,3 +278,14 @@ func (w *writableFile) Map(size int64, writable bool) (vfs.Mapping, error) {
 	m, err := d.Map(size, writable)
 	return m, errors.Join(err, d.release())
 }
+
+// OpenWindow implements vfs.OpenWindow. The window does not need the descriptor.
+func (w *writableFile) OpenWindow(pos, size int64) (vfs.Window, error) {
+	d, err := w.acquire()
+	if err != nil {
+		return nil, err
+	}
+	window, err := vfs.OpenWindow(d.File, pos, size)
+	_ = d.release() // it closes only a file that is given up
+	return window, err
+}

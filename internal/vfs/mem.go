@@ -27,6 +27,8 @@ type Mem struct {
 	space space
 	clock func() time.Time
 	place Place
+
+	windows map[cuttable]*content // the open ones, with their files; nil before SetWindows
 }
 
 // NewMem returns an empty file system without a size limit.
@@ -111,6 +113,9 @@ func (s *space) give(n int) { s.used -= n }
 // cloneLocked returns a Mem with a cloned tree of m.
 func (m *Mem) cloneLocked(root *node) *Mem {
 	c := &Mem{root: root, clock: m.clock, place: m.place}
+	if m.windows != nil {
+		c.windows = map[cuttable]*content{}
+	}
 	c.space = space{capacity: m.space.capacity, limited: m.space.limited, copies: m.space.copies}
 	root.walk(func(n *node) {
 		if n.file == nil {

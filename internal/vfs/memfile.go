@@ -125,6 +125,7 @@ func (f *memFile) Truncate(size int64) error {
 		}
 	}
 	f.content.truncate(&f.mem.space, size)
+	f.mem.cutWindowsLocked(f.content)
 	f.content.modified = f.mem.clock()
 	return nil
 }

@@ -277,6 +277,9 @@ func (h *history) read(p *partition, l *log.Log, from int64, o log.ReadOptions) 
 			h.fail("%s names aborted transactions %+v in [%d, %d), and they are %+v", p.tp, f.Aborted, from, upper, p.state.aborted(from, upper))
 		}
 	}
+	if !o.Replica && upper > from {
+		h.checkView(p, l, from, o, f)
+	}
 	return f.NextOffset(), true
 }
 

@@ -99,6 +99,7 @@ type history struct {
 	died     bool // the last life ended by a crash
 
 	base int // number of operations on earlier disks
+	view heldView
 }
 
 // epochMillis is the time at which histories begin.
@@ -107,6 +108,7 @@ const epochMillis = 1_700_000_000_000
 func newHistory(seed uint64, keep bool) *history {
 	h := &history{seed: seed, rng: rand.New(rand.NewPCG(seed, 0x0ece)), now: epochMillis, keep: keep}
 	mem := vfs.NewMem()
+	mem.SetWindows()
 	h.disk = h.newDisk(mem)
 	h.use(drawSetup(h.rng))
 	return h

@@ -53,7 +53,7 @@ type store struct{ c *catalog.Catalog }
 func storeOpener(s setup) opener {
 	return func(fsys vfs.FS, now func() time.Time) (system, error) {
 		c, err := catalog.Open(catalog.Options{
-			Dir: dir, Log: log.Options{FS: fsys, Now: now, Files: segment.NewFiles(3, 2), Replicated: s.replicated}, Manual: true,
+			Dir: dir, Log: log.Options{FS: fsys, Now: now, Files: segment.NewFiles(3, 2).WithWindows(windows), Replicated: s.replicated}, Manual: true,
 			Direct: s.direct, MemoryBytes: s.memory, JournalBytes: s.journal, TailBytes: s.tail,
 		})
 		if err != nil {

@@ -158,6 +158,9 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 			}
 		}
 	},
+	"Reader.Scan": func(ctx context.Context, b *hungBed) {
+		_ = b.reader.Scan(ctx, func(*oncelog.Record) error { return nil })
+	},
 	"Reader.ToCommitted": func(ctx context.Context, b *hungBed) { _ = b.reader.ToCommitted(ctx) },
 
 	"Groups.Commit": func(ctx context.Context, b *hungBed) {

@@ -65,6 +65,8 @@ func TestOptions_Invalid(t *testing.T) {
 		"SegmentBytes":        {SegmentBytes: 1 << 31},
 		"SegmentBytes is 10":  {SegmentBytes: 10},
 		"RecoveryParallelism": {RecoveryParallelism: -1},
+		"MappedBytes is 1":    {MappedBytes: 1},
+		"Pread is set":        {Pread: true, MappedBytes: 1 << 30},
 		"OpenSegmentsMax":     {OpenSegmentsMax: -1},
 		"CheckpointInterval":  {CheckpointInterval: -1},
 		"CheckpointBytes":     {CheckpointBytes: -1},

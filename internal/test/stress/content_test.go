@@ -44,15 +44,12 @@ func read(store *oncelog.Store, o oncelog.ReaderOptions, do func(*oncelog.Record
 		return err
 	}
 	defer reader.Close()
-	for record, err := range reader.Records(context.Background()) {
-		if err != nil {
-			return err
-		}
+	return reader.Scan(context.Background(), func(record *oncelog.Record) error {
 		if err := do(record); err != nil {
 			return fmt.Errorf("%s, offset %d: %w", record.TopicPartition, record.Offset, err)
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // checkPartition checks that a partition has every record that was acknowledged to a writer, at

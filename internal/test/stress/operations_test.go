@@ -19,6 +19,7 @@ func (r *run) operations(store *oncelog.Store) map[string]func() error {
 	all := map[string]func() error{
 		"fetch":           func() error { return fetch(store, oncelog.ReadUncommitted) },
 		"fetch committed": func() error { return fetch(store, oncelog.ReadCommitted) },
+		"slow view":       func() error { return slowView(store) },
 		"follow":          func() error { return follow(store) },
 		"delete records":  func() error { return deleteRecords(store) },
 		"truncate":        func() error { return truncate(store) },

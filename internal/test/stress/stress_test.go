@@ -61,6 +61,9 @@ type run struct {
 }
 
 func newRun(fs vfs.FS, dir string) *run {
+	if mem, ok := fs.(*vfs.Mem); ok {
+		mem.SetWindows()
+	}
 	r := &run{dir: dir, watch: newWatch(*limit), failed: make(chan error, 1), done: map[string]int{}}
 	r.fs = faultfs.New(fs, faultfs.Plan{Hook: r.hook})
 	for i := range writers {

@@ -15,8 +15,8 @@
 //		}
 //	}
 //
-// Accesses to the memory of mappings are not operations, so they cannot fail. All types
-// are as safe for concurrent use as those that they wrap.
+// Accesses to the memory of mappings are not operations, so they cannot fail here; see
+// vfs.Mem.FailWindows. All types are as safe for concurrent use as those that they wrap.
 package faultfs
 
 import (

@@ -12,12 +12,12 @@ type Kind uint8
 
 const (
 	Open     Kind = iota // Open, OpenFile
-	Read                 // ReadAt
+	Read                 // ReadAt, Load of a window
 	Write                // WriteAt, WriteVAt
 	Sync                 // Sync and Datasync of a file, Sync of a mapping
 	Truncate             // Truncate
 	Allocate             // Allocate
-	Map                  // Map
+	Map                  // Map, vfs.OpenWindow
 	Populate             // Populate of a mapping
 	Stat                 // Stat, Size
 	Close                // Close of a file or a mapping, which closes in any case

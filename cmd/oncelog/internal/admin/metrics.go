@@ -87,6 +87,7 @@ func (e *exposition) store(m oncelog.Metrics) {
 	e.number("oncelog_partitions_refused", gauge, "Partitions that could not be opened.", float64(m.Refused))
 	e.number("oncelog_partitions_failed", gauge, "Partitions that take no records after an error of the device.", float64(m.Latched))
 	e.number("oncelog_log_bytes", gauge, "Size of all segments.", float64(m.Bytes))
+	e.number("oncelog_mapped_bytes", gauge, "Size of the mapped parts of segments.", float64(m.MappedBytes))
 	e.number("oncelog_appends_total", counter, "Appended batches.", float64(m.Appends))
 	e.number("oncelog_appended_bytes_total", counter, "Bytes of appended batches.", float64(m.AppendedBytes))
 	e.number("oncelog_duplicates_total", counter, "Batches that were sent again and not stored again.", float64(m.Duplicates))

@@ -62,6 +62,8 @@ func (s *serving) effective() []property {
 
 		{"oncelog.take.over", s.setTakeOver},
 		{"oncelog.durability", s.setDurability},
+		{"oncelog.pread", boolean(&o.Store.Pread)},
+		{"oncelog.mapped.bytes", orDefault(func(v settings.Value) { o.Store.MappedBytes, _ = v.Number(16 << 20) })},
 		{"oncelog.virtual.brokers", orDefault(number(1, &o.VirtualBrokers))},
 		{"oncelog.any.replication", boolean(&o.AnyReplication)},
 		{"oncelog.admin.address", s.setAdmin},

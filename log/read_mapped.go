@@ -1,0 +1,112 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// ErrFault: batches that were read in place became unreadable while they were in use, because
+// their file was cut or its device failed. Read them again: that succeeds, or names the cause.
+var ErrFault = vfs.ErrFault
+
+// inPlace is the state of a result whose bytes are in a mapped segment.
+type inPlace struct {
+	window  *segment.Window // nil: the bytes are in the buffer of the result
+	witness vfs.Witness
+	viewing bool // a call of View is running
+}
+
+// View calls use, in which Bytes and Batches return the batches of a read with InPlace without a
+// copy. It returns the error of use.
+//
+// Those bytes are the file itself. They are read-only, and only the goroutine of use may read them,
+// until use returns. If the file is cut or its device fails meanwhile, use is ended as by a panic
+// and View returns ErrFault. Then discard what use has made of the bytes.
+func (f *Fetched) View(use func() error) error {
+	if f == nil || f.window == nil {
+		return use()
+	}
+	was, lease, from := f.inPlace, f.Lease(), f.from
+	was.window.Keep() // use may close f
+	f.viewing = true
+	defer func() {
+		if f.Lease() == lease {
+			f.viewing = was.viewing
+		}
+		was.window.Release()
+	}()
+	err := guard(f.bytes, was.witness, use)
+	if errors.Is(err, ErrFault) {
+		return fmt.Errorf("read %s in place from offset %d: %w; read again", was.window.Path(), from, err)
+	}
+	return err
+}
+
+// guard calls use, and returns ErrFault if the mapped bytes b are not readable all the time.
+func guard(b []byte, witness vfs.Witness, use func() error) (err error) {
+	defer vfs.CatchFaultIn(vfs.ExpectFault(), b, &err)
+	if err := witness.Check(); err != nil {
+		return err
+	}
+	err = use()
+	if cut := witness.Check(); cut != nil {
+		return cut
+	}
+	return err
+}
+
+// detach copies mapped bytes into the buffer of the result. If they fault, the result becomes
+// empty, so that the next read begins with them again.
+func (f *Fetched) detach() {
+	mapped, copied := f.bytes, f.grow(len(f.bytes))
+	err := guard(mapped, f.witness, func() error {
+		copy(copied, mapped)
+		return nil
+	})
+	if f.bytes = copied; err != nil {
+		f.bytes, f.next = nil, f.from
+	}
+	f.hold(nil)
+}
+
+// hold makes the result hold an acquired window, or none, instead of the one before.
+func (f *Fetched) hold(w *segment.Window) {
+	f.window.Release()
+	f.inPlace = inPlace{window: w}
+}
+
+// readFrom does the same as read. If mapped bytes fault, it reads them from the file, which
+// succeeds or returns the cause.
+func (r *segmentReader) readFrom(pos int64) error {
+	if r.o.InPlace {
+		if err := r.readMapped(pos); !errors.Is(err, ErrFault) {
+			return err
+		}
+		r.o.InPlace, r.f.next, r.f.bytes = false, r.f.from, nil
+	}
+	return r.read(pos)
+}
+
+func (r *segmentReader) readMapped(pos int64) (err error) {
+	defer vfs.CatchFault(vfs.ExpectFault(), &err)
+	if err = r.read(pos); len(r.f.bytes) == 0 {
+		r.f.hold(nil)
+	} else if r.f.window != nil {
+		r.f.witness = vfs.WitnessOf(r.f.bytes)
+	}
+	return err
+}
+
+// mapped returns n bytes at pos in place and makes the result hold their window, or returns nil.
+func (r *segmentReader) mapped(pos, n int64) []byte {
+	var b []byte
+	var w *segment.Window
+	if r.o.InPlace {
+		b, w = r.s.Mapped(r.h, pos, n)
+	}
+	r.f.hold(w)
+	return b
+}

@@ -1,0 +1,94 @@
+package oncelog
+
+import (
+	"context"
+	"fmt"
+)
+
+// readMode is how a reader fetches.
+type readMode uint8
+
+const (
+	readCopies  readMode = iota // what is there now
+	readInPlace                 // the same, for Scan
+	readWaiting                 // copies, as soon as there are any
+)
+
+// fetch reads on in the partitions, and reports whether there are any records. Everything that
+// was fetched before must have been returned.
+func (r *Reader) fetch(ctx context.Context, mode readMode) (bool, error) {
+	results, any, err := r.fetchResults(ctx, mode)
+	if results != nil {
+		r.results = results
+		r.begin()
+	}
+	return any, err
+}
+
+// fetchResults returns a result for each of r.reading, and whether it is worth going on. The
+// results are nil after an error or a reset.
+func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []FetchResult, any bool, err error) {
+	if r.closed {
+		return nil, false, fmt.Errorf("read: the reader: %w", ErrClosed)
+	}
+	r.drop()
+	o := FetchOptions{Isolation: r.options.Isolation, BytesMax: r.options.BytesMax, Results: r.results}
+	switch {
+	case mode == readInPlace:
+		r.askAll()
+		for i := range r.asked {
+			r.asked[i].BytesMax = scanBytes
+		}
+		o.InPlace = true
+		results, err = r.view().Fetch(ctx, r.asked, o)
+	case mode == readCopies: // an append can return before it has ended the watches, so all sources are read
+		r.askAll()
+		results, err = r.view().Fetch(ctx, r.asked, o)
+	case r.store.options.ReadOnly:
+		r.askAll()
+		results, err = r.await(ctx, o)
+	default:
+		results, err = r.fetchChanged(ctx, o)
+	}
+	if err != nil {
+		return nil, false, err
+	}
+	for i := range results {
+		f := &results[i]
+		if f.Err != nil { // the results of the others are read again
+			closeAll(results)
+			err := r.reset(r.reading[i], f.Err)
+			return nil, err == nil, err
+		}
+		if f.Len() > 0 { // start with the partitions after this one next time, because there may have been no room for them
+			any, r.next = true, (r.reading[i].index+1)%len(r.sources)
+		}
+	}
+	return results, any, nil
+}
+
+// begin starts with the current result.
+func (r *Reader) begin() {
+	if r.current < len(r.results) {
+		r.reading[r.current].view.Reset(r.results[r.current].Fetched)
+	}
+}
+
+// deliver moves to the next fetched record, and returns false if there is none.
+func (r *Reader) deliver() (bool, error) {
+	for r.current < len(r.results) {
+		s := r.reading[r.current]
+		if s.view.Next() {
+			d := s.view.Record()
+			r.record = Record{s.TopicPartition, d.Offset, d.Timestamp, d.Key, d.Value, d.Headers}
+			return true, nil
+		}
+		if err := s.view.Err(); err != nil {
+			r.drop()
+			return false, fmt.Errorf("read %s: %w", s.TopicPartition, err)
+		}
+		r.current++
+		r.begin()
+	}
+	return false, nil
+}
