@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/measure"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/serve"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/steer"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
@@ -25,12 +26,12 @@ func newRootCommand() *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.SetVersionTemplate("oncelog {{.Version}}\n")
-	root.CompletionOptions.HiddenDefaultCmd = true
 	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
 		return ui.UsageError(cmd, err)
 	})
 	ui.WrapFlags(root)
-	root.AddCommand(offline.NewTopicsCommand(), dump.NewCommand(), offline.NewRecoverCommand(), offline.NewBackupCommand(), offline.NewRepairCommand(), consume.NewCommand(), offline.NewVerifyCommand(), offline.NewTxnCommand(), offline.NewGroupCommand(), measure.NewCommand(), serve.NewCommand(), client.NewProduceCommand(), client.NewTopicCommand(), newVersionCommand())
+	root.AddCommand(offline.NewTopicsCommand(), dump.NewCommand(), offline.NewRecoverCommand(), offline.NewBackupCommand(), offline.NewRepairCommand(), consume.NewCommand(), offline.NewVerifyCommand(), measure.NewCommand(), serve.NewCommand(), client.NewProduceCommand(), client.NewTopicCommand(), newVersionCommand())
+	root.AddCommand(steer.NewTxnCommand(), steer.NewGroupCommand(), steer.NewUserCommand(), steer.NewACLCommand(), steer.NewConfigCommand())
 	return root
 }
 
@@ -51,7 +52,7 @@ func newVersionCommand() *cobra.Command {
 
 const rootHelp = `oncelog reads the log directories of Apache Kafka and of the oncelog engine.
 It is also a broker (serve), and a client of any broker (produce, consume,
-topic).
+topic, group, txn, user, acl, config).
 
 Start with 'oncelog topics DIR', which lists what is in a directory.
 

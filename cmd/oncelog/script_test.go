@@ -27,7 +27,8 @@ func TestMain(m *testing.M) {
 //	flip FILE POS          flip the lowest bit of the byte at POS
 //	cut FILE SIZE          truncate the file, or extend it with zeros
 //	hex FILE DIGITS        create a file with these bytes
-//	broker                 start a broker in memory, whose address is $BROKER
+//	broker [DIR]           start a broker, in memory without DIR, whose address is $BROKER
+//	guarded, begin, member see script_broker_test.go
 //
 // and the condition [root].
 func TestScripts(t *testing.T) {
@@ -43,17 +44,24 @@ func TestScripts(t *testing.T) {
 		},
 		Condition: func(name string) (bool, error) { return name == "root" && os.Getuid() == 0, nil },
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			"exits":  scriptExits,
-			"broker": scriptBroker,
-			"flip":   scriptFlip,
-			"cut":    scriptCut,
-			"hex":    scriptHex,
+			"exits":   scriptExits,
+			"broker":  scriptBroker,
+			"guarded": scriptGuarded,
+			"begin":   scriptBegin,
+			"member":  scriptMember,
+			"flip":    scriptFlip,
+			"cut":     scriptCut,
+			"hex":     scriptHex,
 		},
 	})
 }
 
-func scriptBroker(ts *testscript.TestScript, _ bool, _ []string) {
-	b, err := broker.Start("", broker.Options{})
+func scriptBroker(ts *testscript.TestScript, _ bool, args []string) {
+	dir := ""
+	if len(args) > 0 {
+		dir = ts.MkAbs(args[0])
+	}
+	b, err := broker.Start(dir, broker.Options{})
 	ts.Check(err)
 	ts.Defer(func() { ts.Check(b.Close(context.Background())) })
 	ts.Setenv("BROKER", b.Addr())

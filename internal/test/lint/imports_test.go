@@ -87,6 +87,7 @@ var allowedImports = map[string][]string{
 	"cmd/oncelog/internal/offline":  {"*"},
 	"cmd/oncelog/internal/dump":     {"*"},
 	"cmd/oncelog/internal/consume":  {"*"},
+	"cmd/oncelog/internal/steer":    {"*"},
 	"cmd/oncelog/internal/serve":    {"*"},
 	"cmd/oncelog/internal/measure":  {"*"},
 	"cmd/oncelog/internal/clitest":  {"*"},

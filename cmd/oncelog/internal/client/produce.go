@@ -55,6 +55,7 @@ func NewProduceCommand() *cobra.Command {
 	})
 	p.broker.Add(cmd)
 	cmd.Flags().StringVar(&p.topic, "topic", "", "topic (required)")
+	p.broker.CompleteFlag(cmd, "topic", Topics)
 	cmd.Flags().Int32Var(&p.partition, "partition", 0, "only this partition (default by key)")
 	cmd.Flags().StringVarP(&p.separator, "key-separator", "K", "", `what comes before this text in a line is the key; \t is a tab`)
 	cmd.Flags().StringArrayVarP(&headers, "header", "H", nil, "add a header `NAME=VALUE` to every record; can be repeated")

@@ -60,6 +60,7 @@ type topicAdmin struct {
 func (t *topicAdmin) command(use, short, examples string, run func(context.Context) error) *cobra.Command {
 	cmd := &cobra.Command{Use: use + " --server HOST:PORT", Short: short, Long: short + "." + topicHelpEnd, Example: examples, Args: ui.Usage(cobra.ExactArgs(1))}
 	t.broker.Add(cmd)
+	cmd.ValidArgsFunction = t.broker.Complete(Topics)
 	t.Bind(cmd, func(ctx context.Context, args []string) error {
 		if err := t.parse(args); err != nil {
 			return ui.UsageError(cmd, err)

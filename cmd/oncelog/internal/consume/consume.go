@@ -70,7 +70,11 @@ func NewCommand() *cobra.Command {
 	cmd.Flags().StringVar(&isolation, "isolation", log.ReadUncommitted.String(), "read_uncommitted or read_committed")
 	cmd.Flags().Int64VarP(&c.max, "max", "n", 0, "print at most so many records; 0: all")
 	cmd.Flags().BoolVarP(&c.follow, "follow", "f", false, "wait for more at the end, until Ctrl-C")
+	cmd.Flags().StringVar(&c.groupName, "group", "", "with --server: read as a member of this consumer group, and commit what is printed")
 	c.broker.Add(cmd)
+	c.broker.CompleteFlag(cmd, "topic", client.Topics)
+	c.broker.CompleteFlag(cmd, "group", client.Groups)
+	ui.CompleteChoices(cmd, "isolation", log.ReadUncommitted.String(), log.ReadCommitted.String())
 	ui.OutputFlag(cmd, &output)
 	cmd.Flags().BoolVar(&c.print.text, "text", false, "with -o json: add keys and values as text")
 	cmd.Flags().StringVar(&format, "format", "", "print each record in this format, such as '%k %v\\n'")
@@ -81,6 +85,7 @@ func NewCommand() *cobra.Command {
 type consumer struct {
 	source    source // with a broker only its topic and index
 	broker    client.Flags
+	groupName string
 	from      startingPoint
 	isolation log.Isolation
 	max       int64 // records; 0: all
@@ -102,6 +107,10 @@ func (c *consumer) parse(from, isolation string) (err error) {
 		return errors.New("consume needs --topic; 'oncelog topics DIR' lists the topics, 'oncelog topic list' those of a broker")
 	case topic.CheckName(c.source.topic) != nil:
 		return fmt.Errorf("--topic: %w", topic.CheckName(c.source.topic))
+	case c.groupName != "" && !c.broker.Given():
+		return errors.New("--group needs --server")
+	case c.groupName != "" && c.source.index != allPartitions:
+		return errors.New("--group and --partition exclude each other: the group assigns the partitions")
 	case c.max < 0:
 		return fmt.Errorf("--max %d: want a number of records, or 0 for all", c.max)
 	}

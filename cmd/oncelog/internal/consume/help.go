@@ -51,8 +51,12 @@ which --from the output continues after it.
 
 With --server the records come from a running broker, oncelog's or any other, up
 to where its partitions ended at the start. They are printed as they arrive, not
-merged by time, and there is no summary. No group is joined. --follow also reads
-partitions that are added, and waits for a broker that is gone.
+merged by time, and there is no summary. --follow also reads partitions that are
+added, and waits for a broker that is gone.
+
+--group joins a consumer group, reads the partitions that it assigns from their
+committed offsets, and commits each record after it is printed. --from counts
+only for partitions without an offset.
 
 ` + ui.ClientHelp + `
 
@@ -77,4 +81,7 @@ const consumeExamples = `  # all committed records of a topic
   oncelog consume /var/lib/kafka/data --topic orders --from latest --follow
 
   # from a running broker
-  oncelog consume --server localhost:9092 --topic orders`
+  oncelog consume --server localhost:9092 --topic orders
+
+  # what is new since the last time
+  oncelog consume --server localhost:9092 --topic orders --group audit`

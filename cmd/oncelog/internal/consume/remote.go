@@ -30,6 +30,7 @@ type remoteConsumer struct {
 	listed time.Time // when the partitions were last asked for
 	level  kgo.IsolationLevel
 	left   map[int32]*unprinted // partitions that are not printed to their end
+	group  *membership          // nil: it joins none
 }
 
 // unprinted has the offsets [next, end) of a partition.
@@ -42,11 +43,16 @@ func (c *consumer) runRemote(ctx context.Context) (err error) {
 		r.level = kgo.ReadCommitted()
 	}
 	// Markers show that the end of a partition is reached.
-	r.client, err = c.broker.Connect(ctx, kgo.FetchIsolationLevel(r.level), kgo.KeepControlRecords(), kgo.ConsumeResetOffset(kgo.NoResetOffset()))
-	if err != nil {
+	options := []kgo.Opt{kgo.FetchIsolationLevel(r.level), kgo.KeepControlRecords(), kgo.ConsumeResetOffset(kgo.NoResetOffset())}
+	if c.groupName != "" {
+		r.group = &membership{remoteConsumer: r, ranges: map[int32]unprinted{}, starts: map[int32]int64{}, printed: map[int32]int64{}}
+		options = append(options, r.group.options()...)
+		options = append(options, kgo.MetadataMaxAge(listEvery))
+	}
+	if r.client, err = c.broker.Connect(ctx, options...); err != nil {
 		return err
 	}
-	defer r.client.Close()
+	defer r.client.CloseAllowingRebalance()
 	r.admin = kadm.NewClient(r.client)
 	if err = c.broker.Within(ctx, r.assign); err == nil {
 		err = r.printAll(ctx)
@@ -96,10 +102,9 @@ func (r *remoteConsumer) assign(ctx context.Context) error {
 				outside = append(outside, fmt.Errorf("--from %d: %s-%d starts at %d and ends at %d", r.from.at, name, p, start.Offset, end.Offset))
 			}
 		}
-		if r.follow {
-			end.Offset = math.MaxInt64
-		}
-		if at < end.Offset {
+		if end.Offset = r.endOf(end.Offset); r.group != nil {
+			r.group.ranges[p] = unprinted{at, end.Offset}
+		} else if at < end.Offset {
 			offsets[p], r.left[p] = kgo.NewOffset().At(at), &unprinted{at, end.Offset}
 		}
 	}
@@ -109,8 +114,24 @@ func (r *remoteConsumer) assign(ctx context.Context) error {
 	for _, err := range outside {
 		r.note("%v", err)
 	}
+	if r.group != nil {
+		return r.group.join(ctx)
+	}
 	r.client.AddConsumePartitions(map[string]map[int32]kgo.Offset{name: offsets})
 	return nil
+}
+
+// endOf returns where printing stops in a partition that ends there at the start.
+func (r *remoteConsumer) endOf(end int64) int64 {
+	if r.follow {
+		return math.MaxInt64
+	}
+	return end
+}
+
+// more reports whether there may be records left to print.
+func (r *remoteConsumer) more() bool {
+	return len(r.left) > 0 || r.group != nil && (r.follow || r.group.waits())
 }
 
 // listOffsets returns the first offsets that --from allows, and the ends of what the isolation
@@ -137,36 +158,57 @@ const pollMax = 500 * time.Millisecond
 
 // printAll prints records until all partitions are at their end.
 func (r *remoteConsumer) printAll(ctx context.Context) error {
-	for r.moved = time.Now(); len(r.left) > 0 && !r.full(); {
-		poll, cancel := context.WithTimeout(ctx, pollMax)
-		fetches := r.client.PollFetches(poll)
-		cancel()
-		for record := range fetches.RecordsAll() {
-			if err := r.printOne(record); err != nil {
-				return err
-			}
-		}
-		for _, e := range fetches.Errors() {
-			if !errors.Is(e.Err, context.DeadlineExceeded) {
-				return fmt.Errorf("read %s-%d: %w", r.source.topic, e.Partition, e.Err)
-			}
+	for r.moved = time.Now(); r.more() && !r.full(); {
+		fetched, err := r.printNext(ctx)
+		if r.group != nil {
+			err = errors.Join(err, r.group.commit(ctx))
 		}
 		switch {
+		case err != nil:
+			return err
 		case r.print.out.Failed() || r.follow && r.print.out.Flush() != nil:
 			return ui.ErrOutput
-		case r.follow && r.source.index == allPartitions && time.Since(r.listed) > listEvery:
+		case r.follow && r.group == nil && r.source.index == allPartitions && time.Since(r.listed) > listEvery:
 			_ = r.broker.Within(ctx, r.assignAdded) // --follow outlasts a broker that is away, and asks again
 			r.listed = time.Now()
-		case r.follow || !fetches.Empty():
+		case r.follow || fetched:
 			r.moved = time.Now()
 		default:
 			// An error may pass, as when a leader changes.
-			if err := r.broker.Within(ctx, r.skipHidden); len(r.left) > 0 && time.Since(r.moved) > r.broker.Timeout {
+			if err := r.broker.Within(ctx, r.skipHidden); r.more() && time.Since(r.moved) > r.broker.Timeout {
 				return cmp.Or(err, r.broker.TimedOut())
 			}
 		}
 	}
+	if r.group != nil {
+		return r.group.commit(ctx) // what skipHidden has moved past
+	}
 	return nil
+}
+
+// printNext prints the records that arrive within pollMax, and reports whether there were any.
+func (r *remoteConsumer) printNext(ctx context.Context) (fetched bool, err error) {
+	poll, cancel := context.WithTimeout(ctx, pollMax)
+	fetches := r.client.PollFetches(poll)
+	cancel()
+	if r.group != nil {
+		r.group.settle()
+	}
+	for record := range fetches.RecordsAll() {
+		if err := r.printOne(record); err != nil {
+			return true, err
+		}
+	}
+	for _, e := range fetches.Errors() {
+		switch session, ofGroup := errors.AsType[*kgo.ErrGroupSession](e.Err); {
+		case ofGroup && r.follow && !isRefusal(session.Err): // the client joins again
+		case ofGroup:
+			return false, fmt.Errorf("group %q: %w", r.groupName, session.Err)
+		case !errors.Is(e.Err, context.DeadlineExceeded):
+			return false, fmt.Errorf("read %s-%d: %w", r.source.topic, e.Partition, e.Err)
+		}
+	}
+	return !fetches.Empty(), nil
 }
 
 // listEvery is how often --follow asks for new partitions.
@@ -191,6 +233,9 @@ func (r *remoteConsumer) assignAdded(ctx context.Context) error {
 // moveTo sets the next offset of a partition, and stops fetching it at its end.
 func (r *remoteConsumer) moveTo(partition int32, next int64) {
 	left := r.left[partition]
+	if r.group != nil {
+		r.group.printed[partition] = min(next, left.end)
+	}
 	if left.next = next; next >= left.end {
 		delete(r.left, partition)
 		r.client.PauseFetchPartitions(map[string][]int32{r.source.topic: {partition}})

@@ -15,7 +15,7 @@ import (
 func NewGroupCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "group",
-		Short:   "Show consumer groups, and how far behind they are",
+		Short:   "Show consumer groups and their lag; reset and delete them",
 		Long:    groupHelp,
 		Example: groupExamples,
 		Args:    ui.UnknownCommand,

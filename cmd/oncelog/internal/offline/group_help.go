@@ -2,18 +2,21 @@ package offline
 
 import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 
-const groupHelp = `Show the consumer groups that __consumer_offsets has in a log directory, as
-kafka-consumer-groups.sh does for a cluster:
+const groupHelp = `Show the consumer groups of a log directory or, with --server, of a running
+broker, as kafka-consumer-groups.sh does:
 
   list      the groups
   describe  one of them: its committed offsets, and how far it is behind
+  reset     move its offsets (--server only)
+  delete    delete it, or some of its offsets (--server only)
 
-` + ui.ReadsOnlyHelp + `
+A directory is only read, without a lock: it may be in use or crashed.
 
 ` + ui.ExitCodesHelp
 
 const groupExamples = `  oncelog group list /var/lib/kafka/data
-  oncelog group describe /var/lib/kafka/data billing`
+  oncelog group describe /var/lib/kafka/data billing
+  oncelog group reset billing --server localhost:9092 --to earliest --dry-run`
 
 const groupListHelp = `Print the consumer groups in __consumer_offsets of a log directory.
 

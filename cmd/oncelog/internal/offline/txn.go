@@ -151,14 +151,14 @@ func (i *inspection) showTransaction(d *txn.Description) {
 // times, or with commas.
 type statesFlag struct{ states *[]txn.State }
 
-func (f statesFlag) String() string { return "" }
+func (f statesFlag) String() string { return stateNames(*f.states, ",") }
 func (f statesFlag) Type() string   { return "states" }
 
 func (f statesFlag) Set(text string) error {
 	for name := range strings.SplitSeq(text, ",") {
 		n := slices.IndexFunc(loggedStates, func(s txn.State) bool { return strings.EqualFold(s.String(), strings.TrimSpace(name)) })
 		if n < 0 {
-			return fmt.Errorf("no state %q: want %s", name, stateNames())
+			return fmt.Errorf("no state %q: want %s", name, stateNames(loggedStates, ", "))
 		}
 		*f.states = append(*f.states, loggedStates[n])
 	}
@@ -168,10 +168,10 @@ func (f statesFlag) Set(text string) error {
 // loggedStates are the possible states in the transaction log.
 var loggedStates = []txn.State{txn.Empty, txn.Ongoing, txn.PrepareCommit, txn.PrepareAbort, txn.CompleteCommit, txn.CompleteAbort}
 
-func stateNames() string {
-	names := make([]string, len(loggedStates))
-	for i, s := range loggedStates {
+func stateNames(states []txn.State, between string) string {
+	names := make([]string, len(states))
+	for i, s := range states {
 		names[i] = s.String()
 	}
-	return strings.Join(names, ", ")
+	return strings.Join(names, between)
 }

@@ -27,11 +27,8 @@ func newTxnHangingCommand() *cobra.Command {
 		Example: txnHangingExamples,
 		Args:    ui.Usage(cobra.MinimumNArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			switch {
-			case h.timeout < 0:
-				return ui.UsageError(cmd, fmt.Errorf("--max-transaction-timeout %v: want a duration, such as 15m", h.timeout))
-			case h.partition >= 0 && h.topic == "":
-				return ui.UsageError(cmd, errors.New("--partition needs --topic"))
+			if err := CheckHangingFlags(h.timeout, h.topic, h.partition); err != nil {
+				return ui.UsageError(cmd, err)
 			}
 			return h.run(cmd, args, func() error { return h.look(cmd.Context()) })
 		},
@@ -44,8 +41,19 @@ func newTxnHangingCommand() *cobra.Command {
 	return cmd
 }
 
-// hangingSlack is how much older than the longest timeout a transaction must be, as in Kafka.
-const hangingSlack = 5 * time.Minute
+// CheckHangingFlags returns what is wrong with the flags of 'txn hanging'.
+func CheckHangingFlags(timeout time.Duration, topic string, partition int32) error {
+	switch {
+	case timeout < 0:
+		return fmt.Errorf("--max-transaction-timeout %v: want a duration, such as 15m", timeout)
+	case partition >= 0 && topic == "":
+		return errors.New("--partition needs --topic")
+	}
+	return nil
+}
+
+// HangingSlack is how much older than the longest timeout a transaction must be, as in Kafka.
+const HangingSlack = 5 * time.Minute
 
 // hanging is one run of 'txn hanging'.
 type hanging struct {
@@ -77,7 +85,7 @@ func (h *hanging) look(ctx context.Context) error {
 		}
 		return &ui.ExitError{Code: code, Err: errors.New("without the whole transaction log it is not known which transactions it knows")}
 	}
-	found, unknown := h.view.store.Transactions().Hanging(ctx, h.timeout+hangingSlack)
+	found, unknown := h.view.store.Transactions().Hanging(ctx, h.timeout+HangingSlack)
 	switch {
 	case unknown != nil && !errors.Is(unknown, txn.ErrUnavailable):
 		return unknown

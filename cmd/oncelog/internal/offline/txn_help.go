@@ -2,8 +2,8 @@ package offline
 
 import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 
-const txnHelp = `Show the transactions that __transaction_state and the partitions of a log
-directory have, as kafka-transactions.sh does for a cluster:
+const txnHelp = `Show the transactions of a log directory or, with --server, of a running broker,
+as kafka-transactions.sh does:
 
   list      the transactional ids, and the state of their transactions
   describe  one of them, with its partitions and what it holds back there
@@ -17,7 +17,8 @@ are in use or crashed.
 ` + ui.ExitCodesHelp
 
 const txnExamples = `  oncelog txn list /var/lib/kafka/data --state Ongoing
-  oncelog txn describe /var/lib/kafka/data billing`
+  oncelog txn describe /var/lib/kafka/data billing
+  oncelog txn abort billing --server localhost:9092`
 
 // stateTopicDirsHelp explains DIR for the commands that read a state topic.
 const stateTopicDirsHelp = `DIR is a log directory; name all directories of a broker that has several
@@ -126,7 +127,7 @@ that read_committed consumers continue after it. Its producer is fenced, and a
 new one with the same id can begin. DIR is a log directory.
 
 This writes, and a directory in use is refused: use Store.Transactions().Abort
-in the program that has it open, or kafka-transactions.sh with a Kafka cluster.
+in the program that has it open, or --server with a broker.
 As every start of a store does, the command also recovers what a crash left,
 completes decided transactions, and ends transactions of known producers in
 partitions that the transaction log does not list. It ends nothing else: no

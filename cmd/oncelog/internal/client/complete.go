@@ -1,0 +1,84 @@
+package client
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+)
+
+// Names returns the names of one kind that a broker has.
+type Names func(ctx context.Context, admin *kadm.Client) ([]string, error)
+
+// Topics is the Names of topics.
+func Topics(ctx context.Context, admin *kadm.Client) ([]string, error) {
+	all, err := admin.ListTopics(ctx)
+	return all.Names(), err
+}
+
+// Groups is the Names of consumer groups.
+func Groups(ctx context.Context, admin *kadm.Client) ([]string, error) {
+	all, err := admin.ListGroups(ctx)
+	return all.Groups(), err
+}
+
+// TransactionalIDs is the Names of transactional ids.
+func TransactionalIDs(ctx context.Context, admin *kadm.Client) ([]string, error) {
+	all, err := admin.ListTransactions(ctx, nil, nil)
+	return all.TransactionalIDs(), err
+}
+
+// Users is the Names of the users whose passwords are stored.
+func Users(ctx context.Context, admin *kadm.Client) (names []string, err error) {
+	all, err := admin.DescribeUserSCRAMs(ctx)
+	for name := range all {
+		names = append(names, name)
+	}
+	return names, err
+}
+
+// completionMax is how long a shell waits for each answer of the broker.
+const completionMax = 2 * time.Second
+
+// Complete returns the shell completion of an argument: names from the broker, if the command
+// line names one before it. Otherwise the shell offers files.
+func (f *Flags) Complete(of Names) cobra.CompletionFunc {
+	return func(cmd *cobra.Command, _ []string, typed string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
+		if !f.Given() {
+			return nil, cobra.ShellCompDirectiveDefault
+		}
+		f.Timeout = min(f.Timeout, completionMax)
+		c, err := f.Connect(cmd.Context())
+		if err == nil {
+			defer c.Close()
+			err = f.Within(cmd.Context(), func(ctx context.Context) (err error) {
+				names, err = of(ctx, kadm.NewClient(c))
+				return err
+			})
+		}
+		if err != nil {
+			cobra.CompErrorln(err.Error())
+			return nil, cobra.ShellCompDirectiveError
+		}
+		// Clients choose these names, and the scripts of the shells split and expand what they get.
+		names = slices.DeleteFunc(names, func(name string) bool {
+			return !strings.HasPrefix(name, typed) || strings.ContainsFunc(name, needsQuotes)
+		})
+		slices.Sort(names)
+		return names, cobra.ShellCompDirectiveNoFileComp
+	}
+}
+
+func needsQuotes(r rune) bool {
+	return !('a' <= r && r <= 'z' || 'A' <= r && r <= 'Z' || '0' <= r && r <= '9' || strings.ContainsRune("._-/@+", r))
+}
+
+// CompleteFlag is Complete for the value of a flag.
+func (f *Flags) CompleteFlag(cmd *cobra.Command, flag string, of Names) {
+	ui.CompleteFlag(cmd, flag, f.Complete(of))
+}

@@ -1,0 +1,209 @@
+package steer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+)
+
+// reset is one run of 'group reset'.
+type reset struct {
+	session
+	topics     []string
+	partitions []int32
+	to         string
+	by         int64
+	dryRun     bool
+
+	// to, parsed: an offset, or a time in ms. Neither is negative.
+	offset, millis int64
+	isTime         bool
+}
+
+func newGroupResetCommand() *cobra.Command {
+	r := &reset{}
+	cmd := &cobra.Command{Use: "reset GROUP {--to WHERE | --by N}", Short: "Move the committed offsets of a group", Long: groupResetHelp,
+		Example: groupResetExamples, Args: cobra.ExactArgs(1), ValidArgsFunction: r.broker.Complete(client.Groups)}
+	r.command(cmd, func([]string) error { return r.parse(cmd.Flags().Changed("by")) }, r.run)
+	cmd.Flags().StringVar(&r.to, "to", "", "earliest, latest, an offset, a time or @milliseconds")
+	cmd.Flags().Int64Var(&r.by, "by", 0, "move by so many offsets; negative: back")
+	cmd.Flags().StringArrayVar(&r.topics, "topic", nil, "all partitions of this `topic`; can be repeated (default those with an offset)")
+	cmd.Flags().Int32SliceVar(&r.partitions, "partition", nil, "only these `partitions` of --topic, with commas between them")
+	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "show what would change, and change nothing")
+	r.broker.CompleteFlag(cmd, "topic", client.Topics)
+	ui.CompleteChoices(cmd, "to", "earliest", "latest")
+	return cmd
+}
+
+func (r *reset) parse(shifts bool) (err error) {
+	switch {
+	case shifts == (r.to != ""):
+		return errors.New("give either --to or --by")
+	case len(r.partitions) > 0 && len(r.topics) != 1:
+		return errors.New("--partition needs one --topic")
+	case shifts || r.to == "earliest" || r.to == "latest":
+		return nil
+	}
+	if r.millis, r.isTime, err = ui.ParseMillis(r.to); err == nil && !r.isTime {
+		r.offset, err = ui.ParseDigits(r.to)
+	}
+	if err != nil {
+		return fmt.Errorf("--to %q: want earliest, latest, an offset, a time like '2026-01-02 15:04' (UTC), or one like @1700000000000", r.to)
+	}
+	r.millis = max(r.millis, 0)
+	return nil
+}
+
+// move is the change of one offset.
+type move struct {
+	topic     string
+	partition int32
+	from, to  int64 // from is −1 if nothing was committed
+	extent
+}
+
+func (r *reset) run(ctx context.Context, args []string) error {
+	name := args[0]
+	g, err := r.group(ctx, name)
+	switch {
+	case errors.Is(err, errNoGroup) && len(r.topics) > 0:
+		r.note("the broker shows no group %q: it is new", name)
+	case err != nil:
+		return err
+	case len(g.members) > 0 && r.dryRun:
+		r.note("group %q has members: stop its consumers before the reset", name)
+	case len(g.members) > 0:
+		return fmt.Errorf("group %q has members, which would overwrite the offsets: stop its consumers first; 'oncelog group describe' shows them", name)
+	}
+	moves, err := r.plan(ctx, name)
+	if err != nil {
+		return fmt.Errorf("%w; nothing was changed", err)
+	}
+	var committed kadm.OffsetResponses
+	if r.dryRun {
+		r.note("dry run: nothing is changed")
+	} else {
+		var offsets kadm.Offsets
+		for _, m := range moves {
+			offsets.AddOffset(m.topic, m.partition, m.to, -1)
+		}
+		if committed, err = r.admin.CommitOffsets(ctx, name, offsets); err != nil {
+			return fmt.Errorf("commit the offsets of group %q: %w", name, err)
+		}
+	}
+	for _, m := range moves {
+		c, answered := committed.Lookup(m.topic, m.partition)
+		if !r.dryRun && (c.Err != nil || !answered) {
+			err = errors.Join(err, fmt.Errorf("%s-%d was not reset: %w", m.topic, m.partition, cmp.Or(c.Err, errors.New("the broker did not answer for it"))))
+			continue
+		}
+		r.show(&m)
+	}
+	return err
+}
+
+func (r *reset) show(m *move) {
+	r.Out.Begin("reset")
+	r.Out.String("topic", m.topic)
+	r.Out.Int("partition", int64(m.partition))
+	r.Out.OptionalInt("old_offset", m.from, m.from >= 0)
+	r.Out.Int("new_offset", m.to)
+	r.Out.Int("log_start", m.start)
+	r.Out.Int("log_end", m.end)
+	r.Out.Int("lag", m.end-m.to)
+	r.Out.Bool("changed", !r.dryRun)
+	r.Out.End()
+}
+
+// plan returns the move of each partition that the flags select.
+func (r *reset) plan(ctx context.Context, name string) (moves []move, err error) {
+	committed, err := r.admin.FetchOffsets(ctx, name)
+	if err = cmp.Or(err, committed.Error()); err != nil {
+		return nil, fmt.Errorf("offsets of group %q: %w", name, err)
+	}
+	partitions, err := r.selected(ctx, committed)
+	if err != nil {
+		return nil, err
+	}
+	if len(partitions) == 0 {
+		return nil, fmt.Errorf("group %q has no offsets: name a topic with --topic", name)
+	}
+	var atTime kadm.ListedOffsets
+	if r.isTime {
+		if atTime, err = r.admin.ListOffsetsAfterMilli(ctx, r.millis, partitions.Topics()...); cmp.Or(err, atTime.Error()) != nil {
+			return nil, fmt.Errorf("offsets at %s: %w", ui.TimeText(r.millis), cmp.Or(err, atTime.Error()))
+		}
+	}
+	e, err := r.extents(ctx, partitions.Topics())
+	if err != nil {
+		return nil, err
+	}
+	for _, t := range partitions.Sorted() {
+		for _, p := range t.Partitions {
+			m := move{topic: t.Topic, partition: p, from: -1, extent: e.of(t.Topic, p)}
+			if c, found := committed.Lookup(t.Topic, p); found {
+				m.from = c.At
+			}
+			if err := r.aim(&m, atTime[t.Topic][p].Offset); err != nil {
+				return nil, err
+			}
+			moves = append(moves, m)
+		}
+	}
+	return moves, nil
+}
+
+// selected returns the partitions of --topic and --partition, or else those with an offset.
+func (r *reset) selected(ctx context.Context, committed kadm.OffsetResponses) (chosen kadm.TopicsSet, err error) {
+	if len(r.topics) == 0 {
+		return committed.Partitions(), nil
+	}
+	for _, name := range r.topics {
+		d, err := client.TopicDetail(ctx, r.admin, name)
+		if err != nil {
+			return nil, err
+		}
+		all := d.Partitions.Numbers()
+		if i := slices.IndexFunc(r.partitions, func(p int32) bool { return !slices.Contains(all, p) }); i >= 0 {
+			return nil, fmt.Errorf("topic %q has no partition %d: it has 0 to %d", name, r.partitions[i], len(all)-1)
+		}
+		if len(r.partitions) > 0 {
+			all = r.partitions
+		}
+		chosen.Add(name, all...)
+	}
+	return chosen, nil
+}
+
+// aim sets the new offset. One outside of the partition becomes its nearest end, as with Kafka's tool.
+func (r *reset) aim(m *move, atTime int64) error {
+	switch {
+	case !m.known:
+		return fmt.Errorf("the broker has no partition %s-%d: choose the others with --topic", m.topic, m.partition)
+	case r.to == "earliest":
+		m.to = m.start
+	case r.to == "latest":
+		m.to = m.end
+	case r.isTime:
+		m.to = atTime
+	case r.to != "":
+		m.to = r.offset
+	case m.from < 0:
+		return fmt.Errorf("--by: the group has no offset for %s-%d", m.topic, m.partition)
+	default:
+		m.to = m.from + min(r.by, m.end+1) // which cannot overflow
+	}
+	if inside := min(max(m.to, m.start), m.end); inside != m.to {
+		r.note("%s-%d starts at %d and ends at %d: its offset becomes %d", m.topic, m.partition, m.start, m.end, inside)
+		m.to = inside
+	}
+	return nil
+}
