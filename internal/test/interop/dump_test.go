@@ -14,8 +14,8 @@ import (
 	"github.com/oncelog/oncelog/batch"
 )
 
-// compactedDir is the only partition whose offsets may have gaps.
-const compactedDir = "compacted-0"
+// compactedPrefix begins the names of the topics whose offsets may have gaps.
+const compactedPrefix = "compacted"
 
 // dumped is the output of DumpLogSegments for one file in one of its modes.
 type dumped struct {
@@ -36,15 +36,25 @@ var (
 	firstGapPattern = regexp.MustCompile(`^  -1 is followed by \d+$`)
 )
 
-// real removes the reports about gaps that are allowed or do not exist.
+// The tool looks for the timestamp of an index entry in the records of its batch. So it reports an
+// entry for a batch that a cleaner emptied, also one that Kafka wrote.
+var (
+	mismatchesPattern = regexp.MustCompile(`^Found timestamp mismatch in `)
+	emptiedPattern    = regexp.MustCompile(`^  Index timestamp: \d+, log timestamp: -1$`)
+)
+
+// real removes the reports about gaps and empty batches that are allowed or do not exist.
 func (d *dumped) real() []string {
 	isGap := firstGapPattern.MatchString
-	if d.Dir == compactedDir {
+	if strings.HasPrefix(d.Dir, compactedPrefix) {
 		isGap = gapPattern.MatchString
 	}
 	all := slices.DeleteFunc(slices.Clone(d.Complaints), isGap)
 	if !slices.ContainsFunc(all, gapPattern.MatchString) {
 		all = slices.DeleteFunc(all, gapsPattern.MatchString)
+	}
+	if strings.HasPrefix(d.Dir, compactedPrefix) && slices.ContainsFunc(all, emptiedPattern.MatchString) {
+		all = slices.DeleteFunc(slices.DeleteFunc(all, emptiedPattern.MatchString), mismatchesPattern.MatchString)
 	}
 	return all
 }
