@@ -89,6 +89,9 @@ func (s *Store) Append(ctx context.Context, tp TopicPartition, b batch.Batch, o 
 
 // appendTo appends to l, which is no log of a state topic, and stores the result in *a.
 func (s *Store) appendTo(ctx context.Context, a *Appended, l *log.Log, b batch.Batch, o *AppendOptions) (err error) {
+	if err := s.leads(); err != nil {
+		return err
+	}
 	lo := &log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait, Expect: o.Expect, Budget: o.Budget}
 	// A batch that is too short for a header is refused by the log.
 	if len(b) >= batch.HeaderSize && b.IsTransactional() && !b.IsControl() {

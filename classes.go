@@ -42,6 +42,8 @@ var (
 // ClassOf returns the class of an error of a producer, transaction, group or append.
 func ClassOf(err error) Class {
 	switch {
+	case errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrOutcomeUnknown): // this store never leads again
+		return ClassFatal
 	case errors.Is(err, ErrAbortNeeded):
 		return ClassAbortable
 	case errors.Is(err, ErrUnstable):

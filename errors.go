@@ -2,7 +2,9 @@ package oncelog
 
 import (
 	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -42,6 +44,12 @@ var (
 	ErrDuplicate        = producerstate.ErrDuplicateSequence    // stored before, but too long ago to return its offset
 	ErrFenced           = producerstate.ErrInvalidProducerEpoch // a newer instance of the producer has written
 	ErrTxnState         = producerstate.ErrInvalidTxnState      // the batch does not fit the state of its transaction
+
+	// ErrNotLeader: the store belongs to a node of a cluster that follows, or whose term has ended.
+	// Nothing was written, unless the error is an ErrOutcomeUnknown too. Use the leader's store.
+	ErrNotLeader = quorum.ErrNotLeader
+	// ErrMember: the directory belongs to a member of a cluster. The text says what to do.
+	ErrMember = datadir.ErrMember
 
 	// ErrStateUnavailable: the partition with the state of a group or transactional id is
 	// absent, unreadable or damaged; see *StateError.

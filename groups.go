@@ -1,6 +1,7 @@
 package oncelog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -122,6 +123,9 @@ func (g *Groups) commitTransactional(ctx context.Context, c TransactionalCommit)
 
 // prepare checks that the partitions exist, and creates __consumer_offsets if necessary.
 func (g *Groups) prepare(ctx context.Context, group string, offsets []OffsetCommit) error {
+	if err := g.store.leads(); err != nil {
+		return err
+	}
 	for i := range offsets {
 		if _, err := g.store.catalog.Partition(offsets[i].Partition); errors.Is(err, ErrUnknownPartition) {
 			return fmt.Errorf("commit an offset: %w", err)
@@ -192,7 +196,7 @@ func (g *Groups) Describe(ctx context.Context, group string) (GroupDescription, 
 // caller must know that the group has no active members. Errors: ErrUnknownGroup,
 // ErrShareState, ErrOffsetsDamaged, those of Append.
 func (g *Groups) Delete(ctx context.Context, group string) error {
-	if err := g.closed(); err != nil {
+	if err := cmp.Or(g.store.leads(), g.closed()); err != nil {
 		return err
 	}
 	return g.offsets.DeleteGroup(ctx, group)
@@ -201,7 +205,7 @@ func (g *Groups) Delete(ctx context.Context, group string) error {
 // DeleteOffsets removes the committed offsets of a group for partitions, and returns how many
 // there were. Errors: ErrOffsetsDamaged, those of Append.
 func (g *Groups) DeleteOffsets(ctx context.Context, group string, partitions []TopicPartition) (int, error) {
-	if err := g.closed(); err != nil {
+	if err := cmp.Or(g.store.leads(), g.closed()); err != nil {
 		return 0, err
 	}
 	return g.offsets.Delete(ctx, group, partitions)
@@ -232,7 +236,7 @@ func (g *Groups) reads(group, topic string) bool {
 // group for the topic is open. It also removes groups that have had neither members nor offsets
 // for ten minutes. The store calls it every ten minutes.
 func (g *Groups) Expire(ctx context.Context) (int, error) {
-	if err := g.closed(); err != nil {
+	if err := cmp.Or(g.store.leads(), g.closed()); err != nil {
 		return 0, err
 	}
 	return g.offsets.Expire(ctx, offsets.ExpireOptions{Reads: g.reads})

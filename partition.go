@@ -201,6 +201,9 @@ func (p *Partition) EpochFor(offset int64) (int32, error) {
 // DeleteRecords removes the records below offset, and returns the new start of the partition.
 // Errors: *OffsetError, log.ErrNotDeletable.
 func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (start int64, err error) {
+	if err := p.store.leads(); err != nil {
+		return 0, err
+	}
 	l, err := p.writable()
 	if err != nil {
 		return 0, err

@@ -20,5 +20,8 @@ func (s *Store) Property(name string) (string, error) { return s.catalog.Propert
 // Errors: ErrInvalidConfig if all texts together have more than 8 MiB, ErrReadOnly,
 // ErrClosed, those of the file system.
 func (s *Store) SetProperty(ctx context.Context, name, value string) error {
+	if err := s.leads(); err != nil {
+		return err
+	}
 	return s.catalog.SetProperty(ctx, name, value)
 }

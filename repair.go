@@ -2,12 +2,14 @@ package oncelog
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -61,11 +63,14 @@ type PartitionRepair = storage.PartitionRepair
 // Repair may be interrupted at any time and called again. An undamaged directory does not
 // change.
 //
-// Errors: ErrLocked, ErrNewerFormat, ErrNoSpace, that of ctx, those of the file system. The
+// Errors: ErrLocked, ErrMember, ErrNewerFormat, ErrNoSpace, that of ctx, those of the file system. The
 // report has what was found until then.
 func Repair(ctx context.Context, dir string, o RepairOptions) (*RepairReport, error) {
 	if o.FS == nil {
 		o.FS = vfs.Machine()
+	}
+	if err := datadir.RefuseMember(o.FS, dir, nil, true); err != nil {
+		return &RepairReport{}, fmt.Errorf("repair %s: %w", dir, err)
 	}
 	return fsck.Repair(ctx, fsck.RepairOptions{FS: o.FS, Dir: dir, Now: time.Now, Apply: o.Apply, Progress: o.Progress, State: watchState,
 		Recover: func(ctx context.Context) error {

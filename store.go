@@ -26,6 +26,7 @@ type Store struct {
 	files   *segment.Files
 	now     func() time.Time
 	clock   *clock.Clock // measures ages, for expiration
+	follows bool         // it shows what a follower in a cluster has applied
 
 	participants      *participants
 	transactions      *txn.Coordinator
@@ -49,39 +50,59 @@ type Store struct {
 // events report what was done.
 //
 // Errors: ErrLocked (another process has it open; the text names it), ErrInvalidOptions,
-// ErrPartitionDir, ErrManifest, ErrNewerFormat, those of the file system. A relative path is
+// ErrPartitionDir, ErrMember, ErrManifest, ErrNewerFormat, those of the file system. A relative path is
 // made absolute, so the process may change its working directory afterwards. If Open fails
 // before recovery starts, no byte in the directory has changed. A damaged partition does not
 // make Open fail: Partition returns its error.
-func Open(dir string, o Options) (*Store, error) {
+func Open(dir string, o Options) (*Store, error) { return open(dir, o, catalog.Node{}) }
+
+func open(dir string, o Options, n catalog.Node) (*Store, error) {
 	if err := o.validate(); err != nil {
 		return nil, fmt.Errorf("open %s: %w", dir, err)
 	}
-	given := o
-	o = o.withDefaults()
-	files, ages := segment.NewFiles(o.OpenSegmentsMax, activeSegmentsMax()).WithWindows(o.windows()), clock.New(o.Now)
-	c, err := catalog.Open(o.catalog(dir, files, ages))
+	full := o.withDefaults()
+	files, ages := segment.NewFiles(full.OpenSegmentsMax, activeSegmentsMax()).WithWindows(full.windows()), clock.New(o.Now)
+	options := full.catalog(dir, files, ages)
+	options.Node = n
+	c, err := catalog.Open(options)
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{options: given, catalog: c, files: files, now: o.Now, clock: ages}
+	s := &Store{options: o, catalog: c, files: files, now: o.Now, clock: ages, follows: n.Member}
 	if s.now == nil {
 		s.now = time.Now
 	}
-	if err := s.openTransactions(o); err != nil {
+	if err := s.start(context.Background()); err != nil {
 		return nil, errors.Join(fmt.Errorf("open %s: %w", dir, err), c.Close(context.Background()))
 	}
+	return s, nil
+}
+
+// start opens the coordinators, configures the topics and starts the background work.
+func (s *Store) start(ctx context.Context) (err error) {
+	o := s.options.withDefaults()
+	if s.follows {
+		err = s.openFollower(ctx)
+	} else {
+		err = s.openTransactions(o)
+	}
+	if err != nil {
+		return err
+	}
 	if o.Kafka != nil {
-		if err := s.Configure(context.Background(), *o.Kafka); err != nil {
-			return nil, errors.Join(fmt.Errorf("open %s: %w", dir, err), s.Close(context.Background()))
+		if err := s.configure(ctx, *o.Kafka); err != nil {
+			s.closeTransactions()
+			return err
 		}
 	}
 	if !o.ReadOnly && !o.Manual {
 		s.background, s.stop = context.WithCancel(context.Background())
 		s.work.Go(s.keepOffsets) // ends with background
-		s.work.Go(s.watchStalls) // likewise
+		if !s.follows {
+			s.work.Go(s.watchStalls) // likewise
+		}
 	}
-	return s, nil
+	return nil
 }
 
 // offsetsInterval is how often expired offsets are removed.
@@ -104,7 +125,9 @@ func (s *Store) keepOffsets() {
 			_, _ = s.groups.Expire(s.background)
 		case <-trim.C:
 			s.files.UnmapIdle()
-			_ = s.groups.offsets.Trim(s.background)
+			if !s.follows {
+				_ = s.groups.offsets.Trim(s.background)
+			}
 		}
 	}
 }
@@ -119,10 +142,25 @@ func (s *Store) keepOffsets() {
 //
 // Afterwards all methods return ErrClosed, except Topics and Metrics, which return the last
 // state, and a Fetch without requests, which returns nothing.
+//
+// The store of a node of a cluster returns ErrOwned: close the node.
 func (s *Store) Close(ctx context.Context) error {
+	if s.catalog.Member() != nil {
+		return errMemberClose
+	}
+	return s.close(ctx)
+}
+
+func (s *Store) close(ctx context.Context) error {
+	s.stopWork(ctx)
+	return s.catalog.Close(ctx)
+}
+
+// stopWork ends the coordinator and the background work.
+func (s *Store) stopWork(ctx context.Context) {
 	if s.stop == nil { // there is no background work
 		s.closeTransactions()
-		return s.catalog.Close(ctx)
+		return
 	}
 	ended := make(chan struct{})
 	go func() { // ends with the last call of the file system
@@ -135,7 +173,6 @@ func (s *Store) Close(ctx context.Context) error {
 	case <-ended:
 	case <-ctx.Done(): // a call that hangs will find the logs closed
 	}
-	return s.catalog.Close(ctx)
 }
 
 // Work does the pending background work. It is needed only with Options.Manual.
@@ -151,7 +188,9 @@ func (s *Store) Work(ctx context.Context) {
 }
 
 func (s *Store) workOnce(ctx context.Context) {
-	s.catalog.Work()
+	if s.catalog.Work(); s.follows {
+		return
+	}
 	s.transactions.Work(ctx)
 	_, _ = s.groups.Expire(ctx) // after an error it is tried again
 	_ = s.groups.offsets.Trim(ctx)
@@ -196,6 +235,9 @@ func (s *Store) Sync(ctx context.Context) error { return s.catalog.Sync(ctx) }
 // If it has lost records, its ongoing transactions are aborted, and groups that are beyond its end
 // go back. Reopen does nothing if the partition is available.
 func (s *Store) Reopen(ctx context.Context, tp TopicPartition) error {
+	if err := s.leads(); err != nil {
+		return err
+	}
 	if err := s.catalog.Reopen(ctx, tp); err != nil {
 		return err
 	}

@@ -51,6 +51,14 @@ const (
 // Errors: ErrInvalidConfig; with TakeOverForce the reason why the metadata cannot be read; those
 // of CreateTopic.
 func (s *Store) Configure(ctx context.Context, o KafkaOptions) error {
+	if err := s.leads(); err != nil {
+		return err
+	}
+	return s.configure(ctx, o)
+}
+
+// configure writes nothing in a store that is read-only or follows.
+func (s *Store) configure(ctx context.Context, o KafkaOptions) error {
 	if o.TakeOver < TakeOverAuto || o.TakeOver > TakeOverNever {
 		return fmt.Errorf("%w: TakeOver is %d, want TakeOverAuto, TakeOverForce or TakeOverNever", ErrInvalidConfig, o.TakeOver)
 	}
@@ -64,7 +72,7 @@ func (s *Store) Configure(ctx context.Context, o KafkaOptions) error {
 	}
 	d.Static, d.Complete = o.Defaults, o.DefaultsComplete || o.NodeID != nil && takeover.IsNode(s.catalog, *o.NodeID)
 	plan := &takeover.Plan{Defaults: d}
-	if !s.options.ReadOnly {
+	if !s.options.ReadOnly && !s.follows {
 		if plan, err = s.planTakeOver(ctx, takeover.Mode(o.TakeOver), plan); err != nil {
 			return err
 		}
@@ -73,7 +81,7 @@ func (s *Store) Configure(ctx context.Context, o KafkaOptions) error {
 	if err := s.reconfigure(ctx, c); err != nil {
 		return err
 	}
-	if logger := s.options.Logger; logger != nil {
+	if logger := s.options.Logger; logger != nil && !s.follows {
 		plan.Report(logger, s.catalog.Topics(), &c.defaults)
 	}
 	return nil

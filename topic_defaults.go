@@ -43,6 +43,9 @@ func (s *Store) TopicDefaults() TopicDefaults {
 //
 // Errors: that of change; ErrInvalidConfig, also before Configure; those of CreateTopic.
 func (s *Store) ChangeTopicDefaults(ctx context.Context, change func(*TopicDefaults) error) error {
+	if err := s.leads(); err != nil {
+		return err
+	}
 	if err := ctxlock.Lock(ctx, &s.topicsMu); err != nil {
 		return err
 	}
@@ -90,7 +93,7 @@ func (s *Store) reconfigure(ctx context.Context, c *configuring) error {
 		d.Static[topicconfig.SegmentBytesKey] = strconv.FormatInt(s.options.SegmentBytes, 10)
 	}
 	r := catalog.Reconfiguration{Sizes: d.Sizes(), Applied: func() { s.defaults.Store(d) }}
-	if !s.options.ReadOnly {
+	if !s.options.ReadOnly && !s.follows {
 		var err error
 		if r.Topics, err = s.changedTopics(c); err != nil {
 			return err

@@ -76,6 +76,9 @@ func topicInfo(t catalog.TopicInfo) TopicInfo {
 // written again, which is tried at once and every second. The same applies to the other changes
 // of topics.
 func (s *Store) CreateTopic(ctx context.Context, name string, c TopicConfig) error {
+	if err := s.leads(); err != nil {
+		return err
+	}
 	if err := s.participants.raise(ctx, c.Durability); err != nil {
 		return err
 	}
@@ -99,6 +102,9 @@ func (s *Store) CreateTopic(ctx context.Context, name string, c TopicConfig) err
 // Errors: ErrInvalidTopicName for other topics; a *StateError if it may exist in another
 // directory; those of CreateTopic.
 func (s *Store) CreateStateTopic(ctx context.Context, name string) error {
+	if err := s.leads(); err != nil {
+		return err
+	}
 	if !(TopicPartition{Topic: name}).Internal() {
 		return fmt.Errorf("%w: %q is no state topic", ErrInvalidTopicName, name)
 	}
@@ -121,6 +127,9 @@ func (s *Store) AlterTopic(ctx context.Context, name string, c TopicConfig) erro
 }
 
 func (s *Store) alterLocked(ctx context.Context, name string, c TopicConfig) error {
+	if err := s.leads(); err != nil {
+		return err
+	}
 	if err := s.participants.raise(ctx, c.Durability); err != nil {
 		return err
 	}
@@ -135,6 +144,9 @@ func (s *Store) alterLocked(ctx context.Context, name string, c TopicConfig) err
 // ErrUnknownPartition, ErrInvalidConfig if it has that many already, ErrInternalTopic, those of
 // CreateTopic.
 func (s *Store) AddPartitions(ctx context.Context, name string, total int) error {
+	if err := s.leads(); err != nil {
+		return err
+	}
 	return s.catalog.AddPartitions(ctx, name, total)
 }
 
@@ -147,6 +159,9 @@ const deletedMax = 100
 // ErrUnknownPartition. A new topic with the same name starts empty, and no group has an offset
 // in it. Errors: ErrUnknownPartition, ErrInternalTopic, those of CreateTopic.
 func (s *Store) DeleteTopic(ctx context.Context, name string) error {
+	if err := s.leads(); err != nil {
+		return err
+	}
 	if err := ctxlock.Lock(ctx, &s.topicsMu); err != nil {
 		return err
 	}
@@ -208,6 +223,9 @@ func (s *Store) TopicName(id TopicID) (string, error) {
 //
 // Errors: as AlterTopic.
 func (s *Store) ChangeTopic(ctx context.Context, name string, change func(*TopicConfig) error) error {
+	if err := s.leads(); err != nil {
+		return err
+	}
 	if err := ctxlock.Lock(ctx, &s.topicsMu); err != nil {
 		return err
 	}

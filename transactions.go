@@ -75,8 +75,7 @@ func (s *Store) openTransactions(o Options) error {
 		return err
 	}
 	s.closeTransactions, s.reopened = s.transactions.Hold(owner.Store())
-	offsets := offsets.New(offsets.Options{Retention: o.OffsetsRetention, StateRecords: t.StateRecords, Now: s.now, Ago: s.clock.Ago, Scan: o.ReadOnly}, s.catalog.StateLogs(topic.ConsumerOffsets))
-	s.groups = &Groups{store: s, offsets: offsets, readers: map[subscription]int{}}
+	s.openGroups(o)
 	if t.ReadOnly && !whole { // with CompleteDecided it has ended what lost records
 		return nil
 	}
@@ -98,6 +97,12 @@ func (s *Store) openTransactions(o Options) error {
 		_ = s.catalog.ForgetLost(context.Background(), topic.TransactionState)
 	}
 	return nil
+}
+
+func (s *Store) openGroups(o Options) {
+	offsets := offsets.New(offsets.Options{Retention: o.OffsetsRetention, StateRecords: o.Transactions.StateRecords, Now: s.now, Ago: s.clock.Ago, Scan: o.ReadOnly},
+		s.catalog.StateLogs(topic.ConsumerOffsets))
+	s.groups = &Groups{store: s, offsets: offsets, readers: map[subscription]int{}}
 }
 
 // afterReopen brings transactions and groups in line with a partition that was reopened.

@@ -292,6 +292,11 @@ func (l *Log) appendLocked(a *Appended, r *request) error {
 	if err := l.writable(); err != nil {
 		return err
 	}
+	if l.o.role != nil {
+		if err := admitOwn(l, r); err != nil {
+			return err
+		}
+	}
 	r.safe = l.front.upTo()
 	end := r.safe.offset
 	verdict, err := l.table.Check(&producerstate.Request{

@@ -292,7 +292,7 @@ func (l *Log) Epochs() []checkpoint.EpochEntry { return l.epochs.shown(l.front.l
 // A store begins an epoch by itself after a loss of records. Until a batch has that epoch,
 // BeginEpoch and AppendReplica take a lower one in its place.
 func (l *Log) BeginEpoch(epoch int32) error {
-	if err := l.writable(); err != nil {
+	if err := cmp.Or(l.writable(), refuseInCluster(l, "begin a leader epoch in")); err != nil {
 		return err
 	}
 	if err := l.appendMu.lockThawed(context.Background(), nil); err != nil {

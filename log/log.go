@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -157,6 +158,9 @@ func (l *Log) latch(deed string, cause error) error {
 		advice = "close the store and open it again"
 	}
 	err := fmt.Errorf("%w; %s: %s %s: %w", ErrLatched, advice, deed, l.o.Partition, cause)
+	if errors.Is(cause, quorum.ErrNotLeader) { // no fault of the device
+		err = fmt.Errorf("%s: %w", l.o.Partition, cause)
+	}
 	if !l.life.fail(err) {
 		return l.life.latched()
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -170,19 +171,22 @@ type Options struct {
 	Logger      *slog.Logger
 	Events      func(Event) // called without a lock held, possibly delayed; nil: none
 
-	gaps *logscan.Gaps // of SetSource; it overrides OwnOnly, Chained, LocalOnly and CompactedTo
+	role   quorum.Role   // the Backing, if it is that of a member of a cluster
+	member bool          // of SetSource
+	gaps   *logscan.Gaps // of SetSource; it overrides OwnOnly, Chained, LocalOnly and CompactedTo
 }
 
 // SetSource sets the options that describe the files of the log. It is for the store.
 func (o *Options) SetSource(s logscan.Source) {
 	o.FS, o.Dir, o.Partition, o.TopicID, o.Clean, o.Points, o.gaps = s.FS, s.Dir, s.Partition, s.TopicID, s.Clean, s.Points, &s.Gaps
 	o.Pieces, o.References, o.Journaled, o.JournalEnd = s.Pieces, s.References, s.Journaled, s.JournalEnd
+	o.member = s.Member
 }
 
 // source returns what the options say about the files of the log.
 func (o *Options) source() logscan.Source {
 	s := logscan.Source{FS: o.FS, Dir: o.Dir, Partition: o.Partition, TopicID: o.TopicID, Clean: o.Clean, Points: o.Points,
-		Pieces: o.Pieces, References: o.References, Journaled: o.Journaled, JournalEnd: o.JournalEnd}
+		Pieces: o.Pieces, References: o.References, Journaled: o.Journaled, JournalEnd: o.JournalEnd, Member: o.member}
 	if s.FS == nil {
 		s.FS = vfs.Machine()
 	}
@@ -214,6 +218,7 @@ func (o Options) withDefaults() Options {
 		o.Logger = slog.New(slog.DiscardHandler)
 	}
 	o.Config = o.Config.withDefaults()
+	o.role, _ = o.Backing.(quorum.Role)
 	return o
 }
 

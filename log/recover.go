@@ -126,6 +126,9 @@ func (p *loader) finishSwaps() error {
 func (p *loader) applyCuts(r *Recovery) (err error) {
 	l := p.log
 	for i, c := range p.plan.Cuts {
+		if p.source.Member {
+			break
+		}
 		reported := Event{Kind: EventTailCut, From: c.Offset, To: c.Offset, Bytes: c.Files.Size - c.Pos, ValidAfter: c.ValidAfter, Err: c.Err}
 		if i+1 < len(p.plan.Cuts) && p.plan.Cuts[i+1].Whole {
 			reported.To = p.plan.Cuts[i+1].Offset

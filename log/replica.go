@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -23,7 +24,7 @@ type ReplicaOptions struct {
 // all batches are appended or none. Only an I/O error or a crash can leave the first ones
 // in the log, each complete. For a state topic of a store it returns ErrInternalTopic.
 func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (Appended, error) {
-	if err := stateOfStore(l); err != nil {
+	if err := cmp.Or(stateOfStore(l), refuseInCluster(l, "append a replica's batches to")); err != nil {
 		return Appended{}, err
 	}
 	if err := l.admit(ctx); err != nil {
@@ -36,6 +37,11 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 	if err != nil {
 		return Appended{}, err
 	}
+	return l.appendRun(ctx, raw, &run, o.NoWait)
+}
+
+// appendRun appends batches that checkRun has checked.
+func (l *Log) appendRun(ctx context.Context, raw []byte, run *replicaRun, noWait bool) (_ Appended, err error) {
 	now := l.o.Now().UnixMilli()
 	safe := promise{offset: run.NextOffset()}
 	for again := true; again; {
@@ -43,7 +49,7 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 			break
 		}
 		safe.era = l.front.era()
-		err = l.appendReplicaLocked(raw, &run, now)
+		err = l.appendReplicaLocked(raw, run, now)
 		l.appendMu.Unlock()
 		again, err = l.again(ctx, err)
 	}
@@ -54,7 +60,7 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 		l.o.Files.CloseSome()
 	}
 	a := Appended{BaseOffset: run.BaseOffset, LastOffset: run.LastOffset(), Timestamp: batch.None, LogStart: l.front.logStart.Load()}
-	if !o.NoWait && l.level() == DurabilityFsync {
+	if !noWait && l.level() == DurabilityFsync {
 		return a, l.waitDurable(ctx, safe)
 	}
 	l.flushIfDue(DurabilityDefault, len(raw))
@@ -65,7 +71,8 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 // single batch. Its leader epoch is the oldest of all batches, or -1 if none has one.
 type replicaRun struct {
 	batch.Header
-	batches int
+	batches   int
+	committed bool // by the quorum of a cluster
 }
 
 // checkRun makes the checks that do not depend on the state of the log.
@@ -126,7 +133,7 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 	if l.active.Size() == 0 && h.LastOffset()-l.active.Base > math.MaxInt32 {
 		return fmt.Errorf("%w: offset %d is too far from the empty segment's base %d", ErrUnexpectedOffset, h.LastOffset(), l.active.Base)
 	}
-	if err := l.makeRoomLocked(&h, now, ReserveNone); err != nil {
+	if err := roomForRunLocked(l, h, run, now); err != nil {
 		return err
 	}
 	at, err := l.reserveLocked(run.BaseOffset, wal.RoomFor(len(raw), run.batches))

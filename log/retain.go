@@ -200,6 +200,14 @@ func (l *Log) isOlder(s *segment.Segment, now, than int64) (bool, error) {
 // advanceStart durably raises the log start, and then removes the segments below it. The
 // caller must hold maintainMu.
 func (l *Log) advanceStart(ctx context.Context, start int64) error {
+	if l.o.role != nil && start > l.front.logStart.Load() {
+		return commitStart(ctx, l, start)
+	}
+	return l.moveStart(ctx, start)
+}
+
+// moveStart is advanceStart for a log start that needs no quorum, or has it.
+func (l *Log) moveStart(ctx context.Context, start int64) error {
 	if start == l.front.logStart.Load() && l.segmentsBelow(start) == 0 {
 		return nil
 	}
@@ -268,6 +276,9 @@ func (l *Log) syncAll(ctx context.Context) error {
 	_, err := l.checkpoint(ctx)
 	if !errors.Is(err, ErrNoSpace) {
 		return err
+	}
+	if l.o.role != nil { // after a crash it ends at its recovery point, which must not be below its start
+		return l.o.Workers.withReserve(func() error { _, err := l.checkpoint(ctx); return err })
 	}
 	// The records may be all that has the leader epochs.
 	err = l.o.Workers.withReserve(func() error { return l.epochs.write(l.o.FS, l.o.Dir) })

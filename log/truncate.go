@@ -27,6 +27,9 @@ func (l *Log) Truncate(ctx context.Context, offset int64) error {
 	if err := stateOfStore(l); err != nil {
 		return err
 	}
+	if err := refuseInCluster(l, "truncate"); err != nil {
+		return err
+	}
 	return l.finish(ctx, func() error { return l.truncateAt(ctx, offset) })
 }
 

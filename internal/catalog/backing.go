@@ -22,10 +22,14 @@ type backing struct {
 
 // newBacking returns the backing of a catalog.
 func newBacking(c *Catalog) *backing {
-	return &backing{c: c, Manager: wal.NewManager(wal.Options{
+	o := wal.Options{
 		FS: c.o.Log.FS, Dir: c.dir, MemoryBytes: c.o.MemoryBytes, MappedBytes: c.o.TailBytes, JournalBytes: c.o.JournalBytes,
 		Manual: c.o.Manual, Full: c.journalFull,
-	})}
+	}
+	if c.member != nil {
+		o.Commit = c.member.commitRun
+	}
+	return &backing{c: c, Manager: wal.NewManager(o)}
 }
 
 // Writer implements log.Backing.

@@ -74,7 +74,7 @@ func (c *Catalog) noteBoot() error {
 	path := filepath.Join(c.dir, BootFile)
 	text, exists := c.readBoot()
 	atOS := func(t datadir.Topic) bool { return t.Durability(c.durability()) == log.DurabilityOS }
-	if c.durability() != log.DurabilityOS && !slices.ContainsFunc(c.manifest.Topics, atOS) {
+	if c.member != nil || c.durability() != log.DurabilityOS && !slices.ContainsFunc(c.manifest.Topics, atOS) {
 		if !exists {
 			return nil
 		}

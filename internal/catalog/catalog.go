@@ -28,29 +28,31 @@ type Catalog struct {
 	lookups atomic.Int64 // calls of Partition
 
 	// Set by Open.
-	o           Options
-	fs          vfs.FS
-	dir         string
-	lock        *datadir.Lock // nil if read-only
-	checkpoints *datadir.Checkpoints
-	workers     *log.Workers  // nil if read-only
-	backing     *backing      // nil if read-only or direct
-	reserve     *reserve      // nil if read-only
-	full        chan struct{} // half of the journal is full
-	drained     atomic.Bool   // Close has flushed the journal, and no half is freed any more
-	background  context.Context
-	stop        context.CancelFunc // ends background
-	loop        sync.WaitGroup     // the maintenance loop
-	found       datadir.Dir        // as Open read it
-	unseen      bool               // some logs were not opened, and may be unclean
-	node        bool               // the directory belongs to a Kafka node, or has one of its topics
-	cluster     map[string]int32   // partitions of each topic according to the cluster's metadata; nil: not known
-	maintained  maintenance        // used by the maintenance loop only
-	spanSaved   int64              // Clock.Since in ClockFile; used by the maintenance loop only
-	savedAt     int64              // ms, when ClockFile was written
-	recovery    *wal.Recovery      // set while Open recovers
-	ended       chan struct{}      // closed at the end of close; then closeErr is set
-	closeErr    error
+	o            Options
+	fs           vfs.FS
+	dir          string
+	lock         *datadir.Lock // nil if read-only
+	checkpoints  *datadir.Checkpoints
+	workers      *log.Workers  // nil if read-only
+	backing      *backing      // nil if read-only or direct
+	member       *Member       // nil in a plain store
+	reserve      *reserve      // nil if read-only
+	full         chan struct{} // half of the journal is full
+	drained      atomic.Bool   // Close has flushed the journal, and no half is freed any more
+	background   context.Context
+	stop         context.CancelFunc // ends background
+	loop         sync.WaitGroup     // the maintenance loop
+	found        datadir.Dir        // as Open read it
+	unseen       bool               // some logs were not opened, and may be unclean
+	manifestLost bool               // of a member; its partitions are not opened, and keep their points
+	node         bool               // the directory belongs to a Kafka node, or has one of its topics
+	cluster      map[string]int32   // partitions of each topic according to the cluster's metadata; nil: not known
+	maintained   maintenance        // used by the maintenance loop only
+	spanSaved    int64              // Clock.Since in ClockFile; used by the maintenance loop only
+	savedAt      int64              // ms, when ClockFile was written
+	recovery     *wal.Recovery      // set while Open recovers
+	ended        chan struct{}      // closed at the end of close; then closeErr is set
+	closeErr     error
 
 	changeMu sync.Mutex // held during a change of topics or partitions, also over I/O
 	// Guarded by changeMu.
@@ -144,6 +146,7 @@ func (c *Catalog) placeLocked(list ...*partition) {
 	for _, p := range list {
 		c.partitions[p.Partition] = p
 	}
+	c.member.stamp(list)
 	c.partitionMap.place(list...)
 }
 
@@ -321,7 +324,7 @@ func (c *Catalog) close(ctx context.Context) error {
 	spent := c.reserve.close() // first: the next steps may need the space
 	doubt := c.endChanges(ctx)
 	list := c.all()
-	settled := c.flushJournal(ctx, list)
+	settled := c.member.drained(ctx, c.flushJournal(ctx, list))
 	if c.workers != nil {
 		c.workers.Close()
 	}
@@ -330,7 +333,8 @@ func (c *Catalog) close(ctx context.Context) error {
 		return err
 	}
 	err = errors.Join(err, spent, settled, doubt)
-	whole := err == nil && !c.unseen && !c.deletionInPlace() && !slices.ContainsFunc(list, func(p *partition) bool { return p.err != nil && !p.missing })
+	c.member.closed(err)
+	whole := err == nil && !c.member.isBroken() && !c.unseen && !c.deletionInPlace() && !slices.ContainsFunc(list, func(p *partition) bool { return p.err != nil && !p.missing })
 	if e := c.checkpoints.Write(context.WithoutCancel(ctx), true); e != nil {
 		err = errors.Join(err, fmt.Errorf("write the checkpoints of %s: %w", c.dir, e))
 	}
@@ -414,7 +418,7 @@ func (c *Catalog) drainJournal(ctx context.Context, j *wal.Journal) error {
 
 // closeLog closes one log and records its points.
 func (c *Catalog) closeLog(ctx context.Context, p *partition) error {
-	if p.log == nil || c.o.ReadOnly {
+	if p.log == nil || c.o.ReadOnly || c.member.isBroken() {
 		return p.abandon()
 	}
 	if err := ctx.Err(); err != nil {

@@ -22,12 +22,9 @@ import (
 // commit writes the old manifest again. If that fails too, the change is in doubt: the error
 // wraps log.ErrOutcomeUnknown, and resolveDoubt tries again later.
 func (c *Catalog) commit(m *datadir.Manifest) error {
-	b, err := m.Encode(c.texts)
+	b, err := c.encode(m)
 	if err != nil {
 		return err
-	}
-	if len(b) > datadir.RootFileMax {
-		return fmt.Errorf("%w: topics and properties would take %d bytes in the manifest, at most %d are possible", ErrInvalidConfig, len(b), datadir.RootFileMax)
 	}
 	path := filepath.Join(c.dir, datadir.ManifestFile)
 	if err := vfs.WriteTemp(m.FS(c.fs), path+".tmp", b); err != nil {
@@ -47,6 +44,15 @@ func (c *Catalog) commit(m *datadir.Manifest) error {
 		err = fmt.Errorf("%w: %w", log.ErrOutcomeUnknown, err)
 	}
 	return err
+}
+
+// encode returns the file of a manifest, or an error if Open could not read it.
+func (c *Catalog) encode(m *datadir.Manifest) ([]byte, error) {
+	b, err := m.Encode(c.texts)
+	if len(b) > datadir.RootFileMax {
+		return nil, fmt.Errorf("%w: topics and properties would take %d bytes in the manifest, at most %d are possible", ErrInvalidConfig, len(b), datadir.RootFileMax)
+	}
+	return b, err
 }
 
 // resolveDoubt writes the manifest again if the file may differ from it, because a change
@@ -154,16 +160,13 @@ func (c *Catalog) createLocked(ctx context.Context, name string, config TopicCon
 			return fmt.Errorf("%w: it collides with topic %q, as '.' and '_' are one in Kafka's metrics", topic.ErrInvalidName, t.Name)
 		}
 	}
-	if err := c.finishDeletions(name); err != nil {
-		return err
-	}
 	t := datadir.Topic{Name: name, Partitions: int32(config.Partitions), Compacted: config.Cleanup&CleanupCompact != 0}
 	if _, err := rand.Read(t.ID[:]); err != nil {
 		return err
 	}
 	config.Partitions = 0 // manifestTopic.partitions has it
 	t.Config = &config
-	return c.grow(ctx, t, 0)
+	return c.enact(ctx, &datadir.Change{Topics: []datadir.Topic{t}})
 }
 
 // AddPartitions increases the number of partitions of a topic to total. Errors:
@@ -190,19 +193,19 @@ func (c *Catalog) addLocked(ctx context.Context, name string, total int) error {
 	case total <= int(t.Partitions) || total > PartitionsMax:
 		return fmt.Errorf("%w: it has %d partitions, want more than that and at most %d", ErrInvalidConfig, t.Partitions, PartitionsMax)
 	}
-	from := t.Partitions
 	t.Partitions = int32(total)
-	return c.grow(ctx, t, from)
+	return c.enact(ctx, &datadir.Change{Topics: []datadir.Topic{t}})
 }
 
 // grow creates the partitions of a topic from an index on: first the directories, then the
 // manifest, then the logs.
-func (c *Catalog) grow(ctx context.Context, t datadir.Topic, from int32) error {
+func (c *Catalog) grow(ctx context.Context, ch *datadir.Change, from int32) error {
+	t := ch.Topics[0]
 	var members []datadir.Member
 	for i := from; i < t.Partitions; i++ {
 		members = append(members, datadir.Member{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t})
 	}
-	if err := c.reserve.roomForMore(); err != nil {
+	if err := c.prepareGrow(ch, members); err != nil {
 		return err
 	}
 	if err := c.makeDirs(members); err != nil {
@@ -210,7 +213,7 @@ func (c *Catalog) grow(ctx context.Context, t datadir.Topic, from int32) error {
 		return err
 	}
 	before := c.manifest
-	if err := c.commit(before.With(t)); err != nil {
+	if err := c.decide(ch); err != nil {
 		if !c.inDoubt.Load() { // otherwise the file may name them
 			c.unmakeDirs(members)
 		}
@@ -219,7 +222,17 @@ func (c *Catalog) grow(ctx context.Context, t datadir.Topic, from int32) error {
 	for _, m := range members {
 		c.checkpoints.Add(m.Partition, log.Points{})
 	}
-	list, err := c.openMembers(ctx, members)
+	var list []*partition
+	var err error
+	if !ch.Committed {
+		err = c.reserve.roomForMore() // the manifest may have taken the space
+	}
+	if err == nil {
+		list, err = c.openMembers(ctx, members)
+	}
+	if err != nil && ch.Committed {
+		return err
+	}
 	if err != nil {
 		return errors.Join(err, c.undoGrow(before, t, from, members, err))
 	}
@@ -228,6 +241,20 @@ func (c *Catalog) grow(ctx context.Context, t datadir.Topic, from int32) error {
 	c.enterLocked(t)
 	c.placeLocked(list...)
 	return nil
+}
+
+// prepareGrow removes what a deleted topic of the same name has left. A committed change cannot be
+// refused, so it also gets the last space, and directories in its way are renamed.
+func (c *Catalog) prepareGrow(ch *datadir.Change, members []datadir.Member) error {
+	if len(members) > 0 && members[0].Partition.Index == 0 {
+		if err := c.finishDeletions(ch.Topics[0].Name); err != nil {
+			return err
+		}
+	}
+	if ch.Committed {
+		return c.clearWay(members)
+	}
+	return c.reserve.roomForMore()
 }
 
 // makeDirs creates the directories of new partitions, durably.
@@ -276,9 +303,6 @@ func (c *Catalog) unmakeDirs(members []datadir.Member) {
 
 // openMembers opens the logs of new partitions.
 func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]*partition, error) {
-	if err := c.reserve.roomForMore(); err != nil { // the manifest may have taken the space
-		return nil, err
-	}
 	list := make([]*partition, len(members))
 	err := inParallel(len(list), c.o.Parallelism, func(i int) error {
 		// There is nothing to recover in a new partition, and nothing that a crash could take.
@@ -378,19 +402,11 @@ func (c *Catalog) alterLocked(ctx context.Context, name string, config TopicConf
 			return err
 		}
 	}
-	if err := c.commit(c.manifest.With(t)); err != nil {
-		if levelChanges && c.inDoubt.Load() {
-			c.refuse(list, err)
-		}
-		return err
+	err := c.enact(ctx, &datadir.Change{Topics: []datadir.Topic{t}})
+	if err != nil && levelChanges && c.inDoubt.Load() {
+		c.refuse(list, err)
 	}
-	c.mu.Lock()
-	c.topics[name] = t
-	c.mu.Unlock()
-	for _, p := range list {
-		own(p.log).SetConfig(wanted)
-	}
-	return nil
+	return err
 }
 
 // refuse takes partitions out of service until Reopen, because recovery might use another

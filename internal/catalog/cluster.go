@@ -18,6 +18,9 @@ import (
 // readCluster finds out whether the directory belongs to a Kafka node, and which topics the
 // cluster has.
 func (c *Catalog) readCluster(m *datadir.Manifest) error {
+	if m.IsMember() { // it has all partitions, wherever they came from
+		return nil
+	}
 	_, err := c.fs.Stat(filepath.Join(c.dir, checkpoint.MetaFile))
 	if c.node = err == nil; err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err

@@ -44,14 +44,19 @@ func (c *Catalog) deleteLocked(ctx context.Context, name string) error {
 	if (topic.Partition{Topic: name}).Internal() {
 		return fmt.Errorf("%w: it holds the state of transactions or groups", ErrInternalTopic)
 	}
-	next := c.manifest.Without(name)
-	doubt := c.commit(next)
+	return c.enact(ctx, &datadir.Change{Drop: name})
+}
+
+// drop applies the deletion of a topic.
+func (c *Catalog) drop(ch *datadir.Change) error {
+	name := ch.Drop
+	doubt := c.decide(ch)
 	if doubt != nil && !c.inDoubt.Load() {
 		return doubt
 	}
 	// If the outcome is in doubt, continue: nothing may be acknowledged to a topic that may be
 	// gone after a crash, and the caller wants it gone.
-	c.manifest = next
+	c.manifest = c.manifest.After(ch)
 	c.mu.Lock()
 	delete(c.names, c.topics[name].ID)
 	delete(c.topics, name)

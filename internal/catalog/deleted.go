@@ -16,12 +16,14 @@ import (
 // changeMu.
 func (c *Catalog) partOfBroker() bool {
 	i, found := c.manifest.Find(topic.TransactionState)
-	return c.node || found && c.manifest.Topics[i].Foreign
+	return c.node || c.member == nil && found && c.manifest.Topics[i].Foreign
 }
 
 // Elsewhere reports whether partitions of a topic that are not here may be in another
 // directory of the cluster. If the cluster's metadata is not here, it returns true.
-func (c *Catalog) Elsewhere(name string) bool { return c.cluster == nil || c.cluster[name] > 0 }
+func (c *Catalog) Elsewhere(name string) bool {
+	return c.member == nil && (c.cluster == nil || c.cluster[name] > 0)
+}
 
 // Deleted returns the names of deleted topics that the manifest keeps.
 func (c *Catalog) Deleted() (names []string) {

@@ -94,3 +94,21 @@ func (c *Catalog) refusePartition() error {
 	}
 	return fmt.Errorf("%w; open %s, and in it the partition %s", ErrPartitionDir, filepath.Dir(filepath.Clean(c.dir)), filepath.Base(c.dir))
 }
+
+// LockDir locks a data directory for a node of a cluster, which may open it several times. It creates
+// the directory as Open does, and returns its path as Catalog.Dir does.
+func LockDir(fsys vfs.FS, dir string) (path string, lock *datadir.Lock, err error) {
+	c := &Catalog{o: Options{Dir: dir}, fs: fsys}
+	c.o.Log.FS = fsys
+	if err := c.o.absoluteDir(); err != nil {
+		return "", nil, err
+	}
+	c.dir = c.o.Dir
+	if _, err = c.findDir(); err == nil {
+		lock, err = datadir.LockDir(fsys, c.dir)
+	}
+	if err != nil {
+		return "", nil, fmt.Errorf("open data directory %s: %w%s", c.dir, err, datadir.Advice(err))
+	}
+	return c.dir, lock, nil
+}

@@ -66,7 +66,7 @@ func (c *Catalog) beginEpochAgain(m datadir.Member, l *log.Log, visible int64) e
 
 // beginEpoch decides on the epoch of one log, and updates its entry in next.
 func (c *Catalog) beginEpoch(next leaderepoch.Table, m datadir.Member, l *log.Log, byClock int32) {
-	if c.o.Log.Replicated { // the caller elects the leaders
+	if c.elected() {
 		return
 	}
 	// Kafka's controller counts the epochs of its topics, and continues with its own number when it
@@ -87,6 +87,9 @@ func (c *Catalog) beginEpoch(next leaderepoch.Table, m datadir.Member, l *log.Lo
 	awaitEpoch(l, e)
 }
 
+// elected reports whether the leader epochs come from elections.
+func (c *Catalog) elected() bool { return c.o.Log.Replicated || c.o.Node.Lock != nil }
+
 // awaitEpoch gives a log the epoch of its entry, if no batch has it yet.
 func awaitEpoch(l *log.Log, e leaderepoch.Entry) {
 	if e.Awaits(own(l).Found()) {
@@ -104,7 +107,7 @@ func (c *Catalog) epochByClock() int32 {
 
 // recordEpochs makes a table durable if it has changed.
 func (c *Catalog) recordEpochs(next leaderepoch.Table) error {
-	if c.o.ReadOnly || c.o.Log.Replicated || maps.Equal(next, c.epochs) {
+	if c.o.ReadOnly || c.elected() || maps.Equal(next, c.epochs) {
 		return nil
 	}
 	if err := next.Write(c.fs, c.dir); err != nil {

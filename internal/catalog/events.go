@@ -12,6 +12,9 @@ type Event = storage.Event
 
 // logEvent passes on an event of a log, which has already written it to the logger.
 func (c *Catalog) logEvent(e log.Event) {
+	if c.member != nil && e.Kind == log.EventLatched { // opening again cuts the log, and its entries are applied again
+		_ = c.member.fail(e.Err)
+	}
 	if c.o.Events == nil {
 		return
 	}

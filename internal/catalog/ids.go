@@ -32,22 +32,22 @@ func (c *Catalog) reserveIDsLocked(ctx context.Context, n int, least int64) (fir
 	if err := errors.Join(c.changeable(), ctx.Err()); err != nil {
 		return 0, err
 	}
-	m := *c.manifest
-	first = max(m.IDs.End, least+1)
-	if m.IDs == (datadir.IDRange{}) {
+	ids := c.manifest.IDs
+	first = max(ids.End, least+1)
+	if ids == (datadir.IDRange{}) {
 		switch _, err := c.fs.Stat(filepath.Join(c.dir, checkpoint.MetaFile)); {
 		case err == nil:
 			first = max(first, datadir.KafkaIDs)
 		case !errors.Is(err, fs.ErrNotExist):
 			return 0, err
 		}
-		m.IDs.First = first
+		ids.First = first
 	}
 	if first > math.MaxInt64-int64(n) {
 		return 0, fmt.Errorf("catalog: producer ids end at %d, there are not %d above %d", int64(math.MaxInt64), n, first)
 	}
-	m.IDs.End = first + int64(n)
-	if err := c.commit(&m); err != nil {
+	ids.End = first + int64(n)
+	if err := c.enact(ctx, &datadir.Change{IDs: ids}); err != nil {
 		return 0, err
 	}
 	return first, nil

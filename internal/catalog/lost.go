@@ -58,8 +58,14 @@ func (c *Catalog) ForgetLost(ctx context.Context, names ...string) error {
 }
 
 func (c *Catalog) forgetLostLocked(ctx context.Context, names []string) error {
-	m, changed := c.manifest.WithLost(func(t *datadir.Topic) bool { return t.Lost && len(names) > 0 && !slices.Contains(names, t.Name) })
-	if !changed {
+	ch := &datadir.Change{}
+	for _, t := range c.manifest.Topics {
+		if t.Lost && (len(names) == 0 || slices.Contains(names, t.Name)) {
+			t.Lost = false
+			ch.Topics = append(ch.Topics, t)
+		}
+	}
+	if len(ch.Topics) == 0 {
 		return nil
 	}
 	if err := c.changeable(); err != nil {
@@ -68,5 +74,5 @@ func (c *Catalog) forgetLostLocked(ctx context.Context, names []string) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	return c.commit(m)
+	return c.enact(ctx, ch)
 }

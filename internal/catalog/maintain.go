@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -249,7 +250,7 @@ func (c *Catalog) retain() {
 		return
 	}
 	for _, p := range c.serving() {
-		if _, err := p.log.Retain(c.background); err != nil {
+		if err := c.retainLog(p.log); err != nil {
 			c.failed(p.Partition, "retention", err)
 		}
 	}
@@ -272,7 +273,7 @@ func (c *Catalog) expire() {
 // failed reports an error of background work, unless the store was closed or the topic
 // deleted.
 func (c *Catalog) failed(tp topic.Partition, what string, err error) {
-	if errors.Is(err, log.ErrClosed) || c.background.Err() != nil {
+	if errors.Is(err, log.ErrClosed) || errors.Is(err, quorum.ErrNotLeader) || c.background.Err() != nil {
 		return
 	}
 	c.event(Event{Kind: storage.EventMaintenanceFailed, Partition: tp, File: what, Err: err})

@@ -38,6 +38,9 @@ func Open(o Options) (*Catalog, error) {
 		o.Log.FS = &vfs.Retry{FS: o.Log.FS, Relieve: files.Relieve}
 	}
 	c := &Catalog{o: o, fs: o.Log.FS, dir: o.Dir, full: make(chan struct{}, 1), ended: make(chan struct{}), texts: datadir.TopicTexts{}}
+	if o.Node.Member {
+		c.member = &Member{c: c}
+	}
 	if !o.Direct && !o.ReadOnly {
 		c.backing = newBacking(c)
 	}
@@ -51,11 +54,14 @@ func Open(o Options) (*Catalog, error) {
 
 func (c *Catalog) open() error {
 	made, err := c.findDir()
+	if err == nil && !made {
+		err = c.refuseMember(nil)
+	}
 	if err != nil {
 		return err
 	}
 	if !c.o.ReadOnly {
-		if c.lock, err = datadir.LockDir(c.fs, c.dir); err != nil {
+		if c.lock, err = c.lockDir(); err != nil {
 			return errors.Join(err, c.unmake(made))
 		}
 		if c.o.Manual {
@@ -154,6 +160,9 @@ func (s *survey) close() error {
 // read reads everything and changes nothing.
 func (c *Catalog) read() (*survey, error) {
 	d := datadir.Read(c.fs, c.dir, c.o.MetadataDir)
+	if err := c.readMember(d); err != nil {
+		return nil, err
+	}
 	m := d.Manifest
 	if err := cmp.Or(d.Flaws.Of(datadir.ManifestFile), d.Flaws.Unreadable()); err != nil {
 		return nil, err
@@ -167,15 +176,16 @@ func (c *Catalog) read() (*survey, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.unseen = len(future) > 0 && !d.Marked
+	c.unseen = c.manifestLost || len(future) > 0 && !d.Marked
 	s := &survey{future: future}
 	s.manifest, s.members = datadir.Resolve(m, dirs)
 	s.changed = !datadir.EqualTopics(m, s.manifest)
+	c.refuseBehind(d, s.members)
 	c.reportLeftOut(dirs, s.members)
 	c.reportWrongIDs(s.manifest, dirs)
 	if !c.found.Clean {
 		s.loaded = c.o.ReadOnly
-		if !c.sameBoot() {
+		if !m.IsMember() && !c.sameBoot() {
 			s.restarted, s.standard = true, c.formerLevel(m)
 			var lost bool
 			s.manifest, lost = s.manifest.AfterPowerLoss(s.standard)
@@ -198,7 +208,7 @@ func (c *Catalog) read() (*survey, error) {
 
 // reportFlaws reports the damaged files of points, which count as empty.
 func (c *Catalog) reportFlaws(d *datadir.Dir) {
-	for _, name := range []string{checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile} {
+	for _, name := range []string{checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile, datadir.AppliedFile} {
 		err := d.Flaws.Of(name)
 		if err == nil && d.NoPoints && name == checkpoint.RecoveryPointFile {
 			err = errPointsLost
@@ -274,7 +284,7 @@ func (c *Catalog) load(m datadir.Member) (*partition, error) {
 // may make the recovery point that was read too high. It reads the points again.
 func (c *Catalog) changedMeanwhile(tp topic.Partition, err error) bool {
 	moved := errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
-	if !moved && !errors.Is(err, log.ErrCorrupt) {
+	if !moved && !errors.Is(err, log.ErrCorrupt) || c.manifest.IsMember() {
 		return false
 	}
 	now, flaws := datadir.ReadCheckpoints(c.fs, c.dir)
@@ -309,7 +319,9 @@ func (c *Catalog) logOptions(m datadir.Member, points log.Points, clean bool) lo
 		}
 		c.mu.RUnlock()
 		o.Checkpoints, o.Workers = c.checkpoints, c.workers
-		if c.backing != nil {
+		if c.member != nil {
+			o.Backing = memberBacking{c.backing, c.member}
+		} else if c.backing != nil {
 			o.Backing = c.backing
 		}
 	}
@@ -352,7 +364,9 @@ func (c *Catalog) begin(s *survey) error {
 	}
 	// Partitions of state topics that are not here still count: they determine which partition
 	// an id belongs to.
-	c.checkpoints.Keep(kept, slices.Concat(s.future, c.checkpoints.StatePartitions()))
+	if !c.manifestLost {
+		c.checkpoints.Keep(kept, slices.Concat(s.future, c.checkpoints.StatePartitions()))
+	}
 	if err := c.recoverAll(); err != nil {
 		return err
 	}
@@ -382,7 +396,7 @@ func (c *Catalog) begin(s *survey) error {
 	}
 	c.reserve.Regain()
 	c.catchUp()
-	return c.noteBoot()
+	return errors.Join(c.noteBoot(), c.member.start())
 }
 
 // recoverAll recovers the logs in parallel.

@@ -55,6 +55,7 @@ type Options struct {
 	machineClock bool
 	// HoldRetention postpones retention until the first Reconfigure, which may change it.
 	HoldRetention bool
+	Node          Node
 	sizes         *sizes
 	Events        func(Event) // may be nil; must not call methods that change the catalog, since changeMu may be held
 }

@@ -57,9 +57,9 @@ func (c *Catalog) setPropertyLocked(ctx context.Context, name, value string) err
 	if err := errors.Join(c.changeable(), ctx.Err()); err != nil {
 		return err
 	}
-	m := c.manifest.WithProperties(map[string]string{name: value})
+	ch := &datadir.Change{Properties: map[string]string{name: value}}
 	size := 0
-	for name, value := range m.Properties {
+	for name, value := range c.manifest.After(ch).Properties {
 		if name != kraft.AccessProperty { // the broker replaces it by properties that count
 			size += len(name) + len(value)
 		}
@@ -67,11 +67,5 @@ func (c *Catalog) setPropertyLocked(ctx context.Context, name, value string) err
 	if size > PropertiesBytesMax {
 		return fmt.Errorf("%w: all properties together have %d bytes, at most %d are possible", ErrInvalidConfig, size, PropertiesBytesMax)
 	}
-	if err := c.commit(m); err != nil {
-		return err
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.properties = m.Properties
-	return nil
+	return c.enact(ctx, ch)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync/atomic"
 
@@ -46,18 +47,20 @@ func (c *Catalog) Reconfigure(ctx context.Context, r Reconfiguration) error {
 }
 
 func (c *Catalog) reconfigureLocked(ctx context.Context, r *Reconfiguration) error {
+	if err := c.o.checkBatchSize(r.Sizes); err != nil {
+		return err
+	}
 	if len(r.Topics)+len(r.Properties) > 0 {
 		if err := errors.Join(c.changeable(), ctx.Err()); err != nil {
 			return err
 		}
-		m, err := c.reconfigured(r)
+		ch, err := c.reconfigured(r)
 		if err != nil {
 			return err
 		}
-		if err := c.commit(m); err != nil {
+		if err := c.enact(ctx, ch); err != nil {
 			return err
 		}
-		c.setTopics(m)
 	}
 	// The logs get their configuration before retention is released.
 	o := c.o
@@ -73,16 +76,15 @@ func (c *Catalog) reconfigureLocked(ctx context.Context, r *Reconfiguration) err
 	return nil
 }
 
-// reconfigured returns the manifest after a change.
-func (c *Catalog) reconfigured(r *Reconfiguration) (*datadir.Manifest, error) {
-	m := c.manifest.WithProperties(r.Properties)
-	m.Topics = slices.Clone(m.Topics)
-	for name, config := range r.Topics {
-		i, found := m.Find(name)
+// reconfigured validates a reconfiguration, and returns it as a change of the manifest.
+func (c *Catalog) reconfigured(r *Reconfiguration) (*datadir.Change, error) {
+	ch := &datadir.Change{Properties: r.Properties}
+	for _, name := range slices.Sorted(maps.Keys(r.Topics)) {
+		i, found := c.manifest.Find(name)
 		if !found {
 			return nil, fmt.Errorf("topic %q: %w", name, ErrUnknownPartition)
 		}
-		t := &m.Topics[i]
+		t, config := c.manifest.Topics[i], r.Topics[name]
 		config.Partitions, config.Durability = 0, 0
 		if t.Config != nil {
 			config.Durability = t.Config.Durability
@@ -91,6 +93,7 @@ func (c *Catalog) reconfigured(r *Reconfiguration) (*datadir.Manifest, error) {
 			return nil, fmt.Errorf("topic %q: %w", name, err)
 		}
 		t.Config, t.Compacted = &config, t.Compacted || config.Cleanup&CleanupCompact != 0
+		ch.Topics = append(ch.Topics, t)
 	}
-	return m, nil
+	return ch, nil
 }

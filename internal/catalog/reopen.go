@@ -33,10 +33,13 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 	if p == nil {
 		return ErrUnknownPartition
 	}
+	if p.log != nil && p.log.Failed() == nil {
+		return nil
+	}
+	if c.member != nil {
+		return fmt.Errorf("%w: a node of a cluster opens or copies its partitions by itself", log.ErrOwned)
+	}
 	if p.log != nil {
-		if p.log.Failed() == nil {
-			return nil
-		}
 		// The journal drops what is queued of a log when it is abandoned. So flush that first:
 		// other logs have what was published later.
 		if j := c.journal(); j != nil {

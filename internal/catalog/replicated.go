@@ -13,6 +13,9 @@ import (
 // according to Kafka's metadata, if that is here. Kafka compares replicas by offset and leader
 // epoch, and does not notice records that only one of them has.
 func (c *Catalog) warnReplicated() {
+	if c.member != nil {
+		return
+	}
 	e := Event{Kind: storage.EventReplicated, File: filepath.Join(c.metadataDir(), kraft.Dir)}
 	list, err := kraft.ReadReplicated(c.fs, c.metadataDir())
 	if err != nil {

@@ -43,6 +43,7 @@ func (c *Catalog) has(name string, m *datadir.Manifest) bool {
 var writtenAnew = []string{
 	datadir.ManifestFile, datadir.LockFile, checkpoint.CleanShutdownFile, checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile,
 	wal.JournalFile, wal.RescueFile, wal.BufferFile, ReserveFile, leaderepoch.File,
+	datadir.AppliedFile, datadir.NodeFile, VerifiedFile,
 }
 
 // writeRoot writes the files at the root, the clean mark last.

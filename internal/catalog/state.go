@@ -76,6 +76,9 @@ func (s StateLogs) Partition(tp topic.Partition) (*log.Log, error) { return s.ca
 // proveStates determines how many partitions the state topics that Kafka created have, and
 // corrects numbers that an earlier opening stored.
 func (c *Catalog) proveStates(s *survey) error {
+	if s.manifest.IsMember() {
+		return nil
+	}
 	c.node = c.node || slices.ContainsFunc(s.manifest.Topics, func(t datadir.Topic) bool { return t.Foreign })
 	for _, name := range [...]string{topic.ConsumerOffsets, topic.TransactionState} {
 		i, found := s.manifest.Find(name)
@@ -121,7 +124,7 @@ func (c *Catalog) stored(t datadir.Topic) int32 {
 // it again. A state topic that was created here has one partition.
 func (c *Catalog) vacant(t *datadir.Topic) bool {
 	here := c.partitionMap.of(t.Name)
-	return datadir.IsState(t.Name) && (t.Foreign && len(here) == 0 || !t.Foreign && len(here) == 1 && here[0].missing)
+	return c.member == nil && datadir.IsState(t.Name) && (t.Foreign && len(here) == 0 || !t.Foreign && len(here) == 1 && here[0].missing)
 }
 
 // Former reports whether an earlier opening may have put records of a state topic into wrong

@@ -35,7 +35,7 @@ func (o *Options) validate(t TopicConfig) error {
 	if t.SegmentBytes == 0 {
 		t.SegmentBytes = cmp.Or(o.SegmentBytes, log.DefaultSegmentBytes)
 	}
-	return t.Validate()
+	return cmp.Or(t.Validate(), o.checkBatchSize(t))
 }
 
 // logConfig returns the configuration for the logs of a topic. A topic without stored
@@ -46,7 +46,7 @@ func (o *Options) logConfig(name string, t *TopicConfig) log.Config {
 		ProducerExpiration: o.ProducerExpiration, ProducersMax: o.ProducersMax,
 	}
 	if t != nil {
-		if t.Durability != log.DurabilityDefault {
+		if t.Durability != log.DurabilityDefault && !o.Node.Member { // a cluster has no level os
 			c.Durability = t.Durability
 		}
 		if t.SegmentBytes != 0 {

@@ -49,6 +49,7 @@ type Checkpoints struct {
 	durable uint64                    // version that the files have
 	marks   bool                      // the next rewrite must include high watermarks
 	round   *round                    // rewrite in progress, or nil
+	applied *applied                  // of a member, whose points are in AppliedFile only; else nil
 	Writes  int64                     // rewrites so far
 }
 
@@ -193,6 +194,9 @@ func (b *Checkpoints) Drop(partitions []topic.Partition) {
 	defer b.Mu.Unlock()
 	for _, p := range partitions {
 		delete(b.cleaned, p)
+		if b.applied != nil {
+			delete(b.applied.damage, p)
+		}
 		if _, known := b.Points[p]; !known {
 			continue
 		}
@@ -262,6 +266,9 @@ func (b *Checkpoints) Write(ctx context.Context, marks bool) error {
 
 // rewriteLocked writes the files once. It unlocks mu during the I/O.
 func (b *Checkpoints) rewriteLocked() error {
+	if b.applied != nil {
+		return b.rewriteAppliedLocked()
+	}
 	r := &round{done: make(chan struct{}), version: b.version}
 	b.round = r
 	next := b.content

@@ -120,6 +120,9 @@ func Read(fsys vfs.FS, path, metadataDir string) *Dir {
 	var flaws Flaws
 	d.Checkpoints, flaws = ReadCheckpoints(fsys, path)
 	d.Flaws = append(d.Flaws, flaws...)
+	if m.IsMember() {
+		d.readApplied(m.Membership.Cluster)
+	}
 	d.UseManifest(m)
 	return d
 }

@@ -32,6 +32,8 @@ import (
 //	oncelog.boot                         the boot, if a topic is at level os    read, written
 //	oncelog.clock                        when the directory was in use          read, written
 //	oncelog.epochs                       leader epochs that began after a loss  package leaderepoch
+//	oncelog.applied                      the points of a member of a cluster    in place of Kafka's three files
+//	oncelog.node, oncelog.raft/          a member's votes and entries           package cluster
 //
 // Anything else is left alone.
 const (

@@ -29,6 +29,9 @@ func LockDir(fsys vfs.FS, dir string) (*Lock, error) {
 	return l, nil
 }
 
+// Lent returns the lock for a user that must not release it.
+func (l *Lock) Lent() *Lock { return &Lock{closer: io.NopCloser(nil)} }
+
 // Release unlocks the directory. The file stays, as Kafka's does.
 func (l *Lock) Release() error { return l.closer.Close() }
 

@@ -35,8 +35,12 @@ type IDRange struct{ First, End int64 }
 // would be taken for one, and batches of the second for duplicates.
 const KafkaIDs = 1 << 48
 
-// manifestVersion is the version that is written, and the newest that can be read.
-const manifestVersion = 1
+// Versions of the manifest. Only a member of a cluster has the second, which keeps programs that
+// know nothing of clusters out of its directory.
+const (
+	plainVersion  = 1
+	memberVersion = 2
+)
 
 // Manifest has the topics, and what else is not in their directories. It is not modified once
 // it is written: a change makes a copy.
@@ -52,10 +56,11 @@ const manifestVersion = 1
 // The checksum is xxHash64 of all bytes before its own line. It is checked before anything is
 // parsed.
 type Manifest struct {
-	InUse     InUse
-	Topics    []Topic    // ascending by name
-	Deletions []Deletion // topics whose directories are being removed
-	IDs       IDRange    // producer ids reserved in this directory
+	Membership Membership // zero in a plain store
+	InUse      InUse
+	Topics     []Topic    // ascending by name
+	Deletions  []Deletion // topics whose directories are being removed
+	IDs        IDRange    // producer ids reserved in this directory
 	// Properties are texts that the program stores by name. The map is not modified.
 	Properties map[string]string
 }
@@ -150,6 +155,7 @@ func (m *Manifest) Deleted(d Deletion, keepName bool) *Manifest {
 type (
 	manifestJSON struct {
 		Version   int            `json:"version"`
+		Member    *memberJSON    `json:"member,omitempty"`
 		Memory    *memoryJSON    `json:"memory,omitempty"`
 		Topics    []topicJSON    `json:"topics"`
 		Deletions []deletionJSON `json:"deletions,omitempty"`
@@ -223,8 +229,8 @@ func DecodeManifest(b []byte) (*Manifest, error) {
 	if err := json.Unmarshal(b, &head); err != nil {
 		return nil, bad("%v", err)
 	}
-	if head.Version > manifestVersion {
-		return nil, fmt.Errorf("%w: %s has version %d, this program reads up to %d; use a newer one", wal.ErrNewerFormat, ManifestFile, head.Version, manifestVersion)
+	if head.Version > memberVersion {
+		return nil, fmt.Errorf("%w: %s has version %d, this program reads up to %d; use a newer one", wal.ErrNewerFormat, ManifestFile, head.Version, memberVersion)
 	}
 	var file manifestJSON
 	d := json.NewDecoder(bytes.NewReader(b))
@@ -243,7 +249,11 @@ func DecodeManifest(b []byte) (*Manifest, error) {
 }
 
 func (file *manifestJSON) manifest() (*Manifest, error) {
-	m := &Manifest{Properties: file.Properties}
+	member, err := file.Member.decode(file.Version)
+	if err != nil {
+		return nil, err
+	}
+	m := &Manifest{Membership: member, Properties: file.Properties}
 	if s := file.Memory; s != nil {
 		m.InUse = InUse{State: wal.State{Journal: s.Journal, Mapped: s.Tail}}
 		var err error
@@ -263,19 +273,15 @@ func (file *manifestJSON) manifest() (*Manifest, error) {
 		}
 	}
 	for _, t := range file.Topics {
-		id, err := decodeID(t.Name, t.ID, t.Partitions)
+		topic, err := t.decode()
 		if err != nil {
 			return nil, err
-		}
-		config, err := decodeConfig(t.Config)
-		if err != nil {
-			return nil, fmt.Errorf("topic %q: %w", t.Name, err)
 		}
 		i, found := m.Find(t.Name)
 		if found {
 			return nil, fmt.Errorf("topic %q is there twice", t.Name)
 		}
-		m.Topics = slices.Insert(m.Topics, i, Topic{Name: t.Name, ID: id, Partitions: t.Partitions, Foreign: t.Foreign, Compacted: t.Compacted, Lost: t.Lost, Config: config})
+		m.Topics = slices.Insert(m.Topics, i, topic)
 	}
 	for _, d := range file.Deletions {
 		id, err := decodeID(d.Name, d.ID, d.Partitions)
@@ -285,6 +291,18 @@ func (file *manifestJSON) manifest() (*Manifest, error) {
 		m.Deletions = append(m.Deletions, Deletion{Name: d.Name, ID: id, Partitions: d.Partitions})
 	}
 	return m, nil
+}
+
+func (t *topicJSON) decode() (Topic, error) {
+	id, err := decodeID(t.Name, t.ID, t.Partitions)
+	if err != nil {
+		return Topic{}, err
+	}
+	config, err := decodeConfig(t.Config)
+	if err != nil {
+		return Topic{}, fmt.Errorf("topic %q: %w", t.Name, err)
+	}
+	return Topic{Name: t.Name, ID: id, Partitions: t.Partitions, Foreign: t.Foreign, Compacted: t.Compacted, Lost: t.Lost, Config: config}, nil
 }
 
 // decodeID checks the fields that identify a topic.

@@ -32,7 +32,10 @@ const noTopics = "\"topics\": []"
 // Encode returns the contents of the file. It takes the texts of unchanged topics from known,
 // and updates that; nil is allowed.
 func (m *Manifest) Encode(known TopicTexts) ([]byte, error) {
-	file := manifestJSON{Version: manifestVersion, Topics: []topicJSON{}, Properties: m.Properties, Checksum: checksum(nil)}
+	file := manifestJSON{Version: plainVersion, Topics: []topicJSON{}, Properties: m.Properties, Checksum: checksum(nil)}
+	if m.IsMember() {
+		file.Version, file.Member = memberVersion, &memberJSON{Cluster: hex.EncodeToString(m.Membership.Cluster[:]), Index: m.Membership.Index}
+	}
 	if s := m.InUse; s.Journal || s.Mapped {
 		file.Memory = &memoryJSON{Journal: s.Journal, Tail: s.Mapped, Durability: s.Durability.String()}
 		if s.Store != ([16]byte{}) {
@@ -86,6 +89,15 @@ func (t *Topic) encode(known TopicTexts) ([]byte, error) {
 	if was, ok := known[t.Name]; ok && was.of == *t {
 		return was.text, nil
 	}
+	b, err := json.MarshalIndent(t.stored(), "    ", "  ")
+	if err == nil && known != nil {
+		known[t.Name] = topicText{*t, b}
+	}
+	return b, err
+}
+
+// stored returns the topic as the file has it.
+func (t *Topic) stored() topicJSON {
 	partitions := t.Partitions
 	switch {
 	case t.Unproven: // 0 makes every opening count again
@@ -93,12 +105,7 @@ func (t *Topic) encode(known TopicTexts) ([]byte, error) {
 	case t.Former > 0:
 		partitions = t.Former
 	}
-	b, err := json.MarshalIndent(topicJSON{Name: t.Name, ID: encodeID(t.ID), Partitions: partitions,
-		Foreign: t.Foreign, Compacted: t.Compacted, Lost: t.Lost, Config: encodeConfig(t.Config)}, "    ", "  ")
-	if err == nil && known != nil {
-		known[t.Name] = topicText{*t, b}
-	}
-	return b, err
+	return topicJSON{Name: t.Name, ID: encodeID(t.ID), Partitions: partitions, Foreign: t.Foreign, Compacted: t.Compacted, Lost: t.Lost, Config: encodeConfig(t.Config)}
 }
 
 // noSettings precedes a text of the program that looks like settings.

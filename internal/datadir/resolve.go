@@ -49,6 +49,9 @@ func (d *PartitionDir) BelongsElsewhere(id checkpoint.TopicID) error {
 //   - A topic that was created here must have all its partitions. Of one that Kafka created,
 //     those that are missing were never here, or were moved away.
 func Resolve(m *Manifest, dirs []PartitionDir) (*Manifest, []Member) {
+	if m.IsMember() {
+		return m, m.resolveCommitted(dirs)
+	}
 	byTopic := map[string][]PartitionDir{}
 	for _, d := range dirs {
 		if !m.Deleting(d) {

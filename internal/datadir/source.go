@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -22,6 +23,10 @@ func (d *Dir) Source(m Member) logscan.Source {
 	s := logscan.Source{FS: d.FS, Dir: filepath.Join(d.Path, m.Partition.String()), Partition: m.Partition, TopicID: key.Topic,
 		Clean: d.Clean, Points: d.Checkpoints.Get(m.Partition)}
 	s.Gaps = d.gaps(m, s.Points)
+	if s.Member = d.Manifest.IsMember(); s.Member { // it ends at its recovery point
+		s.Journaled, s.Gaps.Tiered = !(plant.Enabled && plant.Is(plant.TailKept)), false
+		return s
+	}
 	r, use := d.Recovery, d.Manifest.InUse
 	if r == nil || d.Clean {
 		return s
@@ -45,7 +50,7 @@ func (d *Dir) gaps(m Member, points storage.Points) (g logscan.Gaps) {
 	t := &m.Topic
 	g.CompactedTo, g.Compacted = d.Checkpoints.compactedTo(m.Partition)
 	// Kafka records a compaction at its end, in a file that it creates when it starts.
-	kafkaWasLast := d.Manifest.InUse == (InUse{}) && d.Checkpoints.cleaner != nil
+	kafkaWasLast := d.Manifest.InUse == (InUse{}) && !d.Manifest.IsMember() && d.Checkpoints.cleaner != nil
 	switch {
 	case t.Foreign || g.Compacted:
 	case !t.Compacted:

@@ -44,7 +44,9 @@ func (w *Walk) checkPoint() (err error) {
 		return nil
 	}
 	witness := "it was closed there"
-	if !w.Source.Clean {
+	if w.Source.Member {
+		witness = "its recovery point has a checksum"
+	} else if !w.Source.Clean {
 		if witness, err = w.evidenceBeyond(end, point); witness == "" {
 			w.end.PointBeyond = true
 			return err

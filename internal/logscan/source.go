@@ -42,6 +42,10 @@ type Source struct {
 	// JournalEnd or the recovery point, whichever is later.
 	Journaled  bool
 	JournalEnd int64
+	// Member is set in a member of a cluster. Its points have a checksum, so a log that ends before
+	// them is damaged. What follows them is in the cluster's log or was never acknowledged, so it is
+	// cut without a copy.
+	Member bool
 }
 
 // Durable returns the offset below which everything was on the device: the recovery point, or

@@ -184,6 +184,24 @@ const (
 // Answers are these.
 var Answers = []Bug{TxnRuleRefused, BooleanCase, NameOverID}
 
+// Bugs of a member of a cluster.
+const (
+	// TailKept: after an unclean stop a partition keeps the valid batches above its recovery point.
+	TailKept Bug = "uncommitted batches kept"
+	// CommitAssumed: a run counts as durable although its commit failed.
+	CommitAssumed Bug = "failed commit acknowledged"
+	// ChangeReplayed: replay applies a change that the manifest has already.
+	ChangeReplayed Bug = "change applied twice"
+	// AppliedAhead: the applied index is recorded without a checkpoint of the partitions.
+	AppliedAhead Bug = "applied index ahead of the data"
+	// StartLocal: a leader raises a log start without an entry.
+	StartLocal Bug = "log start not replicated"
+	// GapApplied: a follower applies batches that begin after its log end.
+	GapApplied Bug = "batches applied behind a gap"
+	// ThinnedCopied: a copy continues a partition with batches that its source has compacted.
+	ThinnedCopied Bug = "compacted batches appended to an old copy"
+)
+
 // HandOverLost: the journal's lock is released without a check for goroutines that failed to
 // take it, unless something was flushed. Only package stress, which runs in real time, finds
 // it.

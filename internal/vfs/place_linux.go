@@ -54,3 +54,12 @@ func (machine) Place(dir string) (Place, error) {
 	copy(p.Boot[:], id)
 	return p, nil
 }
+
+// Free implements spacer.
+func (machine) Free(dir string) (int64, error) {
+	var stat unix.Statfs_t
+	if err := unix.Statfs(dir, &stat); err != nil {
+		return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
+	}
+	return int64(stat.Bavail) * int64(stat.Bsize), nil
+}

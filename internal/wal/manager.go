@@ -33,6 +33,8 @@ type Options struct {
 	Delay        time.Duration
 	Manual       bool   // start no goroutine; see journal.Options
 	Full         func() // called when half of the journal is ready to be freed; see journal.Options
+
+	Commit func(Run) error // takes the place of the journal file in a cluster; see journal.Options
 }
 
 // BatchMax returns the largest batch whose bytes go into a journal of so many bytes.
@@ -76,7 +78,7 @@ func (m *Manager) StartJournal(store [16]byte, inUse func() error) error {
 	if m.journal != nil {
 		return nil
 	}
-	j, err := journal.Start(journal.Options{FS: m.o.FS, Dir: m.o.Dir, Store: store, Bytes: m.o.JournalBytes, Delay: m.o.Delay, Manual: m.o.Manual, Full: m.o.Full})
+	j, err := journal.Start(journal.Options{FS: m.o.FS, Dir: m.o.Dir, Store: store, Bytes: m.o.JournalBytes, Delay: m.o.Delay, Manual: m.o.Manual, Full: m.o.Full, Commit: m.o.Commit})
 	if err != nil {
 		return err
 	}

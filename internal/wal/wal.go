@@ -11,6 +11,10 @@ type (
 	Journal = journal.Journal
 	// Member is a log, as the commit journal uses it.
 	Member = journal.Member
+	// Run is what one flush makes durable.
+	Run = journal.Run
+	// Reader is a Member whose large batches can be read back.
+	Reader = journal.Reader
 	// Key identifies a partition, by the id of its topic.
 	Key = journal.Key
 	// Buffer is the write buffer of a segment; see package buffer.

@@ -65,7 +65,7 @@ func (w *Writer) Leave() {
 // segment file.
 func (w *Writer) Reserve(b *Buffer, pos, offset int64, size int) (at Target, pressed bool, err error) {
 	switch {
-	case size > w.sizeMax && w.journal != nil:
+	case size > w.sizeMax && w.journal != nil && w.journal.HasFile():
 		return TargetSynced, false, nil
 	case size > w.sizeMax:
 		return TargetSegment, false, nil
@@ -84,7 +84,8 @@ func RoomFor(size, batches int) int { return buffer.RoomFor(size, batches) }
 // Publish queues a stored append in the commit journal, if there is one. Call it before
 // readers can see the append, which has size bytes at byte pos of a segment, and the offsets
 // [first, next). data is its copy in the write buffer. It is nil if the append is already
-// synced in the segment file; then recovery recognises it by its crc.
+// in the segment file: synced, so that recovery recognises it by its crc, or in a cluster to be read
+// back.
 func (w *Writer) Publish(data []byte, segment, pos int64, size int, first, next int64, crc uint32) {
 	switch {
 	case w.handle == nil:

@@ -24,6 +24,9 @@ const (
 // return the header of a new session is durable in both copies.
 func openOrCreate(o *Options) (vfs.File, header, error) {
 	h := header{session: rand.Uint64(), halfBytes: o.halfBytes(), sequence: 1, chain: rand.Uint64(), store: o.Store, write: 1}
+	if o.Commit != nil {
+		return nil, h, nil
+	}
 	name := filepath.Join(o.Dir, Name)
 	f, err := o.FS.OpenFile(name, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {

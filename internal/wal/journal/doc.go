@@ -44,6 +44,8 @@
 // other. A half is used again once Free has written the header that says so, durably and in
 // both copies. A run is never split.
 //
+// In a cluster there is no file: Options.Commit hands each run to the quorum.
+//
 // # Flushing
 //
 // See Journal. Lock order: flushMu, then queue.mu, which is a leaf. Members are called with

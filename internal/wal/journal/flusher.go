@@ -170,6 +170,9 @@ func (j *Journal) flushOne() bool {
 	if !j.collect() {
 		return false
 	}
+	if !j.HasFile() {
+		return j.commitOne()
+	}
 	run, size := j.nextRun()
 	if len(run) == 0 {
 		j.clearNoRoom()
@@ -314,7 +317,7 @@ func (j *Journal) markDurable(run []entry, size int64) {
 	for i := range run {
 		e := &run[i]
 		data += e.frame.dataBytes()
-		if !e.handle.in[j.current] {
+		if !e.handle.in[j.current] && j.HasFile() {
 			e.handle.in[j.current] = true
 			current.handles = append(current.handles, e.handle)
 		}

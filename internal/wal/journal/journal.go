@@ -103,7 +103,7 @@ func Start(o Options) (*Journal, error) {
 	}
 	j.enter(int(h.first))
 	if !o.Manual {
-		if h.write == 1 && h.fileBytes() > fillFirst {
+		if j.HasFile() && h.write == 1 && h.fileBytes() > fillFirst {
 			f, err := newFiller(&o)
 			if err != nil {
 				return nil, errors.Join(err, file.Close())
@@ -164,6 +164,9 @@ func (j *Journal) Close() error {
 	j.workers.Wait()
 	// A flusher that locks flushMu after this finds that the queue has ended, and does not use
 	// the file.
+	if !j.HasFile() {
+		return nil
+	}
 	return j.file.Close()
 }
 

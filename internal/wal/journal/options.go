@@ -40,6 +40,9 @@ type Options struct {
 	// finds no room. It is called without a lock held, by a goroutine that flushed, and must
 	// not block. It may be nil.
 	Full func()
+	// Commit, if set, takes the place of the file: a run is durable when it returns, and an error
+	// ends the journal. The flusher calls it. Bytes only limits the size of runs then.
+	Commit func(Run) error
 }
 
 func (o Options) withDefaults() Options {

@@ -1,0 +1,240 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+
+	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/quorum"
+	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log"
+)
+
+// Node has the options of a catalog that a node of a cluster opens.
+type Node struct {
+	Lock *datadir.Lock // that the node holds; nil: the catalog is not that of a node
+	// Member opens the directory as a member. Otherwise it is a plain store that is about to become one.
+	Member bool
+	Notify func() // called when Member.Err or Member.Damaged has changed; must not block; may be nil
+}
+
+// Member is the catalog of a member of a cluster. It follows, and then leads in at most one term:
+// what a leader has published and not committed is removed by opening the directory again.
+// docs/durability.md has the rules. All methods are safe for concurrent use, unless they say otherwise.
+type Member struct {
+	c *Catalog
+
+	role    atomic.Uint32
+	term    atomic.Int32 // 0 while it follows
+	retains atomic.Bool  // it leads, and its topics are configured
+	full    atomic.Bool  // data is refused
+	// applied is the index up to which all entries are applied, or are being applied by a goroutine
+	// that settle waits for.
+	applied atomic.Uint64
+	changes atomic.Uint64 // index of the last change that is in effect
+
+	ended  atomic.Pointer[error] // why nothing is committed or applied any more; it wraps ErrNotLeader
+	broken atomic.Bool           // the logs or the manifest may differ from the entries
+
+	commitMu sync.Mutex    // held during a commit; only the journal's flushMu, changeMu and maintainMu come before it
+	quorum   quorum.Quorum // set before role is leading
+}
+
+// Roles of a Member.
+const (
+	following uint32 = iota
+	leading
+	resigned // what was published is still committed
+)
+
+// Member returns the catalog as a member, or nil if it is a plain store.
+func (c *Catalog) Member() *Member { return c.member }
+
+// memberBacking is the log.Backing of a member. It implements quorum.Role.
+type memberBacking struct {
+	*backing
+	*Member
+}
+
+// Err returns why the member must be closed and opened again, or nil.
+func (m *Member) Err() error {
+	if err := m.ended.Load(); err != nil {
+		return *err
+	}
+	return nil
+}
+
+// endedError keeps the cause for the node, and hides it from errors.Is: a caller must not take a
+// full device or an ended context of the node for its own.
+type endedError struct{ cause error }
+
+func (e endedError) Error() string { return fmt.Sprintf("%v: %v", quorum.ErrNotLeader, e.cause) }
+func (e endedError) Unwrap() error { return quorum.ErrNotLeader }
+
+// Depose ends the term. Appends that wait get log.ErrOutcomeUnknown.
+func (m *Member) Depose(cause error) {
+	if err := error(endedError{cause}); m.ended.CompareAndSwap(nil, &err) {
+		m.notify()
+	}
+}
+
+// fail ends the member, so that Close leaves the files as after a crash. It returns Err.
+func (m *Member) fail(cause error) error {
+	m.broken.Store(true)
+	m.Depose(cause)
+	return m.Err()
+}
+
+// isBroken is false for nil.
+func (m *Member) isBroken() bool { return m != nil && m.broken.Load() }
+
+func (m *Member) notify() {
+	if notify := m.c.o.Node.Notify; notify != nil {
+		notify()
+	}
+}
+
+// Promote makes a follower the leader of a term. It must have applied all entries before that term.
+// Retention waits for Serve.
+func (m *Member) Promote(ctx context.Context, term int32, q quorum.Quorum) error {
+	c := m.c
+	c.changeMu.Lock()
+	defer c.changeMu.Unlock()
+	if err := errors.Join(m.followable(), m.complete()); err != nil {
+		return err
+	}
+	if err := c.journal().Flush(ctx); err != nil { // otherwise it would be committed again
+		return err
+	}
+	list := c.serving()
+	for _, p := range list {
+		if epochs := p.log.Epochs(); term < 1 || len(epochs) > 0 && epochs[len(epochs)-1].Epoch > term {
+			return fmt.Errorf("%w: the term is %d, and %s has the epochs %v", log.ErrStaleLeaderEpoch, term, p.Partition, epochs)
+		}
+	}
+	m.quorum = q
+	m.term.Store(term)
+	m.stamp(list)
+	m.role.Store(leading)
+	return nil
+}
+
+// stamp makes the term the leader epoch of partitions, from their next batch on.
+func (m *Member) stamp(list []*partition) {
+	if m == nil || m.term.Load() == 0 {
+		return
+	}
+	for _, p := range list {
+		if p.log != nil {
+			own(p.log).AwaitEpoch(m.term.Load())
+		}
+	}
+}
+
+// Serve lets a leader begin retention.
+func (m *Member) Serve() { m.retains.Store(true) }
+
+// Resign makes a leader refuse new writes, and commits what it has published.
+func (m *Member) Resign(ctx context.Context) error {
+	m.retains.Store(false)
+	m.role.CompareAndSwap(leading, resigned)
+	for _, p := range m.c.serving() {
+		own(p.log).AwaitAppends()
+	}
+	return m.Settle(ctx)
+}
+
+// RefuseData makes appends of data fail with log.ErrNoSpace, or ends that.
+func (m *Member) RefuseData(on bool) { m.full.Store(on) }
+
+var errClusterFull = fmt.Errorf("%w: the leader, or most nodes of the cluster, have little space left; delete topics or records, or add space", log.ErrNoSpace)
+
+// Admit implements quorum.Role.
+func (m *Member) Admit(data bool) error {
+	switch {
+	case m.role.Load() != leading:
+		return quorum.ErrNotLeader
+	case m.ended.Load() != nil:
+		return m.Err()
+	case data && m.full.Load():
+		return errClusterFull
+	}
+	return nil
+}
+
+// commit commits the entry that encode returns. Any failure ends the member.
+func (m *Member) commit(encode func() ([]byte, error)) (index uint64, err error) {
+	m.commitMu.Lock()
+	defer m.commitMu.Unlock()
+	if err := m.Err(); err != nil {
+		return 0, m.fail(err)
+	}
+	entry, err := encode()
+	if err == nil {
+		index, err = m.quorum.Commit(entry)
+	}
+	if err != nil {
+		return 0, m.fail(err)
+	}
+	m.advance(index)
+	return index, nil
+}
+
+// advance raises applied.
+func (m *Member) advance(index uint64) {
+	for now := m.applied.Load(); now < index && !m.applied.CompareAndSwap(now, index); now = m.applied.Load() {
+	}
+}
+
+// commitRun takes the place of the journal file. What a follower has published is committed already.
+func (m *Member) commitRun(run wal.Run) error {
+	if m.role.Load() == following {
+		return nil
+	}
+	_, err := m.commit(func() ([]byte, error) { return quorum.Run(m.quorum, run) })
+	if plant.Enabled && plant.Is(plant.CommitAssumed) {
+		return nil
+	}
+	return err
+}
+
+// commitChange commits a change, after all that was published before it. The caller holds changeMu.
+func (m *Member) commitChange(ch *datadir.Change) error {
+	c := m.c
+	text, err := ch.Encode()
+	if err != nil {
+		return err
+	}
+	// No node could apply a change whose manifest is too large. The index takes some digits.
+	next := *ch
+	next.Index = 1 << 63
+	if _, err := c.encode(c.manifest.After(&next)); err != nil {
+		return err
+	}
+	if err := errors.Join(c.journal().Flush(context.Background()), m.Admit(false)); err != nil {
+		return err
+	}
+	if ch.Index, err = m.commit(func() ([]byte, error) { return quorum.Change(m.quorum, text), nil }); err != nil {
+		return fmt.Errorf("%w: %w", log.ErrOutcomeUnknown, err)
+	}
+	ch.Committed = true
+	return nil
+}
+
+// RaiseStart implements quorum.Role.
+func (m *Member) RaiseStart(key wal.Key, start int64, raise func() error) error {
+	if err := m.Admit(false); err != nil {
+		return err
+	}
+	_, err := m.commit(func() ([]byte, error) { return quorum.Start(m.quorum, key, start), nil })
+	if err == nil {
+		if err = raise(); err == nil || errors.Is(err, log.ErrClosed) && m.c.byKey(key) == nil { // its topic was deleted
+			return err
+		}
+	}
+	return fmt.Errorf("%w: %w", log.ErrOutcomeUnknown, m.fail(err))
+}

@@ -1,0 +1,53 @@
+// Package quorum has what the layers of a store share when it is a member of a cluster: the quorum
+// that commits its entries, the entries as bytes, and its role as a log sees it. It knows nothing of
+// how a quorum agrees.
+//
+// An entry is a version byte, a kind, and a body. Numbers are little-endian.
+//
+//	run      frames: topic id 16 B, partition u32, length u32, whole batches as they are stored
+//	change   a change of the manifest, as JSON; see datadir.Change
+//	start    topic id 16 B, partition u32, the new log start u64
+package quorum
+
+import (
+	"errors"
+
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wal"
+)
+
+// Errors of a member.
+var (
+	// ErrNotLeader: the store follows, or its term has ended.
+	ErrNotLeader = errors.New("oncelog: this node does not lead its cluster")
+	// ErrUnknownEntry: a newer program wrote the entry.
+	ErrUnknownEntry = errors.New("oncelog: unknown entry; this node needs a newer program")
+)
+
+// Limits of sizes in a cluster.
+const (
+	BatchBytesMax = 64 << 20
+	// EntryBytesMax leaves room for the largest batch, or a whole manifest.
+	EntryBytesMax = BatchBytesMax + 1<<20
+)
+
+// Quorum commits the entries of one term.
+type Quorum interface {
+	// Buffer returns an empty slice with room for size bytes. The store appends an entry to it,
+	// and passes that to Commit.
+	Buffer(size int) []byte
+	// Commit returns once a majority has the entry on its devices, or the term has ended. After an
+	// error the outcome is unknown. It owns the entry, and is called by one goroutine at a time.
+	Commit(entry []byte) (index uint64, err error)
+}
+
+// Role is the store of a log, if that is a member of a cluster.
+type Role interface {
+	// Admit returns why the log may not append a batch of its own, or nil. Data is refused on
+	// full devices, and what ends transactions is not. It takes no lock.
+	Admit(data bool) error
+	// RaiseStart commits a new log start, and then calls raise to apply it.
+	RaiseStart(key wal.Key, start int64, raise func() error) error
+	// Corrupt reports damage that a reader has met. It does not wait.
+	Corrupt(tp topic.Partition, err error)
+}

@@ -1,0 +1,55 @@
+package journal
+
+// Run is the front of the queue, as Options.Commit gets it. It is valid until that returns.
+type Run struct{ entries []entry }
+
+// Reader is a Member of a journal without a file. Its large batches are in their segment, not
+// synced, and are read from there when their run is committed.
+type Reader interface {
+	// ReadBack fills b with the batch at byte pos of a segment.
+	ReadBack(segment, pos int64, b []byte) error
+}
+
+// Frames returns the number of frames.
+func (r Run) Frames() int { return len(r.entries) }
+
+// Frame returns the partition of the i-th frame, and the size of its batches.
+func (r Run) Frame(i int) (key Key, length int) {
+	f := &r.entries[i].frame
+	return f.Key(), int(f.Length)
+}
+
+// Read fills b with the batches of the i-th frame.
+func (r Run) Read(i int, b []byte) error {
+	e := &r.entries[i]
+	if e.frame.Kind == KindReference {
+		return e.handle.member.(Reader).ReadBack(e.frame.Segment, e.frame.Pos, b)
+	}
+	copy(b, e.data)
+	return nil
+}
+
+// HasFile reports whether the journal writes its runs itself; see Options.Commit.
+func (j *Journal) HasFile() bool { return j.o.Commit == nil }
+
+// commitOne is flushOne for a journal without a file, after collect. The bytes of large batches
+// count, so a run is within the limit or has a single frame.
+func (j *Journal) commitOne() bool {
+	n, size := 0, int64(0)
+	for ; n < len(j.pending); n++ {
+		more := frameHeaderBytes + j.pending[n].frame.Length
+		if n > 0 && size+more > j.runMax {
+			break
+		}
+		size += more
+	}
+	if n == 0 {
+		return false
+	}
+	if err := j.o.Commit(Run{j.pending[:n]}); err != nil {
+		_ = j.fail("commit", err) // the members get the error
+		return false
+	}
+	j.markDurable(j.pending[:n], size)
+	return true
+}

@@ -1,0 +1,186 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/wal"
+)
+
+// This file has what differs for a log whose store is a member of a cluster. A leader appends as
+// any store does, and its journal hands the runs to the quorum. A follower gets batches and log
+// starts from committed entries only.
+
+// refuseInCluster returns an error if the log is that of a member: only entries may change it.
+func refuseInCluster(l *Log, deed string) error {
+	if l.o.role == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %s %s: the log is one of several copies in a cluster", ErrOwned, deed, l.o.Partition)
+}
+
+// admitOwn returns why a member may not append the batch, or nil. State topics count as no data,
+// because consumers and transactions must go on while the devices are full.
+func admitOwn(l *Log, r *request) error {
+	return l.o.role.Admit(r.reserve == ReserveNone && !l.o.Partition.Internal())
+}
+
+// ReadBack implements wal.Reader. It checks the batch, since no node could apply a wrong one.
+func (m member) ReadBack(segment, pos int64, b []byte) error {
+	err := m.withView(func(v *view) error {
+		s := v.segments[max(v.find(segment), 0)]
+		h, err := s.Acquire()
+		if err != nil {
+			return err
+		}
+		_, err = h.File.ReadAt(b, pos)
+		return errors.Join(err, h.Release())
+	})
+	var read batch.Batch
+	if err == nil {
+		read, err = batch.Parse(b)
+	}
+	if err == nil {
+		err = read.Check()
+	}
+	if err != nil {
+		return fmt.Errorf("read the batch at byte %d of segment %d of %s back: %w", pos, segment, m.o.Partition, err)
+	}
+	return nil
+}
+
+// Apply appends committed batches, and skips those that the log has. It does not wait for the
+// journal. fits is false if they do not continue the log, so that it needs a copy.
+func (h held) Apply(ctx context.Context, raw []byte) (fits bool, err error) {
+	l := h.log
+	for len(raw) > 0 && err == nil {
+		var part []byte
+		if part, raw, err = nextPart(raw, l.front.logEnd.Load(), l.config.Load().SegmentBytes); err != nil {
+			return false, err
+		}
+		if len(part) == 0 {
+			break
+		}
+		var run replicaRun
+		if run, err = checkRun(part, true); err != nil {
+			return false, err
+		}
+		run.committed = true
+		_, err = l.appendRun(ctx, part, &run, true)
+	}
+	return !errors.Is(err, ErrUnexpectedOffset) && !errors.Is(err, ErrStaleLeaderEpoch), err
+}
+
+// nextPart skips the batches below end, and returns as many of the next ones as fit into a
+// segment, at least one. They must begin exactly at end, also in a compacted topic.
+func nextPart(raw []byte, end, segmentBytes int64) (part, rest []byte, err error) {
+	n := 0
+	for n < len(raw) {
+		b, err := batch.Parse(raw[n:])
+		switch {
+		case err != nil:
+			return nil, nil, err
+		case n == 0 && b.NextOffset() <= end:
+			raw = raw[len(b):]
+			continue
+		case n == 0 && b.BaseOffset() != end && !(plant.Enabled && plant.Is(plant.GapApplied)):
+			return nil, nil, fmt.Errorf("%w: offset %d, the log ends at %d", ErrUnexpectedOffset, b.BaseOffset(), end)
+		case n > 0 && (int64(n+len(b)) > segmentBytes || b.NextOffset()-end > math.MaxInt32):
+			return raw[:n], raw[n:], nil
+		}
+		n += len(b)
+	}
+	return raw, nil, nil
+}
+
+// roomForRunLocked is makeRoomLocked for the batches of a replica. Committed ones cannot be
+// refused: they may exceed a segment size that was lowered since, and may use up the device.
+func roomForRunLocked(l *Log, h batch.Header, run *replicaRun, now int64) error {
+	if !run.committed {
+		return l.makeRoomLocked(&h, now, ReserveNone)
+	}
+	h.Size = int(min(int64(h.Size), l.config.Load().SegmentBytes))
+	err := l.makeRoomLocked(&h, now, ReserveNone)
+	if errors.Is(err, ErrNoSpace) {
+		err = l.makeRoomLocked(&h, now, ReserveAll)
+	}
+	if err != nil || l.active.Room() >= int64(run.Size) {
+		return err
+	}
+	if err = l.active.Extend(int64(run.Size)); err != nil && !passing(err) {
+		return l.latch("extend", err)
+	}
+	return err
+}
+
+// ApplyStart raises the log start to a committed one, and removes the segments below it. The
+// journal must have been flushed. fits is false if the log ends before it.
+func (h held) ApplyStart(ctx context.Context, start int64) (fits bool, err error) {
+	l := h.log
+	if err := ctxlock.Lock(ctx, &l.maintainMu); err != nil {
+		return true, err
+	}
+	defer l.maintainMu.Unlock()
+	if err := l.writable(); err != nil {
+		return true, err
+	}
+	f := l.Frontiers()
+	if start > f.HighWatermark {
+		return false, fmt.Errorf("%w: log start %d, the log ends at %d", ErrUnexpectedOffset, start, f.HighWatermark)
+	}
+	if start == f.LogEnd && start > f.LogStart { // so that the last segment can go too
+		if err := l.rollForRetention(); err != nil && !errors.Is(err, ErrNoSpace) {
+			return true, err
+		}
+	}
+	return true, l.moveStart(ctx, max(start, f.LogStart))
+}
+
+// commitStart is advanceStart for a leader. It holds maintainMu while the quorum commits, which
+// needs no checkpoint: so a checkpoint that begins afterwards has the new start.
+func commitStart(ctx context.Context, l *Log, start int64) error {
+	if plant.Enabled && plant.Is(plant.StartLocal) {
+		return l.moveStart(ctx, start)
+	}
+	if err := l.syncAll(ctx); err != nil { // while a failure is still harmless
+		return err
+	}
+	return l.o.role.RaiseStart(wal.Key{Topic: l.o.TopicID, Partition: l.o.Partition.Index}, start, func() error {
+		return l.moveStart(context.WithoutCancel(ctx), start)
+	})
+}
+
+// AwaitAppends returns once the appends that have passed the check of the role are published.
+func (h held) AwaitAppends() {
+	h.log.appendMu.Lock()
+	defer h.log.appendMu.Unlock()
+}
+
+// VerifySealed checks the batches of the sealed segments, and that no segment is missing. It holds
+// no lock. Errors: a *CorruptionError, ErrClosed, that of ctx, those of the file system.
+func (h held) VerifySealed(ctx context.Context) error {
+	l := h.log
+	segments := l.view.Load().segments
+	for offset, end := int64(0), segments[len(segments)-1].Base; ; {
+		if offset = max(offset, l.LocalStart()); offset >= min(end, l.front.highWatermark.Load()) {
+			return nil
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		f, err := l.Read(offset, ReadOptions{})
+		if errors.Is(err, ErrOffsetOutOfRange) && offset < l.LocalStart() {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		offset = max(f.NextOffset(), offset+1)
+		f.Close()
+	}
+}

@@ -1,0 +1,130 @@
+package oncelog
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"sync/atomic"
+
+	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/quorum"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/txn"
+)
+
+// held is a store that a node of a cluster has opened. The store of a member follows; Promote puts a
+// second one on the same catalog.
+type held struct {
+	first  *Store
+	leader atomic.Pointer[Store]
+}
+
+// OpenHeld is for the packages of this module: it opens the directory of a node of a cluster.
+// Programs cannot get a key, and get ErrOwned. They use package cluster.
+func OpenHeld(k owner.Key, dir string, o Options, n catalog.Node) (*held, error) {
+	if !k.Fits() {
+		return nil, ErrOwned
+	}
+	if n.Member { // Kafka's metadata was taken over before it became one
+		o.MetadataDir = ""
+		if o.Kafka != nil {
+			kafka := *o.Kafka
+			kafka.TakeOver, o.Kafka = TakeOverAuto, &kafka
+		}
+	}
+	s, err := open(dir, o, n)
+	if err != nil {
+		return nil, err
+	}
+	return &held{first: s}, nil
+}
+
+// Catalog returns the catalog of the stores.
+func (h *held) Catalog() *catalog.Catalog { return h.first.catalog }
+
+// First returns the store that OpenHeld has opened.
+func (h *held) First() *Store { return h.first }
+
+// Promote returns the store of a leader, which starts as a store does after a crash: it completes
+// decided transactions, and configures the topics.
+func (h *held) Promote(ctx context.Context, term int32, q quorum.Quorum) (*Store, error) {
+	f := h.first
+	m := f.catalog.Member()
+	if err := m.Promote(ctx, term, q); err != nil {
+		return nil, err
+	}
+	s := &Store{options: f.options, catalog: f.catalog, files: f.files, now: f.now, clock: f.clock}
+	if err := s.start(ctx); err != nil {
+		m.Depose(err)
+		return nil, err
+	}
+	h.leader.Store(s)
+	m.Serve()
+	return s, nil
+}
+
+// Refresh makes the store of a follower use the defaults of topics that it has applied.
+func (h *held) Refresh(ctx context.Context) error {
+	if s := h.first; s.options.Kafka != nil {
+		return s.configure(ctx, *s.options.Kafka)
+	}
+	return nil
+}
+
+// Work is Store.Work for the present role.
+func (h *held) Work(ctx context.Context) {
+	if s := h.leader.Load(); s != nil {
+		s.Work(ctx)
+	} else {
+		h.first.Work(ctx)
+	}
+}
+
+// Close closes the stores.
+func (h *held) Close(ctx context.Context) error {
+	if s := h.leader.Load(); s != nil {
+		h.first.stopWork(ctx)
+		return s.close(ctx)
+	}
+	return h.first.close(ctx)
+}
+
+// errMemberClose is what Close of a member's store returns.
+var errMemberClose = fmt.Errorf("%w: the store belongs to a node of a cluster: close the node", ErrOwned)
+
+// leads returns ErrNotLeader for the store of a follower. That takes no writes even after its
+// node was promoted, because it has no coordinators.
+func (s *Store) leads() error {
+	if s.follows {
+		return ErrNotLeader
+	}
+	return nil
+}
+
+// noParticipants gives the coordinator of a follower nothing, so that it answers every request with
+// ErrNotLeader, and none from a state that is out of date.
+type noParticipants struct{}
+
+func (noParticipants) Partition(TopicPartition) (*log.Log, error) { return nil, ErrNotLeader }
+func (noParticipants) Create(context.Context, string) error       { return ErrNotLeader }
+func (noParticipants) All() iter.Seq[TopicPartition]              { return func(func(TopicPartition) bool) {} }
+func (noParticipants) StatePartitions() int                       { return 1 }
+func (noParticipants) OffsetsPartitions() int                     { return 1 }
+func (noParticipants) Reserved(int64) bool                        { return false }
+
+func (noParticipants) Barrier(context.Context, []TopicPartition, []TopicPartition) error {
+	return ErrNotLeader
+}
+
+func (noParticipants) ReserveIDs(context.Context, int) (int64, error) { return 0, ErrNotLeader }
+
+// openFollower gives the store of a follower its coordinator and groups, which write nothing.
+func (s *Store) openFollower(ctx context.Context) (err error) {
+	if s.transactions, err = txn.Open(ctx, txn.Options{Manual: true, Now: s.now, Clock: s.clock}, noParticipants{}); err != nil {
+		return err
+	}
+	s.closeTransactions, s.reopened = s.transactions.Hold(owner.Store())
+	s.openGroups(s.options)
+	return nil
+}
