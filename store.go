@@ -41,6 +41,8 @@ type Store struct {
 	stop       context.CancelFunc
 	work       sync.WaitGroup
 
+	pollers sync.Pool // of *poller; not shared, because package synctest confines channels to their bubble
+
 	fetches, waits  atomic.Int64
 	stalled, stalls atomic.Int64 // operations that stall now; how often operations began to stall
 }

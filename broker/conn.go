@@ -45,6 +45,7 @@ type conn struct {
 	// answered reports whether linger was set. It belongs to the goroutine that reads while writing
 	// is false, and to the one that writes while it is true.
 	answered bool
+	gathered gathered
 
 	mu       sync.Mutex
 	written  sync.Cond          // a response left the queue, or writing ended
@@ -53,6 +54,7 @@ type conn struct {
 	writing  bool               // a second goroutine writes the queue
 	drained  time.Time          // when writing last ended
 	endWait  context.CancelFunc // of a Fetch that waits, or nil
+	waiting  waitContext
 }
 
 func newConn(b *Broker, l *listener, n net.Conn) *conn {
@@ -97,6 +99,7 @@ func (c *conn) serve() {
 	}
 	c.drain()
 	c.close()
+	c.waiting.end()
 }
 
 // logEnd logs the error that ends the connection, if the broker has decided to end it.
@@ -107,6 +110,8 @@ func (c *conn) logEnd(err error) {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.logClosed(errIdle)
+	case errors.Is(err, syscall.EFAULT):
+		c.logClosed(errRecordsGone)
 	case refusesRequest(err):
 		c.logClosed(err)
 	}
@@ -119,9 +124,10 @@ func refusesRequest(err error) bool {
 
 // Reasons for which the broker ends a connection.
 var (
-	errIdle    = errors.New("broker: the client has sent or received nothing for too long")
-	errHangUp  = errors.New("broker: a request is refused")
-	errLastOne = errors.New("broker: the response was the last one") // its handler has logged why
+	errIdle        = errors.New("broker: the client has sent or received nothing for too long")
+	errRecordsGone = errors.New("broker: a segment was cut or its device failed while its records were sent; the next Fetch names the cause")
+	errHangUp      = errors.New("broker: a request is refused")
+	errLastOne     = errors.New("broker: the response was the last one") // its handler has logged why
 )
 
 // secure sets up encryption, if the listener has it. The client may have a certificate that says
@@ -152,8 +158,12 @@ func (c *conn) readAll() error {
 		if err := c.awaitRequest(r); err != nil {
 			return err
 		}
-		if err := c.serveRequest(r); err != nil {
-			return err
+		for more := true; more; {
+			err := c.serveRequest(r)
+			more = err == nil && hasAppend(r) && c.broker.stopping.Err() == nil
+			if err := cmp.Or(err, c.afterRequest(more)); err != nil {
+				return err
+			}
 		}
 	}
 }

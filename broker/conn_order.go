@@ -96,7 +96,7 @@ func (u *unseen) await(ctx context.Context, store *oncelog.Store) {
 	*u = unseen{}
 }
 
-// send writes the response of a request at once if it is complete and no earlier one waits.
+// send writes or gathers the response of a request if it is complete and no earlier one waits.
 // Otherwise it goes into the queue.
 func (c *conn) send(q *call) error {
 	c.mu.Lock()
@@ -144,23 +144,15 @@ func (c *conn) answerAppends() {
 	}
 }
 
-// writeQueue waits for the responses in the queue, one after the other, and writes them.
+// writeQueue waits for the responses in the queue, one after the other, and writes them. Those that
+// one flush of the store has completed leave together.
 func (c *conn) writeQueue() {
-	for {
-		c.mu.Lock()
-		c.written.Broadcast()
-		c.endWait = nil
-		if len(c.queue) == 0 {
-			c.queue, c.writing, c.drained = nil, false, time.Now()
-			c.mu.Unlock()
-			return
-		}
-		q := c.queue[0]
-		c.queue[0] = nil
-		c.queue = c.queue[1:]
-		c.mu.Unlock()
-		if q.reply.wait != nil {
-			q.reply.response = q.reply.wait(c.ctx)
+	for q := c.nextQueued(); q != nil; q = c.nextQueued() {
+		if r := &q.reply; r.wait != nil {
+			if r.awaits == nil || !visible(q.store, r.awaits...) {
+				c.flushOrClose()
+			}
+			r.response = r.wait(c.ctx)
 		}
 		if err := c.write(q); err != nil {
 			c.logEnd(err)
@@ -169,19 +161,62 @@ func (c *conn) writeQueue() {
 	}
 }
 
-// mayHurry sets the function with which hurry ends the current wait.
-func (c *conn) mayHurry(endWait context.CancelFunc) {
+// nextQueued takes the next request from the queue. If there is none, it flushes, ends the writing
+// and returns nil.
+func (c *conn) nextQueued() *call {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.endWait = endWait
+	c.endWait = nil
+	if len(c.queue) == 0 {
+		c.mu.Unlock()
+		c.flushOrClose()
+		c.mu.Lock()
+	}
+	c.written.Broadcast()
+	if len(c.queue) == 0 {
+		c.queue, c.writing, c.drained = nil, false, time.Now()
+		return nil
+	}
+	q := c.queue[0]
+	c.queue[0] = nil
+	c.queue = c.queue[1:]
+	return q
+}
+
+// waitContext is the context of the waits of a connection for records. It serves one after the
+// other, because making it takes a channel, and a lock that all connections share.
+type waitContext struct {
+	role   *role // nil: there is none yet
+	ctx    context.Context
+	cancel context.CancelFunc
+}
+
+func (w *waitContext) end() {
+	if w.role != nil {
+		w.cancel()
+	}
+}
+
+// beginWait returns the context of a wait for records. It ends with the connection, the role, or a
+// call of hurry during this wait.
+func (c *conn) beginWait(r *role) context.Context {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	w := &c.waiting
+	if w.role != r || w.ctx.Err() != nil {
+		w.end()
+		w.role = r
+		w.ctx, w.cancel = r.untilStop(c.ctx)
+	}
+	c.endWait = w.cancel
+	return w.ctx
 }
 
 // hurry ends a wait for records, so that the response leaves with what there is.
 func (c *conn) hurry() {
 	c.mu.Lock()
-	endWait := c.endWait
-	c.mu.Unlock()
-	if endWait != nil {
-		endWait()
+	defer c.mu.Unlock()
+	if c.endWait != nil {
+		c.endWait()
 	}
 }

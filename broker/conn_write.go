@@ -4,14 +4,16 @@ import (
 	"net"
 	"time"
 
+	"github.com/valyala/bytebufferpool"
+
 	"github.com/oncelog/oncelog/broker/internal/weight"
-	"github.com/oncelog/oncelog/internal/bufpool"
 )
 
-// writeBytes is written at once, or frameStep while memory is scarce.
-const writeBytes = 1 << 20
+// writeBytes is written at once, or frameStep while memory is scarce. It holds the usual 1 MiB of
+// records with their response.
+const writeBytes = 1<<20 + frameStep
 
-// write writes the response of a request, and releases its memory.
+// write writes or gathers the response of a request, and releases its memory.
 func (c *conn) write(q *call) error {
 	defer q.end()
 	h, resp := q.header, q.reply.response
@@ -20,11 +22,18 @@ func (c *conn) write(q *call) error {
 		c.linger(-1)
 	}
 	resp.SetVersion(h.version)
+	size := q.fields / 4 // more than the usual answer for each element
+	if appends(h.key) && size < gatherBytes {
+		return c.gather(q)
+	}
 	records, isFetch := resp.(*fetchResponse)
 	if isFetch {
 		defer records.release()
+		size = records.encodedBytes()
 	}
-	size := q.fields / 4 // more than the usual answer for each element
+	if err := c.flush(); err != nil { // before a wait for memory
+		return err
+	}
 	if !q.prepaid() {
 		size = weight.Of(resp)
 		q.api.expected.learn(size)
@@ -32,19 +41,44 @@ func (c *conn) write(q *call) error {
 			return err
 		}
 	}
-	out := bufpool.Get(size)
-	defer bufpool.Put(out)
+	out, pool := q.api.buffers.get(size)
+	defer pool.Put(out)
 	if isFetch {
 		var frame net.Buffers
 		frame, out.B = records.encode(out.B, h)
 		return c.writeAll(frame)
 	}
-	out.B = appendResponse(out.B[:0], h, resp)
+	out.B = appendResponse(out.B, h, resp)
 	return c.writeAll(net.Buffers{out.B})
 }
 
-// writeAll writes a frame in parts, so that the broker knows whether the client receives it.
+// responseBuffers has the buffers for the responses of one API. A pool drops buffers of a size that
+// it rarely sees. So small and large responses have a pool each, which also keeps a small one from
+// holding much more memory than it was charged for.
+type responseBuffers struct{ small, large bytebufferpool.Pool }
+
+// get returns an empty buffer for a response of about size bytes, and its pool.
+func (r *responseBuffers) get(size int) (*bytebufferpool.ByteBuffer, *bytebufferpool.Pool) {
+	pool := &r.small
+	if size > freeBytes {
+		pool = &r.large
+	}
+	b := pool.Get()
+	if cap(b.B) > 4*max(size, freeBytes) || cap(b.B) < size/8 {
+		b.B = make([]byte, 0, size)
+	}
+	return b, pool
+}
+
+// writeAll writes a frame. No responses may be gathered.
 func (c *conn) writeAll(frame net.Buffers) error {
+	c.gathered.mu.Lock()
+	defer c.gathered.mu.Unlock()
+	return c.writeLocked(frame)
+}
+
+// writeLocked writes a frame in parts, so that the broker knows whether the client receives it.
+func (c *conn) writeLocked(frame net.Buffers) error {
 	defer c.sending.end()
 	for len(frame) > 0 {
 		most, now := writeBytes, time.Now()

@@ -21,7 +21,8 @@
 //
 // A connection has one goroutine. It reads a request, applies it, and writes the response.
 // If a response has to wait, for the device or for records, a second goroutine waits and writes.
-// It ends when nothing waits.
+// It ends when nothing waits. Small responses that are ready together leave in one write; see
+// conn_gather.go. Without TLS, records go from the mapped segments to the socket.
 //
 // A request sees the effect of all earlier ones of its connection: it is applied when they are
 // answered. Only requests that append, such as Produce after Produce, are applied earlier, so

@@ -41,10 +41,7 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 	resp.release()
 	f.budget.release()
 	return later(func(ctx context.Context) kmsg.Response {
-		waiting, cancel := c.untilStop(ctx)
-		defer cancel()
-		c.conn.mayHurry(cancel)
-		resp := f.read(waiting, time.Duration(req.MaxWaitMillis)*time.Millisecond)
+		resp := f.read(c.conn.beginWait(c.role), time.Duration(req.MaxWaitMillis)*time.Millisecond)
 		if resp == nil { // the broker stops or needs the memory, or the client is gone: what there is now
 			resp = f.read(context.WithoutCancel(ctx), 0)
 		}
@@ -124,6 +121,7 @@ const readLeast = 1 << 20
 // the response without records, read waits for memory.
 func (f *fetching) read(ctx context.Context, wait time.Duration) *fetchResponse {
 	o := oncelog.FetchOptions{BytesMin: int(f.req.MinBytes), WaitMax: wait, Unchecked: true, Budget: &f.budget}
+	o.InPlace = isSocket(f.conn.net)
 	o.BytesMax = min(f.bytesMax(), max(f.account.Room()/2, readLeast))
 	if f.req.IsolationLevel == 1 {
 		o.Isolation = oncelog.ReadCommitted
@@ -211,7 +209,7 @@ func (f *fetching) partition(r *oncelog.FetchResult, refused error) kmsg.FetchRe
 		return a
 	}
 	a.HighWatermark, a.LastStableOffset, a.LogStartOffset = at.HighWatermark, at.LastStable, at.LogStart
-	if records := r.Bytes(); len(records) > 0 {
+	if records := recordsOf(r.Fetched); len(records) > 0 {
 		a.RecordBatches = records
 	}
 	if f.req.IsolationLevel == 1 {

@@ -13,7 +13,8 @@ import (
 // the memory of the store to the socket.
 const copiedMax = 4 << 10
 
-// fetchResponse is a response to Fetch whose records are in the memory of the store.
+// fetchResponse is a response to Fetch whose records are in the memory of the store, or in its
+// mapped segments.
 type fetchResponse struct {
 	kmsg.FetchResponse
 	results []oncelog.FetchResult
@@ -29,9 +30,54 @@ func (r *fetchResponse) release() {
 // recordBytes returns the size of all records.
 func (r *fetchResponse) recordBytes() (total int) {
 	for i := range r.results {
-		total += len(r.results[i].Bytes())
+		total += r.results[i].Len()
 	}
 	return total
+}
+
+// partitionBytes is more than the fields of a partition take in a response.
+const partitionBytes = 64
+
+// encodedBytes returns about what encode appends to its buffer.
+func (r *fetchResponse) encodedBytes() (total int) {
+	for i := range r.Topics {
+		total += partitionBytes + len(r.Topics[i].Topic)
+		for k := range r.Topics[i].Partitions {
+			p := &r.Topics[i].Partitions[k]
+			if total += partitionBytes + 17*len(p.AbortedTransactions); len(p.RecordBatches) <= copiedMax {
+				total += len(p.RecordBatches)
+			}
+		}
+	}
+	return total
+}
+
+// isSocket reports whether writes to a connection go to the kernel as they are. Only then may they
+// come from a mapped segment: the kernel returns an error for a fault, while one in TLS or in
+// another wrapper would end the process.
+func isSocket(c net.Conn) bool {
+	switch c.(type) {
+	case *net.TCPConn, *net.UnixConn:
+		return true
+	}
+	return false
+}
+
+// recordsOf returns the batches of a result. More than copiedMax bytes may be in a mapped segment,
+// so the broker must only pass them to the kernel. If their file has failed it returns none: the
+// client asks again, and gets them or the cause.
+func recordsOf(f *oncelog.Fetched) (records []byte) {
+	if f.Len() <= copiedMax {
+		return f.Bytes()
+	}
+	err := f.View(func() error {
+		records = f.Bytes()
+		return nil
+	})
+	if err != nil {
+		return nil
+	}
+	return records
 }
 
 // pieces collects a message from a buffer and from memory that is not copied.

@@ -74,7 +74,7 @@ func (c *call) readFrame(r *bufio.Reader, size int) error {
 			if c.claim.Charged() {
 				receiving.step(time.Now())
 			}
-			n, err := io.ReadFull(r, b[have:min(len(b), have+frameStep)])
+			n, err := io.ReadAtLeast(r, b[have:], min(len(b)-have, frameStep))
 			if have += n; err != nil {
 				return err
 			}

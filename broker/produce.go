@@ -52,7 +52,7 @@ func produce(c *call, req *kmsg.ProduceRequest) reply {
 	case visible(c.store, a.positions...):
 		return ready(a.ProduceResponse)
 	}
-	return later(func(ctx context.Context) kmsg.Response {
+	return laterFor(a.positions, func(ctx context.Context) kmsg.Response {
 		for i, err := range c.store.Await(ctx, a.positions, oncelog.DurabilityDefault) {
 			if err != nil {
 				refuseBatch(a.answers[i], err, req.Version)

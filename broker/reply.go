@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/broker/internal/weight"
 	"github.com/oncelog/oncelog/internal/bufpool"
@@ -17,8 +18,9 @@ import (
 type reply struct {
 	response kmsg.Response // nil: none, or that of wait
 	wait     func(context.Context) kmsg.Response
-	closes   bool   // the connection is closed, after the response if there is one
-	reason   string // for the log, if it is closed without a response
+	awaits   []oncelog.Position // wait returns at once if these are visible; nil: not known
+	closes   bool               // the connection is closed, after the response if there is one
+	reason   string             // for the log, if it is closed without a response
 }
 
 // noResponse is the reply to a request that gets none.
@@ -36,6 +38,11 @@ func ready(r kmsg.Response) reply { return reply{response: r} }
 // later is a reply whose response has to wait. wait runs when all earlier responses are
 // written, and ends with its context.
 func later(wait func(context.Context) kmsg.Response) reply { return reply{wait: wait} }
+
+// laterFor is later for a response that waits only until positions are visible.
+func laterFor(positions []oncelog.Position, wait func(context.Context) kmsg.Response) reply {
+	return reply{wait: wait, awaits: positions}
+}
 
 // call is one request, with what handlers need to know of its connection.
 type call struct {
@@ -93,6 +100,7 @@ type api struct {
 type apiState struct {
 	stats    requestStats
 	expected expectation
+	buffers  responseBuffers
 	layouts  []func() *weight.Layout // by version
 }
 

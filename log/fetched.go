@@ -44,6 +44,12 @@ func newFetched() *Fetched {
 	return f
 }
 
+// clear discards the batches of a try that has failed.
+func (f *Fetched) clear() {
+	f.hold(nil)
+	f.bytes, f.next, f.Aborted = nil, f.from, f.Aborted[:0]
+}
+
 // capacity returns the size of the buffer.
 func (f *Fetched) capacity() int {
 	if f.buffer == nil {

@@ -114,6 +114,7 @@ func (l *Log) read(offset int64, o ReadOptions) (*Fetched, error) {
 // nothing there.
 func (l *Log) fill(f *Fetched, bound int64, o ReadOptions) error {
 	for range readRetries {
+		f.clear()
 		v := l.view.Load()
 		err := l.fillFrom(f, v, bound, o)
 		if err == nil || !errors.Is(err, segment.ErrGone) && f.from >= l.front.logStart.Load() {

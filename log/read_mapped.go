@@ -66,10 +66,10 @@ func (f *Fetched) detach() {
 		copy(copied, mapped)
 		return nil
 	})
-	if f.bytes = copied; err != nil {
-		f.bytes, f.next = nil, f.from
-	}
 	f.hold(nil)
+	if f.bytes = copied; err != nil {
+		f.clear()
+	}
 }
 
 // hold makes the result hold an acquired window, or none, instead of the one before.
@@ -85,7 +85,8 @@ func (r *segmentReader) readFrom(pos int64) error {
 		if err := r.readMapped(pos); !errors.Is(err, ErrFault) {
 			return err
 		}
-		r.o.InPlace, r.f.next, r.f.bytes = false, r.f.from, nil
+		r.o.InPlace = false
+		r.f.clear()
 	}
 	return r.read(pos)
 }

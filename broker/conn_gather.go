@@ -1,0 +1,113 @@
+package broker
+
+import (
+	"bufio"
+	"encoding/binary"
+	"net"
+	"sync"
+	"time"
+
+	"github.com/valyala/bytebufferpool"
+)
+
+// Limits of gathering.
+const (
+	// gatherBytes is the size from which a response is not gathered, and gathered ones are written.
+	gatherBytes = 4 << 10
+	// gatherMax is how long responses wait for a later request that is slow to apply.
+	gatherMax = 2 * time.Millisecond
+)
+
+// gathered has the small responses of a connection that are complete and not written yet, so that
+// those that are ready together leave in one write. The goroutine that reads, or that which writes
+// the queue, flushes them before it waits.
+type gathered struct {
+	mu sync.Mutex // held during every write to the connection
+	// Guarded by mu.
+	frames *bytebufferpool.ByteBuffer // nil: none
+	timer  *time.Timer                // calls flushLate
+	timed  bool                       // the timer runs
+}
+
+var gatherBuffers bytebufferpool.Pool
+
+// gather adds a response to the gathered ones.
+func (c *conn) gather(q *call) error {
+	g := &c.gathered
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.frames == nil {
+		g.frames = gatherBuffers.Get()
+	}
+	if g.frames.B = appendResponse(g.frames.B, q.header, q.reply.response); g.frames.Len() < gatherBytes {
+		return nil
+	}
+	return c.flushLocked()
+}
+
+// flush writes the gathered responses.
+func (c *conn) flush() error {
+	c.gathered.mu.Lock()
+	defer c.gathered.mu.Unlock()
+	return c.flushLocked()
+}
+
+func (c *conn) flushLocked() error {
+	frames := c.gathered.frames
+	if frames == nil {
+		return nil
+	}
+	c.gathered.frames = nil
+	defer gatherBuffers.Put(frames)
+	return c.writeLocked(net.Buffers{frames.B})
+}
+
+// flushOrClose flushes for a goroutine that does not read. That which reads notices a failure.
+func (c *conn) flushOrClose() {
+	if err := c.flush(); err != nil {
+		c.logEnd(err)
+		c.close()
+	}
+}
+
+// afterRequest is called by the goroutine that reads. It flushes, unless more is set: then the
+// response to the next request may follow at once.
+func (c *conn) afterRequest(more bool) error {
+	c.mu.Lock()
+	writing := c.writing
+	c.mu.Unlock()
+	switch {
+	case writing: // that goroutine flushes, and may be waiting for the client
+		return nil
+	case !more:
+		return c.flush()
+	}
+	g := &c.gathered
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch {
+	case g.frames == nil || g.timed:
+		return nil
+	case g.timer == nil:
+		g.timer = time.AfterFunc(gatherMax, c.flushLate)
+	default:
+		g.timer.Reset(gatherMax)
+	}
+	g.timed = true
+	return nil
+}
+
+// flushLate flushes while a request waits, such as for memory or for the device.
+func (c *conn) flushLate() {
+	c.gathered.mu.Lock()
+	c.gathered.timed = false
+	c.gathered.mu.Unlock()
+	c.flushOrClose()
+}
+
+// hasAppend reports whether a whole request that appends can be read without a system call.
+func hasAppend(r *bufio.Reader) bool {
+	head, _ := r.Peek(min(r.Buffered(), 6))
+	return len(head) == 6 && int64(binary.BigEndian.Uint32(head))+4 <= int64(r.Buffered()) &&
+		appends(int16(binary.BigEndian.Uint16(head[4:])))
+}

@@ -1,0 +1,117 @@
+package broker
+
+import (
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+)
+
+// counting is a listener that counts the writes to its connections.
+type counting struct {
+	net.Listener
+	writes atomic.Int64
+}
+
+type countedConn struct {
+	net.Conn
+	writes *atomic.Int64
+}
+
+func newCounting(t *testing.T) *counting {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &counting{Listener: l}
+}
+
+func (l *counting) Accept() (net.Conn, error) {
+	c, err := l.Listener.Accept()
+	return countedConn{c, &l.writes}, err
+}
+
+func (c countedConn) Write(b []byte) (int, error) {
+	c.writes.Add(1)
+	return c.Conn.Write(b)
+}
+
+// serving starts a broker on a store in a file system, with the topic "orders" of two partitions.
+func serving(t *testing.T, dir string, so oncelog.Options, o Options) *Broker {
+	t.Helper()
+	so.TailBytes, so.JournalBytes = 1<<20, 8<<20
+	if so.Direct {
+		so.TailBytes, so.JournalBytes = 0, 0
+	}
+	o.Store = so
+	b, err := Start(dir, o)
+	if err == nil {
+		t.Cleanup(func() { b.Close(t.Context()) })
+		err = b.Store().CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Partitions: 2})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+func TestGather_RequestsThatArriveTogether(t *testing.T) {
+	for _, level := range []oncelog.Durability{oncelog.DurabilityOS, oncelog.DurabilityFsync} {
+		l := newCounting(t)
+		p := newPipeline(t, serving(t, "data", oncelog.Options{FS: vfs.NewMem(), Durability: level}, Options{Listener: l}))
+		produce, next := produceOrders(zeros(t, batch.Plain, 10)), int64(0)
+		// A pause of the machine splits a write, so one good round is enough.
+		until(t, "20 responses leave in two writes at level "+level.String(), func() bool {
+			before := l.writes.Load()
+			p.post(slices.Repeat([]kmsg.Request{produce}, 20)...)
+			for range 20 {
+				if got := responseTo[*kmsg.ProduceResponse](p, produce).Topics[0].Partitions[0]; got.ErrorCode != 0 || got.BaseOffset != next {
+					t.Fatalf("got %+v, want offset %d", got, next)
+				}
+				next++
+			}
+			return l.writes.Load()-before <= 2
+		})
+	}
+}
+
+// TestGather_NoResponseStays: a response leaves whatever follows its request.
+func TestGather_NoResponseStays(t *testing.T) {
+	var hangs atomic.Bool
+	released := make(chan struct{})
+	defer close(released)
+	fsys := faultfs.New(vfs.NewMem(), faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if op.Kind == faultfs.Write && strings.Contains(op.Name, "orders-1") && hangs.Load() {
+			<-released
+		}
+		return nil
+	}})
+	b := serving(t, "data", oncelog.Options{FS: fsys, Durability: oncelog.DurabilityOS, Direct: true}, Options{})
+	hangs.Store(true)
+	one := zeros(t, batch.Plain, 10)
+	first, silent, stuck := produceOrders(one), produceOrders(one), produceOrders(one, one)
+	silent.Acks = 0
+	for name, second := range map[string][]byte{
+		"no response": framed(silent),
+		"a half":      framed(first)[:20],
+		"rubbish":     {0, 0, 0, 4, 0, 0, 0, 9},
+		"a long poll": framed(fetchOrders(1, 1<<50)),
+		"a hung disk": framed(stuck),
+	} {
+		p := newPipeline(t, b)
+		if _, err := p.Write(append(framed(first), second...)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := p.receive(first); err != nil {
+			t.Errorf("before %s: %v", name, err)
+		}
+	}
+}
