@@ -135,7 +135,7 @@ func (b *backing) mapFile() error {
 		return err
 	}
 	if place.Kind == vfs.PlaceRemote || place.NoBoot {
-		if place.NoBoot {
+		if place.Kind != vfs.PlaceRemote {
 			place.Name += " (no /proc/sys/kernel/random/boot_id)"
 		}
 		b.NoMapping()

@@ -14,6 +14,12 @@ import (
 
 // eachFS runs a test on every file system of the package, each time in a new directory.
 func eachFS(t *testing.T, test func(t *testing.T, fsys FS, dir string)) {
+	t.Run("fs=portable", func(t *testing.T) { test(t, portable{}, t.TempDir()) })
+	eachMappingFS(t, test)
+}
+
+// eachMappingFS is eachFS for the file systems that map files.
+func eachMappingFS(t *testing.T, test func(t *testing.T, fsys FS, dir string)) {
 	t.Run("fs=machine", func(t *testing.T) { test(t, Machine(), t.TempDir()) })
 	t.Run("fs=mem", func(t *testing.T) { test(t, NewMem(), "/") })
 }
@@ -210,9 +216,11 @@ func TestHandleErrors(t *testing.T) {
 		_, err = r.WriteVAt([][]byte{{'x'}}, 0)
 		wantErr(t, err, syscall.EBADF)
 		wantErr(t, r.Truncate(0), syscall.EINVAL)
-		wantErr(t, r.Allocate(10), syscall.EBADF)
-		_, err = r.Map(7, true)
-		wantErr(t, err, syscall.EACCES)
+		if fsys != (portable{}) { // which has neither call
+			wantErr(t, r.Allocate(10), syscall.EBADF)
+			_, err = r.Map(7, true)
+			wantErr(t, err, syscall.EACCES)
+		}
 		_, err = r.Map(8, false)
 		wantErr(t, err, syscall.EINVAL)
 		_, err = r.Map(-1, false)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"strconv"
@@ -64,6 +65,42 @@ func noteHolder(f File) error {
 	}
 	return err
 }
+
+// notedHolder returns the pid in a lock file, or 0 if it has none or cannot be read.
+func notedHolder(f File) int {
+	b := make([]byte, lockFileBytesMax)
+	n, err := f.ReadAt(b, 0)
+	if err != nil && err != io.EOF {
+		return 0
+	}
+	return parsePID(b[:n])
+}
+
+// lockTries is the largest number of attempts if the file is removed each time by another
+// holder.
+const lockTries = 100
+
+// lockNamed calls once until it returns a lock or an error.
+//
+// The holder may remove the file before it releases the lock. Another process that opened
+// the file before would then lock a file without a name, which excludes no one. Therefore
+// a lock is valid only if the name still refers to the locked file, and only its holder
+// may remove the file.
+func lockNamed(name string, once func(name string) (io.Closer, error)) (io.Closer, error) {
+	for range lockTries {
+		if l, err := once(name); l != nil || err != nil {
+			return l, err
+		}
+	}
+	return nil, lockedError(name, holder{})
+}
+
+// heldLock is a lock that belongs to the descriptor of a file.
+type heldLock struct{ f File }
+
+// Close empties the file and releases the lock. Kafka writes no pid, so an old pid in the
+// file would be mistaken for that of a later holder.
+func (l heldLock) Close() error { return errors.Join(l.f.Truncate(0), l.f.Close()) }
 
 // errNegativePos: the requested position is before the start of the file.
 var errNegativePos = errors.New("negative position")

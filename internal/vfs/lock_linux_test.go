@@ -130,7 +130,7 @@ func TestLockOfRemovedFile(t *testing.T) {
 			defer second.Close()
 		}
 		taken, err := late.(*machineFile).tryLock()
-		current, e := late.(*machineFile).current()
+		current, e := stillNamed(late.(*machineFile).file, late.Name())
 		if must(t, errors.Join(err, e)); !taken || current {
 			t.Errorf("taken %v, current %v; want the lock, and that it counts for nothing", taken, current)
 		}

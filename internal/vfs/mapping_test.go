@@ -17,7 +17,7 @@ func mapFile(t *testing.T, f File, size int64, writable bool) Mapping {
 }
 
 func TestMappingIsTheFile(t *testing.T) {
-	eachFS(t, func(t *testing.T, fsys FS, dir string) {
+	eachMappingFS(t, func(t *testing.T, fsys FS, dir string) {
 		name := filepath.Join(dir, "f")
 		f := create(t, fsys, name)
 		must(t, f.Allocate(20_000))
@@ -65,7 +65,7 @@ func TestMappingIsTheFile(t *testing.T) {
 }
 
 func TestMapGrownFile(t *testing.T) {
-	eachFS(t, func(t *testing.T, fsys FS, dir string) {
+	eachMappingFS(t, func(t *testing.T, fsys FS, dir string) {
 		f := create(t, fsys, filepath.Join(dir, "f"))
 		want := ""
 		for i := range 5 {
@@ -82,7 +82,7 @@ func TestMapGrownFile(t *testing.T) {
 }
 
 func TestEmptyMapping(t *testing.T) {
-	eachFS(t, func(t *testing.T, fsys FS, dir string) {
+	eachMappingFS(t, func(t *testing.T, fsys FS, dir string) {
 		m := mapFile(t, create(t, fsys, filepath.Join(dir, "f")), 0, false)
 		if len(m.Bytes()) != 0 {
 			t.Errorf("%d bytes", len(m.Bytes()))

@@ -131,6 +131,9 @@ func (h *history) toggleMapping() string {
 		h.mapping = nil
 		return "unmap"
 	}
+	if h.fsys == (portable{}) {
+		return "no mapping"
+	}
 	// A write to a mapped hole would need a block, and cannot return an error.
 	size := int64(len(h.model.now))
 	must(h.t, h.file.Allocate(size))
@@ -199,7 +202,7 @@ func runHistory(t *testing.T, fsys FS, dir string, seed uint64, steps int) {
 	}
 }
 
-// TestHistories runs random operations on both file systems. Each must behave like a
+// TestHistories runs random operations on all file systems. Each must behave like a
 // simple model, and a crash must leave a content that the model allows.
 func TestHistories(t *testing.T) {
 	eachFS(t, func(t *testing.T, fsys FS, dir string) {

@@ -5,24 +5,16 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"syscall"
 
 	"golang.org/x/sys/unix"
 )
 
-// machine is the file system of the machine. It has no state.
+// machine is the file system of a machine that runs Linux. It has no state.
 type machine struct{}
-
-// Machine returns the file system of the machine. Names are those of the
-// operating system.
-func Machine() FS { return machine{} }
 
 func (m machine) Open(name string) (File, error) {
 	return m.OpenFile(name, os.O_RDONLY, 0)
 }
-
-// ErrNotRegular: the name refers to a pipe, a device or the like instead of a file.
-var ErrNotRegular = errors.New("vfs: not a regular file")
 
 func (machine) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	// O_NONBLOCK prevents waiting for the other end of a pipe. It has no effect on files.
@@ -33,15 +25,7 @@ func (machine) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	// A directory can be opened for reading and would fail at the first read. Return the
-	// error here.
-	info, err := f.Stat()
-	if err == nil && info.IsDir() {
-		err = &fs.PathError{Op: "open", Path: name, Err: syscall.EISDIR}
-	} else if err == nil && !info.Mode().IsRegular() {
-		err = &fs.PathError{Op: "open", Path: name, Err: ErrNotRegular}
-	}
-	if err != nil {
+	if err := checkRegular(f, name); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
 	raw, err := f.SyscallConn()
@@ -61,37 +45,13 @@ func (machine) ReadDir(name string) ([]fs.DirEntry, error) { return os.ReadDir(n
 
 func (machine) Stat(name string) (fs.FileInfo, error) { return os.Stat(name) }
 
-func (machine) SyncDir(name string) error {
-	// O_DIRECTORY makes it an error if the name refers to a file.
-	f, err := os.OpenFile(name, os.O_RDONLY|unix.O_DIRECTORY, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
-}
+func (machine) SyncDir(name string) error { return syncDirectory(name) }
 
 // Lock acquires an open-file-description lock on the whole file. It conflicts with POSIX
 // fcntl locks in both directions, which Kafka uses through Java; a flock would not.
 // Unlike a POSIX lock it also excludes other openers in this process, and is not lost
 // when another descriptor of the file is closed.
-//
-// The holder may remove the file before it releases the lock. Another process that opened
-// the file before would then lock a file without a name, which excludes no one. Therefore
-// a lock is valid only if the name still refers to the locked file, and only its holder
-// may remove the file.
-func (m machine) Lock(name string) (io.Closer, error) {
-	for range lockTries {
-		l, err := m.lockOnce(name)
-		if l != nil || err != nil {
-			return l, err
-		}
-	}
-	return nil, lockedError(name, holder{})
-}
-
-// lockTries is the largest number of attempts if the file is removed each time by another
-// holder.
-const lockTries = 100
+func (m machine) Lock(name string) (io.Closer, error) { return lockNamed(name, m.lockOnce) }
 
 // lockOnce acquires the lock. It returns nil without an error if the name does not refer
 // to the locked file any more.
@@ -109,36 +69,14 @@ func (m machine) lockOnce(name string) (io.Closer, error) {
 	case !taken:
 		err = lockedError(name, f.lockHolder())
 	default:
-		if current, err = f.current(); current {
+		if current, err = stillNamed(f.file, name); current {
 			err = noteHolder(f)
 		}
 	}
 	if err != nil || !current {
 		return nil, errors.Join(err, f.Close())
 	}
-	return &machineLock{f: f}, nil
-}
-
-// current reports whether the name of an open file still refers to it.
-func (f *machineFile) current() (bool, error) {
-	open, err := f.file.Stat()
-	if err != nil {
-		return false, err
-	}
-	named, err := os.Stat(f.Name())
-	if errors.Is(err, fs.ErrNotExist) {
-		return false, nil
-	}
-	return err == nil && os.SameFile(open, named), err
-}
-
-// machineLock is a held lock, which belongs to the descriptor.
-type machineLock struct{ f *machineFile }
-
-// Close empties the file and releases the lock. Kafka writes no pid, so an old pid in the
-// file would be mistaken for that of a later holder.
-func (l *machineLock) Close() error {
-	return errors.Join(l.f.Truncate(0), l.f.Close())
+	return heldLock{f}, nil
 }
 
 // tryLock acquires the lock if it is free. It returns an error on file systems without
@@ -166,10 +104,8 @@ func (f *machineFile) lockHolder() holder {
 	if err == nil && lock.Type != unix.F_UNLCK && lock.Pid >= 0 {
 		return holder{pid: int(lock.Pid), foreign: true}
 	}
-	b := make([]byte, lockFileBytesMax)
-	n, err := f.ReadAt(b, 0)
-	if err != nil && err != io.EOF {
-		return holder{}
-	}
-	return holder{pid: parsePID(b[:n])}
+	return holder{pid: notedHolder(f)}
 }
+
+// Resolve implements the function Resolve.
+func (machine) Resolve(name string) (string, error) { return resolveLinks(name) }

@@ -20,8 +20,8 @@ func Resolve(fsys FS, name string) (string, error) {
 	return filepath.Clean(name), nil
 }
 
-// Resolve implements Resolve.
-func (m machine) Resolve(name string) (string, error) {
+// resolveLinks is Resolve on the machine.
+func resolveLinks(name string) (string, error) {
 	name, err := filepath.Abs(name)
 	if err != nil {
 		return "", err
@@ -33,6 +33,6 @@ func (m machine) Resolve(name string) (string, error) {
 	if _, e := os.Lstat(name); e == nil {
 		return "", fmt.Errorf("%s is a symbolic link to something that does not exist: %w", name, err)
 	}
-	parent, err := m.Resolve(filepath.Dir(name))
+	parent, err := resolveLinks(filepath.Dir(name))
 	return filepath.Join(parent, filepath.Base(name)), err
 }

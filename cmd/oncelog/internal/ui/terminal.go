@@ -3,8 +3,6 @@ package ui
 import (
 	"io"
 	"os"
-
-	"golang.org/x/sys/unix"
 )
 
 // TerminalWidth returns the number of columns of the terminal that w writes to, or 0 if w is
@@ -14,12 +12,12 @@ func TerminalWidth(w io.Writer) int {
 	if !ok {
 		return 0
 	}
-	size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ)
+	columns, err := columnsOf(f)
 	if err != nil {
 		return 0
 	}
-	if size.Col == 0 { // the terminal does not report its size
+	if columns == 0 { // the terminal does not report its size
 		return 80
 	}
-	return int(size.Col)
+	return columns
 }
