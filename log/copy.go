@@ -118,6 +118,11 @@ func (c *Copy) Write(ctx context.Context, to CopyOptions) (Copied, error) {
 // producers copies the producer snapshots up to the end of the copy. The newest one and the
 // batches after it determine the producer state at that end.
 func (c *Copy) producers() error {
+	return c.eachSnapshot(func(name string, b []byte) error { return vfs.WriteTemp(c.to.FS, filepath.Join(c.to.Dir, name), b) })
+}
+
+// eachSnapshot calls write with these snapshots, and sets from.
+func (c *Copy) eachSnapshot(write func(name string, b []byte) error) error {
 	entries, err := c.to.FS.ReadDir(c.log.o.Dir)
 	if err != nil {
 		return err
@@ -133,7 +138,7 @@ func (c *Copy) producers() error {
 			continue
 		}
 		if err == nil {
-			err = vfs.WriteTemp(c.to.FS, filepath.Join(c.to.Dir, e.Name()), b)
+			err = write(e.Name(), b)
 		}
 		if err != nil {
 			return err

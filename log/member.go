@@ -160,27 +160,3 @@ func (h held) AwaitAppends() {
 	h.log.appendMu.Lock()
 	defer h.log.appendMu.Unlock()
 }
-
-// VerifySealed checks the batches of the sealed segments, and that no segment is missing. It holds
-// no lock. Errors: a *CorruptionError, ErrClosed, that of ctx, those of the file system.
-func (h held) VerifySealed(ctx context.Context) error {
-	l := h.log
-	segments := l.view.Load().segments
-	for offset, end := int64(0), segments[len(segments)-1].Base; ; {
-		if offset = max(offset, l.LocalStart()); offset >= min(end, l.front.highWatermark.Load()) {
-			return nil
-		}
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		f, err := l.Read(offset, ReadOptions{})
-		if errors.Is(err, ErrOffsetOutOfRange) && offset < l.LocalStart() {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		offset = max(f.NextOffset(), offset+1)
-		f.Close()
-	}
-}

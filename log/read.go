@@ -67,6 +67,9 @@ func (l *Log) Read(offset int64, o ReadOptions) (*Fetched, error) {
 		// If the log was truncated meanwhile, the bytes read there may be anything. Only
 		// replicas read that far; for others the lookup may have gone a little farther.
 		if !e.ended() || err == nil && !o.Replica {
+			if err != nil && l.o.role != nil && errors.Is(err, ErrCorrupt) {
+				l.o.role.Corrupt(l.o.Partition, err)
+			}
 			return f, err
 		}
 		if f != nil {

@@ -26,7 +26,9 @@ type Node struct {
 // what a leader has published and not committed is removed by opening the directory again.
 // docs/durability.md has the rules. All methods are safe for concurrent use, unless they say otherwise.
 type Member struct {
-	c *Catalog
+	// Set by Open.
+	c       *Catalog
+	cluster [16]byte
 
 	role    atomic.Uint32
 	term    atomic.Int32 // 0 while it follows

@@ -180,6 +180,11 @@ func (m *Member) Settle(ctx context.Context) error {
 // Checkpoint makes all entries up to the returned index durable in the partitions, so that the
 // next opening does not need them.
 func (m *Member) Checkpoint(ctx context.Context) (index uint64, err error) {
+	return m.checkpoint(ctx, false)
+}
+
+// checkpoint is Checkpoint, and with copied the end of a copy.
+func (m *Member) checkpoint(ctx context.Context, copied bool) (index uint64, err error) {
 	c := m.c
 	if c.closed.Load() {
 		return 0, log.ErrClosed
@@ -204,7 +209,7 @@ func (m *Member) Checkpoint(ctx context.Context) (index uint64, err error) {
 		return err
 	})
 	if err = errors.Join(err, m.Err()); err == nil {
-		c.checkpoints.SetApplied(index)
+		c.checkpoints.SetApplied(index, copied)
 		err = c.checkpoints.Write(ctx, false)
 	}
 	if err != nil {

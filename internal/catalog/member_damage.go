@@ -78,15 +78,20 @@ func (m *Member) takeOut(p *partition, err error) {
 	_ = p.abandon() // its files will be replaced
 }
 
-// Verify reads the sealed segments of all partitions, and adds those with wrong bytes to Damaged.
+// Verify reads all partitions, and adds those with wrong bytes to Damaged. It removes those whose
+// wrong bytes were deleted since.
 func (m *Member) Verify(ctx context.Context) error {
 	var errs errorList
 	for _, p := range m.c.all() {
 		if p.log == nil {
 			continue
 		}
-		switch err := own(p.log).VerifySealed(ctx); {
-		case err == nil, errors.Is(err, log.ErrClosed) && !m.c.closed.Load():
+		switch err := own(p.log).VerifyBatches(ctx); {
+		case err == nil:
+			if m.c.checkpoints.Verified(p.Partition) {
+				m.notify()
+			}
+		case errors.Is(err, log.ErrClosed) && !m.c.closed.Load():
 		case errors.Is(err, log.ErrCorrupt) || datadir.ConcernsFile(err):
 			m.Corrupt(p.Partition, err)
 		case ctx.Err() != nil || m.c.closed.Load():
@@ -99,7 +104,7 @@ func (m *Member) Verify(ctx context.Context) error {
 	return errs.join()
 }
 
-// VerifiedFile has the time at which a member last read its sealed segments, in ms since 1970.
+// VerifiedFile has the time at which a member last read its partitions, in ms since 1970.
 const VerifiedFile = "oncelog.verified"
 
 // verifyInterval is how often it does that, since no client reads the segments of a follower.

@@ -78,6 +78,7 @@ func (m *Member) start() error {
 		return nil
 	}
 	c := m.c
+	m.cluster = c.manifest.Membership.Cluster
 	m.applied.Store(c.checkpoints.Applied())
 	m.changes.Store(c.manifest.Membership.Index)
 	if err := removeTree(c.fs, filepath.Join(c.dir, datadir.IncomingDir)); err != nil {
@@ -99,7 +100,7 @@ func (m *Member) drained(ctx context.Context, err error) error {
 // closed records the applied index, if all logs were closed without an error. m may be nil.
 func (m *Member) closed(err error) {
 	if m != nil && err == nil && !m.isBroken() {
-		m.c.checkpoints.SetApplied(m.Applied())
+		m.c.checkpoints.SetApplied(m.Applied(), false)
 	}
 }
 

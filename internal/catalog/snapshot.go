@@ -53,18 +53,30 @@ func (c *Catalog) Snapshot(ctx context.Context, dir string) ([]SnapshotPartition
 }
 
 func (c *Catalog) snapshot(ctx context.Context, dir string) (*snapshot, error) {
-	target, err := vfs.Resolve(c.o.Log.FS, dir)
+	s := &snapshot{c: c, fs: c.o.Log.FS} // not c.fs: the reserve is only for operations that free space
+	return s, s.run(c.dir, dir, func() error { return s.write(ctx) })
+}
+
+// WriteCopy makes a new directory as Snapshot does, for a store that is elsewhere. write fills the
+// locked directory partial.
+func WriteCopy(fsys vfs.FS, dir string, write func(partial string, lock *datadir.Lock) error) error {
+	s := &snapshot{fs: fsys, mode: 0o755}
+	return s.run("a node", dir, func() error { return write(s.partial, s.lock) })
+}
+
+// run reserves a directory, lets write fill it, and gives it its name.
+func (s *snapshot) run(from, dir string, write func() error) error {
+	target, err := vfs.Resolve(s.fs, dir)
 	if err == nil && dir == "" { // it would be the working directory
 		err = errors.New("its name is empty")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("copy %s to %s: %w: %w; name a new directory", c.dir, dir, ErrSnapshotTarget, err)
+		return fmt.Errorf("copy %s to %s: %w: %w; name a new directory", from, dir, ErrSnapshotTarget, err)
 	}
-	// Not c.fs: the reserve is only for operations that free space.
-	s := &snapshot{c: c, fs: c.o.Log.FS, dir: target, partial: target + PartialSuffix}
+	s.dir, s.partial = target, target+PartialSuffix
 	err = s.reserve()
 	if err == nil {
-		err = s.write(ctx)
+		err = write()
 		if err == nil {
 			err = s.publish()
 		}
@@ -80,15 +92,15 @@ func (c *Catalog) snapshot(ctx context.Context, dir string) (*snapshot, error) {
 		if errors.Is(err, log.ErrNoSpace) {
 			advice = fmt.Sprintf("; the device of %s is full: make room, or copy to another one", s.dir)
 		}
-		return nil, fmt.Errorf("copy %s to %s: %w%s", c.dir, s.dir, err, advice)
+		return fmt.Errorf("copy %s to %s: %w%s", from, s.dir, err, advice)
 	}
-	return s, nil
+	return nil
 }
 
 // snapshot is the state of one call of Snapshot.
 type snapshot struct {
-	c            *Catalog
-	fs           vfs.FS // of the directory and the copy
+	c            *Catalog // nil in WriteCopy
+	fs           vfs.FS   // of the directory and the copy
 	dir, partial string
 	lock         *datadir.Lock // on partial
 	replaced     bool          // dir existed, and was empty
@@ -104,18 +116,26 @@ type snapshot struct {
 	points     []log.Points // of partitions
 }
 
-// reserve creates the directory that the copy is written to, and locks it.
-func (s *snapshot) reserve() error {
-	fsys := s.fs
-	source, err := vfs.Resolve(fsys, s.c.dir)
-	if err != nil {
-		return err
+// checkSource takes the mode of the data directory, and refuses a target inside of it.
+func (s *snapshot) checkSource() error {
+	if s.c == nil {
+		return nil
 	}
-	if err := s.takeMode(source); err != nil {
+	source, err := vfs.Resolve(s.fs, s.c.dir)
+	if err != nil {
 		return err
 	}
 	if inside, err := filepath.Rel(source, s.dir); err == nil && inside != ".." && !strings.HasPrefix(inside, ".."+string(filepath.Separator)) {
 		return fmt.Errorf("%w: it would lie in the data directory itself; name a directory elsewhere", ErrSnapshotTarget)
+	}
+	return s.takeMode(source)
+}
+
+// reserve creates the directory that the copy is written to, and locks it.
+func (s *snapshot) reserve() error {
+	fsys := s.fs
+	if err := s.checkSource(); err != nil {
+		return err
 	}
 	entries, err := fsys.ReadDir(s.dir)
 	switch {

@@ -150,9 +150,9 @@ func (b *Checkpoints) Applied() uint64 {
 	return b.applied.index
 }
 
-// SetApplied raises that index. Set the points first.
-func (b *Checkpoints) SetApplied(index uint64) {
-	b.change(func(a *applied) { a.index = max(a.index, index) })
+// SetApplied raises that index. Set the points first. With copied, the member is complete again.
+func (b *Checkpoints) SetApplied(index uint64, copied bool) {
+	b.change(func(a *applied) { a.index, a.incomplete = max(a.index, index), a.incomplete && !copied })
 }
 
 // Incomplete reports whether the member needs a copy before it can apply entries.
@@ -162,8 +162,8 @@ func (b *Checkpoints) Incomplete() bool {
 	return b.applied.incomplete
 }
 
-// SetIncomplete sets what Incomplete reports.
-func (b *Checkpoints) SetIncomplete(is bool) { b.change(func(a *applied) { a.incomplete = is }) }
+// SetIncomplete makes Incomplete report true.
+func (b *Checkpoints) SetIncomplete() { b.change(func(a *applied) { a.incomplete = true }) }
 
 // Damage returns the damage of a partition.
 func (b *Checkpoints) Damage(tp topic.Partition) Damage {
@@ -180,6 +180,16 @@ func (b *Checkpoints) AddDamage(tp topic.Partition, d Damage) (news bool) {
 		}
 	})
 	return news
+}
+
+// Verified removes the damage Corrupt, and reports whether the partition had it.
+func (b *Checkpoints) Verified(tp topic.Partition) (had bool) {
+	b.change(func(a *applied) {
+		if had = a.damage[tp] == Corrupt; had {
+			delete(a.damage, tp)
+		}
+	})
+	return had
 }
 
 // Healed sets the points of a partition that was replaced by a copy, and removes its damage.

@@ -151,6 +151,6 @@ func (d *Dir) AsMember() (lost bool, err error) {
 	d.Flaws = nil
 	d.readApplied(a.cluster)
 	d.UseManifest(&Manifest{Membership: Membership{Cluster: a.cluster}})
-	d.Checkpoints.SetIncomplete(true)
+	d.Checkpoints.SetIncomplete()
 	return true, nil
 }

@@ -22,6 +22,8 @@ var (
 	ErrNotLeader = errors.New("oncelog: this node does not lead its cluster")
 	// ErrUnknownEntry: a newer program wrote the entry.
 	ErrUnknownEntry = errors.New("oncelog: unknown entry; this node needs a newer program")
+	// ErrNotAsAppended: a log cannot give a copy its batches as they were appended, only its files.
+	ErrNotAsAppended = errors.New("oncelog: the batches were deleted or compacted")
 )
 
 // Limits of sizes in a cluster.

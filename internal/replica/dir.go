@@ -152,7 +152,7 @@ func (d *Dir) enroll(id ID, prepare func(Survey) error, keep func(*datadir.Manif
 	case id == ID{}:
 		err = errors.New("the id of the cluster is zero")
 	case s.Member && s.Cluster != id:
-		err = fmt.Errorf("%w: %x, not %x; start the node on an empty directory, or with the list of its own cluster", ErrOtherCluster, s.Cluster, id)
+		err = fmt.Errorf("%w: the directory is of %x, not %x; start the node on an empty directory, or with the list of its own cluster", ErrOtherCluster, s.Cluster, id)
 	case s.Member:
 		err = datadir.DropPlainFiles(d.fs, d.path)
 	default:

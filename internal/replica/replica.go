@@ -27,9 +27,10 @@ import (
 // Errors of this package; test with errors.Is.
 var (
 	ErrHasData      = errors.New("replica: a directory with topics cannot join a cluster")
-	ErrOtherCluster = errors.New("replica: the directory belongs to another cluster")
-	ErrUnknownEntry = quorum.ErrUnknownEntry // the node needs a newer program
-	ErrDamaged      = catalog.ErrDamaged     // the member needs a copy
+	ErrOtherCluster = catalog.ErrOtherCluster // the directory or the source belongs to another cluster
+	ErrBehind       = catalog.ErrBehind       // the source of a copy has applied less than its target
+	ErrUnknownEntry = quorum.ErrUnknownEntry  // the node needs a newer program
+	ErrDamaged      = catalog.ErrDamaged      // the member needs a copy
 )
 
 // Limits of sizes.
@@ -94,13 +95,13 @@ func (r *Replica) Apply(ctx context.Context, index uint64, entry []byte) error {
 	if err := r.member.Apply(ctx, index, entry); err != nil || len(entry) == 0 {
 		return err
 	}
-	return r.refresh(ctx)
+	return r.refresh(ctx, false)
 }
 
 // refresh applies the defaults of topics if they may have changed.
-func (r *Replica) refresh(ctx context.Context) error {
+func (r *Replica) refresh(ctx context.Context, copied bool) error {
 	changes := r.member.Changes()
-	if changes == r.refreshed {
+	if changes == r.refreshed && !copied {
 		return nil
 	}
 	r.refreshed = changes
@@ -166,7 +167,7 @@ func (r *Replica) Damaged() []oncelog.TopicPartition { return r.member.Damaged()
 // NeedsCopy reports whether the member can neither apply entries nor lead until Copy succeeds.
 func (r *Replica) NeedsCopy() bool { return r.member.NeedsCopy() }
 
-// Verify reads all sealed segments, and adds the partitions with wrong bytes to Damaged. The member
+// Verify reads all partitions, and adds those with wrong bytes to Damaged. The member
 // does that once a week, unless Options.Manual is set.
 func (r *Replica) Verify(ctx context.Context) error { return r.member.Verify(ctx) }
 

@@ -1,0 +1,163 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/quorum"
+	"github.com/oncelog/oncelog/internal/segment"
+)
+
+// sender hands a Copy to another node of a cluster. It checks every batch that it sends. The bytes
+// that its callbacks get are valid until they return.
+type sender struct{ copy *Copy }
+
+// Send returns the sender of a copy of this log, after CutCopies.
+func (h held) Send(c *Copy) sender { return sender{c} }
+
+// Frontiers returns what the copy has: the offsets from LogStart to HighWatermark.
+func (s sender) Frontiers() Frontiers { return s.copy.at }
+
+// Batches calls emit with the batches from an offset on, as they were appended. It returns
+// quorum.ErrNotAsAppended if some are deleted or compacted: an older copy that is continued with what
+// is left would keep records whose tombstones are gone, and transactions whose markers are.
+func (s sender) Batches(from int64, emit func([]byte) error) error {
+	c, next := s.copy, from
+	strict := !(plant.Enabled && plant.Is(plant.ThinnedCopied))
+	v := c.log.view.Load()
+	if from < max(c.at.LogStart, v.segments[0].Base) {
+		return quorum.ErrNotAsAppended
+	}
+	for _, in := range v.segments[v.find(from):] {
+		err := s.scan(in.Base, from, nil, func(b batch.Batch) error {
+			thinned := int64(b.RecordCount()) <= int64(b.LastOffsetDelta())
+			if b.BaseOffset() != next || thinned && strict || len(b) > quorum.BatchBytesMax {
+				return quorum.ErrNotAsAppended
+			}
+			next = b.NextOffset()
+			return emit(b)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	if next != c.at.HighWatermark {
+		return quorum.ErrNotAsAppended
+	}
+	return nil
+}
+
+// Files calls emit with the files of the copy, each in one or more consecutive pieces. Loaded with its
+// recovery point at the high watermark they are the log.
+func (s sender) Files(emit func(name string, piece []byte) error) error {
+	c := s.copy
+	c.to.FS = c.log.o.FS
+	if err := c.eachSnapshot(emit); err != nil {
+		return err
+	}
+	v, end := c.log.view.Load(), c.at.HighWatermark
+	last := v.find(end)
+	if head := v.segments[0].Base; last < 0 || head > c.first && head > c.from {
+		return errDeleted
+	}
+	for _, in := range v.segments[max(v.find(c.from), 0) : last+1] {
+		name := func(k segment.Kind) string { return segment.FileName(in.Base, k) }
+		log := name(segment.KindLog)
+		indexes := func(h *segment.Handle) error {
+			err := errors.Join(emit(name(segment.KindOffsetIndex), h.Offsets.Truncated(end).AppendTo(nil, 0)),
+				emit(name(segment.KindTimeIndex), h.Times.Truncated(end).AppendTo(nil, 0)))
+			if txns := h.Txns.Truncated(end); err == nil && txns.Len() > 0 { // as in Kafka, an empty one has no file
+				err = emit(name(segment.KindTxnIndex), txns.AppendTo(nil, 0))
+			}
+			return errors.Join(err, emit(log, nil))
+		}
+		if err := s.scan(in.Base, in.Base, indexes, func(b batch.Batch) error { return emit(log, b) }); err != nil {
+			return err
+		}
+	}
+	return emit(EpochsName, checkpoint.AppendEpochs(nil, c.epochs))
+}
+
+// scan pins a segment and calls first, which may be nil. Then it calls each for the batches of the copy
+// that end after an offset.
+func (s sender) scan(base, from int64, first func(*segment.Handle) error, each func(batch.Batch) error) error {
+	c := s.copy
+	in, h, err := c.pin(base)
+	if err != nil {
+		return err
+	}
+	defer h.Release()
+	if first != nil {
+		if err := first(h); err != nil {
+			return err
+		}
+	}
+	size, err := endBelow(in, h, c.at.HighWatermark)
+	if err != nil {
+		return err
+	}
+	pos := int64(0)
+	if from > base {
+		pos = in.Seek(h, from)
+	}
+	scan := segment.NewScanner(h.File, pos, size, true)
+	defer scan.Close()
+	sequence := segment.NewSequence(h.File, base, size, -1, c.log.gapless())
+	for scan.Next() {
+		b := scan.Batch()
+		if err := errors.Join(sequence.Accept(b, scan.Pos()), checkEpoch(c.log, b)); err != nil {
+			return &CorruptionError{File: in.Path(segment.KindLog), Pos: scan.Pos(), Offset: -1, ReadableFrom: -1, Err: err}
+		}
+		if b.NextOffset() <= from {
+			continue
+		}
+		if err := each(b); err != nil {
+			return err
+		}
+	}
+	return damaged(in, scan.Err())
+}
+
+// checkEpoch compares the leader epoch of a batch, which its checksum does not cover, with that of
+// its offset.
+func checkEpoch(l *Log, b batch.Batch) error {
+	if e, _ := l.epochs.at(b.BaseOffset()); e.Epoch != batch.None && b.LeaderEpoch() != batch.None && b.RecordCount() > 0 && b.LeaderEpoch() != e.Epoch {
+		return fmt.Errorf("%w: the batch at offset %d has %d, and that offset is in epoch %d", ErrStaleLeaderEpoch, b.BaseOffset(), b.LeaderEpoch(), e.Epoch)
+	}
+	return nil
+}
+
+// VerifyBatches checks the batches that readers can see, and that no segment is missing. It holds no
+// lock. Errors: a *CorruptionError, ErrClosed, that of ctx, those of the file system.
+func (h held) VerifyBatches(ctx context.Context) error {
+	l := h.log
+	for offset, end := int64(0), l.front.highWatermark.Load(); ; {
+		if offset = max(offset, l.front.logStart.Load()); offset >= end {
+			return nil
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		f, err := l.Read(offset, ReadOptions{})
+		if errors.Is(err, ErrOffsetOutOfRange) && offset < l.front.logStart.Load() {
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		for b := range f.Batches() {
+			if err = checkEpoch(l, b); err != nil {
+				err = &CorruptionError{File: l.o.Dir, Offset: b.BaseOffset(), ReadableFrom: b.NextOffset(), Err: err}
+				break
+			}
+		}
+		offset = max(f.NextOffset(), offset+1)
+		if f.Close(); err != nil {
+			return err
+		}
+	}
+}
