@@ -1,5 +1,5 @@
 // The body of fold and foldCopy. AX: the checksum, SI: the input, CX: its length. KEEP and COPY
-// store what was read at DI, or do nothing.
+// store what was read at DI, or do nothing. AHEAD requests later input.
 
 	NOTL AX
 	CMPQ CX, $256
@@ -22,6 +22,7 @@ loop256:
 	TAKE(Y3, 192)
 
 next256:
+	AHEAD
 	ADVANCE(256)
 	CMPQ CX, $256
 	JAE  loop256

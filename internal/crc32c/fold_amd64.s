@@ -40,6 +40,10 @@
 
 #define KEEP(mov, register, at)
 #define COPY(at)
+
+// A reader checks batch after batch in a mapped file, and the processor's own prefetcher stops at
+// the end of each page. A prefetch beyond the input never faults.
+#define AHEAD PREFETCHT0 2304(SI); PREFETCHT0 2368(SI); PREFETCHT0 2432(SI); PREFETCHT0 2496(SI)
 #define ADVANCE(n) ADDQ $n, SI; SUBQ $n, CX
 
 // func fold(crc uint32, p []byte) uint32
@@ -53,6 +57,8 @@ TEXT ·fold(SB), NOSPLIT, $0-36
 
 #undef KEEP
 #undef COPY
+#undef AHEAD
+#define AHEAD
 #undef ADVANCE
 #define KEEP(mov, register, at) mov register, (at)(DI)
 #define COPY(at) VMOVDQU (at)(SI), Y8; VMOVDQU Y8, (at)(DI)
