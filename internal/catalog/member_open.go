@@ -81,7 +81,7 @@ func (m *Member) start() error {
 	m.cluster = c.manifest.Membership.Cluster
 	m.applied.Store(c.checkpoints.Applied())
 	m.changes.Store(c.manifest.Membership.Index)
-	if err := removeTree(c.fs, filepath.Join(c.dir, datadir.IncomingDir)); err != nil {
+	if err := c.removeStaged(); err != nil {
 		return err
 	}
 	return c.backing.StartJournal([16]byte{}, func() error { return nil })

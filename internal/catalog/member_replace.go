@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"syscall"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
@@ -24,13 +25,12 @@ func (t *target) replace(ctx context.Context, i int, p *partition) (err error) {
 	if planned.Damage != datadir.Sound {
 		return errSourceDamaged
 	}
-	incoming := filepath.Join(c.dir, datadir.IncomingDir)
-	dir := filepath.Join(incoming, p.Partition.String())
-	if err := removeTree(fsys, incoming); err != nil {
+	dir := filepath.Join(c.dir, datadir.IncomingDir)
+	if err := c.removeStaged(); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, removeTree(fsys, incoming)) }()
-	if err := errors.Join(fsys.Mkdir(incoming, 0o755), fsys.Mkdir(dir, 0o755)); err != nil {
+	defer func() { err = errors.Join(err, c.removeStaged()) }()
+	if err := fsys.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
 	if err := receiveFiles(t.peer.ask(ctx, askFiles, i, 0), fsys, dir); err != nil {
@@ -39,7 +39,7 @@ func (t *target) replace(ctx context.Context, i int, p *partition) (err error) {
 	c.changeMu.Lock()
 	m := c.manifest.Member(p.Partition)
 	points := log.Points{RecoveryPoint: planned.End, HighWatermark: planned.End, LogStart: planned.Start, Listed: planned.Start > 0}
-	o := c.incomingOptions(m, incoming, points)
+	o := c.incomingOptions(m, dir, points)
 	c.changeMu.Unlock()
 	if id := m.Topic.ID; id != (checkpoint.TopicID{}) {
 		metadata := checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: id})
@@ -62,6 +62,11 @@ func (t *target) replace(ctx context.Context, i int, p *partition) (err error) {
 	}
 	t.notify()
 	return nil
+}
+
+// removeStaged removes the directories that replace uses.
+func (c *Catalog) removeStaged() error {
+	return errors.Join(removeTree(c.fs, filepath.Join(c.dir, datadir.IncomingDir)), removeTree(c.fs, filepath.Join(c.dir, datadir.ReplacedDir)))
 }
 
 // receiveFiles writes the pieces of a stream into new files, and syncs them.
@@ -116,13 +121,13 @@ func readPiece(in *bufio.Reader) (name string, size int64, err error) {
 	return name, int64(binary.LittleEndian.Uint32(head[n:])), nil
 }
 
-// incomingOptions returns the options for a received partition below root, as a log on its own. The
+// incomingOptions returns the options for a received partition, as a log on its own. The
 // caller holds changeMu.
-func (c *Catalog) incomingOptions(m datadir.Member, root string, points log.Points) log.Options {
+func (c *Catalog) incomingOptions(m datadir.Member, dir string, points log.Points) log.Options {
 	d := c.atRest(false)
-	d.Path, d.Checkpoints = root, &datadir.Checkpoints{Points: map[topic.Partition]log.Points{m.Partition: points}}
+	d.Checkpoints = &datadir.Checkpoints{Points: map[topic.Partition]log.Points{m.Partition: points}}
 	o := log.Options{Config: c.o.logConfig(m.Partition.Topic, m.Topic.Config), Now: c.o.Log.Now, Clock: c.o.Log.Clock}
-	o.SetSource(d.Source(m))
+	o.SetSource(d.SourceAt(m, dir))
 	return o
 }
 
@@ -152,13 +157,17 @@ func (t *target) swap(p *partition, m datadir.Member, dir string, points log.Poi
 		return err
 	}
 	place := filepath.Join(c.dir, p.Partition.String())
-	if err := ignoreMissing(c.fs.Rename(place, filepath.Join(filepath.Dir(dir), "replaced"))); err != nil {
-		return err
+	err := ignoreMissing(c.fs.Rename(place, filepath.Join(c.dir, datadir.ReplacedDir)))
+	if errors.Is(err, syscall.EXDEV) { // it is in a lower layer of overlayfs
+		err = removeInPlace(c.fs, place)
 	}
-	if err := c.fs.Rename(dir, place); err != nil {
-		return err
+	if err == nil {
+		err = c.fs.Rename(dir, place)
 	}
-	if err := errors.Join(c.fs.SyncDir(filepath.Dir(dir)), c.fs.SyncDir(c.dir)); err != nil {
+	if err == nil {
+		err = c.fs.SyncDir(c.dir)
+	}
+	if err != nil {
 		return err
 	}
 	l, err := log.Load(c.logOptions(m, points, true))

@@ -19,6 +19,7 @@ const (
 	NodeFile    = "oncelog.node"     // term, vote and members; written before the directory becomes a member
 	RaftDir     = "oncelog.raft"     // the entries
 	IncomingDir = "oncelog.incoming" // a partition that is being copied from another node
+	ReplacedDir = "oncelog.replaced" // the one that it replaces, until that is removed
 )
 
 // ErrMember: the directory is that of a member of a cluster, and is used as a plain store.

@@ -19,8 +19,13 @@ import (
 
 // Source describes the files of a partition, for opening, verifying or repairing it.
 func (d *Dir) Source(m Member) logscan.Source {
+	return d.SourceAt(m, filepath.Join(d.Path, m.Partition.String()))
+}
+
+// SourceAt is Source for a partition whose files are in another directory.
+func (d *Dir) SourceAt(m Member, dir string) logscan.Source {
 	key := m.Key()
-	s := logscan.Source{FS: d.FS, Dir: filepath.Join(d.Path, m.Partition.String()), Partition: m.Partition, TopicID: key.Topic,
+	s := logscan.Source{FS: d.FS, Dir: dir, Partition: m.Partition, TopicID: key.Topic,
 		Clean: d.Clean, Points: d.Checkpoints.Get(m.Partition)}
 	s.Gaps = d.gaps(m, s.Points)
 	if s.Member = d.Manifest.IsMember(); s.Member { // it ends at its recovery point
