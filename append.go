@@ -87,21 +87,62 @@ func (s *Store) Append(ctx context.Context, tp TopicPartition, b batch.Batch, o 
 	return a, err
 }
 
+// forLog returns the options for the log, without a guard.
+func (o *AppendOptions) forLog() log.AppendOptions {
+	return log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait, Expect: o.Expect, Budget: o.Budget}
+}
+
+// isTransactional reports whether b has to be enlisted in its transaction. Control batches, and
+// bytes that are too short for a header, are refused by the log.
+func isTransactional(b batch.Batch) bool {
+	return len(b) >= batch.HeaderSize && b.IsTransactional() && !b.IsControl()
+}
+
 // appendTo appends to l, which is no log of a state topic, and stores the result in *a.
 func (s *Store) appendTo(ctx context.Context, a *Appended, l *log.Log, b batch.Batch, o *AppendOptions) (err error) {
 	if err := s.leads(); err != nil {
 		return err
 	}
-	lo := &log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait, Expect: o.Expect, Budget: o.Budget}
-	// A batch that is too short for a header is refused by the log.
-	if len(b) >= batch.HeaderSize && b.IsTransactional() && !b.IsControl() {
+	lo := o.forLog()
+	if isTransactional(b) {
 		if lo.Guard, err = s.enlist(ctx, l, l.Partition(), b.Producer(), b.BaseSequence(), o); err != nil {
 			return s.closedCause(l.Partition(), l, err)
 		}
 	}
-	if err = log.Hold(l, owner.Store()).AppendTo(ctx, a, b, lo, o.built); err == nil {
-		return nil
+	if err = log.Hold(l, owner.Store()).AppendTo(ctx, a, b, &lo, o.built); err != nil {
+		return s.appendErr(ctx, l, err, o)
 	}
+	return nil
+}
+
+// AppendDraft does the same as Append for the batch that d stands for, and stores the same bytes.
+// An uncompressed batch is encoded directly in the write buffer, so keys and values are copied
+// once, and nothing is checked twice. d is neither modified nor kept.
+//
+// Errors: those of Append, and of batch.Builder.Finish.
+func (p *Partition) AppendDraft(ctx context.Context, d *batch.Draft, o AppendOptions) (a Appended, err error) {
+	l, err := p.appendable()
+	if err == nil {
+		err = p.store.leads()
+	}
+	if err != nil {
+		return a, err
+	}
+	lo := o.forLog()
+	if d.Transactional && !d.Control {
+		if lo.Guard, err = p.store.enlist(ctx, l, p.name, d.Producer, d.BaseSequence, &o); err != nil {
+			return a, p.store.closedCause(p.name, l, err)
+		}
+	}
+	if err = log.Hold(l, owner.Store()).AppendDraft(ctx, &a, d, &lo); err != nil {
+		err = p.store.appendErr(ctx, l, err, &o)
+	}
+	return a, err
+}
+
+// appendErr returns the error for an append that l refused with err. If records were in the way of
+// an expectation, it waits until they can be read.
+func (s *Store) appendErr(ctx context.Context, l *log.Log, err error, o *AppendOptions) error {
 	if end, refused := errors.AsType[*UnexpectedEndError](err); refused && !o.NoWait {
 		_ = l.Await(ctx, end.End, DurabilityDefault) // if it fails, the next call reports why
 	}

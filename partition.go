@@ -45,6 +45,14 @@ func (p *Partition) writable() (*log.Log, error) {
 	return l, nil
 }
 
+// appendable does the same as writable, but refuses state topics.
+func (p *Partition) appendable() (*log.Log, error) {
+	if p.name.Internal() {
+		return nil, fmt.Errorf("%w: %s is written by Transactions and Groups only", ErrInternalTopic, p.name.Topic)
+	}
+	return p.writable()
+}
+
 // readable does the same as writable, but also returns the log of a damaged partition.
 func (p *Partition) readable() (*log.Log, error) {
 	if l, err := p.writable(); err == nil {
@@ -58,10 +66,7 @@ func (p *Partition) Name() TopicPartition { return p.name }
 
 // Append does the same as Store.Append for this partition.
 func (p *Partition) Append(ctx context.Context, b batch.Batch, o AppendOptions) (a Appended, err error) {
-	if p.name.Internal() {
-		return Appended{}, fmt.Errorf("%w: %s is written by Transactions and Groups only", ErrInternalTopic, p.name.Topic)
-	}
-	l, err := p.writable()
+	l, err := p.appendable()
 	if err == nil {
 		err = p.store.appendTo(ctx, &a, l, b, &o)
 	}

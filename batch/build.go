@@ -48,7 +48,7 @@ type Builder struct {
 
 // Reset begins a batch that Finish appends to dst. It discards an unfinished batch.
 func (w *Builder) Reset(dst []byte, o BuilderOptions) {
-	w.options, w.dst, w.start = o, dst, len(dst)
+	w.options, w.start = o, len(dst)
 	w.count, w.err = 0, nil
 	w.baseTimestamp, w.maxTimestamp = None, None
 	if o.Codec != CodecNone {
@@ -57,61 +57,59 @@ func (w *Builder) Reset(dst []byte, o BuilderOptions) {
 		}
 		w.records.b = w.records.b[:0]
 	}
-	var header [HeaderSize]byte
-	w.dst = append(w.dst, header[:]...)
+	w.dst = extend(dst, HeaderSize)
+}
+
+// extend returns b with n more bytes, whose content is undefined.
+func extend(b []byte, n int) []byte {
+	if n > cap(b)-len(b) {
+		return append(b, make([]byte, n)...)
+	}
+	return b[:len(b)+n]
 }
 
 // Add appends a record with the next offset. The timestamp is in ms; None means no
 // timestamp. A nil key or value is null. Finish returns the error of a record that is not
 // valid.
 func (w *Builder) Add(timestamp int64, key, value []byte, headers ...RecordHeader) {
-	if timestamp < None && w.err == nil {
-		w.err = fmt.Errorf("record %d with timestamp %d: %w", w.count, timestamp, ErrInvalidTimestamp)
-	}
 	if w.count == 0 {
 		w.baseTimestamp = timestamp
 	}
 	w.maxTimestamp = max(w.maxTimestamp, timestamp)
-	delta := timestamp - w.baseTimestamp
-	size := 1 + varlongSize(delta) + varlongSize(int64(w.count)) +
-		fieldSize(key) + fieldSize(value) + varlongSize(int64(len(headers)))
-	for i := range headers {
-		h := &headers[i]
-		size += varlongSize(int64(len(h.Key))) + len(h.Key) + fieldSize(h.Value)
+	to := &w.dst
+	if w.options.Codec != CodecNone {
+		to = &w.records.b
 	}
-	if size > math.MaxInt32 || w.count == math.MaxInt32 {
-		w.fail(size)
+	pos, delta := len(*to), timestamp-w.baseTimestamp
+	size := briefSize(delta, w.count, len(key), len(value), len(headers))
+	if size == 0 || size > cap(*to)-pos || timestamp < None {
+		w.add(to, &DraftRecord{timestamp, key, value, headers})
 		return
 	}
-	if w.options.Codec == CodecNone {
-		w.dst = w.appendRecord(w.dst, size, delta, key, value, headers)
-	} else {
-		w.records.b = w.appendRecord(w.records.b, size, delta, key, value, headers)
-	}
+	*to = (*to)[:pos+size]
+	b, index := (*to)[pos:], w.count
 	w.count++
+	copy(b[putBrief(b, delta, index, key, lengthOf(value)):], value)
 }
 
-func (w *Builder) fail(size int) {
-	if w.err == nil {
-		w.err = fmt.Errorf("record %d of %d bytes: %w", w.count, size, ErrTooLarge)
+// add is Add for any record.
+func (w *Builder) add(to *[]byte, r *DraftRecord) {
+	size := r.size(w.baseTimestamp, w.count)
+	switch {
+	case r.Timestamp < None && w.err == nil:
+		w.err = fmt.Errorf("record %d with timestamp %d: %w", w.count, r.Timestamp, ErrInvalidTimestamp)
+	case size > math.MaxInt32 || w.count == math.MaxInt32:
+		if w.err == nil {
+			w.err = fmt.Errorf("record %d of %d bytes: %w", w.count, size, ErrTooLarge)
+		}
+		return
 	}
-}
-
-func (w *Builder) appendRecord(dst []byte, size int, delta int64, key, value []byte, headers []RecordHeader) []byte {
-	dst = appendVarlong(dst, int64(size))
-	dst = append(dst, 0) // attributes
-	dst = appendVarlong(dst, delta)
-	dst = appendVarlong(dst, int64(w.count))
-	dst = appendField(dst, key)
-	dst = appendField(dst, value)
-	dst = appendVarlong(dst, int64(len(headers)))
-	for i := range headers {
-		h := &headers[i]
-		dst = appendVarlong(dst, int64(len(h.Key)))
-		dst = append(dst, h.Key...)
-		dst = appendField(dst, h.Value)
-	}
-	return dst
+	pos := len(*to)
+	b := extend(*to, varlongSize(int64(size))+size)
+	pos = putStart(b, pos, size, r.Timestamp-w.baseTimestamp, w.count, r.Key, r.Value)
+	putHeaders(b, pos+copy(b[pos:], r.Value), r.Headers)
+	*to = b
+	w.count++
 }
 
 // Count returns the number of records added.
@@ -130,38 +128,48 @@ func (w *Builder) Len() int {
 // Errors: ErrInvalidRecord if no record was added, ErrTooLarge, ErrInvalidTimestamp for a
 // timestamp below −1, ErrUnsupportedCodec.
 func (w *Builder) Finish() ([]byte, error) {
+	var err error
+	if w.err != nil || w.count == 0 || w.options.Codec != CodecNone || len(w.dst) > math.MaxInt32 {
+		err = w.pack()
+	}
 	dst, start := w.dst, w.start
 	w.dst, w.start = nil, 0
-	o := &w.options
+	if err != nil {
+		return dst[:start], err
+	}
+	var h Header
+	w.options.header(&h, w.count, w.baseTimestamp, w.maxTimestamp)
+	b := Batch(dst[start:])
+	putFields((*[HeaderSize]byte)(b), &h, len(b))
+	binary.BigEndian.PutUint32(b[posCRC:posAttributes], CRC(b))
+	return dst, nil
+}
+
+// pack compresses the records into w.dst if they have a codec, and returns the error of Finish.
+func (w *Builder) pack() error {
 	err := w.err
 	if err == nil && w.count == 0 {
 		err = fmt.Errorf("batch without a record: %w", ErrInvalidRecord)
 	}
-	if o.Codec != CodecNone && w.records != nil {
+	if o := &w.options; o.Codec != CodecNone && w.records != nil {
 		if err == nil {
-			dst, err = Compress(dst, w.records.b, o.Codec, o.Level)
+			w.dst, err = Compress(w.dst, w.records.b, o.Codec, o.Level)
 		}
 		putBuffer(w.records)
 		w.records = nil
 	}
-	if size := len(dst) - start; err == nil && size-OverheadSize > math.MaxInt32 {
+	if size := len(w.dst) - w.start; err == nil && size-OverheadSize > math.MaxInt32 {
 		err = fmt.Errorf("batch of %d bytes: %w", size, ErrTooLarge)
 	}
-	if err != nil {
-		return dst[:start], err
-	}
-	putHeader(dst[start:], &Header{
-		BaseOffset:      o.BaseOffset,
-		LeaderEpoch:     o.LeaderEpoch,
-		Attributes:      o.attributes(),
-		LastOffsetDelta: int32(w.count - 1),
-		BaseTimestamp:   w.baseTimestamp,
-		MaxTimestamp:    w.maxTimestamp,
-		Producer:        o.Producer,
-		BaseSequence:    o.BaseSequence,
-		RecordCount:     int32(w.count),
-	})
-	return dst, nil
+	return err
+}
+
+// header sets all of h but size and checksum.
+func (o *BuilderOptions) header(h *Header, count int, baseTimestamp, maxTimestamp int64) {
+	h.BaseOffset, h.LeaderEpoch, h.Attributes = o.BaseOffset, o.LeaderEpoch, o.attributes()
+	h.LastOffsetDelta, h.RecordCount = int32(count-1), int32(count)
+	h.BaseTimestamp, h.MaxTimestamp = baseTimestamp, maxTimestamp
+	h.Producer, h.BaseSequence = o.Producer, o.BaseSequence
 }
 
 func (o *BuilderOptions) attributes() int16 {
@@ -176,39 +184,4 @@ func (o *BuilderOptions) attributes() int16 {
 		a |= attrControl
 	}
 	return a
-}
-
-// putHeader writes the header of b, whose records are already in place. It computes size
-// and checksum and ignores those of h.
-func putHeader(b Batch, h *Header) {
-	_ = b[HeaderSize-1] // one bounds check for all fields
-	binary.BigEndian.PutUint64(b[posBaseOffset:], uint64(h.BaseOffset))
-	binary.BigEndian.PutUint32(b[posLength:], uint32(len(b)-OverheadSize))
-	binary.BigEndian.PutUint32(b[posLeaderEpoch:], uint32(h.LeaderEpoch))
-	b[posMagic] = Magic
-	binary.BigEndian.PutUint16(b[posAttributes:], uint16(h.Attributes))
-	binary.BigEndian.PutUint32(b[posLastOffsetDelta:], uint32(h.LastOffsetDelta))
-	binary.BigEndian.PutUint64(b[posBaseTimestamp:], uint64(h.BaseTimestamp))
-	binary.BigEndian.PutUint64(b[posMaxTimestamp:], uint64(h.MaxTimestamp))
-	binary.BigEndian.PutUint64(b[posProducerID:], uint64(h.Producer.ID))
-	binary.BigEndian.PutUint16(b[posProducerEpoch:], uint16(h.Producer.Epoch))
-	binary.BigEndian.PutUint32(b[posBaseSequence:], uint32(h.BaseSequence))
-	binary.BigEndian.PutUint32(b[posRecordCount:], uint32(h.RecordCount))
-	binary.BigEndian.PutUint32(b[posCRC:], CRC(b))
-}
-
-// fieldSize returns the number of bytes that appendField writes.
-func fieldSize(b []byte) int {
-	if b == nil {
-		return 1
-	}
-	return varlongSize(int64(len(b))) + len(b)
-}
-
-// appendField appends b with its length in front. A nil b is written as null.
-func appendField(dst, b []byte) []byte {
-	if b == nil {
-		return append(dst, 1) // −1
-	}
-	return append(appendVarlong(dst, int64(len(b))), b...)
 }

@@ -169,7 +169,7 @@ func (b Batch) Header() (h Header) {
 // Decode sets h to the header of b. Unlike Batch.Header it copies no struct, which takes longer
 // than decoding one.
 func (h *Header) Decode(b Batch) {
-	b = b[:HeaderSize:len(b)]
+	b = b[:len(b):len(b)][:HeaderSize:HeaderSize] // a constant size spares all further checks
 	h.BaseOffset = b.BaseOffset()
 	h.Size = OverheadSize + int(binary.BigEndian.Uint32(b[posLength:]))
 	h.LeaderEpoch = b.LeaderEpoch()

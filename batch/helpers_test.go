@@ -111,3 +111,8 @@ func raw(h Header, records []byte) Batch {
 	putHeader(b, &h)
 	return b
 }
+
+func appendVarlong(dst []byte, v int64) []byte {
+	var b [varlongMax]byte
+	return append(dst, b[:putVarlong(b[:], 0, v)]...)
+}

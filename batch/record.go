@@ -91,37 +91,25 @@ const (
 
 // scan checks the structure of the record at b[pos:] and fills in l. It returns "" or the
 // reason for refusing the record. Validation and iteration share it, and the package
-// spends most of its time here. That is why numbers of one byte are decoded inline.
+// spends most of its time here. That is why short numbers are decoded inline.
 func (l *layout) scan(b []byte, pos int) string {
-	length, pos := varint(b, pos)
-	if pos < 0 {
-		return reasonVarint
-	}
-	if length < 1 || int(length) > len(b)-pos {
-		return reasonLength
-	}
-	l.end = pos + int(length)
-	b = b[:l.end] // nothing below reads past the record
-	pos++         // attributes: unused
-	if delta, ok := short(b, pos); ok {
-		l.timestampDelta, pos = int64(delta), pos+1
-	} else if l.timestampDelta, pos = varlong(b, pos); pos < 0 {
-		return reasonVarint
-	}
-	if delta, ok := short(b, pos); ok {
-		l.offsetDelta, pos = delta, pos+1
-	} else if l.offsetDelta, pos = varint(b, pos); pos < 0 {
-		return reasonVarint
-	}
-	return l.scanFields(b, pos)
-}
-
-// scanFields scans key, value and headers, which must fill b[pos:].
-func (l *layout) scanFields(b []byte, pos int) string {
 	size, ok := short(b, pos)
 	if ok {
 		pos++
+	} else if size, ok = double(b, pos); ok {
+		pos += 2
 	} else if size, pos = varint(b, pos); pos < 0 {
+		return reasonVarint
+	}
+	if size < 1 || int(size) > len(b)-pos {
+		return reasonLength
+	}
+	l.end = pos + int(size)
+	b = b[:l.end]                                             // nothing below reads past the record
+	if pos+4 <= len(b) && b[pos+1]|b[pos+2]|b[pos+3] < 0x80 { // after the attributes, which are unused
+		l.timestampDelta, l.offsetDelta, size = int64(unzig(b[pos+1])), unzig(b[pos+2]), unzig(b[pos+3])
+		pos += 4
+	} else if size, pos = l.scanDeltas(b, pos+1); pos < 0 {
 		return reasonVarint
 	}
 	if l.keyStart = -1; size >= 0 {
@@ -134,6 +122,8 @@ func (l *layout) scanFields(b []byte, pos int) string {
 	}
 	if size, ok = short(b, pos); ok {
 		pos++
+	} else if size, ok = double(b, pos); ok {
+		pos += 2
 	} else if size, pos = varint(b, pos); pos < 0 {
 		return reasonVarint
 	}
@@ -145,19 +135,35 @@ func (l *layout) scanFields(b []byte, pos int) string {
 		pos += int(size)
 		l.valueEnd = pos
 	}
-	if size, ok = short(b, pos); ok {
-		pos++
-	} else if size, pos = varint(b, pos); pos < 0 {
+	if pos+1 == len(b) && b[pos] == 0 {
+		l.headers, l.headersStart = 0, len(b)
+		return ""
+	}
+	if size, pos = varint(b, pos); pos < 0 {
 		return reasonVarint
 	}
 	l.headers, l.headersStart = int(size), pos
-	if size != 0 {
-		return scanHeaders(b, pos, int(size))
+	return scanHeaders(b, pos, int(size))
+}
+
+// scanDeltas scans the two deltas at b[pos:], and returns the length of the key as varint does.
+func (l *layout) scanDeltas(b []byte, pos int) (keySize int32, next int) {
+	if delta, ok := short(b, pos); ok {
+		l.timestampDelta, pos = int64(delta), pos+1
+	} else if l.timestampDelta, pos = varlong(b, pos); pos < 0 {
+		return 0, -1
 	}
-	if pos != len(b) {
-		return reasonLeftover
+	if delta, ok := short(b, pos); ok {
+		l.offsetDelta, pos = delta, pos+1
+	} else if delta, ok = double(b, pos); ok {
+		l.offsetDelta, pos = delta, pos+2
+	} else if l.offsetDelta, pos = varint(b, pos); pos < 0 {
+		return 0, -1
 	}
-	return ""
+	if size, ok := short(b, pos); ok {
+		return size, pos + 1
+	}
+	return varint(b, pos)
 }
 
 // scanHeaders checks n headers that must fill b[pos:].

@@ -1,6 +1,7 @@
 package batch
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 )
@@ -60,18 +61,43 @@ type Validated struct {
 // ErrInvalidRecord, ErrInvalidTimestamp or ErrTooLarge; *RecordsError if several
 // records are bad; ErrUnsupportedCodec and those of Decompress, wrapped.
 func (r *Rules) Validate(b Batch) (Validated, error) {
-	if err := r.checkFrame(b); err != nil {
-		return Validated{}, err
-	}
 	var h Header
-	h.Decode(b)
-	if err := r.checkHeader(&h); err != nil {
+	if len(b) >= HeaderSize {
+		h.Decode(b)
+	}
+	return r.ValidateDecoded(b, &h)
+}
+
+// ValidateDecoded does the same as Validate for a caller that has decoded the header of b into h.
+// If b is shorter than a header, h is the zero value.
+func (r *Rules) ValidateDecoded(b Batch, h *Header) (Validated, error) {
+	if len(b) < HeaderSize || h.Size != len(b) || len(b) > math.MaxInt32 || b[posMagic] != Magic {
+		return Validated{}, refuseFrame(b)
+	}
+	if h.BaseOffset != 0 && !r.Coordinator {
+		return Validated{}, invalid(posBaseOffset, "base offset %d is not 0", h.BaseOffset)
+	}
+	if len(b) > r.sizeMax() {
+		return Validated{}, &FormatError{Pos: posLength, Reason: fmt.Sprintf("%d bytes, at most %d are allowed", len(b), r.sizeMax()), Err: ErrTooLarge}
+	}
+	if CRC(b) != h.CRC {
+		return Validated{}, cmp.Or(b.CheckCRC(), corrupt(posCRC, "the batch changed while it was checked"))
+	}
+	if err := r.checkHeader(h); err != nil {
 		return Validated{}, err
 	}
 	if h.Codec() != CodecNone {
-		return r.walkCompressed(&h, b[HeaderSize:])
+		return r.walkCompressed(h, b[HeaderSize:])
 	}
-	return r.walk(&h, b[HeaderSize:])
+	return r.walk(h, b[HeaderSize:])
+}
+
+// sizeMax returns the limit for the size of a batch.
+func (r *Rules) sizeMax() int {
+	if r.SizeMax == 0 {
+		return DefaultSizeMax
+	}
+	return r.SizeMax
 }
 
 func (r *Rules) walkCompressed(h *Header, packed []byte) (Validated, error) {
@@ -83,30 +109,19 @@ func (r *Rules) walkCompressed(h *Header, packed []byte) (Validated, error) {
 	return r.walk(h, scratch.b)
 }
 
-// checkFrame checks framing, size and checksum.
-func (r *Rules) checkFrame(b Batch) error {
-	size, err := Frame(b)
-	if err != nil {
-		if err == ErrShort {
-			return invalid(0, "no batch in %d bytes", len(b))
-		}
+// refuseFrame returns why b is not exactly one batch.
+func refuseFrame(b Batch) error {
+	switch size, err := Frame(b); {
+	case err == ErrShort:
+		return invalid(0, "no batch in %d bytes", len(b))
+	case err != nil:
 		return err
-	}
-	sizeMax := r.SizeMax
-	if sizeMax == 0 {
-		sizeMax = DefaultSizeMax
-	}
-	switch {
 	case size > int64(len(b)):
 		return invalid(posLength, "batch of %d bytes in %d", size, len(b))
 	case size < int64(len(b)):
 		return invalid(int(size), "%d bytes behind the batch", int64(len(b))-size)
-	case b.BaseOffset() != 0 && !r.Coordinator:
-		return invalid(posBaseOffset, "base offset %d is not 0", b.BaseOffset())
-	case size > int64(sizeMax):
-		return &FormatError{Pos: posLength, Reason: fmt.Sprintf("%d bytes, at most %d are allowed", size, sizeMax), Err: ErrTooLarge}
 	}
-	return b.CheckCRC()
+	return &FormatError{Pos: posLength, Reason: fmt.Sprintf("%d bytes are more than a batch can have", len(b)), Err: ErrTooLarge}
 }
 
 // checkHeader checks the rules that need only the header.
@@ -141,47 +156,62 @@ func (r *Rules) checkHeader(h *Header) error {
 // all records that only break a rule.
 func (r *Rules) walk(h *Header, records []byte) (Validated, error) {
 	count := int(h.RecordCount)
-	if count > len(records)/recordSizeMin {
+	if int64(count)*recordSizeMin > int64(len(records)) {
 		return Validated{}, invalid(posRecordCount, "record count %d in %d bytes", count, len(records))
 	}
-	low, high := r.window()
+	var w walker
+	w.low, w.high = r.window()
 	v := Validated{MaxTimestamp: None, OffsetOfMax: None}
-	var bad badRecords
-	var l layout
-	pos := 0
-	expected := int32(0)
-	for i := range count {
-		if reason := l.scan(records, pos); reason != "" {
-			return Validated{}, &RecordError{Index: i, Pos: pos, Reason: reason, Err: ErrInvalidRecord}
+	for l := &w.layout; w.index < count; w.index++ {
+		w.pos = l.end
+		if reason := l.scan(records, l.end); reason != "" {
+			return Validated{}, &RecordError{Index: w.index, Pos: w.pos, Reason: reason, Err: ErrInvalidRecord}
 		}
-		if l.offsetDelta != expected && !r.Coordinator || l.offsetDelta < expected || l.offsetDelta > h.LastOffsetDelta {
-			bad.add(i, pos, ErrInvalidRecord, "offset delta %d", int64(l.offsetDelta))
+		if l.offsetDelta != w.expected || l.offsetDelta > h.LastOffsetDelta {
+			w.otherOffset(r, h)
 		}
-		expected++
-		if r.Coordinator { // its offsets may have gaps
-			expected = max(expected, min(l.offsetDelta, h.LastOffsetDelta)+1)
-		}
+		w.expected++
 		timestamp := h.BaseTimestamp + l.timestampDelta
-		if timestamp < low || timestamp > high || (timestamp < h.BaseTimestamp) != (l.timestampDelta < 0) {
+		if timestamp < w.low || timestamp > w.high || (timestamp < h.BaseTimestamp) != (l.timestampDelta < 0) {
 			if r.refusesTime(timestamp, h.BaseTimestamp, l.timestampDelta) {
-				bad.add(i, pos, ErrInvalidTimestamp, "timestamp %d", timestamp)
+				w.bad.add(w.index, w.pos, ErrInvalidTimestamp, "timestamp %d", timestamp)
 			}
 		}
 		if timestamp > v.MaxTimestamp {
 			v.MaxTimestamp, v.OffsetOfMax = timestamp, int64(l.offsetDelta)
 		}
-		if r.KeysRequired && l.keyStart < 0 {
-			bad.add(i, pos, ErrInvalidRecord, "null key in a compacted topic")
+		if r.refusesKey(l.keyStart < 0) {
+			w.bad.add(w.index, w.pos, ErrInvalidRecord, "null key in a compacted topic")
 		}
-		pos = l.end
 	}
-	if pos != len(records) {
-		return Validated{}, &RecordError{Index: count, Pos: pos, Reason: "bytes left over behind the last record", Err: ErrInvalidRecord}
+	if w.end != len(records) {
+		return Validated{}, &RecordError{Index: count, Pos: w.end, Reason: "bytes left over behind the last record", Err: ErrInvalidRecord}
 	}
-	if bad.count > 0 {
-		return Validated{}, bad.err()
+	if w.bad.count > 0 {
+		return Validated{}, w.bad.err()
 	}
 	return v, nil
+}
+
+// walker is the state of walk. In one struct it stays in memory, and is not saved and loaded again
+// around each call.
+type walker struct {
+	layout
+	index, pos int   // of the record
+	expected   int32 // its offset delta
+	low, high  int64 // see window
+	bad        badRecords
+}
+
+// otherOffset handles a record whose offset delta is not the next one. Only the offsets of a
+// coordinator may have gaps.
+func (w *walker) otherOffset(r *Rules, h *Header) {
+	if !r.Coordinator || w.offsetDelta < w.expected || w.offsetDelta > h.LastOffsetDelta {
+		w.bad.add(w.index, w.pos, ErrInvalidRecord, "offset delta %d", int64(w.offsetDelta))
+	}
+	if r.Coordinator {
+		w.expected = max(w.expected, min(w.offsetDelta, h.LastOffsetDelta))
+	}
 }
 
 // window returns the range of timestamps that are valid without a further check.
@@ -208,3 +238,6 @@ func (r *Rules) refusesTime(timestamp, base, delta int64) bool {
 	low, high := r.window()
 	return timestamp != None && (timestamp < low || timestamp > high)
 }
+
+// refusesKey reports whether a record is invalid because of its key.
+func (r *Rules) refusesKey(null bool) bool { return null && r.KeysRequired }

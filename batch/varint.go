@@ -1,7 +1,5 @@
 package batch
 
-import "math/bits"
-
 // Zig-zag varints. Like Kafka's, the decoders accept an encoding that is longer than
 // necessary, and drop bits that do not fit in the last byte. They refuse only an encoding
 // that continues after 5 bytes (10 for 64 bits) or past the end of b. The returned
@@ -16,7 +14,20 @@ const (
 // Unlike varint, short is small enough to be inlined.
 func short(b []byte, pos int) (v int32, ok bool) {
 	if uint(pos) < uint(len(b)) && b[pos] < 0x80 {
-		return int32(b[pos]>>1) ^ -int32(b[pos]&1), true
+		return unzig(b[pos]), true
+	}
+	return 0, false
+}
+
+// unzig returns the number that is encoded as one byte.
+func unzig(c byte) int32 { return int32(c>>1) ^ -int32(c&1) }
+
+// double decodes the two-byte number at b[pos:], after short has failed there. Two bytes hold
+// lengths from 64 to 8191. It is inlined too.
+func double(b []byte, pos int) (v int32, ok bool) {
+	if uint(pos+1) < uint(len(b)) && b[pos+1] < 0x80 {
+		u := int32(b[pos]&0x7f) | int32(b[pos+1])<<7
+		return u>>1 ^ -(u & 1), true
 	}
 	return 0, false
 }
@@ -26,10 +37,8 @@ func varint(b []byte, pos int) (v int32, next int) {
 	if v, ok := short(b, pos); ok {
 		return v, pos + 1
 	}
-	// Two bytes hold lengths from 64 to 8191.
-	if pos+1 < len(b) && b[pos+1] < 0x80 {
-		u := uint32(b[pos]&0x7f) | uint32(b[pos+1])<<7
-		return int32(u>>1) ^ -int32(u&1), pos + 2
+	if v, ok := double(b, pos); ok {
+		return v, pos + 2
 	}
 	var u uint32
 	for i := range varintMax {
@@ -46,15 +55,7 @@ func varint(b []byte, pos int) (v int32, next int) {
 }
 
 // varlong decodes the 64-bit number at b[pos:].
-func varlong(b []byte, pos int) (v int64, next int) {
-	if v, ok := short(b, pos); ok {
-		return int64(v), pos + 1
-	}
-	return varlongLong(b, pos)
-}
-
-//go:noinline
-func varlongLong(b []byte, pos int) (int64, int) {
+func varlong(b []byte, pos int) (int64, int) {
 	var u uint64
 	for i := range varlongMax {
 		if pos+i >= len(b) {
@@ -69,19 +70,23 @@ func varlongLong(b []byte, pos int) (int64, int) {
 	return 0, -1
 }
 
-// appendVarlong appends v. For numbers of 32 bits the bytes are the same as those of a
-// varint.
-func appendVarlong(dst []byte, v int64) []byte {
-	u := uint64(v<<1) ^ uint64(v>>63)
-	for u >= 0x80 {
-		dst = append(dst, byte(u)|0x80)
-		u >>= 7
+// putVarlong writes v at b[pos:], and returns the position after it. For numbers of 32 bits the
+// bytes are the same as those of a varint.
+func putVarlong(b []byte, pos int, v int64) int {
+	u := uint64(v<<1 ^ v>>63)
+	for ; u >= 0x80; u >>= 7 {
+		b[pos] = byte(u) | 0x80
+		pos++
 	}
-	return append(dst, byte(u))
+	b[pos] = byte(u)
+	return pos + 1
 }
 
-// varlongSize returns the number of bytes that appendVarlong writes.
+// varlongSize returns the number of bytes that putVarlong writes.
 func varlongSize(v int64) int {
-	u := uint64(v<<1) ^ uint64(v>>63)
-	return (bits.Len64(u|1) + 6) / 7
+	n := 1
+	for u := uint64(v<<1 ^ v>>63); u >= 0x80; u >>= 7 {
+		n++
+	}
+	return n
 }

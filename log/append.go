@@ -7,9 +7,8 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/release"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/wal"
 )
@@ -76,40 +75,6 @@ type Appended struct {
 	Duplicate bool // the batch was in the log already, and nothing was written
 }
 
-// request is one append on its way through the log. It stays on the stack, and the steps get
-// pointers to it and to the result: copying structs from call to call would take a quarter of
-// the time of a small append.
-type request struct {
-	batch  batch.Batch
-	header batch.Header
-	marker batch.Marker // if isMarker is set
-	guard  producerstate.Guard
-	expect Expectation
-
-	maxTimestamp int64 // to be stored
-	now          int64 // ms
-
-	origin     producerstate.Origin
-	reserve    Reserve
-	level      Durability
-	isMarker   bool
-	tv2        bool
-	appendTime bool
-	noWait     bool
-	try        bool // fail with ErrBusy instead of waiting
-
-	// Set with appendMu held.
-	safe promise // the append may be acknowledged once this is durable
-}
-
-// markerOrNil returns the marker that the batch holds, or nil.
-func (r *request) markerOrNil() *batch.Marker {
-	if r.isMarker {
-		return &r.marker
-	}
-	return nil
-}
-
 // Append gives b, exactly one batch as a producer built it, the next offsets and appends it.
 // It neither modifies nor keeps b. It returns when the batch is safe at the level of the
 // topic, or of o if that is stronger. It allocates nothing in steady state.
@@ -132,56 +97,11 @@ func (l *Log) Append(ctx context.Context, b batch.Batch, o AppendOptions) (a App
 // appendBatch is Append without the check for state topics. It sets *a if the batch is in the
 // log. For built see held.AppendTo.
 func (l *Log) appendBatch(ctx context.Context, a *Appended, b batch.Batch, o *AppendOptions, built bool) error {
-	if err := l.admit(ctx); err != nil {
-		return l.refuse(b, err)
-	}
 	var r request
-	r.batch, r.guard, r.expect, r.reserve, r.level, r.noWait = b, o.Guard, o.Expect, o.Reserve, o.Durability, o.NoWait
-	if o.Origin == OriginCoordinator {
-		r.origin = producerstate.OriginCoordinator
+	if err := r.take(ctx, l, b, o, built); err != nil {
+		return err
 	}
-	if err := l.validate(&r, built, o.Budget); err != nil {
-		return l.refuse(b, err)
-	}
-	return l.append(ctx, a, &r)
-}
-
-// validate checks the batch of r, and sets its header and times. A built batch has a right
-// checksum and structure, so it is read only if the topic has a rule that it may break.
-func (l *Log) validate(r *request, built bool, budget batch.Budget) error {
-	c := l.config.Load()
-	r.appendTime = c.Timestamps == batch.LogAppendTime
-	limitsTimes := c.TimestampBeforeMax != 0 || c.TimestampAfterMax != 0
-	if r.appendTime || limitsTimes {
-		r.now = l.o.Now().UnixMilli()
-	} else {
-		r.now = l.coarse()
-	}
-	coordinator := r.origin == producerstate.OriginCoordinator // its records have keys
-	if built && !limitsTimes && (!c.Compact || coordinator) && len(r.batch) <= c.BatchBytesMax {
-		r.maxTimestamp = r.batch.MaxTimestamp()
-	} else {
-		var rules batch.Rules
-		rules.SizeMax, rules.KeysRequired, rules.Timestamps, rules.Coordinator = c.BatchBytesMax, c.Compact, c.Timestamps, coordinator
-		rules.Now, rules.BeforeMax, rules.AfterMax = r.now, c.TimestampBeforeMax.Milliseconds(), c.TimestampAfterMax.Milliseconds()
-		rules.Budget = budget
-		v, err := rules.Validate(r.batch)
-		if err != nil {
-			return err
-		}
-		r.maxTimestamp = v.MaxTimestamp
-	}
-	if invariant.Enabled && built {
-		rules := batch.Rules{SizeMax: c.BatchBytesMax, KeysRequired: c.Compact, Coordinator: coordinator}
-		if v, err := rules.Validate(r.batch); err != nil || v.MaxTimestamp != r.maxTimestamp {
-			invariant.Check(false, "built batch with the times %d and %d: %v", r.maxTimestamp, v.MaxTimestamp, err)
-		}
-	}
-	r.header.Decode(r.batch)
-	if r.appendTime {
-		r.maxTimestamp = r.now
-	}
-	return nil
+	return l.append(ctx, a, &r, nil)
 }
 
 // MarkerOptions of AppendMarker.
@@ -216,8 +136,8 @@ func (l *Log) AppendMarker(ctx context.Context, m batch.Marker, o MarkerOptions)
 	} else {
 		r.now = l.coarse()
 	}
-	r.maxTimestamp = r.marker.Timestamp
-	err = l.append(ctx, &a, &r)
+	r.stamp(r.marker.Timestamp)
+	err = l.append(ctx, &a, &r, nil)
 	return a, err
 }
 
@@ -235,60 +155,56 @@ func (l *Log) admit(ctx context.Context) error {
 	return l.writable()
 }
 
-// append writes and publishes a batch, then waits until it is durable if that is asked for.
-func (l *Log) append(ctx context.Context, a *Appended, r *request) error {
-	if err := l.appendOnce(ctx, a, r); err != nil {
-		if err = l.retryAppend(ctx, a, r, err); err != nil {
+// append writes and publishes a batch, then waits until it is durable if that is asked for. d is the
+// batch if r has no bytes. It is no field of r, because then it would escape to the heap with them.
+func (l *Log) append(ctx context.Context, a *Appended, r *request, d *batch.Draft) error {
+	l.appendMu.Lock()
+	err := l.appendLocked(a, r, d)
+	l.appendMu.Unlock()
+	if err != nil {
+		if err = l.retryAppend(ctx, a, r, d, err); err != nil {
 			return err
 		}
 	}
 	if l.o.Files.Crowded() {
 		l.o.Files.CloseSome()
 	}
-	if plant.Enabled && (plant.Is(plant.AcknowledgedBefore) || a.Duplicate && plant.Is(plant.DuplicateEarly)) {
+	if max(r.level, l.level()) != DurabilityFsync {
 		return nil
 	}
-	switch {
-	case max(r.level, l.level()) != DurabilityFsync:
-	case r.noWait:
-		l.flushIfDue(r.level, len(r.batch))
-	default:
-		if err := l.waitDurable(ctx, r.safe); err != nil {
-			l.doubt(r)
-			return unsure(err)
-		}
-	}
-	return nil
+	return r.acknowledge(ctx, l, a)
 }
 
-// appendOnce makes one attempt to write and publish a batch.
-func (l *Log) appendOnce(ctx context.Context, a *Appended, r *request) error {
-	if err := l.enterAppend(ctx, r.try); err != nil {
-		return err
-	}
-	err := l.appendLocked(a, r)
-	l.appendMu.Unlock()
-	return err
-}
+// errKeptOut reports that another goroutine keeps appends out for a while.
+var errKeptOut = errors.New("log: appends are kept out")
 
 // retryAppend continues after an attempt that failed with err. It waits for what was lacking
 // and tries again, for as long as that can help.
-func (l *Log) retryAppend(ctx context.Context, a *Appended, r *request, err error) error {
+func (l *Log) retryAppend(ctx context.Context, a *Appended, r *request, d *batch.Draft, err error) error {
 	relief := relief{log: l}
-	for ; err != nil; err = l.appendOnce(ctx, a, r) {
+	for err != nil {
 		if r.try && (err == wal.ErrNoBuffer || err == errUnsealed) {
 			return ErrBusy
 		}
-		again, err := l.again(ctx, err)
-		if !again && !(r.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && relief.make(ctx, r.try)) {
-			return l.refuse(r.batch, l.refused(err))
+		if err != errKeptOut {
+			again, err := l.again(ctx, err)
+			if !again && !(r.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && relief.make(ctx, r.try)) {
+				return l.refuse(r, l.refused(err))
+			}
+		}
+		if err = l.enterAppend(ctx, r.try); err == nil {
+			err = l.appendLocked(a, r, d)
+			l.appendMu.Unlock()
 		}
 	}
 	return nil
 }
 
 // appendLocked checks and writes a batch. Unless it fails, it sets *a and r.safe.
-func (l *Log) appendLocked(a *Appended, r *request) error {
+func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
+	if l.appendMu.busy && !l.appendMu.ended {
+		return errKeptOut
+	}
 	if err := l.writable(); err != nil {
 		return err
 	}
@@ -319,7 +235,7 @@ func (l *Log) appendLocked(a *Appended, r *request) error {
 	if r.expect != 0 && r.expect != ExpectOffset(end) {
 		return &UnexpectedEndError{Expected: int64(r.expect) - 1, End: end}
 	}
-	r.header.BaseOffset, r.header.MaxTimestamp = end, r.maxTimestamp
+	r.header.BaseOffset = end
 	var at wal.Target
 	if err = l.makeRoomLocked(&r.header, r.now, r.reserve); err == nil {
 		at, err = l.reserveLocked(end, r.header.Size)
@@ -330,7 +246,12 @@ func (l *Log) appendLocked(a *Appended, r *request) error {
 		}
 		return err
 	}
-	if err := l.writeLocked(r, at); err != nil {
+	r.header.LeaderEpoch = l.epochs.appended(end)
+	data, err := l.storeLocked(at, &r.header, r.batch, d)
+	if err == nil {
+		err = l.applyLocked(&r.header, r.markerOrNil(), data, r.now)
+	}
+	if err != nil {
 		if passing(err) {
 			return err // a part of it may be in the file, after the published bytes
 		}
@@ -346,30 +267,6 @@ func (l *Log) appendLocked(a *Appended, r *request) error {
 	}
 	l.appends++
 	return nil
-}
-
-// writeLocked writes one checked batch, indexes and publishes it. After an error the batch is
-// at most in the bytes after the published ones, and the caller disables appends.
-func (l *Log) writeLocked(r *request, at wal.Target) error {
-	h := &r.header
-	epoch := l.epochs.appended(h.BaseOffset)
-	l.head = [batch.HeaderSize]byte(r.batch)
-	head, records := batch.Batch(l.head[:]), r.batch[batch.HeaderSize:]
-	if r.appendTime || r.maxTimestamp != r.batch.MaxTimestamp() || r.batch.Timestamps() != batch.CreateTime {
-		timestamps := batch.CreateTime
-		if r.appendTime {
-			timestamps = batch.LogAppendTime
-		}
-		batch.Restamp(head, records, timestamps, r.maxTimestamp)
-		h.Attributes, h.CRC = head.Attributes(), head.CRC()
-	}
-	head.Stamp(h.BaseOffset, epoch)
-	h.LeaderEpoch = epoch
-	data, err := l.storeLocked(at, head, records)
-	if err != nil {
-		return err
-	}
-	return l.applyLocked(h, r.markerOrNil(), data, r.now)
 }
 
 // applyLocked adds a stored batch to the indexes and the producer table, and publishes it. m is
@@ -400,7 +297,7 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 	l.writer.Load().Publish(data, s.Base, pos, h.Size, h.BaseOffset, h.NextOffset(), h.CRC)
 	s.Publish(size)
 	l.front.publish(h.NextOffset(), firstUndecided(l.table), completed)
-	l.metrics.appendedBytes.Add(size)
+	release.Int64(&l.metrics.appendedBytes, l.metrics.appendedBytes.Load()+size)
 	if pos/writeBackBytes != (pos+size)/writeBackBytes && l.journal() == nil {
 		l.writeSoon()
 	}

@@ -9,8 +9,8 @@
 //	  producerstate.Check                     new, duplicate (answer the original), or refused
 //	  roll or extend the segment              if it is full
 //	  choose the append target                write buffer, or segment file
-//	  stamp base offset and leader epoch      in a copy of the header; the caller's bytes stay as they are
-//	  copy or write it                        after the published bytes
+//	  copy, encode or write it                after the published bytes
+//	  stamp base offset and leader epoch      in the copy; the caller's bytes stay as they are
 //	  indexes, producerstate.Apply
 //	  put it into the queue of the journal    if there is one
 //	  publish: segment size, then frontiers

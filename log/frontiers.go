@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/release"
 )
 
 // Frontier identifies one of the Frontiers.
@@ -64,7 +65,7 @@ func (l *Log) AdvanceHighWatermark(offset int64) {
 //
 // The log loads the offsets directly. Only methods of frontiers store them, or take its locks.
 type frontiers struct {
-	// Written with mu held.
+	// Written with mu held. Waiters are woken after it is unlocked, so release order is enough.
 	logStart, lastStable, highWatermark, logEnd, durable atomic.Int64
 
 	mu sync.Mutex // leaf
@@ -164,12 +165,27 @@ func (f *frontiers) follow(rule watermarkRule, leftJournal bool) {
 // transaction that they end, or nil. The caller must hold the append lock of the log.
 func (f *frontiers) publish(end, undecided int64, done *producerstate.CompletedTxn) {
 	f.mu.Lock()
-	durable, highWatermark, lastStable := f.durable.Load(), f.highWatermark.Load(), f.lastStable.Load()
 	f.undecided = undecided
 	if done != nil {
 		f.completed.push(done.First, done.Last)
 	}
-	f.logEnd.Store(end)
+	release.Int64(&f.logEnd, end)
+	moved := true
+	if f.rule == followsEnd && !f.ordered {
+		f.raiseLocked(end)
+	} else {
+		moved = f.catchUpLocked(end)
+	}
+	f.mu.Unlock() // it also keeps the stores before the look at the waiters
+	// At level fsync usually only the log end moves, while many appends wait for their flush.
+	if moved || f.endAwaited.Load() {
+		f.wake()
+	}
+}
+
+// catchUpLocked moves the other frontiers after the log end, and reports whether any has moved.
+func (f *frontiers) catchUpLocked(end int64) bool {
+	durable, highWatermark, lastStable := f.durable.Load(), f.highWatermark.Load(), f.lastStable.Load()
 	// Records are queued in the journal before they are published. Their flush may
 	// already have ended, so update the durable frontier here.
 	if safe := min(f.journaled.next, end); safe > durable && f.ordered {
@@ -180,12 +196,7 @@ func (f *frontiers) publish(end, undecided int64, done *producerstate.CompletedT
 	} else {
 		f.deriveLocked()
 	}
-	moved := highWatermark != f.highWatermark.Load() || lastStable != f.lastStable.Load() || durable != f.durable.Load()
-	f.mu.Unlock()
-	// At level fsync usually only the log end moves, while many appends wait for their flush.
-	if moved || f.endAwaited.Load() {
-		f.wake()
-	}
+	return highWatermark != f.highWatermark.Load() || lastStable != f.lastStable.Load() || durable != f.durable.Load()
 }
 
 // advance raises the high watermark for a caller that moves it.
@@ -203,7 +214,7 @@ func (f *frontiers) raiseLocked(highWatermark int64) {
 		highWatermark = min(highWatermark, f.cutAt)
 	}
 	if highWatermark > f.highWatermark.Load() {
-		f.highWatermark.Store(highWatermark)
+		release.Int64(&f.highWatermark, highWatermark)
 	}
 	f.deriveLocked()
 }
@@ -214,7 +225,7 @@ func (f *frontiers) deriveLocked() {
 	highWatermark := f.highWatermark.Load()
 	f.completed.dropStable(highWatermark)
 	unstable := max(min(f.undecided, f.completed.min()), f.logStart.Load())
-	f.lastStable.Store(min(highWatermark, unstable))
+	release.Int64(&f.lastStable, min(highWatermark, unstable))
 }
 
 // flushed moves the durable frontier. If the rule requires it, it moves the high

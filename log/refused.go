@@ -19,11 +19,10 @@ func (l *Log) refusalsNow() producerstate.Refusals {
 
 // refuse records a batch that is not in the log, if its producer will send it again. It returns
 // err.
-func (l *Log) refuse(b batch.Batch, err error) error {
-	if len(b) >= batch.HeaderSize && isRetried(err) {
+func (l *Log) refuse(r *request, err error) error {
+	if r.header.Size != 0 && isRetried(err) {
 		l.appendMu.Lock()
-		h := b.Header()
-		l.refusedLocked(&h, l.coarse())
+		l.refusedLocked(&r.header, l.coarse())
 		l.appendMu.Unlock()
 	}
 	return err

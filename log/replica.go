@@ -141,7 +141,7 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 		return err
 	}
 	if at != wal.TargetBuffer { // else batch by batch, as they are applied
-		_, err = l.storeLocked(at, raw, nil)
+		err = l.writeLocked(at, raw, nil)
 	}
 	if err == nil {
 		err = l.applyReplicaLocked(raw, now, at)
@@ -169,7 +169,7 @@ func (l *Log) applyReplicaLocked(raw []byte, now int64, at wal.Target) error {
 		marker := logscan.MarkerOf(b)
 		var data []byte
 		if at == wal.TargetBuffer {
-			data, err = l.storeLocked(at, b, nil)
+			data, err = l.storeLocked(at, &h, b, nil)
 		}
 		if err == nil {
 			err = l.applyLocked(&h, marker, data, now)

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/bufpool"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -93,17 +95,35 @@ func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 	return at, err
 }
 
-// storeLocked puts batches, given in two parts, behind the published bytes, where reserveLocked
-// has found room. It returns their copy in the write buffer, or nil if they are in the segment
-// file.
-func (l *Log) storeLocked(at wal.Target, head, rest []byte) (data []byte, err error) {
+// storeLocked puts a batch behind the published bytes, where reserveLocked has found room. For the
+// arguments see wal.Buffer.Put. It returns the copy in the write buffer, or nil if the batch is in
+// the segment file.
+func (l *Log) storeLocked(at wal.Target, h *batch.Header, b batch.Batch, d *batch.Draft) ([]byte, error) {
 	if at == wal.TargetBuffer {
-		data, err = l.active.Buffer().Put([][]byte{head, rest}, l.active.Size())
-		if err == nil || !errors.Is(err, vfs.ErrFault) {
-			return data, err
+		// After an error the mapped file has no block for it; the segment has.
+		if data, err := l.active.Buffer().Put(h, b, d, l.active.Size()); err == nil {
+			return data, nil
 		}
-		// The mapped file has no block for it; the segment has.
 	}
+	if d != nil {
+		scratch := bufpool.Get(h.Size)
+		d.Encode(scratch.B, h)
+		err := l.writeLocked(at, scratch.B, nil)
+		bufpool.Put(scratch)
+		return nil, err
+	}
+	l.head = [batch.HeaderSize]byte(b)
+	head, records := batch.Batch(l.head[:]), b[batch.HeaderSize:]
+	if b.MaxTimestamp() != h.MaxTimestamp || b.Attributes() != h.Attributes {
+		batch.Restamp(head, records, h.Timestamps(), h.MaxTimestamp)
+		h.CRC = head.CRC()
+	}
+	head.Stamp(h.BaseOffset, h.LeaderEpoch)
+	return nil, l.writeLocked(at, head, records)
+}
+
+// writeLocked writes batches, given in two parts, into the segment file behind the published bytes.
+func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 	l.vecs = [2][]byte{head, rest}
 	if at == wal.TargetSynced {
 		err = l.writeSynced(l.vecs[:])
@@ -111,7 +131,7 @@ func (l *Log) storeLocked(at wal.Target, head, rest []byte) (data []byte, err er
 		err = l.active.Write(l.vecs[:])
 	}
 	clear(l.vecs[:]) // they belong to the caller
-	return nil, err
+	return err
 }
 
 // writeSynced writes and syncs a large append before it is published. It releases appendMu

@@ -35,32 +35,36 @@ func (t *Table) Apply(h *batch.Header, m *batch.Marker, now int64) (CompletedTxn
 	return CompletedTxn{}, false
 }
 
-// enter returns the entry of a producer for a change, and creates it if necessary.
-func (t *Table) enter(id int64) uint32 {
-	if handle := t.handleOf(id); handle != 0 {
-		t.preserve(handle)
-		return handle
-	}
+// enter creates the entry of a producer.
+func (t *Table) enter(id int64) (uint32, *entry) {
 	t.makeRoom()
 	handle := t.add(id)
 	t.link(handle)
-	return handle
+	return handle, t.entries.at(handle)
+}
+
+// change returns the entry of a producer for a change, and creates it if necessary.
+func (t *Table) change(id int64) (uint32, *entry) {
+	e := t.lookup(id)
+	if e == &absent {
+		return t.enter(id)
+	}
+	if t.snapshot != nil {
+		t.preserve(t.recentHandle)
+	}
+	return t.recentHandle, e
 }
 
 // ApplyData is Apply for a batch that has a producer id and is no control batch.
 func (t *Table) ApplyData(h *batch.Header, now int64) {
-	handle := t.enter(h.Producer.ID)
-	e := t.entries.at(handle)
+	handle, e := t.change(h.Producer.ID)
 	if e.epoch != h.Producer.Epoch {
 		t.forgetBatches(e)
 		e.epoch = h.Producer.Epoch
 	}
-	t.remember(handle, e, remembered{
-		lastOffset:   h.LastOffset(),
-		timestamp:    h.MaxTimestamp,
-		lastSequence: h.LastSequence(),
-		offsetDelta:  h.LastOffsetDelta,
-	})
+	t.age(handle, e)
+	e.last.lastOffset, e.last.timestamp = h.LastOffset(), h.MaxTimestamp
+	e.last.lastSequence, e.last.offsetDelta = h.LastSequence(), h.LastOffsetDelta
 	e.time, e.seen = h.MaxTimestamp, now
 	if h.IsTransactional() {
 		t.guards.remove(h.Producer.ID)
@@ -70,13 +74,14 @@ func (t *Table) ApplyData(h *batch.Header, now int64) {
 			t.link(handle)
 		}
 	}
-	t.touch(handle)
+	if e.next != 0 { // otherwise it is the last of its list
+		t.touch(handle)
+	}
 }
 
 func (t *Table) applyMarker(h *batch.Header, m *batch.Marker, now int64) (CompletedTxn, bool) {
 	p := h.Producer // also the producer of the marker
-	handle := t.enter(p.ID)
-	e := t.entries.at(handle)
+	handle, e := t.change(p.ID)
 	if e.epoch != p.Epoch {
 		t.forgetBatches(e)
 		e.epoch = p.Epoch

@@ -78,24 +78,21 @@ type Verdict struct {
 // ErrDuplicateSequence), ErrInvalidTxnState, ErrCoordinatorFenced. It allocates only to
 // refuse.
 func (t *Table) Check(r *Request) (Verdict, error) {
-	if r.Origin == OriginReplica || r.Header.Producer.ID < 0 {
-		return Verdict{}, nil
-	}
-	if !r.Header.IsControl() {
-		return t.checkData(r)
-	}
-	if r.Marker == nil { // M1
-		return Verdict{}, nil
-	}
-	return t.checkMarker(r.Marker, r.TV2)
-}
-
-func (t *Table) checkData(r *Request) (Verdict, error) {
 	h := r.Header
-	e, known := t.lookup(h.Producer.ID)
+	switch {
+	case r.Origin == OriginReplica || h.Producer.ID < 0:
+		return Verdict{}, nil
+	case !h.IsControl():
+	case r.Marker == nil: // M1
+		return Verdict{}, nil
+	default:
+		return t.checkMarker(r.Marker, r.TV2)
+	}
+	e := t.lookup(h.Producer.ID)
+	known := e != &absent
 	client := r.Origin == OriginClient
 	if client && known && e.epoch == h.Producer.Epoch { // D1
-		if b, ok := t.find(e, h.BaseSequence, h.LastSequence()); ok {
+		if b := t.find(e, h.BaseSequence, h.LastSequence()); b != nil {
 			return Verdict{Duplicate, b.firstOffset(), b.lastOffset, b.timestamp}, nil
 		}
 	}
@@ -107,7 +104,8 @@ func (t *Table) checkData(r *Request) (Verdict, error) {
 		return Verdict{}, fmt.Errorf("%w: producer %d epoch %d begins without a valid guard",
 			ErrInvalidTxnState, h.Producer.ID, h.Producer.Epoch)
 	}
-	if client {
+	follows := e.epoch == h.Producer.Epoch && known && batch.FollowsSequence(e.lastSequence(), h.BaseSequence) // D11
+	if client && !follows {
 		if err := t.checkSequence(r, e, known); err != nil {
 			return Verdict{}, err
 		}
@@ -119,7 +117,8 @@ func (t *Table) checkData(r *Request) (Verdict, error) {
 	return Verdict{}, nil // Apply implements D13
 }
 
-// checkSequence implements D5 to D11. Fenced epochs are already refused.
+// checkSequence implements D5 to D10, for a batch that does not follow the last one of its epoch.
+// Fenced epochs are already refused.
 func (t *Table) checkSequence(r *Request, e *entry, known bool) error {
 	h := r.Header
 	first := h.BaseSequence
@@ -146,7 +145,7 @@ func (t *Table) checkSequence(r *Request, e *entry, known bool) error {
 		return nil // D9
 	}
 	last := e.lastSequence()
-	if batch.FollowsSequence(last, first) { // D11
+	if !known && first == 0 { // D11 for a producer without an epoch
 		return nil
 	}
 	err := &SequenceError{Producer: h.Producer, Want: nextSequence(last), Got: first, Err: ErrOutOfOrderSequence} // D10
@@ -180,7 +179,7 @@ func storedBefore(e *entry, h *batch.Header) bool {
 }
 
 func (t *Table) checkMarker(m *batch.Marker, tv2 bool) (Verdict, error) {
-	e, _ := t.lookup(m.Producer.ID)
+	e := t.lookup(m.Producer.ID)
 	if m.Producer.Epoch < e.epoch { // M2
 		return Verdict{}, &EpochError{Producer: m.Producer, Current: e.epoch}
 	}

@@ -85,8 +85,8 @@ func (e *entry) info() Info {
 	return i
 }
 
-// remember makes b the newest batch of e.
-func (t *Table) remember(handle uint32, e *entry, b remembered) {
+// age counts one more batch of e, which the caller stores in e.last.
+func (t *Table) age(handle uint32, e *entry) {
 	if e.batches > 0 {
 		if e.older == 0 {
 			e.older = t.older.push()
@@ -96,7 +96,6 @@ func (t *Table) remember(handle uint32, e *entry, b remembered) {
 		e.cursor = (e.cursor + 1) % (batchesMax - 1)
 	}
 	e.batches = min(e.batches+1, batchesMax)
-	e.last = b
 }
 
 // forgetBatches removes all batches of e, because its epoch changed or it is removed.
@@ -116,22 +115,27 @@ func (t *Table) forgetBatches(e *entry) {
 	t.older.pop()
 }
 
-// find returns the remembered batch with exactly these sequences. It searches the oldest
+// find returns the remembered batch with exactly these sequences, or nil. It searches the oldest
 // first, because a log that was read across an expiration can have two.
-func (t *Table) find(e *entry, first, last int32) (remembered, bool) {
+func (t *Table) find(e *entry, first, last int32) *remembered {
 	if e.batches > 1 {
 		ring := &t.older.at(e.older).ring
-		place := e.cursor + batchesMax - e.batches // of the oldest
-		for range e.batches - 1 {
-			r := &ring[place%(batchesMax-1)]
-			if r.lastSequence == last && r.firstSequence() == first {
-				return *r, true
+		if endsAt(ring, last) {
+			for place := e.cursor + batchesMax - e.batches; place != e.cursor+batchesMax-1; place++ {
+				if r := &ring[place%(batchesMax-1)]; r.lastSequence == last && r.firstSequence() == first {
+					return r
+				}
 			}
-			place++
 		}
 	}
 	if e.batches > 0 && e.last.lastSequence == last && e.last.firstSequence() == first {
-		return e.last, true
+		return &e.last
 	}
-	return remembered{}, false
+	return nil
+}
+
+// endsAt reports whether any place of a ring, in use or not, has a last sequence. Nearly always
+// none has. It does not compile for another batchesMax.
+func endsAt(ring *[4]remembered, last int32) bool {
+	return ring[0].lastSequence == last || ring[1].lastSequence == last || ring[2].lastSequence == last || ring[3].lastSequence == last
 }

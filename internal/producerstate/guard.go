@@ -56,7 +56,8 @@ type verifications struct {
 // a batch whose verification must be repeated. For a known producer, the table has the
 // expected sequence, and a verified retry or gap must not block that one.
 func (t *Table) Verify(p batch.Producer, baseSequence int32, tv2 bool, now int64) (g Guard, needed bool) {
-	e, known := t.lookup(p.ID)
+	e := t.lookup(p.ID)
+	known := e != &absent
 	if e.open() && e.epoch == p.Epoch {
 		return 0, false
 	}

@@ -271,12 +271,12 @@ func (m *model) compare(t *Table) error {
 			return fmt.Errorf("%+v, the model has %+v", got, want)
 		}
 		for _, b := range p.batches {
-			e, _ := t.lookup(id)
-			found, ok := t.find(e, b.first, b.last)
+			e := t.lookup(id)
+			found := t.find(e, b.first, b.last)
 			if same := slices.IndexFunc(p.batches, func(o modelBatch) bool { return o.first == b.first && o.last == b.last }); same >= 0 {
 				b = p.batches[same]
 			}
-			if !ok || found.firstOffset() != b.firstOffset || found.timestamp != b.timestamp {
+			if found == nil || found.firstOffset() != b.firstOffset || found.timestamp != b.timestamp {
 				return fmt.Errorf("producer %d: batch %+v is not remembered: %+v", id, b, found)
 			}
 		}

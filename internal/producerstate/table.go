@@ -23,7 +23,10 @@ type Table struct {
 	entries pool[entry] // dense: handles 1…n
 	older   pool[olderBatches]
 	index   index
-	recent  uint32 // handle that was looked up last; it may be of another id by now, or of none
+	// The entry that was found last, and its handle. add and remove, which move entries, set it to
+	// nil.
+	recent       *entry
+	recentHandle uint32
 
 	// Each entry is in exactly one of these lists.
 	ongoing       list // producers with an ongoing transaction, by its first offset
@@ -99,26 +102,28 @@ func (t *Table) Equal(o *Table) bool {
 	return true
 }
 
-// lookup returns the entry of a producer id for reading. For an unknown id it returns
-// absent.
-func (t *Table) lookup(id int64) (e *entry, known bool) {
-	if handle := t.handleOf(id); handle != 0 {
-		return t.entries.at(handle), true
+// lookup returns the entry of a producer id, and makes it the recent one: a batch is looked up for
+// its check and again when it is applied, and the next one is often of the same producer. For an
+// unknown id it returns absent, which must not be changed.
+func (t *Table) lookup(id int64) *entry {
+	if e := t.recent; e != nil && e.id == id {
+		return e
 	}
-	return &absent, false
+	return t.search(id)
 }
 
-// handleOf returns the handle of an id, or 0 if it has none. A batch is looked up for its check
-// and again when it is applied, and the next one is often of the same producer.
-func (t *Table) handleOf(id int64) uint32 {
-	if t.recent-1 >= t.entries.n || t.entries.at(t.recent).id != id {
-		t.recent = t.index.find(&t.entries, id)
+func (t *Table) search(id int64) *entry {
+	handle := t.index.find(&t.entries, id)
+	if handle == 0 {
+		return &absent
 	}
+	t.recent, t.recentHandle = t.entries.at(handle), handle
 	return t.recent
 }
 
 // add creates an entry for a new id, without linking it to a list.
 func (t *Table) add(id int64) uint32 {
+	t.recent = nil
 	handle := t.entries.push()
 	e := t.entries.at(handle)
 	*e = absent
@@ -134,6 +139,7 @@ func (t *Table) remove(handle uint32) {
 	if e.open() {
 		invariant.Check(false, "producer %d is removed in an ongoing transaction", e.id)
 	}
+	t.recent = nil
 	end := t.entries.n
 	t.preserve(handle)
 	t.preserve(end)
@@ -188,6 +194,6 @@ func (t *Table) evict() bool {
 
 // HasOngoing reports whether a producer has an ongoing transaction at this epoch.
 func (t *Table) HasOngoing(p batch.Producer) bool {
-	e, _ := t.lookup(p.ID)
+	e := t.lookup(p.ID)
 	return e.open() && e.epoch == p.Epoch
 }

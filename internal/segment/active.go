@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/release"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 )
@@ -249,22 +250,25 @@ type Entry struct {
 // Index adds the written batch after the published ones to the offset and time index.
 // Only the writer may call it.
 func (s *Segment) Index(e Entry) error {
-	s.timesMu.Lock()
-	defer s.timesMu.Unlock()
-	return s.active.indexer.Add(e.LastOffset, e.MaxTimestamp, s.size.Load(), e.Size)
+	x, pos := s.active.indexer, s.size.Load()
+	if x.changesTimes(e.MaxTimestamp, pos) {
+		s.timesMu.Lock()
+		defer s.timesMu.Unlock()
+	}
+	return x.Add(e.LastOffset, e.MaxTimestamp, pos, e.Size)
 }
 
 // IndexAborted adds an aborted transaction whose marker is in this segment.
 func (s *Segment) IndexAborted(t index.AbortedTxn) error { return s.active.txns.Append(t) }
 
-// Publish makes n more written and indexed bytes visible to readers.
-func (s *Segment) Publish(n int64) { s.size.Add(n) }
+// Publish makes n more written and indexed bytes visible to readers. Only the writer may call it.
+func (s *Segment) Publish(n int64) { release.Int64(&s.size, s.size.Load()+n) }
 
 // IndexesFull reports whether an index has as many entries as Kafka allows for a file of
 // indexBytes. The time index reserves one entry for its end.
 func (s *Segment) IndexesFull(indexBytes int) bool {
 	x := s.active.indexer
-	return x.Offsets.Len() >= indexBytes/index.OffsetEntrySize || x.TimeIndex.Len() >= indexBytes/index.TimeEntrySize-1
+	return (x.Offsets.Len()+1)*index.OffsetEntrySize > indexBytes || (x.TimeIndex.Len()+2)*index.TimeEntrySize > indexBytes
 }
 
 // FirstTimestamp returns the maximum timestamp of the first batch, as in Times. Only the

@@ -28,6 +28,11 @@ func NewIndexer(base int64, offsets *index.Offset, times *index.Time, interval i
 	return x
 }
 
+// changesTimes reports whether Add may change Times or the time index.
+func (x *Indexer) changesTimes(maxTimestamp, pos int64) bool {
+	return pos == 0 || maxTimestamp > x.Times.Max.Timestamp || x.since > x.interval
+}
+
 // Add adds a batch of size bytes at pos.
 func (x *Indexer) Add(lastOffset, maxTimestamp, pos int64, size int) error {
 	if pos == 0 {

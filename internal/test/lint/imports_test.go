@@ -11,6 +11,7 @@ import (
 // Packages import only packages further down in the architecture. Tests may import any
 // package.
 var allowedImports = map[string][]string{
+	"internal/release":        {},
 	"internal/crc32c":         {},
 	"batch":                   {"internal/crc32c"},
 	"log/storage":             {"batch", "internal/owner"},
@@ -31,15 +32,15 @@ var allowedImports = map[string][]string{
 	"internal/producerstate":  {"internal/crc32c", "log/storage", "batch", "internal/plant", "internal/invariant"},
 	"internal/leaderepoch":    {"internal/checkpoint", "internal/topic", "internal/vfs"},
 	"internal/plant":          {},
-	"internal/segment":        {"batch", "index", "internal/wal", "internal/plant", "internal/vfs", "internal/invariant"},
+	"internal/segment":        {"internal/release", "batch", "index", "internal/wal", "internal/plant", "internal/vfs", "internal/invariant"},
 	"internal/wal":            {"batch", "internal/wal/buffer", "internal/wal/journal", "internal/vfs"},
-	"internal/wal/buffer":     {"log/storage", "batch", "internal/plant", "internal/vfs", "internal/invariant"},
+	"internal/wal/buffer":     {"internal/release", "log/storage", "batch", "internal/plant", "internal/vfs", "internal/invariant"},
 	"internal/wal/journal":    {"internal/ctxlock", "internal/plant", "internal/vfs", "internal/invariant"},
 	"internal/quorum":         {"internal/topic", "internal/wal"},
 	"internal/logscan":        {"log/storage", "batch", "index", "internal/checkpoint", "internal/producerstate", "internal/segment", "internal/wal", "internal/plant", "internal/topic", "internal/vfs"},
 	"internal/logscan/verify": {"internal/logscan", "log/storage", "batch", "index", "internal/checkpoint", "internal/producerstate", "internal/segment", "internal/topic", "internal/vfs"},
 	"internal/logscan/repair": {"internal/owner", "internal/logscan/verify", "internal/logscan", "log/storage", "batch", "index", "internal/checkpoint", "internal/producerstate", "internal/segment", "internal/vfs"},
-	"log": {"internal/quorum", "internal/logscan/verify", "internal/logscan/repair", "internal/logscan", "internal/leaderepoch", "internal/bufpool", "internal/owner", "log/storage", "batch", "index", "internal/clock", "internal/producerstate", "internal/segment", "internal/wal",
+	"log": {"internal/release", "internal/quorum", "internal/logscan/verify", "internal/logscan/repair", "internal/logscan", "internal/leaderepoch", "internal/bufpool", "internal/owner", "log/storage", "batch", "index", "internal/clock", "internal/producerstate", "internal/segment", "internal/wal",
 		"internal/checkpoint", "internal/ctxlock", "internal/plant", "internal/topic", "internal/vfs", "internal/invariant"},
 	"internal/datadir":      {"internal/plant", "log", "internal/logscan", "log/storage", "batch", "internal/kraft", "internal/leaderepoch", "internal/wal", "internal/segment", "internal/checkpoint", "internal/topic", "internal/vfs", "internal/invariant"},
 	"internal/fsck":         {"internal/datadir", "log", "internal/logscan", "internal/logscan/verify", "internal/logscan/repair", "log/storage", "batch", "internal/kraft", "internal/wal", "internal/segment", "internal/checkpoint", "internal/topic", "internal/vfs"},

@@ -22,10 +22,9 @@ func TestBuffer_NoAllocation(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			buffer, p, pos := New(quiet{}, identity(1)), make([]byte, 5000), int64(0)
 			b := newBatch(0, 100, 1)
-			bufs := [][]byte{b[:61], b[61:]}
 			buffer.Grow(source, 0, 0, 16<<10)
 			got := testing.AllocsPerRun(100, func() {
-				buffer.Put(bufs, pos)
+				putAt(buffer, b, pos)
 				pos += int64(len(b))
 				if _, err := buffer.ReadAt(p[:100], pos-100); err != nil {
 					t.Fatal(err)

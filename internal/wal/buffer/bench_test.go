@@ -13,7 +13,6 @@ import (
 func BenchmarkPut(b *testing.B) {
 	for _, size := range []int{100, 1 << 10, 16 << 10} {
 		batch := newBatch(0, size, 1)
-		bufs := [][]byte{batch[:61], batch[61:]}
 		for name, source := range sources(b) {
 			b.Run(fmt.Sprintf("into=%s/size=%d", name, size), func(b *testing.B) {
 				b.ReportAllocs()
@@ -26,7 +25,7 @@ func BenchmarkPut(b *testing.B) {
 						buffer.recent = ChunkBytesMax
 						buffer.Grow(source, pos, 0, size)
 					}
-					buffer.Put(bufs, pos)
+					putAt(buffer, batch, pos)
 					pos += int64(size)
 				}
 			})
@@ -40,9 +39,7 @@ func BenchmarkPut(b *testing.B) {
 					if pos+size > len(c.mem) {
 						pos = 0
 					}
-					for _, buf := range bufs {
-						pos += copy(c.mem[pos:], buf)
-					}
+					pos += copy(c.mem[pos:], batch)
 				}
 			})
 		}
@@ -94,7 +91,7 @@ func BenchmarkWriteBack(b *testing.B) {
 				buffer.recent = ChunkBytesMax
 				buffer.Grow(source, pos, 0, len(batch))
 				for end := pos + size; pos < end; pos += int64(len(batch)) {
-					buffer.Put([][]byte{batch}, pos)
+					putAt(buffer, batch, pos)
 				}
 				b.StartTimer()
 				if _, err := buffer.WriteBack(math.MaxInt64); err != nil {

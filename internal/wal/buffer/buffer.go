@@ -94,26 +94,6 @@ func (b *Buffer) Grow(s Source, pos, offset int64, size int) bool {
 	return true
 }
 
-// Put copies one whole batch, given in any number of buffers, to position pos,
-// where the current chunk ends, and publishes it to readers; it must not be
-// larger than Room. Over Slots it survives the end of the process from then on;
-// there the error is vfs.ErrFault if the memory cannot be written, and the batch
-// belongs into the file. It keeps no buffer and allocates nothing. Appender only.
-//
-// data is the copy. It is valid, and does not change, until a WriteBack is given a position
-// above pos, or until Forget, Cut, Evict or Close.
-func (b *Buffer) Put(bufs [][]byte, pos int64) (data []byte, err error) {
-	c, size := b.current, 0
-	for _, buf := range bufs {
-		size += len(buf)
-	}
-	if c == nil || pos != c.end() || size > c.room() {
-		invariant.Check(false, "a batch of %d bytes put at %d: no room there", size, pos)
-	}
-	b.recent = min(b.recent+size, ChunkBytesMax)
-	return c.put(bufs)
-}
-
 // Skip closes the current chunk, if there is one, because the next batch goes
 // straight to the file. Appender only.
 func (b *Buffer) Skip() {

@@ -77,31 +77,6 @@ func (c *Chunk) room() int {
 	return max(room, 0)
 }
 
-// put copies a batch behind the others, publishes it, and returns the copy. It fails only if
-// the chunk has a slot whose memory cannot be written; then nothing was published. Appender
-// only.
-func (c *Chunk) put(bufs [][]byte) (data []byte, err error) {
-	from := int(c.filled.Load())
-	var to int
-	if c.slot == nil {
-		to = c.fill(bufs, from)
-	} else if to, err = c.putMapped(bufs, from); err != nil {
-		return nil, err
-	}
-	c.batches++
-	c.filled.Store(int64(to))
-	return c.mem[from:to], nil
-}
-
-// fill copies bufs into the chunk from byte from on, and returns where they end.
-func (c *Chunk) fill(bufs [][]byte, from int) (to int) {
-	to = from
-	for _, buf := range bufs {
-		to += copy(c.mem[to:], buf)
-	}
-	return to
-}
-
 // pin keeps the memory in place until unpin. It returns false if the memory was released.
 func (c *Chunk) pin() bool {
 	for {

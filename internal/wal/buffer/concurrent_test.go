@@ -63,7 +63,7 @@ func (r *race) append() {
 		} else {
 			r.room(pos, int64(offset), len(b))
 			var err error
-			if data, err = r.buffer.Put([][]byte{b[:61], b[61:]}, pos); err != nil {
+			if data, err = putAt(r.buffer, b, pos); err != nil {
 				r.t.Error(err)
 			}
 		}

@@ -16,7 +16,7 @@ import (
 //	|       |       |       | epoch |
 //	+-------+-------+-------+-------+
 //
-// check is 32 bits of a hash (place.check) of the generation of the slot, the
+// check is 32 bits of a hash (see descriptorOf) of the generation of the slot, the
 // number of the batch in it, the position of the batch in the segment, its base
 // offset, and the other three. Descriptors grow down from the end of the slot.
 const descriptorSize = 16
@@ -28,30 +28,28 @@ type place struct {
 	pos        int64 // of the batch in the segment
 }
 
-// encodeDescriptor writes the descriptor of a batch.
-func encodeDescriptor(d []byte, p place, b batch.Batch) {
-	binary.LittleEndian.PutUint32(d[4:], b.CRC())
-	binary.LittleEndian.PutUint32(d[8:], uint32(len(b)))
-	binary.LittleEndian.PutUint32(d[12:], uint32(b.LeaderEpoch()))
-	binary.LittleEndian.PutUint32(d, p.check(b.BaseOffset(), d))
+// descriptor has the bytes of a descriptor as two little-endian words.
+type descriptor struct{ first, second uint64 }
+
+// descriptorOf returns the descriptor of a batch at p. The generation is random, so for the check mixing
+// well is enough: the other words cannot be chosen to match it. A checksum for streams would cost
+// more than copying a small batch.
+func descriptorOf(p place, offset int64, crc uint32, size int, epoch int32) descriptor {
+	h := mix(p.generation^mixA, uint64(p.pos)^mixB)
+	h = mix(h^uint64(offset), uint64(p.index)^mixC)
+	h = mix(h^(uint64(crc)|uint64(size)<<32), uint64(uint32(epoch))^mixD)
+	return descriptor{uint64(uint32(h^h>>32)) | uint64(crc)<<32, uint64(uint32(size)) | uint64(epoch)<<32}
+}
+
+func (d descriptor) put(b []byte) {
+	binary.LittleEndian.PutUint64(b[8:], d.second)
+	binary.LittleEndian.PutUint64(b, d.first)
 }
 
 // describes reports whether d is the descriptor of b at p.
 func describes(d []byte, p place, b batch.Batch) bool {
-	return binary.LittleEndian.Uint32(d[4:]) == b.CRC() &&
-		binary.LittleEndian.Uint32(d[8:]) == uint32(len(b)) &&
-		binary.LittleEndian.Uint32(d[12:]) == uint32(b.LeaderEpoch()) &&
-		binary.LittleEndian.Uint32(d) == p.check(b.BaseOffset(), d)
-}
-
-// check returns a hash of the last twelve bytes of d, the place, and the offset. The
-// generation is random, so mixing well is enough: the other words cannot be chosen to match
-// it. A checksum for streams would cost more than copying a small batch.
-func (p place) check(offset int64, d []byte) uint32 {
-	h := mix(p.generation^mixA, uint64(p.pos)^mixB)
-	h = mix(h^uint64(offset), uint64(p.index)^mixC)
-	h = mix(h^binary.LittleEndian.Uint64(d[4:]), uint64(binary.LittleEndian.Uint32(d[12:]))^mixD)
-	return uint32(h ^ h>>32)
+	found := descriptor{binary.LittleEndian.Uint64(d), binary.LittleEndian.Uint64(d[8:])}
+	return found == descriptorOf(p, b.BaseOffset(), b.CRC(), len(b), b.LeaderEpoch())
 }
 
 // Odd constants with about half of their bits set: the digits of pi.

@@ -1,6 +1,7 @@
 package buffer
 
 import (
+	"encoding/binary"
 	"encoding/hex"
 	"math/bits"
 	"math/rand/v2"
@@ -56,7 +57,7 @@ func TestFormat(t *testing.T) {
 	slot := slotHeader{sequence: 5, generation: 0x1122334455667788, state: stateUsed, identity: identity(3), pos: 1000, offset: 77, slot: 4}
 	slot.encode(slotBytes[:])
 	var descriptor [descriptorSize]byte
-	encodeDescriptor(descriptor[:], place{generation: slot.generation, index: 2, pos: 1100}, newBatch(78, 100, 1))
+	descriptorOf(place{generation: slot.generation, index: 2, pos: 1100}, 78, newBatch(78, 100, 1).CRC(), 100, 7).put(descriptor[:])
 	for name, c := range map[string]struct {
 		got  []byte
 		want string
@@ -78,4 +79,10 @@ func TestFormat(t *testing.T) {
 	if got, err := decodeFileHeader("", header.encode(), header.fileBytes()); err != nil || got != header {
 		t.Errorf("decoded %+v, %v", got, err)
 	}
+}
+
+// check returns the first field of a descriptor whose others are those of d.
+func (p place) check(offset int64, d []byte) uint32 {
+	field := func(pos int) uint32 { return binary.LittleEndian.Uint32(d[pos:]) }
+	return uint32(descriptorOf(p, offset, field(4), int(field(8)), int32(field(12))).first)
 }

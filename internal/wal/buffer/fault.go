@@ -9,8 +9,8 @@ import (
 
 // The memory of slots is a mapped file, and storing into it can fail: if the file system
 // copies on write (btrfs, reflinked files of XFS) and is full, if the device fails, or if the
-// file was truncated. Except while the file is opened, all accesses are in this source file,
-// and turn such a fault into an error. A fault leaves what an end of the process at that
+// file was truncated. Except while the file is opened, all accesses are in this source file or
+// in Put, and turn such a fault into an error. A fault leaves what an end of the process at that
 // instruction would leave, which the format allows for.
 
 // posProbe is the position of an unused byte in the first block of a slot.
@@ -21,15 +21,6 @@ const posProbe = 3072
 // operation faults: the race detector performs those outside of Go, where the fault would not
 // be caught.
 func (s *slot) probe() { s.block[posProbe] = 0 }
-
-// putMapped copies a batch into the slot behind the first from bytes, and publishes it there.
-func (c *Chunk) putMapped(bufs [][]byte, from int) (to int, err error) {
-	defer vfs.CatchFault(vfs.ExpectFault(), &err)
-	c.slot.probe()
-	to = c.fill(bufs, from)
-	c.slot.publish(c.mem[from:to], c.batches, to)
-	return to, nil
-}
 
 // readMapped copies bytes [from, to) of the slot into p.
 func (c *Chunk) readMapped(p []byte, from, to int64) (n int, err error) {

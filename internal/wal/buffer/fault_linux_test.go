@@ -41,7 +41,7 @@ func TestSlots_DeviceFull(t *testing.T) {
 	fill(t, drained, s, 3000, 1000)
 
 	refuse(t, s, true)
-	if _, err := held.Put([][]byte{newBatch(3, 1000, 1)}, 3000); !errors.Is(err, vfs.ErrFault) {
+	if _, err := putAt(held, newBatch(3, 1000, 1), 3000); !errors.Is(err, vfs.ErrFault) {
 		t.Fatalf("Put: %v", err)
 	}
 	got := make([]byte, len(all))
@@ -69,7 +69,7 @@ func TestSlots_DeviceFull(t *testing.T) {
 	if !held.Grow(s, 4000, 4, 1000) {
 		t.Error("no slot, with room")
 	}
-	_, err = held.Put([][]byte{newBatch(4, 1000, 1)}, 4000)
+	_, err = putAt(held, newBatch(4, 1000, 1), 4000)
 	must(t, err)
 	if got := s.Stats(); got.Taken != 2 {
 		t.Errorf("%+v", got)
@@ -102,7 +102,7 @@ func TestSlots_TruncatedFile(t *testing.T) {
 	if _, err := buffer.ReadAt(all, 0); !errors.Is(err, vfs.ErrFault) {
 		t.Errorf("read: %v", err)
 	}
-	if _, err := buffer.Put([][]byte{newBatch(3, 1000, 1)}, 3000); !errors.Is(err, vfs.ErrFault) {
+	if _, err := putAt(buffer, newBatch(3, 1000, 1), 3000); !errors.Is(err, vfs.ErrFault) {
 		t.Errorf("Put: %v", err)
 	}
 	f, err := vfs.Machine().OpenFile(filepath.Join(dir, "segment"), os.O_CREATE|os.O_RDWR, 0o644)

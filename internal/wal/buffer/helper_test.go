@@ -59,3 +59,9 @@ func must(t testing.TB, err error) {
 func identity(partition int32) Identity {
 	return Identity{Topic: [16]byte{9, 8, 7}, Partition: partition, Segment: 100}
 }
+
+// putAt puts a batch as it is.
+func putAt(buffer *Buffer, b batch.Batch, pos int64) ([]byte, error) {
+	h := b.Header()
+	return buffer.Put(&h, b, nil, pos)
+}

@@ -56,7 +56,7 @@ func (h *history) put(p *partition) {
 		_, err := p.buffer.WriteAt(b, pos)
 		must(h.t, err)
 	} else {
-		p.buffer.Put([][]byte{b}, pos)
+		putAt(p.buffer, b, pos)
 	}
 	p.bytes = append(p.bytes, b...)
 	p.ends = append(p.ends, pos+int64(size))

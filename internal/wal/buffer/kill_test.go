@@ -37,7 +37,7 @@ func TestKill_BetweenStores(t *testing.T) {
 		return span{to - descriptorSize, to, false}
 	}
 	put := func(buffer *Buffer, i int) func() {
-		return func() { buffer.Put([][]byte{newBatch(int64(10+i), size, byte(i%2))}, int64(500+i*size)) }
+		return func() { putAt(buffer, newBatch(int64(10+i), size, byte(i%2)), int64(500+i*size)) }
 	}
 	grow := func(buffer *Buffer) func() { return func() { buffer.Grow(slots, 500, 10, size) } }
 	putSpans := func(i int) []span { return []span{data(i), descriptor(i), word} }
@@ -113,7 +113,7 @@ func TestPut_KilledBeforePublishing(t *testing.T) {
 			}
 		}()
 		buffer.current.slot.area = nil
-		buffer.Put([][]byte{newBatch(2, 200, 2)}, 400)
+		putAt(buffer, newBatch(2, 200, 2), 400)
 	}()
 	got, err := ReadSlots(fsys, ".", smallSlots.Boot)
 	if err != nil || !sameSlots(got, held) || buffer.current.end() != 400 {

@@ -56,7 +56,7 @@ func (b *testBed) append() {
 	bufs := [][]byte{batch[:cut], batch[cut:]}
 	switch {
 	case b.r.IntN(12) > 0 && (b.buffer.Room() >= size || size <= b.source.ChunkMax() && b.buffer.Grow(b.source, pos, int64(len(b.ends)-1), size)):
-		data, err := b.buffer.Put(bufs, pos)
+		data, err := putAt(b.buffer, batch, pos)
 		must(b.t, err)
 		b.copies = append(b.copies, kept{pos, data})
 	default:

@@ -216,7 +216,7 @@ func FuzzReadSlots(f *testing.F) {
 func FuzzCollect(f *testing.F) {
 	b := newBatch(5, 61, 0)
 	area := append(bytes.Clone(b), make([]byte, descriptorSize)...)
-	encodeDescriptor(descriptorAt(area, 0), place{generation: 3, pos: 10}, b)
+	descriptorOf(place{generation: 3, pos: 10}, b.BaseOffset(), b.CRC(), len(b), b.LeaderEpoch()).put(descriptorAt(area, 0))
 	f.Add(area, int64(10), int64(5), uint64(3), 1)
 	f.Add([]byte{}, int64(0), int64(0), uint64(0), 100)
 	f.Fuzz(func(t *testing.T, area []byte, pos, offset int64, generation uint64, n int) {

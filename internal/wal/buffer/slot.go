@@ -5,7 +5,6 @@ import (
 	"sync/atomic"
 	"unsafe"
 
-	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/invariant"
 )
 
@@ -81,20 +80,6 @@ func (s *slot) markStale(what int32) {
 			return
 		}
 	}
-}
-
-// publish writes the descriptor of the batch that was just copied, and then the published
-// word, which makes the batch count. size is the number of data bytes, this batch included. If
-// the process ends, memory has the stores of a goroutine in program order, up to the last
-// instruction that ran, because an atomic store is not moved before earlier plain ones.
-// Between processors the append lock orders them.
-func (s *slot) publish(b batch.Batch, index, size int) {
-	if invariant.Enabled {
-		parsed, err := batch.Parse(b)
-		invariant.Check(err == nil && len(parsed) == len(b), "%d bytes that are not one batch: %v", len(b), err)
-	}
-	encodeDescriptor(descriptorAt(s.area, index), s.place(index, size-len(b)), b)
-	s.published.Store(publishedWord(index+1, size))
 }
 
 // place returns the place of batch index, which begins after from bytes of data.

@@ -22,7 +22,7 @@ func TestSlots_AllInUse(t *testing.T) {
 		if buffer.Room() < len(b) && !buffer.Grow(s, pos, offset, len(b)) {
 			break
 		}
-		buffer.Put([][]byte{b}, pos)
+		putAt(buffer, b, pos)
 		pos += int64(len(b))
 	}
 	if got := s.Stats(); got != (SlotsStats{Slots: 4, Taken: 4, Refused: 1}) {

@@ -20,7 +20,7 @@ func fill(t testing.TB, buffer *Buffer, s Source, total, size int) []byte {
 		if buffer.Room() < size && !buffer.Grow(s, int64(len(all)), offset, size) {
 			t.Fatalf("no room after %d bytes", len(all))
 		}
-		buffer.Put([][]byte{b}, int64(len(all)))
+		putAt(buffer, b, int64(len(all)))
 		all = append(all, b...)
 	}
 	return all

@@ -1,0 +1,114 @@
+package log
+
+import (
+	"context"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/topic"
+)
+
+// Submission is one of the batches of Store.AppendAll, and what became of it.
+type Submission struct {
+	Partition topic.Partition
+	Batch     batch.Batch
+
+	// Set by AppendAll: the results of Append.
+	Appended Appended
+	Err      error
+
+	log  *Log // that has the batch; nil if there is nothing to wait for
+	safe promise
+}
+
+// groupMax is the largest number of batches that are appended with one lock, and groupBytes the size
+// after which no other joins them: they are copied while their check has left them in the cache.
+const (
+	groupMax   = 16
+	groupBytes = 64 << 10
+)
+
+// Submit appends batches in order, without waiting for them to be durable, and sets their results.
+// It stops after the first that fails, and returns how many results it set. o.Expect applies to the
+// first batch. Pass those without an error to Acknowledge.
+func (h held) Submit(ctx context.Context, list []Submission, o *AppendOptions) (n int) {
+	if len(list) == 1 { // spares clearing the requests of a group
+		var one [1]request
+		return h.submitGroup(ctx, list, one[:], o)
+	}
+	rest := *o
+	for n < len(list) {
+		var group [groupMax]request
+		n += h.submitGroup(ctx, list[n:], group[:], &rest)
+		if rest.Expect = 0; list[n-1].Err != nil {
+			break
+		}
+	}
+	return n
+}
+
+// submitGroup is Submit for some batches from the front of the list, at least one. The requests are
+// zero.
+func (h held) submitGroup(ctx context.Context, list []Submission, group []request, o *AppendOptions) int {
+	l := h.log
+	var refused error // of the batch after the valid ones
+	valid := 0
+	for size := 0; valid < min(len(list), len(group)) && size < groupBytes; valid++ {
+		r := &group[valid]
+		if refused = r.take(ctx, l, list[valid].Batch, o, false); refused != nil {
+			break
+		}
+		if size += r.header.Size; valid > 0 {
+			r.expect = 0
+		}
+	}
+	done := 0
+	for done < valid {
+		var err error
+		l.appendMu.Lock()
+		for ; done < valid; done++ {
+			if err = l.appendLocked(&list[done].Appended, &group[done], nil); err != nil {
+				break
+			}
+		}
+		l.appendMu.Unlock()
+		if err == nil {
+			break
+		}
+		if err = l.retryAppend(ctx, &list[done].Appended, &group[done], nil, err); err != nil {
+			refused = err
+			break
+		}
+		done++
+	}
+	if l.o.Files.Crowded() {
+		l.o.Files.CloseSome()
+	}
+	var durable *Log
+	if max(o.Durability, l.level()) == DurabilityFsync {
+		durable = l
+	}
+	for i := range done {
+		list[i].Err, list[i].log, list[i].safe = nil, durable, group[i].safe
+	}
+	if refused == nil {
+		return done
+	}
+	list[done] = Submission{Partition: list[done].Partition, Batch: list[done].Batch, Err: refused}
+	return done + 1
+}
+
+// Acknowledge ends the append of a batch that Submit has published, as Append does, and sets s.Err
+// if that fails. Then it returns the log of the batch, which need not be that of h.
+func (held) Acknowledge(ctx context.Context, s *Submission, o *AppendOptions) (failed *Log) {
+	l := s.log
+	if l == nil {
+		return nil
+	}
+	r := request{level: o.Durability, noWait: o.NoWait, safe: s.safe, now: l.coarse()}
+	r.header.Decode(s.Batch)
+	s.log = nil
+	if s.Err = r.acknowledge(ctx, l, &s.Appended); s.Err != nil {
+		return l
+	}
+	return nil
+}
