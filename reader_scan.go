@@ -69,9 +69,6 @@ func (r *Reader) scanResult(ctx context.Context, s *source, f *Fetched, done *in
 		if ended != nil && ctx.Err() != nil {
 			return ctx.Err()
 		}
-		if err := witness.Check(); err != nil {
-			return err
-		}
 		d := s.view.Record()
 		record.Offset, record.Timestamp, record.Key, record.Value, record.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
 		if err := each(record); err != nil {

@@ -21,7 +21,11 @@ type Records struct {
 
 	b      []byte // the records, decompressed
 	buffer *buffer
-	header Header
+	// Of the header.
+	baseOffset, baseTimestamp, maxTimestamp int64
+	count                                   int
+	appendTime                              bool
+
 	pos    int
 	index  int // of the record that Next returns next
 	record Record
@@ -34,9 +38,10 @@ type Records struct {
 // of a codec.
 func (r *Records) Reset(b Batch) {
 	r.pos, r.index, r.err = 0, 0, nil
-	r.header.Decode(b)
 	r.b = b[HeaderSize:]
-	if r.header.RecordCount < 0 {
+	r.baseOffset, r.baseTimestamp, r.maxTimestamp = b.BaseOffset(), b.BaseTimestamp(), b.MaxTimestamp()
+	r.count, r.appendTime = int(b.RecordCount()), b.Timestamps() == LogAppendTime
+	if r.count < 0 {
 		r.fail("record count is negative", ErrInvalidRecord)
 		return
 	}
@@ -55,7 +60,7 @@ func (r *Records) Next() bool {
 	if r.err != nil {
 		return false
 	}
-	if r.index >= int(r.header.RecordCount) {
+	if r.index >= r.count {
 		if r.pos != len(r.b) {
 			r.fail("bytes left over behind the last record", ErrInvalidRecord)
 		}
@@ -75,11 +80,11 @@ func (r *Records) Next() bool {
 func (r *Records) fill(l *layout) {
 	e := &r.record
 	e.OffsetDelta = l.offsetDelta
-	e.Offset = r.header.BaseOffset + int64(l.offsetDelta)
+	e.Offset = r.baseOffset + int64(l.offsetDelta)
 	e.TimestampDelta = l.timestampDelta
-	e.Timestamp = r.header.BaseTimestamp + l.timestampDelta
-	if r.header.Timestamps() == LogAppendTime {
-		e.Timestamp = r.header.MaxTimestamp
+	e.Timestamp = r.baseTimestamp + l.timestampDelta
+	if r.appendTime {
+		e.Timestamp = r.maxTimestamp
 	}
 	e.Size = l.end - r.pos
 	e.Key, e.Value = nil, nil

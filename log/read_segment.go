@@ -301,7 +301,7 @@ func (r *segmentReader) take(window []byte, pos, limit int64) error {
 	r.f.txns.reset()
 	for end+batch.HeaderSize <= len(window) {
 		b, err := batch.Parse(window[end:])
-		if errors.Is(err, batch.ErrShort) && pos+int64(end)+int64(batch.Batch(window[end:]).Header().Size) <= r.size {
+		if err == batch.ErrShort && pos+int64(end)+int64(batch.Batch(window[end:]).Header().Size) <= r.size {
 			break // incomplete only because of the limit
 		}
 		if err == nil && !r.o.Unchecked {

@@ -60,7 +60,6 @@ type View struct {
 
 	records batch.Records
 	inBatch bool  // records may have more
-	ending  bool  // the error of the batch is not yet checked
 	left    int32 // records of the batch that are not read yet
 
 	waiting  []index.AbortedTxn // aborted transactions of the result, by first offset
@@ -79,28 +78,39 @@ func (v *View) Reset(f *log.Fetched) {
 	v.begun = 0
 	clear(v.aborting)
 	v.asked, v.rest, v.end = v.Position, f.Bytes(), f.NextOffset()
-	v.batch, v.inBatch, v.ending, v.err = nil, false, false, nil
+	v.batch, v.inBatch, v.err = nil, false, nil
 }
 
 // Next advances to the next record and reports whether there is one. It returns false at
 // the end of the result and at a damaged batch; Err distinguishes the two.
 func (v *View) Next() bool {
 	for v.err == nil {
-		if v.inBatch {
-			if v.nextOfBatch() {
-				return true
+		if !v.inBatch {
+			if len(v.rest) == 0 {
+				// Not earlier: within a result the position follows the records.
+				v.Position = v.end
+				return false
 			}
-			continue
+			if v.err = v.beginBatch(); !v.inBatch {
+				continue
+			}
 		}
-		switch {
-		case v.ending:
-			v.err = v.endOfBatch()
-		case len(v.rest) > 0:
-			v.err = v.beginBatch()
+		v.inBatch = v.records.Next()
+		if v.left--; v.left == 0 && v.inBatch {
+			v.inBatch = v.records.Next() // finds bytes that follow the last record
+		}
+		switch r := v.records.Record(); {
+		case v.records.Err() != nil: // then that record is not returned either
+			v.err = &Error{Batch: v.batch.BaseOffset(), Err: v.records.Err()}
+		case r.Offset < v.asked: // the batch begins before the requested offset
+		case r.Offset < v.Position:
+			v.Skipped.Repeated++
+		case v.batch.IsControl():
+			v.Skipped.Control++
+			v.Position = r.Offset + 1
 		default:
-			// Not earlier: within a result the position follows the records.
-			v.Position = v.end
-			return false
+			v.Position = r.Offset + 1
+			return true
 		}
 	}
 	return false
@@ -149,53 +159,22 @@ func (v *View) beginBatch() error {
 		return &Error{Batch: v.Position, Err: err}
 	}
 	v.batch, v.rest = b, v.rest[len(b):]
-	aborted, err := v.isAborted(b)
-	if err != nil {
-		return err
-	}
-	if aborted {
-		v.Skipped.Aborted += v.wanted(b)
-		v.Position = b.NextOffset()
-		return nil
+	if v.Isolation == log.ReadCommitted {
+		aborted, err := v.isAborted(b)
+		if err != nil {
+			return err
+		}
+		if aborted {
+			v.Skipped.Aborted += v.wanted(b)
+			v.Position = b.NextOffset()
+			return nil
+		}
 	}
 	if b.RecordCount() == 0 { // emptied by compaction
 		return nil
 	}
 	v.decode(b)
-	v.inBatch, v.ending, v.left = true, true, b.RecordCount()
-	return nil
-}
-
-// nextOfBatch advances to the next record of the batch and reports whether a consumer
-// sees it.
-func (v *View) nextOfBatch() bool {
-	if v.inBatch = v.records.Next(); !v.inBatch {
-		return false
-	}
-	if v.left--; v.left == 0 {
-		v.inBatch = v.records.Next() // finds bytes that follow the last record
-	}
-	switch r := v.records.Record(); {
-	case v.records.Err() != nil: // then that record is not returned either
-	case r.Offset < v.asked: // the batch begins before the requested offset
-	case r.Offset < v.Position:
-		v.Skipped.Repeated++
-	case v.batch.IsControl():
-		v.Skipped.Control++
-		v.Position = r.Offset + 1
-	default:
-		v.Position = r.Offset + 1
-		return true
-	}
-	return false
-}
-
-// endOfBatch returns the error of the batch, or nil.
-func (v *View) endOfBatch() error {
-	v.ending = false
-	if err := v.records.Err(); err != nil {
-		return &Error{Batch: v.batch.BaseOffset(), Err: err}
-	}
+	v.inBatch, v.left = true, b.RecordCount()
 	return nil
 }
 
