@@ -157,12 +157,13 @@ func sessionBytes(partitions []fetchPartition) (bytes int) {
 
 // use returns a session with its memory, or nil.
 func (s *sessions) use(id int32) (x *session, bytes int) {
+	now := time.Now() // not under the lock, which all connections share
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if x = s.open[id]; x == nil {
 		return nil, 0
 	}
-	x.used = time.Now()
+	x.used = now
 	return x, x.bytes
 }
 

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -377,5 +378,22 @@ func TestScan_NoAllocation(t *testing.T) {
 	})
 	if allocations > 0 || sum != 21*mappedRecords*1000 {
 		t.Errorf("%v allocations for %d bytes", allocations, sum)
+	}
+}
+
+func TestFetch_WaitAllocatesNothing(t *testing.T) {
+	if raceEnabled {
+		t.Skip("pools drop entries under the race detector")
+	}
+	s := newStore(t, 2, oncelog.Options{Manual: true})
+	requests := []oncelog.FetchRequest{{TopicPartition: partition(0)}, {TopicPartition: partition(1)}}
+	o := oncelog.FetchOptions{WaitMax: time.Microsecond}
+	allocations := testing.AllocsPerRun(50, func() {
+		o.Results, _ = s.Fetch(t.Context(), requests, o)
+		o.Results[0].Close()
+		o.Results[1].Close()
+	})
+	if waits := s.Metrics().FetchWaits; allocations > 0 || waits != 51 {
+		t.Errorf("%v allocations in each of %d waits", allocations, waits)
 	}
 }
