@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/replica"
 )
 
 // LevelMax is the highest feature level that this program supports.
@@ -30,7 +31,7 @@ type Options struct {
 	Info    []byte // every node sees it in MemberStatus.Info
 	// Answer serves Node.Call of other nodes. nil: they get an error.
 	Answer func(ctx context.Context, from int32, request []byte) ([]byte, error)
-	Events func(Event) // must not block; nil: none
+	Events func(Event) // is called concurrently, and must not block; nil: none
 
 	CopyBytesPerSecond int64 // of all copies that this node sends; 0: 100 MiB
 	FreeBytesMin       int64 // data is refused while the leader or a majority has less; 0: 512 MiB
@@ -58,7 +59,7 @@ type Scheduler interface {
 
 func (o Options) withDefaults() Options {
 	o.CopyBytesPerSecond = cmp.Or(o.CopyBytesPerSecond, 100<<20)
-	o.FreeBytesMin = cmp.Or(o.FreeBytesMin, 512<<20)
+	o.FreeBytesMin = cmp.Or(o.FreeBytesMin, replica.SpaceMin)
 	o.CheckpointBytes = cmp.Or(o.CheckpointBytes, 256<<20)
 	o.KeepBytes = cmp.Or(o.KeepBytes, 1<<30)
 	o.LogFileBytes = cmp.Or(o.LogFileBytes, 64<<20)
@@ -81,14 +82,19 @@ func (o Options) validate() error {
 		return bad("node %d is not in the list of nodes %q: add its address", o.Node, o.listed())
 	case o.Transport == nil:
 		return bad("there is no transport")
-	case len(o.Info) > InfoBytesMax:
-		return bad("the addresses and the rack of the node take %d bytes, want at most %d", len(o.Info), InfoBytesMax)
 	case o.CopyBytesPerSecond != 0 && o.CopyBytesPerSecond < copyRateMin:
 		return bad("CopyBytesPerSecond is %d, want 0 (100 MiB) or at least %d", o.CopyBytesPerSecond, copyRateMin)
 	case o.FreeBytesMin < 0:
 		return bad("FreeBytesMin is %d, want 0 (512 MiB) or more", o.FreeBytesMin)
 	case o.Store.Manual && o.Scheduler == nil:
 		return bad("Manual is set, but a node of a cluster works in the background")
+	}
+	return checkInfo(o.Info)
+}
+
+func checkInfo(info []byte) error {
+	if len(info) > InfoBytesMax {
+		return fmt.Errorf("%w: the addresses and the rack of the node take %d bytes, want at most %d", oncelog.ErrInvalidOptions, len(info), InfoBytesMax)
 	}
 	return nil
 }

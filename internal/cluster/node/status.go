@@ -73,6 +73,8 @@ type MemberStatus struct {
 	FreeBytes   int64 // -1: unknown
 	Damaged     int   // partitions
 	Info        []byte
+
+	route string // the address at which it answers
 }
 
 // Member returns the status of a node.

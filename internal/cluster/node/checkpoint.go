@@ -1,0 +1,61 @@
+package node
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+const (
+	checkInterval      = 2 * tickInterval
+	checkpointInterval = 30 * time.Second // unless the options of the store have one
+	// lowInterval is the time between checkpoints on a nearly full device, where the log must be short.
+	lowInterval = time.Second
+)
+
+// keepCheckpoints measures the free space, and has the store record its index when that is due.
+func (n *Node) keepCheckpoints() {
+	last := n.tasks.now()
+	for ok := true; ok; ok = n.tasks.sleep(n.keeping, checkInterval) {
+		free, err := vfs.Free(n.dir.FS(), n.dir.Path())
+		if err != nil {
+			free = -1 // Status shows that it is unknown
+		}
+		n.hold(func(h *holding) { h.free = free })
+		o := n.borrowAt(n.keeping, 0, n.tasks.now())
+		if o == nil {
+			continue
+		}
+		interval := cmp.Or(n.o.Store.CheckpointInterval, checkpointInterval)
+		if n.isLow(free) {
+			interval = min(interval, lowInterval)
+		}
+		_, h := n.shared()
+		if h.applied > h.checkpoint && (n.tasks.now().Sub(last) >= interval || n.log.Volume(h.checkpoint, h.applied) >= n.o.CheckpointBytes) {
+			last = n.tasks.now()
+			n.checkpoint(o)
+		}
+		if n.o.Store.Manual {
+			leave := n.tasks.alone()
+			o.Work(o.ctx)
+			leave()
+		}
+		n.giveBack(o)
+	}
+}
+
+func (n *Node) checkpoint(o *opening) {
+	leave := n.tasks.alone()
+	index, err := o.Checkpoint(o.ctx)
+	leave()
+	if err == nil {
+		n.hold(func(h *holding) { h.checkpoint = max(h.checkpoint, index) })
+	} else if o.ctx.Err() == nil && o.Err() == nil { // otherwise the keeper handles it
+		n.event(EventStoreFailed, "node %d cannot trim its Raft log, because a checkpoint has failed: %v", n.o.Node, err)
+		n.tasks.sleep(o.ctx, lowInterval)
+	}
+}
+
+// isLow reports whether a device with so many free bytes counts as full.
+func (n *Node) isLow(free int64) bool { return free >= 0 && free < n.o.FreeBytesMin }

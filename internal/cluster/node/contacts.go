@@ -1,0 +1,198 @@
+package node
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+)
+
+// contactTimeout is how long a node counts as alive, or as caught up.
+const contactTimeout = 2 * time.Second
+
+// contacts is what the node knows of the addresses that it greets.
+type contacts struct {
+	byAddress map[string]*contact
+	addresses []string     // sorted
+	newest    peer.Members // of all that this node or another one of its cluster has shown
+}
+
+// contact is an address, and what answers there.
+type contact struct {
+	said  *peer.Greeting // nil: nothing has ever answered
+	heard time.Time      // when the loop of that node was last seen to run
+	err   error          // of the last greeting or the connection
+}
+
+var (
+	errNotAsked = errors.New("it has not answered yet")
+	errHungUp   = errors.New("it has closed the connection")
+	errSilent   = fmt.Errorf("it has not answered for %v", contactTimeout)
+)
+
+// whyAbsent returns why no node is alive at an address, or nil.
+func (c *contacts) whyAbsent(address string, now time.Time) error {
+	switch x := c.byAddress[address]; {
+	case x == nil:
+		return errNotAsked
+	case x.err != nil:
+		return x.err
+	case now.Sub(x.heard) > contactTimeout:
+		return errSilent
+	}
+	return nil
+}
+
+// answer returns the greeting of the node that is alive at an address, or nil.
+func (c *contacts) answer(address string, now time.Time) *peer.Greeting {
+	if c.whyAbsent(address, now) != nil {
+		return nil
+	}
+	return c.byAddress[address].said
+}
+
+// update takes a greeting of the node at the address, unless it has a later one.
+func (x *contact) update(g *peer.Greeting, now time.Time) {
+	if x.said == nil || x.said.Started != g.Started || x.said.Serial < g.Serial {
+		x.said, x.heard = g, now
+	}
+}
+
+// greetAll greets the listed nodes and the members.
+func (l *loop) greetAll() {
+	c, wanted := &l.contacts, map[string]bool{}
+	for _, m := range slices.Concat(l.report.listed.List, l.state.Members.List, c.newest.List) {
+		wanted[m.Address] = true
+	}
+	delete(wanted, l.o.Peers[l.o.Node])
+	for _, address := range c.addresses {
+		if !wanted[address] {
+			l.o.Transport.Forget(address)
+			delete(c.byAddress, address)
+		}
+	}
+	c.addresses = slices.Sorted(maps.Keys(wanted))
+	for _, address := range c.addresses {
+		if c.byAddress[address] == nil {
+			c.byAddress[address] = &contact{err: errNotAsked}
+		}
+		l.o.Transport.Greet(address, *l.greeting.Load())
+	}
+}
+
+// answered takes the outcome of a greeting. Only an answer shows which node has an address.
+func (l *loop) answered(address string, g *peer.Greeting, err error) {
+	x := l.contacts.byAddress[address]
+	if x == nil {
+		return
+	}
+	if (x.err == nil) != (err == nil) {
+		l.touch()
+	}
+	if x.err = err; err == nil {
+		l.hear(x, g)
+	}
+}
+
+// greeted takes the greeting of another node.
+func (l *loop) greeted(g *peer.Greeting) {
+	if err := l.misfit(g); err != nil {
+		l.warn(EventStranger, fmt.Sprintf("node %d refuses the node at %q: %v", l.o.Node, g.Address, err))
+	}
+	for _, address := range l.contacts.addresses {
+		if x := l.contacts.byAddress[address]; x.said != nil && x.said.Started == g.Started && x.said.Node == g.Node {
+			l.hear(x, g)
+			return
+		}
+	}
+	l.learn(g)
+}
+
+func (l *loop) hear(x *contact, g *peer.Greeting) {
+	if old := x.said; old == nil || old.State != g.State || old.Leads != g.Leads || !slices.Equal(old.InSync, g.InSync) {
+		l.touch()
+	}
+	x.update(g, l.now)
+	l.learn(g)
+}
+
+// learn takes the members from a greeting, if they are newer than any before.
+func (l *loop) learn(g *peer.Greeting) {
+	if l.isOurs(g) && g.Members.Index > l.contacts.newest.Index {
+		l.contacts.newest = g.Members
+	}
+}
+
+func (l *loop) isOurs(g *peer.Greeting) bool {
+	return g != nil && g.Founding == l.state.Founding && g.Founding != peer.Founding{}
+}
+
+func (l *loop) lost(address string) {
+	x := l.contacts.byAddress[address]
+	if x == nil {
+		return
+	}
+	if lead := l.soft.Lead; lead != 0 && !l.isLeader() && l.route(lead) == address {
+		l.suspectLeader(address)
+	}
+	x.err = errHungUp
+	l.touch()
+}
+
+// route returns the address of a replica, or "". That is the recorded one, unless the replica
+// answers at another one only.
+func (l *loop) route(replica uint64) string {
+	c := &l.contacts
+	m, _ := c.newest.ByReplica(replica)
+	has := func(address string) bool {
+		g := c.answer(address, l.now)
+		return l.isOurs(g) && g.Replica == replica
+	}
+	if !has(m.Address) {
+		if i := slices.IndexFunc(c.addresses, has); i >= 0 {
+			return c.addresses[i]
+		}
+	}
+	return m.Address
+}
+
+func (l *loop) addressOf(m peer.Member) string { return cmp.Or(l.route(m.Replica), m.Address) }
+
+// contactOf returns what a member has last said, also if it is not alive, and else nil.
+func (l *loop) contactOf(m peer.Member) (x *contact, alive bool) {
+	address := l.addressOf(m)
+	x = l.contacts.byAddress[address]
+	if x == nil || x.said == nil || x.said.Node != m.Node || x.said.Founding != l.state.Founding && x.said.Founding != (peer.Founding{}) {
+		return nil, false
+	}
+	return x, l.contacts.whyAbsent(address, l.now) == nil
+}
+
+// replicaOf returns the greeting of a member if its recorded replica is alive, and else nil.
+func (l *loop) replicaOf(m peer.Member) *peer.Greeting {
+	if x, alive := l.contactOf(m); alive && x.said.Replica == m.Replica {
+		return x.said
+	}
+	return nil
+}
+
+// neededByOthers returns the index up to which no other member needs entries.
+func (l *loop) neededByOthers() uint64 {
+	needs := uint64(math.MaxUint64)
+	for _, m := range l.state.Members.List {
+		if m.Node == l.o.Node || m.Replica == 0 {
+			continue
+		}
+		x, _ := l.contactOf(m)
+		if x == nil {
+			return 0
+		}
+		needs = min(needs, x.said.Needs)
+	}
+	return needs
+}

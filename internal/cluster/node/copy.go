@@ -1,0 +1,214 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/replica"
+)
+
+// pieceBytes is how much of a copy is sent between two pauses.
+const pieceBytes = 256 << 10
+
+// pace limits the rate of all copies that a node sends.
+type pace struct {
+	mu   sync.Mutex // leaf
+	next time.Time  // when the bytes so far are paid for
+}
+
+// reserve returns when so many bytes may be sent.
+func (p *pace) reserve(now time.Time, bytes int, perSecond int64) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	// A little credit makes up for pauses that took too long.
+	if earliest := now.Add(-tickInterval); p.next.Before(earliest) {
+		p.next = earliest
+	}
+	p.next = p.next.Add(time.Duration(bytes) * time.Second / time.Duration(perSecond))
+	return p.next
+}
+
+// serveCopy is the source of a copy, until the target hangs up or the store is closed.
+func (n *Node) serveCopy(raw *stream, r request) error {
+	if r.Kind == kindBackup {
+		if err := n.Confirm(n.running); err != nil {
+			return raw.writeJSON(replyOf(fmt.Errorf("node %d may lack acknowledged records: %w", n.o.Node, err)))
+		}
+	}
+	o := n.borrowAt(n.running, r.Index, n.tasks.now().Add(catchUpTimeout))
+	if o == nil {
+		return raw.writeJSON(replyOf(fmt.Errorf("node %d has no open store with entry %d", n.o.Node, r.Index)))
+	}
+	defer n.giveBack(o)
+	s := watch(o.ctx, n.tasks, raw.Stream)
+	defer s.close()
+	source := o.Source()
+	defer source.Close()
+	err := s.writeJSON(reply{})
+	for question := []byte(nil); err == nil; {
+		if question, err = s.read(question, replica.RequestBytesMax); err == nil {
+			leave := n.tasks.alone()
+			answer := source.Answer(o.ctx, question)
+			leave()
+			err = n.writePaced(o.ctx, s, answer)
+		}
+	}
+	if err == io.EOF || o.ctx.Err() != nil {
+		return nil
+	}
+	return fmt.Errorf("send a copy: %w", err)
+}
+
+func (n *Node) writePaced(ctx context.Context, s *stream, b []byte) error {
+	if _, err := s.Write(binary.BigEndian.AppendUint32(nil, uint32(len(b)))); err != nil {
+		return err
+	}
+	for piece := range slices.Chunk(b, pieceBytes) {
+		now := n.tasks.now()
+		if at := n.pace.reserve(now, len(piece), n.o.CopyBytesPerSecond); at.After(now) && !n.tasks.sleep(ctx, at.Sub(now)) {
+			return ctx.Err()
+		}
+		if _, err := s.Write(piece); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// asPeer returns the calls of a copy on a stream. got is called with the size of each answer.
+func (s *stream) asPeer(got func(bytes int)) replica.Peer {
+	return func(_ context.Context, question []byte) ([]byte, error) {
+		if err := s.write(question); err != nil {
+			return nil, err
+		}
+		answer, err := s.read(nil, replica.AnswerBytesMax)
+		got(len(answer))
+		return answer, err
+	}
+}
+
+// Backup copies the store of the node at an address into a new directory, as a plain store. It has all
+// that was acknowledged before the call.
+func Backup(ctx context.Context, d peer.Dialer, address, dir string, o oncelog.Options) error {
+	raw, err := d.Dial(ctx, address)
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrUnreachable, err)
+	}
+	s := watch(ctx, tasks{}, raw)
+	defer s.close()
+	if _, err = s.begin(request{Kind: kindBackup, From: -1}); err == nil {
+		err = replica.Backup(ctx, s.asPeer(func(int) {}), dir, o)
+	}
+	if err != nil {
+		return fmt.Errorf("back up the node at %s: %w", address, cmp.Or(ctx.Err(), err))
+	}
+	return nil
+}
+
+// sources returns the nodes that can send a copy, the best one first: a follower spares the leader.
+func (n *Node) sources() []int32 {
+	list := slices.DeleteFunc(slices.Clone(n.Status().Members), func(m MemberStatus) bool {
+		return m.Node == n.o.Node || !m.Alive || m.State != StateFollower && m.State != StateLeader
+	})
+	rank := func(m MemberStatus) int {
+		switch {
+		case m.Damaged > 0:
+			return 3
+		case m.State == StateLeader:
+			return 1
+		case m.InSync:
+			return 0
+		}
+		return 2
+	}
+	slices.SortStableFunc(list, func(a, b MemberStatus) int { return rank(a) - rank(b) })
+	nodes := make([]int32, len(list))
+	for i, m := range list {
+		nodes[i] = m.Node
+	}
+	return nodes
+}
+
+var errNoSource = errors.New("no other node has an open store")
+
+// pull calls do with one source after the other, until it succeeds. They have applied an index.
+func (k *keeper) pull(what string, index uint64, do func(context.Context, replica.Peer) error) error {
+	defer k.notified.Store(true)
+	err := errNoSource
+	for _, node := range k.sources() {
+		k.setState(StateCopying)
+		k.event(EventCopy, "node %d copies %s from node %d", k.o.Node, what, node)
+		began, bytes := k.tasks.now(), int64(0)
+		err = k.pullFrom(node, index, func(n int) {
+			bytes += int64(n)
+			k.hold(func(h *holding) { h.copiedBytes += int64(n) })
+		}, do)
+		if err == nil {
+			k.event(EventCopy, "node %d has copied %d bytes from node %d in %v", k.o.Node, bytes, node, k.tasks.now().Sub(began).Round(time.Millisecond))
+			return nil
+		}
+		if k.keeping.Err() != nil {
+			break
+		}
+		err = fmt.Errorf("node %d: %w", node, err)
+		if k.event(EventCopyFailed, "node %d could not copy %s from %v", k.o.Node, what, err); k.store.Err() != nil {
+			break
+		}
+	}
+	return err
+}
+
+func (k *keeper) pullFrom(node int32, index uint64, got func(int), do func(context.Context, replica.Peer) error) error {
+	s, err := k.dial(k.keeping, node)
+	if err != nil {
+		return err
+	}
+	defer s.close()
+	if _, err := s.begin(k.signed(request{Kind: kindCopy, Index: index})); err != nil {
+		return err
+	}
+	defer k.tasks.alone()()
+	return do(k.keeping, s.asPeer(got))
+}
+
+// copyStore makes the store equal to that of another node, which has applied an index.
+func (k *keeper) copyStore(index uint64) {
+	k.endRole()
+	k.setState(StateOpening)
+	err := k.pull("the store", index, func(ctx context.Context, p replica.Peer) error {
+		_, err := k.store.Copy(ctx, p)
+		return err
+	})
+	if err != nil {
+		k.setState(StateOpening)
+		k.pause(fmt.Sprintf("a copy of the store: %v", err))
+		return
+	}
+	k.hold(func(h *holding) { h.copies, h.checkpoint, h.trouble = h.copies+1, k.store.Applied(), "" })
+	k.setState(StateOpening)
+}
+
+// heal copies the damaged partitions. The others stay readable.
+func (k *keeper) heal(damaged []oncelog.TopicPartition) {
+	what := fmt.Sprintf("the damaged partition %s", damaged[0])
+	if len(damaged) > 1 {
+		what += fmt.Sprintf(" and %d more", len(damaged)-1)
+	}
+	_, before := k.shared()
+	err := k.pull(what, k.store.Applied(), k.store.Heal)
+	k.setState(before.state)
+	k.hold(func(h *holding) { h.heals += int64(max(len(damaged)-len(k.store.Damaged()), 0)) })
+	if k.healPause = min(max(2*k.healPause, pauseMin), healPauseMax); err == nil || err == errNoSource {
+		k.healPause = pauseMin
+	}
+	k.healAt = k.tasks.now().Add(k.healPause)
+}

@@ -1,0 +1,136 @@
+package node
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/oncelog/oncelog/internal/cluster/nodefile"
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+)
+
+// plainStore is what the directory of a node without a cluster has.
+type plainStore struct {
+	topics   int
+	epochMax int32
+}
+
+// discover joins the cluster that a listed node belongs to. Only if all of them answer and none
+// belongs to one, it founds one, or waits for the node that does.
+func (l *loop) discover() error {
+	var member *peer.Greeting // the one that knows the newest members
+	var others []*peer.Greeting
+	var reasons []string
+	for _, m := range l.report.listed.List {
+		if m.Node == l.o.Node {
+			continue
+		}
+		switch g := l.contacts.answer(m.Address, l.now); {
+		case g == nil:
+			reasons = append(reasons, l.absence(m))
+		case g.Founding == peer.Founding{}:
+			others = append(others, g)
+		case member == nil || member.Members.Index < g.Members.Index:
+			member = g
+		}
+	}
+	if member != nil {
+		return l.join(member, reasons)
+	}
+	for _, g := range others {
+		// Of two nodes that do not fit together, the one that was started later stops.
+		if err := l.misfit(g); err != nil && (g.Started < l.started.UnixNano() || g.Started == l.started.UnixNano() && g.Replica < l.state.Replica) {
+			return fmt.Errorf("%w: %w", ErrMisconfigured, err)
+		} else if err != nil {
+			reasons = append(reasons, err.Error())
+		}
+	}
+	if len(reasons) > 0 {
+		l.report.wanted = "all nodes, to found the cluster: " + strings.Join(reasons, "; ")
+		return nil
+	}
+	if founder := l.founder(others); founder != l.o.Node {
+		l.report.wanted = fmt.Sprintf("node %d, to found the cluster", founder)
+		return nil
+	}
+	return l.found()
+}
+
+// founder returns the node with topics, or else the lowest.
+func (l *loop) founder(others []*peer.Greeting) int32 {
+	if l.plain.topics > 0 {
+		return l.o.Node
+	}
+	if i := slices.IndexFunc(others, func(g *peer.Greeting) bool { return g.Topics > 0 }); i >= 0 {
+		return others[i].Node
+	}
+	return l.report.listed.List[0].Node
+}
+
+// misfit returns why the node of a greeting cannot be in one cluster with this one, or nil.
+func (l *loop) misfit(g *peer.Greeting) error {
+	fresh, otherFresh := l.state.Founding == peer.Founding{}, g.Founding == peer.Founding{}
+	recorded, known := l.contacts.newest.ByNode(g.Node)
+	switch {
+	case g.Started == l.started.UnixNano() && g.Replica == l.state.Replica: // this node, under another address
+		return nil
+	case !fresh && !otherFresh && g.Founding != l.state.Founding:
+		return errors.New("it belongs to another cluster; correct its list of nodes, or start it on an empty directory")
+	case g.Node == l.o.Node:
+		return fmt.Errorf("the nodes at %q and %q both have the number %d; give each node its own", l.o.Peers[l.o.Node], g.Address, g.Node)
+	case fresh && otherFresh && !slices.Equal(g.Listed.List, l.report.listed.List):
+		return fmt.Errorf("node %d has the list %q, but node %d has %q; start all nodes with the same list", l.o.Node, l.report.listed, g.Node, g.Listed)
+	case fresh && otherFresh && g.Topics > 0 && l.plain.topics > 0:
+		return fmt.Errorf("the directories of nodes %d and %d both have topics, and only one store can become the cluster; start the other node on an empty directory", l.o.Node, g.Node)
+	case !fresh && otherFresh && g.Topics > 0:
+		return fmt.Errorf("the directory of node %d has topics, and the cluster exists; start it on an empty directory", g.Node)
+	case !fresh && otherFresh && known && recorded.Address != g.Address:
+		return fmt.Errorf("its number %d belongs to the node at %s", g.Node, recorded.Address)
+	}
+	return nil
+}
+
+// found makes this node the only voter of a new cluster.
+func (l *loop) found() error {
+	members := l.report.listed.With(peer.Member{Node: l.o.Node, Address: l.o.Peers[l.o.Node], Replica: l.state.Replica, Voter: true})
+	members.Index, members.Level, members.Forming = 1, 1, l.plain.topics == 0 && len(members.List) > 1
+	term := uint64(max(l.plain.epochMax, 1)) // the first leader has the next one
+	if term >= termMax/2 {
+		return fmt.Errorf("%w: the store has the leader epoch %d, which leaves too few terms for a cluster", ErrMisconfigured, term)
+	}
+	l.state = nodefile.State{Node: l.o.Node, Replica: l.state.Replica, Term: term, Members: members, OriginIndex: 1, OriginTerm: term, Founds: true}
+	_, _ = rand.Read(l.state.Founding[:]) // it never fails
+	l.contacts.newest = members
+	return l.save()
+}
+
+// join takes the id of the cluster of another node, if this node is one of its members.
+func (l *loop) join(g *peer.Greeting, reasons []string) error {
+	me, listed := g.Members.ByNode(l.o.Node)
+	switch {
+	case l.plain.topics > 0:
+		return fmt.Errorf("%w: the directory has topics, and node %d already belongs to a cluster; start this node on an empty directory, or without the list of nodes",
+			ErrMisconfigured, g.Node)
+	case g.Members.Index == 0:
+		reasons = append(reasons, fmt.Sprintf("node %d belongs to the cluster, but has not got its data yet", g.Node))
+		l.report.wanted = "a node that has the cluster's data: " + strings.Join(reasons, "; ") + "; if no node has it any more, start all on empty directories"
+		return nil
+	case !listed:
+		l.report.wanted = l.admission()
+		return nil
+	case me.Address != l.o.Peers[l.o.Node]:
+		return l.numberTaken(me)
+	}
+	if err := l.dir.Join(g.Founding); err != nil {
+		return err
+	}
+	l.state.Founding, l.contacts.newest = g.Founding, g.Members
+	l.event(EventJoined, "node %d joins the cluster %x of node %d", l.o.Node, g.Founding, g.Node)
+	return l.save()
+}
+
+func (l *loop) admission() string {
+	return fmt.Sprintf("`oncelog cluster add %d=%s`: the cluster has no such member", l.o.Node, l.o.Peers[l.o.Node])
+}

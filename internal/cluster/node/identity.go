@@ -1,0 +1,261 @@
+package node
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/cluster/nodefile"
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/raftlog"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/replica"
+)
+
+// errReplaced: the cluster has removed the replica, and still has the node.
+var errReplaced = errors.New("the cluster has removed its replica")
+
+func newLog(d *replica.Dir, fileBytes int64) *raftlog.Log {
+	return raftlog.New(d.FS(), filepath.Join(d.Path(), replica.LogDir), fileBytes)
+}
+
+func nodeFile(d *replica.Dir) string { return filepath.Join(d.Path(), replica.NodeFile) }
+
+func originOf(s nodefile.State) raftlog.Origin {
+	return raftlog.Origin{Replica: s.Replica, ID: raftlog.ID{Index: s.OriginIndex, Term: s.OriginTerm}}
+}
+
+// readState reads the node file. It returns a zero state if that is missing or damaged.
+func readState(d *replica.Dir) (s nodefile.State, lost, err error) {
+	switch s, err = nodefile.Read(d.FS(), nodeFile(d)); {
+	case errors.Is(err, fs.ErrNotExist), errors.Is(err, nodefile.ErrDamaged):
+		return s, err, nil
+	case errors.Is(err, nodefile.ErrNewer):
+		return s, nil, fmt.Errorf("%w: %w", oncelog.ErrNewerFormat, err)
+	}
+	return s, nil, err
+}
+
+// newLoop finds out who the node is.
+func newLoop(n *Node) (*loop, error) {
+	now := n.tasks.now()
+	l := &loop{Node: n, started: now, now: now, shares: map[*pb.Entry]*raftlog.Share{},
+		contacts: contacts{byAddress: map[string]*contact{}}, report: newReport(n.o.listed())}
+	state, lost, err := readState(n.dir)
+	if err != nil {
+		return nil, err
+	}
+	survey, err := n.dir.Survey()
+	if err != nil {
+		return nil, err
+	}
+	l.state = state
+	switch {
+	case lost != nil && !survey.Member:
+		l.state = nodefile.State{Node: n.o.Node, Replica: l.newReplica()}
+		l.plain = plainStore{survey.Topics, survey.EpochMax}
+	case lost != nil:
+		l.state.Founding = survey.Cluster
+		err = l.dropReplica(lost)
+	case state.Node != n.o.Node:
+		err = fmt.Errorf("%w: this is the directory of node %d, not of node %d; start it with its own number, or start node %[3]d on an empty directory",
+			ErrMisconfigured, state.Node, n.o.Node)
+	case survey.Member && survey.Cluster != state.Founding:
+		err = fmt.Errorf("%w: the store and %s are from different clusters; start the node on an empty directory", ErrMisconfigured, replica.NodeFile)
+	default:
+		l.contacts.newest = state.Members
+		if err = l.load(); errors.Is(err, raftlog.ErrDamaged) {
+			err = l.dropReplica(err)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	l.publishQuietly()
+	return l, nil
+}
+
+// load loads the log, and makes the node file durable as it was read.
+func (l *loop) load() error {
+	if l.state.Begun {
+		if err := l.log.Load(originOf(l.state)); err != nil {
+			return err
+		}
+		if _, last := l.log.Bounds(); last.Index < l.state.Members.Index || last.Term > l.state.Term {
+			return fmt.Errorf("%w: it ends at entry %d of term %d, but the node file has entry %d and term %d",
+				raftlog.ErrDamaged, last.Index, last.Term, l.state.Members.Index, l.state.Term)
+		}
+	}
+	return l.save()
+}
+
+func (l *loop) save() error {
+	if err := nodefile.Save(l.dir.FS(), nodeFile(l.dir), l.state); err != nil {
+		return fmt.Errorf("save the state of the node: %w", err)
+	}
+	return nil
+}
+
+// newReplica returns a Raft id that was never used.
+func (l *loop) newReplica() uint64 {
+	if plant.Enabled && plant.Is(plant.ReplicaReused) {
+		return uint64(l.o.Node) + 1
+	}
+	var b [8]byte
+	_, _ = rand.Read(b[:])                      // it never fails
+	return binary.BigEndian.Uint64(b[:])>>2 | 1 // neither 0 nor one of the highest, which Raft reserves
+}
+
+// dropReplica gives up the Raft id, because the node may have forgotten what it promised under it.
+// The leader replaces it as after a wiped disk. The store stays, and shortens the copy.
+func (l *loop) dropReplica(cause error) error {
+	l.event(EventReplicaDropped, "node %d joins the cluster again as a new replica, and keeps its partitions: %v", l.o.Node, cause)
+	l.rest()
+	l.state = nodefile.State{Node: l.o.Node, Founding: l.state.Founding, Replica: l.newReplica()}
+	l.commit = 0
+	if err := l.save(); err != nil {
+		return err
+	}
+	return l.log.Close()
+}
+
+// enroll completes what the node file has begun: the log, and the store as a member's.
+func (l *loop) enroll() error {
+	if !l.enrolled {
+		if err := l.enrollStore(); err != nil {
+			return err
+		}
+		l.enrolled = true
+	}
+	if l.state.Begun {
+		return nil
+	}
+	if err := l.log.Begin(originOf(l.state)); err != nil {
+		return err
+	}
+	l.state.Begun = true
+	return l.save()
+}
+
+func (l *loop) enrollStore() error {
+	if !l.state.Founds {
+		return l.dir.Join(l.state.Founding)
+	}
+	if err := l.dir.Found(l.state.Founding); err != nil {
+		if survey, _ := l.dir.Survey(); !survey.Member { // it stays a plain store
+			err = errors.Join(err, l.dir.FS().Remove(nodeFile(l.dir)), l.dir.FS().SyncDir(l.dir.Path()))
+		}
+		return err
+	}
+	// What the founder has counts as the entries up to the origin, so that all others copy it.
+	r, err := l.dir.Open(nil)
+	if err != nil {
+		return err
+	}
+	ctx := context.WithoutCancel(l.running)
+	if err = r.Apply(ctx, l.state.OriginIndex, nil); err == nil {
+		_, err = r.Checkpoint(ctx)
+	}
+	if err := errors.Join(err, r.Close(ctx)); err != nil {
+		return err
+	}
+	l.event(EventFounded, "node %d has founded the cluster %x with the nodes %s", l.o.Node, l.state.Founding, l.state.Members)
+	l.state.Founds = false
+	return l.save()
+}
+
+// holdBack reports whether a snapshot must wait until the store has copied what it stands for.
+func (l *loop) holdBack(m *pb.Message) bool {
+	meta := m.Snapshot.Metadata
+	term, known := l.log.Term(meta.GetIndex())
+	if m.GetTerm() < l.state.Term || meta.GetIndex() <= l.commit || known && term == meta.GetTerm() ||
+		plant.Enabled && plant.Is(plant.CopySkipped) {
+		return false // Raft keeps its log
+	}
+	// The leader repeats its offer with higher indexes. A copy that followed them would never end.
+	if l.offer == nil || l.offer.GetTerm() < m.GetTerm() {
+		l.offer = m
+		l.touch()
+	}
+	return true
+}
+
+// takeOffer passes the snapshot to Raft once the store has all that it stands for, durably.
+func (l *loop) takeOffer() {
+	if l.offer == nil {
+		return
+	}
+	index := l.offer.Snapshot.Metadata.GetIndex()
+	if _, h := l.shared(); index <= l.commit {
+		l.offer = nil
+	} else if index <= h.checkpoint {
+		_ = l.raft.Step(l.offer) // it refuses only answers
+		l.offer = nil
+	}
+}
+
+// install begins the log anew after a snapshot.
+func (l *loop) install(s *pb.Snapshot) error {
+	members, err := decodeMembers(s.Data)
+	if err != nil {
+		return err
+	}
+	l.state.OriginIndex, l.state.OriginTerm, l.state.Begun = s.Metadata.GetIndex(), s.Metadata.GetTerm(), false
+	if err := l.setMembers(members); err != nil {
+		return err
+	}
+	if err := l.enroll(); err != nil {
+		return err
+	}
+	l.commit, l.proven = l.state.OriginIndex, l.state.OriginTerm
+	return nil
+}
+
+// refusalDelay is how long a node listens to the others before it stops because of what one has
+// said: that one may be behind.
+const refusalDelay = time.Second
+
+// checkPlace compares the node with what the others say. It founds or joins the cluster, and returns
+// why the node cannot be a part of it.
+func (l *loop) checkPlace() error {
+	err := l.checkMember()
+	if l.state.Founding == (peer.Founding{}) {
+		err = l.discover()
+	}
+	if l.now.Sub(l.started) < refusalDelay && (errors.Is(err, ErrMisconfigured) || errors.Is(err, ErrRemoved)) {
+		return nil
+	}
+	return err
+}
+
+func (l *loop) checkMember() error {
+	newest := l.contacts.newest
+	me, listed := newest.ByNode(l.o.Node)
+	if other := l.contacts.answer(me.Address, l.now); l.isOurs(other) && other.Node == l.o.Node && other.Started != l.started.UnixNano() {
+		return l.numberTaken(me)
+	}
+	switch {
+	case newest.Level > l.o.LevelMax:
+		return fmt.Errorf("%w: the cluster has the feature level %d, and this program supports %d; run a newer one", ErrMisconfigured, newest.Level, l.o.LevelMax)
+	case l.state.Members.Index == 0:
+		return nil
+	case !listed:
+		return fmt.Errorf("%w: node %d is no member any more; delete its directory, or add it again with `oncelog cluster add`", ErrRemoved, l.o.Node)
+	case me.Replica != l.state.Replica:
+		return errReplaced
+	}
+	return nil
+}
+
+func (l *loop) numberTaken(by peer.Member) error {
+	return fmt.Errorf("%w: the number %d belongs to the node at %s, and this one listens at %s; give it another number, or if it has moved, stop the old one and run `oncelog cluster add %[2]d=%[4]s`",
+		ErrMisconfigured, by.Node, by.Address, l.o.Peers[l.o.Node])
+}

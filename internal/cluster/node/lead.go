@@ -1,0 +1,136 @@
+package node
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+)
+
+// When the leader hangs up, its process has probably ended. The voters then campaign one after the
+// other without waiting for a timeout. Pre-votes make a wrong guess harmless.
+const (
+	campaignFirst = 5 * time.Millisecond // until the others have noticed too
+	campaignGap   = 40 * time.Millisecond
+	campaignRetry = 250 * time.Millisecond
+	suspectFor    = electionTicks * tickInterval
+)
+
+// suspect is a leader that has hung up.
+type suspect struct {
+	replica    uint64
+	address    string
+	campaignAt time.Time
+	until      time.Time
+}
+
+// suspectLeader plans a campaign. Nodes with a sound store come first.
+func (l *loop) suspectLeader(address string) {
+	voters, _ := l.state.Members.Replicas()
+	voters = slices.DeleteFunc(voters, func(v uint64) bool { return v == l.soft.Lead })
+	rank := max(slices.Index(voters, l.state.Replica), 0)
+	if _, h := l.shared(); h.state != StateFollower || h.damaged > 0 {
+		rank += len(voters)
+	}
+	l.suspect = &suspect{replica: l.soft.Lead, address: address,
+		campaignAt: l.now.Add(campaignFirst + time.Duration(rank)*campaignGap), until: l.now.Add(suspectFor)}
+	if l.raft.BasicStatus().Lead == l.suspect.replica {
+		_ = l.raft.ForgetLeader() // it cannot fail
+	}
+}
+
+func (l *loop) campaignIfDue() {
+	s := l.suspect
+	if s == nil {
+		return
+	}
+	back := l.contacts.answer(s.address, l.now)
+	if l.raft.BasicStatus().Lead != 0 || back != nil && back.Leads || l.now.After(s.until) || l.leaving {
+		l.suspect = nil
+	} else if !l.now.Before(s.campaignAt) {
+		s.campaignAt = l.now.Add(campaignRetry)
+		_ = l.raft.Campaign() // it cannot fail
+	}
+}
+
+// handoverTimeout limits the flush of the store and the election of the successor.
+const handoverTimeout = 3 * time.Second
+
+// handover is a transfer of the lead. The store resigns first, since Raft drops proposals meanwhile.
+type handover struct {
+	*outcome
+	to    peer.Member
+	until time.Time
+}
+
+// canSucceed reports whether a member could serve as the leader at once.
+func (l *loop) canSucceed(m peer.Member) bool {
+	return l.isLeader() && m.Node != l.o.Node && l.isInSync(m)
+}
+
+// successor returns the member that has the most entries of those that could lead.
+func (l *loop) successor() (best peer.Member, found bool) {
+	var most uint64
+	for _, m := range l.state.Members.List {
+		if l.canSucceed(m) {
+			if match := l.progressOf(m.Replica).Match; !found || match > most {
+				best, most, found = m, match, true
+			}
+		}
+	}
+	return best, found
+}
+
+func (l *loop) progressOf(replica uint64) (found tracker.Progress) {
+	l.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if id == replica {
+			found = p
+		}
+	})
+	return found
+}
+
+func (l *loop) beginHandover(to peer.Member) *outcome {
+	l.handover = &handover{outcome: newOutcome(), to: to, until: l.now.Add(handoverTimeout)}
+	return l.handover.outcome
+}
+
+// yieldIfUnsound hands the lead to a sound node if the store has damage or does not work.
+func (l *loop) yieldIfUnsound() {
+	if _, h := l.shared(); l.handover == nil && (h.damaged > 0 || h.trouble != "" || h.state == StateCopying) {
+		if to, found := l.successor(); found {
+			l.beginHandover(to)
+		}
+	}
+}
+
+func (l *loop) moveHandover() {
+	h := l.handover
+	if h == nil {
+		return
+	}
+	switch s := l.raft.BasicStatus(); {
+	case s.Lead == h.to.Replica:
+		l.endHandover(nil)
+	case s.Lead != 0 && s.Lead != l.state.Replica:
+		l.endHandover(fmt.Errorf("%w: another node than %d was elected; try again", ErrRefused, h.to.Node))
+	case l.now.After(h.until) && s.LeadTransferee == 0:
+		l.endHandover(fmt.Errorf("%w: node %d has not taken the lead within %v", ErrRefused, h.to.Node, handoverTimeout))
+	case s.RaftState != raft.StateLeader || s.LeadTransferee != 0 && !l.leaving:
+	case !l.canSucceed(h.to):
+		l.endHandover(fmt.Errorf("%w: node %d has left while the lead was handed to it", ErrRefused, h.to.Node))
+	case l.term == nil:
+		l.raft.TransferLeader(h.to.Replica)
+	}
+}
+
+func (l *loop) endHandover(err error) {
+	if l.handover != nil {
+		l.handover.finish(err)
+		l.handover = nil
+	}
+}

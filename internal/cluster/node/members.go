@@ -1,0 +1,235 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+	"go.etcd.io/raft/v3/tracker"
+
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/plant"
+)
+
+// errNotNow: this node does not lead, or is busy with another change. Nothing was done.
+var errNotNow = errors.New("cluster: not now")
+
+// offerTicks is how often a leader repeats a snapshot, which may be lost or held back.
+const offerTicks = 10
+
+// watchFollowers notes which followers are caught up: they have what was committed a tick ago.
+func (l *loop) watchFollowers() {
+	r := &l.report
+	caughtUp := map[uint64]time.Time{}
+	var offered []uint64
+	l.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if caughtUp[id] = r.caughtUp[id]; p.State == tracker.StateReplicate && p.Match >= r.commitAtTick {
+			caughtUp[id] = l.now
+		} else if p.State == tracker.StateSnapshot && l.ticks%offerTicks == 0 {
+			offered = append(offered, id)
+		}
+	})
+	r.caughtUp, r.commitAtTick = caughtUp, l.commit
+	for _, id := range offered {
+		l.raft.ReportSnapshot(id, raft.SnapshotFailure)
+	}
+}
+
+// isCaughtUp reports on the leader whether another member has a sound store and the newest entries.
+func (l *loop) isCaughtUp(m peer.Member) bool {
+	g := l.replicaOf(m)
+	return g != nil && g.State == StateFollower && g.Damaged == 0 &&
+		(l.now.Sub(l.report.caughtUp[m.Replica]) <= contactTimeout || l.leads() && l.progressOf(m.Replica).Match >= l.commit)
+}
+
+// isInSync reports on the leader whether a member is a voter that is caught up.
+func (l *loop) isInSync(m peer.Member) bool {
+	if m.Node == l.o.Node {
+		_, h := l.shared()
+		return h.state == StateLeader && h.damaged == 0
+	}
+	return m.Voter && l.isCaughtUp(m)
+}
+
+// adjustMembers makes one step towards a voter for each node. Founding, adding and replacing are the
+// same path: remove the replica that is gone, add a learner, promote it when it has caught up.
+func (l *loop) adjustMembers() {
+	members := l.state.Members
+	for _, m := range members.List {
+		if !l.mayChange() {
+			return
+		}
+		g := l.contacts.answer(m.Address, l.now)
+		there := m.Node != l.o.Node && l.isOurs(g) && g.Node == m.Node && g.State != StateClosing
+		switch next := m; {
+		case m.Replica == 0 && there && g.LevelMax >= members.Level:
+			next.Replica = g.Replica
+			l.proposeMembers(pb.ConfChangeAddLearnerNode, g.Replica, members.With(next))
+		case m.Replica != 0 && there && g.Replica != m.Replica && l.replicaOf(m) == nil:
+			next.Replica, next.Voter = 0, false
+			l.proposeMembers(pb.ConfChangeRemoveNode, m.Replica, members.With(next))
+		case m.Replica != 0 && !m.Voter && l.isCaughtUp(m):
+			next.Voter = true
+			l.proposeMembers(pb.ConfChangeAddNode, m.Replica, members.With(next))
+		}
+	}
+}
+
+func (l *loop) mayChange() bool {
+	return l.leads() && l.change == nil && l.handover == nil && !l.leaving
+}
+
+// proposeMembers proposes new members. For Raft that changes one replica, or none if replica is 0.
+// Raft must be drained.
+func (l *loop) proposeMembers(kind pb.ConfChangeType, replica uint64, members peer.Members) *outcome {
+	members.Forming = members.Forming && slices.ContainsFunc(members.List, func(m peer.Member) bool { return !m.Voter })
+	o := newOutcome()
+	if err := members.Check(); err != nil {
+		o.finish(fmt.Errorf("%w: %w", ErrRefused, err))
+	} else if l.raft.ProposeConfChange(&pb.ConfChange{Type: &kind, NodeId: &replica, Context: encodeMembers(members)}) != nil {
+		o.finish(errNotNow)
+	} else {
+		l.change = o
+	}
+	return o
+}
+
+// applyChange applies a committed change of members. It is saved before anything is sent.
+func (l *loop) applyChange(e *pb.Entry) error {
+	change, members, err := decodeChange(e)
+	if err != nil {
+		return fmt.Errorf("read the change of members in entry %d: %w", e.GetIndex(), err)
+	}
+	l.raft.ApplyConfChange(change)
+	l.event(EventMembers, "%s", describeChange(l.state.Members, members))
+	if err := l.setMembers(members); err != nil {
+		return err
+	}
+	l.endChange(nil)
+	return nil
+}
+
+func (l *loop) setMembers(members peer.Members) error {
+	old := l.state.Members
+	if l.state.Members = members; members.Index > l.contacts.newest.Index {
+		l.contacts.newest = members
+	}
+	l.touch()
+	if plant.Enabled && plant.Is(plant.MembersUnsaved) && l.state.Begun && !old.Forming {
+		return nil
+	}
+	return l.save()
+}
+
+func (l *loop) endChange(err error) {
+	if l.change != nil {
+		l.publish() // the caller finds the change in Status
+		l.change.finish(err)
+		l.change = nil
+	}
+}
+
+func describeChange(old, members peer.Members) string {
+	for _, m := range old.List {
+		if _, stays := members.ByNode(m.Node); !stays {
+			return fmt.Sprintf("node %d was removed", m.Node)
+		}
+	}
+	for _, m := range members.List {
+		switch was, known := old.ByNode(m.Node); {
+		case !known:
+			return fmt.Sprintf("node %d at %s was added", m.Node, m.Address)
+		case was.Address != m.Address:
+			return fmt.Sprintf("node %d has moved to %s", m.Node, m.Address)
+		case was.Replica != 0 && m.Replica == 0:
+			return fmt.Sprintf("node %d has lost its state, and is replaced", m.Node)
+		case was.Replica != m.Replica:
+			return fmt.Sprintf("node %d catches up", m.Node)
+		case was.Voter != m.Voter:
+			return fmt.Sprintf("node %d has caught up, and votes", m.Node)
+		}
+	}
+	return fmt.Sprintf("the feature level is %d", members.Level)
+}
+
+// add records a node, or its new address. It joins when it is started.
+func (l *loop) add(node int32, address string) (*outcome, error) {
+	members := l.state.Members
+	m, known := members.ByNode(node)
+	if other, taken := members.ByAddress(address); taken {
+		return nil, fmt.Errorf("%w: node %d already has the address %s", ErrDuplicateNode, other.Node, address)
+	}
+	if known && (node == l.o.Node && l.o.Peers[node] != address || l.isOurs(l.contacts.answer(m.Address, l.now))) {
+		return nil, fmt.Errorf("%w: node %d is running at %s; take another number, or stop it before its address is changed", ErrDuplicateNode, node, m.Address)
+	}
+	m.Node, m.Address = node, address
+	return l.proposeMembers(pb.ConfChangeUpdateNode, 0, members.With(m)), nil
+}
+
+// remove removes a node. The leader first hands the lead over, and its successor removes it.
+func (l *loop) remove(node int32) (*outcome, error) {
+	m, err := l.member(node)
+	if err != nil {
+		return nil, err
+	}
+	rest, inSync := l.state.Members.Without(node), 0
+	for _, x := range rest.List {
+		if x.Node == l.o.Node || l.isInSync(x) {
+			inSync++
+		}
+	}
+	if inSync < rest.Majority() && m.Voter {
+		return nil, fmt.Errorf("%w: without node %d only %d voters are in sync, and %d are needed; wait for the others, or use `oncelog cluster detach` to leave a plain store",
+			ErrRefused, node, inSync, rest.Majority())
+	}
+	if node != l.o.Node {
+		return l.proposeMembers(pb.ConfChangeRemoveNode, m.Replica, rest), nil
+	}
+	if to, found := l.successor(); found {
+		l.beginHandover(to)
+	}
+	return nil, errNotNow
+}
+
+func (l *loop) member(node int32) (peer.Member, error) {
+	m, known := l.state.Members.ByNode(node)
+	if !known {
+		return m, fmt.Errorf("%w %d: the members are %s", ErrUnknownNode, node, l.state.Members)
+	}
+	return m, nil
+}
+
+// transfer hands the lead to a node. It returns no outcome if that is the leader.
+func (l *loop) transfer(node int32) (*outcome, error) {
+	m, err := l.member(node)
+	if err != nil || node == l.o.Node {
+		return nil, err
+	}
+	if !l.canSucceed(m) {
+		return nil, fmt.Errorf("%w: node %d is not in sync; wait until `oncelog cluster status` shows that it is", ErrRefused, node)
+	}
+	return l.beginHandover(m), nil
+}
+
+// upgrade raises the feature level to the highest one that all members support, and returns it.
+func (l *loop) upgrade() (*outcome, int, error) {
+	members, level := l.state.Members, l.o.LevelMax
+	for _, m := range members.List {
+		if m.Node == l.o.Node {
+			continue
+		}
+		x, alive := l.contactOf(m)
+		if !alive {
+			return nil, 0, fmt.Errorf("%w: it is unknown which level node %d supports, since it does not answer; start it, or remove it", ErrRefused, m.Node)
+		}
+		level = min(level, x.said.LevelMax)
+	}
+	if level <= members.Level {
+		return nil, members.Level, nil
+	}
+	members.Level = level
+	return l.proposeMembers(pb.ConfChangeUpdateNode, 0, members), level, nil
+}

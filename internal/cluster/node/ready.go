@@ -1,0 +1,223 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+
+	"go.etcd.io/raft/v3"
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/oncelog/oncelog/internal/cluster/raftlog"
+	"github.com/oncelog/oncelog/internal/plant"
+)
+
+// startRaft starts Raft on what the node file and the log have, as after a crash.
+func (l *loop) startRaft() error {
+	if err := l.enroll(); err != nil {
+		return err
+	}
+	base, _ := l.log.Bounds()
+	l.commit = max(l.log.Progress().Applied, l.state.Members.Index, base.Index)
+	l.proven = 0
+	r, err := raft.NewRawNode(&raft.Config{
+		ID: l.state.Replica, Storage: storage{l}, Applied: l.commit, Logger: silence{},
+		ElectionTick: electionTicks, HeartbeatTick: 1, PreVote: true, CheckQuorum: true,
+		StepDownOnRemoval: true, DisableProposalForwarding: true, ReadOnlyOption: raft.ReadOnlySafe,
+		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, MaxInflightBytes: 32 << 20, MaxCommittedSizePerReady: 16 << 20,
+	})
+	if err != nil {
+		return err
+	}
+	l.raft = r
+	if err := l.drain(); err != nil {
+		return err
+	}
+	if voters, _ := l.state.Members.Replicas(); len(voters) == 1 && voters[0] == l.state.Replica {
+		return r.Campaign()
+	}
+	return nil
+}
+
+// rest ends Raft, and all that depends on what it has in memory.
+func (l *loop) rest() {
+	l.observe(raft.SoftState{}, l.state.Term)
+	l.raft, l.offer, l.suspect, l.outbox.delayed = nil, nil, nil, nil
+	l.endHandover(fmt.Errorf("%w: the node has stopped taking entries", ErrNoLeader))
+}
+
+// drain does all that Raft asks for.
+func (l *loop) drain() error {
+	for l.raft.HasReady() {
+		if err := l.ready(l.raft.Ready()); err != nil {
+			return err
+		}
+		for _, replica := range l.outbox.unreachable {
+			l.raft.ReportUnreachable(replica)
+		}
+		l.outbox.unreachable = l.outbox.unreachable[:0]
+	}
+	return nil
+}
+
+// ready makes durable what Raft has decided, and only then lets others know. The exception is what a
+// leader sends: its followers write while it does.
+func (l *loop) ready(rd raft.Ready) error {
+	status := l.raft.BasicStatus()
+	l.attachProposal(rd.Entries)
+	l.observe(status.SoftState, status.GetTerm())
+	// The log releases buffers when it is changed, so the messages take theirs before.
+	early, late := l.encode(rd.Messages)
+	if status.GetTerm() != l.state.Term || status.GetVote() != l.state.Vote {
+		l.state.Term, l.state.Vote = status.GetTerm(), status.GetVote()
+		if err := l.save(); err != nil {
+			drop(append(early, late...))
+			return err
+		}
+	}
+	l.send(early)
+	if err := l.store(rd, status.GetCommit()); err != nil {
+		drop(late)
+		return err
+	}
+	l.send(late)
+	l.answerProposal()
+	l.answerRead(rd.ReadStates)
+	l.raft.Advance(rd)
+	return nil
+}
+
+// store writes the snapshot, the entries and the changes of members of a Ready.
+func (l *loop) store(rd raft.Ready, commit uint64) error {
+	if !raft.IsEmptySnap(rd.Snapshot) {
+		if err := l.install(rd.Snapshot); err != nil {
+			return err
+		}
+	}
+	if len(rd.Entries) > 0 {
+		// The commit index is stored with the entries. So after a crash Raft knows of every change
+		// of members but the last, and does not campaign before it has applied them.
+		if err := l.log.Append(rd.Entries, l.shares, raftlog.Progress{Commit: commit, Applied: l.commit}); err != nil {
+			return err
+		}
+		l.written = true
+	}
+	for _, e := range rd.CommittedEntries {
+		if e.GetType() == pb.EntryConfChange {
+			if err := l.applyChange(e); err != nil {
+				return err
+			}
+		}
+		if l.commit = e.GetIndex(); l.proven != e.GetTerm() {
+			l.proven = e.GetTerm()
+			l.touch()
+		}
+	}
+	return nil
+}
+
+// observe follows a change of the leader or the term.
+func (l *loop) observe(soft raft.SoftState, term uint64) {
+	if soft == l.soft && term == l.state.Term {
+		return
+	}
+	if l.isLeader() {
+		if plant.Enabled && plant.Is(plant.TermIgnored) && l.proposal != nil {
+			l.proposal.finish(nil)
+		}
+		l.endTerm()
+		l.endChange(fmt.Errorf("%w: the lead was lost while the change was being committed; look at the status, and repeat it if it is missing", ErrNoLeader))
+	}
+	if l.reading != nil {
+		l.reading.again = l.now
+	}
+	l.soft = soft
+	l.touch()
+}
+
+// mark stores the commit index while no entries arrive.
+func (l *loop) mark() error {
+	return l.log.Mark(raftlog.Progress{Commit: max(l.commit, l.log.Progress().Commit), Applied: l.commit})
+}
+
+// trim gives up the entries that neither the store nor, within limits, another member needs.
+func (l *loop) trim() error {
+	_, h := l.shared()
+	upTo, spare := h.checkpoint, l.o.CheckpointBytes+l.o.LogFileBytes
+	if l.isLow(h.free) || l.raft == nil {
+		spare = l.o.LogFileBytes
+	} else {
+		upTo = min(upTo, max(l.neededByOthers(), l.log.Within(l.o.KeepBytes)))
+	}
+	return l.log.Trim(upTo, spare)
+}
+
+// storage is the node file and the log as Raft reads them.
+type storage struct{ l *loop }
+
+func (s storage) InitialState() (*pb.HardState, *pb.ConfState, error) {
+	l := s.l
+	commit := max(l.commit, l.log.Progress().Commit)
+	return &pb.HardState{Term: new(l.state.Term), Vote: new(l.state.Vote), Commit: &commit}, confState(l.state.Members), nil
+}
+
+// Entries gives up old entries that cannot be read: a member that needs them gets a copy.
+func (s storage) Entries(lo, hi, bytesMax uint64) ([]*pb.Entry, error) {
+	entries, err := s.l.log.Entries(lo, hi, bytesMax)
+	if damage, ok := errors.AsType[*raftlog.EntryError](err); ok && s.l.discard(damage) || errors.Is(err, raftlog.ErrTrimmed) {
+		return nil, raft.ErrCompacted
+	}
+	return entries, err
+}
+
+// discard gives up a damaged entry and all before it, and reports whether that is safe.
+func (l *loop) discard(damage *raftlog.EntryError) bool {
+	if damage.Index > l.commit {
+		return false
+	}
+	l.log.Discard(damage.Index)
+	l.event(EventDamage, "%v; a copy of the store replaces the entries up to it", damage)
+	return true
+}
+
+func (s storage) Term(index uint64) (uint64, error) {
+	if term, ok := s.l.log.Term(index); ok {
+		return term, nil
+	}
+	if base, _ := s.l.log.Bounds(); index < base.Index {
+		return 0, raft.ErrCompacted
+	}
+	return 0, raft.ErrUnavailable
+}
+
+func (s storage) FirstIndex() (uint64, error) {
+	base, _ := s.l.log.Bounds()
+	return base.Index + 1, nil
+}
+
+func (s storage) LastIndex() (uint64, error) {
+	_, last := s.l.log.Bounds()
+	return last.Index, nil
+}
+
+// Snapshot has only the members. The node that gets it copies a store.
+func (s storage) Snapshot() (*pb.Snapshot, error) {
+	l := s.l
+	term, _ := l.log.Term(l.commit)
+	return &pb.Snapshot{Data: encodeMembers(l.state.Members), Metadata: &pb.SnapshotMetadata{Index: new(l.commit), Term: &term}}, nil
+}
+
+// silence is Raft's logger. The node has events of its own.
+type silence struct{}
+
+func (silence) Debug(...any)                   {}
+func (silence) Debugf(string, ...any)          {}
+func (silence) Info(...any)                    {}
+func (silence) Infof(string, ...any)           {}
+func (silence) Warning(...any)                 {}
+func (silence) Warningf(string, ...any)        {}
+func (silence) Error(...any)                   {}
+func (silence) Errorf(string, ...any)          {}
+func (silence) Fatal(v ...any)                 { panic(fmt.Sprint(v...)) }
+func (silence) Fatalf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }
+func (silence) Panic(v ...any)                 { panic(fmt.Sprint(v...)) }
+func (silence) Panicf(format string, v ...any) { panic(fmt.Sprintf(format, v...)) }

@@ -1,0 +1,253 @@
+package node
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+)
+
+const (
+	waitingDelay   = time.Second      // a shorter wait is not worth an event
+	repeatInterval = 30 * time.Second // of an event whose cause lasts
+	warningsMax    = 64               // different ones in that time
+)
+
+// report is the state behind Status, greetings and events.
+type report struct {
+	listed peer.Members // Options.Peers
+	due    bool         // something has changed
+	greet  bool         // the others should know
+	said   *peer.Greeting
+	wanted string // what a node without a cluster waits for
+
+	// On the leader.
+	caughtUp     map[uint64]time.Time // by replica
+	commitAtTick uint64
+
+	elections    int64
+	electedTerm  uint64
+	waitingSince time.Time
+	warned       map[string]time.Time
+}
+
+func newReport(listed peer.Members) report {
+	return report{listed: listed, said: &peer.Greeting{}, warned: map[string]time.Time{}}
+}
+
+// touch has the loop publish its state at the end of the turn.
+func (l *loop) touch() { l.report.due = true }
+
+// publish replaces the greeting and the status, and reports what has changed.
+func (l *loop) publish() {
+	r := &l.report
+	old, oldSaid := l.Status(), r.said
+	l.publishQuietly()
+	s := l.Status()
+	if g := r.said; r.greet || g.State != oldSaid.State || g.Leads != oldSaid.Leads || g.Members.Index != oldSaid.Members.Index ||
+		g.Founding != oldSaid.Founding || !slices.Equal(g.InSync, oldSaid.InSync) {
+		l.greetAll()
+	}
+	r.due, r.greet = false, false
+	if s.Leader != old.Leader || s.Term != old.Term || s.Level != old.Level || s.Full != old.Full || s.Waiting != old.Waiting ||
+		s.Founding != old.Founding || !slices.EqualFunc(s.Members, old.Members, isAlike) {
+		l.announce()
+	}
+	switch {
+	case s.Full && !old.Full:
+		l.event(EventFull, "the cluster refuses data, because the leader or a majority has less than %d bytes free; delete topics or records, or add space", l.o.FreeBytesMin)
+	case !s.Full && old.Full && s.Leader >= 0:
+		l.event(EventRoom, "the cluster has space, and takes data again")
+	}
+	if s.Waiting == "" || old.Waiting == "" {
+		r.waitingSince = l.now
+	} else if l.now.Sub(r.waitingSince) >= waitingDelay {
+		l.warn(EventWaiting, s.Waiting)
+	}
+}
+
+// isAlike compares two members by what Changed reports.
+func isAlike(a, b MemberStatus) bool {
+	return a.Node == b.Node && a.Address == b.Address && a.Replica == b.Replica && a.Voter == b.Voter &&
+		a.Alive == b.Alive && a.InSync == b.InSync && a.State == b.State && bytes.Equal(a.Info, b.Info)
+}
+
+// warn reports an event, unless it was reported a short time ago.
+func (l *loop) warn(kind EventKind, text string) {
+	warned := l.report.warned
+	for old, at := range warned {
+		if l.now.Sub(at) >= repeatInterval {
+			delete(warned, old)
+		}
+	}
+	if _, known := warned[text]; !known && len(warned) < warningsMax {
+		warned[text] = l.now
+		l.event(kind, "%s", text)
+	}
+}
+
+func (l *loop) publishQuietly() {
+	_, h := l.shared()
+	g := l.newGreeting(h)
+	l.report.said = g
+	l.greeting.Store(new(g.Encode()))
+	l.status.Store(l.newStatus(g, h))
+}
+
+func (l *loop) newGreeting(h holding) *peer.Greeting {
+	_, last := l.log.Bounds()
+	g := &peer.Greeting{Node: l.o.Node, Address: l.o.Peers[l.o.Node], Founding: l.state.Founding, Replica: l.state.Replica,
+		Started: l.started.UnixNano(), Serial: l.report.said.Serial + 1, Members: l.state.Members, State: h.state, Term: l.state.Term,
+		Leads: l.isLeader(), Last: last.Index, Applied: h.applied, Needs: max(l.commit, l.offer.GetSnapshot().GetMetadata().GetIndex()),
+		Damaged: h.damaged, Version: l.o.Version, LevelMax: l.o.LevelMax, FreeBytes: h.free}
+	l.mu.Lock()
+	g.Info = l.info
+	l.mu.Unlock()
+	if l.leaving {
+		g.State = StateClosing
+	}
+	if g.Founding == (peer.Founding{}) {
+		g.Listed, g.Topics = l.report.listed, l.plain.topics
+	}
+	for _, m := range l.state.Members.List {
+		if g.Leads && l.isInSync(m) {
+			g.InSync = append(g.InSync, m.Node)
+		}
+	}
+	return g
+}
+
+func (l *loop) newStatus(own *peer.Greeting, h holding) *Status {
+	members := l.contacts.newest
+	if members.Index == 0 {
+		members = l.report.listed
+	}
+	s := &Status{Node: l.o.Node, Leader: -1, Founding: l.state.Founding, Term: int32(l.state.Term), Commit: l.commit, Applied: h.applied,
+		Level: members.Level, Tolerates: -members.Majority(), Copies: h.copies, CopiedBytes: h.copiedBytes, Heals: h.heals}
+	leader := &peer.Greeting{}
+	if m, found := members.ByReplica(l.soft.Lead); found {
+		if s.Leader = m.Node; m.Node == l.o.Node {
+			leader = own
+		} else if g := l.replicaOf(m); g != nil {
+			leader = g
+		}
+		l.countElection(m.Node)
+	}
+	roomy := 0
+	for _, m := range members.List {
+		one := l.newMemberStatus(m, own)
+		one.InSync = slices.Contains(leader.InSync, m.Node)
+		one.Lag = max(leader.Applied, one.Applied) - one.Applied
+		if one.InSync {
+			s.Tolerates++
+		}
+		if low := one.Alive && l.isLow(one.FreeBytes); low && m.Node == s.Leader {
+			s.Full = true
+		} else if !low && m.Voter {
+			roomy++
+		}
+		s.Members = append(s.Members, one)
+	}
+	s.Tolerates, s.Elections = max(s.Tolerates, -1), l.report.elections
+	s.Full = s.Leader >= 0 && (s.Full || roomy < members.Majority())
+	if what := l.awaited(s, h); what != "" && !l.leaving {
+		s.Waiting = fmt.Sprintf("node %d waits for %s", l.o.Node, what)
+	}
+	return s
+}
+
+func (l *loop) countElection(leader int32) {
+	if r := &l.report; r.electedTerm != l.state.Term {
+		r.electedTerm = l.state.Term
+		r.elections++
+		l.event(EventLeader, "node %d is the leader in term %d", leader, l.state.Term)
+	}
+}
+
+func (l *loop) newMemberStatus(m peer.Member, own *peer.Greeting) MemberStatus {
+	s := MemberStatus{Node: m.Node, Address: m.Address, Replica: m.Replica, Voter: m.Voter, FreeBytes: -1, route: l.addressOf(m)}
+	x, alive := &contact{said: own, heard: l.now}, true
+	if m.Node != l.o.Node {
+		x, alive = l.contactOf(m)
+	}
+	if x != nil {
+		g := x.said
+		s.Alive, s.LastContact, s.Last, s.Applied, s.Damaged = alive, x.heard, g.Last, g.Applied, g.Damaged
+		s.Version, s.LevelMax, s.FreeBytes, s.Info = g.Version, g.LevelMax, g.FreeBytes, g.Info
+		if alive {
+			s.State = g.State
+		}
+	}
+	return s
+}
+
+// awaited returns for whom and why the node waits, or "".
+func (l *loop) awaited(s *Status, h holding) string {
+	members := l.contacts.newest
+	me, listed := members.ByNode(l.o.Node)
+	switch {
+	case l.state.Founding == peer.Founding{}:
+		if l.report.wanted == "" {
+			return "the answers of the other nodes"
+		}
+		return l.report.wanted
+	case members.Index == 0:
+		return "a node that has the cluster's data" + l.absences(l.report.listed) + lostForGood
+	case !listed:
+		return l.admission()
+	case h.trouble != "":
+		return h.trouble
+	case l.raft == nil && l.now.Before(l.resumeAt):
+		return "space on its device, for the Raft log"
+	case h.state == StateCopying:
+		return ""
+	case s.Leader < 0 && me.Address != l.o.Peers[l.o.Node]:
+		return fmt.Sprintf("a leader; the cluster knows it at %s, so run `oncelog cluster add %d=%s`", me.Address, me.Node, l.o.Peers[l.o.Node]) + l.absences(members)
+	case s.Leader < 0:
+		voters, _ := members.Replicas()
+		if absent := l.absences(members); absent != "" {
+			return fmt.Sprintf("a leader, for which %d of the %d voters are needed", members.Majority(), len(voters)) + absent + lostForGood
+		}
+		return "the election of a leader"
+	case members.Forming:
+		return "all nodes to join the new cluster" + l.absences(members)
+	}
+	return ""
+}
+
+const lostForGood = "; if a majority is lost for good, run `oncelog cluster detach` on the node with the longest log"
+
+// absences lists the members that cannot vote now, and why.
+func (l *loop) absences(members peer.Members) string {
+	var reasons []string
+	for _, m := range members.List {
+		if m.Node == l.o.Node {
+			if m.Voter && m.Replica != l.state.Replica {
+				reasons = append(reasons, "this node has lost its state, and has no vote until a leader replaces it")
+			}
+		} else if l.replicaOf(m) == nil {
+			reasons = append(reasons, l.absence(m))
+		}
+	}
+	if len(reasons) == 0 {
+		return ""
+	}
+	return ": " + strings.Join(reasons, "; ")
+}
+
+func (l *loop) absence(m peer.Member) string {
+	why := "it has not joined yet"
+	if g := l.contacts.answer(m.Address, l.now); g == nil {
+		why = l.contacts.whyAbsent(m.Address, l.now).Error()
+	} else if err := l.misfit(g); err != nil {
+		why = err.Error()
+	} else if g.Node != m.Node {
+		why = fmt.Sprintf("node %d answers there", g.Node)
+	} else if m.Replica != 0 {
+		why = "it has lost its state, and has no vote until a leader replaces it"
+	}
+	return fmt.Sprintf("node %d at %s: %s", m.Node, m.Address, why)
+}

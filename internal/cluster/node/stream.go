@@ -1,0 +1,253 @@
+package node
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+)
+
+// A stream has frames of a length of four bytes and that many bytes. The first frame is a request, and
+// the first one back a reply. A call has one more frame after each of them. In a copy, requests and
+// answers of package replica follow.
+
+// request is the first frame of a stream.
+type request struct {
+	Kind     string        `json:"kind"`
+	Founding peer.Founding `json:"founding"` // zero in a backup
+	From     int32         `json:"from"`
+	Node     int32         `json:"node,omitempty"`
+	Address  string        `json:"address,omitempty"`
+	Index    uint64        `json:"index,omitempty"` // that the source of a copy must have applied
+}
+
+const (
+	kindCopy     = "copy"
+	kindBackup   = "backup"
+	kindCall     = "call"
+	kindAdd      = "add"
+	kindRemove   = "remove"
+	kindTransfer = "transfer"
+	kindUpgrade  = "upgrade"
+)
+
+// reply is the first frame back.
+type reply struct {
+	Error string `json:"error,omitempty"`
+	Is    string `json:"is,omitempty"` // the text of the one of knownErrors that it wraps
+	Level int    `json:"level,omitempty"`
+}
+
+var knownErrors = []error{errNotNow, ErrNoLeader, ErrRefused, ErrUnknownNode, ErrDuplicateNode}
+
+// remoteError is the error of another node.
+type remoteError struct {
+	text string
+	is   error
+}
+
+func (e *remoteError) Error() string { return e.text }
+func (e *remoteError) Unwrap() error { return e.is }
+
+func replyOf(err error) (r reply) {
+	if err != nil {
+		r.Error = err.Error()
+		if i := slices.IndexFunc(knownErrors, func(known error) bool { return errors.Is(err, known) }); i >= 0 {
+			r.Is = knownErrors[i].Error()
+		}
+	}
+	return r
+}
+
+func (r reply) err() error {
+	if r.Error == "" {
+		return nil
+	}
+	e := &remoteError{text: r.Error}
+	if i := slices.IndexFunc(knownErrors, func(known error) bool { return known.Error() == r.Is }); i >= 0 {
+		e.is = knownErrors[i]
+	}
+	return e
+}
+
+// stream is a peer.Stream that is closed when a context ends.
+type stream struct {
+	peer.Stream
+	close context.CancelFunc
+}
+
+func watch(ctx context.Context, t tasks, s peer.Stream) *stream {
+	ctx, cancel := context.WithCancel(ctx)
+	t.start(func() { // ends with ctx
+		t.wait(ctx, nil, never)
+		_ = s.Close() // all that counts was answered
+	})
+	return &stream{s, cancel}
+}
+
+// dial opens a stream to a member. It is closed when the member is not alive any more.
+func (n *Node) dial(ctx context.Context, node int32) (*stream, error) {
+	m, known := n.Status().Member(node)
+	if !known {
+		return nil, fmt.Errorf("%w %d", ErrUnknownNode, node)
+	}
+	raw, err := n.o.Transport.Dial(ctx, m.route)
+	if err != nil {
+		return nil, fmt.Errorf("%w: node %d: %w", ErrUnreachable, node, err)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	s := watch(ctx, n.tasks, raw)
+	s.close = cancel
+	n.tasks.start(func() { // ends with ctx
+		defer cancel()
+		for n.tasks.sleep(ctx, contactTimeout) {
+			if m, _ := n.Status().Member(node); !m.Alive {
+				return
+			}
+		}
+	})
+	return s, nil
+}
+
+func (n *Node) signed(r request) request {
+	r.Founding, r.From = n.Status().Founding, n.o.Node
+	return r
+}
+
+// begin sends a request and further frames, and returns the reply.
+func (s *stream) begin(r request, frames ...[]byte) (answer reply, err error) {
+	err = s.writeJSON(r)
+	for _, b := range frames {
+		if err == nil {
+			err = s.write(b)
+		}
+	}
+	if err == nil {
+		err = s.readJSON(&answer)
+	}
+	if err != nil {
+		return answer, fmt.Errorf("%w: %w", ErrUnreachable, err)
+	}
+	return answer, answer.err()
+}
+
+func (s *stream) write(b []byte) error {
+	if _, err := s.Write(binary.BigEndian.AppendUint32(nil, uint32(len(b)))); err != nil || len(b) == 0 {
+		return err
+	}
+	_, err := s.Write(b)
+	return err
+}
+
+// read returns a frame, in buffer if that is large enough. It returns io.EOF only before a frame.
+func (s *stream) read(buffer []byte, limit int) ([]byte, error) {
+	var head [4]byte
+	if _, err := io.ReadFull(s, head[:]); err != nil {
+		return nil, err
+	}
+	size := int64(binary.BigEndian.Uint32(head[:]))
+	if size > int64(limit) {
+		return nil, fmt.Errorf("%w frame: %d bytes, want at most %d", peer.ErrMalformed, size, limit)
+	}
+	// The buffer grows with the bytes that arrive, not with the length that was announced.
+	for buffer = buffer[:0]; len(buffer) < int(size); {
+		n := min(int(size)-len(buffer), max(cap(buffer)-len(buffer), len(buffer), 64<<10))
+		buffer = slices.Grow(buffer, n)[:len(buffer)+n]
+		if _, err := io.ReadFull(s, buffer[len(buffer)-n:]); err == io.EOF {
+			return nil, io.ErrUnexpectedEOF
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return buffer, nil
+}
+
+func (s *stream) writeJSON(v any) error {
+	b, err := json.Marshal(v)
+	if err != nil {
+		return err
+	}
+	return s.write(b)
+}
+
+func (s *stream) readJSON(v any) error {
+	b, err := s.read(nil, peer.ControlBytesMax)
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(b, v); err != nil {
+		return fmt.Errorf("%w frame: %w", peer.ErrMalformed, err)
+	}
+	return nil
+}
+
+// serve answers a stream of another node.
+func (n *Node) serve(raw peer.Stream) error {
+	s := watch(n.running, n.tasks, raw)
+	defer s.close()
+	var r request
+	if err := s.readJSON(&r); err != nil {
+		return err
+	}
+	if own := n.Status().Founding; r.Kind != kindBackup && (r.Founding != own || own == peer.Founding{}) {
+		err := fmt.Errorf("node %d refuses a request: %w", n.o.Node, errOtherCluster)
+		return errors.Join(err, s.writeJSON(replyOf(err)))
+	}
+	switch r.Kind {
+	case kindCopy, kindBackup:
+		return n.serveCopy(s, r)
+	case kindCall:
+		return n.serveCall(s, r)
+	case kindAdd, kindRemove, kindTransfer, kindUpgrade:
+		level, err := n.obey(n.running, r)
+		answer := replyOf(err)
+		answer.Level = level
+		return s.writeJSON(answer)
+	}
+	return s.writeJSON(replyOf(fmt.Errorf("node %d does not know the request %.40q; it needs a newer program", n.o.Node, r.Kind)))
+}
+
+// Call passes bytes to Options.Answer of a node, and returns what that returns.
+//
+// Errors: ErrUnknownNode, ErrUnreachable, ErrClosed, that of ctx, the text of the error of Answer.
+func (n *Node) Call(ctx context.Context, node int32, body []byte) ([]byte, error) {
+	if len(body) > CallBytesMax {
+		return nil, fmt.Errorf("%w: a call of %d bytes, want at most %d", ErrRefused, len(body), CallBytesMax)
+	}
+	during, cancel := n.during(ctx)
+	defer cancel()
+	s, err := n.dial(during, node)
+	if err != nil {
+		return nil, n.whyEnded(ctx, err)
+	}
+	defer s.close()
+	if _, err := s.begin(n.signed(request{Kind: kindCall}), body); err != nil {
+		return nil, n.whyEnded(ctx, err)
+	}
+	if body, err = s.read(nil, CallBytesMax); err != nil {
+		return nil, n.whyEnded(ctx, fmt.Errorf("%w: %w", ErrUnreachable, err))
+	}
+	return body, nil
+}
+
+func (n *Node) serveCall(s *stream, r request) error {
+	body, err := s.read(nil, CallBytesMax)
+	if err != nil {
+		return err
+	}
+	if err = fmt.Errorf("node %d takes no calls", n.o.Node); n.o.Answer != nil {
+		body, err = n.o.Answer(n.running, r.From, body)
+	}
+	if err == nil && len(body) > CallBytesMax {
+		err = fmt.Errorf("an answer of %d bytes, want at most %d", len(body), CallBytesMax)
+	}
+	if sendErr := s.writeJSON(replyOf(err)); sendErr != nil || err != nil {
+		return sendErr
+	}
+	return s.write(body)
+}

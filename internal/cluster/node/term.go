@@ -1,0 +1,122 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/cluster/raftlog"
+	"github.com/oncelog/oncelog/internal/invariant"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/replica"
+)
+
+// term is the time in which one store leads: the replica.Quorum of that store.
+type term struct {
+	// Set by bind.
+	n      *Node
+	number uint64
+	ctx    context.Context // ends before a proposal fails
+	end    context.CancelFunc
+
+	// commit is the commit index. All entries up to it were applied by the store, or came from it.
+	commit atomic.Uint64
+}
+
+// proposal is an entry of the leading store.
+type proposal struct {
+	*outcome
+	term  *term
+	data  []byte
+	share *raftlog.Share
+}
+
+func (t *term) Buffer(size int) []byte { return bufpool.Get(size + raftlog.SumBytes).B[:0] }
+
+func (t *term) Commit(entry []byte) (index uint64, err error) {
+	if len(entry) == 0 || len(entry) > replica.EntryBytesMax {
+		return 0, fmt.Errorf("an entry of %d bytes, want 1 to %d", len(entry), replica.EntryBytesMax)
+	}
+	data := raftlog.AppendSum(entry)
+	p := &proposal{outcome: newOutcome(), term: t, data: data, share: raftlog.NewShare(&bufpool.Buffer{B: data})}
+	t.n.inbox.post(func(l *loop) { l.guard(func() error { return l.propose(p) }) })
+	if !t.n.tasks.wait(t.ctx, p.done, never) {
+		return 0, errDeposed
+	}
+	return p.index, nil
+}
+
+// mayLead reports whether a store should be promoted.
+func (l *loop) mayLead() bool {
+	return l.leads() && !l.state.Members.Forming && l.handover == nil && !l.leaving
+}
+
+// bind returns the term for a store that has applied the whole log, or nil. An earlier store of this
+// node may have led in the same term: all that it proposed is in that log.
+func (l *loop) bind(applied uint64) *term {
+	_, last := l.log.Bounds()
+	if !l.mayLead() || l.term != nil || applied < last.Index && !(plant.Enabled && plant.Is(plant.PromotedEarly)) {
+		return nil
+	}
+	l.term = &term{n: l.Node, number: l.state.Term}
+	l.term.ctx, l.term.end = context.WithCancel(l.running)
+	l.term.commit.Store(l.commit)
+	return l.term
+}
+
+// endTerm ends the role of the leading store, and fails its proposal.
+func (l *loop) endTerm() {
+	if l.term != nil {
+		l.term.end()
+		l.term, l.proposal = nil, nil
+		l.keeper.ring()
+		l.announce()
+	}
+}
+
+// propose appends an entry, if the node still leads in the term of the store.
+func (l *loop) propose(p *proposal) error {
+	defer p.share.Release()
+	if l.term != p.term {
+		return nil
+	}
+	// Afterwards the term is known to be Raft's, and the log has all earlier entries.
+	if err := l.drain(); err != nil || l.term != p.term {
+		return err
+	}
+	invariant.Check(l.proposal == nil, "two entries of data are in flight")
+	if l.raft.Propose(nil) != nil {
+		l.endTerm()
+		return nil
+	}
+	_, last := l.log.Bounds()
+	p.index, l.proposal = last.Index+1, p
+	return l.drain()
+}
+
+// attachProposal puts the data of a proposal into its entry, which the messages share. Raft would
+// have copied data that it was given.
+func (l *loop) attachProposal(entries []*pb.Entry) {
+	p := l.proposal
+	if p == nil || p.data == nil {
+		return
+	}
+	invariant.Check(len(entries) == 1 && entries[0].GetIndex() == p.index && entries[0].GetTerm() == p.term.number,
+		"the entries after a proposal are not entry %d alone", p.index)
+	entries[0].Data, p.data = p.data, nil
+	l.shares[entries[0]] = p.share.Hold()
+}
+
+func (l *loop) answerProposal() {
+	if l.term == nil {
+		return
+	}
+	if p := l.proposal; p != nil && (p.index <= l.commit || plant.Enabled && plant.Is(plant.CommittedAlone)) {
+		l.proposal = nil
+		p.finish(nil)
+	}
+	l.term.commit.Store(l.commit) // after the answer: see keeper.takeCommit
+}

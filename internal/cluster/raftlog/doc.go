@@ -1,0 +1,14 @@
+// Package raftlog is the Raft log of a node: files of entries, and the newest entries in memory.
+//
+// Append is one write and one sync, straight from the buffers of the entries. Files are allocated
+// ahead and used again once they are trimmed, since overwriting costs a fraction of what new pages and
+// blocks do. Nothing that was written is changed while it counts: entries are replaced by beginning a
+// new file before them.
+//
+// Load distinguishes a torn last write, which was never acknowledged, from damage, which returns
+// ErrDamaged: a write begins only when the one before it is durable, so every write proves the earlier
+// ones. Mark writes such a proof for the last entries.
+//
+// One goroutine calls the methods that change the log, and Entries. All others are safe for
+// concurrent use. docs/format.md has the bytes.
+package raftlog

@@ -1,0 +1,190 @@
+package raftlog
+
+import (
+	"crypto/rand"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+const (
+	suffix = ".raft"
+	// Files grow from this size, so that a quiet cluster takes little space.
+	firstFileBytes = 1 << 20
+)
+
+// Begin removes all entries and files, and begins a log that is empty after the origin.
+func (l *Log) Begin(o Origin) error {
+	if err := l.Close(); err != nil {
+		return err
+	}
+	if err := l.fsys.Mkdir(l.dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		return noRoom(err)
+	}
+	if err := l.fsys.SyncDir(filepath.Dir(l.dir)); err != nil {
+		return err
+	}
+	if err := l.removeOthers(); err != nil {
+		return err
+	}
+	l.progress = Progress{o.Index, o.Index}
+	_, err := l.nextFile(header{sequence: 1, origin: o, prev: o.ID, progress: l.progress}, 2*blockBytes, min(firstFileBytes, l.fileBytes))
+	return err
+}
+
+func noRoom(err error) error {
+	if vfs.IsFull(err) {
+		return fmt.Errorf("%w: %w", ErrNoRoom, err)
+	}
+	return err
+}
+
+// names lists the files in the directory.
+func (l *Log) names() (names []string, err error) {
+	entries, err := l.fsys.ReadDir(l.dir)
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), suffix) {
+			names = append(names, filepath.Join(l.dir, e.Name()))
+		}
+	}
+	return names, err
+}
+
+func (l *Log) uses(name string) bool {
+	return slices.ContainsFunc(l.files, func(f *file) bool { return f.Name() == name })
+}
+
+// removeOthers removes the files that are not part of the log.
+func (l *Log) removeOthers() error {
+	names, err := l.names()
+	for _, name := range names {
+		if !l.uses(name) {
+			err = errors.Join(err, l.fsys.Remove(name))
+		}
+	}
+	return errors.Join(err, l.fsys.SyncDir(l.dir))
+}
+
+// nextFile makes a file of at least need bytes the newest one. It takes the oldest file if that is
+// trimmed. Its header alone places it in the log, so that costs no change of the directory.
+func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
+	f := l.takeTrimmed()
+	created := f == nil
+	if created {
+		if f, err = l.create(); err != nil {
+			return nil, noRoom(err)
+		}
+	}
+	for _, size := range []int64{max(f.size, need, want), max(f.size, need)} {
+		if h.size, err = size, f.Allocate(size); !vfs.IsFull(err) {
+			break
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(noRoom(err), f.Close(), l.fsys.Remove(f.Name()))
+	}
+	var salt [4]byte
+	_, _ = rand.Read(salt[:]) // it never fails
+	h.salt = binary.BigEndian.Uint32(salt[:])
+	if err := l.writeHeader(f, h, created); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	next := &file{File: f.File, header: h, end: blockBytes, before: l.volumeLocked(h.prev.Index)}
+	if len(l.files) == 0 {
+		l.base = h.prev
+	}
+	l.truncateCacheLocked(h.prev.Index)
+	l.files, l.last, l.marked = append(l.files, next), h.prev, true
+	return next, nil
+}
+
+// writeHeader makes a header durable. The size that it names is durable before it.
+func (l *Log) writeHeader(f *file, h header, created bool) error {
+	if h.size != f.size {
+		if err := f.Sync(); err != nil {
+			return err
+		}
+	}
+	if _, err := f.WriteAt(h.encode(), 0); err != nil {
+		return err
+	}
+	if err := f.Datasync(); err != nil || !created {
+		return err
+	}
+	return l.fsys.SyncDir(l.dir)
+}
+
+func (l *Log) create() (*file, error) {
+	for n := 0; ; n++ {
+		if name := filepath.Join(l.dir, fmt.Sprint(n, suffix)); !l.uses(name) {
+			f, err := l.fsys.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+			return &file{File: f}, err
+		}
+	}
+}
+
+// start returns the entry before the first one that a list of files has.
+func start(files []*file) ID {
+	first := files[0].prev
+	for _, f := range files {
+		if f.prev.Index <= first.Index {
+			first = f.prev
+		}
+	}
+	return first
+}
+
+// trimmed reports whether none of the n oldest files has an entry that is needed.
+func (l *Log) trimmed(n int) bool {
+	return n < len(l.files) && start(l.files[n:]).Index <= l.reusable
+}
+
+// takeTrimmed takes the oldest file out of the log, if it is trimmed.
+func (l *Log) takeTrimmed() *file {
+	if !l.trimmed(1) {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f := l.files[0]
+	l.files = slices.Delete(l.files, 0, 1)
+	if first := start(l.files); first.Index > l.base.Index {
+		l.base = first
+	}
+	return f
+}
+
+// Trim gives up the entries up to an index. Their files stay readable until they are used again, as
+// far as they take at most spareBytes; the others are removed.
+func (l *Log) Trim(upTo uint64, spareBytes int64) error {
+	l.reusable = min(upTo, l.progress.Applied)
+	for n := 0; l.trimmed(n + 1); n++ {
+		spareBytes -= l.files[n].size
+	}
+	for spareBytes < 0 {
+		f := l.takeTrimmed()
+		if err := errors.Join(f.Close(), l.fsys.Remove(f.Name())); err != nil {
+			return err
+		}
+		spareBytes += f.size
+	}
+	return nil
+}
+
+// Discard makes the entries up to an index unreadable at once, because one of them is damaged.
+func (l *Log) Discard(upTo uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if term, ok := l.termLocked(upTo); ok {
+		l.base = ID{upTo, term}
+	}
+}

@@ -1,0 +1,134 @@
+package raftlog
+
+import (
+	"encoding/binary"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/oncelog/oncelog/internal/crc32c"
+)
+
+// SumBytes is the size of the checksum at the end of the data of a normal entry. The leader computes
+// it once, and a follower checks it once, when the entry arrives.
+const SumBytes = 4
+
+// AppendSum appends the checksum that makes content the data of an entry.
+func AppendSum(content []byte) []byte {
+	return binary.BigEndian.AppendUint32(content, crc32c.Sum(content))
+}
+
+// Content returns what AppendSum was given, or nil for the entries of Raft itself.
+func Content(e *pb.Entry) []byte {
+	if !summed(e.GetType(), e.Data) {
+		return nil
+	}
+	return e.Data[:len(e.Data)-SumBytes]
+}
+
+// Intact reports whether an entry that has a checksum matches it.
+func Intact(e *pb.Entry) bool { return matches(e.GetType(), e.Data, sumOf(e.GetType(), e.Data)) }
+
+func summed(kind pb.EntryType, data []byte) bool {
+	return kind == pb.EntryNormal && len(data) > SumBytes
+}
+
+func sumOf(kind pb.EntryType, data []byte) uint32 {
+	if summed(kind, data) {
+		return binary.BigEndian.Uint32(data[len(data)-SumBytes:])
+	}
+	return crc32c.Sum(data)
+}
+
+func matches(kind pb.EntryType, data []byte, sum uint32) bool {
+	return sumOf(kind, data) == sum && (!summed(kind, data) || crc32c.Sum(data[:len(data)-SumBytes]) == sum)
+}
+
+// Every write begins at a block, so that it changes no page of an earlier one.
+const blockBytes = 4096
+
+func roundUp(n int64) int64 { return (n + blockBytes - 1) &^ (blockBytes - 1) }
+
+// header is the start of the first block of a file:
+//
+//	magic 8 | salt 4 | sequence 8 | size 8 | origin: replica 8, index 8, term 8 |
+//	previous entry: index 8, term 8 | commit 8 | applied 8 | CRC-32C 4
+//
+// The next sector has the seal once a later file exists: magic 8 | salt 4.
+type header struct {
+	salt     uint32 // of the checksums of records, so that those of an earlier use do not count
+	sequence uint64
+	size     int64
+	origin   Origin
+	prev     ID
+	progress Progress
+}
+
+const (
+	fileMagic   = "onceraf1"
+	sealMagic   = "raftseal"
+	headerBytes = 88
+	sealPos     = 512
+)
+
+func (h header) encode() []byte {
+	b := binary.BigEndian.AppendUint32([]byte(fileMagic), h.salt)
+	for _, v := range [...]uint64{h.sequence, uint64(h.size), h.origin.Replica, h.origin.Index, h.origin.Term,
+		h.prev.Index, h.prev.Term, h.progress.Commit, h.progress.Applied} {
+		b = binary.BigEndian.AppendUint64(b, v)
+	}
+	return binary.BigEndian.AppendUint32(b, crc32c.Sum(b))
+}
+
+func (h header) seal() []byte { return binary.BigEndian.AppendUint32([]byte(sealMagic), h.salt) }
+
+func decodeHeader(b []byte) (header, bool) {
+	at := func(i int) uint64 { return binary.BigEndian.Uint64(b[12+8*i:]) }
+	h := header{salt: binary.BigEndian.Uint32(b[8:]), sequence: at(0), size: int64(at(1)),
+		origin: Origin{at(2), ID{at(3), at(4)}}, prev: ID{at(5), at(6)}, progress: Progress{at(7), at(8)}}
+	return h, string(h.encode()) == string(b[:headerBytes])
+}
+
+// record precedes the data of an entry:
+//
+//	CRC-32C 4 | flags 1 | type 1 | 0 2 | size 4 | checksum of the data 4 | index 8 | term 8 |
+//	commit 8 | applied 8
+//
+// The CRC covers the rest of the record. It continues from the salt in the first record of a write,
+// and from the CRC of the record before in the others, so that parts of two writes never join.
+type record struct {
+	flags    uint8
+	kind     pb.EntryType
+	size     uint32
+	sum      uint32
+	id       ID
+	progress Progress
+}
+
+const recordBytes = 48
+
+const (
+	flagFirst = 1 << iota // of its write
+	flagLast              // of its write
+	flagMark              // no entry; its index is that of the entry before
+)
+
+func (r record) put(b []byte, chain uint32) uint32 {
+	b[4], b[5], b[6], b[7] = r.flags, byte(r.kind), 0, 0
+	binary.BigEndian.PutUint32(b[8:], r.size)
+	binary.BigEndian.PutUint32(b[12:], r.sum)
+	for i, v := range [...]uint64{r.id.Index, r.id.Term, r.progress.Commit, r.progress.Applied} {
+		binary.BigEndian.PutUint64(b[16+8*i:], v)
+	}
+	chain = crc32c.Update(chain, b[4:recordBytes])
+	binary.BigEndian.PutUint32(b, chain)
+	return chain
+}
+
+func decodeRecord(b []byte, chain uint32) (r record, next uint32, ok bool) {
+	if next = crc32c.Update(chain, b[4:recordBytes]); next != binary.BigEndian.Uint32(b) {
+		return r, 0, false
+	}
+	at := func(i int) uint64 { return binary.BigEndian.Uint64(b[16+8*i:]) }
+	return record{flags: b[4], kind: pb.EntryType(b[5]), size: binary.BigEndian.Uint32(b[8:]), sum: binary.BigEndian.Uint32(b[12:]),
+		id: ID{at(0), at(1)}, progress: Progress{at(2), at(3)}}, next, true
+}

@@ -1,0 +1,240 @@
+package raftlog
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/plant"
+)
+
+// Load reads the log that began at an origin, and makes what it has read durable. It leaves out a
+// torn last write, and old files that are damaged if all their entries were applied. Of those old
+// files it reads only the records; their data is checked when it is read.
+//
+// After ErrDamaged no file has changed, and the log has the entries before the damage as far as they
+// can be found. It can then only be read, closed or begun again.
+func (l *Log) Load(o Origin) error {
+	files, err := l.openFiles(o)
+	if err != nil {
+		return err
+	}
+	if len(files) == 0 {
+		return fmt.Errorf("%w: %s has none of its files", ErrDamaged, l.dir)
+	}
+	newest := files[len(files)-1]
+	tail, err := l.scanNewest(newest)
+	n := 0
+	if err == nil || errors.Is(err, ErrDamaged) {
+		var older error
+		n, older = scanOlder(files)
+		err = cmp.Or(older, err)
+	}
+	for _, f := range files[:n] {
+		err = errors.Join(err, f.Close())
+	}
+	l.adopt(files[n:])
+	if err == nil && l.base.Index > l.progress.Applied {
+		err = fmt.Errorf("%w: the entries before %s are missing", ErrDamaged, files[n].Name())
+	}
+	if err != nil {
+		return err
+	}
+	if err := newest.rewrite(tail); err != nil {
+		return err
+	}
+	return l.removeOthers()
+}
+
+// openFiles opens the files of a log, in the order of their use.
+func (l *Log) openFiles(o Origin) (files []*file, err error) {
+	names, err := l.names()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	for _, name := range names {
+		f, openErr := l.openFile(name, o)
+		if err = errors.Join(err, openErr); f != nil {
+			files = append(files, f)
+		}
+	}
+	if err != nil {
+		for _, f := range files {
+			err = errors.Join(err, f.Close())
+		}
+		return nil, err
+	}
+	slices.SortFunc(files, func(a, b *file) int { return cmp.Compare(a.sequence, b.sequence) })
+	return files, nil
+}
+
+// openFile returns nil for a file without a valid header of this log.
+func (l *Log) openFile(name string, o Origin) (*file, error) {
+	f, err := l.fsys.OpenFile(name, os.O_RDWR, 0)
+	if err != nil {
+		return nil, err
+	}
+	b := make([]byte, headerBytes)
+	if _, err := f.ReadAt(b, 0); err != nil && err != io.EOF {
+		return nil, errors.Join(err, f.Close())
+	}
+	h, ok := decodeHeader(b)
+	if !ok || h.origin != o {
+		return nil, f.Close()
+	}
+	return &file{File: f, header: h, end: blockBytes}, nil
+}
+
+// scanNewest reads the newest file, and returns the position of its last write.
+func (l *Log) scanNewest(f *file) (tail int64, err error) {
+	s := scanner{f: f, verify: true, progress: f.progress, marked: true}
+	err = s.scan()
+	l.progress, l.marked = s.progress, s.marked
+	if err != nil {
+		return 0, err
+	}
+	if s.size < f.size {
+		return 0, fmt.Errorf("%w: %s has %d bytes, want %d", ErrDamaged, f.Name(), s.size, f.size)
+	}
+	if bytes.Equal(s.bytes(sealPos, len(f.seal())), f.seal()) {
+		return 0, fmt.Errorf("%w: the file after %s is missing", ErrDamaged, f.Name())
+	}
+	for pos := f.end + blockBytes; pos < s.size && !(plant.Enabled && plant.Is(plant.RotTakenForTear)); pos += blockBytes {
+		if r, _, ok := s.record(pos, f.salt); ok && r.flags&flagFirst != 0 {
+			return 0, fmt.Errorf("%w: %s cannot be read at position %d, but a later write follows at %d", ErrDamaged, f.Name(), f.end, pos)
+		}
+	}
+	return s.tail, s.err
+}
+
+// scanOlder reads the files before the newest one backwards, as far as they lead up to it. It returns
+// the number of those that are left.
+func scanOlder(files []*file) (int, error) {
+	for n := len(files) - 1; n > 0; n-- {
+		f, next := files[n-1], start(files[n:])
+		if f.sequence+1 != files[n].sequence {
+			return n, nil
+		}
+		if f.prev.Index >= next.Index { // a later file replaces all its entries
+			continue
+		}
+		if err := (&scanner{f: f}).scan(); err != nil {
+			return n, err
+		}
+		if f.lastID().Index < next.Index || f.slot(next.Index).term != next.Term {
+			return n, nil
+		}
+	}
+	return 0, nil
+}
+
+func (l *Log) adopt(files []*file) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.base = files[0].prev
+	for _, f := range files {
+		f.before = l.volumeLocked(f.prev.Index)
+		l.files, l.last = append(l.files, f), f.lastID()
+		l.base = start(l.files)
+	}
+}
+
+func (f *file) lastID() ID {
+	if len(f.slots) == 0 {
+		return f.prev
+	}
+	return ID{f.prev.Index + uint64(len(f.slots)), f.slots[len(f.slots)-1].term}
+}
+
+// rewrite writes the last write, or the header of an empty file, again and syncs it. It may be in
+// the page cache only, even marked as clean after a failed sync.
+func (f *file) rewrite(tail int64) error {
+	b := make([]byte, f.end-tail)
+	if _, err := f.ReadAt(b, tail); err != nil {
+		return err
+	}
+	if _, err := f.WriteAt(b, tail); err != nil {
+		return err
+	}
+	return f.Sync()
+}
+
+// scanner finds the whole writes of a file.
+type scanner struct {
+	f      *file
+	verify bool // the data too
+
+	size     int64
+	window   []byte // the bytes from windowAt on
+	windowAt int64
+	err      error
+
+	tail     int64 // position of the last whole write
+	progress Progress
+	marked   bool
+}
+
+const windowBytes = 256 << 10
+
+// scan fills the slots of the file, and moves its end.
+func (s *scanner) scan() (err error) {
+	if s.size, err = s.f.Size(); err != nil {
+		return err
+	}
+	for s.write() {
+	}
+	return s.err
+}
+
+// write takes the write at the end of the file, if it is whole.
+func (s *scanner) write() bool {
+	f := s.f
+	slots, pos, chain := f.slots, f.end, f.salt
+	for {
+		r, next, ok := s.record(pos, chain)
+		if !ok || (r.flags&flagFirst != 0) != (pos == f.end) {
+			return false
+		}
+		one := r.slot(pos)
+		if r.flags&flagMark == 0 {
+			slots = append(slots, one)
+		}
+		if r.id.Index != f.prev.Index+uint64(len(slots)) || one.end() > s.size ||
+			s.verify && !matches(one.kind, s.bytes(one.pos, int(one.size)), one.sum) {
+			return false
+		}
+		if pos, chain = one.end(), next; r.flags&flagLast != 0 {
+			s.tail, s.progress, s.marked = f.end, r.progress, r.flags&flagMark != 0
+			f.slots, f.end = slots, roundUp(pos)
+			return true
+		}
+	}
+}
+
+func (s *scanner) record(pos int64, chain uint32) (record, uint32, bool) {
+	if b := s.bytes(pos, recordBytes); b != nil {
+		return decodeRecord(b, chain)
+	}
+	return record{}, 0, false
+}
+
+// bytes returns n bytes of the file, or nil if it ends before or cannot be read.
+func (s *scanner) bytes(pos int64, n int) []byte {
+	if s.err != nil || pos+int64(n) > s.size {
+		return nil
+	}
+	if pos < s.windowAt || pos+int64(n) > s.windowAt+int64(len(s.window)) {
+		size := int(min(int64(max(n, windowBytes)), s.size-pos))
+		s.window, s.windowAt = slices.Grow(s.window[:0], size)[:size], pos
+		if got, err := s.f.ReadAt(s.window, pos); got < size {
+			s.err = err
+			return nil
+		}
+	}
+	return s.window[pos-s.windowAt:][:n]
+}

@@ -1,0 +1,23 @@
+package plant
+
+// Bugs that show only in a cluster of nodes.
+const (
+	// RaftLogUnsynced: a node acknowledges entries that are not on its device.
+	RaftLogUnsynced Bug = "Raft log not synced"
+	// RotTakenForTear: a damaged write in the Raft log is cut with all after it, like a torn one.
+	RotTakenForTear Bug = "damage in the Raft log taken for a torn write"
+	// CommittedAlone: a proposal is answered when the leader alone has it.
+	CommittedAlone Bug = "acknowledged without a majority"
+	// TermIgnored: a proposal that waits while the term ends is answered as committed.
+	TermIgnored Bug = "proposal answered in a later term"
+	// ReadUnconfirmed: a leader confirms a read without asking a majority.
+	ReadUnconfirmed Bug = "read confirmed by the leader alone"
+	// ReplicaReused: a wiped node takes the Raft id that it had.
+	ReplicaReused Bug = "Raft id kept after a wipe"
+	// PromotedEarly: a store leads before it has applied all committed entries.
+	PromotedEarly Bug = "promoted before the log is applied"
+	// MembersUnsaved: a change of the members is not written into the node file.
+	MembersUnsaved Bug = "change of members not saved"
+	// CopySkipped: a node takes a snapshot of Raft without copying the store.
+	CopySkipped Bug = "snapshot taken without a copy"
+)
