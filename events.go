@@ -30,6 +30,9 @@ const (
 	EventReplicated        = storage.EventReplicated        // Count partitions have replicas on other brokers, which do not get what is appended here
 	EventOffsetReset       = storage.EventOffsetReset       // offset From of a reader does not exist any more, and it continued at To; see ReaderOptions.Reset
 	EventStalled           = storage.EventStalled           // Count appends, flushes or ends of transactions wait for WaitsFor, the longest for Waited, in Partition; reported once until none does
+	EventCompactionBegins  = storage.EventCompactionBegins  // at the first start with a cleaner: topic File is compacted from now on
+	EventCompacted         = storage.EventCompacted         // offsets From to To were cleaned, which removed Count records and freed Bytes
+	EventCompactionFailed  = storage.EventCompactionFailed  // the compaction of a partition has stopped; reported once until it succeeds
 )
 
 // Event reports something that can be of interest to an operator or the embedding program; see

@@ -33,6 +33,12 @@ type Metrics struct {
 	ProducerBytes          int64 // memory of their state
 	ProducersEvicted       int64
 	OpenTransactions       int // partitions with at least one ongoing transaction
+
+	Compactions          int64 // cleanings of a partition that succeeded; Store.Compaction describes one partition
+	CompactionReadBytes  int64
+	CompactionFreedBytes int64
+	CompactionDirtyBytes int64 // that may be cleaned, as of the last look of the cleaner
+	CompactionsStopped   int   // partitions whose last cleaning failed
 }
 
 // Metrics returns the current metrics. It locks every partition briefly, one after the other.
@@ -52,6 +58,9 @@ func (s *Store) Metrics() Metrics {
 		m.add(l.Metrics())
 	})
 	m.add(closed)
+	c := s.catalog.CompactionMetrics()
+	m.Compactions, m.CompactionReadBytes, m.CompactionFreedBytes = c.Runs, c.ReadBytes, c.FreedBytes
+	m.CompactionDirtyBytes, m.CompactionsStopped = c.DirtyBytes, c.Stopped
 	return m
 }
 

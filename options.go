@@ -9,8 +9,10 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/topicconfig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -82,6 +84,8 @@ type Options struct {
 	// and Clock if they are nil. Transactions.Events receives the events of transactions, such
 	// as one that exceeded its timeout; Options.Events does not.
 	Transactions TransactionOptions
+
+	Compaction CompactionOptions // of the cleaner of topics with CleanupCompact
 
 	// Manual disables all background work and concurrency. Store.Work does the pending work. It
 	// is for simulations, which must be reproducible.
@@ -172,7 +176,7 @@ func (o Options) validate() error {
 	case o.ProducersMax < 0:
 		return bad("ProducersMax is %d, want 0 (no limit) or more", o.ProducersMax)
 	}
-	return nil
+	return o.Compaction.validate()
 }
 
 // catalog returns the options of the catalog.
@@ -185,5 +189,6 @@ func (o Options) catalog(dir string, files *segment.Files, ages *clock.Clock) ca
 		Direct: o.Direct, AcceptForeign: o.AcceptForeign, MetadataDir: o.MetadataDir, MemoryBytes: o.MemoryBytes, JournalBytes: o.JournalBytes, TailBytes: o.TailBytes,
 		Parallelism: o.RecoveryParallelism, CheckpointInterval: o.CheckpointInterval, CheckpointBytes: o.CheckpointBytes,
 		RetentionInterval: o.RetentionInterval, Events: o.Events, Manual: o.Manual, HoldRetention: o.Kafka != nil,
+		Compaction: cleaner.Options(o.Compaction), CompactionOf: topicconfig.Compaction,
 	}
 }

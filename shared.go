@@ -23,7 +23,7 @@ type Cleanup = storage.Cleanup
 // Kinds of cleanup; they may be combined.
 const (
 	CleanupDelete  = storage.CleanupDelete  // old segments, by age and size
-	CleanupCompact = storage.CleanupCompact // records whose key has a newer one; keys are required. Nothing compacts yet: all records stay
+	CleanupCompact = storage.CleanupCompact // records whose key has a newer one; keys are required
 )
 
 // OffsetCommit is an offset to commit: the record that a group wants next in a partition.

@@ -97,6 +97,7 @@ func (s *Store) start(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	c.AnnounceCompaction()
 	if !o.ReadOnly && !o.Manual {
 		s.background, s.stop = context.WithCancel(context.Background())
 		s.work.Go(s.keepOffsets) // ends with background
@@ -196,6 +197,7 @@ func (s *Store) workOnce(ctx context.Context) {
 	s.transactions.Work(ctx)
 	_, _ = s.groups.Expire(ctx) // after an error it is tried again
 	_ = s.groups.offsets.Trim(ctx)
+	s.catalog.CompactDue(ctx)
 }
 
 // Partition returns the log of a partition. The log returns ErrClosed after DeleteTopic, Reopen

@@ -32,6 +32,11 @@ type TopicConfig struct {
 	// Settings has what was set for the topic by Kafka's names, by a client of the broker or on a
 	// Kafka node. Leave it as it is, or empty it to make all other fields count as set.
 	Settings string
+
+	TombstoneAge     time.Duration // with CleanupCompact: how long a tombstone stays after the first cleaning that keeps it; 0: 24 h
+	CompactionLagMin time.Duration // a segment with a record younger than this is not cleaned; 0: none
+	CompactionLagMax time.Duration // a record older than this makes a cleaning due, also in the active segment; 0: no limit
+	DirtyRatioMin    float64       // a cleaning is due when more than this share of the bytes is dirty; 0: 0.5
 }
 
 // Validate returns nil, or an ErrInvalidConfig that names the invalid field and its valid

@@ -43,12 +43,13 @@ type Copied struct {
 	Shared int64  // of these, in files that it shares with the original
 }
 
-// beginCopy begins a copy; the caller ends it with End. Until then the log removes no segments
+// beginCopy begins a copy; the caller ends it with End. Until then the log replaces and removes no segments
 // and no producer snapshots: a deletion of records raises the log start at once, but the files
 // are removed by the next deletion after End. On a full device they are removed all the same,
 // so that the log takes appends again, and the copy fails.
 func (l *Log) beginCopy() *Copy {
 	l.copies.Add(1)
+	l.swaps.await()
 	return &Copy{log: l, first: l.view.Load().segments[0].Base}
 }
 
@@ -105,6 +106,9 @@ func (c *Copy) Write(ctx context.Context, to CopyOptions) (Copied, error) {
 	}
 	if err == nil {
 		err = vfs.WriteTemp(to.FS, filepath.Join(to.Dir, EpochsName), checkpoint.AppendEpochs(nil, c.epochs))
+	}
+	if rewritten := min(c.log.swaps.rewritten.Load(), c.at.HighWatermark); err == nil && rewritten > 0 {
+		err = logscan.WriteRewritten(to.FS, to.Dir, rewritten)
 	}
 	if err == nil {
 		err = c.finish(ctx)
@@ -275,7 +279,7 @@ func (c *Copy) finish(ctx context.Context) error {
 	o := c.log.o
 	copied, err := Load(Options{
 		FS: c.to.FS, Dir: c.to.Dir, Partition: o.Partition, Config: c.log.Config(), Points: c.made.Points,
-		OwnOnly: c.log.gaps.source.Gaps.None(), TopicID: o.TopicID, Now: o.Now,
+		OwnOnly: c.log.gapless(), TopicID: o.TopicID, Now: o.Now,
 	})
 	if err != nil {
 		return err

@@ -41,6 +41,7 @@
 //	appendLock     the order of appends, and keeping them out
 //	epochCache     the leader epochs and their file
 //	snapshotFiles  the files of producer snapshots
+//	swaps          how far segments were replaced by cleaned ones; cleaning has the methods for that
 //	loader         what Load found, until Recover has acted on it
 //	Workers        background work and the reserve for a full device, for all logs of a store
 //	held           the methods that only the store may call

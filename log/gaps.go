@@ -24,7 +24,8 @@ type gapCheck struct {
 // gapless reports whether every offset must have a batch: the log was never compacted, and
 // takes no batches that a leader compacted.
 func (l *Log) gapless() bool {
-	return l.gaps.source.Gaps.None() && (!l.config.Load().Compact || l.o.Partition.Internal())
+	never := l.gaps.source.Gaps.None() && l.swaps.rewritten.Load() == 0 || plant.Enabled && plant.Is(plant.CleanedGapRefused)
+	return never && (!l.config.Load().Compact || l.o.Partition.Internal())
 }
 
 // checkGap returns why the offsets from from to the i-th segment, or to the log end, have no batch:

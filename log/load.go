@@ -105,6 +105,7 @@ func (p *loader) load() error {
 		l.gaps.source.Gaps.Kept = logscan.KeptOffsets(l.table)
 	}
 	l.opening = opening{start: start, end: end}
+	l.swaps.rewritten.Store(min(over.Gaps.Rewritten, end))
 	l.startFrontiers(end)
 	return nil
 }

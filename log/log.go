@@ -26,6 +26,7 @@ type Log struct {
 	gaps       gapCheck
 	shownEnded sync.Map // ids of producers whose transactions ShowEnded ended
 	markers    farMarkers
+	swaps      swaps
 
 	config atomic.Pointer[Config]
 	view   atomic.Pointer[view] // what readers see; replaced under appendMu

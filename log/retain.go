@@ -350,8 +350,8 @@ func (l *Log) removeSegments(n int) error {
 // After a failure the next call continues with the same segment, so that the directory
 // never has a gap. The caller must hold maintainMu.
 func (l *Log) removeLeftover() error {
-	if len(l.leftover) == 0 {
-		return nil
+	if err := l.swaps.finish(); err != nil || len(l.leftover) == 0 {
+		return err
 	}
 	if err := segment.Remove(l.env, l.leftover...); err != nil {
 		return err

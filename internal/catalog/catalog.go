@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/invariant"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
@@ -33,10 +34,11 @@ type Catalog struct {
 	dir          string
 	lock         *datadir.Lock // nil if read-only
 	checkpoints  *datadir.Checkpoints
-	workers      *log.Workers  // nil if read-only
-	backing      *backing      // nil if read-only or direct
-	member       *Member       // nil in a plain store
-	reserve      *reserve      // nil if read-only
+	workers      *log.Workers // nil if read-only
+	backing      *backing     // nil if read-only or direct
+	member       *Member      // nil in a plain store
+	reserve      *reserve     // nil if read-only
+	cleaner      *cleaner.Cleaner
 	full         chan struct{} // half of the journal is full
 	drained      atomic.Bool   // Close has flushed the journal, and no half is freed any more
 	background   context.Context
@@ -321,6 +323,7 @@ func (c *Catalog) close(ctx context.Context) error {
 	defer c.changeMu.Unlock()
 	c.stop()
 	c.loop.Wait()
+	c.cleaner.Wait()
 	spent := c.reserve.close() // first: the next steps may need the space
 	doubt := c.endChanges(ctx)
 	list := c.all()

@@ -147,7 +147,7 @@ func (c *Catalog) finishDeletion(d datadir.Deletion) error {
 		if err := c.checkpoints.Write(c.background, true); err != nil {
 			return err
 		}
-		if err := datadir.DropCleaner(c.fs, c.dir, d.Name); err != nil {
+		if err := c.checkpoints.DropCleaned(d.Name); err != nil {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/plant"
@@ -44,6 +45,7 @@ func Open(o Options) (*Catalog, error) {
 	if !o.Direct && !o.ReadOnly {
 		c.backing = newBacking(c)
 	}
+	c.cleaner = cleaner.New(compacting{c}, o.Log.Clock, o.Compaction)
 	c.background, c.stop = context.WithCancel(context.Background())
 	if err := c.open(); err != nil {
 		c.stop()
@@ -111,7 +113,8 @@ func (c *Catalog) open() error {
 	c.warnReplicated()
 	if !c.o.Manual {
 		c.tick(time.Now())
-		c.loop.Go(c.maintain) // ends when background does
+		c.loop.Go(c.maintain)      // ends when background does
+		c.loop.Go(c.keepCompacted) // likewise
 	}
 	return nil
 }

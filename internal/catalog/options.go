@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -53,11 +54,15 @@ type Options struct {
 	// Manual starts no goroutines: Work and Checkpoint do what is due. It is for simulations.
 	Manual       bool
 	machineClock bool
-	// HoldRetention postpones retention until the first Reconfigure, which may change it.
+	// HoldRetention postpones retention and compaction until the first Reconfigure, which may change it.
 	HoldRetention bool
 	Node          Node
-	sizes         *sizes
-	Events        func(Event) // may be nil; must not call methods that change the catalog, since changeMu may be held
+	Compaction    cleaner.Options
+	// CompactionOf returns the cleanup policy and the fields of the cleaner that are in effect for a
+	// topic, and whether they are known. nil: those of its stored configuration.
+	CompactionOf func(t *TopicInfo, defaults TopicConfig) (TopicConfig, bool)
+	sizes        *sizes
+	Events       func(Event) // may be nil; must not call methods that change the catalog, since changeMu may be held
 }
 
 func (o Options) withDefaults() Options {

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
@@ -111,6 +112,7 @@ type snapshot struct {
 	members    []*partition
 	copies     []*log.Copy  // of members; nil for those that are not served
 	recorded   []log.Points // of members
+	cleaned    []byte       // the cleaner's checkpoint at the cut; nil: there is none
 	durable    bool         // recorded is durable, so that recovery would start from it
 	partitions []SnapshotPartition
 	points     []log.Points // of partitions
@@ -279,6 +281,7 @@ func (s *snapshot) cut(ctx context.Context) error {
 	}
 	// For example on a full device the points cannot be written now. Then no files are shared.
 	s.durable = c.o.ReadOnly || c.checkpoints.Write(ctx, false) == nil
+	s.cleaned = c.checkpoints.Content(checkpoint.CleanerFile)
 	var begun []*log.Copy
 	s.copies = make([]*log.Copy, len(s.members))
 	for i, p := range s.members {

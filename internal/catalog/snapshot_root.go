@@ -43,7 +43,7 @@ func (c *Catalog) has(name string, m *datadir.Manifest) bool {
 var writtenAnew = []string{
 	datadir.ManifestFile, datadir.LockFile, checkpoint.CleanShutdownFile, checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile,
 	wal.JournalFile, wal.RescueFile, wal.BufferFile, ReserveFile, leaderepoch.File,
-	datadir.AppliedFile, datadir.NodeFile, VerifiedFile,
+	datadir.AppliedFile, datadir.NodeFile, VerifiedFile, checkpoint.CleanerFile,
 }
 
 // writeRoot writes the files at the root, the clean mark last.
@@ -52,6 +52,11 @@ func (s *snapshot) writeRoot(ctx context.Context) error {
 	checkpoints := &datadir.Checkpoints{FS: fsys, Dir: s.partial, Points: map[topic.Partition]log.Points{}}
 	if err := s.copyForeign(ctx, checkpoints); err != nil {
 		return err
+	}
+	if s.cleaned != nil {
+		if err := vfs.WriteTemp(fsys, filepath.Join(s.partial, checkpoint.CleanerFile), s.cleaned); err != nil {
+			return err
+		}
 	}
 	refused := false
 	for i, p := range s.partitions {

@@ -33,16 +33,19 @@ var checkpointNames = [checkpointFiles]string{checkpoint.RecoveryPointFile, chec
 // others wait for it, and one of those that came too late for it does the next rewrite.
 type Checkpoints struct {
 	// Set by ReadCheckpoints.
-	FS      vfs.FS
-	Dir     string
-	cleaner []byte // content of the cleaner's checkpoint; nil: Kafka never ran here
+	FS    vfs.FS
+	Dir   string
+	kafka bool // Kafka may have run here
 	// Replicated is set if high watermarks come from outside. Then recovery starts from the
 	// recorded ones, and every rewrite includes them.
 	Replicated bool
 
+	cleanerMu sync.Mutex // held while the cleaner's checkpoint is written, before Mu
+
 	Mu      sync.Mutex // leaf
+	cleaner []byte     // content of the cleaner's checkpoint; nil: there is none
 	Points  map[topic.Partition]log.Points
-	cleaned map[topic.Partition]int64 // offsets below which Kafka has compacted
+	cleaned map[topic.Partition]int64 // first dirty offsets
 	order   []topic.Partition         // keys of points, ascending
 	content [checkpointFiles][]byte   // of the files, as far as known to be durable
 	version uint64                    // incremented with every change
@@ -82,7 +85,7 @@ func ReadCheckpoints(fsys vfs.FS, dir string) (b *Checkpoints, flaws Flaws) {
 	}
 	var entries []checkpoint.OffsetEntry
 	if b.cleaner, entries = flaws.readOffsets(fsys, dir, checkpoint.CleanerFile); b.cleaner != nil {
-		b.cleaned = make(map[topic.Partition]int64, len(entries))
+		b.cleaned, b.kafka = make(map[topic.Partition]int64, len(entries)), b.kafkaMayHaveRun()
 	}
 	for _, e := range entries {
 		b.cleaned[e.Partition] = e.Offset
@@ -100,7 +103,7 @@ func (b *Checkpoints) Content(name string) []byte {
 	return b.cleaner
 }
 
-// compactedTo returns the offset below which Kafka has compacted a partition, if it has.
+// compactedTo returns the offset below which a partition was compacted, if it was.
 func (b *Checkpoints) compactedTo(p topic.Partition) (offset int64, compacted bool) {
 	b.Mu.Lock()
 	defer b.Mu.Unlock()

@@ -37,6 +37,11 @@ type TopicConfig struct {
 	IndexIntervalBytes int                 // bytes of the log between two index entries; 0: 4096
 	Extra              string              // text that the program stores with the topic
 	Settings           string              // what package topicconfig stores with the topic: one line that begins with SettingsPrefix
+
+	TombstoneAge     time.Duration // with CleanupCompact: how long a tombstone stays after the first cleaning that keeps it; 0: 24 h
+	CompactionLagMin time.Duration // a segment with a record younger than this is not cleaned; 0: none
+	CompactionLagMax time.Duration // a record older than this makes a cleaning due, also in the active segment; 0: no limit
+	DirtyRatioMin    float64       // a cleaning is due when more than this share of the bytes is dirty; 0: 0.5
 }
 
 // Validate returns an error if a field is invalid. Its text has the possible values.
@@ -69,5 +74,5 @@ func (t TopicConfig) Validate() error {
 	case t.Settings != "" && (!strings.HasPrefix(t.Settings, SettingsPrefix) || strings.Contains(t.Settings, "\n")):
 		return bad("Settings is %.40q, want it empty or as the store returned it; Extra is for texts of the program", t.Settings)
 	}
-	return nil
+	return t.validateCompaction()
 }

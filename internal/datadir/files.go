@@ -24,13 +24,14 @@ import (
 //	recovery-point-offset-checkpoint     offsets below are on the device        read, written
 //	log-start-offset-checkpoint          log start of partitions above 0        read, written
 //	replication-offset-checkpoint        high watermarks                        read, written
-//	cleaner-offset-checkpoint            first offsets not compacted            kept; lines of deleted topics go
+//	cleaner-offset-checkpoint            first offsets not compacted            read, written
 //	meta.properties                      identity of a Kafka node               untouched
 //	bootstrap.checkpoint                 Kafka's                                untouched
 //	oncelog.manifest                     our topics and stored configuration    read, written
 //	oncelog.reserve                      room for what frees a full device      there while open
 //	oncelog.boot                         the boot, if a topic is at level os    read, written
 //	oncelog.clock                        when the directory was in use          read, written
+//	oncelog.cleaner                      the cleaner has begun its work here    written once
 //	oncelog.epochs                       leader epochs that began after a loss  package leaderepoch
 //	oncelog.applied                      the points of a member of a cluster    in place of Kafka's three files
 //	oncelog.node, oncelog.raft/          a member's votes and entries           package cluster
@@ -142,7 +143,7 @@ const offsetDigits = 20
 func IsPartitionFile(name string) bool {
 	_, ok := segment.ParseName(name)
 	ok = ok && strings.IndexByte(name, '.') == offsetDigits // others, such as 20260101.log, may belong to other programs
-	return ok || name == checkpoint.PartitionMetadataFile || name == checkpoint.LeaderEpochFile
+	return ok || name == checkpoint.PartitionMetadataFile || name == checkpoint.LeaderEpochFile || name == segment.RewrittenName
 }
 
 // RemoveFile removes a file of the data directory durably, if there is one.

@@ -325,6 +325,7 @@ func decodeConfig(c *configJSON) (*TopicConfig, error) {
 	}
 	t := &TopicConfig{RetentionBytes: c.RetentionBytes, SegmentBytes: c.SegmentBytes, BatchBytesMax: c.BatchBytesMax, IndexIntervalBytes: c.IndexIntervalBytes}
 	t.Settings, t.Extra = splitExtra(c.Extra)
+	t.takeCompaction()
 	if c.LogAppendTime {
 		t.Timestamps = batch.LogAppendTime
 	}

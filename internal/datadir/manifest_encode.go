@@ -158,7 +158,7 @@ func encodeConfig(t *TopicConfig) *configJSON {
 		SegmentBytes: t.SegmentBytes, SegmentAge: encodeDuration(t.SegmentAge), BatchBytesMax: t.BatchBytesMax,
 		LogAppendTime:      t.Timestamps == batch.LogAppendTime,
 		TimestampBeforeMax: encodeDuration(t.TimestampBeforeMax), TimestampAfterMax: encodeDuration(t.TimestampAfterMax),
-		IndexIntervalBytes: t.IndexIntervalBytes, Extra: joinExtra(t.Settings, t.Extra),
+		IndexIntervalBytes: t.IndexIntervalBytes, Extra: joinExtra(t.Settings, t.extraWithCompaction()),
 	}
 	if t.Durability != log.DurabilityDefault {
 		c.Durability = t.Durability.String()

@@ -27,7 +27,7 @@ func (d *Dir) SourceAt(m Member, dir string) logscan.Source {
 	key := m.Key()
 	s := logscan.Source{FS: d.FS, Dir: dir, Partition: m.Partition, TopicID: key.Topic,
 		Clean: d.Clean, Points: d.Checkpoints.Get(m.Partition)}
-	s.Gaps = d.gaps(m, s.Points)
+	s.Gaps = d.gaps(m, &s)
 	if s.Member = d.Manifest.IsMember(); s.Member { // it ends at its recovery point
 		s.Journaled, s.Gaps.Tiered = !(plant.Enabled && plant.Is(plant.TailKept)), false
 		return s
@@ -36,9 +36,14 @@ func (d *Dir) SourceAt(m Member, dir string) logscan.Source {
 	if r == nil || d.Clean {
 		return s
 	}
-	s.Pieces = slices.DeleteFunc(r.Pieces(key), func(p wal.Piece) bool { return p.Next <= s.Points.LogStart })
+	// The journal may have batches that were deleted since, or that the cleaner has moved.
+	obsolete := max(s.Points.LogStart, min(s.Gaps.Rewritten, s.Points.RecoveryPoint))
+	if d.NoPoints {
+		obsolete = max(obsolete, s.Gaps.Rewritten)
+	}
+	s.Pieces = slices.DeleteFunc(r.Pieces(key), func(p wal.Piece) bool { return p.Next <= obsolete })
 	for _, f := range r.References(key) {
-		if f.Next > s.Points.LogStart {
+		if f.Next > obsolete {
 			s.References = append(s.References, storage.Reference{Segment: f.Segment, Pos: f.Pos, First: f.First, CRC: f.CRC})
 		}
 	}
@@ -51,19 +56,26 @@ func (d *Dir) SourceAt(m Member, dir string) logscan.Source {
 
 // gaps returns which offsets of a partition may have no batch, from who wrote it and who may have
 // compacted or uploaded its segments.
-func (d *Dir) gaps(m Member, points storage.Points) (g logscan.Gaps) {
-	t := &m.Topic
+func (d *Dir) gaps(m Member, s *logscan.Source) (g logscan.Gaps) {
+	t, points := &m.Topic, s.Points
 	g.CompactedTo, g.Compacted = d.Checkpoints.compactedTo(m.Partition)
 	// Kafka records a compaction at its end, in a file that it creates when it starts.
-	kafkaWasLast := d.Manifest.InUse == (InUse{}) && !d.Manifest.IsMember() && d.Checkpoints.cleaner != nil
+	kafkaWasLast := d.Manifest.InUse == (InUse{}) && !d.Manifest.IsMember() && d.Checkpoints.kafka
+	if t.Compacted && !m.Partition.Internal() {
+		var err error
+		if g.Rewritten, err = logscan.ReadRewritten(s.FS, s.Dir); err != nil { // the cleaner stays below the recovery point
+			g.Rewritten = points.RecoveryPoint
+		}
+		g.Chained = g.Rewritten > 0 && !t.Foreign && !d.Checkpoints.kafka
+	}
 	switch {
-	case t.Foreign || g.Compacted:
+	case t.Foreign || g.Compacted && g.Rewritten < max(g.CompactedTo, 1):
 	case !t.Compacted:
 		g.Scope = logscan.GapsNowhere
 	case !d.Clean && !kafkaWasLast:
 		g.Scope = logscan.GapsInSegments
 	}
-	g.Compacted = g.Compacted || m.Partition.Internal()
+	g.Compacted = g.Compacted || g.Rewritten > 0 || m.Partition.Internal()
 	// Kafka has no tiered storage for compacted topics and its internal topics.
 	if points.Listed && !g.None() && !g.Compacted && (t.Config == nil || t.Config.Cleanup&storage.CleanupCompact == 0) {
 		of, known := d.Cluster()[t.Name]

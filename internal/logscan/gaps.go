@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -20,6 +21,11 @@ type Gaps struct {
 	Compacted bool
 	// CompactedTo is the offset that a cleaner recorded, and never compacts beyond; 0: unknown.
 	CompactedTo int64
+	// Rewritten is the offset below which oncelog's cleaner may have replaced segments; 0: it has not.
+	Rewritten int64
+	// Chained is set if no other program wrote or cleaned the log. Then each segment begins where
+	// the one before it ends, and gaps are only inside of them.
+	Chained bool
 	// Kept has, in order, offsets that no cleaner removes; see KeptOffsets. It is not stored, so
 	// a reader of the producer state sets it.
 	Kept []int64
@@ -67,6 +73,8 @@ func (s *Source) Between(from, next int64) Gap {
 	chained := g.None() || g.Scope == GapsInSegments && next >= s.Durable() && next-from <= math.MaxInt32
 	kept, _ := slices.BinarySearch(g.Kept, from)
 	switch {
+	case g.Chained && next-from <= math.MaxInt32 && from < s.Durable() && !(plant.Enabled && plant.Is(plant.LostSegmentCompacted)):
+		return GapDamage
 	case s.Clean && kept < len(g.Kept) && g.Kept[kept] < next:
 		return GapDamage
 	case !g.None() && from < g.CompactedTo:

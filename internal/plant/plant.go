@@ -202,6 +202,34 @@ const (
 	ThinnedCopied Bug = "compacted batches appended to an old copy"
 )
 
+// Bugs of the cleaner.
+const (
+	// AbortedSupersedes: a record of an aborted transaction counts as the newest of its key.
+	AbortedSupersedes Bug = "record lost whose newer one was aborted"
+	// TombstoneEarly: a tombstone is removed by the first cleaning.
+	TombstoneEarly Bug = "tombstone gone too early"
+	// MarkerBeforeData: a marker expires although its transaction has batches.
+	MarkerBeforeData Bug = "marker gone before its data"
+	// LastBatchDropped: the last batch of a producer is removed with its records.
+	LastBatchDropped Bug = "last sequence forgotten"
+	// CleanedGapRefused: a log that was cleaned counts as gapless when its topic is not compacted any more.
+	CleanedGapRefused Bug = "gap of the cleaner taken for damage"
+	// LostSegmentCompacted: a missing segment of a log that only oncelog cleaned counts as compacted.
+	LostSegmentCompacted Bug = "missing segment taken for a gap of the cleaner"
+	// CleanedUnsynced: a cleaned segment replaces others without being synced.
+	CleanedUnsynced Bug = "cleaned segment not synced"
+	// CleanedAhead: the cleaner does not wait until what it relies on is below the recovery point.
+	CleanedAhead Bug = "cleaned above the recovery point"
+	// SwapUnordered: old segments are removed before the swap is durable.
+	SwapUnordered Bug = "old segments removed before the swap is durable"
+)
+
+// Cleaning are these.
+var Cleaning = []Bug{
+	AbortedSupersedes, TombstoneEarly, MarkerBeforeData, LastBatchDropped, CleanedGapRefused, LostSegmentCompacted,
+	CleanedUnsynced, CleanedAhead, SwapUnordered,
+}
+
 // HandOverLost: the journal's lock is released without a check for goroutines that failed to
 // take it, unless something was flushed. Only package stress, which runs in real time, finds
 // it.

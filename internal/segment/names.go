@@ -38,6 +38,10 @@ var suffixNames = [suffixes]string{"", ".deleted", ".cleaned", ".swap"}
 // close removes the file, and opening removes one that remained after a crash.
 const PreparedName = "oncelog.next"
 
+// RewrittenName is the name of the file with the offset below which oncelog's cleaner may have
+// replaced segments. Kafka ignores the name.
+const RewrittenName = "oncelog.compacted"
+
 // tempSuffix is the suffix of a file that is being written and will be renamed.
 const tempSuffix = ".tmp"
 

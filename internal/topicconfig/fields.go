@@ -27,7 +27,7 @@ type field struct {
 }
 
 // fields are the keys that have an effect. Those come first that limit others; see fit.
-var fields = []field{
+var fields = append([]field{
 	{policyKey, false, writeCleanup,
 		func(c *Config) string { return c.Cleanup.String() }},
 	{SegmentBytesKey, true,
@@ -55,7 +55,7 @@ var fields = []field{
 	{"message.timestamp.after.max.ms", false,
 		func(c *Config, v string) { c.TimestampAfterMax = limit(v) },
 		func(c *Config) string { return limitText(c.TimestampAfterMax, maxLong) }},
-}
+}, compactionFields...)
 
 // field returns the field of a key, or nil if the key has no effect.
 func (k *Key) field() *field {
@@ -73,6 +73,9 @@ func (k *Key) HasEffect() bool { return k.field() != nil }
 func fit(c *Config) {
 	if c.Cleanup&catalog.CleanupDelete == 0 {
 		c.RetentionAge, c.RetentionBytes = 0, 0
+	}
+	if c.CompactionLagMax != 0 { // one of the two may be a default
+		c.CompactionLagMax = max(c.CompactionLagMax, c.CompactionLagMin)
 	}
 	c.BatchBytesMax = int(min(int64(c.BatchBytesMax), cmp.Or(c.SegmentBytes, log.DefaultSegmentBytes)))
 }

@@ -18,6 +18,9 @@ type record struct {
 	// Inherited has the values in the fields that are neither set nor Kafka's defaults. They only
 	// serve to notice that a program has changed a field.
 	Inherited map[string]string `json:"inherited,omitempty"`
+	// Compaction is set if fields of the cleaner were written. Otherwise a zero in them is no change
+	// by a program.
+	Compaction bool `json:"compaction,omitempty"`
 }
 
 // effect returns the fields that go with the record.
@@ -149,8 +152,11 @@ func (r *record) adopt(c *Config, all bool) {
 		r.Configs = map[string]string{}
 	}
 	expected := r.effect()
-	for _, f := range fields {
+	for i, f := range fields {
 		held := f.read(c)
+		if held == "" && !r.Compaction && i >= len(fields)-len(compactionFields) {
+			continue
+		}
 		if _, set := r.Configs[f.name]; held == f.read(&expected) && (set || !all) {
 			continue
 		}

@@ -131,11 +131,12 @@ func (s *Settings) Apply(c *Config, d *Defaults) error {
 			r.Inherited[f.name] = v.Text
 		}
 	}
+	next := r.effect()
+	r.Compaction = hasCompaction(&next)
 	text, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	next := r.effect()
 	next.Partitions, next.Durability, next.Settings = c.Partitions, c.Durability, string(text)
 	if _, old := readOld(c); !old {
 		next.Extra = c.Extra

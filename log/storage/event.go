@@ -38,6 +38,9 @@ const (
 	EventOffsetReset                             // offset From of a reader does not exist any more, and it continued at To; see ReaderOptions.Reset
 	EventReplicated                              // Count partitions have replicas on other brokers, which do not get what is appended here
 	EventStalled                                 // Count appends, flushes or ends of transactions wait for WaitsFor, the longest for Waited, in Partition; reported once until none does
+	EventCompactionBegins                        // at the first start with a cleaner: topic File is compacted from now on
+	EventCompacted                               // offsets From to To were cleaned, which removed Count records and freed Bytes
+	EventCompactionFailed                        // the compaction of a partition has stopped; reported once until it succeeds
 )
 
 var eventNames = [...]string{
@@ -45,6 +48,7 @@ var eventNames = [...]string{
 	"segments deleted", "producers expired", "recovery point beyond the log end", "records of ongoing transactions deleted",
 	EventPartitionRefused: "partition refused", "checkpoint file ignored", "maintenance failed", "deletion pending", "progress",
 	"no mapped tail", "volatile file system", "unfinished run dropped", "set aside", "offset of a reader reset", "replicas elsewhere", "stalled",
+	"compaction begins", "compacted", "compaction failed",
 }
 
 // String returns the kind in a few words.
@@ -142,6 +146,12 @@ func (e *Event) whatOfStore() string {
 		return fmt.Sprintf("%d partitions have replicas on other brokers, which do not get what is appended here", e.Count)
 	case EventOffsetReset:
 		return fmt.Sprintf("a reader wanted offset %d, which does not exist, and continued at %d", e.From, e.To)
+	case EventCompactionBegins:
+		return fmt.Sprintf("topic %s is compacted from now on: records whose key has a newer one will be removed", e.File)
+	case EventCompacted:
+		return fmt.Sprintf("compacted up to offset %d: %d records were removed, %d bytes freed", e.To, e.Count, e.Bytes)
+	case EventCompactionFailed:
+		return "compaction has stopped, and will be tried again"
 	case EventStalled:
 		return fmt.Sprintf("%d operations wait for %s, the longest for %v", e.Count, e.WaitsFor, e.Waited.Round(time.Second))
 	}

@@ -55,7 +55,7 @@ const (
 	// CleanupDelete removes old segments, by age and size.
 	CleanupDelete Cleanup = 1 << iota
 	// CleanupCompact allows to remove records whose key has a newer one. Records of such a
-	// topic need keys. Nothing compacts yet: all records stay.
+	// topic need keys.
 	CleanupCompact
 )
 

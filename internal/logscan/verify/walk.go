@@ -71,6 +71,8 @@ func (v *verifier) Gap(g logscan.Gap, d *logscan.Damage) error {
 	case base < end:
 		v.addFinding(at.finding(storage.SeverityDamage, storage.FindingOffsets, "%s", boundaryText(end, base)))
 		v.replay.reset(base)
+	case g == logscan.GapDamage && v.src.Gaps.Chained:
+		v.addFinding(at.finding(storage.SeverityDamage, storage.FindingOffsets, "%s: the cleaner leaves no gap between segments", boundaryText(end, base)))
 	case g == logscan.GapDamage && v.src.Clean && !v.src.Gaps.None():
 		v.addFinding(at.finding(storage.SeverityDamage, storage.FindingOffsets, "%s: Kafka compacts less than that", boundaryText(end, base)))
 	case g == logscan.GapDamage:

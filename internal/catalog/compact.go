@@ -1,0 +1,195 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/cleaner"
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// compacting is a catalog as its cleaner sees it; cleaner.Store describes the methods.
+type compacting struct{ c *Catalog }
+
+// policy returns how a topic is compacted, or the state of cleaner.Status that says why it is not.
+func (k compacting) policy(name string) (p cleaner.Policy, not string) {
+	c := k.c
+	t, _ := c.Topic(name)
+	config, known := t.Config, t.Stored
+	switch {
+	case (topic.Partition{Topic: name}).Internal(): // they are trimmed instead
+		return p, cleaner.StatePolicy
+	case c.retentionHeld():
+		return p, cleaner.StateUnknown
+	case c.o.CompactionOf != nil:
+		var defaults TopicConfig
+		if d := c.o.sizes.load(); d != nil {
+			defaults = *d
+		}
+		config, known = c.o.CompactionOf(&t, defaults)
+	}
+	switch {
+	case !known:
+		return p, cleaner.StateUnknown
+	case config.Cleanup&t.Config.Cleanup&CleanupCompact == 0:
+		return p, cleaner.StatePolicy
+	}
+	return cleaner.Policy{TombstoneAge: config.TombstoneAge, LagMin: config.CompactionLagMin, LagMax: config.CompactionLagMax, DirtyRatioMin: config.DirtyRatioMin}, ""
+}
+
+// topics returns the topics that may be compacted, in order.
+func (k compacting) topics() (names []string) {
+	k.c.mu.RLock()
+	for name, t := range k.c.topics {
+		if t.Config != nil && t.Config.Cleanup&CleanupCompact != 0 && !(topic.Partition{Topic: name}).Internal() {
+			names = append(names, name)
+		}
+	}
+	k.c.mu.RUnlock()
+	slices.Sort(names)
+	return names
+}
+
+func (k compacting) Targets() (targets []cleaner.Target) {
+	for _, name := range k.topics() {
+		policy, not := k.policy(name)
+		for _, p := range k.c.partitionMap.of(name) {
+			if not == "" && p.log != nil && p.log.Failed() == nil {
+				targets = append(targets, cleaner.Target{Partition: p.Partition, Log: own(p.log).Cleaning(), Policy: policy})
+			}
+		}
+	}
+	return targets
+}
+
+func (k compacting) Target(tp topic.Partition) (cleaner.Target, bool) {
+	t, not, err := k.target(tp)
+	return t, not == "" && err == nil
+}
+
+// target returns a partition for the cleaner, or why it is not compacted.
+func (k compacting) target(tp topic.Partition) (t cleaner.Target, not string, err error) {
+	l, err := k.c.Partition(tp)
+	if err != nil {
+		return t, "", err
+	}
+	policy, not := k.policy(tp.Topic)
+	return cleaner.Target{Partition: tp, Log: own(l).Cleaning(), Policy: policy}, not, nil
+}
+
+func (k compacting) Cleaned(t cleaner.Target) int64 { return k.c.checkpoints.Cleaned(t.Partition) }
+
+func (k compacting) SetCleaned(t cleaner.Target, offset int64) error {
+	return k.c.checkpoints.SetCleaned(t.Partition, offset, func() bool {
+		p := k.c.partitionMap.find(t.Partition)
+		return p != nil && p.log != nil && own(p.log).Cleaning() == t.Log
+	})
+}
+
+func (k compacting) Flushes() int64 { return k.c.JournalFlushes() }
+
+func (k compacting) Report(e Event) { k.c.event(e) }
+
+// AnnounceCompaction reports the topics whose compaction begins, if the cleaner has never met one in
+// this directory. Call it when the topics have their configuration.
+func (c *Catalog) AnnounceCompaction() {
+	k := compacting{c}
+	if c.o.ReadOnly || c.o.Compaction.Disabled || len(k.topics()) == 0 || c.checkpoints.HasCleanerMark() {
+		return
+	}
+	for _, name := range k.topics() {
+		if _, not := k.policy(name); not == "" {
+			c.event(Event{Kind: storage.EventCompactionBegins, File: name})
+		}
+	}
+	k.mark()
+}
+
+// mark records that compaction has begun, if it has.
+func (k compacting) mark() {
+	if c := k.c; !c.o.Compaction.Disabled && len(k.Targets()) > 0 {
+		_ = c.checkpoints.MarkCleaner() // without it the next start announces the topics again
+	}
+}
+
+// keepCompacted cleans what is due, until background ends. It has a goroutine of its own, because
+// maintenance also frees the journal.
+func (c *Catalog) keepCompacted() {
+	timer := time.NewTimer(c.cleaner.Interval())
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+		case <-c.background.Done():
+			return
+		}
+		c.CompactDue(c.background)
+		timer.Reset(c.cleaner.Interval())
+	}
+}
+
+// CompactDue cleans the partitions that are due. It reports failures as events.
+func (c *Catalog) CompactDue(ctx context.Context) {
+	if c.o.ReadOnly {
+		return
+	}
+	ctx, cancel := c.untilClose(ctx)
+	defer cancel()
+	if ctx.Err() == nil {
+		compacting{c}.mark()
+		c.cleaner.Look(ctx)
+	}
+}
+
+// untilClose returns a context that also ends with Close.
+func (c *Catalog) untilClose(ctx context.Context) (context.Context, func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(c.background, func() { cancel(log.ErrClosed) })
+	if c.background.Err() != nil {
+		cancel(log.ErrClosed)
+	}
+	return ctx, func() { stop(); cancel(nil) }
+}
+
+// Compact cleans a partition now. See oncelog.Store.Compact.
+func (c *Catalog) Compact(ctx context.Context, tp topic.Partition, r cleaner.Request) (res cleaner.Result, err error) {
+	t, not, err := compacting{c}.target(tp)
+	switch {
+	case err != nil:
+	case tp.Internal():
+		err = fmt.Errorf("%w: the store keeps a state topic short by trimming it", cleaner.ErrNotCompacted)
+	case not == cleaner.StateUnknown:
+		err = fmt.Errorf("%w: its configuration is not known; set its cleanup policy", cleaner.ErrNotCompacted)
+	case not != "":
+		err = fmt.Errorf("%w: its cleanup policy does not include compact", cleaner.ErrNotCompacted)
+	case c.o.ReadOnly && !r.DryRun:
+		err = log.ErrReadOnly
+	default:
+		open, cancel := c.untilClose(ctx)
+		defer cancel()
+		if res, err = c.cleaner.Compact(open, t, r); errors.Is(err, context.Canceled) && ctx.Err() == nil {
+			err = log.ErrClosed
+		}
+	}
+	if err != nil {
+		return res, fmt.Errorf("compact %s: %w", tp, err)
+	}
+	return res, nil
+}
+
+// Compaction describes the compaction of a partition. See oncelog.Store.Compaction.
+func (c *Catalog) Compaction(tp topic.Partition) (cleaner.Status, error) {
+	t, not, err := compacting{c}.target(tp)
+	if err != nil || not != "" {
+		return cleaner.Status{State: not}, err
+	}
+	return c.cleaner.Status(t)
+}
+
+// CompactionMetrics returns the metrics of the cleaner.
+func (c *Catalog) CompactionMetrics() cleaner.Metrics { return c.cleaner.Metrics() }

@@ -1,0 +1,300 @@
+package cleaner
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/clock"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// Options configures a Cleaner. Package oncelog describes the fields.
+type Options struct {
+	Disabled       bool
+	MapBytes       int64
+	BytesPerSecond int64
+	Interval       time.Duration
+}
+
+// Defaults and limits of Options.
+const (
+	DefaultMapBytes = 128 << 20
+	DefaultInterval = 15 * time.Second
+	MapBytesMin     = 1 << 10
+)
+
+// Target is a partition of a compacted topic.
+type Target struct {
+	Partition storage.TopicPartition
+	Log       Log
+	Policy    Policy
+}
+
+// Store is what a Cleaner needs of the store that it works for.
+type Store interface {
+	// Targets returns the partitions that may be cleaned, in order.
+	Targets() []Target
+	// Target returns one of them as it is now, or false if it may not be cleaned any more.
+	Target(storage.TopicPartition) (Target, bool)
+	// Cleaned returns the first dirty offset that was recorded, or 0.
+	Cleaned(Target) int64
+	// SetCleaned records the first dirty offset durably.
+	SetCleaned(t Target, offset int64) error
+	// Flushes returns a number that changes whenever appends are flushed.
+	Flushes() int64
+	Report(storage.Event)
+}
+
+// Cleaner cleans the logs of a store, one at a time. It starts no goroutine, and is safe for
+// concurrent use.
+type Cleaner struct {
+	// Set by New.
+	options         Options
+	store           Store
+	clock           *clock.Clock
+	segmentBytesMax int64
+	turn            chan struct{} // holds a value during a run
+
+	mu sync.Mutex // leaf
+	// Guarded by mu.
+	running Log
+	logs    map[Log]history
+	metrics Metrics
+}
+
+// history is what became of the runs of a log.
+type history struct {
+	last     Result // of the last run that succeeded
+	err      error  // of the last run
+	failures int    // in a row
+	skips    int    // looks that pass before the next try
+	dirty    int64  // bytes, at the last look
+}
+
+// Metrics has the counters and sizes of a Cleaner.
+type Metrics struct {
+	Runs, ReadBytes, FreedBytes int64
+	DirtyBytes                  int64 // at the last look
+	Stopped                     int   // logs whose last run failed
+}
+
+// Status describes the compaction of a log. Package oncelog describes the fields.
+type Status struct {
+	State                  string
+	CleanTo                int64
+	CleanBytes, DirtyBytes int64
+	Last                   Result
+	Err                    error
+}
+
+// New returns a Cleaner for a store.
+func New(s Store, ages *clock.Clock, o Options) *Cleaner {
+	o.MapBytes, o.Interval = cmp.Or(o.MapBytes, DefaultMapBytes), cmp.Or(o.Interval, DefaultInterval)
+	return &Cleaner{options: o, store: s, clock: ages, segmentBytesMax: math.MaxInt32, turn: make(chan struct{}, 1), logs: map[Log]history{}}
+}
+
+// Interval returns the time between two calls of Look.
+func (c *Cleaner) Interval() time.Duration { return c.options.Interval }
+
+// Look cleans the logs that are due, the dirtiest first. It reports failures as events.
+func (c *Cleaner) Look(ctx context.Context) {
+	type candidate struct {
+		partition storage.TopicPartition
+		ratio     float64
+	}
+	var due []candidate
+	targets := c.store.Targets()
+	c.forgetOthers(targets)
+	for _, t := range targets {
+		if ctx.Err() != nil {
+			return
+		}
+		if ratio, isDue := c.look(ctx, t); isDue {
+			due = append(due, candidate{t.Partition, ratio})
+		}
+	}
+	slices.SortStableFunc(due, func(a, b candidate) int { return cmp.Compare(b.ratio, a.ratio) })
+	for _, d := range due {
+		if t, still := c.store.Target(d.partition); still && ctx.Err() == nil {
+			_, _ = c.Compact(ctx, t, Request{}) // its error is in the history, and was reported
+		}
+	}
+}
+
+// look reports whether a log is due. It ends an active segment that is older than the greatest lag.
+func (c *Cleaner) look(ctx context.Context, t Target) (ratio float64, due bool) {
+	waits := c.options.Disabled
+	c.update(t.Log, func(h *history) {
+		waits = waits || h.skips > 0
+		h.skips = max(h.skips-1, 0)
+	})
+	var err error
+	if !waits {
+		err = c.rollOverdue(&t)
+	}
+	v, state, failed := c.inspect(t)
+	c.update(t.Log, func(h *history) { h.dirty = v.dirtyBytes })
+	if err = cmp.Or(err, failed); waits {
+		return 0, false
+	}
+	if err != nil {
+		c.fail(ctx, t, err)
+	} else if state != StateDue { // what failed need not be done any more
+		c.update(t.Log, func(h *history) {
+			if !errors.Is(h.err, storage.ErrCorrupt) {
+				h.err, h.failures = nil, 0
+			}
+		})
+	}
+	return v.ratio(), err == nil && state == StateDue
+}
+
+func (c *Cleaner) rollOverdue(t *Target) error {
+	s, err := t.Log.State()
+	if err != nil {
+		return err
+	}
+	if late, err := c.isOverdue(t, s.Segments[len(s.Segments)-1]); !late {
+		return err
+	}
+	return t.Log.Roll()
+}
+
+// inspect surveys a log as it is now.
+func (c *Cleaner) inspect(t Target) (v survey, state string, err error) {
+	t.Policy = t.Policy.withDefaults()
+	for range restartsMax {
+		var s State
+		if s, err = t.Log.State(); err != nil {
+			break
+		}
+		if v, err = c.survey(&t, &s, false); err == nil {
+			state, err = c.state(&t, &s, &v)
+		}
+		if !errors.Is(err, segment.ErrGone) {
+			break
+		}
+	}
+	return v, state, err
+}
+
+// Compact cleans a log now. It waits for the end of another run first.
+func (c *Cleaner) Compact(ctx context.Context, t Target, req Request) (Result, error) {
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+	}
+	if ctx.Err() != nil {
+		return Result{}, context.Cause(ctx)
+	}
+	t.Policy = t.Policy.withDefaults()
+	if req.DryRun {
+		return c.clean(ctx, t, req)
+	}
+	c.update(t.Log, func(*history) { c.running = t.Log })
+	res, err := c.clean(ctx, t, req)
+	c.update(t.Log, func(h *history) {
+		c.running = nil
+		c.metrics.ReadBytes += res.BytesRead
+		c.metrics.FreedBytes += max(res.BytesBefore-res.BytesAfter, 0)
+		if err == nil && res.Rounds > 0 {
+			c.metrics.Runs++
+			*h = history{last: res}
+		}
+	})
+	if err != nil {
+		c.fail(ctx, t, err)
+	} else if res.Rounds > 0 {
+		c.store.Report(storage.Event{Kind: storage.EventCompacted, Partition: t.Partition, From: res.From, To: res.To,
+			Bytes: res.BytesBefore - res.BytesAfter, Count: int(res.RecordsRemoved)})
+	}
+	return res, err
+}
+
+// skipsMax limits the looks between two tries of a log whose runs fail.
+const skipsMax = 63
+
+// fail notes the error of a log, unless it was only interrupted. The first of a series is reported.
+func (c *Cleaner) fail(ctx context.Context, t Target, err error) {
+	if _, closed := t.Log.State(); closed != nil || ctx.Err() != nil || errors.Is(err, ErrNotCompacted) || errors.Is(err, segment.ErrGone) {
+		return
+	}
+	var news bool
+	c.update(t.Log, func(h *history) {
+		news = h.err == nil || errors.Is(err, storage.ErrCorrupt) != errors.Is(h.err, storage.ErrCorrupt)
+		h.err, h.skips = err, min(1<<min(h.failures, 8)-1, skipsMax)
+		h.failures++
+	})
+	if news {
+		c.store.Report(storage.Event{Kind: storage.EventCompactionFailed, Partition: t.Partition, Err: err})
+	}
+}
+
+// update changes the history of a log, with mu held.
+func (c *Cleaner) update(l Log, change func(*history)) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := c.logs[l]
+	change(&h)
+	c.logs[l] = h
+}
+
+// forgetOthers removes the histories of logs that are no targets any more.
+func (c *Cleaner) forgetOthers(targets []Target) {
+	present := make(map[Log]bool, len(targets))
+	for _, t := range targets {
+		present[t.Log] = true
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.DeleteFunc(c.logs, func(l Log, _ history) bool { return !present[l] })
+}
+
+// Status describes the compaction of a log.
+func (c *Cleaner) Status(t Target) (Status, error) {
+	v, state, err := c.inspect(t)
+	if _, closed := t.Log.State(); closed != nil {
+		return Status{}, fmt.Errorf("describe the compaction of %s: %w", t.Partition, closed)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	h := c.logs[t.Log]
+	s := Status{State: state, CleanTo: v.from, CleanBytes: v.cleanBytes, DirtyBytes: v.dirtyBytes, Last: h.last, Err: cmp.Or(h.err, err)}
+	switch {
+	case s.Err != nil:
+		s.State = StateFailed
+	case c.running == t.Log:
+		s.State = StateRunning
+	case c.options.Disabled:
+		s.State = StateDisabled
+	}
+	return s, nil
+}
+
+// Metrics returns the current metrics.
+func (c *Cleaner) Metrics() Metrics {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	m := c.metrics
+	for _, h := range c.logs {
+		if m.DirtyBytes += h.dirty; h.err != nil {
+			m.Stopped++
+		}
+	}
+	return m
+}
+
+// Wait returns when no run is in progress. The contexts of all runs must have ended.
+func (c *Cleaner) Wait() {
+	c.turn <- struct{}{}
+	<-c.turn
+}

@@ -1,0 +1,25 @@
+// Package cleaner compacts logs by Kafka's rules: of each key it keeps the newest record, and
+// every record keeps its offset.
+//
+// A run cleans one log, in as many rounds as its keys need. A round has two passes:
+//
+//	map      reads the dirty part, and notes the newest offset of each key      mapping.go, keymap.go
+//	rewrite  reads the log from its start, and replaces segments, oldest first  rewrite.go, filter.go
+//
+// A Cleaner decides which logs are due (survey.go), runs one at a time, and remembers what became
+// of them. The Log makes the replacement safe against crashes, readers and its other operations.
+//
+// # What stays true
+//
+//   - A record is removed only for a newer one that is committed, undamaged and on the device.
+//   - A tombstone gets its horizon only after the older records of its key are gone.
+//   - A marker gets its horizon only after all batches of its transaction are gone.
+//   - The last batch of each producer and of each segment stays, if need be without records. So
+//     a cleaned segment ends where the next one begins, and a missing segment shows.
+//
+// # Memory
+//
+// The key map takes at most Options.MapBytes. Buffers take about 12 MiB, and the indexes of the
+// segment that is written as much as those of an active one. A batch of more than 4 MiB, stored
+// or decompressed, takes up to four times its size while it is rewritten.
+package cleaner

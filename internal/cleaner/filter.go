@@ -1,0 +1,265 @@
+package cleaner
+
+import (
+	"encoding/binary"
+	"math"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// rules are what a round knows when it begins to rewrite.
+type rules struct {
+	keys      *keyMap
+	from, end int64 // keys has the records in [from, end)
+	horizon   int64 // ms: for tombstones and markers that get one
+	expired   int64 // ms: horizons up to this one have passed
+	last      lastBatches
+}
+
+// lastBatches has the batch that holds the state of each producer, by its id.
+type lastBatches map[int64]lastBatch
+
+type lastBatch struct {
+	offset int64 // its last one; -1: the producer has only a marker in this epoch
+	epoch  int16
+}
+
+func newLastBatches(producers []storage.ProducerInfo) lastBatches {
+	l := make(lastBatches, len(producers))
+	for _, p := range producers {
+		l[p.Producer.ID] = lastBatch{p.LastOffset, p.Producer.Epoch}
+	}
+	return l
+}
+
+// has reports whether the state of a producer could not be rebuilt without the batch.
+func (l lastBatches) has(b batch.Batch) bool {
+	p, known := l[b.ProducerID()]
+	if !known || plant.Enabled && plant.Is(plant.LastBatchDropped) {
+		return false
+	}
+	return p.offset == b.LastOffset() || p.offset < 0 && b.IsControl() && b.ProducerEpoch() == p.epoch
+}
+
+// filter decides what stays of each batch of a log. It sees them in order, from the first segment
+// on, and does no I/O.
+type filter struct {
+	rules
+	written map[int64]struct{} // producers with a transactional batch since their last marker
+	// unmapped is set if a tombstone below from has no horizon. Then that part was never cleaned.
+	unmapped bool
+
+	records               recordReader
+	kept, retimed, packed scratch
+	empty                 [batch.HeaderSize]byte
+}
+
+func (f *filter) begin(r rules) { f.rules, f.written, f.unmapped = r, map[int64]struct{}{}, false }
+
+func (f *filter) close() {
+	for _, s := range []*scratch{&f.records.unpacked, &f.kept, &f.retimed, &f.packed} {
+		s.close()
+	}
+}
+
+// isEnding reports whether a control batch follows batches of its transaction.
+func (f *filter) isEnding(b batch.Batch) bool {
+	_, written := f.written[b.ProducerID()]
+	return written
+}
+
+// apply returns what stays of a batch: b itself, other bytes that are valid until the next call, or
+// nil. With stays at least its header does.
+func (f *filter) apply(b batch.Batch, stays bool) (out batch.Batch, err error) {
+	if b.IsControl() {
+		out, err = f.control(b)
+	} else {
+		if b.IsTransactional() {
+			f.written[b.ProducerID()] = struct{}{}
+		}
+		out, err = f.data(b)
+	}
+	switch {
+	case out != nil || err != nil:
+		return out, err
+	case !stays && !f.last.has(b):
+		return nil, nil
+	case b.RecordCount() == 0:
+		return b, nil
+	}
+	copy(f.empty[:], b)
+	setHeader(f.empty[:], b.Attributes()&^(attrCodec|attrHorizon), batch.None, b.MaxTimestamp(), 0)
+	return f.empty[:], nil
+}
+
+// control decides on a control batch. Its record is never compared with the keys of others.
+func (f *filter) control(b batch.Batch) (batch.Batch, error) {
+	_, isMarker, err := batch.ReadMarker(b)
+	needed := f.isEnding(b) && !(plant.Enabled && plant.Is(plant.MarkerBeforeData))
+	if isMarker {
+		delete(f.written, b.ProducerID())
+	}
+	switch {
+	case err != nil:
+		return nil, err
+	case b.BaseOffset() >= f.end:
+		return b, nil
+	case b.RecordCount() == 0:
+		return nil, nil
+	case needed || !isMarker || b.HasDeleteHorizon() && !f.hasExpired(b):
+		return b, nil
+	case b.HasDeleteHorizon():
+		return nil, nil
+	}
+	if err := f.records.reset(b); err != nil {
+		return nil, err
+	}
+	return f.encode(b, &selection{body: f.records.body, count: b.RecordCount(), maxTimestamp: b.MaxTimestamp()}, true)
+}
+
+func (f *filter) hasExpired(b batch.Batch) bool {
+	return b.HasDeleteHorizon() && b.BaseTimestamp() <= f.expired || plant.Enabled && plant.Is(plant.TombstoneEarly) && !b.IsControl()
+}
+
+// data decides on a batch of records.
+func (f *filter) data(b batch.Batch) (batch.Batch, error) {
+	first, last := b.BaseOffset(), b.LastOffset()
+	switch {
+	case first >= f.end:
+		return b, nil
+	case b.RecordCount() == 0, first >= f.from && last < f.end && !f.keys.anyNewest(first, last):
+		return nil, nil // aborted batches are among these: their records are not in the map
+	}
+	s, err := f.choose(b)
+	if err != nil || s.count == 0 {
+		return nil, err
+	}
+	horizon := s.tombstones && !b.HasDeleteHorizon() && last < f.end
+	if horizon && last < f.from {
+		f.unmapped, horizon = true, false
+	}
+	if s.count == b.RecordCount() && !horizon {
+		return b, nil
+	}
+	return f.encode(b, &s, horizon)
+}
+
+// selection is the records of a batch that stay.
+type selection struct {
+	body         []byte
+	count        int32
+	maxTimestamp int64
+	tombstones   bool
+}
+
+// choose selects the records of a batch. It copies none if all stay.
+func (f *filter) choose(b batch.Batch) (s selection, err error) {
+	if err := f.records.reset(b); err != nil {
+		return s, err
+	}
+	body, base, expired := f.records.body, b.BaseOffset(), f.hasExpired(b)
+	if s.body, err = f.kept.take(len(body)); err != nil {
+		return s, err
+	}
+	s.maxTimestamp = math.MinInt64
+	for uncopied := int32(0); ; { // the records from there on stay
+		records, err := f.records.next()
+		if len(records) == 0 {
+			if uncopied == 0 {
+				s.body = body
+			} else {
+				s.body = append(s.body, body[uncopied:]...)
+			}
+			return s, err
+		}
+		if base < f.from && f.keys.keys > 0 {
+			f.keys.hash(records, body)
+		}
+		for i := range records {
+			e := &records[i]
+			if !f.keeps(e, base+int64(e.offsetDelta), expired) {
+				if uncopied < e.start {
+					s.body = append(s.body, body[uncopied:e.start]...)
+				}
+				uncopied = e.end
+				continue
+			}
+			s.count++
+			s.maxTimestamp, s.tombstones = max(s.maxTimestamp, b.BaseTimestamp()+e.timestampDelta), s.tombstones || e.tombstone
+		}
+	}
+}
+
+// keeps reports whether a record stays. expired is about the horizon of its batch.
+func (f *filter) keeps(e *record, offset int64, expired bool) bool {
+	switch {
+	case offset >= f.end:
+		return true
+	case e.keyStart < 0 || e.tombstone && expired:
+		return false
+	case offset >= f.from:
+		return f.keys.isNewest(offset)
+	}
+	return f.keys.keys == 0 || !f.keys.has(e.digest)
+}
+
+// encode returns the batch b with only the selected records, and with the horizon if that is set.
+// The horizon takes the place of the base timestamp.
+func (f *filter) encode(b batch.Batch, s *selection, horizon bool) (out batch.Batch, err error) {
+	attributes, baseTimestamp, body := b.Attributes(), b.BaseTimestamp(), s.body
+	if horizon {
+		attributes, baseTimestamp = attributes|attrHorizon, f.horizon
+		if body, err = f.retime(b, s); err != nil {
+			return nil, err
+		}
+	}
+	if out, err = f.packed.take(batch.HeaderSize + len(body) + len(body)/4 + 1024); err != nil { // more than any codec needs
+		return nil, err
+	}
+	if out, err = batch.Compress(append(out, b[:batch.HeaderSize]...), body, b.Codec(), 0); err != nil {
+		return nil, err
+	}
+	if b.Timestamps() == batch.LogAppendTime {
+		s.maxTimestamp = b.MaxTimestamp()
+	}
+	setHeader(out, attributes, baseTimestamp, s.maxTimestamp, s.count)
+	return out, nil
+}
+
+// retime returns the selected records with timestamps relative to the horizon.
+func (f *filter) retime(b batch.Batch, s *selection) ([]byte, error) {
+	body, err := f.retimed.take(len(s.body) + int(s.count)*retimeGrowth)
+	if err != nil {
+		return nil, err
+	}
+	f.records.resetTo(s.body, s.count, b.LastOffsetDelta())
+	for shift := b.BaseTimestamp() - f.horizon; ; {
+		records, err := f.records.next()
+		if len(records) == 0 {
+			return body, err
+		}
+		for i := range records {
+			body = records[i].appendRetimed(body, s.body, records[i].timestampDelta+shift)
+		}
+	}
+}
+
+// Bits of the attributes of a batch.
+const (
+	attrCodec   = 0x07
+	attrHorizon = 0x40
+)
+
+// setHeader sets the fields of a batch that compaction changes, its length and its checksum.
+// Package batch has a drawing of their positions.
+func setHeader(b batch.Batch, attributes int16, baseTimestamp, maxTimestamp int64, records int32) {
+	const posLength, posCRC, posAttributes, posBaseTimestamp, posMaxTimestamp, posRecordCount = 8, 17, 21, 27, 35, 57
+	binary.BigEndian.PutUint32(b[posLength:], uint32(len(b)-batch.OverheadSize))
+	binary.BigEndian.PutUint16(b[posAttributes:], uint16(attributes))
+	binary.BigEndian.PutUint64(b[posBaseTimestamp:], uint64(baseTimestamp))
+	binary.BigEndian.PutUint64(b[posMaxTimestamp:], uint64(maxTimestamp))
+	binary.BigEndian.PutUint32(b[posRecordCount:], uint32(records))
+	binary.BigEndian.PutUint32(b[posCRC:], batch.CRC(b))
+}

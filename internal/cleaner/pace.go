@@ -1,0 +1,79 @@
+package cleaner
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// stepBytes is how much is read and written between two looks at context, clock and progress.
+	stepBytes = 1 << 20
+	// pauseFactor is how many times as long as it has worked the cleaner pauses while appends are
+	// flushed. pauseMax limits one such pause, since a step may have waited for something else.
+	pauseFactor = 3
+	pauseMax    = 100 * time.Millisecond
+	// busyFor is how long after a flush more are expected.
+	busyFor = 100 * time.Millisecond
+)
+
+// pace counts the bytes of a run, reports its progress, and slows it down.
+type pace struct {
+	ctx      context.Context
+	limit    int64        // Options.BytesPerSecond; negative: no pauses
+	flushes  func() int64 // see Store
+	progress func(done, total int64)
+
+	done, total int64 // bytes read
+	pending     int64 // bytes read and written in this step
+	began       time.Time
+	flushed     int64
+	busyUntil   time.Time
+}
+
+func (p *pace) read(n int) error {
+	p.done += int64(n)
+	return p.wrote(n)
+}
+
+func (p *pace) wrote(n int) error {
+	if p.pending += int64(n); p.pending < stepBytes && (p.limit <= 0 || p.pending < p.limit/10) {
+		return nil
+	}
+	return p.step()
+}
+
+// step ends a step, and returns an error if the run must end.
+func (p *pace) step() error {
+	if p.progress != nil {
+		p.total = max(p.total, p.done)
+		p.progress(p.done, p.total)
+	}
+	if pause := p.pause(time.Now()); pause > 0 {
+		timer := time.NewTimer(pause)
+		select {
+		case <-timer.C:
+		case <-p.ctx.Done():
+			timer.Stop()
+		}
+	}
+	p.pending, p.began = 0, time.Now()
+	return context.Cause(p.ctx)
+}
+
+// pause returns how long to wait after the step that ends now.
+func (p *pace) pause(now time.Time) time.Duration {
+	worked := now.Sub(p.began)
+	switch {
+	case p.limit < 0:
+		return 0
+	case p.limit > 0:
+		return time.Duration(float64(p.pending)/float64(p.limit)*float64(time.Second)) - worked
+	}
+	if flushed := p.flushes(); flushed != p.flushed {
+		p.flushed, p.busyUntil = flushed, now.Add(busyFor)
+	}
+	if now.Before(p.busyUntil) {
+		return min(pauseFactor*worked, pauseMax)
+	}
+	return 0
+}

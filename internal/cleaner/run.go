@@ -1,0 +1,142 @@
+package cleaner
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/segment"
+)
+
+// Request is how a run differs from one in the background. Package oncelog describes the fields.
+type Request struct {
+	DryRun   bool
+	Active   bool
+	Progress func(done, total int64)
+}
+
+// Result is what a run did. Package oncelog describes the fields.
+type Result struct {
+	From, To                int64
+	Rounds                  int
+	BytesBefore, BytesAfter int64
+	BytesRead, BytesWritten int64
+	RecordsRemoved          int64
+	Finished                time.Time
+	Took                    time.Duration
+}
+
+// run is one cleaning of a log.
+type run struct {
+	Target
+	Request
+	cleaner         *Cleaner
+	ctx             context.Context
+	segmentBytesMax int64 // no replacement is larger
+
+	pace    pace
+	filter  filter
+	counted int64 // of a dry run: the end of its last round
+	freed   int64
+	result  Result
+}
+
+// restartsMax is how often a run continues after retention or a deletion removed its segments.
+const restartsMax = 8
+
+// clean runs rounds until everything is clean that may be cleaned at its start. After an error the
+// result has what was done until then.
+func (c *Cleaner) clean(ctx context.Context, t Target, req Request) (Result, error) {
+	r := &run{Target: t, Request: req, cleaner: c, ctx: ctx, segmentBytesMax: c.segmentBytesMax}
+	defer r.filter.close()
+	began := time.Now()
+	err := r.rounds()
+	if err == nil && req.Progress != nil {
+		req.Progress(r.pace.done, r.pace.done)
+	}
+	res := &r.result
+	res.BytesAfter, res.BytesRead = res.BytesBefore-r.freed, r.pace.done
+	res.Finished, res.Took = time.UnixMilli(c.clock.Now()), time.Since(began)
+	return *res, err
+}
+
+func (r *run) rounds() error {
+	s, err := r.begin()
+	if err != nil {
+		return err
+	}
+	v, err := r.cleaner.survey(&r.Target, &s, r.DryRun && r.Active)
+	if err != nil {
+		return err
+	}
+	from, limit := min(v.from, v.bound), max(v.limit, min(v.from, v.bound))
+	r.result.From, r.result.To, r.result.BytesBefore = from, from, s.size(len(s.Segments))
+	for restarts := 0; limit > s.Segments[0].Base; {
+		end, err := r.round(&s, max(from, s.Segments[0].Base), limit)
+		if errors.Is(err, segment.ErrGone) && restarts < restartsMax {
+			restarts, end = restarts+1, from
+		} else if err != nil || end == limit {
+			return err
+		}
+		now, err := r.Log.State()
+		if err != nil {
+			return err
+		}
+		from, s.Segments = end, now.Segments
+	}
+	return nil
+}
+
+// begin returns the state that bounds the run.
+func (r *run) begin() (s State, err error) {
+	if r.Active && !r.DryRun {
+		if err := r.Log.Roll(); err != nil {
+			return s, err
+		}
+	}
+	if r.DryRun {
+		s, err = r.Log.State()
+	} else {
+		s, err = r.Log.Secure(r.ctx)
+	}
+	c := r.cleaner
+	r.pace = pace{ctx: r.ctx, limit: c.options.BytesPerSecond, flushes: c.store.Flushes, progress: r.Progress, began: time.Now(), flushed: c.store.Flushes()}
+	return s, err
+}
+
+// round cleans the log with as many keys of [from, limit) as fit into the map. It returns the first
+// offset that is dirty afterwards.
+func (r *run) round(s *State, from, limit int64) (int64, error) {
+	c := r.cleaner
+	r.pace.total = max(r.pace.total, r.pace.done+s.bytes(from, limit)+s.size(s.below(limit)))
+	keys, err := newKeyMap(c.options.MapBytes, limit-from)
+	if err != nil {
+		return 0, err
+	}
+	defer keys.close()
+	end, err := r.mapKeys(s, keys, from, limit)
+	if err != nil {
+		return 0, err
+	}
+	producers, err := r.Log.Prepare(r.ctx, s.endOf(s.below(end)-1), r.DryRun)
+	if err != nil {
+		return 0, err
+	}
+	age := r.Policy.TombstoneAge
+	r.filter.begin(rules{keys: keys, from: from, end: end, last: newLastBatches(producers),
+		horizon: c.clock.Now() + age.Milliseconds(), expired: c.clock.Ago(age) + age.Milliseconds()})
+	if err := r.rewrite(s, end); err != nil {
+		return 0, err
+	}
+	r.result.Rounds++
+	if r.DryRun {
+		r.result.To, r.counted = end, end
+		return end, nil
+	}
+	if r.filter.unmapped {
+		end = s.Segments[0].Base
+		r.result.From = end
+	}
+	r.result.To = end
+	return end, c.store.SetCleaned(r.Target, end)
+}

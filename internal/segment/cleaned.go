@@ -1,0 +1,134 @@
+package segment
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+const (
+	// cleanedBufferBytes is the size of the writes of a Cleaned. Each starts for the device at once, so
+	// a flush of appends waits behind little of it.
+	cleanedBufferBytes = 256 << 10
+	// spareBytes is the space that a Cleaned leaves to appends, or 1/spareShare of a smaller device.
+	spareBytes = 64 << 20
+	spareShare = 16
+)
+
+// Cleaned is a segment that is written to replace others. Its files have the suffix .cleaned. Only
+// CreateCleaned uses their names. It is not safe for concurrent use.
+type Cleaned struct {
+	Base int64
+
+	files   [KindSnapshot]vfs.File
+	indexer *Indexer
+	txns    *index.Txn
+	buffer  []byte // the last bytes, which are not written yet
+	size    int64
+	next    int64
+}
+
+// CreateCleaned creates the files of a Cleaned. After an error, call RemoveUnfinished.
+func CreateCleaned(env *Environment, base int64, indexInterval int) (c *Cleaned, err error) {
+	c = &Cleaned{Base: base, next: base, txns: index.NewTxn(base), indexer: NewIndexer(base, index.NewOffset(base), index.NewTime(base), int64(indexInterval))}
+	for k := range c.files {
+		f, err := env.FS.OpenFile(env.path(base, Kind(k), SuffixCleaned), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+		if err != nil {
+			c.Abandon()
+			return nil, NoSpace(err)
+		}
+		c.files[k] = f
+	}
+	return c, nil
+}
+
+func (e *Environment) path(base int64, k Kind, suffix Suffix) string {
+	return filepath.Join(e.Dir, Name{Offset: base, Kind: k, Suffix: suffix}.String())
+}
+
+// Size returns the size of the batches so far.
+func (c *Cleaned) Size() int64 { return c.size }
+
+// Next returns the offset after the last batch.
+func (c *Cleaned) Next() int64 { return c.next }
+
+// Append adds a batch. Errors: ErrNoSpace, also if the device is nearly full; those of the file.
+func (c *Cleaned) Append(b batch.Batch) error {
+	if err := c.indexer.Add(b.LastOffset(), b.MaxTimestamp(), c.size, len(b)); err != nil {
+		return err
+	}
+	c.next = b.NextOffset()
+	for len(b) > 0 {
+		n := min(len(b), cleanedBufferBytes-len(c.buffer))
+		c.buffer, c.size, b = append(c.buffer, b[:n]...), c.size+int64(n), b[n:]
+		if len(c.buffer) == cleanedBufferBytes {
+			if err := c.write(); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// AddAborted adds an entry to the index of aborted transactions.
+func (c *Cleaned) AddAborted(t index.AbortedTxn) error { return c.txns.Append(t) }
+
+// write writes the buffer. A replacement that is smaller than one buffer may use the spare space.
+func (c *Cleaned) write() error {
+	f, n := c.files[KindLog], int64(len(c.buffer))
+	if free, total, known := vfs.Space(f); known && c.size >= cleanedBufferBytes && free-n < min(spareBytes, total/spareShare) {
+		return fmt.Errorf("%w: write %s: the last %d bytes of the device are left to appends", ErrNoSpace, f.Name(), free)
+	}
+	_, err := f.WriteAt(c.buffer, c.size-n)
+	if c.buffer = c.buffer[:0]; err == nil && n == cleanedBufferBytes {
+		err = vfs.StartSync(f, c.size-n, n)
+	}
+	return NoSpace(err)
+}
+
+// Finish writes the rest and the indexes, syncs the files and closes them. The segment gets the
+// time of the last one that it replaces, by which records without timestamps age.
+func (c *Cleaned) Finish(modified time.Time) error {
+	if err := errors.Join(c.write(), c.indexer.Finish()); err != nil {
+		return err
+	}
+	if err := vfs.SetModified(c.files[KindLog], modified); err != nil {
+		return err
+	}
+	for k, content := range [KindSnapshot][]byte{KindOffsetIndex: c.indexer.Offsets.AppendTo(nil, 0),
+		KindTimeIndex: c.indexer.TimeIndex.AppendTo(nil, 0), KindTxnIndex: c.txns.AppendTo(nil, 0)} {
+		f, err := c.files[k], error(nil)
+		if len(content) > 0 {
+			_, err = f.WriteAt(content, 0)
+		}
+		if err == nil && c.has(Kind(k)) && !(plant.Enabled && plant.Is(plant.CleanedUnsynced)) {
+			err = f.Sync()
+		}
+		c.files[k] = nil
+		if err = errors.Join(err, f.Close()); err != nil {
+			return NoSpace(err)
+		}
+	}
+	return nil
+}
+
+// has reports whether the segment keeps the file of a kind. As in Kafka, an empty index of aborted
+// transactions has none.
+func (c *Cleaned) has(k Kind) bool { return k != KindTxnIndex || c.txns.Len() > 0 }
+
+// Abandon closes the files that are still open.
+func (c *Cleaned) Abandon() {
+	for k, f := range c.files {
+		if f != nil {
+			_ = f.Close() // nothing of it is used
+			c.files[k] = nil
+		}
+	}
+}

@@ -1,0 +1,72 @@
+package topicconfig
+
+import (
+	"cmp"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/catalog"
+)
+
+// compactionFields are the keys of the cleaner. Earlier releases stored their values in the settings
+// only; see record.Compaction.
+var compactionFields = []field{
+	{"delete.retention.ms", true,
+		func(c *Config, v string) { c.TombstoneAge = cmp.Or(limit(v), longest) },
+		func(c *Config) string { return limitText(c.TombstoneAge, "") }},
+	{lagMinKey, true,
+		func(c *Config, v string) {
+			c.CompactionLagMin = time.Duration(min(number(v), longest.Milliseconds())) * time.Millisecond
+		},
+		func(c *Config) string { return limitText(c.CompactionLagMin, "") }},
+	{lagMaxKey, true,
+		func(c *Config, v string) { c.CompactionLagMax = limit(v) },
+		func(c *Config) string { return limitText(c.CompactionLagMax, "") }},
+	{"min.cleanable.dirty.ratio", true, writeRatio, readRatioField},
+}
+
+// leastRatio stands for Kafka's ratio 0, since 0 is the default in the store.
+const leastRatio = math.SmallestNonzeroFloat64
+
+func writeRatio(c *Config, value string) {
+	ratio, _ := strconv.ParseFloat(value, 64) // Parse has checked it
+	c.DirtyRatioMin = max(ratio, leastRatio)
+}
+
+func readRatioField(c *Config) string {
+	switch c.DirtyRatioMin {
+	case 0:
+		return ""
+	case leastRatio:
+		return "0.0"
+	}
+	text, _ := readRatio(strconv.FormatFloat(c.DirtyRatioMin, 'g', -1, 64)) // the store takes only ratios
+	return text
+}
+
+// hasCompaction reports whether a field of the cleaner is set.
+func hasCompaction(c *Config) bool {
+	return c.TombstoneAge != 0 || c.CompactionLagMin != 0 || c.CompactionLagMax != 0 || c.DirtyRatioMin != 0
+}
+
+// Compaction returns the cleanup policy of a topic and the fields of the cleaner as they are in effect,
+// and whether the policy is known. defaults has the values for a topic that follows no others.
+func Compaction(t *Topic, defaults Config) (c Config, known bool) {
+	policy, known := Cleanup(t)
+	if !known || policy&catalog.CleanupCompact == 0 {
+		return Config{Cleanup: policy}, known
+	}
+	s := Of(t)
+	r, recorded := readRecord(&t.Config)
+	if c = defaults; recorded {
+		c = r.effect()
+	}
+	for _, f := range compactionFields {
+		if value, set := s.Configs[f.name]; set {
+			f.write(&c, value)
+		}
+	}
+	c.Cleanup = policy
+	return c, true
+}

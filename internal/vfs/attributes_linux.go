@@ -1,0 +1,33 @@
+package vfs
+
+import (
+	"errors"
+	"time"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+// Space implements the function Space.
+func (f *machineFile) Space() (free, total int64, known bool) {
+	var s unix.Statfs_t
+	if err := f.control(func(fd int) error { return unix.Fstatfs(fd, &s) }); err != nil || s.Blocks == 0 {
+		return 0, 0, false
+	}
+	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), true
+}
+
+// SetModified implements the function SetModified. It does nothing where that is not allowed.
+func (f *machineFile) SetModified(t time.Time) error {
+	times := [2]unix.Timespec{{Nsec: unix.UTIME_OMIT}, unix.NsecToTimespec(t.UnixNano())}
+	err := f.control(func(fd int) error { // futimens: the wrappers of package unix need a name
+		if _, _, errno := unix.Syscall6(unix.SYS_UTIMENSAT, uintptr(fd), 0, uintptr(unsafe.Pointer(&times)), 0, 0, 0); errno != 0 {
+			return errno
+		}
+		return nil
+	})
+	if errors.Is(err, errors.ErrUnsupported) || errors.Is(err, unix.EPERM) {
+		return nil
+	}
+	return f.pathError("set the time of", err)
+}

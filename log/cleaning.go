@@ -1,0 +1,179 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/cleaner"
+	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// cleaning is a log as its cleaner sees it; cleaner.Log describes the methods. Those that change
+// files are in swap.go. One goroutine at a time may clean a log.
+type cleaning struct{ log *Log }
+
+// Cleaning returns what the cleaner needs of the log.
+func (h held) Cleaning() cleaner.Log { return cleaning(h) }
+
+// CompactedTo returns the offset below which a cleaner may have removed or rewritten batches, or 0.
+// It is durable before they are.
+func (h held) CompactedTo() int64 {
+	return max(h.log.swaps.rewritten.Load(), h.log.gaps.source.Gaps.CompactedTo)
+}
+
+func (c cleaning) State() (cleaner.State, error) {
+	l := c.log
+	if l.life.ended() {
+		return cleaner.State{}, ErrClosed
+	}
+	f, config := l.Frontiers(), l.config.Load()
+	s := cleaner.State{Segments: l.view.Load().segments, Stable: f.LastStable, End: f.HighWatermark, Known: max(l.opening.end, l.swaps.rewritten.Load()),
+		SegmentBytes: config.SegmentBytes, IndexIntervalBytes: config.IndexIntervalBytes, IndexBytesMax: config.IndexBytesMax}
+	if len(s.Segments) == 0 { // a read-only log before its recovery
+		s.Segments = []*segment.Segment{segment.OpenSealed(l.env, segment.SegmentFiles{Base: f.LogEnd})}
+	}
+	return s, nil
+}
+
+// secureTries limits the checkpoints of Secure. One falls short if a segment was rolled meanwhile.
+const secureTries = 16
+
+// Secure moves the recorded recovery point beyond all visible records. So the markers of the
+// transactions below the last stable offset are durable too.
+func (c cleaning) Secure(ctx context.Context) (cleaner.State, error) {
+	l := c.log
+	s, err := c.State()
+	if err == nil {
+		err = c.locked(ctx, c.tidy)
+	}
+	if plant.Enabled && plant.Is(plant.CleanedAhead) && err == nil {
+		return s, c.locked(ctx, l.sealAll)
+	}
+	for try := 0; err == nil; try++ {
+		if try == secureTries {
+			return s, fmt.Errorf("no checkpoint of %s has reached offset %d", l.o.Partition, s.End)
+		}
+		if err = l.Sync(ctx); err != nil {
+			break
+		}
+		secured := false
+		err = c.locked(ctx, func() error {
+			points, err := l.checkpoint(ctx)
+			if err != nil {
+				return err
+			}
+			secured = points.RecoveryPoint >= s.End && !slices.ContainsFunc(s.Segments[:len(s.Segments)-1], c.awaitsSeal)
+			return l.record(ctx, points)
+		})
+		if secured {
+			break
+		}
+	}
+	return s, err
+}
+
+// awaitsSeal reports whether a rolled segment is still written to.
+func (c cleaning) awaitsSeal(s *segment.Segment) bool {
+	c.log.appendMu.Lock()
+	defer c.log.appendMu.Unlock()
+	return slices.ContainsFunc(c.log.sealing, func(w sealing) bool { return w.segment == s })
+}
+
+// locked calls do with maintainMu held, if the log takes appends. Names in the directory are used
+// only in this way: once the log is closed, they may belong to another topic.
+func (c cleaning) locked(ctx context.Context, do func() error) error {
+	if err := ctxlock.Lock(ctx, &c.log.maintainMu); err != nil {
+		return err
+	}
+	defer c.log.maintainMu.Unlock()
+	if err := c.log.writable(); err != nil {
+		return err
+	}
+	return do()
+}
+
+func (c cleaning) Prepare(ctx context.Context, end int64, dry bool) (producers []producerstate.Info, err error) {
+	l := c.log
+	if dry {
+		return l.Producers(), nil
+	}
+	err = c.locked(ctx, func() (err error) {
+		if producers, err = c.anchor(end); err != nil || end <= l.swaps.rewritten.Load() {
+			return err
+		}
+		if err := logscan.WriteRewritten(l.o.FS, l.o.Dir, end); err != nil {
+			return err
+		}
+		l.swaps.rewritten.Store(end)
+		return nil
+	})
+	return producers, err
+}
+
+// anchor returns the producers of the newest snapshot that no crash or truncation removes, and
+// writes one if there is none from end on. Older ones are removed with their segments: a replay
+// from there could miss a marker.
+func (c cleaning) anchor(end int64) ([]producerstate.Info, error) {
+	l := c.log
+	safe := max(min(l.recoveryPoint, l.truncatedFrom()), end)
+	for written := false; ; {
+		i, _ := slices.BinarySearch(l.snapshots.offsets, safe+1)
+		if i == 0 || l.snapshots.offsets[i-1] < end {
+			if written {
+				return nil, fmt.Errorf("the producer snapshot of %s at offset %d cannot be read back", l.o.Partition, end)
+			}
+			if err := l.snapshotAt(end); err != nil {
+				return nil, err
+			}
+			written = true
+			continue
+		}
+		at := l.snapshots.offsets[i-1]
+		b, err := vfs.ReadFile(l.o.FS, l.snapshots.path(at), logscan.SnapshotMax)
+		if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
+			return nil, err
+		}
+		producers, err := producerstate.ReadSnapshot(b)
+		if err == nil {
+			return producers, nil
+		}
+		l.event(Event{Kind: EventSnapshotBad, File: l.snapshots.path(at), From: at, Err: err})
+		if err := l.snapshots.remove(at); err != nil {
+			return nil, err
+		}
+	}
+}
+
+func (c cleaning) Aborted(from, upper int64) ([]index.AbortedTxn, error) {
+	return c.log.Aborted(from, upper)
+}
+
+func (c cleaning) CheckGap(from int64, s *segment.Segment) error {
+	v := c.log.view.Load()
+	if i := v.find(s.Base); i > 0 && v.segments[i] == s {
+		return c.log.checkGap(v, i, from)
+	}
+	return segment.ErrGone
+}
+
+func (c cleaning) Modified(s *segment.Segment) (time.Time, error) {
+	info, err := c.log.o.FS.Stat(s.Path(segment.KindLog))
+	if err == nil {
+		return info.ModTime(), nil
+	}
+	if !slices.Contains(c.log.view.Load().segments, s) {
+		err = segment.ErrGone
+	}
+	return time.Time{}, err
+}
+
+func (c cleaning) Roll() error { return c.log.Roll() }

@@ -1,0 +1,156 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/cleaner"
+	"github.com/oncelog/oncelog/internal/segment"
+)
+
+// swaps owns what a log knows of the replacement of its segments by cleaned ones.
+type swaps struct {
+	rewritten atomic.Int64 // segments below may have been replaced; durable before they are
+	// mu is held from the decision on a swap to its end, after maintainMu. A copy that begins waits
+	// for it.
+	mu sync.Mutex
+	// unfinished is a swap that readers see, and whose files do not have their final names yet.
+	// Guarded by maintainMu.
+	unfinished *segment.Swap
+}
+
+// finish completes the unfinished swap, if there is one. The caller must hold maintainMu.
+func (s *swaps) finish() error {
+	if s.unfinished == nil {
+		return nil
+	}
+	if err := s.unfinished.Finish(); err != nil {
+		return err
+	}
+	s.unfinished = nil
+	return nil
+}
+
+// await returns when no swap is in progress.
+func (s *swaps) await() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+}
+
+// tidy leaves no file of an earlier swap. The caller must hold maintainMu.
+func (c cleaning) tidy() error {
+	if err := c.log.swaps.finish(); err != nil {
+		return c.failed(err)
+	}
+	return c.failed(segment.RemoveUnfinished(c.log.env))
+}
+
+// failed returns the error of a change of names. A full device and a lack of descriptors only stop
+// the cleaner. After any other error it is not known what the directory has, so appends are disabled.
+func (c cleaning) failed(err error) error {
+	if err == nil || passing(err) {
+		return err
+	}
+	return c.log.latchAndReport("replace segments of", err)
+}
+
+func (c cleaning) Create(ctx context.Context, base int64) (cleaned *segment.Cleaned, err error) {
+	err = c.locked(ctx, func() (err error) {
+		cleaned, err = segment.CreateCleaned(c.log.env, base, c.log.config.Load().IndexIntervalBytes)
+		return err
+	})
+	return cleaned, err
+}
+
+func (c cleaning) Discard() error {
+	l := c.log
+	l.maintainMu.Lock()
+	defer l.maintainMu.Unlock()
+	if l.life.is(stageClosed) || l.life.latched() != nil || l.swaps.unfinished != nil {
+		return nil // the next opening or cleaning decides on the files
+	}
+	return c.tidy()
+}
+
+// errCopying reports that no segment may be replaced, because a copy is in progress: it may end
+// before the records that make others obsolete.
+var errCopying = errors.New("log: a copy of the partition is in progress; compact it afterwards")
+
+// copyPause is the time between two looks at whether copies have ended.
+const copyPause = 20 * time.Millisecond
+
+// pinnedBytes is the size from which an old segment stays open during its swap. The file system
+// frees its blocks when it is closed, which takes long, and no lock is held then.
+const pinnedBytes = 8 << 20
+
+func (c cleaning) Replace(ctx context.Context, old []*segment.Segment, cleaned []*segment.Cleaned) error {
+	for _, s := range old {
+		if s.Size() >= pinnedBytes {
+			h, err := s.Acquire()
+			if err != nil {
+				return err
+			}
+			defer h.Release() // it was only read
+		}
+	}
+	for {
+		err := c.locked(ctx, func() error { return c.replace(old, cleaned) })
+		if w := c.log.o.Workers; err != errCopying || w != nil && w.manual {
+			return err
+		}
+		select {
+		case <-time.After(copyPause):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// replace does the swap. The caller must hold maintainMu.
+func (c cleaning) replace(old []*segment.Segment, cleaned []*segment.Cleaned) error {
+	l := c.log
+	l.swaps.mu.Lock()
+	defer l.swaps.mu.Unlock()
+	v := l.view.Load()
+	i := v.find(old[0].Base)
+	switch {
+	case l.copies.Load() > 0:
+		return errCopying
+	case !l.config.Load().Compact:
+		return fmt.Errorf("%w any more", cleaner.ErrNotCompacted)
+	case i < 0 || i+len(old) >= len(v.segments) || !slices.Equal(v.segments[i:i+len(old)], old):
+		return segment.ErrGone
+	}
+	stale, _ := slices.BinarySearch(l.snapshots.offsets, v.segments[i+len(old)].Base)
+	if err := l.snapshots.removeAll(slices.Clone(l.snapshots.offsets[:stale])); err != nil {
+		return c.failed(segment.NoSpace(err))
+	}
+	swap := segment.NewSwap(l.env, old, cleaned)
+	if err := swap.Commit(); err != nil {
+		return c.failed(err)
+	}
+	if slices.ContainsFunc(old, func(s *segment.Segment) bool { return s.Outcomes.Load() != nil }) {
+		for _, s := range swap.New { // what the cleaner only copied is as unchecked as before
+			s.Outcomes.Store(&unknownOutcomes)
+		}
+	}
+	l.appendMu.Lock()
+	segments := l.view.Load().segments // a roll may have added one
+	l.view.Store(&view{slices.Concat(segments[:i], swap.New, segments[i+len(old):])})
+	l.opening.asLeft = false
+	l.appendMu.Unlock()
+	for _, s := range old {
+		_ = s.Retire() // it was only read. From now on no reader opens a file by its old name
+	}
+	l.swaps.unfinished = swap
+	if err := l.swaps.finish(); err != nil {
+		return c.failed(err)
+	}
+	l.o.Workers.notifySpace()
+	return nil
+}
