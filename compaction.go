@@ -9,7 +9,7 @@ import (
 )
 
 // CompactionOptions configures the cleaner, which removes records whose key has a newer one from
-// topics with CleanupCompact. It cleans one partition at a time. The zero value is ready to use.
+// topics with CleanupCompact. The zero value is ready to use.
 type CompactionOptions struct {
 	Disabled bool // nothing is cleaned in the background; Store.Compact still works
 	// MapBytes limits the memory for keys, which is taken only during a cleaning. A round has room
@@ -19,12 +19,15 @@ type CompactionOptions struct {
 	// it pauses three quarters of the time while appends go through the commit journal. -1: no pauses.
 	BytesPerSecond int64
 	Interval       time.Duration // time between two looks for partitions that are due; 0: 15 s
+	Parallelism    int           // partitions that are cleaned at the same time; they share MapBytes and BytesPerSecond; 0: 1
 }
 
 func (o CompactionOptions) validate() error {
 	switch {
 	case o.MapBytes != 0 && o.MapBytes < cleaner.MapBytesMin:
 		return fmt.Errorf("%w: Compaction.MapBytes is %d, want 0 (128 MiB) or at least %d", ErrInvalidOptions, o.MapBytes, cleaner.MapBytesMin)
+	case o.Parallelism < 0 || o.Parallelism > cleaner.ParallelismMax:
+		return fmt.Errorf("%w: Compaction.Parallelism is %d, want 0 (one) to %d", ErrInvalidOptions, o.Parallelism, cleaner.ParallelismMax)
 	case o.BytesPerSecond < -1 || o.Interval < 0:
 		return fmt.Errorf("%w: Compaction has BytesPerSecond %d and Interval %v, want -1 or more, and 0 or more", ErrInvalidOptions, o.BytesPerSecond, o.Interval)
 	}

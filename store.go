@@ -97,7 +97,7 @@ func (s *Store) start(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	c.AnnounceCompaction()
+	s.catalog.AnnounceCompaction()
 	if !o.ReadOnly && !o.Manual {
 		s.background, s.stop = context.WithCancel(context.Background())
 		s.work.Go(s.keepOffsets) // ends with background

@@ -30,6 +30,10 @@ func (h held) CompactedTo() int64 {
 	return max(h.log.swaps.rewritten.Load(), h.log.gaps.source.Gaps.CompactedTo)
 }
 
+// CompactedBeyondEnd reports whether the files say that the log was cleaned beyond the end that it
+// was loaded with.
+func (h held) CompactedBeyondEnd() bool { return h.log.gaps.source.Gaps.Rewritten > h.log.opening.end }
+
 func (c cleaning) State() (cleaner.State, error) {
 	l := c.log
 	if l.life.ended() {
@@ -170,7 +174,9 @@ func (c cleaning) Modified(s *segment.Segment) (time.Time, error) {
 	if err == nil {
 		return info.ModTime(), nil
 	}
-	if !slices.Contains(c.log.view.Load().segments, s) {
+	if c.log.life.ended() {
+		err = ErrClosed
+	} else if !slices.Contains(c.log.view.Load().segments, s) {
 		err = segment.ErrGone
 	}
 	return time.Time{}, err

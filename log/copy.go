@@ -171,6 +171,9 @@ func (c *Copy) segments(ctx context.Context) error {
 		}
 		err := c.segment(ctx, v.segments[i].Base, next, i == last)
 		if errors.Is(err, fs.ErrNotExist) && c.log.o.ReadOnly && i < last {
+			if rewritten, e := logscan.ReadRewritten(c.to.FS, c.log.o.Dir); e != nil || rewritten > v.segments[i].Base {
+				return segment.ErrReplaced // its records may be in an earlier segment
+			}
 			c.made.Points.LogStart = max(c.made.Points.LogStart, next)
 			return nil
 		}
@@ -202,6 +205,9 @@ func (c *Copy) segment(ctx context.Context, base, next int64, last bool) error {
 	// recovery point.
 	constant := !last && next < min(c.to.Recorded, c.at.HighWatermark)
 	if constant && share(c.to.FS, s.Path(segment.KindLog), path) {
+		if err := s.Unreplaced(); err != nil {
+			return err
+		}
 		c.made.Shared += size
 	} else if err := copyHead(ctx, c.to.FS, path, h.File, size); err != nil {
 		return err

@@ -81,6 +81,9 @@ func (p *loader) load() error {
 	if err != nil {
 		return err
 	}
+	if l.o.ReadOnly {
+		l.env.Listed = p.plan.Listing
+	}
 	start, end := p.plan.Start, p.plan.Offset
 	if f := &p.plan.Epochs; f.Err != nil && !errors.Is(f.Err, fs.ErrNotExist) {
 		p.events = append(p.events, Event{Kind: EventIndexRebuilt, File: f.Path, Err: f.Err})

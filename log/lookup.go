@@ -128,11 +128,14 @@ func maxTimestamp(segments []*segment.Segment, start, bound int64) (TimeOffset, 
 	if err != nil || found.Offset >= bound {
 		return noTimeOffset, err
 	}
+	if found.Offset < 0 { // compaction has left only the header of that batch
+		return maxTimestampSince(segments, start, bound)
+	}
 	return found, nil
 }
 
-// maxTimestampSince scans the segment with the log start, and compares its greatest
-// timestamp with those of the later segments.
+// maxTimestampSince scans each segment whose index has a greater timestamp than the records
+// before it, from the log start on.
 func maxTimestampSince(segments []*segment.Segment, start, bound int64) (TimeOffset, error) {
 	best := noTimeOffset
 	for _, s := range segments {
@@ -143,22 +146,38 @@ func maxTimestampSince(segments []*segment.Segment, start, bound int64) (TimeOff
 		if times.Max.Timestamp <= best.Timestamp {
 			continue
 		}
-		above := best.Timestamp
-		for {
-			found, err := searchTime(s, start, func(*segment.Handle) int64 { return 0 }, func(t int64) bool { return t > above })
-			if err != nil {
-				return noTimeOffset, err
-			}
-			if found.Offset < 0 {
-				break
-			}
-			best, above = found, found.Timestamp
+		if best, err = greatestTime(s, start, best); err != nil {
+			return noTimeOffset, err
 		}
 	}
 	if best.Offset >= bound {
 		return noTimeOffset, nil
 	}
 	return best, nil
+}
+
+// greatestTime returns the first record of a segment with its greatest timestamp, from start on, or
+// best if none is greater.
+func greatestTime(s *segment.Segment, start int64, best TimeOffset) (TimeOffset, error) {
+	h, err := s.Acquire()
+	if err != nil {
+		return noTimeOffset, err
+	}
+	defer h.Release()
+	scan := segment.NewScanner(h.File, 0, s.Size(), false)
+	defer scan.Close()
+	var records batch.Records
+	defer records.Close()
+	for records.Err() == nil && scan.Next() {
+		if b := scan.Batch(); b.LastOffset() >= start && b.MaxTimestamp() > best.Timestamp {
+			for records.Reset(b); records.Next(); {
+				if r := records.Record(); r.Offset >= start && r.Timestamp > best.Timestamp {
+					best = TimeOffset{Timestamp: r.Timestamp, Offset: r.Offset}
+				}
+			}
+		}
+	}
+	return best, errors.Join(records.Err(), damaged(s, scan.Err()))
 }
 
 // searchTime scans a segment from the position that from returns, and returns the first

@@ -123,8 +123,10 @@ func (l *Log) fill(f *Fetched, bound int64, o ReadOptions) error {
 		if err == nil || !errors.Is(err, segment.ErrGone) && f.from >= l.front.logStart.Load() {
 			return err
 		}
-		// The segment was deleted or truncated between the load of the list and its use:
+		// The segment was deleted, replaced or truncated between the load of the list and its use:
 		// load the new list, and check that the offset still exists.
+		f.hold(nil)
+		f.bytes, f.next = nil, f.from
 		if l.life.is(stageClosed) {
 			return ErrClosed
 		}

@@ -85,7 +85,7 @@ func (o Options) withDefaults() Options {
 		}
 	}
 	if o.Manual {
-		o.Parallelism = 1
+		o.Parallelism, o.Compaction.Parallelism, o.Compaction.BytesPerSecond = 1, 1, -1
 	}
 	if o.Parallelism == 0 {
 		o.Parallelism = withinDescriptors(max(2*runtime.GOMAXPROCS(0), 16)) // most of them wait for the device

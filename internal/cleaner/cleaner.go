@@ -9,6 +9,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/clock"
@@ -22,12 +23,14 @@ type Options struct {
 	MapBytes       int64
 	BytesPerSecond int64
 	Interval       time.Duration
+	Parallelism    int
 }
 
 // Defaults and limits of Options.
 const (
 	DefaultMapBytes = 128 << 20
 	DefaultInterval = 15 * time.Second
+	ParallelismMax  = 256
 	MapBytesMin     = 1 << 10
 )
 
@@ -53,19 +56,19 @@ type Store interface {
 	Report(storage.Event)
 }
 
-// Cleaner cleans the logs of a store, one at a time. It starts no goroutine, and is safe for
-// concurrent use.
+// Cleaner cleans the logs of a store. It is safe for concurrent use.
 type Cleaner struct {
 	// Set by New.
 	options         Options
 	store           Store
 	clock           *clock.Clock
 	segmentBytesMax int64
-	turn            chan struct{} // holds a value during a run
+	turns           chan struct{} // holds a value for each run
+	bandwidth       bandwidth
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
-	running Log
+	running map[Log]chan struct{} // closed at the end of the run
 	logs    map[Log]history
 	metrics Metrics
 }
@@ -98,7 +101,9 @@ type Status struct {
 // New returns a Cleaner for a store.
 func New(s Store, ages *clock.Clock, o Options) *Cleaner {
 	o.MapBytes, o.Interval = cmp.Or(o.MapBytes, DefaultMapBytes), cmp.Or(o.Interval, DefaultInterval)
-	return &Cleaner{options: o, store: s, clock: ages, segmentBytesMax: math.MaxInt32, turn: make(chan struct{}, 1), logs: map[Log]history{}}
+	o.Parallelism = max(o.Parallelism, 1)
+	return &Cleaner{options: o, store: s, clock: ages, segmentBytesMax: math.MaxInt32, turns: make(chan struct{}, o.Parallelism),
+		bandwidth: bandwidth{limit: o.BytesPerSecond}, running: map[Log]chan struct{}{}, logs: map[Log]history{}}
 }
 
 // Interval returns the time between two calls of Look.
@@ -122,11 +127,20 @@ func (c *Cleaner) Look(ctx context.Context) {
 		}
 	}
 	slices.SortStableFunc(due, func(a, b candidate) int { return cmp.Compare(b.ratio, a.ratio) })
-	for _, d := range due {
-		if t, still := c.store.Target(d.partition); still && ctx.Err() == nil {
-			_, _ = c.Compact(ctx, t, Request{}) // its error is in the history, and was reported
+	var taken atomic.Int64
+	work := func() {
+		for i := taken.Add(1) - 1; i < int64(len(due)) && ctx.Err() == nil; i = taken.Add(1) - 1 {
+			if t, still := c.store.Target(due[i].partition); still {
+				_, _ = c.Compact(ctx, t, Request{}) // its error is in the history, and was reported
+			}
 		}
 	}
+	var others sync.WaitGroup
+	for range min(c.options.Parallelism, len(due)) - 1 {
+		others.Go(work) // ends when nothing is left
+	}
+	work()
+	others.Wait()
 }
 
 // look reports whether a log is due. It ends an active segment that is older than the greatest lag.
@@ -186,24 +200,52 @@ func (c *Cleaner) inspect(t Target) (v survey, state string, err error) {
 	return v, state, err
 }
 
-// Compact cleans a log now. It waits for the end of another run first.
+// enter waits until a run of a log may begin, and returns the function that ends it.
+func (c *Cleaner) enter(ctx context.Context, l Log) (leave func(), err error) {
+	for ctx.Err() == nil {
+		select {
+		case c.turns <- struct{}{}:
+		case <-ctx.Done():
+			continue
+		}
+		c.mu.Lock()
+		ended, busy := c.running[l]
+		if !busy && ctx.Err() == nil {
+			c.running[l] = make(chan struct{})
+			c.mu.Unlock()
+			return func() { c.leave(l) }, nil
+		}
+		c.mu.Unlock()
+		<-c.turns
+		select {
+		case <-ended:
+		case <-ctx.Done():
+		}
+	}
+	return nil, context.Cause(ctx)
+}
+
+func (c *Cleaner) leave(l Log) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	close(c.running[l])
+	delete(c.running, l)
+	<-c.turns
+}
+
+// Compact cleans a log now, as soon as other runs allow it.
 func (c *Cleaner) Compact(ctx context.Context, t Target, req Request) (Result, error) {
-	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
-	case <-ctx.Done():
+	leave, err := c.enter(ctx, t.Log)
+	if err != nil {
+		return Result{}, err
 	}
-	if ctx.Err() != nil {
-		return Result{}, context.Cause(ctx)
-	}
+	defer leave()
 	t.Policy = t.Policy.withDefaults()
 	if req.DryRun {
 		return c.clean(ctx, t, req)
 	}
-	c.update(t.Log, func(*history) { c.running = t.Log })
 	res, err := c.clean(ctx, t, req)
 	c.update(t.Log, func(h *history) {
-		c.running = nil
 		c.metrics.ReadBytes += res.BytesRead
 		c.metrics.FreedBytes += max(res.BytesBefore-res.BytesAfter, 0)
 		if err == nil && res.Rounds > 0 {
@@ -272,7 +314,7 @@ func (c *Cleaner) Status(t Target) (Status, error) {
 	switch {
 	case s.Err != nil:
 		s.State = StateFailed
-	case c.running == t.Log:
+	case c.running[t.Log] != nil:
 		s.State = StateRunning
 	case c.options.Disabled:
 		s.State = StateDisabled
@@ -295,6 +337,10 @@ func (c *Cleaner) Metrics() Metrics {
 
 // Wait returns when no run is in progress. The contexts of all runs must have ended.
 func (c *Cleaner) Wait() {
-	c.turn <- struct{}{}
-	<-c.turn
+	for range cap(c.turns) {
+		c.turns <- struct{}{}
+	}
+	for range cap(c.turns) {
+		<-c.turns
+	}
 }

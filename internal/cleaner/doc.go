@@ -6,7 +6,7 @@
 //	map      reads the dirty part, and notes the newest offset of each key      mapping.go, keymap.go
 //	rewrite  reads the log from its start, and replaces segments, oldest first  rewrite.go, filter.go
 //
-// A Cleaner decides which logs are due (survey.go), runs one at a time, and remembers what became
+// A Cleaner decides which logs are due (survey.go), runs them, and remembers what became
 // of them. The Log makes the replacement safe against crashes, readers and its other operations.
 //
 // # What stays true
@@ -19,7 +19,7 @@
 //
 // # Memory
 //
-// The key map takes at most Options.MapBytes. Buffers take about 12 MiB, and the indexes of the
+// All key maps together take at most Options.MapBytes. The buffers of a run take up to 20 MiB, and the indexes of the
 // segment that is written as much as those of an active one. A batch of more than 4 MiB, stored
 // or decompressed, takes up to four times its size while it is rewritten.
 package cleaner

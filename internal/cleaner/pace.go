@@ -2,6 +2,7 @@ package cleaner
 
 import (
 	"context"
+	"sync"
 	"time"
 )
 
@@ -16,10 +17,29 @@ const (
 	busyFor = 100 * time.Millisecond
 )
 
+// bandwidth is what all runs may read and write together.
+type bandwidth struct {
+	limit int64 // Options.BytesPerSecond; negative: no pauses
+
+	mu    sync.Mutex // leaf
+	spent time.Time  // until when it is used up
+}
+
+// spend returns the time at which bytes are paid for whose transfer began at began.
+func (b *bandwidth) spend(bytes int64, began time.Time) time.Time {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if began.After(b.spent) {
+		b.spent = began
+	}
+	b.spent = b.spent.Add(time.Duration(float64(bytes) / float64(b.limit) * float64(time.Second)))
+	return b.spent
+}
+
 // pace counts the bytes of a run, reports its progress, and slows it down.
 type pace struct {
-	ctx      context.Context
-	limit    int64        // Options.BytesPerSecond; negative: no pauses
+	ctx context.Context
+	*bandwidth
 	flushes  func() int64 // see Store
 	progress func(done, total int64)
 
@@ -62,18 +82,17 @@ func (p *pace) step() error {
 
 // pause returns how long to wait after the step that ends now.
 func (p *pace) pause(now time.Time) time.Duration {
-	worked := now.Sub(p.began)
 	switch {
 	case p.limit < 0:
 		return 0
 	case p.limit > 0:
-		return time.Duration(float64(p.pending)/float64(p.limit)*float64(time.Second)) - worked
+		return p.spend(p.pending, p.began).Sub(now)
 	}
 	if flushed := p.flushes(); flushed != p.flushed {
 		p.flushed, p.busyUntil = flushed, now.Add(busyFor)
 	}
 	if now.Before(p.busyUntil) {
-		return min(pauseFactor*worked, pauseMax)
+		return min(pauseFactor*now.Sub(p.began), pauseMax)
 	}
 	return 0
 }

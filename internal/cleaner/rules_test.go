@@ -188,8 +188,10 @@ func TestCompact_LargeBatch(t *testing.T) {
 func TestCompact_OffsetsJump(t *testing.T) {
 	r := newRig(t, oncelog.TopicConfig{}, direct)
 	first := r.write(plain, "a=1", "b=1")
-	first.Stamp(1<<32, 0)
-	r.append(first)
+	for _, offset := range []int64{5, 1 << 32} { // as a leader's cleaner left them
+		first.Stamp(offset, 0)
+		r.append(first)
+	}
 	r.committed[0].offset, r.committed[1].offset = 1<<32, 1<<32+1
 	r.write(plain, "b=2")
 	r.compact()

@@ -100,7 +100,7 @@ func (r *run) begin() (s State, err error) {
 		s, err = r.Log.Secure(r.ctx)
 	}
 	c := r.cleaner
-	r.pace = pace{ctx: r.ctx, limit: c.options.BytesPerSecond, flushes: c.store.Flushes, progress: r.Progress, began: time.Now(), flushed: c.store.Flushes()}
+	r.pace = pace{ctx: r.ctx, bandwidth: &c.bandwidth, flushes: c.store.Flushes, progress: r.Progress, began: time.Now(), flushed: c.store.Flushes()}
 	return s, err
 }
 
@@ -109,7 +109,7 @@ func (r *run) begin() (s State, err error) {
 func (r *run) round(s *State, from, limit int64) (int64, error) {
 	c := r.cleaner
 	r.pace.total = max(r.pace.total, r.pace.done+s.bytes(from, limit)+s.size(s.below(limit)))
-	keys, err := newKeyMap(c.options.MapBytes, limit-from)
+	keys, err := newKeyMap(max(c.options.MapBytes/int64(c.options.Parallelism), MapBytesMin), limit-from)
 	if err != nil {
 		return 0, err
 	}

@@ -118,7 +118,7 @@ func (r *rig) survives(mem *vfs.Mem) error {
 		return fmt.Errorf("backup: %w", err)
 	}
 	report, err := oncelog.Repair(ctx, "d", oncelog.RepairOptions{FS: mem})
-	if err != nil || slices.ContainsFunc(report.Partitions, func(p oncelog.PartitionRepair) bool { return p.Err != nil || p.Plan != nil && len(p.Plan.Steps) > 0 }) {
+	if err != nil || slices.ContainsFunc(report.Partitions, func(p oncelog.PartitionRepair) bool { return p.Err != nil || len(p.Steps) > 0 }) {
 		return fmt.Errorf("repair: %+v, %v", report, err)
 	}
 	o.ReadOnly = false

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/logscan/verify"
+	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -122,6 +123,35 @@ var ErrDeleted = errors.New("the partition was deleted meanwhile: the directory 
 // Partition checks the partition whose directory has a path. progress is as in
 // storage.VerifyOptions. Errors: ErrDeleted, those of log.Verify.
 func (v *Verifier) Partition(ctx context.Context, path string, tp topic.Partition, progress func(bytes int64)) (storage.VerifyReport, error) {
+	for range datadir.LiveTries {
+		before, _ := segment.List(v.FS, path) // the check reports why that fails
+		r, err := v.partition(ctx, path, tp, progress)
+		if err == nil && r.Damage+r.Warnings == 0 || ctx.Err() != nil || !v.compactedSince(before, path) {
+			return r, err
+		}
+		if v.root != nil { // the journal and the points are outdated too
+			again := Verifier{FS: v.FS, Dir: v.Dir, Found: func(string, storage.Finding) {}, Unreadable: v.Unreadable}
+			again.ReadRoot()
+			v.root = again.root
+		}
+	}
+	return storage.VerifyReport{Partition: tp}, fmt.Errorf("verify %s: %w", tp, segment.ErrReplaced)
+}
+
+// compactedSince reports whether the cleaner of another process may have replaced a listed segment.
+func (v *Verifier) compactedSince(before *segment.Listing, path string) bool {
+	if v.gone(filepath.Join(path, segment.RewrittenName)) {
+		return false
+	}
+	if before == nil { // a swap may have made the listing fail
+		_, err := segment.List(v.FS, path)
+		return err == nil
+	}
+	return slices.ContainsFunc(before.Segments, func(f segment.SegmentFiles) bool { return before.Unreplaced(v.FS, f) != nil })
+}
+
+// partition checks a partition once.
+func (v *Verifier) partition(ctx context.Context, path string, tp topic.Partition, progress func(bytes int64)) (storage.VerifyReport, error) {
 	if err := ctx.Err(); err != nil {
 		return storage.VerifyReport{Partition: tp}, err
 	}
@@ -139,7 +169,7 @@ func (v *Verifier) Partition(ctx context.Context, path string, tp topic.Partitio
 		// Another program has opened the directory. The log may have changed meanwhile, so
 		// verify it as one in use.
 		v.ReadRoot()
-		return v.Partition(ctx, path, tp, progress)
+		return v.partition(ctx, path, tp, progress)
 	}
 	if !s.Clean && errors.Is(err, fs.ErrNotExist) && v.gone(path) {
 		err = ErrDeleted

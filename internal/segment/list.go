@@ -38,6 +38,7 @@ type Listing struct {
 	paths      map[Name]string
 	// directories has the names of index files that are directories.
 	directories map[Name]bool
+	identities  map[int64]vfs.Identity // of the .log files, by base offset
 }
 
 // Pending reports whether Apply has anything to do.
@@ -56,11 +57,11 @@ func (l *Listing) SnapshotPath(offset int64) string {
 // Index files without a .log must be removed, and also directories in place of an index
 // or snapshot. A directory in place of a .log is an error.
 func List(fsys vfs.FS, dir string) (*Listing, error) {
-	entries, err := fsys.ReadDir(dir)
+	entries, err := readSteady(fsys, dir)
 	if err != nil {
 		return nil, err
 	}
-	l := &Listing{dir: dir, paths: map[Name]string{}, directories: map[Name]bool{}}
+	l := &Listing{dir: dir, paths: map[Name]string{}, directories: map[Name]bool{}, identities: map[int64]vfs.Identity{}}
 	swaps := map[Name]string{}
 	cleanedMin := int64(math.MaxInt64)
 	for _, e := range entries {
@@ -174,6 +175,7 @@ func (l *Listing) collect(fsys vfs.FS) error {
 			if err != nil {
 				return err
 			}
+			l.identities[name.Offset] = vfs.IdentityOf(info)
 			files := SegmentFiles{Base: name.Offset, Size: info.Size()}
 			for k := KindLog; k < KindSnapshot; k++ {
 				files.Paths[k] = l.paths[Name{Offset: name.Offset, Kind: k}]

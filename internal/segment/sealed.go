@@ -327,7 +327,7 @@ func (s *Segment) rebuildIndexes() bool {
 			h.Txns, err = s.env.Txns(s.Base, s.Size())
 		}
 	}
-	if err != nil {
+	if err != nil || s.Unreplaced() != nil {
 		_ = h.Release() // the file was only read
 		return false
 	}

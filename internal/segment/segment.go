@@ -40,6 +40,8 @@ type Environment struct {
 	// its file cannot be used. The segment alone is not sufficient, because a transaction
 	// can begin in an earlier one.
 	Txns func(base, size int64) (*index.Txn, error)
+	// Listed is set if another process may replace segments. It has those that belong to the log.
+	Listed *Listing
 	// Rebuilt is called for every index that could not be used and was rebuilt.
 	Rebuilt func(file string, cause error)
 }
@@ -211,7 +213,11 @@ func (s *Segment) openOnce() (opened bool, rebuilt []unusable, err error) {
 	}
 	h := &Handle{File: f}
 	h.refs.Store(1)
-	if rebuilt, err = s.mapIndexes(h); err != nil {
+	rebuilt, err = s.mapIndexes(h)
+	if replaced := s.Unreplaced(); replaced != nil {
+		rebuilt, err = nil, replaced
+	}
+	if err != nil {
 		return false, rebuilt, errors.Join(fmt.Errorf("open segment %d: %w", s.Base, err), h.Release())
 	}
 	s.handle.Store(h)

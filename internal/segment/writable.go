@@ -43,7 +43,14 @@ func (s *Segment) openLog(write bool) (vfs.File, error) {
 	if write {
 		return s.env.FS.OpenFile(s.Path(KindLog), os.O_RDWR, 0)
 	}
-	return s.env.FS.Open(s.Path(KindLog))
+	f, err := s.env.FS.Open(s.Path(KindLog))
+	if err != nil {
+		return nil, err
+	}
+	if err := s.Unreplaced(); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }
 
 // newWritable returns the file of s with the open file f.

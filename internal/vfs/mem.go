@@ -415,7 +415,7 @@ func (n *node) info(base string) fs.FileInfo {
 	if n.dir != nil {
 		return memInfo{name: base, mode: n.mode, modified: n.dir.modified}
 	}
-	return memInfo{name: base, mode: n.mode, size: n.file.size, modified: n.file.modified}
+	return memInfo{name: base, mode: n.mode, size: n.file.size, modified: n.file.modified, content: n.file}
 }
 
 // memInfo implements fs.FileInfo.
@@ -424,6 +424,7 @@ type memInfo struct {
 	size     int64
 	mode     fs.FileMode
 	modified time.Time
+	content  *content // nil for a directory
 }
 
 func (i memInfo) Name() string       { return i.name }

@@ -64,6 +64,7 @@ func metricsOf(b *broker.Broker) []byte {
 	e.number("oncelog_sent_bytes_total", counter, "Bytes of responses.", float64(m.SentBytes))
 	e.requests(m.Requests)
 	e.store(b.Store().Metrics())
+	e.compaction(b.Store())
 	e.lag(b.Store())
 	return e.Bytes()
 }
@@ -97,6 +98,10 @@ func (e *exposition) store(m oncelog.Metrics) {
 	e.number("oncelog_stalled", gauge, "Partitions and transactions with an operation that takes longer than 5 s.", float64(m.Stalled))
 	e.number("oncelog_transactions_ongoing", gauge, "Partitions with an ongoing transaction.", float64(m.OpenTransactions))
 	e.number("oncelog_producers", gauge, "Producers that partitions remember.", float64(m.Producers))
+	e.number("oncelog_compactions_total", counter, "Cleanings of a partition.", float64(m.Compactions))
+	e.number("oncelog_compaction_read_bytes_total", counter, "Bytes that the cleaner has read.", float64(m.CompactionReadBytes))
+	e.number("oncelog_compaction_freed_bytes_total", counter, "Bytes that the cleaner has freed.", float64(m.CompactionFreedBytes))
+	e.number("oncelog_compactions_stopped", gauge, "Partitions whose last cleaning failed.", float64(m.CompactionsStopped))
 }
 
 // lagGroupsMax is for how many groups there is a lag: each has a series for each topic.

@@ -23,7 +23,7 @@ type property struct {
 func (s *serving) effective() []property {
 	const ms = time.Millisecond
 	o := &s.options
-	return append(s.topicDefaults(), []property{
+	return slices.Concat(s.topicDefaults(), s.cleaner(), []property{
 		{"log.dir", s.setDir},
 		{"log.dirs", s.setDirs},
 		{"metadata.log.dir", s.setMetadataDir},
@@ -76,7 +76,7 @@ func (s *serving) effective() []property {
 		{"ssl.client.auth", nil}, {"ssl.enabled.protocols", nil},
 		// setUsers reads these.
 		{"client.users", nil}, {"client.passwords", nil},
-	}...)
+	})
 }
 
 // topicDefaults returns the properties for the configurations of topics that do not set them.
@@ -143,6 +143,8 @@ var ineffective = []property{
 	{"ssl.engine.factory.class", only("org.apache.kafka.common.security.ssl.DefaultSslEngineFactory")},
 	{"ssl.principal.mapping.rules", only("DEFAULT")},
 	{"ssl.cipher.suites", only()},
+	// The cleaner sizes its buffers and fills its map by itself.
+	{"log.cleaner.io.buffer.size", only("524288")}, {"log.cleaner.io.buffer.load.factor", only("0.9")},
 
 	// These concern connections between brokers, Java's implementation, stores that are not PEM, or
 	// mechanisms and tokens that cannot be enabled.

@@ -95,7 +95,7 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	var recovered atomic.Int64 // partitions: after a kill that is normal, and needs no line for each
 	s.options.Store.Events = func(e oncelog.Event) {
 		switch e.Kind {
-		case oncelog.EventProgress:
+		case oncelog.EventProgress, oncelog.EventCompacted:
 		case oncelog.EventRecovered:
 			recovered.Add(1)
 		default:

@@ -1,0 +1,18 @@
+package vfs
+
+import "io/fs"
+
+// Identity tells a file from a later one of the same name. It is comparable, and zero if the file
+// system does not say.
+type Identity struct {
+	inode   uint64
+	content *content // in a Mem
+}
+
+// IdentityOf returns the identity of the file that Stat described.
+func IdentityOf(info fs.FileInfo) Identity {
+	if m, ok := info.(memInfo); ok {
+		return Identity{content: m.content}
+	}
+	return Identity{inode: inodeOf(info)}
+}

@@ -1,0 +1,14 @@
+package vfs
+
+import (
+	"io/fs"
+	"syscall"
+)
+
+// inodeOf returns when the file was created, since Stat has no number of a file here.
+func inodeOf(info fs.FileInfo) uint64 {
+	if d, ok := info.Sys().(*syscall.Win32FileAttributeData); ok {
+		return uint64(d.CreationTime.Nanoseconds())
+	}
+	return 0
+}
