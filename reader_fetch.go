@@ -40,10 +40,10 @@ func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []Fet
 			r.asked[i].BytesMax = scanBytes
 		}
 		o.InPlace = true
-		results, err = r.view().Fetch(ctx, r.asked, o)
+		results, err = r.fetchView(ctx, o)
 	case mode == readCopies: // an append can return before it has ended the watches, so all sources are read
 		r.askAll()
-		results, err = r.view().Fetch(ctx, r.asked, o)
+		results, err = r.fetchView(ctx, o)
 	case r.store.options.ReadOnly:
 		r.askAll()
 		results, err = r.await(ctx, o)

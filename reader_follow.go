@@ -44,24 +44,33 @@ func (r *Reader) await(ctx context.Context, o FetchOptions) ([]FetchResult, erro
 }
 
 func (r *Reader) awaitAppends(ctx context.Context, o FetchOptions) ([]FetchResult, error) {
-	for removed := 0; ; {
-		results, err := r.view().Fetch(ctx, r.asked, o)
-		if err != nil {
-			return nil, err
+	for {
+		results, err := r.fetchView(ctx, o)
+		if err != nil || slices.ContainsFunc(results, endsWait) {
+			return results, err
 		}
-		switch {
-		case removed < follow.Tries && slices.ContainsFunc(results, isRemoved):
-			removed++
-		case slices.ContainsFunc(results, endsWait):
-			return results, nil
-		default:
-			err = r.files().Await(ctx, r.followed.seen)
-		}
+		err = r.files().Await(ctx, r.followed.seen)
 		closeAll(results)
 		if err == nil {
 			err = r.reopen(ctx)
 		}
 		if err != nil {
+			return nil, err
+		}
+		o.Results = results
+	}
+}
+
+// fetchView fetches from the view of the reader. A read-only store is opened again if another
+// process has deleted or compacted a segment.
+func (r *Reader) fetchView(ctx context.Context, o FetchOptions) ([]FetchResult, error) {
+	for try := 0; ; try++ {
+		results, err := r.view().Fetch(ctx, r.asked, o)
+		if err != nil || !r.store.options.ReadOnly || try == follow.Tries || !slices.ContainsFunc(results, isRemoved) {
+			return results, err
+		}
+		closeAll(results)
+		if err := r.reopen(ctx); err != nil {
 			return nil, err
 		}
 		o.Results = results

@@ -318,11 +318,16 @@ func TestCompact_BesideReadersAndBackups(t *testing.T) {
 			dir := fmt.Sprint("copy", i)
 			return errors.Join(r.Snapshot(t.Context(), dir), r.with(oncelog.Options{FS: r.mem, ReadOnly: true}, dir, nil))
 		},
-		func(int) error { return r.with(oncelog.Options{FS: r.mem, ReadOnly: true}, "d", nil) },
+		func(int) error {
+			if err := r.with(oncelog.Options{FS: r.mem, ReadOnly: true}, "d", nil); !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+			return nil // the cleaner was faster each time
+		},
 	} {
 		group.Go(func() {
 			for i := 0; ctx.Err() == nil && i < 20; i++ {
-				if err := use(i); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				if err := use(i); err != nil {
 					t.Error(err)
 					return
 				}

@@ -2,7 +2,7 @@ package vfs
 
 import "io/fs"
 
-// Identity tells a file from a later one of the same name. It is comparable, and zero if the file
+// Identity distinguishes a file from a later one of the same name. It is comparable, and zero if the file
 // system does not say.
 type Identity struct {
 	inode   uint64

@@ -245,11 +245,12 @@ func (d *dumper) partition(path, name string, entries []fs.DirEntry) error {
 	}
 	d.beginPartition(named)
 	d.overlayMemory(path, partitionOf(name))
+	entries = d.withoutReplaced(path, entries)
 	if d.records {
 		d.decided = newDecisions()
 		for _, e := range sortedFiles(entries) {
 			n, ok := segmentName(e.Name())
-			if !ok || n.Kind != segment.KindLog || n.Suffix != segment.SuffixNone {
+			if !ok || n.Kind != segment.KindLog || n.Suffix != segment.SuffixNone && n.Suffix != segment.SuffixSwap {
 				continue
 			}
 			if err := d.decide(filepath.Join(path, e.Name())); err != nil {
@@ -262,6 +263,31 @@ func (d *dumper) partition(path, name string, entries []fs.DirEntry) error {
 		}
 	}
 	return d.files(path, entries)
+}
+
+// withoutReplaced reports and leaves out the files of an unfinished compaction that are no part of
+// the log, so that no record is printed twice.
+func (d *dumper) withoutReplaced(path string, entries []fs.DirEntry) []fs.DirEntry {
+	if !slices.ContainsFunc(entries, func(e fs.DirEntry) bool {
+		n, ok := segment.ParseName(e.Name())
+		return ok && (n.Suffix == segment.SuffixCleaned || n.Suffix == segment.SuffixSwap)
+	}) {
+		return entries
+	}
+	listing, err := segment.List(d.fs, path)
+	if err != nil { // all files are printed, with their errors
+		return entries
+	}
+	return slices.DeleteFunc(slices.Clone(entries), func(e fs.DirEntry) bool {
+		n, ok := segment.ParseName(e.Name())
+		file := filepath.Join(path, e.Name())
+		unused := ok && n.Kind != segment.KindSnapshot && n.Suffix != segment.SuffixDeleted &&
+			!slices.ContainsFunc(listing.Segments, func(f segment.SegmentFiles) bool { return f.Paths[n.Kind] == file })
+		if unused {
+			d.skipped(file, "an unfinished compaction leaves it out of the log; name the file to print it")
+		}
+		return unused
+	})
 }
 
 // files prints the files of a directory, and reports those that it skips.

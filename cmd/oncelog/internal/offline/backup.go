@@ -76,6 +76,15 @@ func (b *backup) copy(ctx context.Context) ([]catalog.SnapshotPartition, error) 
 	if holder := vfs.Holder(b.fs, filepath.Join(dir, datadir.LockFile)); holder != "" {
 		fmt.Fprintf(b.Stderr, "oncelog: %s is in use by %s: 'oncelog backup --help' says what is in a copy then\n", b.dir, holder)
 	}
+	made, err := b.copyOnce(ctx, dir)
+	for try := 1; errors.Is(err, segment.ErrReplaced) && try < datadir.LiveTries; try++ {
+		made, err = b.copyOnce(ctx, dir)
+	}
+	return made, err
+}
+
+// copyOnce copies the directory, unless another process compacts a partition meanwhile.
+func (b *backup) copyOnce(ctx context.Context, dir string) ([]catalog.SnapshotPartition, error) {
 	fsys := &InterruptibleFS{FS: b.fs, Ctx: ctx, Read: b.watch.read}
 	c, err := catalog.Open(catalog.Options{
 		Dir: dir, Log: log.Options{FS: linking{fsys, b.fs, !b.noLinks}, Files: segment.NewFiles(openSegmentsMax, openSegmentsMax)}, ReadOnly: true, Events: b.event,
