@@ -2,6 +2,7 @@ package log
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/oncelog/oncelog/internal/ctxlock"
@@ -9,10 +10,10 @@ import (
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
-// Checkpoint writes and syncs the published batches, then the indexes, then the leader
-// epochs, without stopping appends. Recovery after a crash starts there. Checkpoint returns
-// the points to record. They count only after the caller has made them durable, with
-// Checkpoints or in another way.
+// Checkpoint writes and syncs the published batches, then the indexes, the leader epochs and,
+// if much was appended since the last one, a producer snapshot, without stopping appends. Recovery
+// after a crash starts there. Checkpoint returns the points to record. They count only after the
+// caller has made them durable, with Checkpoints or in another way.
 func (l *Log) Checkpoint(ctx context.Context) (p Points, err error) {
 	return finished(ctx, l, func() (p Points, err error) {
 		err = l.checkpointTo(ctx, func(now Points) { p = now })
@@ -53,49 +54,92 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	if err := l.catchUp(ctx); err != nil {
 		return Points{}, err
 	}
+	l.snapshots.takeIfDue(l)
 	// The recovery point must not lie above a segment that was rolled but not sealed,
 	// because recovery would trust its files. So the point lies in the first such segment,
 	// or at its end. It must not be lower either: the journal is freed on the condition
 	// that the point is above everything that the journal held before.
 	l.appendMu.Lock()
-	last, end := l.active, l.front.logEnd.Load()
+	last, reached := l.active, l.front.logEnd.Load()
 	if len(l.sealing) > 0 {
-		last, end = l.sealing[0].segment, l.sealing[0].end
+		last, reached = l.sealing[0].segment, l.sealing[0].end
 	}
 	l.appendMu.Unlock()
 	// In a log with a journal the point is at most the end of what the journal holds. The
 	// checkpoint does not wait for the journal, because a full journal may be waiting for
 	// this checkpoint.
+	end := reached
 	if !plant.Enabled || !plant.Is(plant.PointAhead) {
 		end = min(end, l.flushLimit().next)
 	}
 	if err := l.repairIndexes(); err != nil {
 		return Points{}, l.unwritten("write the indexes of", err)
 	}
-	if end <= l.recoveryPoint && !l.dirUnsync.Load() {
+	if end <= l.recoveryPoint && !l.dirUnsync.Load() && !l.snapshots.isReady(end) {
 		return l.points(), nil
 	}
 	if err := l.flush(); err != nil {
 		return Points{}, err
 	}
-	wrote, err := l.checkpointIndexes(last)
-	if err != nil {
-		return Points{}, l.unwritten("write the indexes of", err)
-	}
-	if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {
-		return Points{}, l.unwritten("write the leader epochs of", err)
-	}
-	if wrote {
-		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
-			l.dirUnsync.Store(true)
-			return Points{}, l.unwritten("sync the directory of", err)
+	// The journal has usually caught up with a snapshot meanwhile.
+	if now := min(reached, l.flushLimit().next); !l.snapshots.isReady(end) && l.snapshots.isReady(now) {
+		if end = now; l.filed.Load() < end {
+			if err := l.flush(); err != nil {
+				return Points{}, err
+			}
 		}
+	}
+	if err := l.checkpointFiles(last, l.snapshots.isReady(end)); err != nil {
+		return Points{}, err
 	}
 	l.recoveryPoint = max(l.recoveryPoint, end)
 	l.metrics.checkpoints.Add(1)
 	p := l.points()
 	l.markRecorded, l.markOffered = l.markOffered, p.HighWatermark
 	return p, nil
+}
+
+// checkpointFiles writes what describes the synced batches: the indexes of the segment in which
+// the recovery point will lie, the leader epochs, and last the held snapshot if snapshot is set.
+func (l *Log) checkpointFiles(last *segment.Segment, snapshot bool) error {
+	wrote, err := l.checkpointIndexes(last, snapshot)
+	if err != nil {
+		return l.unwritten("write the indexes of", err)
+	}
+	if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {
+		return l.unwritten("write the leader epochs of", err)
+	}
+	if wrote {
+		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
+			l.dirUnsync.Store(true)
+			return l.unwritten("sync the directory of", err)
+		}
+	}
+	if snapshot {
+		if err := l.snapshots.storeHeld(l); err != nil {
+			return l.unwritten("write a producer snapshot of", err)
+		}
+	}
+	return nil
+}
+
+// indexBelow syncs the indexes of the segment in which a snapshot at offset will lie, because
+// recovery believes them up to there. The snapshot may be what frees a full disk, and is written
+// without them then. The caller must hold maintainMu.
+func (l *Log) indexBelow(offset int64) error {
+	v := l.view.Load()
+	s := v.segments[max(v.find(offset), 0)]
+	if s.Base >= offset {
+		return nil
+	}
+	wrote, err := l.checkpointIndexes(s, true)
+	if err == nil && wrote {
+		err = l.o.FS.SyncDir(l.o.Dir)
+	}
+	if err == nil || errors.Is(segment.NoSpace(err), ErrNoSpace) {
+		return nil
+	}
+	return l.unwritten("write the indexes of", err)
 }
 
 // indexLagMax is the number of bytes of a segment that may be missing in the index files of
@@ -105,14 +149,14 @@ const indexLagMax = 16 << 20
 // checkpointIndexes writes the missing entries to the index files of the segment in which
 // the recovery point will lie. The checkpoints that free the journal are frequent and cover
 // many partitions, so they may leave out entries for offsets and times, which recovery
-// adds. They always write the index of aborted transactions, because recovery does not
+// adds, unless whole is set. They always write the index of aborted transactions, because recovery does not
 // rebuild it below the recovery point.
-func (l *Log) checkpointIndexes(s *segment.Segment) (wrote bool, err error) {
+func (l *Log) checkpointIndexes(s *segment.Segment, whole bool) (wrote bool, err error) {
 	if !s.Unsealed() {
 		return false, nil
 	}
 	size := s.Size()
-	if lag := size - l.indexed[s.Base]; l.journal() != nil && lag >= 0 && lag < indexLagMax {
+	if lag := size - l.indexed[s.Base]; !whole && l.journal() != nil && lag >= 0 && lag < indexLagMax {
 		return s.FlushTxnIndex()
 	}
 	// After a partial failure the offset index could have entries whose times are missing.

@@ -19,8 +19,9 @@ type loader struct {
 	pieces []wal.Piece // that have to be written into the segments,
 	wrote  bool        // until this is set; then those that were written
 
-	bad    []int64 // unusable producer snapshots, which Recover removes
-	events []Event // reported when the log is open
+	followed []*replayed // during the walk
+	bad      []int64     // unusable producer snapshots, which Recover removes
+	events   []Event     // reported when the log is open
 
 	idle       bool // see checkIdle
 	timesEnded bool // the log is idle, and its time index has the entry that closing adds
@@ -77,8 +78,11 @@ func (p *loader) load() error {
 	}
 	// Until Recover has written the pieces, all reads see them in their places.
 	l.o.FS, l.env.FS, p.pieces = over.FS, over.FS, over.Pieces
-	p.plan, err = logscan.NewPlan(&over, logscan.PlanOptions{IndexIntervalBytes: l.o.Config.IndexIntervalBytes, ReadAround: l.o.ReadAround})
-	if err != nil {
+	options := logscan.PlanOptions{IndexIntervalBytes: l.o.Config.IndexIntervalBytes, ReadAround: l.o.ReadAround}
+	if !l.o.Clean { // otherwise there is a snapshot at the end
+		options.Follower = p
+	}
+	if p.plan, err = logscan.NewPlan(&over, options); err != nil {
 		return err
 	}
 	if l.o.ReadOnly {

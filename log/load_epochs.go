@@ -20,7 +20,7 @@ func (p *loader) loadEpochs() error {
 		l.epochs.learn(e.Epoch, e.Start)
 	}
 	lost, err := p.epochsLost()
-	if lost && err == nil {
+	if lost && err == nil && !p.plan.HasAllEpochs() {
 		err = p.scanEpochs()
 	}
 	if p.source.Gaps.None() && l.LocalStart() > p.plan.Start {

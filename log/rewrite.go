@@ -43,7 +43,7 @@ func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
 			return err
 		}
 		r.CheckedBytes += w.End.Pos - w.From
-		from := w.From
+		from := w.Durable
 		if mayWait && w.End.Offset > l.o.Points.RecoveryPoint && l.o.Workers != nil && l.o.Workers.Room().IsShort() {
 			from = w.End.Pos
 		}
@@ -58,8 +58,8 @@ func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
 		if err != nil {
 			return err
 		}
-		if from > w.From && !p.idle {
-			l.postponed.ranges = append(l.postponed.ranges, byteRange{w.Files.Base, w.From, w.End.Pos})
+		if from > w.Durable && !p.idle {
+			l.postponed.ranges = append(l.postponed.ranges, byteRange{w.Files.Base, w.Durable, w.End.Pos})
 			l.postponed.any.Store(true)
 			l.recoveryPoint = min(l.recoveryPoint, l.o.Points.RecoveryPoint)
 		}

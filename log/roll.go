@@ -256,25 +256,15 @@ func (l *Log) seal(s sealing) error {
 	return nil
 }
 
-// snapshotPiece is how many producers are copied at once with the append lock held.
-const snapshotPiece = 512
-
 // writeSnapshot finishes a snapshot of the producer state at offset, writes it, and removes
 // unnecessary older ones. The caller must hold maintainMu, and everything below offset must be
 // on the device.
 func (l *Log) writeSnapshot(s *producerstate.Snapshot, offset int64) error {
-	file := make([]byte, 0, s.Size())
-	var piece []byte // so that appends do not wait while new memory is touched
-	for more := true; more; {
-		l.appendMu.Lock()
-		piece, more = s.Next(piece[:0], snapshotPiece)
-		l.appendMu.Unlock()
-		file = append(file, piece...)
-	}
+	file := encodeSnapshot(l, s)
 	if plant.Enabled && plant.Is(plant.SnapshotAhead) {
 		file = l.table.AppendSnapshot(nil)
 	}
-	producerstate.Seal(file)
+	l.snapshots.taken = l.AppendedBytes()
 	return l.storeSnapshot(file, offset)
 }
 
@@ -319,6 +309,9 @@ func (l *Log) snapshotNow() error {
 	l.appendMu.Unlock()
 	err := l.flush()
 	if err == nil {
+		err = l.indexBelow(end)
+	}
+	if err == nil {
 		err = l.writeSnapshot(s, end)
 	}
 	l.appendMu.Lock()
@@ -336,6 +329,9 @@ func (l *Log) snapshotNow() error {
 // device.
 func (l *Log) snapshotAt(offset int64) error {
 	table, err := l.producersAt(offset)
+	if err == nil {
+		err = l.indexBelow(offset)
+	}
 	if err != nil {
 		return err
 	}

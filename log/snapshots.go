@@ -14,6 +14,8 @@ import (
 type snapshotFiles struct {
 	env     *segment.Environment
 	offsets []int64 // of the files, ascending
+	held    heldSnapshot
+	taken   int64 // Log.AppendedBytes at the newest snapshot, about; negative if that is from before the opening
 }
 
 func (s *snapshotFiles) path(offset int64) string {
@@ -59,6 +61,9 @@ func (s *snapshotFiles) removeAll(offsets []int64) error {
 
 // removeAbove removes the snapshots that a truncation at offset makes wrong.
 func (s *snapshotFiles) removeAbove(offset int64) error {
+	if s.held.offset > offset {
+		s.held = heldSnapshot{}
+	}
 	i, _ := slices.BinarySearch(s.offsets, offset+1)
 	return s.removeAll(slices.Clone(s.offsets[i:]))
 }

@@ -1,6 +1,7 @@
 package logscan
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"slices"
@@ -35,13 +36,25 @@ type Plan struct {
 // PlanOptions of NewPlan.
 type PlanOptions struct {
 	IndexIntervalBytes int
-	ReadAround         bool // damage is listed in the Plan; otherwise it is the error of NewPlan
+	ReadAround         bool     // damage is listed in the Plan; otherwise it is the error of NewPlan
+	Follower           Follower // may be nil
+}
+
+// Follower gets the batches that a Plan keeps while they are read, so that it need not read them
+// again.
+type Follower interface {
+	// Begin is called before the first batch, which is at start in file, and again if the walk
+	// begins anew. Of the Plan only the listing and the segments up to that one are set.
+	Begin(p *Plan, file vfs.File, start Place)
+	// Batch is called for each batch in order. An error ends the walk.
+	Batch(b batch.Batch) error
 }
 
 // Walked is a segment whose batches were read.
 type Walked struct {
 	Files   segment.SegmentFiles
 	From    int64 // position at which the reading began
+	Durable int64 // position of the first batch that is not below the recovery point, or End.Pos
 	End     Place // after the last batch that is kept
 	Indexer *segment.Indexer
 	Txns    *index.Txn // the entries of the transaction index below TxnFrom
@@ -91,6 +104,13 @@ func (p *Plan) Segment(i int) *segment.SegmentFiles {
 		return &p.Sealed[i]
 	}
 	return &p.Walked[i-len(p.Sealed)].Files
+}
+
+// HasAllEpochs reports whether Begun is of all batches of the log, and no epoch in it decreases.
+func (p *Plan) HasAllEpochs() bool {
+	partly := func(w Walked) bool { return w.From > 0 }
+	return len(p.Begun) > 0 && len(p.Sealed)+len(p.Damage) == 0 && !p.Emptied && !slices.ContainsFunc(p.Walked, partly) &&
+		slices.IsSortedFunc(p.Begun, func(a, b checkpoint.EpochEntry) int { return cmp.Compare(a.Epoch, b.Epoch) })
 }
 
 // AddDamage returns damage as an error, or lists it with PlanOptions.ReadAround.
@@ -184,7 +204,7 @@ func (p *planner) Segment(_ int, f segment.SegmentFiles, file vfs.File) (Place, 
 		start = Place{entry.Pos, batch.Batch(head[:]).BaseOffset()}
 		offsets, times = x.offsets.Truncated(entry.Offset+1), x.times.Truncated(entry.Offset+1)
 	}
-	w := Walked{Files: f, From: start.Pos, TxnFrom: start.Offset, Indexer: segment.NewIndexer(f.Base, offsets, times, int64(p.options.IndexIntervalBytes))}
+	w := Walked{Files: f, From: start.Pos, Durable: start.Pos, TxnFrom: start.Offset, Indexer: segment.NewIndexer(f.Base, offsets, times, int64(p.options.IndexIntervalBytes))}
 	// Below the recovery point the transaction index is used as it is: it may have entries of
 	// transactions whose records were compacted or deleted.
 	switch {
@@ -195,6 +215,9 @@ func (p *planner) Segment(_ int, f segment.SegmentFiles, file vfs.File) (Place, 
 	}
 	w.Txns = x.txns.Truncated(w.TxnFrom)
 	p.Walked, p.beyond = append(p.Walked, w), x.beyond
+	if p.options.Follower != nil && len(p.Walked) == 1 {
+		p.options.Follower.Begin(&p.Plan, file, start)
+	}
 	return start, nil
 }
 
@@ -203,7 +226,16 @@ func (p *planner) Batch(b batch.Batch, pos int64) (int64, error) {
 	if n := len(p.Begun); !p.walk.Source.Clean && (n == 0 || p.Begun[n-1].Epoch != b.LeaderEpoch()) {
 		p.Begun = append(p.Begun, checkpoint.EpochEntry{Epoch: b.LeaderEpoch(), Start: b.BaseOffset()})
 	}
-	return b.NextOffset(), p.current().Indexer.Add(b.LastOffset(), b.MaxTimestamp(), pos, len(b))
+	w, next := p.current(), b.NextOffset()
+	if next <= p.walk.Source.Durable() {
+		w.Durable = pos + int64(len(b))
+	}
+	if p.options.Follower != nil {
+		if err := p.options.Follower.Batch(b); err != nil {
+			return 0, err
+		}
+	}
+	return next, w.Indexer.Add(next-1, b.MaxTimestamp(), pos, len(b))
 }
 
 // Damage implements Visitor.

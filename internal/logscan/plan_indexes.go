@@ -140,13 +140,8 @@ func LastValidEntry(file vfs.File, f segment.SegmentFiles, offsets *index.Offset
 // firstRead returns the entry below the recovery point at which reading begins. That is the start
 // of the segment if the time index up to there is wrong.
 func (p *planner) firstRead(file vfs.File, f segment.SegmentFiles, x loadedIndexes, point int64) (index.OffsetEntry, error) {
-	// The two files may be older than the recovery point, and after a crash one may be older
-	// than the other. So the batches after the last time entry are scanned again: otherwise a
-	// greater timestamp there would be missed.
-	if last, ok := x.times.Last(); !p.walk.Source.Clean && ok {
-		point = min(point, last.Offset+1)
-	} else if !p.walk.Source.Clean {
-		point = 0
+	if !p.walk.Source.Clean {
+		point = min(point, p.timesComplete(x.times, point))
 	}
 	start, wrong := LastValidEntry(file, f, x.offsets, point)
 	if wrong {
@@ -161,4 +156,21 @@ func (p *planner) firstRead(file vfs.File, f segment.SegmentFiles, x loadedIndex
 		return index.OffsetEntry{Offset: f.Base}, nil
 	}
 	return start, err
+}
+
+// timesComplete returns the offset below which a time index lacks no entry that the offset index
+// calls for. The two files may be older than the recovery point, and after a crash one may be older
+// than the other: a greater timestamp after the last entry would be missed. Timestamps need not
+// grow, so that entry may be far back. But oncelog syncs both files before it writes a producer
+// snapshot inside of a segment.
+func (p *planner) timesComplete(times *index.Time, point int64) (below int64) {
+	if last, ok := times.Last(); ok {
+		below = last.Offset + 1
+	}
+	for _, at := range p.Listing.Snapshots {
+		if at <= point && p.walk.Source.Gaps.Scope != GapsAnywhere {
+			below = max(below, at)
+		}
+	}
+	return below
 }

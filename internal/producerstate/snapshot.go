@@ -110,11 +110,14 @@ func Seal(file []byte) {
 	binary.BigEndian.PutUint32(file[posSnapshotCRC:], crc32c.Sum(file[posSnapshotCount:]))
 }
 
+// SnapshotSize returns the number of bytes of a snapshot of the table.
+func (t *Table) SnapshotSize() int { return snapshotHeaderSize + t.Len()*snapshotEntrySize }
+
 // AppendSnapshot appends the complete snapshot file of the table to dst. It can be used
 // while another snapshot is in progress.
 func (t *Table) AppendSnapshot(dst []byte) []byte {
 	start := len(dst)
-	dst = slices.Grow(dst, snapshotHeaderSize+t.Len()*snapshotEntrySize)
+	dst = slices.Grow(dst, t.SnapshotSize())
 	s := Snapshot{table: t, count: t.entries.n, next: 1, changed: make([]uint64, (t.entries.n+63)/64)}
 	under := t.snapshot
 	dst, _ = s.Next(dst, t.Len()+1)

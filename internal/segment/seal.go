@@ -125,6 +125,9 @@ func (s *Segment) CreateIndexes() error {
 // rest. Only one call at a time is allowed. Checkpoints call it during appends.
 func (s *Segment) FlushIndexes() error {
 	a := s.active
+	s.timesMu.Lock() // the time index must have all entries that those of the offset index call for
+	times, offsets := a.indexer.TimeIndex.Len(), a.indexer.Offsets.Len()
+	s.timesMu.Unlock()
 	for _, x := range []struct {
 		kind  Kind
 		n     int
@@ -132,8 +135,8 @@ func (s *Segment) FlushIndexes() error {
 		size  int
 	}{ // in the order that replaceIndex requires
 		{KindTxnIndex, a.txns.Len(), a.txns.AppendTo, index.TxnEntrySize},
-		{KindTimeIndex, a.indexer.TimeIndex.Len(), a.indexer.TimeIndex.AppendTo, index.TimeEntrySize},
-		{KindOffsetIndex, a.indexer.Offsets.Len(), a.indexer.Offsets.AppendTo, index.OffsetEntrySize},
+		{KindTimeIndex, times, a.indexer.TimeIndex.AppendTo, index.TimeEntrySize},
+		{KindOffsetIndex, offsets, a.indexer.Offsets.AppendTo, index.OffsetEntrySize},
 	} {
 		if err := s.flushIndex(x.kind, x.n, x.bytes, x.size); err != nil {
 			return err
