@@ -259,8 +259,11 @@ func (l *Log) stopAppends(ctx context.Context) error {
 // closeCleanly writes everything that the next Load needs to begin at the log end. An untouched
 // log has it already.
 func (l *Log) closeCleanly() error {
-	if err := l.life.latched(); err != nil || l.isUntouched() {
+	if err := l.life.latched(); err != nil {
 		return err
+	}
+	if l.isUntouched() {
+		return l.postponed.settle(l)
 	}
 	if err := segment.RemovePrepared(l.env); err != nil { // first, because it may free the space that the rest needs
 		return err

@@ -98,7 +98,7 @@ func (l *Log) flushLocked() error {
 	if at.next > l.filed.Load() {
 		l.filed.Store(at.next)
 	}
-	l.front.flushed(at.next)
+	l.postponed.vouch(l)
 	return nil
 }
 

@@ -23,6 +23,7 @@ type loader struct {
 	bad      []int64     // unusable producer snapshots, which Recover removes
 	events   []Event     // reported when the log is open
 
+	pace       pace
 	idle       bool // see checkIdle
 	timesEnded bool // the log is idle, and its time index has the entry that closing adds
 }
@@ -31,6 +32,7 @@ type loader struct {
 type opening struct {
 	start, end int64 // of the log
 	asLeft     bool  // Recover found all files as a clean stop leaves them; guarded by appendMu
+	behind     bool  // Recover went at paceBehind
 }
 
 // Load opens a log for reading and decides what recovery has to do. It changes nothing on disk.

@@ -63,6 +63,7 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 	l := p.log
 	r := Recovery{Unclean: !l.o.Clean}
 	p.checkIdle()
+	l.opening.behind = p.pace == paceBehind
 	steps := []func() error{
 		p.writePieces,
 		p.finishSwaps,
@@ -94,7 +95,7 @@ func (p *loader) writePieces() error {
 	if p.wrote || l.o.Clean || len(p.source.Pieces) == 0 {
 		return nil
 	}
-	written, err := p.source.WritePieces(p.pieces, l.o.Config.Durability == DurabilityOS && !l.o.Journaled)
+	written, err := p.source.WritePieces(p.pieces, logscan.WriteOptions{Missing: l.level() == DurabilityOS && !l.o.Journaled, Unsynced: p.pace == paceBehind})
 	if err == nil {
 		l.o.FS, l.env.FS, p.pieces, p.wrote = p.source.FS, p.source.FS, written, true
 	}
@@ -147,7 +148,7 @@ func (p *loader) applyCuts(r *Recovery) (err error) {
 		r.ValidAfter = r.ValidAfter || c.ValidAfter
 		p.events = append(p.events, reported)
 	}
-	if len(p.plan.Cuts) > 0 {
+	if len(p.plan.Cuts) > 0 && (p.pace == paceFull || len(r.CutFiles) > 0) {
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 			return err
 		}
@@ -207,7 +208,7 @@ func (p *loader) truncateFile(path string, size int64) error {
 		return err
 	}
 	err = f.Truncate(size)
-	if err == nil {
+	if err == nil && p.pace == paceFull { // otherwise no batch is cut, and what comes back is cut again
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
@@ -234,12 +235,16 @@ func (p *loader) reopenWalked() error {
 		}
 		s.Outcomes.Store(&unknownOutcomes)
 		segments = append(segments, s)
-		if i < len(p.plan.Walked)-1 {
+		switch {
+		case i == len(p.plan.Walked)-1:
+			l.active = s
+		case p.pace == paceBehind: // as if it had just been rolled
+			l.sealing = append(l.sealing, sealing{segment: s, end: p.plan.Walked[i+1].Files.Base})
+			l.unsealed.Add(1)
+		default:
 			if err := errors.Join(s.Trim(), s.Seal()); err != nil {
 				return err
 			}
-		} else {
-			l.active = s
 		}
 	}
 	l.view.Store(&view{segments})
@@ -296,7 +301,7 @@ func (p *loader) dropSnapshots() error {
 }
 
 // makeDurable ends recovery: it syncs what recovery created, so that the whole log is below the
-// recovery point.
+// recovery point, or records what is left to sync.
 func (p *loader) makeDurable() error {
 	l := p.log
 	if p.isNew() {
@@ -307,11 +312,21 @@ func (p *loader) makeDurable() error {
 		if err := p.createIndexes(); err != nil {
 			return err
 		}
-		return l.syncNames()
+		if p.pace != paceQuiet {
+			return l.syncNames()
+		}
+		l.dirUnsync.Store(false)
+		l.postponed.unsettle(debts{length: !l.o.Clean})
+		return nil
 	}
 	l.opening.asLeft = p.isAsLeft()
-	if err := p.syncTimeIndex(); err != nil {
-		return err
+	if p.pace != paceFull {
+		return p.deferSyncs()
+	}
+	if p.needsTimeSync() {
+		if err := syncFile(l.o.FS, l.active.Path(segment.KindTimeIndex)); err != nil {
+			return err
+		}
 	}
 	// Write the corrected epochs: wrong entries of the file would be used again once the log
 	// has grown past them.

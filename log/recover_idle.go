@@ -2,8 +2,6 @@ package log
 
 import (
 	"bytes"
-	"errors"
-	"os"
 
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/logscan"
@@ -13,7 +11,7 @@ import (
 
 // A log is idle if it ends at its recovery point after a crash, and its files need no change.
 // Its batches are on the device, so recovery does not write them or their indexes again. It
-// still syncs the length of the segment and the directory: a truncation or a recovery that was
+// still syncs the length of the segment and the directory, at once or later: a truncation or a recovery that was
 // interrupted before its syncs leaves files that look the same.
 
 // checkIdle sets p.idle and p.timesEnded. It is called before recovery changes a file.
@@ -44,20 +42,13 @@ func (p *loader) checkIdle() {
 // hasClosedIndexes reports whether the indexes of an idle log are complete and on the device,
 // provided that it has a producer snapshot at its end. Closing and sealing write that snapshot
 // after they have synced the indexes. Only a deletion of records writes one without. After a
-// truncation the snapshot can be older than the last entry of the time index; see syncTimeIndex.
+// truncation the snapshot can be older than the last entry of the time index; see needsTimeSync.
 func (p *loader) hasClosedIndexes() bool {
 	return p.timesEnded && (p.log.opening.start == 0 || p.plan.Walked[0].End.Pos == 0)
 }
 
-// syncTimeIndex syncs the time index of an idle log that Close will leave as it is. A Close that
-// was killed may have written the last entry without syncing it.
-func (p *loader) syncTimeIndex() error {
-	if !p.idle || !p.log.opening.asLeft || p.plan.Walked[0].End.Pos == 0 {
-		return nil
-	}
-	f, err := p.log.o.FS.OpenFile(p.plan.Walked[0].Files.Paths[segment.KindTimeIndex], os.O_RDWR, 0)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
+// needsTimeSync reports whether the log is idle, and Close will leave its time index as it is. A
+// Close that was killed may have written the last entry without syncing it.
+func (p *loader) needsTimeSync() bool {
+	return p.idle && p.log.opening.asLeft && p.plan.Walked[0].End.Pos > 0
 }

@@ -254,7 +254,7 @@ func (l *Log) moveStart(ctx context.Context, start int64) error {
 // never counts the last one.
 func (l *Log) segmentsBelow(offset int64) (n int) {
 	v := l.view.Load()
-	offset = min(offset, l.front.durable.Load())
+	offset = min(offset, max(l.front.durable.Load(), l.filed.Load()))
 	for n < len(v.segments)-1 && v.segments[n+1].Base <= offset {
 		n++
 	}

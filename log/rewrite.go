@@ -3,11 +3,13 @@ package log
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"os"
 	"slices"
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -18,19 +20,23 @@ import (
 // missing on the device, because an earlier process may have failed to sync it.
 type byteRange struct{ base, from, to int64 }
 
-// postponed has the ranges that recovery could not rewrite for lack of space.
+// postponed has what recovery left for later, to serve sooner or for lack of space. Until it is
+// done, no flush moves the durable frontier. Its fields are written with maintainMu held.
 type postponed struct {
-	ranges []byteRange // guarded by maintainMu
-	any    atomic.Bool // ranges is not empty
+	ranges    []byteRange // of whole batches, to be written again
+	any       atomic.Bool // ranges is not empty
+	debts     debts
+	unsettled atomic.Bool // the debts are not paid
 }
 
-// rewrite writes the scanned parts of the log again in place, so that their pages are dirty,
-// and syncs them. It omits the pieces that Recover has just written, and the batches of an
-// idle log.
+func (p *postponed) isOwed() bool { return p.any.Load() || p.unsettled.Load() }
+
+// rewrite writes the batches above the recovery point again in place, so that their pages are
+// dirty, and syncs them. It omits the pieces that Recover has just written.
 //
-// A file system that copies blocks needs space for that. If there may be none, a log at
-// DurabilityOS does it with its next checkpoint. Until then the recovery point stays, and the
-// log is as durable as before the crash.
+// A file system that copies blocks needs space for that. If there may be none, and at paceBehind,
+// a log at DurabilityOS does it with its next checkpoint. Until then the recovery point stays, and
+// the log is as durable as before the crash.
 func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
 	l := p.log
 	if l.o.Clean || plant.Enabled && plant.Is(plant.NotRewritten) {
@@ -42,12 +48,11 @@ func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		r.CheckedBytes += w.End.Pos - w.From
-		from := w.Durable
-		if mayWait && w.End.Offset > l.o.Points.RecoveryPoint && l.o.Workers != nil && l.o.Workers.Room().IsShort() {
-			from = w.End.Pos
+		if r.CheckedBytes += w.End.Pos - w.From; p.pace == paceQuiet {
+			continue
 		}
-		if p.idle {
+		from := w.Durable
+		if p.pace == paceBehind || mayWait && l.o.Workers != nil && l.o.Workers.Room().IsShort() {
 			from = w.End.Pos
 		}
 		err := p.rewriteWalked(w, from)
@@ -58,13 +63,32 @@ func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
 		if err != nil {
 			return err
 		}
-		if from > w.Durable && !p.idle {
-			l.postponed.ranges = append(l.postponed.ranges, byteRange{w.Files.Base, w.Durable, w.End.Pos})
-			l.postponed.any.Store(true)
-			l.recoveryPoint = min(l.recoveryPoint, l.o.Points.RecoveryPoint)
+		if from > w.Durable || p.pace == paceBehind {
+			p.postpone(byteRange{w.Files.Base, w.Durable, w.End.Pos})
 		}
 	}
 	return nil
+}
+
+// postpone leaves a range to the next checkpoint.
+func (p *loader) postpone(s byteRange) {
+	l := p.log
+	l.postponed.ranges = append(l.postponed.ranges, s)
+	l.postponed.any.Store(true)
+	l.recoveryPoint = min(l.recoveryPoint, l.o.Points.RecoveryPoint)
+	if plant.Enabled && plant.Is(plant.BehindDurable) {
+		return
+	}
+	if l.front.doubt(l.recoveryPoint); p.pace == paceBehind {
+		l.filed.Store(l.recoveryPoint)
+	}
+}
+
+// doubt lowers the durable frontier of a log that is being recovered.
+func (f *frontiers) doubt(durable int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.durable.Store(durable)
 }
 
 // rewriteWalked writes the length of a segment again, and its bytes from a position on.
@@ -79,7 +103,7 @@ func (p *loader) rewriteWalked(w *logscan.Walked, from int64) error {
 	if err == nil {
 		err = p.rewriteRange(f, w.Files.Base, from, w.End.Pos)
 	}
-	if err == nil {
+	if err == nil && p.pace == paceFull {
 		err = f.Datasync()
 	}
 	return errors.Join(err, f.Close())
@@ -124,70 +148,105 @@ const (
 	rewriteBytesFull = 64 << 10
 )
 
-// copyInPlace rewrites n bytes in place. On a full file system that copies blocks, a sync may
-// free space for the next ones.
+// copyInPlace rewrites n bytes in place.
 func copyInPlace(f vfs.File, pos, n int64) error {
-	for step := int64(rewriteBytes); n > 0; {
-		step = min(step, n)
-		err := logscan.CopyRange(f, pos, f, pos, step)
+	buffer := make([]byte, min(n, rewriteBytes))
+	for end := pos + n; pos < end; pos += rewriteBytes {
+		b := buffer[:min(end-pos, rewriteBytes)]
+		if n, err := (rewriting{f}).ReadAt(b, pos); n < len(b) {
+			return err
+		}
+	}
+	return nil
+}
+
+// rewriting is a file that writes again in place whatever is read of it. On a full file system
+// that copies blocks, a sync may free space for the next ones.
+type rewriting struct{ vfs.File }
+
+func (f rewriting) ReadAt(b []byte, pos int64) (int, error) {
+	n, readErr := f.File.ReadAt(b, pos)
+	if readErr != nil && readErr != io.EOF {
+		return 0, readErr
+	}
+	for done, step := 0, n; done < n; done += step {
+		step = min(step, n-done)
+		_, err := f.WriteAt(b[done:done+step], pos+int64(done))
 		if vfs.IsFull(err) {
 			step = min(step, rewriteBytesFull)
 			if err = f.Datasync(); err == nil {
-				err = logscan.CopyRange(f, pos, f, pos, step)
+				_, err = f.WriteAt(b[done:done+step], pos+int64(done))
 			}
 		}
 		if err != nil {
-			return err
+			return 0, err
 		}
-		pos, n = pos+step, n-step
 	}
-	return nil
+	return n, readErr
 }
 
-// Postponed reports whether the next checkpoint has to rewrite something for which recovery had
-// no space.
+// Postponed reports whether the next checkpoint has to rewrite something that recovery left.
 func (l *Log) Postponed() bool { return l.postponed.any.Load() }
 
-// catchUp rewrites what recovery had no space for. The next flush syncs it. The caller must
-// hold maintainMu.
+// catchUp does what recovery left. The caller must hold maintainMu.
 func (l *Log) catchUp(ctx context.Context) error {
-	for len(l.postponed.ranges) > 0 {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
-		s := l.postponed.ranges[0]
+	p := &l.postponed
+	if err := p.settle(l); err != nil || !p.any.Load() {
+		return err
+	}
+	for len(p.ranges) > 0 {
+		s := p.ranges[0]
 		if slices.ContainsFunc(l.view.Load().segments, func(other *segment.Segment) bool { return other.Base == s.base }) {
-			if err := l.rewriteByteRange(s); err != nil {
+			if err := l.rewriteByteRange(ctx, s); err != nil && err == ctx.Err() {
+				return err
+			} else if err != nil {
 				return l.unwritten("write again", segment.NoSpace(err))
 			}
 		}
-		l.postponed.ranges = l.postponed.ranges[1:]
+		p.ranges = p.ranges[1:]
 	}
-	l.postponed.any.Store(false)
+	p.any.Store(false)
+	p.vouch(l)
 	return nil
 }
 
-func (l *Log) rewriteByteRange(s byteRange) error {
-	f, err := l.o.FS.OpenFile(l.gaps.source.Path(s.base, segment.KindLog), os.O_RDWR, 0)
+// rewriteByteRange writes a range again and syncs it. It checks the batches once more: the kernel
+// may have dropped pages that it failed to write since recovery read them.
+func (l *Log) rewriteByteRange(ctx context.Context, s byteRange) error {
+	path := l.gaps.source.Path(s.base, segment.KindLog)
+	f, err := l.o.FS.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	if err = copyInPlace(f, s.from, s.to-s.from); err == nil {
+	if plant.Enabled && plant.Is(plant.BehindNotRewritten) {
+		s.from = s.to
+	}
+	var stopped error
+	tail, err := logscan.Batches(rewriting{f}, s.from, s.to, true, func(batch.Batch, int64) (bool, error) {
+		stopped = ctx.Err()
+		return stopped == nil, nil
+	})
+	if err == nil && tail.Kind != logscan.TailNone {
+		err = fmt.Errorf("%s has changed at byte %d since it was recovered: %w", path, tail.Pos, tail.Err)
+	}
+	if err == nil && stopped == nil {
 		err = f.Datasync()
 	}
-	return errors.Join(err, f.Close())
-}
-
-// catchUpContext locks maintainMu and calls catchUp.
-func (l *Log) catchUpContext(ctx context.Context) error {
-	if err := ctxlock.Lock(ctx, &l.maintainMu); err != nil {
+	if err = errors.Join(err, f.Close()); err != nil {
 		return err
 	}
-	defer l.maintainMu.Unlock()
-	if l.life.is(stageClosed) {
-		return ErrClosed
+	return stopped
+}
+
+// catchUpContext locks maintainMu and calls catchUp, if there is something to do. That goes on
+// alone if ctx ends.
+func (l *Log) catchUpContext(ctx context.Context) error {
+	if !l.postponed.isOwed() {
+		return nil
 	}
-	return l.catchUp(ctx)
+	return l.finish(ctx, func() error {
+		return l.postponed.locked(ctx, l, func() error { return l.catchUp(context.WithoutCancel(ctx)) })
+	})
 }
 
 // cut drops the ranges that a truncation at byte pos of the segment at base removes.

@@ -52,7 +52,7 @@ func (l *Log) Subscribe(f Frontier, offset int64, ready chan struct{}) (cancel f
 // other goroutine is flushing. It returns ErrTruncated if the append was truncated: the
 // frontier can reach its offset again later, with other batches below.
 func (l *Log) waitDurable(ctx context.Context, p promise) error {
-	if l.postponed.any.Load() {
+	if l.postponed.isOwed() && l.front.durable.Load() < p.offset {
 		if err := l.catchUpContext(ctx); err != nil {
 			return unsure(err)
 		}

@@ -48,6 +48,11 @@ func (l *Log) setWriter() error {
 		return nil
 	}
 	level := l.level()
+	if level == DurabilityFsync { // the journal knows nothing of what recovery has left
+		if err := l.catchUpContext(context.Background()); err != nil {
+			return err
+		}
+	}
 	w, err := l.o.Backing.Writer(level)
 	if err != nil {
 		return err

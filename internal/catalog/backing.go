@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -156,7 +157,7 @@ func (b *backing) mapFile() error {
 }
 
 // Starting reports whether an append may have to wait because a file of the write-ahead path
-// is being created, or the device is full. It is for simulations.
+// is being created, a log is not settled, or the device is full. It is for simulations.
 func (c *Catalog) Starting() bool {
 	b := c.backing
 	if c.workers != nil && c.workers.Room().IsShort() {
@@ -165,7 +166,8 @@ func (c *Catalog) Starting() bool {
 	if b == nil {
 		return false
 	}
-	if b.IsMaking() {
+	unsettled := func(p *partition) bool { return p.log.Config().Durability == log.DurabilityFsync && isBehind(p) }
+	if b.IsMaking() || c.behind.Load() && slices.ContainsFunc(c.serving(), unsettled) {
 		return true
 	}
 	j := b.Journal()

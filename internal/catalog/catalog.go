@@ -41,6 +41,7 @@ type Catalog struct {
 	cleaner      *cleaner.Cleaner
 	full         chan struct{} // half of the journal is full
 	drained      atomic.Bool   // Close has flushed the journal, and no half is freed any more
+	behind       atomic.Bool   // recovery may have left syncs
 	background   context.Context
 	stop         context.CancelFunc // ends background
 	loop         sync.WaitGroup     // the maintenance loop
@@ -331,6 +332,7 @@ func (c *Catalog) close(ctx context.Context) error {
 	if c.workers != nil {
 		c.workers.Close()
 	}
+	c.settleTogether(ctx, list)
 	err := inParallel(len(list), c.o.Parallelism, func(i int) error { return c.closeLog(ctx, list[i]) })
 	if c.o.ReadOnly {
 		return err

@@ -159,7 +159,7 @@ func (c *Catalog) failedOf(name string) error {
 }
 
 // Work runs the background work that is due, if Options.Manual is set: flushes that no caller
-// waits for, sealing and preparing segments.
+// waits for, sealing and preparing segments, syncs that recovery has left.
 func (c *Catalog) Work() {
 	if c.o.ReadOnly {
 		return
@@ -173,6 +173,7 @@ func (c *Catalog) Work() {
 		j.Run()
 	}
 	c.workers.Run()
+	c.workBehind()
 }
 
 // tryResolveDoubt resolves a change that is in doubt, and finishes a deletion that was. A

@@ -115,6 +115,7 @@ func (c *Catalog) open() error {
 		c.tick(time.Now())
 		c.loop.Go(c.maintain)      // ends when background does
 		c.loop.Go(c.keepCompacted) // likewise
+		c.loop.Go(c.syncBehind)    // likewise, or before
 	}
 	return nil
 }
@@ -150,6 +151,7 @@ type survey struct {
 	// the level that topics without one of their own had.
 	restarted bool
 	standard  log.Durability
+	served    bool // see Catalog.served
 }
 
 // close closes the files that recovery reads from.
@@ -187,7 +189,7 @@ func (c *Catalog) read() (*survey, error) {
 	c.reportLeftOut(dirs, s.members)
 	c.reportWrongIDs(s.manifest, dirs)
 	if !c.found.Clean {
-		s.loaded = c.o.ReadOnly
+		s.loaded, s.served = c.o.ReadOnly, c.served()
 		if !m.IsMember() && !c.sameBoot() {
 			s.restarted, s.standard = true, c.formerLevel(m)
 			var lost bool
@@ -370,7 +372,7 @@ func (c *Catalog) begin(s *survey) error {
 	if !c.manifestLost {
 		c.checkpoints.Keep(kept, slices.Concat(s.future, c.checkpoints.StatePartitions()))
 	}
-	if err := c.recoverAll(); err != nil {
+	if err := c.recoverAll(s); err != nil {
 		return err
 	}
 	if err := c.checkpoints.Write(c.background, false); err != nil {
@@ -398,13 +400,15 @@ func (c *Catalog) begin(s *survey) error {
 		return err
 	}
 	c.reserve.Regain()
-	c.catchUp()
+	c.catchUp(func(l *log.Log) bool { return !own(l).Behind() })
+	c.behind.Store(slices.ContainsFunc(c.serving(), isBehind))
 	return errors.Join(c.noteBoot(), c.member.start())
 }
 
 // recoverAll recovers the logs in parallel.
-func (c *Catalog) recoverAll() error {
+func (c *Catalog) recoverAll(s *survey) error {
 	list := c.all()
+	c.deferSyncs(s, list)
 	c.writePieces(list)
 	bar := c.progress("recover", len(list))
 	return inParallel(len(list), c.o.Parallelism, func(i int) error {

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"sync"
 	"syscall"
 
@@ -198,22 +197,7 @@ func (c *Catalog) regainRoom() {
 	}
 	if c.workers.Room().IsShort() {
 		c.reserve.Regain()
-		c.catchUp()
-	}
-}
-
-// catchUp checkpoints the logs whose recovery postponed that. It does so only once the reserve
-// is allocated, because a checkpoint may need all other space.
-func (c *Catalog) catchUp() {
-	if c.workers.Room().IsShort() {
-		return
-	}
-	due := slices.DeleteFunc(c.serving(), func(p *partition) bool { return !p.log.Postponed() })
-	if len(due) == 0 {
-		return
-	}
-	for tp, err := range c.checkpointSome(c.background, due) {
-		c.failed(tp, "checkpoint", err) // the next checkpoint tries it again
+		c.catchUp(func(*log.Log) bool { return true })
 	}
 }
 

@@ -55,14 +55,18 @@ func (s *Source) View(pieces []wal.Piece) vfs.FS {
 	return wal.View(s.FS, files)
 }
 
-// WritePieces writes the pieces that Overlay chose into the segments, syncs them, and returns what
-// it wrote. With missing it leaves out bytes that are there already. It can be repeated.
-func (s *Source) WritePieces(pieces []wal.Piece, missing bool) ([]wal.Piece, error) {
+// WriteOptions of Source.WritePieces.
+type WriteOptions = wal.WriteOptions
+
+// WritePieces writes the pieces that Overlay chose into the segments, and returns what it wrote. It
+// sets o.Path, and can be repeated.
+func (s *Source) WritePieces(pieces []wal.Piece, o WriteOptions) ([]wal.Piece, error) {
 	// On a full device the file of the next segment may have the only space.
 	if err := segment.RemovePrepared(&segment.Environment{FS: s.FS, Dir: s.Dir}); err != nil {
 		return nil, err
 	}
-	return wal.WritePieces(s.FS, s.Dir, pieces, wal.WriteOptions{Path: s.logPath, Missing: missing})
+	o.Path = s.logPath
+	return wal.WritePieces(s.FS, s.Dir, pieces, o)
 }
 
 // checkPiece compares the batches of a piece with what the file has in their places. That is

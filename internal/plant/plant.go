@@ -245,6 +245,16 @@ const GapPassed Bug = "missing segment passed over"
 // PlaceIgnored: the offsets in a batch are trusted in whatever segment it is.
 const PlaceIgnored Bug = "misplaced segment believed"
 
+// Bugs of a recovery that serves first and syncs behind.
+const (
+	// BehindDurable: what recovery has checked counts as durable before it is synced.
+	BehindDurable Bug = "backlog durable at the opening"
+	// BehindVouched: a flush makes it count as durable before it was written again.
+	BehindVouched Bug = "backlog durable by any flush"
+	// BehindNotRewritten: it is synced without being written again.
+	BehindNotRewritten Bug = "backlog synced and not written again"
+)
+
 // All has the bugs that show without a coordinator.
 var All = []Bug{
 	AcknowledgedEarly, SnapshotAhead, IndexBelieved, DuplicateEarly,
@@ -253,4 +263,5 @@ var All = []Bug{
 	WatermarkEarly, AcknowledgedBefore, NoFlush, TruncationEarly, LargeUnsynced, AboveJournal, QueueDropped, ForeignOverwritten,
 	CopyTorn, RoomIgnored, GapPassed, PlaceIgnored,
 	ProducersAged, GapsLived, LeaderEpochKept,
+	BehindDurable, BehindNotRewritten,
 }

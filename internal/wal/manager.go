@@ -52,6 +52,7 @@ type Manager struct {
 	journal  *journal.Journal
 	mapped   *buffer.Slots
 	noMapped bool // the file system does not support a mapped file
+	goesOn   bool // see GoOn
 }
 
 // NewManager returns a Manager without files.
@@ -104,6 +105,15 @@ func (m *Manager) NoMapping() {
 	m.noMapped = true
 }
 
+// GoOn lets MapFile free the slots of an existing file of this boot in memory only, as a running
+// store does. No batch that they ever had may have been removed from its segment since they were
+// last synced.
+func (m *Manager) GoOn() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.goesOn = true
+}
+
 // MapFile creates and maps the file for write buffers at level os, if that has not been done.
 // boot is vfs.Place.Boot of the directory. An existing file must have nothing to recover. For
 // inUse see StartJournal. With smaller set the file is made smaller if the device is too full.
@@ -113,7 +123,7 @@ func (m *Manager) MapFile(store [16]byte, boot [16]byte, smaller bool, inUse fun
 	if m.mapped != nil {
 		return nil
 	}
-	o := buffer.SlotsOptions{Bytes: m.o.MappedBytes, Boot: boot, Store: [8]byte(store[:8])}
+	o := buffer.SlotsOptions{Bytes: m.o.MappedBytes, Boot: boot, Store: [8]byte(store[:8]), GoesOn: m.goesOn}
 	for ; ; o.Bytes /= 2 {
 		o.SlotBytes = slotBytes(o.Bytes)
 		slots, err := buffer.OpenSlots(m.o.FS, m.o.Dir, o)

@@ -55,6 +55,8 @@ type WriteOptions struct {
 	// Missing skips the first bytes of a piece that the file already has. Do not set it after
 	// a failed sync: the page cache may have bytes that the device does not have.
 	Missing bool
+	// Unsynced leaves the syncs of files and directory to the caller.
+	Unsynced bool
 }
 
 // WritePieces writes the pieces into their segment files, and returns what it wrote. It syncs
@@ -68,25 +70,25 @@ func WritePieces(fsys vfs.FS, dir string, pieces []Piece, o WriteOptions) (writt
 	slices.SortFunc(bases, cmp.Compare)
 	buffer := make([]byte, writeBytes)
 	for _, base := range bases {
-		wrote, err := writeSegment(fsys, o.Path(base), groups[base], o.Missing, buffer)
+		wrote, err := writeSegment(fsys, o.Path(base), groups[base], o, buffer)
 		if err != nil {
 			return nil, err
 		}
 		written = append(written, wrote...)
 	}
-	if len(bases) == 0 {
-		return nil, nil
+	if len(bases) == 0 || o.Unsynced {
+		return written, nil
 	}
 	return written, fsys.SyncDir(dir)
 }
 
-func writeSegment(fsys vfs.FS, path string, pieces []Piece, missing bool, buffer []byte) (written []Piece, err error) {
+func writeSegment(fsys vfs.FS, path string, pieces []Piece, o WriteOptions, buffer []byte) (written []Piece, err error) {
 	f, err := fsys.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o644)
 	if err != nil {
 		return nil, err
 	}
 	for _, p := range pieces {
-		if missing {
+		if o.Missing {
 			if p, err = p.missing(f, buffer); err != nil {
 				break
 			}
@@ -98,7 +100,7 @@ func writeSegment(fsys vfs.FS, path string, pieces []Piece, missing bool, buffer
 			written = append(written, p)
 		}
 	}
-	if err == nil {
+	if err == nil && !o.Unsynced {
 		err = f.Datasync()
 	}
 	return written, errors.Join(err, f.Close())

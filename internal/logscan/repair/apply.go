@@ -345,7 +345,7 @@ func (a *prepared) remove(paths []string) error {
 func (o Partition) Settle() error {
 	over, err := o.Overlay()
 	if err == nil && !o.Clean && len(o.Pieces) > 0 {
-		_, err = o.WritePieces(over.Pieces, false)
+		_, err = o.WritePieces(over.Pieces, logscan.WriteOptions{})
 	}
 	if err != nil {
 		return fmt.Errorf("settle %s: %w", o.Partition, err)

@@ -138,10 +138,11 @@ func (h *history) reconcile(p *partition, l *log.Log, lost loss) {
 		h.fail("%s starts at %d, it was set to %d (or %d)", p.tp, f.LogStart, p.start, p.startMax)
 	}
 	p.start, p.startMax = f.LogStart, 0
-	if f.Durable != f.LogEnd || !p.replicated && f.HighWatermark != f.LogEnd {
+	if f.Durable != f.LogEnd && !l.Postponed() || !p.replicated && f.HighWatermark != f.LogEnd {
 		h.fail("%s was opened with %+v", p.tp, f)
 	}
-	p.killSafe, p.powerSafe = f.Durable, f.Durable
+	// What was on the device before the opening still is, also while the log does not know it.
+	p.killSafe, p.powerSafe = f.LogEnd, max(f.Durable, min(p.powerSafe, f.LogEnd))
 	again := p.end() < p.maxVisible
 	p.maxVisible, p.highWatermark = min(p.maxVisible, p.end()), f.HighWatermark
 	clear(p.verified)

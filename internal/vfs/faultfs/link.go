@@ -20,3 +20,15 @@ func (f *FS) Clone(oldname, newname string) error {
 
 // Resolve implements vfs.Resolve. It is not counted as an operation.
 func (f *FS) Resolve(name string) (string, error) { return vfs.Resolve(f.inner, name) }
+
+// SyncAll implements vfs.SyncAll on the wrapped file system. It counts as one SyncDir, of the first
+// directory.
+func (f *FS) SyncAll(dirs []string) error {
+	if len(dirs) == 0 {
+		return nil
+	}
+	if err := f.fail(Op{Kind: SyncDir, Name: dirs[0]}); err != nil {
+		return err
+	}
+	return vfs.SyncAll(f.inner, dirs)
+}

@@ -20,6 +20,7 @@ type SlotsOptions struct {
 	SlotBytes int64    // of a slot, a multiple of 4 KiB, at least 16 KiB; 0: 1 MiB
 	Boot      [16]byte // vfs.Place.Boot of the directory
 	Store     [8]byte  // identifies the store; ReadStore returns it
+	GoesOn    bool     // the slots of an existing file with the same header are freed in memory only
 }
 
 func (o SlotsOptions) withDefaults() SlotsOptions {
@@ -54,6 +55,7 @@ type Slots struct {
 	mapping  vfs.Mapping
 	all      []*slot
 	chunkMax int
+	goesOn   bool
 
 	room     room
 	sequence atomic.Uint64 // of the last slot header
@@ -80,7 +82,7 @@ type SlotsStats struct {
 
 // OpenSlots maps the file FileName of a directory. It creates the file if there is none, or
 // none of this geometry. An existing file must have been recovered, because on return all
-// slots are free, durably. For a damaged file or one of a newer format it returns the errors
+// slots are free, durably unless o.GoesOn. For a damaged file or one of a newer format it returns the errors
 // of ReadSlots.
 func OpenSlots(fsys vfs.FS, dir string, o SlotsOptions) (*Slots, error) {
 	h, err := o.withDefaults().header()
@@ -94,6 +96,7 @@ func OpenSlots(fsys vfs.FS, dir string, o SlotsOptions) (*Slots, error) {
 	}
 	s := &Slots{fsys: fsys, dir: dir}
 	if err == nil && found.slotBytes == h.slotBytes && found.count == h.count {
+		s.goesOn = o.GoesOn && found == h
 		err = s.openExisting(name, h)
 	} else {
 		err = s.create(name, h)
@@ -183,6 +186,9 @@ func (s *Slots) freeAll(f vfs.File, h fileHeader) (err error) {
 		s.unused = append(s.unused, s.all[i])
 	}
 	s.chunkMax = (len(s.all[0].area) - descriptorSize) / 4
+	if s.goesOn {
+		return nil
+	}
 	if err := f.Sync(); err != nil { // also what was written through the mapping
 		return err
 	}

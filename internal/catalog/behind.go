@@ -1,0 +1,127 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+)
+
+// After a crash a store serves first, and syncs behind: see log.Hold(…).Defer. This file does
+// what the logs have left.
+
+// served reports whether the last store ended between its opening and its Close: only then does
+// the reserve exist. On a full device it does not.
+func (c *Catalog) served() bool {
+	_, err := c.fs.Stat(filepath.Join(c.dir, ReserveFile))
+	return err == nil
+}
+
+// deferSyncs lets the loaded logs and the mapped file leave syncs for later. A member of a cluster
+// leaves none.
+func (c *Catalog) deferSyncs(s *survey, list []*partition) {
+	if c.found.Clean || c.member != nil {
+		return
+	}
+	goesOn := s.served && !s.restarted && !c.o.Log.Replicated
+	for _, p := range list {
+		if p.log != nil {
+			own(p.log).Defer(s.served, !s.restarted)
+			goesOn = goesOn && !own(p.log).Found().Cut
+		}
+	}
+	if goesOn && c.backing != nil {
+		c.backing.GoOn()
+	}
+}
+
+// syncBehind does what recovery has left, on a goroutine of its own, because maintenance must be
+// free for the journal. It begins after a tick, so that the flushes of the rest of the opening and
+// of the first requests do not wait behind it. It ends when nothing is left, or with background.
+func (c *Catalog) syncBehind() {
+	for wait := tickBusy; c.behind.Load(); wait = tickIdle {
+		select {
+		case <-time.After(wait):
+			c.workBehind()
+		case <-c.background.Done():
+			return
+		}
+	}
+}
+
+// workBehind tries once to do what recovery has left. Failures are reported.
+func (c *Catalog) workBehind() {
+	if !c.behind.Load() {
+		return
+	}
+	c.catchUp(func(*log.Log) bool { return true })
+	list := c.serving()
+	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
+	for i, err := range c.settle(c.background, list) {
+		if err != nil {
+			c.failed(list[i].Partition, "sync", err)
+		}
+	}
+	c.behind.Store(slices.ContainsFunc(c.serving(), isBehind))
+}
+
+func isBehind(p *partition) bool { return p.log.Postponed() || own(p.log).Unsettled() }
+
+// catchUp checkpoints the chosen logs if their recovery postponed that. It does so only once the
+// reserve is allocated, because a checkpoint may need all other space.
+func (c *Catalog) catchUp(chosen func(*log.Log) bool) {
+	if c.workers.Room().IsShort() {
+		return
+	}
+	due := slices.DeleteFunc(c.serving(), func(p *partition) bool { return !p.log.Postponed() || !chosen(p.log) })
+	if len(due) == 0 {
+		return
+	}
+	slices.SortFunc(due, func(a, b *partition) int { return a.Compare(b.Partition) })
+	for tp, err := range c.checkpointSome(c.background, due) {
+		c.failed(tp, "checkpoint", err) // the next checkpoint tries it again
+	}
+}
+
+// togetherMin is the number of partitions from which on their files are synced together. That
+// also waits for what other programs have written to the file system.
+const togetherMin = 64
+
+// settle settles those logs that are unsettled, and returns an error or nil for each of the list.
+func (c *Catalog) settle(ctx context.Context, list []*partition) []error {
+	c.settleTogether(ctx, list)
+	errs := make([]error, len(list))
+	_ = inParallel(len(list), c.o.Parallelism, func(i int) error {
+		if l := list[i].log; l != nil && own(l).Unsettled() {
+			errs[i] = own(l).Settle(ctx)
+		}
+		return nil
+	})
+	return errs
+}
+
+// settleTogether settles many logs with a few flushes. If anything fails they stay unsettled, and
+// each finds out by itself whether it is concerned.
+func (c *Catalog) settleTogether(ctx context.Context, list []*partition) {
+	list = slices.DeleteFunc(slices.Clone(list), func(p *partition) bool {
+		return p.log == nil || p.log.Failed() != nil || !own(p.log).Unsettled()
+	})
+	if len(list) < togetherMin || errors.Is(vfs.SyncAll(c.o.Log.FS, nil), errors.ErrUnsupported) {
+		return
+	}
+	dirs := make([]string, len(list))
+	err := inParallel(len(list), c.o.Parallelism, func(i int) (err error) {
+		dirs[i], err = own(list[i].log).BeginSettling(ctx)
+		return err
+	})
+	if err != nil || vfs.SyncAll(c.o.Log.FS, dirs) != nil {
+		return
+	}
+	for _, p := range list {
+		_ = own(p.log).Settled(ctx) // it is closed, or stays unsettled
+	}
+}

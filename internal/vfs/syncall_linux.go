@@ -1,0 +1,67 @@
+package vfs
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"sync"
+
+	"golang.org/x/sys/unix"
+)
+
+// SyncAll implements allSyncer with one syncfs for each file system: a directory may be a link to
+// another one.
+func (machine) SyncAll(dirs []string) error {
+	if !syncfsReports() {
+		return errors.ErrUnsupported
+	}
+	synced := map[uint64]bool{}
+	for _, dir := range dirs {
+		var stat unix.Stat_t
+		if err := unix.Stat(dir, &stat); err != nil {
+			return &fs.PathError{Op: "stat", Path: dir, Err: err}
+		}
+		if synced[stat.Dev] {
+			continue
+		}
+		if err := syncFileSystem(dir); err != nil {
+			return err
+		}
+		synced[stat.Dev] = true
+	}
+	return nil
+}
+
+// syncfsReports reports whether syncfs returns the errors of writing, as it does since Linux 5.8.
+var syncfsReports = sync.OnceValue(func() bool {
+	var name unix.Utsname
+	if unix.Uname(&name) != nil {
+		return false
+	}
+	var major, minor int
+	_, err := fmt.Sscanf(unix.ByteSliceToString(name.Release[:]), "%d.%d", &major, &minor)
+	return err == nil && (major > 5 || major == 5 && minor >= 8)
+})
+
+func syncFileSystem(dir string) (err error) {
+	f, err := os.OpenFile(dir, os.O_RDONLY|unix.O_DIRECTORY, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	var stat unix.Statfs_t
+	if err := unix.Fstatfs(int(f.Fd()), &stat); err != nil {
+		return &fs.PathError{Op: "statfs", Path: dir, Err: err}
+	}
+	switch uint32(stat.Type) {
+	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC:
+	default: // on some, such as fuse, syncfs succeeds and does nothing
+		return errors.ErrUnsupported
+	}
+	if err := unix.Syncfs(int(f.Fd())); err != nil {
+		return &fs.PathError{Op: "syncfs", Path: dir, Err: err}
+	}
+	// Without a journal, ext4 writes its last blocks after it has flushed the cache of the device.
+	return f.Sync()
+}

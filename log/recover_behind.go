@@ -1,0 +1,227 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// pace says which syncs Recover leaves for later. A log without a store leaves none.
+type pace uint8
+
+const (
+	// paceFull: the log is durable when Recover returns, unless the device is full.
+	paceFull pace = iota
+	// paceQuiet: the log ends at its recovery point, so its batches are on the device. The length
+	// of its segment and its names may not be; it is unsettled until they are synced.
+	paceQuiet
+	// paceBehind: the log is at DurabilityOS, and the page cache has outlived its process. It
+	// continues as if that had gone on: the recovery point stays, and so does the durable frontier,
+	// until a checkpoint or a caller has written the rest again and synced it.
+	paceBehind
+)
+
+// Defer lets Recover leave syncs for later. The store calls it before WritePieces. served is set
+// if the last store was neither opening nor closing when it ended, and sameBoot if the machine has
+// not stopped since. Afterwards the store settles the log if it is Unsettled, and makes a
+// checkpoint if it is Postponed.
+func (h held) Defer(served, sameBoot bool) {
+	l := h.log
+	l.maintainMu.Lock()
+	defer l.maintainMu.Unlock()
+	if p := l.loader; p != nil {
+		p.pace = p.choosePace(served, sameBoot)
+	}
+}
+
+// choosePace returns how much may be left for later. Whatever removed valid batches must be
+// durable before the log is used, or a power loss would bring them back. That holds for what this
+// recovery removes, and for a truncation or recovery that was killed before its sync.
+func (p *loader) choosePace(served, sameBoot bool) pace {
+	o, plan := &p.log.o, p.plan
+	if o.Clean {
+		if len(plan.Walked) == 0 && plan.Offset == 0 { // a new log
+			return paceQuiet
+		}
+		return paceFull
+	}
+	atOS := p.log.level() == DurabilityOS && !o.Journaled
+	// Only a replica is truncated at DurabilityOS, and no truncation with a Backing leaves the
+	// journal unused. What lies behind the end of the journal is cut whenever it comes back.
+	if o.Replicated || !o.Journaled && !(served && (atOS || o.Backing != nil)) {
+		return paceFull
+	}
+	if plan.Emptied || plan.PointBeyond || slices.ContainsFunc(plan.Cuts, func(c logscan.Cut) bool { return c.ValidAfter || c.Whole }) {
+		return paceFull
+	}
+	torn := slices.ContainsFunc(plan.Cuts, func(c logscan.Cut) bool { return !c.Zeros })
+	if plan.Offset == o.Points.RecoveryPoint && len(plan.Walked) == 1 && len(p.pieces)+len(p.events) == 0 && !torn {
+		return paceQuiet
+	}
+	// What the coordinators do at an opening builds on what they find in the state topics.
+	if atOS && sameBoot && !o.Partition.Internal() && len(plan.Walked) > 0 {
+		return paceBehind
+	}
+	return paceFull
+}
+
+// deferSyncs ends a recovery that is not at paceFull.
+func (p *loader) deferSyncs() error {
+	l := p.log
+	if p.epochsWrong() {
+		if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {
+			return err
+		}
+	}
+	if err := l.syncNames(); err != nil { // of snapshots that were removed
+		return err
+	}
+	if !p.idle { // the files may have entries of batches that are lost: no checkpoint may leave them
+		l.indexed[l.active.Base] = -indexLagMax
+	}
+	if p.pace == paceBehind {
+		l.dirUnsync.Store(true)
+		return nil
+	}
+	l.postponed.unsettle(debts{length: true, timeIndex: p.needsTimeSync()})
+	return nil
+}
+
+// epochsWrong reports whether the file of leader epochs has something that the log has not. What
+// it only lacks is learned from the batches again.
+func (p *loader) epochsWrong() bool {
+	f, known := &p.plan.Epochs, p.log.epochs.stored()
+	if f.Refused != nil || f.Err != nil && !errors.Is(f.Err, fs.ErrNotExist) {
+		return true
+	}
+	return len(f.Entries) > len(known) || !slices.Equal(f.Entries, known[:len(f.Entries)]) || p.pace == paceQuiet
+}
+
+// debts has what has to be synced of an unsettled log, beside its directory.
+type debts struct {
+	length    bool // of the active segment
+	timeIndex bool // of the active segment
+}
+
+// unsettle records debts.
+func (p *postponed) unsettle(d debts) {
+	p.debts = d
+	p.unsettled.Store(true)
+}
+
+// settle pays the debts of l, if it has any. The caller must hold maintainMu.
+func (p *postponed) settle(l *Log) error {
+	if !p.unsettled.Load() {
+		return nil
+	}
+	active, err := p.rewriteLength(l)
+	if err == nil && p.debts.length {
+		err = syncFile(l.o.FS, active.Path(segment.KindLog))
+	}
+	if err == nil && p.debts.timeIndex {
+		if err = syncFile(l.o.FS, active.Path(segment.KindTimeIndex)); errors.Is(err, fs.ErrNotExist) {
+			err = nil // the segment was rolled, and sealing writes its indexes
+		}
+	}
+	if err == nil {
+		err = l.o.FS.SyncDir(l.o.Dir)
+	}
+	if err != nil {
+		return l.unwritten("sync", segment.NoSpace(err))
+	}
+	p.unsettled.Store(false)
+	p.vouch(l)
+	return nil
+}
+
+// rewriteLength sets the length of the active segment again, if that is owed, and returns the
+// segment. One that was rolled meanwhile is synced when it is sealed.
+func (p *postponed) rewriteLength(l *Log) (*segment.Segment, error) {
+	segments := l.view.Load().segments
+	active := segments[len(segments)-1]
+	if !p.debts.length {
+		return active, nil
+	}
+	f, err := l.o.FS.OpenFile(active.Path(segment.KindLog), os.O_RDWR, 0)
+	if err != nil {
+		return nil, err
+	}
+	l.appendMu.Lock() // an append may extend the file
+	size, err := f.Size()
+	if err == nil {
+		if err = segment.RewriteLength(f, size); err != nil {
+			err = errors.Join(err, f.Truncate(size))
+		}
+	}
+	l.appendMu.Unlock()
+	return active, errors.Join(err, f.Close())
+}
+
+func syncFile(fsys vfs.FS, path string) error {
+	f, err := fsys.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// vouch moves the durable frontier to what is synced in the files of l, unless recovery has left
+// something that this does not cover. Flushes call it too, so whichever ends last moves it.
+func (p *postponed) vouch(l *Log) {
+	if !p.isOwed() || plant.Enabled && plant.Is(plant.BehindVouched) {
+		l.front.flushed(l.filed.Load())
+	}
+}
+
+// Behind reports whether Recover has left the sync of batches to the next checkpoint, although
+// the device may have space.
+func (h held) Behind() bool { return h.log.opening.behind }
+
+// Unsettled reports whether Recover has left syncs of files that have all their batches on the
+// device. The first append at DurabilityFsync, a wait for the device, a checkpoint and Close
+// settle the log if the store has not.
+func (h held) Unsettled() bool { return h.log.postponed.unsettled.Load() }
+
+// Settle makes these syncs. An I/O error disables appends.
+func (h held) Settle(ctx context.Context) error {
+	return h.log.postponed.locked(ctx, h.log, func() error { return h.log.postponed.settle(h.log) })
+}
+
+// BeginSettling prepares the log for a vfs.SyncAll of its directory, which it returns. After an
+// error, also of that call, use Settle.
+func (h held) BeginSettling(ctx context.Context) (dir string, err error) {
+	return h.log.o.Dir, h.log.postponed.locked(ctx, h.log, func() error {
+		_, err := h.log.postponed.rewriteLength(h.log)
+		return err
+	})
+}
+
+// Settled records that the directory was synced after BeginSettling.
+func (h held) Settled(ctx context.Context) error {
+	return h.log.postponed.locked(ctx, h.log, func() error {
+		h.log.postponed.unsettled.Store(false)
+		h.log.postponed.vouch(h.log)
+		return nil
+	})
+}
+
+// locked calls do with maintainMu held, unless l is closed or has failed: a sync that failed is
+// not repeated.
+func (p *postponed) locked(ctx context.Context, l *Log, do func() error) error {
+	if err := ctxlock.Lock(ctx, &l.maintainMu); err != nil {
+		return err
+	}
+	defer l.maintainMu.Unlock()
+	if err := l.life.stopped(FrontierDurable); err != nil {
+		return err
+	}
+	return do()
+}
