@@ -150,6 +150,9 @@ func (p *partition) reconcileEpochs(found []checkpoint.EpochEntry, start int64) 
 		o = epochsFrom(o, start)
 		if slices.Equal(entriesOf(o), found) {
 			p.epochs = o
+			if n := len(o); n > 0 && o[n-1].Start == end { // its file may outlive a batch of a later epoch there
+				p.possibleEpochs = []epoch{o[n-1]}
+			}
 			return true
 		}
 	}
