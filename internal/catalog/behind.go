@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"context"
-	"errors"
 	"path/filepath"
 	"slices"
 	"time"
@@ -91,6 +90,11 @@ func (c *Catalog) catchUp(chosen func(*log.Log) bool) {
 // also waits for what other programs have written to the file system.
 const togetherMin = 64
 
+// syncsTogether reports whether the files of n partitions are synced with vfs.SyncAll.
+func (c *Catalog) syncsTogether(n int) bool {
+	return n >= togetherMin && vfs.CanSyncAll(c.o.Log.FS, c.dir)
+}
+
 // settle settles those logs that are unsettled, and returns an error or nil for each of the list.
 func (c *Catalog) settle(ctx context.Context, list []*partition) []error {
 	c.settleTogether(ctx, list)
@@ -110,7 +114,7 @@ func (c *Catalog) settleTogether(ctx context.Context, list []*partition) {
 	list = slices.DeleteFunc(slices.Clone(list), func(p *partition) bool {
 		return p.log == nil || p.log.Failed() != nil || !own(p.log).Unsettled()
 	})
-	if len(list) < togetherMin || errors.Is(vfs.SyncAll(c.o.Log.FS, nil), errors.ErrUnsupported) {
+	if !c.syncsTogether(len(list)) {
 		return
 	}
 	dirs := make([]string, len(list))

@@ -5,11 +5,9 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -255,74 +253,6 @@ func (c *Catalog) prepareGrow(ch *datadir.Change, members []datadir.Member) erro
 		return c.clearWay(members)
 	}
 	return c.reserve.roomForMore()
-}
-
-// makeDirs creates the directories of new partitions, durably.
-func (c *Catalog) makeDirs(members []datadir.Member) error {
-	err := inParallel(len(members), c.o.Parallelism, func(i int) error { return c.makeDir(members[i]) })
-	if err != nil {
-		return err
-	}
-	return c.fs.SyncDir(c.dir)
-}
-
-func (c *Catalog) makeDir(m datadir.Member) error {
-	fsys := c.o.Log.FS // the reserve is only for operations that free space
-	dir := filepath.Join(c.dir, m.Partition.String())
-	if err := fsys.Mkdir(dir, 0o755); err != nil {
-		if !errors.Is(err, fs.ErrExist) {
-			return err
-		}
-		// What an unfinished creation left is reused; anything else is not.
-		var found datadir.PartitionDir
-		if e := found.Look(fsys, dir); e != nil {
-			return e
-		}
-		if found.Segments || found.Unrelated {
-			return fmt.Errorf("%w: there is a directory %s that holds something; move it away", ErrTopicExists, dir)
-		}
-	}
-	path := filepath.Join(dir, checkpoint.PartitionMetadataFile)
-	if m.Topic.ID == (checkpoint.TopicID{}) { // an old topic of Kafka: its partitions have no such file
-		return datadir.RemoveFile(fsys, path)
-	}
-	return vfs.Replace(fsys, path, checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: m.Topic.ID}))
-}
-
-// unmakeDirs removes directories without segments, as far as possible. Open ignores those that
-// stay, and a later creation reuses them.
-func (c *Catalog) unmakeDirs(members []datadir.Member) {
-	for _, m := range members {
-		dir := filepath.Join(c.dir, m.Partition.String())
-		if found := (datadir.PartitionDir{}); found.Look(c.fs, dir) != nil || found.Segments || found.Unrelated {
-			continue
-		}
-		_ = removeTree(c.fs, dir)
-	}
-}
-
-// openMembers opens the logs of new partitions.
-func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]*partition, error) {
-	list := make([]*partition, len(members))
-	err := inParallel(len(list), c.o.Parallelism, func(i int) error {
-		// There is nothing to recover in a new partition, and nothing that a crash could take.
-		l, err := log.Load(c.logOptions(members[i], log.Points{}, true))
-		if err != nil {
-			return err
-		}
-		list[i] = &partition{Partition: members[i].Partition, log: l}
-		_, err = l.Recover(ctx)
-		return err
-	})
-	if err != nil {
-		for _, p := range list {
-			if p != nil {
-				err = errors.Join(err, own(p.log).Abandon())
-			}
-		}
-		return nil, err
-	}
-	return list, nil
 }
 
 // undoGrow removes new partitions whose logs did not open because of cause: a new topic is

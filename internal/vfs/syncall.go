@@ -8,7 +8,14 @@ import (
 
 // allSyncer is implemented by file systems that can sync many files with a few flushes.
 type allSyncer interface {
+	CanSyncAll(dir string) bool
 	SyncAll(dirs []string) error
+}
+
+// CanSyncAll reports whether SyncAll works on the file system of a directory.
+func CanSyncAll(fsys FS, dir string) bool {
+	s, ok := fsys.(allSyncer)
+	return ok && s.CanSyncAll(dir)
 }
 
 // SyncAll makes the names in some directories durable, and what was written to their files, with
@@ -23,8 +30,14 @@ func SyncAll(fsys FS, dirs []string) error {
 	return errors.ErrUnsupported
 }
 
+// CanSyncAll implements allSyncer.
+func (r *Retry) CanSyncAll(dir string) bool { return CanSyncAll(r.FS, dir) }
+
 // SyncAll implements allSyncer.
 func (r *Retry) SyncAll(dirs []string) error { return SyncAll(r.FS, dirs) }
+
+// CanSyncAll implements allSyncer.
+func (m *Mem) CanSyncAll(string) bool { return true }
 
 // SyncAll implements allSyncer. It syncs no more than it must.
 func (m *Mem) SyncAll(dirs []string) error {

@@ -10,12 +10,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// CanSyncAll implements allSyncer. On some file systems, such as fuse, syncfs succeeds and does
+// nothing.
+func (machine) CanSyncAll(dir string) bool {
+	var stat unix.Statfs_t
+	if !syncfsReports() || unix.Statfs(dir, &stat) != nil {
+		return false
+	}
+	kind := uint32(stat.Type)
+	return kind == unix.EXT4_SUPER_MAGIC || kind == unix.XFS_SUPER_MAGIC || kind == unix.BTRFS_SUPER_MAGIC
+}
+
 // SyncAll implements allSyncer with one syncfs for each file system: a directory may be a link to
 // another one.
-func (machine) SyncAll(dirs []string) error {
-	if !syncfsReports() {
-		return errors.ErrUnsupported
-	}
+func (m machine) SyncAll(dirs []string) error {
 	synced := map[uint64]bool{}
 	for _, dir := range dirs {
 		var stat unix.Stat_t
@@ -24,6 +32,9 @@ func (machine) SyncAll(dirs []string) error {
 		}
 		if synced[stat.Dev] {
 			continue
+		}
+		if !m.CanSyncAll(dir) {
+			return errors.ErrUnsupported
 		}
 		if err := syncFileSystem(dir); err != nil {
 			return err
@@ -50,15 +61,6 @@ func syncFileSystem(dir string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	var stat unix.Statfs_t
-	if err := unix.Fstatfs(int(f.Fd()), &stat); err != nil {
-		return &fs.PathError{Op: "statfs", Path: dir, Err: err}
-	}
-	switch uint32(stat.Type) {
-	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.TMPFS_MAGIC:
-	default: // on some, such as fuse, syncfs succeeds and does nothing
-		return errors.ErrUnsupported
-	}
 	if err := unix.Syncfs(int(f.Fd())); err != nil {
 		return &fs.PathError{Op: "syncfs", Path: dir, Err: err}
 	}

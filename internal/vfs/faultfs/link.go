@@ -21,6 +21,9 @@ func (f *FS) Clone(oldname, newname string) error {
 // Resolve implements vfs.Resolve. It is not counted as an operation.
 func (f *FS) Resolve(name string) (string, error) { return vfs.Resolve(f.inner, name) }
 
+// CanSyncAll implements vfs.CanSyncAll. It is not counted as an operation.
+func (f *FS) CanSyncAll(dir string) bool { return vfs.CanSyncAll(f.inner, dir) }
+
 // SyncAll implements vfs.SyncAll on the wrapped file system. It counts as one SyncDir, of the first
 // directory.
 func (f *FS) SyncAll(dirs []string) error {

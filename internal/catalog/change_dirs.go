@@ -1,0 +1,128 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+)
+
+// makeDirs creates the directories of new partitions, durably.
+func (c *Catalog) makeDirs(members []datadir.Member) error {
+	if c.syncsTogether(len(members)) && c.makeDirsTogether(members) == nil {
+		return c.fs.SyncDir(c.dir)
+	}
+	err := inParallel(len(members), c.o.Parallelism, func(i int) error { return c.makeDir(members[i], vfs.Replace) })
+	if err != nil {
+		return err
+	}
+	return c.fs.SyncDir(c.dir)
+}
+
+// makeDirsTogether is makeDirs with a few flushes. As in vfs.Replace a file gets its name after it
+// is synced: Kafka refuses a data directory with an empty one. After an error it can be done again.
+func (c *Catalog) makeDirsTogether(members []datadir.Member) error {
+	fsys, dirs := c.o.Log.FS, make([]string, len(members))
+	err := inParallel(len(members), c.o.Parallelism, func(i int) error {
+		dirs[i] = filepath.Join(c.dir, members[i].Partition.String())
+		return c.makeDir(members[i], writeUnsynced)
+	})
+	if err == nil {
+		err = vfs.SyncAll(fsys, dirs)
+	}
+	if err != nil || members[0].Topic.ID == (checkpoint.TopicID{}) {
+		return err
+	}
+	for _, dir := range dirs {
+		path := filepath.Join(dir, checkpoint.PartitionMetadataFile)
+		if err := fsys.Rename(path+".tmp", path); err != nil {
+			return err
+		}
+	}
+	return vfs.SyncAll(fsys, dirs)
+}
+
+// writeUnsynced writes the temporary file of vfs.Replace.
+func writeUnsynced(fsys vfs.FS, path string, content []byte) error {
+	f, err := fsys.OpenFile(path+".tmp", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+	if err != nil {
+		return err
+	}
+	_, err = f.WriteAt(content, 0)
+	return errors.Join(err, f.Close())
+}
+
+// makeDir creates the directory of a new partition, and writes its topic id with write.
+func (c *Catalog) makeDir(m datadir.Member, write func(fsys vfs.FS, path string, content []byte) error) error {
+	fsys := c.o.Log.FS // the reserve is only for operations that free space
+	dir := filepath.Join(c.dir, m.Partition.String())
+	if err := fsys.Mkdir(dir, 0o755); err != nil {
+		if !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+		// What an unfinished creation left is reused; anything else is not.
+		var found datadir.PartitionDir
+		if e := found.Look(fsys, dir); e != nil {
+			return e
+		}
+		if found.Segments || found.Unrelated {
+			return fmt.Errorf("%w: there is a directory %s that holds something; move it away", ErrTopicExists, dir)
+		}
+	}
+	path := filepath.Join(dir, checkpoint.PartitionMetadataFile)
+	if m.Topic.ID == (checkpoint.TopicID{}) { // an old topic of Kafka: its partitions have no such file
+		return datadir.RemoveFile(fsys, path)
+	}
+	return write(fsys, path, checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: m.Topic.ID}))
+}
+
+// unmakeDirs removes directories without segments, as far as possible. Open ignores those that
+// stay, and a later creation reuses them.
+func (c *Catalog) unmakeDirs(members []datadir.Member) {
+	for _, m := range members {
+		dir := filepath.Join(c.dir, m.Partition.String())
+		if found := (datadir.PartitionDir{}); found.Look(c.fs, dir) != nil || found.Segments || found.Unrelated {
+			continue
+		}
+		_ = removeTree(c.fs, dir)
+	}
+}
+
+// openMembers opens the logs of new partitions.
+func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]*partition, error) {
+	list, together := make([]*partition, len(members)), c.syncsTogether(len(members))
+	err := inParallel(len(list), c.o.Parallelism, func(i int) error {
+		// There is nothing to recover in a new partition, and nothing that a crash could take.
+		l, err := log.Load(c.logOptions(members[i], log.Points{}, true))
+		if err != nil {
+			return err
+		}
+		list[i] = &partition{Partition: members[i].Partition, log: l}
+		if together {
+			own(l).Defer(false, false)
+		}
+		_, err = l.Recover(ctx)
+		return err
+	})
+	if err == nil && together {
+		err = cmp.Or(c.settle(ctx, list)...)
+	}
+	if err != nil {
+		for _, p := range list {
+			if p != nil {
+				err = errors.Join(err, own(p.log).Abandon())
+			}
+		}
+		return nil, err
+	}
+	return list, nil
+}
+
