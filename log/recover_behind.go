@@ -31,8 +31,8 @@ const (
 
 // Defer lets Recover leave syncs for later. The store calls it before WritePieces. served is set
 // if the last store was neither opening nor closing when it ended, and sameBoot if the machine has
-// not stopped since. Afterwards the store settles the log if it is Unsettled, and makes a
-// checkpoint if it is Postponed.
+// not stopped since and the store has the same level. Afterwards the store settles the log if it is
+// Unsettled, and makes a checkpoint if it is Postponed.
 func (h held) Defer(served, sameBoot bool) {
 	l := h.log
 	l.maintainMu.Lock()

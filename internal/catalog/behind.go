@@ -26,10 +26,12 @@ func (c *Catalog) deferSyncs(s *survey, list []*partition) {
 	if c.found.Clean || c.member != nil {
 		return
 	}
-	goesOn := s.served && !s.restarted && !c.o.Log.Replicated
+	// At another level the state topics would be synced in another order than before.
+	same := !s.restarted && c.formerLevel(c.manifest) == c.durability()
+	goesOn := s.served && same && !c.o.Log.Replicated
 	for _, p := range list {
 		if p.log != nil {
-			own(p.log).Defer(s.served, !s.restarted)
+			own(p.log).Defer(s.served, same)
 			goesOn = goesOn && !own(p.log).Found().Cut
 		}
 	}

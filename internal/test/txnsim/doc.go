@@ -30,7 +30,7 @@
 //   - of a transaction either all accepted records are visible at ReadCommitted, in all
 //     partitions and once each, or none is; its offset is committed with them or not at all.
 //     Only a commit at level os, in a store that is all at that level, may lose any part in a
-//     power loss before the next opening; what is left of it stays;
+//     power loss before an opening has synced it; what is left of it stays;
 //   - nothing is visible of a transaction whose commit was not requested, also read-only;
 //   - an opening leaves no transaction that the coordinator does not know;
 //   - no identity is given out twice;

@@ -209,7 +209,9 @@ func (h *history) open() bool {
 	if err != nil {
 		h.fail("open: %v", err)
 	}
-	h.noneExposed()
+	if !h.syncsBehind() {
+		h.noneExposed()
+	}
 	there := map[string]bool{}
 	for _, info := range h.store.Topics() {
 		if _, mine := h.levels[info.Name]; mine {

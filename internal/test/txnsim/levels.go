@@ -138,6 +138,14 @@ func (h *history) sync(tp oncelog.TopicPartition, least oncelog.Durability) {
 	}
 }
 
+// syncsBehind reports whether an opening has left records that are not on the device yet.
+func (h *history) syncsBehind() bool {
+	return slices.ContainsFunc(h.everyPartition(), func(tp oncelog.TopicPartition) bool {
+		l, err := h.store.HeldLog(owner.Store(), tp)
+		return err == nil && l.Frontiers().Durable < l.Frontiers().LogEnd
+	})
+}
+
 // noneExposed notes that no power loss may tear the transactions so far.
 func (h *history) noneExposed() {
 	for _, c := range h.clients {
