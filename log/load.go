@@ -121,12 +121,15 @@ func (p *loader) load() error {
 
 // openSegments builds the list of segments for readers.
 func (p *loader) openSegments() error {
-	l, v := p.log, &view{}
+	l, v, open := p.log, &view{}, segment.ContinueLater // Recover replaces these segments
+	if l.o.ReadOnly {                                   // another process may remove the files
+		open = segment.Continue
+	}
 	for _, f := range p.plan.Sealed {
 		v.segments = append(v.segments, segment.OpenSealed(l.env, f))
 	}
 	for _, w := range p.plan.Walked {
-		s, err := segment.Continue(l.env, w.Files, w.Indexer, w.Txns, w.End.Pos, l.o.Config.SegmentBytes, false)
+		s, err := open(l.env, w.Files, w.Indexer, w.Txns, w.End.Pos, l.o.Config.SegmentBytes, false)
 		if err != nil {
 			return joinClose(err, v)
 		}

@@ -222,11 +222,14 @@ func (p *loader) reopenWalked() error {
 	defer l.appendMu.Unlock()
 	c := l.config.Load()
 	loaded, sealed := l.view.Load().segments, len(p.plan.Sealed)
-	segments := loaded[:sealed:sealed]
+	segments, open := loaded[:sealed:sealed], segment.Continue
+	if p.pace == paceQuiet {
+		open = segment.ContinueLater
+	}
 	for i := range p.plan.Walked {
 		w := &p.plan.Walked[i]
 		w.Files.Size = w.End.Pos
-		s, err := segment.Continue(l.env, w.Files, w.Indexer, w.Txns, w.End.Pos, c.SegmentBytes, true)
+		s, err := open(l.env, w.Files, w.Indexer, w.Txns, w.End.Pos, c.SegmentBytes, true)
 		if err != nil {
 			return err
 		}
@@ -254,7 +257,7 @@ func (p *loader) reopenWalked() error {
 			return err
 		}
 	}
-	if _, open := l.table.FirstUndecided(); !open {
+	if _, undecided := l.table.FirstUndecided(); !undecided {
 		return nil
 	}
 	// Reserve space, so that ongoing transactions can end even if the device becomes full.

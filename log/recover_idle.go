@@ -4,9 +4,7 @@ import (
 	"bytes"
 
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // A log is idle if it ends at its recovery point after a crash, and its files need no change.
@@ -26,8 +24,7 @@ func (p *loader) checkIdle() {
 		if w.Files.Paths[k] == "" {
 			return k == segment.KindTxnIndex && len(entries) == 0
 		}
-		file, err := vfs.ReadFile(l.o.FS, w.Files.Paths[k], logscan.SmallFileMax)
-		return err == nil && bytes.Equal(file, entries) // a file that cannot be read is replaced
+		return w.Filed(k, entries)
 	}
 	if !has(segment.KindOffsetIndex, w.Indexer.Offsets.AppendTo(nil, 0)) || !has(segment.KindTxnIndex, w.Txns.AppendTo(nil, 0)) {
 		return

@@ -100,6 +100,9 @@ func (c *Catalog) unmakeDirs(members []datadir.Member) {
 func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]*partition, error) {
 	list, together := make([]*partition, len(members)), c.syncsTogether(len(members))
 	err := inParallel(len(list), c.o.Parallelism, func(i int) error {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		// There is nothing to recover in a new partition, and nothing that a crash could take.
 		l, err := log.Load(c.logOptions(members[i], log.Points{}, true))
 		if err != nil {
@@ -109,7 +112,7 @@ func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]
 		if together {
 			own(l).Defer(false, false)
 		}
-		_, err = l.Recover(ctx)
+		_, err = l.Recover(context.WithoutCancel(ctx)) // on this goroutine
 		return err
 	})
 	if err == nil && together {
@@ -125,4 +128,3 @@ func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]
 	}
 	return list, nil
 }
-

@@ -107,7 +107,7 @@ func (c *Catalog) open() error {
 		return nil
 	}
 	if err := c.begin(survey); err != nil {
-		return errors.Join(err, c.abandonAll(), c.lock.Release())
+		return errors.Join(err, c.abandonAll(), c.recovery.Close(), c.lock.Release())
 	}
 	c.reportRefused()
 	c.warnReplicated()
@@ -388,7 +388,6 @@ func (c *Catalog) begin(s *survey) error {
 	}
 	c.manifest = s.manifest
 	if s.recovery != nil {
-		c.recovery = nil
 		if err := c.endRecovery(s.recovery); err != nil {
 			return err
 		}
@@ -417,7 +416,7 @@ func (c *Catalog) recoverAll(s *survey) error {
 		if p.log == nil {
 			return nil
 		}
-		if _, err := p.log.Recover(c.background); err != nil {
+		if _, err := p.log.Recover(context.Background()); err != nil {
 			if !datadir.ConcernsFile(err) && !errors.Is(err, log.ErrCorrupt) {
 				return err
 			}

@@ -57,6 +57,7 @@ func (c *Catalog) endRecovery(r *wal.Recovery) error {
 			return err
 		}
 	}
+	c.recovery = nil
 	if err := r.Close(); err != nil {
 		return err
 	}

@@ -87,7 +87,8 @@ func isLegacy(f vfs.File, pos, size int64) (bool, error) {
 // OnlyZeros reports whether [pos, size) of a file is all zeros, or what is left of that if another
 // process trims the file.
 func OnlyZeros(f vfs.File, pos, size int64) (bool, error) {
-	buffer := make([]byte, min(size-pos, 1<<20))
+	size = max(vfs.DataEnd(f, size), pos)
+	buffer := make([]byte, min(size-pos, windowBytes))
 	for pos < size {
 		n, err := f.ReadAt(buffer[:min(size-pos, int64(len(buffer)))], pos)
 		if err != nil && err != io.EOF {

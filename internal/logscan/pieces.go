@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"slices"
 
@@ -29,8 +30,10 @@ func (s *Source) Overlay() (Source, error) {
 			return *s, err
 		}
 	}
+	check := pieceCheck{source: s}
+	defer check.close()
 	for _, p := range s.Pieces {
-		err := s.checkPiece(p)
+		err := check.piece(p)
 		if _, foreign := errors.AsType[*storage.ForeignWriterError](err); foreign && (!p.Certain || plant.Enabled && plant.Is(plant.ForeignOverwritten)) {
 			continue
 		}
@@ -69,41 +72,63 @@ func (s *Source) WritePieces(pieces []wal.Piece, o WriteOptions) ([]wal.Piece, e
 	return wal.WritePieces(s.FS, s.Dir, pieces, o)
 }
 
-// checkPiece compares the batches of a piece with what the file has in their places. That is
-// the same, torn, or not written yet; a complete different batch is from another program.
-func (s *Source) checkPiece(p wal.Piece) error {
-	path := s.logPath(p.Segment)
-	under, err := s.FS.Open(path)
+// pieceCheck compares pieces with their files, which it reads from front to back. A journal can
+// have a piece for each batch.
+type pieceCheck struct {
+	source *Source
+	path   string // of the file of the last piece; "": there was none
+	base   int64
+	under  window // its file is nil if that is missing
+	data   int64  // the file has only zeros from here on
+}
+
+func (c *pieceCheck) close() {
+	if c.under.file != nil {
+		c.under.file.Close()
+	}
+	c.under = window{bytes: c.under.bytes[:0]}
+}
+
+// open makes the file of a segment the current one.
+func (c *pieceCheck) open(base int64) error {
+	if c.path != "" && c.base == base {
+		return nil
+	}
+	c.close()
+	c.path, c.base, c.data = c.source.logPath(base), base, 0
+	f, err := c.source.FS.Open(c.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	defer under.Close()
-	size, err := under.Size()
-	if err != nil {
+	c.under.file = f
+	if c.under.size, err = f.Size(); err == nil {
+		c.data = vfs.DataEnd(f, c.under.size)
+	}
+	return err
+}
+
+// piece compares the batches of a piece with what the file has in their places. That is the same,
+// torn, or not written yet; a complete different batch is from another program.
+func (c *pieceCheck) piece(p wal.Piece) error {
+	if err := c.open(p.Segment); err != nil || p.Pos >= c.data {
 		return err
 	}
-	over, err := s.View([]wal.Piece{p}).Open(path)
-	if err != nil {
-		return err
-	}
-	defer over.Close()
-	scan := segment.NewScanner(over, p.Pos, p.Pos+p.Length, false)
+	scan := segment.NewScanner(io.NewSectionReader(p.Source, p.At, p.Length), 0, p.Length, false)
 	defer scan.Close()
-	window := window{file: under, size: size}
 	for scan.Next() {
-		b, pos := scan.Batch(), scan.Pos()
-		if size-pos < batch.HeaderSize {
+		b, pos := scan.Batch(), p.Pos+scan.Pos()
+		if pos >= c.data || c.under.size-pos < batch.HeaderSize {
 			return nil
 		}
-		other, err := window.batch(pos)
+		other, err := c.under.batch(pos)
 		if err != nil {
 			return err
 		}
-		if len(other) > 0 && other.Check() == nil && other.BaseOffset() >= p.Segment && !sameBody(other, b) {
-			return &storage.ForeignWriterError{File: path, Pos: pos, Offset: b.BaseOffset(),
+		if len(other) > 0 && !sameBody(other, b) && other.Check() == nil && other.BaseOffset() >= p.Segment {
+			return &storage.ForeignWriterError{File: c.path, Pos: pos, Offset: b.BaseOffset(),
 				Reason: fmt.Sprintf("a batch of %d bytes at offset %d stands there", len(other), other.BaseOffset())}
 		}
 	}

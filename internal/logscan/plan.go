@@ -59,7 +59,12 @@ type Walked struct {
 	Indexer *segment.Indexer
 	Txns    *index.Txn // the entries of the transaction index below TxnFrom
 	TxnFrom int64
+
+	filed [segment.KindSnapshot]fileSum // of the index files as they were read
 }
+
+// Filed reports whether an index file of the segment was read, and had exactly these bytes.
+func (w *Walked) Filed(k segment.Kind, content []byte) bool { return w.filed[k] == sumOf(content) }
 
 // RebuiltIndex is an index file that cannot be used.
 type RebuiltIndex struct {
@@ -204,7 +209,7 @@ func (p *planner) Segment(_ int, f segment.SegmentFiles, file vfs.File) (Place, 
 		start = Place{entry.Pos, batch.Batch(head[:]).BaseOffset()}
 		offsets, times = x.offsets.Truncated(entry.Offset+1), x.times.Truncated(entry.Offset+1)
 	}
-	w := Walked{Files: f, From: start.Pos, Durable: start.Pos, TxnFrom: start.Offset, Indexer: segment.NewIndexer(f.Base, offsets, times, int64(p.options.IndexIntervalBytes))}
+	w := Walked{Files: f, filed: x.filed, From: start.Pos, Durable: start.Pos, TxnFrom: start.Offset, Indexer: segment.NewIndexer(f.Base, offsets, times, int64(p.options.IndexIntervalBytes))}
 	// Below the recovery point the transaction index is used as it is: it may have entries of
 	// transactions whose records were compacted or deleted.
 	switch {

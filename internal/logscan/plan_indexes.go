@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/cespare/xxhash/v2"
+
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -17,7 +19,17 @@ type loadedIndexes struct {
 	times   *index.Time
 	txns    *index.Txn
 	beyond  int64 // marker offset of the first entry of the transaction index above the recovery point; -1 if there is none
+	filed   [segment.KindSnapshot]fileSum
 }
+
+// fileSum stands for the content of a file. The zero value stands for none.
+type fileSum struct {
+	known bool
+	size  int
+	hash  uint64
+}
+
+func sumOf(content []byte) fileSum { return fileSum{true, len(content), xxhash.Sum64(content)} }
 
 // readIndexes reads the index files of a segment. Entries above the recovery point are ignored,
 // and the files may end with zeros. If the offset or time index is missing, both are rebuilt.
@@ -38,6 +50,8 @@ func (p *planner) readIndexes(f segment.SegmentFiles, point int64) (x loadedInde
 			damage[k] = err
 		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return x, err
+		} else if err == nil && !p.walk.Source.Clean {
+			x.filed[k] = sumOf(bytes[k])
 		}
 	}
 	x.offsets = index.LoadOffset(f.Base, bytes[segment.KindOffsetIndex], point, f.Size)

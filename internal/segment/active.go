@@ -133,14 +133,27 @@ func Continue(env *Environment, f SegmentFiles, x *Indexer, txns *index.Txn, siz
 	if err != nil {
 		return nil, fmt.Errorf("open segment %d: %w", f.Base, err)
 	}
+	s.resume(newWritable(s, opened, write), x, txns, size, min(size, f.Size), limit)
+	return s, nil
+}
+
+// ContinueLater does the same as Continue, but leaves opening the file to its first use.
+func ContinueLater(env *Environment, f SegmentFiles, x *Indexer, txns *index.Txn, size, limit int64, write bool) (*Segment, error) {
+	if env.Files == nil { // only with a limit are files opened on demand
+		return Continue(env, f, x, txns, size, limit, write)
+	}
+	s := &Segment{Base: f.Base, env: env, paths: f.Paths}
+	s.resume(&writableFile{segment: s, write: write}, x, txns, size, min(size, f.Size), limit)
+	return s, nil
+}
+
+func (s *Segment) resume(w *writableFile, x *Indexer, txns *index.Txn, size, allocated, limit int64) {
 	s.size.Store(size)
-	w := newWritable(s, opened, write)
-	a := &active{file: w, indexer: x, txns: txns, allocated: min(size, f.Size), limit: limit, written: unwritten}
-	if write {
+	a := &active{file: w, indexer: x, txns: txns, allocated: allocated, limit: limit, written: unwritten}
+	if w.write {
 		s.addBuffer(a)
 	}
 	s.activate(a, w)
-	return s, nil
 }
 
 // addBuffer adds the write buffer to an active segment, if the log has one.

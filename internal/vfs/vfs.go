@@ -105,3 +105,13 @@ func StartSync(f File, pos, n int64) error {
 	}
 	return nil
 }
+
+// DataEnd returns a position up to size from which on the first size bytes of a file are known to
+// be zeros, because they were allocated and never written. It returns size if the file has no
+// method of that name, or its file system does not know.
+func DataEnd(f File, size int64) int64 {
+	if s, ok := f.(interface{ DataEnd(size int64) int64 }); ok {
+		return s.DataEnd(size)
+	}
+	return size
+}

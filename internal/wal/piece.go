@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -67,6 +68,9 @@ func WritePieces(fsys vfs.FS, dir string, pieces []Piece, o WriteOptions) (writt
 	for base := range groups {
 		bases = append(bases, base)
 	}
+	if len(bases) == 0 {
+		return nil, nil
+	}
 	slices.SortFunc(bases, cmp.Compare)
 	buffer := make([]byte, writeBytes)
 	for _, base := range bases {
@@ -76,7 +80,7 @@ func WritePieces(fsys vfs.FS, dir string, pieces []Piece, o WriteOptions) (writt
 		}
 		written = append(written, wrote...)
 	}
-	if len(bases) == 0 || o.Unsynced {
+	if o.Unsynced {
 		return written, nil
 	}
 	return written, fsys.SyncDir(dir)
@@ -87,18 +91,25 @@ func writeSegment(fsys vfs.FS, path string, pieces []Piece, o WriteOptions, buff
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range pieces {
-		if o.Missing {
-			if p, err = p.missing(f, buffer); err != nil {
-				break
+	w, data := pieceWriter{file: f, held: buffer[:0]}, int64(0)
+	if o.Missing {
+		if data, err = f.Size(); err == nil {
+			data = vfs.DataEnd(f, data)
+		}
+	}
+	for i := 0; i < len(pieces) && err == nil; i++ {
+		p := pieces[i]
+		if p.Pos < data {
+			if err = w.flush(); err == nil {
+				p, err = p.missing(f, buffer)
 			}
 		}
-		if err = writePiece(f, p, buffer); err != nil {
-			break
+		if err == nil && p.Length > 0 {
+			err, written = w.add(p), append(written, p)
 		}
-		if p.Length > 0 {
-			written = append(written, p)
-		}
+	}
+	if err == nil {
+		err = w.flush()
 	}
 	if err == nil && !o.Unsynced {
 		err = f.Datasync()
@@ -118,9 +129,11 @@ func (p Piece) missing(f vfs.File, buffer []byte) (Piece, error) {
 		if err != nil && err != io.EOF {
 			return p, err
 		}
-		same := int64(0)
-		for same < int64(n) && want[same] == got[same] {
-			same++
+		same := int64(n)
+		if !bytes.Equal(want[:n], got[:n]) {
+			for same = 0; want[same] == got[same]; {
+				same++
+			}
 		}
 		p.Pos, p.At, p.Length = p.Pos+same, p.At+same, p.Length-same
 		if same < half {
@@ -130,16 +143,35 @@ func (p Piece) missing(f vfs.File, buffer []byte) (Piece, error) {
 	return p, nil
 }
 
-func writePiece(f vfs.File, p Piece, buffer []byte) error {
+// pieceWriter writes pieces that follow each other in one write.
+type pieceWriter struct {
+	file vfs.File
+	held []byte // not written yet; its capacity is the size of a write
+	pos  int64  // of held in the file
+}
+
+func (w *pieceWriter) add(p Piece) error {
 	for done := int64(0); done < p.Length; {
-		b := buffer[:min(p.Length-done, int64(len(buffer)))]
-		if err := p.ReadAt(b, done); err != nil {
+		n := len(w.held)
+		if n == cap(w.held) || w.pos+int64(n) != p.Pos+done {
+			if err := w.flush(); err != nil {
+				return err
+			}
+			n, w.pos = 0, p.Pos+done
+		}
+		w.held = w.held[:min(int64(n)+p.Length-done, int64(cap(w.held)))]
+		if err := p.ReadAt(w.held[n:], done); err != nil {
 			return err
 		}
-		if _, err := f.WriteAt(b, p.Pos+done); err != nil {
-			return err
-		}
-		done += int64(len(b))
+		done += int64(len(w.held) - n)
 	}
 	return nil
+}
+
+func (w *pieceWriter) flush() (err error) {
+	if len(w.held) > 0 {
+		_, err = w.file.WriteAt(w.held, w.pos)
+	}
+	w.held = w.held[:0]
+	return err
 }

@@ -28,6 +28,7 @@ type Recovery struct {
 	journal *journal.Contents // nil: not in use
 	rescue  *journal.Contents // nil: there is none
 	mapped  map[Key][]Piece
+	mapping vfs.Mapping                   // has the bytes of mapped; nil: they were copied
 	frames  map[Key][]journal.RescueFrame // from the rescue file and the journal
 	begins  map[Key]int64                 // first offset in the journal
 	ends    map[Key]int64                 // end offset of each log according to the journal
@@ -54,7 +55,7 @@ const readTries = 16
 // *SlotError, ErrBusy, and those of the file system.
 func ReadRecovery(fsys vfs.FS, dir string, s State, live bool) (*Recovery, error) {
 	for try := 1; ; try++ {
-		r, err := readOnce(fsys, dir, s)
+		r, err := readOnce(fsys, dir, s, live)
 		if err != nil || !live {
 			return r, err
 		}
@@ -68,14 +69,14 @@ func ReadRecovery(fsys vfs.FS, dir string, s State, live bool) (*Recovery, error
 	}
 }
 
-func readOnce(fsys vfs.FS, dir string, s State) (*Recovery, error) {
+func readOnce(fsys vfs.FS, dir string, s State, live bool) (*Recovery, error) {
 	r := newRecovery()
 	err := r.readRescue(fsys, dir)
 	if err == nil && s.Journal {
 		err = r.readJournal(fsys, dir, s.Store)
 	}
 	if err == nil && s.Mapped {
-		err = r.readMapped(fsys, dir, s.Store)
+		err = r.readMapped(fsys, dir, s.Store, live)
 	}
 	if errors.Is(err, journal.ErrNewerFormat) || errors.Is(err, buffer.ErrNewerFormat) {
 		err = fmt.Errorf("%w: %w; use a newer one", ErrNewerFormat, err)
@@ -124,12 +125,17 @@ func (r *Recovery) add(c *journal.Contents) error {
 	return nil
 }
 
-func (r *Recovery) readMapped(fsys vfs.FS, dir string, store [16]byte) error {
+func (r *Recovery) readMapped(fsys vfs.FS, dir string, store [16]byte, live bool) error {
 	place, err := fsys.Place(dir)
 	if err != nil {
 		return err
 	}
-	slots, err := buffer.ReadSlots(fsys, dir, place.Boot)
+	var slots []buffer.Slot
+	if live {
+		slots, err = buffer.ReadSlots(fsys, dir, place.Boot)
+	} else {
+		slots, r.mapping, err = buffer.MapSlots(fsys, dir, place.Boot)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		if IsSetAside(fsys, dir) {
 			return nil
@@ -154,8 +160,19 @@ func (r *Recovery) addSlots(slots []buffer.Slot) {
 	for _, s := range slots {
 		key := Key{Topic: s.Topic, Partition: s.Partition}
 		r.mapped[key] = append(r.mapped[key], Piece{Segment: s.Segment, Pos: s.Pos, Length: int64(len(s.Bytes)),
-			First: s.BaseOffset, Next: s.NextOffset, Source: bytes.NewReader(s.Bytes), Certain: s.SameBoot})
+			First: s.BaseOffset, Next: s.NextOffset, Source: mappedBytes(s.Bytes), Certain: s.SameBoot})
 	}
+}
+
+// mappedBytes is memory that may be part of a mapping.
+type mappedBytes []byte
+
+func (m mappedBytes) ReadAt(b []byte, pos int64) (n int, err error) {
+	defer vfs.CatchFault(vfs.ExpectFault(), &err)
+	if n = copy(b, m[min(pos, int64(len(m))):]); n < len(b) {
+		err = io.EOF
+	}
+	return n, err
 }
 
 // load reads the bytes of all frames into memory. It returns false if the journal may have
@@ -272,6 +289,9 @@ func (r *Recovery) Close() error {
 		return nil
 	}
 	var err error
+	if r.mapping != nil {
+		err, r.mapping, r.mapped = r.mapping.Close(), nil, nil
+	}
 	for _, c := range []*journal.Contents{r.journal, r.rescue} {
 		if c != nil {
 			err = errors.Join(err, c.Close())

@@ -2,6 +2,7 @@ package wal
 
 import (
 	"io"
+	"slices"
 
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -24,15 +25,12 @@ func (f *file) ReadAt(b []byte, pos int64) (int, error) {
 		return 0, io.EOF
 	}
 	n := int(min(int64(len(b)), f.size-pos))
-	want := b[:n]
-	clear(want[min(max(f.under-pos, 0), int64(n)):])
-	if under := min(int64(n), f.under-pos); under > 0 {
-		if read, err := f.File.ReadAt(want[:under], pos); int64(read) < under && err != nil && err != io.EOF {
-			return 0, err
-		}
+	want, end := b[:n], pos+int64(n)
+	if err := f.readUnder(want[:f.coveredFrom(pos, end)-pos], pos); err != nil {
+		return 0, err
 	}
 	for _, p := range f.pieces {
-		from, to := max(p.Pos, pos), min(p.Pos+p.Length, pos+int64(n))
+		from, to := max(p.Pos, pos), min(p.Pos+p.Length, end)
 		if from >= to {
 			continue
 		}
@@ -44,6 +42,37 @@ func (f *file) ReadAt(b []byte, pos int64) (int, error) {
 		return n, io.EOF
 	}
 	return n, nil
+}
+
+// coveredFrom returns a position in [pos, end] from which on pieces have all bytes up to end.
+func (f *file) coveredFrom(pos, end int64) int64 {
+	for _, p := range slices.Backward(f.pieces) {
+		if p.Pos < end && end <= p.Pos+p.Length {
+			end = p.Pos
+		}
+	}
+	return max(end, pos)
+}
+
+// readUnder reads the file without the pieces, and zeros after its end.
+func (f *file) readUnder(b []byte, pos int64) error {
+	under := min(max(f.under-pos, 0), int64(len(b)))
+	if clear(b[under:]); under == 0 {
+		return nil
+	}
+	if read, err := f.File.ReadAt(b[:under], pos); int64(read) < under && err != nil && err != io.EOF {
+		return err
+	}
+	return nil
+}
+
+// DataEnd implements vfs.DataEnd.
+func (f *file) DataEnd(size int64) int64 {
+	data := end(f.pieces)
+	if f.File != nil {
+		data = max(data, vfs.DataEnd(f.File, f.under))
+	}
+	return min(data, size)
 }
 
 func (f *file) WriteAt([]byte, int64) (int, error)    { return 0, refuse("write", f.name) }

@@ -51,18 +51,57 @@ func ReadSlots(fsys vfs.FS, dir string, boot [16]byte) ([]Slot, error) {
 	if err != nil {
 		return nil, err
 	}
-	var found []Slot
-	var damage error
 	r := slotReader{file: f, name: name, header: h, sameBoot: h.boot == boot, buf: make([]byte, h.slotBytes)}
-	for i := range h.count {
+	return r.readAll()
+}
+
+// MapSlots does the same as ReadSlots for a file that no process is using, without copying the
+// batches: Slot.Bytes lies in the mapping that it returns, and must be read under vfs.CatchFault.
+// If the mapping is nil, they were copied. The caller closes it; after an error there is none.
+func MapSlots(fsys vfs.FS, dir string, boot [16]byte) ([]Slot, vfs.Mapping, error) {
+	if slots, m, err := mapSlots(fsys, filepath.Join(dir, FileName), boot); err == nil {
+		return slots, m, nil
+	}
+	slots, err := ReadSlots(fsys, dir, boot) // says better what is wrong, and needs no mapping
+	return slots, nil, err
+}
+
+func mapSlots(fsys vfs.FS, name string, boot [16]byte) ([]Slot, vfs.Mapping, error) {
+	f, err := fsys.Open(name)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer f.Close()
+	h, err := readHeaderOf(f, name)
+	if err != nil {
+		return nil, nil, err
+	}
+	m, err := f.Map(h.fileBytes(), false)
+	if err != nil {
+		return nil, nil, err
+	}
+	r := slotReader{file: f, name: name, header: h, sameBoot: h.boot == boot, buf: make([]byte, blockBytes), mapped: m.Bytes()}
+	slots, err := r.readAll()
+	if err != nil {
+		return nil, nil, errors.Join(err, m.Close())
+	}
+	return slots, m, nil
+}
+
+func (r *slotReader) readAll() (found []Slot, damage error) {
+	defer vfs.CatchFault(vfs.ExpectFault(), &damage)
+	for i := range r.header.count {
 		s, err := r.read(i)
 		var wrong *SlotError
 		switch {
 		case errors.As(err, &wrong):
 			damage = errors.Join(damage, err)
 		case err != nil:
-			return nil, fmt.Errorf("read slot %d of %s: %w", i, name, err)
+			return nil, fmt.Errorf("read slot %d of %s: %w", i, r.name, err)
 		case s.Batches > 0:
+			if r.mapped == nil {
+				s.Bytes = slices.Clone(s.Bytes)
+			}
 			found = append(found, s)
 		}
 	}
@@ -123,7 +162,8 @@ type slotReader struct {
 	name     string
 	header   fileHeader
 	sameBoot bool
-	buf      []byte // for one slot
+	buf      []byte // for one slot, or only for its header if mapped is set
+	mapped   []byte // the file; may be nil
 }
 
 // readsMax is how often a slot is read that is being reused.
@@ -143,7 +183,9 @@ func (r *slotReader) read(i int) (Slot, error) {
 		if whole && before.state == stateFree {
 			return Slot{}, nil
 		}
-		if whole {
+		if r.mapped != nil {
+			area = r.mapped[r.header.slotPos(i)+blockBytes : r.header.slotPos(i+1)]
+		} else if whole {
 			if err := r.readFull(area, r.header.slotPos(i)+blockBytes); err != nil {
 				return Slot{}, err
 			}
@@ -221,7 +263,7 @@ func (r *slotReader) damage(h slotHeader, i int, pos int64, reason string) error
 }
 
 // collect returns the first batches of a slot, at most n, up to the first one that does not
-// match its descriptor or does not follow the one before it. It copies them.
+// match its descriptor or does not follow the one before it.
 func collect(h slotHeader, area []byte, n int) Slot {
 	s := Slot{
 		Identity: h.identity, Number: h.slot, Sequence: h.sequence,
@@ -245,6 +287,6 @@ func collect(h slotHeader, area []byte, n int) Slot {
 		}
 		s.Batches, s.NextOffset, end = s.Batches+1, b.NextOffset(), end+len(b)
 	}
-	s.Bytes = slices.Clone(area[:end])
+	s.Bytes = area[:end:end]
 	return s
 }
