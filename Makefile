@@ -45,13 +45,17 @@ DIFFPORT ?= 0
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: help run clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
+.PHONY: help run cluster clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 run: ## build, and demonstrate the engine on a directory that Apache Kafka wrote
 	@./scripts/run.sh
+
+cluster: ## three nodes on this machine: their status, kill -9 of the leader under a pipeline, each record exactly once
+	@$(GO) build -o bin/oncelog ./cmd/oncelog
+	@$(GO) run ./internal/test/clusterdemo -oncelog bin/oncelog
 
 clients: ## run the test suites of Kafka's clients against oncelog serve: SUITE="kgo librdkafka"; empty: all
 	@GO="$(GO)" ./scripts/clients/run.sh $(SUITE)

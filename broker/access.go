@@ -97,8 +97,11 @@ var denials = map[kmsg.ACLResourceType]*refusal{
 	kmsg.ACLResourceTypeTransactionalId: {errorcode.TransactionalIDDenied, "the user may not do this with the transactional id"},
 }
 
-// may returns an error if the user may not do something with a resource.
+// may returns an error if the user may not do something with a resource, or not at this node.
 func (c *call) may(do kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) error {
+	if c.absent != nil {
+		return c.absent
+	}
 	if c.access.free(c.user) || c.access.rules.Load().allows(&action{c.user, c.ip(), do, kind, name}, c.access.AllowWithoutRule) {
 		return nil
 	}
@@ -136,7 +139,7 @@ func (c *call) mayCreate(topic string) error {
 // mayProduce returns an error if the user may not be a producer without a transactional id.
 func (c *call) mayProduce() error {
 	err := c.mayCluster(kmsg.ACLOperationIdempotentWrite)
-	if err != nil && c.access.rules.Load().allowsSome(&action{user: c.user, host: c.ip(), operation: kmsg.ACLOperationWrite, kind: kmsg.ACLResourceTypeTopic}, c.access.AllowWithoutRule) {
+	if err != nil && c.absent == nil && c.access.rules.Load().allowsSome(&action{user: c.user, host: c.ip(), operation: kmsg.ACLOperationWrite, kind: kmsg.ACLResourceTypeTopic}, c.access.AllowWithoutRule) {
 		return nil
 	}
 	return err

@@ -79,6 +79,11 @@ func (c *call) alter(a *alteration, validateOnly bool) error {
 			return &refusal{errorcode.InvalidRequest, fmt.Sprintf("configuration %.100q is there twice, or has no value", x.Name)}
 		}
 		seen[x.Name] = true
+		if x.Name == minInSync && x.Op == kmsg.IncrementalAlterConfigOpSet {
+			if err := c.checkInSync(*x.Value); err != nil {
+				return err
+			}
+		}
 	}
 	if err := c.mayConfigs(kmsg.ACLOperationAlterConfigs, a.configResource); err != nil {
 		return err

@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -40,6 +41,9 @@ func alterReassignments(c *call, req *kmsg.AlterPartitionAssignmentsRequest) *km
 
 // reassign gives a partition to these brokers. Without any it would cancel a reassignment.
 func (c *call) reassign(tp oncelog.TopicPartition, replicas []int32, resize bool) error {
+	if c.cluster != nil && tp.Topic == member.MetadataTopic {
+		return c.moveLead(tp.Index, replicas)
+	}
 	info, err := c.store.Topic(tp.Topic)
 	if err != nil {
 		return err
@@ -51,6 +55,10 @@ func (c *call) reassign(tp oncelog.TopicPartition, replicas []int32, resize bool
 		return errNoReassignment
 	case !c.areBrokers(replicas):
 		return &refusal{errorcode.InvalidReplicaAssignment, "the assignment needs different brokers of the cluster"}
+	case c.cluster != nil && len(replicas) < len(c.brokerIDs()):
+		return &refusal{errorcode.InvalidReplicaAssignment, "every node has every partition: see 'oncelog cluster remove' and 'oncelog cluster lead'"}
+	case c.cluster != nil:
+		return nil
 	}
 	before := c.placementOf(&info).replicas(tp.Index)
 	if len(before) != len(replicas) && !resize {

@@ -7,6 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/cluster/member"
+	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
 // feature is a feature of Kafka's protocol: the levels that the broker supports, and the one
@@ -24,7 +26,11 @@ func (b *Broker) features() []feature {
 	if b.options.Store.Transactions.TV1 {
 		transactions.use = 1
 	}
-	return []feature{{name: "group.version", max: 1, use: 1}, transactions}
+	list := []feature{{name: "group.version", max: 1, use: 1}, transactions}
+	if b.cluster != nil {
+		list = append(list, feature{member.Feature, 1, node.LevelMax, int16(max(b.cluster.look().Level, 1))})
+	}
+	return list
 }
 
 // software is what the name and version of a client library may look like.
@@ -43,6 +49,9 @@ func apiVersions(c *call, req *kmsg.ApiVersionsRequest) *kmsg.ApiVersionsRespons
 	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return int(a.ApiKey) - int(b.ApiKey) })
 	resp.FinalizedFeaturesEpoch = 1
 	for _, f := range c.features() {
+		if f.name == member.Feature { // the only one that changes
+			resp.FinalizedFeaturesEpoch = int64(f.use)
+		}
 		// Old Java clients fail on supported features from level 0.
 		if f.min > 0 || req.Version >= 4 {
 			s := kmsg.NewApiVersionsResponseSupportedFeature()

@@ -20,8 +20,9 @@ type Broker struct {
 	options     Options
 	logger      *slog.Logger
 	listeners   []*listener
-	owned       bool   // Close closes the store
-	fixedUsers  *users // those of the options only
+	owned       bool       // Close closes the store
+	fixedUsers  *users     // those of the options only
+	cluster     *clustered // nil: none
 	apis        map[int16]api
 	sessions    sessions
 	account     *memory.Account
@@ -52,7 +53,8 @@ type Broker struct {
 // Start opens a data directory and serves it until Close, which also closes the store. With
 // an empty dir the data is in memory, or in o.Store.FS, and gone with the Broker.
 //
-// The port is bound first, so that clients wait for a long recovery instead of failing.
+// The port is bound first, so that clients wait for a long recovery instead of failing. With
+// o.Cluster, Start does not wait for the other nodes; see Node.
 //
 // Errors: oncelog.ErrInvalidOptions; those of oncelog.Open; those of the network.
 func Start(dir string, o Options) (*Broker, error) {
@@ -70,11 +72,18 @@ func Start(dir string, o Options) (*Broker, error) {
 			o.Store.FS = oncelog.NewMemFS()
 		}
 	}
+	if o.Cluster != nil {
+		b, err := serve(listeners, o, func(b *Broker) error { return b.join(dir) })
+		if err != nil {
+			return nil, errors.Join(err, closeAll(listeners))
+		}
+		return b, nil
+	}
 	store, err := oncelog.Open(dir, o.Store)
 	if err != nil {
 		return nil, errors.Join(err, closeAll(listeners))
 	}
-	b, err := serve(listeners, store, o)
+	b, err := serve(listeners, o, alone(store))
 	if err != nil {
 		return nil, errors.Join(err, closeAll(listeners), store.Close(context.Background()))
 	}
@@ -86,6 +95,9 @@ func Start(dir string, o Options) (*Broker, error) {
 //
 // Errors: as Start.
 func New(store *oncelog.Store, o Options) (*Broker, error) {
+	if o.Cluster != nil {
+		return nil, fmt.Errorf("%w: Cluster is set, and a node opens its store itself: use Start", oncelog.ErrInvalidOptions)
+	}
 	o = o.withDefaults()
 	if err := o.Validate(); err != nil {
 		return nil, err
@@ -97,14 +109,24 @@ func New(store *oncelog.Store, o Options) (*Broker, error) {
 	if err := store.Configure(context.Background(), *o.Store.Kafka); err != nil {
 		return nil, errors.Join(err, closeAll(listeners))
 	}
-	b, err := serve(listeners, store, o)
+	b, err := serve(listeners, o, alone(store))
 	if err != nil {
 		return nil, errors.Join(err, closeAll(listeners))
 	}
 	return b, nil
 }
 
-func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, error) {
+// alone returns the function that gives a broker without a cluster its role.
+func alone(store *oncelog.Store) func(*Broker) error {
+	return func(b *Broker) error {
+		r, err := b.lead(b.stopping, store)
+		b.present.Store(r)
+		return err
+	}
+}
+
+// serve starts a broker, after begin has given it a role.
+func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker, error) {
 	b := &Broker{options: o, logger: o.Store.Logger, listeners: listeners, conns: map[*conn]struct{}{}, hosts: map[string]int{}}
 	b.account = memory.NewAccount(o.MemoryMax)
 	b.groupMemory = b.account.Share(o.MemoryMax / 2)
@@ -121,14 +143,15 @@ func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, err
 		return nil, err
 	}
 	b.apis = tableOf(ownAPIs, guardGroups(groupAPIs))
+	if o.Cluster != nil {
+		b.apis = routed(tableOf(ownAPIs, guardGroups(groupAPIs), clusterAPIs))
+	}
 	b.running, b.kill = context.WithCancel(context.Background())
 	b.stopping, b.stop = context.WithCancel(b.running)
-	r, err := b.lead(b.stopping, store)
-	if err != nil {
+	if err := begin(b); err != nil {
 		b.kill()
 		return nil, err
 	}
-	b.present.Store(r)
 	b.work.Go(b.reclaim) // ends when the broker stops
 	for _, l := range listeners {
 		b.work.Go(func() { b.accept(l) }) // ends when the listener is closed
@@ -139,7 +162,8 @@ func serve(listeners []*listener, store *oncelog.Store, o Options) (*Broker, err
 // Addr returns the address of the first listener.
 func (b *Broker) Addr() string { return b.listeners[0].net.Addr().String() }
 
-// Store returns the store that the broker serves. It can be used beside the clients.
+// Store returns the store that the broker serves. It can be used beside the clients. In a cluster
+// it is the one of the present role, and may be closed: use Lead and Follow of Node.
 func (b *Broker) Store() *oncelog.Store { return b.role().store }
 
 // Addrs returns the addresses of all listeners, in the order of the options, without those of
@@ -200,7 +224,8 @@ func (b *Broker) isClosing() bool {
 // second Close does the same as the first.
 //
 // New clients wait until the end, and are not refused before it: many try again after an
-// interrupted connection, and give up after a refused one.
+// interrupted connection, and give up after a refused one. A node of a cluster refuses them at once,
+// so that they go to another, and hands the lead over before it closes the connections.
 func (b *Broker) Close(ctx context.Context) error {
 	b.mu.Lock()
 	b.closing = true
@@ -211,6 +236,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	if ctx.Err() != nil {
 		b.eachConn((*conn).close)
 	}
+	closeStore := b.closeStore(ctx)
 	b.stopBy.CompareAndSwap(0, time.Now().Add(stoppingMax).UnixNano())
 	b.stop()
 	b.eachConn((*conn).stopReading)
@@ -231,13 +257,26 @@ func (b *Broker) Close(ctx context.Context) error {
 	b.loginLog.flush()
 	b.refusedLog.flush()
 	b.kill()
-	var err error
-	if b.owned {
-		if err = b.Store().Close(ctx); err != nil {
-			err = fmt.Errorf("close the store: %w", err)
-		}
+	return errors.Join(closeStore(), closeAll(b.listeners))
+}
+
+// closeStore returns the function that closes the store, after the last request. A node of a cluster
+// begins at once.
+func (b *Broker) closeStore(ctx context.Context) func() error {
+	if b.cluster != nil {
+		err := closeAll(b.listeners)
+		closed := b.cluster.leave(ctx)
+		return func() error { return errors.Join(err, closed()) }
 	}
-	return errors.Join(err, closeAll(b.listeners))
+	return func() error {
+		if !b.owned {
+			return nil
+		}
+		if err := b.Store().Close(ctx); err != nil {
+			return fmt.Errorf("close the store: %w", err)
+		}
+		return nil
+	}
 }
 
 func (b *Broker) eachConn(do func(*conn)) {

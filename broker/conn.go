@@ -31,6 +31,7 @@ type conn struct {
 	host     string          // as in call
 	ctx      context.Context // ends with the connection, or when the broker is closed by force
 	cancel   context.CancelFunc
+	origin   *origin // nil, unless another node has the connection
 
 	// For Broker.reclaim.
 	sending, receiving transfer
@@ -128,6 +129,7 @@ var (
 	errRecordsGone = errors.New("broker: a segment was cut or its device failed while its records were sent; the next Fetch names the cause")
 	errHangUp      = errors.New("broker: a request is refused")
 	errLastOne     = errors.New("broker: the response was the last one") // its handler has logged why
+	errElsewhere   = errors.New("broker: this node does not serve clients now")
 )
 
 // secure sets up encryption, if the listener has it. The client may have a certificate that says
@@ -276,6 +278,9 @@ func (c *call) handle(a api, body []byte) error {
 	}
 	c.api, c.began = a.apiState, time.Now()
 	c.reply = a.handle(c, req)
+	if c.reply.quiet {
+		return errElsewhere
+	}
 	if c.reply.closes && c.reply.response == nil {
 		return fmt.Errorf("%w: %s: %s", errHangUp, kmsg.NameForKey(a.key), cmp.Or(c.reply.reason, "it is not allowed here"))
 	}

@@ -57,7 +57,7 @@ func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (adde
 	}
 	factor := len(c.placementOf(&info).replicas(0))
 	for _, a := range t.Assignment {
-		if len(a.Replicas) != factor || !c.areBrokers(a.Replicas) {
+		if len(a.Replicas) != factor && c.cluster == nil || !c.areBrokers(a.Replicas) {
 			return 0, errAssignment
 		}
 	}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"strings"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -118,7 +120,7 @@ func errExists(name string, cause error) error {
 
 // checkNew returns an error if the user cannot create a topic of that name.
 func (c *creation) checkNew(name string) error {
-	if name == "__cluster_metadata" {
+	if name == member.MetadataTopic {
 		return &refusal{errorcode.InvalidRequest, "the name of this topic is reserved for Kafka's metadata"}
 	}
 	if err := c.mayCreate(name); err != nil {
@@ -155,11 +157,11 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 		}
 		texts[x.Name] = *x.Value
 	}
-	if err := s.Replace(texts, c.defaults()); err != nil {
+	if err := cmp.Or(s.Replace(texts, c.defaults()), c.checkInSync(texts[minInSync])); err != nil {
 		return s, err
 	}
 	if s.Factor = int(t.ReplicationFactor); s.Factor == -1 {
-		s.Factor = 1
+		s.Factor = c.defaultFactor()
 	}
 	if len(t.ReplicaAssignment) > 0 {
 		if t.NumPartitions != -1 || t.ReplicationFactor != -1 {
@@ -171,13 +173,13 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 		}
 		s.Placement = c.placement(topicconfig.Placement{Factor: len(assigned[0])}).with(0, assigned...)
 	}
-	errFactor := &refusal{errorcode.InvalidReplicationFactor, fmt.Sprintf("replication factor %d is not possible: there are %d brokers", s.Factor, c.options.VirtualBrokers)}
+	errFactor := &refusal{errorcode.InvalidReplicationFactor, fmt.Sprintf("replication factor %d is not possible: there are %d brokers", s.Factor, len(c.brokerIDs()))}
 	switch n := c.partitionsOf(t); {
 	case s.Factor < 1:
 		return s, errFactor
 	case n < 1:
 		return s, &refusal{errorcode.InvalidPartitions, fmt.Sprintf("%d partitions are not possible: a topic has one at least", n)}
-	case s.Factor > c.options.VirtualBrokers && !c.options.AnyReplication:
+	case s.Factor > len(c.brokerIDs()) && !c.options.AnyReplication:
 		return s, errFactor
 	}
 	return s, nil
@@ -197,16 +199,4 @@ func (c *call) assigned(list []kmsg.CreateTopicsRequestTopicReplicaAssignment) (
 		all[a.Partition] = a.Replicas
 	}
 	return all, nil
-}
-
-// areBrokers reports whether a list has brokers of the cluster, each once, and at least one.
-func (c *call) areBrokers(nodes []int32) bool {
-	seen := map[int32]bool{}
-	for _, n := range nodes {
-		if n < c.node() || int(n-c.node()) >= c.options.VirtualBrokers || seen[n] {
-			return false
-		}
-		seen[n] = true
-	}
-	return len(nodes) > 0
 }

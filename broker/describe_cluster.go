@@ -24,14 +24,15 @@ func describeCluster(c *call, req *kmsg.DescribeClusterRequest) *kmsg.DescribeCl
 		resp.ErrorCode, resp.ErrorMessage = err.code, &err.text
 		return resp
 	}
-	resp.ClusterID, resp.ControllerID = c.clusterID, c.node()
+	resp.ClusterID, resp.ControllerID = c.clusterID, c.controller()
+	if resp.ControllerID < 0 {
+		resp.ControllerID = c.cluster.look().otherLeader()
+	}
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = c.clusterOperations()
 	}
-	for i := range int32(c.options.VirtualBrokers) {
-		node, at := kmsg.NewDescribeClusterResponseBroker(), c.address(c.node()+i)
-		node.NodeID, node.Host, node.Port = c.node()+i, at.host, at.port
-		resp.Brokers = append(resp.Brokers, node)
+	for _, b := range c.brokers() {
+		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
 	}
 	return resp
 }

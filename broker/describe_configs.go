@@ -127,7 +127,7 @@ func clusterConfigs(d *topicconfig.Defaults) (list []configValue) {
 
 // brokerConfigs returns what clients look up about a broker, by Kafka's names.
 func (c *call) brokerConfigs() (list []configValue) {
-	o, d := &c.options, c.defaults()
+	o, d, asked := &c.options, c.defaults(), c.origin()
 	for i := range topicconfig.Keys {
 		if k := &topicconfig.Keys[i]; k.Broker != "" {
 			list = append(list, configValue{name: k.Broker, key: k, values: d.Values(k)})
@@ -141,13 +141,13 @@ func (c *call) brokerConfigs() (list []configValue) {
 		}
 		list = append(list, configValue{name: name, key: k, values: given.Values(k), fixed: true})
 	}
-	add("advertised.listeners", topicconfig.List, "", c.conn.listener.protocol()+"://"+c.address(c.node()).String())
+	add("advertised.listeners", topicconfig.List, "", asked.Protocol+"://"+c.address(asked.node).String())
 	add("auto.create.topics.enable", topicconfig.Bool, "true", strconv.FormatBool(o.AutoCreateTopics))
-	add("broker.id", topicconfig.Int, "-1", strconv.Itoa(int(c.node())))
-	add("default.replication.factor", topicconfig.Int, "1", "1")
+	add("broker.id", topicconfig.Int, "-1", strconv.Itoa(int(asked.node)))
+	add("default.replication.factor", topicconfig.Int, "1", strconv.Itoa(c.defaultFactor()))
 	add("delete.topic.enable", topicconfig.Bool, "true", strconv.FormatBool(!o.KeepTopics))
-	add("log.dirs", topicconfig.String, "", c.store.Dir())
-	add("node.id", topicconfig.Int, "", strconv.Itoa(int(c.node())))
+	add("log.dirs", topicconfig.String, "", asked.Dir)
+	add("node.id", topicconfig.Int, "", strconv.Itoa(int(asked.node)))
 	add("num.partitions", topicconfig.Int, "1", strconv.Itoa(o.Partitions))
 	add("offset.metadata.max.bytes", topicconfig.Int, "4096", "4096")
 	add("socket.request.max.bytes", topicconfig.Int, "104857600", strconv.Itoa(o.RequestBytesMax))

@@ -1,16 +1,17 @@
 package broker
 
 import (
+	"encoding/json"
+	"net"
+	"strconv"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/cluster/member"
 )
 
-// metadataTopic is the topic in which a Kafka cluster keeps its metadata. Here there is none: the
-// store has it.
-const metadataTopic = "__cluster_metadata"
-
-// describeQuorum answers DescribeQuorum: this broker is the only controller.
+// describeQuorum answers DescribeQuorum: the nodes of a cluster, or this broker as the only controller.
 func describeQuorum(c *call, req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumResponse {
 	resp := kmsg.NewPtrDescribeQuorumResponse()
 	if err := c.mayCluster(kmsg.ACLOperationDescribe); err != nil {
@@ -18,7 +19,7 @@ func describeQuorum(c *call, req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuor
 		return resp
 	}
 	// As in Kafka, the request is for the one partition of the metadata topic, and nothing else.
-	known := len(req.Topics) == 1 && req.Topics[0].Topic == metadataTopic &&
+	known := len(req.Topics) == 1 && req.Topics[0].Topic == member.MetadataTopic &&
 		len(req.Topics[0].Partitions) == 1 && req.Topics[0].Partitions[0].Partition == 0
 	for _, t := range req.Topics {
 		answers := kmsg.NewDescribeQuorumResponseTopic()
@@ -27,20 +28,67 @@ func describeQuorum(c *call, req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuor
 			a := kmsg.NewDescribeQuorumResponseTopicPartition()
 			a.Partition, a.ErrorCode = p.Partition, errorcode.UnknownTopicOrPartition
 			if known {
-				voter := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-				voter.ReplicaID = c.node()
-				a.ErrorCode, a.LeaderID, a.CurrentVoters = errorcode.None, c.node(), append(a.CurrentVoters, voter)
+				a.ErrorCode = errorcode.None
 			}
 			answers.Partitions = append(answers.Partitions, a)
 		}
 		resp.Topics = append(resp.Topics, answers)
 	}
-	if !known {
-		return resp
+	if known && c.cluster == nil {
+		c.describeAlone(resp)
+	} else if known {
+		c.describeMembers(resp)
+		c.addStatus(req, resp)
 	}
-	at, node := c.address(c.node()), kmsg.NewDescribeQuorumResponseNode()
-	node.NodeID = c.node()
-	node.Listeners = []kmsg.DescribeQuorumResponseNodeListener{{Name: "CONTROLLER", Host: at.host, Port: uint16(at.port)}}
-	resp.Nodes = append(resp.Nodes, node)
 	return resp
+}
+
+// describeAlone describes the quorum of a broker without a cluster.
+func (c *call) describeAlone(resp *kmsg.DescribeQuorumResponse) {
+	a, voter := &resp.Topics[0].Partitions[0], kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
+	voter.ReplicaID = c.node()
+	a.LeaderID, a.CurrentVoters = c.node(), append(a.CurrentVoters, voter)
+	resp.Nodes = append(resp.Nodes, quorumNode(c.node(), c.address(c.node())))
+}
+
+func quorumNode(id int32, at address) kmsg.DescribeQuorumResponseNode {
+	return kmsg.DescribeQuorumResponseNode{NodeID: id, Listeners: []kmsg.DescribeQuorumResponseNodeListener{{Name: "CONTROLLER", Host: at.host, Port: uint16(at.port)}}}
+}
+
+// describeMembers describes the Raft log and its members. Those that do not vote yet are observers.
+func (c *call) describeMembers(resp *kmsg.DescribeQuorumResponse) {
+	a, v := &resp.Topics[0].Partitions[0], c.cluster.look()
+	a.LeaderID, a.LeaderEpoch, a.HighWatermark = v.Leader, v.Term, int64(v.Commit)
+	if v.Leader < 0 {
+		a.ErrorCode, a.ErrorMessage = errorcode.NotLeaderOrFollower, message(c.errAbsent(toPartition))
+	}
+	for i := range v.Members {
+		m, state := &v.Members[i], kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
+		state.ReplicaID, state.ReplicaDirectoryID, state.LogEndOffset = m.Node, directoryID(m), -1
+		state.LastFetchTimestamp, state.LastCaughtUpTimestamp = -1, -1
+		if !m.LastContact.IsZero() {
+			state.LogEndOffset, state.LastFetchTimestamp = int64(m.Last), m.LastContact.UnixMilli()
+		}
+		if m.InSync {
+			state.LastCaughtUpTimestamp = state.LastFetchTimestamp
+		}
+		if m.Voter {
+			a.CurrentVoters = append(a.CurrentVoters, state)
+		} else {
+			a.Observers = append(a.Observers, state)
+		}
+		host, text, _ := net.SplitHostPort(m.Address) // it was checked
+		port, _ := strconv.ParseUint(text, 10, 16)
+		resp.Nodes = append(resp.Nodes, quorumNode(m.Node, address{host, int32(port)}))
+	}
+}
+
+// addStatus adds what Kafka's fields have no room for, if the request asks for it.
+func (c *call) addStatus(req *kmsg.DescribeQuorumRequest, resp *kmsg.DescribeQuorumResponse) {
+	req.UnknownTags.Each(func(tag uint32, _ []byte) {
+		if tag == member.StatusTag {
+			text, _ := json.Marshal(c.Node().Status()) // no field can fail
+			resp.UnknownTags.Set(tag, text)
+		}
+	})
 }

@@ -40,9 +40,17 @@
 // Each Listener can have TLS, and ask for a password (SASL). Passwords are stored as salted hashes,
 // and access rules (ACLs) beside them, in the store. Kafka's tools manage both.
 //
+// # In a cluster
+//
+// With Options.Cluster the broker is a node of package cluster. A request loads the present role
+// once: the store, with the groups, users and rules of it. Handlers are the same as without a cluster.
+// Before them cluster_route.go waits for a leader, forwards the request, or makes every check of
+// access fail with the code for another node. After them cluster_codes.go has errors confirmed.
+//
 // # Adding an API
 //
-// Each API has a file with its handler, and an entry in one of the tables of apis.go:
+// Each API has a file with its handler, and a route in cluster_route.go, and an entry in one of the
+// tables of apis.go:
 //
 //	answer(0, 4, heartbeat)   // versions 0 to 4
 //	func heartbeat(c *call, req *kmsg.HeartbeatRequest) *kmsg.HeartbeatResponse

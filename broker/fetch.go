@@ -74,6 +74,7 @@ func (c *call) newFetching(req *kmsg.FetchRequest) (*fetching, error) {
 	}
 	f := &fetching{call: c, req: req, sessionRequest: s, budget: readBudget{call: c}}
 	f.asked, f.refused = make([]oncelog.FetchRequest, len(s.partitions)), make([]error, len(s.partitions))
+	var near racks
 	for i := range s.partitions {
 		p := &s.partitions[i]
 		name, err := c.topicName(p.topic, p.id, req.Version >= fetchByID)
@@ -83,6 +84,9 @@ func (c *call) newFetching(req *kmsg.FetchRequest) (*fetching, error) {
 		tp := oncelog.TopicPartition{Topic: name, Index: p.index}
 		if err == nil && p.leaderEpoch >= 0 { // only in this request every negative epoch means none
 			err = c.checkEpoch(tp, p.leaderEpoch)
+		}
+		if err == nil {
+			err = c.checkRack(&near, req.Rack, tp, p.offset)
 		}
 		if err == nil && p.lastEpoch >= 0 {
 			err = c.checkDivergence(tp, p.lastEpoch, p.offset)
@@ -193,7 +197,9 @@ func (f *fetching) partition(r *oncelog.FetchResult, refused error) kmsg.FetchRe
 	if refused == nil {
 		refused = r.Err
 	}
-	if d, ok := refused.(*divergence); ok {
+	if d, ok := refused.(interface {
+		fill(*kmsg.FetchResponseTopicPartition)
+	}); ok { // *divergence, *nearer
 		d.fill(&a)
 		return a
 	}
@@ -244,7 +250,7 @@ func (r *role) checkEpoch(tp oncelog.TopicPartition, asked int32) error {
 	if err != nil {
 		return err
 	}
-	current, err := leaderEpoch(p)
+	current, err := r.leaderEpoch(p)
 	switch {
 	case err != nil:
 		return err

@@ -305,7 +305,7 @@ func (r *sessionRequest) changed(answers []kmsg.FetchResponseTopicPartition) []b
 	var first, last []sessionPartition
 	for i := range answers {
 		a, p := &answers[i], x.partitions[i]
-		news[i] = len(a.RecordBatches) > 0 || a.ErrorCode != errorcode.None || a.HighWatermark != p.highWatermark || a.LogStartOffset != p.logStart || a.DivergingEpoch.EndOffset >= 0
+		news[i] = len(a.RecordBatches) > 0 || a.ErrorCode != errorcode.None || a.HighWatermark != p.highWatermark || a.LogStartOffset != p.logStart || a.DivergingEpoch.EndOffset >= 0 || a.PreferredReadReplica >= 0
 		p.highWatermark, p.logStart = a.HighWatermark, a.LogStartOffset
 		if len(a.RecordBatches) > 0 {
 			last = append(last, p)

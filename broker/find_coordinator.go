@@ -46,6 +46,9 @@ func (c *call) coordinatorOf(kind int8, key string) kmsg.FindCoordinatorResponse
 	default:
 		err = &refusal{errorcode.InvalidRequest, "there are coordinators of groups and of transactions only"}
 	}
+	if err == nil && c.controller() < 0 {
+		err = &refusal{errorcode.CoordinatorNotAvailable, "the leader has no listener with the protection of this one"}
+	}
 	if a.ErrorCode, a.ErrorMessage = int16(memberCode(err)), message(err); err == nil {
 		at := c.address(c.node())
 		a.NodeID, a.Host, a.Port = c.node(), at.host, at.port

@@ -43,14 +43,11 @@ func memberCode(err error) membership.Code {
 	return membership.CoordinatorNotAvailable
 }
 
-// notCoordinator is Kafka's NOT_COORDINATOR.
-const notCoordinator = 16
-
 // offsetFetchCode is groupCode for OffsetFetch. Java's consumers before 3.9 try again after
 // NOT_COORDINATOR, and give up after COORDINATOR_NOT_AVAILABLE.
 func offsetFetchCode(err error) int16 {
 	if code := groupCode(err); code != errorcode.CoordinatorNotAvailable {
 		return code
 	}
-	return notCoordinator
+	return errorcode.NotCoordinator
 }

@@ -52,8 +52,8 @@ func (c *call) configured(kind kmsg.ConfigResourceType) (names []string) {
 			names = append(names, info.Name)
 		}
 	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger:
-		for i := range c.options.VirtualBrokers {
-			names = append(names, strconv.Itoa(int(c.node())+i))
+		for _, id := range c.brokerIDs() {
+			names = append(names, strconv.Itoa(int(id)))
 		}
 	}
 	return names

@@ -78,7 +78,7 @@ func (c *call) listOffset(tp oncelog.TopicPartition, p *kmsg.ListOffsetsRequestT
 		}
 	}
 	if a.Timestamp, a.Offset, err = offsetFor(found, p.Timestamp, isolation); err == nil && a.Offset >= 0 {
-		a.LeaderEpoch, err = listedEpoch(found, p.Timestamp, a.Offset)
+		a.LeaderEpoch, err = c.listedEpoch(found, p.Timestamp, a.Offset)
 	}
 	return err
 }

@@ -61,6 +61,7 @@ type listener struct {
 type entrance struct {
 	Listener
 	users passwords // of Listener.Users; nil if that is
+	key   string    // its name among the nodes of a cluster
 	conns int       // guarded by Broker.mu
 }
 

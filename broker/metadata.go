@@ -2,7 +2,6 @@ package broker
 
 import (
 	"errors"
-	"net"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -15,14 +14,9 @@ import (
 // metadata answers Metadata: the brokers, and the partitions of some or all topics.
 func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	resp := kmsg.NewPtrMetadataResponse()
-	resp.ClusterID, resp.ControllerID = &c.clusterID, c.node()
+	resp.ClusterID, resp.ControllerID, resp.Brokers = &c.clusterID, c.controller(), c.brokers()
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = c.clusterOperations()
-	}
-	for i := range int32(c.options.VirtualBrokers) {
-		node, at := kmsg.NewMetadataResponseBroker(), c.address(c.node()+i)
-		node.NodeID, node.Host, node.Port = c.node()+i, at.host, at.port
-		resp.Brokers = append(resp.Brokers, node)
 	}
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
 		for _, info := range c.store.Topics() {
@@ -52,15 +46,6 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		}
 	}
 	return resp
-}
-
-// address returns the address of a broker for this client.
-func (c *call) address(node int32) address {
-	at := c.conn.listener.nodes[node-c.node()]
-	if at.host == "" {
-		at.host, _, _ = net.SplitHostPort(c.conn.net.LocalAddr().String())
-	}
-	return at
 }
 
 // metadataOf describes a topic that a client asks for by name or id.
@@ -102,6 +87,10 @@ func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataRe
 	}
 	t.Topic, t.TopicID = &info.Name, info.ID
 	t.IsInternal = oncelog.TopicPartition{Topic: info.Name}.Internal()
+	if c.cluster != nil {
+		t.Partitions = c.replicated(&info)
+		return t
+	}
 	placed := c.placementOf(&info)
 	for _, i := range info.Partitions {
 		p := kmsg.NewMetadataResponseTopicPartition()
@@ -109,7 +98,7 @@ func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataRe
 		p.ISR, p.Leader = p.Replicas, p.Replicas[0]
 		found, err := c.store.Find(oncelog.TopicPartition{Topic: info.Name, Index: i})
 		if err == nil {
-			p.LeaderEpoch, err = leaderEpoch(found)
+			p.LeaderEpoch, err = c.leaderEpoch(found)
 		}
 		if p.ErrorCode = codeOf(err); p.ErrorCode == errorcode.UnknownTopicOrPartition {
 			continue // the topic was deleted meanwhile
@@ -117,4 +106,19 @@ func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataRe
 		t.Partitions = append(t.Partitions, p)
 	}
 	return t
+}
+
+// replicated describes the partitions of a topic in a cluster. They all have its leader and members.
+func (c *call) replicated(info *oncelog.TopicInfo) []kmsg.MetadataResponseTopicPartition {
+	p, v := kmsg.NewMetadataResponseTopicPartition(), c.cluster.look()
+	if p.Leader, p.LeaderEpoch = c.controller(), c.epoch(); p.Leader < 0 {
+		p.ErrorCode = errorcode.LeaderNotAvailable
+	}
+	p.Replicas, p.ISR, p.OfflineReplicas = v.replicas(p.Leader)
+	list := make([]kmsg.MetadataResponseTopicPartition, len(info.Partitions))
+	for i, index := range info.Partitions {
+		list[i] = p
+		list[i].Partition = index
+	}
+	return list
 }

@@ -42,11 +42,14 @@ func (c *call) epochEnd(tp oncelog.TopicPartition, current, epoch int32) (end lo
 	if err != nil {
 		return end, err
 	}
-	return endOfEpoch(p, epoch)
+	return c.endOfEpoch(p, epoch)
 }
 
 // endOfEpoch returns where a leader epoch of a partition ends.
-func endOfEpoch(p *oncelog.Partition, epoch int32) (end log.EpochEnd, err error) {
+func (r *role) endOfEpoch(p *oncelog.Partition, epoch int32) (end log.EpochEnd, err error) {
+	if r.cluster != nil {
+		return endOfTerm(p, epoch, r.epoch())
+	}
 	epochs, err := p.Epochs()
 	if err == nil && len(epochs) == 0 && epoch == 0 { // without records there is only the first epoch
 		offsets, err := p.Offsets()
@@ -58,11 +61,30 @@ func endOfEpoch(p *oncelog.Partition, epoch int32) (end log.EpochEnd, err error)
 	return p.EpochEnd(epoch)
 }
 
+// endOfTerm is endOfEpoch in a cluster. There each term is an epoch of each partition, also of one
+// that got no records in it.
+func endOfTerm(p *oncelog.Partition, epoch, term int32) (log.EpochEnd, error) {
+	if epoch < 0 || epoch > term {
+		return log.EpochEnd{Epoch: -1, EndOffset: -1}, nil
+	}
+	offsets, err := p.Offsets() // first: an epoch that begins in between is found below
+	if err != nil {
+		return log.EpochEnd{}, err
+	}
+	epochs, err := p.Epochs()
+	for _, e := range epochs {
+		if e.Epoch > epoch {
+			return log.EpochEnd{Epoch: epoch, EndOffset: e.Start}, err
+		}
+	}
+	return log.EpochEnd{Epoch: epoch, EndOffset: offsets.LogEnd}, err
+}
+
 // listedEpoch returns the leader epoch for the offset that ListOffsets found for a timestamp. The
 // latest offset has the current epoch, also if it is the last stable one.
-func listedEpoch(p *oncelog.Partition, timestamp, offset int64) (int32, error) {
+func (r *role) listedEpoch(p *oncelog.Partition, timestamp, offset int64) (int32, error) {
 	if timestamp == latest {
-		return leaderEpoch(p)
+		return r.leaderEpoch(p)
 	}
 	epoch, err := p.EpochFor(offset)
 	return max(epoch, 0), err
@@ -90,7 +112,7 @@ func (r *role) checkDivergence(tp oncelog.TopicPartition, epoch int32, offset in
 	if err != nil {
 		return err
 	}
-	end, err := endOfEpoch(p, epoch)
+	end, err := r.endOfEpoch(p, epoch)
 	if err != nil {
 		return err
 	}

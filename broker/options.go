@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cluster"
 )
 
 // Options configures a Broker. The zero value is ready to use, for tests.
@@ -33,6 +34,13 @@ type Options struct {
 
 	// Store has the options of the store that Start opens.
 	Store oncelog.Options
+
+	// Cluster makes the broker one node of a cluster, with Cluster.Node as its id; nil: it is alone.
+	// Cluster.Store stays empty. All nodes should have the same options, and listeners with the
+	// same protection.
+	Cluster *cluster.Options
+	// Rack is where a node of a cluster stands. Consumers that name it as theirs read from this node.
+	Rack string
 
 	// AutoCreateTopics makes topics that clients name and that do not exist.
 	AutoCreateTopics bool
@@ -86,6 +94,9 @@ func (o Options) withDefaults() Options {
 		o.Listeners[i].Address = cmp.Or(o.Listeners[i].Address, "127.0.0.1:0")
 		o.Listeners[i].LoginMax = cmp.Or(o.Listeners[i].LoginMax, o.LoginMax)
 	}
+	if o.Cluster != nil && o.NodeID == nil {
+		o.NodeID = new(int(o.Cluster.Node))
+	}
 	o.Store.Kafka = o.kafka()
 	o.Partitions = cmp.Or(o.Partitions, 1)
 	o.VirtualBrokers = cmp.Or(o.VirtualBrokers, 1)
@@ -119,7 +130,7 @@ func (o Options) Validate() error {
 	case o.IdleMax < 0:
 		return bad("IdleMax is %v, want 0 (10 min) or more", o.IdleMax)
 	}
-	if err := o.checkKafka(); err != nil {
+	if err := cmp.Or(o.checkCluster(), o.checkKafka()); err != nil {
 		return err
 	}
 	for network, most := range o.ConnectionsOfHosts {

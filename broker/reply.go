@@ -21,6 +21,7 @@ type reply struct {
 	awaits   []oncelog.Position // wait returns at once if these are visible; nil: not known
 	closes   bool               // the connection is closed, after the response if there is one
 	reason   string             // for the log, if it is closed without a response
+	quiet    bool               // it is closed without a line in the log
 }
 
 // noResponse is the reply to a request that gets none.
@@ -28,6 +29,9 @@ var noResponse = reply{}
 
 // hangUp closes the connection, where the protocol has no other way to refuse a request.
 var hangUp = reply{closes: true}
+
+// hangUpQuietly is hangUp for a client that has done nothing wrong, and is to ask another node.
+var hangUpQuietly = reply{closes: true, quiet: true}
 
 // hangUpFor is hangUp with a reason for the log.
 func hangUpFor(reason string) reply { return reply{closes: true, reason: reason} }
@@ -54,6 +58,7 @@ type call struct {
 	host     string // of the client, as Kafka writes it: "/" and the IP address
 	user     string // as in "User:alice"
 	conn     *conn
+	absent   *refusal // why this node of a cluster cannot answer; every check of access returns it
 
 	// Of the connection.
 	header header

@@ -8,7 +8,8 @@ import (
 )
 
 // role is a store with what the broker has made of it. A request loads the role once, and keeps it.
-// A broker without a cluster has one role for all its life.
+// A broker without a cluster has one role for all its life. A node gets a new one with each
+// change of its store, while listeners and connections stay.
 type role struct {
 	*Broker
 
@@ -19,6 +20,9 @@ type role struct {
 	access    *access
 	groups    *coordinator
 	ids       transactionalIDs
+	leads     bool     // it coordinates groups and transactions
+	term      int32    // in which it leads a cluster
+	identity  identity // of a follower
 
 	ending context.Context // ends with the role, or when the broker stops: long waits end then
 	finish context.CancelFunc
@@ -53,11 +57,28 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 		return nil, err
 	}
 	r.ids.init(store.Transactions(), b.storedMax())
-	r.ending, r.finish = context.WithCancel(ctx)
-	r.groups = newCoordinator(b, store)
+	r.begin(ctx)
+	r.leads = true
 	r.loader.Go(func() { r.groups.keepLoaded(r.ending) }) // ends with the role
 	return r, nil
 }
+
+// follow completes the role of a follower, which has no groups.
+func (r *role) follow(ctx context.Context) {
+	r.begin(ctx)
+	r.groups.close()
+}
+
+// begin starts a role that ends with ctx at the latest.
+func (r *role) begin(ctx context.Context) {
+	r.ending, r.finish = context.WithCancel(ctx)
+	release := context.AfterFunc(r.stopping, r.finish)
+	context.AfterFunc(r.ending, func() { release() })
+	r.groups = newCoordinator(r.Broker, r.store)
+}
+
+// isLeading reports whether the role leads, as far as the node knows.
+func (r *role) isLeading() bool { return r.leads && r.ending.Err() == nil }
 
 // close ends the long waits of requests, and the coordinator of groups.
 func (r *role) close() {

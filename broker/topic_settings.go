@@ -2,8 +2,12 @@ package broker
 
 import (
 	"context"
+	"fmt"
+	"strconv"
+	"strings"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -34,14 +38,38 @@ func (r *role) changeSettings(ctx context.Context, name string, change func(*top
 	})
 }
 
+// defaultFactor returns the replication factor of a topic whose creator does not say it.
+func (b *Broker) defaultFactor() int {
+	if b.cluster == nil {
+		return 1
+	}
+	return len(b.brokerIDs())
+}
+
+const minInSync = "min.insync.replicas"
+
+// checkInSync refuses a value of min.insync.replicas that a cluster can never have.
+func (b *Broker) checkInSync(value string) error {
+	if b.cluster == nil || b.options.AnyReplication {
+		return nil
+	}
+	if n, err := strconv.Atoi(strings.TrimSpace(value)); err == nil && n > len(b.brokerIDs()) {
+		return &refusal{errorcode.InvalidConfig, fmt.Sprintf("%s=%d is not possible: there are %d nodes", minInSync, n, len(b.brokerIDs()))}
+	}
+	return nil
+}
+
 // placement is where clients see the replicas of a topic.
 type placement struct {
 	topicconfig.Placement
 	first   int32 // id of the first broker
-	brokers int
+	brokers int   // 0: every node of a cluster has every partition
 }
 
 func (b *Broker) placement(p topicconfig.Placement) placement {
+	if b.cluster != nil {
+		return placement{Placement: p}
+	}
 	return placement{p, b.node(), b.options.VirtualBrokers}
 }
 
@@ -64,6 +92,9 @@ func (p placement) replicas(partition int32) []int32 {
 // with returns the placement in which the partitions from an index on have these brokers.
 func (p placement) with(from int32, replicas ...[]int32) topicconfig.Placement {
 	next := p.Placement
+	if p.brokers == 0 {
+		return next
+	}
 	next.Assigned = make([][]int32, max(len(p.Assigned), int(from)+len(replicas)))
 	for i := range next.Assigned {
 		ids := p.replicas(int32(i))

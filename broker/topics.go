@@ -73,10 +73,21 @@ func offsetsOf(store *oncelog.Store, tp oncelog.TopicPartition) (log.Frontiers, 
 }
 
 // leaderEpoch returns the current leader epoch of a partition.
-func leaderEpoch(p *oncelog.Partition) (int32, error) {
+func (r *role) leaderEpoch(p *oncelog.Partition) (int32, error) {
+	if r.cluster != nil {
+		return r.epoch(), nil
+	}
 	epochs, err := p.Epochs()
 	if len(epochs) == 0 {
 		return 0, err
 	}
 	return max(epochs[len(epochs)-1].Epoch, 0), nil
+}
+
+// epoch returns the leader epoch of all partitions of a cluster, which is the term.
+func (r *role) epoch() int32 {
+	if r.leads {
+		return r.term
+	}
+	return r.cluster.look().Term
 }

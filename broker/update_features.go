@@ -6,10 +6,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/cluster/member"
 )
 
 // updateFeatures answers UpdateFeatures. Features have their level since the broker started, so it
-// only confirms that.
+// only confirms that. The level of a cluster can rise.
 func updateFeatures(c *call, req *kmsg.UpdateFeaturesRequest) *kmsg.UpdateFeaturesResponse {
 	resp := kmsg.NewPtrUpdateFeaturesResponse()
 	err := c.mayCluster(kmsg.ACLOperationAlter)
@@ -17,7 +18,9 @@ func updateFeatures(c *call, req *kmsg.UpdateFeaturesRequest) *kmsg.UpdateFeatur
 		if err == nil && req.Version >= 1 && (u.UpgradeType < 1 || u.UpgradeType > 3) {
 			err = &refusal{errorcode.InvalidUpdateVersion, "the types of updates are 1 (upgrade), 2 and 3 (safe and unsafe downgrade)"}
 		}
-		if err == nil {
+		if err == nil && c.cluster != nil && u.Feature == member.Feature {
+			err = c.raiseLevel(u.MaxVersionLevel, req.ValidateOnly)
+		} else if err == nil {
 			err = c.checkLevel(u.Feature, u.MaxVersionLevel)
 		}
 	}

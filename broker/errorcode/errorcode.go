@@ -18,19 +18,21 @@ import (
 // Code is an error code of Kafka's protocol.
 type Code = int16
 
-// The codes that a single broker returns, with Kafka's names.
+// The codes that a broker returns, with Kafka's names.
 const (
 	Unknown                     Code = -1
 	None                        Code = 0
 	OffsetOutOfRange            Code = 1
 	CorruptMessage              Code = 2
 	UnknownTopicOrPartition     Code = 3
+	LeaderNotAvailable          Code = 5
 	NotLeaderOrFollower         Code = 6
 	RequestTimedOut             Code = 7
 	MessageTooLarge             Code = 10
 	OffsetMetadataTooLarge      Code = 12
 	CoordinatorLoadInProgress   Code = 14
 	CoordinatorNotAvailable     Code = 15
+	NotCoordinator              Code = 16
 	InvalidTopic                Code = 17
 	RecordListTooLarge          Code = 18
 	NotEnoughReplicas           Code = 19
@@ -54,6 +56,7 @@ const (
 	InvalidReplicationFactor    Code = 38
 	InvalidReplicaAssignment    Code = 39
 	InvalidConfig               Code = 40
+	NotController               Code = 41
 	InvalidRequest              Code = 42
 	UnsupportedForMessageFormat Code = 43
 	PolicyViolation             Code = 44
@@ -78,6 +81,7 @@ const (
 	FencedLeaderEpoch           Code = 74
 	UnknownLeaderEpoch          Code = 75
 	UnsupportedCompression      Code = 76
+	OffsetNotAvailable          Code = 78
 	MemberIDRequired            Code = 79
 	GroupMaxSizeReached         Code = 81
 	FencedInstanceID            Code = 82
@@ -93,6 +97,7 @@ const (
 	InvalidUpdateVersion        Code = 95
 	UnknownTopicID              Code = 100
 	InconsistentTopicID         Code = 103
+	InconsistentClusterID       Code = 104
 	TransactionalIDNotFound     Code = 105
 	FetchSessionTopicIDError    Code = 106
 	FencedMemberEpoch           Code = 110
@@ -102,6 +107,8 @@ const (
 	MismatchedEndpointType      Code = 114
 	UnsupportedEndpointType     Code = 115
 	TransactionAbortable        Code = 120
+	DuplicateVoter              Code = 126
+	VoterNotFound               Code = 127
 	InvalidRegularExpression    Code = 128
 )
 
@@ -159,6 +166,7 @@ var table = []struct {
 	// Temporary errors, and those that need an operator. If the outcome is unknown, the
 	// client repeats the request, and the repetition has no further effect.
 	{log.ErrOutcomeUnknown, RequestTimedOut},
+	{oncelog.ErrNotLeader, NotLeaderOrFollower},
 	{txn.ErrUnavailable, CoordinatorNotAvailable},
 	{log.ErrNoSpace, StorageError},
 	{log.ErrLatched, StorageError},

@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/consume"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/dump"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/measure"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/members"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/serve"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/steer"
@@ -31,7 +32,7 @@ func newRootCommand() *cobra.Command {
 	})
 	ui.WrapFlags(root)
 	root.AddCommand(offline.NewTopicsCommand(), dump.NewCommand(), offline.NewRecoverCommand(), offline.NewBackupCommand(), offline.NewRepairCommand(), consume.NewCommand(), offline.NewVerifyCommand(), measure.NewCommand(), serve.NewCommand(), client.NewProduceCommand(), client.NewTopicCommand(), newVersionCommand())
-	root.AddCommand(steer.NewTxnCommand(), steer.NewGroupCommand(), steer.NewUserCommand(), steer.NewACLCommand(), steer.NewConfigCommand())
+	root.AddCommand(steer.NewTxnCommand(), steer.NewGroupCommand(), steer.NewUserCommand(), steer.NewACLCommand(), steer.NewConfigCommand(), members.NewCommand())
 	return root
 }
 
@@ -51,8 +52,8 @@ func newVersionCommand() *cobra.Command {
 // The help of each command is in <command>_help.go. Its lines have at most 80 columns.
 
 const rootHelp = `oncelog reads the log directories of Apache Kafka and of the oncelog engine.
-It is also a broker (serve), and a client of any broker (produce, consume,
-topic, group, txn, user, acl, config).
+It is also a broker (serve), alone or as a node of a cluster (cluster), and a
+client of any broker (produce, consume, topic, group, txn, user, acl, config).
 
 Start with 'oncelog topics DIR', which lists what is in a directory.
 

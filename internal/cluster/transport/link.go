@@ -88,6 +88,12 @@ func (l *link) send(m peer.Outgoing) bool {
 	return true
 }
 
+func (l *link) isWriting() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.session != nil && l.bytes > 0
+}
+
 func (l *link) signal() {
 	select {
 	case l.wake <- struct{}{}:

@@ -141,9 +141,27 @@ func (t *Transport) Dial(ctx context.Context, address string) (peer.Stream, erro
 	return t.dialer.Dial(ctx, address)
 }
 
+// lingerMax is how long Close waits for the last votes and heartbeats to be written.
+const lingerMax = 100 * time.Millisecond
+
+// isWriting reports whether a connection for votes and heartbeats has some to write.
+func (t *Transport) isWriting() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, l := range t.links {
+		if l.kind == kindControl && l.isWriting() {
+			return true
+		}
+	}
+	return false
+}
+
 // Close closes the listener and all connections but the streams that Dial returned. It waits for
 // the calls of the receiver, and drops what is queued.
 func (t *Transport) Close() error {
+	for until := time.Now().Add(lingerMax); t.isWriting() && time.Now().Before(until); {
+		time.Sleep(time.Millisecond)
+	}
 	t.mu.Lock()
 	t.stop()
 	t.mu.Unlock()

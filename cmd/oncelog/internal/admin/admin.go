@@ -17,7 +17,7 @@ import (
 // admin serves what operators need, on an address of its own:
 //
 //	/metrics       for Prometheus
-//	/health        200 while clients are served, 503 before (recovery) and after
+//	/health        200 while clients are served, 503 before (recovery) and after; in a cluster 200 while in sync
 //	/debug/pprof/  profiles of the process
 type admin struct {
 	server *http.Server
@@ -74,6 +74,10 @@ func (a *admin) health(w http.ResponseWriter, _ *http.Request) {
 	b := a.broker.Load()
 	if b == nil {
 		http.Error(w, "not ready", http.StatusServiceUnavailable)
+		return
+	}
+	if node := b.Node(); node != nil {
+		clusterHealth(w, node.Status())
 		return
 	}
 	fmt.Fprintln(w, "ok")

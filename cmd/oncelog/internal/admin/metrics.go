@@ -63,6 +63,9 @@ func metricsOf(b *broker.Broker) []byte {
 	e.number("oncelog_received_bytes_total", counter, "Bytes of requests.", float64(m.ReceivedBytes))
 	e.number("oncelog_sent_bytes_total", counter, "Bytes of responses.", float64(m.SentBytes))
 	e.requests(m.Requests)
+	if node := b.Node(); node != nil {
+		e.cluster(node.Status())
+	}
 	e.store(b.Store().Metrics())
 	e.compaction(b.Store())
 	e.lag(b.Store())

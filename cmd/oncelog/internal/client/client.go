@@ -40,6 +40,22 @@ func (f *Flags) Given() bool { return f.servers != "" || f.config != "" }
 
 // Connect returns a client that a broker has answered. Close it.
 func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, error) {
+	client, err := f.Client(more...)
+	if err != nil {
+		return nil, err
+	}
+	if err := f.Within(ctx, client.Ping); err != nil {
+		client.Close()
+		return nil, fmt.Errorf("connect to %s: %w", f.servers, err)
+	}
+	return client, nil
+}
+
+// Servers returns the brokers of a client, for messages.
+func (f *Flags) Servers() string { return f.servers }
+
+// Client returns a client that has not connected yet. Close it.
+func (f *Flags) Client(more ...kgo.Opt) (*kgo.Client, error) {
 	if f.Timeout <= 0 {
 		return nil, fmt.Errorf("--timeout %v: want a time such as 30s", f.Timeout)
 	}
@@ -59,15 +75,7 @@ func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, erro
 		return nil, fmt.Errorf("--client-config: %w", err)
 	}
 	options = append(options, kgo.SeedBrokers(servers...), kgo.ClientID("oncelog"), kgo.MetadataMinAge(250*time.Millisecond))
-	client, err := kgo.NewClient(append(options, more...)...)
-	if err != nil {
-		return nil, err
-	}
-	if err := f.Within(ctx, client.Ping); err != nil {
-		client.Close()
-		return nil, fmt.Errorf("connect to %s: %w", f.servers, err)
-	}
-	return client, nil
+	return kgo.NewClient(append(options, more...)...)
 }
 
 // Within calls do with a context that ends after the timeout.

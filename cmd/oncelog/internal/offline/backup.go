@@ -25,16 +25,20 @@ func NewBackupCommand() *cobra.Command {
 		Short:   "Copy a log directory, also while it is in use",
 		Long:    backupHelp,
 		Example: backupExamples,
-		Args:    ui.Usage(cobra.ExactArgs(2)),
+		Args:    b.checkArguments,
 	}
 	b.Bind(cmd, func(ctx context.Context, args []string) error {
 		ctx, stop := ui.Interruptible(ctx)
 		defer stop()
-		b.dir, b.to = args[0], args[1]
+		if b.to = args[len(args)-1]; b.peer.address != "" {
+			return b.fromPeer(ctx)
+		}
+		b.dir = args[0]
 		b.watch.progress, b.watch.name = b.Progress, b.dir
 		return b.run(ctx)
 	})
 	cmd.Flags().BoolVar(&b.noLinks, "no-links", false, "copy what could only be shared by hard links: for a copy that Kafka will write to while the original exists")
+	b.peer.add(cmd)
 	return cmd
 }
 
@@ -44,6 +48,7 @@ type backup struct {
 	fs      vfs.FS
 	dir, to string
 	noLinks bool
+	peer    peerFlags
 	watch   recoveryWatch
 }
 

@@ -19,6 +19,9 @@ If DIR is in use, the copy has:
 A program that has the store open can copy all topics as of one instant, with
 Store.Snapshot.
 
+With --peer the copy comes over the network from a running node of a cluster,
+and there is no DIR. It is a plain store, with all topics as of one instant.
+
 TO must not exist, or be empty. The copy is written to TO.partial first, which
 is removed if the backup fails or Ctrl-C stops it. Damaged partitions are copied
 as they are, and named.
@@ -27,6 +30,8 @@ Exit status: 0 complete, 1 complete, with partitions that are damaged in DIR
 too, 2 nothing was copied (no permission, no space, wrong usage), or stopped.`
 
 const backupExamples = `  oncelog backup /var/lib/kafka/data /backup/2026-12-24
+
+  oncelog backup --peer b.example:9191 --cluster-key cluster.pem /backup/today
 
   # check it: everything is read and compared
   oncelog verify /backup/2026-12-24

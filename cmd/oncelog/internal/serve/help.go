@@ -16,11 +16,15 @@ num.partitions. docs/broker.md has all that have an effect. One that protects
 something and is not supported refuses the start, and so does a --listen with
 less protection than the listeners that it replaces.
 
+With --node and --cluster it is one of three or five nodes that all have the
+data; see 'oncelog cluster --help'. The line is the same at every start. Clients
+are served once a majority runs, the first time once all do.
+
 Ctrl-C or SIGTERM stops it cleanly. After kill -9 or a power loss the next start
 recovers the directory.
 
 Exit status: 0 stopped cleanly, 2 could not start (port or directory in use,
-wrong usage), or did not stop cleanly.`
+wrong usage), did not stop cleanly, or was refused or removed by its cluster.`
 
 const serveExamples = `  oncelog serve --data /var/lib/oncelog
 
@@ -30,6 +34,11 @@ const serveExamples = `  oncelog serve --data /var/lib/oncelog
   # reachable from other machines, with metrics for Prometheus
   oncelog serve --data /var/lib/oncelog --listen :9092 \
       --advertise log1.example --admin localhost:9644
+
+  # one of three nodes, with the file from 'oncelog cluster key'
+  oncelog serve --data /var/lib/oncelog --listen :9092 --advertise a.example \
+      --node 1 --cluster 1=a.example:9191,2=b.example:9191,3=c.example:9191 \
+      --cluster-key cluster.pem
 
   # as Kafka was configured
   oncelog serve --config /etc/kafka/server.properties`

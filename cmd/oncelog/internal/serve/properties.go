@@ -74,6 +74,9 @@ func (s *serving) effective() []property {
 		{"ssl.keystore.type", nil}, {"ssl.keystore.location", nil}, {"ssl.keystore.key", nil}, {"ssl.keystore.certificate.chain", nil},
 		{"ssl.truststore.type", nil}, {"ssl.truststore.location", nil}, {"ssl.truststore.certificates", nil},
 		{"ssl.client.auth", nil}, {"ssl.enabled.protocols", nil},
+		// setCluster reads these.
+		{"oncelog.cluster", nil}, {"oncelog.cluster.key", nil}, {"oncelog.cluster.ca", nil}, {"oncelog.cluster.plaintext", nil}, {"oncelog.cluster.listen", nil},
+		{"oncelog.cluster.copy.bytes.per.second", nil}, {"oncelog.cluster.free.bytes.min", nil}, {"broker.rack", nil},
 		// setUsers reads these.
 		{"client.users", nil}, {"client.passwords", nil},
 	})

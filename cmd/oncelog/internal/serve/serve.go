@@ -54,6 +54,9 @@ func (line *commandLine) addFlags(f *pflag.FlagSet) {
 	f.StringArrayVar(&line.listen, "listen", nil, "address and port, or PROTOCOL://address:port as in Kafka's listeners; port 0: a free one; may be repeated")
 	f.String("advertise", "", "host or host:port that clients are to use, if it is not the one of --listen")
 	f.String("admin", "", "address for metrics (Prometheus), health and profiles; without password")
+	f.String("node", "", "`NUMBER` of this node in --cluster, and id of the broker")
+	f.String("cluster", "", "all nodes with their addresses for each other: `1=HOST:PORT,2=...`")
+	f.String("cluster-key", "", "`FILE` from 'oncelog cluster key'; without it nodes use loopback addresses only")
 	f.String("durability", oncelog.DurabilityFsync.String(), "what acknowledged records survive: fsync (power loss) or os (kill -9)")
 	f.Bool("create-topics", false, "make topics that clients name and that do not exist")
 	f.Int("partitions", 1, "partitions of topics whose creator does not say it")
@@ -68,6 +71,7 @@ func (line *commandLine) addFlags(f *pflag.FlagSet) {
 // serving is one run of the command.
 type serving struct {
 	dir, admin   string
+	nodeListen   string // where a node listens for the others; "": at its address in the list
 	options      broker.Options
 	listenSource settings.Source // of the listeners
 	controllers  []string        // names of listeners that are left out
@@ -84,13 +88,7 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
-	logger := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: slog.LevelWarn}))
-	if len(s.ignored) > 0 {
-		logger.Warn("some properties have no effect here", "properties", strings.Join(s.ignored, ", "))
-	}
-	for _, text := range s.warnings {
-		logger.Warn(text)
-	}
+	logger := s.newLogger(stderr)
 	s.options.Store.Logger = logger
 	var recovered atomic.Int64 // partitions: after a kill that is normal, and needs no line for each
 	s.options.Store.Events = func(e oncelog.Event) {
@@ -108,10 +106,7 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	}
 	defer admin.Close()
 	began := time.Now()
-	b, err := broker.Start(dir, s.options)
-	if errors.Is(err, oncelog.ErrInvalidOptions) {
-		err = errors.New(strings.TrimPrefix(err.Error(), "oncelog: ")) // the command adds its name
-	}
+	b, err := s.start(dir)
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
@@ -124,20 +119,67 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err := notify("READY=1"); err != nil {
 		logger.Warn(err.Error())
 	}
-	<-ctx.Done()
+	stopped := awaitEnd(ctx, b)
 	admin.Serves(nil)
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopMax)
 	defer cancel()
-	if err := b.Close(closing); err != nil {
-		return &ui.ExitError{Code: ui.ExitFailed, Err: fmt.Errorf("the next start recovers %s: %w", dir, err)}
+	if err := b.Close(closing); err != nil && stopped == nil {
+		stopped = fmt.Errorf("the next start recovers %s: %w", dir, err)
+	}
+	if stopped != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: stopped}
 	}
 	return nil
+}
+
+// newLogger returns the logger, and logs the warnings about the configuration.
+func (s *serving) newLogger(stderr io.Writer) *slog.Logger {
+	level := slog.LevelWarn
+	if s.options.Cluster != nil { // who leads, joins and copies
+		level = slog.LevelInfo
+	}
+	logger := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level}))
+	if len(s.ignored) > 0 {
+		logger.Warn("some properties have no effect here", "properties", strings.Join(s.ignored, ", "))
+	}
+	for _, text := range s.warnings {
+		logger.Warn(text)
+	}
+	return logger
+}
+
+func (s *serving) start(dir string) (*broker.Broker, error) {
+	if err := s.listenForNodes(); err != nil {
+		return nil, err
+	}
+	b, err := broker.Start(dir, s.options)
+	if errors.Is(err, oncelog.ErrInvalidOptions) {
+		err = errors.New(strings.TrimPrefix(err.Error(), "oncelog: ")) // the command adds its name
+	}
+	return b, err
+}
+
+// awaitEnd returns when ctx ends, or with the reason when the node of a cluster stops by itself.
+func awaitEnd(ctx context.Context, b *broker.Broker) error {
+	var stopped <-chan struct{}
+	if b.Node() != nil {
+		stopped = b.Node().Done()
+	}
+	select {
+	case <-ctx.Done():
+		return nil
+	case <-stopped:
+		return b.Node().Err()
+	}
 }
 
 // survived returns what acknowledged records survive.
 func (s *serving) survived() string {
 	if s.options.Store.Durability == oncelog.DurabilityOS {
 		return "kill -9, not power loss"
+	}
+	if c := s.options.Cluster; c != nil {
+		return fmt.Sprintf("power loss, and the loss of a minority of the nodes: this is node %d of a cluster", c.Node)
 	}
 	return "power loss"
 }

@@ -23,6 +23,7 @@ var flagProperties = map[string]string{
 	"data": "log.dirs", "advertise": "advertised.listeners", "durability": "oncelog.durability",
 	"create-topics": "auto.create.topics.enable", "partitions": "num.partitions",
 	"virtual-brokers": "oncelog.virtual.brokers", "any-replication": "oncelog.any.replication", "admin": "oncelog.admin.address",
+	"node": "node.id", "cluster": "oncelog.cluster", "cluster-key": "oncelog.cluster.key",
 }
 
 // commandLine has the flags that are not simply properties.
@@ -69,6 +70,7 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 	s.setListeners(p, line)
 	s.setUsers(p)
 	s.checkTogether(p)
+	s.setCluster(p)
 	s.checkUnused(p)
 	s.warnings = p.Warnings()
 	return s, p.Err()
@@ -135,7 +137,7 @@ func (s *serving) setAdmin(v settings.Value) {
 
 // inProperties rewrites an error about the options of a broker with the names of their properties.
 var inProperties = strings.NewReplacer(oncelog.ErrInvalidOptions.Error()+": ", "", "Topics: "+oncelog.ErrInvalidConfig.Error()+": ", "for topics, ",
-	"MemoryMax", "queued.max.request.bytes", "RequestBytesMax", "socket.request.max.bytes", "NodeID", "node.id", "VirtualBrokers", "oncelog.virtual.brokers",
+	"MemoryMax", "queued.max.request.bytes", "RequestBytesMax", "socket.request.max.bytes", "NodeID", "node.id", "Rack", "broker.rack", "VirtualBrokers", "oncelog.virtual.brokers",
 	"Groups.SessionMax", "group.max.session.timeout.ms", "SessionMin", "group.min.session.timeout.ms",
 	"Groups.Session", "group.consumer.session.timeout.ms", "Heartbeat", "group.consumer.heartbeat.interval.ms")
 

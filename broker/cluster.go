@@ -1,0 +1,246 @@
+package broker
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/cluster/member"
+	"github.com/oncelog/oncelog/internal/cluster/node"
+)
+
+// clustered is what a broker has in addition as a node of a cluster. Its watcher gives the broker
+// a role for each role of the node.
+type clustered struct {
+	// Set by join.
+	broker *Broker
+	member *member.Member
+	node   *node.Node
+	opened chan struct{} // closed when the broker can answer other nodes
+
+	view    atomic.Pointer[view]
+	news    atomic.Pointer[news]
+	closing atomic.Bool
+
+	mu sync.Mutex // held while the role is replaced
+	// Guarded by mu.
+	source *node.Role // of the present role; nil: that has no open store
+	failed time.Time  // when a role could not be made
+}
+
+// news is what the watcher saw last.
+type news struct {
+	unsettled time.Time     // since when requests have no leader to go to; zero: they have one
+	next      chan struct{} // closed when there is newer
+}
+
+// checkCluster checks the options of a cluster against the others.
+func (o *Options) checkCluster() error {
+	bad := func(text string) error { return fmt.Errorf("%w: %s", oncelog.ErrInvalidOptions, text) }
+	switch c := o.Cluster; {
+	case c == nil && o.Rack != "":
+		return bad("Rack is set without Cluster")
+	case c == nil:
+		return nil
+	case o.VirtualBrokers > 1:
+		return bad("VirtualBrokers is above 1, and clients of a cluster see its real nodes")
+	case *o.NodeID != int(c.Node):
+		return bad("NodeID differs from Cluster.Node: leave it out")
+	case !reflect.ValueOf(c.Store).IsZero():
+		return bad("Cluster.Store is set: the options of the store are in Store")
+	case len(o.Rack) > rackBytesMax || !storable(o.Rack):
+		return bad(fmt.Sprintf("Rack is not UTF-8, or has more than %d bytes", rackBytesMax))
+	}
+	return (*member.Options)(o.Cluster).Validate()
+}
+
+const rackBytesMax = 255
+
+// join opens the node of a cluster, and starts the watcher.
+func (b *Broker) join(dir string) error {
+	blank, err := b.blankRole()
+	if err != nil {
+		return err
+	}
+	b.present.Store(blank)
+	info, err := json.Marshal(b.ownInfo())
+	if err != nil {
+		return err
+	}
+	k := &clustered{broker: b, opened: make(chan struct{})}
+	k.news.Store(&news{unsettled: time.Now(), next: make(chan struct{})})
+	o := member.Options(*b.options.Cluster)
+	o.Store = b.options.Store
+	if k.member, err = member.Open(dir, o, member.Guest{Info: info, Answer: k.answer}); err != nil {
+		return err
+	}
+	k.node, b.cluster = k.member.Node(), k
+	close(k.opened)
+	b.work.Go(k.watch) // ends when the broker stops
+	return nil
+}
+
+// blankRole returns the role of a node that has not opened its store yet. It does not know the
+// stored users and rules.
+func (b *Broker) blankRole() (*role, error) {
+	store, err := oncelog.Open("none", oncelog.Options{FS: oncelog.NewMemFS(), Manual: true, Direct: true})
+	if err != nil {
+		return nil, err
+	}
+	r, err := b.newRole(store)
+	if err = errors.Join(err, store.Close(context.Background())); err != nil {
+		return nil, err
+	}
+	r.access.AllowWithoutRule = false
+	r.follow(b.stopping)
+	r.finish()
+	return r, nil
+}
+
+// Node returns the node of a broker with Options.Cluster, and otherwise nil. Close of the broker
+// closes it.
+func (b *Broker) Node() *cluster.Node {
+	if b.cluster == nil {
+		return nil
+	}
+	return (*cluster.Node)(b.cluster.member)
+}
+
+// Times of the watcher.
+const (
+	watchPause = 100 * time.Millisecond // between two looks at the users and rules of a follower
+	rolePause  = time.Second            // after a role could not be made
+)
+
+// watch keeps the role of the broker that of the node, until the broker stops.
+func (k *clustered) watch() {
+	tick := time.NewTicker(watchPause)
+	defer tick.Stop()
+	for {
+		changed := k.node.Changed()
+		k.announce() // before a promotion, which may take some time
+		k.refresh()
+		k.announce()
+		select {
+		case <-changed:
+		case <-tick.C:
+		case <-k.broker.stopping.Done():
+			return
+		}
+	}
+}
+
+// announce wakes the requests that wait for a change.
+func (k *clustered) announce() {
+	old, next := k.news.Load(), &news{next: make(chan struct{})}
+	if !k.isSettled(k.broker.role()) {
+		if next.unsettled = old.unsettled; next.unsettled.IsZero() {
+			next.unsettled = time.Now()
+		}
+	}
+	k.news.Store(next)
+	close(old.next)
+}
+
+// isSettled reports whether a role leads, or knows another node that does.
+func (k *clustered) isSettled(r *role) bool { return r.isLeading() || k.look().otherLeader() >= 0 }
+
+// refresh replaces the role of the broker if the node has another one, or if the users or rules of a
+// follower have changed. Without a role of the node the broker keeps its last one, which has ended.
+func (k *clustered) refresh() {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	b := k.broker
+	old, source := b.role(), k.node.Role()
+	if source != k.source {
+		old.close()
+		k.source = nil
+	}
+	if source == nil || source == k.source && (source.Leads || !old.isOutdated()) || time.Since(k.failed) < rolePause || b.stopping.Err() != nil {
+		return
+	}
+	r, err := k.roleFor(source)
+	if err != nil {
+		if source.Context.Err() == nil && b.stopping.Err() == nil {
+			b.logger.Error("the node cannot serve clients", "error", err)
+			k.failed = time.Now()
+		}
+		return
+	}
+	b.present.Store(r)
+	k.source = source
+	old.close()
+}
+
+func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
+	b := k.broker
+	if source.Leads {
+		if r, err = b.lead(source.Context, source.Store); err == nil {
+			r.term = source.Term
+		}
+		return r, err
+	}
+	texts, err := identityOf(source.Store) // first: a change in between then shows as one
+	if err != nil {
+		return nil, err
+	}
+	if r, err = b.newRole(source.Store); err != nil {
+		return nil, err
+	}
+	r.identity, r.clusterID = texts, texts[0]
+	r.follow(source.Context)
+	return r, nil
+}
+
+// identity has the properties that a role is made of: the cluster id, the users and the rules.
+type identity [3]string
+
+func identityOf(store *oncelog.Store) (texts identity, err error) {
+	for i, name := range (identity{clusterProperty, usersProperty, rulesProperty}) {
+		if texts[i], err = store.Property(name); err != nil {
+			break
+		}
+	}
+	return texts, err
+}
+
+// isOutdated reports whether the store of a follower has other properties than its role.
+func (r *role) isOutdated() bool {
+	texts, err := identityOf(r.store)
+	return err == nil && texts != r.identity
+}
+
+// handOverMax is how long a broker that stops keeps its connections, to name the next leader.
+const handOverMax = time.Second
+
+// leave begins to close the node, and returns when another one leads. The function that it returns
+// waits until the node is closed.
+func (k *clustered) leave(ctx context.Context) (closed func() error) {
+	led := k.node.Status().Leader == k.broker.node()
+	result := make(chan error, 1)
+	done, cancel := context.WithTimeout(ctx, handOverMax)
+	defer cancel()
+	go func() { // ends with ctx at the latest
+		result <- k.member.Close(ctx)
+		cancel()
+	}()
+	for led && done.Err() == nil {
+		next := k.news.Load().next
+		if k.look().otherLeader() >= 0 {
+			break
+		}
+		select {
+		case <-next:
+		case <-done.Done():
+		}
+	}
+	k.closing.Store(true)
+	return func() error { return <-result }
+}

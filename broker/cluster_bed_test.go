@@ -1,0 +1,260 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/cluster"
+)
+
+// bed is a cluster of brokers with the numbers 1 and up, in memory and on loopback. Node N is in
+// the rack "rackN". It has the topic "orders", with two partitions.
+type bed struct {
+	t       *testing.T
+	options Options
+	peers   map[int32]string
+	ports   map[int32]*port
+	disks   map[int32]*oncelog.MemFS
+	running map[int32]*Broker
+}
+
+// port is the address of a node for the others. It outlasts the node, and can be deaf.
+type port struct {
+	net.Listener
+	deaf atomic.Bool // what arrives is held back
+	life atomic.Pointer[portLife]
+}
+
+// portLife is a port while its node runs.
+type portLife struct {
+	*port
+	conns  chan net.Conn
+	closed chan struct{}
+	once   sync.Once
+}
+
+func (l *portLife) Accept() (net.Conn, error) {
+	select {
+	case c := <-l.conns:
+		return &portConn{c, l}, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *portLife) Close() error {
+	l.once.Do(func() { close(l.closed) })
+	return nil
+}
+
+type portConn struct {
+	net.Conn
+	life *portLife
+}
+
+func (c *portConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	for c.life.deaf.Load() {
+		select {
+		case <-c.life.closed:
+			return 0, net.ErrClosed
+		case <-time.After(5 * time.Millisecond):
+		}
+	}
+	return n, err
+}
+
+// addPort gives a node an address and an empty disk.
+func (k *bed) addPort(id int32) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	k.t.Cleanup(func() { l.Close() })
+	p := &port{Listener: l}
+	k.ports[id], k.peers[id], k.disks[id] = p, l.Addr().String(), oncelog.NewMemFS()
+	go func() { // ends with the test
+		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			if life := p.life.Load(); life != nil {
+				select {
+				case life.conns <- c:
+					continue
+				case <-life.closed:
+				}
+			}
+			c.Close()
+		}
+	}()
+}
+
+// emptyBed returns three nodes that do not run yet.
+func emptyBed(t *testing.T, o Options) *bed {
+	k := &bed{t, o, map[int32]string{}, map[int32]*port{}, map[int32]*oncelog.MemFS{}, map[int32]*Broker{}}
+	for id := range int32(3) {
+		k.addPort(id + 1)
+	}
+	t.Cleanup(func() {
+		for id := range k.running {
+			k.kill(id)
+		}
+	})
+	return k
+}
+
+func newBed(t *testing.T, o Options) *bed {
+	k := emptyBed(t, o)
+	for id := range k.peers {
+		k.start(id)
+	}
+	until(t, "the topic is made", func() bool {
+		store := k.running[k.inSync()].Store()
+		err := store.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Partitions: 2})
+		return err == nil || codeOf(err) == errorcode.TopicAlreadyExists
+	})
+	return k
+}
+
+func (k *bed) start(id int32) {
+	k.t.Helper()
+	life := &portLife{port: k.ports[id], conns: make(chan net.Conn), closed: make(chan struct{})}
+	life.port.deaf.Store(false)
+	life.port.life.Store(life)
+	o := k.options
+	o.Cluster, o.Rack, o.Store.FS = &cluster.Options{Node: id, Peers: k.peers, Listener: life}, fmt.Sprint("rack", id), k.disks[id]
+	b, err := Start("", o)
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	k.running[id] = b
+}
+
+// kill stops a node without waiting for anything.
+func (k *bed) kill(id int32) {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	_ = k.running[id].Close(ctx) // it leaves the directory as after a crash
+	<-k.running[id].Node().Done()
+	delete(k.running, id)
+}
+
+// leader waits for a node that serves as the leader.
+func (k *bed) leader() (leader int32) {
+	k.t.Helper()
+	until(k.t, "a node leads", func() bool {
+		term := int32(-1)
+		for id, b := range k.running {
+			if r := b.role(); r.isLeading() && r.term > term && !k.ports[id].deaf.Load() {
+				leader, term = id, r.term
+			}
+		}
+		return term >= 0
+	})
+	return leader
+}
+
+// inSync waits until all nodes that run serve, and know that all do. It returns the leader.
+func (k *bed) inSync() (leader int32) {
+	k.t.Helper()
+	until(k.t, "the nodes are in sync", func() bool {
+		leader = k.leader()
+		for _, b := range k.running {
+			s, r := b.Node().Status(), b.role()
+			if s.Leader != leader || r.ending.Err() != nil || r.clusterID == "" || slices.ContainsFunc(s.Members, func(m cluster.MemberStatus) bool {
+				return k.running[m.Node] != nil && (!m.InSync || !m.Alive || m.State != "leader" && m.State != "follower")
+			}) {
+				return false
+			}
+		}
+		return true
+	})
+	return leader
+}
+
+func (k *bed) follower(leader int32) int32 {
+	for id := int32(1); ; id++ {
+		if id != leader && k.running[id] != nil {
+			return id
+		}
+	}
+}
+
+// checks collects what is wrong.
+type checks []string
+
+func (c *checks) that(holds bool, format string, args ...any) {
+	if !holds {
+		*c = append(*c, fmt.Sprintf(format, args...))
+	}
+}
+
+// inOneTerm reports the failures of check. A slow machine can cause an election, or a node that
+// seems to be down, so it reports only what fails three times.
+func (k *bed) inOneTerm(check func(c *checks, leader, follower int32)) {
+	k.t.Helper()
+	var c checks
+	for range 3 {
+		leader := k.inSync()
+		c = nil
+		if check(&c, leader, k.follower(leader)); c == nil {
+			return
+		}
+	}
+	for _, text := range c {
+		k.t.Error(text)
+	}
+}
+
+// at sends a request to a node, on a new connection.
+func at[R kmsg.Response](k *bed, id int32, req kmsg.Request) R {
+	k.t.Helper()
+	p := newPipeline(k.t, k.running[id])
+	defer p.Close()
+	return roundTrip[R](p, req)
+}
+
+// passing are the codes after which all of Kafka's clients send the same request again.
+var passing = []int16{errorcode.LeaderNotAvailable, errorcode.NotLeaderOrFollower, errorcode.RequestTimedOut, errorcode.CoordinatorLoadInProgress,
+	errorcode.CoordinatorNotAvailable, errorcode.NotCoordinator, errorcode.NotController, errorcode.ConcurrentTransactions}
+
+// atTheLeader sends a request as a client does: again after a code that passes.
+func atTheLeader[R kmsg.Response](k *bed, req kmsg.Request) (resp R) {
+	k.t.Helper()
+	until(k.t, "the leader answers", func() bool {
+		resp = at[R](k, k.leader(), req)
+		return !slices.ContainsFunc(passing, func(code int16) bool { return hasCode(resp, code) })
+	})
+	return resp
+}
+
+// client returns a client that knows all nodes.
+func (k *bed) client(o ...kgo.Opt) *kgo.Client {
+	var seeds []string
+	for _, b := range k.running {
+		seeds = append(seeds, b.Addr())
+	}
+	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(seeds...), kgo.MetadataMinAge(10 * time.Millisecond)}, o...)...)
+	if err != nil {
+		k.t.Fatal(err)
+	}
+	k.t.Cleanup(c.Close)
+	return c
+}
+
+func metadataOfTopic(name string) *kmsg.MetadataRequest {
+	return &kmsg.MetadataRequest{Version: 12, Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}}
+}
+
+func offsetOfGroup(group string) *kmsg.OffsetFetchRequest {
+	return &kmsg.OffsetFetchRequest{Version: 7, Group: group, RequireStable: true, Topics: []kmsg.OffsetFetchRequestTopic{{Topic: "orders", Partitions: []int32{0}}}}
+}

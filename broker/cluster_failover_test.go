@@ -1,0 +1,189 @@
+package broker
+
+import (
+	"context"
+	"slices"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/broker/errorcode"
+)
+
+// numbered returns a request with a record of a producer for each of the first partitions.
+func numbered(t *testing.T, p batch.Producer, sequence int32, id string, partitions int) *kmsg.ProduceRequest {
+	o := batch.Plain
+	o.Producer, o.BaseSequence, o.Transactional = p, sequence, id != ""
+	req := produceOrders(slices.Repeat([]batch.Batch{zeros(t, o, 10)}, partitions)...)
+	req.Version, req.TransactionID = 12, nullable(id)
+	return req
+}
+
+func producerAt(k *bed, id string) batch.Producer {
+	req := initProducer(id)
+	req.TransactionalID = nullable(id)
+	resp := atTheLeader[*kmsg.InitProducerIDResponse](k, req)
+	return batch.Producer{ID: resp.ProducerID, Epoch: resp.ProducerEpoch}
+}
+
+// TestFailover_DeafLeader: a leader that hears no follower acknowledges nothing, answers no read,
+// and has no error after which a client would give up. What it has sent is stored once.
+func TestFailover_DeafLeader(t *testing.T) {
+	t.Parallel()
+	k := newBed(t, Options{})
+	p := producerAt(k, "")
+	atTheLeader[*kmsg.ProduceResponse](k, numbered(t, p, 0, "", 1))
+	atTheLeader[*kmsg.OffsetCommitResponse](k, commitOrders("g", 5, ""))
+	old := k.inSync()
+	k.ports[old].deaf.Store(true)
+	beyond := fetchOrders(1, 0)
+	beyond.Topics[0].Partitions[0].FetchOffset = 100
+	waiting := numbered(t, p, 1, "", 1)
+	requests := []kmsg.Request{waiting, waiting, numbered(t, p, 7, "", 1), commitOrders("h", 1, ""), offsetOfGroup("g"), offsetOfOrders(latest), beyond,
+		metadataOfTopic("new"), &kmsg.DescribeGroupsRequest{Groups: []string{"g"}}, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"t"}},
+		&kmsg.HeartbeatRequest{Group: "g", MemberID: "m"}, &kmsg.EndTxnRequest{Version: 5, TransactionalID: "t", ProducerID: 99}}
+	var conns []*pipeline
+	for _, req := range requests {
+		conns = append(conns, newPipeline(t, k.running[old]))
+		conns[len(conns)-1].post(req)
+	}
+	for i, req := range requests {
+		resp := responseTo[kmsg.Response](conns[i], req)
+		if forwarded := routeOf(req).place == atLeader && hasCode(resp, errorcode.UnknownTopicOrPartition); !forwarded && !refusedWith(resp, passing...) {
+			t.Errorf("%s: %+v", kmsg.NameForKey(req.Key()), resp)
+		}
+	}
+	for range 2 {
+		if a := atTheLeader[*kmsg.ProduceResponse](k, waiting).Topics[0].Partitions[0]; a.ErrorCode != 0 || a.BaseOffset != 1 {
+			t.Errorf("the batch that is sent again: %+v, want the offset 1", a)
+		}
+	}
+	k.ports[old].deaf.Store(false)
+	k.inSync()
+	if a := atTheLeader[*kmsg.ListOffsetsResponse](k, offsetOfOrders(latest)).Topics[0].Partitions[0]; a.Offset != 2 {
+		t.Errorf("the partition ends at %+v, want 2", a)
+	}
+	if a := roundTrip[*kmsg.MetadataResponse](conns[0], metadataOfTopic("orders")); len(a.Topics[0].Partitions) != 2 {
+		t.Errorf("a connection of the former leader gets %+v", a)
+	}
+}
+
+// TestFailover_Transaction: a transaction begins on one leader, commits on the second, and its
+// commit is sent again to the third.
+func TestFailover_Transaction(t *testing.T) {
+	t.Parallel()
+	k := newBed(t, Options{})
+	failOver := func() {
+		old := k.inSync()
+		k.kill(old)
+		k.leader()
+		k.start(old)
+	}
+	succeeds := func(what string, resp kmsg.Response) {
+		t.Helper()
+		eachCode(resp, func(code *int16, _ **string) {
+			if *code != 0 {
+				t.Fatalf("%s: %+v", what, resp)
+			}
+		})
+	}
+	p := producerAt(k, "t")
+	first := k.running[k.leader()].role().term
+	succeeds("the old offset", atTheLeader[kmsg.Response](k, commitOrders("g", 3, "")))
+	succeeds("the first half", atTheLeader[kmsg.Response](k, numbered(t, p, 0, "t", 2)))
+	succeeds("the new offset", atTheLeader[kmsg.Response](k, &kmsg.TxnOffsetCommitRequest{Version: 5, TransactionalID: "t", Group: "g", ProducerID: p.ID,
+		ProducerEpoch: p.Epoch, Generation: -1, Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 9}}}}}))
+	failOver()
+	if a := atTheLeader[*kmsg.OffsetFetchResponse](k, offsetOfGroup("g")).Topics[0].Partitions[0]; a.ErrorCode != errorcode.UnstableOffsetCommit {
+		t.Errorf("during the transaction the offset is %+v", a)
+	}
+	succeeds("the second half", atTheLeader[kmsg.Response](k, numbered(t, p, 1, "t", 1)))
+	commit := &kmsg.EndTxnRequest{Version: 5, TransactionalID: "t", ProducerID: p.ID, ProducerEpoch: p.Epoch, Commit: true}
+	succeeds("the commit", atTheLeader[kmsg.Response](k, commit))
+	failOver()
+	again := atTheLeader[*kmsg.EndTxnResponse](k, commit)
+	succeeds("the commit again", again)
+	if a := atTheLeader[*kmsg.OffsetFetchResponse](k, offsetOfGroup("g")).Topics[0].Partitions[0]; a.Offset != 9 {
+		t.Errorf("after the commit the offset is %+v, want 9", a)
+	}
+	next := batch.Producer{ID: again.ProducerID, Epoch: again.ProducerEpoch}
+	succeeds("the next transaction", atTheLeader[kmsg.Response](k, numbered(t, next, 0, "t", 1)))
+	if late := atTheLeader[*kmsg.EndTxnResponse](k, commit); late.ErrorCode != errorcode.ProducerFenced {
+		t.Errorf("a late commit has the code %d, want PRODUCER_FENCED", late.ErrorCode)
+	}
+	for i, a := range atTheLeader[*kmsg.FetchResponse](k, committed(fetchOrders(2, 0))).Topics[0].Partitions {
+		if want := int64(3 - i); a.LastStableOffset != want || len(a.AbortedTransactions) > 0 { // records and one marker
+			t.Errorf("partition %d is stable up to %d, with %v aborted, want %d", i, a.LastStableOffset, a.AbortedTransactions, want)
+		}
+	}
+	checkEpochs(k, first)
+}
+
+func committed(req *kmsg.FetchRequest) *kmsg.FetchRequest {
+	req.IsolationLevel = 1
+	return req
+}
+
+// checkEpochs checks that a consumer of any epoch finds no truncation. The first epoch has one record
+// in the second partition, and the last one has none.
+func checkEpochs(k *bed, first int32) {
+	term := k.running[k.leader()].role().term
+	for epoch, want := range map[int32]int64{first - 1: 0, term: 2, term + 100: -1} {
+		a := atTheLeader[*kmsg.OffsetForLeaderEpochResponse](k, &kmsg.OffsetForLeaderEpochRequest{Version: 4, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{{Topic: "orders",
+			Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{Partition: 1, CurrentLeaderEpoch: -1, LeaderEpoch: epoch}}}}}).Topics[0].Partitions[0]
+		if a.EndOffset != want {
+			k.t.Errorf("epoch %d ends at %+v, want %d", epoch, a, want)
+		}
+	}
+}
+
+// TestFailover_Client: a client notices neither a leader that stops nor one that is killed, and its
+// group goes on without a rebalance.
+func TestFailover_Client(t *testing.T) {
+	t.Parallel()
+	k := newBed(t, Options{})
+	c := k.client(kgo.DefaultProduceTopic("orders"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ConsumeTopics("orders"), kgo.ConsumerGroup("g"))
+	var generations []int32
+	for round := range int64(3) {
+		if err := c.ProduceSync(t.Context(), &kgo.Record{Value: []byte("apples")}).FirstErr(); err != nil {
+			t.Fatal(err)
+		}
+		got := c.PollFetches(t.Context())
+		if records := got.Records(); got.Err() != nil || len(records) != 1 || records[0].Offset != round {
+			t.Fatalf("round %d: %d records, %v", round, len(records), got.Err())
+		}
+		if err := c.CommitUncommittedOffsets(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		_, generation := c.GroupMetadata()
+		generations = append(generations, generation)
+		switch old := k.inSync(); round {
+		case 0:
+			if err := k.running[old].Close(context.Background()); err != nil {
+				t.Error(err)
+			}
+			k.start(old)
+		case 1:
+			k.kill(old)
+		}
+	}
+	if len(slices.Compact(generations)) != 1 {
+		t.Errorf("the generations are %v", generations)
+	}
+}
+
+// TestFailover_FollowerCutOff: a follower that hears no leader never calls an offset out of range.
+func TestFailover_FollowerCutOff(t *testing.T) {
+	t.Parallel()
+	k := newBed(t, Options{})
+	cut := k.follower(k.inSync())
+	k.ports[cut].deaf.Store(true)
+	atTheLeader[*kmsg.ProduceResponse](k, produceOrders(zeros(t, batch.Plain, 10)))
+	req := fetchOrders(1, 0)
+	req.Rack, req.Topics[0].Partitions[0].FetchOffset = k.running[cut].options.Rack, 1
+	if resp := at[*kmsg.FetchResponse](k, cut, req); !refusedWith(resp, errorcode.OffsetNotAvailable, errorcode.NotLeaderOrFollower) {
+		t.Errorf("%+v", resp)
+	}
+}

@@ -1,0 +1,81 @@
+package broker
+
+import (
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/log"
+)
+
+// Consumers that name their rack read from a follower in it (KIP-392). The leader sends them there.
+
+// isNearby reports whether this follower serves a Fetch. It must hear from a leader.
+func (c *call) isNearby(req kmsg.Request) bool {
+	fetch, ok := req.(*kmsg.FetchRequest)
+	return ok && fetch.Rack != "" && fetch.Rack == c.options.Rack && !c.leads && c.ending.Err() == nil && c.cluster.look().otherLeader() >= 0
+}
+
+// isTrueNearby reports whether a follower may answer a Fetch with a code. For all other errors the
+// client goes back to the leader.
+func isTrueNearby(code int16) bool {
+	switch code {
+	case errorcode.OffsetOutOfRange, errorcode.OffsetNotAvailable, errorcode.FencedLeaderEpoch, errorcode.UnknownLeaderEpoch:
+		return true
+	}
+	return false
+}
+
+// nearer is the reason why a Fetch gets no records from the leader: a follower is nearer.
+type nearer struct {
+	node    int32
+	offsets log.Frontiers
+}
+
+func (*nearer) Error() string { return "a follower is in the rack of the client" }
+
+// fill completes the answer for the partition, which has no error code.
+func (n *nearer) fill(a *kmsg.FetchResponseTopicPartition) {
+	a.HighWatermark, a.LastStableOffset, a.LogStartOffset = n.offsets.HighWatermark, n.offsets.LastStable, n.offsets.LogStart
+	a.PreferredReadReplica = n.node
+}
+
+// racks decides where the partitions of one Fetch are read.
+type racks struct {
+	followers []int32 // in the client's rack, if this node leads and is not in it
+	asked     bool    // a follower has asked the leader how far it is
+	confirmed bool
+}
+
+var errNotYet = &refusal{errorcode.OffsetNotAvailable, "this follower does not have the offset yet"}
+
+// checkRack returns a *nearer if the client is to read a partition at a follower. A follower returns
+// errNotYet for an offset that may exist on the leader only.
+func (c *call) checkRack(r *racks, rack string, tp oncelog.TopicPartition, offset int64) error {
+	if c.cluster == nil || rack == "" || c.leads && rack == c.options.Rack {
+		return nil
+	}
+	at, err := offsetsOf(c.store, tp)
+	if err != nil {
+		return err
+	}
+	if c.leads {
+		if r.followers == nil {
+			r.followers = c.cluster.look().inRack(rack, c.conn.listener.key)
+		}
+		if len(r.followers) == 0 || offset < at.LogStart || offset > at.HighWatermark {
+			return nil
+		}
+		return &nearer{r.followers[int(tp.Index)%len(r.followers)], at}
+	}
+	if offset <= at.HighWatermark {
+		return nil
+	}
+	if !r.asked {
+		r.asked, r.confirmed = true, c.confirm()
+	}
+	if !r.confirmed {
+		return errNotYet
+	}
+	return nil
+}

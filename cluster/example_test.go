@@ -1,0 +1,126 @@
+package cluster_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cluster"
+)
+
+// billing makes one bill of each order, until ctx ends or something fails. It knows of no cluster.
+func billing(ctx context.Context, store *oncelog.Store) error {
+	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "billing"})
+	if err != nil {
+		return err
+	}
+	defer producer.Close(context.WithoutCancel(ctx))
+	orders, err := store.NewReader(oncelog.ReaderOptions{Topic: "orders", Group: "billing", Isolation: oncelog.ReadCommitted})
+	if err != nil {
+		return err
+	}
+	defer orders.Close()
+
+	for {
+		some, err := orders.Poll(ctx, 1)
+		if err != nil {
+			return err
+		}
+		err = producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+			for _, order := range some {
+				if _, err := tx.Send(ctx, "bills", oncelog.Message{Key: order.Key, Value: order.Value}); err != nil {
+					return err
+				}
+			}
+			return tx.SendOffsets(ctx, "billing", orders.Offsets()...)
+		})
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// A pipeline on three nodes, which are usually three processes. The first one brings a plain store
+// with the orders. Whichever leads makes the bills, and a follower reads them.
+func ExampleNode_Lead() {
+	ctx, stop := context.WithCancel(context.Background())
+	defer stop()
+	disks := []oncelog.FS{shop(ctx, "apples", "pears", "plums"), oncelog.NewMemFS(), oncelog.NewMemFS()}
+	peers, listeners := freeAddresses(len(disks))
+
+	bills := make(chan []string)
+	for i, disk := range disks {
+		node := must(cluster.Open("data", cluster.Options{Node: int32(i), Peers: peers, Listener: listeners[i], Store: oncelog.Options{FS: disk}}))
+		defer node.Close(context.Background())
+		go node.Lead(ctx, billing)
+		go node.Follow(ctx, func(ctx context.Context, store *oncelog.Store) error {
+			if err := node.Confirm(ctx); err != nil { // the store has the topics from here on
+				return err
+			}
+			values, err := read(ctx, store, "bills", 3)
+			if err == nil {
+				select {
+				case bills <- values:
+				case <-ctx.Done():
+				}
+			}
+			return err
+		})
+	}
+	fmt.Println(<-bills)
+	// Output: [apples pears plums]
+}
+
+// shop returns a file system with a plain store that has orders, and no bills yet.
+func shop(ctx context.Context, orders ...string) oncelog.FS {
+	disk := oncelog.NewMemFS()
+	store := must(oncelog.Open("data", oncelog.Options{FS: disk}))
+	check(store.CreateTopic(ctx, "orders", oncelog.TopicConfig{}))
+	check(store.CreateTopic(ctx, "bills", oncelog.TopicConfig{}))
+	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{}))
+	for _, order := range orders {
+		must(producer.Send(ctx, "orders", oncelog.Message{Value: []byte(order)}))
+	}
+	check(producer.Flush(ctx))
+	check(producer.Close(ctx))
+	check(store.Close(ctx))
+	return disk
+}
+
+// read waits for the first n committed records of a topic.
+func read(ctx context.Context, store *oncelog.Store, topic string, n int) (values []string, err error) {
+	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: topic, Isolation: oncelog.ReadCommitted})
+	if err != nil {
+		return nil, err
+	}
+	defer reader.Close()
+	for len(values) < n && err == nil {
+		some, failed := reader.Poll(ctx, n-len(values))
+		for _, r := range some {
+			values = append(values, string(r.Value))
+		}
+		err = failed
+	}
+	return values, err
+}
+
+func freeAddresses(n int) (peers map[int32]string, listeners []net.Listener) {
+	peers = map[int32]string{}
+	for i := range int32(n) {
+		listeners = append(listeners, must(net.Listen("tcp", "127.0.0.1:0")))
+		peers[i] = listeners[i].Addr().String()
+	}
+	return peers, listeners
+}
+
+func must[T any](v T, err error) T {
+	check(err)
+	return v
+}
+
+func check(err error) {
+	if err != nil {
+		panic(err)
+	}
+}

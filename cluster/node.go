@@ -1,0 +1,165 @@
+package cluster
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"net"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/cluster/member"
+	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/cluster/transport"
+)
+
+// Options configures a Node. Node and Peers are needed.
+type Options struct {
+	Node int32 // the number of this node, 0 or more
+	// Peers has host:port of all nodes by their numbers, including this one, which listens there.
+	// After the founding it only helps to find the others.
+	Peers map[int32]string
+	// TLS protects the connections between nodes; see SharedKey. It needs this node's certificate,
+	// and RootCAs. Without ServerName each node's certificate is for the host in its address.
+	// nil: only loopback addresses are accepted.
+	TLS *tls.Config
+	// Store has the options of the store. DurabilityOS, Direct, ReadOnly and Manual are refused.
+	// Its Logger also gets what happens in the cluster.
+	Store oncelog.Options
+
+	Plaintext          bool         // accept all addresses without TLS: every program that reaches them can read and change the store
+	Listener           net.Listener // to use instead of listening at the node's address; the node closes it, also if Open fails
+	CopyBytesPerSecond int64        // of the copies that this node sends to others; 0: 100 MiB
+	FreeBytesMin       int64        // records are refused while the leader's device or those of a majority have less; 0: 512 MiB
+}
+
+// NewKey returns a private key with its certificate, as PEM. It is the secret of one cluster.
+func NewKey() ([]byte, error) { return transport.NewKey() }
+
+// SharedKey returns Options.TLS for nodes that all have the same text from NewKey. Further
+// certificates in the text are trusted too, so that the nodes can change to a new key one by one.
+func SharedKey(pem []byte) (*tls.Config, error) { return transport.SharedKey(pem) }
+
+// Errors of a Node. Its stores return oncelog.ErrNotLeader for writes that were not made, and
+// oncelog.ErrOutcomeUnknown for those that waited while the lead was lost.
+var (
+	ErrNoLeader      = node.ErrNoLeader      // no majority has a leader; try again
+	ErrUnreachable   = node.ErrUnreachable   // the leader did not answer; the change may have been made
+	ErrClosed        = node.ErrClosed        // the node is closed, or has stopped by itself
+	ErrRefused       = node.ErrRefused       // a change was not made; the text says why
+	ErrUnknownNode   = node.ErrUnknownNode   // no member has that number
+	ErrDuplicateNode = node.ErrDuplicateNode // a member has that number or address
+	ErrMisconfigured = node.ErrMisconfigured // the number, list or directory does not fit the other nodes
+	ErrRemoved       = node.ErrRemoved       // this node was removed from its cluster
+)
+
+// Node is one node of a cluster. All methods are safe for concurrent use.
+type Node member.Member
+
+func (n *Node) member() *member.Member { return (*member.Member)(n) }
+func (n *Node) node() *node.Node       { return n.member().Node() }
+
+// Open opens the directory of a node, which is made if it is missing. It does not wait for the
+// other nodes. What is wrong only beside them stops the node later: see Done.
+//
+// Errors: oncelog.ErrInvalidOptions, ErrMisconfigured, those of oncelog.Open and of the network.
+func Open(dir string, o Options) (*Node, error) {
+	m, err := member.Open(dir, member.Options(o), member.Guest{})
+	return (*Node)(m), err
+}
+
+// Lead calls f each time this node becomes the leader. Store and context end with the term; f must
+// return then, and does not close the store. A leader may be replaced before it notices, so two
+// nodes can be in f for a moment. The former one can store nothing.
+//
+// Lead returns what f returns, unless the term has ended. It also returns when ctx ends, with its
+// error, and when the node stops, with Err.
+func (n *Node) Lead(ctx context.Context, f func(context.Context, *oncelog.Store) error) error {
+	return n.run(ctx, true, f)
+}
+
+// Follow is Lead for the times in which this node follows. The store is read-only, and has what
+// the leader has acknowledged, a moment later; see Confirm.
+func (n *Node) Follow(ctx context.Context, f func(context.Context, *oncelog.Store) error) error {
+	return n.run(ctx, false, f)
+}
+
+// run calls f once for each role that leads, or for each that does not.
+func (n *Node) run(ctx context.Context, leads bool, f func(context.Context, *oncelog.Store) error) error {
+	for last := (*node.Role)(nil); ctx.Err() == nil; {
+		changed := n.node().Changed()
+		if r := n.node().Role(); r != nil && r != last && r.Leads == leads && r.Context.Err() == nil {
+			last = r
+			err := within(ctx, r, f)
+			if deposed := leads && errors.Is(err, oncelog.ErrNotLeader); r.Context.Err() == nil && !deposed {
+				return err
+			}
+			continue
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		case <-n.Done():
+			return n.Err()
+		}
+	}
+	return ctx.Err()
+}
+
+// within calls f with a context that also ends with the role.
+func within(ctx context.Context, r *node.Role, f func(context.Context, *oncelog.Store) error) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(r.Context, cancel)()
+	return f(ctx, r.Store)
+}
+
+// Confirm returns once this node has all that was acknowledged before the call. A read that follows
+// is up to date, if the context of Lead or Follow has not ended meanwhile. It takes one round trip,
+// which concurrent calls share.
+//
+// Errors: ErrNoLeader, ErrClosed, that of ctx.
+func (n *Node) Confirm(ctx context.Context) error { return n.node().Confirm(ctx) }
+
+// Add makes a node a member, or changes its address. Start that node afterwards: it copies the
+// store, and votes when it has caught up. Like the other changes, Add works on any node.
+//
+// Errors: ErrRefused, ErrDuplicateNode, ErrNoLeader, ErrUnreachable, ErrClosed, that of ctx.
+func (n *Node) Add(ctx context.Context, number int32, address string) error {
+	return n.member().Add(ctx, number, address)
+}
+
+// Remove takes a node out of the cluster, unless the rest would have no majority in sync. If that
+// node runs, it stops with ErrRemoved.
+//
+// Errors: ErrUnknownNode, and those of Add.
+func (n *Node) Remove(ctx context.Context, number int32) error { return n.node().Remove(ctx, number) }
+
+// Transfer makes a node that is in sync the leader. Errors: those of Remove.
+func (n *Node) Transfer(ctx context.Context, number int32) error {
+	return n.node().Transfer(ctx, number)
+}
+
+// Upgrade raises the feature level to the highest that all members support, and returns it.
+// Programs that do not know that level cannot be members afterwards. Errors: those of Add.
+func (n *Node) Upgrade(ctx context.Context) (level int, err error) { return n.node().Upgrade(ctx) }
+
+// Done returns a channel that is closed when the node has stopped, by Close or by itself.
+func (n *Node) Done() <-chan struct{} { return n.node().Done() }
+
+// Err returns nil until Done is closed. Then it returns ErrClosed, or why the node has stopped by
+// itself: ErrMisconfigured, ErrRemoved, an error of the device. Close is needed in any case.
+func (n *Node) Err() error {
+	select {
+	case <-n.Done():
+	default:
+		return nil
+	}
+	if err := n.node().Err(); err != nil {
+		return err
+	}
+	return ErrClosed
+}
+
+// Close hands the lead to another node, if this one has it, and closes the store. If ctx ends
+// first, the directory is left as after a crash.
+func (n *Node) Close(ctx context.Context) error { return n.member().Close(ctx) }

@@ -1,0 +1,68 @@
+package cluster
+
+import (
+	"slices"
+	"time"
+)
+
+// Status is what a node knows of its cluster. It is at most a fraction of a second old.
+type Status struct {
+	Node    int32  // the node that knows it
+	Leader  int32  // -1: none
+	Term    int32  // rises with each election; it is the leader epoch of all partitions
+	Commit  uint64 // index of the last entry that is on a majority
+	Level   int    // the feature level; see Node.Upgrade
+	Members []MemberStatus
+
+	Tolerates int    // how many more nodes may fail; -1: no majority is in sync
+	Full      bool   // records are refused, because devices are nearly full
+	Waiting   string // for whom and why the node waits, or ""
+
+	// Counted since Open.
+	Elections   int64 // leaders that the node has seen
+	Copies      int64 // of the store that it has received
+	Heals       int64 // damaged partitions that it has replaced
+	CopiedBytes int64 // received for both
+}
+
+// MemberStatus is what a node knows of a member, or of itself.
+type MemberStatus struct {
+	Node    int32
+	Address string
+	Voter   bool // false while it joins
+	Alive   bool // it has answered within 2 s
+	InSync  bool // it votes, has no damage, and was caught up within 2 s
+
+	// As of the last contact.
+	LastContact time.Time // zero: none
+	State       string    // leader, follower, opening, copying, waiting, closing, or unknown
+	Last        uint64    // index of its last entry
+	Lag         uint64    // entries that it has not applied yet
+	Version     string    // of oncelog
+	LevelMax    int       // the highest feature level that it supports
+	FreeBytes   int64     // on its device; -1: unknown
+	Damaged     int       // partitions that wait to be healed
+}
+
+// Status returns the status of the cluster, with the members by number.
+func (n *Node) Status() Status {
+	s := n.node().Status()
+	status := Status{Node: s.Node, Leader: s.Leader, Term: s.Term, Commit: s.Commit, Level: s.Level, Tolerates: s.Tolerates, Full: s.Full,
+		Waiting: s.Waiting, Elections: s.Elections, Copies: s.Copies, Heals: s.Heals, CopiedBytes: s.CopiedBytes}
+	for _, m := range s.Members {
+		status.Members = append(status.Members, MemberStatus{Node: m.Node, Address: m.Address, Voter: m.Voter, Alive: m.Alive, InSync: m.InSync,
+			LastContact: m.LastContact, State: m.State.String(), Last: m.Last, Lag: m.Lag, Version: m.Version, LevelMax: m.LevelMax,
+			FreeBytes: m.FreeBytes, Damaged: m.Damaged})
+	}
+	return status
+}
+
+// InSync reports whether the node that knows the status is in sync.
+func (s Status) InSync() bool {
+	return slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Node == s.Node && m.InSync })
+}
+
+// AllInSync reports whether all members are in sync.
+func (s Status) AllInSync() bool {
+	return len(s.Members) > 0 && !slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return !m.InSync })
+}

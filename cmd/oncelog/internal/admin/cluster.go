@@ -1,0 +1,73 @@
+package admin
+
+import (
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/members"
+)
+
+// clusterHealth answers 200 while the node is in sync.
+func clusterHealth(w http.ResponseWriter, s cluster.Status) {
+	if s.InSync() && s.Leader >= 0 {
+		fmt.Fprintln(w, "ok")
+	} else {
+		http.Error(w, "not in sync", http.StatusServiceUnavailable)
+	}
+	fmt.Fprintln(w, members.Summary(s))
+	for _, text := range members.Problems(s) {
+		fmt.Fprintln(w, text)
+	}
+}
+
+func oneIf(is bool) float64 {
+	if is {
+		return 1
+	}
+	return 0
+}
+
+func (e *exposition) cluster(s cluster.Status) {
+	e.number("oncelog_cluster_leads", gauge, "1 if this node is the leader.", oneIf(s.Leader == s.Node))
+	e.number("oncelog_cluster_leader", gauge, "Number of the leader; -1: none.", float64(s.Leader))
+	e.number("oncelog_cluster_in_sync", gauge, "1 if this node is in sync.", oneIf(s.InSync()))
+	e.number("oncelog_cluster_may_fail", gauge, "How many more nodes may fail; -1: no majority is in sync.", float64(s.Tolerates))
+	e.number("oncelog_cluster_full", gauge, "1 if records are refused because devices are nearly full.", oneIf(s.Full))
+	e.number("oncelog_cluster_term", gauge, "Term, which is the leader epoch.", float64(s.Term))
+	e.number("oncelog_cluster_commit_index", gauge, "Last entry of the Raft log that is on a majority.", float64(s.Commit))
+	e.number("oncelog_cluster_level", gauge, "Feature level.", float64(s.Level))
+	e.number("oncelog_cluster_elections_total", counter, "Leaders that this node has seen.", float64(s.Elections))
+	e.number("oncelog_cluster_copies_total", counter, "Copies of the store that this node has received.", float64(s.Copies))
+	e.number("oncelog_cluster_healed_partitions_total", counter, "Damaged partitions that this node has replaced.", float64(s.Heals))
+	e.number("oncelog_cluster_copied_bytes_total", counter, "Bytes received in copies and healings.", float64(s.CopiedBytes))
+	each := func(name, help string, value func(m *cluster.MemberStatus) (v float64, known bool)) {
+		e.begin(name, gauge, help)
+		for i := range s.Members {
+			if v, known := value(&s.Members[i]); known {
+				e.sample(name, v, "node", strconv.Itoa(int(s.Members[i].Node)))
+			}
+		}
+	}
+	each("oncelog_cluster_node_up", "1 if the node has answered within 2 s.", func(m *cluster.MemberStatus) (float64, bool) { return oneIf(m.Alive), true })
+	each("oncelog_cluster_node_in_sync", "1 if the node is in sync.", func(m *cluster.MemberStatus) (float64, bool) { return oneIf(m.InSync), true })
+	each("oncelog_cluster_node_lag", "Entries that the node has not applied yet.", func(m *cluster.MemberStatus) (float64, bool) {
+		return float64(m.Lag), !m.LastContact.IsZero()
+	})
+	each("oncelog_cluster_node_last_contact_seconds", "Time since the node answered.", func(m *cluster.MemberStatus) (float64, bool) {
+		return time.Since(m.LastContact).Seconds(), !m.LastContact.IsZero()
+	})
+	each("oncelog_cluster_node_damaged_partitions", "Partitions of the node that wait to be healed.", func(m *cluster.MemberStatus) (float64, bool) {
+		return float64(m.Damaged), !m.LastContact.IsZero()
+	})
+	each("oncelog_cluster_node_free_bytes", "Free space on the device of the node.", func(m *cluster.MemberStatus) (float64, bool) {
+		return float64(m.FreeBytes), !m.LastContact.IsZero() && m.FreeBytes >= 0
+	})
+	const info = "oncelog_cluster_node_info"
+	e.begin(info, gauge, "Role and version of the node at the last contact.")
+	for _, m := range s.Members {
+		e.sample(info, 1, "node", strconv.Itoa(int(m.Node)), "address", m.Address, "role", m.State, "version", m.Version)
+	}
+}

@@ -1,0 +1,210 @@
+package members
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/cluster/member"
+)
+
+// NewCommand returns the command cluster.
+func NewCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "cluster",
+		Short:   "Show and change the nodes of a cluster",
+		Long:    clusterHelp,
+		Example: clusterExamples,
+		Args:    ui.UnknownCommand,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	o := &operator{}
+	status := o.command("status", "Show each node, and how many more may fail", statusHelp, statusExamples, nil, o.show)
+	status.Flags().BoolVar(&o.wait, "wait", false, "wait until all nodes are in sync, for --timeout at most")
+	cmd.AddCommand(newKeyCommand(), status, newDetachCommand(),
+		o.command("add NODE=HOST:PORT", "Add a node, or change its address", addHelp, addExamples, o.parsePeer, o.add),
+		o.command("remove NODE", "Remove a node", removeHelp, removeExamples, o.parseNode, o.remove),
+		o.command("lead NODE", "Make a node the leader", leadHelp, leadExamples, o.parseNode, o.lead),
+		o.command("upgrade", "Use what the programs of all nodes support", upgradeHelp, upgradeExamples, nil, o.upgrade))
+	return cmd
+}
+
+// operator is one run of a subcommand that asks a node.
+type operator struct {
+	ui.Session
+	flags   client.Flags
+	wait    bool
+	node    int32
+	address string
+
+	client *kgo.Client
+	server *kgo.Broker // that has answered with status
+	status cluster.Status
+}
+
+// command returns a subcommand with one argument for parse, or none.
+func (o *operator) command(use, short, long, examples string, parse func(string) error, run func(context.Context) error) *cobra.Command {
+	cmd := &cobra.Command{Use: use + " --server HOST:PORT", Short: short, Long: long, Example: examples, Args: ui.Usage(cobra.NoArgs)}
+	if parse != nil {
+		cmd.Args = ui.Usage(cobra.ExactArgs(1))
+	}
+	o.flags.Add(cmd)
+	o.Bind(cmd, func(ctx context.Context, args []string) (err error) {
+		if parse != nil {
+			if err := parse(args[0]); err != nil {
+				return ui.UsageError(cmd, err)
+			}
+		}
+		if o.client, err = o.flags.Client(kgo.MaxVersions(nil), kgo.RequestTimeoutOverhead(changeMax)); err != nil {
+			return err
+		}
+		defer o.client.Close()
+		if err := o.find(ctx); err != nil {
+			return err
+		}
+		err = o.flags.Within(ctx, run)
+		if failed := o.Out.Flush(); failed != nil {
+			return failed
+		}
+		return err
+	})
+	return cmd
+}
+
+// ParseNode returns the number of a node.
+func ParseNode(text string) (int32, error) {
+	n, err := strconv.ParseUint(strings.TrimSpace(text), 10, 31)
+	if err != nil {
+		return 0, fmt.Errorf("%.100q is no number of a node: want one such as 2", text)
+	}
+	return int32(n), nil
+}
+
+// ParsePeer returns the number and address in a text such as 1=a.example:9191.
+func ParsePeer(text string) (node int32, address string, err error) {
+	number, address, found := strings.Cut(text, "=")
+	if !found {
+		return 0, "", fmt.Errorf("%.300q lacks the number of the node: want one such as 1=a.example:9191", text)
+	}
+	address = strings.TrimSpace(address)
+	if node, err = ParseNode(number); err == nil {
+		err = member.CheckAddress(address)
+	}
+	return node, address, err
+}
+
+func (o *operator) parseNode(text string) (err error) {
+	o.node, err = ParseNode(text)
+	return err
+}
+
+func (o *operator) parsePeer(text string) (err error) {
+	o.node, o.address, err = ParsePeer(text)
+	return err
+}
+
+func (o *operator) add(ctx context.Context) error {
+	host, text, _ := net.SplitHostPort(o.address) // it was checked
+	port, _ := strconv.ParseUint(text, 10, 16)
+	req := kmsg.NewPtrAddRaftVoterRequest()
+	req.VoterID, req.TimeoutMillis = o.node, int32(changeMax.Milliseconds())
+	req.Listeners = []kmsg.AddRaftVoterRequestListener{{Name: "CONTROLLER", Host: host, Port: uint16(port)}}
+	resp, err := req.RequestWith(ctx, o.server)
+	if err == nil {
+		err = refusal(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if err == nil {
+		list := []string{fmt.Sprintf("%d=%s", o.node, o.address)}
+		for _, m := range o.status.Members {
+			if m.Node != o.node {
+				list = append(list, fmt.Sprintf("%d=%s", m.Node, m.Address))
+			}
+		}
+		fmt.Fprintf(o.Stderr, "oncelog: start it with --node %d --cluster %s\n", o.node, strings.Join(list, ","))
+	}
+	return o.done("added", err)
+}
+
+func (o *operator) remove(ctx context.Context) error {
+	req := kmsg.NewPtrRemoveRaftVoterRequest()
+	req.VoterID = o.node
+	resp, err := req.RequestWith(ctx, o.server)
+	if err == nil {
+		err = refusal(resp.ErrorCode, resp.ErrorMessage)
+	}
+	return o.done("removed", err)
+}
+
+func (o *operator) lead(ctx context.Context) error {
+	req := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+	req.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: member.MetadataTopic,
+		Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{o.node}}}}}
+	resp, err := req.RequestWith(ctx, o.server)
+	if err != nil {
+		return o.done("", err)
+	}
+	err = refusal(resp.ErrorCode, resp.ErrorMessage)
+	for _, t := range resp.Topics {
+		for _, p := range t.Partitions {
+			if err == nil {
+				err = refusal(p.ErrorCode, p.ErrorMessage)
+			}
+		}
+	}
+	return o.done("leads", err)
+}
+
+// done prints a change of a node, or returns why it was not made.
+func (o *operator) done(change string, err error) error {
+	if err != nil {
+		return fmt.Errorf("node %d: %w", o.node, err)
+	}
+	o.Out.Begin("change")
+	o.Out.Int("node", int64(o.node))
+	o.Out.String("change", change)
+	o.Out.End()
+	return nil
+}
+
+func (o *operator) upgrade(ctx context.Context) error {
+	level := 1 << 14
+	for _, m := range o.status.Members {
+		if !m.Alive {
+			return fmt.Errorf("node %d does not answer, so its program is not known: start it, or remove it", m.Node)
+		}
+		level = min(level, m.LevelMax)
+	}
+	req := kmsg.NewPtrUpdateFeaturesRequest()
+	req.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: member.Feature, MaxVersionLevel: int16(level), UpgradeType: 1}}
+	resp, err := req.RequestWith(ctx, o.server)
+	if err == nil {
+		err = refusal(resp.ErrorCode, resp.ErrorMessage)
+	}
+	if err != nil {
+		return err
+	}
+	o.Out.Begin("upgrade")
+	o.Out.Int("level_before", int64(o.status.Level))
+	o.Out.Int("level", int64(level))
+	o.Out.End()
+	return nil
+}
+
+// refusal returns the error for a code, in the words of the broker if it has any.
+func refusal(code int16, message *string) error {
+	if code != 0 && message != nil {
+		return errors.New(ui.InertLine(strings.TrimPrefix(*message, "cluster: ")))
+	}
+	return kerr.ErrorForCode(code)
+}

@@ -1,0 +1,2 @@
+// Package members is the command cluster, which shows and changes the members of a cluster.
+package members

@@ -1,0 +1,174 @@
+package members
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/cluster/member"
+)
+
+const (
+	changeMax = 35 * time.Second       // a little more than a broker takes for a change
+	askMax    = 5 * time.Second        // for one of several servers
+	askPause  = 100 * time.Millisecond // of --wait
+)
+
+var errAlone = errors.New("the broker is no node of a cluster: it was started without --cluster, or is not oncelog")
+
+// find gets the status. With --wait it asks until all nodes are in sync, or the time is over.
+func (o *operator) find(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, o.flags.Timeout)
+	defer cancel()
+	for last := error(nil); ; {
+		err := o.askAll(ctx)
+		if o.wait && ctx.Err() != nil && (last != nil || o.server != nil) { // the outcome of the last whole round
+			return last
+		}
+		if last = err; !o.wait || ctx.Err() != nil || errors.Is(err, errAlone) || err == nil && isSound(o.status) {
+			return err
+		}
+		time.Sleep(askPause)
+	}
+}
+
+// askAll asks one server after the other, until one knows a leader.
+func (o *operator) askAll(ctx context.Context) error {
+	var errs []error
+	servers, answered := o.client.SeedBrokers(), false
+	most := o.flags.Timeout
+	if len(servers) > 1 {
+		most = askMax
+	}
+	for _, server := range servers {
+		status, err := ask(ctx, server, most)
+		if err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		if o.server, o.status, answered = server, status, true; status.Leader >= 0 {
+			break
+		}
+	}
+	if answered {
+		return nil
+	}
+	return fmt.Errorf("ask %s: %w", o.flags.Servers(), errors.Join(errs...))
+}
+
+func ask(ctx context.Context, server *kgo.Broker, most time.Duration) (status cluster.Status, err error) {
+	ctx, cancel := context.WithTimeout(ctx, most)
+	defer cancel()
+	req := kmsg.NewPtrDescribeQuorumRequest()
+	req.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: member.MetadataTopic, Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
+	req.UnknownTags.Set(member.StatusTag, nil)
+	resp, err := req.RequestWith(ctx, server)
+	if err != nil && ctx.Err() != nil {
+		return status, errors.New("no answer in time (--timeout)")
+	}
+	if err != nil {
+		return status, err
+	}
+	if err := refusal(resp.ErrorCode, resp.ErrorMessage); err != nil {
+		return status, err
+	}
+	err = errAlone
+	resp.UnknownTags.Each(func(tag uint32, text []byte) {
+		if tag == member.StatusTag {
+			err = json.Unmarshal(text, &status)
+		}
+	})
+	return status, err
+}
+
+// isSound reports whether all nodes are in sync, and serve.
+func isSound(s cluster.Status) bool {
+	return s.AllInSync() && s.Leader >= 0 && !slices.ContainsFunc(s.Members, func(m cluster.MemberStatus) bool {
+		return !m.Alive || m.Node == s.Leader && m.State != "leader" || m.Node != s.Leader && m.State != "follower"
+	})
+}
+
+// show prints the status.
+func (o *operator) show(context.Context) error {
+	s, w, inSync := o.status, o.Out, 0
+	var now time.Time // of the node that answers, whose clock may differ
+	for _, m := range s.Members {
+		if m.LastContact.After(now) {
+			now = m.LastContact
+		}
+	}
+	for _, m := range s.Members {
+		heard, role := !m.LastContact.IsZero(), m.State
+		if !m.Alive && m.Node != s.Node {
+			role = "down"
+		}
+		if m.InSync {
+			inSync++
+		}
+		w.Begin("node")
+		w.Int("node", int64(m.Node))
+		w.String("address", m.Address)
+		w.String("role", role)
+		w.Bool("voter", m.Voter)
+		w.Bool("in_sync", m.InSync)
+		w.OptionalInt("lag", int64(m.Lag), heard)
+		w.Duration("last_contact", now.Sub(m.LastContact).Round(time.Millisecond), heard)
+		w.String("version", m.Version)
+		w.End()
+	}
+	w.Begin("cluster")
+	w.OptionalInt("leader", int64(s.Leader), s.Leader >= 0)
+	w.Int("term", int64(s.Term))
+	w.Int("level", int64(s.Level))
+	w.Int("nodes", int64(len(s.Members)))
+	w.Int("in_sync", int64(inSync))
+	w.OptionalInt("may_fail", int64(s.Tolerates), s.Tolerates >= 0)
+	w.String("summary", Summary(s))
+	w.End()
+	for _, text := range Problems(s) {
+		w.Begin("problem")
+		w.String("problem", text)
+		w.End()
+	}
+	if !isSound(s) {
+		return &ui.ExitError{Code: ui.ExitDamaged}
+	}
+	return nil
+}
+
+// Summary returns how many more nodes may fail, in words.
+func Summary(s cluster.Status) string {
+	switch {
+	case s.Tolerates < 0 || s.Leader < 0:
+		return "no leader with a majority"
+	case s.Tolerates == 0:
+		return "no more nodes may fail"
+	case s.Tolerates == 1:
+		return "1 more node may fail"
+	}
+	return fmt.Sprintf("%d more nodes may fail", s.Tolerates)
+}
+
+// Problems returns a sentence for each thing that an operator should know.
+func Problems(s cluster.Status) (list []string) {
+	if s.Waiting != "" {
+		list = append(list, s.Waiting)
+	}
+	if s.Full {
+		list = append(list, "records are refused, because devices are nearly full: delete topics or records, or add space")
+	}
+	for _, m := range s.Members {
+		if m.Damaged > 0 {
+			list = append(list, fmt.Sprintf("node %d has %d damaged partitions, which it copies from another node", m.Node, m.Damaged))
+		}
+	}
+	return list
+}

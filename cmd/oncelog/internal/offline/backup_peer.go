@@ -1,0 +1,78 @@
+package offline
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/members"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/cluster/member"
+	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/cluster/transport"
+)
+
+// peerFlags name the node of a cluster that a backup comes from.
+type peerFlags struct {
+	address, key, authorities string
+	plaintext                 bool
+}
+
+func (p *peerFlags) add(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&p.address, "peer", "", "copy from the running node with this `HOST:PORT` in --cluster, instead of DIR")
+	f.StringVar(&p.key, "cluster-key", "", "with --peer: the `FILE` with the key of the nodes")
+	f.StringVar(&p.authorities, "cluster-ca", "", "with --peer: the `FILE` of oncelog.cluster.ca, if nodes have keys of their own")
+	f.BoolVar(&p.plaintext, "cluster-plaintext", false, "with --peer: the nodes have oncelog.cluster.plaintext=true")
+}
+
+// checkArguments checks the arguments and flags of both kinds of backups.
+func (b *backup) checkArguments(cmd *cobra.Command, args []string) error {
+	switch p := b.peer; {
+	case p.address == "" && p != peerFlags{}:
+		return ui.UsageError(cmd, errors.New("the flags of a cluster need --peer"))
+	case p.address == "":
+		return ui.Usage(cobra.ExactArgs(2))(cmd, args)
+	case len(args) != 1 || b.noLinks:
+		return ui.UsageError(cmd, errors.New("want 'oncelog backup --peer HOST:PORT TO', without DIR and --no-links"))
+	case p.authorities != "" && p.key == "":
+		return ui.UsageError(cmd, errors.New("--cluster-ca needs --cluster-key"))
+	}
+	if err := member.CheckAddress(b.peer.address); err != nil {
+		return ui.UsageError(cmd, fmt.Errorf("--peer: %w", err))
+	}
+	return nil
+}
+
+// fromPeer copies the store of a running node.
+func (b *backup) fromPeer(ctx context.Context) (err error) {
+	security := transport.Security{Plaintext: b.peer.plaintext}
+	if b.peer.key != "" {
+		if security.TLS, err = members.ReadKey(b.peer.key, b.peer.authorities); err != nil {
+			return fmt.Errorf("--cluster-key: %w", err)
+		}
+	}
+	dialer, err := transport.NewDialer(security)
+	if err != nil {
+		return err
+	}
+	if err := node.Backup(ctx, dialer, b.peer.address, b.to, oncelog.Options{}); err != nil {
+		return stoppedBackup(ctx, err)
+	}
+	store, err := oncelog.Open(b.to, oncelog.Options{ReadOnly: true})
+	if err != nil {
+		return fmt.Errorf("the copy is complete, but: %w", err)
+	}
+	m := store.Metrics()
+	b.Out.Begin("summary")
+	b.Out.String("copy", b.to)
+	b.Out.Int("partitions", int64(m.Partitions))
+	b.Out.Int("refused", int64(m.Refused))
+	b.Out.Size("bytes", m.Bytes)
+	b.Out.Size("shared_bytes", 0)
+	b.Out.End()
+	return errors.Join(store.Close(context.WithoutCancel(ctx)), b.Out.Flush())
+}

@@ -1,0 +1,114 @@
+package serve
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/members"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
+	"github.com/oncelog/oncelog/internal/cluster/transport"
+)
+
+// setCluster reads which cluster the broker is a node of.
+func (s *serving) setCluster(p *settings.Properties) {
+	list := p.Get("oncelog.cluster")
+	if list.Text == "" {
+		for _, row := range s.effective() {
+			if strings.HasPrefix(row.name, "oncelog.cluster.") && p.Get(row.name).Text != "" {
+				p.Get(row.name).Refuse("needs the list of nodes: add --cluster")
+			}
+		}
+		return
+	}
+	c := &cluster.Options{Peers: peersOf(list)}
+	s.options.Rack = p.Get("broker.rack").Text
+	s.setProtection(p, c)
+	if n, ok := p.Get("oncelog.cluster.copy.bytes.per.second").Number(64 << 10); ok {
+		c.CopyBytesPerSecond = n
+	}
+	if n, ok := p.Get("oncelog.cluster.free.bytes.min").Number(1); ok {
+		c.FreeBytesMin = n
+	}
+	if v := p.Get("oncelog.cluster.listen"); v.Text != "" {
+		if _, _, ok := splitAddress(v.Text); !ok {
+			v.Want("host:port")
+		}
+		s.nodeListen = v.Text
+	}
+	if s.options.Store.Durability == oncelog.DurabilityOS {
+		p.Get("oncelog.durability").Refuse("cannot be os in a cluster, whose nodes must not forget what they acknowledged: leave it out")
+	}
+	if s.options.VirtualBrokers > 1 {
+		p.Get("oncelog.virtual.brokers").Refuse("is not possible in a cluster, whose clients see the real nodes: leave it out")
+	}
+	if s.options.NodeID == nil {
+		list.Refuse("needs the number of this node: add --node")
+		return
+	}
+	c.Node, s.options.Cluster = int32(*s.options.NodeID), c
+	if p.Err() != nil { // the options are incomplete
+		return
+	}
+	if err := (broker.Options{Cluster: c, Rack: s.options.Rack}).Validate(); errors.Is(err, transport.ErrUnprotected) {
+		list.Refuse("is not possible: %s, with --cluster-key", inProperties.Replace(err.Error()))
+	} else if err != nil {
+		list.Refuse("is not possible: %s", inProperties.Replace(err.Error()))
+	}
+}
+
+// peersOf reads a list such as 1=a.example:9191,2=b.example:9191.
+func peersOf(list settings.Value) map[int32]string {
+	peers := map[int32]string{}
+	for _, text := range list.List(",") {
+		node, address, err := members.ParsePeer(text)
+		if _, twice := peers[node]; err == nil && twice {
+			list.WantPart(text, "each number once")
+		} else if err != nil {
+			list.WantPart(text, "NUMBER=HOST:PORT, with a host that the other nodes reach")
+		} else {
+			peers[node] = address
+		}
+	}
+	return peers
+}
+
+// setProtection reads how nodes know each other.
+func (s *serving) setProtection(p *settings.Properties, c *cluster.Options) {
+	key, authorities, open := p.Get("oncelog.cluster.key"), p.Get("oncelog.cluster.ca"), p.Get("oncelog.cluster.plaintext")
+	c.Plaintext = open.Choice("true", "false") == "true"
+	switch {
+	case key.Text == "" && authorities.Text != "":
+		authorities.Refuse("needs this node's key and certificate: add --cluster-key")
+	case key.Text != "" && c.Plaintext:
+		open.Refuse("is true, and there is a key: remove one of them")
+	case strings.Contains(key.Text, "-----BEGIN"): // no message may quote it
+		key.Refuse("has a key: want the name of its file")
+	case key.Text != "":
+		var err error
+		if c.TLS, err = members.ReadKey(key.Text, authorities.Text); err != nil {
+			key.Refuse("cannot be used: %v", err)
+		}
+	case c.Plaintext:
+		open.Warn("is true: every program that reaches the port for nodes can read and change all data")
+	}
+}
+
+// listenForNodes opens the port for other nodes, if it is not at the node's own address.
+func (s *serving) listenForNodes() (err error) {
+	c := s.options.Cluster
+	if s.nodeListen == "" {
+		return nil
+	}
+	if err = (transport.Security{TLS: c.TLS, Plaintext: c.Plaintext}).CheckAddress(s.nodeListen); err == nil {
+		c.Listener, err = net.Listen("tcp", s.nodeListen)
+	}
+	if err != nil {
+		return fmt.Errorf("oncelog.cluster.listen: %w", err)
+	}
+	return nil
+}

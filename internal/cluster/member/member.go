@@ -1,0 +1,162 @@
+// Package member puts a node and its transport together. Package cluster gives it to programs, and
+// the broker reaches the node through it.
+package member
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"runtime/debug"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/transport"
+)
+
+// Options has the fields of cluster.Options, which describes them.
+type Options struct {
+	Node               int32
+	Peers              map[int32]string
+	TLS                *tls.Config
+	Store              oncelog.Options
+	Plaintext          bool
+	Listener           net.Listener
+	CopyBytesPerSecond int64
+	FreeBytesMin       int64
+}
+
+// Guest is what a broker adds to its node. The fields are those of node.Options.
+type Guest struct {
+	Info   []byte
+	Answer func(ctx context.Context, from int32, request []byte) ([]byte, error)
+}
+
+// Member is a running node with its transport.
+type Member struct {
+	node      *node.Node
+	transport *transport.Transport
+	security  transport.Security
+}
+
+func (o *Options) security() transport.Security {
+	return transport.Security{TLS: o.TLS, Plaintext: o.Plaintext}
+}
+
+// CheckAddress returns an error unless other nodes can dial an address.
+func CheckAddress(address string) error {
+	host, port, err := net.SplitHostPort(address)
+	number, _ := strconv.ParseUint(port, 10, 32) // 0 after an error
+	if err != nil || host == "" || net.ParseIP(host).IsUnspecified() || number < 1 || number > 65535 ||
+		len(address) > peer.AddressBytesMax || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`"',=/`, r) }) {
+		return fmt.Errorf("%.300q is no address that the other nodes can reach: want host:port", address)
+	}
+	return nil
+}
+
+// Validate returns an oncelog.ErrInvalidOptions if the nodes or their protection are wrong.
+func (o *Options) Validate() error {
+	var listed peer.Members
+	err := o.security().Validate()
+	for _, id := range slices.Sorted(maps.Keys(o.Peers)) {
+		if err == nil {
+			err = checkPeer(o.security(), o.Peers[id])
+		}
+		listed = listed.With(peer.Member{Node: id, Address: o.Peers[id]})
+	}
+	if err == nil {
+		err = listed.Check()
+	}
+	if err == nil && o.Peers[o.Node] == "" {
+		err = fmt.Errorf("node %d is not in the list of nodes %q: add its address", o.Node, listed)
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", oncelog.ErrInvalidOptions, err)
+	}
+	return nil
+}
+
+func checkPeer(s transport.Security, address string) error {
+	if err := CheckAddress(address); err != nil {
+		return err
+	}
+	return s.CheckAddress(address)
+}
+
+// Open listens for the other nodes, and opens the directory. It closes o.Listener after an error.
+func Open(dir string, o Options, g Guest) (*Member, error) {
+	t, err := o.listen()
+	if err != nil {
+		if o.Listener != nil {
+			err = errors.Join(err, o.Listener.Close())
+		}
+		return nil, err
+	}
+	logger := o.Store.Logger
+	if logger == nil {
+		logger = slog.New(slog.DiscardHandler)
+	}
+	n, err := node.Open(dir, node.Options{
+		Node: o.Node, Peers: maps.Clone(o.Peers), Transport: t, Store: o.Store, Version: version(), Info: g.Info, Answer: g.Answer,
+		Events:             func(e node.Event) { logger.Log(context.Background(), e.Level(), e.String()) },
+		CopyBytesPerSecond: o.CopyBytesPerSecond, FreeBytesMin: o.FreeBytesMin,
+	})
+	if err != nil {
+		return nil, errors.Join(err, t.Close())
+	}
+	return &Member{n, t, o.security()}, nil
+}
+
+// listen returns the transport. It sets o.Listener if that is nil.
+func (o *Options) listen() (*transport.Transport, error) {
+	if err := o.Validate(); err != nil {
+		return nil, err
+	}
+	if o.Listener == nil {
+		l, err := net.Listen("tcp", o.Peers[o.Node])
+		if err != nil {
+			return nil, fmt.Errorf("the address of node %d in the list of nodes must be free, and of this machine: %w", o.Node, err)
+		}
+		o.Listener = l
+	}
+	t, err := transport.New(transport.Options{Security: o.security(), Listener: o.Listener, Peers: slices.Collect(maps.Values(o.Peers)), Logger: o.Store.Logger})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", oncelog.ErrInvalidOptions, err)
+	}
+	return t, nil
+}
+
+// version returns the version of this module in the running program.
+func version() string {
+	if info, ok := debug.ReadBuildInfo(); ok {
+		for _, m := range append(info.Deps, &info.Main) {
+			if m.Path == "github.com/oncelog/oncelog" && m.Version != "" {
+				return m.Version
+			}
+		}
+	}
+	return "(devel)"
+}
+
+// Node returns the node. Add and Close are those of the Member.
+func (m *Member) Node() *node.Node { return m.node }
+
+// Add adds a node, if this one may dial its address.
+func (m *Member) Add(ctx context.Context, id int32, address string) error {
+	if err := checkPeer(m.security, address); err != nil {
+		return fmt.Errorf("%w: %w", node.ErrRefused, err)
+	}
+	return m.node.Add(ctx, id, address)
+}
+
+// Close closes the node, and then its connections.
+func (m *Member) Close(ctx context.Context) error {
+	return errors.Join(m.node.Close(ctx), m.transport.Close())
+}

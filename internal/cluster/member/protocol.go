@@ -1,0 +1,12 @@
+package member
+
+// What brokers of a cluster and the command agree on within Kafka's protocol.
+const (
+	// MetadataTopic stands for the Raft log. To assign its partition to one node moves the lead.
+	MetadataTopic = "__cluster_metadata"
+	// StatusTag is a tagged field of DescribeQuorum. If the request has it, the response has a
+	// cluster.Status in it, as JSON.
+	StatusTag = 10_000
+	// Feature is the name of the feature level in ApiVersions and UpdateFeatures.
+	Feature = "oncelog.cluster.version"
+)
