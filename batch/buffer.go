@@ -1,48 +1,75 @@
 package batch
 
 import (
-	"sync"
 	"sync/atomic"
 	"weak"
+
+	"github.com/valyala/bytebufferpool"
 )
 
-// buffer holds decompressed records, or records that will be compressed. We measured a
-// pool that adapts to the sizes in use (bytebufferpool): with a mix of codecs it keeps
-// dropping the largest buffers. This pool drops only buffers above bufferKeepMax.
-type buffer struct{ b []byte }
+// buffer holds decompressed records, or records that will be compressed. The zero value has no
+// memory.
+type buffer struct {
+	*bytebufferpool.ByteBuffer
+	pool *bytebufferpool.Pool
+	room int // capacity that its codec needs; 0: its length
+}
 
-var buffers = sync.Pool{New: func() any { return new(buffer) }}
+// scratch has the buffers for one use. A pool learns the usual size, and drops buffers that are
+// larger than 95 % of those it sees. So each use has its own, one for small batches and one for
+// large ones.
+type scratch struct{ small, large bytebufferpool.Pool }
 
-// bufferKeepMax is the largest capacity in bytes that goes back to the pool, so that one
+// smallMax is the size of the largest input that counts as small, in bytes.
+const smallMax = 16 << 10
+
+// The uses of buffers. Codecs differ in the room that they need behind their output.
+var (
+	building  scratch
+	unpacking [attrCodec + 1]scratch
+)
+
+// get returns an empty buffer for an input of about n bytes.
+func (s *scratch) get(n int) buffer {
+	pool := &s.small
+	if n > smallMax {
+		pool = &s.large
+	}
+	return buffer{ByteBuffer: pool.Get(), pool: pool}
+}
+
+// bufferKeepMax is the largest capacity in bytes that goes back to a pool, so that one
 // unusually large batch does not hold its memory forever.
 const bufferKeepMax = 8 << 20
 
-func getBuffer() *buffer { return buffers.Get().(*buffer) }
-
-func putBuffer(b *buffer) {
-	if b == nil {
-		return
+// release gives the memory back, if there is any.
+func (b buffer) release() {
+	switch {
+	case b.ByteBuffer == nil:
+	case cap(b.B) <= bufferKeepMax:
+		b.B = b.B[:min(max(len(b.B), b.room), cap(b.B))] // the pool learns from the length
+		b.pool.Put(b.ByteBuffer)
+	default:
+		last := weak.Make(b.ByteBuffer)
+		lastLarge.Store(&last)
 	}
-	if cap(b.b) <= bufferKeepMax {
-		buffers.Put(b)
-		return
-	}
-	last := weak.Make(b)
-	lastLarge.Store(&last)
 }
 
-// lastLarge is the last buffer that was too large for the pool. It is used again until it is
+// lastLarge is the last buffer that was too large for a pool. It is used again until it is
 // collected, so that large batches in a row do not leave one buffer of garbage each.
-var lastLarge atomic.Pointer[weak.Pointer[buffer]]
+var lastLarge atomic.Pointer[weak.Pointer[bytebufferpool.ByteBuffer]]
 
-// getLargeBuffer returns a buffer with a capacity of at least n bytes.
-func getLargeBuffer(n int) *buffer {
+// enlarged releases b, and returns a buffer with a capacity of at least n bytes.
+func (b buffer) enlarged(n int) buffer {
+	larger := buffer{pool: b.pool}
 	if last := lastLarge.Swap(nil); last != nil {
-		if b := last.Value(); b != nil && n <= cap(b.b) && cap(b.b) <= 2*n {
-			return b
-		}
+		larger.ByteBuffer = last.Value()
 	}
-	return &buffer{make([]byte, 0, n)}
+	if larger.ByteBuffer == nil || cap(larger.B) < n || cap(larger.B) > 2*n {
+		larger.ByteBuffer = &bytebufferpool.ByteBuffer{B: make([]byte, 0, n)}
+	}
+	b.release()
+	return larger
 }
 
 // grow returns dst with capacity for at least n more bytes. It doubles the capacity, so

@@ -39,7 +39,8 @@ type Builder struct {
 	start   int // of the batch in dst
 	// records holds the encoded records of a batch that Finish will compress. Other
 	// records go directly into dst, after the space for the header.
-	records       *buffer
+	records       buffer
+	packed        int // size of the records of the last batch that was compressed
 	count         int
 	baseTimestamp int64
 	maxTimestamp  int64
@@ -52,10 +53,10 @@ func (w *Builder) Reset(dst []byte, o BuilderOptions) {
 	w.count, w.err = 0, nil
 	w.baseTimestamp, w.maxTimestamp = None, None
 	if o.Codec != CodecNone {
-		if w.records == nil {
-			w.records = getBuffer()
+		if w.records.ByteBuffer == nil {
+			w.records = building.get(w.packed)
 		}
-		w.records.b = w.records.b[:0]
+		w.records.B = w.records.B[:0]
 	}
 	w.dst = extend(dst, HeaderSize)
 }
@@ -78,7 +79,7 @@ func (w *Builder) Add(timestamp int64, key, value []byte, headers ...RecordHeade
 	w.maxTimestamp = max(w.maxTimestamp, timestamp)
 	to := &w.dst
 	if w.options.Codec != CodecNone {
-		to = &w.records.b
+		to = &w.records.B
 	}
 	pos, delta := len(*to), timestamp-w.baseTimestamp
 	size := briefSize(delta, w.count, len(key), len(value), len(headers))
@@ -117,8 +118,8 @@ func (w *Builder) Count() int { return w.count }
 
 // Len returns the uncompressed size of the batch so far, in bytes. After Finish it is 0.
 func (w *Builder) Len() int {
-	if w.options.Codec != CodecNone && w.records != nil {
-		return HeaderSize + len(w.records.b)
+	if w.options.Codec != CodecNone && w.records.ByteBuffer != nil {
+		return HeaderSize + len(w.records.B)
 	}
 	return len(w.dst) - w.start
 }
@@ -151,12 +152,13 @@ func (w *Builder) pack() error {
 	if err == nil && w.count == 0 {
 		err = fmt.Errorf("batch without a record: %w", ErrInvalidRecord)
 	}
-	if o := &w.options; o.Codec != CodecNone && w.records != nil {
+	if o := &w.options; o.Codec != CodecNone && w.records.ByteBuffer != nil {
 		if err == nil {
-			w.dst, err = Compress(w.dst, w.records.b, o.Codec, o.Level)
+			w.dst, err = Compress(w.dst, w.records.B, o.Codec, o.Level)
 		}
-		putBuffer(w.records)
-		w.records = nil
+		w.packed = len(w.records.B)
+		w.records.release()
+		w.records = buffer{}
 	}
 	if size := len(w.dst) - w.start; err == nil && size-OverheadSize > math.MaxInt32 {
 		err = fmt.Errorf("batch of %d bytes: %w", size, ErrTooLarge)

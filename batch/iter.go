@@ -20,7 +20,7 @@ type Records struct {
 	Limit int
 
 	b      []byte // the records, decompressed
-	buffer *buffer
+	buffer buffer
 	// Of the header.
 	baseOffset, baseTimestamp, maxTimestamp int64
 	count                                   int
@@ -48,7 +48,7 @@ func (r *Records) Reset(b Batch) {
 	if c := b.Codec(); c != CodecNone && len(r.b) > 0 {
 		var err error
 		r.buffer, err = unpack(r.buffer, r.b, c, r.Limit, nil)
-		if r.b = r.buffer.b; err != nil {
+		if r.b = r.buffer.B; err != nil {
 			r.fail("none can be decompressed", err)
 		}
 	}
@@ -107,7 +107,7 @@ func (r *Records) Err() error { return r.err }
 
 // Close releases the buffer. r can be used again after Reset.
 func (r *Records) Close() {
-	putBuffer(r.buffer)
+	r.buffer.release()
 	*r = Records{Limit: r.Limit}
 }
 

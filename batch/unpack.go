@@ -17,16 +17,16 @@ type Budget interface {
 // still goes back to the pool.
 const usualMax = bufferKeepMax / 2
 
-// unpack decompresses src into a buffer, which the caller passes to putBuffer, also after an error.
-// b is a buffer to use, or nil. limit is that of Decompress, and budget may be nil.
-func unpack(b *buffer, src []byte, c Codec, limit int, budget Budget) (*buffer, error) {
+// unpack decompresses src into a buffer, which the caller releases, also after an error.
+// b is a buffer to use, or the zero value. limit is that of Decompress, and budget may be nil.
+func unpack(b buffer, src []byte, c Codec, limit int, budget Budget) (buffer, error) {
 	if limit <= 0 {
 		limit = DefaultDecompressedMax
 	}
 	limit = min(limit, math.MaxInt32)
 	usual := usualMax
-	if b != nil {
-		usual = max(usual, cap(b.b)-blockSize(src, c))
+	if b.ByteBuffer != nil {
+		usual = max(usual, cap(b.B)-blockSize(src, c))
 	}
 	usual = min(usual, limit)
 	if budget != nil {
@@ -39,11 +39,10 @@ func unpack(b *buffer, src []byte, c Codec, limit int, budget Budget) (*buffer, 
 			return b, err
 		}
 	}
-	if b == nil {
-		b = getBuffer()
-	}
+	b = b.orFor(src, c)
 	var err error
-	if b.b, err = Decompress(b.b[:0], src, c, usual); usual == limit || !errors.Is(err, ErrDecompressedTooLarge) {
+	b.B, err = Decompress(b.B[:0], src, c, usual)
+	if b.room = roomFor(src, c, len(b.B)); usual == limit || !errors.Is(err, ErrDecompressedTooLarge) {
 		return b, err
 	}
 	return unpackLarge(b, src, c, limit, budget)
@@ -51,7 +50,7 @@ func unpack(b *buffer, src []byte, c Codec, limit int, budget Budget) (*buffer, 
 
 // unpackLarge measures src and decompresses it into one buffer of that size, because a buffer that
 // grows step by step takes twice as much.
-func unpackLarge(b *buffer, src []byte, c Codec, limit int, budget Budget) (_ *buffer, err error) {
+func unpackLarge(b buffer, src []byte, c Codec, limit int, budget Budget) (_ buffer, err error) {
 	size := int(min(statedSize(src, c), int64(limit)))
 	if c == CodecGzip {
 		if size, err = gzipMeasure(src, limit); err != nil {
@@ -64,17 +63,25 @@ func unpackLarge(b *buffer, src []byte, c Codec, limit int, budget Budget) (_ *b
 			return b, err
 		}
 	}
-	if b == nil {
-		b = getBuffer()
+	b = b.orFor(src, c)
+	if cap(b.B) < room {
+		b = b.enlarged(room)
 	}
-	if cap(b.b) < room {
-		small := b
-		b = getLargeBuffer(room)
-		putBuffer(small)
-	}
-	b.b, err = Decompress(b.b[:0], src, c, max(size, 1))
+	b.B, err = Decompress(b.B[:0], src, c, max(size, 1))
+	b.room = room
 	return b, err
 }
+
+// orFor returns b, or a buffer for decompressing src if b has no memory.
+func (b buffer) orFor(src []byte, c Codec) buffer {
+	if b.ByteBuffer != nil {
+		return b
+	}
+	return unpacking[c].get(len(src))
+}
+
+// roomFor returns a capacity with which decompressing src to n bytes needs no larger buffer.
+func roomFor(src []byte, c Codec, n int) int { return 2 * (n + len(src) + blockSize(src, c)) }
 
 // statedSize returns the decompressed size according to the framing of src. It is an upper bound,
 // except for gzip, which states the size of its last member only.

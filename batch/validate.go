@@ -101,12 +101,12 @@ func (r *Rules) sizeMax() int {
 }
 
 func (r *Rules) walkCompressed(h *Header, packed []byte) (Validated, error) {
-	scratch, err := unpack(nil, packed, h.Codec(), r.DecompressedMax, r.Budget)
-	defer putBuffer(scratch)
+	records, err := unpack(buffer{}, packed, h.Codec(), r.DecompressedMax, r.Budget)
+	defer records.release()
 	if err != nil {
 		return Validated{}, err
 	}
-	return r.walk(h, scratch.b)
+	return r.walk(h, records.B)
 }
 
 // refuseFrame returns why b is not exactly one batch.
