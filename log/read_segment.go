@@ -180,11 +180,7 @@ func (r *segmentReader) read(pos int64) error {
 	}
 	visible := r.visibleEnd(pos)
 	for pos < r.size {
-		n := r.wanted(pos, visible) + readSlack
-		if r.batches == 0 && r.maySkipLarge(pos, n) {
-			n = readSlack
-		}
-		window, err := r.load(pos, n)
+		window, err := r.loadToSkip(pos, r.wanted(pos, visible)+readSlack)
 		if err != nil {
 			return err
 		}

@@ -8,15 +8,30 @@ package log
 // index leads to a position about this far before the requested batch.
 const readSlack = 8 << 10
 
-// maySkipLarge reports whether a read of n bytes at pos may have to skip more than readSlack, so
-// that it is better to load only headers first. Index entries have the last offset of a batch,
-// which leads a sequential reader to the batch before its own.
-func (r *segmentReader) maySkipLarge(pos, n int64) bool {
-	if r.entry.Offset == r.f.from || min(n, r.size-pos) <= 2*readSlack {
-		return false
+// loadToSkip loads bytes at pos, for a result of up to n bytes that may begin later. If it may
+// begin much later, loadToSkip maps that much more, or else loads only headers.
+func (r *segmentReader) loadToSkip(pos, n int64) ([]byte, error) {
+	skips := r.maySkip(pos, n)
+	if skips <= readSlack {
+		return r.load(pos, n)
 	}
-	next, ok := r.h.Offsets.AfterPos(pos)
-	return !ok || next.Pos-pos > readSlack
+	if b := r.mapped(pos, min(n+skips, r.size-pos)); b != nil {
+		return b, nil
+	}
+	return r.load(pos, readSlack)
+}
+
+// maySkip returns how many bytes a read of n bytes at pos may have to skip, or 0 if that does not
+// matter. Index entries have the last offset of a batch, which leads a sequential reader to the
+// batch before its own.
+func (r *segmentReader) maySkip(pos, n int64) int64 {
+	if r.batches > 0 || r.entry.Offset == r.f.from || min(n, r.size-pos) <= 2*readSlack {
+		return 0
+	}
+	if next, ok := r.h.Offsets.AfterPos(pos); ok {
+		return next.Pos - pos
+	}
+	return r.size - pos
 }
 
 // visibleEnd returns the position of the first index entry that reaches the bound, or the
