@@ -334,7 +334,7 @@ func (r *Reader) Next(ctx context.Context) (*Record, error) {
 }
 
 // Records iterates over the records that exist now: up to the end of each partition at the time
-// when it is reached. An error ends the iteration.
+// when it is reached. An error ends the iteration. Scan does the same without copies.
 func (r *Reader) Records(ctx context.Context) iter.Seq2[*Record, error] {
 	return r.iterate(ctx, readCopies)
 }
