@@ -92,7 +92,7 @@ func (l *loop) misfit(g *peer.Greeting) error {
 	return nil
 }
 
-// found makes this node the only voter of a new cluster.
+// found makes this node the only voter of a new cluster. startRaft writes that down.
 func (l *loop) found() error {
 	members := l.report.listed.With(peer.Member{Node: l.o.Node, Address: l.o.Peers[l.o.Node], Replica: l.state.Replica, Voter: true})
 	members.Index, members.Level, members.Forming = 1, 1, l.plain.topics == 0 && len(members.List) > 1
@@ -103,7 +103,7 @@ func (l *loop) found() error {
 	l.state = nodefile.State{Node: l.o.Node, Replica: l.state.Replica, Term: term, Members: members, OriginIndex: 1, OriginTerm: term, Founds: true}
 	_, _ = rand.Read(l.state.Founding[:]) // it never fails
 	l.contacts.newest = members
-	return l.save()
+	return nil
 }
 
 // join takes the id of the cluster of another node, if this node is one of its members.
@@ -123,12 +123,9 @@ func (l *loop) join(g *peer.Greeting, reasons []string) error {
 	case me.Address != l.o.Peers[l.o.Node]:
 		return l.numberTaken(me)
 	}
-	if err := l.dir.Join(g.Founding); err != nil {
-		return err
-	}
 	l.state.Founding, l.contacts.newest = g.Founding, g.Members
 	l.event(EventJoined, "node %d joins the cluster %x of node %d", l.o.Node, g.Founding, g.Node)
-	return l.save()
+	return nil
 }
 
 func (l *loop) admission() string {

@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/replica"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // errReplaced: the cluster has removed the replica, and still has the node.
@@ -48,7 +49,7 @@ func readState(d *replica.Dir) (s nodefile.State, lost, err error) {
 func newLoop(n *Node) (*loop, error) {
 	now := n.tasks.now()
 	l := &loop{Node: n, started: now, now: now, shares: map[*pb.Entry]*raftlog.Share{},
-		contacts: contacts{byAddress: map[string]*contact{}}, report: newReport(n.o.listed())}
+		contacts: contacts{byAddress: map[string]*contact{}}, report: newReport(n.o.listed(), now)}
 	state, lost, err := readState(n.dir)
 	if err != nil {
 		return nil, err
@@ -68,40 +69,53 @@ func newLoop(n *Node) (*loop, error) {
 	case state.Node != n.o.Node:
 		err = fmt.Errorf("%w: this is the directory of node %d, not of node %d; start it with its own number, or start node %[3]d on an empty directory",
 			ErrMisconfigured, state.Node, n.o.Node)
+	case state.Members.Level > n.o.LevelMax:
+		err = l.levelUnknown(state.Members.Level)
 	case survey.Member && survey.Cluster != state.Founding:
 		err = fmt.Errorf("%w: the store and %s are from different clusters; start the node on an empty directory", ErrMisconfigured, replica.NodeFile)
 	default:
-		l.contacts.newest = state.Members
+		if l.contacts.newest = state.Members; state.Founds && !state.Members.Forming {
+			l.plain.topics = max(survey.Topics, 1) // the others must go on waiting for this founder
+		}
 		if err = l.load(); errors.Is(err, raftlog.ErrDamaged) {
 			err = l.dropReplica(err)
 		}
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, raftlog.ErrNoRoom) { // the state is saved again before Raft starts
 		return nil, err
 	}
 	l.publishQuietly()
 	return l, nil
 }
 
-// load loads the log, and makes the node file durable as it was read.
+// load loads the log, and compares it with the node file.
 func (l *loop) load() error {
-	if l.state.Begun {
-		if err := l.log.Load(originOf(l.state)); err != nil {
-			return err
-		}
-		if _, last := l.log.Bounds(); last.Index < l.state.Members.Index || last.Term > l.state.Term {
-			return fmt.Errorf("%w: it ends at entry %d of term %d, but the node file has entry %d and term %d",
-				raftlog.ErrDamaged, last.Index, last.Term, l.state.Members.Index, l.state.Term)
-		}
+	if !l.state.Begun {
+		return nil
 	}
-	return l.save()
+	if err := l.log.Load(originOf(l.state)); err != nil {
+		return err
+	}
+	if _, last := l.log.Bounds(); last.Index < l.state.Members.Index || last.Term > l.state.Term {
+		return fmt.Errorf("%w: it ends at entry %d of term %d, but the node file has entry %d and term %d",
+			raftlog.ErrDamaged, last.Index, last.Term, l.state.Members.Index, l.state.Term)
+	}
+	return nil
 }
 
 func (l *loop) save() error {
 	if err := nodefile.Save(l.dir.FS(), nodeFile(l.dir), l.state); err != nil {
-		return fmt.Errorf("save the state of the node: %w", err)
+		return orFull(fmt.Errorf("save the state of the node: %w", err))
 	}
 	return nil
+}
+
+// orFull marks the error of a full device, for a step that can be repeated.
+func orFull(err error) error {
+	if vfs.IsFull(err) {
+		return fmt.Errorf("%w: %w", raftlog.ErrNoRoom, err)
+	}
+	return err
 }
 
 // newReplica returns a Raft id that was never used.
@@ -121,17 +135,17 @@ func (l *loop) dropReplica(cause error) error {
 	l.rest()
 	l.state = nodefile.State{Node: l.o.Node, Founding: l.state.Founding, Replica: l.newReplica()}
 	l.commit = 0
-	if err := l.save(); err != nil {
+	if err := l.log.Close(); err != nil {
 		return err
 	}
-	return l.log.Close()
+	return l.save()
 }
 
 // enroll completes what the node file has begun: the log, and the store as a member's.
 func (l *loop) enroll() error {
 	if !l.enrolled {
 		if err := l.enrollStore(); err != nil {
-			return err
+			return orFull(err)
 		}
 		l.enrolled = true
 	}
@@ -244,7 +258,7 @@ func (l *loop) checkMember() error {
 	}
 	switch {
 	case newest.Level > l.o.LevelMax:
-		return fmt.Errorf("%w: the cluster has the feature level %d, and this program supports %d; run a newer one", ErrMisconfigured, newest.Level, l.o.LevelMax)
+		return l.levelUnknown(newest.Level)
 	case l.state.Members.Index == 0:
 		return nil
 	case !listed:
@@ -258,4 +272,8 @@ func (l *loop) checkMember() error {
 func (l *loop) numberTaken(by peer.Member) error {
 	return fmt.Errorf("%w: the number %d belongs to the node at %s, and this one listens at %s; give it another number, or if it has moved, stop the old one and run `oncelog cluster add %[2]d=%[4]s`",
 		ErrMisconfigured, by.Node, by.Address, l.o.Peers[l.o.Node])
+}
+
+func (l *loop) levelUnknown(level int) error {
+	return fmt.Errorf("%w: the cluster has the feature level %d, and this program supports %d; run a newer one", oncelog.ErrNewerFormat, level, l.o.LevelMax)
 }

@@ -150,8 +150,9 @@ func (l *loop) tick() error {
 	if err := l.drain(); err != nil {
 		return err
 	}
-	if l.leads() {
+	if l.isLeader() {
 		l.watchFollowers()
+		l.endStalledTerm()
 		l.yieldIfUnsound()
 		l.adjustMembers()
 	}
@@ -209,7 +210,7 @@ func (l *loop) fail(err error) {
 	case errors.Is(err, raftlog.ErrNoRoom):
 		l.rest()
 		l.resumeAt = l.now.Add(noRoomPause)
-		l.warn(EventFull, fmt.Sprintf("node %d takes no entries until its device has space: %v", l.o.Node, raftlog.ErrNoRoom))
+		l.warn(EventFull, fmt.Sprintf("node %d takes no entries until its device has space", l.o.Node))
 		if err := l.trim(); err != nil {
 			l.stop(err)
 		}
@@ -265,6 +266,7 @@ func (l *loop) isBehind() bool {
 	return l.log.Volume(h.applied, l.commit) > limit
 }
 
+// releaseShares releases the buffers of this turn, and the entries that no one will read soon.
 func (l *loop) releaseShares() {
 	for e, share := range l.shares {
 		share.Release()
@@ -274,8 +276,8 @@ func (l *loop) releaseShares() {
 	if _, h := l.shared(); l.term == nil {
 		needed = min(needed, h.applied)
 	} else {
-		l.raft.WithProgress(func(_ uint64, _ raft.ProgressType, p tracker.Progress) {
-			if p.State == tracker.StateReplicate {
+		l.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+			if l.wasCaughtUp(id) {
 				needed = min(needed, p.Match)
 			}
 		})

@@ -38,11 +38,15 @@ func (l *loop) watchFollowers() {
 	}
 }
 
+func (l *loop) wasCaughtUp(replica uint64) bool {
+	return l.now.Sub(l.report.caughtUp[replica]) <= contactTimeout
+}
+
 // isCaughtUp reports on the leader whether another member has a sound store and the newest entries.
 func (l *loop) isCaughtUp(m peer.Member) bool {
 	g := l.replicaOf(m)
 	return g != nil && g.State == StateFollower && g.Damaged == 0 &&
-		(l.now.Sub(l.report.caughtUp[m.Replica]) <= contactTimeout || l.leads() && l.progressOf(m.Replica).Match >= l.commit)
+		(l.wasCaughtUp(m.Replica) || l.leads() && l.progressOf(m.Replica).Match >= l.commit)
 }
 
 // isInSync reports on the leader whether a member is a voter that is caught up.
@@ -182,7 +186,7 @@ func (l *loop) remove(node int32) (*outcome, error) {
 		}
 	}
 	if inSync < rest.Majority() && m.Voter {
-		return nil, fmt.Errorf("%w: without node %d only %d voters are in sync, and %d are needed; wait for the others, or use `oncelog cluster detach` to leave a plain store",
+		return nil, fmt.Errorf("%w: without node %d the voters in sync would be %d, and a majority is %d; wait for the others, or use `oncelog cluster detach` to leave a plain store",
 			ErrRefused, node, inSync, rest.Majority())
 	}
 	if node != l.o.Node {

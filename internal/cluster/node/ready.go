@@ -13,6 +13,9 @@ import (
 
 // startRaft starts Raft on what the node file and the log have, as after a crash.
 func (l *loop) startRaft() error {
+	if err := l.save(); err != nil { // the state may be in memory or in the page cache only
+		return err
+	}
 	if err := l.enroll(); err != nil {
 		return err
 	}

@@ -11,9 +11,10 @@ import (
 )
 
 const (
-	waitingDelay   = time.Second      // a shorter wait is not worth an event
-	repeatInterval = 30 * time.Second // of an event whose cause lasts
-	warningsMax    = 64               // different ones in that time
+	waitingDelay    = time.Second // a shorter wait is not worth an event
+	lastResortDelay = 20 * time.Second
+	repeatInterval  = 30 * time.Second // of an event whose cause lasts
+	warningsMax     = 64               // different ones in that time
 )
 
 // report is the state behind Status, greetings and events.
@@ -31,11 +32,13 @@ type report struct {
 	elections    int64
 	electedTerm  uint64
 	waitingSince time.Time
+	reasonSince  time.Time // when the wait began, or its reason changed after it was reported
+	reasonSaid   bool
 	warned       map[string]time.Time
 }
 
-func newReport(listed peer.Members) report {
-	return report{listed: listed, said: &peer.Greeting{}, warned: map[string]time.Time{}}
+func newReport(listed peer.Members, now time.Time) report {
+	return report{listed: listed, waitingSince: now, reasonSince: now, said: &peer.Greeting{}, warned: map[string]time.Time{}}
 }
 
 // touch has the loop publish its state at the end of the turn.
@@ -62,10 +65,13 @@ func (l *loop) publish() {
 	case !s.Full && old.Full && s.Leader >= 0:
 		l.event(EventRoom, "the cluster has space, and takes data again")
 	}
-	if s.Waiting == "" || old.Waiting == "" {
-		r.waitingSince = l.now
-	} else if l.now.Sub(r.waitingSince) >= waitingDelay {
+	if s.Waiting == "" || s.Founding != old.Founding {
+		r.waitingSince, r.reasonSince, r.reasonSaid = l.now, l.now, false
+	} else if s.Waiting != old.Waiting && r.reasonSaid {
+		r.reasonSince, r.reasonSaid = l.now, false
+	} else if l.now.Sub(r.reasonSince) >= waitingDelay {
 		l.warn(EventWaiting, s.Waiting)
+		r.reasonSaid = true
 	}
 }
 
@@ -108,6 +114,9 @@ func (l *loop) newGreeting(h holding) *peer.Greeting {
 	l.mu.Unlock()
 	if l.leaving {
 		g.State = StateClosing
+	}
+	if l.state.Founds { // no node may join before it is known that the store can become a member's
+		g.Founding, g.Members = peer.Founding{}, peer.Members{}
 	}
 	if g.Founding == (peer.Founding{}) {
 		g.Listed, g.Topics = l.report.listed, l.plain.topics
@@ -153,7 +162,7 @@ func (l *loop) newStatus(own *peer.Greeting, h holding) *Status {
 	}
 	s.Tolerates, s.Elections = max(s.Tolerates, -1), l.report.elections
 	s.Full = s.Leader >= 0 && (s.Full || roomy < members.Majority())
-	if what := l.awaited(s, h); what != "" && !l.leaving {
+	if what := l.awaited(s, own, h); what != "" && !l.leaving {
 		s.Waiting = fmt.Sprintf("node %d waits for %s", l.o.Node, what)
 	}
 	return s
@@ -185,40 +194,49 @@ func (l *loop) newMemberStatus(m peer.Member, own *peer.Greeting) MemberStatus {
 }
 
 // awaited returns for whom and why the node waits, or "".
-func (l *loop) awaited(s *Status, h holding) string {
+func (l *loop) awaited(s *Status, own *peer.Greeting, h holding) string {
 	members := l.contacts.newest
 	me, listed := members.ByNode(l.o.Node)
 	switch {
+	case l.raft == nil && l.now.Before(l.resumeAt):
+		return "space on its device"
 	case l.state.Founding == peer.Founding{}:
 		if l.report.wanted == "" {
 			return "the answers of the other nodes"
 		}
 		return l.report.wanted
 	case members.Index == 0:
-		return "a node that has the cluster's data" + l.absences(l.report.listed) + lostForGood
+		return "a node that has the cluster's data" + l.absences(l.report.listed) + l.lastResort()
 	case !listed:
 		return l.admission()
 	case h.trouble != "":
 		return h.trouble
-	case l.raft == nil && l.now.Before(l.resumeAt):
-		return "space on its device, for the Raft log"
 	case h.state == StateCopying:
 		return ""
 	case s.Leader < 0 && me.Address != l.o.Peers[l.o.Node]:
 		return fmt.Sprintf("a leader; the cluster knows it at %s, so run `oncelog cluster add %d=%s`", me.Address, me.Node, l.o.Peers[l.o.Node]) + l.absences(members)
+	case s.Leader < 0 && !me.Voter:
+		return "a leader that admits it" + l.absences(members)
 	case s.Leader < 0:
-		voters, _ := members.Replicas()
 		if absent := l.absences(members); absent != "" {
-			return fmt.Sprintf("a leader, for which %d of the %d voters are needed", members.Majority(), len(voters)) + absent + lostForGood
+			return fmt.Sprintf("a leader, which needs %d votes", members.Majority()) + absent + l.lastResort()
 		}
 		return "the election of a leader"
+	case l.isLeader() && h.state != StateLeader && own.Last > l.commit:
+		return fmt.Sprintf("a majority to store entry %d", own.Last) + l.absences(members)
 	case members.Forming:
 		return "all nodes to join the new cluster" + l.absences(members)
 	}
 	return ""
 }
 
-const lostForGood = "; if a majority is lost for good, run `oncelog cluster detach` on the node with the longest log"
+// lastResort returns the advice for a node that has waited for long.
+func (l *loop) lastResort() string {
+	if l.now.Sub(l.report.waitingSince) < lastResortDelay {
+		return ""
+	}
+	return "; if a majority is lost for good, run `oncelog cluster detach` on the node with the longest log"
+}
 
 // absences lists the members that cannot vote now, and why.
 func (l *loop) absences(members peer.Members) string {
@@ -228,8 +246,10 @@ func (l *loop) absences(members peer.Members) string {
 			if m.Voter && m.Replica != l.state.Replica {
 				reasons = append(reasons, "this node has lost its state, and has no vote until a leader replaces it")
 			}
-		} else if l.replicaOf(m) == nil {
+		} else if g := l.replicaOf(m); g == nil {
 			reasons = append(reasons, l.absence(m))
+		} else if g.State == StateCopying {
+			reasons = append(reasons, fmt.Sprintf("node %d at %s: it copies the store", m.Node, m.Address))
 		}
 	}
 	if len(reasons) == 0 {

@@ -3,7 +3,9 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
+	"time"
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
@@ -32,7 +34,16 @@ type proposal struct {
 	term  *term
 	data  []byte
 	share *raftlog.Share
+	since time.Time
 }
+
+// How long a proposal may wait while a majority answers heartbeats.
+const (
+	commitTimeout = 10 * time.Second
+	// copyCommitTimeout applies while a voter copies. The majority may need that voter, whose copy may
+	// need this store, which sends none before its proposal is committed. As a follower's it does.
+	copyCommitTimeout = time.Second
+)
 
 func (t *term) Buffer(size int) []byte { return bufpool.Get(size + raftlog.SumBytes).B[:0] }
 
@@ -93,8 +104,20 @@ func (l *loop) propose(p *proposal) error {
 		return nil
 	}
 	_, last := l.log.Bounds()
-	p.index, l.proposal = last.Index+1, p
+	p.index, p.since, l.proposal = last.Index+1, l.now, p
 	return l.drain()
+}
+
+// endStalledTerm deposes the store if its proposal has waited too long. The node stays Raft's leader,
+// and promotes its store again once the entry is committed.
+func (l *loop) endStalledTerm() {
+	if l.proposal == nil {
+		return
+	}
+	copies := slices.ContainsFunc(l.Status().Members, func(m MemberStatus) bool { return m.Voter && m.State == StateCopying })
+	if waited := l.now.Sub(l.proposal.since); waited > commitTimeout || copies && waited > copyCommitTimeout {
+		l.endTerm()
+	}
 }
 
 // attachProposal puts the data of a proposal into its entry, which the messages share. Raft would

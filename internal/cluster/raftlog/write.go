@@ -12,7 +12,7 @@ import (
 var padding [blockBytes]byte
 
 // Append makes entries durable, and replaces those from the first one's index on. The log becomes
-// a user of the share of each entry that has one. After ErrNoRoom the log is unchanged.
+// a user of the share of each entry that has one. After ErrNoRoom those may be gone, but none is added.
 func (l *Log) Append(entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progress) error {
 	prev := ID{Index: entries[0].GetIndex() - 1}
 	var known bool
@@ -63,7 +63,7 @@ func (r record) slot(pos int64) slot {
 }
 
 // Mark stores the progress, and proves that the last entries were written whole: if they rot, Load
-// reports damage. It does nothing if both are done. After ErrNoRoom the log is unchanged.
+// reports damage. It does nothing if both are done.
 func (l *Log) Mark(p Progress) error {
 	if l.marked && p == l.progress {
 		return nil
@@ -75,8 +75,9 @@ func (l *Log) Mark(p Progress) error {
 	l.records = slices.Grow(l.records[:0], recordBytes)[:recordBytes]
 	record{flags: flagFirst | flagLast | flagMark, id: l.last, progress: p}.put(l.records, f.salt)
 	l.vectors = append(l.vectors, l.records)
-	l.marked = true
-	return l.write(f, recordBytes, p)
+	err = l.write(f, recordBytes, p)
+	l.marked = err == nil
+	return err
 }
 
 // write writes and syncs the vectors, which have size bytes. Whole pages need not be read first.
@@ -91,7 +92,7 @@ func (l *Log) write(f *file, size int64, p Progress) error {
 	if err == nil {
 		f.end, l.progress = f.end+roundUp(size), p
 	}
-	return err
+	return noRoom(err) // where blocks are copied on write. The next write covers the same pages
 }
 
 // room returns the file for a write of size bytes that follows an entry.

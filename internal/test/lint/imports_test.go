@@ -76,6 +76,7 @@ var allowedImports = map[string][]string{
 	"internal/test/access":          {"*"},
 	"internal/test/demo":            {"", "internal/test/pipeline"},
 	"internal/test/kill":            {},
+	"internal/test/clustersim":      {},
 	"internal/test/kafkadir":        {},
 	"internal/test/releases":        {},
 	"internal/test/store":           {},

@@ -1,0 +1,17 @@
+// Package clustersim runs whole clusters in memory, on one thread and a simulated clock, so that a
+// seed reproduces a history.
+//
+// The nodes are the real ones, with real stores. Messages are lost, late, doubled and changed; links
+// are cut; processes are killed and paused; machines lose power; disks are wiped, full or get flipped
+// bits; members are added and removed. Meanwhile clients append, run transactions, commit offsets,
+// read and change topics, and repeat what got no answer.
+//
+// After every step of a node, what its store shows is compared with a ledger of all that any node has
+// ever shown. That holds the four rules of package replica: a byte that was never committed, or was
+// applied twice, contradicts the ledger. Also, a store leads in one term, and a term has one node. At
+// the end the faults stop: the clients must finish, all members must be in sync and equal, and have
+// exactly what was acknowledged.
+//
+// The other tests here play single situations: those in which other systems have lost data, and the
+// tasks and mistakes of an operator.
+package clustersim

@@ -1,0 +1,175 @@
+package clustersim
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/cluster/peer"
+)
+
+// weather is the chance of each fault of a message.
+type weather struct{ lost, doubled, late, flipped float64 }
+
+// link is one direction between two addresses.
+type link struct{ from, to string }
+
+var (
+	errRefused = errors.New("connection refused")
+	errTimeout = errors.New("no answer in time")
+	errReset   = errors.New("connection reset")
+)
+
+// carry calls arrive with the process at an address, after the latency of the link. It waits for a
+// paused one.
+func (w *world) carry(from *process, to string, delay time.Duration, arrive func(*process)) {
+	if from.dead || w.cut[link{from.address, to}] {
+		return
+	}
+	delay += time.Duration(50+w.rng.IntN(500)) * time.Microsecond
+	w.after(delay, func() {
+		if p := w.listening[to]; p != nil {
+			p.handle(func() { arrive(p) })
+		}
+	})
+}
+
+func (p *process) handle(do func()) {
+	if p.paused {
+		p.missed = append(p.missed, do)
+	} else if !p.dead {
+		do()
+	}
+}
+
+// The methods of peer.Transport follow.
+
+func (p *process) Start(r peer.Receiver) { p.receiver, p.w.listening[p.address] = r, p }
+
+func (p *process) Forget(string) {}
+
+func (p *process) Send(address string, _ peer.Channel, m peer.Outgoing) bool {
+	w := p.w
+	deliver := func(delay time.Duration, message []byte) {
+		flipped := w.chance(w.weather.flipped)
+		w.carry(p, address, delay, func(to *process) {
+			b := bufpool.Get(len(message))
+			if copy(b.B, message); flipped {
+				b.B[w.rng.IntN(len(b.B))] ^= 1 << w.rng.IntN(8)
+			}
+			if err := to.receiver.Receive(b); (err != nil) != flipped && to.node.Status().Founding == p.node.Status().Founding {
+				w.fail("node %d, message with a flipped bit %v: %v", to.number, flipped, err)
+			}
+		})
+	}
+	// The bytes are taken a little later, as from a queue.
+	w.after(time.Duration(w.rng.IntN(200))*time.Microsecond, func() {
+		message := bytes.Join(m.Parts, nil)
+		if m.Done != nil {
+			m.Done()
+		}
+		if w.drops != nil && w.drops(p, address, message) || w.chance(w.weather.lost) {
+			return
+		}
+		for again := true; again; again = w.chance(w.weather.doubled) {
+			var delay time.Duration
+			if w.chance(w.weather.late) {
+				delay = w.duration(3 * time.Second)
+			}
+			deliver(delay, message)
+		}
+	})
+	return w.listening[address] != nil
+}
+
+func (p *process) Greet(address string, greeting []byte) {
+	w := p.w
+	if p.greeting[address] {
+		return
+	}
+	p.greeting[address] = true
+	ended := false
+	end := func(answer []byte, err error) {
+		if !ended {
+			ended, p.greeting[address] = true, false
+			p.receiver.Answered(address, answer, err)
+		}
+	}
+	if w.listening[address] == nil && !w.dark[address] {
+		w.after(time.Millisecond, func() { p.handle(func() { end(nil, errRefused) }) })
+		return
+	}
+	w.after(peer.GreetTimeout, func() { p.handle(func() { end(nil, errTimeout) }) })
+	w.carry(p, address, 0, func(to *process) {
+		answer, err := to.receiver.Greeted(greeting)
+		w.carry(to, p.address, 0, func(back *process) {
+			if back == p {
+				end(answer, err)
+			}
+		})
+	})
+}
+
+func (p *process) Dial(_ context.Context, address string) (peer.Stream, error) {
+	w, to := p.w, p.w.listening[address]
+	if to == nil || p.dead || w.cut[link{p.address, address}] || w.cut[link{address, p.address}] {
+		return nil, errRefused
+	}
+	near, far := &stream{owner: p}, &stream{owner: to}
+	near.other, far.other = far, near
+	to.Go(func() {
+		if err := to.receiver.Serve(far); err != nil {
+			w.note("node %d: stream: %v", to.number, err)
+		}
+		_ = far.Close()
+	})
+	return near, nil
+}
+
+// stream is one end of a connection.
+type stream struct {
+	owner  *process
+	other  *stream
+	unread []byte
+	closed bool
+}
+
+func (s *stream) isCut() bool {
+	return s.owner.w.cut[link{s.other.owner.address, s.owner.address}]
+}
+
+func (s *stream) Read(b []byte) (int, error) {
+	w := s.owner.w
+	if len(s.unread) == 0 {
+		w.sleep(200 * time.Microsecond)
+	}
+	ended := func() bool { return s.other.closed || s.other.owner.dead }
+	switch {
+	case !w.within(peer.StreamTimeout, func() bool { return s.closed || !s.isCut() && (len(s.unread) > 0 || ended()) }):
+		return 0, errTimeout
+	case s.closed:
+		return 0, io.ErrClosedPipe
+	case len(s.unread) == 0:
+		return 0, io.EOF
+	}
+	n := copy(b, s.unread)
+	s.unread = s.unread[n:]
+	return n, nil
+}
+
+func (s *stream) Write(b []byte) (int, error) {
+	if w := s.owner.w; s.closed || s.owner.dead || s.other.closed || w.chance(w.weather.lost/20) {
+		s.closed = true
+		return 0, errReset
+	}
+	s.other.unread = append(s.other.unread, b...)
+	return len(b), nil
+}
+
+func (s *stream) Close() error {
+	s.closed = true
+	return nil
+}
