@@ -45,6 +45,9 @@ func (c cleaning) State() (cleaner.State, error) {
 	if len(s.Segments) == 0 { // a read-only log before its recovery
 		s.Segments = []*segment.Segment{segment.OpenSealed(l.env, segment.SegmentFiles{Base: f.LogEnd})}
 	}
+	if f.LastStable <= f.LogStart { // a transaction that began below the log start may be ongoing
+		s.Stable = min(s.Stable, s.Segments[0].Base)
+	}
 	return s, nil
 }
 
