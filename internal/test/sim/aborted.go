@@ -9,6 +9,9 @@ import (
 // where. It may name the first batch that is left of the transaction, or omit a transaction
 // without any batches left.
 func (p *partition) equalAborted(found []index.AbortedTxn, from, upper, start int64) bool {
+	if len(p.passes) > 0 {
+		return p.hidesAborted(found, max(from, start), upper)
+	}
 	for _, want := range p.state.aborted(from, upper) {
 		left, any := p.firstRemaining(want.ProducerID, want.First, want.Last, start)
 		if len(found) == 0 || found[0].Last != want.Last || found[0].ProducerID != want.ProducerID {

@@ -39,6 +39,8 @@ func (h *history) entry(p *partition, o batch.BuilderOptions, n int) entry {
 	o.LeaderEpoch = batch.None
 	if h.chance(0.05) {
 		o.Codec = batch.CodecSnappy
+	} else if h.setup.compacting {
+		o.Codec = h.codec()
 	}
 	size := h.rng.IntN(60)
 	if h.chance(0.15) {
@@ -61,7 +63,11 @@ func (h *history) batchOf(p *partition, o batch.BuilderOptions, n, size int, at 
 			t = at[i]
 		}
 		times = append(times, t)
-		h.build.Add(t, fmt.Appendf(nil, "%d", i), fmt.Appendf(nil, "%d %s", h.id, strings.Repeat("x", size)))
+		key, value := fmt.Appendf(nil, "%d", i), fmt.Appendf(nil, "%d %s", h.id, strings.Repeat("x", size))
+		if h.setup.compacting {
+			key, value = h.keyed(value)
+		}
+		h.build.Add(t, key, value)
 	}
 	b, err := h.build.Finish()
 	if err != nil {
@@ -195,6 +201,8 @@ func (h *history) marker(p *partition, id int64, commit bool) (entry, log.Marker
 func (h *history) replicatedBatches(p *partition) (raw []byte, entries []entry) {
 	at, leader := p.end(), p.epoch()
 	seen := map[int64]bool{}
+	h.replicating = true
+	defer func() { h.replicating = false }()
 	if h.chance(0.3) {
 		leader += int32(h.rng.IntN(3))
 	}

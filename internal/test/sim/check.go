@@ -228,6 +228,10 @@ func (h *history) reconcileReopened(p *partition, l *log.Log) {
 
 // scan reads the whole log as a replica does, and compares it.
 func (h *history) scan(p *partition, l *log.Log) {
+	if len(p.passes) > 0 {
+		h.judge(p, l)
+		return
+	}
 	at := max(p.start, l.Frontiers().LogStart)
 	for at < p.end() {
 		next, ok := h.read(p, l, at, log.ReadOptions{Replica: true})
@@ -243,6 +247,9 @@ func (h *history) scan(p *partition, l *log.Log) {
 
 // read reads once and compares. It returns false if a simulated failure prevented that.
 func (h *history) read(p *partition, l *log.Log, from int64, o log.ReadOptions) (next int64, ok bool) {
+	if !h.refresh(p, l) {
+		return from, false
+	}
 	f, err := l.Read(from, o)
 	if err != nil {
 		if !h.expected(err) {
@@ -258,20 +265,19 @@ func (h *history) read(p *partition, l *log.Log, from int64, o log.ReadOptions) 
 	case o.Isolation == log.ReadCommitted:
 		bound = f.LastStable
 	}
-	i := p.index(from)
+	i := p.nextLeft(p.index(from))
 	if f.NextOffset() == from && i < len(p.log) && p.log[i].next() <= bound && from >= f.LogStart {
 		h.fail("%s returns nothing at %d, up to %d", p.tp, from, bound)
 	}
 	upper := from
 	for b := range f.Batches() {
-		if i == len(p.log) || !bytes.Equal(b, p.log[i].bytes) {
+		if i == len(p.log) || !bytes.Equal(b, p.left(&p.log[i])) {
 			h.fail("%s returns another batch at %d than was appended: %+v", p.tp, b.BaseOffset(), b.Header())
 		}
 		if b.NextOffset() > bound {
 			h.fail("%s returns offset %d, its bound is %d", p.tp, b.LastOffset(), bound)
 		}
-		upper = b.NextOffset()
-		i++
+		upper, i = b.NextOffset(), p.nextLeft(i+1)
 	}
 	if o.Isolation == log.ReadCommitted && !o.Replica && upper > from {
 		if !p.equalAborted(f.Aborted, from, upper, f.LogStart) {
@@ -286,7 +292,9 @@ func (h *history) read(p *partition, l *log.Log, from int64, o log.ReadOptions) 
 
 // checkState compares producers, aborted transactions and lookups by time with the model.
 func (h *history) checkState(p *partition, l *log.Log) {
-	h.checkProducers(p, l.Producers(), "")
+	if h.checkProducers(p, l.Producers(), ""); !h.refresh(p, l) {
+		return
+	}
 	if found, err := l.Aborted(p.start, p.end()); err != nil {
 		if !h.expected(err) {
 			h.fail("%s: aborted transactions: %v", p.tp, err)
@@ -301,8 +309,16 @@ func (h *history) checkState(p *partition, l *log.Log) {
 // checkProducers compares the producer state with the model.
 func (h *history) checkProducers(p *partition, found []producerstate.Info, how string) {
 	slices.SortFunc(found, func(a, b producerstate.Info) int { return cmp.Compare(a.Producer.ID, b.Producer.ID) })
-	if len(found) != len(p.state.producers) {
-		h.fail("%s%s knows %d producers, the model %d", p.tp, how, len(found), len(p.state.producers))
+	known := len(p.state.producers)
+	if len(p.passes) > 0 && how == rebuilt { // as in Kafka, a marker that lost its record names no producer
+		for id, s := range p.state.producers {
+			if len(s.batches) == 0 {
+				known, found = known-1, slices.DeleteFunc(found, func(i producerstate.Info) bool { return i.Producer.ID == id })
+			}
+		}
+	}
+	if len(found) != known {
+		h.fail("%s%s knows %d producers, the model %d", p.tp, how, len(found), known)
 	}
 	for _, i := range found {
 		s := p.state.producers[i.Producer.ID]
@@ -326,6 +342,10 @@ func (h *history) checkProducers(p *partition, found []producerstate.Info, how s
 				sure++
 			}
 		}
+		if len(p.passes) > 0 && how == rebuilt { // the cleaner keeps one batch of a producer, which has the rest
+			want.CoordinatorEpoch, want.LastTimestamp = i.CoordinatorEpoch, i.LastTimestamp
+			sure = min(sure, 1)
+		}
 		if i != want || i.Batches > len(s.batches) || i.Batches < sure {
 			h.fail("%s%s knows of producer %d: %+v, the model: %+v, %d to %d batches", p.tp, how, i.Producer.ID, i, want, sure, len(s.batches))
 		}
@@ -334,6 +354,9 @@ func (h *history) checkProducers(p *partition, found []producerstate.Info, how s
 
 // checkTimes compares lookups by timestamp with the model.
 func (h *history) checkTimes(p *partition, l *log.Log) {
+	if !h.refresh(p, l) {
+		return
+	}
 	f := l.Frontiers()
 	for _, isolation := range []log.Isolation{log.ReadUncommitted, log.ReadCommitted} {
 		bound := f.HighWatermark

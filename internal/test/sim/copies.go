@@ -120,7 +120,10 @@ func (h *history) compareCopy(p *partition, l *log.Log) {
 	}
 	then := newPartition(p.tp, p.config, p.replicated)
 	then.log, then.start = slices.Clone(p.log[:p.index(f.LogEnd)]), f.LogStart
-	then.refold()
+	if then.refold(); p.cleaning {
+		h.notePass(p, h.log(p))
+	}
+	then.passes = slices.Clone(p.passes)
 	if stable := then.lastStable(f.LogStart, f.HighWatermark); f.LastStable != stable {
 		h.fail("%s has %+v in the copy, and the last stable offset should be %d", p.tp, f, stable)
 	}

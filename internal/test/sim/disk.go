@@ -35,6 +35,11 @@ type disk struct {
 	// broken is the directory whose segments cannot be written, or "".
 	broken string
 
+	// swapSyncs, if not 0, is the sync of a directory at which the process dies, counted from when
+	// the cleaner renames its first file and swapping is set.
+	swapSyncs int
+	swapping  bool
+
 	headers int64 // writes of the journal's header
 }
 
@@ -83,6 +88,13 @@ func (d *disk) before(op faultfs.Op) error {
 		return err
 	}
 	d.countJournal(op)
+	if op.Kind == faultfs.SyncDir && d.swapping {
+		if d.swapSyncs--; d.swapSyncs == 0 {
+			d.Die(op)
+			return rig.ErrCrashed
+		}
+	}
+	d.swapping = d.swapping || d.swapSyncs > 0 && op.Kind == faultfs.Rename && strings.HasSuffix(op.Name, ".cleaned")
 	return nil
 }
 
@@ -115,4 +127,9 @@ func (d *disk) disarm() bool {
 }
 
 // afterLoss returns the file system as the next life finds it.
-func (d *disk) afterLoss(l loss) *vfs.Mem { return d.AfterCrash(l == lossPower, false) }
+func (d *disk) afterLoss(l loss) *vfs.Mem {
+	if l == lossPower && d.swapping { // the order of renames and removals matters most there
+		return d.Mem.CrashClone(vfs.CrashOptions{Rand: d.rng, KeepUnsynced: 0.5, Dirs: vfs.DirOrderSubset})
+	}
+	return d.AfterCrash(l == lossPower, false)
+}

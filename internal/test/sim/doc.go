@@ -48,7 +48,10 @@
 //   - a clean close leaves no file of unfinished work, and log.Verify finds no damage;
 //   - a copy of the store that is made during appends has the state that readers saw at a
 //     single moment, over all partitions. Later crashes and changes of the original do not
-//     affect it. A failed copy leaves nothing.
+//     affect it. A failed copy leaves nothing;
+//   - in a quarter of the histories with a store the cleaner runs, beside other operations, failures
+//     and crashes. Then the log is one that Kafka's rules allow (package cleanmodel), a whole pass
+//     leaves nothing that they remove, and a missing segment is still damage.
 //
 // Another test runs a script of all writing operations with the n-th file operation failing,
 // for n = 0, 1, 2 … until the script completes without a failure.

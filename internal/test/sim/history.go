@@ -32,6 +32,8 @@ type Counts struct {
 	Broken                    int64 // partitions that could not be written
 	Foreign, ForeignDetected  int64 // logs that another program wrote to; those of them that were detected
 	Copies                    int64 // of the store, during use
+	Compactions, InCleaner    int64 // whole passes of the cleaner; crashes during one
+	Removed                   int64 // records, by those passes
 }
 
 func (c *Counts) add(o Counts) {
@@ -55,6 +57,9 @@ func (c *Counts) add(o Counts) {
 	c.Foreign += o.Foreign
 	c.ForeignDetected += o.ForeignDetected
 	c.Copies += o.Copies
+	c.Compactions += o.Compactions
+	c.InCleaner += o.InCleaner
+	c.Removed += o.Removed
 }
 
 // topicModel is what the model knows of a topic.
@@ -97,6 +102,8 @@ type history struct {
 	bare     bool
 	full     bool // the disk is full
 	died     bool // the last life ended by a crash
+	// replicating says that the batches being drawn come from a leader.
+	replicating bool
 
 	base int // number of operations on earlier disks
 	view heldView
@@ -110,7 +117,9 @@ func newHistory(seed uint64, keep bool) *history {
 	mem := vfs.NewMem()
 	mem.SetWindows()
 	h.disk = h.newDisk(mem)
-	h.use(drawSetup(h.rng))
+	s := drawSetup(h.rng)
+	s.compacting, s.cleaner = !s.bare && seed%compactingOneIn == 0, cleanerOptions(seed)
+	h.use(s)
 	return h
 }
 
@@ -174,6 +183,9 @@ func (h *history) topicConfig() catalog.TopicConfig {
 	}
 	if h.chance(0.2) {
 		c.Cleanup |= catalog.CleanupCompact
+	}
+	if h.setup.compacting {
+		h.compactedConfig(&c)
 	}
 	return c
 }

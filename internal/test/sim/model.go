@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/test/cleanmodel"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -18,6 +19,8 @@ type entry struct {
 	times  []int64 // timestamps of its records, in ms
 	size   int     // approximate size of each value
 	when   moment
+
+	decoded *cleanmodel.Batch // bytes; nil until it is needed
 }
 
 func (e *entry) next() int64 { return e.header.NextOffset() }
@@ -41,6 +44,7 @@ type partition struct {
 	// ones. state is the result of replaying it.
 	log   []entry
 	state *fold
+	compacted
 	// epochs has the leader epochs, as if the log began at 0.
 	epochs []epoch
 	// awaited is the epoch that the store began at the last opening, or 0; given is the greatest
@@ -172,7 +176,7 @@ func (p *partition) atTime(ms, start, bound int64) log.TimeOffset {
 	for i := p.index(start); i < len(p.log); i++ {
 		for j, t := range p.log[i].times {
 			offset := p.log[i].header.BaseOffset + int64(j)
-			if offset < start || t < ms {
+			if offset < start || t < ms || !p.has(&p.log[i], offset) {
 				continue
 			}
 			if offset >= bound {
@@ -189,7 +193,7 @@ func (p *partition) youngest(start, bound int64) log.TimeOffset {
 	best := log.TimeOffset{Timestamp: -1, Offset: -1}
 	for i := p.index(start); i < len(p.log); i++ {
 		for j, t := range p.log[i].times {
-			if offset := p.log[i].header.BaseOffset + int64(j); offset >= start && t > best.Timestamp {
+			if offset := p.log[i].header.BaseOffset + int64(j); offset >= start && t > best.Timestamp && p.has(&p.log[i], offset) {
 				best = log.TimeOffset{Timestamp: t, Offset: offset}
 			}
 		}

@@ -3,6 +3,7 @@
 package sim
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -35,15 +36,28 @@ var plantedSetups = map[plant.Bug]func(s *setup) bool{
 	plant.AcknowledgedBefore: nil,
 }
 
+// plantedHarms has what must be reported of a bug that could be noticed by a lesser harm.
+var plantedHarms = map[plant.Bug]string{
+	plant.AbortedSupersedes:    "is lost",
+	plant.TombstoneEarly:       "gone too early",
+	plant.MarkerBeforeData:     "before its data",
+	plant.LastBatchDropped:     "the last sequence",
+	plant.CleanedGapRefused:    "is damaged",
+	plant.LostSegmentCompacted: "not reported as damage",
+}
+
 // TestPlanted checks that the model finds each seeded bug, and that the same histories pass
 // without it.
 func TestPlanted(t *testing.T) {
 	defer plant.Set(plant.None)
-	for _, bug := range plant.All {
+	for _, bug := range slices.Concat(plant.All, plant.Cleaning) {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
 			plant.Set(bug)
 			begin := time.Now()
-			counts, v := plantedRun(plantedSetups[bug])
+			fits := plantedSetups[bug]
+			counts, v := plantedRun(func(s *setup) bool {
+				return s.compacting == slices.Contains(plant.Cleaning, bug) && (fits == nil || fits(s))
+			}, plantedHarms[bug])
 			took := time.Since(begin).Round(time.Millisecond)
 			if v == nil {
 				t.Fatalf("not found in %d histories, %s", counts.Histories, took)
@@ -62,15 +76,15 @@ func TestPlanted(t *testing.T) {
 	}
 }
 
-// plantedRun runs seeds 1, 2, 3 … whose setups fit.
-func plantedRun(fits func(*setup) bool) (Counts, *rig.Violation) {
+// plantedRun runs seeds 1, 2, 3 … whose setups fit, until one reports the harm.
+func plantedRun(fits func(*setup) bool, harm string) (Counts, *rig.Violation) {
 	seed, n := uint64(0), 0
 	return runner.RunAll(func() (uint64, bool) {
-		for seed++; fits != nil && !fits(&newHistory(seed, false).setup); seed++ {
+		for seed++; !fits(&newHistory(seed, false).setup); seed++ {
 		}
 		n++
 		return seed, n <= plantedHistories
-	}, "")
+	}, harm)
 }
 
 func firstLine(s string) string {

@@ -13,7 +13,7 @@ import (
 // readOnly returns the options to read a partition in a copy of the directory.
 func (h *history) readOnly(mem *vfs.Mem, p *partition) log.Options {
 	return log.Options{
-		FS: mem, Dir: filepath.Join(dir, p.tp.String()), Partition: p.tp, Config: p.config, OwnOnly: true,
+		FS: mem, Dir: filepath.Join(dir, p.tp.String()), Partition: p.tp, Config: p.config, OwnOnly: len(p.passes) == 0,
 		ReadOnly: true, Now: h.clock, Clean: true,
 		Points: log.Points{RecoveryPoint: p.end(), LogStart: p.start, HighWatermark: p.end()},
 	}
@@ -33,12 +33,17 @@ func (h *history) inspect() {
 				h.fail("%s: verify finds %+v", p.tp, f)
 			}
 		}
-		if !p.config.Compact { // otherwise a misplaced batch can look like a gap of compaction
+		if h.setup.compacting {
+			h.loseSegment(mem.KillClone(), p)
+		} else if !p.config.Compact { // otherwise a misplaced batch can look like a gap of compaction
 			h.damage(mem.KillClone(), p)
 		}
 		h.rebuild(mem, p)
 	}
 }
+
+// rebuilt describes a log that rebuild opened.
+const rebuilt = ", rebuilt from its batches alone,"
 
 // rebuild opens a log without the files that can be rebuilt from it.
 func (h *history) rebuild(mem *vfs.Mem, p *partition) {
@@ -63,7 +68,7 @@ func (h *history) rebuild(mem *vfs.Mem, p *partition) {
 		h.fail("%s does not open without indexes and snapshots: %v", p.tp, err)
 	}
 	h.scan(p, l)
-	h.checkProducers(p, l.Producers(), ", rebuilt from its batches alone,")
+	h.checkProducers(p, l.Producers(), rebuilt)
 	h.checkTimes(p, l)
 	if found, err := l.Aborted(p.start, p.end()); err != nil || p.start < p.end() && !p.equalAborted(found, p.start, p.end(), p.start) {
 		h.fail("%s, rebuilt from its batches alone, has aborted transactions %+v (%v), the model %+v", p.tp, found, err, p.state.aborted(p.start, p.end()))

@@ -71,7 +71,9 @@ func (h *history) life(last bool) {
 			h.step()
 		}
 		if last && !h.dead() {
-			h.quiesce()
+			if h.quiesce(); h.setup.compacting {
+				h.compactAll()
+			}
 		}
 		h.disk.DuringSync = nil
 	} else if h.dead() {

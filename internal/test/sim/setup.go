@@ -3,6 +3,7 @@ package sim
 import (
 	"math/rand/v2"
 
+	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
@@ -11,8 +12,10 @@ type setup struct {
 	bare       bool // replicated logs alone, without a store
 	direct     bool // appends are written directly into the segments
 	replicated bool // the high watermark is set from outside
+	compacting bool // all topics are compacted, and the cleaner runs
 
 	memory, journal, tail int64 // bytes
+	cleaner               cleaner.Options
 }
 
 // journaled reports whether appends at level fsync go through the commit journal.

@@ -54,7 +54,7 @@ func storeOpener(s setup) opener {
 	return func(fsys vfs.FS, now func() time.Time) (system, error) {
 		c, err := catalog.Open(catalog.Options{
 			Dir: dir, Log: log.Options{FS: fsys, Now: now, Files: segment.NewFiles(3, 2).WithWindows(windows), Replicated: s.replicated}, Manual: true,
-			Direct: s.direct, MemoryBytes: s.memory, JournalBytes: s.journal, TailBytes: s.tail,
+			Direct: s.direct, MemoryBytes: s.memory, JournalBytes: s.journal, TailBytes: s.tail, Compaction: s.cleaner,
 		})
 		if err != nil {
 			return nil, err

@@ -133,6 +133,10 @@ func (h *history) alterTopic(t *topicModel) {
 	t.pending = &catalog.TopicConfig{}
 	*t.pending = t.config
 	t.pending.Durability = next.Durability
+	if h.setup.compacting {
+		next.Cleanup ^= catalog.CleanupCompact
+		t.pending.Cleanup = next.Cleanup
+	}
 	err := h.sys.alter(t.name, next)
 	h.tracef("alter topic %s to %s: %v", t.name, next.Durability, err)
 	if h.dead() {
@@ -152,7 +156,7 @@ func (h *history) alterTopic(t *topicModel) {
 		}
 	}
 	if err == nil {
-		t.config.Durability, t.pending = next.Durability, nil
+		t.config, t.pending = *t.pending, nil
 	}
 	h.observeAll()
 }

@@ -119,6 +119,8 @@ func (h *history) act() {
 
 func (h *history) actOn(p *partition, l *log.Log) {
 	switch k := h.rng.IntN(60); {
+	case h.setup.compacting && h.chance(0.1):
+		h.compact(p, l)
 	case k < 40:
 		h.appendAny(p, l)
 	case k < 44:
