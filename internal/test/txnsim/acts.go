@@ -17,6 +17,8 @@ func (h *history) act() {
 	c := h.clients[1+h.rng.IntN(len(h.clients)-1)]
 	h.acting = c
 	switch n := h.rng.IntN(100); {
+	case h.isCompacted(compactedTopic) && h.chance(0.08):
+		h.untilDead(h.compact)
 	case n < 3:
 		h.check()
 	case n < 5:
@@ -135,7 +137,7 @@ func (h *history) build(t *transaction, tp oncelog.TopicPartition) (b batch.Batc
 	w.Reset(nil, batch.BuilderOptions{Producer: t.identity, BaseSequence: t.client.sequence[tp], LeaderEpoch: batch.None, Transactional: true})
 	for i := range 1 + h.rng.IntN(2) {
 		value := fmt.Sprintf("%d.%d", t.serial, len(t.sent)+i)
-		w.Add(h.now, nil, []byte(value))
+		w.Add(h.now, h.key(tp), []byte(value))
 		values = append(values, value)
 	}
 	b, err := w.Finish()

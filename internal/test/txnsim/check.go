@@ -1,7 +1,6 @@
 package txnsim
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -11,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -89,31 +87,29 @@ type pending struct {
 }
 
 // committedByMarkers reads the batches of a log. It returns the committed values, and those of
-// them that are below the last stable offset.
+// them that are below the last stable offset and that the cleaner has not removed.
 func (h *history) committedByMarkers(l *log.Log) (values, stable []string) {
 	f := l.Frontiers()
-	open, all := map[int64][]pending{}, []pending(nil)
-	for offset := f.LogStart; offset < f.HighWatermark; {
-		got, err := l.Read(offset, log.ReadOptions{})
-		if err != nil {
-			h.fail("%s: read at %d: %v", l.Partition(), offset, err)
+	open, all, there := map[int64][]pending{}, []pending(nil), map[int64]bool{}
+	written, left := h.batches(l)
+	for _, b := range left {
+		for _, r := range b.Records {
+			there[r.Offset] = true
 		}
-		for b := range got.Batches() {
-			offset = b.NextOffset()
-			m, isMarker, err := batch.ReadMarker(b)
-			if err != nil {
-				h.fail("%s: marker at %d: %v", l.Partition(), b.BaseOffset(), err)
+	}
+	for _, b := range written {
+		switch id := b.Producer.ID; {
+		case b.BaseOffset >= f.HighWatermark:
+		case b.Marker != nil:
+			if b.Marker.Commit {
+				all = append(all, open[id]...)
 			}
-			if id := b.ProducerID(); isMarker {
-				if m.Commit {
-					all = append(all, open[id]...)
-				}
-				delete(open, id)
-			} else {
-				open[id] = append(open[id], h.records(b)...)
+			delete(open, id)
+		default:
+			for _, r := range b.Records {
+				open[id] = append(open[id], pending{r.Offset, r.Value})
 			}
 		}
-		got.Close()
 	}
 	for _, p := range open {
 		if p[0].offset < f.LastStable {
@@ -122,24 +118,11 @@ func (h *history) committedByMarkers(l *log.Log) (values, stable []string) {
 	}
 	slices.SortFunc(all, func(a, b pending) int { return cmp.Compare(a.offset, b.offset) })
 	for _, p := range all {
-		if values = append(values, p.value); p.offset < f.LastStable {
+		if values = append(values, p.value); p.offset < f.LastStable && there[p.offset] {
 			stable = append(stable, p.value)
 		}
 	}
 	return values, stable
-}
-
-func (h *history) records(b batch.Batch) (all []pending) {
-	var r batch.Records
-	defer r.Close()
-	r.Reset(b)
-	for r.Next() {
-		all = append(all, pending{r.Record().Offset, string(bytes.Clone(r.Record().Value))})
-	}
-	if err := r.Err(); err != nil {
-		h.fail("records: %v", err)
-	}
-	return all
 }
 
 func (h *history) read(tp oncelog.TopicPartition) (values []string) {

@@ -39,6 +39,7 @@
 //   - the last stable offset is not above the first record of an ongoing transaction, and at
 //     the end of a history it is the log end;
 //   - a reader returns what the markers in the log say;
+//   - where the cleaner runs, it leaves what Kafka's rules allow (package cleanmodel);
 //   - a late request changes nothing: none of its batches is appended, and an end is answered
 //     only if its transaction ended that way;
 //   - no client is refused without a reason, so the first new producer of an id commits;

@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/cleanmodel"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -21,6 +22,7 @@ type Counts struct {
 	Trimmed                                            int64 // internal partitions whose oldest records were trimmed
 	Steps, WithoutLog                                  int64 // of the clock; openings without the transaction log
 	LevelChanges, ReadOnly, Torn                       int64 // of topics and the store; openings; commits of which a part is left
+	Removed                                            int64 // records, by the cleaner
 }
 
 func (c *Counts) add(d Counts) {
@@ -40,6 +42,7 @@ func (c *Counts) add(d Counts) {
 	c.LevelChanges += d.LevelChanges
 	c.ReadOnly += d.ReadOnly
 	c.Torn += d.Torn
+	c.Removed += d.Removed
 }
 
 // history is the state of one history.
@@ -68,6 +71,8 @@ type history struct {
 	// power fails often.
 	outages bool
 	mortal  bool // this life may end in a crash
+
+	compacted cleanmodel.History // of the last partition
 }
 
 // Run runs the history of a seed. With keep, a violation has a trace of what happened.
@@ -121,7 +126,7 @@ func (h *history) setUp() {
 	h.identities = map[batch.Producer]bool{}
 	h.options = oncelog.Options{
 		Manual: true, SegmentBytes: 64 << 10, Now: func() time.Time { return time.UnixMilli(h.now) },
-		OffsetsRetention: 1 << 62, ProducerExpiration: expiration,
+		OffsetsRetention: 1 << 62, ProducerExpiration: expiration, Compaction: oncelog.CompactionOptions{Disabled: true, MapBytes: 1 << 10},
 		Transactions: oncelog.TransactionOptions{Expiration: expiration, Events: func(e txn.Event) {
 			h.tracef("  event: %v, %s %v %v", e.Kind, e.TransactionalID, e.Partition, e.Err)
 		}},
@@ -228,7 +233,7 @@ func (h *history) open() bool {
 				n++
 			}
 		}
-		if err := h.store.CreateTopic(h.ctx, name, oncelog.TopicConfig{Partitions: n, Durability: h.levels[name]}); err != nil && !h.disk.Dead {
+		if err := h.store.CreateTopic(h.ctx, name, h.topicConfig(name, n, h.levels[name])); err != nil && !h.disk.Dead {
 			h.fail("create %s: %v", name, err)
 		}
 	}

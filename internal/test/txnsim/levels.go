@@ -92,7 +92,7 @@ func (h *history) everyPartition() (all []oncelog.TopicPartition) {
 func (h *history) changeLevel() {
 	name, level := topics[h.rng.IntN(len(topics))], h.drawLevel()
 	h.warm = false // its appends wait meanwhile, and the next ones may have to create a file
-	err := h.store.AlterTopic(h.ctx, name, oncelog.TopicConfig{Durability: level})
+	err := h.store.AlterTopic(h.ctx, name, h.topicConfig(name, 0, level))
 	h.tracef("level of %s: %v, %v", name, level, err)
 	if h.disk.Dead {
 		return // the next opening shows the level

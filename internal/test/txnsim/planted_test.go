@@ -4,6 +4,7 @@ package txnsim
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -17,11 +18,14 @@ const plantedHistories = 20_000
 // harms has what must be reported of a bug that does lesser harm too.
 var harms = map[plant.Bug]string{plant.SweepLate: "hangs", plant.CommitBlind: "is not committed"}
 
+// cleaning has the bugs of the cleaner that concern transactions.
+var cleaning = []plant.Bug{plant.AbortedSupersedes, plant.MarkerBeforeData, plant.LastBatchDropped}
+
 // TestPlanted checks that the model finds each seeded bug, and that the same history passes
 // without it.
 func TestPlanted(t *testing.T) {
 	defer plant.Set(plant.None)
-	for _, bug := range plant.Transactional {
+	for _, bug := range slices.Concat(plant.Transactional, cleaning) {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
 			plant.Set(bug)
 			begin, n, seeds := time.Now(), 0, rand.New(rand.NewPCG(3, 5))
