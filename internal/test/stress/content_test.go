@@ -31,7 +31,7 @@ func (r *run) check() {
 			errs = errors.Join(errs, r.checkPartition(store, oncelog.TopicPartition{Topic: t.name, Index: int32(i)}))
 		}
 	}
-	errs = errors.Join(errs, r.checkTransactions(store), r.checkSent(store), store.Close(context.Background()))
+	errs = errors.Join(errs, r.checkTransactions(store), r.checkSent(store), r.checkTable(store), store.Close(context.Background()))
 	if errs != nil {
 		r.fail(errs)
 	}

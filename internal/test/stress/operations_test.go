@@ -29,6 +29,8 @@ func (r *run) operations(store *oncelog.Store) map[string]func() error {
 		"topics":          func() error { return shortLived(store) },
 		"groups":          func() error { return groups(store) },
 		"snapshot":        func() error { return r.snapshot(store) },
+		"update table":    func() error { return r.updater.step(store) },
+		"compact":         func() error { return compact(store) },
 	}
 	for _, a := range r.transactors {
 		all[a.id] = func() error { return a.step(store) }

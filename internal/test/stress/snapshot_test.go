@@ -49,6 +49,9 @@ func (r *run) checkCopy(store *oncelog.Store) error {
 	if err := store.Sync(ctx); err != nil {
 		return err
 	}
+	if _, err := readTable(store); err != nil {
+		return err
+	}
 	partitions, newest := map[string]int{}, map[string]int64{}
 	err := read(store, oncelog.ReaderOptions{Topic: moved, Isolation: oncelog.ReadCommitted}, func(record *oncelog.Record) error {
 		id := string(record.Key)

@@ -48,6 +48,7 @@ type run struct {
 	writers     []*writer
 	producers   []*producer
 	transactors []*transactor
+	updater     updater
 
 	working sync.RWMutex           // read-locked by each operation, locked by a pause
 	failing atomic.Pointer[string] // path prefix of the log whose next write fails
@@ -65,6 +66,7 @@ func newRun(fs vfs.FS, dir string) *run {
 		mem.SetWindows()
 	}
 	r := &run{dir: dir, watch: newWatch(*limit), failed: make(chan error, 1), done: map[string]int{}}
+	r.updater.values = map[string][]string{}
 	r.fs = faultfs.New(fs, faultfs.Plan{Hook: r.hook})
 	for i := range writers {
 		r.writers = append(r.writers, newWriter(r, i))
@@ -146,6 +148,7 @@ func (r *run) open(maintenance time.Duration) *oncelog.Store {
 	o := oncelog.Options{
 		FS: r.fs, SegmentBytes: segmentBytes, MemoryBytes: 2 << 20, JournalBytes: 1 << 20, TailBytes: 256 << 10,
 		CheckpointInterval: maintenance, RetentionInterval: 50 * maintenance, CheckpointBytes: 1 << 20,
+		Compaction: oncelog.CompactionOptions{Interval: 500 * maintenance, MapBytes: 1 << 10},
 	}
 	store, err := oncelog.Open(r.dir, o)
 	if err != nil {

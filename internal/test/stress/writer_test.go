@@ -47,6 +47,9 @@ func (r *run) topics(store *oncelog.Store) error {
 			return err
 		}
 	}
+	if err := store.CreateTopic(context.Background(), table, tableConfig); !errors.Is(err, oncelog.ErrTopicExists) {
+		return err
+	}
 	return nil
 }
 
