@@ -8,10 +8,14 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 )
@@ -27,6 +31,7 @@ func TestMain(m *testing.M) {
 //	flip FILE POS          flip the lowest bit of the byte at POS
 //	cut FILE SIZE          truncate the file, or extend it with zeros
 //	hex FILE DIGITS        create a file with these bytes
+//	changelog DIR T K=V…   create a store with these records in the compacted topic T, and a topic plain
 //	broker [DIR]           start a broker, in memory without DIR, whose address is $BROKER
 //	guarded, begin, member see script_broker_test.go
 //
@@ -44,14 +49,15 @@ func TestScripts(t *testing.T) {
 		},
 		Condition: func(name string) (bool, error) { return name == "root" && os.Getuid() == 0, nil },
 		Cmds: map[string]func(ts *testscript.TestScript, neg bool, args []string){
-			"exits":   scriptExits,
-			"broker":  scriptBroker,
-			"guarded": scriptGuarded,
-			"begin":   scriptBegin,
-			"member":  scriptMember,
-			"flip":    scriptFlip,
-			"cut":     scriptCut,
-			"hex":     scriptHex,
+			"exits":     scriptExits,
+			"broker":    scriptBroker,
+			"guarded":   scriptGuarded,
+			"begin":     scriptBegin,
+			"member":    scriptMember,
+			"changelog": scriptChangelog,
+			"flip":      scriptFlip,
+			"cut":       scriptCut,
+			"hex":       scriptHex,
 		},
 	})
 }
@@ -65,6 +71,29 @@ func scriptBroker(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(err)
 	ts.Defer(func() { ts.Check(b.Close(context.Background())) })
 	ts.Setenv("BROKER", b.Addr())
+}
+
+// scriptChangelog appends a batch for each record. One without a value is a tombstone.
+func scriptChangelog(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 2 {
+		ts.Fatalf("usage: changelog DIR TOPIC KEY=VALUE...")
+	}
+	ctx := context.Background()
+	s, err := oncelog.Open(ts.MkAbs(args[0]), oncelog.Options{Direct: true})
+	ts.Check(err)
+	ts.Check(s.CreateTopic(ctx, args[1], oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+	ts.Check(s.CreateTopic(ctx, "plain", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete}))
+	for _, record := range args[2:] {
+		key, value, _ := strings.Cut(record, "=")
+		var w batch.Builder
+		w.Reset(nil, batch.Plain)
+		w.Add(time.Now().UnixMilli(), []byte(key), append([]byte(nil), value...))
+		b, err := w.Finish()
+		ts.Check(err)
+		_, err = s.Append(ctx, oncelog.TopicPartition{Topic: args[1]}, b, oncelog.AppendOptions{})
+		ts.Check(err)
+	}
+	ts.Check(s.Close(ctx))
 }
 
 func scriptExits(ts *testscript.TestScript, neg bool, args []string) {

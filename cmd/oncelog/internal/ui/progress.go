@@ -56,6 +56,15 @@ func (p *Progress) Add(name string, n int64) {
 	p.show("%.0f MiB  %.0f MiB/s  %s", float64(p.bytes)/(1<<20), rate, name)
 }
 
+// Share shows that done of total bytes of something are processed.
+func (p *Progress) Share(name string, done, total int64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.due() {
+		p.show("%3d%%  %s of %s  %s", 100*min(done, total)/max(total, 1), SizeText(done), SizeText(total), name)
+	}
+}
+
 // Step shows that n of total partitions are done.
 func (p *Progress) Step(name string, n, total int) {
 	p.mu.Lock()
