@@ -23,6 +23,7 @@ type clustered struct {
 	broker *Broker
 	member *member.Member
 	node   *node.Node
+	calls  chan struct{} // has an element for each request that is being forwarded
 	opened chan struct{} // closed when the broker can answer other nodes
 
 	view    atomic.Pointer[view]
@@ -74,7 +75,7 @@ func (b *Broker) join(dir string) error {
 	if err != nil {
 		return err
 	}
-	k := &clustered{broker: b, opened: make(chan struct{})}
+	k := &clustered{broker: b, calls: make(chan struct{}, callsMax), opened: make(chan struct{})}
 	k.news.Store(&news{unsettled: time.Now(), next: make(chan struct{})})
 	o := member.Options(*b.options.Cluster)
 	o.Store = b.options.Store

@@ -23,6 +23,15 @@ func (c *call) errAbsent(how route) *refusal {
 	return &refusal{how.elsewhere, "the cluster has no leader now: see 'oncelog cluster status'"}
 }
 
+// afterAppend returns the error for a batch that was appended, and whose wait has failed. If the
+// lead was lost, the next leader may have the batch, whatever the closed store says.
+func (c *call) afterAppend(err error) error {
+	if c.cluster != nil && !c.isLeading() {
+		return &refusal{errorcode.RequestTimedOut, "the node has lost the lead: the batch may be stored or not"}
+	}
+	return err
+}
+
 // vouch returns a response whose errors are true. A leader that was replaced, and does not know it,
 // acknowledges nothing. But it may lack a topic, a producer or a member, and clients give up after
 // such errors. So each error waits for a majority, or is replaced by the code for another node.

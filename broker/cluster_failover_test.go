@@ -43,17 +43,23 @@ func TestFailover_DeafLeader(t *testing.T) {
 	waiting := numbered(t, p, 1, "", 1)
 	requests := []kmsg.Request{waiting, waiting, numbered(t, p, 7, "", 1), commitOrders("h", 1, ""), offsetOfGroup("g"), offsetOfOrders(latest), beyond,
 		metadataOfTopic("new"), &kmsg.DescribeGroupsRequest{Groups: []string{"g"}}, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"t"}},
-		&kmsg.HeartbeatRequest{Group: "g", MemberID: "m"}, &kmsg.EndTxnRequest{Version: 5, TransactionalID: "t", ProducerID: 99}}
+		&kmsg.HeartbeatRequest{Group: "g", MemberID: "m"}, &kmsg.EndTxnRequest{Version: 5, TransactionalID: "t", ProducerID: 99},
+		&kmsg.OffsetDeleteRequest{Group: "g"}}
 	var conns []*pipeline
 	for _, req := range requests {
 		conns = append(conns, newPipeline(t, k.running[old]))
 		conns[len(conns)-1].post(req)
 	}
+	admitted := false
 	for i, req := range requests {
 		resp := responseTo[kmsg.Response](conns[i], req)
+		admitted = admitted || req == waiting && hasCode(resp, errorcode.RequestTimedOut)
 		if forwarded := routeOf(req).place == atLeader && hasCode(resp, errorcode.UnknownTopicOrPartition); !forwarded && !refusedWith(resp, passing...) {
 			t.Errorf("%s: %+v", kmsg.NameForKey(req.Key()), resp)
 		}
+	}
+	if end := atTheLeader[*kmsg.ListOffsetsResponse](k, offsetOfOrders(latest)).Topics[0].Partitions[0].Offset; end > 1 && !admitted {
+		t.Error("the batch is stored, and no answer was REQUEST_TIMED_OUT")
 	}
 	for range 2 {
 		if a := atTheLeader[*kmsg.ProduceResponse](k, waiting).Topics[0].Partitions[0]; a.ErrorCode != 0 || a.BaseOffset != 1 {

@@ -26,8 +26,10 @@ type origin struct {
 	node     int32
 }
 
-// forwardMax is how long the leader may take for a request.
-const forwardMax = 30 * time.Second
+const (
+	forwardMax = 30 * time.Second // for the leader to answer
+	callsMax   = 16               // at a time: all clients ask for Metadata at once after a fail-over
+)
 
 // origin returns the client and the node that it has asked.
 func (c *call) origin() *origin {
@@ -39,12 +41,6 @@ func (c *call) origin() *origin {
 
 // forward returns the response of the leader. It gives up when another node leads.
 func (c *call) forward(leader int32, req kmsg.Request) (kmsg.Response, error) {
-	request, err := json.Marshal(c.origin())
-	if err != nil {
-		return nil, err
-	}
-	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID)).AppendRequest(nil, req, 0)
-	request = append(append(request, '\n'), frame[4:]...)
 	ctx, cancel := context.WithTimeout(c.ctx, forwardMax)
 	defer cancel()
 	go func() { // ends with the call
@@ -59,7 +55,18 @@ func (c *call) forward(leader int32, req kmsg.Request) (kmsg.Response, error) {
 			}
 		}
 	}()
-	body, err := c.cluster.node.Call(ctx, leader, request)
+	select {
+	case c.cluster.calls <- struct{}{}:
+		defer func() { <-c.cluster.calls }()
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	request, err := json.Marshal(c.origin())
+	if err != nil {
+		return nil, err
+	}
+	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID)).AppendRequest(nil, req, 0)
+	body, err := c.cluster.node.Call(ctx, leader, append(append(request, '\n'), frame[4:]...))
 	if err != nil {
 		return nil, err
 	}

@@ -26,7 +26,8 @@ type route struct {
 	place place
 	// elsewhere is the code of a node that cannot answer. Clients try again after it.
 	elsewhere int16
-	// confirms is set for reads that must have all that was acknowledged before.
+	// confirms is set for reads that must have all that was acknowledged before, and for changes
+	// that succeed without a write if they find nothing to do.
 	confirms bool
 }
 
@@ -36,7 +37,7 @@ var (
 	toCoordinator   = route{atCoordinator, errorcode.NotCoordinator, false}
 	fromCoordinator = route{atCoordinator, errorcode.NotCoordinator, true}
 	fromEach        = route{atEach, errorcode.CoordinatorLoadInProgress, true}
-	toController    = route{atLeader, errorcode.NotController, false}
+	toController    = route{atLeader, errorcode.NotController, true}
 	fromController  = route{atLeader, errorcode.RequestTimedOut, true}
 	forMetadata     = route{atLeader, errorcode.LeaderNotAvailable, false}
 	forProducerID   = route{atLeader, errorcode.CoordinatorLoadInProgress, false}
@@ -50,15 +51,17 @@ var routes = map[kmsg.Key]route{
 	kmsg.DescribeLogDirs: ofUsers, kmsg.AlterReplicaLogDirs: ofUsers, kmsg.DescribeClientQuotas: ofUsers, kmsg.AlterClientQuotas: ofUsers,
 	kmsg.AddRaftVoter: ofUsers, kmsg.RemoveRaftVoter: ofUsers, kmsg.UpdateFeatures: ofUsers, kmsg.DescribeCluster: ofUsers,
 
-	kmsg.Produce: toPartition, kmsg.Fetch: toPartition, kmsg.DeleteRecords: toPartition, kmsg.WriteTxnMarkers: toPartition,
+	kmsg.Produce: toPartition, kmsg.Fetch: toPartition,
+	kmsg.DeleteRecords: fromPartition, kmsg.WriteTxnMarkers: fromPartition,
 	kmsg.ListOffsets: fromPartition, kmsg.OffsetForLeaderEpoch: fromPartition, kmsg.DescribeProducers: fromPartition,
 
 	kmsg.InitProducerID: toCoordinator, kmsg.AddPartitionsToTxn: toCoordinator, kmsg.AddOffsetsToTxn: toCoordinator, kmsg.EndTxn: toCoordinator,
-	kmsg.TxnOffsetCommit: toCoordinator, kmsg.OffsetCommit: toCoordinator, kmsg.OffsetDelete: toCoordinator, kmsg.DeleteGroups: toCoordinator,
+	kmsg.TxnOffsetCommit: toCoordinator, kmsg.OffsetCommit: toCoordinator,
 	kmsg.JoinGroup: toCoordinator, kmsg.SyncGroup: toCoordinator, kmsg.Heartbeat: toCoordinator, kmsg.LeaveGroup: toCoordinator,
 	kmsg.ConsumerGroupHeartbeat: toCoordinator,
 
 	kmsg.OffsetFetch: fromCoordinator, kmsg.DescribeGroups: fromCoordinator, kmsg.ConsumerGroupDescribe: fromCoordinator, kmsg.DescribeTransactions: fromCoordinator,
+	kmsg.OffsetDelete: fromCoordinator, kmsg.DeleteGroups: fromCoordinator,
 	kmsg.ListGroups: fromEach, kmsg.ListTransactions: fromEach,
 
 	kmsg.Metadata: forMetadata, kmsg.DescribeTopicPartitions: forMetadata, kmsg.FindCoordinator: {atLeader, errorcode.CoordinatorNotAvailable, false},

@@ -55,7 +55,7 @@ func produce(c *call, req *kmsg.ProduceRequest) reply {
 	return laterFor(a.positions, func(ctx context.Context) kmsg.Response {
 		for i, err := range c.store.Await(ctx, a.positions, oncelog.DurabilityDefault) {
 			if err != nil {
-				refuseBatch(a.answers[i], err, req.Version)
+				refuseBatch(a.answers[i], c.afterAppend(err), req.Version)
 			}
 		}
 		return a.ProduceResponse

@@ -117,6 +117,8 @@ func TestCluster_Life(t *testing.T) {
 	s.serve(2, flags)
 	s.serve(3, flags)
 	s.want(0, "1 more node may fail", wait+"1")
+	s.want(2, "number 2 belongs to", "serve --data DIR/twin --listen HOST:0 --node 2 --cluster 1=HOST:19191,2=HOST:19195 --cluster-key DIR/key.pem")
+	s.want(2, "address of --listen", "cluster status --server HOST:19191")
 	s.page(3, "health", "^200 ok")
 	s.page(3, "metrics", `(?s)oncelog_cluster_may_fail 1\n.*oncelog_cluster_node_in_sync\{node="1"\} 1`)
 	s.want(0, "leads", "cluster lead 3 --server HOST:19091")

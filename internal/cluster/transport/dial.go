@@ -9,15 +9,9 @@ import (
 	"syscall"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/oncelog/oncelog/internal/bufpool"
 	"github.com/oncelog/oncelog/internal/cluster/peer"
 )
-
-// unacknowledgedMax is how long the other machine may leave bytes without an acknowledgement. TCP
-// alone would wait for minutes, and send again ever more rarely after a cut link has come back.
-const unacknowledgedMax = 5 * time.Second
 
 // Dialer opens connections to nodes, also for a program that is none. It is safe for concurrent use.
 type Dialer struct {
@@ -56,9 +50,7 @@ func (d *Dialer) connect(ctx context.Context, address string, k kind) (*conn, er
 		if err := d.security.CheckAddress(resolved); err != nil || k == kindStream {
 			return err
 		}
-		return raw.Control(func(fd uintptr) { // without the option the deadlines of writes still end the wait
-			_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(unacknowledgedMax.Milliseconds()))
-		})
+		return raw.Control(limitUnacknowledged)
 	}}
 	n, err := dialer.DialContext(ctx, "tcp", address)
 	if err != nil {

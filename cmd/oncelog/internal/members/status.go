@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -33,7 +34,7 @@ func (o *operator) find(ctx context.Context) error {
 		if o.wait && ctx.Err() != nil && (last != nil || o.server != nil) { // the outcome of the last whole round
 			return last
 		}
-		if last = err; !o.wait || ctx.Err() != nil || errors.Is(err, errAlone) || err == nil && isSound(o.status) {
+		if last = err; !o.wait || ctx.Err() != nil || isAnswer(err) || err == nil && isSound(o.status) {
 			return err
 		}
 		time.Sleep(askPause)
@@ -61,7 +62,16 @@ func (o *operator) askAll(ctx context.Context) error {
 	if answered {
 		return nil
 	}
-	return fmt.Errorf("ask %s: %w", o.flags.Servers(), errors.Join(errs...))
+	if i := slices.IndexFunc(errs, isAnswer); i >= 0 {
+		return errs[i]
+	}
+	return fmt.Errorf("ask %s: %w\n--server takes the address of --listen of a node that runs, not the one in --cluster", o.flags.Servers(), errors.Join(errs...))
+}
+
+// isAnswer reports whether an error comes from a broker, so that asking again does not help.
+func isAnswer(err error) bool {
+	_, coded := errors.AsType[*kerr.Error](err)
+	return coded || errors.Is(err, errAlone)
 }
 
 func ask(ctx context.Context, server *kgo.Broker, most time.Duration) (status cluster.Status, err error) {
@@ -77,7 +87,7 @@ func ask(ctx context.Context, server *kgo.Broker, most time.Duration) (status cl
 	if err != nil {
 		return status, err
 	}
-	if err := refusal(resp.ErrorCode, resp.ErrorMessage); err != nil {
+	if err := kerr.ErrorForCode(resp.ErrorCode); err != nil {
 		return status, err
 	}
 	err = errAlone
