@@ -96,8 +96,9 @@ func (s *Store) start(ctx context.Context) (err error) {
 			s.closeTransactions()
 			return err
 		}
+	} else {
+		s.catalog.AnnounceCompaction()
 	}
-	s.catalog.AnnounceCompaction()
 	if !o.ReadOnly && !o.Manual {
 		s.background, s.stop = context.WithCancel(context.Background())
 		s.work.Go(s.keepOffsets) // ends with background

@@ -81,6 +81,7 @@ func (s *Store) configure(ctx context.Context, o KafkaOptions) error {
 	if err := s.reconfigure(ctx, c); err != nil {
 		return err
 	}
+	s.catalog.AnnounceCompaction()
 	if logger := s.options.Logger; logger != nil && !s.follows {
 		plan.Report(logger, s.catalog.Topics(), &c.defaults)
 	}

@@ -114,7 +114,7 @@ func (c *Catalog) AnnounceCompaction() {
 
 // mark records that compaction has begun, if it has.
 func (k compacting) mark() {
-	if c := k.c; !c.o.Compaction.Disabled && len(k.Targets()) > 0 {
+	if c := k.c; !c.o.Compaction.Disabled && len(k.topics()) > 0 && !c.checkpoints.HasCleanerMark() && len(k.Targets()) > 0 {
 		_ = c.checkpoints.MarkCleaner() // without it the next start announces the topics again
 	}
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -59,12 +58,11 @@ type Store interface {
 // Cleaner cleans the logs of a store. It is safe for concurrent use.
 type Cleaner struct {
 	// Set by New.
-	options         Options
-	store           Store
-	clock           *clock.Clock
-	segmentBytesMax int64
-	turns           chan struct{} // holds a value for each run
-	bandwidth       bandwidth
+	options   Options
+	store     Store
+	clock     *clock.Clock
+	turns     chan struct{} // holds a value for each run
+	bandwidth bandwidth
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
@@ -102,7 +100,7 @@ type Status struct {
 func New(s Store, ages *clock.Clock, o Options) *Cleaner {
 	o.MapBytes, o.Interval = cmp.Or(o.MapBytes, DefaultMapBytes), cmp.Or(o.Interval, DefaultInterval)
 	o.Parallelism = max(o.Parallelism, 1)
-	return &Cleaner{options: o, store: s, clock: ages, segmentBytesMax: math.MaxInt32, turns: make(chan struct{}, o.Parallelism),
+	return &Cleaner{options: o, store: s, clock: ages, turns: make(chan struct{}, o.Parallelism),
 		bandwidth: bandwidth{limit: o.BytesPerSecond}, running: map[Log]chan struct{}{}, logs: map[Log]history{}}
 }
 

@@ -10,6 +10,9 @@ import (
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
+// segmentBytesMax is the size of the largest segment: positions in it have 32 bits.
+var segmentBytesMax int64 = math.MaxInt32
+
 // groupEnd returns the end of the group that begins with the i-th of the first n segments. A group
 // has as many segments as would fit into one if nothing were removed.
 func (s *State) groupEnd(i, n int) int {
@@ -163,7 +166,7 @@ func (g *group) create(base int64) error {
 
 // write appends a batch. Horizons and other compression can make the result larger than its sources.
 func (g *group) write(b batch.Batch) error {
-	if c := g.cleaned[len(g.cleaned)-1]; c.Size() > 0 && c.Size()+int64(len(b)) > g.run.segmentBytesMax {
+	if c := g.cleaned[len(g.cleaned)-1]; c.Size() > 0 && c.Size()+int64(len(b)) > segmentBytesMax {
 		if err := g.create(c.Next()); err != nil {
 			return err
 		}

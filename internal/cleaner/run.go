@@ -30,9 +30,8 @@ type Result struct {
 type run struct {
 	Target
 	Request
-	cleaner         *Cleaner
-	ctx             context.Context
-	segmentBytesMax int64 // no replacement is larger
+	cleaner *Cleaner
+	ctx     context.Context
 
 	pace    pace
 	filter  filter
@@ -47,7 +46,7 @@ const restartsMax = 8
 // clean runs rounds until everything is clean that may be cleaned at its start. After an error the
 // result has what was done until then.
 func (c *Cleaner) clean(ctx context.Context, t Target, req Request) (Result, error) {
-	r := &run{Target: t, Request: req, cleaner: c, ctx: ctx, segmentBytesMax: c.segmentBytesMax}
+	r := &run{Target: t, Request: req, cleaner: c, ctx: ctx}
 	defer r.filter.close()
 	began := time.Now()
 	err := r.rounds()

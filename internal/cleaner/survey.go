@@ -101,16 +101,25 @@ func (c *Cleaner) isOverdue(t *Target, s *segment.Segment) (bool, error) {
 	if t.Policy.LagMax == 0 || s.Size() == 0 {
 		return false, nil
 	}
-	h, err := s.Acquire()
-	if err != nil {
-		return false, err
-	}
-	defer h.Release() // it was only read
-	first, err := segment.FirstTimestamp(h.File, s.Size())
+	first, err := firstTime(s)
 	if err == nil {
 		first, err = orModified(t.Log, s, first)
 	}
 	return err == nil && first < c.clock.Now()-t.Policy.LagMax.Milliseconds(), err
+}
+
+// firstTime returns the timestamp of the first batch of a segment. It reads it only if the segment
+// was sealed before the log was opened, or was cleaned.
+func firstTime(s *segment.Segment) (int64, error) {
+	if times, err := s.Times(); err != nil || times.First >= 0 {
+		return times.First, err
+	}
+	h, err := s.Acquire()
+	if err != nil {
+		return 0, err
+	}
+	defer h.Release() // it was only read
+	return segment.FirstTimestamp(h.File, s.Size())
 }
 
 // newestTime returns the greatest timestamp of a segment, in ms.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -46,9 +48,12 @@ func twiceFilled(t *testing.T, change func(*rig)) (*rig, *faultfs.FS) {
 // TestSwap_Crash ends the store before each change of a cleaning: by a kill, and by power losses
 // that keep any subset of what was not synced. Every tool must take what is left.
 func TestSwap_Crash(t *testing.T) {
-	for name, change := range map[string]func(*rig){"journal": nil, "direct": direct} {
+	for name, change := range map[string]func(*rig){"journal": nil, "direct": direct, "split": direct} {
 		t.Run(name, func(t *testing.T) {
 			r, faults := twiceFilled(t, change)
+			if name == "split" { // as if the results were too large for one segment
+				cleaner.LimitSegments(t, 150)
+			}
 			random := rand.New(rand.NewPCG(4, 4))
 			var mu sync.Mutex
 			left := map[string]*vfs.Mem{}
@@ -69,6 +74,9 @@ func TestSwap_Crash(t *testing.T) {
 			}})
 			r.compact()
 			must(t, r.Close(t.Context()))
+			if split := slices.ContainsFunc(slices.Collect(maps.Keys(left)), func(s string) bool { return strings.Count(s, ".log.swap") > 1 }); split != (name == "split") {
+				t.Fatalf("a swap had several segments: %v", split)
+			}
 			if len(left) < 30 {
 				t.Fatalf("only %d different states", len(left))
 			}
@@ -121,6 +129,11 @@ func (r *rig) survives(mem *vfs.Mem) error {
 	if err != nil || slices.ContainsFunc(report.Partitions, func(p oncelog.PartitionRepair) bool { return p.Err != nil || len(p.Steps) > 0 }) {
 		return fmt.Errorf("repair: %+v, %v", report, err)
 	}
+	if swapped := files(r.t, mem, ".log.swap"); len(swapped) > 0 {
+		if err := repairs(r.t, mem.KillClone(), swapped[0]); err != nil {
+			return fmt.Errorf("repair of damage: %w", err)
+		}
+	}
 	o.ReadOnly = false
 	err = r.with(o, "d", func(s *oncelog.Store) error {
 		if names := files(r.t, mem, ".swap", ".cleaned"); len(names) > 0 {
@@ -136,6 +149,33 @@ func (r *rig) survives(mem *vfs.Mem) error {
 		return consistent(got, r.committed)
 	})
 	return errors.Join(err, verify(ctx, mem, "d"))
+}
+
+// repairs damages the first batch of a file, and repairs the directory.
+func repairs(t *testing.T, mem *vfs.Mem, name string) error {
+	flip(name, 30)(t, mem)
+	if _, err := oncelog.Repair(t.Context(), "d", oncelog.RepairOptions{FS: mem, Apply: true}); err != nil {
+		return err
+	}
+	s, err := oncelog.Open("d", oncelog.Options{FS: mem, Direct: true})
+	if err != nil {
+		return err
+	}
+	_, err = read(t.Context(), s, oncelog.ReadCommitted)
+	return errors.Join(err, s.Close(t.Context()), verify(t.Context(), mem, "d"))
+}
+
+// flip returns a function that changes a bit of a file.
+func flip(name string, pos int64) func(*testing.T, *vfs.Mem) {
+	return func(t *testing.T, mem *vfs.Mem) {
+		f, err := mem.OpenFile(name, os.O_RDWR, 0)
+		must(t, err)
+		b := []byte{0}
+		_, err = f.ReadAt(b, pos)
+		must(t, err)
+		_, err = f.WriteAt([]byte{b[0] ^ 1}, pos)
+		must(t, errors.Join(err, f.Close()))
+	}
 }
 
 // TestSwap_Failure fails each change of a cleaning in turn. A full device stops only the cleaner.
@@ -192,17 +232,6 @@ func TestSwap_FullDeviceTakesAppends(t *testing.T) {
 // TestCompact_Damage: the cleaner stops, says why, and changes no segment on the strength of damage.
 func TestCompact_Damage(t *testing.T) {
 	const second = "d/t-0/00000000000000000002"
-	flip := func(name string, pos int64) func(*testing.T, *vfs.Mem) {
-		return func(t *testing.T, mem *vfs.Mem) {
-			f, err := mem.OpenFile(name, os.O_RDWR, 0)
-			must(t, err)
-			b := []byte{0}
-			_, err = f.ReadAt(b, pos)
-			must(t, err)
-			_, err = f.WriteAt([]byte{b[0] ^ 1}, pos)
-			must(t, errors.Join(err, f.Close()))
-		}
-	}
 	for name, damage := range map[string]func(*testing.T, *vfs.Mem){
 		"record":                   flip(second+".log", 67),
 		"base offset":              flip(second+".log", 7),

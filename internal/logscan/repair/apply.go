@@ -97,6 +97,9 @@ const newSuffix = ".tmp"
 
 // prepare writes the copies and the new segments.
 func (a *prepared) prepare(ctx context.Context) error {
+	if err := a.finishSwap(); err != nil {
+		return err
+	}
 	for at := a.p.o.Now().UnixMilli(); ; at++ {
 		a.Kept = filepath.Join(a.dir, fmt.Sprint(logscan.KeptPrefix, at))
 		err := a.fs.Mkdir(a.Kept, 0o755)

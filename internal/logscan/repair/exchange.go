@@ -201,6 +201,37 @@ func (a *prepared) applyListing() error {
 	return listing.Apply(a.fs)
 }
 
+// finishSwap completes a compaction that a crash interrupted, and gives the plan the final names.
+// Otherwise the next opening would replace the repaired segments.
+func (a *prepared) finishSwap() error {
+	var paths []*string
+	for i := range a.p.removed {
+		paths = append(paths, &a.p.removed[i])
+	}
+	for _, r := range a.p.segments {
+		for k := range r.old.Paths {
+			paths = append(paths, &r.old.Paths[k])
+		}
+		for i := range r.parts {
+			paths = append(paths, &r.parts[i].path)
+		}
+	}
+	finished := false
+	for _, path := range paths {
+		n, ok := segment.ParseName(filepath.Base(*path))
+		if !ok || n.Suffix != segment.SuffixSwap {
+			continue
+		}
+		if !finished {
+			if err := a.applyListing(); err != nil {
+				return err
+			}
+		}
+		finished, *path = true, a.p.o.Path(n.Offset, n.Kind)
+	}
+	return nil
+}
+
 // discardNames removes what prepareNames created. It removes the .cleaned file last.
 func (a *prepared) discardNames() error {
 	if len(a.p.names) == 0 {

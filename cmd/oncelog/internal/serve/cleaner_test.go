@@ -1,0 +1,30 @@
+package serve
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog"
+)
+
+func TestConfigure_Cleaner(t *testing.T) {
+	for file, want := range map[string]oncelog.CompactionOptions{
+		"log.cleaner.enable=false\nlog.cleaner.threads=1": {Disabled: true, Parallelism: 1},
+		"log.cleaner.threads=0":                           {Disabled: true},
+		"log.cleaner.threads=3\nlog.cleaner.dedupe.buffer.size=4096\nlog.cleaner.backoff.ms=200\nlog.cleaner.io.max.bytes.per.second=1.5E6": {
+			Parallelism: 3, MapBytes: 4096, Interval: 200 * time.Millisecond, BytesPerSecond: 1_500_000},
+		"log.cleaner.io.max.bytes.per.second=1.7976931348623157E308\nlog.cleaner.io.buffer.size=524288\nlog.cleaner.io.buffer.load.factor=0.9": {},
+	} {
+		if s, err := configured(t, file, nil, "--data", "d"); err != nil || s.options.Store.Compaction != want {
+			t.Errorf("%q: %+v, %v; want %+v", file, s.options.Store.Compaction, err, want)
+		}
+	}
+	for _, line := range []string{"log.cleaner.enable=no", "log.cleaner.threads=-1", "log.cleaner.dedupe.buffer.size=10",
+		"log.cleaner.io.max.bytes.per.second=NaN", "log.cleaner.io.buffer.size=1", "log.cleaner.io.buffer.load.factor=0.5"} {
+		name, _, _ := strings.Cut(line, "=")
+		if _, err := configured(t, line, nil, "--data", "d"); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("%s: %v", line, err)
+		}
+	}
+}
