@@ -397,3 +397,48 @@ func TestFetch_WaitAllocatesNothing(t *testing.T) {
 		t.Errorf("%v allocations in each of %d waits", allocations, waits)
 	}
 }
+
+// TestScan_SegmentsAreReplaced compacts the partition under its first record. Each of 100 keys has
+// 15 records.
+func TestScan_SegmentsAreReplaced(t *testing.T) {
+	onBothSystems(t, oncelog.Options{SegmentBytes: 400 << 10}, func(b *mappedBed) {
+		ctx, tp := b.Context(), oncelog.TopicPartition{Topic: "keyed"}
+		b.must(b.store.CreateTopic(ctx, tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+		var w batch.Builder
+		for i := range int64(mappedRecords) {
+			w.Reset(nil, batch.Plain)
+			w.Add(1, fmt.Append(nil, i%100), []byte(mappedValue(i)))
+			one, err := w.Finish()
+			b.must(err)
+			_, err = b.store.Append(ctx, tp, one, oncelog.AppendOptions{})
+			b.must(err)
+		}
+		l, err := b.store.HeldLog(owner.Store(), tp)
+		b.must(err)
+		b.must(errors.Join(l.Roll(), b.store.Sync(ctx)))
+		r, err := b.store.NewReader(oncelog.ReaderOptions{Topic: tp.Topic})
+		b.must(err)
+		defer r.Close()
+		old, kept := 0, 0
+		b.must(r.Scan(ctx, func(record *oncelog.Record) (err error) {
+			if record.Offset == 0 {
+				_, err = b.store.Compact(ctx, tp, oncelog.CompactOptions{})
+			}
+			if string(record.Value) != mappedValue(record.Offset) {
+				return fmt.Errorf("offset %d has %.20q", record.Offset, record.Value)
+			}
+			if record.Offset < mappedRecords-100 {
+				old++
+			} else {
+				kept++
+			}
+			return err
+		}))
+		if old < 2 || old > 256 || kept != 100 {
+			b.Errorf("%d records of the replaced segment, and %d of the last 100", old, kept)
+		}
+		if b.must(b.store.Close(ctx)); b.store.Metrics().MappedBytes != 0 {
+			b.Error("a window is left")
+		}
+	})
+}
