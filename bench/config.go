@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/changelog"
 )
 
 // Workload is a kind of work that Run measures.
@@ -23,10 +24,12 @@ const (
 	Aborted  Workload = "aborted"  // read at read_committed after aborted transactions
 	Recovery Workload = "recovery" // open after kill -9 and after power loss
 	Limits   Workload = "limits"   // measure the machine without the engine, and with it
+
+	Compaction Workload = "compaction" // compact a changelog with transactions and tombstones
 )
 
 // workloads lists all workloads.
-var workloads = []Workload{Append, Read, Dedup, Txn, Offsets, Aborted, Recovery, Limits}
+var workloads = []Workload{Append, Read, Dedup, Txn, Offsets, Aborted, Recovery, Limits, Compaction}
 
 // ProducerKind is the kind of producer that appends.
 type ProducerKind string
@@ -91,6 +94,11 @@ type Config struct {
 	AbortShare  float64 `json:"abort_share,omitempty"`  // txn: share of transactions that are aborted, 0 to 1
 	Groups      int     `json:"groups,omitempty"`       // offsets: groups, which commit for all partitions; 0: 1
 
+	// Compaction has records of 100 bytes, 100 in a batch, and 3 rounds, unless they are set.
+	Records int    `json:"records,omitempty"` // compaction: of the changelog; 0: 10 million
+	Keys    int    `json:"keys,omitempty"`    // compaction: 0: a hundredth of the records, and then half
+	Codec   string `json:"codec,omitempty"`   // compaction: by Kafka's name; "": none, and then lz4
+
 	Rounds int           `json:"rounds"`      // 0: 5
 	Warmup time.Duration `json:"warmup_ns"`   // of each side; 0: 200 ms
 	Length time.Duration `json:"length_ns"`   // of a round; 0: 1 s
@@ -122,6 +130,7 @@ const (
 	producersMax    = 10_000_000
 	transactionsMax = 10_000_000
 	groupsMax       = 1_000_000
+	recordsMax      = 1_000_000_000
 	roundsMax       = 1000
 )
 
@@ -132,6 +141,13 @@ func (c Config) Normalize() (Config, error) {
 }
 
 func (c Config) withDefaults() Config {
+	if c.Workload == Compaction {
+		measured := changelog.Measured(c.Keys, batch.CodecNone)
+		setDefault(&c.RecordBytes, measured.ValueBytes)
+		setDefault(&c.RecordsPerBatch, measured.RecordsPerBatch)
+		setDefault(&c.Records, 10_000_000)
+		setDefault(&c.Rounds, 3)
+	}
 	setDefault(&c.RecordBytes, 1<<10)
 	setDefault(&c.RecordsPerBatch, 1)
 	setDefault(&c.Writers, 1)
@@ -159,7 +175,7 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.Warmup, 200*time.Millisecond)
 	setDefault(&c.Length, time.Second)
 	setDefault(&c.Bytes, 256<<20)
-	c.Timed = c.Timed || c.Rate > 0 || c.Level == "fsync" || c.Workload == Txn || c.Workload == Offsets
+	c.Timed = c.Timed || c.Rate > 0 || c.Level == "fsync" && c.Workload != Compaction || c.Workload == Txn || c.Workload == Offsets
 	return c
 }
 
@@ -193,6 +209,8 @@ func (c *Config) validate() error {
 		{"producers", int64(c.Producers), 0, producersMax},
 		{"transactions", int64(c.Transactions), 0, transactionsMax},
 		{"groups", int64(c.Groups), 0, groupsMax},
+		{"records", int64(c.Records), 0, recordsMax},
+		{"keys", int64(c.Keys), 0, int64(c.Records)},
 		{"rounds", int64(c.Rounds), 1, roundsMax},
 		{"warm-up", int64(c.Warmup), 0, int64(time.Hour)},
 		{"length of a round", int64(c.Length), 1, int64(24 * time.Hour)},
@@ -207,7 +225,12 @@ func (c *Config) validate() error {
 }
 
 func (c *Config) validateKinds() error {
+	_, knownCodec := codecs[c.Codec]
 	switch {
+	case c.Codec != "" && !knownCodec:
+		return fmt.Errorf("%w: codec %q is unknown, want none, gzip, snappy, lz4 or zstd", ErrInvalidConfig, c.Codec)
+	case c.Workload == Compaction && c.FS != nil:
+		return fmt.Errorf("%w: compaction is measured on the file system of the machine only", ErrInvalidConfig)
 	case c.Level != "os" && c.Level != "fsync":
 		return fmt.Errorf("%w: level %q is unknown, want os or fsync", ErrInvalidConfig, c.Level)
 	case c.Producer != Plain && c.Producer != Idempotent:
@@ -253,6 +276,9 @@ func (c *Config) name() string {
 		c.Workload, c.Level, SizeText(int64(c.RecordBytes)), c.RecordsPerBatch, c.Writers, c.Partitions, c.Producer, c.Files)
 	if c.Workload == Offsets {
 		n = fmt.Sprintf("%s/level=%s/groups=%d/writers=%d/partitions=%d/files=%s", c.Workload, c.Level, c.Groups, c.Writers, c.Partitions, c.Files)
+	}
+	if c.Workload == Compaction {
+		n = fmt.Sprintf("%s/records=%d/keys=%d/codec=%s/size=%s/batch=%d", c.Workload, c.Records, c.Keys, c.Codec, SizeText(int64(c.RecordBytes)), c.RecordsPerBatch)
 	}
 	if c.Direct {
 		n += "/direct"

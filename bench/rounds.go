@@ -49,7 +49,9 @@ const (
 )
 
 // moreIsBetter reports whether larger figures are better.
-func (m Metric) moreIsBetter() bool { return m == MetricMBps || m == MetricOps || m == MetricRecords }
+func (m Metric) moreIsBetter() bool {
+	return m == MetricMBps || m == MetricOps || m == MetricRecords || m == unitMBpsProcessor
+}
 
 func (s *sample) metric(m Metric) float64 {
 	switch m {

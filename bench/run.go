@@ -49,6 +49,8 @@ func (r *Report) run(ctx context.Context, w *Workspace, c *Config, goals []goal)
 		return r.compete(ctx, c, goals, c.offsetsSides(dir))
 	case Aborted:
 		return r.compete(ctx, c, goals, c.abortedSides(dir))
+	case Compaction:
+		return r.compaction(ctx, c, dir)
 	case Recovery:
 		return r.recovery(ctx, c, dir, goals)
 	}
@@ -165,6 +167,9 @@ const storeBytes = 512 << 20
 // duration.
 func (c Config) Estimate() Estimate {
 	c = c.withDefaults()
+	if c.Workload == Compaction {
+		return c.compactionEstimate()
+	}
 	sides := int64(1)
 	if c.Limits || c.Workload == Limits {
 		sides = 2

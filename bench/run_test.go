@@ -67,6 +67,8 @@ func TestWorkloads(t *testing.T) {
 		{"offsets", with(Offsets, func(c *Config) { c.Groups, c.Partitions = 3, 4 }), "engine, raw flush"},
 		{"offsets shared fresh", with(Offsets, func(c *Config) { c.Groups, c.Writers, c.Files = 2, 3, Fresh }), "engine, raw group commit"},
 		{"aborted", with(Aborted, func(c *Config) { c.Long = true }), "engine, one transaction"},
+		{"compaction", with(Compaction, func(c *Config) { c.Records, c.Keys, c.Codec, c.Direct = 5000, 50, "none", true }),
+			"engine, processor, memory, copy, same I/O, appends meanwhile, appends alone"},
 		{"recovery", small(Recovery), "after kill, after power loss, scan and rewrite, cold scan and rewrite"},
 		{"recovery os", with(Recovery, func(c *Config) { c.Level = "os" }), "after kill, after power loss, scan and rewrite, cold scan and rewrite"},
 	} {

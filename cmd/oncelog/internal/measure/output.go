@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"slices"
 	"strconv"
 
 	"github.com/oncelog/oncelog/bench"
@@ -89,6 +90,7 @@ func showRows(out *ui.Output, r *bench.Report) {
 	if r.Profile == "" {
 		fmt.Fprintln(out.Writer())
 	}
+	goals := slices.ContainsFunc(r.Rows, func(row bench.Row) bool { return row.Goal != "" })
 	for i := range r.Rows {
 		row := &r.Rows[i]
 		out.Begin("row")
@@ -106,9 +108,11 @@ func showRows(out *ui.Output, r *bench.Report) {
 			spread = fmt.Sprintf("%s … %s", decimalText(row.Spread.Min), decimalText(row.Spread.Max))
 		}
 		out.Cell("range", spread, false)
-		if r.Profile != "" {
+		if r.Profile != "" || goals {
 			out.Cell("goal", row.Goal, false)
 			out.Cell("holds", holdsText(row), false)
+		}
+		if r.Profile != "" {
 			out.Cell("id", row.ID, false)
 		} else {
 			out.Cell("what", row.What, false)

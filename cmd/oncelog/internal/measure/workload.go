@@ -156,6 +156,29 @@ reading, checking, rewriting and flushing what a checkpoint bounds.`,
 		},
 	},
 	{
+		workload: bench.Compaction,
+		short:    "Compact a changelog",
+		long: `Write a changelog with transactions, aborts and tombstones, and compact copies
+of it: bytes of the log a second and for a second of processor time, and the
+memory that this takes. Each copy must end with exactly its newest records.
+
+Without compression, in turn: a bare copy of the log (read, write, flush); the
+cleaner's amount of reads and writes alone; and appends at level fsync to
+another topic, during a compaction and without one.`,
+		more: `  # one small case
+  oncelog bench compaction --records 1000000 --keys 10000 --codec zstd`,
+		flags: func(cmd *cobra.Command, c *bench.Config) {
+			f := cmd.Flags()
+			f.IntVar(&c.Records, "records", 0, "records of the changelog (default 10000000)")
+			f.IntVar(&c.Keys, "keys", 0, "its keys (default a hundredth of the records, and then half)")
+			f.StringVar(&c.Codec, "codec", "", "none, gzip, snappy, lz4 or zstd (default none, and then lz4)")
+			f.Var(ui.IntSizeFlag{Size: &c.RecordBytes}, "size", "size of a record's value (default 100)")
+			f.IntVar(&c.RecordsPerBatch, "batch", 0, "records a batch (default 100)")
+			f.Var(ui.SizeFlag{Size: &c.SegmentBytes}, "segment", "size of a segment (default 64MiB)")
+			f.IntVar(&c.Rounds, "rounds", 0, "rounds of each side (default 3)")
+		},
+	},
+	{
 		workload: bench.Limits,
 		short:    "Measure what the machine can do, and the engine beside it",
 		long: `Measure what the machine can do, each group in turn with the engine:
@@ -214,10 +237,14 @@ func newBenchWorkloadCommand(w benchWorkload) *cobra.Command {
 			})
 		},
 	}
-	r.flags(cmd)
+	if w.workload == bench.Compaction { // its rounds end with the changelog
+		r.commonFlags(cmd)
+	} else {
+		r.flags(cmd)
+	}
 	w.flags(cmd, &r.config)
 	cmd.Flags().DurationVar(&r.config.Warmup, "warmup", 0, "of each side (default 200ms)")
-	if w.workload != bench.Limits && w.workload != bench.Dedup && w.workload != bench.Aborted {
+	if w.workload != bench.Limits && w.workload != bench.Dedup && w.workload != bench.Aborted && w.workload != bench.Compaction {
 		cmd.Flags().BoolVar(&r.config.Limits, "limits", false, "measure the bare references too, in turn, and print ratios")
 	}
 	return cmd
