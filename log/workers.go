@@ -11,7 +11,7 @@ import (
 )
 
 // Workers has the background goroutines for all logs of a store: a flusher for appends
-// without a waiting caller, one that writes memory to segments, and a few that seal
+// without a waiting caller, some that write memory to segments, and a few that seal
 // rolled segments and prepare the next ones. A log has no goroutines itself.
 type Workers struct {
 	group sync.WaitGroup
@@ -25,7 +25,7 @@ type Workers struct {
 	nowCh  chan struct{} // do not wait for the delay
 	taskCh chan struct{}
 
-	memory *memoryWork // guarded by mu
+	memory *memoryWork
 	room   Room
 	manual bool
 
@@ -52,10 +52,12 @@ func (l *Log) coarse() int64 {
 func NewWorkers(n int) *Workers {
 	w := &Workers{
 		stop: make(chan struct{}), tasks: map[*Log]bool{},
-		dueCh: make(chan struct{}, 1), nowCh: make(chan struct{}, 1), taskCh: make(chan struct{}, 1), memory: newMemoryWork(),
+		dueCh: make(chan struct{}, 1), nowCh: make(chan struct{}, 1), taskCh: make(chan struct{}, 1), memory: newMemoryWork(writeShards()),
 	}
 	w.group.Go(w.flushLoop)
-	w.group.Go(w.writeLoop)
+	for i := range w.memory.shards {
+		w.group.Go(func() { w.writeLoop(&w.memory.shards[i]) })
+	}
 	for range max(n, 1) {
 		w.group.Go(w.taskLoop)
 	}
@@ -67,7 +69,7 @@ func NewWorkers(n int) *Workers {
 func ManualWorkers() *Workers {
 	return &Workers{
 		stop: make(chan struct{}), tasks: map[*Log]bool{},
-		dueCh: make(chan struct{}, 1), nowCh: make(chan struct{}, 1), taskCh: make(chan struct{}, 1), memory: newMemoryWork(), manual: true,
+		dueCh: make(chan struct{}, 1), nowCh: make(chan struct{}, 1), taskCh: make(chan struct{}, 1), memory: newMemoryWork(1), manual: true,
 	}
 }
 
