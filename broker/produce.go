@@ -30,10 +30,14 @@ const (
 
 // appended is the response to Produce while its batches wait to be durable.
 type appended struct {
-	*kmsg.ProduceResponse
+	kmsg.ProduceResponse
 	positions []oncelog.Position
 	answers   []*kmsg.ProduceResponseTopicPartition // of the positions
-	failed    error                                 // of the first batch that was refused
+	failed    error                                 // of a batch that was refused
+
+	// Room for a request with one batch.
+	onePosition [1]oncelog.Position
+	oneAnswer   [1]*kmsg.ProduceResponseTopicPartition
 }
 
 // produce answers Produce. It appends all batches in the order of the request, and then waits
@@ -50,7 +54,7 @@ func produce(c *call, req *kmsg.ProduceRequest) reply {
 		c.conn.unseen.add(a.positions)
 		return noResponse
 	case visible(c.store, a.positions...):
-		return ready(a.ProduceResponse)
+		return ready(&a.ProduceResponse)
 	}
 	return laterFor(a.positions, func(ctx context.Context) kmsg.Response {
 		for i, err := range c.store.Await(ctx, a.positions, oncelog.DurabilityDefault) {
@@ -58,13 +62,54 @@ func produce(c *call, req *kmsg.ProduceRequest) reply {
 				refuseBatch(a.answers[i], c.afterAppend(err), req.Version)
 			}
 		}
-		return a.ProduceResponse
+		return &a.ProduceResponse
 	})
 }
 
+// appendedTogether is the largest number of batches in one call of the store. It bounds the memory
+// of their errors, each of which may list many records.
+const appendedTogether = 16
+
 // appendAll appends the batches of a request. It does not wait for the device.
 func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
-	a := &appended{ProduceResponse: kmsg.NewPtrProduceResponse()}
+	a := &appended{}
+	a.ProduceResponse.Default()
+	a.positions, a.answers = a.onePosition[:0], a.oneAnswer[:0]
+	var room [8]oncelog.Submission
+	list := c.submissions(req, a, room[:0])
+	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists, Budget: c}
+	if req.TransactionID != nil {
+		o.TransactionalID = *req.TransactionID
+	}
+	answers := a.answers
+	a.answers = a.answers[:0] // keeps those of the batches that are taken
+	for len(list) > 0 {
+		// A compressed batch ends a call, so that the request is charged for one at a time.
+		n := 1
+		for n < min(len(list), appendedTogether) && !isCompressed(list[n-1].Batch) {
+			n++
+		}
+		held := c.claim.Held()
+		_ = c.store.AppendAll(c.ctx, list[:n], o) // each batch has its error
+		// For the last batch first: it is decompressed again, in the memory that is charged.
+		bad := badRecords(list[n-1].Batch, list[n-1].Err)
+		c.releaseTo(held)
+		for i := range n - 1 {
+			c.answerBatch(a, &list[i], answers[i], badRecords(list[i].Batch, list[i].Err), req.Version)
+		}
+		c.answerBatch(a, &list[n-1], answers[n-1], bad, req.Version)
+		list, answers = list[n:], answers[n:]
+	}
+	return a
+}
+
+func isCompressed(b batch.Batch) bool {
+	return len(b) >= batch.HeaderSize && b.Codec() != batch.CodecNone
+}
+
+// submissions gives the response an answer for each partition of the request. It appends to list
+// the batches that the broker does not refuse itself, and to a.answers their answers.
+func (c *call) submissions(req *kmsg.ProduceRequest, a *appended, list []oncelog.Submission) []oncelog.Submission {
 	transactional, whole := refusedWhole(req)
 	var denied error
 	if transactional && req.TransactionID == nil {
@@ -72,6 +117,7 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 	} else if transactional {
 		denied = c.mayTxn(kmsg.ACLOperationWrite, *req.TransactionID)
 	}
+	several := len(req.Topics) > 1 || len(req.Topics) == 1 && len(req.Topics[0].Partitions) > 1
 	seen := map[partitionKey]bool{} // as the client names them: an unknown id has no name
 	for i := range req.Topics {
 		t := &req.Topics[i]
@@ -84,64 +130,68 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 		if refused == nil {
 			refused = c.mayTopic(kmsg.ACLOperationWrite, name)
 		}
-		// The answers do not move any more: positions point to them.
+		// The answers do not move any more: a.answers points to them.
 		answers.Partitions = make([]kmsg.ProduceResponseTopicPartition, 0, len(t.Partitions))
 		for _, p := range t.Partitions {
-			tp := oncelog.TopicPartition{Topic: name, Index: p.Partition}
-			key := partitionKey{t.Topic, t.TopicID, p.Partition}
-			if seen[key] { // one batch a partition and request
-				continue
+			if key := (partitionKey{t.Topic, t.TopicID, p.Partition}); several {
+				if seen[key] { // one batch a partition and request
+					continue
+				}
+				seen[key] = true
 			}
-			seen[key] = true
 			answers.Partitions = append(answers.Partitions, kmsg.NewProduceResponseTopicPartition())
 			answer := &answers.Partitions[len(answers.Partitions)-1]
-			answer.Partition, answer.BaseOffset = p.Partition, -1
+			answer.Partition = p.Partition
+			tp := oncelog.TopicPartition{Topic: name, Index: p.Partition}
 			err := cmp.Or(denied, refused)
 			if err == nil {
-				err = c.appendOne(req, tp, p.Records, whole, answer)
+				err = c.unlessAbsent(tp, cmp.Or(oneBatch(p.Records, req.Version), whole))
 			}
 			if err != nil {
-				refuseBatch(answer, err, req.Version)
-				a.failed = cmp.Or(a.failed, err)
+				a.refuse(answer, err, req.Version)
 			} else {
-				a.positions = append(a.positions, oncelog.Position{TopicPartition: tp, End: answer.BaseOffset + int64(batch.Batch(p.Records).LastOffsetDelta()) + 1})
-				a.answers = append(a.answers, answer)
+				list, a.answers = append(list, oncelog.Submission{Partition: tp, Batch: p.Records}), append(a.answers, answer)
 			}
 		}
 		a.Topics = append(a.Topics, answers)
 	}
-	return a
+	return list
+}
+
+// unlessAbsent returns why a batch is refused, or nil. Kafka first looks whether its partition exists.
+func (c *call) unlessAbsent(tp oncelog.TopicPartition, refused error) error {
+	if refused != nil {
+		if _, absent := c.store.Find(tp); errors.Is(absent, oncelog.ErrUnknownPartition) {
+			return absent
+		}
+	}
+	return refused
+}
+
+// refuse answers for a batch that is not taken.
+func (a *appended) refuse(answer *kmsg.ProduceResponseTopicPartition, err error, version int16) {
+	refuseBatch(answer, err, version)
+	a.failed = cmp.Or(a.failed, err)
 }
 
 // badRecordBytes is the memory of a refused record in a response and its frame.
 const badRecordBytes = 256
 
-// appendOne appends the batch for one partition, unless the whole request is refused.
-func (c *call) appendOne(req *kmsg.ProduceRequest, tp oncelog.TopicPartition, records []byte, whole error, answer *kmsg.ProduceResponseTopicPartition) error {
-	if err := cmp.Or(oneBatch(records, req.Version), whole); err != nil {
-		if _, absent := c.store.Find(tp); errors.Is(absent, oncelog.ErrUnknownPartition) { // Kafka looks at that first
-			return absent
-		}
-		return err
-	}
-	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists, Budget: c}
-	if req.TransactionID != nil {
-		o.TransactionalID = *req.TransactionID
-	}
-	held := c.claim.Held()
-	done, err := c.store.Append(c.ctx, tp, batch.Batch(records), o)
-	bad := badRecords(records, err) // decompresses the batch again, in the memory that is charged
-	c.releaseTo(held)
-	if err != nil {
-		answer.LogStartOffset = c.logStart(tp, records, err)
+// answerBatch answers for a batch that the store has taken or refused.
+func (c *call) answerBatch(a *appended, s *oncelog.Submission, answer *kmsg.ProduceResponseTopicPartition, bad []kmsg.ProduceResponseTopicPartitionErrorRecord, version int16) {
+	if s.Err != nil {
+		answer.LogStartOffset = c.logStart(s.Partition, s.Batch, s.Err)
 		// The list is optional: without it all records of the batch fail with the code.
 		if len(bad) > 0 && c.tryTake(badRecordBytes*len(bad)) {
 			answer.ErrorRecords = bad
 		}
-		return err
+		a.refuse(answer, s.Err, version)
+		return
 	}
+	done := &s.Appended
 	answer.BaseOffset, answer.LogAppendTime, answer.LogStartOffset = done.BaseOffset, done.Timestamp, done.LogStart
-	return nil
+	a.positions = append(a.positions, oncelog.Position{TopicPartition: s.Partition, End: done.LastOffset + 1})
+	a.answers = append(a.answers, answer)
 }
 
 // oneBatch refuses what is not one batch with a codec that clients of the version know. The
