@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -63,7 +64,7 @@ func (w *writing) append(ctx context.Context, n int) error {
 	if w.w.fsync {
 		o.Durability = oncelog.DurabilityFsync
 	}
-	a, err := w.store.Append(ctx, p.TopicPartition, b, o)
+	a, err := rig.Append(ctx, w.store, p.TopicPartition, b, o)
 	switch {
 	case p.topic.kept && errors.Is(err, oncelog.ErrDuplicate), err == nil && a.Duplicate && a.LastOffset < a.LogStart:
 		// An earlier child stored the batch, deleted its records, and was killed before

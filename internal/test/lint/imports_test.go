@@ -83,7 +83,7 @@ var allowedImports = map[string][]string{
 	"internal/test/stress":          {},
 	"internal/changelog":            {"", "internal/owner", "log", "batch"},
 	"internal/test/cleanmodel":      {"batch"},
-	"internal/test/rig":             {"internal/vfs", "internal/vfs/faultfs"},
+	"internal/test/rig":             {"", "batch", "internal/vfs", "internal/vfs/faultfs"},
 	"internal/test/sim":             {"internal/test/rig", "internal/test/cleanmodel", "internal/cleaner", "internal/datadir", "internal/owner", "", "internal/catalog", "log", "batch", "index", "internal/producerstate", "internal/checkpoint", "internal/segment", "internal/wal", "internal/plant", "internal/topic", "internal/vfs", "internal/vfs/faultfs", "internal/invariant"},
 	"internal/test/txnsim":          {"internal/test/rig", "internal/test/cleanmodel", "internal/owner", "", "log", "batch", "txn", "internal/plant", "internal/vfs", "internal/vfs/faultfs"},
 	"internal/test/interop":         {"*"},

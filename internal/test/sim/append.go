@@ -1,6 +1,9 @@
 package sim
 
 import (
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
@@ -53,9 +56,25 @@ func (h *history) append(p *partition, l *log.Log, e entry, o log.AppendOptions)
 			p.sent[id] = e
 		}
 	}
-	a, err := l.Append(ctx, e.client, o)
+	a, err := appendByAnyCall(l, e.client, o)
 	h.tracef("%s append %d %+v seq %d+%d txn %v %+v: %+v, %v", p.tp, e.header.BaseOffset, e.header.Producer, e.header.BaseSequence, e.header.LastOffsetDelta+1, e.header.IsTransactional(), o, a, err)
 	h.appended(p, l, want, a, err, o.Durability, o.NoWait)
+}
+
+// appendByAnyCall does the same as Log.Append, by the call that rig.CallFor chooses.
+func appendByAnyCall(l *log.Log, b batch.Batch, o log.AppendOptions) (a log.Appended, err error) {
+	held := log.Hold(l, owner.Store())
+	switch call, d := rig.CallFor(b); call {
+	case rig.CallAppendDraft:
+		err = held.AppendDraft(ctx, &a, d, &o)
+		return a, err
+	case rig.CallAppendAll:
+		list := []log.Submission{{Batch: b}}
+		held.Submit(ctx, list, &o)
+		held.Acknowledge(ctx, &list[0], &o)
+		return list[0].Appended, list[0].Err
+	}
+	return l.Append(ctx, b, o)
 }
 
 // verify records the sequence with which a guard was taken.

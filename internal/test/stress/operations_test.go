@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -121,7 +122,7 @@ func truncate(store *oncelog.Store) error {
 	if err != nil {
 		return err
 	}
-	a, err := store.Append(ctx, tp, raw, oncelog.AppendOptions{NoWait: true})
+	a, err := rig.Append(ctx, store, tp, raw, oncelog.AppendOptions{NoWait: true})
 	if err != nil {
 		return err
 	}

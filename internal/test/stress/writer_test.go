@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/rig"
 )
 
 // The topics that writers append to.
@@ -94,7 +95,7 @@ func (w *writer) send(ctx context.Context, store *oncelog.Store, p *written) err
 			return err
 		}
 	}
-	a, err := store.Append(ctx, p.TopicPartition, p.pending, oncelog.AppendOptions{})
+	a, err := rig.Append(ctx, store, p.TopicPartition, p.pending, oncelog.AppendOptions{})
 	if errors.Is(err, oncelog.ErrClosed) && !w.run.closing.Load() {
 		return fmt.Errorf("%s: an open store returns %v", p.TopicPartition, err)
 	}

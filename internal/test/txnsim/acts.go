@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -166,7 +167,7 @@ func (h *history) sendTo(c *client, tp oncelog.TopicPartition, inside bool) {
 	if !o.NoWait {
 		o.Durability = h.callLevel()
 	}
-	got, err := h.store.Append(h.ctx, tp, b, o)
+	got, err := rig.Append(h.ctx, h.store, tp, b, o)
 	h.tracef("%s: send %v to %s as %v from sequence %d, no wait %v: %+v, %v", c.id, values, tp, t.identity, c.sequence[tp], o.NoWait, got, err)
 	if err != nil {
 		h.checkSendError(c, inside, "send", err)

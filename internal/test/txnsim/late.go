@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -44,7 +45,7 @@ func (h *history) lateBatch() {
 	}
 	h.count.Late++
 	c := r.transaction.client
-	got, err := h.store.Append(h.ctx, r.tp, r.batch, oncelog.AppendOptions{TransactionalID: c.id, Verify: !c.tv2, NoWait: true})
+	got, err := rig.Append(h.ctx, h.store, r.tp, r.batch, oncelog.AppendOptions{TransactionalID: c.id, Verify: !c.tv2, NoWait: true})
 	h.tracef("late: batch of %s: %+v, %v", r.transaction, got, err)
 	if err == nil && !got.Duplicate {
 		if !r.transaction.settled && c.identity == r.identity {
