@@ -40,6 +40,16 @@ const (
 	Idempotent ProducerKind = "idempotent" // one producer per writer and partition, with sequences
 )
 
+// Call is the call of the store that appends.
+type Call string
+
+// The calls. References get each batch by itself.
+const (
+	CallOne   Call = ""      // Store.Append
+	CallAll   Call = "all"   // Store.AppendAll with 16 batches
+	CallDraft Call = "draft" // Partition.AppendDraft; the time includes encoding the records
+)
+
 // FileState is the state of the files at the start of a round.
 type FileState string
 
@@ -74,6 +84,8 @@ type Config struct {
 	SegmentBytes    int64        `json:"segment_bytes"`     // 0: 64 MiB
 	Direct          bool         `json:"direct"`            // the store has no mapped write buffer and no journal
 
+	// Call is for append.
+	Call Call `json:"call,omitempty"`
 	// Rate is the number of appends per second, over all writers; 0: closed loop.
 	Rate float64 `json:"rate"`
 	// Timed measures the latency of each append even in a closed loop at level os, where
@@ -235,6 +247,10 @@ func (c *Config) validateKinds() error {
 		return fmt.Errorf("%w: level %q is unknown, want os or fsync", ErrInvalidConfig, c.Level)
 	case c.Producer != Plain && c.Producer != Idempotent:
 		return fmt.Errorf("%w: producer %q is unknown, want %s or %s", ErrInvalidConfig, c.Producer, Plain, Idempotent)
+	case c.Call != CallOne && c.Call != CallAll && c.Call != CallDraft:
+		return fmt.Errorf("%w: call %q is unknown, want %s or %s, or none", ErrInvalidConfig, c.Call, CallAll, CallDraft)
+	case c.Call != CallOne && c.Workload != Append, c.Call == CallAll && c.Rate > 0:
+		return fmt.Errorf("%w: a call is for append, and %s without a rate", ErrInvalidConfig, CallAll)
 	case c.Files != Written && c.Files != Fresh:
 		return fmt.Errorf("%w: file state %q is unknown, want %s or %s", ErrInvalidConfig, c.Files, Written, Fresh)
 	case c.Cache != Warm && c.Cache != Cold:
@@ -279,6 +295,9 @@ func (c *Config) name() string {
 	}
 	if c.Workload == Compaction {
 		n = fmt.Sprintf("%s/records=%d/keys=%d/codec=%s/size=%s/batch=%d", c.Workload, c.Records, c.Keys, c.Codec, SizeText(int64(c.RecordBytes)), c.RecordsPerBatch)
+	}
+	if c.Call != CallOne {
+		n += "/call=" + string(c.Call)
 	}
 	if c.Direct {
 		n += "/direct"

@@ -193,6 +193,8 @@ type worker struct {
 	bytesMax int64
 	latency  *hdrhistogram.Histogram // nil: the latency of single appends is not measured
 
+	calls calls
+
 	ops, bytes   int64
 	began, ended time.Time
 	active       time.Duration // the part of that time that is measured
@@ -242,11 +244,9 @@ func (w *worker) closedLoop(ctx context.Context) error {
 		}
 		start := time.Now()
 		for source.left() > 0 {
-			b := source.next()
-			if err := w.load.sink.append(ctx, to, b); err != nil {
+			if err := w.send(ctx, source, to); err != nil {
 				return err
 			}
-			w.took(b)
 		}
 		w.active += time.Since(start)
 		if w.load.config.Burst > 0 {
@@ -265,19 +265,16 @@ func (w *worker) timedLoop(ctx context.Context) error {
 		if err := source.fill(1); err != nil {
 			return err
 		}
-		b := source.next()
 		start := time.Now()
 		if start.After(w.deadline) && w.ops > 0 {
-			source.taken-- // it was not appended; append it next time, because sequences must have no gap
 			return nil
 		}
-		if err := w.load.sink.append(ctx, to, b); err != nil {
+		if err := w.send(ctx, source, to); err != nil {
 			return err
 		}
 		latency := time.Since(start)
 		record(w.latency, latency)
 		w.active += latency
-		w.took(b)
 	}
 	return nil
 }
@@ -292,13 +289,11 @@ func (w *worker) openLoop(ctx context.Context, start time.Time) error {
 		if err := source.fill(1); err != nil {
 			return err
 		}
-		b := source.next()
 		sleepUntil(due)
-		if err := w.load.sink.append(ctx, to, b); err != nil {
+		if err := w.send(ctx, source, to); err != nil {
 			return err
 		}
 		record(w.latency, time.Since(due))
-		w.took(b)
 		due = due.Add(interval)
 	}
 	w.active = max(time.Since(start), w.deadline.Sub(start))

@@ -57,6 +57,8 @@ func describe(name string, c *Config) string {
 	add(c.Partitions > 1, counted(c.Partitions, "partition"))
 	add(c.RecordBytes > 0, SizeText(int64(c.RecordBytes)))
 	add(c.RecordsPerBatch > 1, fmt.Sprintf("%d records a batch", c.RecordsPerBatch))
+	add(c.Call == CallAll, "16 batches a call")
+	add(c.Call == CallDraft, "built in place")
 	add(c.Burst > 0, "in bursts")
 	add(c.Rate > 0, fmt.Sprintf("%g a second", c.Rate))
 	add(c.FlushEvery > 0, "flushes every "+c.FlushEvery.String())
@@ -107,7 +109,7 @@ func chartsOf(results []Result) []chart {
 	for i := range results {
 		r := &results[i]
 		c, rate := &r.Config, r.rate()
-		if c.Workload != Append || c.Rate > 0 || c.RecordsPerBatch > 1 || rate.Min <= 0 {
+		if c.Workload != Append || c.Rate > 0 || c.RecordsPerBatch > 1 || c.Call != CallOne || rate.Min <= 0 {
 			continue
 		}
 		among, own, note := "", slices.Contains(ownSides, r.Side), levelNote(c)

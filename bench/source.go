@@ -12,6 +12,7 @@ import (
 // safe for concurrent use.
 type source struct {
 	records   int
+	least     int // batches of one fill
 	value     []byte
 	producers int64 // 0: no producer id; otherwise this many producers take turns
 	firstID   int64
@@ -33,7 +34,10 @@ func valueOf(size int) []byte {
 }
 
 func newSource(c *Config, firstID int64) *source {
-	s := &source{records: c.RecordsPerBatch, value: valueOf(c.RecordBytes), firstID: firstID}
+	s := &source{records: c.RecordsPerBatch, value: valueOf(c.RecordBytes), firstID: firstID, least: 1}
+	if c.Call == CallAll {
+		s.least = together
+	}
 	if c.Producer == Idempotent {
 		s.producers = 1
 	}
@@ -60,7 +64,7 @@ func (s *source) fill(size int64) error {
 	}
 	s.arena, s.ends, s.taken = s.arena[:0], s.ends[:0], 0
 	now := time.Now().UnixMilli()
-	for len(s.ends) == 0 || int64(len(s.arena)) < size {
+	for len(s.ends) < s.least || int64(len(s.arena)) < size {
 		if err := s.add(now); err != nil {
 			return err
 		}

@@ -77,7 +77,7 @@ type child struct {
 	dir     string
 	subject subject
 	value   []byte
-	written int64 // bytes of the last round
+	last    int64 // operations of the last round
 }
 
 func (c *child) do(ctx context.Context, r *request) (a answer, err error) {
@@ -167,7 +167,7 @@ func (c *child) round(ctx context.Context, length time.Duration) (answer, error)
 	if err := c.subject.trim(ctx); err != nil {
 		return answer{}, fmt.Errorf("remove the last round: %w", err)
 	}
-	if err := bench.PrepareRound(c.dir, c.written+c.written/4); err != nil {
+	if err := bench.PrepareRound(c.dir, c.work.touched(c.last)); err != nil {
 		return answer{}, err
 	}
 	writers := make([]writer, c.work.Writers)
@@ -193,7 +193,7 @@ func (c *child) round(ctx context.Context, length time.Duration) (answer, error)
 		}
 	}
 	a.Bytes = a.Operations * int64(c.work.Size*max(1, c.work.Records*c.work.Partitions))
-	c.written = a.Bytes
+	c.last = a.Operations
 	if err == nil && c.work.Timed {
 		a.Latency, err = writers[0].latency.Encode(hdrhistogram.V2CompressedEncodingCookieBase)
 	}

@@ -11,6 +11,7 @@ import (
 // writeMarkdown writes a table with a line for each work: oncelog, the best of the others, the
 // best of those that keep as much, and the bare system calls.
 func writeMarkdown(out io.Writer, r *bench.Report) error {
+	writeHeadlines(out, r, "- ")
 	m := &r.Machine
 	fmt.Fprintf(out, "%s, %d cores, %s, a flush took %.0f µs; other programs used %.0f %% of the processors.\n\n",
 		m.CPU, m.Cores, m.FileSystem, m.FlushP50, 100*r.Others())

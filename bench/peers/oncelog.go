@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/internal/owner"
 )
 
@@ -29,6 +30,10 @@ type ownWriter struct {
 	buffer   []byte
 	producer batch.Producer
 	sequence int32
+	list     []oncelog.Submission // of bench.CallAll: the batches that wait for their call
+	now      int64                // their timestamp
+	draft    batch.Draft
+	_        [64]byte // keeps writers on different cache lines
 }
 
 func openOncelog(ctx context.Context, dir string, w *work) (subject, error) {
@@ -53,7 +58,7 @@ func openOncelog(ctx context.Context, dir string, w *work) (subject, error) {
 		if err == nil {
 			p, err = o.store.Transactions().NewProducerID(ctx)
 		}
-		o.writers = append(o.writers, ownWriter{producer: p})
+		o.writers = append(o.writers, ownWriter{producer: p, list: make([]oncelog.Submission, 0, together), draft: batch.Draft{Records: make([]batch.DraftRecord, 1)}})
 	}
 	if w.Kind == transactions && err == nil {
 		o.producer, err = o.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "p"})
@@ -76,6 +81,16 @@ func (o *ours) append(ctx context.Context, writer int, value []byte) (err error)
 		return err
 	}
 	w := &o.writers[writer]
+	switch o.work.Call {
+	case bench.CallAll:
+		return o.gather(ctx, w, value)
+	case bench.CallDraft:
+		w.draft.Producer, w.draft.BaseSequence = w.producer, w.sequence
+		w.draft.Records[0].Timestamp, w.draft.Records[0].Value = time.Now().UnixMilli(), value
+		w.sequence = batch.AddSequence(w.sequence, 1)
+		_, err = o.partition.AppendDraft(ctx, &w.draft, oncelog.AppendOptions{})
+		return err
+	}
 	w.builder.Reset(w.buffer[:0], batch.BuilderOptions{Producer: w.producer, BaseSequence: w.sequence, LeaderEpoch: batch.None})
 	w.builder.Add(time.Now().UnixMilli(), nil, value)
 	if w.buffer, err = w.builder.Finish(); err != nil {
@@ -86,11 +101,37 @@ func (o *ours) append(ctx context.Context, writer int, value []byte) (err error)
 	return err
 }
 
-func (o *ours) finish(ctx context.Context) error {
+// together is the number of batches in one call of bench.CallAll.
+const together = 16
+
+// gather builds a batch of the value, and appends the list if that is full. The batches of a list
+// share one reading of the clock.
+func (o *ours) gather(ctx context.Context, w *ownWriter, value []byte) (err error) {
+	if len(w.list) == 0 {
+		w.now = time.Now().UnixMilli()
+	}
+	w.list = w.list[:len(w.list)+1]
+	s := &w.list[len(w.list)-1]
+	w.builder.Reset(s.Batch[:0], batch.BuilderOptions{Producer: w.producer, BaseSequence: w.sequence, LeaderEpoch: batch.None})
+	w.builder.Add(w.now, nil, value)
+	s.Partition, w.sequence = o.partition.Name(), batch.AddSequence(w.sequence, 1)
+	if s.Batch, err = w.builder.Finish(); err == nil && len(w.list) == together {
+		err = o.store.AppendAll(ctx, w.list, oncelog.AppendOptions{})
+		w.list = w.list[:0]
+	}
+	return err
+}
+
+func (o *ours) finish(ctx context.Context) (err error) {
 	if o.work.Buffered {
 		return o.producer.Flush(ctx)
 	}
-	return nil
+	for i := range o.writers {
+		w := &o.writers[i]
+		err = errors.Join(err, o.store.AppendAll(ctx, w.list, oncelog.AppendOptions{}))
+		w.list = w.list[:0]
+	}
+	return err
 }
 
 func (o *ours) trim(ctx context.Context) error {

@@ -63,7 +63,7 @@ const (
 // dependencies are left out with the build tag few, so that tests build in seconds.
 var peers = slices.Concat([]peer{
 	{name: oursName, title: "oncelog", open: openOncelog, kept: keptProcess, transactions: true, reopens: true,
-		about: "Store.Append of a batch that is built from the value, by one idempotent producer for each writer; buffered: Producer.SendTo, and Flush at the end"},
+		about: "Store.Append of a batch that is built from the value, by one idempotent producer for each writer; 16 batches a call: Store.AppendAll, with one reading of the clock; built in place: Partition.AppendDraft; buffered: Producer.SendTo, and Flush at the end"},
 	{name: "bare", title: "bare pwrite", open: openBare, kept: keptProcess,
 		about: "pwrite and fdatasync into a file of 64 MiB that was written before; several writers share a flush. No log: a limit of the machine"},
 }, heavyPeers, []peer{

@@ -27,7 +27,7 @@ func (w *work) metric() bench.Metric {
 
 // config describes the work of a peer as the workloads of bench are described.
 func (w *work) config(p *peer) bench.Config {
-	c := bench.Config{RecordBytes: w.Size, RecordsPerBatch: max(1, w.Records), Writers: w.Writers, Partitions: max(1, w.Partitions), Level: "os", Bytes: w.Bytes}
+	c := bench.Config{RecordBytes: w.Size, RecordsPerBatch: max(1, w.Records), Writers: w.Writers, Partitions: max(1, w.Partitions), Level: "os", Bytes: w.Bytes, Call: w.Call}
 	c.Workload = map[kind]bench.Workload{appends: bench.Append, reads: bench.Read, opens: bench.Recovery, transactions: bench.Txn}[w.Kind]
 	switch {
 	case w.Flush:
@@ -105,6 +105,8 @@ func keeps(r *bench.Result) bool {
 // isPeer reports whether a result is one of a log, not of oncelog or of the bare calls.
 func isPeer(r *bench.Result) bool { return r.Side != peers[0].title && r.Side != peers[1].title }
 
+func isBare(r *bench.Result) bool { return r.Side == peers[1].title }
+
 // Parts of the rows: the end of the ids of those about latencies, and of the goals.
 const (
 	tailSuffix = "/p99.9"
@@ -121,8 +123,12 @@ func rowsOf(w *work, results []bench.Result) (rows []bench.Row) {
 	if w.Kind == opens { // less is better
 		better, text = -1, "≤ 1"+bestPeer
 	}
-	if row, ok := rowOf(w, results, better, samples, isPeer); ok {
-		row.ID, row.Metric, row.Goal = "peers/"+w.Name, w.metric(), text
+	among := isPeer
+	if w.Bare && slices.ContainsFunc(results, func(r bench.Result) bool { return isBare(&r) }) {
+		among, text = isBare, fmt.Sprintf("≥ %g × bare", w.Goal)
+	}
+	if row, ok := rowOf(w, results, better, samples, among); ok {
+		row.ID, row.Metric, row.Goal, row.Headline = "peers/"+w.Name, w.metric(), text, w.Headline
 		judge(&row, results, better*(*row.Ratio-w.Goal) >= 0)
 		rows = append(rows, row)
 	}
@@ -183,7 +189,20 @@ var tables = []figures{
 	{"ms", bench.MetricSeconds, samples, func(v float64) string { return significant(v * 1e3) }},
 }
 
+// writeHeadlines writes a line for each headline, after a prefix, and then an empty one.
+func writeHeadlines(out io.Writer, r *bench.Report, prefix string) {
+	end := ""
+	for i := range r.Rows {
+		if row := &r.Rows[i]; row.Headline {
+			fmt.Fprintf(out, "%s%s × the rate of %s: %s\n", prefix, significant(*row.Ratio), row.ReferenceKind, row.What)
+			end = "\n"
+		}
+	}
+	fmt.Fprint(out, end)
+}
+
 func writeTables(out io.Writer, r *bench.Report) error {
+	writeHeadlines(out, r, "")
 	m := &r.Machine
 	fmt.Fprintf(out, "%s, %d cores, %s on %s, a flush takes %.0f µs\n", m.CPU, m.Cores, m.FileSystem, m.Device, m.FlushP50)
 	for i := range tables {
@@ -195,7 +214,8 @@ func writeTables(out io.Writer, r *bench.Report) error {
 		fmt.Fprintf(out, "\nOther programs used %.0f %% of the processors: goals that were missed are not judged (busy).", 100*others)
 	}
 	_, err := fmt.Fprint(out, `
-ratio: oncelog to the best peer, median of the rounds. bare: the system calls alone.
+ratio: oncelog to the best peer, or to bare where the goal says so; median of the rounds.
+bare: the system calls alone.
 *: without a flush an append is in the memory of the process only, and lost with it. The last
 column is the ratio to the best of the others, which keep it as oncelog does.
 How each is set up: -about

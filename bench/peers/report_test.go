@@ -101,3 +101,16 @@ func TestWriteMarkdown(t *testing.T) {
 		t.Errorf("%s\nwant %s", out.String(), want)
 	}
 }
+
+func TestReport_OpensWithHeadlines(t *testing.T) {
+	r := &bench.Report{Results: []bench.Result{
+		{Side: "oncelog", Samples: []float64{100}}, {Side: "bare pwrite", Samples: []float64{125}}, {Side: "bbolt", Samples: []float64{50}},
+	}}
+	r.Rows = append(rowsOf(&work{What: "one", Headline: true}, r.Results), rowsOf(&work{What: "two", Bare: true, Headline: true}, r.Results)...)
+	r.Rows = append(r.Rows, rowsOf(&work{What: "three"}, r.Results)...)
+	var out strings.Builder
+	const want = "2.00 × the rate of bbolt: one\n0.800 × the rate of bare pwrite: two\n\n"
+	if err := writeTables(&out, r); err != nil || !strings.HasPrefix(out.String(), want) {
+		t.Errorf("%v:\n%s", err, &out)
+	}
+}

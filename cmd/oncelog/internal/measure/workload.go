@@ -40,6 +40,7 @@ background writes (os).`,
 			f := cmd.Flags()
 			batchFlags(cmd, c)
 			writerFlags(cmd, c)
+			f.StringVar((*string)(&c.Call), "call", "", "all (16 batches a call) or draft (built in place) (default one batch a call)")
 			f.StringVar((*string)(&c.Producer), "producer", "", "plain or idempotent (default idempotent)")
 			f.StringVar((*string)(&c.Files), "files", "", "written (one store for all rounds) or fresh (a new one for each) (default written)")
 			f.Float64Var(&c.Rate, "rate", 0, "appends due in a second, over all writers; 0: closed loop")
