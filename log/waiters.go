@@ -86,20 +86,32 @@ func (f *frontiers) wake() {
 func (f *frontiers) wakeAll() { f.wakeReached(true) }
 
 // wakeReached notifies the waiters whose offset is reached, or all. It removes those of watches.
+//
+// Those that share a flush get their tokens after waitMu is unlocked, which they need next. So a token
+// can reach a waiter that has returned, and is used again: every wait checks its condition itself.
 func (f *frontiers) wakeReached(all bool) {
+	var room [128]chan struct{}
+	ready := room[:0]
 	now := f.now()
 	f.waitMu.Lock()
 	f.waiting = slices.DeleteFunc(f.waiting, func(w *waiter) bool {
-		if !all && now.Of(w.frontier) < w.offset {
-			return false
+		switch {
+		case !all && now.Of(w.frontier) < w.offset:
+		case w.changed != nil:
+			w.notify()
+			f.waitingCount.Add(-1)
+			return true
+		case w.on == WaitsForFlush && len(ready) < len(room):
+			ready = append(ready, w.ready)
+		default:
+			w.notify()
 		}
-		if w.notify(); w.changed == nil {
-			return false
-		}
-		f.waitingCount.Add(-1)
-		return true
+		return false
 	})
 	f.waitMu.Unlock()
+	for _, c := range ready {
+		signal(c)
+	}
 }
 
 // lead wakes one waiter to make the next flush. It chooses one that makes flushes, because

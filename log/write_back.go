@@ -11,6 +11,14 @@ import (
 // segments. They begin at multiples of it, so that the kernel can use large pages.
 const writeBackBytes = 256 << 10
 
+// startSyncBytes returns the size of the pieces that start for the device before a checkpoint. A
+// flush of the journal may wait behind each, so they are few. What the logs leave to the checkpoint
+// is at most 2 MiB together, or a piece of the write buffer each.
+func (w *Workers) startSyncBytes() int64 {
+	const piecesMax = 8
+	return writeBackBytes * max(piecesMax/max(w.memory.holders.Load(), 1), 1)
+}
+
 // writeSoon asks the workers to write back. The log calls it when a piece is complete and, if
 // there is a journal, durable there.
 func (l *Log) writeSoon() {
@@ -49,7 +57,7 @@ func (l *Log) writeBack(all bool) error {
 		if err == nil && !all && at.segment >= 0 {
 			// Otherwise a checkpoint hands the device many MiB at once, and flushes of the journal
 			// wait behind them.
-			err = s.StartSync(below)
+			err = s.StartSync(below - below%l.o.Workers.startSyncBytes())
 		}
 		if errors.Is(err, ErrNoSpace) {
 			return l.refused(l.o.Workers.runOut(err))

@@ -40,25 +40,36 @@ func (f startingFile) StartSync(pos, n int64) error {
 	return f.fs.err
 }
 
-// TestWriteBack_StartsSync: at level fsync each piece starts for the device when it is written, so
-// that no checkpoint has much to write.
+// TestWriteBack_StartsSync: at level fsync pieces start for the device soon after they are written,
+// so that no checkpoint has much to write: eight together, or each if many partitions are written.
 func TestWriteBack_StartsSync(t *testing.T) {
-	for level, want := range map[oncelog.Durability][]int64{oncelog.DurabilityFsync: {256 << 10, 512 << 10, 768 << 10}, oncelog.DurabilityOS: nil} {
+	for _, c := range []struct {
+		level               oncelog.Durability
+		partitions, appends int
+		want                []int64
+	}{
+		{oncelog.DurabilityFsync, 1, 45, []int64{2 << 20, 4 << 20}},
+		{oncelog.DurabilityFsync, 8, 10, []int64{256 << 10, 512 << 10, 768 << 10}},
+		{oncelog.DurabilityOS, 1, 25, nil},
+	} {
 		fsys := &startingFS{FS: oncelog.NewMemFS()}
-		s := newStore(t, 1, oncelog.Options{FS: fsys, Manual: true, Durability: level, JournalBytes: 4 << 20})
-		for range 10 {
+		s := newStore(t, c.partitions, oncelog.Options{FS: fsys, Manual: true, Durability: c.level, JournalBytes: 16 << 20})
+		for i := range c.partitions {
+			mustAppend(t, s, partition(i), "x")
+		}
+		for range c.appends {
 			mustAppend(t, s, partition(0), strings.Repeat("x", 100<<10))
 			s.Work(t.Context())
 		}
-		if !slices.Equal(fsys.ends, want) {
-			t.Errorf("level %v: started up to %v, want %v", level, fsys.ends, want)
+		if !slices.Equal(slices.Compact(fsys.ends), c.want) {
+			t.Errorf("%+v: started up to %v", c, fsys.ends)
 		}
 	}
 }
 
 func TestWriteBack_StartSyncFails(t *testing.T) {
-	s := newStore(t, 1, oncelog.Options{FS: &startingFS{FS: oncelog.NewMemFS(), err: syscall.EIO}, Manual: true, JournalBytes: 4 << 20})
-	for range 3 {
+	s := newStore(t, 1, oncelog.Options{FS: &startingFS{FS: oncelog.NewMemFS(), err: syscall.EIO}, Manual: true, JournalBytes: 16 << 20})
+	for range 21 {
 		mustAppend(t, s, partition(0), strings.Repeat("x", 100<<10))
 	}
 	s.Work(t.Context())
@@ -68,8 +79,8 @@ func TestWriteBack_StartSyncFails(t *testing.T) {
 	if err := s.Reopen(t.Context(), partition(0)); err != nil {
 		t.Fatal(err)
 	}
-	if got := valuesOf(t, s, oncelog.ReadUncommitted); len(got) != 3 {
-		t.Errorf("%d of 3 records are left", len(got))
+	if got := valuesOf(t, s, oncelog.ReadUncommitted); len(got) != 21 {
+		t.Errorf("%d of 21 records are left", len(got))
 	}
 }
 

@@ -25,7 +25,7 @@ func (j *Journal) Waiting(n int) {
 	j.queue.waiters.Add(int32(n))
 	if n > 0 {
 		j.queue.arrived.Add(int32(n))
-		j.queue.want()
+		j.queue.ask()
 	}
 }
 
@@ -152,7 +152,7 @@ func (j *Journal) release() {
 	}
 
 	j.queue.mu.Lock()
-	more := !stalled && j.queue.err == nil && j.queue.wanted > j.queue.done
+	more := j.queue.isWantedLocked() && !stalled
 	if progress || more {
 		j.queue.notifyLocked()
 	}
@@ -222,6 +222,7 @@ func (j *Journal) collect() bool {
 		q.entries = q.entries[:0]
 	}
 	q.bytes = 0
+	q.takeAskedLocked() // now, so that it does not cover what comes during this flush
 	q.arrived.Store(0)
 	if plant.Enabled && plant.Is(plant.TicketIgnored) {
 		slices.SortStableFunc(j.pending, func(a, b entry) int { return bytes.Compare(a.frame.Topic[:], b.frame.Topic[:]) })

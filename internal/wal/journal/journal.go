@@ -2,6 +2,7 @@ package journal
 
 import (
 	"errors"
+	"path/filepath"
 	"sync"
 	"time"
 
@@ -21,7 +22,7 @@ import (
 // checks whether a flush is wanted and wakes the goroutine (kick), whatever the lock was held
 // for.
 //
-// No wake-up is lost. A waiter raises wanted (1), reads its frontier (2) and tries to lock
+// No wake-up is lost. A waiter asks to raise wanted (1), reads its frontier (2) and tries to lock
 // flushMu (3). If (3) fails, the holder has yet to unlock and then to check wanted (4). (1) is
 // before (3), (3) before the unlock, and that before (4), so (4) sees wanted. If the holder's
 // run had the waiter's entry, Durable was called before the unlock: the waiter saw the
@@ -111,6 +112,9 @@ func Start(o Options) (*Journal, error) {
 			j.filler = f
 			j.workers.Go(func() { f.run(h.fileBytes()) })
 		}
+		if j.HasFile() {
+			j.writer.direct = vfs.OpenDirect(o.FS, filepath.Join(o.Dir, Name))
+		}
 		j.delay = time.NewTimer(o.Delay)
 		j.workers.Go(j.work)
 	}
@@ -167,7 +171,7 @@ func (j *Journal) Close() error {
 	if !j.HasFile() {
 		return nil
 	}
-	return j.file.Close()
+	return errors.Join(j.writer.closeDirect(), j.file.Close())
 }
 
 // IsFlushed reports whether everything that was queued is durable.

@@ -35,6 +35,9 @@ type queue struct {
 	isStuck atomic.Bool   // likewise; read without mu
 	stats   Stats
 
+	// asked stands for a call of want by a waiter, which so takes no lock. See takeAskedLocked.
+	asked atomic.Bool
+
 	// Not guarded: they decide only how long the flusher yields; see yieldToWoken.
 	waiters atomic.Int32
 	arrived atomic.Int32 // waiters that came since the flusher last took the entries
@@ -118,10 +121,29 @@ func (q *queue) want() int64 {
 	return q.last
 }
 
+// ask does the same as want, once a holder of mu has called takeAskedLocked.
+func (q *queue) ask() {
+	if !q.asked.Load() {
+		q.asked.Store(true)
+	}
+}
+
+// takeAskedLocked raises wanted if ask was called. What that caller had queued is in last by now.
+func (q *queue) takeAskedLocked() {
+	if q.asked.Load() && q.asked.Swap(false) {
+		q.wanted = q.last
+	}
+}
+
 // isWanted reports whether a flush was requested and not yet made.
 func (q *queue) isWanted() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	return q.isWantedLocked()
+}
+
+func (q *queue) isWantedLocked() bool {
+	q.takeAskedLocked()
 	return q.err == nil && q.wanted > q.done
 }
 

@@ -2,6 +2,9 @@ package journal
 
 import (
 	"encoding/binary"
+	"errors"
+	"syscall"
+	"unsafe"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -26,6 +29,11 @@ type runWriter struct {
 	// Set by newRunWriter.
 	file vfs.File
 
+	// direct is the same file for writes past the page cache, or nil. They spare a copy, and the
+	// search of the sync for dirty pages. It takes the runs that fit into buffer.
+	direct vfs.File
+	whole  bool // the present run is gathered in buffer, for direct
+
 	pos     int64 // where the next bytes go
 	hash    xxhash.Digest
 	buffer  []byte   // copies of short pieces; never grown
@@ -34,12 +42,14 @@ type runWriter struct {
 }
 
 func newRunWriter(file vfs.File) *runWriter {
-	return &runWriter{file: file, buffer: make([]byte, 0, gatherBufferBytes), vectors: make([][]byte, 0, vectorsMax)}
+	buffer := make([]byte, gatherBufferBytes+blockBytes)
+	skip := -uintptr(unsafe.Pointer(&buffer[0])) % blockBytes // to a multiple, for direct
+	return &runWriter{file: file, buffer: buffer[skip:][:0:gatherBufferBytes], vectors: make([][]byte, 0, vectorsMax)}
 }
 
 // begin starts a run at the position in its header.
 func (w *runWriter) begin(h *runHeader) error {
-	w.pos = h.pos
+	w.pos, w.whole = h.pos, w.direct != nil && padded(h.size) <= gatherBufferBytes
 	w.hash.Reset()
 	w.vectors, w.buffer, w.open = w.vectors[:0], w.buffer[:0], 0 // the last run may not have been finished
 	b, err := w.room(runHeaderBytes)
@@ -60,7 +70,7 @@ func (w *runWriter) frame(f *Frame) error {
 
 // add writes a piece of data, which must not change before flush.
 func (w *runWriter) add(p []byte) error {
-	if len(p) < gatherBytesMax {
+	if len(p) < gatherBytesMax || w.whole {
 		b, err := w.room(len(p))
 		copy(b, p)
 		return err
@@ -88,10 +98,29 @@ func (w *runWriter) end(h *runHeader) (sum uint64, err error) {
 	if err := w.add(zeroBlock[:padded(h.size)-h.size]); err != nil {
 		return 0, err
 	}
+	if w.whole {
+		_, err := w.direct.WriteAt(w.buffer, w.pos)
+		if !errors.Is(err, syscall.EINVAL) {
+			w.pos += int64(len(w.buffer))
+			return sum, noRoom(err)
+		}
+		if err := w.closeDirect(); err != nil { // the device has larger blocks
+			return 0, err
+		}
+	}
 	return sum, w.flush()
 }
 
-// room returns n bytes of the common buffer, to be filled by the caller; n < gatherBytesMax.
+// closeDirect makes all later runs go through the page cache.
+func (w *runWriter) closeDirect() error {
+	f := w.direct
+	if w.direct = nil; f == nil {
+		return nil
+	}
+	return f.Close()
+}
+
+// room returns n bytes of the common buffer, to be filled by the caller. They must fit into it.
 func (w *runWriter) room(n int) ([]byte, error) {
 	if len(w.buffer)+n > cap(w.buffer) {
 		if err := w.flush(); err != nil {
