@@ -75,7 +75,7 @@ func (r *Rules) Measure(d *Draft, h *Header) bool {
 
 // fusedMin is the size from which a value is checksummed while it is copied. For shorter ones the
 // additional calls cost more than the second pass.
-const fusedMin = 512
+const fusedMin = 96
 
 // Encode writes the batch into the first h.Size bytes of dst, and sets h.CRC. h is from
 // Rules.Measure, and d must not have changed since. The caller may have changed base offset, leader

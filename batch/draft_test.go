@@ -39,8 +39,11 @@ func TestDraft_SameBytesAsPlainEncoder(t *testing.T) {
 		}
 		return nil
 	}
-	for range 3000 {
+	for n := range 3000 {
 		d := Draft{BuilderOptions: Plain}
+		if n%1000 == 0 {
+			d.Records = make([]DraftRecord, 8200)
+		}
 		for range []int{1, 1, 2, 70}[r.IntN(4)] {
 			record := DraftRecord{Timestamp: 1000 + []int64{0, 0, 0, 63, 64, -1, 1 << 40}[r.IntN(7)], Key: field(0, 0, 60), Value: field(0, 55, fusedMin, 4096, 8185)}
 			if r.IntN(8) == 0 {

@@ -97,15 +97,18 @@ func putFields(b *[HeaderSize]byte, h *Header, size int) {
 	binary.BigEndian.PutUint32(b[posRecordCount:], uint32(h.RecordCount))
 }
 
-// A brief record has no headers, and numbers of one byte except for its two lengths, which have one
-// or two. Nearly all records of small batches are brief, and they are encoded without a loop.
+// A brief record has no headers, a timestamp delta and a key length of one byte, and other numbers of
+// one or two. Most records are brief, and they are encoded without a loop.
 
 // briefSize returns the size of a record with its length, or 0 if it is not brief.
 func briefSize(timestampDelta int64, index, keySize, valueSize, headers int) int {
-	if uint64(timestampDelta)|uint64(index|keySize|valueSize>>6) >= 0x40 || headers != 0 {
+	if uint64(timestampDelta)|uint64(index>>7|keySize|valueSize>>6) >= 0x40 || headers != 0 {
 		return 0
 	}
 	size := 6 + keySize + valueSize
+	if index >= 0x40 {
+		size++
+	}
 	if valueSize >= 0x40 {
 		size++
 	}
@@ -129,8 +132,15 @@ func putBrief(b []byte, timestampDelta int64, index int, key []byte, valueLength
 	if key == nil {
 		keyLength = 1
 	}
-	binary.LittleEndian.PutUint32(b[pos:], uint32(timestampDelta)<<9|uint32(index)<<17|keyLength<<24)
-	if pos += 4; len(key) > 0 {
+	if start := uint32(timestampDelta) << 9; index < 0x40 { // after the attributes, which are 0
+		binary.LittleEndian.PutUint32(b[pos:], start|uint32(index)<<17|keyLength<<24)
+		pos += 4
+	} else {
+		binary.LittleEndian.PutUint32(b[pos:], start|uint32(twoBytes(index))<<16)
+		b[pos+4] = byte(keyLength)
+		pos += 5
+	}
+	if len(key) > 0 {
 		pos += copy(b[pos:], key)
 	}
 	b[len(b)-1] = 0 // headers

@@ -85,11 +85,7 @@ func (j *Journal) Block() {
 // Stuck returns a channel that is closed while the journal is full and cannot be emptied. What
 // is queued stays queued and becomes durable once there is room; from then on Stuck returns
 // another channel.
-func (j *Journal) Stuck() <-chan struct{} {
-	j.queue.mu.Lock()
-	defer j.queue.mu.Unlock()
-	return j.queue.stuck
-}
+func (j *Journal) Stuck() <-chan struct{} { return *j.queue.stuck.Load() }
 
 // LacksRoom reports whether the last flush found no room and nothing has changed since. It
 // returns false during a flush.

@@ -97,7 +97,7 @@ func Start(o Options) (*Journal, error) {
 		sequence: h.sequence, chain: h.chain,
 		kicked: make(chan struct{}, 1), stop: make(chan struct{}),
 	}
-	j.queue.stuck = make(chan struct{})
+	j.queue.stuck.Store(new(make(chan struct{})))
 	j.flushHeld = func() {
 		defer j.release()
 		j.flushOne()

@@ -31,9 +31,11 @@ type queue struct {
 	wanted  int64
 	err     error         // final: nothing is queued after it
 	changed chan struct{} // closed when done or err changes; nil if nothing waits for that
-	stuck   chan struct{} // closed while the journal is full and cannot be emptied
-	isStuck atomic.Bool   // likewise; read without mu
 	stats   Stats
+
+	// Written with mu held, and read without it.
+	stuck   atomic.Pointer[chan struct{}] // closed while the journal is full and cannot be emptied
+	isStuck atomic.Bool                   // likewise
 
 	// asked stands for a call of want by a waiter, which so takes no lock. See takeAskedLocked.
 	asked atomic.Bool
@@ -55,13 +57,14 @@ const (
 // setStuckLocked closes the channel of Stuck; clearStuckLocked replaces it.
 func (q *queue) setStuckLocked() {
 	if !q.isStuck.Swap(true) {
-		close(q.stuck)
+		close(*q.stuck.Load())
 	}
 }
 
 func (q *queue) clearStuckLocked() {
-	if q.isStuck.Swap(false) {
-		q.stuck = make(chan struct{})
+	if q.isStuck.Load() {
+		q.stuck.Store(new(make(chan struct{})))
+		q.isStuck.Store(false)
 	}
 }
 
