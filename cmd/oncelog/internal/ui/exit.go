@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+
+	"github.com/oncelog/oncelog/internal/text"
 )
 
 // Exit codes of every subcommand.
@@ -72,8 +74,8 @@ func Execute(root *cobra.Command, args []string, stdout, stderr io.Writer) int {
 	if err == nil {
 		return ExitOK
 	}
-	if text := err.Error(); text != "" {
-		fmt.Fprintf(stderr, "oncelog: %s\n", text)
+	if plain := text.Plain(err); plain != "" {
+		fmt.Fprintf(stderr, "oncelog: %s\n", plain)
 	}
 	return ExitCode(err)
 }
