@@ -99,3 +99,6 @@ func (m *MemFS) Link(oldname, newname string) error { return m.mem.Link(oldname,
 
 // Clone fails with errors.ErrUnsupported: files in memory share no blocks.
 func (m *MemFS) Clone(oldname, newname string) error { return m.mem.Clone(oldname, newname) }
+
+// Free returns the bytes that SetCapacity leaves, for Metrics.FreeBytes.
+func (m *MemFS) Free(dir string) (int64, error) { return m.mem.Free(dir) }

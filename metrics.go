@@ -14,6 +14,10 @@ type Metrics struct {
 	Refused    int // partitions that failed to open; Partition returns the error
 	Latched    int // partitions whose appends were disabled by an I/O error
 
+	Full       bool  // appends are refused until the device has room again
+	JournalErr error // why nothing becomes durable any more at DurabilityFsync; nil: it does
+	FreeBytes  int64 // on the device, for this user; -1: not known
+
 	Appends, AppendedBytes int64
 	Duplicates             int64 // appends of batches that were already stored
 	Reads, ReadBytes       int64
@@ -41,6 +45,9 @@ type Metrics struct {
 	CompactionsStopped   int   // partitions whose last cleaning failed
 }
 
+// roomAgainBytes is the free space with which a device that has refused an append is not Full.
+const roomAgainBytes = 128 << 20
+
 // Metrics returns the current metrics. It locks every partition briefly, one after the other.
 // After Close it returns the last ones.
 func (s *Store) Metrics() Metrics {
@@ -58,6 +65,10 @@ func (s *Store) Metrics() Metrics {
 		m.add(l.Metrics())
 	})
 	m.add(closed)
+	short, free := s.catalog.Room()
+	// A partition learns of new room only with its next append.
+	m.Full, m.FreeBytes = short || m.Full && free < roomAgainBytes, free
+	m.JournalErr = s.catalog.JournalErr()
 	c := s.catalog.CompactionMetrics()
 	m.Compactions, m.CompactionReadBytes, m.CompactionFreedBytes = c.Runs, c.ReadBytes, c.FreedBytes
 	m.CompactionDirtyBytes, m.CompactionsStopped = c.DirtyBytes, c.Stopped
@@ -83,6 +94,7 @@ func (m *Metrics) add(p log.Metrics) {
 	if p.OpenTransactions {
 		m.OpenTransactions++
 	}
+	m.Full = m.Full || p.Full
 	if p.Failed != nil {
 		m.Latched++
 	}

@@ -1,9 +1,9 @@
 package log
 
 import (
-	"log/slog"
 	"sync"
 
+	"github.com/oncelog/oncelog/internal/eventlog"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -81,8 +81,8 @@ func (l *Log) deliver() {
 	l.outbox.events = nil
 	l.outbox.mu.Unlock()
 	for _, e := range events {
-		l.o.Logger.Info("log: "+e.Kind.String(), slog.String("partition", e.Partition.String()), slog.String("file", e.File),
-			slog.Int64("from", e.From), slog.Int64("to", e.To), slog.Int64("bytes", e.Bytes), slog.Any("error", e.Err))
+		eventlog.Write(l.o.Logger, storage.Event{Kind: storage.EventKind(e.Kind), Partition: e.Partition, File: e.File, From: e.From, To: e.To,
+			Bytes: e.Bytes, Count: e.Count, ValidAfter: e.ValidAfter, Err: e.Err})
 		if l.o.Events != nil {
 			l.o.Events(e)
 		}

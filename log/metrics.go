@@ -31,6 +31,7 @@ type Metrics struct {
 	Producers              int
 	ProducerBytes          int   // memory of the producer state
 	ProducersEvicted       int64 // producers removed because of Config.ProducersMax
+	Full                   bool  // the last append that needed space was refused
 	OpenTransactions       bool
 	Failed                 error // the error that disabled appends; nil: none
 }
@@ -59,7 +60,7 @@ func (l *Log) Metrics() Metrics {
 	}
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	m.Appends = l.appends
+	m.Appends, m.Full = l.appends, l.noSpace
 	m.Producers, m.ProducerBytes, m.ProducersEvicted = l.table.Len(), l.table.Bytes(), int64(l.table.Evicted())
 	_, m.OpenTransactions = l.table.FirstUndecided()
 	return m

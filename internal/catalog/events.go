@@ -1,8 +1,7 @@
 package catalog
 
 import (
-	"log/slog"
-
+	"github.com/oncelog/oncelog/internal/eventlog"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -28,12 +27,7 @@ func (c *Catalog) Report(e Event) { c.event(e) }
 // event calls Options.Events and writes to the logger. The caller may hold no lock except
 // changeMu.
 func (c *Catalog) event(e Event) {
-	level := slog.LevelWarn
-	if e.Err == nil {
-		level = slog.LevelInfo
-	}
-	c.o.Log.Logger.LogAttrs(c.background, level, "catalog: "+e.Kind.String(), slog.String("partition", e.Partition.String()),
-		slog.String("file", e.File), slog.Int("count", e.Count), slog.Int("total", e.Total), slog.Any("error", e.Err))
+	eventlog.Write(c.o.Log.Logger, e)
 	if c.o.Events != nil {
 		c.o.Events(e)
 	}

@@ -1,7 +1,12 @@
 package catalog
 
 import (
+	"errors"
+	"math"
+
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -39,4 +44,21 @@ func addCounters(to *log.Metrics, m log.Metrics) {
 	to.IndexFallbacks += m.IndexFallbacks
 	to.MemoryWaits += m.MemoryWaits
 	to.ProducersEvicted += m.ProducersEvicted
+}
+
+// Room reports whether there is a shortage of space, and how many bytes are free, or -1.
+func (c *Catalog) Room() (short bool, free int64) {
+	free, err := vfs.Free(c.fs, c.dir)
+	if err != nil || free == math.MaxInt64 {
+		free = -1
+	}
+	return c.workers != nil && c.workers.Room().IsShort(), free
+}
+
+// JournalErr returns the error with which the journal has failed, or nil.
+func (c *Catalog) JournalErr() error {
+	if j := c.journal(); j != nil && errors.Is(j.Err(), wal.ErrFailed) {
+		return j.Err()
+	}
+	return nil
 }

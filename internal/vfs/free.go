@@ -25,3 +25,6 @@ func (m *Mem) Free(string) (int64, error) {
 	}
 	return int64(max(m.space.capacity-m.space.used, 0)) * pageSize, nil
 }
+
+// Free implements spacer.
+func (r *Retry) Free(dir string) (int64, error) { return Free(r.FS, dir) }

@@ -103,7 +103,7 @@ func (e *Event) what() string {
 	case EventProducerStateLost:
 		return "nothing is known of producers before offset " + fmt.Sprint(e.From)
 	case EventLatched:
-		return "appends are disabled until Reopen, after an I/O error"
+		return "appends are disabled after an I/O error, until the partition is opened again"
 	case EventNoSpace:
 		return "the device is full; appends are refused until there is room"
 	case EventSegmentsDeleted:
@@ -132,7 +132,7 @@ func (e *Event) whatOfStore() string {
 	case EventProgress:
 		return fmt.Sprintf("%s%d of %d partitions are done", e.file("%s: "), e.Count, e.Total)
 	case EventNoTail:
-		return "the file system" + e.file(" (%s)") + " does not support the mapped tail; appends at DurabilityOS go straight into the segments"
+		return "the file system" + e.file(" (%s)") + " does not support the mapped tail; appends at level os go straight into the segments"
 	case EventVolatile:
 		return "the data directory is lost with the machine or container" + e.file(": it lies on %s")
 	case EventRunDropped:
