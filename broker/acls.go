@@ -66,6 +66,24 @@ func (f *filter) check() error {
 	return nil
 }
 
+// changeRules changes the access rules, and logs it.
+func (c *call) changeRules(change func([]rule) []rule) error {
+	added := 0
+	err := c.access.change(c.ctx, func(list []rule) []rule {
+		before := len(list)
+		list = change(list)
+		added = len(list) - before
+		return list
+	})
+	switch {
+	case added > 0:
+		return c.logChange(err, "added access rules", "rules", added)
+	case added < 0:
+		return c.logChange(err, "removed access rules", "rules", -added)
+	}
+	return err
+}
+
 // createACLs answers CreateAcls. Either all rules without an error are added, or none.
 func createACLs(c *call, req *kmsg.CreateACLsRequest) *kmsg.CreateACLsResponse {
 	denied := c.mayRules(kmsg.ACLOperationAlter)
@@ -82,7 +100,7 @@ func createACLs(c *call, req *kmsg.CreateACLsRequest) *kmsg.CreateACLsResponse {
 	}
 	var failed error
 	if len(added) > 0 {
-		failed = c.access.change(c.ctx, func(list []rule) []rule { return append(list, added...) })
+		failed = c.changeRules(func(list []rule) []rule { return append(list, added...) })
 	}
 	resp := kmsg.NewPtrCreateACLsResponse()
 	for _, err := range errs {
@@ -132,7 +150,7 @@ func deleteACLs(c *call, req *kmsg.DeleteACLsRequest) *kmsg.DeleteACLsResponse {
 	resp.Results = make([]kmsg.DeleteACLsResponseResult, len(req.Filters))
 	failed := c.mayRules(kmsg.ACLOperationAlter)
 	if failed == nil {
-		failed = c.access.change(c.ctx, func(list []rule) []rule { return deleteSelected(list, req.Filters, resp.Results) })
+		failed = c.changeRules(func(list []rule) []rule { return deleteSelected(list, req.Filters, resp.Results) })
 	}
 	if failed != nil {
 		for i := range resp.Results {

@@ -3,6 +3,7 @@ package broker
 import (
 	"fmt"
 	"maps"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -22,6 +23,22 @@ type alteration struct {
 	configResource
 	replace    bool // what the operations do not set is deleted
 	operations []kmsg.IncrementalAlterConfigsRequestResourceConfig
+}
+
+// String describes the change for the log. No configuration that can be changed is a secret.
+func (a *alteration) String() string {
+	var parts []string
+	for _, x := range a.operations {
+		if part := strings.ToLower(x.Op.String()) + " " + x.Name; x.Op == kmsg.IncrementalAlterConfigOpDelete {
+			parts = append(parts, shortened(part))
+		} else {
+			parts = append(parts, shortened(part+"="+*x.Value))
+		}
+	}
+	if a.replace {
+		parts = append(parts, "delete all others")
+	}
+	return strings.Join(parts, "; ")
 }
 
 // alterConfigs answers AlterConfigs, which replaces everything that was set.
@@ -67,6 +84,9 @@ func (c *call) alterAll(list []alteration, validateOnly bool) []error {
 			errs[i] = &refusal{errorcode.InvalidRequest, "the request has the resource twice"}
 		} else {
 			errs[i] = c.alter(&list[i], validateOnly)
+		}
+		if a := &list[i]; !validateOnly && errs[i] == nil { // so its values are there
+			errs[i] = c.logChange(errs[i], "changed a configuration", strings.ToLower(a.kind.String()), shortened(a.name), "change", a.String())
 		}
 	}
 	return errs

@@ -41,6 +41,7 @@ type Broker struct {
 	work     sync.WaitGroup // the accept loop and all connections
 
 	refused        atomic.Int64 // connections
+	loginsRefused  atomic.Int64
 	received, sent atomic.Int64 // bytes
 
 	mu sync.Mutex // leaf

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/text"
 )
 
 // Limits of a clientLog, so that clients cannot fill the disk of the log.
@@ -33,7 +35,7 @@ func (l *clientLog) warn(client net.Addr, reason error, pairs ...string) {
 	if !admitted {
 		return
 	}
-	args := []any{"client", client.String(), "reason", shortened(reason.Error())}
+	args := []any{"client", client.String(), "reason", shortened(text.Plain(reason))}
 	for ; len(pairs) >= 2; pairs = pairs[2:] {
 		if pairs[1] != "" {
 			args = append(args, pairs[0], shortened(pairs[1]))
@@ -77,6 +79,15 @@ func shortened(text string) string {
 		return text
 	}
 	return strings.ToValidUTF8(text[:logTextBytes], "") + "…"
+}
+
+// logChange logs what a request has changed, and who sent it, unless err says that it has not.
+// It returns err.
+func (c *call) logChange(err error, what string, pairs ...any) error {
+	if err == nil {
+		c.logger.Info(what, append(pairs, "by", c.user, "client", c.ip(), "client_id", shortened(c.clientID))...)
+	}
+	return err
 }
 
 // logClosed logs that the broker closes or refuses a connection. Any goroutine may call it.

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/text"
 )
 
 // codeOf returns the error code of an error of the store or of this package.
@@ -35,9 +36,9 @@ func message(err error) *string {
 	if err == nil {
 		return nil
 	}
-	text := err.Error()
-	if len(text) > messageBytesMax {
-		text = strings.ToValidUTF8(text[:messageBytesMax], "") + "…"
+	plain := text.Plain(err)
+	if len(plain) > messageBytesMax {
+		plain = strings.ToValidUTF8(plain[:messageBytesMax], "") + "…"
 	}
-	return &text
+	return &plain
 }

@@ -22,6 +22,9 @@ func (c *conn) write(q *call) error {
 		c.linger(-1)
 	}
 	resp.SetVersion(h.version)
+	if q.api != nil {
+		q.api.stats.errors.addAll(resp)
+	}
 	size := q.fields / 4 // more than the usual answer for each element
 	if appends(h.key) && size < gatherBytes {
 		return c.gather(q)

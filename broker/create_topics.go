@@ -89,7 +89,7 @@ func (c *creation) create(t *kmsg.CreateTopicsRequestTopic, a *kmsg.CreateTopics
 	}
 	partitions := c.partitionsOf(t)
 	if !c.validateOnly {
-		if err := c.createTopic(c.ctx, t.Topic, partitions, &s); errors.Is(err, oncelog.ErrTopicExists) {
+		if err := c.createTopic(t.Topic, partitions, &s); errors.Is(err, oncelog.ErrTopicExists) {
 			return errExists(t.Topic, err)
 		} else if err != nil {
 			return err
@@ -127,7 +127,7 @@ func (c *creation) checkNew(name string) error {
 		return err
 	}
 	// The store decides what state topics are like. They exist as soon as a client names them.
-	_, err := c.topicFor(c.ctx, name, oncelog.TopicPartition{Topic: name}.Internal())
+	_, err := c.topicFor(name, oncelog.TopicPartition{Topic: name}.Internal())
 	switch {
 	case err == nil:
 		return errExists(name, nil)

@@ -90,5 +90,5 @@ func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopic
 		return errTopicTwice
 	}
 	defer c.groups.topics.expire()
-	return c.store.DeleteTopic(c.ctx, name)
+	return c.logChange(c.store.DeleteTopic(c.ctx, name), "deleted a topic", "topic", name)
 }

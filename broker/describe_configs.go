@@ -54,7 +54,7 @@ func (c *call) configsOf(r configResource) ([]configValue, error) {
 	}
 	switch r.kind {
 	case kmsg.ConfigResourceTypeTopic:
-		info, err := c.topicFor(c.ctx, r.name, false)
+		info, err := c.topicFor(r.name, false)
 		if err != nil {
 			return nil, err
 		}

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -21,6 +22,7 @@ import (
 type coordinator struct {
 	// Set by newCoordinator.
 	store     *oncelog.Store
+	logger    *slog.Logger
 	config    membership.Config
 	ctx       context.Context // ends with the broker
 	started   time.Time
@@ -38,7 +40,7 @@ type coordinator struct {
 
 func newCoordinator(b *Broker, store *oncelog.Store) *coordinator {
 	return &coordinator{
-		store: store, config: b.options.Groups.config(), ctx: b.running, started: time.Now(),
+		store: store, logger: b.logger, config: b.options.Groups.config(), ctx: b.running, started: time.Now(),
 		memory: b.groupMemory, storedMax: b.storedMax(),
 		topics: topicsCache{store: store}, refusals: clientLog{logger: b.logger, message: "refused a request of a group"},
 		groups: map[string]*liveGroup{},

@@ -15,6 +15,7 @@ import (
 func (c *coordinator) run(g *liveGroup, e membership.Event) error {
 	view := c.topics.now()
 	env := membership.Env{Now: time.Now(), Topics: view.topics, Config: &c.config, Limits: c.limits(g, view.batchBytes)}
+	before := g.machine.Summary()
 	out := g.machine.Step(env, e)
 	some, err := c.publish(g)
 	switch {
@@ -30,6 +31,7 @@ func (c *coordinator) run(g *liveGroup, e membership.Event) error {
 	}
 	c.arm(g, out.Timers)
 	g.deliver(out.Answers, nil)
+	c.logRebalance(g, before, e)
 	return err
 }
 

@@ -103,6 +103,7 @@ func (c *conn) wrongStep(resp kmsg.Response) reply {
 }
 
 func (c *conn) logRefused(reason error, mechanism, user string) {
+	c.broker.loginsRefused.Add(1)
 	c.broker.loginLog.warn(c.net.RemoteAddr(), reason, "mechanism", mechanism, "user", user)
 }
 

@@ -56,11 +56,11 @@ func (c *call) metadataOf(t kmsg.MetadataRequestTopic, create, operations bool) 
 	}
 	var info oncelog.TopicInfo
 	if err == nil {
-		info, err = c.topicFor(c.ctx, name, false)
+		info, err = c.topicFor(name, false)
 	}
 	if create && t.Topic != nil && (errors.Is(err, oncelog.ErrUnknownPartition) || errors.Is(err, oncelog.ErrInvalidTopicName)) {
 		if err = c.mayCreate(name); err == nil {
-			info, err = c.topicFor(c.ctx, name, true)
+			info, err = c.topicFor(name, true)
 		}
 	}
 	if err != nil {

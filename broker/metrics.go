@@ -17,6 +17,7 @@ type Metrics struct {
 	MemoryBytes        int   // that clients make the broker hold; see Options.MemoryMax
 	ReceivedBytes      int64
 	SentBytes          int64
+	LoginsRefused      int64
 	Requests           []RequestMetrics // by API, without those that were never used
 }
 
@@ -27,6 +28,8 @@ type RequestMetrics struct {
 	Count    int64
 	Duration time.Duration // of all requests together
 	Within   []Within      // how many took at most how long, ascending
+	// Errors counts the error codes in the responses, those of each partition included; nil: none.
+	Errors map[int16]int64
 }
 
 // Within is how many requests took at most Limit.
@@ -46,6 +49,7 @@ var requestLimits = [...]time.Duration{
 type requestStats struct {
 	count, nanos atomic.Int64
 	within       [len(requestLimits)]atomic.Int64 // those that took longer than the limit before
+	errors       errorCounts
 }
 
 // done counts a request that has ended.
@@ -60,7 +64,7 @@ func (s *requestStats) done(began time.Time) {
 
 // Metrics returns the current metrics.
 func (b *Broker) Metrics() Metrics {
-	m := Metrics{ConnectionsRefused: b.refused.Load(), ReceivedBytes: b.received.Load(), SentBytes: b.sent.Load()}
+	m := Metrics{ConnectionsRefused: b.refused.Load(), LoginsRefused: b.loginsRefused.Load(), ReceivedBytes: b.received.Load(), SentBytes: b.sent.Load()}
 	b.mu.Lock()
 	m.Connections = len(b.conns)
 	b.mu.Unlock()
@@ -70,6 +74,7 @@ func (b *Broker) Metrics() Metrics {
 		if r.Count == 0 {
 			continue
 		}
+		r.Errors = a.stats.errors.byCode()
 		sum := int64(0)
 		for i, limit := range requestLimits {
 			sum += a.stats.within[i].Load()

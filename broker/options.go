@@ -8,10 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Options configures a Broker. The zero value is ready to use, for tests.
@@ -148,10 +147,5 @@ func (o Options) Validate() error {
 
 // connectionsMax returns the default of ConnectionsMax. The store needs files too.
 func connectionsMax() int {
-	const most = 20_000
-	var limit unix.Rlimit
-	if unix.Getrlimit(unix.RLIMIT_NOFILE, &limit) != nil { // not on Linux
-		return most
-	}
-	return int(min(limit.Cur/2, most))
+	return min(vfs.DescriptorsMax()/2, 20_000)
 }

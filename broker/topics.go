@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"context"
 	"errors"
 	"fmt"
 
@@ -11,19 +10,19 @@ import (
 )
 
 // createTopic makes a topic with these settings.
-func (r *role) createTopic(ctx context.Context, name string, partitions int, s *topicconfig.Settings) error {
-	c := topicconfig.Config{Partitions: partitions}
-	if err := s.Apply(&c, r.defaults()); err != nil {
+func (c *call) createTopic(name string, partitions int, s *topicconfig.Settings) error {
+	config := topicconfig.Config{Partitions: partitions}
+	if err := s.Apply(&config, c.defaults()); err != nil {
 		return err
 	}
-	defer r.groups.topics.expire()
-	return r.store.CreateTopic(ctx, name, oncelog.TopicConfig(c))
+	defer c.groups.topics.expire()
+	return c.logChange(c.store.CreateTopic(c.ctx, name, oncelog.TopicConfig(config)), "made a topic", "topic", name, "partitions", partitions, "configs", s.Configs)
 }
 
 // topicFor describes a topic that a client names. If it does not exist and create is set, it is
 // made.
-func (r *role) topicFor(ctx context.Context, name string, create bool) (oncelog.TopicInfo, error) {
-	info, err := r.store.Topic(name)
+func (c *call) topicFor(name string, create bool) (oncelog.TopicInfo, error) {
+	info, err := c.store.Topic(name)
 	if err == nil {
 		return info, nil
 	}
@@ -34,9 +33,9 @@ func (r *role) topicFor(ctx context.Context, name string, create bool) (oncelog.
 		return info, err
 	}
 	if (oncelog.TopicPartition{Topic: name}).Internal() {
-		err = r.store.CreateStateTopic(ctx, name)
+		err = c.store.CreateStateTopic(c.ctx, name)
 	} else {
-		err = r.createTopic(ctx, name, r.options.Partitions, &topicconfig.Settings{})
+		err = c.createTopic(name, c.options.Partitions, &topicconfig.Settings{})
 	}
 	if _, elsewhere := errors.AsType[*oncelog.StateError](err); elsewhere {
 		return info, fmt.Errorf("%w: %s", oncelog.ErrUnknownPartition, err.Error())
@@ -44,7 +43,7 @@ func (r *role) topicFor(ctx context.Context, name string, create bool) (oncelog.
 	if err != nil && !errors.Is(err, oncelog.ErrTopicExists) { // another client may have made it
 		return info, err
 	}
-	return r.store.Topic(name)
+	return c.store.Topic(name)
 }
 
 // errUnknownTopicID is returned for an id that no topic has.

@@ -107,3 +107,41 @@ func (g *Group) Subscribed(topics *Topics) (func(topic string) bool, Code) {
 	}
 	return func(topic string) bool { return names[topic] }, OK
 }
+
+// Summary is what can be said of a group without looking at each member.
+type Summary struct {
+	Members int
+	Epoch   int32 // or generation
+	joining bool  // a classic group waits for its members to join
+	classic bool
+}
+
+// Summary returns the summary of the group.
+func (g *Group) Summary() Summary {
+	switch {
+	case g.consumer != nil:
+		return Summary{Members: len(g.consumer.members), Epoch: g.consumer.epoch}
+	case g.classic != nil:
+		return Summary{Members: len(g.classic.members), Epoch: g.classic.generation, joining: g.classic.state == Preparing, classic: true}
+	}
+	return Summary{}
+}
+
+// Rebalanced reports whether a rebalance has begun since an earlier summary. It may have ended too.
+func (s Summary) Rebalanced(before Summary) bool {
+	if s.classic {
+		return !before.joining && (s.joining || s.Epoch != before.Epoch)
+	}
+	return s.Epoch != before.Epoch && s.Epoch > 0
+}
+
+// State returns the state of the group, and whether it is a KIP-848 group.
+func (g *Group) State() (_ State, consumer bool) {
+	switch {
+	case g.consumer != nil:
+		return g.consumer.state(), true
+	case g.classic != nil:
+		return g.classic.state, false
+	}
+	return Dead, false
+}
