@@ -8,7 +8,6 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/consume"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/dump"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/measure"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/members"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/serve"
@@ -31,8 +30,9 @@ func newRootCommand() *cobra.Command {
 		return ui.UsageError(cmd, err)
 	})
 	ui.WrapFlags(root)
-	root.AddCommand(offline.NewTopicsCommand(), dump.NewCommand(), offline.NewRecoverCommand(), offline.NewBackupCommand(), offline.NewRepairCommand(), offline.NewCompactCommand(), consume.NewCommand(), offline.NewVerifyCommand(), measure.NewCommand(), serve.NewCommand(), client.NewProduceCommand(), client.NewTopicCommand(), newVersionCommand())
+	root.AddCommand(offline.NewTopicsCommand(), dump.NewCommand(), offline.NewRecoverCommand(), offline.NewBackupCommand(), offline.NewRepairCommand(), offline.NewCompactCommand(), consume.NewCommand(), offline.NewVerifyCommand(), serve.NewCommand(), client.NewProduceCommand(), client.NewTopicCommand(), newVersionCommand())
 	root.AddCommand(steer.NewTxnCommand(), steer.NewGroupCommand(), steer.NewUserCommand(), steer.NewACLCommand(), steer.NewConfigCommand(), members.NewCommand())
+	addBench(root)
 	return root
 }
 

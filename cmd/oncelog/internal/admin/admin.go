@@ -8,80 +8,162 @@ import (
 	"net"
 	"net/http"
 	"net/http/pprof"
+	"net/netip"
+	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/broker"
 )
 
-// admin serves what operators need, on an address of its own:
-//
-//	/metrics       for Prometheus
-//	/health        200 while clients are served, 503 before (recovery) and after; in a cluster 200 while in sync
-//	/debug/pprof/  profiles of the process
-type admin struct {
-	server *http.Server
-	broker atomic.Pointer[broker.Broker] // nil: not ready, or it stops
+// Options configures the admin address.
+type Options struct {
+	Address       string // "": there is none
+	Logger        *slog.Logger
+	LocalProfiles bool // only clients on this machine get profiles
 }
 
-// Start listens on an address; without one it does nothing.
-func Start(address string, logger *slog.Logger) (*admin, error) {
-	a := &admin{}
-	if address == "" {
+// Admin serves what operators need, on an address of its own:
+//
+//	/              the status page
+//	/metrics       for Prometheus
+//	/health        200 while records are taken, and in a cluster while the node is in sync; else 503 with the reason
+//	/live          200 while clients are served; 503 before (recovery) and after
+//	/debug/pprof/  profiles of the process
+type Admin struct {
+	server  *http.Server
+	serving atomic.Pointer[serving] // nil: not ready, or it stops
+	stop    context.CancelFunc
+	work    sync.WaitGroup
+}
+
+// serving is a broker with what was seen of it.
+type serving struct {
+	broker  *broker.Broker
+	address string // for the clients in commands
+	guarded bool   // they need --client-config
+	history history
+
+	surveyMu sync.Mutex // held during a survey, so that there is one at a time however many ask
+	last     *survey
+}
+
+// Start listens on the address; without one it does nothing.
+func Start(o Options) (*Admin, error) {
+	a := &Admin{}
+	if o.Address == "" {
 		return a, nil
 	}
-	listener, err := net.Listen("tcp", address)
+	listener, err := net.Listen("tcp", o.Address)
 	if err != nil {
 		return nil, fmt.Errorf("admin address: %w", err)
 	}
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /metrics", a.metrics)
-	mux.HandleFunc("GET /health", a.health)
-	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
-	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
-	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	a.server = &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
-	go func() { // ends with the server
+	a.server = &http.Server{Handler: a.routes(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute}
+	a.work.Go(func() { // ends with the server
 		if err := a.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			logger.Error("the admin address does not answer any more", "error", err)
+			o.Logger.Error("the admin address does not answer any more", "error", err)
 		}
-	}()
+	})
+	var ctx context.Context
+	ctx, a.stop = context.WithCancel(context.Background())
+	a.work.Go(func() { a.record(ctx) })
 	return a, nil
 }
 
-// Serves says which broker serves clients; nil: none.
-func (a *admin) Serves(b *broker.Broker) { a.broker.Store(b) }
+func (a *Admin) routes(o Options) http.Handler {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /{$}", a.page)
+	mux.Handle("GET /metrics", a.metrics(o.Logger))
+	mux.HandleFunc("GET /health", a.health)
+	mux.HandleFunc("GET /live", a.live)
+	for path, serve := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
+		mux.HandleFunc("/debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
+			if from, err := netip.ParseAddrPort(r.RemoteAddr); o.LocalProfiles && (err != nil || !from.Addr().IsLoopback()) {
+				http.Error(w, "profiles are offered on this machine only; oncelog.admin.profiles=true offers them to the network", http.StatusForbidden)
+				return
+			}
+			serve(w, r)
+		})
+	}
+	return mux
+}
 
-func (a *admin) Close() {
+// Serves says which broker serves clients, at which address, and whether they need a password or TLS there.
+func (a *Admin) Serves(b *broker.Broker, address string, guarded bool) {
+	s := &serving{broker: b, address: address, guarded: guarded}
+	if a.server != nil {
+		s.history.add(b, time.Now())
+	}
+	a.serving.Store(s)
+}
+
+// Stops says that clients are not served any more.
+func (a *Admin) Stops() { a.serving.Store(nil) }
+
+// Close stops listening.
+func (a *Admin) Close() {
 	if a.server == nil {
 		return
 	}
+	a.stop()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	if a.server.Shutdown(ctx) != nil { // a profile takes longer
 		_ = a.server.Close()
 	}
+	a.work.Wait()
 }
 
-func (a *admin) metrics(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "text/plain; version=0.0.4; charset=utf-8")
-	_, _ = w.Write(metricsOf(a.broker.Load())) // it fails if the client has gone
+// record adds to the history until ctx ends.
+func (a *Admin) record(ctx context.Context) {
+	tick := time.NewTicker(historyStep)
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case now := <-tick.C:
+			if s := a.serving.Load(); s != nil {
+				s.history.add(s.broker, now)
+			}
+		}
+	}
 }
 
-func (a *admin) health(w http.ResponseWriter, _ *http.Request) {
-	b := a.broker.Load()
-	if b == nil {
+// survey returns a survey that began after the call.
+func (s *serving) survey() *survey {
+	asked := time.Now()
+	s.surveyMu.Lock()
+	defer s.surveyMu.Unlock()
+	if s.last == nil || s.last.At.Before(asked) {
+		s.last = surveyOf(s.broker)
+	}
+	return s.last
+}
+
+func (a *Admin) live(w http.ResponseWriter, _ *http.Request) {
+	if a.serving.Load() == nil {
 		http.Error(w, "not ready", http.StatusServiceUnavailable)
 		return
 	}
-	if node := b.Node(); node != nil {
-		clusterHealth(w, node.Status())
+	fmt.Fprintln(w, "ok")
+}
+
+// health needs only the counters, so that it stays cheap and waits for no group.
+func (a *Admin) health(w http.ResponseWriter, r *http.Request) {
+	s := a.serving.Load()
+	if s == nil {
+		a.live(w, r)
 		return
 	}
-	fmt.Fprintln(w, "ok")
-	if m := b.Store().Metrics(); m.Refused > 0 || m.Latched > 0 {
-		fmt.Fprintf(w, "%d partitions cannot be opened, and %d take no records after an error; the log of the broker has the reasons\n", m.Refused, m.Latched)
+	counted := countersOf(s.broker)
+	found := counted.findings()
+	if len(found) > 0 && found[0].Level == levelDown {
+		http.Error(w, found[0].What, http.StatusServiceUnavailable)
+	} else {
+		fmt.Fprintln(w, "ok")
+	}
+	for _, f := range found {
+		fmt.Fprintf(w, "%s. %s\n", f.What, f.Advice)
 	}
 }

@@ -1,91 +1,114 @@
 package admin
 
 import (
-	"bytes"
-	"context"
-	"fmt"
+	"log/slog"
 	"maps"
-	"os"
+	"net/http"
 	"runtime"
 	"slices"
-	"time"
+	"strconv"
+	"strings"
 
-	"golang.org/x/sys/unix"
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
-// exposition is a page of metrics in Prometheus' text format.
-type exposition struct{ bytes.Buffer }
+// metrics returns the handler of the metrics of the process, and of the broker while it serves.
+func (a *Admin) metrics(logger *slog.Logger) http.Handler {
+	registry := prometheus.NewRegistry()
+	registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}), brokerCollector{a})
+	return promhttp.HandlerFor(registry, promhttp.HandlerOpts{ErrorHandling: promhttp.ContinueOnError, ErrorLog: slog.NewLogLogger(logger.Handler(), slog.LevelError)})
+}
+
+// brokerCollector reads the metrics from a survey.
+type brokerCollector struct{ admin *Admin }
+
+// Describe describes none, because which there are depends on the broker.
+func (brokerCollector) Describe(chan<- *prometheus.Desc) {}
+
+func (c brokerCollector) Collect(to chan<- prometheus.Metric) {
+	e := exposition(to)
+	version, _, _ := strings.Cut(ui.Version(), " ")
+	e.family("oncelog_build_info", gauge, "1, with the versions of the program and of Go.", "version", "go")(1, version, runtime.Version())
+	serving := c.admin.serving.Load()
+	if e.number("oncelog_serving", gauge, "1 while clients are served, 0 during the start and the stop.", oneIf(serving != nil)); serving == nil {
+		return
+	}
+	s := serving.survey()
+	e.broker(&s.Broker)
+	e.store(&s.counters)
+	e.transactions(s)
+	e.number("oncelog_topics_omitted", gauge, "Topics without series of their own, because there are too many.", float64(e.topics(s.Topics)))
+	e.number("oncelog_groups_omitted", gauge, "Groups without series of their own, because there are too many.", float64(e.groups(s)))
+	if s.Cluster != nil {
+		e.cluster(*s.Cluster)
+	}
+}
+
+// exposition takes metrics.
+type exposition chan<- prometheus.Metric
 
 // Types of metrics.
 const (
-	counter   = "counter" // its name ends in _total, or in a unit and _total
-	gauge     = "gauge"
-	histogram = "histogram"
+	counter = prometheus.CounterValue // its name ends in _total
+	gauge   = prometheus.GaugeValue
 )
 
-// begin starts a metric; its samples follow.
-func (e *exposition) begin(name, kind, help string) {
-	fmt.Fprintf(e, "# HELP %s %s\n# TYPE %s %s\n", name, help, name, kind)
-}
-
-// sample adds a value with its labels, which are names and values in turn.
-func (e *exposition) sample(name string, value float64, labels ...string) {
-	e.WriteString(name)
-	for i := 0; i < len(labels); i += 2 {
-		fmt.Fprintf(e, `%c%s="%s"`, "{,"[min(i, 1)], labels[i], labelValue(labels[i+1]))
+// family returns a function that adds a series of a metric, with a value for each label.
+func (e exposition) family(name string, kind prometheus.ValueType, help string, labels ...string) func(float64, ...string) {
+	desc := prometheus.NewDesc(name, help, labels, nil)
+	return func(value float64, labels ...string) {
+		for i := range labels {
+			labels[i] = labelValue(labels[i])
+		}
+		e <- prometheus.MustNewConstMetric(desc, kind, value, labels...)
 	}
-	if len(labels) > 0 {
-		e.WriteByte('}')
-	}
-	fmt.Fprintf(e, " %v\n", value)
 }
 
 // number adds a metric with one value.
-func (e *exposition) number(name, kind, help string, value float64) {
-	e.begin(name, kind, help)
-	e.sample(name, value)
+func (e exposition) number(name string, kind prometheus.ValueType, help string, value float64) {
+	e.family(name, kind, help)(value)
 }
 
-// metricsOf returns the metrics of a broker, of its store and of the process.
-func metricsOf(b *broker.Broker) []byte {
-	e := &exposition{}
-	e.process()
-	if b == nil {
-		return e.Bytes()
+func oneIf(is bool) float64 {
+	if is {
+		return 1
 	}
-	m := b.Metrics()
+	return 0
+}
+
+func (e exposition) broker(m *broker.Metrics) {
 	e.number("oncelog_connections", gauge, "Open connections of clients.", float64(m.Connections))
 	e.number("oncelog_connections_refused_total", counter, "Connections closed because there were too many.", float64(m.ConnectionsRefused))
+	e.number("oncelog_logins_refused_total", counter, "Logins that were refused.", float64(m.LoginsRefused))
 	e.number("oncelog_request_memory_bytes", gauge, "Memory of large requests and responses.", float64(m.MemoryBytes))
 	e.number("oncelog_received_bytes_total", counter, "Bytes of requests.", float64(m.ReceivedBytes))
 	e.number("oncelog_sent_bytes_total", counter, "Bytes of responses.", float64(m.SentBytes))
-	e.requests(m.Requests)
-	if node := b.Node(); node != nil {
-		e.cluster(node.Status())
-	}
-	e.store(b.Store().Metrics())
-	e.compaction(b.Store())
-	e.lag(b.Store())
-	return e.Bytes()
-}
-
-func (e *exposition) requests(list []broker.RequestMetrics) {
-	const name = "oncelog_request_duration_seconds"
-	e.begin(name, histogram, "Time from a request to its response, with the time for which it waits on purpose.")
-	for _, r := range list {
+	durations := prometheus.NewDesc("oncelog_request_duration_seconds", "Time from a request to its response, with the time for which it waits on purpose.", []string{"api"}, nil)
+	errors := e.family("oncelog_request_errors_total", counter, "Error codes in responses: one for each partition or other part that has one.", "api", "code")
+	for _, r := range m.Requests {
+		buckets := map[float64]uint64{}
 		for _, w := range r.Within {
-			e.sample(name+"_bucket", float64(w.Count), "api", r.API, "le", fmt.Sprint(w.Limit.Seconds()))
+			buckets[w.Limit.Seconds()] = uint64(w.Count)
 		}
-		e.sample(name+"_bucket", float64(r.Count), "api", r.API, "le", "+Inf")
-		e.sample(name+"_sum", r.Duration.Seconds(), "api", r.API)
-		e.sample(name+"_count", float64(r.Count), "api", r.API)
+		e <- prometheus.MustNewConstHistogram(durations, uint64(r.Count), r.Duration.Seconds(), buckets, r.API)
+		for code, n := range r.Errors {
+			name := strconv.Itoa(int(code))
+			if known := kerr.TypedErrorForCode(code); known.Code == code {
+				name = known.Message
+			}
+			errors(float64(n), r.API, name)
+		}
 	}
 }
 
-func (e *exposition) store(m oncelog.Metrics) {
+func (e exposition) store(c *counters) {
+	m := &c.Store
 	e.number("oncelog_topics", gauge, "Topics.", float64(m.Topics))
 	e.number("oncelog_partitions", gauge, "Partitions.", float64(m.Partitions))
 	e.number("oncelog_partitions_refused", gauge, "Partitions that could not be opened.", float64(m.Refused))
@@ -105,58 +128,78 @@ func (e *exposition) store(m oncelog.Metrics) {
 	e.number("oncelog_compaction_read_bytes_total", counter, "Bytes that the cleaner has read.", float64(m.CompactionReadBytes))
 	e.number("oncelog_compaction_freed_bytes_total", counter, "Bytes that the cleaner has freed.", float64(m.CompactionFreedBytes))
 	e.number("oncelog_compactions_stopped", gauge, "Partitions whose last cleaning failed.", float64(m.CompactionsStopped))
-}
-
-// lagGroupsMax is for how many groups there is a lag: each has a series for each topic.
-const lagGroupsMax = 1000
-
-func (e *exposition) lag(store *oncelog.Store) {
-	const name = "oncelog_group_lag"
-	e.begin(name, gauge, "Offsets between what a group has committed and the end of what consumers see, over all partitions of a topic.")
-	groups, _ := store.Groups().List(context.Background()) // those that can be read
-	for _, g := range groups[:min(len(groups), lagGroupsMax)] {
-		d, err := store.Groups().Describe(context.Background(), g.Name)
-		if err != nil { // it is gone
-			continue
-		}
-		behind := map[string]int64{}
-		for _, c := range d.Committed {
-			p, err := store.Find(c.Partition)
-			if err != nil {
-				continue
-			}
-			if offsets, err := p.Offsets(); err == nil {
-				behind[c.Partition.Topic] += max(offsets.LastStable-c.Offset, 0)
-			}
-		}
-		for _, topic := range slices.Sorted(maps.Keys(behind)) {
-			e.sample(name, float64(behind[topic]), "group", g.Name, "topic", topic)
-		}
+	e.number("oncelog_appends_refused", gauge, "1 while all records are refused: the device is full, or the journal has failed.", oneIf(m.Full || m.JournalErr != nil))
+	if m.FreeBytes >= 0 {
+		e.number("oncelog_disk_free_bytes", gauge, "Free space on the device of the data.", float64(m.FreeBytes))
 	}
 }
 
-// started is when the process began, nearly.
-var started = time.Now()
+func (e exposition) transactions(s *survey) {
+	m := &s.Transactions
+	ended := e.family("oncelog_transactions_ended_total", counter, "Transactions that have ended, by outcome.", "outcome")
+	ended(float64(m.Committed), "committed")
+	ended(float64(m.Aborted), "aborted")
+	e.number("oncelog_transactions_timed_out_total", counter, "Transactions that were aborted after their timeout.", float64(m.TimedOut))
+	e.number("oncelog_transactions_fenced_total", counter, "Transactions that were aborted for a newer producer with their id, or by an operator.", float64(m.Fenced))
+	age := 0.0
+	if len(s.Holders) > 0 {
+		age = max(s.At.Sub(s.Holders[0].Since).Seconds(), 0)
+	}
+	e.number("oncelog_oldest_transaction_age_seconds", gauge, "Age of the oldest ongoing transaction that has written; 0: none.", age)
+}
 
-// process adds what Prometheus' own libraries have of a process, by their names.
-func (e *exposition) process() {
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	e.number("go_goroutines", gauge, "Goroutines.", float64(runtime.NumGoroutine()))
-	e.number("go_memstats_heap_alloc_bytes", gauge, "Memory of the heap in use.", float64(m.HeapAlloc))
-	e.number("process_start_time_seconds", gauge, "When the process began, in seconds since 1970.", float64(started.UnixMilli())/1e3)
-	var used unix.Rusage
-	if unix.Getrusage(unix.RUSAGE_SELF, &used) == nil {
-		seconds := time.Duration(used.Utime.Nano() + used.Stime.Nano()).Seconds()
-		e.number("process_cpu_seconds_total", counter, "Time of processors.", seconds)
-	}
-	if files, err := os.ReadDir("/proc/self/fd"); err == nil {
-		e.number("process_open_fds", gauge, "Open files.", float64(len(files)))
-	}
-	var pages, resident int
-	if text, err := os.ReadFile("/proc/self/statm"); err == nil {
-		if n, _ := fmt.Sscan(string(text), &pages, &resident); n == 2 {
-			e.number("process_resident_memory_bytes", gauge, "Resident memory, with mapped files.", float64(resident*os.Getpagesize()))
+// Limits of the series: the largest topics have some, and the groups that are furthest behind.
+const (
+	topicSeriesMax = 1000
+	groupSeriesMax = 1000
+	lagSeriesMax   = 10_000
+)
+
+// topics adds the series of topics, and returns how many topics have none.
+func (e exposition) topics(all []topicState) (omitted int) {
+	size := e.family("oncelog_topic_bytes", gauge, "Size of the segments of a topic.", "topic")
+	partitions := e.family("oncelog_topic_partitions", gauge, "Partitions of a topic.", "topic")
+	appended := e.family("oncelog_topic_appended_bytes_total", counter, "Bytes of the batches that were appended to a topic.", "topic")
+	read := e.family("oncelog_topic_read_bytes_total", counter, "Bytes of the batches that were read from a topic.", "topic")
+	states := e.family("oncelog_compaction_partitions", gauge, "Partitions of compacted topics that are running or due, or by the reason why they are not cleaned.", "topic", "state")
+	dirty := e.family("oncelog_compaction_dirty_bytes", gauge, "Bytes that may be cleaned, and are not yet.", "topic")
+	cleaned := e.family("oncelog_compaction_last_time_seconds", gauge, "When a partition was last cleaned, in seconds since 1970.", "topic")
+	shown := head(all, topicSeriesMax)
+	for i := range shown.Rows {
+		t := &shown.Rows[i]
+		size(float64(t.Bytes), t.Name)
+		partitions(float64(t.Partitions), t.Name)
+		appended(float64(t.AppendedBytes), t.Name)
+		read(float64(t.ReadBytes), t.Name)
+		for state, n := range t.States {
+			states(float64(n), t.Name, state)
+		}
+		if len(t.States) > 0 {
+			dirty(float64(t.DirtyBytes), t.Name)
+		}
+		if !t.LastCleaned.IsZero() {
+			cleaned(float64(t.LastCleaned.UnixMilli())/1e3, t.Name)
 		}
 	}
+	return shown.More
+}
+
+// groups adds the series of groups, and returns how many groups lack some.
+func (e exposition) groups(s *survey) (omitted int) {
+	lag := e.family("oncelog_group_lag", gauge, "Offsets between what a group has committed and the end of what consumers see, over all partitions of a topic.", "group", "topic")
+	members := e.family("oncelog_group_members", gauge, "Members of a group. In a cluster only the leader knows them.", "group")
+	shown, left := head(s.Groups, groupSeriesMax), lagSeriesMax
+	for _, g := range shown.Rows {
+		if !s.Follows() {
+			members(float64(g.Members), g.Name)
+		}
+		topics := head(slices.Sorted(maps.Keys(g.ByTopic)), left)
+		for _, topic := range topics.Rows {
+			lag(float64(g.ByTopic[topic]), g.Name, topic)
+		}
+		if left -= len(topics.Rows); topics.More > 0 {
+			omitted++
+		}
+	}
+	return omitted + shown.More
 }

@@ -5,8 +5,9 @@ administration tools, with transactions. DIR may be new, or come from a Kafka
 node that was stopped.
 
 The command prints one line when it is ready: what is served, where, and what
-acknowledged records survive. Clients that connect earlier wait. Warnings go to
-standard error, such as refused logins with their addresses.
+acknowledged records survive. Clients that connect earlier wait. The log goes to
+standard error: changes of topics and by whom, rebalances, aborted transactions,
+refused logins. With --admin a browser shows at that address how it is.
 
 Without --config there are no passwords and no encryption. Listen on an address
 that only trusted programs reach; the default is this machine. --config takes
@@ -21,7 +22,7 @@ data; see 'oncelog cluster --help'. The line is the same at every start. Clients
 are served once a majority runs, the first time once all do.
 
 Ctrl-C or SIGTERM stops it cleanly. After kill -9 or a power loss the next start
-recovers the directory.
+recovers the directory. SIGHUP does not stop it.
 
 Exit status: 0 stopped cleanly, 2 could not start (port or directory in use,
 wrong usage), did not stop cleanly, or was refused or removed by its cluster.`
@@ -29,9 +30,9 @@ wrong usage), did not stop cleanly, or was refused or removed by its cluster.`
 const serveExamples = `  oncelog serve --data /var/lib/oncelog
 
   # for the tests of an application that expects its topics
-  oncelog serve --data /tmp/test --listen 127.0.0.1:0 --create-topics
+  oncelog serve --memory --listen 127.0.0.1:0 --create-topics
 
-  # reachable from other machines, with metrics for Prometheus
+  # reachable from other machines, with the status page and metrics
   oncelog serve --data /var/lib/oncelog --listen :9092 \
       --advertise log1.example --admin localhost:9644
 

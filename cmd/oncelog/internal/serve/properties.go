@@ -67,6 +67,10 @@ func (s *serving) effective() []property {
 		{"oncelog.virtual.brokers", orDefault(number(1, &o.VirtualBrokers))},
 		{"oncelog.any.replication", boolean(&o.AnyReplication)},
 		{"oncelog.admin.address", s.setAdmin},
+		{"oncelog.admin.profiles", nil}, // configure reads it
+		{"oncelog.memory", boolean(&s.memory)},
+		{"oncelog.log.level", s.log.setLevel},
+		{"oncelog.log.format", s.log.setFormat},
 
 		// setListeners reads these, and those with "listener.name.NAME." before them.
 		{"listeners", nil}, {"advertised.listeners", nil}, {"listener.security.protocol.map", nil}, {"controller.listener.names", nil},

@@ -1,11 +1,11 @@
 package serve
 
 import (
+	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"log/slog"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -26,7 +26,7 @@ import (
 func NewCommand() *cobra.Command {
 	var line commandLine
 	cmd := &cobra.Command{
-		Use:     "serve --data DIR",
+		Use:     "serve {--data DIR | --memory}",
 		Short:   "Serve a log directory to Kafka's clients",
 		Long:    serveHelp,
 		Example: serveExamples,
@@ -53,7 +53,10 @@ func (line *commandLine) addFlags(f *pflag.FlagSet) {
 	f.String("data", "", "the log directory; if it is missing, it is made")
 	f.StringArrayVar(&line.listen, "listen", nil, "address and port, or PROTOCOL://address:port as in Kafka's listeners; port 0: a free one; may be repeated")
 	f.String("advertise", "", "host or host:port that clients are to use, if it is not the one of --listen")
-	f.String("admin", "", "address for metrics (Prometheus), health and profiles; without password")
+	f.String("admin", "", "address for the status page, metrics (Prometheus), health and profiles; without password")
+	f.Bool("memory", false, "keep the records in memory and write no file, for development")
+	f.String("log-level", "info", "debug, info, warn or error")
+	f.String("log-format", "text", "text or json")
 	f.String("node", "", "`NUMBER` of this node in --cluster, and id of the broker")
 	f.String("cluster", "", "all nodes with their addresses for each other: `1=HOST:PORT,2=...`")
 	f.String("cluster-key", "", "`FILE` from 'oncelog cluster key'; without it nodes use loopback addresses only")
@@ -70,13 +73,16 @@ func (line *commandLine) addFlags(f *pflag.FlagSet) {
 
 // serving is one run of the command.
 type serving struct {
-	dir, admin   string
-	nodeListen   string // where a node listens for the others; "": at its address in the list
-	options      broker.Options
-	listenSource settings.Source // of the listeners
-	controllers  []string        // names of listeners that are left out
-	ignored      []string        // properties without an effect
-	warnings     []string
+	dir, admin    string
+	nodeListen    string // where a node listens for the others; "": at its address in the list
+	options       broker.Options
+	listenSource  settings.Source // of the listeners
+	controllers   []string        // names of listeners that are left out
+	ignored       []string        // properties without an effect
+	warnings      []string
+	memory        bool // there is no directory
+	localProfiles bool
+	log           logging
 }
 
 // stopMax is how long clients get to receive their last responses, and the store to close.
@@ -84,23 +90,20 @@ const stopMax = 30 * time.Second
 
 // run serves until ctx ends.
 func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
-	dir, err := filepath.Abs(s.dir)
+	logger := s.newLogger(stderr)
+	defer outliveTerminal(logger)()
+	dir, place, err := s.place()
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
-	logger := s.newLogger(stderr)
-	s.options.Store.Logger = logger
-	var recovered atomic.Int64 // partitions: after a kill that is normal, and needs no line for each
+	s.options.Store.Logger, s.options.Store.Transactions.Events = logger, logTransactions(logger)
+	var recovered atomic.Int64 // partitions
 	s.options.Store.Events = func(e oncelog.Event) {
-		switch e.Kind {
-		case oncelog.EventProgress, oncelog.EventCompacted:
-		case oncelog.EventRecovered:
+		if e.Kind == oncelog.EventRecovered {
 			recovered.Add(1)
-		default:
-			logger.Warn(e.String())
 		}
 	}
-	admin, err := admin.Start(s.admin, logger)
+	admin, err := admin.Start(admin.Options{Address: s.admin, Logger: logger, LocalProfiles: s.localProfiles})
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
@@ -110,17 +113,20 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
-	admin.Serves(b)
+	address, guarded := s.reachedAt(b)
+	admin.Serves(b, address, guarded)
 	if n := recovered.Load(); n > 0 {
 		logger.Warn("recovered after an unclean stop", "partitions", n)
 	}
+	logger.Info("started", "version", ui.Version(), "data", place, "listen", s.listening(b), "admin", s.admin)
 	fmt.Fprintf(stdout, "oncelog serves %s on %s, ready in %v. Acknowledged records survive %s.\n",
-		dir, s.listening(b), time.Since(began).Round(time.Millisecond), s.survived())
+		place, s.listening(b), time.Since(began).Round(time.Millisecond), s.survived())
 	if err := notify("READY=1"); err != nil {
 		logger.Warn(err.Error())
 	}
 	stopped := awaitEnd(ctx, b)
-	admin.Serves(nil)
+	logger.Info("stopping", "reason", cmp.Or(stopped, context.Cause(ctx)))
+	admin.Stops()
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopMax)
 	defer cancel()
 	if err := b.Close(closing); err != nil && stopped == nil {
@@ -129,34 +135,38 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if stopped != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: stopped}
 	}
+	logger.Info("stopped")
 	return nil
 }
 
-// newLogger returns the logger, and logs the warnings about the configuration.
-func (s *serving) newLogger(stderr io.Writer) *slog.Logger {
-	level := slog.LevelWarn
-	if s.options.Cluster != nil { // who leads, joins and copies
-		level = slog.LevelInfo
+// place returns the directory for broker.Start, and its name for people.
+func (s *serving) place() (dir, name string, err error) {
+	if s.memory {
+		return "", "from memory", nil
 	}
-	logger := slog.New(slog.NewTextHandler(stderr, &slog.HandlerOptions{Level: level}))
-	if len(s.ignored) > 0 {
-		logger.Warn("some properties have no effect here", "properties", strings.Join(s.ignored, ", "))
+	dir, err = filepath.Abs(s.dir)
+	return dir, dir, err
+}
+
+// reachedAt returns where a command reaches the broker, and whether it needs TLS or a password there.
+func (s *serving) reachedAt(b *broker.Broker) (address string, guarded bool) {
+	if address = b.Addr(); len(s.options.Listeners) == 0 {
+		return address, false
 	}
-	for _, text := range s.warnings {
-		logger.Warn(text)
+	l := &s.options.Listeners[0]
+	if _, _, err := net.SplitHostPort(l.Advertise); err == nil {
+		address = l.Advertise
+	} else if _, port, err := net.SplitHostPort(address); err == nil && l.Advertise != "" {
+		address = net.JoinHostPort(l.Advertise, port)
 	}
-	return logger
+	return address, l.TLS != nil || len(l.SASL) > 0
 }
 
 func (s *serving) start(dir string) (*broker.Broker, error) {
 	if err := s.listenForNodes(); err != nil {
 		return nil, err
 	}
-	b, err := broker.Start(dir, s.options)
-	if errors.Is(err, oncelog.ErrInvalidOptions) {
-		err = errors.New(strings.TrimPrefix(err.Error(), "oncelog: ")) // the command adds its name
-	}
-	return b, err
+	return broker.Start(dir, s.options)
 }
 
 // awaitEnd returns when ctx ends, or with the reason when the node of a cluster stops by itself.
@@ -175,6 +185,9 @@ func awaitEnd(ctx context.Context, b *broker.Broker) error {
 
 // survived returns what acknowledged records survive.
 func (s *serving) survived() string {
+	if s.memory {
+		return "nothing: they end with the process"
+	}
 	if s.options.Store.Durability == oncelog.DurabilityOS {
 		return "kill -9, not power loss"
 	}

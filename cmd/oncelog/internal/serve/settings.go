@@ -23,6 +23,7 @@ var flagProperties = map[string]string{
 	"data": "log.dirs", "advertise": "advertised.listeners", "durability": "oncelog.durability",
 	"create-topics": "auto.create.topics.enable", "partitions": "num.partitions",
 	"virtual-brokers": "oncelog.virtual.brokers", "any-replication": "oncelog.any.replication", "admin": "oncelog.admin.address",
+	"memory": "oncelog.memory", "log-level": "oncelog.log.level", "log-format": "oncelog.log.format",
 	"node": "node.id", "cluster": "oncelog.cluster", "cluster-key": "oncelog.cluster.key",
 }
 
@@ -66,7 +67,14 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 			row.apply(v)
 		}
 	}
-	s.setDefaultDir(p, line.defaultData)
+	if s.memory {
+		s.checkMemory(p)
+	} else {
+		s.setDefaultDir(p, line.defaultData)
+	}
+	// An address that only an image or unit has opened offers no profiles to the network.
+	profiles := p.Get("oncelog.admin.profiles")
+	s.localProfiles = profiles.Text == "" && p.Get("oncelog.admin.address").Source == settings.FromDefault || profiles.Choice("true", "false") == "false"
 	s.setListeners(p, line)
 	s.setUsers(p)
 	s.checkTogether(p)
@@ -74,6 +82,15 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 	s.checkUnused(p)
 	s.warnings = p.Warnings()
 	return s, p.Err()
+}
+
+// checkMemory refuses what needs files.
+func (s *serving) checkMemory(p *settings.Properties) {
+	for _, name := range []string{"log.dir", "log.dirs", "metadata.log.dir", "oncelog.durability", "oncelog.cluster"} {
+		if v := p.Get(name); v.Text != "" {
+			v.Refuse("needs files, and --memory writes none: remove one of them")
+		}
+	}
 }
 
 func (s *serving) setDir(v settings.Value) { s.dir = v.Text }
@@ -96,7 +113,7 @@ func (s *serving) setDirs(v settings.Value) {
 func (s *serving) setDefaultDir(p *settings.Properties, standard string) {
 	if s.dir == "" {
 		if s.dir = standard; standard == "" {
-			p.Refuse("--data is missing: name the directory")
+			p.Refuse("--data is missing: name the directory, or try it with --memory")
 		}
 		return
 	}

@@ -1,36 +1,13 @@
 package admin
 
 import (
-	"fmt"
-	"net/http"
 	"strconv"
 	"time"
 
 	"github.com/oncelog/oncelog/cluster"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/members"
 )
 
-// clusterHealth answers 200 while the node is in sync.
-func clusterHealth(w http.ResponseWriter, s cluster.Status) {
-	if s.InSync() && s.Leader >= 0 {
-		fmt.Fprintln(w, "ok")
-	} else {
-		http.Error(w, "not in sync", http.StatusServiceUnavailable)
-	}
-	fmt.Fprintln(w, members.Summary(s))
-	for _, text := range members.Problems(s) {
-		fmt.Fprintln(w, text)
-	}
-}
-
-func oneIf(is bool) float64 {
-	if is {
-		return 1
-	}
-	return 0
-}
-
-func (e *exposition) cluster(s cluster.Status) {
+func (e exposition) cluster(s cluster.Status) {
 	e.number("oncelog_cluster_leads", gauge, "1 if this node is the leader.", oneIf(s.Leader == s.Node))
 	e.number("oncelog_cluster_leader", gauge, "Number of the leader; -1: none.", float64(s.Leader))
 	e.number("oncelog_cluster_in_sync", gauge, "1 if this node is in sync.", oneIf(s.InSync()))
@@ -44,10 +21,10 @@ func (e *exposition) cluster(s cluster.Status) {
 	e.number("oncelog_cluster_healed_partitions_total", counter, "Damaged partitions that this node has replaced.", float64(s.Heals))
 	e.number("oncelog_cluster_copied_bytes_total", counter, "Bytes received in copies and healings.", float64(s.CopiedBytes))
 	each := func(name, help string, value func(m *cluster.MemberStatus) (v float64, known bool)) {
-		e.begin(name, gauge, help)
+		add := e.family(name, gauge, help, "node")
 		for i := range s.Members {
 			if v, known := value(&s.Members[i]); known {
-				e.sample(name, v, "node", strconv.Itoa(int(s.Members[i].Node)))
+				add(v, strconv.Itoa(int(s.Members[i].Node)))
 			}
 		}
 	}
@@ -65,9 +42,8 @@ func (e *exposition) cluster(s cluster.Status) {
 	each("oncelog_cluster_node_free_bytes", "Free space on the device of the node.", func(m *cluster.MemberStatus) (float64, bool) {
 		return float64(m.FreeBytes), !m.LastContact.IsZero() && m.FreeBytes >= 0
 	})
-	const info = "oncelog_cluster_node_info"
-	e.begin(info, gauge, "Role and version of the node at the last contact.")
+	info := e.family("oncelog_cluster_node_info", gauge, "Role and version of the node at the last contact.", "node", "address", "role", "version")
 	for _, m := range s.Members {
-		e.sample(info, 1, "node", strconv.Itoa(int(m.Node)), "address", m.Address, "role", m.State, "version", m.Version)
+		info(1, strconv.Itoa(int(m.Node)), m.Address, m.State, m.Version)
 	}
 }

@@ -1,0 +1,81 @@
+# Alerts for Prometheus: add this file to its rule_files. Add your own alert on "up" for the job.
+groups:
+  - name: oncelog
+    rules:
+      - alert: OncelogNotServing
+        expr: oncelog_serving == 0
+        for: 10m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} does not serve clients"
+          description: "It is still recovering or stopping. Its log says what it does."
+      - alert: OncelogAppendsRefused
+        expr: oncelog_appends_refused == 1 or oncelog_cluster_full == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} refuses records"
+          description: "The disk is full, or the journal has failed. The status page says which."
+      - alert: OncelogDiskFillsUp
+        expr: predict_linear(oncelog_disk_free_bytes[1h], 6 * 3600) < 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is full within six hours"
+          description: "Delete topics, shorten their retention, or add space."
+      - alert: OncelogPartitionsUnavailable
+        expr: oncelog_partitions_refused + oncelog_partitions_failed > 0
+        for: 2m
+        labels: { severity: critical }
+        annotations:
+          summary: "Partitions of {{ $labels.instance }} take no records"
+          description: "The status page has the errors. 'oncelog verify' finds damage, and 'oncelog repair' mends it."
+      - alert: OncelogStalled
+        expr: oncelog_stalled > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "Operations of {{ $labels.instance }} wait for longer than 5 s"
+          description: "Usually the device is slow, or hangs. The log says what they wait for."
+      - alert: OncelogTransactionOpenLong
+        expr: oncelog_oldest_transaction_age_seconds > 300
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "A transaction on {{ $labels.instance }} has been open for more than five minutes"
+          description: "Consumers with read_committed wait for it. The status page has the command that ends it."
+      - alert: OncelogCompactionStopped
+        expr: oncelog_compactions_stopped > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "Compaction has stopped in partitions of {{ $labels.instance }}"
+          description: "They grow until the cause is removed. The status page has the errors."
+      - alert: OncelogGroupStuck
+        expr: oncelog_group_lag > 0 and on (instance, group) oncelog_group_members == 0 and on (instance, group) max_over_time(oncelog_group_members[2h]) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "Group {{ $labels.group }} has lost its members, and records of {{ $labels.topic }} wait"
+          description: "Start its consumers."
+      - alert: OncelogLoginsRefused
+        expr: rate(oncelog_logins_refused_total[5m]) > 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing logins"
+          description: "Its log has the addresses."
+      - alert: OncelogClusterNoLeader
+        expr: oncelog_cluster_leader == -1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader"
+          description: "A majority of the nodes must run and reach each other."
+      - alert: OncelogClusterDegraded
+        expr: oncelog_cluster_node_in_sync == 0 and on (instance) oncelog_cluster_leads == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.node }} is not in sync"
+          description: "'oncelog cluster status' says how many more nodes may fail."

@@ -1,0 +1,30 @@
+# For "promtool test rules": which alerts fire for which series.
+rule_files: [alerts.yaml]
+evaluation_interval: 1m
+
+tests:
+  - interval: 1m
+    input_series:
+      - { series: 'oncelog_appends_refused{instance="full"}', values: 0x49 1x20 }
+      - { series: 'oncelog_appends_refused{instance="briefly"}', values: 0x59 1 0x10 }
+      - { series: 'oncelog_disk_free_bytes{instance="fills"}', values: 200000-1000x70 }
+      - { series: 'oncelog_disk_free_bytes{instance="slowly"}', values: 200000-10x70 }
+      - { series: 'oncelog_oldest_transaction_age_seconds{instance="held"}', values: 0+60x70 }
+      - { series: 'oncelog_oldest_transaction_age_seconds{instance="busy"}', values: 2x70 }
+      - { series: 'oncelog_group_lag{instance="a",group="stopped",topic="t"}', values: 0x19 5+5x50 }
+      - { series: 'oncelog_group_members{instance="a",group="stopped"}', values: 2x19 0x50 }
+      - { series: 'oncelog_group_lag{instance="a",group="old",topic="t"}', values: 7x70 }
+      - { series: 'oncelog_group_members{instance="a",group="old"}', values: 0x70 }
+      - { series: 'oncelog_cluster_leads{instance="leader"}', values: 1x70 }
+      - { series: 'oncelog_cluster_leads{instance="follower"}', values: 0x70 }
+      - { series: 'oncelog_cluster_node_in_sync{instance="leader",node="3"}', values: 0x70 }
+      - { series: 'oncelog_cluster_node_in_sync{instance="follower",node="3"}', values: 0x70 }
+    promql_expr_test:
+      - expr: count by (alertname, instance, group) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - { labels: '{alertname="OncelogAppendsRefused",instance="full"}', value: 1 }
+          - { labels: '{alertname="OncelogDiskFillsUp",instance="fills"}', value: 1 }
+          - { labels: '{alertname="OncelogTransactionOpenLong",instance="held"}', value: 1 }
+          - { labels: '{alertname="OncelogGroupStuck",instance="a",group="stopped"}', value: 1 }
+          - { labels: '{alertname="OncelogClusterDegraded",instance="leader"}', value: 1 }

@@ -1,0 +1,88 @@
+package admin
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/members"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/text"
+)
+
+// level says how bad a finding is. Its text is a class of the page.
+type level string
+
+const (
+	levelDown    level = "down" // this broker takes no records
+	levelWarning level = "warning"
+)
+
+// finding is something that is not well, and what to do about it.
+type finding struct {
+	Level        level
+	What, Advice string
+	Anchor       string // of the section of the page that has more; "": none
+}
+
+// findingList collects findings, the worst first.
+type findingList []finding
+
+func (l *findingList) add(when bool, f finding) {
+	if when {
+		*l = append(*l, f)
+		slices.SortStableFunc(*l, func(a, b finding) int { return cmp.Compare(a.Level, b.Level) })
+	}
+}
+
+// freeMin is the free space below which a device counts as nearly full, unless the data is small beside it.
+const freeMin = 1 << 30
+
+// findings returns what the counters show to be wrong.
+func (c *counters) findings() (l findingList) {
+	m := &c.Store
+	l.add(m.Full, finding{levelDown, "Records are refused: the disk is full",
+		"Delete topics, shorten their retention, or add space. Records are taken again as soon as there is room.", "topics"})
+	if m.JournalErr != nil {
+		l.add(true, finding{levelDown, "Records are refused: the journal cannot be written",
+			text.Plain(m.JournalErr) + ". Check the device, then restart the broker.", ""})
+	}
+	l.add(!m.Full && m.FreeBytes >= 0 && m.FreeBytes < max(min(freeMin, 10*m.Bytes), m.Bytes/20), finding{levelWarning,
+		"The disk is nearly full: " + ui.SizeText(m.FreeBytes) + " are free", "Delete topics, shorten their retention, or add space.", "topics"})
+	l.add(m.Refused > 0 || m.Latched > 0, finding{levelWarning,
+		fmt.Sprintf("%d partitions cannot be opened, and %d take no records after an error", m.Refused, m.Latched),
+		"The log of the broker has the reasons. 'oncelog verify' finds damage, and 'oncelog repair' mends it.", "partitions"})
+	l.add(m.Stalled > 0, finding{levelWarning, counted(m.Stalled, "operation waits", "operations wait") + " for longer than 5 s",
+		"The log of the broker says for what. Usually the device is slow, or hangs.", ""})
+	l.add(m.CompactionsStopped > 0, finding{levelWarning, "Compaction has stopped in " + counted(m.CompactionsStopped, "partition", "partitions"),
+		"They grow until the cause is removed.", "partitions"})
+	if s := c.Cluster; s != nil {
+		l.add(s.Leader < 0, finding{levelDown, "Records are refused: the cluster has no leader", "A majority of the nodes must run and reach each other.", "nodes"})
+		l.add(s.Leader >= 0 && !s.InSync(), finding{levelDown, "This node is not in sync", "It catches up by itself while it reaches the leader.", "nodes"})
+		l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full", "Delete topics, shorten their retention, or add space.", "nodes"})
+		l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + members.Summary(*s), "Start those that are down.", "nodes"})
+		for _, problem := range members.Problems(*s) {
+			l.add(true, finding{levelWarning, "The cluster reports", problem + ".", "nodes"})
+		}
+	}
+	return l
+}
+
+// holdsLong is the age from which a transaction that holds readers back is a finding. Few clients
+// keep one open for longer on purpose.
+const holdsLong = 10 * time.Second
+
+// findings returns all that is wrong.
+func (s *survey) findings() findingList {
+	l := s.counters.findings()
+	old := slices.DeleteFunc(slices.Clone(s.Holders), func(h *holder) bool { return len(h.Held) == 0 || s.At.Sub(h.Since) < holdsLong })
+	if len(old) > 0 {
+		l.add(true, finding{levelWarning, counted(len(old), "transaction holds", "transactions hold") + " readers back",
+			fmt.Sprintf("Consumers with read_committed have been waiting for %s.", ageText(s.At.Sub(old[0].Since))), "transactions"})
+	}
+	if s.GroupsErr != nil {
+		l.add(true, finding{levelWarning, "Not all groups are shown", text.Plain(s.GroupsErr) + ".", "groups"})
+	}
+	return l
+}

@@ -1,0 +1,245 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/txn"
+)
+
+// counters are the numbers of a broker that cost little.
+type counters struct {
+	At           time.Time
+	Broker       broker.Metrics
+	Store        oncelog.Metrics
+	Transactions txn.Metrics
+	Cluster      *cluster.Status // nil: none
+}
+
+func countersOf(b *broker.Broker) counters {
+	store := b.Store()
+	c := counters{At: time.Now(), Broker: b.Metrics(), Store: store.Metrics(), Transactions: store.Transactions().Metrics()}
+	if node := b.Node(); node != nil {
+		c.Cluster = new(node.Status())
+	}
+	return c
+}
+
+// Follows reports whether another node coordinates groups and transactions.
+func (c *counters) Follows() bool { return c.Cluster != nil && c.Cluster.Leader != c.Cluster.Node }
+
+// survey is what is known of a broker at one time. It has no record and no secret, and is not
+// changed once it is made.
+type survey struct {
+	counters
+	Topics    []topicState // the largest first
+	Groups    []groupState // the furthest behind first
+	GroupsErr error        // why some groups are missing
+	Holders   []*holder    // the oldest first
+	Troubled  []troubledPartition
+}
+
+// topicState sums up the partitions of a topic.
+type topicState struct {
+	Name       string
+	Partitions int
+	Policy     oncelog.Cleanup
+	Known      bool // the policy
+	Bytes      int64
+	Offsets    int64 // from the starts to the ends
+
+	AppendedBytes, ReadBytes int64 // since the partitions were opened
+	compaction
+}
+
+// compaction sums up the compaction of partitions.
+type compaction struct {
+	States      map[string]int // partitions by oncelog.CompactionStatus.State; empty: not compacted
+	DirtyBytes  int64
+	LastCleaned time.Time
+}
+
+// troubledPartition takes no records, or is not compacted, because of an error.
+type troubledPartition struct {
+	Partition  oncelog.TopicPartition
+	Compaction bool // only that has stopped
+	Err        error
+}
+
+// groupState describes a consumer group.
+type groupState struct {
+	broker.GroupStatus
+	Lag     int64
+	ByTopic map[string]int64
+}
+
+// holder is an ongoing transaction that has written records.
+type holder struct {
+	Producer        int64
+	txn.Description // zero if the coordinator does not list it
+	Since           time.Time
+	Held            []heldPartition // in which it is the first
+	Groups          []string        // that have offsets in these
+}
+
+// heldPartition has offsets that readers at read_committed do not get yet.
+type heldPartition struct {
+	Partition oncelog.TopicPartition
+	Offsets   int64
+}
+
+// surveyMax limits the wait for the groups, whose offsets may have to be read first.
+const surveyMax = 5 * time.Second
+
+// surveyor makes a survey.
+type surveyor struct {
+	*survey
+	store   *oncelog.Store
+	stable  map[oncelog.TopicPartition]int64
+	holders map[int64]*holder // by producer id
+	heldBy  map[oncelog.TopicPartition]*holder
+}
+
+func surveyOf(b *broker.Broker) *survey {
+	s := surveyor{survey: &survey{counters: countersOf(b)}, store: b.Store(),
+		stable: map[oncelog.TopicPartition]int64{}, holders: map[int64]*holder{}, heldBy: map[oncelog.TopicPartition]*holder{}}
+	for _, info := range s.store.Topics() {
+		t := topicState{Name: info.Name, Partitions: len(info.Partitions)}
+		t.Policy, t.Known = info.Cleanup()
+		for _, index := range info.Partitions {
+			s.addPartition(&t, oncelog.TopicPartition{Topic: info.Name, Index: index})
+		}
+		s.Topics = append(s.Topics, t)
+	}
+	s.nameHolders()
+	ctx, cancel := context.WithTimeout(context.Background(), surveyMax)
+	defer cancel()
+	s.addGroups(ctx, b.Groups())
+	slices.SortStableFunc(s.Topics, func(a, b topicState) int { return cmp.Compare(b.Bytes, a.Bytes) })
+	slices.SortFunc(s.Groups, func(a, b groupState) int { return cmp.Or(cmp.Compare(b.Lag, a.Lag), strings.Compare(a.Name, b.Name)) })
+	slices.SortFunc(s.Holders, func(a, b *holder) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Producer, b.Producer)) })
+	return s.survey
+}
+
+func (s *surveyor) addPartition(t *topicState, tp oncelog.TopicPartition) {
+	p, err := s.store.Find(tp)
+	if err != nil { // deleted meanwhile
+		return
+	}
+	m, err := p.Metrics()
+	if err = cmp.Or(err, m.Failed); err != nil && !errors.Is(err, oncelog.ErrUnknownPartition) && !errors.Is(err, oncelog.ErrClosed) {
+		s.Troubled = append(s.Troubled, troubledPartition{Partition: tp, Err: err})
+	}
+	if m.Segments == 0 {
+		return
+	}
+	t.Bytes, t.Offsets = t.Bytes+m.Bytes, t.Offsets+m.HighWatermark-m.LogStart
+	t.AppendedBytes, t.ReadBytes = t.AppendedBytes+m.AppendedBytes, t.ReadBytes+m.ReadBytes
+	if s.stable[tp] = m.LastStable; m.OpenTransactions {
+		s.addOngoing(p, m.HighWatermark-m.LastStable)
+	}
+	if t.Known && t.Policy&oncelog.CleanupCompact == 0 {
+		return
+	}
+	c, err := s.store.Compaction(tp)
+	if err != nil || c.State == "policy" { // deleted meanwhile, or of a state topic
+		return
+	}
+	if t.States == nil {
+		t.States = map[string]int{}
+	}
+	t.States[c.State]++
+	if t.DirtyBytes += c.DirtyBytes; c.Last.Rounds > 0 && c.Last.Finished.After(t.LastCleaned) {
+		t.LastCleaned = c.Last.Finished
+	}
+	if c.Err != nil {
+		s.Troubled = append(s.Troubled, troubledPartition{Partition: tp, Compaction: true, Err: c.Err})
+	}
+}
+
+// addOngoing adds the transactions of a partition. The first one holds so many offsets back.
+func (s *surveyor) addOngoing(p *oncelog.Partition, held int64) {
+	ongoing, err := p.Ongoing()
+	if err != nil { // deleted meanwhile
+		return
+	}
+	for i, o := range ongoing {
+		h := s.holders[o.Producer.ID]
+		if h == nil {
+			h = &holder{Producer: o.Producer.ID, Since: time.UnixMilli(o.LastTimestamp)}
+			s.holders[h.Producer], s.Holders = h, append(s.Holders, h)
+		}
+		if i == 0 && held > 0 {
+			h.Held, s.heldBy[p.Name()] = append(h.Held, heldPartition{p.Name(), held}), h
+		}
+	}
+}
+
+// nameHolders adds what the coordinator knows. A transaction that has ended meanwhile is dropped,
+// so that it does not look as if it hung.
+func (s *surveyor) nameHolders() {
+	if len(s.holders) == 0 {
+		return
+	}
+	for d := range s.store.Transactions().All(txn.Filter{States: []txn.State{txn.Ongoing, txn.PrepareCommit, txn.PrepareAbort}}) {
+		if h := s.holders[d.Producer.ID]; h != nil {
+			if h.Description = d; !d.Start.IsZero() {
+				h.Since = d.Start
+			}
+		}
+	}
+	s.Holders = slices.DeleteFunc(s.Holders, func(h *holder) bool {
+		if h.TransactionalID != "" || len(h.Held) == 0 {
+			return h.TransactionalID == ""
+		}
+		first := h.Held[0].Partition
+		p, err := s.store.Find(first)
+		if err != nil {
+			return true
+		}
+		now, err := p.Offsets()
+		return err != nil || now.LastStable != s.stable[first]
+	})
+}
+
+// groupsMax limits the groups of a survey: those with members come first.
+const groupsMax = 10_000
+
+func (s *surveyor) addGroups(ctx context.Context, live []broker.GroupStatus) {
+	stored, err := s.store.Groups().List(ctx)
+	s.GroupsErr = err
+	all := live
+	for _, g := range stored {
+		if _, found := slices.BinarySearchFunc(live, g.Name, func(l broker.GroupStatus, name string) int { return strings.Compare(l.Name, name) }); !found {
+			all = append(all, broker.GroupStatus{Name: g.Name})
+		}
+	}
+	if len(all) > groupsMax {
+		all, s.GroupsErr = all[:groupsMax], errors.Join(s.GroupsErr, errors.New("there are more than 10 000"))
+	}
+	for _, status := range all {
+		d, err := s.store.Groups().Describe(ctx, status.Name)
+		if err != nil && !errors.Is(err, oncelog.ErrUnknownGroup) {
+			s.GroupsErr = cmp.Or(s.GroupsErr, err)
+			continue
+		}
+		g := groupState{GroupStatus: status, ByTopic: map[string]int64{}}
+		for _, c := range d.Committed {
+			if stable, there := s.stable[c.Partition]; there {
+				g.ByTopic[c.Partition.Topic] += max(stable-c.Offset, 0)
+				g.Lag += max(stable-c.Offset, 0)
+			}
+			if h := s.heldBy[c.Partition]; h != nil && (len(h.Groups) == 0 || h.Groups[len(h.Groups)-1] != g.Name) {
+				h.Groups = append(h.Groups, g.Name)
+			}
+		}
+		s.Groups = append(s.Groups, g)
+	}
+}
