@@ -42,10 +42,13 @@ SEED ?=
 DIFFTIME ?= 3m
 DIFFRESTARTS ?= 2
 DIFFPORT ?= 0
+# make release: not empty: the commit has a tag, and the archives go to a draft of its release.
+PUBLISH ?=
+PORTABLE_TESTS = TestServe_Kill|TestTxn_DirectoryInUse|TestScripts/(backup|compact|consume$$|group$$|recover|topics|txn_end)
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: help run cluster clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
+.PHONY: portable lint-deploy release profile help run cluster clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -75,6 +78,11 @@ test-peers: ## check bench/peers with all the logs that it measures: builds for 
 	cd bench/peers && GOOS=linux GOARCH=amd64 $(GO) vet ./...
 	cd bench/peers && GOOS=linux GOARCH=arm64 $(GO) vet ./...
 	cd bench/peers && $(GO) test ./...
+
+portable: ## compile for macOS and Windows, and test their file layer on this machine
+	GOOS=darwin GOARCH=arm64 $(GO) build . ./broker/brokertest ./cluster ./cmd/oncelog
+	GOOS=windows GOARCH=amd64 $(GO) build . ./broker/brokertest ./cluster ./cmd/oncelog
+	$(GO) test -tags '$(TAGS) portable' -run '$(PORTABLE_TESTS)' ./cmd/oncelog
 
 test-arm64: ## the tests that depend on the architecture, for arm64, in emulation
 	@GO="$(GO)" ./scripts/arm64.sh "$(TAGS)"
@@ -110,6 +118,13 @@ differential: ## send random requests to oncelog serve and to a real Apache Kafk
 lint: vet tidy ## gofmt, vet, go.mod, import order, and the compatibility of the exported API
 	$(GO) test -count=1 ./internal/test/lint
 
+lint-deploy: ## check the alerts, compose files and workflows with their own tools, which are installed if necessary
+	scripts/tools.sh promtool check rules cmd/oncelog/deploy/alerts.yaml
+	scripts/tools.sh promtool test rules cmd/oncelog/deploy/alerts_test.yaml
+	scripts/tools.sh docker-compose -f cmd/oncelog/deploy/compose.yaml config --quiet
+	scripts/tools.sh docker-compose -f cmd/oncelog/deploy/compose-cluster.yaml config --quiet
+	scripts/tools.sh actionlint .github/workflows/*.yaml
+
 vet: ## go vet for amd64 and arm64, with and without invariants
 	GOOS=linux GOARCH=amd64 $(GO) vet $(PKG)
 	GOOS=linux GOARCH=arm64 $(GO) vet $(PKG)
@@ -140,6 +155,15 @@ bench-peers: ## the same work with oncelog and the logs that a Go program could 
 bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same client: DIR=dir KAFKA_VERSION=4.1.2 HTML=page SAVE=file WITH=file CLUSTER=1
 	@cd bench/peers && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) run ./brokers -dir $(abspath $(DIR)) \
 		-html '$(abspath $(HTML))' -save '$(abspath $(SAVE))' -with '$(abspath $(WITH))' $(if $(CLUSTER),-cluster)
+
+release: ## archives for Linux, macOS and Windows in bin/release; then try the one for this machine
+	scripts/tools.sh goreleaser release --clean --config cmd/oncelog/deploy/goreleaser.yaml $(if $(PUBLISH),,--snapshot)
+	GO="$(GO)" scripts/release-check.sh bin/release
+
+profile: ## measure the profile anew with which make release optimises the command for Linux: DIR=dir
+	rm -rf bin/profiles
+	$(GO) run ./cmd/oncelog bench suite quick --dir $(DIR) --profile bin/profiles >/dev/null
+	$(GO) tool pprof -proto $$(find bin/profiles -name 'cpu*') >cmd/oncelog/deploy/bench.pgo
 
 cover: ## coverage by function, and bin/cover.html
 	@mkdir -p bin

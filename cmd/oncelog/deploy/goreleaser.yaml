@@ -1,0 +1,48 @@
+# What "make release" builds. The same commit and the same Go give the same bytes.
+version: 2
+project_name: oncelog
+dist: bin/release
+
+before:
+  hooks:
+    - scripts/licences.sh bin/licences
+
+builds:
+  - main: ./cmd/oncelog
+    env: [CGO_ENABLED=0]
+    goos: [linux, darwin, windows]
+    goarch: [amd64, arm64]
+    flags:
+      - -trimpath
+      - -buildvcs=true
+      - -pgo={{ if eq .Os "linux" }}cmd/oncelog/deploy/bench.pgo{{ else }}off{{ end }}
+    ldflags: [-s -w]
+    mod_timestamp: "{{ .CommitTimestamp }}"
+
+archives:
+  - formats: [tar.gz]
+    format_overrides:
+      - goos: windows
+        formats: [zip]
+    wrap_in_directory: true
+    builds_info: &fixed
+      owner: root
+      group: root
+      mtime: "{{ .CommitDate }}"
+    files:
+      - { src: LICENSE, info: *fixed }
+      - { src: README.md, info: *fixed }
+      - { src: CHANGELOG.md, info: *fixed }
+      - { src: "docs/**/*", dst: docs, info: *fixed }
+      - { src: "bin/licences/*", dst: licences, info: *fixed }
+      - { src: "cmd/oncelog/deploy/{oncelog.service,oncelog.socket,alerts.yaml}", dst: deploy, info: *fixed }
+
+checksum:
+  name_template: checksums.txt
+
+changelog:
+  disable: true
+
+release:
+  draft: true
+  header: What has changed is in CHANGELOG.md.

@@ -1,0 +1,44 @@
+#!/usr/bin/env bash
+# Runs a program that Go does not build. If it is not on the path, it is first installed into
+# .cache/tools: promtool from Debian's package, the others from conda-forge.
+#
+#   scripts/tools.sh PROGRAM [argument…]
+set -euo pipefail
+
+program=${1:?name the program}
+shift
+command -v "$program" >/dev/null && exec "$program" "$@"
+home=$(cd "$(dirname "$0")/.." && pwd)/.cache/tools/$program
+
+# need INSTALLER
+need() {
+	if ! command -v "$1" >/dev/null; then
+		echo "tools: install $program, or $1, which then fetches it" >&2
+		exit 2
+	fi
+	echo "tools: installing $program into $home (once)" >&2
+}
+
+# from_conda PACKAGE
+from_conda() {
+	need micromamba
+	micromamba create --quiet --yes --prefix "$home" --channel conda-forge "$1"
+}
+
+# from_debian PACKAGE: unpacks the one program, so that no service is started.
+from_debian() {
+	need apt-get
+	mkdir -p "$home"
+	(cd "$home" && apt-get download -qq "$1" && dpkg-deb --fsys-tarfile ./*.deb | tar -x --strip-components 2 "./usr/bin/$program" && rm ./*.deb)
+}
+
+if [[ ! -x $home/bin/$program ]]; then
+	case $program in
+	actionlint) from_conda actionlint=1.7 ;;
+	docker-compose) from_conda docker-compose=5 ;;
+	goreleaser) from_conda goreleaser=2 ;;
+	promtool) from_debian prometheus ;;
+	*) echo "tools: want actionlint, docker-compose, goreleaser or promtool, not $program" && exit 2 ;;
+	esac >&2
+fi
+exec "$home/bin/$program" "$@"
