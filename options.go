@@ -73,10 +73,14 @@ type Options struct {
 	OpenSegmentsMax     int           // sealed segments kept open, each with up to 4 descriptors and mappings; 0: 1024, or a quarter of the files that the process may open
 	CheckpointInterval  time.Duration // maximum time from an append to the checkpoint, which limits recovery; 0: 30 s
 	CheckpointBytes     int64         // appended bytes after which a partition's checkpoint is due earlier; 0: 64 MiB
-	RetentionInterval   time.Duration // time between two rounds of retention; 0: 5 min
-	ProducerExpiration  time.Duration // until the state of an idle producer is removed; 0: 24 h
-	OffsetsRetention    time.Duration // until committed offsets of a group without members and readers are removed; 0: 7 days
-	ProducersMax        int           // producers remembered by a partition; the longest idle are removed first; 0: no limit
+	// BacklogBytesMax bounds what an opening after a crash reads of a partition at DurabilityOS:
+	// appends wait for a checkpoint when so many bytes, and at most 16 MiB more, were appended since
+	// the last one. A long burst is then no faster than the device. 0: no limit.
+	BacklogBytesMax    int64
+	RetentionInterval  time.Duration // time between two rounds of retention; 0: 5 min
+	ProducerExpiration time.Duration // until the state of an idle producer is removed; 0: 24 h
+	OffsetsRetention   time.Duration // until committed offsets of a group without members and readers are removed; 0: 7 days
+	ProducersMax       int           // producers remembered by a partition; the longest idle are removed first; 0: no limit
 
 	// Transactions has the options of the coordinator; StateRecords also applies to committed
 	// offsets. With ReadOnly another program ends the transactions of this directory, and this
@@ -164,6 +168,8 @@ func (o Options) validate() error {
 		return bad("RecoveryParallelism is %d, want 0 (default) or more", o.RecoveryParallelism)
 	case o.OpenSegmentsMax < 0:
 		return bad("OpenSegmentsMax is %d, want 0 (%d) or more", o.OpenSegmentsMax, openSegmentsDefault)
+	case o.BacklogBytesMax < 0:
+		return bad("BacklogBytesMax is %d, want 0 (no limit) or more", o.BacklogBytesMax)
 	case o.CheckpointInterval < 0 || o.CheckpointBytes < 0:
 		return bad("CheckpointInterval is %v, CheckpointBytes %d, want 0 (default) or more", o.CheckpointInterval, o.CheckpointBytes)
 	case o.OffsetsRetention < 0:
@@ -183,7 +189,7 @@ func (o Options) validate() error {
 func (o Options) catalog(dir string, files *segment.Files, ages *clock.Clock) catalog.Options {
 	return catalog.Options{
 		Dir:      dir,
-		Log:      log.Options{FS: o.FS, Files: files, Now: o.Now, Clock: ages, Logger: o.Logger},
+		Log:      log.Options{BacklogBytesMax: o.BacklogBytesMax, FS: o.FS, Files: files, Now: o.Now, Clock: ages, Logger: o.Logger},
 		ReadOnly: o.ReadOnly, Durability: o.Durability, SegmentBytes: o.SegmentBytes,
 		ProducerExpiration: o.ProducerExpiration, ProducersMax: o.ProducersMax,
 		Direct: o.Direct, AcceptForeign: o.AcceptForeign, MetadataDir: o.MetadataDir, MemoryBytes: o.MemoryBytes, JournalBytes: o.JournalBytes, TailBytes: o.TailBytes,

@@ -118,6 +118,10 @@ type Config struct {
 
 	Limits bool `json:"limits"` // measure the references of the workload too, in turn with the engine
 
+	// Written is for recovery: how many of the partitions get appends; 0: all.
+	Written int `json:"written,omitempty"`
+	// BacklogBytes is oncelog.Options.BacklogBytesMax.
+	BacklogBytes int64 `json:"backlogBytes,omitempty"`
 	// Crash is for recovery. It calls Fill on the directory in another process, which is
 	// then killed as by kill -9. nil: the files of an open store are copied instead.
 	Crash func(ctx context.Context, dir string, c Config) error `json:"-"`
@@ -216,6 +220,8 @@ func (c *Config) validate() error {
 		{"batch size", int64(c.RecordBytes) * int64(c.RecordsPerBatch), 1, recordBytesMax},
 		{"writers", int64(c.Writers), 1, writersMax},
 		{"partitions", int64(c.Partitions), 1, partitionsMax},
+		{"written partitions", int64(c.Written), 0, int64(c.Partitions)},
+		{"bytes of backlog", c.BacklogBytes, 0, 1 << 50},
 		{"segment size", c.SegmentBytes, 1 << 20, 1 << 30},
 		{"burst", c.Burst, 0, 64 << 20},
 		{"producers", int64(c.Producers), 0, producersMax},
@@ -301,6 +307,12 @@ func (c *Config) name() string {
 	}
 	if c.Direct {
 		n += "/direct"
+	}
+	if c.Written > 0 {
+		n += fmt.Sprintf("/written=%d", c.Written)
+	}
+	if c.BacklogBytes > 0 {
+		n += "/backlog=" + SizeText(c.BacklogBytes)
 	}
 	if c.Workload == Read {
 		n += "/cache=" + string(c.Cache)

@@ -84,6 +84,29 @@ func (c countingFS) Lock(name string) (io.Closer, error) {
 	return c.FS.Lock(name)
 }
 
+// allSyncer is what package vfs looks for in a file system.
+type allSyncer interface {
+	CanSyncAll(dir string) bool
+	SyncAll(dirs []string) error
+}
+
+// CanSyncAll reports whether the other file system can sync many files at once.
+func (c countingFS) CanSyncAll(dir string) bool {
+	s, ok := c.FS.(allSyncer)
+	return ok && s.CanSyncAll(dir)
+}
+
+// SyncAll counts as the two flushes that it is on the machine.
+func (c countingFS) SyncAll(dirs []string) error {
+	s, ok := c.FS.(allSyncer)
+	if !ok {
+		return errors.ErrUnsupported
+	}
+	c.calls.Add(int64(len(dirs)))
+	c.flushes.Add(2)
+	return s.SyncAll(dirs)
+}
+
 // Resolve returns a path without symbolic links, if the other file system has them.
 func (c countingFS) Resolve(name string) (string, error) {
 	if r, ok := c.FS.(interface{ Resolve(string) (string, error) }); ok {

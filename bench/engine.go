@@ -69,7 +69,8 @@ func (e *engine) reopen(ctx context.Context) (err error) {
 	e.trimmed = 0
 	pprof.Do(ctx, pprof.Labels("stage", stageEngine), func(context.Context) {
 		e.store, err = oncelog.Open(e.dir, oncelog.Options{
-			Durability: e.config.durability(), SegmentBytes: e.config.SegmentBytes, Direct: e.config.Direct, FS: e.config.FS, Pread: e.pread,
+			Durability: e.config.durability(), SegmentBytes: e.config.SegmentBytes, Direct: e.config.Direct, FS: e.config.FS,
+			BacklogBytesMax: e.config.BacklogBytes, Pread: e.pread,
 		})
 	})
 	return err

@@ -24,6 +24,7 @@ type idlePartitions struct {
 	engine *engine
 	// Resources that the last opening needed, for each partition.
 	resident, descriptors, goroutines float64
+	created                           float64 // ms that opening the empty store and creating its topic took
 }
 
 // make fills the store and closes it.
@@ -32,9 +33,11 @@ func (i *idlePartitions) make(ctx context.Context) error {
 	if err := descriptorsOf(e.config.Partitions); err != nil {
 		return err
 	}
+	start := time.Now()
 	if err := e.open(ctx); err != nil {
 		return err
 	}
+	i.created = time.Since(start).Seconds() * 1e3
 	for p := range e.config.Partitions {
 		s := newSource(e.config, int64(1+p)<<32)
 		if err := s.fill(1); err != nil {
@@ -136,13 +139,14 @@ func descriptorsOf(partitions int) error {
 // The limits of goal P15, for 10 000 partitions.
 const (
 	idleAll         = 10_000
+	idleCreate      = 3000.0  // ms
 	idleCleanOpen   = 2000.0  // ms
 	idleUncleanOpen = 10000.0 // ms
 	ownGoroutines   = 10.0    // of a store, at most, for any number of partitions
 )
 
 // idleSides returns the sides and goals of P15. With fewer than 10 000 partitions, the
-// limits of the time to open them are proportionally lower.
+// limits of the time to create and open them are proportionally lower.
 func idleSides(c *Config, dir string) ([]namedSide, []goal) {
 	idle := &idlePartitions{engine: newEngine(c, dir)}
 	n, share := c.Partitions, float64(c.Partitions)/idleAll
@@ -161,6 +165,7 @@ func idleSides(c *Config, dir string) ([]namedSide, []goal) {
 	unclean := &figure{measure: func(ctx context.Context) (float64, error) { return idle.open(ctx, false) }}
 	sides := []namedSide{
 		side("open clean", unitMilliseconds, clean),
+		side("create", unitMilliseconds, value(&idle.created)),
 		side("resident", unitKiB, value(&idle.resident)),
 		side("descriptors", unitCount, value(&idle.descriptors)),
 		side("goroutines", unitCount, value(&idle.goroutines)),
@@ -169,6 +174,7 @@ func idleSides(c *Config, dir string) ([]namedSide, []goal) {
 	}
 	what := func(s string) string { return fmt.Sprintf("%s, %d idle partitions", s, n) }
 	return sides, []goal{
+		{id: "P15/create", what: what("create"), metric: unitMilliseconds, engine: "create", bound: atMost(idleCreate * share)},
 		{id: "P15/clean", what: what("open after a clean stop"), metric: unitMilliseconds, engine: "open clean", bound: atMost(idleCleanOpen * share)},
 		{id: "P15/unclean", what: what("open after an unclean one"), metric: unitMilliseconds, engine: "open unclean", bound: atMost(idleUncleanOpen * share)},
 		{id: "P15/memory", what: what("resident memory of each"), metric: unitKiB, engine: "resident", bound: atMost(64)},

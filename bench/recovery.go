@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,8 +26,8 @@ const (
 // since the file was created.
 const tailHeaderBytes = 4096
 
-// checkpointBytes is the largest number of bytes to recover in a store without a journal.
-// Checkpoints hold this limit.
+// checkpointBytes is the number of bytes to recover in a store without a journal, while its
+// checkpoints keep up with the appends.
 const checkpointBytes = 64 << 20
 
 // openSlack is the time that opening may take in addition to scanning, rewriting and a
@@ -47,7 +48,9 @@ func Fill(ctx context.Context, dir string, c Config) (*oncelog.Store, error) {
 		return nil, err
 	}
 	e.noWait = true
-	if err := fill(ctx, &c, undrained{e}); err != nil {
+	written := c
+	written.Partitions = cmp.Or(c.Written, c.Partitions)
+	if err := fill(ctx, &written, undrained{e}); err != nil {
 		return nil, errors.Join(err, e.store.Close(context.Background()))
 	}
 	e.noWait = false

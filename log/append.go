@@ -183,7 +183,7 @@ var errKeptOut = errors.New("log: appends are kept out")
 func (l *Log) retryAppend(ctx context.Context, a *Appended, r *request, d *batch.Draft, err error) error {
 	relief := relief{log: l}
 	for err != nil {
-		if r.try && (err == wal.ErrNoBuffer || err == errUnsealed) {
+		if r.try && (err == wal.ErrNoBuffer || err == errUnsealed || err == errBacklog) {
 			return ErrBusy
 		}
 		if err != errKeptOut {
@@ -313,6 +313,8 @@ func (l *Log) again(ctx context.Context, err error) (bool, error) {
 		err = l.waitMemory(ctx)
 	case errUnsealed:
 		err = l.relieve(ctx)
+	case errBacklog:
+		err = shortenBacklog(ctx, l)
 	default:
 		return l.mayReopen(err), err
 	}

@@ -23,7 +23,11 @@ func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error 
 		}
 	}
 	need := int64(h.Size) + reserve.left()
-	if l.mustRoll(c, h, now) {
+	roll := l.mustRoll(c, h, now)
+	if (roll || l.active.Room() < need) && reserve == ReserveNone && isBacklogFull(l) {
+		return errBacklog
+	}
+	if roll {
 		err := l.mayRollLocked()
 		if err == nil {
 			err = l.rollLocked(h.BaseOffset, now, need)

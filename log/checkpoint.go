@@ -55,6 +55,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 		return Points{}, err
 	}
 	l.snapshots.takeIfDue(l)
+	appended := l.AppendedBytes()
 	// The recovery point must not lie above a segment that was rolled but not sealed,
 	// because recovery would trust its files. So the point lies in the first such segment,
 	// or at its end. It must not be lower either: the journal is freed on the condition
@@ -76,6 +77,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 		return Points{}, l.unwritten("write the indexes of", err)
 	}
 	if end <= l.recoveryPoint && !l.dirUnsync.Load() && !l.snapshots.isReady(end) {
+		l.metrics.checkpointedBytes.Store(appended)
 		return l.points(), nil
 	}
 	if err := l.flush(); err != nil {
@@ -94,6 +96,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	}
 	l.recoveryPoint = max(l.recoveryPoint, end)
 	l.metrics.checkpoints.Add(1)
+	l.metrics.checkpointedBytes.Store(appended)
 	p := l.points()
 	l.markRecorded, l.markOffered = l.markOffered, p.HighWatermark
 	return p, nil

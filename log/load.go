@@ -50,7 +50,7 @@ func Load(o Options) (*Log, error) {
 		SyncLog: l.syncIdle, Txns: l.rebuildTxns, Rebuilt: l.indexRebuilt, Buffered: l.o.Backing != nil, Topic: l.o.TopicID, Partition: l.o.Partition.Index}
 	l.snapshots.env = l.env
 	p := &loader{log: l, source: l.o.source()}
-	l.o.Pieces, l.o.References = nil, nil
+	l.o.Pieces, l.o.References, l.o.entries = nil, nil, nil
 	l.gaps.source = l.o.source()
 	if err := p.load(); err != nil {
 		return nil, fmt.Errorf("load %s: %w", l.o.Partition, joinClose(err, l.view.Load()))

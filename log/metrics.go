@@ -7,6 +7,8 @@ import (
 
 // counters has the counts since the log was opened.
 type counters struct {
+	checkpointedBytes atomic.Int64 // appendedBytes when the last checkpoint began
+
 	appendedBytes, duplicates            atomic.Int64
 	reads, readBytes                     atomic.Int64
 	flushes, rolls, checkpoints, noSpace atomic.Int64

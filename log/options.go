@@ -2,6 +2,7 @@ package log
 
 import (
 	"context"
+	"io/fs"
 	"log/slog"
 	"time"
 
@@ -155,6 +156,9 @@ type Options struct {
 	Owned bool
 	// Store is set by a store, together with Owned. Programs leave it zero.
 	Store owner.Key
+	// BacklogBytesMax makes appends at DurabilityOS wait for a checkpoint when so many bytes were
+	// appended since the last one; 0: no limit.
+	BacklogBytesMax int64
 	// ReadAround opens a log that is damaged below its recovery point, so that the undamaged
 	// part can be read. Log.Damage returns the damage. It requires ReadOnly, because a damaged
 	// log takes no appends.
@@ -171,22 +175,23 @@ type Options struct {
 	Logger      *slog.Logger
 	Events      func(Event) // called without a lock held, possibly delayed; nil: none
 
-	role   quorum.Role   // the Backing, if it is that of a member of a cluster
-	member bool          // of SetSource
-	gaps   *logscan.Gaps // of SetSource; it overrides OwnOnly, Chained, LocalOnly and CompactedTo
+	role    quorum.Role   // the Backing, if it is that of a member of a cluster
+	entries []fs.DirEntry // of SetSource
+	member  bool          // of SetSource
+	gaps    *logscan.Gaps // of SetSource; it overrides OwnOnly, Chained, LocalOnly and CompactedTo
 }
 
 // SetSource sets the options that describe the files of the log. It is for the store.
 func (o *Options) SetSource(s logscan.Source) {
 	o.FS, o.Dir, o.Partition, o.TopicID, o.Clean, o.Points, o.gaps = s.FS, s.Dir, s.Partition, s.TopicID, s.Clean, s.Points, &s.Gaps
 	o.Pieces, o.References, o.Journaled, o.JournalEnd = s.Pieces, s.References, s.Journaled, s.JournalEnd
-	o.member = s.Member
+	o.member, o.entries = s.Member, s.Entries
 }
 
 // source returns what the options say about the files of the log.
 func (o *Options) source() logscan.Source {
 	s := logscan.Source{FS: o.FS, Dir: o.Dir, Partition: o.Partition, TopicID: o.TopicID, Clean: o.Clean, Points: o.Points,
-		Pieces: o.Pieces, References: o.References, Journaled: o.Journaled, JournalEnd: o.JournalEnd, Member: o.member}
+		Pieces: o.Pieces, References: o.References, Journaled: o.Journaled, JournalEnd: o.JournalEnd, Member: o.member, Entries: o.entries}
 	if s.FS == nil {
 		s.FS = vfs.Machine()
 	}

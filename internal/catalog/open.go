@@ -177,7 +177,8 @@ func (c *Catalog) read() (*survey, error) {
 	if err := c.readCluster(m); err != nil {
 		return nil, err
 	}
-	dirs, future, err := d.List(datadir.ListOptions{Live: c.o.ReadOnly, Each: func(n int, do func(int) error) error { return inParallel(n, c.o.Parallelism, do) }})
+	each := func(n int, do func(int) error) error { return inParallel(n, c.o.Parallelism, do) }
+	dirs, future, err := d.List(datadir.ListOptions{Live: c.o.ReadOnly, Unchanged: !c.o.ReadOnly, Each: each})
 	if err != nil {
 		return nil, err
 	}

@@ -137,6 +137,9 @@ func (d *Dir) UseManifest(m *Manifest) {
 type ListOptions struct {
 	// Live is set if another process may delete partitions meanwhile. They are left out.
 	Live bool
+	// Unchanged is set if the directories do not change until their logs are loaded. Then a Source
+	// has their entries.
+	Unchanged bool
 	// Each calls do for 0 to n-1, and returns an error if a call does; nil: one after the other.
 	Each func(n int, do func(i int) error) error
 }
@@ -149,6 +152,9 @@ func (d *Dir) List(o ListOptions) (dirs []PartitionDir, future []topic.Partition
 	}
 	inspect := func(i int) error {
 		err := dirs[i].Inspect(d.FS, d.Path)
+		if !o.Unchanged {
+			dirs[i].entries = nil
+		}
 		if ConcernsFile(err) || o.Live && errors.Is(err, fs.ErrNotExist) { // it concerns one partition
 			dirs[i].Segments, dirs[i].Err = true, err
 			return nil

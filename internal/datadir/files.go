@@ -58,6 +58,8 @@ type PartitionDir struct {
 	Segments  bool               // it has a segment, or remains of one
 	Unrelated bool               // it has no segment, but files that no partition has: it is something else with such a name
 	Err       error              // why it could not be inspected, or nil
+
+	entries *[]fs.DirEntry // as Look found them
 }
 
 // listPartitions returns the directories with names of partitions, and the partitions to which
@@ -122,7 +124,7 @@ func (d *PartitionDir) Look(fsys vfs.FS, path string) error {
 	if err != nil {
 		return err
 	}
-	d.Segments, d.Unrelated = false, false
+	d.Segments, d.Unrelated, d.entries = false, false, &entries
 	for _, e := range entries {
 		n, ok := segment.ParseName(e.Name())
 		// The .log file is created first: a directory that has an index or a snapshot but no

@@ -2,6 +2,7 @@ package datadir
 
 import (
 	"fmt"
+	"io/fs"
 	"math"
 	"math/bits"
 	"slices"
@@ -17,6 +18,8 @@ type Member struct {
 	Topic     Topic
 	Err       error // why it cannot be opened, or nil
 	Missing   bool  // err is set because its directory is missing
+
+	entries *[]fs.DirEntry // of its directory; only with ListOptions.Unchanged
 }
 
 // Contradicts reports whether a directory cannot belong to the topic with this id. Without an
@@ -106,7 +109,7 @@ func resolveTopic(t Topic, found []PartitionDir) (Topic, []Member) {
 			continue
 		}
 		missing(index)
-		mine := Member{Partition: d.Partition}
+		mine := Member{Partition: d.Partition, entries: d.entries}
 		switch {
 		case d.Err != nil:
 			mine.Err = Unusable(d.Partition, d.Err)

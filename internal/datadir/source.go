@@ -27,6 +27,9 @@ func (d *Dir) SourceAt(m Member, dir string) logscan.Source {
 	key := m.Key()
 	s := logscan.Source{FS: d.FS, Dir: dir, Partition: m.Partition, TopicID: key.Topic,
 		Clean: d.Clean, Points: d.Checkpoints.Get(m.Partition)}
+	if m.entries != nil {
+		s.Entries = *m.entries
+	}
 	s.Gaps = d.gaps(m, &s)
 	if s.Member = d.Manifest.IsMember(); s.Member { // it ends at its recovery point
 		s.Journaled, s.Gaps.Tiered = !(plant.Enabled && plant.Is(plant.TailKept)), false

@@ -77,7 +77,7 @@ type RebuiltIndex struct {
 //
 // Errors: a *storage.CorruptionError for damage, and those of Walk.Run.
 func NewPlan(s *Source, o PlanOptions) (*Plan, error) {
-	listing, err := segment.List(s.FS, s.Dir)
+	listing, err := s.list()
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package logscan
 
 import (
+	"io/fs"
 	"math"
 	"path/filepath"
 
@@ -34,6 +35,9 @@ type Source struct {
 	Points storage.Points
 	Gaps   Gaps
 
+	// Entries has what was just found in Dir, so that a Plan need not read it again; may be nil.
+	Entries []fs.DirEntry
+
 	// Pieces has the parts of the log that are in the journal and the write buffer; see Overlay.
 	Pieces []wal.Piece
 	// References has the large batches that the journal refers to.
@@ -63,3 +67,11 @@ func (s *Source) Path(base int64, k segment.Kind) string {
 }
 
 func (s *Source) logPath(base int64) string { return s.Path(base, segment.KindLog) }
+
+// list lists the directory. Pieces may add files to it.
+func (s *Source) list() (*segment.Listing, error) {
+	if s.Entries == nil || len(s.Pieces) > 0 {
+		return segment.List(s.FS, s.Dir)
+	}
+	return segment.ListEntries(s.FS, s.Dir, s.Entries)
+}

@@ -61,6 +61,11 @@ func List(fsys vfs.FS, dir string) (*Listing, error) {
 	if err != nil {
 		return nil, err
 	}
+	return ListEntries(fsys, dir, entries)
+}
+
+// ListEntries does the same as List for a directory that was read already.
+func ListEntries(fsys vfs.FS, dir string, entries []fs.DirEntry) (*Listing, error) {
 	l := &Listing{dir: dir, paths: map[Name]string{}, directories: map[Name]bool{}, identities: map[int64]vfs.Identity{}}
 	swaps := map[Name]string{}
 	cleanedMin := int64(math.MaxInt64)

@@ -43,6 +43,11 @@ const (
 
 // ReadFile reads a whole file of at most limit bytes.
 func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
+	if r, ok := fsys.(wholeReader); ok {
+		if b, ok := r.readWhole(name, limit); ok {
+			return b, nil
+		}
+	}
 	f, err := fsys.Open(name)
 	if err != nil {
 		return nil, err
@@ -61,6 +66,19 @@ func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 		return nil, err
 	}
 	return b[:n], nil
+}
+
+// wholeReader is implemented by file systems that have a shorter way to read a file in the usual
+// case. If that fails, ReadFile finds out why.
+type wholeReader interface {
+	readWhole(name string, limit int64) (b []byte, ok bool)
+}
+
+func (r *Retry) readWhole(name string, limit int64) ([]byte, bool) {
+	if inner, ok := r.FS.(wholeReader); ok {
+		return inner.readWhole(name, limit)
+	}
+	return nil, false
 }
 
 // ErrTooLarge: the file is larger than the limit.

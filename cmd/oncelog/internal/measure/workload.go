@@ -148,9 +148,13 @@ number.`,
 left: as they are, and as after power loss (without what was in the mapped tail,
 with another boot id, dropped from the page cache). With --limits, in turn with
 reading, checking, rewriting and flushing what a checkpoint bounds.`,
-		more: `  oncelog bench recovery --bytes 1GiB --level os --limits`,
+		more: `  oncelog bench recovery --bytes 1GiB --level os --limits
+  oncelog bench recovery --bytes 900MiB --level os --backlog 64MiB
+  oncelog bench recovery --bytes 1MiB --partitions 1000 --written 1`,
 		flags: func(cmd *cobra.Command, c *bench.Config) {
 			f := cmd.Flags()
+			f.IntVar(&c.Written, "written", 0, "partitions that get the bytes (default all)")
+			f.Var(ui.SizeFlag{Size: &c.BacklogBytes}, "backlog", "at level os appends wait for a checkpoint after this many bytes (default: never)")
 			batchFlags(cmd, c)
 			f.StringVar(&c.Level, "level", "", "os or fsync (default fsync)")
 			f.IntVar(&c.Partitions, "partitions", 0, "partitions (default 1)")

@@ -1,0 +1,38 @@
+package log
+
+import (
+	"context"
+	"errors"
+
+	"github.com/oncelog/oncelog/internal/ctxlock"
+)
+
+// errBacklog reports that the append must wait for a checkpoint. The log is unchanged.
+var errBacklog = errors.New("log: too much since the last checkpoint")
+
+// isBacklogFull reports whether Options.BacklogBytesMax is reached. At DurabilityFsync appends
+// wait for the device anyway, and a member of a cluster makes its own checkpoints.
+func isBacklogFull(l *Log) bool {
+	most := l.o.BacklogBytesMax
+	return most > 0 && l.o.role == nil && l.level() == DurabilityOS && l.AppendedBytes()-l.metrics.checkpointedBytes.Load() >= most
+}
+
+// shortenBacklog makes a checkpoint and records it, unless one that was under way is enough. That
+// goes on alone if ctx ends.
+func shortenBacklog(ctx context.Context, l *Log) error {
+	_, err := l.run(ctx, func() error {
+		if err := ctxlock.Lock(ctx, &l.maintainMu); err != nil {
+			return err
+		}
+		defer l.maintainMu.Unlock()
+		if err := l.writable(); err != nil || !isBacklogFull(l) {
+			return err
+		}
+		p, err := l.checkpoint(ctx)
+		if err != nil {
+			return err
+		}
+		return l.record(ctx, p)
+	})
+	return err
+}
