@@ -36,7 +36,7 @@ func newMeter(mem *vfs.Mem) *meter {
 	return m
 }
 
-// stepwise returns options for a store that works in the background only when it is told to.
+// stepwise returns options for a store that does its background work only in Work.
 func stepwise(fsys vfs.FS, level log.Durability) Options {
 	o := on(fsys)
 	o.Manual, o.Direct, o.Durability = true, false, level

@@ -263,5 +263,5 @@ var All = []Bug{
 	WatermarkEarly, AcknowledgedBefore, NoFlush, TruncationEarly, LargeUnsynced, AboveJournal, QueueDropped, ForeignOverwritten,
 	CopyTorn, RoomIgnored, GapPassed, PlaceIgnored,
 	ProducersAged, GapsLived, LeaderEpochKept,
-	BehindDurable, BehindNotRewritten,
+	BehindDurable, BehindVouched, BehindNotRewritten,
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
 )
 
 // childEnv is the environment variable that selects the work of a child.
@@ -43,14 +44,14 @@ type orders struct {
 type childOptions struct {
 	Direct                               bool
 	MemoryBytes, JournalBytes, TailBytes int64
-	CheckpointBytes                      int64
+	CheckpointBytes, BacklogBytesMax     int64
 	OpenSegmentsMax                      int
 }
 
 // drawOptions returns random options for the next store.
 func drawOptions(random *rand.Rand) childOptions {
 	pick := func(sizes ...int64) int64 { return sizes[random.IntN(len(sizes))] }
-	o := childOptions{CheckpointBytes: pick(64<<10, 1<<20), OpenSegmentsMax: int(pick(4, 0))}
+	o := childOptions{CheckpointBytes: pick(64<<10, 1<<20), BacklogBytesMax: pick(0, 0, 128<<10), OpenSegmentsMax: int(pick(4, 0))}
 	if random.IntN(4) == 0 {
 		o.Direct = true
 		return o
@@ -63,7 +64,7 @@ func (o childOptions) store() oncelog.Options {
 	return oncelog.Options{
 		Direct: o.Direct, MemoryBytes: o.MemoryBytes, JournalBytes: o.JournalBytes, TailBytes: o.TailBytes,
 		CheckpointBytes: o.CheckpointBytes, CheckpointInterval: 50 * time.Millisecond, OpenSegmentsMax: o.OpenSegmentsMax,
-		RetentionInterval: 100 * time.Millisecond,
+		RetentionInterval: 100 * time.Millisecond, BacklogBytesMax: o.BacklogBytesMax,
 	}
 }
 
@@ -76,10 +77,11 @@ type lastStored struct {
 // Lines that a child writes to its standard output. "holds" is followed by a place, and
 // by the log start, log end and digest that the store has there after opening. "counts"
 // is written repeatedly, followed by the numbers of rolled segments, checkpoints, and
-// appends that waited for memory.
+// appends that waited for memory. "behind" says that the opening has left syncs for later.
 const (
 	saysOpening   = "opening"
 	saysHolds     = "holds"
+	saysBehind    = "behind"
 	saysCounts    = "counts"
 	saysAppending = "appending"
 	saysClosing   = "closing"
@@ -146,6 +148,12 @@ func (c *child) run(ctx context.Context) error {
 	fmt.Println(saysOpening)
 	if c.store, err = oncelog.Open(c.Dir, c.Options.store()); err != nil {
 		return err
+	}
+	for _, at := range places {
+		if l, err := c.store.HeldLog(owner.Store(), at.TopicPartition); err == nil && l.Postponed() {
+			fmt.Println(saysBehind)
+			break
+		}
 	}
 	holds, err := readAll(c.workload, c.store)
 	if err != nil {

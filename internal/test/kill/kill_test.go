@@ -77,7 +77,7 @@ func TestKill(t *testing.T) {
 			"clean stops": total.stops, "acknowledged": sum.acked, "not acknowledged, and there": sum.unanswered, "not acknowledged, and lost": sum.lost,
 			"published, and lost": sum.unordered, "large batches": sum.large, "deleted records": int(sum.deleted),
 			"segments rolled": total.rolls, "checkpoints": total.checkpoints, "appends that waited for memory": total.waits,
-			"turns of the journal": total.turns,
+			"turns of the journal": total.turns, "openings that sync behind": total.behind,
 		} {
 			if n == 0 {
 				t.Errorf("%s: none in %d kills", what, kills)
@@ -91,6 +91,7 @@ func (c *counts) add(o counts) {
 	c.recovering += o.recovering
 	c.closing += o.closing
 	c.direct += o.direct
+	c.behind += o.behind
 	c.stops += o.stops
 	c.rolls += o.rolls
 	c.checkpoints += o.checkpoints

@@ -28,6 +28,7 @@ type life struct {
 // counts has the events of a life that are not in its tally.
 type counts struct {
 	kills, recovering, closing, direct int
+	behind                             int // openings that left syncs for later
 	stops                              int // clean ones
 	// Minimum numbers of events in children, by their output:
 	rolls, checkpoints, waits int
@@ -79,6 +80,8 @@ func (l *life) round(ctx context.Context, n int) error {
 		o.CloseAfter = up(longest / 2)
 		until, after = saysClosing, up(15*time.Millisecond)
 		l.counts.closing++
+	case 3: // before or while it syncs behind
+		until, after = saysOpening, l.opened+up(longest)
 	}
 	v, err := start(ctx, appends, o)
 	if err != nil {
@@ -111,6 +114,9 @@ func (l *life) round(ctx context.Context, n int) error {
 func (l *life) heard(said []string) error {
 	var rolls, checkpoints, waits int
 	for _, line := range said {
+		if line == saysBehind {
+			l.counts.behind++
+		}
 		if line == saysAppending {
 			l.known.created = true
 		}

@@ -22,7 +22,9 @@ func (h *history) step() {
 	if h.chance(0.05) {
 		h.armFailure(8)
 	}
-	h.act()
+	if !h.actBehind(h.partitions()) {
+		h.act()
+	}
 	if h.disk.disarm() {
 		h.count.Failures++
 	}
