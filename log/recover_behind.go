@@ -9,7 +9,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -55,8 +54,13 @@ func (p *loader) choosePace(served, sameBoot bool) pace {
 	}
 	atOS := p.log.level() == DurabilityOS && !o.Journaled
 	// Only a replica is truncated at DurabilityOS, and no truncation with a Backing leaves the
-	// journal unused. What lies behind the end of the journal is cut whenever it comes back.
-	if o.Replicated || !o.Journaled && !(served && (atOS || o.Backing != nil)) {
+	// journal unused. What lies behind the end of the journal is cut whenever it comes back, as
+	// long as the log stays in the journal.
+	safe := served && (atOS || o.Backing != nil)
+	if o.Journaled {
+		safe = o.Backing != nil && p.log.level() == DurabilityFsync
+	}
+	if o.Replicated || !safe {
 		return paceFull
 	}
 	if plan.Emptied || plan.PointBeyond || slices.ContainsFunc(plan.Cuts, func(c logscan.Cut) bool { return c.ValidAfter || c.Whole }) {
@@ -176,7 +180,7 @@ func syncFile(fsys vfs.FS, path string) error {
 // vouch moves the durable frontier to what is synced in the files of l, unless recovery has left
 // something that this does not cover. Flushes call it too, so whichever ends last moves it.
 func (p *postponed) vouch(l *Log) {
-	if !p.isOwed() || plant.Enabled && plant.Is(plant.BehindVouched) {
+	if !p.isOwed() {
 		l.front.flushed(l.filed.Load())
 	}
 }

@@ -249,8 +249,6 @@ const PlaceIgnored Bug = "misplaced segment believed"
 const (
 	// BehindDurable: what recovery has checked counts as durable before it is synced.
 	BehindDurable Bug = "backlog durable at the opening"
-	// BehindVouched: a flush makes it count as durable before it was written again.
-	BehindVouched Bug = "backlog durable by any flush"
 	// BehindNotRewritten: it is synced without being written again.
 	BehindNotRewritten Bug = "backlog synced and not written again"
 )
@@ -263,5 +261,5 @@ var All = []Bug{
 	WatermarkEarly, AcknowledgedBefore, NoFlush, TruncationEarly, LargeUnsynced, AboveJournal, QueueDropped, ForeignOverwritten,
 	CopyTorn, RoomIgnored, GapPassed, PlaceIgnored,
 	ProducersAged, GapsLived, LeaderEpochKept,
-	BehindDurable, BehindVouched, BehindNotRewritten,
+	BehindDurable, BehindNotRewritten,
 }

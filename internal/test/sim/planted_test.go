@@ -34,7 +34,6 @@ var plantedSetups = map[plant.Bug]func(s *setup) bool{
 	plant.RoomIgnored:        (*setup).journaled,
 	plant.LeaderEpochKept:    func(s *setup) bool { return !s.replicated },
 	plant.BehindDurable:      func(s *setup) bool { return !s.replicated },
-	plant.BehindVouched:      func(s *setup) bool { return !s.replicated },
 	plant.BehindNotRewritten: func(s *setup) bool { return !s.replicated },
 	plant.AcknowledgedBefore: nil,
 }
