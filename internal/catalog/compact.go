@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -91,6 +92,18 @@ func (k compacting) SetCleaned(t cleaner.Target, offset int64) error {
 		p := k.c.partitionMap.find(t.Partition)
 		return p != nil && p.log != nil && own(p.log).Cleaning() == t.Log
 	})
+}
+
+func (k compacting) EmptyJournal(ctx context.Context) error {
+	j := k.c.journal()
+	if j == nil || !j.HasFile() {
+		return nil
+	}
+	if err := k.c.freeJournal(ctx); err != nil { // the other half
+		return segment.NoSpace(err)
+	}
+	j.CloseHalf()
+	return segment.NoSpace(k.c.freeJournal(ctx))
 }
 
 func (k compacting) Flushes() int64 { return k.c.JournalFlushes() }

@@ -50,6 +50,8 @@ type Store interface {
 	Cleaned(Target) int64
 	// SetCleaned records the first dirty offset durably.
 	SetCleaned(t Target, offset int64) error
+	// EmptyJournal removes from the commit journal what was flushed before the call.
+	EmptyJournal(ctx context.Context) error
 	// Flushes returns a number that changes whenever appends are flushed.
 	Flushes() int64
 	Report(storage.Event)
@@ -73,11 +75,12 @@ type Cleaner struct {
 
 // history is what became of the runs of a log.
 type history struct {
-	last     Result // of the last run that succeeded
-	err      error  // of the last run
-	failures int    // in a row
-	skips    int    // looks that pass before the next try
-	dirty    int64  // bytes, at the last look
+	last        Result // of the last run that succeeded
+	err         error  // of the last run
+	failures    int    // in a row
+	skips       int    // looks that pass before the next try
+	dirty       int64  // bytes, at the last look
+	unjournaled int64  // the commit journal has nothing below this offset
 }
 
 // Metrics has the counters and sizes of a Cleaner.
@@ -248,7 +251,7 @@ func (c *Cleaner) Compact(ctx context.Context, t Target, req Request) (Result, e
 		c.metrics.FreedBytes += max(res.BytesBefore-res.BytesAfter, 0)
 		if err == nil && res.Rounds > 0 {
 			c.metrics.Runs++
-			*h = history{last: res}
+			*h = history{last: res, unjournaled: h.unjournaled}
 		}
 	})
 	if err != nil {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Request is how a run differs from one in the background. Package oncelog describes the fields.
@@ -117,7 +118,7 @@ func (r *run) round(s *State, from, limit int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	producers, err := r.Log.Prepare(r.ctx, s.endOf(s.below(end)-1), r.DryRun)
+	producers, err := r.prepare(s.endOf(s.below(end) - 1))
 	if err != nil {
 		return 0, err
 	}
@@ -138,4 +139,28 @@ func (r *run) round(s *State, from, limit int64) (int64, error) {
 	}
 	r.result.To = end
 	return end, c.store.SetCleaned(r.Target, end)
+}
+
+// prepare allows the replacement of the segments below end. The commit journal must have nothing of
+// them: after a crash, an earlier release would take the new batches for those of another program.
+func (r *run) prepare(end int64) ([]storage.ProducerInfo, error) {
+	c, journaled := r.cleaner, false
+	if !r.DryRun {
+		c.update(r.Log, func(h *history) { journaled = h.unjournaled < end })
+	}
+	if journaled {
+		ends := map[Log]int64{} // emptying it serves all logs
+		for _, t := range c.store.Targets() {
+			if s, err := t.Log.State(); err == nil {
+				ends[t.Log] = s.End
+			}
+		}
+		if err := c.store.EmptyJournal(r.ctx); err != nil {
+			return nil, err
+		}
+		for l, end := range ends {
+			c.update(l, func(h *history) { h.unjournaled = max(h.unjournaled, end) })
+		}
+	}
+	return r.Log.Prepare(r.ctx, end, r.DryRun)
 }

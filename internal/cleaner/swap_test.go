@@ -403,3 +403,16 @@ func TestVerify_WhileCleaning(t *testing.T) {
 		reached = opens > at
 	}
 }
+
+// TestSwap_JournalHasNoReplacedBatch: earlier releases know neither oncelog.compacted nor that a
+// segment can differ from what the journal or the mapped file has of it.
+func TestSwap_JournalHasNoReplacedBatch(t *testing.T) {
+	for _, level := range []oncelog.Durability{oncelog.DurabilityFsync, oncelog.DurabilityOS} {
+		r, _ := twiceFilled(t, func(r *rig) { r.options.Durability, r.options.TailBytes = level, 1<<20 })
+		r.compact()
+		r.write(plain, "after=1")
+		mem := r.mem.KillClone()
+		must(t, mem.Remove("d/t-0/oncelog.compacted"))
+		must(t, r.with(oncelog.Options{FS: mem, ReadOnly: true}, "d", nil))
+	}
+}
