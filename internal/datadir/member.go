@@ -106,10 +106,11 @@ func RefuseMember(fsys vfs.FS, dir string, m *Manifest, writes bool) error {
 	case !node && (m == nil && !applied || m != nil && !m.IsMember()):
 		return nil
 	case writes:
-		return fmt.Errorf("%w: start it with its --cluster and --node, and use --server; a damaged member is healed by the others. "+
+		return fmt.Errorf("%w: start it with its --cluster and --node, and use --server; the other nodes heal its damage. "+
 			"To make it a plain store for good: oncelog cluster detach %s", ErrMember, dir)
 	case !clean:
-		return fmt.Errorf("%w that is running or has crashed, so its files may lack acknowledged records: ask the cluster with --server", ErrMember)
+		return fmt.Errorf("%w, which is running or was not stopped cleanly, so its partitions may lack records: start it with its --cluster and --node, and use --server. "+
+			"To make it a plain store for good: oncelog cluster detach %s", ErrMember, dir)
 	}
 	return nil
 }

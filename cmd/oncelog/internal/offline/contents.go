@@ -27,12 +27,13 @@ type Contents struct {
 	Inner      []string          // log directories with the name of a partition
 	RootFiles  bool              // there are files of the root of a log directory
 	files      bool              // there are files of a partition
+	member     error             // it belongs to a node of a cluster, whose log may have records that the partitions lack
 }
 
 // rootFiles are the files that exist only at the root of log directories.
 var rootFiles = []string{
 	checkpoint.CleanShutdownFile, checkpoint.MetaFile, checkpoint.RecoveryPointFile, checkpoint.LogStartFile,
-	checkpoint.HighWatermarkFile, checkpoint.CleanerFile, datadir.ManifestFile,
+	checkpoint.HighWatermarkFile, checkpoint.CleanerFile, datadir.ManifestFile, datadir.NodeFile,
 }
 
 // pendingSuffixes are suffixes of directories that Kafka will remove, claim, or move to another
@@ -68,7 +69,9 @@ func ListContents(fsys vfs.FS, dir string) (*Contents, error) {
 		}
 	}
 	slices.SortFunc(c.Partitions, topic.Partition.Compare)
-	if !c.RootFiles { // the disks of a broker can also be named kafka-0 and kafka-1
+	if c.RootFiles {
+		c.member = memberRefusal(fsys, dir)
+	} else { // the disks of a broker can also be named kafka-0 and kafka-1
 		c.Partitions = slices.DeleteFunc(c.Partitions, func(tp topic.Partition) bool {
 			inner := IsLogDirectory(fsys, filepath.Join(dir, tp.String()))
 			if inner {
@@ -78,6 +81,14 @@ func ListContents(fsys vfs.FS, dir string) (*Contents, error) {
 		})
 	}
 	return c, nil
+}
+
+// memberRefusal returns an error if dir is that of a running or crashed member of a cluster.
+func memberRefusal(fsys vfs.FS, dir string) error {
+	if err := datadir.RefuseMember(fsys, dir, nil, false); errors.Is(err, datadir.ErrMember) {
+		return fmt.Errorf("%s: %w", dir, err)
+	}
+	return nil // whoever reads the directory reports what else is wrong with it
 }
 
 // IsLogDirectory reports whether a directory with the name of a partition is a log directory.
@@ -100,6 +111,8 @@ func IsLogDirectory(fsys vfs.FS, dir string) bool {
 // Refusal returns why a directory is not a log directory, with advice, or nil if it is one.
 func (c *Contents) Refusal(dir string) error {
 	switch {
+	case c.member != nil:
+		return c.member
 	case c.IsPartition():
 		return fmt.Errorf("%s is the directory of a partition; name the log directory that it lies in", dir)
 	case !c.IsLogDirectory() && len(c.Inner) > 0:

@@ -123,6 +123,9 @@ func (v *verification) directory(ctx context.Context, dir string) error {
 	tp, err := topic.ParseDir(filepath.Base(absolute))
 	root := v.verifier(filepath.Dir(absolute))
 	if err == nil {
+		if err := memberRefusal(v.fs, root.Dir); err != nil {
+			return err
+		}
 		root.ReadRoot()
 	} else { // a copy, which the log directory does not know
 		tp = topic.Partition{Topic: filepath.Base(absolute), Index: unnamed}

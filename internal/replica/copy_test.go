@@ -1,0 +1,292 @@
+package replica
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+)
+
+const firstSegment = "t-0/00000000000000000000.log"
+
+// counted copies, and returns the size of the answers.
+func (n *node) counted(source *node) (size int) {
+	check(from(source, func(p Peer) error {
+		_, err := n.Copy(ctx, func(ctx context.Context, request []byte) ([]byte, error) {
+			answer, err := p(ctx, request)
+			size += len(answer)
+			return answer, err
+		})
+		return err
+	}))
+	return size
+}
+
+func TestCopy_OnlyWhatIsMissing(t *testing.T) {
+	run(t, 3, func(c *cluster) {
+		s, _ := c.nodes[0].lead()
+		check(s.CreateTopic(ctx, "t", oncelog.TopicConfig{BatchBytesMax: 4 << 20, SegmentBytes: 4 << 20}))
+		c.fill(s, t0, 100)
+		must(s.Append(ctx, t0, c.record("", "several answers", 3<<20), oncelog.AppendOptions{}))
+		n := c.nodes[1]
+		n.counted(c.nodes[0])
+		c.fill(s, t0, 5)
+		size := n.counted(c.nodes[0])
+		want(size > 5000 && size < 8000, "the copy of 5 records of 1000 bytes has %d bytes", size)
+		wantEqual(n.powerLoss(nil).store(), s)
+		wantError(n.copyFrom(c.nodes[2]), ErrBehind)
+
+		must(must(s.Find(t0)).DeleteRecords(ctx, 100))
+		check(c.nodes[2].copyFrom(n.catchUp())) // whole, and from a follower
+		wantEqual(c.nodes[2].store(), s)
+	})
+}
+
+// The target crashes at each operation of a copy that drops, creates, grows, continues and replaces.
+// Then it goes on with a second copy or, if it can, with the entries.
+func TestCopy_EveryCrash(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		s, _ := c.leadWithTopic()
+		check(s.CreateTopic(ctx, "u", oncelog.TopicConfig{}))
+		c.fill(s, t0, 1)
+		c.fill(s, t1, 1)
+		n := c.nodes[1].catchUp()
+		n.stop()
+		before := n.mem
+		check(s.DeleteTopic(ctx, "u"))
+		check(s.AddPartitions(ctx, "t", 3))
+		c.everyEntry(s)
+		for op := 0; ; op++ {
+			n.use(before.KillClone())
+			left := n.open().crashAt(op, rand.New(rand.NewPCG(2, uint64(op))), func() {})
+			check(n.copyFrom(c.nodes[0]))
+			mem := left()
+			if wantEqual(n.store(), s); mem == nil {
+				want(op > 100, "only %d operations", op)
+				return
+			}
+			n.use(mem)
+			if n.open().NeedsCopy() || op%2 == 0 {
+				check(n.copyFrom(c.nodes[0]))
+			}
+			wantEqual(n.catchUp().store(), s)
+			want(len(n.Damaged()) == 0 && !n.NeedsCopy(), "damage is left: %v", n.Damaged())
+			for _, e := range must(n.mem.ReadDir(dirName)) {
+				want(!e.IsDir() || !strings.HasPrefix(e.Name(), "oncelog."), "%s is left", e.Name())
+			}
+		}
+	})
+}
+
+func (n *node) truncate(name string, size int64) {
+	f := must(n.mem.OpenFile(dirName+"/"+name, os.O_RDWR, 0))
+	check(errors.Join(f.Truncate(size), f.Close()))
+}
+
+func (n *node) remove(name string) { check(n.mem.Remove(dirName + "/" + name)) }
+
+// A node with damage knows it also after a restart, gives it to nobody, and is healed.
+func TestHeal(t *testing.T) {
+	for name, harm := range map[string]func(n *node){
+		"flipped bit":      func(n *node) { n.flip(firstSegment, 5000) },
+		"flipped offset":   func(n *node) { n.flip(firstSegment, 7) },
+		"flipped epoch":    func(n *node) { n.flip(firstSegment, 15) },
+		"cut segment":      func(n *node) { n.truncate(firstSegment, 3000) },
+		"missing segment":  func(n *node) { n.remove(firstSegment) },
+		"empty last one":   func(n *node) { n.truncate("t-0/00000000000000000061.log", 0) },
+		"missing":          func(n *node) { check(n.mem.Rename(dirName+"/t-0", dirName+"/gone")) },
+		"of another topic": func(n *node) { n.flip("t-0/partition.metadata", 25); n.flip("t-0/partition.metadata", 26) },
+	} {
+		for _, clean := range []bool{true, false} {
+			t.Run(fmt.Sprint(name, "/clean=", clean), func(t *testing.T) { run(t, 3, func(c *cluster) { harmAndHeal(c, harm, clean) }) })
+		}
+	}
+}
+
+func harmAndHeal(c *cluster, harm func(*node), clean bool) {
+	s, _ := c.leadWithTopic()
+	c.fill(s, t0, 100)
+	n, joiner := c.nodes[1].catchUp(), c.nodes[2]
+	if must(n.Checkpoint(ctx)); clean {
+		n.stop()
+	}
+	n.use(n.mem.KillClone())
+	harm(n)
+	check(n.open().Verify(ctx))
+	if len(n.Damaged()) == 0 { // a topic id that cannot be read counts as missing
+		wantEqual(n.store(), s)
+		return
+	}
+	c.fill(s, t0, 2)
+	c.fill(s, t1, 2)
+	must(n.catchUp().Checkpoint(ctx))
+	want(slices.Equal(n.powerLoss(nil).Damaged(), []oncelog.TopicPartition{t0}), "the damaged partitions are %v", n.Damaged())
+	check(joiner.copyFrom(n))
+	want(slices.Equal(joiner.Damaged(), []oncelog.TopicPartition{t0}) && len(committed(joiner.store(), t1)) == 2, "the copy has the damaged partitions %v", joiner.Damaged())
+	wantError(n.healFrom(joiner), ErrDamaged)
+	for _, n := range []*node{n, joiner} {
+		check(n.healFrom(c.nodes[0]))
+		wantEqual(n.store(), s)
+		want(len(n.powerLoss(nil).Damaged()) == 0, "%v are still damaged", n.Damaged())
+		wantEqual(n.store(), s)
+	}
+}
+
+// Two nodes have damage in different partitions, and nobody else is there.
+func TestHeal_EachOther(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		s, _ := c.leadWithTopic()
+		c.fill(s, t0, 100)
+		c.fill(s, t1, 100)
+		a, b := c.nodes[0].reopen(), c.nodes[1].catchUp().reopen()
+		a.flip(firstSegment, 5000)
+		b.flip(strings.Replace(firstSegment, "t-0", "t-1", 1), 5000)
+		_, err := must(a.store().Find(t0)).Read(4, log.ReadOptions{}) // a reader finds it
+		wantError(err, oncelog.ErrCorrupt)
+		wantError(from(b, func(p Peer) error { return Backup(ctx, p, "backup", oncelog.Options{FS: vfs.NewMem(), Manual: true}) }), ErrDamaged) // a source does
+		want(len(a.Damaged()) == 1 && len(b.Damaged()) == 1, "damaged are %v and %v", a.Damaged(), b.Damaged())
+		check(errors.Join(a.healFrom(b), b.healFrom(a)))
+		wantEqual(a.store(), b.store())
+		want(len(committed(a.store(), t0))+len(committed(a.store(), t1)) == 200, "records are lost")
+	})
+}
+
+// A node that misses an entry of a compacted topic must not take the gap for compaction.
+func TestApply_Gap(t *testing.T) { run(t, 2, applyGap) }
+
+func applyGap(c *cluster) {
+	s, _ := c.nodes[0].lead()
+	check(s.CreateTopic(ctx, "t", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+	c.fill(s, t0, 3)
+	c.entries[len(c.entries)-2] = nil
+	n := c.nodes[1].catchUp()
+	want(len(n.Damaged()) == 1, "the gap is not noticed")
+	leader, _ := n.lead() // it leads if no other node can
+	_, err := leader.Append(ctx, t0, c.record("k", "v", 0), oncelog.AppendOptions{})
+	wantError(err, oncelog.ErrCorrupt)
+}
+
+// Lost metadata deletes nothing, and the node does nothing until it has a copy.
+func TestCopy_LostMetadata(t *testing.T) {
+	for _, harm := range []func(n *node){
+		func(n *node) { n.flip("oncelog.manifest", 100) }, func(n *node) { n.remove("oncelog.manifest") },
+		func(n *node) { n.flip("oncelog.applied", 70) }, func(n *node) { n.remove("oncelog.applied") },
+	} {
+		run(t, 2, func(c *cluster) {
+			s, _ := c.leadWithTopic()
+			c.fill(s, t0, 100)
+			n := c.nodes[1].catchUp()
+			n.stop()
+			harm(n)
+			data := must(vfs.ReadFile(n.mem, dirName+"/"+firstSegment, 1<<20))
+			_, err := oncelog.Open(dirName, n.options)
+			wantError(err, oncelog.ErrMember)
+			want(must(n.lock().Survey()) == Survey{Member: true, Cluster: clusterID}, "the survey is %+v", must(n.dir.Survey()))
+			c.fill(s, t0, 1)
+			want(n.join().reopen().NeedsCopy(), "it needs no copy")
+			wantError(n.Apply(ctx, uint64(len(c.entries)), c.entries[len(c.entries)-1]), ErrDamaged)
+			_, err = n.Promote(ctx, 9, &term{cluster: c})
+			wantError(err, ErrDamaged)
+			wantError(c.add(oncelog.Options{}).join().copyFrom(n), ErrDamaged)
+			want(bytes.Equal(data, must(vfs.ReadFile(n.mem, dirName+"/"+firstSegment, 1<<20))), "a segment has changed")
+			if err := n.copyFrom(c.nodes[0]); n.Err() != nil {
+				size := n.reopen().counted(c.nodes[0])
+				want(size < 5000, "%d bytes were copied after %v", size, err)
+			}
+			wantEqual(n.reopen().store(), s)
+			want(!n.NeedsCopy(), "it still needs a copy")
+		})
+	}
+}
+
+// A directory that no entry has created is neither served nor deleted.
+func TestApply_StrayDirectory(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		n := c.nodes[1]
+		check(n.mem.Mkdir(dirName+"/t-0", 0o755))
+		check(vfs.WriteTemp(n.mem, dirName+"/"+firstSegment, c.record("", "stray", 0)))
+		want(len(n.reopen().store().Topics()) == 0, "it has a topic")
+		s, _ := c.leadWithTopic()
+		c.fill(s, t0, 1)
+		wantEqual(n.catchUp().store(), s)
+		want(slices.ContainsFunc(must(n.mem.ReadDir(dirName)), func(e os.DirEntry) bool { return strings.HasSuffix(e.Name(), "-stray") }), "it is deleted")
+	})
+}
+
+// Wrong bytes in either direction, and a link that breaks, end a copy and nothing else.
+func TestCopy_BadLink(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		s, _ := c.leadWithTopic()
+		c.everyEntry(s)
+		r := rand.New(rand.NewPCG(3, 3))
+		for range 150 {
+			n, calls, how := c.add(oncelog.Options{}).join(), r.IntN(6), r.IntN(4)
+			err := from(c.nodes[0], func(p Peer) error {
+				_, err := n.Copy(ctx, func(ctx context.Context, request []byte) ([]byte, error) {
+					if calls--; calls != -1 {
+						return p(ctx, request)
+					}
+					if how == 0 {
+						wrong := slices.Clone(request)
+						wrong[r.IntN(len(wrong))] = byte(r.IntN(6) * r.IntN(50))
+						must(p(ctx, wrong[:len(wrong)-r.IntN(2)]))
+						return nil, io.EOF
+					}
+					answer := slices.Clone(must(p(ctx, request)))
+					if how == 1 {
+						return nil, io.EOF
+					} else if how == 2 {
+						answer[0] = 9
+					}
+					return answer[:r.IntN(len(answer))], nil
+				})
+				return err
+			})
+			if err != nil || len(n.Damaged()) > 0 {
+				check(n.reopen().copyFrom(c.nodes[0]))
+			}
+			wantEqual(n.store(), s)
+			c.nodes = c.nodes[:1]
+		}
+		other := c.add(oncelog.Options{})
+		check(other.lock().Join(ID{2}))
+		wantError(other.open().copyFrom(c.nodes[0]), ErrOtherCluster)
+	})
+}
+
+// A backup has the store of one instant, although it is written and trimmed meanwhile.
+func TestBackup(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		s, _ := c.leadWithTopic()
+		c.everyEntry(s)
+		c.fill(s, t0, 100)
+		then := c.nodes[1].catchUp().store()
+		o := oncelog.Options{FS: vfs.NewMem(), Manual: true}
+		calls := 0
+		check(from(c.nodes[0], func(p Peer) error {
+			return Backup(ctx, func(ctx context.Context, request []byte) ([]byte, error) {
+				if calls++; calls == 3 {
+					c.fill(s, t1, 1)
+					must(must(s.Find(t0)).DeleteRecords(ctx, -1))
+				}
+				return p(ctx, request)
+			}, "backup", o)
+		}))
+		wantError(from(c.nodes[0], func(p Peer) error { return Backup(ctx, p, "backup", o) }), oncelog.ErrSnapshotTarget)
+		o.FS = o.FS.(*vfs.Mem).CrashClone(vfs.CrashOptions{})
+		wantEqual(must(oncelog.Open("backup", o)), then)
+
+		check(then.Snapshot(ctx, "snapshot")) // of a member too it is a plain store
+		wantEqual(must(oncelog.Open("snapshot", c.nodes[1].options)), then)
+	})
+}
