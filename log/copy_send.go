@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -76,6 +77,11 @@ func (s sender) Files(emit func(name string, piece []byte) error) error {
 			return errors.Join(err, emit(log, nil))
 		}
 		if err := s.scan(in.Base, in.Base, indexes, func(b batch.Batch) error { return emit(log, b) }); err != nil {
+			return err
+		}
+	}
+	if rewritten := min(c.log.swaps.rewritten.Load(), end); rewritten > 0 {
+		if err := emit(segment.RewrittenName, logscan.AppendRewritten(nil, rewritten)); err != nil {
 			return err
 		}
 	}

@@ -83,6 +83,9 @@ func (m *Member) Heal(ctx context.Context, peer Peer) error {
 			if !t.isDamaged(p) {
 				return nil
 			}
+			if err := t.checkPolicy(p); err != nil {
+				return err
+			}
 			if err := t.replace(ctx, i, p); !errors.Is(err, errSourceDamaged) {
 				return err
 			}
@@ -94,6 +97,17 @@ func (m *Member) Heal(ctx context.Context, peer Peer) error {
 	}
 	if err != nil {
 		return fmt.Errorf("heal %s: %w", m.c.dir, err)
+	}
+	return nil
+}
+
+// checkPolicy refuses to heal a compacted topic from a source that has later changes. The cleaner here
+// would judge the newest records by a policy that may have ended before them.
+func (t *target) checkPolicy(p *partition) error {
+	t.c.changeMu.Lock()
+	defer t.c.changeMu.Unlock()
+	if theirs := t.manifest.Membership.Index; t.manifest.Member(p.Partition).Topic.Compacted && theirs > t.c.manifest.Membership.Index {
+		return fmt.Errorf("%w, after it has applied entry %d", ErrDamaged, theirs)
 	}
 	return nil
 }

@@ -13,7 +13,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -39,7 +38,9 @@ func (t *target) replace(ctx context.Context, i int, p *partition) (err error) {
 	c.changeMu.Lock()
 	m := c.manifest.Member(p.Partition)
 	points := log.Points{RecoveryPoint: planned.End, HighWatermark: planned.End, LogStart: planned.Start, Listed: planned.Start > 0}
-	o := c.incomingOptions(m, dir, points)
+	d := c.atRest(false)
+	o := log.Options{Config: c.o.logConfig(p.Topic, m.Topic.Config), Now: c.o.Log.Now, Clock: c.o.Log.Clock}
+	o.SetSource(d.Incoming(m, points, planned.Cleaned))
 	c.changeMu.Unlock()
 	if id := m.Topic.ID; id != (checkpoint.TopicID{}) {
 		metadata := checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: id})
@@ -57,7 +58,7 @@ func (t *target) replace(ctx context.Context, i int, p *partition) (err error) {
 	if err := c.changeable(); err != nil {
 		return err
 	}
-	if err := t.swap(p, m, dir, points); err != nil {
+	if err := t.swap(p, m, points, planned.Cleaned); err != nil {
 		return t.fail(err)
 	}
 	t.notify()
@@ -121,16 +122,6 @@ func readPiece(in *bufio.Reader) (name string, size int64, err error) {
 	return name, int64(binary.LittleEndian.Uint32(head[n:])), nil
 }
 
-// incomingOptions returns the options for a received partition, as a log on its own. The
-// caller holds changeMu.
-func (c *Catalog) incomingOptions(m datadir.Member, dir string, points log.Points) log.Options {
-	d := c.atRest(false)
-	d.Checkpoints = &datadir.Checkpoints{Points: map[topic.Partition]log.Points{m.Partition: points}}
-	o := log.Options{Config: c.o.logConfig(m.Partition.Topic, m.Topic.Config), Now: c.o.Log.Now, Clock: c.o.Log.Clock}
-	o.SetSource(d.SourceAt(m, dir))
-	return o
-}
-
 // checkIncoming opens a received partition as after a crash, reads all of it, and closes it cleanly.
 func checkIncoming(ctx context.Context, o log.Options) error {
 	l, err := log.Load(o)
@@ -147,9 +138,9 @@ func checkIncoming(ctx context.Context, o log.Options) error {
 	return err
 }
 
-// swap puts a checked directory in the place of a partition, and opens it. Meanwhile the partition is
+// swap puts the checked directory in the place of a partition, and opens it. Meanwhile the partition is
 // recorded as behind, so that after a crash it is copied again. The caller holds changeMu.
-func (t *target) swap(p *partition, m datadir.Member, dir string, points log.Points) error {
+func (t *target) swap(p *partition, m datadir.Member, points log.Points, cleaned int64) error {
 	c, ctx := t.c, context.Background()
 	c.checkpoints.AddDamage(p.Partition, datadir.Behind)
 	t.takeOut(p, fmt.Errorf("%s: %w", p.Partition, errBehind))
@@ -162,14 +153,18 @@ func (t *target) swap(p *partition, m datadir.Member, dir string, points log.Poi
 		err = removeInPlace(c.fs, place)
 	}
 	if err == nil {
-		err = c.fs.Rename(dir, place)
+		err = c.fs.Rename(filepath.Join(c.dir, datadir.IncomingDir), place)
 	}
 	if err == nil {
 		err = c.fs.SyncDir(c.dir)
 	}
+	if err == nil {
+		err = c.checkpoints.SetCleaned(p.Partition, cleaned, nil)
+	}
 	if err != nil {
 		return err
 	}
+	c.checkpoints.Set(p.Partition, points)
 	l, err := log.Load(c.logOptions(m, points, true))
 	if err != nil {
 		return err
@@ -177,7 +172,7 @@ func (t *target) swap(p *partition, m datadir.Member, dir string, points log.Poi
 	if _, err := l.Recover(ctx); err != nil {
 		return errors.Join(err, own(l).Abandon())
 	}
-	c.checkpoints.Healed(p.Partition, points)
+	c.checkpoints.Healed(p.Partition)
 	c.mu.Lock()
 	c.placeLocked(&partition{Partition: p.Partition, log: l})
 	c.mu.Unlock()

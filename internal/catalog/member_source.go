@@ -61,6 +61,7 @@ type plannedPartition struct {
 	Topic      string
 	Index      int32
 	Start, End int64
+	Cleaned    int64          // its first dirty offset
 	Damage     datadir.Damage // with Behind the offsets are not set
 }
 
@@ -241,7 +242,7 @@ func (s *Source) plan(ctx context.Context) (_ []byte, err error) {
 		if part.log == nil {
 			damage = datadir.Behind
 		}
-		p.Partitions = append(p.Partitions, plannedPartition{Topic: part.Topic, Index: part.Index, Damage: damage})
+		p.Partitions = append(p.Partitions, plannedPartition{Topic: part.Topic, Index: part.Index, Cleaned: c.checkpoints.Cleaned(part.Partition), Damage: damage})
 		if damage != datadir.Behind {
 			s.copies[i] = own(part.log).BeginCopy()
 			begun = append(begun, s.copies[i])

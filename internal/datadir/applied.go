@@ -192,12 +192,9 @@ func (b *Checkpoints) Verified(tp topic.Partition) (had bool) {
 	return had
 }
 
-// Healed sets the points of a partition that was replaced by a copy, and removes its damage.
-func (b *Checkpoints) Healed(tp topic.Partition, points log.Points) {
-	b.change(func(a *applied) {
-		b.setLocked(tp, points)
-		delete(a.damage, tp)
-	})
+// Healed removes the damage of a partition that was replaced by a copy. Set its points first.
+func (b *Checkpoints) Healed(tp topic.Partition) {
+	b.change(func(a *applied) { delete(a.damage, tp) })
 }
 
 // Damaged returns the partitions that have damage, in no order.

@@ -19,11 +19,20 @@ import (
 
 // Source describes the files of a partition, for opening, verifying or repairing it.
 func (d *Dir) Source(m Member) logscan.Source {
-	return d.SourceAt(m, filepath.Join(d.Path, m.Partition.String()))
+	return d.sourceAt(m, filepath.Join(d.Path, m.Partition.String()))
 }
 
-// SourceAt is Source for a partition whose files are in another directory.
-func (d *Dir) SourceAt(m Member, dir string) logscan.Source {
+// Incoming is Source for the copy of a partition in IncomingDir, with its points and its first dirty
+// offset.
+func (d Dir) Incoming(m Member, points storage.Points, cleaned int64) logscan.Source {
+	b := &Checkpoints{Points: map[topic.Partition]log.Points{m.Partition: points}, kafka: d.Checkpoints.kafka}
+	if d.Checkpoints = b; cleaned > 0 {
+		b.cleaned = map[topic.Partition]int64{m.Partition: cleaned}
+	}
+	return d.sourceAt(m, filepath.Join(d.Path, IncomingDir))
+}
+
+func (d *Dir) sourceAt(m Member, dir string) logscan.Source {
 	key := m.Key()
 	s := logscan.Source{FS: d.FS, Dir: dir, Partition: m.Partition, TopicID: key.Topic,
 		Clean: d.Clean, Points: d.Checkpoints.Get(m.Partition)}

@@ -36,5 +36,10 @@ func ReadRewritten(fsys vfs.FS, dir string) (int64, error) {
 
 // WriteRewritten durably sets the offset that ReadRewritten returns.
 func WriteRewritten(fsys vfs.FS, dir string, offset int64) error {
-	return segment.NoSpace(vfs.Replace(fsys, filepath.Join(dir, segment.RewrittenName), fmt.Appendf(nil, rewrittenFormat, offset, offset)))
+	return segment.NoSpace(vfs.Replace(fsys, filepath.Join(dir, segment.RewrittenName), AppendRewritten(nil, offset)))
+}
+
+// AppendRewritten appends the content of that file.
+func AppendRewritten(b []byte, offset int64) []byte {
+	return fmt.Appendf(b, rewrittenFormat, offset, offset)
 }

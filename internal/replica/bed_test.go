@@ -266,6 +266,17 @@ func (n *node) healFrom(source *node) error {
 	return from(source, func(p Peer) error { return n.Heal(ctx, p) })
 }
 
+var compacted = oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, SegmentBytes: 1 << 10, TombstoneAge: time.Second}
+
+// compact cleans a partition until tombstones and markers are gone too.
+func (n *node) compact(tp oncelog.TopicPartition) {
+	for range 3 {
+		must(n.store().Compact(ctx, tp, oncelog.CompactOptions{Active: true}))
+		n.cluster.now = n.cluster.now.Add(2 * time.Second)
+		n.Work(ctx)
+	}
+}
+
 // flip flips a bit of a file.
 func (n *node) flip(name string, pos int64) {
 	f := must(n.mem.OpenFile(dirName+"/"+name, os.O_RDWR, 0))

@@ -13,8 +13,11 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/txn"
 )
 
 const firstSegment = "t-0/00000000000000000000.log"
@@ -88,9 +91,68 @@ func TestCopy_EveryCrash(t *testing.T) {
 	})
 }
 
+// A tombstone and a marker are compacted away while a node is away that has the records before them.
+func TestCopy_CompactedMeanwhile(t *testing.T) {
+	run(t, 2, compactedTombstone)
+	run(t, 2, func(c *cluster) {
+		s, _ := c.nodes[0].lead()
+		check(s.CreateTopic(ctx, "t", compacted))
+		p := must(s.Transactions().InitProducerID(ctx, "x", txn.InitOptions{}))
+		must(s.Append(ctx, t0, c.sequenced(p, 0, true), oncelog.AppendOptions{TransactionalID: "x"}))
+		n := c.nodes[1].catchUp()
+		p = must(s.Transactions().End(ctx, "x", p, txn.EndOptions{TV2: true}))
+		must(s.Append(ctx, t0, c.recordOf(batch.BuilderOptions{Producer: p, Transactional: true}, "other", "v", 0), oncelog.AppendOptions{TransactionalID: "x"}))
+		must(s.Transactions().End(ctx, "x", p, txn.EndOptions{Commit: true, TV2: true}))
+		c.nodes[0].compact(t0)
+		eachBatch(must(s.HeldLog(owner.Store(), t0)), func(b batch.Batch) { want(b.BaseOffset() != 1 || b.RecordCount() == 0, "the marker is still there") })
+		check(n.copyFrom(c.nodes[0]))
+		want(fmt.Sprint(table(committed(n.store(), t0))) == "map[other:v]", "the table is %v", table(committed(n.store(), t0)))
+		wantEqual(n.powerLoss(nil).store(), s)
+	})
+}
+
+// The tombstone shares its batch with a record that stays, so no offset shows that it is gone.
+func compactedTombstone(c *cluster) {
+	s, _ := c.nodes[0].lead()
+	check(s.CreateTopic(ctx, "t", compacted))
+	must(s.Append(ctx, t0, c.record("gone", "v", 0), oncelog.AppendOptions{}))
+	n := c.nodes[1].catchUp()
+	var b batch.Builder
+	b.Reset(nil, batch.Plain)
+	b.Add(c.now.UnixMilli(), []byte("gone"), nil)
+	b.Add(c.now.UnixMilli(), []byte("kept"), []byte("v"))
+	must(s.Append(ctx, t0, must(b.Finish()), oncelog.AppendOptions{}))
+	c.nodes[0].compact(t0)
+	want(len(committed(s, t0)) == 1, "the leader has %v", committed(s, t0))
+	check(n.copyFrom(c.nodes[0]))
+	want(fmt.Sprint(table(committed(n.store(), t0))) == "map[kept:v]", "the table is %v", table(committed(n.store(), t0)))
+	must(s.Append(ctx, t0, c.record("kept", "w", 0), oncelog.AppendOptions{}))
+	n.catchUp().compact(t0) // a follower cleans by itself
+	want(len(committed(n.powerLoss(nil).catchUp().store(), t0)) == 1, "the follower has %v", committed(n.store(), t0))
+	wantEqual(n.store(), s)
+}
+
+// Records that were appended after compaction was turned off must not meet a cleaner that does not
+// know that yet.
+func TestHeal_PolicyChanged(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		s, _ := c.nodes[0].lead()
+		check(s.CreateTopic(ctx, "t", compacted))
+		must(s.Append(ctx, t0, c.record("k", "v", 0), oncelog.AppendOptions{}))
+		n := c.nodes[1].catchUp().reopen()
+		n.flip(firstSegment, 65)
+		check(n.Verify(ctx))
+		check(s.AlterTopic(ctx, "t", oncelog.TopicConfig{}))
+		must(s.Append(ctx, t0, c.record("k", "w", 0), oncelog.AppendOptions{}))
+		wantError(n.healFrom(c.nodes[0]), ErrDamaged)
+		check(n.catchUp().healFrom(c.nodes[0]))
+		wantEqual(n.store(), s)
+	})
+}
+
 func (n *node) truncate(name string, size int64) {
 	f := must(n.mem.OpenFile(dirName+"/"+name, os.O_RDWR, 0))
-	check(errors.Join(f.Truncate(size), f.Close()))
+	check(errors.Join(f.Truncate(size), f.Sync(), f.Close()))
 }
 
 func (n *node) remove(name string) { check(n.mem.Remove(dirName + "/" + name)) }

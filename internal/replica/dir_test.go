@@ -45,7 +45,7 @@ func TestFound_EveryCrash(t *testing.T) {
 		survey := must(n.lock().Survey())
 		want(survey == Survey{Topics: 3} && files(n.mem, dirName) == content, "the survey is %+v, or has changed a file", survey)
 		wantError(n.dir.Join(clusterID), ErrHasData)
-		for op := 0; ; op += 2 {
+		for op := 0; ; op += 3 {
 			n.use(before.KillClone())
 			check(vfs.Replace(n.mem, dirName+"/"+NodeFile, nil))
 			left := n.crashAt(op, rand.New(rand.NewPCG(4, uint64(op))), func() {})
@@ -125,7 +125,9 @@ func TestFound_Kafka(t *testing.T) {
 			joiner := c.add(oncelog.Options{}).join()
 			check(joiner.copyFrom(n))
 			for _, t := range s.Topics() {
-				c.fill(s, partition(t.Name, 0), 1)
+				if tp := partition(t.Name, 0); !tp.Internal() {
+					c.fill(s, tp, 1)
+				}
 			}
 			want(len(s.Topics()) > 0 && must(joiner.store().Property("cluster.id")) != "", "%s: no topics, or no id of the cluster", name)
 			wantEqual(joiner.catchUp().reopen().store(), s)

@@ -5,12 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"strings"
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
@@ -235,15 +234,16 @@ func TestFollower_BatchLargerThanSegment(t *testing.T) {
 func TestFollower_Retention(t *testing.T) {
 	run(t, 2, func(c *cluster) {
 		s, _ := c.nodes[0].lead()
-		check(s.CreateTopic(ctx, "t", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Hour}))
+		check(s.CreateTopic(ctx, "t", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionBytes: 1000}))
 		c.fill(s, t0, 100)
-		c.now = c.now.Add(30 * time.Minute)
-		for range 4 {
-			c.nodes[0].Work(ctx)
-			c.now = c.now.Add(30 * time.Minute)
-		}
-		must(must(s.HeldLog(owner.Store(), t0)).Retain(ctx))
-		for segment := range must(c.nodes[1].catchUp().store().HeldLog(owner.Store(), t0)).Segments() {
+		kept := must(c.nodes[1].catchUp().store().HeldLog(owner.Store(), t0))
+		_, err := kept.Retain(ctx)
+		wantError(err, oncelog.ErrNotLeader)
+		want(must(must(s.HeldLog(owner.Store(), t0)).Retain(ctx)) == 1, "the leader removes no segment")
+		wantEqual(c.nodes[1].catchUp().store(), s)
+		must(must(s.Find(t0)).DeleteRecords(ctx, -1))
+		c.nodes[1].catchUp()
+		for segment := range kept.Segments() {
 			want(segment.Base == 100, "the follower keeps %+v", segment)
 		}
 	})
@@ -289,8 +289,11 @@ func TestFollower_EveryOperation(t *testing.T) {
 			want(info.Mode()&0o077 == 0, "the manifest with users has the mode %v", info.Mode())
 
 			n = c.add(oncelog.Options{}).join()
-			n.faults.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{N: op, Effect: faultfs.Lose, Err: []error{syscall.EIO, syscall.ENOSPC}[op%2],
-				Kinds: []faultfs.Kind{faultfs.Open, faultfs.Write, faultfs.Sync, faultfs.Truncate, faultfs.Allocate, faultfs.Remove, faultfs.Rename, faultfs.Mkdir, faultfs.SyncDir}}}})
+			kinds := []faultfs.Kind{faultfs.Open, faultfs.Write, faultfs.Sync, faultfs.Truncate, faultfs.Allocate, faultfs.Remove, faultfs.Rename, faultfs.Mkdir, faultfs.SyncDir}
+			n.faults.SetPlan(faultfs.FailNth(op, []error{syscall.EIO, syscall.ENOSPC}[op%2], kinds...))
+			if op%3 == 0 { // its pages are lost, and marked as clean
+				n.faults.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{N: op / 3, Effect: faultfs.Lose, Kinds: []faultfs.Kind{faultfs.Sync}}}})
+			}
 			_ = attempt(func() { work(n) })
 			_ = n.Close(ctx) // it may meet the fault
 			n.faults.SetPlan(faultfs.Plan{})
@@ -301,14 +304,14 @@ func TestFollower_EveryOperation(t *testing.T) {
 	})
 }
 
-// slowTerm is a term whose commits take time.
+// slowTerm is a term whose commits let other goroutines run.
 type slowTerm struct {
 	mu sync.Mutex
 	*term
 }
 
 func (q *slowTerm) Commit(entry []byte) (uint64, error) {
-	time.Sleep(time.Millisecond)
+	runtime.Gosched()
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.term.Commit(entry)
@@ -317,9 +320,7 @@ func (q *slowTerm) Commit(entry []byte) (uint64, error) {
 // With goroutines: writers, checkpoints, changes and a copy run while the term ends.
 func TestFailOver_Concurrent(t *testing.T) {
 	for seed := range uint64(12) {
-		synctest.Test(t, func(t *testing.T) {
-			run(t, 1, func(c *cluster) { failOverUnderLoad(c, rand.New(rand.NewPCG(seed, 5))) })
-		})
+		run(t, 1, func(c *cluster) { failOverUnderLoad(c, rand.New(rand.NewPCG(seed, 5))) })
 	}
 }
 
@@ -352,7 +353,7 @@ func failOverUnderLoad(c *cluster, r *rand.Rand) {
 	work.Go(func() {
 		defer stop()
 		for _, err := n.Checkpoint(running); err == nil; _, err = n.Checkpoint(running) {
-			time.Sleep(3 * time.Millisecond)
+			runtime.Gosched()
 		}
 	})
 	work.Go(func() { _ = joiner.copyFrom(n) }) // the term may end first

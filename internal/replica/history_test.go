@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/owner"
@@ -64,8 +63,8 @@ func runHistory(seed uint64) {
 	h.witness, h.nodes = h.nodes[3], h.nodes[:3]
 	s, _ := h.nodes[0].lead()
 	check(s.CreateTopic(ctx, "t", oncelog.TopicConfig{Partitions: 2}))
-	check(s.CreateTopic(ctx, "d", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Hour, Durability: oncelog.DurabilityOS}))
-	check(s.CreateTopic(ctx, "k", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, SegmentBytes: 1 << 10}))
+	check(s.CreateTopic(ctx, "d", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionBytes: 1000, Durability: oncelog.DurabilityOS}))
+	check(s.CreateTopic(ctx, "k", compacted))
 	h.nodes[0].reopen()
 	for range 5 {
 		h.runTerm()
@@ -149,9 +148,11 @@ func (h *history) disturb(n *node) {
 		n.reopen()
 	case 6:
 		h.trimmed = end
-		h.compact(h.witness.catchUp())
+		h.witness.catchUp().compact(partition("k", 0))
 	case 7:
-		h.compact(n)
+		if !n.NeedsCopy() && len(n.Damaged()) == 0 && n.Applied() >= h.trimmed {
+			n.catchUp().compact(partition("k", 0))
+		}
 	case 8:
 		left()
 		n.powerLoss(h.r)
@@ -219,7 +220,6 @@ func (h *history) write(s *oncelog.Store) error {
 		}
 		return err
 	case op < 15:
-		h.now = h.now.Add(40 * time.Minute)
 		_, err := must(s.HeldLog(owner.Store(), partition("d", 0))).Retain(ctx)
 		h.leader.Work(ctx)
 		return err
@@ -365,5 +365,3 @@ func (h *history) checkValues(w *oncelog.Store) {
 		want(slices.Contains(values, got), "%s is %q, want one of %q", name, got, values)
 	}
 }
-
-func (h *history) compact(n *node) {}
