@@ -32,6 +32,14 @@ type participants struct {
 	seen   int64 // the greatest producer id in any log when it was first needed; −1: none
 }
 
+// Term returns a context that ends when a member of a cluster stops leading.
+func (p *participants) Term() context.Context {
+	if m := p.catalog.Member(); m != nil {
+		return m.Term()
+	}
+	return context.Background()
+}
+
 // Partition implements txn.Participants.
 func (p *participants) Partition(tp TopicPartition) (*log.Log, error) {
 	l, err := p.catalog.Partition(tp)

@@ -106,7 +106,7 @@ func (c *Coordinator) reportFailed(k *completion, tp topic.Partition, err error)
 	reported := k.entry.reported
 	k.entry.reported = true
 	s.mu.Unlock()
-	if !reported {
+	if !reported && termOf(c.p).Err() == nil { // the next leader writes it
 		c.o.Events(Event{Kind: EventMarkerFailed, TransactionalID: k.id, Producer: k.t.Producer.ID, Partition: tp, Err: err})
 	}
 }

@@ -75,7 +75,7 @@ type counters struct {
 // log), until it can be read. Hanging transactions are then left to the next Open.
 func Open(ctx context.Context, o Options, p Participants) (*Coordinator, error) {
 	c := &Coordinator{o: o.withDefaults(), p: p, seed: maphash.MakeSeed(), slow: make(chan struct{}, slowMax)}
-	c.background, c.stop = context.WithCancel(context.Background())
+	c.background, c.stop = context.WithCancel(termOf(p))
 	c.ids.reserve = p.ReserveIDs
 	c.deadlines.sooner = make(chan struct{}, 1)
 	c.retries.wake, c.retries.urgent = make(chan struct{}, 1), make(chan struct{}, 1)
@@ -96,6 +96,15 @@ func Open(ctx context.Context, o Options, p Participants) (*Coordinator, error) 
 		c.work.Go(c.trimLoop)
 	}
 	return c, nil
+}
+
+// termOf returns a context that ends when the partitions take no more records for good, because their
+// store has stopped leading a cluster. Waits for other goroutines must end then.
+func termOf(p Participants) context.Context {
+	if leader, ok := p.(interface{ Term() context.Context }); ok {
+		return leader.Term()
+	}
+	return context.Background()
 }
 
 func (c *Coordinator) start(ctx context.Context) error {

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -290,6 +291,6 @@ func (c *Coordinator) awaitSettled(ctx context.Context, s *shard, e *entry) erro
 	case <-ctx.Done():
 		return ctx.Err()
 	case <-c.background.Done():
-		return ErrClosed
+		return cmp.Or(context.Cause(termOf(c.p)), ErrClosed)
 	}
 }

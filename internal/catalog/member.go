@@ -29,6 +29,8 @@ type Member struct {
 	// Set by Open.
 	c       *Catalog
 	cluster [16]byte
+	leads   context.Context // see Term
+	endTerm context.CancelCauseFunc
 
 	role    atomic.Uint32
 	term    atomic.Int32 // 0 while it follows
@@ -52,6 +54,15 @@ const (
 	leading
 	resigned // what was published is still committed
 )
+
+func newMember(c *Catalog) *Member {
+	m := &Member{c: c}
+	m.leads, m.endTerm = context.WithCancelCause(context.Background())
+	return m
+}
+
+// Term returns a context that ends when the member resigns or is ended. Its cause is an ErrNotLeader.
+func (m *Member) Term() context.Context { return m.leads }
 
 // Member returns the catalog as a member, or nil if it is a plain store.
 func (c *Catalog) Member() *Member { return c.member }
@@ -80,6 +91,7 @@ func (e endedError) Unwrap() error { return quorum.ErrNotLeader }
 // Depose ends the term. Appends that wait get log.ErrOutcomeUnknown.
 func (m *Member) Depose(cause error) {
 	if err := error(endedError{cause}); m.ended.CompareAndSwap(nil, &err) {
+		m.endTerm(err)
 		m.notify()
 	}
 }
@@ -143,7 +155,9 @@ func (m *Member) Serve() { m.retains.Store(true) }
 // Resign makes a leader refuse new writes, and commits what it has published.
 func (m *Member) Resign(ctx context.Context) error {
 	m.retains.Store(false)
-	m.role.CompareAndSwap(leading, resigned)
+	if m.role.CompareAndSwap(leading, resigned) {
+		m.endTerm(quorum.ErrNotLeader)
+	}
 	for _, p := range m.c.serving() {
 		own(p.log).AwaitAppends()
 	}

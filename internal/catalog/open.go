@@ -40,7 +40,7 @@ func Open(o Options) (*Catalog, error) {
 	}
 	c := &Catalog{o: o, fs: o.Log.FS, dir: o.Dir, full: make(chan struct{}, 1), ended: make(chan struct{}), texts: datadir.TopicTexts{}}
 	if o.Node.Member {
-		c.member = &Member{c: c}
+		c.member = newMember(c)
 	}
 	if !o.Direct && !o.ReadOnly {
 		c.backing = newBacking(c)
