@@ -16,8 +16,9 @@ import (
 // held is a store that a node of a cluster has opened. The store of a member follows; Promote puts a
 // second one on the same catalog.
 type held struct {
-	first  *Store
-	leader atomic.Pointer[Store]
+	first    *Store
+	leader   atomic.Pointer[Store]
+	defaults string // the property that first is configured with
 }
 
 // OpenHeld is for the packages of this module: it opens the directory of a node of a cluster.
@@ -37,7 +38,7 @@ func OpenHeld(k owner.Key, dir string, o Options, n catalog.Node) (*held, error)
 	if err != nil {
 		return nil, err
 	}
-	return &held{first: s}, nil
+	return &held{first: s, defaults: s.catalog.StoredProperty(defaultsProperty)}, nil
 }
 
 // Catalog returns the catalog of the stores.
@@ -64,12 +65,16 @@ func (h *held) Promote(ctx context.Context, term int32, q quorum.Quorum) (*Store
 	return s, nil
 }
 
-// Refresh makes the store of a follower use the defaults of topics that it has applied.
+// Refresh makes the store of a follower use the defaults of topics that it has applied. One goroutine
+// at a time may call it.
 func (h *held) Refresh(ctx context.Context) error {
-	if s := h.first; s.options.Kafka != nil {
-		return s.configure(ctx, *s.options.Kafka)
+	s := h.first
+	now := s.catalog.StoredProperty(defaultsProperty)
+	if now == h.defaults || s.options.Kafka == nil {
+		return nil
 	}
-	return nil
+	h.defaults = now
+	return s.configure(context.WithoutCancel(ctx), *s.options.Kafka)
 }
 
 // Work is Store.Work for the present role.

@@ -107,7 +107,7 @@ func (r *request) stamp(greatest int64) {
 func (r *request) acknowledge(ctx context.Context, l *Log, a *Appended) error {
 	switch {
 	case plant.Enabled && (plant.Is(plant.AcknowledgedBefore) || a.Duplicate && plant.Is(plant.DuplicateEarly)):
-	case r.noWait:
+	case r.noWait && !isBacklogged(l, r.header.Size):
 		l.flushIfDue(r.level, r.header.Size)
 	default:
 		if err := l.waitDurable(ctx, r.safe); err != nil {

@@ -138,8 +138,9 @@ func checkEpoch(l *Log, b batch.Batch) error {
 }
 
 // VerifyBatches checks the batches that readers can see, and that no segment is missing. It holds no
-// lock. Errors: a *CorruptionError, ErrClosed, that of ctx, those of the file system.
-func (h held) VerifyBatches(ctx context.Context) error {
+// lock, and calls pause with the size of each read. Errors: a *CorruptionError, ErrClosed, that of ctx,
+// those of the file system.
+func (h held) VerifyBatches(ctx context.Context, pause func(bytes int)) error {
 	l := h.log
 	for offset, end := int64(0), l.front.highWatermark.Load(); ; {
 		if offset = max(offset, l.front.logStart.Load()); offset >= end {
@@ -162,8 +163,10 @@ func (h held) VerifyBatches(ctx context.Context) error {
 			}
 		}
 		offset = max(f.NextOffset(), offset+1)
+		size := f.Len()
 		if f.Close(); err != nil {
 			return err
 		}
+		pause(size)
 	}
 }

@@ -30,6 +30,12 @@ func admitOwn(l *Log, r *request) error {
 	return l.o.role.Admit(r.reserve == ReserveNone && !l.o.Partition.Internal())
 }
 
+// isBacklogged reports whether an append that was not to wait must wait for its commit all the same.
+// Large batches take no write buffer, so nothing else keeps them from outrunning the quorum.
+func isBacklogged(l *Log, size int) bool {
+	return size > wal.LargeBytes && l.o.role != nil && l.o.role.Backlog(size)
+}
+
 // ReadBack implements wal.Reader. It checks the batch, since no node could apply a wrong one.
 func (m member) ReadBack(segment, pos int64, b []byte) error {
 	err := m.withView(func(v *view) error {

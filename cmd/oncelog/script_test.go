@@ -33,6 +33,7 @@ func TestMain(m *testing.M) {
 //	hex FILE DIGITS        create a file with these bytes
 //	changelog DIR T K=V…   create a store with these records in the compacted topic T, and a topic plain
 //	broker [DIR]           start a broker, in memory without DIR, whose address is $BROKER
+//	found DIR [running]    make a store the member of a cluster
 //	guarded, begin, member see script_broker_test.go
 //
 // and the condition [root].
@@ -55,6 +56,7 @@ func TestScripts(t *testing.T) {
 			"begin":     scriptBegin,
 			"member":    scriptMember,
 			"changelog": scriptChangelog,
+			"found":     scriptFound,
 			"flip":      scriptFlip,
 			"cut":       scriptCut,
 			"hex":       scriptHex,

@@ -242,15 +242,17 @@ func (c *Catalog) grow(ctx context.Context, ch *datadir.Change, from int32) erro
 }
 
 // prepareGrow removes what a deleted topic of the same name has left. A committed change cannot be
-// refused, so it also gets the last space, and directories in its way are renamed.
+// refused, so it also gets the last space.
 func (c *Catalog) prepareGrow(ch *datadir.Change, members []datadir.Member) error {
 	if len(members) > 0 && members[0].Partition.Index == 0 {
 		if err := c.finishDeletions(ch.Topics[0].Name); err != nil {
 			return err
 		}
 	}
-	if ch.Committed {
-		return c.clearWay(members)
+	if c.member != nil {
+		if err := c.clearWay(members); err != nil || ch.Committed {
+			return err
+		}
 	}
 	return c.reserve.roomForMore()
 }

@@ -36,6 +36,7 @@ type Member struct {
 	term    atomic.Int32 // 0 while it follows
 	retains atomic.Bool  // it leads, and its topics are configured
 	full    atomic.Bool  // data is refused
+	backlog atomic.Int64 // see Backlog
 	// applied is the index up to which all entries are applied, or are being applied by a goroutine
 	// that settle waits for.
 	applied atomic.Uint64
@@ -182,6 +183,12 @@ func (m *Member) Admit(data bool) error {
 	return nil
 }
 
+// backlogMax is how many bytes of large batches a leader publishes before their appends wait.
+const backlogMax = 64 << 20
+
+// Backlog implements quorum.Role. The count is rough: every committed run lowers it.
+func (m *Member) Backlog(size int) bool { return m.backlog.Add(int64(size)) > backlogMax }
+
 // commit commits the entry that encode returns. Any failure ends the member.
 func (m *Member) commit(encode func() ([]byte, error)) (index uint64, err error) {
 	m.commitMu.Lock()
@@ -211,7 +218,11 @@ func (m *Member) commitRun(run wal.Run) error {
 	if m.role.Load() == following {
 		return nil
 	}
-	_, err := m.commit(func() ([]byte, error) { return quorum.Run(m.quorum, run) })
+	_, err := m.commit(func() ([]byte, error) {
+		entry, err := quorum.Run(m.quorum, run)
+		m.backlog.Add(-min(int64(len(entry)), m.backlog.Load()))
+		return entry, err
+	})
 	if plant.Enabled && plant.Is(plant.CommitAssumed) {
 		return nil
 	}

@@ -58,6 +58,9 @@ func (m *Member) Copy(ctx context.Context, peer Peer) (index uint64, err error) 
 	if err == nil {
 		err = t.takeManifest(ctx)
 	}
+	if err == nil { // first, because it frees space
+		err = t.each(func(i int, p *partition) error { return t.raiseStart(ctx, i, p) })
+	}
 	if err == nil {
 		err = t.each(func(i int, p *partition) error { return t.catchUp(ctx, i, p) })
 	}
@@ -221,15 +224,9 @@ func (t *target) catchUp(ctx context.Context, i int, p *partition) error {
 // appendBytes is how many bytes of batches are collected for one append.
 const appendBytes = 1 << 20
 
-// appendBatches continues a partition with the batches that it lacks, and raises its log start.
+// appendBatches continues a partition with the batches that it lacks.
 func (t *target) appendBatches(ctx context.Context, i int, p *partition) error {
-	planned, l := &t.plan.Partitions[i], own(p.log)
-	fit := func(fits bool, err error) error {
-		if !fits {
-			return quorum.ErrNotAsAppended
-		}
-		return err
-	}
+	planned := &t.plan.Partitions[i]
 	if end := p.log.Frontiers().LogEnd; end < planned.End {
 		in := t.peer.ask(ctx, askBatches, i, end)
 		for more := true; more; {
@@ -237,20 +234,35 @@ func (t *target) appendBatches(ctx context.Context, i int, p *partition) error {
 			if t.buffer, more, err = readBatches(in, t.buffer[:0]); err != nil {
 				return err
 			}
-			if err := fit(l.Apply(ctx, t.buffer)); err != nil {
+			if fits, err := own(p.log).Apply(ctx, t.buffer); !fits {
+				return quorum.ErrNotAsAppended
+			} else if err != nil {
 				return err
 			}
 		}
 	}
-	if f := p.log.Frontiers(); f.LogEnd < planned.End {
-		return fmt.Errorf("%w: its batches end at offset %d, not %d", errBadAnswer, f.LogEnd, planned.End)
-	} else if f.LogStart >= planned.Start {
+	if end := p.log.Frontiers().LogEnd; end < planned.End {
+		return fmt.Errorf("%w: its batches end at offset %d, not %d", errBadAnswer, end, planned.End)
+	}
+	return nil
+}
+
+// raiseStart deletes the records that the source has deleted. A partition that ends before the source's
+// start is replaced later.
+func (t *target) raiseStart(ctx context.Context, i int, p *partition) error {
+	if p.log == nil {
+		return nil
+	}
+	f := p.log.Frontiers()
+	start := min(t.plan.Partitions[i].Start, f.LogEnd)
+	if start <= f.LogStart {
 		return nil
 	}
 	if err := t.c.journal().Flush(ctx); err != nil {
 		return err
 	}
-	return fit(l.ApplyStart(ctx, planned.Start))
+	_, err := own(p.log).ApplyStart(ctx, start)
+	return err
 }
 
 // readBatches appends whole batches to b, until it has appendBytes or the stream ends.

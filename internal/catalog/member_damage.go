@@ -80,13 +80,15 @@ func (m *Member) takeOut(p *partition, err error) {
 
 // Verify reads all partitions, and adds those with wrong bytes to Damaged. It removes those whose
 // wrong bytes were deleted since.
-func (m *Member) Verify(ctx context.Context) error {
+func (m *Member) Verify(ctx context.Context) error { return m.verify(ctx, func(int) {}) }
+
+func (m *Member) verify(ctx context.Context, pause func(bytes int)) error {
 	var errs errorList
 	for _, p := range m.c.all() {
 		if p.log == nil {
 			continue
 		}
-		switch err := own(p.log).VerifyBatches(ctx); {
+		switch err := own(p.log).VerifyBatches(ctx, pause); {
 		case err == nil:
 			if m.c.checkpoints.Verified(p.Partition) {
 				m.notify()
@@ -107,8 +109,11 @@ func (m *Member) Verify(ctx context.Context) error {
 // VerifiedFile has the time at which a member last read its partitions, in ms since 1970.
 const VerifiedFile = "oncelog.verified"
 
-// verifyInterval is how often it does that, since no client reads the segments of a follower.
-const verifyInterval = 7 * 24 * time.Hour
+// It does that once a week, since no client reads the segments of a follower, and slowly.
+const (
+	verifyInterval       = 7 * 24 * time.Hour
+	verifyBytesPerSecond = 64 << 20
+)
 
 // KeepVerifying calls Verify when that is due, until ctx ends.
 func (m *Member) KeepVerifying(ctx context.Context) {
@@ -137,7 +142,13 @@ func (m *Member) verifyIfDue(ctx context.Context) error {
 	if now.Sub(time.UnixMilli(last)).Abs() < verifyInterval {
 		return nil
 	}
-	if err := m.Verify(ctx); err != nil {
+	pause := func(bytes int) {
+		select {
+		case <-time.After(time.Duration(bytes) * time.Second / verifyBytesPerSecond):
+		case <-ctx.Done():
+		}
+	}
+	if err := m.verify(ctx, pause); err != nil {
 		return err
 	}
 	return vfs.Replace(c.fs, path, fmt.Appendln(nil, now.UnixMilli()))

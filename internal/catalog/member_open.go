@@ -112,8 +112,8 @@ func (o *Options) checkBatchSize(t TopicConfig) error {
 	return nil
 }
 
-// clearWay renames what is in the way of partitions that an entry creates, as Kafka does with
-// directories that it does not know. Nothing is deleted without an entry that says so.
+// clearWay renames what is in the way of new partitions, as Kafka does with directories that it does
+// not know. A member that had lost its manifest has those of topics that were deleted meanwhile.
 func (c *Catalog) clearWay(members []datadir.Member) error {
 	for _, m := range members {
 		dir := filepath.Join(c.dir, m.Partition.String())
@@ -130,7 +130,7 @@ func (c *Catalog) clearWay(members []datadir.Member) error {
 		}
 		suffix := fmt.Sprintf("-%d.%s-stray", m.Partition.Index, hex.EncodeToString(unique[:]))
 		stray := filepath.Join(c.dir, m.Topic.Name[:min(len(m.Topic.Name), dirNameMax-len(suffix))]+suffix)
-		if err := c.fs.Rename(dir, stray); err != nil {
+		if err := errors.Join(c.checkpoints.SetCleaned(m.Partition, 0, nil), c.fs.Rename(dir, stray)); err != nil {
 			return err
 		}
 		c.event(Event{Kind: storage.EventSetAside, Partition: m.Partition, File: stray, Err: errors.New("it was in the way of a new partition; remove it")})

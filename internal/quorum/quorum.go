@@ -48,6 +48,9 @@ type Role interface {
 	// Admit returns why the log may not append a batch of its own, or nil. Data is refused on
 	// full devices, and what ends transactions is not. It takes no lock.
 	Admit(data bool) error
+	// Backlog counts a large batch for which nobody waits, and reports whether too many bytes of such
+	// batches are not committed yet.
+	Backlog(size int) bool
 	// RaiseStart commits a new log start, and then calls raise to apply it.
 	RaiseStart(key wal.Key, start int64, raise func() error) error
 	// Corrupt reports damage that a reader has met. It does not wait.

@@ -41,7 +41,7 @@ func (r *Replica) Copy(ctx context.Context, p Peer) (index uint64, err error) {
 	if index, err = r.member.Copy(ctx, p); err != nil {
 		return 0, err
 	}
-	return index, r.refresh(ctx, true)
+	return index, r.stores.Refresh(ctx)
 }
 
 // Heal replaces the Damaged partitions of a follower by those of the source. Applied does not move.

@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
@@ -202,6 +204,29 @@ func harmAndHeal(c *cluster, harm func(*node), clean bool) {
 		want(len(n.powerLoss(nil).Damaged()) == 0, "%v are still damaged", n.Damaged())
 		wantEqual(n.store(), s)
 	}
+}
+
+// A member reads its segments once a week by itself, also if it is restarted more often.
+func TestVerify_Weekly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		run(t, 1, func(c *cluster) {
+			s, _ := c.leadWithTopic()
+			c.fill(s, t0, 100)
+			n := c.add(oncelog.Options{})
+			n.options.Manual = false
+			defer func() { check(n.Close(ctx)) }()
+			n.join().catchUp()
+			for _, day := range []int{0, 6, 2} {
+				c.now = c.now.AddDate(0, 0, day)
+				want(len(n.reopen().Damaged()) == 0, "the damage is found before a week has passed")
+				time.Sleep(11 * time.Minute)
+				if check(n.Close(ctx)); day == 0 {
+					n.flip(firstSegment, 5000)
+				}
+			}
+			want(len(n.open().Damaged()) == 1, "the damage is not found")
+		})
+	})
 }
 
 // Two nodes have damage in different partitions, and nobody else is there.

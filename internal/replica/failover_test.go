@@ -132,7 +132,9 @@ func TestFailOver_Epochs(t *testing.T) {
 		s, _ = c.nodes[1].lead()
 		check(s.AddPartitions(ctx, "t", 3))
 		p := must(s.Find(t0))
-		ends := func() string { return fmt.Sprint(must(p.EpochEnd(1)), must(p.EpochEnd(3)), must(p.EpochEnd(5)), must(p.EpochEnd(6))) }
+		ends := func() string {
+			return fmt.Sprint(must(p.EpochEnd(1)), must(p.EpochEnd(3)), must(p.EpochEnd(5)), must(p.EpochEnd(6)))
+		}
 		want(ends() == "{1 2} {1 2} {5 2} {-1 -1}", "before the term's first batch the epochs end at %s", ends())
 		c.fill(s, t0, 1)
 		want(ends() == "{1 2} {1 2} {5 3} {-1 -1}", "the epochs end at %s", ends())
@@ -214,6 +216,21 @@ func TestLeader_Limits(t *testing.T) {
 			wantError(c.nodes[1].Apply(ctx, 1, entry), ErrUnknownEntry)
 		}
 		wantEqual(c.nodes[1].catchUp().store(), s)
+	})
+}
+
+// Appends that do not wait cannot get ahead of the quorum without a limit.
+func TestLeader_Backlog(t *testing.T) {
+	run(t, 0, func(c *cluster) {
+		s, q := c.add(oncelog.Options{SegmentBytes: 1 << 30}).join().lead()
+		check(s.CreateTopic(ctx, "t", oncelog.TopicConfig{}))
+		q.left = 0
+		b, published := c.record("", "v", 1<<20-100), 0
+		for _, err := s.Append(ctx, t0, b, oncelog.AppendOptions{NoWait: true}); err == nil; _, err = s.Append(ctx, t0, b, oncelog.AppendOptions{NoWait: true}) {
+			published++
+			want(published <= 64, "%d MiB wait for their commit", published)
+		}
+		want(published == 64, "the append after %d MiB has waited", published)
 	})
 }
 

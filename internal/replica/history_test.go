@@ -15,7 +15,7 @@ import (
 
 var (
 	firstSeed = flag.Uint64("seed", 0, "the first history")
-	seeds     = flag.Uint64("seeds", 25, "how many histories")
+	seeds     = flag.Uint64("seeds", 30, "how many histories")
 )
 
 // history runs terms whose commits fail at random, on three nodes with different segment sizes that

@@ -61,8 +61,6 @@ type Replica struct {
 	member *catalog.Member
 	stop   context.CancelFunc // ends the background work
 	work   sync.WaitGroup
-
-	refreshed uint64 // the last change whose defaults of topics are in effect
 }
 
 // Open opens a member as a follower. notify is called when Err or Damaged has changed. It must not
@@ -73,7 +71,6 @@ func (d *Dir) Open(notify func()) (*Replica, error) {
 		return nil, err
 	}
 	r := &Replica{dir: d, stores: h, member: h.Catalog().Member()}
-	r.refreshed = r.member.Changes()
 	ctx, stop := context.WithCancel(context.Background())
 	if r.stop = stop; !d.options.Manual {
 		r.work.Go(func() { r.member.KeepVerifying(ctx) }) // ends with ctx
@@ -95,17 +92,7 @@ func (r *Replica) Apply(ctx context.Context, index uint64, entry []byte) error {
 	if err := r.member.Apply(ctx, index, entry); err != nil || len(entry) == 0 {
 		return err
 	}
-	return r.refresh(ctx, false)
-}
-
-// refresh applies the defaults of topics if they may have changed.
-func (r *Replica) refresh(ctx context.Context, copied bool) error {
-	changes := r.member.Changes()
-	if changes == r.refreshed && !copied {
-		return nil
-	}
-	r.refreshed = changes
-	return r.stores.Refresh(context.WithoutCancel(ctx))
+	return r.stores.Refresh(ctx)
 }
 
 // Settle returns once readers see all that was applied before the call.

@@ -158,7 +158,7 @@ func (m *Manager) Writer(fsync bool) *Writer {
 	w := &Writer{}
 	if fsync {
 		w.journal, w.memory = m.journal, m.pool
-		w.sizeMax = min(syncedBytes, int(m.journal.BatchMax()), m.pool.ChunkMax())
+		w.sizeMax = min(LargeBytes, int(m.journal.BatchMax()), m.pool.ChunkMax())
 	} else if m.mapped != nil {
 		w.memory, w.sizeMax = m.mapped, m.mapped.ChunkMax()
 	}

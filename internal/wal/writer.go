@@ -16,10 +16,10 @@ const (
 	TargetSynced                // written into the segment file and synced before it is published
 )
 
-// syncedBytes is the size above which an append at level fsync goes directly to the segment
+// LargeBytes is the size above which an append at level fsync goes directly to the segment
 // file, and the journal only refers to it: writing it twice would cost more than a second
 // flush.
-const syncedBytes = 256 << 10
+const LargeBytes = 256 << 10
 
 // ErrNoBuffer reports that no memory is free for an append. It has to wait; the log is
 // unchanged.
