@@ -43,6 +43,10 @@
 // otherwise remove records that were acknowledged later; until it is resolved, its logs keep
 // their write buffer and the journal keeps its entries. Other changes in doubt are undone.
 //
+// # In a cluster
+//
+// See Member. The files member*.go have what differs, and enact.go where a change is committed.
+//
 // # Concurrency
 //
 // All methods are safe for concurrent use. Locks are taken in this order: changeMu, for one change

@@ -180,7 +180,7 @@ func (h *history) harm(n *node) {
 		n.open()
 	default:
 		name := fmt.Sprintf("t-%d/%020d.log", h.r.IntN(2), 0)
-		if info, err := n.mem.Stat(dirName + "/" + name); err == nil && info.Size() > 0 {
+		if info, err := n.mem.Stat(dirName + "/" + name); err == nil && info.Size() > 0 && n.sound() {
 			n.flip(name, h.r.Int64N(info.Size()))
 		}
 		check(n.open().Verify(ctx))

@@ -1,6 +1,7 @@
 package offline
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -61,7 +62,7 @@ type compaction struct {
 
 // run compacts the partitions and prints what was done, even if it was not completed.
 func (c *compaction) run(ctx context.Context) error {
-	if err := checkLogDirectory(c.fs, c.dir); err != nil {
+	if err := cmp.Or(checkLogDirectory(c.fs, c.dir), memberRefusal(c.fs, c.dir, !c.request.DryRun)); err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
 	// Read-only first: a mistake in the command line must not recover or adopt the directory.

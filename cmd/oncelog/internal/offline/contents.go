@@ -70,7 +70,7 @@ func ListContents(fsys vfs.FS, dir string) (*Contents, error) {
 	}
 	slices.SortFunc(c.Partitions, topic.Partition.Compare)
 	if c.RootFiles {
-		c.member = memberRefusal(fsys, dir)
+		c.member = memberRefusal(fsys, dir, false)
 	} else { // the disks of a broker can also be named kafka-0 and kafka-1
 		c.Partitions = slices.DeleteFunc(c.Partitions, func(tp topic.Partition) bool {
 			inner := IsLogDirectory(fsys, filepath.Join(dir, tp.String()))
@@ -83,9 +83,10 @@ func ListContents(fsys vfs.FS, dir string) (*Contents, error) {
 	return c, nil
 }
 
-// memberRefusal returns an error if dir is that of a running or crashed member of a cluster.
-func memberRefusal(fsys vfs.FS, dir string) error {
-	if err := datadir.RefuseMember(fsys, dir, nil, false); errors.Is(err, datadir.ErrMember) {
+// memberRefusal returns an error if dir is that of a running or crashed member of a cluster. For a
+// command that writes, any member counts.
+func memberRefusal(fsys vfs.FS, dir string, writes bool) error {
+	if err := datadir.RefuseMember(fsys, dir, nil, writes); errors.Is(err, datadir.ErrMember) {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
 	return nil // whoever reads the directory reports what else is wrong with it

@@ -123,7 +123,7 @@ func (v *verification) directory(ctx context.Context, dir string) error {
 	tp, err := topic.ParseDir(filepath.Base(absolute))
 	root := v.verifier(filepath.Dir(absolute))
 	if err == nil {
-		if err := memberRefusal(v.fs, root.Dir); err != nil {
+		if err := memberRefusal(v.fs, root.Dir, false); err != nil {
 			return err
 		}
 		root.ReadRoot()
