@@ -10,6 +10,9 @@
 // engine that is killed while it appends. The tests count their comparisons and fail if a
 // count is 0.
 //
+// TestCompaction gives copies of one changelog to Kafka's cleaner, to ours, and to both in
+// turn. After each pass all copies must read the same.
+//
 //	kafka/kafka.sh    runs a class against the jars, which Maven resolves once
 //	kafka/broker.sh   starts, stops and kills a broker
 //	kafka/src         Produce  fills topics
