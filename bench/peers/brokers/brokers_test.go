@@ -25,15 +25,15 @@ func TestMain(m *testing.M) {
 
 // TestRun measures everything for a short time, without Kafka, which needs Java.
 func TestRun(t *testing.T) {
-	s := settings{dir: t.TempDir(), source: "../../..", without: []string{"kafka"}, rounds: 1, length: 50 * time.Millisecond, partitions: 3, rate: 200, progress: func(string) {}}
+	s := settings{dir: t.TempDir(), source: "../../..", without: []string{"kafka"}, rounds: 1, length: 50 * time.Millisecond, partitions: 3, rate: 200, records: 1000, progress: func(string) {}}
 	got, err := run(t.Context(), &s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	const figures = 26
+	const figures = 34
 	for _, r := range got.Results {
 		for _, b := range got.brokers {
-			if b.forgets && strings.Contains(r.Name, "start") || r.Name == "memory then" {
+			if b.forgets && strings.Contains(r.Name, "start") || r.Name == "memory then" || b.name != "os" && strings.Contains(r.Name, " keys, ") {
 				continue
 			}
 			if one := got.result(r.Name, b); one == nil || len(one.Samples) != 1 || one.Samples[0] <= 0 {

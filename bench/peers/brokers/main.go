@@ -56,6 +56,7 @@ type settings struct {
 	length        time.Duration
 	partitions    int // for the time that a start takes
 	rate          int // records a second, for latencies
+	records       int // of a changelog that is compacted
 	progress      func(string)
 }
 
@@ -81,6 +82,7 @@ func main() {
 	flag.DurationVar(&s.length, "time", 2*time.Second, "length of a round")
 	flag.IntVar(&s.partitions, "partitions", 1000, "partitions that a broker has when its start is measured")
 	flag.IntVar(&s.rate, "rate", 1000, "records a second when latencies are measured")
+	flag.IntVar(&s.records, "records", 10_000_000, "records of a changelog that is compacted, at least 100; its keys are a hundredth of that, and half")
 	flag.Usage = func() {
 		fmt.Fprint(flag.CommandLine.Output(), usage)
 		flag.PrintDefaults()

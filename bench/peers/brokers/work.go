@@ -40,6 +40,7 @@ var works = []work{
 	{"lean-small", false, (*measurement).leanSmall},
 	{"latency", false, (*measurement).latency},
 	{"start", true, (*measurement).starts},
+	{"compaction", true, (*measurement).compaction},
 }
 
 // clusterWorks is the work of three nodes.
