@@ -98,11 +98,9 @@ func (c *Catalog) unmakeDirs(members []datadir.Member) {
 
 // openMembers opens the logs of new partitions.
 func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]*partition, error) {
+	ctx = context.WithoutCancel(ctx) // the manifest has the change, so it goes on
 	list, together := make([]*partition, len(members)), c.syncsTogether(len(members))
 	err := inParallel(len(list), c.o.Parallelism, func(i int) error {
-		if err := ctx.Err(); err != nil {
-			return err
-		}
 		// There is nothing to recover in a new partition, and nothing that a crash could take.
 		l, err := log.Load(c.logOptions(members[i], log.Points{}, true))
 		if err != nil {
@@ -112,7 +110,7 @@ func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]
 		if together {
 			own(l).Defer(false, false)
 		}
-		_, err = l.Recover(context.WithoutCancel(ctx)) // on this goroutine
+		_, err = l.Recover(ctx)
 		return err
 	})
 	if err == nil && together {
