@@ -32,5 +32,5 @@ func TestMetrics_Compaction(t *testing.T) {
 	if strings.Contains(page, `oncelog_compaction_dirty_bytes{topic="plain"}`) {
 		t.Error("a topic that is not compacted has dirty bytes")
 	}
-	b.want("/", http.StatusOK, "due (1 of 3), 200B dirty", "· cleaned ")
+	b.want("/", http.StatusOK, "due (1 of 3), 200 B dirty", "· cleaned ")
 }
