@@ -30,6 +30,7 @@ type Broker struct {
 	patient     atomic.Int64  // patientMax, except in tests
 
 	present atomic.Pointer[role]
+	roles   atomic.Int64 // that were made
 
 	closedLog, loginLog, refusedLog clientLog
 

@@ -193,3 +193,22 @@ func TestFailover_FollowerCutOff(t *testing.T) {
 		t.Errorf("%+v", resp)
 	}
 }
+
+// TestFailover_SecondBatchFirst: a node refuses the first batch of a producer, and leads when the
+// second one arrives.
+func TestFailover_SecondBatchFirst(t *testing.T) {
+	t.Parallel()
+	k := newBed(t, Options{})
+	p, next := producerAt(k, ""), k.follower(k.inSync())
+	conn := newPipeline(t, k.running[next])
+	roundTrip[*kmsg.ProduceResponse](conn, numbered(t, p, 0, "", 1))
+	until(t, "the node leads", func() bool { return k.running[next].Node().Transfer(t.Context(), next) == nil && k.leader() == next })
+	second := numbered(t, p, 1, "", 1)
+	conn.post(second)
+	_, _ = conn.receive(second) // it may be closed
+	for sequence := range int32(2) {
+		if a := atTheLeader[*kmsg.ProduceResponse](k, numbered(t, p, sequence, "", 1)).Topics[0].Partitions[0]; a.ErrorCode != 0 || a.BaseOffset != int64(sequence) {
+			t.Errorf("batch %d: %+v", sequence, a)
+		}
+	}
+}

@@ -121,6 +121,9 @@ func (c *call) route(req kmsg.Request, handle func(*call, kmsg.Request) reply) r
 	if !c.isLeading() && !c.isNearby(req) || how.confirms && !c.confirm() {
 		c.absent = c.errAbsent(how)
 	}
+	if batches, ok := req.(*kmsg.ProduceRequest); ok && c.mayOvertake(batches) {
+		return hangUpQuietly
+	}
 	if c.absent != nil && how.place == atEach {
 		return ready(refusedList(req, how.elsewhere))
 	}

@@ -38,10 +38,11 @@ type conn struct {
 	charged            atomic.Bool // the latest request has taken memory of the account
 
 	// Of the goroutine that reads.
-	largest int    // size of the largest request so far
-	user    string // as in "User:alice"
-	login   login
-	unseen  unseen
+	largest   int    // size of the largest request so far
+	user      string // as in "User:alice"
+	login     login
+	unseen    unseen
+	producing producing
 
 	// answered reports whether linger was set. It belongs to the goroutine that reads while writing
 	// is false, and to the one that writes while it is true.

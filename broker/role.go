@@ -20,6 +20,7 @@ type role struct {
 	access    *access
 	groups    *coordinator
 	ids       transactionalIDs
+	serial    int64    // from 1 on
 	leads     bool     // it coordinates groups and transactions
 	term      int32    // in which it leads a cluster
 	identity  identity // of a follower
@@ -34,7 +35,7 @@ func (b *Broker) role() *role { return b.present.Load() }
 
 // newRole returns a role with the users and rules of a store. It writes nothing.
 func (b *Broker) newRole(store *oncelog.Store) (r *role, err error) {
-	r = &role{Broker: b, store: store}
+	r = &role{Broker: b, store: store, serial: b.roles.Add(1)}
 	if r.users, err = b.fixedUsers.with(store); err != nil {
 		return nil, err
 	}

@@ -69,10 +69,11 @@ func Open(dir string, o Options) (*Node, error) {
 
 // Lead calls f each time this node becomes the leader. Store and context end with the term; f must
 // return then, and does not close the store. A leader may be replaced before it notices, so two
-// nodes can be in f for a moment. The former one can store nothing.
+// nodes can be in f for a moment. The former one can store nothing, but what it reads and its
+// refusals, such as oncelog.ErrFenced, may be outdated: call Confirm before acting on them outside the store.
 //
-// Lead returns what f returns, unless the term has ended. It also returns when ctx ends, with its
-// error, and when the node stops, with Err.
+// Lead returns what f returns, unless the term has ended; an error only after a majority has
+// confirmed the term. It also returns when ctx ends, with its error, and when the node stops, with Err.
 func (n *Node) Lead(ctx context.Context, f func(context.Context, *oncelog.Store) error) error {
 	return n.run(ctx, true, f)
 }
@@ -90,7 +91,10 @@ func (n *Node) run(ctx context.Context, leads bool, f func(context.Context, *onc
 		if r := n.node().Role(); r != nil && r != last && r.Leads == leads && r.Context.Err() == nil {
 			last = r
 			err := within(ctx, r, f)
-			if deposed := leads && errors.Is(err, oncelog.ErrNotLeader); r.Context.Err() == nil && !deposed {
+			if leads && err != nil && n.isDeposed(ctx, r, err) {
+				continue
+			}
+			if r.Context.Err() == nil {
 				return err
 			}
 			continue
@@ -103,6 +107,17 @@ func (n *Node) run(ctx context.Context, leads bool, f func(context.Context, *onc
 		}
 	}
 	return ctx.Err()
+}
+
+// isDeposed reports whether an error of a leader is, or may be, that of a replaced one. It waits
+// until a majority has confirmed the lead, or the role has ended.
+func (n *Node) isDeposed(ctx context.Context, r *node.Role, err error) bool {
+	if errors.Is(err, oncelog.ErrNotLeader) {
+		return true
+	}
+	for r.Context.Err() == nil && errors.Is(n.Confirm(ctx), ErrNoLeader) {
+	}
+	return r.Context.Err() != nil
 }
 
 // within calls f with a context that also ends with the role.
