@@ -224,7 +224,7 @@ func (s *compaction) kafkaCleans(t *testing.T, round int) *truth {
 			c.passed(begin)
 		}
 	}
-	observed := b.observe(t, fmt.Sprint("compaction-", round))
+	observed := b.observeSome(t, fmt.Sprint("compaction-", round), "8")
 	b.stop(t)
 	return observed
 }

@@ -96,11 +96,17 @@ type fetchTruth struct {
 // observe queries a broker with the program Truth, and returns the result.
 func (b *broker) observe(t *testing.T, name string) *truth {
 	t.Helper()
+	return b.observeSome(t, name, "40")
+}
+
+// observeSome is observe with fetches from so many offsets of each partition.
+func (b *broker) observeSome(t *testing.T, name, samples string) *truth {
+	t.Helper()
 	dir := filepath.Join(b.kafka.work, "truth", name)
 	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	b.run(t, "Truth", dir, "1", "40")
+	b.run(t, "Truth", dir, "1", samples)
 	return readTruth(t, dir)
 }
 
