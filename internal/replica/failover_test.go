@@ -87,6 +87,30 @@ func TestFailOver_LargeBatchRemoved(t *testing.T) {
 	})
 }
 
+// A checkpoint of a partition does not wait for the quorum, and must stay below what that lacks.
+func TestFailOver_CheckpointOfUncommitted(t *testing.T) { run(t, 2, checkpointUncommitted) }
+
+func checkpointUncommitted(c *cluster) {
+	s, q := c.leadWithTopic()
+	c.fill(s, t0, 2)
+	must(s.Append(ctx, t0, c.record("", "lost", 40<<10), oncelog.AppendOptions{NoWait: true}))
+	must(must(s.Find(t0)).DeleteRecords(ctx, 1)) // records the points
+	q.left = 0
+	wantEqual(c.nodes[0].reopen().catchUp().store(), c.nodes[1].catchUp().store())
+}
+
+// While a follower replays, it shows no change that it had undone before its crash.
+func TestFollower_ReplayGoesNotBack(t *testing.T) { run(t, 2, replayChanges) }
+
+func replayChanges(c *cluster) {
+	s, _ := c.nodes[0].lead()
+	check(s.SetProperty(ctx, "access.users", "a former user"))
+	check(s.SetProperty(ctx, "access.users", ""))
+	n := c.nodes[1].catchUp().powerLoss(nil)
+	want(n.Applied() == 0, "it has made a checkpoint")
+	want(must(n.applyTo(2).store().Property("access.users")) == "", "the user is back")
+}
+
 // A transaction with records and offsets spans two terms, and the answer to its commit is lost.
 func TestFailOver_Transaction(t *testing.T) {
 	for _, decided := range []bool{false, true} {

@@ -36,6 +36,9 @@ func newTxnAbortCommand() *cobra.Command {
 
 // abort checks the id in a read-only view first, so that a wrong id writes nothing.
 func (i *inspection) abort(cmd *cobra.Command, id string) (err error) {
+	if err := memberRefusal(i.view.fs, i.view.dirs[0], true); err != nil {
+		return err
+	}
 	if err := i.view.open(transactionLog); err != nil {
 		return err
 	}
