@@ -136,7 +136,7 @@ func TestCluster_Life(t *testing.T) {
 	}
 	s.produce(1, "plums")
 	s.want(1, `(?s)down.*no more nodes may fail`, "cluster status --server HOST:19093,HOST:19091")
-	s.want(2, "2 are needed", "cluster remove 1 --server HOST:19092")
+	s.want(2, "refused.*in sync", "cluster remove 1 --server HOST:19092")
 	s.want(2, "--cluster", "serve --data DIR/n3 --listen HOST:0")
 	s.want(0, "start it with --node 4", "cluster add 4=HOST:19194 --server HOST:19091")
 	s.serve(4, flags+" --cluster 1=HOST:19191,4=HOST:19194")
