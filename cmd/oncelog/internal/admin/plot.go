@@ -37,7 +37,7 @@ type curve struct {
 func (h *history) plots(now time.Time) []plot {
 	rate := func(name string, counter func(*sample) int64) curve { return curve{name, perSecond(counter)} }
 	latency := func(of func(*sample) *broker.RequestMetrics) []curve {
-		return []curve{{"median", percentile(0.5, of)}, {"99 of 100", percentile(0.99, of)}}
+		return []curve{{"median", percentile(0.5, of)}, {"p99", percentile(0.99, of)}}
 	}
 	bytes := func(v float64) string { return ui.SizeText(int64(v)) + "/s" }
 	number := func(v float64) string { return figureText(v) + "/s" }
