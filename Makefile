@@ -70,7 +70,7 @@ test: ## all tests, with invariants and the fuzz corpora
 	$(GO) test -tags $(TAGS) $(PKG)
 	$(GO) test -tags $(TAGS) ./internal/catalog -direct
 	$(GO) test -tags $(TAGS) ./log -backed
-	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/wal/buffer ./internal/replica ./internal/test/sim ./internal/test/txnsim ./internal/test/stress ./broker/internal/membership
+	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/wal/buffer ./internal/replica ./internal/test/sim ./internal/test/txnsim ./internal/test/clustersim ./internal/test/stress ./broker/internal/membership
 	cd bench/peers && $(GO) test -tags few ./...
 
 test-peers: ## check bench/peers with all the logs that it measures: builds for minutes
@@ -93,11 +93,13 @@ race: ## all tests under the race detector
 fuzz: ## run each fuzz target for FUZZTIME (1m)
 	@GO="$(GO)" ./scripts/fuzz.sh "$(TAGS)" "$(FUZZTIME)" $(PKG)
 
-sim: ## the crash models of logs, transactions and groups, with random seeds, for SIMTIME (10m) each
+sim: ## the crash models of logs, transactions, groups and clusters, with random seeds, for SIMTIME (10m) each
 	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/wal/buffer ./internal/test/sim ./internal/test/txnsim ./broker/internal/membership
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 ./internal/test/sim -sim.duration=$(SIMTIME)
 	$(GO) test -tags $(TAGS) -count=1 -run Histories ./internal/replica -seed=$$(date +%s) -seeds=1000
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/txnsim -txnsim.duration=$(SIMTIME)
+	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -v -run Planted ./internal/test/clustersim -clustersim.allbugs
+	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/clustersim -clustersim.duration=$(SIMTIME) -clustersim.stories=20
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v -run Histories ./broker/internal/membership -group.duration=$(SIMTIME)
 
 stress: ## all operations concurrently under the race detector, for STRESSTIME (1m) in memory and on disk

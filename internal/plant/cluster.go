@@ -21,3 +21,9 @@ const (
 	// CopySkipped: a node takes a snapshot of Raft without copying the store.
 	CopySkipped Bug = "snapshot taken without a copy"
 )
+
+// Clustered lists the bugs that the simulation of clusters must find.
+var Clustered = []Bug{
+	RaftLogUnsynced, RotTakenForTear, CommittedAlone, TermIgnored, ReadUnconfirmed, ReplicaReused, PromotedEarly, MembersUnsaved, CopySkipped,
+	TailKept, CommitAssumed, AppliedAhead,
+}

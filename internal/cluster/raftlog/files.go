@@ -94,7 +94,8 @@ func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
 	_, _ = rand.Read(salt[:]) // it never fails
 	h.salt = binary.BigEndian.Uint32(salt[:])
 	if err := l.writeHeader(f, h, created); err != nil {
-		return nil, errors.Join(err, f.Close())
+		// After a failed sync of the directory, no later one makes the name durable.
+		return nil, errors.Join(err, f.Close(), l.fsys.Remove(f.Name()))
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

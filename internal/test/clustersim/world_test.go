@@ -97,11 +97,16 @@ func simulate(t *testing.T, seed uint64, story func(*world)) (*world, *rig.Viola
 	})
 }
 
+// expected takes the violations of stories while a seeded bug is active.
+var expected func(*rig.Violation)
+
 // play runs a story with some seeds.
 func play(t *testing.T, story func(*world)) {
 	t.Helper()
 	for seed := range uint64(*storySeeds) {
-		if w, v := simulate(t, seed+1, story); v != nil {
+		if w, v := simulate(t, seed+1, story); v != nil && expected != nil {
+			expected(v)
+		} else if v != nil {
 			t.Fatalf("%s\n%v", strings.Join(w.trace[max(len(w.trace)-80, 0):], "\n"), v)
 		}
 	}

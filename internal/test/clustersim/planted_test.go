@@ -1,0 +1,71 @@
+//go:build plant
+
+package clustersim
+
+import (
+	"flag"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/test/rig"
+)
+
+var allBugs = flag.Bool("clustersim.allbugs", false, "look for every seeded bug with random histories")
+
+// TestPlanted_Stories checks that the story about a seeded bug fails with it.
+func TestPlanted_Stories(t *testing.T) {
+	defer func() { plant.Set(plant.None); expected = nil }()
+	for bug, story := range map[plant.Bug]func(*testing.T){
+		plant.RaftLogUnsynced: TestOthers_AllLosePower,
+		plant.RotTakenForTear: TestOthers_DamagedRaftStateHasNoVote,
+		plant.CommittedAlone:  TestOthers_TermChangesWhileWriteWaits,
+		plant.TermIgnored:     TestOthers_RetryOfUncommittedOriginalWaits,
+		plant.CommitAssumed:   TestOthers_RetryOfUncommittedOriginalWaits,
+		plant.ReadUnconfirmed: TestOthers_PausedLeaderAnswersNoRead,
+		plant.ReplicaReused:   TestOthers_WipedAndLaggingAreNoMajority,
+		plant.PromotedEarly:   TestOthers_RetryAtNewLeaderIsDuplicate,
+		plant.MembersUnsaved:  TestOthers_CrashAfterChangeOfMembers,
+		plant.CopySkipped:     TestFounding_FromPlainStore,
+		plant.AppliedAhead:    TestOthers_CrashBetweenIndexAndData,
+		plant.ThinnedCopied:   TestOthers_CompactionWhileNodeIsAway,
+	} {
+		var found *rig.Violation
+		expected = func(v *rig.Violation) { found = v }
+		plant.Set(bug)
+		if story(t); found == nil {
+			t.Errorf("%s: not found", bug)
+		} else {
+			t.Logf("%s: %.150q", bug, found.What)
+		}
+	}
+}
+
+// plantedHistories is the number of histories within which a seeded bug must be found.
+const plantedHistories = 1500
+
+// TestPlanted_Histories checks that random histories find each seeded bug, and that the same history passes
+// without it.
+func TestPlanted_Histories(t *testing.T) {
+	if !*allBugs {
+		t.Skip("takes minutes: -clustersim.allbugs")
+	}
+	defer plant.Set(plant.None)
+	for _, bug := range plant.Clustered {
+		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
+			running = t
+			plant.Set(bug)
+			begin, seed := time.Now(), uint64(0)
+			counts, v := runner.RunAll(func() (uint64, bool) { seed++; return seed, seed <= plantedHistories }, "")
+			if v == nil {
+				t.Fatalf("not found in %d histories, %s", counts.Histories, time.Since(begin).Round(time.Millisecond))
+			}
+			plant.Set(plant.None)
+			if v := runner.Replay(v.Seed); v != nil {
+				t.Fatalf("seed %d fails without any bug: %s", v.Seed, v.What)
+			}
+			t.Logf("found in history %d, after %s: %.150q", v.Seed, time.Since(begin).Round(time.Millisecond), v.What)
+		})
+	}
+}
