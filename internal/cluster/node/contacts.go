@@ -20,6 +20,8 @@ type contacts struct {
 	byAddress map[string]*contact
 	addresses []string     // sorted
 	newest    peer.Members // of all that this node or another one of its cluster has shown
+	// inviter is the last greeting from a cluster that has this node's number at this node's address.
+	inviter *peer.Greeting
 }
 
 // contact is an address, and what answers there.
@@ -103,6 +105,9 @@ func (l *loop) answered(address string, g *peer.Greeting, err error) {
 func (l *loop) greeted(g *peer.Greeting) {
 	if err := l.misfit(g); err != nil {
 		l.warn(EventStranger, fmt.Sprintf("node %d refuses the node at %q: %v", l.o.Node, g.Address, err))
+	}
+	if me, listed := g.Members.ByNode(l.o.Node); listed && me.Address == l.o.Peers[l.o.Node] {
+		l.contacts.inviter = g
 	}
 	for _, address := range l.contacts.addresses {
 		if x := l.contacts.byAddress[address]; x.said != nil && x.said.Started == g.Started && x.said.Node == g.Node {

@@ -36,6 +36,12 @@ func (l *loop) discover() error {
 			member = g
 		}
 	}
+	// A list of one node says nothing of the members that were added later. They greet it, though.
+	if alone := len(l.report.listed.List) == 1; alone && l.contacts.inviter == nil && l.now.Sub(l.started) < refusalDelay {
+		return nil
+	} else if alone {
+		member = l.contacts.inviter
+	}
 	if member != nil {
 		return l.join(member, reasons)
 	}

@@ -373,14 +373,11 @@ func (h *history) changeMembers(p *process) {
 		if len(h.machines) <= 3 {
 			h.highest++
 			h.order("add a node", node.ErrDuplicateNode, func(n *node.Node) error { return n.Add(ctx, h.highest, addressOf(h.highest)) })
-			for _, m := range h.machines {
-				h.peers[m.number] = m.address
+			h.peers[h.highest] = addressOf(h.highest)
+			h.boot(h.newMachine(h.highest, addressOf(h.highest)))
+			for _, m := range h.machines { // a wiped node must find a member
+				m.peers[h.highest] = addressOf(h.highest)
 			}
-			added := h.newMachine(h.highest, addressOf(h.highest))
-			for _, m := range h.machines {
-				m.peers[added.number] = added.address
-			}
-			h.boot(added)
 			return
 		}
 		m.mayStop = true

@@ -106,6 +106,23 @@ func TestFounding_OneNode(t *testing.T) {
 	})
 }
 
+// The first node keeps its command line, which lists no other.
+func TestFounding_NotAgainByWipedNodeOfGrownCluster(t *testing.T) {
+	play(t, func(w *world) {
+		w.found(1)
+		m, first := newModel(w), w.machines[0]
+		for number := int32(2); number <= 3; number++ {
+			first.process.call(nil, func(n *node.Node) error { return n.Add(ctx, number, addressOf(number)) })
+			w.boot(w.newMachine(number, addressOf(number)))
+		}
+		m.check()
+		first.process.kill()
+		first.files = vfs.NewMem()
+		w.startAll()
+		m.check()
+	})
+}
+
 // The founder loses power at one operation after the other.
 func TestFounding_FromPlainStore(t *testing.T) {
 	play(t, func(w *world) {

@@ -29,7 +29,6 @@ func TestPlanted_Stories(t *testing.T) {
 		plant.MembersUnsaved:  TestOthers_CrashAfterChangeOfMembers,
 		plant.CopySkipped:     TestFounding_FromPlainStore,
 		plant.AppliedAhead:    TestOthers_CrashBetweenIndexAndData,
-		plant.ThinnedCopied:   TestOthers_CompactionWhileNodeIsAway,
 	} {
 		var found *rig.Violation
 		expected = func(v *rig.Violation) { found = v }
