@@ -119,7 +119,7 @@ func (l *loop) greeted(g *peer.Greeting) {
 }
 
 func (l *loop) hear(x *contact, g *peer.Greeting) {
-	if old := x.said; old == nil || old.State != g.State || old.Leads != g.Leads || !slices.Equal(old.InSync, g.InSync) {
+	if old := x.said; old == nil || old.State != g.State || old.Leads != g.Leads || old.Members.Index != g.Members.Index || !slices.Equal(old.InSync, g.InSync) {
 		l.touch()
 	}
 	x.update(g, l.now)

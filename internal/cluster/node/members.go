@@ -58,6 +58,18 @@ func (l *loop) isInSync(m peer.Member) bool {
 	return m.Voter && l.isCaughtUp(m)
 }
 
+// knowsVoters reports whether a member has saved who votes. Until the others have, they cannot count
+// a new voter, and the cluster does not survive the loss of its leader.
+func (l *loop) knowsVoters(m peer.Member) bool {
+	g := l.replicaOf(m)
+	if g == nil {
+		return m.Node == l.o.Node
+	}
+	theirs, _ := g.Members.Replicas()
+	ours, _ := l.state.Members.Replicas()
+	return slices.Equal(theirs, ours)
+}
+
 // adjustMembers makes one step towards a voter for each node. Founding, adding and replacing are the
 // same path: remove the replica that is gone, add a learner, promote it when it has caught up.
 func (l *loop) adjustMembers() {

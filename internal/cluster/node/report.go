@@ -122,7 +122,7 @@ func (l *loop) newGreeting(h holding) *peer.Greeting {
 		g.Listed, g.Topics = l.report.listed, l.plain.topics
 	}
 	for _, m := range l.state.Members.List {
-		if g.Leads && l.isInSync(m) {
+		if g.Leads && l.isInSync(m) && l.knowsVoters(m) {
 			g.InSync = append(g.InSync, m.Node)
 		}
 	}

@@ -56,7 +56,7 @@ var runner = rig.NewRunner(flag.CommandLine, "clustersim", func(seed uint64, _ b
 
 func TestHistories(t *testing.T) {
 	running = t
-	runner.Test(t, 12, 4)
+	runner.Test(t, 20, 0)
 }
 
 func TestHistories_SeedReproduces(t *testing.T) {

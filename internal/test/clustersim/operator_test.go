@@ -106,6 +106,24 @@ func TestFounding_OneNode(t *testing.T) {
 	})
 }
 
+// The leader is lost for good at the first instant at which it says that one node may fail.
+func TestStatus_ToleratesOnlyWhatAllKnow(t *testing.T) {
+	play(t, func(w *world) {
+		m, p := running3(w)
+		leader, wiped := w.leader(), w.followers()[0]
+		wiped.kill()
+		wiped.files = vfs.NewMem()
+		w.sleep(time.Second)
+		w.startAll()
+		w.await(time.Minute, "one node may fail", func() bool { return leader.node.Status().Tolerates == 1 })
+		leader.kill()
+		leader.files = vfs.NewMem()
+		w.startAll()
+		p.writeSome(2)
+		m.check()
+	})
+}
+
 // The first node keeps its command line, which lists no other.
 func TestFounding_NotAgainByWipedNodeOfGrownCluster(t *testing.T) {
 	play(t, func(w *world) {
