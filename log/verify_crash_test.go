@@ -99,9 +99,5 @@ func TestVerify_FlippedBitsOwnLog(t *testing.T) {
 		t.Fatalf("%+v has too little in it", r)
 	}
 	s := readStill(t, vfs.FS(m.mem), "/d")
-	bitStride := 1
-	if raced {
-		bitStride = 401
-	}
-	findsAll(t, s, o, VerifyOptions{}, logFlips(t, s, 1, bitStride), SeverityDamage)
+	findsAll(t, s, o, VerifyOptions{}, logFlips(t, s, 1, 1), SeverityDamage)
 }

@@ -145,6 +145,10 @@ func logFlips(t testing.TB, s *still, batchStride, bitStride int) (flips []flip)
 func missedFlips(t testing.TB, s *still, o Options, vo VerifyOptions, flips []flip, least Severity) (missed []flip) {
 	t.Helper()
 	const workers = 2
+	stride := workers
+	if raced { // the flips share no memory, and each takes twenty times as long
+		stride *= 53
+	}
 	var mu sync.Mutex
 	var group sync.WaitGroup
 	for w := range workers {
@@ -152,7 +156,7 @@ func missedFlips(t testing.TB, s *still, o Options, vo VerifyOptions, flips []fl
 		group.Go(func() {
 			o := o
 			o.FS = c
-			for i := w; i < len(flips); i += workers {
+			for i := w; i < len(flips); i += stride {
 				b := c.files[flips[i].name].content
 				at, mask := flips[i].bit/8, byte(1)<<(flips[i].bit%8)
 				b[at] ^= mask

@@ -51,6 +51,7 @@ func (e stillEntry) Name() string               { return e.name }
 func (e stillEntry) IsDir() bool                { return e.dir }
 func (e stillEntry) Type() fs.FileMode          { return 0 }
 func (e stillEntry) Size() int64                { return e.size }
+func (e stillEntry) Sys() any                   { return nil }
 func (e stillEntry) Info() (fs.FileInfo, error) { return e, nil }
 
 // TestVerify_Findings changes the directory of a partition that Kafka closed, and checks what
