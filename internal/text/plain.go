@@ -1,6 +1,7 @@
 package text
 
 import (
+	"fmt"
 	"regexp"
 	"strings"
 )
@@ -12,18 +13,20 @@ var packagePrefix = regexp.MustCompile(`^(oncelog|log|txn|batch|index|broker|clu
 // packages with which the errors in it begin. Names that users chose stay as they are.
 func Plain(err error) string {
 	whole := err.Error()
-	for todo := []error{err}; len(todo) > 0; todo = todo[1:] {
-		if own := todo[0].Error(); packagePrefix.MatchString(own) {
-			whole = strings.Replace(whole, own, packagePrefix.ReplaceAllString(own, ""), 1)
-		}
-		switch wrapper := todo[0].(type) {
-		case interface{ Unwrap() error }:
-			if inner := wrapper.Unwrap(); inner != nil {
-				todo = append(todo, inner)
-			}
-		case interface{ Unwrap() []error }:
-			todo = append(todo, wrapper.Unwrap()...)
+	var inner []error
+	switch wrapper := err.(type) {
+	case interface{ Unwrap() error }:
+		inner = []error{wrapper.Unwrap()}
+	case interface{ Unwrap() []error }:
+		inner = wrapper.Unwrap()
+	}
+	for _, e := range inner {
+		if e != nil {
+			whole = strings.Replace(whole, e.Error(), Plain(e), 1)
 		}
 	}
-	return whole
+	if strings.HasPrefix(fmt.Sprintf("%T", err), "*fmt.") { // it may begin with the name of a file or topic
+		return whole
+	}
+	return packagePrefix.ReplaceAllString(whole, "")
 }

@@ -13,6 +13,8 @@ func TestPlain(t *testing.T) {
 		"locked":                            locked,
 		"lock /data/.lock: locked by 7":     &fs.PathError{Op: "lock", Path: "/data/.lock", Err: fmt.Errorf("%w by 7", locked)},
 		`group "log: a": no space`:          fmt.Errorf("group %q: %w", "log: a", full),
+		"--log: no space: 3 bytes":          fmt.Errorf("--log: %w", fmt.Errorf("%w: 3 bytes", full)),
+		"index: locked":                     fmt.Errorf("%s: %w", "index", locked),
 		"open /var/log: denied":             errors.New("open /var/log: denied"),
 		"close: no space\nand then: locked": errors.Join(fmt.Errorf("close: %w", full), fmt.Errorf("and then: %w", locked)),
 	} {
