@@ -22,8 +22,8 @@ const (
 	CopySkipped Bug = "snapshot taken without a copy"
 )
 
-// Clustered lists the bugs that the simulation of clusters must find.
+// Clustered lists the bugs that random histories of clusters must find. The others need several
+// faults in a certain order, and single stories find them.
 var Clustered = []Bug{
-	RaftLogUnsynced, RotTakenForTear, CommittedAlone, TermIgnored, ReadUnconfirmed, ReplicaReused, PromotedEarly, MembersUnsaved, CopySkipped,
-	TailKept, CommitAssumed, AppliedAhead,
+	RaftLogUnsynced, CommittedAlone, TermIgnored, PromotedEarly, CopySkipped, CommitAssumed, AppliedAhead,
 }

@@ -223,6 +223,10 @@ func (h *history) pause(p *process) {
 	p.paused = true
 	h.sleep(h.duration(6 * time.Second))
 	h.note("resume node %d", p.number)
+	if p.paused = false; h.model != nil { // a read can come before the messages that it has missed
+		h.spawn(func() { h.model.readAt(p) })
+		h.sleep(time.Millisecond)
+	}
 	p.resume()
 }
 
