@@ -150,7 +150,11 @@ func (c *conn) secure() error {
 		return fmt.Errorf("%w: TLS handshake: %w", errMalformed, err)
 	}
 	if state := secure.ConnectionState(); len(state.VerifiedChains) > 0 {
-		c.user = "User:" + subjectOf(state.PeerCertificates[0])
+		user, err := c.listener.userOf(state.PeerCertificates[0])
+		if err != nil {
+			return err
+		}
+		c.user = user
 	}
 	return nil
 }

@@ -26,6 +26,9 @@ type Listener struct {
 	// TLS encrypts the connections. If it verifies certificates of clients, the subject of the
 	// certificate is the user, as in "User:CN=billing,O=Example".
 	TLS *tls.Config
+	// UserOf returns the name of the user, without "User:", for the subject of a certificate; nil: the
+	// subject is the name. An error closes the connection. It is not called if the listener has SASL.
+	UserOf func(subject string) (string, error)
 	// SASL lists how clients can log in: MechanismPlain, MechanismSCRAM256, MechanismSCRAM512.
 	// Until they have, they get nothing else. If it is empty, they need no password.
 	SASL []string

@@ -4,6 +4,7 @@ import (
 	"crypto/x509"
 	"encoding/asn1"
 	"encoding/hex"
+	"fmt"
 	"slices"
 	"strings"
 )
@@ -58,4 +59,15 @@ func (a *attribute) String() string {
 		b.WriteRune(r)
 	}
 	return name + "=" + b.String()
+}
+
+// userOf returns the user that has a verified certificate.
+func (o *Listener) userOf(cert *x509.Certificate) (user string, err error) {
+	user = subjectOf(cert)
+	if o.UserOf != nil && len(o.SASL) == 0 {
+		if user, err = o.UserOf(user); err != nil {
+			return "", fmt.Errorf("%w: %w", errMalformed, err)
+		}
+	}
+	return "User:" + user, nil
 }

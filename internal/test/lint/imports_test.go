@@ -91,6 +91,7 @@ var allowedImports = map[string][]string{
 	"bench":                         {"internal/changelog", "internal/owner", "internal/text", "", "txn", "log", "batch"},
 	"cmd/oncelog":                   {"*"},
 	"cmd/oncelog/internal/ui":       {"*"},
+	"cmd/oncelog/internal/keystore": {},
 	"cmd/oncelog/internal/settings": {"*"},
 	"cmd/oncelog/internal/admin":    {"*"},
 	"cmd/oncelog/internal/client":   {"*"},
@@ -116,14 +117,15 @@ var (
 		"github.com/valyala/bytebufferpool",
 	}
 	moreModules = map[string][]string{
-		"cmd":                        {"github.com/prometheus/client_golang", "github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/twmb/franz-go"},
-		"bench":                      {"github.com/spf13/cobra", "github.com/twmb/franz-go/pkg/kmsg", "github.com/HdrHistogram/hdrhistogram-go"},
-		"broker":                     {"github.com/twmb/franz-go/pkg/kmsg"},
-		"internal/cluster":           {"go.etcd.io/raft/v3", "google.golang.org/protobuf/proto"},
-		"internal/test/clusterdemo":  {"github.com/twmb/franz-go"},
-		"internal/test/interop":      {"github.com/twmb/franz-go"},
-		"internal/test/replay":       {"github.com/twmb/franz-go"},
-		"internal/test/differential": {"github.com/twmb/franz-go/pkg/kmsg"},
+		"cmd":                           {"github.com/prometheus/client_golang", "github.com/spf13/cobra", "github.com/spf13/pflag", "github.com/twmb/franz-go"},
+		"cmd/oncelog/internal/keystore": {"github.com/pavlo-v-chernykh/keystore-go/v4", "github.com/youmark/pkcs8", "software.sslmate.com/src/go-pkcs12"},
+		"bench":                         {"github.com/spf13/cobra", "github.com/twmb/franz-go/pkg/kmsg", "github.com/HdrHistogram/hdrhistogram-go"},
+		"broker":                        {"github.com/twmb/franz-go/pkg/kmsg"},
+		"internal/cluster":              {"go.etcd.io/raft/v3", "google.golang.org/protobuf/proto"},
+		"internal/test/clusterdemo":     {"github.com/twmb/franz-go"},
+		"internal/test/interop":         {"github.com/twmb/franz-go"},
+		"internal/test/replay":          {"github.com/twmb/franz-go"},
+		"internal/test/differential":    {"github.com/twmb/franz-go/pkg/kmsg"},
 	}
 	testModules = []string{
 		"github.com/cockroachdb/datadriven",

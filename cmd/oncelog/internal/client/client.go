@@ -122,6 +122,7 @@ func clientSecurity(c *settings.Properties) (options []kgo.Opt) {
 // clientTLS trusts the authorities of the system, unless there is a trust store.
 func clientTLS(get settings.Getter) *tls.Config {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
+	settings.LimitCiphers(config, get("ssl.cipher.suites"))
 	if get("ssl.truststore.location").Text+get("ssl.truststore.certificates").Text != "" {
 		config.RootCAs = settings.TrustStore(get)
 	}

@@ -77,7 +77,8 @@ func (s *serving) effective() []property {
 		{"sasl.enabled.mechanisms", nil}, {"sasl.jaas.config", nil}, {"connections.max.reauth.ms", nil},
 		{"ssl.keystore.type", nil}, {"ssl.keystore.location", nil}, {"ssl.keystore.key", nil}, {"ssl.keystore.certificate.chain", nil},
 		{"ssl.truststore.type", nil}, {"ssl.truststore.location", nil}, {"ssl.truststore.certificates", nil},
-		{"ssl.client.auth", nil}, {"ssl.enabled.protocols", nil},
+		{"ssl.client.auth", nil}, {"ssl.enabled.protocols", nil}, {"ssl.cipher.suites", nil}, {"ssl.principal.mapping.rules", nil},
+		{"ssl.keystore.password", nil}, {"ssl.truststore.password", nil}, {"ssl.key.password", nil},
 		// setCluster reads these.
 		{"oncelog.cluster", nil}, {"oncelog.cluster.key", nil}, {"oncelog.cluster.ca", nil}, {"oncelog.cluster.plaintext", nil}, {"oncelog.cluster.listen", nil},
 		{"oncelog.cluster.copy.bytes.per.second", nil}, {"oncelog.cluster.free.bytes.min", nil}, {"broker.rack", nil},
@@ -148,18 +149,15 @@ var ineffective = []property{
 	{"principal.builder.class", only("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")},
 	{"sasl.server.callback.handler.class", only("org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler")},
 	{"ssl.engine.factory.class", only("org.apache.kafka.common.security.ssl.DefaultSslEngineFactory")},
-	{"ssl.principal.mapping.rules", only("DEFAULT")},
-	{"ssl.cipher.suites", only()},
 	// The cleaner sizes its buffers and fills its map by itself.
 	{"log.cleaner.io.buffer.size", only("524288")}, {"log.cleaner.io.buffer.load.factor", only("0.9")},
 
-	// These concern connections between brokers, Java's implementation, stores that are not PEM, or
+	// These concern connections between brokers, Java's implementation, stores that are not read, or
 	// mechanisms and tokens that cannot be enabled.
 	{"security.inter.broker.protocol", nil}, {"sasl.mechanism.inter.broker.protocol", nil}, {"sasl.mechanism.controller.protocol", nil},
 	{"sasl.client.callback.handler.class", nil}, {"sasl.login.", nil}, {"ssl.endpoint.identification.algorithm", nil},
 	{"security.providers", nil}, {"ssl.provider", nil}, {"ssl.protocol", nil}, {"ssl.secure.random.implementation", nil},
 	{"ssl.keymanager.algorithm", nil}, {"ssl.trustmanager.algorithm", nil}, {"ssl.allow.", nil}, {"num.network.threads", nil},
-	{"ssl.keystore.password", nil}, {"ssl.truststore.password", nil}, {"ssl.key.password", nil},
 	{"ssl.keystore.credentials", nil}, {"ssl.truststore.credentials", nil}, {"ssl.key.credentials", nil},
 	{"tls.type", nil}, {"sasl.kerberos.", nil}, {"sasl.oauthbearer.", nil}, {"delegation.token.expiry.", nil}, {"delegation.token.max.lifetime.ms", nil},
 }

@@ -94,7 +94,7 @@ func TestSettings_Listeners(t *testing.T) {
 		{keys + "listeners=SSL://:1,SASL_SSL://:2\nssl.client.auth=required", "", "", ":1 TLS certificate; :2 TLS certificate SASL"},
 		{keys + "listeners=SSL://:1\nssl.enabled.protocols=TLSv1.1", "", "", "!want TLSv1.2 or TLSv1.3"},
 		{keys + "listeners=SSL://:1\nssl.principal.mapping.rules=DEFAULT", "", "", ":1 TLS"},
-		{keys + "listeners=SSL://:1\nssl.principal.mapping.rules=RULE:^CN=(.*)$/$1/", "", "", "!mapping.rules is not supported"},
+		{keys + "listeners=SSL://:1\nssl.principal.mapping.rules=RULE:^CN=(.*)$", "", "", "!mapping.rules has a wrong rule"},
 		{keys + "listeners=SSL://:1", "KAFKA_OPTS=-Dcom.sun.net.ssl.checkRevocation=true", "", "!checkRevocation is not supported"},
 		{"listeners=SSL://:1\nssl.keystore.type=PEM", "KAFKA_SSL_KEYSTORE_FILENAME=absent.pem|KAFKA_SSL_KEY_CREDENTIALS=x", "", "!/etc/kafka/secrets/absent.pem"},
 		{"listeners=SSL://:1\nssl.keystore.key=" + strings.ReplaceAll(pem, "\n", "\\\n") + "\n", "KAFKA_SSL_KEYSTORE_CERTIFICATE_CHAIN=" + strings.ReplaceAll(pem, "\n", `\n`), "", ":1 TLS"},

@@ -7,22 +7,24 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/keystore"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 )
 
 // javaTLS are the options of the Java machine that would make TLS stricter.
 var javaTLS = []string{"java.security.properties", "jdk.tls.server.protocols", "jdk.tls.server.cipherSuites", "jdk.tls.namedGroups", "com.sun.net.ssl.checkRevocation"}
 
-// tlsConfig reads Kafka's properties for TLS, with keys and certificates in PEM.
+// tlsConfig reads Kafka's properties for TLS.
 func tlsConfig(of scope) *tls.Config {
 	config := &tls.Config{}
 	pair, _ := settings.KeyStore(of.get)
 	if of.get("ssl.keystore.key").Text == "" && of.get("ssl.keystore.certificate.chain").Text == "" {
-		config.GetCertificate = newest(of.get("ssl.keystore.location").Text, &pair)
+		config.GetCertificate = newest(of.get("ssl.keystore.location").Text, settings.KeyPasswords(of.get), &pair)
 	} else {
 		config.Certificates = []tls.Certificate{pair}
 	}
 	config.MinVersion, config.MaxVersion = versions(of.get("ssl.enabled.protocols"))
+	settings.LimitCiphers(config, of.get("ssl.cipher.suites"))
 	switch of.get("ssl.client.auth").Choice("none", "requested", "required") {
 	case "requested":
 		config.ClientAuth, config.ClientCAs = tls.VerifyClientCertIfGiven, settings.TrustStore(of.get)
@@ -65,7 +67,7 @@ func checkClientAuth(of scope) {
 
 // newest returns the certificate of a file for each new connection. A file that was replaced is read
 // again; until it is complete the last certificate stays.
-func newest(file string, last *tls.Certificate) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+func newest(file string, passwords keystore.Passwords, last *tls.Certificate) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	var mu sync.Mutex
 	var read os.FileInfo
 	return func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -75,7 +77,7 @@ func newest(file string, last *tls.Certificate) func(*tls.ClientHelloInfo) (*tls
 		if err != nil || read != nil && os.SameFile(info, read) && info.ModTime().Equal(read.ModTime()) {
 			return last, nil
 		}
-		if pair, err := settings.ReadKeyStore(file); err == nil {
+		if pair, err := settings.ReadKeyStore(file, passwords); err == nil {
 			last, read = &pair, info
 		}
 		return last, nil

@@ -1,0 +1,71 @@
+package keystore
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"software.sslmate.com/src/go-pkcs12"
+)
+
+// pairOfPKCS12 also returns the certificates of the file that are not in the chain.
+func pairOfPKCS12(content []byte, password string) (pair tls.Certificate, others []*x509.Certificate, err error) {
+	key, first, others, err := pkcs12.DecodeChain(content, password)
+	if err != nil {
+		return pair, nil, explained(err)
+	}
+	keyText, err := encodedKey(key)
+	if err != nil {
+		return pair, nil, err
+	}
+	// The file may have the certificates in any order.
+	others = slices.Insert(others, 0, first)
+	take := func(fits func(*x509.Certificate) bool) (c *x509.Certificate) {
+		if i := slices.IndexFunc(others, fits); i >= 0 {
+			c = others[i]
+			others = slices.Delete(others, i, i+1)
+		}
+		return c
+	}
+	last := take(func(c *x509.Certificate) bool {
+		pair, err = tls.X509KeyPair(encoded(kindCertificate, c.Raw), keyText)
+		return err == nil
+	})
+	for last != nil && !bytes.Equal(last.RawIssuer, last.RawSubject) {
+		issuer := last.RawIssuer
+		if last = take(func(c *x509.Certificate) bool { return bytes.Equal(c.RawSubject, issuer) }); last != nil {
+			pair.Certificate = append(pair.Certificate, last.Raw)
+		}
+	}
+	return pair, others, err
+}
+
+func trustedOfPKCS12(content []byte, password string) ([]*x509.Certificate, error) {
+	list, err := pkcs12.DecodeTrustStore(content, password)
+	if err == nil {
+		return list, nil
+	}
+	if pair, others, errPair := pairOfPKCS12(content, password); errPair == nil { // it is the key store too
+		return append(others, pair.Leaf), nil
+	}
+	return nil, explained(err)
+}
+
+// explained adds to an error of the library what to do.
+func explained(err error) error {
+	switch text := err.Error(); {
+	case errors.Is(err, pkcs12.ErrIncorrectPassword):
+		return errStorePassword
+	case errors.Is(err, pkcs12.ErrDecryption):
+		return errors.New("the key has another password than the store: in PKCS12 give both the same")
+	case strings.Contains(text, "not marked as trusted"):
+		return errors.New("its certificates are not marked as trusted, so that Java ignores them too: add them with keytool -importcert, or name a file in PEM")
+	case strings.Contains(text, "exactly one key"):
+		return errSeveralKeys
+	}
+	return fmt.Errorf("as PKCS12: %w", err)
+}
