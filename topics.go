@@ -210,6 +210,12 @@ func (s *Store) Topic(name string) (TopicInfo, error) {
 	return topicInfo(t), nil
 }
 
+// TopicConfig returns the Config of Topic, and reports whether the topic exists. It allocates nothing.
+func (s *Store) TopicConfig(name string) (TopicConfig, bool) {
+	config, found := s.catalog.TopicConfig(name)
+	return TopicConfig(config), found
+}
+
 // TopicName returns the name of the topic with an id. Clients of Kafka name topics by their
 // id in newer versions of some requests.
 //

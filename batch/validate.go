@@ -71,25 +71,30 @@ func (r *Rules) Validate(b Batch) (Validated, error) {
 // ValidateDecoded does the same as Validate for a caller that has decoded the header of b into h.
 // If b is shorter than a header, h is the zero value.
 func (r *Rules) ValidateDecoded(b Batch, h *Header) (Validated, error) {
-	if len(b) < HeaderSize || h.Size != len(b) || len(b) > math.MaxInt32 || b[posMagic] != Magic {
-		return Validated{}, refuseFrame(b)
-	}
-	if h.BaseOffset != 0 && !r.Coordinator {
-		return Validated{}, invalid(posBaseOffset, "base offset %d is not 0", h.BaseOffset)
-	}
-	if len(b) > r.sizeMax() {
-		return Validated{}, &FormatError{Pos: posLength, Reason: fmt.Sprintf("%d bytes, at most %d are allowed", len(b), r.sizeMax()), Err: ErrTooLarge}
-	}
-	if CRC(b) != h.CRC {
-		return Validated{}, cmp.Or(b.CheckCRC(), corrupt(posCRC, "the batch changed while it was checked"))
-	}
-	if err := r.checkHeader(h); err != nil {
+	if err := r.checkOutside(b, h); err != nil {
 		return Validated{}, err
 	}
 	if h.Codec() != CodecNone {
 		return r.walkCompressed(h, b[HeaderSize:])
 	}
 	return r.walk(h, b[HeaderSize:])
+}
+
+// checkOutside checks all but the records.
+func (r *Rules) checkOutside(b Batch, h *Header) error {
+	if len(b) < HeaderSize || h.Size != len(b) || len(b) > math.MaxInt32 || b[posMagic] != Magic {
+		return refuseFrame(b)
+	}
+	if h.BaseOffset != 0 && !r.Coordinator {
+		return invalid(posBaseOffset, "base offset %d is not 0", h.BaseOffset)
+	}
+	if len(b) > r.sizeMax() {
+		return &FormatError{Pos: posLength, Reason: fmt.Sprintf("%d bytes, at most %d are allowed", len(b), r.sizeMax()), Err: ErrTooLarge}
+	}
+	if CRC(b) != h.CRC {
+		return cmp.Or(b.CheckCRC(), corrupt(posCRC, "the batch changed while it was checked"))
+	}
+	return r.checkHeader(h)
 }
 
 // sizeMax returns the limit for the size of a batch.

@@ -114,6 +114,17 @@ func (c *Catalog) Topic(name string) (TopicInfo, bool) {
 	return c.infoLocked(t), true
 }
 
+// TopicConfig returns the Config of Topic. It allocates nothing.
+func (c *Catalog) TopicConfig(name string) (config TopicConfig, found bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	t, found := c.topics[name]
+	if t.Config != nil {
+		config = *t.Config
+	}
+	return config, found
+}
+
 // TopicName returns the name of the topic with an id, or "" if there is none.
 func (c *Catalog) TopicName(id checkpoint.TopicID) string {
 	c.mu.RLock()
