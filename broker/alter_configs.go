@@ -86,7 +86,7 @@ func (c *call) alterAll(list []alteration, validateOnly bool) []error {
 			errs[i] = c.alter(&list[i], validateOnly)
 		}
 		if a := &list[i]; !validateOnly && errs[i] == nil { // so its values are there
-			errs[i] = c.logChange(errs[i], "changed a configuration", strings.ToLower(a.kind.String()), shortened(a.name), "change", a.String())
+			errs[i] = c.logChange(errs[i], "changed a configuration", a.kindName(), shortened(a.name), "change", a.String())
 		}
 	}
 	return errs
@@ -113,8 +113,24 @@ func (c *call) alter(a *alteration, validateOnly bool) error {
 		return c.alterTopic(a, validateOnly)
 	case kmsg.ConfigResourceTypeBroker:
 		return c.alterBroker(a, validateOnly)
+	case kmsg.ConfigResourceTypeBrokerLogger:
+		return c.alterLogger(a, validateOnly)
+	case resourceGroup:
+		return c.alterGroup(a, validateOnly)
 	}
-	return &refusal{errorcode.InvalidRequest, fmt.Sprintf("only topics and brokers have configurations here, not %s", a.kind)}
+	return errNoConfigs(a.kind)
+}
+
+func errNoConfigs(kind kmsg.ConfigResourceType) error {
+	return &refusal{errorcode.InvalidRequest, fmt.Sprintf("only topics, groups, brokers and their loggers have configurations here, not %s", kind)}
+}
+
+// kindName returns the type of the resource, for the log.
+func (r configResource) kindName() string {
+	if r.kind == resourceGroup {
+		return "group"
+	}
+	return strings.ToLower(r.kind.String())
 }
 
 // mayConfigs returns an error if the user may not describe or alter the configurations of a resource.
@@ -198,7 +214,7 @@ func (a *alteration) apply(set map[string]string, find func(string) *topicconfig
 			return nil, fmt.Errorf("configuration %.100q: there is no operation %d", x.Name, x.Op)
 		case k == nil && x.Op == kmsg.IncrementalAlterConfigOpDelete: // it is not set
 		case k == nil:
-			return nil, fmt.Errorf("%w: there is no topic configuration %.100q", oncelog.ErrInvalidConfig, x.Name)
+			return nil, fmt.Errorf("%w: there is no %s configuration %.100q", oncelog.ErrInvalidConfig, a.kindName(), x.Name)
 		case x.Op == kmsg.IncrementalAlterConfigOpSet:
 			next[k.Name] = *x.Value
 		case x.Op == kmsg.IncrementalAlterConfigOpDelete:

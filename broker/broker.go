@@ -19,6 +19,7 @@ type Broker struct {
 	// Set by New.
 	options     Options
 	logger      *slog.Logger
+	firstLevel  int // of the logger at the start, in levelNames
 	listeners   []*listener
 	owned       bool       // Close closes the store
 	fixedUsers  *users     // those of the options only
@@ -150,6 +151,7 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 	}
 	b.running, b.kill = context.WithCancel(context.Background())
 	b.stopping, b.stop = context.WithCancel(b.running)
+	b.firstLevel = b.lowestLevel()
 	if err := begin(b); err != nil {
 		b.kill()
 		return nil, err

@@ -30,7 +30,7 @@ func (c *call) brokers() (list []kmsg.MetadataResponseBroker) {
 		if at.host == "" {
 			at.host, _, _ = net.SplitHostPort(c.conn.net.LocalAddr().String())
 		}
-		list = append(list, kmsg.MetadataResponseBroker{NodeID: c.node() + int32(i), Host: at.host, Port: at.port})
+		list = append(list, kmsg.MetadataResponseBroker{NodeID: c.node() + int32(i), Host: at.host, Port: at.port, Rack: nullable(c.options.Rack)})
 	}
 	return list
 }

@@ -46,8 +46,8 @@ type news struct {
 func (o *Options) checkCluster() error {
 	bad := func(text string) error { return fmt.Errorf("%w: %s", oncelog.ErrInvalidOptions, text) }
 	switch c := o.Cluster; {
-	case c == nil && o.Rack != "":
-		return bad("Rack is set without Cluster")
+	case len(o.Rack) > rackBytesMax || !storable(o.Rack):
+		return bad(fmt.Sprintf("Rack is not UTF-8, or has more than %d bytes", rackBytesMax))
 	case c == nil:
 		return nil
 	case o.VirtualBrokers > 1:
@@ -56,8 +56,6 @@ func (o *Options) checkCluster() error {
 		return bad("NodeID differs from Cluster.Node: leave it out")
 	case !reflect.ValueOf(c.Store).IsZero():
 		return bad("Cluster.Store is set: the options of the store are in Store")
-	case len(o.Rack) > rackBytesMax || !storable(o.Rack):
-		return bad(fmt.Sprintf("Rack is not UTF-8, or has more than %d bytes", rackBytesMax))
 	}
 	return (*member.Options)(o.Cluster).Validate()
 }
@@ -200,11 +198,11 @@ func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
 	return r, nil
 }
 
-// identity has the properties that a role is made of: the cluster id, the users and the rules.
-type identity [3]string
+// identity has the properties that a role is made of: the cluster id, users, rules and log levels.
+type identity [4]string
 
 func identityOf(store *oncelog.Store) (texts identity, err error) {
-	for i, name := range (identity{clusterProperty, usersProperty, rulesProperty}) {
+	for i, name := range (identity{clusterProperty, usersProperty, rulesProperty, levelsProperty}) {
 		if texts[i], err = store.Property(name); err != nil {
 			break
 		}

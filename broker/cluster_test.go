@@ -241,7 +241,7 @@ func TestCluster_Voters(t *testing.T) {
 func TestCluster_WrongOptions(t *testing.T) {
 	peers := map[int32]string{1: "127.0.0.1:1"}
 	for name, o := range map[string]Options{
-		"rack alone":      {Rack: "a"},
+		"rack no text":    {Rack: "\xff"},
 		"virtual brokers": {Cluster: &cluster.Options{Node: 1, Peers: peers}, VirtualBrokers: 2},
 		"other id":        {Cluster: &cluster.Options{Node: 1, Peers: peers}, NodeID: new(2)},
 		"two stores":      {Cluster: &cluster.Options{Node: 1, Peers: peers, Store: oncelog.Options{SegmentBytes: 1 << 20}}},

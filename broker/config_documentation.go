@@ -1,5 +1,11 @@
 package broker
 
+import (
+	"strings"
+
+	"github.com/oncelog/oncelog/internal/topicconfig"
+)
+
 // configDocumentation says what configurations mean, for DescribeConfigs.
 var configDocumentation = map[string]string{
 	"cleanup.policy":                          "What happens to old records: delete removes them after a time or size, compact keeps the last record of each key.",
@@ -41,6 +47,7 @@ var configDocumentation = map[string]string{
 	"advertised.listeners":       "Where clients reach the broker.",
 	"auto.create.topics.enable":  "Whether a topic that a client names is created.",
 	"broker.id":                  "Number of the broker.",
+	"broker.rack":                "Where the broker stands.",
 	"default.replication.factor": "Replicas of topics whose creator does not say it.",
 	"delete.topic.enable":        "Whether topics can be deleted.",
 	"log.dirs":                   "The data directory.",
@@ -49,15 +56,22 @@ var configDocumentation = map[string]string{
 	"offset.metadata.max.bytes":  "Largest text that a group may commit with an offset.",
 	"socket.request.max.bytes":   "Largest request.",
 	"transaction.max.timeout.ms": "Longest timeout that a transactional producer may ask for.",
+
+	groupHeartbeat: "Time between the heartbeats of members of the protocol consumer.",
+	groupSession:   "Time without a heartbeat after which a member of the protocol consumer is removed.",
+	rootLogger:     "Lowest level that the log has.",
 }
 
 // document returns what a configuration means, and whether it has an effect.
 func (v *configValue) document() *string {
 	text := configDocumentation[v.key.Name]
+	if text == "" {
+		return nil
+	}
 	if v.name != v.key.Name {
 		text = "Default of " + v.key.Name + ". " + text
 	}
-	if !v.fixed && !v.key.HasEffect() {
+	if k := topicconfig.Find(v.key.Name); k != nil && !k.HasEffect() && !strings.HasPrefix(k.Name, "compression.") {
 		text += " Stored, and without effect here."
 	}
 	return &text

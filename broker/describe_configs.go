@@ -13,7 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
-// describeConfigs answers DescribeConfigs, for topics and for the broker.
+// describeConfigs answers DescribeConfigs.
 func describeConfigs(c *call, req *kmsg.DescribeConfigsRequest) *kmsg.DescribeConfigsResponse {
 	resp := kmsg.NewPtrDescribeConfigsResponse()
 	strange := slices.ContainsFunc(req.Resources, func(r kmsg.DescribeConfigsRequestResource) bool {
@@ -40,7 +40,13 @@ func describeConfigs(c *call, req *kmsg.DescribeConfigsRequest) *kmsg.DescribeCo
 	return resp
 }
 
-// configValue is a configuration of a topic or of the broker.
+// Sources of values besides those of topics.
+const (
+	fromLogger topicconfig.Source = 6
+	fromGroup  topicconfig.Source = 8
+)
+
+// configValue is a configuration of a resource.
 type configValue struct {
 	name   string
 	key    *topicconfig.Key
@@ -67,8 +73,12 @@ func (c *call) configsOf(r configResource) ([]configValue, error) {
 			return clusterConfigs(c.defaults()), nil
 		}
 		return c.brokerConfigs(), nil
+	case kmsg.ConfigResourceTypeBrokerLogger:
+		return c.describeLogger(r.name)
+	case resourceGroup:
+		return c.describeGroupConfigs(r.name)
 	}
-	return nil, &refusal{errorcode.InvalidRequest, fmt.Sprintf("only topics and brokers have configurations here, not %s", r.kind)}
+	return nil, errNoConfigs(r.kind)
 }
 
 // checkBroker returns an error unless a name is the id of a broker, or empty for all brokers.
@@ -85,7 +95,7 @@ func (v *configValue) describe(synonyms, documentation bool) kmsg.DescribeConfig
 	a.Name, a.Value, a.ConfigType, a.ReadOnly = v.name, &v.values[0].Text, kmsg.ConfigType(v.key.Kind), v.fixed
 	a.Source, a.IsDefault = kmsg.ConfigSource(v.values[0].Source), v.values[0].Source == topicconfig.FromStandard
 	if v.name == v.key.Name && !v.fixed { // in version 0 everything that a topic does not set is its default
-		a.IsDefault = v.values[0].Source != topicconfig.FromTopic
+		a.IsDefault = !slices.Contains([]topicconfig.Source{topicconfig.FromTopic, fromLogger, fromGroup}, v.values[0].Source)
 	}
 	if documentation {
 		a.Documentation = v.document()
@@ -144,6 +154,9 @@ func (c *call) brokerConfigs() (list []configValue) {
 	add("advertised.listeners", topicconfig.List, "", asked.Protocol+"://"+c.address(asked.node).String())
 	add("auto.create.topics.enable", topicconfig.Bool, "true", strconv.FormatBool(o.AutoCreateTopics))
 	add("broker.id", topicconfig.Int, "-1", strconv.Itoa(int(asked.node)))
+	if at, _ := c.endpoint(asked.node); at.Rack != nil {
+		add("broker.rack", topicconfig.String, "", *at.Rack)
+	}
 	add("default.replication.factor", topicconfig.Int, "1", strconv.Itoa(c.defaultFactor()))
 	add("delete.topic.enable", topicconfig.Bool, "true", strconv.FormatBool(!o.KeepTopics))
 	add("log.dirs", topicconfig.String, "", asked.Dir)

@@ -24,6 +24,7 @@ type coordinator struct {
 	store     *oncelog.Store
 	logger    *slog.Logger
 	config    membership.Config
+	own       *storedConfigs  // of single groups
 	ctx       context.Context // ends with the broker
 	started   time.Time
 	memory    *memory.Share // for the groups in the map
@@ -38,9 +39,9 @@ type coordinator struct {
 	groups map[string]*liveGroup
 }
 
-func newCoordinator(b *Broker, store *oncelog.Store) *coordinator {
+func newCoordinator(b *Broker, store *oncelog.Store, own *storedConfigs) *coordinator {
 	return &coordinator{
-		store: store, logger: b.logger, config: b.options.Groups.config(), ctx: b.running, started: time.Now(),
+		store: store, logger: b.logger, config: b.options.Groups.config(), own: own, ctx: b.running, started: time.Now(),
 		memory: b.groupMemory, storedMax: b.storedMax(),
 		topics: topicsCache{store: store}, refusals: clientLog{logger: b.logger, message: "refused a request of a group"},
 		groups: map[string]*liveGroup{},

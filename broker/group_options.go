@@ -23,6 +23,23 @@ type GroupOptions struct {
 	// Session is the session timeout of members of the protocol "consumer" (KIP-848), and
 	// Heartbeat their interval of heartbeats; 0: 45 s and 5 s.
 	Session, Heartbeat time.Duration
+	// These bound what clients configure for one group in place of Session and Heartbeat. 0: 45 s to
+	// 60 s, and 5 s to 15 s, or as much wider as Session and Heartbeat need.
+	OwnSessionMin, OwnSessionMax     time.Duration
+	OwnHeartbeatMin, OwnHeartbeatMax time.Duration
+}
+
+type bounds struct{ least, most time.Duration }
+
+// or returns b with a standard in place of each 0. That is widened to hold usual, and the other bound.
+func (b bounds) or(standard bounds, usual time.Duration) bounds {
+	return bounds{cmp.Or(b.least, min(standard.least, usual, cmp.Or(b.most, usual))), cmp.Or(b.most, max(standard.most, usual, b.least))}
+}
+
+func (o GroupOptions) ownBounds() (session, heartbeat bounds) {
+	c := o.config()
+	return bounds{o.OwnSessionMin, o.OwnSessionMax}.or(bounds{45 * time.Second, time.Minute}, c.ConsumerSession),
+		bounds{o.OwnHeartbeatMin, o.OwnHeartbeatMax}.or(bounds{5 * time.Second, 15 * time.Second}, c.ConsumerHeartbeat)
 }
 
 func (o GroupOptions) config() membership.Config {
@@ -35,11 +52,14 @@ func (o GroupOptions) config() membership.Config {
 
 func (o GroupOptions) validate() error {
 	c := o.config()
+	session, heartbeat := o.ownBounds()
 	switch {
-	case o.InitialDelay < 0 || o.MembersMax < 0 || c.SessionMin < 0 || c.ConsumerHeartbeat < 0:
+	case o.InitialDelay < 0 || o.MembersMax < 0 || c.SessionMin < 0 || c.ConsumerHeartbeat < 0 || session.least < 0 || heartbeat.least < 0:
 		return fmt.Errorf("%w: Groups has a negative limit or time, want 0 or more", oncelog.ErrInvalidOptions)
 	case c.SessionMax < c.SessionMin:
 		return fmt.Errorf("%w: Groups.SessionMax is %v, want at least SessionMin, %v", oncelog.ErrInvalidOptions, c.SessionMax, c.SessionMin)
+	case session.most < session.least || heartbeat.most < heartbeat.least:
+		return fmt.Errorf("%w: a maximum for the configurations of groups is below its minimum", oncelog.ErrInvalidOptions)
 	case c.ConsumerSession <= c.ConsumerHeartbeat:
 		return fmt.Errorf("%w: Groups.Session is %v, want more than Heartbeat, %v", oncelog.ErrInvalidOptions, c.ConsumerSession, c.ConsumerHeartbeat)
 	}

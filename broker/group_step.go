@@ -14,7 +14,7 @@ import (
 // not in the request, it returns the reason, for the log.
 func (c *coordinator) run(g *liveGroup, e membership.Event) error {
 	view := c.topics.now()
-	env := membership.Env{Now: time.Now(), Topics: view.topics, Config: &c.config, Limits: c.limits(g, view.batchBytes)}
+	env := membership.Env{Now: time.Now(), Topics: view.topics, Config: c.configOf(g.name), Limits: c.limits(g, view.batchBytes)}
 	before := g.machine.Summary()
 	out := g.machine.Step(env, e)
 	some, err := c.publish(g)

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"maps"
 	"slices"
 	"strconv"
 
@@ -15,8 +16,8 @@ const (
 	resourceGroup         = 32
 )
 
-// configResources are the resources that ListConfigResources knows. There are neither metrics that
-// clients shall send nor configurations of groups.
+// configResources are the resources that ListConfigResources knows. There are no metrics that
+// clients shall send.
 var configResources = []int8{int8(kmsg.ConfigResourceTypeTopic), int8(kmsg.ConfigResourceTypeBroker), int8(kmsg.ConfigResourceTypeBrokerLogger), resourceClientMetrics, resourceGroup}
 
 // listConfigResources answers ListConfigResources: what has configurations.
@@ -51,6 +52,8 @@ func (c *call) configured(kind kmsg.ConfigResourceType) (names []string) {
 		for _, info := range c.store.Topics() {
 			names = append(names, info.Name)
 		}
+	case resourceGroup:
+		names = slices.Sorted(maps.Keys(c.groupConfigs.present()))
 	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger:
 		for _, id := range c.brokerIDs() {
 			names = append(names, strconv.Itoa(int(id)))

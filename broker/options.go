@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/netip"
 	"slices"
@@ -33,12 +34,15 @@ type Options struct {
 
 	// Store has the options of the store that Start opens.
 	Store oncelog.Options
+	// LogLevel is the level of the handler of Store.Logger. Clients can change it, as that of the logger
+	// "root", and what they set is stored. nil: they cannot.
+	LogLevel *slog.LevelVar
 
 	// Cluster makes the broker one node of a cluster, with Cluster.Node as its id; nil: it is alone.
 	// Cluster.Store stays empty. All nodes should have the same options, and listeners with the
 	// same protection.
 	Cluster *cluster.Options
-	// Rack is where a node of a cluster stands. Consumers that name it as theirs read from this node.
+	// Rack is where the broker stands. In a cluster, consumers that name it as theirs read from this node.
 	Rack string
 
 	// AutoCreateTopics makes topics that clients name and that do not exist.
@@ -53,6 +57,9 @@ type Options struct {
 	// Topics has configurations of topics that do not set them, by Kafka's names, such as
 	// "retention.ms". The others have Kafka's defaults. See oncelog.TopicDefaults.
 	Topics map[string]string
+	// Declared topics are made if they are missing, before clients are served: at the start, and when
+	// the node begins to lead a cluster. One that exists stays as it is. One that cannot be made is logged.
+	Declared []DeclaredTopic
 	// KeepTopics refuses to delete topics, as delete.topic.enable=false does in Kafka.
 	KeepTopics bool
 
@@ -129,7 +136,7 @@ func (o Options) Validate() error {
 	case o.IdleMax < 0:
 		return bad("IdleMax is %v, want 0 (10 min) or more", o.IdleMax)
 	}
-	if err := cmp.Or(o.checkCluster(), o.checkKafka()); err != nil {
+	if err := cmp.Or(o.checkCluster(), o.checkKafka(), o.checkDeclared()); err != nil {
 		return err
 	}
 	for network, most := range o.ConnectionsOfHosts {

@@ -83,16 +83,21 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 	}
 	answers := a.answers
 	a.answers = a.answers[:0] // keeps those of the batches that are taken
+	codecs := compressions{store: c.store}
 	for len(list) > 0 {
-		// A compressed batch ends a call, so that the request is charged for one at a time.
+		// A batch that is or gets compressed ends a call, so that the request is charged for one at a time.
 		n := 1
-		for n < min(len(list), appendedTogether) && !isCompressed(list[n-1].Batch) {
+		for n < min(len(list), appendedTogether) && !isCompressed(list[n-1].Batch) && !codecs.changes(&list[n-1]) {
 			n++
 		}
-		held := c.claim.Held()
-		_ = c.store.AppendAll(c.ctx, list[:n], o) // each batch has its error
+		held, sent, taken := c.claim.Held(), list[n-1].Batch, n
+		if list[n-1].Err = c.recompress(&list[n-1], &codecs); list[n-1].Err != nil {
+			taken--
+		}
+		_ = c.store.AppendAll(c.ctx, list[:taken], o) // each batch has its error
 		// For the last batch first: it is decompressed again, in the memory that is charged.
 		bad := badRecords(list[n-1].Batch, list[n-1].Err)
+		list[n-1].Batch = sent
 		c.releaseTo(held)
 		for i := range n - 1 {
 			c.answerBatch(a, &list[i], answers[i], badRecords(list[i].Batch, list[i].Err), req.Version)

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/oncelog/oncelog"
@@ -25,6 +26,8 @@ type role struct {
 	term      int32    // in which it leads a cluster
 	identity  identity // of a follower
 
+	groupConfigs, levels storedConfigs
+
 	ending context.Context // ends with the role, or when the broker stops: long waits end then
 	finish context.CancelFunc
 	loader sync.WaitGroup
@@ -42,6 +45,9 @@ func (b *Broker) newRole(store *oncelog.Store) (r *role, err error) {
 	if r.access, err = newAccess(b.options.Access, store); err != nil {
 		return nil, err
 	}
+	if err := errors.Join(r.groupConfigs.load(store, groupConfigsProperty), r.levels.load(store, levelsProperty)); err != nil {
+		return nil, err
+	}
 	return r, nil
 }
 
@@ -57,6 +63,7 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 	if err := r.takeOver(ctx); err != nil {
 		return nil, err
 	}
+	r.declare(ctx)
 	r.ids.init(store.Transactions(), b.storedMax())
 	r.begin(ctx)
 	r.leads = true
@@ -75,7 +82,8 @@ func (r *role) begin(ctx context.Context) {
 	r.ending, r.finish = context.WithCancel(ctx)
 	release := context.AfterFunc(r.stopping, r.finish)
 	context.AfterFunc(r.ending, func() { release() })
-	r.groups = newCoordinator(r.Broker, r.store)
+	r.groups = newCoordinator(r.Broker, r.store, &r.groupConfigs)
+	r.applyLevel()
 }
 
 // isLeading reports whether the role leads, as far as the node knows.
