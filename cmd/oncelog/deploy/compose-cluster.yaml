@@ -19,6 +19,8 @@ x-environment: &environment
   KAFKA_ONCELOG_CLUSTER_PLAINTEXT: "true"
   KAFKA_LISTENERS: HOST://:9092,CONTAINERS://:19092
   KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,CONTAINERS:PLAINTEXT
+  # Made if they are missing: NAME[:PARTITIONS][:CONFIG=VALUE...]
+  KAFKA_ONCELOG_TOPICS: orders:3,customers:cleanup.policy=compact
 
 services:
   one:

@@ -18,6 +18,8 @@ services:
       KAFKA_LISTENERS: HOST://:9092,CONTAINERS://:19092
       KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9092,CONTAINERS://oncelog:19092
       KAFKA_LISTENER_SECURITY_PROTOCOL_MAP: HOST:PLAINTEXT,CONTAINERS:PLAINTEXT
+      # Made if they are missing: NAME[:PARTITIONS][:CONFIG=VALUE...]
+      KAFKA_ONCELOG_TOPICS: orders:3,customers:cleanup.policy=compact
     volumes:
       - data:/data
     stop_grace_period: 40s

@@ -26,7 +26,6 @@ func (s *serving) setCluster(p *settings.Properties) {
 		return
 	}
 	c := &cluster.Options{Peers: peersOf(list)}
-	s.options.Rack = p.Get("broker.rack").Text
 	s.setProtection(p, c)
 	if n, ok := p.Get("oncelog.cluster.copy.bytes.per.second").Number(64 << 10); ok {
 		c.CopyBytesPerSecond = n
@@ -54,7 +53,7 @@ func (s *serving) setCluster(p *settings.Properties) {
 	if p.Err() != nil { // the options are incomplete
 		return
 	}
-	if err := (broker.Options{Cluster: c, Rack: s.options.Rack}).Validate(); errors.Is(err, transport.ErrUnprotected) {
+	if err := (broker.Options{Cluster: c}).Validate(); errors.Is(err, transport.ErrUnprotected) {
 		list.Refuse("is not possible: %s, with --cluster-key", inProperties.Replace(err.Error()))
 	} else if err != nil {
 		list.Refuse("is not possible: %s", inProperties.Replace(err.Error()))

@@ -32,6 +32,9 @@ const serveExamples = `  oncelog serve --data /var/lib/oncelog
   # for the tests of an application that expects its topics
   oncelog serve --memory --listen 127.0.0.1:0 --create-topics
 
+  # with these topics from the start
+  oncelog serve --memory --topic orders:6 --topic users:cleanup.policy=compact
+
   # reachable from other machines, with the status page and metrics
   oncelog serve --data /var/lib/oncelog --listen :9092 \
       --advertise log1.example --admin localhost:9644

@@ -23,12 +23,14 @@ type property struct {
 func (s *serving) effective() []property {
 	const ms = time.Millisecond
 	o := &s.options
-	return slices.Concat(s.topicDefaults(), s.cleaner(), []property{
+	return slices.Concat(s.topicDefaults(), s.cleaner(), s.groups(), []property{
 		{"log.dir", s.setDir},
 		{"log.dirs", s.setDirs},
 		{"metadata.log.dir", s.setMetadataDir},
 		{"broker.id", s.setNode},
 		{"node.id", s.setNode},
+		{"broker.rack", s.setRack},
+		{"oncelog.topics", s.setTopics},
 		{"delete.topic.enable", func(v settings.Value) { o.KeepTopics = v.Choice("true", "false") == "false" }},
 		{"num.partitions", orDefault(number(1, &o.Partitions))},
 		{"auto.create.topics.enable", boolean(&o.AutoCreateTopics)},
@@ -38,16 +40,6 @@ func (s *serving) effective() []property {
 		{"transaction.max.timeout.ms", orDefault(duration(1, ms, &o.Store.Transactions.TimeoutMax))},
 		{"transactional.id.expiration.ms", orDefault(duration(1, ms, &o.Store.Transactions.Expiration))},
 		{"transaction.version", func(v settings.Value) { o.Store.Transactions.TV1 = v.Choice("1", "2") == "1" }},
-
-		{"group.initial.rebalance.delay.ms", duration(0, ms, &o.Groups.InitialDelay)},
-		{"group.max.size", orDefault(number(1, &o.Groups.MembersMax))},
-		{"group.min.session.timeout.ms", func(v settings.Value) {
-			duration(0, ms, &o.Groups.SessionMin)(v)
-			o.Groups.SessionMin = max(o.Groups.SessionMin, 1) // 0 would be the default
-		}},
-		{"group.max.session.timeout.ms", orDefault(duration(1, ms, &o.Groups.SessionMax))},
-		{"group.consumer.session.timeout.ms", orDefault(duration(1, ms, &o.Groups.Session))},
-		{"group.consumer.heartbeat.interval.ms", orDefault(duration(1, ms, &o.Groups.Heartbeat))},
 
 		{"socket.request.max.bytes", orDefault(number(1<<10, &o.RequestBytesMax))},
 		{"queued.max.request.bytes", orNoLimit(orDefault(number(1, &o.MemoryMax)))},
@@ -81,10 +73,31 @@ func (s *serving) effective() []property {
 		{"ssl.keystore.password", nil}, {"ssl.truststore.password", nil}, {"ssl.key.password", nil},
 		// setCluster reads these.
 		{"oncelog.cluster", nil}, {"oncelog.cluster.key", nil}, {"oncelog.cluster.ca", nil}, {"oncelog.cluster.plaintext", nil}, {"oncelog.cluster.listen", nil},
-		{"oncelog.cluster.copy.bytes.per.second", nil}, {"oncelog.cluster.free.bytes.min", nil}, {"broker.rack", nil},
+		{"oncelog.cluster.copy.bytes.per.second", nil}, {"oncelog.cluster.free.bytes.min", nil},
 		// setUsers reads these.
 		{"client.users", nil}, {"client.passwords", nil},
 	})
+}
+
+// groups returns the properties of consumer groups.
+func (s *serving) groups() []property {
+	const ms = time.Millisecond
+	o := &s.options
+	return []property{
+		{"group.initial.rebalance.delay.ms", duration(0, ms, &o.Groups.InitialDelay)},
+		{"group.max.size", orDefault(number(1, &o.Groups.MembersMax))},
+		{"group.min.session.timeout.ms", func(v settings.Value) {
+			duration(0, ms, &o.Groups.SessionMin)(v)
+			o.Groups.SessionMin = max(o.Groups.SessionMin, 1) // 0 would be the default
+		}},
+		{"group.max.session.timeout.ms", orDefault(duration(1, ms, &o.Groups.SessionMax))},
+		{"group.consumer.session.timeout.ms", orDefault(duration(1, ms, &o.Groups.Session))},
+		{"group.consumer.heartbeat.interval.ms", orDefault(duration(1, ms, &o.Groups.Heartbeat))},
+		{"group.consumer.min.session.timeout.ms", orDefault(duration(1, ms, &o.Groups.OwnSessionMin))},
+		{"group.consumer.max.session.timeout.ms", orDefault(duration(1, ms, &o.Groups.OwnSessionMax))},
+		{"group.consumer.min.heartbeat.interval.ms", orDefault(duration(1, ms, &o.Groups.OwnHeartbeatMin))},
+		{"group.consumer.max.heartbeat.interval.ms", orDefault(duration(1, ms, &o.Groups.OwnHeartbeatMax))},
+	}
 }
 
 // topicDefaults returns the properties for the configurations of topics that do not set them.
@@ -278,6 +291,12 @@ func (s *serving) setNode(v settings.Value) {
 		if id := new(int(min(n, math.MaxInt32))); check(broker.Options{NodeID: id}, v) {
 			s.options.NodeID = id
 		}
+	}
+}
+
+func (s *serving) setRack(v settings.Value) {
+	if check(broker.Options{Rack: v.Text}, v) {
+		s.options.Rack = v.Text
 	}
 }
 

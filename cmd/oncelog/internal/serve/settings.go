@@ -18,7 +18,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// flagProperties are the properties that flags set, besides --listen, which setListeners reads.
+// flagProperties are the properties that flags set, besides those that may be repeated.
 var flagProperties = map[string]string{
 	"data": "log.dirs", "advertise": "advertised.listeners", "durability": "oncelog.durability",
 	"create-topics": "auto.create.topics.enable", "partitions": "num.partitions",
@@ -29,8 +29,8 @@ var flagProperties = map[string]string{
 
 // commandLine has the flags that are not simply properties.
 type commandLine struct {
-	config string
-	listen []string
+	config         string
+	listen, topics []string
 	// These count where the configuration says nothing. They are for images and units.
 	defaultConfig, defaultData, defaultListen, defaultAdmin string
 }
@@ -54,6 +54,9 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 			p.Set(name, f.Value.String(), settings.FromFlag, "--"+f.Name)
 		}
 	})
+	if list := strings.Join(line.topics, ","); list != "" {
+		p.Set("oncelog.topics", list, settings.FromFlag, "--topic")
+	}
 	if p.Get("oncelog.admin.address").Source == settings.Absent {
 		p.Set("oncelog.admin.address", line.defaultAdmin, settings.FromDefault, "--default-admin")
 	}
@@ -188,6 +191,10 @@ func (s *serving) checkTogether(p *settings.Properties) {
 		p.Get("group.min.session.timeout.ms"), p.Get("group.max.session.timeout.ms"))
 	check(broker.Options{Groups: broker.GroupOptions{Session: g.Session, Heartbeat: g.Heartbeat}},
 		p.Get("group.consumer.heartbeat.interval.ms"), p.Get("group.consumer.session.timeout.ms"))
+	check(broker.Options{Groups: broker.GroupOptions{OwnSessionMin: g.OwnSessionMin, OwnSessionMax: g.OwnSessionMax}},
+		p.Get("group.consumer.min.session.timeout.ms"), p.Get("group.consumer.max.session.timeout.ms"))
+	check(broker.Options{Groups: broker.GroupOptions{OwnHeartbeatMin: g.OwnHeartbeatMin, OwnHeartbeatMax: g.OwnHeartbeatMax}},
+		p.Get("group.consumer.min.heartbeat.interval.ms"), p.Get("group.consumer.max.heartbeat.interval.ms"))
 	if !o.Access.Enforce && (len(o.Access.SuperUsers) > 0 || p.Get("allow.everyone.if.no.acl.found").Text != "") {
 		p.Warn("every user may do everything: super.users and allow.everyone.if.no.acl.found need authorizer.class.name")
 	}

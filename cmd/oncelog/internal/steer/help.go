@@ -129,7 +129,10 @@ const configSetExamples = `  oncelog config set retention.ms=86400000 --server l
 
   # for all topics that do not set their own
   oncelog config set log.retention.ms=604800000 --server localhost:9092 \
-      --defaults`
+      --defaults
+
+  # more lines in the log of broker 1
+  oncelog config set root=DEBUG --server localhost:9092 --logger 1`
 
 const configUnsetHelp = `Return configurations to their defaults: all of them, or none.`
 
