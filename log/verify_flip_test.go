@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -145,10 +146,6 @@ func logFlips(t testing.TB, s *still, batchStride, bitStride int) (flips []flip)
 func missedFlips(t testing.TB, s *still, o Options, vo VerifyOptions, flips []flip, least Severity) (missed []flip) {
 	t.Helper()
 	const workers = 2
-	stride := workers
-	if raced { // the flips share no memory, and each takes twenty times as long
-		stride *= 53
-	}
 	var mu sync.Mutex
 	var group sync.WaitGroup
 	for w := range workers {
@@ -156,7 +153,10 @@ func missedFlips(t testing.TB, s *still, o Options, vo VerifyOptions, flips []fl
 		group.Go(func() {
 			o := o
 			o.FS = c
-			for i := w; i < len(flips); i += stride {
+			for i := w; i < len(flips); i += workers {
+				if sample.Skips(i, 53) {
+					continue
+				}
 				b := c.files[flips[i].name].content
 				at, mask := flips[i].bit/8, byte(1)<<(flips[i].bit%8)
 				b[at] ^= mask

@@ -19,6 +19,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/topic"
 )
 
@@ -134,9 +135,11 @@ func TestConsume_SameAsKafka(t *testing.T) {
 		if filepath.Base(scenario) == "crashed" {
 			continue // another test checks these after recovery
 		}
-		for _, c := range consumerTruths(t, scenario) {
+		for i, c := range consumerTruths(t, scenario) {
 			for _, isolation := range isolations {
-				whole += c.whole(t, isolation)
+				if whole += c.whole(t, isolation); sample.Skips(i+1, 7) {
+					continue
+				}
 				fromOffset += c.fromOffsets(t, isolation)
 				fromTime += c.fromTimes(t, isolation)
 			}

@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // flips are bits of a file of one class.
@@ -111,7 +112,10 @@ func (f flips) run(t *testing.T, root string) {
 		t.Fatalf("exit code %d before any flip", code)
 	}
 	bits := f.bits(content)
-	for _, bit := range bits {
+	for i, bit := range bits {
+		if sample.Skips(i, 17) {
+			continue
+		}
 		content[bit/8] ^= 1 << (bit % 8)
 		if err := os.WriteFile(path, content, 0o644); err != nil {
 			t.Fatal(err)

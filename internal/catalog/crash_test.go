@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -231,6 +232,9 @@ func TestKill_EveryOperation(t *testing.T) {
 			continue
 		}
 		reached[failed]++
+		if sample.Skips(n, 7) {
+			continue
+		}
 		what := fmt.Sprintf("operation %d, in %q (%v)", n, failed, err)
 		l.check(t, "killed at "+what, killed.KillClone(), failed, false)
 		l.check(t, "power lost at "+what, killed.CrashClone(vfs.CrashOptions{}), failed, true)

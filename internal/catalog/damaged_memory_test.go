@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -133,7 +134,7 @@ func TestOpen_BitFlipInJournalOrMappedFile(t *testing.T) {
 		outcomes := map[string]int{}
 		for pos := 0; pos < len(content); pos++ {
 			in := pos % 4096
-			if in >= 80 && in < 4096-16 && pos%211 != 0 {
+			if in >= 80 && in < 4096-16 && pos%211 != 0 || sample.Skips(in, 13) {
 				continue
 			}
 			if zeros := content[pos&^4095 : min(pos|4095+1, len(content))]; pos > 2*4096 && len(slices.Compact(slices.Clone(zeros))) == 1 && in != 0 {

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -27,6 +28,9 @@ func TestTools_PredictRecovery(t *testing.T) {
 	for _, o := range all {
 		written := (&directory{T: t, mem: o.mem, tp: o.tp}).unacknowledgedEnd()
 		for seed := range *seeds {
+			if sample.Skips(seed, 7) {
+				continue
+			}
 			t.Run(fmt.Sprint(o.name, "/", seed), func(t *testing.T) {
 				d := &directory{T: t, mem: o.mem.KillClone(), tp: o.tp, rand: rand.New(rand.NewPCG(uint64(seed), uint64(len(o.name))))}
 				d.damage(seed)

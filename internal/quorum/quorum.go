@@ -48,7 +48,7 @@ type Role interface {
 	// Admit returns why the log may not append a batch of its own, or nil. Data is refused on
 	// full devices, and what ends transactions is not. It takes no lock.
 	Admit(data bool) error
-	// Backlog counts a large batch for which nobody waits, and reports whether too many bytes of such
+	// Backlog counts a large batch for which no caller waits, and reports whether too many bytes of such
 	// batches are not committed yet.
 	Backlog(size int) bool
 	// RaiseStart commits a new log start, and then calls raise to apply it.

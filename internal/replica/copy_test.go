@@ -159,7 +159,7 @@ func (n *node) truncate(name string, size int64) {
 
 func (n *node) remove(name string) { check(n.mem.Remove(dirName + "/" + name)) }
 
-// A node with damage knows it also after a restart, gives it to nobody, and is healed.
+// A node with damage knows it also after a restart, gives it to no other node, and is healed.
 func TestHeal(t *testing.T) {
 	for name, harm := range map[string]func(n *node){
 		"flipped bit":      func(n *node) { n.flip(firstSegment, 5000) },
@@ -229,7 +229,7 @@ func TestVerify_Weekly(t *testing.T) {
 	})
 }
 
-// Two nodes have damage in different partitions, and nobody else is there.
+// Two nodes have damage in different partitions, and no other node is there.
 func TestHeal_EachOther(t *testing.T) {
 	run(t, 2, func(c *cluster) {
 		s, _ := c.leadWithTopic()

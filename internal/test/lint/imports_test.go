@@ -22,6 +22,7 @@ var allowedImports = map[string][]string{
 	"internal/bufpool":        {},
 	"internal/ctxlock":        {},
 	"internal/wire":           {},
+	"internal/test/sample":    {},
 	"internal/eventlog":       {"internal/text", "log/storage"},
 	"internal/text":           {},
 	"internal/test/lint":      {},
@@ -111,6 +112,7 @@ var allowedImports = map[string][]string{
 var (
 	libraryModules = []string{
 		"golang.org/x/sys/unix",
+		"golang.org/x/sys/windows",
 		"github.com/cespare/xxhash/v2",
 		"github.com/klauspost/compress",
 		"github.com/pierrec/lz4/v4",

@@ -89,7 +89,7 @@ func memberRefusal(fsys vfs.FS, dir string, writes bool) error {
 	if err := datadir.RefuseMember(fsys, dir, nil, writes); errors.Is(err, datadir.ErrMember) {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
-	return nil // whoever reads the directory reports what else is wrong with it
+	return nil // the reader of the directory reports what else is wrong with it
 }
 
 // IsLogDirectory reports whether a directory with the name of a partition is a log directory.
