@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"log/slog"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -20,7 +21,7 @@ func TestCoordinator_DroppedGroup(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer store.Close(context.Background())
-		c := newCoordinator(&Broker{running: t.Context(), groupMemory: memory.NewAccount(2 << 20).Share(1 << 20)}, store, new(storedConfigs))
+		c := newCoordinator(&Broker{logger: slog.New(slog.DiscardHandler), running: t.Context(), groupMemory: memory.NewAccount(2 << 20).Share(1 << 20)}, store, new(storedConfigs))
 		defer c.close()
 		go c.keepLoaded(t.Context())
 		synctest.Wait()
