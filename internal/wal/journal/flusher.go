@@ -276,7 +276,7 @@ func (j *Journal) write(run []entry, size int64) error {
 	if j.filler != nil && j.filler.wait(j.pos+padded(size)) {
 		j.filler = nil
 	}
-	err := j.writer.begin(&h)
+	err := j.writer.begin(&h, j.filler == nil)
 	for i := 0; i < len(run) && err == nil; i++ {
 		err = j.writer.frame(&run[i].frame)
 	}

@@ -89,7 +89,7 @@ func (r *rescuer) next(frames []RescueFrame) (int, error) {
 	}
 	h := r.run
 	h.size, h.frames = size, uint32(n)
-	if err := r.writer.begin(&h); err != nil {
+	if err := r.writer.begin(&h, true); err != nil {
 		return 0, err
 	}
 	for i := range frames[:n] {

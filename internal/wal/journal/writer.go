@@ -48,8 +48,10 @@ func newRunWriter(file vfs.File) *runWriter {
 }
 
 // begin starts a run at the position in its header.
-func (w *runWriter) begin(h *runHeader) error {
-	w.pos, w.whole = h.pos, w.direct != nil && padded(h.size) <= gatherBufferBytes
+// alone is set if no other goroutine writes the file. A page of the cache can be large enough for the
+// bytes of both, and one that is dirty during a direct write keeps the old bytes, and fails the sync.
+func (w *runWriter) begin(h *runHeader, alone bool) error {
+	w.pos, w.whole = h.pos, alone && w.direct != nil && padded(h.size) <= gatherBufferBytes
 	w.hash.Reset()
 	w.vectors, w.buffer, w.open = w.vectors[:0], w.buffer[:0], 0 // the last run may not have been finished
 	b, err := w.room(runHeaderBytes)
