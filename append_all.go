@@ -42,7 +42,9 @@ func (s *Store) AppendAll(ctx context.Context, list []Submission, o AppendOption
 		}
 		switch b := rest[0].Batch; {
 		case failed[tp]:
-			err = ErrSkipped
+			if err = ErrSkipped; l != nil {
+				log.Hold(l, owner.Store()).Skip(b)
+			}
 		case err != nil:
 		case isTransactional(b):
 			lo.Guard, err = s.enlist(ctx, l, tp, b.Producer(), b.BaseSequence(), &o)

@@ -97,6 +97,18 @@ func (h held) submitGroup(ctx context.Context, list []Submission, group []reques
 	return done + 1
 }
 
+// Skip records that a batch was left out and will be sent again, so that a later one of a producer
+// that the log does not know yet cannot overtake it.
+func (h held) Skip(b batch.Batch) {
+	if len(b) < batch.HeaderSize {
+		return
+	}
+	l, header := h.log, b.Header()
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	l.refusedLocked(&header, l.coarse())
+}
+
 // Acknowledge ends the append of a batch that Submit has published, as Append does, and sets s.Err
 // if that fails. Then it returns the log of the batch, which need not be that of h.
 func (held) Acknowledge(ctx context.Context, s *Submission, o *AppendOptions) (failed *Log) {

@@ -182,3 +182,23 @@ func TestAppend_DraftsAndListsAllocateNothing(t *testing.T) {
 		t.Errorf("%g allocations", n)
 	}
 }
+
+// A log takes any sequence from a producer that it does not know. After a later batch, the skipped one
+// could never be stored.
+func TestAppendAll_SkippedBatchIsNotOvertaken(t *testing.T) {
+	s := newStore(t, 1, oncelog.Options{})
+	producer, err := s.Transactions().NewProducerID(t.Context())
+	succeed(t, err)
+	numbered := func(sequence int32) batch.Batch {
+		return recordsOf(batch.BuilderOptions{Producer: producer, BaseSequence: sequence, LeaderEpoch: batch.None}, "v")
+	}
+	list := []oncelog.Submission{{Partition: partition(0)}, {Partition: partition(0), Batch: numbered(0)}}
+	if _ = s.AppendAll(t.Context(), list, oncelog.AppendOptions{}); !errors.Is(list[1].Err, oncelog.ErrSkipped) {
+		t.Fatal(list[1].Err)
+	}
+	if _, err := s.Append(t.Context(), partition(0), numbered(1), oncelog.AppendOptions{}); !errors.Is(err, oncelog.ErrOutOfOrder) {
+		t.Errorf("the later batch: %v", err)
+	}
+	list[0].Batch, list[1].Batch = numbered(0), numbered(1)
+	succeed(t, s.AppendAll(t.Context(), list, oncelog.AppendOptions{}))
+}
