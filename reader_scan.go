@@ -5,7 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/log"
 )
 
 // scanBytes is what Scan reads of a partition at once. The bytes are still in the cache of the
@@ -62,7 +63,7 @@ func (r *Reader) scanResults(ctx context.Context, results []FetchResult, each fu
 // scanResult calls each for the records of one result. It sets done to the position after each
 // record for which that has succeeded.
 func (r *Reader) scanResult(ctx context.Context, s *source, f *Fetched, done *int64, each func(*Record) error) error {
-	witness, drops, ended := vfs.WitnessOf(f.Bytes()), r.drops, ctx.Done()
+	logs, drops, ended := log.Hold(nil, owner.Store()), r.drops, ctx.Done()
 	record := &r.record
 	record.TopicPartition = s.TopicPartition
 	for s.view.Reset(f); s.view.Next(); *done = s.view.Position {
@@ -77,7 +78,7 @@ func (r *Reader) scanResult(ctx context.Context, s *source, f *Fetched, done *in
 		if drops != r.drops {
 			return errMoved
 		}
-		if err := witness.Check(); err != nil {
+		if err := logs.Intact(f); err != nil {
 			return err
 		}
 	}

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog"
 )
 
 // readBytes is read at once.
@@ -112,7 +114,7 @@ func (c *conn) logEnd(err error) {
 	switch {
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		c.logClosed(errIdle)
-	case errors.Is(err, syscall.EFAULT):
+	case errors.Is(err, syscall.EFAULT), errors.Is(err, oncelog.ErrFault):
 		c.logClosed(errRecordsGone)
 	case refusesRequest(err):
 		c.logClosed(err)
@@ -127,7 +129,7 @@ func refusesRequest(err error) bool {
 // Reasons for which the broker ends a connection.
 var (
 	errIdle        = errors.New("broker: the client has sent or received nothing for too long")
-	errRecordsGone = errors.New("broker: a segment was cut or its device failed while its records were sent; the next Fetch names the cause")
+	errRecordsGone = errors.New("broker: a segment was cut, its device failed or the node changed its role while records were sent; the client can fetch them again")
 	errHangUp      = errors.New("broker: a request is refused")
 	errLastOne     = errors.New("broker: the response was the last one") // its handler has logged why
 	errElsewhere   = errors.New("broker: this node does not serve clients now")

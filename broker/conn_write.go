@@ -48,7 +48,9 @@ func (c *conn) write(q *call) error {
 	defer pool.Put(out)
 	if isFetch {
 		var frame net.Buffers
-		frame, out.B = records.encode(out.B, h)
+		if frame, out.B = records.encode(out.B, h); c.broker.cluster != nil && records.recordBytes() > copiedMax {
+			return c.writeIntact(frame, records)
+		}
 		return c.writeAll(frame)
 	}
 	out.B = appendResponse(out.B, h, resp)
@@ -71,6 +73,23 @@ func (r *responseBuffers) get(size int) (*bytebufferpool.ByteBuffer, *bytebuffer
 		b.B = make([]byte, 0, size)
 	}
 	return b, pool
+}
+
+// writeIntact writes a response to Fetch, but its last byte only if the records were intact while the
+// kernel copied them. A node that opens its store again cuts the segments and writes them anew.
+func (c *conn) writeIntact(frame net.Buffers, r *fetchResponse) error {
+	size := 0
+	for _, b := range frame {
+		size += len(b)
+	}
+	frame, rest := cutBuffers(frame, size-1)
+	if err := c.writeAll(frame); err != nil {
+		return err
+	}
+	if err := r.intact(); err != nil {
+		return err
+	}
+	return c.writeAll(rest)
 }
 
 // writeAll writes a frame. No responses may be gathered.

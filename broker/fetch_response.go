@@ -35,6 +35,16 @@ func (r *fetchResponse) recordBytes() (total int) {
 	return total
 }
 
+// intact returns oncelog.ErrFault if mapped records may have changed since they were read.
+func (r *fetchResponse) intact() error {
+	for i := range r.results {
+		if err := r.results[i].View(func() error { return nil }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // partitionBytes is more than the fields of a partition take in a response.
 const partitionBytes = 64
 

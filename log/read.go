@@ -108,6 +108,9 @@ func (l *Log) read(offset int64, o ReadOptions) (*Fetched, error) {
 		f.Close()
 		return nil, err
 	}
+	if f.window != nil && l.o.role != nil {
+		f.member = &l.life
+	}
 	l.metrics.reads.Add(1)
 	l.metrics.readBytes.Add(int64(len(f.bytes)))
 	return f, nil

@@ -17,14 +17,29 @@ type inPlace struct {
 	window  *segment.Window // nil: the bytes are in the buffer of the result
 	witness vfs.Witness
 	viewing bool // a call of View is running
+	// member is the life of the log, if that belongs to a cluster. The next one in its directory cuts
+	// the file at the recovery point and writes it again, which no witness would notice.
+	member *lifecycle
 }
+
+// check returns ErrFault unless the bytes were intact until now. Call it under vfs.ExpectFault.
+func (p *inPlace) check() error {
+	if p.member != nil && p.member.is(stageClosed) {
+		return ErrFault
+	}
+	return p.witness.Check()
+}
+
+// Intact returns ErrFault if the bytes of f have changed. Call it in a function of f.View.
+func (held) Intact(f *Fetched) error { return f.check() }
 
 // View calls use, in which Bytes and Batches return the batches of a read with InPlace without a
 // copy. It returns the error of use.
 //
 // Those bytes are the file itself. They are read-only, and only the goroutine of use may read them,
 // until use returns. If the file is cut or its device fails meanwhile, use is ended as by a panic
-// and View returns ErrFault. Then discard what use has made of the bytes.
+// and View returns ErrFault. So it does in a cluster once the store is closed. Then discard what use
+// has made of the bytes.
 func (f *Fetched) View(use func() error) error {
 	if f == nil || f.window == nil {
 		return use()
@@ -38,7 +53,7 @@ func (f *Fetched) View(use func() error) error {
 		}
 		was.window.Release()
 	}()
-	err := guard(f.bytes, was.witness, use)
+	err := was.guard(f.bytes, use)
 	if errors.Is(err, ErrFault) {
 		return fmt.Errorf("read %s in place from offset %d: %w; read again", was.window.Path(), from, err)
 	}
@@ -46,13 +61,13 @@ func (f *Fetched) View(use func() error) error {
 }
 
 // guard calls use, and returns ErrFault if the mapped bytes b are not readable all the time.
-func guard(b []byte, witness vfs.Witness, use func() error) (err error) {
+func (p *inPlace) guard(b []byte, use func() error) (err error) {
 	defer vfs.CatchFaultIn(vfs.ExpectFault(), b, &err)
-	if err := witness.Check(); err != nil {
+	if err := p.check(); err != nil {
 		return err
 	}
 	err = use()
-	if cut := witness.Check(); cut != nil {
+	if cut := p.check(); cut != nil {
 		return cut
 	}
 	return err
@@ -62,7 +77,7 @@ func guard(b []byte, witness vfs.Witness, use func() error) (err error) {
 // empty, so that the next read begins with them again.
 func (f *Fetched) detach() {
 	mapped, copied := f.bytes, f.grow(len(f.bytes))
-	err := guard(mapped, f.witness, func() error {
+	err := f.guard(mapped, func() error {
 		copy(copied, mapped)
 		return nil
 	})
