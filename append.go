@@ -119,7 +119,8 @@ func (s *Store) appendTo(ctx context.Context, a *Appended, l *log.Log, b batch.B
 // An uncompressed batch is encoded directly in the write buffer, so keys and values are copied
 // once, and nothing is checked twice. d is neither modified nor kept.
 //
-// Errors: those of Append, and of batch.Builder.Finish.
+// Errors: those of Append, and of batch.Builder.Finish; ErrFault if d has bytes that were read in
+// place, and their file has failed. Nothing is stored then.
 func (p *Partition) AppendDraft(ctx context.Context, d *batch.Draft, o AppendOptions) (a Appended, err error) {
 	l, err := p.appendable()
 	if err == nil {

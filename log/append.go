@@ -3,6 +3,7 @@ package log
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
@@ -252,6 +253,9 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 		err = l.applyLocked(&r.header, r.markerOrNil(), data, r.now)
 	}
 	if err != nil {
+		if d != nil && errors.Is(err, ErrFault) {
+			return fmt.Errorf("append to %s: read the records of the draft: %w", l.o.Partition, err)
+		}
 		if passing(err) {
 			return err // a part of it may be in the file, after the published bytes
 		}

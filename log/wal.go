@@ -105,15 +105,18 @@ func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 // the segment file.
 func (l *Log) storeLocked(at wal.Target, h *batch.Header, b batch.Batch, d *batch.Draft) ([]byte, error) {
 	if at == wal.TargetBuffer {
-		// After an error the mapped file has no block for it; the segment has.
-		if data, err := l.active.Buffer().Put(h, b, d, l.active.Size()); err == nil {
-			return data, nil
+		// After an error the mapped file has no block for it; the segment has. The journal's buffer is
+		// not mapped: there the bytes of the caller have failed.
+		if data, err := l.active.Buffer().Put(h, b, d, l.active.Size()); err == nil || l.journal() != nil {
+			return data, err
 		}
 	}
 	if d != nil {
 		scratch := bufpool.Get(h.Size)
-		d.Encode(scratch.B, h)
-		err := l.writeLocked(at, scratch.B, nil)
+		err := encode(d, scratch.B, h)
+		if err == nil {
+			err = l.writeLocked(at, scratch.B, nil)
+		}
 		bufpool.Put(scratch)
 		return nil, err
 	}
@@ -125,6 +128,14 @@ func (l *Log) storeLocked(at wal.Target, h *batch.Header, b batch.Batch, d *batc
 	}
 	head.Stamp(h.BaseOffset, h.LeaderEpoch)
 	return nil, l.writeLocked(at, head, records)
+}
+
+// encode is d.Encode. Keys and values may be mapped, as those of Scan are, and their fault must not
+// end the append while it holds the lock.
+func encode(d *batch.Draft, dst []byte, h *batch.Header) (err error) {
+	defer vfs.CatchFault(vfs.ExpectFault(), &err)
+	d.Encode(dst, h)
+	return nil
 }
 
 // writeLocked writes batches, given in two parts, into the segment file behind the published bytes.
