@@ -206,6 +206,12 @@ func (l *accumulator) publish(ctx context.Context) error {
 	if l.open == nil {
 		return nil
 	}
+	if l.open.count == 0 { // its first record was mapped, and has faulted
+		expect := l.expect
+		l.close()
+		l.expect = expect
+		return nil
+	}
 	if l.bytes == nil {
 		l.size = l.builder.Len()
 		b, err := l.builder.Finish()

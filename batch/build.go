@@ -76,7 +76,6 @@ func (w *Builder) Add(timestamp int64, key, value []byte, headers ...RecordHeade
 	if w.count == 0 {
 		w.baseTimestamp = timestamp
 	}
-	w.maxTimestamp = max(w.maxTimestamp, timestamp)
 	to := &w.dst
 	if w.options.Codec != CodecNone {
 		to = &w.records.B
@@ -87,10 +86,11 @@ func (w *Builder) Add(timestamp int64, key, value []byte, headers ...RecordHeade
 		w.add(to, &DraftRecord{timestamp, key, value, headers})
 		return
 	}
+	b := (*to)[pos : pos+size]
+	copy(b[putBrief(b, delta, w.count, key, lengthOf(value)):], value)
+	// The record counts only now: mapped bytes may have faulted, and the Builder may be used again.
 	*to = (*to)[:pos+size]
-	b, index := (*to)[pos:], w.count
-	w.count++
-	copy(b[putBrief(b, delta, index, key, lengthOf(value)):], value)
+	w.count, w.maxTimestamp = w.count+1, max(w.maxTimestamp, timestamp)
 }
 
 // add is Add for any record.
@@ -110,7 +110,7 @@ func (w *Builder) add(to *[]byte, r *DraftRecord) {
 	pos = putStart(b, pos, size, r.Timestamp-w.baseTimestamp, w.count, r.Key, r.Value)
 	putHeaders(b, pos+copy(b[pos:], r.Value), r.Headers)
 	*to = b
-	w.count++
+	w.count, w.maxTimestamp = w.count+1, max(w.maxTimestamp, r.Timestamp)
 }
 
 // Count returns the number of records added.
