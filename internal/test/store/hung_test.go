@@ -84,6 +84,19 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Store.Append": func(ctx context.Context, b *hungBed) {
 		_, _ = b.store.Append(ctx, b.at, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{})
 	},
+	"Store.AppendAll": func(ctx context.Context, b *hungBed) {
+		one := oncelog.Submission{Partition: b.at, Batch: recordsOf(batch.Plain, "x")}
+		_ = b.store.AppendAll(ctx, []oncelog.Submission{one, one}, oncelog.AppendOptions{})
+	},
+	"Partition.AppendDraft": func(ctx context.Context, b *hungBed) {
+		if p, err := b.store.Find(b.at); err == nil {
+			_, _ = p.AppendDraft(ctx, &batch.Draft{BuilderOptions: batch.Plain, Records: []batch.DraftRecord{{}}}, oncelog.AppendOptions{})
+		}
+	},
+	"Store.Compact": func(ctx context.Context, b *hungBed) {
+		_ = b.store.AlterTopic(ctx, "a", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact})
+		_, _ = b.store.Compact(ctx, b.at, oncelog.CompactOptions{Active: true})
+	},
 	"Store.Await": func(ctx context.Context, b *hungBed) {
 		a, _ := b.store.Append(ctx, b.at, recordsOf(batch.Plain, "x"), oncelog.AppendOptions{NoWait: true})
 		b.store.Await(ctx, []oncelog.Position{{TopicPartition: b.at, End: a.LastOffset + 1}}, oncelog.DurabilityFsync)

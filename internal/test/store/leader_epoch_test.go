@@ -97,6 +97,7 @@ func TestLeaderEpoch_RisesWithEachPowerLossOnly(t *testing.T) {
 	mustAppend(t, m.Store, partition(0), "a", "b")
 	m.kill()
 	m.want(0, 0, 0)
+	m.must(m.Sync(t.Context())) // the opening syncs behind
 	for epoch := int64(1); epoch <= 3; epoch++ {
 		mustAppend(t, m.Store, partition(0), "lost")
 		m.losePower()
