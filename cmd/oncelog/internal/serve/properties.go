@@ -162,8 +162,6 @@ var ineffective = []property{
 	{"principal.builder.class", only("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")},
 	{"sasl.server.callback.handler.class", only("org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler")},
 	{"ssl.engine.factory.class", only("org.apache.kafka.common.security.ssl.DefaultSslEngineFactory")},
-	// The cleaner sizes its buffers and fills its map by itself.
-	{"log.cleaner.io.buffer.size", only("524288")}, {"log.cleaner.io.buffer.load.factor", only("0.9")},
 
 	// These concern connections between brokers, Java's implementation, stores that are not read, or
 	// mechanisms and tokens that cannot be enabled.

@@ -185,6 +185,7 @@ func check(o broker.Options, from ...settings.Value) bool {
 // checkTogether records the problems that only the broker knows, most of them between two values.
 func (s *serving) checkTogether(p *settings.Properties) {
 	o, g := &s.options, &s.options.Groups
+	s.checkLags(p)
 	check(broker.Options{VirtualBrokers: o.VirtualBrokers}, p.Get("oncelog.virtual.brokers"))
 	check(broker.Options{RequestBytesMax: o.RequestBytesMax, MemoryMax: o.MemoryMax}, p.Get("socket.request.max.bytes"), p.Get("queued.max.request.bytes"))
 	check(broker.Options{Groups: broker.GroupOptions{SessionMin: g.SessionMin, SessionMax: g.SessionMax}},
