@@ -32,6 +32,7 @@ type Listing struct {
 	Orphans   []SegmentFiles // ascending: index files without a .log, which Apply removes
 
 	dir        string
+	swapping   bool        // there is a .cleaned or a .swap
 	unfinished []string    // names to remove first, while another name (a .cleaned, a directory) still shows that they must be removed
 	removed    []string    // names to remove then
 	renamed    [][2]string // names to rename last, in order
@@ -96,6 +97,7 @@ func ListEntries(fsys vfs.FS, dir string, entries []fs.DirEntry) (*Listing, erro
 			swaps[plain] = e.Name()
 		}
 	}
+	l.swapping = len(swaps) > 0 || cleanedMin < math.MaxInt64
 	if err := l.applySwaps(fsys, swaps, cleanedMin); err != nil {
 		return nil, err
 	}
@@ -229,10 +231,16 @@ var errIsDirectory = errors.New("is a directory where a segment file should be")
 // are durably removed before the first rename, so that no old segment reappears beside
 // its replacement. Each rename is durable before the next, and a .log comes before its
 // indexes and before later segments. Otherwise a file that was renamed before a .log
-// would count as replaced by that one.
+// would count as replaced by that one. The names that decide on a swap are synced first: a
+// process that was killed may have left them in the page cache only.
 func (l *Listing) Apply(fsys vfs.FS) error {
 	if !l.Pending() {
 		return nil
+	}
+	if l.swapping {
+		if err := fsys.SyncDir(l.dir); err != nil {
+			return err
+		}
 	}
 	for _, names := range [][]string{l.unfinished, l.removed} {
 		if err := l.remove(fsys, names); err != nil {

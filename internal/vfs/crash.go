@@ -2,6 +2,7 @@ package vfs
 
 import (
 	"encoding/binary"
+	"maps"
 
 	"github.com/oncelog/oncelog/internal/invariant"
 	"github.com/oncelog/oncelog/log/storage"
@@ -41,6 +42,29 @@ func (m *Mem) CrashClone(o CrashOptions) *Mem {
 	// Derived and not random, so that simulations are reproducible.
 	binary.BigEndian.PutUint64(c.place.Boot[:], binary.BigEndian.Uint64(c.place.Boot[:])+1)
 	return c
+}
+
+// CrashClones returns every state that a power loss can leave of the names in one directory: one for
+// each subset of its unsynced changes, so 2ⁿ for n of them. All else that was not synced is lost. m
+// must not be used meanwhile.
+func CrashClones(m *Mem, dir string) ([]*Mem, error) {
+	n, err := m.find("crash", dir)
+	if err != nil {
+		return nil, err
+	}
+	disk, changes := n.dir.disk, n.dir.changes
+	defer func() { n.dir.disk, n.dir.changes = disk, changes }()
+	clones := make([]*Mem, 1<<len(changes))
+	for kept := range clones {
+		n.dir.disk, n.dir.changes = maps.Clone(disk), nil
+		for i, c := range changes {
+			if kept&(1<<i) != 0 && c.possible(n.dir.disk) {
+				c.apply(n.dir.disk)
+			}
+		}
+		clones[kept] = m.CrashClone(CrashOptions{KeepUnsynced: KeepNone})
+	}
+	return clones, nil
 }
 
 // KillClone returns the file system as it would be after the end of the process: it has
