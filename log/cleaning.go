@@ -161,7 +161,11 @@ func (c cleaning) anchor(end int64) ([]producerstate.Info, error) {
 }
 
 func (c cleaning) Aborted(from, upper int64) ([]index.AbortedTxn, error) {
-	return c.log.Aborted(from, upper)
+	found, err := c.log.Aborted(from, upper)
+	if err == nil && c.log.view.Load().find(from) < 0 { // the indexes went with their segments
+		return nil, segment.ErrGone
+	}
+	return found, err
 }
 
 func (c cleaning) CheckGap(from int64, s *segment.Segment) error {
