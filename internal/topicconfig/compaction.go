@@ -60,6 +60,7 @@ func Compaction(t *Topic, defaults Config) (c Config, known bool) {
 	s := Of(t)
 	r, recorded := readRecord(&t.Config)
 	if c = defaults; recorded {
+		r.Settings = s // without what a program has set back to its default
 		c = r.effect()
 	}
 	for _, f := range compactionFields {

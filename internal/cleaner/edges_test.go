@@ -1,0 +1,193 @@
+package cleaner_test
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+)
+
+// TestCompact_DeletedWhileMapped: the index of a segment goes with it, which is no damage.
+func TestCompact_DeletedWhileMapped(t *testing.T) {
+	r := newRig(t, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact | oncelog.CleanupDelete}, direct)
+	r.write(plain, "a="+strings.Repeat("x", 600_000))
+	r.write(plain, "a="+strings.Repeat("y", 600_000)) // progress is reported after it
+	r.write(transactional, "b=aborted")
+	r.end(transactional, false)
+	r.roll()
+	r.committed = nil
+	r.write(plain, "b=1", "b=2")
+	_, err := r.Compact(t.Context(), tp, oncelog.CompactOptions{Active: true, Progress: func(_, _ int64) {
+		_, err := r.log().DeleteRecords(t.Context(), 4)
+		must(t, err)
+	}})
+	must(t, err)
+	r.expect(newest(r.committed, true))
+}
+
+// TestPolicy_SetBackByAProgram: a zero is the default, also in a topic that a client has configured.
+func TestPolicy_SetBackByAProgram(t *testing.T) {
+	r := newRig(t, oncelog.TopicConfig{Settings: `{"oncelog":1,"configs":{"cleanup.policy":"compact","delete.retention.ms":"1"}}`}, direct)
+	must(t, r.Configure(t.Context(), oncelog.KafkaOptions{}))
+	info, _ := r.Topic(tp.Topic)
+	if info.Config.TombstoneAge != time.Millisecond {
+		t.Fatalf("%+v", info.Config)
+	}
+	info.Config.TombstoneAge = 0
+	must(t, r.AlterTopic(t.Context(), tp.Topic, info.Config))
+	r.write(plain, "a=1", "a")
+	r.compact()
+	r.now.Add(1000)
+	r.compact()
+	r.expect(newest(r.committed, true))
+}
+
+// TestCompact_Extremes: the table stays with the least and the greatest value of each setting.
+func TestCompact_Extremes(t *testing.T) {
+	for i, configs := range []string{
+		`"delete.retention.ms":"0","min.cleanable.dirty.ratio":"0","max.compaction.lag.ms":"1","segment.bytes":"14","index.interval.bytes":"0"`,
+		`"delete.retention.ms":"9223372036854775807","min.cleanable.dirty.ratio":"1","segment.bytes":"2147483647","index.interval.bytes":"2147483647"`,
+		`"min.compaction.lag.ms":"9223372036854775807","max.compaction.lag.ms":"1"`, // release 0.2.0 took that
+	} {
+		r := newRig(t, oncelog.TopicConfig{Extra: `{"configs":{"cleanup.policy":"compact"}}`}, func(r *rig) {
+			direct(r)
+			r.options.Compaction = oncelog.CompactionOptions{MapBytes: []int64{1024, math.MaxInt64, 0}[i], BytesPerSecond: math.MaxInt64, Interval: math.MaxInt64, Parallelism: 256}
+		})
+		must(t, r.AlterTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, Settings: `{"oncelog":1,"configs":{"cleanup.policy":"compact",` + configs + `}}`}))
+		r.fill(rand.New(rand.NewPCG(7, 7)), 30, 8)
+		must(t, r.Configure(t.Context(), oncelog.KafkaOptions{}))
+		for range 3 {
+			r.compact()
+			r.now.Add(1000)
+		}
+		if r.restart(); i == 2 {
+			got, err := read(t.Context(), r.Store, oncelog.ReadCommitted)
+			if err != nil || !slices.Equal(got, r.committed) {
+				t.Fatalf("with the greatest lag: %v, %v", got, err)
+			}
+			continue
+		}
+		r.expect(newest(r.committed, i == 1))
+	}
+}
+
+// TestCompact_KeysOfOldData: an empty key is a key, and a null one is none.
+func TestCompact_KeysOfOldData(t *testing.T) {
+	r := newRig(t, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete}, direct)
+	r.write(plain, "=1", "=2", "a=1")
+	var b batch.Builder
+	b.Reset(nil, batch.BuilderOptions{Producer: batch.NoProducer, BaseSequence: batch.None, BaseOffset: 3})
+	b.Add(r.now.Load(), nil, []byte("no key"))
+	b.Add(r.now.Load(), nil, nil)
+	raw, err := b.Finish()
+	must(t, err)
+	r.append(raw)
+	must(t, r.AlterTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+	r.compact()
+	r.expect(r.committed[1:])
+}
+
+// TestCompact_EveryOffsetAndTime searches and reads a log with gaps and empty batches.
+func TestCompact_EveryOffsetAndTime(t *testing.T) {
+	r := newRig(t, oncelog.TopicConfig{SegmentBytes: 500, IndexIntervalBytes: 1}, direct)
+	random, began := rand.New(rand.NewPCG(8, 8)), r.now.Load()
+	for i := range 60 {
+		r.now.Add(random.Int64N(30) - 10)
+		r.write([]int64{plain, 1, 2}[i%3], fmt.Sprint(random.IntN(9), "=v"), fmt.Sprint(random.IntN(40)))
+	}
+	r.write(transactional, "a=aborted")
+	r.end(transactional, false)
+	r.compact()
+	kept := newest(r.committed, true)
+	for ms := began - 150; ms <= r.now.Load(); ms++ {
+		want := r.log().Frontiers().LogEnd - 1 // the marker
+		if i := slices.IndexFunc(kept, func(e record) bool { return e.time >= ms }); i >= 0 {
+			want = kept[i].offset
+		}
+		if got, err := r.log().OffsetForTime(ms, oncelog.ReadCommitted); err != nil || got.Offset != want {
+			t.Fatalf("time %d: %+v, %v; want offset %d", ms, got, err, want)
+		}
+	}
+	for from := range r.log().Frontiers().LogEnd {
+		reader, err := r.NewReader(oncelog.ReaderOptions{Topic: tp.Topic, BytesMax: 1, Start: oncelog.AtOffset(from)})
+		must(t, err)
+		want := slices.DeleteFunc(slices.Clone(kept), func(e record) bool { return e.offset < from })
+		must(t, reader.Scan(t.Context(), func(e *oncelog.Record) error {
+			if len(want) == 0 || want[0].offset != e.Offset {
+				return fmt.Errorf("from %d: offset %d, want %v", from, e.Offset, want)
+			}
+			want = want[1:]
+			return nil
+		}))
+		if lag, err := reader.Lag(); len(want) > 0 || lag != 0 || err != nil {
+			t.Fatalf("from %d: %v are missing; lag %d, %v", from, want, lag, err)
+		}
+		reader.Close()
+	}
+}
+
+// TestCompact_PowerLossAfterKill: at level os, the opening after a kill leaves records unsynced. None
+// is removed for them until they are on the device.
+func TestCompact_PowerLossAfterKill(t *testing.T) {
+	r := newRig(t, oncelog.TopicConfig{SegmentBytes: 900}, func(r *rig) {
+		r.options.Durability, r.options.TailBytes, r.options.Manual = oncelog.DurabilityOS, 1<<20, true
+	})
+	random := rand.New(rand.NewPCG(9, 9))
+	r.fill(random, 10, 8)
+	must(t, r.Sync(t.Context()))
+	synced := r.log().Frontiers().LogEnd
+	r.fill(random, 20, 8)
+	killed := r.mem.KillClone()
+	must(t, r.Close(t.Context()))
+	faults := faultfs.New(killed, faultfs.Plan{})
+	r.mem, r.options.FS = killed, faults
+	r.open()
+	var left []*vfs.Mem
+	faults.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if op.Kind == faultfs.SyncDir {
+			left = append(left, killed.CrashClone(vfs.CrashOptions{}))
+		}
+		return nil
+	}})
+	r.compact()
+	faults.SetPlan(faultfs.Plan{})
+	for i, mem := range append(left, killed.CrashClone(vfs.CrashOptions{})) {
+		s, err := oncelog.Open("d", oncelog.Options{FS: mem, Direct: true, Now: r.options.Now})
+		must(t, err)
+		l, err := s.Partition(tp)
+		must(t, err)
+		f := l.Frontiers()
+		got, err := read(t.Context(), s, oncelog.ReadCommitted)
+		want := slices.DeleteFunc(slices.Clone(r.committed), func(e record) bool { return e.offset >= f.LastStable })
+		if err = errors.Join(err, consistent(got, want), s.Close(t.Context())); err != nil || f.LogEnd < synced {
+			t.Fatalf("power loss %d leaves %+v: %v", i, f, err)
+		}
+	}
+}
+
+// TestCompact_ReopenMeanwhile: the run ends, and leaves the new log alone.
+func TestCompact_ReopenMeanwhile(t *testing.T) {
+	for at := range 4 {
+		r, _ := twiceFilled(t, nil)
+		steps := 0
+		_, err := r.Compact(t.Context(), tp, oncelog.CompactOptions{Progress: func(_, _ int64) {
+			if steps++; steps == at+1 {
+				must(t, r.Reopen(t.Context(), tp))
+			}
+		}})
+		if err != nil && !errors.Is(err, oncelog.ErrClosed) || len(files(t, r.mem, ".cleaned", ".swap")) > 0 || len(r.reported(oncelog.EventCompactionFailed)) > 0 {
+			t.Fatalf("at step %d: %v; files:%s", at, err, describe(t, r.mem))
+		}
+		r.compact()
+		must(t, errors.Join(r.check(r.Store), r.Close(t.Context()), verify(t.Context(), r.mem, "d")))
+	}
+}
