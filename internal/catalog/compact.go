@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -105,6 +106,8 @@ func (k compacting) EmptyJournal(ctx context.Context) error {
 	j.CloseHalf()
 	return segment.NoSpace(k.c.freeJournal(ctx))
 }
+
+func (k compacting) Borrowed() bool { return vfs.Borrowed(k.c.o.Log.FS, k.c.dir) }
 
 func (k compacting) Flushes() int64 { return k.c.JournalFlushes() }
 

@@ -52,6 +52,8 @@ type Store interface {
 	SetCleaned(t Target, offset int64) error
 	// EmptyJournal removes from the commit journal what was flushed before the call.
 	EmptyJournal(ctx context.Context) error
+	// Borrowed reports whether another process is copying the directory.
+	Borrowed() bool
 	// Flushes returns a number that changes whenever appends are flushed.
 	Flushes() int64
 	Report(storage.Event)

@@ -15,6 +15,8 @@ const (
 	pauseMax    = 100 * time.Millisecond
 	// busyFor is how long after a flush more are expected.
 	busyFor = 100 * time.Millisecond
+	// borrowedPause is the time between two looks at whether another process has ended its copy.
+	borrowedPause = 100 * time.Millisecond
 )
 
 // bandwidth is what all runs may read and write together.
@@ -68,7 +70,12 @@ func (p *pace) step() error {
 		p.total = max(p.total, p.done)
 		p.progress(p.done, p.total)
 	}
-	if pause := p.pause(time.Now()); pause > 0 {
+	return p.sleep(p.pause(time.Now()))
+}
+
+// sleep waits before the next step, and returns an error if the run must end.
+func (p *pace) sleep(pause time.Duration) error {
+	if pause > 0 {
 		timer := time.NewTimer(pause)
 		select {
 		case <-timer.C:

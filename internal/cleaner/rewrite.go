@@ -196,6 +196,9 @@ func (g *group) finish() error {
 	for i := 0; i < len(g.cleaned) && err == nil; i++ {
 		err = g.cleaned[i].Finish(modified)
 	}
+	for err == nil && g.run.cleaner.store.Borrowed() { // a swap would make that copy begin again
+		err = g.run.pace.sleep(borrowedPause)
+	}
 	if err != nil {
 		return err
 	}

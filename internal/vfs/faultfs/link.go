@@ -1,6 +1,10 @@
 package faultfs
 
-import "github.com/oncelog/oncelog/internal/vfs"
+import (
+	"io"
+
+	"github.com/oncelog/oncelog/internal/vfs"
+)
 
 // Link implements vfs.Link on the wrapped file system.
 func (f *FS) Link(oldname, newname string) error {
@@ -17,6 +21,12 @@ func (f *FS) Clone(oldname, newname string) error {
 	}
 	return vfs.Clone(f.inner, oldname, newname)
 }
+
+// Borrow implements vfs.Borrow. It never fails by plan.
+func (f *FS) Borrow(dir string) (io.Closer, error) { return vfs.Borrow(f.inner, dir) }
+
+// Borrowed implements vfs.Borrowed.
+func (f *FS) Borrowed(dir string) bool { return vfs.Borrowed(f.inner, dir) }
 
 // Resolve implements vfs.Resolve. It is not counted as an operation.
 func (f *FS) Resolve(name string) (string, error) { return vfs.Resolve(f.inner, name) }

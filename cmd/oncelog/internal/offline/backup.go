@@ -81,9 +81,15 @@ func (b *backup) copy(ctx context.Context) ([]catalog.SnapshotPartition, error) 
 	if holder := vfs.Holder(b.fs, filepath.Join(dir, datadir.LockFile)); holder != "" {
 		fmt.Fprintf(b.Stderr, "oncelog: %s is in use by %s: 'oncelog backup --help' says what is in a copy then\n", b.dir, holder)
 	}
+	if loan, err := vfs.Borrow(b.fs, dir); err == nil { // otherwise the cleaner goes on, and may cost tries
+		defer loan.Close()
+	}
 	made, err := b.copyOnce(ctx, dir)
 	for try := 1; errors.Is(err, segment.ErrReplaced) && try < datadir.LiveTries; try++ {
 		made, err = b.copyOnce(ctx, dir)
+	}
+	if errors.Is(err, segment.ErrReplaced) {
+		return nil, fmt.Errorf("%s was compacted during each of %d tries: turn its cleaner off for the backup, or stop its program", b.dir, datadir.LiveTries)
 	}
 	return made, err
 }
