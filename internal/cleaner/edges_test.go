@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/log"
 )
 
 // TestCompact_DeletedWhileMapped: the index of a segment goes with it, which is no damage.
@@ -176,15 +178,22 @@ func TestCompact_PowerLossAfterKill(t *testing.T) {
 
 // TestCompact_ReopenMeanwhile: the run ends, and leaves the new log alone.
 func TestCompact_ReopenMeanwhile(t *testing.T) {
-	for at := range 4 {
-		r, _ := twiceFilled(t, nil)
+	for at := range 3 {
+		r, faults := twiceFilled(t, direct)
 		steps := 0
 		_, err := r.Compact(t.Context(), tp, oncelog.CompactOptions{Progress: func(_, _ int64) {
 			if steps++; steps == at+1 {
+				faults.SetPlan(faultfs.FailFrom(0, syscall.EIO, faultfs.Write, faultfs.Sync))
+				marker := batch.Batch(batch.AppendMarker(nil, batch.Marker{Producer: batch.Producer{ID: 7}}))
+				marker.Stamp(r.log().Frontiers().LogEnd, 0)
+				if _, err := r.log().AppendReplica(t.Context(), marker, log.ReplicaOptions{}); errors.Join(err, r.Sync(t.Context())) == nil {
+					t.Fatal("the partition has not failed")
+				}
+				faults.SetPlan(faultfs.Plan{})
 				must(t, r.Reopen(t.Context(), tp))
 			}
 		}})
-		if err != nil && !errors.Is(err, oncelog.ErrClosed) || len(files(t, r.mem, ".cleaned", ".swap")) > 0 || len(r.reported(oncelog.EventCompactionFailed)) > 0 {
+		if err == nil || len(files(t, r.mem, ".cleaned", ".swap")) > 0 || len(r.reported(oncelog.EventCompactionFailed)) > 0 {
 			t.Fatalf("at step %d: %v; files:%s", at, err, describe(t, r.mem))
 		}
 		r.compact()
