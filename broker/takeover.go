@@ -16,11 +16,16 @@ import (
 )
 
 // kafka returns the options with which the store configures topics. The options count as those of
-// the Kafka node that had the directory if they have its id, or say how long records are kept.
+// the Kafka node that had the directory if they have its id, or say how long records are kept. The
+// number of a node of a cluster shows nothing: every start has one, and each leader another.
 func (o *Options) kafka() *oncelog.KafkaOptions {
 	_, policy := o.Topics["cleanup.policy"]
 	_, retention := o.Topics["retention.ms"]
-	return &oncelog.KafkaOptions{Defaults: o.Topics, DefaultsComplete: policy || retention, NodeID: o.NodeID, TakeOver: o.TakeOver}
+	kafka := &oncelog.KafkaOptions{Defaults: o.Topics, DefaultsComplete: policy || retention, TakeOver: o.TakeOver}
+	if o.Cluster == nil {
+		kafka.NodeID = o.NodeID
+	}
+	return kafka
 }
 
 // nodeMax leaves ids for virtual brokers.

@@ -149,6 +149,27 @@ func TestCluster_Life(t *testing.T) {
 	s.want(0, "", "verify DIR/n4")
 }
 
+// TestCluster_KeepsKafkasRecords: --node is no sign that Kafka's default retention is right.
+func TestCluster_KeepsKafkasRecords(t *testing.T) {
+	s := newSite(t)
+	for _, part := range []string{"data", "meta"} {
+		if err := os.CopyFS(filepath.Join(s.dir, "n1"), os.DirFS("../../testdata/kafka-4.1.2/plain/"+part)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, complete := range []string{"", "log.cleanup.policy=delete"} {
+		s.write("server.properties", complete)
+		s.serve(1, " --cluster 1=HOST:19191 --config DIR/server.properties")
+		s.want(0, "", "cluster status --wait --timeout 2m --server HOST:19091")
+		s.want(0, "", "topic alter plain-gzip --unset retention.ms --server HOST:19091")
+		out := s.want(0, "", "topic describe plain-gzip --server HOST:19091")
+		if keeps := regexp.MustCompile(`cleanup.policy +""`).MatchString(out); keeps != (complete == "") {
+			t.Errorf("with the properties %q the topic keeps all records: %v\n%s", complete, keeps, out)
+		}
+		s.stop(1, syscall.SIGTERM)
+	}
+}
+
 // TestCluster_WrongUsage: each refusal says what to do, and makes no directory.
 func TestCluster_WrongUsage(t *testing.T) {
 	s := newSite(t)

@@ -61,6 +61,8 @@ func checkOptions(o *oncelog.Options) error {
 		why = "Direct: the log of the cluster takes the place of the journal"
 	case o.ReadOnly || o.Transactions.ReadOnly:
 		why = "ReadOnly: a node writes what the others commit"
+	case o.Kafka != nil && o.Kafka.NodeID != nil:
+		why = "Kafka.NodeID: only one node knows the id of the Kafka node; set DefaultsComplete on all"
 	default:
 		return nil
 	}

@@ -59,7 +59,7 @@ func reportUnknown(logger *slog.Logger, topics []catalog.TopicInfo, d *topicconf
 	}
 	if list := guessed[topicconfig.Moved]; len(list) > 0 {
 		logger.Warn("the defaults of the Kafka node are unknown, so the topics that follow them keep their records. "+
-			"Start with its server.properties and node.id, or with log.cleanup.policy and log.retention.ms", "topics", some(list))
+			"Start with its server.properties and node.id, or with log.cleanup.policy and log.retention.ms, which a cluster needs", "topics", some(list))
 	}
 }
 
