@@ -149,6 +149,22 @@ func TestCluster_Life(t *testing.T) {
 	s.want(0, "", "verify DIR/n4")
 }
 
+// TestCluster_DetachReportsLoss: nobody must take the store of a damaged node for a whole one.
+func TestCluster_DetachReportsLoss(t *testing.T) {
+	for name, pattern := range map[string]string{"oncelog.raft": "after entry .* is lost", "orders-0": "orders-0, were damaged"} {
+		s := newSite(t)
+		s.serve(1, " --cluster 1=HOST:19191")
+		s.want(0, "", "cluster status --wait --timeout 2m --server HOST:19091")
+		s.want(0, "created", "topic create orders --server HOST:19091")
+		s.produce(1, "apples")
+		s.stop(1, syscall.SIGKILL)
+		if err := os.RemoveAll(filepath.Join(s.dir, "n1", name)); err != nil {
+			t.Fatal(err)
+		}
+		s.want(1, "(?s)"+pattern+".*another node", "cluster detach DIR/n1")
+	}
+}
+
 // TestCluster_KeepsKafkasRecords: --node is no sign that Kafka's default retention is right.
 func TestCluster_KeepsKafkasRecords(t *testing.T) {
 	s := newSite(t)

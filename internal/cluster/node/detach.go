@@ -18,6 +18,8 @@ type Detached struct {
 	Last   uint64 // the store has the entries up to this one; those above Commit were applied unconfirmed
 	// Lost is why entries that the node had are not in the store, or nil.
 	Lost error
+	// Damaged has the partitions that the node had not healed. They may lack records.
+	Damaged []oncelog.TopicPartition
 }
 
 // Detach makes the directory of a stopped member a plain store, with all entries of its Raft log. If
@@ -69,7 +71,7 @@ func detach(ctx context.Context, d *replica.Dir) (found Detached, err error) {
 	if err = errors.Join(err, log.Close()); err != nil {
 		return found, errors.Join(err, r.Close(ctx))
 	}
-	if found.Last = r.Applied(); found.Lost == nil {
+	if found.Last, found.Damaged = r.Applied(), r.Damaged(); found.Lost == nil {
 		found.Lost = lost
 	}
 	return found, r.Detach(ctx, int32(found.Term))

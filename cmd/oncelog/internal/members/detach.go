@@ -1,7 +1,9 @@
 package members
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -35,7 +37,22 @@ func newDetachCommand() *cobra.Command {
 		s.Out.Int("last_entry", int64(d.Last))
 		s.Out.Int("unconfirmed_entries", int64(d.Last-min(d.Commit, d.Last)))
 		s.Out.End()
-		return s.Out.Flush()
+		return cmp.Or(s.Out.Flush(), lossOf(d))
 	})
 	return cmd
+}
+
+// lossOf returns an error if the store lacks something that the node had acknowledged.
+func lossOf(d node.Detached) error {
+	var errs []error
+	if d.Lost != nil {
+		errs = append(errs, fmt.Errorf("what came after entry %d is lost, because the node's files were damaged: %w", d.Last, d.Lost))
+	}
+	if len(d.Damaged) > 0 {
+		errs = append(errs, fmt.Errorf("%d partitions, such as %s, were damaged and may lack records", len(d.Damaged), d.Damaged[0]))
+	}
+	if len(errs) == 0 {
+		return nil
+	}
+	return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%w\nIf there is another node, detach and use that one; else see 'oncelog verify' and 'oncelog repair'", errors.Join(errs...))}
 }

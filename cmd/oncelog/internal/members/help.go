@@ -88,6 +88,7 @@ If a majority is lost for good, stop the rest, and detach the node with the
 least lag. What the cluster acknowledged without that node is lost, and records
 that it never acknowledged may appear. A million producer ids are skipped.
 
-Exit status: 0 done, 2 any error: the node runs, or DIR is no member's.`
+Exit status: 0 done, 1 done, but the node had damage and the store may lack
+records, 2 any error: the node runs, or DIR is no member's.`
 
 const detachExamples = `  oncelog cluster detach /var/lib/oncelog`
