@@ -132,6 +132,9 @@ func (d *dumper) directory(path string) error {
 	logs := c.IsLogDirectory() || len(c.Inner) > 0
 	_, notNamed := topic.ParseDir(filepath.Base(absolute))
 	if c.IsPartition() || !logs && (notNamed == nil || slices.ContainsFunc(entries, isPartitionFile)) {
+		if err := d.refuseMember(filepath.Dir(absolute)); err != nil {
+			return err
+		}
 		d.beginMemory(filepath.Join(path, ".."))
 		return d.partition(path, filepath.Base(absolute), entries)
 	}
@@ -141,7 +144,19 @@ func (d *dumper) directory(path string) error {
 	if !known {
 		return fmt.Errorf("%s is not a log directory: it has no partition (a directory topic-number) and no file that dump knows; want %s", path, knownFiles)
 	}
+	if err := d.refuseMember(path); err != nil {
+		return err
+	}
 	return d.logDirectory(path, entries)
+}
+
+// refuseMember returns an error for the log directory of a running or crashed member of a cluster. Its
+// segments lack acknowledged records, and may have others that were never committed.
+func (d *dumper) refuseMember(dir string) error {
+	if err := offline.RefuseMember(d.fs, dir); err != nil {
+		return fmt.Errorf("%w\nA file that you name is printed as it is", err)
+	}
+	return nil
 }
 
 // logDirectory prints the files of a log directory, its partitions, and the log directories in
@@ -171,7 +186,9 @@ func (d *dumper) logDirectory(path string, entries []fs.DirEntry) error {
 		}
 	}
 	for _, sub := range inner { // last, because each has its own journal and write buffer
-		if err := d.directory(sub); err != nil {
+		if err := d.directory(sub); errors.Is(err, datadir.ErrMember) {
+			d.report(err)
+		} else if err != nil {
 			return err
 		}
 	}

@@ -83,6 +83,9 @@ func ListContents(fsys vfs.FS, dir string) (*Contents, error) {
 	return c, nil
 }
 
+// RefuseMember returns an error if the partitions in dir are those of a running or crashed member.
+func RefuseMember(fsys vfs.FS, dir string) error { return memberRefusal(fsys, dir, false) }
+
 // memberRefusal returns an error if dir is that of a running or crashed member of a cluster. For a
 // command that writes, any member counts.
 func memberRefusal(fsys vfs.FS, dir string, writes bool) error {
