@@ -137,12 +137,12 @@ func checkEpoch(l *Log, b batch.Batch) error {
 	return nil
 }
 
-// VerifyBatches checks the batches that readers can see, and that no segment is missing. It holds no
-// lock, and calls pause with the size of each read. Errors: a *CorruptionError, ErrClosed, that of ctx,
-// those of the file system.
-func (h held) VerifyBatches(ctx context.Context, pause func(bytes int)) error {
+// VerifyBatches checks the batches that readers can see from an offset on, and that no segment is
+// missing. It holds no lock, and after each read calls pause with its size and the next offset.
+// Errors: a *CorruptionError, ErrClosed, that of ctx, those of the file system.
+func (h held) VerifyBatches(ctx context.Context, from int64, pause func(bytes int, next int64)) error {
 	l := h.log
-	for offset, end := int64(0), l.front.highWatermark.Load(); ; {
+	for offset, end := from, l.front.highWatermark.Load(); ; {
 		if offset = max(offset, l.front.logStart.Load()); offset >= end {
 			return nil
 		}
@@ -167,6 +167,6 @@ func (h held) VerifyBatches(ctx context.Context, pause func(bytes int)) error {
 		if f.Close(); err != nil {
 			return err
 		}
-		pause(size)
+		pause(size, offset)
 	}
 }

@@ -1,18 +1,12 @@
 package catalog
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
-	"time"
 
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
-	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -76,80 +70,4 @@ func (m *Member) takeOut(p *partition, err error) {
 	}
 	c.mu.Unlock()
 	_ = p.abandon() // its files will be replaced
-}
-
-// Verify reads all partitions, and adds those with wrong bytes to Damaged. It removes those whose
-// wrong bytes were deleted since.
-func (m *Member) Verify(ctx context.Context) error { return m.verify(ctx, func(int) {}) }
-
-func (m *Member) verify(ctx context.Context, pause func(bytes int)) error {
-	var errs errorList
-	for _, p := range m.c.all() {
-		if p.log == nil {
-			continue
-		}
-		switch err := own(p.log).VerifyBatches(ctx, pause); {
-		case err == nil:
-			if m.c.checkpoints.Verified(p.Partition) {
-				m.notify()
-			}
-		case errors.Is(err, log.ErrClosed) && !m.c.closed.Load():
-		case errors.Is(err, log.ErrCorrupt) || datadir.ConcernsFile(err):
-			m.Corrupt(p.Partition, err)
-		case ctx.Err() != nil || m.c.closed.Load():
-			return err
-		default:
-			errs.add(fmt.Errorf("verify %s: %w", p.Partition, err))
-		}
-	}
-	errs.add(m.c.checkpoints.Write(ctx, false))
-	return errs.join()
-}
-
-// VerifiedFile has the time at which a member last read its partitions, in ms since 1970.
-const VerifiedFile = "oncelog.verified"
-
-// It does that once a week, since no client reads the segments of a follower, and slowly.
-const (
-	verifyInterval       = 7 * 24 * time.Hour
-	verifyBytesPerSecond = 64 << 20
-)
-
-// KeepVerifying calls Verify when that is due, until ctx ends.
-func (m *Member) KeepVerifying(ctx context.Context) {
-	tick := time.NewTicker(10 * time.Minute)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-			if err := m.verifyIfDue(ctx); err != nil && ctx.Err() == nil {
-				m.c.failed(topic.Partition{}, "verify", err)
-			}
-		}
-	}
-}
-
-func (m *Member) verifyIfDue(ctx context.Context) error {
-	c := m.c
-	path, now := filepath.Join(c.dir, VerifiedFile), c.o.Log.Now()
-	text, err := vfs.ReadFile(c.fs, path, datadir.RootFileMax)
-	if ignoreMissing(err) != nil {
-		return err
-	}
-	last, _ := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64) // 0 makes it due
-	if now.Sub(time.UnixMilli(last)).Abs() < verifyInterval {
-		return nil
-	}
-	pause := func(bytes int) {
-		select {
-		case <-time.After(time.Duration(bytes) * time.Second / verifyBytesPerSecond):
-		case <-ctx.Done():
-		}
-	}
-	if err := m.verify(ctx, pause); err != nil {
-		return err
-	}
-	return vfs.Replace(c.fs, path, fmt.Appendln(nil, now.UnixMilli()))
 }

@@ -129,7 +129,7 @@ func checkIncoming(ctx context.Context, o log.Options) error {
 		return err
 	}
 	if _, err = l.Recover(context.WithoutCancel(ctx)); err == nil {
-		err = own(l).VerifyBatches(ctx, func(int) {})
+		err = own(l).VerifyBatches(ctx, 0, func(int, int64) {})
 	}
 	if err != nil {
 		return errors.Join(err, own(l).Abandon())

@@ -229,6 +229,28 @@ func TestVerify_Weekly(t *testing.T) {
 	})
 }
 
+// A member that is opened again before it has read all goes on where it was.
+func TestVerify_GoesOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		run(t, 1, func(c *cluster) {
+			s, _ := c.leadWithTopic()
+			c.fill(s, t0, 100)
+			c.fill(s, t1, 100)
+			n := c.add(oncelog.Options{})
+			n.options.Manual = false
+			check(n.join().catchUp().Close(ctx))
+			n.flip(t1.String()+"/00000000000000000000.log", 5000)
+			openings := 0
+			for ; len(n.open().Damaged()) == 0 && openings < 100; openings++ {
+				time.Sleep(time.Minute + time.Microsecond) // enough for one read
+				check(n.Close(ctx))
+			}
+			check(n.Close(ctx))
+			want(openings > 1 && openings < 100, "the damage is found after %d openings, want a few", openings)
+		})
+	})
+}
+
 // Two nodes have damage in different partitions, and no other node is there.
 func TestHeal_EachOther(t *testing.T) {
 	run(t, 2, func(c *cluster) {
