@@ -30,6 +30,9 @@ type keeper struct {
 
 	damaged  []oncelog.TopicPartition
 	notified atomic.Bool // damaged may be out of date
+	// crowded is set if an entry found no space. A later one may delete what it adds, and what is there:
+	// so a copy is tried, which deletes first.
+	crowded bool
 
 	failedAt  time.Time
 	failPause time.Duration
@@ -81,6 +84,7 @@ func (k *keeper) run() (closeErr error) {
 			k.stop(err)
 		default:
 			k.event(EventStoreFailed, "node %d opens its store again after an error: %v", k.o.Node, err)
+			k.crowded = errors.Is(err, oncelog.ErrNoSpace)
 			k.pause(fmt.Sprintf("its store: %v", err))
 		}
 	}
@@ -173,6 +177,9 @@ func (k *keeper) serve() error {
 		case p.offer > h.checkpoint || p.commit > 0 && (applied < base.Index && !(plant.Enabled && plant.Is(plant.CopySkipped)) || k.store.NeedsCopy()):
 			k.copyStore(max(p.offer, applied, base.Index))
 			goal = 0
+		case k.crowded && applied < p.commit && len(k.sources()) > 0:
+			k.copyStore(p.commit)
+			k.crowded, goal = false, 0
 		case p.commit == 0: // the node is no member of Raft yet
 			k.endRole()
 			k.setState(StateWaiting)
