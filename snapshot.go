@@ -26,7 +26,8 @@ var ErrSnapshotTarget = catalog.ErrSnapshotTarget
 // it is, is damaged in the copy too, and is reported by EventPartitionRefused.
 //
 // A store that is open read-only can be copied too. docs/backup.md describes the copy if
-// another process writes to it.
+// another process writes to it. A follower of a cluster first catches up with its leader, and
+// returns cluster.ErrNoLeader if it cannot.
 //
 // Errors: ErrSnapshotTarget, ErrNoSpace, ErrClosed, that of ctx, those of the file
 // system.

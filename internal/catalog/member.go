@@ -20,6 +20,8 @@ type Node struct {
 	// Member opens the directory as a member. Otherwise it is a plain store that is about to become one.
 	Member bool
 	Notify func() // called when Member.Err or Member.Damaged has changed; must not block; may be nil
+	// Confirm returns once the member has applied all that was committed before the call. nil: it always has.
+	Confirm func(context.Context) error
 }
 
 // Member is the catalog of a member of a cluster. It follows, and then leads in at most one term:
@@ -41,6 +43,7 @@ type Member struct {
 	// that settle waits for.
 	applied atomic.Uint64
 	changes atomic.Uint64 // index of the last change that is in effect
+	plans   atomic.Uint64 // how many copies to this member have begun
 
 	ended  atomic.Pointer[error] // why nothing is committed or applied any more; it wraps ErrNotLeader
 	broken atomic.Bool           // the logs or the manifest may differ from the entries

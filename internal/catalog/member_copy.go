@@ -41,6 +41,7 @@ func (m *Member) newTarget(ctx context.Context, peer Peer) (t *target, err error
 	if t.plan, t.manifest, err = peer.plan(ctx); err != nil {
 		return nil, err
 	}
+	m.plans.Add(1)
 	switch theirs := t.manifest.Membership.Cluster; {
 	case theirs != m.cluster:
 		return nil, fmt.Errorf("%w: the source is of %x, and this node of %x", ErrOtherCluster, theirs, m.cluster)
@@ -48,6 +49,28 @@ func (m *Member) newTarget(ctx context.Context, peer Peer) (t *target, err error
 		return nil, fmt.Errorf("%w: it is at entry %d, and this node at %d", ErrBehind, t.plan.Index, m.Applied())
 	}
 	return t, nil
+}
+
+// lockAtInstant locks changeMu when all partitions are as of one instant. After a crash or a copy some
+// of a follower's are ahead of the others, until it has applied what was committed by then.
+func (c *Catalog) lockAtInstant(ctx context.Context) error {
+	m, confirm := c.member, c.o.Node.Confirm
+	if m == nil || confirm == nil || m.role.Load() != following {
+		return ctxlock.Lock(ctx, &c.changeMu)
+	}
+	for {
+		plans := m.plans.Load()
+		if err := confirm(ctx); err != nil {
+			return fmt.Errorf("a follower must catch up first: %w", err)
+		}
+		if err := ctxlock.Lock(ctx, &c.changeMu); err != nil {
+			return err
+		}
+		if plans == m.plans.Load() {
+			return nil
+		}
+		c.changeMu.Unlock()
+	}
 }
 
 // Copy gives a follower all that a source has applied, and returns the index of its last entry. A

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -266,7 +265,7 @@ func (s *snapshot) write(ctx context.Context) error {
 // have.
 func (s *snapshot) cut(ctx context.Context) error {
 	c := s.c
-	if err := ctxlock.Lock(ctx, &c.changeMu); err != nil {
+	if err := c.lockAtInstant(ctx); err != nil {
 		return err
 	}
 	defer c.changeMu.Unlock()

@@ -251,6 +251,35 @@ func TestVerify_GoesOn(t *testing.T) {
 	})
 }
 
+// A healed partition is ahead of the others, and a snapshot must not have it so.
+func TestSnapshot_OfFollowerIsOfOneInstant(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		s, _ := c.leadWithTopic()
+		leader, n := c.nodes[0], c.nodes[1]
+		c.fill(s, t0, 100)
+		check(n.catchUp().Close(ctx))
+		n.flip(firstSegment, 5000)
+		calls := 0
+		n.dir.Confirm = func(context.Context) error {
+			n.catchUp()
+			if calls++; calls == 1 { // it is healed between the answer and the snapshot
+				c.fill(s, t1, 10)
+				c.fill(s, t0, 10)
+				check(n.healFrom(leader))
+			}
+			return nil
+		}
+		check(n.open().Verify(ctx))
+		check(n.store().Snapshot(ctx, "copy"))
+		copied := must(oncelog.Open("copy", n.options))
+		for _, tp := range []oncelog.TopicPartition{t0, t1} {
+			got, wanted := len(committed(copied, tp)), len(committed(s, tp))
+			want(got == wanted, "the snapshot has %d records in %s, want %d", got, tp, wanted)
+		}
+		check(copied.Close(ctx))
+	})
+}
+
 // Two nodes have damage in different partitions, and no other node is there.
 func TestHeal_EachOther(t *testing.T) {
 	run(t, 2, func(c *cluster) {

@@ -25,6 +25,10 @@ const (
 // Dir is the locked directory of a node. At most one Replica of it is open at a time, and only Path
 // and FS may be called meanwhile.
 type Dir struct {
+	// Confirm, if it is set before Open, is called before a snapshot of a follower. It returns once
+	// that has applied all that was committed before the call.
+	Confirm func(context.Context) error
+
 	path    string
 	options oncelog.Options
 	fs      vfs.FS
