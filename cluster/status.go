@@ -37,7 +37,7 @@ type MemberStatus struct {
 	LastContact time.Time // zero: none
 	State       string    // leader, follower, opening, copying, waiting, closing, or unknown
 	Last        uint64    // index of its last entry
-	Lag         uint64    // entries that it has not applied yet
+	Lag         uint64    // entries that it has not applied yet; without a leader, that it lacks of the newest log
 	Version     string    // of oncelog
 	LevelMax    int       // the highest feature level that it supports
 	FreeBytes   int64     // on its device; -1: unknown

@@ -107,7 +107,7 @@ func (l *loop) newGreeting(h holding) *peer.Greeting {
 	_, last := l.log.Bounds()
 	g := &peer.Greeting{Node: l.o.Node, Address: l.o.Peers[l.o.Node], Founding: l.state.Founding, Replica: l.state.Replica,
 		Started: l.started.UnixNano(), Serial: l.report.said.Serial + 1, Members: l.state.Members, State: h.state, Term: l.state.Term,
-		Leads: l.isLeader(), Last: last.Index, Applied: h.applied, Needs: max(l.commit, l.offer.GetSnapshot().GetMetadata().GetIndex()),
+		Leads: l.isLeader(), Last: last.Index, LastTerm: last.Term, Applied: h.applied, Needs: max(l.commit, l.offer.GetSnapshot().GetMetadata().GetIndex()),
 		Damaged: h.damaged, Version: l.o.Version, LevelMax: l.o.LevelMax, FreeBytes: h.free}
 	l.mu.Lock()
 	g.Info = l.info
@@ -160,6 +160,9 @@ func (l *loop) newStatus(own *peer.Greeting, h holding) *Status {
 		}
 		s.Members = append(s.Members, one)
 	}
+	if leader.Replica == 0 {
+		compareLogs(s.Members)
+	}
 	s.Tolerates, s.Elections = max(s.Tolerates, -1), l.report.elections
 	s.Full = s.Leader >= 0 && (s.Full || roomy < members.Majority())
 	if what := l.awaited(s, own, h); what != "" && !l.leaving {
@@ -184,6 +187,7 @@ func (l *loop) newMemberStatus(m peer.Member, own *peer.Greeting) MemberStatus {
 	}
 	if x != nil {
 		g := x.said
+		s.lastTerm = g.LastTerm
 		s.Alive, s.LastContact, s.Last, s.Applied, s.Damaged = alive, x.heard, g.Last, g.Applied, g.Damaged
 		s.Version, s.LevelMax, s.FreeBytes, s.Info = g.Version, g.LevelMax, g.FreeBytes, g.Info
 		if alive {

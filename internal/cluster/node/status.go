@@ -66,7 +66,8 @@ type MemberStatus struct {
 	State       State
 	Last        uint64 // index of its last entry
 	Applied     uint64
-	Lag         uint64    // entries that the leader has applied, and it has not
+	Lag         uint64 // entries that the leader has applied, and it has not; without a leader see compareLogs
+	lastTerm    uint64
 	LastContact time.Time // zero: never
 	Version     string
 	LevelMax    int
@@ -94,4 +95,21 @@ func (s *Status) InSync() bool {
 // AllInSync reports whether all members are in sync.
 func (s *Status) AllInSync() bool {
 	return len(s.Members) > 0 && !slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return !m.InSync })
+}
+
+// compareLogs sets the lag of members without a leader: how far each log is behind the newest one of
+// those that answer. A log that ends in an older term is behind however long it is.
+func compareLogs(members []MemberStatus) {
+	var term, last uint64
+	for _, m := range members {
+		if m.Alive && (m.lastTerm > term || m.lastTerm == term && m.Last > last) {
+			term, last = m.lastTerm, m.Last
+		}
+	}
+	for i := range members {
+		m := &members[i]
+		if m.Lag = max(last, m.Last) - m.Last; m.lastTerm < term {
+			m.Lag = max(m.Lag, 1)
+		}
+	}
 }

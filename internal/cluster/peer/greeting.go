@@ -45,15 +45,16 @@ type Greeting struct {
 	Listed Members `json:"listed,omitzero"`  // the nodes that it was started with
 	Topics int     `json:"topics,omitempty"` // in its plain store
 
-	Members Members `json:"members,omitzero"`
-	State   State   `json:"state"`
-	Term    uint64  `json:"term"`
-	Leads   bool    `json:"leads,omitempty"`  // it is Raft's leader in Term
-	InSync  []int32 `json:"inSync,omitempty"` // of a leader: the voters that are caught up
-	Last    uint64  `json:"last"`             // index of its last entry
-	Applied uint64  `json:"applied"`
-	Needs   uint64  `json:"needs"`             // it needs no entry up to this index from others
-	Damaged int     `json:"damaged,omitempty"` // partitions
+	Members  Members `json:"members,omitzero"`
+	State    State   `json:"state"`
+	Term     uint64  `json:"term"`
+	Leads    bool    `json:"leads,omitempty"`  // it is Raft's leader in Term
+	InSync   []int32 `json:"inSync,omitempty"` // of a leader: the voters that are caught up
+	Last     uint64  `json:"last"`             // index of its last entry
+	LastTerm uint64  `json:"lastTerm"`         // of that entry
+	Applied  uint64  `json:"applied"`
+	Needs    uint64  `json:"needs"`             // it needs no entry up to this index from others
+	Damaged  int     `json:"damaged,omitempty"` // partitions
 
 	Version   string `json:"version,omitempty"`
 	LevelMax  int    `json:"levelMax"`

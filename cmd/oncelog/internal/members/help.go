@@ -41,7 +41,8 @@ const statusHelp = `Show what a node knows of its cluster, and for whom it waits
   role          leader, follower, opening (its store), copying (from another
                 node), waiting (to found or join the cluster), closing, or down
   in_sync       it votes, has no damage, and was caught up within 2 s
-  lag           entries of the Raft log that it has not applied yet
+  lag           entries of the Raft log that it has not applied yet; without
+                a leader, that it lacks of the newest log of a running node
   last_contact  how long ago it answered
   may_fail      how many more nodes may fail while the cluster serves
 
@@ -84,9 +85,10 @@ directory cannot return to its cluster.
 To leave a cluster without loss, stop its clients, wait for 'oncelog cluster
 status --wait', stop all nodes, and detach any one.
 
-If a majority is lost for good, stop the rest, and detach the node with the
-least lag. What the cluster acknowledged without that node is lost, and records
-that it never acknowledged may appear. A million producer ids are skipped.
+If a majority is lost for good, choose a running node whose lag in the status
+is 0, stop all, and detach it. What the cluster acknowledged without that node
+is lost, and records that it never acknowledged may appear. A million producer
+ids are skipped.
 
 Exit status: 0 done, 1 done, but the node had damage and the store may lack
 records, 2 any error: the node runs, or DIR is no member's.`
