@@ -23,6 +23,10 @@ BENCHTIME ?= 1s
 KAFKA_VERSION ?= 4.1.2 4.4.0
 # make clients: its suites, by the names of scripts/clients/suites.txt.
 SUITE ?=
+# make clients: 3 or 5: against a cluster.
+NODES ?= 1
+# make cluster-chaos: how long the faults last, for each of its two kinds of nodes. SEED is below.
+CHAOSTIME ?= 2m
 # make bench-suite: its profile, its directory, and the format of its output (text,
 # json, go).
 PROFILE ?= quick
@@ -48,7 +52,7 @@ PORTABLE_TESTS = TestServe_Kill|TestTxn_DirectoryInUse|TestScripts/(backup|compa
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: portable lint-deploy release profile help run cluster clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
+.PHONY: portable lint-deploy release profile help run cluster cluster-chaos clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -60,8 +64,12 @@ cluster: ## three nodes on this machine: their status, kill -9 of the leader und
 	@$(GO) build -o bin/oncelog ./cmd/oncelog
 	@$(GO) run ./internal/test/clusterdemo -oncelog bin/oncelog
 
-clients: ## run the test suites of Kafka's clients against oncelog serve: SUITE="kgo librdkafka"; empty: all
-	@GO="$(GO)" ./scripts/clients/run.sh $(SUITE)
+cluster-chaos: ## three nodes under kills, pauses, cut links and wiped disks, with three client libraries: SEED=n CHAOSTIME=2m
+	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" SEED=$(SEED) CHAOSTIME=$(CHAOSTIME) ./scripts/clients/run.sh cluster-chaos; \
+		status=$$?; cat bin/clients/cluster-chaos/ledger; exit $$status
+
+clients: ## run the test suites of Kafka's clients against oncelog serve: SUITE="kgo librdkafka"; empty: all; NODES=3: a cluster
+	@GO="$(GO)" NODES=$(NODES) ./scripts/clients/run.sh $(SUITE)
 
 chaos: ## three client libraries copy records in a chain while the broker is killed RESTARTS (40) times
 	@GO="$(GO)" ./scripts/clients/run.sh chaos

@@ -1,7 +1,7 @@
 """Copies records to the same partition of another topic with confluent-kafka, in transactions, until
 SIGTERM. After an error that the library does not repeat it aborts, or begins with new clients.
 
-    chaos.py HOST:PORT FROM TO
+    chaos.py HOST:PORT,… FROM TO
 """
 import signal
 import sys

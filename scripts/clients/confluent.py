@@ -20,7 +20,7 @@ source, target = "in-" + run, "out-" + run
 
 
 def produce():
-    topics = [NewTopic(name, PARTITIONS, 1) for name in (source, target)]
+    topics = [NewTopic(name, PARTITIONS, -1) for name in (source, target)]
     admin = AdminClient(common)  # it must live until the topics are there
     for created in admin.create_topics(topics).values():
         created.result(TIMEOUT)

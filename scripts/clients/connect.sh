@@ -17,9 +17,9 @@ group.id=connect
 config.storage.topic=connect-configs
 offset.storage.topic=connect-offsets
 status.storage.topic=connect-status
-config.storage.replication.factor=1
-offset.storage.replication.factor=1
-status.storage.replication.factor=1
+config.storage.replication.factor=$REPLICATION
+offset.storage.replication.factor=$REPLICATION
+status.storage.replication.factor=$REPLICATION
 exactly.once.source.support=enabled
 consumer.isolation.level=read_committed
 key.converter=org.apache.kafka.connect.storage.StringConverter
@@ -68,7 +68,7 @@ feed() {
 
 touch "$WORK/in" "$WORK/out"
 start_worker
-connector source "{\"connector.class\":\"org.apache.kafka.connect.file.FileStreamSourceConnector\",\"tasks.max\":\"1\",\"file\":\"$WORK/in\",\"topic\":\"lines\",\"exactly.once.support\":\"required\",\"topic.creation.default.partitions\":\"1\",\"topic.creation.default.replication.factor\":\"1\"}"
+connector source "{\"connector.class\":\"org.apache.kafka.connect.file.FileStreamSourceConnector\",\"tasks.max\":\"1\",\"file\":\"$WORK/in\",\"topic\":\"lines\",\"exactly.once.support\":\"required\",\"topic.creation.default.partitions\":\"1\",\"topic.creation.default.replication.factor\":\"$REPLICATION\"}"
 connector sink "{\"connector.class\":\"check.FileSink\",\"tasks.max\":\"1\",\"file\":\"$WORK/out\",\"topics\":\"lines\"}"
 line=0
 for turn in worker broker worker broker worker last; do

@@ -15,6 +15,7 @@ once "kafka-go-$kafka_go_version" install_kafka_go
 version "kafka-go $kafka_go_version"
 
 BROKER=localhost:9092
+LEADER=1 # the tests ask no other node
 echo 'oncelog.user.adminplain=admin-secret' >"$WORK/properties"
 allow_rules
 start_broker --create-topics --listen SASL_PLAINTEXT://localhost:9093 --config "$WORK/properties"

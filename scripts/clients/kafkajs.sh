@@ -9,6 +9,7 @@ version "kafkajs $kafkajs_version"
 export NODE_PATH=$CACHE/kafkajs-$kafkajs_version/node_modules
 start_broker
 result "exactly once" node "$here/kafkajs.js" "$BROKER" 300
+[[ $NODES -eq 1 ]] || exit 0
 kill_broker TERM
 start_broker --virtual-brokers 3
 result "exactly once, three brokers" node "$here/kafkajs.js" "$BROKER" 300

@@ -5,14 +5,20 @@ source "$(dirname "$0")/lib/suite.sh"
 source "$here/lib/kgo.sh"
 older=$(go_program older github.com/twmb/franz-go@v1.22.3 github.com/twmb/franz-go/pkg/kmsg@v1.15.1)
 
+start_broker # it takes its ports first
+port=$(free_port "$NODES")
+kill_broker TERM
 for release in ${RELEASES:-2.5 2.8 3.6}; do
-	address=127.0.0.1:$(free_port)
-	start_broker --advertise "$address"
-	"$older" -listen "$address" -broker "$BROKER" -kafka "$release" &
-	proxy=$!
-	BROKER=$address RECORDS=20000 kgo -test.timeout 10m ${TESTS:+-test.run "$TESTS"}
+	start_broker --advertise "127.0.0.1:$port"
+	proxies=()
+	for ((node = 1; node <= NODES; node++)); do
+		"$older" -listen "127.0.0.1:$((port + node - 1))" -broker "$(node_address "$node")" -kafka "$release" &
+		proxies+=($!)
+	done
+	BROKER=127.0.0.1:$port RECORDS=20000 kgo -test.timeout 10m ${TESTS:+-test.run "$TESTS"}
 	mv "$LOGS/kgo.log" "$LOGS/$release.log"
 	sed -i "s,\tTest,\t$release: Test," "$WORK/results"
-	kill "$proxy"
+	kill "${proxies[@]}"
+	wait "${proxies[@]}" || true
 	kill_broker TERM
 done

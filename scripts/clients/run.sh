@@ -12,11 +12,16 @@
 # failed. elsewhere.txt names those that are left out because they connect to other addresses.
 #
 # INSTALL=1 installs suites and does not run them. KAFKA=4.1.2 runs a suite against that version of Apache Kafka instead, to see
-# what it answers.
+# what it answers. NODES=3 runs it against a cluster, with replication factor 3; where a suite kills the
+# broker, it kills the leader. PORTS=20000-28999 is where servers listen, unless a suite has fixed ports.
 set -euo pipefail
 
 here=$(cd "$(dirname "$0")" && pwd)
 cd "$here/../.."
+[[ ${NODES:=1} =~ ^[135]$ && ($NODES -eq 1 || -z ${KAFKA:-}) ]] || {
+	echo "clients: NODES is 1, 3 or 5, and 1 with KAFKA" >&2
+	exit 2
+}
 export CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/oncelog-clients
 export ONCELOG=$PWD/bin/oncelog
 mkdir -p "$CACHE" bin/clients
@@ -29,10 +34,13 @@ work=$(mktemp -d "${TMPDIR:-/tmp}/oncelog-clients.XXXXXX")
 running=
 clean_up() {
 	[[ -z $running ]] || kill -- "-$running" 2>/dev/null || true
-	for pid in "$work"/*/broker.pid; do
+	kill_brokers
+	rm -rf "$work"
+}
+kill_brokers() {
+	for pid in "$work"/*/broker*.pid; do
 		[[ ! -e $pid ]] || kill -KILL "$(cat "$pid")" 2>/dev/null || true
 	done
-	rm -rf "$work"
 }
 trap clean_up EXIT
 trap 'exit 130' INT TERM
@@ -51,7 +59,7 @@ run() {
 	wait "$running" || status=$?
 	kill -- "-$running" 2>/dev/null || true
 	running=
-	[[ ! -e $WORK/broker.pid ]] || kill -KILL "$(cat "$WORK/broker.pid")" 2>/dev/null || true
+	kill_brokers
 	[[ $status -eq 0 ]] || printf 'failed\tthe suite ended with status %s\n' "$status" >>"$WORK/results"
 	sort -u "$WORK/results" >"$LOGS/results"
 	summary "$1" "$(cat "$WORK/version" 2>/dev/null || true)" "$((SECONDS - start))"
@@ -66,7 +74,7 @@ summary() {
 	printf '%-16s %-34s %7s %7s %7s %6s s\n' "$1" "$2" "$(count passed)" "$(count failed)" "$(count skipped)" "$3"
 	local name reason
 	while IFS=$'\t' read -r _ name; do
-		reason=$(awk -F '\t' -v suite="$1" -v name="$name" '$1 == suite && name ~ "^(" $2 ")$" { print $3; exit }' "$here/known.txt")
+		reason=$(awk -F '\t' -v suite="$1" -v name="$name" -v nodes="$NODES" '($1 == suite || nodes > 1 && $1 == suite "/nodes") && name ~ "^(" $2 ")$" { print $3; exit }' "$here/known.txt")
 		[[ -n $reason ]] || unexpected=1
 		printf '    %s: %s\n' "$name" "${reason:-NEW, see $LOGS}"
 	done < <(grep '^failed' "$LOGS/results" || true)

@@ -17,10 +17,10 @@ once "sarama-$sarama_version" install_sarama
 version "sarama $sarama_version"
 
 first=29091
-port=$((20000 + RANDOM % 9000))
-toxiproxy=$((port + 5))
-BROKER=127.0.0.1:$port
+if [[ $NODES -gt 1 ]]; then NODES=5; else BROKER=127.0.0.1:$(free_port 5); fi
 start_broker --virtual-brokers 5 --advertise "127.0.0.1:$first"
+port=${BROKER##*:}
+toxiproxy=$(free_port)
 "$CACHE/sarama-$sarama_version/toxiproxy" -host 127.0.0.1 -port "$toxiproxy" >"$LOGS/toxiproxy.log" 2>&1 &
 until curl -sf "http://127.0.0.1:$toxiproxy/version" >/dev/null; do
 	lives $! || fail "toxiproxy did not start: see $LOGS/toxiproxy.log"

@@ -82,7 +82,7 @@ tool "streams resetter" 'Done\.' "$tools.StreamsResetter" "${server[@]}" --appli
 tool "API versions" 'Produce\(0\)' "$tools.BrokerApiVersionsCommand" "${server[@]}"
 tool "features" 'transaction.version.*FinalizedVersionLevel: 2' "$tools.FeatureCommand" "${server[@]}" describe
 tool "cluster id" 'Cluster ID: .+' "$tools.ClusterTool" cluster-id "${server[@]}"
-tool "quorum" 'LeaderId: +1' "$tools.MetadataQuorumCommand" "${server[@]}" describe --status
+tool "quorum" "LeaderId: +$((NODES > 1 ? 2 : 1))" "$tools.MetadataQuorumCommand" "${server[@]}" describe --status
 for state in transaction_state:TransactionLogMessageFormatter consumer_offsets:OffsetsMessageFormatter; do
 	tool "records of __${state%:*}" '"key"' "$tools.consumer.ConsoleConsumer" "${server[@]}" --topic "__${state%:*}" --from-beginning --timeout-ms 5000 \
 		--formatter "$tools.consumer.${state#*:}"

@@ -78,6 +78,7 @@ var allowedImports = map[string][]string{
 	"internal/test/access":          {"*"},
 	"internal/test/demo":            {"", "internal/test/pipeline"},
 	"internal/test/kill":            {},
+	"internal/test/clusterchaos":    {},
 	"internal/test/clustersim":      {},
 	"internal/test/kafkadir":        {},
 	"internal/test/releases":        {},
@@ -130,6 +131,7 @@ var (
 		"internal/test/differential":    {"github.com/twmb/franz-go/pkg/kmsg"},
 	}
 	testModules = []string{
+		"github.com/anishathalye/porcupine",
 		"github.com/cockroachdb/datadriven",
 		"github.com/rogpeppe/go-internal",
 		"github.com/HdrHistogram/hdrhistogram-go",

@@ -14,7 +14,7 @@ version "franz-go $kgo_version"
 
 kgo() {
 	cd "$(cat "$CACHE/kgo-$kgo_version/source")/pkg/kgo"
-	KGO_TEST_RF=1 KGO_SEEDS=$BROKER KGO_TEST_RECORDS=${RECORDS:-50000} KGO_LOG_LEVEL=${KGO_LOG_LEVEL:-none} \
+	KGO_TEST_RF=$REPLICATION KGO_SEEDS=$BROKER KGO_TEST_RECORDS=${RECORDS:-50000} KGO_LOG_LEVEL=${KGO_LOG_LEVEL:-none} \
 		"$CACHE/kgo-$kgo_version/kgo.test" -test.v -test.skip "$(elsewhere kgo)" "$@" >"$LOGS/kgo.log" 2>&1 || true
 	go_results "$LOGS/kgo.log"
 }

@@ -7,6 +7,9 @@
 # says what came out with passed, failed, skipped or go_results.
 set -euo pipefail
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+source "$here/lib/nodes.sh"
+export NODES=${NODES:-1}
+export REPLICATION=$((NODES < 3 ? NODES : 3)) # the factor of the topics that suites make
 
 fail() {
 	echo "$SUITE: $*" >&2
@@ -42,11 +45,15 @@ once() {
 # elsewhere SUITE prints a regular expression for its tests in elsewhere.txt.
 elsewhere() { awk -F '\t' -v suite="$1" '$1 == suite { printf "%s%s", n++ ? "|" : "", $2 }' "$here/elsewhere.txt"; }
 
-# free_port prints a port that no socket has. The system does not give it to clients either, which
-# would take it while the broker restarts.
+# free_port [COUNT] prints a port of PORTS that no socket has, nor the following ones up to COUNT. The
+# system does not give it to clients either, which would take it while the broker restarts.
 free_port() {
-	local port
-	while port=$((20000 + RANDOM % 9000)) && grep -qs ":$(printf %04X "$port") " /proc/net/tcp /proc/net/tcp6; do :; done
+	local range=${PORTS:-20000-28999} count=${1:-1} port try
+	for ((try = 0; try < 1000; try++)); do
+		port=$((${range%-*} + RANDOM % (${range#*-} - ${range%-*} + 2 - count)))
+		grep -qsF "$(printf ':%04X \n' $(seq "$port" $((port + count - 1))))" /proc/net/tcp /proc/net/tcp6 || break
+	done
+	[[ $try -lt 1000 ]] || fail "there are not $count free ports in $range"
 	echo "$port"
 }
 
@@ -55,25 +62,33 @@ free_port() {
 start_broker() {
 	[[ -z ${INSTALL:-} ]] || exit 0
 	[[ $# -eq 0 ]] || printf '%s\n' "$@" >"$WORK/flags"
-	local flags=() pid
+	local flags=()
 	[[ ! -e $WORK/flags ]] || mapfile -t flags <"$WORK/flags"
 	[[ ! -e $WORK/address ]] || BROKER=$(cat "$WORK/address")
 	if [[ -n ${KAFKA:-} ]]; then
 		start_kafka "${flags[*]}"
+	elif [[ $NODES -gt 1 ]]; then
+		start_nodes "${flags[@]}"
 	else
-		: >"$WORK/ready"
-		"$ONCELOG" serve --data "$WORK/data" --listen "${BROKER:-127.0.0.1:$(free_port)}" "${flags[@]}" >"$WORK/ready" 2>>"$LOGS/broker.log" &
-		pid=$!
-		disown "$pid"
-		echo "$pid" >"$WORK/broker.pid"
-		while ! grep -q ready "$WORK/ready"; do
-			lives "$pid" || fail "the broker did not start: see $LOGS/broker.log"
-			sleep 0.02
-		done
+		serve "" --listen "${BROKER:-127.0.0.1:$(free_port)}" "${flags[@]}"
 		BROKER=$(sed -n 's/^oncelog serves .* on \([^ ,]*\)[ ,].*/\1/p' "$WORK/ready")
 	fi
 	echo "$BROKER" >"$WORK/address"
 	export BROKER
+}
+
+# serve NODE FLAG…: starts a process, and waits for its first line. NODE is empty without a cluster.
+serve() {
+	local pid ready=$WORK/ready${1#1}
+	: >"$ready"
+	"$ONCELOG" serve --data "$WORK/data$1" "${@:2}" >"$ready" 2>>"$LOGS/broker$1.log" &
+	pid=$!
+	disown "$pid"
+	echo "$pid" >"$WORK/broker$1.pid"
+	while ! grep -q ready "$ready"; do
+		lives "$pid" || fail "the broker did not start: see $LOGS/broker$1.log"
+		sleep 0.02
+	done
 }
 
 # allow_rules has the next brokers keep access rules. Without a rule for something everyone may use it.
@@ -96,10 +111,16 @@ start_kafka() {
 
 # kill_broker [SIGNAL]: ends the broker, with SIGKILL unless another signal is named, and waits.
 kill_broker() {
+	if [[ $NODES -gt 1 ]]; then kill_nodes "${1:-KILL}"; else end_process "$WORK/broker.pid" "${1:-KILL}"; fi
+}
+
+# end_process FILE SIGNAL: the file has its id.
+end_process() {
 	local pid
-	pid=$(cat "$WORK/broker.pid")
-	kill "-${1:-KILL}" "$pid" 2>/dev/null || true
+	pid=$(cat "$1")
+	kill "-$2" "$pid" 2>/dev/null || true
 	while lives "$pid"; do sleep 0.02; done
+	rm "$1"
 }
 
 # lives PID: whether a process has not ended yet. One whose parent has not looked at it stays in /proc;

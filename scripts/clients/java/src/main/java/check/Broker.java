@@ -18,6 +18,7 @@ final class Broker {
     static String boot;
     static Admin admin;
     static final String run = Long.toString(System.currentTimeMillis() % 1000000000L, 36);
+    static final short replication = Short.parseShort(System.getenv().getOrDefault("REPLICATION", "1"));
     static int seq;
     static Throwable created;
 
@@ -27,7 +28,7 @@ final class Broker {
         String t = "sem-" + run + "-" + seq++;
         Map<String, String> m = new HashMap<>();
         for (int i = 0; i < cfg.length; i += 2) m.put(cfg[i], cfg[i + 1]);
-        try { admin.createTopics(List.of(new NewTopic(t, parts, (short) 1).configs(m))).all().get(); } catch (ExecutionException e) { created = e.getCause(); }
+        try { admin.createTopics(List.of(new NewTopic(t, parts, replication).configs(m))).all().get(); } catch (ExecutionException e) { created = e.getCause(); }
         for (int i = 0; i < 100; i++) {
             try { if (admin.describeTopics(List.of(t)).allTopicNames().get().get(t).partitions().size() == parts) return t; } catch (ExecutionException e) { Thread.sleep(50); }
         }

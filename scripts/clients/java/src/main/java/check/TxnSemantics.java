@@ -52,14 +52,14 @@ public final class TxnSemantics {
     static void register() {
         cases.put("create_topics_answer", () -> {
             String t = "sem-" + run + "-" + seq++;
-            var r = admin.createTopics(List.of(new NewTopic(t, 2, (short) 1).configs(Map.of("max.message.bytes", "2000"))));
+            var r = admin.createTopics(List.of(new NewTopic(t, 2, replication).configs(Map.of("max.message.bytes", "2000"))));
             r.all().get();
             eq("partitions", 2, r.numPartitions(t).get());
-            eq("replication", 1, r.replicationFactor(t).get());
+            eq("replication", (int) replication, r.replicationFactor(t).get());
             eq("config", "2000", r.config(t).get().get("max.message.bytes").value());
             eq("its source", ConfigEntry.ConfigSource.DYNAMIC_TOPIC_CONFIG, r.config(t).get().get("max.message.bytes").source());
             that("topic id", !r.topicId(t).get().equals(org.apache.kafka.common.Uuid.ZERO_UUID));
-            fails("again", () -> admin.createTopics(List.of(new NewTopic(t, 2, (short) 1))).all().get(), TopicExistsException.class);
+            fails("again", () -> admin.createTopics(List.of(new NewTopic(t, 2, replication))).all().get(), TopicExistsException.class);
         });
         cases.put("commit_hidden_then_visible", () -> {
             String t = topic(1);

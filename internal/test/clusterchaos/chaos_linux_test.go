@@ -1,0 +1,186 @@
+package clusterchaos
+
+import (
+	"cmp"
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/oncelog/oncelog/cluster"
+)
+
+var (
+	command   = flag.String("chaos.oncelog", "", "the command; without it no process is started")
+	seed      = flag.Uint64("chaos.seed", 0, "of the faults; 0: a random one")
+	length    = flag.Duration("chaos.duration", 0, "of the faults of each test; each kind is played at least once")
+	firstPort = flag.Int("chaos.port", 22000, "the first of twelve ports on 127.0.0.1")
+	dir       = flag.String("chaos.dir", "", "for the logs, the ledger, and the nodes' directories after a failure")
+	copiers   [][]string
+
+	asNode = flag.Int("chaos.node", 0, "internal: run as this node")
+	bug    = flag.String("chaos.bug", "", "internal: with this seeded bug")
+)
+
+// setBug activates a seeded bug, in a build that has them.
+var setBug = func(string) {}
+
+func TestMain(m *testing.M) {
+	flag.Func("chaos.copier", "the next program of the chain, with tabs between its arguments; it also gets SERVERS FROM TO", func(line string) error {
+		copiers = append(copiers, strings.Split(line, "\t"))
+		return nil
+	})
+	flag.Parse()
+	if *asNode == 0 {
+		*seed = cmp.Or(*seed, 1+rand.Uint64N(1e9))
+		os.Exit(m.Run())
+	}
+	setBug(*bug)
+	if err := runEmbedded(&site{dir: *dir}, *asNode); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(2)
+	}
+}
+
+func TestServe(t *testing.T) {
+	r := newRun(t)
+	r.line, r.copiers = r.serveLine, len(copiers)
+	r.judge(r.play(faults, *length))
+}
+
+func TestEmbedded(t *testing.T) {
+	r := newRun(t)
+	r.embed("")
+	r.judge(r.play(faults, *length))
+}
+
+// run is one life of a cluster. Each field of the evidence has one writer until play returns.
+type run struct {
+	site
+	evidence
+	t       *testing.T
+	history history
+	callers []caller
+	outages map[string][]time.Duration // by fault
+	copied  int                        // records at the end of the chain when the faults were over
+	term    int                        // the last one
+}
+
+func newRun(t *testing.T) *run {
+	if *command == "" || *dir == "" {
+		t.Skip("run make cluster-chaos")
+	}
+	r := &run{t: t, history: history{begin: time.Now(), ends: map[int32]int64{}}, outages: map[string][]time.Duration{}}
+	r.ctx, r.fail = context.WithCancelCause(t.Context())
+	r.logs = filepath.Join(*dir, t.Name())
+	r.dir, r.running, r.links = filepath.Join(r.logs, "data"), map[int]*process{}, newLinks(r.pids)
+	r.must(os.RemoveAll(r.logs))
+	r.must(os.MkdirAll(r.dir, 0o755))
+	key, err := cluster.NewKey()
+	r.must(err)
+	r.must(os.WriteFile(keyFile(r.dir), key, 0o600))
+	r.addCallers(portClients, r.askBroker, verbAppend, verbCommit)
+	r.addCallers(portClients, r.askBroker, verbEnd, verbFetch)
+	t.Cleanup(func() {
+		if !t.Failed() {
+			if err := os.RemoveAll(r.dir); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+	return r
+}
+
+// embed makes the nodes programs with package cluster.
+func (r *run) embed(bug string) {
+	r.line = func(node int) *exec.Cmd { return r.embeddedLine(node, bug) }
+	r.addCallers(portLibrary, askEmbedded, verbAppendIf)
+	r.addCallers(portLibrary, askEmbedded, verbAppendIf, verbAppendIf, verbCommit)
+	r.addCallers(portLibrary, askEmbedded, verbEnd, verbFetch)
+}
+
+func (r *run) addCallers(port int, ask asker, verbs ...verb) {
+	for _, node := range nodes {
+		r.callers = append(r.callers, caller{len(r.callers), node, address(port, node), verbs, ask})
+	}
+}
+
+// note logs an event, with the time of day for the nodes' logs, and that of the history.
+func (r *run) note(format string, args ...any) {
+	fmt.Fprintf(r.t.Output(), "%s %7.2fs %s\n", time.Now().Format("15:04:05.000"), r.history.now().Seconds(), fmt.Sprintf(format, args...))
+}
+
+// play runs the cluster and its clients under faults, and returns what was wrong.
+func (r *run) play(deck []fault, length time.Duration) error {
+	r.note("seed %d", *seed)
+	defer r.links.close()
+	for _, node := range nodes {
+		r.must(r.links.listen(node, address(portProxy, node), address(portPeers, node)))
+	}
+	if r.ctx.Err() != nil {
+		return context.Cause(r.ctx)
+	}
+	defer r.stop(syscall.SIGKILL, nodes...)
+	r.start(nodes...)
+	r.settle()
+	r.createTopics()
+	if r.ctx.Err() == nil {
+		r.work(deck, length)
+	}
+	for _, node := range nodes {
+		r.lead(node)
+		r.final = append(r.final, r.readAll())
+	}
+	if _, r.term = r.leader(); r.ctx.Err() == nil {
+		r.stop(syscall.SIGTERM, nodes...)
+	}
+	if r.calls = r.history.calls; r.ctx.Err() != nil {
+		return context.Cause(r.ctx)
+	}
+	return r.check(filepath.Join(r.logs, "history.html"))
+}
+
+// work runs the clients during the faults, and until the chain has copied everything.
+func (r *run) work(deck []fault, length time.Duration) {
+	for i, line := range copiers[:r.copiers] {
+		cmd := exec.Command(line[0], line[1:]...)
+		cmd.Args = append(cmd.Args, strings.Join(servers(nodes...), ","), chain[i].topic, chain[i+1].topic)
+		defer r.spawn("copier-"+chain[i+1].topic, cmd).kill()
+	}
+	var writers, readers sync.WaitGroup
+	var arrived [2]atomic.Int64
+	working, stopWork := context.WithCancel(r.ctx)
+	reading, stopReading := context.WithCancel(r.ctx)
+	r.seen = []content{{}, {}}
+	readers.Go(func() { r.watch(reading, r.seen[0], &arrived[0]) })
+	readers.Go(func() { r.watch(reading, r.seen[1], &arrived[1], kgo.Rack(rack(2))) })
+	writers.Go(func() { r.feed(working) })
+	writers.Go(func() { r.transact(working) })
+	for _, c := range r.callers {
+		writers.Go(func() { c.run(working, &r.history, rand.New(rand.NewPCG(*seed, uint64(1+c.id)))) })
+	}
+	r.await("the first record at the end of the chain", func() bool { return arrived[0].Load() > 0 })
+
+	r.torment(rand.New(rand.NewPCG(*seed, 0)), deck, length)
+	r.settle()
+	r.copied = int(arrived[0].Load())
+	r.note("the faults are over")
+	stopWork()
+	late := time.AfterFunc(patience, func() { r.fail(fmt.Errorf("the producers do not finish within %v", patience)) })
+	writers.Wait()
+	late.Stop()
+	r.await("all records at the end of the chain", func() bool { return min(arrived[0].Load(), arrived[1].Load()) >= int64(len(r.fed)) })
+	stopReading()
+	readers.Wait()
+}

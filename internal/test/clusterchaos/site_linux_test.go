@@ -1,0 +1,227 @@
+package clusterchaos
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"time"
+)
+
+var nodes = []int{1, 2, 3}
+
+// Each node has a port of each kind.
+const (
+	portClients = iota
+	portProxy   // its address in the list of the cluster
+	portPeers   // where it listens behind the proxy
+	portLibrary // see embedded
+)
+
+func address(kind, node int) string {
+	return fmt.Sprint("127.0.0.1:", *firstPort+kind*len(nodes)+node-1)
+}
+
+func servers(of ...int) (list []string) {
+	for _, node := range of {
+		list = append(list, address(portClients, node))
+	}
+	return list
+}
+
+// site has the processes of a run. An error ends ctx with it as the cause, and so every wait.
+type site struct {
+	ctx   context.Context
+	fail  context.CancelCauseFunc
+	dir   string                   // of the nodes' directories
+	logs  string                   // directory
+	line  func(node int) *exec.Cmd // the same at every start
+	links *links
+
+	mu      sync.Mutex
+	running map[int]*process
+}
+
+// process fails the run if it ends without a signal from here.
+type process struct {
+	*exec.Cmd
+	stopped atomic.Bool
+	ended   chan struct{}
+}
+
+func (s *site) must(err error) {
+	if err != nil {
+		s.fail(err)
+	}
+}
+
+func (s *site) sleep(d time.Duration) {
+	select {
+	case <-time.After(d):
+	case <-s.ctx.Done():
+	}
+}
+
+// await waits until reached returns true.
+func (s *site) await(what string, reached func() bool) {
+	for end := time.Now().Add(patience); s.ctx.Err() == nil && !reached(); s.sleep(20 * time.Millisecond) {
+		if time.Now().After(end) {
+			s.fail(fmt.Errorf("waited %v for %s", patience, what))
+		}
+	}
+}
+
+func (s *site) spawn(name string, cmd *exec.Cmd) *process {
+	p := &process{Cmd: cmd, ended: make(chan struct{})}
+	log, err := os.OpenFile(filepath.Join(s.logs, name+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err == nil {
+		defer log.Close()
+		cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+		err = cmd.Start()
+	}
+	if err != nil {
+		s.fail(err)
+		close(p.ended)
+		return p
+	}
+	go func() { // stop waits for it
+		defer close(p.ended)
+		if err := cmd.Wait(); !p.stopped.Load() || cmd.ProcessState.ExitCode() > 0 {
+			s.fail(fmt.Errorf("%s has ended by itself, or badly: %v", name, err))
+		}
+	}()
+	return p
+}
+
+func (p *process) signal(signal syscall.Signal) {
+	if signal == syscall.SIGKILL || signal == syscall.SIGTERM {
+		p.stopped.Store(true)
+	}
+	if p.Process != nil {
+		_ = p.Process.Signal(signal) // spawn reports an early end
+	}
+}
+
+func (p *process) kill() {
+	p.signal(syscall.SIGKILL)
+	<-p.ended
+}
+
+func (s *site) data(node int) string { return filepath.Join(s.dir, fmt.Sprint("n", node)) }
+
+func (s *site) start(which ...int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, node := range which {
+		s.running[node] = s.spawn(fmt.Sprint("node", node), s.line(node))
+	}
+}
+
+// signal sends a signal to those of the nodes that run, and returns their processes.
+func (s *site) signal(signal syscall.Signal, which ...int) (list []*process) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, node := range which {
+		if p := s.running[node]; p != nil {
+			p.signal(signal)
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// stop ends nodes at the same moment.
+func (s *site) stop(signal syscall.Signal, which ...int) {
+	for _, p := range s.signal(signal, which...) {
+		select {
+		case <-p.ended:
+		case <-time.After(patience):
+			s.fail(fmt.Errorf("%v does not end after the signal %q", p.Args, signal))
+			p.signal(syscall.SIGQUIT) // its log gets the stacks
+			<-p.ended
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, node := range which {
+		delete(s.running, node)
+	}
+}
+
+func (s *site) pids() map[int]int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	pids := map[int]int{}
+	for node, p := range s.running {
+		if p.Process != nil {
+			pids[node] = p.Process.Pid
+		}
+	}
+	return pids
+}
+
+// cluster runs "oncelog cluster" against some nodes.
+func (s *site) cluster(line string, ask ...int) (string, error) {
+	args := append(strings.Fields("cluster "+line), "--server", strings.Join(servers(ask...), ","))
+	out, err := exec.CommandContext(s.ctx, *command, args...).CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("oncelog %s: %w\n%s", strings.Join(args, " "), err, out)
+	}
+	return string(out), err
+}
+
+// settle waits until each node says that all are in sync.
+func (s *site) settle() {
+	for _, node := range nodes {
+		_, err := s.cluster(fmt.Sprint("status --wait --timeout ", patience), node)
+		s.must(err)
+	}
+}
+
+// leader waits until a node knows a leader, and returns that and its term.
+func (s *site) leader() (node, term int) {
+	node = nodes[0] // if the run has failed
+	s.await("a leader", func() bool {
+		out, _ := s.cluster("status -o json", nodes...) // it fails unless all are in sync
+		for line := range strings.Lines(out) {
+			var row struct{ Leader, Term int }
+			if json.Unmarshal([]byte(line), &row) == nil && row.Leader > 0 {
+				node, term = row.Leader, row.Term
+				return true
+			}
+		}
+		return false
+	})
+	return node, term
+}
+
+// lead moves the lead. An election may come between, so it tries again.
+func (s *site) lead(node int) {
+	s.await(fmt.Sprint("the lead of node ", node), func() bool {
+		s.settle()
+		_, err := s.cluster(fmt.Sprint("lead ", node), nodes...)
+		return err == nil
+	})
+}
+
+// serveLine returns the command lines of "oncelog serve".
+func (s *site) serveLine(node int) *exec.Cmd {
+	var list []string
+	for _, n := range nodes {
+		list = append(list, fmt.Sprintf("%d=%s", n, address(portProxy, n)))
+	}
+	properties := s.data(node) + ".properties"
+	s.must(os.WriteFile(properties, fmt.Appendf(nil, "oncelog.cluster.listen=%s\nbroker.rack=%s\n", address(portPeers, node), rack(node)), 0o644))
+	return exec.Command(*command, "serve", "--data", s.data(node), "--listen", address(portClients, node), "--config", properties,
+		"--node", fmt.Sprint(node), "--cluster", strings.Join(list, ","), "--cluster-key", keyFile(s.dir))
+}
+
+func rack(node int) string { return fmt.Sprint("rack", node) }
+
+func keyFile(dir string) string { return filepath.Join(dir, "cluster.pem") }

@@ -1,0 +1,145 @@
+package clusterchaos
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+)
+
+// falsifications change true evidence as a bug would.
+var falsifications = []struct {
+	name   string
+	want   error
+	change func(e *evidence)
+}{
+	{"a record is missing", errLost, func(e *evidence) {
+		e.edit(partition{chain[e.copiers].topic, 1}, func(r []record) []record { return r[1:] })
+	}},
+	{"the last record is missing", errLost, func(e *evidence) {
+		e.edit(partition{chain[e.copiers].topic, 1}, func(r []record) []record { return r[:len(r)-1] })
+	}},
+	{"a record is there twice", errDoubled, func(e *evidence) {
+		e.edit(partition{chain[e.copiers].topic, 2}, func(r []record) []record { return append(r, r[len(r)-1]) })
+	}},
+	{"a record has another offset", errLost, func(e *evidence) { e.fed[0]++ }},
+	{"a transaction lacks a partition", errTorn, func(e *evidence) {
+		e.edit(partition{wideTopic, 3}, func(r []record) []record { return r[1:] })
+	}},
+	{"a commit is lost", errLost, func(e *evidence) { e.transactions = append(e.transactions, done) }},
+	{"an abort is visible", errRefusedStored, func(e *evidence) { e.transactions[slices.Index(e.transactions, done)] = refused }},
+	{"a consumer has read more", errUnread, func(e *evidence) {
+		e.seen[0][partition{"a", 0}] = append(e.seen[0][partition{"a", 0}], record{Value: "gone"})
+	}},
+	{"a node lacks a record", errDiverged, func(e *evidence) { e.final[2][partition{"a", 0}] = e.final[2][partition{"a", 0}][1:] }},
+	{"an append is lost", errLost, func(e *evidence) { e.first(verbAppend).Value = -1 }},
+	{"a refused append is stored", errRefusedStored, func(e *evidence) { e.first(verbAppend).Outcome = refused }},
+	{"an append ignores its condition", errNotLinearizable, func(e *evidence) {
+		c := e.first(verbAppend)
+		c.Verb, c.Expect = verbAppendIf, c.Offset+1
+	}},
+	{"a conflict names an old end", errNotLinearizable, func(e *evidence) {
+		c := e.first(verbAppend)
+		e.after(c, request{Verb: verbAppendIf, Expect: c.Offset + 1}, answer{conflict, c.Offset})
+	}},
+	{"an end is old", errNotLinearizable, func(e *evidence) {
+		c := e.first(verbAppend)
+		e.after(c, request{Verb: verbEnd}, answer{done, c.Offset})
+	}},
+	{"a committed offset is old", errNotLinearizable, func(e *evidence) {
+		e.after(e.first(verbCommit), request{Verb: verbFetch}, answer{done, -1})
+	}},
+}
+
+// edit changes a partition on all nodes.
+func (e *evidence) edit(p partition, f func([]record) []record) {
+	for _, c := range e.final {
+		c[p] = f(c[p])
+	}
+}
+
+func (e *evidence) first(v verb) *call {
+	return &e.calls[slices.IndexFunc(e.calls, func(c call) bool { return c.Verb == v && c.Outcome == done })]
+}
+
+// after adds a call that begins when c has returned.
+func (e *evidence) after(c *call, r request, a answer) {
+	r.Partition = c.Partition
+	e.calls = append(e.calls, call{request: r, answer: a, Begin: c.End + 1, End: c.End + 2})
+}
+
+func (e *evidence) clone() *evidence {
+	deep := func(list []content) (copies []content) {
+		for _, c := range list {
+			d := content{}
+			for p, records := range c {
+				d[p] = slices.Clone(records)
+			}
+			copies = append(copies, d)
+		}
+		return copies
+	}
+	return &evidence{slices.Clone(e.calls), slices.Clone(e.fed), e.copiers, slices.Clone(e.transactions), deep(e.seen), deep(e.final)}
+}
+
+// checkChecker returns an error unless the checker finds each falsification of true evidence.
+func (e *evidence) checkChecker() error {
+	for _, f := range falsifications {
+		wrong := e.clone()
+		f.change(wrong)
+		if err := wrong.check(""); !errors.Is(err, f.want) {
+			return fmt.Errorf("%s, and the checker returns %v, want %q", f.name, err, f.want)
+		}
+	}
+	return nil
+}
+
+// trueEvidence has calls of each outcome. Those with an unknown one take effect late, or never.
+func trueEvidence() *evidence {
+	e, c := &evidence{copiers: 3, transactions: []outcome{done, refused, unknown, unknown}}, content{}
+	for i := range 3 * chainWidth {
+		e.fed = append(e.fed, int64(i/chainWidth))
+		for _, link := range chain {
+			p := partition{link.topic, int32(i % chainWidth)}
+			c[p] = append(c[p], record{e.fed[i], strconv.Itoa(i) + link.suffix})
+		}
+	}
+	for index := range int32(topics[wideTopic]) {
+		c[partition{wideTopic, index}] = []record{{0, "0"}, {6, "3"}}
+	}
+	c[partition{callsTopic, 0}] = []record{{0, "1"}, {1, "4"}, {2, "2"}}
+	for i, one := range []call{
+		{request: request{Verb: verbAppend, Value: 1}, answer: answer{done, 0}},
+		{request: request{Verb: verbAppend, Value: 2}, answer: answer{Outcome: unknown}},
+		{request: request{Verb: verbAppend, Value: 3}, answer: answer{Outcome: unknown}},
+		{request: request{Verb: verbAppendIf, Value: 4, Expect: 1}, answer: answer{done, 1}},
+		{request: request{Verb: verbAppendIf, Value: 5, Expect: 1}, answer: answer{conflict, 2}},
+		{request: request{Verb: verbAppend, Value: 6}, answer: answer{Outcome: refused}},
+		{request: request{Verb: verbEnd}, answer: answer{done, 3}},
+		{request: request{Verb: verbFetch}, answer: answer{done, -1}},
+		{request: request{Verb: verbCommit, Value: 7}, answer: answer{Outcome: unknown}},
+		{request: request{Verb: verbCommit, Value: 8}, answer: answer{Outcome: unknown}},
+		{request: request{Verb: verbCommit, Value: 9}, answer: answer{Outcome: done}},
+		{request: request{Verb: verbFetch}, answer: answer{done, 9}},
+		{request: request{Verb: verbFetch}, answer: answer{done, 7}},
+	} {
+		one.Begin, one.End = time.Duration(10*i), time.Duration(10*i+5)
+		e.calls = append(e.calls, one)
+	}
+	e.seen, e.final = []content{c}, []content{c, c, c}
+	return e.clone()
+}
+
+func TestCheck_TrueEvidence(t *testing.T) {
+	if err := trueEvidence().check(""); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestCheck_FalsifiedEvidence(t *testing.T) {
+	if err := trueEvidence().checkChecker(); err != nil {
+		t.Fatal(err)
+	}
+}
