@@ -22,7 +22,8 @@ type AppendOptions struct {
 	// *UnexpectedEndError. So a writer that has read everything before that offset appends only
 	// if no other writer has. After this error, Append returns once the records in the way can
 	// be read at ReadUncommitted: read them and decide again, without a pause. With NoWait it
-	// returns at once. A batch that is already in the log is still reported as a duplicate.
+	// returns at once. A batch that is already in the log is still reported as a duplicate. In a
+	// cluster a replaced leader returns ErrNotLeader instead of its end, except with NoWait.
 	//
 	// The expectation is about the partition, not about a key in it. If many aggregates share a
 	// partition, a write to any of them makes the others fail: read on, and append again if
@@ -142,10 +143,16 @@ func (p *Partition) AppendDraft(ctx context.Context, d *batch.Draft, o AppendOpt
 }
 
 // appendErr returns the error for an append that l refused with err. If records were in the way of
-// an expectation, it waits until they can be read.
+// an expectation, it waits until they can be read. The end that a replaced leader has may be old, or
+// never be committed, so only a majority can confirm it.
 func (s *Store) appendErr(ctx context.Context, l *log.Log, err error, o *AppendOptions) error {
 	if end, refused := errors.AsType[*UnexpectedEndError](err); refused && !o.NoWait {
 		_ = l.Await(ctx, end.End, DurabilityDefault) // if it fails, the next call reports why
+		if m := s.catalog.Member(); m != nil {
+			if err := m.Confirm(ctx); err != nil {
+				return err
+			}
+		}
 	}
 	return s.closedCause(l.Partition(), l, err)
 }

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -182,6 +183,18 @@ func (m *Member) Admit(data bool) error {
 		return m.Err()
 	case data && m.full.Load():
 		return errClusterFull
+	}
+	return nil
+}
+
+// Confirm returns nil if a store that was promoted still led when it was called. Errors: ErrNotLeader,
+// that of ctx.
+func (m *Member) Confirm(ctx context.Context) error {
+	if err := cmp.Or(ctx.Err(), m.Err()); err != nil {
+		return err
+	}
+	if err := m.quorum.Confirm(ctx); err != nil {
+		return cmp.Or(ctx.Err(), error(endedError{err}))
 	}
 	return nil
 }

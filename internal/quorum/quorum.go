@@ -10,6 +10,7 @@
 package quorum
 
 import (
+	"context"
 	"errors"
 
 	"github.com/oncelog/oncelog/internal/topic"
@@ -41,6 +42,9 @@ type Quorum interface {
 	// Commit returns once a majority has the entry on its devices, or the term has ended. After an
 	// error the outcome is unknown. It owns the entry, and is called by one goroutine at a time.
 	Commit(entry []byte) (index uint64, err error)
+	// Confirm returns nil once a majority has shown that no later term had committed anything before the
+	// call. It fails only when the term or ctx has ended. It is safe for concurrent use.
+	Confirm(ctx context.Context) error
 }
 
 // Role is the store of a log, if that is a member of a cluster.

@@ -134,6 +134,13 @@ func (q *term) Commit(entry []byte) (uint64, error) {
 	return uint64(len(q.entries)), nil
 }
 
+func (q *term) Confirm(context.Context) error {
+	if q.ended || q.left == 0 {
+		return errDeposed
+	}
+	return nil
+}
+
 type node struct {
 	*Replica
 	cluster *cluster

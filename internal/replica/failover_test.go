@@ -69,6 +69,28 @@ func TestFailOver_RetryWaitsForOriginal(t *testing.T) {
 	})
 }
 
+// A leader that was replaced, and does not know it, refuses no conditional append for the end that it
+// has: the next leader may have the expected one. Its own last batch may never be committed.
+func TestFailOver_ConditionalAppend(t *testing.T) {
+	for _, uncommitted := range []bool{false, true} {
+		run(t, 1, func(c *cluster) {
+			s, q := c.leadWithTopic()
+			b := c.recordOf(batch.Plain, "k", "v", 0)
+			o := oncelog.AppendOptions{Expect: oncelog.ExpectOffset(5)}
+			_, err := s.Append(ctx, t0, b, o)
+			wantError(err, oncelog.ErrUnexpectedEnd)
+			if q.left = 0; uncommitted {
+				must(s.Append(ctx, t0, b, oncelog.AppendOptions{NoWait: true}))
+			}
+			_, err = s.Append(ctx, t0, b, o)
+			for _, err := range []error{err, s.AppendAll(ctx, []oncelog.Submission{{Partition: t0, Batch: b}}, o)} {
+				wantError(err, oncelog.ErrNotLeader)
+				want(!errors.Is(err, oncelog.ErrUnexpectedEnd) && !errors.Is(err, oncelog.ErrOutcomeUnknown), "after the term: %v", err)
+			}
+		})
+	}
+}
+
 // A large batch is in its segment before it is committed.
 func TestFailOver_LargeBatchRemoved(t *testing.T) {
 	run(t, 2, func(c *cluster) {

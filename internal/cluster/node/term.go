@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -58,6 +59,20 @@ func (t *term) Commit(entry []byte) (index uint64, err error) {
 		return 0, errDeposed
 	}
 	return p.index, nil
+}
+
+func (t *term) Confirm(ctx context.Context) error {
+	ctx, cancel := both(ctx, t.ctx)
+	defer cancel()
+	for {
+		err := t.n.Confirm(ctx)
+		switch {
+		case t.ctx.Err() != nil:
+			return errDeposed
+		case ctx.Err() != nil || !errors.Is(err, ErrNoLeader): // a leader without a majority steps down
+			return err
+		}
+	}
 }
 
 // mayLead reports whether a store should be promoted.
