@@ -144,7 +144,8 @@ func refusedList(req kmsg.Request, refusal int16) kmsg.Response {
 }
 
 // nameLeader adds the leader, its epoch and its address to the answers of Produce and Fetch that
-// send the client elsewhere (KIP-951). The client then needs no Metadata.
+// send the client elsewhere (KIP-951). The client then needs no Metadata. kmsg writes these tagged fields
+// in older versions too, where Java's client fails on them.
 func (c *call) nameLeader(resp kmsg.Response) kmsg.Response {
 	moved := func(code int16) bool {
 		return code == errorcode.NotLeaderOrFollower || code == errorcode.FencedLeaderEpoch
@@ -160,6 +161,9 @@ func (c *call) nameLeader(resp kmsg.Response) kmsg.Response {
 	}
 	switch r := resp.(type) {
 	case *kmsg.ProduceResponse:
+		if r.Version < 10 {
+			return resp
+		}
 		for i := range r.Topics {
 			for k := range r.Topics[i].Partitions {
 				if p := &r.Topics[i].Partitions[k]; moved(p.ErrorCode) {
@@ -169,7 +173,7 @@ func (c *call) nameLeader(resp kmsg.Response) kmsg.Response {
 			}
 		}
 	case *fetchResponse:
-		if r.recordBytes() > 0 { // its own encoding has no such fields; the next response has them
+		if r.Version < 16 || r.recordBytes() > 0 { // the encoding with records has no such fields; the next response has them
 			return resp
 		}
 		r.release()

@@ -143,6 +143,14 @@ func checkLeaderNamed(k *bed, c *checks, leader, follower int32) {
 		f := got.Topics[0].Partitions[0]
 		c.that(f.ErrorCode == code && f.CurrentLeader.LeaderID == leader && f.CurrentLeader.LeaderEpoch == term && len(got.Brokers) == 1, "%+v", got)
 	}
+	produce.Version = 9
+	sent = at[*kmsg.ProduceResponse](k, follower, produce)
+	p = sent.Topics[0].Partitions[0]
+	c.that(p.ErrorCode == 6 && p.CurrentLeader.LeaderID == -1 && len(sent.Brokers) == 0, "version 9 has no such fields: %+v", sent)
+	for fetch.Version = 12; fetch.Version < 16; fetch.Version++ {
+		got := at[*kmsg.FetchResponse](k, follower, fetch)
+		c.that(got.Topics[0].Partitions[0].ErrorCode == 6 && len(got.Brokers) == 0, "version %d has no addresses: %+v", fetch.Version, got)
+	}
 }
 
 func checkRacks(k *bed, c *checks, leader, follower int32) {
