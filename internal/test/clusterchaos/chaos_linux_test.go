@@ -84,7 +84,7 @@ func newRun(t *testing.T) *run {
 	r := &run{t: t, history: history{begin: time.Now(), ends: map[int32]int64{}}, outages: map[string][]time.Duration{}}
 	r.ctx, r.fail = context.WithCancelCause(t.Context())
 	r.logs = filepath.Join(*dir, t.Name())
-	r.dir, r.running, r.links = filepath.Join(r.logs, "data"), map[int]*process{}, newLinks(r.pids)
+	r.dir, r.running, r.links = filepath.Join(r.logs, "data"), map[int]*process{}, newLinks(r.pids, r.fail)
 	r.must(os.RemoveAll(r.logs))
 	r.must(os.MkdirAll(r.dir, 0o755))
 	key, err := cluster.NewKey()

@@ -1,12 +1,15 @@
 package clusterchaos
 
 import (
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"net"
 	"os"
-	"strings"
 	"sync"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 // cut is how the link from one node to another one fails.
@@ -22,7 +25,8 @@ const (
 // links are the proxies through which the nodes reach each other.
 type links struct {
 	pids func() map[int]int // of the running nodes
-	work sync.WaitGroup     // ends after close
+	fail func(error)
+	work sync.WaitGroup // ends after close
 
 	mu        sync.Mutex
 	changed   *sync.Cond
@@ -32,8 +36,8 @@ type links struct {
 	closed    bool
 }
 
-func newLinks(pids func() map[int]int) *links {
-	l := &links{pids: pids, cuts: map[[2]int]cut{}, open: map[net.Conn][2]int{}}
+func newLinks(pids func() map[int]int, fail func(error)) *links {
+	l := &links{pids: pids, fail: fail, cuts: map[[2]int]cut{}, open: map[net.Conn][2]int{}}
 	l.changed = sync.NewCond(&l.mu)
 	return l
 }
@@ -142,17 +146,14 @@ func (l *links) close() {
 // dialler returns the node whose process has the other end of a connection. All nodes dial the same
 // address from the same host, and their bytes are encrypted.
 func (l *links) dialler(c net.Conn) (node int, known bool) {
-	table, _ := os.ReadFile("/proc/net/tcp") // without it the node dials again
-	local, remote := fmt.Sprintf(":%04X", c.RemoteAddr().(*net.TCPAddr).Port), fmt.Sprintf(":%04X", c.LocalAddr().(*net.TCPAddr).Port)
-	socket := ""
-	for line := range strings.Lines(string(table)) {
-		if !strings.Contains(line, local) {
-			continue
-		}
-		if f := strings.Fields(line); len(f) > 9 && strings.HasSuffix(f[1], local) && strings.HasSuffix(f[2], remote) {
-			socket = "socket:[" + f[9] + "]"
-		}
+	inode, err := otherEnd(c)
+	if errors.Is(err, unix.ENOENT) { // it is closed
+		return 0, false
+	} else if err != nil {
+		l.fail(fmt.Errorf("find the socket of a node: %w", err))
+		return 0, false
 	}
+	socket := fmt.Sprintf("socket:[%d]", inode)
 	for node, pid := range l.pids() {
 		dir := fmt.Sprintf("/proc/%d/fd/", pid)
 		files, _ := os.ReadDir(dir) // the process may have ended
@@ -163,4 +164,36 @@ func (l *links) dialler(c net.Conn) (node int, known bool) {
 		}
 	}
 	return 0, false
+}
+
+// otherEnd returns the inode of the socket that has dialled c; see sock_diag(7). To read all of
+// /proc/net/tcp instead takes longer on a busy machine than a node waits.
+func otherEnd(c net.Conn) (inode uint32, err error) {
+	fd, err := unix.Socket(unix.AF_NETLINK, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, unix.NETLINK_SOCK_DIAG)
+	if err != nil {
+		return 0, err
+	}
+	defer unix.Close(fd)
+	from, to, host := c.RemoteAddr().(*net.TCPAddr), c.LocalAddr().(*net.TCPAddr), binary.NativeEndian
+	b := make([]byte, unix.NLMSG_HDRLEN+56, 1024) // a header, and an inet_diag_req_v2
+	host.PutUint32(b, uint32(len(b)))
+	host.PutUint16(b[4:], unix.SOCK_DIAG_BY_FAMILY)
+	host.PutUint16(b[6:], unix.NLM_F_REQUEST)
+	body := b[unix.NLMSG_HDRLEN:cap(b)]
+	body[0], body[1] = unix.AF_INET, unix.IPPROTO_TCP
+	binary.BigEndian.PutUint16(body[8:], uint16(from.Port))
+	binary.BigEndian.PutUint16(body[10:], uint16(to.Port))
+	copy(body[12:], from.IP.To4())
+	copy(body[28:], to.IP.To4())
+	host.PutUint64(body[48:], 1<<64-1) // no cookie
+	if _, err := unix.Write(fd, b); err != nil {
+		return 0, err
+	}
+	if _, err := unix.Read(fd, b[:cap(b)]); err != nil {
+		return 0, err
+	}
+	if host.Uint16(b[4:]) == unix.NLMSG_ERROR {
+		return 0, unix.Errno(-int32(host.Uint32(body)))
+	}
+	return host.Uint32(body[68:]), nil // of an inet_diag_msg
 }
