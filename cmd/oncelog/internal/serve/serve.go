@@ -61,7 +61,7 @@ func (line *commandLine) addFlags(f *pflag.FlagSet) {
 	f.String("cluster", "", "all nodes with their addresses for each other: `1=HOST:PORT,2=...`")
 	f.String("cluster-key", "", "`FILE` from 'oncelog cluster key'; without it nodes use loopback addresses only")
 	f.String("durability", oncelog.DurabilityFsync.String(), "what acknowledged records survive: fsync (power loss) or os (kill -9)")
-	f.StringArrayVar(&line.topics, "topic", nil, "make this topic if it is missing: `NAME[:PARTITIONS][:CONFIG=VALUE...]`; may be repeated")
+	f.StringArrayVar(&line.topics, "topic", nil, "make this `TOPIC` if it is missing: NAME[:PARTITIONS][:CONFIG=VALUE]; may be repeated")
 	f.Bool("create-topics", false, "make topics that clients name and that do not exist")
 	f.Int("partitions", 1, "partitions of topics whose creator does not say it")
 	f.Int("virtual-brokers", 1, "brokers that clients see, each on the next port, for programs that need several; there is one copy of the data")
