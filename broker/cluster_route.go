@@ -179,7 +179,11 @@ const forwardsMax = 3
 func (c *call) answerHere(req kmsg.Request, how route, handle func(*call, kmsg.Request) reply) reply {
 	key := kmsg.Key(req.Key())
 	switch key {
-	case kmsg.ApiVersions, kmsg.DescribeQuorum, kmsg.SASLHandshake, kmsg.SASLAuthenticate: // these work while a node waits
+	case kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate: // these work while a node waits
+	case kmsg.DescribeQuorum: // also this, for a user who needs no stored rule
+		if !c.isReady() && c.mayCluster(kmsg.ACLOperationDescribe) != nil {
+			return hangUpQuietly
+		}
 	default:
 		if !c.awaitReady(readyMax) {
 			return hangUpQuietly

@@ -215,6 +215,26 @@ func TestCluster_UsersAndRules(t *testing.T) {
 	})
 }
 
+// A node that has not joined knows no rules. "cluster status --wait" would give up after a denial.
+func TestCluster_StatusBeforeRules(t *testing.T) {
+	t.Parallel()
+	k := emptyBed(t, Options{Access: AccessOptions{Enforce: true, AllowWithoutRule: true}})
+	k.start(1)
+	node := k.client(kgo.SeedBrokers(k.running[1].Addr())).SeedBrokers()[0]
+	if resp, err := kmsg.NewPtrDescribeQuorumRequest().RequestWith(t.Context(), node); err == nil {
+		t.Errorf("got the code %d, want a closed connection", resp.ErrorCode)
+	}
+	k.start(2)
+	k.start(3)
+	until(t, "the node answers", func() bool {
+		resp, err := kmsg.NewPtrDescribeQuorumRequest().RequestWith(t.Context(), node)
+		if err == nil && resp.ErrorCode != errorcode.None {
+			t.Fatalf("got the code %d", resp.ErrorCode)
+		}
+		return err == nil
+	})
+}
+
 func TestCluster_Voters(t *testing.T) {
 	t.Parallel()
 	k := newBed(t, Options{})
