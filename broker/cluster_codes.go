@@ -161,7 +161,7 @@ func (c *call) nameLeader(resp kmsg.Response) kmsg.Response {
 	}
 	switch r := resp.(type) {
 	case *kmsg.ProduceResponse:
-		if r.Version < 10 {
+		if c.version < 10 {
 			return resp
 		}
 		for i := range r.Topics {
@@ -173,7 +173,7 @@ func (c *call) nameLeader(resp kmsg.Response) kmsg.Response {
 			}
 		}
 	case *fetchResponse:
-		if r.Version < 16 || r.recordBytes() > 0 { // the encoding with records has no such fields; the next response has them
+		if c.version < 16 || r.recordBytes() > 0 { // the encoding with records has no such fields; the next response has them
 			return resp
 		}
 		r.release()
