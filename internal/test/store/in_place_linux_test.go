@@ -313,7 +313,9 @@ func TestFetch_WindowsAreBounded(t *testing.T) {
 		if end, err := b.scan(b.reader(), 0, nil); err != nil || end != mappedRecords {
 			b.Errorf("read up to %d: %v", end, err)
 		}
-		if first.Close(); !b.isInPlace(800) && !b.isInPlace(800) || b.store.Metrics().MappedBytes != 32<<20 {
+		first.Close()
+		mapped := b.isInPlace(800)
+		if mapped = mapped || b.isInPlace(800); !mapped || b.store.Metrics().MappedBytes != 32<<20 {
 			b.Errorf("no window is displaced, and %d bytes are mapped", b.store.Metrics().MappedBytes)
 		}
 	})
