@@ -149,7 +149,7 @@ func TestCluster_Life(t *testing.T) {
 	s.want(0, "", "verify DIR/n4")
 }
 
-// TestCluster_DetachReportsLoss: nobody must take the store of a damaged node for a whole one.
+// TestCluster_DetachReportsLoss: the store of a damaged node must not pass for a whole one.
 func TestCluster_DetachReportsLoss(t *testing.T) {
 	for name, pattern := range map[string]string{"oncelog.raft": "after entry .* is lost", "orders-0": "orders-0, were damaged"} {
 		s := newSite(t)
