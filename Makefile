@@ -75,11 +75,11 @@ chaos: ## three client libraries copy records in a chain while the broker is kil
 	@GO="$(GO)" ./scripts/clients/run.sh chaos
 
 test: ## all tests, with invariants and the fuzz corpora
-	$(GO) test -tags $(TAGS) $(PKG)
-	$(GO) test -tags $(TAGS) ./internal/catalog -direct
-	$(GO) test -tags $(TAGS) ./log -backed -skip TestVerify_FlippedBits
-	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/wal/buffer ./internal/replica ./internal/test/sim ./internal/test/txnsim ./internal/test/clustersim ./internal/test/stress ./broker/internal/membership
-	cd bench/peers && $(GO) test -tags few ./...
+	$(GO) test -vet=off -tags $(TAGS) $(PKG)
+	$(GO) test -vet=off -tags $(TAGS) ./internal/catalog -direct
+	$(GO) test -vet=off -tags $(TAGS) ./log -backed -skip TestVerify_FlippedBits
+	$(GO) test -vet=off -count=1 -tags '$(TAGS) plant' -run Planted ./internal/wal/buffer ./internal/replica ./internal/test/sim ./internal/test/txnsim ./internal/test/clustersim ./internal/test/stress ./broker/internal/membership
+	cd bench/peers && $(GO) test -vet=off -tags few ./...
 
 test-peers: ## check bench/peers with all the logs that it measures: builds for minutes
 	cd bench/peers && $(GO) mod tidy -diff
@@ -90,7 +90,7 @@ test-peers: ## check bench/peers with all the logs that it measures: builds for 
 portable: ## compile for macOS and Windows, and test their file layer on this machine
 	GOOS=darwin GOARCH=arm64 $(GO) build -gcflags='all=-N -l' . ./broker/brokertest ./cluster ./cmd/oncelog
 	GOOS=windows GOARCH=amd64 $(GO) build -gcflags='all=-N -l' . ./broker/brokertest ./cluster ./cmd/oncelog
-	$(GO) test -tags '$(TAGS) portable' -run '$(PORTABLE_TESTS)' ./cmd/oncelog
+	$(GO) test -vet=off -tags '$(TAGS) portable' -run '$(PORTABLE_TESTS)' ./cmd/oncelog
 
 test-arm64: ## the tests that depend on the architecture, for arm64, in emulation
 	@GO="$(GO)" ./scripts/arm64.sh "$(TAGS)"
@@ -127,7 +127,7 @@ differential: ## send random requests to oncelog serve and to a real Apache Kafk
 		-differential.restarts=$(DIFFRESTARTS) -differential.port=$(DIFFPORT)
 
 lint: vet tidy ## gofmt, vet, go.mod, import order, and the compatibility of the exported API
-	$(GO) test -count=1 ./internal/test/lint
+	$(GO) test -vet=off -tags $(TAGS) -count=1 ./internal/test/lint
 
 lint-deploy: ## check the alerts, compose files and workflows with their own tools, which are installed if necessary
 	scripts/tools.sh promtool check rules cmd/oncelog/deploy/alerts.yaml
@@ -136,12 +136,10 @@ lint-deploy: ## check the alerts, compose files and workflows with their own too
 	scripts/tools.sh docker-compose -f cmd/oncelog/deploy/compose-cluster.yaml config --quiet
 	scripts/tools.sh actionlint .github/workflows/*.yaml
 
-vet: ## go vet for amd64 and arm64, with and without invariants
-	GOOS=linux GOARCH=amd64 $(GO) vet $(PKG)
+vet: ## go vet: for arm64 without build tags, for amd64 with them
 	GOOS=linux GOARCH=arm64 $(GO) vet $(PKG)
-	GOOS=linux GOARCH=amd64 $(GO) vet -tags $(TAGS) $(PKG)
 	GOOS=linux GOARCH=amd64 $(GO) vet -tags '$(TAGS) plant' $(PKG)
-	GOOS=linux GOARCH=amd64 $(GO) vet -tags '$(TAGS) interop differential' $(PKG)
+	GOOS=linux GOARCH=amd64 $(GO) vet -tags '$(TAGS) plant interop differential' ./internal/test/interop/... ./internal/test/differential/...
 	cd bench/peers && $(GO) vet -tags few ./...
 
 tidy: ## fail if go mod tidy would change a go.mod

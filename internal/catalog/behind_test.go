@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
@@ -225,6 +226,24 @@ func TestBehind_SyncFails(t *testing.T) {
 	if err := s.Sync(t.Context()); !errors.Is(err, log.ErrLatched) || l.Frontiers().Durable != 20 {
 		t.Fatalf("got %v and %+v, want %v and 20 durable", err, l.Frontiers(), log.ErrLatched)
 	}
+	if err := s.Reopen(t.Context(), at("a", 0)); err != nil {
+		t.Fatal(err)
+	}
+	mustSurvive(t, mem, 200, "after Reopen")
+}
+
+// The same for a write behind.
+func TestBehind_WriteFails(t *testing.T) {
+	mem := killedAtOS(t, false)
+	fsys := faultfs.New(mem, faultfs.Plan{})
+	s := mustOpen(t, stepwise(fsys, log.DurabilityOS))
+	l := mustLog(t, s, "a", 0)
+	fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{Kinds: []faultfs.Kind{faultfs.Write}, Err: syscall.EIO, Forever: true,
+		Match: func(op faultfs.Op) bool { return strings.HasSuffix(op.Name, ".log") }}}})
+	if err := s.Sync(t.Context()); !errors.Is(err, log.ErrLatched) || l.Frontiers().Durable != 20 {
+		t.Fatalf("got %v and %+v, want %v and 20 durable", err, l.Frontiers(), log.ErrLatched)
+	}
+	fsys.SetPlan(faultfs.Plan{})
 	if err := s.Reopen(t.Context(), at("a", 0)); err != nil {
 		t.Fatal(err)
 	}

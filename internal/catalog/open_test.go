@@ -358,8 +358,8 @@ func TestOpen_UnusableFiles(t *testing.T) {
 		{"sync of recovery", faultfs.Sync, inside, syscall.EIO},
 	} {
 		for _, level := range []log.Durability{log.DurabilityFsync, log.DurabilityOS} {
-			if c.kind == faultfs.Sync && level == log.DurabilityOS {
-				continue // that comes after the opening: see TestBehind_SyncFails
+			if level == log.DurabilityOS && (c.kind == faultfs.Sync || c.kind == faultfs.Write && *direct) {
+				continue // that comes after the opening: see TestBehind_SyncFails and TestBehind_WriteFails
 			}
 			for _, how := range []string{"reopened", "opened again", "killed and opened again"} {
 				t.Run(fmt.Sprintf("%s/%s/%s", c.name, level, how), func(t *testing.T) {
