@@ -8,8 +8,8 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/ordered"
 	"github.com/oncelog/oncelog/internal/producerstate"
-	"github.com/oncelog/oncelog/internal/release"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/wal"
 )
@@ -301,7 +301,7 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 	l.writer.Load().Publish(data, s.Base, pos, h.Size, h.BaseOffset, h.NextOffset(), h.CRC)
 	s.Publish(size)
 	l.front.publish(h.NextOffset(), firstUndecided(l.table), completed)
-	release.Int64(&l.metrics.appendedBytes, l.metrics.appendedBytes.Load()+size)
+	ordered.Int64(&l.metrics.appendedBytes, l.metrics.appendedBytes.Load()+size)
 	if pos/writeBackBytes != (pos+size)/writeBackBytes && l.journal() == nil {
 		l.writeSoon()
 	}

@@ -5,9 +5,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/ordered"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
-	"github.com/oncelog/oncelog/internal/release"
 )
 
 // Frontier identifies one of the Frontiers.
@@ -169,7 +169,7 @@ func (f *frontiers) publish(end, undecided int64, done *producerstate.CompletedT
 	if done != nil {
 		f.completed.push(done.First, done.Last)
 	}
-	release.Int64(&f.logEnd, end)
+	ordered.Int64(&f.logEnd, end)
 	moved := true
 	if f.rule == followsEnd && !f.ordered {
 		f.raiseLocked(end)
@@ -214,7 +214,7 @@ func (f *frontiers) raiseLocked(highWatermark int64) {
 		highWatermark = min(highWatermark, f.cutAt)
 	}
 	if highWatermark > f.highWatermark.Load() {
-		release.Int64(&f.highWatermark, highWatermark)
+		ordered.Int64(&f.highWatermark, highWatermark)
 	}
 	f.deriveLocked()
 }
@@ -225,7 +225,7 @@ func (f *frontiers) deriveLocked() {
 	highWatermark := f.highWatermark.Load()
 	f.completed.dropStable(highWatermark)
 	unstable := max(min(f.undecided, f.completed.min()), f.logStart.Load())
-	release.Int64(&f.lastStable, min(highWatermark, unstable))
+	ordered.Int64(&f.lastStable, min(highWatermark, unstable))
 }
 
 // flushed moves the durable frontier. If the rule requires it, it moves the high

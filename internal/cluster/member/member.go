@@ -17,7 +17,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
 )
 
@@ -55,7 +55,7 @@ func CheckAddress(address string) error {
 	host, port, err := net.SplitHostPort(address)
 	number, _ := strconv.ParseUint(port, 10, 32) // 0 after an error
 	if err != nil || host == "" || net.ParseIP(host).IsUnspecified() || number < 1 || number > 65535 ||
-		len(address) > peer.AddressBytesMax || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`"',=/`, r) }) {
+		len(address) > protocol.AddressBytesMax || strings.ContainsFunc(host, func(r rune) bool { return r <= ' ' || r > '~' || strings.ContainsRune(`"',=/`, r) }) {
 		return fmt.Errorf("%.300q is no address that the other nodes can reach: want host:port", address)
 	}
 	return nil
@@ -63,13 +63,13 @@ func CheckAddress(address string) error {
 
 // Validate returns an oncelog.ErrInvalidOptions if the nodes or their protection are wrong.
 func (o *Options) Validate() error {
-	var listed peer.Members
+	var listed protocol.Members
 	err := o.security().Validate()
 	for _, id := range slices.Sorted(maps.Keys(o.Peers)) {
 		if err == nil {
 			err = checkPeer(o.security(), o.Peers[id])
 		}
-		listed = listed.With(peer.Member{Node: id, Address: o.Peers[id]})
+		listed = listed.With(protocol.Member{Node: id, Address: o.Peers[id]})
 	}
 	if err == nil {
 		err = listed.Check()

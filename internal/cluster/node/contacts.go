@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // contactTimeout is how long a node counts as alive, or as caught up.
@@ -18,17 +18,17 @@ const contactTimeout = 2 * time.Second
 // contacts is what the node knows of the addresses that it greets.
 type contacts struct {
 	byAddress map[string]*contact
-	addresses []string     // sorted
-	newest    peer.Members // of all that this node or another one of its cluster has shown
+	addresses []string         // sorted
+	newest    protocol.Members // of all that this node or another one of its cluster has shown
 	// inviter is the last greeting from a cluster that has this node's number at this node's address.
-	inviter *peer.Greeting
+	inviter *protocol.Greeting
 }
 
 // contact is an address, and what answers there.
 type contact struct {
-	said  *peer.Greeting // nil: nothing has ever answered
-	heard time.Time      // when the loop of that node was last seen to run
-	err   error          // of the last greeting or the connection
+	said  *protocol.Greeting // nil: nothing has ever answered
+	heard time.Time          // when the loop of that node was last seen to run
+	err   error              // of the last greeting or the connection
 }
 
 var (
@@ -51,7 +51,7 @@ func (c *contacts) whyAbsent(address string, now time.Time) error {
 }
 
 // answer returns the greeting of the node that is alive at an address, or nil.
-func (c *contacts) answer(address string, now time.Time) *peer.Greeting {
+func (c *contacts) answer(address string, now time.Time) *protocol.Greeting {
 	if c.whyAbsent(address, now) != nil {
 		return nil
 	}
@@ -59,7 +59,7 @@ func (c *contacts) answer(address string, now time.Time) *peer.Greeting {
 }
 
 // update takes a greeting of the node at the address, unless it has a later one.
-func (x *contact) update(g *peer.Greeting, now time.Time) {
+func (x *contact) update(g *protocol.Greeting, now time.Time) {
 	if x.said == nil || x.said.Started != g.Started || x.said.Serial < g.Serial {
 		x.said, x.heard = g, now
 	}
@@ -88,7 +88,7 @@ func (l *loop) greetAll() {
 }
 
 // answered takes the outcome of a greeting. Only an answer shows which node has an address.
-func (l *loop) answered(address string, g *peer.Greeting, err error) {
+func (l *loop) answered(address string, g *protocol.Greeting, err error) {
 	x := l.contacts.byAddress[address]
 	if x == nil {
 		return
@@ -102,7 +102,7 @@ func (l *loop) answered(address string, g *peer.Greeting, err error) {
 }
 
 // greeted takes the greeting of another node.
-func (l *loop) greeted(g *peer.Greeting) {
+func (l *loop) greeted(g *protocol.Greeting) {
 	if err := l.misfit(g); err != nil {
 		l.warn(EventStranger, fmt.Sprintf("node %d refuses the node at %q: %v", l.o.Node, g.Address, err))
 	}
@@ -118,7 +118,7 @@ func (l *loop) greeted(g *peer.Greeting) {
 	l.learn(g)
 }
 
-func (l *loop) hear(x *contact, g *peer.Greeting) {
+func (l *loop) hear(x *contact, g *protocol.Greeting) {
 	if old := x.said; old == nil || old.State != g.State || old.Leads != g.Leads || old.Members.Index != g.Members.Index || !slices.Equal(old.InSync, g.InSync) {
 		l.touch()
 	}
@@ -127,14 +127,14 @@ func (l *loop) hear(x *contact, g *peer.Greeting) {
 }
 
 // learn takes the members from a greeting, if they are newer than any before.
-func (l *loop) learn(g *peer.Greeting) {
+func (l *loop) learn(g *protocol.Greeting) {
 	if l.isOurs(g) && g.Members.Index > l.contacts.newest.Index {
 		l.contacts.newest = g.Members
 	}
 }
 
-func (l *loop) isOurs(g *peer.Greeting) bool {
-	return g != nil && g.Founding == l.state.Founding && g.Founding != peer.Founding{}
+func (l *loop) isOurs(g *protocol.Greeting) bool {
+	return g != nil && g.Founding == l.state.Founding && g.Founding != protocol.Founding{}
 }
 
 func (l *loop) lost(address string) {
@@ -166,20 +166,20 @@ func (l *loop) route(replica uint64) string {
 	return m.Address
 }
 
-func (l *loop) addressOf(m peer.Member) string { return cmp.Or(l.route(m.Replica), m.Address) }
+func (l *loop) addressOf(m protocol.Member) string { return cmp.Or(l.route(m.Replica), m.Address) }
 
 // contactOf returns what a member has last said, also if it is not alive, and else nil.
-func (l *loop) contactOf(m peer.Member) (x *contact, alive bool) {
+func (l *loop) contactOf(m protocol.Member) (x *contact, alive bool) {
 	address := l.addressOf(m)
 	x = l.contacts.byAddress[address]
-	if x == nil || x.said == nil || x.said.Node != m.Node || x.said.Founding != l.state.Founding && x.said.Founding != (peer.Founding{}) {
+	if x == nil || x.said == nil || x.said.Node != m.Node || x.said.Founding != l.state.Founding && x.said.Founding != (protocol.Founding{}) {
 		return nil, false
 	}
 	return x, l.contacts.whyAbsent(address, l.now) == nil
 }
 
 // replicaOf returns the greeting of a member if its recorded replica is alive, and else nil.
-func (l *loop) replicaOf(m peer.Member) *peer.Greeting {
+func (l *loop) replicaOf(m protocol.Member) *protocol.Greeting {
 	if x, alive := l.contactOf(m); alive && x.said.Replica == m.Replica {
 		return x.said
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/replica"
 )
 
@@ -98,7 +98,7 @@ func (s *stream) asPeer(got func(bytes int)) replica.Peer {
 
 // Backup copies the store of the node at an address into a new directory, as a plain store. It has all
 // that was acknowledged before the call.
-func Backup(ctx context.Context, d peer.Dialer, address, dir string, o oncelog.Options) error {
+func Backup(ctx context.Context, d protocol.Dialer, address, dir string, o oncelog.Options) error {
 	raw, err := d.Dial(ctx, address)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrUnreachable, err)

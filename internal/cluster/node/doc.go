@@ -2,7 +2,7 @@
 //
 // What a leading store acknowledges is on the devices of a majority. The node founds or joins the
 // cluster, replaces a wiped directory, heals damage from its peers and refuses wrong setups by
-// itself. Consensus is go.etcd.io/raft/v3; connections are left to a peer.Transport, and the meaning
+// itself. Consensus is go.etcd.io/raft/v3; connections are left to a protocol.Transport, and the meaning
 // of entries to package replica.
 //
 // A node has three tasks, and one more for each stream:

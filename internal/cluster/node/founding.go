@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/cluster/nodefile"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // plainStore is what the directory of a node without a cluster has.
@@ -20,8 +20,8 @@ type plainStore struct {
 // discover joins the cluster that a listed node belongs to. Only if all of them answer and none
 // belongs to one, it founds one, or waits for the node that does.
 func (l *loop) discover() error {
-	var member *peer.Greeting // the one that knows the newest members
-	var others []*peer.Greeting
+	var member *protocol.Greeting // the one that knows the newest members
+	var others []*protocol.Greeting
 	var reasons []string
 	for _, m := range l.report.listed.List {
 		if m.Node == l.o.Node {
@@ -30,7 +30,7 @@ func (l *loop) discover() error {
 		switch g := l.contacts.answer(m.Address, l.now); {
 		case g == nil:
 			reasons = append(reasons, l.absence(m))
-		case g.Founding == peer.Founding{}:
+		case g.Founding == protocol.Founding{}:
 			others = append(others, g)
 		case member == nil || member.Members.Index < g.Members.Index:
 			member = g
@@ -65,19 +65,19 @@ func (l *loop) discover() error {
 }
 
 // founder returns the node with topics, or else the lowest.
-func (l *loop) founder(others []*peer.Greeting) int32 {
+func (l *loop) founder(others []*protocol.Greeting) int32 {
 	if l.plain.topics > 0 {
 		return l.o.Node
 	}
-	if i := slices.IndexFunc(others, func(g *peer.Greeting) bool { return g.Topics > 0 }); i >= 0 {
+	if i := slices.IndexFunc(others, func(g *protocol.Greeting) bool { return g.Topics > 0 }); i >= 0 {
 		return others[i].Node
 	}
 	return l.report.listed.List[0].Node
 }
 
 // misfit returns why the node of a greeting cannot be in one cluster with this one, or nil.
-func (l *loop) misfit(g *peer.Greeting) error {
-	fresh, otherFresh := l.state.Founding == peer.Founding{}, g.Founding == peer.Founding{}
+func (l *loop) misfit(g *protocol.Greeting) error {
+	fresh, otherFresh := l.state.Founding == protocol.Founding{}, g.Founding == protocol.Founding{}
 	recorded, known := l.contacts.newest.ByNode(g.Node)
 	switch {
 	case g.Started == l.started.UnixNano() && g.Replica == l.state.Replica: // this node, under another address
@@ -100,7 +100,7 @@ func (l *loop) misfit(g *peer.Greeting) error {
 
 // found makes this node the only voter of a new cluster. startRaft writes that down.
 func (l *loop) found() error {
-	members := l.report.listed.With(peer.Member{Node: l.o.Node, Address: l.o.Peers[l.o.Node], Replica: l.state.Replica, Voter: true})
+	members := l.report.listed.With(protocol.Member{Node: l.o.Node, Address: l.o.Peers[l.o.Node], Replica: l.state.Replica, Voter: true})
 	members.Index, members.Level, members.Forming = 1, 1, l.plain.topics == 0 && len(members.List) > 1
 	term := uint64(max(l.plain.epochMax, 1)) // the first leader has the next one
 	if term >= termMax/2 {
@@ -113,7 +113,7 @@ func (l *loop) found() error {
 }
 
 // join takes the id of the cluster of another node, if this node is one of its members.
-func (l *loop) join(g *peer.Greeting, reasons []string) error {
+func (l *loop) join(g *protocol.Greeting, reasons []string) error {
 	me, listed := g.Members.ByNode(l.o.Node)
 	switch {
 	case l.plain.topics > 0:

@@ -14,7 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/nodefile"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/replica"
@@ -241,7 +241,7 @@ const refusalDelay = time.Second
 // why the node cannot be a part of it.
 func (l *loop) checkPlace() error {
 	err := l.checkMember()
-	if l.state.Founding == (peer.Founding{}) {
+	if l.state.Founding == (protocol.Founding{}) {
 		err = l.discover()
 	}
 	if l.now.Sub(l.started) < refusalDelay && (errors.Is(err, ErrMisconfigured) || errors.Is(err, ErrRemoved)) {
@@ -269,7 +269,7 @@ func (l *loop) checkMember() error {
 	return nil
 }
 
-func (l *loop) numberTaken(by peer.Member) error {
+func (l *loop) numberTaken(by protocol.Member) error {
 	return fmt.Errorf("%w: the number %d belongs to the node at %s, and this one listens at %s; give it another number, or if it has moved, stop the old one and run `oncelog cluster add %[2]d=%[4]s`",
 		ErrMisconfigured, by.Node, by.Address, l.o.Peers[l.o.Node])
 }

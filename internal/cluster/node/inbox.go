@@ -11,7 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/oncelog/oncelog/internal/bufpool"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 )
 
@@ -97,12 +97,12 @@ var errOtherCluster = errors.New("it is from a node of another cluster")
 // Receive checks a message on the goroutine of its connection, so that the loop need not.
 func (r receiver) Receive(buffer *bufpool.Buffer) error {
 	it, size := item{share: raftlog.NewShare(buffer)}, len(buffer.B)
-	founding, m, err := peer.DecodeMessage(buffer.B)
+	founding, m, err := protocol.DecodeMessage(buffer.B)
 	if err == nil {
 		err = checkMessage(m)
 	}
 	own := r.n.Status().Founding
-	if err == nil && founding != own && own != (peer.Founding{}) {
+	if err == nil && founding != own && own != (protocol.Founding{}) {
 		err = fmt.Errorf("refuse a message: %w", errOtherCluster)
 	}
 	if err != nil || founding != own {
@@ -132,7 +132,7 @@ func checkMessage(m *pb.Message) (err error) {
 			}
 		}
 	case pb.MsgSnap:
-		var members peer.Members
+		var members protocol.Members
 		if members, err = decodeMembers(m.Snapshot.Data); err == nil {
 			m.Snapshot.Metadata.ConfState = confState(members)
 		}
@@ -152,7 +152,7 @@ func checkMessage(m *pb.Message) (err error) {
 		err = errors.New("its sender or term is impossible")
 	}
 	if err != nil {
-		return fmt.Errorf("%w message %v: %w", peer.ErrMalformed, m.GetType(), err)
+		return fmt.Errorf("%w message %v: %w", protocol.ErrMalformed, m.GetType(), err)
 	}
 	return nil
 }
@@ -172,35 +172,35 @@ func checkEntry(e *pb.Entry) error {
 }
 
 // decodeChange returns the change for Raft in an entry, and the members after it.
-func decodeChange(e *pb.Entry) (*pb.ConfChange, peer.Members, error) {
+func decodeChange(e *pb.Entry) (*pb.ConfChange, protocol.Members, error) {
 	change := new(pb.ConfChange)
 	if err := proto.Unmarshal(e.Data, change); err != nil {
-		return nil, peer.Members{}, err
+		return nil, protocol.Members{}, err
 	}
 	members, err := decodeMembers(change.Context)
 	members.Index = e.GetIndex()
 	return change, members, err
 }
 
-func encodeMembers(m peer.Members) []byte {
+func encodeMembers(m protocol.Members) []byte {
 	b, _ := json.Marshal(m) // no field can fail
 	return b
 }
 
-func decodeMembers(b []byte) (m peer.Members, err error) {
+func decodeMembers(b []byte) (m protocol.Members, err error) {
 	if err := json.Unmarshal(b, &m); err != nil {
 		return m, err
 	}
 	return m, m.Check()
 }
 
-func confState(m peer.Members) *pb.ConfState {
+func confState(m protocol.Members) *pb.ConfState {
 	voters, learners := m.Replicas()
 	return &pb.ConfState{Voters: voters, Learners: learners}
 }
 
 func (r receiver) Greeted(b []byte) ([]byte, error) {
-	g, err := peer.DecodeGreeting(b)
+	g, err := protocol.DecodeGreeting(b)
 	if err != nil {
 		return nil, err
 	}
@@ -209,9 +209,9 @@ func (r receiver) Greeted(b []byte) ([]byte, error) {
 }
 
 func (r receiver) Answered(address string, b []byte, err error) {
-	var g *peer.Greeting
+	var g *protocol.Greeting
 	if err == nil {
-		g, err = peer.DecodeGreeting(b)
+		g, err = protocol.DecodeGreeting(b)
 	}
 	r.n.inbox.offer(item{do: func(l *loop) { l.answered(address, g, err) }}, 0)
 }
@@ -220,4 +220,4 @@ func (r receiver) Lost(address string) {
 	r.n.inbox.offer(item{do: func(l *loop) { l.lost(address) }}, 0)
 }
 
-func (r receiver) Serve(s peer.Stream) error { return r.n.serve(s) }
+func (r receiver) Serve(s protocol.Stream) error { return r.n.serve(s) }

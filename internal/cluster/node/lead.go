@@ -8,7 +8,7 @@ import (
 	"go.etcd.io/raft/v3"
 	"go.etcd.io/raft/v3/tracker"
 
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // When the leader hangs up, its process has probably ended. The voters then campaign one after the
@@ -63,17 +63,17 @@ const handoverTimeout = 3 * time.Second
 // handover is a transfer of the lead. The store resigns first, since Raft drops proposals meanwhile.
 type handover struct {
 	*outcome
-	to    peer.Member
+	to    protocol.Member
 	until time.Time
 }
 
 // canSucceed reports whether a member could serve as the leader at once.
-func (l *loop) canSucceed(m peer.Member) bool {
+func (l *loop) canSucceed(m protocol.Member) bool {
 	return l.isLeader() && m.Node != l.o.Node && l.isInSync(m)
 }
 
 // successor returns the member that has the most entries of those that could lead.
-func (l *loop) successor() (best peer.Member, found bool) {
+func (l *loop) successor() (best protocol.Member, found bool) {
 	var most uint64
 	for _, m := range l.state.Members.List {
 		if l.canSucceed(m) {
@@ -94,7 +94,7 @@ func (l *loop) progressOf(replica uint64) (found tracker.Progress) {
 	return found
 }
 
-func (l *loop) beginHandover(to peer.Member) *outcome {
+func (l *loop) beginHandover(to protocol.Member) *outcome {
 	l.handover = &handover{outcome: newOutcome(), to: to, until: l.now.Add(handoverTimeout)}
 	return l.handover.outcome
 }

@@ -12,7 +12,7 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/oncelog/oncelog/internal/cluster/nodefile"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 )
 
@@ -135,7 +135,7 @@ func (l *loop) tick() error {
 	if l.ticks++; l.ticks%greetTicks == 1 {
 		l.report.greet = true
 	}
-	if err := l.checkPlace(); err != nil || l.state.Founding == (peer.Founding{}) {
+	if err := l.checkPlace(); err != nil || l.state.Founding == (protocol.Founding{}) {
 		return err
 	}
 	if l.raft == nil {

@@ -10,7 +10,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 	"go.etcd.io/raft/v3/tracker"
 
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/plant"
 )
 
@@ -43,14 +43,14 @@ func (l *loop) wasCaughtUp(replica uint64) bool {
 }
 
 // isCaughtUp reports on the leader whether another member has a sound store and the newest entries.
-func (l *loop) isCaughtUp(m peer.Member) bool {
+func (l *loop) isCaughtUp(m protocol.Member) bool {
 	g := l.replicaOf(m)
 	return g != nil && g.State == StateFollower && g.Damaged == 0 &&
 		(l.wasCaughtUp(m.Replica) || l.leads() && l.progressOf(m.Replica).Match >= l.commit)
 }
 
 // isInSync reports on the leader whether a member is a voter that is caught up.
-func (l *loop) isInSync(m peer.Member) bool {
+func (l *loop) isInSync(m protocol.Member) bool {
 	if m.Node == l.o.Node {
 		_, h := l.shared()
 		return h.state == StateLeader && h.damaged == 0
@@ -60,7 +60,7 @@ func (l *loop) isInSync(m peer.Member) bool {
 
 // knowsVoters reports whether a member has saved who votes. Until the others have, they cannot count
 // a new voter, and the cluster does not survive the loss of its leader.
-func (l *loop) knowsVoters(m peer.Member) bool {
+func (l *loop) knowsVoters(m protocol.Member) bool {
 	g := l.replicaOf(m)
 	if g == nil {
 		return m.Node == l.o.Node
@@ -100,8 +100,8 @@ func (l *loop) mayChange() bool {
 
 // proposeMembers proposes new members. For Raft that changes one replica, or none if replica is 0.
 // Raft must be drained.
-func (l *loop) proposeMembers(kind pb.ConfChangeType, replica uint64, members peer.Members) *outcome {
-	members.Forming = members.Forming && slices.ContainsFunc(members.List, func(m peer.Member) bool { return !m.Voter })
+func (l *loop) proposeMembers(kind pb.ConfChangeType, replica uint64, members protocol.Members) *outcome {
+	members.Forming = members.Forming && slices.ContainsFunc(members.List, func(m protocol.Member) bool { return !m.Voter })
 	o := newOutcome()
 	if err := members.Check(); err != nil {
 		o.finish(fmt.Errorf("%w: %w", ErrRefused, err))
@@ -128,7 +128,7 @@ func (l *loop) applyChange(e *pb.Entry) error {
 	return nil
 }
 
-func (l *loop) setMembers(members peer.Members) error {
+func (l *loop) setMembers(members protocol.Members) error {
 	old := l.state.Members
 	if l.state.Members = members; members.Index > l.contacts.newest.Index {
 		l.contacts.newest = members
@@ -148,7 +148,7 @@ func (l *loop) endChange(err error) {
 	}
 }
 
-func describeChange(old, members peer.Members) string {
+func describeChange(old, members protocol.Members) string {
 	for _, m := range old.List {
 		if _, stays := members.ByNode(m.Node); !stays {
 			return fmt.Sprintf("node %d was removed", m.Node)
@@ -210,7 +210,7 @@ func (l *loop) remove(node int32) (*outcome, error) {
 	return nil, errNotNow
 }
 
-func (l *loop) member(node int32) (peer.Member, error) {
+func (l *loop) member(node int32) (protocol.Member, error) {
 	m, known := l.state.Members.ByNode(node)
 	if !known {
 		return m, fmt.Errorf("%w %d: the members are %s", ErrUnknownNode, node, l.state.Members)

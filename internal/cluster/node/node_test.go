@@ -18,7 +18,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/bufpool"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
 	"github.com/oncelog/oncelog/log"
@@ -212,21 +212,21 @@ func TestNode_RefusesBadInput(t *testing.T) {
 		"changed entry": message(pb.MsgApp, func(m *pb.Message) { m.Entries = []*pb.Entry{{Data: changed}} }),
 		"bad change":    message(pb.MsgApp, func(m *pb.Message) { m.Entries = []*pb.Entry{{Type: pb.EntryConfChange.Enum(), Data: changed}} }),
 	} {
-		if err := r.Receive(&bufpool.Buffer{B: bytes.Join(peer.EncodeMessage(s.Founding, m), nil)}); !errors.Is(err, peer.ErrMalformed) {
+		if err := r.Receive(&bufpool.Buffer{B: bytes.Join(protocol.EncodeMessage(s.Founding, m), nil)}); !errors.Is(err, protocol.ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	foreign := peer.EncodeMessage(peer.Founding{1}, message(pb.MsgHeartbeat, func(*pb.Message) {}))
+	foreign := protocol.EncodeMessage(protocol.Founding{1}, message(pb.MsgHeartbeat, func(*pb.Message) {}))
 	if err := r.Receive(&bufpool.Buffer{B: foreign[0]}); !errors.Is(err, errOtherCluster) {
 		t.Errorf("a message of another cluster: %v", err)
 	}
 	frame := func(text string) string { return string(binary.BigEndian.AppendUint32(nil, uint32(len(text)))) + text }
 	for input, want := range map[string]error{
-		"\xff\xff\xff\xff":                     peer.ErrMalformed,
+		"\xff\xff\xff\xff":                     protocol.ErrMalformed,
 		frame("{}")[:5]:                        io.ErrUnexpectedEOF,
-		frame("text"):                          peer.ErrMalformed,
+		frame("text"):                          protocol.ErrMalformed,
 		frame(`{"kind":"remove","node":0}`):    errOtherCluster,
-		frame(`{"kind":"backup"}`) + "\x7fab?": peer.ErrMalformed,
+		frame(`{"kind":"backup"}`) + "\x7fab?": protocol.ErrMalformed,
 	} {
 		if err := r.Serve(script{strings.NewReader(input), io.Discard}); !errors.Is(err, want) {
 			t.Errorf("the stream %q: %v, want %v", input, err, want)

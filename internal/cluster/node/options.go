@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/replica"
 )
 
@@ -24,7 +24,7 @@ const (
 type Options struct {
 	Node      int32
 	Peers     map[int32]string // the addresses of all nodes, including this one
-	Transport peer.Transport
+	Transport protocol.Transport
 	Store     oncelog.Options
 
 	Version string // of the program
@@ -67,7 +67,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
-// copyRateMin keeps a piece of a copy within peer.StreamTimeout.
+// copyRateMin keeps a piece of a copy within protocol.StreamTimeout.
 const copyRateMin = 64 << 10
 
 func (o Options) validate() error {
@@ -100,9 +100,9 @@ func checkInfo(info []byte) error {
 }
 
 // listed returns Peers as members that have not joined.
-func (o Options) listed() (m peer.Members) {
+func (o Options) listed() (m protocol.Members) {
 	for node, address := range o.Peers {
-		m = m.With(peer.Member{Node: node, Address: address})
+		m = m.With(protocol.Member{Node: node, Address: address})
 	}
 	return m
 }

@@ -7,7 +7,7 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 )
 
@@ -24,9 +24,9 @@ type outbox struct {
 
 // parcel is an encoded message.
 type parcel struct {
-	peer.Outgoing
+	protocol.Outgoing
 	to      uint64
-	channel peer.Channel
+	channel protocol.Channel
 	entries int
 }
 
@@ -35,7 +35,7 @@ func (l *loop) encode(messages []*pb.Message) (early, late []parcel) {
 	for _, m := range messages {
 		p := parcel{to: m.GetTo(), entries: len(m.Entries)}
 		if m.GetType() == pb.MsgApp {
-			p.channel = peer.ChannelData
+			p.channel = protocol.ChannelData
 			var shares raftlog.Shares
 			for _, e := range m.Entries {
 				if share := cmp.Or(l.shares[e], l.log.ShareOf(e)); share != nil {
@@ -44,7 +44,7 @@ func (l *loop) encode(messages []*pb.Message) (early, late []parcel) {
 			}
 			p.Done = shares.Release
 		}
-		p.Parts = peer.EncodeMessage(l.state.Founding, m)
+		p.Parts = protocol.EncodeMessage(l.state.Founding, m)
 		if l.isLeader() && (m.GetType() == pb.MsgApp || m.GetType() == pb.MsgHeartbeat) {
 			early = append(early, p)
 		} else {
@@ -57,10 +57,10 @@ func (l *loop) encode(messages []*pb.Message) (early, late []parcel) {
 func (l *loop) send(parcels []parcel) {
 	o := &l.outbox
 	for _, p := range parcels {
-		if p.channel == peer.ChannelData {
+		if p.channel == protocol.ChannelData {
 			o.delayed = slices.DeleteFunc(o.delayed, func(d parcel) bool { return d.to == p.to })
 		}
-		if p.channel != peer.ChannelData || p.entries > 0 {
+		if p.channel != protocol.ChannelData || p.entries > 0 {
 			l.transmit(p)
 			continue
 		}
@@ -84,7 +84,7 @@ func (l *loop) transmit(p parcel) {
 	address := l.route(p.to)
 	if address == "" {
 		drop([]parcel{p})
-	} else if !l.o.Transport.Send(address, p.channel, p.Outgoing) && p.entries > 0 && p.channel == peer.ChannelData {
+	} else if !l.o.Transport.Send(address, p.channel, p.Outgoing) && p.entries > 0 && p.channel == protocol.ChannelData {
 		l.outbox.unreachable = append(l.outbox.unreachable, p.to)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 const (
@@ -19,10 +19,10 @@ const (
 
 // report is the state behind Status, greetings and events.
 type report struct {
-	listed peer.Members // Options.Peers
-	due    bool         // something has changed
-	greet  bool         // the others should know
-	said   *peer.Greeting
+	listed protocol.Members // Options.Peers
+	due    bool             // something has changed
+	greet  bool             // the others should know
+	said   *protocol.Greeting
 	wanted string // what a node without a cluster waits for
 
 	// On the leader.
@@ -37,8 +37,8 @@ type report struct {
 	warned       map[string]time.Time
 }
 
-func newReport(listed peer.Members, now time.Time) report {
-	return report{listed: listed, waitingSince: now, reasonSince: now, said: &peer.Greeting{}, warned: map[string]time.Time{}}
+func newReport(listed protocol.Members, now time.Time) report {
+	return report{listed: listed, waitingSince: now, reasonSince: now, said: &protocol.Greeting{}, warned: map[string]time.Time{}}
 }
 
 // touch has the loop publish its state at the end of the turn.
@@ -103,9 +103,9 @@ func (l *loop) publishQuietly() {
 	l.status.Store(l.newStatus(g, h))
 }
 
-func (l *loop) newGreeting(h holding) *peer.Greeting {
+func (l *loop) newGreeting(h holding) *protocol.Greeting {
 	_, last := l.log.Bounds()
-	g := &peer.Greeting{Node: l.o.Node, Address: l.o.Peers[l.o.Node], Founding: l.state.Founding, Replica: l.state.Replica,
+	g := &protocol.Greeting{Node: l.o.Node, Address: l.o.Peers[l.o.Node], Founding: l.state.Founding, Replica: l.state.Replica,
 		Started: l.started.UnixNano(), Serial: l.report.said.Serial + 1, Members: l.state.Members, State: h.state, Term: l.state.Term,
 		Leads: l.isLeader(), Last: last.Index, LastTerm: last.Term, Applied: h.applied, Needs: max(l.commit, l.offer.GetSnapshot().GetMetadata().GetIndex()),
 		Damaged: h.damaged, Version: l.o.Version, LevelMax: l.o.LevelMax, FreeBytes: h.free}
@@ -116,9 +116,9 @@ func (l *loop) newGreeting(h holding) *peer.Greeting {
 		g.State = StateClosing
 	}
 	if l.state.Founds { // no node may join before it is known that the store can become a member's
-		g.Founding, g.Members = peer.Founding{}, peer.Members{}
+		g.Founding, g.Members = protocol.Founding{}, protocol.Members{}
 	}
-	if g.Founding == (peer.Founding{}) {
+	if g.Founding == (protocol.Founding{}) {
 		g.Listed, g.Topics = l.report.listed, l.plain.topics
 	}
 	for _, m := range l.state.Members.List {
@@ -129,14 +129,14 @@ func (l *loop) newGreeting(h holding) *peer.Greeting {
 	return g
 }
 
-func (l *loop) newStatus(own *peer.Greeting, h holding) *Status {
+func (l *loop) newStatus(own *protocol.Greeting, h holding) *Status {
 	members := l.contacts.newest
 	if members.Index == 0 {
 		members = l.report.listed
 	}
 	s := &Status{Node: l.o.Node, Leader: -1, Founding: l.state.Founding, Term: int32(l.state.Term), Commit: l.commit, Applied: h.applied,
 		Level: members.Level, Tolerates: -members.Majority(), Copies: h.copies, CopiedBytes: h.copiedBytes, Heals: h.heals}
-	leader := &peer.Greeting{}
+	leader := &protocol.Greeting{}
 	if m, found := members.ByReplica(l.soft.Lead); found {
 		if s.Leader = m.Node; m.Node == l.o.Node {
 			leader = own
@@ -179,7 +179,7 @@ func (l *loop) countElection(leader int32) {
 	}
 }
 
-func (l *loop) newMemberStatus(m peer.Member, own *peer.Greeting) MemberStatus {
+func (l *loop) newMemberStatus(m protocol.Member, own *protocol.Greeting) MemberStatus {
 	s := MemberStatus{Node: m.Node, Address: m.Address, Replica: m.Replica, Voter: m.Voter, FreeBytes: -1, route: l.addressOf(m)}
 	x, alive := &contact{said: own, heard: l.now}, true
 	if m.Node != l.o.Node {
@@ -198,13 +198,13 @@ func (l *loop) newMemberStatus(m peer.Member, own *peer.Greeting) MemberStatus {
 }
 
 // awaited returns for whom and why the node waits, or "".
-func (l *loop) awaited(s *Status, own *peer.Greeting, h holding) string {
+func (l *loop) awaited(s *Status, own *protocol.Greeting, h holding) string {
 	members := l.contacts.newest
 	me, listed := members.ByNode(l.o.Node)
 	switch {
 	case l.raft == nil && l.now.Before(l.resumeAt):
 		return "space on its device"
-	case l.state.Founding == peer.Founding{}:
+	case l.state.Founding == protocol.Founding{}:
 		if l.report.wanted == "" {
 			return "the answers of the other nodes"
 		}
@@ -243,7 +243,7 @@ func (l *loop) lastResort() string {
 }
 
 // absences lists the members that cannot vote now, and why.
-func (l *loop) absences(members peer.Members) string {
+func (l *loop) absences(members protocol.Members) string {
 	var reasons []string
 	for _, m := range members.List {
 		if m.Node == l.o.Node {
@@ -262,7 +262,7 @@ func (l *loop) absences(members peer.Members) string {
 	return ": " + strings.Join(reasons, "; ")
 }
 
-func (l *loop) absence(m peer.Member) string {
+func (l *loop) absence(m protocol.Member) string {
 	why := "it has not joined yet"
 	if g := l.contacts.answer(m.Address, l.now); g == nil {
 		why = l.contacts.whyAbsent(m.Address, l.now).Error()

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // Role is a store while it follows, or while it leads in one term. The node closes the store.
@@ -19,17 +19,17 @@ type Role struct {
 }
 
 // State is what a node does with its store.
-type State = peer.State
+type State = protocol.State
 
 // The states.
 const (
-	StateUnknown  = peer.StateUnknown
-	StateWaiting  = peer.StateWaiting
-	StateCopying  = peer.StateCopying
-	StateOpening  = peer.StateOpening
-	StateFollower = peer.StateFollower
-	StateLeader   = peer.StateLeader
-	StateClosing  = peer.StateClosing
+	StateUnknown  = protocol.StateUnknown
+	StateWaiting  = protocol.StateWaiting
+	StateCopying  = protocol.StateCopying
+	StateOpening  = protocol.StateOpening
+	StateFollower = protocol.StateFollower
+	StateLeader   = protocol.StateLeader
+	StateClosing  = protocol.StateClosing
 )
 
 // Status is what a node knows of its cluster. It must not be changed.

@@ -9,7 +9,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // A stream has frames of a length of four bytes and that many bytes. The first frame is a request, and
@@ -18,12 +18,12 @@ import (
 
 // request is the first frame of a stream.
 type request struct {
-	Kind     string        `json:"kind"`
-	Founding peer.Founding `json:"founding"` // zero in a backup
-	From     int32         `json:"from"`
-	Node     int32         `json:"node,omitempty"`
-	Address  string        `json:"address,omitempty"`
-	Index    uint64        `json:"index,omitempty"` // that the source of a copy must have applied
+	Kind     string            `json:"kind"`
+	Founding protocol.Founding `json:"founding"` // zero in a backup
+	From     int32             `json:"from"`
+	Node     int32             `json:"node,omitempty"`
+	Address  string            `json:"address,omitempty"`
+	Index    uint64            `json:"index,omitempty"` // that the source of a copy must have applied
 }
 
 const (
@@ -75,13 +75,13 @@ func (r reply) err() error {
 	return e
 }
 
-// stream is a peer.Stream that is closed when a context ends.
+// stream is a protocol.Stream that is closed when a context ends.
 type stream struct {
-	peer.Stream
+	protocol.Stream
 	close context.CancelFunc
 }
 
-func watch(ctx context.Context, t tasks, s peer.Stream) *stream {
+func watch(ctx context.Context, t tasks, s protocol.Stream) *stream {
 	ctx, cancel := context.WithCancel(ctx)
 	t.start(func() { // ends with ctx
 		t.wait(ctx, nil, never)
@@ -152,7 +152,7 @@ func (s *stream) read(buffer []byte, limit int) ([]byte, error) {
 	}
 	size := int64(binary.BigEndian.Uint32(head[:]))
 	if size > int64(limit) {
-		return nil, fmt.Errorf("%w frame: %d bytes, want at most %d", peer.ErrMalformed, size, limit)
+		return nil, fmt.Errorf("%w frame: %d bytes, want at most %d", protocol.ErrMalformed, size, limit)
 	}
 	// The buffer grows with the bytes that arrive, not with the length that was announced.
 	for buffer = buffer[:0]; len(buffer) < int(size); {
@@ -176,25 +176,25 @@ func (s *stream) writeJSON(v any) error {
 }
 
 func (s *stream) readJSON(v any) error {
-	b, err := s.read(nil, peer.ControlBytesMax)
+	b, err := s.read(nil, protocol.ControlBytesMax)
 	if err != nil {
 		return err
 	}
 	if err := json.Unmarshal(b, v); err != nil {
-		return fmt.Errorf("%w frame: %w", peer.ErrMalformed, err)
+		return fmt.Errorf("%w frame: %w", protocol.ErrMalformed, err)
 	}
 	return nil
 }
 
 // serve answers a stream of another node.
-func (n *Node) serve(raw peer.Stream) error {
+func (n *Node) serve(raw protocol.Stream) error {
 	s := watch(n.running, n.tasks, raw)
 	defer s.close()
 	var r request
 	if err := s.readJSON(&r); err != nil {
 		return err
 	}
-	if own := n.Status().Founding; r.Kind != kindBackup && (r.Founding != own || own == peer.Founding{}) {
+	if own := n.Status().Founding; r.Kind != kindBackup && (r.Founding != own || own == protocol.Founding{}) {
 		err := fmt.Errorf("node %d refuses a request: %w", n.o.Node, errOtherCluster)
 		return errors.Join(err, s.writeJSON(replyOf(err)))
 	}

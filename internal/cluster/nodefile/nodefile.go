@@ -17,7 +17,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/crc32c"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -37,12 +37,12 @@ var (
 
 // State is the content of the file.
 type State struct {
-	Node     int32         `json:"node"`
-	Founding peer.Founding `json:"founding"`
-	Replica  uint64        `json:"replica"`
-	Term     uint64        `json:"term"`
-	Vote     uint64        `json:"vote"`
-	Members  peer.Members  `json:"members"`
+	Node     int32             `json:"node"`
+	Founding protocol.Founding `json:"founding"`
+	Replica  uint64            `json:"replica"`
+	Term     uint64            `json:"term"`
+	Vote     uint64            `json:"vote"`
+	Members  protocol.Members  `json:"members"`
 
 	// The Raft log began after this entry. Files of a log that began elsewhere do not count.
 	OriginIndex uint64 `json:"originIndex"`

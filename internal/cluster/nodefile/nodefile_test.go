@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -20,9 +20,9 @@ const name = "oncelog.node"
 // stateOf returns the largest state that there is, with a term.
 func stateOf(term uint64) State {
 	s := State{Node: 1, Replica: 7, Term: term}
-	for i := range int32(peer.MembersMax) {
-		address := fmt.Sprint(term, i, strings.Repeat("<", peer.AddressBytesMax))[:peer.AddressBytesMax]
-		s.Members = s.Members.With(peer.Member{Node: i, Address: address, Replica: 1<<62 + uint64(i), Voter: true})
+	for i := range int32(protocol.MembersMax) {
+		address := fmt.Sprint(term, i, strings.Repeat("<", protocol.AddressBytesMax))[:protocol.AddressBytesMax]
+		s.Members = s.Members.With(protocol.Member{Node: i, Address: address, Replica: 1<<62 + uint64(i), Voter: true})
 	}
 	return s
 }

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/bufpool"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // Limits of accepted connections.
@@ -121,7 +121,7 @@ func (t *Transport) refuse(c *conn, reason error) {
 	defer time.AfterFunc(refusalMax, func() { _ = c.Close() }).Stop()
 	_ = c.writeFrame(frameRefusal, fmt.Appendf(nil, "%.1000s", reason)) // after a failed handshake TLS has sent its own
 	// To close with unread bytes would reset the connection, and the reason could be lost.
-	_, _ = io.CopyN(io.Discard, c.socket, peer.ControlBytesMax)
+	_, _ = io.CopyN(io.Discard, c.socket, protocol.ControlBytesMax)
 }
 
 // recordHandshake is the first byte of a connection with TLS.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/bufpool"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // The preamble, without its kind.
@@ -33,9 +33,9 @@ const (
 // bytesMax returns the size of the largest frame.
 func (k kind) bytesMax() int {
 	if k == kindData {
-		return peer.DataBytesMax
+		return protocol.DataBytesMax
 	}
-	return peer.ControlBytesMax
+	return protocol.ControlBytesMax
 }
 
 // Types of frames. The dialler sends the first two.
@@ -121,7 +121,7 @@ func (c *conn) readHeader(bytesMax int) (frame byte, size int, err error) {
 // readBody reads the body of a frame into a buffer of the pool. A sender that announces more than it
 // sends gets no more than four times of what it has sent, in this frame or an earlier one.
 func (c *conn) readBody(size int) (*bufpool.Buffer, error) {
-	body := bufpool.Get(min(size, max(peer.ControlBytesMax, 4*c.largest)))
+	body := bufpool.Get(min(size, max(protocol.ControlBytesMax, 4*c.largest)))
 	for have := 0; ; {
 		if err := c.readFull(body.B[have:]); err != nil {
 			bufpool.Put(body)
@@ -195,7 +195,7 @@ func (e *RefusedError) Error() string { return fmt.Sprintf("it refuses this node
 
 // readAnswer reads a frame of the side that has accepted the connection.
 func (c *conn) readAnswer() (*bufpool.Buffer, error) {
-	frame, size, err := c.readHeader(peer.ControlBytesMax)
+	frame, size, err := c.readHeader(protocol.ControlBytesMax)
 	if err != nil {
 		return nil, err
 	}

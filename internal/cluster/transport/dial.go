@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/bufpool"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // Dialer opens connections to nodes, also for a program that is none. It is safe for concurrent use.
@@ -24,11 +24,11 @@ func NewDialer(s Security) (*Dialer, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
 	}
-	return &Dialer{s, peer.StreamTimeout}, nil
+	return &Dialer{s, protocol.StreamTimeout}, nil
 }
 
-// Dial implements peer.Dialer.
-func (d *Dialer) Dial(ctx context.Context, address string) (peer.Stream, error) {
+// Dial implements protocol.Dialer.
+func (d *Dialer) Dial(ctx context.Context, address string) (protocol.Stream, error) {
 	ctx, cancel := context.WithTimeout(ctx, d.stallMax)
 	defer cancel()
 	c, err := d.connect(ctx, address, kindStream)

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/bufpool"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // Limits of the queue of a link, with what is being written.
@@ -43,7 +43,7 @@ type link struct {
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
-	queue       []peer.Outgoing
+	queue       []protocol.Outgoing
 	bytes       int // in the queue, or being written
 	pausedUntil time.Time
 	greeting    []byte      // that is not written yet
@@ -64,7 +64,7 @@ func newLink(t *Transport, address string, k kind) *link {
 	return l
 }
 
-func sizeOf(m peer.Outgoing) (size int) {
+func sizeOf(m protocol.Outgoing) (size int) {
 	for _, p := range m.Parts {
 		size += len(p)
 	}
@@ -72,7 +72,7 @@ func sizeOf(m peer.Outgoing) (size int) {
 }
 
 // send queues a message, and reports whether there was room for it.
-func (l *link) send(m peer.Outgoing) bool {
+func (l *link) send(m protocol.Outgoing) bool {
 	size, room := sizeOf(m), controlBytesMax
 	if l.kind == kindData {
 		room = dataBytesMax
@@ -101,7 +101,7 @@ func (l *link) signal() {
 	}
 }
 
-var errNoAnswer = fmt.Errorf("no answer within %v", peer.GreetTimeout)
+var errNoAnswer = fmt.Errorf("no answer within %v", protocol.GreetTimeout)
 
 // greet queues a greeting, unless one waits for its outcome.
 func (l *link) greet(greeting []byte) {
@@ -111,7 +111,7 @@ func (l *link) greet(greeting []byte) {
 		return
 	}
 	var timer *time.Timer // guarded by mu
-	timer = time.AfterFunc(peer.GreetTimeout, func() {
+	timer = time.AfterFunc(protocol.GreetTimeout, func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		switch {
@@ -150,7 +150,7 @@ func (l *link) run() {
 			return
 		case <-l.wake:
 		}
-		ctx, cancel := context.WithTimeout(l.ctx, peer.GreetTimeout)
+		ctx, cancel := context.WithTimeout(l.ctx, protocol.GreetTimeout)
 		c, err := l.t.dialer.connect(ctx, l.address, l.kind)
 		cancel()
 		if err == nil {
@@ -175,7 +175,7 @@ func (l *link) fail(err error) {
 	l.answered(nil, err)
 }
 
-func finish(messages []peer.Outgoing) {
+func finish(messages []protocol.Outgoing) {
 	for _, m := range messages {
 		if m.Done != nil {
 			m.Done()
@@ -195,7 +195,7 @@ func (l *link) serve(c *conn) error {
 	l.mu.Lock()
 	l.session = s
 	l.mu.Unlock()
-	for batch := []peer.Outgoing(nil); s.ended.Err() == nil; {
+	for batch := []protocol.Outgoing(nil); s.ended.Err() == nil; {
 		var err error
 		if batch, err = l.writeQueue(c, batch); err != nil {
 			s.end(err)
@@ -219,14 +219,14 @@ func hasEnded(err error) bool {
 }
 
 // writeQueue writes all that is queued. It exchanges the queue for spare, and returns it for reuse.
-func (l *link) writeQueue(c *conn, spare []peer.Outgoing) ([]peer.Outgoing, error) {
+func (l *link) writeQueue(c *conn, spare []protocol.Outgoing) ([]protocol.Outgoing, error) {
 	l.mu.Lock()
 	batch, greeting, size := l.queue, l.greeting, l.bytes
 	l.queue, l.greeting = spare[:0], nil
 	l.mu.Unlock()
 	l.headers, l.parts = slices.Grow(l.headers[:0], headerBytes*(len(batch)+1)), l.parts[:0]
 	if greeting != nil {
-		l.addFrame(frameGreeting, peer.Outgoing{Parts: [][]byte{greeting}})
+		l.addFrame(frameGreeting, protocol.Outgoing{Parts: [][]byte{greeting}})
 	}
 	for _, m := range batch {
 		l.addFrame(frameMessage, m)
@@ -240,7 +240,7 @@ func (l *link) writeQueue(c *conn, spare []peer.Outgoing) ([]peer.Outgoing, erro
 	return batch, err
 }
 
-func (l *link) addFrame(frame byte, m peer.Outgoing) {
+func (l *link) addFrame(frame byte, m protocol.Outgoing) {
 	l.headers = appendHeader(l.headers, frame, sizeOf(m))
 	l.parts = append(append(l.parts, l.headers[len(l.headers)-headerBytes:]), m.Parts...)
 }

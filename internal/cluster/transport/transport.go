@@ -1,4 +1,4 @@
-// Package transport connects the nodes of a cluster over TCP. It implements peer.Transport.
+// Package transport connects the nodes of a cluster over TCP. It implements protocol.Transport.
 //
 // With a key every connection is TLS 1.3, verified both ways. Without one only loopback addresses
 // are used, unless Options.Plaintext is set. Whatever arrives is bounded before it takes memory. A
@@ -20,7 +20,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // Options configures a Transport.
@@ -33,7 +33,7 @@ type Options struct {
 	Peers  []string
 	Logger *slog.Logger // nil: no logging
 
-	stallMax time.Duration // 0: peer.StreamTimeout
+	stallMax time.Duration // 0: protocol.StreamTimeout
 }
 
 // Transport is the connections of one node. All methods are safe for concurrent use.
@@ -42,7 +42,7 @@ type Transport struct {
 	dialer   *Dialer
 	server   *tls.Config // nil: no encryption
 	listener net.Listener
-	receiver peer.Receiver
+	receiver protocol.Receiver
 	log      *refusalLog
 	accepted accepted
 
@@ -83,16 +83,16 @@ func New(o Options) (*Transport, error) {
 	return t, nil
 }
 
-// Start implements peer.Transport.
-func (t *Transport) Start(r peer.Receiver) {
+// Start implements protocol.Transport.
+func (t *Transport) Start(r protocol.Receiver) {
 	t.receiver = r
 	t.work.Go(t.accept) // ends with the listener
 }
 
-// Send implements peer.Transport.
-func (t *Transport) Send(address string, which peer.Channel, m peer.Outgoing) bool {
+// Send implements protocol.Transport.
+func (t *Transport) Send(address string, which protocol.Channel, m protocol.Outgoing) bool {
 	k := kindControl
-	if which == peer.ChannelData {
+	if which == protocol.ChannelData {
 		k = kindData
 	}
 	if l := t.link(address, k); l != nil && l.send(m) {
@@ -104,7 +104,7 @@ func (t *Transport) Send(address string, which peer.Channel, m peer.Outgoing) bo
 	return false
 }
 
-// Greet implements peer.Transport.
+// Greet implements protocol.Transport.
 func (t *Transport) Greet(address string, greeting []byte) {
 	if l := t.link(address, kindControl); l != nil {
 		l.greet(greeting)
@@ -124,7 +124,7 @@ func (t *Transport) link(address string, k kind) *link {
 	return l
 }
 
-// Forget implements peer.Transport.
+// Forget implements protocol.Transport.
 func (t *Transport) Forget(address string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -136,8 +136,8 @@ func (t *Transport) Forget(address string) {
 	}
 }
 
-// Dial implements peer.Dialer.
-func (t *Transport) Dial(ctx context.Context, address string) (peer.Stream, error) {
+// Dial implements protocol.Dialer.
+func (t *Transport) Dial(ctx context.Context, address string) (protocol.Stream, error) {
 	return t.dialer.Dial(ctx, address)
 }
 

@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/bufpool"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // end is a transport with a receiver that records what arrives.
@@ -83,7 +83,7 @@ func (e *end) Answered(_ string, answer []byte, err error) {
 
 func (e *end) Lost(address string) { e.lost <- address }
 
-func (e *end) Serve(s peer.Stream) error {
+func (e *end) Serve(s protocol.Stream) error {
 	_, err := io.Copy(s, s)
 	return err
 }
@@ -136,7 +136,7 @@ func TestTransport_Delivers(t *testing.T) {
 			var done sync.WaitGroup
 			for _, size := range sizes {
 				done.Add(1)
-				if !a.Send(b.address, peer.ChannelData, peer.Outgoing{Parts: [][]byte{data[:size/2], data[size/2 : size]}, Done: done.Done}) {
+				if !a.Send(b.address, protocol.ChannelData, protocol.Outgoing{Parts: [][]byte{data[:size/2], data[size/2 : size]}, Done: done.Done}) {
 					t.Fatalf("%d bytes are dropped", size)
 				}
 			}
@@ -167,15 +167,15 @@ func TestTransport_Delivers(t *testing.T) {
 func TestSend_ReceiverStalls(t *testing.T) {
 	a, b := start(t, Options{}), start(t, Options{})
 	var unfinished atomic.Int64
-	m := peer.Outgoing{Parts: [][]byte{make([]byte, 1<<20)}, Done: func() { unfinished.Add(-1) }}
+	m := protocol.Outgoing{Parts: [][]byte{make([]byte, 1<<20)}, Done: func() { unfinished.Add(-1) }}
 	for range 1000 {
 		unfinished.Add(1)
-		a.Send(b.address, peer.ChannelData, m)
+		a.Send(b.address, protocol.ChannelData, m)
 	}
 	if n := unfinished.Load(); n > 2*dataBytesMax>>20 {
 		t.Errorf("%d MiB are kept", n)
 	}
-	if unfinished.Add(1); a.Send(b.address, peer.ChannelControl, m) {
+	if unfinished.Add(1); a.Send(b.address, protocol.ChannelControl, m) {
 		t.Error("a message of 1 MiB is queued before the heartbeats")
 	}
 	if err := a.greet(b, "hello"); err != nil {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/bufpool"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 
 // weather is the chance of each fault of a message.
@@ -45,13 +45,13 @@ func (p *process) handle(do func()) {
 	}
 }
 
-// The methods of peer.Transport follow.
+// The methods of protocol.Transport follow.
 
-func (p *process) Start(r peer.Receiver) { p.receiver, p.w.listening[p.address] = r, p }
+func (p *process) Start(r protocol.Receiver) { p.receiver, p.w.listening[p.address] = r, p }
 
 func (p *process) Forget(string) {}
 
-func (p *process) Send(address string, _ peer.Channel, m peer.Outgoing) bool {
+func (p *process) Send(address string, _ protocol.Channel, m protocol.Outgoing) bool {
 	w := p.w
 	deliver := func(delay time.Duration, message []byte) {
 		flipped := w.chance(w.weather.flipped)
@@ -102,7 +102,7 @@ func (p *process) Greet(address string, greeting []byte) {
 		w.after(time.Millisecond, func() { p.handle(func() { end(nil, errRefused) }) })
 		return
 	}
-	w.after(peer.GreetTimeout, func() { p.handle(func() { end(nil, errTimeout) }) })
+	w.after(protocol.GreetTimeout, func() { p.handle(func() { end(nil, errTimeout) }) })
 	w.carry(p, address, 0, func(to *process) {
 		answer, err := to.receiver.Greeted(greeting)
 		w.carry(to, p.address, 0, func(back *process) {
@@ -113,7 +113,7 @@ func (p *process) Greet(address string, greeting []byte) {
 	})
 }
 
-func (p *process) Dial(_ context.Context, address string) (peer.Stream, error) {
+func (p *process) Dial(_ context.Context, address string) (protocol.Stream, error) {
 	w, to := p.w, p.w.listening[address]
 	if to == nil || p.dead || w.cut[link{p.address, address}] || w.cut[link{address, p.address}] {
 		return nil, errRefused
@@ -148,7 +148,7 @@ func (s *stream) Read(b []byte) (int, error) {
 	}
 	ended := func() bool { return s.other.closed || s.other.owner.dead }
 	switch {
-	case !w.within(peer.StreamTimeout, func() bool { return s.closed || !s.isCut() && (len(s.unread) > 0 || ended()) }):
+	case !w.within(protocol.StreamTimeout, func() bool { return s.closed || !s.isCut() && (len(s.unread) > 0 || ended()) }):
 		return 0, errTimeout
 	case s.closed:
 		return 0, io.ErrClosedPipe

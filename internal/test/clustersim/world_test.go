@@ -15,7 +15,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
-	"github.com/oncelog/oncelog/internal/cluster/peer"
+	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -64,7 +64,7 @@ type process struct {
 	w        *world
 	disk     *rig.Disk
 	node     *node.Node
-	receiver peer.Receiver
+	receiver protocol.Receiver
 	greeting map[string]bool // addresses whose answer is due
 
 	dead, paused bool

@@ -3,7 +3,7 @@ package buffer
 import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/release"
+	"github.com/oncelog/oncelog/internal/ordered"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -62,10 +62,10 @@ func (b *Buffer) Put(h *batch.Header, src batch.Batch, draft *batch.Draft, pos i
 		// release order is not moved before earlier ones. Between processors the append lock orders
 		// them.
 		descriptorOf(s.place(c.batches, from), h.BaseOffset, h.CRC, h.Size, h.LeaderEpoch).put(descriptorAt(s.area, c.batches))
-		release.Uint64(s.published, publishedWord(c.batches+1, to))
+		ordered.Uint64(s.published, publishedWord(c.batches+1, to))
 	}
 	c.batches++
 	b.recent = min(b.recent+h.Size, ChunkBytesMax)
-	release.Int64(&c.filled, int64(to))
+	ordered.Int64(&c.filled, int64(to))
 	return c.mem[from:to], nil
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/members"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/text"
 )
@@ -61,8 +61,8 @@ func (c *counters) findings() (l findingList) {
 		l.add(s.Leader < 0, finding{levelDown, "Records are refused: the cluster has no leader", "A majority of the nodes must run and reach each other.", "nodes"})
 		l.add(s.Leader >= 0 && !s.InSync(), finding{levelDown, "This node is not in sync", "It catches up by itself while it reaches the leader.", "nodes"})
 		l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full", "Delete topics, shorten their retention, or add space.", "nodes"})
-		l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + members.Summary(*s), "Start those that are down.", "nodes"})
-		for _, problem := range members.Problems(*s) {
+		l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + clustercmd.Summary(*s), "Start those that are down.", "nodes"})
+		for _, problem := range clustercmd.Problems(*s) {
 			l.add(true, finding{levelWarning, "The cluster reports", problem + ".", "nodes"})
 		}
 	}

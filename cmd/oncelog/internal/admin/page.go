@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/members"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/text"
 	"github.com/oncelog/oncelog/txn"
@@ -28,7 +28,7 @@ var (
 
 var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{
 	"size": ui.SizeText, "number": numberText, "name": nameText, "counted": counted, "plain": text.Plain,
-	"summary": members.Summary, "style": func() template.CSS { return template.CSS(pageStyle) },
+	"summary": clustercmd.Summary, "style": func() template.CSS { return template.CSS(pageStyle) },
 }).Parse(pageText))
 
 // Rows of each table of the page: at first, and when all are asked for.

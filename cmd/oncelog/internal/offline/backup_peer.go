@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/members"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/cluster/node"
@@ -51,7 +51,7 @@ func (b *backup) checkArguments(cmd *cobra.Command, args []string) error {
 func (b *backup) fromPeer(ctx context.Context) (err error) {
 	security := transport.Security{Plaintext: b.peer.plaintext}
 	if b.peer.key != "" {
-		if security.TLS, err = members.ReadKey(b.peer.key, b.peer.authorities); err != nil {
+		if security.TLS, err = clustercmd.ReadKey(b.peer.key, b.peer.authorities); err != nil {
 			return fmt.Errorf("--cluster-key: %w", err)
 		}
 	}

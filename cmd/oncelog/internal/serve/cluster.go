@@ -9,7 +9,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cluster"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/members"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
 )
@@ -64,7 +64,7 @@ func (s *serving) setCluster(p *settings.Properties) {
 func peersOf(list settings.Value) map[int32]string {
 	peers := map[int32]string{}
 	for _, text := range list.List(",") {
-		node, address, err := members.ParsePeer(text)
+		node, address, err := clustercmd.ParsePeer(text)
 		if _, twice := peers[node]; err == nil && twice {
 			list.WantPart(text, "each number once")
 		} else if err != nil {
@@ -89,7 +89,7 @@ func (s *serving) setProtection(p *settings.Properties, c *cluster.Options) {
 		key.Refuse("has a key: want the name of its file")
 	case key.Text != "":
 		var err error
-		if c.TLS, err = members.ReadKey(key.Text, authorities.Text); err != nil {
+		if c.TLS, err = clustercmd.ReadKey(key.Text, authorities.Text); err != nil {
 			key.Refuse("cannot be used: %v", err)
 		}
 	case c.Plaintext:

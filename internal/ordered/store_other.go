@@ -1,6 +1,6 @@
 //go:build !amd64 || race || purego
 
-package release
+package ordered
 
 import "sync/atomic"
 

@@ -1,6 +1,6 @@
-// Package peer is what the nodes of a cluster say to each other, and the interfaces of the
+// Package protocol is what the nodes of a cluster say to each other, and the interfaces of the
 // transport that carries it. A transport knows addresses and bytes, but no nodes and no Raft.
-package peer
+package protocol
 
 import (
 	"context"

@@ -1,6 +1,6 @@
 //go:build !race && !purego
 
-package release
+package ordered
 
 import (
 	"sync/atomic"

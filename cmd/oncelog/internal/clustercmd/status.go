@@ -1,4 +1,4 @@
-package members
+package clustercmd
 
 import (
 	"context"

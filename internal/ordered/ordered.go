@@ -1,4 +1,4 @@
-// Package release stores words with release order: a goroutine that loads the new value
+// Package ordered stores words with release order: a goroutine that loads the new value
 // atomically sees everything that was written before the store.
 //
 // A store of sync/atomic promises more: no later load of the same goroutine overtakes it. On amd64
@@ -7,4 +7,4 @@
 // operation of sync/atomic in between.
 //
 // Only one goroutine at a time may store into a word.
-package release
+package ordered

@@ -1,4 +1,4 @@
-package members
+package clustercmd
 
 import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 

@@ -1,2 +1,0 @@
-// Package members is the command cluster, which shows and changes the members of a cluster.
-package members
