@@ -48,8 +48,8 @@ type Metrics struct {
 // roomAgainBytes is the free space with which a device that has refused an append is not Full.
 const roomAgainBytes = 128 << 20
 
-// Metrics returns the current metrics. It locks every partition briefly, one after the other.
-// After Close it returns the last ones.
+// Metrics returns the current metrics. It locks every partition briefly, one after the other,
+// and asks the file system for its free space. After Close it returns the last counts.
 func (s *Store) Metrics() Metrics {
 	m := Metrics{
 		Topics: s.catalog.TopicCount(), CheckpointWrites: s.catalog.CheckpointWrites(), JournalFlushes: s.catalog.JournalFlushes(), OpenSegments: s.files.Open(),

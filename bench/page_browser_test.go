@@ -60,7 +60,7 @@ func TestPage_Browser(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 		defer cancel()
 		arguments := []string{"--headless", "--disable-gpu", "--disable-dev-shm-usage", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update", "--disable-sync",
-			"--allow-file-access-from-files", "--blink-settings=preferredColorScheme=" + scheme, "--user-data-dir=" + filepath.Join(dir, "user"+scheme), "--virtual-time-budget=2000", "--dump-dom"}
+			"--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND", "--allow-file-access-from-files", "--blink-settings=preferredColorScheme=" + scheme, "--user-data-dir=" + filepath.Join(dir, "user"+scheme), "--virtual-time-budget=2000", "--dump-dom"}
 		if os.Geteuid() == 0 { // it does not start otherwise
 			arguments = append(arguments, "--no-sandbox")
 		}

@@ -44,7 +44,9 @@ var works = []work{
 }
 
 // clusterWorks is the work of three nodes.
-var clusterWorks = []work{works[0], works[1], works[3], {"failover", true, (*measurement).failovers}}
+var clusterWorks = append(slices.DeleteFunc(slices.Clone(works), func(w work) bool {
+	return !strings.HasPrefix(w.name, "transactions") && w.name != "lean-plain"
+}), work{"failover", true, (*measurement).failovers})
 
 func workNames(of []work) (names []string) {
 	for i := range of {

@@ -16,9 +16,6 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 )
 
-// resourceGroup is the type of resource for the configurations of a group.
-const resourceGroup kmsg.ConfigResourceType = 32
-
 // configs is one run of a subcommand of config.
 type configs struct {
 	session
@@ -81,7 +78,7 @@ func (c *configs) choose(cmd *cobra.Command) error {
 	}
 	node, logger := strconv.Itoa(int(c.node)), strconv.Itoa(int(c.logger))
 	one(c.topic != "", kmsg.ConfigResourceTypeTopic, c.topic, fmt.Sprintf("topic %q", c.topic))
-	one(c.group != "", resourceGroup, c.group, fmt.Sprintf("group %q", c.group))
+	one(c.group != "", kmsg.ConfigResourceTypeGroupConfig, c.group, fmt.Sprintf("group %q", c.group))
 	one(c.defaults, kmsg.ConfigResourceTypeBroker, "", "the defaults of all brokers")
 	one(cmd.Flags().Changed("node"), kmsg.ConfigResourceTypeBroker, node, "node "+node)
 	one(cmd.Flags().Changed("logger"), kmsg.ConfigResourceTypeBrokerLogger, logger, "the log levels of node "+logger)
