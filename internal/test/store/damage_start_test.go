@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
@@ -30,7 +31,9 @@ func removeSegment(t testing.TB, mem *vfs.Mem, partition string, base int64) {
 
 // TestDamage_FirstSegmentLostAfterCrash removes the segment with the log start from a store
 // that crashed before its first checkpoint. Readers must get an error after each Open.
-func TestDamage_FirstSegmentLostAfterCrash(t *testing.T) {
+func TestDamage_FirstSegmentLostAfterCrash(t *testing.T) { synctest.Test(t, firstSegmentLost) }
+
+func firstSegmentLost(t *testing.T) {
 	const batches = 50 // of 100 KB: more than fits into the write buffer
 	for _, level := range []oncelog.Durability{oncelog.DurabilityOS, oncelog.DurabilityFsync} {
 		for _, start := range []int64{0, 15} {
@@ -56,6 +59,7 @@ func TestDamage_FirstSegmentLostAfterCrash(t *testing.T) {
 				_, e := l.DeleteRecords(t.Context(), start)
 				err = errors.Join(err, e)
 			}
+			synctest.Wait() // until then the write buffer can have the segment, and recovery would restore it
 			killed := mem.KillClone()
 			if err := errors.Join(err, s.Close(t.Context())); err != nil {
 				t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"unsafe"
 
 	"github.com/oncelog/oncelog"
@@ -43,7 +44,9 @@ func (f directFile) WriteAt(p []byte, pos int64) (int, error) {
 }
 
 // Whichever way runs take, what was acknowledged survives a power loss.
-func TestJournal_DirectWrites(t *testing.T) {
+func TestJournal_DirectWrites(t *testing.T) { synctest.Test(t, directWrites) }
+
+func directWrites(t *testing.T) {
 	for _, c := range []struct {
 		name            string
 		block           int64
@@ -53,10 +56,13 @@ func TestJournal_DirectWrites(t *testing.T) {
 		mem.SetPlace(vfs.Place{Name: c.name})
 		fsys := &directFS{FS: mem, block: c.block}
 		s := newStore(t, 1, oncelog.Options{FS: fsys, JournalBytes: 8 << 20})
-		var want []string
+		want := []string{"makes the journal"}
+		mustAppend(t, s, partition(0), want[0])
+		synctest.Wait() // for its zeros, beside which no run is written directly
+		fsys.writes.Store(0)
 		for i, size := range []int{10, 5000, 256<<10 - 100, 100 << 10, 10} { // the third makes too large a run
 			want = append(want, strings.Repeat(string(rune('a'+i)), size))
-			mustAppend(t, s, partition(0), want[i])
+			mustAppend(t, s, partition(0), want[i+1])
 		}
 		if writes, refused := fsys.writes.Load(), fsys.refused.Load(); writes != c.writes || refused != c.refused {
 			t.Errorf("%+v: %d direct writes, %d refused", c, writes, refused)
