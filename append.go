@@ -79,7 +79,7 @@ type Appended = log.Appended
 // ErrDuplicate, ErrFenced, ErrTxnState; ErrUnexpectedEnd; ErrNoSpace (nothing was stored, try
 // again later); ErrOutcomeUnknown (the write of the batch failed, or while it waited to be
 // durable ctx ended, or the partition failed or was closed); ErrLatched; ErrReadOnly;
-// ErrClosed.
+// ErrClosed; ErrFault (b was read in place, and its file has failed; nothing was stored).
 func (s *Store) Append(ctx context.Context, tp TopicPartition, b batch.Batch, o AppendOptions) (a Appended, err error) {
 	l, err := s.writable(tp)
 	if err == nil {

@@ -253,8 +253,8 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 		err = l.applyLocked(&r.header, r.markerOrNil(), data, r.now)
 	}
 	if err != nil {
-		if d != nil && errors.Is(err, ErrFault) {
-			return fmt.Errorf("append to %s: read the records of the draft: %w", l.o.Partition, err)
+		if errors.Is(err, ErrFault) { // the bytes of the caller, so the log has not failed
+			return fmt.Errorf("append to %s: read the records: %w", l.o.Partition, err)
 		}
 		if passing(err) {
 			return err // a part of it may be in the file, after the published bytes

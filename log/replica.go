@@ -7,7 +7,9 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/bufpool"
 	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
@@ -32,6 +34,11 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 	}
 	if int64(len(raw)) > l.config.Load().SegmentBytes {
 		return Appended{}, fmt.Errorf("%w: %d bytes, segments of %d", ErrBatchTooLarge, len(raw), l.config.Load().SegmentBytes)
+	}
+	if vfs.IsFaultExpected() { // as in Fetched.View: a fault must come before the first batch is applied
+		scratch := bufpool.Get(len(raw))
+		defer bufpool.Put(scratch)
+		raw = append(scratch.B[:0], raw...)
 	}
 	run, err := checkRun(raw, l.gapless())
 	if err != nil {

@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"syscall"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/bufpool"
 	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 )
@@ -120,18 +122,37 @@ func (l *Log) storeLocked(at wal.Target, h *batch.Header, b batch.Batch, d *batc
 		bufpool.Put(scratch)
 		return nil, err
 	}
-	l.head = [batch.HeaderSize]byte(b)
-	head, records := batch.Batch(l.head[:]), b[batch.HeaderSize:]
-	if b.MaxTimestamp() != h.MaxTimestamp || b.Attributes() != h.Attributes {
-		batch.Restamp(head, records, h.Timestamps(), h.MaxTimestamp)
+	if err := stampHead(l.head[:], b, h); err != nil {
+		return nil, err
+	}
+	return nil, l.writeLocked(at, l.head[:], b[batch.HeaderSize:])
+}
+
+// The bytes of an append may be mapped, as the records of Scan are. Their fault must not end the
+// append while it holds the lock, so the next three functions return it as ErrFault.
+
+// stampHead sets head to the header with which b is stored, and h.CRC to its checksum.
+func stampHead(head, b batch.Batch, h *batch.Header) (err error) {
+	defer vfs.CatchFault(vfs.ExpectFault(), &err)
+	copy(head, b)
+	if head.MaxTimestamp() != h.MaxTimestamp || head.Attributes() != h.Attributes {
+		batch.Restamp(head, b[batch.HeaderSize:], h.Timestamps(), h.MaxTimestamp)
 		h.CRC = head.CRC()
 	}
 	head.Stamp(h.BaseOffset, h.LeaderEpoch)
-	return nil, l.writeLocked(at, head, records)
+	return nil
 }
 
-// encode is d.Encode. Keys and values may be mapped, as those of Scan are, and their fault must not
-// end the append while it holds the lock.
+// writeTo is s.Write.
+func writeTo(s *segment.Segment, bufs [][]byte) (err error) {
+	defer vfs.CatchFault(vfs.ExpectFault(), &err)
+	if err = s.Write(bufs); errors.Is(err, syscall.EFAULT) {
+		return fmt.Errorf("%w: %w", ErrFault, err)
+	}
+	return err
+}
+
+// encode is d.Encode.
 func encode(d *batch.Draft, dst []byte, h *batch.Header) (err error) {
 	defer vfs.CatchFault(vfs.ExpectFault(), &err)
 	d.Encode(dst, h)
@@ -144,7 +165,7 @@ func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 	if at == wal.TargetSynced {
 		err = l.writeSynced(l.vecs[:])
 	} else {
-		err = l.active.Write(l.vecs[:])
+		err = writeTo(l.active, l.vecs[:])
 	}
 	clear(l.vecs[:]) // they belong to the caller
 	return err
@@ -156,7 +177,7 @@ func (l *Log) writeSynced(bufs [][]byte) error {
 	s := l.active
 	l.appendMu.busy, l.appendMu.writing = true, true
 	l.appendMu.Unlock()
-	err := s.Write(bufs)
+	err := writeTo(s, bufs)
 	if err == nil {
 		l.flushMu.Lock() // one sync of a file at a time
 		if plant.Enabled && plant.Is(plant.LargeUnsynced) {

@@ -24,6 +24,14 @@ var ErrFault = errors.New("vfs: fault on a mapped file")
 // calls together take a few nanoseconds and allocate nothing.
 func ExpectFault() (before bool) { return debug.SetPanicOnFault(true) }
 
+// IsFaultExpected reports whether the goroutine is in such a section, so that bytes which it was
+// given may be mapped.
+func IsFaultExpected() bool {
+	before := debug.SetPanicOnFault(true)
+	debug.SetPanicOnFault(before)
+	return before
+}
+
 // CatchFault ends the section that ExpectFault began. It must be deferred directly. The
 // error that it stores wraps ErrFault.
 func CatchFault(before bool, err *error) {
