@@ -121,6 +121,7 @@ type source struct {
 	view  consumerview.View
 	start Start // where the reader began; Latest and AtTime are replaced by the offset
 
+	seeks   int  // calls of SeekTo
 	index   int  // in Reader.sources
 	due     bool // it is in Reader.due
 	watched bool // its watch was started, and its index has not been received since
@@ -281,7 +282,7 @@ func (r *Reader) SeekTo(tp TopicPartition, to Start) error {
 		return err
 	}
 	r.drop()
-	s.view.Position = offset
+	s.view.Position, s.seeks = offset, s.seeks+1
 	r.markDue(s)
 	return nil
 }

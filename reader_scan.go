@@ -21,7 +21,7 @@ const scanBytes = 256 << 10
 // is ended as by a panic, and Scan returns ErrFault.
 //
 // Errors: the same as Records, ErrFault, and the first error of each. The reader then continues at
-// the record for which each has not succeeded.
+// the record for which each has not succeeded, as it does after a panic of each.
 func (r *Reader) Scan(ctx context.Context, each func(*Record) error) error {
 	for {
 		results, any, err := r.fetchResults(ctx, readInPlace)
@@ -47,26 +47,38 @@ func (r *Reader) scanResults(ctx context.Context, results []FetchResult, each fu
 		}
 	}()
 	for i := range results {
-		s, f, drops := r.reading[i], results[i].Fetched, r.drops
-		done := s.view.Position
-		err := f.View(func() error { return r.scanResult(ctx, s, f, &done, each) })
-		if err != nil && drops == r.drops {
-			s.view.Position = done
-		}
-		if err != nil {
+		if err := r.scanResult(ctx, r.reading[i], results[i].Fetched, each); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// scanResult calls each for the records of one result. It sets done to the position after each
-// record for which that has succeeded.
-func (r *Reader) scanResult(ctx context.Context, s *source, f *Fetched, done *int64, each func(*Record) error) error {
+// scanned has two positions of a source: after the last record for which the function of Scan has
+// succeeded, and after the last one that it got.
+type scanned struct{ done, given int64 }
+
+// scanResult calls each for the records of one result. After an error or a panic the source goes
+// back to the record for which each has not succeeded, unless each has moved that source.
+func (r *Reader) scanResult(ctx context.Context, s *source, f *Fetched, each func(*Record) error) error {
+	at, drops, seeks, failed := scanned{s.view.Position, s.view.Position}, r.drops, s.seeks, true
+	defer func() {
+		if failed && (drops == r.drops || seeks == s.seeks && s.view.Position == at.given) {
+			s.view.Position = at.done
+		}
+	}()
+	err := f.View(func() error { return r.scanRecords(ctx, s, f, &at, each) })
+	failed = err != nil && err != errMoved
+	return err
+}
+
+// scanRecords is the part of scanResult that runs in the view.
+func (r *Reader) scanRecords(ctx context.Context, s *source, f *Fetched, at *scanned, each func(*Record) error) error {
 	logs, drops, ended := log.Hold(nil, owner.Store()), r.drops, ctx.Done()
 	record := &r.record
 	record.TopicPartition = s.TopicPartition
-	for s.view.Reset(f); s.view.Next(); *done = s.view.Position {
+	for s.view.Reset(f); s.view.Next(); at.done = at.given {
+		at.given = s.view.Position
 		if ended != nil && ctx.Err() != nil {
 			return ctx.Err()
 		}

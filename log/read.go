@@ -108,8 +108,8 @@ func (l *Log) read(offset int64, o ReadOptions) (*Fetched, error) {
 		f.Close()
 		return nil, err
 	}
-	if f.window != nil && l.o.role != nil {
-		f.member = &l.life
+	if f.window != nil {
+		f.life, f.member = &l.life, l.o.role != nil
 	}
 	l.metrics.reads.Add(1)
 	l.metrics.readBytes.Add(int64(len(f.bytes)))

@@ -15,16 +15,18 @@ var ErrFault = vfs.ErrFault
 // inPlace is the state of a result whose bytes are in a mapped segment.
 type inPlace struct {
 	window  *segment.Window // nil: the bytes are in the buffer of the result
-	witness vfs.Witness
-	viewing bool // a call of View is running
-	// member is the life of the log, if that belongs to a cluster. The next one in its directory cuts
-	// the file at the recovery point and writes it again, which no witness would notice.
-	member *lifecycle
+	mapped  []byte          // the batches that were found; the result may end sooner
+	witness vfs.Witness     // of mapped
+	viewing bool            // a call of View is running
+	// life is that of the log. If it has failed or is a member of a cluster, the next log in its
+	// directory may cut the file and write other batches there, which no witness would notice.
+	life   *lifecycle
+	member bool
 }
 
 // check returns ErrFault unless the bytes were intact until now. Call it under vfs.ExpectFault.
 func (p *inPlace) check() error {
-	if p.member != nil && p.member.is(stageClosed) {
+	if p.life != nil && p.life.is(stageClosed) && (p.member || p.life.is(stageFailing)) {
 		return ErrFault
 	}
 	return p.witness.Check()
@@ -38,8 +40,8 @@ func (held) Intact(f *Fetched) error { return f.check() }
 //
 // Those bytes are the file itself. They are read-only, and only the goroutine of use may read them,
 // until use returns. If the file is cut or its device fails meanwhile, use is ended as by a panic
-// and View returns ErrFault. So it does in a cluster once the store is closed. Then discard what use
-// has made of the bytes.
+// and View returns ErrFault. So it does once a failed partition is reopened or closed, and in a
+// cluster once the store is closed. Then discard what use has made of the bytes.
 func (f *Fetched) View(use func() error) error {
 	if f == nil || f.window == nil {
 		return use()
@@ -53,16 +55,16 @@ func (f *Fetched) View(use func() error) error {
 		}
 		was.window.Release()
 	}()
-	err := was.guard(f.bytes, use)
+	err := was.guard(use)
 	if errors.Is(err, ErrFault) {
 		return fmt.Errorf("read %s in place from offset %d: %w; read again", was.window.Path(), from, err)
 	}
 	return err
 }
 
-// guard calls use, and returns ErrFault if the mapped bytes b are not readable all the time.
-func (p *inPlace) guard(b []byte, use func() error) (err error) {
-	defer vfs.CatchFaultIn(vfs.ExpectFault(), b, &err)
+// guard calls use, and returns ErrFault if the mapped bytes are not readable all the time.
+func (p *inPlace) guard(use func() error) (err error) {
+	defer vfs.CatchFaultIn(vfs.ExpectFault(), p.mapped, &err)
 	if err := p.check(); err != nil {
 		return err
 	}
@@ -77,7 +79,7 @@ func (p *inPlace) guard(b []byte, use func() error) (err error) {
 // empty, so that the next read begins with them again.
 func (f *Fetched) detach() {
 	mapped, copied := f.bytes, f.grow(len(f.bytes))
-	err := f.guard(mapped, func() error {
+	err := f.guard(func() error {
 		copy(copied, mapped)
 		return nil
 	})
@@ -111,7 +113,7 @@ func (r *segmentReader) readMapped(pos int64) (err error) {
 	if err = r.read(pos); len(r.f.bytes) == 0 {
 		r.f.hold(nil)
 	} else if r.f.window != nil {
-		r.f.witness = vfs.WitnessOf(r.f.bytes)
+		r.f.mapped, r.f.witness = r.f.bytes, vfs.WitnessOf(r.f.bytes)
 	}
 	return err
 }
