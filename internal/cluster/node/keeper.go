@@ -33,6 +33,7 @@ type keeper struct {
 	// crowded is set if an entry found no space. A later one may delete what it adds, and what is there:
 	// so a copy is tried, which deletes first.
 	crowded bool
+	cramped time.Time // of the progress, for which a copy was tried
 
 	failedAt  time.Time
 	failPause time.Duration
@@ -190,6 +191,10 @@ func (k *keeper) serve() error {
 			k.heal(damaged)
 		case applied < p.commit && !(plant.Enabled && plant.Is(plant.PromotedEarly) && p.mayLead):
 			err = k.apply(max(applied, base.Index)+1, p.commit)
+		case p.cramped != k.cramped:
+			if k.cramped = p.cramped; !p.mayLead && len(k.sources()) > 0 {
+				k.copyStore(applied)
+			}
 		default:
 			if t := k.askToLead(p, applied); t != nil {
 				return k.lead(t)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"slices"
 	"time"
 
 	"go.etcd.io/raft/v3"
@@ -22,6 +23,8 @@ const (
 	greetTicks    = 2
 	// noRoomPause is how long Raft rests after its log found no space.
 	noRoomPause = 500 * time.Millisecond
+	// crampPause is the time between two copies with which the store then tries to make space.
+	crampPause = 5 * time.Second
 	// backlogBytesMax limits the committed entries that a follower has not applied, and so the
 	// time that it needs to take the lead.
 	backlogBytesMax = 64 << 20
@@ -45,6 +48,7 @@ type loop struct {
 
 	raft     *raft.RawNode // nil until the node has a cluster, and while it rests
 	resumeAt time.Time
+	cramped  time.Time // see progress
 	soft     raft.SoftState
 	commit   uint64 // Raft has handed out the entries up to this one
 	proven   uint64 // the term of that entry
@@ -210,6 +214,9 @@ func (l *loop) fail(err error) {
 	case errors.Is(err, raftlog.ErrNoRoom):
 		l.rest()
 		l.resumeAt = l.now.Add(noRoomPause)
+		if s := l.Status(); l.now.Sub(l.cramped) >= crampPause && slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Alive && m.Applied > s.Applied }) {
+			l.cramped = l.now
+		}
 		l.warn(EventFull, fmt.Sprintf("node %d takes no entries until its device has space", l.o.Node))
 		if err := l.trim(); err != nil {
 			l.stop(err)
@@ -294,7 +301,7 @@ func (l *loop) leads() bool { return l.isLeader() && l.proven == l.state.Term }
 // showProgress wakes the keeper if it has something to do.
 func (l *loop) showProgress() {
 	p := progress{member: l.enrolled, commit: l.commit, offer: l.offer.GetSnapshot().GetMetadata().GetIndex(),
-		mayLead: l.mayLead(), yield: l.handover != nil, full: l.Status().Full}
+		mayLead: l.mayLead(), yield: l.handover != nil, full: l.Status().Full, cramped: l.cramped}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	old := l.progress
