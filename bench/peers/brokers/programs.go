@@ -60,6 +60,7 @@ transaction.state.log.replication.factor=%[6]d
 transaction.state.log.min.isr=%[7]d
 min.insync.replicas=%[7]d
 group.initial.rebalance.delay.ms=0
+initial.broker.registration.timeout.ms=180000
 `
 
 // serveKafka starts Kafka with more properties. It formats the directory if it is new.
