@@ -27,13 +27,6 @@ func OpenHeld(k owner.Key, dir string, o Options, n catalog.Node) (*held, error)
 	if !k.Fits() {
 		return nil, ErrOwned
 	}
-	if n.Member { // Kafka's metadata was taken over before it became one
-		o.MetadataDir = ""
-		if o.Kafka != nil {
-			kafka := *o.Kafka
-			kafka.TakeOver, o.Kafka = TakeOverAuto, &kafka
-		}
-	}
 	s, err := open(dir, o, n)
 	if err != nil {
 		return nil, err

@@ -22,8 +22,8 @@ type Options struct {
 	// and RootCAs. Without ServerName each node's certificate is for the host in its address.
 	// nil: only loopback addresses are accepted.
 	TLS *tls.Config
-	// Store has the options of the store. DurabilityOS, Direct, ReadOnly and Manual are refused.
-	// Its Logger also gets what happens in the cluster.
+	// Store has the options of the store. DurabilityOS, Direct, ReadOnly, Manual and MetadataDir are
+	// refused. Its Logger also gets what happens in the cluster.
 	Store oncelog.Options
 
 	Plaintext          bool         // accept all addresses without TLS: every program that reaches them can read and change the store

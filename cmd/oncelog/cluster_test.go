@@ -192,6 +192,8 @@ func TestCluster_WrongUsage(t *testing.T) {
 	s.write("bad.pem", "secret")
 	s.write("alone", "oncelog.cluster.plaintext=true")
 	s.write("ca", "oncelog.cluster.ca=ca.pem")
+	s.write("meta", "metadata.log.dir=../../testdata/kafka-4.1.2/plain/meta")
+	s.write("force", "oncelog.take.over=force")
 	const serve = "serve --data DIR/n --listen HOST:0"
 	for line, pattern := range map[string]string{
 		serve + threeNodes:                                         "add --node",
@@ -206,6 +208,8 @@ func TestCluster_WrongUsage(t *testing.T) {
 		serve + " --node 1 --cluster-key DIR/bad.pem" + threeNodes: "oncelog cluster key",
 		serve + " --node 1 --cluster-key DIR/none" + threeNodes:    "no such file",
 		serve + " --node 1 --config DIR/ca" + threeNodes:           "add --cluster-key",
+		serve + " --node 1 --config DIR/meta" + threeNodes:         "metadata.log.dir.*without --cluster",
+		serve + " --node 1 --config DIR/force" + threeNodes:        "oncelog.take.over.*without --cluster",
 		serve + " --cluster-key DIR/bad.pem":                       "add --cluster",
 		serve + " --config DIR/alone":                              "add --cluster",
 		"cluster status":                                           "--server",

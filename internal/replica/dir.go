@@ -67,6 +67,8 @@ func checkOptions(o *oncelog.Options) error {
 		why = "ReadOnly: a node writes what the others commit"
 	case o.Kafka != nil && o.Kafka.NodeID != nil:
 		why = "Kafka.NodeID: only one node knows the id of the Kafka node; set DefaultsComplete on all"
+	case o.MetadataDir != "" || o.Kafka != nil && o.Kafka.TakeOver != oncelog.TakeOverAuto:
+		why = "MetadataDir or TakeOver: open the directory with them once, before it becomes a member or after it is detached"
 	default:
 		return nil
 	}

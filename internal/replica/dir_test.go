@@ -210,7 +210,7 @@ func TestMember_RefusedAsPlainStore(t *testing.T) {
 func TestOpenDir_Refusals(t *testing.T) {
 	run(t, 1, func(c *cluster) {
 		for _, o := range []oncelog.Options{{Durability: oncelog.DurabilityOS}, {Direct: true}, {ReadOnly: true}, {TailBytes: 1 << 20}, {SegmentBytes: 1},
-			{Kafka: &oncelog.KafkaOptions{NodeID: new(1)}}} {
+			{Kafka: &oncelog.KafkaOptions{NodeID: new(1)}}, {Kafka: &oncelog.KafkaOptions{TakeOver: oncelog.TakeOverForce}}, {MetadataDir: "meta"}} {
 			o.FS = vfs.NewMem()
 			d, err := OpenDir(dirName, o)
 			if err == nil {

@@ -42,6 +42,13 @@ func (s *serving) setCluster(p *settings.Properties) {
 	if s.options.Store.Durability == oncelog.DurabilityOS {
 		p.Get("oncelog.durability").Refuse("cannot be os in a cluster, whose nodes must not forget what they acknowledged: leave it out")
 	}
+	const once = "is not possible in a cluster: serve the directory once with it and without --cluster (detach a member first), and then leave it out"
+	if s.options.Store.MetadataDir != "" {
+		p.Get("metadata.log.dir").Refuse(once)
+	}
+	if s.options.TakeOver != oncelog.TakeOverAuto {
+		p.Get("oncelog.take.over").Refuse(once)
+	}
 	if s.options.VirtualBrokers > 1 {
 		p.Get("oncelog.virtual.brokers").Refuse("is not possible in a cluster, whose clients see the real nodes: leave it out")
 	}
