@@ -9,7 +9,7 @@ start_broker
 export TMPDIR=$WORK
 run() {
 	result "exactly_once_v2 $1" java_run -Djava.io.tmpdir="$WORK" check.StreamsEos run --boot "$BROKER" --records 10000 --rate 400 \
-		--kills 4 --every 5 --restart "$here/restart.sh" --restarts 2 "${@:2}"
+		--kills 4 --restart "$here/restart.sh" --restarts 2 "${@:2}"
 }
 run "static members"
 run "dynamic members" --static false
