@@ -126,5 +126,8 @@ func addOffsetsToTxn(c *call, req *kmsg.AddOffsetsToTxnRequest) *kmsg.AddOffsets
 	}
 	err = c.store.Transactions().AddOffsets(c.ctx, req.TransactionalID, batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, req.Group)
 	resp.ErrorCode = transactionCode(err, kmsg.AddOffsetsToTxn, req.Version)
+	if err == nil && c.cluster != nil {
+		c.cluster.late.expect(c.conn, req.TransactionalID)
+	}
 	return resp
 }

@@ -29,6 +29,7 @@ type clustered struct {
 	view    atomic.Pointer[view]
 	news    atomic.Pointer[news]
 	closing atomic.Bool
+	late    lateOffsets
 
 	mu sync.Mutex // held while the role is replaced
 	// Guarded by mu.

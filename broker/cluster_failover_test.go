@@ -2,8 +2,11 @@ package broker
 
 import (
 	"context"
+	"errors"
+	"os"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -211,4 +214,42 @@ func TestFailover_SecondBatchFirst(t *testing.T) {
 			t.Errorf("batch %d: %+v", sequence, a)
 		}
 	}
+}
+
+// TestFailover_StuckProducer: a producer that announces offsets and sends none loses its connection,
+// and no more: its transaction goes on. One that sends them on another connection keeps it.
+func TestFailover_StuckProducer(t *testing.T) {
+	t.Parallel()
+	k := newBed(t, Options{})
+	k.inOneTerm(func(c *checks, leader, _ int32) {
+		begin := func(id string) (*pipeline, kmsg.Request) {
+			p, conn := producerAt(k, id), newPipeline(t, k.running[leader])
+			added := roundTrip[*kmsg.AddOffsetsToTxnResponse](conn, &kmsg.AddOffsetsToTxnRequest{TransactionalID: id, ProducerID: p.ID, ProducerEpoch: p.Epoch, Group: "g"})
+			c.that(added.ErrorCode == 0, "AddOffsetsToTxn of %s: %+v", id, added)
+			return conn, &kmsg.TxnOffsetCommitRequest{Version: 3, TransactionalID: id, Group: "g", ProducerID: p.ID, ProducerEpoch: p.Epoch, Generation: -1,
+				Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 9}}}}}
+		}
+		commit := func(req kmsg.Request) {
+			a := at[*kmsg.TxnOffsetCommitResponse](k, leader, req).Topics[0].Partitions[0]
+			c.that(a.ErrorCode == 0, "TxnOffsetCommit: %+v", a)
+		}
+		read := func(conn *pipeline, wait time.Duration) error {
+			err := conn.SetReadDeadline(time.Now().Add(wait))
+			if err == nil {
+				_, err = conn.Read(make([]byte, 1))
+			}
+			return err
+		}
+		sound, offsets := begin("sound")
+		commit(offsets)
+		stuck, offsets := begin("stuck")
+		if *c != nil {
+			return
+		}
+		err := read(stuck, time.Minute)
+		c.that(!errors.Is(err, os.ErrDeadlineExceeded), "the connection of the stuck producer stays")
+		commit(offsets)
+		err = read(sound, 50*time.Millisecond)
+		c.that(errors.Is(err, os.ErrDeadlineExceeded), "the connection of the sound producer ends: %v", err)
+	})
 }

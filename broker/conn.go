@@ -46,6 +46,8 @@ type conn struct {
 	unseen    unseen
 	producing producing
 
+	addedOffsets bool // of that goroutine too; see lateOffsets
+
 	// answered reports whether linger was set. It belongs to the goroutine that reads while writing
 	// is false, and to the one that writes while it is true.
 	answered bool

@@ -52,6 +52,9 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 
 // txnOffsetCommit answers TxnOffsetCommit: offsets that count when a transaction commits.
 func txnOffsetCommit(c *call, req *kmsg.TxnOffsetCommitRequest) reply {
+	if c.cluster != nil {
+		c.cluster.late.arrive(req.TransactionalID)
+	}
 	var offsets []oncelog.OffsetCommit
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
