@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -53,6 +54,15 @@ type call struct {
 	answer
 	Caller, Node int
 	Begin, End   time.Duration
+}
+
+// writeCalls writes a line for each call.
+func writeCalls(path string, calls []call) error {
+	var text []byte
+	for _, c := range calls {
+		text = fmt.Appendf(text, "%.6f %.6f node %d caller %d %+v %+v\n", c.Begin.Seconds(), c.End.Seconds(), c.Node, c.Caller, c.request, c.answer)
+	}
+	return os.WriteFile(path, text, 0o644)
 }
 
 var errNotLinearizable = errors.New("not linearizable")
@@ -178,7 +188,7 @@ func firstMisfit(calls []call, info porcupine.LinearizationInfo) (first call) {
 			longest = order
 		}
 	}
-	slices.Sort(longest)
+	longest = slices.Sorted(slices.Values(longest)) // the drawing needs the order
 	for i, c := range calls {
 		if _, fits := slices.BinarySearch(longest, i); !fits && (first.Verb == "" || c.End < first.End) {
 			first = c

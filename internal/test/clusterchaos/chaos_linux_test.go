@@ -73,6 +73,8 @@ type run struct {
 	history history
 	callers []caller
 	outages map[string][]time.Duration // by fault
+	sent    atomic.Int64               // records, to the chain
+	arrived [2]atomic.Int64            // at its end, for the consumers at the leader and at a follower
 	copied  int                        // records at the end of the chain when the faults were over
 	term    int                        // the last one
 }
@@ -148,6 +150,9 @@ func (r *run) play(deck []fault, length time.Duration) error {
 	if r.calls = r.history.calls; r.ctx.Err() != nil {
 		return context.Cause(r.ctx)
 	}
+	if err := writeCalls(filepath.Join(r.logs, "calls"), r.calls); err != nil {
+		return err
+	}
 	return r.check(filepath.Join(r.logs, "history.html"))
 }
 
@@ -159,7 +164,7 @@ func (r *run) work(deck []fault, length time.Duration) {
 		defer r.spawn("copier-"+chain[i+1].topic, cmd).kill()
 	}
 	var writers, readers sync.WaitGroup
-	var arrived [2]atomic.Int64
+	arrived := &r.arrived
 	working, stopWork := context.WithCancel(r.ctx)
 	reading, stopReading := context.WithCancel(r.ctx)
 	r.seen = []content{{}, {}}

@@ -53,6 +53,7 @@ func (r *run) feed(working context.Context) {
 		for range 4 * chainWidth {
 			one := &kgo.Record{Partition: int32(len(sent) % chainWidth), Value: []byte(strconv.Itoa(len(sent)))}
 			sent = append(sent, one)
+			r.sent.Add(1)
 			answers.Add(1)
 			client.Produce(r.ctx, one, func(_ *kgo.Record, err error) {
 				defer answers.Done()

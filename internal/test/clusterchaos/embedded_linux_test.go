@@ -87,7 +87,7 @@ func (e *embedded) serve(conn net.Conn) {
 			a = answer{conflict, end.End}
 		} else if err == nil {
 			a = answer{done, offset}
-		} else if errors.Is(err, oncelog.ErrNotLeader) {
+		} else if errors.Is(err, oncelog.ErrNotLeader) && !errors.Is(err, oncelog.ErrOutcomeUnknown) {
 			a.Outcome = refused
 		}
 		if json.NewEncoder(conn).Encode(a) != nil {

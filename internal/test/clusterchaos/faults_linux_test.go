@@ -27,6 +27,7 @@ var (
 
 	faults = []fault{
 		{"kill the leader", func(s *scene) { s.restart(syscall.SIGKILL, s.leader) }},
+		{"kill the leader until the chain goes on", (*scene).killForLong},
 		{"kill a follower", func(s *scene) { s.restart(syscall.SIGKILL, s.follower) }},
 		{"stop the leader cleanly", func(s *scene) { s.restart(syscall.SIGTERM, s.leader) }},
 		{"kill two", func(s *scene) { s.blackout(s.leader, s.follower) }},
@@ -89,6 +90,15 @@ func (s *scene) restart(signal syscall.Signal, node int) {
 	s.stop(signal, node)
 	s.survive()
 	s.start(node)
+}
+
+// killForLong finds clients that go on only when the node is back, or when the next fault wakes them.
+func (s *scene) killForLong() {
+	s.stop(syscall.SIGKILL, s.leader)
+	s.survive()
+	sent := s.sent.Load()
+	s.await("the end of the chain without the former leader", func() bool { return s.arrived[0].Load() >= sent })
+	s.start(s.leader)
 }
 
 func (s *scene) blackout(which ...int) {

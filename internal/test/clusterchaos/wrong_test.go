@@ -3,6 +3,8 @@ package clusterchaos
 import (
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"testing"
@@ -141,5 +143,20 @@ func TestCheck_TrueEvidence(t *testing.T) {
 func TestCheck_FalsifiedEvidence(t *testing.T) {
 	if err := trueEvidence().checkChecker(); err != nil {
 		t.Fatal(err)
+	}
+}
+
+func TestCheck_Drawing(t *testing.T) {
+	for _, f := range falsifications {
+		if f.want != errNotLinearizable {
+			continue
+		}
+		e, page := trueEvidence(), filepath.Join(t.TempDir(), "page.html")
+		f.change(e)
+		slices.Reverse(e.calls) // their order is not that of their effects
+		err := e.check(page)
+		if text, _ := os.ReadFile(page); !errors.Is(err, f.want) || len(text) == 0 {
+			t.Errorf("%s: %v, and a drawing of %d bytes", f.name, err, len(text))
+		}
 	}
 }
