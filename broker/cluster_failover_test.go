@@ -39,6 +39,7 @@ func TestFailover_DeafLeader(t *testing.T) {
 	p := producerAt(k, "")
 	atTheLeader[*kmsg.ProduceResponse](k, numbered(t, p, 0, "", 1))
 	atTheLeader[*kmsg.OffsetCommitResponse](k, commitOrders("g", 5, ""))
+	adder := producerAt(k, "adder")
 	old := k.inSync()
 	k.ports[old].deaf.Store(true)
 	beyond := fetchOrders(1, 0)
@@ -47,7 +48,11 @@ func TestFailover_DeafLeader(t *testing.T) {
 	requests := []kmsg.Request{waiting, waiting, numbered(t, p, 7, "", 1), commitOrders("h", 1, ""), offsetOfGroup("g"), offsetOfOrders(latest), beyond,
 		metadataOfTopic("new"), &kmsg.DescribeGroupsRequest{Groups: []string{"g"}}, &kmsg.DescribeTransactionsRequest{TransactionalIDs: []string{"t"}},
 		&kmsg.HeartbeatRequest{Group: "g", MemberID: "m"}, &kmsg.EndTxnRequest{Version: 5, TransactionalID: "t", ProducerID: 99},
-		&kmsg.OffsetDeleteRequest{Group: "g"}}
+		&kmsg.OffsetDeleteRequest{Group: "g"},
+		&kmsg.AddOffsetsToTxnRequest{TransactionalID: "adder", ProducerID: adder.ID, ProducerEpoch: adder.Epoch, Group: "g"},
+		&kmsg.AddPartitionsToTxnRequest{TransactionalID: "adder", ProducerID: adder.ID, ProducerEpoch: adder.Epoch,
+			Topics: []kmsg.AddPartitionsToTxnRequestTopic{{Topic: "orders", Partitions: []int32{1}}}},
+		&kmsg.InitProducerIDRequest{TransactionalID: nullable("new"), TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1}}
 	var conns []*pipeline
 	for _, req := range requests {
 		conns = append(conns, newPipeline(t, k.running[old]))

@@ -8,12 +8,14 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/log"
 )
 
 // AddPartitions adds partitions to the transaction of a producer, and begins the
 // transaction if necessary. It is for producers that add partitions before they write. It
 // does not wait until the addition is durable, because no later write can be durable
-// without it.
+// without it. In a cluster it waits, because the producer goes on at the next leader, which
+// would refuse its writes.
 //
 // Errors: ErrInvalidRequest, *UnknownPartitionsError (none was added),
 // ErrInvalidIDMapping, ErrProducerFenced, ErrConcurrent, ErrTooManyPartitions,
@@ -83,8 +85,18 @@ func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, list
 	if err := c.barrier(ctx, id, nil, list); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
+	if m, ok := c.p.(member); tv2 || !ok || !m.IsMember() {
+		return nil
+	}
+	l := c.states[c.statePartitionOf(id)].log.Load()
+	if err := l.Await(ctx, l.Frontiers().LogEnd, log.DurabilityFsync); err != nil {
+		return fmt.Errorf("%w: %w", ErrUnavailable, err)
+	}
 	return nil
 }
+
+// member is implemented by Participants that can belong to a node of a cluster.
+type member interface{ IsMember() bool }
 
 // present returns an error unless all partitions of a call exist and are available.
 func (c *Coordinator) present(list []topic.Partition) error {
