@@ -3,12 +3,14 @@ package clusterchaos
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -153,7 +155,25 @@ func (r *run) play(deck []fault, length time.Duration) error {
 	if err := writeCalls(filepath.Join(r.logs, "calls"), r.calls); err != nil {
 		return err
 	}
-	return r.check(filepath.Join(r.logs, "history.html"))
+	return errors.Join(r.check(filepath.Join(r.logs, "history.html")), r.checkCopiers())
+}
+
+// forgotten matches the codes of a leader that lacks what the last one has acknowledged to a producer,
+// as the libraries print them.
+var forgotten = regexp.MustCompile(`(?im)^(start again|abort) after: .*(invalid_?txn_?state|out_?of_?order_?sequence|unknown_?producer_?id|invalid_?(pid|producer_id)_?mapping|unknown_?server).*`)
+
+// checkCopiers returns an error for such a code. The records do not show it, since a copier begins again.
+func (r *run) checkCopiers() error {
+	for _, link := range chain[1 : r.copiers+1] {
+		text, err := os.ReadFile(filepath.Join(r.logs, "copier-"+link.topic+".log"))
+		if err != nil {
+			return err
+		}
+		if line := forgotten.Find(text); line != nil {
+			return fmt.Errorf("the copier to %s got a code that no fail-over may cause: %s", link.topic, line)
+		}
+	}
+	return nil
 }
 
 // work runs the clients during the faults, and until the chain has copied everything.

@@ -11,6 +11,7 @@
 //   - What a consumer has read from the leader or a follower stays, and all nodes end equal.
 //   - Appends, conditional appends, ends of partitions, and commits and reads of a group's offsets are
 //     linearizable. Each node has its own callers, so a replaced leader is asked too.
+//   - No producer gets a code that says that its transaction or its sequence is forgotten.
 //   - Writes are acknowledged while a majority is connected, and no node ends by itself.
 //
 // The evidence of each run is then falsified in several ways, and the checker must refuse each.
