@@ -10,10 +10,14 @@ import (
 
 // Consumers that name their rack read from a follower in it (KIP-392). The leader sends them there.
 
-// isNearby reports whether this follower serves a Fetch. It must hear from a leader.
+// isNearby reports whether this follower serves a request about partitions: a Fetch from its rack, or
+// DescribeProducers, which tools send to any replica. It must hear from a leader.
 func (c *call) isNearby(req kmsg.Request) bool {
-	fetch, ok := req.(*kmsg.FetchRequest)
-	return ok && fetch.Rack != "" && fetch.Rack == c.options.Rack && !c.leads && c.ending.Err() == nil && c.cluster.look().otherLeader() >= 0
+	serves := req.Key() == kmsg.DescribeProducers.Int16()
+	if fetch, ok := req.(*kmsg.FetchRequest); ok {
+		serves = fetch.Rack != "" && fetch.Rack == c.options.Rack
+	}
+	return serves && !c.leads && c.ending.Err() == nil && c.cluster.look().otherLeader() >= 0
 }
 
 // isTrueNearby reports whether a follower may answer a Fetch with a code. For all other errors the

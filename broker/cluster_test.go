@@ -63,7 +63,7 @@ func TestCluster_EveryAPI(t *testing.T) {
 			codes, entries := found(reflect.ValueOf(resp).Elem())
 			switch how.place {
 			case atPartition:
-				c.that(refusedWith(resp, 6), "%s: %v, want NOT_LEADER_OR_FOLLOWER", name, codes)
+				c.that(refusedWith(resp, 6) || resp.Key() == kmsg.DescribeProducers.Int16(), "%s: %v, want NOT_LEADER_OR_FOLLOWER", name, codes)
 			case atCoordinator:
 				c.that(refusedWith(resp, 16), "%s: %v, want NOT_COORDINATOR", name, codes)
 			case atEach:
@@ -98,6 +98,7 @@ func TestCluster_Answers(t *testing.T) {
 	atTheLeader[*kmsg.ProduceResponse](k, produceOrders(zeros(t, batch.Plain, 10)))
 	for name, check := range map[string]func(*bed, *checks, int32, int32){
 		"metadata": checkMetadata, "leader named": checkLeaderNamed, "racks": checkRacks, "quorum": checkQuorum, "replicas": checkReplicas,
+		"producers": checkProducers,
 	} {
 		k.inOneTerm(func(c *checks, leader, follower int32) {
 			if check(k, c, leader, follower); *c != nil {
@@ -168,6 +169,15 @@ func checkRacks(k *bed, c *checks, leader, follower int32) {
 		c.that(fetch(id, near, 1000).ErrorCode == 1, "node %d has another code than OFFSET_OUT_OF_RANGE", id)
 	}
 	c.that(fetch(follower, "", 0).ErrorCode == 6, "a follower serves a client without a rack")
+}
+
+// checkProducers: a follower describes a transaction that has just begun, as find-hanging needs.
+func checkProducers(k *bed, c *checks, _, follower int32) {
+	p := producerAt(k, "described")
+	first := atTheLeader[*kmsg.ProduceResponse](k, numbered(k.t, p, 0, "described", 2)).Topics[0].Partitions[1].BaseOffset
+	got := at[*kmsg.DescribeProducersResponse](k, follower, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "orders", Partitions: []int32{1}}}})
+	a := got.Topics[0].Partitions[0]
+	c.that(a.ErrorCode == 0 && len(a.ActiveProducers) == 1 && a.ActiveProducers[0].ProducerID == p.ID && a.ActiveProducers[0].CurrentTxnStartOffset == first, "%+v", a)
 }
 
 func checkQuorum(k *bed, c *checks, leader, follower int32) {
