@@ -18,6 +18,10 @@ ask_cluster() {
 	"$ONCELOG" cluster "$@" --timeout 2m --server "${servers#,}"
 }
 
+leader_node() {
+	ask_cluster status --wait -o json | sed -n 's/.*"leader":\([0-9]*\).*/\1/p' || fail "the nodes are not in sync: see $LOGS"
+}
+
 # start_nodes FLAG…: starts the nodes that do not run, and waits until all are in sync. If none ran,
 # node LEADER (2) gets the lead, so that clients begin at a follower.
 start_nodes() {
@@ -58,7 +62,7 @@ start_node() {
 kill_nodes() {
 	local node
 	if [[ $1 == KILL ]]; then
-		node=$(ask_cluster status --wait -o json | sed -n 's/.*"leader":\([0-9]*\).*/\1/p') || fail "the nodes are not in sync: see $LOGS"
+		node=$(leader_node)
 		end_process "$WORK/broker$node.pid" KILL
 		return
 	fi
