@@ -100,5 +100,5 @@ func (m *MemFS) Link(oldname, newname string) error { return m.mem.Link(oldname,
 // Clone fails with errors.ErrUnsupported: files in memory share no blocks.
 func (m *MemFS) Clone(oldname, newname string) error { return m.mem.Clone(oldname, newname) }
 
-// Free returns the bytes that SetCapacity leaves, for Metrics.FreeBytes.
-func (m *MemFS) Free(dir string) (int64, error) { return m.mem.Free(dir) }
+// Space returns the bytes that SetCapacity leaves, and the capacity; both are -1 without one.
+func (m *MemFS) Space(dir string) (free, total int64) { return m.mem.Space(dir) }

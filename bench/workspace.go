@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Content of a workspace: a mark, which identifies it as a workspace, and one directory
@@ -109,11 +111,11 @@ func (w *Workspace) Check(size int64) error {
 
 // freeBytes returns the free space of a file system in bytes.
 func freeBytes(dir string) (int64, error) {
-	var s unix.Statfs_t
-	if err := unix.Statfs(dir, &s); err != nil {
-		return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
+	free, _ := vfs.Space(vfs.Machine(), dir)
+	if free < 0 {
+		return 0, fmt.Errorf("the file system of %s does not say how much is free", dir)
 	}
-	return int64(s.Bavail) * int64(s.Bsize), nil
+	return free, nil
 }
 
 // about formats a number of bytes in a readable unit, rounded.

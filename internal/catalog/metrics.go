@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"errors"
-	"math"
 
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -48,10 +47,7 @@ func addCounters(to *log.Metrics, m log.Metrics) {
 
 // Room reports whether there is a shortage of space, and how many bytes are free, or -1.
 func (c *Catalog) Room() (short bool, free int64) {
-	free, err := vfs.Free(c.fs, c.dir)
-	if err != nil || free == math.MaxInt64 {
-		free = -1
-	}
+	free, _ = vfs.Space(c.fs, c.dir)
 	return c.workers != nil && c.workers.Room().IsShort(), free
 }
 

@@ -241,10 +241,6 @@ func TestLeader_RefusesData(t *testing.T) {
 		check(s.CreateTopic(ctx, "t", oncelog.TopicConfig{}))
 		c.fill(s, t0, 1)
 		wantEqual(c.nodes[1].catchUp().store(), s)
-
-		n := c.nodes[1]
-		n.mem.SetCapacity(n.mem.Used() + 1<<20)
-		want(must(n.Free()) == 1<<20, "%d bytes are free", must(n.Free()))
 	})
 }
 

@@ -21,7 +21,6 @@ import (
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/quorum"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Errors of this package; test with errors.Is.
@@ -140,9 +139,6 @@ func (r *Replica) Close(ctx context.Context) error {
 
 // Work does the pending background work. It is needed only with Options.Manual.
 func (r *Replica) Work(ctx context.Context) { r.stores.Work(ctx) }
-
-// Free returns how many bytes are free on the device.
-func (r *Replica) Free() (int64, error) { return vfs.Free(r.dir.fs, r.dir.path) }
 
 // RefuseData makes appends of data fail with oncelog.ErrNoSpace, or ends that. Markers, the state of
 // transactions and groups, and changes pass, so that space can be freed.

@@ -27,6 +27,7 @@ const (
 type Cleaned struct {
 	Base int64
 
+	env     *Environment
 	files   [KindSnapshot]vfs.File
 	indexer *Indexer
 	txns    *index.Txn
@@ -37,7 +38,7 @@ type Cleaned struct {
 
 // CreateCleaned creates the files of a Cleaned. After an error, call RemoveUnfinished.
 func CreateCleaned(env *Environment, base int64, indexInterval int) (c *Cleaned, err error) {
-	c = &Cleaned{Base: base, next: base, txns: index.NewTxn(base), indexer: NewIndexer(base, index.NewOffset(base), index.NewTime(base), int64(indexInterval))}
+	c = &Cleaned{Base: base, env: env, next: base, txns: index.NewTxn(base), indexer: NewIndexer(base, index.NewOffset(base), index.NewTime(base), int64(indexInterval))}
 	for k := range c.files {
 		f, err := env.FS.OpenFile(env.path(base, Kind(k), SuffixCleaned), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 		if err != nil {
@@ -83,7 +84,7 @@ func (c *Cleaned) AddAborted(t index.AbortedTxn) error { return c.txns.Append(t)
 // write writes the buffer. A replacement that is smaller than one buffer may use the spare space.
 func (c *Cleaned) write() error {
 	f, n := c.files[KindLog], int64(len(c.buffer))
-	if free, total, known := vfs.Space(f); known && c.size >= cleanedBufferBytes && free-n < min(spareBytes, total/spareShare) {
+	if free, total := vfs.Space(c.env.FS, c.env.Dir); free >= 0 && c.size >= cleanedBufferBytes && free-n < min(spareBytes, total/spareShare) {
 		return fmt.Errorf("%w: write %s: the last %d bytes of the device are left to appends", ErrNoSpace, f.Name(), free)
 	}
 	_, err := f.WriteAt(c.buffer, c.size-n)

@@ -8,15 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Space implements the function Space.
-func (f *machineFile) Space() (free, total int64, known bool) {
-	var s unix.Statfs_t
-	if err := f.control(func(fd int) error { return unix.Fstatfs(fd, &s) }); err != nil || s.Blocks == 0 {
-		return 0, 0, false
-	}
-	return int64(s.Bavail) * int64(s.Bsize), int64(s.Blocks) * int64(s.Bsize), true
-}
-
 // SetModified implements the function SetModified. It does nothing where that is not allowed.
 func (f *machineFile) SetModified(t time.Time) error {
 	times := [2]unix.Timespec{{Nsec: unix.UTIME_OMIT}, unix.NsecToTimespec(t.UnixNano())}

@@ -55,11 +55,5 @@ func (machine) Place(dir string) (Place, error) {
 	return p, nil
 }
 
-// Free implements spacer.
-func (machine) Free(dir string) (int64, error) {
-	var stat unix.Statfs_t
-	if err := unix.Statfs(dir, &stat); err != nil {
-		return 0, &fs.PathError{Op: "statfs", Path: dir, Err: err}
-	}
-	return int64(stat.Bavail) * int64(stat.Bsize), nil
-}
+// Space implements spacer.
+func (machine) Space(dir string) (free, total int64) { return deviceSpace(dir) }

@@ -129,3 +129,27 @@ func TestCopyOnWrite(t *testing.T) {
 	writeAt(t, f, "over it", 0)
 	must(t, f.Truncate(10))
 }
+
+func TestSpace(t *testing.T) {
+	eachFS(t, func(t *testing.T, fsys FS, dir string) {
+		if mem, ok := fsys.(*Mem); ok {
+			if free, total := Space(mem, dir); free != -1 || total != -1 {
+				t.Errorf("without a capacity %d of %d bytes are free", free, total)
+			}
+			mem.SetCapacity(3 * pageSize)
+			writeAt(t, create(t, mem, "f"), "x", 0)
+			if free, total := Space(&Retry{FS: mem}, dir); free != 2*pageSize || total != 3*pageSize {
+				t.Errorf("%d of %d bytes are free, want 2 of 3 pages", free, total)
+			}
+			return
+		}
+		var s syscall.Statfs_t
+		must(t, syscall.Statfs(dir, &s))
+		if free, total := Space(fsys, dir); free <= 0 || free >= total || total != int64(s.Blocks)*int64(s.Bsize) {
+			t.Errorf("%d of %d bytes are free, on a device with %d blocks", free, total, s.Blocks)
+		}
+		if free, total := Space(fsys, dir+"/missing"); free != -1 || total != -1 {
+			t.Errorf("in a missing directory %d of %d bytes are free", free, total)
+		}
+	})
+}

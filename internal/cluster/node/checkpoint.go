@@ -18,10 +18,7 @@ const (
 func (n *Node) keepCheckpoints() {
 	last := n.tasks.now()
 	for ok := true; ok; ok = n.tasks.sleep(n.keeping, checkInterval) {
-		free, err := vfs.Free(n.dir.FS(), n.dir.Path())
-		if err != nil {
-			free = -1 // Status shows that it is unknown
-		}
+		free, _ := vfs.Space(n.dir.FS(), n.dir.Path())
 		n.hold(func(h *holding) { h.free = free })
 		o := n.borrowAt(n.keeping, 0, n.tasks.now())
 		if o == nil {

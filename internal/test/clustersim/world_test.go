@@ -279,8 +279,8 @@ func (p *process) stop() {
 
 // isTight reports whether the disk is nearly full.
 func (m *machine) isTight() bool {
-	free, _ := m.files.Free(dir)
-	return free < freeBytesMin
+	free, _ := m.files.Space(dir)
+	return free >= 0 && free < freeBytesMin
 }
 
 func (p *process) resume() {

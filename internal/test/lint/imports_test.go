@@ -90,7 +90,7 @@ var allowedImports = map[string][]string{
 	"internal/test/sim":               {"internal/test/rig", "internal/test/cleanmodel", "internal/cleaner", "internal/datadir", "internal/owner", "", "internal/catalog", "log", "batch", "index", "internal/producerstate", "internal/checkpoint", "internal/segment", "internal/wal", "internal/plant", "internal/topic", "internal/vfs", "internal/vfs/faultfs", "internal/invariant"},
 	"internal/test/txnsim":            {"internal/test/rig", "internal/test/cleanmodel", "internal/owner", "", "log", "batch", "txn", "internal/plant", "internal/vfs", "internal/vfs/faultfs"},
 	"internal/test/interop":           {"*"},
-	"bench":                           {"internal/changelog", "internal/owner", "internal/text", "", "txn", "log", "batch"},
+	"bench":                           {"internal/changelog", "internal/owner", "internal/text", "internal/vfs", "", "txn", "log", "batch"},
 	"cmd/oncelog":                     {"*"},
 	"cmd/oncelog/internal/ui":         {"*"},
 	"cmd/oncelog/internal/keystore":   {},

@@ -213,5 +213,5 @@ func (f *FS) Lock(name string) (io.Closer, error) {
 // Place implements vfs.FS. It never fails.
 func (f *FS) Place(dir string) (vfs.Place, error) { return f.inner.Place(dir) }
 
-// Free returns the free space of the inner file system. It never fails by a plan.
-func (f *FS) Free(dir string) (int64, error) { return vfs.Free(f.inner, dir) }
+// Space returns that of the inner file system. It never fails by a plan.
+func (f *FS) Space(dir string) (free, total int64) { return vfs.Space(f.inner, dir) }

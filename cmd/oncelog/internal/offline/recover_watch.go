@@ -30,6 +30,9 @@ func (f *InterruptibleFS) stopped(op, name string) error {
 	return &fs.PathError{Op: op, Path: name, Err: f.Ctx.Err()}
 }
 
+// Space returns that of the wrapped file system.
+func (f *InterruptibleFS) Space(dir string) (free, total int64) { return vfs.Space(f.FS, dir) }
+
 // Open opens a file of the wrapped file system.
 func (f *InterruptibleFS) Open(name string) (vfs.File, error) {
 	if err := f.stopped("open", name); err != nil {
