@@ -46,6 +46,7 @@ type serving struct {
 
 	surveyMu sync.Mutex // held during a survey, so that there is one at a time however many ask
 	last     *survey
+	followed followed
 }
 
 // Start listens on the address; without one it does nothing.
@@ -136,7 +137,7 @@ func (s *serving) survey() *survey {
 	s.surveyMu.Lock()
 	defer s.surveyMu.Unlock()
 	if s.last == nil || s.last.At.Before(asked) {
-		s.last = surveyOf(s.broker)
+		s.last = surveyOf(s.broker, &s.followed)
 	}
 	return s.last
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
@@ -63,7 +64,7 @@ func (c *counters) findings() (l findingList) {
 		l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full", "Delete topics, shorten their retention, or add space.", "nodes"})
 		l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + clustercmd.Summary(*s), "Start those that are down.", "nodes"})
 		for _, problem := range clustercmd.Problems(*s) {
-			l.add(true, finding{levelWarning, "The cluster reports", problem + ".", "nodes"})
+			l.add(true, finding{levelWarning, "The cluster has a problem", strings.ToUpper(problem[:1]) + problem[1:] + ".", "nodes"})
 		}
 	}
 	return l

@@ -159,7 +159,7 @@ func (v *pageView) Long(h *holder) bool { return len(h.Held) > 0 && v.At.Sub(h.S
 func (v *pageView) Outlook(h *holder) string {
 	switch {
 	case h.TransactionalID == "" && v.Follows():
-		return "Only the leader knows its id. This finds it:"
+		return "This node does not know its id. This asks the leader:"
 	case h.TransactionalID == "":
 		return "The coordinator does not know it, so it never ends by itself. This ends it once it has been idle for five minutes:"
 	case h.State != txn.Ongoing:

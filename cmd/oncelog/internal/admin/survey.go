@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -107,7 +109,8 @@ type surveyor struct {
 	heldBy  map[oncelog.TopicPartition]*holder
 }
 
-func surveyOf(b *broker.Broker) *survey {
+// surveyOf makes a survey. On a node that does not lead it updates f.
+func surveyOf(b *broker.Broker, f *followed) *survey {
 	s := surveyor{survey: &survey{counters: countersOf(b)}, store: b.Store(),
 		stable: map[oncelog.TopicPartition]int64{}, holders: map[int64]*holder{}, heldBy: map[oncelog.TopicPartition]*holder{}}
 	for _, info := range s.store.Topics() {
@@ -118,9 +121,11 @@ func surveyOf(b *broker.Broker) *survey {
 		}
 		s.Topics = append(s.Topics, t)
 	}
-	s.nameHolders()
 	ctx, cancel := context.WithTimeout(context.Background(), surveyMax)
 	defer cancel()
+	if len(s.holders) > 0 {
+		s.nameHolders(s.open(ctx, f))
+	}
 	s.addGroups(ctx, b.Groups())
 	slices.SortStableFunc(s.Topics, func(a, b topicState) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	slices.SortFunc(s.Groups, func(a, b groupState) int { return cmp.Or(cmp.Compare(b.Lag, a.Lag), strings.Compare(a.Name, b.Name)) })
@@ -182,13 +187,22 @@ func (s *surveyor) addOngoing(p *oncelog.Partition, held int64) {
 	}
 }
 
-// nameHolders adds what the coordinator knows. A transaction that has ended meanwhile is dropped,
-// so that it does not look as if it hung.
-func (s *surveyor) nameHolders() {
-	if len(s.holders) == 0 {
-		return
+// open returns the transactions that have not ended.
+func (s *surveyor) open(ctx context.Context, f *followed) iter.Seq[txn.Description] {
+	if !s.Follows() {
+		*f = followed{}
+		return s.store.Transactions().All(txn.Filter{States: []txn.State{txn.Ongoing, txn.PrepareCommit, txn.PrepareAbort}})
 	}
-	for d := range s.store.Transactions().All(txn.Filter{States: []txn.State{txn.Ongoing, txn.PrepareCommit, txn.PrepareAbort}}) {
+	if f.update(ctx, s.store) != nil { // the page sends the reader to the leader
+		*f = followed{}
+	}
+	return maps.Values(f.open)
+}
+
+// nameHolders adds what the transaction log knows. A transaction that has ended meanwhile is dropped,
+// so that it does not look as if it hung.
+func (s *surveyor) nameHolders(open iter.Seq[txn.Description]) {
+	for d := range open {
 		if h := s.holders[d.Producer.ID]; h != nil {
 			if h.Description = d; !d.Start.IsZero() {
 				h.Since = d.Start
