@@ -66,20 +66,38 @@ func (f *filter) check() error {
 	return nil
 }
 
+// rulesBeyond returns the rules of a list that another lacks.
+func rulesBeyond(list, other []rule) []rule {
+	known := make(map[rule]bool, len(other))
+	for _, r := range other {
+		known[r] = true
+	}
+	return slices.DeleteFunc(slices.Clone(list), func(r rule) bool { return known[r] })
+}
+
+// rulesText returns the first rules of a list, for the log.
+func rulesText(list []rule) string {
+	var all []string
+	for _, r := range list[:min(len(list), 10)] {
+		all = append(all, fmt.Sprintf("%v %.200s from %.200s %v %v %v %.200s", r.Permission, r.User, r.Host, r.Operation, r.Kind, r.Pattern, r.Name))
+	}
+	return strings.Join(all, "; ")
+}
+
 // changeRules changes the access rules, and logs it.
 func (c *call) changeRules(change func([]rule) []rule) error {
-	added := 0
+	var added, removed []rule
 	err := c.access.change(c.ctx, func(list []rule) []rule {
-		before := len(list)
+		before := slices.Clone(list)
 		list = change(list)
-		added = len(list) - before
+		added, removed = rulesBeyond(list, before), rulesBeyond(before, list)
 		return list
 	})
 	switch {
-	case added > 0:
-		return c.logChange(err, "added access rules", "rules", added)
-	case added < 0:
-		return c.logChange(err, "removed access rules", "rules", -added)
+	case len(added) > 0:
+		return c.logChange(err, "added access rules", "rules", len(added), "which", rulesText(added))
+	case len(removed) > 0:
+		return c.logChange(err, "removed access rules", "rules", len(removed), "which", rulesText(removed))
 	}
 	return err
 }

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"strings"
@@ -86,7 +87,7 @@ func (c *call) alterAll(list []alteration, validateOnly bool) []error {
 			errs[i] = c.alter(&list[i], validateOnly)
 		}
 		if a := &list[i]; !validateOnly && errs[i] == nil { // so its values are there
-			errs[i] = c.logChange(errs[i], "changed a configuration", a.kindName(), shortened(a.name), "change", a.String())
+			errs[i] = c.logChange(errs[i], "changed a configuration", a.kindName(), cmp.Or(shortened(a.name), "all"), "change", a.String())
 		}
 	}
 	return errs
@@ -172,6 +173,15 @@ func (c *call) alterTopic(a *alteration, validateOnly bool) error {
 	return absent
 }
 
+// errNotDynamic refuses a property that cannot be changed, and names the one that can in its place.
+func errNotDynamic(name string) error {
+	inMillis := strings.NewReplacer(".hours", ".ms", ".minutes", ".ms").Replace(name)
+	if k := cmp.Or(topicconfig.Find(name), topicconfig.FindOfBroker(inMillis)); k != nil && k.Broker != "" {
+		return &refusal{errorcode.InvalidConfig, fmt.Sprintf("%q cannot be changed for a broker that runs: set %s", name, k.Broker)}
+	}
+	return &refusal{errorcode.InvalidConfig, fmt.Sprintf("%.100q is unknown, or set when the broker starts; only defaults of topics can be changed while it runs", name)}
+}
+
 // alterBroker changes the dynamic defaults of topics: those of the broker, or without a name those
 // of all brokers.
 func (c *call) alterBroker(a *alteration, validateOnly bool) error {
@@ -180,7 +190,7 @@ func (c *call) alterBroker(a *alteration, validateOnly bool) error {
 	}
 	for _, x := range a.operations {
 		if topicconfig.FindOfBroker(x.Name) == nil && x.Op != kmsg.IncrementalAlterConfigOpDelete {
-			return &refusal{errorcode.InvalidConfig, fmt.Sprintf("%.100q is set when the broker starts; only defaults of topics can be changed while it runs", x.Name)}
+			return errNotDynamic(x.Name)
 		}
 	}
 	change := func(all *oncelog.TopicDefaults) error {
@@ -214,7 +224,7 @@ func (a *alteration) apply(set map[string]string, find func(string) *topicconfig
 			return nil, fmt.Errorf("configuration %.100q: there is no operation %d", x.Name, x.Op)
 		case k == nil && x.Op == kmsg.IncrementalAlterConfigOpDelete: // it is not set
 		case k == nil:
-			return nil, fmt.Errorf("%w: there is no %s configuration %.100q", oncelog.ErrInvalidConfig, a.kindName(), x.Name)
+			return nil, &refusal{errorcode.InvalidConfig, fmt.Sprintf("there is no %s configuration %.100q", a.kindName(), x.Name)}
 		case x.Op == kmsg.IncrementalAlterConfigOpSet:
 			next[k.Name] = *x.Value
 		case x.Op == kmsg.IncrementalAlterConfigOpDelete:

@@ -63,7 +63,7 @@ func TestLog_Changes(t *testing.T) {
 
 	const by = ` by=User:ANONYMOUS client=127.0.0.1 client_id=tool`
 	want := []string{
-		`"made a topic" topic=orders partitions=1 configs=map\[retention.ms:5000\]` + by,
+		`"made a topic" topic=orders partitions=1 configs.retention.ms=5000` + by,
 		`"changed a configuration" topic=orders change="set retention.ms=7000"` + by,
 		`"set a password" user=hr` + by,
 		`"a group rebalances" group=classic reason="a member has joined" members=1 epoch=\d member=\S+ client=127.0.0.1`,

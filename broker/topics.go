@@ -3,6 +3,9 @@ package broker
 import (
 	"errors"
 	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/topicconfig"
@@ -16,7 +19,16 @@ func (c *call) createTopic(name string, partitions int, s *topicconfig.Settings)
 		return err
 	}
 	defer c.groups.topics.expire()
-	return c.logChange(c.store.CreateTopic(c.ctx, name, oncelog.TopicConfig(config)), "made a topic", "topic", name, "partitions", partitions, "configs", s.Configs)
+	return c.logChange(c.store.CreateTopic(c.ctx, name, oncelog.TopicConfig(config)), "made a topic", "topic", name, "partitions", partitions, configsAttr(s))
+}
+
+// configsAttr returns the values that are set for a topic, for the log.
+func configsAttr(s *topicconfig.Settings) slog.Attr {
+	var all []slog.Attr
+	for _, name := range slices.Sorted(maps.Keys(s.Configs)) {
+		all = append(all, slog.String(name, shortened(s.Configs[name])))
+	}
+	return slog.GroupAttrs("configs", all...)
 }
 
 // topicFor describes a topic that a client names. If it does not exist and create is set, it is
