@@ -105,7 +105,7 @@ func TestProduce_BrokerGone(t *testing.T) {
 	mustSucceed(t, b.Close(t.Context()))
 	fmt.Fprintln(lines, "second")
 	<-ctx.Done()
-	if err := context.Cause(ctx); !strings.Contains(err.Error(), "did not answer within 3s (--timeout)\nRecords sent: 2") {
+	if err := context.Cause(ctx); !strings.Contains(err.Error(), "did not answer within 3s") || !strings.Contains(err.Error(), "\nRecords sent: 2") {
 		t.Error(err)
 	}
 }

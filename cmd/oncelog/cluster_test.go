@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -13,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // site is a directory with the nodes of a cluster, which are processes. It has a loopback address of
@@ -101,6 +104,24 @@ func (s *site) produce(node int, value string) {
 }
 
 // TestCluster_Life: a plain store becomes a cluster, is operated, and becomes a plain store again.
+// holdAndEnd leaves a transaction open, finds it on the page of a node that does not lead, and ends it. Its
+// record has an old time, which says nothing about the transaction.
+func (s *site) holdAndEnd(node int) {
+	server := fmt.Sprintf("%s:1909%d", s.host, node)
+	c, err := kgo.NewClient(kgo.SeedBrokers(server), kgo.TransactionalID("billing-7"), kgo.TransactionTimeout(10*time.Minute))
+	if err != nil {
+		s.Fatal(err)
+	}
+	defer c.Close()
+	s.want(0, "created", "topic create held --server "+server)
+	if err := errors.Join(c.BeginTransaction(), c.ProduceSync(s.Context(), &kgo.Record{Topic: "held", Timestamp: time.Unix(1e9, 0)}).FirstErr()); err != nil {
+		s.Fatal(err)
+	}
+	s.page(node, "", `(?s)open for \d+ (s|min).*held-0.*<code>oncelog txn abort billing-7 --server `+server)
+	s.want(0, "billing-7", "txn abort billing-7 --server "+server)
+	s.page(node, "metrics", "oncelog_oldest_transaction_age_seconds 0\n")
+}
+
 func TestCluster_Life(t *testing.T) {
 	s := newSite(t)
 	const flags, wait = threeNodes + " --cluster-key DIR/key.pem", "cluster status --wait --timeout 2m --server HOST:1909"
@@ -124,6 +145,7 @@ func TestCluster_Life(t *testing.T) {
 	s.want(0, "leads", "cluster lead 3 --server HOST:19091")
 	s.want(0, `"leader":3`, wait+"2 -o json")
 	s.produce(1, "pears")
+	s.holdAndEnd(1)
 	s.want(2, "node 7", "cluster lead 7 --server HOST:19091")
 	s.want(2, "node 7", "cluster remove 7 --server HOST:19091")
 	s.want(0, `"level":1`, "cluster upgrade --server HOST:19091 -o json")
@@ -138,6 +160,10 @@ func TestCluster_Life(t *testing.T) {
 	s.want(1, `(?s)down.*no more nodes may fail`, "cluster status --server HOST:19093,HOST:19091")
 	s.want(2, "refused.*in sync", "cluster remove 1 --server HOST:19092")
 	s.want(2, "--cluster", "serve --data DIR/n3 --listen HOST:0")
+	s.want(2, `^\{.*"level":"ERROR".*--cluster.*\}\n$`, "serve --data DIR/n3 --listen HOST:0 --log-format json")
+	for _, command := range []string{"topics", "verify", "dump"} {
+		s.want(2, "n1: the directory belongs to a member", command+" DIR/n1")
+	}
 	s.want(0, "start it with --node 4", "cluster add 4=HOST:19194 --server HOST:19091")
 	s.serve(4, flags+" --cluster 1=HOST:19191,4=HOST:19194")
 	s.want(0, "removed", "cluster remove 3 --server HOST:19091")

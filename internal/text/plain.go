@@ -3,6 +3,7 @@ package text
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -29,4 +30,15 @@ func Plain(err error) string {
 		return whole
 	}
 	return packagePrefix.ReplaceAllString(whole, "")
+}
+
+// Sprintf is that of package fmt, with the plain text of the errors among the arguments.
+func Sprintf(format string, args ...any) string {
+	args = slices.Clone(args)
+	for i, a := range args {
+		if err, ok := a.(error); ok {
+			args[i] = Plain(err)
+		}
+	}
+	return fmt.Sprintf(format, args...)
 }

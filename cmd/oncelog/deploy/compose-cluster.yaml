@@ -13,6 +13,10 @@ x-node: &node
     context: ../../..
     dockerfile: cmd/oncelog/deploy/Dockerfile
   stop_grace_period: 40s
+  # For "depends_on" with "condition: service_healthy": all nodes are in sync.
+  healthcheck:
+    test: [CMD, /oncelog, cluster, status, --server, "localhost:19092"]
+    interval: 5s
 
 x-environment: &environment
   KAFKA_ONCELOG_CLUSTER: 1=one:9191,2=two:9191,3=three:9191

@@ -23,6 +23,10 @@ services:
     volumes:
       - data:/data
     stop_grace_period: 40s
+    # For "depends_on" with "condition: service_healthy".
+    healthcheck:
+      test: [CMD, /oncelog, topic, list, --server, "localhost:19092"]
+      interval: 5s
 
 volumes:
   data:

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"os"
@@ -70,6 +71,11 @@ func (f *Flags) Client(more ...kgo.Opt) (*kgo.Client, error) {
 	if f.servers = strings.Join(servers, ","); len(servers) == 0 {
 		return nil, errors.New("name a broker, such as --server localhost:9092")
 	}
+	for i, server := range servers { // Kafka's clients also take the form of a listener, and ignore its name
+		if _, address, found := strings.Cut(server, "://"); found {
+			servers[i] = address
+		}
+	}
 	options := clientSecurity(c)
 	if err := c.Err(); err != nil {
 		return nil, fmt.Errorf("--client-config: %w", err)
@@ -89,8 +95,10 @@ func (f *Flags) Within(ctx context.Context, do func(context.Context) error) erro
 	return err
 }
 
+// TimedOut returns the error for the end of the timeout. The library repeats requests until then, and
+// keeps to itself why.
 func (f *Flags) TimedOut() error {
-	return fmt.Errorf("the broker did not answer within %v (--timeout)", f.Timeout)
+	return fmt.Errorf("the broker did not answer within %v (--timeout), or only with errors that may pass, as on a full disk or without a leader", f.Timeout)
 }
 
 // topicError returns the error of a broker about a topic, with the broker's message if there is one.
@@ -126,12 +134,33 @@ func clientTLS(get settings.Getter) *tls.Config {
 	if get("ssl.truststore.location").Text+get("ssl.truststore.certificates").Text != "" {
 		config.RootCAs = settings.TrustStore(get)
 	}
+	for _, names := range [][2]string{{"ssl.ca.location", "ssl.truststore.location"}, {"ssl.key.location", "ssl.keystore.location"}} {
+		if v := get(names[0]); v.Text != "" && get(names[1]).Text == "" {
+			v.Refuse("is a property of librdkafka: name the file in %s", names[1])
+		}
+	}
+	if v := get("ssl.endpoint.identification.algorithm"); v.Source != settings.Absent && v.Text == "" {
+		trustAnyName(config)
+	}
 	if get("ssl.keystore.location").Text+get("ssl.keystore.key").Text != "" {
 		if pair, ok := settings.KeyStore(get); ok {
 			config.Certificates = []tls.Certificate{pair}
 		}
 	}
 	return config
+}
+
+// trustAnyName makes a client check who has signed the broker's certificate, and not for which host.
+func trustAnyName(config *tls.Config) {
+	config.InsecureSkipVerify = true // the function below takes its place
+	config.VerifyConnection = func(s tls.ConnectionState) error {
+		o := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: x509.NewCertPool()}
+		for _, c := range s.PeerCertificates[1:] {
+			o.Intermediates.AddCert(c)
+		}
+		_, err := s.PeerCertificates[0].Verify(o)
+		return err
+	}
 }
 
 // clientLogin takes user and password from the properties of Java's client, or of librdkafka.

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
@@ -48,6 +49,7 @@ func NewTopicCommand() *cobra.Command {
 type topicAdmin struct {
 	ui.Session
 	broker     Flags
+	client     *kgo.Client
 	admin      *kadm.Client
 	name       string
 	partitions int32
@@ -70,7 +72,7 @@ func (t *topicAdmin) command(use, short, examples string, run func(context.Conte
 			return err
 		}
 		defer client.Close()
-		t.admin = kadm.NewClient(client)
+		t.client, t.admin = client, kadm.NewClient(client)
 		t.admin.SetTimeoutMillis(int32(min(t.broker.Timeout.Milliseconds(), math.MaxInt32)))
 		return errors.Join(t.broker.Within(ctx, run), t.Out.Flush())
 	})
@@ -86,7 +88,7 @@ func (t *topicAdmin) parse(args []string) error {
 	}
 	t.configs = map[string]*string{}
 	for _, one := range t.set {
-		name, value, found := strings.Cut(one, "=")
+		name, value, found := CutConfig(one)
 		if !found {
 			return fmt.Errorf("--config %q: want NAME=VALUE, such as retention.ms=86400000", one)
 		}
@@ -102,7 +104,7 @@ func (t *topicAdmin) list(ctx context.Context) error {
 	}
 	for _, d := range topics.Sorted() {
 		if d.Err != nil {
-			err = errors.Join(err, topicError(d.Topic, d.Err, ""))
+			err = ui.AddError(err, topicError(d.Topic, d.Err, ""))
 			continue
 		}
 		t.Out.Begin("topic")
@@ -152,7 +154,7 @@ func (t *topicAdmin) describe(ctx context.Context) error {
 func (t *topicAdmin) describeConfigs(ctx context.Context) error {
 	all, err := t.admin.DescribeTopicConfigs(ctx, t.name)
 	for _, r := range all {
-		err = errors.Join(err, topicError(t.name, r.Err, r.ErrMessage))
+		err = ui.AddError(err, topicError(t.name, r.Err, r.ErrMessage))
 		slices.SortFunc(r.Configs, func(a, b kadm.Config) int { return strings.Compare(a.Key, b.Key) })
 		for _, c := range r.Configs {
 			if c.Source == kmsg.ConfigSourceDynamicTopicConfig {
@@ -182,6 +184,9 @@ func (t *topicAdmin) alter(ctx context.Context) error {
 	}
 	if len(changes) == 0 && t.partitions == 0 {
 		return errors.New("nothing to change: give --partitions, --config or --unset")
+	}
+	if err := CheckConfigNames(ctx, t.client, kmsg.ConfigResourceTypeTopic, t.name, t.unset); err != nil {
+		return topicError(t.name, err, "")
 	}
 	if len(changes) > 0 {
 		all, err := t.admin.AlterTopicConfigs(ctx, changes, t.name)

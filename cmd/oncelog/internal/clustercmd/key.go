@@ -26,7 +26,7 @@ func newKeyCommand() *cobra.Command {
 				return err
 			}
 			if err := restrict(cmd.OutOrStdout()); err != nil {
-				fmt.Fprintf(cmd.ErrOrStderr(), "oncelog: other users may be able to read the key: %v\n", err)
+				ui.Note(cmd.ErrOrStderr(), "other users may be able to read the key: %v", err)
 			}
 			_, err = cmd.OutOrStdout().Write(key)
 			return err

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/consumerview"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/log"
@@ -13,7 +14,7 @@ import (
 
 // note writes a line to standard error.
 func (c *consumer) note(format string, args ...any) {
-	fmt.Fprintf(c.stderr, "oncelog: "+format+"\n", args...)
+	ui.Note(c.stderr, format, args...)
 }
 
 // reportLeftOut reports how many records were not shown, and why.

@@ -83,7 +83,7 @@ func (d *dumper) report(err error) {
 	d.incomplete = true
 	d.Progress.Done()
 	d.Out.Flush() // run returns its error at the end
-	fmt.Fprintf(d.Stderr, "oncelog: %v\n", err)
+	ui.Note(d.Stderr, "%v", err)
 }
 
 // tail reports a torn or zero tail of a file, which is not damage.

@@ -34,7 +34,7 @@ func TestPair_Formats(t *testing.T) {
 		{"keytool.p12", Passwords{"hunter2", "key-secret"}, "password of the store"},
 		{"keytool.jks", Passwords{"hunter2", "key-secret"}, "password of the store"},
 		{"keytool.jks", Passwords{"store-secret", "hunter2"}, "ssl.key.password"},
-		{"trust.jks", right, "no private key"}, {"trust.p12", right, "key missing"}, {"make.sh", right, "no key in"},
+		{"trust.jks", right, "no private key"}, {"trust.p12", right, "no private key"}, {"make.sh", right, "no key in"},
 	} {
 		content := file(t, c.file)
 		pair, err := Pair(content, content, c.passwords)

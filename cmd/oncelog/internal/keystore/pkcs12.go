@@ -64,6 +64,10 @@ func explained(err error) error {
 		return errors.New("the key has another password than the store: in PKCS12 give both the same")
 	case strings.Contains(text, "not marked as trusted"):
 		return errors.New("its certificates are not marked as trusted, so that Java ignores them too: add them with keytool -importcert, or name a file in PEM")
+	case strings.Contains(text, "error reading P12 data"):
+		return errors.New("it is damaged, or not in PEM, PKCS12 or JKS; 'openssl x509 -inform der' makes PEM of a certificate in DER")
+	case strings.Contains(text, "key missing"):
+		return errors.New("it has no private key")
 	case strings.Contains(text, "exactly one key"):
 		return errSeveralKeys
 	}

@@ -222,7 +222,7 @@ func eachDirectory(ctx context.Context, s *ui.Session, fsys vfs.FS, dirs []strin
 	for _, dir := range dirs {
 		s.Out.File(dir)
 		if err := run(dir); err != nil {
-			fmt.Fprintf(s.Stderr, "oncelog: %s: %v\n", dir, err)
+			ui.Note(s.Stderr, "%s: %v", dir, err)
 			code = max(code, ui.ExitCode(err))
 		}
 		if ctx.Err() != nil {

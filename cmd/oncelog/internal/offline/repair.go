@@ -75,7 +75,7 @@ func (r *repair) warnReplicated() {
 	}
 	list, err := kraft.ReadReplicated(vfs.Machine(), r.dir)
 	if err != nil {
-		fmt.Fprintf(r.Stderr, "oncelog: whether damaged partitions have replicas on other brokers is not known: %v\n", err)
+		ui.Note(r.Stderr, "whether damaged partitions have replicas on other brokers is not known: %v", err)
 	}
 	for _, other := range list {
 		if slices.ContainsFunc(r.report.Partitions, func(p oncelog.PartitionRepair) bool { return p.Partition == other.Partition && p.Needed() }) {

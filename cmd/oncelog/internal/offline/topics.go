@@ -96,7 +96,7 @@ func (t *topicsListing) nothing(dirs []string) int {
 func (t *topicsListing) report(code int, err error) {
 	t.Progress.Done()
 	t.code = max(t.code, code)
-	fmt.Fprintf(t.Stderr, "oncelog: %v\n", err)
+	ui.Note(t.Stderr, "%v", err)
 }
 
 // read reads the extents of the partitions in a log directory.

@@ -83,7 +83,7 @@ func (i *inspection) ended(err error) error {
 		if isDamaged(e) && !errors.Is(e, oncelog.ErrPartitionMissing) {
 			advice = "; 'oncelog verify' shows all of the damage"
 		}
-		fmt.Fprintf(i.stderr, "oncelog: %v%s\n", e, advice)
+		ui.Note(i.stderr, "%v%s", e, advice)
 		if code = max(code, ui.ExitDamaged); !isDamaged(e) {
 			code = ui.ExitFailed
 		}

@@ -116,7 +116,7 @@ func openToEnd(v *view, dir string, stderr io.Writer) (_ *oncelog.Store, closeSt
 	fsys := &InterruptibleFS{FS: v.fs, Ctx: context.Background(), Read: v.watch.read}
 	warn := func(e oncelog.Event) {
 		if e.Kind == oncelog.EventReplicated {
-			fmt.Fprintf(stderr, "oncelog: %s: %v\n", dir, e.Err)
+			ui.Note(stderr, "%s: %v", dir, e.Err)
 		}
 	}
 	s, err := oncelog.Open(dir, oncelog.Options{FS: fsys, MetadataDir: v.metadata, Events: warn, RetentionInterval: forever, ProducerExpiration: forever, OffsetsRetention: forever,

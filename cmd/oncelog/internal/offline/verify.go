@@ -104,7 +104,7 @@ func holderOf(fsys vfs.FS, dir string) string {
 func (v *verification) report(err error) {
 	v.Progress.Done()
 	v.incomplete = true
-	fmt.Fprintf(v.Stderr, "oncelog: %v\n", err)
+	ui.Note(v.Stderr, "%v", err)
 }
 
 // directory verifies a log directory, or one partition of it.

@@ -26,7 +26,13 @@ func TestClient_Security(t *testing.T) {
 	defer b.Close(context.Background())
 	const login = "sasl.username=alice\nsasl.password=a secret\nsasl.mechanism="
 	const jaas = `sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required username="alice" password="a secret";`
+	otherName := "\nbootstrap.servers=SASL_SSL://" + strings.Replace(b.Addr(), "127.0.0.1", "localhost", 1)
+	const anyName = "\nssl.endpoint.identification.algorithm="
 	for properties, want := range map[string]string{
+		key + trust + login + "PLAIN" + otherName:             "not valid for any names",
+		key + trust + login + "PLAIN" + otherName + anyName:   "",
+		key + login + "PLAIN" + anyName:                       "unknown authority",
+		key + login + "PLAIN\nssl.ca.location=" + store:       "name the file in ssl.truststore.location",
 		key + trust + login + "PLAIN":                         "",
 		key + trust + login + "SCRAM-SHA-256":                 "",
 		key + trust + jaas + "\nsasl.mechanism=SCRAM-SHA-512": "",

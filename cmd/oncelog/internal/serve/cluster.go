@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
+	"github.com/oncelog/oncelog/internal/text"
 )
 
 // setCluster reads which cluster the broker is a node of.
@@ -61,9 +62,9 @@ func (s *serving) setCluster(p *settings.Properties) {
 		return
 	}
 	if err := (broker.Options{Cluster: c}).Validate(); errors.Is(err, transport.ErrUnprotected) {
-		list.Refuse("is not possible: %s, with --cluster-key", inProperties.Replace(err.Error()))
+		list.Refuse("is not possible: %s, with --cluster-key", inProperties.Replace(text.Plain(err)))
 	} else if err != nil {
-		list.Refuse("is not possible: %s", inProperties.Replace(err.Error()))
+		list.Refuse("is not possible: %s", inProperties.Replace(text.Plain(err)))
 	}
 }
 

@@ -9,7 +9,9 @@ import (
 	"strings"
 	"syscall"
 
+	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/text"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -39,6 +41,31 @@ func (l *logging) logger(w io.Writer) *slog.Logger {
 		return slog.New(slog.NewJSONHandler(w, o))
 	}
 	return slog.New(slog.NewTextHandler(w, o))
+}
+
+// ended returns the error with which the command ends. In a log in JSON it becomes a line like the others.
+func (l *logging) ended(err error, stderr io.Writer) error {
+	if err == nil || !l.json {
+		return err
+	}
+	l.logger(stderr).Error("ended by an error", "error", err)
+	return &ui.ExitError{Code: ui.ExitCode(err)}
+}
+
+// nodeLines has the nodes of which the log has said last that they do not answer.
+type nodeLines map[int32]bool
+
+func (silent nodeLines) log(logger *slog.Logger, members []cluster.MemberStatus) {
+	for _, m := range members {
+		switch {
+		case m.Alive && silent[m.Node]:
+			logger.Info("a node answers again", "node", m.Node, "address", m.Address)
+			delete(silent, m.Node)
+		case !m.Alive && !silent[m.Node] && !m.LastContact.IsZero():
+			logger.Warn("a node does not answer", "node", m.Node, "address", m.Address)
+			silent[m.Node] = true
+		}
+	}
 }
 
 // newLogger returns the logger, and logs the warnings about the configuration.

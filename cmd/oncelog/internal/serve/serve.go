@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -41,10 +42,13 @@ func NewCommand() *cobra.Command {
 			}
 			ctx, stop := ui.Interruptible(cmd.Context())
 			defer stop()
-			return s.run(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr())
+			return s.log.ended(s.run(ctx, cmd.OutOrStdout(), cmd.ErrOrStderr()), cmd.ErrOrStderr())
 		},
 	}
 	line.addFlags(cmd.Flags())
+	ui.CompleteChoices(cmd, "log-level", "debug", "info", "warn", "error")
+	ui.CompleteChoices(cmd, "log-format", "text", "json")
+	ui.CompleteChoices(cmd, "durability", "fsync", "os")
 	return cmd
 }
 
@@ -126,7 +130,7 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err := notify("READY=1"); err != nil {
 		logger.Warn(err.Error())
 	}
-	stopped := awaitEnd(ctx, b)
+	stopped := awaitEnd(ctx, b, logger)
 	logger.Info("stopping", "reason", cmp.Or(stopped, context.Cause(ctx)))
 	admin.Stops()
 	closing, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopMax)
@@ -171,17 +175,25 @@ func (s *serving) start(dir string) (*broker.Broker, error) {
 	return broker.Start(dir, s.options)
 }
 
-// awaitEnd returns when ctx ends, or with the reason when the node of a cluster stops by itself.
-func awaitEnd(ctx context.Context, b *broker.Broker) error {
-	var stopped <-chan struct{}
-	if b.Node() != nil {
-		stopped = b.Node().Done()
-	}
-	select {
-	case <-ctx.Done():
+// awaitEnd returns when ctx ends, or with the reason when the node of a cluster stops by itself. Meanwhile
+// it logs which other nodes go and come.
+func awaitEnd(ctx context.Context, b *broker.Broker, logger *slog.Logger) error {
+	node := b.Node()
+	if node == nil {
+		<-ctx.Done()
 		return nil
-	case <-stopped:
-		return b.Node().Err()
+	}
+	tick, seen := time.NewTicker(time.Second), nodeLines{}
+	defer tick.Stop()
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-node.Done():
+			return node.Err()
+		case <-tick.C:
+			seen.log(logger, node.Status().Members)
+		}
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/kraft"
+	"github.com/oncelog/oncelog/internal/text"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -173,7 +174,7 @@ func check(o broker.Options, from ...settings.Value) bool {
 			continue
 		}
 		if v.Showable() {
-			v.Refuse("is not possible: %s", inProperties.Replace(err.Error()))
+			v.Refuse("is not possible: %s", inProperties.Replace(text.Plain(err)))
 		} else {
 			v.Refuse("is not possible")
 		}

@@ -5,6 +5,8 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+
+	"github.com/oncelog/oncelog/internal/text"
 )
 
 // Source is the kind of place that a value comes from.
@@ -60,13 +62,13 @@ func (v Value) String() string {
 // Refuse records a problem of the value. The text follows the name of the property.
 func (v Value) Refuse(format string, args ...any) {
 	if !v.failed {
-		v.of.Refuse("%s %s", v, fmt.Sprintf(format, args...))
+		v.of.Refuse("%s %s", v, text.Sprintf(format, args...))
 	}
 }
 
 // Warn records a warning about the value. The text follows the name of the property.
 func (v Value) Warn(format string, args ...any) {
-	v.of.Warn("%s %s", v, fmt.Sprintf(format, args...))
+	v.of.Warn("%s %s", v, text.Sprintf(format, args...))
 }
 
 // Want records that the value is wrong. The property must not be a secret.

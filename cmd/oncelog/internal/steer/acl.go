@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // rule is an access rule.
@@ -30,7 +31,7 @@ func NewACLCommand() *cobra.Command {
 	list := r.command(&cobra.Command{Use: "list", Short: "List the access rules", Long: aclListHelp, Example: aclListExamples, Args: cobra.NoArgs},
 		func([]string) error { return r.parse() }, r.list)
 	add := r.command(&cobra.Command{Use: "add", Short: "Add access rules", Long: aclAddHelp, Example: aclAddExamples, Args: cobra.NoArgs},
-		func([]string) error { return cmp.Or(r.parse(), r.complete()) }, r.add)
+		func([]string) error { return cmp.Or(r.parse(), r.complete(), r.canMatch()) }, r.add)
 	remove := r.command(&cobra.Command{Use: "remove", Short: "Remove access rules", Long: aclRemoveHelp, Example: aclRemoveExamples, Args: cobra.NoArgs},
 		func([]string) error {
 			if r.user == "" && r.principal == "" && len(r.resources()) == 0 {
@@ -150,7 +151,7 @@ func (r *rules) change(all []rule, change string, send func() ([]error, error)) 
 		if one := &all[i]; errs[i] == nil {
 			r.show(one, change)
 		} else {
-			err = errors.Join(err, fmt.Errorf("%s on %s %q was not %s: %w", word(one.Operation), word(one.ResourceType), one.ResourceName, change, errs[i]))
+			err = ui.AddError(err, fmt.Errorf("%s on %s %q was not %s: %w", word(one.Operation), word(one.ResourceType), one.ResourceName, change, errs[i]))
 		}
 	}
 	return err

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -81,6 +82,17 @@ func (f *ruleFlags) complete() error {
 		if len(f.operationsOn(resources[i].ResourceType)) == 0 {
 			return fmt.Errorf("no operation on %s %q: give --operation, --producer or --consumer", word(resources[i].ResourceType), resources[i].ResourceName)
 		}
+	}
+	return nil
+}
+
+// canMatch returns an error for a rule that would never count, which is a danger if it denies.
+func (f *ruleFlags) canMatch() error {
+	if name, found := strings.CutPrefix(f.user, "User:"); found {
+		return fmt.Errorf("--user takes the name alone: write --user %q, or --principal %q", name, f.user)
+	}
+	if _, err := netip.ParseAddr(f.host); err != nil && f.host != "" && f.host != "*" {
+		return fmt.Errorf("--host %q: want one IP address; brokers compare neither names nor networks", f.host)
 	}
 	return nil
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // configs is one run of a subcommand of config.
@@ -51,6 +52,9 @@ func NewConfigCommand() *cobra.Command {
 		}
 		return c.choose(unset)
 	}, func(ctx context.Context, args []string) error {
+		if err := client.CheckConfigNames(ctx, c.client, c.kind, c.name, args); err != nil {
+			return c.about(err)
+		}
 		return c.alter(ctx, kmsg.IncrementalAlterConfigOpDelete, args)
 	})
 	for _, cmd := range []*cobra.Command{show, set, unset} {
@@ -95,6 +99,8 @@ func (c *configs) about(err error) error {
 		return nil
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return fmt.Errorf("the broker has no %s: see 'oncelog topic list'", c.title)
+	case err.Error() == "unknown broker": // the library does not export it
+		return fmt.Errorf("%s: no broker of that id runs", c.title)
 	}
 	return fmt.Errorf("%s: %w", c.title, err)
 }
@@ -127,7 +133,7 @@ func (c *configs) show(ctx context.Context, names []string) error {
 	}
 	for _, name := range names {
 		if !shown[name] {
-			err = errors.Join(err, c.about(fmt.Errorf("no configuration %q; --all shows those that there are", name)))
+			err = ui.AddError(err, c.about(fmt.Errorf("no configuration %q; --all shows those that there are", name)))
 		}
 	}
 	if err == nil && len(shown) == 0 {
@@ -152,7 +158,7 @@ func (c *configs) alter(ctx context.Context, op kmsg.IncrementalAlterConfigOp, a
 	change := "unset"
 	for _, arg := range args {
 		one := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: arg, Op: op}
-		if name, value, found := strings.Cut(arg, "="); found {
+		if name, value, found := client.CutConfig(arg); found {
 			one.Name, one.Value, change = name, &value, "set"
 		}
 		resource.Configs = append(resource.Configs, one)

@@ -74,7 +74,7 @@ func (s *session) classicMembers(ctx context.Context, names []string, to map[str
 	described, err := s.admin.DescribeGroups(ctx, names...)
 	for name, g := range described {
 		if g.Err != nil && !errors.Is(g.Err, kerr.GroupIDNotFound) {
-			err = errors.Join(err, fmt.Errorf("group %q: %w", name, g.Err))
+			err = ui.AddError(err, fmt.Errorf("group %q: %w", name, g.Err))
 			continue
 		}
 		to[name] = []member{}
@@ -99,7 +99,7 @@ func (s *session) consumerMembers(ctx context.Context, names []string, to map[st
 	described, err := s.admin.DescribeConsumerGroups(ctx, names...)
 	for name, g := range described {
 		if g.Err != nil && !errors.Is(g.Err, kerr.GroupIDNotFound) {
-			err = errors.Join(err, fmt.Errorf("group %q: %w", name, g.Err))
+			err = ui.AddError(err, fmt.Errorf("group %q: %w", name, g.Err))
 			continue
 		}
 		to[name] = []member{}
@@ -268,7 +268,7 @@ func (s *session) deleteOffsets(ctx context.Context, name string, topics []strin
 	for _, t := range chosen.Sorted() {
 		for _, p := range t.Partitions {
 			if refused := deleted[t.Topic][p]; refused != nil {
-				err = errors.Join(err, fmt.Errorf("%s-%d: %w", t.Topic, p, refused))
+				err = ui.AddError(err, fmt.Errorf("%s-%d: %w", t.Topic, p, refused))
 				continue
 			}
 			s.Out.Begin("deleted")

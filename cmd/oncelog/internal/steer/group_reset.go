@@ -74,7 +74,7 @@ func (r *reset) run(ctx context.Context, args []string) error {
 	name := args[0]
 	g, err := r.group(ctx, name)
 	switch {
-	case errors.Is(err, errNoGroup) && len(r.topics) > 0:
+	case errors.Is(err, errNoGroup) && len(r.topics) > 0 && name != "":
 		r.note("the broker shows no group %q: it is new", name)
 	case err != nil:
 		return err
@@ -102,7 +102,7 @@ func (r *reset) run(ctx context.Context, args []string) error {
 	for _, m := range moves {
 		c, answered := committed.Lookup(m.topic, m.partition)
 		if !r.dryRun && (c.Err != nil || !answered) {
-			err = errors.Join(err, fmt.Errorf("%s-%d was not reset: %w", m.topic, m.partition, cmp.Or(c.Err, errors.New("the broker did not answer for it"))))
+			err = ui.AddError(err, fmt.Errorf("%s-%d was not reset: %w", m.topic, m.partition, cmp.Or(c.Err, errors.New("the broker did not answer for it"))))
 			continue
 		}
 		r.show(&m)

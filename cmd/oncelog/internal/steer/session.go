@@ -111,7 +111,7 @@ func (s *session) connected(ctx context.Context, args []string, do action) (err 
 
 // note prints a remark on standard error.
 func (s *session) note(format string, a ...any) {
-	fmt.Fprintf(s.Stderr, "oncelog: "+format+"\n", a...)
+	ui.Note(s.Stderr, format, a...)
 }
 
 // text adds a value that may be empty, which a table shows as a dash.

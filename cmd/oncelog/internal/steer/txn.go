@@ -18,6 +18,7 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // NewTxnCommand returns the command txn, for directories and for brokers.
@@ -46,12 +47,12 @@ func (s *session) transactions(ctx context.Context, producers []int64, states []
 	var all []kadm.DescribedTransaction
 	for some := range slices.Chunk(ids, 1000) {
 		described, failed := s.admin.DescribeTransactions(ctx, some...)
-		err = errors.Join(err, failed)
+		err = ui.AddError(err, failed)
 		for _, d := range described.Sorted() {
 			if d.Err == nil {
 				all = append(all, d)
 			} else if !errors.Is(d.Err, kerr.TransactionalIDNotFound) { // it has expired meanwhile
-				err = errors.Join(err, fmt.Errorf("transactional id %q: %w", d.TxnID, d.Err))
+				err = ui.AddError(err, fmt.Errorf("transactional id %q: %w", d.TxnID, d.Err))
 			}
 		}
 	}
@@ -105,7 +106,7 @@ func (s *session) transaction(ctx context.Context, id string) (*kadm.DescribedTr
 	described, err := s.admin.DescribeTransactions(ctx, id)
 	d, missing := described.On(id, nil)
 	switch err = cmp.Or(err, missing, d.Err); {
-	case errors.Is(err, kerr.TransactionalIDNotFound):
+	case errors.Is(err, kerr.TransactionalIDNotFound) || id == "":
 		return nil, fmt.Errorf("the broker has no transactional id %q: 'oncelog txn list' shows all that it has", id)
 	case err != nil:
 		return nil, fmt.Errorf("transactional id %q: %w", id, err)
@@ -127,7 +128,7 @@ func (s *session) describeTransaction(ctx context.Context, args []string) error 
 		for _, p := range t.Partitions {
 			there := producers[t.Topic].Partitions[p]
 			if there.Err != nil && !errors.Is(there.Err, kerr.UnknownTopicOrPartition) {
-				err = errors.Join(err, fmt.Errorf("producers of %s-%d: %w", t.Topic, p, there.Err))
+				err = ui.AddError(err, fmt.Errorf("producers of %s-%d: %w", t.Topic, p, there.Err))
 			}
 			own, wrote := there.ActiveProducers[d.ProducerID]
 			wrote = wrote && own.CurrentTxnStartOffset >= 0

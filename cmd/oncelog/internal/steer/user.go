@@ -105,7 +105,7 @@ func (u *users) list(ctx context.Context, _ []string) error {
 	}
 	for _, user := range all.Sorted() {
 		if user.Err != nil {
-			err = errors.Join(err, fmt.Errorf("user %q: %w", user.User, explained(user.Err, user.ErrMessage)))
+			err = ui.AddError(err, fmt.Errorf("user %q: %w", user.User, explained(user.Err, user.ErrMessage)))
 		}
 		slices.SortFunc(user.CredInfos, func(a, b kadm.CredInfo) int { return cmp.Compare(a.Mechanism, b.Mechanism) })
 		for _, c := range user.CredInfos {

@@ -16,7 +16,7 @@ const ReadsOnlyHelp = `Nothing is written and no lock is taken: the directory ma
 // ClientHelp is a paragraph for commands that connect to a broker.
 const ClientHelp = `--client-config takes Kafka's client properties: bootstrap.servers,
 security.protocol, sasl.mechanism, sasl.jaas.config (or sasl.username and
-sasl.password), and ssl.truststore.* and ssl.keystore.* of the type PEM.`
+sasl.password), and ssl.truststore.* and ssl.keystore.* in PEM, PKCS12 or JKS.`
 
 // HelpColumns is the width of all help.
 const HelpColumns = 80
