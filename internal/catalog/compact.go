@@ -113,11 +113,11 @@ func (k compacting) Flushes() int64 { return k.c.JournalFlushes() }
 
 func (k compacting) Report(e Event) { k.c.event(e) }
 
-// AnnounceCompaction reports the topics whose compaction begins, if the cleaner has never met one in
-// this directory. Call it when the topics have their configuration.
+// AnnounceCompaction reports the topics whose compaction begins, if the cleaner in the background has
+// never met one in this directory. Call it when the topics have their configuration.
 func (c *Catalog) AnnounceCompaction() {
 	k := compacting{c}
-	if c.o.ReadOnly || c.o.Compaction.Disabled || len(k.topics()) == 0 || c.checkpoints.HasCleanerMark() {
+	if c.o.ReadOnly || c.o.Compaction.Disabled || len(k.topics()) == 0 || c.checkpoints.CleanerHasBegun() {
 		return
 	}
 	for _, name := range k.topics() {
@@ -130,8 +130,8 @@ func (c *Catalog) AnnounceCompaction() {
 
 // mark records that compaction has begun, if it has.
 func (k compacting) mark() {
-	if c := k.c; !c.o.Compaction.Disabled && len(k.topics()) > 0 && !c.checkpoints.HasCleanerMark() && len(k.Targets()) > 0 {
-		_ = c.checkpoints.MarkCleaner() // without it the next start announces the topics again
+	if c := k.c; !c.o.Compaction.Disabled && len(k.topics()) > 0 && !c.checkpoints.CleanerHasBegun() && len(k.Targets()) > 0 {
+		_ = c.checkpoints.MarkCleanerBegun() // without it the next start announces the topics again
 	}
 }
 

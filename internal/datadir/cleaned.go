@@ -13,32 +13,42 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// CleanerMarkFile is an empty file. It exists once oncelog's cleaner has met a compacted topic in
-// the directory, and before it writes Kafka's checkpoint.
+// CleanerMarkFile exists before oncelog's cleaner writes Kafka's checkpoint. It is empty until the
+// cleaner that runs in the background has met a compacted topic in the directory.
 const CleanerMarkFile = "oncelog.cleaner"
 
-// HasCleanerMark reports whether CleanerMarkFile is known to exist.
-func (b *Checkpoints) HasCleanerMark() bool {
-	_, err := b.FS.Stat(filepath.Join(b.Dir, CleanerMarkFile))
-	return err == nil
+// cleanerMark reports what is known of CleanerMarkFile.
+func (b *Checkpoints) cleanerMark() (exists, begun bool) {
+	info, err := b.FS.Stat(filepath.Join(b.Dir, CleanerMarkFile))
+	return err == nil, err == nil && info.Size() > 0
 }
 
-// MarkCleaner creates CleanerMarkFile, unless it exists.
-func (b *Checkpoints) MarkCleaner() error {
-	if b.HasCleanerMark() {
-		return nil
-	}
-	if err := vfs.WriteTemp(b.FS, filepath.Join(b.Dir, CleanerMarkFile), nil); err != nil {
+func (b *Checkpoints) writeCleanerMark(content string) error {
+	if err := vfs.WriteTemp(b.FS, filepath.Join(b.Dir, CleanerMarkFile), []byte(content)); err != nil {
 		return segment.NoSpace(err)
 	}
 	return segment.NoSpace(b.FS.SyncDir(b.Dir))
+}
+
+// CleanerHasBegun reports whether MarkCleanerBegun is known to have been called for the directory.
+func (b *Checkpoints) CleanerHasBegun() bool {
+	_, begun := b.cleanerMark()
+	return begun
+}
+
+// MarkCleanerBegun records that the cleaner in the background has met a compacted topic.
+func (b *Checkpoints) MarkCleanerBegun() error {
+	b.cleanerMu.Lock()
+	defer b.cleanerMu.Unlock()
+	return b.writeCleanerMark("begun\n")
 }
 
 // kafkaMayHaveRun reports whether an existing checkpoint of the cleaner may be Kafka's, which does
 // not start without a meta.properties.
 func (b *Checkpoints) kafkaMayHaveRun() bool {
 	_, err := b.FS.Stat(filepath.Join(b.Dir, checkpoint.MetaFile))
-	return !errors.Is(err, fs.ErrNotExist) || !b.HasCleanerMark()
+	marked, _ := b.cleanerMark()
+	return !errors.Is(err, fs.ErrNotExist) || !marked
 }
 
 // Cleaned returns the first dirty offset of a partition, or 0.
@@ -55,8 +65,10 @@ func (b *Checkpoints) SetCleaned(p topic.Partition, offset int64, current func()
 	if current != nil && !current() || b.Cleaned(p) == offset {
 		return nil
 	}
-	if err := b.MarkCleaner(); err != nil {
-		return err
+	if marked, _ := b.cleanerMark(); !marked {
+		if err := b.writeCleanerMark(""); err != nil {
+			return err
+		}
 	}
 	next := map[topic.Partition]int64{}
 	b.Mu.Lock()

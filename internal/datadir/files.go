@@ -31,7 +31,7 @@ import (
 //	oncelog.reserve                      room for what frees a full device      there while open
 //	oncelog.boot                         the boot, if a topic is at level os    read, written
 //	oncelog.clock                        when the directory was in use          read, written
-//	oncelog.cleaner                      the cleaner has begun its work here    written once
+//	oncelog.cleaner                      the cleaner has begun its work here    read, written
 //	oncelog.epochs                       leader epochs that began after a loss  package leaderepoch
 //	oncelog.applied                      the points of a member of a cluster    in place of Kafka's three files
 //	oncelog.node, oncelog.raft/          a member's votes and entries           package cluster
