@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -13,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
 )
 
 // NewCompactCommand returns the command compact.
@@ -57,7 +59,8 @@ type compaction struct {
 	total  oncelog.CompactResult
 	done   int
 	failed []error // of partitions
-	active bool    // a partition has records in its active segment
+	// Why partitions are not compacted to their end.
+	active, ongoing, young bool
 }
 
 // run compacts the partitions and prints what was done, even if it was not completed.
@@ -86,16 +89,22 @@ func (c *compaction) run(ctx context.Context) error {
 	if flushErr := c.Out.Flush(); flushErr != nil {
 		err = errors.Join(err, fmt.Errorf("write the output: %w", flushErr))
 	}
-	if c.active && !c.request.Active {
+	if c.active {
 		fmt.Fprintln(c.Stderr, "oncelog: the newest records are in active segments; --active includes them")
+	}
+	if c.ongoing {
+		fmt.Fprintln(c.Stderr, "oncelog: records from an ongoing transaction on stay; see 'oncelog txn'")
+	}
+	if c.young {
+		fmt.Fprintln(c.Stderr, "oncelog: segments with records younger than min.compaction.lag.ms stay")
 	}
 	return c.verdict(ctx, err)
 }
 
 // withStore opens the directory for the time of a call. Nothing in it expires meanwhile.
 func (c *compaction) withStore(ctx context.Context, readOnly bool, do func(*oncelog.Store) error) error {
-	fs := &InterruptibleFS{FS: c.fs, Ctx: ctx, Read: func(int) {}}
-	o := oncelog.Options{FS: fs, ReadOnly: readOnly, RetentionInterval: forever, ProducerExpiration: forever, Compaction: c.cleaner,
+	files := &InterruptibleFS{FS: c.fs, Ctx: ctx, Read: func(int) {}}
+	o := oncelog.Options{FS: files, ReadOnly: readOnly, RetentionInterval: forever, ProducerExpiration: forever, Compaction: c.cleaner,
 		Transactions: oncelog.TransactionOptions{ReadOnly: true, CompleteDecided: !readOnly}}
 	o.Compaction.Disabled = true
 	s, err := oncelog.Open(c.dir, o)
@@ -107,7 +116,7 @@ func (c *compaction) withStore(ctx context.Context, readOnly bool, do func(*once
 	case err != nil:
 		return CannotOpen(err)
 	}
-	fs.release()
+	files.release()
 	return errors.Join(do(s), s.Close(context.WithoutCancel(ctx)))
 }
 
@@ -184,14 +193,12 @@ func (c *compaction) show(s *oncelog.Store, tp oncelog.TopicPartition, r *oncelo
 		state = "not changed"
 	}
 	l, gone := s.HeldLog(owner.Store(), tp)
-	var end, active int64
+	var end int64
 	if gone == nil {
-		end = l.Frontiers().LogEnd
-		for segment := range l.Segments() {
-			active = segment.Base
+		if end = l.Frontiers().LogEnd; err == nil {
+			c.noteLimits(l, r.To)
 		}
 	}
-	c.active = c.active || active < end
 	w := c.Out
 	w.Begin("partition")
 	w.String("partition", tp.String())
@@ -213,6 +220,20 @@ func (c *compaction) show(s *oncelog.Store, tp oncelog.TopicPartition, r *oncelo
 	c.total.BytesAfter += r.BytesAfter
 }
 
+// noteLimits notes why a log is clean only up to an offset.
+func (c *compaction) noteLimits(l *log.Log, clean int64) {
+	f, sealed := l.Frontiers(), int64(0)
+	for segment := range l.Segments() {
+		sealed = segment.Base
+	}
+	if c.request.Active {
+		sealed = f.LogEnd
+	}
+	c.active = c.active || sealed < f.LogEnd
+	c.ongoing = c.ongoing || f.LastStable < sealed
+	c.young = c.young || max(clean, f.LogStart) < min(sealed, f.LastStable)
+}
+
 func (c *compaction) showSizes(r *oncelog.CompactResult, known bool) {
 	c.Out.OptionalInt("records_removed", r.RecordsRemoved, known)
 	c.Out.Size("bytes_before", r.BytesBefore)
@@ -228,6 +249,8 @@ func (c *compaction) verdict(ctx context.Context, err error) error {
 	case err != nil:
 	case n == 0:
 		return nil
+	case c.request.DryRun && slices.ContainsFunc(c.failed, func(err error) bool { return errors.Is(err, fs.ErrNotExist) }):
+		err = errors.New("a running store has removed or compacted segments meanwhile; run it again")
 	case slices.ContainsFunc(c.failed, func(err error) bool { return !IsDamage(err) }):
 		err = fmt.Errorf("%d of %d partitions are not compacted", n, n+c.done)
 	default:
