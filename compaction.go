@@ -16,7 +16,7 @@ type CompactionOptions struct {
 	// for one key in 24 bytes; more keys take more rounds. 0: 128 MiB.
 	MapBytes int64
 	// BytesPerSecond limits what the cleaner reads and writes. With 0 there is no fixed limit, but
-	// it pauses three quarters of the time while appends go through the commit journal. -1: no pauses.
+	// while appends are flushed it pauses at least three quarters of the time. -1: no pauses.
 	BytesPerSecond int64
 	Interval       time.Duration // time between two looks for partitions that are due; 0: 15 s
 	Parallelism    int           // partitions that are cleaned at the same time; they share MapBytes and BytesPerSecond; 0: 1
@@ -41,7 +41,8 @@ var ErrNotCompacted = cleaner.ErrNotCompacted
 // CompactOptions of Store.Compact.
 type CompactOptions struct {
 	// DryRun changes nothing, and works on a read-only store. If it takes several rounds, a real
-	// run frees at least as much as its result says.
+	// run frees at least as much as its result says. The error is an fs.ErrNotExist if another
+	// process has replaced segments since Open.
 	DryRun bool
 	// Active includes the segment that takes appends, by beginning a new one first.
 	Active bool

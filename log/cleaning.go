@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/ctxlock"
@@ -176,6 +177,19 @@ func (c cleaning) CheckGap(from int64, s *segment.Segment) error {
 	return segment.ErrGone
 }
 
+func (c cleaning) CheckEpoch(b batch.Batch) error {
+	if known, _ := c.log.epochs.at(b.LastOffset()); known.Epoch == b.LeaderEpoch() {
+		return nil
+	}
+	f, err := c.log.Read(b.LastOffset(), ReadOptions{BytesMax: -1}) // it decides whether the batch or the cache is wrong
+	if err == nil {
+		f.Close()
+	} else if _, deleted := errors.AsType[*OffsetError](err); deleted {
+		return nil
+	}
+	return err
+}
+
 func (c cleaning) Modified(s *segment.Segment) (time.Time, error) {
 	info, err := c.log.o.FS.Stat(s.Path(segment.KindLog))
 	if err == nil {
@@ -187,6 +201,13 @@ func (c cleaning) Modified(s *segment.Segment) (time.Time, error) {
 		err = segment.ErrGone
 	}
 	return time.Time{}, err
+}
+
+func (c cleaning) Flushes() int64 {
+	if w := c.log.o.Workers; w != nil {
+		return w.flushes.Load()
+	}
+	return 0
 }
 
 func (c cleaning) Roll() error { return c.log.Roll() }

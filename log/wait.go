@@ -109,6 +109,9 @@ func (l *Log) waitFlush(ctx context.Context, p promise) error {
 // can end and the device was not fast lately, another goroutine makes the flush. The waiter
 // then returns when ctx ends, and the flush continues.
 func (l *Log) flushFor(ctx context.Context, w *waiter) error {
+	if l.o.Workers != nil {
+		l.o.Workers.flushes.Add(1)
+	}
 	if ctx.Done() == nil || l.o.Workers != nil && l.o.Workers.manual || l.pace.IsFast() {
 		defer l.unlockFlush()
 		return l.flushLocked()

@@ -29,7 +29,8 @@ type Workers struct {
 	room   Room
 	manual bool
 
-	clock atomic.Int64 // ms, of the last Tick; 0: there was none
+	clock   atomic.Int64 // ms, of the last Tick; 0: there was none
+	flushes atomic.Int64 // of files of logs, for appends that no journal has
 }
 
 // Tick sets the coarse time for the logs. Call it about once per second. Without it, logs
@@ -152,6 +153,7 @@ func (w *Workers) flushLoop() {
 			l.flushQueued.Store(false)
 			// After a failure the log has failed and has reported it.
 			_ = l.flush()
+			w.flushes.Add(1)
 			due[i] = nil
 		}
 		w.mu.Lock()

@@ -54,7 +54,7 @@ type Store interface {
 	EmptyJournal(ctx context.Context) error
 	// Borrowed reports whether another process is copying the directory.
 	Borrowed() bool
-	// Flushes returns a number that changes whenever appends are flushed.
+	// Flushes returns a number that changes whenever the commit journal is flushed.
 	Flushes() int64
 	Report(storage.Event)
 }

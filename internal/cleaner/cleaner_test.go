@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 func (r *rig) expectState(want string) {
@@ -108,12 +109,54 @@ func TestCompact_BandwidthAndClose(t *testing.T) {
 	})
 }
 
+// TestCompact_SmallWritesBesideFlushes: whichever way appends take to the device.
+func TestCompact_SmallWritesBesideFlushes(t *testing.T) {
+	for name, change := range map[string]func(*rig){"journal": func(*rig) {}, "direct": direct, "no appends": direct} {
+		synctest.Test(t, func(t *testing.T) {
+			var sizes []int
+			r := newRig(t, oncelog.TopicConfig{}, func(r *rig) {
+				change(r)
+				r.options.Compaction.BytesPerSecond = 0
+				r.options.FS = faultfs.New(r.mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
+					if op.Kind == faultfs.Write && strings.HasSuffix(op.Name, ".log.cleaned") {
+						sizes = append(sizes, int(op.Size))
+					}
+					return nil
+				}})
+			})
+			r.write(plain, "a=1", "a="+strings.Repeat("x", 1<<20))
+			_, err := r.Compact(t.Context(), tp, oncelog.CompactOptions{Active: true, Progress: func(_, _ int64) {
+				if name != "no appends" {
+					r.write(plain, "b=1")
+					must(t, r.Sync(t.Context()))
+				}
+			}})
+			if must(t, err); (slices.Max(sizes[1:]) <= 64<<10) == (name == "no appends") {
+				t.Fatalf("%s: writes of %v bytes", name, sizes)
+			}
+		})
+	}
+}
+
 func TestOpen_AnnouncesOnce(t *testing.T) {
 	r := newRig(t, oncelog.TopicConfig{}, direct)
 	r.write(plain, "a=1")
 	r.restart()
 	r.restart()
 	if e := r.reported(oncelog.EventCompactionBegins); len(e) != 1 || e[0].File != tp.Topic {
+		t.Fatalf("%v", e)
+	}
+}
+
+// TestOpen_AnnouncesAfterCompact: a cleaning on request does not say that all topics will be cleaned.
+func TestOpen_AnnouncesAfterCompact(t *testing.T) {
+	r := newRig(t, oncelog.TopicConfig{}, func(r *rig) { direct(r); r.options.Compaction.Disabled = true })
+	r.write(plain, "a=1", "a=2")
+	r.compact()
+	r.options.Compaction.Disabled = false
+	r.restart()
+	r.restart()
+	if e := r.reported(oncelog.EventCompactionBegins); len(e) != 1 {
 		t.Fatalf("%v", e)
 	}
 }

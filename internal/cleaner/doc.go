@@ -19,7 +19,8 @@
 //
 // # Memory
 //
-// All key maps together take at most Options.MapBytes. The buffers of a run take up to 20 MiB, and the indexes of the
-// segment that is written as much as those of an active one. A batch of more than 4 MiB, stored
-// or decompressed, takes up to four times its size while it is rewritten.
+// All key maps together take at most Options.MapBytes. A batch is in at most three buffers: as it is
+// stored, and in the two between which its records go back and forth. Up to scratchBytes they are
+// kept for the next batch. The indexes of the segment that is written take as much as those of an
+// active one.
 package cleaner

@@ -200,3 +200,66 @@ func TestCompact_ReopenMeanwhile(t *testing.T) {
 		must(t, errors.Join(r.check(r.Store), r.Close(t.Context()), verify(t.Context(), r.mem, "d")))
 	}
 }
+
+// TestPolicy_RaisedMeanwhile: what a topic keeps longer from now on is not removed by a run that has begun.
+func TestPolicy_RaisedMeanwhile(t *testing.T) {
+	raising := func(r *rig, c oncelog.TopicConfig) {
+		c.Cleanup = oncelog.CleanupCompact
+		_, err := r.Compact(t.Context(), tp, oncelog.CompactOptions{Active: true, Progress: func(_, _ int64) {
+			must(t, r.AlterTopic(t.Context(), tp.Topic, c))
+		}})
+		if must(t, err); len(files(t, r.mem, ".cleaned")) > 0 {
+			t.Fatalf("files:%s", describe(t, r.mem))
+		}
+	}
+	r := newRig(t, oncelog.TopicConfig{TombstoneAge: time.Second}, direct)
+	r.write(plain, "a=1", "a=2")
+	r.roll()
+	r.now.Add(20_000)
+	r.write(plain, "b=1", "b")
+	raising(r, oncelog.TopicConfig{TombstoneAge: time.Second, CompactionLagMin: 10 * time.Second})
+	r.expect(r.committed[1:])
+
+	r.now.Add(20_000)
+	raising(r, oncelog.TopicConfig{TombstoneAge: time.Hour})
+	r.now.Add(20_000)
+	r.compact()
+	r.expect(newest(r.committed, true))
+}
+
+// TestCompact_FullDevice: with any small amount of space, at each level, only the cleaner stops.
+func TestCompact_FullDevice(t *testing.T) {
+	for _, level := range []oncelog.Durability{oncelog.DurabilityFsync, oncelog.DurabilityOS} {
+		for pages, done := int64(0), false; !done; pages++ {
+			r, _ := twiceFilled(t, func(r *rig) { r.options.Durability, r.options.TailBytes = level, 1<<20 })
+			must(t, r.AlterTopic(t.Context(), tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+			r.write(plain, "before=1")
+			r.mem.SetCapacity(r.mem.Used() + pages<<12)
+			_, err := r.Compact(t.Context(), tp, oncelog.CompactOptions{})
+			if done = err == nil; !done && !errors.Is(err, oncelog.ErrNoSpace) || r.Metrics().Latched > 0 {
+				t.Fatalf("%v, %d pages: %v; %+v", level, pages, err, r.Metrics())
+			}
+			r.write(plain, "full=1")
+			must(t, r.check(r.Store))
+			r.mem.SetCapacity(1 << 40)
+			r.compact()
+			r.expect(newest(r.committed, true))
+			must(t, r.Close(t.Context()))
+		}
+	}
+}
+
+// TestCompact_DryRunBesideAppends: what is appended meanwhile is neither missing nor freed.
+func TestCompact_DryRunBesideAppends(t *testing.T) {
+	r := newRig(t, oncelog.TopicConfig{}, func(r *rig) { r.options.Compaction.MapBytes = 1024 })
+	for i := range 100 {
+		r.write(plain, fmt.Sprint(i, "=1"))
+	}
+	res, err := r.Compact(t.Context(), tp, oncelog.CompactOptions{DryRun: true, Active: true, Progress: func(_, _ int64) {
+		r.write(plain, "later=1")
+		r.roll()
+	}})
+	if err != nil || res.Rounds < 2 || res.To != 100 || res.BytesAfter != res.BytesBefore {
+		t.Fatalf("%+v, %v", res, err)
+	}
+}

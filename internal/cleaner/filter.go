@@ -51,17 +51,16 @@ type filter struct {
 	// unmapped is set if a tombstone below from has no horizon. Then that part was never cleaned.
 	unmapped bool
 
-	records               recordReader
-	kept, retimed, packed scratch
-	empty                 [batch.HeaderSize]byte
+	records recordReader
+	second  scratch // the records of a batch go back and forth between it and that of records
+	empty   [batch.HeaderSize]byte
 }
 
 func (f *filter) begin(r rules) { f.rules, f.written, f.unmapped = r, map[int64]struct{}{}, false }
 
 func (f *filter) close() {
-	for _, s := range []*scratch{&f.records.unpacked, &f.kept, &f.retimed, &f.packed} {
-		s.close()
-	}
+	f.records.unpacked.close()
+	f.second.close()
 }
 
 // isEnding reports whether a control batch follows batches of its transaction.
@@ -113,10 +112,12 @@ func (f *filter) control(b batch.Batch) (batch.Batch, error) {
 	case b.HasDeleteHorizon():
 		return nil, nil
 	}
-	if err := f.records.reset(b); err != nil {
+	s, err := f.unpack(b)
+	if err != nil {
 		return nil, err
 	}
-	return f.encode(b, &selection{body: f.records.body, count: b.RecordCount(), maxTimestamp: b.MaxTimestamp()}, true)
+	s.count, s.maxTimestamp = b.RecordCount(), b.MaxTimestamp()
+	return f.encode(b, &s, true)
 }
 
 func (f *filter) hasExpired(b batch.Batch) bool {
@@ -149,28 +150,46 @@ func (f *filter) data(b batch.Batch) (batch.Batch, error) {
 // selection is the records of a batch that stay.
 type selection struct {
 	body         []byte
+	copied       []byte   // the header of the batch and then body, once that was copied
+	used, spare  *scratch // body is not in spare
 	count        int32
 	maxTimestamp int64
 	tombstones   bool
 }
 
+// unpack begins to read a batch. The selection has the bytes of all its records, and counts none.
+func (f *filter) unpack(b batch.Batch) (selection, error) {
+	err := f.records.reset(b)
+	return selection{body: f.records.body, used: &f.records.unpacked, spare: &f.second, maxTimestamp: math.MinInt64}, err
+}
+
+// beginCopy returns the header of b in the spare buffer, with room for n bytes behind it.
+func (s *selection) beginCopy(b batch.Batch, n int) ([]byte, error) {
+	out, err := s.spare.take(batch.HeaderSize + n)
+	return append(out, b[:batch.HeaderSize]...), err
+}
+
+// endCopy replaces the body by what was appended to the result of beginCopy.
+func (s *selection) endCopy(out []byte) {
+	s.copied, s.body, s.used, s.spare = out, out[batch.HeaderSize:], s.spare, s.used
+	s.spare.shrink()
+}
+
 // choose selects the records of a batch. It copies none if all stay.
 func (f *filter) choose(b batch.Batch) (s selection, err error) {
-	if err := f.records.reset(b); err != nil {
+	if s, err = f.unpack(b); err != nil {
 		return s, err
 	}
-	body, base, expired := f.records.body, b.BaseOffset(), f.hasExpired(b)
-	if s.body, err = f.kept.take(len(body)); err != nil {
+	body, base, expired := s.body, b.BaseOffset(), f.hasExpired(b)
+	kept, err := s.beginCopy(b, len(body))
+	if err != nil {
 		return s, err
 	}
-	s.maxTimestamp = math.MinInt64
 	for uncopied := int32(0); ; { // the records from there on stay
 		records, err := f.records.next()
 		if len(records) == 0 {
-			if uncopied == 0 {
-				s.body = body
-			} else {
-				s.body = append(s.body, body[uncopied:]...)
+			if uncopied > 0 {
+				s.endCopy(append(kept, body[uncopied:]...))
 			}
 			return s, err
 		}
@@ -181,7 +200,7 @@ func (f *filter) choose(b batch.Batch) (s selection, err error) {
 			e := &records[i]
 			if !f.keeps(e, base+int64(e.offsetDelta), expired) {
 				if uncopied < e.start {
-					s.body = append(s.body, body[uncopied:e.start]...)
+					kept = append(kept, body[uncopied:e.start]...)
 				}
 				uncopied = e.end
 				continue
@@ -206,44 +225,55 @@ func (f *filter) keeps(e *record, offset int64, expired bool) bool {
 }
 
 // encode returns the batch b with only the selected records, and with the horizon if that is set.
-// The horizon takes the place of the base timestamp.
+// The horizon takes the place of the base timestamp. Without it a record must have been removed.
 func (f *filter) encode(b batch.Batch, s *selection, horizon bool) (out batch.Batch, err error) {
-	attributes, baseTimestamp, body := b.Attributes(), b.BaseTimestamp(), s.body
+	attributes, baseTimestamp := b.Attributes(), b.BaseTimestamp()
 	if horizon {
 		attributes, baseTimestamp = attributes|attrHorizon, f.horizon
-		if body, err = f.retime(b, s); err != nil {
-			return nil, err
-		}
+		err = f.retime(b, s)
 	}
-	if out, err = f.packed.take(batch.HeaderSize + len(body) + len(body)/4 + 1024); err != nil { // more than any codec needs
-		return nil, err
+	if err == nil && b.Codec() != batch.CodecNone {
+		err = s.compress(b)
 	}
-	if out, err = batch.Compress(append(out, b[:batch.HeaderSize]...), body, b.Codec(), 0); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	if b.Timestamps() == batch.LogAppendTime {
 		s.maxTimestamp = b.MaxTimestamp()
 	}
-	setHeader(out, attributes, baseTimestamp, s.maxTimestamp, s.count)
-	return out, nil
+	setHeader(s.copied, attributes, baseTimestamp, s.maxTimestamp, s.count)
+	return s.copied, nil
 }
 
-// retime returns the selected records with timestamps relative to the horizon.
-func (f *filter) retime(b batch.Batch, s *selection) ([]byte, error) {
-	body, err := f.retimed.take(len(s.body) + int(s.count)*retimeGrowth)
+// retime makes the timestamps of the selected records relative to the horizon.
+func (f *filter) retime(b batch.Batch, s *selection) error {
+	out, err := s.beginCopy(b, len(s.body)+int(s.count)*retimeGrowth)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	f.records.resetTo(s.body, s.count, b.LastOffsetDelta())
 	for shift := b.BaseTimestamp() - f.horizon; ; {
 		records, err := f.records.next()
 		if len(records) == 0 {
-			return body, err
+			s.endCopy(out)
+			return err
 		}
 		for i := range records {
-			body = records[i].appendRetimed(body, s.body, records[i].timestampDelta+shift)
+			out = records[i].appendRetimed(out, s.body, records[i].timestampDelta+shift)
 		}
 	}
+}
+
+// compress compresses the selected records with the codec of b.
+func (s *selection) compress(b batch.Batch) error {
+	out, err := s.beginCopy(b, len(s.body)+len(s.body)/4+1024) // more than any codec needs
+	if err == nil {
+		out, err = batch.Compress(out, s.body, b.Codec(), 0)
+	}
+	if err == nil {
+		s.endCopy(out)
+	}
+	return err
 }
 
 // Bits of the attributes of a batch.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/log/storage"
@@ -29,8 +30,12 @@ type Log interface {
 	// CheckGap returns an error unless compaction explains that the offsets from from to the
 	// segment s have no batch.
 	CheckGap(from int64, s *segment.Segment) error
+	// CheckEpoch returns an error if readers refuse a stored batch for its leader epoch.
+	CheckEpoch(b batch.Batch) error
 	// Modified returns when the file of a segment was last appended to.
 	Modified(s *segment.Segment) (time.Time, error)
+	// Flushes returns a number that changes whenever a log of the store flushes its own files for appends.
+	Flushes() int64
 	// Roll begins a new segment, unless the active one is empty.
 	Roll() error
 	// Create begins a replacement. It must be passed to Replace, or be followed by Discard.

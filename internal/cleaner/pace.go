@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/segment"
 )
 
 const (
@@ -13,6 +15,8 @@ const (
 	// flushed. pauseMax limits one such pause, since a step may have waited for something else.
 	pauseFactor = 3
 	pauseMax    = 100 * time.Millisecond
+	// busyPieceBytes is the size of a write while appends are flushed.
+	busyPieceBytes = 64 << 10
 	// busyFor is how long after a flush more are expected.
 	busyFor = 100 * time.Millisecond
 	// borrowedPause is the time between two looks at whether another process has ended its copy.
@@ -42,7 +46,7 @@ func (b *bandwidth) spend(bytes int64, began time.Time) time.Time {
 type pace struct {
 	ctx context.Context
 	*bandwidth
-	flushes  func() int64 // see Store
+	flushes  func() int64 // changes whenever appends are flushed
 	progress func(done, total int64)
 
 	done, total int64 // bytes read
@@ -95,11 +99,26 @@ func (p *pace) pause(now time.Time) time.Duration {
 	case p.limit > 0:
 		return p.spend(p.pending, p.began).Sub(now)
 	}
-	if flushed := p.flushes(); flushed != p.flushed {
-		p.flushed, p.busyUntil = flushed, now.Add(busyFor)
-	}
-	if now.Before(p.busyUntil) {
+	if p.isBusy(now) {
 		return min(pauseFactor*now.Sub(p.began), pauseMax)
 	}
 	return 0
+}
+
+// isBusy reports whether appends were flushed lately.
+func (p *pace) isBusy(now time.Time) bool {
+	if flushed := p.flushes(); flushed != p.flushed {
+		p.flushed, p.busyUntil = flushed, now.Add(busyFor)
+	}
+	return now.Before(p.busyUntil)
+}
+
+// piece is called after each write to the device, and returns the size of the next one. A flush of
+// appends waits for all that the device got before it. So while there are flushes, the pieces are
+// small and each ends a step.
+func (p *pace) piece() (int, error) {
+	if p.limit < 0 || !p.isBusy(time.Now()) {
+		return segment.PieceBytesMax, nil
+	}
+	return busyPieceBytes, p.step()
 }

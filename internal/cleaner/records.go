@@ -50,9 +50,6 @@ func (r *recordReader) resetTo(body []byte, n, lastOffsetDelta int32) {
 	r.body, r.pos, r.left, r.due, r.deltaMax = body, 0, n, 0, int64(lastOffsetDelta)
 }
 
-// codecSlack is the space that a codec may use behind its output.
-const codecSlack = 4<<20 + 64<<10
-
 func (r *recordReader) decompress(src []byte, c batch.Codec) (body []byte, err error) {
 	for _, limit := range [...]int{scratchBytes, batch.DefaultDecompressedMax} {
 		var room []byte
@@ -132,31 +129,4 @@ func (e *record) appendRetimed(dst, body []byte, delta int64) []byte {
 	dst = binary.AppendVarint(dst, int64(1+n)+int64(e.end-e.timeEnd))
 	dst = append(append(dst, body[e.timeStart-1]), encoded[:n]...)
 	return append(dst, body[e.timeEnd:e.end]...)
-}
-
-// scratchBytes is the size of a batch for which buffers are kept.
-const scratchBytes = 4 << 20
-
-// scratch is a buffer for one batch at a time. What a large batch took is returned with the next one.
-type scratch struct{ usual, large []byte }
-
-// take returns an empty slice with room for n bytes. It ends the use of the previous one.
-func (s *scratch) take(n int) (b []byte, err error) {
-	release(s.large)
-	s.large = nil
-	if n > scratchBytes+codecSlack {
-		s.large, err = allocate(n, false)
-		return s.large[:0], err
-	}
-	if n > cap(s.usual) {
-		release(s.usual)
-		s.usual, err = allocate(min(2*n, scratchBytes+codecSlack), false)
-	}
-	return s.usual[:0], err
-}
-
-func (s *scratch) close() {
-	release(s.usual)
-	release(s.large)
-	*s = scratch{}
 }

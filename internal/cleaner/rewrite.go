@@ -39,6 +39,7 @@ type group struct {
 	aborted   []index.AbortedTxn // the entries of the index up to then
 	cleaned   []*segment.Cleaned // more than one only if the result is too large for a segment
 	removed   int64              // records
+	read      int64              // bytes
 	bytes     int64              // of the result
 }
 
@@ -58,9 +59,9 @@ func (r *run) rewrite(s *State, end int64) error {
 
 // replace writes the replacement of the group, whose first segment is the i-th, and puts it in place.
 func (g *group) replace(c *scan, i int) error {
-	r, before := g.run, int64(0)
+	r := g.run
 	for _, s := range g.old {
-		if before += s.Size(); s.Size() > 0 {
+		if s.Size() > 0 {
 			g.last = s
 		}
 	}
@@ -74,7 +75,7 @@ func (g *group) replace(c *scan, i int) error {
 			return err
 		}
 	}
-	if err := errors.Join(c.finish(i+len(g.old)), r.pace.step()); err != nil {
+	if err := errors.Join(c.reach(i+len(g.old)), r.pace.step()); err != nil {
 		return err
 	}
 	if len(g.cleaned) > 0 {
@@ -84,7 +85,7 @@ func (g *group) replace(c *scan, i int) error {
 		r.result.BytesWritten += g.bytes
 	}
 	r.result.RecordsRemoved += g.removed
-	r.freed += before - g.bytes
+	r.freed += g.read - g.bytes
 	return nil
 }
 
@@ -102,6 +103,7 @@ func (g *group) batch(s *source, b batch.Batch) (more bool, err error) {
 	if g.run.DryRun && b.BaseOffset() < g.run.counted { // an earlier round has counted it
 		out = b
 	}
+	g.read += int64(len(b))
 	if g.bytes += int64(len(out)); !b.IsControl() {
 		if g.removed += int64(b.RecordCount()); out != nil {
 			g.removed -= int64(out.RecordCount())
@@ -139,8 +141,8 @@ func (g *group) catchUp(s *source) error {
 	if err := g.create(s.Base); err != nil {
 		return err
 	}
-	batches := segment.NewScanner(s.handle.File, 0, s.pos, true)
-	defer batches.Close()
+	batches, end := s.scanner(s.pos)
+	defer end()
 	for batches.Next() {
 		if err := g.write(batches.Batch()); err != nil {
 			return err
@@ -159,6 +161,7 @@ func (g *group) create(base int64) error {
 	}
 	c, err := g.run.Log.Create(g.run.ctx, base)
 	if err == nil {
+		c.Pace = g.run.pace.piece
 		g.cleaned = append(g.cleaned, c)
 	}
 	return err
@@ -198,6 +201,9 @@ func (g *group) finish() error {
 	}
 	for err == nil && g.run.cleaner.store.Borrowed() { // a swap would make that copy begin again
 		err = g.run.pace.sleep(borrowedPause)
+	}
+	if err == nil {
+		err = g.run.checkPolicy()
 	}
 	if err != nil {
 		return err

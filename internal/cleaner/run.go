@@ -48,9 +48,14 @@ const restartsMax = 8
 // result has what was done until then.
 func (c *Cleaner) clean(ctx context.Context, t Target, req Request) (Result, error) {
 	r := &run{Target: t, Request: req, cleaner: c, ctx: ctx}
+	r.pace = pace{ctx: ctx, bandwidth: &c.bandwidth, progress: req.Progress,
+		flushes: func() int64 { return c.store.Flushes() + t.Log.Flushes() }}
 	defer r.filter.close()
 	began := time.Now()
 	err := r.rounds()
+	for errors.Is(err, errKeepsMore) {
+		err = r.rounds()
+	}
 	if err == nil && req.Progress != nil {
 		req.Progress(r.pace.done, r.pace.done)
 	}
@@ -70,7 +75,10 @@ func (r *run) rounds() error {
 		return err
 	}
 	from, limit := min(v.from, v.bound), max(v.limit, min(v.from, v.bound))
-	r.result.From, r.result.To, r.result.BytesBefore = from, from, s.size(len(s.Segments))
+	if r.result.To = from; r.result.Rounds == 0 {
+		r.result.From = from
+	}
+	r.result.BytesBefore = s.size(len(s.Segments)) + r.freed
 	for restarts := 0; limit > s.Segments[0].Base; {
 		end, err := r.round(&s, max(from, s.Segments[0].Base), limit)
 		if errors.Is(err, segment.ErrGone) && restarts < restartsMax {
@@ -99,9 +107,22 @@ func (r *run) begin() (s State, err error) {
 	} else {
 		s, err = r.Log.Secure(r.ctx)
 	}
-	c := r.cleaner
-	r.pace = pace{ctx: r.ctx, bandwidth: &c.bandwidth, flushes: c.store.Flushes, progress: r.Progress, began: time.Now(), flushed: c.store.Flushes()}
+	r.pace.began, r.pace.flushed = time.Now(), r.pace.flushes()
 	return s, err
+}
+
+// errKeepsMore makes a run begin again.
+var errKeepsMore = errors.New("cleaner: the configuration of the topic has changed")
+
+// checkPolicy returns errKeepsMore if the topic keeps records longer than when the run began, and
+// takes its policy. A run can last for hours, and what it removes is gone.
+func (r *run) checkPolicy() error {
+	t, still := r.cleaner.store.Target(r.Partition)
+	if p := t.Policy.withDefaults(); still && (p.LagMin > r.Policy.LagMin || p.TombstoneAge > r.Policy.TombstoneAge) {
+		r.Policy = p
+		return errKeepsMore
+	}
+	return nil // Log.Replace refuses a log that is closed or not compacted any more
 }
 
 // round cleans the log with as many keys of [from, limit) as fit into the map. It returns the first

@@ -29,6 +29,14 @@ type source struct {
 	pos    int64 // of the current batch
 }
 
+// scanner returns a scanner for the first n bytes, and the function that ends it.
+func (s *source) scanner(n int64) (batches *segment.Scanner, end func()) {
+	var large scratch
+	batches = segment.NewScanner(s.handle.File, 0, n, true)
+	batches.Room = large.take
+	return batches, func() { batches.Close(); large.close() }
+}
+
 // damage returns the error for the current batch, which should have this offset.
 func (s *source) damage(offset int64, cause error) error {
 	return &storage.CorruptionError{File: s.Path(segment.KindLog), Pos: s.pos, Offset: offset, ReadableFrom: -1, Err: cause}
@@ -37,10 +45,8 @@ func (s *source) damage(offset int64, cause error) error {
 // segment calls each for the batches of the i-th segment, until it returns false or an error.
 func (c *scan) segment(i int, each func(*source, batch.Batch) (bool, error)) (more bool, err error) {
 	s := &source{Segment: c.state.Segments[i]}
-	if c.next >= 0 && c.next < s.Base {
-		if err := c.run.Log.CheckGap(c.next, s.Segment); err != nil {
-			return false, err
-		}
+	if err := c.reach(i); err != nil || c.next >= c.state.End {
+		return false, err
 	}
 	if s.handle, err = s.Acquire(); err != nil {
 		return false, err
@@ -51,13 +57,21 @@ func (c *scan) segment(i int, each func(*source, batch.Batch) (bool, error)) (mo
 	if i+1 < len(c.state.Segments) {
 		until = c.state.Segments[i+1].Base
 	}
-	batches := segment.NewScanner(s.handle.File, 0, s.size, true)
-	defer batches.Close()
-	for c.next < c.state.End && batches.Next() { // what follows End may be truncated meanwhile
+	batches, end := s.scanner(s.size)
+	defer end()
+	// What follows End may be truncated meanwhile. A segment below it is read to its last byte,
+	// whatever offsets its batches claim.
+	for (until <= c.state.End || c.next < c.state.End) && batches.Next() {
 		b := batches.Batch()
 		s.pos = batches.Pos()
+		epoch := c.epoch
 		if err := c.accept(b, s.Base, until); err != nil {
 			return false, s.damage(c.next, err)
+		}
+		if c.epoch != epoch { // no later batch need contradict it
+			if err := c.run.Log.CheckEpoch(b); err != nil {
+				return false, err
+			}
 		}
 		if more, err := each(s, b); !more || err != nil {
 			return false, s.explain(b, err)
@@ -95,10 +109,11 @@ func (c *scan) accept(b batch.Batch, base, until int64) error {
 	return nil
 }
 
-// finish checks that the last batch ends where the i-th segment begins, if there is one.
-func (c *scan) finish(i int) error {
-	if i < len(c.state.Segments) && c.next < c.state.Segments[i].Base {
-		return c.run.Log.CheckGap(c.next, c.state.Segments[i])
+// reach checks that the last batch ends where the i-th segment begins, if there is one. It need not
+// at End, behind which nothing is read.
+func (c *scan) reach(i int) error {
+	if s := c.state; i < len(s.Segments) && c.next >= 0 && c.next < min(s.Segments[i].Base, s.End) {
+		return c.run.Log.CheckGap(c.next, s.Segments[i])
 	}
 	return nil
 }

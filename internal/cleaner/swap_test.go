@@ -166,14 +166,16 @@ func repairs(t *testing.T, mem *vfs.Mem, name string) error {
 }
 
 // flip returns a function that changes a bit of a file.
-func flip(name string, pos int64) func(*testing.T, *vfs.Mem) {
+func flip(name string, pos int64) func(*testing.T, *vfs.Mem) { return flipBit(name, pos, 1) }
+
+func flipBit(name string, pos int64, bit byte) func(*testing.T, *vfs.Mem) {
 	return func(t *testing.T, mem *vfs.Mem) {
 		f, err := mem.OpenFile(name, os.O_RDWR, 0)
 		must(t, err)
 		b := []byte{0}
 		_, err = f.ReadAt(b, pos)
 		must(t, err)
-		_, err = f.WriteAt([]byte{b[0] ^ 1}, pos)
+		_, err = f.WriteAt([]byte{b[0] ^ bit}, pos)
 		must(t, errors.Join(err, f.Close()))
 	}
 }
@@ -414,5 +416,44 @@ func TestSwap_JournalHasNoReplacedBatch(t *testing.T) {
 		mem := r.mem.KillClone()
 		must(t, mem.Remove("d/t-0/oncelog.compacted"))
 		must(t, r.with(oncelog.Options{FS: mem, ReadOnly: true}, "d", nil))
+	}
+}
+
+// TestCompact_BitsOutsideChecksums flips bits that no checksum covers in a log that was never
+// cleaned. Either the cleaner stops, or nothing is lost.
+func TestCompact_BitsOutsideChecksums(t *testing.T) {
+	r := newRig(t, oncelog.TopicConfig{SegmentBytes: 256}, direct)
+	r.write(plain, "a=1", "a=2")
+	r.write(plain, "b=1")
+	r.write(transactional, "a=aborted")
+	r.end(transactional, false)
+	r.write(1, "c=1")
+	r.write(plain, "b=2")
+	r.write(plain, "d=1")
+	r.write(plain, "e=1") // offset 8: with one bit more it ends where the log does
+	r.write(plain, "f=1")
+	r.roll()
+	batches := r.batches()
+	must(t, r.Close(t.Context()))
+	names, pos := files(t, r.mem, ".log"), int64(0)
+	for _, b := range batches {
+		if len(names) > 1 && strings.HasSuffix(names[1], fmt.Sprintf("%020d.log", b.BaseOffset())) {
+			names, pos = names[1:], 0
+		}
+		for _, bit := range []int64{56, 57, 58, 59, 80, 88, 94, 96, 103, 120, 128, 129} { // base offset, length, leader epoch, magic
+			mem := r.mem.KillClone()
+			flipBit(names[0], pos+bit/8, 1<<(bit%8))(t, mem)
+			s, err := oncelog.Open("d", oncelog.Options{FS: mem, Direct: true, Now: r.options.Now})
+			must(t, err)
+			if _, err = s.Compact(t.Context(), tp, oncelog.CompactOptions{}); err == nil {
+				err = r.check(s)
+			} else if errors.Is(err, oncelog.ErrCorrupt) {
+				err = nil
+			}
+			if err = errors.Join(err, s.Close(t.Context())); err != nil {
+				t.Errorf("bit %d of the batch at offset %d: %v", bit, b.BaseOffset(), err)
+			}
+		}
+		pos += int64(len(b))
 	}
 }

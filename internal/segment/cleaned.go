@@ -14,9 +14,8 @@ import (
 )
 
 const (
-	// cleanedBufferBytes is the size of the writes of a Cleaned. Each starts for the device at once, so
-	// a flush of appends waits behind little of it.
-	cleanedBufferBytes = 256 << 10
+	// PieceBytesMax is the size of the largest write of a Cleaned, and of the first.
+	PieceBytesMax = 256 << 10
 	// spareBytes is the space that a Cleaned leaves to appends, or 1/spareShare of a smaller device.
 	spareBytes = 64 << 20
 	spareShare = 16
@@ -26,19 +25,23 @@ const (
 // CreateCleaned uses their names. It is not safe for concurrent use.
 type Cleaned struct {
 	Base int64
+	// Pace, if set, is called after each piece that was written and has started for the device. It
+	// returns the size of the next one, a multiple of the size of a page.
+	Pace func() (int, error)
 
 	env     *Environment
 	files   [KindSnapshot]vfs.File
 	indexer *Indexer
 	txns    *index.Txn
 	buffer  []byte // the last bytes, which are not written yet
+	piece   int    // the size at which they are
 	size    int64
 	next    int64
 }
 
 // CreateCleaned creates the files of a Cleaned. After an error, call RemoveUnfinished.
 func CreateCleaned(env *Environment, base int64, indexInterval int) (c *Cleaned, err error) {
-	c = &Cleaned{Base: base, env: env, next: base, txns: index.NewTxn(base), indexer: NewIndexer(base, index.NewOffset(base), index.NewTime(base), int64(indexInterval))}
+	c = &Cleaned{Base: base, env: env, next: base, piece: PieceBytesMax, txns: index.NewTxn(base), indexer: NewIndexer(base, index.NewOffset(base), index.NewTime(base), int64(indexInterval))}
 	for k := range c.files {
 		f, err := env.FS.OpenFile(env.path(base, Kind(k), SuffixCleaned), os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
 		if err != nil {
@@ -67,10 +70,10 @@ func (c *Cleaned) Append(b batch.Batch) error {
 	}
 	c.next = b.NextOffset()
 	for len(b) > 0 {
-		n := min(len(b), cleanedBufferBytes-len(c.buffer))
+		n := min(len(b), c.piece-len(c.buffer))
 		c.buffer, c.size, b = append(c.buffer, b[:n]...), c.size+int64(n), b[n:]
-		if len(c.buffer) == cleanedBufferBytes {
-			if err := c.write(); err != nil {
+		if len(c.buffer) == c.piece {
+			if err := c.writePiece(); err != nil {
 				return err
 			}
 		}
@@ -81,16 +84,27 @@ func (c *Cleaned) Append(b batch.Batch) error {
 // AddAborted adds an entry to the index of aborted transactions.
 func (c *Cleaned) AddAborted(t index.AbortedTxn) error { return c.txns.Append(t) }
 
-// write writes the buffer. A replacement that is smaller than one buffer may use the spare space.
+// writePiece writes the full buffer. It starts for the device at once, so that a flush of appends
+// waits behind no more than this piece.
+func (c *Cleaned) writePiece() (err error) {
+	n := int64(len(c.buffer))
+	if err = c.write(); err == nil {
+		err = NoSpace(vfs.StartSync(c.files[KindLog], c.size-n, n))
+	}
+	if err == nil && c.Pace != nil {
+		c.piece, err = c.Pace()
+	}
+	return err
+}
+
+// write writes the buffer. A replacement that is smaller than the largest piece may use the spare space.
 func (c *Cleaned) write() error {
 	f, n := c.files[KindLog], int64(len(c.buffer))
-	if free, total := vfs.Space(c.env.FS, c.env.Dir); free >= 0 && c.size >= cleanedBufferBytes && free-n < min(spareBytes, total/spareShare) {
+	if free, total := vfs.Space(c.env.FS, c.env.Dir); free >= 0 && c.size >= PieceBytesMax && free-n < min(spareBytes, total/spareShare) {
 		return fmt.Errorf("%w: write %s: the last %d bytes of the device are left to appends", ErrNoSpace, f.Name(), free)
 	}
 	_, err := f.WriteAt(c.buffer, c.size-n)
-	if c.buffer = c.buffer[:0]; err == nil && n == cleanedBufferBytes {
-		err = vfs.StartSync(f, c.size-n, n)
-	}
+	c.buffer = c.buffer[:0]
 	return NoSpace(err)
 }
 

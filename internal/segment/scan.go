@@ -37,6 +37,10 @@ var scanBuffers = sync.Pool{New: func() any { b := make([]byte, scanBytes); retu
 // Scanner iterates over the batches of a file in order. It is not safe for concurrent
 // use.
 type Scanner struct {
+	// Room, if set, provides the capacity for a batch that is larger than the reads. The scanner
+	// does not use the result of one call after the next.
+	Room func(n int) ([]byte, error)
+
 	r      io.ReaderAt
 	pos    int64 // of the current batch
 	next   int64 // of the one behind it
@@ -114,8 +118,8 @@ func (s *Scanner) bytes(pos, size int64) ([]byte, error) {
 	}
 	into := *s.buffer
 	if size > int64(len(into)) {
-		if int64(cap(s.large)) < size {
-			s.large = make([]byte, size)
+		if err := s.enlarge(int(size)); err != nil {
+			return nil, err
 		}
 		into = s.large[:size]
 	}
@@ -128,6 +132,16 @@ func (s *Scanner) bytes(pos, size int64) ([]byte, error) {
 	}
 	s.start, s.window = pos, into[:n]
 	return into[:size], nil
+}
+
+// enlarge gives large the capacity for n bytes.
+func (s *Scanner) enlarge(n int) (err error) {
+	if s.window = nil; s.Room != nil {
+		s.large, err = s.Room(n)
+	} else if cap(s.large) < n {
+		s.large = make([]byte, n)
+	}
+	return err
 }
 
 // Batch returns the current batch, which is valid until the next call of Next or Close.
