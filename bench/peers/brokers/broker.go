@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // broker is one of the programs that are compared, with its nodes.
@@ -70,7 +71,33 @@ func (b *broker) start(ctx context.Context) error {
 			return fmt.Errorf("%s %w", b.title, err)
 		}
 	}
+	if len(b.nodes) > 1 {
+		return b.awaitCluster(ctx)
+	}
 	return nil
+}
+
+// awaitCluster waits until the nodes have a controller and know each other, which they need not
+// when they first answer.
+func (b *broker) awaitCluster(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, startMax)
+	defer cancel()
+	c, err := b.client()
+	if err != nil {
+		return err
+	}
+	defer c.Close()
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{}
+	for ; ; time.Sleep(50 * time.Millisecond) {
+		response, err := request.RequestWith(ctx, c)
+		if err == nil && response.ControllerID >= 0 && len(response.Brokers) == len(b.nodes) {
+			return nil
+		}
+		if ctx.Err() != nil {
+			return errors.Join(fmt.Errorf("the nodes of %s do not find each other: %w", b.title, ctx.Err()), err)
+		}
+	}
 }
 
 // client returns a client with these options.
