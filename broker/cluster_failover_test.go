@@ -157,8 +157,14 @@ func checkEpochs(k *bed, first int32) {
 // group goes on without a rebalance.
 func TestFailover_Client(t *testing.T) {
 	t.Parallel()
+	t.Run("classic", func(t *testing.T) { failOverUnderClient(t, kgo.Balancers(kgo.CooperativeStickyBalancer())) })
+	t.Run("consumer", func(t *testing.T) { failOverUnderClient(t, kgo.ServerSideBalancer()) })
+}
+
+func failOverUnderClient(t *testing.T, protocol kgo.Opt) {
+	t.Parallel()
 	k := newBed(t, Options{})
-	c := k.client(kgo.DefaultProduceTopic("orders"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ConsumeTopics("orders"), kgo.ConsumerGroup("g"))
+	c := k.client(kgo.DefaultProduceTopic("orders"), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ConsumeTopics("orders"), kgo.ConsumerGroup("g"), protocol)
 	var generations []int32
 	for round := range int64(3) {
 		if err := c.ProduceSync(t.Context(), &kgo.Record{Value: []byte("apples")}).FirstErr(); err != nil {
