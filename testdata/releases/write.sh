@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # write.sh COMMIT VERSION builds that commit, has it write stores, and packs them as
-# VERSION-{library,broker}-{clean,killed}.tar.gz beside this script.
+# VERSION-{library,broker,member}-{clean,killed}.tar.gz beside this script.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 commit=$1 version=$2 broker=
@@ -35,17 +35,29 @@ build broker
 go build -o bin/oncelog ./cmd/oncelog
 printf '%s\n' log.retention.hours=24 super.users=User:ANONYMOUS \
 	authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer >properties
-for end in clean:TERM killed:KILL; do
-	: >ready
-	bin/oncelog serve --data data --listen 127.0.0.1:0 --config properties >ready &
-	broker=$!
-	until grep -q ready ready; do
-		kill -0 "$broker"
-		sleep 0.1
+
+# serve KIND FLAG... has a broker with these flags filled, and stops it in both ways.
+serve() {
+	for end in clean:TERM killed:KILL; do
+		: >ready
+		bin/oncelog serve --data data --listen 127.0.0.1:0 --config properties "${@:2}" >ready &
+		broker=$!
+		until grep -q ready ready; do
+			kill -0 "$broker"
+			sleep 0.1
+		done
+		address=$(grep -o '127.0.0.1:[0-9]*' ready | head -1)
+		[[ $1 != member ]] || bin/oncelog cluster status --wait --server "$address"
+		bin/broker "$address"
+		kill "-${end#*:}" "$broker"
+		wait "$broker" || [[ $end == killed:* ]]
+		broker=
+		pack "$1-${end%:*}"
 	done
-	bin/broker "$(grep -o '127.0.0.1:[0-9]*' ready)"
-	kill "-${end#*:}" "$broker"
-	wait "$broker" || [[ $end == killed:* ]]
-	broker=
-	pack "broker-${end%:*}"
-done
+}
+
+serve broker
+
+[[ -d cluster ]] || exit 0
+echo oncelog.cluster.listen=127.0.0.1:0 >>properties # no other node dials the address in the list
+serve member --node 1 --cluster 1=127.0.0.1:21699

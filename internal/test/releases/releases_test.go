@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -21,31 +22,34 @@ import (
 // TestReleases_OpenWhole reads each store, takes over the transaction that was left ongoing, commits
 // another, and reads it again after a restart.
 func TestReleases_OpenWhole(t *testing.T) {
-	eachStore(t, "*", func(t *testing.T, dir string, o oncelog.Options) {
-		ctx, readOnly := t.Context(), o
-		readOnly.ReadOnly = true
-		store := must(oncelog.Open(dir, readOnly))
-		checkRecords(t, store, 30)
-		check(store.Close(ctx))
+	eachStore(t, "*-library-*", checkWhole)
+	eachStore(t, "*-broker-*", checkWhole)
+}
 
-		store = must(oncelog.Open(dir, o))
-		checkRecords(t, store, 30)
-		producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "billing"}))
-		check(producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
-			m := oncelog.Message{Value: []byte("31")}
-			must(tx.SendTo(ctx, oncelog.TopicPartition{Topic: "orders", Index: 1}, m))
-			must(tx.Send(ctx, "clicks", m))
-			return tx.SendOffsets(ctx, "billing", oncelog.OffsetOf(oncelog.TopicPartition{Topic: "accounts"}, 32))
-		}))
-		check(errors.Join(producer.Close(ctx), store.Close(ctx)))
+func checkWhole(t *testing.T, dir string, o oncelog.Options) {
+	ctx, readOnly := t.Context(), o
+	readOnly.ReadOnly = true
+	store := must(oncelog.Open(dir, readOnly))
+	checkRecords(t, store, 30)
+	check(store.Close(ctx))
 
-		if report := must(oncelog.Repair(ctx, dir, oncelog.RepairOptions{FS: o.FS})); report.Needed() {
-			t.Errorf("a repair is needed: %+v", report)
-		}
-		store = must(oncelog.Open(dir, o))
-		checkRecords(t, store, 31)
-		check(store.Close(ctx))
-	})
+	store = must(oncelog.Open(dir, o))
+	checkRecords(t, store, 30)
+	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "billing"}))
+	check(producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+		m := oncelog.Message{Value: []byte("31")}
+		must(tx.SendTo(ctx, oncelog.TopicPartition{Topic: "orders", Index: 1}, m))
+		must(tx.Send(ctx, "clicks", m))
+		return tx.SendOffsets(ctx, "billing", oncelog.OffsetOf(oncelog.TopicPartition{Topic: "accounts"}, 32))
+	}))
+	check(errors.Join(producer.Close(ctx), store.Close(ctx)))
+
+	if report := must(oncelog.Repair(ctx, dir, oncelog.RepairOptions{FS: o.FS})); report.Needed() {
+		t.Errorf("a repair is needed: %+v", report)
+	}
+	store = must(oncelog.Open(dir, o))
+	checkRecords(t, store, 31)
+	check(store.Close(ctx))
 }
 
 // checkRecords compares a store with what transactions 0 to last wrote. Each sent its number to
@@ -114,48 +118,53 @@ func TestReleases_TopicConfig(t *testing.T) {
 }
 
 // TestReleases_Broker: configurations, the user, her rule and the member of the group are there. The
-// retention of clicks was the default of the broker that made it, and stays.
+// retention of clicks was the default of the broker that made it. Release 0.2.0 stored that, so it stays.
 func TestReleases_Broker(t *testing.T) {
-	eachStore(t, "*-broker-*", func(t *testing.T, dir string, o oncelog.Options) {
-		ctx := t.Context()
-		b := must(broker.Start(dir, broker.Options{
-			Store:     o,
-			Listeners: []broker.Listener{{Address: "127.0.0.1:0", SASL: []string{broker.MechanismSCRAM512}}},
-			Users:     map[string]string{"admin": "secret"},
-			Access:    broker.AccessOptions{Enforce: true, SuperUsers: []string{"User:admin"}},
-			Topics:    map[string]string{"retention.ms": "3600000"},
-		}))
-		defer b.Close(ctx)
-		login := func(user, password string) *kadm.Client {
-			client := must(kgo.NewClient(kgo.SeedBrokers(b.Addr()), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism())))
-			t.Cleanup(client.Close)
-			return kadm.NewClient(client)
-		}
+	eachStore(t, "*-broker-*", checkBroker)
+}
 
-		alice := login("alice", "wonderland")
-		for topic, want := range map[string]error{"orders": nil, "clicks": kerr.TopicAuthorizationFailed} {
-			if _, err := alice.ListTopics(ctx, topic); !errors.Is(err, want) {
-				t.Errorf("alice gets %v for %s, want %v", err, topic, want)
+func checkBroker(t *testing.T, dir string, o oncelog.Options) {
+	ctx := t.Context()
+	b := must(broker.Start(dir, broker.Options{
+		Store:     o,
+		Listeners: []broker.Listener{{Address: "127.0.0.1:0", SASL: []string{broker.MechanismSCRAM512}}},
+		Users:     map[string]string{"admin": "secret"},
+		Access:    broker.AccessOptions{Enforce: true, SuperUsers: []string{"User:admin"}},
+		Topics:    map[string]string{"retention.ms": "3600000"},
+	}))
+	defer b.Close(ctx)
+	login := func(user, password string) *kadm.Client {
+		client := must(kgo.NewClient(kgo.SeedBrokers(b.Addr()), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism())))
+		t.Cleanup(client.Close)
+		return kadm.NewClient(client)
+	}
+
+	alice := login("alice", "wonderland")
+	for topic, want := range map[string]error{"orders": nil, "clicks": kerr.TopicAuthorizationFailed} {
+		if _, err := alice.ListTopics(ctx, topic); !errors.Is(err, want) {
+			t.Errorf("alice gets %v for %s, want %v", err, topic, want)
+		}
+	}
+	admin := login("admin", "secret")
+	if group := must(admin.DescribeGroups(ctx, "billing"))["billing"]; len(group.Members) != 1 {
+		t.Errorf("the group is %+v, want one member", group)
+	}
+	configs := map[string]map[string]string{
+		"orders":   {"retention.ms": "-1", "retention.bytes": "1073741824"},
+		"accounts": {"cleanup.policy": "compact", "segment.bytes": "1048576", "min.compaction.lag.ms": "5000"},
+	}
+	if strings.Contains(t.Name(), "/0.2.0-") {
+		configs["clicks"] = map[string]string{"retention.ms": "86400000"}
+	}
+	for topic, want := range configs {
+		got := map[string]kadm.Config{}
+		for _, c := range must(admin.DescribeTopicConfigs(ctx, topic))[0].Configs {
+			got[c.Key] = c
+		}
+		for name, value := range want {
+			if c := got[name]; c.MaybeValue() != value || c.Source != kmsg.ConfigSourceDynamicTopicConfig {
+				t.Errorf("%s of %s is %q from %s, want its own %q", name, topic, c.MaybeValue(), c.Source, value)
 			}
 		}
-		admin := login("admin", "secret")
-		if group := must(admin.DescribeGroups(ctx, "billing"))["billing"]; len(group.Members) != 1 {
-			t.Errorf("the group is %+v, want one member", group)
-		}
-		for topic, want := range map[string]map[string]string{
-			"orders":   {"retention.ms": "-1", "retention.bytes": "1073741824"},
-			"clicks":   {"retention.ms": "86400000"},
-			"accounts": {"cleanup.policy": "compact", "segment.bytes": "1048576", "min.compaction.lag.ms": "5000"},
-		} {
-			got := map[string]kadm.Config{}
-			for _, c := range must(admin.DescribeTopicConfigs(ctx, topic))[0].Configs {
-				got[c.Key] = c
-			}
-			for name, value := range want {
-				if c := got[name]; c.MaybeValue() != value || c.Source != kmsg.ConfigSourceDynamicTopicConfig {
-					t.Errorf("%s of %s is %q from %s, want its own %q", name, topic, c.MaybeValue(), c.Source, value)
-				}
-			}
-		}
-	})
+	}
 }
