@@ -57,7 +57,7 @@ public final class StreamsRestore {
 
     void run(Path changelog, Path pidFile, String restart, int kills) throws Exception {
         try (Admin admin = Admin.create(Map.of("bootstrap.servers", boot))) {
-            admin.createTopics(List.of(new NewTopic(INPUT, 1, (short) 1))).all().get();
+            admin.createTopics(List.of(new NewTopic(INPUT, 1, Broker.replication))).all().get();
             KafkaStreams first = start();
             Thread feeder = new Thread(this::feed);
             feeder.start();
@@ -102,7 +102,7 @@ public final class StreamsRestore {
             Materialized.<String, Long>as(Stores.inMemoryKeyValueStore(STORE)).withKeySerde(Serdes.String()).withValueSerde(Serdes.Long()).withCachingDisabled()
                 .withLoggingEnabled(Map.of("segment.ms", "500", "min.cleanable.dirty.ratio", "0.01", "delete.retention.ms", "2000")));
         Properties c = new Properties();
-        c.putAll(Map.of("application.id", APP, "bootstrap.servers", boot, "processing.guarantee", StreamsConfig.EXACTLY_ONCE_V2, "replication.factor", 1,
+        c.putAll(Map.of("application.id", APP, "bootstrap.servers", boot, "processing.guarantee", StreamsConfig.EXACTLY_ONCE_V2, "replication.factor", (int) Broker.replication,
             "state.dir", Files.createTempDirectory("streams-restore").toString(), "session.timeout.ms", 6000, "heartbeat.interval.ms", 1500));
         KafkaStreams streams = new KafkaStreams(b.build(), c);
         streams.setUncaughtExceptionHandler(e -> StreamThreadExceptionResponse.REPLACE_THREAD);
