@@ -131,7 +131,7 @@ func TestCompact_SmallWritesBesideFlushes(t *testing.T) {
 					must(t, r.Sync(t.Context()))
 				}
 			}})
-			if must(t, err); (slices.Max(sizes[1:]) <= 64<<10) == (name == "no appends") {
+			if must(t, err); (slices.Max(sizes[1:]) <= 32<<10) == (name == "no appends") {
 				t.Fatalf("%s: writes of %v bytes", name, sizes)
 			}
 		})

@@ -16,7 +16,7 @@ const (
 	pauseFactor = 3
 	pauseMax    = 100 * time.Millisecond
 	// busyPieceBytes is the size of a write while appends are flushed.
-	busyPieceBytes = 64 << 10
+	busyPieceBytes = 32 << 10
 	// busyFor is how long after a flush more are expected.
 	busyFor = 100 * time.Millisecond
 	// borrowedPause is the time between two looks at whether another process has ended its copy.
