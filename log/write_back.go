@@ -12,10 +12,10 @@ import (
 const writeBackBytes = 256 << 10
 
 // startSyncBytes returns the size of the pieces that start for the device before a checkpoint. A
-// flush of the journal may wait behind each, so they are few. What the logs leave to the checkpoint
-// is at most 2 MiB together, or a piece of the write buffer each.
+// flush of the journal waits behind each for as long as the device needs for it, so they are small:
+// two pieces of the write buffer if one log is written, else one.
 func (w *Workers) startSyncBytes() int64 {
-	const piecesMax = 8
+	const piecesMax = 2
 	return writeBackBytes * max(piecesMax/max(w.memory.holders.Load(), 1), 1)
 }
 

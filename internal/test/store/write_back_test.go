@@ -41,14 +41,14 @@ func (f startingFile) StartSync(pos, n int64) error {
 }
 
 // TestWriteBack_StartsSync: at level fsync pieces start for the device soon after they are written,
-// so that no checkpoint has much to write: eight together, or each if many partitions are written.
+// so that no checkpoint has much to write: two together, or each if many partitions are written.
 func TestWriteBack_StartsSync(t *testing.T) {
 	for _, c := range []struct {
 		level               oncelog.Durability
 		partitions, appends int
 		want                []int64
 	}{
-		{oncelog.DurabilityFsync, 1, 45, []int64{2 << 20, 4 << 20}},
+		{oncelog.DurabilityFsync, 1, 12, []int64{512 << 10, 1 << 20}},
 		{oncelog.DurabilityFsync, 8, 10, []int64{256 << 10, 512 << 10, 768 << 10}},
 		{oncelog.DurabilityOS, 1, 25, nil},
 	} {
