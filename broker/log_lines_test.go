@@ -79,3 +79,31 @@ func TestLog_Changes(t *testing.T) {
 		t.Errorf("the log has\n%s", got)
 	}
 }
+
+// TestLog_Rules: the log says which rules have changed.
+func TestLog_Rules(t *testing.T) {
+	var lines writtenLines
+	b, err := broker.Start("", broker.Options{Access: broker.AccessOptions{Enforce: true, AllowWithoutRule: true},
+		Store: oncelog.Options{Logger: slog.New(slog.NewTextHandler(&lines, nil))}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	c, err := kgo.NewClient(kgo.SeedBrokers(b.Addr()))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	for _, topic := range []string{"a", "b", "a"} {
+		if _, err := kadm.NewClient(c).CreateACLs(t.Context(), kadm.NewACLs().Deny("User:hr").DenyHosts("*").Topics(topic).
+			ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpRead)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := b.Close(context.Background()); err != nil {
+		t.Fatal(err)
+	}
+	const line = `.*"added access rules" rules=1 which="DENY User:hr from \* READ TOPIC LITERAL `
+	if got := lines.text.String(); !regexp.MustCompile(`^` + line + `a".*\n` + line + `b".*\n$`).MatchString(got) {
+		t.Errorf("the log has\n%s", got)
+	}
+}
