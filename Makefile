@@ -170,9 +170,7 @@ release: ## archives for Linux, macOS and Windows in bin/release; then try the o
 	GO="$(GO)" scripts/release-check.sh bin/release
 
 profile: ## measure the profile anew with which make release optimises the command for Linux: DIR=dir
-	rm -rf bin/profiles
-	$(GO) run ./cmd/oncelog bench suite quick --dir $(DIR) --profile bin/profiles >/dev/null
-	$(GO) tool pprof -proto $$(find bin/profiles -name 'cpu*') >cmd/oncelog/deploy/bench.pgo
+	GO="$(GO)" scripts/profile.sh $(DIR) cmd/oncelog/deploy/bench.pgo
 
 cover: ## coverage by function, and bin/cover.html
 	@mkdir -p bin

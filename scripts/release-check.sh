@@ -1,51 +1,80 @@
 #!/usr/bin/env bash
-# Installs the archive of this machine outside the checkout, and runs the commands of the README with it.
+# Checks the archives of a release. Then installs the one of this machine, which must run Linux, outside
+# the checkout, and runs the commands of the README with it.
 #
 #   scripts/release-check.sh DIR      the directory with the archives
 set -euo pipefail
 
 release=$(cd "${1:?name the directory with the archives}" && pwd)
 go=${GO:-go}
-archive=("$release"/oncelog_*_"$("$go" env GOOS)_$("$go" env GOARCH)".tar.gz)
 work=$(mktemp -d)
-broker=
-trap '[[ -z $broker ]] || kill -KILL "$broker" 2>/dev/null; rm -rf "$work"' EXIT
-
-(cd "$release" && sha256sum --check --quiet checksums.txt)
-cd "$work"
-tar -xzf "${archive[0]}" --strip-components 1
-PATH=$work:$PATH
-test -s licences/go.txt -a -s LICENSE -a -s docs/broker.md -a -s deploy/alerts.yaml
-"$go" version -m oncelog | grep -q 'CGO_ENABLED=0'
-oncelog version
+trap 'kill -KILL $(jobs -p) 2>/dev/null || true; rm -rf "$work"' EXIT
 
 # want TEXT COMMAND…: runs the command, whose output must have the text.
 want() {
 	local out
-	out=$("${@:2}")
-	if [[ $out != *"$1"* ]]; then
-		printf '%s\nrelease-check: "%s" lacks "%s"\n' "$out" "${*:2}" "$1" >&2
+	if ! out=$("${@:2}" 2>&1) || [[ $out != *"$1"* ]]; then
+		printf '%s\nrelease-check: "%s" failed, or lacks "%s"\n' "$out" "${*:2}" "$1" >&2
 		exit 1
 	fi
 	echo "ok  ${*:2}"
 }
 
-mkfifo ready
-oncelog serve --data data --listen 127.0.0.1:0 >ready 2>log &
-broker=$!
-read -r -t 60 line <ready || { cat log >&2; exit 1; }
-address=${line#* on }
-server=(--server "${address%%,*}")
+cd "$release"
+sha256sum --check --quiet checksums.txt
+for system in {linux,darwin,windows}_{amd64,arm64}; do
+	grep -q "_$system\." checksums.txt
+	want CGO_ENABLED=0 "$go" version -m oncelog_"$system"*/oncelog*
+done
 
-want created oncelog topic create orders --partitions 6 "${server[@]}"
-want orders oncelog produce --topic orders -K : "${server[@]}" <<<alice:apples
+cd "$work"
+tar -xzf "$release"/oncelog_*_linux_"$("$go" env GOHOSTARCH)".tar.gz --strip-components 1
+PATH=$work:$PATH
+test -s licences/go.txt -a -s LICENSE -a -s docs/broker.md -a -s docs/decisions/README.md -a -s deploy/alerts.yaml
+want bench.pgo "$go" version -m oncelog
+want 'oncelog v' oncelog version
+
+# On a loopback address of its own the usual ports are free.
+host=127.$((64 + ($$ >> 16))).$(($$ >> 8 & 255)).$(($$ & 255))
+server=(--server "$host:9092")
+
+# serve FLAG…: starts a broker, and waits until it is ready.
+serve() {
+	mkfifo ready
+	oncelog serve "$@" >ready 2>>log &
+	read -r -t 60 <ready || { cat log >&2; exit 1; }
+	rm ready
+}
+
+# stop: stops all brokers, which must end cleanly.
+stop() {
+	for broker in $(jobs -p); do
+		kill -TERM "$broker"
+		wait "$broker"
+	done
+}
+
+serve --data data --listen "$host:9092" --admin "$host:9644" --topic accounts:cleanup.policy=compact
+want created oncelog topic create orders "${server[@]}"
+want orders oncelog produce --topic orders -K : --transactional-id billing-7 "${server[@]}" <<<alice:apples
+want accounts oncelog produce --topic accounts -K : "${server[@]}" <<<$'alice:1\nalice:2'
 want 'alice apples' oncelog consume --topic orders --group billing --format '%k %v' "${server[@]}"
-want '"lag":1' oncelog group reset billing --to earliest -o json "${server[@]}"
-want '"lag":1' oncelog group describe data billing -o json
+want '"new_offset":0' oncelog group reset billing --to earliest -o json "${server[@]}"
+want '"offset":0' oncelog group describe data billing -o json
+want billing-7 oncelog txn list data
 want orders oncelog topics data
-oncelog backup data copy >/dev/null
-kill -TERM "$broker"
-wait "$broker"
-broker=
+want 'The last ten minutes' curl --silent --fail --noproxy '*' "http://$host:9644/"
+want copy oncelog backup data copy
+stop
 want sound oncelog verify data
+want orders oncelog dump data/orders-0
+want '' oncelog recover data
+want '' oncelog repair data
+want accounts oncelog compact data --topic accounts
 want apples oncelog consume copy --topic orders --isolation read_committed
+
+for n in 1 2 3; do
+	serve --data "n$n" --listen "$host:909$n" --node "$n" --cluster "1=$host:9191,2=$host:9192,3=$host:9193"
+done
+want '1 more node may fail' oncelog cluster status --wait --timeout 2m "${server[@]}"
+stop

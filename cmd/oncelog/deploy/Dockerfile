@@ -10,7 +10,7 @@ WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
-RUN CGO_ENABLED=0 go build -trimpath -ldflags=-s -o /oncelog ./cmd/oncelog && mkdir /empty
+RUN CGO_ENABLED=0 go build -trimpath -pgo=cmd/oncelog/deploy/bench.pgo -ldflags=-s -o /oncelog ./cmd/oncelog && mkdir /empty
 
 FROM scratch
 COPY --from=build /oncelog /oncelog

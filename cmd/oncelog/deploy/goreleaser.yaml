@@ -9,7 +9,7 @@ before:
 
 builds:
   - main: ./cmd/oncelog
-    env: [CGO_ENABLED=0]
+    env: [CGO_ENABLED=0, GOFLAGS=, GOEXPERIMENT=] # nothing of the caller's environment
     goos: [linux, darwin, windows]
     goarch: [amd64, arm64]
     flags:
@@ -25,12 +25,9 @@ archives:
       - goos: windows
         formats: [zip]
     wrap_in_directory: true
-    builds_info: &fixed
-      owner: root
-      group: root
-      mtime: "{{ .CommitDate }}"
+    builds_info: { owner: root, group: root, mode: 0755, mtime: "{{ .CommitDate }}" }
     files:
-      - { src: LICENSE, info: *fixed }
+      - { src: LICENSE, info: &fixed { owner: root, group: root, mode: 0644, mtime: "{{ .CommitDate }}" } }
       - { src: README.md, info: *fixed }
       - { src: CHANGELOG.md, info: *fixed }
       - { src: "docs/**/*", dst: docs, info: *fixed }
