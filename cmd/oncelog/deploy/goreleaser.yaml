@@ -3,6 +3,10 @@ version: 2
 project_name: oncelog
 dist: bin/release
 
+# make sets the variables: in a clone without a remote, goreleaser knows neither tag nor commit.
+snapshot:
+  version_template: "{{ .Env.VERSION }}"
+
 before:
   hooks:
     - scripts/licences.sh bin/licences
@@ -17,7 +21,6 @@ builds:
       - -buildvcs=true
       - -pgo={{ if eq .Os "linux" }}cmd/oncelog/deploy/bench.pgo{{ else }}off{{ end }}
     ldflags: [-s -w]
-    mod_timestamp: "{{ .CommitTimestamp }}"
 
 archives:
   - formats: [tar.gz]
@@ -25,9 +28,9 @@ archives:
       - goos: windows
         formats: [zip]
     wrap_in_directory: true
-    builds_info: { owner: root, group: root, mode: 0755, mtime: "{{ .CommitDate }}" }
+    builds_info: { owner: root, group: root, mode: 0755, mtime: "{{ .Env.COMMIT_DATE }}" }
     files:
-      - { src: LICENSE, info: &fixed { owner: root, group: root, mode: 0644, mtime: "{{ .CommitDate }}" } }
+      - { src: LICENSE, info: &fixed { owner: root, group: root, mode: 0644, mtime: "{{ .Env.COMMIT_DATE }}" } }
       - { src: README.md, info: *fixed }
       - { src: CHANGELOG.md, info: *fixed }
       - { src: "docs/**/*", dst: docs, info: *fixed }
