@@ -133,11 +133,10 @@ func clientTLS(get settings.Getter) *tls.Config {
 	settings.LimitCiphers(config, get("ssl.cipher.suites"))
 	if get("ssl.truststore.location").Text+get("ssl.truststore.certificates").Text != "" {
 		config.RootCAs = settings.TrustStore(get)
-	}
-	for _, names := range [][2]string{{"ssl.ca.location", "ssl.truststore.location"}, {"ssl.key.location", "ssl.keystore.location"}} {
-		if v := get(names[0]); v.Text != "" && get(names[1]).Text == "" {
-			v.Refuse("is a property of librdkafka: name the file in %s", names[1])
-		}
+	} else if info, err := os.Stat(get("ssl.ca.location").Text); err == nil && !info.IsDir() { // librdkafka's name for it
+		config.RootCAs = settings.TrustStore(func(name string) settings.Value {
+			return get(strings.Replace(name, "ssl.truststore.location", "ssl.ca.location", 1))
+		})
 	}
 	if v := get("ssl.endpoint.identification.algorithm"); v.Source != settings.Absent && v.Text == "" {
 		trustAnyName(config)

@@ -32,7 +32,7 @@ func TestClient_Security(t *testing.T) {
 		key + trust + login + "PLAIN" + otherName:             "not valid for any names",
 		key + trust + login + "PLAIN" + otherName + anyName:   "",
 		key + login + "PLAIN" + anyName:                       "unknown authority",
-		key + login + "PLAIN\nssl.ca.location=" + store:       "name the file in ssl.truststore.location",
+		key + login + "PLAIN\nssl.ca.location=" + store:       "",
 		key + trust + login + "PLAIN":                         "",
 		key + trust + login + "SCRAM-SHA-256":                 "",
 		key + trust + jaas + "\nsasl.mechanism=SCRAM-SHA-512": "",
