@@ -37,7 +37,6 @@ type tally struct {
 	large      int // batches of more than 256 KiB that survived
 	deleted    int64
 	bytes      int64 // of the batches that survived
-	journaled  int64 // of these, the ones at level fsync that fit in any journal
 }
 
 // Batches above largeBytes are large for any journal, and those up to smallBytes fit in

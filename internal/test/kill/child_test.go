@@ -16,6 +16,9 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/log"
 )
 
 // childEnv is the environment variable that selects the work of a child.
@@ -34,6 +37,7 @@ type orders struct {
 	Round      int
 	Dir        string
 	Records    string // name of the file for records
+	Moment     moment
 	Options    childOptions
 	CloseAfter time.Duration // after the first appends; 0: it never closes
 	Streams    []lastStored  // last stored batch of each stream
@@ -76,14 +80,16 @@ type lastStored struct {
 
 // Lines that a child writes to its standard output. "holds" is followed by a place, and
 // by the log start, log end and digest that the store has there after opening. "counts"
-// is written repeatedly, followed by the numbers of rolled segments, checkpoints, and
-// appends that waited for memory. "behind" says that the opening has left syncs for later.
+// is written repeatedly, followed by the numbers of rolled segments, checkpoints, appends
+// that waited for memory, and turns of the journal. "behind" says that the opening has left syncs for later,
+// and "reached" that the child has reached the goal of its moment.
 const (
 	saysOpening   = "opening"
 	saysHolds     = "holds"
 	saysBehind    = "behind"
 	saysCounts    = "counts"
 	saysAppending = "appending"
+	saysReached   = "reached"
 	saysClosing   = "closing"
 	saysClosed    = "closed"
 )
@@ -98,6 +104,7 @@ type child struct {
 	store    *oncelog.Store
 	records  recorder
 	closing  atomic.Bool
+	progress progress
 	last     map[stream]stored
 }
 
@@ -146,11 +153,15 @@ func (c *child) run(ctx context.Context) error {
 		c.last[stream{s.Writer, s.At}] = stored{s.N, s.Base}
 	}
 	fmt.Println(saysOpening)
-	if c.store, err = oncelog.Open(c.Dir, c.Options.store()); err != nil {
+	o := c.Options.store()
+	if c.Moment == afterHang {
+		o.FS = faultfs.New(vfs.Machine(), faultfs.Plan{Hook: c.progress.hook})
+	}
+	if c.store, err = oncelog.Open(c.Dir, o); err != nil {
 		return err
 	}
 	for _, at := range places {
-		if l, err := c.store.HeldLog(owner.Store(), at.TopicPartition); err == nil && l.Postponed() {
+		if l, err := c.store.HeldLog(owner.Store(), at.TopicPartition); err == nil && log.Hold(l, owner.Store()).Behind() {
 			fmt.Println(saysBehind)
 			break
 		}
@@ -173,23 +184,6 @@ func (c *child) run(ctx context.Context) error {
 	fmt.Println(saysAppending)
 	go c.count() // ends with the process
 	return c.work(ctx)
-}
-
-// count prints the counts repeatedly.
-func (c *child) count() {
-	for {
-		time.Sleep(5 * time.Millisecond)
-		var rolls, checkpoints, waits int64
-		for _, p := range places {
-			l, err := c.store.Partition(p.TopicPartition)
-			if err != nil {
-				return // it closes
-			}
-			m := l.Metrics()
-			rolls, checkpoints, waits = rolls+m.Rolls, checkpoints+m.Checkpoints, waits+m.MemoryWaits
-		}
-		fmt.Println(saysCounts, rolls, checkpoints, waits)
-	}
 }
 
 // makeTopics creates the topics that do not exist.
@@ -305,6 +299,9 @@ func (c *child) deleteAll(ctx context.Context, at int) error {
 		}
 		if err := c.records.write(deleted, at, int(start), 0); err != nil {
 			return err
+		}
+		if start > f.LogStart {
+			c.progress.deleted.Store(true)
 		}
 	}
 }

@@ -78,28 +78,32 @@ func readAll(s *workload, store *oncelog.Store) ([]content, error) {
 // readBytes is the approximate size of one read.
 const readBytes = 4 << 20
 
-// readLog reads one partition from its log start on.
+// readLog reads one partition from its log start on; every other one in place.
 func readLog(s *workload, at int, l *log.Log) (content, error) {
 	bounds := l.Frontiers()
 	c := content{start: bounds.LogStart, end: bounds.LogStart, high: bounds.HighWatermark, published: bounds.LogEnd}
 	for {
-		f, err := l.Read(c.end, log.ReadOptions{BytesMax: readBytes})
+		f, err := l.Read(c.end, log.ReadOptions{BytesMax: readBytes, InPlace: at%2 == 0})
 		if err != nil {
 			return c, err
 		}
-		if len(f.Bytes()) == 0 {
+		if f.Len() == 0 {
 			f.Close()
 			return c, nil
 		}
-		for b := range f.Batches() {
-			writer, n, err := s.find(at, b)
-			if err != nil {
-				f.Close()
-				return c, fmt.Errorf("offset %d: %w", b.BaseOffset(), err)
+		err = f.View(func() error {
+			for b := range f.Batches() {
+				writer, n, err := s.find(at, b)
+				if err != nil {
+					return fmt.Errorf("offset %d: %w", b.BaseOffset(), err)
+				}
+				c.batches = append(c.batches, held{writer, n, b.BaseOffset(), b.NextOffset(), sumOf(b), len(b)})
 			}
-			c.batches = append(c.batches, held{writer, n, b.BaseOffset(), b.NextOffset(), sumOf(b), len(b)})
-		}
+			return nil
+		})
 		c.end = f.NextOffset()
-		f.Close()
+		if f.Close(); err != nil {
+			return c, err
+		}
 	}
 }

@@ -7,7 +7,8 @@
 // occurs: segments roll, halves of the journal fill and are freed, memory runs out,
 // batches are too large for the journal, and records are deleted. Each goroutine writes
 // its intentions and the store's answers to a file, which outlives the process. The
-// parent kills the child while it appends, recovers, syncs behind or closes. Then it reads the whole
+// parent kills the child while it appends, recovers, syncs behind or closes, or when it
+// has reached a goal that takes a while, such as a turn of the journal. Then it reads the whole
 // directory, and compares it with that file and with everything that it read there
 // before. The next child continues with the same directory.
 //

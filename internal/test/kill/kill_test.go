@@ -25,8 +25,9 @@ const (
 // another workload.
 const killsOfALife = 10
 
-// manyRounds is the number of kills from which on every kind of event must have occurred.
-const manyRounds = 100
+// lifeKinds is the number of lives in a row that have all sizes of segments, and so a large batch.
+// Every other kind of event occurs in each whole life.
+const lifeKinds = 3
 
 func TestMain(m *testing.M) {
 	if what := os.Getenv(childEnv); what != "" {
@@ -71,11 +72,11 @@ func TestKill(t *testing.T) {
 			sum.acked, sum.unanswered, sum.lost, float64(sum.bytes)/1e6)
 	}
 	t.Logf("%+v %+v", total, sum)
-	if kills >= manyRounds {
+	if kills >= killsOfALife {
 		for what, n := range map[string]int{
 			"kills while recovering": total.recovering, "kills while closing": total.closing, "kills on the direct path": total.direct,
 			"clean stops": total.stops, "acknowledged": sum.acked, "not acknowledged, and there": sum.unanswered, "not acknowledged, and lost": sum.lost,
-			"published, and lost": sum.unordered, "large batches": sum.large, "deleted records": int(sum.deleted),
+			"published, and lost": sum.unordered, "deleted records": int(sum.deleted),
 			"segments rolled": total.rolls, "checkpoints": total.checkpoints, "appends that waited for memory": total.waits,
 			"turns of the journal": total.turns, "openings that sync behind": total.behind,
 		} {
@@ -84,15 +85,14 @@ func TestKill(t *testing.T) {
 			}
 		}
 	}
+	if kills >= lifeKinds*killsOfALife && sum.large == 0 {
+		t.Errorf("large batches: none in %d kills", kills)
+	}
 }
 
 func (c *counts) add(o counts) {
-	c.kills += o.kills
-	c.recovering += o.recovering
-	c.closing += o.closing
-	c.direct += o.direct
+	c.killCounts.add(o.killCounts)
 	c.behind += o.behind
-	c.stops += o.stops
 	c.rolls += o.rolls
 	c.checkpoints += o.checkpoints
 	c.waits += o.waits
@@ -107,5 +107,4 @@ func (t *tally) add(o tally) {
 	t.large += o.large
 	t.deleted += o.deleted
 	t.bytes += o.bytes
-	t.journaled += o.journaled
 }

@@ -80,11 +80,8 @@ func (k *known) learn(found []content, r *round) {
 			k.add(who, at, h.base)
 			if r.survivors[who] {
 				k.tally.bytes += int64(h.size)
-				switch {
-				case h.size > largeBytes:
+				if h.size > largeBytes {
 					k.tally.large++
-				case h.size <= smallBytes && places[at].topic.level == oncelog.DurabilityFsync:
-					k.tally.journaled += int64(h.size)
 				}
 			}
 		}

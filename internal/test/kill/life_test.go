@@ -27,9 +27,8 @@ type life struct {
 
 // counts has the events of a life that are not in its tally.
 type counts struct {
-	kills, recovering, closing, direct int
-	behind                             int // openings that left syncs for later
-	stops                              int // clean ones
+	killCounts
+	behind int // openings that left syncs for later
 	// Minimum numbers of events in children, by their output:
 	rolls, checkpoints, waits int
 	turns                     int // number of times that the journal was written from start to end
@@ -47,11 +46,11 @@ func newLife(parent string, seed uint64) (*life, error) {
 
 // live kills that many children, one after the other.
 func (l *life) live(ctx context.Context, rounds int) error {
-	for n := range rounds {
-		if err := l.round(ctx, n); err != nil {
+	for n, m := range drawMoments(l.random)[:rounds] {
+		if err := l.round(ctx, n, m); err != nil {
 			return fmt.Errorf("kill %d: %w", n, err)
 		}
-		if l.random.IntN(5) == 0 {
+		if l.random.IntN(5) == 0 && m != afterHang {
 			if err := l.stop(ctx); err != nil {
 				return fmt.Errorf("after kill %d: %w", n, err)
 			}
@@ -64,40 +63,25 @@ func (l *life) live(ctx context.Context, rounds int) error {
 }
 
 // round starts a child, kills it, and checks the directory.
-func (l *life) round(ctx context.Context, n int) error {
-	o := orders{Seed: l.workload.seed, Round: n, Dir: l.data, Records: filepath.Join(l.home, fmt.Sprint("records-", n)), Options: drawOptions(l.random), Bug: l.bug}
+func (l *life) round(ctx context.Context, n int, m moment) error {
+	o := orders{Seed: l.workload.seed, Round: n, Dir: l.data, Records: filepath.Join(l.home, fmt.Sprint("records-", n)), Moment: m, Options: m.options(l.random), Bug: l.bug}
 	for who, is := range l.known.streams {
 		o.Streams = append(o.Streams, lastStored{who.writer, who.at, is.n, is.base})
 	}
-	up := func(most time.Duration) time.Duration { return time.Duration(1 + l.random.Int64N(int64(most))) }
-	const longest = 150 * time.Millisecond
-	until, after := saysAppending, up(longest)
-	switch l.random.IntN(10) {
-	case 0, 1:
-		until, after = saysOpening, up(l.opened*3/2+time.Millisecond)
-		l.counts.recovering++
-	case 2:
-		o.CloseAfter = up(longest / 2)
-		until, after = saysClosing, up(15*time.Millisecond)
-		l.counts.closing++
-	case 3: // before or while it syncs behind
-		until, after = saysOpening, l.opened+up(longest)
-	}
+	at := m.draw(l.random, l.opened)
+	o.CloseAfter = at.closeAfter
 	v, err := start(ctx, appends, o)
 	if err != nil {
 		return err
 	}
-	if err := v.await(until); err != nil {
-		return err
+	if err := v.await(at.until); err != nil {
+		return fmt.Errorf("moment %d, %+v: %w", m, o.Options, err)
 	}
-	time.Sleep(after)
+	time.Sleep(at.after)
 	if err := v.kill(); err != nil {
 		return err
 	}
-	l.counts.kills++
-	if o.Options.Direct {
-		l.counts.direct++
-	}
+	l.counts.killed(m, o.Options)
 	if v.opened > 0 {
 		l.opened = v.opened
 	}
@@ -105,14 +89,14 @@ func (l *life) round(ctx context.Context, n int) error {
 		return fmt.Errorf("%s: %w", o.Records, err)
 	}
 	if err := l.look(ctx, o); err != nil {
-		return fmt.Errorf("%s, %+v, killed %v after %q: %w", o.Records, o.Options, after, until, err)
+		return fmt.Errorf("%s, %+v, killed %v after %q: %w", o.Records, o.Options, at.after, at.until, err)
 	}
 	return os.Remove(o.Records)
 }
 
 // heard compares the content that the child found after recovery with the last snapshot.
 func (l *life) heard(said []string) error {
-	var rolls, checkpoints, waits int
+	var rolls, checkpoints, waits, turns int
 	for _, line := range said {
 		if line == saysBehind {
 			l.counts.behind++
@@ -121,7 +105,7 @@ func (l *life) heard(said []string) error {
 			l.known.created = true
 		}
 		if strings.HasPrefix(line, saysCounts) {
-			if _, err := fmt.Sscanf(line, saysCounts+" %d %d %d", &rolls, &checkpoints, &waits); err != nil {
+			if _, err := fmt.Sscanf(line, saysCounts+" %d %d %d %d", &rolls, &checkpoints, &waits, &turns); err != nil {
 				return fmt.Errorf("output of the child %q: %w", line, err)
 			}
 		}
@@ -142,6 +126,7 @@ func (l *life) heard(said []string) error {
 	l.counts.rolls += rolls
 	l.counts.checkpoints += checkpoints
 	l.counts.waits += waits
+	l.counts.turns += turns
 	return nil
 }
 
@@ -158,12 +143,7 @@ func (l *life) look(ctx context.Context, o orders) (err error) {
 	if err != nil {
 		return err
 	}
-	before := l.known.tally.journaled
-	err = l.known.check(snapshot{found, records, !o.Options.Direct})
-	if size := o.Options.JournalBytes; size > 0 {
-		l.counts.turns += int((l.known.tally.journaled - before) / size)
-	}
-	return err
+	return l.known.check(snapshot{found, records, !o.Options.Direct})
 }
 
 // read reads the directory with a read-only store.

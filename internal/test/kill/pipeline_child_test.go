@@ -22,6 +22,7 @@ type pipelineOrders struct {
 	Notes      string // name of the file for notes
 	Options    childOptions
 	CloseAfter time.Duration // after the first work; 0: it never closes
+	Stall      bool          // see afterHang
 }
 
 // aheadMax is the largest number of unprocessed input records in each partition.
@@ -45,6 +46,12 @@ func runPipeline(ctx context.Context, encoded []byte) error {
 		return err
 	}
 	run := newRun(plan, store, notes, o.Round)
+	if o.Stall {
+		run.Stall = func() {
+			fmt.Println(saysReached)
+			select {} // until the process is killed
+		}
+	}
 	if err := takeOver(ctx, run, o.Notes); err != nil {
 		return err
 	}

@@ -62,10 +62,10 @@ type pipelineLife struct {
 
 // pipelineCounts counts the events.
 type pipelineCounts struct {
-	kills, recovering, closing, direct, stops int
-	level                                     [4]int // kills at each
-	undecided                                 int    // kills that left ongoing transactions in an output
-	figures                                   pipeline.Counts
+	killCounts
+	level     [4]int // kills at each
+	undecided int    // kills that left ongoing transactions in an output
+	figures   pipeline.Counts
 }
 
 func newPipelineLife(parent string, seed uint64) (*pipelineLife, error) {
@@ -81,8 +81,8 @@ func newPipelineLife(parent string, seed uint64) (*pipelineLife, error) {
 // live kills that many children, one after the other. Then it processes the rest of the
 // input, and checks that every record was processed exactly once.
 func (l *pipelineLife) live(ctx context.Context, kills int) error {
-	for n := range kills {
-		if err := l.kill(ctx, n); err != nil {
+	for n, m := range drawMoments(l.random)[:kills] {
+		if err := l.kill(ctx, m); err != nil {
 			return fmt.Errorf("kill %d: %w", n, err)
 		}
 		if l.random.IntN(6) == 0 {
@@ -95,43 +95,33 @@ func (l *pipelineLife) live(ctx context.Context, kills int) error {
 }
 
 // kill starts a child, kills it, and checks the directory.
-func (l *pipelineLife) kill(ctx context.Context, n int) error {
-	o := pipelineOrders{Seed: l.plan.Seed, Round: l.round, Dir: l.data, Notes: l.notes, Options: drawOptions(l.random)}
+func (l *pipelineLife) kill(ctx context.Context, m moment) error {
+	o := pipelineOrders{Seed: l.plan.Seed, Round: l.round, Dir: l.data, Notes: l.notes, Options: m.options(l.random)}
 	l.round++
-	up := func(most time.Duration) time.Duration { return time.Duration(1 + l.random.Int64N(int64(most))) }
-	const longest = 150 * time.Millisecond
-	until, after := saysAppending, up(longest)
-	switch l.random.IntN(10) {
-	case 0, 1:
-		until, after = saysOpening, up(l.opened*3/2+time.Millisecond)
-		l.counts.recovering++
-	case 2:
-		o.CloseAfter = up(longest / 2)
-		until, after = saysClosing, up(15*time.Millisecond)
-		l.counts.closing++
+	if m == afterTurns || m == afterWaits { // a pipeline has no such goals
+		m = whileAppending
 	}
+	at := m.draw(l.random, l.opened)
+	o.CloseAfter, o.Stall = at.closeAfter, m == afterHang
 	v, err := start(ctx, pipelines, o)
 	if err != nil {
 		return err
 	}
-	if err := v.await(until); err != nil {
+	if err := v.await(at.until); err != nil {
 		return err
 	}
-	time.Sleep(after)
+	time.Sleep(at.after)
 	if err := v.kill(); err != nil {
 		return err
 	}
-	l.counts.kills++
+	l.counts.killed(m, o.Options)
 	l.counts.level[levelOf(l.plan.Seed)]++
-	if o.Options.Direct {
-		l.counts.direct++
-	}
 	if v.opened > 0 {
 		l.opened = v.opened
 	}
 	state, err := l.look(ctx, false)
 	if err != nil {
-		return fmt.Errorf("%+v, killed %v after %q: %w", o.Options, after, until, err)
+		return fmt.Errorf("%+v, killed %v after %q: %w", o.Options, at.after, at.until, err)
 	}
 	if slices.ContainsFunc(state.Outputs, func(o pipeline.Output) bool { return o.LastStable < o.HighWatermark }) {
 		l.counts.undecided++

@@ -44,7 +44,7 @@ func TestPipeline(t *testing.T) {
 	for i, n := range total.level {
 		t.Logf("%d kills at %s", n, levels[i].name)
 	}
-	if kills >= manyRounds {
+	if kills >= killsOfALife {
 		for what, n := range map[string]int{
 			"kills while recovering": total.recovering, "kills while closing": total.closing, "kills on the direct path": total.direct,
 			"kills that left ongoing transactions": total.undecided, "acknowledged": total.figures.Acked, "given up": total.figures.GivenUp,
@@ -58,11 +58,7 @@ func TestPipeline(t *testing.T) {
 }
 
 func (c *pipelineCounts) add(o *pipelineCounts) {
-	c.kills += o.kills
-	c.recovering += o.recovering
-	c.closing += o.closing
-	c.direct += o.direct
-	c.stops += o.stops
+	c.killCounts.add(o.killCounts)
 	c.undecided += o.undecided
 	for i, n := range o.level {
 		c.level[i] += n

@@ -80,7 +80,7 @@ func (v *victim) await(what string) error {
 				v.opened = time.Since(begin)
 			}
 		case <-timer.C:
-			return v.end(fmt.Errorf("the child did not get to %q in %v", what, sayLimit))
+			return v.end(fmt.Errorf("the child did not get to %q in %v; its last lines: %q", what, sayLimit, v.said[max(len(v.said)-2, 0):]))
 		}
 	}
 }

@@ -60,6 +60,8 @@ type writer struct {
 	burst   int  // number of batches that are appended before it waits for all of them; 0: every append waits
 	fsync   bool // requests level fsync for each append
 	pause   int  // longest pause between two batches, µs
+	// restless keeps the burst from ending before afterHang, so that the writer is not waiting then.
+	restless bool
 }
 
 const (
@@ -73,7 +75,7 @@ const (
 // newWorkload returns a random workload.
 func newWorkload(seed uint64) *workload {
 	random := rand.New(rand.NewPCG(seed, 1))
-	s := &workload{seed: seed, segmentBytes: []int64{64 << 10, 256 << 10, 2 << 20}[random.IntN(3)]}
+	s := &workload{seed: seed, segmentBytes: []int64{64 << 10, 256 << 10, 2 << 20}[seed%3]}
 	some := func(n int, topics ...string) (route []int) {
 		var all []int
 		for i, p := range places {
@@ -108,8 +110,12 @@ func newWorkload(seed uint64) *workload {
 	add(3, func() writer { return writer{route: some(4, "os", "os-trimmed"), burst: 16, pause: 500} })
 	add(3, func() writer { return writer{route: some(2, "os"), fsync: true} })
 	add(3, func() writer { return writer{route: some(5, "fsync", "os", "fsync-trimmed")} })
+	add(1, func() writer { return writer{route: some(1, "fsync"), burst: 4, pause: 5000, restless: true} })
 	return s
 }
+
+// hasLarge reports whether segments have room for batches above largeBytes.
+func (s *workload) hasLarge() bool { return s.segmentBytes > 1<<20 }
 
 // config returns the configuration of a topic.
 func (s *workload) config(t *topicPlan) oncelog.TopicConfig {
@@ -150,7 +156,7 @@ func (s *workload) build(b *batch.Builder, dst []byte, w *writer, n int) (batch.
 		Producer:     batch.Producer{ID: firstProducerID + int64(w.id)},
 		BaseSequence: int32(n / len(w.route) * w.records), LeaderEpoch: batch.None, Codec: w.codec,
 	})
-	size := w.size(random, n, int(s.segmentBytes))
+	size := w.size(random, n, s)
 	for i := range w.records {
 		key := fmt.Appendf(nil, "%d-%d-%d", w.id, n, i)
 		value := make([]byte, 0, size/w.records+8)
@@ -164,9 +170,9 @@ func (s *workload) build(b *batch.Builder, dst []byte, w *writer, n int) (batch.
 
 // size returns a random size for the values of a batch. Most are small, some do not fit
 // in a small journal, and some writers have batches that fit in none.
-func (w *writer) size(random *rand.Rand, n, segmentBytes int) int {
-	switch {
-	case w.large > 0 && n%w.large == w.large-1 && segmentBytes > 1<<20:
+func (w *writer) size(random *rand.Rand, n int, s *workload) int {
+	switch segmentBytes := int(s.segmentBytes); {
+	case w.large > 0 && n%w.large == w.large-1 && s.hasLarge():
 		return 270<<10 + random.IntN(500<<10)
 	case w.large > 0 && n%w.large == w.large-1:
 		return segmentBytes/4 + random.IntN(segmentBytes/2)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog"
@@ -16,11 +17,12 @@ import (
 // writing has the state of a writer in a child.
 type writing struct {
 	*child
-	w       *writer
-	builder batch.Builder
-	buffer  []byte
-	pause   *rand.Rand
-	waiting []record // published batches that are not yet durable
+	w         *writer
+	builder   batch.Builder
+	buffer    []byte
+	pause     *rand.Rand
+	waiting   []record // published batches that are not yet durable
+	journaled int64    // bytes for progress.journaled that are not yet counted
 }
 
 // appendAll sends one batch after the other, starting with the first that is not stored.
@@ -36,12 +38,17 @@ func (w *writing) appendAll(ctx context.Context) error {
 			n = next
 		}
 	}
-	for ; ; n++ {
+	for unused := slices.Clone(w.w.route); ; n++ {
 		if s, ok := w.last[stream{w.w.id, w.w.at(n)}]; ok && n <= s.n {
 			continue // stored, although earlier batches of its burst were lost
 		}
 		if err := w.append(ctx, n); err != nil {
 			return fmt.Errorf("batch %d to %v: %w", n, places[w.w.at(n)].TopicPartition, err)
+		}
+		if i := slices.Index(unused, w.w.at(n)); i >= 0 {
+			if unused = slices.Delete(unused, i, i+1); len(unused) == 0 {
+				w.progress.begun.Add(1)
+			}
 		}
 		if w.w.pause > 0 {
 			time.Sleep(time.Duration(w.pause.IntN(w.w.pause)) * time.Microsecond)
@@ -64,6 +71,10 @@ func (w *writing) append(ctx context.Context, n int) error {
 	if w.w.fsync {
 		o.Durability = oncelog.DurabilityFsync
 	}
+	if len(b) <= smallBytes && p.topic.level == oncelog.DurabilityFsync {
+		w.journaled += int64(len(b))
+	}
+	hanging := w.progress.hanging.Load() && !p.topic.kept
 	a, err := rig.Append(ctx, w.store, p.TopicPartition, b, o)
 	switch {
 	case p.topic.kept && errors.Is(err, oncelog.ErrDuplicate), err == nil && a.Duplicate && a.LastOffset < a.LogStart:
@@ -75,18 +86,26 @@ func (w *writing) append(ctx context.Context, n int) error {
 	case a.Duplicate:
 		return fmt.Errorf("answered as a duplicate of offset %d, which no snapshot has", a.BaseOffset)
 	case o.NoWait && p.topic.level == oncelog.DurabilityFsync:
-		return w.answered(ctx, record{published, w.w.id, n, a.BaseOffset})
+		return w.answered(ctx, record{published, w.w.id, n, a.BaseOffset}, hanging)
+	case hanging && p.topic.level == oncelog.DurabilityOS && !w.progress.withheld.Swap(true):
+		select {} // until the process is killed
+	case len(b) > largeBytes && !p.topic.kept:
+		w.progress.large.Store(true)
 	}
+	w.countJournaled()
 	return w.records.write(acked, w.w.id, n, a.BaseOffset)
 }
 
-// answered records that a batch is published. At the end of a burst it waits until all of
-// its batches are durable.
-func (w *writing) answered(ctx context.Context, r record) error {
+// answered records that a batch is published, which the journal never gets if unwritten is set. At
+// the end of a burst it waits until all of its batches are durable.
+func (w *writing) answered(ctx context.Context, r record, unwritten bool) error {
 	if err := w.records.write(r.kind, r.writer, r.n, r.base); err != nil {
 		return err
 	}
-	if w.waiting = append(w.waiting, r); len(w.waiting) < w.w.burst {
+	if unwritten {
+		w.progress.unwritten.Store(true)
+	}
+	if w.waiting = append(w.waiting, r); len(w.waiting) < w.w.burst || w.w.restless && w.Moment == afterHang {
 		return nil
 	}
 	for _, r := range w.waiting {
@@ -102,7 +121,16 @@ func (w *writing) answered(ctx context.Context, r record) error {
 		}
 	}
 	w.waiting = w.waiting[:0]
+	w.countJournaled()
 	return nil
+}
+
+// countJournaled adds what the writer has sent to the progress, once all of it is durable.
+func (w *writing) countJournaled() {
+	if len(w.waiting) == 0 {
+		w.progress.journaled.Add(w.journaled)
+		w.journaled = 0
+	}
 }
 
 // sendAgain sends the last stored batch of every stream again, as a producer does that

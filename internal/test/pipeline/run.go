@@ -24,6 +24,9 @@ type Run struct {
 	Linger     time.Duration
 	// Steady disables the aborts and second producers that workers add on purpose.
 	Steady bool
+	// Stall, if set, makes the first worker commit one transaction and abort one. The worker calls
+	// it when the records of its third are in the outputs.
+	Stall func()
 
 	workers []*worker
 	done    []atomic.Int64 // committed offset by input partition

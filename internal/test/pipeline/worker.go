@@ -16,6 +16,7 @@ type worker struct {
 	*Run
 	id       int
 	serial   int // number of the next attempt
+	filled   int // attempts that had records
 	random   *rand.Rand
 	producer *oncelog.Producer
 	reader   *oncelog.Reader
@@ -97,7 +98,14 @@ func (w *worker) transact(ctx context.Context) (n int, err error) {
 		return 0, w.tx.Abort(ctx)
 	}
 	draw := w.random.IntN
-	if !w.Steady && draw(abortedOf) == 0 {
+	w.filled++
+	switch stalls := w.Stall != nil && w.id == 0; {
+	case stalls && w.filled == 3:
+		if err := w.producer.Flush(ctx); err != nil {
+			return n, err
+		}
+		w.Stall()
+	case stalls && w.filled == 2, !stalls && !w.Steady && draw(abortedOf) == 0:
 		return n, w.giveUp(ctx)
 	}
 	for tp, next := range w.reader.Positions() {
@@ -109,7 +117,7 @@ func (w *worker) transact(ctx context.Context) (n int, err error) {
 		return n, err
 	}
 	switch {
-	case w.Steady:
+	case w.Steady, w.Stall != nil && w.id == 0:
 		return n, w.commit(ctx)
 	case draw(zombieOf) == 0:
 		return n, w.fenced(ctx)
