@@ -4,7 +4,8 @@
 // Writers append to many partitions at both durability levels. At the same time readers wait
 // for records, producers commit and abort transactions, and other operations delete records,
 // truncate, change levels, checkpoint, cause a write error and reopen the partition, and create
-// and delete topics. The cleaner works on a table that is updated, read and copied.
+// and delete topics. The cleaner works on a table that is updated, read and copied. In memory, mapped
+// pages fail under the readers.
 // Maintenance runs every few microseconds. Memory, journal and segments are
 // so small that appends usually have to wait for space. The store is closed during all of that,
 // and opened again.

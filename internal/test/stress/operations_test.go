@@ -33,6 +33,9 @@ func (r *run) operations(store *oncelog.Store) map[string]func() error {
 		"update table":    func() error { return r.updater.step(store) },
 		"compact":         func() error { return compact(store) },
 	}
+	if r.mem != nil {
+		all["scan with a fault"] = func() error { return r.scanWithFault(store) }
+	}
 	for _, a := range r.transactors {
 		all[a.id] = func() error { return a.step(store) }
 	}

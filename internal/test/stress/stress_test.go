@@ -42,6 +42,7 @@ func stress(t *testing.T, fs vfs.FS, dir string, d time.Duration) {
 // run is a stress test on one directory.
 type run struct {
 	fs    *faultfs.FS
+	mem   *vfs.Mem // below fs; nil on disk
 	dir   string
 	watch *watch
 
@@ -62,10 +63,10 @@ type run struct {
 }
 
 func newRun(fs vfs.FS, dir string) *run {
-	if mem, ok := fs.(*vfs.Mem); ok {
-		mem.SetWindows()
-	}
 	r := &run{dir: dir, watch: newWatch(*limit), failed: make(chan error, 1), done: map[string]int{}}
+	if r.mem, _ = fs.(*vfs.Mem); r.mem != nil {
+		r.mem.SetWindows()
+	}
 	r.updater.values = map[string][]string{}
 	r.fs = faultfs.New(fs, faultfs.Plan{Hook: r.hook})
 	for i := range writers {
@@ -212,6 +213,7 @@ func (r *run) loop(name string, step func() error) {
 			return
 		case err == nil:
 			done++
+		case r.mem != nil && errors.Is(err, oncelog.ErrFault): // see scanWithFault
 		case !isExpected(err):
 			r.fail(fmt.Errorf("%s: %w", name, err))
 			return

@@ -1,7 +1,9 @@
 package stress
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"time"
@@ -28,7 +30,7 @@ func slowView(store *oncelog.Store) error {
 		return fmt.Errorf("fetch %s: %w", tp, f.Err)
 	}
 	time.Sleep(rand.N(10 * time.Millisecond))
-	return f.View(func() error {
+	err = f.View(func() error {
 		sound := 0
 		for b := range f.Batches() {
 			if b.CheckCRC() == nil {
@@ -40,4 +42,35 @@ func slowView(store *oncelog.Store) error {
 		}
 		return fmt.Errorf("%s: the batches from offset %d have changed under a view", tp, request.Offset)
 	})
+	if errors.Is(err, oncelog.ErrFault) && l.Failed() != nil { // it was reopened
+		return nil
+	}
+	return err
+}
+
+// scanWithFault scans a partition in memory, and lets all mapped pages fail meanwhile, also those of
+// other readers. The reader must continue at the record that it has not finished.
+func (r *run) scanWithFault(store *oncelog.Store) error {
+	time.Sleep(rand.N(20 * time.Millisecond))
+	reader, err := store.NewReader(oncelog.ReaderOptions{Partitions: []oncelog.TopicPartition{choose(steady, mapped)}})
+	if err != nil {
+		return err
+	}
+	defer reader.Close()
+	var first *oncelog.Record
+	enough := errors.New("enough")
+	err = reader.Scan(context.Background(), func(record *oncelog.Record) error {
+		first = record.Clone()
+		r.mem.FailWindows()
+		_ = record.Clone() // faults, unless it is a copy or another reader has loaded it again
+		return enough
+	})
+	if first == nil || err != enough && !errors.Is(err, oncelog.ErrFault) {
+		return err
+	}
+	again, err := reader.Next(context.Background())
+	if err == nil && (again.Offset != first.Offset || !bytes.Equal(again.Value, first.Value)) {
+		err = fmt.Errorf("%s: a scan has failed at offset %d, and offset %d follows", first.TopicPartition, first.Offset, again.Offset)
+	}
+	return err
 }
