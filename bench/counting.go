@@ -107,6 +107,24 @@ func (c countingFS) SyncAll(dirs []string) error {
 	return s.SyncAll(dirs)
 }
 
+// linker is what package vfs looks for to add a name to a file.
+type linker interface {
+	Link(oldname, newname string) error
+	Clone(oldname, newname string) error
+}
+
+// Link adds a name to a file, if the other file system can.
+func (c countingFS) Link(oldname, newname string) error {
+	if l, ok := c.FS.(linker); ok {
+		c.calls.Add(1)
+		return l.Link(oldname, newname)
+	}
+	return errors.ErrUnsupported
+}
+
+// Clone is not supported, so that the bytes of a copy are counted.
+func (countingFS) Clone(string, string) error { return errors.ErrUnsupported }
+
 // Resolve returns a path without symbolic links, if the other file system has them.
 func (c countingFS) Resolve(name string) (string, error) {
 	if r, ok := c.FS.(interface{ Resolve(string) (string, error) }); ok {

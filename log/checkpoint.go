@@ -266,6 +266,9 @@ func (l *Log) closeCleanly() error {
 		return err
 	}
 	if l.isUntouched() {
+		if l.opening.unindexed {
+			_ = l.active.CreateIndexes() // nothing is lost without them, so they are not synced either
+		}
 		return l.postponed.settle(l)
 	}
 	if err := segment.RemovePrepared(l.env); err != nil { // first, because it may free the space that the rest needs

@@ -33,6 +33,7 @@ type opening struct {
 	start, end int64 // of the log
 	asLeft     bool  // Recover found all files as a clean stop leaves them; guarded by appendMu
 	behind     bool  // Recover went at paceBehind
+	unindexed  bool  // the log is new, and Recover has left its empty indexes to Close
 }
 
 // Load opens a log for reading and decides what recovery has to do. It changes nothing on disk.

@@ -312,15 +312,19 @@ func (p *loader) makeDurable() error {
 		if p.idle {
 			l.dirUnsync.Store(true)
 		}
-		if err := p.createIndexes(); err != nil {
-			return err
+		if p.pace == paceQuiet {
+			l.opening.unindexed = p.lacksIndexes()
+			l.dirUnsync.Store(false)
+			l.postponed.unsettle(debts{length: !l.o.Clean})
+			return nil
 		}
-		if p.pace != paceQuiet {
-			return l.syncNames()
+		if p.lacksIndexes() {
+			l.dirUnsync.Store(true)
+			if err := l.active.CreateIndexes(); err != nil {
+				return err
+			}
 		}
-		l.dirUnsync.Store(false)
-		l.postponed.unsettle(debts{length: !l.o.Clean})
-		return nil
+		return l.syncNames()
 	}
 	l.opening.asLeft = p.isAsLeft()
 	if p.pace != paceFull {
@@ -347,16 +351,14 @@ func (p *loader) makeDurable() error {
 	return l.syncNames()
 }
 
-// createIndexes creates the empty indexes of a new log, because Kafka reports an error for each
-// one that is missing after a clean stop.
-func (p *loader) createIndexes() error {
-	if len(p.plan.Walked) > 0 {
-		if paths := &p.plan.Walked[0].Files.Paths; paths[segment.KindOffsetIndex] != "" && paths[segment.KindTimeIndex] != "" {
-			return nil
-		}
+// lacksIndexes reports whether a new log lacks one of its empty indexes. Only Kafka needs them: it
+// reports an error for each one that is missing after a clean stop, and makes it.
+func (p *loader) lacksIndexes() bool {
+	if len(p.plan.Walked) == 0 {
+		return true
 	}
-	p.log.dirUnsync.Store(true)
-	return p.log.active.CreateIndexes()
+	paths := &p.plan.Walked[0].Files.Paths
+	return paths[segment.KindOffsetIndex] == "" || paths[segment.KindTimeIndex] == ""
 }
 
 // syncNames makes the names of new files durable.

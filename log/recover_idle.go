@@ -22,7 +22,7 @@ func (p *loader) checkIdle() {
 	w := &p.plan.Walked[0]
 	has := func(k segment.Kind, entries []byte) bool {
 		if w.Files.Paths[k] == "" {
-			return k == segment.KindTxnIndex && len(entries) == 0
+			return len(entries) == 0 && (k == segment.KindTxnIndex || l.opening.end == 0) // see opening.unindexed
 		}
 		return w.Filed(k, entries)
 	}

@@ -262,6 +262,36 @@ func TestBehind_BytesChange(t *testing.T) {
 	}
 }
 
+// Partitions that are created together get their empty indexes from Close, also after a kill, since
+// Kafka reports missing ones. Where there are no links, each has its own file with the topic id.
+func TestCreateTopic_TogetherFiles(t *testing.T) {
+	for _, plan := range []faultfs.Plan{{}, faultfs.FailFrom(3, errors.ErrUnsupported, faultfs.Link)} {
+		for _, killed := range []bool{false, true} {
+			mem := newMem(t)
+			s := mustOpen(t, stepwise(faultfs.New(mem, plan), log.DurabilityFsync))
+			mustCreate(t, s, "a", TopicConfig{Partitions: togetherMin})
+			mustAppend(t, s, at("a", 1), "first")
+			if killed {
+				mem = mem.KillClone()
+				s = mustOpen(t, stepwise(mem, log.DurabilityFsync))
+			}
+			mustAppend(t, s, at("a", 2), "second")
+			lost := mustOpen(t, stepwise(mem.CrashClone(vfs.CrashOptions{}), log.DurabilityFsync))
+			if got := slices.Concat(values(t, lost, at("a", 1)), values(t, lost, at("a", 2))); !slices.Equal(got, []string{"first", "second"}) {
+				t.Errorf("killed %t: a power loss leaves %q", killed, got)
+			}
+			mustClose(t, s)
+			id := content(t, mem, "a-0/"+checkpoint.PartitionMetadataFile)
+			for i := range togetherMin {
+				dir := fmt.Sprintf("a-%d/", i)
+				if content(t, mem, dir+checkpoint.PartitionMetadataFile) != id || !exists(mem, dir+"00000000000000000000.index") || !exists(mem, dir+"00000000000000000000.timeindex") {
+					t.Fatalf("killed %t: %s lacks the topic id or an index", killed, dir)
+				}
+			}
+		}
+	}
+}
+
 // A power loss or a failure at any flush of a creation in bulk leaves the whole topic or none, and
 // no file of a topic id that Kafka would refuse.
 func TestCreateTopic_Together(t *testing.T) {

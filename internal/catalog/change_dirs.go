@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
+	"runtime"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
@@ -20,51 +20,55 @@ func (c *Catalog) makeDirs(members []datadir.Member) error {
 	if c.syncsTogether(len(members)) && c.makeDirsTogether(members) == nil {
 		return c.fs.SyncDir(c.dir)
 	}
-	err := inParallel(len(members), c.o.Parallelism, func(i int) error { return c.makeDir(members[i], vfs.Replace) })
+	err := inParallel(len(members), c.o.Parallelism, func(i int) error { return c.makeDir(&members[i], vfs.Replace) })
 	if err != nil {
 		return err
 	}
 	return c.fs.SyncDir(c.dir)
 }
 
-// makeDirsTogether is makeDirs with a few flushes. As in vfs.Replace a file gets its name after it
-// is synced: Kafka refuses a data directory with an empty one. After an error it can be done again.
+// linksMax is how many partitions share one file with their topic id. File systems limit the names
+// of a file, ext4 to 65 000.
+const linksMax = 1000
+
+// makeDirsTogether is makeDirs with a few flushes. The file with the topic id is the same in all
+// partitions, and nothing changes it in place. So most get a link to one that is synced: that takes
+// no block, and no power loss leaves an empty file, which Kafka would refuse. After an error it can
+// be done again.
 func (c *Catalog) makeDirsTogether(members []datadir.Member) error {
-	fsys, dirs := c.o.Log.FS, make([]string, len(members))
-	err := inParallel(len(members), c.o.Parallelism, func(i int) error {
+	dirs := make([]string, len(members))
+	for i := range members {
 		dirs[i] = filepath.Join(c.dir, members[i].Partition.String())
-		return c.makeDir(members[i], writeUnsynced)
-	})
-	if err == nil {
-		err = vfs.SyncAll(fsys, dirs)
 	}
-	if err != nil || members[0].Topic.ID == (checkpoint.TopicID{}) {
-		return err
-	}
-	for _, dir := range dirs {
-		path := filepath.Join(dir, checkpoint.PartitionMetadataFile)
-		if err := fsys.Rename(path+".tmp", path); err != nil {
+	for first := 0; first < len(members); first += linksMax {
+		if err := c.makeDir(&members[first], vfs.Replace); err != nil {
+			return err
+		}
+		synced := filepath.Join(dirs[first], checkpoint.PartitionMetadataFile)
+		link := func(fsys vfs.FS, path string, content []byte) error {
+			if vfs.Link(fsys, synced, path) == nil {
+				return nil
+			}
+			return vfs.Replace(fsys, path, content) // it succeeds, or names the cause
+		}
+		rest := members[first+1 : min(first+linksMax, len(members))]
+		if err := inParallel(len(rest), c.unsyncedParallelism(), func(i int) error { return c.makeDir(&rest[i], link) }); err != nil {
 			return err
 		}
 	}
-	return vfs.SyncAll(fsys, dirs)
+	return vfs.SyncAll(c.o.Log.FS, dirs)
 }
 
-// writeUnsynced writes the temporary file of vfs.Replace.
-func writeUnsynced(fsys vfs.FS, path string, content []byte) error {
-	f, err := fsys.OpenFile(path+".tmp", os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
-	if err != nil {
-		return err
-	}
-	_, err = f.WriteAt(content, 0)
-	return errors.Join(err, f.Close())
-}
+// unsyncedParallelism is Options.Parallelism for work that does not wait for the device.
+func (c *Catalog) unsyncedParallelism() int { return min(c.o.Parallelism, runtime.GOMAXPROCS(0)) }
 
 // makeDir creates the directory of a new partition, and writes its topic id with write.
-func (c *Catalog) makeDir(m datadir.Member, write func(fsys vfs.FS, path string, content []byte) error) error {
+func (c *Catalog) makeDir(m *datadir.Member, write func(fsys vfs.FS, path string, content []byte) error) error {
 	fsys := c.o.Log.FS // the reserve is only for operations that free space
 	dir := filepath.Join(c.dir, m.Partition.String())
-	if err := fsys.Mkdir(dir, 0o755); err != nil {
+	if err := fsys.Mkdir(dir, 0o755); err == nil {
+		m.SetEmpty()
+	} else {
 		if !errors.Is(err, fs.ErrExist) {
 			return err
 		}
@@ -100,7 +104,11 @@ func (c *Catalog) unmakeDirs(members []datadir.Member) {
 func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]*partition, error) {
 	ctx = context.WithoutCancel(ctx) // the manifest has the change, so it goes on
 	list, together := make([]*partition, len(members)), c.syncsTogether(len(members))
-	err := inParallel(len(list), c.o.Parallelism, func(i int) error {
+	parallelism := c.o.Parallelism
+	if together {
+		parallelism = c.unsyncedParallelism()
+	}
+	err := inParallel(len(list), parallelism, func(i int) error {
 		// There is nothing to recover in a new partition, and nothing that a crash could take.
 		l, err := log.Load(c.logOptions(members[i], log.Points{}, true))
 		if err != nil {

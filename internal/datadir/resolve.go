@@ -19,8 +19,11 @@ type Member struct {
 	Err       error // why it cannot be opened, or nil
 	Missing   bool  // err is set because its directory is missing
 
-	entries *[]fs.DirEntry // of its directory; only with ListOptions.Unchanged
+	entries *[]fs.DirEntry // of its directory; only with ListOptions.Unchanged, or after SetEmpty
 }
+
+// SetEmpty records that the directory has no file of a log, so that loading need not look for any.
+func (m *Member) SetEmpty() { m.entries = &[]fs.DirEntry{} }
 
 // Contradicts reports whether a directory cannot belong to the topic with this id. Without an
 // id it can belong to any topic. Ids that differ in a single bit are taken for the same: no

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"math"
 	"path/filepath"
+	"slices"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -22,6 +23,10 @@ type EpochFile struct {
 // at the moment: it may be intact, and it is the only record of epochs that began without a batch.
 func (s *Source) ReadEpochs() (EpochFile, error) {
 	f := EpochFile{Path: filepath.Join(s.Dir, checkpoint.LeaderEpochFile)}
+	if s.Entries != nil && !slices.ContainsFunc(s.Entries, func(e fs.DirEntry) bool { return e.Name() == checkpoint.LeaderEpochFile }) {
+		f.Err = fs.ErrNotExist
+		return f, nil
+	}
 	b, err := vfs.ReadFile(s.FS, f.Path, SmallFileMax)
 	if err == nil {
 		if f.Entries, f.Err = checkpoint.ReadEpochs(b); f.Err == nil {

@@ -44,7 +44,8 @@ type PlanOptions struct {
 // again.
 type Follower interface {
 	// Begin is called before the first batch, which is at start in file, and again if the walk
-	// begins anew. Of the Plan only the listing and the segments up to that one are set.
+	// begins anew. Of the Plan only the listing and the segments up to that one are set. file is nil
+	// if the segment is empty.
 	Begin(p *Plan, file vfs.File, start Place)
 	// Batch is called for each batch in order. An error ends the walk.
 	Batch(b batch.Batch) error
@@ -92,7 +93,7 @@ func NewPlan(s *Source, o PlanOptions) (*Plan, error) {
 	}
 	for indexed := true; ; indexed = false {
 		p := &planner{indexed: indexed, Plan: Plan{Listing: listing, Epochs: epochs, Sealed: slices.Clone(listing.Segments[:first]), options: o}}
-		p.walk = Walk{Source: s, Listing: listing, Epochs: epochs.Entries, First: first, Visitor: p}
+		p.walk = Walk{Source: s, Listing: listing, Epochs: epochs.Entries, First: first, Visitor: p, SkipEmpty: true}
 		err := p.run()
 		if err == nil {
 			return &p.Plan, nil

@@ -24,6 +24,9 @@ type Walk struct {
 	// size that it has. Gone is called for one that was deleted since it was listed, and reports
 	// whether to continue without it.
 	Gone func(f segment.SegmentFiles) bool
+	// SkipEmpty leaves a segment without bytes unopened, and the Visitor gets no file for it. It
+	// excludes Gone.
+	SkipEmpty bool
 
 	i      int                  // index of the segment that is read, or about to be
 	files  segment.SegmentFiles // of the last segment that was opened
@@ -102,10 +105,12 @@ func (w *Walk) segment(f segment.SegmentFiles) (err error) {
 			return err
 		}
 	}
-	if w.file, err = w.Source.FS.Open(f.Paths[segment.KindLog]); err != nil {
-		return err
+	if w.file = nil; f.Size > 0 || !w.SkipEmpty {
+		if w.file, err = w.Source.FS.Open(f.Paths[segment.KindLog]); err != nil {
+			return err
+		}
+		defer w.file.Close()
 	}
-	defer w.file.Close()
 	w.files, w.cut = f, false
 	if err := w.measure(); err != nil {
 		return err

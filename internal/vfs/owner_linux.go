@@ -24,8 +24,8 @@ func openOrCreate(name string, flag int, perm fs.FileMode) (*os.File, error) {
 	if flag&os.O_CREATE == 0 {
 		return os.OpenFile(name, flag, perm)
 	}
-	for range createTries {
-		if flag&os.O_EXCL == 0 {
+	for try := range createTries {
+		if flag&os.O_EXCL == 0 && (try > 0 || flag&os.O_TRUNC == 0) { // with O_TRUNC the file is usually new
 			f, err := os.OpenFile(name, flag&^os.O_CREATE, perm)
 			if !errors.Is(err, fs.ErrNotExist) {
 				return f, err
@@ -50,7 +50,7 @@ func makeDir(name string, perm fs.FileMode) error {
 	if err := os.Mkdir(name, perm); err != nil {
 		return err
 	}
-	f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW, 0)
+	f, err := os.OpenFile(name, os.O_RDONLY|syscall.O_DIRECTORY|syscall.O_NOFOLLOW|syscall.O_NONBLOCK, 0) // or package os sets it, and clears it again
 	if err != nil {
 		return err
 	}
@@ -67,8 +67,11 @@ func handOver(f *os.File, name string, perm fs.FileMode) error {
 		return err
 	}
 	mode := created.Mode()
-	model, err := os.Stat(strings.TrimSuffix(name, tempSuffix))
-	if replaces := err == nil && strings.HasSuffix(name, tempSuffix) && model.Mode().IsRegular(); replaces {
+	var model fs.FileInfo
+	if replaced, ok := strings.CutSuffix(name, tempSuffix); ok {
+		model, _ = os.Stat(replaced) // nil if there is none
+	}
+	if model != nil && model.Mode().IsRegular() {
 		mode = model.Mode()
 	} else if model, err = os.Stat(filepath.Dir(name)); err != nil {
 		return err
