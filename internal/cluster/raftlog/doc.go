@@ -1,7 +1,7 @@
 // Package raftlog is the Raft log of a node: files of entries, and the newest entries in memory.
 //
-// Append is one write and one sync, straight from the buffers of the entries. Files are allocated
-// ahead and used again once they are trimmed, since overwriting costs a fraction of what new pages and
+// Append is one write, past the page cache where that is possible, and one sync. Files are allocated
+// ahead and used again once they are trimmed, since overwriting costs a fraction of what new
 // blocks do. Nothing that was written is changed while it counts: entries are replaced by beginning a
 // new file before them.
 //

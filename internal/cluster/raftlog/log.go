@@ -50,6 +50,7 @@ type Log struct {
 	reusable uint64   // entries up to this one may be overwritten
 	records  []byte
 	vectors  [][]byte
+	writer   writer
 
 	mu sync.Mutex // that goroutine reads without it
 	// Oldest first. An entry is in the newest file that begins before it.
@@ -160,6 +161,7 @@ func (l *Log) Close() (err error) {
 	l.files, l.base, l.last = nil, ID{}, ID{}
 	l.mu.Unlock()
 	l.progress, l.reusable = Progress{}, 0
+	err = l.writer.close()
 	for _, f := range files {
 		err = errors.Join(err, f.Close())
 	}

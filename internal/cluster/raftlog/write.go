@@ -83,7 +83,7 @@ func (l *Log) Mark(p Progress) error {
 // write writes and syncs the vectors, which have size bytes. Whole pages need not be read first.
 func (l *Log) write(f *file, size int64, p Progress) error {
 	l.vectors = append(l.vectors, padding[:roundUp(size)-size])
-	_, err := f.WriteVAt(l.vectors, f.end)
+	err := l.writer.write(l.fsys, f, l.vectors, f.end)
 	clear(l.vectors)
 	l.vectors = l.vectors[:0]
 	if err == nil && !(plant.Enabled && plant.Is(plant.RaftLogUnsynced)) {
