@@ -20,7 +20,7 @@ const (
 	suspectFor    = electionTicks * tickInterval
 )
 
-// suspect is a leader that has hung up.
+// suspect is a leader that has hung up. Without a replica it is only the time of a campaign.
 type suspect struct {
 	replica    uint64
 	address    string
@@ -41,6 +41,20 @@ func (l *loop) suspectLeader(address string) {
 	if l.raft.BasicStatus().Lead == l.suspect.replica {
 		_ = l.raft.ForgetLeader() // it cannot fail
 	}
+}
+
+// planRunoff plans one more campaign when the node has become a candidate. If two split the votes,
+// Raft would wait for another timeout. Later campaigns get all of that time, which slow disks need.
+func (l *loop) planRunoff() {
+	if l.soft.Lead != 0 {
+		l.ranOff = false
+	}
+	if l.soft.RaftState != raft.StateCandidate || l.ranOff || l.suspect != nil {
+		return
+	}
+	voters, _ := l.state.Members.Replicas()
+	at := l.now.Add(campaignRetry + time.Duration(max(slices.Index(voters, l.state.Replica), 0))*campaignGap)
+	l.ranOff, l.suspect = true, &suspect{campaignAt: at, until: at.Add(tickInterval)}
 }
 
 func (l *loop) campaignIfDue() {

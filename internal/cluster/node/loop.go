@@ -63,6 +63,7 @@ type loop struct {
 	reading  *read       // for which the leader was asked, or nil
 	handover *handover
 	suspect  *suspect
+	ranOff   bool // see planRunoff
 
 	contacts contacts
 	report   report

@@ -42,6 +42,19 @@ func (l *loop) wasCaughtUp(replica uint64) bool {
 	return l.now.Sub(l.report.caughtUp[replica]) <= contactTimeout
 }
 
+// noteCaughtUp notes the followers that have all committed entries. So one that a new leader shows as
+// in sync before its first tick stays so at the next write.
+func (l *loop) noteCaughtUp() {
+	if l.report.caughtUp == nil {
+		l.report.caughtUp = map[uint64]time.Time{}
+	}
+	l.raft.WithProgress(func(id uint64, _ raft.ProgressType, p tracker.Progress) {
+		if p.Match >= l.commit {
+			l.report.caughtUp[id] = l.now
+		}
+	})
+}
+
 // isCaughtUp reports on the leader whether another member has a sound store and the newest entries.
 func (l *loop) isCaughtUp(m protocol.Member) bool {
 	g := l.replicaOf(m)

@@ -134,6 +134,7 @@ func (l *loop) observe(soft raft.SoftState, term uint64) {
 		l.reading.again = l.now
 	}
 	l.soft = soft
+	l.planRunoff()
 	l.touch()
 }
 

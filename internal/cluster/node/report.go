@@ -96,6 +96,9 @@ func (l *loop) warn(kind EventKind, text string) {
 }
 
 func (l *loop) publishQuietly() {
+	if l.leads() {
+		l.noteCaughtUp()
+	}
 	_, h := l.shared()
 	g := l.newGreeting(h)
 	l.report.said = g

@@ -181,6 +181,28 @@ func TestFailover_Time(t *testing.T) {
 	}
 }
 
+// In about every tenth history both followers campaign at the same tick, and split the votes.
+func TestFailover_SplitVote(t *testing.T) {
+	splits := 0
+	for seed := range uint64(40) {
+		_, v := simulate(t, seed, func(w *world) {
+			w.found(3)
+			old := w.leader()
+			term := old.node.Role().Term
+			old.cutPower()
+			if w.awaitLeader(2500*time.Millisecond, old).node.Role().Term > term+1 {
+				splits++
+			}
+		})
+		if v != nil {
+			t.Fatal(v)
+		}
+	}
+	if splits == 0 {
+		t.Error("no history has split the votes")
+	}
+}
+
 func TestMembers_AddMoveRemove(t *testing.T) {
 	play(t, func(w *world) {
 		m, p := running3(w)
@@ -261,7 +283,7 @@ func TestUpgrade_NeedsAllMembers(t *testing.T) {
 		for i, m := range w.machines {
 			upgrade(nil, 1)
 			if m.process.stop(); i == 2 {
-				w.sleep(tick)
+				w.sleep(3 * tick) // a greeting has failed then
 				upgrade(node.ErrRefused, 0)
 			}
 			w.startAll()
@@ -409,13 +431,10 @@ func TestLog_OldEntryRotsOnLeader(t *testing.T) {
 func TestDetach_AppliesUnconfirmedEntries(t *testing.T) {
 	play(t, func(w *world) {
 		m, p := running3(w)
+		last := w.followers()[0]
+		w.followers()[1].cutPower()
 		p.writeSome(1) // a follower learns only later that it is committed
-		var last *process
-		for _, p := range w.followers() {
-			if p.cutPower(); last == nil {
-				last = p
-			}
-		}
+		last.cutPower()
 		found, err := node.Detach(ctx, dir, w.storeOptions(last.files))
 		if w.must(err); found.Last != found.Commit+1 || found.Lost != nil {
 			w.fail("Detach has found %+v, want one unconfirmed entry", found)
