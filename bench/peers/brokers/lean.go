@@ -89,6 +89,10 @@ func (m *measurement) leanProduce(ctx context.Context, records batch.Batch) (end
 		return nil, took, err
 	}
 	leaders, err := m.leaders(ctx, all[0])
+	for began := time.Now(); kerr.IsRetriable(err) && time.Since(began) < startMax; { // not every node knows the topic yet
+		time.Sleep(20 * time.Millisecond)
+		leaders, err = m.leaders(ctx, all[0])
+	}
 	if err != nil {
 		return nil, took, err
 	}

@@ -173,7 +173,7 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 	}
 	defer func() {
 		for _, b := range all {
-			err = errors.Join(err, b.stop())
+			err = errors.Join(err, b.kill()) // the last node of Kafka would wait minutes for a controller
 		}
 	}()
 	for _, b := range all {

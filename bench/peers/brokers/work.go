@@ -160,6 +160,9 @@ func (m *measurement) awaitPartitions(ctx context.Context, c *kgo.Client, partit
 	}
 	for ; ; time.Sleep(20 * time.Millisecond) {
 		response, err := request.RequestWith(ctx, leader)
+		if kerr.IsRetriable(err) && ctx.Err() == nil { // the node that was asked for the leaders lacks the topic
+			continue
+		}
 		if err != nil {
 			return err
 		}
