@@ -53,9 +53,11 @@ func (c *Config) compactionCases() (all []Config) {
 }
 
 // compactionEstimate is Estimate for compaction. The disk has the changelog, a copy, and its result.
+// Most of a round is the cleaning beside appends, which pauses for them, and the appends alone.
 func (c *Config) compactionEstimate() Estimate {
+	const passes = 8
 	size := int64(c.Records) * int64(changelog.KeyBytes+c.RecordBytes+16+batch.HeaderSize/c.RecordsPerBatch)
-	return Estimate{Disk: 3*size + storeBytes, Time: time.Duration(len(c.compactionCases())) * (atRate(size)/2 + time.Duration(c.Rounds)*atRate(size))}
+	return Estimate{Disk: 3*size + storeBytes, Time: time.Duration(len(c.compactionCases())) * (atRate(size)/2 + time.Duration(c.Rounds)*atRate(passes*size))}
 }
 
 // compaction measures each case on a changelog of its own.
