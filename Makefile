@@ -166,7 +166,8 @@ bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same clien
 		-html '$(abspath $(HTML))' -save '$(abspath $(SAVE))' -with '$(abspath $(WITH))' $(if $(CLUSTER),-cluster)
 
 release: ## archives for Linux, macOS and Windows in bin/release; then try the one for this machine
-	VERSION=$$(git describe --tags --always --dirty | sed 's/^v//') COMMIT_DATE=$$(git log -1 --format=%cI) TZ=UTC \
+	VERSION=$$(git describe --tags --always --dirty | sed 's/^v//') COMMIT_DATE=$$(git log -1 --format=%cI) \
+		COMMIT_SECONDS=$$(git log -1 --format=%ct) TZ=UTC \
 		scripts/tools.sh goreleaser release --clean --config cmd/oncelog/deploy/goreleaser.yaml $(if $(PUBLISH),,--snapshot)
 	GO="$(GO)" scripts/release-check.sh bin/release
 

@@ -21,6 +21,7 @@ builds:
       - -buildvcs=true
       - -pgo={{ if eq .Os "linux" }}cmd/oncelog/deploy/bench.pgo{{ else }}off{{ end }}
     ldflags: [-s -w]
+    mod_timestamp: "{{ .Env.COMMIT_SECONDS }}"
 
 archives:
   - formats: [tar.gz]
@@ -28,7 +29,7 @@ archives:
       - goos: windows
         formats: [zip]
     wrap_in_directory: true
-    builds_info: { owner: root, group: root, mode: 0755, mtime: "{{ .Env.COMMIT_DATE }}" }
+    builds_info: { owner: root, group: root, mode: 0755 }
     files:
       - { src: LICENSE, info: &fixed { owner: root, group: root, mode: 0644, mtime: "{{ .Env.COMMIT_DATE }}" } }
       - { src: README.md, info: *fixed }
