@@ -93,6 +93,32 @@ func TestOpenReadOnly_RunningStore(t *testing.T) {
 	t.Logf("opened %d times", opened)
 }
 
+// A topic that is made anew between the reads of two of its directories has no damage.
+func TestOpenReadOnly_TopicMadeAnew(t *testing.T) {
+	mem := newMem(t)
+	c := mustOpen(t, on(mem))
+	mustCreate(t, c, "b", TopicConfig{Partitions: 2})
+	replaced := false
+	o := on(faultfs.New(mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if replaced || op.Name != dataDir+"/b-1/"+checkpoint.PartitionMetadataFile {
+			return nil
+		}
+		replaced = true
+		if err := c.DeleteTopic(t.Context(), "b"); err != nil {
+			return err
+		}
+		return c.CreateTopic(t.Context(), "b", TopicConfig{Partitions: 2})
+	}}))
+	o.ReadOnly, o.Parallelism = true, 1
+	r := mustOpen(t, o)
+	for i := range int32(2) {
+		if _, err := r.Partition(at("b", i)); err != nil || !replaced {
+			t.Errorf("partition %d: %v; made anew: %t", i, err, replaced)
+		}
+	}
+	mustClose(t, r)
+}
+
 // Opened read-only, a crashed directory shows what recovery would make of it, and does not
 // change.
 func TestOpenReadOnly_CrashedStore(t *testing.T) {

@@ -209,7 +209,7 @@ func (c *Catalog) read() (*survey, error) {
 	if err := c.loadAll(s); err != nil || !c.o.ReadOnly {
 		return s, err
 	}
-	return s, errors.Join(c.beginEpochs(s), c.sameFiles(m), c.compactedBeyond())
+	return s, errors.Join(c.beginEpochs(s), c.sameFiles(m, s.members), c.compactedBeyond())
 }
 
 // reportFlaws reports the damaged files of points, which count as empty.

@@ -23,13 +23,27 @@ func (c *Catalog) readRunning() (*wal.Recovery, error) {
 }
 
 // sameFiles returns an error if journal or mapped file are in use now, and neither was when
-// the manifest was read: then each log was read at another moment.
-func (c *Catalog) sameFiles(m *datadir.Manifest) error {
+// the manifest was read: then each log was read at another moment. So it does if a directory
+// belongs to another topic, and its own topic was deleted meanwhile.
+func (c *Catalog) sameFiles(m *datadir.Manifest, members []datadir.Member) error {
 	now, err := datadir.ReadManifest(c.fs, c.dir)
-	if err == nil && m.InUse == (datadir.InUse{}) && now.InUse != m.InUse {
-		err = fmt.Errorf("%w: its store began to write", wal.ErrBusy)
+	if err != nil {
+		return err
 	}
-	return err
+	if m.InUse == (datadir.InUse{}) && now.InUse != m.InUse {
+		return fmt.Errorf("%w: its store began to write", wal.ErrBusy)
+	}
+	for i := range members {
+		one := &members[i]
+		if one.Missing || !errors.Is(one.Err, datadir.ErrPartitionMissing) {
+			continue
+		}
+		was, listed := m.Find(one.Topic.Name)
+		if is, stays := now.Find(one.Topic.Name); listed != stays || stays && now.Topics[is].ID != m.Topics[was].ID {
+			return fmt.Errorf("%w: topic %s was made anew", wal.ErrBusy, one.Topic.Name)
+		}
+	}
+	return nil
 }
 
 // lostRescue returns the error for a partition whose records the rescue file has lost, or nil.
