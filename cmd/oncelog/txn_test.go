@@ -165,7 +165,7 @@ func TestTxn_MissingPartition(t *testing.T) {
 	if err := os.Rename(filepath.Join(dir, "bills-0"), away); err != nil {
 		t.Fatal(err)
 	}
-	missing := "bills-0: catalog: partition directory missing: bills-0; put it back, or delete the topic"
+	missing := "bills-0: partition directory missing: bills-0; put it back, or delete the topic"
 	kinds, stderr, code := runJSON(t, "txn", "describe", dir, "billing")
 	if code != ui.ExitDamaged || stderr != "oncelog: "+missing+"\n" || len(kinds["partition"]) != 3 ||
 		kinds["partition"][1].Text("log_end") != "null" || kinds["partition"][2].Text("first_offset") != "2" {

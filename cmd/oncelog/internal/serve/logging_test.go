@@ -1,6 +1,7 @@
 package serve
 
 import (
+	"log/slog"
 	"regexp"
 	"strings"
 	"testing"
@@ -25,5 +26,19 @@ func TestConfigure_PlainErrors(t *testing.T) {
 	_, err := configured(t, "", nil, "--memory", "--topic", "a:retention.ms=x")
 	if err == nil || !strings.Contains(err.Error(), `topic "a": invalid topic configuration`) {
 		t.Error(err)
+	}
+}
+
+func TestConfigure_RootLevel(t *testing.T) {
+	for variables, want := range map[string]slog.Level{
+		"KAFKA_LOG4J_ROOT_LOGLEVEL=WARN":                         slog.LevelWarn,
+		"KAFKA_LOG4J_ROOT_LOGLEVEL=trace":                        slog.LevelDebug,
+		"KAFKA_LOG4J_ROOT_LOGLEVEL=WARN ONCELOG_LOG_LEVEL=error": slog.LevelError,
+	} {
+		s, err := configured(t, "log.dir=/a", strings.Fields(variables))
+		mustSucceed(t, err)
+		if got := s.log.level.Level(); got != want {
+			t.Errorf("%s: level %v, want %v", variables, got, want)
+		}
 	}
 }

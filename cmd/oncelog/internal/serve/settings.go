@@ -157,7 +157,7 @@ func (s *serving) setAdmin(v settings.Value) {
 }
 
 // inProperties rewrites an error about the options of a broker with the names of their properties.
-var inProperties = strings.NewReplacer(oncelog.ErrInvalidOptions.Error()+": ", "", "Topics: "+oncelog.ErrInvalidConfig.Error()+": ", "for topics, ",
+var inProperties = strings.NewReplacer(text.Plain(oncelog.ErrInvalidOptions)+": ", "", "Topics: "+text.Plain(oncelog.ErrInvalidConfig)+": ", "for topics, ",
 	"MemoryMax", "queued.max.request.bytes", "RequestBytesMax", "socket.request.max.bytes", "NodeID", "node.id", "Rack", "broker.rack", "VirtualBrokers", "oncelog.virtual.brokers",
 	"Groups.SessionMax", "group.max.session.timeout.ms", "SessionMin", "group.min.session.timeout.ms",
 	"Groups.Session", "group.consumer.session.timeout.ms", "Heartbeat", "group.consumer.heartbeat.interval.ms")

@@ -12,7 +12,15 @@ import (
 
 // ofScripts are variables that Kafka's scripts and images use, and that are no properties.
 var ofScripts = []string{"KAFKA_VERSION", "KAFKA_HOME", "KAFKA_OPTS", "KAFKA_HEAP_OPTS", "KAFKA_JMX_OPTS", "KAFKA_JMX_PORT", "KAFKA_JMX_HOSTNAME",
-	"KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_GC_LOG_OPTS", "KAFKA_LOG4J_OPTS", "KAFKA_LOG4J_ROOT_LOGLEVEL", "KAFKA_LOG4J_LOGGERS", "KAFKA_TOOLS_LOG4J_LOGLEVEL"}
+	"KAFKA_JVM_PERFORMANCE_OPTS", "KAFKA_GC_LOG_OPTS", "KAFKA_LOG4J_OPTS", rootLevel, "KAFKA_LOG4J_LOGGERS", "KAFKA_TOOLS_LOG4J_LOGLEVEL"}
+
+// rootLevel sets the level of the log in Kafka's images. Like log4j, oncelog passes over a level that it
+// does not know.
+const rootLevel = "KAFKA_LOG4J_ROOT_LOGLEVEL"
+
+var rootLevels = map[string]string{
+	"ALL": "debug", "TRACE": "debug", "DEBUG": "debug", "INFO": "info", "WARN": "warn", "ERROR": "error", "FATAL": "error", "OFF": "error",
+}
 
 // secretsDir is where Kafka's images look for the files that some variables name.
 const secretsDir = "/etc/kafka/secrets"
@@ -33,6 +41,9 @@ var continuation = regexp.MustCompile(`((?:^|[^\\])(?:\\\\)*)\\\r?\n[ \t]*`)
 // SetVariables sets the properties of variables, as Kafka's container images do. Unlike there, a
 // backslash within a line is no escape, so that a password is what the variable has.
 func (p *Properties) SetVariables() {
+	if level := rootLevels[strings.ToUpper(trim(p.environment[rootLevel]))]; level != "" {
+		p.Set("oncelog.log.level", level, FromVariable, rootLevel)
+	}
 	for _, name := range slices.Sorted(maps.Keys(p.environment)) {
 		property, value := propertyOf(name), p.environment[name]
 		if property == "" || property == "listeners" && trim(value) == "" { // the images take it as not set
