@@ -43,14 +43,15 @@ func (c *call) origin() *origin {
 func (c *call) forward(leader int32, req kmsg.Request) (kmsg.Response, error) {
 	ctx, cancel := context.WithTimeout(c.ctx, forwardMax)
 	defer cancel()
-	go func() { // ends with the call
+	k, stopping := c.cluster, c.stopping // the goroutine ends with ctx, when the call may have another role
+	go func() {
 		defer cancel()
-		for n := c.cluster.news.Load(); c.cluster.node.Status().Leader == leader; n = c.cluster.news.Load() {
+		for n := k.news.Load(); k.node.Status().Leader == leader; n = k.news.Load() {
 			select {
 			case <-n.next:
 			case <-ctx.Done():
 				return
-			case <-c.stopping.Done():
+			case <-stopping.Done():
 				return
 			}
 		}
