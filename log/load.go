@@ -85,6 +85,9 @@ func (p *loader) load() error {
 	if !l.o.Clean { // otherwise there is a snapshot at the end
 		options.Follower = p
 	}
+	if !l.o.ReadOnly { // otherwise another process may change the bytes after their check
+		options.Windows = l.o.Files
+	}
 	if p.plan, err = logscan.NewPlan(&over, options); err != nil {
 		return err
 	}

@@ -91,7 +91,9 @@ func replayer(t *producerstate.Table, from, to, now int64, done func(producersta
 		if !more || b.LastOffset() < from || b.ProducerID() < 0 {
 			return more, nil
 		}
-		if header, marker := b.Header(), logscan.MarkerOf(b); marker != nil || !b.IsControl() {
+		if marker := logscan.MarkerOf(b); marker != nil || !b.IsControl() {
+			var header batch.Header
+			header.Decode(b)
 			if completed, ok := t.Apply(&header, marker, now); ok {
 				err = done(completed)
 			}

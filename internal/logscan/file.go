@@ -36,7 +36,11 @@ const (
 // returns false or an error. With check it verifies their checksums, otherwise only their framing.
 // A batch is valid only during the call. What follows the last one is a result, not an error.
 func Batches(f vfs.File, pos, size int64, check bool, each func(b batch.Batch, pos int64) (more bool, err error)) (Tail, error) {
-	scan := segment.NewScanner(f, pos, size, check)
+	return scanAll(segment.NewScanner(f, pos, size, check), f, size, each)
+}
+
+// scanAll is Batches with a scanner of the file, which it closes.
+func scanAll(scan *segment.Scanner, f vfs.File, size int64, each func(b batch.Batch, pos int64) (more bool, err error)) (Tail, error) {
 	defer scan.Close()
 	for scan.Next() {
 		if more, err := each(scan.Batch(), scan.Pos()); !more || err != nil {

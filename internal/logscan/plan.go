@@ -38,6 +38,8 @@ type PlanOptions struct {
 	IndexIntervalBytes int
 	ReadAround         bool     // damage is listed in the Plan; otherwise it is the error of NewPlan
 	Follower           Follower // may be nil
+	// Windows is that of Walk. After a fault the log is read again without.
+	Windows *segment.Files
 }
 
 // Follower gets the batches that a Plan keeps while they are read, so that it need not read them
@@ -91,14 +93,17 @@ func NewPlan(s *Source, o PlanOptions) (*Plan, error) {
 	for first > 0 && listing.Segments[first].Base >= s.Durable() {
 		first--
 	}
-	for indexed := true; ; indexed = false {
+	for indexed := true; ; {
 		p := &planner{indexed: indexed, Plan: Plan{Listing: listing, Epochs: epochs, Sealed: slices.Clone(listing.Segments[:first]), options: o}}
-		p.walk = Walk{Source: s, Listing: listing, Epochs: epochs.Entries, First: first, Visitor: p, SkipEmpty: true}
-		err := p.run()
-		if err == nil {
+		p.walk = Walk{Source: s, Listing: listing, Epochs: epochs.Entries, First: first, Visitor: p, SkipEmpty: true, Windows: o.Windows}
+		switch err := p.run(); {
+		case err == nil:
 			return &p.Plan, nil
-		}
-		if !indexed || !errors.Is(err, index.ErrUnordered) { // otherwise the index belongs to another part of the log
+		case o.Windows != nil && errors.Is(err, vfs.ErrFault):
+			o.Windows = nil
+		case indexed && errors.Is(err, index.ErrUnordered): // the index belongs to another part of the log
+			indexed = false
+		default:
 			return nil, err
 		}
 	}

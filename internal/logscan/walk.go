@@ -27,6 +27,8 @@ type Walk struct {
 	// SkipEmpty leaves a segment without bytes unopened, and the Visitor gets no file for it. It
 	// excludes Gone.
 	SkipEmpty bool
+	// Windows, if set, provides mappings through which batches are read. It excludes Gone.
+	Windows *segment.Files
 
 	i      int                  // index of the segment that is read, or about to be
 	files  segment.SegmentFiles // of the last segment that was opened
@@ -82,8 +84,11 @@ func NewDamage(f segment.SegmentFiles, pos, offset, next int64, cause error) *Da
 // Run reads the log from the segment First on, and returns where it ends.
 //
 // Errors: those of the Visitor and of the file system, a *storage.ForeignWriterError, and
-// batch.ErrLegacyMagic for a log in a format older than record batches.
-func (w *Walk) Run() (End, error) {
+// batch.ErrLegacyMagic for a log in a format older than record batches; with Windows, vfs.ErrFault.
+func (w *Walk) Run() (_ End, err error) {
+	if w.Windows != nil {
+		defer vfs.CatchFault(vfs.ExpectFault(), &err)
+	}
 	segments := w.Listing.Segments
 	w.at.Offset = w.Source.Points.LogStart
 	for w.i = w.First; w.i < len(segments) && !w.ended; w.i++ {
@@ -94,7 +99,7 @@ func (w *Walk) Run() (End, error) {
 			return End{}, err
 		}
 	}
-	err := w.conclude()
+	err = w.conclude()
 	return w.end, err
 }
 
@@ -146,7 +151,9 @@ func (w *Walk) moveTo(p Place) {
 // elsewhere.
 func (w *Walk) batches() error {
 	sequence, limit := w.sequence(), w.Source.limit()
-	tail, err := Batches(w.file, w.at.Pos, w.files.Size, true, func(b batch.Batch, pos int64) (more bool, err error) {
+	scan := segment.NewScanner(w.file, w.at.Pos, w.files.Size, true)
+	scan.InPlace(w.file, w.Windows)
+	tail, err := scanAll(scan, w.file, w.files.Size, func(b batch.Batch, pos int64) (more bool, err error) {
 		after := pos + int64(len(b))
 		if err = sequence.Accept(b, pos); err == nil && b.NextOffset() > limit {
 			err = ErrNotJournaled

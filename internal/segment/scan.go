@@ -52,6 +52,7 @@ type Scanner struct {
 	batch  batch.Batch
 	check  bool
 	err    error
+	mapped scanWindow
 }
 
 // NewScanner returns a Scanner for the bytes [pos, end) of r. A batch must start at pos.
@@ -116,6 +117,9 @@ func (s *Scanner) bytes(pos, size int64) ([]byte, error) {
 	if from := pos - s.start; from >= 0 && from+size <= int64(len(s.window)) {
 		return s.window[from : from+size], nil
 	}
+	if s.start, s.window = pos, s.mapped.load(pos, size, s.end); s.window != nil {
+		return s.window[:size], nil
+	}
 	into := *s.buffer
 	if size > int64(len(into)) {
 		if err := s.enlarge(int(size)); err != nil {
@@ -130,13 +134,13 @@ func (s *Scanner) bytes(pos, size int64) ([]byte, error) {
 		}
 		return nil, err
 	}
-	s.start, s.window = pos, into[:n]
+	s.window = into[:n]
 	return into[:size], nil
 }
 
 // enlarge gives large the capacity for n bytes.
 func (s *Scanner) enlarge(n int) (err error) {
-	if s.window = nil; s.Room != nil {
+	if s.Room != nil {
 		s.large, err = s.Room(n)
 	} else if cap(s.large) < n {
 		s.large = make([]byte, n)
@@ -158,6 +162,7 @@ func (s *Scanner) Err() error { return s.err }
 // Close releases the buffer. The current batch becomes invalid.
 func (s *Scanner) Close() {
 	if s.buffer != nil {
+		s.mapped.end()
 		scanBuffers.Put(s.buffer)
 		s.buffer, s.window, s.batch = nil, nil, nil
 	}

@@ -66,6 +66,32 @@ func (f *file) readUnder(b []byte, pos int64) error {
 	return nil
 }
 
+// OpenWindow implements vfs.OpenWindow. Bytes from the first piece on count as cold.
+func (f *file) OpenWindow(pos, size int64) (vfs.Window, error) {
+	under, err := vfs.OpenWindow(f.File, pos, size)
+	if err != nil {
+		return nil, err
+	}
+	w := window{Window: under, end: f.under}
+	for _, p := range f.pieces {
+		w.end = min(w.end, p.Pos)
+	}
+	return w, nil
+}
+
+// window is a window of the file under the pieces.
+type window struct {
+	vfs.Window
+	end int64
+}
+
+func (w window) Load(pos, n int64) ([]byte, error) {
+	if pos+n > w.end {
+		return nil, vfs.ErrCold
+	}
+	return w.Window.Load(pos, n)
+}
+
 // DataEnd implements vfs.DataEnd.
 func (f *file) DataEnd(size int64) int64 {
 	data := end(f.pieces)
