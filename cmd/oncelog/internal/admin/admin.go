@@ -7,8 +7,6 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
-	"net/http/pprof"
-	"net/netip"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,15 +75,7 @@ func (a *Admin) routes(o Options) http.Handler {
 	mux.Handle("GET /metrics", a.metrics(o.Logger))
 	mux.HandleFunc("GET /health", a.health)
 	mux.HandleFunc("GET /live", a.live)
-	for path, serve := range map[string]http.HandlerFunc{"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace} {
-		mux.HandleFunc("/debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
-			if from, err := netip.ParseAddrPort(r.RemoteAddr); o.LocalProfiles && (err != nil || !from.Addr().IsLoopback()) {
-				http.Error(w, "profiles are offered on this machine only; oncelog.admin.profiles=true offers them to the network", http.StatusForbidden)
-				return
-			}
-			serve(w, r)
-		})
-	}
+	profileRoutes(mux, o.LocalProfiles)
 	return mux
 }
 
