@@ -206,9 +206,6 @@ func (p *participants) SyncLogs(ctx context.Context, logs []*log.Log) error {
 	return p.catalog.SyncLogs(ctx, logs)
 }
 
-// IsMember reports whether the store belongs to a node of a cluster.
-func (p *participants) IsMember() bool { return p.catalog.Member() != nil }
-
 // journaled reports whether everything published in a log is durable only in the order of the
 // commit journal.
 func journaled(l *log.Log) bool { return l.Config().Durability == DurabilityFsync && l.Ordered() }

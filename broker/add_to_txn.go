@@ -95,6 +95,9 @@ func (c *call) addAll(t *kmsg.AddPartitionsToTxnRequestTransaction, list []oncel
 		apply = c.store.Transactions().Verify
 	}
 	err := apply(c.ctx, t.TransactionalID, batch.Producer{ID: t.ProducerID, Epoch: t.ProducerEpoch}, list)
+	if err == nil && !t.VerifyOnly {
+		err = c.store.Transactions().AwaitAdded(c.ctx, t.TransactionalID)
+	}
 	code := transactionCode(err, kmsg.AddPartitionsToTxn, c.version)
 	if unknown, ok := errors.AsType[*txn.UnknownPartitionsError](err); ok { // deleted meanwhile
 		return own.set(unknown.Partitions, errorcode.UnknownTopicOrPartition), errorcode.OperationNotAttempted
@@ -125,6 +128,9 @@ func addOffsetsToTxn(c *call, req *kmsg.AddOffsetsToTxnRequest) *kmsg.AddOffsets
 		return resp
 	}
 	err = c.store.Transactions().AddOffsets(c.ctx, req.TransactionalID, batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, req.Group)
+	if err == nil {
+		err = c.store.Transactions().AwaitAdded(c.ctx, req.TransactionalID)
+	}
 	resp.ErrorCode = transactionCode(err, kmsg.AddOffsetsToTxn, req.Version)
 	if err == nil && c.cluster != nil {
 		c.cluster.late.expect(c.conn, req.TransactionalID)

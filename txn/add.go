@@ -14,8 +14,7 @@ import (
 // AddPartitions adds partitions to the transaction of a producer, and begins the
 // transaction if necessary. It is for producers that add partitions before they write. It
 // does not wait until the addition is durable, because no later write can be durable
-// without it. In a cluster it waits, because the producer goes on at the next leader, which
-// would refuse its writes.
+// without it. A server calls AwaitAdded before it answers.
 //
 // Errors: ErrInvalidRequest, *UnknownPartitionsError (none was added),
 // ErrInvalidIDMapping, ErrProducerFenced, ErrConcurrent, ErrTooManyPartitions,
@@ -85,18 +84,25 @@ func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, list
 	if err := c.barrier(ctx, id, nil, list); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
-	if m, ok := c.p.(member); tv2 || !ok || !m.IsMember() {
-		return nil
+	return nil
+}
+
+// AwaitAdded returns once what was added to the transaction of an id is as durable as the
+// transaction log. It is for producers that outlive the store, such as the clients of a server:
+// after a crash or a change of the leader, writes to a partition whose addition was lost are
+// refused with ErrNotInTransaction.
+//
+// Errors: ErrInvalidRequest, ErrUnavailable, ErrClosed.
+func (c *Coordinator) AwaitAdded(ctx context.Context, id string) error {
+	if err := c.usable(ctx, id); err != nil {
+		return err
 	}
 	l := c.states[c.statePartitionOf(id)].log.Load()
-	if err := l.Await(ctx, l.Frontiers().LogEnd, log.DurabilityFsync); err != nil {
+	if err := l.Await(ctx, l.Frontiers().LogEnd, log.DurabilityDefault); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	return nil
 }
-
-// member is implemented by Participants that can belong to a node of a cluster.
-type member interface{ IsMember() bool }
 
 // present returns an error unless all partitions of a call exist and are available.
 func (c *Coordinator) present(list []topic.Partition) error {
