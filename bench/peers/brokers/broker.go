@@ -18,12 +18,13 @@ import (
 
 // broker is one of the programs that are compared, with its nodes.
 type broker struct {
-	name    string // for the flags
-	title   string // for the table
-	own     bool   // oncelog, with other settings than the first broker
-	forgets bool   // keeps its records in memory only
-	command command
-	nodes   []*node
+	name     string // for the flags
+	title    string // for the table
+	own      bool   // oncelog, with other settings than the first broker
+	forgets  bool   // keeps its records in memory only
+	compiles bool   // gets faster while it runs
+	command  command
+	nodes    []*node
 }
 
 // command returns what starts a node.

@@ -48,6 +48,18 @@ func TestRun(t *testing.T) {
 	}
 }
 
+func TestRun_Cluster(t *testing.T) {
+	s := settings{dir: t.TempDir(), source: "../../..", cluster: true, without: []string{"kafka", "synced"}, only: []string{"lean"},
+		rounds: 1, length: 50 * time.Millisecond, partitions: 3, rate: 1, progress: func(string) {}}
+	got, err := run(t.Context(), &s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if r := got.result(producedPlain, got.brokers[0]); len(got.brokers[0].nodes) != 3 || r == nil || r.Samples[0] <= 0 {
+		t.Errorf("%d nodes: %+v", len(got.brokers[0].nodes), r)
+	}
+}
+
 func TestRun_Usage(t *testing.T) {
 	for _, s := range []settings{
 		{rounds: 0, length: 1, partitions: 1, rate: 1},

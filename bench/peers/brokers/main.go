@@ -30,6 +30,7 @@ const usage = `Measure "oncelog serve" beside Apache Kafka and kfake, with the s
 
   go run ./brokers -dir /mnt/nvme
   go run ./brokers -only transactions -rounds 9 -time 5s
+  go run ./brokers -warm 0                 # quick, and unfair to Kafka
   go run ./brokers -without kafka          # needs no Java
   go run ./brokers -cluster                # three nodes, also beside a Kafka that syncs
   go run ./brokers -only lean -save brokers.json -html page.html -with peers.json
@@ -53,7 +54,7 @@ type settings struct {
 	only, without []string
 	cluster       bool // three nodes of each
 	rounds        int
-	length        time.Duration
+	length, warm  time.Duration
 	partitions    int // for the time that a start takes
 	rate          int // records a second, for latencies
 	records       int // of a changelog that is compacted
@@ -80,6 +81,7 @@ func main() {
 	flag.BoolVar(&s.cluster, "cluster", false, "measure three nodes of each, with three replicas of which two must answer")
 	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each")
 	flag.DurationVar(&s.length, "time", 2*time.Second, "length of a round")
+	flag.DurationVar(&s.warm, "warm", time.Minute, "how long Kafka does each work before the rounds, for each of its nodes, so that Java has compiled it; the others do it once")
 	flag.IntVar(&s.partitions, "partitions", 1000, "partitions that a broker has when its start is measured")
 	flag.IntVar(&s.rate, "rate", 1000, "records a second when latencies are measured")
 	flag.IntVar(&s.records, "records", 10_000_000, "records of a changelog that is compacted, at least 100; its keys are a hundredth of that, and half")
@@ -146,9 +148,6 @@ func split(list string) []string {
 	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
 }
 
-// warmUps is the number of rounds that do not count, at most. Java compiles Kafka meanwhile.
-const warmUps = 3
-
 // run starts the brokers, measures, and stops them. It returns what was measured before an error.
 func run(ctx context.Context, s *settings) (t *table, err error) {
 	chosen, err := s.selected()
@@ -183,23 +182,46 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 		}
 	}
 	for i := range chosen {
-		for round := 1 - min(s.rounds, warmUps); round <= s.rounds; round++ {
-			for _, b := range all {
-				s.progress(fmt.Sprintf("%s, round %d of %d: %s", chosen[i].name, max(round, 0), s.rounds, b.title))
-				m := measurement{settings: s, broker: b, topic: fmt.Sprintf("%s-%d", chosen[i].name, warmUps+round)}
-				if err := m.do(ctx, &chosen[i]); err != nil {
-					return t, fmt.Errorf("%s with %s: %w", chosen[i].name, b.title, err)
-				}
-				if round > 0 || chosen[i].once {
-					t.add(b, m.figures)
-				}
-			}
-			if chosen[i].once {
-				break
-			}
+		if err := s.measure(ctx, t, &chosen[i]); err != nil {
+			return t, err
 		}
 	}
 	return t, nil
+}
+
+// measure warms the brokers up, and lets them do a work in turn.
+func (s *settings) measure(ctx context.Context, t *table, w *work) error {
+	turns, rounds := 0, s.rounds
+	turn := func(b *broker, which string) ([]figure, error) {
+		s.progress(fmt.Sprintf("%s, %s: %s", w.name, which, b.title))
+		turns++
+		m := measurement{settings: s, broker: b, topic: fmt.Sprintf("%s-%d", w.name, turns)}
+		if err := m.do(ctx, w); err != nil {
+			return nil, fmt.Errorf("%s with %s: %w", w.name, b.title, err)
+		}
+		return m.figures, nil
+	}
+	if w.once {
+		rounds = 1
+	}
+	for _, b := range t.brokers {
+		warm := time.Now().Add(s.warm * time.Duration(len(b.nodes)))
+		for n := 1; !w.once && (n == 1 || b.compiles && time.Now().Before(warm)); n++ {
+			if _, err := turn(b, fmt.Sprintf("warm-up %d", n)); err != nil {
+				return err
+			}
+		}
+	}
+	for round := 1; round <= rounds; round++ {
+		for _, b := range t.brokers {
+			figures, err := turn(b, fmt.Sprintf("round %d of %d", round, rounds))
+			if err != nil {
+				return err
+			}
+			t.add(b, figures)
+		}
+	}
+	return nil
 }
 
 // machine describes the machine, and the device of a directory.
@@ -216,7 +238,7 @@ func machine(ctx context.Context, dir string) (bench.Machine, error) {
 func (s *settings) brokers(ctx context.Context, dir string) ([]*broker, error) {
 	program := s.program
 	if program == "" {
-		program = filepath.Join(dir, "oncelog")
+		program = filepath.Join(dir, "bin", "oncelog")
 		s.progress("build oncelog")
 		if err := build(ctx, s.source, program); err != nil {
 			return nil, err
@@ -225,15 +247,15 @@ func (s *settings) brokers(ctx context.Context, dir string) ([]*broker, error) {
 	all := []*broker{
 		{name: "os", title: "oncelog", command: serveOncelog(program, "os")},
 		{name: "fsync", title: "flushed", own: true, command: serveOncelog(program, "fsync")},
-		{name: "kafka", title: "Kafka", command: s.serveKafka("")},
+		{name: "kafka", title: "Kafka", compiles: true, command: s.serveKafka("")},
 		{name: "kfake", title: "kfake", command: serveSelf, forgets: true},
 	}
 	nodes := 1
 	if s.cluster {
 		nodes, all = 3, []*broker{
 			{name: "oncelog", title: "oncelog", command: serveOncelog(program, "fsync")},
-			{name: "kafka", title: "Kafka", command: s.serveKafka("")},
-			{name: "synced", title: "synced Kafka", command: s.serveKafka("log.flush.interval.messages=1\n")},
+			{name: "kafka", title: "Kafka", compiles: true, command: s.serveKafka("")},
+			{name: "synced", title: "synced Kafka", compiles: true, command: s.serveKafka("log.flush.interval.messages=1\n")},
 		}
 	}
 	all = slices.DeleteFunc(all, func(b *broker) bool { return slices.Contains(s.without, b.name) })
