@@ -97,7 +97,7 @@ func (m *measurement) leanProduce(ctx context.Context, records batch.Batch) (end
 		return nil, took, err
 	}
 	room := min(roundBytes, int64(m.length.Seconds()*4*roundBytes))
-	if err := bench.PrepareRound(m.dir, room*int64(len(m.broker.nodes))*5/4); err != nil {
+	if err := m.prepareRound(room*int64(len(m.broker.nodes))*5/4); err != nil {
 		return nil, took, err
 	}
 	most := int(room) / partitions / len(records)
@@ -112,7 +112,7 @@ func (m *measurement) leanProduce(ctx context.Context, records batch.Batch) (end
 
 // leanConsume lets each consumer read the whole topic, as often as half of a round allows.
 func (m *measurement) leanConsume(ctx context.Context, consumers int, ends []int64) error {
-	if err := bench.PrepareRound(m.dir, 0); err != nil {
+	if err := m.prepareRound(0); err != nil {
 		return err
 	}
 	addresses, sizes := make([]string, consumers), make([]int64, consumers)

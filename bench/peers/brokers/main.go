@@ -192,10 +192,10 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 // measure warms the brokers up, and lets them do a work in turn.
 func (s *settings) measure(ctx context.Context, t *table, w *work) error {
 	turns, rounds := 0, s.rounds
-	turn := func(b *broker, which string) ([]figure, error) {
+	turn := func(b *broker, warms bool, which string) ([]figure, error) {
 		s.progress(fmt.Sprintf("%s, %s: %s", w.name, which, b.title))
 		turns++
-		m := measurement{settings: s, broker: b, topic: fmt.Sprintf("%s-%d", w.name, turns)}
+		m := measurement{settings: s, broker: b, warms: warms, topic: fmt.Sprintf("%s-%d", w.name, turns)}
 		if err := m.do(ctx, w); err != nil {
 			return nil, fmt.Errorf("%s with %s: %w", w.name, b.title, err)
 		}
@@ -207,14 +207,14 @@ func (s *settings) measure(ctx context.Context, t *table, w *work) error {
 	for _, b := range t.brokers {
 		warm := time.Now().Add(s.warm * time.Duration(len(b.nodes)))
 		for n := 1; !w.once && (n == 1 || b.compiles && time.Now().Before(warm)); n++ {
-			if _, err := turn(b, fmt.Sprintf("warm-up %d", n)); err != nil {
+			if _, err := turn(b, true, fmt.Sprintf("warm-up %d", n)); err != nil {
 				return err
 			}
 		}
 	}
 	for round := 1; round <= rounds; round++ {
 		for _, b := range t.brokers {
-			figures, err := turn(b, fmt.Sprintf("round %d of %d", round, rounds))
+			figures, err := turn(b, false, fmt.Sprintf("round %d of %d", round, rounds))
 			if err != nil {
 				return err
 			}

@@ -85,6 +85,7 @@ type measurement struct {
 	*settings
 	broker  *broker
 	topic   string // of this round
+	warms   bool   // its figures do not count
 	created bool   // the topic
 	figures []figure
 }
@@ -191,7 +192,15 @@ func (m *measurement) prepare(ctx context.Context, clients int, options func(i i
 			}
 		}
 	}
-	return all, bench.PrepareRound(m.dir, 0)
+	return all, m.prepareRound(0)
+}
+
+// prepareRound prepares the machine, unless that would only take time from a warm-up.
+func (m *measurement) prepareRound(bytes int64) error {
+	if m.warms {
+		return nil
+	}
+	return bench.PrepareRound(m.dir, bytes)
 }
 
 func noOptions(int) []kgo.Opt { return nil }
@@ -265,7 +274,7 @@ func (m *measurement) throughput(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := bench.PrepareRound(m.dir, min(roundBytes, int64(m.length.Seconds()*roundBytes))*2); err != nil {
+	if err := m.prepareRound(min(roundBytes, int64(m.length.Seconds()*roundBytes))*2); err != nil {
 		return err
 	}
 	usedBefore, _, err := m.broker.usage()

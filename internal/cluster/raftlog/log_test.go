@@ -76,7 +76,9 @@ func equals(t *testing.T, l *Log, want []*pb.Entry, bytesMax uint64) bool {
 
 // Appends, replacements, marks and trimming, until an operation fails and the process or the power is
 // lost. The log then equals a list: as before the last append, as after it, or cut before it.
-func TestLog_Model(t *testing.T) {
+func TestLog_Model(t *testing.T) { compareWithModel(t, func(fsys vfs.FS) vfs.FS { return fsys }) }
+
+func compareWithModel(t *testing.T, wrap func(vfs.FS) vfs.FS) {
 	for seed := range uint64(25) {
 		rng, mem := rand.New(rand.NewPCG(seed, 1)), vfs.NewMem()
 		must(t, begin(t, mem).Close())
@@ -85,7 +87,7 @@ func TestLog_Model(t *testing.T) {
 		term, commit, trimmed := origin.Term, origin.Index, origin.Index
 		for range 12 {
 			fsys := faultfs.New(mem, faultfs.Plan{})
-			l := New(fsys, dir, fileBytes)
+			l := New(wrap(fsys), dir, fileBytes)
 			must(t, l.Load(origin))
 			i := slices.IndexFunc(possible, func(want []*pb.Entry) bool { return equals(t, l, want, 5000) })
 			if base, last := l.Bounds(); i < 0 || base.Index > trimmed {

@@ -85,3 +85,15 @@ func TestWriter_Direct(t *testing.T) {
 	}
 	fillAndLoad(t, vfs.Machine(), filepath.Join(t.TempDir(), dir))
 }
+
+// Direct writes fail, tear and lose power as the others do.
+func TestWriter_DirectModel(t *testing.T) {
+	direct := &directFS{t: t}
+	compareWithModel(t, func(fsys vfs.FS) vfs.FS {
+		direct.FS = fsys
+		return direct
+	})
+	if direct.writes == 0 {
+		t.Error("no write was direct")
+	}
+}
