@@ -88,14 +88,14 @@ const copyPause = 20 * time.Millisecond
 // frees its blocks when it is closed, which takes long, and no lock is held then.
 const pinnedBytes = 8 << 20
 
-func (c cleaning) Replace(ctx context.Context, old []*segment.Segment, cleaned []*segment.Cleaned) error {
+func (c cleaning) Replace(ctx context.Context, old []*segment.Segment, cleaned []*segment.Cleaned, freeing *sync.WaitGroup) error {
 	for _, s := range old {
 		if s.Size() >= pinnedBytes {
 			h, err := s.Acquire()
 			if err != nil {
 				return err
 			}
-			defer h.Release() // it was only read
+			defer c.free(h, freeing)
 		}
 	}
 	for {
@@ -108,6 +108,16 @@ func (c cleaning) Replace(ctx context.Context, old []*segment.Segment, cleaned [
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
+	}
+}
+
+// free releases an old segment while the cleaner goes on.
+func (c cleaning) free(h *segment.Handle, freeing *sync.WaitGroup) {
+	release := func() { _ = h.Release() } // it was only read
+	if w := c.log.o.Workers; w != nil && w.manual {
+		release()
+	} else {
+		freeing.Go(release)
 	}
 }
 

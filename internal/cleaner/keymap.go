@@ -31,7 +31,6 @@ type keyMap struct {
 	base   int64  // the first offset that was put; -1: none
 	span   int64  // offsets lie below base + span
 	newest []byte // set by seal: a bit for each offset from base on
-	loaded byte   // keeps the loads of prefetch from being removed
 }
 
 // newKeyMap returns a map of at most bytes for a range of so many offsets. Close it.
@@ -94,20 +93,14 @@ func (m *keyMap) find(d digest) *[slotSize]byte {
 	}
 }
 
-// hash sets the digests of records, and loads their slots into the cache. These loads do not depend
-// on each other, so the processor waits for them together.
+// hash sets the digests of records. Their slots come into the cache while the next ones are hashed.
 func (m *keyMap) hash(records []record, body []byte) {
 	for i := range records {
 		if r := &records[i]; r.keyStart >= 0 {
 			r.digest = m.secret.sum(body[r.keyStart:r.keyEnd])
+			prefetch(&m.table[m.home(r.digest)])
 		}
 	}
-	loaded, last := m.loaded, uint64(len(m.table)-1)
-	for i := range records {
-		pos := m.home(records[i].digest)
-		loaded += m.table[pos] + m.table[min(pos+64, last)]
-	}
-	m.loaded = loaded
 }
 
 // put notes the offset of a key. Offsets must ascend. It returns false if the map is full.
@@ -151,13 +144,14 @@ func (m *keyMap) has(d digest) bool { return binary.LittleEndian.Uint32(m.find(d
 
 // seal builds the set of newest offsets, so that the records of the range need no second hashing.
 func (m *keyMap) seal() (err error) {
-	if m.newest, err = allocate(int(m.span+7)/8, false); err != nil {
+	if m.newest, err = allocate(int(m.span)/8+1, false); err != nil {
 		return err
 	}
 	for s := m.table; len(s) > 0; s = s[slotSize:] {
-		if at := binary.LittleEndian.Uint32(s[16:]); at != 0 {
-			m.newest[(at-1)/8] |= 1 << ((at - 1) % 8)
-		}
+		at := binary.LittleEndian.Uint32(s[16:])
+		used := (at | -at) >> 31 // 1 or 0, without a branch that would be guessed wrong for half of the slots
+		at -= used
+		m.newest[at/8] |= byte(used) << (at % 8)
 	}
 	return nil
 }

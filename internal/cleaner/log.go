@@ -3,6 +3,7 @@ package cleaner
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
@@ -40,8 +41,9 @@ type Log interface {
 	Roll() error
 	// Create begins a replacement. It must be passed to Replace, or be followed by Discard.
 	Create(ctx context.Context, base int64) (*segment.Cleaned, error)
-	// Replace replaces consecutive segments by finished ones with the same offsets.
-	Replace(ctx context.Context, old []*segment.Segment, cleaned []*segment.Cleaned) error
+	// Replace replaces consecutive segments by finished ones with the same offsets. The space of
+	// the old ones is free when freeing is done.
+	Replace(ctx context.Context, old []*segment.Segment, cleaned []*segment.Cleaned, freeing *sync.WaitGroup) error
 	// Discard removes the files of replacements that will not be used.
 	Discard() error
 }

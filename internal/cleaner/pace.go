@@ -11,6 +11,9 @@ import (
 const (
 	// stepBytes is how much is read and written between two looks at context, clock and progress.
 	stepBytes = 1 << 20
+	// busyStepBytes is the same while appends are flushed. A flush may have to wait for the processor
+	// until the step ends.
+	busyStepBytes = 256 << 10
 	// pauseFactor is how many times as long as it has worked the cleaner pauses while appends are
 	// flushed. pauseMax limits one such pause, since a step may have waited for something else.
 	pauseFactor = 3
@@ -62,7 +65,11 @@ func (p *pace) read(n int) error {
 }
 
 func (p *pace) wrote(n int) error {
-	if p.pending += int64(n); p.pending < stepBytes && (p.limit <= 0 || p.pending < p.limit/10) {
+	most := int64(stepBytes)
+	if p.began.Before(p.busyUntil) {
+		most = busyStepBytes
+	}
+	if p.pending += int64(n); p.pending < most && (p.limit <= 0 || p.pending < p.limit/10) {
 		return nil
 	}
 	return p.step()

@@ -208,7 +208,8 @@ func (g *group) finish() error {
 	if err != nil {
 		return err
 	}
-	return g.run.Log.Replace(g.run.ctx, g.old, g.cleaned)
+	g.run.freeing.Wait()
+	return g.run.Log.Replace(g.run.ctx, g.old, g.cleaned, &g.run.freeing)
 }
 
 // discard removes a replacement after an error.
