@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // swaps owns what a log knows of the replacement of its segments by cleaned ones.
@@ -89,13 +90,16 @@ const copyPause = 20 * time.Millisecond
 const pinnedBytes = 8 << 20
 
 func (c cleaning) Replace(ctx context.Context, old []*segment.Segment, cleaned []*segment.Cleaned, freeing *sync.WaitGroup) error {
+	var pinned []*segment.Handle
+	largest := c.log.config.Load().SegmentBytes
+	defer func() { c.free(pinned, largest, freeing) }()
 	for _, s := range old {
 		if s.Size() >= pinnedBytes {
 			h, err := s.Acquire()
 			if err != nil {
 				return err
 			}
-			defer c.free(h, freeing)
+			pinned, largest = append(pinned, h), max(largest, s.Size())
 		}
 	}
 	for {
@@ -111,10 +115,18 @@ func (c cleaning) Replace(ctx context.Context, old []*segment.Segment, cleaned [
 	}
 }
 
-// free releases an old segment while the cleaner goes on.
-func (c cleaning) free(h *segment.Handle, freeing *sync.WaitGroup) {
-	release := func() { _ = h.Release() } // it was only read
-	if w := c.log.o.Workers; w != nil && w.manual {
+// free releases old segments while the cleaner goes on, unless the next one may need their space.
+func (c cleaning) free(old []*segment.Handle, segmentBytes int64, freeing *sync.WaitGroup) {
+	if len(old) == 0 {
+		return
+	}
+	release := func() {
+		for _, h := range old {
+			_ = h.Release() // it was only read
+		}
+	}
+	space, _ := vfs.Space(c.log.env.FS, c.log.env.Dir)
+	if w := c.log.o.Workers; w != nil && w.manual || space < 2*segmentBytes+segment.SpareBytes {
 		release()
 	} else {
 		freeing.Go(release)

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -94,10 +95,13 @@ func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, list
 //
 // Errors: ErrInvalidRequest, ErrUnavailable, ErrClosed.
 func (c *Coordinator) AwaitAdded(ctx context.Context, id string) error {
-	if err := c.usable(ctx, id); err != nil {
+	if err := cmp.Or(c.writable(), c.current(ctx, id)); err != nil {
 		return err
 	}
 	l := c.states[c.statePartitionOf(id)].log.Load()
+	if l == nil { // nothing was ever added
+		return nil
+	}
 	if err := l.Await(ctx, l.Frontiers().LogEnd, log.DurabilityDefault); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}

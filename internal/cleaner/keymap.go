@@ -144,7 +144,7 @@ func (m *keyMap) has(d digest) bool { return binary.LittleEndian.Uint32(m.find(d
 
 // seal builds the set of newest offsets, so that the records of the range need no second hashing.
 func (m *keyMap) seal() (err error) {
-	if m.newest, err = allocate(int(m.span)/8+1, false); err != nil {
+	if m.newest, err = allocate(max(int(m.span+7)/8, 1), false); err != nil {
 		return err
 	}
 	for s := m.table; len(s) > 0; s = s[slotSize:] {

@@ -16,8 +16,8 @@ import (
 const (
 	// PieceBytesMax is the size of the largest write of a Cleaned, and of the first.
 	PieceBytesMax = 256 << 10
-	// spareBytes is the space that a Cleaned leaves to appends, or 1/spareShare of a smaller device.
-	spareBytes = 64 << 20
+	// SpareBytes is the space that a Cleaned leaves to appends, or 1/spareShare of a smaller device.
+	SpareBytes = 64 << 20
 	spareShare = 16
 )
 
@@ -100,7 +100,7 @@ func (c *Cleaned) writePiece() (err error) {
 // write writes the buffer. A replacement that is smaller than the largest piece may use the spare space.
 func (c *Cleaned) write() error {
 	f, n := c.files[KindLog], int64(len(c.buffer))
-	if free, total := vfs.Space(c.env.FS, c.env.Dir); free >= 0 && c.size >= PieceBytesMax && free-n < min(spareBytes, total/spareShare) {
+	if free, total := vfs.Space(c.env.FS, c.env.Dir); free >= 0 && c.size >= PieceBytesMax && free-n < min(SpareBytes, total/spareShare) {
 		return fmt.Errorf("%w: write %s: the last %d bytes of the device are left to appends", ErrNoSpace, f.Name(), free)
 	}
 	_, err := f.WriteAt(c.buffer, c.size-n)

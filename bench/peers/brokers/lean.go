@@ -97,7 +97,7 @@ func (m *measurement) leanProduce(ctx context.Context, records batch.Batch) (end
 		return nil, took, err
 	}
 	room := min(roundBytes, int64(m.length.Seconds()*4*roundBytes))
-	if err := m.prepareRound(room*int64(len(m.broker.nodes))*5/4); err != nil {
+	if err := m.prepareRound(room * int64(len(m.broker.nodes)) * 5 / 4); err != nil {
 		return nil, took, err
 	}
 	most := int(room) / partitions / len(records)

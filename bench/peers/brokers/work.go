@@ -90,7 +90,7 @@ type measurement struct {
 	figures []figure
 }
 
-// do does the work, and deletes its topic, so that a long run needs no more room than a short one.
+// do does the work, and deletes its topic, so that a long run needs no more room than a minute of it.
 func (m *measurement) do(ctx context.Context, w *work) error {
 	if err := w.run(m, ctx); err != nil || !m.created {
 		return err
@@ -274,7 +274,7 @@ func (m *measurement) throughput(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := m.prepareRound(min(roundBytes, int64(m.length.Seconds()*roundBytes))*2); err != nil {
+	if err := m.prepareRound(min(roundBytes, int64(m.length.Seconds()*roundBytes)) * 2); err != nil {
 		return err
 	}
 	usedBefore, _, err := m.broker.usage()
