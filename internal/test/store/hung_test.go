@@ -221,6 +221,10 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Coordinator.AddPartitions": func(ctx context.Context, b *hungBed) {
 		_ = b.store.Transactions().AddPartitions(ctx, "idle", b.idle.ID(), []oncelog.TopicPartition{b.at})
 	},
+	"Coordinator.AwaitAdded": func(ctx context.Context, b *hungBed) {
+		_ = b.store.Transactions().AddPartitions(ctx, "idle", b.idle.ID(), []oncelog.TopicPartition{b.at})
+		_ = b.store.Transactions().AwaitAdded(ctx, "idle")
+	},
 	"Coordinator.Describe": func(ctx context.Context, b *hungBed) { _, _ = b.store.Transactions().Describe(ctx, "id") },
 	"Coordinator.End": func(ctx context.Context, b *hungBed) {
 		_, _ = b.store.Transactions().End(ctx, "id", b.transactor.ID(), txn.EndOptions{Commit: true, TV2: true})
