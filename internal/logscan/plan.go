@@ -38,7 +38,7 @@ type PlanOptions struct {
 	IndexIntervalBytes int
 	ReadAround         bool     // damage is listed in the Plan; otherwise it is the error of NewPlan
 	Follower           Follower // may be nil
-	// Windows is that of Walk. After a fault the log is read again without.
+	// Windows, if set, provides mappings for the walk. After a fault the log is read again by copies.
 	Windows *segment.Files
 }
 

@@ -41,8 +41,8 @@ func TestProfiles_WaitsAreRecordedDuringARequest(t *testing.T) {
 		t.Errorf("the profile lacks the function that waits: %v", err)
 	}
 
-	const readOnly = -1
-	mutexWaits.add(1) // a request that outlasts the next
+	const readOnly = -1 // as a rate, it changes nothing
+	mutexWaits.add(1)   // a request that outlasts the next
 	if code := get("mutex?seconds=none").Code; code != http.StatusBadRequest || runtime.SetMutexProfileFraction(readOnly) == 0 {
 		t.Errorf("status %d; or the end of one request has ended the recording of another", code)
 	}
