@@ -27,6 +27,7 @@ type Fetched struct {
 	txns       resultTxns // at read_committed, in segments that existed when the log was loaded
 	buffer     *bufpool.Buffer
 	inPlace
+	sending sending
 
 	// lease is increased each time this memory is taken from the pool or returned to it, so it
 	// is odd while it is in use.

@@ -157,6 +157,7 @@ func (l *Log) startFrontiers(end int64) {
 	l.front.start(ruleFor(l.level(), l.o.Replicated), l.loadedHighWatermark(end), end, firstUndecided(l.table))
 	l.filed.Store(end)
 	l.recoveryPoint = end
+	l.recorded.Store(min(end, l.o.Points.RecoveryPoint))
 	l.markRecorded = l.front.highWatermark.Load()
 	l.markOffered = l.markRecorded
 }

@@ -77,6 +77,7 @@ type Log struct {
 	writer      atomic.Pointer[wal.Writer] // nil until the first append at the current durability level
 	writeQueued atomic.Bool                // the workers have the log in their list for writing back the write buffer
 	filed       atomic.Int64               // offsets below are synced in their segment files
+	recorded    atomic.Int64               // a recovery point that is known to be durable
 	unsealed    atomic.Int32               // rolled segments that are not sealed yet
 	copies      atomic.Int32               // in progress; segment files stay until they end
 	metrics     counters

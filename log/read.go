@@ -109,7 +109,7 @@ func (l *Log) read(offset int64, o ReadOptions) (*Fetched, error) {
 		return nil, err
 	}
 	if f.window != nil {
-		f.life, f.member = &l.life, l.o.role != nil
+		f.life, f.member, f.settled = &l.life, l.o.role != nil, isSettled(l, f.next)
 	}
 	l.metrics.reads.Add(1)
 	l.metrics.readBytes.Add(int64(len(f.bytes)))

@@ -18,6 +18,7 @@ type inPlace struct {
 	mapped  []byte          // the batches that were found; the result may end sooner
 	witness vfs.Witness     // of mapped
 	viewing bool            // a call of View is running
+	settled bool            // see isSettled
 	// life is that of the log. If it has failed or is a member of a cluster, the next log in its
 	// directory may cut the file and write other batches there, which no witness would notice.
 	life   *lifecycle

@@ -212,9 +212,13 @@ func (c *Catalog) Checkpoint(ctx context.Context) error {
 // checkpointSome checkpoints logs, records all their points with one rewrite of the files, and
 // returns the errors by partition.
 func (c *Catalog) checkpointSome(ctx context.Context, list []*partition) map[topic.Partition]error {
-	errs := make([]error, len(list))
+	errs, entered := make([]error, len(list)), make([]log.Points, len(list))
 	_ = inParallel(len(list), c.o.Parallelism, func(i int) error {
-		errs[i] = list[i].log.CheckpointTo(ctx, func(points log.Points) { c.enter(list[i], points) })
+		errs[i] = list[i].log.CheckpointTo(ctx, func(points log.Points) {
+			if c.enter(list[i], points) {
+				entered[i] = points
+			}
+		})
 		return nil
 	})
 	err := c.checkpoints.Write(ctx, true)
@@ -222,19 +226,23 @@ func (c *Catalog) checkpointSome(ctx context.Context, list []*partition) map[top
 	for i, p := range list {
 		if e := errors.Join(errs[i], err); e != nil {
 			failed[p.Partition] = e
+		} else {
+			own(p.log).Recorded(entered[i])
 		}
 	}
 	return failed
 }
 
 // enter sets the points of a partition, unless it was deleted or opened again since: the name
-// may belong to another one now.
-func (c *Catalog) enter(p *partition, points log.Points) {
+// may belong to another one now. It reports whether it has set them.
+func (c *Catalog) enter(p *partition, points log.Points) bool {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if c.partitions[p.Partition] == p {
-		c.checkpoints.Set(p.Partition, points)
+	if c.partitions[p.Partition] != p {
+		return false
 	}
+	c.checkpoints.Set(p.Partition, points)
+	return true
 }
 
 // checkpointAll is checkpointSome, with the errors joined.

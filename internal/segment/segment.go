@@ -100,6 +100,14 @@ type Handle struct {
 	writable *writableFile // the file behind File, for an unsealed segment
 }
 
+// logFile returns the file without the write buffer in front of it.
+func (h *Handle) logFile() vfs.File {
+	if h.writable != nil {
+		return h.writable
+	}
+	return h.File
+}
+
 // tryRef increments a reference count unless it is 0.
 func tryRef(refs *atomic.Int32) bool {
 	for {

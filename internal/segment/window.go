@@ -81,11 +81,8 @@ func (s *Segment) Mapped(h *Handle, pos, n int64) ([]byte, *Window) {
 // openWindow maps the window at pos, for which the caller has reserved a place, and acquires it.
 // It returns nil if the file cannot be mapped.
 func (s *Segment) openWindow(h *Handle, pos int64) *Window {
-	files, file := s.env.Files, h.File
-	if h.writable != nil {
-		file = h.writable
-	}
-	mapped, err := vfs.OpenWindow(file, pos, 2*files.limits.Stride)
+	files := s.env.Files
+	mapped, err := vfs.OpenWindow(h.logFile(), pos, 2*files.limits.Stride)
 	if err != nil {
 		if errors.Is(err, errors.ErrUnsupported) {
 			s.windows.closed.Store(true)
@@ -106,6 +103,18 @@ func (s *Segment) openWindow(h *Handle, pos int64) *Window {
 
 // Path returns the path of the file.
 func (w *Window) Path() string { return w.segment.Path(KindLog) }
+
+// SendFile does the same as vfs.SendFile with the file of the window, which it opens if necessary.
+// It returns ErrGone once the segment is retired.
+func (w *Window) SendFile(socket uintptr, pos int64, n int) (int, error) {
+	h, err := w.segment.Acquire()
+	if err != nil {
+		return 0, err
+	}
+	sent, err := vfs.SendFile(h.logFile(), socket, pos, n)
+	_ = h.Release() // it closes only a file that is given up
+	return sent, err
+}
 
 // Keep adds a reference to an acquired window.
 func (w *Window) Keep() { w.refs.Add(1) }

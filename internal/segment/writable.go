@@ -296,3 +296,14 @@ func (w *writableFile) OpenWindow(pos, size int64) (vfs.Window, error) {
 	_ = d.release() // it closes only a file that is given up
 	return window, err
 }
+
+// SendFile implements vfs.SendFile.
+func (w *writableFile) SendFile(socket uintptr, pos int64, n int) (int, error) {
+	d, err := w.acquire()
+	if err != nil {
+		return 0, err
+	}
+	sent, err := vfs.SendFile(d.File, socket, pos, n)
+	_ = d.release() // it closes only a file that is given up
+	return sent, err
+}

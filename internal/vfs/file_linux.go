@@ -159,6 +159,7 @@ type call struct {
 	bufs    [][]byte
 	pos     int64
 	length  int64
+	socket  int
 	vectors []unix.Iovec
 	n       int
 	err     error

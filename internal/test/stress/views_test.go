@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"math/rand/v2"
+	"net"
 	"time"
 
 	"github.com/oncelog/oncelog"
@@ -30,6 +32,9 @@ func slowView(store *oncelog.Store) error {
 		return fmt.Errorf("fetch %s: %w", tp, f.Err)
 	}
 	time.Sleep(rand.N(10 * time.Millisecond))
+	if f.CanSendFile() && rand.N(2) == 0 {
+		return slowSocket(f)
+	}
 	err = f.View(func() error {
 		sound := 0
 		for b := range f.Batches() {
@@ -46,6 +51,42 @@ func slowView(store *oncelog.Store) error {
 		return nil
 	}
 	return err
+}
+
+// slowSocket sends the first batches of a result from their file, and receives them after a pause.
+func slowSocket(f *oncelog.FetchResult) error {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	near, err := net.Dial("tcp", l.Addr().String())
+	if err != nil {
+		return err
+	}
+	defer near.Close()
+	far, err := l.Accept()
+	if err != nil {
+		return err
+	}
+	defer far.Close()
+	socket, err := near.(*net.TCPConn).SyscallConn()
+	if err != nil {
+		return err
+	}
+	sent, err := f.SendFile(socket, 0, min(f.Len(), 32<<10)) // the sockets hold as much
+	if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		return err
+	}
+	time.Sleep(rand.N(20 * time.Millisecond))
+	got := make([]byte, sent)
+	if _, err := io.ReadFull(far, got); err != nil {
+		return err
+	}
+	if want := f.Bytes(); len(want) > 0 && !bytes.HasPrefix(want, got) {
+		return fmt.Errorf("%s: the batches have changed in a socket", f.TopicPartition)
+	}
+	return nil
 }
 
 // scanWithFault scans a partition in memory, and lets all mapped pages fail meanwhile, also those of

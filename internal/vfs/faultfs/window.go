@@ -29,3 +29,11 @@ func (w *window) Load(pos, n int64) ([]byte, error) {
 	}
 	return w.Window.Load(pos, n)
 }
+
+// SendFile implements vfs.SendFile. It is an operation of the kind Read.
+func (f *file) SendFile(socket uintptr, pos int64, n int) (int, error) {
+	if err := f.fs.fail(f.op(Read, pos, n)); err != nil {
+		return 0, err
+	}
+	return vfs.SendFile(f.inner, socket, pos, n)
+}

@@ -1,0 +1,21 @@
+package vfs
+
+import "errors"
+
+// ErrWouldBlock: a socket takes no more now.
+var ErrWouldBlock = errors.New("vfs: the socket is full")
+
+// SendFile passes up to n bytes at pos of a file to a socket, without a copy, and returns how many:
+// 0 at the end of the file. The socket refers to the page cache until the bytes have arrived, so its
+// peer gets whatever is written there until then, and zeros where the file is cut.
+//
+// It returns ErrWouldBlock, or errors.ErrUnsupported if the file has no method of that name. It
+// allocates nothing.
+func SendFile(f File, socket uintptr, pos int64, n int) (int, error) {
+	if s, ok := f.(interface {
+		SendFile(socket uintptr, pos int64, n int) (int, error)
+	}); ok {
+		return s.SendFile(socket, pos, n)
+	}
+	return 0, errors.ErrUnsupported
+}

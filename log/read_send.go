@@ -1,0 +1,75 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"syscall"
+
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// isSettled reports whether the files stay as they are below an offset, also when the log is opened
+// again: recovery cuts only above the recorded point. A replica can be truncated below it, and so can
+// the files of another process.
+func isSettled(l *Log, offset int64) bool {
+	return !l.o.ReadOnly && !l.o.Replicated && offset <= l.recorded.Load()
+}
+
+// Recorded is called when the points of a checkpoint are durable.
+func (h held) Recorded(p Points) { h.log.recorded.Store(p.RecoveryPoint) }
+
+// CanSendFile reports whether SendFile is worth a try: the batches were read in place, from a store
+// that is open for writing, and a checkpoint has covered them, so that no recovery will cut them.
+func (f *Fetched) CanSendFile() bool { return f != nil && f.window != nil && f.settled }
+
+// SendFile passes n bytes of the batches, from byte from on, to a socket, and returns how many it
+// has passed. It copies nothing: the kernel sends them from the page cache (sendfile). The deadline
+// of the connection applies, and no file stays open while SendFile waits. Unlike View it cannot
+// notice that another program changes the file before the peer has received the bytes.
+//
+// After errors.ErrUnsupported, write the rest from Bytes: that succeeds, or names the cause. It is
+// returned without CanSendFile, on other systems than Linux, once the segment is deleted or
+// replaced, and if the socket has failed. Other errors: ErrFault, and those of socket.Write.
+func (f *Fetched) SendFile(socket syscall.RawConn, from, n int) (int, error) {
+	if from < 0 || n < 0 || n > f.Len()-from {
+		return 0, fmt.Errorf("%w: send %d bytes from byte %d of a result that has %d", fs.ErrInvalid, n, from, f.Len())
+	}
+	if !f.CanSendFile() {
+		return 0, errors.ErrUnsupported
+	}
+	s := &f.sending
+	if s.step == nil {
+		s.step = f.sendSome
+	}
+	s.pos, s.left, s.err = f.end-int64(len(f.bytes)-from), n, nil
+	if err := socket.Write(s.step); err != nil {
+		return n - s.left, err
+	}
+	return n - s.left, s.err
+}
+
+// sending is the state of a call of SendFile. A result keeps it, so that a call allocates nothing.
+type sending struct {
+	step func(socket uintptr) (done bool) // sendSome of the result
+	pos  int64                            // in the segment
+	left int
+	err  error
+}
+
+// sendSome sends until the socket is full.
+func (f *Fetched) sendSome(socket uintptr) (done bool) {
+	for s := &f.sending; s.left > 0 && s.err == nil; {
+		sent, err := f.window.SendFile(socket, s.pos, s.left)
+		s.pos, s.left = s.pos+int64(sent), s.left-sent
+		switch {
+		case err == vfs.ErrWouldBlock:
+			return false
+		case err != nil:
+			s.err = errors.ErrUnsupported
+		case sent == 0:
+			s.err = fmt.Errorf("send %s from offset %d: %w: the file ends at byte %d; read again", f.window.Path(), f.from, ErrFault, s.pos)
+		}
+	}
+	return true
+}
