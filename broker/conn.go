@@ -30,6 +30,7 @@ type conn struct {
 	broker   *Broker
 	listener *listener
 	net      net.Conn
+	socket   syscall.RawConn // of net, if writes go to the kernel as they are
 	host     string          // as in call
 	ctx      context.Context // ends with the connection, or when the broker is closed by force
 	cancel   context.CancelFunc
@@ -41,7 +42,9 @@ type conn struct {
 
 	// Of the goroutine that reads.
 	largest   int    // size of the largest request so far
+	latest    int    // size of the latest request
 	user      string // as in "User:alice"
+	unread    *unread
 	login     login
 	unseen    unseen
 	producing producing
@@ -74,7 +77,20 @@ func newConn(b *Broker, l *listener, n net.Conn) *conn {
 	if l.TLS != nil {
 		c.net = tls.Server(n, l.TLS)
 	}
+	c.socket = socketOf(c.net)
+	c.unread = newUnread(c.socket)
 	return c
+}
+
+// socketOf returns the socket of a connection without TLS or another wrapper, or nil.
+func socketOf(c net.Conn) syscall.RawConn {
+	switch c.(type) {
+	case *net.TCPConn, *net.UnixConn:
+		if socket, err := c.(syscall.Conn).SyscallConn(); err == nil {
+			return socket
+		}
+	}
+	return nil
 }
 
 // linger sets how the connection ends, also if the process is killed. After 0 it is reset. That is
@@ -171,7 +187,7 @@ func (c *conn) readAll() error {
 		}
 		for more := true; more; {
 			err := c.serveRequest(r)
-			more = err == nil && hasAppend(r) && c.broker.stopping.Err() == nil
+			more = err == nil && c.hasAppend(r) && c.broker.stopping.Err() == nil
 			if err := cmp.Or(err, c.afterRequest(more)); err != nil {
 				return err
 			}

@@ -16,6 +16,9 @@ const (
 	gatherBytes = 4 << 10
 	// gatherMax is how long responses wait for a later request that is slow to apply.
 	gatherMax = 2 * time.Millisecond
+	// gatherRequestBytes is the size of the largest request that responses wait for. Beside a larger
+	// one, their write costs little.
+	gatherRequestBytes = 256 << 10
 )
 
 // gathered has the small responses of a connection that are complete and not written yet, so that
@@ -105,9 +108,21 @@ func (c *conn) flushLate() {
 	c.flushOrClose()
 }
 
-// hasAppend reports whether a whole request that appends can be read without a system call.
-func hasAppend(r *bufio.Reader) bool {
-	head, _ := r.Peek(min(r.Buffered(), 6))
-	return len(head) == 6 && int64(binary.BigEndian.Uint32(head))+4 <= int64(r.Buffered()) &&
+// hasAppend reports whether the next request appends, has at most gatherRequestBytes, and has
+// arrived whole.
+func (c *conn) hasAppend(r *bufio.Reader) bool {
+	if beginsWithAppend(r, r.Buffered()) {
+		return true
+	}
+	if r.Buffered() == 0 && c.latest < readBytes { // the last read has most likely emptied the socket
+		return false
+	}
+	return beginsWithAppend(r, r.Buffered()+c.unread.atLeast())
+}
+
+// beginsWithAppend is hasAppend for a reader of which so many bytes have arrived.
+func beginsWithAppend(r *bufio.Reader, arrived int) bool {
+	head, _ := r.Peek(min(arrived, 6)) // the next read fails too
+	return len(head) == 6 && int64(binary.BigEndian.Uint32(head))+4 <= int64(min(arrived, gatherRequestBytes)) &&
 		appends(int16(binary.BigEndian.Uint16(head[4:])))
 }

@@ -96,7 +96,12 @@ func TestGather_NoResponseStays(t *testing.T) {
 	}})
 	b := serving(t, "data", oncelog.Options{FS: fsys, Durability: oncelog.DurabilityOS, Direct: true}, Options{})
 	hangs.Store(true)
-	one := zeros(t, batch.Plain, 10)
+	for _, size := range []int{10, 3 * readBytes} {
+		noResponseStays(t, b, zeros(t, batch.Plain, size))
+	}
+}
+
+func noResponseStays(t *testing.T, b *Broker, one batch.Batch) {
 	first, silent, stuck := produceOrders(one), produceOrders(one), produceOrders(one, one)
 	silent.Acks = 0
 	for name, second := range map[string][]byte{

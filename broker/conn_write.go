@@ -48,10 +48,8 @@ func (c *conn) write(q *call) error {
 	defer pool.Put(out)
 	if isFetch {
 		var frame net.Buffers
-		if frame, out.B = records.encode(out.B, h); c.broker.cluster != nil && records.recordBytes() > copiedMax {
-			return c.writeIntact(frame, records)
-		}
-		return c.writeAll(frame)
+		frame, out.B = records.encode(out.B, h)
+		return c.writeFetch(frame, records)
 	}
 	out.B = appendResponse(out.B, h, resp)
 	return c.writeAll(net.Buffers{out.B})
@@ -75,23 +73,6 @@ func (r *responseBuffers) get(size int) (*bytebufferpool.ByteBuffer, *bytebuffer
 	return b, pool
 }
 
-// writeIntact writes a response to Fetch, but its last byte only if the records were intact while the
-// kernel copied them. A node that opens its store again cuts the segments and writes them anew.
-func (c *conn) writeIntact(frame net.Buffers, r *fetchResponse) error {
-	size := 0
-	for _, b := range frame {
-		size += len(b)
-	}
-	frame, rest := cutBuffers(frame, size-1)
-	if err := c.writeAll(frame); err != nil {
-		return err
-	}
-	if err := r.intact(); err != nil {
-		return err
-	}
-	return c.writeAll(rest)
-}
-
 // writeAll writes a frame. No responses may be gathered.
 func (c *conn) writeAll(frame net.Buffers) error {
 	c.gathered.mu.Lock()
@@ -99,26 +80,36 @@ func (c *conn) writeAll(frame net.Buffers) error {
 	return c.writeLocked(frame)
 }
 
-// writeLocked writes a frame in parts, so that the broker knows whether the client receives it.
 func (c *conn) writeLocked(frame net.Buffers) error {
 	defer c.sending.end()
+	return c.writeParts(frame)
+}
+
+// writeParts writes in parts, so that the broker knows whether the client receives them.
+func (c *conn) writeParts(frame net.Buffers) error {
 	for len(frame) > 0 {
-		most, now := writeBytes, time.Now()
-		if c.broker.account.Scarce() {
-			most = frameStep
+		most, err := c.beginPart()
+		if err != nil {
+			return err
 		}
 		var part net.Buffers
 		part, frame = cutBuffers(frame, most)
-		c.sending.step(now)
-		if err := c.writeUntil(now.Add(c.broker.options.IdleMax)); err != nil {
-			return err
-		}
 		n, err := part.WriteTo(c.net)
 		if c.broker.sent.Add(n); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// beginPart returns how many bytes to write next, and sets their deadline.
+func (c *conn) beginPart() (most int, err error) {
+	most, now := writeBytes, time.Now()
+	if c.broker.account.Scarce() {
+		most = frameStep
+	}
+	c.sending.step(now)
+	return most, c.writeUntil(now.Add(c.broker.options.IdleMax))
 }
 
 // writeUntil sets the time by which writes must end. If the broker stops, it sets an earlier one.

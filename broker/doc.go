@@ -22,7 +22,7 @@
 // A connection has one goroutine. It reads a request, applies it, and writes the response.
 // If a response has to wait, for the device or for records, a second goroutine waits and writes.
 // It ends when nothing waits. Small responses that are ready together leave in one write; see
-// conn_gather.go. Without TLS, records go from the mapped segments to the socket.
+// conn_gather.go. Without TLS, records go from the page cache to the socket; see fetch_send.go.
 //
 // A request sees the effect of all earlier ones of its connection: it is applied when they are
 // answered. Only requests that append, such as Produce after Produce, are applied earlier, so

@@ -125,7 +125,8 @@ const readLeast = 1 << 20
 // the response without records, read waits for memory.
 func (f *fetching) read(ctx context.Context, wait time.Duration) *fetchResponse {
 	o := oncelog.FetchOptions{BytesMin: int(f.req.MinBytes), WaitMax: wait, Unchecked: true, Budget: &f.budget}
-	o.InPlace = isSocket(f.conn.net)
+	// The kernel returns an error for a fault, while one in TLS or in another wrapper would end the process.
+	o.InPlace = f.conn.socket != nil
 	o.BytesMax = min(f.bytesMax(), max(f.account.Room()/2, readLeast))
 	if f.req.IsolationLevel == 1 {
 		o.Isolation = oncelog.ReadCommitted
@@ -182,6 +183,9 @@ func (f *fetching) complete(resp *fetchResponse) *fetchResponse {
 		}
 		t := &resp.Topics[len(resp.Topics)-1]
 		t.Partitions = append(t.Partitions, answers[i])
+		if len(answers[i].RecordBatches) > copiedMax {
+			resp.large = append(resp.large, resp.results[i].Fetched)
+		}
 	}
 	return resp
 }

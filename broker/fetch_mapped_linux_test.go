@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -93,8 +94,23 @@ func stalledFetch(t *testing.T, b *Broker) (*pipeline, *kmsg.FetchRequest) {
 	return p, req
 }
 
-func TestFetch_SlowClientOutlivesTheTopic(t *testing.T) {
-	b, _, content := withSegment(t, 30, oncelog.Options{}, Options{})
+// bothWays runs a test with a broker that sends 15 MB from the mapping, and one that sends them from
+// the file.
+func bothWays(t *testing.T, test func(t *testing.T, b *Broker, path string, content []byte)) {
+	for way, interval := range map[string]time.Duration{"mapping": time.Hour, "file": 10 * time.Millisecond} {
+		t.Run(way, func(t *testing.T) {
+			b, path, content := withSegment(t, 30, oncelog.Options{CheckpointInterval: interval}, Options{})
+			if way == "file" {
+				awaitCheckpoint(t, b, 0, 29)
+			}
+			test(t, b, path, content)
+		})
+	}
+}
+
+func TestFetch_SlowClientOutlivesTheTopic(t *testing.T) { bothWays(t, slowClientOutlivesTheTopic) }
+
+func slowClientOutlivesTheTopic(t *testing.T, b *Broker, _ string, content []byte) {
 	p, req := stalledFetch(t, b)
 	if used := b.account.Used(); used > 1<<20 {
 		t.Errorf("the response takes %d bytes", used)
@@ -108,8 +124,9 @@ func TestFetch_SlowClientOutlivesTheTopic(t *testing.T) {
 	until(t, "the segment is unmapped", func() bool { return b.Store().Metrics().MappedBytes == 0 })
 }
 
-func TestFetch_SegmentIsCutUnderAResponse(t *testing.T) {
-	b, path, _ := withSegment(t, 30, oncelog.Options{}, Options{})
+func TestFetch_SegmentIsCutUnderAResponse(t *testing.T) { bothWays(t, segmentIsCutUnderAResponse) }
+
+func segmentIsCutUnderAResponse(t *testing.T, b *Broker, path string, _ []byte) {
 	p, req := stalledFetch(t, b)
 	if err := os.Truncate(path, 0); err != nil {
 		t.Fatal(err)

@@ -18,6 +18,7 @@ const copiedMax = 4 << 10
 type fetchResponse struct {
 	kmsg.FetchResponse
 	results []oncelog.FetchResult
+	large   []*oncelog.Fetched // the results in the response with more than copiedMax bytes, in its order
 }
 
 // release gives the memory of the records back.
@@ -60,17 +61,6 @@ func (r *fetchResponse) encodedBytes() (total int) {
 		}
 	}
 	return total
-}
-
-// isSocket reports whether writes to a connection go to the kernel as they are. Only then may they
-// come from a mapped segment: the kernel returns an error for a fault, while one in TLS or in
-// another wrapper would end the process.
-func isSocket(c net.Conn) bool {
-	switch c.(type) {
-	case *net.TCPConn, *net.UnixConn:
-		return true
-	}
-	return false
 }
 
 // recordsOf returns the batches of a result. More than copiedMax bytes may be in a mapped segment,
@@ -140,7 +130,7 @@ func (p *pieces) records(b []byte, flexible bool) {
 }
 
 // encode returns the frame with the response: the bytes of appendResponse, with the large
-// records in place. It appends the others to buf, which must not be empty memory of another
+// records in place: they are every second piece. It appends the others to buf, which must not be empty memory of another
 // message while the result is in use.
 func (r *fetchResponse) encode(buf []byte, h header) (frame net.Buffers, kept []byte) {
 	version, flexible := r.Version, r.IsFlexible()

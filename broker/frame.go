@@ -80,7 +80,7 @@ func (c *call) readFrame(r *bufio.Reader, size int) error {
 			}
 		}
 	}
-	c.conn.largest = max(c.conn.largest, size)
+	c.conn.latest, c.conn.largest = size, max(c.conn.largest, size)
 	return nil
 }
 

@@ -1,0 +1,29 @@
+package broker
+
+import (
+	"syscall"
+	"unsafe"
+)
+
+// unread asks the kernel how many bytes a connection has received that were not read yet.
+type unread struct {
+	socket syscall.RawConn  // nil: it cannot be asked
+	ask    func(fd uintptr) // sets n
+	n      int32
+}
+
+func newUnread(socket syscall.RawConn) *unread {
+	u := &unread{socket: socket}
+	u.ask = func(fd uintptr) {
+		_, _, _ = syscall.RawSyscall(syscall.SYS_IOCTL, fd, syscall.TIOCINQ, uintptr(unsafe.Pointer(&u.n))) // n stays 0
+	}
+	return u
+}
+
+// atLeast returns a number of bytes that can be read without waiting.
+func (u *unread) atLeast() int {
+	if u.n = 0; u.socket != nil {
+		_ = u.socket.Control(u.ask) // it fails if the connection is closed, which the next read says
+	}
+	return int(u.n)
+}

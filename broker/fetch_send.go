@@ -1,0 +1,59 @@
+package broker
+
+import (
+	"errors"
+	"net"
+
+	"github.com/oncelog/oncelog"
+)
+
+// sendFileMin is the size from which the records of a partition go from their file to the socket.
+// That spares their copy, and takes two system calls of its own.
+const sendFileMin = 192 << 10
+
+// writeFetch writes the frame of a response to Fetch. A node of a cluster writes the last byte only
+// if the records were intact while the kernel copied them: when it opens its store again, it cuts
+// the segments and writes them anew.
+func (c *conn) writeFetch(frame net.Buffers, r *fetchResponse) error {
+	c.gathered.mu.Lock()
+	defer c.gathered.mu.Unlock()
+	defer c.sending.end()
+	var last net.Buffers
+	if c.broker.cluster != nil && len(r.large) > 0 {
+		end := &frame[len(frame)-1]
+		*end, last = (*end)[:len(*end)-1], net.Buffers{(*end)[len(*end)-1:]}
+	}
+	written := 0 // pieces of frame
+	for i, f := range r.large {
+		if records := 2*i + 1; f.Len() >= sendFileMin && f.CanSendFile() {
+			if err := c.writeParts(frame[written:records]); err != nil {
+				return err
+			}
+			sent, err := c.sendParts(f, len(frame[records]))
+			if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+				return err
+			}
+			frame[records], written = frame[records][sent:], records
+		}
+	}
+	if err := c.writeParts(frame[written:]); err != nil || last == nil {
+		return err
+	}
+	if err := r.intact(); err != nil {
+		return err
+	}
+	return c.writeParts(last)
+}
+
+// sendParts sends the first n bytes of a result in parts, as writeParts does.
+func (c *conn) sendParts(f *oncelog.Fetched, n int) (sent int, err error) {
+	for err == nil && sent < n {
+		var part int
+		if part, err = c.beginPart(); err == nil {
+			part, err = f.SendFile(c.socket, sent, min(part, n-sent))
+			sent += part
+			c.broker.sent.Add(int64(part))
+		}
+	}
+	return sent, err
+}
