@@ -16,10 +16,10 @@ const (
 	zstdWindow        = 2 << 20    // of the frames that we write
 	zstdLevelDefault  = 3
 	zstdContentAbsent = -1
-	// zstdSlack is extra capacity after the output. It lets the decoder copy in large
-	// steps up to the end. No sum of whole blocks fills it exactly: a decoder whose
+	// zstdSlack is extra capacity after the output. With 32 bytes the decoder copies in
+	// large steps up to the end. No sum of whole blocks fills it exactly: a decoder whose
 	// output fills the capacity exactly allocates more on its own before it notices.
-	zstdSlack = 17
+	zstdSlack = 33
 )
 
 var errZstdFrame = errors.New("invalid zstd frame")
