@@ -148,10 +148,9 @@ func (m *keyMap) seal() (err error) {
 		return err
 	}
 	for s := m.table; len(s) > 0; s = s[slotSize:] {
-		at := binary.LittleEndian.Uint32(s[16:])
-		used := (at | -at) >> 31 // 1 or 0, without a branch that would be guessed wrong for half of the slots
-		at -= used
-		m.newest[at/8] |= byte(used) << (at % 8)
+		if at := binary.LittleEndian.Uint32(s[16:]); at != 0 {
+			m.newest[(at-1)/8] |= 1 << ((at - 1) % 8)
+		}
 	}
 	return nil
 }

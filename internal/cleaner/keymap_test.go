@@ -73,3 +73,29 @@ func FuzzRecords(f *testing.F) {
 		}
 	})
 }
+
+// BenchmarkKeyMap fills a map with 5 million keys and seals it. With the tag purego it prefetches
+// nothing.
+func BenchmarkKeyMap(b *testing.B) {
+	const keys, together, keyBytes = 5_000_000, 64, 8
+	records, body := make([]record, together), make([]byte, together*keyBytes)
+	for i := range records {
+		records[i].keyStart, records[i].keyEnd = int32(i*keyBytes), int32((i+1)*keyBytes)
+	}
+	for b.Loop() {
+		m, err := newKeyMap(128<<20, 2*keys)
+		for offset := 0; offset < 2*keys && err == nil; offset += together {
+			for i := range records {
+				binary.LittleEndian.PutUint64(body[i*keyBytes:], uint64((offset+i)%keys))
+			}
+			m.hash(records, body)
+			for i := 0; i < together && err == nil; i++ {
+				_, err = m.put(records[i].digest, int64(offset+i))
+			}
+		}
+		if err != nil || m.seal() != nil || m.keys != keys {
+			b.Fatalf("%d keys: %v", m.keys, err)
+		}
+		m.close()
+	}
+}
