@@ -87,13 +87,25 @@ func TestRules_Module(t *testing.T) {
 	})
 }
 
-// load parses the Go files of the module. It skips nested modules, and folders that the
+// TestRules_PeersAreFormatted covers the nested module.
+func TestRules_PeersAreFormatted(t *testing.T) {
+	for _, s := range loadModule(t, filepath.Join(root, "bench", "peers")) {
+		for _, complaint := range checkFormat(s) {
+			t.Error(complaint)
+		}
+	}
+}
+
+// load parses the Go files of the main module.
+func load(t *testing.T) []*source { return loadModule(t, root) }
+
+// loadModule parses the Go files of a module. It skips nested modules, and folders that the
 // go command ignores.
-func load(t *testing.T) []*source {
+func loadModule(t *testing.T, dir string) []*source {
 	t.Helper()
 	var sources []*source
-	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
-		if err != nil {
+	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {
+		if err != nil || name == dir {
 			return err
 		}
 		if d.IsDir() {
@@ -124,9 +136,6 @@ func load(t *testing.T) []*source {
 }
 
 func skip(name string, d fs.DirEntry) error {
-	if name == root {
-		return nil
-	}
 	if d.Name() == "testdata" || strings.HasPrefix(d.Name(), ".") || strings.HasPrefix(d.Name(), "_") {
 		return filepath.SkipDir
 	}
