@@ -119,6 +119,9 @@ func (s *settings) validate() error {
 			return fmt.Errorf("no work %q: want some of %s", name, strings.Join(workNames(), ","))
 		}
 	}
+	if s.format == "text" && slices.Equal(s.peers, []string{"bare"}) && !slices.ContainsFunc(s.selected(), func(w work) bool { return w.Bare }) {
+		return errors.New("-peers bare: the table compares this work with other logs, so name one too")
+	}
 	return nil
 }
 

@@ -90,7 +90,7 @@ type measurement struct {
 	figures []figure
 }
 
-// do does the work, and deletes its topic, so that a long run needs no more room than a minute of it.
+// do does the work, and deletes its topic, so that a long run needs no more room than a round.
 func (m *measurement) do(ctx context.Context, w *work) error {
 	if err := w.run(m, ctx); err != nil || !m.created {
 		return err
