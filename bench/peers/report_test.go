@@ -58,6 +58,7 @@ func TestValidate(t *testing.T) {
 		`no peer "kafka"`:   func(s *settings) { s.peers = []string{"kafka"} },
 		`no peer "oncelog"`: func(s *settings) { s.peers = []string{"oncelog"} }, // it is always there
 		`no work "write"`:   func(s *settings) { s.only = []string{"flush", "write"} },
+		"name one too":      func(s *settings) { s.peers, s.only, s.format = []string{"bare"}, []string{"read"}, "text" },
 	} {
 		s := good
 		change(&s)
