@@ -22,7 +22,7 @@ type Fetched struct {
 	Aborted []index.AbortedTxn
 
 	from, next int64
-	end        int64 // position after the batches in their segment
+	end        int64 // position in the segment after the batches that were found
 	bytes      []byte
 	txns       resultTxns // at read_committed, in segments that existed when the log was loaded
 	buffer     *bufpool.Buffer

@@ -42,7 +42,7 @@ func (f *Fetched) SendFile(socket syscall.RawConn, from, n int) (int, error) {
 	if s.step == nil {
 		s.step = f.sendSome
 	}
-	s.pos, s.left, s.err = f.end-int64(len(f.bytes)-from), n, nil
+	s.pos, s.left, s.err = f.end-int64(len(f.mapped)-from), n, nil
 	if err := socket.Write(s.step); err != nil {
 		return n - s.left, err
 	}

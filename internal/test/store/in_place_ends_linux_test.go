@@ -115,10 +115,9 @@ func TestScan_ReadOnly(t *testing.T) {
 	}
 }
 
-// TestView_EndsBeforeLostMarker cuts the file behind a result that was shortened, because the
-// outcome of a transaction in it is not known.
-func TestView_EndsBeforeLostMarker(t *testing.T) {
-	b := newMappedBed(t, vfs.NewMem(), oncelog.Options{})
+// loseMarker appends a transaction and more records, damages the marker, and opens the store again.
+func (b *mappedBed) loseMarker() {
+	t := b.T
 	p, err := b.store.NewProducer(t.Context(), oncelog.ProducerOptions{TransactionalID: "x"})
 	b.must(err)
 	b.must(p.Transact(t.Context(), func(ctx context.Context, txn *oncelog.Txn) error {
@@ -136,6 +135,13 @@ func TestView_EndsBeforeLostMarker(t *testing.T) {
 	})
 	b.store, err = oncelog.Open(b.dir, oncelog.Options{FS: b.fs, Manual: true})
 	b.must(err)
+}
+
+// TestView_EndsBeforeLostMarker cuts the file behind a result that was shortened, because the
+// outcome of a transaction in it is not known.
+func TestView_EndsBeforeLostMarker(t *testing.T) {
+	b := newMappedBed(t, vfs.NewMem(), oncelog.Options{})
+	b.loseMarker()
 	held := b.fetch(1400, oncelog.FetchOptions{InPlace: true, Isolation: oncelog.ReadCommitted})
 	b.change(func(f vfs.File) error { return f.Truncate(mappedRecords * 1070) })
 	if err := held.View(func() error { return nil }); held.NextOffset() != mappedRecords || !errors.Is(err, oncelog.ErrFault) {

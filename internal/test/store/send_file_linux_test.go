@@ -70,6 +70,20 @@ func TestSendFile_Ranges(t *testing.T) {
 	}
 }
 
+// TestSendFile_EndsBeforeLostMarker sends a result that is shorter than what was read for it.
+func TestSendFile_EndsBeforeLostMarker(t *testing.T) {
+	b := newMappedBed(t, nil, oncelog.Options{})
+	b.loseMarker()
+	_, far, socket := b.socketPair()
+	f, got := b.fetch(1400, oncelog.FetchOptions{InPlace: true, Isolation: oncelog.ReadCommitted}), make([]byte, 5000)
+	_, err := f.SendFile(socket, 0, len(got))
+	b.must(err)
+	_, err = io.ReadFull(far, got)
+	if b.must(err); f.NextOffset() != mappedRecords || !bytes.HasPrefix(f.Bytes(), got) {
+		t.Errorf("the result ends at %d, or other bytes have arrived", f.NextOffset())
+	}
+}
+
 func TestSendFile_AllocatesNothing(t *testing.T) {
 	if raceEnabled {
 		t.Skip("pools drop what they get")
