@@ -24,7 +24,7 @@ func TestCheckpoints_SettleOnceTheyAreRecorded(t *testing.T) {
 			}
 			return nil
 		}}))
-		o.Log.Files = segment.NewFiles(8, 8).WithWindows(segment.WindowLimits{Count: 1, Stride: 1 << 20})
+		o.Log.Files = windowed()
 		o.Log.Replicated = replicated
 		c := mustOpen(t, o)
 		mustCreate(t, c, "a", TopicConfig{})
@@ -46,4 +46,28 @@ func TestCheckpoints_SettleOnceTheyAreRecorded(t *testing.T) {
 			f.Close()
 		}
 	}
+}
+
+// TestCheckpoints_SettleWithRecovery: no append follows that would cause a checkpoint.
+func TestCheckpoints_SettleWithRecovery(t *testing.T) {
+	mem := newMem(t)
+	mem.SetWindows()
+	c := mustOpen(t, on(mem))
+	mustCreate(t, c, "a", TopicConfig{})
+	mustAppend(t, c, at("a", 0), "one")
+	o := on(mem.KillClone())
+	o.Log.Files = windowed()
+	f, err := mustOpen(t, o).all()[0].log.Read(0, log.ReadOptions{InPlace: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if !f.CanSendFile() {
+		t.Error("the recovered batch cannot be sent from its file")
+	}
+}
+
+// windowed returns limits with which every read is mapped.
+func windowed() *segment.Files {
+	return segment.NewFiles(8, 8).WithWindows(segment.WindowLimits{Count: 1, Stride: 1 << 20})
 }

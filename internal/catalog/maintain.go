@@ -212,37 +212,47 @@ func (c *Catalog) Checkpoint(ctx context.Context) error {
 // checkpointSome checkpoints logs, records all their points with one rewrite of the files, and
 // returns the errors by partition.
 func (c *Catalog) checkpointSome(ctx context.Context, list []*partition) map[topic.Partition]error {
-	errs, entered := make([]error, len(list)), make([]log.Points, len(list))
+	errs := make([]error, len(list))
 	_ = inParallel(len(list), c.o.Parallelism, func(i int) error {
-		errs[i] = list[i].log.CheckpointTo(ctx, func(points log.Points) {
-			if c.enter(list[i], points) {
-				entered[i] = points
-			}
-		})
+		errs[i] = list[i].log.CheckpointTo(ctx, func(points log.Points) { c.enter(list[i], points) })
 		return nil
 	})
-	err := c.checkpoints.Write(ctx, true)
+	err := c.recordPoints(ctx, list, true)
 	failed := map[topic.Partition]error{}
 	for i, p := range list {
 		if e := errors.Join(errs[i], err); e != nil {
 			failed[p.Partition] = e
-		} else {
-			own(p.log).Recorded(entered[i])
 		}
 	}
 	return failed
 }
 
+// recordPoints writes the points of all partitions, as Checkpoints.Write does, and then lets the
+// logs of some rely on theirs.
+func (c *Catalog) recordPoints(ctx context.Context, list []*partition, marks bool) error {
+	points := make([]log.Points, len(list))
+	for i, p := range list {
+		points[i] = c.checkpoints.Get(p.Partition) // of a later partition only if this log is closed
+	}
+	if err := c.checkpoints.Write(ctx, marks); err != nil {
+		return err
+	}
+	for i, p := range list {
+		if p.log != nil {
+			own(p.log).Recorded(points[i])
+		}
+	}
+	return nil
+}
+
 // enter sets the points of a partition, unless it was deleted or opened again since: the name
-// may belong to another one now. It reports whether it has set them.
-func (c *Catalog) enter(p *partition, points log.Points) bool {
+// may belong to another one now.
+func (c *Catalog) enter(p *partition, points log.Points) {
 	c.mu.RLock()
 	defer c.mu.RUnlock()
-	if c.partitions[p.Partition] != p {
-		return false
+	if c.partitions[p.Partition] == p {
+		c.checkpoints.Set(p.Partition, points)
 	}
-	c.checkpoints.Set(p.Partition, points)
-	return true
 }
 
 // checkpointAll is checkpointSome, with the errors joined.

@@ -210,7 +210,7 @@ func (m *Member) checkpoint(ctx context.Context, copied bool) (index uint64, err
 	})
 	if err = errors.Join(err, m.Err()); err == nil {
 		c.checkpoints.SetApplied(index, copied)
-		err = c.checkpoints.Write(ctx, false)
+		err = c.recordPoints(ctx, list, false)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("checkpoint %s: %w", c.dir, err)

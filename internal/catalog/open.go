@@ -376,7 +376,7 @@ func (c *Catalog) begin(s *survey) error {
 	if err := c.recoverAll(s); err != nil {
 		return err
 	}
-	if err := c.checkpoints.Write(c.background, false); err != nil {
+	if err := c.recordPoints(c.background, c.all(), false); err != nil {
 		return fmt.Errorf("write the checkpoints: %w", err)
 	}
 	if err := c.proveStates(s); err != nil {

@@ -113,11 +113,13 @@ func (c *Catalog) reload(ctx context.Context, m datadir.Member, visible int64) (
 	if err = c.beginEpochAgain(m, l, visible); err == nil {
 		_, err = l.Recover(ctx)
 	}
+	points := l.Points()
 	if err == nil {
-		err = c.checkpoints.Record(ctx, m.Partition, l.Points())
+		err = c.checkpoints.Record(ctx, m.Partition, points)
 	}
 	if err != nil {
 		return nil, errors.Join(err, own(l).Abandon())
 	}
+	own(l).Recorded(points)
 	return l, nil
 }
