@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"bufio"
+	"bytes"
 	"net"
 	"slices"
 	"strings"
@@ -80,6 +82,15 @@ func TestGather_RequestsThatArriveTogether(t *testing.T) {
 			}
 			return l.writes.Load()-before <= 2
 		})
+	}
+}
+
+func TestGather_NotForALargeRequest(t *testing.T) {
+	for size, want := range map[int]bool{255 << 10: true, 256 << 10: false} {
+		request := framed(produceOrders(zeros(t, batch.Plain, size)))
+		if got := beginsWithAppend(bufio.NewReader(bytes.NewReader(request)), len(request)); got != want {
+			t.Errorf("a request of %d bytes: got %t", len(request), got)
+		}
 	}
 }
 

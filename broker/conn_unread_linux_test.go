@@ -10,41 +10,53 @@ import (
 
 // TestGather_NextRequestIsInTheSocket: a request counts as arrived although it exceeds the buffer.
 func TestGather_NextRequestIsInTheSocket(t *testing.T) {
+	b := withOrders(t, Options{}, 1)
+	produce := func(size int) []byte { return framed(produceOrders(zeros(t, batch.Plain, size))) }
+	small, medium := produce(10), produce(16<<10)
+	for name, c := range map[string]struct {
+		first, next []byte
+		want        bool
+	}{
+		"whole":             {medium, medium, true},
+		"a byte is missing": {medium, medium[:len(medium)-1], false},
+		"half a head":       {medium, medium[:3], false},
+		"nothing":           {medium, nil, false},
+		"no append":         {medium, framed(fetchOrders(1, 0)), false},
+		"after a small one": {small, medium, false}, // the kernel is not asked
+	} {
+		client, server := connected(t)
+		conn, r := newConn(b, b.listeners[0], server), bufio.NewReaderSize(server, readBytes)
+		if _, err := client.Write(c.first); err != nil {
+			t.Fatal(err)
+		}
+		if err := conn.serveRequest(r); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := client.Write(c.next); err != nil {
+			t.Fatal(err)
+		}
+		arrived := newUnread(socketOf(server))
+		until(t, "all has arrived", func() bool { return arrived.atLeast() == len(c.next) })
+		if got := conn.hasAppend(r); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+		conn.close()
+	}
+}
+
+// connected returns the two ends of a TCP connection.
+func connected(t *testing.T) (client, server net.Conn) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	medium := framed(produceOrders(zeros(t, batch.Plain, 16<<10)))
-	for name, c := range map[string]struct {
-		sent   []byte
-		latest int
-		want   bool
-	}{
-		"whole":             {medium, len(medium), true},
-		"a byte is missing": {medium[:len(medium)-1], len(medium), false},
-		"half a head":       {medium[:3], len(medium), false},
-		"nothing":           {nil, len(medium), false},
-		"no append":         {framed(fetchOrders(1, 0)), len(medium), false},
-		"after a small one": {medium, 200, false}, // the kernel is not asked
-	} {
-		client, err := net.Dial("tcp", l.Addr().String())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer client.Close()
-		server, err := l.Accept()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer server.Close()
-		if _, err := client.Write(c.sent); err != nil {
-			t.Fatal(err)
-		}
-		conn := &conn{latest: c.latest, unread: newUnread(socketOf(server))}
-		until(t, "all has arrived", func() bool { return conn.unread.atLeast() == len(c.sent) })
-		if got := conn.hasAppend(bufio.NewReaderSize(server, readBytes)); got != c.want {
-			t.Errorf("%s: got %t", name, got)
-		}
+	if client, err = net.Dial("tcp", l.Addr().String()); err == nil {
+		t.Cleanup(func() { client.Close() })
+		server, err = l.Accept()
 	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return client, server
 }

@@ -130,8 +130,8 @@ func (p *pieces) records(b []byte, flexible bool) {
 }
 
 // encode returns the frame with the response: the bytes of appendResponse, with the large
-// records in place: they are every second piece. It appends the others to buf, which must not be empty memory of another
-// message while the result is in use.
+// records in place as every second piece. It appends the others to buf, which must not be empty
+// memory of another message while the result is in use.
 func (r *fetchResponse) encode(buf []byte, h header) (frame net.Buffers, kept []byte) {
 	version, flexible := r.Version, r.IsFlexible()
 	p := &pieces{buf: append(buf[:0], 0, 0, 0, 0)}

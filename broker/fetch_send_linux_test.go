@@ -112,7 +112,7 @@ func TestFetch_PartitionsOfEverySize(t *testing.T) {
 				checkpointed(t, b, i)
 			}
 		}
-		p := newPipeline(t, b)
+		p, records := newPipeline(t, b), 0
 		for _, version := range []int16{4, 11, 12} {
 			for n := 1; n <= len(sizes); n++ {
 				req := fetchOrders(n, 0)
@@ -121,11 +121,13 @@ func TestFetch_PartitionsOfEverySize(t *testing.T) {
 					req.Topics[0].Partitions[i].PartitionMaxBytes = int32(len(want[i]))
 				}
 				got := roundTrip[*kmsg.FetchResponse](p, req).Topics[0].Partitions
+				records += len(bytes.Join(want[:n], nil))
 				if !slices.EqualFunc(got, want[:n], func(a kmsg.FetchResponseTopicPartition, b []byte) bool { return bytes.Equal(a.RecordBatches, b) }) {
 					t.Errorf("version %d, %d partitions: other records have arrived", version, n)
 				}
 			}
 		}
+		until(t, "the records count as sent", func() bool { return b.Metrics().SentBytes > int64(records) })
 	})
 }
 

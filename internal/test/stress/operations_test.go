@@ -35,6 +35,8 @@ func (r *run) operations(store *oncelog.Store) map[string]func() error {
 	}
 	if r.mem != nil {
 		all["scan with a fault"] = func() error { return r.scanWithFault(store) }
+	} else {
+		all["slow socket"] = func() error { return r.slowSocket(store) }
 	}
 	for _, a := range r.transactors {
 		all[a.id] = func() error { return a.step(store) }

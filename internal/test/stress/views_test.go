@@ -32,9 +32,6 @@ func slowView(store *oncelog.Store) error {
 		return fmt.Errorf("fetch %s: %w", tp, f.Err)
 	}
 	time.Sleep(rand.N(10 * time.Millisecond))
-	if f.CanSendFile() && rand.N(2) == 0 {
-		return slowSocket(f)
-	}
 	err = f.View(func() error {
 		sound := 0
 		for b := range f.Batches() {
@@ -53,8 +50,29 @@ func slowView(store *oncelog.Store) error {
 	return err
 }
 
-// slowSocket sends the first batches of a result from their file, and receives them after a pause.
-func slowSocket(f *oncelog.FetchResult) error {
+// slowSocket looks for batches that can be sent from their file, and counts those that it has sent.
+func (r *run) slowSocket(store *oncelog.Store) error {
+	time.Sleep(time.Millisecond)
+	tp := choose(steady, altered, mapped, cut)
+	l, err := store.Partition(tp)
+	if err != nil {
+		return err
+	}
+	request := oncelog.FetchRequest{TopicPartition: tp, Offset: l.Frontiers().LogStart, BytesMax: 32 << 10}
+	results, err := store.Fetch(context.Background(), []oncelog.FetchRequest{request}, oncelog.FetchOptions{InPlace: true})
+	if err != nil {
+		return err
+	}
+	f := &results[0]
+	defer f.Close()
+	if !f.CanSendFile() {
+		return f.Err
+	}
+	return r.sendAndPause(f)
+}
+
+// sendAndPause sends the first batches of a result from their file, and receives them after a pause.
+func (r *run) sendAndPause(f *oncelog.FetchResult) error {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return err
@@ -86,6 +104,9 @@ func slowSocket(f *oncelog.FetchResult) error {
 	if want := f.Bytes(); len(want) > 0 && !bytes.HasPrefix(want, got) {
 		return fmt.Errorf("%s: the batches have changed in a socket", f.TopicPartition)
 	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.done["sent from a file"] += min(sent, 1)
 	return nil
 }
 
