@@ -112,10 +112,12 @@ func (c *client) joined(w *world, a Joined) {
 	}
 }
 
-func (c *client) synced(w *world, a Synced) {
+// synced takes the names in the assignment for the topics that the group meant. A real client cannot
+// tell them from later topics of those names, and its commits for those are accepted, as by Kafka.
+func (c *client) synced(w *world, a Synced, topics *Topics) {
 	switch a.Code {
 	case OK:
-		assigned, err := readAssignment(a.Assignment, w.env.Topics)
+		assigned, err := readAssignment(a.Assignment, topics)
 		if err != nil {
 			w.fail("assignment of %s: %v", c.name, err)
 		}

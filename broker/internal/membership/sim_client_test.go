@@ -191,7 +191,7 @@ func (c *client) commit(w *world) {
 	})
 }
 
-func (c *client) hear(w *world, b Body) {
+func (c *client) hear(w *world, b Body, topics *Topics) {
 	switch a := b.(type) {
 	case ConsumerHeard:
 		c.heard(w, a)
@@ -200,7 +200,7 @@ func (c *client) hear(w *world, b Body) {
 	case Joined:
 		c.joined(w, a)
 	case Synced:
-		c.synced(w, a)
+		c.synced(w, a, topics)
 	}
 }
 

@@ -68,6 +68,7 @@ type encoded struct{ key, value []byte }
 type heldAnswer struct {
 	answer   Answer
 	position int
+	topics   *Topics // when it was made
 }
 
 // request is one that a client sent.
@@ -238,7 +239,7 @@ func (w *world) step(e Event) {
 			w.fail("a request is answered twice: %+v", a.Body)
 		}
 		r.answered = true
-		w.held = append(w.held, heldAnswer{a, len(w.log)})
+		w.held = append(w.held, heldAnswer{a, len(w.log), w.env.Topics})
 	}
 	w.check()
 }
@@ -261,7 +262,7 @@ func (w *world) flush() {
 		if r := h.answer.To.(*request); !r.lost {
 			w.note("%s hears %+v", r.from.name, h.answer.Body)
 			r.lost, r.from.waiting = true, nil
-			r.from.hear(w, h.answer.Body)
+			r.from.hear(w, h.answer.Body, h.topics)
 		}
 	}
 	w.announced = max(w.announced, w.stored)
