@@ -113,7 +113,7 @@ func (c *client) joined(w *world, a Joined) {
 }
 
 // synced takes the names in the assignment for the topics that the group meant. A real client cannot
-// tell them from later topics of those names, and its commits for those are accepted, as by Kafka.
+// distinguish later topics of those names, and its commits for them are accepted, as by Kafka.
 func (c *client) synced(w *world, a Synced, topics *Topics) {
 	switch a.Code {
 	case OK:
