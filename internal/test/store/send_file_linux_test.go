@@ -145,19 +145,22 @@ func TestSendFile_Interrupted(t *testing.T) {
 		near, far, socket := b.socketPair()
 		want, f := b.fetch(0, oncelog.FetchOptions{}).Bytes(), b.fetch(0, onlyInPlace)
 		var sent int
-		done := make(chan error)
+		var sendErr error
+		done := make(chan struct{})
 		go func() {
-			var err error
-			sent, err = f.SendFile(socket, 0, f.Len())
+			defer close(done)
+			sent, sendErr = f.SendFile(socket, 0, f.Len())
 			near.Close()
-			done <- err
 		}()
 		got := make([]byte, 1)
 		_, err := far.Read(got)
 		b.must(errors.Join(err, c.do(b, near, far)))
+		if c.want == os.ErrDeadlineExceeded { // it ends only a wait, which a fast peer could spare
+			<-done
+		}
 		rest, readErr := io.ReadAll(far)
-		if err := <-done; !errors.Is(err, c.want) || sent == len(want) {
-			t.Errorf("%s: %d bytes are sent: %v", name, sent, err)
+		if <-done; !errors.Is(sendErr, c.want) || sent == len(want) {
+			t.Errorf("%s: %d bytes are sent: %v", name, sent, sendErr)
 		}
 		if readErr == nil && !bytes.Equal(append(got, rest...), want[:sent]) {
 			t.Errorf("%s: %d bytes are sent, and %d have arrived, or others", name, sent, 1+len(rest))
