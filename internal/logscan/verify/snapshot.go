@@ -122,7 +122,7 @@ func (c *snapshotCheck) producer(s *producerstate.Info) {
 	case c.explained(s, &e):
 	default:
 		newer := e.Producer.Epoch == s.Producer.Epoch && e.Batches > 0 && e.LastOffset > s.LastOffset
-		older := c.last && s.Batches > 0 && e.LastOffset != s.LastOffset
+		older := c.last && s.Batches > 0 && e.LastOffset != s.LastOffset && !c.onlyMarkersLeft(s, &e)
 		moved := e.Producer.Epoch == s.Producer.Epoch && s.LastSequence >= 0 && e.LastSequence == s.LastSequence && e.LastOffset != s.LastOffset
 		c.reportf(newer || older || moved, "producer %d: the snapshot says %s, the log says %s", id, describe(s), describe(&e))
 	}
@@ -132,6 +132,11 @@ func (c *snapshotCheck) producer(s *producerstate.Info) {
 // start of the replay.
 func (c *snapshotCheck) beforeReplay(s *producerstate.Info) bool {
 	return !c.r.complete && (s.Batches == 0 || c.r.mayLack(s.LastOffset))
+}
+
+// onlyMarkersLeft reports whether the replay has no batch of a producer because it began after them.
+func (c *snapshotCheck) onlyMarkersLeft(s, e *producerstate.Info) bool {
+	return e.Batches == 0 && s.Batches > 0 && c.r.mayLack(s.LastOffset)
 }
 
 // explained reports whether a difference can be due to batches before the start of the replay,
@@ -144,7 +149,7 @@ func (c *snapshotCheck) explained(s, e *producerstate.Info) bool {
 	if s.TxnFirst >= 0 && c.r.mayLack(s.TxnFirst) && (e.TxnFirst >= 0 || e.Batches == 0) {
 		equal.TxnFirst = s.TxnFirst
 	}
-	if e.Batches == 0 && s.Batches > 0 && c.r.mayLack(s.LastOffset) {
+	if c.onlyMarkersLeft(s, e) {
 		equal.Batches, equal.LastOffset, equal.LastSequence, equal.OffsetDelta = s.Batches, s.LastOffset, s.LastSequence, s.OffsetDelta
 	}
 	return equal == *s
