@@ -15,19 +15,27 @@ import (
 	"github.com/oncelog/oncelog/cluster"
 )
 
-// TestFetch_MemberIsOpenedAgainUnderAResponse closes the store of a node, and does to its segment
-// what the next opening does after a failed commit. The client reads while the bytes are missing.
-func TestFetch_MemberIsOpenedAgainUnderAResponse(t *testing.T) {
+// clusterOfOne starts the only node of a cluster on the disk, and waits until it leads.
+func clusterOfOne(t *testing.T, o Options) (b *Broker, dir string) {
+	t.Helper()
 	k, dir := emptyBed(t, Options{}), t.TempDir()
 	life := &portLife{port: k.ports[1], closed: make(chan struct{})}
-	b, err := Start(dir, Options{Cluster: &cluster.Options{Node: 1, Peers: map[int32]string{1: k.peers[1]}, Listener: life}})
+	o.Cluster = &cluster.Options{Node: 1, Peers: map[int32]string{1: k.peers[1]}, Listener: life}
+	b, err := Start(dir, o)
 	if err != nil {
 		t.Fatal(err)
 	}
 	k.running[1] = b
 	k.leader()
+	return b, dir
+}
+
+// TestFetch_MemberIsOpenedAgainUnderAResponse closes the store of a node, and does to its segment
+// what the next opening does after a failed commit. The client reads while the bytes are missing.
+func TestFetch_MemberIsOpenedAgainUnderAResponse(t *testing.T) {
+	b, dir := clusterOfOne(t, Options{})
 	store, tp, one := b.Store(), oncelog.TopicPartition{Topic: "orders"}, zeros(t, batch.Plain, 500_000)
-	err = store.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{})
+	err := store.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{})
 	for i := 0; i < 30 && err == nil; i++ {
 		_, err = store.Append(t.Context(), tp, one, oncelog.AppendOptions{})
 	}

@@ -122,7 +122,7 @@ func (c *conn) hasAppend(r *bufio.Reader) bool {
 
 // beginsWithAppend is hasAppend for a reader of which so many bytes have arrived.
 func beginsWithAppend(r *bufio.Reader, arrived int) bool {
-	head, _ := r.Peek(min(arrived, 6)) // the next read fails too
+	head, _ := r.Peek(min(arrived, 6)) // after an error the next read fails too, and ends the connection
 	return len(head) == 6 && int64(binary.BigEndian.Uint32(head))+4 <= int64(min(arrived, gatherRequestBytes)) &&
 		appends(int16(binary.BigEndian.Uint16(head[4:])))
 }

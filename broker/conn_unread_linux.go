@@ -15,7 +15,8 @@ type unread struct {
 func newUnread(socket syscall.RawConn) *unread {
 	u := &unread{socket: socket}
 	u.ask = func(fd uintptr) {
-		_, _, _ = syscall.RawSyscall(syscall.SYS_IOCTL, fd, syscall.TIOCINQ, uintptr(unsafe.Pointer(&u.n))) // n stays 0
+		// After an error n stays 0, so that responses leave at once.
+		_, _, _ = syscall.RawSyscall(syscall.SYS_IOCTL, fd, syscall.TIOCINQ, uintptr(unsafe.Pointer(&u.n)))
 	}
 	return u
 }

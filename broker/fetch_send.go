@@ -25,7 +25,7 @@ func (c *conn) writeFetch(frame net.Buffers, r *fetchResponse) error {
 	}
 	written := 0 // pieces of frame
 	for i, f := range r.large {
-		if records := 2*i + 1; f.Len() >= sendFileMin && f.CanSendFile() {
+		if records := 2*i + 1; f.Len() >= sendFileMin && f.CanSendFile() { // encode puts fields before each
 			if err := c.writeParts(frame[written:records]); err != nil {
 				return err
 			}

@@ -14,7 +14,6 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/cluster"
 )
 
 // awaitCheckpoint waits until the batch at an offset of a partition of "orders" may be sent from its file.
@@ -54,15 +53,7 @@ func aloneAndInCluster(t *testing.T, test func(t *testing.T, b *Broker, dir stri
 		test(t, b, dir)
 	})
 	t.Run("cluster", func(t *testing.T) {
-		k, dir := emptyBed(t, Options{}), t.TempDir()
-		life := &portLife{port: k.ports[1], closed: make(chan struct{})}
-		o.Cluster = &cluster.Options{Node: 1, Peers: map[int32]string{1: k.peers[1]}, Listener: life}
-		b, err := Start(dir, o)
-		if err != nil {
-			t.Fatal(err)
-		}
-		k.running[1] = b
-		k.leader()
+		b, dir := clusterOfOne(t, o)
 		test(t, b, dir)
 	})
 }

@@ -21,16 +21,17 @@ func (h held) Recorded(p Points) { h.log.recorded.Store(p.RecoveryPoint) }
 
 // CanSendFile reports whether SendFile is worth a try: the batches were read in place, from a store
 // that is open for writing, and a checkpoint has covered them, so that no recovery will cut them.
-func (f *Fetched) CanSendFile() bool { return f != nil && f.window != nil && f.settled }
+func (f *Fetched) CanSendFile() bool { return f != nil && f.settled }
 
 // SendFile passes n bytes of the batches, from byte from on, to a socket, and returns how many it
-// has passed. It copies nothing: the kernel sends them from the page cache (sendfile). The deadline
-// of the connection applies, and no file stays open while SendFile waits. Unlike View it cannot
-// notice that another program changes the file before the peer has received the bytes.
+// has passed. It copies nothing: the kernel sends them from the page cache (sendfile). While the
+// socket is full it waits, until the write deadline of the connection, and holds no file. Unlike
+// View it cannot notice that another program changes the file before the peer has the bytes.
 //
-// After errors.ErrUnsupported, write the rest from Bytes: that succeeds, or names the cause. It is
+// After errors.ErrUnsupported, write the rest in View: that succeeds, or names the cause. It is
 // returned without CanSendFile, on other systems than Linux, once the segment is deleted or
-// replaced, and if the socket has failed. Other errors: ErrFault, and those of socket.Write.
+// replaced, and if the socket has failed. Other errors: fs.ErrInvalid for bytes outside of the
+// result, ErrFault if the file was cut, and those of socket.Write.
 func (f *Fetched) SendFile(socket syscall.RawConn, from, n int) (int, error) {
 	if from < 0 || n < 0 || n > f.Len()-from {
 		return 0, fmt.Errorf("%w: send %d bytes from byte %d of a result that has %d", fs.ErrInvalid, n, from, f.Len())
