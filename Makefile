@@ -52,7 +52,7 @@ PORTABLE_TESTS = TestServe_Kill|TestTxn_DirectoryInUse|TestScripts/(backup|compa
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: portable lint-deploy release profile help run cluster cluster-chaos clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
+.PHONY: docs portable lint-deploy release profile help run cluster cluster-chaos clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -147,6 +147,9 @@ tidy: ## fail if go mod tidy would change a go.mod
 
 api: ## add new exported names to the listings that keep the API compatible
 	$(GO) test -count=1 -run '^TestAPI_Compatible$$' ./internal/test/lint -api
+
+docs: ## regenerate the reference pages and the README's results; make test fails if they are stale
+	$(GO) test -vet=off -tags $(TAGS) -count=1 -run '^TestReference$$' ./cmd/oncelog -docs
 
 staticcheck: ## run staticcheck, which is downloaded if necessary
 	$(GO) run $(STATICCHECK) -tags $(TAGS) $(PKG)

@@ -69,7 +69,7 @@ type Appended = log.Appended
 // sent the batch before, it is not stored again: the result is that of the original, with
 // Duplicate set. To be recognised, it must have the same sequence and number of records.
 //
-// It returns when ctx ends, whatever it waits for. There is one exception (docs/durability.md):
+// It returns when ctx ends, whatever it waits for. There is one exception (docs/concepts/durability.md):
 // the first flush that meets a device which was fast until then and now hangs.
 //
 // Errors: ErrUnknownPartition; ErrInternalTopic for the topics that only Transactions and

@@ -25,7 +25,7 @@ var ErrSnapshotTarget = catalog.ErrSnapshotTarget
 // topic that is deleted meanwhile may be missing in the copy. A damaged partition is copied as
 // it is, is damaged in the copy too, and is reported by EventPartitionRefused.
 //
-// A store that is open read-only can be copied too. docs/backup.md describes the copy if
+// A store that is open read-only can be copied too. docs/how-to/backup.md describes the copy if
 // another process writes to it. A follower of a cluster first catches up with its leader, and
 // returns cluster.ErrNoLeader if it cannot.
 //

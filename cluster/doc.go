@@ -18,6 +18,6 @@
 // one of them may bring a plain store. A node on an empty directory copies the store from the others.
 //
 // Followers have no producers of their own. To write through any node, or from other programs, run a
-// broker on each: broker.Options.Cluster. docs/cluster.md says what is promised, and how to operate a
+// broker on each: broker.Options.Cluster. docs/how-to/cluster.md says what is promised, and how to operate a
 // cluster.
 package cluster

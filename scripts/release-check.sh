@@ -30,7 +30,7 @@ done
 cd "$work"
 tar -xzf "$release"/oncelog_*_linux_"$("$go" env GOHOSTARCH)".tar.gz --strip-components 1
 PATH=$work:$PATH
-test -s licences/go.txt -a -s LICENSE -a -s docs/broker.md -a -s docs/decisions/README.md -a -s deploy/alerts.yaml
+test -s licences/go.txt -a -s LICENSE -a -s docs/how-to/configure.md -a -s docs/internals/decisions/README.md -a -s deploy/alerts.yaml
 want bench.pgo "$go" version -m oncelog
 want 'oncelog v' oncelog version
 

@@ -27,7 +27,7 @@ type Node struct {
 
 // Member is the catalog of a member of a cluster. It follows, and then leads in at most one term:
 // what a leader has published and not committed is removed by opening the directory again.
-// docs/durability.md has the rules. All methods are safe for concurrent use, unless they say otherwise.
+// docs/internals/cluster.md has the rules. All methods are safe for concurrent use, unless they say otherwise.
 type Member struct {
 	// Set by Open.
 	c       *Catalog

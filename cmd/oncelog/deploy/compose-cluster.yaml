@@ -5,7 +5,7 @@
 # Programs on this machine use localhost:9091, 9092 and 9093, other containers one:19092, two:19092
 # and three:19092. The status pages are at http://localhost:9641, 9642 and 9643. There is no password,
 # so the ports are open on this machine only, and the nodes trust the network of these containers.
-# On separate machines give them a key: docs/cluster.md.
+# On separate machines give them a key: docs/how-to/cluster.md.
 name: oncelog-cluster
 
 x-node: &node

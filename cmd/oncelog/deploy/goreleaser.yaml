@@ -34,8 +34,8 @@ archives:
       - { src: LICENSE, info: &fixed { owner: root, group: root, mode: 0644, mtime: "{{ .Env.COMMIT_DATE }}" } }
       - { src: README.md, info: *fixed }
       - { src: CHANGELOG.md, info: *fixed }
-      - { src: "docs/*.*", dst: docs, info: *fixed }
-      - { src: "docs/decisions/*", dst: docs/decisions, info: *fixed }
+      - { src: CONTRIBUTING.md, info: *fixed }
+      - { src: "docs/**/*", info: *fixed }
       - { src: "bin/licences/*", dst: licences, info: *fixed }
       - { src: "cmd/oncelog/deploy/{oncelog.service,oncelog.socket,alerts.yaml}", dst: deploy, info: *fixed }
 

@@ -10,5 +10,5 @@
 // ones. Mark writes such a proof for the last entries.
 //
 // One goroutine calls the methods that change the log, and Entries. All others are safe for
-// concurrent use. docs/format.md has the bytes.
+// concurrent use. docs/reference/file-formats.md describes the format.
 package raftlog

@@ -185,16 +185,16 @@ func TestDocuments(t *testing.T) {
 	}
 }
 
-// TestArchitecture_Packages checks that docs/architecture.md names every package.
+// TestArchitecture_Packages checks that docs/internals/architecture.md names every package.
 func TestArchitecture_Packages(t *testing.T) {
-	d, err := readDocument("docs/architecture.md")
+	d, err := readDocument("docs/internals/architecture.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	text := strings.Join(d.lines, "\n")
 	for pkg := range allowedImports {
 		if last := path.Base(pkg); pkg != "" && !strings.Contains(text, "`"+pkg+"`") && !strings.Contains(text, "`"+last+"`") {
-			t.Errorf("docs/architecture.md does not name %s: say what it is, in the table of packages", pkg)
+			t.Errorf("docs/internals/architecture.md does not name %s: say what it is, in the table of packages", pkg)
 		}
 	}
 }

@@ -106,6 +106,7 @@ var allowedImports = map[string][]string{
 	"cmd/oncelog/internal/serve":      {"*"},
 	"cmd/oncelog/internal/measure":    {"*"},
 	"cmd/oncelog/internal/clitest":    {"*"},
+	"cmd/oncelog/internal/reference":  {"*"},
 }
 
 // Other modules that all packages may import, that some packages may import in addition,

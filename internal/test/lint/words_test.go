@@ -8,7 +8,7 @@ import (
 )
 
 // oldWords has words that readers had to decode, and what to write instead. The terms of
-// the project are in docs/glossary.md.
+// the project are in docs/reference/glossary.md.
 var oldWords = []struct{ old, say string }{
 	{`doors?`, "API, method or function"},
 	{`houses?`, "module, package or layout"},

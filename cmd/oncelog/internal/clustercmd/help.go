@@ -5,7 +5,7 @@ import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 const clusterHelp = `Three or five brokers are a cluster if each is started with its --node and the
 same --cluster. What they acknowledge is on the devices of a majority, and when
 the leader fails another one goes on. To replace a disk, start its node on an
-empty directory. docs/cluster.md says what is promised.
+empty directory. docs/how-to/cluster.md has the procedures.
 
 --server is the address for Kafka's clients of any node, or of several.
 

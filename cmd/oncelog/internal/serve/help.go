@@ -13,9 +13,9 @@ Without --config there are no passwords and no encryption. Listen on an address
 that only trusted programs reach; the default is this machine. --config takes
 Kafka's server.properties, with its listeners, TLS, passwords and access rules.
 Environment variables set properties too: KAFKA_NUM_PARTITIONS is
-num.partitions. docs/broker.md has all that have an effect. One that protects
-something and is not supported refuses the start, and so does a --listen with
-less protection than the listeners that it replaces.
+num.partitions. docs/reference/broker-configuration.md lists all properties.
+The broker refuses to start with a security property that it does not support,
+or with a --listen that is less protected than the listeners that it replaces.
 
 With --node and --cluster it is one of three or five nodes that all have the
 data; see 'oncelog cluster --help'. The line is the same at every start. Clients

@@ -1,0 +1,46 @@
+package reference
+
+import (
+	"strings"
+	"testing"
+)
+
+const savedResults = `{"machines": {"m": "two cores"}, "runs": [
+	{"title": "A", "version": "1", "machine": "m", "method": "x", "columns": ["ours", "theirs"], "rows": [
+		{"name": "rate", "unit": "/s", "values": [1234567, 81.5], "headline": "higher"},
+		{"name": "detail", "unit": "ms", "values": [1, 2]}]},
+	{"title": "B", "version": "1", "machine": "m", "method": "y", "columns": ["tuned", "ours"], "rows": [
+		{"name": "memory", "unit": "MiB", "values": [200, 50], "headline": "lower"}]}]}`
+
+// TestHeadlines_ColumnsOfSeveralRuns checks that each value lands under the column of its name.
+func TestHeadlines_ColumnsOfSeveralRuns(t *testing.T) {
+	r, err := ReadResults([]byte(savedResults))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = `
+| Measurement | ours | theirs | tuned |
+|---|--:|--:|--:|
+| rate | 1,234,567/s | 81.5/s | – |
+| memory | 50 MiB | – | 200 MiB |
+`
+	if got := r.Headlines(); got != want {
+		t.Errorf("got %s\nwant %s", got, want)
+	}
+	if chart := r.Chart(); !strings.Contains(chart, `width="37" height="14"`) {
+		t.Errorf("no bar has a quarter of the full width:\n%s", chart)
+	}
+}
+
+func TestReadResults_Incomplete(t *testing.T) {
+	for _, c := range []struct{ old, new, want string }{
+		{`"method": "x"`, `"method": ""`, "needs a version, a method"},
+		{`{"m":`, `{"other":`, "one of the machines"},
+		{`[1, 2]`, `[1]`, "1 values for 2 columns"},
+		{`"unit"`, `"units"`, "unknown field"},
+	} {
+		if _, err := ReadResults([]byte(strings.Replace(savedResults, c.old, c.new, 1))); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("with %s: %v, want %q", c.new, err, c.want)
+		}
+	}
+}

@@ -1,0 +1,194 @@
+package serve
+
+import (
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/topicconfig"
+)
+
+// Description documents a property for the manual. A test requires one for each property that has
+// an effect.
+type Description struct {
+	Name    string
+	Type    string // boolean, integer, number, string, list or password
+	Default string // "": there is none, or Text says how it is computed
+	Text    string // Markdown
+	Kafka   string // how Kafka differs; "": it does not, or it lacks the property
+}
+
+// Section is a group of properties in the manual.
+type Section struct {
+	Title      string
+	Properties []Description
+}
+
+// Sections returns the descriptions of all properties that have an effect.
+func Sections() []Section {
+	return []Section{
+		{"Data and identity", dataProperties},
+		{"Listeners and connections", listenerProperties},
+		{"Topics", topicProperties},
+		{"Topic defaults", slices.Concat(topicDefaultProperties(), topicTimeProperties)},
+		{"Log cleaner", cleanerProperties},
+		{"Producers and transactions", transactionProperties},
+		{"Consumer groups", groupProperties},
+		{"TLS", tlsProperties},
+		{"Authentication and authorization", accessProperties},
+		{"Cluster", clusterProperties},
+		{"Monitoring", monitoringProperties},
+	}
+}
+
+// FlagOf returns the flag that sets a property, without its dashes, or "" if there is none.
+func FlagOf(property string) string {
+	for flag, name := range flagProperties {
+		if name == property {
+			return flag
+		}
+	}
+	return map[string]string{"listeners": "listen", "oncelog.topics": "topic"}[property]
+}
+
+// TypeOf returns the manual's name for the type of a topic configuration.
+func TypeOf(k *topicconfig.Key) string {
+	return map[topicconfig.Kind]string{topicconfig.Bool: "boolean", topicconfig.String: "string", topicconfig.Int: "integer",
+		topicconfig.Long: "integer", topicconfig.Double: "number", topicconfig.List: "list"}[k.Kind]
+}
+
+// topicDefaultProperties describes the properties that have the unit of their topic configuration.
+func topicDefaultProperties() (all []Description) {
+	for _, row := range new(serving).topicDefaults() {
+		k := topicconfig.FindOfBroker(row.name)
+		if k == nil {
+			continue
+		}
+		d := Description{Name: row.name, Type: TypeOf(k), Default: k.Standard, Text: "Default of the topic configuration `" + k.Name + "`."}
+		if k.Ignored() {
+			d.Kafka = "oncelog only shows the value to clients."
+		}
+		all = append(all, d)
+	}
+	return all
+}
+
+var topicTimeProperties = []Description{
+	{"log.retention.minutes", "integer", "", "Used if `log.retention.ms` is not set.", ""},
+	{"log.retention.hours", "integer", "", "Used if neither `log.retention.ms` nor `log.retention.minutes` is set.", ""},
+	{"log.roll.hours", "integer", "", "Used if `log.roll.ms` is not set.", ""},
+	{"log.roll.jitter.hours", "integer", "", "Used if `log.roll.jitter.ms` is not set.", "oncelog only shows the value to clients."},
+}
+
+var dataProperties = []Description{
+	{"log.dirs", "string", "", "The data directory. It is created if it is missing.", "Kafka accepts several directories."},
+	{"log.dir", "string", "", "Used if `log.dirs` is not set.", ""},
+	{"oncelog.memory", "boolean", "false", "Keep all data in memory and write no file. Intended for development.", ""},
+	{"oncelog.durability", "string", "fsync", "What acknowledged records survive: a power loss (`fsync`) or only a process crash (`os`).", ""},
+	{"node.id", "integer", "1", "Id of the broker, and its node number in a cluster. A directory from Kafka keeps the id that it had.", ""},
+	{"broker.id", "integer", "", "Used if `node.id` is not set.", ""},
+	{"broker.rack", "string", "", "Rack shown to clients. In a cluster, consumers with this `client.rack` read from this node.", ""},
+	{"metadata.log.dir", "string", "", "Directory with the metadata log of the Kafka node that is being migrated, if it is not the data directory.", "oncelog only reads it."},
+	{"oncelog.take.over", "string", "auto", "Whether Kafka's metadata is imported: `auto`, `force` or `never`.", ""},
+	{"oncelog.mapped.bytes", "integer", "4294967296", "Maximum size of the segment ranges that are memory-mapped for Fetch.", ""},
+	{"oncelog.pread", "boolean", "false", "Read with `pread` only, without memory mappings or `sendfile`.", ""},
+	{"config.providers", "list", "", "Kafka's providers for `${env:NAME}`, `${file:PATH:KEY}` and `${dir:PATH:FILE}` in values.", "Custom provider classes are not supported."},
+}
+
+var listenerProperties = []Description{
+	{"listeners", "list", "PLAINTEXT://localhost:9092", "Addresses to listen on. If unset while an advertised listener has a name other than `PLAINTEXT`, the broker listens on the advertised ports.", "Kafka's default listens on all interfaces."},
+	{"advertised.listeners", "list", "", "Addresses that clients are told to use, if they differ from `listeners`.", ""},
+	{"listener.security.protocol.map", "list", "", "Security protocol of each listener that is not named after its protocol.", ""},
+	{"controller.listener.names", "list", "", "Listeners of Kafka's controller.", "oncelog does not open these listeners."},
+	{"max.connections", "integer", "", "Maximum number of connections. The default is half of the open-file limit, at most 20,000.", "Kafka has no default limit."},
+	{"max.connections.per.ip", "integer", "", "Maximum number of connections from one IP address. With 0, only the hosts in the overrides are served.", ""},
+	{"max.connections.per.ip.overrides", "list", "", "Limits for single hosts, as `HOST:COUNT`.", ""},
+	{"connections.max.idle.ms", "integer", "600000", "Idle time after which a connection is closed. -1 means never.", ""},
+	{"socket.request.max.bytes", "integer", "104857600", "Maximum size of a request.", ""},
+	{"queued.max.request.bytes", "integer", "536870912", "Memory limit for all requests, responses, fetch sessions and group members together. -1 means no limit.", "Kafka counts only queued requests, and has no default limit."},
+	{"oncelog.virtual.brokers", "integer", "1", "Number of brokers that clients see, on consecutive ports. There is still one copy of the data.", ""},
+}
+
+var topicProperties = []Description{
+	{"oncelog.topics", "list", "", "Topics to create if they are missing, as `NAME[:PARTITIONS][:CONFIG=VALUE...]`.", ""},
+	{"num.partitions", "integer", "1", "Partition count for new topics that do not specify one.", ""},
+	{"auto.create.topics.enable", "boolean", "false", "Create unknown topics on first use.", "Kafka's default is true."},
+	{"delete.topic.enable", "boolean", "true", "Allow clients to delete topics.", ""},
+	{"oncelog.any.replication", "boolean", "false", "Accept any replication factor. This does not change the number of copies.", ""},
+	{"log.retention.check.interval.ms", "integer", "300000", "Time between two retention checks.", ""},
+}
+
+var cleanerProperties = []Description{
+	{"log.cleaner.enable", "boolean", "true", "Compact topics in the background. An invalid value turns the cleaner off, with a warning.", ""},
+	{"log.cleaner.threads", "integer", "1", "Number of partitions that are compacted at the same time.", ""},
+	{"log.cleaner.dedupe.buffer.size", "integer", "134217728", "Memory for the key map. A partition with more keys than fit is compacted in several rounds.", ""},
+	{"log.cleaner.io.max.bytes.per.second", "number", "", "Limit on the bytes that the cleaner reads and writes.", "Without a limit, oncelog's cleaner slows down while appends are being flushed."},
+	{"log.cleaner.backoff.ms", "integer", "15000", "Time between two checks for partitions to compact.", ""},
+}
+
+var transactionProperties = []Description{
+	{"producer.id.expiration.ms", "integer", "86400000", "Idle time after which a partition forgets a producer.", "Kafka measures it by record timestamps."},
+	{"transaction.max.timeout.ms", "integer", "900000", "Longest timeout that a transactional producer may ask for.", ""},
+	{"transactional.id.expiration.ms", "integer", "604800000", "Idle time after which a transactional id is forgotten.", ""},
+	{"transaction.version", "integer", "2", "Transaction protocol offered to clients. Set it to 1 for the protocol before KIP-890.", "In Kafka this is a feature level."},
+}
+
+var groupProperties = []Description{
+	{"offsets.retention.minutes", "integer", "10080", "How long the committed offsets of a group without members are kept.", ""},
+	{"group.initial.rebalance.delay.ms", "integer", "0", "How long the first members of an empty group wait for more members.", "Kafka's default is 3000."},
+	{"group.max.size", "integer", "", "Maximum number of members in a group.", ""},
+	{"group.min.session.timeout.ms", "integer", "6000", "Shortest session timeout that a member of a classic group may ask for.", ""},
+	{"group.max.session.timeout.ms", "integer", "1800000", "Longest session timeout that a member of a classic group may ask for.", ""},
+	{"group.consumer.session.timeout.ms", "integer", "45000", "Session timeout with the `consumer` group protocol (KIP-848).", ""},
+	{"group.consumer.heartbeat.interval.ms", "integer", "5000", "Heartbeat interval with the `consumer` group protocol.", ""},
+	{"group.consumer.min.session.timeout.ms", "integer", "45000", "Shortest session timeout that can be configured for one group.", widened},
+	{"group.consumer.max.session.timeout.ms", "integer", "60000", "Longest session timeout that can be configured for one group.", widened},
+	{"group.consumer.min.heartbeat.interval.ms", "integer", "5000", "Shortest heartbeat interval that can be configured for one group.", widened},
+	{"group.consumer.max.heartbeat.interval.ms", "integer", "15000", "Longest heartbeat interval that can be configured for one group.", widened},
+}
+
+const widened = "oncelog widens the default to include the broker's own value."
+
+var tlsProperties = []Description{
+	{"ssl.keystore.location", "string", "", "File with the broker's private key and certificate chain.", ""},
+	{"ssl.keystore.type", "string", "", "`PEM`, `PKCS12` or `JKS`.", "oncelog detects the type from the content."},
+	{"ssl.keystore.password", "password", "", "Password of the key store.", ""},
+	{"ssl.key.password", "password", "", "Password of the private key in a JKS or PEM key store.", ""},
+	{"ssl.keystore.key", "password", "", "The private key as PEM text, instead of a file.", ""},
+	{"ssl.keystore.certificate.chain", "string", "", "The certificate chain as PEM text, instead of a file.", ""},
+	{"ssl.truststore.location", "string", "", "File with the authorities that sign client certificates.", ""},
+	{"ssl.truststore.type", "string", "", "`PEM`, `PKCS12` or `JKS`.", "oncelog detects the type from the content."},
+	{"ssl.truststore.password", "password", "", "Password of the trust store.", ""},
+	{"ssl.truststore.certificates", "string", "", "The authorities as PEM text, instead of a file.", ""},
+	{"ssl.client.auth", "string", "none", "Whether clients present a certificate: `none`, `requested` or `required`.", "oncelog applies it to `SASL_SSL` listeners even without a listener prefix."},
+	{"ssl.enabled.protocols", "list", "TLSv1.2,TLSv1.3", "Allowed TLS versions.", ""},
+	{"ssl.cipher.suites", "list", "", "Allowed cipher suites.", "oncelog leaves out suites that Go lacks or considers unsafe."},
+	{"ssl.principal.mapping.rules", "string", "DEFAULT", "Rules that map the subject of a client certificate to a user name.", "Patterns have Go's syntax."},
+}
+
+var accessProperties = []Description{
+	{"sasl.enabled.mechanisms", "list", "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN", "SASL mechanisms that clients may use.", "Kafka's default is `GSSAPI`, which oncelog does not support."},
+	{"sasl.jaas.config", "password", "", "JAAS text with the `user_NAME` options of Kafka's `PlainLoginModule`.", ""},
+	{"oncelog.user.NAME", "password", "", "Password of the user NAME on all listeners, such as the first administrator.", ""},
+	{"client.users", "list", "", "Names of users of all listeners, as in Bitnami's Kafka image.", ""},
+	{"client.passwords", "password", "", "Passwords of `client.users`, in the same order.", ""},
+	{"connections.max.reauth.ms", "integer", "0", "Time after which a client must authenticate again. 0 means never.", ""},
+	{"authorizer.class.name", "string", "", "Set it to `org.apache.kafka.metadata.authorizer.StandardAuthorizer` to enforce ACLs.", "Custom classes are not supported."},
+	{"super.users", "list", "", "Principals that may do everything, separated by semicolons.", ""},
+	{"allow.everyone.if.no.acl.found", "boolean", "false", "Allow all access to resources that have no ACL.", ""},
+}
+
+var clusterProperties = []Description{
+	{"oncelog.cluster", "list", "", "All nodes with their node-to-node addresses, as `1=HOST:PORT,2=HOST:PORT,...`.", ""},
+	{"oncelog.cluster.key", "string", "", "File from `oncelog cluster key`. With `oncelog.cluster.ca`, the file with this node's own key and certificate.", ""},
+	{"oncelog.cluster.ca", "string", "", "PEM file with the authorities that sign the certificates of the nodes.", ""},
+	{"oncelog.cluster.plaintext", "boolean", "false", "Accept other nodes from any address without TLS.", ""},
+	{"oncelog.cluster.listen", "string", "", "Address to listen on for other nodes, if the node's address in the list is not local, as in a container.", ""},
+	{"oncelog.cluster.copy.bytes.per.second", "integer", "104857600", "Rate limit for the data that this node sends to nodes that are catching up.", ""},
+	{"oncelog.cluster.free.bytes.min", "integer", "536870912", "Free disk space below which the cluster refuses new records. Deleting still works.", ""},
+}
+
+var monitoringProperties = []Description{
+	{"oncelog.admin.address", "string", "", "HTTP address for the status page, metrics, health checks and profiles. It has no authentication.", ""},
+	{"oncelog.admin.profiles", "boolean", "true", "Serve `/debug/pprof/` to other machines. The default is false if only `--default-admin` set the address, as in the container image.", ""},
+	{"oncelog.log.level", "string", "info", "`debug`, `info`, `warn` or `error`.", ""},
+	{"oncelog.log.format", "string", "text", "`text` or `json`.", ""},
+}
