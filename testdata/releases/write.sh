@@ -1,11 +1,12 @@
 #!/usr/bin/env bash
-# write.sh COMMIT VERSION builds that commit, has it write stores, and packs them as
-# VERSION-{library,broker,member}-{clean,killed}.tar.gz beside this script.
+# write.sh COMMIT VERSION [KIND] builds that commit, has it write stores, and packs them as
+# VERSION-{library,broker,member,cluster}-{clean,killed}.tar.gz in the directory of this script.
+# With a KIND it writes only that one of the four.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
-commit=$1 version=$2 broker=
+commit=$1 version=$2 kind=${3:-} brokers=()
 work=$(mktemp -d)
-trap '[[ -z $broker ]] || kill -9 "$broker"; rm -rf "$work"' EXIT
+trap '[[ ${#brokers[@]} -eq 0 ]] || kill -9 "${brokers[@]}"; rm -rf "$work"' EXIT
 git -C "$here/../.." archive "$commit" | tar x -C "$work"
 cd "$work"
 
@@ -24,11 +25,15 @@ pack() {
 	rm -r data
 }
 
-build library
-bin/library data clean
-pack library-clean
-bin/library data killed || [[ $? -eq 137 ]]
-pack library-killed
+wanted() { [[ -z $kind || $kind == "$1" ]]; }
+
+if wanted library; then
+	build library
+	bin/library data clean
+	pack library-clean
+	bin/library data killed || [[ $? -eq 137 ]]
+	pack library-killed
+fi
 
 [[ -d broker ]] || exit 0
 build broker
@@ -36,28 +41,62 @@ go build -o bin/oncelog ./cmd/oncelog
 printf '%s\n' log.retention.hours=24 super.users=User:ANONYMOUS \
 	authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer >properties
 
-# serve KIND FLAG... has a broker with these flags filled, and stops it in both ways.
+# start DIR FLAG... starts a broker, and sets address to that for its clients.
+start() {
+	: >ready
+	bin/oncelog serve --data "$1" --listen 127.0.0.1:0 --config properties "${@:2}" >ready &
+	brokers+=($!)
+	until grep -q ready ready; do
+		kill -0 $!
+		sleep 0.1
+	done
+	address=$(grep -o '127.0.0.1:[0-9]*' ready | head -1)
+}
+
+# stop clean|killed ends all brokers.
+stop() {
+	local pid
+	[[ $1 == clean ]] || kill -KILL "${brokers[@]}"
+	for pid in "${brokers[@]}"; do
+		[[ $1 == killed ]] || kill -TERM "$pid"
+		wait "$pid" || [[ $1 == killed ]]
+	done
+	brokers=()
+}
+
+# serve KIND FLAG... fills a broker with these flags, and stops it in both ways.
 serve() {
-	for end in clean:TERM killed:KILL; do
-		: >ready
-		bin/oncelog serve --data data --listen 127.0.0.1:0 --config properties "${@:2}" >ready &
-		broker=$!
-		until grep -q ready ready; do
-			kill -0 "$broker"
-			sleep 0.1
-		done
-		address=$(grep -o '127.0.0.1:[0-9]*' ready | head -1)
+	for end in clean killed; do
+		start data "${@:2}"
 		[[ $1 != member ]] || bin/oncelog cluster status --wait --server "$address"
 		bin/broker "$address"
-		kill "-${end#*:}" "$broker"
-		wait "$broker" || [[ $end == killed:* ]]
-		broker=
-		pack "$1-${end%:*}"
+		stop "$end"
+		pack "$1-$end"
 	done
 }
 
-serve broker
+! wanted broker || serve broker
 
 [[ -d cluster ]] || exit 0
+if wanted cluster; then
+	build cluster
+	for end in clean killed; do
+		mkdir data
+		for node in 3 2 1; do # the test needs these ports too, since the nodes store them
+			KAFKA_LOG_CLEANER_BACKOFF_MS=200 start "data/n$node" --node "$node" --cluster 1=127.0.0.1:26391,2=127.0.0.1:26392,3=127.0.0.1:26393
+		done
+		bin/oncelog cluster status --wait --server "$address"
+		bin/oncelog cluster lead 1 --server "$address"
+		bin/cluster "$address"
+		if [[ $end == killed ]]; then # node 3 misses the rest
+			kill -KILL "${brokers[0]}"
+			brokers=("${brokers[@]:1}")
+		fi
+		bin/broker "$address"
+		stop "$end"
+		pack "cluster-$end"
+	done
+fi
+
 echo oncelog.cluster.listen=127.0.0.1:0 >>properties # no other node dials the address in the list
-serve member --node 1 --cluster 1=127.0.0.1:21699
+! wanted member || serve member --node 1 --cluster 1=127.0.0.1:21699

@@ -1,4 +1,5 @@
 // Package releases tests that the stores of earlier releases open whole. They are in
-// testdata/releases, written by the library, the broker and a node of a cluster, closed and killed,
-// beside the programs that filled them. Those programs are where the expected values come from.
+// testdata/releases, written by the library, the broker, the only node of a cluster and a cluster of
+// three nodes, each closed and killed. The expected values come from the programs that filled them,
+// which are in the same directory. Package clusterchaos runs an earlier release together with this one.
 package releases

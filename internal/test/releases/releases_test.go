@@ -35,14 +35,8 @@ func checkWhole(t *testing.T, dir string, o oncelog.Options) {
 
 	store = must(oncelog.Open(dir, o))
 	checkRecords(t, store, 30)
-	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "billing"}))
-	check(producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
-		m := oncelog.Message{Value: []byte("31")}
-		must(tx.SendTo(ctx, oncelog.TopicPartition{Topic: "orders", Index: 1}, m))
-		must(tx.Send(ctx, "clicks", m))
-		return tx.SendOffsets(ctx, "billing", oncelog.OffsetOf(oncelog.TopicPartition{Topic: "accounts"}, 32))
-	}))
-	check(errors.Join(producer.Close(ctx), store.Close(ctx)))
+	commitNext(ctx, store)
+	check(store.Close(ctx))
 
 	if report := must(oncelog.Repair(ctx, dir, oncelog.RepairOptions{FS: o.FS})); report.Needed() {
 		t.Errorf("a repair is needed: %+v", report)
@@ -50,6 +44,18 @@ func checkWhole(t *testing.T, dir string, o oncelog.Options) {
 	store = must(oncelog.Open(dir, o))
 	checkRecords(t, store, 31)
 	check(store.Close(ctx))
+}
+
+// commitNext aborts the ongoing transaction 30, and commits transaction 31.
+func commitNext(ctx context.Context, store *oncelog.Store) {
+	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "billing"}))
+	check(producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+		m := oncelog.Message{Value: []byte("31")}
+		must(tx.SendTo(ctx, oncelog.TopicPartition{Topic: "orders", Index: 1}, m))
+		must(tx.Send(ctx, "clicks", m))
+		return tx.SendOffsets(ctx, "billing", oncelog.OffsetOf(oncelog.TopicPartition{Topic: "accounts"}, 32))
+	}))
+	check(producer.Close(ctx))
 }
 
 // checkRecords compares a store with what transactions 0 to last wrote. Each sent its number to
@@ -124,15 +130,24 @@ func TestReleases_Broker(t *testing.T) {
 }
 
 func checkBroker(t *testing.T, dir string, o oncelog.Options) {
-	ctx := t.Context()
-	b := must(broker.Start(dir, broker.Options{
+	b := must(broker.Start(dir, brokerOptions(o)))
+	defer b.Close(t.Context())
+	checkServed(t, b)
+}
+
+func brokerOptions(o oncelog.Options) broker.Options {
+	return broker.Options{
 		Store:     o,
 		Listeners: []broker.Listener{{Address: "127.0.0.1:0", SASL: []string{broker.MechanismSCRAM512}}},
 		Users:     map[string]string{"admin": "secret"},
 		Access:    broker.AccessOptions{Enforce: true, SuperUsers: []string{"User:admin"}},
 		Topics:    map[string]string{"retention.ms": "3600000"},
-	}))
-	defer b.Close(ctx)
+	}
+}
+
+// checkServed checks the user, the ACL, the group and the configurations through Kafka's protocol.
+func checkServed(t *testing.T, b *broker.Broker) {
+	ctx := t.Context()
 	login := func(user, password string) *kadm.Client {
 		client := must(kgo.NewClient(kgo.SeedBrokers(b.Addr()), kgo.SASL(scram.Auth{User: user, Pass: password}.AsSha512Mechanism())))
 		t.Cleanup(client.Close)
