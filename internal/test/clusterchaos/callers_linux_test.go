@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"os"
 	"strconv"
 	"sync"
 	"time"
@@ -25,6 +26,8 @@ const (
 // history has the calls of all callers.
 type history struct {
 	begin time.Time
+	file  *os.File // gets each call at once, so that a run that panics or is killed leaves them
+	fail  func(error)
 
 	mu      sync.Mutex
 	calls   []call
@@ -52,6 +55,9 @@ func (h *history) add(c call) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.calls = append(h.calls, c)
+	if _, err := fmt.Fprintln(h.file, c.line()); err != nil {
+		h.fail(err)
+	}
 	switch {
 	case c.Outcome == done && c.Verb.appends():
 		h.ends[c.Partition], h.written = max(h.ends[c.Partition], c.Offset+1), max(h.written, c.Begin)
@@ -84,7 +90,7 @@ func (c *caller) run(ctx context.Context, h *history, random *rand.Rand) {
 				one.answer, err = c.ask(conn, one.request)
 			}
 			if one.End = h.now(); err != nil {
-				one.answer = answer{Outcome: unknown}
+				one.answer = answer{Outcome: unknown, Error: err.Error()}
 			}
 			h.add(one)
 			time.Sleep(time.Duration(random.IntN(40)) * time.Millisecond)
@@ -124,19 +130,18 @@ func (r *run) askBroker(conn net.Conn, q request) (answer, error) {
 			code, offset = resp.Topics[0].Partitions[0].ErrorCode, resp.Topics[0].Partitions[0].Offset
 		}
 	}
-	switch err := kerr.ErrorForCode(code); err {
+	switch err = kerr.ErrorForCode(code); err {
 	case nil:
-		return answer{done, offset}, nil
+		return answer{Outcome: done, Offset: offset}, nil
 	case kerr.NotLeaderForPartition, kerr.LeaderNotAvailable, kerr.CoordinatorLoadInProgress:
-		return answer{Outcome: refused}, nil
+		return answer{Outcome: refused, Error: kerr.TypedErrorForCode(code).Message}, nil
 	case kerr.RequestTimedOut, kerr.NotCoordinator, kerr.CoordinatorNotAvailable:
 	default:
 		r.fail(fmt.Errorf("%s answers %+v with a code that no fail-over may cause: %w", conn.RemoteAddr(), q, err))
 	}
-	return answer{Outcome: unknown}, nil
+	return answer{Outcome: unknown, Error: kerr.TypedErrorForCode(code).Message}, nil
 }
 
-// kafkaRequest uses versions whose headers have no tags.
 func kafkaRequest(q request) (kmsg.Request, error) {
 	switch q.Verb {
 	case verbAppend:
@@ -169,5 +174,8 @@ func exchange(conn net.Conn, req kmsg.Request) (kmsg.Response, error) {
 		return nil, err
 	}
 	resp := req.ResponseKind()
+	if resp.IsFlexible() && len(body) > 0 {
+		body = body[1:] // the header has no tags
+	}
 	return resp, resp.ReadFrom(body)
 }

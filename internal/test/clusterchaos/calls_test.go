@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"slices"
 	"strconv"
 	"time"
@@ -46,6 +45,7 @@ type request struct {
 type answer struct {
 	Outcome outcome
 	Offset  int64
+	Error   string // from which the outcome was derived
 }
 
 // call is one request to one node, which is never repeated.
@@ -56,13 +56,8 @@ type call struct {
 	Begin, End   time.Duration
 }
 
-// writeCalls writes a line for each call.
-func writeCalls(path string, calls []call) error {
-	var text []byte
-	for _, c := range calls {
-		text = fmt.Appendf(text, "%.6f %.6f node %d caller %d %+v %+v\n", c.Begin.Seconds(), c.End.Seconds(), c.Node, c.Caller, c.request, c.answer)
-	}
-	return os.WriteFile(path, text, 0o644)
+func (c call) line() string {
+	return fmt.Sprintf("%.6f %.6f node %d caller %d %+v %+v", c.Begin.Seconds(), c.End.Seconds(), c.Node, c.Caller, c.request, c.answer)
 }
 
 var errNotLinearizable = errors.New("not linearizable")
@@ -96,8 +91,12 @@ func checkCalls(calls []call, final content, page string) error {
 		if err == nil {
 			err = linearize("appends and ends", model(0), ofLog, page)
 		}
+		var ofGroup []call
 		if err == nil {
-			err = linearize("committed offsets", model(-1), settleCommits(mine), page)
+			ofGroup, err = settleCommits(mine)
+		}
+		if err == nil {
+			err = linearize("committed offsets", model(-1), ofGroup, page)
 		}
 		if err != nil {
 			return fmt.Errorf("%s/%d: %w", callsTopic, index, err)
@@ -142,8 +141,9 @@ func settleAppends(calls []call, records []record) (settled []call, err error) {
 }
 
 // settleCommits returns the calls about a group that had an effect or a result. A commit whose
-// outcome is unknown is left out unless it was read, since it can be the last of all calls then.
-func settleCommits(calls []call) (settled []call) {
+// outcome is unknown is left out unless it was read, since it can be the last of all calls then. A refused
+// commit that was read gets its own error: without it the read would only appear as not linearizable.
+func settleCommits(calls []call) (settled []call, err error) {
 	read := map[int64]bool{}
 	for _, c := range calls {
 		if c.Verb == verbFetch && c.Outcome == done {
@@ -151,6 +151,9 @@ func settleCommits(calls []call) (settled []call) {
 		}
 	}
 	for _, c := range calls {
+		if c.Verb == verbCommit && c.Outcome == refused && read[c.Value] {
+			return nil, fmt.Errorf("%w: %s", errRefusedStored, c.line())
+		}
 		if c.Verb == verbCommit && c.Outcome == unknown && read[c.Value] {
 			c.Outcome, c.End = done, math.MaxInt64
 		}
@@ -158,7 +161,7 @@ func settleCommits(calls []call) (settled []call) {
 			settled = append(settled, c)
 		}
 	}
-	return settled
+	return settled, nil
 }
 
 func linearize(what string, m porcupine.Model, calls []call, page string) error {

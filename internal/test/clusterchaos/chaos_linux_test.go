@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -24,12 +25,15 @@ import (
 )
 
 var (
-	command   = flag.String("chaos.oncelog", "", "the command; without it no process is started")
-	seed      = flag.Uint64("chaos.seed", 0, "of the faults; 0: a random one")
-	length    = flag.Duration("chaos.duration", 0, "of the faults of each test; each kind is played at least once")
-	firstPort = flag.Int("chaos.port", 22000, "the first of twelve ports on 127.0.0.1")
-	dir       = flag.String("chaos.dir", "", "for the logs, the ledger, and the nodes' directories after a failure")
-	copiers   [][]string
+	command    = flag.String("chaos.oncelog", "", "the command; without it no process is started")
+	oldCommand = flag.String("chaos.old", "", "the command of an earlier release, for TestUpgrade")
+	seed       = flag.Uint64("chaos.seed", 0, "of the faults; 0: a random one")
+	length     = flag.Duration("chaos.duration", 0, "of the faults of each test; each kind is played at least once")
+	firstPort  = flag.Int("chaos.port", 22000, "the first of 15 ports on 127.0.0.1")
+	dir        = flag.String("chaos.dir", "", "for the ledger, and the logs of runs that pass")
+	failures   = flag.String("chaos.failures", "", "keeps the seed, history, logs and directories of each run that fails; empty: that of -chaos.dir")
+	copiers    [][]string
+	resumers   [][]string
 
 	asNode = flag.Int("chaos.node", 0, "internal: run as this node")
 	bug    = flag.String("chaos.bug", "", "internal: with this seeded bug")
@@ -41,6 +45,10 @@ var setBug = func(string) {}
 func TestMain(m *testing.M) {
 	flag.Func("chaos.copier", "the next program of the chain, with tabs between its arguments; it also gets SERVERS FROM TO", func(line string) error {
 		copiers = append(copiers, strings.Split(line, "\t"))
+		return nil
+	})
+	flag.Func("chaos.resumer", "a client for TestResume: its library and its arguments, with tabs between them", func(line string) error {
+		resumers = append(resumers, strings.Split(line, "\t"))
 		return nil
 	})
 	flag.Parse()
@@ -57,57 +65,61 @@ func TestMain(m *testing.M) {
 
 func TestServe(t *testing.T) {
 	r := newRun(t)
-	r.line, r.copiers = r.serveLine, len(copiers)
-	r.judge(r.play(faults, *length))
+	r.copiers = len(copiers)
+	r.judge(r.play(func() { r.torment(faults, *length) }))
 }
 
 func TestEmbedded(t *testing.T) {
 	r := newRun(t)
 	r.embed("")
-	r.judge(r.play(faults, *length))
+	r.judge(r.play(func() { r.torment(faults, *length) }))
 }
 
 // run is one life of a cluster. Each field of the evidence has one writer until play returns.
 type run struct {
 	site
 	evidence
-	t       *testing.T
-	history history
-	callers []caller
-	outages map[string][]time.Duration // by fault
-	sent    atomic.Int64               // records, to the chain
-	arrived [2]atomic.Int64            // at its end, for the consumers at the leader and at a follower
-	copied  int                        // records at the end of the chain when the faults were over
-	term    int                        // the last one
+	t        *testing.T
+	history  history
+	callers  []caller
+	access   accessHistory
+	events   *os.File   // gets what note prints
+	random   *rand.Rand // chooses the faults
+	played   []*tally
+	library  bool            // the nodes are programs with package cluster
+	jumps    int             // large steps of clocks so far
+	finished bool            // the test has published its result
+	report   string          // of the test, for the ledger
+	sent     atomic.Int64    // records, to the chain
+	arrived  [2]atomic.Int64 // at its end, for the consumers at the leader and at a follower
+	copied   int             // records at the end of the chain when the faults were over
+	term     int             // the last one
 }
 
 func newRun(t *testing.T) *run {
 	if *command == "" || *dir == "" {
 		t.Skip("run make cluster-chaos")
 	}
-	r := &run{t: t, history: history{begin: time.Now(), ends: map[int32]int64{}}, outages: map[string][]time.Duration{}}
+	r := &run{t: t, history: history{begin: time.Now(), ends: map[int32]int64{}}, random: rand.New(rand.NewPCG(*seed, 0))}
 	r.ctx, r.fail = context.WithCancelCause(t.Context())
-	r.logs = filepath.Join(*dir, t.Name())
+	r.openRecord()
 	r.dir, r.running, r.links = filepath.Join(r.logs, "data"), map[int]*process{}, newLinks(r.pids, r.fail)
-	r.must(os.RemoveAll(r.logs))
+	r.line, r.disks = r.serveLine, map[int]*disk{}
+	for _, node := range nodes {
+		r.disks[node] = &disk{fail: r.fail}
+	}
 	r.must(os.MkdirAll(r.dir, 0o755))
 	key, err := cluster.NewKey()
 	r.must(err)
 	r.must(os.WriteFile(keyFile(r.dir), key, 0o600))
 	r.addCallers(portClients, r.askBroker, verbAppend, verbCommit)
 	r.addCallers(portClients, r.askBroker, verbEnd, verbFetch)
-	t.Cleanup(func() {
-		if !t.Failed() {
-			if err := os.RemoveAll(r.dir); err != nil {
-				t.Error(err)
-			}
-		}
-	})
 	return r
 }
 
 // embed makes the nodes programs with package cluster.
 func (r *run) embed(bug string) {
+	r.library = true
 	r.line = func(node int) *exec.Cmd { return r.embeddedLine(node, bug) }
 	r.addCallers(portLibrary, askEmbedded, verbAppendIf)
 	r.addCallers(portLibrary, askEmbedded, verbAppendIf, verbAppendIf, verbCommit)
@@ -120,14 +132,8 @@ func (r *run) addCallers(port int, ask asker, verbs ...verb) {
 	}
 }
 
-// note logs an event, with the time of day for the nodes' logs, and that of the history.
-func (r *run) note(format string, args ...any) {
-	fmt.Fprintf(r.t.Output(), "%s %7.2fs %s\n", time.Now().Format("15:04:05.000"), r.history.now().Seconds(), fmt.Sprintf(format, args...))
-}
-
 // play runs the cluster and its clients under faults, and returns what was wrong.
-func (r *run) play(deck []fault, length time.Duration) error {
-	r.note("seed %d", *seed)
+func (r *run) play(torment func()) error {
 	defer r.links.close()
 	for _, node := range nodes {
 		r.must(r.links.listen(node, address(portProxy, node), address(portPeers, node)))
@@ -140,19 +146,17 @@ func (r *run) play(deck []fault, length time.Duration) error {
 	r.settle()
 	r.createTopics()
 	if r.ctx.Err() == nil {
-		r.work(deck, length)
+		r.work(torment)
 	}
 	for _, node := range nodes {
 		r.lead(node)
-		r.final = append(r.final, r.readAll())
+		r.final = append(r.final, r.read(append(slices.Clone(topicNames), tableTopic)))
 	}
 	if _, r.term = r.leader(); r.ctx.Err() == nil {
 		r.stop(syscall.SIGTERM, nodes...)
 	}
-	if r.calls = r.history.calls; r.ctx.Err() != nil {
-		return context.Cause(r.ctx)
-	}
-	if err := writeCalls(filepath.Join(r.logs, "calls"), r.calls); err != nil {
+	r.calls, r.rights, r.attempts = r.history.calls, r.access.rights, r.access.attempts
+	if err := errors.Join(context.Cause(r.ctx), r.saveEvidence()); err != nil {
 		return err
 	}
 	return errors.Join(r.check(filepath.Join(r.logs, "history.html")), r.checkCopiers())
@@ -177,19 +181,24 @@ func (r *run) checkCopiers() error {
 }
 
 // work runs the clients during the faults, and until the chain has copied everything.
-func (r *run) work(deck []fault, length time.Duration) {
+func (r *run) work(torment func()) {
 	for i, line := range copiers[:r.copiers] {
 		cmd := exec.Command(line[0], line[1:]...)
 		cmd.Args = append(cmd.Args, strings.Join(servers(nodes...), ","), chain[i].topic, chain[i+1].topic)
-		defer r.spawn("copier-"+chain[i+1].topic, cmd).kill()
+		defer r.spawn("copier-"+chain[i+1].topic, cmd, nil).kill()
 	}
 	var writers, readers sync.WaitGroup
 	arrived := &r.arrived
 	working, stopWork := context.WithCancel(r.ctx)
 	reading, stopReading := context.WithCancel(r.ctx)
-	r.seen = []content{{}, {}}
-	readers.Go(func() { r.watch(reading, r.seen[0], &arrived[0]) })
-	readers.Go(func() { r.watch(reading, r.seen[1], &arrived[1], kgo.Rack(rack(2))) })
+	atLeader, atFollower := content{}, content{}
+	r.seen = []content{atLeader, atFollower}
+	readers.Go(func() { r.watch(reading, atLeader, &arrived[0]) })
+	readers.Go(func() { r.watch(reading, atFollower, &arrived[1], kgo.Rack(rack(2))) })
+	writers.Go(func() { r.rotate(working) })
+	for _, node := range nodes {
+		writers.Go(func() { r.tryRights(working, node) })
+	}
 	writers.Go(func() { r.feed(working) })
 	writers.Go(func() { r.transact(working) })
 	for _, c := range r.callers {
@@ -197,7 +206,7 @@ func (r *run) work(deck []fault, length time.Duration) {
 	}
 	r.await("the first record at the end of the chain", func() bool { return arrived[0].Load() > 0 })
 
-	r.torment(rand.New(rand.NewPCG(*seed, 0)), deck, length)
+	torment()
 	r.settle()
 	r.copied = int(arrived[0].Load())
 	r.note("the faults are over")

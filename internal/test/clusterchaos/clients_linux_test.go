@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,17 +29,32 @@ func newClient(more ...kgo.Opt) *kgo.Client {
 }
 
 func newConsumer(more ...kgo.Opt) *kgo.Client {
-	return newClient(append(more, kgo.ConsumeTopics(topicNames...), kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
+	return newClient(append(more, kgo.FetchIsolationLevel(kgo.ReadCommitted()), kgo.KeepControlRecords(),
 		kgo.ConsumeStartOffset(kgo.NewOffset().AtStart()), kgo.ConsumeResetOffset(kgo.NoResetOffset()))...)
 }
 
 func (r *run) createTopics() {
-	client := newClient()
-	defer client.Close()
 	for topic, width := range topics {
-		if _, err := kadm.NewClient(client).CreateTopic(r.ctx, int32(width), int16(len(nodes)), nil, topic); !errors.Is(err, kerr.TopicAlreadyExists) {
-			r.must(err)
+		if topic == callsTopic || topic == wideTopic { // faults damage their closed segments
+			r.createTopic(topic, width, "segment.ms=5000")
+		} else {
+			r.createTopic(topic, width)
 		}
+	}
+	r.createTopic(tableTopic, 1, "segment.ms=2000", "cleanup.policy=compact", "min.cleanable.dirty.ratio=0.01")
+}
+
+// createTopic creates a topic with some configurations, each as NAME=VALUE.
+func (r *run) createTopic(topic string, width int, more ...string) {
+	client, configs := newClient(), map[string]*string{}
+	defer client.Close()
+	// A leader whose clock is behind must accept the times of the clients.
+	for _, config := range append(more, "retention.ms=604800000", "message.timestamp.after.max.ms=9223372036854775807") {
+		name, value, _ := strings.Cut(config, "=")
+		configs[name] = &value
+	}
+	if _, err := kadm.NewClient(client).CreateTopic(r.ctx, int32(width), int16(len(nodes)), configs, topic); !errors.Is(err, kerr.TopicAlreadyExists) {
+		r.must(err)
 	}
 }
 
@@ -105,7 +121,8 @@ func transactOnce(ctx context.Context, client *kgo.Client, number int) (outcome,
 	for index := range int32(topics[wideTopic]) {
 		records = append(records, &kgo.Record{Partition: index, Value: []byte(strconv.Itoa(number))})
 	}
-	for half := range slices.Chunk(records, len(records)/2) { // the leader may change between them
+	records = append(records, &kgo.Record{Topic: tableTopic, Key: []byte(strconv.Itoa(number % tableKeys)), Value: records[0].Value})
+	for half := range slices.Chunk(records, (len(records)+1)/2) { // the leader may change between them
 		if err := client.ProduceSync(ctx, half...).FirstErr(); err != nil {
 			return refused, err
 		}
@@ -125,6 +142,8 @@ func (r *run) poll(ctx context.Context, client *kgo.Client, c content, next map[
 	fetches.EachError(func(topic string, index int32, err error) {
 		if _, lost := errors.AsType[*kgo.ErrDataLoss](err); lost || errors.Is(err, kerr.OffsetOutOfRange) {
 			r.fail(fmt.Errorf("%w: %s/%d: %w", errUnread, topic, index, err))
+		} else if _, hasCode := errors.AsType[*kerr.Error](err); !hasCode && strings.Contains(err.Error(), "crc") { // the client has no type for it
+			r.fail(fmt.Errorf("a node has sent a damaged batch of %s/%d: %w", topic, index, err))
 		} else if ctx.Err() == nil {
 			r.note("  a consumer of %s/%d: %v", topic, index, err)
 		}
@@ -139,7 +158,7 @@ func (r *run) poll(ctx context.Context, client *kgo.Client, c content, next map[
 
 // watch reads all topics into c until ctx ends, and counts the records at the end of the chain.
 func (r *run) watch(ctx context.Context, c content, arrived *atomic.Int64, more ...kgo.Opt) {
-	client, next := newConsumer(more...), map[partition]int64{}
+	client, next := newConsumer(append(more, kgo.ConsumeTopics(topicNames...))...), map[partition]int64{}
 	defer client.Close()
 	for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {
 		r.poll(ctx, client, c, next)
@@ -147,16 +166,16 @@ func (r *run) watch(ctx context.Context, c content, arrived *atomic.Int64, more 
 	}
 }
 
-// readAll reads all topics from the leader, up to their ends.
-func (r *run) readAll() content {
+// read reads topics with a new consumer, up to their ends.
+func (r *run) read(names []string, more ...kgo.Opt) content {
 	ctx, cancel := context.WithTimeout(r.ctx, patience)
 	defer cancel()
-	client, c, next := newConsumer(), content{}, map[partition]int64{}
+	client, c, next := newConsumer(append(more, kgo.ConsumeTopics(names...))...), content{}, map[partition]int64{}
 	defer client.Close()
 	var ends kadm.ListedOffsets
 	r.await("the ends of the partitions", func() bool {
 		var err error
-		ends, err = kadm.NewClient(client).ListEndOffsets(ctx, topicNames...)
+		ends, err = kadm.NewClient(client).ListEndOffsets(ctx, names...)
 		return err == nil && ends.Error() == nil
 	})
 	ends.Each(func(end kadm.ListedOffset) {

@@ -12,6 +12,7 @@ import (
 	"os/signal"
 	"sync/atomic"
 	"syscall"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
@@ -57,7 +58,16 @@ func runEmbedded(s *site, node int) error {
 	if err != nil {
 		return err
 	}
-	b, err := broker.Start(s.data(node), broker.Options{Listen: address(portClients, node), Cluster: o, Rack: rack(node), Store: oncelog.Options{Logger: slog.Default()}})
+	now, err := followClock(s.clockFile(node))
+	if err != nil {
+		return err
+	}
+	b, err := broker.Start(s.data(node), broker.Options{
+		Listeners: []broker.Listener{{Address: address(portClients, node)}, {Address: address(portLogin, node), SASL: []string{broker.MechanismPlain}}},
+		Access:    broker.AccessOptions{Enforce: true, SuperUsers: []string{"User:ANONYMOUS"}},
+		Store:     oncelog.Options{Logger: slog.Default(), Now: now, RetentionInterval: time.Second, Compaction: oncelog.CompactionOptions{Interval: time.Second}},
+		Cluster:   o, Rack: rack(node),
+	})
 	if err != nil {
 		return err
 	}
@@ -82,11 +92,11 @@ func (e *embedded) serve(conn net.Conn) {
 	defer conn.Close()
 	for in, q := json.NewDecoder(conn), (request{}); in.Decode(&q) == nil; {
 		offset, err := e.perform(q)
-		a := answer{Outcome: unknown}
+		a := answer{Outcome: unknown, Error: fmt.Sprint(err)}
 		if end, ok := errors.AsType[*oncelog.UnexpectedEndError](err); ok {
-			a = answer{conflict, end.End}
+			a = answer{Outcome: conflict, Offset: end.End}
 		} else if err == nil {
-			a = answer{done, offset}
+			a = answer{Outcome: done, Offset: offset}
 		} else if errors.Is(err, oncelog.ErrNotLeader) && !errors.Is(err, oncelog.ErrOutcomeUnknown) {
 			a.Outcome = refused
 		}

@@ -3,6 +3,7 @@ package clusterchaos
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"time"
@@ -13,11 +14,13 @@ const patience = 3 * time.Minute
 
 const (
 	callsTopic = "calls"
-	wideTopic  = "wide" // each transaction writes its number to all partitions
-	chainWidth = 4      // record i of the chain is in partition i mod chainWidth
+	wideTopic  = "wide"  // each transaction writes its number to all partitions
+	tableTopic = "table" // compacted; each transaction also writes its number there, with the key number mod tableKeys
+	tableKeys  = 16
+	chainWidth = 4 // record i of the chain is in partition i mod chainWidth
 )
 
-// topics has the numbers of partitions.
+// topics has the numbers of partitions of the topics that keep all records.
 var topics = map[string]int{callsTopic: 2, wideTopic: 8, "a": chainWidth, "b": chainWidth, "c": chainWidth, "d": chainWidth}
 
 // chain has the topics of the chain, with what the copiers up to there add to a value.
@@ -51,6 +54,8 @@ type evidence struct {
 	transactions []outcome // by number; refused: the client has aborted it
 	seen         []content // by consumers, during the faults
 	final        []content // by node
+	rights       map[string]right
+	attempts     []attempt
 }
 
 var (
@@ -59,12 +64,13 @@ var (
 	errTorn          = errors.New("a transaction is torn")
 	errRefusedStored = errors.New("what was refused or aborted is stored")
 	errUnread        = errors.New("what a consumer has read is not what is stored")
+	errCompacted     = errors.New("a compacted topic lacks the last value of a key")
 	errDiverged      = errors.New("the nodes differ")
 )
 
 // check returns all kinds of broken promises, each with its first case. See checkCalls for page.
 func (e *evidence) check(page string) error {
-	return errors.Join(e.checkChain(), e.checkTransactions(), e.checkReaders(), checkCalls(e.calls, e.final[0], page))
+	return errors.Join(e.checkChain(), e.checkTransactions(), e.checkTable(), e.checkReaders(), e.checkRights(), checkCalls(e.calls, e.final[0], page))
 }
 
 func (e *evidence) checkChain() error {
@@ -111,6 +117,26 @@ func (e *evidence) checkTransactions() error {
 			return fmt.Errorf("%w: transaction %d", errLost, number)
 		case n != 0 && o == refused:
 			return fmt.Errorf("%w: transaction %d", errRefusedStored, number)
+		}
+	}
+	return nil
+}
+
+// checkTable compares the compacted topic of each node with the transactions that were committed. Nodes
+// compact independently, so only the last value of each key must be equal.
+func (e *evidence) checkTable() error {
+	lastValues := func(records []record) map[int]string {
+		last := map[int]string{}
+		for _, r := range records {
+			number, _ := strconv.Atoi(r.Value) // another text differs from every expected value
+			last[number%tableKeys] = r.Value
+		}
+		return last
+	}
+	want := lastValues(e.final[0][partition{wideTopic, 0}])
+	for i, c := range e.final {
+		if got := lastValues(c[partition{tableTopic, 0}]); !maps.Equal(got, want) {
+			return fmt.Errorf("%w: node %d has %v, want %v", errCompacted, i+1, got, want)
 		}
 	}
 	return nil

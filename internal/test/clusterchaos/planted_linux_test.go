@@ -17,7 +17,11 @@ func init() { setBug = func(name string) { plant.Set(plant.Bug(name)) } }
 func TestPlanted(t *testing.T) {
 	r := newRun(t)
 	r.embed(string(plant.CommittedAlone))
-	err := r.play(slices.Repeat([]fault{isolateLeader}, 3), 0)
+	isolate := fault{"cut off the leader", func(s *scene) { // lost records never reach the consumers, so it does not wait for them
+		s.cut(both(s.leader, s.follower, s.third)...)
+		s.links.mend()
+	}}
+	err := r.play(func() { r.torment(slices.Repeat([]fault{isolate}, 3), 0) })
 	if !slices.ContainsFunc([]error{errLost, errUnread, errNotLinearizable}, func(want error) bool { return errors.Is(err, want) }) {
 		t.Fatalf("the seeded bug %q is not found: %v", plant.CommittedAlone, err)
 	}

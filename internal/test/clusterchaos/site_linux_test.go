@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -22,6 +23,7 @@ const (
 	portProxy   // its address in the list of the cluster
 	portPeers   // where it listens behind the proxy
 	portLibrary // see embedded
+	portLogin   // for clients with a password
 )
 
 func address(kind, node int) string {
@@ -43,6 +45,8 @@ type site struct {
 	logs  string                   // directory
 	line  func(node int) *exec.Cmd // the same at every start
 	links *links
+	disks map[int]*disk
+	old   [4]atomic.Bool // by node: it runs the earlier release
 
 	mu      sync.Mutex
 	running map[int]*process
@@ -77,26 +81,39 @@ func (s *site) await(what string, reached func() bool) {
 	}
 }
 
-func (s *site) spawn(name string, cmd *exec.Cmd) *process {
-	p := &process{Cmd: cmd, ended: make(chan struct{})}
-	log, err := os.OpenFile(filepath.Join(s.logs, name+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
-	if err == nil {
-		defer log.Close()
-		cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		err = cmd.Start()
-	}
-	if err != nil {
-		s.fail(err)
-		close(p.ended)
-		return p
-	}
+// spawn starts a process whose output goes to a log. If d is not nil, it can make its writes hang.
+func (s *site) spawn(name string, cmd *exec.Cmd, d *disk) *process {
+	p, started := &process{Cmd: cmd, ended: make(chan struct{})}, make(chan error)
 	go func() { // stop waits for it
 		defer close(p.ended)
+		// The process is killed when this thread ends, and the thread keeps the filter of the disk. So it
+		// stays locked, and ends with the goroutine.
+		runtime.LockOSThread()
+		if d != nil {
+			d.attach(p.ended)
+		}
+		err := p.start(filepath.Join(s.logs, name+".log"))
+		if started <- err; err != nil {
+			return
+		}
 		if err := cmd.Wait(); !p.stopped.Load() || cmd.ProcessState.ExitCode() > 0 {
 			s.fail(fmt.Errorf("%s has ended by itself, or badly: %v", name, err))
 		}
 	}()
+	s.must(<-started)
 	return p
+}
+
+func (p *process) start(path string) error {
+	log, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
+	if err != nil {
+		return err
+	}
+	defer log.Close()
+	if p.Stderr, p.SysProcAttr = log, (&syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}); p.Stdout == nil {
+		p.Stdout = log
+	}
+	return p.Start()
 }
 
 func (p *process) signal(signal syscall.Signal) {
@@ -119,7 +136,7 @@ func (s *site) start(which ...int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, node := range which {
-		s.running[node] = s.spawn(fmt.Sprint("node", node), s.line(node))
+		s.running[node] = s.spawn(fmt.Sprint("node", node), s.line(node), s.disks[node])
 	}
 }
 
@@ -166,10 +183,18 @@ func (s *site) pids() map[int]int {
 	return pids
 }
 
-// cluster runs "oncelog cluster" against some nodes.
+// program returns the command that a node runs.
+func (s *site) program(node int) string {
+	if s.old[node].Load() {
+		return *oldCommand
+	}
+	return *command
+}
+
+// cluster runs "oncelog cluster" against some nodes, with the program of the first of them.
 func (s *site) cluster(line string, ask ...int) (string, error) {
 	args := append(strings.Fields("cluster "+line), "--server", strings.Join(servers(ask...), ","))
-	out, err := exec.CommandContext(s.ctx, *command, args...).CombinedOutput()
+	out, err := exec.CommandContext(s.ctx, s.program(ask[0]), args...).CombinedOutput()
 	if err != nil {
 		err = fmt.Errorf("oncelog %s: %w\n%s", strings.Join(args, " "), err, out)
 	}
@@ -217,10 +242,19 @@ func (s *site) serveLine(node int) *exec.Cmd {
 		list = append(list, fmt.Sprintf("%d=%s", n, address(portProxy, n)))
 	}
 	properties := s.data(node) + ".properties"
-	s.must(os.WriteFile(properties, fmt.Appendf(nil, "oncelog.cluster.listen=%s\nbroker.rack=%s\n", address(portPeers, node), rack(node)), 0o644))
-	return exec.Command(*command, "serve", "--data", s.data(node), "--listen", address(portClients, node), "--config", properties,
+	s.must(os.WriteFile(properties, fmt.Appendf(nil, serveProperties, address(portClients, node), address(portLogin, node), address(portPeers, node), rack(node)), 0o644))
+	return exec.Command(s.program(node), "serve", "--data", s.data(node), "--config", properties,
 		"--node", fmt.Sprint(node), "--cluster", strings.Join(list, ","), "--cluster-key", keyFile(s.dir))
 }
+
+const serveProperties = `listeners=PLAINTEXT://%s,SASL_PLAINTEXT://%s
+oncelog.cluster.listen=%s
+broker.rack=%s
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:ANONYMOUS
+log.cleaner.backoff.ms=1000
+log.retention.check.interval.ms=1000
+`
 
 func rack(node int) string { return fmt.Sprint("rack", node) }
 

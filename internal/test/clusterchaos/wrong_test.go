@@ -3,6 +3,7 @@ package clusterchaos
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -44,14 +45,31 @@ var falsifications = []struct {
 	}},
 	{"a conflict names an old end", errNotLinearizable, func(e *evidence) {
 		c := e.first(verbAppend)
-		e.after(c, request{Verb: verbAppendIf, Expect: c.Offset + 1}, answer{conflict, c.Offset})
+		e.after(c, request{Verb: verbAppendIf, Expect: c.Offset + 1}, answer{Outcome: conflict, Offset: c.Offset})
 	}},
 	{"an end is old", errNotLinearizable, func(e *evidence) {
 		c := e.first(verbAppend)
-		e.after(c, request{Verb: verbEnd}, answer{done, c.Offset})
+		e.after(c, request{Verb: verbEnd}, answer{Outcome: done, Offset: c.Offset})
 	}},
 	{"a committed offset is old", errNotLinearizable, func(e *evidence) {
-		e.after(e.first(verbCommit), request{Verb: verbFetch}, answer{done, -1})
+		e.after(e.first(verbCommit), request{Verb: verbFetch}, answer{Outcome: done, Offset: -1})
+	}},
+	{"a refused commit is read", errRefusedStored, func(e *evidence) {
+		c := e.first(verbCommit)
+		c.Outcome = refused
+		e.after(c, request{Verb: verbFetch}, answer{Outcome: done, Offset: c.Value})
+	}},
+	{"compaction has removed a last value", errCompacted, func(e *evidence) {
+		records := e.final[1][partition{tableTopic, 0}]
+		e.final[1][partition{tableTopic, 0}] = records[:len(records)-1]
+	}},
+	{"a revoked right works", errOldRight, func(e *evidence) {
+		name, r := e.firstRevoked()
+		e.attempts = append(e.attempts, attempt{Right: name, Begin: r.Revoked + revokedMax + 1, End: r.Revoked + revokedMax + 2, Outcome: done})
+	}},
+	{"a valid right is refused", errRightRefused, func(e *evidence) {
+		name, r := e.firstRevoked()
+		e.attempts = append(e.attempts, attempt{Right: name, Begin: r.Granted + 1, End: r.Granted + 2, Outcome: refused})
 	}},
 }
 
@@ -64,6 +82,15 @@ func (e *evidence) edit(p partition, f func([]record) []record) {
 
 func (e *evidence) first(v verb) *call {
 	return &e.calls[slices.IndexFunc(e.calls, func(c call) bool { return c.Verb == v && c.Outcome == done })]
+}
+
+func (e *evidence) firstRevoked() (string, right) {
+	for _, name := range slices.Sorted(maps.Keys(e.rights)) {
+		if r := e.rights[name]; r.Revoked != never {
+			return name, r
+		}
+	}
+	panic("no right was revoked")
 }
 
 // after adds a call that begins when c has returned.
@@ -83,7 +110,7 @@ func (e *evidence) clone() *evidence {
 		}
 		return copies
 	}
-	return &evidence{slices.Clone(e.calls), slices.Clone(e.fed), e.copiers, slices.Clone(e.transactions), deep(e.seen), deep(e.final)}
+	return &evidence{slices.Clone(e.calls), slices.Clone(e.fed), e.copiers, slices.Clone(e.transactions), deep(e.seen), deep(e.final), e.rights, slices.Clone(e.attempts)}
 }
 
 // checkChecker returns an error unless the checker finds each falsification of true evidence.
@@ -111,21 +138,31 @@ func trueEvidence() *evidence {
 	for index := range int32(topics[wideTopic]) {
 		c[partition{wideTopic, index}] = []record{{0, "0"}, {6, "3"}}
 	}
+	c[partition{tableTopic, 0}] = []record{{0, "0"}, {6, "3"}}
+	e.rights = map[string]right{"old": {10, 20, 30}, "new": {30, never, never}}
+	e.attempts = []attempt{
+		{Right: "old", Begin: 5, End: 15, Outcome: refused},
+		{Right: "old", Begin: 15, End: 25, Outcome: refused},
+		{Right: "old", Begin: 30 + revokedMax, End: 40 + revokedMax, Outcome: done},
+		{Right: "old", Begin: 2 * revokedMax, End: 3 * revokedMax, Outcome: refused},
+		{Right: "new", Begin: 40, End: 50, Outcome: unknown},
+		{Right: "new", Begin: 2 * revokedMax, End: 3 * revokedMax, Outcome: done},
+	}
 	c[partition{callsTopic, 0}] = []record{{0, "1"}, {1, "4"}, {2, "2"}}
 	for i, one := range []call{
-		{request: request{Verb: verbAppend, Value: 1}, answer: answer{done, 0}},
+		{request: request{Verb: verbAppend, Value: 1}, answer: answer{Outcome: done, Offset: 0}},
 		{request: request{Verb: verbAppend, Value: 2}, answer: answer{Outcome: unknown}},
 		{request: request{Verb: verbAppend, Value: 3}, answer: answer{Outcome: unknown}},
-		{request: request{Verb: verbAppendIf, Value: 4, Expect: 1}, answer: answer{done, 1}},
-		{request: request{Verb: verbAppendIf, Value: 5, Expect: 1}, answer: answer{conflict, 2}},
+		{request: request{Verb: verbAppendIf, Value: 4, Expect: 1}, answer: answer{Outcome: done, Offset: 1}},
+		{request: request{Verb: verbAppendIf, Value: 5, Expect: 1}, answer: answer{Outcome: conflict, Offset: 2}},
 		{request: request{Verb: verbAppend, Value: 6}, answer: answer{Outcome: refused}},
-		{request: request{Verb: verbEnd}, answer: answer{done, 3}},
-		{request: request{Verb: verbFetch}, answer: answer{done, -1}},
+		{request: request{Verb: verbEnd}, answer: answer{Outcome: done, Offset: 3}},
+		{request: request{Verb: verbFetch}, answer: answer{Outcome: done, Offset: -1}},
 		{request: request{Verb: verbCommit, Value: 7}, answer: answer{Outcome: unknown}},
 		{request: request{Verb: verbCommit, Value: 8}, answer: answer{Outcome: unknown}},
 		{request: request{Verb: verbCommit, Value: 9}, answer: answer{Outcome: done}},
-		{request: request{Verb: verbFetch}, answer: answer{done, 9}},
-		{request: request{Verb: verbFetch}, answer: answer{done, 7}},
+		{request: request{Verb: verbFetch}, answer: answer{Outcome: done, Offset: 9}},
+		{request: request{Verb: verbFetch}, answer: answer{Outcome: done, Offset: 7}},
 	} {
 		one.Begin, one.End = time.Duration(10*i), time.Duration(10*i+5)
 		e.calls = append(e.calls, one)

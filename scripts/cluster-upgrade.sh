@@ -1,0 +1,28 @@
+#!/usr/bin/env bash
+# "make cluster-upgrade": cluster-upgrade.sh TAGS builds this checkout and the last release, and upgrades
+# three nodes from one to the other under writes. See TestUpgrade in internal/test/clusterchaos.
+#
+# RELEASE is the commit of the release. OLD names its command, if that is built already. PORT is the
+# first of 15 ports, and SEED fixes the lengths of the pauses.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+go=${GO:-go} release=${RELEASE:-c8f778cd} # 0.3.0
+old=${OLD:-$PWD/bin/oncelog-$release}
+mkdir -p bin
+
+if [[ -z ${OLD:-} && ! -x $old ]]; then
+	git cat-file -e "$release^{commit}" 2>/dev/null || {
+		echo "cluster-upgrade: the git history of this checkout lacks commit $release, from which the old program is built." >&2
+		echo "Fetch it with 'git fetch --unshallow', or name a built command of that release with OLD=PATH." >&2
+		exit 2
+	}
+	source=$(mktemp -d)
+	trap 'rm -rf "$source"' EXIT
+	git archive "$release" | tar x -C "$source"
+	(cd "$source" && "$go" build -o "$old" ./cmd/oncelog)
+fi
+"$go" build -tags "$1" -o bin/oncelog ./cmd/oncelog
+rm -rf bin/cluster-upgrade
+"$go" test -vet=off -tags "$1" -count=1 -timeout 30m -v -run '^TestUpgrade$' ./internal/test/clusterchaos \
+	-chaos.oncelog="$PWD/bin/oncelog" -chaos.old="$(realpath "$old")" -chaos.port="${PORT:-22000}" -chaos.seed="${SEED:-0}" \
+	-chaos.dir="$PWD/bin/cluster-upgrade" -chaos.failures="$PWD/bin/cluster-failures"
