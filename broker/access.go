@@ -97,8 +97,33 @@ var denials = map[kmsg.ACLResourceType]*refusal{
 	kmsg.ACLResourceTypeTransactionalId: {errorcode.TransactionalIDDenied, "the user may not do this with the transactional id"},
 }
 
-// may returns an error if the user may not do something with a resource, or not at this node.
+// may returns an error if the user may not do something with a resource, or not at this node. It logs
+// a denial, so the caller must refuse that part of the request.
 func (c *call) may(do kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) error {
+	err := c.authorize(do, kind, name)
+	if err != nil && err == denials[kind] {
+		c.logDenial(action{c.user, c.ip(), do, kind, name})
+	}
+	return err
+}
+
+// can is may without the log line. It is for filtering lists, and for trying one of several rights.
+func (c *call) can(do kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) bool {
+	return c.authorize(do, kind, name) == nil
+}
+
+// canCluster reports whether the user may do something with the cluster. It logs nothing.
+func (c *call) canCluster(do kmsg.ACLOperation) bool {
+	return c.can(do, kmsg.ACLResourceTypeCluster, clusterName)
+}
+
+// seesTopic reports whether the user may describe a topic. It logs nothing.
+func (c *call) seesTopic(name string) bool {
+	return c.can(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, name)
+}
+
+// authorize makes the decision for may and can.
+func (c *call) authorize(do kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) error {
 	if c.absent != nil {
 		return c.absent
 	}
@@ -130,7 +155,7 @@ func (c *call) mayCluster(do kmsg.ACLOperation) error {
 
 // mayCreate returns an error if the user may not create a topic.
 func (c *call) mayCreate(topic string) error {
-	if c.mayCluster(kmsg.ACLOperationCreate) == nil {
+	if c.canCluster(kmsg.ACLOperationCreate) {
 		return nil
 	}
 	return c.mayTopic(kmsg.ACLOperationCreate, topic)
@@ -138,11 +163,10 @@ func (c *call) mayCreate(topic string) error {
 
 // mayProduce returns an error if the user may not be a producer without a transactional id.
 func (c *call) mayProduce() error {
-	err := c.mayCluster(kmsg.ACLOperationIdempotentWrite)
-	if err != nil && c.absent == nil && c.access.rules.Load().allowsSome(&action{user: c.user, host: c.ip(), operation: kmsg.ACLOperationWrite, kind: kmsg.ACLResourceTypeTopic}, c.access.AllowWithoutRule) {
+	if !c.canCluster(kmsg.ACLOperationIdempotentWrite) && c.absent == nil && c.access.rules.Load().allowsSome(&action{user: c.user, host: c.ip(), operation: kmsg.ACLOperationWrite, kind: kmsg.ACLResourceTypeTopic}, c.access.AllowWithoutRule) {
 		return nil
 	}
-	return err
+	return c.mayCluster(kmsg.ACLOperationIdempotentWrite)
 }
 
 // operationsOf are the operations that responses list for a resource.
@@ -157,7 +181,7 @@ var operationsOf = map[kmsg.ACLResourceType][]kmsg.ACLOperation{
 
 // clusterOperations returns what the user may do with the cluster, as far as the user may know it.
 func (c *call) clusterOperations() int32 {
-	if c.mayCluster(kmsg.ACLOperationDescribe) != nil {
+	if !c.canCluster(kmsg.ACLOperationDescribe) {
 		return 0
 	}
 	return c.operations(kmsg.ACLResourceTypeCluster, clusterName)
@@ -166,7 +190,7 @@ func (c *call) clusterOperations() int32 {
 // operations returns what the user may do with a resource: a bit for each operation.
 func (c *call) operations(kind kmsg.ACLResourceType, name string) (bits int32) {
 	for _, do := range operationsOf[kind] {
-		if c.may(do, kind, name) == nil {
+		if c.can(do, kind, name) {
 			bits |= 1 << do
 		}
 	}

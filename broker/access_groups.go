@@ -121,14 +121,14 @@ func (c *call) mayRead(g *kmsg.ConsumerGroupDescribeResponseGroup) bool {
 
 func guardList(c *call, req kmsg.Request, handle func(*call, kmsg.Request) reply) reply {
 	answer := handle(c, req)
-	if c.mayCluster(kmsg.ACLOperationDescribe) == nil {
+	if c.canCluster(kmsg.ACLOperationDescribe) {
 		return answer
 	}
 	resp := answer.response.(*kmsg.ListGroupsResponse)
 	all := resp.Groups
 	resp.Groups = nil
 	for _, g := range all {
-		if c.mayGroup(kmsg.ACLOperationDescribe, g.Group) == nil {
+		if c.can(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, g.Group) {
 			resp.Groups = append(resp.Groups, g)
 		}
 	}

@@ -3,6 +3,7 @@ package broker
 import (
 	"net"
 	"reflect"
+	"regexp"
 	"slices"
 	"testing"
 
@@ -20,8 +21,10 @@ var (
 
 // TestAccess_EveryAPI: a user without rights gets nothing, in the oldest and the newest version of
 // each API. The requests are about a topic, a group and a transactional id with the same name.
+// Each denial is logged, and a list that only leaves something out is not.
 func TestAccess_EveryAPI(t *testing.T) {
-	b, err := Start("", Options{Access: AccessOptions{Enforce: true, SuperUsers: []string{"User:admin"}}})
+	var lines logLines
+	b, err := Start("", Options{Access: AccessOptions{Enforce: true, SuperUsers: []string{"User:admin"}}, Store: oncelog.Options{Logger: lines.logger()}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -63,15 +66,20 @@ func TestAccess_EveryAPI(t *testing.T) {
 				r.StateFilters = nil
 			}
 			ask := func(user string) any {
-				c := &call{role: b.role(), ctx: t.Context(), version: version, user: user, host: "/127.0.0.1", conn: newConn(b, b.listeners[0], end), claim: b.account.Claim(0)}
+				c := &call{role: b.role(), ctx: t.Context(), version: version, user: user, host: "/127.0.0.1", conn: newConn(b, b.listeners[0], end), claim: b.account.Claim(0), header: header{key: key}}
 				r := a.handle(c, req)
 				if r.wait != nil {
 					r.response = r.wait(t.Context())
 				}
 				return r.response
 			}
+			b.audit.init(b.logger) // the rates begin again
 			response := reflect.ValueOf(ask("User:mallory")).Elem()
 			codes, entries := found(response)
+			line := `msg="denied a request" api=` + kmsg.NameForKey(key) + ` operation=[A-Z_]+ ((topic|group|transactional_id)=secret|cluster=kafka-cluster) by=User:mallory client=127.0.0.1 `
+			if logged := lines.take(); regexp.MustCompile(line).MatchString(logged) == slices.Contains(lists, key) {
+				t.Errorf("%s version %d leaves this in the log: %q", kmsg.NameForKey(key), version, logged)
+			}
 			switch {
 			case slices.Contains(lists, key) && entries > 0:
 				t.Errorf("%s version %d lists something: %+v", kmsg.NameForKey(key), version, response)

@@ -75,13 +75,9 @@ func rulesBeyond(list, other []rule) []rule {
 	return slices.DeleteFunc(slices.Clone(list), func(r rule) bool { return known[r] })
 }
 
-// rulesText returns the first rules of a list, for the log.
-func rulesText(list []rule) string {
-	var all []string
-	for _, r := range list[:min(len(list), 10)] {
-		all = append(all, fmt.Sprintf("%v %.200s from %.200s %v %v %v %.200s", r.Permission, r.User, r.Host, r.Operation, r.Kind, r.Pattern, r.Name))
-	}
-	return strings.Join(all, "; ")
+// ruleText describes a rule for the log.
+func ruleText(r rule) string {
+	return fmt.Sprintf("%v %.200s from %.200s %v %v %v %.200s", r.Permission, r.User, r.Host, r.Operation, r.Kind, r.Pattern, r.Name)
 }
 
 // changeRules changes the access rules, and logs it.
@@ -95,9 +91,9 @@ func (c *call) changeRules(change func([]rule) []rule) error {
 	})
 	switch {
 	case len(added) > 0:
-		return c.logChange(err, "added access rules", "rules", len(added), "which", rulesText(added))
+		return c.logChange(err, rulesAdded, "rules", len(added), "which", listOf(added, ruleText))
 	case len(removed) > 0:
-		return c.logChange(err, "removed access rules", "rules", len(removed), "which", rulesText(removed))
+		return c.logChange(err, rulesRemoved, "rules", len(removed), "which", listOf(removed, ruleText))
 	}
 	return err
 }

@@ -81,7 +81,7 @@ func (c *call) addAll(t *kmsg.AddPartitionsToTxnRequestTransaction, list []oncel
 	}
 	own = partitionCodes{}
 	for _, tp := range list {
-		if byClient && (tp.Internal() || c.mayTopic(kmsg.ACLOperationWrite, tp.Topic) != nil) {
+		if byClient && (c.mayTopic(kmsg.ACLOperationWrite, tp.Topic) != nil || tp.Internal()) {
 			own[tp] = errorcode.TopicDenied
 		} else if _, err := c.store.Find(tp); errors.Is(err, oncelog.ErrUnknownPartition) {
 			own[tp] = errorcode.UnknownTopicOrPartition

@@ -26,10 +26,17 @@ type alteration struct {
 	operations []kmsg.IncrementalAlterConfigsRequestResourceConfig
 }
 
+// operationsLoggedMax is more than a resource has configurations. A request can delete any number of unknown ones.
+const operationsLoggedMax = 50
+
 // String describes the change for the log. No configuration that can be changed is a secret.
 func (a *alteration) String() string {
 	var parts []string
-	for _, x := range a.operations {
+	for i, x := range a.operations {
+		if i == operationsLoggedMax {
+			parts = append(parts, fmt.Sprintf("and %d more", len(a.operations)-i))
+			break
+		}
 		if part := strings.ToLower(x.Op.String()) + " " + x.Name; x.Op == kmsg.IncrementalAlterConfigOpDelete {
 			parts = append(parts, shortened(part))
 		} else {
@@ -87,7 +94,11 @@ func (c *call) alterAll(list []alteration, validateOnly bool) []error {
 			errs[i] = c.alter(&list[i], validateOnly)
 		}
 		if a := &list[i]; !validateOnly && errs[i] == nil { // so its values are there
-			errs[i] = c.logChange(errs[i], "changed a configuration", a.kindName(), cmp.Or(shortened(a.name), "all"), "change", a.String())
+			kind := configChanged
+			if a.kind == kmsg.ConfigResourceTypeBrokerLogger {
+				kind = logLevelChanged
+			}
+			c.logChange(nil, kind, a.kindName(), cmp.Or(a.name, "all"), "change", a.String())
 		}
 	}
 	return errs

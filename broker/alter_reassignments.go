@@ -67,8 +67,9 @@ func (c *call) reassign(tp oncelog.TopicPartition, replicas []int32, resize bool
 	if slices.Equal(before, replicas) {
 		return nil
 	}
-	return c.changeSettings(c.ctx, tp.Topic, func(s *topicconfig.Settings) error {
+	err = c.changeSettings(c.ctx, tp.Topic, func(s *topicconfig.Settings) error {
 		s.Placement = c.placement(s.Placement).with(tp.Index, replicas)
 		return nil
 	})
+	return c.logChange(err, partitionReassigned, "partition", tp.String(), "replicas", replicas)
 }

@@ -34,6 +34,7 @@ type Broker struct {
 	roles   atomic.Int64 // that were made
 
 	closedLog, loginLog, refusedLog clientLog
+	audit                           auditLog
 
 	stopBy   atomic.Int64    // time in ns since 1970 at which clients that do not read are given up; set before stopping ends
 	stopping context.Context // ends when Close begins: nothing waits for records any more
@@ -141,6 +142,7 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 	b.closedLog = clientLog{logger: b.logger, message: "closed a connection"}
 	b.loginLog = clientLog{logger: b.logger, message: "refused a login"}
 	b.refusedLog = clientLog{logger: b.logger, message: "refused a request"}
+	b.audit.init(b.logger)
 	var err error
 	if b.fixedUsers, err = newUsers(o.Users); err != nil {
 		return nil, err
@@ -260,6 +262,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	b.closedLog.flush()
 	b.loginLog.flush()
 	b.refusedLog.flush()
+	b.audit.flush()
 	b.kill()
 	return errors.Join(closeStore(), closeAll(b.listeners))
 }

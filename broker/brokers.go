@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog"
 )
 
 // The brokers that clients see are the nodes of a cluster, or the virtual brokers of one that is alone.
@@ -19,6 +21,19 @@ func (b *Broker) brokerIDs() (ids []int32) {
 		ids = append(ids, b.node()+i)
 	}
 	return ids
+}
+
+// coordinates reports whether the client has asked the virtual broker that FindCoordinator names.
+// Clients join the lists of all brokers, so the others list no group and no transaction.
+func (c *call) coordinates() bool { return c.conn.listener.node == 0 }
+
+// hasReplica reports whether the virtual broker that the client has asked is a replica of a partition.
+func (c *call) hasReplica(info *oncelog.TopicInfo) func(partition int32) bool {
+	if c.options.VirtualBrokers <= 1 {
+		return func(int32) bool { return true }
+	}
+	placed, asked := c.placementOf(info), c.node()+int32(c.conn.listener.node)
+	return func(partition int32) bool { return slices.Contains(placed.replicas(partition), asked) }
 }
 
 // brokers returns the brokers that the client can reach.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -29,6 +30,42 @@ func TestClientLog_BoundedRate(t *testing.T) {
 		l.flush()
 		if lines := strings.Split(out.String(), "\n"); len(lines) != 3 || !strings.HasSuffix(lines[0], "omitted_before=950") || !strings.HasSuffix(lines[1], "omitted_before=1") {
 			t.Errorf("a second later: %s", &out)
+		}
+	})
+}
+
+// TestClientLog_RepeatedSubject: a client that repeats a request does not hide the lines about others,
+// and the number of its omitted lines is written even if no further line follows.
+func TestClientLog_RepeatedSubject(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var lines logLines
+		l := clientLog{logger: lines.logger(), message: "denied"}
+		admitted := func(user string) bool {
+			_, ok := l.admit(logSubject{user: user}, time.Now())
+			return ok
+		}
+		n := 0
+		for range 1000 {
+			if admitted("repeats") {
+				n++
+			}
+		}
+		time.Sleep(omittedDelay + time.Second)
+		if got := lines.take(); n != subjectRate.burst || !strings.HasSuffix(got, "msg=denied omitted_before=990\n") {
+			t.Errorf("%d lines were admitted, and then the log has %q", n, got)
+		}
+		for range 1000 {
+			admitted("repeats")
+		}
+		if !admitted("other") {
+			t.Error("the line about another user is omitted")
+		}
+		for i := range 20 * subjectsMax {
+			admitted(strconv.Itoa(i))
+			time.Sleep(100 * time.Millisecond)
+		}
+		if l.flush(); len(l.subjects) > subjectsMax {
+			t.Errorf("%d subjects are remembered", len(l.subjects))
 		}
 	})
 }

@@ -181,7 +181,7 @@ func (c *call) answerHere(req kmsg.Request, how route, handle func(*call, kmsg.R
 	switch key {
 	case kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate: // these work while a node waits
 	case kmsg.DescribeQuorum: // also this, for a user who needs no stored rule
-		if !c.isReady() && c.mayCluster(kmsg.ACLOperationDescribe) != nil {
+		if !c.isReady() && !c.canCluster(kmsg.ACLOperationDescribe) {
 			return hangUpQuietly
 		}
 	default:

@@ -65,7 +65,7 @@ func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (adde
 }
 
 func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic) error {
-	err := c.logChange(c.store.AddPartitions(c.ctx, t.Topic, int(t.Count)), "added partitions", "topic", t.Topic, "partitions", t.Count)
+	err := c.logChange(c.store.AddPartitions(c.ctx, t.Topic, int(t.Count)), partitionsAdded, "topic", t.Topic, "partitions", t.Count)
 	c.groups.topics.expire()
 	if errors.Is(err, oncelog.ErrInvalidConfig) { // there are more than are possible, or another client was faster
 		return &refusal{errorcode.InvalidPartitions, err.Error()}

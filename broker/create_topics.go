@@ -30,7 +30,7 @@ func createTopics(c *call, req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResp
 	}
 	var partitions int64
 	for _, t := range req.Topics {
-		if named[t.Topic] == 1 && c.mayCreate(t.Topic) == nil {
+		if named[t.Topic] == 1 && (c.canCluster(kmsg.ACLOperationCreate) || c.can(kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic, t.Topic)) {
 			partitions += int64(max(c.partitionsOf(&t), 0))
 		}
 	}
@@ -98,7 +98,7 @@ func (c *creation) create(t *kmsg.CreateTopicsRequestTopic, a *kmsg.CreateTopics
 	if info, err := c.store.Topic(t.Topic); err == nil {
 		a.TopicID = info.ID
 	}
-	if err := c.mayTopic(kmsg.ACLOperationDescribeConfigs, t.Topic); err != nil {
+	if err := c.authorize(kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic, t.Topic); err != nil {
 		a.ConfigErrorCode = codeOf(err)
 		return nil
 	}

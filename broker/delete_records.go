@@ -40,5 +40,6 @@ func (c *call) deleteBelow(tp oncelog.TopicPartition, offset int64) (int64, erro
 	if err != nil {
 		return 0, err
 	}
-	return p.DeleteRecords(c.ctx, offset)
+	start, err := p.DeleteRecords(c.ctx, offset)
+	return start, c.logChange(err, recordsDeleted, "partition", tp.String(), "log_start", start)
 }

@@ -62,7 +62,7 @@ var errKeepTopics = &refusal{errorcode.TopicDeletionDisabled, "topics cannot be 
 // one answer, which refuses both.
 func (c *call) alsoByID(d deletion, asked map[deletion]int) bool {
 	info, err := c.store.Topic(d.name)
-	return err == nil && info.ID != oncelog.TopicID{} && asked[deletion{id: info.ID}] > 0 && c.mayTopic(kmsg.ACLOperationDescribe, d.name) == nil
+	return err == nil && info.ID != oncelog.TopicID{} && asked[deletion{id: info.ID}] > 0 && c.seesTopic(d.name)
 }
 
 // deleteOne deletes a topic. It adds its name and id to the answer, if the user may know them.
@@ -72,11 +72,14 @@ func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopic
 		return err
 	}
 	var hidden, denied error
-	if c.mayCluster(kmsg.ACLOperationDelete) != nil {
-		hidden, denied = c.mayTopic(kmsg.ACLOperationDescribe, name), c.mayTopic(kmsg.ACLOperationDelete, name)
+	if !c.canCluster(kmsg.ACLOperationDelete) {
+		hidden, denied = c.authorize(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, name), c.mayTopic(kmsg.ACLOperationDelete, name)
 	}
-	if hidden != nil && (d.named || denied != nil) {
-		return hidden
+	if hidden != nil && denied != nil {
+		return denied
+	}
+	if hidden != nil && d.named {
+		return c.mayTopic(kmsg.ACLOperationDescribe, name)
 	}
 	a.Topic = &name
 	info, err := c.store.Topic(name)
@@ -90,5 +93,5 @@ func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopic
 		return errTopicTwice
 	}
 	defer c.groups.topics.expire()
-	return c.logChange(c.store.DeleteTopic(c.ctx, name), "deleted a topic", "topic", name)
+	return c.logChange(c.store.DeleteTopic(c.ctx, name), topicDeleted, "topic", name)
 }

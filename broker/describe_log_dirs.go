@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
@@ -35,6 +37,7 @@ func describeLogDirs(c *call, req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLo
 			dir.Topics = append(dir.Topics, c.sizesOf(info, asked[name]))
 		}
 	}
+	dir.Topics = slices.DeleteFunc(dir.Topics, func(t kmsg.DescribeLogDirsResponseDirTopic) bool { return len(t.Partitions) == 0 })
 	resp.Dirs = append(resp.Dirs, dir)
 	return resp
 }
@@ -43,8 +46,9 @@ func describeLogDirs(c *call, req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLo
 func (c *call) sizesOf(info oncelog.TopicInfo, some map[int32]bool) kmsg.DescribeLogDirsResponseDirTopic {
 	t := kmsg.NewDescribeLogDirsResponseDirTopic()
 	t.Topic = info.Name
+	here := c.hasReplica(&info)
 	for _, i := range info.Partitions {
-		if some != nil && !some[i] {
+		if some != nil && !some[i] || !here(i) {
 			continue
 		}
 		found, err := c.store.Find(oncelog.TopicPartition{Topic: info.Name, Index: i})

@@ -37,10 +37,12 @@ func describeTopicPartitions(c *call, req *kmsg.DescribeTopicPartitionsRequest) 
 		if name == from.Topic {
 			first = int(from.Partition)
 		}
+		if len(req.Topics) == 0 && !c.seesTopic(name) {
+			continue
+		}
 		switch denied := c.mayTopic(kmsg.ACLOperationDescribe, name); {
-		case denied != nil && len(req.Topics) > 0:
-			refuse(name, codeOf(denied))
 		case denied != nil:
+			refuse(name, codeOf(denied))
 		case left == 0:
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: int32(first)}
 		default:

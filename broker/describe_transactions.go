@@ -24,7 +24,7 @@ func describeTransactions(c *call, req *kmsg.DescribeTransactionsRequest) *kmsg.
 			err = denied
 		}
 		if a.ErrorCode = codeOf(err); err == nil {
-			d.Partitions = slices.DeleteFunc(d.Partitions, func(tp oncelog.TopicPartition) bool { return c.mayTopic(kmsg.ACLOperationDescribe, tp.Topic) != nil })
+			d.Partitions = slices.DeleteFunc(d.Partitions, func(tp oncelog.TopicPartition) bool { return !c.seesTopic(tp.Topic) })
 			describeTransaction(&a, &d)
 		}
 		if !c.affords(&a) {
@@ -79,8 +79,11 @@ func listTransactions(c *call, req *kmsg.ListTransactionsRequest) *kmsg.ListTran
 			return resp
 		}
 	}
+	if !c.coordinates() {
+		return resp
+	}
 	for d := range c.store.Transactions().All(f) {
-		if c.mayTxn(kmsg.ACLOperationDescribe, d.TransactionalID) != nil {
+		if !c.can(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, d.TransactionalID) {
 			continue
 		}
 		a := kmsg.NewListTransactionsResponseTransactionState()

@@ -56,7 +56,7 @@ type viewer struct {
 
 func (v viewer) MayDescribe(topic string) bool {
 	c := call{role: v.role, user: v.user, host: v.host}
-	return c.mayTopic(kmsg.ACLOperationDescribe, topic) == nil
+	return c.seesTopic(topic)
 }
 
 // eachTopic calls visit for each topic of a set of partitions.

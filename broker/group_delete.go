@@ -13,7 +13,7 @@ func deleteGroups(c *call, req *kmsg.DeleteGroupsRequest) *kmsg.DeleteGroupsResp
 	resp := kmsg.NewPtrDeleteGroupsResponse()
 	for _, name := range req.Groups {
 		a := kmsg.NewDeleteGroupsResponseGroup()
-		a.Group, a.ErrorCode = name, int16(memberCode(c.logChange(c.groups.delete(c.ctx, name), "deleted a group", "group", shortened(name))))
+		a.Group, a.ErrorCode = name, int16(memberCode(c.logChange(c.groups.delete(c.ctx, name), groupDeleted, "group", name)))
 		resp.Groups = append(resp.Groups, a)
 	}
 	return resp

@@ -1,6 +1,9 @@
 package broker
 
 import (
+	"cmp"
+	"strings"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/internal/membership"
@@ -21,6 +24,7 @@ func leaveGroup(c *call, req *kmsg.LeaveGroupRequest) reply {
 	return askGroup(c, req.Group, func(to any) membership.Event {
 		return &membership.Leave{To: to, Members: leaving}
 	}, func(a membership.Left) kmsg.Response {
+		c.logRemoved(req.Group, leaving, a.Codes)
 		resp := kmsg.NewPtrLeaveGroupResponse()
 		if resp.ErrorCode = int16(a.Code); req.Version < leaveMany {
 			if len(a.Codes) > 0 {
@@ -35,4 +39,19 @@ func leaveGroup(c *call, req *kmsg.LeaveGroupRequest) reply {
 		}
 		return resp
 	})
+}
+
+// logRemoved logs the members that a client has removed, other than itself. A member that leaves
+// sends its own member id, which begins with its client id unless it has an instance id.
+func (c *call) logRemoved(group string, leaving []membership.Leaving, codes []membership.Code) {
+	var removed []string
+	for i, code := range codes {
+		m := leaving[i]
+		if itself := m.MemberID != "" && (m.InstanceID != "" || strings.HasPrefix(m.MemberID, c.clientID)); code == membership.OK && !itself {
+			removed = append(removed, cmp.Or(m.InstanceID, m.MemberID))
+		}
+	}
+	if len(removed) > 0 {
+		c.logChange(nil, membersRemoved, "group", group, "members", listOf(removed, shortened))
+	}
 }

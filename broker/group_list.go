@@ -16,6 +16,9 @@ import (
 // listGroups answers ListGroups. An error stands beside the groups that can be read.
 func listGroups(c *call, req *kmsg.ListGroupsRequest) *kmsg.ListGroupsResponse {
 	resp := kmsg.NewPtrListGroupsResponse()
+	if !c.coordinates() {
+		return resp
+	}
 	all, err := c.groups.list(c.ctx)
 	resp.ErrorCode = int16(memberCode(err))
 	states, types := filterOf(req.StatesFilter), filterOf(req.TypesFilter)

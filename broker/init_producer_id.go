@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -49,5 +50,15 @@ func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error)
 	if req.Version >= 3 {
 		o.Expected = &batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 	}
-	return c.store.Transactions().InitProducerID(c.ctx, *req.TransactionalID, o)
+	producer, err := c.store.Transactions().InitProducerID(c.ctx, *req.TransactionalID, o)
+	if aborted, ok := errors.AsType[abortingError](err); ok {
+		c.logChange(nil, transactionAborted, "transactional_id", *req.TransactionalID, "producer_id", aborted.AbortedProducer())
+	}
+	return producer, err
+}
+
+// abortingError is the error of the one InitProducerID that has aborted an ongoing transaction.
+type abortingError interface {
+	error
+	AbortedProducer() int64
 }

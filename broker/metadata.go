@@ -20,7 +20,7 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	}
 	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
 		for _, info := range c.store.Topics() {
-			if c.mayTopic(kmsg.ACLOperationDescribe, info.Name) == nil {
+			if c.seesTopic(info.Name) {
 				resp.Topics = append(resp.Topics, c.describe(info, req.IncludeTopicAuthorizedOperations))
 				if !c.affords(&resp.Topics[len(resp.Topics)-1]) {
 					break

@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -34,6 +36,9 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 		})
 	return later(func(ctx context.Context) kmsg.Response {
 		errs := published.await(ctx, c.store)
+		if req.MemberID == "" {
+			c.logReset(req.Group, offsets, errs)
+		}
 		resp := kmsg.NewPtrOffsetCommitResponse()
 		for _, t := range req.Topics {
 			answers := kmsg.NewOffsetCommitResponseTopic()
@@ -48,6 +53,25 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 		}
 		return resp
 	})
+}
+
+// logReset logs the offsets that a client has committed without being a member of the group. Tools
+// reset offsets in this way, and consumers that assign their partitions themselves commit in this way.
+func (c *call) logReset(group string, offsets []oncelog.OffsetCommit, errs []error) {
+	committed := offsets
+	if cmp.Or(errs...) != nil {
+		committed = nil
+		for i, err := range errs {
+			if err == nil {
+				committed = append(committed, offsets[i])
+			}
+		}
+	}
+	if len(committed) > 0 {
+		c.logChange(nil, offsetsSet, "group", group, "offsets", listOf(committed, func(o oncelog.OffsetCommit) string {
+			return fmt.Sprintf("%v at %d", o.Partition, o.Offset)
+		}))
+	}
 }
 
 // txnOffsetCommit answers TxnOffsetCommit: offsets that count when a transaction commits.

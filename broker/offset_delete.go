@@ -69,6 +69,9 @@ func (c *call) deleteOffsets(req *kmsg.OffsetDeleteRequest) (topics []kmsg.Offse
 	if _, err := c.store.Groups().DeleteOffsets(c.ctx, req.Group, deleted); err != nil {
 		return nil, err
 	}
+	if len(deleted) > 0 {
+		c.logChange(nil, offsetsDeleted, "group", req.Group, "partitions", listOf(deleted, oncelog.TopicPartition.String))
+	}
 	return topics, nil
 }
 

@@ -74,10 +74,10 @@ func (c *call) offsetsOf(g *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.Offs
 		return a
 	}
 	for _, o := range committed { // those of a topic follow each other
+		if g.Topics == nil && !c.seesTopic(o.Partition.Topic) {
+			continue
+		}
 		if denied := c.mayTopic(kmsg.ACLOperationDescribe, o.Partition.Topic); denied != nil {
-			if g.Topics == nil {
-				continue
-			}
 			o = oncelog.OffsetCommitted{Err: denied, Partition: o.Partition, Offset: -1, LeaderEpoch: -1}
 		}
 		if n := len(a.Topics); n == 0 || a.Topics[n-1].Topic != o.Partition.Topic {

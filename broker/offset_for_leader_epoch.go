@@ -32,8 +32,10 @@ func offsetForLeaderEpoch(c *call, req *kmsg.OffsetForLeaderEpochRequest) *kmsg.
 // epochEnd returns where a leader epoch of a partition ends. The client believes that current is the
 // present one.
 func (c *call) epochEnd(tp oncelog.TopicPartition, current, epoch int32) (end log.EpochEnd, err error) {
-	if err := c.mayTopic(kmsg.ACLOperationDescribe, tp.Topic); err != nil && c.mayCluster(kmsg.ACLOperationClusterAction) != nil {
-		return end, err
+	if !c.canCluster(kmsg.ACLOperationClusterAction) {
+		if err := c.mayTopic(kmsg.ACLOperationDescribe, tp.Topic); err != nil {
+			return end, err
+		}
 	}
 	p, err := c.store.Find(tp)
 	if err == nil {

@@ -32,7 +32,8 @@ func addRaftVoter(c *call, req *kmsg.AddRaftVoterRequest) *kmsg.AddRaftVoterResp
 		if len(req.Listeners) != 1 {
 			return &refusal{errorcode.InvalidRequest, "a node has one listener for the other nodes"}
 		}
-		return c.cluster.member.Add(ctx, req.VoterID, net.JoinHostPort(req.Listeners[0].Host, strconv.Itoa(int(req.Listeners[0].Port))))
+		address := net.JoinHostPort(req.Listeners[0].Host, strconv.Itoa(int(req.Listeners[0].Port)))
+		return c.logChange(c.cluster.member.Add(ctx, req.VoterID, address), nodeAdded, "node", req.VoterID, "address", shortened(address))
 	})
 	return &kmsg.AddRaftVoterResponse{ErrorCode: codeOf(err), ErrorMessage: message(err)}
 }
@@ -43,7 +44,7 @@ func removeRaftVoter(c *call, req *kmsg.RemoveRaftVoterRequest) *kmsg.RemoveRaft
 		if m, found := c.cluster.look().Member(req.VoterID); found && req.VoterDirectoryID != [16]byte{} && req.VoterDirectoryID != directoryID(&m) {
 			return &refusal{errorcode.VoterNotFound, fmt.Sprintf("node %d has another directory id", req.VoterID)}
 		}
-		return c.cluster.node.Remove(ctx, req.VoterID)
+		return c.logChange(c.cluster.node.Remove(ctx, req.VoterID), nodeRemoved, "node", req.VoterID)
 	})
 	return &kmsg.RemoveRaftVoterResponse{ErrorCode: codeOf(err), ErrorMessage: message(err)}
 }
@@ -59,7 +60,9 @@ func (c *call) moveLead(partition int32, replicas []int32) error {
 	if partition != 0 || len(replicas) != 1 {
 		return &refusal{errorcode.InvalidReplicaAssignment, "to move the lead, assign partition 0 of this topic to one node"}
 	}
-	return c.changeCluster(nil, func(ctx context.Context) error { return c.cluster.node.Transfer(ctx, replicas[0]) })
+	return c.changeCluster(nil, func(ctx context.Context) error {
+		return c.logChange(c.cluster.node.Transfer(ctx, replicas[0]), leadMoved, "node", replicas[0])
+	})
 }
 
 // raiseLevel raises the feature level of the cluster, to the highest that all members support.
@@ -78,7 +81,7 @@ func (c *call) raiseLevel(level int16, validateOnly bool) error {
 	}
 	return c.changeCluster(nil, func(ctx context.Context) error {
 		_, err := c.cluster.node.Upgrade(ctx)
-		return err
+		return c.logChange(err, levelRaised, "feature_level", level)
 	})
 }
 

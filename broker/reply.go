@@ -59,6 +59,7 @@ type call struct {
 	user     string // as in "User:alice"
 	conn     *conn
 	absent   *refusal // why this node of a cluster cannot answer; every check of access returns it
+	denied   *action  // the last one that was logged as denied
 
 	// Of the connection.
 	header header

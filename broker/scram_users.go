@@ -91,11 +91,11 @@ func alterUsers(c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) *kmsg.Alter
 	resp := kmsg.NewPtrAlterUserSCRAMCredentialsResponse()
 	for _, name := range slices.Sorted(maps.Keys(edits)) {
 		a, err := kmsg.NewAlterUserSCRAMCredentialsResponseResult(), cmp.Or(refused[name], failed)
-		what := "set a password"
+		what := passwordSet
 		if edits[name][0].set == nil {
-			what = "deleted a password"
+			what = passwordDeleted
 		}
-		err = c.logChange(err, what, "user", shortened(name))
+		err = c.logChange(err, what, "user", name)
 		a.User, a.ErrorCode, a.ErrorMessage = name, codeOf(err), message(err)
 		resp.Results = append(resp.Results, a)
 	}

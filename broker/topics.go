@@ -19,7 +19,7 @@ func (c *call) createTopic(name string, partitions int, s *topicconfig.Settings)
 		return err
 	}
 	defer c.groups.topics.expire()
-	return c.logChange(c.store.CreateTopic(c.ctx, name, oncelog.TopicConfig(config)), "made a topic", "topic", name, "partitions", partitions, configsAttr(s))
+	return c.logChange(c.store.CreateTopic(c.ctx, name, oncelog.TopicConfig(config)), topicCreated, "topic", name, "partitions", partitions, configsAttr(s))
 }
 
 // configsAttr returns the values that are set for a topic, for the log.

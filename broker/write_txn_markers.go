@@ -14,9 +14,9 @@ import (
 // writeTxnMarkers answers WriteTxnMarkers, with which operators end a hanging transaction.
 func writeTxnMarkers(c *call, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
-	denied := c.mayCluster(kmsg.ACLOperationAlter)
-	if denied != nil && c.mayCluster(kmsg.ACLOperationClusterAction) == nil {
-		denied = nil
+	var denied error
+	if !c.canCluster(kmsg.ACLOperationClusterAction) {
+		denied = c.mayCluster(kmsg.ACLOperationAlter)
 	}
 	requests := make([]txn.MarkerRequest, len(req.Markers))
 	for i, m := range req.Markers {
@@ -42,6 +42,7 @@ func writeTxnMarkers(c *call, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMa
 		if len(errs) == 0 && denied == nil {
 			continue
 		}
+		c.logMarkers(&requests[i], errs)
 		m := &req.Markers[i]
 		a := kmsg.NewWriteTxnMarkersResponseMarker()
 		a.ProducerID = m.ProducerID
@@ -59,4 +60,18 @@ func writeTxnMarkers(c *call, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMa
 		resp.Markers = append(resp.Markers, a)
 	}
 	return resp
+}
+
+// logMarkers logs the partitions that have taken a marker. errs has the outcome of each partition.
+func (c *call) logMarkers(r *txn.MarkerRequest, errs []error) {
+	var written []oncelog.TopicPartition
+	for i, err := range errs {
+		if err == nil {
+			written = append(written, r.Partitions[i])
+		}
+	}
+	if len(written) > 0 {
+		c.logChange(nil, markersWritten, "producer_id", r.Marker.Producer.ID, "commit", r.Marker.Commit,
+			"partitions", listOf(written, oncelog.TopicPartition.String))
+	}
 }

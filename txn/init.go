@@ -68,10 +68,12 @@ func (c *Coordinator) init(ctx context.Context, id string, o InitOptions) (batch
 	if err := c.know(ctx, id); err != nil {
 		return none, err
 	}
+	var last int64 // the id of the last producer
 	d, at, err := c.change(ctx, id, func(s subject) (decision, error) {
 		if s.Transaction == nil { // removed at the same moment
 			return decision{}, ErrConcurrent
 		}
+		last = s.Producer.ID
 		return decideInit(s, *o.Expected, int32(o.Timeout.Milliseconds()), c.now())
 	})
 	if err != nil {
@@ -85,13 +87,29 @@ func (c *Coordinator) init(ctx context.Context, id string, o InitOptions) (batch
 		if err != nil {
 			return none, err
 		}
-		return none, fmt.Errorf("%w: the ongoing transaction of its last producer is being aborted", ErrConcurrent)
+		err = fmt.Errorf("%w: the ongoing transaction of its last producer is being aborted", ErrConcurrent)
+		if at.log != nil {
+			err = &abortingError{err, last}
+		}
+		return none, err
 	}
 	if err := c.wait(ctx, []position{at}, log.DurabilityDefault); err != nil {
 		return none, unsure(err)
 	}
 	return d.target.Producer, nil
 }
+
+// abortingError is the ErrConcurrent of the call that has aborted a transaction. The broker uses it to
+// log which user has caused the abort.
+type abortingError struct {
+	error
+	producer int64
+}
+
+func (e *abortingError) Unwrap() error { return e.error }
+
+// AbortedProducer returns the id of the producer whose transaction was aborted.
+func (e *abortingError) AbortedProducer() int64 { return e.producer }
 
 // know adds an id if it is unknown.
 func (c *Coordinator) know(ctx context.Context, id string) error {

@@ -89,7 +89,7 @@ type transactionLine struct {
 // transactionLines lacks the events that are warnings under their own names.
 var transactionLines = map[txn.EventKind]transactionLine{
 	txn.EventTimedOut:    {slog.LevelWarn, "aborted a transaction after its timeout"},
-	txn.EventFenced:      {slog.LevelInfo, "aborted a transaction and fenced its producer: another one has taken the id"},
+	txn.EventFenced:      {slog.LevelDebug, "another producer has taken a transactional id"}, // the broker logs the abort with its user
 	txn.EventTorn:        {slog.LevelWarn, "aborted a transaction that may have lost records in the crash"},
 	txn.EventOrphanEnded: {slog.LevelWarn, "aborted a transaction that the coordinator does not know"},
 	txn.EventExpired:     {slog.LevelDebug, "removed an unused transactional id"},
