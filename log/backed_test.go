@@ -42,12 +42,15 @@ func (r *room) Unblock() error { return nil }
 func (b *bed) back() { b.backWith(8 << 20) }
 
 // backWith is back with so many bytes of memory.
-func (b *bed) backWith(memory int64) {
+func (b *bed) backWith(memory int64) { b.backBy(newRoom(b.t, b.fs, memory, 8<<20, false)) }
+
+// backBy is back with the given write-ahead path.
+func (b *bed) backBy(r *room) {
 	b.t.Helper()
 	if _, err := b.l.Close(b.t.Context()); err != nil {
 		b.t.Fatal(err)
 	}
-	w, r := NewWorkers(1), newRoom(b.t, b.fs, memory, 8<<20, false)
+	w := NewWorkers(1)
 	b.o.Workers, b.o.Backing, b.o.Events, b.o.Files = w, r, nil, segment.NewFiles(100, 100)
 	b.open()
 	b.t.Cleanup(func() {

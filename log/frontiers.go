@@ -76,7 +76,8 @@ type frontiers struct {
 	undecided int64 // first offset of the earliest ongoing transaction
 	completed completed
 	cutting   bool  // a truncation is beginning,
-	cutAt     int64 // at an offset that the high watermark must not pass
+	cutAt     int64 // at an offset that the high watermark and the durable frontier must not pass
+	heldBack  int64 // end of what was flushed meanwhile
 
 	waitMu       sync.Mutex // leaf
 	waiting      []*waiter  // guarded by waitMu
@@ -240,6 +241,9 @@ func (f *frontiers) flushed(end int64) {
 }
 
 func (f *frontiers) durableLocked(end int64) {
+	if f.cutting { // the durable frontier acknowledges appends, and those from cutAt on may be removed
+		f.heldBack, end = max(f.heldBack, end), min(end, f.cutAt)
+	}
 	if f.rule == followsDurable {
 		f.raiseLocked(end)
 	}
@@ -294,23 +298,26 @@ func (f *frontiers) setUndecided(undecided int64) {
 	f.wake()
 }
 
-// holdHighWatermark keeps a high watermark that is moved from outside below the offset of a
-// truncation while that begins. Afterwards the log end does that. It returns
-// ErrBelowHighWatermark if the high watermark is above the offset already.
-func (f *frontiers) holdHighWatermark(offset int64) error {
+// hold stops the high watermark and the durable frontier at the offset of a truncation while that
+// begins, so that the records to be removed are neither read nor acknowledged. Afterwards the log
+// end does that. It returns ErrBelowHighWatermark if the high watermark is above the offset already.
+func (f *frontiers) hold(offset int64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if seen := f.highWatermark.Load(); offset < seen {
 		return fmt.Errorf("%w: truncation to %d, readers have seen up to %d", ErrBelowHighWatermark, offset, seen)
 	}
-	f.cutting, f.cutAt = true, offset
+	f.cutting, f.cutAt, f.heldBack = true, offset, 0
 	return nil
 }
 
-func (f *frontiers) freeHighWatermark() {
+// release ends hold. If the truncation was refused, the flushes since then take effect now.
+func (f *frontiers) release() {
 	f.mu.Lock()
 	f.cutting = false
+	f.durableLocked(min(f.heldBack, f.logEnd.Load()))
 	f.mu.Unlock()
+	f.wake()
 }
 
 // truncate lowers the log end, and ends the era. The caller must hold the append lock of the log.

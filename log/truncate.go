@@ -147,10 +147,10 @@ func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int6
 	case offset < f.LogStart:
 		return 0, -1, &OffsetError{Requested: offset, LogStart: f.LogStart, LogEnd: f.LogEnd}
 	}
-	if err := l.front.holdHighWatermark(offset); err != nil {
+	if err := l.front.hold(offset); err != nil {
 		return 0, -1, err
 	}
-	defer l.front.freeHighWatermark()
+	defer l.front.release()
 	v := l.view.Load()
 	s := v.segments[v.find(offset)]
 	if pos, err = batchStart(s, offset); err != nil {
