@@ -1,9 +1,13 @@
 package vfs
 
+import "strings"
+
 // cuttable is an open window of a Mem.
 type cuttable interface {
 	// cutLocked gives the memory the state that it has in a file of size bytes.
 	cutLocked(size int64)
+	// path returns the path by which the file was opened.
+	path() string
 }
 
 // SetWindows makes OpenWindow work on Linux, also in clones. It is for tests, because a window is
@@ -25,11 +29,18 @@ func (m *Mem) Windows() int {
 
 // FailWindows makes the bytes of all windows fault until they are loaded again, as if the kernel
 // had evicted them and the device failed to read them back.
-func (m *Mem) FailWindows() {
+func (m *Mem) FailWindows() { m.failWindows("") }
+
+// FailWindowsIn does the same as FailWindows for the files that were opened below a directory.
+func (m *Mem) FailWindowsIn(dir string) { m.failWindows(clean(dir) + "/") }
+
+func (m *Mem) failWindows(prefix string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for w := range m.windows {
-		w.cutLocked(0)
+		if strings.HasPrefix(clean(w.path()), prefix) {
+			w.cutLocked(0)
+		}
 	}
 }
 

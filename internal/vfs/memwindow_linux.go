@@ -66,6 +66,9 @@ func (w *memWindow) cutLocked(size int64) {
 	_ = unix.Mprotect(w.b[(end+last)&^last:], unix.PROT_NONE) // if it fails, the bytes stay readable
 }
 
+// path implements cuttable.
+func (w *memWindow) path() string { return w.file.name }
+
 func (w *memWindow) Close() error {
 	m := w.file.mem
 	m.mu.Lock()

@@ -110,6 +110,10 @@ func (r *run) sendAndPause(f *oncelog.FetchResult) error {
 	return nil
 }
 
+// failPages makes all mapped pages of the store fail. It spares the copies of the store, so that a
+// fault in one of those is always an error.
+func (r *run) failPages() { r.mem.FailWindowsIn(r.dir) }
+
 // scanWithFault scans a partition in memory, and lets all mapped pages fail meanwhile, also those of
 // other readers. The reader must continue at the record that it has not finished.
 func (r *run) scanWithFault(store *oncelog.Store) error {
@@ -123,7 +127,7 @@ func (r *run) scanWithFault(store *oncelog.Store) error {
 	enough := errors.New("enough")
 	err = reader.Scan(context.Background(), func(record *oncelog.Record) error {
 		first = record.Clone()
-		r.mem.FailWindows()
+		r.failPages()
 		_ = record.Clone() // faults, unless it is a copy or another reader has loaded it again
 		return enough
 	})
