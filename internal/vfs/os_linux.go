@@ -41,6 +41,9 @@ func (machine) Rename(oldname, newname string) error { return os.Rename(oldname,
 
 func (machine) Mkdir(name string, perm fs.FileMode) error { return makeDir(name, perm) }
 
+// Chmod implements chmoder.
+func (machine) Chmod(name string, mode fs.FileMode) error { return os.Chmod(name, mode) }
+
 func (machine) ReadDir(name string) ([]fs.DirEntry, error) { return os.ReadDir(name) }
 
 func (machine) Stat(name string) (fs.FileInfo, error) { return os.Stat(name) }

@@ -32,3 +32,25 @@ func (p privateFS) OpenFile(name string, flag int, perm fs.FileMode) (File, erro
 func (p privateFS) Mkdir(name string, perm fs.FileMode) error {
 	return p.FS.Mkdir(name, perm&^othersAll)
 }
+
+// chmoder is an FS that can change permissions.
+type chmoder interface {
+	Chmod(name string, mode fs.FileMode) error
+}
+
+// MakePrivate takes all permissions of an existing file or directory away from everybody but its owner.
+// It does nothing on a file system that cannot change permissions.
+func MakePrivate(fsys FS, name string) error {
+	c, ok := fsys.(chmoder)
+	if !ok {
+		return nil
+	}
+	info, err := fsys.Stat(name)
+	if err != nil || IsPrivate(info.Mode()) {
+		return err
+	}
+	return c.Chmod(name, info.Mode()&^othersAll)
+}
+
+// Chmod implements chmoder.
+func (portable) Chmod(name string, mode fs.FileMode) error { return os.Chmod(name, mode) }

@@ -18,6 +18,10 @@ const (
 	suffix = ".raft"
 	// Files grow from this size, so that a quiet cluster takes little space.
 	firstFileBytes = 1 << 20
+
+	// Entries have the hashes of passwords, so only the owner may read them.
+	dirMode  = 0o700
+	fileMode = 0o600
 )
 
 // Begin removes all entries and files, and begins a log that is empty after the origin.
@@ -25,10 +29,13 @@ func (l *Log) Begin(o Origin) error {
 	if err := l.Close(); err != nil {
 		return err
 	}
-	if err := l.fsys.Mkdir(l.dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+	if err := l.fsys.Mkdir(l.dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return noRoom(err)
 	}
 	if err := l.fsys.SyncDir(filepath.Dir(l.dir)); err != nil {
+		return err
+	}
+	if err := l.fsys.Remove(filepath.Join(l.dir, endName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	if err := l.removeOthers(); err != nil {
@@ -55,6 +62,18 @@ func (l *Log) names() (names []string, err error) {
 		}
 	}
 	return names, err
+}
+
+// MakePrivate takes the access to an existing log away from other users. Release 0.3.0 gave it to them.
+func (l *Log) MakePrivate() error {
+	names, err := l.names()
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, name := range append(names, l.dir) {
+		err = errors.Join(err, vfs.MakePrivate(l.fsys, name))
+	}
+	return err
 }
 
 func (l *Log) uses(name string) bool {
@@ -130,7 +149,7 @@ func (l *Log) writeHeader(f *file, h header, created bool) error {
 func (l *Log) create() (*file, error) {
 	for n := 0; ; n++ {
 		if name := filepath.Join(l.dir, fmt.Sprint(n, suffix)); !l.uses(name) {
-			f, err := l.fsys.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o644)
+			f, err := l.fsys.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_TRUNC, fileMode)
 			return &file{File: f}, err
 		}
 	}

@@ -104,12 +104,18 @@ func (l *Log) scanNewest(f *file) (tail int64, err error) {
 	if bytes.Equal(s.bytes(sealPos, len(f.seal())), f.seal()) {
 		return 0, fmt.Errorf("%w: the file after %s is missing", ErrDamaged, f.Name())
 	}
-	for pos := f.end + blockBytes; pos < s.size && !(plant.Enabled && plant.Is(plant.RotTakenForTear)); pos += blockBytes {
+	if plant.Enabled && plant.Is(plant.RotTakenForTear) {
+		return s.tail, s.err
+	}
+	for pos := f.end + blockBytes; pos < s.size; pos += blockBytes {
 		if r, _, ok := s.record(pos, f.salt); ok && r.flags&flagFirst != 0 {
 			return 0, fmt.Errorf("%w: %s cannot be read at position %d, but a later write follows at %d", ErrDamaged, f.Name(), f.end, pos)
 		}
 	}
-	return s.tail, s.err
+	if s.err != nil {
+		return 0, s.err
+	}
+	return s.tail, l.checkEnd(f)
 }
 
 // scanOlder reads the files before the newest one backwards, as far as they lead up to it. It returns

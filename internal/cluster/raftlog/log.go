@@ -51,6 +51,7 @@ type Log struct {
 	records  []byte
 	vectors  [][]byte
 	writer   writer
+	end      endFile
 
 	mu sync.Mutex // that goroutine reads without it
 	// Oldest first. An entry is in the newest file that begins before it.
@@ -161,7 +162,7 @@ func (l *Log) Close() (err error) {
 	l.files, l.base, l.last = nil, ID{}, ID{}
 	l.mu.Unlock()
 	l.progress, l.reusable = Progress{}, 0
-	err = l.writer.close()
+	err = errors.Join(l.writer.close(), l.end.close())
 	for _, f := range files {
 		err = errors.Join(err, f.Close())
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"slices"
 	"testing"
 
@@ -190,12 +191,59 @@ func TestLoad_Damage(t *testing.T) {
 	}
 }
 
+// Zeros in place of the last writes look like unused space. Only the record of the end shows the loss.
+func TestLoad_ZeroedEnd(t *testing.T) {
+	mem := vfs.NewMem()
+	add(t, begin(t, mem), 10, 70) // seven in the first file, three in the second, and no mark
+	for block := int64(1); block <= 4; block++ {
+		m := mem.KillClone()
+		edit(t, m, "raft/1.raft", func(f vfs.File) error {
+			_, err := f.WriteAt(make([]byte, fileBytes-block*blockBytes), block*blockBytes)
+			return err
+		})
+		if err := New(m, dir, fileBytes).Load(origin); errors.Is(err, ErrDamaged) != (block < 4) {
+			t.Errorf("zeros from block %d on: %v", block, err)
+		}
+	}
+	for pos := range int64(endBytes) {
+		m := mem.KillClone()
+		edit(t, m, "raft/end", flip(pos))
+		must(t, New(m, dir, fileBytes).Load(origin))
+	}
+}
+
+func TestFiles_OnlyTheOwnerReadsThem(t *testing.T) {
+	path := filepath.Join(t.TempDir(), dir)
+	l := New(vfs.Machine(), path, fileBytes)
+	must(t, l.Begin(origin))
+	defer l.Close()
+	add(t, l, 10, 70)
+	names, err := l.names()
+	must(t, err)
+	check := func(when string) {
+		for _, name := range append(names, path) {
+			info, err := os.Stat(name)
+			if must(t, err); !vfs.IsPrivate(info.Mode()) {
+				t.Errorf("%s, %s has the mode %v", when, name, info.Mode())
+			}
+		}
+	}
+	check("when it is new")
+	for _, name := range append(names, path) {
+		must(t, os.Chmod(name, 0o755))
+	}
+	must(t, New(vfs.Machine(), path, fileBytes).MakePrivate())
+	check("after an upgrade")
+}
+
 func TestAppend_OneWriteOneSyncAndNoNewFiles(t *testing.T) {
 	mem := vfs.NewMem()
 	fsys := faultfs.New(mem, faultfs.Plan{})
 	l := begin(t, fsys)
+	add(t, l, 1, 1000)
 	fsys.SetPlan(faultfs.Plan{})
-	if add(t, l, 5, 1000); fsys.Count() != 10 || fsys.Count(faultfs.Sync) != 5 {
+	// Each append also writes the end of the log, without a sync.
+	if add(t, l, 5, 1000); fsys.Count() != 15 || fsys.Count(faultfs.Sync) != 5 {
 		t.Errorf("five appends take %d operations and %d syncs", fsys.Count(), fsys.Count(faultfs.Sync))
 	}
 	add(t, l, 20, 1000)

@@ -42,7 +42,7 @@ func (l *Log) Append(entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progres
 		slots = append(slots, r.slot(pos))
 		pos = slots[len(slots)-1].end()
 	}
-	if err := l.write(f, size, p); err != nil {
+	if err := l.write(f, size, p, false); err != nil {
 		return err
 	}
 	l.marked = false
@@ -75,13 +75,14 @@ func (l *Log) Mark(p Progress) error {
 	l.records = slices.Grow(l.records[:0], recordBytes)[:recordBytes]
 	record{flags: flagFirst | flagLast | flagMark, id: l.last, progress: p}.put(l.records, f.salt)
 	l.vectors = append(l.vectors, l.records)
-	err = l.write(f, recordBytes, p)
+	err = l.write(f, recordBytes, p, true)
 	l.marked = err == nil
 	return err
 }
 
 // write writes and syncs the vectors, which have size bytes. Whole pages need not be read first.
-func (l *Log) write(f *file, size int64, p Progress) error {
+// pauses is set if no other write is expected soon.
+func (l *Log) write(f *file, size int64, p Progress, pauses bool) error {
 	l.vectors = append(l.vectors, padding[:roundUp(size)-size])
 	err := l.writer.write(l.fsys, f, l.vectors, f.end)
 	clear(l.vectors)
@@ -89,10 +90,11 @@ func (l *Log) write(f *file, size int64, p Progress) error {
 	if err == nil && !(plant.Enabled && plant.Is(plant.RaftLogUnsynced)) {
 		err = f.Datasync()
 	}
-	if err == nil {
-		f.end, l.progress = f.end+roundUp(size), p
+	if err != nil {
+		return noRoom(err) // where blocks are copied on write. The next write covers the same pages
 	}
-	return noRoom(err) // where blocks are copied on write. The next write covers the same pages
+	f.end, l.progress = f.end+roundUp(size), p
+	return l.end.record(l.fsys, l.dir, f, pauses)
 }
 
 // room returns the file for a write of size bytes that follows an entry.

@@ -1,0 +1,105 @@
+package raftlog
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/oncelog/oncelog/internal/crc32c"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// endName is the file that records where the log ended after its last write.
+const endName = "end"
+
+// position is a place in a log. The end of a log only moves forwards, even when entries are replaced.
+type position struct {
+	sequence uint64 // of the file
+	pos      int64
+}
+
+func (p position) before(other position) bool {
+	return cmp.Or(cmp.Compare(p.sequence, other.sequence), cmp.Compare(p.pos, other.pos)) < 0
+}
+
+// The content of that file is:
+//
+//	magic 8 | origin: replica 8, index 8, term 8 | sequence 8 | position 8 | CRC-32C 4
+const (
+	endMagic = "raftend1"
+	endBytes = 52
+)
+
+func appendEnd(b []byte, o Origin, p position) []byte {
+	b = append(b, endMagic...)
+	for _, v := range [...]uint64{o.Replica, o.Index, o.Term, p.sequence, uint64(p.pos)} {
+		b = binary.BigEndian.AppendUint64(b, v)
+	}
+	return binary.BigEndian.AppendUint32(b, crc32c.Sum(b))
+}
+
+// endFile is the proof that a log was longer, if its last blocks have been lost or zeroed. The log
+// itself cannot show that, because zeros look like space that was never written.
+//
+// The file is updated after each write is durable, so every version of it is a true lower bound. It is
+// therefore synced only when the log pauses. After a process crash it is exact, and after a power loss
+// it may be old.
+type endFile struct {
+	file    vfs.File // nil until the first update
+	content [endBytes]byte
+}
+
+// record updates the file. It skips the update on a full disk, because the write of the log has succeeded.
+func (e *endFile) record(fsys vfs.FS, dir string, newest *file, durably bool) (err error) {
+	if e.file == nil {
+		var f vfs.File
+		if f, err = fsys.OpenFile(filepath.Join(dir, endName), os.O_RDWR|os.O_CREATE, fileMode); err == nil {
+			e.file, err = f, fsys.SyncDir(dir)
+		}
+	}
+	if err == nil {
+		_, err = e.file.WriteAt(appendEnd(e.content[:0], newest.origin, position{newest.sequence, newest.end}), 0)
+	}
+	if err == nil && durably {
+		err = e.file.Datasync()
+	}
+	if vfs.IsFull(err) {
+		return nil
+	}
+	return err
+}
+
+func (e *endFile) close() error {
+	f := e.file
+	if e.file = nil; f == nil {
+		return nil
+	}
+	return f.Close()
+}
+
+// checkEnd returns an ErrDamaged if the log once reached beyond the end of its newest file. A file that
+// is missing, torn or from another log proves nothing.
+func (l *Log) checkEnd(newest *file) error {
+	f, err := l.fsys.Open(filepath.Join(l.dir, endName))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	defer f.Close()
+	var b [endBytes]byte
+	if _, err := f.ReadAt(b[:], 0); err != nil && err != io.EOF {
+		return err
+	}
+	reached := position{binary.BigEndian.Uint64(b[32:]), int64(binary.BigEndian.Uint64(b[40:]))}
+	if bytes.Equal(b[:], appendEnd(nil, newest.origin, reached)) && (position{newest.sequence, newest.end}).before(reached) {
+		return fmt.Errorf("%w: %s cannot be read beyond position %d, but later writes were durable", ErrDamaged, newest.Name(), newest.end)
+	}
+	return nil
+}
