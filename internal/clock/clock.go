@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/plant"
@@ -35,10 +36,14 @@ type Clock struct {
 	machine bool // now is the machine's clock, whose readings are monotonic
 	began   time.Time
 
-	mu    sync.Mutex // leaf
-	lived int64      // running time since New, in ms; used unless now is the machine's clock
-	last  time.Time  // reading at the last update
-	spans []Span     // oldest first; the last one is current
+	correction atomic.Int64 // see Correction
+
+	mu      sync.Mutex // leaf
+	resumed bool       // Resume was called
+	quorum  quorum     // zero unless the clock is that of a node of a cluster
+	lived   int64      // running time since New, in ms; used unless now is the machine's clock
+	last    time.Time  // reading at the last update
+	spans   []Span     // oldest first; the last one is current
 }
 
 // New returns a clock without gaps in the past. If now is nil, it uses the machine's
@@ -53,11 +58,13 @@ func New(now func() time.Time) *Clock {
 }
 
 // Resume continues with the spans of an earlier run. The time between its end and now is
-// a gap if it is longer than a minute. Without spans Resume does nothing.
+// a gap if it is longer than a minute. Without spans Resume changes none. Only the first call
+// counts, so that a node of a cluster keeps its clock when it opens its store again.
 func (c *Clock) Resume(earlier []Span) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(earlier) == 0 {
+	again := c.resumed
+	if c.resumed = true; again || len(earlier) == 0 {
 		return
 	}
 	now := c.spans[len(c.spans)-1].To
@@ -79,12 +86,12 @@ func (c *Clock) Spans() []Span {
 	return slices.Clone(c.spans)
 }
 
-// Now returns the wall time in ms.
+// Now returns the corrected wall time in ms.
 func (c *Clock) Now() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lookLocked()
-	return c.last.UnixMilli()
+	return c.last.Add(c.Correction()).UnixMilli()
 }
 
 // Since returns the wall time at which the current span began. It changes with every gap.
@@ -146,27 +153,33 @@ func (c *Clock) forgetLocked() {
 
 // Ago returns the wall time, in ms, at which something is exactly age old in running
 // time. Everything with that timestamp or an earlier one is at least as old. Each gap
-// counts for at most a tenth of age.
+// counts for at most a tenth of age. In a cluster a majority of the clocks decides.
 func (c *Clock) Ago(age time.Duration) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lookLocked()
-	left := age.Milliseconds()
+	byWall := c.last.Add(c.Correction()).UnixMilli() - age.Milliseconds()
 	if plant.Enabled && plant.Is(plant.GapsLived) {
-		return c.last.UnixMilli() - left
+		return byWall
 	}
+	return min(c.quorum.ago(ago(c.spans, age), age), byWall)
+}
+
+// ago is Ago for one clock, at the end of its last span.
+func ago(spans []Span, age time.Duration) int64 {
+	left := age.Milliseconds()
 	gapMax := left / gapShare
 	// A clock that was set back shows the same time twice. Records written after the
 	// change must not count as written before it. Nothing is older than by the wall
 	// clock.
-	least := c.spans[len(c.spans)-1].To - left
-	for i := len(c.spans) - 1; ; i-- {
-		s := c.spans[i]
+	least := spans[len(spans)-1].To - left
+	for i := len(spans) - 1; ; i-- {
+		s := spans[i]
 		if i == 0 || left <= s.To-s.From {
 			return min(least, s.To-left)
 		}
 		least, left = min(least, s.From-1), left-(s.To-s.From)
-		gap := min(max(s.From-c.spans[i-1].To, 0), gapMax)
+		gap := min(max(s.From-spans[i-1].To, 0), gapMax)
 		if left <= gap {
 			return min(least, s.From-left)
 		}
