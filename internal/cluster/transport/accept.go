@@ -83,6 +83,7 @@ func (t *Transport) accept() {
 func (t *Transport) serve(c *conn) {
 	defer c.Close()
 	defer context.AfterFunc(t.ctx, func() { _ = c.Close() })()
+	defer t.trust.release(c)
 	k, err := t.handshake(c)
 	if err != nil {
 		t.refuse(c, err)
@@ -143,6 +144,11 @@ func (t *Transport) handshake(c *conn) (kind, error) {
 		c.Conn = secure
 		if err := secure.Handshake(); err != nil {
 			return 0, fmt.Errorf("TLS handshake (do both have the same key?): %s", err.Error()) // also its end is logged
+		}
+		if t.server.ServerName == "" { // each node has its own certificate
+			if err := t.trust.admit(c, secure.ConnectionState()); err != nil {
+				return 0, err
+			}
 		}
 	case first[0] == magic[0] && t.server != nil:
 		return 0, errors.New("it has no key, and the node has one: give all nodes the same key")

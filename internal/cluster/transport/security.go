@@ -91,16 +91,3 @@ func (s Security) serverConfig(checkHost func(tls.ConnectionState) error) *tls.C
 	}
 	return c
 }
-
-// checkHost returns an error unless the dialler's certificate is for the host of a node.
-func (t *Transport) checkHost(state tls.ConnectionState) error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	certificate := state.PeerCertificates[0]
-	for host := range t.hosts {
-		if certificate.VerifyHostname(host) == nil {
-			return nil
-		}
-	}
-	return fmt.Errorf("the certificate of %.100q is for the host of no node: if it is a new node, add it to this node's list", certificate.Subject)
-}

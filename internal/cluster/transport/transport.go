@@ -29,7 +29,7 @@ type Options struct {
 	// Listener accepts the connections of other nodes. The transport closes it.
 	Listener net.Listener
 	// Peers has the addresses of the nodes that are known at the start. If each node has its own
-	// certificate, it must be valid for the host of one of these, or of an address dialled later.
+	// certificate, it must be valid for the host of one of these, until Trust replaces them.
 	Peers  []string
 	Logger *slog.Logger // nil: no logging
 
@@ -45,6 +45,7 @@ type Transport struct {
 	receiver protocol.Receiver
 	log      *refusalLog
 	accepted accepted
+	trust    trust
 
 	ctx  context.Context // ends with Close
 	stop context.CancelFunc
@@ -53,7 +54,6 @@ type Transport struct {
 	mu sync.Mutex // before the lock of a link
 	// Guarded by mu.
 	links map[linkKey]*link
-	hosts map[string]bool // of nodes
 }
 
 type linkKey struct {
@@ -74,12 +74,10 @@ func New(o Options) (*Transport, error) {
 	if o.stallMax > 0 {
 		d.stallMax = o.stallMax
 	}
-	t := &Transport{dialer: d, listener: o.Listener, log: newRefusalLog(o.Logger), links: map[linkKey]*link{}, hosts: map[string]bool{}}
-	t.server = o.serverConfig(t.checkHost)
+	t := &Transport{dialer: d, listener: o.Listener, log: newRefusalLog(o.Logger), links: map[linkKey]*link{}}
+	t.server = o.serverConfig(t.trust.check)
 	t.ctx, t.stop = context.WithCancel(context.Background())
-	for _, address := range o.Peers {
-		t.hosts[hostOf(address)] = true
-	}
+	t.Trust(o.Peers)
 	return t, nil
 }
 
@@ -118,7 +116,7 @@ func (t *Transport) link(address string, k kind) *link {
 	l := t.links[linkKey{address, k}]
 	if l == nil && t.ctx.Err() == nil {
 		l = newLink(t, address, k)
-		t.links[l.linkKey], t.hosts[hostOf(address)] = l, true
+		t.links[l.linkKey] = l
 		t.work.Go(l.run) // ends with Forget or Close
 	}
 	return l
