@@ -137,7 +137,8 @@ func (l *accumulator) add(ctx context.Context, m *Message, identity batch.Produc
 	defer l.mu.Unlock()
 	var at int64
 	if m.Timestamp.IsZero() {
-		at = l.clock.now(l.producer.store.options.Now)
+		s := l.producer.store
+		at = l.clock.now(s.options.Now) + s.clock.Correction().Milliseconds()
 	} else {
 		at = m.Timestamp.UnixMilli()
 	}

@@ -1,6 +1,7 @@
 package oncelog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -63,17 +64,14 @@ func open(dir string, o Options, n catalog.Node) (*Store, error) {
 		return nil, fmt.Errorf("open %s: %w", dir, err)
 	}
 	full := o.withDefaults()
-	files, ages := segment.NewFiles(full.OpenSegmentsMax, activeSegmentsMax()).WithWindows(full.windows()), clock.New(o.Now)
+	files, ages := segment.NewFiles(full.OpenSegmentsMax, activeSegmentsMax()).WithWindows(full.windows()), cmp.Or(n.Clock, clock.New(o.Now))
 	options := full.catalog(dir, files, ages)
 	options.Node = n
 	c, err := catalog.Open(options)
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{options: o, catalog: c, files: files, now: o.Now, clock: ages, follows: n.Member}
-	if s.now == nil {
-		s.now = time.Now
-	}
+	s := &Store{options: o, catalog: c, files: files, now: ages.Time, clock: ages, follows: n.Member}
 	if err := s.start(context.Background()); err != nil {
 		return nil, errors.Join(fmt.Errorf("open %s: %w", dir, err), c.Close(context.Background()))
 	}

@@ -63,7 +63,7 @@ func (s *Store) openTransactions(o Options) error {
 	t.Whole = func() { whole = true }
 	t.Manual = t.Manual || o.Manual
 	if t.Now == nil {
-		t.Now, t.Clock = o.Now, s.clock
+		t.Now, t.Clock = s.now, s.clock
 	}
 	if !o.ReadOnly { // the store may be opened with another level than before
 		if err := s.participants.raise(context.Background(), DurabilityDefault); err != nil {

@@ -194,7 +194,7 @@ func (l *Log) isOlder(s *segment.Segment, now, than int64) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return info.ModTime().UnixMilli() < than, nil
+	return info.ModTime().Add(l.o.Clock.Correction()).UnixMilli() < than, nil
 }
 
 // advanceStart durably raises the log start, and then removes the segments below it. The

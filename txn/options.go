@@ -71,7 +71,7 @@ func (o Options) withDefaults() Options {
 	}
 	o.TimeoutMax = min(o.TimeoutMax, noTimeout*time.Millisecond)
 	if o.Expiration == 0 {
-		o.Expiration = 7 * 24 * time.Hour
+		o.Expiration = statetopic.IDExpirationDefault
 	}
 	if o.AbortInterval == 0 {
 		o.AbortInterval = 10 * time.Second

@@ -70,8 +70,12 @@ func (c *Catalog) readClock() (spans []clock.Span, saved bool) {
 }
 
 // usedBefore returns when Kafka or an older release last used the directory, which is when it
-// wrote the recovery points. It returns nil if that is not known.
+// wrote the recovery points. It returns nil if that is not known. A node of a cluster learns
+// it from the other nodes.
 func (c *Catalog) usedBefore() []clock.Span {
+	if c.o.Node.Member {
+		return clock.UnknownPast()
+	}
 	info, err := c.fs.Stat(filepath.Join(c.dir, checkpoint.RecoveryPointFile))
 	if err != nil {
 		return nil

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/quorum"
@@ -23,6 +24,8 @@ type Node struct {
 	Notify func() // called when Member.Err or Member.Damaged has changed; must not block; may be nil
 	// Confirm returns once the member has applied all that was committed before the call. nil: it always has.
 	Confirm func(context.Context) error
+	// Clock, if it is not nil, is the clock that the node compares with those of the other nodes.
+	Clock *clock.Clock
 }
 
 // Member is the catalog of a member of a cluster. It follows, and then leads in at most one term:

@@ -76,6 +76,9 @@ func (o Options) withDefaults() Options {
 	if o.Log.Now == nil {
 		o.Log.Now, o.machineClock = time.Now, !o.Manual
 	}
+	if o.Node.Clock != nil {
+		o.Log.Now = o.Node.Clock.Time
+	}
 	if o.Log.Logger == nil {
 		o.Log.Logger = slog.New(slog.DiscardHandler)
 	}

@@ -96,11 +96,15 @@ func Detach(ctx context.Context, fsys vfs.FS, dir string, term int32) error {
 	return RemoveFile(fsys, filepath.Join(dir, AppliedFile))
 }
 
-// ClusterOf returns the cluster of which a directory is a member, or zero.
-func ClusterOf(fsys vfs.FS, dir string) ([16]byte, error) {
+// ClusterOf returns the cluster of which a directory is a member, or zero. It also returns the highest
+// index of an entry that the files of the member are known to contain.
+func ClusterOf(fsys vfs.FS, dir string) (cluster [16]byte, applied uint64, err error) {
 	d := Read(fsys, dir, "")
 	if _, err := d.AsMember(); err != nil {
-		return [16]byte{}, err
+		return cluster, 0, err
 	}
-	return d.Manifest.Membership.Cluster, d.Flaws.Of(ManifestFile)
+	if d.Manifest.IsMember() {
+		applied = max(d.Checkpoints.Applied(), d.Manifest.Membership.Index)
+	}
+	return d.Manifest.Membership.Cluster, applied, d.Flaws.Of(ManifestFile)
 }

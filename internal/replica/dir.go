@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/owner"
@@ -33,6 +35,7 @@ type Dir struct {
 	options oncelog.Options
 	fs      vfs.FS
 	lock    *datadir.Lock
+	clock   *clock.Clock // of every store that Open returns; nil: each store has its own
 }
 
 // OpenDir locks a directory, and creates it if the last element of its path is missing.
@@ -42,7 +45,7 @@ func OpenDir(dir string, o oncelog.Options) (*Dir, error) {
 	if err := checkOptions(&o); err != nil {
 		return nil, fmt.Errorf("open %s: %w", dir, err)
 	}
-	d := &Dir{options: o, fs: o.FS}
+	d := &Dir{options: o, fs: o.FS, clock: clock.New(o.Now)}
 	if d.fs == nil {
 		d.fs = vfs.Machine()
 	}
@@ -81,13 +84,18 @@ func (d *Dir) Path() string { return d.path }
 // FS returns its file system.
 func (d *Dir) FS() vfs.FS { return d.fs }
 
+// Clock returns the clock by which data expires in the stores that Open returns.
+func (d *Dir) Clock() *clock.Clock { return d.clock }
+
 // Close unlocks the directory.
 func (d *Dir) Close() error { return d.lock.Release() }
 
 // Survey describes a directory.
 type Survey struct {
-	Member  bool
-	Cluster ID // of a member
+	Member bool
+	// Of a member:
+	Cluster ID
+	Applied uint64 // its files prove that the entries up to this one were committed
 	// Of a plain store:
 	Topics   int
 	EpochMax int32 // the first term must be above it
@@ -95,7 +103,7 @@ type Survey struct {
 
 // Survey describes the directory, and changes nothing.
 func (d *Dir) Survey() (s Survey, err error) {
-	if s.Cluster, err = datadir.ClusterOf(d.fs, d.path); err != nil {
+	if s.Cluster, s.Applied, err = datadir.ClusterOf(d.fs, d.path); err != nil {
 		return s, fmt.Errorf("read %s: %w", d.path, err)
 	}
 	if s.Member = s.Cluster != (ID{}); s.Member {
@@ -147,7 +155,11 @@ func (d *Dir) Join(id ID) error {
 		}
 		o := d.options
 		o.Kafka = nil
-		return d.asPlain(o, func(*catalog.Catalog) error { return nil })
+		if err := d.asPlain(o, func(*catalog.Catalog) error { return nil }); err != nil {
+			return err
+		}
+		// The times in which this directory was in use say nothing about the cluster.
+		return datadir.RemoveFile(d.fs, filepath.Join(d.path, catalog.ClockFile))
 	}, func(m *datadir.Manifest) *datadir.Manifest { return &datadir.Manifest{Deletions: m.Deletions} })
 }
 

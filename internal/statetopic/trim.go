@@ -3,6 +3,7 @@ package statetopic
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/log"
@@ -11,6 +12,9 @@ import (
 // RecordsDefault is the smallest number of records that trimming leaves in a partition, unless
 // they are large. Reading them takes about 0.1 s at a start.
 const RecordsDefault = 30_000
+
+// IDExpirationDefault is how long the record of an unused transactional id is kept.
+const IDExpirationDefault = 7 * 24 * time.Hour
 
 // bytesLeast is how many bytes of records a partition may keep however few of them are current.
 const bytesLeast = 16 << 20

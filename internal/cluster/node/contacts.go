@@ -20,8 +20,10 @@ type contacts struct {
 	byAddress map[string]*contact
 	addresses []string         // sorted
 	newest    protocol.Members // of all that this node or another one of its cluster has shown
-	// inviter is the last greeting from a cluster that has this node's number at this node's address.
-	inviter *protocol.Greeting
+	// Of a node without a cluster.
+	inviter *protocol.Greeting // the last greeting from a cluster that has this node's number at this node's address
+	caller  contact            // the last greeting from any cluster
+	allHere time.Time          // since when all listed nodes have been answering, without a cluster
 }
 
 // contact is an address, and what answers there.
@@ -90,7 +92,7 @@ func (l *loop) greetAll() {
 // answered takes the outcome of a greeting. Only an answer shows which node has an address.
 func (l *loop) answered(address string, g *protocol.Greeting, err error) {
 	x := l.contacts.byAddress[address]
-	if x == nil {
+	if _, trusted := l.trust[address]; x == nil || !trusted {
 		return
 	}
 	if (x.err == nil) != (err == nil) {
@@ -108,6 +110,9 @@ func (l *loop) greeted(g *protocol.Greeting) {
 	}
 	if me, listed := g.Members.ByNode(l.o.Node); listed && me.Address == l.o.Peers[l.o.Node] {
 		l.contacts.inviter = g
+	}
+	if g.Founding != (protocol.Founding{}) {
+		l.contacts.caller = contact{said: g, heard: l.now}
 	}
 	for _, address := range l.contacts.addresses {
 		if x := l.contacts.byAddress[address]; x.said != nil && x.said.Started == g.Started && x.said.Node == g.Node {

@@ -184,9 +184,11 @@ func (k *keeper) pullFrom(node int32, index uint64, got func(int), do func(conte
 func (k *keeper) copyStore(index uint64) {
 	k.endRole()
 	k.setState(StateOpening)
-	err := k.pull("the store", index, func(ctx context.Context, p replica.Peer) error {
-		_, err := k.store.Copy(ctx, p)
-		return err
+	err := k.overtakeLog(func() error {
+		return k.pull("the store", index, func(ctx context.Context, p replica.Peer) error {
+			_, err := k.store.Copy(ctx, p)
+			return err
+		})
 	})
 	if err != nil {
 		k.setState(StateOpening)

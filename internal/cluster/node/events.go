@@ -23,6 +23,8 @@ const (
 	EventReplicaDropped EventKind = "replica dropped" // the node joins again, as after a wiped disk
 	EventFull           EventKind = "full"            // a device is nearly full
 	EventRoom           EventKind = "room"            // data is taken again
+	EventExposed        EventKind = "exposed"         // other users of the machine can read the Raft log
+	EventDisagreement   EventKind = "disagreement"    // the clocks of nodes differ, or their settings that delete data
 )
 
 // Event is something for the operator's log. It prints as a sentence.

@@ -1,11 +1,13 @@
 package node
 
 import (
+	"cmp"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/cluster/nodefile"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
@@ -17,9 +19,20 @@ type plainStore struct {
 	epochMax int32
 }
 
-// discover joins the cluster that a listed node belongs to. Only if all of them answer and none
-// belongs to one, it founds one, or waits for the node that does.
+const (
+	// foundingDelay is how long all listed nodes must have been without a cluster before one is founded. Their
+	// list may be older than the members of an existing cluster, which need that time to greet them.
+	foundingDelay = time.Second
+	// callerTimeout is how long the greeting of a cluster that does not have this node prevents a founding.
+	callerTimeout = 10 * time.Second
+)
+
+// discover joins the cluster that greets this node as a member, or that a listed node belongs to. Only if
+// all listed nodes answer, and no cluster has contacted any of them, it founds one, or waits for the node
+// that does.
 func (l *loop) discover() error {
+	allHere := cmp.Or(l.contacts.allHere, l.now)
+	l.contacts.allHere = time.Time{}
 	var member *protocol.Greeting // the one that knows the newest members
 	var others []*protocol.Greeting
 	var reasons []string
@@ -31,19 +44,23 @@ func (l *loop) discover() error {
 		case g == nil:
 			reasons = append(reasons, l.absence(m))
 		case g.Founding == protocol.Founding{}:
-			others = append(others, g)
+			if others = append(others, g); g.Called != "" {
+				reasons = append(reasons, describeCall(g.Called, g.Node))
+			}
 		case member == nil || member.Members.Index < g.Members.Index:
 			member = g
 		}
 	}
-	// A list of one node says nothing of the members that were added later. They greet it, though.
-	if alone := len(l.report.listed.List) == 1; alone && l.contacts.inviter == nil && l.now.Sub(l.started) < refusalDelay {
-		return nil
-	} else if alone {
-		member = l.contacts.inviter
+	// The cluster that has this node comes first. Of one cluster, the newest members count.
+	if inviter := l.contacts.inviter; inviter != nil && (member == nil || member.Founding != inviter.Founding || member.Members.Index < inviter.Members.Index) {
+		member = inviter
 	}
 	if member != nil {
 		return l.join(member, reasons)
+	}
+	if called := l.calledFrom(); called != "" {
+		l.report.wanted = l.admission() + "; " + describeCall(called, l.o.Node)
+		return nil
 	}
 	for _, g := range others {
 		// Of two nodes that do not fit together, the one that was started later stops.
@@ -61,7 +78,23 @@ func (l *loop) discover() error {
 		l.report.wanted = fmt.Sprintf("node %d, to found the cluster", founder)
 		return nil
 	}
+	if l.contacts.allHere = allHere; l.now.Sub(allHere) < foundingDelay {
+		l.report.wanted = "greetings of an existing cluster, before it founds a new one"
+		return nil
+	}
 	return l.found()
+}
+
+// calledFrom returns the address of a node of an existing cluster that greets this node, or "".
+func (l *loop) calledFrom() string {
+	if c := l.contacts.caller; c.said != nil && l.now.Sub(c.heard) < callerTimeout {
+		return c.said.Address
+	}
+	return ""
+}
+
+func describeCall(from string, node int32) string {
+	return fmt.Sprintf("the node at %.300q, which belongs to a cluster, greets node %d; to found a new cluster, stop that node or correct its list of nodes", from, node)
 }
 
 // founder returns the node with topics, or else the lowest.

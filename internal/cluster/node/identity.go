@@ -49,7 +49,7 @@ func readState(d *replica.Dir) (s nodefile.State, lost, err error) {
 func newLoop(n *Node) (*loop, error) {
 	now := n.tasks.now()
 	l := &loop{Node: n, started: now, now: now, shares: map[*pb.Entry]*raftlog.Share{},
-		contacts: contacts{byAddress: map[string]*contact{}}, report: newReport(n.o.listed(), now)}
+		contacts: contacts{byAddress: map[string]*contact{}}, trust: trust{}, report: newReport(n.o.listed(), n.dir.DeletingSettings(), now)}
 	state, lost, err := readState(n.dir)
 	if err != nil {
 		return nil, err
@@ -57,6 +57,10 @@ func newLoop(n *Node) (*loop, error) {
 	survey, err := n.dir.Survey()
 	if err != nil {
 		return nil, err
+	}
+	if err := n.log.MakePrivate(); err != nil {
+		n.event(EventExposed, "other users can read the Raft log of node %d, which has hashes of passwords: %v; run chmod -R go= on %s",
+			n.o.Node, err, filepath.Join(n.dir.Path(), replica.LogDir))
 	}
 	l.state = state
 	switch {
@@ -77,7 +81,7 @@ func newLoop(n *Node) (*loop, error) {
 		if l.contacts.newest = state.Members; state.Founds && !state.Members.Forming {
 			l.plain.topics = max(survey.Topics, 1) // the others must go on waiting for this founder
 		}
-		if err = l.load(); errors.Is(err, raftlog.ErrDamaged) {
+		if err = l.load(survey.Applied); errors.Is(err, raftlog.ErrDamaged) {
 			err = l.dropReplica(err)
 		}
 	}
@@ -88,19 +92,15 @@ func newLoop(n *Node) (*loop, error) {
 	return l, nil
 }
 
-// load loads the log, and compares it with the node file.
-func (l *loop) load() error {
+// load loads the log, and compares it with the node file and with the index that the store has applied.
+func (l *loop) load(stored uint64) error {
 	if !l.state.Begun {
 		return nil
 	}
 	if err := l.log.Load(originOf(l.state)); err != nil {
 		return err
 	}
-	if _, last := l.log.Bounds(); last.Index < l.state.Members.Index || last.Term > l.state.Term {
-		return fmt.Errorf("%w: it ends at entry %d of term %d, but the node file has entry %d and term %d",
-			raftlog.ErrDamaged, last.Index, last.Term, l.state.Members.Index, l.state.Term)
-	}
-	return nil
+	return l.checkLength(stored)
 }
 
 func (l *loop) save() error {
@@ -133,7 +133,7 @@ func (l *loop) newReplica() uint64 {
 func (l *loop) dropReplica(cause error) error {
 	l.event(EventReplicaDropped, "node %d joins the cluster again as a new replica, and keeps its partitions: %v", l.o.Node, cause)
 	l.rest()
-	l.state = nodefile.State{Node: l.o.Node, Founding: l.state.Founding, Replica: l.newReplica()}
+	l.state = nodefile.State{Node: l.o.Node, Founding: l.state.Founding, Replica: l.newReplica(), StoreAhead: true, Dismissed: l.state.Dismissed}
 	l.commit = 0
 	if err := l.log.Close(); err != nil {
 		return err

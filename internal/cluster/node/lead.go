@@ -33,7 +33,7 @@ func (l *loop) suspectLeader(address string) {
 	voters, _ := l.state.Members.Replicas()
 	voters = slices.DeleteFunc(voters, func(v uint64) bool { return v == l.soft.Lead })
 	rank := max(slices.Index(voters, l.state.Replica), 0)
-	if _, h := l.shared(); h.state != StateFollower || h.damaged > 0 {
+	if _, h := l.shared(); h.state != StateFollower || h.damaged > 0 || l.isLow(h.free) {
 		rank += len(voters)
 	}
 	l.suspect = &suspect{replica: l.soft.Lead, address: address,
@@ -86,17 +86,25 @@ func (l *loop) canSucceed(m protocol.Member) bool {
 	return l.isLeader() && m.Node != l.o.Node && l.isInSync(m)
 }
 
-// successor returns the member that has the most entries of those that could lead.
+// successor returns the member that has the most entries of those that could lead. It prefers one
+// with free space.
 func (l *loop) successor() (best protocol.Member, found bool) {
 	var most uint64
 	for _, m := range l.state.Members.List {
 		if l.canSucceed(m) {
-			if match := l.progressOf(m.Replica).Match; !found || match > most {
+			match, roomy := l.progressOf(m.Replica).Match, l.hasRoom(m)
+			if !found || roomy && !l.hasRoom(best) || roomy == l.hasRoom(best) && match > most {
 				best, most, found = m, match, true
 			}
 		}
 	}
 	return best, found
+}
+
+// hasRoom reports whether another member has enough free space to take data as the leader.
+func (l *loop) hasRoom(m protocol.Member) bool {
+	g := l.replicaOf(m)
+	return g != nil && !l.isLow(g.FreeBytes)
 }
 
 func (l *loop) progressOf(replica uint64) (found tracker.Progress) {
@@ -113,10 +121,13 @@ func (l *loop) beginHandover(to protocol.Member) *outcome {
 	return l.handover.outcome
 }
 
-// yieldIfUnsound hands the lead to a sound node if the store has damage or does not work.
+// yieldIfUnsound hands the lead to a sound node if the store has damage or does not work. If its disk is
+// nearly full, it hands the lead to a node that has space.
 func (l *loop) yieldIfUnsound() {
-	if _, h := l.shared(); l.handover == nil && (h.damaged > 0 || h.trouble != "" || h.state == StateCopying) {
-		if to, found := l.successor(); found {
+	_, h := l.shared()
+	unsound := h.damaged > 0 || h.trouble != "" || h.state == StateCopying
+	if l.handover == nil && (unsound || l.isLow(h.free)) {
+		if to, found := l.successor(); found && (unsound || l.hasRoom(to)) {
 			l.beginHandover(to)
 		}
 	}

@@ -66,6 +66,7 @@ type loop struct {
 	ranOff   bool // see planRunoff
 
 	contacts contacts
+	trust    trust
 	report   report
 	nextTick time.Time
 	ticks    int
@@ -160,6 +161,9 @@ func (l *loop) tick() error {
 		l.endStalledTerm()
 		l.yieldIfUnsound()
 		l.adjustMembers()
+	}
+	if err := errors.Join(l.endStoreAhead(), l.dismiss()); err != nil {
+		return err
 	}
 	if err := l.trim(); err != nil {
 		return err

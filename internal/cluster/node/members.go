@@ -240,6 +240,9 @@ func (l *loop) transfer(node int32) (*outcome, error) {
 	if !l.canSucceed(m) {
 		return nil, fmt.Errorf("%w: node %d is not in sync; wait until `oncelog cluster status` shows that it is", ErrRefused, node)
 	}
+	if _, h := l.shared(); !l.hasRoom(m) && !l.isLow(h.free) {
+		return nil, fmt.Errorf("%w: node %d has less than %d bytes free, and would hand the lead on; add space first", ErrRefused, node, l.o.FreeBytesMin)
+	}
 	return l.beginHandover(m), nil
 }
 

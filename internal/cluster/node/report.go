@@ -35,10 +35,13 @@ type report struct {
 	reasonSince  time.Time // when the wait began, or its reason changed after it was reported
 	reasonSaid   bool
 	warned       map[string]time.Time
+
+	settings      map[string]string // see replica.Dir.DeletingSettings
+	disagreements map[subject]disagreement
 }
 
-func newReport(listed protocol.Members, now time.Time) report {
-	return report{listed: listed, waitingSince: now, reasonSince: now, said: &protocol.Greeting{}, warned: map[string]time.Time{}}
+func newReport(listed protocol.Members, settings map[string]string, now time.Time) report {
+	return report{listed: listed, settings: settings, waitingSince: now, reasonSince: now, said: &protocol.Greeting{}, warned: map[string]time.Time{}}
 }
 
 // touch has the loop publish its state at the end of the turn.
@@ -99,6 +102,8 @@ func (l *loop) publishQuietly() {
 	if l.leads() {
 		l.noteCaughtUp()
 	}
+	l.updateTrust()
+	l.compareClocks()
 	_, h := l.shared()
 	g := l.newGreeting(h)
 	l.report.said = g
@@ -111,7 +116,7 @@ func (l *loop) newGreeting(h holding) *protocol.Greeting {
 	g := &protocol.Greeting{Node: l.o.Node, Address: l.o.Peers[l.o.Node], Founding: l.state.Founding, Replica: l.state.Replica,
 		Started: l.started.UnixNano(), Serial: l.report.said.Serial + 1, Members: l.state.Members, State: h.state, Term: l.state.Term,
 		Leads: l.isLeader(), Last: last.Index, LastTerm: last.Term, Applied: h.applied, Needs: max(l.commit, l.offer.GetSnapshot().GetMetadata().GetIndex()),
-		Damaged: h.damaged, Version: l.o.Version, LevelMax: l.o.LevelMax, FreeBytes: h.free}
+		Damaged: h.damaged, Version: l.o.Version, LevelMax: l.o.LevelMax, FreeBytes: h.free, Clock: l.dir.Clock().Reading(), Settings: l.report.settings}
 	l.mu.Lock()
 	g.Info = l.info
 	l.mu.Unlock()
@@ -122,7 +127,7 @@ func (l *loop) newGreeting(h holding) *protocol.Greeting {
 		g.Founding, g.Members = protocol.Founding{}, protocol.Members{}
 	}
 	if g.Founding == (protocol.Founding{}) {
-		g.Listed, g.Topics = l.report.listed, l.plain.topics
+		g.Listed, g.Topics, g.Called = l.report.listed, l.plain.topics, l.calledFrom()
 	}
 	for _, m := range l.state.Members.List {
 		if g.Leads && l.isInSync(m) && l.knowsVoters(m) {
@@ -166,6 +171,7 @@ func (l *loop) newStatus(own *protocol.Greeting, h holding) *Status {
 	if leader.Replica == 0 {
 		compareLogs(s.Members)
 	}
+	s.Disagreements = l.disagreements(own)
 	s.Tolerates, s.Elections = max(s.Tolerates, -1), l.report.elections
 	s.Full = s.Leader >= 0 && (s.Full || roomy < members.Majority())
 	if what := l.awaited(s, own, h); what != "" && !l.leaving {

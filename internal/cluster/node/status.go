@@ -46,6 +46,9 @@ type Status struct {
 	Tolerates int    // how many more voters may fail; -1: no majority is in sync
 	Full      bool   // data is refused, because devices are nearly full
 	Waiting   string // for whom and why the node waits, or ""
+	// Disagreements has a sentence for each clock of another node that differs from this node's, and for
+	// each setting that deletes data and differs.
+	Disagreements []string
 
 	Elections   int64 // leaders that this node has seen
 	Copies      int64 // that it has completed

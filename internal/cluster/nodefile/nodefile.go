@@ -51,6 +51,10 @@ type State struct {
 	Begun bool `json:"begun"`
 	// Founds is set until the store of a founder has become a member's.
 	Founds bool `json:"founds,omitempty"`
+	// StoreAhead is set while the store may have entries that the log never had, as after a copy.
+	StoreAhead bool `json:"storeAhead,omitempty"`
+	// Dismissed has the addresses in the node's own list that were found not to be those of members.
+	Dismissed []string `json:"dismissed,omitempty"`
 }
 
 // Read returns the state in a file. Errors: fs.ErrNotExist, ErrDamaged, ErrNewer, those of the file

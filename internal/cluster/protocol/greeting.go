@@ -4,6 +4,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+
+	"github.com/oncelog/oncelog/internal/clock"
 )
 
 // ErrMalformed: bytes from another node are not what they should be.
@@ -44,6 +46,7 @@ type Greeting struct {
 	// Of a node without a cluster.
 	Listed Members `json:"listed,omitzero"`  // the nodes that it was started with
 	Topics int     `json:"topics,omitempty"` // in its plain store
+	Called string  `json:"called,omitempty"` // the address of a node of an existing cluster that greets it
 
 	Members  Members `json:"members,omitzero"`
 	State    State   `json:"state"`
@@ -60,6 +63,10 @@ type Greeting struct {
 	LevelMax  int    `json:"levelMax"`
 	FreeBytes int64  `json:"freeBytes"` // -1: unknown
 	Info      []byte `json:"info,omitempty"`
+
+	// What is not replicated, and decides what is deleted. Release 0.3.0 sends neither field.
+	Clock    *clock.Reading    `json:"clock,omitempty"`
+	Settings map[string]string `json:"settings,omitempty"`
 }
 
 // Encode returns the bytes of a greeting.

@@ -39,7 +39,7 @@ type Outgoing struct {
 // Transport connects a node with the others. All methods are safe for concurrent use, and only
 // Dial blocks. Messages may be lost, late or doubled.
 type Transport interface {
-	// Start begins to accept connections. It is called once, before all other methods.
+	// Start begins to accept connections. It is called once, before all other methods but Trust.
 	Start(r Receiver)
 	// Send queues a message, and connects if necessary. It reports false if it has dropped the
 	// message, because the queue is full or the address cannot be reached. An empty queue takes a
@@ -50,6 +50,9 @@ type Transport interface {
 	Greet(address string, greeting []byte)
 	// Forget closes the connections to an address and drops its queues.
 	Forget(address string)
+	// Trust replaces the addresses whose hosts may connect, if each node has its own certificate. It
+	// closes the connections of other hosts. It may be called before Start.
+	Trust(addresses []string)
 	Dialer
 }
 

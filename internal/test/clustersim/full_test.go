@@ -38,3 +38,26 @@ func fillFollower(w *world, free int64) {
 	w.awaitSync()
 	m.check()
 }
+
+func TestFullLeader_HandsOverToANodeWithSpace(t *testing.T) {
+	play(t, func(w *world) {
+		m, p := running3(w)
+		full, others := w.leader(), w.followers()
+		full.files.SetCapacity(full.files.Used() + freeBytesMin/2)
+		w.awaitLeader(3*time.Second, full)
+		p.writeSome(2)
+		w.awaitSync()
+		w.leader().call(node.ErrRefused, func(n *node.Node) error { return n.Transfer(ctx, full.number) })
+
+		// When no node has space, the lead stays where it is.
+		for _, other := range others {
+			other.files.SetCapacity(other.files.Used() + freeBytesMin/2)
+		}
+		w.sleep(3 * time.Second)
+		term := w.awaitLeader(3 * time.Second).node.Status().Term
+		if w.sleep(10 * time.Second); !full.node.Status().Full || full.node.Status().Term != term {
+			w.fail("the cluster takes data, or the lead moves between full nodes")
+		}
+		m.check()
+	})
+}

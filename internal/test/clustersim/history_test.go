@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -25,6 +26,7 @@ type counts struct {
 	Histories, Acknowledged, Retries, Reads                       int
 	Crashes, Pauses, Cuts, Wipes, Flips, FullDisks, MemberChanges int
 	Promotions, Copies, DroppedReplicas, Damage                   int
+	ZeroedEnds, SkewedClocks                                      int
 }
 
 func (c *counts) count(e node.Event) {
@@ -41,9 +43,10 @@ func (c *counts) count(e node.Event) {
 }
 
 func (c *counts) add(o counts) {
-	*c = counts{c.Histories + o.Histories, c.Acknowledged + o.Acknowledged, c.Retries + o.Retries, c.Reads + o.Reads,
-		c.Crashes + o.Crashes, c.Pauses + o.Pauses, c.Cuts + o.Cuts, c.Wipes + o.Wipes, c.Flips + o.Flips, c.FullDisks + o.FullDisks,
-		c.MemberChanges + o.MemberChanges, c.Promotions + o.Promotions, c.Copies + o.Copies, c.DroppedReplicas + o.DroppedReplicas, c.Damage + o.Damage}
+	sum, more := reflect.ValueOf(c).Elem(), reflect.ValueOf(o)
+	for i := range sum.NumField() {
+		sum.Field(i).SetInt(sum.Field(i).Int() + more.Field(i).Int())
+	}
 }
 
 // running is the test whose histories the runner runs.
@@ -138,6 +141,9 @@ func (h *history) startClients() {
 	})
 	h.repeat(time.Second, func() { transactor.transact(h.chance(0.8)) })
 	h.repeat(3*time.Second, m.administer)
+	h.repeat(3*time.Second, func() { // nothing is old enough, whatever the clock of the leader shows
+		h.do("expire", func(s *oncelog.Store) error { return expireAll(s, events[:]...) })
+	})
 	for range 2 {
 		h.repeat(500*time.Millisecond, func() {
 			if list := h.processes(); len(list) > 0 {
@@ -166,7 +172,7 @@ func (h *history) strike() {
 		return
 	}
 	faults := []func(*process){h.crash, h.crash, h.crash, h.blackout, h.pause, h.cutLinks, h.cutLinks, h.restart, h.moveLead,
-		h.wipe, h.wipe, h.flip, h.flip, h.fillDisk, h.changeMembers}
+		h.wipe, h.wipe, h.flip, h.flip, h.fillDisk, h.changeMembers, h.zeroEnd, h.skewClock}
 	fault := pick(h.world, faults)
 	h.spawn(func() {
 		if !p.dead {

@@ -51,6 +51,8 @@ func (p *process) Start(r protocol.Receiver) { p.receiver, p.w.listening[p.addre
 
 func (p *process) Forget(string) {}
 
+func (p *process) Trust(addresses []string) { p.trusted = addresses }
+
 func (p *process) Send(address string, _ protocol.Channel, m protocol.Outgoing) bool {
 	w := p.w
 	deliver := func(delay time.Duration, message []byte) {

@@ -152,7 +152,7 @@ func TestFounding_FromPlainStore(t *testing.T) {
 			p.losesPower = true
 			p.disk.CrashIn(n, true)
 			w.within(5*time.Second, func() bool { return p.dead || p.leads() })
-			if !p.leads() {
+			if p.dead || !p.leads() {
 				p.kill()
 				w.startAll()
 			}

@@ -338,11 +338,13 @@ func TestOthers_OneLosesPowerWhileAnotherLags(t *testing.T) {
 }
 
 // needsThird checks that a node that has lost its promises and a lagging one elect no leader.
-func needsThird(t *testing.T, harm func(*world, *machine)) {
+func needsThird(t *testing.T, harm func(*world, *machine)) { needsThirdAfter(t, (*process).stop, harm) }
+
+func needsThirdAfter(t *testing.T, end func(*process), harm func(*world, *machine)) {
 	play(t, func(w *world) {
 		m, p := running3(w)
 		leader, current, lagging := lag(w, p)
-		current.stop()
+		end(current)
 		leader.kill()
 		harm(w, current.machine)
 		w.mendLinks()

@@ -36,6 +36,8 @@ type world struct {
 	counts counts
 	ledger ledger
 
+	shift time.Duration // of the clocks of all machines, against the time of the scheduler
+
 	machines  []*machine
 	peers     map[int32]string    // the list with which new machines start
 	configure func(*node.Options) // may be nil
@@ -52,9 +54,10 @@ type machine struct {
 	address string
 	peers   map[int32]string
 	files   *vfs.Mem
-	process *process // nil: none is running
-	rotten  bool     // a bit of a segment was flipped, and may not be healed yet
-	mayStop bool     // the test expects the node to stop by itself
+	process *process      // nil: none is running
+	rotten  bool          // a bit of a segment was flipped, and may not be healed yet
+	mayStop bool          // the test expects the node to stop by itself
+	skew    time.Duration // of its clock
 	events  []node.Event
 }
 
@@ -66,6 +69,7 @@ type process struct {
 	node     *node.Node
 	receiver protocol.Receiver
 	greeting map[string]bool // addresses whose answer is due
+	trusted  []string
 
 	dead, paused bool
 	losesPower   bool     // when it dies
@@ -200,7 +204,7 @@ func (w *world) boot(m *machine) *process {
 func (w *world) tryBoot(m *machine) (*process, error) {
 	w.note("start node %d", m.number)
 	p := &process{machine: m, w: w, greeting: map[string]bool{}}
-	p.disk = rig.NewDisk(m.files, w.rng, p.Now)
+	p.disk = rig.NewDisk(m.files, w.rng, p.wallTime)
 	p.disk.Died = func(faultfs.Op) { p.died() }
 	o := node.Options{Node: m.number, Peers: m.peers, Transport: p, Scheduler: p, Store: w.storeOptions(p.disk.FS),
 		FreeBytesMin: freeBytesMin, CheckpointBytes: 256 << 10, KeepBytes: 512 << 10, LogFileBytes: 128 << 10,
@@ -211,7 +215,7 @@ func (w *world) tryBoot(m *machine) (*process, error) {
 				w.note("node %d: %v", m.number, e)
 			}
 		}}
-	if w.configure != nil {
+	if o.Store.Now = p.wallTime; w.configure != nil {
 		w.configure(&o)
 	}
 	var err error

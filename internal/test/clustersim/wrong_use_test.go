@@ -99,6 +99,7 @@ func TestWrongUse_NodeOfAnotherCluster(t *testing.T) {
 		for _, p := range w.processes() {
 			p.kill()
 		}
+		w.sleep(time.Second) // their last greetings would invite the new nodes
 		w.machines, w.ledger = nil, newLedger()
 		m, p := running3(w)
 		third := w.machines[2]
