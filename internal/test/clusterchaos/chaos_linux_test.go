@@ -29,6 +29,7 @@ var (
 	oldCommand = flag.String("chaos.old", "", "the command of an earlier release, for TestUpgrade")
 	seed       = flag.Uint64("chaos.seed", 0, "of the faults; 0: a random one")
 	length     = flag.Duration("chaos.duration", 0, "of the faults of each test; each kind is played at least once")
+	only       = flag.String("chaos.faults", "", "a regular expression for the names of the faults; empty: all")
 	firstPort  = flag.Int("chaos.port", 22000, "the first of 15 ports on 127.0.0.1")
 	dir        = flag.String("chaos.dir", "", "for the ledger, and the logs of runs that pass")
 	failures   = flag.String("chaos.failures", "", "keeps the seed, history, logs and directories of each run that fails; empty: that of -chaos.dir")

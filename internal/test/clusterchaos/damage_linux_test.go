@@ -218,6 +218,9 @@ func (s *scene) zeroRaftLog(node int, before map[string][]byte) {
 			return nil
 		}))
 	}
+	if s.dice.IntN(2) == 0 { // the node must also notice the loss without this record of the end
+		s.must(os.RemoveAll(filepath.Join(s.data(node), "oncelog.raft", "end")))
+	}
 	s.note("  zeroed %d blocks of the Raft log of node %d", count, node)
 }
 

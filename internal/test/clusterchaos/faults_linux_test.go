@@ -1,8 +1,11 @@
 package clusterchaos
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"os"
+	"regexp"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -73,6 +76,15 @@ func both(node int, others ...int) (list [][2]int) {
 
 // torment plays all faults in a random order, and again, until each was played and the time is over.
 func (r *run) torment(deck []fault, length time.Duration) {
+	wanted, err := regexp.Compile(*only)
+	if err != nil {
+		r.fail(fmt.Errorf("-chaos.faults: %w", err))
+		return
+	}
+	if deck = slices.DeleteFunc(slices.Clone(deck), func(f fault) bool { return !wanted.MatchString(f.name) }); len(deck) == 0 {
+		r.fail(fmt.Errorf("no fault of this test matches %q", *only))
+		return
+	}
 	for played, end := 0, time.Now().Add(length); ; {
 		for _, i := range r.random.Perm(len(deck)) {
 			if r.ctx.Err() != nil || played >= len(deck) && time.Now().After(end) {

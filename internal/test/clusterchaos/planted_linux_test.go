@@ -21,7 +21,11 @@ func TestPlanted(t *testing.T) {
 		s.cut(both(s.leader, s.follower, s.third)...)
 		s.links.mend()
 	}}
-	err := r.play(func() { r.torment(slices.Repeat([]fault{isolate}, 3), 0) })
+	err := r.play(func() {
+		for range 3 {
+			r.inflict(isolate)
+		}
+	})
 	if !slices.ContainsFunc([]error{errLost, errUnread, errNotLinearizable}, func(want error) bool { return errors.Is(err, want) }) {
 		t.Fatalf("the seeded bug %q is not found: %v", plant.CommittedAlone, err)
 	}
