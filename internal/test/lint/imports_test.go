@@ -23,6 +23,7 @@ var allowedImports = map[string][]string{
 	"internal/ctxlock":        {},
 	"internal/wire":           {},
 	"internal/test/sample":    {},
+	"internal/test/tutorial":  {},
 	"internal/eventlog":       {"internal/text", "log/storage"},
 	"internal/text":           {},
 	"internal/test/lint":      {},

@@ -1,0 +1,48 @@
+package oncelog_test
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/tutorial"
+)
+
+// TestLibraryTutorial builds the program of the library tutorial, runs the commands of that page
+// and compares their output. The function in the README is compiled with the program.
+func TestLibraryTutorial(t *testing.T) {
+	const page = "docs/getting-started/library.md"
+	const readmeHead = "package main\n\nimport (\n\t\"context\"\n\n\t\"github.com/oncelog/oncelog\"\n)\n\n"
+	dir := t.TempDir()
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, "billing"),
+		saveFirstGoBlock(t, page, "", filepath.Join(dir, "main.go")),
+		saveFirstGoBlock(t, "README.md", readmeHead, filepath.Join(dir, "readme.go")))
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	steps, err := tutorial.Steps(page)
+	if err != nil || len(steps) < 3 {
+		t.Fatalf("%s has %d commands: %v", page, len(steps), err)
+	}
+	for _, step := range steps {
+		cmd := exec.CommandContext(t.Context(), "bash", "-c", step.Command)
+		cmd.Dir = dir
+		if got, err := cmd.CombinedOutput(); err != nil || string(got) != step.Output {
+			t.Fatalf("%s prints\n%s(%v), want\n%s", step.Command, got, err, step.Output)
+		}
+	}
+}
+
+// saveFirstGoBlock writes head and the first Go code of a page to a file, and returns its name.
+func saveFirstGoBlock(t *testing.T, page, head, file string) string {
+	t.Helper()
+	blocks, err := tutorial.Blocks(page, "go")
+	if err != nil || len(blocks) == 0 {
+		t.Fatalf("%s has no Go code: %v", page, err)
+	}
+	if err := os.WriteFile(file, []byte(head+blocks[0]), 0o644); err != nil {
+		t.Fatal(err)
+	}
+	return file
+}
