@@ -39,7 +39,7 @@ func (c *call) hasReplica(info *oncelog.TopicInfo) func(partition int32) bool {
 // brokers returns the brokers that the client can reach.
 func (c *call) brokers() (list []kmsg.MetadataResponseBroker) {
 	if c.cluster != nil {
-		return c.cluster.look().brokers(c.conn.listener.key)
+		return c.cluster.look().brokers(c.listenerID(), c.serves())
 	}
 	for i, at := range c.conn.listener.nodes {
 		if at.host == "" {
@@ -70,7 +70,7 @@ func (c *call) controller() int32 {
 	if c.cluster == nil {
 		return c.node()
 	}
-	if _, reachable := c.endpoint(c.node()); reachable && c.isLeading() {
+	if _, reachable := c.endpoint(c.node()); reachable && c.serves() {
 		return c.node()
 	}
 	return -1

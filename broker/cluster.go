@@ -23,6 +23,7 @@ type clustered struct {
 	broker *Broker
 	member *member.Member
 	node   *node.Node
+	lease  lease
 	calls  chan struct{} // has an element for each request that is being forwarded
 	opened chan struct{} // closed when the broker can answer other nodes
 
@@ -31,10 +32,11 @@ type clustered struct {
 	closing atomic.Bool
 	late    lateOffsets
 
+	newsMu sync.Mutex // held while news is replaced; leaf
+
 	mu sync.Mutex // held while the role is replaced
 	// Guarded by mu.
-	source *node.Role // of the present role; nil: that has no open store
-	failed time.Time  // when a role could not be made
+	failed time.Time // when a role could not be made
 }
 
 // news is what the watcher saw last.
@@ -75,6 +77,7 @@ func (b *Broker) join(dir string) error {
 		return err
 	}
 	k := &clustered{broker: b, calls: make(chan struct{}, callsMax), opened: make(chan struct{})}
+	k.lease.started, k.lease.wanted = time.Now(), make(chan struct{}, 1)
 	k.news.Store(&news{unsettled: time.Now(), next: make(chan struct{})})
 	o := member.Options(*b.options.Cluster)
 	o.Store = b.options.Store
@@ -83,7 +86,9 @@ func (b *Broker) join(dir string) error {
 	}
 	k.node, b.cluster = k.member.Node(), k
 	close(k.opened)
-	b.work.Go(k.watch) // ends when the broker stops
+	b.work.Go(k.watch) // these three end when the broker stops
+	b.work.Go(k.keepLease)
+	b.work.Go(k.guard)
 	return nil
 }
 
@@ -121,13 +126,29 @@ const (
 
 // watch keeps the role of the broker that of the node, until the broker stops.
 func (k *clustered) watch() {
+	k.repeat(func() {
+		if before := k.broker.role(); k.refresh() != before {
+			k.announce()
+		}
+	})
+}
+
+// guard wakes the requests that wait for a leader, and ends those that the node cannot complete. Unlike
+// watch it never uses the store, so it also runs while the disk hangs.
+func (k *clustered) guard() {
+	k.repeat(func() {
+		k.announce()
+		k.endOverdue()
+	})
+}
+
+// repeat calls do after each change of the node and after each watchPause, until the broker stops.
+func (k *clustered) repeat(do func()) {
 	tick := time.NewTicker(watchPause)
 	defer tick.Stop()
 	for {
 		changed := k.node.Changed()
-		k.announce() // before a promotion, which may take some time
-		k.refresh()
-		k.announce()
+		do()
 		select {
 		case <-changed:
 		case <-tick.C:
@@ -139,6 +160,8 @@ func (k *clustered) watch() {
 
 // announce wakes the requests that wait for a change.
 func (k *clustered) announce() {
+	k.newsMu.Lock()
+	defer k.newsMu.Unlock()
 	old, next := k.news.Load(), &news{next: make(chan struct{})}
 	if !k.isSettled(k.broker.role()) {
 		if next.unsettled = old.unsettled; next.unsettled.IsZero() {
@@ -149,22 +172,27 @@ func (k *clustered) announce() {
 	close(old.next)
 }
 
-// isSettled reports whether a role leads, or knows another node that does.
-func (k *clustered) isSettled(r *role) bool { return r.isLeading() || k.look().otherLeader() >= 0 }
+// isSettled reports whether a role serves as the leader, or knows another node that leads.
+func (k *clustered) isSettled(r *role) bool { return r.serves() || k.look().otherLeader() >= 0 }
 
 // refresh replaces the role of the broker if the node has another one, or if the users or rules of a
 // follower have changed. Without a role of the node the broker keeps its last one, which has ended.
-func (k *clustered) refresh() {
+// It returns the role if that is up to date with the node's store, and otherwise nil.
+func (k *clustered) refresh() *role {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	b := k.broker
 	old, source := b.role(), k.node.Role()
-	if source != k.source {
+	if source != old.source {
 		old.close()
-		k.source = nil
 	}
-	if source == nil || source == k.source && (source.Leads || !old.isOutdated()) || time.Since(k.failed) < rolePause || b.stopping.Err() != nil {
-		return
+	switch {
+	case source == nil || b.stopping.Err() != nil:
+		return nil
+	case source == old.source && (source.Leads || !old.isOutdated()):
+		return old
+	case time.Since(k.failed) < rolePause:
+		return nil
 	}
 	r, err := k.roleFor(source)
 	if err != nil {
@@ -172,11 +200,14 @@ func (k *clustered) refresh() {
 			b.logger.Error("the node cannot serve clients", "error", err)
 			k.failed = time.Now()
 		}
-		return
+		return nil
+	}
+	if r.source = source; source == old.source { // it has all that the old role had
+		r.confirmed.Store(old.confirmed.Load())
 	}
 	b.present.Store(r)
-	k.source = source
 	old.close()
+	return r
 }
 
 func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
@@ -199,11 +230,12 @@ func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
 	return r, nil
 }
 
-// identity has the properties that a role is made of: the cluster id, users, rules and log levels.
-type identity [4]string
+// identity has the properties that a role is made of: the cluster id, users, rules, log levels and
+// the configurations of groups.
+type identity [5]string
 
 func identityOf(store *oncelog.Store) (texts identity, err error) {
-	for i, name := range (identity{clusterProperty, usersProperty, rulesProperty, levelsProperty}) {
+	for i, name := range (identity{clusterProperty, usersProperty, rulesProperty, levelsProperty, groupConfigsProperty}) {
 		if texts[i], err = store.Property(name); err != nil {
 			break
 		}
@@ -211,10 +243,11 @@ func identityOf(store *oncelog.Store) (texts identity, err error) {
 	return texts, err
 }
 
-// isOutdated reports whether the store of a follower has other properties than its role.
+// isOutdated reports whether the store of a follower has other properties than its role, or cannot
+// be read.
 func (r *role) isOutdated() bool {
 	texts, err := identityOf(r.store)
-	return err == nil && texts != r.identity
+	return err != nil || texts != r.identity
 }
 
 // handOverMax is how long a broker that stops keeps its connections, to name the next leader.

@@ -27,6 +27,7 @@ type bed struct {
 	ports   map[int32]*port
 	disks   map[int32]*oncelog.MemFS
 	running map[int32]*Broker
+	adjust  func(id int32, o *Options) // changes the options of a node; may be nil
 }
 
 // port is the address of a node for the others. It outlasts the node, and can be deaf.
@@ -100,7 +101,7 @@ func (k *bed) addPort(id int32) {
 
 // emptyBed returns three nodes that do not run yet.
 func emptyBed(t *testing.T, o Options) *bed {
-	k := &bed{t, o, map[int32]string{}, map[int32]*port{}, map[int32]*oncelog.MemFS{}, map[int32]*Broker{}}
+	k := &bed{t, o, map[int32]string{}, map[int32]*port{}, map[int32]*oncelog.MemFS{}, map[int32]*Broker{}, nil}
 	for id := range int32(3) {
 		k.addPort(id + 1)
 	}
@@ -112,8 +113,11 @@ func emptyBed(t *testing.T, o Options) *bed {
 	return k
 }
 
-func newBed(t *testing.T, o Options) *bed {
-	k := emptyBed(t, o)
+func newBed(t *testing.T, o Options) *bed { return emptyBed(t, o).startAll() }
+
+// startAll starts the nodes, and creates the topic.
+func (k *bed) startAll() *bed {
+	t := k.t
 	for id := range k.peers {
 		k.start(id)
 	}
@@ -132,6 +136,9 @@ func (k *bed) start(id int32) {
 	life.port.life.Store(life)
 	o := k.options
 	o.Cluster, o.Rack, o.Store.FS = &cluster.Options{Node: id, Peers: k.peers, Listener: life}, fmt.Sprint("rack", id), k.disks[id]
+	if k.adjust != nil {
+		k.adjust(id, &o)
+	}
 	b, err := Start("", o)
 	if err != nil {
 		k.t.Fatal(err)
@@ -154,7 +161,7 @@ func (k *bed) leader() (leader int32) {
 	until(k.t, "a node leads", func() bool {
 		term := int32(-1)
 		for id, b := range k.running {
-			if r := b.role(); r.isLeading() && r.term > term && !k.ports[id].deaf.Load() {
+			if r := b.role(); r.serves() && r.term > term && !k.ports[id].deaf.Load() {
 				leader, term = id, r.term
 			}
 		}
@@ -170,7 +177,7 @@ func (k *bed) inSync() (leader int32) {
 		leader = k.leader()
 		for _, b := range k.running {
 			s, r := b.Node().Status(), b.role()
-			if s.Leader != leader || r.ending.Err() != nil || r.clusterID == "" || slices.ContainsFunc(s.Members, func(m cluster.MemberStatus) bool {
+			if s.Leader != leader || r.ending.Err() != nil || !r.isCurrent() || slices.ContainsFunc(s.Members, func(m cluster.MemberStatus) bool {
 				return k.running[m.Node] != nil && (!m.InSync || !m.Alive || m.State != "leader" && m.State != "follower")
 			}) {
 				return false

@@ -45,7 +45,7 @@ func (c *call) vouch(resp kmsg.Response, how route) kmsg.Response {
 		return resp
 	}
 	nearby := !c.leads && c.absent == nil && how.place == atPartition
-	if c.absent != nil || deposed || !c.leads || !c.confirm() {
+	if c.absent != nil || deposed || !c.serves() || !c.confirm() {
 		reason := c.absent
 		if reason == nil {
 			reason = c.errAbsent(how)
@@ -152,7 +152,7 @@ func (c *call) nameLeader(resp kmsg.Response) kmsg.Response {
 	}
 	v := c.cluster.look()
 	leader, epoch := v.otherLeader(), v.Term
-	if r := c.Broker.role(); r.isLeading() {
+	if r := c.Broker.role(); r.serves() {
 		leader, epoch = c.node(), r.term
 	}
 	at, known := c.endpoint(leader)

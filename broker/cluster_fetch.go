@@ -11,13 +11,37 @@ import (
 // Consumers that name their rack read from a follower in it (KIP-392). The leader sends them there.
 
 // isNearby reports whether this follower serves a request about partitions: a Fetch from its rack, or
-// DescribeProducers, which tools send to any replica. It must hear from a leader.
+// DescribeProducers, which tools send to any replica. It must hear from a leader, and have its lease.
+//
+// The leader sends clients here as soon as it has committed a topic or an ACL, which may be before this
+// node has applied it. So the follower catches up before it refuses a Fetch.
 func (c *call) isNearby(req kmsg.Request) bool {
-	serves := req.Key() == kmsg.DescribeProducers.Int16()
-	if fetch, ok := req.(*kmsg.FetchRequest); ok {
-		serves = fetch.Rack != "" && fetch.Rack == c.options.Rack
+	fetch, ok := req.(*kmsg.FetchRequest)
+	wanted := ok && fetch.Rack != "" && fetch.Rack == c.options.Rack || req.Key() == kmsg.DescribeProducers.Int16()
+	if !wanted || c.leads || c.cluster.look().otherLeader() < 0 {
+		return false
 	}
-	return serves && !c.leads && c.ending.Err() == nil && c.cluster.look().otherLeader() >= 0
+	if c.ending.Err() == nil && c.isCurrent() && (!ok || c.hasPartitions(fetch)) {
+		return true
+	}
+	return c.awaitConfirmed() && !c.leads && c.ending.Err() == nil
+}
+
+// hasPartitions reports whether the store has all partitions that a Fetch names, and the user may read them.
+func (c *call) hasPartitions(req *kmsg.FetchRequest) bool {
+	for i := range req.Topics {
+		t := &req.Topics[i]
+		name, err := c.topicName(t.Topic, t.TopicID, req.Version >= fetchByID)
+		if err != nil || !c.can(kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic, name) {
+			return false
+		}
+		for k := range t.Partitions {
+			if _, err := c.store.Find(oncelog.TopicPartition{Topic: name, Index: t.Partitions[k].Partition}); err != nil {
+				return false
+			}
+		}
+	}
+	return true
 }
 
 // isTrueNearby reports whether a follower may answer a Fetch with a code. For all other errors the
@@ -65,7 +89,7 @@ func (c *call) checkRack(r *racks, rack string, tp oncelog.TopicPartition, offse
 	}
 	if c.leads {
 		if r.followers == nil {
-			r.followers = c.cluster.look().inRack(rack, c.conn.listener.key)
+			r.followers = c.cluster.look().inRack(rack, c.listenerID())
 		}
 		if len(r.followers) == 0 || offset < at.LogStart || offset > at.HighWatermark {
 			return nil

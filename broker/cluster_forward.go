@@ -20,7 +20,8 @@ import (
 type origin struct {
 	User     []byte `json:"user"` // JSON would change a text that is not UTF-8
 	Host     string `json:"host"`
-	Listener string `json:"listener"` // its key
+	Listener string `json:"listener"`       // its key
+	Name     string `json:"name,omitempty"` // of the listener; older versions send none
 	Protocol string `json:"protocol"`
 	Dir      string `json:"dir"`
 	node     int32
@@ -36,7 +37,7 @@ func (c *call) origin() *origin {
 	if c.conn.origin != nil {
 		return c.conn.origin
 	}
-	return &origin{[]byte(c.user), c.host, c.conn.listener.key, c.conn.listener.protocol(), c.store.Dir(), c.node()}
+	return &origin{[]byte(c.user), c.host, c.conn.listener.key, c.conn.listener.Name, c.conn.listener.protocol(), c.store.Dir(), c.node()}
 }
 
 // forward returns the response of the leader. It gives up when another node leads.
@@ -46,7 +47,7 @@ func (c *call) forward(leader int32, req kmsg.Request) (kmsg.Response, error) {
 	k, stopping := c.cluster, c.stopping // the goroutine ends with ctx, when the call may have another role
 	go func() {
 		defer cancel()
-		for n := k.news.Load(); k.node.Status().Leader == leader; n = k.news.Load() {
+		for n := k.news.Load(); k.node.StatusNow().Leader == leader; n = k.news.Load() {
 			select {
 			case <-n.next:
 			case <-ctx.Done():
@@ -95,7 +96,7 @@ func (k *clustered) answer(ctx context.Context, from int32, request []byte) ([]b
 	if key := kmsg.Key(h.key); !known || h.version < a.min || h.version > a.max || routes[key].place != atLeader && key != kmsg.InitProducerID {
 		return nil, fmt.Errorf("%w: version %d of the API %d is not taken from other nodes", errMalformed, h.version, h.key)
 	}
-	client := &conn{broker: b, listener: &listener{entrance: &entrance{key: o.Listener}}, net: forwardedConn{host: o.Host}, ctx: ctx, origin: o}
+	client := &conn{broker: b, listener: &listener{entrance: &entrance{Listener: Listener{Name: o.Name}, key: o.Listener}}, net: forwardedConn{host: o.Host}, ctx: ctx, origin: o}
 	c := &call{role: b.role(), ctx: ctx, host: o.Host, user: string(o.User), conn: client, claim: b.account.Claim(freeBytes),
 		header: h, version: h.version, clientID: h.clientID}
 	defer c.end()

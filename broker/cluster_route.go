@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -42,12 +43,12 @@ var (
 	forMetadata     = route{atLeader, errorcode.LeaderNotAvailable, false}
 	forProducerID   = route{atLeader, errorcode.CoordinatorLoadInProgress, false}
 	ofNode          = route{place: atAny}
-	ofUsers         = route{place: atAny, confirms: true} // it depends on stored users or rules
+	ofUsers         = route{place: atAny, confirms: true} // it depends on what is stored
 )
 
 // routes has the route of every API.
 var routes = map[kmsg.Key]route{
-	kmsg.ApiVersions: ofNode, kmsg.SASLHandshake: ofUsers, kmsg.SASLAuthenticate: ofNode, kmsg.DescribeQuorum: ofNode,
+	kmsg.ApiVersions: ofNode, kmsg.SASLHandshake: ofNode, kmsg.SASLAuthenticate: ofNode, kmsg.DescribeQuorum: ofNode,
 	kmsg.DescribeLogDirs: ofUsers, kmsg.AlterReplicaLogDirs: ofUsers, kmsg.DescribeClientQuotas: ofUsers, kmsg.AlterClientQuotas: ofUsers,
 	kmsg.AddRaftVoter: ofUsers, kmsg.RemoveRaftVoter: ofUsers, kmsg.UpdateFeatures: ofUsers, kmsg.DescribeCluster: ofUsers,
 
@@ -73,7 +74,7 @@ var routes = map[kmsg.Key]route{
 	kmsg.DescribeConfigs: fromController, kmsg.ListConfigResources: fromController, kmsg.DescribeACLs: fromController, kmsg.DescribeUserSCRAMCredentials: fromController,
 }
 
-// routeOf returns the route of a request: that of its API, with two exceptions.
+// routeOf returns the route of a request: that of its API, with three exceptions.
 func routeOf(req kmsg.Request) route {
 	switch r := req.(type) {
 	case *kmsg.InitProducerIDRequest:
@@ -82,6 +83,10 @@ func routeOf(req kmsg.Request) route {
 		}
 	case *kmsg.AlterPartitionAssignmentsRequest:
 		if len(r.Topics) == 1 && r.Topics[0].Topic == member.MetadataTopic { // the leader's role would end under it
+			return ofUsers
+		}
+	case *kmsg.DescribeConfigsRequest:
+		if slices.ContainsFunc(r.Resources, namesBroker) { // only that node knows its properties
 			return ofUsers
 		}
 	}
@@ -113,23 +118,30 @@ func (c *call) route(req kmsg.Request, handle func(*call, kmsg.Request) reply) r
 	if how.place == atAny {
 		return c.answerHere(req, how, handle)
 	}
-	if !c.isLeading() {
+	if !c.serves() {
 		if answer, done := c.redirect(req, &how); done {
 			return answer
 		}
 	}
-	if !c.isLeading() && !c.isNearby(req) || how.confirms && !c.confirm() {
+	if nearby := c.isNearby(req); !nearby && !c.serves() || how.confirms && !c.confirm() {
 		c.absent = c.errAbsent(how)
 	}
 	if batches, ok := req.(*kmsg.ProduceRequest); ok && c.mayOvertake(batches) {
 		return hangUpQuietly
 	}
-	if c.absent != nil && how.place == atEach {
+	switch {
+	case c.absent == nil:
+		c.admit()
+	case how.place == atEach:
 		return ready(refusedList(req, how.elsewhere))
+	case how.place == atLeader:
+		return c.sendAway(req, how, handle)
 	}
-	if how == forMetadata { // its handlers say what the node knows, and name no leader
-		c.absent = nil
-	}
+	return c.handleAndVouch(req, how, handle)
+}
+
+// handleAndVouch runs a handler, and checks the errors of its response.
+func (c *call) handleAndVouch(req kmsg.Request, how route, handle func(*call, kmsg.Request) reply) reply {
 	answer := handle(c, req)
 	if wait := answer.wait; wait != nil {
 		answer.wait = func(ctx context.Context) kmsg.Response { return c.vouch(wait(ctx), how) }
@@ -137,6 +149,37 @@ func (c *call) route(req kmsg.Request, handle func(*call, kmsg.Request) reply) r
 		answer.response = c.vouch(answer.response, how)
 	}
 	return answer
+}
+
+// sendAway answers a request that any node should be able to answer, although this one reaches no
+// leader. It closes the connection afterwards, because clients repeat such requests on a connection that
+// is open, and choose a node again only when there is none.
+func (c *call) sendAway(req kmsg.Request, how route, handle func(*call, kmsg.Request) reply) reply {
+	if how == forMetadata {
+		// Clients replace their brokers and topics by those of the response, so a partial list is worse
+		// than none.
+		authorizes := c.isCurrent() || c.access.free(c.user)
+		if !c.cluster.look().isMajority(len(c.brokers())) || !authorizes && listsTopics(req) {
+			return hangUpQuietly
+		}
+		if authorizes { // the handler says what the node knows, and names no leader
+			c.absent = nil
+		}
+	}
+	answer := c.handleAndVouch(req, how, handle)
+	answer.closes = true
+	return answer
+}
+
+// listsTopics reports whether a request asks for all topics.
+func listsTopics(req kmsg.Request) bool {
+	switch r := req.(type) {
+	case *kmsg.MetadataRequest:
+		return asksForAll(r)
+	case *kmsg.DescribeTopicPartitionsRequest:
+		return len(r.Topics) == 0
+	}
+	return false
 }
 
 // redirect waits for a leader. If that is another node, it answers the requests that need no handler.
@@ -167,34 +210,33 @@ func (c *call) redirect(req kmsg.Request, how *route) (answer reply, done bool) 
 		case tries >= forwardsMax:
 			return reply{}, false
 		}
-		c.awaitNews(c.cluster.news.Load(), time.Now().Add(watchPause))
+		c.cluster.awaitNews(c.ctx, c.cluster.news.Load(), time.Now().Add(watchPause))
 	}
 }
 
 // forwardsMax is how often a request without an effect is forwarded again.
 const forwardsMax = 3
 
-// answerHere answers a request that every node can answer. A node that does not know the cluster's
-// users and rules refuses no client, which would give up: it closes the connection.
+// answerHere answers a request that every node can answer. A node that cannot confirm the cluster's ACLs
+// neither allows nor denies anything by them: it closes the connection. Users who need no ACL can still
+// ask it for its status.
 func (c *call) answerHere(req kmsg.Request, how route, handle func(*call, kmsg.Request) reply) reply {
-	key := kmsg.Key(req.Key())
-	switch key {
-	case kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate: // these work while a node waits
-	case kmsg.DescribeQuorum: // also this, for a user who needs no stored rule
-		if !c.isReady() && !c.canCluster(kmsg.ACLOperationDescribe) {
-			return hangUpQuietly
-		}
-	default:
-		if !c.awaitReady(readyMax) {
-			return hangUpQuietly
-		}
+	key, free := kmsg.Key(req.Key()), c.access.free(c.user)
+	if slices.Contains(loginAPIs, req.Key()) || key == kmsg.DescribeQuorum && free { // logIn has its own check
+		return handle(c, req)
 	}
-	if how.confirms && !c.isLeading() && c.cluster.look().otherLeader() >= 0 && c.confirm() {
-		c.cluster.refresh()
-		c.role = c.Broker.role()
+	if key == kmsg.DescribeQuorum && c.cluster.look().Leader < 0 && !c.isCurrent() { // the command asks the next node
+		return hangUpQuietly
+	}
+	if key != kmsg.DescribeQuorum && !c.awaitReady(readyMax) {
+		return hangUpQuietly
+	}
+	needed := !free || key == kmsg.DescribeConfigs
+	if (needed || how.confirms && c.cluster.look().otherLeader() >= 0) && !c.awaitConfirmed() && needed {
+		return hangUpQuietly
 	}
 	answer := handle(c, req)
-	if key == kmsg.SASLAuthenticate && answer.closes && !c.isReady() || key == kmsg.DescribeLogDirs && c.ending.Err() != nil {
+	if key == kmsg.DescribeLogDirs && c.ending.Err() != nil {
 		return hangUpQuietly
 	}
 	return answer
@@ -210,17 +252,17 @@ func (c *call) awaitReady(most time.Duration) bool {
 		if c.role = c.Broker.role(); c.isReady() {
 			return true
 		}
-		if !c.awaitNews(n, until) {
+		if !c.cluster.awaitNews(c.ctx, n, until) {
 			return false
 		}
 	}
 }
 
-// awaitLeader loads roles until one leads, or another node does. It returns that other node, or -1.
+// awaitLeader loads roles until one serves as the leader, or another node leads. It returns that other node, or -1.
 func (c *call) awaitLeader() int32 {
 	for began := time.Now(); ; {
 		n := c.cluster.news.Load()
-		if c.role = c.Broker.role(); c.isLeading() {
+		if c.role = c.Broker.role(); c.serves() {
 			return -1
 		}
 		if leader := c.cluster.look().otherLeader(); leader >= 0 {
@@ -229,22 +271,22 @@ func (c *call) awaitLeader() int32 {
 		if !n.unsettled.IsZero() && n.unsettled.Before(began) {
 			began = n.unsettled
 		}
-		if !c.awaitNews(n, began.Add(settleMax)) {
+		if !c.cluster.awaitNews(c.ctx, n, began.Add(settleMax)) {
 			return -1
 		}
 	}
 }
 
 // awaitNews reports whether there is something newer than n, before a time.
-func (c *call) awaitNews(n *news, until time.Time) bool {
+func (k *clustered) awaitNews(ctx context.Context, n *news, until time.Time) bool {
 	timer := time.NewTimer(time.Until(until))
 	defer timer.Stop()
 	select {
 	case <-n.next:
 		return time.Now().Before(until)
 	case <-timer.C:
-	case <-c.ctx.Done():
-	case <-c.stopping.Done():
+	case <-ctx.Done():
+	case <-k.broker.stopping.Done():
 	}
 	return false
 }

@@ -87,6 +87,10 @@ func TestCluster_EveryAPI(t *testing.T) {
 	if p := m.Topics[0].Partitions; m.ControllerID != -1 || len(p) != 2 || p[0].Leader != -1 || p[0].ErrorCode != 5 {
 		t.Errorf("without a leader: %+v", m)
 	}
+	until(t, "the node misses the others", func() bool {
+		return !slices.ContainsFunc(k.running[last].Node().Status().Members, func(m cluster.MemberStatus) bool { return m.Alive && m.Node != last })
+	})
+	checkSendsAway(k, last)
 	if code := at[*kmsg.MetadataResponse](k, last, metadataOfTopic("new")).Topics[0].ErrorCode; code != 5 {
 		t.Errorf("a topic that the node does not know has the code %d, want LEADER_NOT_AVAILABLE", code)
 	}

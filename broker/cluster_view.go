@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"slices"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -19,18 +20,40 @@ type nodeInfo struct {
 
 // nodeListener is where clients reach a node. Without a host it is the one at which nodes do.
 type nodeListener struct {
+	Name string `json:"name,omitempty"` // older versions send none
 	Host string `json:"host,omitempty"`
 	Port int32  `json:"port"`
 }
 
-// ownInfo names the listeners, and returns what other nodes have to know of this one. A client gets
-// the addresses of the listeners with the same protection as its own; of several, in their order.
+// listenerID identifies the listener that a client uses.
+type listenerID struct {
+	node      int32
+	key, name string
+}
+
+// listenerID returns the listener of the client, which may be one of a node that has forwarded the request.
+func (c *call) listenerID() listenerID {
+	id := listenerID{c.node(), c.conn.listener.key, c.conn.listener.Name}
+	if c.conn.origin != nil {
+		id.node = c.conn.origin.node
+	}
+	return id
+}
+
+// ownInfo gives the listeners their keys, and returns what other nodes have to know of this one. A key
+// is the security protocol, and the position among the listeners with that protocol.
 func (b *Broker) ownInfo() nodeInfo {
-	info, seen := nodeInfo{b.options.Rack, map[string]nodeListener{}}, map[string]int{}
+	info, seen, named := nodeInfo{b.options.Rack, map[string]nodeListener{}}, map[string]int{}, map[string]int{}
 	for _, l := range b.listeners {
+		named[l.Name]++
+	}
+	for _, l := range b.listeners {
+		if named[l.Name] > 1 {
+			l.Name = ""
+		}
 		seen[l.protocol()]++
 		l.key = fmt.Sprintf("%s-%d", l.protocol(), seen[l.protocol()])
-		info.Listeners[l.key] = nodeListener{l.nodes[0].host, l.nodes[0].port}
+		info.Listeners[l.key] = nodeListener{l.Name, l.nodes[0].host, l.nodes[0].port}
 	}
 	return info
 }
@@ -43,7 +66,7 @@ type view struct {
 
 // look returns the present view.
 func (k *clustered) look() *view {
-	status, old := k.node.Status(), k.view.Load()
+	status, old := k.node.StatusNow(), k.view.Load()
 	if old != nil && old.Status == status {
 		return old
 	}
@@ -73,20 +96,79 @@ func (v *view) votes() bool {
 	return m.Voter
 }
 
+// listener returns the listener of the member with an index that corresponds to that of a client: the
+// one with the same name and security protocol. Where names cannot be compared, it is the one with the
+// same key. That is so for a node of an older version, and for two nodes that have no name in common.
+func (v *view) listener(i int, of listenerID) (nodeListener, bool) {
+	theirs := v.infos[i].Listeners
+	for key, l := range theirs {
+		if l.Name == of.name && l.Name != "" {
+			return l, protocolOf(key) == protocolOf(of.key)
+		}
+	}
+	l, found := theirs[of.key]
+	if found && l.Name != "" && of.name != "" {
+		asked := slices.IndexFunc(v.Members, func(m node.MemberStatus) bool { return m.Node == of.node })
+		found = asked >= 0 && v.infos[asked].sharesNoName(&v.infos[i])
+	}
+	return l, found
+}
+
+func protocolOf(key string) string {
+	protocol, _, _ := strings.Cut(key, "-")
+	return protocol
+}
+
+// sharesNoName reports whether the listeners of a node are known, and none has a name that another node uses.
+func (n *nodeInfo) sharesNoName(other *nodeInfo) bool {
+	for _, own := range n.Listeners {
+		for _, l := range other.Listeners {
+			if l.Name == own.Name {
+				return false
+			}
+		}
+	}
+	return len(n.Listeners) > 0
+}
+
 // endpoint returns how the clients of a listener reach the member with an index.
-func (v *view) endpoint(i int, key string) (kmsg.MetadataResponseBroker, bool) {
-	at, found := v.infos[i].Listeners[key]
+func (v *view) endpoint(i int, of listenerID) (kmsg.MetadataResponseBroker, bool) {
+	at, found := v.listener(i, of)
 	if at.Host == "" {
 		at.Host, _, _ = net.SplitHostPort(v.Members[i].Address) // it was checked
 	}
 	return kmsg.MetadataResponseBroker{NodeID: v.Members[i].Node, Host: at.Host, Port: at.Port, Rack: nullable(v.infos[i].Rack)}, found
 }
 
-// brokers returns the nodes that serve the clients of a listener.
-func (v *view) brokers(key string) (list []kmsg.MetadataResponseBroker) {
+// isUp reports whether a member is this node, or a voter that answers.
+func (v *view) isUp(m *node.MemberStatus) bool {
+	return m.Node == v.Node || m.Voter && m.Alive && m.State != node.StateClosing
+}
+
+// isMajority reports whether so many nodes are more than half of the voters.
+func (v *view) isMajority(nodes int) bool {
+	voters := 0
+	for i := range v.Members {
+		if v.Members[i].Voter {
+			voters++
+		}
+	}
+	return 2*nodes > voters
+}
+
+// brokers returns the nodes that serve the clients of a listener. If this node knows no leader, or hears
+// from no majority, the fault may be its own. It then returns all voters, so that clients find the others.
+func (v *view) brokers(of listenerID, hasLeader bool) (list []kmsg.MetadataResponseBroker) {
+	up := 0
+	for i := range v.Members {
+		if v.isUp(&v.Members[i]) {
+			up++
+		}
+	}
+	all := !hasLeader || !v.isMajority(up)
 	for i := range v.Members {
 		m := &v.Members[i]
-		if at, found := v.endpoint(i, key); found && (m.Node == v.Node || m.Voter && m.Alive && m.State != node.StateClosing) {
+		if at, found := v.endpoint(i, of); found && (v.isUp(m) || all && m.Voter) {
 			list = append(list, at)
 		}
 	}
@@ -113,10 +195,10 @@ func (v *view) replicas(leader int32) (all, inSync, offline []int32) {
 }
 
 // inRack returns the followers that can serve the clients of a listener in a rack.
-func (v *view) inRack(rack, key string) (nodes []int32) {
+func (v *view) inRack(rack string, of listenerID) (nodes []int32) {
 	for i := range v.Members {
 		m := &v.Members[i]
-		if _, found := v.infos[i].Listeners[key]; found && v.infos[i].Rack == rack && m.InSync && m.Alive && m.State == node.StateFollower {
+		if _, found := v.listener(i, of); found && v.infos[i].Rack == rack && m.InSync && m.Alive && m.State == node.StateFollower {
 			nodes = append(nodes, m.Node)
 		}
 	}

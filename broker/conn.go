@@ -40,6 +40,8 @@ type conn struct {
 	sending, receiving transfer
 	charged            atomic.Bool // the latest request has taken memory of the account
 
+	admitted atomic.Int32 // requests that use the store of a node; see call.admit
+
 	// Of the goroutine that reads.
 	largest   int    // size of the largest request so far
 	latest    int    // size of the latest request
@@ -341,8 +343,14 @@ func (c *conn) close() {
 // abort closes the connection without the last message of TLS, for which close waits some seconds
 // if the client does not read.
 func (c *conn) abort() {
-	if secure, ok := c.net.(*tls.Conn); ok {
-		_ = secure.NetConn().Close() // the client may have closed it
-	}
+	_ = c.closeSocket() // the client may have closed it
 	c.close()
+}
+
+// closeSocket closes the connection below TLS. It returns an error if that was closed before.
+func (c *conn) closeSocket() error {
+	if secure, ok := c.net.(*tls.Conn); ok {
+		return secure.NetConn().Close()
+	}
+	return c.net.Close()
 }

@@ -1,6 +1,8 @@
 package broker
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
@@ -31,8 +33,28 @@ func describeCluster(c *call, req *kmsg.DescribeClusterRequest) *kmsg.DescribeCl
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = c.clusterOperations()
 	}
-	for _, b := range c.brokers() {
+	brokers := c.brokers()
+	if c.cluster != nil {
+		brokers = c.cluster.look().brokers(c.listenerID(), resp.ControllerID >= 0)
+	}
+	for _, b := range brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
 	}
+	if req.IncludeFencedBrokers && c.cluster != nil {
+		c.addFenced(resp)
+	}
 	return resp
+}
+
+// addFenced adds the members that are down or still join, if their addresses are known.
+func (c *call) addFenced(resp *kmsg.DescribeClusterResponse) {
+	v := c.cluster.look()
+	for i := range v.Members {
+		b, found := v.endpoint(i, c.listenerID())
+		if !found || v.isUp(&v.Members[i]) {
+			continue
+		}
+		resp.Brokers = slices.DeleteFunc(resp.Brokers, func(listed kmsg.DescribeClusterResponseBroker) bool { return listed.NodeID == b.NodeID })
+		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack, IsFenced: true})
+	}
 }

@@ -72,6 +72,9 @@ func (c *call) configsOf(r configResource) ([]configValue, error) {
 		if r.name == "" {
 			return clusterConfigs(c.defaults()), nil
 		}
+		if err := c.checkAsked(r.name); err != nil {
+			return nil, err
+		}
 		return c.brokerConfigs(), nil
 	case kmsg.ConfigResourceTypeBrokerLogger:
 		return c.describeLogger(r.name)
@@ -85,6 +88,24 @@ func (c *call) configsOf(r configResource) ([]configValue, error) {
 func (c *call) checkBroker(name string) error {
 	if id, err := strconv.ParseInt(name, 10, 32); name != "" && (err != nil || !c.areBrokers([]int32{int32(id)})) {
 		return &refusal{errorcode.InvalidRequest, fmt.Sprintf("there is no broker %.100q", name)}
+	}
+	return nil
+}
+
+// namesBroker reports whether a resource is the configuration or the log level of one broker.
+func namesBroker(r kmsg.DescribeConfigsRequestResource) bool {
+	return r.ResourceName != "" && (r.ResourceType == kmsg.ConfigResourceTypeBroker || r.ResourceType == kmsg.ConfigResourceTypeBrokerLogger)
+}
+
+// checkAsked returns an error if a name is the id of another node than the one that the client has asked.
+// A node does not know the properties of the others. Kafka refuses such a request too.
+func (c *call) checkAsked(name string) error {
+	if c.cluster == nil {
+		return nil
+	}
+	asked := c.origin().node
+	if id, err := strconv.Atoi(name); err != nil || id != int(asked) {
+		return &refusal{errorcode.InvalidRequest, fmt.Sprintf("this is node %d: ask node %.100s itself for its configuration", asked, name)}
 	}
 	return nil
 }

@@ -14,6 +14,9 @@ import (
 
 // Listener is an address on which a Broker listens.
 type Listener struct {
+	// Name matters in a cluster: a client gets the addresses of the listeners with the name of its own.
+	// Listeners without a name, or with one that repeats, are matched by protection and then by order.
+	Name string
 	// Address is a host and port; port 0 is a free one. "": a free port on 127.0.0.1.
 	Address string
 	// Open is an open listener to use instead of Address, such as one within the process. The

@@ -58,6 +58,9 @@ func (c *call) describeLogger(broker string) ([]configValue, error) {
 	}
 	level, set := c.levels.of(node)[rootLogger]
 	if !set {
+		if err := c.checkAsked(node); err != nil {
+			return nil, err
+		}
 		level = levelNames[c.firstLevel]
 	}
 	return []configValue{{name: rootLogger, key: &topicconfig.Key{Name: rootLogger}, values: []topicconfig.Value{{Text: level, Source: fromLogger}}}}, nil

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -84,6 +85,9 @@ func saslAuthenticate(c *call, req *kmsg.SASLAuthenticateRequest) reply {
 		return r
 	}
 	answer, err := c.conn.logIn(req.SASLAuthBytes)
+	if errors.Is(err, errElsewhere) {
+		return hangUpQuietly
+	}
 	if err != nil {
 		resp.ErrorCode, resp.ErrorMessage = errorcode.SASLAuthenticationFailed, message(err)
 		return reply{response: resp, closes: true}
@@ -115,8 +119,7 @@ func (c *conn) logIn(message []byte) (answer []byte, err error) {
 	case l.mechanism == MechanismPlain:
 		name, err = c.plain(message)
 	case l.exchange == nil:
-		m := scramMechanisms[l.mechanism]
-		l.exchange, answer, err = scram.Begin(m, message, func(user string) scram.Credential { return c.broker.role().users.find(user, m, c.listener.users) })
+		answer, err = c.beginSCRAM(message)
 		complete = false
 	default:
 		name = l.exchange.User
@@ -126,6 +129,10 @@ func (c *conn) logIn(message []byte) (answer []byte, err error) {
 	}
 	if err == nil && complete && !l.needed && c.user != "User:"+name {
 		err = errors.New("a client must not log in again as another user")
+	}
+	if errors.Is(err, errElsewhere) {
+		c.linger(0) // some clients take a plain end for a wrong password
+		return nil, err
 	}
 	if err != nil {
 		c.logRefused(err, l.mechanism, name)
@@ -144,6 +151,35 @@ func (c *conn) logIn(message []byte) (answer []byte, err error) {
 	return answer, nil
 }
 
+// usersFor returns the users against which a password is checked. A node of a cluster first confirms
+// that it has the latest stored users, unless the options alone decide. If it cannot, it returns
+// errElsewhere: an old password must not work, and clients give up after a refusal.
+func (c *conn) usersFor(name string) (*users, error) {
+	r := c.broker.role()
+	if _, fixed := r.users.fixed[name]; fixed || r.cluster == nil || c.login.mechanism == MechanismPlain && c.listener.users != nil {
+		return r.users, nil
+	}
+	r, confirmed := r.cluster.confirmedRole(c.ctx)
+	if !confirmed {
+		return nil, errElsewhere
+	}
+	return r.users, nil
+}
+
+// beginSCRAM applies the first message of a SCRAM mechanism, and returns the answer.
+func (c *conn) beginSCRAM(message []byte) (answer []byte, err error) {
+	m := scramMechanisms[c.login.mechanism]
+	var unconfirmed error
+	c.login.exchange, answer, err = scram.Begin(m, message, func(name string) scram.Credential {
+		var all *users
+		if all, unconfirmed = c.usersFor(name); unconfirmed != nil {
+			return scram.Credential{}
+		}
+		return all.find(name, m, c.listener.users)
+	})
+	return answer, cmp.Or(unconfirmed, err)
+}
+
 // plain checks a message of the mechanism PLAIN: another user to act for, the user, and the
 // password, with a zero byte between them. It returns the user, also with errLogin.
 func (c *conn) plain(message []byte) (name string, err error) {
@@ -151,7 +187,12 @@ func (c *conn) plain(message []byte) (name string, err error) {
 	if len(parts) != 3 || len(parts[1]) == 0 || len(parts[0]) > 0 && !bytes.Equal(parts[0], parts[1]) {
 		return "", errors.New("malformed message, or a user who wants to act for another one")
 	}
-	if name = string(parts[1]); len(parts[2]) == 0 || !c.broker.role().users.matches(name, string(parts[2]), c.listener.users) {
+	name = string(parts[1])
+	all, err := c.usersFor(name)
+	if err != nil {
+		return name, err
+	}
+	if len(parts[2]) == 0 || !all.matches(name, string(parts[2]), c.listener.users) {
 		return name, errLogin
 	}
 	return name, nil

@@ -18,7 +18,7 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = c.clusterOperations()
 	}
-	if req.Topics == nil || req.Version == 0 && len(req.Topics) == 0 {
+	if asksForAll(req) {
 		for _, info := range c.store.Topics() {
 			if c.seesTopic(info.Name) {
 				resp.Topics = append(resp.Topics, c.describe(info, req.IncludeTopicAuthorizedOperations))
@@ -29,7 +29,7 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		}
 		return resp
 	}
-	create := c.options.AutoCreateTopics && (req.AllowAutoTopicCreation || req.Version < 4)
+	create := c.options.AutoCreateTopics && (req.AllowAutoTopicCreation || req.Version < 4) && (c.cluster == nil || c.serves())
 	// As in Kafka, a request with ids is answered for these only, whatever names it has.
 	byID := slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.TopicID != [16]byte{} })
 	names, ids := map[string]bool{}, map[[16]byte]bool{}
@@ -46,6 +46,11 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		}
 	}
 	return resp
+}
+
+// asksForAll reports whether a request is for all topics.
+func asksForAll(req *kmsg.MetadataRequest) bool {
+	return req.Topics == nil || req.Version == 0 && len(req.Topics) == 0
 }
 
 // metadataOf describes a topic that a client asks for by name or id.

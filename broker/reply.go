@@ -68,6 +68,8 @@ type call struct {
 	began  time.Time
 	reply  reply
 
+	admitted bool // see admit
+
 	// Memory, in bytes; see memory.go.
 	claim   memory.Claim
 	fields  int   // charged for the elements of the request, and their usual answers
@@ -86,6 +88,9 @@ func (c *call) prepaid() bool { return appends(c.header.key) || c.header.key == 
 // end releases the memory of a request, and counts it.
 func (c *call) end() {
 	c.claim.Close()
+	if c.admitted {
+		c.conn.admitted.Add(-1)
+	}
 	if c.api != nil {
 		c.api.stats.done(c.began)
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
 // role is a store with what the broker has made of it. A request loads the role once, and keeps it.
@@ -25,6 +26,10 @@ type role struct {
 	leads     bool     // it coordinates groups and transactions
 	term      int32    // in which it leads a cluster
 	identity  identity // of a follower
+
+	source *node.Role // in a cluster; nil: the node has not opened its store yet
+
+	confirmed moment // in a cluster; see lease
 
 	groupConfigs, levels storedConfigs
 

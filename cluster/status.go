@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// Status is what a node knows of its cluster. It is at most a fraction of a second old.
+// Status is what a node knows of its cluster. It is at most a fraction of a second old. While the disk
+// of the node hangs, it has no leader and no member in sync, and Waiting says so.
 type Status struct {
 	Node    int32  // the node that knows it
 	Leader  int32  // -1: none
@@ -46,7 +47,7 @@ type MemberStatus struct {
 
 // Status returns the status of the cluster, with the members by number.
 func (n *Node) Status() Status {
-	s := n.node().Status()
+	s := n.node().StatusNow()
 	status := Status{Node: s.Node, Leader: s.Leader, Term: s.Term, Commit: s.Commit, Level: s.Level, Tolerates: s.Tolerates, Full: s.Full,
 		Waiting: s.Waiting, Elections: s.Elections, Copies: s.Copies, Heals: s.Heals, CopiedBytes: s.CopiedBytes}
 	for _, m := range s.Members {

@@ -162,7 +162,7 @@ func (l *loop) tick() error {
 		l.yieldIfUnsound()
 		l.adjustMembers()
 	}
-	if err := errors.Join(l.endStoreAhead(), l.dismiss()); err != nil {
+	if err := errors.Join(l.endStoreAhead(), l.dismiss(), l.watchStalls()); err != nil {
 		return err
 	}
 	if err := l.trim(); err != nil {

@@ -88,11 +88,13 @@ func Open(dir string, o Options) (*Node, error) {
 		return nil, fmt.Errorf("open %s: %w", dir, err)
 	}
 	o = o.withDefaults()
+	box := newInbox()
+	o.Store.Events = noteStalls(box, o.Store.Events)
 	d, err := replica.OpenDir(dir, o.Store)
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, log: newLog(d, o.LogFileBytes), inbox: newInbox(), keeper: newBell(),
+	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, log: newLog(d, o.LogFileBytes), inbox: box, keeper: newBell(),
 		done: make(chan struct{}), info: slices.Clone(o.Info), holding: holding{state: StateWaiting, free: -1, workers: 2}}
 	d.Confirm = n.Confirm
 	n.closing, n.abort = context.WithCancel(context.Background())

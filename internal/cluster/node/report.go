@@ -25,6 +25,8 @@ type report struct {
 	said   *protocol.Greeting
 	wanted string // what a node without a cluster waits for
 
+	stalls stalls
+
 	// On the leader.
 	caughtUp     map[uint64]time.Time // by replica
 	commitAtTick uint64
@@ -120,6 +122,9 @@ func (l *loop) newGreeting(h holding) *protocol.Greeting {
 	l.mu.Lock()
 	g.Info = l.info
 	l.mu.Unlock()
+	if g.State == StateFollower && l.isLagging(h) { // the leader then names it to no client, and hands it no lead
+		g.State = StateOpening
+	}
 	if l.leaving {
 		g.State = StateClosing
 	}
@@ -143,7 +148,7 @@ func (l *loop) newStatus(own *protocol.Greeting, h holding) *Status {
 		members = l.report.listed
 	}
 	s := &Status{Node: l.o.Node, Leader: -1, Founding: l.state.Founding, Term: int32(l.state.Term), Commit: l.commit, Applied: h.applied,
-		Level: members.Level, Tolerates: -members.Majority(), Copies: h.copies, CopiedBytes: h.copiedBytes, Heals: h.heals}
+		Level: members.Level, Tolerates: -members.Majority(), Copies: h.copies, CopiedBytes: h.copiedBytes, Heals: h.heals, at: l.tasks.now()}
 	leader := &protocol.Greeting{}
 	if m, found := members.ByReplica(l.soft.Lead); found {
 		if s.Leader = m.Node; m.Node == l.o.Node {
@@ -237,6 +242,8 @@ func (l *loop) awaited(s *Status, own *protocol.Greeting, h holding) string {
 		return "the election of a leader"
 	case l.isLeader() && h.state != StateLeader && own.Last > l.commit:
 		return fmt.Sprintf("a majority to store entry %d", own.Last) + l.absences(members)
+	case h.state == StateFollower && l.isLagging(h):
+		return "its store to apply the committed entries; its disk is too slow, or hangs"
 	case members.Forming:
 		return "all nodes to join the new cluster" + l.absences(members)
 	}

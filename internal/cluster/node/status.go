@@ -49,11 +49,24 @@ type Status struct {
 	// Disagreements has a sentence for each clock of another node that differs from this node's, and for
 	// each setting that deletes data and differs.
 	Disagreements []string
+	Stalled       bool // the loop has not run for 2 s, so the rest is at least that old
 
 	Elections   int64 // leaders that this node has seen
 	Copies      int64 // that it has completed
 	CopiedBytes int64 // that it has received in copies and healings
 	Heals       int64 // partitions that it has healed
+
+	at time.Time // when the loop published it
+}
+
+// StatusNow is Status for users of the node. Status is what the loop published last, however long ago that
+// was. StatusNow takes its age into account; see Status.Stalled.
+func (n *Node) StatusNow() *Status {
+	s := n.status.Load()
+	if age := n.tasks.now().Sub(s.at); age > contactTimeout && n.running.Err() == nil {
+		return s.aged(age)
+	}
+	return s
 }
 
 // MemberStatus is what a node knows of a member, or of itself.

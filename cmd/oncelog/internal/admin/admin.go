@@ -25,7 +25,7 @@ type Options struct {
 //
 //	/              the status page
 //	/metrics       for Prometheus
-//	/health        200 while records are taken, and in a cluster while the node is in sync; else 503 with the reason
+//	/health        200 while records are taken, and in a cluster while the node serves and is in sync; else 503 with the reason
 //	/live          200 while clients are served; 503 before (recovery) and after
 //	/debug/pprof/  profiles of the process
 type Admin struct {
@@ -147,8 +147,14 @@ func (a *Admin) health(w http.ResponseWriter, r *http.Request) {
 		a.live(w, r)
 		return
 	}
-	counted := countersOf(s.broker)
-	found := counted.findings()
+	var found findingList
+	if err := s.broker.Health(); err != nil { // the counters of the store may wait for its disk
+		found.add(true, unfit(err))
+		found.addCluster(new(s.broker.Node().Status()))
+	} else {
+		counted := countersOf(s.broker)
+		found = counted.findings()
+	}
 	if len(found) > 0 && found[0].Level == levelDown {
 		http.Error(w, found[0].What, http.StatusServiceUnavailable)
 	} else {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/text"
@@ -43,6 +44,9 @@ const freeMin = 1 << 30
 // findings returns what the counters show to be wrong.
 func (c *counters) findings() (l findingList) {
 	m := &c.Store
+	if c.Unfit != nil {
+		l.add(true, unfit(c.Unfit))
+	}
 	l.add(m.Full, finding{levelDown, "Records are refused: the disk is full",
 		"Delete topics, shorten their retention, or add space. Records are taken again as soon as there is room.", "topics"})
 	if m.JournalErr != nil {
@@ -58,16 +62,27 @@ func (c *counters) findings() (l findingList) {
 		"The log of the broker says for what. Usually the device is slow, or hangs.", ""})
 	l.add(m.CompactionsStopped > 0, finding{levelWarning, "Compaction has stopped in " + counted(m.CompactionsStopped, "partition", "partitions"),
 		"They grow until the cause is removed.", "partitions"})
-	if s := c.Cluster; s != nil {
-		l.add(s.Leader < 0, finding{levelDown, "Records are refused: the cluster has no leader", "A majority of the nodes must run and reach each other.", "nodes"})
-		l.add(s.Leader >= 0 && !s.InSync(), finding{levelDown, "This node is not in sync", "It catches up by itself while it reaches the leader.", "nodes"})
-		l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full", "Delete topics, shorten their retention, or add space.", "nodes"})
-		l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + clustercmd.Summary(*s), "Start those that are down.", "nodes"})
-		for _, problem := range clustercmd.Problems(*s) {
-			l.add(true, finding{levelWarning, "The cluster has a problem", strings.ToUpper(problem[:1]) + problem[1:] + ".", "nodes"})
-		}
+	if c.Cluster != nil {
+		l.addCluster(c.Cluster)
 	}
 	return l
+}
+
+// unfit returns the finding for an error of broker.Broker.Health.
+func unfit(err error) finding {
+	return finding{levelDown, "This node sends clients to other nodes: " + text.Plain(err),
+		"It serves again by itself when its disk responds and it has caught up with a majority.", "nodes"}
+}
+
+// addCluster adds what the status of a node shows to be wrong.
+func (l *findingList) addCluster(s *cluster.Status) {
+	l.add(s.Leader < 0, finding{levelDown, "Records are refused: the cluster has no leader", "A majority of the nodes must run and reach each other.", "nodes"})
+	l.add(s.Leader >= 0 && !s.InSync(), finding{levelDown, "This node is not in sync", "It catches up by itself while it reaches the leader.", "nodes"})
+	l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full", "Delete topics, shorten their retention, or add space.", "nodes"})
+	l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + clustercmd.Summary(*s), "Start those that are down.", "nodes"})
+	for _, problem := range clustercmd.Problems(*s) {
+		l.add(true, finding{levelWarning, "The cluster has a problem", strings.ToUpper(problem[:1]) + problem[1:] + ".", "nodes"})
+	}
 }
 
 // holdsLong is the age from which a transaction that holds readers back is a finding. Few clients

@@ -23,13 +23,14 @@ type counters struct {
 	Store        oncelog.Metrics
 	Transactions txn.Metrics
 	Cluster      *cluster.Status // nil: none
+	Unfit        error           // see broker.Broker.Health
 }
 
 func countersOf(b *broker.Broker) counters {
 	store := b.Store()
 	c := counters{At: time.Now(), Broker: b.Metrics(), Store: store.Metrics(), Transactions: store.Transactions().Metrics()}
 	if node := b.Node(); node != nil {
-		c.Cluster = new(node.Status())
+		c.Cluster, c.Unfit = new(node.Status()), b.Health()
 	}
 	return c
 }

@@ -86,7 +86,7 @@ func advertisedFor(e endpoint, advertised []endpoint, alone bool) (address strin
 
 // listener returns the listener for an endpoint.
 func (s *serving) listener(of scope) broker.Listener {
-	l := broker.Listener{Address: of.address}
+	l := broker.Listener{Name: folded(of.name), Address: of.address}
 	number(1, &l.ConnectionsMax)(of.own("max.connections"))
 	protection := of.protection()
 	if protection&encrypted != 0 {

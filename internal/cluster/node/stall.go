@@ -1,0 +1,120 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/cluster/raftlog"
+)
+
+// A disk that hangs blocks the loop or the keeper, and a blocked task cannot report that. So each of
+// them is judged by the age of its last progress.
+const (
+	// probeInterval is how long the loop goes without a write before it tests the disk.
+	probeInterval = 2 * time.Second
+	// lagMax is how long a follower's store may take to apply a committed entry.
+	lagMax = 3 * time.Second
+	// leaderLagFirst is how long a leader's store may apply nothing before another node takes over.
+	leaderLagFirst = 5 * time.Second
+)
+
+// stalls is what the loop remembers in order to detect a disk or a store that hangs.
+type stalls struct {
+	wroteAt    time.Time // when the loop last wrote to the disk
+	appendedAt time.Time // when it last wrote entries
+	reportedAt time.Time // when the store last reported appends that have waited for long
+
+	goal   uint64    // an entry that the store had not applied at goalAt
+	goalAt time.Time // when goal was the commit index
+
+	applied  uint64
+	movedAt  time.Time     // when the store last applied an entry, or had all of them
+	patience time.Duration // added to leaderLagFirst
+}
+
+// aged returns the status of a node whose loop has not run for some time. The node does not know who
+// leads or who is in sync any more.
+func (s *Status) aged(age time.Duration) *Status {
+	old := *s
+	old.Leader, old.Tolerates, old.Stalled, old.Members = -1, -1, true, slices.Clone(s.Members)
+	for i := range old.Members {
+		old.Members[i].InSync = false
+	}
+	old.Waiting = fmt.Sprintf("node %d waits for its disk, which has not responded for %v; it has no newer information about the other nodes",
+		s.Node, age.Round(time.Second))
+	return &old
+}
+
+// watchStalls runs at each tick of a node that takes part in Raft.
+func (l *loop) watchStalls() error {
+	s := &l.report.stalls
+	if l.written || s.wroteAt.IsZero() {
+		s.wroteAt, s.appendedAt = l.now, l.now
+	}
+	_, h := l.shared()
+	if h.applied >= s.goal {
+		s.goal, s.goalAt = l.commit, l.now
+	}
+	if h.applied >= l.commit || h.applied != s.applied || !l.isLeader() {
+		s.applied, s.movedAt = h.applied, l.now
+	}
+	if h.state == StateLeader && h.applied >= l.commit {
+		s.patience = 0
+	}
+	// Appends that wait while no entry is proposed do not wait for the other nodes.
+	blocked := l.term != nil && l.proposal == nil && l.now.Sub(s.reportedAt) < leaderLagFirst && l.now.Sub(s.appendedAt) > probeInterval
+	if blocked || l.now.Sub(s.movedAt) > leaderLagFirst+s.patience {
+		l.replaceStuckLeader()
+	}
+	return l.probeDisk()
+}
+
+// noteStalls returns a handler of the store's events that passes stalls to the loop, and all events to next.
+func noteStalls(box *inbox, next func(oncelog.Event)) func(oncelog.Event) {
+	return func(e oncelog.Event) {
+		if e.Kind == oncelog.EventStalled && e.WaitsFor != oncelog.WaitsForMarker {
+			box.post(func(l *loop) { l.report.stalls.reportedAt = l.now })
+		}
+		if next != nil {
+			next(e)
+		}
+	}
+}
+
+// isLagging reports whether the store has failed to apply a committed entry within lagMax.
+func (l *loop) isLagging(h holding) bool {
+	s := &l.report.stalls
+	return h.applied < s.goal && l.now.Sub(s.goalAt) > lagMax
+}
+
+// replaceStuckLeader hands the lead over without waiting for the store to resign. A promotion that is
+// merely slow gets twice the time at the next attempt, so that some node completes it.
+func (l *loop) replaceStuckLeader() {
+	to, found := l.successor()
+	if !found || l.handover != nil {
+		return
+	}
+	s := &l.report.stalls
+	l.event(EventStoreFailed, "node %d hands the lead to node %d, because its store makes no progress; check its disk", l.o.Node, to.Node)
+	s.patience += leaderLagFirst + s.patience
+	l.endTerm()
+	l.beginHandover(to)
+}
+
+// probeDisk rewrites the node file if the loop has written nothing for a while. A request can block in
+// the store before it reaches the Raft log, and the loop would then keep the lead for a disk that hangs.
+// With the probe the loop blocks too, and the other nodes elect a new leader.
+func (l *loop) probeDisk() error {
+	s := &l.report.stalls
+	if l.now.Sub(s.wroteAt) < probeInterval {
+		return nil
+	}
+	err := l.save()
+	if s.wroteAt = l.tasks.now(); errors.Is(err, raftlog.ErrNoRoom) { // a full disk responds
+		return nil
+	}
+	return err
+}
