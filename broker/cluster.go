@@ -214,7 +214,7 @@ func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
 	b := k.broker
 	if source.Leads {
 		if r, err = b.lead(source.Context, source.Store); err == nil {
-			r.term = source.Term
+			r.term, r.orderedUntil = source.Term, k.look().orderedUntil()
 		}
 		return r, err
 	}

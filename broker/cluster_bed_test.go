@@ -35,6 +35,8 @@ type port struct {
 	net.Listener
 	deaf atomic.Bool // what arrives is held back
 	life atomic.Pointer[portLife]
+
+	accepted atomic.Int64 // connections
 }
 
 // portLife is a port while its node runs.
@@ -87,6 +89,7 @@ func (k *bed) addPort(id int32) {
 	k.ports[id], k.peers[id], k.disks[id] = p, l.Addr().String(), oncelog.NewMemFS()
 	go func() { // ends with the test
 		for c, err := l.Accept(); err == nil; c, err = l.Accept() {
+			p.accepted.Add(1)
 			if life := p.life.Load(); life != nil {
 				select {
 				case life.conns <- c:

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 )
@@ -224,6 +225,28 @@ func TestFailover_SecondBatchFirst(t *testing.T) {
 		if a := atTheLeader[*kmsg.ProduceResponse](k, numbered(t, p, sequence, "", 1)).Topics[0].Partitions[0]; a.ErrorCode != 0 || a.BaseOffset != int64(sequence) {
 			t.Errorf("batch %d: %+v", sequence, a)
 		}
+	}
+}
+
+// TestFailover_SecondBatchAtNewLeader: the first batch of a producer is lost with the former leader, and the
+// second one reaches the new leader on a new connection before the first is sent again.
+func TestFailover_SecondBatchAtNewLeader(t *testing.T) {
+	t.Parallel()
+	k := newBed(t, Options{})
+	p := producerAt(k, "")
+	k.kill(k.inSync())
+	if resp := atTheLeader[kmsg.Response](k, numbered(t, p, 1, "", 1)); !refusedWith(resp, errorcode.NotEnoughReplicas) {
+		t.Errorf("the second batch gets %+v, want a retriable error", resp)
+	}
+	for sequence := range int32(2) {
+		if a := atTheLeader[*kmsg.ProduceResponse](k, numbered(t, p, sequence, "", 1)).Topics[0].Partitions[0]; a.ErrorCode != 0 || a.BaseOffset != int64(sequence) {
+			t.Errorf("batch %d: %+v", sequence, a)
+		}
+	}
+	later := &role{store: k.running[k.leader()].Store(), orderedUntil: time.Now()}
+	forgotten := numbered(t, batch.Producer{ID: p.ID + 1}, 7, "", 1).Topics[0].Partitions[0].Records
+	if err := later.checkOrder(oncelog.TopicPartition{Topic: "orders"}, forgotten); err != nil {
+		t.Errorf("a forgotten producer is refused for ever: %v", err)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -40,40 +41,83 @@ func (c *call) origin() *origin {
 	return &origin{[]byte(c.user), c.host, c.conn.listener.key, c.conn.listener.Name, c.conn.listener.protocol(), c.store.Dir(), c.node()}
 }
 
-// forward returns the response of the leader. It gives up when another node leads.
-func (c *call) forward(leader int32, req kmsg.Request) (kmsg.Response, error) {
-	ctx, cancel := context.WithTimeout(c.ctx, forwardMax)
+// answerFactor is the memory that is charged for each byte of an answer of the leader before it is read.
+// It covers these bytes, the decoded response, and the frame for the client.
+const answerFactor = 8
+
+// forward returns the response of the leader, which is charged to the request before it is read.
+//
+// A request must not wait for memory during a call, because the leader would hold the answer meanwhile.
+// So an answer that does not fit is dropped, and the request is sent again when it has the memory. Only a
+// request with an effect, which must not be repeated, waits in the call.
+func (c *call) forward(leader int32, req kmsg.Request, repeatable bool) (kmsg.Response, error) {
+	request, err := json.Marshal(c.origin())
+	if err != nil {
+		return nil, err
+	}
+	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID)).AppendRequest(nil, req, 0)
+	request = append(append(request, '\n'), frame[4:]...)
+	for {
+		body, lacked, err := c.callLeader(leader, request, repeatable)
+		if lacked > 0 {
+			if err = c.payResponse(lacked + lacked/8); err == nil { // the next answer may be larger
+				continue
+			}
+		}
+		if err != nil {
+			return nil, err
+		}
+		resp := req.ResponseKind()
+		return resp, resp.ReadFrom(body)
+	}
+}
+
+// callLeader makes one call. If it drops the answer, it returns the memory that the response needs.
+func (c *call) callLeader(leader int32, request []byte, repeatable bool) (body []byte, lacked int, err error) {
+	k := c.cluster
+	ctx, cancel := k.whileLeads(c.ctx, leader)
 	defer cancel()
-	k, stopping := c.cluster, c.stopping // the goroutine ends with ctx, when the call may have another role
-	go func() {
+	select {
+	case k.calls <- struct{}{}:
+	case <-ctx.Done():
+		return nil, 0, ctx.Err()
+	}
+	endTurn := sync.OnceFunc(func() { <-k.calls })
+	defer endTurn()
+	body, err = k.node.CallReserving(ctx, leader, request, func(size int) error {
+		need := answerFactor * size
+		switch {
+		case need <= c.paid:
+		case c.tryTake(need - c.paid):
+			c.paid = need
+		case repeatable:
+			lacked = need
+			return errNoMemory
+		default:
+			endTurn() // the request that has the memory may be waiting for a turn
+			return c.payResponse(need)
+		}
+		return nil
+	})
+	return body, lacked, err
+}
+
+// whileLeads returns a context that ends after forwardMax, or when a node does not lead any more.
+func (k *clustered) whileLeads(ctx context.Context, leader int32) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithTimeout(ctx, forwardMax)
+	go func() { // ends with ctx
 		defer cancel()
 		for n := k.news.Load(); k.node.StatusNow().Leader == leader; n = k.news.Load() {
 			select {
 			case <-n.next:
 			case <-ctx.Done():
 				return
-			case <-stopping.Done():
+			case <-k.broker.stopping.Done():
 				return
 			}
 		}
 	}()
-	select {
-	case c.cluster.calls <- struct{}{}:
-		defer func() { <-c.cluster.calls }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	request, err := json.Marshal(c.origin())
-	if err != nil {
-		return nil, err
-	}
-	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID)).AppendRequest(nil, req, 0)
-	body, err := c.cluster.node.Call(ctx, leader, append(append(request, '\n'), frame[4:]...))
-	if err != nil {
-		return nil, err
-	}
-	resp := req.ResponseKind()
-	return resp, resp.ReadFrom(body)
+	return ctx, cancel
 }
 
 // answer answers a request that another node has forwarded.
@@ -99,11 +143,14 @@ func (k *clustered) answer(ctx context.Context, from int32, request []byte) ([]b
 	client := &conn{broker: b, listener: &listener{entrance: &entrance{Listener: Listener{Name: o.Name}, key: o.Listener}}, net: forwardedConn{host: o.Host}, ctx: ctx, origin: o}
 	c := &call{role: b.role(), ctx: ctx, host: o.Host, user: string(o.User), conn: client, claim: b.account.Claim(freeBytes),
 		header: h, version: h.version, clientID: h.clientID}
-	defer c.end()
+	defer context.AfterFunc(ctx, c.end) // the memory is in use until the answer is sent
 	if err := c.handle(a, body); err != nil {
 		return nil, err
 	}
 	c.reply.response.SetVersion(h.version)
+	if _, err := c.payWhole(c.reply.response); err != nil {
+		return nil, err
+	}
 	return c.reply.response.AppendTo(nil), nil
 }
 

@@ -197,7 +197,7 @@ func (c *call) redirect(req kmsg.Request, how *route) (answer reply, done bool) 
 		case how.place != atLeader:
 			return reply{}, false
 		}
-		resp, err := c.forward(leader, req)
+		resp, err := c.forward(leader, req, *how != toController)
 		switch changes := *how == toController; {
 		case err == nil && (changes || tries >= forwardsMax || !hasCode(resp, how.elsewhere)):
 			return ready(resp), true

@@ -102,7 +102,7 @@ func TestCluster_Answers(t *testing.T) {
 	atTheLeader[*kmsg.ProduceResponse](k, produceOrders(zeros(t, batch.Plain, 10)))
 	for name, check := range map[string]func(*bed, *checks, int32, int32){
 		"metadata": checkMetadata, "leader named": checkLeaderNamed, "racks": checkRacks, "quorum": checkQuorum, "replicas": checkReplicas,
-		"producers": checkProducers,
+		"producers": checkProducers, "reused connection": checkReuse,
 	} {
 		k.inOneTerm(func(c *checks, leader, follower int32) {
 			if check(k, c, leader, follower); *c != nil {
@@ -182,6 +182,16 @@ func checkProducers(k *bed, c *checks, _, follower int32) {
 	got := at[*kmsg.DescribeProducersResponse](k, follower, &kmsg.DescribeProducersRequest{Topics: []kmsg.DescribeProducersRequestTopic{{Topic: "orders", Partitions: []int32{1}}}})
 	a := got.Topics[0].Partitions[0]
 	c.that(a.ErrorCode == 0 && len(a.ActiveProducers) == 1 && a.ActiveProducers[0].ProducerID == p.ID && a.ActiveProducers[0].CurrentTxnStartOffset == first, "%+v", a)
+}
+
+// checkReuse: a follower forwards requests on a connection that it keeps.
+func checkReuse(k *bed, c *checks, leader, follower int32) {
+	before := k.ports[leader].accepted.Load()
+	for range 20 {
+		at[kmsg.Response](k, follower, metadataOfTopic("orders"))
+	}
+	dialled := k.ports[leader].accepted.Load() - before
+	c.that(dialled <= 1, "20 requests have taken %d connections", dialled)
 }
 
 func checkQuorum(k *bed, c *checks, leader, follower int32) {

@@ -5,8 +5,6 @@ import (
 	"time"
 
 	"github.com/valyala/bytebufferpool"
-
-	"github.com/oncelog/oncelog/broker/internal/weight"
 )
 
 // writeBytes is written at once, or frameStep while memory is scarce. It holds the usual 1 MiB of
@@ -38,9 +36,8 @@ func (c *conn) write(q *call) error {
 		return err
 	}
 	if !q.prepaid() {
-		size = weight.Of(resp)
-		q.api.expected.learn(size)
-		if err := q.payResponse(2*size + size/4); err != nil { // the response and its buffer
+		var err error
+		if size, err = q.payWhole(resp); err != nil {
 			return err
 		}
 	}

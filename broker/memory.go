@@ -105,6 +105,13 @@ func (c *call) payResponse(bytes int) error {
 	return nil
 }
 
+// payWhole charges a complete response and the buffer for its encoding. It returns the weight of the response.
+func (c *call) payWhole(resp kmsg.Response) (size int, err error) {
+	size = weight.Of(resp)
+	c.api.expected.learn(size)
+	return size, c.payResponse(2*size + size/4)
+}
+
 // expectation is the weight of the recent large responses of an API. A request is charged that much
 // before its handler runs, because a response that lists what the broker has is built in one piece.
 type expectation struct{ bytes atomic.Int64 }

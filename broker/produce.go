@@ -152,6 +152,9 @@ func (c *call) submissions(req *kmsg.ProduceRequest, a *appended, list []oncelog
 			if err == nil {
 				err = c.unlessAbsent(tp, cmp.Or(oneBatch(p.Records, req.Version), whole))
 			}
+			if err == nil {
+				err = c.checkOrder(tp, p.Records)
+			}
 			if err != nil {
 				a.refuse(answer, err, req.Version)
 			} else {

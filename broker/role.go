@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
@@ -28,6 +29,8 @@ type role struct {
 	identity  identity // of a follower
 
 	source *node.Role // in a cluster; nil: the node has not opened its store yet
+
+	orderedUntil time.Time // see checkOrder
 
 	confirmed moment // in a cluster; see lease
 

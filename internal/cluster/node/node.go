@@ -22,7 +22,8 @@ type Node struct {
 	log     *raftlog.Log
 	inbox   *inbox
 	keeper  bell
-	pace    pace          // of the copies that this node sends
+	pace    pace // of the copies that this node sends
+	idle    idleStreams
 	done    chan struct{} // closed when all files are
 	closing context.Context
 	running context.Context

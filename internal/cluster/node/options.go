@@ -29,7 +29,7 @@ type Options struct {
 
 	Version string // of the program
 	Info    []byte // every node sees it in MemberStatus.Info
-	// Answer serves Node.Call of other nodes. nil: they get an error.
+	// Answer serves Node.Call of other nodes. nil: they get an error. ctx ends when the answer has been sent.
 	Answer func(ctx context.Context, from int32, request []byte) ([]byte, error)
 	Events func(Event) // is called concurrently, and must not block; nil: none
 

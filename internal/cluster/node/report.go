@@ -55,6 +55,7 @@ func (l *loop) publish() {
 	old, oldSaid := l.Status(), r.said
 	l.publishQuietly()
 	s := l.Status()
+	l.idle.expire(s, l.now)
 	if g := r.said; r.greet || g.State != oldSaid.State || g.Leads != oldSaid.Leads || g.Members.Index != oldSaid.Members.Index ||
 		g.Founding != oldSaid.Founding || !slices.Equal(g.InSync, oldSaid.InSync) {
 		l.greetAll()

@@ -24,6 +24,7 @@ type request struct {
 	Node     int32             `json:"node,omitempty"`
 	Address  string            `json:"address,omitempty"`
 	Index    uint64            `json:"index,omitempty"` // that the source of a copy must have applied
+	More     bool              `json:"more,omitempty"`  // further calls may follow on the stream
 }
 
 const (
@@ -41,6 +42,7 @@ type reply struct {
 	Error string `json:"error,omitempty"`
 	Is    string `json:"is,omitempty"` // the text of the one of knownErrors that it wraps
 	Level int    `json:"level,omitempty"`
+	More  bool   `json:"more,omitempty"` // the stream takes further calls; older versions close it
 }
 
 var knownErrors = []error{errNotNow, ErrNoLeader, ErrRefused, ErrUnknownNode, ErrDuplicateNode}
@@ -146,17 +148,29 @@ func (s *stream) write(b []byte) error {
 
 // read returns a frame, in buffer if that is large enough. It returns io.EOF only before a frame.
 func (s *stream) read(buffer []byte, limit int) ([]byte, error) {
+	size, err := s.readSize(limit)
+	if err != nil {
+		return nil, err
+	}
+	return s.readBody(buffer, size)
+}
+
+func (s *stream) readSize(limit int) (int, error) {
 	var head [4]byte
 	if _, err := io.ReadFull(s, head[:]); err != nil {
-		return nil, err
+		return 0, err
 	}
 	size := int64(binary.BigEndian.Uint32(head[:]))
 	if size > int64(limit) {
-		return nil, fmt.Errorf("%w frame: %d bytes, want at most %d", protocol.ErrMalformed, size, limit)
+		return 0, fmt.Errorf("%w frame: %d bytes, want at most %d", protocol.ErrMalformed, size, limit)
 	}
+	return int(size), nil
+}
+
+func (s *stream) readBody(buffer []byte, size int) ([]byte, error) {
 	// The buffer grows with the bytes that arrive, not with the length that was announced.
-	for buffer = buffer[:0]; len(buffer) < int(size); {
-		n := min(int(size)-len(buffer), max(cap(buffer)-len(buffer), len(buffer), 64<<10))
+	for buffer = buffer[:0]; len(buffer) < size; {
+		n := min(size-len(buffer), max(cap(buffer)-len(buffer), len(buffer), 64<<10))
 		buffer = slices.Grow(buffer, n)[:len(buffer)+n]
 		if _, err := io.ReadFull(s, buffer[len(buffer)-n:]); err == io.EOF {
 			return nil, io.ErrUnexpectedEOF
@@ -202,7 +216,7 @@ func (n *Node) serve(raw protocol.Stream) error {
 	case kindCopy, kindBackup:
 		return n.serveCopy(s, r)
 	case kindCall:
-		return n.serveCall(s, r)
+		return n.serveCalls(s, r)
 	case kindAdd, kindRemove, kindTransfer, kindUpgrade:
 		level, err := n.obey(n.running, r)
 		answer := replyOf(err)
@@ -210,44 +224,4 @@ func (n *Node) serve(raw protocol.Stream) error {
 		return s.writeJSON(answer)
 	}
 	return s.writeJSON(replyOf(fmt.Errorf("node %d does not know the request %.40q; it needs a newer program", n.o.Node, r.Kind)))
-}
-
-// Call passes bytes to Options.Answer of a node, and returns what that returns.
-//
-// Errors: ErrUnknownNode, ErrUnreachable, ErrClosed, that of ctx, the text of the error of Answer.
-func (n *Node) Call(ctx context.Context, node int32, body []byte) ([]byte, error) {
-	if len(body) > CallBytesMax {
-		return nil, fmt.Errorf("%w: a call of %d bytes, want at most %d", ErrRefused, len(body), CallBytesMax)
-	}
-	during, cancel := n.during(ctx)
-	defer cancel()
-	s, err := n.dial(during, node)
-	if err != nil {
-		return nil, n.whyEnded(ctx, err)
-	}
-	defer s.close()
-	if _, err := s.begin(n.signed(request{Kind: kindCall}), body); err != nil {
-		return nil, n.whyEnded(ctx, err)
-	}
-	if body, err = s.read(nil, CallBytesMax); err != nil {
-		return nil, n.whyEnded(ctx, fmt.Errorf("%w: %w", ErrUnreachable, err))
-	}
-	return body, nil
-}
-
-func (n *Node) serveCall(s *stream, r request) error {
-	body, err := s.read(nil, CallBytesMax)
-	if err != nil {
-		return err
-	}
-	if err = fmt.Errorf("node %d takes no calls", n.o.Node); n.o.Answer != nil {
-		body, err = n.o.Answer(n.running, r.From, body)
-	}
-	if err == nil && len(body) > CallBytesMax {
-		err = fmt.Errorf("an answer of %d bytes, want at most %d", len(body), CallBytesMax)
-	}
-	if sendErr := s.writeJSON(replyOf(err)); sendErr != nil || err != nil {
-		return sendErr
-	}
-	return s.write(body)
 }
