@@ -3,6 +3,8 @@ package broker
 import (
 	"slices"
 	"strings"
+
+	"github.com/oncelog/oncelog"
 )
 
 // GroupStatus describes a consumer group that has members. The store has its offsets.
@@ -25,5 +27,23 @@ func (b *Broker) Groups() (all []GroupStatus) {
 		c.unlock(g)
 	}
 	slices.SortFunc(all, func(a, b GroupStatus) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+// Assigned returns the partitions that the members of a consumer group have. In a cluster only the
+// leader knows any.
+func (b *Broker) Assigned(group string) (all []oncelog.TopicPartition) {
+	c := b.role().groups
+	topics := c.topics.now().topics
+	g := c.enter(group)
+	defer c.unlock(g)
+	if g.machine == nil {
+		return nil
+	}
+	for _, p := range g.machine.Assigned(topics) {
+		if t := topics.Identified(p.Topic); t != nil {
+			all = append(all, oncelog.TopicPartition{Topic: t.Name, Index: p.Index})
+		}
+	}
 	return all
 }

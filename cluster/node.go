@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
+	"github.com/oncelog/oncelog/internal/text"
 )
 
 // Options configures a Node. Node and Peers are needed.
@@ -37,7 +38,7 @@ func NewKey() ([]byte, error) { return transport.NewKey() }
 
 // SharedKey returns Options.TLS for nodes that all have the same text from NewKey. Further
 // certificates in the text are trusted too, so that the nodes can change to a new key one by one.
-func SharedKey(pem []byte) (*tls.Config, error) { return transport.SharedKey(pem) }
+func SharedKey(pem []byte) (*tls.Config, error) { return transport.SharedKey(text.PEM(pem)) }
 
 // Errors of a Node. Its stores return oncelog.ErrNotLeader for writes that were not made, and
 // oncelog.ErrOutcomeUnknown for those that waited while the lead was lost.

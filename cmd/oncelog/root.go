@@ -26,9 +26,6 @@ func newRootCommand() *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	root.SetVersionTemplate("oncelog {{.Version}}\n")
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error {
-		return ui.UsageError(cmd, err)
-	})
 	ui.WrapFlags(root)
 	root.AddCommand(offline.NewTopicsCommand(), dump.NewCommand(), offline.NewRecoverCommand(), offline.NewBackupCommand(), offline.NewRepairCommand(), offline.NewCompactCommand(), consume.NewCommand(), offline.NewVerifyCommand(), serve.NewCommand(), client.NewProduceCommand(), client.NewTopicCommand(), newVersionCommand())
 	root.AddCommand(steer.NewTxnCommand(), steer.NewGroupCommand(), steer.NewUserCommand(), steer.NewACLCommand(), steer.NewConfigCommand(), clustercmd.NewCommand())

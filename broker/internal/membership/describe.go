@@ -70,6 +70,25 @@ func (c *consumer) describe(config *Config) Description {
 	return d
 }
 
+// Assigned returns the partitions that the members have. It skips an assignment of a classic group
+// that is not in the format of consumers.
+func (g *Group) Assigned(topics *Topics) (all []Partition) {
+	switch {
+	case g.consumer != nil:
+		for id := range g.consumer.members {
+			now := g.consumer.at(id)
+			all = slices.AppendSeq(all, now.held())
+		}
+	case g.classic != nil && g.classic.protocolType == protocolConsumer && !g.classic.void:
+		for _, m := range g.classic.members {
+			if own, err := readAssignment(m.assignment, topics); err == nil {
+				all = append(all, own...)
+			}
+		}
+	}
+	return all
+}
+
 // CheckDelete returns the code for a request to delete the group.
 func (g *Group) CheckDelete() Code {
 	switch {

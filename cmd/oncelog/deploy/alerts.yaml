@@ -52,12 +52,25 @@ groups:
           summary: "Compaction has stopped in partitions of {{ $labels.instance }}"
           description: "They grow until the cause is removed. The status page has the errors."
       - alert: OncelogGroupStuck
-        expr: oncelog_group_lag > 0 and on (instance, group) oncelog_group_members == 0 and on (instance, group) max_over_time(oncelog_group_members[2h]) > 0
+        expr: oncelog_group_lag_offsets > 0 and on (instance, group) oncelog_group_members == 0 and on (instance, group) max_over_time(oncelog_group_members[2h]) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "Group {{ $labels.group }} has lost its members, and records of {{ $labels.topic }} wait"
           description: "Start its consumers."
+      - alert: OncelogCertificateExpiresSoon
+        expr: 0 < oncelog_certificate_expiry_time_seconds - time() < 14 * 86400
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "The certificate {{ $labels.subject }} ({{ $labels.use }}) of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          description: "Replace it. The broker reads a replaced key store file of a listener by itself; other certificates need a restart."
+      - alert: OncelogCertificateExpired
+        expr: oncelog_certificate_expiry_time_seconds <= time()
+        labels: { severity: critical }
+        annotations:
+          summary: "The certificate {{ $labels.subject }} ({{ $labels.use }}) of {{ $labels.instance }} has expired"
+          description: "New connections that depend on it fail. Replace it, or remove it from the trust store if nothing depends on it."
       - alert: OncelogLoginsRefused
         expr: rate(oncelog_logins_refused_total[5m]) > 1
         for: 10m

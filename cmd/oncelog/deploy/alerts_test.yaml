@@ -11,10 +11,14 @@ tests:
       - { series: 'oncelog_disk_free_bytes{instance="slowly"}', values: 200000-10x70 }
       - { series: 'oncelog_oldest_transaction_age_seconds{instance="held"}', values: 0+60x70 }
       - { series: 'oncelog_oldest_transaction_age_seconds{instance="busy"}', values: 2x70 }
-      - { series: 'oncelog_group_lag{instance="a",group="stopped",topic="t"}', values: 0x19 5+5x50 }
+      - { series: 'oncelog_group_lag_offsets{instance="a",group="stopped",topic="t"}', values: 0x19 5+5x50 }
       - { series: 'oncelog_group_members{instance="a",group="stopped"}', values: 2x19 0x50 }
-      - { series: 'oncelog_group_lag{instance="a",group="old",topic="t"}', values: 7x70 }
+      - { series: 'oncelog_group_lag_offsets{instance="a",group="old",topic="t"}', values: 7x70 }
       - { series: 'oncelog_group_members{instance="a",group="old"}', values: 0x70 }
+      # The clock of a test starts in 1970: these certificates end after half an hour, 13 days and 15 days.
+      - { series: 'oncelog_certificate_expiry_time_seconds{instance="ended",use="listener"}', values: 1800x70 }
+      - { series: 'oncelog_certificate_expiry_time_seconds{instance="soon",use="cluster_authority"}', values: 1123200x70 }
+      - { series: 'oncelog_certificate_expiry_time_seconds{instance="later",use="truststore"}', values: 1296000x70 }
       - { series: 'oncelog_cluster_leads{instance="leader"}', values: 1x70 }
       - { series: 'oncelog_cluster_leads{instance="follower"}', values: 0x70 }
       - { series: 'oncelog_cluster_node_in_sync{instance="leader",node="3"}', values: 0x70 }
@@ -26,5 +30,7 @@ tests:
           - { labels: '{alertname="OncelogAppendsRefused",instance="full"}', value: 1 }
           - { labels: '{alertname="OncelogDiskFillsUp",instance="fills"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionOpenLong",instance="held"}', value: 1 }
+          - { labels: '{alertname="OncelogCertificateExpired",instance="ended"}', value: 1 }
+          - { labels: '{alertname="OncelogCertificateExpiresSoon",instance="soon"}', value: 1 }
           - { labels: '{alertname="OncelogGroupStuck",instance="a",group="stopped"}', value: 1 }
           - { labels: '{alertname="OncelogClusterDegraded",instance="leader"}', value: 1 }

@@ -19,6 +19,8 @@ type Options struct {
 	Address       string // "": there is none
 	Logger        *slog.Logger
 	LocalProfiles bool // only clients on this machine get profiles
+	// Certificates returns the certificates that are in use now; nil: there are none.
+	Certificates func() []Certificate
 }
 
 // Admin serves what operators need, on an address of its own:
@@ -29,10 +31,11 @@ type Options struct {
 //	/live          200 while clients are served; 503 before (recovery) and after
 //	/debug/pprof/  profiles of the process
 type Admin struct {
-	server  *http.Server
-	serving atomic.Pointer[serving] // nil: not ready, or it stops
-	stop    context.CancelFunc
-	work    sync.WaitGroup
+	server       *http.Server
+	certificates func() []Certificate
+	serving      atomic.Pointer[serving] // nil: not ready, or it stops
+	stop         context.CancelFunc
+	work         sync.WaitGroup
 }
 
 // serving is a broker with what was seen of it.
@@ -42,6 +45,8 @@ type serving struct {
 	guarded bool   // they need --client-config
 	history history
 
+	certificates func() []Certificate // nil: none
+
 	surveyMu sync.Mutex // held during a survey, so that there is one at a time however many ask
 	last     *survey
 	followed followed
@@ -49,7 +54,7 @@ type serving struct {
 
 // Start listens on the address; without one it does nothing.
 func Start(o Options) (*Admin, error) {
-	a := &Admin{}
+	a := &Admin{certificates: o.Certificates}
 	if o.Address == "" {
 		return a, nil
 	}
@@ -57,7 +62,7 @@ func Start(o Options) (*Admin, error) {
 	if err != nil {
 		return nil, fmt.Errorf("admin address: %w", err)
 	}
-	a.server = &http.Server{Handler: a.routes(o), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 5 * time.Minute}
+	a.server = standardLimits.server(a.routes(o))
 	a.work.Go(func() { // ends with the server
 		if err := a.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
 			o.Logger.Error("the admin address does not answer any more", "error", err)
@@ -70,9 +75,9 @@ func Start(o Options) (*Admin, error) {
 }
 
 func (a *Admin) routes(o Options) http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", a.page)
-	mux.Handle("GET /metrics", a.metrics(o.Logger))
+	mux, surveying := http.NewServeMux(), standardLimits.surveying()
+	mux.Handle("GET /{$}", surveying(http.HandlerFunc(a.page)))
+	mux.Handle("GET /metrics", surveying(a.metrics(o.Logger)))
 	mux.HandleFunc("GET /health", a.health)
 	mux.HandleFunc("GET /live", a.live)
 	profileRoutes(mux, o.LocalProfiles)
@@ -81,7 +86,7 @@ func (a *Admin) routes(o Options) http.Handler {
 
 // Serves says which broker serves clients, at which address, and whether they need a password or TLS there.
 func (a *Admin) Serves(b *broker.Broker, address string, guarded bool) {
-	s := &serving{broker: b, address: address, guarded: guarded}
+	s := &serving{broker: b, address: address, guarded: guarded, certificates: a.certificates}
 	if a.server != nil {
 		s.history.add(b, time.Now())
 	}
@@ -128,6 +133,9 @@ func (s *serving) survey() *survey {
 	defer s.surveyMu.Unlock()
 	if s.last == nil || s.last.At.Before(asked) {
 		s.last = surveyOf(s.broker, &s.followed)
+		if s.certificates != nil {
+			s.last.Certificates = byExpiry(s.certificates())
+		}
 	}
 	return s.last
 }

@@ -114,7 +114,7 @@ func TestPage_HeldReaders(t *testing.T) {
 	b := heldBed(t, "billing-7", "shipping")
 	page := b.want("/", http.StatusOK, "<title>1 transaction holds readers back", "open for 2 min", "<b>4 offsets</b> in <b>orders-1</b>",
 		"read_committed: <b><bdi>shipping</bdi></b>.", "It is aborted in 12 min", "<code>oncelog txn abort billing-7 --server example.com:9092</code>",
-		`data-name="lag">2<`, `data-name="cleanup">compact<`)
+		`data-name="lag">6<`, "4 behind a transaction", `data-name="cleanup">compact<`)
 	if strings.Contains(page, "secret") {
 		t.Error("the page shows a record")
 	}
@@ -247,8 +247,10 @@ func TestMetrics_Names(t *testing.T) {
 	must(t, err)
 	ofCluster, err := os.ReadFile("metrics_cluster.go")
 	must(t, err)
+	ofTLS, err := os.ReadFile("certificates.go")
+	must(t, err)
 	for _, name := range append(strings.Fields(releasedMetrics), regexp.MustCompile(`oncelog_\w+`).FindAllString(string(alerts), -1)...) {
-		if !strings.Contains(page, "# TYPE "+name+" ") && !strings.Contains(string(ofCluster), `"`+name+`"`) {
+		if !strings.Contains(page, "# TYPE "+name+" ") && !strings.Contains(string(ofCluster)+string(ofTLS), `"`+name+`"`) {
 			t.Errorf("there is no metric %s", name)
 		}
 	}
@@ -271,16 +273,16 @@ func TestAdmin_ManyPartitions(t *testing.T) {
 
 func TestMetrics_Bounded(t *testing.T) {
 	s := &survey{Topics: make([]topicState, topicSeriesMax+5), Groups: make([]groupState, groupSeriesMax+7)}
-	lags := map[string]int64{}
+	lags := map[string]topicLag{}
 	for i := range 100 {
-		lags[fmt.Sprint(i)] = 1
+		lags[fmt.Sprint(i)] = topicLag{Known: true, Committed: true}
 	}
 	for i := range s.Groups {
 		s.Groups[i].ByTopic = lags
 	}
 	series := make(chan prometheus.Metric, 1<<20)
 	topics, groups := exposition(series).topics(s.Topics), exposition(series).groups(s)
-	if want := 4*topicSeriesMax + groupSeriesMax + lagSeriesMax; len(series) != want || topics != 5 || groups != 907 {
+	if want := 4*topicSeriesMax + 2*groupSeriesMax + 2*lagSeriesMax; len(series) != want || topics != 5 || groups != 907 {
 		t.Errorf("%d series, want %d; %d topics and %d groups are omitted", len(series), want, topics, groups)
 	}
 }

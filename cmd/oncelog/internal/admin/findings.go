@@ -97,6 +97,7 @@ func (s *survey) findings() findingList {
 		l.add(true, finding{levelWarning, counted(len(old), "transaction holds", "transactions hold") + " readers back",
 			fmt.Sprintf("Consumers with read_committed have been waiting for %s.", ageText(s.At.Sub(old[0].Since))), "transactions"})
 	}
+	l.addCertificates(s.Certificates, s.At)
 	if s.GroupsErr != nil {
 		l.add(true, finding{levelWarning, "Not all groups are shown", text.Plain(s.GroupsErr) + ".", "groups"})
 	}

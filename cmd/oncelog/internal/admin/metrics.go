@@ -43,6 +43,7 @@ func (c brokerCollector) Collect(to chan<- prometheus.Metric) {
 	e.broker(&s.Broker)
 	e.store(&s.counters)
 	e.transactions(s)
+	e.certificates(s.Certificates)
 	e.number("oncelog_topics_omitted", gauge, "Topics without series of their own, because there are too many.", float64(e.topics(s.Topics)))
 	e.number("oncelog_groups_omitted", gauge, "Groups without series of their own, because there are too many.", float64(e.groups(s)))
 	if s.Cluster != nil {
@@ -186,16 +187,25 @@ func (e exposition) topics(all []topicState) (omitted int) {
 
 // groups adds the series of groups, and returns how many groups lack some.
 func (e exposition) groups(s *survey) (omitted int) {
-	lag := e.family("oncelog_group_lag", gauge, "Offsets between what a group has committed and the end of what consumers see, over all partitions of a topic.", "group", "topic")
+	lag := e.family("oncelog_group_lag_offsets", gauge, "Lag of a group: offsets from its committed offsets to the high watermarks, over all partitions of a topic.", "group", "topic")
+	unknown := e.family("oncelog_group_lag_unknown_partitions", gauge, "Partitions in which the lag of a group is not known: they cannot be read, or the committed offset is beyond their end.", "group")
+	stable := e.family("oncelog_group_lag", gauge, "Offsets from the committed offsets of a group to the last stable offsets. It omits what waits behind an ongoing transaction, so prefer oncelog_group_lag_offsets.", "group", "topic")
 	members := e.family("oncelog_group_members", gauge, "Members of a group. In a cluster only the leader knows them.", "group")
 	shown, left := head(s.Groups, groupSeriesMax), lagSeriesMax
 	for _, g := range shown.Rows {
 		if !s.Follows() {
 			members(float64(g.Members), g.Name)
 		}
+		unknown(float64(g.Unknown), g.Name)
 		topics := head(slices.Sorted(maps.Keys(g.ByTopic)), left)
 		for _, topic := range topics.Rows {
-			lag(float64(g.ByTopic[topic]), g.Name, topic)
+			t := g.ByTopic[topic]
+			if t.Known {
+				lag(float64(t.Lag), g.Name, topic)
+			}
+			if t.Committed {
+				stable(float64(t.Stable), g.Name, topic)
+			}
 		}
 		if left -= len(topics.Rows); topics.More > 0 {
 			omitted++

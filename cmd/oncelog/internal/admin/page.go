@@ -28,7 +28,7 @@ var (
 
 var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{
 	"size": ui.SizeText, "number": numberText, "name": nameText, "counted": counted, "plain": text.Plain,
-	"summary": clustercmd.Summary, "style": func() template.CSS { return template.CSS(pageStyle) },
+	"date": dateText, "summary": clustercmd.Summary, "style": func() template.CSS { return template.CSS(pageStyle) },
 }).Parse(pageText))
 
 // Rows of each table of the page: at first, and when all are asked for.
@@ -145,6 +145,8 @@ func (v *pageView) ShownGroups() shown[groupState] { return head(v.Groups, v.Row
 
 func (v *pageView) ShownTroubled() shown[troubledPartition] { return head(v.Troubled, v.Rows) }
 
+func (v *pageView) ShownCertificates() shown[Certificate] { return head(v.Certificates, v.Rows) }
+
 // briefly is the age up to which a transaction is not listed: every busy producer has one.
 const briefly = time.Second
 
@@ -204,7 +206,7 @@ func (h *holder) ShownGroups() shown[string] { return head(h.Groups, namesMax) }
 // Furthest returns the topic in which the group is furthest behind, or "".
 func (g groupState) Furthest() (name string) {
 	for _, topic := range slices.Sorted(maps.Keys(g.ByTopic)) {
-		if g.ByTopic[topic] > g.ByTopic[name] {
+		if g.ByTopic[topic].Lag > g.ByTopic[name].Lag {
 			name = topic
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -43,10 +44,12 @@ func (c *counters) Follows() bool { return c.Cluster != nil && c.Cluster.Leader 
 type survey struct {
 	counters
 	Topics    []topicState // the largest first
-	Groups    []groupState // the furthest behind first
+	Groups    []groupState // those with unknown lag first, then the furthest behind
 	GroupsErr error        // why some groups are missing
 	Holders   []*holder    // the oldest first
 	Troubled  []troubledPartition
+
+	Certificates []Certificate // the first to expire first
 }
 
 // topicState sums up the partitions of a topic.
@@ -76,13 +79,6 @@ type troubledPartition struct {
 	Err        error
 }
 
-// groupState describes a consumer group.
-type groupState struct {
-	broker.GroupStatus
-	Lag     int64
-	ByTopic map[string]int64
-}
-
 // holder is an ongoing transaction that has written records.
 type holder struct {
 	Producer        int64
@@ -105,7 +101,7 @@ const surveyMax = 5 * time.Second
 type surveyor struct {
 	*survey
 	store   *oncelog.Store
-	stable  map[oncelog.TopicPartition]int64
+	offsets map[oncelog.TopicPartition]log.Frontiers
 	holders map[int64]*holder // by producer id
 	heldBy  map[oncelog.TopicPartition]*holder
 }
@@ -113,7 +109,7 @@ type surveyor struct {
 // surveyOf makes a survey. On a node that does not lead it updates f.
 func surveyOf(b *broker.Broker, f *followed) *survey {
 	s := surveyor{survey: &survey{counters: countersOf(b)}, store: b.Store(),
-		stable: map[oncelog.TopicPartition]int64{}, holders: map[int64]*holder{}, heldBy: map[oncelog.TopicPartition]*holder{}}
+		offsets: map[oncelog.TopicPartition]log.Frontiers{}, holders: map[int64]*holder{}, heldBy: map[oncelog.TopicPartition]*holder{}}
 	for _, info := range s.store.Topics() {
 		t := topicState{Name: info.Name, Partitions: len(info.Partitions)}
 		t.Policy, t.Known = info.Cleanup()
@@ -127,9 +123,11 @@ func surveyOf(b *broker.Broker, f *followed) *survey {
 	if len(s.holders) > 0 {
 		s.nameHolders(s.open(ctx, f))
 	}
-	s.addGroups(ctx, b.Groups())
+	s.addGroups(ctx, b)
 	slices.SortStableFunc(s.Topics, func(a, b topicState) int { return cmp.Compare(b.Bytes, a.Bytes) })
-	slices.SortFunc(s.Groups, func(a, b groupState) int { return cmp.Or(cmp.Compare(b.Lag, a.Lag), strings.Compare(a.Name, b.Name)) })
+	slices.SortFunc(s.Groups, func(a, b groupState) int {
+		return cmp.Or(cmp.Compare(b.Unknown, a.Unknown), cmp.Compare(b.Lag, a.Lag), strings.Compare(a.Name, b.Name))
+	})
 	slices.SortFunc(s.Holders, func(a, b *holder) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Producer, b.Producer)) })
 	return s.survey
 }
@@ -148,7 +146,8 @@ func (s *surveyor) addPartition(t *topicState, tp oncelog.TopicPartition) {
 	}
 	t.Bytes, t.Offsets = t.Bytes+m.Bytes, t.Offsets+m.HighWatermark-m.LogStart
 	t.AppendedBytes, t.ReadBytes = t.AppendedBytes+m.AppendedBytes, t.ReadBytes+m.ReadBytes
-	if s.stable[tp] = m.LastStable; m.OpenTransactions {
+	s.offsets[tp] = log.Frontiers{LogStart: m.LogStart, LastStable: m.LastStable, HighWatermark: m.HighWatermark}
+	if m.OpenTransactions {
 		s.addOngoing(p, m.HighWatermark-m.LastStable)
 	}
 	if t.Known && t.Policy&oncelog.CleanupCompact == 0 {
@@ -220,41 +219,6 @@ func (s *surveyor) nameHolders(open iter.Seq[txn.Description]) {
 			return true
 		}
 		now, err := p.Offsets()
-		return err != nil || now.LastStable != s.stable[first]
+		return err != nil || now.LastStable != s.offsets[first].LastStable
 	})
-}
-
-// groupsMax limits the groups of a survey: those with members come first.
-const groupsMax = 10_000
-
-func (s *surveyor) addGroups(ctx context.Context, live []broker.GroupStatus) {
-	stored, err := s.store.Groups().List(ctx)
-	s.GroupsErr = err
-	all := live
-	for _, g := range stored {
-		if _, found := slices.BinarySearchFunc(live, g.Name, func(l broker.GroupStatus, name string) int { return strings.Compare(l.Name, name) }); !found {
-			all = append(all, broker.GroupStatus{Name: g.Name})
-		}
-	}
-	if len(all) > groupsMax {
-		all, s.GroupsErr = all[:groupsMax], errors.Join(s.GroupsErr, errors.New("there are more than 10 000"))
-	}
-	for _, status := range all {
-		d, err := s.store.Groups().Describe(ctx, status.Name)
-		if err != nil && !errors.Is(err, oncelog.ErrUnknownGroup) {
-			s.GroupsErr = cmp.Or(s.GroupsErr, err)
-			continue
-		}
-		g := groupState{GroupStatus: status, ByTopic: map[string]int64{}}
-		for _, c := range d.Committed {
-			if stable, there := s.stable[c.Partition]; there {
-				g.ByTopic[c.Partition.Topic] += max(stable-c.Offset, 0)
-				g.Lag += max(stable-c.Offset, 0)
-			}
-			if h := s.heldBy[c.Partition]; h != nil && (len(h.Groups) == 0 || h.Groups[len(h.Groups)-1] != g.Name) {
-				h.Groups = append(h.Groups, g.Name)
-			}
-		}
-		s.Groups = append(s.Groups, g)
-	}
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/keystore"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
@@ -31,7 +32,8 @@ type Flags struct {
 
 // Add adds the flags to a command.
 func (f *Flags) Add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.servers, "server", "", "broker, as HOST:PORT; several with commas")
+	cmd.Flags().StringVar(&f.servers, "server", "", "broker, as HOST:PORT; several with commas, or the flag again")
+	ui.JoinRepeated(cmd.Flags(), "server")
 	cmd.Flags().StringVar(&f.config, "client-config", "", "file with Kafka's client properties for TLS and passwords")
 	cmd.Flags().DurationVar(&f.Timeout, "timeout", 30*time.Second, "how long the broker may take to answer")
 }
@@ -132,11 +134,11 @@ func clientTLS(get settings.Getter) *tls.Config {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	settings.LimitCiphers(config, get("ssl.cipher.suites"))
 	if get("ssl.truststore.location").Text+get("ssl.truststore.certificates").Text != "" {
-		config.RootCAs = settings.TrustStore(get)
+		config.RootCAs = keystore.Pool(settings.TrustStore(get))
 	} else if info, err := os.Stat(get("ssl.ca.location").Text); err == nil && !info.IsDir() { // librdkafka's name for it
-		config.RootCAs = settings.TrustStore(func(name string) settings.Value {
+		config.RootCAs = keystore.Pool(settings.TrustStore(func(name string) settings.Value {
 			return get(strings.Replace(name, "ssl.truststore.location", "ssl.ca.location", 1))
-		})
+		}))
 	}
 	if v := get("ssl.endpoint.identification.algorithm"); v.Source != settings.Absent && v.Text == "" {
 		trustAnyName(config)

@@ -59,6 +59,7 @@ func NewProduceCommand() *cobra.Command {
 	cmd.Flags().Int32Var(&p.partition, "partition", 0, "only this partition (default by key)")
 	cmd.Flags().StringVarP(&p.separator, "key-separator", "K", "", `what comes before this text in a line is the key; \t is a tab`)
 	cmd.Flags().StringArrayVarP(&headers, "header", "H", nil, "add a header `NAME=VALUE` to every record; can be repeated")
+	cmd.Flags().BoolVarP(&p.emptyIsNull, "empty-is-null", "Z", false, "send an empty key or value as null; a null value deletes its key from a compacted topic")
 	p.batchBytes = 1_000_000
 	cmd.Flags().Var(ui.IntSizeFlag{Size: &p.batchBytes}, "batch-bytes", "largest batch, and so line; at most max.message.bytes of the topic")
 	cmd.Flags().StringVar(&codec, "compression", "none", "none, gzip, snappy, lz4 or zstd")
@@ -74,6 +75,7 @@ type producing struct {
 	topic           string
 	partition       int32
 	separator       string
+	emptyIsNull     bool
 	batchBytes      int
 	lineBytesMax    int // of a line that fits into a batch
 	headers         []kgo.RecordHeader
@@ -192,7 +194,7 @@ func (p *producing) sendAll(ctx context.Context, in io.Reader) (err error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	records, answers, ended := make(chan *kgo.Record), make(chan answer, unansweredMax), make(chan error, 1)
+	records, answers, ended := make(chan numbered), make(chan answer, unansweredMax), make(chan error, 1)
 	go func() { ended <- p.read(ctx, in, records) }() // ends with the input, or at the next line after ctx
 	timer := time.NewTimer(p.broker.Timeout)
 	defer timer.Stop()
@@ -207,9 +209,9 @@ func (p *producing) sendAll(ctx context.Context, in io.Reader) (err error) {
 			if p.sent++; unanswered == 0 {
 				timer.Reset(p.broker.Timeout)
 			}
-			line, size := p.sent, int64(len(r.Key)+len(r.Value))
+			line, size := r.line, int64(len(r.Key)+len(r.Value))
 			unanswered, unansweredBytes = unanswered+1, unansweredBytes+size
-			p.client.Produce(ctx, r, func(_ *kgo.Record, err error) { answers <- answer{line, size, err} })
+			p.client.Produce(ctx, r.Record, func(_ *kgo.Record, err error) { answers <- answer{line, size, err} })
 		case a := <-answers:
 			timer.Reset(p.broker.Timeout)
 			unanswered, unansweredBytes = unanswered-1, unansweredBytes-a.bytes
@@ -232,9 +234,15 @@ func (p *producing) sendAll(ctx context.Context, in io.Reader) (err error) {
 	return err
 }
 
-// read sends a record for each line.
-func (p *producing) read(ctx context.Context, in io.Reader, records chan<- *kgo.Record) error {
-	lines, n := bufio.NewScanner(in), 1
+// numbered is a record with the number of its line.
+type numbered struct {
+	*kgo.Record
+	line int64
+}
+
+// read sends a record for each line. With a separator it skips blank lines.
+func (p *producing) read(ctx context.Context, in io.Reader, records chan<- numbered) error {
+	lines, n := bufio.NewScanner(in), int64(1)
 	lines.Buffer(make([]byte, min(64<<10, p.lineBytesMax)), p.lineBytesMax)
 	for ; lines.Scan() && lines.Err() == nil; n++ { // after an error the line is incomplete
 		r := &kgo.Record{Topic: p.topic, Partition: p.partition, Headers: p.headers, Value: bytes.Clone(lines.Bytes())}
@@ -244,13 +252,19 @@ func (p *producing) read(ctx context.Context, in io.Reader, records chan<- *kgo.
 			}
 		}
 		if p.separator != "" {
-			var found bool
-			if r.Key, r.Value, found = bytes.Cut(r.Value, []byte(p.separator)); !found {
+			key, value, found := bytes.Cut(r.Value, []byte(p.separator))
+			if !found && len(bytes.TrimSpace(key)) == 0 {
+				continue
+			}
+			if r.Key, r.Value = key, value; !found {
 				return fmt.Errorf("line %d has no %q between key and value", n, p.separator)
 			}
 		}
+		if p.emptyIsNull {
+			r.Key, r.Value = orNull(r.Key), orNull(r.Value)
+		}
 		select {
-		case records <- r:
+		case records <- numbered{r, n}:
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -259,4 +273,12 @@ func (p *producing) read(ctx context.Context, in io.Reader, records chan<- *kgo.
 		return fmt.Errorf("line %d does not fit into a batch of %d bytes (--batch-bytes)", n, p.batchBytes)
 	}
 	return lines.Err()
+}
+
+// orNull returns nil for empty bytes.
+func orNull(b []byte) []byte {
+	if len(b) == 0 {
+		return nil
+	}
+	return b
 }

@@ -8,8 +8,9 @@ const produceHelp = `Send each line of FILE, or of standard input, as a record t
 waits until all replicas have the records. A key selects the same partition as
 with Kafka's Java client.
 
-Lines end with LF or CRLF. An empty line is a record with an empty value. The
-first error ends the command, and records that were sent until then stay.
+Lines end with LF or CRLF. An empty line is a record with an empty value; with
+-K blank lines are skipped. The first error ends the command, and records that
+were sent until then stay.
 
 With --transactional-id consumers at read_committed get all lines or none. The
 input must then end within 10 minutes. A program before a pipe that fails looks
@@ -23,4 +24,7 @@ const produceExamples = `  echo apples | oncelog produce --server localhost:9092
 
   # lines such as 'alice:apples', all or none of them
   oncelog produce orders.txt --server localhost:9092 --topic orders -K : \
-      --transactional-id import`
+      --transactional-id import
+
+  # delete the key alice from a compacted topic
+  echo alice: | oncelog produce --server localhost:9092 --topic users -K : -Z`

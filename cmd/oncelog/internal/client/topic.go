@@ -92,6 +92,9 @@ func (t *topicAdmin) parse(args []string) error {
 		if !found {
 			return fmt.Errorf("--config %q: want NAME=VALUE, such as retention.ms=86400000", one)
 		}
+		if before := t.configs[name]; before != nil && *before != value {
+			return fmt.Errorf("--config gives %s two values: write a list as %[1]s=[a,b]", name)
+		}
 		t.configs[name] = &value
 	}
 	return nil

@@ -2,15 +2,18 @@ package clustercmd
 
 import (
 	"crypto/tls"
-	"fmt"
+	"crypto/x509"
 	"io"
 	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/keystore"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
+	"github.com/oncelog/oncelog/internal/text"
 )
 
 func newKeyCommand() *cobra.Command {
@@ -47,34 +50,33 @@ func restrict(w io.Writer) error {
 	return f.Chmod(0o600)
 }
 
-// ReadKey returns the protection between nodes: by a file that all share, or with a file of
-// authorities by this node's own.
-func ReadKey(keyFile, authoritiesFile string) (*tls.Config, error) {
+// Key is the protection between nodes, with the certificates that it depends on.
+type Key struct {
+	TLS              *tls.Config
+	Own, Authorities []*x509.Certificate
+}
+
+// ReadKey reads a key that all nodes share or, with a file of authorities, this node's own key.
+func ReadKey(keyFile, authoritiesFile string) (k Key, err error) {
 	key, err := readPEM(keyFile)
 	if err != nil {
-		return nil, err
+		return Key{}, err
 	}
-	if authoritiesFile == "" {
-		return transport.SharedKey(key)
+	if k.Own = keystore.Certificates(key); authoritiesFile == "" {
+		k.TLS, err = transport.SharedKey(key)
+		return k, err
 	}
 	authorities, err := readPEM(authoritiesFile)
 	if err != nil {
-		return nil, err
+		return Key{}, err
 	}
-	return transport.OwnKey(key, authorities)
+	k.Authorities = keystore.Certificates(authorities)
+	k.TLS, err = transport.OwnKey(key, authorities)
+	return k, err
 }
 
-const pemBytesMax = 4 << 20
-
+// readPEM returns the PEM blocks of a file, in whichever way an editor has saved it.
 func readPEM(name string) ([]byte, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	text, err := io.ReadAll(io.LimitReader(f, pemBytesMax+1))
-	if len(text) > pemBytesMax {
-		return nil, fmt.Errorf("%s has more than %d MiB, and is no key", name, pemBytesMax>>20)
-	}
-	return text, err
+	saved, err := settings.ReadFile(name)
+	return text.PEM(saved), err
 }

@@ -41,30 +41,41 @@ func Pair(chain, key []byte, passwords Passwords) (pair tls.Certificate, err err
 	return pairOfPEM(chain, key, passwords.Key)
 }
 
-// Trusted returns the certificates of a trust store. As in Java, of an entry with a key its own
-// certificate counts, and not the rest of its chain.
-func Trusted(content []byte, password string) (pool *x509.CertPool, err error) {
+// Chain returns the certificates of a pair, without those that cannot be parsed.
+func Chain(pair *tls.Certificate) (list []*x509.Certificate) {
+	for _, der := range pair.Certificate {
+		if c, err := x509.ParseCertificate(der); err == nil {
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+// Trusted returns the certificates of a trust store. As in Java, an entry with a key adds its own
+// certificate and not the rest of its chain, and other certificates in PKCS12 must be marked as trusted.
+func Trusted(content []byte, password string) (list []*x509.Certificate, err error) {
 	defer damaged(&err)
-	var list []*x509.Certificate
-	pool = x509.NewCertPool()
 	switch {
 	case isJKS(content):
 		list, err = trustedOfJKS(content, password)
 	case isPKCS12(content):
 		list, err = trustedOfPKCS12(content, password)
-	case pool.AppendCertsFromPEM(withLines(content)):
-		return pool, nil
+	default:
+		list = Certificates(content)
 	}
-	if err != nil {
-		return nil, err
-	}
-	if len(list) == 0 {
+	if err == nil && len(list) == 0 {
 		return nil, errors.New("it has no certificate in PEM, PKCS12 or JKS")
 	}
+	return list, err
+}
+
+// Pool returns a pool with these certificates. An empty pool trusts no certificate.
+func Pool(list []*x509.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
 	for _, c := range list {
 		pool.AddCert(c)
 	}
-	return pool, nil
+	return pool
 }
 
 // damaged turns a panic into an error. The libraries pass lengths from the file on to block ciphers,

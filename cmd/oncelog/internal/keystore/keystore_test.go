@@ -5,6 +5,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -62,9 +63,9 @@ func TestTrusted_Formats(t *testing.T) {
 		{"trust.p12", "wrong", "password of the store"}, {"trust.jks", "wrong", "password of the store"},
 		{"openssl-trust.p12", "store-secret", "keytool -importcert"}, {"make.sh", "", "no certificate"},
 	} {
-		pool, err := Trusted(file(t, c.file), c.password)
+		list, err := Trusted(file(t, c.file), c.password)
 		if err == nil {
-			_, err = authority.Verify(x509.VerifyOptions{Roots: pool})
+			_, err = authority.Verify(x509.VerifyOptions{Roots: Pool(list)})
 		}
 		if (err == nil) != (c.want == "") || !strings.Contains(fmt.Sprint(err), c.want) {
 			t.Errorf("%s with %q: %v, want %q", c.file, c.password, err, c.want)
@@ -90,5 +91,22 @@ func TestPair_Damaged(t *testing.T) {
 	der[3+2+int(der[4])+2]--
 	if _, err := Pair(chain, encoded(block.Type, der), passwords); !strings.Contains(fmt.Sprint(err), "damaged") {
 		t.Error(err)
+	}
+}
+
+// TestTrusted_AsJava: the expected subjects are those that Java's trust manager accepts for each file.
+func TestTrusted_AsJava(t *testing.T) {
+	for name, want := range map[string]string{
+		"trust.p12": "authority", "keytool.p12": "Billing authority", "keytool.jks": "Billing authority", "openssl.p12": "Billing", "legacy.p12": "Billing",
+		"unmarked.p12": "Billing", "legacy-unmarked.p12": "Billing", "chainless.p12": "Billing authority", "legacy-marked.p12": "Billing authority",
+	} {
+		list, err := Trusted(file(t, name), "store-secret")
+		var subjects []string
+		for _, c := range list {
+			subjects = append(subjects, c.Subject.CommonName)
+		}
+		if slices.Sort(subjects); err != nil || strings.Join(subjects, " ") != want {
+			t.Errorf("%s trusts %q, want %s: %v", name, subjects, want, err)
+		}
 	}
 }

@@ -7,26 +7,27 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 
 	"github.com/youmark/pkcs8"
+
+	"github.com/oncelog/oncelog/internal/text"
 )
 
 func pairOfPEM(chain, key []byte, password string) (tls.Certificate, error) {
-	if !bytes.Contains(key, []byte("-----BEGIN")) {
+	if key = text.Decode(key); !bytes.Contains(key, []byte("-----BEGIN")) {
 		return tls.Certificate{}, errors.New("it has no key in PEM, PKCS12 or JKS")
 	}
 	plain, err := decrypted(key, password)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
-	return tls.X509KeyPair(withLines(chain), plain)
+	return tls.X509KeyPair(text.PEM(chain), plain)
 }
 
 // decrypted returns PEM in which the key of a text is not encrypted.
-func decrypted(text []byte, password string) ([]byte, error) {
-	for block, rest := pem.Decode(append(withLines(text), text...)); block != nil; block, rest = pem.Decode(rest) {
+func decrypted(saved []byte, password string) ([]byte, error) {
+	for block, rest := pem.Decode(append(text.PEM(saved), saved...)); block != nil; block, rest = pem.Decode(rest) {
 		if block.Type == "ENCRYPTED PRIVATE KEY" {
 			return decryptPKCS8(block.Bytes, password)
 		}
@@ -39,7 +40,7 @@ func decrypted(text []byte, password string) ([]byte, error) {
 			return encoded(block.Type, der), nil
 		}
 	}
-	return withLines(text), nil
+	return text.PEM(saved), nil
 }
 
 func decryptPKCS8(der []byte, password string) ([]byte, error) {
@@ -68,15 +69,12 @@ func encoded(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 }
 
-// pemBlock matches a block of PEM, whatever has become of its line breaks.
-var pemBlock = regexp.MustCompile(`-----BEGIN ([A-Z0-9 ]+)-----([A-Za-z0-9+/=\s]*)-----END [A-Z0-9 ]+-----`)
-
-// withLines returns the blocks of PEM in a text, with line breaks. A file of properties joins
-// continued lines.
-func withLines(text []byte) (blocks []byte) {
-	for _, found := range pemBlock.FindAllSubmatch(text, -1) {
-		kind, content := string(found[1]), string(bytes.Join(bytes.Fields(found[2]), nil))
-		blocks = append(blocks, "-----BEGIN "+kind+"-----\n"+content+"\n-----END "+kind+"-----\n"...)
+// Certificates returns the certificates in a text with PEM. Like crypto/x509, it skips those that it cannot parse.
+func Certificates(saved []byte) (list []*x509.Certificate) {
+	for block, rest := pem.Decode(text.PEM(saved)); block != nil; block, rest = pem.Decode(rest) {
+		if c, err := x509.ParseCertificate(block.Bytes); block.Type == kindCertificate && err == nil {
+			list = append(list, c)
+		}
 	}
-	return blocks
+	return list
 }

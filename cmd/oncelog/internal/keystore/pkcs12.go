@@ -49,10 +49,29 @@ func trustedOfPKCS12(content []byte, password string) ([]*x509.Certificate, erro
 	if err == nil {
 		return list, nil
 	}
-	if pair, others, errPair := pairOfPKCS12(content, password); errPair == nil { // it is the key store too
-		return append(others, pair.Leaf), nil
+	pair, others, errPair := pairOfPKCS12(content, password) // it may be the key store too
+	if errPair != nil {
+		return nil, explained(err)
 	}
-	return nil, explained(err)
+	list, err = markedCertificates(content, password)
+	if errors.Is(err, errLegacyCipher) {
+		list, err = markedByOldJava(content, password, others), nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("as PKCS12: %w", err)
+	}
+	return append(list, pair.Leaf), nil
+}
+
+// markedByOldJava returns the marked certificates of a file that only the library can decrypt. The library
+// shows whether there is a mark, but not on which certificate. A file with a mark is from Java, which
+// writes only the chain of the key and marked certificates.
+func markedByOldJava(content []byte, password string, outsideChain []*x509.Certificate) []*x509.Certificate {
+	//lint:ignore SA1019 only its error is used, which names an attribute that it does not know
+	if _, err := pkcs12.ToPEM(content, password); err != nil && strings.Contains(err.Error(), oidTrustMark) {
+		return outsideChain
+	}
+	return nil
 }
 
 // explained adds to an error of the library what to do.

@@ -59,6 +59,10 @@ func (b *backup) run(ctx context.Context) error {
 		made, err = b.copy(ctx)
 	}
 	b.watch.done()
+	if errors.Is(err, datadir.ErrMember) {
+		err = fmt.Errorf("%s belongs to a node of a cluster that is running or was not stopped cleanly, so its files may lack records. "+
+			"Copy from a running node instead: oncelog backup --peer HOST:PORT TO, with the node's address in --cluster, and its --cluster-key if it has one", b.dir)
+	}
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}

@@ -48,12 +48,14 @@ func (b *backup) checkArguments(cmd *cobra.Command, args []string) error {
 }
 
 // fromPeer copies the store of a running node.
-func (b *backup) fromPeer(ctx context.Context) (err error) {
+func (b *backup) fromPeer(ctx context.Context) error {
 	security := transport.Security{Plaintext: b.peer.plaintext}
 	if b.peer.key != "" {
-		if security.TLS, err = clustercmd.ReadKey(b.peer.key, b.peer.authorities); err != nil {
+		key, err := clustercmd.ReadKey(b.peer.key, b.peer.authorities)
+		if err != nil {
 			return fmt.Errorf("--cluster-key: %w", err)
 		}
+		security.TLS = key.TLS
 	}
 	dialer, err := transport.NewDialer(security)
 	if err != nil {

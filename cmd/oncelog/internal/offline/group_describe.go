@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/grouplag"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/offsets"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -104,7 +105,7 @@ func partitionsOf(g *oncelog.GroupDescription) (all []topic.Partition) {
 
 func (d *groupDescription) showOffset(c *oncelog.OffsetCommitted) {
 	var f log.Frontiers
-	var behind lag
+	var behind unreadRecords
 	l, err := d.view.store.Partition(c.Partition)
 	there := err == nil
 	if there {
@@ -125,6 +126,10 @@ func (d *groupDescription) showOffset(c *oncelog.OffsetCommitted) {
 	o.OptionalInt("leader_epoch", int64(c.LeaderEpoch), c.LeaderEpoch >= 0)
 	o.Time("committed", timeOf(c.CommitMs))
 	o.String("metadata", c.Metadata)
+	if o.JSON {
+		offsets, known := grouplag.Of(c.Offset, f.LogStart, f.HighWatermark)
+		o.OptionalInt("lag_offsets", offsets, known && there)
+	}
 	o.End()
 }
 
@@ -173,29 +178,29 @@ func timeOf(ms int64) time.Time {
 // countBytesMax is how much is read at most to count records.
 const countBytesMax = 64 << 20
 
-// lag is how far a consumer is behind.
-type lag struct {
+// unreadRecords counts the records that a consumer has yet to read.
+type unreadRecords struct {
 	records      int64
 	known, exact bool
 }
 
-func lagOf(l *log.Log, offset int64, i log.Isolation) (lag, error) {
+func lagOf(l *log.Log, offset int64, i log.Isolation) (unreadRecords, error) {
 	f := l.Frontiers()
 	if offset < f.LogStart || offset > f.LogEnd {
-		return lag{}, nil
+		return unreadRecords{}, nil
 	}
 	m, err := l.Measure(offset, i)
 	if err != nil {
-		return lag{}, err
+		return unreadRecords{}, err
 	}
 	if m.Bytes > countBytesMax {
-		return lag{records: max(m.Bound-offset, 0), known: true}, nil
+		return unreadRecords{records: max(m.Bound-offset, 0), known: true}, nil
 	}
 	n, err := recordsFrom(l, offset, i)
-	return lag{n, true, true}, err
+	return unreadRecords{n, true, true}, err
 }
 
-func (g lag) show(o *ui.Output) {
+func (g unreadRecords) show(o *ui.Output) {
 	switch {
 	case o.JSON:
 		o.OptionalInt("lag", g.records, g.known)

@@ -61,7 +61,8 @@ difference of offsets; this also leaves out control records and, with
 --isolation read_committed, records of aborted transactions and those behind the
 last stable offset. If more than 64 MiB had to be counted, it is the difference
 of offsets, marked with ~ (in JSON: "lag_exact": false). It is - if the offset
-is outside of the log, or the partition is not here.
+is outside of the log, or the partition is not here. In JSON, "lag_offsets" is
+the lag as the status page, the metrics and --server define it.
 
 ` + ui.ReadsOnlyHelp + `
 

@@ -154,6 +154,9 @@ type statesFlag struct{ states *[]txn.State }
 func (f statesFlag) String() string { return stateNames(*f.states, ",") }
 func (f statesFlag) Type() string   { return "states" }
 
+// GetSlice implements ui.Collector.
+func (f statesFlag) GetSlice() []string { return strings.Split(f.String(), ",") }
+
 func (f statesFlag) Set(text string) error {
 	for name := range strings.SplitSeq(text, ",") {
 		n := slices.IndexFunc(loggedStates, func(s txn.State) bool { return strings.EqualFold(s.String(), strings.TrimSpace(name)) })

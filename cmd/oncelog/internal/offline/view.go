@@ -188,6 +188,9 @@ func (f clockFlag) Type() string   { return "time" }
 
 func (f clockFlag) Set(text string) error {
 	ms, ok, err := ui.ParseMillis(text)
+	if errors.Is(err, ui.ErrSeconds) {
+		return err
+	}
 	if err != nil || !ok {
 		return errors.New("want a time like 2026-01-02T15:04:05Z, or one like @1700000000000")
 	}

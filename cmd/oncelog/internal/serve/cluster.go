@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strconv"
 	"strings"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/admin"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
@@ -96,10 +98,13 @@ func (s *serving) setProtection(p *settings.Properties, c *cluster.Options) {
 	case strings.Contains(key.Text, "-----BEGIN"): // no message may quote it
 		key.Refuse("has a key: want the name of its file")
 	case key.Text != "":
-		var err error
-		if c.TLS, err = clustercmd.ReadKey(key.Text, authorities.Text); err != nil {
+		read, err := clustercmd.ReadKey(key.Text, authorities.Text)
+		if err != nil {
 			key.Refuse("cannot be used: %v", err)
 		}
+		c.TLS = read.TLS
+		s.certificates.add(admin.UseClusterKey, "", read.Own)
+		s.certificates.add(admin.UseClusterAuthority, "", read.Authorities)
 	case c.Plaintext:
 		open.Warn("is true: every program that reaches the port for nodes can read and change all data")
 	}
@@ -118,4 +123,18 @@ func (s *serving) listenForNodes() (err error) {
 		return fmt.Errorf("oncelog.cluster.listen: %w", err)
 	}
 	return nil
+}
+
+// expectsCluster reports whether a property of Kafka shows that the user expects several nodes.
+func expectsCluster(v settings.Value) bool {
+	switch v.Name {
+	case "controller.quorum.voters", "controller.quorum.bootstrap.servers":
+		return len(v.List(",")) > 1
+	case "default.replication.factor", "offsets.topic.replication.factor", "transaction.state.log.replication.factor":
+		factor, err := strconv.Atoi(v.Text)
+		return err == nil && factor > 1
+	case "process.roles":
+		return len(v.List(",")) == 1 // the other role is on another node
+	}
+	return v.Name == "zookeeper.connect"
 }

@@ -91,7 +91,7 @@ func (s *serving) listener(of scope) broker.Listener {
 	protection := of.protection()
 	if protection&encrypted != 0 {
 		checkClientAuth(of)
-		l.TLS, l.UserOf = tlsConfig(of), principalMapping(of.get("ssl.principal.mapping.rules"))
+		l.TLS, l.UserOf = s.tlsConfig(of), principalMapping(of.get("ssl.principal.mapping.rules"))
 	}
 	if protection&password != 0 {
 		l.SASL = mechanisms(of.get("sasl.enabled.mechanisms"))

@@ -62,7 +62,8 @@ func (line *commandLine) addFlags(f *pflag.FlagSet) {
 	f.String("log-level", "info", "debug, info, warn or error")
 	f.String("log-format", "text", "text or json")
 	f.String("node", "", "`NUMBER` of this node in --cluster, and id of the broker")
-	f.String("cluster", "", "all nodes with their addresses for each other: `1=HOST:PORT,2=...`")
+	f.String("cluster", "", "all nodes with their addresses for each other: `1=HOST:PORT,2=...`; may be repeated")
+	ui.JoinRepeated(f, "cluster")
 	f.String("cluster-key", "", "`FILE` from 'oncelog cluster key'; without it nodes use loopback addresses only")
 	f.String("durability", oncelog.DurabilityFsync.String(), "what acknowledged records survive: fsync (power loss) or os (kill -9)")
 	f.StringArrayVar(&line.topics, "topic", nil, "make this `TOPIC` if it is missing: NAME[:PARTITIONS][:CONFIG=VALUE]; may be repeated")
@@ -88,6 +89,7 @@ type serving struct {
 	memory        bool // there is no directory
 	localProfiles bool
 	log           logging
+	certificates  certificates
 }
 
 // stopMax is how long clients get to receive their last responses, and the store to close.
@@ -97,6 +99,7 @@ const stopMax = 30 * time.Second
 func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	logger := s.newLogger(stderr)
 	defer outliveTerminal(logger)()
+	defer s.certificates.watch(logger)()
 	dir, place, err := s.place()
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
@@ -109,7 +112,7 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 			recovered.Add(1)
 		}
 	}
-	admin, err := admin.Start(admin.Options{Address: s.admin, Logger: logger, LocalProfiles: s.localProfiles})
+	admin, err := admin.Start(admin.Options{Address: s.admin, Logger: logger, LocalProfiles: s.localProfiles, Certificates: s.certificates.all})
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}

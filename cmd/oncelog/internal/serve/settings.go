@@ -209,10 +209,16 @@ func (s *serving) checkUnused(p *settings.Properties) {
 		known = append(known, property{name: row.name})
 	}
 	for _, v := range p.Unused() {
-		if v.Text == "" || strings.HasPrefix(v.Name, "config.providers") || v.Source == settings.FromVariable && strings.HasPrefix(v.Origin, "ONCELOG_") { // scripts have such variables
+		if v.Text == "" || strings.HasPrefix(v.Name, "config.providers") {
 			continue
 		}
 		s.ignored = append(s.ignored, v.Title())
+		if v.Source == settings.FromVariable && strings.HasPrefix(v.Origin, "ONCELOG_") { // scripts have such variables, so none is refused
+			continue
+		}
+		if p.Get("oncelog.cluster").Text == "" && expectsCluster(v) {
+			v.Warn("is for a cluster of Kafka nodes, but this broker runs alone with one copy of the data: to make it a node of a cluster, set oncelog.cluster or --cluster")
+		}
 		if slices.ContainsFunc(s.controllers, func(name string) bool { return strings.HasPrefix(v.Name, listenerPrefix+strings.ToLower(name)+".") }) {
 			continue
 		}

@@ -2,11 +2,10 @@ package serve
 
 import (
 	"crypto/tls"
-	"os"
 	"slices"
 	"strings"
-	"sync"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/admin"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/keystore"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 )
@@ -14,22 +13,29 @@ import (
 // javaTLS are the options of the Java machine that would make TLS stricter.
 var javaTLS = []string{"java.security.properties", "jdk.tls.server.protocols", "jdk.tls.server.cipherSuites", "jdk.tls.namedGroups", "com.sun.net.ssl.checkRevocation"}
 
-// tlsConfig reads Kafka's properties for TLS.
-func tlsConfig(of scope) *tls.Config {
+// tlsConfig reads Kafka's properties for TLS, and records the certificates.
+func (s *serving) tlsConfig(of scope) *tls.Config {
 	config := &tls.Config{}
 	pair, _ := settings.KeyStore(of.get)
 	if of.get("ssl.keystore.key").Text == "" && of.get("ssl.keystore.certificate.chain").Text == "" {
-		config.GetCertificate = newest(of.get("ssl.keystore.location").Text, settings.KeyPasswords(of.get), &pair)
+		file := &keyFile{name: of.get("ssl.keystore.location").Text, listener: of.name, passwords: settings.KeyPasswords(of.get), last: &pair}
+		config.GetCertificate, s.certificates.files = file.certificate, append(s.certificates.files, file)
 	} else {
 		config.Certificates = []tls.Certificate{pair}
+		s.certificates.add(admin.UseListener, of.name, keystore.Chain(&pair))
 	}
 	config.MinVersion, config.MaxVersion = versions(of.get("ssl.enabled.protocols"))
 	settings.LimitCiphers(config, of.get("ssl.cipher.suites"))
 	switch of.get("ssl.client.auth").Choice("none", "requested", "required") {
 	case "requested":
-		config.ClientAuth, config.ClientCAs = tls.VerifyClientCertIfGiven, settings.TrustStore(of.get)
+		config.ClientAuth = tls.VerifyClientCertIfGiven
 	case "required":
-		config.ClientAuth, config.ClientCAs = tls.RequireAndVerifyClientCert, settings.TrustStore(of.get)
+		config.ClientAuth = tls.RequireAndVerifyClientCert
+	}
+	if config.ClientAuth != tls.NoClientCert {
+		trusted := settings.TrustStore(of.get)
+		config.ClientCAs = keystore.Pool(trusted)
+		s.certificates.add(admin.UseTrustStore, of.name, trusted)
 	}
 	for _, name := range javaTLS {
 		if v := of.all.Java(name); v.Text != "" && v.Text != "false" {
@@ -62,24 +68,5 @@ func checkClientAuth(of scope) {
 	if v := of.get("ssl.client.auth"); of.protection() == encrypted|password|certificate && v.Name == "ssl.client.auth" {
 		own := listenerPrefix + strings.ToLower(of.name) + "." + v.Name
 		v.Warn("makes clients of the listener %s need a certificate besides their password: for Kafka's behaviour set %s=none", of.name, own)
-	}
-}
-
-// newest returns the certificate of a file for each new connection. A file that was replaced is read
-// again; until it is complete the last certificate stays.
-func newest(file string, passwords keystore.Passwords, last *tls.Certificate) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-	var mu sync.Mutex
-	var read os.FileInfo
-	return func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-		mu.Lock()
-		defer mu.Unlock()
-		info, err := os.Stat(file)
-		if err != nil || read != nil && os.SameFile(info, read) && info.ModTime().Equal(read.ModTime()) {
-			return last, nil
-		}
-		if pair, err := settings.ReadKeyStore(file, passwords); err == nil {
-			last, read = &pair, info
-		}
-		return last, nil
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/keystore"
+	"github.com/oncelog/oncelog/internal/text"
 )
 
 // KeyStore returns the private key and its certificates. It reports false after a problem.
@@ -41,17 +42,16 @@ func ReadKeyStore(file string, passwords keystore.Passwords) (tls.Certificate, e
 }
 
 // TrustStore returns the certificates of the trusted authorities. After a problem there are none.
-func TrustStore(get Getter) *x509.CertPool {
+func TrustStore(get Getter) []*x509.Certificate {
 	content, origin := contentOf(get, "ssl.truststore", "ssl.truststore.certificates")
 	if content == nil {
-		return x509.NewCertPool()
+		return nil
 	}
-	pool, err := keystore.Trusted(content, passwordOf(get, "ssl.truststore"))
+	list, err := keystore.Trusted(content, passwordOf(get, "ssl.truststore"))
 	if err != nil {
 		origin.Refuse("cannot be used: %v", err)
-		return x509.NewCertPool()
 	}
-	return pool
+	return list
 }
 
 // passwordOf returns the password of a store or key. Kafka's images also take the name of a file that
@@ -69,16 +69,16 @@ func passwordOf(get Getter, of string) string {
 	if err != nil {
 		file.Warn("names no file in %s that can be read", secretsDir)
 	}
-	return strings.TrimRight(string(content), "\r\n")
+	return strings.TrimRight(string(text.Decode(content)), "\r\n")
 }
 
 // contentOf returns the text of a property, or the file that a store names, and the property that it
 // comes from. The content is nil after a problem.
 func contentOf(get Getter, store, inline string) ([]byte, Value) {
-	kind, file, text := get(store+".type"), get(store+".location"), get(inline)
+	kind, file, given := get(store+".type"), get(store+".location"), get(inline)
 	switch {
-	case text.Text != "" || text.failed:
-		return []byte(text.inImage()), text // a variable may have \n for its line breaks
+	case given.Text != "" || given.failed:
+		return []byte(given.inImage()), given // a variable may have \n for its line breaks
 	case file.Text == "":
 		file.Refuse("is missing: name a file in PEM, PKCS12 or JKS")
 	case kind.Text != "" && kind.Choice("PEM", "PKCS12", "JKS") == "": // otherwise the content decides, as in Java

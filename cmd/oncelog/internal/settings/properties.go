@@ -71,8 +71,12 @@ func ReadFile(name string) ([]byte, error) {
 	return content, err
 }
 
-// Set gives a property its value. The origin is a file and line, a variable or a flag.
+// Set gives a property its value. The origin is a file and line, a variable or a flag. It warns if
+// the value replaces another one from the same kind of source.
 func (p *Properties) Set(name, value string, source Source, origin string) {
+	if before := p.values[name]; before.Source == source && before.Text != trim(value) {
+		before.Warn("has no effect: %s sets it again", origin)
+	}
 	p.values[name] = Value{Name: name, Text: trim(value), Source: source, Origin: origin, of: p}
 }
 

@@ -7,6 +7,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/oncelog/oncelog/internal/text"
 )
 
 // placeholder matches ${provider:key} and ${provider:path:key}.
@@ -58,7 +60,7 @@ func (p *Properties) provide(provider, path, key string) (string, error) {
 			return "", fmt.Errorf("%q is not the name of a file in %s", key, path)
 		}
 		content, err := ReadFile(filepath.Join(path, key))
-		return string(content), err
+		return string(text.Decode(content)), err
 	}
 	return "", fmt.Errorf("%s must be EnvVarConfigProvider, FileConfigProvider or DirectoryConfigProvider of %s", class.Name, strings.TrimSuffix(providerPackage, "."))
 }

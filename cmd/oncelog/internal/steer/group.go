@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/grouplag"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/log"
@@ -174,7 +175,7 @@ func (s *session) describeGroup(ctx context.Context, name string, isolation log.
 		for _, p := range t.Partitions {
 			c, found := committed.Lookup(t.Topic, p)
 			if !found {
-				c.Offset = kadm.Offset{Topic: t.Topic, Partition: p, At: -1, LeaderEpoch: -1}
+				c.Offset = kadm.Offset{Topic: t.Topic, Partition: p, At: grouplag.NoOffset, LeaderEpoch: -1}
 			}
 			reader := slices.IndexFunc(g.members, func(m member) bool { return m.assigned.Lookup(t.Topic, p) })
 			client := ""
@@ -200,9 +201,10 @@ func (s *session) showMember(m *member) {
 }
 
 func (s *session) showOffset(c *kadm.Offset, e extent, isolation log.Isolation, client string) {
-	end := e.end
-	if isolation == log.ReadCommitted {
-		end = e.stable
+	offsets, known := grouplag.Of(c.At, e.start, e.end)
+	if held := min(offsets, e.end-e.stable); isolation == log.ReadCommitted && e.known && held > 0 {
+		offsets -= held
+		s.note("%s-%d: %d more offsets wait behind an ongoing transaction; see 'oncelog txn list'", c.Topic, c.Partition, held)
 	}
 	s.Out.Begin("offset")
 	s.Out.String("topic", c.Topic)
@@ -210,7 +212,7 @@ func (s *session) showOffset(c *kadm.Offset, e extent, isolation log.Isolation, 
 	s.Out.OptionalInt("offset", c.At, c.At >= 0)
 	s.Out.OptionalInt("last_stable", e.stable, e.known)
 	s.Out.OptionalInt("log_end", e.end, e.known)
-	s.Out.OptionalInt("lag", max(end-c.At, 0), e.known && e.start <= c.At && c.At <= e.end)
+	s.Out.OptionalInt("lag", offsets, known && e.known)
 	s.Out.OptionalInt("leader_epoch", int64(c.LeaderEpoch), c.LeaderEpoch >= 0)
 	s.text("client", client)
 	s.Out.String("metadata", c.Metadata)

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
@@ -55,6 +57,9 @@ func (r *reset) parse(shifts bool) (err error) {
 	if r.millis, r.isTime, err = ui.ParseMillis(r.to); err == nil && !r.isTime {
 		r.offset, err = ui.ParseDigits(r.to)
 	}
+	if errors.Is(err, ui.ErrSeconds) {
+		return fmt.Errorf("--to %q: %w", r.to, err)
+	}
 	if err != nil {
 		return fmt.Errorf("--to %q: want earliest, latest, an offset, a time like '2026-01-02 15:04' (UTC), or one like @1700000000000", r.to)
 	}
@@ -87,27 +92,69 @@ func (r *reset) run(ctx context.Context, args []string) error {
 	if err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
-	var committed kadm.OffsetResponses
 	if r.dryRun {
 		r.note("dry run: nothing is changed")
-	} else {
-		var offsets kadm.Offsets
-		for _, m := range moves {
-			offsets.AddOffset(m.topic, m.partition, m.to, -1)
+		for i := range moves {
+			r.show(&moves[i])
 		}
-		if committed, err = r.admin.CommitOffsets(ctx, name, offsets); err != nil {
-			return fmt.Errorf("commit the offsets of group %q: %w", name, err)
-		}
+		return nil
 	}
-	for _, m := range moves {
-		c, answered := committed.Lookup(m.topic, m.partition)
-		if !r.dryRun && (c.Err != nil || !answered) {
-			err = ui.AddError(err, fmt.Errorf("%s-%d was not reset: %w", m.topic, m.partition, cmp.Or(c.Err, errors.New("the broker did not answer for it"))))
-			continue
+	for done := 0; done < len(moves); {
+		some := moves[done : done+movesInCommit(name, moves[done:])]
+		answers, failed := r.commit(ctx, name, some)
+		if failed != nil {
+			return ui.AddError(err, fmt.Errorf("commit the offsets of group %q, after %d of %d: %w", name, done, len(moves), failed))
 		}
-		r.show(&m)
+		for _, m := range some {
+			if c, answered := answers.Lookup(m.topic, m.partition); c.Err != nil || !answered {
+				err = ui.AddError(err, fmt.Errorf("%s-%d was not reset: %w", m.topic, m.partition, cmp.Or(c.Err, errors.New("the broker did not answer for it"))))
+			} else {
+				r.show(&m)
+			}
+		}
+		done += len(some)
 	}
 	return err
+}
+
+// A broker stores the offsets of one commit in one batch, of at most 1 MiB unless it is configured
+// otherwise. Each record has the names of the group and the topic.
+const (
+	commitBytesMax = 512 << 10
+	recordOverhead = 64
+)
+
+// movesInCommit returns how many of the first moves fit into one commit, and at least one.
+func movesInCommit(group string, moves []move) int {
+	bytes := 0
+	for i := range moves {
+		if bytes += len(group) + len(moves[i].topic) + recordOverhead; bytes > commitBytesMax {
+			return max(i, 1)
+		}
+	}
+	return len(moves)
+}
+
+// commit commits the new offsets of some moves. If the broker refuses them as too large, which Kafka
+// reports as an unknown error, it commits each half by itself.
+func (r *reset) commit(ctx context.Context, group string, moves []move) (kadm.OffsetResponses, error) {
+	var offsets kadm.Offsets
+	for _, m := range moves {
+		offsets.AddOffset(m.topic, m.partition, m.to, -1)
+	}
+	answers, err := r.admin.CommitOffsets(ctx, group, offsets)
+	refused := answers.Error()
+	if err != nil || len(moves) == 1 || !errors.Is(refused, kerr.UnknownServerError) && !errors.Is(refused, kerr.InvalidCommitOffsetSize) {
+		return answers, err
+	}
+	for half := range slices.Chunk(moves, (len(moves)+1)/2) {
+		more, err := r.commit(ctx, group, half)
+		if err != nil {
+			return nil, err
+		}
+		more.Each(func(o kadm.OffsetResponse) { answers.Add(o) })
+	}
+	return answers, nil
 }
 
 func (r *reset) show(m *move) {
@@ -138,6 +185,9 @@ func (r *reset) plan(ctx context.Context, name string) (moves []move, err error)
 	}
 	var atTime kadm.ListedOffsets
 	if r.isTime {
+		if r.millis > time.Now().Add(time.Hour).UnixMilli() { // as with microseconds, or a wrong year
+			r.note("--to is %s, which is in the future; times are in UTC, and @ takes milliseconds", ui.TimeText(r.millis))
+		}
 		if atTime, err = r.admin.ListOffsetsAfterMilli(ctx, r.millis, partitions.Topics()...); cmp.Or(err, atTime.Error()) != nil {
 			return nil, fmt.Errorf("offsets at %s: %w", ui.TimeText(r.millis), cmp.Or(err, atTime.Error()))
 		}

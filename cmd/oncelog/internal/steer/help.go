@@ -10,8 +10,9 @@ group, type, protocol type, state, and the number of members.`
 
 const groupDescribeHelp = `With --server a running broker is asked, oncelog's or any other. It shows the
 members, and which client reads each partition, but no pending offsets. Lag is
-the difference of offsets there, up to the last stable offset with --isolation
-read_committed.`
+then what the status page and the metrics show: the offsets from the committed
+offset, or from the log start if there is none, to the high watermark. With
+--isolation read_committed it ends at the last stable offset.`
 
 const groupResetHelp = `Move the committed offsets of a consumer group, so that its consumers read
 records again or skip some. Stop them first: a group with members is refused.

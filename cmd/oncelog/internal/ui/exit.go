@@ -67,6 +67,8 @@ var ErrOutput = errors.New("the output takes no more")
 func Execute(root *cobra.Command, args []string, stdout, stderr io.Writer) int {
 	stderr = inertWriter{stderr}
 	root.SilenceUsage, root.SilenceErrors = true, true
+	root.SetFlagErrorFunc(flagError(root, args))
+	guardFlags(root)
 	root.SetArgs(args)
 	root.SetOut(stdout)
 	root.SetErr(stderr)

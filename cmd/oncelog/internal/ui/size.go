@@ -24,7 +24,7 @@ func parseSize(text string) (int64, error) {
 	}
 	v, err := strconv.ParseFloat(strings.TrimSpace(number), 64)
 	size := v * float64(int64(1)<<shift)
-	if err != nil || math.IsNaN(size) || size < 0 || size >= 1<<62 || size != math.Trunc(size) {
+	if err != nil || !decimalNumber.MatchString(strings.TrimSpace(number)) || size < 0 || size >= 1<<62 || size != math.Trunc(size) {
 		return 0, fmt.Errorf("%q is not a size; write bytes, or KiB, MiB, GiB, TiB: 100, 16KiB, 1.5GiB", text)
 	}
 	return int64(size), nil

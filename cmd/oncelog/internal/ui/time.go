@@ -8,12 +8,21 @@ import (
 	"time"
 )
 
+// ErrSeconds is returned for a number after @ that has ten digits, as the output of 'date +%s' has.
+var ErrSeconds = errors.New("the number looks like seconds, but @ takes milliseconds since 1970")
+
+// secondsMin is the first number with ten digits: September 2001 in seconds, January 1970 in milliseconds.
+const secondsMin = 1_000_000_000
+
 // ParseMillis returns the first millisecond since 1970 that is not before a time, which is written
 // as a date or as @milliseconds. ok is false if the text is neither.
 func ParseMillis(text string) (ms int64, ok bool, err error) {
 	if digits, found := strings.CutPrefix(text, "@"); found {
 		if ms, err = ParseDigits(digits); err != nil {
 			return 0, false, fmt.Errorf("%w after the @", err)
+		}
+		if ms >= secondsMin && ms < 10*secondsMin {
+			return 0, false, fmt.Errorf("%w: write @%d000 for %s", ErrSeconds, ms, TimeText(ms*1000))
 		}
 		return ms, true, nil
 	}

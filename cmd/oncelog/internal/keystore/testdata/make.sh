@@ -26,3 +26,13 @@ cp trust.jks keytool.jks
 keytool "${import[@]}" -deststoretype PKCS12 -destkeystore keytool.p12
 keytool "${import[@]}" -deststoretype JKS -destkeystore keytool.jks -destkeypass key-secret
 rm ca.key own.key own.crt
+
+# Key stores that are trust stores too. The stranger is in no chain.
+openssl "${new[@]}" -subj /CN=stranger -keyout stranger.key -out stranger.crt
+openssl pkcs12 -export -in pkcs8.pem -passin pass:key-secret -certfile stranger.crt -passout pass:store-secret -out unmarked.p12
+openssl pkcs12 -export -in pkcs8.pem -passin pass:key-secret -certfile stranger.crt -passout pass:store-secret -legacy -out legacy-unmarked.p12
+openssl pkcs12 -in openssl.p12 -passin pass:store-secret -clcerts -nodes -out own.pem
+openssl pkcs12 -export -in own.pem -passout pass:store-secret -out chainless.p12
+keytool "${trust[@]}" -keystore chainless.p12
+keytool -J-Dkeystore.pkcs12.legacy -importkeystore -srckeystore keytool.p12 -srcstorepass store-secret -deststorepass store-secret -destkeystore legacy-marked.p12
+rm stranger.key stranger.crt own.pem
