@@ -1,42 +1,42 @@
-// Package oncelog is a storage engine for partitioned logs with exactly-once semantics. It
-// works in Apache Kafka's own log directories: it reads what Kafka wrote, and Kafka reads
-// what it writes.
+// Package oncelog is an embeddable storage engine for partitioned logs with exactly-once
+// transactions. It uses Apache Kafka's directory format, so each can open the other's data.
 //
-// A Store is one open data directory. Open opens it, CreateTopic creates topics.
+// A Store is one open data directory. Open opens it, and Store.CreateTopic creates topics.
 //
-// A Producer sends records, each stored once. With a transactional id it sends them in
-// transactions: the records that a Txn sends to any partitions, and the offsets of consumer
-// groups in it, become visible together or never. A Reader returns records, from the last
-// committed offset of its group on. Start with the three examples of the package: exactly
-// once, at least once and at most once.
+// A Producer sends records, and each record is stored once. A Producer with a transactional id
+// uses transactions: the records that a Txn sends to any partitions, and the offsets that it
+// commits for consumer groups, become visible together or not at all. A Reader returns records,
+// starting at the committed offsets of its group. Begin with the package's examples for
+// exactly-once, at-least-once and at-most-once processing.
 //
-// Brokers use the lower-level API. Append takes record batches, which package batch builds,
-// and Fetch returns them, from several partitions at once. Transactions returns the
-// coordinator (package txn), and Groups the committed offsets. Find returns one partition,
-// for lookup by time, deletion of records, leader epochs and metrics.
+// Brokers use the lower-level API. Store.Append takes record batches, which package batch builds,
+// and Store.Fetch returns batches from several partitions at once. Store.Transactions returns the
+// coordinator (package txn), and Store.Groups returns the committed offsets. Store.Find returns one
+// partition, for lookups by time, deletion of records, leader epochs and metrics.
 //
-// # What is promised
+// # Guarantees
 //
-// At DurabilityFsync, the default, an append is acknowledged when it is on the device, and
-// no reader sees it before. At DurabilityOS it is acknowledged when it is in memory that
-// outlives the process: it survives kill -9, but not a power loss. A batch of an idempotent
-// producer is stored once, however often it is sent.
+// With DurabilityFsync, the default, an append is acknowledged when it is on disk, and no reader
+// sees it earlier. With DurabilityOS, it is acknowledged when it is in memory that outlives the
+// process, so it survives kill -9 but not a power loss. A batch from an idempotent producer is
+// stored once, however often it is sent.
 //
-// A reader at ReadCommitted sees of each partition a prefix in which every transaction has
-// ended, without the aborted ones. A commit is safe at the strongest level of all that is in
-// the transaction. If all of it is at DurabilityOS, a power loss may tear the transaction. A
-// new producer fences the one that used its transactional id before, also after a restart.
+// A reader with ReadCommitted sees only the records of committed transactions, and stops at the
+// oldest ongoing transaction of a partition. A commit has the strongest durability among the
+// store, its topics and the call. A power loss can tear a transaction only if all of these use
+// DurabilityOS. A new producer fences the previous producer with its transactional id, even
+// after a restart.
 //
-// If Open fails before recovery starts, nothing has changed. If it fails later, open again:
-// recovery continues. Damaged records that were durable are never cut: their partition
-// returns a *CorruptionError, and the others serve. After a failed write or flush, appends to
-// a partition are disabled until Reopen.
+// If Open fails before recovery starts, nothing has changed. If it fails later, call Open again,
+// and recovery continues. Damaged records that were durable are never cut off. Their partition
+// returns a *CorruptionError, and other partitions keep working. After a failed write or flush,
+// a partition refuses appends until Store.Reopen.
 //
 // # Errors
 //
-// Each method lists its errors; test for them with errors.Is. ClassOf returns what to do about
-// an error of a producer, transaction or group: try again, abort the transaction, give up, or
-// find out whether the request succeeded.
+// Each method lists its errors, which you can test for with errors.Is. ClassOf returns what to do
+// after an error from a producer, a transaction or a group: retry, abort the transaction, give
+// up, or find out whether the request succeeded.
 //
 // # Concurrency and memory
 //

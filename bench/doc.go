@@ -6,8 +6,8 @@
 //
 // # How it measures
 //
-// The engine and its references, called sides, are measured in one process. They take
-// turns, round by round. A figure is the median of the rounds, reported with the smallest
+// The engine and its references, called sides, are measured in one process. They
+// alternate, round by round. A figure is the median of the rounds, reported with the smallest
 // and the largest. A ratio is the median of the ratios of neighbouring rounds. Every side
 // warms up before the first round.
 //
@@ -24,8 +24,9 @@
 // # Files
 //
 // The package writes to one directory only (Workspace), which must not contain other
-// files, and removes it at the end. It uses the public API of the engine only. It prints
-// nothing; Config.Progress receives its progress.
+// files, and removes it at the end. It uses the engine's public API, except that some
+// workloads reach a partition's log through an internal key. It prints nothing, and reports
+// its progress to Config.Progress.
 //
 // # Concurrency
 //

@@ -1,4 +1,4 @@
-// Package broker serves a store to the clients of Apache Kafka, over Kafka's protocol.
+// Package broker serves a store to Kafka clients, over the Kafka protocol.
 //
 // Start opens a directory, or a store in memory, and serves it on a free port:
 //
@@ -7,20 +7,19 @@
 //	defer b.Close(ctx)
 //	client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr()))
 //
-// New serves a store that is open already. The broker uses only the exported API of the
-// store, so every program can do what it does.
+// New serves a store that is already open.
 //
-// # What is promised
+// # Guarantees
 //
-// A response to Produce says that the records are safe at the level of their topic, with
-// acks=1 as with acks=all. With acks=0 there is no response, and the connection is closed if
+// A response to Produce means that the records are as durable as their topic's mode requires, for
+// acks=1 as for acks=all. With acks=0 there is no response, and the connection is closed if
 // records are refused. Offsets, transactions and topics are durable before they are
 // acknowledged.
 //
 // # Connections
 //
 // A connection has one goroutine. It reads a request, applies it, and writes the response.
-// If a response has to wait, for the device or for records, a second goroutine waits and writes.
+// If a response has to wait, for the disk or for records, a second goroutine waits and writes.
 // It ends when nothing waits. Small responses that are ready together leave in one write; see
 // conn_gather.go. Without TLS, records go from the page cache to the socket; see fetch_send.go.
 //
@@ -30,20 +29,20 @@
 //
 // # Memory
 //
-// Options.MemoryMax is the limit of one account. A request is charged before it takes memory: for
-// its bytes, for its decoded form with an answer for each element, for decompression and records,
-// and for its response. It waits if the account is full. Fetch sessions and groups have shares of
-// the account. memory.go has the rules, and what is given up when requests wait.
+// Options.MemoryMax limits the memory of all clients together. Before a request allocates memory, it
+// is charged for its bytes, its decoded form, decompression, records and its response. It waits if
+// the limit is reached. Fetch sessions and groups may use fixed shares of the limit. memory.go has
+// the rules, including what the broker releases while requests wait.
 //
 // # Users
 //
-// Each Listener can have TLS, and ask for a password (SASL). Passwords are stored as salted hashes,
-// and access rules (ACLs) beside them, in the store. Kafka's tools manage both.
+// Each Listener can use TLS and require a password (SASL). The store holds the ACLs, and the
+// passwords as salted hashes. Kafka's tools manage both.
 //
 // # In a cluster
 //
-// With Options.Cluster the broker is a node of package cluster. A request loads the present role
-// once: the store, with the groups, users and rules of it. Handlers are the same as without a cluster.
+// With Options.Cluster the broker is a node of package cluster. A request loads the node's current
+// store once, with its groups, users and ACLs. The handlers are the same as without a cluster.
 // Before them cluster_route.go waits for a leader, forwards the request, or makes every check of
 // access fail with the code for another node. After them cluster_codes.go has errors confirmed.
 //

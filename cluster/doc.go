@@ -1,5 +1,5 @@
-// Package cluster keeps a store on three or five nodes. What the store acknowledges is on the
-// devices of a majority, and when the leader fails, another node goes on in its place.
+// Package cluster replicates a store on three or five nodes. Every acknowledged write is on the
+// disks of a majority, and another node takes over when the leader fails.
 //
 // Each process opens its own directory with the same list of nodes, and passes its work to Lead:
 //
@@ -11,13 +11,13 @@
 //	defer node.Close(context.Background())
 //	err = node.Lead(ctx, billing)
 //
-// To the function, a change of the leader is a crash and a restart, perhaps in another process. So a
-// function that continues exactly once after kill -9 with a plain store does so here.
+// To the function, a change of leader looks like a crash and a restart, possibly in another process.
+// A function that processes records exactly once across kill -9 with a plain store does so here too.
 //
-// The options are the same at every start. The nodes found the cluster when all of them are there;
-// one of them may bring a plain store. A node on an empty directory copies the store from the others.
+// Restart a node with the same options. The cluster forms when all nodes are running, and one of them
+// may bring an existing store. A node with an empty directory copies the store from the others.
 //
-// Followers have no producers of their own. To write through any node, or from other programs, run a
-// broker on each: broker.Options.Cluster. docs/how-to/cluster.md says what is promised, and how to operate a
-// cluster.
+// Only the leader can write. To write through any node, or from other programs, run a broker on each
+// node with broker.Options.Cluster. docs/concepts/replication.md describes the guarantees, and
+// docs/how-to/cluster.md describes how to operate a cluster.
 package cluster

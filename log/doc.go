@@ -15,7 +15,7 @@
 //	  put it into the queue of the journal    if there is one
 //	  publish: segment size, then frontiers
 //	unlock
-//	wait for the durability level             or until a truncation removes the batch
+//	wait for durability                       or until a truncation removes the batch
 //
 // If an append needs something first (memory, the journal or buffer, a sealed
 // predecessor), it waits without the lock and starts again. A batch that was not written
@@ -43,7 +43,7 @@
 //	snapshotFiles  the files of producer snapshots
 //	swaps          how far segments were replaced by cleaned ones; cleaning has the methods for that
 //	loader         what Load found, until Recover has acted on it
-//	Workers        background work and the reserve for a full device, for all logs of a store
+//	Workers        background work and the reserve for a full disk, for all logs of a store
 //	held           the methods that only the store may call
 //
 // # Locks
@@ -68,7 +68,7 @@
 //
 // Load reads and changes nothing; Recover performs what Load decided. In a log that was not
 // closed cleanly, every batch from the recovery point on is checked. What fails the check there
-// is a torn tail: it is cut, saved beside the log, and reported. Below the recovery point it is
+// is a torn tail: it is cut, saved in a .cut file, and reported. Below the recovery point it is
 // damage: Load returns a *CorruptionError and changes nothing.
 //
 // Where a log ends is decided in internal/logscan, for Load, Verify and PlanRepair alike. This

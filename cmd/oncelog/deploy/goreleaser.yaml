@@ -36,6 +36,7 @@ archives:
       - { src: CHANGELOG.md, info: *fixed }
       - { src: CONTRIBUTING.md, info: *fixed }
       - { src: "docs/**/*", info: *fixed }
+      - { src: "cmd/oncelog/deploy/{Dockerfile,compose*.yaml,oncelog.service,oncelog.socket,alerts.yaml}", info: *fixed } # where the manual links to them
       - { src: "bin/licences/*", dst: licences, info: *fixed }
       - { src: "cmd/oncelog/deploy/{oncelog.service,oncelog.socket,alerts.yaml}", dst: deploy, info: *fixed }
 
