@@ -43,8 +43,8 @@ type FetchOptions struct {
 	// ends the wait. 0: do not wait.
 	WaitMax  time.Duration
 	BytesMin int // 0: 1
-	// Unchecked skips the checksums of the returned batches, for a caller that passes them to a
-	// client that checks them.
+	// Unchecked skips the checksums of the returned batches, for a caller that checks them itself.
+	// Do not pass such batches to Kafka's clients: many verify no checksums.
 	Unchecked bool
 	// InPlace leaves the batches in the mapped segments if they are many, written back and in the
 	// page cache. Use them in Fetched.View. Such a result takes nothing of the Budget, and keeps

@@ -42,9 +42,17 @@ func produceCode(err error, version int16) int16 {
 	}
 }
 
-// fetchCode returns the code of a partition that cannot be read.
-func fetchCode(err error, version int16) int16 {
-	code := codeOf(err)
+// readCode returns the code of an error of a read. A cluster repairs damage and lets another node
+// lead meanwhile, so its clients get a code after which they try again.
+func (c *call) readCode(err error) int16 {
+	if c.cluster != nil && errors.Is(err, log.ErrCorrupt) {
+		return errorcode.StorageError
+	}
+	return codeOf(err)
+}
+
+// fetchCode adapts the code of a partition that cannot be read to a version of Fetch.
+func fetchCode(code, version int16) int16 {
 	if code == errorcode.RequestTimedOut || code == errorcode.CoordinatorNotAvailable {
 		code = errorcode.StorageError // the Java consumer fails after a code that it does not expect
 	}

@@ -29,8 +29,8 @@ func TestCodes_Failures(t *testing.T) {
 		}
 		check(kmsg.Produce, 3, produceCode(err, 3), 6, 7, 19)
 		check(kmsg.Produce, 4, produceCode(err, 4), 56, 7, 19)
-		check(kmsg.Fetch, 5, fetchCode(err, 5), 6)
-		check(kmsg.Fetch, 6, fetchCode(err, 6), 56)
+		check(kmsg.Fetch, 5, fetchCode(codeOf(err), 5), 6)
+		check(kmsg.Fetch, 6, fetchCode(codeOf(err), 6), 56)
 		for key := range transactionCodes {
 			check(key, 0, transactionCode(err, key, 0), 15)
 			check(key, 3, transactionCode(fmt.Errorf("%w: %w", txn.ErrUnavailable, err), key, 3), 15)

@@ -124,7 +124,7 @@ const readLeast = 1 << 20
 // ends before. A partition for whose records there is no memory has errNoMemory. If that leaves
 // the response without records, read waits for memory.
 func (f *fetching) read(ctx context.Context, wait time.Duration) *fetchResponse {
-	o := oncelog.FetchOptions{BytesMin: int(f.req.MinBytes), WaitMax: wait, Unchecked: true, Budget: &f.budget}
+	o := oncelog.FetchOptions{BytesMin: int(f.req.MinBytes), WaitMax: wait, Budget: &f.budget}
 	// The kernel returns an error for a fault, while one in TLS or in another wrapper would end the process.
 	o.InPlace = f.conn.socket != nil
 	o.BytesMax = min(f.bytesMax(), max(f.account.Room()/2, readLeast))
@@ -215,7 +215,7 @@ func (f *fetching) partition(r *oncelog.FetchResult, refused error) kmsg.FetchRe
 		at, aborted = r.Frontiers, r.Aborted
 	}
 	if refused != nil {
-		a.ErrorCode, a.HighWatermark = fetchCode(refused, f.version), -1
+		a.ErrorCode, a.HighWatermark = fetchCode(f.readCode(refused), f.version), -1
 		return a
 	}
 	a.HighWatermark, a.LastStableOffset, a.LogStartOffset = at.HighWatermark, at.LastStable, at.LogStart

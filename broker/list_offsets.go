@@ -51,7 +51,7 @@ func listOffsets(c *call, req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsRespons
 				err = c.listOffset(tp, &p, isolation, &a)
 			}
 			if err != nil {
-				a.ErrorCode, a.Offset, a.Timestamp, a.LeaderEpoch = codeOf(err), -1, -1, -1
+				a.ErrorCode, a.Offset, a.Timestamp, a.LeaderEpoch = c.readCode(err), -1, -1, -1
 			}
 			answers.Partitions = append(answers.Partitions, a)
 		}

@@ -162,7 +162,7 @@ func (c cleaning) anchor(end int64) ([]producerstate.Info, error) {
 }
 
 func (c cleaning) Aborted(from, upper int64) ([]index.AbortedTxn, error) {
-	found, err := c.log.Aborted(from, upper)
+	found, err := indexedAborted(c.log, from, upper)
 	if err == nil && c.log.view.Load().find(from) < 0 { // the indexes went with their segments
 		return nil, segment.ErrGone
 	}

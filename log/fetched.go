@@ -24,7 +24,8 @@ type Fetched struct {
 	from, next int64
 	end        int64 // position in the segment after the batches that were found
 	bytes      []byte
-	txns       resultTxns // at read_committed, in segments that existed when the log was loaded
+	txns       txnRuns    // at read_committed, in segments that existed when the log was loaded
+	indexCheck indexCheck // of Aborted, against txns
 	buffer     *bufpool.Buffer
 	inPlace
 	sending sending

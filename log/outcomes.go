@@ -4,69 +4,56 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"path/filepath"
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
 // unknownOutcomes is the initial value for a segment that existed when the log was loaded.
 var unknownOutcomes = segment.Outcomes{Until: -1}
 
-// errNoEntry is why the index of aborted transactions is rebuilt.
-var errNoEntry = errors.New("it lacks a transaction that the log aborted")
+// errIndexContradicted is why the index of aborted transactions is rebuilt.
+var errIndexContradicted = errors.New("it does not match the markers in the log")
 
-// addAborted completes the list of aborted transactions in a result from the i-th segment, and
-// ends the result before records that may or may not have been committed.
+// addAborted adds the aborted transactions to a result from the i-th segment, and ends the result
+// before records that may or may not have been committed.
 //
-// A segment without an index of aborted transactions looks as if nothing was aborted, even if
-// that file or the segment with the marker was lost. So for a segment that existed when the log
-// was loaded, the markers are compared with the indexes. Only if an index lacks an entry or a
-// marker is missing, the segment is scanned, once, up to the markers of its transactions.
-func (l *Log) addAborted(f *Fetched, v *view, i int) error {
+// No checksum covers the transaction indexes, and a segment without one looks as if nothing was
+// aborted. So for records that existed when the log was loaded, the entries are compared with the
+// markers. Only if they differ or a marker is missing, the segment is scanned, once, up to the
+// markers of its transactions. The result of that scan then takes the place of the indexes.
+// Package segment verifies the indexes that this process has written.
+func (l *Log) addAborted(f *Fetched, v *view, i int) (err error) {
 	s := v.segments[i]
 	known := s.Outcomes.Load()
-	if known == nil || f.from >= l.opening.end {
-		return nil
-	}
-	if known.Until < f.next {
-		indexed, err := l.outcomesIndexed(f, v, i, known)
-		if err != nil {
+	if known == nil || known.Until < f.next {
+		if f.Aborted, err = aborted(f.Aborted[:0], v.segments[i:], f.from, f.next); err != nil || !isUnchecked(l, s, f.from) {
 			return err
 		}
-		if !indexed {
-			if known, err = l.outcomes(v, i, f.LastStable); err != nil {
-				return err
-			}
-			s.Outcomes.Store(known)
+		if agree, err := l.outcomesIndexed(f, v, i); agree || err != nil {
+			return err
 		}
+		upper := f.LastStable
+		if next := v.after(s); next >= 0 {
+			upper = min(upper, next)
+		}
+		if known, err = l.outcomes(v, i, upper, f.Frontiers); err != nil {
+			return err
+		}
+		s.Outcomes.Store(known)
 	}
-	if len(known.Aborted) > 0 {
-		f.Aborted = withMissing(f.Aborted, known, f.from, f.next)
-	}
+	f.Aborted, _ = known.Aborted.Overlapping(f.Aborted[:0], f.from, f.next)
 	if len(known.Lost) > 0 {
 		return f.View(func() error { return f.endBeforeLost(s, known.Lost) })
 	}
 	return nil
 }
 
-// withMissing adds the aborted transactions that are missing in the indexes and overlap [from,
-// next).
-func withMissing(found []index.AbortedTxn, known *segment.Outcomes, from, next int64) []index.AbortedTxn {
-	for _, t := range known.Aborted {
-		if t.Last < from || t.First >= next {
-			continue
-		}
-		if i, there := findMarker(found, t.Last); there { // it has records in several segments
-			found[i].First = min(found[i].First, t.First)
-		} else {
-			found = slices.Insert(found, i, t)
-		}
-	}
-	return found
+// isUnchecked reports whether the index entries for the records of a segment from an offset on must
+// be compared with the log.
+func isUnchecked(l *Log, s *segment.Segment, from int64) bool {
+	return from < l.opening.end && s.Outcomes.Load() != nil
 }
 
 // endBeforeLost ends a result before the first batch of a transaction whose marker is lost. If that
@@ -90,90 +77,121 @@ func (f *Fetched) endBeforeLost(s *segment.Segment, lost []segment.LostOutcome) 
 	return nil
 }
 
-// outcomeWalk finds the markers of the transactions that have records in a segment.
+// outcomeWalk finds the markers of the transactions that have records in a range, and compares them
+// with the indexes. It verifies the checksum of every batch, so that damage in the log cannot
+// overrule a right index.
 type outcomeWalk struct {
-	l      *Log
-	stable int64           // all transactions that began below it have ended
-	open   map[int64]int64 // first offset in the segment, by producer
-	next   int64           // offset after the last batch
-	found  segment.Outcomes
+	l       *Log
+	upper   int64 // end of the range; all transactions that began below it have ended
+	end     int64 // their markers are below this offset
+	next    int64 // offset after the last batch
+	runs    txnRuns
+	check   indexCheck
+	lost    []segment.LostOutcome
+	damaged bool // a part of the log could not be read
 }
 
-// outcomes scans the i-th segment, and the following ones as far as its transactions need it.
-func (l *Log) outcomes(v *view, i int, stable int64) (*segment.Outcomes, error) {
-	w := &outcomeWalk{l: l, stable: stable, open: map[int64]int64{}, found: segment.Outcomes{Until: stable}}
-	for j := i; j < len(v.segments) && (j == i || len(w.open) > 0); j++ {
+// outcomes returns the outcomes of the transactions with records from the i-th segment up to the
+// offset upper. It scans those batches, and the following ones as far as the transactions need it.
+func (l *Log) outcomes(v *view, i int, upper int64, f Frontiers) (*segment.Outcomes, error) {
+	entries, err := aborted(nil, v.segments[i:], v.segments[i].Base, upper)
+	if err != nil {
+		return nil, err
+	}
+	w := &outcomeWalk{l: l, upper: min(upper, f.LastStable), end: f.HighWatermark, next: v.segments[i].Base}
+	w.runs.reset()
+	w.check.begin(entries)
+	for j := i; j < len(v.segments) && w.continues(w.next); j++ {
 		if j > i {
-			lost := l.checkGap(v, j, w.next)
-			if _, ok := errors.AsType[*CorruptionError](lost); lost != nil && !ok {
-				return nil, lost
-			}
-			if lost != nil {
-				w.recordLost(lost)
-				break
+			gap := l.checkGap(v, j, w.next)
+			if _, ok := errors.AsType[*CorruptionError](gap); ok {
+				w.damaged = true
+				w.giveUp(readFailed(l, w.next, gap))
+			} else if gap != nil {
+				return nil, gap
 			}
 		}
-		if err := w.segment(v.segments[j], j == i); err != nil {
+		if err := w.segment(v.segments[j]); err != nil {
 			return nil, err
 		}
 	}
-	maps.DeleteFunc(w.open, func(id, _ int64) bool { _, shown := l.shownEnded.Load(id); return shown })
-	w.recordLost(fmt.Errorf("%w: no marker follows up to offset %d", ErrCorrupt, w.next))
-	return &w.found, nil
-}
-
-// recordLost records that the markers of the remaining transactions are lost.
-func (w *outcomeWalk) recordLost(cause error) {
-	for id, first := range w.open {
-		w.found.Lost = append(w.found.Lost, segment.LostOutcome{ProducerID: id, First: first, Err: cause})
+	w.runs.sync()
+	maps.DeleteFunc(w.runs.ongoing, func(id, _ int64) bool { _, shown := l.shownEnded.Load(id); return shown })
+	w.giveUp(fmt.Errorf("%w: no marker follows up to offset %d", ErrCorrupt, w.next))
+	if !w.damaged {
+		w.rebuildIndexes(v)
 	}
-	clear(w.open)
+	found := &segment.Outcomes{Until: w.upper, Lost: w.lost}
+	found.Aborted, err = w.check.corrected()
+	return found, err
 }
 
-// segment scans a segment. Only transactions that begin in the first one are recorded.
-func (w *outcomeWalk) segment(s *segment.Segment, first bool) error {
+// continues reports whether the walk needs the batch at an offset.
+func (w *outcomeWalk) continues(offset int64) bool {
+	if offset < w.upper {
+		return true
+	}
+	w.runs.sync()
+	return len(w.runs.ongoing) > 0 && offset < w.end
+}
+
+// segment scans a segment. After damage the index decides on the ongoing transactions, because their
+// markers may have been there.
+func (w *outcomeWalk) segment(s *segment.Segment) error {
+	if w.next = s.Base; !w.continues(s.Base) {
+		return nil
+	}
 	h, err := s.Acquire()
 	if err != nil {
 		return err
 	}
-	before := len(w.found.Aborted)
-	w.next = s.Base
-	err = w.l.eachBatch(s, h.File, 0, func(b batch.Batch) (more bool, err error) {
-		w.next = b.NextOffset()
-		if len(w.open) == 0 && (!first || b.BaseOffset() >= w.stable) {
+	walk := batchWalk{log: w.l, checksums: true, skips: func(damage *CorruptionError) bool {
+		if w.continues(w.next) {
+			_ = readFailed(w.l, w.next, damage) // this reader does not need those batches
+			w.damaged = true
+			w.giveUp(nil)
+		}
+		return true
+	}}
+	err = walk.run(s, h.File, 0, func(b batch.Batch) (more bool, err error) {
+		if !w.continues(b.BaseOffset()) {
+			w.next = b.BaseOffset()
 			return false, nil
 		}
-		marker := logscan.MarkerOf(b)
-		switch from, open := w.open[b.ProducerID()]; {
-		case marker == nil && !open && first && b.BaseOffset() < w.stable && b.IsTransactional() && !b.IsControl() && b.RecordCount() > 0:
-			w.open[b.ProducerID()] = b.BaseOffset()
-		case marker != nil && open:
-			delete(w.open, b.ProducerID())
-			if !marker.Commit && !hasAborted(h.Txns, b.BaseOffset()) {
-				w.found.Aborted = append(w.found.Aborted, index.AbortedTxn{ProducerID: b.ProducerID(), First: from, Last: b.BaseOffset(), LastStable: b.NextOffset()})
-			}
+		if _, open := w.runs.ongoing[b.ProducerID()]; open || b.BaseOffset() < w.upper {
+			w.runs.add(b)
+			w.check.compareEnded(&w.runs)
 		}
+		w.next = b.NextOffset()
 		return true, nil
 	})
-	if _, damaged := errors.AsType[*CorruptionError](err); damaged || w.l.gaps.damaged(s.Base, w.next) {
-		clear(w.open) // a marker may have been there: the index has the transaction if it was aborted
-		err = nil
-	}
-	if len(w.found.Aborted) > before {
-		w.l.indexRebuilt(filepath.Join(w.l.o.Dir, segment.FileName(s.Base, segment.KindTxnIndex)), errNoEntry)
-	}
 	return errors.Join(err, h.Release())
 }
 
-// hasAborted reports whether an index has the aborted transaction with the marker at an offset.
-func hasAborted(txns *index.Txn, marker int64) bool {
-	lo, hi := 0, txns.Len()
-	for lo < hi {
-		if mid := (lo + hi) / 2; txns.At(mid).Last < marker {
-			lo = mid + 1
-		} else {
-			hi = mid
+// giveUp ends the search for the markers of the ongoing transactions. With a cause, those that no
+// index has as aborted are recorded as lost.
+func (w *outcomeWalk) giveUp(cause error) {
+	w.runs.sync()
+	for id, first := range w.runs.ongoing {
+		if !w.check.compare(txnRun{id, first, w.next, txnUnknown}) && cause != nil {
+			w.lost = append(w.lost, segment.LostOutcome{ProducerID: id, First: first, Err: cause})
 		}
 	}
-	return lo < txns.Len() && txns.At(lo).Last == marker
+	clear(w.runs.ongoing)
+}
+
+// rebuildIndexes rebuilds the transaction indexes that the log contradicts.
+func (w *outcomeWalk) rebuildIndexes(v *view) {
+	wrong := map[int]bool{}
+	for _, t := range w.check.missing {
+		wrong[v.find(t.Last)] = true
+	}
+	for _, e := range w.check.entries {
+		if e.wrong {
+			wrong[v.find(e.Last)] = true
+		}
+	}
+	for _, i := range slices.Sorted(maps.Keys(wrong)) {
+		v.segments[i].RebuildTxns(errIndexContradicted)
+	}
 }

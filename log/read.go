@@ -3,6 +3,7 @@ package log
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
@@ -36,8 +37,8 @@ type ReadOptions struct {
 	BytesMax int
 	// NoOversize returns nothing if the first batch exceeds BytesMax.
 	NoOversize bool
-	// Unchecked skips the CRC check of the returned batches, for a caller that passes
-	// them to a client that checks them.
+	// Unchecked skips the CRC check of the returned batches, for a caller that checks them
+	// itself. Do not pass such batches to Kafka's clients: many verify no checksums.
 	Unchecked bool
 	// InPlace leaves the batches in the mapped segment if they are many, written back and in the
 	// page cache. Use them in Fetched.View. Such a result takes nothing of the Budget, and keeps
@@ -55,9 +56,9 @@ type ReadOptions struct {
 // that holds offset: it may begin below offset. At the bound of the isolation level the
 // result is empty; Wait returns when there is more.
 //
-// Errors: *OffsetError outside of the log; *CorruptionError if the first batch is damaged
-// (the whole batches before a damaged one are returned); ErrClosed. Close the result to
-// release its memory. Read takes no lock and allocates nothing in steady state.
+// Errors: *OffsetError outside of the log; *CorruptionError if the first batch is damaged, or its
+// file is too short or missing (the whole batches before it are returned); ErrClosed. Close the
+// result to release its memory. Read takes no lock and allocates nothing in steady state.
 func (l *Log) Read(offset int64, o ReadOptions) (*Fetched, error) {
 	o.BytesMax = min(max(orDefault(o.BytesMax, DefaultReadBytes), 1), SegmentBytesLimit)
 	o.InPlace = o.InPlace && !o.Replica
@@ -67,10 +68,7 @@ func (l *Log) Read(offset int64, o ReadOptions) (*Fetched, error) {
 		// If the log was truncated meanwhile, the bytes read there may be anything. Only
 		// replicas read that far; for others the lookup may have gone a little farther.
 		if !e.ended() || err == nil && !o.Replica {
-			if err != nil && l.o.role != nil && errors.Is(err, ErrCorrupt) {
-				l.o.role.Corrupt(l.o.Partition, err)
-			}
-			return f, err
+			return f, readFailed(l, offset, err)
 		}
 		if f != nil {
 			f.Close()
@@ -168,10 +166,6 @@ func (l *Log) fillFrom(f *Fetched, v *view, bound int64, o ReadOptions) error {
 	if o.Isolation != ReadCommitted || o.Replica || len(f.bytes) == 0 {
 		return nil
 	}
-	var err error
-	if f.Aborted, err = aborted(f.Aborted[:0], v.segments[i:], f.from, f.next); err != nil {
-		return err
-	}
 	return l.addAborted(f, v, i)
 }
 
@@ -202,20 +196,31 @@ func aborted(dst []index.AbortedTxn, segments []*segment.Segment, from, upper in
 	return dst, nil
 }
 
-// Aborted returns the aborted transactions that overlap [from, upper), by the offset of
-// their marker. Those missing from a damaged index are included once Read has found them.
+// Aborted returns the aborted transactions that overlap [from, upper), by the offset of their
+// marker. If the range has records from before the log was opened, Aborted reads its segments to
+// verify their transaction indexes. Read returns the same at a lower cost.
 func (l *Log) Aborted(from, upper int64) (found []index.AbortedTxn, err error) {
+	f := l.Frontiers()
 	err = l.withView(func(v *view) error {
-		segments := v.segments[max(v.find(from), 0):]
-		if found, err = aborted(nil, segments, from, upper); err != nil {
+		i := max(v.find(from), 0)
+		if from >= upper || !slices.ContainsFunc(v.segments[i:], func(s *segment.Segment) bool { return s.Base < upper && isUnchecked(l, s, from) }) {
+			found, err = aborted(nil, v.segments[i:], from, upper)
 			return err
 		}
-		for _, s := range segments {
-			if known := s.Outcomes.Load(); known != nil && s.Base < upper {
-				found = withMissing(found, known, from, upper)
-			}
+		known, err := l.outcomes(v, i, upper, f)
+		if err == nil {
+			found, _ = known.Aborted.Overlapping(nil, from, upper)
 		}
-		return nil
+		return err
+	})
+	return found, readFailed(l, from, err)
+}
+
+// indexedAborted is Aborted without the comparison with the log, for a caller that makes it.
+func indexedAborted(l *Log, from, upper int64) (found []index.AbortedTxn, err error) {
+	err = l.withView(func(v *view) error {
+		found, err = aborted(nil, v.segments[max(v.find(from), 0):], from, upper)
+		return err
 	})
 	return found, err
 }

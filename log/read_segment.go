@@ -3,6 +3,7 @@ package log
 import (
 	"errors"
 	"fmt"
+	"io"
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
@@ -19,6 +20,7 @@ type segmentReader struct {
 	s        *segment.Segment
 	h        *segment.Handle
 	size     int64
+	foreign  bool // another process may shorten the file
 	bound    int64
 	o        ReadOptions
 	entry    index.OffsetEntry // index entry at which the read begins
@@ -30,6 +32,7 @@ type segmentReader struct {
 	// lastFrom is the offset that was expected there.
 	lastPos, lastFrom int64
 	ended             bool // the segment ends before the wanted offset
+	shortened         bool // the file ends at size, and has lost the batches from there on
 	txns              bool // collect the transactions of the result
 }
 
@@ -41,8 +44,8 @@ func (l *Log) readSegment(f *Fetched, v *view, i int, bound int64, o ReadOptions
 	if err != nil {
 		return false, err
 	}
-	r := segmentReader{f: f, epochs: &l.epochs, s: s, h: h, size: s.Size(), bound: bound, o: o, lastPos: -1}
-	r.txns = o.Isolation == ReadCommitted && f.from < l.opening.end && s.Outcomes.Load() != nil
+	r := segmentReader{f: f, epochs: &l.epochs, s: s, h: h, size: s.Size(), foreign: l.o.ReadOnly, bound: bound, o: o, lastPos: -1}
+	r.txns = o.Isolation == ReadCommitted && isUnchecked(l, s, f.from)
 	r.sequence = segment.NewSequence(h.File, s.Base, r.size, -1, l.gapless())
 	if i+1 < len(v.segments) {
 		r.sequence.Until = v.segments[i+1].Base
@@ -206,9 +209,23 @@ func (r *segmentReader) read(pos int64) error {
 			if window, err = r.load(pos, need); err != nil {
 				return err
 			}
-			skipped = 0
+			if skipped = 0; r.shortened && int64(len(window)) < size {
+				return r.end(pos)
+			}
 		}
 		return r.take(window[skipped:], pos, max(int64(r.o.BytesMax), size))
+	}
+	return r.end(pos)
+}
+
+// end ends a read that has passed all batches of the segment without finding the requested one. The
+// offsets of the last batch may be damaged, and a log with gaps would not show that otherwise.
+func (r *segmentReader) end(pos int64) error {
+	if r.shortened {
+		return &segment.TornError{Pos: min(pos, r.size), Err: fmt.Errorf("%w: the file has fewer than its %d bytes", batch.ErrShort, r.s.Size())}
+	}
+	if r.skippedDamaged() {
+		return &segment.TornError{Pos: r.lastPos, Err: batch.ErrCorrupt}
 	}
 	r.ended = true
 	return nil
@@ -230,6 +247,9 @@ func (r *segmentReader) load(pos, n int64) ([]byte, error) {
 	if int64(read) < n && r.s.Size() < r.size {
 		r.size = r.s.Size() // truncated meanwhile
 		n = max(min(n, r.size-pos), 0)
+	}
+	if int64(read) < n && errors.Is(err, io.EOF) && !r.foreign { // the batches before the cut are readable
+		r.size, r.shortened, n = pos+int64(read), true, int64(read)
 	}
 	if int64(read) < n {
 		return nil, fmt.Errorf("read segment %d at byte %d: %w", r.s.Base, pos, err)

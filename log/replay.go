@@ -174,16 +174,29 @@ func (l *Log) replayForIndex(t *producerstate.Table, segments []*segment.Segment
 }
 
 // eachBatch calls each for the batches of a segment from the one at pos on, until each returns
-// false or an error. file is the segment's. Damage is returned as a *CorruptionError, or
-// skipped with Options.ReadAround.
+// false or an error. file is the segment's. It verifies no checksums. Damage is returned as a
+// *CorruptionError, or skipped with Options.ReadAround.
 func (l *Log) eachBatch(s *segment.Segment, file vfs.File, pos int64, each func(b batch.Batch) (more bool, err error)) error {
+	return batchWalk{log: l, skips: func(*CorruptionError) bool { return l.o.ReadAround }}.run(s, file, pos, each)
+}
+
+// batchWalk is a way to read the batches of a segment in order.
+type batchWalk struct {
+	log       *Log
+	checksums bool                        // they are verified
+	skips     func(*CorruptionError) bool // reports whether the walk continues after damage; nil: it does not
+}
+
+// run is eachBatch with the settings of the walk.
+func (w batchWalk) run(s *segment.Segment, file vfs.File, pos int64, each func(b batch.Batch) (more bool, err error)) error {
+	l := w.log
 	sequence := segment.NewSequence(file, s.Base, s.Size(), -1, l.gapless())
 	if pos == 0 {
 		sequence.Next = s.Base
 	}
 	for {
 		var misplaced logscan.Tail
-		tail, err := logscan.Batches(file, pos, s.Size(), false, func(b batch.Batch, pos int64) (more bool, err error) {
+		tail, err := logscan.Batches(file, pos, s.Size(), w.checksums, func(b batch.Batch, pos int64) (more bool, err error) {
 			if err = sequence.Accept(b, pos); err == nil {
 				return each(b)
 			} else if segment.Misplaced(err) {
@@ -198,13 +211,13 @@ func (l *Log) eachBatch(s *segment.Segment, file vfs.File, pos int64, each func(
 			return err
 		}
 		damage := &CorruptionError{File: s.Path(segment.KindLog), Pos: tail.Pos, Offset: max(sequence.Next, s.Base), Err: tail.Err}
-		if sequence.Next, pos, err = logscan.FindBatch(file, tail.Pos+1, s.Size(), damage.Offset); err != nil {
+		if sequence.Next, pos, err = logscan.FindBatch(file, tail.Pos+1, s.Size(), damage.Offset); err != nil && !lacksBytes(err) {
 			return err
 		}
 		if damage.ReadableFrom = sequence.Next; damage.ReadableFrom < 0 {
 			damage.ReadableFrom = l.view.Load().after(s)
 		}
-		if !l.o.ReadAround {
+		if w.skips == nil || !w.skips(damage) {
 			return damage
 		}
 		if sequence.Next < 0 {

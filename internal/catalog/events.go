@@ -31,4 +31,8 @@ func (c *Catalog) event(e Event) {
 	if c.o.Events != nil {
 		c.o.Events(e)
 	}
+	// The cleaner and retention read segments without Log.Read.
+	if (e.Kind == storage.EventCompactionFailed || e.Kind == storage.EventMaintenanceFailed) && e.Partition.Topic != "" {
+		c.member.ReadFailed(e.Partition, e.Err)
+	}
 }

@@ -1,11 +1,15 @@
 package catalog
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -45,13 +49,30 @@ func (m *Member) complete() error {
 // addDamage records damage with the next points, and reports it once.
 func (m *Member) addDamage(tp topic.Partition, d datadir.Damage, cause error) {
 	if m.c.checkpoints.AddDamage(tp, d) {
-		m.c.event(Event{Kind: storage.EventPartitionRefused, Partition: tp, Err: fmt.Errorf("%w; it will be copied from another node", cause)})
+		m.c.event(Event{Kind: storage.EventPartitionRefused, Partition: tp, Err: fmt.Errorf("%w; it will be repaired from another node", cause)})
 		m.notify()
 	}
 }
 
-// Corrupt implements quorum.Role.
-func (m *Member) Corrupt(tp topic.Partition, err error) { m.addDamage(tp, datadir.Corrupt, err) }
+// ReadFailed implements quorum.Role. It records the error as damage if it is one. m may be nil.
+func (m *Member) ReadFailed(tp topic.Partition, err error) {
+	if m != nil && isDamage(err) {
+		m.addDamage(tp, datadir.Corrupt, err)
+	}
+}
+
+// isDamage reports whether the error of a read shows that a file of the partition is wrong, short,
+// missing or unreadable. A lack of memory or descriptors is no damage.
+func isDamage(err error) bool {
+	if errors.Is(err, log.ErrClosed) || errors.Is(err, segment.ErrGone) {
+		return false
+	}
+	return errors.Is(err, log.ErrCorrupt) || datadir.ConcernsFile(err) ||
+		errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, fs.ErrNotExist)
+}
+
+// RecordDamage makes the damage that is known durable.
+func (m *Member) RecordDamage(ctx context.Context) error { return m.c.checkpoints.Write(ctx, false) }
 
 // leaveBehind closes a partition that cannot get its entries. Its files stay until a copy replaces
 // them. The caller holds changeMu.

@@ -204,8 +204,8 @@ func (s *Source) send(p *partition, c *log.Copy, kind byte, from int64, write fu
 			return write(piece)
 		})
 	}
-	if (errors.Is(err, log.ErrCorrupt) || datadir.ConcernsFile(err)) && s.m.c.current(p) {
-		s.m.Corrupt(p.Partition, err)
+	if isDamage(err) && s.m.c.current(p) {
+		s.m.ReadFailed(p.Partition, err)
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	return err

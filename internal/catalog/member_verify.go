@@ -48,9 +48,9 @@ func (m *Member) verify(ctx context.Context, at *reading, pause func(bytes int))
 			}
 		case errors.Is(err, log.ErrClosed) && !m.c.closed.Load():
 			err = nil
-		case errors.Is(err, log.ErrCorrupt) || datadir.ConcernsFile(err):
-			m.Corrupt(p.Partition, err)
-			err = m.c.checkpoints.Write(ctx, false)
+		case isDamage(err):
+			m.ReadFailed(p.Partition, err)
+			err = m.RecordDamage(ctx)
 		case ctx.Err() != nil || m.c.closed.Load():
 			return err
 		}

@@ -116,6 +116,11 @@ func (p *planner) tornEntry(rest []byte, which string, n int) error {
 // txnIndexErr returns why the valid entries of a transaction index end before the recovery point,
 // or nil if they do not. beyond is the marker offset of the next entry, or -1.
 func (p *planner) txnIndexErr(txns *index.Txn, file []byte, point int64) (beyond int64, reason error) {
+	for i := range txns.Len() { // such an entry would end the searches for entries that are added later
+		if t := txns.At(i); t.LastStable > t.Last+1 {
+			return -1, fmt.Errorf("entry %d of the transaction index has a last stable offset after its marker", i)
+		}
+	}
 	rest := file[txns.Len()*index.TxnEntrySize:]
 	if len(rest) < index.TxnEntrySize {
 		return -1, p.tornEntry(rest, "transaction", txns.Len())

@@ -57,6 +57,6 @@ type Role interface {
 	Backlog(size int) bool
 	// RaiseStart commits a new log start, and then calls raise to apply it.
 	RaiseStart(key wal.Key, start int64, raise func() error) error
-	// Corrupt reports damage that a reader has met. It does not wait.
-	Corrupt(tp topic.Partition, err error)
+	// ReadFailed reports the error of a reader, which may show damage. It does not wait.
+	ReadFailed(tp topic.Partition, err error)
 }

@@ -147,6 +147,9 @@ func (r *Replica) RefuseData(on bool) { r.member.RefuseData(on) }
 // Damaged returns the partitions that Heal must copy. It survives a restart.
 func (r *Replica) Damaged() []oncelog.TopicPartition { return r.member.Damaged() }
 
+// RecordDamage makes Damaged survive a crash too. Otherwise the next checkpoint does that.
+func (r *Replica) RecordDamage(ctx context.Context) error { return r.member.RecordDamage(ctx) }
+
 // NeedsCopy reports whether the member can neither apply entries nor lead until Copy succeeds.
 func (r *Replica) NeedsCopy() bool { return r.member.NeedsCopy() }
 

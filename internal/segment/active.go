@@ -298,10 +298,10 @@ func (s *Segment) Times() (Times, error) {
 	if a := s.active; a != nil {
 		return a.indexer.Times, nil
 	}
-	t, err := s.lastTime()
-	if errors.Is(err, vfs.ErrFault) {
+	t, err := s.lastTime(true)
+	if _, wrong := errors.AsType[*index.FormatError](err); wrong || errors.Is(err, vfs.ErrFault) {
 		s.RebuildIndexes(err)
-		t, err = s.lastTime()
+		t, err = s.lastTime(false)
 	}
 	if err != nil {
 		return Times{}, err
@@ -310,8 +310,9 @@ func (s *Segment) Times() (Times, error) {
 	return t, nil
 }
 
-// lastTime returns the timestamps from the time index of a sealed segment.
-func (s *Segment) lastTime() (t Times, err error) {
+// lastTime returns the timestamps from the time index of a sealed segment. With check it compares
+// them with the log, because the mapped file may have changed since it was opened.
+func (s *Segment) lastTime(check bool) (t Times, err error) {
 	h, err := s.Acquire()
 	if err != nil {
 		return Times{}, err
@@ -321,6 +322,12 @@ func (s *Segment) lastTime() (t Times, err error) {
 	t = Times{Max: index.TimeEntry{Timestamp: -1, Offset: s.Base}, First: -1}
 	if last, ok := h.Times.Last(); ok {
 		t.Max = last
+	}
+	if check {
+		err := errors.Join(CheckTimes(h.File, s.Size(), h.Offsets, h.Times), checkLastTimes(h.File, s.Size(), h.Offsets, t.Max.Timestamp))
+		if wrong, ok := errors.AsType[*index.FormatError](err); ok { // a log that cannot be read is no evidence against the index
+			return t, wrong
+		}
 	}
 	return t, nil
 }

@@ -257,6 +257,9 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 	if err != nil {
 		return nil, err
 	}
+	if s.Outcomes.Load() != nil {
+		n.Outcomes.Store(&Outcomes{Until: -1})
+	}
 	s.size.Store(size)            // before the cut, because readers past the end check the size
 	n.active.allocated = size + 1 // so that Trim cuts
 	if plant.Enabled && plant.Is(plant.NotCut) {

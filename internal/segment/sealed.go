@@ -27,7 +27,7 @@ func (s *Segment) mapIndexes(h *Handle) (rebuilt []unusable, err error) {
 	offsets, times, err := s.mapOffsetsAndTimes(h)
 	if err != nil {
 		rebuilt = append(rebuilt, unusable{s.Path(KindOffsetIndex), err})
-		if offsets, times, err = Rebuild(h.File, s.Base, s.Size(), s.env.interval()); err != nil {
+		if offsets, times, err = s.rebuildFrom(h.File); err != nil {
 			return rebuilt, err
 		}
 	}
@@ -85,52 +85,6 @@ func (s *Segment) mapOffsetsAndTimes(h *Handle) (_ *index.Offset, _ *index.Time,
 	return offsets, times, CheckTimes(h.File, s.Size(), offsets, times)
 }
 
-// CheckTimes verifies the parts of a time index whose errors would hide records or delete
-// them too early. The index must not be empty if records have timestamps, and its last
-// entry must have the timestamp of its batch, unless compaction removed that batch. r has
-// size bytes of batches. Errors are of type *index.FormatError. Other entries are checked
-// when they are used.
-func CheckTimes(r vfs.File, size int64, offsets *index.Offset, times *index.Time) error {
-	last, ok := times.Last()
-	if !ok {
-		first, err := FirstTimestamp(r, size)
-		if err == nil && first >= 0 {
-			err = &index.FormatError{Reason: fmt.Sprintf("no entry in the time index, the first batch is of %d", first)}
-		}
-		return err
-	}
-	_, err := checkTime(r, size, offsets.Lookup(last.Offset).Pos, last)
-	return err
-}
-
-// checkTime verifies that an entry of the time index has the timestamp of the batch with
-// its offset, which a scan from pos on finds. known is false if there is no such batch,
-// because compaction removed it or the offset is wrong.
-func checkTime(r vfs.File, size, pos int64, e index.TimeEntry) (known bool, err error) {
-	var head [batch.HeaderSize]byte
-	for pos >= 0 && pos+batch.HeaderSize <= size {
-		if _, err := r.ReadAt(head[:], pos); err != nil {
-			return false, err
-		}
-		n, err := batch.Frame(head[:])
-		b := batch.Batch(head[:])
-		switch {
-		case err != nil:
-			return false, &index.FormatError{Reason: fmt.Sprintf("no batch at byte %d, where the one with offset %d is looked for", pos, e.Offset)}
-		case b.LastOffset() < e.Offset:
-			pos += n
-			continue
-		case b.BaseOffset() > e.Offset:
-			return false, nil
-		case b.MaxTimestamp() != e.Timestamp:
-			return false, &index.FormatError{Reason: fmt.Sprintf("the batch with offset %d is of %d, not %d as the time index says",
-				e.Offset, b.MaxTimestamp(), e.Timestamp)}
-		}
-		return true, nil
-	}
-	return false, nil
-}
-
 // txnIndexMax is the size up to which the transaction index of a small segment is read.
 // It can be larger than the segment, because compaction may have removed most of the log.
 const txnIndexMax = 64 << 20
@@ -138,8 +92,9 @@ const txnIndexMax = 64 << 20
 // mapTxns returns the transaction index. If the index is undamaged but contradicts the
 // log, it also returns an *index.FormatError.
 func (s *Segment) mapTxns(h *Handle) (*index.Txn, error) {
+	sum := s.txnSum.Load()
 	if !s.has(KindTxnIndex) {
-		if s.has(KindOffsetIndex) {
+		if s.has(KindOffsetIndex) && (sum == 0 || sum == txnSumOf(nil)) {
 			return index.NewTxn(s.Base), nil // without a file there are no aborted transactions
 		}
 		// Files were lost.
@@ -156,6 +111,9 @@ func (s *Segment) mapTxns(h *Handle) (*index.Txn, error) {
 	}
 	if err != nil {
 		return nil, err
+	}
+	if sum != 0 && sum != txnSumOf(b) {
+		return nil, &index.FormatError{Reason: "the transaction index has changed since it was written"}
 	}
 	txns, err := index.ViewTxn(s.Base, b)
 	if err != nil {
@@ -302,12 +260,14 @@ func (s *Segment) SeekTime(h *Handle, ms int64) int64 {
 // reader has found a wrong entry. It does not change existing handles. If the indexes
 // cannot be rebuilt now, the old ones stay in use until the next wrong entry is found.
 func (s *Segment) RebuildIndexes(cause error) {
-	if s.rebuildIndexes() {
+	if s.rebuildIndexes(false) {
 		s.report([]unusable{{s.Path(KindOffsetIndex), cause}})
 	}
 }
 
-func (s *Segment) rebuildIndexes() bool {
+// rebuildIndexes replaces the handle, and reports whether it did. With txns it also rebuilds a
+// transaction index that looks valid.
+func (s *Segment) rebuildIndexes(txns bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	old := s.handle.Load()
@@ -320,10 +280,10 @@ func (s *Segment) rebuildIndexes() bool {
 	}
 	h := &Handle{File: f}
 	h.refs.Store(1)
-	h.Offsets, h.Times, err = Rebuild(f, s.Base, s.Size(), s.env.interval())
+	h.Offsets, h.Times, err = s.rebuildFrom(f)
 	if err == nil {
 		h.Txns, err = s.mapTxns(h)
-		if _, wrong := errors.AsType[*index.FormatError](err); wrong {
+		if _, wrong := errors.AsType[*index.FormatError](err); wrong || txns {
 			h.Txns, err = s.env.Txns(s.Base, s.Size())
 		}
 	}
@@ -332,6 +292,10 @@ func (s *Segment) rebuildIndexes() bool {
 		return false
 	}
 	s.handle.Store(h)
+	if txns {
+		s.txnSum.Store(txnSumOf(h.Txns.AppendTo(nil, 0)))
+		s.abortedMin.Store(new(h.Txns.MinFirst()))
+	}
 	s.wrong.Store(true)
 	_ = old.Release()
 	return true
@@ -415,11 +379,13 @@ func rebuild(r vfs.File, base, size int64, interval int) (*index.Offset, *index.
 // name that is then renamed. It syncs the files, but not the directory. As in Kafka, an
 // empty transaction index has no file.
 func (s *Segment) WriteIndexes(offsets *index.Offset, times *index.Time, txns *index.Txn) error {
+	entries := txns.AppendTo(nil, 0)
+	s.txnSum.Store(txnSumOf(entries))
 	for _, x := range []struct {
 		kind  Kind
 		bytes []byte
 	}{ // in the order that replaceIndex requires
-		{KindTxnIndex, txns.AppendTo(nil, 0)},
+		{KindTxnIndex, entries},
 		{KindTimeIndex, times.AppendTo(nil, 0)},
 		{KindOffsetIndex, offsets.AppendTo(nil, 0)},
 	} {

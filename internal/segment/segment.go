@@ -73,6 +73,8 @@ type Segment struct {
 
 	abortedMin atomic.Pointer[int64] // of a sealed segment, set at first use
 
+	txnSum atomic.Uint64 // txnSumOf the transaction index, if this process has built it; otherwise 0
+
 	// Outcomes is set by the log that loads the segment; nil: the indexes have all
 	// outcomes.
 	Outcomes atomic.Pointer[Outcomes]

@@ -37,7 +37,9 @@ func NewSwap(env *Environment, old []*Segment, cleaned []*Cleaned) *Swap {
 				f.Paths[k] = env.path(c.Base, Kind(k), SuffixSwap)
 			}
 		}
-		w.New = append(w.New, OpenSealed(env, f))
+		s := OpenSealed(env, f)
+		s.txnSum.Store(txnSumOf(c.txns.AppendTo(nil, 0)))
+		w.New = append(w.New, s)
 	}
 	w.steps = []func() error{w.sync, w.removeOld, w.sync}
 	if plant.Enabled && plant.Is(plant.SwapUnordered) {

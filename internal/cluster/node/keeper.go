@@ -155,7 +155,12 @@ func (k *keeper) show() (applied uint64, damaged []oncelog.TopicPartition) {
 	more := false
 	k.hold(func(h *holding) { more, h.applied, h.damaged = len(damaged) > h.damaged, applied, len(damaged) })
 	if more {
-		k.event(EventDamage, "node %d has %d damaged partitions, such as %s, and will copy them from another node", k.o.Node, len(damaged), damaged[0])
+		k.event(EventDamage, "node %d has %d damaged partitions, such as %s, and will repair them from another node", k.o.Node, len(damaged), damaged[0])
+		leave := k.tasks.alone()
+		if err := k.store.RecordDamage(k.keeping); err != nil && k.keeping.Err() == nil {
+			k.event(EventDamage, "node %d could not record its damage, and tries again with the next checkpoint: %v", k.o.Node, err)
+		}
+		leave()
 	}
 	return applied, damaged
 }
