@@ -18,7 +18,8 @@ import (
 // clusterOfOne starts the only node of a cluster on the disk, and waits until it leads.
 func clusterOfOne(t *testing.T, o Options) (b *Broker, dir string) {
 	t.Helper()
-	k, dir := emptyBed(t, Options{}), t.TempDir()
+	dir = t.TempDir() // first, so that it is removed after the node has stopped
+	k := emptyBed(t, Options{})
 	life := &portLife{port: k.ports[1], closed: make(chan struct{})}
 	o.Cluster = &cluster.Options{Node: 1, Peers: map[int32]string{1: k.peers[1]}, Listener: life}
 	b, err := Start(dir, o)

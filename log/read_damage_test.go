@@ -269,6 +269,9 @@ func TestOffsetForTime_DamageGivesNoWrongOffset(t *testing.T) {
 			for _, content := range [][]byte{flipped(whole, pos, pos%5), whole[:pos]} {
 				b := origin.closedCopy()
 				b.overwrite(path, content)
+				if len(content) == 0 && kind == 0 { // opening refuses it
+					continue
+				}
 				b.open()
 				for want := range int64(n) {
 					got, err := b.l.OffsetForTime(10*want-3, ReadUncommitted)

@@ -358,6 +358,10 @@ func rebuild(r vfs.File, base, size int64, interval int) (*index.Offset, *index.
 	sequence, misplaced := NewSequence(r, base, size, base, false), error(nil)
 	for s.Next() {
 		b := s.Batch()
+		if err := b.CheckCRC(); err != nil { // its offsets and timestamp may be anything
+			misplaced = &TornError{Pos: s.Pos(), Err: err}
+			continue
+		}
 		if err := sequence.Accept(b, s.Pos()); err != nil && !Misplaced(err) {
 			return nil, nil, err
 		} else if err != nil {

@@ -114,7 +114,9 @@ func (s *Sequence) After(b batch.Batch, pos int64, rest []byte) (batch.Batch, er
 	}
 	if len(rest) < batch.HeaderSize {
 		rest = make([]byte, batch.HeaderSize)
-		if _, err := s.file.ReadAt(rest, pos+size); err != nil {
+		if _, err := s.file.ReadAt(rest, pos+size); errors.Is(err, io.EOF) {
+			return nil, nil // the file has lost its end, which the reader of the next batch finds
+		} else if err != nil {
 			return nil, err
 		}
 	}

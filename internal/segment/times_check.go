@@ -88,7 +88,8 @@ func (s *Segment) rebuildFrom(log vfs.File) (*index.Offset, *index.Time, error) 
 	// Without a usable old index the rebuilt one is all that is known.
 	if content, err := vfs.ReadFile(s.env.FS, s.Path(KindTimeIndex), max(s.Size(), txnIndexMax)); err == nil {
 		if last, ok := index.LoadTime(s.Base, content, s.Base+math.MaxInt32).Last(); ok {
-			_, _ = times.MaybeAppend(last)
+			rebuilt, _ := times.Last()
+			_, _ = times.MaybeAppend(index.TimeEntry{Timestamp: last.Timestamp, Offset: max(last.Offset, rebuilt.Offset)})
 		}
 	}
 	return offsets, times, nil
