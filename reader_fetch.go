@@ -62,6 +62,8 @@ func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []Fet
 		}
 		if f.Len() > 0 { // start with the partitions after this one next time, because there may have been no room for them
 			any, r.next = true, (r.reading[i].index+1)%len(r.sources)
+		} else if v := &r.reading[i].view; f.NextOffset() > v.Position { // compaction has left no batch before the end
+			v.Position = f.NextOffset()
 		}
 	}
 	return results, any, nil

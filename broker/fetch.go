@@ -40,13 +40,20 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 	}
 	resp.release()
 	f.budget.release()
-	return later(func(ctx context.Context) kmsg.Response {
-		resp := f.read(c.conn.beginWait(c.role), time.Duration(req.MaxWaitMillis)*time.Millisecond)
-		if resp == nil { // the broker stops or needs the memory, or the client is gone: what there is now
-			resp = f.read(context.WithoutCancel(ctx), 0)
-		}
-		return f.complete(resp)
-	})
+	return later(func(ctx context.Context) kmsg.Response { return f.complete(f.await(ctx)) })
+}
+
+// await reads when there are enough records or the client's wait has run out.
+func (f *fetching) await(ctx context.Context) *fetchResponse {
+	wait := time.Duration(f.req.MaxWaitMillis) * time.Millisecond
+	if f.byRecords() { // kafka-go rounds its wait down, and must not get a filler before its deadline
+		wait += time.Millisecond
+	}
+	if resp := f.read(f.conn.beginWait(f.role), wait); resp != nil {
+		return resp
+	}
+	f.hurried = true // the broker stops or needs the memory, or the client is gone: it gets what there is now
+	return f.read(context.WithoutCancel(ctx), 0)
 }
 
 // untilStop returns a context that also ends with the role.
@@ -61,9 +68,10 @@ type fetching struct {
 	*call
 	req *kmsg.FetchRequest
 	sessionRequest
-	asked   []oncelog.FetchRequest
-	refused []error // of the partitions in asked; nil: it is read
+	asked   []oncelog.FetchRequest // their offsets move past batches without records
+	refused []error                // of the partitions in asked; nil: it is read
 	failed  bool
+	hurried bool // the wait was ended early
 	budget  readBudget
 }
 
@@ -142,11 +150,13 @@ func (f *fetching) read(ctx context.Context, wait time.Duration) *fetchResponse 
 		}
 		resp := &fetchResponse{results: results}
 		resp.Default()
-		if f.budget.lacked == 0 || resp.recordBytes() > 0 || f.ctx.Err() != nil {
-			return resp
+		if !f.revise(resp, &o) {
+			if f.budget.lacked == 0 || resp.recordBytes() > 0 || f.ctx.Err() != nil {
+				return resp
+			}
+			resp.release()
+			f.budget.await()
 		}
-		resp.release()
-		f.budget.await()
 		ctx, o.WaitMax = context.WithoutCancel(ctx), 0
 	}
 }
@@ -165,7 +175,13 @@ func (f *fetching) bytesMax() int {
 func (f *fetching) complete(resp *fetchResponse) *fetchResponse {
 	answers := make([]kmsg.FetchResponseTopicPartition, len(resp.results))
 	for i := range answers {
-		answers[i] = f.partition(&resp.results[i], f.refused[i])
+		a, r := &answers[i], &resp.results[i]
+		if *a = f.partition(r, f.refused[i]); resp.sparse {
+			a.RecordBatches = withoutEmpty(a.RecordBatches)
+		}
+		if f.needsFiller(i, r) {
+			a.RecordBatches = appendFiller(nil, r.NextOffset())
+		}
 	}
 	var news []bool
 	if f.session != nil {
@@ -238,7 +254,7 @@ func (f *fetching) enough(resp *fetchResponse) bool {
 		return true
 	}
 	for i := range resp.results {
-		if resp.results[i].Err != nil {
+		if r := &resp.results[i]; r.Err != nil || !f.byRecords() && f.needsFiller(i, r) {
 			return true
 		}
 	}

@@ -19,6 +19,7 @@ type fetchResponse struct {
 	kmsg.FetchResponse
 	results []oncelog.FetchResult
 	large   []*oncelog.Fetched // the results in the response with more than copiedMax bytes, in its order
+	sparse  bool               // the results are copies, and the client must not get their batches without records
 }
 
 // release gives the memory of the records back.

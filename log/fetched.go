@@ -104,8 +104,9 @@ func (f *Fetched) Batches() iter.Seq[batch.Batch] {
 	}
 }
 
-// NextOffset returns the offset to read next: after the last batch, or the requested offset if
-// the result is empty. It returns -1 for a nil Fetched.
+// NextOffset returns the offset to read next, which follows the last batch. For an empty result it
+// is the requested offset, or the bound of the isolation level if compaction has left no batch
+// before that. It returns -1 for a nil Fetched.
 func (f *Fetched) NextOffset() int64 {
 	if f == nil {
 		return -1

@@ -290,6 +290,11 @@ func (r *segmentReader) skip(window []byte, pos int64) (skipped, size int64, err
 				r.sequence.Next = due
 				return 0, 0, &segment.TornError{Pos: pos + skipped, Err: batch.ErrCorrupt}
 			}
+			if b.BaseOffset() >= r.bound && r.skippedDamaged() {
+				return 0, 0, &segment.TornError{Pos: r.lastPos, Err: fmt.Errorf("the batch before offset %d is damaged", b.BaseOffset())}
+			} else if b.BaseOffset() >= r.bound { // compaction has left nothing below the bound
+				r.f.next = r.bound
+			}
 			return 0, boundReached, nil
 		}
 		if b.LastOffset() >= r.f.from {
