@@ -65,7 +65,8 @@ type CompactResult struct {
 // Compact cleans a partition now, whatever its share of dirty bytes, after a cleaning that is in
 // progress. It stays below the last stable offset, and leaves segments alone that are younger than
 // CompactionLagMin. Appends and reads continue. The first cleaning that keeps a tombstone starts its
-// TombstoneAge, and a later one removes it.
+// TombstoneAge, and a later one removes it. In a cluster it cleans only this node's copy, and a
+// tombstone stays until every node has cleaned past it at least TombstoneAge ago.
 //
 // After an error, the segments that were cleaned until then stay so, and the result says how much
 // that freed. Errors: ErrNotCompacted, a *CorruptionError, ErrNoSpace, ErrLatched, ErrReadOnly,

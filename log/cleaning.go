@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -159,6 +161,23 @@ func (c cleaning) anchor(end int64) ([]producerstate.Info, error) {
 			return nil, err
 		}
 	}
+}
+
+func (c cleaning) Progress() ([]byte, error) {
+	b, err := vfs.ReadFile(c.log.o.FS, filepath.Join(c.log.o.Dir, segment.ProgressName), cleaner.ProgressBytesMax)
+	if c.log.life.ended() { // the directory may belong to another log
+		return nil, ErrClosed
+	}
+	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, vfs.ErrTooLarge) {
+		return nil, nil
+	}
+	return b, err
+}
+
+func (c cleaning) SetProgress(ctx context.Context, b []byte) error {
+	return c.locked(ctx, func() error {
+		return segment.NoSpace(vfs.Replace(c.log.o.FS, filepath.Join(c.log.o.Dir, segment.ProgressName), b))
+	})
 }
 
 func (c cleaning) Aborted(from, upper int64) ([]index.AbortedTxn, error) {

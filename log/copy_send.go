@@ -35,7 +35,7 @@ func (s sender) Batches(from int64, emit func([]byte) error) error {
 	}
 	for _, in := range v.segments[v.find(from):] {
 		err := s.scan(in.Base, from, nil, func(b batch.Batch) error {
-			thinned := int64(b.RecordCount()) <= int64(b.LastOffsetDelta())
+			thinned := int64(b.RecordCount()) <= int64(b.LastOffsetDelta()) || b.HasDeleteHorizon()
 			if b.BaseOffset() != next || thinned && strict || len(b) > quorum.BatchBytesMax {
 				return quorum.ErrNotAsAppended
 			}

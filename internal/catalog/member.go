@@ -24,6 +24,9 @@ type Node struct {
 	Notify func() // called when Member.Err or Member.Damaged has changed; must not block; may be nil
 	// Confirm returns once the member has applied all that was committed before the call. nil: it always has.
 	Confirm func(context.Context) error
+	// Settled returns the lowest result of Member.Settled on the other members, or 0 if one is not known.
+	// nil: the cleaner does not wait for other members.
+	Settled func(context.Context, PartitionKey) int64
 	// Clock, if it is not nil, is the clock that the node compares with those of the other nodes.
 	Clock *clock.Clock
 }

@@ -6,9 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/clock"
@@ -50,6 +48,10 @@ type Store interface {
 	Cleaned(Target) int64
 	// SetCleaned records the first dirty offset durably.
 	SetCleaned(t Target, offset int64) error
+	// InCluster reports whether other nodes have copies of the logs, and clean them too.
+	InCluster() bool
+	// SettledElsewhere returns the lowest result of Cleaner.Settled on those nodes, or 0 if one is not known.
+	SettledElsewhere(context.Context, Target) int64
 	// EmptyJournal removes from the commit journal what was flushed before the call.
 	EmptyJournal(ctx context.Context) error
 	// Borrowed reports whether another process is copying the directory.
@@ -83,6 +85,7 @@ type history struct {
 	skips       int    // looks that pass before the next try
 	dirty       int64  // bytes, at the last look
 	unjournaled int64  // the commit journal has nothing below this offset
+	noted       int64  // the first dirty offset that a look has last recorded as progress
 }
 
 // Metrics has the counters and sizes of a Cleaner.
@@ -112,40 +115,6 @@ func New(s Store, ages *clock.Clock, o Options) *Cleaner {
 // Interval returns the time between two calls of Look.
 func (c *Cleaner) Interval() time.Duration { return c.options.Interval }
 
-// Look cleans the logs that are due, the dirtiest first. It reports failures as events.
-func (c *Cleaner) Look(ctx context.Context) {
-	type candidate struct {
-		partition storage.TopicPartition
-		ratio     float64
-	}
-	var due []candidate
-	targets := c.store.Targets()
-	c.forgetOthers(targets)
-	for _, t := range targets {
-		if ctx.Err() != nil {
-			return
-		}
-		if ratio, isDue := c.look(ctx, t); isDue {
-			due = append(due, candidate{t.Partition, ratio})
-		}
-	}
-	slices.SortStableFunc(due, func(a, b candidate) int { return cmp.Compare(b.ratio, a.ratio) })
-	var taken atomic.Int64
-	work := func() {
-		for i := taken.Add(1) - 1; i < int64(len(due)) && ctx.Err() == nil; i = taken.Add(1) - 1 {
-			if t, still := c.store.Target(due[i].partition); still {
-				_, _ = c.Compact(ctx, t, Request{}) // its error is in the history, and was reported
-			}
-		}
-	}
-	var others sync.WaitGroup
-	for range min(c.options.Parallelism, len(due)) - 1 {
-		others.Go(work) // ends when nothing is left
-	}
-	work()
-	others.Wait()
-}
-
 // look reports whether a log is due. It ends an active segment that is older than the greatest lag.
 func (c *Cleaner) look(ctx context.Context, t Target) (ratio float64, due bool) {
 	waits := c.options.Disabled
@@ -158,9 +127,15 @@ func (c *Cleaner) look(ctx context.Context, t Target) (ratio float64, due bool) 
 		err = c.rollOverdue(&t)
 	}
 	v, state, failed := c.inspect(t)
-	c.update(t.Log, func(h *history) { h.dirty = v.dirtyBytes })
+	var noted int64
+	c.update(t.Log, func(h *history) { h.dirty, noted = v.dirtyBytes, h.noted })
 	if err = cmp.Or(err, failed); waits {
 		return 0, false
+	}
+	if err == nil && noted != v.from { // the log may have been copied, or cleaned by an earlier release
+		if err = c.noteCleaned(ctx, &t); err == nil {
+			c.update(t.Log, func(h *history) { h.noted = v.from })
+		}
 	}
 	if err != nil {
 		c.fail(ctx, t, err)
@@ -253,7 +228,7 @@ func (c *Cleaner) Compact(ctx context.Context, t Target, req Request) (Result, e
 		c.metrics.FreedBytes += max(res.BytesBefore-res.BytesAfter, 0)
 		if err == nil && res.Rounds > 0 {
 			c.metrics.Runs++
-			*h = history{last: res, unjournaled: h.unjournaled}
+			*h = history{last: res, unjournaled: h.unjournaled, noted: h.noted}
 		}
 	})
 	if err != nil {

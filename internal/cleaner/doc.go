@@ -6,7 +6,7 @@
 //	map      reads the dirty part, and notes the newest offset of each key      mapping.go, keymap.go
 //	rewrite  reads the log from its start, and replaces segments, oldest first  rewrite.go, filter.go
 //
-// A Cleaner decides which logs are due (survey.go), runs them, and remembers what became
+// A Cleaner decides which logs are due (survey.go), runs them (look.go), and remembers what became
 // of them. The Log makes the replacement safe against crashes, readers and its other operations.
 //
 // # What stays true
@@ -14,8 +14,10 @@
 //   - A record is removed only for a newer one that is committed, undamaged and on the device.
 //   - A tombstone gets its horizon only after the older records of its key are gone.
 //   - A marker gets its horizon only after all batches of its transaction are gone.
-//   - The last batch of each producer and of each segment stays, if need be without records. So
-//     a cleaned segment ends where the next one begins, and a missing segment shows.
+//   - A horizon counts only if this copy of the log was clean below it. In a cluster all copies must
+//     have been so for TombstoneAge (progress.go).
+//   - The last batch of each producer, of each segment and of the round stays, if need be without
+//     records. So a cleaned segment ends where the next one begins, and a missing segment shows.
 //
 // # Memory
 //

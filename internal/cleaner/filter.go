@@ -15,6 +15,7 @@ type rules struct {
 	from, end int64 // keys has the records in [from, end)
 	horizon   int64 // ms: for tombstones and markers that get one
 	expired   int64 // ms: horizons up to this one have passed
+	removable int64 // a horizon that has passed counts only below this offset, which is at most from
 	last      lastBatches
 }
 
@@ -80,16 +81,21 @@ func (f *filter) apply(b batch.Batch, stays bool) (out batch.Batch, err error) {
 		}
 		out, err = f.data(b)
 	}
+	maxTimestamp := b.MaxTimestamp()
 	switch {
 	case out != nil || err != nil:
 		return out, err
-	case !stays && !f.last.has(b):
+	case f.last.has(b): // its producer expires by the timestamp
+	case stays || b.NextOffset() == f.end: // the end may be the last stable offset, which consumers must reach
+		maxTimestamp = batch.None // the time of a removed record must not delay retention
+	default:
 		return nil, nil
-	case b.RecordCount() == 0:
+	}
+	if b.RecordCount() == 0 && b.MaxTimestamp() == maxTimestamp {
 		return b, nil
 	}
 	copy(f.empty[:], b)
-	setHeader(f.empty[:], b.Attributes()&^(attrCodec|attrHorizon), batch.None, b.MaxTimestamp(), 0)
+	setHeader(f.empty[:], b.Attributes()&^(attrCodec|attrHorizon), batch.None, maxTimestamp, 0)
 	return f.empty[:], nil
 }
 
@@ -107,6 +113,7 @@ func (f *filter) control(b batch.Batch) (batch.Batch, error) {
 		return b, nil
 	case b.RecordCount() == 0:
 		return nil, nil
+	case isMarker && f.hasEarlyHorizon(b):
 	case needed || !isMarker || b.HasDeleteHorizon() && !f.hasExpired(b):
 		return b, nil
 	case b.HasDeleteHorizon():
@@ -121,7 +128,14 @@ func (f *filter) control(b batch.Batch) (batch.Batch, error) {
 }
 
 func (f *filter) hasExpired(b batch.Batch) bool {
-	return b.HasDeleteHorizon() && b.BaseTimestamp() <= f.expired || plant.Enabled && plant.Is(plant.TombstoneEarly) && !b.IsControl()
+	return b.HasDeleteHorizon() && b.BaseTimestamp() <= f.expired && b.LastOffset() < f.removable ||
+		plant.Enabled && plant.Is(plant.TombstoneEarly) && !b.IsControl()
+}
+
+// hasEarlyHorizon reports whether a dirty batch has a horizon already, as one from another copy of the
+// log may. The records that it deletes can still be in this copy, so it gets a new horizon.
+func (f *filter) hasEarlyHorizon(b batch.Batch) bool {
+	return b.HasDeleteHorizon() && b.LastOffset() >= f.from && b.BaseTimestamp() < f.horizon
 }
 
 // data decides on a batch of records.
@@ -137,7 +151,7 @@ func (f *filter) data(b batch.Batch) (batch.Batch, error) {
 	if err != nil || s.count == 0 {
 		return nil, err
 	}
-	horizon := s.tombstones && !b.HasDeleteHorizon() && last < f.end
+	horizon := s.tombstones && (!b.HasDeleteHorizon() || f.hasEarlyHorizon(b)) && last < f.end
 	if horizon && last < f.from {
 		f.unmapped, horizon = true, false
 	}

@@ -26,6 +26,10 @@ type Log interface {
 	// Prepare durably allows the replacement of the segments below end, the base of a segment. It
 	// returns the producers that a crash can bring back. With dry it only returns the present ones.
 	Prepare(ctx context.Context, end int64, dry bool) ([]storage.ProducerInfo, error)
+	// Progress returns the bytes of the last SetProgress, or none.
+	Progress() ([]byte, error)
+	// SetProgress durably stores up to ProgressBytesMax bytes. A copy of the log does not get them.
+	SetProgress(ctx context.Context, b []byte) error
 	// Aborted returns the aborted transactions that overlap [from, upper).
 	Aborted(from, upper int64) ([]index.AbortedTxn, error)
 	// CheckGap returns an error unless compaction explains that the offsets from from to the

@@ -146,8 +146,12 @@ func (r *run) round(s *State, from, limit int64) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
+	removable, err := r.removable(from)
+	if err != nil {
+		return 0, err
+	}
 	age := r.Policy.TombstoneAge
-	r.filter.begin(rules{keys: keys, from: from, end: end, last: newLastBatches(producers),
+	r.filter.begin(rules{keys: keys, from: from, end: end, removable: removable, last: newLastBatches(producers),
 		horizon: c.clock.Now() + age.Milliseconds(), expired: c.clock.Ago(age) + age.Milliseconds()})
 	if err := r.rewrite(s, end); err != nil {
 		return 0, err
@@ -162,7 +166,10 @@ func (r *run) round(s *State, from, limit int64) (int64, error) {
 		r.result.From = end
 	}
 	r.result.To = end
-	return end, c.store.SetCleaned(r.Target, end)
+	if err := c.store.SetCleaned(r.Target, end); err != nil {
+		return end, err
+	}
+	return end, c.noteCleaned(r.ctx, &r.Target)
 }
 
 // prepare allows the replacement of the segments below end. The commit journal must have nothing of

@@ -43,11 +43,17 @@ type survey struct {
 	cleanBytes, dirtyBytes int64 // below from; in [from, limit)
 }
 
+// firstDirty returns the offset below which a log is clean.
+func (c *Cleaner) firstDirty(t *Target, s *State) int64 {
+	if from := c.store.Cleaned(*t); from <= s.Known && from >= s.Segments[0].Base {
+		return from
+	}
+	return s.Segments[0].Base
+}
+
 // survey applies the limits of cleaning to a log. With active it includes the active segment.
 func (c *Cleaner) survey(t *Target, s *State, active bool) (v survey, err error) {
-	if v.from = c.store.Cleaned(*t); v.from > s.Known || v.from < s.Segments[0].Base {
-		v.from = s.Segments[0].Base
-	}
+	v.from = c.firstDirty(t, s)
 	if v.sealed = s.sealedEnd(); active {
 		v.sealed = s.End
 	}

@@ -145,7 +145,7 @@ const offsetDigits = 20
 func IsPartitionFile(name string) bool {
 	_, ok := segment.ParseName(name)
 	ok = ok && strings.IndexByte(name, '.') == offsetDigits // others, such as 20260101.log, may belong to other programs
-	return ok || name == checkpoint.PartitionMetadataFile || name == checkpoint.LeaderEpochFile || name == segment.RewrittenName
+	return ok || name == checkpoint.PartitionMetadataFile || name == checkpoint.LeaderEpochFile || name == segment.RewrittenName || name == segment.ProgressName
 }
 
 // RemoveFile removes a file of the data directory durably, if there is one.

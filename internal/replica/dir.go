@@ -30,6 +30,9 @@ type Dir struct {
 	// Confirm, if it is set before Open, is called before a snapshot of a follower. It returns once
 	// that has applied all that was committed before the call.
 	Confirm func(context.Context) error
+	// Settled, if it is set before Open, is called before a round of the cleaner. It returns the lowest
+	// result of Replica.Settled on the other members, or 0 if one is not known.
+	Settled func(context.Context, PartitionKey) int64
 
 	path    string
 	options oncelog.Options

@@ -65,7 +65,7 @@ type Replica struct {
 // Open opens a member as a follower. notify is called when Err or Damaged has changed. It must not
 // block, and may be nil.
 func (d *Dir) Open(notify func()) (*Replica, error) {
-	h, err := oncelog.OpenHeld(owner.Store(), d.path, d.options, catalog.Node{Lock: d.lock, Member: true, Notify: notify, Confirm: d.Confirm, Clock: d.clock})
+	h, err := oncelog.OpenHeld(owner.Store(), d.path, d.options, catalog.Node{Lock: d.lock, Member: true, Notify: notify, Confirm: d.Confirm, Settled: d.Settled, Clock: d.clock})
 	if err != nil {
 		return nil, err
 	}

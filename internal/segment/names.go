@@ -42,6 +42,10 @@ const PreparedName = "oncelog.next"
 // replaced segments. Kafka ignores the name.
 const RewrittenName = "oncelog.compacted"
 
+// ProgressName is the name of the file in which a node of a cluster records when it had cleaned a log
+// how far. Its loss only delays the removal of tombstones.
+const ProgressName = "oncelog.cleaned"
+
 // tempSuffix is the suffix of a file that is being written and will be renamed.
 const tempSuffix = ".tmp"
 

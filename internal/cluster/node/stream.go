@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
+	"github.com/oncelog/oncelog/internal/replica"
 )
 
 // A stream has frames of a length of four bytes and that many bytes. The first frame is a request, and
@@ -25,6 +26,8 @@ type request struct {
 	Address  string            `json:"address,omitempty"`
 	Index    uint64            `json:"index,omitempty"` // that the source of a copy must have applied
 	More     bool              `json:"more,omitempty"`  // further calls may follow on the stream
+
+	Partition replica.PartitionKey `json:"partition,omitzero"` // of kindSettled
 }
 
 const (
@@ -215,6 +218,8 @@ func (n *Node) serve(raw protocol.Stream) error {
 	switch r.Kind {
 	case kindCopy, kindBackup:
 		return n.serveCopy(s, r)
+	case kindSettled:
+		return n.serveSettled(s, r)
 	case kindCall:
 		return n.serveCalls(s, r)
 	case kindAdd, kindRemove, kindTransfer, kindUpgrade:

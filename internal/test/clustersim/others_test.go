@@ -470,13 +470,21 @@ func TestOthers_CompactionWhileNodeIsAway(t *testing.T) {
 				}))
 			}
 		}
-		list, err := committed(w.leader().node.Role().Store, latest)
-		if w.must(err); slices.ContainsFunc(list, func(e entry) bool { return e.key == "deleted" }) {
-			w.fail("the tombstone was not compacted")
+		if !w.leader().hasKey("deleted") {
+			w.fail("the tombstone is gone while a node has the old value")
 		}
 		back := w.boot(away.machine)
 		if m.check(); back.node.Status().Copies == 0 {
 			w.fail("the node has caught up without a copy")
+		}
+		for range 2 {
+			for _, p := range w.processes() {
+				p.compact()
+			}
+			w.sleep(2 * time.Second)
+		}
+		if m.check(); w.leader().hasKey("deleted") {
+			w.fail("the tombstone was not compacted")
 		}
 	})
 }

@@ -1,0 +1,37 @@
+package catalog
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/oncelog/oncelog/internal/cleaner"
+	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/wal"
+)
+
+// PartitionKey identifies a partition on all members.
+type PartitionKey = wal.Key
+
+func (k compacting) InCluster() bool { return k.c.member != nil && k.c.o.Node.Settled != nil }
+
+func (k compacting) SettledElsewhere(ctx context.Context, t cleaner.Target) int64 {
+	topic, _ := k.c.Topic(t.Partition.Topic) // no node knows the key of a topic that is gone
+	return k.c.o.Node.Settled(ctx, PartitionKey{Topic: datadir.WALTopicID(t.Partition.Topic, topic.ID), Partition: t.Partition.Index})
+}
+
+// Settled returns the offset below which this member had cleaned a partition at least one TombstoneAge
+// ago. It returns an error if the member does not compact the partition.
+func (m *Member) Settled(key PartitionKey) (int64, error) {
+	p := m.c.byKey(key)
+	if p == nil {
+		return 0, ErrUnknownPartition
+	}
+	t, not, err := compacting{m.c}.target(p.Partition)
+	if err != nil {
+		return 0, err
+	}
+	if not != "" {
+		return 0, fmt.Errorf("%w: %s has the state %q", cleaner.ErrNotCompacted, p.Partition, not)
+	}
+	return m.c.cleaner.Settled(t)
+}

@@ -1,0 +1,77 @@
+package cleaner
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// Look cleans the logs that are due, the dirtiest first, and returns when all its runs have ended. It
+// reports failures as events.
+func (c *Cleaner) Look(ctx context.Context) {
+	due := c.due(ctx, nil)
+	if c.options.Parallelism > 1 && len(due) > 0 {
+		c.cleanTogether(ctx, due)
+		return
+	}
+	for _, p := range due {
+		c.cleanDue(ctx, p)
+	}
+}
+
+// cleanTogether cleans up to Parallelism logs at a time. While some runs go on and there is room for
+// another, it looks for more logs at each interval.
+func (c *Cleaner) cleanTogether(ctx context.Context, due []storage.TopicPartition) {
+	running, ended := map[storage.TopicPartition]bool{}, make(chan storage.TopicPartition)
+	ticker := time.NewTicker(c.options.Interval)
+	defer ticker.Stop()
+	for {
+		for ; len(due) > 0 && len(running) < c.options.Parallelism; due = due[1:] {
+			p := due[0]
+			running[p] = true
+			go func() { // ends with its run, for which this loop waits
+				c.cleanDue(ctx, p)
+				ended <- p
+			}()
+		}
+		if len(running) == 0 {
+			return
+		}
+		select {
+		case p := <-ended:
+			delete(running, p)
+		case <-ticker.C:
+			if len(running) < c.options.Parallelism {
+				due = c.due(ctx, running)
+			}
+		}
+	}
+}
+
+func (c *Cleaner) cleanDue(ctx context.Context, p storage.TopicPartition) {
+	if t, still := c.store.Target(p); still && ctx.Err() == nil {
+		_, _ = c.Compact(ctx, t, Request{}) // its error is in the history, and was reported
+	}
+}
+
+// due returns the partitions that are due and not running, the dirtiest first.
+func (c *Cleaner) due(ctx context.Context, running map[storage.TopicPartition]bool) (due []storage.TopicPartition) {
+	targets, ratios := c.store.Targets(), map[storage.TopicPartition]float64{}
+	c.forgetOthers(targets)
+	for _, t := range targets {
+		if ctx.Err() != nil {
+			return nil
+		}
+		if running[t.Partition] {
+			continue
+		}
+		if ratio, isDue := c.look(ctx, t); isDue {
+			due, ratios[t.Partition] = append(due, t.Partition), ratio
+		}
+	}
+	slices.SortStableFunc(due, func(a, b storage.TopicPartition) int { return cmp.Compare(ratios[b], ratios[a]) })
+	return due
+}

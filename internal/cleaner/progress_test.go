@@ -1,0 +1,44 @@
+package cleaner
+
+import (
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+)
+
+// TestProgress_Model compares the marks with the whole history of the first dirty offset. The settled
+// offset is never above what was clean throughout the last age, and follows that within a bounded time.
+func TestProgress_Model(t *testing.T) {
+	const age, step = 800, 10 // ms
+	random := rand.New(rand.NewPCG(1, 2))
+	var p progress
+	var history []int64 // of the offset, at each step
+	lowest := func(ms int) int64 { return slices.Min(history[max(len(history)-1-ms/step, 0):]) }
+	for now, offset := int64(0), int64(0); now < 100*age; now += step {
+		switch n := random.IntN(300); {
+		case n == 0:
+			offset = random.Int64N(offset + 1)
+		case n < 100:
+			offset += 1 + random.Int64N(9)
+		}
+		p, history = decodeProgress(p.with(mark{offset, now}, now-age, age*time.Millisecond).encode()), append(history, offset)
+		if got := p.settled(now - age); got > lowest(age) || now > 2*age && got < lowest(age+age/marksPerAge) {
+			t.Fatalf("at %d ms the settled offset is %d, want %d to %d; marks: %v", now, got, lowest(age+age/marksPerAge), lowest(age), p)
+		}
+		if size := len(p.encode()); size > ProgressBytesMax {
+			t.Fatalf("the marks take %d bytes", size)
+		}
+	}
+}
+
+func TestProgress_DamageGivesNoMarks(t *testing.T) {
+	b := progress{{5, 1000}, {9, 2000}}.encode()
+	for i := range b {
+		flipped := slices.Clone(b)
+		flipped[i] ^= 1
+		if decodeProgress(flipped) != nil || decodeProgress(b[:i]) != nil {
+			t.Errorf("there are marks although byte %d is changed or missing", i)
+		}
+	}
+}
