@@ -12,7 +12,7 @@ const (
 	largeSkew = 400 * 24 * time.Hour // far more than any retention
 	smallSkew = 45 * time.Second     // more than the timeout of the transactions
 	// jumpsMax limits the large steps of a run. Each one ages all records by a tenth of their retention,
-	// as docs/durability.md says, so ten would rightly delete them.
+	// as the manual says, so ten would rightly delete them.
 	jumpsMax = 6
 )
 

@@ -15,13 +15,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// Each user has these rights. The second password replaces the first one, and the ACL is then deleted.
-const (
-	firstPassword  = "first password"
-	secondPassword = "second password"
-	readACL        = "ACL"
-)
-
 const (
 	usersValid = 2  // users whose first password is valid at a time
 	usersTried = 16 // the newest users, whose rights are tried
@@ -42,7 +35,7 @@ func (h *accessHistory) set(user, kind string, r right) {
 	if h.rights == nil {
 		h.rights = map[string]right{}
 	}
-	if h.rights[kind+" of "+user] = r; r.Revoked != never {
+	if h.rights[rightName(kind, user)] = r; r.Revoked != never {
 		h.revoked = r.Revoked
 	}
 }
@@ -190,7 +183,7 @@ func (r *run) tryRights(working context.Context, node int) {
 			continue
 		}
 		user, kind := users[rand.IntN(len(users))], []string{firstPassword, secondPassword, readACL}[rand.IntN(3)]
-		a, wasOld := attempt{Right: kind + " of " + user, Node: node, Begin: r.history.now()}, r.old[node].Load()
+		a, wasOld := attempt{Right: rightName(kind, user), Node: node, Begin: r.history.now()}, r.old[node].Load()
 		var conn net.Conn
 		switch {
 		case kind != readACL:

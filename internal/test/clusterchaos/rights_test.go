@@ -4,11 +4,22 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 )
 
-// revokedMax is the longest time for which a revoked right may still work, as docs/security.md states it.
-const revokedMax = 5 * time.Second
+// revokedMax is the longest time for which a deleted ACL may still work, as the manual states it. A
+// changed password stops working at once.
+const revokedMax = 3 * time.Second
+
+// Each user has these rights. The second password replaces the first one, and the ACL is then deleted.
+const (
+	firstPassword  = "first password"
+	secondPassword = "second password"
+	readACL        = "ACL"
+)
+
+func rightName(kind, user string) string { return kind + " of " + user }
 
 const never time.Duration = math.MaxInt64
 
@@ -35,9 +46,13 @@ var (
 
 func (e *evidence) checkRights() error {
 	for _, a := range e.attempts {
+		var grace time.Duration
+		if strings.HasPrefix(a.Right, readACL) {
+			grace = revokedMax
+		}
 		switch r, known := e.rights[a.Right]; {
 		case !known:
-		case a.Outcome == done && a.Begin-revokedMax > r.Revoked:
+		case a.Outcome == done && a.Begin-grace > r.Revoked:
 			return fmt.Errorf("%w, %v after the revocation: %+v", errOldRight, a.Begin-r.Revoked, a)
 		case a.Outcome == refused && a.Begin > r.Granted && a.End < r.Revoking:
 			return fmt.Errorf("%w, %v after the grant: %+v", errRightRefused, a.Begin-r.Granted, a)

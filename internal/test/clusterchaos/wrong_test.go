@@ -139,14 +139,14 @@ func trueEvidence() *evidence {
 		c[partition{wideTopic, index}] = []record{{0, "0"}, {6, "3"}}
 	}
 	c[partition{tableTopic, 0}] = []record{{0, "0"}, {6, "3"}}
-	e.rights = map[string]right{"old": {10, 20, 30}, "new": {30, never, never}}
+	e.rights = map[string]right{readACL: {10, 20, 30}, secondPassword: {30, never, never}}
 	e.attempts = []attempt{
-		{Right: "old", Begin: 5, End: 15, Outcome: refused},
-		{Right: "old", Begin: 15, End: 25, Outcome: refused},
-		{Right: "old", Begin: 30 + revokedMax, End: 40 + revokedMax, Outcome: done},
-		{Right: "old", Begin: 2 * revokedMax, End: 3 * revokedMax, Outcome: refused},
-		{Right: "new", Begin: 40, End: 50, Outcome: unknown},
-		{Right: "new", Begin: 2 * revokedMax, End: 3 * revokedMax, Outcome: done},
+		{Right: readACL, Begin: 5, End: 15, Outcome: refused},
+		{Right: readACL, Begin: 15, End: 25, Outcome: refused},
+		{Right: readACL, Begin: 30 + revokedMax, End: 40 + revokedMax, Outcome: done},
+		{Right: readACL, Begin: 2 * revokedMax, End: 3 * revokedMax, Outcome: refused},
+		{Right: secondPassword, Begin: 40, End: 50, Outcome: unknown},
+		{Right: secondPassword, Begin: 2 * revokedMax, End: 3 * revokedMax, Outcome: done},
 	}
 	c[partition{callsTopic, 0}] = []record{{0, "1"}, {1, "4"}, {2, "2"}}
 	for i, one := range []call{
