@@ -133,15 +133,6 @@ func (k *clustered) watch() {
 	})
 }
 
-// guard wakes the requests that wait for a leader, and ends those that the node cannot complete. Unlike
-// watch it never uses the store, so it also runs while the disk hangs.
-func (k *clustered) guard() {
-	k.repeat(func() {
-		k.announce()
-		k.endOverdue()
-	})
-}
-
 // repeat calls do after each change of the node and after each watchPause, until the broker stops.
 func (k *clustered) repeat(do func()) {
 	tick := time.NewTicker(watchPause)

@@ -111,35 +111,6 @@ func (c *call) awaitConfirmed() (confirmed bool) {
 	return confirmed
 }
 
-// admit records that the request uses the store of this node, until it ends.
-func (c *call) admit() {
-	c.admitted = true
-	c.conn.admitted.Add(1)
-}
-
-var errOverdue = errors.New("broker: the node cannot complete a request, so the client has to ask another node; see /health or 'oncelog cluster status'")
-
-// endOverdue ends the waits for records when the lease has expired, and later closes the connections
-// whose requests are still running. Those may be blocked in the kernel, where nothing interrupts them.
-func (k *clustered) endOverdue() {
-	age := k.lease.confirmed.age()
-	if age < leaseTime {
-		return
-	}
-	var busy []*conn
-	k.broker.eachConn(func(c *conn) {
-		if c.admitted.Load() > 0 {
-			busy = append(busy, c)
-		}
-	})
-	for _, c := range busy {
-		// The context of the connection stays: a change that completes later must also reach the role.
-		if c.hurry(); age >= overdueTime && c.closeSocket() == nil {
-			c.logClosed(errOverdue)
-		}
-	}
-}
-
 // Health returns why a node of a cluster sends its clients to other nodes, or nil. It returns nil for a
 // broker without a cluster. It never waits for the disk.
 func (b *Broker) Health() error {

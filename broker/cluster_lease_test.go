@@ -28,8 +28,9 @@ func TestLease(t *testing.T) {
 	var all sync.WaitGroup
 	for name, run := range map[string]func(*testing.T){
 		"hanging leader": testHangingLeader, "hanging idle leader": testHangingIdleLeader, "hanging store of a follower": testHangingFollower,
-		"hanging store of a new leader": testHangingPromotion, "cut-off follower": testRightsWhenCutOff(false),
-		"cut-off leader": testRightsWhenCutOff(true), "restarted alone": testRightsAfterRestart,
+		"hanging store of a new leader": testHangingPromotion, "hanging segment of the leader": testHangingSegment,
+		"cut-off follower": testRightsWhenCutOff(false),
+		"cut-off leader":   testRightsWhenCutOff(true), "restarted alone": testRightsAfterRestart,
 	} {
 		all.Go(func() { t.Run(name, run) })
 	}
@@ -163,6 +164,16 @@ func testHangingPromotion(t *testing.T) {
 	if resp := atTheLeader[kmsg.Response](k, produceOrders(zeros(t, batch.Plain, 10))); !hasCode(resp, errorcode.None) {
 		t.Errorf("Produce gets %+v", resp)
 	}
+}
+
+// testHangingSegment: a leader whose Raft log works hands the lead over when an append is blocked in a segment.
+func testHangingSegment(t *testing.T) {
+	k, disks := bedWithDisks(t)
+	old := k.inSync()
+	disks[old].hang("orders-0")
+	conn, produce := newPipeline(t, k.running[old]), produceOrders(zeros(t, batch.Plain, 900<<10)) // too large for the write buffer
+	conn.post(produce)
+	until(t, "another node leads", func() bool { return k.leader() != old })
 }
 
 // TestCluster_FollowerAwaitsNewTopic: the leader names a follower as soon as that has an entry in its Raft

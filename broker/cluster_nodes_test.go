@@ -23,6 +23,8 @@ func TestCluster_DifferentNodes(t *testing.T) {
 		}
 	}
 	k.startAll()
+	atTheLeader[kmsg.Response](k, &kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeBroker,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "log.retention.ms", Value: new("777000")}}}}})
 	k.inOneTerm(func(c *checks, _, _ int32) {
 		for asked := range k.running {
 			checkListeners(k, c, asked)
@@ -57,9 +59,10 @@ func checkListeners(k *bed, c *checks, asked int32) {
 func checkOwnConfiguration(k *bed, c *checks, asked int32) {
 	for named := range k.running {
 		got := at[*kmsg.DescribeConfigsResponse](k, asked, &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{
-			{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(named), ConfigNames: []string{"num.partitions"}}}}).Resources[0]
+			{ResourceType: kmsg.ConfigResourceTypeBroker, ResourceName: fmt.Sprint(named), ConfigNames: []string{"log.retention.ms", "num.partitions"}}}}).Resources[0]
 		if named == asked {
-			c.that(len(got.Configs) == 1 && *got.Configs[0].Value == strconv.Itoa(int(10+named)), "node %d describes itself as %+v", asked, got)
+			c.that(len(got.Configs) == 2 && *got.Configs[0].Value == "777000" && *got.Configs[1].Value == strconv.Itoa(int(10+named)),
+				"node %d describes itself as %+v", asked, got)
 		} else {
 			c.that(got.ErrorCode == errorcode.InvalidRequest, "node %d describes node %d as %+v", asked, named, got)
 		}

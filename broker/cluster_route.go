@@ -126,8 +126,12 @@ func (c *call) route(req kmsg.Request, handle func(*call, kmsg.Request) reply) r
 	if nearby := c.isNearby(req); !nearby && !c.serves() || how.confirms && !c.confirm() {
 		c.absent = c.errAbsent(how)
 	}
-	if batches, ok := req.(*kmsg.ProduceRequest); ok && c.mayOvertake(batches) {
-		return hangUpQuietly
+	if batches, ok := req.(*kmsg.ProduceRequest); ok {
+		if c.mayOvertake(batches) {
+			return hangUpQuietly
+		}
+		c.conn.appending.Store(c)
+		defer c.conn.appending.Store(nil)
 	}
 	switch {
 	case c.absent == nil:

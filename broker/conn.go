@@ -40,7 +40,9 @@ type conn struct {
 	sending, receiving transfer
 	charged            atomic.Bool // the latest request has taken memory of the account
 
-	admitted atomic.Int32 // requests that use the store of a node; see call.admit
+	// For clustered.guard.
+	admitted  atomic.Int32         // requests that use the store; see call.admit
+	appending atomic.Pointer[call] // the Produce whose handler is running, or nil
 
 	// Of the goroutine that reads.
 	largest   int    // size of the largest request so far

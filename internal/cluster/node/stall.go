@@ -76,13 +76,19 @@ func (l *loop) watchStalls() error {
 func noteStalls(box *inbox, next func(oncelog.Event)) func(oncelog.Event) {
 	return func(e oncelog.Event) {
 		if e.Kind == oncelog.EventStalled && e.WaitsFor != oncelog.WaitsForMarker {
-			box.post(func(l *loop) { l.report.stalls.reportedAt = l.now })
+			box.post((*loop).noteStall)
 		}
 		if next != nil {
 			next(e)
 		}
 	}
 }
+
+// ReportStall reports an append that has been blocked in the store for several seconds. The store reports
+// only appends that wait for another goroutine, not those that are blocked in the file system.
+func (n *Node) ReportStall() { n.inbox.post((*loop).noteStall) }
+
+func (l *loop) noteStall() { l.report.stalls.reportedAt = l.now }
 
 // isLagging reports whether the store has failed to apply a committed entry within lagMax.
 func (l *loop) isLagging(h holding) bool {
