@@ -170,3 +170,26 @@ func (h held) VerifyBatches(ctx context.Context, from int64, pause func(bytes in
 		pause(size, offset)
 	}
 }
+
+// IntactBatches calls emit with verified batches from the one with an offset on, up to the first
+// damaged one or about DefaultReadBytes. Unlike Read it returns batches below the log start too, as
+// long as their segment exists: another node may need them to restore its first segment.
+// Errors: those of Read.
+func (h held) IntactBatches(offset int64, emit func([]byte) error) (err error) {
+	l, f := h.log, newFetched()
+	defer f.Close()
+	f.Frontiers, f.from = l.Frontiers(), offset
+	if v := l.view.Load(); v.find(offset) < 0 || offset >= f.HighWatermark {
+		return &OffsetError{Requested: offset, LogStart: f.LogStart, LogEnd: f.HighWatermark}
+	}
+	// A bad sector fails the whole read, and may be after the first batch.
+	for _, bytesMax := range []int{DefaultReadBytes, 1} {
+		if err = l.fill(f, f.HighWatermark, ReadOptions{BytesMax: bytesMax}); err == nil {
+			return emit(f.Bytes())
+		}
+		if err = readFailed(l, offset, err); errors.Is(err, ErrCorrupt) {
+			break
+		}
+	}
+	return err
+}

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -97,29 +98,31 @@ func (m *Member) Copy(ctx context.Context, peer Peer) (index uint64, err error) 
 	return index, nil
 }
 
-// Heal replaces the damaged partitions of a follower by those of a source. It returns ErrDamaged if
-// some are left.
-func (m *Member) Heal(ctx context.Context, peer Peer) error {
+// Heal repairs the damaged partitions of a follower from a source. It returns ErrDamaged if some are
+// left. What it has restored of those stays, and another source may have the rest.
+func (h *Healer) Heal(ctx context.Context, peer Peer) error {
+	m := h.m
+	maps.DeleteFunc(h.patching, func(p *partition, _ *patching) bool { return !m.c.current(p) })
 	if err := m.complete(); err != nil {
 		return err
 	}
+	var cause error // why the first partition that is left is
 	t, err := m.newTarget(ctx, peer)
 	if err == nil {
 		err = t.each(func(i int, p *partition) error {
 			if !t.isDamaged(p) {
 				return nil
 			}
-			if err := t.checkPolicy(p); err != nil {
+			err := healing{t, h}.heal(ctx, i, p)
+			if !errors.Is(err, ErrDamaged) || m.Err() != nil {
 				return err
 			}
-			if err := t.replace(ctx, i, p); !errors.Is(err, errSourceDamaged) {
-				return err
-			}
+			cause = cmp.Or(cause, fmt.Errorf("%s: %w", p.Partition, err))
 			return nil
 		})
 	}
 	if left := m.Damaged(); err == nil && len(left) > 0 {
-		err = fmt.Errorf("%w: the source has no sound copy of %d partitions, such as %s", ErrDamaged, len(left), left[0])
+		err = fmt.Errorf("%d partitions stay damaged, such as %w", len(left), cmp.Or(cause, fmt.Errorf("%s: %w", left[0], ErrDamaged)))
 	}
 	if err != nil {
 		return fmt.Errorf("heal %s: %w", m.c.dir, err)

@@ -165,12 +165,9 @@ func (t *target) swap(p *partition, m datadir.Member, points log.Points, cleaned
 		return err
 	}
 	c.checkpoints.Set(p.Partition, points)
-	l, err := log.Load(c.logOptions(m, points, true))
+	l, err := c.loadAt(m, points, true)
 	if err != nil {
 		return err
-	}
-	if _, err := l.Recover(ctx); err != nil {
-		return errors.Join(err, own(l).Abandon())
 	}
 	c.checkpoints.Healed(p.Partition)
 	c.mu.Lock()

@@ -25,6 +25,7 @@ import (
 //	askPlan      a plan, as JSON; it fixes what the next streams have
 //	askBatches   the batches of a partition from the offset on
 //	askFiles     pieces of its files: length of the name u8, name, length u32, bytes
+//	askIntact    some of its batches from the offset on, as they are stored, also if it has damage elsewhere
 const (
 	copyVersion  = 1
 	requestBytes = 2 + 4 + 8
@@ -39,6 +40,7 @@ const (
 	askPlan
 	askBatches
 	askFiles
+	askIntact
 )
 
 // States of answers.
@@ -55,6 +57,7 @@ type plan struct {
 	Index      uint64 // it has all entries up to this one, and may have later ones
 	Manifest   []byte
 	Partitions []plannedPartition
+	Intact     bool // the source knows askIntact, which release 0.3.0 does not
 }
 
 type plannedPartition struct {
@@ -73,6 +76,7 @@ type Source struct {
 	mu      sync.Mutex // guards all below; held during an answer
 	list    []*partition
 	copies  []*log.Copy // of list; nil for those that are behind or passed
+	opened  *partition  // see readable
 	next    func() ([]byte, bool)
 	stop    func()
 	err     error // with which the stream has ended
@@ -90,6 +94,7 @@ func (s *Source) Close() {
 	s.closed = true
 	s.endStream()
 	s.pass(len(s.copies))
+	s.closeOpened()
 }
 
 func (s *Source) endStream() {
@@ -154,6 +159,8 @@ func (s *Source) begin(ctx context.Context, request []byte) error {
 			return err
 		}
 		s.stream(func(write func([]byte) error) error { return write(text) })
+	case kind == askIntact && i < int64(len(s.copies)):
+		s.stream(func(write func([]byte) error) error { return s.sendIntact(s.list[i], from, write) })
 	case kind != askBatches && kind != askFiles || i >= int64(len(s.copies)) || s.copies[i] == nil:
 		return fmt.Errorf("request %d for partition %d does not go with the plan", kind, i)
 	default:
@@ -215,7 +222,8 @@ func (s *Source) send(p *partition, c *log.Copy, kind byte, from int64, write fu
 func (s *Source) plan(ctx context.Context) (_ []byte, err error) {
 	m, c := s.m, s.m.c
 	s.pass(len(s.copies))
-	p := plan{Index: m.Applied()}
+	s.closeOpened()
+	p := plan{Index: m.Applied(), Intact: true}
 	for _, part := range c.serving() {
 		part.log.Points() // waits for a log start that is committed and not applied yet
 	}

@@ -44,10 +44,15 @@ func (r *Replica) Copy(ctx context.Context, p Peer) (index uint64, err error) {
 	return index, r.stores.Refresh(ctx)
 }
 
-// Heal replaces the Damaged partitions of a follower by those of the source. Applied does not move.
+// Heal repairs the Damaged partitions of a follower. It restores damaged and lost batches in place from
+// those that are intact on the source. A partition for which that is not enough is replaced whole, if
+// it is sound there. Applied does not move.
 //
-// Errors: ErrDamaged if some are left, because they are damaged there too; those of Copy.
-func (r *Replica) Heal(ctx context.Context, p Peer) error { return r.member.Heal(ctx, p) }
+// Errors: ErrDamaged if some are left, which another source may be able to repair; those of Copy.
+func (r *Replica) Heal(ctx context.Context, p Peer) error { return r.healer.Heal(ctx, p) }
+
+// Restored returns how many batches Heal has restored in place since Open.
+func (r *Replica) Restored() int64 { return r.healer.Restored() }
 
 // Backup copies what a source has into a new directory, as a plain store. It is written as
 // Store.Snapshot writes one.

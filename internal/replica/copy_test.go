@@ -141,9 +141,10 @@ func TestHeal_PolicyChanged(t *testing.T) {
 		s, _ := c.nodes[0].lead()
 		check(s.CreateTopic(ctx, "t", compacted))
 		must(s.Append(ctx, t0, c.record("k", "v", 0), oncelog.AppendOptions{}))
-		n := c.nodes[1].catchUp().reopen()
-		n.flip(firstSegment, 65)
-		check(n.Verify(ctx))
+		n := c.nodes[1].catchUp()
+		check(n.Close(ctx))
+		check(n.mem.Rename(dirName+"/t-0", dirName+"/gone")) // so that it is replaced whole
+		n.open()
 		check(s.AlterTopic(ctx, "t", oncelog.TopicConfig{}))
 		must(s.Append(ctx, t0, c.record("k", "w", 0), oncelog.AppendOptions{}))
 		wantError(n.healFrom(c.nodes[0]), ErrDamaged)

@@ -51,13 +51,14 @@ type stores interface {
 }
 
 // Replica is one opening of a member. It follows, then leads in at most one term, and is closed.
-// One goroutine at a time may call Apply, Copy, Heal, Promote or Detach; the other methods are safe
+// One goroutine at a time may call Apply, Copy, Heal, Restored, Promote or Detach; the other methods are safe
 // for concurrent use.
 type Replica struct {
 	// Set by Open.
 	dir    *Dir
 	stores stores
 	member *catalog.Member
+	healer *catalog.Healer
 	stop   context.CancelFunc // ends the background work
 	work   sync.WaitGroup
 }
@@ -69,7 +70,7 @@ func (d *Dir) Open(notify func()) (*Replica, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Replica{dir: d, stores: h, member: h.Catalog().Member()}
+	r := &Replica{dir: d, stores: h, member: h.Catalog().Member(), healer: h.Catalog().Member().Healer()}
 	ctx, stop := context.WithCancel(context.Background())
 	if r.stop = stop; !d.options.Manual {
 		r.work.Go(func() { r.member.KeepVerifying(ctx) }) // ends with ctx

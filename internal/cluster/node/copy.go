@@ -117,10 +117,13 @@ func Backup(ctx context.Context, d protocol.Dialer, address, dir string, o oncel
 // sources returns the nodes that can send a copy, the best one first: a follower spares the leader.
 func (n *Node) sources() []int32 {
 	list := slices.DeleteFunc(slices.Clone(n.Status().Members), func(m MemberStatus) bool {
-		return m.Node == n.o.Node || !m.Alive || m.State != StateFollower && m.State != StateLeader
+		repairs := m.State == StateCopying && m.Damaged > 0 // two nodes may need each other's batches
+		return m.Node == n.o.Node || !m.Alive || m.State != StateFollower && m.State != StateLeader && !repairs
 	})
 	rank := func(m MemberStatus) int {
 		switch {
+		case m.State == StateCopying:
+			return 4
 		case m.Damaged > 0:
 			return 3
 		case m.State == StateLeader:
@@ -199,17 +202,23 @@ func (k *keeper) copyStore(index uint64) {
 	k.setState(StateOpening)
 }
 
-// heal copies the damaged partitions. The others stay readable.
+// heal repairs the damaged partitions. The others stay readable.
 func (k *keeper) heal(damaged []oncelog.TopicPartition) {
 	what := fmt.Sprintf("the damaged partition %s", damaged[0])
 	if len(damaged) > 1 {
 		what += fmt.Sprintf(" and %d more", len(damaged)-1)
 	}
 	_, before := k.shared()
+	restored := k.store.Restored()
+	k.hold(func(*holding) { k.store.repairs = before.serves() })
 	err := k.pull(what, k.store.Applied(), k.store.Heal)
-	k.setState(before.state)
-	k.hold(func(h *holding) { h.heals += int64(max(len(damaged)-len(k.store.Damaged()), 0)) })
-	if k.healPause = min(max(2*k.healPause, pauseMin), healPauseMax); err == nil || err == errNoSource {
+	healed := int64(max(len(damaged)-len(k.store.Damaged()), 0))
+	k.hold(func(h *holding) { h.state, h.heals, k.store.repairs = before.state, h.heals+healed, false })
+	if err != errNoSource {
+		k.untriedSince = time.Time{}
+	}
+	// After progress, a source that lacked one batch may have the next one that is needed.
+	if k.healPause = min(max(2*k.healPause, pauseMin), healPauseMax); err == nil || err == errNoSource || k.store.Restored() > restored {
 		k.healPause = pauseMin
 	}
 	k.healAt = k.tasks.now().Add(k.healPause)

@@ -35,24 +35,29 @@ type keeper struct {
 	crowded bool
 	cramped time.Time // of the progress, for which a copy was tried
 
-	failedAt  time.Time
-	failPause time.Duration
-	healAt    time.Time
-	healPause time.Duration
+	failedAt     time.Time
+	failPause    time.Duration
+	untriedSince time.Time // when damage was found that no repair was tried for; zero: there is none
+	healAt       time.Time
+	healPause    time.Duration
 }
 
 // opening is the open store. The keeper closes it when the tasks that borrow it have given it back.
 type opening struct {
 	*replica.Replica
-	ctx   context.Context // ends before that
-	end   context.CancelFunc
-	users int // guarded by Node.mu
+	ctx context.Context // ends before that
+	end context.CancelFunc
+
+	// Guarded by Node.mu.
+	users        int
+	repairs      bool      // the store of a follower is being repaired, and is a source for other nodes meanwhile
+	untriedSince time.Time // that of the keeper
 }
 
 // borrowAt returns the store once it has a role and has applied an index, or nil.
 func (n *Node) borrowAt(ctx context.Context, index uint64, deadline time.Time) (o *opening) {
 	n.until(ctx, deadline, func() bool {
-		if n.opening != nil && n.holding.serves() && n.holding.applied >= index {
+		if n.opening != nil && (n.holding.serves() || n.opening.repairs) && n.holding.applied >= index {
 			o = n.opening
 			o.users++
 		}
@@ -153,9 +158,17 @@ func (k *keeper) show() (applied uint64, damaged []oncelog.TopicPartition) {
 	}
 	applied, damaged = k.store.Applied(), k.damaged
 	more := false
-	k.hold(func(h *holding) { more, h.applied, h.damaged = len(damaged) > h.damaged, applied, len(damaged) })
+	k.hold(func(h *holding) {
+		if more = len(damaged) > h.damaged; more {
+			k.untriedSince = k.tasks.now()
+		} else if len(damaged) == 0 {
+			k.untriedSince = time.Time{}
+		}
+		h.applied, h.damaged, k.store.untriedSince = applied, len(damaged), k.untriedSince
+	})
 	if more {
 		k.event(EventDamage, "node %d has %d damaged partitions, such as %s, and will repair them from another node", k.o.Node, len(damaged), damaged[0])
+		k.healAt, k.healPause = time.Time{}, 0
 		leave := k.tasks.alone()
 		if err := k.store.RecordDamage(k.keeping); err != nil && k.keeping.Err() == nil {
 			k.event(EventDamage, "node %d could not record its damage, and tries again with the next checkpoint: %v", k.o.Node, err)

@@ -77,8 +77,9 @@ const handoverTimeout = 3 * time.Second
 // handover is a transfer of the lead. The store resigns first, since Raft drops proposals meanwhile.
 type handover struct {
 	*outcome
-	to    protocol.Member
-	until time.Time
+	to      protocol.Member
+	standIn bool // the successor may have damage; see yieldToRepair
+	until   time.Time
 }
 
 // canSucceed reports whether a member could serve as the leader at once.
@@ -131,6 +132,7 @@ func (l *loop) yieldIfUnsound() {
 			l.beginHandover(to)
 		}
 	}
+	l.yieldToRepair()
 }
 
 func (l *loop) moveHandover() {
@@ -146,7 +148,7 @@ func (l *loop) moveHandover() {
 	case l.now.After(h.until) && s.LeadTransferee == 0:
 		l.endHandover(fmt.Errorf("%w: node %d has not taken the lead within %v", ErrRefused, h.to.Node, handoverTimeout))
 	case s.RaftState != raft.StateLeader || s.LeadTransferee != 0 && !l.leaving:
-	case !l.canSucceed(h.to):
+	case !l.canSucceed(h.to) && !(h.standIn && l.canStandIn(h.to)):
 		l.endHandover(fmt.Errorf("%w: node %d has left while the lead was handed to it", ErrRefused, h.to.Node))
 	case l.term == nil:
 		l.raft.TransferLeader(h.to.Replica)
