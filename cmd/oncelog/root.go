@@ -18,7 +18,7 @@ import (
 func newRootCommand() *cobra.Command {
 	root := &cobra.Command{
 		Use:     "oncelog",
-		Short:   "Look into Kafka log directories",
+		Short:   "A Kafka-compatible broker, with tools for clients and log directories",
 		Long:    rootHelp,
 		Example: rootExamples,
 		Version: ui.Version(),
@@ -48,14 +48,20 @@ func newVersionCommand() *cobra.Command {
 
 // The help of each command is in <command>_help.go. Its lines have at most 80 columns.
 
-const rootHelp = `oncelog reads the log directories of Apache Kafka and of the oncelog engine.
-It is also a broker (serve), alone or as a node of a cluster (cluster), and a
-client of any broker (produce, consume, topic, group, txn, user, acl, config).
+const rootHelp = `oncelog is a Kafka-compatible broker with exactly-once transactions. Start it
+with 'oncelog serve --data DIR', alone or as a node of a cluster.
 
-Start with 'oncelog topics DIR', which lists what is in a directory.
+This command is also a client for any Kafka broker (produce, consume, topic,
+group, txn, user, acl, config), and a tool for the log directories of oncelog
+and Apache Kafka (topics, verify, dump, backup, recover, repair, compact).
 
 ` + ui.ExitCodesHelp
 
-const rootExamples = `  oncelog topics /var/lib/kafka/data
-  oncelog consume /var/lib/kafka/data --topic orders
+const rootExamples = `  # run a broker, and use it from another terminal
+  oncelog serve --data data --create-topics
+  echo apples | oncelog produce --server localhost:9092 --topic orders
+  oncelog consume --server localhost:9092 --topic orders
+
+  # inspect a log directory
+  oncelog topics /var/lib/kafka/data
   oncelog verify /var/lib/kafka/data`

@@ -48,20 +48,20 @@ func (c *counters) findings() (l findingList) {
 		l.add(true, unfit(c.Unfit))
 	}
 	l.add(m.Full, finding{levelDown, "Records are refused: the disk is full",
-		"Delete topics, shorten their retention, or add space. Records are taken again as soon as there is room.", "topics"})
+		"Delete topics, shorten their retention, or add space. Writes resume as soon as there is space.", "topics"})
 	if m.JournalErr != nil {
 		l.add(true, finding{levelDown, "Records are refused: the journal cannot be written",
-			text.Plain(m.JournalErr) + ". Check the device, then restart the broker.", ""})
+			text.Plain(m.JournalErr) + ". Check the disk, then restart the broker.", ""})
 	}
 	l.add(!m.Full && m.FreeBytes >= 0 && m.FreeBytes < max(min(freeMin, 10*m.Bytes), m.Bytes/20), finding{levelWarning,
 		"The disk is nearly full: " + ui.SizeText(m.FreeBytes) + " are free", "Delete topics, shorten their retention, or add space.", "topics"})
 	l.add(m.Refused > 0 || m.Latched > 0, finding{levelWarning,
 		fmt.Sprintf("%d partitions cannot be opened, and %d take no records after an error", m.Refused, m.Latched),
-		"The log of the broker has the reasons. 'oncelog verify' finds damage, and 'oncelog repair' mends it.", "partitions"})
+		"The broker's log has the reasons. 'oncelog verify' finds damage, and 'oncelog repair' fixes it.", "partitions"})
 	l.add(m.Stalled > 0, finding{levelWarning, counted(m.Stalled, "operation waits", "operations wait") + " for longer than 5 s",
-		"The log of the broker says for what. Usually the device is slow, or hangs.", ""})
+		"The broker's log says what they wait for. Usually the disk is slow or hangs.", ""})
 	l.add(m.CompactionsStopped > 0, finding{levelWarning, "Compaction has stopped in " + counted(m.CompactionsStopped, "partition", "partitions"),
-		"They grow until the cause is removed.", "partitions"})
+		"These partitions grow until the cause is fixed.", "partitions"})
 	if c.Cluster != nil {
 		l.addCluster(c.Cluster)
 	}
@@ -79,7 +79,7 @@ func (l *findingList) addCluster(s *cluster.Status) {
 	l.add(s.Leader < 0, finding{levelDown, "Records are refused: the cluster has no leader", "A majority of the nodes must run and reach each other.", "nodes"})
 	l.add(s.Leader >= 0 && !s.InSync(), finding{levelDown, "This node is not in sync", "It catches up by itself while it reaches the leader.", "nodes"})
 	l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full", "Delete topics, shorten their retention, or add space.", "nodes"})
-	l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + clustercmd.Summary(*s), "Start those that are down.", "nodes"})
+	l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + clustercmd.Summary(*s), "Start the nodes that are down.", "nodes"})
 	for _, problem := range clustercmd.Problems(*s) {
 		l.add(true, finding{levelWarning, "The cluster has a problem", strings.ToUpper(problem[:1]) + problem[1:] + ".", "nodes"})
 	}

@@ -34,9 +34,9 @@ func (brokerCollector) Describe(chan<- *prometheus.Desc) {}
 func (c brokerCollector) Collect(to chan<- prometheus.Metric) {
 	e := exposition(to)
 	version, _, _ := strings.Cut(ui.Version(), " ")
-	e.family("oncelog_build_info", gauge, "1, with the versions of the program and of Go.", "version", "go")(1, version, runtime.Version())
+	e.family("oncelog_build_info", gauge, "Always 1. The labels have the versions of oncelog and Go.", "version", "go")(1, version, runtime.Version())
 	serving := c.admin.serving.Load()
-	if e.number("oncelog_serving", gauge, "1 while clients are served, 0 during the start and the stop.", oneIf(serving != nil)); serving == nil {
+	if e.number("oncelog_serving", gauge, "1 while clients are served, and 0 during startup and shutdown.", oneIf(serving != nil)); serving == nil {
 		return
 	}
 	s := serving.survey()
@@ -84,14 +84,14 @@ func oneIf(is bool) float64 {
 }
 
 func (e exposition) broker(m *broker.Metrics) {
-	e.number("oncelog_connections", gauge, "Open connections of clients.", float64(m.Connections))
+	e.number("oncelog_connections", gauge, "Open client connections.", float64(m.Connections))
 	e.number("oncelog_connections_refused_total", counter, "Connections closed because there were too many.", float64(m.ConnectionsRefused))
-	e.number("oncelog_logins_refused_total", counter, "Logins that were refused.", float64(m.LoginsRefused))
-	e.number("oncelog_request_memory_bytes", gauge, "Memory of large requests and responses.", float64(m.MemoryBytes))
+	e.number("oncelog_logins_refused_total", counter, "Failed authentication attempts.", float64(m.LoginsRefused))
+	e.number("oncelog_request_memory_bytes", gauge, "Memory charged to queued.max.request.bytes.", float64(m.MemoryBytes))
 	e.number("oncelog_received_bytes_total", counter, "Bytes of requests.", float64(m.ReceivedBytes))
 	e.number("oncelog_sent_bytes_total", counter, "Bytes of responses.", float64(m.SentBytes))
-	durations := prometheus.NewDesc("oncelog_request_duration_seconds", "Time from a request to its response, with the time for which it waits on purpose.", []string{"api"}, nil)
-	errors := e.family("oncelog_request_errors_total", counter, "Error codes in responses: one for each partition or other part that has one.", "api", "code")
+	durations := prometheus.NewDesc("oncelog_request_duration_seconds", "Request latency, including intentional waits such as that of Fetch for records.", []string{"api"}, nil)
+	errors := e.family("oncelog_request_errors_total", counter, "Errors in responses, counted once per partition or other element.", "api", "code")
 	for _, r := range m.Requests {
 		buckets := map[float64]uint64{}
 		for _, w := range r.Within {
@@ -110,28 +110,28 @@ func (e exposition) broker(m *broker.Metrics) {
 
 func (e exposition) store(c *counters) {
 	m := &c.Store
-	e.number("oncelog_topics", gauge, "Topics.", float64(m.Topics))
-	e.number("oncelog_partitions", gauge, "Partitions.", float64(m.Partitions))
+	e.number("oncelog_topics", gauge, "Number of topics.", float64(m.Topics))
+	e.number("oncelog_partitions", gauge, "Number of partitions.", float64(m.Partitions))
 	e.number("oncelog_partitions_refused", gauge, "Partitions that could not be opened.", float64(m.Refused))
-	e.number("oncelog_partitions_failed", gauge, "Partitions that take no records after an error of the device.", float64(m.Latched))
+	e.number("oncelog_partitions_failed", gauge, "Partitions that refuse appends after a disk error.", float64(m.Latched))
 	e.number("oncelog_log_bytes", gauge, "Size of all segments.", float64(m.Bytes))
-	e.number("oncelog_mapped_bytes", gauge, "Size of the mapped parts of segments.", float64(m.MappedBytes))
+	e.number("oncelog_mapped_bytes", gauge, "Size of the memory-mapped parts of segments.", float64(m.MappedBytes))
 	e.number("oncelog_appends_total", counter, "Appended batches.", float64(m.Appends))
 	e.number("oncelog_appended_bytes_total", counter, "Bytes of appended batches.", float64(m.AppendedBytes))
-	e.number("oncelog_duplicates_total", counter, "Batches that were sent again and not stored again.", float64(m.Duplicates))
+	e.number("oncelog_duplicates_total", counter, "Retried batches that were recognized as duplicates.", float64(m.Duplicates))
 	e.number("oncelog_read_bytes_total", counter, "Bytes of batches that were read.", float64(m.ReadBytes))
 	e.number("oncelog_journal_flushes_total", counter, "Flushes of the commit journal.", float64(m.JournalFlushes))
-	e.number("oncelog_no_space_total", counter, "Appends refused because the device was full.", float64(m.NoSpace))
+	e.number("oncelog_no_space_total", counter, "Appends refused because the disk was full.", float64(m.NoSpace))
 	e.number("oncelog_stalled", gauge, "Partitions and transactions with an operation that takes longer than 5 s.", float64(m.Stalled))
 	e.number("oncelog_transactions_ongoing", gauge, "Partitions with an ongoing transaction.", float64(m.OpenTransactions))
-	e.number("oncelog_producers", gauge, "Producers that partitions remember.", float64(m.Producers))
-	e.number("oncelog_compactions_total", counter, "Cleanings of a partition.", float64(m.Compactions))
+	e.number("oncelog_producers", gauge, "Producer entries in all partitions.", float64(m.Producers))
+	e.number("oncelog_compactions_total", counter, "Completed compaction runs.", float64(m.Compactions))
 	e.number("oncelog_compaction_read_bytes_total", counter, "Bytes that the cleaner has read.", float64(m.CompactionReadBytes))
 	e.number("oncelog_compaction_freed_bytes_total", counter, "Bytes that the cleaner has freed.", float64(m.CompactionFreedBytes))
 	e.number("oncelog_compactions_stopped", gauge, "Partitions whose last cleaning failed.", float64(m.CompactionsStopped))
-	e.number("oncelog_appends_refused", gauge, "1 while all records are refused: the device is full, or the journal has failed.", oneIf(m.Full || m.JournalErr != nil))
+	e.number("oncelog_appends_refused", gauge, "1 while all records are refused: the disk is full, or the journal has failed.", oneIf(m.Full || m.JournalErr != nil))
 	if m.FreeBytes >= 0 {
-		e.number("oncelog_disk_free_bytes", gauge, "Free space on the device of the data.", float64(m.FreeBytes))
+		e.number("oncelog_disk_free_bytes", gauge, "Free space on the data directory's disk.", float64(m.FreeBytes))
 	}
 }
 
@@ -146,7 +146,7 @@ func (e exposition) transactions(s *survey) {
 	if len(s.Holders) > 0 {
 		age = max(s.At.Sub(s.Holders[0].Since).Seconds(), 0)
 	}
-	e.number("oncelog_oldest_transaction_age_seconds", gauge, "Age of the oldest ongoing transaction that has written; 0: none.", age)
+	e.number("oncelog_oldest_transaction_age_seconds", gauge, "Age of the oldest ongoing transaction that has written records, or 0 if there is none.", age)
 }
 
 // Limits of the series: the largest topics have some, and the groups that are furthest behind.
@@ -162,8 +162,8 @@ func (e exposition) topics(all []topicState) (omitted int) {
 	partitions := e.family("oncelog_topic_partitions", gauge, "Partitions of a topic.", "topic")
 	appended := e.family("oncelog_topic_appended_bytes_total", counter, "Bytes of the batches that were appended to a topic.", "topic")
 	read := e.family("oncelog_topic_read_bytes_total", counter, "Bytes of the batches that were read from a topic.", "topic")
-	states := e.family("oncelog_compaction_partitions", gauge, "Partitions of compacted topics that are running or due, or by the reason why they are not cleaned.", "topic", "state")
-	dirty := e.family("oncelog_compaction_dirty_bytes", gauge, "Bytes that may be cleaned, and are not yet.", "topic")
+	states := e.family("oncelog_compaction_partitions", gauge, "Partitions of a compacted topic, by the state of their compaction.", "topic", "state")
+	dirty := e.family("oncelog_compaction_dirty_bytes", gauge, "Bytes that can be compacted but are not yet.", "topic")
 	cleaned := e.family("oncelog_compaction_last_time_seconds", gauge, "When a partition was last cleaned, in seconds since 1970.", "topic")
 	shown := head(all, topicSeriesMax)
 	for i := range shown.Rows {

@@ -110,7 +110,7 @@ func (v *pageView) Level() string {
 func (v *pageView) Headline() string {
 	switch {
 	case !v.Ready():
-		return "The broker starts or stops"
+		return "The broker is starting or stopping"
 	case len(v.Findings) > 0:
 		return v.Findings[0].What
 	}
@@ -161,15 +161,15 @@ func (v *pageView) Long(h *holder) bool { return len(h.Held) > 0 && v.At.Sub(h.S
 func (v *pageView) Outlook(h *holder) string {
 	switch {
 	case h.TransactionalID == "" && v.Follows():
-		return "This node does not know its id. This asks the leader:"
+		return "This node does not know the transactional id. To ask the leader:"
 	case h.TransactionalID == "":
-		return "The coordinator does not know it, so it never ends by itself. This ends it once it has been idle for five minutes:"
+		return "The coordinator does not know this transaction, so it never times out. To abort it once it has been idle for five minutes:"
 	case h.State != txn.Ongoing:
-		return "It is decided, and ends as soon as its partitions take the markers."
+		return "The transaction is decided, and ends as soon as its markers are written."
 	case h.Timeout <= 0:
-		return "It has no timeout. This aborts it:"
+		return "The transaction has no timeout. To abort it:"
 	}
-	return fmt.Sprintf("It is aborted in %s, at its timeout. This aborts it now:", ageText(h.Start.Add(h.Timeout).Sub(v.At)))
+	return fmt.Sprintf("The transaction times out in %s. To abort it now:", ageText(h.Start.Add(h.Timeout).Sub(v.At)))
 }
 
 // Command returns the command that Outlook announces, or "".
@@ -227,7 +227,7 @@ func (t topicState) Cleanup() string {
 
 // compactionWords has the states of compaction, the one first that matters most.
 var compactionWords = [][2]string{{"failed", "stopped by an error"}, {"unknown", "not cleaned"}, {"disabled", "switched off"},
-	{"transaction", "waits for a transaction"}, {"running", "running"}, {"due", "due"}, {"lag", "waits for its least lag"},
+	{"transaction", "waits for a transaction"}, {"running", "running"}, {"due", "due"}, {"lag", "waits for min.compaction.lag.ms"},
 	{"ratio", "waits for more dirty bytes"}, {"clean", "clean"}}
 
 // Compaction returns the state of the compaction of a topic, or "" if it has none.

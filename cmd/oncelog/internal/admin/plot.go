@@ -45,8 +45,8 @@ func (h *history) plots(now time.Time) []plot {
 		h.plot(now, "Network", bytes, rate("in", func(s *sample) int64 { return s.received }), rate("out", func(s *sample) int64 { return s.sent })),
 		h.plot(now, "Requests", number, rate("all", func(s *sample) int64 { return s.requests }), rate("error codes", func(s *sample) int64 { return s.errors })),
 		h.plot(now, "Transactions", number, rate("committed", func(s *sample) int64 { return s.committed }), rate("aborted", func(s *sample) int64 { return s.aborted })),
-		h.plot(now, "Time to store records", secondsText, latency(func(s *sample) *broker.RequestMetrics { return &s.produce })...),
-		h.plot(now, "Time to end a transaction", secondsText, latency(func(s *sample) *broker.RequestMetrics { return &s.endTxn })...),
+		h.plot(now, "Produce latency", secondsText, latency(func(s *sample) *broker.RequestMetrics { return &s.produce })...),
+		h.plot(now, "Commit and abort latency", secondsText, latency(func(s *sample) *broker.RequestMetrics { return &s.endTxn })...),
 	}
 }
 

@@ -61,7 +61,7 @@ func NewProduceCommand() *cobra.Command {
 	cmd.Flags().StringArrayVarP(&headers, "header", "H", nil, "add a header `NAME=VALUE` to every record; can be repeated")
 	cmd.Flags().BoolVarP(&p.emptyIsNull, "empty-is-null", "Z", false, "send an empty key or value as null; a null value deletes its key from a compacted topic")
 	p.batchBytes = 1_000_000
-	cmd.Flags().Var(ui.IntSizeFlag{Size: &p.batchBytes}, "batch-bytes", "largest batch, and so line; at most max.message.bytes of the topic")
+	cmd.Flags().Var(ui.IntSizeFlag{Size: &p.batchBytes}, "batch-bytes", "maximum size of a batch, and so of a line; at most max.message.bytes of the topic")
 	cmd.Flags().StringVar(&codec, "compression", "none", "none, gzip, snappy, lz4 or zstd")
 	cmd.Flags().StringVar(&p.transactionalID, "transactional-id", "", "send all lines in one transaction with this id")
 	return cmd

@@ -12,9 +12,9 @@ Lines end with LF or CRLF. An empty line is a record with an empty value; with
 -K blank lines are skipped. The first error ends the command, and records that
 were sent until then stay.
 
-With --transactional-id consumers at read_committed get all lines or none. The
-input must then end within 10 minutes. A program before a pipe that fails looks
-like the end of the input, so prefer a file.
+With --transactional-id, read_committed consumers see all lines or none, and the
+input must end within 10 minutes. Prefer a file to a pipe, because a program
+that fails looks like the end of the input.
 
 ` + ui.ClientHelp + `
 

@@ -3,8 +3,8 @@ package client
 import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 
 // topicHelp is the description in 'oncelog topic --help'.
-const topicHelp = `Manage the topics of a running broker: 'oncelog serve', Apache Kafka, or another
-one. 'oncelog topics DIR' lists those of a directory, without a broker.`
+const topicHelp = `Manage the topics of a running broker, which may be oncelog, Apache Kafka or any
+other. To list the topics of a directory without a broker, use 'oncelog topics'.`
 
 // topicHelpEnd follows the description of topic and of each subcommand.
 const topicHelpEnd = "\n\n" + ui.ClientHelp + "\n\nExit status: 0 done, 2 any error."

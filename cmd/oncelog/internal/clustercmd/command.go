@@ -36,7 +36,7 @@ func NewCommand() *cobra.Command {
 		o.command("add NODE=HOST:PORT", "Add a node, or change its address", addHelp, addExamples, o.parsePeer, o.add),
 		o.command("remove NODE", "Remove a node", removeHelp, removeExamples, o.parseNode, o.remove),
 		o.command("lead NODE", "Make a node the leader", leadHelp, leadExamples, o.parseNode, o.lead),
-		o.command("upgrade", "Use what the programs of all nodes support", upgradeHelp, upgradeExamples, nil, o.upgrade))
+		o.command("upgrade", "Enable the features that all nodes support", upgradeHelp, upgradeExamples, nil, o.upgrade))
 	return cmd
 }
 

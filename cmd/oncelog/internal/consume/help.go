@@ -3,10 +3,10 @@ package consume
 import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 
 // consumeHelp is the description in 'oncelog consume --help'.
-const consumeHelp = `Print the records that Kafka's Java consumer would deliver from a topic, in
-order and once. DIR is a log directory; name all directories of a broker that
-has several (log.dirs). A copy of one partition's directory is taken too, under
-any name and without --topic.
+const consumeHelp = `Print the records of a topic, as Kafka's Java consumer would deliver them. DIR
+is a log directory; name all directories of a broker that has several
+(log.dirs). DIR may also be a copy of one partition's directory, which needs no
+--topic.
 
 Without --partition, the records of all partitions are merged by their
 timestamps. Each partition keeps its order, and the output names the partition
@@ -44,19 +44,18 @@ aborted transactions and everything from the first ongoing transaction on. A
 summary on standard error says what was left out. The end of the log counts as
 the high watermark.
 
-Nothing is written and no lock is taken: directories in use and directories that
-a crash left can be read. What recovery would cut off the end of a log is not
-shown. A damaged batch ends the output of its partition, and the error says with
-which --from the output continues after it.
+The command only reads and takes no lock, so the directory may be in use or
+crashed. It does not show records that recovery would cut. A damaged batch ends
+the output of its partition, and the error names the --from that skips it.
 
 With --server the records come from a running broker, oncelog's or any other, up
 to where its partitions ended at the start. They are printed as they arrive, not
 merged by time, and there is no summary. --follow also reads partitions that are
 added, and waits for a broker that is gone.
 
---group joins a consumer group, reads the partitions that it assigns from their
-committed offsets, and commits each record after it is printed. --from counts
-only for partitions without an offset.
+--group joins a consumer group, reads its assigned partitions from their
+committed offsets, and commits each record after printing it. --from applies
+only to partitions without a committed offset.
 
 ` + ui.ClientHelp + `
 

@@ -26,7 +26,7 @@ const benchDirName = "oncelog-bench"
 func NewCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "bench",
-		Short:   "Measure the engine and the limits of this machine",
+		Short:   "Benchmark the engine and this machine",
 		Long:    benchHelp,
 		Example: benchExamples,
 		Args:    ui.UnknownCommand,

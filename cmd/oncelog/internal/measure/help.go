@@ -10,9 +10,9 @@ import (
 const benchExitHelp = `Exit status: 0 measured, 2 could not measure (wrong usage included),
 3 stopped by Ctrl-C or SIGTERM, with the figures of the rounds that were done.`
 
-const benchHelp = `Measure the engine on this machine. What is compared is measured in turn, round
-by round, in one process: the engine, a bare reference, the engine again.
-Figures are medians over the rounds, with the smallest and the largest.
+const benchHelp = `Measure the engine on this machine. The engine and a minimal reference program
+run in alternating rounds in one process. Each figure is the median of the
+rounds, shown with the minimum and the maximum.
 
 All files are in DIR/` + benchDirName + ` (--dir), which is removed at the end. Other
 files are never touched. The command prints how much disk space and time it
@@ -29,8 +29,8 @@ const benchExamples = `  # whether this machine is about right, in under a minut
   # the results as a web page in one file
   oncelog bench suite quick --html report.html`
 
-var benchSuiteHelp = `Measure the engine against each number that it promises, in turn with the
-references, and print the goal, what was reached, and whether the goal holds.
+var benchSuiteHelp = `Measure the main operations, alternating with minimal reference programs, and
+print each performance goal, the result, and whether the goal is met.
 
   quick     a minute, little data: whether things are about right
   standard  some ten minutes: figures that are worth comparing

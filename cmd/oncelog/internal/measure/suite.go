@@ -19,7 +19,7 @@ func newBenchSuiteCommand() *cobra.Command {
 	limits := true
 	cmd := &cobra.Command{
 		Use:     "suite [quick|standard|nvme]",
-		Short:   "Hold the engine against what it promises",
+		Short:   "Measure the main operations against their performance goals",
 		Long:    benchSuiteHelp,
 		Example: benchSuiteExamples,
 		Args:    ui.Usage(cobra.MaximumNArgs(1)),
@@ -46,6 +46,6 @@ func newBenchSuiteCommand() *cobra.Command {
 	}
 	r.flags(cmd)
 	cmd.Flags().StringSliceVar(&s.Only, "only", nil, "promises to measure, by name or id, such as burst or P1 (default all)")
-	cmd.Flags().BoolVar(&limits, "limits", true, "measure the bare references too, in turn, which most goals are held against")
+	cmd.Flags().BoolVar(&limits, "limits", true, "measure the bare references too; most goals are relative to them")
 	return cmd
 }

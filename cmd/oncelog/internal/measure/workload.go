@@ -44,9 +44,9 @@ background writes (os).`,
 			f.StringVar((*string)(&c.Producer), "producer", "", "plain or idempotent (default idempotent)")
 			f.StringVar((*string)(&c.Files), "files", "", "written (one store for all rounds) or fresh (a new one for each) (default written)")
 			f.Float64Var(&c.Rate, "rate", 0, "appends due in a second, over all writers; 0: closed loop")
-			f.BoolVar(&c.Timed, "timed", false, "take the time of each append also where that costs much of it (closed loop, level os)")
+			f.BoolVar(&c.Timed, "timed", false, "take the time of each append also where that costs much of it (closed loop, os durability)")
 			f.Var(ui.SizeFlag{Size: &c.Burst}, "burst", "bytes to append until the clock stands still for a flush; 0: sustained")
-			f.DurationVar(&c.FlushEvery, "flush-every", 0, "flush the store in this interval beside the appends; 0: no")
+			f.DurationVar(&c.FlushEvery, "flush-every", 0, "flush the store in this interval during the appends; 0: no")
 		},
 	},
 	{
@@ -154,7 +154,7 @@ reading, checking, rewriting and flushing what a checkpoint bounds.`,
 		flags: func(cmd *cobra.Command, c *bench.Config) {
 			f := cmd.Flags()
 			f.IntVar(&c.Written, "written", 0, "partitions that get the bytes (default all)")
-			f.Var(ui.SizeFlag{Size: &c.BacklogBytes}, "backlog", "at level os appends wait for a checkpoint after this many bytes (default: never)")
+			f.Var(ui.SizeFlag{Size: &c.BacklogBytes}, "backlog", "with os durability, appends wait for a checkpoint after this many bytes (default: never)")
 			batchFlags(cmd, c)
 			f.StringVar(&c.Level, "level", "", "os or fsync (default fsync)")
 			f.IntVar(&c.Partitions, "partitions", 0, "partitions (default 1)")
@@ -250,7 +250,7 @@ func newBenchWorkloadCommand(w benchWorkload) *cobra.Command {
 	w.flags(cmd, &r.config)
 	cmd.Flags().DurationVar(&r.config.Warmup, "warmup", 0, "of each side (default 200ms)")
 	if w.workload != bench.Limits && w.workload != bench.Dedup && w.workload != bench.Aborted && w.workload != bench.Compaction {
-		cmd.Flags().BoolVar(&r.config.Limits, "limits", false, "measure the bare references too, in turn, and print ratios")
+		cmd.Flags().BoolVar(&r.config.Limits, "limits", false, "measure the bare references too, in alternating rounds, and print ratios")
 	}
 	return cmd
 }

@@ -1,26 +1,22 @@
 package offline
 
-const backupHelp = `Copy a log directory to a new directory that is closed cleanly, with records,
+const backupHelp = `Copy a log directory to a new, cleanly closed directory, with its records,
 producers, transactions and committed offsets. oncelog and Apache Kafka can open
-it. DIR is only read, and may be in use. Copy each directory of a broker that
-has several (log.dirs).
+the copy. DIR is only read, and may be in use. If a broker has several
+directories (log.dirs), copy each of them.
 
-If both are on one file system, the copy shares segments that are no longer
-written, and they take no space twice: as clones on btrfs and XFS, else as hard
-links. Changes in DIR do not change the copy. But damage to the disk damages
-both: a backup against the loss of a disk belongs on another one.
+On the same file system, the copy shares finished segments with DIR, as clones
+on btrfs and XFS and as hard links elsewhere. Later changes in DIR do not affect
+the copy, but disk damage affects both, so keep a backup on another disk too.
 
-If DIR is in use, the copy has:
-  by a program with oncelog  topics at level fsync as they were at one instant,
-                             over all partitions; each partition at level os by
-                             itself
-  by Apache Kafka            each partition by itself; stop the broker if
-                             transactions or committed offsets matter
-A program that has the store open can copy all topics as of one instant, with
-Store.Snapshot.
+If oncelog is using DIR, topics with fsync durability are copied as of one
+instant, and each partition with os durability is copied separately. If Kafka is
+using DIR, each partition is copied separately, so stop Kafka first if
+transactions or committed offsets matter. A program that has the store open can
+copy all topics as of one instant with Store.Snapshot.
 
-With --peer the copy comes over the network from a running node of a cluster,
-and there is no DIR. It is a plain store, with all topics as of one instant.
+With --peer, there is no DIR, and the copy comes over the network from a running
+cluster node. It is a plain store with all topics as of one instant.
 
 TO must not exist, or be empty. The copy is written to TO.partial first, which
 is removed if the backup fails or Ctrl-C stops it. Damaged partitions are copied

@@ -1,18 +1,18 @@
 package offline
 
 const compactHelp = `Compact topics with cleanup.policy=compact in a log directory that is not in
-use: of each key only the newest record stays, at its offset. A running store or
-broker does this by itself when half of a partition is new; this command does it
-at once, by the same rules.
+use. Only the newest record of each key is kept, at its offset. A running broker
+does this by itself when half of a partition is new. This command does it
+immediately, by the same rules.
 
-Not compacted are the active segment (but see --active), what follows the start
-of an ongoing transaction, and records younger than min.compaction.lag.ms.
-CLEAN_TO shows where that begins. A tombstone, which deletes its key, is removed
-by a run that comes delete.retention.ms after the first one that saw it. A time
-in which the directory is not in use counts for at most a tenth of that.
+The command skips the active segment (unless you pass --active), everything from
+the first ongoing transaction on, and records younger than
+min.compaction.lag.ms. CLEAN_TO shows where the skipped part begins. A tombstone
+is removed delete.retention.ms after the first run that saw it. Time in which
+the directory is not in use counts for at most a tenth of that.
 
-Removed records are gone for good. --dry-run shows how many that would be; it
-writes nothing and takes no lock. If it needs more than one round, a real run
+Removed records cannot be restored. --dry-run shows how many would be removed,
+without writing or taking a lock. If it needs more than one round, a real run
 may remove more.
 
 A directory that a crash left is recovered first. A damaged partition stays as

@@ -1,11 +1,10 @@
 package offline
 
-const recoverHelp = `Recover a log directory after a crash of a program that uses oncelog, and close
-it cleanly, so that Apache Kafka or oncelog can continue with it. This writes:
-it cuts the torn end of a log, keeps a copy of it in a .cut file, and makes
-missing indexes, snapshots and checkpoints. It reads only what was written since
-the recovery point. 'oncelog verify' reads everything, shows what would be cut,
-and writes nothing.
+const recoverHelp = `Recover a log directory after oncelog has crashed, and close it cleanly, so that
+Apache Kafka or oncelog can continue with it. The command cuts the torn end of
+each log, saves it in a .cut file, and rebuilds missing indexes, snapshots and
+checkpoints. It reads only what was written since the recovery point. To see
+what would be cut without writing anything, use 'oncelog verify'.
 
 DIR is a log directory; name all directories of a broker that has several
 (log.dirs).
@@ -16,15 +15,15 @@ marked clean; 'oncelog repair' makes the damaged partition writable. No record
 expires. Run again on a recovered directory, the command changes only
 oncelog.clock, which has the time of the last use.
 
-Another program, such as Kafka, may have written to a log after a crash of
-oncelog, where the commit journal or the write buffer has an append for the same
-place. Then the directory is refused. --accept-foreign keeps what the other
-program wrote, and sets journal and buffer aside (oncelog.journal.TIME.kept,
-oncelog.tail.TIME.kept).
+If another program, such as Kafka, has written to a log after oncelog crashed,
+its records may conflict with those in the journal or the write buffer. The
+directory is then refused. --accept-foreign keeps the other program's records,
+and sets both files aside as oncelog.journal.TIME.kept and
+oncelog.tail.TIME.kept.
 
-Recovery appends no record. But a record that a program appended here to a topic
-with several replicas is on this broker only, and Kafka does not notice. Where
-Kafka's metadata is in the directory (__cluster_metadata-0), such partitions are
+Recovery appends no records. If a program has appended to a topic that has other
+Kafka replicas, those records exist only here, and Kafka does not notice. If the
+directory has Kafka's metadata (__cluster_metadata-0), such partitions are
 reported as "replicas elsewhere".
 
 Ctrl-C stops safely: what is done stays done, and the next run continues.

@@ -6,7 +6,7 @@ const txnHelp = `Show the transactions of a log directory or, with --server, of 
 as kafka-transactions.sh does:
 
   list      the transactional ids, and the state of their transactions
-  describe  one of them, with its partitions and what it holds back there
+  describe  one of them, with its partitions and how much it blocks
   hanging   transactions that are ongoing in a partition and unknown to the
             coordinator: they never end, and read_committed consumers wait
   abort     abort the ongoing transaction of an id (writes)
@@ -64,8 +64,7 @@ partitions in which its transaction is open.
 
 ` + stateTopicDirsHelp + `
 
-Whether an id exists is known only where its partition of __transaction_state
-is.
+The command needs the directory with the id's partition of __transaction_state.
 
 Columns for each partition: offset of the transaction's first record there, - if
 it has none; last stable offset, where read_committed consumers stop; whether
@@ -93,13 +92,13 @@ read_committed consumers of the partition wait forever.
 
 ` + stateTopicDirsHelp + `
 
-An ongoing transaction of an unknown producer hangs only if all of
-__transaction_state is here. If not, the command leaves it out and says so, the
-exit status is 2, and --end ends nothing.
+To judge a transaction of an unknown producer, the command needs all partitions
+of __transaction_state. If some are missing, it omits the transaction and says
+so, exits with status 2, and --end ends nothing.
 
-A transaction is printed when its last batch, by its own timestamp, is older
-than --max-transaction-timeout and five minutes: a younger one may be about to
-begin.
+A transaction is printed only if the timestamp of its last batch is older than
+--max-transaction-timeout plus five minutes, because a younger transaction may
+still be starting.
 
 Columns: partition; producer id and epoch; offset of the transaction's first
 record there; time of its last batch; records and bytes behind the last stable

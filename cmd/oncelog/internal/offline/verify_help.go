@@ -2,10 +2,10 @@ package offline
 
 import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 
-const verifyHelp = `Read every batch of every partition, and compare it with its checksum, its
-records, the batches around it, the indexes, the producer snapshots, the leader
-epochs and the checkpoints. DIR is a log directory, or the directory of one
-partition in it.
+const verifyHelp = `Read every batch of every partition, and check it against its checksum, its
+records, the neighboring batches, the indexes, the producer snapshots, the
+leader epochs and the checkpoints. DIR is a log directory, or one partition's
+directory.
 
 Findings are of three kinds, and only damage makes the exit status 1:
 
@@ -14,8 +14,8 @@ Findings are of three kinds, and only damage makes the exit status 1:
            Kafka stored and that a consumer cannot read
   note     what is worth knowing, such as a torn tail that recovery will cut
 
-A directory without Kafka's mark of a clean stop is judged as after a crash:
-what is wrong above the recovery point is not damage.
+If the directory was not closed cleanly, invalid bytes above the recovery point
+are a torn tail, and are not damage.
 
 ` + ui.ReadsOnlyHelp + `
 Ctrl-C stops, and shows what was found so far.

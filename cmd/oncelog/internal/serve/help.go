@@ -1,28 +1,28 @@
 package serve
 
-const serveHelp = `Serve a log directory to the clients of Apache Kafka: producers, consumers and
-administration tools, with transactions. DIR may be new, or come from a Kafka
-node that was stopped.
+const serveHelp = `Run a broker for Kafka clients: producers, consumers and administration tools,
+with transactions. DIR may be new, or the log directory of a stopped Kafka node.
 
-The command prints one line when it is ready: what is served, where, and what
-acknowledged records survive. Clients that connect earlier wait. The log goes to
-standard error: changes of topics and by whom, rebalances, aborted transactions,
-refused logins. With --admin a browser shows at that address how it is.
+The broker prints one line when it is ready, with its addresses and its
+durability. Clients that connect earlier wait. It logs administrative changes,
+rebalances, aborted transactions and failed authentication to standard error.
+With --admin, it also serves a status page and metrics.
 
-Without --config there are no passwords and no encryption. Listen on an address
-that only trusted programs reach; the default is this machine. --config takes
-Kafka's server.properties, with its listeners, TLS, passwords and access rules.
-Environment variables set properties too: KAFKA_NUM_PARTITIONS is
-num.partitions. docs/reference/broker-configuration.md lists all properties.
-The broker refuses to start with a security property that it does not support,
-or with a --listen that is less protected than the listeners that it replaces.
+By default, the broker listens on this machine only, without passwords or
+encryption. --config reads Kafka's server.properties, including listeners, TLS,
+passwords and ACLs. Environment variables also set properties:
+KAFKA_NUM_PARTITIONS sets num.partitions. All properties are listed in
+docs/reference/broker-configuration.md. The broker refuses to start with a
+security property that it does not support, or with a --listen that is less
+protected than the listeners that it replaces.
 
-With --node and --cluster it is one of three or five nodes that all have the
-data; see 'oncelog cluster --help'. The line is the same at every start. Clients
-are served once a majority runs, the first time once all do.
+With --node and --cluster, the broker is one of three or five nodes that each
+store all data; see 'oncelog cluster --help'. Restart a node with the same
+command line. All nodes must run for the cluster to form, and after that a
+majority is enough.
 
-Ctrl-C or SIGTERM stops it cleanly. After kill -9 or a power loss the next start
-recovers the directory. SIGHUP does not stop it.
+Ctrl-C or SIGTERM stops the broker cleanly, and SIGHUP does not stop it. After
+kill -9 or a power loss, the next startup recovers the directory.
 
 Exit status: 0 stopped cleanly, 2 could not start (port or directory in use,
 wrong usage), did not stop cleanly, or was refused or removed by its cluster.`

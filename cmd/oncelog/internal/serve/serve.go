@@ -28,7 +28,7 @@ func NewCommand() *cobra.Command {
 	var line commandLine
 	cmd := &cobra.Command{
 		Use:     "serve {--data DIR | --memory}",
-		Short:   "Serve a log directory to Kafka's clients",
+		Short:   "Run a broker for Kafka clients",
 		Long:    serveHelp,
 		Example: serveExamples,
 		Args:    ui.Usage(cobra.NoArgs),
@@ -54,21 +54,21 @@ func NewCommand() *cobra.Command {
 
 func (line *commandLine) addFlags(f *pflag.FlagSet) {
 	f.StringVar(&line.config, "config", "", "file with Kafka's properties; flags and environment variables override it")
-	f.String("data", "", "the log directory; if it is missing, it is made")
+	f.String("data", "", "the log directory, which is created if it is missing")
 	f.StringArrayVar(&line.listen, "listen", nil, "address and port, or PROTOCOL://address:port as in Kafka's listeners; port 0: a free one; may be repeated")
-	f.String("advertise", "", "host or host:port that clients are to use, if it is not the one of --listen")
-	f.String("admin", "", "address for the status page, metrics (Prometheus), health and profiles; without password")
+	f.String("advertise", "", "host or host:port that clients should use, if it differs from --listen")
+	f.String("admin", "", "address for the status page, metrics (Prometheus), health and profiles; it has no authentication")
 	f.Bool("memory", false, "keep the records in memory and write no file, for development")
 	f.String("log-level", "info", "debug, info, warn or error")
 	f.String("log-format", "text", "text or json")
 	f.String("node", "", "`NUMBER` of this node in --cluster, and id of the broker")
-	f.String("cluster", "", "all nodes with their addresses for each other: `1=HOST:PORT,2=...`; may be repeated")
+	f.String("cluster", "", "all nodes with their node-to-node addresses: `1=HOST:PORT,2=...`; may be repeated")
 	ui.JoinRepeated(f, "cluster")
 	f.String("cluster-key", "", "`FILE` from 'oncelog cluster key'; without it nodes use loopback addresses only")
 	f.String("durability", oncelog.DurabilityFsync.String(), "what acknowledged records survive: fsync (power loss) or os (kill -9)")
-	f.StringArrayVar(&line.topics, "topic", nil, "make this `TOPIC` if it is missing: NAME[:PARTITIONS][:CONFIG=VALUE]; may be repeated")
-	f.Bool("create-topics", false, "make topics that clients name and that do not exist")
-	f.Int("partitions", 1, "partitions of topics whose creator does not say it")
+	f.StringArrayVar(&line.topics, "topic", nil, "create this `TOPIC` if it is missing: NAME[:PARTITIONS][:CONFIG=VALUE]; may be repeated")
+	f.Bool("create-topics", false, "create unknown topics on first use")
+	f.Int("partitions", 1, "partition count for new topics that do not specify one")
 	f.Int("virtual-brokers", 1, "brokers that clients see, each on the next port, for programs that need several; there is one copy of the data")
 	f.Bool("any-replication", false, "accept every replication factor; there is one copy of the data")
 	f.StringVar(&line.defaultConfig, "default-config", "", "file that is read without --config, if it exists")

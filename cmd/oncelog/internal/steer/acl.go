@@ -28,11 +28,11 @@ type rules struct {
 // NewACLCommand returns the command acl.
 func NewACLCommand() *cobra.Command {
 	r := &rules{}
-	list := r.command(&cobra.Command{Use: "list", Short: "List the access rules", Long: aclListHelp, Example: aclListExamples, Args: cobra.NoArgs},
+	list := r.command(&cobra.Command{Use: "list", Short: "List ACLs", Long: aclListHelp, Example: aclListExamples, Args: cobra.NoArgs},
 		func([]string) error { return r.parse() }, r.list)
-	add := r.command(&cobra.Command{Use: "add", Short: "Add access rules", Long: aclAddHelp, Example: aclAddExamples, Args: cobra.NoArgs},
+	add := r.command(&cobra.Command{Use: "add", Short: "Add ACLs", Long: aclAddHelp, Example: aclAddExamples, Args: cobra.NoArgs},
 		func([]string) error { return cmp.Or(r.parse(), r.complete(), r.canMatch()) }, r.add)
-	remove := r.command(&cobra.Command{Use: "remove", Short: "Remove access rules", Long: aclRemoveHelp, Example: aclRemoveExamples, Args: cobra.NoArgs},
+	remove := r.command(&cobra.Command{Use: "remove", Short: "Remove ACLs", Long: aclRemoveHelp, Example: aclRemoveExamples, Args: cobra.NoArgs},
 		func([]string) error {
 			if r.user == "" && r.principal == "" && len(r.resources()) == 0 {
 				return errors.New("name a user or a resource whose rules are to be removed")
@@ -47,9 +47,9 @@ func NewACLCommand() *cobra.Command {
 		r.broker.CompleteFlag(c, "transactional-id", client.TransactionalIDs)
 	}
 	for _, c := range []*cobra.Command{add, remove} {
-		c.Flags().BoolVar(&r.dryRun, "dry-run", false, "show the rules, and change nothing")
+		c.Flags().BoolVar(&r.dryRun, "dry-run", false, "show the ACLs, and change nothing")
 	}
-	return parent("acl", "List, add and remove the access rules of a broker", aclHelp, list, add, remove)
+	return parent("acl", "List, add and remove the ACLs of a broker", aclHelp, list, add, remove)
 }
 
 // stored returns the rules of the broker that the flags select, in order.

@@ -33,14 +33,14 @@ func (f *ruleFlags) flags(cmd *cobra.Command) {
 	flags.StringVar(&f.principal, "principal", "", "for this `principal`, such as User:CN=billing")
 	flags.StringVar(&f.host, "host", "", "for clients at this `address` only")
 	flags.StringArrayVar(&f.topics, "topic", nil, "on the topic of this `name`; * is every topic; can be repeated")
-	flags.StringArrayVar(&f.groups, "group", nil, "on the group of this `name`, likewise")
-	flags.StringArrayVar(&f.ids, "transactional-id", nil, "on this transactional `id`, likewise")
+	flags.StringArrayVar(&f.groups, "group", nil, "on the group of this `name`; * is every group; can be repeated")
+	flags.StringArrayVar(&f.ids, "transactional-id", nil, "on this transactional `id`; * is every id; can be repeated")
 	flags.BoolVar(&f.cluster, "cluster", false, "on the cluster")
 	flags.BoolVar(&f.prefixed, "prefixed", false, "on all names that begin with those given")
 	flags.StringSliceVar(&f.operation, "operation", nil, "`operations`, with commas between them: "+strings.Join(operationWords, ", "))
 	flags.BoolVar(&f.producer, "producer", false, "the operations that a producer needs")
 	flags.BoolVar(&f.consumer, "consumer", false, "the operations that a consumer needs")
-	flags.BoolVar(&f.deny, "deny", false, "rules that deny, not those that allow")
+	flags.BoolVar(&f.deny, "deny", false, "ACLs that deny access, instead of ACLs that allow it")
 	ui.CompleteChoices(cmd, "operation", operationWords...)
 }
 

@@ -5,14 +5,14 @@ import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 // helpEnd ends the help of each command that needs a broker.
 const helpEnd = "\n\n" + ui.ClientHelp + "\n\nExit status: 0 done, 2 any error."
 
-const groupListHelp = `With --server a running broker is asked, oncelog's or any other. The columns are
-group, type, protocol type, state, and the number of members.`
+const groupListHelp = `With --server, the command asks a running broker. The columns are then group,
+type, protocol type, state and number of members.`
 
-const groupDescribeHelp = `With --server a running broker is asked, oncelog's or any other. It shows the
-members, and which client reads each partition, but no pending offsets. Lag is
-then what the status page and the metrics show: the offsets from the committed
-offset, or from the log start if there is none, to the high watermark. With
---isolation read_committed it ends at the last stable offset.`
+const groupDescribeHelp = `With --server, the command asks a running broker. It shows the members and which
+client reads each partition, but no pending offsets. Lag is then the number of
+offsets from the committed offset, or from the log start if there is none, to
+the high watermark, as on the status page. With --isolation read_committed, it
+ends at the last stable offset.`
 
 const groupResetHelp = `Move the committed offsets of a consumer group, so that its consumers read
 records again or skip some. Stop them first: a group with members is refused.
@@ -45,29 +45,29 @@ may stay.`
 const groupDeleteExamples = `  oncelog group delete billing --server localhost:9092
   oncelog group delete billing --server localhost:9092 --topic old-orders`
 
-const txnListHelp = `With --server a running broker is asked, oncelog's or any other. It does not
-say when the state has changed last.`
+const txnListHelp = `With --server, the command asks a running broker, which does not report when the
+state last changed.`
 
-const txnDescribeHelp = `With --server a running broker is asked, oncelog's or any other. Instead of
-records and bytes it shows how many offsets are held back.`
+const txnDescribeHelp = `With --server, the command asks a running broker, and shows the number of
+blocked offsets instead of records and bytes.`
 
-const txnHangingHelp = `With --server a running broker is asked, oncelog's or any other, and --end lets
-it write the markers. It needs the right to describe all transactional ids:
-the transaction of an id that the broker hides looks as if it hung.`
+const txnHangingHelp = `With --server, the command asks a running broker, and --end makes the broker
+write the markers. The user must be allowed to describe all transactional ids,
+because the transaction of a hidden id looks as if it were hanging.`
 
-const txnAbortHelp = `With --server a running broker aborts it, oncelog's or any other, as it does
-when a new producer takes the id. A commit that arrives first still counts.`
+const txnAbortHelp = `With --server, a running broker aborts the transaction, as it does when a new
+producer takes the id. A commit that arrives first still succeeds.`
 
-const userHelp = `Manage the users that log in to a broker with SCRAM: 'oncelog serve', Apache
-Kafka, or another one. 'oncelog acl' says what they may do.`
+const userHelp = `Manage the SCRAM users of a running broker, which may be oncelog, Apache Kafka
+or any other. Use 'oncelog acl' to grant them access.`
 
-const userListHelp = `List the users whose passwords the broker has stored. Those of its properties
-are not among them.`
+const userListHelp = `List the users whose passwords the broker has stored. Users from the broker's
+properties are not listed.`
 
 const userListExamples = `  oncelog user list --server localhost:9092`
 
-const userSetHelp = `Make a user, or change its password. The broker gets a salted hash, not the
-password. Connections that are logged in stay.`
+const userSetHelp = `Create a user, or change its password. The broker receives a salted hash instead
+of the password. Connections that are already authenticated stay open.`
 
 const userSetExamples = `  oncelog user set billing --server localhost:9092 --generate
 
@@ -75,25 +75,23 @@ const userSetExamples = `  oncelog user set billing --server localhost:9092 --ge
   pass show billing |
       oncelog user set billing --server localhost:9092 --password-file -`
 
-const userDeleteHelp = `Delete the passwords of a user. Its access rules stay: 'oncelog acl remove'
-removes them.`
+const userDeleteHelp = `Delete a user's passwords. Its ACLs remain until you run 'oncelog acl remove'.`
 
 const userDeleteExamples = `  oncelog user delete billing --server localhost:9092`
 
-const aclHelp = `Manage the access rules of a broker: 'oncelog serve', Apache Kafka, or another
-one. A rule allows or denies a user one operation on a topic, a group, a
-transactional id or the cluster. One that denies overrides those that allow.`
+const aclHelp = `Manage the ACLs of a running broker, which may be oncelog, Apache Kafka or any
+other. An ACL allows or denies a user one operation on a topic, a group, a
+transactional id or the cluster. A denial overrides any permission.`
 
-const aclListHelp = `List the access rules: all, or those that have what the flags name. Names are
-compared as they stand in a rule: --topic orders does not show the rules for *
-or for a prefix.`
+const aclListHelp = `List all ACLs, or those that match the flags. Names are compared literally, so
+--topic orders does not show the ACLs for * or for a prefix.`
 
 const aclListExamples = `  oncelog acl list --server localhost:9092 --user billing`
 
-const aclAddHelp = `Add a rule for each operation on each resource.
+const aclAddHelp = `Add an ACL for each operation on each resource.
 
---producer is write, describe and create on topics, and write and describe on
-transactional ids. --consumer is read and describe on topics, and read on
+--producer allows write, describe and create on topics, and write and describe
+on transactional ids. --consumer allows read and describe on topics, and read on
 groups.`
 
 const aclAddExamples = `  oncelog acl add --server localhost:9092 --user billing --consumer \
@@ -103,8 +101,8 @@ const aclAddExamples = `  oncelog acl add --server localhost:9092 --user billing
   oncelog acl add --server localhost:9092 --user billing --producer \
       --prefixed --topic invoices --transactional-id billing`
 
-const aclRemoveHelp = `Remove the rules that allow and have what the flags name; with --deny those that
-deny. --dry-run shows them first.`
+const aclRemoveHelp = `Remove the ACLs that match the flags and allow access. With --deny, remove those
+that deny access instead. --dry-run shows them without removing them.`
 
 const aclRemoveExamples = `  oncelog acl remove --server localhost:9092 --user billing --dry-run
 
@@ -113,7 +111,7 @@ const aclRemoveExamples = `  oncelog acl remove --server localhost:9092 --user b
       --operation write`
 
 const configHelp = `Show and change the configurations of topics, groups and brokers, by Kafka's
-names, while the broker runs: 'oncelog serve', Apache Kafka, or another one.`
+names. The broker may be oncelog, Apache Kafka or any other.`
 
 const configShowHelp = `Show the configurations that differ from their defaults, or the named ones, and
 where each value is from. The broker does not reveal secrets.`
@@ -123,7 +121,7 @@ const configShowExamples = `  oncelog config show --server localhost:9092 --topi
   # all that a broker has
   oncelog config show --server localhost:9092 --node 1 --all`
 
-const configSetHelp = `Set configurations: all of them, or none if the broker refuses one.`
+const configSetHelp = `Set configurations. If the broker refuses one of them, none is changed.`
 
 const configSetExamples = `  oncelog config set retention.ms=86400000 --server localhost:9092 \
       --topic orders
@@ -135,6 +133,7 @@ const configSetExamples = `  oncelog config set retention.ms=86400000 --server l
   # more lines in the log of broker 1
   oncelog config set root=DEBUG --server localhost:9092 --logger 1`
 
-const configUnsetHelp = `Return configurations to their defaults: all of them, or none.`
+const configUnsetHelp = `Reset configurations to their defaults. If the broker refuses one of them, none
+is changed.`
 
 const configUnsetExamples = `  oncelog config unset retention.ms --server localhost:9092 --topic orders`

@@ -40,11 +40,11 @@ type users struct {
 func NewUserCommand() *cobra.Command {
 	u := &users{}
 	list := u.command(&cobra.Command{Use: "list", Short: "List the users", Long: userListHelp, Example: userListExamples, Args: cobra.NoArgs}, nil, u.list)
-	set := &cobra.Command{Use: "set USER", Short: "Make a user, or change its password", Long: userSetHelp, Example: userSetExamples,
+	set := &cobra.Command{Use: "set USER", Short: "Create a user, or change its password", Long: userSetHelp, Example: userSetExamples,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: u.broker.Complete(client.Users)}
 	u.command(set, func(args []string) error { return cmp.Or(u.choose(args), u.readPassword(set.InOrStdin())) }, u.set)
 	set.Flags().StringVar(&u.file, "password-file", "", "read the password from this `file`; - is standard input")
-	set.Flags().BoolVar(&u.generate, "generate", false, "make a random password, and print it")
+	set.Flags().BoolVar(&u.generate, "generate", false, "generate a random password, and print it")
 	set.Flags().Int32Var(&u.iterations, "iterations", 4096, "rounds of hashing, 4096 to 16384")
 	remove := u.command(&cobra.Command{Use: "delete USER", Short: "Delete a user", Long: userDeleteHelp, Example: userDeleteExamples,
 		Args: cobra.ExactArgs(1), ValidArgsFunction: u.broker.Complete(client.Users)}, u.choose, u.delete)
@@ -52,7 +52,7 @@ func NewUserCommand() *cobra.Command {
 		c.Flags().StringVar(&u.mechanism, "mechanism", "", "only for SCRAM-SHA-256 or SCRAM-SHA-512 (default both)")
 		ui.CompleteChoices(c, "mechanism", mechanisms[0].String(), mechanisms[1].String())
 	}
-	return parent("user", "List, make and delete the users of a broker", userHelp, list, set, remove)
+	return parent("user", "List, create and delete the users of a broker", userHelp, list, set, remove)
 }
 
 func (u *users) choose(args []string) error {

@@ -11,7 +11,8 @@ import (
 const ExitCodesHelp = `Exit status: 0 sound, 1 damage found, 2 any other error (wrong usage included).`
 
 // ReadsOnlyHelp is a paragraph for commands that never write.
-const ReadsOnlyHelp = `Nothing is written and no lock is taken: the directory may be in use or crashed.`
+const ReadsOnlyHelp = `The command only reads and takes no lock, so the directory may be in use or
+crashed, unless it belongs to a cluster node.`
 
 // ClientHelp is a paragraph for commands that connect to a broker.
 const ClientHelp = `--client-config takes Kafka's client properties: bootstrap.servers,
