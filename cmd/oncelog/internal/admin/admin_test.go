@@ -113,7 +113,7 @@ func heldBed(t *testing.T, id, group string) *bed {
 func TestPage_HeldReaders(t *testing.T) {
 	b := heldBed(t, "billing-7", "shipping")
 	page := b.want("/", http.StatusOK, "<title>1 transaction holds readers back", "open for 2 min", "<b>4 offsets</b> in <b>orders-1</b>",
-		"read_committed: <b><bdi>shipping</bdi></b>.", "It is aborted in 12 min", "<code>oncelog txn abort billing-7 --server example.com:9092</code>",
+		"read_committed: <b><bdi>shipping</bdi></b>.", "The transaction times out in 12 min", "<code>oncelog txn abort billing-7 --server example.com:9092</code>",
 		`data-name="lag">6<`, "4 behind a transaction", `data-name="cleanup">compact<`)
 	if strings.Contains(page, "secret") {
 		t.Error("the page shows a record")
@@ -215,7 +215,7 @@ func TestHealth_FullDisk(t *testing.T) {
 func TestAdmin_NotServing(t *testing.T) {
 	b := newBed(t, broker.Options{})
 	b.admin.Stops()
-	b.want("/", http.StatusServiceUnavailable, "starts or stops")
+	b.want("/", http.StatusServiceUnavailable, "is starting or stopping")
 	b.want("/health", http.StatusServiceUnavailable)
 	b.want("/live", http.StatusServiceUnavailable)
 	b.want("/metrics", http.StatusOK, "\noncelog_serving 0\n")

@@ -1,10 +1,11 @@
 package offline
 
 const recoverHelp = `Recover a log directory after oncelog has crashed, and close it cleanly, so that
-Apache Kafka or oncelog can continue with it. The command cuts the torn end of
-each log, saves it in a .cut file, and rebuilds missing indexes, snapshots and
-checkpoints. It reads only what was written since the recovery point. To see
-what would be cut without writing anything, use 'oncelog verify'.
+Apache Kafka or oncelog can continue with it. This writes to the directory: it
+cuts the torn end of each log, saves it in a .cut file, and rebuilds missing
+indexes, snapshots and checkpoints. It reads only what was written since the
+recovery point. To see what would be cut without writing anything, use 'oncelog
+verify'.
 
 DIR is a log directory; name all directories of a broker that has several
 (log.dirs).
