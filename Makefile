@@ -41,7 +41,7 @@ WITH ?=
 CLUSTER ?=
 # make differential: the seed of its first sequence (empty: a random one), how long it plays
 # sequences (0: only that one), how many of them restart the brokers, and the first of its
-# five ports (0: free ones).
+# seven ports (0: free ones).
 SEED ?=
 DIFFTIME ?= 3m
 DIFFRESTARTS ?= 2
@@ -121,9 +121,9 @@ kill: ## kill -9 a process that appends to a real disk KILLS (300) times, and as
 interop-kafka: ## exchange data directories with a real Apache Kafka, in both directions: KAFKA_VERSION="4.1.2 4.4.0"
 	@for v in $(KAFKA_VERSION); do echo "Apache Kafka $$v"; KAFKA_VERSION=$$v ./internal/test/interop/run.sh || exit 1; done
 
-differential: ## send random requests to oncelog serve and to a real Apache Kafka, and compare the answers: SEED=n DIFFTIME=3m
+differential: ## send random requests to oncelog serve and to a real Apache Kafka, and compare the answers and the cleaners: SEED=n DIFFTIME=3m
 	cd internal/test/differential && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) test -count=1 -tags differential -timeout 0 -v \
-		-run '^(TestKafka|TestPlanted)$$' -differential.seed=$(or $(SEED),0) -differential.duration=$(DIFFTIME) \
+		-run '^(TestKafka|TestPlanted|TestCleaners)$$' -differential.seed=$(or $(SEED),0) -differential.duration=$(DIFFTIME) \
 		-differential.restarts=$(DIFFRESTARTS) -differential.port=$(DIFFPORT)
 
 lint: vet tidy ## gofmt, vet, go.mod, import order, and the compatibility of the exported API
