@@ -25,6 +25,8 @@ func TestSettings_IgnoredAreNamed(t *testing.T) {
 		{"", "KAFKA_NUM_PARTITION=hunter2", "KAFKA_NUM_PARTITION"},
 		{"num.partition=hunter2", "", "num.partition"},
 		{"broker.rack=hunter2\nbroker.rack=b", "", ":2: broker.rack has no effect"},
+		{"log.retention.ms=5", "KAFKA_LOG_RETENTION_HOURS=1", "log.retention.hours has no effect: log.retention.ms takes precedence"},
+		{"broker.id=1\nnode.id=2", "", "broker.id has no effect"},
 		{"", "KAFKA_CFG_NUM_PARTITIONS=2 KAFKA_NUM_PARTITIONS=3", "KAFKA_CFG_NUM_PARTITIONS: num.partitions has no effect"},
 	} {
 		if got := startupLog(t, c.file, strings.Fields(c.variables)...); !strings.Contains(got, c.want) || strings.Contains(got, "hunter2") {

@@ -187,6 +187,7 @@ func check(o broker.Options, from ...settings.Value) bool {
 func (s *serving) checkTogether(p *settings.Properties) {
 	o, g := &s.options, &s.options.Groups
 	s.checkLags(p)
+	checkAliases(p)
 	check(broker.Options{VirtualBrokers: o.VirtualBrokers}, p.Get("oncelog.virtual.brokers"))
 	check(broker.Options{RequestBytesMax: o.RequestBytesMax, MemoryMax: o.MemoryMax}, p.Get("socket.request.max.bytes"), p.Get("queued.max.request.bytes"))
 	check(broker.Options{Groups: broker.GroupOptions{SessionMin: g.SessionMin, SessionMax: g.SessionMax}},
@@ -199,6 +200,27 @@ func (s *serving) checkTogether(p *settings.Properties) {
 		p.Get("group.consumer.min.heartbeat.interval.ms"), p.Get("group.consumer.max.heartbeat.interval.ms"))
 	if !o.Access.Enforce && (len(o.Access.SuperUsers) > 0 || p.Get("allow.everyone.if.no.acl.found").Text != "") {
 		p.Warn("every user may do everything: super.users and allow.everyone.if.no.acl.found need authorizer.class.name")
+	}
+}
+
+// aliases lists the properties that set the same option. The last one that is given takes effect.
+var aliases = [][]string{
+	{"log.dir", "log.dirs"}, {"broker.id", "node.id"}, {"log.retention.hours", "log.retention.minutes", "log.retention.ms"},
+	{"log.roll.hours", "log.roll.ms"}, {"log.roll.jitter.hours", "log.roll.jitter.ms"},
+}
+
+// checkAliases warns of a property that another name for the same option overrides. A flag is meant to override.
+func checkAliases(p *settings.Properties) {
+	for _, names := range aliases {
+		var winner settings.Value
+		for _, name := range slices.Backward(names) {
+			switch v := p.Get(name); {
+			case winner.Text == "":
+				winner = v
+			case v.Text != "" && v.Text != winner.Text && winner.Source != settings.FromFlag:
+				v.Warn("has no effect: %s takes precedence", winner.Title())
+			}
+		}
 	}
 }
 
