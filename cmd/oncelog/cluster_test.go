@@ -165,7 +165,7 @@ func TestCluster_Life(t *testing.T) {
 		s.want(2, "n1: the directory belongs to a member", command+" DIR/n1")
 	}
 	s.want(0, "start it with --node 4", "cluster add 4=HOST:19194 --server HOST:19091")
-	s.serve(4, flags+" --cluster 1=HOST:19191,4=HOST:19194")
+	s.serve(4, " --cluster-key DIR/key.pem --cluster 1=HOST:19191 --cluster 4=HOST:19194")
 	s.want(0, "removed", "cluster remove 3 --server HOST:19091")
 	s.want(0, "1 more node may fail", wait+"4")
 	s.want(2, "in use|locked", "cluster detach DIR/n4")

@@ -65,8 +65,8 @@ func TestSettings_Kafka(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := s.options
-	want := []broker.Listener{{Address: ":9092", Advertise: "localhost:9092"},
-		{Address: "0.0.0.0:29093", Advertise: "log1.example:443", SASL: []string{"PLAIN", "SCRAM-SHA-512"}, Users: map[string]string{"admin": `a"b;c`, "alice": "apples"}}}
+	want := []broker.Listener{{Name: "plaintext", Address: ":9092", Advertise: "localhost:9092"},
+		{Name: "clients", Address: "0.0.0.0:29093", Advertise: "log1.example:443", SASL: []string{"PLAIN", "SCRAM-SHA-512"}, Users: map[string]string{"admin": `a"b;c`, "alice": "apples"}}}
 	if !reflect.DeepEqual(o.Listeners, want) {
 		t.Errorf("listeners %+v", o.Listeners)
 	}
@@ -100,7 +100,7 @@ func TestSettings_Order(t *testing.T) {
 	if s, err = configured(t, file, environment, "--partitions", "1", "--listen", ":2", "--listen", "[::1]:3", "--advertise", "log1.example"); err != nil {
 		t.Fatal(err)
 	}
-	if want := []broker.Listener{{Address: ":2", Advertise: "log1.example"}, {Address: "[::1]:3", Advertise: "log1.example"}}; s.options.Partitions != 1 || !reflect.DeepEqual(s.options.Listeners, want) {
+	if want := []broker.Listener{{Name: "plaintext", Address: ":2", Advertise: "log1.example"}, {Name: "plaintext", Address: "[::1]:3", Advertise: "log1.example"}}; s.options.Partitions != 1 || !reflect.DeepEqual(s.options.Listeners, want) {
 		t.Errorf("%+v", s.options)
 	}
 }
