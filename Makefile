@@ -27,6 +27,10 @@ SUITE ?=
 NODES ?= 1
 # make cluster-chaos: how long the faults last, for each of its two kinds of nodes. SEED is below.
 CHAOSTIME ?= 2m
+# make cluster-chaos and cluster-resume: a regular expression for the names of the faults; empty: all.
+FAULTS ?=
+# make cluster-resume: how long the faults are repeated; 0: each is played once.
+RESUMETIME ?= 0
 # make bench-suite: its profile, its directory, and the format of its output (text,
 # json, go).
 PROFILE ?= quick
@@ -52,7 +56,7 @@ PORTABLE_TESTS = TestServe_Kill|TestTxn_DirectoryInUse|TestScripts/(backup|compa
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: docs portable lint-deploy release profile help run cluster cluster-chaos clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
+.PHONY: docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -64,9 +68,15 @@ cluster: ## three nodes on this machine: their status, kill -9 of the leader und
 	@$(GO) build -o bin/oncelog ./cmd/oncelog
 	@$(GO) run ./internal/test/clusterdemo -oncelog bin/oncelog
 
-cluster-chaos: ## three nodes under kills, pauses, cut links and wiped disks, with three client libraries: SEED=n CHAOSTIME=2m
-	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" SEED=$(SEED) CHAOSTIME=$(CHAOSTIME) ./scripts/clients/run.sh cluster-chaos; \
+cluster-chaos: ## three nodes under faults of processes, links, disks, clocks and credentials, with three client libraries: SEED=n CHAOSTIME=2m
+	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" SEED=$(SEED) CHAOSTIME=$(CHAOSTIME) FAULTS='$(FAULTS)' ./scripts/clients/run.sh cluster-chaos; \
 		status=$$?; cat bin/clients/cluster-chaos/ledger; exit $$status
+
+cluster-resume: ## time the consumers and transactional producers of three libraries after a leader is isolated, hangs or is paused
+	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" SEED=$(SEED) RESUMETIME=$(RESUMETIME) FAULTS='$(FAULTS)' ./scripts/clients/run.sh cluster-resume
+
+cluster-upgrade: ## upgrade three nodes of the last release one at a time under writes, and take one back; needs the git history
+	@GO="$(GO)" SEED=$(SEED) ./scripts/cluster-upgrade.sh "$(TAGS)"
 
 clients: ## run the test suites of Kafka's clients against oncelog serve: SUITE="kgo librdkafka"; empty: all; NODES=3: a cluster
 	@GO="$(GO)" NODES=$(NODES) ./scripts/clients/run.sh $(SUITE)
