@@ -30,7 +30,7 @@ func (f *machineFile) OpenWindow(pos, size int64) (Window, error) {
 		if err := unix.Fstatfs(fd, &stat); err != nil {
 			return err
 		}
-		if places[int64(uint32(stat.Type))].Kind == PlaceRemote {
+		if places[int64(uint32(stat.Type))].Kind == PlaceRemote || hidesResidence(fd) {
 			return errors.ErrUnsupported
 		}
 		start, err := unix.MmapPtr(fd, pos, nil, uintptr(size), unix.PROT_READ, unix.MAP_SHARED)
@@ -46,6 +46,22 @@ func (f *machineFile) OpenWindow(pos, size int64) (Window, error) {
 		return nil, f.pathError("map", err)
 	}
 	return w, nil
+}
+
+// hidesResidence reports whether mincore calls every page of a file resident. Linux does so for a
+// file that the process neither owns nor may write. It shows in a page far beyond the end of the file.
+func hidesResidence(fd int) bool {
+	var stat unix.Stat_t
+	if unix.Fstat(fd, &stat) != nil {
+		return true
+	}
+	const distance = 4 << 30 // more than a segment can grow
+	page, err := unix.Mmap(fd, stat.Size&^(WindowAlign-1)+distance, os.Getpagesize(), unix.PROT_READ, unix.MAP_SHARED)
+	if err != nil {
+		return false // mapping the window names the cause
+	}
+	defer func() { _ = unix.Munmap(page) }() // it was never accessed
+	return resident(page)
 }
 
 // Load asks the kernel each time, because it can evict a page whenever it needs memory. A page
