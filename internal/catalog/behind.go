@@ -124,7 +124,7 @@ func (c *Catalog) settleTogether(ctx context.Context, list []*partition) {
 		dirs[i], err = own(list[i].log).BeginSettling(ctx)
 		return err
 	})
-	if err != nil || vfs.SyncAll(c.o.Log.FS, dirs) != nil {
+	if err != nil || c.lock.SyncAll(c.o.Log.FS, dirs) != nil {
 		return
 	}
 	for _, p := range list {

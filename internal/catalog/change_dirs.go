@@ -56,7 +56,7 @@ func (c *Catalog) makeDirsTogether(members []datadir.Member) error {
 			return err
 		}
 	}
-	return vfs.SyncAll(c.o.Log.FS, dirs)
+	return c.lock.SyncAll(c.o.Log.FS, dirs)
 }
 
 // unsyncedParallelism is Options.Parallelism for work that does not wait for the device.

@@ -14,6 +14,7 @@ type Lock struct {
 	fs     vfs.FS
 	path   string
 	closer io.Closer
+	writes *vfs.WriteWatch
 	Made   bool // the file did not exist before
 }
 
@@ -26,11 +27,21 @@ func LockDir(fsys vfs.FS, dir string) (*Lock, error) {
 	if l.closer, err = fsys.Lock(l.path); err != nil {
 		return nil, err
 	}
+	l.writes = vfs.WatchWrites(l.closer)
 	return l, nil
 }
 
+// SyncAll does the same as vfs.SyncAll, and also returns an error if a write may have failed since
+// the directory was locked.
+func (l *Lock) SyncAll(fsys vfs.FS, dirs []string) error {
+	if err := vfs.SyncAll(fsys, dirs); err != nil {
+		return err
+	}
+	return l.writes.Check(dirs)
+}
+
 // Lent returns the lock for a user that must not release it.
-func (l *Lock) Lent() *Lock { return &Lock{closer: io.NopCloser(nil)} }
+func (l *Lock) Lent() *Lock { return &Lock{closer: io.NopCloser(nil), writes: l.writes} }
 
 // Release unlocks the directory. The file stays, as Kafka's does.
 func (l *Lock) Release() error { return l.closer.Close() }

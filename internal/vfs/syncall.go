@@ -2,8 +2,10 @@ package vfs
 
 import (
 	"errors"
+	"io"
 	"os"
 	"path/filepath"
+	"sync"
 )
 
 // allSyncer is implemented by file systems that can sync many files with a few flushes.
@@ -23,11 +25,56 @@ func CanSyncAll(fsys FS, dir string) bool {
 //
 // It returns errors.ErrUnsupported if the file system cannot do that. Any other error may be that
 // of another file. After either, nothing is known: write again, and sync file by file.
+//
+// It misses an error from before the call that another program has been told of. So a success counts
+// only together with that of WriteWatch.Check.
 func SyncAll(fsys FS, dirs []string) error {
 	if s, ok := fsys.(allSyncer); ok {
 		return s.SyncAll(dirs)
 	}
 	return errors.ErrUnsupported
+}
+
+// WriteWatch notices failed writes on the file system of a lock, from the moment when the lock was
+// taken. It is safe for concurrent use. A nil WriteWatch notices nothing.
+type WriteWatch struct {
+	lock writeWatcher
+
+	mu     sync.Mutex // held over I/O, because the lock reports each error to one caller only
+	failed error
+}
+
+// writeWatcher is implemented by the locks of file systems that need a WriteWatch.
+type writeWatcher interface {
+	// FailedWrite returns an error if a write has failed since the lock was taken or since the last
+	// call. It returns errors.ErrUnsupported if one of the directories is on another file system.
+	FailedWrite(dirs []string) error
+}
+
+// WatchWrites returns the watch of a result of FS.Lock, which is valid until the lock is released, or nil.
+func WatchWrites(lock io.Closer) *WriteWatch {
+	if w, ok := lock.(writeWatcher); ok {
+		return &WriteWatch{lock: w}
+	}
+	return nil
+}
+
+// Check returns an error if a write into one of the directories may have failed since the lock was
+// taken. Call it after SyncAll. Its errors mean the same as those of SyncAll.
+func (w *WriteWatch) Check(dirs []string) error {
+	if w == nil {
+		return nil
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	err := w.failed
+	if err == nil {
+		err = w.lock.FailedWrite(dirs)
+	}
+	if !errors.Is(err, errors.ErrUnsupported) {
+		w.failed = err
+	}
+	return err
 }
 
 // CanSyncAll implements allSyncer.

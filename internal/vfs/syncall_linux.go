@@ -67,3 +67,24 @@ func syncFileSystem(dir string) (err error) {
 	// Without a journal, ext4 writes its last blocks after it has flushed the cache of the device.
 	return f.Sync()
 }
+
+// FailedWrite implements writeWatcher. syncfs reports the errors since its descriptor was opened, and
+// of the earlier ones only those that no other descriptor has reported.
+func (l heldLock) FailedWrite(dirs []string) error {
+	f, native := l.f.(*machineFile)
+	if !native {
+		return errors.ErrUnsupported
+	}
+	return f.pathError("syncfs", f.control(func(fd int) error {
+		var own, other unix.Stat_t
+		if err := unix.Fstat(fd, &own); err != nil {
+			return err
+		}
+		for _, dir := range dirs {
+			if unix.Stat(dir, &other) != nil || other.Dev != own.Dev {
+				return errors.ErrUnsupported
+			}
+		}
+		return unix.Syncfs(fd)
+	}))
+}
