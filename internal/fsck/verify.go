@@ -122,13 +122,22 @@ var ErrDeleted = errors.New("the partition was deleted meanwhile: the directory 
 
 // Partition checks the partition whose directory has a path. progress is as in
 // storage.VerifyOptions. Errors: ErrDeleted, those of log.Verify.
+//
+// The files of a directory in use are read at different moments, and may not fit together. So a check
+// with findings is repeated, until it has none or one of them comes a second time.
 func (v *Verifier) Partition(ctx context.Context, path string, tp topic.Partition, progress func(bytes int64)) (storage.VerifyReport, error) {
-	for range datadir.LiveTries {
+	var last storage.VerifyReport
+	for try := 1; try <= datadir.LiveTries; try++ {
 		before, _ := segment.List(v.FS, path) // the check reports why that fails
 		r, err := v.partition(ctx, path, tp, progress)
-		if err == nil && r.Damage+r.Warnings == 0 || ctx.Err() != nil || !v.compactedSince(before, path) {
+		if err == nil && r.Damage+r.Warnings == 0 || ctx.Err() != nil || errors.Is(err, ErrDeleted) {
 			return r, err
 		}
+		doubtful := err == nil && !confirms(&r, &last) || errors.Is(err, fs.ErrNotExist)
+		if !v.compactedSince(before, path) && (!doubtful || try == datadir.LiveTries || !v.inUse()) {
+			return r, err
+		}
+		last = r
 		if v.root != nil { // the journal and the points are outdated too
 			again := Verifier{FS: v.FS, Dir: v.Dir, Found: func(string, storage.Finding) {}, Unreadable: v.Unreadable}
 			again.ReadRoot()
@@ -136,6 +145,24 @@ func (v *Verifier) Partition(ctx context.Context, path string, tp topic.Partitio
 		}
 	}
 	return storage.VerifyReport{Partition: tp}, fmt.Errorf("verify %s: %w", tp, segment.ErrReplaced)
+}
+
+// inUse reports whether a program has locked the directory.
+func (v *Verifier) inUse() bool {
+	return v.root != nil && vfs.Holder(v.FS, filepath.Join(v.Dir, datadir.LockFile)) != ""
+}
+
+// confirms reports whether one of the most severe findings of a report was in the one before it.
+func confirms(r, before *storage.VerifyReport) bool {
+	worst := storage.SeverityWarning
+	if r.Damage > 0 {
+		worst = storage.SeverityDamage
+	}
+	return slices.ContainsFunc(r.Findings, func(f storage.Finding) bool {
+		return f.Severity == worst && slices.ContainsFunc(before.Findings, func(g storage.Finding) bool {
+			return g.Severity == worst && g.Kind == f.Kind && g.File == f.File && g.Pos == f.Pos && g.Offset == f.Offset
+		})
+	})
 }
 
 // compactedSince reports whether the cleaner of another process may have replaced a listed segment.

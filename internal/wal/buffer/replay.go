@@ -174,6 +174,7 @@ const readsMax = 16
 // changed in between; what is published during the read comes behind that.
 func (r *slotReader) read(i int) (Slot, error) {
 	block, area := r.buf[:blockBytes], r.buf[blockBytes:]
+	reused := false
 	for range readsMax {
 		before, whole, err := r.readBlock(block, i)
 		if err != nil {
@@ -195,6 +196,7 @@ func (r *slotReader) read(i int) (Slot, error) {
 			return Slot{}, err
 		}
 		if after != before || whole != stillWhole || whole && r.wasCut(word, block) {
+			reused = reused || whole && stillWhole && after.generation != before.generation
 			continue
 		}
 		switch {
@@ -206,6 +208,9 @@ func (r *slotReader) read(i int) (Slot, error) {
 			return r.published(before, area, word)
 		}
 		return collect(before, area, len(area)/descriptorSize), nil
+	}
+	if reused { // it was free at some moment of the call
+		return Slot{}, nil
 	}
 	return Slot{}, r.damage(slotHeader{}, i, posHeaderA, "it changes hands as often as it is read")
 }

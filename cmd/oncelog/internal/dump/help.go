@@ -15,7 +15,8 @@ Segments are printed as recovery would leave them, with the batches that only
 the commit journal or the write buffer has; rows "held" say which these are.
 Zeros and an incomplete batch at the end of a file are reported as its tail.
 Bytes that are not a batch and wrong checksums are reported as damage, with file
-and position.
+and position. In a directory that is in use, a batch that is being written is
+the tail, and files that are deleted meanwhile are reported as skipped.
 
 ` + ui.ReadsOnlyHelp + `
 

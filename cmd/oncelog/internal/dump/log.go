@@ -12,7 +12,7 @@ import (
 
 // open opens a file and returns its size.
 func (d *dumper) open(path string) (vfs.File, int64, error) {
-	f, err := d.segments().Open(path)
+	f, err := d.openSegment(path)
 	if err != nil {
 		return nil, 0, ui.Unreadable(path, err)
 	}
@@ -43,11 +43,19 @@ func (d *dumper) log(path string) error {
 	d.Out.File(path)
 	var records batch.Records
 	defer records.Close()
-	batches, count := int64(0), int64(0)
+	batches, count, next, unfinished := int64(0), int64(0), int64(-1), int64(-1)
 	tail, err := logscan.Batches(f, 0, size, false, func(b batch.Batch, pos int64) (more bool, err error) {
+		damage := b.Check()
+		if damage != nil && d.beingWritten(f, size, pos, next) {
+			unfinished = pos
+			return false, nil
+		}
+		if damage == nil {
+			next = b.NextOffset()
+		}
 		batches++
 		count += int64(b.RecordCount())
-		d.batch(pos, b)
+		d.batch(pos, b, damage)
 		if d.records {
 			d.batchRecords(&records, pos, b)
 		}
@@ -66,6 +74,13 @@ func (d *dumper) log(path string) error {
 	d.Out.Int("bytes", size)
 	d.Out.End()
 	d.heldOf(path)
+	if tail.Kind == logscan.TailInvalid && d.beingWritten(f, size, tail.Pos, next) {
+		unfinished = tail.Pos
+	}
+	if unfinished >= 0 {
+		d.tail("torn", unfinished, size-unfinished, "it is being written: the directory is in use")
+		return nil
+	}
 	return d.logTail(path, tail, size-tail.Pos)
 }
 
@@ -88,10 +103,9 @@ func (d *dumper) logTail(path string, t logscan.Tail, rest int64) error {
 	return nil
 }
 
-// batch prints the header of a batch, and reports damage to it.
-func (d *dumper) batch(pos int64, b batch.Batch) {
+// batch prints the header of a batch, and reports damage, which is the result of its Check.
+func (d *dumper) batch(pos int64, b batch.Batch, damage error) {
 	h := b.Header()
-	damage := b.Check()
 	crcOK := damage == nil || b.CheckCRC() == nil
 	o := d.Out
 	o.Begin("batch")

@@ -21,12 +21,14 @@ import (
 
 // memory has the contents of commit journal and write buffer of the current log directory.
 type memory struct {
-	root string
-	dir  *datadir.Dir
+	root  string
+	dir   *datadir.Dir
+	inUse bool // see dumper.inUse
 
-	fs     vfs.FS      // of the current partition: its segments with these contents applied
-	key    wal.Key     // of that partition
-	pieces []wal.Piece // the contents
+	partition topic.Partition // the current one
+	fs        vfs.FS          // its segments with these contents applied
+	key       wal.Key         // of that partition
+	pieces    []wal.Piece     // the contents
 }
 
 // beginMemory reads the commit journal and the write buffer of a log directory. Damage to them
@@ -39,12 +41,13 @@ func (d *dumper) beginMemory(root string) {
 	if m := &d.memory; m.dir.Flaws.Of(datadir.ManifestFile) != nil || m.dir.ReadRecovery(true) != nil {
 		m.dir = nil
 	}
+	d.inUse() // the program may stop before its segments are read
 }
 
 // overlayMemory makes the segments of a partition in dir appear as after recovery.
 func (d *dumper) overlayMemory(dir string, tp topic.Partition) {
 	m := &d.memory
-	if m.fs, m.pieces = nil, nil; m.dir != nil {
+	if m.partition, m.fs, m.pieces = tp, nil, nil; m.dir != nil {
 		member := m.dir.Manifest.Member(tp)
 		m.key, m.pieces = member.Key(), m.dir.Recovery.Pieces(member.Key())
 		m.fs = (&logscan.Source{FS: d.fs, Dir: dir}).View(m.pieces)

@@ -88,6 +88,11 @@ func (b *backup) copy(ctx context.Context) ([]catalog.SnapshotPartition, error) 
 	if loan, err := vfs.Borrow(b.fs, dir); err == nil { // otherwise the cleaner goes on, and may cost tries
 		defer loan.Close()
 	}
+	return b.copySteady(ctx, dir)
+}
+
+// copySteady calls copyOnce, and calls it again if another process has replaced a segment meanwhile.
+func (b *backup) copySteady(ctx context.Context, dir string) ([]catalog.SnapshotPartition, error) {
 	made, err := b.copyOnce(ctx, dir)
 	for try := 1; errors.Is(err, segment.ErrReplaced) && try < datadir.LiveTries; try++ {
 		made, err = b.copyOnce(ctx, dir)

@@ -130,7 +130,7 @@ func (t *topicsListing) read(dir string) error {
 		if !s.Points.Listed {
 			start = batch.None
 		}
-		e, err := extentReader{fs: s.View(s.Pieces), checked: !s.Clean}.read(path, start)
+		e, err := extentReader{fs: s.View(s.Pieces), checked: !s.Clean}.readSteady(path, start)
 		if errors.Is(err, fs.ErrNotExist) && !isThere(t.fs, path) { // it was deleted meanwhile
 			continue
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -34,6 +35,16 @@ type extentReader struct {
 	// checked verifies the checksums of the batches at the end of a log. After a crash they may
 	// be wrong.
 	checked bool
+}
+
+// readSteady calls read, and calls it again if another process has removed a segment meanwhile.
+func (r extentReader) readSteady(dir string, start int64) (extent, error) {
+	for try := 1; ; try++ {
+		e, err := r.read(dir, start)
+		if !errors.Is(err, fs.ErrNotExist) || try == datadir.LiveTries {
+			return e, err
+		}
+	}
 }
 
 // read returns the extent of the partition in dir. start is its log start in the checkpoint
