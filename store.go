@@ -190,6 +190,7 @@ func (s *Store) Work(ctx context.Context) {
 }
 
 func (s *Store) workOnce(ctx context.Context) {
+	defer s.catalog.Erase(ctx)
 	if s.catalog.Work(); s.follows {
 		return
 	}

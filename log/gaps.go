@@ -24,7 +24,7 @@ type gapCheck struct {
 // gapless reports whether every offset must have a batch: the log was never compacted, and
 // takes no batches that a leader compacted.
 func (l *Log) gapless() bool {
-	never := l.gaps.source.Gaps.None() && l.swaps.rewritten.Load() == 0 || plant.Enabled && plant.Is(plant.CleanedGapRefused)
+	never := l.gaps.source.Gaps.None() && !l.swaps.compacted.Load() || plant.Enabled && plant.Is(plant.CleanedGapRefused)
 	return never && (!l.config.Load().Compact || l.o.Partition.Internal())
 }
 

@@ -222,6 +222,9 @@ func (l *Log) moveStart(ctx context.Context, start int64) error {
 	if err := l.record(ctx, points); err != nil {
 		return fmt.Errorf("record the log start %d: %w", start, err)
 	}
+	if start > l.front.logStart.Load() {
+		defer l.o.Workers.noteRemoval(l)
+	}
 	l.front.setStart(start)
 	l.epochs.truncateStart(start)
 	if l.o.Checkpoints == nil { // only the leader epochs show the next opening that the segments below are not lost

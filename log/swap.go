@@ -17,6 +17,7 @@ import (
 // swaps owns what a log knows of the replacement of its segments by cleaned ones.
 type swaps struct {
 	rewritten atomic.Int64 // segments below may have been replaced; durable before they are
+	compacted atomic.Bool  // a swap since Load may have left offsets without a batch
 	// mu is held from the decision on a swap to its end, after maintainMu. A copy that begins waits
 	// for it.
 	mu sync.Mutex
@@ -143,7 +144,7 @@ func (c cleaning) replace(old []*segment.Segment, cleaned []*segment.Cleaned) er
 	switch {
 	case l.copies.Load() > 0:
 		return errCopying
-	case !l.config.Load().Compact:
+	case !l.config.Load().Compact && !cleaned[0].Lossless:
 		return fmt.Errorf("%w any more", cleaner.ErrNotCompacted)
 	case i < 0 || i+len(old) >= len(v.segments) || !slices.Equal(v.segments[i:i+len(old)], old):
 		return segment.ErrGone
@@ -151,6 +152,9 @@ func (c cleaning) replace(old []*segment.Segment, cleaned []*segment.Cleaned) er
 	stale, _ := slices.BinarySearch(l.snapshots.offsets, v.segments[i+len(old)].Base)
 	if err := l.snapshots.removeAll(slices.Clone(l.snapshots.offsets[:stale])); err != nil {
 		return c.failed(segment.NoSpace(err))
+	}
+	if !cleaned[0].Lossless {
+		l.swaps.compacted.Store(true)
 	}
 	swap := segment.NewSwap(l.env, old, cleaned)
 	if err := swap.Commit(); err != nil {
@@ -168,6 +172,9 @@ func (c cleaning) replace(old []*segment.Segment, cleaned []*segment.Cleaned) er
 	l.appendMu.Unlock()
 	for _, s := range old {
 		_ = s.Retire() // it was only read. From now on no reader opens a file by its old name
+	}
+	if !cleaned[0].Lossless {
+		l.o.Workers.noteRemoval(l)
 	}
 	l.swaps.unfinished = swap
 	if err := l.swaps.finish(); err != nil {

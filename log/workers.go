@@ -29,6 +29,8 @@ type Workers struct {
 	room   Room
 	manual bool
 
+	removed func() // see held.OnRemoval; may be nil
+
 	clock   atomic.Int64 // ms, of the last Tick; 0: there was none
 	flushes atomic.Int64 // of files of logs, for appends that no journal has
 }

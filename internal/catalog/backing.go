@@ -188,6 +188,9 @@ func (c *Catalog) Starting() bool {
 // and durable.
 func (b *backing) resume() error {
 	s := b.c.manifest.InUse
+	if s.Journal || s.Mapped {
+		defer b.c.eraser.request() // nothing tells which of their records were removed before the crash
+	}
 	if s.Journal {
 		if err := b.startJournal(); err != nil {
 			return err

@@ -39,6 +39,7 @@ type Catalog struct {
 	member       *Member      // nil in a plain store
 	reserve      *reserve     // nil if read-only
 	cleaner      *cleaner.Cleaner
+	eraser       *eraser
 	full         chan struct{} // half of the journal is full
 	drained      atomic.Bool   // Close has flushed the journal, and no half is freed any more
 	behind       atomic.Bool   // recovery may have left syncs

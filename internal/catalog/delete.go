@@ -130,6 +130,7 @@ func (c *Catalog) finishDeletions(name string) error {
 }
 
 func (c *Catalog) finishDeletion(d datadir.Deletion) error {
+	c.eraser.request()
 	partitions := make([]topic.Partition, d.Partitions)
 	for i := range partitions {
 		partitions[i] = topic.Partition{Topic: d.Name, Index: int32(i)}

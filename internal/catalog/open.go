@@ -46,6 +46,7 @@ func Open(o Options) (*Catalog, error) {
 		c.backing = newBacking(c)
 	}
 	c.cleaner = cleaner.New(compacting{c}, o.Log.Clock, o.Compaction)
+	c.eraser = newEraser(c)
 	c.background, c.stop = context.WithCancel(context.Background())
 	if err := c.open(); err != nil {
 		c.stop()
@@ -71,6 +72,7 @@ func (c *Catalog) open() error {
 		} else {
 			c.workers = log.NewWorkers(workers)
 		}
+		own(nil).OnRemoval(c.workers, c.eraser.request)
 		c.reserve = c.newReserve()
 		c.workers.Room().Keep(c.reserve)
 		c.fs = c.reserve.withReserve()
@@ -116,6 +118,7 @@ func (c *Catalog) open() error {
 		c.loop.Go(c.maintain)      // ends when background does
 		c.loop.Go(c.keepCompacted) // likewise
 		c.loop.Go(c.syncBehind)    // likewise, or before
+		c.eraser.start()
 	}
 	return nil
 }

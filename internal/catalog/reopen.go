@@ -86,6 +86,7 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 	c.placeLocked(&partition{Partition: tp, log: l, err: err, around: around, visible: visible, missing: errors.Is(err, fs.ErrNotExist)})
 	c.retireLocked(final)
 	c.mu.Unlock()
+	c.eraser.request() // erasures have left out the partition since it failed
 	if p.log == nil {
 		_ = p.abandon() // it was only read
 	}

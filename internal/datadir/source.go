@@ -51,7 +51,9 @@ func (d *Dir) sourceAt(m Member, dir string) logscan.Source {
 	// The journal may have batches that were deleted since, or that the cleaner has moved.
 	obsolete := max(s.Points.LogStart, min(s.Gaps.Rewritten, s.Points.RecoveryPoint))
 	if d.NoPoints {
-		obsolete = max(obsolete, s.Gaps.Rewritten)
+		// The first segment of any topic may have been rewritten without its deleted records.
+		rewritten, _ := logscan.ReadRewritten(s.FS, s.Dir) // after an error only the others count
+		obsolete = max(obsolete, s.Gaps.Rewritten, rewritten)
 	}
 	s.Pieces = slices.DeleteFunc(r.Pieces(key), func(p wal.Piece) bool { return p.Next <= obsolete })
 	for _, f := range r.References(key) {

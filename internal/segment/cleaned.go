@@ -28,6 +28,9 @@ type Cleaned struct {
 	// Pace, if set, is called after each piece that was written and has started for the device. It
 	// returns the size of the next one, a multiple of the size of a page.
 	Pace func() (int, error)
+	// Lossless is set if the segment lacks only records below the log start. It may then replace one
+	// of a topic that is not compacted.
+	Lossless bool
 
 	env     *Environment
 	files   [KindSnapshot]vfs.File

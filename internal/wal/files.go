@@ -46,7 +46,7 @@ func Remove(fsys vfs.FS, dir string, s State) error {
 // process ended while it created or removed them, and nothing in them is needed.
 func RemoveUnused(fsys vfs.FS, dir string, s State) error {
 	const incomplete = ".tmp"
-	names := []string{JournalFile + incomplete, BufferFile + incomplete}
+	names := []string{JournalFile + incomplete, BufferFile + incomplete, RescueFile + incomplete}
 	if !s.Journal {
 		names = append(names, JournalFile)
 	}

@@ -179,6 +179,17 @@ func (m *Manager) Release(key Key) {
 	}
 }
 
+// EraseMapped overwrites the batches in the mapped file, if there is one; see buffer.Slots.Erase.
+func (m *Manager) EraseMapped(release func() error) error {
+	m.mu.Lock()
+	mapped := m.mapped
+	m.mu.Unlock()
+	if mapped == nil {
+		return nil
+	}
+	return mapped.Erase(release)
+}
+
 // State returns which files are in use.
 func (m *Manager) State() State {
 	m.mu.Lock()

@@ -190,7 +190,12 @@ func SetAside(fsys vfs.FS, dir string, partitions []Key) error {
 }
 
 // DropRescued removes a partition from the rescue file, once its segments have everything.
-func DropRescued(fsys vfs.FS, dir string, partition Key) (err error) {
+func DropRescued(fsys vfs.FS, dir string, partition Key) error {
+	return KeepRescued(fsys, dir, func(key Key) bool { return key != partition })
+}
+
+// KeepRescued removes from the rescue file the partitions for which keep returns false.
+func KeepRescued(fsys vfs.FS, dir string, keep func(Key) bool) (err error) {
 	r, err := ReadRecovery(fsys, dir, State{}, false)
 	if err != nil {
 		return err
@@ -199,14 +204,17 @@ func DropRescued(fsys vfs.FS, dir string, partition Key) (err error) {
 	if r.unsure {
 		return r.damage
 	}
-	if !r.rescued[partition] {
-		return nil
-	}
 	var s Rescue
+	dropped := false
 	for key := range r.rescued {
-		if key != partition {
+		if keep(key) {
 			s.addFrames(r, key, r.lost[key])
+		} else {
+			dropped = true
 		}
+	}
+	if !dropped {
+		return nil
 	}
 	return s.Write(fsys, dir)
 }

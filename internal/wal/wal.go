@@ -23,6 +23,9 @@ type (
 	Identity = buffer.Identity
 )
 
+// ErrNotFreed is returned by Journal.EraseSome until the halves are freed.
+var ErrNotFreed = journal.ErrNotFreed
+
 // NewBuffer returns an empty write buffer over the file of a segment, which it owns from now
 // on.
 func NewBuffer(file vfs.File, id Identity) *Buffer { return buffer.New(file, id) }

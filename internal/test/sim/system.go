@@ -30,6 +30,8 @@ type system interface {
 	checkpoint() error
 	// work does what the store would have done in the background by now.
 	work()
+	// erase erases removed records from the journal and the mapped file.
+	erase()
 	// starting reports whether the journal or the mapped write buffer are still being created,
 	// or the journal is full.
 	starting() bool
@@ -70,6 +72,7 @@ func (s *store) reopen(tp topic.Partition) error {
 func (s *store) checkpoint() error                        { return s.c.Checkpoint(context.Background()) }
 func (s *store) record(topic.Partition, log.Points) error { return nil }
 func (s *store) work()                                    { s.c.Work() }
+func (s *store) erase()                                   { s.c.Erase(context.Background()) }
 func (s *store) starting() bool                           { return s.c.Starting() }
 func (s *store) sync() error                              { return s.c.Sync(context.Background()) }
 func (s *store) close() error                             { return s.c.Close(context.Background()) }
@@ -256,6 +259,8 @@ func (b *bare) checkpoint() error {
 func (b *bare) record(tp topic.Partition, p log.Points) error { return b.Record(ctx, tp, p) }
 
 func (b *bare) work() { b.workers.Run() }
+
+func (b *bare) erase() {}
 
 func (b *bare) sync() error {
 	var errs error

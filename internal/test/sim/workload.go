@@ -84,6 +84,12 @@ func (h *history) act() {
 	case 11:
 		h.copyStore()
 		return
+	case 12:
+		h.tracef("erase")
+		h.crashSoon()
+		h.alone(h.sys.erase)
+		h.observeAll()
+		return
 	case 6:
 		if !h.full && h.chance(0.3) {
 			h.full = true

@@ -26,6 +26,8 @@ type slot struct {
 	missed missed     // guarded by Slots.mu
 	kept   bool       // in use until the next recovery; guarded by Slots.mu
 	idle   bool       // kept, and no longer read; guarded by Slots.mu
+
+	erasable bool // may have batches from before the last Erase; guarded by Slots.mu
 }
 
 const (

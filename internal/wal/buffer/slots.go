@@ -68,7 +68,7 @@ type Slots struct {
 
 	mu      sync.Mutex // leaf, locked once when a chunk is taken and once when it is released
 	unused  []*slot
-	warming int // slots that Warm has
+	warming int // free slots that are being warmed or erased
 	closed  bool
 	refused int64
 }
@@ -291,6 +291,12 @@ func (s *Slots) recycle(c *Chunk) {
 func (s *Slots) putUnused(sl *slot) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if sl.erasable && !sl.kept && sl.missed == missedNone {
+		s.mu.Unlock()
+		err := sl.erase()
+		s.mu.Lock()
+		sl.erasable = err != nil // Erase tries again, and returns the error
+	}
 	sl.idle = sl.kept
 	if !sl.kept {
 		s.unused = append(s.unused, sl)

@@ -42,7 +42,8 @@
 // A run counts if session, sequence, chain and position are the expected ones, which those of
 // an earlier session or an earlier pass over a half never are. Runs fill one half, then the
 // other. A half is used again once Free has written the header that says so, durably and in
-// both copies. A run is never split.
+// both copies. A run is never split. Freed runs stay in the file until later ones overwrite them,
+// or EraseSome does.
 //
 // In a cluster there is no file: Options.Commit hands each run to the quorum.
 //

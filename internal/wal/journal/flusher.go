@@ -192,6 +192,7 @@ func (j *Journal) flushOne() bool {
 		return false
 	}
 	j.clearNoRoom()
+	j.erasure.overwritten(j.current, &j.halves[j.current], j.pos)
 	j.markDurable(run, size)
 	return true
 }
@@ -276,6 +277,7 @@ func (j *Journal) write(run []entry, size int64) error {
 	if j.filler != nil && j.filler.wait(j.pos+padded(size)) {
 		j.filler = nil
 	}
+	j.erasure.reached[j.current] = max(j.erasure.reached[j.current], j.pos+padded(size))
 	err := j.writer.begin(&h, j.filler == nil)
 	for i := 0; i < len(run) && err == nil; i++ {
 		err = j.writer.frame(&run[i].frame)

@@ -63,6 +63,7 @@ type Journal struct {
 	sequence uint64
 	chain    uint64
 	halves   [2]half
+	erasure  erasure
 	stalled  bool // the last flusher found no room, and nothing changed since
 	noRoom   bool // on the device; see stallNoRoom
 	progress bool // since flushMu was locked: wake the goroutines that look at the queue
@@ -103,6 +104,9 @@ func Start(o Options) (*Journal, error) {
 		j.flushOne()
 	}
 	j.enter(int(h.first))
+	if h.write > 1 {
+		j.erasure.inherit(&h)
+	}
 	if !o.Manual {
 		if j.HasFile() && h.write == 1 && h.fileBytes() > fillFirst {
 			f, err := newFiller(&o)

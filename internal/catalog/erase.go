@@ -1,0 +1,261 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/cleaner"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log"
+)
+
+const (
+	// eraseDelay is the time from a removal to the erasure of its records. Meanwhile a busy store
+	// overwrites them anyway, and further removals are collected. An erasure makes checkpoints, so
+	// a shorter Options.CheckpointInterval shortens this time, and the next one.
+	eraseDelay = 5 * time.Second
+	// eraseRetry is the additional time until an erasure that failed is tried again.
+	eraseRetry = 30 * time.Second
+	// erasePause is the time between two pieces of the journal, in which appends are flushed.
+	erasePause = time.Millisecond
+	// eraseBytesPerSecond limits the average rate at which first segments are rewritten.
+	eraseBytesPerSecond = 16 << 20
+)
+
+// eraser removes from all files the records that retention, compaction, DeleteRecords or the deletion
+// of their topic has removed from a log. It does nothing unless there was a removal or a crash.
+//
+// It has two tasks, each with a goroutine, so that a large segment does not delay the other. One
+// erases the copies of records in the journal, the mapped file and the rescue file. The other erases
+// the records that lie below the log start in the first segment of a log.
+type eraser struct {
+	c *Catalog
+	// Each has a token while its task is due.
+	copiesDue, segmentsDue chan struct{}
+
+	mu     sync.Mutex         // held while segments are erased
+	erased map[*log.Log]int64 // no segment of the log has a record below this offset; guarded by mu
+}
+
+func newEraser(c *Catalog) *eraser {
+	e := &eraser{c: c, copiesDue: make(chan struct{}, 1), segmentsDue: make(chan struct{}, 1)}
+	schedule(e.segmentsDue) // the last store may have stopped before it was done
+	return e
+}
+
+func schedule(due chan struct{}) {
+	select {
+	case due <- struct{}{}:
+	default:
+	}
+}
+
+// request makes both tasks due. It does not block.
+func (e *eraser) request() {
+	schedule(e.copiesDue)
+	schedule(e.segmentsDue)
+}
+
+// Erase erases now the removed records that are due, if Options.Manual is set. It reports failures
+// as events.
+func (c *Catalog) Erase(ctx context.Context) {
+	if e := c.eraser; c.o.Manual && !c.o.ReadOnly && !c.closed.Load() {
+		for _, task := range e.tasks() {
+			select {
+			case <-task.due:
+				task.run(ctx)
+			default:
+			}
+		}
+	}
+}
+
+// eraseTask is one of the tasks of an eraser. run returns how long the next run must wait.
+type eraseTask struct {
+	due chan struct{}
+	run func(context.Context) time.Duration
+}
+
+func (e *eraser) tasks() [2]eraseTask {
+	return [...]eraseTask{{e.copiesDue, e.eraseCopies}, {e.segmentsDue, e.eraseSegments}}
+}
+
+// start starts the goroutines, which end when background does.
+func (e *eraser) start() {
+	ctx := e.c.background
+	for _, task := range e.tasks() {
+		e.c.loop.Go(func() {
+			for {
+				select {
+				case <-task.due:
+					_ = e.sleep(ctx, task.run(ctx)) // the select notices the end of ctx
+				case <-ctx.Done():
+					return
+				}
+			}
+		})
+	}
+}
+
+// sleep waits, unless the store has no background work. It returns the error of ctx.
+func (e *eraser) sleep(ctx context.Context, d time.Duration) error {
+	if d > 0 && !e.c.o.Manual {
+		select {
+		case <-time.After(d):
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err()
+}
+
+// eraseCopies erases the journal, the mapped file and the rescue file. It does not tell removed records
+// from others: all that were there at its start are in their segments afterwards.
+func (e *eraser) eraseCopies(ctx context.Context) time.Duration {
+	c := e.c
+	j := c.journal()
+	if j != nil && !j.HasFile() {
+		j = nil
+	}
+	if j != nil {
+		j.BeginErasure()
+	}
+	err := e.sleep(ctx, min(eraseDelay, c.o.CheckpointInterval))
+	if err == nil {
+		err = errors.Join(e.eraseMapped(), e.eraseJournal(ctx, j), e.eraseRescued())
+	}
+	if err == nil {
+		return 0
+	}
+	c.failed(topic.Partition{}, "erasure", segment.NoSpace(err))
+	schedule(e.copiesDue)
+	return min(eraseRetry, c.o.CheckpointInterval)
+}
+
+// eraseJournal overwrites what the journal had at BeginErasure. j may be nil.
+func (e *eraser) eraseJournal(ctx context.Context, j *wal.Journal) error {
+	for emptied := false; j != nil; {
+		done, err := j.EraseSome()
+		if errors.Is(err, wal.ErrNotFreed) && !emptied {
+			emptied, err = true, compacting{e.c}.EmptyJournal(ctx)
+		}
+		if done || err != nil {
+			return err
+		}
+		if err := e.sleep(ctx, erasePause); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (e *eraser) eraseMapped() error {
+	if e.c.backing == nil {
+		return nil
+	}
+	return e.c.backing.EraseMapped(func() error {
+		var errs errorList
+		for _, p := range e.c.all() {
+			if p.log == nil || p.log.Failed() != nil { // its slots stay until Reopen, which requests an erasure
+				continue
+			}
+			if err := own(p.log).ReleaseSlots(); !errors.Is(err, log.ErrClosed) {
+				errs.add(err)
+			}
+		}
+		return errs.join()
+	})
+}
+
+// eraseRescued removes the partitions of deleted topics from the rescue file.
+func (e *eraser) eraseRescued() error {
+	c := e.c
+	c.freeMu.Lock()
+	defer c.freeMu.Unlock()
+	present := map[wal.Key]bool{}
+	for _, p := range c.all() {
+		present[c.keyOf(p.Partition)] = true
+	}
+	if c.inDoubt.Load() { // a topic that is gone here may come back after a crash
+		return fmt.Errorf("%w: the manifest is in doubt", log.ErrOutcomeUnknown)
+	}
+	return wal.KeepRescued(c.fs, c.dir, func(key wal.Key) bool { return present[key] })
+}
+
+// shortened is a log whose segments may have records below its start.
+type shortened struct {
+	*partition
+	start int64
+}
+
+// eraseSegments erases the records below the log starts. With the cleaner disabled it rewrites no
+// segment, and only removes whole ones.
+func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
+	c := e.c
+	if !e.mu.TryLock() { // another call of Erase
+		schedule(e.segmentsDue)
+		return 0
+	}
+	defer e.mu.Unlock()
+	due := e.shortened()
+	if len(due) == 0 {
+		return 0
+	}
+	// Nothing is changed before the topics have their configuration.
+	if e.sleep(ctx, min(eraseDelay, c.o.CheckpointInterval)) != nil || c.retentionHeld() {
+		schedule(e.segmentsDue)
+		return 0
+	}
+	failed := func(s shortened, err error) {
+		schedule(e.segmentsDue)
+		if !errors.Is(err, cleaner.ErrBusy) && !errors.Is(err, segment.ErrGone) && !errors.Is(err, log.ErrClosed) {
+			c.failed(s.Partition, "erasure", err)
+			pause = min(eraseRetry, c.o.CheckpointInterval)
+		}
+	}
+	rewrites := !c.o.Compaction.Disabled
+	var ready []shortened
+	for _, s := range due {
+		if err := own(s.log).RemoveDeleted(ctx, s.start, rewrites); err != nil {
+			failed(s, err)
+		} else if rewrites {
+			ready = append(ready, s)
+		} else {
+			e.erased[s.log] = s.start
+		}
+	}
+	// The first segments of all these logs have ended, so emptying the journal once serves all.
+	emptyJournal := sync.OnceValue(func() error { return compacting{c}.EmptyJournal(ctx) })
+	written := int64(0)
+	for _, s := range ready {
+		n, err := c.cleaner.EraseBelow(ctx, cleaner.Target{Partition: s.Partition, Log: own(s.log).Cleaning()}, s.start, emptyJournal)
+		if written += n; err != nil {
+			failed(s, err)
+		} else {
+			e.erased[s.log] = s.start
+		}
+	}
+	return max(pause, time.Duration(float64(written)/eraseBytesPerSecond*float64(time.Second)))
+}
+
+// shortened returns the logs whose start has moved since their segments were erased, and forgets
+// the logs that do not serve any more.
+func (e *eraser) shortened() (list []shortened) {
+	erased := map[*log.Log]int64{}
+	for _, p := range e.c.all() {
+		if p.log == nil || p.log.Failed() != nil || p.Internal() {
+			continue
+		}
+		if start := p.log.Frontiers().LogStart; start > e.erased[p.log] {
+			list = append(list, shortened{p, start})
+		} else if start > 0 {
+			erased[p.log] = start
+		}
+	}
+	e.erased = erased
+	return list
+}

@@ -1,0 +1,64 @@
+package log
+
+import (
+	"context"
+	"errors"
+)
+
+// This file has what a store needs of its logs to erase removed records from all files.
+
+// OnRemoval makes the logs of w call removed whenever their log start has moved or the cleaner has
+// replaced segments, except in state topics. removed must not block. Call OnRemoval before a log uses w.
+func (held) OnRemoval(w *Workers, removed func()) { w.removed = removed }
+
+// noteRemoval reports that records of l were removed. w may be nil.
+func (w *Workers) noteRemoval(l *Log) {
+	if w != nil && w.removed != nil && !l.o.Partition.Internal() {
+		w.removed()
+	}
+}
+
+// ReleaseSlots writes back what the log has in the mapped file, and releases those slots even if
+// appends continue.
+func (h held) ReleaseSlots() error {
+	l := h.log
+	l.appendMu.Lock()
+	mapped := l.buffered && l.journal() == nil && !l.life.is(stageClosed)
+	if mapped {
+		l.active.Buffer().Skip()
+	}
+	l.appendMu.Unlock()
+	if !mapped {
+		return nil
+	}
+	return l.releaseBuffer()
+}
+
+// errSegmentsKept reports that segments below the log start cannot be removed now.
+var errSegmentsKept = errors.New("segments below the log start stay while the partition is copied, or the disk is full")
+
+// RemoveDeleted removes the segments below start, which must not be above the log start. Afterwards
+// only the first segment can have records below start. With seal that segment takes no more appends
+// and is durable, so that it can be replaced.
+func (h held) RemoveDeleted(ctx context.Context, start int64, seal bool) error {
+	l := h.log
+	if v := l.view.Load(); seal && v.segments[0].Base < start {
+		if v.segments[len(v.segments)-1].Base < start {
+			if err := l.Roll(); err != nil {
+				return err
+			}
+		}
+		if err := l.Sync(ctx); err != nil {
+			return err
+		}
+	}
+	return cleaning(h).locked(ctx, func() error {
+		if err := l.moveStart(ctx, l.front.logStart.Load()); err != nil {
+			return err
+		}
+		if l.segmentsBelow(start) > 0 {
+			return errSegmentsKept
+		}
+		return l.removeLeftover()
+	})
+}
