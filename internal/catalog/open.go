@@ -77,10 +77,11 @@ func (c *Catalog) open() error {
 		c.workers.Room().Keep(c.reserve)
 		c.fs = c.reserve.withReserve()
 	}
-	survey, err := c.read()
+	suspected := suspects{}
+	survey, err := c.readConfirmed(suspected)
 	for try := 1; err != nil && c.o.ReadOnly && c.mayBeRunning(err) && try < datadir.LiveTries; try++ {
 		if err = c.abandonAll(); err == nil {
-			survey, err = c.read()
+			survey, err = c.readConfirmed(suspected)
 		}
 	}
 	if c.acceptsForeign(err) {

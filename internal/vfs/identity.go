@@ -14,5 +14,8 @@ func IdentityOf(info fs.FileInfo) Identity {
 	if m, ok := info.(memInfo); ok {
 		return Identity{content: m.content}
 	}
+	if i, ok := info.(interface{ Identity() Identity }); ok { // it describes a view of a file
+		return i.Identity()
+	}
 	return Identity{inode: inodeOf(info)}
 }

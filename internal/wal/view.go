@@ -135,14 +135,19 @@ func laidOver(under fs.FileInfo, name string, pieces []Piece) fs.FileInfo {
 	if under == nil {
 		return info{name: name, size: end(pieces)}
 	}
-	return info{name: name, size: max(under.Size(), end(pieces)), time: under.ModTime()}
+	return info{name: name, size: max(under.Size(), end(pieces)), time: under.ModTime(), identity: vfs.IdentityOf(under)}
 }
 
 type info struct {
 	name string
 	size int64
 	time time.Time
+
+	identity vfs.Identity // of the file under the pieces; zero if there is none
 }
+
+// Identity implements vfs.IdentityOf.
+func (i info) Identity() vfs.Identity { return i.identity }
 
 func (i info) Name() string       { return i.name }
 func (i info) Size() int64        { return i.size }

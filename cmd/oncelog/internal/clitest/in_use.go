@@ -16,7 +16,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
-var inUseRuns = flag.Int("in-use.runs", 25, "how often each command reads each kind of directory in use")
+var inUseRuns = flag.Int("in-use.runs", 40, "how often each command reads each kind of directory in use")
 
 // Locked is a file system in which every lock file is held by another process.
 type Locked struct{ *faultfs.FS }

@@ -12,7 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// This file tells damage from the traces of a program that writes into the directory meanwhile. The
+// This file distinguishes damage from the traces of a program that writes into the directory meanwhile. The
 // commit journal and the write buffer were read before the segments, so they can be outdated.
 
 // inUse reports whether a program has locked the current log directory, or had when it was read.
