@@ -189,7 +189,7 @@ func (c *Catalog) Starting() bool {
 func (b *backing) resume() error {
 	s := b.c.manifest.InUse
 	if s.Journal || s.Mapped {
-		defer b.c.eraser.request() // nothing tells which of their records were removed before the crash
+		defer b.c.eraser.request() // some of their records may have been removed before the crash
 	}
 	if s.Journal {
 		if err := b.startJournal(); err != nil {

@@ -113,8 +113,8 @@ func (e *eraser) sleep(ctx context.Context, d time.Duration) error {
 	return ctx.Err()
 }
 
-// eraseCopies erases the journal, the mapped file and the rescue file. It does not tell removed records
-// from others: all that were there at its start are in their segments afterwards.
+// eraseCopies erases the journal, the mapped file and the rescue file. It erases removed records and
+// others alike: all that were there at its start are in their segments afterwards.
 func (e *eraser) eraseCopies(ctx context.Context) time.Duration {
 	c := e.c
 	j := c.journal()

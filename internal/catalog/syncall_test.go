@@ -11,7 +11,7 @@ import (
 )
 
 // forgetful is a file system on which a write has failed, and whose SyncAll does not report that
-// because another program was told first. Only the descriptor of the lock still reports it, once.
+// because another program has seen the error first. Only the descriptor of the lock still reports it, once.
 type forgetful struct{ *faultfs.FS }
 
 func (f forgetful) Lock(name string) (io.Closer, error) {

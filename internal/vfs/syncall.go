@@ -26,7 +26,7 @@ func CanSyncAll(fsys FS, dir string) bool {
 // It returns errors.ErrUnsupported if the file system cannot do that. Any other error may be that
 // of another file. After either, nothing is known: write again, and sync file by file.
 //
-// It misses an error from before the call that another program has been told of. So a success counts
+// It misses an error from before the call that another program has already seen. So a success counts
 // only together with that of WriteWatch.Check.
 func SyncAll(fsys FS, dirs []string) error {
 	if s, ok := fsys.(allSyncer); ok {

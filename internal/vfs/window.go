@@ -28,7 +28,7 @@ const WindowAlign = 64 << 10
 
 // OpenWindow maps size bytes of a file from pos on. It returns errors.ErrUnsupported if the file
 // has no method of that name, if its file system has other rules for mappings than a local disk, or
-// if the kernel does not tell this process which of its pages are in memory.
+// if the kernel hides from this process which of its pages are in memory.
 func OpenWindow(f File, pos, size int64) (Window, error) {
 	if w, ok := f.(interface {
 		OpenWindow(pos, size int64) (Window, error)

@@ -84,12 +84,6 @@ func (h *history) act() {
 	case 11:
 		h.copyStore()
 		return
-	case 12:
-		h.tracef("erase")
-		h.crashSoon()
-		h.alone(h.sys.erase)
-		h.observeAll()
-		return
 	case 6:
 		if !h.full && h.chance(0.3) {
 			h.full = true
@@ -161,6 +155,8 @@ func (h *history) actOn(p *partition, l *log.Log) {
 		h.advance(p, l)
 	case k < 58:
 		h.reopenPartition(p)
+	case k < 59:
+		h.erase()
 	default:
 		h.readSomewhere(p, l)
 	}
@@ -265,6 +261,14 @@ func (h *history) alone(f func()) {
 	h.disk.InSync = true
 	f()
 	h.disk.InSync = inside
+}
+
+// erase erases removed records from the journal and the mapped file, sometimes with a crash meanwhile.
+func (h *history) erase() {
+	h.tracef("erase")
+	h.crashSoon()
+	h.alone(h.sys.erase)
+	h.observeAll()
 }
 
 func (h *history) checkpoint() {
