@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/cleaner"
@@ -37,6 +38,7 @@ type eraser struct {
 	c *Catalog
 	// Each has a token while its task is due.
 	copiesDue, segmentsDue chan struct{}
+	requests               atomic.Int64
 
 	mu     sync.Mutex         // held while segments are erased
 	erased map[*log.Log]int64 // no segment of the log has a record below this offset; guarded by mu
@@ -57,9 +59,14 @@ func schedule(due chan struct{}) {
 
 // request makes both tasks due. It does not block.
 func (e *eraser) request() {
+	e.requests.Add(1)
 	schedule(e.copiesDue)
 	schedule(e.segmentsDue)
 }
+
+// Removals returns a number that rises whenever records may have been removed from a topic that is no
+// state topic. It begins at 0 with each opening.
+func (c *Catalog) Removals() int64 { return c.eraser.requests.Load() }
 
 // Erase erases now the removed records that are due, if Options.Manual is set. It reports failures
 // as events.

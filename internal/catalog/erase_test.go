@@ -24,11 +24,11 @@ func TestErase_RescueFile(t *testing.T) {
 		hasA, hasB bool
 	}{{"", true, true}, {"a", false, true}, {"b", false, false}} {
 		if step.deleted != "" {
-			if err := c.DeleteTopic(t.Context(), step.deleted); err != nil {
-				t.Fatal(err)
+			before := c.Removals()
+			if err := c.DeleteTopic(t.Context(), step.deleted); err != nil || c.Removals() <= before {
+				t.Fatalf("the deletion does not count as a removal: %v", err)
 			}
 		}
-		c.eraser.request()
 		c.Erase(t.Context())
 		r, err := wal.ReadRecovery(mem, dataDir, wal.State{}, true)
 		if err != nil {
