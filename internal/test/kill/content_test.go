@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
@@ -75,6 +76,33 @@ func readAll(s *workload, store *oncelog.Store) ([]content, error) {
 	return all, nil
 }
 
+// beforeErasure returns the batch that was sent for one that lacks records. It returns an error unless
+// only records below the log start are missing, and the others are unchanged.
+func (s *workload) beforeErasure(b batch.Batch, writer, n int, start int64) (batch.Batch, error) {
+	sent, err := s.build(new(batch.Builder), nil, &s.writers[writer], n)
+	if err != nil {
+		return nil, err
+	}
+	describe := func(b batch.Batch) (all []string, err error) {
+		var records batch.Records
+		defer records.Close()
+		for records.Reset(b); records.Next(); {
+			r := records.Record()
+			all = append(all, fmt.Sprint(r.OffsetDelta, r.Timestamp, r.Key, xxhash.Sum64(r.Value)))
+		}
+		return all, records.Err()
+	}
+	want, sentErr := describe(sent)
+	got, err := describe(b)
+	if err = errors.Join(sentErr, err); err != nil {
+		return nil, err
+	}
+	if erased := len(want) - len(got); erased < 0 || b.BaseOffset()+int64(erased) > start || !slices.Equal(got, want[erased:]) {
+		return nil, fmt.Errorf("the batch has %d of %d records, and is not what was sent from the log start %d on", len(got), len(want), start)
+	}
+	return sent, nil
+}
+
 // readBytes is the approximate size of one read.
 const readBytes = 4 << 20
 
@@ -94,10 +122,14 @@ func readLog(s *workload, at int, l *log.Log) (content, error) {
 		err = f.View(func() error {
 			for b := range f.Batches() {
 				writer, n, err := s.find(at, b)
+				whole := b
+				if err == nil && int64(b.RecordCount()) < b.NextOffset()-b.BaseOffset() {
+					whole, err = s.beforeErasure(b, writer, n, c.start)
+				}
 				if err != nil {
 					return fmt.Errorf("offset %d: %w", b.BaseOffset(), err)
 				}
-				c.batches = append(c.batches, held{writer, n, b.BaseOffset(), b.NextOffset(), sumOf(b), len(b)})
+				c.batches = append(c.batches, held{writer, n, b.BaseOffset(), b.NextOffset(), sumOf(whole), len(whole)})
 			}
 			return nil
 		})
