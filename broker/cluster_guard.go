@@ -64,7 +64,7 @@ func (k *clustered) endRequests(closing bool) {
 	}
 }
 
-// reportBlockedAppend tells the node of a Produce that is blocked in the store, so that it can hand the
+// reportBlockedAppend reports a Produce that is blocked in the store, so that the node can hand the
 // lead over. A request that waits for memory is not the fault of the store.
 func (k *clustered) reportBlockedAppend() {
 	if !k.broker.role().isLeading() || k.broker.account.Scarce() {

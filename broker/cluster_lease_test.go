@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/internal/cluster/member"
@@ -103,13 +104,13 @@ func testHangingLeader(t *testing.T) {
 	consumer.post(fetch)
 	disks[old].hang("")
 	producer.post(produce)
-	if resp, err := consumer.receive(fetch); errors.Is(err, os.ErrDeadlineExceeded) {
+	if resp, err := consumer.receive(fetch); errors.Is(err, os.ErrDeadlineExceeded) || err == nil && !refusedWith(resp, errorcode.NotLeaderOrFollower) {
 		t.Errorf("the waiting Fetch gets %+v, %v", resp, err)
 	}
 	if resp, err := producer.receive(produce); errors.Is(err, os.ErrDeadlineExceeded) || err == nil && !refusedWith(resp, passing...) {
 		t.Errorf("the waiting Produce gets %+v, %v", resp, err)
 	}
-	until(t, "the node blames its disk", healthHas(b, "waits for its disk"))
+	until(t, "the node blames its disk", healthHas(b, "its disk hangs"))
 	if s := b.Node().Status(); s.Leader != -1 || s.InSync() {
 		t.Errorf("the status is %+v", s)
 	}
@@ -367,5 +368,23 @@ func TestCluster_NewPasswordAtOnce(t *testing.T) {
 	time.AfterFunc(100*time.Millisecond, func() { k.ports[follower].deaf.Store(false) })
 	if resp, err := conn.receive(req); err == nil && !hasCode(resp, errorcode.None) {
 		t.Errorf("got %+v", resp)
+	}
+}
+
+// TestFetch_RightLostDuringWait: a Fetch that waits gets no record that was written after the user lost the right.
+func TestFetch_RightLostDuringWait(t *testing.T) {
+	t.Parallel()
+	b := withOrders(t, Options{Access: AccessOptions{Enforce: true, AllowWithoutRule: true}}, 1)
+	conn, fetch := newPipeline(t, b), fetchOrders(1, time.Hour)
+	conn.post(fetch)
+	until(t, "the Fetch waits", func() bool { return b.Store().Metrics().FetchWaits > 0 })
+	roundTrip[kmsg.Response](newPipeline(t, b), &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{{ResourceType: kmsg.ACLResourceTypeTopic,
+		ResourceName: "orders", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral, Principal: anonymous, Host: "*",
+		Operation: kmsg.ACLOperationWrite, PermissionType: kmsg.ACLPermissionTypeAllow}}})
+	if _, err := b.Store().Append(t.Context(), oncelog.TopicPartition{Topic: "orders"}, zeros(t, batch.Plain, 10), oncelog.AppendOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	if p := responseTo[*kmsg.FetchResponse](conn, fetch).Topics[0].Partitions[0]; p.ErrorCode != errorcode.TopicDenied || len(p.RecordBatches) > 0 {
+		t.Errorf("got %+v", p)
 	}
 }

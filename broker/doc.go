@@ -45,6 +45,8 @@
 // store once, with its groups, users and ACLs. The handlers are the same as without a cluster.
 // Before them cluster_route.go waits for a leader, forwards the request, or makes every check of
 // access fail with the code for another node. After them cluster_codes.go has errors confirmed.
+// A node serves only while it has the lease of cluster_lease.go. When that expires, cluster_guard.go
+// ends the requests that are still running.
 //
 // # Adding an API
 //

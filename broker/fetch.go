@@ -25,6 +25,7 @@ const fetchBytesMax = 55 << 20
 
 // fetch answers Fetch. If there are not enough records it waits for them.
 func fetch(c *call, req *kmsg.FetchRequest) reply {
+	rules := c.access.rules.Load()
 	f, err := c.newFetching(req)
 	if err != nil {
 		resp := kmsg.NewPtrFetchResponse()
@@ -40,7 +41,11 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 	}
 	resp.release()
 	f.budget.release()
-	return later(func(ctx context.Context) kmsg.Response { return f.complete(f.await(ctx)) })
+	return later(func(ctx context.Context) kmsg.Response {
+		resp := f.await(ctx)
+		f.recheck(rules)
+		return f.complete(resp)
+	})
 }
 
 // await reads when there are enough records or the client's wait has run out.

@@ -43,7 +43,7 @@ func (s *Status) aged(age time.Duration) *Status {
 	for i := range old.Members {
 		old.Members[i].InSync = false
 	}
-	old.Waiting = fmt.Sprintf("node %d waits for its disk, which has not responded for %v; it has no newer information about the other nodes",
+	old.Waiting = fmt.Sprintf("node %d has been blocked for %v: its disk hangs, or its process was paused; what it shows of the other nodes is that old",
 		s.Node, age.Round(time.Second))
 	return &old
 }

@@ -47,6 +47,9 @@ type serving struct {
 
 	certificates func() []Certificate // nil: none
 
+	checkMu sync.Mutex // leaf
+	check   *check     // guarded by checkMu; the latest one
+
 	surveyMu sync.Mutex // held during a survey, so that there is one at a time however many ask
 	last     *survey
 	followed followed
@@ -146,29 +149,4 @@ func (a *Admin) live(w http.ResponseWriter, _ *http.Request) {
 		return
 	}
 	fmt.Fprintln(w, "ok")
-}
-
-// health needs only the counters, so that it stays cheap and waits for no group.
-func (a *Admin) health(w http.ResponseWriter, r *http.Request) {
-	s := a.serving.Load()
-	if s == nil {
-		a.live(w, r)
-		return
-	}
-	var found findingList
-	if err := s.broker.Health(); err != nil { // the counters of the store may wait for its disk
-		found.add(true, unfit(err))
-		found.addCluster(new(s.broker.Node().Status()))
-	} else {
-		counted := countersOf(s.broker)
-		found = counted.findings()
-	}
-	if len(found) > 0 && found[0].Level == levelDown {
-		http.Error(w, found[0].What, http.StatusServiceUnavailable)
-	} else {
-		fmt.Fprintln(w, "ok")
-	}
-	for _, f := range found {
-		fmt.Fprintf(w, "%s. %s\n", f.What, f.Advice)
-	}
 }
