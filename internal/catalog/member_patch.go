@@ -138,7 +138,7 @@ func (t healing) fetchIntact(ctx context.Context, i int, offset int64) (_ []byte
 	}
 	t.buffer, _, err = readBatches(t.peer.ask(ctx, kind, i, offset), t.buffer[:0])
 	if errors.Is(err, errSourceDamaged) || errors.Is(err, quorum.ErrNotAsAppended) {
-		return nil, fmt.Errorf("%w: %v", patch.ErrUnavailable, err)
+		return nil, patch.ErrUnavailable // the source has reported why
 	}
 	if err == nil && len(t.buffer) == 0 {
 		err = patch.ErrUnavailable

@@ -179,8 +179,13 @@ func (k *keeper) pullFrom(node int32, index uint64, got func(int), do func(conte
 	if _, err := s.begin(k.signed(request{Kind: kindCopy, Index: index})); err != nil {
 		return err
 	}
-	defer k.tasks.alone()()
-	return do(k.keeping, s.asPeer(got))
+	peer, leave := s.asPeer(got), k.tasks.alone()
+	defer func() { leave() }()
+	return do(k.keeping, func(ctx context.Context, question []byte) ([]byte, error) {
+		leave() // the store holds no lock while it waits, and the source may need an answer of this node first
+		defer func() { leave = k.tasks.alone() }()
+		return peer(ctx, question)
+	})
 }
 
 // copyStore makes the store equal to that of another node, which has applied an index.
@@ -211,10 +216,12 @@ func (k *keeper) heal(damaged []oncelog.TopicPartition) {
 	_, before := k.shared()
 	restored := k.store.Restored()
 	k.hold(func(*holding) { k.store.repairs = before.serves() })
-	err := k.pull(what, k.store.Applied(), k.store.Heal)
+	ctx, cancel := k.untilElected()
+	defer cancel()
+	err := k.pull(what, k.store.Applied(), func(_ context.Context, p replica.Peer) error { return k.store.Heal(ctx, p) })
 	healed := int64(max(len(damaged)-len(k.store.Damaged()), 0))
 	k.hold(func(h *holding) { h.state, h.heals, k.store.repairs = before.state, h.heals+healed, false })
-	if err != errNoSource {
+	if err != errNoSource && ctx.Err() == nil {
 		k.untriedSince = time.Time{}
 	}
 	// After progress, a source that lacked one batch may have the next one that is needed.
@@ -222,4 +229,18 @@ func (k *keeper) heal(damaged []oncelog.TopicPartition) {
 		k.healPause = pauseMin
 	}
 	k.healAt = k.tasks.now().Add(k.healPause)
+}
+
+// untilElected returns a context that ends when the node is the leader and hands the lead to no other
+// node. The cluster must not wait for the end of a repair.
+func (k *keeper) untilElected() (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(k.keeping)
+	k.tasks.start(func() { // ends with ctx
+		for k.tasks.sleep(ctx, time.Second) {
+			if p, _ := k.shared(); p.mayLead {
+				cancel()
+			}
+		}
+	})
+	return ctx, cancel
 }
