@@ -17,7 +17,7 @@ import (
 // node has applied it. So the follower catches up before it refuses a Fetch.
 func (c *call) isNearby(req kmsg.Request) bool {
 	fetch, ok := req.(*kmsg.FetchRequest)
-	wanted := ok && fetch.Rack != "" && fetch.Rack == c.options.Rack || req.Key() == kmsg.DescribeProducers.Int16()
+	wanted := c.isFromOwnRack(req) || req.Key() == kmsg.DescribeProducers.Int16()
 	if !wanted || c.leads || c.cluster.look().otherLeader() < 0 {
 		return false
 	}
@@ -25,6 +25,30 @@ func (c *call) isNearby(req kmsg.Request) bool {
 		return true
 	}
 	return c.awaitConfirmed() && !c.leads && c.ending.Err() == nil
+}
+
+// isFromOwnRack reports whether a request is a Fetch of a consumer in the rack of this node.
+func (c *call) isFromOwnRack(req kmsg.Request) bool {
+	fetch, ok := req.(*kmsg.FetchRequest)
+	return ok && fetch.Rack != "" && fetch.Rack == c.options.Rack
+}
+
+// preferLeader names the last known leader as the preferred replica when a follower refuses a Fetch from
+// its rack. While the leader epoch stays the same, franz-go ignores the error and asks this follower
+// again for 30 minutes. It does follow a preferred replica.
+func (c *call) preferLeader(req kmsg.Request, resp kmsg.Response) kmsg.Response {
+	r, ok := resp.(*fetchResponse)
+	if !ok || c.absent == nil || c.leads || !c.isFromOwnRack(req) {
+		return resp
+	}
+	if leader := c.cluster.look().lastLeader; leader != c.node() {
+		for i := range r.Topics {
+			for k := range r.Topics[i].Partitions {
+				r.Topics[i].Partitions[k].PreferredReadReplica = leader
+			}
+		}
+	}
+	return resp
 }
 
 // hasPartitions reports whether the store has all partitions that a Fetch names, and the user may read them.

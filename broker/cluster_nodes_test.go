@@ -82,7 +82,7 @@ func TestView_Listener(t *testing.T) {
 		"no name in common": {map[string]nodeListener{"PLAINTEXT-1": {Name: "a", Port: 1}, "PLAINTEXT-2": {Name: "b", Port: 2}}, "outside", 2},
 		"other protocol":    {map[string]nodeListener{"SSL-1": {Name: "outside", Port: 1}}, "outside", 0},
 	} {
-		v := &view{&node.Status{Members: []node.MemberStatus{{Node: 1}, {Node: 2}}}, []nodeInfo{{Listeners: own}, {Listeners: x.theirs}}}
+		v := &view{Status: &node.Status{Members: []node.MemberStatus{{Node: 1}, {Node: 2}}}, infos: []nodeInfo{{Listeners: own}, {Listeners: x.theirs}}}
 		if l, found := v.listener(1, listenerID{1, "PLAINTEXT-2", x.asked}); found != (x.port != 0) || found && l.Port != x.port {
 			t.Errorf("%s: got %+v, %v, want port %d", name, l, found, x.port)
 		}

@@ -148,9 +148,9 @@ func (c *call) route(req kmsg.Request, handle func(*call, kmsg.Request) reply) r
 func (c *call) handleAndVouch(req kmsg.Request, how route, handle func(*call, kmsg.Request) reply) reply {
 	answer := handle(c, req)
 	if wait := answer.wait; wait != nil {
-		answer.wait = func(ctx context.Context) kmsg.Response { return c.vouch(wait(ctx), how) }
+		answer.wait = func(ctx context.Context) kmsg.Response { return c.vouch(c.preferLeader(req, wait(ctx)), how) }
 	} else if answer.response != nil {
-		answer.response = c.vouch(answer.response, how)
+		answer.response = c.vouch(c.preferLeader(req, answer.response), how)
 	}
 	return answer
 }

@@ -61,7 +61,8 @@ func (b *Broker) ownInfo() nodeInfo {
 // view is a status of the node, as a broker needs it. It never changes.
 type view struct {
 	*node.Status
-	infos []nodeInfo // of the members
+	infos      []nodeInfo // of the members
+	lastLeader int32      // the newest leader that this node has known; -1: none
 }
 
 // look returns the present view.
@@ -70,7 +71,10 @@ func (k *clustered) look() *view {
 	if old != nil && old.Status == status {
 		return old
 	}
-	v := &view{status, make([]nodeInfo, len(status.Members))}
+	v := &view{status, make([]nodeInfo, len(status.Members)), status.Leader}
+	if status.Leader < 0 && old != nil {
+		v.lastLeader = old.lastLeader
+	}
 	for i := range v.Members {
 		if m := &v.Members[i]; old != nil && i < len(old.infos) && slices.Equal(m.Info, old.Members[i].Info) {
 			v.infos[i] = old.infos[i]
