@@ -96,6 +96,9 @@ func (r *run) listWork(w io.Writer) {
 			fmt.Fprintf(w, "%-30s %8d %9d %19d %8d\n", v, n[done], n[conflict], n[refused], n[unknown])
 		}
 	}
+	if len(r.fed) == 0 { // the run has ended early, and the number is unknown
+		return
+	}
 	fmt.Fprintf(w, "\n%d records were acknowledged", len(r.fed))
 	if r.copiers > 0 {
 		fmt.Fprintf(w, ", and copied in transactions by:%s (%d of them during the faults)", chain[r.copiers].suffix, r.copied)

@@ -46,11 +46,21 @@ var shortOptions = []kgo.Opt{
 	kgo.MetadataMinAge(time.Second), kgo.MetadataMaxAge(5 * time.Second),
 }
 
-const shortened = ", short timeouts"
+// The variants of each client, in addition to that with default settings.
+const (
+	shortened = ", short timeouts"
+	nearby    = ", with a rack" // that of node 2; all other settings are the defaults
+)
+
+// limitOf returns the time within which a client must resume, or false if it is only measured.
+func limitOf(client string) (time.Duration, bool) {
+	timeout, found := requestTimeouts[strings.TrimSuffix(client, nearby)]
+	return timeout + resumeSlack, found
+}
 
 // TestResume measures how long consumers and transactional producers stand still when the leader fails
-// and stays that way. Each library runs with its default settings and with short timeouts. A consumer
-// has resumed when it gets a record that was made after the fault began, and a producer when it has
+// and stays that way. Each library runs with its default settings, with a rack, and with short timeouts.
+// A consumer has resumed when it gets a record that was made after the fault began, and a producer when it has
 // committed a transaction that it began after that.
 func TestResume(t *testing.T) {
 	if len(resumers) == 0 {
@@ -60,6 +70,7 @@ func TestResume(t *testing.T) {
 	deck := []fault{
 		{"isolated, stalled", func(s *scene) { m.isolate(s, stalled) }},
 		{"isolated, reset", func(s *scene) { m.isolate(s, reset) }},
+		{"follower isolated", m.isolateFollower},
 		{"hanging disk", m.hang},
 		{"SIGSTOP", m.pause},
 	}
@@ -105,16 +116,14 @@ func (m *resumption) waitingSince(t time.Time) []string {
 func (m *resumption) startClients() (stop func()) {
 	ctx, cancel := context.WithCancel(m.ctx)
 	var running sync.WaitGroup
-	for _, variant := range []string{"", shortened} {
+	for _, variant := range []string{"", nearby, shortened} {
 		for _, line := range resumers {
 			m.clients = append(m.clients, line[0]+" consumer"+variant, line[0]+" producer"+variant)
 			running.Go(func() { m.runProgram(ctx, line[0], variant, line[1:]) })
 		}
 		m.clients = append(m.clients, "franz-go consumer"+variant, "franz-go producer"+variant)
 		options := []kgo.Opt{kgo.SeedBrokers(servers(nodes...)...)}
-		if variant == shortened {
-			options = slices.Concat(options, shortOptions)
-		}
+		options = slices.Concat(options, map[string][]kgo.Opt{shortened: shortOptions, nearby: {kgo.Rack(rack(2))}}[variant])
 		running.Go(func() { m.runConsumer(ctx, "franz-go consumer"+variant, slices.Clone(options)) })
 		running.Go(func() { m.runProducer(ctx, "franz-go producer"+variant, slices.Clone(options)) })
 	}
@@ -127,14 +136,15 @@ func (m *resumption) startClients() (stop func()) {
 // runProgram runs the clients of another library. The program gets SERVERS NAME FROM TO SETTING…, and
 // prints "consumer MS" or "producer MS" for each progress.
 func (m *resumption) runProgram(ctx context.Context, library, variant string, line []string) {
-	name := library
-	if variant == shortened {
-		name += "-short"
+	name, settings := library, []string(nil)
+	switch variant {
+	case shortened:
+		name, settings = name+"-short", shortSettings[library]
+	case nearby:
+		name, settings = name+"-rack", []string{"client.rack=" + rack(2)}
 	}
 	cmd := exec.Command(line[0], line[1:]...)
-	if cmd.Args = append(cmd.Args, strings.Join(servers(nodes...), ","), name, callsTopic, resumeTopic); variant == shortened {
-		cmd.Args = append(cmd.Args, shortSettings[library]...)
-	}
+	cmd.Args = slices.Concat(cmd.Args, []string{strings.Join(servers(nodes...), ","), name, callsTopic, resumeTopic}, settings)
 	out, in, err := os.Pipe()
 	if m.must(err); err != nil {
 		return
@@ -209,6 +219,17 @@ func (m *resumption) isolate(s *scene, how cut) {
 	s.links.mend()
 }
 
+// isolateFollower cuts off the node from which the consumers with a rack read.
+func (m *resumption) isolateFollower(s *scene) {
+	s.lead(1)
+	m.prepare(s)
+	for _, link := range both(2, without(2)...) {
+		s.links.set(link[0], link[1], s.how)
+	}
+	m.measure(s, "follower isolated", true)
+	s.links.mend()
+}
+
 func (m *resumption) hang(s *scene) {
 	m.prepare(s)
 	if err := s.disks[s.leader].hang(); err != nil {
@@ -249,8 +270,8 @@ func (m *resumption) measure(s *scene, fault string, promised bool) {
 			d = never
 		}
 		m.longest[[2]string{client, fault}] = max(d, m.longest[[2]string{client, fault}])
-		if timeout, isDefault := requestTimeouts[client]; promised && isDefault && d > timeout+resumeSlack {
-			m.late = append(m.late, fmt.Sprintf("%s, %s: %s, want at most %v", client, fault, seconds(d), timeout+resumeSlack))
+		if limit, applies := limitOf(client); promised && applies && d > limit {
+			m.late = append(m.late, fmt.Sprintf("%s, %s: %s, want at most %v", client, fault, seconds(d), limit))
 		}
 	}
 	if now := time.Now(); promised && len(took) == len(m.clients) {
@@ -274,8 +295,8 @@ func (m *resumption) table(deck []fault) string {
 	}
 	for _, client := range m.clients {
 		limit := "-"
-		if timeout, isDefault := requestTimeouts[client]; isDefault {
-			limit = seconds(timeout + resumeSlack)
+		if d, applies := limitOf(client); applies {
+			limit = seconds(d)
 		}
 		fmt.Fprintf(&text, "\n%-36s %8s", client, limit)
 		for _, f := range deck {
