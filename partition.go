@@ -204,7 +204,8 @@ func (p *Partition) EpochFor(offset int64) (int32, error) {
 }
 
 // DeleteRecords removes the records below offset, and returns the new start of the partition.
-// Their bytes leave all files soon afterwards, in the background; see docs/durability.md.
+// Their bytes leave all files soon afterwards, in the background; see
+// docs/concepts/retention-and-compaction.md.
 // Errors: *OffsetError, log.ErrNotDeletable.
 func (p *Partition) DeleteRecords(ctx context.Context, offset int64) (start int64, err error) {
 	if err := p.store.leads(); err != nil {
