@@ -9,4 +9,7 @@
 // Both brokers live for the whole run. Each sequence has fresh names, and removes what it has
 // made. Kafka answers some requests before they take effect, so the run asks Kafka until they
 // have. It never waits for oncelog in this way: there a request takes effect before its answer.
+//
+// TestCleaners compares compaction. It writes random histories with ongoing transactions to a
+// compacted topic of both brokers, and judges each pass of the cleaners with package cleanmodel.
 package differential

@@ -25,15 +25,16 @@ var (
 	restartsFlag = flag.Int("differential.restarts", 2, "how many sequences restart the brokers")
 	shrinksFlag  = flag.Int("differential.shrinks", 60, "how many sequences are played to shrink one difference")
 	outFlag      = flag.String("differential.out", "../../../bin/differential", "the directory for the recordings of differences")
-	portFlag     = flag.Int("differential.port", 0, "the first of five ports to use; 0: free ones")
+	portFlag     = flag.Int("differential.port", 0, "the first of seven ports to use; 0: free ones")
 	keepFlag     = flag.String("differential.keep", "", "a directory for Kafka, which then goes on running for the next run; needs the port")
 )
 
 // Set by TestMain.
 var (
-	theKafka    *kafka
-	ourPorts    addresses
-	interrupted context.Context
+	theKafka     *kafka
+	ourPorts     addresses
+	cleanerPorts []int // of the Kafka of TestCleaners
+	interrupted  context.Context
 )
 
 // reported has the kinds of differences for which a test has failed.
@@ -61,11 +62,12 @@ func withKafka(m *testing.M) (code int, err error) {
 		return 0, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(work)) }()
-	p, err := ports(*portFlag, 5)
+	p, err := ports(*portFlag, 7)
 	if err != nil {
 		return 0, err
 	}
 	theKafka, ourPorts = &kafka{addresses{p[0], p[1]}, p[2], *keepFlag}, addresses{p[3], p[4]}
+	cleanerPorts = p[5:]
 	if *keepFlag == "" {
 		theKafka.dir = filepath.Join(work, "kafka")
 		defer func() { err = errors.Join(err, theKafka.script("kill")) }()

@@ -93,7 +93,8 @@ func (k *kafka) Restart(how string) error {
 type serve struct {
 	addresses
 	binary, dir string
-	bug         string // the seeded bug that it has
+	bug         string   // the seeded bug that it has
+	more        []string // properties
 	cmd         *exec.Cmd
 }
 
@@ -102,7 +103,7 @@ func (s *serve) logFile() string { return filepath.Join(s.dir, "serve.log") }
 // start returns when the broker is ready.
 func (s *serve) start() error {
 	config := filepath.Join(s.dir, "server.properties")
-	lines := append(s.properties(), "listeners="+s.listeners(), "log.dirs="+filepath.Join(s.dir, "data"))
+	lines := slices.Concat(s.properties(), s.more, []string{"listeners=" + s.listeners(), "log.dirs=" + filepath.Join(s.dir, "data")})
 	if err := os.WriteFile(config, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
 		return err
 	}
