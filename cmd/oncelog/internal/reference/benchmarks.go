@@ -12,6 +12,8 @@ import (
 // Results are saved benchmark results. They have all figures of the benchmark page, of the
 // README's table and of its chart.
 type Results struct {
+	Setup    string            `json:"setup"`    // the README's paragraph before its table
+	Caveats  string            `json:"caveats"`  // the README's paragraph after its table
 	About    []string          `json:"about"`    // paragraphs at the top of the page
 	Machines map[string]string `json:"machines"` // descriptions of hardware, by name
 	Runs     []Run             `json:"runs"`
@@ -110,10 +112,12 @@ func (r *Results) Page() string {
 	return p.String()
 }
 
-// Headlines returns the README's table.
+// Headlines returns the README's table, with the paragraphs around it.
 func (r *Results) Headlines() string {
 	p := &page{}
+	p.text(r.Setup)
 	p.results(r.headlines())
+	p.text(r.Caveats)
 	return p.String()
 }
 

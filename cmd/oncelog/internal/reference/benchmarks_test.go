@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-const savedResults = `{"machines": {"m": "two cores"}, "runs": [
+const savedResults = `{"setup": "Before.", "caveats": "After.", "machines": {"m": "two cores"}, "runs": [
 	{"title": "A", "version": "1", "machine": "m", "method": "x", "columns": ["ours", "theirs"], "rows": [
 		{"name": "rate", "unit": "/s", "values": [1234567, 81.5], "headline": "higher"},
 		{"name": "detail", "unit": "ms", "values": [1, 2]}]},
@@ -19,10 +19,14 @@ func TestHeadlines_ColumnsOfSeveralRuns(t *testing.T) {
 		t.Fatal(err)
 	}
 	const want = `
+Before.
+
 | Measurement | ours | theirs | tuned |
 |---|--:|--:|--:|
 | rate | 1,234,567/s | 81.5/s | – |
 | memory | 50 MiB | – | 200 MiB |
+
+After.
 `
 	if got := r.Headlines(); got != want {
 		t.Errorf("got %s\nwant %s", got, want)
