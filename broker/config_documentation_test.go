@@ -19,7 +19,7 @@ func TestConfigs_Documented(t *testing.T) {
 	defer other.Close()
 	c := &call{role: b.role(), conn: newConn(b, b.listeners[0], end)}
 	for _, v := range append(c.brokerConfigs(), topicConfigs(&topicconfig.Settings{}, c.defaults())...) {
-		if configDocumentation[v.key.Name] == "" {
+		if v.document() == nil {
 			t.Errorf("%s has no documentation", v.name)
 		}
 	}
