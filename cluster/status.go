@@ -18,6 +18,9 @@ type Status struct {
 	Tolerates int    // how many more nodes may fail; -1: no majority is in sync
 	Full      bool   // records are refused, because devices are nearly full
 	Waiting   string // for whom and why the node waits, or ""
+	// Disagreements has a sentence for each other node whose clock differs from this node's by more than
+	// 10 s, and for each option that decides what is deleted and has another value there.
+	Disagreements []string
 
 	// Counted since Open.
 	Elections   int64 // leaders that the node has seen
@@ -49,7 +52,7 @@ type MemberStatus struct {
 func (n *Node) Status() Status {
 	s := n.node().StatusNow()
 	status := Status{Node: s.Node, Leader: s.Leader, Term: s.Term, Commit: s.Commit, Level: s.Level, Tolerates: s.Tolerates, Full: s.Full,
-		Waiting: s.Waiting, Elections: s.Elections, Copies: s.Copies, Heals: s.Heals, CopiedBytes: s.CopiedBytes}
+		Waiting: s.Waiting, Disagreements: slices.Clone(s.Disagreements), Elections: s.Elections, Copies: s.Copies, Heals: s.Heals, CopiedBytes: s.CopiedBytes}
 	for _, m := range s.Members {
 		status.Members = append(status.Members, MemberStatus{Node: m.Node, Address: m.Address, Voter: m.Voter, Alive: m.Alive, InSync: m.InSync,
 			LastContact: m.LastContact, State: m.State.String(), Last: m.Last, Lag: m.Lag, Version: m.Version, LevelMax: m.LevelMax,

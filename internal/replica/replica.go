@@ -43,6 +43,7 @@ type Quorum = quorum.Quorum
 
 // stores has the stores of one opening.
 type stores interface {
+	Catalog() *catalog.Catalog
 	First() *oncelog.Store
 	Promote(ctx context.Context, term int32, q Quorum) (*oncelog.Store, error)
 	Refresh(context.Context) error
@@ -110,6 +111,9 @@ func (r *Replica) Follower() (*oncelog.Store, error) { return r.stores.First(), 
 
 // Changes returns the index of the last change of topics or properties that a follower has applied.
 func (r *Replica) Changes() uint64 { return r.member.Changes() }
+
+// Removals returns a number that rises whenever this opening may have removed records.
+func (r *Replica) Removals() int64 { return r.stores.Catalog().Removals() }
 
 // Promote returns the store that leads in a term. All entries before that term must be applied. It
 // commits entries itself. Damaged partitions take no appends. After an error close the member.

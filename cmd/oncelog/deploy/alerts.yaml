@@ -92,3 +92,10 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} is not in sync"
           description: "'oncelog cluster status' says how many more nodes may fail."
+      - alert: OncelogClusterDisagrees
+        expr: oncelog_cluster_disagreements > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has another clock or retention setting than other nodes"
+          description: "'oncelog cluster status' names the difference. The settings of the leader decide what all nodes delete."

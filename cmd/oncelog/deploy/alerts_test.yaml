@@ -23,6 +23,8 @@ tests:
       - { series: 'oncelog_cluster_leads{instance="follower"}', values: 0x70 }
       - { series: 'oncelog_cluster_node_in_sync{instance="leader",node="3"}', values: 0x70 }
       - { series: 'oncelog_cluster_node_in_sync{instance="follower",node="3"}', values: 0x70 }
+      - { series: 'oncelog_cluster_disagreements{instance="differs"}', values: 1x70 }
+      - { series: 'oncelog_cluster_disagreements{instance="restarting"}', values: 0x49 1x20 }
     promql_expr_test:
       - expr: count by (alertname, instance, group) (ALERTS{alertstate="firing"})
         eval_time: 60m
@@ -34,3 +36,4 @@ tests:
           - { labels: '{alertname="OncelogCertificateExpiresSoon",instance="soon"}', value: 1 }
           - { labels: '{alertname="OncelogGroupStuck",instance="a",group="stopped"}', value: 1 }
           - { labels: '{alertname="OncelogClusterDegraded",instance="leader"}', value: 1 }
+          - { labels: '{alertname="OncelogClusterDisagrees",instance="differs"}', value: 1 }

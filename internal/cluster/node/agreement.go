@@ -85,7 +85,7 @@ func (l *loop) disagreements(own *protocol.Greeting) (texts []string) {
 		}
 		for _, name := range names {
 			if theirs, has := x.said.Settings[name]; has && theirs != own.Settings[name] {
-				note(subject{m.Node, name}, fmt.Sprintf("%s is %q on node %d and %.100q on node %d; the leader's value decides what all nodes delete, so give them the same one",
+				note(subject{m.Node, name}, fmt.Sprintf("the setting %s is %q on node %d and %.100q on node %d; the leader's value decides what all nodes delete, so give them the same one",
 					name, own.Settings[name], l.o.Node, theirs, m.Node))
 			}
 		}

@@ -10,13 +10,14 @@ import (
 const (
 	checkInterval      = 2 * tickInterval
 	checkpointInterval = 30 * time.Second // unless the options of the store have one
-	// lowInterval is the time between checkpoints on a nearly full device, where the log must be short.
+	// lowInterval is the time between checkpoints on a nearly full device, where the log must be short,
+	// and while an erasure waits for one.
 	lowInterval = time.Second
 )
 
 // keepCheckpoints measures the free space, and has the store record its index when that is due.
 func (n *Node) keepCheckpoints() {
-	last := n.tasks.now()
+	last, removals := n.tasks.now(), removalWatch{}
 	for ok := true; ok; ok = n.tasks.sleep(n.keeping, checkInterval) {
 		free, _ := vfs.Space(n.dir.FS(), n.dir.Path())
 		n.hold(func(h *holding) { h.free = free })
@@ -24,11 +25,12 @@ func (n *Node) keepCheckpoints() {
 		if o == nil {
 			continue
 		}
+		removals.look(n, o)
 		interval := cmp.Or(n.o.Store.CheckpointInterval, checkpointInterval)
-		if n.isLow(free) {
+		p, h := n.shared()
+		if n.isLow(free) || h.checkpoint < p.erases {
 			interval = min(interval, lowInterval)
 		}
-		_, h := n.shared()
 		if h.applied > h.checkpoint && (n.tasks.now().Sub(last) >= interval || n.log.Volume(h.checkpoint, h.applied) >= n.o.CheckpointBytes) {
 			last = n.tasks.now()
 			n.checkpoint(o)

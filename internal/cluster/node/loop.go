@@ -67,6 +67,7 @@ type loop struct {
 
 	contacts contacts
 	trust    trust
+	erasure  erasure
 	report   report
 	nextTick time.Time
 	ticks    int
@@ -163,6 +164,9 @@ func (l *loop) tick() error {
 		l.adjustMembers()
 	}
 	if err := errors.Join(l.endStoreAhead(), l.dismiss(), l.watchStalls()); err != nil {
+		return err
+	}
+	if err := l.beginErasure(); err != nil {
 		return err
 	}
 	if err := l.trim(); err != nil {
@@ -306,7 +310,7 @@ func (l *loop) leads() bool { return l.isLeader() && l.proven == l.state.Term }
 // showProgress wakes the keeper if it has something to do.
 func (l *loop) showProgress() {
 	p := progress{member: l.enrolled, commit: l.commit, offer: l.offer.GetSnapshot().GetMetadata().GetIndex(),
-		mayLead: l.mayLead(), yield: l.handover != nil, full: l.Status().Full, cramped: l.cramped}
+		mayLead: l.mayLead(), yield: l.handover != nil, full: l.Status().Full, cramped: l.cramped, erases: l.erasure.upTo}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	old := l.progress

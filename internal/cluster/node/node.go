@@ -60,6 +60,7 @@ type progress struct {
 	// cramped is when the log has last found no space for entries that others have applied. One of these
 	// may delete records, so the store tries a copy, which deletes first.
 	cramped time.Time
+	erases  uint64 // the store must record its index soon, up to this entry; see erasure
 }
 
 // holding is what the keeper and the checkpointer show of the store.
@@ -74,6 +75,7 @@ type holding struct {
 	workers    int    // of those two, that have not ended
 
 	copies, copiedBytes, heals int64
+	removals                   int64 // rises when the store may have removed records
 }
 
 // serves reports whether the store has a role.

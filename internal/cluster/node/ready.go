@@ -150,7 +150,7 @@ func (l *loop) trim() error {
 	if l.isLow(h.free) || l.raft == nil {
 		spare = l.o.LogFileBytes
 	} else {
-		upTo = min(upTo, max(l.neededByOthers(), l.log.Within(l.o.KeepBytes)))
+		upTo = min(upTo, max(l.neededByOthers(), l.log.Within(l.o.KeepBytes), l.erasable()))
 	}
 	return l.log.Trim(upTo, spare)
 }

@@ -97,7 +97,13 @@ func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
 	if err := l.writer.close(); err != nil {
 		return nil, err
 	}
-	f := l.takeTrimmed()
+	if err := l.removeRetired(); err != nil {
+		return nil, err
+	}
+	var f *file
+	if !l.HasRetired() {
+		f = l.takeTrimmed()
+	}
 	created := f == nil
 	if created {
 		if f, err = l.create(); err != nil {
@@ -190,6 +196,9 @@ func (l *Log) takeTrimmed() *file {
 // far as they take at most spareBytes; the others are removed.
 func (l *Log) Trim(upTo uint64, spareBytes int64) error {
 	l.reusable = min(upTo, l.progress.Applied)
+	if err := l.removeRetired(); err != nil {
+		return err
+	}
 	for n := 0; l.trimmed(n + 1); n++ {
 		spareBytes -= l.files[n].size
 	}
@@ -201,6 +210,32 @@ func (l *Log) Trim(upTo uint64, spareBytes int64) error {
 		spareBytes += f.size
 	}
 	return nil
+}
+
+// Retire continues the log in a file that was never used. The files so far are deleted once they are trimmed,
+// so that none of their bytes stays on the disk.
+func (l *Log) Retire() error {
+	f := l.files[len(l.files)-1]
+	fresh := l.fresh
+	l.fresh = f.sequence + 1
+	_, err := l.roll(l.last, blockBytes, min(f.size, max(4*f.end, firstFileBytes)))
+	if err != nil {
+		l.fresh = fresh
+	}
+	return err
+}
+
+// HasRetired reports whether a file that Retire has given up still exists.
+func (l *Log) HasRetired() bool { return len(l.files) > 0 && l.files[0].sequence < l.fresh }
+
+// removeRetired deletes the oldest file if it is retired and trimmed. It deletes only one, because that
+// can take some time.
+func (l *Log) removeRetired() error {
+	if !l.HasRetired() || !l.trimmed(1) {
+		return nil
+	}
+	f := l.takeTrimmed()
+	return errors.Join(f.Close(), l.fsys.Remove(f.Name()))
 }
 
 // Discard makes the entries up to an index unreadable at once, because one of them is damaged.

@@ -48,6 +48,7 @@ type Log struct {
 	progress Progress // as stored
 	marked   bool     // no entry follows the last mark or header
 	reusable uint64   // entries up to this one may be overwritten
+	fresh    uint64   // files with a lower sequence are retired: they are deleted instead of being used again
 	records  []byte
 	vectors  [][]byte
 	writer   writer
@@ -161,7 +162,7 @@ func (l *Log) Close() (err error) {
 	l.evictLocked(len(l.cache))
 	l.files, l.base, l.last = nil, ID{}, ID{}
 	l.mu.Unlock()
-	l.progress, l.reusable = Progress{}, 0
+	l.progress, l.reusable, l.fresh = Progress{}, 0, 0
 	err = errors.Join(l.writer.close(), l.end.close())
 	for _, f := range files {
 		err = errors.Join(err, f.Close())

@@ -109,6 +109,8 @@ func compareWithModel(t *testing.T, wrap func(vfs.FS) vfs.FS) {
 					trimmed = commit
 					err = l.Trim(trimmed, rng.Int64N(3*fileBytes))
 					l.Evict(last - rng.Uint64N(3))
+				case 3:
+					err = l.Retire()
 				default:
 					if choice == 2 {
 						term, last = term+1, commit+rng.Uint64N(last-commit+1)

@@ -107,6 +107,12 @@ func (l *Log) room(prev ID, size int64) (*file, error) {
 	if prev == l.last {
 		want *= 4
 	}
+	return l.roll(prev, size, want)
+}
+
+// roll begins the next file after an entry, with room for a write of size bytes, and seals the last one.
+func (l *Log) roll(prev ID, size, want int64) (*file, error) {
+	f := l.files[len(l.files)-1]
 	next, err := l.nextFile(header{sequence: f.sequence + 1, origin: f.origin, prev: prev, progress: l.progress}, blockBytes+size, min(want, l.fileBytes))
 	if err != nil {
 		return nil, err

@@ -31,6 +31,8 @@ type model struct {
 	topics   map[string]int                     // with their partitions
 	property string
 	start    int64 // of short
+
+	credentials int // the last version that was acknowledged
 }
 
 // isRetriable reports whether a client repeats a request after an error, with the same sequence.
@@ -214,7 +216,7 @@ func (p *producer) transact(commit bool) {
 // readAt reads at a node after Confirm, and reports whether it got an answer. It must have all that
 // was acknowledged before.
 func (m *model) readAt(p *process) bool {
-	role, offset, ends := p.node.Role(), m.offset, maps.Clone(m.ends)
+	role, offset, ends, credentials := p.node.Role(), m.offset, maps.Clone(m.ends), m.credentials
 	if role == nil {
 		return false
 	}
@@ -227,6 +229,9 @@ func (m *model) readAt(p *process) bool {
 			return err
 		}
 		m.w.counts.Reads++
+		if has := credentialsOf(m.w, role.Store); has < credentials {
+			m.w.fail("node %d confirms the credentials %d, after %d were acknowledged", p.number, has, credentials)
+		}
 		got, err := role.Store.Groups().Fetch(ctx, nil, group, events[:1], true)
 		if err == nil && got[0].Err == nil && got[0].Offset < offset {
 			m.w.fail("node %d confirms the offset %d of the group, after %d was committed", p.number, got[0].Offset, offset)
@@ -251,15 +256,7 @@ func (m *model) administer() {
 		w.do("set a property", func(s *oncelog.Store) error { return s.SetProperty(ctx, "note", value) })
 		m.property = value
 	case 1:
-		end := m.ends[short]
-		w.do("delete records", func(s *oncelog.Store) error {
-			p, err := s.Find(short)
-			if err == nil {
-				_, err = p.DeleteRecords(ctx, end)
-			}
-			return err
-		})
-		m.start = end
+		m.deleteRecords(m.ends[short])
 	default:
 		if partitions == 0 {
 			m.create(name, oncelog.TopicConfig{Partitions: 1 + w.rng.IntN(2)})
@@ -268,6 +265,17 @@ func (m *model) administer() {
 		w.do("delete "+name, func(s *oncelog.Store) error { return s.DeleteTopic(ctx, name) }, oncelog.ErrUnknownPartition)
 		delete(m.topics, name)
 	}
+}
+
+func (m *model) deleteRecords(end int64) {
+	m.w.do("delete records", func(s *oncelog.Store) error {
+		p, err := s.Find(short)
+		if err == nil {
+			_, err = p.DeleteRecords(ctx, end)
+		}
+		return err
+	})
+	m.start = end
 }
 
 // check waits until all members are in sync, and compares each with the model.

@@ -179,7 +179,8 @@ func TestSettings_NodesReportThoseThatDiffer(t *testing.T) {
 		}
 		w.found(3)
 		w.sleep(5 * time.Second)
-		want := []string{`log.retention.ms is "604800000" on node 1 and "1000" on node 3`, `offsets.retention.minutes is "10080" on node 1 and "60" on node 3`}
+		want := []string{`the setting log.retention.ms is "604800000" on node 1 and "1000" on node 3`,
+			`the setting offsets.retention.minutes is "10080" on node 1 and "60" on node 3`}
 		first := w.machines[0]
 		if got := first.process.node.Status().Disagreements; !slices.EqualFunc(got, want, strings.HasPrefix) || !first.saw(node.EventDisagreement, want[0]) {
 			w.fail("node 1 reports %q, want %q", got, want)

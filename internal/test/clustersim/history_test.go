@@ -26,7 +26,7 @@ type counts struct {
 	Histories, Acknowledged, Retries, Reads                       int
 	Crashes, Pauses, Cuts, Wipes, Flips, FullDisks, MemberChanges int
 	Promotions, Copies, DroppedReplicas, Damage                   int
-	ZeroedEnds, SkewedClocks                                      int
+	ZeroedEnds, SkewedClocks, HangingDisks, CredentialChanges     int
 }
 
 func (c *counts) count(e node.Event) {
@@ -75,11 +75,12 @@ func TestHistories_SeedReproduces(t *testing.T) {
 // history is clients and faults at the same time.
 type history struct {
 	*world
-	model   *model
-	stormy  bool
-	busy    int      // clients and faults that have not ended
-	harmed  *machine // the one that may lack what it has promised; the cluster survives only one
-	highest int32    // number of a node
+	model    *model
+	consumer *consumer
+	stormy   bool
+	busy     int      // clients and faults that have not ended
+	harmed   *machine // the one that may lack what it has promised; the cluster survives only one
+	highest  int32    // number of a node
 }
 
 func runHistory(w *world) {
@@ -101,6 +102,8 @@ func runHistory(w *world) {
 	h.stormy, w.weather = false, weather{}
 	w.await(5*time.Minute, "clients and faults end", func() bool { return h.busy == 0 })
 	w.sleep(3 * time.Second) // until late messages have arrived
+	w.await(time.Minute, "the attached consumer reaches the end", h.consumer.isAtEnd)
+	h.consumer.stop()
 	h.model.check()
 	h.detachOne()
 }
@@ -141,6 +144,8 @@ func (h *history) startClients() {
 	})
 	h.repeat(time.Second, func() { transactor.transact(h.chance(0.8)) })
 	h.repeat(3*time.Second, m.administer)
+	h.repeat(3*time.Second, m.changeCredentials)
+	h.consumer = m.attach(h.victim())
 	h.repeat(3*time.Second, func() { // nothing is old enough, whatever the clock of the leader shows
 		h.do("expire", func(s *oncelog.Store) error { return expireAll(s, events[:]...) })
 	})
@@ -172,7 +177,7 @@ func (h *history) strike() {
 		return
 	}
 	faults := []func(*process){h.crash, h.crash, h.crash, h.blackout, h.pause, h.cutLinks, h.cutLinks, h.restart, h.moveLead,
-		h.wipe, h.wipe, h.flip, h.flip, h.fillDisk, h.changeMembers, h.zeroEnd, h.skewClock}
+		h.wipe, h.wipe, h.flip, h.flip, h.fillDisk, h.changeMembers, h.zeroEnd, h.skewClock, h.hangDisk}
 	fault := pick(h.world, faults)
 	h.spawn(func() {
 		if !p.dead {

@@ -72,6 +72,7 @@ type process struct {
 	trusted  []string
 
 	dead, paused bool
+	hangs        hang
 	losesPower   bool     // when it dies
 	missed       []func() // while it was paused
 	entered      bool     // a task is inside the store
@@ -205,6 +206,7 @@ func (w *world) tryBoot(m *machine) (*process, error) {
 	w.note("start node %d", m.number)
 	p := &process{machine: m, w: w, greeting: map[string]bool{}}
 	p.disk = rig.NewDisk(m.files, w.rng, p.wallTime)
+	p.disk.Before = p.beforeOperation
 	p.disk.Died = func(faultfs.Op) { p.died() }
 	o := node.Options{Node: m.number, Peers: m.peers, Transport: p, Scheduler: p, Store: w.storeOptions(p.disk.FS),
 		FreeBytesMin: freeBytesMin, CheckpointBytes: 256 << 10, KeepBytes: 512 << 10, LogFileBytes: 128 << 10,
@@ -233,7 +235,7 @@ func (p *process) Go(task func())                          { p.w.start(p, task) 
 func (p *process) Wait(ready func() bool, until time.Time) { p.w.wait(ready, until) }
 
 func (p *process) Alone() (leave func()) {
-	for p.entered {
+	for p.awaitDisk(hangsStore); p.entered; p.awaitDisk(hangsStore) {
 		p.w.wait(func() bool { return !p.entered }, time.Time{})
 	}
 	p.entered = true

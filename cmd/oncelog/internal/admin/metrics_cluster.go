@@ -13,6 +13,7 @@ func (e exposition) cluster(s cluster.Status) {
 	e.number("oncelog_cluster_in_sync", gauge, "1 if this node is in sync.", oneIf(s.InSync()))
 	e.number("oncelog_cluster_may_fail", gauge, "How many more nodes may fail; -1: no majority is in sync.", float64(s.Tolerates))
 	e.number("oncelog_cluster_full", gauge, "1 if records are refused because devices are nearly full.", oneIf(s.Full))
+	e.number("oncelog_cluster_disagreements", gauge, "Number of clocks, and of settings that delete data, in which other nodes differ from this node.", float64(len(s.Disagreements)))
 	e.number("oncelog_cluster_term", gauge, "Term, which is the leader epoch.", float64(s.Term))
 	e.number("oncelog_cluster_commit_index", gauge, "Last entry of the Raft log that is on a majority.", float64(s.Commit))
 	e.number("oncelog_cluster_level", gauge, "Feature level.", float64(s.Level))

@@ -180,5 +180,5 @@ func Problems(s cluster.Status) (list []string) {
 			list = append(list, fmt.Sprintf("node %d has %d damaged partitions, which it copies from another node", m.Node, m.Damaged))
 		}
 	}
-	return list
+	return append(list, s.Disagreements...)
 }

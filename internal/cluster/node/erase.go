@@ -1,0 +1,82 @@
+package node
+
+import (
+	"errors"
+	"math"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/cluster/raftlog"
+)
+
+// The Raft log has a copy of every record, and its files keep old bytes when they are used again. When the
+// store has removed records, the node therefore continues the log in a new file, has the store record its
+// index, and deletes all earlier files.
+const (
+	// eraseInterval is the shortest time between two erasures, and between startup and the first one.
+	eraseInterval = 10 * time.Second
+	// eraseAbsence is how long an erasure waits for a member that is down. That member then needs a copy.
+	eraseAbsence = 10 * time.Second
+	// eraseWaitMax is how long it waits for a member that is catching up. A copy is followed by the entries
+	// that were committed meanwhile, so without them a large store would never catch up.
+	eraseWaitMax = time.Hour
+)
+
+// erasure is what the loop knows of removed records that may still be in the Raft log.
+type erasure struct {
+	removals int64     // the count of the store when the last erasure began
+	began    time.Time // zero: none has begun since startup
+	upTo     uint64    // the files with the entries up to this one are being deleted; 0: none are
+}
+
+// removalWatch passes the removals of the store to the loop.
+type removalWatch struct {
+	store *opening
+	count int64
+}
+
+// look counts a newly opened store as a removal too, because the one before it may have left some.
+func (w *removalWatch) look(n *Node, o *opening) {
+	if now := (removalWatch{o, o.Removals()}); now != *w {
+		*w = now
+		n.hold(func(h *holding) { h.removals++ })
+	}
+}
+
+// beginErasure begins an erasure if one is due.
+func (l *loop) beginErasure() error {
+	e := &l.erasure
+	if e.upTo > 0 && l.log.HasRetired() {
+		return nil
+	}
+	e.upTo = 0
+	_, h := l.shared()
+	// A copy can replace records too. The log may get those only later, while it catches up with the store.
+	removals := h.removals + h.copies + h.heals
+	if l.now.Sub(l.started) < eraseInterval || l.now.Sub(e.began) < eraseInterval || l.state.StoreAhead || removals == e.removals {
+		return nil
+	}
+	if err := l.log.Retire(); errors.Is(err, raftlog.ErrNoRoom) {
+		e.began = l.now // it is tried again
+		return nil
+	} else if err != nil {
+		return err
+	}
+	_, last := l.log.Bounds()
+	*e = erasure{removals: removals, began: l.now, upTo: last.Index}
+	return nil
+}
+
+// erasable returns the index up to which an erasure gives up entries that other members may need.
+func (l *loop) erasable() uint64 {
+	e := &l.erasure
+	if e.upTo == 0 || l.now.Sub(e.began) > eraseWaitMax {
+		return e.upTo
+	}
+	needs := uint64(math.MaxUint64)
+	for _, m := range l.state.Members.List {
+		if x, _ := l.contactOf(m); m.Node != l.o.Node && m.Replica != 0 && x != nil && l.now.Sub(x.heard) < eraseAbsence {
+			needs = min(needs, x.said.Needs)
+		}
+	}
+	return min(e.upTo, needs)
+}

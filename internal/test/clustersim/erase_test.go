@@ -1,0 +1,113 @@
+package clustersim
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/cluster/node"
+)
+
+// filesWith returns the files of running nodes that contain a text.
+func (w *world) filesWith(text string) (names []string) {
+	for _, p := range w.processes() {
+		for name, content := range contents(w, p.files, dir) {
+			if strings.Contains(content, text) {
+				names = append(names, p.address+"/"+name)
+			}
+		}
+	}
+	return names
+}
+
+// removals are the ways in which a record is removed. Each stores one with a secret, and returns its removal.
+var removals = map[string]func(p *producer) (remove func()){
+	"DeleteRecords": func(p *producer) func() {
+		p.write(short, "", 10)
+		return func() { p.deleteRecords(p.ends[short]) }
+	},
+	"deletion of the topic": func(p *producer) func() {
+		p.create("gone", oncelog.TopicConfig{Partitions: 1})
+		p.write(oncelog.TopicPartition{Topic: "gone"}, "", 10)
+		return func() {
+			p.w.do("delete", func(s *oncelog.Store) error { return s.DeleteTopic(ctx, "gone") })
+			delete(p.topics, "gone")
+		}
+	},
+	"compaction": func(p *producer) func() {
+		p.write(latest, "key", 10)
+		return func() {
+			p.write(latest, "key", 10)
+			p.w.sleep(4 * time.Second)
+			for _, at := range p.w.processes() {
+				p.w.must(at.use(at.node.Role(), time.Minute, func(s *oncelog.Store) error {
+					_, err := s.Compact(ctx, latest, oncelog.CompactOptions{Active: true})
+					return err
+				}))
+			}
+		}
+	},
+}
+
+func TestErase_RemovedRecordLeavesEveryFile(t *testing.T) {
+	for name, store := range removals {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(w *world) {
+				w.configure = func(o *node.Options) { o.Store.CheckpointInterval, o.KeepBytes = time.Hour, 1<<30 }
+				m, p := running3(w)
+				w.sleep(time.Minute)
+				remove := store(m.newProducer("secret"))
+				for range 40 { // the file with the secret is trimmed, and could be used again
+					p.write(events[0], "", 5000)
+				}
+				if w.sleep(time.Minute); !strings.Contains(strings.Join(w.filesWith("secret/1"), " "), ".raft") {
+					w.fail("no Raft log has the record before its removal")
+				}
+				away := w.followers()[0]
+				away.kill()
+				remove()
+				if w.sleep(15 * time.Second); w.filesWith("secret/1") != nil {
+					w.fail("the removed record is still in %v", w.filesWith("secret/1"))
+				}
+				w.startAll()
+				m.check()
+			})
+		})
+	}
+}
+
+// The node is killed between the removal and the erasure, and nothing is removed after its restart.
+func TestErase_AfterRestart(t *testing.T) {
+	play(t, func(w *world) {
+		m, _ := running3(w)
+		removals["DeleteRecords"](m.newProducer("secret"))()
+		for _, p := range w.processes() {
+			p.stop()
+		}
+		w.startAll()
+		if w.sleep(15 * time.Second); w.filesWith("secret/1") != nil {
+			w.fail("the removed record is still in %v", w.filesWith("secret/1"))
+		}
+		m.check()
+	})
+}
+
+// A member that answers greetings and gets no entries keeps its claim on them, so it needs no copy.
+func TestErase_WaitsForAMemberThatCatchesUp(t *testing.T) {
+	play(t, func(w *world) {
+		m, _ := running3(w)
+		slow := w.followers()[0]
+		copies := slow.node.Status().Copies
+		w.drops = func(_ *process, to string, _ []byte) bool { return to == slow.address }
+		removals["DeleteRecords"](m.newProducer("secret"))()
+		w.sleep(time.Minute)
+		w.drops = nil
+		if m.check(); slow.node.Status().Copies != copies {
+			w.fail("the entries were erased under a member that needed them")
+		}
+		if w.sleep(15 * time.Second); w.filesWith("secret/1") != nil {
+			w.fail("the removed record is still in %v", w.filesWith("secret/1"))
+		}
+	})
+}
