@@ -36,6 +36,13 @@ func (m *Member) Damaged() []topic.Partition {
 	return slices.Compact(list)
 }
 
+// HasUnopened reports whether damage has kept a partition from being opened that has missed no entry yet.
+func (m *Member) HasUnopened() bool {
+	return !m.NeedsCopy() && slices.ContainsFunc(m.c.all(), func(p *partition) bool {
+		return p.around != nil && m.c.checkpoints.Damage(p.Partition) != datadir.Behind
+	})
+}
+
 // NeedsCopy reports whether the member can neither apply entries nor lead until Copy succeeds.
 func (m *Member) NeedsCopy() bool { return m.c.checkpoints.Incomplete() }
 

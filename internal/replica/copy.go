@@ -51,6 +51,10 @@ func (r *Replica) Copy(ctx context.Context, p Peer) (index uint64, err error) {
 // Errors: ErrDamaged if some are left, which another source may be able to repair; those of Copy.
 func (r *Replica) Heal(ctx context.Context, p Peer) error { return r.healer.Heal(ctx, p) }
 
+// HasUnopened reports whether a damaged partition could not be opened, and can still be restored in
+// place. That ends with the first entry for it that Apply gets.
+func (r *Replica) HasUnopened() bool { return r.member.HasUnopened() }
+
 // Restored returns how many batches Heal has restored in place since Open.
 func (r *Replica) Restored() int64 { return r.healer.Restored() }
 

@@ -215,12 +215,12 @@ func (k *keeper) heal(damaged []oncelog.TopicPartition) {
 	}
 	_, before := k.shared()
 	restored := k.store.Restored()
-	k.hold(func(*holding) { k.store.repairs = before.serves() })
+	defer k.serveWhileRepairing()()
 	ctx, cancel := k.untilElected()
 	defer cancel()
 	err := k.pull(what, k.store.Applied(), func(_ context.Context, p replica.Peer) error { return k.store.Heal(ctx, p) })
 	healed := int64(max(len(damaged)-len(k.store.Damaged()), 0))
-	k.hold(func(h *holding) { h.state, h.heals, k.store.repairs = before.state, h.heals+healed, false })
+	k.hold(func(h *holding) { h.state, h.heals = before.state, h.heals+healed })
 	if err != errNoSource && ctx.Err() == nil {
 		k.untriedSince = time.Time{}
 	}
@@ -243,4 +243,32 @@ func (k *keeper) untilElected() (context.Context, context.CancelFunc) {
 		}
 	})
 	return ctx, cancel
+}
+
+// serveWhileRepairing makes the store a source for other nodes, whatever its state is, until end is called.
+func (k *keeper) serveWhileRepairing() (end func()) {
+	k.hold(func(*holding) { k.store.repairs++ })
+	return func() { k.hold(func(*holding) { k.store.repairs-- }) }
+}
+
+// healFirstTimeout is how long a node that has just opened its store waits for sources in healFirst.
+const healFirstTimeout = 5 * time.Second
+
+// healFirst tries to repair the partitions that could not be opened, before entries are applied. Such a
+// partition misses its entries, and can then only be replaced by that of a node which has not missed them.
+// After a power loss with damage on all nodes there would be none.
+func (k *keeper) healFirst() {
+	if len(k.Status().Members) < 2 || !k.store.HasUnopened() {
+		return
+	}
+	defer k.serveWhileRepairing()()
+	defer k.setState(StateOpening)
+	k.setState(StateCopying)
+	for deadline := k.tasks.now().Add(healFirstTimeout); k.store.HasUnopened() && k.store.Err() == nil && k.tasks.now().Before(deadline); {
+		if _, damaged := k.show(); !k.tasks.sleep(k.keeping, pauseMin) {
+			return
+		} else if len(damaged) > 0 {
+			k.heal(damaged)
+		}
+	}
 }

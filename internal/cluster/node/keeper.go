@@ -50,14 +50,14 @@ type opening struct {
 
 	// Guarded by Node.mu.
 	users        int
-	repairs      bool      // the store of a follower is being repaired, and is a source for other nodes meanwhile
+	repairs      int       // above 0: the store is being repaired, and is a source for other nodes meanwhile
 	untriedSince time.Time // that of the keeper
 }
 
 // borrowAt returns the store once it has a role and has applied an index, or nil.
 func (n *Node) borrowAt(ctx context.Context, index uint64, deadline time.Time) (o *opening) {
 	n.until(ctx, deadline, func() bool {
-		if n.opening != nil && (n.holding.serves() || n.opening.repairs) && n.holding.applied >= index {
+		if n.opening != nil && (n.holding.serves() || n.opening.repairs > 0) && n.holding.applied >= index {
 			o = n.opening
 			o.users++
 		}
@@ -181,6 +181,7 @@ func (k *keeper) show() (applied uint64, damaged []oncelog.TopicPartition) {
 // serve follows, and leads if the node is elected. It returns when the store must be closed.
 func (k *keeper) serve() error {
 	var goal uint64 // up to which the store catches up before it gets a role
+	k.healFirst()
 	for k.keeping.Err() == nil {
 		if err := k.store.Err(); err != nil {
 			return err

@@ -160,6 +160,22 @@ func TestDamage_OnlyTheLeaderCanBeRepaired(t *testing.T) {
 	})
 }
 
+// After a power loss no node can open a partition, and its newest records are only in the Raft log.
+func TestDamage_AllNodesAfterAPowerLoss(t *testing.T) {
+	play(t, func(w *world) {
+		m, p := running3(w)
+		w.restartAll()
+		p.writeSome(4)
+		for i, victim := range w.processes() {
+			victim.cutPower()
+			b := w.storedBatches(victim.machine, events[0])[i]
+			w.flipAt(victim.machine, b.file, b.pos+b.size-1)
+		}
+		w.startAll()
+		m.check()
+	})
+}
+
 // Damage that no node can repair stays reported, and neither moves the lead for ever nor stops other
 // partitions.
 func TestDamage_LostOnAllNodes(t *testing.T) {
