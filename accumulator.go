@@ -138,7 +138,7 @@ func (l *accumulator) add(ctx context.Context, m *Message, identity batch.Produc
 	var at int64
 	if m.Timestamp.IsZero() {
 		s := l.producer.store
-		at = l.clock.now(s.options.Now) + s.clock.Correction().Milliseconds()
+		at = s.clock.Correct(l.clock.now(s.options.Now))
 	} else {
 		at = m.Timestamp.UnixMilli()
 	}

@@ -84,7 +84,7 @@ func (c *Catalog) maintain() {
 func (c *Catalog) tick(now time.Time) {
 	c.saveClockAfterGap()
 	if c.o.machineClock {
-		c.workers.Tick(now.Add(c.o.Log.Clock.Correction()))
+		c.workers.Tick(time.UnixMilli(c.o.Log.Clock.Correct(now.UnixMilli())))
 	}
 	if files := c.o.Log.Files; files != nil {
 		files.SyncAndClose(nil)

@@ -37,6 +37,7 @@ type Clock struct {
 	began   time.Time
 
 	correction atomic.Int64 // see Correction
+	floor      atomic.Int64 // the earliest result of Correct; 0 until Compare is called
 
 	mu      sync.Mutex // leaf
 	resumed bool       // Resume was called
@@ -91,7 +92,7 @@ func (c *Clock) Now() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lookLocked()
-	return c.last.Add(c.Correction()).UnixMilli()
+	return c.Correct(c.last.UnixMilli())
 }
 
 // Since returns the wall time at which the current span began. It changes with every gap.
@@ -158,7 +159,7 @@ func (c *Clock) Ago(age time.Duration) int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.lookLocked()
-	byWall := c.last.Add(c.Correction()).UnixMilli() - age.Milliseconds()
+	byWall := c.Correct(c.last.UnixMilli()) - age.Milliseconds()
 	if plant.Enabled && plant.Is(plant.GapsLived) {
 		return byWall
 	}

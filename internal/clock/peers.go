@@ -115,13 +115,29 @@ func (c *Clock) Compare(peers []Peer, majority int) {
 	} else if (behind - c.Correction()).Abs() >= correctionStep {
 		c.correction.Store(int64(behind))
 	}
+	c.floor.Store(now + (c.Correction() - correctionMin).Milliseconds())
 }
 
 // Correction returns how far the wall clock is behind that of the cluster, or 0.
 func (c *Clock) Correction() time.Duration { return time.Duration(c.correction.Load()) }
 
+// Correct returns the corrected time for a reading of the wall clock, in ms. If the wall clock was set back
+// since the last call of Compare, the time stands still until the next one. Correct takes no lock.
+func (c *Clock) Correct(wall int64) int64 {
+	if floor := c.floor.Load(); floor != 0 {
+		return max(wall+c.Correction().Milliseconds(), floor)
+	}
+	return wall
+}
+
 // Time returns the corrected wall time. It takes no lock.
-func (c *Clock) Time() time.Time { return c.now().Add(c.Correction()) }
+func (c *Clock) Time() time.Time {
+	t := c.now()
+	if corrected := c.Correct(t.UnixMilli()); corrected != t.UnixMilli() {
+		return time.UnixMilli(corrected)
+	}
+	return t
+}
 
 // ago returns the latest time that has reached an age on the clocks of a majority, given the result of
 // this node's own clock.

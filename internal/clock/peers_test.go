@@ -69,3 +69,17 @@ func TestCompare_TakesThePastOnlyFromAClockThatAgrees(t *testing.T) {
 		t.Fatalf("the spans are %v, want %v", got, known)
 	}
 }
+
+func TestTime_DoesNotFollowAStepBackBeforeThePeersAreCompared(t *testing.T) {
+	w := newWall()
+	c, right := New(w.now), w.t
+	peer := Peer{Reading: &Reading{Now: right.UnixMilli()}}
+	c.Compare([]Peer{peer, peer}, 2)
+	w.t = w.t.Add(-400 * day)
+	if got := c.Time(); right.Sub(got) > correctionMin {
+		t.Errorf("before the next comparison the time is %v, want about %v", got, right)
+	}
+	if c.Compare([]Peer{peer, peer}, 2); !c.Time().Equal(right) {
+		t.Errorf("after it the time is %v, want %v", c.Time(), right)
+	}
+}

@@ -34,18 +34,21 @@ type disagreement struct {
 // compareClocks passes the last readings of the other voters to the clock of the store.
 func (l *loop) compareClocks() {
 	var peers []clock.Peer
+	unheard := 0
 	for _, m := range l.contacts.newest.List {
 		if m.Node == l.o.Node || !m.Voter {
 			continue
 		}
 		switch x, _ := l.contactOf(m); {
 		case x == nil:
-			peers = append(peers, clock.Peer{})
+			peers, unheard = append(peers, clock.Peer{}), unheard+1
 		case x.said.Clock != nil: // release 0.3.0 reports none
 			peers = append(peers, l.clockOf(x))
 		}
 	}
 	l.dir.Clock().Compare(peers, l.contacts.newest.Majority())
+	voters, _ := l.contacts.newest.Replicas()
+	l.report.knowsTime = len(voters)-unheard >= l.contacts.newest.Majority()
 }
 
 func (l *loop) clockOf(x *contact) clock.Peer {

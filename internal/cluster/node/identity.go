@@ -18,7 +18,6 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/replica"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // errReplaced: the cluster has removed the replica, and still has the node.
@@ -105,17 +104,18 @@ func (l *loop) load(stored uint64) error {
 
 func (l *loop) save() error {
 	if err := nodefile.Save(l.dir.FS(), nodeFile(l.dir), l.state); err != nil {
-		return orFull(fmt.Errorf("save the state of the node: %w", err))
+		return raftlog.OrNoRoom(fmt.Errorf("save the state of the node: %w", err))
 	}
 	return nil
 }
 
-// orFull marks the error of a full device, for a step that can be repeated.
-func orFull(err error) error {
-	if vfs.IsFull(err) {
-		return fmt.Errorf("%w: %w", raftlog.ErrNoRoom, err)
+// trySave saves a state on which no promise depends. Without space or descriptors it leaves that to the
+// next save.
+func (l *loop) trySave() error {
+	if err := l.save(); !errors.Is(err, raftlog.ErrNoRoom) {
+		return err
 	}
-	return err
+	return nil
 }
 
 // newReplica returns a Raft id that was never used.
@@ -145,7 +145,7 @@ func (l *loop) dropReplica(cause error) error {
 func (l *loop) enroll() error {
 	if !l.enrolled {
 		if err := l.enrollStore(); err != nil {
-			return orFull(err)
+			return raftlog.OrNoRoom(err)
 		}
 		l.enrolled = true
 	}

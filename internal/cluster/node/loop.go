@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/nodefile"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 const (
@@ -48,6 +49,7 @@ type loop struct {
 
 	raft     *raft.RawNode // nil until the node has a cluster, and while it rests
 	resumeAt time.Time
+	lacks    string    // why it rests
 	cramped  time.Time // see progress
 	soft     raft.SoftState
 	commit   uint64 // Raft has handed out the entries up to this one
@@ -226,7 +228,10 @@ func (l *loop) fail(err error) {
 		if s := l.Status(); l.now.Sub(l.cramped) >= crampPause && slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Alive && m.Applied > s.Applied }) {
 			l.cramped = l.now
 		}
-		l.warn(EventFull, fmt.Sprintf("node %d takes no entries until its device has space", l.o.Node))
+		if l.lacks = "space on its device"; vfs.IsOutOfFiles(err) {
+			l.lacks = "a free file descriptor; raise its limit of open files"
+		}
+		l.warn(EventFull, fmt.Sprintf("node %d takes no entries until it has %s", l.o.Node, l.lacks))
 		if err := l.trim(); err != nil {
 			l.stop(err)
 		}

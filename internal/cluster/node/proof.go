@@ -30,14 +30,12 @@ func (l *loop) checkLength(stored uint64) error {
 // an error without calling it if the exception could not be recorded.
 func (k *keeper) overtakeLog(do func() error) error {
 	k.hold(func(h *holding) { h.overtakes = true })
-	defer func() {
-		applied := k.store.Applied()
-		k.hold(func(h *holding) { h.overtakes, h.applied = false, applied })
-	}()
+	defer k.hold(func(h *holding) { h.overtakes = false })
 	recorded := false
 	ran := k.inLoop(k.keeping, func(l *loop) {
 		l.guard(func() error {
-			err := l.setStoreAhead(true)
+			l.state.StoreAhead = true
+			err := l.save()
 			recorded = err == nil
 			return err
 		})
@@ -48,20 +46,19 @@ func (k *keeper) overtakeLog(do func() error) error {
 	return do()
 }
 
-// endStoreAhead removes the exception once the log has all entries of the store.
+// endStoreAhead removes the exception once the log has all entries of the store. A copy that has failed may
+// have left a newer list of topics than the index that the store has applied.
 func (l *loop) endStoreAhead() error {
 	if !l.state.StoreAhead {
 		return nil
 	}
 	_, last := l.log.Bounds()
-	if _, h := l.shared(); !h.serves() || h.overtakes || last.Index < h.applied {
+	l.mu.Lock()
+	h, store := l.holding, l.opening
+	l.mu.Unlock()
+	if store == nil || !h.serves() || h.overtakes || last.Index < max(store.Applied(), store.Changes()) {
 		return nil
 	}
-	return l.setStoreAhead(false)
-}
-
-// setStoreAhead saves the node file even if the value is the same, because an earlier save may have failed.
-func (l *loop) setStoreAhead(ahead bool) error {
-	l.state.StoreAhead = ahead
-	return l.save()
+	l.state.StoreAhead = false
+	return l.trySave()
 }

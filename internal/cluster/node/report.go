@@ -40,6 +40,7 @@ type report struct {
 
 	settings      map[string]string // see replica.Dir.DeletingSettings
 	disagreements map[subject]disagreement
+	knowsTime     bool // the clock of the store was compared with those of a majority
 }
 
 func newReport(listed protocol.Members, settings map[string]string, now time.Time) report {
@@ -218,7 +219,7 @@ func (l *loop) awaited(s *Status, own *protocol.Greeting, h holding) string {
 	me, listed := members.ByNode(l.o.Node)
 	switch {
 	case l.raft == nil && l.now.Before(l.resumeAt):
-		return "space on its device"
+		return l.lacks
 	case l.state.Founding == protocol.Founding{}:
 		if l.report.wanted == "" {
 			return "the answers of the other nodes"

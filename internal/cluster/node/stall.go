@@ -1,13 +1,11 @@
 package node
 
 import (
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 )
 
 // A disk that hangs blocks the loop or the keeper, and a blocked task cannot report that. So each of
@@ -118,9 +116,7 @@ func (l *loop) probeDisk() error {
 	if l.now.Sub(s.wroteAt) < probeInterval {
 		return nil
 	}
-	err := l.save()
-	if s.wroteAt = l.tasks.now(); errors.Is(err, raftlog.ErrNoRoom) { // a full disk responds
-		return nil
-	}
+	err := l.trySave() // a full disk responds
+	s.wroteAt = l.tasks.now()
 	return err
 }

@@ -60,7 +60,7 @@ func (l *loop) dismiss() error {
 		return nil
 	}
 	l.state.Dismissed = dismissed
-	return l.save()
+	return l.trySave()
 }
 
 // isObsolete reports whether an entry of the node's list, whose address no member has, is out of date. It

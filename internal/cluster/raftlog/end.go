@@ -55,7 +55,8 @@ type endFile struct {
 	content [endBytes]byte
 }
 
-// record updates the file. It skips the update on a full disk, because the write of the log has succeeded.
+// record updates the file. It skips the update without space or descriptors, because the write of the log has
+// succeeded.
 func (e *endFile) record(fsys vfs.FS, dir string, newest *file, durably bool) (err error) {
 	if e.file == nil {
 		var f vfs.File
@@ -69,7 +70,7 @@ func (e *endFile) record(fsys vfs.FS, dir string, newest *file, durably bool) (e
 	if err == nil && durably {
 		err = e.file.Datasync()
 	}
-	if vfs.IsFull(err) {
+	if errors.Is(OrNoRoom(err), ErrNoRoom) {
 		return nil
 	}
 	return err

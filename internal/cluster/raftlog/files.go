@@ -30,7 +30,7 @@ func (l *Log) Begin(o Origin) error {
 		return err
 	}
 	if err := l.fsys.Mkdir(l.dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
-		return noRoom(err)
+		return OrNoRoom(err)
 	}
 	if err := l.fsys.SyncDir(filepath.Dir(l.dir)); err != nil {
 		return err
@@ -46,8 +46,9 @@ func (l *Log) Begin(o Origin) error {
 	return err
 }
 
-func noRoom(err error) error {
-	if vfs.IsFull(err) {
+// OrNoRoom wraps an error in ErrNoRoom if it reports a full disk or a lack of file descriptors.
+func OrNoRoom(err error) error {
+	if vfs.IsFull(err) || vfs.IsOutOfFiles(err) {
 		return fmt.Errorf("%w: %w", ErrNoRoom, err)
 	}
 	return err
@@ -107,7 +108,7 @@ func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
 	created := f == nil
 	if created {
 		if f, err = l.create(); err != nil {
-			return nil, noRoom(err)
+			return nil, OrNoRoom(err)
 		}
 	}
 	for _, size := range []int64{max(f.size, need, want), max(f.size, need)} {
@@ -116,12 +117,15 @@ func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
 		}
 	}
 	if err != nil {
-		return nil, errors.Join(noRoom(err), f.Close(), l.fsys.Remove(f.Name()))
+		return nil, errors.Join(OrNoRoom(err), f.Close(), l.fsys.Remove(f.Name()))
 	}
 	var salt [4]byte
 	_, _ = rand.Read(salt[:]) // it never fails
 	h.salt = binary.BigEndian.Uint32(salt[:])
 	if err := l.writeHeader(f, h, created); err != nil {
+		if vfs.IsOutOfFiles(err) && f.Truncate(0) == nil && f.Sync() == nil { // the file cannot return after a crash
+			err = OrNoRoom(err)
+		}
 		// After a failed sync of the directory, no later one makes the name durable.
 		return nil, errors.Join(err, f.Close(), l.fsys.Remove(f.Name()))
 	}

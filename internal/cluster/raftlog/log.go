@@ -17,9 +17,9 @@ var (
 	ErrDamaged = errors.New("the Raft log is damaged")
 	// ErrTrimmed: the entry is not in the log any more.
 	ErrTrimmed = errors.New("the entry was trimmed from the Raft log")
-	// ErrNoRoom: the device has no space. The log stays usable, which it does after no other error
-	// of a write.
-	ErrNoRoom = errors.New("the device is full")
+	// ErrNoRoom: the disk is full, or the process has no free file descriptor. The log stays usable, which
+	// it does after no other error of a write.
+	ErrNoRoom = errors.New("there is no room")
 )
 
 // ID identifies an entry.

@@ -91,7 +91,7 @@ func (l *Log) write(f *file, size int64, p Progress, pauses bool) error {
 		err = f.Datasync()
 	}
 	if err != nil {
-		return noRoom(err) // where blocks are copied on write. The next write covers the same pages
+		return OrNoRoom(err) // where blocks are copied on write. The next write covers the same pages
 	}
 	f.end, l.progress = f.end+roundUp(size), p
 	return l.end.record(l.fsys, l.dir, f, pauses)

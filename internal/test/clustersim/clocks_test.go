@@ -122,6 +122,26 @@ func TestClocks_OneWrongClockDeletesNothing(t *testing.T) {
 	}
 }
 
+// The node with the longest log is elected before any greeting has shown that its clock is behind.
+func TestClocks_LeaderStampsNothingBeforeItKnowsTheTime(t *testing.T) {
+	play(t, func(w *world) {
+		_, p := running3(w)
+		leader, wrong, _ := lag(w, p)
+		wrong.kill()
+		leader.kill()
+		w.mendLinks()
+		wrong.skew = -30 * day
+		back := w.boot(wrong.machine)
+		for _, m := range w.machines {
+			back.greeting[m.address] = true // as if an earlier greeting were waiting for its answer
+		}
+		w.after(5*time.Second, func() { clear(back.greeting) })
+		w.storeWeek(0)
+		w.startAll()
+		w.expireWeek(leader.machine, 1)
+	})
+}
+
 // replaceDisks gives one node after the other a new disk.
 func (w *world) replaceDisks() {
 	for _, m := range w.machines {

@@ -1,11 +1,14 @@
 package clustersim
 
 import (
+	"slices"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // The entries for which a follower has no space are of a topic that a later entry deletes. The leader
@@ -58,6 +61,37 @@ func TestFullLeader_HandsOverToANodeWithSpace(t *testing.T) {
 		if w.sleep(10 * time.Second); !full.node.Status().Full || full.node.Status().Term != term {
 			w.fail("the cluster takes data, or the lead moves between full nodes")
 		}
+		m.check()
+	})
+}
+
+// The nodes probe their disks and erase their Raft logs meanwhile, which needs descriptors.
+func TestNoDescriptors_NodesGoOn(t *testing.T) {
+	play(t, func(w *world) {
+		m, p := running3(w)
+		leader := w.leader()
+		limit := func(lacks bool) {
+			for _, p := range w.processes() {
+				p.disk.Before = func(op faultfs.Op) error {
+					if lacks && (op.Kind == faultfs.Open || op.Kind == faultfs.SyncDir) && isOfNode(op.Name) {
+						return syscall.EMFILE
+					}
+					return nil
+				}
+			}
+		}
+		limit(true)
+		if w.sleep(30 * time.Second); !leader.leads() {
+			w.fail("an idle leader has lost the lead")
+		}
+		leader.kill() // no vote can be saved
+		w.sleep(3 * time.Second)
+		if !slices.ContainsFunc(w.machines, func(m *machine) bool { return m.saw(node.EventFull, "a free file descriptor") }) {
+			w.fail("no node says that it lacks descriptors")
+		}
+		limit(false)
+		p.writeSome(2)
+		w.startAll()
 		m.check()
 	})
 }

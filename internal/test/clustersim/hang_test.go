@@ -26,9 +26,14 @@ func (p *process) awaitDisk(h hang) {
 	}
 }
 
+// isOfNode reports whether a file is part of the Raft log, or is the node file.
+func isOfNode(name string) bool {
+	return strings.Contains(name, replica.LogDir) || strings.Contains(name, replica.NodeFile)
+}
+
 // beforeOperation is called before each operation on the disk.
 func (p *process) beforeOperation(op faultfs.Op) error {
-	if strings.Contains(op.Name, replica.LogDir) || strings.Contains(op.Name, replica.NodeFile) {
+	if isOfNode(op.Name) {
 		if p.awaitDisk(hangsAll); p.dead {
 			return rig.ErrCrashed
 		}
