@@ -25,7 +25,7 @@ type Status struct {
 	// Counted since Open.
 	Elections   int64 // leaders that the node has seen
 	Copies      int64 // of the store that it has received
-	Heals       int64 // damaged partitions that it has replaced
+	Heals       int64 // damaged partitions that it has repaired
 	CopiedBytes int64 // received for both
 }
 

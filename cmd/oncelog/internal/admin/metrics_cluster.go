@@ -19,7 +19,7 @@ func (e exposition) cluster(s cluster.Status) {
 	e.number("oncelog_cluster_level", gauge, "Feature level.", float64(s.Level))
 	e.number("oncelog_cluster_elections_total", counter, "Leaders that this node has seen.", float64(s.Elections))
 	e.number("oncelog_cluster_copies_total", counter, "Copies of the store that this node has received.", float64(s.Copies))
-	e.number("oncelog_cluster_healed_partitions_total", counter, "Damaged partitions that this node has replaced.", float64(s.Heals))
+	e.number("oncelog_cluster_healed_partitions_total", counter, "Damaged partitions that this node has repaired.", float64(s.Heals))
 	e.number("oncelog_cluster_copied_bytes_total", counter, "Bytes received in copies and healings.", float64(s.CopiedBytes))
 	each := func(name, help string, value func(m *cluster.MemberStatus) (v float64, known bool)) {
 		add := e.family(name, gauge, help, "node")

@@ -158,8 +158,10 @@ func (o *operator) show(context.Context) error {
 // Summary returns how many more nodes may fail, in words.
 func Summary(s cluster.Status) string {
 	switch {
-	case s.Tolerates < 0 || s.Leader < 0:
+	case s.Leader < 0:
 		return "no leader with a majority"
+	case s.Tolerates < 0: // nodes with damage vote and store entries, but are not in sync
+		return fmt.Sprintf("node %d leads, but no majority is in sync", s.Leader)
 	case s.Tolerates == 0:
 		return "no more nodes may fail"
 	case s.Tolerates == 1:
@@ -178,7 +180,7 @@ func Problems(s cluster.Status) (list []string) {
 	}
 	for _, m := range s.Members {
 		if m.Damaged > 0 {
-			list = append(list, fmt.Sprintf("node %d has %d damaged partitions, which it copies from another node", m.Node, m.Damaged))
+			list = append(list, fmt.Sprintf("node %d has %d damaged partitions, which it repairs from other nodes", m.Node, m.Damaged))
 		}
 	}
 	return append(list, s.Disagreements...)
