@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/datadir"
-	"github.com/oncelog/oncelog/internal/logscan/patch"
+	"github.com/oncelog/oncelog/internal/logscan/inplace"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/log"
 )
@@ -110,14 +110,14 @@ func (t healing) patch(ctx context.Context, i int, p *partition) error {
 }
 
 // patchFiles restores batches in the files of a partition, which keeps its segments meanwhile.
-func (t healing) patchFiles(ctx context.Context, i int, p *partition) (patch.Result, error) {
+func (t healing) patchFiles(ctx context.Context, i int, p *partition) (inplace.Result, error) {
 	c := t.c
 	if p.log != nil {
 		defer own(p.log).BeginCopy().End()
 	}
 	c.changeMu.Lock()
 	m, d := c.manifest.Member(p.Partition), c.atRest(false)
-	o := patch.Options{Source: d.Source(m), SegmentBytes: c.o.logConfig(p.Topic, m.Topic.Config).SegmentBytes, Only: t.known(p).left}
+	o := inplace.Options{Source: d.Source(m), SegmentBytes: c.o.logConfig(p.Topic, m.Topic.Config).SegmentBytes, Only: t.known(p).left}
 	c.changeMu.Unlock()
 	if p.log != nil {
 		o.SegmentBytes = p.log.Config().SegmentBytes
@@ -125,23 +125,23 @@ func (t healing) patchFiles(ctx context.Context, i int, p *partition) (patch.Res
 		o.SegmentBytes = log.DefaultSegmentBytes
 	}
 	o.Fetch = func(offset int64) ([]byte, error) { return t.fetchIntact(ctx, i, offset) }
-	return patch.Partition(ctx, o)
+	return inplace.Partition(ctx, o)
 }
 
-// fetchIntact implements patch.Fetch for the i-th partition of the plan.
+// fetchIntact implements inplace.Fetch for the i-th partition of the plan.
 func (t healing) fetchIntact(ctx context.Context, i int, offset int64) (_ []byte, err error) {
 	kind := askIntact
 	if !t.plan.Intact { // an older node sends the batches that a follower lacks, as long as they are intact
 		if kind = askBatches; t.plan.Partitions[i].Damage == datadir.Behind {
-			return nil, patch.ErrUnavailable
+			return nil, inplace.ErrUnavailable
 		}
 	}
 	t.buffer, _, err = readBatches(t.peer.ask(ctx, kind, i, offset), t.buffer[:0])
 	if errors.Is(err, errSourceDamaged) || errors.Is(err, quorum.ErrNotAsAppended) {
-		return nil, patch.ErrUnavailable // the source has reported why
+		return nil, inplace.ErrUnavailable // the source has reported why
 	}
 	if err == nil && len(t.buffer) == 0 {
-		err = patch.ErrUnavailable
+		err = inplace.ErrUnavailable
 	}
 	return t.buffer, err
 }
@@ -179,7 +179,7 @@ func (t healing) loadPatched(p *partition) (*partition, error) {
 	t.takeOut(p, fmt.Errorf("%s: %w", p.Partition, errBehind))
 	d := c.atRest(false)
 	src, opened := d.Source(m), &partition{Partition: p.Partition}
-	err := patch.RemoveIndexes(&src, t.known(p).changed)
+	err := inplace.RemoveIndexes(&src, t.known(p).changed)
 	if err == nil {
 		opened.log, err = c.loadAt(m, points, false)
 	}

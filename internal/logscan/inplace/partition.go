@@ -1,4 +1,4 @@
-// Package patch restores the damaged batches of a partition in place, from the batches of a replica.
+// Package inplace restores the damaged batches of a partition in place, from the batches of a replica.
 //
 // Replicas store a batch byte for byte, so the right bytes of a damaged place are known although the
 // segments of the replicas begin at different offsets. A patch writes only the bytes that the file had
@@ -9,7 +9,7 @@
 // Each replica compacts by itself. In a compacted segment a batch is therefore restored only if the
 // damaged bytes still identify it. Taking the replica's version of a range could bring back records
 // whose tombstones or markers are gone here.
-package patch
+package inplace
 
 import (
 	"context"
