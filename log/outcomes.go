@@ -149,6 +149,7 @@ func (w *outcomeWalk) segment(s *segment.Segment) error {
 		if w.continues(w.next) {
 			_ = readFailed(w.l, w.next, damage) // this reader does not need those batches
 			w.damaged = true
+			w.loseMarker(h, damage)
 			w.giveUp(nil)
 		}
 		return true
@@ -168,16 +169,34 @@ func (w *outcomeWalk) segment(s *segment.Segment) error {
 	return errors.Join(err, h.Release())
 }
 
+// loseMarker gives up the transaction of a producer if the damaged batch still has the header of that
+// producer's marker. The index may have been rebuilt from that batch, so it proves no commit.
+func (w *outcomeWalk) loseMarker(h *segment.Handle, damage *CorruptionError) {
+	b := make(batch.Batch, batch.HeaderSize)
+	if _, err := h.File.ReadAt(b, damage.Pos); err != nil || !b.IsControl() {
+		return
+	}
+	w.runs.sync()
+	if _, open := w.runs.ongoing[b.ProducerID()]; open {
+		w.giveUpOne(b.ProducerID(), damage)
+	}
+}
+
 // giveUp ends the search for the markers of the ongoing transactions. With a cause, those that no
 // index has as aborted are recorded as lost.
 func (w *outcomeWalk) giveUp(cause error) {
 	w.runs.sync()
-	for id, first := range w.runs.ongoing {
-		if !w.check.compare(txnRun{id, first, w.next, txnUnknown}) && cause != nil {
-			w.lost = append(w.lost, segment.LostOutcome{ProducerID: id, First: first, Err: cause})
-		}
+	for id := range w.runs.ongoing {
+		w.giveUpOne(id, cause)
 	}
-	clear(w.runs.ongoing)
+}
+
+func (w *outcomeWalk) giveUpOne(id int64, cause error) {
+	first := w.runs.ongoing[id]
+	if !w.check.compare(txnRun{id, first, w.next, txnUnknown}) && cause != nil {
+		w.lost = append(w.lost, segment.LostOutcome{ProducerID: id, First: first, Err: cause})
+	}
+	delete(w.runs.ongoing, id)
 }
 
 // rebuildIndexes rebuilds the transaction indexes that the log contradicts.
