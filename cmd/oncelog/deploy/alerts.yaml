@@ -29,14 +29,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Partitions of {{ $labels.instance }} take no records"
-          description: "The status page has the errors. 'oncelog verify' finds damage, and 'oncelog repair' mends it."
+          description: "The status page has the errors. 'oncelog verify' finds damage, and 'oncelog repair' fixes it."
       - alert: OncelogStalled
         expr: oncelog_stalled > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "Operations of {{ $labels.instance }} wait for longer than 5 s"
-          description: "Usually the device is slow, or hangs. The log says what they wait for."
+          description: "Usually the disk is slow or hangs. The log says what they wait for."
       - alert: OncelogTransactionOpenLong
         expr: oncelog_oldest_transaction_age_seconds > 300
         for: 1m

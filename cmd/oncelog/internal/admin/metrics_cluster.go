@@ -9,10 +9,10 @@ import (
 
 func (e exposition) cluster(s cluster.Status) {
 	e.number("oncelog_cluster_leads", gauge, "1 if this node is the leader.", oneIf(s.Leader == s.Node))
-	e.number("oncelog_cluster_leader", gauge, "Number of the leader; -1: none.", float64(s.Leader))
+	e.number("oncelog_cluster_leader", gauge, "Node number of the leader, or -1 if there is none.", float64(s.Leader))
 	e.number("oncelog_cluster_in_sync", gauge, "1 if this node is in sync.", oneIf(s.InSync()))
-	e.number("oncelog_cluster_may_fail", gauge, "How many more nodes may fail; -1: no majority is in sync.", float64(s.Tolerates))
-	e.number("oncelog_cluster_full", gauge, "1 if records are refused because devices are nearly full.", oneIf(s.Full))
+	e.number("oncelog_cluster_may_fail", gauge, "How many more nodes may fail, or -1 if no majority is in sync.", float64(s.Tolerates))
+	e.number("oncelog_cluster_full", gauge, "1 if records are refused because disks are nearly full.", oneIf(s.Full))
 	e.number("oncelog_cluster_disagreements", gauge, "Number of clocks, and of settings that delete data, in which other nodes differ from this node.", float64(len(s.Disagreements)))
 	e.number("oncelog_cluster_term", gauge, "Term, which is the leader epoch.", float64(s.Term))
 	e.number("oncelog_cluster_commit_index", gauge, "Last entry of the Raft log that is on a majority.", float64(s.Commit))
@@ -20,7 +20,7 @@ func (e exposition) cluster(s cluster.Status) {
 	e.number("oncelog_cluster_elections_total", counter, "Leaders that this node has seen.", float64(s.Elections))
 	e.number("oncelog_cluster_copies_total", counter, "Copies of the store that this node has received.", float64(s.Copies))
 	e.number("oncelog_cluster_healed_partitions_total", counter, "Damaged partitions that this node has repaired.", float64(s.Heals))
-	e.number("oncelog_cluster_copied_bytes_total", counter, "Bytes received in copies and healings.", float64(s.CopiedBytes))
+	e.number("oncelog_cluster_copied_bytes_total", counter, "Bytes received in copies and repairs.", float64(s.CopiedBytes))
 	each := func(name, help string, value func(m *cluster.MemberStatus) (v float64, known bool)) {
 		add := e.family(name, gauge, help, "node")
 		for i := range s.Members {
@@ -37,10 +37,10 @@ func (e exposition) cluster(s cluster.Status) {
 	each("oncelog_cluster_node_last_contact_seconds", "Time since the node answered.", func(m *cluster.MemberStatus) (float64, bool) {
 		return time.Since(m.LastContact).Seconds(), !m.LastContact.IsZero()
 	})
-	each("oncelog_cluster_node_damaged_partitions", "Partitions of the node that wait to be healed.", func(m *cluster.MemberStatus) (float64, bool) {
+	each("oncelog_cluster_node_damaged_partitions", "Partitions of the node that wait to be repaired.", func(m *cluster.MemberStatus) (float64, bool) {
 		return float64(m.Damaged), !m.LastContact.IsZero()
 	})
-	each("oncelog_cluster_node_free_bytes", "Free space on the device of the node.", func(m *cluster.MemberStatus) (float64, bool) {
+	each("oncelog_cluster_node_free_bytes", "Free space on the node's disk.", func(m *cluster.MemberStatus) (float64, bool) {
 		return float64(m.FreeBytes), !m.LastContact.IsZero() && m.FreeBytes >= 0
 	})
 	info := e.family("oncelog_cluster_node_info", gauge, "Role and version of the node at the last contact.", "node", "address", "role", "version")
