@@ -143,7 +143,8 @@ func (k *clustered) answer(ctx context.Context, from int32, request []byte) ([]b
 	client := &conn{broker: b, listener: &listener{entrance: &entrance{Listener: Listener{Name: o.Name}, key: o.Listener}}, net: forwardedConn{host: o.Host}, ctx: ctx, origin: o}
 	c := &call{role: b.role(), ctx: ctx, host: o.Host, user: string(o.User), conn: client, claim: b.account.Claim(freeBytes),
 		header: h, version: h.version, clientID: h.clientID}
-	defer context.AfterFunc(ctx, c.end) // the memory is in use until the answer is sent
+	// The memory is in use until the answer is sent. It must not be released while the request is handled.
+	defer func() { context.AfterFunc(ctx, c.end) }()
 	if err := c.handle(a, body); err != nil {
 		return nil, err
 	}
