@@ -189,6 +189,7 @@ func (t healing) loadPatched(p *partition) (*partition, error) {
 	c.mu.Lock()
 	c.placeLocked(opened)
 	c.mu.Unlock()
+	c.eraser.request() // the damage may have kept deleted records from being erased
 	return opened, err
 }
 

@@ -173,5 +173,6 @@ func (t *target) swap(p *partition, m datadir.Member, points log.Points, cleaned
 	c.mu.Lock()
 	c.placeLocked(&partition{Partition: p.Partition, log: l})
 	c.mu.Unlock()
+	c.eraser.request() // the source may not have erased its deleted records yet
 	return c.checkpoints.Write(ctx, false)
 }

@@ -345,3 +345,34 @@ func TestDamage_RecordedByEveryReader(t *testing.T) {
 		}
 	}
 }
+
+// One node has erased its deleted records and the other has not, so their batches below the log start
+// differ in length. The first node has the only intact copy of a later batch.
+func TestHeal_DamageInErasedBatchOverwritesNothing(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		s, nodes := c.followersWithTransactions(2)
+		erased, source := nodes[0], nodes[1]
+		must(must(s.Find(t0)).DeleteRecords(ctx, 3))
+		source.catchUp()
+		erased.catchUp().Work(ctx)
+		header, live := erased.places()[1], source.places()[5]
+		want(header.size == batch.HeaderSize && source.places()[1].size > header.size, "the batch was not erased on one node only")
+		last := erased.places()[len(erased.places())-1]
+		erased.flip(last.name, last.pos+70) // readers never meet the damage below the log start
+		erased.flip(header.name, header.pos+30)
+		source.flip(live.name, live.pos+70)
+		erased.reopen()
+		check(erased.Verify(ctx))
+		check(source.Verify(ctx))
+		rest := func() []byte {
+			return must(vfs.ReadFile(erased.mem, dirName+"/"+header.name, 8<<20))[header.pos+header.size:]
+		}
+		before := rest()
+		wantError(erased.healFrom(source), ErrDamaged)
+		want(bytes.Equal(rest(), before), "the repair has overwritten intact batches")
+		healEachOther(nodes)
+		for _, n := range nodes {
+			wantEqual(n.store(), s)
+		}
+	})
+}

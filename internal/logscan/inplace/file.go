@@ -62,7 +62,7 @@ func (p *patcher) restoreFile(f *file) (err error) {
 		switch {
 		case f.next >= f.until, compacted && f.pos >= f.size:
 			return nil
-		case compacted:
+		case compacted, f.next < p.start && !f.created: // the deleted batches may have been erased
 			err = p.restoreIdentified(f)
 		default:
 			err = p.restoreAppended(f)
@@ -119,7 +119,7 @@ func (p *patcher) eachFetched(f *file, from int64, each func(batch.Batch) (more 
 		if err != nil {
 			return next, fmt.Errorf("a batch of the other node: %w", err)
 		}
-		if b.BaseOffset() < f.next || b.NextOffset() <= next || b.NextOffset() > f.until {
+		if b.BaseOffset() < f.next || b.NextOffset() <= next || b.NextOffset() > f.until || !p.hasItsEpoch(b) {
 			break
 		}
 		chunk, next = chunk[len(b):], b.NextOffset()
@@ -153,7 +153,7 @@ func (p *patcher) restoreAppended(f *file) error {
 	return err
 }
 
-// restoreIdentified restores the next batch of a compacted segment. Of its base offset, its checksum
+// restoreIdentified restores the next batch where a segment may have been rewritten. Of its base offset, its checksum
 // and the bytes that the checksum covers, two must equal those of the replica's batch.
 func (p *patcher) restoreIdentified(f *file) error {
 	head := batch.Batch(slices.Clone(p.read(f, batch.HeaderSize)))

@@ -8,7 +8,8 @@
 //
 // Each replica compacts by itself. In a compacted segment a batch is therefore restored only if the
 // damaged bytes still identify it. Taking the replica's version of a range could bring back records
-// whose tombstones or markers are gone here.
+// whose tombstones or markers are gone here. The same holds below the log start, where each replica erases
+// the deleted records by itself: the replica's batch can be longer than the one that it would replace.
 package inplace
 
 import (
@@ -60,6 +61,7 @@ type patcher struct {
 	epochs []checkpoint.EpochEntry
 	// compactedTo is the offset below which segments may differ from what was appended.
 	compactedTo int64
+	start       int64  // of the log
 	own         []byte // buffer for the bytes that a batch replaces
 }
 
@@ -82,16 +84,15 @@ func Partition(ctx context.Context, o Options) (Result, error) {
 	if len(files) > 0 {
 		first = files[0].Base
 	}
-	start := src.Start(first, epochs.Entries)
-	if start < first {
-		err = p.restoreStart(start, first)
+	if p.start = src.Start(first, epochs.Entries); p.start < first {
+		err = p.restoreStart(p.start, first)
 	}
 	for i := 0; i < len(files) && err == nil; i++ {
 		f := &file{base: files[i].Base, path: files[i].Paths[segment.KindLog], until: end, last: i == len(files)-1}
 		if !f.last {
 			f.until = min(files[i+1].Base, end)
 		}
-		if f.until > start && (o.Only == nil || slices.Contains(o.Only, f.base)) {
+		if f.until > p.start && (o.Only == nil || slices.Contains(o.Only, f.base)) {
 			err = p.restore(f)
 		}
 	}
