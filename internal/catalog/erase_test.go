@@ -9,6 +9,9 @@ import (
 
 // TestErase_RescueFile deletes the topics whose records wait in the rescue file, one after the other.
 func TestErase_RescueFile(t *testing.T) {
+	if *direct {
+		t.Skip("without a journal there is no rescue file")
+	}
 	mem := heldBack(t)
 	for _, name := range []string{"a-0", "b-0"} { // so that the rescue file stays
 		if err := mem.Rename(filepath.Join(dataDir, name), filepath.Join(dataDir, name+".away")); err != nil {
