@@ -3,7 +3,6 @@ package log
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/logscan"
@@ -107,11 +106,6 @@ func (l *Log) remote(segments []*segment.Segment) bool {
 // Damage returns what cannot be read of a log that was opened with Options.ReadAround, ordered
 // by offset.
 func (l *Log) Damage() []*CorruptionError { return l.gaps.damage }
-
-// damaged reports whether these offsets have known damage (Options.ReadAround).
-func (g *gapCheck) damaged(from, next int64) bool {
-	return slices.ContainsFunc(g.damage, func(d *CorruptionError) bool { return d.Offset >= from && d.Offset < next })
-}
 
 // lostMarkerErr returns an error if a read at offset would wait for the end of a transaction whose
 // marker may have been in a damaged part: it would wait forever.
