@@ -103,8 +103,9 @@ func (l *Log) retain(ctx context.Context) (int, error) {
 	if all {
 		// All segments are removed, and the log continues in a new one. Check the size
 		// and age again only if records were appended meanwhile, because sealing has
-		// changed the time of the file.
-		if err := l.rollForRetention(); err != nil {
+		// changed the time of the file. On a full disk the roll or the sealing can fail, and
+		// removing the segments is what makes room for them.
+		if err := l.rollForRetention(); err != nil && !errors.Is(err, ErrNoSpace) {
 			return 0, err
 		}
 		segments := l.view.Load().segments
