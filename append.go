@@ -185,3 +185,114 @@ func (s *Store) closedCause(tp TopicPartition, l *log.Log, err error) error {
 	}
 	return err
 }
+
+// Submission is one of the batches of AppendAll, and what became of it.
+//
+//	Partition TopicPartition
+//	Batch     batch.Batch
+//	Appended  Appended // set by AppendAll
+//	Err       error    // set by AppendAll
+type Submission = log.Submission
+
+// ErrSkipped is the error of a batch that AppendAll did not append, because an earlier one for its
+// partition had failed.
+var ErrSkipped = errors.New("oncelog: not appended, because an earlier batch for the partition failed")
+
+// AppendAll appends batches to any partitions in the order of the list, and sets Appended and Err of
+// each as Append returns them. It returns the first of these errors, or nil. It then waits once for
+// all batches, so they share a flush. Neighbours for one partition also share its look-up and its
+// lock.
+//
+// The call is not atomic: batches of other writers may come in between, and a failure does not
+// affect other partitions. After a batch was refused, the later ones for its partition fail with
+// ErrSkipped, so that none overtakes it. o.Expect applies to the first batch of the list. o.Budget is
+// asked for each compressed batch. Unless a batch fails, AppendAll allocates nothing.
+func (s *Store) AppendAll(ctx context.Context, list []Submission, o AppendOptions) (first error) {
+	lo := o.forLog()
+	var failed map[TopicPartition]bool
+	var last *log.Log // that took batches
+	for rest := list; len(rest) > 0; lo.Expect = 0 {
+		tp, n := rest[0].Partition, 1
+		l, err := s.writable(tp)
+		if err == nil {
+			err = s.leads()
+		}
+		switch b := rest[0].Batch; {
+		case failed[tp]:
+			if err = ErrSkipped; l != nil {
+				log.Hold(l, owner.Store()).Skip(b)
+			}
+		case err != nil:
+		case isTransactional(b):
+			lo.Guard, err = s.enlist(ctx, l, tp, b.Producer(), b.BaseSequence(), &o)
+		default:
+			for lo.Guard = 0; n < len(rest) && rest[n].Partition == tp && !isTransactional(rest[n].Batch); {
+				n++
+			}
+		}
+		if err == nil {
+			last, n = l, log.Hold(l, owner.Store()).Submit(ctx, rest[:n], &lo)
+			err = rest[n-1].Err
+		}
+		if err != nil {
+			if l != nil {
+				err = s.appendErr(ctx, l, err, &o)
+			}
+			rest[n-1] = Submission{Partition: tp, Batch: rest[n-1].Batch, Err: err}
+			if n < len(rest) && failed == nil {
+				failed = map[TopicPartition]bool{}
+			}
+			if failed != nil {
+				failed[tp] = true
+			}
+		}
+		rest = rest[n:]
+	}
+	for i := range list {
+		one := &list[i]
+		if l := log.Hold(last, owner.Store()).Acknowledge(ctx, one, &lo); l != nil {
+			one.Err = s.closedCause(one.Partition, l, one.Err)
+		}
+		if one.Err != nil && first == nil {
+			first = fmt.Errorf("batch %d, for %s: %w", i, one.Partition, one.Err)
+		}
+	}
+	return first
+}
+
+// Position is a place in a partition: everything below End.
+type Position struct {
+	TopicPartition
+	End int64 // 0: nothing
+}
+
+// Await returns once everything below the positions is visible, and durable if level asks
+// for more than the topics do. It is for appends with NoWait to several partitions: one flush
+// serves all of them. The result has an error for each position that has one, and is nil if
+// none has.
+//
+// Errors: ErrOutcomeUnknown, ErrTruncated, ErrUnknownPartition.
+func (s *Store) Await(ctx context.Context, positions []Position, level Durability) []error {
+	var errs []error
+	for i, p := range positions {
+		if err := s.await(ctx, p, level); err != nil {
+			if errs == nil {
+				errs = make([]error, len(positions))
+			}
+			errs[i] = err
+		}
+	}
+	return errs
+}
+
+func (s *Store) await(ctx context.Context, p Position, level Durability) error {
+	if p.End == 0 {
+		return nil
+	}
+	l, err := s.catalog.Partition(p.TopicPartition)
+	if err != nil {
+		// What was appended before the partition was closed or deleted may be there.
+		return errors.Join(ErrOutcomeUnknown, err)
+	}
+	return l.Await(ctx, p.End, level)
+}

@@ -1,6 +1,8 @@
 package oncelog
 
 import (
+	"errors"
+
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/producerstate"
@@ -9,6 +11,8 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+	"github.com/oncelog/oncelog/txn"
 )
 
 // Errors of a store. They are the same values as in the packages that return them, so errors.Is
@@ -57,3 +61,122 @@ var (
 
 	ErrCoordinatorFenced = producerstate.ErrCoordinatorFenced // the marker is from a coordinator that was replaced by a newer one
 )
+
+// The errors below have fields. Use errors.As to get them.
+
+// CorruptionError reports damage in a partition. It wraps ErrCorrupt.
+//
+//	File   string
+//	Pos    int64 // byte position of the damage
+//	Offset int64 // log offset expected there
+//	// ReadableFrom is the base offset of the next valid batch after the damage, or -1 if
+//	// none was found.
+//	ReadableFrom int64
+//	Err          error
+type CorruptionError = log.CorruptionError
+
+// OffsetError has the range of offsets of a partition. It wraps ErrOffsetOutOfRange.
+//
+//	Requested, LogStart, LogEnd int64
+type OffsetError = log.OffsetError
+
+// UnexpectedEndError has the actual end of a partition, after an append that expected another
+// one. It wraps ErrUnexpectedEnd.
+//
+//	Expected, End int64
+type UnexpectedEndError = log.UnexpectedEndError
+
+// SequenceError reports that a batch does not continue the sequence of its producer. It wraps
+// ErrOutOfOrder or ErrDuplicate.
+//
+//	Producer batch.Producer
+//	Want     int32 // the sequence that would have been accepted
+//	Got      int32 // the first sequence of the batch
+//	Err      error
+type SequenceError = storage.SequenceError
+
+// EpochError reports that a partition knows a newer epoch of a producer. It wraps ErrFenced.
+//
+//	Producer batch.Producer
+//	Current  int16 // of the producer id in this partition
+type EpochError = storage.EpochError
+
+// StateError reports which partition of __consumer_offsets or __transaction_state is not
+// available, why, and what to do. It wraps ErrStateUnavailable.
+//
+//	Topic     string // __consumer_offsets or __transaction_state
+//	Partition int32  // -1: which one holds the id is not known
+//	ID        string // the group or transactional id; "" if the error is about the partition
+//	Err       error  // the cause, with what to do
+type StateError = storage.StateError
+
+// ManifestError reports what is wrong with the manifest of a data directory. It wraps
+// ErrManifest.
+//
+//	File   string
+//	Reason string
+type ManifestError = storage.ManifestError
+
+// TailError reports damage in the mapped file oncelog.tail.
+//
+//	File     string
+//	Pos      int64 // of the damage, in bytes
+//	Slot     int   // of the file
+//	Identity storage.SlotIdentity
+//	Reason   string
+type TailError = storage.TailError
+
+// ForeignWriterError reports that another program wrote to a log after a crash of oncelog,
+// where the journal or the write buffer has records; see Options.AcceptForeign.
+//
+//	File   string // .log
+//	Pos    int64  // byte position
+//	Offset int64  // of our batch
+//	Reason string
+type ForeignWriterError = log.ForeignWriterError
+
+// Class is what the caller can do about an error of a producer, transaction or group.
+type Class = txn.Class
+
+// Classes of errors.
+const (
+	ClassFatal     = txn.ClassFatal     // create a new producer, or change the program
+	ClassRetriable = txn.ClassRetriable // repeat the call
+	ClassAbortable = txn.ClassAbortable // abort the transaction, then continue
+	ClassUnknown   = txn.ClassUnknown   // it may have succeeded: repeat the call to find out, or create a new producer
+	ClassNone      = txn.ClassNone      // there is no error
+)
+
+// Errors of producers.
+var (
+	// ErrTxnNeeded: a producer with a transactional id sends only in transactions. Call Begin.
+	// Fatal.
+	ErrTxnNeeded = errors.New("oncelog: this producer is transactional: begin a transaction and send in it")
+	// ErrNotTransactional: the producer has no transactional id. Fatal.
+	ErrNotTransactional = errors.New("oncelog: transactions need a producer with a TransactionalID")
+	// ErrTxnOpen: the last transaction of the producer was neither committed nor
+	// aborted. Fatal.
+	ErrTxnOpen = errors.New("oncelog: the producer has an open transaction: commit or abort it first")
+	// ErrTxnEnded: the transaction was committed or aborted already. Fatal.
+	ErrTxnEnded = errors.New("oncelog: the transaction has ended")
+	// ErrAbortNeeded: something that was sent in the transaction is lost, so it cannot be
+	// committed. Abortable; it wraps the reason.
+	ErrAbortNeeded = errors.New("oncelog: not all of the transaction is there: abort it")
+	// ErrNotSent: the Ack is from a Send that returned an error. Fatal.
+	ErrNotSent = errors.New("oncelog: the record was not sent: see the error of Send")
+	// ErrAborted: the record was sent in a transaction that was aborted.
+	ErrAborted = errors.New("oncelog: the transaction was aborted")
+)
+
+// ClassOf returns the class of an error of a producer, transaction, group or append.
+func ClassOf(err error) Class {
+	switch {
+	case errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrOutcomeUnknown): // this store never leads again
+		return ClassFatal
+	case errors.Is(err, ErrAbortNeeded):
+		return ClassAbortable
+	case errors.Is(err, ErrUnstable):
+		return ClassRetriable
+	}
+	return txn.ClassOf(err)
+}

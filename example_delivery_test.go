@@ -3,6 +3,7 @@ package oncelog_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -206,4 +207,120 @@ func ExampleStore_Undecided() {
 	// Output:
 	// true import at offset 3 since 0s with 75 bytes after it
 	// false
+}
+
+// Poll returns the available records, up to a limit, and waits only if there are none.
+func ExampleReader_Poll() {
+	ctx := context.Background()
+	store := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()}))
+	defer store.Close(ctx)
+	check(store.CreateTopic(ctx, "orders", oncelog.TopicConfig{}))
+	must(store.Append(ctx, oncelog.TopicPartition{Topic: "orders"}, recordsOf(batch.Plain, "apples", "pears", "plums"), oncelog.AppendOptions{}))
+
+	orders := must(store.NewReader(oncelog.ReaderOptions{Topic: "orders"}))
+	defer orders.Close()
+	for range 2 {
+		records := must(orders.Poll(ctx, 2))
+		fmt.Println(len(records), "from offset", records[0].Offset)
+	}
+	// Output:
+	// 2 from offset 0
+	// 1 from offset 2
+}
+
+// A transaction that is committed only if no other writer has appended since the account was
+// read.
+func ExampleTxn_Expect() {
+	ctx := context.Background()
+	store := must(oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()}))
+	defer store.Close(ctx)
+	check(store.CreateTopic(ctx, "account", oncelog.TopicConfig{}))
+	account := oncelog.TopicPartition{Topic: "account"}
+	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "teller"}))
+	defer producer.Close(ctx)
+	reader := must(store.NewReader(oncelog.ReaderOptions{Topic: "account", Isolation: oncelog.ReadCommitted}))
+	defer reader.Close()
+
+	for try := 1; ; try++ {
+		err := producer.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+			for _, err := range reader.Records(ctx) { // bring the balance up to date
+				if err != nil {
+					return err
+				}
+			}
+			if try == 1 { // another writer is faster
+				must(store.Append(ctx, account, recordsOf(batch.Plain, "withdraw 10"), oncelog.AppendOptions{}))
+			}
+			next, _ := reader.Position(account)
+			if err := tx.Expect(ctx, account, next); err != nil {
+				return err
+			}
+			_, err := tx.SendTo(ctx, account, oncelog.Message{Value: []byte("withdraw 20")})
+			return err
+		})
+		fmt.Println("conflict:", errors.Is(err, oncelog.ErrUnexpectedEnd))
+		if err == nil {
+			return
+		}
+	}
+	// Output:
+	// conflict: true
+	// conflict: false
+}
+
+// A compacted topic keeps the newest record of each key, so a program can build a table from it at
+// every start, and then follow its changes. A record without a value deletes its key.
+func Example_table() {
+	ctx := context.Background()
+	store, err := oncelog.Open("data", oncelog.Options{FS: oncelog.NewMemFS()})
+	check(err)
+	defer store.Close(ctx)
+	check(store.CreateTopic(ctx, "prices", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+	producer, err := store.NewProducer(ctx, oncelog.ProducerOptions{})
+	check(err)
+	set := func(key string, value []byte) {
+		_, err := producer.Send(ctx, "prices", oncelog.Message{Key: []byte(key), Value: value})
+		check(err)
+		check(producer.Flush(ctx))
+	}
+	set("apples", []byte("3"))
+	set("pears", []byte("4"))
+	set("plums", []byte("6"))
+	set("apples", []byte("2"))
+	set("plums", nil)
+
+	// The store does this in the background, when enough is new.
+	result, err := store.Compact(ctx, oncelog.TopicPartition{Topic: "prices"}, oncelog.CompactOptions{Active: true})
+	check(err)
+	fmt.Println("removed:", result.RecordsRemoved)
+
+	table := map[string]string{}
+	apply := func(r *oncelog.Record) {
+		if r.Value == nil {
+			delete(table, string(r.Key))
+		} else {
+			table[string(r.Key)] = string(r.Value)
+		}
+	}
+	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: "prices", Isolation: oncelog.ReadCommitted})
+	check(err)
+	defer reader.Close()
+	for record, err := range reader.Records(ctx) { // ends at the end of the topic
+		check(err)
+		apply(record)
+	}
+	fmt.Println("built:", table)
+
+	set("pears", []byte("5"))
+	for record, err := range reader.Follow(ctx) { // goes on from there, and waits
+		check(err)
+		apply(record)
+		if fmt.Println("changed:", table); table["pears"] == "5" {
+			break
+		}
+	}
+	// Output:
+	// removed: 2
+	// built: map[apples:2 pears:4]
+	// changed: map[apples:2 pears:5]
 }

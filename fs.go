@@ -1,6 +1,13 @@
 package oncelog
 
-import "github.com/oncelog/oncelog/log/storage"
+import (
+	"io"
+	"io/fs"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
+)
 
 // FS is a file system for Options.FS. Its methods are Open, OpenFile, Remove, Rename, Mkdir,
 // ReadDir and Stat, as in package os, and SyncDir, Lock and Place. To write one, embed another
@@ -62,3 +69,98 @@ const (
 	DirOrderPrefix = storage.DirOrderPrefix // the changes up to some moment, as on a file system with a journal
 	DirOrderSubset = storage.DirOrderSubset // any changes that make sense without the others
 )
+
+// MemFS is a file system in memory, for tests and examples. It records what is durable:
+// KillClone returns the state after the end of the process, CrashClone the state after a power
+// loss.
+//
+// It starts with an empty root, which is both "/" and "."; names are relative to it, with
+// or without a leading slash. Permissions are stored and not enforced. Files are renamed
+// within their directory only.
+//
+// A file can be mapped again while it is mapped, as far as it was written, mapped or at
+// most 1 MiB long when the oldest of these mappings was made.
+type MemFS struct{ mem *vfs.Mem }
+
+// NewMemFS returns an empty file system without a limit on its size.
+func NewMemFS() *MemFS { return &MemFS{vfs.NewMem()} }
+
+// KillClone returns a copy in the state after the end of the process at this moment. Everything
+// that was written is there. What was not synced can still be lost by a later CrashClone of the
+// copy. No file is open or locked in it.
+func (m *MemFS) KillClone() *MemFS { return &MemFS{m.mem.KillClone()} }
+
+// CrashClone returns a copy in the state after a power loss at this moment: what was synced,
+// and of the rest what o selects. If its directory was not synced, a file may be missing
+// although it was synced itself, and a removed one may exist again. No file is open or locked
+// in the copy.
+func (m *MemFS) CrashClone(o CrashOptions) *MemFS { return &MemFS{m.mem.CrashClone(o)} }
+
+// WriteBack makes some unsynced data durable, as a kernel may do at any time. Reads do not show
+// it, but a later CrashClone may have states of pages from between the last sync and now.
+func (m *MemFS) WriteBack(o CrashOptions) { m.mem.WriteBack(o) }
+
+// SetCapacity limits the total size of all files. Writes beyond it fail with ENOSPC. 0 is no
+// limit.
+func (m *MemFS) SetCapacity(bytes int64) { m.mem.SetCapacity(bytes) }
+
+// SetCopyOnWrite selects a file system that never overwrites a stored block, as btrfs and
+// reflinked files of XFS. Changing a block needs a free one until the next sync, so a full
+// disk fails such writes with ENOSPC.
+func (m *MemFS) SetCopyOnWrite(on bool) { m.mem.SetCopyOnWrite(on) }
+
+// SetClock sets the clock of modification times; the default is time.Now. It is called
+// with a lock held.
+func (m *MemFS) SetClock(now func() time.Time) { m.mem.SetClock(now) }
+
+// SetPlace sets what Place returns.
+func (m *MemFS) SetPlace(p Place) { m.mem.SetPlace(p) }
+
+// Used returns the bytes of all blocks in use.
+func (m *MemFS) Used() int64 { return m.mem.Used() }
+
+// LoseSyncDir simulates a SyncDir that fails: it makes some of the changes durable, and a power
+// loss undoes the others even after a later SyncDir.
+func (m *MemFS) LoseSyncDir(name string, o CrashOptions) { m.mem.LoseSyncDir(name, o) }
+
+// Open implements FS.
+func (m *MemFS) Open(name string) (File, error) { return m.mem.Open(name) }
+
+// OpenFile implements FS.
+func (m *MemFS) OpenFile(name string, flag int, perm fs.FileMode) (File, error) {
+	return m.mem.OpenFile(name, flag, perm)
+}
+
+// Remove implements FS.
+func (m *MemFS) Remove(name string) error { return m.mem.Remove(name) }
+
+// Rename implements FS, within one directory.
+func (m *MemFS) Rename(oldname, newname string) error { return m.mem.Rename(oldname, newname) }
+
+// Mkdir implements FS.
+func (m *MemFS) Mkdir(name string, perm fs.FileMode) error { return m.mem.Mkdir(name, perm) }
+
+// ReadDir implements FS.
+func (m *MemFS) ReadDir(name string) ([]fs.DirEntry, error) { return m.mem.ReadDir(name) }
+
+// Stat implements FS.
+func (m *MemFS) Stat(name string) (fs.FileInfo, error) { return m.mem.Stat(name) }
+
+// SyncDir implements FS.
+func (m *MemFS) SyncDir(name string) error { return m.mem.SyncDir(name) }
+
+// Lock implements FS.
+func (m *MemFS) Lock(name string) (io.Closer, error) { return m.mem.Lock(name) }
+
+// Place implements FS: a local disk unless SetPlace was called. Place.Boot differs in every
+// CrashClone.
+func (m *MemFS) Place(dir string) (Place, error) { return m.mem.Place(dir) }
+
+// Link gives a file a second name. A crash keeps or loses each name by itself.
+func (m *MemFS) Link(oldname, newname string) error { return m.mem.Link(oldname, newname) }
+
+// Clone fails with errors.ErrUnsupported: files in memory share no blocks.
+func (m *MemFS) Clone(oldname, newname string) error { return m.mem.Clone(oldname, newname) }
+
+// Space returns the bytes that SetCapacity leaves, and the capacity; both are -1 without one.
+func (m *MemFS) Space(dir string) (free, total int64) { return m.mem.Space(dir) }

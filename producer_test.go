@@ -3,6 +3,10 @@ package oncelog
 import (
 	"context"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/invariant"
 )
 
 // TestMurmur2 compares with values of Kafka's own hash.
@@ -68,5 +72,63 @@ func TestPartitioner(t *testing.T) {
 	}
 	if _, err := p.choose("u", nil, 1, 1); err == nil {
 		t.Error("an unknown topic has a partition")
+	}
+}
+
+func TestRecordClock_SameAsWallClock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c recordClock
+		for _, step := range []time.Duration{0, 1, 999_998, 1, 700 * time.Microsecond, 700 * time.Microsecond, 599_999, 1, time.Hour} {
+			time.Sleep(step)
+			if got, want := c.now(nil), time.Now().UnixMilli(); got != want {
+				t.Errorf("after a step of %v: %d, want %d", step, got, want)
+			}
+		}
+		if got := c.now(func() time.Time { return time.UnixMilli(42) }); got != 42 {
+			t.Errorf("a given clock at 42 ms gives %d", got)
+		}
+	})
+}
+
+// TestTransaction_Lookups checks that the producer keeps its partitions, and only the
+// coordinator looks them up by name: for the markers, and for what must be durable before them.
+func TestTransaction_Lookups(t *testing.T) {
+	if !invariant.Enabled {
+		t.Skip("look-ups are counted with the build tag invariants only")
+	}
+	s, err := Open("data", Options{FS: NewMemFS(), Manual: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close(t.Context())
+	const n = 10
+	if err := s.CreateTopic(t.Context(), "t", TopicConfig{Partitions: n}); err != nil {
+		t.Fatal(err)
+	}
+	p, err := s.NewProducer(t.Context(), ProducerOptions{TransactionalID: "p"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close(t.Context())
+	transact := func() int64 {
+		before := s.catalog.Lookups()
+		err := p.Transact(t.Context(), func(ctx context.Context, x *Txn) error {
+			for i := range int32(n) {
+				if _, err := x.SendTo(ctx, TopicPartition{Topic: "t", Index: i}, Message{Value: []byte("v")}); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s.catalog.Lookups() - before
+	}
+	transact() // creates the state topics
+	if got, most := transact(), int64(6*n+7); got > most {
+		t.Errorf("a transaction over %d partitions looks up %d, want at most %d", n, got, most)
+	} else {
+		t.Logf("%d look-ups for %d partitions", got, n)
 	}
 }
