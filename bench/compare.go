@@ -9,6 +9,7 @@ import (
 	"math"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/stats"
 	"github.com/oncelog/oncelog/internal/text"
 )
 
@@ -213,7 +214,7 @@ func difference(a, b *Result) (Difference, error) {
 	if what := configDifference(&a.Config, &b.Config); what != "" {
 		return Difference{}, fmt.Errorf("%w: %s: %s differs", ErrNotComparable, a.key(), what)
 	}
-	d := Difference{Name: a.Name, Side: a.Side, Metric: a.Metric, A: spreadOf(a.Samples), B: spreadOf(b.Samples), P: rankTest(a.Samples, b.Samples)}
+	d := Difference{Name: a.Name, Side: a.Side, Metric: a.Metric, A: spreadOf(a.Samples), B: spreadOf(b.Samples), P: stats.RankTest(a.Samples, b.Samples)}
 	if d.A.Median != 0 {
 		d.Change = d.B.Median/d.A.Median - 1
 	}

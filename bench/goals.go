@@ -3,6 +3,8 @@ package bench
 import (
 	"fmt"
 	"strings"
+
+	"github.com/oncelog/oncelog/internal/stats"
 )
 
 // bound is the limit of a goal, either for the ratio to a reference or for the measured
@@ -57,7 +59,7 @@ func (g *goal) row(all []series, interrupted bool) Row {
 	if len(measured) == 0 {
 		return r
 	}
-	m := median(measured)
+	m := stats.Median(measured)
 	r.Measured = &m
 	of := spreadOf(measured)
 	value := m
@@ -66,9 +68,9 @@ func (g *goal) row(all []series, interrupted bool) Row {
 			r.Spread = &of
 			return r // references were not requested
 		}
-		ref := median(reference)
+		ref := stats.Median(reference)
 		r.Reference = &ref
-		of = spreadOf(ratios(measured, reference))
+		of = spreadOf(stats.Ratios(measured, reference))
 		r.Ratio = &of.Median
 		if !g.bound.plain {
 			value = of.Median
@@ -106,7 +108,7 @@ func othersDuring(all []series) float64 {
 	for i := range all[0].samples {
 		shares = append(shares, all[0].samples[i].others)
 	}
-	return median(shares)
+	return stats.Median(shares)
 }
 
 // ratiosOf returns rows without goals, which compare one side with each of the

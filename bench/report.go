@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/stats"
 )
 
 // Format is the version of a Report as JSON.
@@ -31,7 +33,7 @@ func (r *Report) Others() float64 {
 	for i := range r.Results {
 		shares = append(shares, r.Results[i].Others...)
 	}
-	return median(shares)
+	return stats.Median(shares)
 }
 
 // Result has the rounds of one side.
@@ -58,7 +60,7 @@ type Result struct {
 }
 
 // Cost returns the median of one of the Costs, for each operation.
-func (r *Result) Cost(m Metric) float64 { return median(r.Costs[m]) }
+func (r *Result) Cost(m Metric) float64 { return stats.Median(r.Costs[m]) }
 
 // Row compares a measured figure with a goal. Fields without a value are nil: the row has
 // no reference, or was interrupted before its first round.

@@ -31,6 +31,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/bench/peers/internal/report"
 )
 
 const usage = `Measure oncelog beside the logs that a Go program could use instead.
@@ -80,8 +81,8 @@ func main() {
 		writeAbout(os.Stdout)
 		return
 	}
-	s.only, s.peers = split(*only), split(*names)
-	s.progress = func(text string) { fmt.Fprintf(os.Stderr, "\r%-90s\r%s", "", text) }
+	s.only, s.peers = report.Split(*only), report.Split(*names)
+	s.progress = report.ShowProgress
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx, &s); err != nil {
@@ -95,10 +96,6 @@ func (s *settings) show(text string) {
 	if s.progress != nil {
 		s.progress(text)
 	}
-}
-
-func split(list string) []string {
-	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
 }
 
 // validate returns what is wrong with the flags.
@@ -140,12 +137,7 @@ func run(ctx context.Context, s *settings) (err error) {
 		return err
 	}
 	if s.load != "" {
-		f, err := os.Open(s.load)
-		if err != nil {
-			return err
-		}
-		defer f.Close()
-		r, err := bench.ReadReport(f)
+		r, err := report.Load(s.load)
 		if err != nil {
 			return err
 		}
@@ -184,18 +176,7 @@ func (s *settings) write(r *bench.Report) error {
 		"json": r.WriteJSON, "go": r.WriteGo, "text": func(w io.Writer) error { return writeTables(w, r) },
 		"markdown": func(w io.Writer) error { return writeMarkdown(w, r) },
 	}
-	err := text[s.format](os.Stdout)
-	for name, write := range map[string]func(io.Writer) error{s.save: r.WriteJSON, s.html: (&bench.Page{Report: r}).WriteHTML} {
-		if name == "" {
-			continue
-		}
-		f, e1 := os.Create(name)
-		if e1 == nil {
-			e1 = errors.Join(write(f), f.Close())
-		}
-		err = errors.Join(err, e1)
-	}
-	return err
+	return errors.Join(text[s.format](os.Stdout), report.Save(&bench.Page{Report: r}, s.save, s.html))
 }
 
 // estimate returns how long the work takes, approximately.

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/bench/peers/internal/report"
+	"github.com/oncelog/oncelog/internal/stats"
 )
 
 // writeMarkdown writes a table with a line for each work: oncelog, the best of the others, the
@@ -23,15 +25,15 @@ func writeMarkdown(out io.Writer, r *bench.Report) error {
 			if row.Metric != f.metric {
 				continue
 			}
-			cells := []string{row.What, f.title, f.text(*row.Measured), f.text(*row.Reference) + " " + row.ReferenceKind, significant(*row.Ratio), "–", "–", "–"}
+			cells := []string{row.What, f.title, f.text(*row.Measured), f.text(*row.Reference) + " " + row.ReferenceKind, report.Digits(*row.Ratio), "–", "–", "–"}
 			if equal, ok := f.equalRow(r, row); ok && equal.ReferenceKind != row.ReferenceKind {
-				cells[5], cells[6] = f.text(*equal.Reference)+" "+equal.ReferenceKind, significant(*equal.Ratio)
+				cells[5], cells[6] = f.text(*equal.Reference)+" "+equal.ReferenceKind, report.Digits(*equal.Ratio)
 			} else if ok {
 				cells[5], cells[6] = "the same", cells[4]
 			}
 			for k := range r.Results {
 				if one := &r.Results[k]; one.Name == strings.TrimSuffix(row.ID, tailSuffix) && one.Side == peers[1].title && len(f.of(one)) > 0 {
-					cells[7] = f.text(median(f.of(one)))
+					cells[7] = f.text(stats.Median(f.of(one)))
 				}
 			}
 			fmt.Fprintf(out, "| %s |\n", strings.Join(cells, " | "))

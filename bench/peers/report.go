@@ -4,14 +4,14 @@ import (
 	"cmp"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
 
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/bench/peers/internal/report"
+	"github.com/oncelog/oncelog/internal/stats"
 )
 
 // metric returns the unit of the main figure of a work.
@@ -77,23 +77,11 @@ func microseconds(h *hdrhistogram.Histogram, percent float64) float64 {
 
 // finished returns the result of all rounds.
 func (p *process) finished() bench.Result {
-	p.result.Measured = spread(p.result.Samples)
+	p.result.Measured = report.Spread(p.result.Samples)
 	if h := p.latency; h != nil {
 		p.result.Latency = &bench.Latency{Count: h.TotalCount(), P50: microseconds(h, 50), P99: microseconds(h, 99), P999: microseconds(h, 99.9), Max: float64(h.Max()) / 1e3}
 	}
 	return p.result
-}
-
-func spread(of []float64) bench.Spread {
-	return bench.Spread{Median: median(of), Min: slices.Min(of), Max: slices.Max(of)}
-}
-
-func median(of []float64) float64 {
-	of = slices.Sorted(slices.Values(of))
-	if n := len(of); n%2 == 0 {
-		return (of[n/2-1] + of[n/2]) / 2
-	}
-	return of[len(of)/2]
 }
 
 // keeps reports whether a result is one of a peer that keeps as much as oncelog does: what was
@@ -143,8 +131,8 @@ func rowsOf(w *work, results []bench.Result) (rows []bench.Row) {
 // judge sets whether the goal of a row holds. One that is missed while other programs use the
 // processors is not judged.
 func judge(row *bench.Row, results []bench.Result, holds bool) {
-	report := bench.Report{Results: results}
-	if row.Disturbed = !holds && report.Others() > bench.BusyShare; !row.Disturbed {
+	row.Disturbed = !holds && (&bench.Report{Results: results}).Others() > bench.BusyShare
+	if !row.Disturbed {
 		row.Holds = &holds
 	}
 }
@@ -154,20 +142,14 @@ func judge(row *bench.Row, results []bench.Result, holds bool) {
 func rowOf(w *work, results []bench.Result, better float64, of func(*bench.Result) []float64, among func(*bench.Result) bool) (row bench.Row, ok bool) {
 	var best *bench.Result
 	for i := range results {
-		if r := &results[i]; among(r) && len(of(r)) > 0 && (best == nil || better*median(of(r)) > better*median(of(best))) {
+		if r := &results[i]; among(r) && len(of(r)) > 0 && (best == nil || better*stats.Median(of(r)) > better*stats.Median(of(best))) {
 			best = r
 		}
 	}
 	if best == nil || len(of(&results[0])) == 0 {
 		return row, false
 	}
-	ours := of(&results[0])
-	var ratios []float64
-	for i, v := range of(best) {
-		ratios = append(ratios, ours[i]/v)
-	}
-	measured, reference, all := median(ours), median(of(best)), spread(ratios)
-	return bench.Row{What: w.What, Measured: &measured, Reference: &reference, ReferenceKind: best.Side, Ratio: &all.Median, Spread: &all}, true
+	return report.Compare(w.What, of(&results[0]), of(best), best.Side), true
 }
 
 // figures is a table: a figure of each peer in each work.
@@ -184,9 +166,9 @@ func tails(r *bench.Result) []float64   { return r.P999 }
 // tables are the tables that writeTables prints.
 var tables = []figures{
 	{"a second", bench.MetricOps, samples, count},
-	{"p99.9 in ms", bench.MetricP999, tails, func(v float64) string { return significant(v / 1e3) }},
-	{"MB/s", bench.MetricMBps, samples, significant},
-	{"ms", bench.MetricSeconds, samples, func(v float64) string { return significant(v * 1e3) }},
+	{"p99.9 in ms", bench.MetricP999, tails, func(v float64) string { return report.Digits(v / 1e3) }},
+	{"MB/s", bench.MetricMBps, samples, report.Digits},
+	{"ms", bench.MetricSeconds, samples, func(v float64) string { return report.Digits(v * 1e3) }},
 }
 
 // writeHeadlines writes a line for each headline, after a prefix, and then an empty one.
@@ -194,7 +176,7 @@ func writeHeadlines(out io.Writer, r *bench.Report, prefix string) {
 	end := ""
 	for i := range r.Rows {
 		if row := &r.Rows[i]; row.Headline {
-			fmt.Fprintf(out, "%s%s × the rate of %s: %s\n", prefix, significant(*row.Ratio), row.ReferenceKind, row.What)
+			fmt.Fprintf(out, "%s%s × the rate of %s: %s\n", prefix, report.Digits(*row.Ratio), row.ReferenceKind, row.What)
 			end = "\n"
 		}
 	}
@@ -207,7 +189,8 @@ func writeTables(out io.Writer, r *bench.Report) error {
 	fmt.Fprintf(out, "%s, %d cores, %s on %s, a flush takes %.0f µs\n", m.CPU, m.Cores, m.FileSystem, m.Device, m.FlushP50)
 	for i := range tables {
 		if lines := tables[i].lines(r); len(lines) > 1 {
-			writeAligned(out, lines)
+			fmt.Fprintln(out)
+			report.WriteAligned(out, lines)
 		}
 	}
 	if others := r.Others(); others > bench.BusyShare {
@@ -236,7 +219,7 @@ func (f *figures) lines(r *bench.Report) [][]string {
 		if !slices.Contains(columns, n) {
 			columns = append(columns, n)
 		}
-		cells[one.Name+peers[n].name] = f.text(median(f.of(one)))
+		cells[one.Name+peers[n].name] = f.text(stats.Median(f.of(one)))
 	}
 	slices.Sort(columns)
 	head := []string{f.title}
@@ -265,7 +248,7 @@ func (f *figures) lines(r *bench.Report) [][]string {
 			reached = "reached"
 		}
 		goal := strings.TrimSuffix(row.Goal, bestPeer)
-		lines = append(lines, append(line, significant(*row.Ratio), goal, reached, f.equalRatio(r, row)))
+		lines = append(lines, append(line, report.Digits(*row.Ratio), goal, reached, f.equalRatio(r, row)))
 	}
 	return lines
 }
@@ -295,44 +278,16 @@ func (f *figures) equalRatio(r *bench.Report, row *bench.Row) string {
 	if !ok {
 		return "-"
 	}
-	return significant(*equal.Ratio)
-}
-
-// writeAligned prints cells in columns. All but the first one are aligned to the right.
-func writeAligned(out io.Writer, lines [][]string) {
-	widths := make([]int, len(lines[0]))
-	for _, line := range lines {
-		for i, cell := range line {
-			widths[i] = max(widths[i], utf8.RuneCountInString(cell))
-		}
-	}
-	fmt.Fprintln(out)
-	for _, line := range lines {
-		text := fmt.Sprintf("%-*s", widths[0], line[0])
-		for i, cell := range line[1:] {
-			text += fmt.Sprintf("  %*s", widths[i+1], cell)
-		}
-		fmt.Fprintln(out, strings.TrimRight(text, " "))
-	}
+	return report.Digits(*equal.Ratio)
 }
 
 // count returns a number with k or M.
 func count(v float64) string {
 	switch {
 	case v >= 999_500:
-		return significant(v/1e6) + " M"
+		return report.Digits(v/1e6) + " M"
 	case v >= 9995:
-		return significant(v/1e3) + " k"
+		return report.Digits(v/1e3) + " k"
 	}
-	return significant(v)
-}
-
-// significant returns a number with three digits that matter, or all before the point.
-func significant(v float64) string {
-	if v <= 0 {
-		return "0"
-	}
-	rounded := math.Pow(10, 2-math.Floor(math.Log10(v)))
-	digits := 2 - int(math.Floor(math.Log10(math.Round(v*rounded)/rounded)))
-	return fmt.Sprintf("%.*f", min(max(digits, 0), 4), v)
+	return report.Digits(v)
 }

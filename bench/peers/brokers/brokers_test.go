@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/bench/peers/internal/report"
 )
 
 // TestMain lets this program serve kfake, as main does.
@@ -88,7 +89,7 @@ time    2 s  4 s      3×
 		t.Errorf("got\n%s\nwant\n%s", out.String(), want)
 	}
 	name := filepath.Join(t.TempDir(), "page.html")
-	if err := writeFile(name, (&bench.Page{Report: got.report()}).WriteHTML); err != nil {
+	if err := report.Save(&bench.Page{Report: got.report()}, "", name); err != nil {
 		t.Fatal(err)
 	}
 	page, err := os.ReadFile(name)

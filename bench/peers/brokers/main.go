@@ -9,12 +9,10 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -24,6 +22,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/bench/peers/internal/report"
 )
 
 const usage = `Measure "oncelog serve" beside Apache Kafka and kfake, with the same client.
@@ -69,7 +68,7 @@ func main() {
 		}
 		return
 	}
-	s := settings{progress: func(text string) { fmt.Fprintf(os.Stderr, "\r%-90s\r%s", "", text) }}
+	s := settings{progress: report.ShowProgress}
 	flag.StringVar(&s.dir, "dir", ".", "where to make a directory for the data: on the file system to measure")
 	flag.StringVar(&s.source, "source", "../..", "directory of the module oncelog; KAFKA_VERSION selects the version of Kafka")
 	flag.StringVar(&s.html, "html", "", "also write the results to this file, as a web page")
@@ -90,7 +89,7 @@ func main() {
 		flag.PrintDefaults()
 	}
 	flag.Parse()
-	s.only, s.without = split(*only), split(*without)
+	s.only, s.without = report.Split(*only), report.Split(*without)
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := s.measureAndShow(ctx); err != nil {
@@ -101,7 +100,7 @@ func main() {
 
 // measureAndShow prints the results and writes their files, also those before an error.
 func (s *settings) measureAndShow(ctx context.Context) error {
-	logs, err := readReport(s.with)
+	logs, err := report.Load(s.with)
 	if err != nil {
 		return err
 	}
@@ -112,40 +111,7 @@ func (s *settings) measureAndShow(ctx context.Context) error {
 	}
 	t.Interrupted = err != nil
 	t.write(os.Stdout)
-	r := t.report()
-	return errors.Join(err, writeFile(s.save, r.WriteJSON), writeFile(s.html, (&bench.Page{Report: r, Peers: logs}).WriteHTML))
-}
-
-// readReport returns the report in a file, or nil if the name is empty.
-func readReport(name string) (*bench.Report, error) {
-	if name == "" {
-		return nil, nil
-	}
-	text, err := os.ReadFile(name)
-	if err != nil {
-		return nil, err
-	}
-	r, err := bench.ReadReport(bytes.NewReader(text))
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	return r, nil
-}
-
-// writeFile does nothing if the name is empty.
-func writeFile(name string, write func(io.Writer) error) error {
-	if name == "" {
-		return nil
-	}
-	f, err := os.Create(name)
-	if err != nil {
-		return err
-	}
-	return errors.Join(write(f), f.Close())
-}
-
-func split(list string) []string {
-	return strings.FieldsFunc(list, func(r rune) bool { return r == ',' })
+	return errors.Join(err, report.Save(&bench.Page{Report: t.report(), Peers: logs}, s.save, s.html))
 }
 
 // run starts the brokers, measures, and stops them. It returns what was measured before an error.

@@ -4,10 +4,11 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/bench/peers/internal/report"
+	"github.com/oncelog/oncelog/internal/stats"
 )
 
 const metricMiB bench.Metric = "MiB"
@@ -53,22 +54,8 @@ func (t *table) add(b *broker, figures []figure) {
 		}
 		r := t.result(f.what, b)
 		r.Rounds, r.Samples = r.Rounds+1, append(r.Samples, f.value)
-		r.Measured = spread(r.Samples)
+		r.Measured = report.Spread(r.Samples)
 	}
-}
-
-// ratios returns the spread of a to b over the rounds that both have.
-func ratios(a, b *bench.Result) bench.Spread {
-	var all []float64
-	for i := range min(a.Rounds, b.Rounds) {
-		all = append(all, a.Samples[i]/b.Samples[i])
-	}
-	return spread(all)
-}
-
-func spread(samples []float64) bench.Spread {
-	s := slices.Sorted(slices.Values(samples))
-	return bench.Spread{Median: (s[(len(s)-1)/2] + s[len(s)/2]) / 2, Min: s[0], Max: s[len(s)-1]}
 }
 
 // headlines are the figures with which a page opens, beside Kafka.
@@ -84,10 +71,10 @@ func (t *table) report() *bench.Report {
 			if other == nil || ours.Side != pair.ours.title {
 				continue
 			}
-			s := ratios(ours, other)
-			r.Rows = append(r.Rows, bench.Row{ID: pair.ours.title + " beside " + pair.other.title, What: ours.Name, Metric: ours.Metric,
-				Measured: &ours.Measured.Median, Reference: &other.Measured.Median, ReferenceKind: pair.other.title, Ratio: &s.Median, Spread: &s,
-				Headline: pair.ours == t.brokers[0] && pair.other.name == "kafka" && slices.Contains(headlines, ours.Name)})
+			row := report.Compare(ours.Name, ours.Samples, other.Samples, pair.other.title)
+			row.ID, row.Metric = pair.ours.title+" beside "+pair.other.title, ours.Metric
+			row.Headline = pair.ours == t.brokers[0] && pair.other.name == "kafka" && slices.Contains(headlines, ours.Name)
+			r.Rows = append(r.Rows, row)
 		}
 	}
 	return &r
@@ -124,7 +111,7 @@ func (t *table) line(what string) []string {
 			if ours.Metric == bench.MetricSeconds || ours.Metric == metricMiB {
 				ours, other = other, ours
 			}
-			cell = format("", ratios(ours, other).Median) + "×"
+			cell = format("", stats.Median(stats.Ratios(ours.Samples, other.Samples))) + "×"
 		}
 		cells = append(cells, cell)
 	}
@@ -152,17 +139,5 @@ func (t *table) write(w io.Writer) {
 			lines = append(lines, t.line(r.Name))
 		}
 	}
-	widths := make([]int, len(lines[0]))
-	for _, line := range lines {
-		for i, cell := range line {
-			widths[i] = max(widths[i], len([]rune(cell)))
-		}
-	}
-	for _, line := range lines {
-		text := fmt.Sprintf("%-*s", widths[0], line[0])
-		for i, cell := range line[1:] {
-			text += fmt.Sprintf("  %*s", widths[i+1], cell)
-		}
-		fmt.Fprintln(w, strings.TrimRight(text, " "))
-	}
+	report.WriteAligned(w, lines)
 }
