@@ -1,0 +1,131 @@
+package model
+
+import (
+	"bytes"
+	"errors"
+	"io"
+	"math/rand/v2"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+)
+
+func TestDisk_FlushEnd(t *testing.T) {
+	var written int64
+	d := &Disk{latency: time.Millisecond, bytesPerSecond: 250e6, written: func() (int64, error) { return written, nil }}
+	began := time.Now()
+	for _, c := range []struct {
+		name     string
+		reset    bool
+		bytes    int64
+		at, want time.Duration // in milliseconds
+	}{
+		{"nothing was written", false, 0, 0, 1},
+		{"1 MB takes 4 ms", false, 1e6, 10, 15},
+		{"the latency overlaps with that of the last flush", false, 0, 11, 15},
+		{"the bandwidth is shared with the last flush", false, 1e6, 12, 19},
+		{"an idle disk saves no bandwidth for later", false, 500e3, 100, 103},
+		{"a reset forgets what was written", true, 1e9, 100, 101},
+	} {
+		written += c.bytes
+		if c.reset {
+			if err := d.Reset(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		got := d.flushEnd(began.Add(c.at * time.Millisecond)).Sub(began).Round(time.Microsecond)
+		if got != c.want*time.Millisecond {
+			t.Errorf("%s: the flush ends after %v, want %d ms", c.name, got, c.want)
+		}
+	}
+}
+
+func TestDisk_ReportsItsFailure(t *testing.T) {
+	broken := errors.New("no counter")
+	d := &Disk{bytesPerSecond: 1, written: func() (int64, error) { return 0, broken }}
+	d.flushEnd(time.Now())
+	d.written = func() (int64, error) { return 0, nil }
+	if err := d.Reset(); !errors.Is(err, broken) {
+		t.Errorf("got %v, want the earlier failure", err)
+	}
+	if _, err := NewDisk("/proc", 0, 1); err == nil || !strings.Contains(err.Error(), "cannot be counted") {
+		t.Errorf("a directory without a disk: %v", err)
+	}
+}
+
+// TestDisk_DelaysEachFlush runs sync(1), which calls fsync, fdatasync or syncfs once.
+func TestDisk_DelaysEachFlush(t *testing.T) {
+	const latency = 30 * time.Millisecond
+	name := filepath.Join(t.TempDir(), "file")
+	if err := os.WriteFile(name, []byte("x"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	var flushes atomic.Int64
+	d := &Disk{latency: latency, written: func() (int64, error) { flushes.Add(1); return 0, nil }}
+	process := exec.Command("sh", "-ec", `cat "$0"; sync "$0"; sync --data "$0"; sync --file-system /proc`, name)
+	began := time.Now()
+	if err := d.Start(process); err != nil {
+		t.Fatal(err)
+	}
+	if err := process.Wait(); err != nil {
+		t.Fatal(err)
+	}
+	if took := time.Since(began); flushes.Load() != 3 || took < 3*latency {
+		t.Errorf("%d flushes in %v, want 3 that take at least %v each", flushes.Load(), took, latency)
+	}
+	if err := exec.Command("sync", name).Run(); err != nil || flushes.Load() != 3 {
+		t.Errorf("another process: %v, and the model has seen %d flushes", err, flushes.Load())
+	}
+	if err := d.Reset(); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestLink_DelaysBothDirections(t *testing.T) {
+	const roundTrip = 40 * time.Millisecond
+	echo, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer echo.Close()
+	go func() {
+		if conn, err := echo.Accept(); err == nil {
+			defer conn.Close()
+			_, _ = io.Copy(conn, conn) // The client notices missing bytes.
+		}
+	}()
+	address, err := Link(t.Context(), echo.Addr().String(), roundTrip)
+	if err != nil {
+		t.Fatal(err)
+	}
+	conn, err := net.Dial("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if err := conn.SetDeadline(time.Now().Add(time.Minute)); err != nil {
+		t.Fatal(err)
+	}
+	random := rand.NewChaCha8([32]byte{})
+	for _, size := range []int{1, 20 * chunkBytes} {
+		sent, got := make([]byte, size), make([]byte, size)
+		if _, err := random.Read(sent); err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		if _, err := conn.Write(sent); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, sent) {
+			t.Fatalf("%d bytes did not come back unchanged: %v", size, err)
+		}
+		if took := time.Since(began); took < roundTrip {
+			t.Errorf("%d bytes came back after %v, want at least %v", size, took, roundTrip)
+		}
+	}
+}
