@@ -14,17 +14,21 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/bench/peers/internal/model"
 )
 
 // broker is one of the programs that are compared, with its nodes.
 type broker struct {
 	name     string // for the flags
 	title    string // for the table
-	own      bool   // oncelog, with other settings than the first broker
-	forgets  bool   // keeps its records in memory only
-	compiles bool   // gets faster while it runs
+	role     role
+	flushes  bool // before it acknowledges a record
+	forgets  bool // keeps its records in memory only
+	compiles bool // gets faster while it runs
 	command  command
 	nodes    []*node
+	disk     *model.Disk // nil without a model
 }
 
 // command returns what starts a node.
@@ -40,7 +44,7 @@ const (
 func (b *broker) place(dir string, nodes int) (err error) {
 	for id := 1; id <= nodes; id++ {
 		n := &node{id: id, dir: filepath.Join(dir, strconv.Itoa(id))}
-		for _, address := range []*string{&n.address, &n.peerAddress} {
+		for _, address := range []*string{&n.address, &n.peerListener, &n.controllerAddress} {
 			l, refused := net.Listen("tcp", "127.0.0.1:0")
 			if refused != nil {
 				return refused
@@ -48,6 +52,7 @@ func (b *broker) place(dir string, nodes int) (err error) {
 			defer func() { err = errors.Join(err, l.Close()) }() // held, so that the next one differs
 			*address = l.Addr().String()
 		}
+		n.peerAddress = n.peerListener
 		b.nodes = append(b.nodes, n)
 	}
 	return os.MkdirAll(dir, 0o755)
@@ -61,7 +66,7 @@ func (b *broker) start(ctx context.Context) error {
 		}
 		process, err := b.command(ctx, b, n)
 		if err == nil {
-			err = n.start(process)
+			err = n.start(process, b.disk)
 		}
 		if err != nil {
 			return fmt.Errorf("start %s: %w", b.title, err)

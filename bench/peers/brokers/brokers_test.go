@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/bench/peers/internal/model"
 	"github.com/oncelog/oncelog/bench/peers/internal/report"
 )
 
@@ -31,10 +33,16 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const figures = 34
+	figures := 35
+	if _, err := model.BytesWritten(s.dir); err == nil {
+		figures++
+		if r := got.result(writtenWide, got.brokers[0]); r == nil || r.Samples[0] < 1 {
+			t.Errorf("every acknowledged byte must reach the disk: %+v", r)
+		}
+	}
 	for _, r := range got.Results {
 		for _, b := range got.brokers {
-			if b.forgets && strings.Contains(r.Name, "start") || r.Name == "memory then" || b.name != "os" && strings.Contains(r.Name, " keys, ") {
+			if b.forgets && (strings.Contains(r.Name, "start") || r.Name == writtenWide) || r.Name == "memory then" || b.name != "os" && strings.Contains(r.Name, " keys, ") {
 				continue
 			}
 			if one := got.result(r.Name, b); one == nil || len(one.Samples) != 1 || one.Samples[0] <= 0 {
@@ -44,14 +52,16 @@ func TestRun(t *testing.T) {
 	}
 	var out strings.Builder
 	got.write(&out)
-	if lines := strings.Count(out.String(), "\n"); lines != 1+figures {
+	if lines := strings.Count(out.String(), "\n"); lines != 4+2*figures {
 		t.Errorf("%d lines:\n%s", lines, out.String())
 	}
 }
 
-func TestRun_Cluster(t *testing.T) {
-	s := settings{dir: t.TempDir(), source: "../../..", cluster: true, without: []string{"kafka", "synced"}, only: []string{"lean"},
-		rounds: 1, length: 50 * time.Millisecond, partitions: 3, rate: 1, progress: func(string) {}}
+// TestRun_ClusterOnModel checks that a commit cannot be faster than the modelled hardware.
+func TestRun_ClusterOnModel(t *testing.T) {
+	slow := hardware{flush: 2 * time.Millisecond, roundTrip: 20 * time.Millisecond}
+	s := settings{dir: t.TempDir(), source: "../../..", cluster: true, without: []string{"kafka"}, only: []string{"lean-plain", "latency"},
+		model: slow, rounds: 1, length: 50 * time.Millisecond, partitions: 3, rate: 100, progress: func(string) {}}
 	got, err := run(t.Context(), &s)
 	if err != nil {
 		t.Fatal(err)
@@ -59,13 +69,54 @@ func TestRun_Cluster(t *testing.T) {
 	if r := got.result(producedPlain, got.brokers[0]); len(got.brokers[0].nodes) != 3 || r == nil || r.Samples[0] <= 0 {
 		t.Errorf("%d nodes: %+v", len(got.brokers[0].nodes), r)
 	}
+	least := slow.flush + slow.roundTrip
+	if r := got.result("end to end at 100/s, p50", got.brokers[0]); r == nil || r.Samples[0] < least.Seconds() {
+		t.Errorf("want a latency of at least %v: %+v", least, r)
+	}
+	var out strings.Builder
+	got.write(&out)
+	if !strings.HasPrefix(out.String(), "MODEL") || !strings.Contains(got.report().Machine.Model, "MODEL") {
+		t.Errorf("the results are not labelled as a model:\n%s", out.String())
+	}
+}
+
+// TestPairs_AreFair checks that an oncelog that does not flush is never compared with a broker that
+// does, and that the headlines compare the default mode with the tuned Kafka.
+func TestPairs_AreFair(t *testing.T) {
+	got := table{brokers: (&settings{baseline: "old"}).lineup("new")}
+	for _, b := range got.brokers {
+		got.add(b, []figure{{producedPlain, 1, bench.MetricMBps}})
+	}
+	var rows []string
+	for _, row := range got.report().Rows {
+		if row.Headline {
+			row.ID += " (headline)"
+		}
+		rows = append(rows, row.ID)
+	}
+	want := []string{
+		"oncelog fsync compared with baseline fsync",
+		"oncelog fsync compared with tuned Kafka (headline)",
+		"oncelog fsync compared with synced Kafka",
+		"oncelog fsync compared with default Kafka",
+		"oncelog os compared with baseline os",
+		"oncelog os compared with tuned Kafka",
+		"oncelog os compared with default Kafka",
+		"oncelog os compared with kfake",
+	}
+	if !slices.Equal(rows, want) {
+		t.Errorf("got %q\nwant %q", rows, want)
+	}
 }
 
 func TestRun_Usage(t *testing.T) {
 	for _, s := range []settings{
 		{rounds: 0, length: 1, partitions: 1, rate: 1},
 		{rounds: 1, length: 1, partitions: 1, rate: 1, only: []string{"nothing"}},
-		{rounds: 1, length: 1, partitions: 1, rate: 1, without: []string{"os"}},
+		{rounds: 1, length: 1, partitions: 1, rate: 1, without: []string{"os", "fsync"}, baseline: "old"},
+		{rounds: 1, length: 1, partitions: 1, rate: 1, without: []string{"redis"}},
+		{rounds: 1, length: 1, partitions: 1, rate: 1, model: hardware{roundTrip: 1}},
+		{rounds: 1, length: 1, partitions: 1, rate: 1, model: hardware{flush: -1}},
 	} {
 		if _, err := run(t.Context(), &s); err == nil {
 			t.Errorf("%+v is accepted", s)
@@ -74,15 +125,20 @@ func TestRun_Usage(t *testing.T) {
 }
 
 func TestTable(t *testing.T) {
-	a, b := &broker{title: "a"}, &broker{title: "b", name: "kafka"}
+	a, b := &broker{title: "a"}, &broker{title: "b", role: rival}
 	got := table{brokers: []*broker{a, b}}
 	for _, x := range [][2]float64{{3, 1}, {4, 2}, {10, 2}} { // ratios 3, 2 and 5
 		got.add(a, []figure{{"in n/s", x[0], bench.MetricOps}, {"time", x[1], bench.MetricSeconds}})
 		got.add(b, []figure{{"in n/s", x[1], bench.MetricOps}, {"time", x[0], bench.MetricSeconds}})
 	}
-	const want = `          a    b  than b
-in n/s    4    2      3×
-time    2 s  4 s      3×
+	const want = `          a    b
+in n/s    4    2
+time    2 s  4 s
+
+how many times better         a
+                         than b
+in n/s                 3× (2–5)
+time                   3× (2–5)
 `
 	var out strings.Builder
 	if got.write(&out); out.String() != want {
@@ -96,7 +152,7 @@ time    2 s  4 s      3×
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"beside b", "<td>in n/s</td><td>a</td>", `"ratio">3.00<`, `"ratio">0.33<`, "4.00 s"} {
+	for _, want := range []string{"compared with b", "<td>in n/s</td><td>a</td>", `"ratio">3.00<`, `"ratio">0.33<`, "4.00 s"} {
 		if !strings.Contains(string(page), want) {
 			t.Errorf("the page lacks %s", want)
 		}

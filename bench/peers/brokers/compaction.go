@@ -53,17 +53,17 @@ func changelogTopics(records int) (all []*changelogTopic) {
 	return all
 }
 
-// compaction measures the cleaner of Kafka, or of oncelog at level os. Another process of the same
+// compaction measures the cleaner of the tuned Kafka, or of oncelog with os durability. Another process of the same
 // program does that, whose cleaner looks for work more often.
 func (m *measurement) compaction(ctx context.Context) error {
 	if m.records < 100 {
 		return fmt.Errorf("-records %d: want 100 or more", m.records)
 	}
-	b := &broker{name: m.broker.name, title: m.broker.title}
+	b := &broker{name: m.broker.name, title: m.broker.title, disk: m.broker.disk}
 	data := "."
 	switch b.name {
-	case "kafka":
-		b.command, data = m.serveKafka("log.cleaner.backoff.ms="+cleanerBackoff+"\n"), "data"
+	case "tuned":
+		b.command, data = m.serveKafka(tunedKafka+"log.cleaner.backoff.ms="+cleanerBackoff+"\n"), "data"
 	case "os":
 		b.command = func(ctx context.Context, b *broker, n *node) (*exec.Cmd, error) {
 			c, err := m.broker.command(ctx, b, n)

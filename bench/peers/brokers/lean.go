@@ -7,6 +7,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -16,13 +17,18 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/bench/peers/internal/model"
 )
 
 const (
 	largeRecords = 64 // of recordBytes, in a large batch
 	smallBytes   = 100
 
+	wideConnections = 4 * partitions
+
 	producedPlain = "produced in batches of 64 KiB, MB/s"
+	producedWide  = "the same over 24 connections, MB/s"
+	writtenWide   = "  bytes written to disk for each byte"
 	producedSmall = "requests of one record of 100 B, a second"
 )
 
@@ -43,6 +49,34 @@ func (m *measurement) leanPlain(ctx context.Context) error {
 	return m.leanConsume(ctx, 4, ends)
 }
 
+// leanWide measures producing large batches over several connections for each partition, and the
+// bytes that reach the disk for them.
+func (m *measurement) leanWide(ctx context.Context) error {
+	records, err := eventBatch(batch.CodecNone, largeRecords, recordBytes)
+	if err != nil {
+		return err
+	}
+	if err := m.prepareRound(0); err != nil {
+		return err
+	}
+	before, uncounted := model.BytesWritten(m.dir)
+	ends, took, err := m.leanProduce(ctx, records, wideConnections)
+	if err != nil {
+		return err
+	}
+	size := float64(sum(ends)) * recordBytes
+	m.add(producedWide, size/1e6/took.elapsed.Seconds(), bench.MetricMBps)
+	if uncounted != nil || m.broker.forgets { // The figure is not known on a file system without a disk.
+		return nil
+	}
+	if err := m.prepareRound(0); err != nil { // It writes what the page cache still holds.
+		return err
+	}
+	after, err := model.BytesWritten(m.dir)
+	m.add(writtenWide, float64(after-before)/size/float64(len(m.broker.nodes)), metricBytesPerByte)
+	return err
+}
+
 // leanCompressed measures producing large batches that the broker has to decompress for its checks.
 func (m *measurement) leanCompressed(ctx context.Context, codec batch.Codec) error {
 	_, err := m.leanLarge(ctx, codec, fmt.Sprintf("the same with %v, MB/s before it", codec), fmt.Sprintf("  processor time for a GiB, %v", codec))
@@ -55,7 +89,7 @@ func (m *measurement) leanLarge(ctx context.Context, codec batch.Codec, rate, co
 	if err != nil {
 		return nil, err
 	}
-	ends, took, err := m.leanProduce(ctx, records)
+	ends, took, err := m.leanProduce(ctx, records, partitions)
 	if err != nil {
 		return nil, err
 	}
@@ -71,7 +105,7 @@ func (m *measurement) leanSmall(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ends, took, err := m.leanProduce(ctx, records)
+	ends, took, err := m.leanProduce(ctx, records, partitions)
 	if err != nil {
 		return err
 	}
@@ -80,9 +114,9 @@ func (m *measurement) leanSmall(ctx context.Context) error {
 	return nil
 }
 
-// leanProduce sends a batch again and again, over one connection for each partition, and returns
-// where the partitions end.
-func (m *measurement) leanProduce(ctx context.Context, records batch.Batch) (ends []int64, took cost, err error) {
+// leanProduce sends a batch again and again, over connections that each write to one partition, and
+// returns where the partitions end.
+func (m *measurement) leanProduce(ctx context.Context, records batch.Batch, connections int) (ends []int64, took cost, err error) {
 	all, err := m.prepare(ctx, 1, noOptions)
 	defer closeAll(all)
 	if err != nil {
@@ -100,13 +134,16 @@ func (m *measurement) leanProduce(ctx context.Context, records batch.Batch) (end
 	if err := m.prepareRound(room * int64(len(m.broker.nodes)) * 5 / 4); err != nil {
 		return nil, took, err
 	}
-	most := int(room) / partitions / len(records)
-	ends = make([]int64, partitions)
-	took, err = m.withLeanClients(ctx, leaders, func(i int, c *leanClient, until time.Time) error {
-		done, err := c.produce(m.topic, produceRequest(m.topic, int32(i), records), most, until)
-		ends[i] = int64(done) * int64(records.RecordCount())
+	most := int(room) / connections / len(records)
+	addresses, batches := slices.Repeat(leaders, connections/partitions), make([]int, connections)
+	took, err = m.withLeanClients(ctx, addresses, func(i int, c *leanClient, until time.Time) (err error) {
+		batches[i], err = c.produce(m.topic, produceRequest(m.topic, int32(i%partitions), records), most, until)
 		return err
 	})
+	ends = make([]int64, partitions)
+	for i, n := range batches {
+		ends[i%partitions] += int64(n) * int64(records.RecordCount())
+	}
 	return ends, took, err
 }
 

@@ -1,11 +1,11 @@
-// Command brokers measures "oncelog serve" beside Apache Kafka and kfake, with the same client.
+// Command brokers compares "oncelog serve" with Apache Kafka and kfake, using the same client.
 //
 //	go run ./brokers -dir /mnt/nvme
 //	go run ./brokers -only transactions -rounds 9 -time 5s
 //
-// Every broker has a process and a directory of its own, and the client has another process.
-// In each round they take turns. A figure is the median of the rounds, and a ratio the median
-// of the ratios of each round.
+// Every broker has its own process and directory, and the client has another process. The brokers
+// alternate in each round. A value is the median of the rounds, and a ratio is the median of the
+// ratios of each round.
 package main
 
 import (
@@ -25,21 +25,31 @@ import (
 	"github.com/oncelog/oncelog/bench/peers/internal/report"
 )
 
-const usage = `Measure "oncelog serve" beside Apache Kafka and kfake, with the same client.
+const usage = `Compare "oncelog serve" with Apache Kafka and kfake, using the same client.
 
   go run ./brokers -dir /mnt/nvme
   go run ./brokers -only transactions -rounds 9 -time 5s
-  go run ./brokers -warm 0                 # quick, and unfair to Kafka
-  go run ./brokers -without kafka          # needs no Java
-  go run ./brokers -cluster                # three nodes, also beside a Kafka that syncs
+  go run ./brokers -warm 0                        # quick, and unfair to Kafka
+  go run ./brokers -cluster                       # three nodes of each
   go run ./brokers -only lean -save brokers.json -html page.html -with peers.json
+  go run ./brokers -baseline ./old-oncelog -without kafka,kfake
+  go run ./brokers -model-flush 1ms -model-bandwidth 250 -only lean-wide
 
-Kafka answers before its records are on the device, so it is compared with
-oncelog at level os. What oncelog does at level fsync is shown too. kfake keeps
-everything in memory.
+These brokers run, unless -without names them. "-without kafka" leaves out all
+three Kafkas, and then Java is not needed.
 
-The work that begins with "lean" has a client that sends prebuilt batches and
-drops what it fetches, so it shows the broker. All other work uses franz-go.
+  fsync    oncelog with its default durability, which flushes before it answers
+  os       oncelog with os durability, which does not
+  tuned    Kafka with a transaction backoff of 1 ms and the system's socket buffers
+  synced   the tuned Kafka with flush.messages=1, which flushes before it answers
+  default  Kafka with its default settings
+  kfake    the test broker of franz-go, which keeps everything in memory
+
+Workloads that begin with "lean" use a minimal client, which sends prebuilt
+batches and discards what it fetches. All others use franz-go.
+
+The -model flags imitate a cloud disk and a network by adding delays. The disk
+model delays only flushes, so it does not slow a broker that never flushes.
 
 `
 
@@ -48,6 +58,8 @@ type settings struct {
 	dir           string
 	source        string // module oncelog
 	program       string // oncelog; "": it is built
+	baseline      string // another build of oncelog to compare with; "": none
+	model         hardware
 	html, save    string // files to write too; "": none
 	with          string // results of other logs, for the page
 	only, without []string
@@ -75,8 +87,12 @@ func main() {
 	flag.StringVar(&s.save, "save", "", "also write the results to this file, for the flag --peers of oncelog bench")
 	flag.StringVar(&s.with, "with", "", "show these results of other logs on the page too: a file of 'make bench-peers SAVE=file'")
 	flag.StringVar(&s.program, "program", "", "measure this oncelog, and build none")
+	flag.StringVar(&s.baseline, "baseline", "", "also measure this other build of oncelog, and compare with it")
+	flag.DurationVar(&s.model.flush, "model-flush", 0, "model a disk whose flushes take this much longer")
+	flag.Float64Var(&s.model.bandwidth, "model-bandwidth", 0, "model a disk that writes this many MB/s")
+	flag.DurationVar(&s.model.roundTrip, "model-round-trip", 0, "with -cluster, model a network with this round trip between nodes")
 	only := flag.String("only", "", "work to measure, of "+strings.Join(workNames(works), ",")+"; with -cluster of "+strings.Join(workNames(clusterWorks), ",")+"; or how several of them begin")
-	without := flag.String("without", "", "brokers to leave out, of fsync,kafka,kfake; with -cluster of kafka,synced")
+	without := flag.String("without", "", "brokers to leave out, of "+strings.Join(brokerNames, ","))
 	flag.BoolVar(&s.cluster, "cluster", false, "measure three nodes of each, with three replicas of which two must answer")
 	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each")
 	flag.DurationVar(&s.length, "time", 2*time.Second, "length of a round")
@@ -120,6 +136,8 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithCancel(ctx) // ends the links of the network model
+	defer cancel()
 	dir, err := os.MkdirTemp(s.dir, "oncelog-brokers-")
 	if err == nil {
 		dir, err = filepath.Abs(dir)
@@ -132,7 +150,7 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 	if err != nil {
 		return nil, err
 	}
-	t = &table{brokers: all, Report: bench.Report{Started: time.Now(), Profile: "brokers"}}
+	t = &table{brokers: all, model: s.model.label(), Report: bench.Report{Started: time.Now(), Profile: "brokers"}}
 	if t.Machine, err = machine(ctx, dir); err != nil {
 		return nil, err
 	}
@@ -155,7 +173,7 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 	return t, nil
 }
 
-// measure warms the brokers up, and lets them do a work in turn.
+// measure warms the brokers up, and runs a workload on them in alternating rounds.
 func (s *settings) measure(ctx context.Context, t *table, w *work) error {
 	turns, rounds := 0, s.rounds
 	turn := func(b *broker, warms bool, which string) ([]figure, error) {
@@ -178,19 +196,21 @@ func (s *settings) measure(ctx context.Context, t *table, w *work) error {
 			}
 		}
 	}
+	order := slices.Clone(t.brokers)
 	for round := 1; round <= rounds; round++ {
-		for _, b := range t.brokers {
+		for _, b := range order {
 			figures, err := turn(b, false, fmt.Sprintf("round %d of %d", round, rounds))
 			if err != nil {
 				return err
 			}
 			t.add(b, figures)
 		}
+		slices.Reverse(order) // so that no broker always follows the same one
 	}
 	return nil
 }
 
-// machine describes the machine, and the device of a directory.
+// machine describes the machine, and the disk of a directory.
 func machine(ctx context.Context, dir string) (bench.Machine, error) {
 	space, err := bench.OpenWorkspace(filepath.Join(dir, "machine"))
 	if err != nil {
@@ -198,37 +218,4 @@ func machine(ctx context.Context, dir string) (bench.Machine, error) {
 	}
 	m, err := bench.ThisMachine(ctx, space)
 	return m, errors.Join(err, space.Close(false))
-}
-
-// brokers returns the brokers to compare, the one first that the others are compared with.
-func (s *settings) brokers(ctx context.Context, dir string) ([]*broker, error) {
-	program := s.program
-	if program == "" {
-		program = filepath.Join(dir, "bin", "oncelog")
-		s.progress("build oncelog")
-		if err := build(ctx, s.source, program); err != nil {
-			return nil, err
-		}
-	}
-	all := []*broker{
-		{name: "os", title: "oncelog", command: serveOncelog(program, "os")},
-		{name: "fsync", title: "flushed", own: true, command: serveOncelog(program, "fsync")},
-		{name: "kafka", title: "Kafka", compiles: true, command: s.serveKafka("")},
-		{name: "kfake", title: "kfake", command: serveSelf, forgets: true},
-	}
-	nodes := 1
-	if s.cluster {
-		nodes, all = 3, []*broker{
-			{name: "oncelog", title: "oncelog", command: serveOncelog(program, "fsync")},
-			{name: "kafka", title: "Kafka", compiles: true, command: s.serveKafka("")},
-			{name: "synced", title: "synced Kafka", compiles: true, command: s.serveKafka("log.flush.interval.messages=1\n")},
-		}
-	}
-	all = slices.DeleteFunc(all, func(b *broker) bool { return slices.Contains(s.without, b.name) })
-	for _, b := range all {
-		if err := b.place(filepath.Join(dir, b.name), nodes); err != nil {
-			return nil, err
-		}
-	}
-	return all, nil
 }

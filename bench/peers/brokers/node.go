@@ -12,25 +12,34 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/sys/unix"
+
+	"github.com/oncelog/oncelog/bench/peers/internal/model"
 )
 
 // node is one process of a broker.
 type node struct {
-	id          int
-	dir         string
-	address     string // for clients
-	peerAddress string // for other nodes
+	id      int
+	dir     string
+	address string // for clients
+
+	peerListener      string // where it listens for replication
+	peerAddress       string // where other nodes connect: the listener, or a link to it
+	controllerAddress string // of Kafka's controller
 
 	process *exec.Cmd // nil: it does not run
 	output  bytes.Buffer
 	ended   chan error
 }
 
-func (n *node) start(process *exec.Cmd) error {
+func (n *node) start(process *exec.Cmd, disk *model.Disk) error {
 	n.output.Reset()
 	process.Stdout, process.Stderr = &n.output, &n.output
 	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C is for this program, which stops the others
-	if err := process.Start(); err != nil {
+	start := (*exec.Cmd).Start
+	if disk != nil {
+		start = disk.Start
+	}
+	if err := start(process); err != nil {
 		return err
 	}
 	n.process, n.ended = process, make(chan error, 1)

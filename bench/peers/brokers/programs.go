@@ -24,22 +24,25 @@ func build(ctx context.Context, source, program string) error {
 	return nil
 }
 
-// members returns the numbers of the nodes with the addresses at which they find each other.
-func (b *broker) members(between string) string {
+// nodeList joins the entries of the nodes with commas.
+func (b *broker) nodeList(entry func(*node) string) string {
 	var all []string
 	for _, n := range b.nodes {
-		all = append(all, strconv.Itoa(n.id)+between+n.peerAddress)
+		all = append(all, entry(n))
 	}
 	return strings.Join(all, ",")
 }
 
-func serveOncelog(program, level string) command {
+func serveOncelog(program, durability string) command {
 	return func(_ context.Context, b *broker, n *node) (*exec.Cmd, error) {
-		c := exec.Command(program, "serve", "--data", n.dir, "--listen", n.address, "--durability", level)
-		if len(b.nodes) > 1 {
-			c.Args = append(c.Args, "--node", strconv.Itoa(n.id), "--cluster", b.members("="))
+		c := exec.Command(program, "serve", "--data", n.dir, "--listen", n.address, "--durability", durability)
+		if len(b.nodes) == 1 {
+			return c, nil
 		}
-		return c, nil
+		nodes := b.nodeList(func(n *node) string { return fmt.Sprint(n.id, "=", n.peerAddress) })
+		properties := n.dir + ".properties"
+		c.Args = append(c.Args, "--node", strconv.Itoa(n.id), "--cluster", nodes, "--config", properties)
+		return c, os.WriteFile(properties, []byte("oncelog.cluster.listen="+n.peerListener+"\n"), 0o644)
 	}
 }
 
@@ -51,10 +54,11 @@ const kafkaOptions = "-XX:TieredStopAtLevel=4 -XX:-UseSerialGC -XX:+UseG1GC -XX:
 const kafkaProperties = `process.roles=broker,controller
 node.id=%[1]d
 controller.quorum.voters=%[2]s
-listeners=PLAINTEXT://%[3]s,CONTROLLER://%[4]s
-advertised.listeners=PLAINTEXT://%[3]s
+listeners=PLAINTEXT://%[3]s,CONTROLLER://%[4]s,REPLICATION://%[8]s
+advertised.listeners=PLAINTEXT://%[3]s,REPLICATION://%[9]s
+inter.broker.listener.name=REPLICATION
 controller.listener.names=CONTROLLER
-listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,REPLICATION:PLAINTEXT
 log.dirs=%[5]s/data
 offsets.topic.replication.factor=%[6]d
 transaction.state.log.replication.factor=%[6]d
@@ -75,7 +79,9 @@ func (s *settings) serveKafka(more string) command {
 		}
 		properties := filepath.Join(n.dir, "server.properties")
 		if _, err := os.Stat(properties); err != nil {
-			text := fmt.Sprintf(kafkaProperties, n.id, b.members("@"), n.address, n.peerAddress, n.dir, len(b.nodes), len(b.nodes)/2+1) + more
+			voters := b.nodeList(func(n *node) string { return fmt.Sprint(n.id, "@", n.controllerAddress) })
+			text := fmt.Sprintf(kafkaProperties, n.id, voters, n.address, n.controllerAddress, n.dir,
+				len(b.nodes), len(b.nodes)/2+1, n.peerListener, n.peerAddress) + more
 			if err := errors.Join(os.MkdirAll(n.dir, 0o755), os.WriteFile(properties, []byte(text), 0o644)); err != nil {
 				return nil, err
 			}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
@@ -11,7 +12,10 @@ import (
 	"github.com/oncelog/oncelog/internal/stats"
 )
 
-const metricMiB bench.Metric = "MiB"
+const (
+	metricMiB          bench.Metric = "MiB"
+	metricBytesPerByte bench.Metric = "B/B"
+)
 
 // format formats a value with three digits.
 func format(m bench.Metric, v float64) string {
@@ -35,7 +39,8 @@ func format(m bench.Metric, v float64) string {
 // table is a report with a result for each figure and broker.
 type table struct {
 	bench.Report
-	brokers []*broker // the others are compared with the first
+	brokers []*broker
+	model   string // the label of the modelled hardware; "": none
 }
 
 // result returns the rounds of a figure with a broker, or nil.
@@ -58,12 +63,16 @@ func (t *table) add(b *broker, figures []figure) {
 	}
 }
 
-// headlines are the figures with which a page opens, beside Kafka.
+// headlines are the figures with which a page opens. They compare oncelog's default mode with
+// the tuned Kafka.
 var headlines = []string{"transactions/s, clients: 1", "transactions/s, clients: 64", producedPlain, producedSmall, "consumed by 1, MB/s"}
 
 // report returns the results with a row for each comparison.
 func (t *table) report() *bench.Report {
 	r := t.Report
+	if t.model != "" {
+		r.Machine.Model = strings.TrimSpace(r.Machine.Model + " (" + t.model + ")")
+	}
 	for _, pair := range t.pairs() {
 		for i := range r.Results {
 			ours := &r.Results[i]
@@ -72,8 +81,8 @@ func (t *table) report() *bench.Report {
 				continue
 			}
 			row := report.Compare(ours.Name, ours.Samples, other.Samples, pair.other.title)
-			row.ID, row.Metric = pair.ours.title+" beside "+pair.other.title, ours.Metric
-			row.Headline = pair.ours == t.brokers[0] && pair.other.name == "kafka" && slices.Contains(headlines, ours.Name)
+			row.ID, row.Metric = pair.ours.title+" compared with "+pair.other.title, ours.Metric
+			row.Headline = pair.ours.flushes && pair.other.name == "tuned" && slices.Contains(headlines, ours.Name)
 			r.Rows = append(r.Rows, row)
 		}
 	}
@@ -83,11 +92,11 @@ func (t *table) report() *bench.Report {
 // pair is a comparison.
 type pair struct{ ours, other *broker }
 
-// pairs compares the first broker with all that are not oncelog, and oncelog's other settings with Kafka.
+// pairs returns all comparisons that are fair.
 func (t *table) pairs() (all []pair) {
-	for i, ours := range t.brokers {
-		for _, other := range t.brokers[1:] {
-			if !other.own && (i == 0 || ours.own && other.name == "kafka") {
+	for _, ours := range t.brokers {
+		for _, other := range t.brokers {
+			if ours.comparesWith(other) {
 				all = append(all, pair{ours, other})
 			}
 		}
@@ -95,49 +104,73 @@ func (t *table) pairs() (all []pair) {
 	return all
 }
 
-// line returns the cells of a figure: the medians, and how much better oncelog is.
-func (t *table) line(what string) []string {
-	cells := []string{what}
-	for _, b := range t.brokers {
-		cell := ""
-		if r := t.result(what, b); r != nil {
-			cell = format(r.Metric, r.Measured.Median)
+// figures returns the names of the figures, in the order in which they were measured.
+func (t *table) figures() (names []string) {
+	for i := range t.Results {
+		if name := t.Results[i].Name; !slices.Contains(names, name) {
+			names = append(names, name)
 		}
-		cells = append(cells, cell)
 	}
-	for _, p := range t.pairs() {
-		cell := ""
-		if ours, other := t.result(what, p.ours), t.result(what, p.other); ours != nil && other != nil {
-			if ours.Metric == bench.MetricSeconds || ours.Metric == metricMiB {
-				ours, other = other, ours
-			}
-			cell = format("", stats.Median(stats.Ratios(ours.Samples, other.Samples))) + "×"
-		}
-		cells = append(cells, cell)
-	}
-	return cells
+	return names
 }
 
-// write prints a line for each figure.
-func (t *table) write(w io.Writer) {
-	if len(t.Results) == 0 {
-		return
-	}
+// medians returns the cells of a table with a column for each broker.
+func (t *table) medians() [][]string {
 	lines := [][]string{{""}}
 	for _, b := range t.brokers {
 		lines[0] = append(lines[0], b.title)
 	}
+	for _, what := range t.figures() {
+		cells := []string{what}
+		for _, b := range t.brokers {
+			cell := ""
+			if r := t.result(what, b); r != nil {
+				cell = format(r.Metric, r.Measured.Median)
+			}
+			cells = append(cells, cell)
+		}
+		lines = append(lines, cells)
+	}
+	return lines
+}
+
+// advantages returns the cells of a table that says how many times better oncelog is, with the
+// range over the rounds.
+func (t *table) advantages() [][]string {
+	lines := [][]string{{"how many times better"}, {""}}
 	for _, p := range t.pairs() {
-		head := "than " + p.other.title
-		if p.ours != t.brokers[0] {
-			head = p.ours.title + " " + head
-		}
-		lines[0] = append(lines[0], head)
+		lines[0], lines[1] = append(lines[0], p.ours.title), append(lines[1], "than "+p.other.title)
 	}
-	for i := range t.Results {
-		if r := &t.Results[i]; r.Side == t.brokers[0].title {
-			lines = append(lines, t.line(r.Name))
+	for _, what := range t.figures() {
+		cells := []string{what}
+		for _, p := range t.pairs() {
+			cells = append(cells, advantage(t.result(what, p.ours), t.result(what, p.other)))
 		}
+		lines = append(lines, cells)
 	}
-	report.WriteAligned(w, lines)
+	return lines
+}
+
+// advantage formats the ratio of two results so that more is better. It is empty if one is nil.
+func advantage(ours, other *bench.Result) string {
+	if ours == nil || other == nil {
+		return ""
+	}
+	if ours.Metric != bench.MetricOps && ours.Metric != bench.MetricMBps {
+		ours, other = other, ours
+	}
+	s := report.Spread(stats.Ratios(ours.Samples, other.Samples))
+	return fmt.Sprintf("%s× (%s–%s)", format("", s.Median), format("", s.Min), format("", s.Max))
+}
+
+// write prints the medians and then the ratios, with a line for each figure.
+func (t *table) write(w io.Writer) {
+	if t.model != "" {
+		fmt.Fprintf(w, "%s.\n\n", t.model)
+	}
+	report.WriteAligned(w, t.medians())
+	if len(t.pairs()) > 0 {
+		fmt.Fprintln(w)
+		report.WriteAligned(w, t.advantages())
+	}
 }

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/bench/peers/internal/model"
 )
 
 // work is something that every broker does.
@@ -35,6 +35,7 @@ var works = []work{
 	{"transactions-64", false, func(m *measurement, ctx context.Context) error { return m.transactions(ctx, 64) }},
 	{"throughput", false, (*measurement).throughput},
 	{"lean-plain", false, (*measurement).leanPlain},
+	{"lean-wide", false, (*measurement).leanWide},
 	{"lean-lz4", false, func(m *measurement, ctx context.Context) error { return m.leanCompressed(ctx, batch.CodecLZ4) }},
 	{"lean-zstd", false, func(m *measurement, ctx context.Context) error { return m.leanCompressed(ctx, batch.CodecZstd) }},
 	{"lean-small", false, (*measurement).leanSmall},
@@ -45,7 +46,7 @@ var works = []work{
 
 // clusterWorks is the work of three nodes.
 var clusterWorks = append(slices.DeleteFunc(slices.Clone(works), func(w work) bool {
-	return !strings.HasPrefix(w.name, "transactions") && w.name != "lean-plain"
+	return !slices.Contains([]string{"transactions-1", "transactions-64", "lean-plain", "lean-wide", "latency"}, w.name)
 }), work{"failover", true, (*measurement).failovers})
 
 func workNames(of []work) (names []string) {
@@ -60,10 +61,8 @@ func (s *settings) selected() (found []work, err error) {
 	if s.rounds < 1 || s.length <= 0 || s.partitions < 1 || s.rate < 1 {
 		return nil, fmt.Errorf("%d rounds of %v, %d partitions, %d records a second: all must be positive", s.rounds, s.length, s.partitions, s.rate)
 	}
-	for _, name := range s.without {
-		if !slices.Contains([]string{"fsync", "kafka", "synced", "kfake"}, name) {
-			return nil, fmt.Errorf("-without %q: want some of fsync,kafka,synced,kfake", name)
-		}
+	if err := errors.Join(s.checkLineup(), s.model.check(s.cluster)); err != nil {
+		return nil, err
 	}
 	all := works
 	if s.cluster {
@@ -92,7 +91,7 @@ type measurement struct {
 
 // do does the work, and deletes its topic, so that a long run needs no more room than a round.
 func (m *measurement) do(ctx context.Context, w *work) error {
-	if err := w.run(m, ctx); err != nil || !m.created {
+	if err := errors.Join(m.resetDisk(), w.run(m, ctx), m.resetDisk()); err != nil || !m.created {
 		return err
 	}
 	c, err := m.broker.client()
@@ -200,7 +199,18 @@ func (m *measurement) prepareRound(bytes int64) error {
 	if m.warms {
 		return nil
 	}
-	return bench.PrepareRound(m.dir, bytes)
+	if err := bench.PrepareRound(m.dir, bytes); err != nil {
+		return err
+	}
+	return m.resetDisk()
+}
+
+// resetDisk makes the model of the disk idle, and fails if the model has not worked.
+func (m *measurement) resetDisk() error {
+	if m.broker.disk == nil {
+		return nil
+	}
+	return m.broker.disk.Reset()
 }
 
 func noOptions(int) []kgo.Opt { return nil }
@@ -347,7 +357,8 @@ func (m *measurement) latency(ctx context.Context) error {
 	due := func(i int) time.Time { return began.Add(time.Duration(i) * time.Second / time.Duration(m.rate)) }
 	go func() {
 		for i := range records {
-			sleepUntil(due(i))
+			runtime.Gosched() // The goroutines that send the last record must not wait for this processor.
+			model.SleepUntil(due(i))
 			value := binary.LittleEndian.AppendUint64(make([]byte, 0, recordBytes), uint64(i))[:recordBytes]
 			all[0].Produce(ctx, &kgo.Record{Value: value}, func(_ *kgo.Record, err error) {
 				if err != nil {
@@ -374,14 +385,6 @@ func (m *measurement) latency(ctx context.Context) error {
 		m.add(fmt.Sprintf("end to end at %d/s, p%v", m.rate, percent), float64(h.ValueAtPercentile(percent))/1e9, bench.MetricSeconds)
 	}
 	return nil
-}
-
-// sleepUntil sleeps in the kernel. time.Sleep is up to 1 ms late, more than a record takes.
-func sleepUntil(due time.Time) {
-	runtime.Gosched() // the goroutines that send the last record must not wait for this processor
-	for left := time.Until(due); left > 0; left = time.Until(due) {
-		_ = syscall.Nanosleep(new(syscall.NsecToTimespec(int64(left))), nil) // a signal ends it early
-	}
 }
 
 // starts measures how long the broker takes until it answers, with many partitions.
