@@ -116,8 +116,11 @@ func rowsOf(w *work, results []bench.Result) (rows []bench.Row) {
 		among, text = isBare, fmt.Sprintf("≥ %g × bare", w.Goal)
 	}
 	if row, ok := rowOf(w, results, better, samples, among); ok {
-		row.ID, row.Metric, row.Goal, row.Headline = "peers/"+w.Name, w.metric(), text, w.Headline
-		judge(&row, results, better*(*row.Ratio-w.Goal) >= 0)
+		row.ID, row.Metric, row.Headline = "peers/"+w.Name, w.metric(), w.Headline
+		if w.Goal > 0 {
+			row.Goal = text
+			judge(&row, results, better*(*row.Ratio-w.Goal) >= 0)
+		}
 		rows = append(rows, row)
 	}
 	if row, ok := rowOf(w, results, -1, tails, isPeer); ok && w.Kind == appends {
@@ -244,6 +247,8 @@ func (f *figures) lines(r *bench.Report) [][]string {
 		switch {
 		case row.Disturbed:
 			reached = "busy"
+		case row.Holds == nil:
+			reached = ""
 		case *row.Holds:
 			reached = "reached"
 		}

@@ -39,6 +39,14 @@ func TestRowsOf(t *testing.T) {
 	}
 }
 
+func TestRowsOf_WithoutGoal(t *testing.T) {
+	results := []bench.Result{{Side: "oncelog", Samples: []float64{1}}, {Side: "bbolt", Samples: []float64{2}}}
+	rows := rowsOf(&work{Kind: appends}, results)
+	if len(rows) != 1 || *rows[0].Ratio != 0.5 || rows[0].Goal != "" || rows[0].Holds != nil {
+		t.Errorf("want a ratio of 0.5 that is not judged: %+v", rows)
+	}
+}
+
 func TestCount(t *testing.T) {
 	for v, want := range map[float64]string{0: "0", 0.0123: "0.0123", 3.14159: "3.14", 42.42: "42.4", 999: "999", 7700: "7700", 45_500: "45.5 k", 178_000: "178 k", 999_600: "1.00 M", 1_320_000: "1.32 M"} {
 		if got := count(v); got != want {
