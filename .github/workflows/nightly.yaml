@@ -1,0 +1,52 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  suite:
+    name: ${{ matrix.target }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 150
+    strategy:
+      fail-fast: false
+      matrix:
+        target: [race, sim, stress, fuzz, kill, cluster-chaos, differential, test-peers]
+    env:
+      TARGET: ${{ matrix.target }}
+    defaults:
+      run:
+        shell: bash # With pipefail, so that tee does not hide a failure.
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version-file: go.mod
+      - if: matrix.target == 'cluster-chaos' || matrix.target == 'differential'
+        uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 17
+      - name: make ${{ matrix.target }}
+        timeout-minutes: 135 # Less than the job's limit, so that a run that hangs keeps its files too.
+        run: |
+          mkdir -p bin/kill
+          make "$TARGET" KILLDIR="$PWD/bin/kill" 2>&1 | tee "bin/$TARGET.log"
+      # The log has the seeds and histories of the simulators. The suites keep their directories, calls and
+      # recordings in bin, and the fuzzer adds a failing input to the testdata folder of its package.
+      - name: Collect the logs and histories
+        if: failure()
+        run: |
+          git ls-files -z --others --exclude-standard |
+            tar --create --gzip --sparse --file "$RUNNER_TEMP/$TARGET.tar.gz" --exclude bin/oncelog bin --null --files-from -
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: ${{ matrix.target }}-${{ github.run_attempt }}
+          path: ${{ runner.temp }}/${{ matrix.target }}.tar.gz
+          retention-days: 30
