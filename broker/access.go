@@ -2,8 +2,6 @@ package broker
 
 import (
 	"context"
-	"encoding/json"
-	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -12,6 +10,8 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/broker/internal/stored"
 )
 
 // AccessOptions says who may do what. With the zero value every user may do everything.
@@ -43,32 +43,11 @@ type access struct {
 func newAccess(o AccessOptions, store *oncelog.Store) (*access, error) {
 	a := &access{AccessOptions: o, store: store}
 	var list []rule
-	if err := loadProperty(store, rulesProperty, &list); err != nil {
+	if err := stored.Load(store, rulesProperty, &list); err != nil {
 		return nil, err
 	}
 	a.rules.Store(newRuleSet(list))
 	return a, nil
-}
-
-// loadProperty decodes a property of the store, if there is one.
-func loadProperty(store *oncelog.Store, name string, into any) error {
-	text, err := store.Property(name)
-	if err != nil || text == "" {
-		return err
-	}
-	if err := json.Unmarshal([]byte(text), into); err != nil {
-		return fmt.Errorf("read %s of the store: %w", name, err)
-	}
-	return nil
-}
-
-// storeProperty stores a value as JSON.
-func storeProperty(ctx context.Context, store *oncelog.Store, name string, value any) error {
-	text, err := json.Marshal(value)
-	if err != nil {
-		return err
-	}
-	return store.SetProperty(ctx, name, string(text))
 }
 
 // change replaces the rules by what edit makes of them. They count when they are durable.
@@ -79,7 +58,7 @@ func (a *access) change(ctx context.Context, edit func([]rule) []rule) error {
 	if slices.Equal(next.list, a.rules.Load().list) {
 		return nil
 	}
-	if err := storeProperty(ctx, a.store, rulesProperty, next.list); err != nil {
+	if err := stored.Save(ctx, a.store, rulesProperty, next.list); err != nil {
 		return err
 	}
 	a.rules.Store(next)
@@ -90,11 +69,13 @@ func (a *access) change(ctx context.Context, edit func([]rule) []rule) error {
 func (a *access) free(user string) bool { return !a.Enforce || slices.Contains(a.SuperUsers, user) }
 
 // denials are the errors for what a user may not do, by the kind of the resource.
-var denials = map[kmsg.ACLResourceType]*refusal{
-	kmsg.ACLResourceTypeTopic:           {errorcode.TopicDenied, "the user may not do this with the topic"},
-	kmsg.ACLResourceTypeGroup:           {errorcode.GroupDenied, "the user may not do this with the group"},
-	kmsg.ACLResourceTypeCluster:         {errorcode.ClusterDenied, "the user may not do this with the cluster"},
-	kmsg.ACLResourceTypeTransactionalId: {errorcode.TransactionalIDDenied, "the user may not do this with the transactional id"},
+var denials = map[kmsg.ACLResourceType]*refusal.Error{
+	kmsg.ACLResourceTypeTopic: refusal.New(errorcode.TopicDenied, "the user may not do this with the topic"),
+	kmsg.ACLResourceTypeGroup: refusal.New(errorcode.GroupDenied, "the user may not do this with the group"),
+	kmsg.ACLResourceTypeCluster: refusal.New(errorcode.ClusterDenied,
+		"the user may not do this with the cluster"),
+	kmsg.ACLResourceTypeTransactionalId: refusal.New(errorcode.TransactionalIDDenied,
+		"the user may not do this with the transactional id"),
 }
 
 // may returns an error if the user may not do something with a resource, or not at this node. It logs

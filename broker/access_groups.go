@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // guardGroups puts access checks before the handlers of groupAPIs.
@@ -46,7 +47,7 @@ func members[Q kmsg.Request, R kmsg.Response](group func(Q) string, code func(R)
 			return handle(c, req)
 		}
 		resp := req.ResponseKind().(R)
-		*code(resp) = codeOf(err)
+		*code(resp) = refusal.CodeOf(err)
 		return ready(resp)
 	}
 }
@@ -162,6 +163,6 @@ func guardConsumer(c *call, req kmsg.Request, handle func(*call, kmsg.Request) r
 		return handle(c, req)
 	}
 	resp := kmsg.NewPtrConsumerGroupHeartbeatResponse()
-	resp.ErrorCode, resp.ErrorMessage = codeOf(err), message(err)
+	resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err)
 	return ready(resp)
 }

@@ -2,19 +2,19 @@ package broker
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // errNoRules is returned where access rules have no effect.
-var errNoRules = &refusal{errorcode.SecurityDisabled, "the broker does not enforce access rules"}
+var errNoRules = refusal.New(errorcode.SecurityDisabled, "the broker does not enforce access rules")
 
 // mayRules returns an error if the user may not use the rules in this way.
 func (c *call) mayRules(do kmsg.ACLOperation) error {
@@ -32,7 +32,7 @@ func describeACLs(c *call, req *kmsg.DescribeACLsRequest) *kmsg.DescribeACLsResp
 	if err == nil {
 		err = f.check()
 	}
-	if resp.ErrorCode, resp.ErrorMessage = codeOf(err), message(err); err != nil {
+	if resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err); err != nil {
 		return resp
 	}
 	for _, r := range c.access.rules.Load().list { // those of a resource follow each other
@@ -61,7 +61,7 @@ func (f *filter) check() error {
 		f.pattern < kmsg.ACLResourcePatternTypeAny || f.pattern > kmsg.ACLResourcePatternTypePrefixed ||
 		f.operation < kmsg.ACLOperationAny || f.operation > lastOperation ||
 		f.permission < kmsg.ACLPermissionTypeAny || f.permission > kmsg.ACLPermissionTypeAllow {
-		return &refusal{errorcode.InvalidRequest, "the filter has an unknown type, pattern, operation or permission"}
+		return refusal.New(errorcode.InvalidRequest, "the filter has an unknown type, pattern, operation or permission")
 	}
 	return nil
 }
@@ -122,7 +122,7 @@ func createACLs(c *call, req *kmsg.CreateACLsRequest) *kmsg.CreateACLsResponse {
 			err = failed
 		}
 		a := kmsg.NewCreateACLsResponseResult()
-		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
+		a.ErrorCode, a.ErrorMessage = refusal.CodeOf(err), message(err)
 		resp.Results = append(resp.Results, a)
 	}
 	return resp
@@ -131,7 +131,7 @@ func createACLs(c *call, req *kmsg.CreateACLsRequest) *kmsg.CreateACLsResponse {
 // check returns an error for a rule that Kafka refuses too, or that could not be read back. As in
 // Kafka, a rule may have an operation that its type of resource does not have.
 func (r *rule) check() error {
-	bad := func(text string) error { return &refusal{errorcode.InvalidRequest, text} }
+	bad := func(text string) error { return refusal.New(errorcode.InvalidRequest, text) }
 	switch {
 	case r.Kind <= kmsg.ACLResourceTypeAny || r.Kind > kmsg.ACLResourceTypeUser,
 		plant.Enabled && plant.Is(plant.TxnRuleRefused) && r.Kind == kmsg.ACLResourceTypeTransactionalId:
@@ -148,14 +148,11 @@ func (r *rule) check() error {
 		return bad("the rule has an unknown operation")
 	case r.Permission != kmsg.ACLPermissionTypeAllow && r.Permission != kmsg.ACLPermissionTypeDeny:
 		return bad("the permission must be allow or deny")
-	case !storable(r.Name) || !storable(r.User) || !storable(r.Host):
+	case !stored.ValidText(r.Name) || !stored.ValidText(r.User) || !stored.ValidText(r.Host):
 		return bad("a text of the rule is not UTF-8, or too long")
 	}
 	return nil
 }
-
-// storable reports whether a text stays the same in JSON, and fits into every version of a response.
-func storable(text string) bool { return utf8.ValidString(text) && len(text) <= math.MaxInt16 }
 
 // deleteACLs answers DeleteAcls, which deletes the rules that filters select, in one change. Each
 // filter reports all rules that it selects, also those that another one selects.
@@ -168,7 +165,8 @@ func deleteACLs(c *call, req *kmsg.DeleteACLsRequest) *kmsg.DeleteACLsResponse {
 	}
 	if failed != nil {
 		for i := range resp.Results {
-			resp.Results[i] = kmsg.DeleteACLsResponseResult{ErrorCode: codeOf(failed), ErrorMessage: message(failed)}
+			resp.Results[i] = kmsg.DeleteACLsResponseResult{ErrorCode: refusal.CodeOf(failed),
+				ErrorMessage: message(failed)}
 		}
 	}
 	return resp
@@ -183,7 +181,7 @@ func deleteSelected(list []rule, filters []kmsg.DeleteACLsRequestFilter, results
 	for i, x := range filters {
 		f := filter{x.ResourceType, x.ResourcePatternType, x.ResourceName, x.Principal, x.Host, x.Operation, x.PermissionType}
 		selected, err := f.among(list, left)
-		results[i].ErrorCode, results[i].ErrorMessage = codeOf(err), message(err)
+		results[i].ErrorCode, results[i].ErrorMessage = refusal.CodeOf(err), message(err)
 		left -= len(selected)
 		for _, r := range selected {
 			deleted[r] = true
@@ -206,7 +204,8 @@ func (f *filter) among(list []rule, most int) (selected []rule, err error) {
 			continue
 		}
 		if len(selected) == most {
-			return nil, &refusal{errorcode.InvalidRequest, fmt.Sprintf("one request deletes at most %d rules: use narrower filters", selectedMax)}
+			return nil, refusal.New(errorcode.InvalidRequest,
+				fmt.Sprintf("one request deletes at most %d rules: use narrower filters", selectedMax))
 		}
 		selected = append(selected, list[i])
 	}

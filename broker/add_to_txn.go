@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -21,7 +22,7 @@ const addPartitionsBatched = 4
 func addPartitionsToTxn(c *call, req *kmsg.AddPartitionsToTxnRequest) *kmsg.AddPartitionsToTxnResponse {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	if req.Version >= addPartitionsBatched {
-		if resp.ErrorCode = codeOf(c.mayCluster(kmsg.ACLOperationClusterAction)); resp.ErrorCode != errorcode.None {
+		if resp.ErrorCode = refusal.CodeOf(c.mayCluster(kmsg.ACLOperationClusterAction)); resp.ErrorCode != errorcode.None {
 			return resp
 		}
 		for i := range req.Transactions {
@@ -76,7 +77,7 @@ func (c *call) addAll(t *kmsg.AddPartitionsToTxnRequestTransaction, list []oncel
 	byClient := c.version < addPartitionsBatched
 	if byClient {
 		if err := c.mayTxn(kmsg.ACLOperationWrite, t.TransactionalID); err != nil {
-			return nil, codeOf(err)
+			return nil, refusal.CodeOf(err)
 		}
 	}
 	own = partitionCodes{}
@@ -124,7 +125,7 @@ func addOffsetsToTxn(c *call, req *kmsg.AddOffsetsToTxnRequest) *kmsg.AddOffsets
 		err = c.mayGroup(kmsg.ACLOperationRead, req.Group)
 	}
 	if err != nil {
-		resp.ErrorCode = codeOf(err)
+		resp.ErrorCode = refusal.CodeOf(err)
 		return resp
 	}
 	err = c.store.Transactions().AddOffsets(c.ctx, req.TransactionalID, batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, req.Group)

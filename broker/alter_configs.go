@@ -10,6 +10,8 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/clientlog"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -38,9 +40,9 @@ func (a *alteration) String() string {
 			break
 		}
 		if part := strings.ToLower(x.Op.String()) + " " + x.Name; x.Op == kmsg.IncrementalAlterConfigOpDelete {
-			parts = append(parts, shortened(part))
+			parts = append(parts, clientlog.Shorten(part))
 		} else {
-			parts = append(parts, shortened(part+"="+*x.Value))
+			parts = append(parts, clientlog.Shorten(part+"="+*x.Value))
 		}
 	}
 	if a.replace {
@@ -61,7 +63,8 @@ func alterConfigs(c *call, req *kmsg.AlterConfigsRequest) *kmsg.AlterConfigsResp
 	resp := kmsg.NewPtrAlterConfigsResponse()
 	for i, err := range c.alterAll(list, req.ValidateOnly) {
 		resp.Resources = append(resp.Resources, kmsg.AlterConfigsResponseResource{
-			ResourceType: list[i].kind, ResourceName: list[i].name, ErrorCode: codeOf(err), ErrorMessage: message(err)})
+			ResourceType: list[i].kind, ResourceName: list[i].name, ErrorCode: refusal.CodeOf(err),
+			ErrorMessage: message(err)})
 	}
 	return resp
 }
@@ -75,7 +78,8 @@ func incrementalAlterConfigs(c *call, req *kmsg.IncrementalAlterConfigsRequest) 
 	resp := kmsg.NewPtrIncrementalAlterConfigsResponse()
 	for i, err := range c.alterAll(list, req.ValidateOnly) {
 		resp.Resources = append(resp.Resources, kmsg.IncrementalAlterConfigsResponseResource{
-			ResourceType: list[i].kind, ResourceName: list[i].name, ErrorCode: codeOf(err), ErrorMessage: message(err)})
+			ResourceType: list[i].kind, ResourceName: list[i].name, ErrorCode: refusal.CodeOf(err),
+			ErrorMessage: message(err)})
 	}
 	return resp
 }
@@ -89,7 +93,7 @@ func (c *call) alterAll(list []alteration, validateOnly bool) []error {
 	errs := make([]error, len(list))
 	for i := range list {
 		if named[list[i].configResource] > 1 {
-			errs[i] = &refusal{errorcode.InvalidRequest, "the request has the resource twice"}
+			errs[i] = refusal.New(errorcode.InvalidRequest, "the request has the resource twice")
 		} else {
 			errs[i] = c.alter(&list[i], validateOnly)
 		}
@@ -108,7 +112,8 @@ func (c *call) alter(a *alteration, validateOnly bool) error {
 	seen := map[string]bool{}
 	for _, x := range a.operations {
 		if seen[x.Name] || x.Value == nil && x.Op != kmsg.IncrementalAlterConfigOpDelete {
-			return &refusal{errorcode.InvalidRequest, fmt.Sprintf("configuration %.100q is there twice, or has no value", x.Name)}
+			return refusal.New(errorcode.InvalidRequest,
+				fmt.Sprintf("configuration %.100q is there twice, or has no value", x.Name))
 		}
 		seen[x.Name] = true
 		if x.Name == minInSync && x.Op == kmsg.IncrementalAlterConfigOpSet {
@@ -134,7 +139,8 @@ func (c *call) alter(a *alteration, validateOnly bool) error {
 }
 
 func errNoConfigs(kind kmsg.ConfigResourceType) error {
-	return &refusal{errorcode.InvalidRequest, fmt.Sprintf("only topics, groups, brokers and their loggers have configurations here, not %s", kind)}
+	return refusal.New(errorcode.InvalidRequest,
+		fmt.Sprintf("only topics, groups, brokers and their loggers have configurations here, not %s", kind))
 }
 
 // kindName returns the type of the resource, for the log.
@@ -160,7 +166,8 @@ func (c *call) mayConfigs(do kmsg.ACLOperation, r configResource) error {
 
 func (c *call) alterTopic(a *alteration, validateOnly bool) error {
 	if a.name == "" {
-		return &refusal{errorcode.InvalidRequest, "the topic has no name; the defaults of topics are configurations of the broker"}
+		return refusal.New(errorcode.InvalidRequest,
+			"the topic has no name; the defaults of topics are configurations of the broker")
 	}
 	if err := oncelog.CheckTopicName(a.name); err != nil {
 		return err
@@ -188,9 +195,11 @@ func (c *call) alterTopic(a *alteration, validateOnly bool) error {
 func errNotDynamic(name string) error {
 	inMillis := strings.NewReplacer(".hours", ".ms", ".minutes", ".ms").Replace(name)
 	if k := cmp.Or(topicconfig.Find(name), topicconfig.FindOfBroker(inMillis)); k != nil && k.Broker != "" {
-		return &refusal{errorcode.InvalidConfig, fmt.Sprintf("%q cannot be changed for a broker that runs: set %s", name, k.Broker)}
+		return refusal.New(errorcode.InvalidConfig,
+			fmt.Sprintf("%q cannot be changed for a broker that runs: set %s", name, k.Broker))
 	}
-	return &refusal{errorcode.InvalidConfig, fmt.Sprintf("%.100q is unknown, or set when the broker starts; only defaults of topics can be changed while it runs", name)}
+	return refusal.New(errorcode.InvalidConfig,
+		fmt.Sprintf("%.100q is unknown, or set when the broker starts; only defaults of topics can be changed while it runs", name))
 }
 
 // alterBroker changes the dynamic defaults of topics: those of the broker, or without a name those
@@ -235,7 +244,8 @@ func (a *alteration) apply(set map[string]string, find func(string) *topicconfig
 			return nil, fmt.Errorf("configuration %.100q: there is no operation %d", x.Name, x.Op)
 		case k == nil && x.Op == kmsg.IncrementalAlterConfigOpDelete: // it is not set
 		case k == nil:
-			return nil, &refusal{errorcode.InvalidConfig, fmt.Sprintf("there is no %s configuration %.100q", a.kindName(), x.Name)}
+			return nil, refusal.New(errorcode.InvalidConfig,
+				fmt.Sprintf("there is no %s configuration %.100q", a.kindName(), x.Name))
 		case x.Op == kmsg.IncrementalAlterConfigOpSet:
 			next[k.Name] = *x.Value
 		case x.Op == kmsg.IncrementalAlterConfigOpDelete:

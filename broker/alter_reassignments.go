@@ -7,19 +7,21 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
 // errNoReassignment is returned for a reassignment that cannot be cancelled: all end at once.
-var errNoReassignment = &refusal{errorcode.NoReassignmentInProgress, "the partition is not being reassigned"}
+var errNoReassignment = refusal.New(errorcode.NoReassignmentInProgress, "the partition is not being reassigned")
 
 // alterReassignments answers AlterPartitionReassignments, which gives partitions to other virtual
 // brokers. There is one copy of the data, so this takes effect at once.
 func alterReassignments(c *call, req *kmsg.AlterPartitionAssignmentsRequest) *kmsg.AlterPartitionAssignmentsResponse {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	denied := c.mayCluster(kmsg.ACLOperationAlter)
-	if resp.ErrorCode, resp.ErrorMessage = codeOf(denied), message(denied); denied == nil && len(req.Topics) > 0 {
+	if resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(denied), message(denied); denied == nil &&
+		len(req.Topics) > 0 {
 		resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	}
 	for _, t := range req.Topics {
@@ -31,7 +33,7 @@ func alterReassignments(c *call, req *kmsg.AlterPartitionAssignmentsRequest) *km
 				err = c.reassign(oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}, p.Replicas, req.Version == 0 || req.AllowReplicationFactorChange)
 			}
 			a := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
-			a.Partition, a.ErrorCode, a.ErrorMessage = p.Partition, codeOf(err), message(err)
+			a.Partition, a.ErrorCode, a.ErrorMessage = p.Partition, refusal.CodeOf(err), message(err)
 			answers.Partitions = append(answers.Partitions, a)
 		}
 		resp.Topics = append(resp.Topics, answers)
@@ -54,15 +56,17 @@ func (c *call) reassign(tp oncelog.TopicPartition, replicas []int32, resize bool
 	case replicas == nil:
 		return errNoReassignment
 	case !c.areBrokers(replicas):
-		return &refusal{errorcode.InvalidReplicaAssignment, "the assignment needs different brokers of the cluster"}
+		return refusal.New(errorcode.InvalidReplicaAssignment, "the assignment needs different brokers of the cluster")
 	case c.cluster != nil && len(replicas) < len(c.brokerIDs()):
-		return &refusal{errorcode.InvalidReplicaAssignment, "every node has every partition: see 'oncelog cluster remove' and 'oncelog cluster lead'"}
+		return refusal.New(errorcode.InvalidReplicaAssignment,
+			"every node has every partition: see 'oncelog cluster remove' and 'oncelog cluster lead'")
 	case c.cluster != nil:
 		return nil
 	}
 	before := c.placementOf(&info).replicas(tp.Index)
 	if len(before) != len(replicas) && !resize {
-		return &refusal{errorcode.InvalidReplicationFactor, "the assignment changes the replication factor, which the request does not allow"}
+		return refusal.New(errorcode.InvalidReplicationFactor,
+			"the assignment changes the replication factor, which the request does not allow")
 	}
 	if slices.Equal(before, replicas) {
 		return nil

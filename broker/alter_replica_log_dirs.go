@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // alterReplicaLogDirs answers AlterReplicaLogDirs, which moves partitions to another directory. The
@@ -19,13 +20,13 @@ func alterReplicaLogDirs(c *call, req *kmsg.AlterReplicaLogDirsRequest) *kmsg.Al
 			for _, i := range t.Partitions {
 				err := denied
 				if err == nil && dir.Dir != c.store.Dir() {
-					err = &refusal{errorcode.LogDirNotFound, "the broker has no such directory"}
+					err = refusal.New(errorcode.LogDirNotFound, "the broker has no such directory")
 				}
 				if err == nil {
 					_, err = c.store.Find(oncelog.TopicPartition{Topic: t.Topic, Index: i})
 				}
 				a := kmsg.NewAlterReplicaLogDirsResponseTopicPartition()
-				a.Partition, a.ErrorCode = i, codeOf(err)
+				a.Partition, a.ErrorCode = i, refusal.CodeOf(err)
 				answers.Partitions = append(answers.Partitions, a)
 			}
 			resp.Topics = append(resp.Topics, answers)

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/broker/internal/clientlog"
 )
 
 // changeKind is a kind of administrative change.
@@ -66,23 +68,23 @@ var changeMessages = [changeKinds]string{
 // The node that decides writes the line, so the leader writes it for a forwarded request. Handlers
 // report changes with logChange; call.may reports denials.
 type auditLog struct {
-	changes [changeKinds]clientLog
-	denials clientLog
+	changes [changeKinds]*clientlog.Log
+	denials *clientlog.Log
 }
 
 func (a *auditLog) init(logger *slog.Logger) {
 	for kind, message := range changeMessages {
-		a.changes[kind] = clientLog{logger: logger, message: message, changes: true}
+		a.changes[kind] = clientlog.Changes(logger, message)
 	}
-	a.denials = clientLog{logger: logger, message: "denied a request"}
+	a.denials = clientlog.Warnings(logger, "denied a request")
 }
 
 // flush writes how many lines of each kind were omitted.
 func (a *auditLog) flush() {
 	for kind := range a.changes {
-		a.changes[kind].flush()
+		a.changes[kind].Flush()
 	}
-	a.denials.flush()
+	a.denials.Flush()
 }
 
 // logChange logs a change that the request has made, unless err is set. It returns err. The resource
@@ -95,15 +97,16 @@ func (c *call) logChange(err error, kind changeKind, key string, resource any, m
 	if err != nil || !c.logger.Enabled(c.ctx, level) {
 		return err
 	}
-	var about logSubject
+	var about clientlog.Subject
 	if name, chosen := resource.(string); chosen {
-		if resource = shortened(name); kind == offsetsSet { // a consumer without membership commits all the time
-			about = logSubject{user: c.user, resource: name}
+		// a consumer without membership commits all the time
+		if resource = clientlog.Shorten(name); kind == offsetsSet {
+			about = clientlog.Subject{User: c.user, Resource: name}
 		}
 	}
-	l := &c.audit.changes[kind]
-	if omitted, admitted := l.admit(about, time.Now()); admitted {
-		l.write(level, omitted, c.withSender(append([]any{key, resource}, more...)))
+	l := c.audit.changes[kind]
+	if omitted, admitted := l.Admit(about, time.Now()); admitted {
+		l.Write(level, omitted, c.withSender(append([]any{key, resource}, more...)))
 	}
 	return nil
 }
@@ -115,16 +118,18 @@ func (c *call) logDenial(denied action) {
 		return
 	}
 	c.denied = new(denied)
-	l, about := &c.audit.denials, logSubject{c.user, denied.name, int(denied.kind)<<8 | int(denied.operation)}
-	if omitted, admitted := l.admit(about, time.Now()); admitted {
-		l.write(slog.LevelWarn, omitted, c.withSender([]any{"api", kmsg.NameForKey(c.header.key), "operation", denied.operation.String(),
-			strings.ToLower(denied.kind.String()), shortened(denied.name)}))
+	l := c.audit.denials
+	about := clientlog.Subject{User: c.user, Resource: denied.name, Action: int(denied.kind)<<8 | int(denied.operation)}
+	if omitted, admitted := l.Admit(about, time.Now()); admitted {
+		l.Write(slog.LevelWarn, omitted,
+			c.withSender([]any{"api", kmsg.NameForKey(c.header.key), "operation", denied.operation.String(),
+				strings.ToLower(denied.kind.String()), clientlog.Shorten(denied.name)}))
 	}
 }
 
 // withSender appends who has sent the request to the pairs of a log line.
 func (c *call) withSender(pairs []any) []any {
-	pairs = append(pairs, "by", shortened(c.user), "client", c.ip(), "client_id", shortened(c.clientID))
+	pairs = append(pairs, "by", clientlog.Shorten(c.user), "client", c.ip(), "client_id", clientlog.Shorten(c.clientID))
 	if from := c.conn.origin; from != nil {
 		pairs = append(pairs, "via_node", from.node)
 	}

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/clientlog"
+	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/memory"
 )
 
@@ -25,7 +27,7 @@ type Broker struct {
 	fixedUsers  *users     // those of the options only
 	cluster     *clustered // nil: none
 	apis        map[int16]api
-	sessions    sessions
+	sessions    *fetchsession.Cache
 	account     *memory.Account
 	groupMemory *memory.Share // of account, for groups and their members
 	patient     atomic.Int64  // patientMax, except in tests
@@ -33,7 +35,7 @@ type Broker struct {
 	present atomic.Pointer[role]
 	roles   atomic.Int64 // that were made
 
-	closedLog, loginLog, refusedLog clientLog
+	closedLog, loginLog, refusedLog *clientlog.Log
 	audit                           auditLog
 
 	stopBy   atomic.Int64    // time in ns since 1970 at which clients that do not read are given up; set before stopping ends
@@ -134,14 +136,14 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 	b := &Broker{options: o, logger: o.Store.Logger, listeners: listeners, conns: map[*conn]struct{}{}, hosts: map[string]int{}}
 	b.account = memory.NewAccount(o.MemoryMax)
 	b.groupMemory = b.account.Share(o.MemoryMax / 2)
-	b.sessions.init(b.account.Share(o.MemoryMax/4), b.weightMax())
+	b.sessions = fetchsession.NewCache(b.account.Share(o.MemoryMax/4), b.weightMax())
 	b.patient.Store(int64(patientMax))
 	if b.logger == nil {
 		b.logger = slog.New(slog.DiscardHandler)
 	}
-	b.closedLog = clientLog{logger: b.logger, message: "closed a connection"}
-	b.loginLog = clientLog{logger: b.logger, message: "refused a login"}
-	b.refusedLog = clientLog{logger: b.logger, message: "refused a request"}
+	b.closedLog = clientlog.Warnings(b.logger, "closed a connection")
+	b.loginLog = clientlog.Warnings(b.logger, "refused a login")
+	b.refusedLog = clientlog.Warnings(b.logger, "refused a request")
 	b.audit.init(b.logger)
 	var err error
 	if b.fixedUsers, err = newUsers(o.Users); err != nil {
@@ -259,9 +261,9 @@ func (b *Broker) Close(ctx context.Context) error {
 		<-done
 	}
 	b.role().close()
-	b.closedLog.flush()
-	b.loginLog.flush()
-	b.refusedLog.flush()
+	b.closedLog.Flush()
+	b.loginLog.Flush()
+	b.refusedLog.Flush()
 	b.audit.flush()
 	b.kill()
 	return errors.Join(closeStore(), closeAll(b.listeners))

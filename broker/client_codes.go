@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -24,7 +25,7 @@ func writeCode(err error) int16 {
 	if errors.Is(err, log.ErrCorrupt) {
 		return errorcode.StorageError
 	}
-	return codeOf(err)
+	return refusal.CodeOf(err)
 }
 
 // produceCode returns the code of a refused batch.
@@ -48,7 +49,7 @@ func (c *call) readCode(err error) int16 {
 	if c.cluster != nil && errors.Is(err, log.ErrCorrupt) {
 		return errorcode.StorageError
 	}
-	return codeOf(err)
+	return refusal.CodeOf(err)
 }
 
 // fetchCode adapts the code of a partition that cannot be read to a version of Fetch.

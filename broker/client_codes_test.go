@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -29,8 +30,8 @@ func TestCodes_Failures(t *testing.T) {
 		}
 		check(kmsg.Produce, 3, produceCode(err, 3), 6, 7, 19)
 		check(kmsg.Produce, 4, produceCode(err, 4), 56, 7, 19)
-		check(kmsg.Fetch, 5, fetchCode(codeOf(err), 5), 6)
-		check(kmsg.Fetch, 6, fetchCode(codeOf(err), 6), 56)
+		check(kmsg.Fetch, 5, fetchCode(refusal.CodeOf(err), 5), 6)
+		check(kmsg.Fetch, 6, fetchCode(refusal.CodeOf(err), 6), 56)
 		for key := range transactionCodes {
 			check(key, 0, transactionCode(err, key, 0), 15)
 			check(key, 3, transactionCode(fmt.Errorf("%w: %w", txn.ErrUnavailable, err), key, 3), 15)

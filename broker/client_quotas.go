@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // describeQuotas answers DescribeClientQuotas: there are none. Kafka's tools ask for them with the
@@ -13,7 +14,7 @@ import (
 func describeQuotas(c *call, req *kmsg.DescribeClientQuotasRequest) *kmsg.DescribeClientQuotasResponse {
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
 	err := cmp.Or(c.mayCluster(kmsg.ACLOperationDescribeConfigs), checkQuotaFilter(req.Components))
-	if resp.ErrorCode, resp.ErrorMessage = codeOf(err), message(err); err == nil {
+	if resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err); err == nil {
 		resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	}
 	return resp
@@ -25,18 +26,18 @@ func checkQuotaFilter(filter []kmsg.DescribeClientQuotasRequestComponent) error 
 	for _, c := range filter {
 		switch {
 		case c.EntityType == "" || seen[c.EntityType]:
-			return &refusal{errorcode.InvalidRequest, "a type of entity is empty, or is in the filter twice"}
+			return refusal.New(errorcode.InvalidRequest, "a type of entity is empty, or is in the filter twice")
 		case c.EntityType != "user" && c.EntityType != "client-id" && c.EntityType != "ip":
-			return &refusal{errorcode.UnsupportedVersion, "the types of entities are user, client-id and ip"}
+			return refusal.New(errorcode.UnsupportedVersion, "the types of entities are user, client-id and ip")
 		case c.MatchType < kmsg.QuotasMatchTypeExact || c.MatchType > kmsg.QuotasMatchTypeAny:
-			return &refusal{errorcode.InvalidRequest, "there is no such type of match"}
+			return refusal.New(errorcode.InvalidRequest, "there is no such type of match")
 		case (c.MatchType == kmsg.QuotasMatchTypeExact) != (c.Match != nil):
-			return &refusal{errorcode.InvalidRequest, "an exact match needs a name, and the others have none"}
+			return refusal.New(errorcode.InvalidRequest, "an exact match needs a name, and the others have none")
 		}
 		seen[c.EntityType] = true
 	}
 	if seen["ip"] && len(seen) > 1 {
-		return &refusal{errorcode.InvalidRequest, "a filter for ip cannot have other types of entities"}
+		return refusal.New(errorcode.InvalidRequest, "a filter for ip cannot have other types of entities")
 	}
 	return nil
 }
@@ -46,11 +47,11 @@ func alterQuotas(c *call, req *kmsg.AlterClientQuotasRequest) *kmsg.AlterClientQ
 	resp := kmsg.NewPtrAlterClientQuotasResponse()
 	err := c.mayCluster(kmsg.ACLOperationAlterConfigs)
 	if err == nil {
-		err = &refusal{errorcode.InvalidRequest, "the broker has no quotas"}
+		err = refusal.New(errorcode.InvalidRequest, "the broker has no quotas")
 	}
 	for _, e := range req.Entries {
 		a := kmsg.NewAlterClientQuotasResponseEntry()
-		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
+		a.ErrorCode, a.ErrorMessage = refusal.CodeOf(err), message(err)
 		for _, x := range e.Entity {
 			a.Entity = append(a.Entity, kmsg.AlterClientQuotasResponseEntryEntity{Type: x.Type, Name: x.Name})
 		}

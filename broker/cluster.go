@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/cluster/node"
@@ -49,7 +50,7 @@ type news struct {
 func (o *Options) checkCluster() error {
 	bad := func(text string) error { return fmt.Errorf("%w: %s", oncelog.ErrInvalidOptions, text) }
 	switch c := o.Cluster; {
-	case len(o.Rack) > rackBytesMax || !storable(o.Rack):
+	case len(o.Rack) > rackBytesMax || !stored.ValidText(o.Rack):
 		return bad(fmt.Sprintf("Rack is not UTF-8, or has more than %d bytes", rackBytesMax))
 	case c == nil:
 		return nil

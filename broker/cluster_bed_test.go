@@ -15,6 +15,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/cluster"
 )
 
@@ -127,7 +128,7 @@ func (k *bed) startAll() *bed {
 	until(t, "the topic is made", func() bool {
 		store := k.running[k.inSync()].Store()
 		err := store.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{Partitions: 2})
-		return err == nil || codeOf(err) == errorcode.TopicAlreadyExists
+		return err == nil || refusal.CodeOf(err) == errorcode.TopicAlreadyExists
 	})
 	return k
 }

@@ -8,26 +8,27 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // errAbsent returns the refusal of a node that cannot answer a request.
-func (c *call) errAbsent(how route) *refusal {
+func (c *call) errAbsent(how route) *refusal.Error {
 	switch v := c.cluster.look(); {
 	case v.otherLeader() >= 0 && how.place == atLeader:
-		return &refusal{how.elsewhere, fmt.Sprintf("node %d leads, and has not answered", v.Leader)}
+		return refusal.New(how.elsewhere, fmt.Sprintf("node %d leads, and has not answered", v.Leader))
 	case v.otherLeader() >= 0:
-		return &refusal{how.elsewhere, fmt.Sprintf("node %d leads", v.Leader)}
+		return refusal.New(how.elsewhere, fmt.Sprintf("node %d leads", v.Leader))
 	case v.Leader == v.Node && !c.leads && how.place == atCoordinator:
-		return &refusal{errorcode.CoordinatorLoadInProgress, "this node begins to lead"}
+		return refusal.New(errorcode.CoordinatorLoadInProgress, "this node begins to lead")
 	}
-	return &refusal{how.elsewhere, "the cluster has no leader now: see 'oncelog cluster status'"}
+	return refusal.New(how.elsewhere, "the cluster has no leader now: see 'oncelog cluster status'")
 }
 
 // afterAppend returns the error for a batch that was appended, and whose wait has failed. If the
 // lead was lost, the next leader may have the batch, whatever the closed store says.
 func (c *call) afterAppend(err error) error {
 	if c.cluster != nil && !c.isLeading() {
-		return &refusal{errorcode.RequestTimedOut, "the node has lost the lead: the batch may be stored or not"}
+		return refusal.New(errorcode.RequestTimedOut, "the node has lost the lead: the batch may be stored or not")
 	}
 	return err
 }
@@ -55,8 +56,8 @@ func (c *call) vouch(resp kmsg.Response, how route) kmsg.Response {
 			if *code == errorcode.None || unknown || nearby && isTrueNearby(*code) {
 				return
 			}
-			if *code = reason.code; text != nil {
-				*text = &reason.text
+			if *code = reason.Code; text != nil {
+				*text = &reason.Text
 			}
 		})
 	}
@@ -137,9 +138,9 @@ func hasCode(resp kmsg.Response, wanted int16) (found bool) {
 }
 
 // refusedList returns an empty response with a code.
-func refusedList(req kmsg.Request, refusal int16) kmsg.Response {
+func refusedList(req kmsg.Request, refused int16) kmsg.Response {
 	resp := req.ResponseKind()
-	eachCode(resp, func(code *int16, _ **string) { *code = refusal })
+	eachCode(resp, func(code *int16, _ **string) { *code = refused })
 	return resp
 }
 

@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -99,7 +100,7 @@ type racks struct {
 	confirmed bool
 }
 
-var errNotYet = &refusal{errorcode.OffsetNotAvailable, "this follower does not have the offset yet"}
+var errNotYet = refusal.New(errorcode.OffsetNotAvailable, "this follower does not have the offset yet")
 
 // checkRack returns a *nearer if the client is to read a partition at a follower. A follower returns
 // errNotYet for an offset that may exist on the leader only.

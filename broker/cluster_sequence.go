@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
@@ -26,7 +27,8 @@ import (
 // batch again.
 const overtakeTime = 35 * time.Second
 
-var errOvertakes = &refusal{errorcode.NotEnoughReplicas, "an earlier batch of the producer may still be waiting at the former leader"}
+var errOvertakes = refusal.New(errorcode.NotEnoughReplicas,
+	"an earlier batch of the producer may still be waiting at the former leader")
 
 // orderedUntil returns until when a role that begins to lead must expect batches that overtake others. It
 // is zero if there is no sign of a former leader.

@@ -356,3 +356,6 @@ func (c *conn) closeSocket() error {
 	}
 	return c.net.Close()
 }
+
+// logClosed logs that the broker closes or refuses a connection. Any goroutine may call it.
+func (c *conn) logClosed(reason error) { c.broker.closedLog.Warn(c.net.RemoteAddr(), reason) }

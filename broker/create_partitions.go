@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -31,7 +32,7 @@ func createPartitions(c *call, req *kmsg.CreatePartitionsRequest) *kmsg.CreatePa
 		}
 		named[t.Topic] = 0
 		a := kmsg.NewCreatePartitionsResponseTopic()
-		a.Topic, a.ErrorCode, a.ErrorMessage = t.Topic, codeOf(err), message(err)
+		a.Topic, a.ErrorCode, a.ErrorMessage = t.Topic, refusal.CodeOf(err), message(err)
 		resp.Topics = append(resp.Topics, a)
 	}
 	return resp
@@ -49,7 +50,8 @@ func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (adde
 	added = int(t.Count) - max(info.Total, len(info.Partitions))
 	switch {
 	case added <= 0:
-		return 0, &refusal{errorcode.InvalidPartitions, fmt.Sprintf("the topic has %d partitions, and %d are not more", info.Total, t.Count)}
+		return 0, refusal.New(errorcode.InvalidPartitions,
+			fmt.Sprintf("the topic has %d partitions, and %d are not more", info.Total, t.Count))
 	case t.Assignment != nil && len(t.Assignment) != added:
 		return 0, errAssignment
 	case added > most:
@@ -68,7 +70,7 @@ func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic) error {
 	err := c.logChange(c.store.AddPartitions(c.ctx, t.Topic, int(t.Count)), partitionsAdded, "topic", t.Topic, "partitions", t.Count)
 	c.groups.topics.expire()
 	if errors.Is(err, oncelog.ErrInvalidConfig) { // there are more than are possible, or another client was faster
-		return &refusal{errorcode.InvalidPartitions, err.Error()}
+		return refusal.New(errorcode.InvalidPartitions, err.Error())
 	}
 	if err != nil || len(t.Assignment) == 0 {
 		return err

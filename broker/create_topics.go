@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
@@ -18,8 +19,9 @@ import (
 const newPartitionsMax = 10_000
 
 var (
-	errTopicTwice        = &refusal{errorcode.InvalidRequest, "the request has the topic twice"}
-	errTooManyPartitions = &refusal{errorcode.PolicyViolation, fmt.Sprintf("one request may create at most %d partitions; use several", newPartitionsMax)}
+	errTopicTwice        = refusal.New(errorcode.InvalidRequest, "the request has the topic twice")
+	errTooManyPartitions = refusal.New(errorcode.PolicyViolation,
+		fmt.Sprintf("one request may create at most %d partitions; use several", newPartitionsMax))
 )
 
 // createTopics answers CreateTopics.
@@ -51,7 +53,7 @@ func createTopics(c *call, req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResp
 			err = creation.create(&t, &a)
 		}
 		named[t.Topic] = 0
-		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
+		a.ErrorCode, a.ErrorMessage = refusal.CodeOf(err), message(err)
 		resp.Topics = append(resp.Topics, a)
 		if !c.affords(&resp.Topics[len(resp.Topics)-1]) {
 			break
@@ -99,7 +101,7 @@ func (c *creation) create(t *kmsg.CreateTopicsRequestTopic, a *kmsg.CreateTopics
 		a.TopicID = info.ID
 	}
 	if err := c.authorize(kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic, t.Topic); err != nil {
-		a.ConfigErrorCode = codeOf(err)
+		a.ConfigErrorCode = refusal.CodeOf(err)
 		return nil
 	}
 	a.NumPartitions, a.ReplicationFactor = int32(partitions), int16(s.Factor)
@@ -115,13 +117,13 @@ func errExists(name string, cause error) error {
 	if cause != nil {
 		text += " (" + cause.Error() + ")"
 	}
-	return &refusal{errorcode.TopicAlreadyExists, text}
+	return refusal.New(errorcode.TopicAlreadyExists, text)
 }
 
 // checkNew returns an error if the user cannot create a topic of that name.
 func (c *creation) checkNew(name string) error {
 	if name == member.MetadataTopic {
-		return &refusal{errorcode.InvalidRequest, "the name of this topic is reserved for Kafka's metadata"}
+		return refusal.New(errorcode.InvalidRequest, "the name of this topic is reserved for Kafka's metadata")
 	}
 	if err := c.mayCreate(name); err != nil {
 		return err
@@ -153,7 +155,7 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 	texts := map[string]string{}
 	for _, x := range t.Configs {
 		if x.Value == nil {
-			return s, &refusal{errorcode.InvalidConfig, fmt.Sprintf("configuration %.100q has no value", x.Name)}
+			return s, refusal.New(errorcode.InvalidConfig, fmt.Sprintf("configuration %.100q has no value", x.Name))
 		}
 		texts[x.Name] = *x.Value
 	}
@@ -165,7 +167,8 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 	}
 	if len(t.ReplicaAssignment) > 0 {
 		if t.NumPartitions != -1 || t.ReplicationFactor != -1 {
-			return s, &refusal{errorcode.InvalidRequest, "the number of partitions or replicas is given beside an assignment of replicas"}
+			return s, refusal.New(errorcode.InvalidRequest,
+				"the number of partitions or replicas is given beside an assignment of replicas")
 		}
 		assigned, err := c.assigned(t.ReplicaAssignment)
 		if err != nil {
@@ -173,12 +176,14 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 		}
 		s.Placement = c.placement(topicconfig.Placement{Factor: len(assigned[0])}).with(0, assigned...)
 	}
-	errFactor := &refusal{errorcode.InvalidReplicationFactor, fmt.Sprintf("replication factor %d is not possible: there are %d brokers", s.Factor, len(c.brokerIDs()))}
+	errFactor := refusal.New(errorcode.InvalidReplicationFactor,
+		fmt.Sprintf("replication factor %d is not possible: there are %d brokers", s.Factor, len(c.brokerIDs())))
 	switch n := c.partitionsOf(t); {
 	case s.Factor < 1:
 		return s, errFactor
 	case n < 1:
-		return s, &refusal{errorcode.InvalidPartitions, fmt.Sprintf("%d partitions are not possible: a topic has one at least", n)}
+		return s, refusal.New(errorcode.InvalidPartitions,
+			fmt.Sprintf("%d partitions are not possible: a topic has one at least", n))
 	case s.Factor > len(c.brokerIDs()) && !c.options.AnyReplication:
 		return s, errFactor
 	}
@@ -186,8 +191,8 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 }
 
 // errAssignment is returned for replicas that clients cannot assign.
-var errAssignment = &refusal{errorcode.InvalidReplicaAssignment,
-	"the assignment needs the partitions from 0 on, each once, each with as many different brokers of the cluster"}
+var errAssignment = refusal.New(errorcode.InvalidReplicaAssignment,
+	"the assignment needs the partitions from 0 on, each once, each with as many different brokers of the cluster")
 
 // assigned returns the replicas of each partition, in the client's order.
 func (c *call) assigned(list []kmsg.CreateTopicsRequestTopicReplicaAssignment) ([][]int32, error) {

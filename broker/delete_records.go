@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // deleteRecords answers DeleteRecords, which moves the start of partitions.
@@ -17,7 +18,7 @@ func deleteRecords(c *call, req *kmsg.DeleteRecordsRequest) *kmsg.DeleteRecordsR
 			a := kmsg.NewDeleteRecordsResponseTopicPartition()
 			a.Partition = p.Partition
 			start, err := c.deleteBelow(oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}, p.Offset)
-			if a.LowWatermark, a.ErrorCode = start, codeOf(err); err != nil {
+			if a.LowWatermark, a.ErrorCode = start, refusal.CodeOf(err); err != nil {
 				a.LowWatermark = -1
 			}
 			answers.Partitions = append(answers.Partitions, a)
@@ -34,7 +35,7 @@ func (c *call) deleteBelow(tp oncelog.TopicPartition, offset int64) (int64, erro
 		return 0, err
 	}
 	if tp.Internal() {
-		return 0, &refusal{errorcode.InvalidTopic, "the topic holds the state of transactions or groups"}
+		return 0, refusal.New(errorcode.InvalidTopic, "the topic holds the state of transactions or groups")
 	}
 	p, err := c.store.Find(tp)
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // deletion is a topic that a request names, by name or by id.
@@ -40,23 +41,24 @@ func deleteTopics(c *call, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResp
 		var err error
 		switch {
 		case c.options.KeepTopics && req.Version < 3: // these do not have the other code
-			err = &refusal{errorcode.InvalidRequest, errKeepTopics.text}
+			err = refusal.New(errorcode.InvalidRequest, errKeepTopics.Text)
 		case c.options.KeepTopics:
 			err = errKeepTopics
 		case d.named == (d.id != oncelog.TopicID{}):
-			err = &refusal{errorcode.InvalidRequest, "a topic needs either its name or its id"}
+			err = refusal.New(errorcode.InvalidRequest, "a topic needs either its name or its id")
 		case asked[d] > 1:
 			err = errTopicTwice
 		default:
 			err = c.deleteOne(d, asked, &a)
 		}
-		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
+		a.ErrorCode, a.ErrorMessage = refusal.CodeOf(err), message(err)
 		resp.Topics = append(resp.Topics, a)
 	}
 	return resp
 }
 
-var errKeepTopics = &refusal{errorcode.TopicDeletionDisabled, "topics cannot be deleted: the broker has delete.topic.enable=false"}
+var errKeepTopics = refusal.New(errorcode.TopicDeletionDisabled,
+	"topics cannot be deleted: the broker has delete.topic.enable=false")
 
 // alsoByID reports whether the request has the id of a named topic too. As in Kafka, it then gets
 // one answer, which refuses both.

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // Types of endpoints.
@@ -19,11 +20,11 @@ func describeCluster(c *call, req *kmsg.DescribeClusterRequest) *kmsg.DescribeCl
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	resp.EndpointType = endpointBrokers
 	if req.Version >= 1 && req.EndpointType != endpointBrokers {
-		err := &refusal{errorcode.UnsupportedEndpointType, "there is no such type of endpoint"}
+		err := refusal.New(errorcode.UnsupportedEndpointType, "there is no such type of endpoint")
 		if req.EndpointType == endpointControllers {
-			err = &refusal{errorcode.MismatchedEndpointType, "this is the address of a broker, not of a controller"}
+			err = refusal.New(errorcode.MismatchedEndpointType, "this is the address of a broker, not of a controller")
 		}
-		resp.ErrorCode, resp.ErrorMessage = err.code, &err.text
+		resp.ErrorCode, resp.ErrorMessage = err.Code, &err.Text
 		return resp
 	}
 	resp.ClusterID, resp.ControllerID = c.clusterID, c.controller()

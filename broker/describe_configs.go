@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -24,9 +25,9 @@ func describeConfigs(c *call, req *kmsg.DescribeConfigsRequest) *kmsg.DescribeCo
 		a.ResourceType, a.ResourceName = r.ResourceType, r.ResourceName
 		values, err := c.configsOf(configResource{r.ResourceType, r.ResourceName})
 		if strange { // Kafka refuses the whole request
-			values, err = nil, &refusal{errorcode.InvalidRequest, "the request has a resource of an unknown type"}
+			values, err = nil, refusal.New(errorcode.InvalidRequest, "the request has a resource of an unknown type")
 		}
-		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
+		a.ErrorCode, a.ErrorMessage = refusal.CodeOf(err), message(err)
 		for _, v := range values {
 			if len(r.ConfigNames) == 0 || slices.Contains(r.ConfigNames, v.name) {
 				a.Configs = append(a.Configs, v.describe(req.IncludeSynonyms, req.IncludeDocumentation))
@@ -87,7 +88,7 @@ func (c *call) configsOf(r configResource) ([]configValue, error) {
 // checkBroker returns an error unless a name is the id of a broker, or empty for all brokers.
 func (c *call) checkBroker(name string) error {
 	if id, err := strconv.ParseInt(name, 10, 32); name != "" && (err != nil || !c.areBrokers([]int32{int32(id)})) {
-		return &refusal{errorcode.InvalidRequest, fmt.Sprintf("there is no broker %.100q", name)}
+		return refusal.New(errorcode.InvalidRequest, fmt.Sprintf("there is no broker %.100q", name))
 	}
 	return nil
 }
@@ -105,7 +106,8 @@ func (c *call) checkAsked(name string) error {
 	}
 	asked := c.origin().node
 	if id, err := strconv.Atoi(name); err != nil || id != int(asked) {
-		return &refusal{errorcode.InvalidRequest, fmt.Sprintf("this is node %d: ask node %.100s itself for its configuration", asked, name)}
+		return refusal.New(errorcode.InvalidRequest,
+			fmt.Sprintf("this is node %d: ask node %.100s itself for its configuration", asked, name))
 	}
 	return nil
 }

@@ -6,13 +6,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // describeLogDirs answers DescribeLogDirs: the size of partitions.
 func describeLogDirs(c *call, req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLogDirsResponse {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	if err := c.mayCluster(kmsg.ACLOperationDescribe); err != nil {
-		resp.ErrorCode = codeOf(err)
+		resp.ErrorCode = refusal.CodeOf(err)
 		return resp
 	}
 	dir := kmsg.NewDescribeLogDirsResponseDir()

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // describeProducers answers DescribeProducers: what partitions remember of their producers.
@@ -20,7 +21,7 @@ func describeProducers(c *call, req *kmsg.DescribeProducersRequest) *kmsg.Descri
 			if invalid != nil {
 				err = invalid
 			}
-			a.ActiveProducers, a.ErrorCode, a.ErrorMessage = producers, codeOf(err), message(err)
+			a.ActiveProducers, a.ErrorCode, a.ErrorMessage = producers, refusal.CodeOf(err), message(err)
 			if !c.affords(&producers) {
 				return resp
 			}

@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 )
 
@@ -15,7 +16,7 @@ import (
 func describeQuorum(c *call, req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumResponse {
 	resp := kmsg.NewPtrDescribeQuorumResponse()
 	if err := c.mayCluster(kmsg.ACLOperationDescribe); err != nil {
-		resp.ErrorCode, resp.ErrorMessage = codeOf(err), message(err)
+		resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err)
 		return resp
 	}
 	// As in Kafka, the request is for the one partition of the metadata topic, and nothing else.

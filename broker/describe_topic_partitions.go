@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // describedMax is how many partitions one response describes, as in Kafka.
@@ -42,7 +43,7 @@ func describeTopicPartitions(c *call, req *kmsg.DescribeTopicPartitionsRequest) 
 		}
 		switch denied := c.mayTopic(kmsg.ACLOperationDescribe, name); {
 		case denied != nil:
-			refuse(name, codeOf(denied))
+			refuse(name, refusal.CodeOf(denied))
 		case left == 0:
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: int32(first)}
 		default:

@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -23,7 +24,7 @@ func describeTransactions(c *call, req *kmsg.DescribeTransactionsRequest) *kmsg.
 		if denied := c.mayTxn(kmsg.ACLOperationDescribe, id); denied != nil {
 			err = denied
 		}
-		if a.ErrorCode = codeOf(err); err == nil {
+		if a.ErrorCode = refusal.CodeOf(err); err == nil {
 			d.Partitions = slices.DeleteFunc(d.Partitions, func(tp oncelog.TopicPartition) bool { return !c.seesTopic(tp.Topic) })
 			describeTransaction(&a, &d)
 		}

@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // electLeaders answers ElectLeaders: every partition has its leader. When all partitions are asked
@@ -13,9 +14,9 @@ func electLeaders(c *call, req *kmsg.ElectLeadersRequest) *kmsg.ElectLeadersResp
 	resp := kmsg.NewPtrElectLeadersResponse()
 	refused := c.mayCluster(kmsg.ACLOperationAlter)
 	if refused == nil && req.ElectionType != 0 && req.ElectionType != 1 {
-		refused = &refusal{errorcode.InvalidRequest, "the types of elections are 0 (preferred) and 1 (unclean)"}
+		refused = refusal.New(errorcode.InvalidRequest, "the types of elections are 0 (preferred) and 1 (unclean)")
 	}
-	resp.ErrorCode = codeOf(refused)
+	resp.ErrorCode = refusal.CodeOf(refused)
 	for _, t := range req.Topics {
 		answers := kmsg.NewElectLeadersResponseTopic()
 		answers.Topic = t.Topic
@@ -25,10 +26,10 @@ func electLeaders(c *call, req *kmsg.ElectLeadersRequest) *kmsg.ElectLeadersResp
 				_, err = c.store.Find(oncelog.TopicPartition{Topic: t.Topic, Index: i})
 			}
 			if err == nil {
-				err = &refusal{errorcode.ElectionNotNeeded, "the partition has its preferred leader"}
+				err = refusal.New(errorcode.ElectionNotNeeded, "the partition has its preferred leader")
 			}
 			a := kmsg.NewElectLeadersResponseTopicPartition()
-			a.Partition, a.ErrorCode, a.ErrorMessage = i, codeOf(err), message(err)
+			a.Partition, a.ErrorCode, a.ErrorMessage = i, refusal.CodeOf(err), message(err)
 			answers.Partitions = append(answers.Partitions, a)
 		}
 		resp.Topics = append(resp.Topics, answers)
@@ -40,6 +41,6 @@ func electLeaders(c *call, req *kmsg.ElectLeadersRequest) *kmsg.ElectLeadersResp
 func listReassignments(c *call, _ *kmsg.ListPartitionReassignmentsRequest) *kmsg.ListPartitionReassignmentsResponse {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
 	err := c.mayCluster(kmsg.ACLOperationDescribe)
-	resp.ErrorCode, resp.ErrorMessage = codeOf(err), message(err)
+	resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err)
 	return resp
 }

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -16,7 +17,7 @@ const endTxnRaises = 5
 func endTxn(c *call, req *kmsg.EndTxnRequest) *kmsg.EndTxnResponse {
 	resp := kmsg.NewPtrEndTxnResponse()
 	if err := c.mayTxn(kmsg.ACLOperationWrite, req.TransactionalID); err != nil {
-		resp.ErrorCode = codeOf(err)
+		resp.ErrorCode = refusal.CodeOf(err)
 		return resp
 	}
 	next, err := c.store.Transactions().End(c.ctx, req.TransactionalID, batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch},

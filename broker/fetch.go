@@ -10,6 +10,8 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/fetchsession"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/log"
 )
@@ -29,7 +31,7 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 	f, err := c.newFetching(req)
 	if err != nil {
 		resp := kmsg.NewPtrFetchResponse()
-		resp.ErrorCode = codeOf(err)
+		resp.ErrorCode = refusal.CodeOf(err)
 		return ready(resp)
 	}
 	resp := f.read(c.ctx, 0)
@@ -71,8 +73,8 @@ func (r *role) untilStop(ctx context.Context) (context.Context, context.CancelFu
 // fetching is a request for records.
 type fetching struct {
 	*call
-	req *kmsg.FetchRequest
-	sessionRequest
+	req     *kmsg.FetchRequest
+	session fetchsession.Request
 	asked   []oncelog.FetchRequest // their offsets move past batches without records
 	refused []error                // of the partitions in asked; nil: it is read
 	failed  bool
@@ -81,33 +83,33 @@ type fetching struct {
 }
 
 func (c *call) newFetching(req *kmsg.FetchRequest) (*fetching, error) {
-	s, err := c.sessions.begin(c, req)
+	s, err := c.sessions.Begin(c, req)
 	if err != nil {
 		return nil, err
 	}
-	f := &fetching{call: c, req: req, sessionRequest: s, budget: readBudget{call: c}}
-	f.asked, f.refused = make([]oncelog.FetchRequest, len(s.partitions)), make([]error, len(s.partitions))
+	f := &fetching{call: c, req: req, session: s, budget: readBudget{call: c}}
+	f.asked, f.refused = make([]oncelog.FetchRequest, len(s.Partitions)), make([]error, len(s.Partitions))
 	var near racks
-	for i := range s.partitions {
-		p := &s.partitions[i]
-		name, err := c.topicName(p.topic, p.id, req.Version >= fetchByID)
+	for i := range s.Partitions {
+		p := &s.Partitions[i]
+		name, err := c.topicName(p.Topic, p.ID, req.Version >= fetchByID)
 		if err == nil {
 			err = c.mayFetch(req, name)
 		}
-		tp := oncelog.TopicPartition{Topic: name, Index: p.index}
-		if err == nil && p.leaderEpoch >= 0 { // only in this request every negative epoch means none
-			err = c.checkEpoch(tp, p.leaderEpoch)
+		tp := oncelog.TopicPartition{Topic: name, Index: p.Index}
+		if err == nil && p.LeaderEpoch >= 0 { // only in this request every negative epoch means none
+			err = c.checkEpoch(tp, p.LeaderEpoch)
 		}
 		if err == nil {
-			err = c.checkRack(&near, req.Rack, tp, p.offset)
+			err = c.checkRack(&near, req.Rack, tp, p.Offset)
 		}
-		if err == nil && p.lastEpoch >= 0 {
-			err = c.checkDivergence(tp, p.lastEpoch, p.offset)
+		if err == nil && p.LastEpoch >= 0 {
+			err = c.checkDivergence(tp, p.LastEpoch, p.Offset)
 		}
 		if err != nil { // nothing is read
 			tp.Topic = ""
 		}
-		f.asked[i] = oncelog.FetchRequest{TopicPartition: tp, Offset: p.offset, BytesMax: max(int(p.bytesMax), 1)}
+		f.asked[i] = oncelog.FetchRequest{TopicPartition: tp, Offset: p.Offset, BytesMax: max(int(p.BytesMax), 1)}
 		f.refused[i] = err
 		f.failed = f.failed || err != nil
 	}
@@ -125,7 +127,7 @@ func (c *call) mayFetch(req *kmsg.FetchRequest, topic string) error {
 		return c.mayTopic(kmsg.ACLOperationRead, topic)
 	}
 	if err := c.mayCluster(kmsg.ACLOperationClusterAction); err != nil {
-		return &refusal{errorcode.TopicDenied, err.Error()}
+		return refusal.New(errorcode.TopicDenied, err.Error())
 	}
 	return nil
 }
@@ -189,17 +191,17 @@ func (f *fetching) complete(resp *fetchResponse) *fetchResponse {
 		}
 	}
 	var news []bool
-	if f.session != nil {
-		resp.SessionID, news = f.session.id, f.changed(answers)
+	if resp.SessionID = f.session.SessionID(); resp.SessionID != 0 {
+		news = f.session.Changed(answers)
 	}
 	for i := range answers {
 		if news != nil && !news[i] {
 			continue
 		}
-		p := &f.partitions[i]
-		if n := len(resp.Topics); n == 0 || resp.Topics[n-1].Topic != p.topic || resp.Topics[n-1].TopicID != p.id {
+		p := &f.session.Partitions[i]
+		if n := len(resp.Topics); n == 0 || resp.Topics[n-1].Topic != p.Topic || resp.Topics[n-1].TopicID != p.ID {
 			t := kmsg.NewFetchResponseTopic()
-			t.Topic, t.TopicID = p.topic, p.id
+			t.Topic, t.TopicID = p.Topic, p.ID
 			resp.Topics = append(resp.Topics, t)
 		}
 		t := &resp.Topics[len(resp.Topics)-1]
@@ -280,9 +282,9 @@ func (r *role) checkEpoch(tp oncelog.TopicPartition, asked int32) error {
 	case err != nil:
 		return err
 	case asked < current:
-		return &refusal{errorcode.FencedLeaderEpoch, "the client has an old leader epoch"}
+		return refusal.New(errorcode.FencedLeaderEpoch, "the client has an old leader epoch")
 	case asked > current:
-		return &refusal{errorcode.UnknownLeaderEpoch, "the client has a leader epoch that has not begun"}
+		return refusal.New(errorcode.UnknownLeaderEpoch, "the client has a leader epoch that has not begun")
 	}
 	return nil
 }

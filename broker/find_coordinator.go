@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // Kinds of coordinators in FindCoordinator.
@@ -44,10 +45,11 @@ func (c *call) coordinatorOf(kind int8, key string) kmsg.FindCoordinatorResponse
 			err = c.store.Groups().Commit(c.ctx, key, nil, oncelog.CommitOptions{})
 		}
 	default:
-		err = &refusal{errorcode.InvalidRequest, "there are coordinators of groups and of transactions only"}
+		err = refusal.New(errorcode.InvalidRequest, "there are coordinators of groups and of transactions only")
 	}
 	if err == nil && c.controller() < 0 {
-		err = &refusal{errorcode.CoordinatorNotAvailable, "the leader has no listener with the protection of this one"}
+		err = refusal.New(errorcode.CoordinatorNotAvailable,
+			"the leader has no listener with the protection of this one")
 	}
 	if a.ErrorCode, a.ErrorMessage = int16(memberCode(err)), message(err); err == nil {
 		at := c.address(c.node())

@@ -6,16 +6,18 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // Errors of the coordinator that pass. Clients try again after them.
 var (
-	errStopped     = &refusal{errorcode.CoordinatorNotAvailable, "the broker stops"}
-	errGroupMemory = &refusal{errorcode.CoordinatorNotAvailable, "groups use all the memory that they may; delete groups, or raise queued.max.request.bytes"}
+	errStopped     = refusal.New(errorcode.CoordinatorNotAvailable, "the broker stops")
+	errGroupMemory = refusal.New(errorcode.CoordinatorNotAvailable,
+		"groups use all the memory that they may; delete groups, or raise queued.max.request.bytes")
 )
 
 // errOffsetsMemory refuses an offset that would take more memory.
-var errOffsetsMemory = &refusal{errorcode.InvalidCommitOffsetSize, errGroupMemory.text}
+var errOffsetsMemory = refusal.New(errorcode.InvalidCommitOffsetSize, errGroupMemory.Text)
 
 // groupCode returns the code for an error of a request about groups or committed offsets. Clients
 // expect the codes of a log only from Produce and Fetch, and give up after them elsewhere. So
@@ -24,7 +26,7 @@ func groupCode(err error) int16 {
 	if errors.Is(err, oncelog.ErrShareState) {
 		return errorcode.GroupIDNotFound // half of its state is elsewhere
 	}
-	switch code := codeOf(err); code {
+	switch code := refusal.CodeOf(err); code {
 	case errorcode.MessageTooLarge, errorcode.RecordListTooLarge:
 		return errorcode.Unknown // as Kafka; repeating the request would not help
 	case errorcode.StorageError, errorcode.RequestTimedOut, errorcode.CorruptMessage, errorcode.OffsetOutOfRange, errorcode.Unknown:

@@ -9,6 +9,8 @@ import (
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -43,7 +45,8 @@ func findGroupKey(name string) *topicconfig.Key {
 	return nil
 }
 
-var errGroupName = &refusal{errorcode.InvalidRequest, "the group has no name, or one that is not UTF-8; the defaults of groups are properties of the broker"}
+var errGroupName = refusal.New(errorcode.InvalidRequest,
+	"the group has no name, or one that is not UTF-8; the defaults of groups are properties of the broker")
 
 // withOwn returns the settings of the coordinator with the configurations of one group.
 func withOwn(c membership.Config, set map[string]string) *membership.Config {
@@ -58,7 +61,7 @@ func withOwn(c membership.Config, set map[string]string) *membership.Config {
 
 // configOf returns the settings for the next step of a group.
 func (c *coordinator) configOf(group string) *membership.Config {
-	if set := c.own.of(group); set != nil {
+	if set := c.own.Of(group); set != nil {
 		return withOwn(c.config, set)
 	}
 	return &c.config
@@ -74,7 +77,7 @@ func (c *call) describeGroupConfigs(group string) (list []configValue, _ error) 
 		k.Broker = k.Name // for its synonym
 		v := topicconfig.Value{Text: k.Standard, Source: topicconfig.FromStandard}
 		d, effective := given[k.Name]
-		if text, set := c.groupConfigs.of(group)[k.Name]; set {
+		if text, set := c.groupConfigs.Of(group)[k.Name]; set {
 			v = topicconfig.Value{Text: text, Source: fromGroup}
 		} else if text := strconv.FormatInt(d.Milliseconds(), 10); effective && text != k.Standard {
 			v = topicconfig.Value{Text: text, Source: topicconfig.FromStatic}
@@ -86,10 +89,10 @@ func (c *call) describeGroupConfigs(group string) (list []configValue, _ error) 
 
 // alterGroup changes the configurations of a group. Members get them with their next heartbeat.
 func (c *call) alterGroup(a *alteration, validateOnly bool) error {
-	if a.name == "" || !storable(a.name) {
+	if a.name == "" || !stored.ValidText(a.name) {
 		return errGroupName
 	}
-	return c.groupConfigs.change(c.ctx, a.name, validateOnly, func(set map[string]string) (map[string]string, error) {
+	return c.groupConfigs.Change(c.ctx, a.name, validateOnly, func(set map[string]string) (map[string]string, error) {
 		next, err := a.apply(set, findGroupKey, nil) // none is a list
 		if err != nil {
 			return nil, err
@@ -103,8 +106,8 @@ func (c *call) alterGroup(a *alteration, validateOnly bool) error {
 			}
 		}
 		if own := withOwn(c.groups.config, next); own.ConsumerSession <= own.ConsumerHeartbeat {
-			return nil, &refusal{errorcode.InvalidConfig, fmt.Sprintf("%s is %d, want more than %s, %d",
-				groupSession, own.ConsumerSession.Milliseconds(), groupHeartbeat, own.ConsumerHeartbeat.Milliseconds())}
+			return nil, refusal.New(errorcode.InvalidConfig, fmt.Sprintf("%s is %d, want more than %s, %d",
+				groupSession, own.ConsumerSession.Milliseconds(), groupHeartbeat, own.ConsumerHeartbeat.Milliseconds()))
 		}
 		return next, nil
 	})
@@ -115,7 +118,8 @@ func (o GroupOptions) parseOwn(name, text string) (string, error) {
 	session, heartbeat := o.ownBounds()
 	b, effective := map[string]bounds{groupSession: session, groupHeartbeat: heartbeat}[name]
 	if !effective {
-		return "", &refusal{errorcode.InvalidConfig, name + " would have no effect: there are no share groups, and none of the protocol of Streams"}
+		return "", refusal.New(errorcode.InvalidConfig,
+			name+" would have no effect: there are no share groups, and none of the protocol of Streams")
 	}
 	value, err := findGroupKey(name).Parse(text)
 	if err != nil {
@@ -123,8 +127,9 @@ func (o GroupOptions) parseOwn(name, text string) (string, error) {
 	}
 	if ms, _ := strconv.ParseInt(value, 10, 64); ms < max(b.least.Milliseconds(), 1) || ms > b.most.Milliseconds() { // Parse has checked it
 		what := name[len("consumer."):]
-		return "", &refusal{errorcode.InvalidConfig, fmt.Sprintf("%s is %d, want %d to %d: the broker's group.consumer.min.%[5]s and group.consumer.max.%[5]s",
-			name, ms, b.least.Milliseconds(), b.most.Milliseconds(), what)}
+		return "", refusal.New(errorcode.InvalidConfig,
+			fmt.Sprintf("%s is %d, want %d to %d: the broker's group.consumer.min.%[5]s and group.consumer.max.%[5]s",
+				name, ms, b.least.Milliseconds(), b.most.Milliseconds(), what))
 	}
 	return value, nil
 }

@@ -10,8 +10,10 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/broker/internal/memory"
+	"github.com/oncelog/oncelog/broker/internal/stored"
 )
 
 // coordinator runs the state machines of all groups: it passes them requests and timers, stores
@@ -24,7 +26,7 @@ type coordinator struct {
 	store     *oncelog.Store
 	logger    *slog.Logger
 	config    membership.Config
-	own       *storedConfigs  // of single groups
+	own       *stored.Configs // of single groups
 	ctx       context.Context // ends with the broker
 	started   time.Time
 	memory    *memory.Share // for the groups in the map
@@ -33,17 +35,17 @@ type coordinator struct {
 	closed   atomic.Bool
 	fullAt   atomic.Int64 // memory of the store for groups and offsets, above which there are no new ones; 0: not known yet
 	topics   topicsCache
-	refusals clientLog
+	refusals *clientlog.Log
 
 	mu     sync.Mutex // leaf
 	groups map[string]*liveGroup
 }
 
-func newCoordinator(b *Broker, store *oncelog.Store, own *storedConfigs) *coordinator {
+func newCoordinator(b *Broker, store *oncelog.Store, own *stored.Configs) *coordinator {
 	return &coordinator{
 		store: store, logger: b.logger, config: b.options.Groups.config(), own: own, ctx: b.running, started: time.Now(),
 		memory: b.groupMemory, storedMax: b.storedMax(),
-		topics: topicsCache{store: store}, refusals: clientLog{logger: b.logger, message: "refused a request of a group"},
+		topics: topicsCache{store: store}, refusals: clientlog.Warnings(b.logger, "refused a request of a group"),
 		groups: map[string]*liveGroup{},
 	}
 }
@@ -182,5 +184,5 @@ func (c *coordinator) close() {
 		c.drop(g, errStopped)
 		c.unlock(g)
 	}
-	c.refusals.flush()
+	c.refusals.Flush()
 }

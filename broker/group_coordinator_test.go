@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/broker/internal/memory"
+	"github.com/oncelog/oncelog/broker/internal/stored"
 )
 
 // TestCoordinator_DroppedGroup: the silent member of a group that was dropped after an error leaves,
@@ -21,7 +22,8 @@ func TestCoordinator_DroppedGroup(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer store.Close(context.Background())
-		c := newCoordinator(&Broker{logger: slog.New(slog.DiscardHandler), running: t.Context(), groupMemory: memory.NewAccount(2 << 20).Share(1 << 20)}, store, new(storedConfigs))
+		c := newCoordinator(&Broker{logger: slog.New(slog.DiscardHandler), running: t.Context(),
+			groupMemory: memory.NewAccount(2 << 20).Share(1 << 20)}, store, new(stored.Configs))
 		defer c.close()
 		go c.keepLoaded(t.Context())
 		synctest.Wait()

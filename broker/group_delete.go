@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/internal/membership"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // deleteGroups answers DeleteGroups: groups without members are forgotten with their offsets.
@@ -28,7 +29,7 @@ func (c *coordinator) delete(ctx context.Context, name string) error {
 	}
 	defer c.unlock(g)
 	if code := g.machine.CheckDelete(); code != membership.OK {
-		return &refusal{int16(code), "the group has members, or is not a consumer group"}
+		return refusal.New(int16(code), "the group has members, or is not a consumer group")
 	}
 	err = c.store.Groups().Delete(ctx, name)
 	c.drop(g, errStopped) // what is stored decides, also after an error

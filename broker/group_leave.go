@@ -6,6 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
@@ -52,6 +53,6 @@ func (c *call) logRemoved(group string, leaving []membership.Leaving, codes []me
 		}
 	}
 	if len(removed) > 0 {
-		c.logChange(nil, membersRemoved, "group", group, "members", listOf(removed, shortened))
+		c.logChange(nil, membersRemoved, "group", group, "members", listOf(removed, clientlog.Shorten))
 	}
 }

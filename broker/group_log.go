@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 
+	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
@@ -16,9 +17,9 @@ func (c *coordinator) logRebalance(g *liveGroup, before membership.Summary, e me
 		return
 	}
 	reason, member, client := rebalanceReason(e, after.Members-before.Members)
-	args := []any{"group", shortened(g.name), "reason", reason, "members", after.Members, "epoch", after.Epoch}
+	args := []any{"group", clientlog.Shorten(g.name), "reason", reason, "members", after.Members, "epoch", after.Epoch}
 	if member != "" {
-		args = append(args, "member", shortened(member))
+		args = append(args, "member", clientlog.Shorten(member))
 	}
 	if client != "" {
 		args = append(args, "client", client)

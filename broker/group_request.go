@@ -97,7 +97,7 @@ func (c *coordinator) await(ctx context.Context, w *groupAnswer) error {
 // responses have room for a code only.
 func (c *call) logRefusal(group string, reason error) {
 	if reason != nil {
-		c.groups.refusals.warn(c.conn.net.RemoteAddr(), reason, "group", group)
+		c.groups.refusals.Warn(c.conn.net.RemoteAddr(), reason, "group", group)
 	}
 }
 

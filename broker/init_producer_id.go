@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -33,7 +34,7 @@ func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error)
 			return batch.Producer{}, err
 		}
 		if (req.ProducerID < 0) != (req.ProducerEpoch < 0) {
-			return batch.Producer{}, &refusal{errorcode.InvalidRequest, "a producer id needs an epoch"}
+			return batch.Producer{}, refusal.New(errorcode.InvalidRequest, "a producer id needs an epoch")
 		}
 		return c.store.Transactions().NewProducerID(c.ctx)
 	}

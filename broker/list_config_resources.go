@@ -1,13 +1,13 @@
 package broker
 
 import (
-	"maps"
 	"slices"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // Resources that this version of kmsg does not name.
@@ -24,7 +24,7 @@ var configResources = []int8{int8(kmsg.ConfigResourceTypeTopic), int8(kmsg.Confi
 func listConfigResources(c *call, req *kmsg.ListConfigResourcesRequest) *kmsg.ListConfigResourcesResponse {
 	resp := kmsg.NewPtrListConfigResourcesResponse()
 	if err := c.mayCluster(kmsg.ACLOperationDescribeConfigs); err != nil {
-		resp.ErrorCode = codeOf(err)
+		resp.ErrorCode = refusal.CodeOf(err)
 		return resp
 	}
 	kinds := req.ResourceTypes
@@ -53,7 +53,7 @@ func (c *call) configured(kind kmsg.ConfigResourceType) (names []string) {
 			names = append(names, info.Name)
 		}
 	case resourceGroup:
-		names = slices.Sorted(maps.Keys(c.groupConfigs.present()))
+		names = c.groupConfigs.Resources()
 	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger:
 		for _, id := range c.brokerIDs() {
 			names = append(names, strconv.Itoa(int(id)))

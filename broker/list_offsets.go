@@ -6,6 +6,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -45,7 +46,7 @@ func listOffsets(c *call, req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsRespons
 			tp := oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}
 			err := c.mayTopic(kmsg.ACLOperationDescribe, tp.Topic)
 			if err == nil && named[tp] > 1 {
-				err = &refusal{errorcode.InvalidRequest, "the request names the partition more than once"}
+				err = refusal.New(errorcode.InvalidRequest, "the request names the partition more than once")
 			}
 			if err == nil {
 				err = c.listOffset(tp, &p, isolation, &a)
@@ -62,7 +63,7 @@ func listOffsets(c *call, req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsRespons
 
 func (c *call) listOffset(tp oncelog.TopicPartition, p *kmsg.ListOffsetsRequestTopicPartition, isolation oncelog.Isolation, a *kmsg.ListOffsetsResponseTopicPartition) error {
 	if since, known := timestampsSince[p.Timestamp]; p.Timestamp < 0 && (!known || c.version < since) {
-		return &refusal{errorcode.UnsupportedVersion, "the timestamp has no meaning in this version"}
+		return refusal.New(errorcode.UnsupportedVersion, "the timestamp has no meaning in this version")
 	}
 	if err := c.checkEpoch(tp, p.CurrentLeaderEpoch); err != nil {
 		return err

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -37,7 +38,7 @@ func (b *Broker) lowestLevel() (i int) {
 // loggingNode returns the node whose log a broker writes to. Virtual brokers share one.
 func (c *call) loggingNode(broker string) (string, error) {
 	if broker == "" {
-		return "", &refusal{errorcode.InvalidRequest, "a log level is that of one broker: name its id"}
+		return "", refusal.New(errorcode.InvalidRequest, "a log level is that of one broker: name its id")
 	}
 	if err := c.checkBroker(broker); err != nil {
 		return "", err
@@ -56,7 +57,7 @@ func (c *call) describeLogger(broker string) ([]configValue, error) {
 	if err != nil {
 		return nil, err
 	}
-	level, set := c.levels.of(node)[rootLogger]
+	level, set := c.levels.Of(node)[rootLogger]
 	if !set {
 		if err := c.checkAsked(node); err != nil {
 			return nil, err
@@ -73,21 +74,24 @@ func (c *call) alterLogger(a *alteration, validateOnly bool) error {
 	case err != nil:
 		return err
 	case a.replace:
-		return &refusal{errorcode.InvalidRequest, "only IncrementalAlterConfigs changes log levels"}
+		return refusal.New(errorcode.InvalidRequest, "only IncrementalAlterConfigs changes log levels")
 	case c.options.LogLevel == nil:
-		return &refusal{errorcode.InvalidRequest, "the program that runs this broker does not let clients change its log level"}
+		return refusal.New(errorcode.InvalidRequest,
+			"the program that runs this broker does not let clients change its log level")
 	}
-	err = c.levels.change(c.ctx, node, validateOnly, func(set map[string]string) (map[string]string, error) {
+	err = c.levels.Change(c.ctx, node, validateOnly, func(set map[string]string) (map[string]string, error) {
 		for _, x := range a.operations {
 			switch {
 			case x.Op != kmsg.IncrementalAlterConfigOpSet && x.Op != kmsg.IncrementalAlterConfigOpDelete:
-				return nil, &refusal{errorcode.InvalidRequest, "a log level can only be set and deleted"}
+				return nil, refusal.New(errorcode.InvalidRequest, "a log level can only be set and deleted")
 			case x.Name != rootLogger:
-				return nil, &refusal{errorcode.InvalidConfig, fmt.Sprintf("there is no logger %.100q, only %s", x.Name, rootLogger)}
+				return nil, refusal.New(errorcode.InvalidConfig,
+					fmt.Sprintf("there is no logger %.100q, only %s", x.Name, rootLogger))
 			case x.Op == kmsg.IncrementalAlterConfigOpDelete:
 				set = nil
 			case !slices.Contains(levelNames, *x.Value):
-				return nil, &refusal{errorcode.InvalidConfig, fmt.Sprintf("the level is %.100q, want one of %v", *x.Value, levelNames)}
+				return nil, refusal.New(errorcode.InvalidConfig,
+					fmt.Sprintf("the level is %.100q, want one of %v", *x.Value, levelNames))
 			default:
 				set = map[string]string{rootLogger: *x.Value}
 			}
@@ -103,15 +107,16 @@ func (r *role) applyLevel() {
 	if r.options.LogLevel == nil {
 		return
 	}
-	r.levels.mu.Lock() // so that the last change counts
-	defer r.levels.mu.Unlock()
-	i := slices.Index(levelNames, r.levels.of(strconv.Itoa(int(r.node())))[rootLogger])
-	stored := i >= 0
-	if !stored {
-		i = r.firstLevel
-	}
-	if i != r.lowestLevel() {
-		r.logger.Log(r.running, max(slog.LevelInfo, r.options.LogLevel.Level()), "the log level changes", "to", levelNames[i], "set_by_client", stored)
-		r.options.LogLevel.Set(levelAt(i))
-	}
+	r.levels.Apply(strconv.Itoa(int(r.node())), func(set map[string]string) {
+		i := slices.Index(levelNames, set[rootLogger])
+		byClient := i >= 0
+		if !byClient {
+			i = r.firstLevel
+		}
+		if i != r.lowestLevel() {
+			r.logger.Log(r.running, max(slog.LevelInfo, r.options.LogLevel.Level()), "the log level changes",
+				"to", levelNames[i], "set_by_client", byClient)
+			r.options.LogLevel.Set(levelAt(i))
+		}
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/broker/internal/scram"
 )
 
@@ -50,8 +51,9 @@ const (
 // Reasons for which a login is refused.
 var (
 	errLogin     = errors.New("wrong user or password")
-	errLoginStep = &refusal{errorcode.IllegalSASLState, "the client needs no login, has logged in already, or left out a step"}
-	errMechanism = &refusal{errorcode.UnsupportedSASLMechanism, "the listener does not have the mechanism"}
+	errLoginStep = refusal.New(errorcode.IllegalSASLState,
+		"the client needs no login, has logged in already, or left out a step")
+	errMechanism = refusal.New(errorcode.UnsupportedSASLMechanism, "the listener does not have the mechanism")
 )
 
 // saslHandshake answers SaslHandshake, with which a client chooses how to log in.
@@ -59,12 +61,12 @@ func saslHandshake(c *call, req *kmsg.SASLHandshakeRequest) reply {
 	resp := kmsg.NewPtrSASLHandshakeResponse()
 	l := &c.conn.login
 	if !l.open() || l.mechanism != "" {
-		resp.ErrorCode = errLoginStep.code
+		resp.ErrorCode = errLoginStep.Code
 		return c.conn.wrongStep(resp)
 	}
 	resp.SupportedMechanisms = c.conn.listener.SASL
 	if !slices.Contains(resp.SupportedMechanisms, req.Mechanism) {
-		resp.ErrorCode = errMechanism.code
+		resp.ErrorCode = errMechanism.Code
 		c.conn.logRefused(errMechanism, req.Mechanism, "")
 		return reply{response: resp, closes: true}
 	}
@@ -77,7 +79,7 @@ func saslAuthenticate(c *call, req *kmsg.SASLAuthenticateRequest) reply {
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
 	l := &c.conn.login
 	if l.mechanism == "" {
-		resp.ErrorCode, resp.ErrorMessage = errLoginStep.code, message(errLoginStep)
+		resp.ErrorCode, resp.ErrorMessage = errLoginStep.Code, message(errLoginStep)
 		r := c.conn.wrongStep(resp)
 		if r.closes { // Kafka does not answer before a handshake
 			r.response = nil
@@ -108,7 +110,7 @@ func (c *conn) wrongStep(resp kmsg.Response) reply {
 
 func (c *conn) logRefused(reason error, mechanism, user string) {
 	c.broker.loginsRefused.Add(1)
-	c.broker.loginLog.warn(c.net.RemoteAddr(), reason, "mechanism", mechanism, "user", user)
+	c.broker.loginLog.Warn(c.net.RemoteAddr(), reason, "mechanism", mechanism, "user", user)
 }
 
 // logIn applies a message of the chosen mechanism, and returns the answer.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // committer is who commits offsets of a group.
@@ -53,7 +54,7 @@ func (c *call) asMember(by committer, publish func() error) error {
 				return err
 			}
 		}
-		return &refusal{int16(code), "the client is no member of the group in this generation"}
+		return refusal.New(int16(code), "the client is no member of the group in this generation")
 	}
 	return publish()
 }
@@ -69,7 +70,7 @@ func (c *coordinator) checkRead(ctx context.Context, name string, member *string
 	}
 	defer c.unlock(g)
 	if code := g.machine.CheckEpoch(*member, epoch); code != membership.OK {
-		return &refusal{int16(code), "the client is no member of the group in this epoch"}
+		return refusal.New(int16(code), "the client is no member of the group in this epoch")
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/weight"
 )
 
@@ -52,7 +53,7 @@ func (c *call) refuseHeavy(reason error) error {
 	if text := fields.FieldByName("ErrorMessage"); text.Kind() == reflect.Pointer {
 		text.Set(reflect.ValueOf(message(reason)))
 	}
-	c.refusedLog.warn(c.conn.net.RemoteAddr(), reason, "api", kmsg.NameForKey(c.header.key))
+	c.refusedLog.Warn(c.conn.net.RemoteAddr(), reason, "api", kmsg.NameForKey(c.header.key))
 	c.api, c.began, c.reply = c.apis[c.header.key].apiState, time.Now(), ready(resp)
 	return nil
 }
@@ -168,11 +169,11 @@ func (b *Broker) reclaim() {
 // reclaimOnce is a round of reclaim, in which the longest wait for memory has lasted waited.
 func (b *Broker) reclaimOnce(now time.Time, waited time.Duration) {
 	if waited < reclaimPause {
-		b.sessions.expire(now.Add(-sessionIdleMax))
+		b.sessions.Expire(now.Add(-fetchsession.IdleMax))
 		return
 	}
 	patient := time.Duration(b.patient.Load())
-	b.sessions.expire(now.Add(-patient / 5))
+	b.sessions.Expire(now.Add(-patient / 5))
 	var all []*conn
 	b.eachConn(func(c *conn) { all = append(all, c) })
 	for _, c := range all {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 )
 
 const mib = 1 << 20
@@ -130,7 +131,7 @@ func TestMemory_GivenUpFirst(t *testing.T) {
 	defer occupy(t, b)()
 	producer.post(produceOrders(zeros(t, compressed(batch.CodecZstd), mib)))
 	responseTo[*kmsg.FetchResponse](waiting, waits)
-	until(t, "the session has ended", func() bool { return b.sessions.memory.Used() == 0 })
+	until(t, "the session has ended", func() bool { return b.sessions.MemoryBytes() == 0 })
 	if code := roundTrip[*kmsg.FetchResponse](idle, next).ErrorCode; next.SessionID == 0 || code != 70 {
 		t.Errorf("session %d has the code %d, want 70", next.SessionID, code)
 	}
@@ -142,10 +143,10 @@ func TestSessions_Bounded(t *testing.T) {
 	p, req := newPipeline(t, b), fetchOrders(1000, 0)
 	req.SessionEpoch = epochOpens
 	roundTrip[kmsg.Response](p, req)
-	if b.reclaimOnce(time.Now(), 0); b.sessions.memory.Used() == 0 {
+	if b.reclaimOnce(time.Now(), 0); b.sessions.MemoryBytes() == 0 {
 		t.Error("a new session takes no memory")
 	}
-	if b.reclaimOnce(time.Now().Add(sessionIdleMax+time.Second), 0); b.sessions.memory.Used() > 0 {
+	if b.reclaimOnce(time.Now().Add(fetchsession.IdleMax+time.Second), 0); b.sessions.MemoryBytes() > 0 {
 		t.Error("an old session is kept")
 	}
 	req.SessionID = roundTrip[*kmsg.FetchResponse](p, req).SessionID
@@ -155,7 +156,7 @@ func TestSessions_Bounded(t *testing.T) {
 			t.Fatalf("the session has %d partitions, and the code %d", 1000*req.SessionEpoch, code)
 		}
 	}
-	if used := b.sessions.memory.Used(); used > 0 {
+	if used := b.sessions.MemoryBytes(); used > 0 {
 		t.Errorf("%d bytes are left of the session", used)
 	}
 }
@@ -266,7 +267,7 @@ func TestMemory_AllComesBack(t *testing.T) {
 		}
 		clients.Wait()
 		until(t, "all connections have ended", func() bool { return b.Metrics().Connections == 0 })
-		b.sessions.expire(time.Now().Add(time.Hour))
+		b.sessions.Expire(time.Now().Add(time.Hour))
 		until(t, "all memory is back", func() bool { return b.account.Used() == 0 && !b.account.Scarce() })
 	}
 }
@@ -283,3 +284,6 @@ func (p *pipeline) sendAndLeave(r *rand.Rand, frames [][]byte) {
 	_, _ = p.Write(message[:len(message)-r.IntN(2)*r.IntN(len(message))])
 	_, _ = io.CopyN(io.Discard, p, r.Int64N(2*mib))
 }
+
+// epochOpens is the session epoch with which a Fetch opens a session (KIP-227).
+const epochOpens = 0

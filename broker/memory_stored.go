@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -37,8 +38,8 @@ const (
 	measurePause = time.Second
 )
 
-var errIDsMemory = &refusal{errorcode.CoordinatorNotAvailable,
-	"transactional ids use all the memory that they may; lower transactional.id.expiration.ms, or raise queued.max.request.bytes"}
+var errIDsMemory = refusal.New(errorcode.CoordinatorNotAvailable,
+	"transactional ids use all the memory that they may; lower transactional.id.expiration.ms, or raise queued.max.request.bytes")
 
 // init sets by how many bytes the ids may grow.
 func (l *transactionalIDs) init(c *txn.Coordinator, growth int64) {
@@ -67,7 +68,7 @@ func (c *call) admitID(id string) error {
 	}
 	_, err := c.store.Transactions().Describe(c.ctx, id)
 	if errors.Is(err, txn.ErrUnknownID) {
-		c.refusedLog.warn(c.conn.net.RemoteAddr(), errIDsMemory, "transactional_id", id)
+		c.refusedLog.Warn(c.conn.net.RemoteAddr(), errIDsMemory, "transactional_id", id)
 		return errIDsMemory
 	}
 	return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/plant"
 )
 
@@ -70,7 +71,7 @@ func (c *call) metadataOf(t kmsg.MetadataRequestTopic, create, operations bool) 
 	}
 	if err != nil {
 		failed := kmsg.NewMetadataResponseTopic()
-		failed.Topic, failed.TopicID, failed.ErrorCode = t.Topic, t.TopicID, codeOf(err)
+		failed.Topic, failed.TopicID, failed.ErrorCode = t.Topic, t.TopicID, refusal.CodeOf(err)
 		failed.IsInternal = failed.ErrorCode == errorcode.UnknownTopicOrPartition && oncelog.TopicPartition{Topic: name}.Internal()
 		if operations && (failed.ErrorCode == errorcode.UnknownTopicOrPartition || failed.ErrorCode == errorcode.InvalidTopic) {
 			failed.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeTopic, name)
@@ -105,7 +106,7 @@ func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataRe
 		if err == nil {
 			p.LeaderEpoch, err = c.leaderEpoch(found)
 		}
-		if p.ErrorCode = codeOf(err); p.ErrorCode == errorcode.UnknownTopicOrPartition {
+		if p.ErrorCode = refusal.CodeOf(err); p.ErrorCode == errorcode.UnknownTopicOrPartition {
 			continue // the topic was deleted meanwhile
 		}
 		t.Partitions = append(t.Partitions, p)

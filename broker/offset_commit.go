@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // offsetCommit answers OffsetCommit. Offsets are published while the membership of the group
@@ -219,7 +220,7 @@ func (p *publishedOffsets) refuse(err error) {
 // await returns the errors of the offsets when the others are durable.
 func (p *publishedOffsets) await(ctx context.Context, store *oncelog.Store) []error {
 	if errs := store.Await(ctx, []oncelog.Position{p.at}, oncelog.DurabilityDefault); errs != nil {
-		p.refuse(&refusal{int16(memberCode(errs[0])), errs[0].Error()})
+		p.refuse(refusal.New(int16(memberCode(errs[0])), errs[0].Error()))
 	}
 	return p.errs
 }

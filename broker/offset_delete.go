@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // offsetDelete answers OffsetDelete, which forgets offsets of a group.
@@ -16,7 +17,7 @@ func offsetDelete(c *call, req *kmsg.OffsetDeleteRequest) *kmsg.OffsetDeleteResp
 	resp := kmsg.NewPtrOffsetDeleteResponse()
 	err := c.mayGroup(kmsg.ACLOperationDelete, req.Group)
 	if err == nil && req.Group == "" {
-		err = &refusal{errorcode.InvalidGroupID, "the group has no name"}
+		err = refusal.New(errorcode.InvalidGroupID, "the group has no name")
 	}
 	if err == nil {
 		resp.Topics, err = c.deleteOffsets(req)
@@ -26,7 +27,7 @@ func offsetDelete(c *call, req *kmsg.OffsetDeleteRequest) *kmsg.OffsetDeleteResp
 }
 
 // errSubscribed refuses the deletion of an offset.
-var errSubscribed = &refusal{errorcode.GroupSubscribedToTopic, "members of the group read the topic"}
+var errSubscribed = refusal.New(errorcode.GroupSubscribedToTopic, "members of the group read the topic")
 
 // deleteOffsets deletes offsets of topics that no member reads. The lock of the group is held until
 // that is durable, so that no member begins to read one meanwhile.
@@ -43,7 +44,7 @@ func (c *call) deleteOffsets(req *kmsg.OffsetDeleteRequest) (topics []kmsg.Offse
 	}
 	subscribed, code := g.machine.Subscribed(c.groups.topics.now().topics)
 	if code != membership.OK {
-		return nil, &refusal{int16(code), "the group has members that are no consumers"}
+		return nil, refusal.New(int16(code), "the group has members that are no consumers")
 	}
 	var deleted []oncelog.TopicPartition
 	seen := map[oncelog.TopicPartition]bool{}
@@ -61,7 +62,7 @@ func (c *call) deleteOffsets(req *kmsg.OffsetDeleteRequest) (topics []kmsg.Offse
 				seen[tp], deleted = true, append(deleted, tp)
 			}
 			a := kmsg.NewOffsetDeleteResponseTopicPartition()
-			a.Partition, a.ErrorCode = p.Partition, codeOf(err)
+			a.Partition, a.ErrorCode = p.Partition, refusal.CodeOf(err)
 			answers.Partitions = append(answers.Partitions, a)
 		}
 		topics = append(topics, answers)
@@ -76,7 +77,7 @@ func (c *call) deleteOffsets(req *kmsg.OffsetDeleteRequest) (topics []kmsg.Offse
 }
 
 // errNoPartition refuses an offset of a partition that does not exist.
-var errNoPartition = &refusal{errorcode.UnknownTopicOrPartition, "the partition does not exist"}
+var errNoPartition = refusal.New(errorcode.UnknownTopicOrPartition, "the partition does not exist")
 
 // checkExists returns an error if a partition does not exist. One that cannot be read has offsets
 // like any other.

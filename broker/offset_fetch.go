@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // Versions of OffsetFetch that change the response.
@@ -86,7 +87,8 @@ func (c *call) offsetsOf(g *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.Offs
 			a.Topics = append(a.Topics, t)
 		}
 		p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
-		p.Partition, p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = o.Partition.Index, o.Offset, o.LeaderEpoch, &o.Metadata, codeOf(o.Err)
+		p.Partition, p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = o.Partition.Index, o.Offset, o.LeaderEpoch,
+			&o.Metadata, refusal.CodeOf(o.Err)
 		t := &a.Topics[len(a.Topics)-1]
 		t.Partitions = append(t.Partitions, p)
 	}

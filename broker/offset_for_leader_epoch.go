@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -19,7 +20,7 @@ func offsetForLeaderEpoch(c *call, req *kmsg.OffsetForLeaderEpochRequest) *kmsg.
 			a := kmsg.NewOffsetForLeaderEpochResponseTopicPartition()
 			a.Partition = p.Partition
 			end, err := c.epochEnd(oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}, p.CurrentLeaderEpoch, p.LeaderEpoch)
-			if a.ErrorCode = codeOf(err); err == nil {
+			if a.ErrorCode = refusal.CodeOf(err); err == nil {
 				a.LeaderEpoch, a.EndOffset = end.Epoch, end.EndOffset
 			}
 			answers.Partitions = append(answers.Partitions, a)
@@ -123,7 +124,7 @@ func (r *role) checkDivergence(tp oncelog.TopicPartition, epoch int32, offset in
 	case err != nil:
 		return err
 	case end.Epoch < 0 || offset < offsets.LogStart:
-		return &refusal{errorcode.OffsetOutOfRange, "the partition does not have the last fetched epoch or offset"}
+		return refusal.New(errorcode.OffsetOutOfRange, "the partition does not have the last fetched epoch or offset")
 	case end.Epoch < epoch || end.EndOffset < offset:
 		return &divergence{end, offsets}
 	}

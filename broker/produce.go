@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // produceKey is the key of the API.
@@ -112,6 +113,13 @@ func isCompressed(b batch.Batch) bool {
 	return len(b) >= batch.HeaderSize && b.Codec() != batch.CodecNone
 }
 
+// partitionKey names a partition as a request does.
+type partitionKey struct {
+	topic string // "" if the client gives the id
+	id    oncelog.TopicID
+	index int32
+}
+
 // submissions gives the response an answer for each partition of the request. It appends to list
 // the batches that the broker does not refuse itself, and to a.answers their answers.
 func (c *call) submissions(req *kmsg.ProduceRequest, a *appended, list []oncelog.Submission) []oncelog.Submission {
@@ -207,21 +215,21 @@ func (c *call) answerBatch(a *appended, s *oncelog.Submission, answer *kmsg.Prod
 func oneBatch(records []byte, version int16) error {
 	const lengthPos, magicPos = 8, 16 // in a batch; the length counts the bytes behind it
 	if len(records) == 0 {
-		return &refusal{errorcode.InvalidRecord, "there are no records"}
+		return refusal.New(errorcode.InvalidRecord, "there are no records")
 	}
 	if len(records) > magicPos && records[magicPos] < 2 {
-		return &refusal{errorcode.InvalidRecord, batch.ErrLegacyMagic.Error()}
+		return refusal.New(errorcode.InvalidRecord, batch.ErrLegacyMagic.Error())
 	}
 	if len(records) < batch.HeaderSize {
 		return nil
 	}
 	switch size := int64(int32(binary.BigEndian.Uint32(records[lengthPos:]))) + lengthPos + 4; {
 	case size > int64(len(records)):
-		return &refusal{errorcode.InvalidRecord, "the batch is shorter than its length says"}
+		return refusal.New(errorcode.InvalidRecord, "the batch is shorter than its length says")
 	case batch.Batch(records).Codec() == batch.CodecZstd && version < produceZstd:
-		return &refusal{errorcode.UnsupportedCompression, "zstd needs a newer version of the request"}
+		return refusal.New(errorcode.UnsupportedCompression, "zstd needs a newer version of the request")
 	case size >= batch.HeaderSize && size < int64(len(records)):
-		return &refusal{errorcode.InvalidRecord, "there is more than one batch for the partition"}
+		return refusal.New(errorcode.InvalidRecord, "there is more than one batch for the partition")
 	}
 	return nil
 }
@@ -237,16 +245,17 @@ func refusedWhole(req *kmsg.ProduceRequest) (transactional bool, err error) {
 				continue
 			}
 			if transactional && b.ProducerID() != producer && err == nil {
-				err = &refusal{errorcode.InvalidProducerIDMapping, "the request has transactional batches of several producers"}
+				err = refusal.New(errorcode.InvalidProducerIDMapping,
+					"the request has transactional batches of several producers")
 			}
 			transactional, producer = true, b.ProducerID()
 		}
 	}
 	switch {
 	case req.Acks < -1 || req.Acks > 1:
-		err = &refusal{errorcode.InvalidRequiredAcks, "acks must be 0, 1 or -1 (all)"}
+		err = refusal.New(errorcode.InvalidRequiredAcks, "acks must be 0, 1 or -1 (all)")
 	case req.TransactionID != nil && *req.TransactionID == "":
-		err = &refusal{errorcode.InvalidRequest, "the transactional id is empty"}
+		err = refusal.New(errorcode.InvalidRequest, "the transactional id is empty")
 	}
 	return transactional, err
 }

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/clientlog"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
@@ -30,23 +32,24 @@ const changeMax = 30 * time.Second
 func addRaftVoter(c *call, req *kmsg.AddRaftVoterRequest) *kmsg.AddRaftVoterResponse {
 	err := c.changeCluster(req.ClusterID, func(ctx context.Context) error {
 		if len(req.Listeners) != 1 {
-			return &refusal{errorcode.InvalidRequest, "a node has one listener for the other nodes"}
+			return refusal.New(errorcode.InvalidRequest, "a node has one listener for the other nodes")
 		}
 		address := net.JoinHostPort(req.Listeners[0].Host, strconv.Itoa(int(req.Listeners[0].Port)))
-		return c.logChange(c.cluster.member.Add(ctx, req.VoterID, address), nodeAdded, "node", req.VoterID, "address", shortened(address))
+		return c.logChange(c.cluster.member.Add(ctx, req.VoterID, address), nodeAdded, "node", req.VoterID, "address",
+			clientlog.Shorten(address))
 	})
-	return &kmsg.AddRaftVoterResponse{ErrorCode: codeOf(err), ErrorMessage: message(err)}
+	return &kmsg.AddRaftVoterResponse{ErrorCode: refusal.CodeOf(err), ErrorMessage: message(err)}
 }
 
 // removeRaftVoter answers RemoveRaftVoter. Without a directory id it removes the node with any.
 func removeRaftVoter(c *call, req *kmsg.RemoveRaftVoterRequest) *kmsg.RemoveRaftVoterResponse {
 	err := c.changeCluster(req.ClusterID, func(ctx context.Context) error {
 		if m, found := c.cluster.look().Member(req.VoterID); found && req.VoterDirectoryID != [16]byte{} && req.VoterDirectoryID != directoryID(&m) {
-			return &refusal{errorcode.VoterNotFound, fmt.Sprintf("node %d has another directory id", req.VoterID)}
+			return refusal.New(errorcode.VoterNotFound, fmt.Sprintf("node %d has another directory id", req.VoterID))
 		}
 		return c.logChange(c.cluster.node.Remove(ctx, req.VoterID), nodeRemoved, "node", req.VoterID)
 	})
-	return &kmsg.RemoveRaftVoterResponse{ErrorCode: codeOf(err), ErrorMessage: message(err)}
+	return &kmsg.RemoveRaftVoterResponse{ErrorCode: refusal.CodeOf(err), ErrorMessage: message(err)}
 }
 
 // directoryID returns Kafka's name for one life of a node's directory.
@@ -58,7 +61,8 @@ func directoryID(m *node.MemberStatus) (id [16]byte) {
 // moveLead gives the lead to the one node of an assignment.
 func (c *call) moveLead(partition int32, replicas []int32) error {
 	if partition != 0 || len(replicas) != 1 {
-		return &refusal{errorcode.InvalidReplicaAssignment, "to move the lead, assign partition 0 of this topic to one node"}
+		return refusal.New(errorcode.InvalidReplicaAssignment,
+			"to move the lead, assign partition 0 of this topic to one node")
 	}
 	return c.changeCluster(nil, func(ctx context.Context) error {
 		return c.logChange(c.cluster.node.Transfer(ctx, replicas[0]), leadMoved, "node", replicas[0])
@@ -73,9 +77,11 @@ func (c *call) raiseLevel(level int16, validateOnly bool) error {
 	case int(level) == v.Level:
 		return nil
 	case int(level) < v.Level:
-		return &refusal{errorcode.InvalidUpdateVersion, fmt.Sprintf("the level is %d, and cannot go back", v.Level)}
+		return refusal.New(errorcode.InvalidUpdateVersion, fmt.Sprintf("the level is %d, and cannot go back", v.Level))
 	case int(level) != oldest.LevelMax:
-		return &refusal{errorcode.InvalidUpdateVersion, fmt.Sprintf("the level can rise to the highest that all nodes support, and node %d supports %d", oldest.Node, oldest.LevelMax)}
+		return refusal.New(errorcode.InvalidUpdateVersion,
+			fmt.Sprintf("the level can rise to the highest that all nodes support, and node %d supports %d",
+				oldest.Node, oldest.LevelMax))
 	case validateOnly:
 		return nil
 	}
@@ -91,7 +97,7 @@ func (c *call) changeCluster(clusterID *string, change func(context.Context) err
 		return err
 	}
 	if clusterID != nil && *clusterID != c.clusterID {
-		return &refusal{errorcode.InconsistentClusterID, "the request is for another cluster"}
+		return refusal.New(errorcode.InconsistentClusterID, "the request is for another cluster")
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, changeMax)
 	defer cancel()
@@ -99,7 +105,7 @@ func (c *call) changeCluster(clusterID *string, change func(context.Context) err
 	err := change(ctx)
 	for _, row := range changeCodes {
 		if errors.Is(err, row.err) {
-			return &refusal{row.code, err.Error()}
+			return refusal.New(row.code, err.Error())
 		}
 	}
 	return err

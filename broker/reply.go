@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/memory"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/broker/internal/weight"
 	"github.com/oncelog/oncelog/internal/bufpool"
 )
@@ -58,8 +59,8 @@ type call struct {
 	host     string // of the client, as Kafka writes it: "/" and the IP address
 	user     string // as in "User:alice"
 	conn     *conn
-	absent   *refusal // why this node of a cluster cannot answer; every check of access returns it
-	denied   *action  // the last one that was logged as denied
+	absent   *refusal.Error // why this node of a cluster cannot answer; every check of access returns it
+	denied   *action        // the last one that was logged as denied
 
 	// Of the connection.
 	header header

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
@@ -34,7 +35,7 @@ type role struct {
 
 	confirmed moment // in a cluster; see lease
 
-	groupConfigs, levels storedConfigs
+	groupConfigs, levels stored.Configs
 
 	ending context.Context // ends with the role, or when the broker stops: long waits end then
 	finish context.CancelFunc
@@ -53,7 +54,8 @@ func (b *Broker) newRole(store *oncelog.Store) (r *role, err error) {
 	if r.access, err = newAccess(b.options.Access, store); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(r.groupConfigs.load(store, groupConfigsProperty), r.levels.load(store, levelsProperty)); err != nil {
+	if err := errors.Join(r.groupConfigs.Load(store, groupConfigsProperty),
+		r.levels.Load(store, levelsProperty)); err != nil {
 		return nil, err
 	}
 	return r, nil

@@ -8,20 +8,22 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/broker/internal/scram"
+	"github.com/oncelog/oncelog/broker/internal/stored"
 )
 
 // scramByNumber has the mechanisms as requests name them.
 var scramByNumber = map[int8]scram.Mechanism{1: scram.SHA256, 2: scram.SHA512}
 
 // errNoUser is returned for users and credentials that are not stored.
-var errNoUser = &refusal{errorcode.ResourceNotFound, "there is no such user, or it has no such credential"}
+var errNoUser = refusal.New(errorcode.ResourceNotFound, "there is no such user, or it has no such credential")
 
 // describeUsers answers DescribeUserScramCredentials: which users have which mechanisms.
 func describeUsers(c *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) *kmsg.DescribeUserSCRAMCredentialsResponse {
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	if err := c.mayCluster(kmsg.ACLOperationDescribe); err != nil {
-		resp.ErrorCode, resp.ErrorMessage = codeOf(err), message(err)
+		resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err)
 		resp.Results = slices.Repeat([]kmsg.DescribeUserSCRAMCredentialsResponseResult{{ErrorCode: resp.ErrorCode, ErrorMessage: resp.ErrorMessage}}, len(req.Users))
 		return resp
 	}
@@ -38,16 +40,16 @@ func describeUsers(c *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) *kmsg
 		a := kmsg.NewDescribeUserSCRAMCredentialsResponseResult()
 		a.User = name
 		var err error
-		stored := (*c.users.stored.Load())[name]
+		saved := (*c.users.stored.Load())[name]
 		switch {
 		case names[name] > 1:
-			err = &refusal{errorcode.DuplicateResource, "the request has the user twice"}
-		case stored == nil:
+			err = refusal.New(errorcode.DuplicateResource, "the request has the user twice")
+		case saved == nil:
 			err = errNoUser
 		}
-		a.ErrorCode, a.ErrorMessage = codeOf(err), message(err)
+		a.ErrorCode, a.ErrorMessage = refusal.CodeOf(err), message(err)
 		for _, number := range slices.Sorted(maps.Keys(scramByNumber)) {
-			if credential, found := stored[scramByNumber[number].Name]; found && err == nil {
+			if credential, found := saved[scramByNumber[number].Name]; found && err == nil {
 				x := kmsg.NewDescribeUserSCRAMCredentialsResponseResultCredentialInfo()
 				x.Mechanism, x.Iterations = number, int32(credential.Iterations)
 				a.CredentialInfos = append(a.CredentialInfos, x)
@@ -80,7 +82,8 @@ func alterUsers(c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) *kmsg.Alter
 		failed = c.users.change(c.ctx, func(all passwords) bool {
 			for name, list := range edits {
 				if c.users.fixed[name] != nil {
-					refused[name] = &refusal{errorcode.UnacceptableCredential, "the password of this user is in the configuration of the broker"}
+					refused[name] = refusal.New(errorcode.UnacceptableCredential,
+						"the password of this user is in the configuration of the broker")
 				} else if err := all.edit(name, list); err != nil {
 					refused[name] = err
 				}
@@ -96,7 +99,7 @@ func alterUsers(c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) *kmsg.Alter
 			what = passwordDeleted
 		}
 		err = c.logChange(err, what, "user", name)
-		a.User, a.ErrorCode, a.ErrorMessage = name, codeOf(err), message(err)
+		a.User, a.ErrorCode, a.ErrorMessage = name, refusal.CodeOf(err), message(err)
 		resp.Results = append(resp.Results, a)
 	}
 	return resp
@@ -105,15 +108,15 @@ func alterUsers(c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) *kmsg.Alter
 // edit applies all edits of a user, or none. Kafka takes one edit of a user in a request, and
 // answers any further one as a duplicate. Here a valid one for another mechanism is taken too.
 func (p passwords) edit(name string, edits []userEdit) error {
-	if name == "" || !storable(name) {
-		return &refusal{errorcode.UnacceptableCredential, "the name of the user is empty, too long or not UTF-8"}
+	if name == "" || !stored.ValidText(name) {
+		return refusal.New(errorcode.UnacceptableCredential, "the name of the user is empty, too long or not UTF-8")
 	}
 	next := credentials{}
 	maps.Copy(next, p[name])
 	for i, e := range edits {
 		err := next.edit(e)
 		if i > 0 && (err != nil || slices.ContainsFunc(edits[:i], func(other userEdit) bool { return other.mechanism == e.mechanism })) {
-			return &refusal{errorcode.DuplicateResource, "the request changes the user twice"}
+			return refusal.New(errorcode.DuplicateResource, "the request changes the user twice")
 		}
 		if err != nil {
 			return err
@@ -130,15 +133,15 @@ func (c credentials) edit(e userEdit) error {
 	_, found := c[m.Name]
 	switch {
 	case !known:
-		return &refusal{errorcode.UnsupportedSASLMechanism, "there is no such mechanism"}
+		return refusal.New(errorcode.UnsupportedSASLMechanism, "there is no such mechanism")
 	case e.set == nil && !found:
 		return errNoUser
 	case e.set == nil:
 		delete(c, m.Name)
 	case e.set.Iterations < scram.IterationsMin || e.set.Iterations > scram.IterationsMax:
-		return &refusal{errorcode.UnacceptableCredential, "the number of iterations must be 4096 to 16384"}
+		return refusal.New(errorcode.UnacceptableCredential, "the number of iterations must be 4096 to 16384")
 	case len(e.set.Salt) == 0 || len(e.set.SaltedPassword) == 0:
-		return &refusal{errorcode.UnacceptableCredential, "the salt or the password is empty"}
+		return refusal.New(errorcode.UnacceptableCredential, "the salt or the password is empty")
 	default:
 		c[m.Name] = m.FromSalted(e.set.SaltedPassword, slices.Clone(e.set.Salt), int(e.set.Iterations))
 	}

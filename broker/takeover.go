@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/scram"
+	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
@@ -122,7 +123,7 @@ func storedNode(store *oncelog.Store) (int, error) {
 // it begins again; no client has changed them in between. A user that exists here stays as it is.
 func (r *role) takeAccess(ctx context.Context) error {
 	var theirs *kraft.Access
-	if err := loadProperty(r.store, kraft.AccessProperty, &theirs); err != nil || theirs == nil {
+	if err := stored.Load(r.store, kraft.AccessProperty, &theirs); err != nil || theirs == nil {
 		return err
 	}
 	err := r.access.change(ctx, func(list []rule) []rule {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -54,7 +55,8 @@ func (b *Broker) checkInSync(value string) error {
 		return nil
 	}
 	if n, err := strconv.Atoi(strings.TrimSpace(value)); err == nil && n > len(b.brokerIDs()) {
-		return &refusal{errorcode.InvalidConfig, fmt.Sprintf("%s=%d is not possible: there are %d nodes", minInSync, n, len(b.brokerIDs()))}
+		return refusal.New(errorcode.InvalidConfig,
+			fmt.Sprintf("%s=%d is not possible: there are %d nodes", minInSync, n, len(b.brokerIDs())))
 	}
 	return nil
 }

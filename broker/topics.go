@@ -8,6 +8,9 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/clientlog"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 	"github.com/oncelog/oncelog/log"
 )
@@ -26,7 +29,7 @@ func (c *call) createTopic(name string, partitions int, s *topicconfig.Settings)
 func configsAttr(s *topicconfig.Settings) slog.Attr {
 	var all []slog.Attr
 	for _, name := range slices.Sorted(maps.Keys(s.Configs)) {
-		all = append(all, slog.String(name, shortened(s.Configs[name])))
+		all = append(all, slog.String(name, clientlog.Shorten(s.Configs[name])))
 	}
 	return slog.GroupAttrs("configs", all...)
 }
@@ -59,7 +62,7 @@ func (c *call) topicFor(name string, create bool) (oncelog.TopicInfo, error) {
 }
 
 // errUnknownTopicID is returned for an id that no topic has.
-var errUnknownTopicID = errors.New("broker: there is no topic with this id")
+var errUnknownTopicID = refusal.New(errorcode.UnknownTopicID, "broker: there is no topic with this id")
 
 // topicName returns the name of a topic that a request names, or in newer versions gives by
 // its id.

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 )
 
@@ -16,7 +17,8 @@ func updateFeatures(c *call, req *kmsg.UpdateFeaturesRequest) *kmsg.UpdateFeatur
 	err := c.mayCluster(kmsg.ACLOperationAlter)
 	for _, u := range req.FeatureUpdates {
 		if err == nil && req.Version >= 1 && (u.UpgradeType < 1 || u.UpgradeType > 3) {
-			err = &refusal{errorcode.InvalidUpdateVersion, "the types of updates are 1 (upgrade), 2 and 3 (safe and unsafe downgrade)"}
+			err = refusal.New(errorcode.InvalidUpdateVersion,
+				"the types of updates are 1 (upgrade), 2 and 3 (safe and unsafe downgrade)")
 		}
 		if err == nil && c.cluster != nil && u.Feature == member.Feature {
 			err = c.raiseLevel(u.MaxVersionLevel, req.ValidateOnly)
@@ -24,7 +26,7 @@ func updateFeatures(c *call, req *kmsg.UpdateFeaturesRequest) *kmsg.UpdateFeatur
 			err = c.checkLevel(u.Feature, u.MaxVersionLevel)
 		}
 	}
-	resp.ErrorCode, resp.ErrorMessage = codeOf(err), message(err)
+	resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err)
 	if err == nil && req.Version < 2 { // newer versions have no results for single features
 		for _, u := range req.FeatureUpdates {
 			r := kmsg.NewUpdateFeaturesResponseResult()
@@ -41,8 +43,9 @@ func (c *call) checkLevel(name string, level int16) error {
 		if f.name == name && f.use == level {
 			return nil
 		} else if f.name == name {
-			return &refusal{errorcode.InvalidUpdateVersion, fmt.Sprintf("%s is %d as long as the broker runs", name, f.use)}
+			return refusal.New(errorcode.InvalidUpdateVersion,
+				fmt.Sprintf("%s is %d as long as the broker runs", name, f.use))
 		}
 	}
-	return &refusal{errorcode.InvalidUpdateVersion, fmt.Sprintf("the broker has no feature %q", name)}
+	return refusal.New(errorcode.InvalidUpdateVersion, fmt.Sprintf("the broker has no feature %q", name))
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/scram"
+	"github.com/oncelog/oncelog/broker/internal/stored"
 )
 
 // credentials are those of one user, by mechanism.
@@ -57,11 +58,11 @@ func newUsers(plain map[string]string) (*users, error) {
 // with returns the users of the options together with those of a store.
 func (u *users) with(store *oncelog.Store) (*users, error) {
 	all := &users{store: store, fixed: u.fixed, secret: u.secret}
-	stored := passwords{}
-	if err := loadProperty(store, usersProperty, &stored); err != nil {
+	saved := passwords{}
+	if err := stored.Load(store, usersProperty, &saved); err != nil {
 		return nil, err
 	}
-	all.stored.Store(&stored)
+	all.stored.Store(&saved)
 	return all, nil
 }
 
@@ -113,7 +114,7 @@ func (u *users) change(ctx context.Context, edit func(passwords) (changed bool))
 	if !edit(next) {
 		return nil
 	}
-	if err := storeProperty(ctx, u.store, usersProperty, next); err != nil {
+	if err := stored.Save(ctx, u.store, usersProperty, next); err != nil {
 		return err
 	}
 	u.stored.Store(&next)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -51,7 +52,7 @@ func writeTxnMarkers(c *call, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMa
 			answers.Topic = t.Topic
 			for _, p := range t.Partitions {
 				x := kmsg.NewWriteTxnMarkersResponseMarkerTopicPartition()
-				x.Partition, x.ErrorCode = p, codeOf(errs[0])
+				x.Partition, x.ErrorCode = p, refusal.CodeOf(errs[0])
 				errs = errs[1:]
 				answers.Partitions = append(answers.Partitions, x)
 			}

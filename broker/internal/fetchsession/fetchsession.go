@@ -1,4 +1,8 @@
-package broker
+// Package fetchsession implements incremental fetch sessions (KIP-227).
+//
+// A client with many partitions names them once, in a session. Its next requests have only the partitions
+// whose offset has changed, and the responses only those with new records, offsets or errors.
+package fetchsession
 
 import (
 	"math"
@@ -10,19 +14,21 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/memory"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/broker/internal/weight"
 )
 
-// A client with many partitions names them once, in a session. Its next requests have only
-// those whose offset has changed, and the responses only those with something new.
+// byIDSince is the first version of Fetch that names topics by id.
+const byIDSince = 13
 
 // Limits of sessions. When all are in use, or their share of the memory is, a client gets none and
 // names all partitions each time.
 const (
-	sessionsMax    = 1000
-	sessionIdleMax = 2 * time.Minute // then it is removed
+	sessionsMax = 1000
+	IdleMax     = 2 * time.Minute // a session that is unused for longer is removed
 
 	sessionPartitionBytes = 128 // of a partition in a session, without the name of its topic
 	// sessionWeight times the memory of a session is what a request in it takes.
@@ -35,33 +41,34 @@ const (
 	epochCloses = -1 // closes the session, if there is one, and opens none
 )
 
-// fetchPartition is a partition that a client reads.
-type fetchPartition struct {
+// Partition is a partition that a client reads.
+type Partition struct {
 	partitionKey
-	leaderEpoch int32
-	lastEpoch   int32 // of the record before offset; -1: the client does not say
-	offset      int64
-	bytesMax    int32
+	LeaderEpoch int32
+	LastEpoch   int32 // of the record before Offset; -1: the client does not say
+	Offset      int64
+	BytesMax    int32
 }
 
 // partitionKey names a partition as the client does.
 type partitionKey struct {
-	topic string // "" if the client gives the id
-	id    oncelog.TopicID
-	index int32
+	Topic string // "" if the client gives the id
+	ID    oncelog.TopicID
+	Index int32
 }
 
 // partitionsOf returns the partitions that a request names. One that is named again keeps its place
 // and gets the last values, as in Kafka.
-func partitionsOf(req *kmsg.FetchRequest) []fetchPartition {
+func partitionsOf(req *kmsg.FetchRequest) []Partition {
 	count := 0
 	for i := range req.Topics {
 		count += len(req.Topics[i].Partitions)
 	}
-	list, at := make([]fetchPartition, 0, count), make(map[partitionKey]int, count)
+	list, at := make([]Partition, 0, count), make(map[partitionKey]int, count)
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
-			named := fetchPartition{partitionKey{t.Topic, t.TopicID, p.Partition}, p.CurrentLeaderEpoch, p.LastFetchedEpoch, p.FetchOffset, p.PartitionMaxBytes}
+			named := Partition{partitionKey{t.Topic, t.TopicID, p.Partition}, p.CurrentLeaderEpoch, p.LastFetchedEpoch,
+				p.FetchOffset, p.PartitionMaxBytes}
 			if i, again := at[named.partitionKey]; again {
 				list[i] = named
 			} else {
@@ -74,7 +81,7 @@ func partitionsOf(req *kmsg.FetchRequest) []fetchPartition {
 
 // sessionPartition is a partition of a session, with what the client knows of it.
 type sessionPartition struct {
-	fetchPartition
+	Partition
 	highWatermark, logStart int64 // -1: nothing, or an error
 }
 
@@ -83,9 +90,9 @@ type session struct {
 	id   int32
 	byID bool // topics are given by id
 
-	// Guarded by sessions.mu.
+	// Guarded by Cache.mu.
 	used  time.Time
-	bytes int // charged to sessions.memory
+	bytes int // charged to Cache.memory
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
@@ -93,9 +100,9 @@ type session struct {
 	partitions []sessionPartition
 }
 
-// sessions are the sessions of all clients.
-type sessions struct {
-	// Set by init.
+// Cache has the sessions of all clients. Its methods are safe for concurrent use.
+type Cache struct {
+	// Set by NewCache.
 	memory   *memory.Share
 	bytesMax int // of one session
 
@@ -104,59 +111,70 @@ type sessions struct {
 	open map[int32]*session
 }
 
-// init sets the memory of all sessions, and the most that a request in one may take.
-func (s *sessions) init(share *memory.Share, weightMax int) {
-	s.memory, s.bytesMax, s.open = share, weightMax/sessionWeight, map[int32]*session{}
+// NewCache returns a cache whose sessions use a share of the memory. A request in a session may take weightMax bytes.
+func NewCache(share *memory.Share, weightMax int) *Cache {
+	return &Cache{memory: share, bytesMax: weightMax / sessionWeight, open: map[int32]*session{}}
 }
 
-// sessionRequest is what a request reads.
-type sessionRequest struct {
-	*session         // nil: none
-	next       int32 // epoch of the next request in the session
-	partitions []fetchPartition
+// MemoryBytes returns the memory of all sessions.
+func (s *Cache) MemoryBytes() int { return s.memory.Used() }
+
+// Request has the partitions that one Fetch reads.
+type Request struct {
+	session    *session // nil: none
+	next       int32    // epoch of the next request in the session
+	Partitions []Partition
 }
 
-var errNoSession = &refusal{errorcode.FetchSessionIDNotFound, "there is no such session"}
+// SessionID returns the id of the request's session, or 0 if it has none.
+func (r *Request) SessionID() int32 {
+	if r.session == nil {
+		return 0
+	}
+	return r.session.id
+}
 
-// begin applies what a request says about its session, and charges it for the partitions of the session.
-func (s *sessions) begin(c *call, req *kmsg.FetchRequest) (sessionRequest, error) {
+var errNoSession = refusal.New(errorcode.FetchSessionIDNotFound, "there is no such session")
+
+// Begin opens, continues or closes the session of a request. It charges budget for the partitions of the session.
+func (s *Cache) Begin(budget batch.Budget, req *kmsg.FetchRequest) (Request, error) {
 	named := partitionsOf(req)
 	if req.SessionEpoch == epochOpens || req.SessionEpoch == epochCloses || req.Version < 7 {
 		s.close(req.SessionID)
 		if req.SessionEpoch != epochOpens || req.Version < 7 {
-			return sessionRequest{partitions: named}, nil
+			return Request{Partitions: named}, nil
 		}
-		return sessionRequest{s.new(named, req.Version >= fetchByID), 1, named}, nil
+		return Request{s.new(named, req.Version >= byIDSince), 1, named}, nil
 	}
 	x, bytes := s.use(req.SessionID)
 	if x == nil {
-		return sessionRequest{}, errNoSession
+		return Request{}, errNoSession
 	}
-	if err := c.Take(sessionWeight * bytes); err != nil {
-		return sessionRequest{}, err
+	if err := budget.Take(sessionWeight * bytes); err != nil {
+		return Request{}, err
 	}
 	r, err := x.update(req, named)
-	switch next := sessionBytes(r.partitions); {
+	switch next := sessionBytes(r.Partitions); {
 	case err != nil:
 	case next == 0:
 		s.close(x.id)
-		return sessionRequest{partitions: named}, nil
+		return Request{Partitions: named}, nil
 	case next != bytes && !s.resize(x, next):
-		return sessionRequest{}, errNoSession // the client names all partitions again
+		return Request{}, errNoSession // the client names all partitions again
 	}
 	return r, err
 }
 
 // sessionBytes returns the memory of a session with these partitions.
-func sessionBytes(partitions []fetchPartition) (bytes int) {
+func sessionBytes(partitions []Partition) (bytes int) {
 	for i := range partitions {
-		bytes += sessionPartitionBytes + len(partitions[i].topic)
+		bytes += sessionPartitionBytes + len(partitions[i].Topic)
 	}
 	return bytes
 }
 
 // use returns a session with its memory, or nil.
-func (s *sessions) use(id int32) (x *session, bytes int) {
+func (s *Cache) use(id int32) (x *session, bytes int) {
 	now := time.Now() // not under the lock, which all connections share
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -168,7 +186,7 @@ func (s *sessions) use(id int32) (x *session, bytes int) {
 }
 
 // new opens a session. It returns nil if there is no room for it.
-func (s *sessions) new(named []fetchPartition, byID bool) *session {
+func (s *Cache) new(named []Partition, byID bool) *session {
 	x := &session{byID: byID, epoch: 1, used: time.Now(), bytes: sessionBytes(named)}
 	if x.bytes > s.bytesMax || !s.memory.TryTake(x.bytes) {
 		return nil
@@ -192,7 +210,7 @@ func (s *sessions) new(named []fetchPartition, byID bool) *session {
 
 // resize changes the memory of a session, and reports whether the session is open. It closes a
 // session for which there is no room.
-func (s *sessions) resize(x *session, bytes int) bool {
+func (s *Cache) resize(x *session, bytes int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
@@ -208,8 +226,8 @@ func (s *sessions) resize(x *session, bytes int) bool {
 	return true
 }
 
-// expire closes the sessions that were last used before a time.
-func (s *sessions) expire(before time.Time) {
+// Expire closes the sessions that were last used before a time.
+func (s *Cache) Expire(before time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, x := range s.open {
@@ -219,7 +237,7 @@ func (s *sessions) expire(before time.Time) {
 	}
 }
 
-func (s *sessions) close(id int32) {
+func (s *Cache) close(id int32) {
 	if id == 0 {
 		return
 	}
@@ -230,20 +248,22 @@ func (s *sessions) close(id int32) {
 	}
 }
 
-func (s *sessions) closeLocked(x *session) {
+func (s *Cache) closeLocked(x *session) {
 	delete(s.open, x.id)
 	s.memory.Release(x.bytes)
 }
 
 // update adds, changes and removes the partitions that a request names, and returns all.
-func (x *session) update(req *kmsg.FetchRequest, named []fetchPartition) (sessionRequest, error) {
+func (x *session) update(req *kmsg.FetchRequest, named []Partition) (Request, error) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if req.SessionEpoch != x.epoch {
-		return sessionRequest{}, &refusal{errorcode.InvalidFetchSessionEpoch, "the request is not the next one of its session"}
+		return Request{},
+			refusal.New(errorcode.InvalidFetchSessionEpoch, "the request is not the next one of its session")
 	}
-	if x.byID != (req.Version >= fetchByID) {
-		return sessionRequest{}, &refusal{errorcode.FetchSessionTopicIDError, "the session has topics by id, or by name, and the request has not"}
+	if x.byID != (req.Version >= byIDSince) {
+		return Request{}, refusal.New(errorcode.FetchSessionTopicIDError,
+			"the session has topics by id, or by name, and the request has not")
 	}
 	if x.epoch == math.MaxInt32 {
 		x.epoch = 0
@@ -253,9 +273,9 @@ func (x *session) update(req *kmsg.FetchRequest, named []fetchPartition) (sessio
 		x.nameLocked(named)
 	}
 	x.forgetLocked(req.ForgottenTopics) // also what the request names, as in Kafka
-	r := sessionRequest{x, x.epoch, make([]fetchPartition, len(x.partitions))}
+	r := Request{x, x.epoch, make([]Partition, len(x.partitions))}
 	for i := range x.partitions {
-		r.partitions[i] = x.partitions[i].fetchPartition
+		r.Partitions[i] = x.partitions[i].Partition
 	}
 	return r, nil
 }
@@ -273,14 +293,14 @@ func (x *session) forgetLocked(topics []kmsg.FetchRequestForgottenTopic) {
 	x.partitions = slices.DeleteFunc(x.partitions, func(p sessionPartition) bool { return forgotten[p.partitionKey] })
 }
 
-func (x *session) nameLocked(named []fetchPartition) {
+func (x *session) nameLocked(named []Partition) {
 	at := make(map[partitionKey]int, len(x.partitions))
 	for i := range x.partitions {
 		at[x.partitions[i].partitionKey] = i
 	}
 	for _, p := range named {
 		if i, known := at[p.partitionKey]; known {
-			x.partitions[i].fetchPartition = p
+			x.partitions[i].Partition = p
 		} else {
 			at[p.partitionKey] = len(x.partitions)
 			x.partitions = append(x.partitions, sessionPartition{p, -1, -1})
@@ -288,10 +308,10 @@ func (x *session) nameLocked(named []fetchPartition) {
 	}
 }
 
-// changed reports for each partition of a response whether the client has to get it, and
-// remembers what it knows then. Partitions with records go behind the others, so that all get
-// their turn if a response has no room for all.
-func (r *sessionRequest) changed(answers []kmsg.FetchResponseTopicPartition) []bool {
+// Changed reports for each partition of a response whether the client must receive it, and records what
+// the client knows afterwards. It moves partitions with records to the end of the session, so that none starves
+// when responses are too small for all. The request must have a session.
+func (r *Request) Changed(answers []kmsg.FetchResponseTopicPartition) []bool {
 	x := r.session
 	news := make([]bool, len(answers))
 	x.mu.Lock()
@@ -305,7 +325,8 @@ func (r *sessionRequest) changed(answers []kmsg.FetchResponseTopicPartition) []b
 	var first, last []sessionPartition
 	for i := range answers {
 		a, p := &answers[i], x.partitions[i]
-		news[i] = len(a.RecordBatches) > 0 || a.ErrorCode != errorcode.None || a.HighWatermark != p.highWatermark || a.LogStartOffset != p.logStart || a.DivergingEpoch.EndOffset >= 0 || a.PreferredReadReplica >= 0
+		news[i] = len(a.RecordBatches) > 0 || a.ErrorCode != errorcode.None || a.HighWatermark != p.highWatermark ||
+			a.LogStartOffset != p.logStart || a.DivergingEpoch.EndOffset >= 0 || a.PreferredReadReplica >= 0
 		p.highWatermark, p.logStart = a.HighWatermark, a.LogStartOffset
 		if len(a.RecordBatches) > 0 {
 			last = append(last, p)

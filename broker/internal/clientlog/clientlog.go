@@ -1,4 +1,5 @@
-package broker
+// Package clientlog writes log lines about clients at a bounded rate, so that clients cannot fill the disk.
+package clientlog
 
 import (
 	"context"
@@ -19,7 +20,7 @@ type lineRate struct {
 	pause time.Duration
 }
 
-// Rates of a clientLog, so that clients cannot fill the disk of the log.
+// Rates of a Log.
 var (
 	warningRate = lineRate{50, time.Second}
 	changeRate  = lineRate{500, time.Second / 5}
@@ -41,13 +42,13 @@ func (r lineRate) take(usedUntil, now time.Time) (time.Time, bool) {
 
 const (
 	logTextBytes = 300         // of a text that a client may have chosen
-	subjectsMax  = 1024        // that a clientLog remembers
+	subjectsMax  = 1024        // that a Log remembers
 	omittedDelay = time.Minute // after which omitted lines are counted in a line of their own
 )
 
-// clientLog writes lines of one kind about clients, at a bounded rate. Each kind has its own
-// clientLog, so that a flood of one kind does not hide another.
-type clientLog struct {
+// Log writes lines of one kind about clients, at a bounded rate. Each kind has its own
+// Log, so that a flood of one kind does not hide another.
+type Log struct {
 	logger  *slog.Logger
 	message string
 	changes bool // the lines report changes; otherwise they are warnings
@@ -57,50 +58,60 @@ type clientLog struct {
 	usedUntil time.Time
 	subjects  map[uint64]time.Time // usedUntil by the hash of the subject
 	omitted   int                  // lines since the last one that was written
-	report    *time.Timer          // runs flush; set while omitted is above 0
+	report    *time.Timer          // runs Flush; set while omitted is above 0
 }
 
-// logSubject says who did what with which resource. The zero value has no rate of its own.
-type logSubject struct {
-	user, resource string
-	action         int
+// Warnings returns a Log for warnings with this message.
+func Warnings(logger *slog.Logger, message string) *Log {
+	return &Log{logger: logger, message: message}
+}
+
+// Changes returns a Log for administrative changes with this message. It allows more lines than Warnings.
+func Changes(logger *slog.Logger, message string) *Log {
+	return &Log{logger: logger, message: message, changes: true}
+}
+
+// Subject identifies the user, the action and the resource of a line. The zero value has no rate of its own.
+type Subject struct {
+	User, Resource string
+	Action         int
 }
 
 var subjectSeed = maphash.MakeSeed()
 
 // kind returns the level and the rate of the lines.
-func (l *clientLog) kind() (slog.Level, lineRate) {
+func (l *Log) kind() (slog.Level, lineRate) {
 	if l.changes {
 		return slog.LevelInfo, changeRate
 	}
 	return slog.LevelWarn, warningRate
 }
 
-// warn writes a line with the address of a client, the reason, and more pairs of name and text.
-func (l *clientLog) warn(client net.Addr, reason error, pairs ...string) {
-	omitted, admitted := l.admit(logSubject{}, time.Now())
+// Warn writes a line with the address of a client, the reason, and more pairs of name and text.
+func (l *Log) Warn(client net.Addr, reason error, pairs ...string) {
+	omitted, admitted := l.Admit(Subject{}, time.Now())
 	if !admitted {
 		return
 	}
-	args := []any{"client", client.String(), "reason", shortened(text.Plain(reason))}
+	args := []any{"client", client.String(), "reason", Shorten(text.Plain(reason))}
 	for ; len(pairs) >= 2; pairs = pairs[2:] {
 		if pairs[1] != "" {
-			args = append(args, pairs[0], shortened(pairs[1]))
+			args = append(args, pairs[0], Shorten(pairs[1]))
 		}
 	}
-	l.write(slog.LevelWarn, omitted, args)
+	l.Write(slog.LevelWarn, omitted, args)
 }
 
-// write writes a line that admit has allowed.
-func (l *clientLog) write(level slog.Level, omitted int, args []any) {
+// Write writes a line that Admit has allowed.
+func (l *Log) Write(level slog.Level, omitted int, args []any) {
 	if omitted > 0 {
 		args = append(args, "omitted_before", omitted)
 	}
 	l.logger.Log(context.Background(), level, l.message, args...)
 }
 
-// admit reports whether a line may be written now, and how many were omitted before it.
-func (l *clientLog) admit(about logSubject, now time.Time) (omitted int, admitted bool) {
+// Admit reports whether a line may be written now, and how many were omitted before it.
+func (l *Log) Admit(about Subject, now time.Time) (omitted int, admitted bool) {
 	_, rate := l.kind()
 	key := maphash.Comparable(subjectSeed, about)
 	l.mu.Lock()
@@ -109,18 +120,18 @@ func (l *clientLog) admit(about logSubject, now time.Time) (omitted int, admitte
 	ofSubject, subjectAllows := subjectRate.take(l.subjects[key], now)
 	if !kindAllows || !subjectAllows {
 		if l.omitted++; l.report == nil {
-			l.report = time.AfterFunc(omittedDelay, l.flush)
+			l.report = time.AfterFunc(omittedDelay, l.Flush)
 		}
 		return 0, false
 	}
-	if l.usedUntil = ofKind; about != (logSubject{}) {
+	if l.usedUntil = ofKind; about != (Subject{}) {
 		l.remember(key, ofSubject, now)
 	}
 	return l.takeOmitted(), true
 }
 
 // remember stores the state of a subject if there is room. The caller holds mu.
-func (l *clientLog) remember(key uint64, usedUntil, now time.Time) {
+func (l *Log) remember(key uint64, usedUntil, now time.Time) {
 	if l.subjects == nil {
 		l.subjects = map[uint64]time.Time{}
 	}
@@ -133,7 +144,7 @@ func (l *clientLog) remember(key uint64, usedUntil, now time.Time) {
 }
 
 // takeOmitted returns the number of omitted lines and resets it. The caller holds mu.
-func (l *clientLog) takeOmitted() int {
+func (l *Log) takeOmitted() int {
 	if l.report != nil {
 		l.report.Stop()
 	}
@@ -142,22 +153,20 @@ func (l *clientLog) takeOmitted() int {
 	return omitted
 }
 
-// flush writes how many lines were omitted since the last one.
-func (l *clientLog) flush() {
+// Flush writes how many lines were omitted since the last one.
+func (l *Log) Flush() {
 	l.mu.Lock()
 	omitted := l.takeOmitted()
 	l.mu.Unlock()
 	if level, _ := l.kind(); omitted > 0 {
-		l.write(level, omitted, nil)
+		l.Write(level, omitted, nil)
 	}
 }
 
-func shortened(text string) string {
+// Shorten truncates a text that a client has chosen to a length that suits a log line.
+func Shorten(text string) string {
 	if len(text) <= logTextBytes {
 		return text
 	}
 	return strings.ToValidUTF8(text[:logTextBytes], "") + "…"
 }
-
-// logClosed logs that the broker closes or refuses a connection. Any goroutine may call it.
-func (c *conn) logClosed(reason error) { c.broker.closedLog.warn(c.net.RemoteAddr(), reason) }
