@@ -177,3 +177,15 @@ func (c *call) operations(kind kmsg.ACLResourceType, name string) (bits int32) {
 	}
 	return bits
 }
+
+// splitGroups separates the groups on which the user may perform an operation from the others.
+func (c *call) splitGroups(do kmsg.ACLOperation, names []string) (allowed, denied []string) {
+	for _, name := range names {
+		if c.mayGroup(do, name) == nil {
+			allowed = append(allowed, name)
+		} else {
+			denied = append(denied, name)
+		}
+	}
+	return allowed, denied
+}

@@ -149,9 +149,9 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 	if b.fixedUsers, err = newUsers(o.Users); err != nil {
 		return nil, err
 	}
-	b.apis = tableOf(ownAPIs, guardGroups(groupAPIs))
+	b.apis = tableOf(ownAPIs, groupAPIs)
 	if o.Cluster != nil {
-		b.apis = routed(tableOf(ownAPIs, guardGroups(groupAPIs), clusterAPIs))
+		b.apis = routed(tableOf(ownAPIs, groupAPIs, clusterAPIs))
 	}
 	b.running, b.kill = context.WithCancel(context.Background())
 	b.stopping, b.stop = context.WithCancel(b.running)

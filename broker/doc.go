@@ -77,8 +77,8 @@
 // the handler passes it to c.affords. TestMemory_RepeatedNames fails for a handler that does not.
 //
 // Before it reads or changes something, a handler asks whether the user may do so: c.mayTopic,
-// mayGroup, mayTxn and mayCluster in access.go return an error for the response. For the APIs of
-// groups access_groups.go does it. TestAccess_EveryAPI fails for a handler that does not ask.
+// mayGroup, mayTxn and mayCluster in access.go return an error for the response.
+// TestAccess_EveryAPI fails for a handler that does not ask.
 // These functions log a denial. To filter a list, or to try one of several rights, use c.can.
 //
 // A handler reports each administrative change with c.logChange in audit.go. TestAudit_EveryAPI

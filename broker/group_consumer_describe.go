@@ -11,7 +11,8 @@ import (
 func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kmsg.ConsumerGroupDescribeResponse {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	describe := c.describer()
-	for _, name := range req.Groups {
+	allowed, denied := c.splitGroups(kmsg.ACLOperationDescribe, req.Groups)
+	for _, name := range allowed {
 		a := kmsg.NewConsumerGroupDescribeResponseGroup()
 		a.Group = name
 		d, err := describe(name)
@@ -25,10 +26,21 @@ func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kms
 		default:
 			c.describeConsumer(&a, &d)
 		}
-		resp.Groups = append(resp.Groups, a)
-		if !c.affords(&resp.Groups[len(resp.Groups)-1]) {
+		if !c.affords(&a) {
 			break
 		}
+		if c.mayDescribeAssigned(&a) != nil {
+			a = kmsg.NewConsumerGroupDescribeResponseGroup()
+			a.Group, a.ErrorCode = name, errorcode.TopicDenied
+		} else if req.IncludeAuthorizedOperations && a.ErrorCode == errorcode.None {
+			a.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeGroup, name)
+		}
+		resp.Groups = append(resp.Groups, a)
+	}
+	for _, name := range denied {
+		a := kmsg.NewConsumerGroupDescribeResponseGroup()
+		a.Group, a.ErrorCode = name, errorcode.GroupDenied
+		resp.Groups = append(resp.Groups, a)
 	}
 	return resp
 }
@@ -55,4 +67,18 @@ func (c *call) describeConsumer(a *kmsg.ConsumerGroupDescribeResponseGroup, d *m
 		}
 		a.Members = append(a.Members, o)
 	}
+}
+
+// mayDescribeAssigned returns an error unless the user may describe all topics that a group reads.
+func (c *call) mayDescribeAssigned(g *kmsg.ConsumerGroupDescribeResponseGroup) error {
+	for _, m := range g.Members {
+		for _, assigned := range []kmsg.Assignment{m.Assignment, m.TargetAssignment} {
+			for _, t := range assigned.TopicPartitions {
+				if err := c.mayTopic(kmsg.ACLOperationDescribe, t.Topic); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
 }

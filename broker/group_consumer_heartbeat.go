@@ -11,6 +11,14 @@ import (
 // consumerGroupHeartbeat answers ConsumerGroupHeartbeat, by which members of KIP-848 join, live,
 // learn what to read, and leave.
 func consumerGroupHeartbeat(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) reply {
+	if err := c.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
+		return ready(errorResponse(req, err))
+	}
+	for _, name := range req.SubscribedTopicNames {
+		if err := c.mayTopic(kmsg.ACLOperationDescribe, name); err != nil {
+			return ready(errorResponse(req, err))
+		}
+	}
 	return askGroup(c, req.Group, func(to any) membership.Event {
 		e := &membership.ConsumerHeartbeat{
 			To: to, Version: req.Version, MemberID: req.MemberID, NewID: newMemberID(c.clientID), Epoch: req.MemberEpoch,

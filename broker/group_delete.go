@@ -5,6 +5,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
@@ -12,9 +13,15 @@ import (
 // deleteGroups answers DeleteGroups: groups without members are forgotten with their offsets.
 func deleteGroups(c *call, req *kmsg.DeleteGroupsRequest) *kmsg.DeleteGroupsResponse {
 	resp := kmsg.NewPtrDeleteGroupsResponse()
-	for _, name := range req.Groups {
+	allowed, denied := c.splitGroups(kmsg.ACLOperationDelete, req.Groups)
+	for _, name := range allowed {
 		a := kmsg.NewDeleteGroupsResponseGroup()
 		a.Group, a.ErrorCode = name, int16(memberCode(c.logChange(c.groups.delete(c.ctx, name), groupDeleted, "group", name)))
+		resp.Groups = append(resp.Groups, a)
+	}
+	for _, name := range denied {
+		a := kmsg.NewDeleteGroupsResponseGroup()
+		a.Group, a.ErrorCode = name, errorcode.GroupDenied
 		resp.Groups = append(resp.Groups, a)
 	}
 	return resp

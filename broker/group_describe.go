@@ -19,7 +19,8 @@ const describeNotFound = 6
 func describeGroups(c *call, req *kmsg.DescribeGroupsRequest) *kmsg.DescribeGroupsResponse {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	describe := c.describer()
-	for _, name := range req.Groups {
+	allowed, denied := c.splitGroups(kmsg.ACLOperationDescribe, req.Groups)
+	for _, name := range allowed {
 		a := kmsg.NewDescribeGroupsResponseGroup()
 		a.Group, a.State = name, string(membership.Dead)
 		d, err := describe(name)
@@ -31,10 +32,18 @@ func describeGroups(c *call, req *kmsg.DescribeGroupsRequest) *kmsg.DescribeGrou
 		case req.Version >= describeNotFound:
 			a.ErrorCode, a.ErrorMessage = errorcode.GroupIDNotFound, notFound(name, &d, "classic")
 		}
+		if req.IncludeAuthorizedOperations && a.ErrorCode == errorcode.None {
+			a.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeGroup, name)
+		}
 		resp.Groups = append(resp.Groups, a)
 		if !c.affords(&resp.Groups[len(resp.Groups)-1]) {
 			break
 		}
+	}
+	for _, name := range denied {
+		a := kmsg.NewDescribeGroupsResponseGroup()
+		a.Group, a.ErrorCode = name, errorcode.GroupDenied
+		resp.Groups = append(resp.Groups, a)
 	}
 	return resp
 }

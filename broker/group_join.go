@@ -17,6 +17,9 @@ const (
 
 // joinGroup answers JoinGroup: the client becomes a member, when all others have joined too.
 func joinGroup(c *call, req *kmsg.JoinGroupRequest) reply {
+	if err := c.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
+		return ready(errorResponse(req, err))
+	}
 	instance := textOf(req.InstanceID)
 	return askGroup(c, req.Group, func(to any) membership.Event {
 		e := &membership.Join{

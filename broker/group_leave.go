@@ -15,6 +15,9 @@ const leaveMany = 3
 
 // leaveGroup answers LeaveGroup, which removes members.
 func leaveGroup(c *call, req *kmsg.LeaveGroupRequest) reply {
+	if err := c.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
+		return ready(errorResponse(req, err))
+	}
 	leaving := []membership.Leaving{{MemberID: req.MemberID}}
 	if req.Version >= leaveMany {
 		leaving = nil

@@ -22,8 +22,10 @@ func listGroups(c *call, req *kmsg.ListGroupsRequest) *kmsg.ListGroupsResponse {
 	all, err := c.groups.list(c.ctx)
 	resp.ErrorCode = int16(memberCode(err))
 	states, types := filterOf(req.StatesFilter), filterOf(req.TypesFilter)
+	seesAll := c.canCluster(kmsg.ACLOperationDescribe)
 	for _, g := range all {
-		if states(g.GroupState) && types(g.GroupType) {
+		sees := seesAll || c.can(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, g.Group)
+		if sees && states(g.GroupState) && types(g.GroupType) {
 			resp.Groups = append(resp.Groups, g)
 		}
 	}

@@ -13,6 +13,9 @@ const syncNamesProtocol = 5
 
 // syncGroup answers SyncGroup: the leader assigns partitions, and each member gets its own.
 func syncGroup(c *call, req *kmsg.SyncGroupRequest) reply {
+	if err := c.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
+		return ready(errorResponse(req, err))
+	}
 	if req.Version >= syncNamesProtocol && (req.ProtocolType == nil || req.Protocol == nil) {
 		resp := kmsg.NewPtrSyncGroupResponse()
 		resp.ErrorCode = int16(membership.InconsistentProtocol)
