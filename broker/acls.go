@@ -1,16 +1,12 @@
 package broker
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/broker/internal/stored"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // errNoRules is returned where access rules have no effect.
@@ -50,34 +46,6 @@ func describeACLs(c *call, req *kmsg.DescribeACLsRequest) *kmsg.DescribeACLsResp
 		a.ACLs = append(a.ACLs, x)
 	}
 	return resp
-}
-
-// lastOperation is TwoPhaseCommit, which this version of kmsg does not name.
-const lastOperation kmsg.ACLOperation = 15
-
-// check returns an error for a filter with values that do not exist.
-func (f *filter) check() error {
-	if f.kind < kmsg.ACLResourceTypeAny || f.kind > kmsg.ACLResourceTypeUser ||
-		f.pattern < kmsg.ACLResourcePatternTypeAny || f.pattern > kmsg.ACLResourcePatternTypePrefixed ||
-		f.operation < kmsg.ACLOperationAny || f.operation > lastOperation ||
-		f.permission < kmsg.ACLPermissionTypeAny || f.permission > kmsg.ACLPermissionTypeAllow {
-		return refusal.New(errorcode.InvalidRequest, "the filter has an unknown type, pattern, operation or permission")
-	}
-	return nil
-}
-
-// rulesBeyond returns the rules of a list that another lacks.
-func rulesBeyond(list, other []rule) []rule {
-	known := make(map[rule]bool, len(other))
-	for _, r := range other {
-		known[r] = true
-	}
-	return slices.DeleteFunc(slices.Clone(list), func(r rule) bool { return known[r] })
-}
-
-// ruleText describes a rule for the log.
-func ruleText(r rule) string {
-	return fmt.Sprintf("%v %.200s from %.200s %v %v %v %.200s", r.Permission, r.User, r.Host, r.Operation, r.Kind, r.Pattern, r.Name)
 }
 
 // changeRules changes the access rules, and logs it.
@@ -128,32 +96,6 @@ func createACLs(c *call, req *kmsg.CreateACLsRequest) *kmsg.CreateACLsResponse {
 	return resp
 }
 
-// check returns an error for a rule that Kafka refuses too, or that could not be read back. As in
-// Kafka, a rule may have an operation that its type of resource does not have.
-func (r *rule) check() error {
-	bad := func(text string) error { return refusal.New(errorcode.InvalidRequest, text) }
-	switch {
-	case r.Kind <= kmsg.ACLResourceTypeAny || r.Kind > kmsg.ACLResourceTypeUser,
-		plant.Enabled && plant.Is(plant.TxnRuleRefused) && r.Kind == kmsg.ACLResourceTypeTransactionalId:
-		return bad("the rule is for an unknown type of resource")
-	case r.Pattern != kmsg.ACLResourcePatternTypeLiteral && r.Pattern != kmsg.ACLResourcePatternTypePrefixed:
-		return bad("the pattern type of the resource must be literal or prefixed")
-	case r.Name == "":
-		return bad("the rule has no resource name")
-	case r.Kind == kmsg.ACLResourceTypeCluster && r.Name != clusterName:
-		return bad("the only name of a cluster is " + clusterName)
-	case !strings.Contains(r.User, ":"):
-		return bad("the user must have the form User:alice")
-	case r.Operation <= kmsg.ACLOperationAny || r.Operation > lastOperation:
-		return bad("the rule has an unknown operation")
-	case r.Permission != kmsg.ACLPermissionTypeAllow && r.Permission != kmsg.ACLPermissionTypeDeny:
-		return bad("the permission must be allow or deny")
-	case !stored.ValidText(r.Name) || !stored.ValidText(r.User) || !stored.ValidText(r.Host):
-		return bad("a text of the rule is not UTF-8, or too long")
-	}
-	return nil
-}
-
 // deleteACLs answers DeleteAcls, which deletes the rules that filters select, in one change. Each
 // filter reports all rules that it selects, also those that another one selects.
 func deleteACLs(c *call, req *kmsg.DeleteACLsRequest) *kmsg.DeleteACLsResponse {
@@ -172,9 +114,6 @@ func deleteACLs(c *call, req *kmsg.DeleteACLsRequest) *kmsg.DeleteACLsResponse {
 	return resp
 }
 
-// selectedMax limits the rules that one DeleteAcls reports, as in Kafka.
-const selectedMax = 10_000
-
 // deleteSelected returns the rules that no filter selects, and fills in the result of each filter.
 func deleteSelected(list []rule, filters []kmsg.DeleteACLsRequestFilter, results []kmsg.DeleteACLsResponseResult) []rule {
 	deleted, left := map[rule]bool{}, selectedMax
@@ -192,22 +131,4 @@ func deleteSelected(list []rule, filters []kmsg.DeleteACLsRequestFilter, results
 		}
 	}
 	return slices.DeleteFunc(list, func(r rule) bool { return deleted[r] })
-}
-
-// among returns the rules that a filter selects, or an error if there are more than most.
-func (f *filter) among(list []rule, most int) (selected []rule, err error) {
-	if err := f.check(); err != nil {
-		return nil, err
-	}
-	for i := range list {
-		if !f.selects(&list[i]) {
-			continue
-		}
-		if len(selected) == most {
-			return nil, refusal.New(errorcode.InvalidRequest,
-				fmt.Sprintf("one request deletes at most %d rules: use narrower filters", selectedMax))
-		}
-		selected = append(selected, list[i])
-	}
-	return selected, nil
 }

@@ -21,3 +21,19 @@ func message(err error) *string {
 	}
 	return &plain
 }
+
+// nullable returns nil for an empty string.
+func nullable(s string) *string {
+	if s == "" {
+		return nil
+	}
+	return &s
+}
+
+// textOf returns a text, or "" for null.
+func textOf(s *string) string {
+	if s == nil {
+		return ""
+	}
+	return *s
+}

@@ -44,12 +44,3 @@ func memberCode(err error) membership.Code {
 	}
 	return membership.CoordinatorNotAvailable
 }
-
-// offsetFetchCode is groupCode for OffsetFetch. Java's consumers before 3.9 try again after
-// NOT_COORDINATOR, and give up after COORDINATOR_NOT_AVAILABLE.
-func offsetFetchCode(err error) int16 {
-	if code := groupCode(err); code != errorcode.CoordinatorNotAvailable {
-		return code
-	}
-	return errorcode.NotCoordinator
-}

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/broker/internal/memory"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/broker/internal/stored"
 )
 
@@ -185,4 +186,20 @@ func (c *coordinator) close() {
 		c.unlock(g)
 	}
 	c.refusals.Flush()
+}
+
+// delete deletes a group. Its lock is held until that is durable: a member that joins meanwhile
+// would be deleted too.
+func (c *coordinator) delete(ctx context.Context, name string) error {
+	g, err := c.lock(ctx, name)
+	if err != nil {
+		return err
+	}
+	defer c.unlock(g)
+	if code := g.machine.CheckDelete(); code != membership.OK {
+		return refusal.New(int16(code), "the group has members, or is not a consumer group")
+	}
+	err = c.store.Groups().Delete(ctx, name)
+	c.drop(g, errStopped) // what is stored decides, also after an error
+	return err
 }

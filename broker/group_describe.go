@@ -1,13 +1,10 @@
 package broker
 
 import (
-	"context"
-	"errors"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 )
@@ -64,39 +61,5 @@ func describeClassic(a *kmsg.DescribeGroupsResponseGroup, d *membership.Descript
 		o.MemberID, o.InstanceID, o.ClientID, o.ClientHost = m.ID, nullable(m.Instance), m.ClientID, m.ClientHost
 		o.ProtocolMetadata, o.MemberAssignment = m.Metadata, m.Assignment
 		a.Members = append(a.Members, o)
-	}
-}
-
-// describe describes a group. One that has only offsets is an empty classic group.
-func (c *coordinator) describe(ctx context.Context, name string) (membership.Description, error) {
-	g, err := c.lock(ctx, name)
-	if err != nil {
-		return membership.Description{}, err
-	}
-	known, d := g.machine.Known(), g.machine.Describe(&c.config)
-	c.unlock(g)
-	if known {
-		return d, nil
-	}
-	if _, err = c.store.Groups().Describe(ctx, name); errors.Is(err, oncelog.ErrUnknownGroup) {
-		return d, nil
-	}
-	d.State = membership.Empty
-	return d, err
-}
-
-// describer returns describe for one request, which may name a group very often. Describing a group
-// can take much longer than writing its description.
-func (c *call) describer() func(name string) (membership.Description, error) {
-	described := map[string]*membership.Description{}
-	return func(name string) (membership.Description, error) {
-		if d := described[name]; d != nil {
-			return *d, nil
-		}
-		d, err := c.groups.describe(c.ctx, name)
-		if err == nil && d.State != membership.Dead {
-			described[name] = &d
-		}
-		return d, err
 	}
 }

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/broker/internal/scram"
 )
 
 // Listener is an address on which a Broker listens.
@@ -51,8 +50,6 @@ const (
 	MechanismSCRAM256 = "SCRAM-SHA-256"
 	MechanismSCRAM512 = "SCRAM-SHA-512"
 )
-
-var scramMechanisms = map[string]scram.Mechanism{MechanismSCRAM256: scram.SHA256, MechanismSCRAM512: scram.SHA512}
 
 // listener is an open Listener, or one of several for virtual brokers: each has a port of its own,
 // because some clients know a broker by its address. All of them serve everything.

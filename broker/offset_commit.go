@@ -13,7 +13,6 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
-	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // offsetCommit answers OffsetCommit. Offsets are published while the membership of the group
@@ -127,20 +126,6 @@ func txnOffsetCode(err error, version int16) int16 {
 	return code
 }
 
-// textOf returns a text, or "" for null.
-func textOf(s *string) string {
-	if s == nil {
-		return ""
-	}
-	return *s
-}
-
-// publishedOffsets are offsets that are committed when they are durable.
-type publishedOffsets struct {
-	at   oncelog.Position
-	errs []error // one for each offset
-}
-
 // publishAs publishes offsets if the committer may commit, without those that are refused one by
 // one.
 func (c *call) publishAs(by committer, publish func([]oncelog.OffsetCommit) (oncelog.Position, []error)) publishedOffsets {
@@ -193,34 +178,4 @@ func (c *call) mayCommit(by *committer) error {
 		}
 	}
 	return c.mayGroup(kmsg.ACLOperationRead, by.group)
-}
-
-// metadataFree is how many bytes of metadata an offset may have however full the memory is.
-const metadataFree = 64
-
-// checkReplaces returns an error unless an offset replaces one that takes about as much memory.
-func (c *call) checkReplaces(group string, o *oncelog.OffsetCommit) error {
-	before, err := c.store.Groups().Fetch(c.ctx, nil, group, []oncelog.TopicPartition{o.Partition}, false)
-	if err == nil && (before[0].Offset < 0 || len(o.Metadata) > max(len(before[0].Metadata), metadataFree)) {
-		err = errOffsetsMemory
-		c.logRefusal(group, err)
-	}
-	return err
-}
-
-// refuse puts an error where there is none.
-func (p *publishedOffsets) refuse(err error) {
-	for i := range p.errs {
-		if p.errs[i] == nil {
-			p.errs[i] = err
-		}
-	}
-}
-
-// await returns the errors of the offsets when the others are durable.
-func (p *publishedOffsets) await(ctx context.Context, store *oncelog.Store) []error {
-	if errs := store.Await(ctx, []oncelog.Position{p.at}, oncelog.DurabilityDefault); errs != nil {
-		p.refuse(refusal.New(int16(memberCode(errs[0])), errs[0].Error()))
-	}
-	return p.errs
 }

@@ -125,3 +125,12 @@ func singleGroup(resp *kmsg.OffsetFetchResponse, g kmsg.OffsetFetchResponseGroup
 		resp.Topics = append(resp.Topics, a)
 	}
 }
+
+// offsetFetchCode is groupCode for OffsetFetch. Java's consumers before 3.9 try again after
+// NOT_COORDINATOR, and give up after COORDINATOR_NOT_AVAILABLE.
+func offsetFetchCode(err error) int16 {
+	if code := groupCode(err); code != errorcode.CoordinatorNotAvailable {
+		return code
+	}
+	return errorcode.NotCoordinator
+}

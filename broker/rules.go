@@ -2,12 +2,18 @@ package broker
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/broker/internal/stored"
+	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // rule is an access rule (ACL): it allows or denies a user an operation on resources.
@@ -178,4 +184,67 @@ func (f *filter) selectsName(r *rule) bool {
 		return f.name == nil || r.covers(&rule{Name: *f.name, Pattern: kmsg.ACLResourcePatternTypeLiteral})
 	}
 	return f.pattern == r.Pattern && (f.name == nil || *f.name == r.Name)
+}
+
+// check returns an error for a rule that Kafka refuses too, or that could not be read back. As in
+// Kafka, a rule may have an operation that its type of resource does not have.
+func (r *rule) check() error {
+	bad := func(text string) error { return refusal.New(errorcode.InvalidRequest, text) }
+	switch {
+	case r.Kind <= kmsg.ACLResourceTypeAny || r.Kind > kmsg.ACLResourceTypeUser,
+		plant.Enabled && plant.Is(plant.TxnRuleRefused) && r.Kind == kmsg.ACLResourceTypeTransactionalId:
+		return bad("the rule is for an unknown type of resource")
+	case r.Pattern != kmsg.ACLResourcePatternTypeLiteral && r.Pattern != kmsg.ACLResourcePatternTypePrefixed:
+		return bad("the pattern type of the resource must be literal or prefixed")
+	case r.Name == "":
+		return bad("the rule has no resource name")
+	case r.Kind == kmsg.ACLResourceTypeCluster && r.Name != clusterName:
+		return bad("the only name of a cluster is " + clusterName)
+	case !strings.Contains(r.User, ":"):
+		return bad("the user must have the form User:alice")
+	case r.Operation <= kmsg.ACLOperationAny || r.Operation > lastOperation:
+		return bad("the rule has an unknown operation")
+	case r.Permission != kmsg.ACLPermissionTypeAllow && r.Permission != kmsg.ACLPermissionTypeDeny:
+		return bad("the permission must be allow or deny")
+	case !stored.ValidText(r.Name) || !stored.ValidText(r.User) || !stored.ValidText(r.Host):
+		return bad("a text of the rule is not UTF-8, or too long")
+	}
+	return nil
+}
+
+// ruleText describes a rule for the log.
+func ruleText(r rule) string {
+	return fmt.Sprintf("%v %.200s from %.200s %v %v %v %.200s", r.Permission, r.User, r.Host, r.Operation, r.Kind, r.Pattern, r.Name)
+}
+
+// lastOperation is TwoPhaseCommit, which this version of kmsg does not name.
+const lastOperation kmsg.ACLOperation = 15
+
+// check returns an error for a filter with values that do not exist.
+func (f *filter) check() error {
+	if f.kind < kmsg.ACLResourceTypeAny || f.kind > kmsg.ACLResourceTypeUser ||
+		f.pattern < kmsg.ACLResourcePatternTypeAny || f.pattern > kmsg.ACLResourcePatternTypePrefixed ||
+		f.operation < kmsg.ACLOperationAny || f.operation > lastOperation ||
+		f.permission < kmsg.ACLPermissionTypeAny || f.permission > kmsg.ACLPermissionTypeAllow {
+		return refusal.New(errorcode.InvalidRequest, "the filter has an unknown type, pattern, operation or permission")
+	}
+	return nil
+}
+
+// among returns the rules that a filter selects, or an error if there are more than most.
+func (f *filter) among(list []rule, most int) (selected []rule, err error) {
+	if err := f.check(); err != nil {
+		return nil, err
+	}
+	for i := range list {
+		if !f.selects(&list[i]) {
+			continue
+		}
+		if len(selected) == most {
+			return nil, refusal.New(errorcode.InvalidRequest,
+				fmt.Sprintf("one request deletes at most %d rules: use narrower filters", selectedMax))
+		}
+		selected = append(selected, list[i])
+	}
+	return selected, nil
 }
