@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
@@ -36,7 +37,7 @@ var denials = map[kmsg.ACLResourceType]*refusal.Error{
 func (c *call) may(do kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) error {
 	err := c.authorize(do, kind, name)
 	if err != nil && err == denials[kind] {
-		c.logDenial(action{c.user, c.ip(), do, kind, name})
+		c.logDenial(auth.Action{User: c.user, Host: c.ip(), Operation: do, Kind: kind, Name: name})
 	}
 	return err
 }
@@ -48,7 +49,7 @@ func (c *call) can(do kmsg.ACLOperation, kind kmsg.ACLResourceType, name string)
 
 // canCluster reports whether the user may do something with the cluster. It logs nothing.
 func (c *call) canCluster(do kmsg.ACLOperation) bool {
-	return c.can(do, kmsg.ACLResourceTypeCluster, clusterName)
+	return c.can(do, kmsg.ACLResourceTypeCluster, auth.ClusterName)
 }
 
 // seesTopic reports whether the user may describe a topic. It logs nothing.
@@ -61,7 +62,7 @@ func (c *call) authorize(do kmsg.ACLOperation, kind kmsg.ACLResourceType, name s
 	if c.absent != nil {
 		return c.absent
 	}
-	if c.access.free(c.user) || c.access.rules.Load().allows(&action{c.user, c.ip(), do, kind, name}, c.access.AllowWithoutRule) {
+	if c.acls.Allows(&auth.Action{User: c.user, Host: c.ip(), Operation: do, Kind: kind, Name: name}) {
 		return nil
 	}
 	return denials[kind]
@@ -84,7 +85,7 @@ func (c *call) mayTxn(do kmsg.ACLOperation, id string) error {
 
 // mayCluster returns an error if the user may not do something with the cluster.
 func (c *call) mayCluster(do kmsg.ACLOperation) error {
-	return c.may(do, kmsg.ACLResourceTypeCluster, clusterName)
+	return c.may(do, kmsg.ACLResourceTypeCluster, auth.ClusterName)
 }
 
 // mayCreate returns an error if the user may not create a topic.
@@ -97,7 +98,9 @@ func (c *call) mayCreate(topic string) error {
 
 // mayProduce returns an error if the user may not be a producer without a transactional id.
 func (c *call) mayProduce() error {
-	if !c.canCluster(kmsg.ACLOperationIdempotentWrite) && c.absent == nil && c.access.rules.Load().allowsSome(&action{user: c.user, host: c.ip(), operation: kmsg.ACLOperationWrite, kind: kmsg.ACLResourceTypeTopic}, c.access.AllowWithoutRule) {
+	if !c.canCluster(kmsg.ACLOperationIdempotentWrite) && c.absent == nil &&
+		c.acls.AllowsSome(&auth.Action{User: c.user, Host: c.ip(), Operation: kmsg.ACLOperationWrite,
+			Kind: kmsg.ACLResourceTypeTopic}) {
 		return nil
 	}
 	return c.mayCluster(kmsg.ACLOperationIdempotentWrite)
@@ -118,7 +121,7 @@ func (c *call) clusterOperations() int32 {
 	if !c.canCluster(kmsg.ACLOperationDescribe) {
 		return 0
 	}
-	return c.operations(kmsg.ACLResourceTypeCluster, clusterName)
+	return c.operations(kmsg.ACLResourceTypeCluster, auth.ClusterName)
 }
 
 // operations returns what the user may do with a resource: a bit for each operation.

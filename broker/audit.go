@@ -8,6 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/broker/internal/clientlog"
 )
 
@@ -113,17 +114,17 @@ func (c *call) logChange(err error, kind changeKind, key string, resource any, m
 
 // logDenial logs that the ACLs deny an action of the request. A request that repeats the action
 // for several partitions gets one line.
-func (c *call) logDenial(denied action) {
+func (c *call) logDenial(denied auth.Action) {
 	if c.denied != nil && *c.denied == denied {
 		return
 	}
 	c.denied = new(denied)
 	l := c.audit.denials
-	about := clientlog.Subject{User: c.user, Resource: denied.name, Action: int(denied.kind)<<8 | int(denied.operation)}
+	about := clientlog.Subject{User: c.user, Resource: denied.Name, Action: int(denied.Kind)<<8 | int(denied.Operation)}
 	if omitted, admitted := l.Admit(about, time.Now()); admitted {
 		l.Write(slog.LevelWarn, omitted,
-			c.withSender([]any{"api", kmsg.NameForKey(c.header.key), "operation", denied.operation.String(),
-				strings.ToLower(denied.kind.String()), clientlog.Shorten(denied.name)}))
+			c.withSender([]any{"api", kmsg.NameForKey(c.header.key), "operation", denied.Operation.String(),
+				strings.ToLower(denied.Kind.String()), clientlog.Shorten(denied.Name)}))
 	}
 }
 

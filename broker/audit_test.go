@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 )
 
@@ -223,12 +224,15 @@ func TestAudit_Cluster(t *testing.T) {
 func TestAudit_NoDenialForFilters(t *testing.T) {
 	var lines logLines
 	b := startWithOrders(t, Options{Access: AccessOptions{Enforce: true}, Store: oncelog.Options{Logger: lines.logger()}})
-	err := b.role().access.change(t.Context(), func(list []rule) []rule {
-		for _, do := range []kmsg.ACLOperation{kmsg.ACLOperationCreate, kmsg.ACLOperationWrite, kmsg.ACLOperationDelete} {
-			list = append(list, rule{kmsg.ACLResourceTypeTopic, kmsg.ACLResourcePatternTypeLiteral, "own", anonymous, "*", do, kmsg.ACLPermissionTypeAllow})
-		}
-		return append(list, rule{kmsg.ACLResourceTypeGroup, kmsg.ACLResourcePatternTypeLiteral, "own", anonymous, "*", kmsg.ACLOperationRead, kmsg.ACLPermissionTypeAllow})
-	})
+	own := func(kind kmsg.ACLResourceType, do kmsg.ACLOperation) auth.Rule {
+		return auth.Rule{Kind: kind, Pattern: kmsg.ACLResourcePatternTypeLiteral, Name: "own", User: anonymous,
+			Host:      "*",
+			Operation: do, Permission: kmsg.ACLPermissionTypeAllow}
+	}
+	const topic = kmsg.ACLResourceTypeTopic
+	_, err := b.role().acls.Add(t.Context(),
+		[]auth.Rule{own(topic, kmsg.ACLOperationCreate), own(topic, kmsg.ACLOperationWrite),
+			own(topic, kmsg.ACLOperationDelete), own(kmsg.ACLResourceTypeGroup, kmsg.ACLOperationRead)})
 	for _, group := range []string{"own", "other"} {
 		if err == nil {
 			err = b.Store().Groups().Commit(t.Context(), group, []oncelog.OffsetCommit{oncelog.OffsetOf(oncelog.TopicPartition{Topic: "orders"}, 0)}, oncelog.CommitOptions{})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/memory"
@@ -23,9 +24,9 @@ type Broker struct {
 	logger      *slog.Logger
 	firstLevel  int // of the logger at the start, in levelNames
 	listeners   []*listener
-	owned       bool       // Close closes the store
-	fixedUsers  *users     // those of the options only
-	cluster     *clustered // nil: none
+	owned       bool            // Close closes the store
+	passwords   *auth.Passwords // of Options.Users
+	cluster     *clustered      // nil: none
 	apis        map[int16]api
 	sessions    *fetchsession.Cache
 	account     *memory.Account
@@ -146,7 +147,7 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 	b.refusedLog = clientlog.Warnings(b.logger, "refused a request")
 	b.audit.init(b.logger)
 	var err error
-	if b.fixedUsers, err = newUsers(o.Users); err != nil {
+	if b.passwords, err = auth.HashPasswords(o.Users); err != nil {
 		return nil, err
 	}
 	b.apis = tableOf(ownAPIs, groupAPIs)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/internal/cluster/member"
@@ -100,11 +101,12 @@ func (b *Broker) blankRole() (*role, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, err := b.newRole(store)
+	policy := b.options.Access
+	policy.AllowWithoutRule = false
+	r, err := b.newRole(store, policy)
 	if err = errors.Join(err, store.Close(context.Background())); err != nil {
 		return nil, err
 	}
-	r.access.AllowWithoutRule = false
 	r.follow(b.stopping)
 	r.finish()
 	return r, nil
@@ -214,7 +216,7 @@ func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if r, err = b.newRole(source.Store); err != nil {
+	if r, err = b.newRole(source.Store, b.options.Access); err != nil {
 		return nil, err
 	}
 	r.identity, r.clusterID = texts, texts[0]
@@ -227,7 +229,8 @@ func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
 type identity [5]string
 
 func identityOf(store *oncelog.Store) (texts identity, err error) {
-	for i, name := range (identity{clusterProperty, usersProperty, rulesProperty, levelsProperty, groupConfigsProperty}) {
+	for i, name := range (identity{clusterProperty, auth.UsersProperty, auth.RulesProperty, levelsProperty,
+		groupConfigsProperty}) {
 		if texts[i], err = store.Property(name); err != nil {
 			break
 		}

@@ -162,7 +162,7 @@ func (c *call) sendAway(req kmsg.Request, how route, handle func(*call, kmsg.Req
 	if how == forMetadata {
 		// Clients replace their brokers and topics by those of the response, so a partial list is worse
 		// than none.
-		authorizes := c.isCurrent() || c.access.free(c.user)
+		authorizes := c.isCurrent() || c.acls.Exempt(c.user)
 		if !c.cluster.look().isMajority(len(c.brokers())) || !authorizes && listsTopics(req) {
 			return hangUpQuietly
 		}
@@ -225,7 +225,7 @@ const forwardsMax = 3
 // neither allows nor denies anything by them: it closes the connection. Users who need no ACL can still
 // ask it for its status.
 func (c *call) answerHere(req kmsg.Request, how route, handle func(*call, kmsg.Request) reply) reply {
-	key, free := kmsg.Key(req.Key()), c.access.free(c.user)
+	key, free := kmsg.Key(req.Key()), c.acls.Exempt(c.user)
 	if slices.Contains(loginAPIs, req.Key()) || key == kmsg.DescribeQuorum && free { // logIn has its own check
 		return handle(c, req)
 	}

@@ -27,7 +27,7 @@ const fetchBytesMax = 55 << 20
 
 // fetch answers Fetch. If there are not enough records it waits for them.
 func fetch(c *call, req *kmsg.FetchRequest) reply {
-	rules := c.access.rules.Load()
+	acls := c.acls.Version()
 	f, err := c.newFetching(req)
 	if err != nil {
 		resp := kmsg.NewPtrFetchResponse()
@@ -45,7 +45,7 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 	f.budget.release()
 	return later(func(ctx context.Context) kmsg.Response {
 		resp := f.await(ctx)
-		f.recheck(rules)
+		f.recheck(acls)
 		return f.complete(resp)
 	})
 }

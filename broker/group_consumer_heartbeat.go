@@ -26,7 +26,7 @@ func consumerGroupHeartbeat(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) re
 			Topics: req.SubscribedTopicNames, Regex: req.SubscribedTopicRegex, Assignor: req.ServerAssignor,
 			ClientID: c.clientID, ClientHost: c.host,
 		}
-		if !c.access.free(c.user) {
+		if !c.acls.Exempt(c.user) {
 			e.Viewer = viewer{c.role, c.user, c.host}
 		}
 		if req.Topics != nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/auth"
 )
 
 // Listener is an address on which a Broker listens.
@@ -63,9 +64,9 @@ type listener struct {
 // entrance is what the ports of one Listener share.
 type entrance struct {
 	Listener
-	users passwords // of Listener.Users; nil if that is
-	key   string    // its name among the nodes of a cluster
-	conns int       // guarded by Broker.mu
+	users *auth.Passwords // of Listener.Users; nil if that is
+	key   string          // its name among the nodes of a cluster
+	conns int             // guarded by Broker.mu
 }
 
 // address is a host and port as clients get them. The host is "" if it depends on the
@@ -94,7 +95,7 @@ func listen(list []Listener, brokers int) (all []*listener, err error) {
 	for _, o := range list {
 		shared := &entrance{Listener: o}
 		if o.Users != nil {
-			if shared.users, err = hashed(o.Users); err != nil {
+			if shared.users, err = auth.HashPasswords(o.Users); err != nil {
 				return nil, errors.Join(err, closeAll(all))
 			}
 		}
@@ -160,7 +161,7 @@ func (o *Listener) validate() error {
 		return fmt.Errorf("%w: a listener has Users, and would not ask for their passwords: set SASL", oncelog.ErrInvalidOptions)
 	}
 	for _, m := range o.SASL {
-		if _, known := scramMechanisms[m]; !known && m != MechanismPlain {
+		if auth.NewMechanism(m, auth.Realm{}) == nil {
 			return fmt.Errorf("%w: there is no SASL mechanism %q, want PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512", oncelog.ErrInvalidOptions, m)
 		}
 	}

@@ -1,8 +1,6 @@
 package broker
 
 import (
-	"bytes"
-	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -10,8 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/broker/internal/scram"
 )
 
 // A client logs in with SASL in two steps: SaslHandshake chooses the mechanism, and then the
@@ -27,11 +25,11 @@ const (
 
 // login is how far a client is with logging in.
 type login struct {
-	needed    bool   // the client has to log in, and has not yet
-	mechanism string // "": not chosen
-	bare      bool   // messages come without a header
-	exchange  *scram.Exchange
-	until     time.Time // then the client has to log in again; zero: never
+	needed    bool           // the client has to log in, and has not yet
+	mechanism string         // "": not chosen
+	bare      bool           // messages come without a header
+	exchange  auth.Mechanism // of the chosen mechanism
+	until     time.Time      // then the client has to log in again; zero: never
 }
 
 // open reports whether the client may log in now, for the first time or again.
@@ -50,7 +48,6 @@ const (
 
 // Reasons for which a login is refused.
 var (
-	errLogin     = errors.New("wrong user or password")
 	errLoginStep = refusal.New(errorcode.IllegalSASLState,
 		"the client needs no login, has logged in already, or left out a step")
 	errMechanism = refusal.New(errorcode.UnsupportedSASLMechanism, "the listener does not have the mechanism")
@@ -71,6 +68,8 @@ func saslHandshake(c *call, req *kmsg.SASLHandshakeRequest) reply {
 		return reply{response: resp, closes: true}
 	}
 	l.mechanism, l.bare = req.Mechanism, req.Version == 0
+	realm := auth.Realm{Broker: c.passwords, Listener: c.conn.listener.users, Stored: c.conn.storedUsers}
+	l.exchange = auth.NewMechanism(req.Mechanism, realm)
 	return ready(resp)
 }
 
@@ -116,19 +115,7 @@ func (c *conn) logRefused(reason error, mechanism, user string) {
 // logIn applies a message of the chosen mechanism, and returns the answer.
 func (c *conn) logIn(message []byte) (answer []byte, err error) {
 	l := &c.login
-	name, complete := "", true
-	switch {
-	case l.mechanism == MechanismPlain:
-		name, err = c.plain(message)
-	case l.exchange == nil:
-		answer, err = c.beginSCRAM(message)
-		complete = false
-	default:
-		name = l.exchange.User
-		if answer, err = l.exchange.Finish(message); errors.Is(err, scram.ErrDenied) {
-			err = errLogin
-		}
-	}
+	answer, name, complete, err := l.exchange.Step(message)
 	if err == nil && complete && !l.needed && c.user != "User:"+name {
 		err = errors.New("a client must not log in again as another user")
 	}
@@ -153,49 +140,16 @@ func (c *conn) logIn(message []byte) (answer []byte, err error) {
 	return answer, nil
 }
 
-// usersFor returns the users against which a password is checked. A node of a cluster first confirms
-// that it has the latest stored users, unless the options alone decide. If it cannot, it returns
-// errElsewhere: an old password must not work, and clients give up after a refusal.
-func (c *conn) usersFor(name string) (*users, error) {
-	r := c.broker.role()
-	if _, fixed := r.users.fixed[name]; fixed || r.cluster == nil || c.login.mechanism == MechanismPlain && c.listener.users != nil {
-		return r.users, nil
+// storedUsers returns the stored users, against which a password is checked. A node of a cluster first confirms
+// that they are the latest. If it cannot, it returns errElsewhere: an old password must not work, and clients
+// give up after a refusal.
+func (c *conn) storedUsers() (*auth.Users, error) {
+	if c.broker.cluster == nil {
+		return c.broker.role().users, nil
 	}
-	r, confirmed := r.cluster.confirmedRole(c.ctx)
+	r, confirmed := c.broker.cluster.confirmedRole(c.ctx)
 	if !confirmed {
 		return nil, errElsewhere
 	}
 	return r.users, nil
-}
-
-// beginSCRAM applies the first message of a SCRAM mechanism, and returns the answer.
-func (c *conn) beginSCRAM(message []byte) (answer []byte, err error) {
-	m := scramMechanisms[c.login.mechanism]
-	var unconfirmed error
-	c.login.exchange, answer, err = scram.Begin(m, message, func(name string) scram.Credential {
-		var all *users
-		if all, unconfirmed = c.usersFor(name); unconfirmed != nil {
-			return scram.Credential{}
-		}
-		return all.find(name, m, c.listener.users)
-	})
-	return answer, cmp.Or(unconfirmed, err)
-}
-
-// plain checks a message of the mechanism PLAIN: another user to act for, the user, and the
-// password, with a zero byte between them. It returns the user, also with errLogin.
-func (c *conn) plain(message []byte) (name string, err error) {
-	parts := bytes.SplitN(message, []byte{0}, 4)
-	if len(parts) != 3 || len(parts[1]) == 0 || len(parts[0]) > 0 && !bytes.Equal(parts[0], parts[1]) {
-		return "", errors.New("malformed message, or a user who wants to act for another one")
-	}
-	name = string(parts[1])
-	all, err := c.usersFor(name)
-	if err != nil {
-		return name, err
-	}
-	if len(parts[2]) == 0 || !all.matches(name, string(parts[2]), c.listener.users) {
-		return name, errLogin
-	}
-	return name, nil
 }

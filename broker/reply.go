@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/broker/internal/weight"
@@ -60,7 +61,7 @@ type call struct {
 	user     string // as in "User:alice"
 	conn     *conn
 	absent   *refusal.Error // why this node of a cluster cannot answer; every check of access returns it
-	denied   *action        // the last one that was logged as denied
+	denied   *auth.Action   // the last one that was logged as denied
 
 	// Of the connection.
 	header header

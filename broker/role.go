@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
@@ -20,8 +21,8 @@ type role struct {
 	// Set before the role is served.
 	store     *oncelog.Store
 	clusterID string
-	users     *users
-	access    *access
+	users     *auth.Users
+	acls      *auth.Authorizer
 	groups    *coordinator
 	ids       transactionalIDs
 	serial    int64    // from 1 on
@@ -46,12 +47,12 @@ type role struct {
 func (b *Broker) role() *role { return b.present.Load() }
 
 // newRole returns a role with the users and rules of a store. It writes nothing.
-func (b *Broker) newRole(store *oncelog.Store) (r *role, err error) {
+func (b *Broker) newRole(store *oncelog.Store, policy AccessOptions) (r *role, err error) {
 	r = &role{Broker: b, store: store, serial: b.roles.Add(1)}
-	if r.users, err = b.fixedUsers.with(store); err != nil {
+	if r.users, err = auth.LoadUsers(store, b.passwords); err != nil {
 		return nil, err
 	}
-	if r.access, err = newAccess(b.options.Access, store); err != nil {
+	if r.acls, err = auth.LoadAuthorizer(store, auth.Policy(policy)); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(r.groupConfigs.Load(store, groupConfigsProperty),
@@ -63,7 +64,7 @@ func (b *Broker) newRole(store *oncelog.Store) (r *role, err error) {
 
 // lead returns the role that coordinates groups and transactions. The caller closes it.
 func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) {
-	r, err := b.newRole(store)
+	r, err := b.newRole(store, b.options.Access)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
@@ -52,7 +53,7 @@ func (r *role) takeOver(ctx context.Context) error {
 		}
 		r.options.NodeID = &id
 	}
-	if err := r.takeAccess(ctx); err != nil {
+	if err := auth.TakeOver(ctx, r.acls, r.users, r.logger); err != nil {
 		return fmt.Errorf("take over Kafka's access rules and users: %w", err)
 	}
 	if err := r.checkProtection(); err != nil {
@@ -90,7 +91,7 @@ func (r *role) checkProtection() error {
 		return fmt.Errorf("%w: the access rules of the Kafka node %s, and with allow.everyone.if.no.acl.found=true all that they protected would be open: "+
 			"%s, or start without them with oncelog.take.over=never", oncelog.ErrInvalidOptions, why, remedy)
 	}
-	o, rules := &r.options.Access, len(r.access.rules.Load().list)
+	o, rules := &r.options.Access, r.acls.Len()
 	switch {
 	case o.Enforce && o.AllowWithoutRule && state == kraft.Pending:
 		return refuse("are not known", "name the directory that has "+kraft.Dir+" in metadata.log.dir")
