@@ -133,7 +133,7 @@ func (c *call) alter(a *alteration, validateOnly bool) error {
 	case kmsg.ConfigResourceTypeBrokerLogger:
 		return c.alterLogger(a, validateOnly)
 	case resourceGroup:
-		return c.alterGroup(a, validateOnly)
+		return c.groupConfigs.alter(c.ctx, a, validateOnly)
 	}
 	return errNoConfigs(a.kind)
 }

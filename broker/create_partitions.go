@@ -68,7 +68,7 @@ func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (adde
 
 func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic) error {
 	err := c.logChange(c.store.AddPartitions(c.ctx, t.Topic, int(t.Count)), partitionsAdded, "topic", t.Topic, "partitions", t.Count)
-	c.groups.topics.expire()
+	c.groups.TopicsChanged()
 	if errors.Is(err, oncelog.ErrInvalidConfig) { // there are more than are possible, or another client was faster
 		return refusal.New(errorcode.InvalidPartitions, err.Error())
 	}

@@ -94,6 +94,6 @@ func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopic
 	if a.TopicID = info.ID; !d.named && asked[deletion{named: true, name: name}] > 0 {
 		return errTopicTwice
 	}
-	defer c.groups.topics.expire()
+	defer c.groups.TopicsChanged()
 	return c.logChange(c.store.DeleteTopic(c.ctx, name), topicDeleted, "topic", name)
 }

@@ -80,7 +80,7 @@ func (c *call) configsOf(r configResource) ([]configValue, error) {
 	case kmsg.ConfigResourceTypeBrokerLogger:
 		return c.describeLogger(r.name)
 	case resourceGroup:
-		return c.describeGroupConfigs(r.name)
+		return c.groupConfigs.describe(r.name)
 	}
 	return nil, errNoConfigs(r.kind)
 }

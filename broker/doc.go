@@ -84,6 +84,6 @@
 // A handler reports each administrative change with c.logChange in audit.go. TestAudit_EveryAPI
 // fails for an API that is neither shown to do so nor listed as one that changes nothing.
 //
-// Membership in a group is checked in one place, call.asMember in group_offsets.go, for
+// Membership in a group is checked in one place, Publish of package groups, for
 // OffsetCommit and TxnOffsetCommit.
 package broker

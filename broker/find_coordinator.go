@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/groups"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
@@ -51,7 +52,7 @@ func (c *call) coordinatorOf(kind int8, key string) kmsg.FindCoordinatorResponse
 		err = refusal.New(errorcode.CoordinatorNotAvailable,
 			"the leader has no listener with the protection of this one")
 	}
-	if a.ErrorCode, a.ErrorMessage = int16(memberCode(err)), message(err); err == nil {
+	if a.ErrorCode, a.ErrorMessage = int16(groups.MemberCode(err)), message(err); err == nil {
 		at := c.address(c.node())
 		a.NodeID, a.Host, a.Port = c.node(), at.host, at.port
 	}

@@ -1,12 +1,14 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
@@ -59,25 +61,38 @@ func withOwn(c membership.Config, set map[string]string) *membership.Config {
 	return &c
 }
 
-// configOf returns the settings for the next step of a group.
-func (c *coordinator) configOf(group string) *membership.Config {
-	if set := c.own.Of(group); set != nil {
-		return withOwn(c.config, set)
-	}
-	return &c.config
+// groupConfigs has the settings of groups: the broker's defaults, and what clients have set for single groups.
+type groupConfigs struct {
+	options  GroupOptions
+	defaults membership.Config
+	own      stored.Configs
 }
 
-// describeGroupConfigs returns the configurations of a group, which need not exist.
-func (c *call) describeGroupConfigs(group string) (list []configValue, _ error) {
+func loadGroupConfigs(store *oncelog.Store, o GroupOptions) (*groupConfigs, error) {
+	g := &groupConfigs{options: o, defaults: o.config()}
+	return g, g.own.Load(store, groupConfigsProperty)
+}
+
+// of returns the settings for the next step of a group.
+func (g *groupConfigs) of(group string) *membership.Config {
+	if set := g.own.Of(group); set != nil {
+		return withOwn(g.defaults, set)
+	}
+	return &g.defaults
+}
+
+// describe returns the configurations of a group, which need not exist.
+func (g *groupConfigs) describe(group string) (list []configValue, _ error) {
 	if group == "" {
 		return nil, errGroupName
 	}
-	given := map[string]time.Duration{groupHeartbeat: c.groups.config.ConsumerHeartbeat, groupSession: c.groups.config.ConsumerSession}
+	given := map[string]time.Duration{groupHeartbeat: g.defaults.ConsumerHeartbeat,
+		groupSession: g.defaults.ConsumerSession}
 	for _, k := range groupKeys {
 		k.Broker = k.Name // for its synonym
 		v := topicconfig.Value{Text: k.Standard, Source: topicconfig.FromStandard}
 		d, effective := given[k.Name]
-		if text, set := c.groupConfigs.Of(group)[k.Name]; set {
+		if text, set := g.own.Of(group)[k.Name]; set {
 			v = topicconfig.Value{Text: text, Source: fromGroup}
 		} else if text := strconv.FormatInt(d.Milliseconds(), 10); effective && text != k.Standard {
 			v = topicconfig.Value{Text: text, Source: topicconfig.FromStatic}
@@ -87,12 +102,12 @@ func (c *call) describeGroupConfigs(group string) (list []configValue, _ error) 
 	return list, nil
 }
 
-// alterGroup changes the configurations of a group. Members get them with their next heartbeat.
-func (c *call) alterGroup(a *alteration, validateOnly bool) error {
+// alter changes the configurations of a group. Members get them with their next heartbeat.
+func (g *groupConfigs) alter(ctx context.Context, a *alteration, validateOnly bool) error {
 	if a.name == "" || !stored.ValidText(a.name) {
 		return errGroupName
 	}
-	return c.groupConfigs.Change(c.ctx, a.name, validateOnly, func(set map[string]string) (map[string]string, error) {
+	return g.own.Change(ctx, a.name, validateOnly, func(set map[string]string) (map[string]string, error) {
 		next, err := a.apply(set, findGroupKey, nil) // none is a list
 		if err != nil {
 			return nil, err
@@ -101,11 +116,11 @@ func (c *call) alterGroup(a *alteration, validateOnly bool) error {
 			if old, had := set[name]; had && old == next[name] { // the bounds may have changed since
 				continue
 			}
-			if next[name], err = c.options.Groups.parseOwn(name, next[name]); err != nil {
+			if next[name], err = g.options.parseOwn(name, next[name]); err != nil {
 				return nil, err
 			}
 		}
-		if own := withOwn(c.groups.config, next); own.ConsumerSession <= own.ConsumerHeartbeat {
+		if own := withOwn(g.defaults, next); own.ConsumerSession <= own.ConsumerHeartbeat {
 			return nil, refusal.New(errorcode.InvalidConfig, fmt.Sprintf("%s is %d, want more than %s, %d",
 				groupSession, own.ConsumerSession.Milliseconds(), groupHeartbeat, own.ConsumerHeartbeat.Milliseconds()))
 		}

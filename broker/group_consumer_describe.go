@@ -4,13 +4,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/groups"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // consumerGroupDescribe answers ConsumerGroupDescribe, for groups of KIP-848.
 func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kmsg.ConsumerGroupDescribeResponse {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
-	describe := c.describer()
+	describe := c.groups.Describer(c.ctx)
 	allowed, denied := c.splitGroups(kmsg.ACLOperationDescribe, req.Groups)
 	for _, name := range allowed {
 		a := kmsg.NewConsumerGroupDescribeResponseGroup()
@@ -20,7 +21,7 @@ func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kms
 		case name == "":
 			a.ErrorCode = errorcode.InvalidGroupID
 		case err != nil:
-			a.ErrorCode, a.ErrorMessage = groupCode(err), message(err)
+			a.ErrorCode, a.ErrorMessage = groups.Code(err), message(err)
 		case !d.Consumer:
 			a.ErrorCode, a.ErrorMessage = errorcode.GroupIDNotFound, notFound(name, &d, "consumer")
 		default:
@@ -46,7 +47,7 @@ func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kms
 }
 
 func (c *call) describeConsumer(a *kmsg.ConsumerGroupDescribeResponseGroup, d *membership.Description) {
-	topics := c.groups.topics.now().topics
+	topics := c.groups.Topics()
 	assignment := func(p []membership.Partition) (list kmsg.Assignment) {
 		eachTopic(p, func(id membership.TopicID, partitions []int32) {
 			if t := topics.Identified(id); t != nil {

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/groups"
 )
 
 // deleteGroups answers DeleteGroups: groups without members are forgotten with their offsets.
@@ -12,7 +13,8 @@ func deleteGroups(c *call, req *kmsg.DeleteGroupsRequest) *kmsg.DeleteGroupsResp
 	allowed, denied := c.splitGroups(kmsg.ACLOperationDelete, req.Groups)
 	for _, name := range allowed {
 		a := kmsg.NewDeleteGroupsResponseGroup()
-		a.Group, a.ErrorCode = name, int16(memberCode(c.logChange(c.groups.delete(c.ctx, name), groupDeleted, "group", name)))
+		a.Group, a.ErrorCode = name,
+			int16(groups.MemberCode(c.logChange(c.groups.Delete(c.ctx, name), groupDeleted, "group", name)))
 		resp.Groups = append(resp.Groups, a)
 	}
 	for _, name := range denied {

@@ -6,6 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/groups"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
@@ -15,7 +16,7 @@ const describeNotFound = 6
 // describeGroups answers DescribeGroups, for classic groups.
 func describeGroups(c *call, req *kmsg.DescribeGroupsRequest) *kmsg.DescribeGroupsResponse {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
-	describe := c.describer()
+	describe := c.groups.Describer(c.ctx)
 	allowed, denied := c.splitGroups(kmsg.ACLOperationDescribe, req.Groups)
 	for _, name := range allowed {
 		a := kmsg.NewDescribeGroupsResponseGroup()
@@ -23,7 +24,7 @@ func describeGroups(c *call, req *kmsg.DescribeGroupsRequest) *kmsg.DescribeGrou
 		d, err := describe(name)
 		switch {
 		case err != nil:
-			a.State, a.ErrorCode, a.ErrorMessage = "", groupCode(err), message(err)
+			a.State, a.ErrorCode, a.ErrorMessage = "", groups.Code(err), message(err)
 		case d.State != membership.Dead && !d.Consumer:
 			describeClassic(&a, &d)
 		case req.Version >= describeNotFound:

@@ -4,6 +4,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/broker/internal/groups"
 )
 
 // listGroups answers ListGroups. An error stands beside the groups that can be read.
@@ -12,8 +14,8 @@ func listGroups(c *call, req *kmsg.ListGroupsRequest) *kmsg.ListGroupsResponse {
 	if !c.coordinates() {
 		return resp
 	}
-	all, err := c.groups.list(c.ctx)
-	resp.ErrorCode = int16(memberCode(err))
+	all, err := c.groups.List(c.ctx)
+	resp.ErrorCode = int16(groups.MemberCode(err))
 	states, types := filterOf(req.StatesFilter), filterOf(req.TypesFilter)
 	seesAll := c.canCluster(kmsg.ACLOperationDescribe)
 	for _, g := range all {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog/broker/internal/groups"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
@@ -17,30 +18,20 @@ import (
 // answer.
 func askGroup[B membership.Body](c *call, name string, event func(to any) membership.Event, respond func(B) kmsg.Response) reply {
 	var none B
-	fail := func(err error) kmsg.Response { return respond(none.Failed(memberCode(err)).(B)) }
-	g, err := c.groups.lock(c.ctx, name)
+	fail := func(err error) kmsg.Response { return respond(none.Failed(groups.MemberCode(err)).(B)) }
+	answer, err := c.groups.Ask(c.ctx, name, c.conn.net.RemoteAddr(), event)
 	if err != nil {
 		return ready(fail(err))
 	}
-	w := &groupAnswer{ready: make(chan struct{})}
-	refused := c.groups.run(g, event(w))
-	c.groups.unlock(g)
-	c.logRefusal(name, refused)
-	if w.isDurable(c.store) {
-		return ready(respond(w.body.(B)))
+	if body := c.groups.Poll(answer); body != nil {
+		return ready(respond(body.(B)))
 	}
 	return later(func(ctx context.Context) kmsg.Response {
-		select {
-		case <-w.ready:
-		case <-ctx.Done():
-			return fail(ctx.Err())
-		case <-c.ending.Done():
-			return fail(errStopped)
-		}
-		if err := c.groups.await(ctx, w); err != nil {
+		body, err := c.groups.Await(ctx, c.ending.Done(), answer)
+		if err != nil {
 			return fail(err)
 		}
-		return respond(w.body.(B))
+		return respond(body.(B))
 	})
 }
 

@@ -53,7 +53,7 @@ func (c *call) configured(kind kmsg.ConfigResourceType) (names []string) {
 			names = append(names, info.Name)
 		}
 	case resourceGroup:
-		names = c.groupConfigs.Resources()
+		names = c.groupConfigs.own.Resources()
 	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger:
 		for _, id := range c.brokerIDs() {
 			names = append(names, strconv.Itoa(int(id)))

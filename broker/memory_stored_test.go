@@ -59,7 +59,7 @@ func TestStored_MoreThanTheLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	b = limited(t, o)
-	until(t, "the groups are read", func() bool { return b.role().groups.fullAt.Load() > 2*storedLeast })
+	until(t, "the groups are read", func() bool { return b.role().groups.FullAt() > 2*storedLeast })
 	if code := roundTrip[*kmsg.OffsetCommitResponse](newPipeline(t, b), commitOrders("new", 1, "")).Topics[0].Partitions[0].ErrorCode; code != 0 {
 		t.Errorf("the offset of a new group has the code %d", code)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"math"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -13,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/groups"
 )
 
 // offsetCommit answers OffsetCommit. Offsets are published while the membership of the group
@@ -30,12 +30,16 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 				Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: textOf(p.Metadata), ExpireMs: expires})
 		}
 	}
-	published := c.publishAs(committer{group: req.Group, memberID: req.MemberID, instanceID: req.InstanceID, generation: req.Generation, version: req.Version, offsets: offsets},
-		func(some []oncelog.OffsetCommit) (oncelog.Position, []error) {
-			return c.store.Groups().Publish(c.ctx, req.Group, some)
-		})
+	by := &groups.Commit{
+		Group: req.Group, MemberID: req.MemberID, InstanceID: textOf(req.InstanceID), Generation: req.Generation,
+		Version: req.Version, Client: c.conn.net.RemoteAddr(),
+		Offsets: offsets, Errs: c.authorizeCommit(nil, req.Group, offsets),
+	}
+	c.groups.Publish(c.ctx, by, func(some []oncelog.OffsetCommit) (oncelog.Position, []error) {
+		return c.store.Groups().Publish(c.ctx, req.Group, some)
+	})
 	return later(func(ctx context.Context) kmsg.Response {
-		errs := published.await(ctx, c.store)
+		errs := c.groups.AwaitCommit(ctx, by)
 		if req.MemberID == "" {
 			c.logReset(req.Group, offsets, errs)
 		}
@@ -45,7 +49,7 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 			answers.Topic = t.Topic
 			for _, p := range t.Partitions {
 				a := kmsg.NewOffsetCommitResponseTopicPartition()
-				a.Partition, a.ErrorCode = p.Partition, groupCode(errs[0])
+				a.Partition, a.ErrorCode = p.Partition, groups.Code(errs[0])
 				errs = errs[1:]
 				answers.Partitions = append(answers.Partitions, a)
 			}
@@ -88,14 +92,17 @@ func txnOffsetCommit(c *call, req *kmsg.TxnOffsetCommitRequest) reply {
 	}
 	commit := oncelog.TransactionalCommit{Group: req.Group, TransactionalID: req.TransactionalID,
 		Producer: batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Verify: req.Version < txnOffsetEnlists}
-	published := c.publishAs(committer{group: req.Group, memberID: req.MemberID, instanceID: req.InstanceID, generation: req.Generation,
-		transactional: true, transactionalID: req.TransactionalID, version: req.Version, offsets: offsets},
-		func(some []oncelog.OffsetCommit) (oncelog.Position, []error) {
-			commit.Offsets = some
-			return c.store.Groups().PublishTransactional(c.ctx, commit)
-		})
+	by := &groups.Commit{
+		Group: req.Group, MemberID: req.MemberID, InstanceID: textOf(req.InstanceID), Generation: req.Generation,
+		Transactional: true, Version: req.Version, Client: c.conn.net.RemoteAddr(),
+		Offsets: offsets, Errs: c.authorizeCommit(&req.TransactionalID, req.Group, offsets),
+	}
+	c.groups.Publish(c.ctx, by, func(some []oncelog.OffsetCommit) (oncelog.Position, []error) {
+		commit.Offsets = some
+		return c.store.Groups().PublishTransactional(c.ctx, commit)
+	})
 	return later(func(ctx context.Context) kmsg.Response {
-		errs := published.await(ctx, c.store)
+		errs := c.groups.AwaitCommit(ctx, by)
 		resp := kmsg.NewPtrTxnOffsetCommitResponse()
 		for _, t := range req.Topics {
 			answers := kmsg.NewTxnOffsetCommitResponseTopic()
@@ -119,63 +126,28 @@ const (
 )
 
 func txnOffsetCode(err error, version int16) int16 {
-	code := errorcode.Older(groupCode(err))
+	code := errorcode.Older(groups.Code(err))
 	if code == errorcode.TransactionAbortable && version < txnOffsetAbortable {
 		return errorcode.InvalidTxnState
 	}
 	return code
 }
 
-// publishAs publishes offsets if the committer may commit, without those that are refused one by
-// one.
-func (c *call) publishAs(by committer, publish func([]oncelog.OffsetCommit) (oncelog.Position, []error)) publishedOffsets {
-	p := publishedOffsets{errs: make([]error, len(by.offsets))}
-	if err := c.mayCommit(&by); err != nil {
-		p.refuse(err)
-		return p
+// authorizeCommit returns the error of each offset that the user may not commit. A commit in a transaction has
+// a transactional id.
+func (c *call) authorizeCommit(transactionalID *string, group string, offsets []oncelog.OffsetCommit) []error {
+	var denied error
+	if transactionalID != nil {
+		denied = c.mayTxn(kmsg.ACLOperationWrite, *transactionalID)
 	}
-	var some []oncelog.OffsetCommit
-	full := c.groups.isFull()
-	for i, o := range by.offsets {
-		err := c.mayTopic(kmsg.ACLOperationRead, o.Partition.Topic)
-		if err == nil {
-			err = c.checkExists(o.Partition)
-		}
-		if err == nil && full {
-			err = c.checkReplaces(by.group, &o)
-		}
-		if p.errs[i] = err; err == nil {
-			some = append(some, o)
+	if denied == nil {
+		denied = c.mayGroup(kmsg.ACLOperationRead, group)
+	}
+	errs := make([]error, len(offsets))
+	for i := range offsets {
+		if errs[i] = denied; denied == nil {
+			errs[i] = c.mayTopic(kmsg.ACLOperationRead, offsets[i].Partition.Topic)
 		}
 	}
-	if by.offsets = some; len(some) == 0 {
-		return p
-	}
-	err := c.asMember(by, func() error {
-		at, errs := publish(some)
-		p.at = at
-		for i := range p.errs {
-			if p.errs[i] == nil && len(errs) > 0 {
-				p.errs[i], errs = errs[0], errs[1:]
-			}
-		}
-		return nil
-	})
-	if err != nil {
-		p.refuse(err)
-	}
-	if i := slices.IndexFunc(p.errs, func(err error) bool { return groupCode(err) == errorcode.Unknown }); i >= 0 {
-		c.logRefusal(by.group, p.errs[i])
-	}
-	return p
-}
-
-// mayCommit returns an error if the user may commit nothing for the group.
-func (c *call) mayCommit(by *committer) error {
-	if by.transactional {
-		if err := c.mayTxn(kmsg.ACLOperationWrite, by.transactionalID); err != nil {
-			return err
-		}
-	}
-	return c.mayGroup(kmsg.ACLOperationRead, by.group)
+	return errs
 }

@@ -3,7 +3,9 @@ package broker
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/groups"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
@@ -15,8 +17,15 @@ func offsetDelete(c *call, req *kmsg.OffsetDeleteRequest) *kmsg.OffsetDeleteResp
 		err = refusal.New(errorcode.InvalidGroupID, "the group has no name")
 	}
 	if err == nil {
-		resp.Topics, err = c.deleteOffsets(req)
+		var deleted []oncelog.TopicPartition
+		resp.Topics, deleted, err = c.groups.DeleteOffsets(c.ctx, req, func(topic string) error {
+			return c.mayTopic(kmsg.ACLOperationRead, topic)
+		})
+		if len(deleted) > 0 {
+			c.logChange(err, offsetsDeleted, "group", req.Group, "partitions",
+				listOf(deleted, oncelog.TopicPartition.String))
+		}
 	}
-	resp.ErrorCode = int16(memberCode(err))
+	resp.ErrorCode = int16(groups.MemberCode(err))
 	return resp
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/groups"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
@@ -54,7 +55,7 @@ func (c *call) offsetsOf(g *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.Offs
 	var committed []oncelog.OffsetCommitted
 	err := c.mayGroup(kmsg.ACLOperationDescribe, g.Group)
 	if err == nil {
-		err = c.groups.checkRead(c.ctx, g.Group, g.MemberID, g.MemberEpoch)
+		err = c.groups.CheckRead(c.ctx, g.Group, g.MemberID, g.MemberEpoch)
 	}
 	if err != nil {
 		a.ErrorCode = offsetFetchCode(err)
@@ -126,10 +127,10 @@ func singleGroup(resp *kmsg.OffsetFetchResponse, g kmsg.OffsetFetchResponseGroup
 	}
 }
 
-// offsetFetchCode is groupCode for OffsetFetch. Java's consumers before 3.9 try again after
+// offsetFetchCode is groups.Code for OffsetFetch. Java's consumers before 3.9 try again after
 // NOT_COORDINATOR, and give up after COORDINATOR_NOT_AVAILABLE.
 func offsetFetchCode(err error) int16 {
-	if code := groupCode(err); code != errorcode.CoordinatorNotAvailable {
+	if code := groups.Code(err); code != errorcode.CoordinatorNotAvailable {
 		return code
 	}
 	return errorcode.NotCoordinator

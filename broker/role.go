@@ -2,12 +2,12 @@ package broker
 
 import (
 	"context"
-	"errors"
 	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/auth"
+	"github.com/oncelog/oncelog/broker/internal/groups"
 	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
@@ -23,7 +23,7 @@ type role struct {
 	clusterID string
 	users     *auth.Users
 	acls      *auth.Authorizer
-	groups    *coordinator
+	groups    *groups.Coordinator
 	ids       transactionalIDs
 	serial    int64    // from 1 on
 	leads     bool     // it coordinates groups and transactions
@@ -36,7 +36,8 @@ type role struct {
 
 	confirmed moment // in a cluster; see lease
 
-	groupConfigs, levels stored.Configs
+	groupConfigs *groupConfigs
+	levels       stored.Configs
 
 	ending context.Context // ends with the role, or when the broker stops: long waits end then
 	finish context.CancelFunc
@@ -55,8 +56,10 @@ func (b *Broker) newRole(store *oncelog.Store, policy AccessOptions) (r *role, e
 	if r.acls, err = auth.LoadAuthorizer(store, auth.Policy(policy)); err != nil {
 		return nil, err
 	}
-	if err := errors.Join(r.groupConfigs.Load(store, groupConfigsProperty),
-		r.levels.Load(store, levelsProperty)); err != nil {
+	if r.groupConfigs, err = loadGroupConfigs(store, b.options.Groups); err != nil {
+		return nil, err
+	}
+	if err := r.levels.Load(store, levelsProperty); err != nil {
 		return nil, err
 	}
 	return r, nil
@@ -78,14 +81,14 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 	r.ids.init(store.Transactions(), b.storedMax())
 	r.begin(ctx)
 	r.leads = true
-	r.loader.Go(func() { r.groups.keepLoaded(r.ending) }) // ends with the role
+	r.loader.Go(func() { r.groups.KeepLoaded(r.ending) }) // ends with the role
 	return r, nil
 }
 
 // follow completes the role of a follower, which has no groups.
 func (r *role) follow(ctx context.Context) {
 	r.begin(ctx)
-	r.groups.close()
+	r.groups.Close()
 }
 
 // begin starts a role that ends with ctx at the latest.
@@ -93,7 +96,10 @@ func (r *role) begin(ctx context.Context) {
 	r.ending, r.finish = context.WithCancel(ctx)
 	release := context.AfterFunc(r.stopping, r.finish)
 	context.AfterFunc(r.ending, func() { release() })
-	r.groups = newCoordinator(r.Broker, r.store, &r.groupConfigs)
+	r.groups = groups.New(r.running, r.store, groups.Options{
+		Logger: r.logger, Defaults: r.groupConfigs.defaults, ConfigOf: r.groupConfigs.of,
+		Memory: r.groupMemory, StoredMax: r.storedMax(),
+	})
 	r.applyLevel()
 }
 
@@ -104,5 +110,5 @@ func (r *role) isLeading() bool { return r.leads && r.ending.Err() == nil }
 func (r *role) close() {
 	r.finish()
 	r.loader.Wait()
-	r.groups.close()
+	r.groups.Close()
 }

@@ -21,7 +21,7 @@ func (c *call) createTopic(name string, partitions int, s *topicconfig.Settings)
 	if err := s.Apply(&config, c.defaults()); err != nil {
 		return err
 	}
-	defer c.groups.topics.expire()
+	defer c.groups.TopicsChanged()
 	return c.logChange(c.store.CreateTopic(c.ctx, name, oncelog.TopicConfig(config)), topicCreated, "topic", name, "partitions", partitions, configsAttr(s))
 }
 

@@ -1,4 +1,4 @@
-package broker
+package groups
 
 import (
 	"context"
@@ -10,7 +10,6 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/broker/internal/memory"
-	"github.com/oncelog/oncelog/broker/internal/stored"
 )
 
 // TestCoordinator_DroppedGroup: the silent member of a group that was dropped after an error leaves,
@@ -22,17 +21,20 @@ func TestCoordinator_DroppedGroup(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer store.Close(context.Background())
-		c := newCoordinator(&Broker{logger: slog.New(slog.DiscardHandler), running: t.Context(),
-			groupMemory: memory.NewAccount(2 << 20).Share(1 << 20)}, store, new(stored.Configs))
-		defer c.close()
-		go c.keepLoaded(t.Context())
+		config := membership.DefaultConfig()
+		c := New(t.Context(), store, Options{Logger: slog.New(slog.DiscardHandler), Defaults: config,
+			ConfigOf: func(string) *membership.Config { return &config },
+			Memory:   memory.NewAccount(2 << 20).Share(1 << 20), StoredMax: 64 << 20})
+		defer c.Close()
+		go c.KeepLoaded(t.Context())
 		synctest.Wait()
 
 		g, err := c.lock(t.Context(), "g")
 		if err != nil {
 			t.Fatal(err)
 		}
-		join := &membership.ConsumerHeartbeat{To: &groupAnswer{ready: make(chan struct{})}, MemberID: "m", Topics: []string{"t"}, Owned: membership.Partitions{}}
+		join := &membership.ConsumerHeartbeat{To: &Answer{ready: make(chan struct{})}, MemberID: "m",
+			Topics: []string{"t"}, Owned: membership.Partitions{}}
 		if err := c.run(g, join); err != nil {
 			t.Fatal(err)
 		}

@@ -1,4 +1,4 @@
-package broker
+package groups
 
 import (
 	"slices"
@@ -12,7 +12,8 @@ import (
 
 // topicsCache has what groups need to know of topics. Listing them takes some milliseconds if there
 // are thousands, so they are listed again after a hundred times as long, or after topicsAgeMax: a
-// topic that a program makes in the store may be seen a moment late. Those of clients are not.
+// topic that a program creates in the store may be seen a moment late.
+// Changes by clients are seen at once.
 type topicsCache struct {
 	store *oncelog.Store
 
@@ -48,7 +49,8 @@ func (c *topicsCache) now() topicsView {
 	c.view.batchBytes = batch.DefaultSizeMax
 	for _, t := range c.store.Topics() {
 		if t.ID != (oncelog.TopicID{}) { // Kafka's oldest topics have none
-			list = append(list, membership.Topic{Name: t.Name, ID: t.ID, Partitions: int32(max(t.Total, len(t.Partitions)))})
+			list = append(list,
+				membership.Topic{Name: t.Name, ID: t.ID, Partitions: int32(max(t.Total, len(t.Partitions)))})
 		}
 		if t.Name == "__consumer_offsets" {
 			c.view.batchBytes = c.batchBytes(&t)
@@ -60,13 +62,6 @@ func (c *topicsCache) now() topicsView {
 	end := time.Now()
 	c.until = end.Add(topicsAge(end.Sub(begin)))
 	return c.view
-}
-
-// expire makes the next call of now list the topics. Handlers call it after they change topics.
-func (c *topicsCache) expire() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.until = time.Time{}
 }
 
 // batchBytes returns the size of the largest batch of a topic. If no partition is open, the topic
@@ -82,4 +77,14 @@ func (c *topicsCache) batchBytes(t *oncelog.TopicInfo) int {
 		}
 	}
 	return batch.DefaultSizeMax
+}
+
+// Topics returns the topics as the groups see them.
+func (c *Coordinator) Topics() *membership.Topics { return c.topics.now().topics }
+
+// TopicsChanged makes the next step of any group list the topics again. Call it after a change of topics.
+func (c *Coordinator) TopicsChanged() {
+	c.topics.mu.Lock()
+	defer c.topics.mu.Unlock()
+	c.topics.until = time.Time{}
 }

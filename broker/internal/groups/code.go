@@ -1,4 +1,4 @@
-package broker
+package groups
 
 import (
 	"errors"
@@ -9,7 +9,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
-// Errors of the coordinator that pass. Clients try again after them.
+// Transient errors of the coordinator. Clients retry after them.
 var (
 	errStopped     = refusal.New(errorcode.CoordinatorNotAvailable, "the broker stops")
 	errGroupMemory = refusal.New(errorcode.CoordinatorNotAvailable,
@@ -19,27 +19,28 @@ var (
 // errOffsetsMemory refuses an offset that would take more memory.
 var errOffsetsMemory = refusal.New(errorcode.InvalidCommitOffsetSize, errGroupMemory.Text)
 
-// groupCode returns the code for an error of a request about groups or committed offsets. Clients
+// Code returns the code for an error of a request about groups or committed offsets. Clients
 // expect the codes of a log only from Produce and Fetch, and give up after them elsewhere. So
 // whatever keeps the store from reading or writing is a coordinator that is not available.
-func groupCode(err error) int16 {
+func Code(err error) int16 {
 	if errors.Is(err, oncelog.ErrShareState) {
 		return errorcode.GroupIDNotFound // half of its state is elsewhere
 	}
 	switch code := refusal.CodeOf(err); code {
 	case errorcode.MessageTooLarge, errorcode.RecordListTooLarge:
 		return errorcode.Unknown // as Kafka; repeating the request would not help
-	case errorcode.StorageError, errorcode.RequestTimedOut, errorcode.CorruptMessage, errorcode.OffsetOutOfRange, errorcode.Unknown:
+	case errorcode.StorageError, errorcode.RequestTimedOut, errorcode.CorruptMessage, errorcode.OffsetOutOfRange,
+		errorcode.Unknown:
 		return errorcode.CoordinatorNotAvailable
 	default:
 		return code
 	}
 }
 
-// memberCode is groupCode for the requests of members. They name no partition, so an unknown one is
+// MemberCode is Code for the requests of members. They name no partition, so an unknown one is
 // that of the group.
-func memberCode(err error) membership.Code {
-	if code := groupCode(err); code != errorcode.UnknownTopicOrPartition {
+func MemberCode(err error) membership.Code {
+	if code := Code(err); code != errorcode.UnknownTopicOrPartition {
 		return membership.Code(code)
 	}
 	return membership.CoordinatorNotAvailable

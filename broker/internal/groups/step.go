@@ -1,4 +1,4 @@
-package broker
+package groups
 
 import (
 	"errors"
@@ -10,11 +10,12 @@ import (
 
 // All methods in this file are called with the mu of the group held.
 
-// run lets an event happen, and delivers the answers. If the step was refused for a reason that is
+// run applies an event to a group, and delivers the answers. If the step was refused for a reason that is
 // not in the request, it returns the reason, for the log.
-func (c *coordinator) run(g *liveGroup, e membership.Event) error {
+func (c *Coordinator) run(g *liveGroup, e membership.Event) error {
 	view := c.topics.now()
-	env := membership.Env{Now: time.Now(), Topics: view.topics, Config: c.configOf(g.name), Limits: c.limits(g, view.batchBytes)}
+	env := membership.Env{Now: time.Now(), Topics: view.topics, Config: c.configOf(g.name),
+		Limits: c.limits(g, view.batchBytes)}
 	before := g.machine.Summary()
 	out := g.machine.Step(env, e)
 	some, err := c.publish(g)
@@ -25,7 +26,7 @@ func (c *coordinator) run(g *liveGroup, e membership.Event) error {
 		return err
 	case err != nil:
 		c.arm(g, out.Timers)
-		out = g.machine.Step(env, membership.Refused{Code: memberCode(err)})
+		out = g.machine.Step(env, membership.Refused{Code: MemberCode(err)})
 	case out.Short:
 		err = errGroupMemory
 	}
@@ -37,8 +38,9 @@ func (c *coordinator) run(g *liveGroup, e membership.Event) error {
 
 // limits returns what a group may take. No group gets more than half of the memory of all. The last
 // eighth is for groups that have members, so that they can rebalance however many others begin.
-func (c *coordinator) limits(g *liveGroup, batchBytes int) membership.Limits {
-	l := membership.Limits{Room: c.memory.Max() - c.memory.Used(), GroupBytes: c.memory.Max() / 2, BatchBytes: batchBytes}
+func (c *Coordinator) limits(g *liveGroup, batchBytes int) membership.Limits {
+	l := membership.Limits{Room: c.memory.Max() - c.memory.Used(), GroupBytes: c.memory.Max() / 2,
+		BatchBytes: batchBytes}
 	if g.machine.Idle() {
 		l.Room -= c.memory.Max() / 8
 	}
@@ -49,7 +51,7 @@ func (c *coordinator) limits(g *liveGroup, batchBytes int) membership.Limits {
 }
 
 // publish appends the records of the last step. It reports whether some are appended.
-func (c *coordinator) publish(g *liveGroup) (some bool, err error) {
+func (c *Coordinator) publish(g *liveGroup) (some bool, err error) {
 	for _, records := range g.machine.Batches() {
 		list := make([]oncelog.GroupRecord, len(records))
 		for i, r := range records {
@@ -64,13 +66,13 @@ func (c *coordinator) publish(g *liveGroup) (some bool, err error) {
 	return some, nil
 }
 
-// drop forgets the state of a group after an error: what is in the log decides, and it is loaded
-// again.
-func (c *coordinator) drop(g *liveGroup, err error) {
+// drop forgets the state of a group after an error: the log is authoritative, so the group is
+// loaded again.
+func (c *Coordinator) drop(g *liveGroup, err error) {
 	if g.machine == nil {
 		return
 	}
-	out := g.machine.Step(membership.Env{Now: time.Now(), Config: &c.config}, membership.Dropped{Code: memberCode(err)})
+	out := g.machine.Step(membership.Env{Now: time.Now(), Config: &c.config}, membership.Dropped{Code: MemberCode(err)})
 	g.deliver(out.Answers, nil)
 	for _, t := range g.timers {
 		t.Stop()
@@ -84,7 +86,7 @@ type timerName struct {
 }
 
 // arm sets and cancels timers.
-func (c *coordinator) arm(g *liveGroup, timers []membership.Timer) {
+func (c *Coordinator) arm(g *liveGroup, timers []membership.Timer) {
 	for _, t := range timers {
 		name := timerName{t.Kind, t.Member}
 		if before := g.timers[name]; before != nil {

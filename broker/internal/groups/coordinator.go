@@ -1,4 +1,4 @@
-package broker
+package groups
 
 import (
 	"context"
@@ -14,27 +14,27 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/broker/internal/stored"
 )
 
-// coordinator runs the state machines of all groups: it passes them requests and timers, stores
-// their records, and holds their answers back until what they rest on is durable.
+// Coordinator runs the state machines of all groups: it passes them requests and timers, stores
+// their records, and delays each answer until the records that it depends on are durable.
 //
-// It keeps a group only while that has timers, which means members. Any other group is what the
-// store says, and is read from there for each request.
-type coordinator struct {
-	// Set by newCoordinator.
+// It keeps a group only while that has timers, which means members. It reads any other group from the
+// store for each request. Its methods are safe for concurrent use.
+type Coordinator struct {
+	// Set by New.
 	store     *oncelog.Store
 	logger    *slog.Logger
 	config    membership.Config
-	own       *stored.Configs // of single groups
+	configOf  func(group string) *membership.Config
 	ctx       context.Context // ends with the broker
 	started   time.Time
 	memory    *memory.Share // for the groups in the map
-	storedMax int64         // see Broker.storedMax
+	storedMax int64         // see Options.StoredMax
 
-	closed   atomic.Bool
-	fullAt   atomic.Int64 // memory of the store for groups and offsets, above which there are no new ones; 0: not known yet
+	closed atomic.Bool
+	// memory of the store for groups and offsets, above which there are no new ones; 0: not known yet
+	fullAt   atomic.Int64
 	topics   topicsCache
 	refusals *clientlog.Log
 
@@ -42,12 +42,24 @@ type coordinator struct {
 	groups map[string]*liveGroup
 }
 
-func newCoordinator(b *Broker, store *oncelog.Store, own *stored.Configs) *coordinator {
-	return &coordinator{
-		store: store, logger: b.logger, config: b.options.Groups.config(), own: own, ctx: b.running, started: time.Now(),
-		memory: b.groupMemory, storedMax: b.storedMax(),
-		topics: topicsCache{store: store}, refusals: clientlog.Warnings(b.logger, "refused a request of a group"),
-		groups: map[string]*liveGroup{},
+// Options configures a Coordinator.
+type Options struct {
+	Logger   *slog.Logger
+	Defaults membership.Config
+	// ConfigOf returns the current settings of a group. It is called with the group locked.
+	ConfigOf func(group string) *membership.Config
+	// Memory is charged for the groups that have members.
+	Memory *memory.Share
+	// StoredMax is how much memory clients may add to the store in groups and offsets.
+	StoredMax int64
+}
+
+// New returns the coordinator of a store's groups. ctx must last until Close.
+func New(ctx context.Context, store *oncelog.Store, o Options) *Coordinator {
+	return &Coordinator{
+		store: store, logger: o.Logger, config: o.Defaults, configOf: o.ConfigOf, ctx: ctx, started: time.Now(),
+		memory: o.Memory, storedMax: o.StoredMax, topics: topicsCache{store: store},
+		refusals: clientlog.Warnings(o.Logger, "refused a request of a group"), groups: map[string]*liveGroup{},
 	}
 }
 
@@ -65,7 +77,7 @@ type liveGroup struct {
 }
 
 // lock returns a group, loaded, with its mu held. unlock must follow unless there is an error.
-func (c *coordinator) lock(ctx context.Context, name string) (*liveGroup, error) {
+func (c *Coordinator) lock(ctx context.Context, name string) (*liveGroup, error) {
 	g := c.enter(name)
 	if err := c.load(ctx, g); err != nil {
 		c.unlock(g)
@@ -75,7 +87,7 @@ func (c *coordinator) lock(ctx context.Context, name string) (*liveGroup, error)
 }
 
 // enter is lock without loading the group.
-func (c *coordinator) enter(name string) *liveGroup {
+func (c *Coordinator) enter(name string) *liveGroup {
 	c.mu.Lock()
 	g := c.groups[name]
 	if g == nil {
@@ -89,7 +101,7 @@ func (c *coordinator) enter(name string) *liveGroup {
 }
 
 // unlock charges the memory of a group, or forgets the group if it is idle, and releases its mu.
-func (c *coordinator) unlock(g *liveGroup) {
+func (c *Coordinator) unlock(g *liveGroup) {
 	defer g.mu.Unlock()
 	bytes := 0
 	if g.machine != nil && !g.machine.Idle() {
@@ -111,7 +123,7 @@ func (c *coordinator) unlock(g *liveGroup) {
 }
 
 // load reads the records of a group if that is not done.
-func (c *coordinator) load(ctx context.Context, g *liveGroup) error {
+func (c *Coordinator) load(ctx context.Context, g *liveGroup) error {
 	if c.closed.Load() {
 		return errStopped
 	}
@@ -137,12 +149,12 @@ func (c *coordinator) load(ctx context.Context, g *liveGroup) error {
 	return nil
 }
 
-// loadInterval is how often keepLoaded looks for groups.
+// loadInterval is how often KeepLoaded looks for groups.
 const loadInterval = 30 * time.Second
 
-// keepLoaded loads the groups that have members in the store, so that their timers run: at the
+// KeepLoaded loads the groups that have members in the store, so that their timers run: at the
 // start, and then those that were dropped or could not be read. It returns when ctx ends.
-func (c *coordinator) keepLoaded(ctx context.Context) {
+func (c *Coordinator) KeepLoaded(ctx context.Context) {
 	tick := time.NewTicker(loadInterval)
 	defer tick.Stop()
 	for {
@@ -164,21 +176,25 @@ func (c *coordinator) keepLoaded(ctx context.Context) {
 	}
 }
 
+// FullAt returns the memory of the store's groups and offsets above which new ones are refused. It is 0 until
+// KeepLoaded has read the store.
+func (c *Coordinator) FullAt() int64 { return c.fullAt.Load() }
+
 // isFull reports whether the groups and offsets of the store take all the memory that they may.
-func (c *coordinator) isFull() bool {
-	fullAt := c.fullAt.Load()
+func (c *Coordinator) isFull() bool {
+	fullAt := c.FullAt()
 	return fullAt > 0 && c.store.Groups().MemoryBytes() > fullAt
 }
 
 // names returns the names of the groups in memory.
-func (c *coordinator) names() []string {
+func (c *Coordinator) names() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Collect(maps.Keys(c.groups))
 }
 
-// close stops all timers. When it returns, the coordinator does not use the store any more.
-func (c *coordinator) close() {
+// Close stops all timers. When it returns, the coordinator does not use the store any more.
+func (c *Coordinator) Close() {
 	c.closed.Store(true)
 	for _, name := range c.names() {
 		g := c.enter(name)
@@ -188,9 +204,9 @@ func (c *coordinator) close() {
 	c.refusals.Flush()
 }
 
-// delete deletes a group. Its lock is held until that is durable: a member that joins meanwhile
+// Delete deletes a group. Its lock is held until that is durable: a member that joins meanwhile
 // would be deleted too.
-func (c *coordinator) delete(ctx context.Context, name string) error {
+func (c *Coordinator) Delete(ctx context.Context, name string) error {
 	g, err := c.lock(ctx, name)
 	if err != nil {
 		return err

@@ -1,4 +1,4 @@
-package broker
+package groups
 
 import (
 	"cmp"
@@ -11,7 +11,7 @@ import (
 )
 
 // logRebalance writes a line if the step of an event has begun a rebalance.
-func (c *coordinator) logRebalance(g *liveGroup, before membership.Summary, e membership.Event) {
+func (c *Coordinator) logRebalance(g *liveGroup, before membership.Summary, e membership.Event) {
 	after := g.machine.Summary()
 	if !after.Rebalanced(before) || !c.logger.Enabled(context.Background(), slog.LevelInfo) {
 		return

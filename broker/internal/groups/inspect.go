@@ -1,0 +1,122 @@
+package groups
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/membership"
+)
+
+// describe describes a group. One that has only offsets is an empty classic group.
+func (c *Coordinator) describe(ctx context.Context, name string) (membership.Description, error) {
+	g, err := c.lock(ctx, name)
+	if err != nil {
+		return membership.Description{}, err
+	}
+	known, d := g.machine.Known(), g.machine.Describe(&c.config)
+	c.unlock(g)
+	if known {
+		return d, nil
+	}
+	if _, err = c.store.Groups().Describe(ctx, name); errors.Is(err, oncelog.ErrUnknownGroup) {
+		return d, nil
+	}
+	d.State = membership.Empty
+	return d, err
+}
+
+// Describer returns a function that describes groups for one request. It caches the descriptions, because a
+// request may name a group very often, and describing a group can take much longer than encoding the result.
+func (c *Coordinator) Describer(ctx context.Context) func(name string) (membership.Description, error) {
+	described := map[string]*membership.Description{}
+	return func(name string) (membership.Description, error) {
+		if d := described[name]; d != nil {
+			return *d, nil
+		}
+		d, err := c.describe(ctx, name)
+		if err == nil && d.State != membership.Dead {
+			described[name] = &d
+		}
+		return d, err
+	}
+}
+
+// List returns the groups of the store, and those in memory as they are now, by name.
+func (c *Coordinator) List(ctx context.Context) (list []kmsg.ListGroupsResponseGroup, err error) {
+	live := c.names()
+	stored, err := c.store.Groups().List(ctx)
+	groups := make(map[string]kmsg.ListGroupsResponseGroup, len(stored))
+	for _, info := range stored {
+		a := kmsg.ListGroupsResponseGroup{Group: info.Name, GroupState: string(membership.Empty), GroupType: "classic",
+			ProtocolType: info.ProtocolType}
+		switch info.Kind {
+		case oncelog.GroupShare, oncelog.GroupStreams: // only Kafka knows more of them
+			a.GroupType = strings.ToLower(info.Kind.String())
+		case oncelog.GroupConsumer:
+			a.GroupType, a.ProtocolType = "consumer", "consumer"
+		}
+		if groups[info.Name] = a; info.Members != 0 {
+			live = append(live, info.Name)
+		}
+	}
+	slices.Sort(live)
+	for _, name := range slices.Compact(live) {
+		d, failed := c.describe(ctx, name)
+		if err = cmp.Or(err, failed); failed != nil || d.State == membership.Dead {
+			continue
+		}
+		a := kmsg.ListGroupsResponseGroup{Group: name, GroupState: string(d.State), GroupType: "classic",
+			ProtocolType: d.ProtocolType}
+		if d.Consumer {
+			a.GroupType = "consumer"
+		}
+		groups[name] = a
+	}
+	return slices.SortedFunc(maps.Values(groups),
+		func(a, b kmsg.ListGroupsResponseGroup) int { return strings.Compare(a.Group, b.Group) }), err
+}
+
+// Status describes a group that has members.
+type Status struct {
+	Name     string
+	State    string
+	Consumer bool // it uses the protocol of KIP-848
+	Members  int
+}
+
+// Active returns the groups that have members, by name.
+func (c *Coordinator) Active() (all []Status) {
+	for _, name := range c.names() {
+		g := c.enter(name)
+		if g.machine != nil && g.machine.Summary().Members > 0 {
+			state, consumer := g.machine.State()
+			all = append(all, Status{name, string(state), consumer, g.machine.Summary().Members})
+		}
+		c.unlock(g)
+	}
+	slices.SortFunc(all, func(a, b Status) int { return strings.Compare(a.Name, b.Name) })
+	return all
+}
+
+// Assigned returns the partitions that the members of a consumer group have.
+func (c *Coordinator) Assigned(group string) (all []oncelog.TopicPartition) {
+	topics := c.topics.now().topics
+	g := c.enter(group)
+	defer c.unlock(g)
+	if g.machine == nil {
+		return nil
+	}
+	for _, p := range g.machine.Assigned(topics) {
+		if t := topics.Identified(p.Topic); t != nil {
+			all = append(all, oncelog.TopicPartition{Topic: t.Name, Index: p.Index})
+		}
+	}
+	return all
+}
