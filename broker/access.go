@@ -32,11 +32,11 @@ var denials = map[kmsg.ACLResourceType]*refusal.Error{
 		"the user may not do this with the transactional id"),
 }
 
-// may returns an error if the user may not do something with a resource, or not at this node. It logs
+// may returns an error if the user may not do something with a resource. It logs
 // a denial, so the caller must refuse that part of the request.
 func (c *call) may(do kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) error {
 	err := c.authorize(do, kind, name)
-	if err != nil && err == denials[kind] {
+	if err != nil {
 		c.logDenial(auth.Action{User: c.user, Host: c.ip(), Operation: do, Kind: kind, Name: name})
 	}
 	return err
@@ -59,9 +59,6 @@ func (c *call) seesTopic(name string) bool {
 
 // authorize makes the decision for may and can.
 func (c *call) authorize(do kmsg.ACLOperation, kind kmsg.ACLResourceType, name string) error {
-	if c.absent != nil {
-		return c.absent
-	}
 	if c.acls.Allows(&auth.Action{User: c.user, Host: c.ip(), Operation: do, Kind: kind, Name: name}) {
 		return nil
 	}
@@ -98,7 +95,7 @@ func (c *call) mayCreate(topic string) error {
 
 // mayProduce returns an error if the user may not be a producer without a transactional id.
 func (c *call) mayProduce() error {
-	if !c.canCluster(kmsg.ACLOperationIdempotentWrite) && c.absent == nil &&
+	if !c.canCluster(kmsg.ACLOperationIdempotentWrite) &&
 		c.acls.AllowsSome(&auth.Action{User: c.user, Host: c.ip(), Operation: kmsg.ACLOperationWrite,
 			Kind: kmsg.ACLResourceTypeTopic}) {
 		return nil

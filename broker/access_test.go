@@ -13,12 +13,6 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 )
 
-// open are the APIs that every user may use, and those that list only what the user may know.
-var (
-	open  = []int16{apiVersionsKey, saslHandshakeKey, saslAuthenticateKey, new(kmsg.DescribeClusterRequest).Key()}
-	lists = []int16{new(kmsg.ListGroupsRequest).Key(), new(kmsg.ListTransactionsRequest).Key()}
-)
-
 // TestAccess_EveryAPI: a user without rights gets nothing, in the oldest and the newest version of
 // each API. The requests are about a topic, a group and a transactional id with the same name.
 // Each denial is logged, and a list that only leaves something out is not.
@@ -49,7 +43,7 @@ func TestAccess_EveryAPI(t *testing.T) {
 	denials := []int16{errorcode.TopicDenied, errorcode.GroupDenied, errorcode.ClusterDenied, errorcode.TransactionalIDDenied}
 	for key, a := range b.apis {
 		for _, version := range []int16{a.min, a.max} {
-			if slices.Contains(open, key) || key == 0 && version < produceOldest {
+			if a.authorization == unrestricted || key == 0 && version < produceOldest {
 				continue
 			}
 			req := kmsg.RequestForKey(key)
@@ -66,8 +60,11 @@ func TestAccess_EveryAPI(t *testing.T) {
 				r.StateFilters = nil
 			}
 			ask := func(user string) any {
-				c := &call{role: b.role(), ctx: t.Context(), version: version, user: user, host: "/127.0.0.1", conn: newConn(b, b.listeners[0], end), claim: b.account.Claim(0), header: header{key: key}}
-				r := a.handle(c, req)
+				c := newConn(b, b.listeners[0], end)
+				c.user, c.host = user, "/127.0.0.1"
+				q := c.newRequest(0)
+				q.setHeader(header{key: key, version: version})
+				r := a.handle(&q.call, req)
 				if r.wait != nil {
 					r.response = r.wait(t.Context())
 				}
@@ -77,13 +74,14 @@ func TestAccess_EveryAPI(t *testing.T) {
 			response := reflect.ValueOf(ask("User:mallory")).Elem()
 			codes, entries := found(response)
 			line := `msg="denied a request" api=` + kmsg.NameForKey(key) + ` operation=[A-Z_]+ ((topic|group|transactional_id)=secret|cluster=kafka-cluster) by=User:mallory client=127.0.0.1 `
-			if logged := lines.take(); regexp.MustCompile(line).MatchString(logged) == slices.Contains(lists, key) {
+			if logged := lines.take(); regexp.MustCompile(line).MatchString(logged) == (a.authorization == filters) {
 				t.Errorf("%s version %d leaves this in the log: %q", kmsg.NameForKey(key), version, logged)
 			}
 			switch {
-			case slices.Contains(lists, key) && entries > 0:
+			case a.authorization == filters && entries > 0:
 				t.Errorf("%s version %d lists something: %+v", kmsg.NameForKey(key), version, response)
-			case !slices.Contains(lists, key) && !slices.ContainsFunc(codes, func(c int16) bool { return slices.Contains(denials, c) }):
+			case a.authorization == denies &&
+				!slices.ContainsFunc(codes, func(c int16) bool { return slices.Contains(denials, c) }):
 				t.Errorf("%s version %d is not refused: %+v", kmsg.NameForKey(key), version, response)
 			}
 		}

@@ -138,3 +138,10 @@ func addOffsetsToTxn(c *call, req *kmsg.AddOffsetsToTxnRequest) *kmsg.AddOffsets
 	}
 	return resp
 }
+
+func refuseAddPartitions(c *call, req *kmsg.AddPartitionsToTxnRequest, reason *refusal.Error) reply {
+	if req.Version >= addPartitionsBatched {
+		return refuseWhole(c, req, reason)
+	}
+	return refuseEach(c, req, reason)
+}

@@ -77,3 +77,13 @@ func (c *call) reassign(tp oncelog.TopicPartition, replicas []int32, resize bool
 	})
 	return c.logChange(err, partitionReassigned, "partition", tp.String(), "replicas", replicas)
 }
+
+// reassignmentRoute does not forward a request that moves the leadership, because the leader's role would end
+// while it handles the request.
+var reassignmentRoute routeFunc = func(req kmsg.Request) route {
+	topics := req.(*kmsg.AlterPartitionAssignmentsRequest).Topics
+	if len(topics) == 1 && topics[0].Topic == member.MetadataTopic {
+		return ofUsers
+	}
+	return toController
+}

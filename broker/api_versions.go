@@ -65,7 +65,7 @@ func apiVersions(c *call, req *kmsg.ApiVersionsRequest) *kmsg.ApiVersionsRespons
 	return resp
 }
 
-func versionsOf(a api) kmsg.ApiVersionsResponseApiKey {
+func versionsOf(a *api) kmsg.ApiVersionsResponseApiKey {
 	k := kmsg.NewApiVersionsResponseApiKey()
 	k.ApiKey, k.MinVersion, k.MaxVersion = a.key, a.min, a.max
 	return k
@@ -73,7 +73,7 @@ func versionsOf(a api) kmsg.ApiVersionsResponseApiKey {
 
 // unsupportedVersion answers a client that speaks a newer version of ApiVersions, in version 0,
 // which every client reads. The client asks again in a version that the response names.
-func unsupportedVersion(a api) *kmsg.ApiVersionsResponse {
+func unsupportedVersion(a *api) *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	resp.ErrorCode = errorcode.UnsupportedVersion
 	resp.ApiKeys = append(resp.ApiKeys, versionsOf(a))

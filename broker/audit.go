@@ -123,7 +123,7 @@ func (c *call) logDenial(denied auth.Action) {
 	about := clientlog.Subject{User: c.user, Resource: denied.Name, Action: int(denied.Kind)<<8 | int(denied.Operation)}
 	if omitted, admitted := l.Admit(about, time.Now()); admitted {
 		l.Write(slog.LevelWarn, omitted,
-			c.withSender([]any{"api", kmsg.NameForKey(c.header.key), "operation", denied.Operation.String(),
+			c.withSender([]any{"api", kmsg.NameForKey(c.key), "operation", denied.Operation.String(),
 				strings.ToLower(denied.Kind.String()), clientlog.Shorten(denied.Name)}))
 	}
 }

@@ -138,7 +138,7 @@ func TestAudit_EveryAPI(t *testing.T) {
 			covered = append(covered, kmsg.Key(c.req.Key()))
 		}
 	}
-	for key := range tableOf(ownAPIs, groupAPIs, clusterAPIs) {
+	for key := range newAPIs(true) {
 		if !slices.Contains(covered, kmsg.Key(key)) {
 			t.Errorf("no test shows what %s logs", kmsg.NameForKey(key))
 		}

@@ -27,7 +27,7 @@ type Broker struct {
 	owned       bool            // Close closes the store
 	passwords   *auth.Passwords // of Options.Users
 	cluster     *clustered      // nil: none
-	apis        map[int16]api
+	apis        map[int16]*api
 	sessions    *fetchsession.Cache
 	account     *memory.Account
 	groupMemory *memory.Share // of account, for groups and their members
@@ -150,10 +150,7 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 	if b.passwords, err = auth.HashPasswords(o.Users); err != nil {
 		return nil, err
 	}
-	b.apis = tableOf(ownAPIs, groupAPIs)
-	if o.Cluster != nil {
-		b.apis = routed(tableOf(ownAPIs, groupAPIs, clusterAPIs))
-	}
+	b.apis = newAPIs(o.Cluster != nil)
 	b.running, b.kill = context.WithCancel(context.Background())
 	b.stopping, b.stop = context.WithCancel(b.running)
 	b.firstLevel = b.lowestLevel()

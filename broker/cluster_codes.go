@@ -12,13 +12,13 @@ import (
 )
 
 // errAbsent returns the refusal of a node that cannot answer a request.
-func (c *call) errAbsent(how route) *refusal.Error {
-	switch v := c.cluster.look(); {
+func (r *role) errAbsent(how route) *refusal.Error {
+	switch v := r.cluster.look(); {
 	case v.otherLeader() >= 0 && how.place == atLeader:
 		return refusal.New(how.elsewhere, fmt.Sprintf("node %d leads, and has not answered", v.Leader))
 	case v.otherLeader() >= 0:
 		return refusal.New(how.elsewhere, fmt.Sprintf("node %d leads", v.Leader))
-	case v.Leader == v.Node && !c.leads && how.place == atCoordinator:
+	case v.Leader == v.Node && !r.leads && how.place == atCoordinator:
 		return refusal.New(errorcode.CoordinatorLoadInProgress, "this node begins to lead")
 	}
 	return refusal.New(how.elsewhere, "the cluster has no leader now: see 'oncelog cluster status'")
@@ -26,8 +26,8 @@ func (c *call) errAbsent(how route) *refusal.Error {
 
 // afterAppend returns the error for a batch that was appended, and whose wait has failed. If the
 // lead was lost, the next leader may have the batch, whatever the closed store says.
-func (c *call) afterAppend(err error) error {
-	if c.cluster != nil && !c.isLeading() {
+func (r *role) afterAppend(err error) error {
+	if r.cluster != nil && !r.isLeading() {
 		return refusal.New(errorcode.RequestTimedOut, "the node has lost the lead: the batch may be stored or not")
 	}
 	return err
@@ -36,7 +36,11 @@ func (c *call) afterAppend(err error) error {
 // vouch returns a response whose errors are true. A leader that was replaced, and does not know it,
 // acknowledges nothing. But it may lack a topic, a producer or a member, and clients give up after
 // such errors. So each error waits for a majority, or is replaced by the code for another node.
-func (c *call) vouch(resp kmsg.Response, how route) kmsg.Response {
+func (r *routing) vouch(req kmsg.Request, resp kmsg.Response) kmsg.Response {
+	if fetched, ok := resp.(*fetchResponse); ok && fetched.elsewhere != nil {
+		r.refused = fetched.elsewhere
+		r.preferLeader(req, fetched)
+	}
 	failed, deposed := false, false
 	eachCode(resp, func(code *int16, _ **string) {
 		failed = failed || *code != errorcode.None
@@ -45,14 +49,15 @@ func (c *call) vouch(resp kmsg.Response, how route) kmsg.Response {
 	if !failed {
 		return resp
 	}
-	nearby := !c.leads && c.absent == nil && how.place == atPartition
-	if c.absent != nil || deposed || !c.serves() || !c.confirm() {
-		reason := c.absent
+	nearby := !r.call.leads && r.refused == nil && r.how.place == atPartition
+	if r.refused != nil || deposed || !r.call.serves() || !r.call.confirm() {
+		reason := r.refused
 		if reason == nil {
-			reason = c.errAbsent(how)
+			reason = r.call.errAbsent(r.how)
 		}
 		eachCode(resp, func(code *int16, text **string) {
-			unknown := *code == errorcode.RequestTimedOut && (how == toPartition || how == toController) // it may have been done
+			// it may have been done
+			unknown := *code == errorcode.RequestTimedOut && (r.how == toPartition || r.how == toController)
 			if *code == errorcode.None || unknown || nearby && isTrueNearby(*code) {
 				return
 			}
@@ -61,7 +66,7 @@ func (c *call) vouch(resp kmsg.Response, how route) kmsg.Response {
 			}
 		})
 	}
-	return c.nameLeader(resp)
+	return r.nameLeader(resp)
 }
 
 // eachCode calls visit with every error code of a response, and with its message if it has one.
@@ -137,56 +142,50 @@ func hasCode(resp kmsg.Response, wanted int16) (found bool) {
 	return found
 }
 
-// refusedList returns an empty response with a code.
-func refusedList(req kmsg.Request, refused int16) kmsg.Response {
-	resp := req.ResponseKind()
-	eachCode(resp, func(code *int16, _ **string) { *code = refused })
-	return resp
-}
-
 // nameLeader adds the leader, its epoch and its address to the answers of Produce and Fetch that
 // send the client elsewhere (KIP-951). The client then needs no Metadata. kmsg writes these tagged fields
 // in older versions too, where Java's client fails on them.
-func (c *call) nameLeader(resp kmsg.Response) kmsg.Response {
+func (r *routing) nameLeader(resp kmsg.Response) kmsg.Response {
 	moved := func(code int16) bool {
 		return code == errorcode.NotLeaderOrFollower || code == errorcode.FencedLeaderEpoch
 	}
-	v := c.cluster.look()
+	v := r.cluster.look()
 	leader, epoch := v.otherLeader(), v.Term
-	if r := c.Broker.role(); r.serves() {
-		leader, epoch = c.node(), r.term
+	if present := r.cluster.broker.role(); present.serves() {
+		leader, epoch = r.call.node(), present.term
 	}
-	at, known := c.endpoint(leader)
+	at, known := r.call.endpoint(leader)
 	if !known {
 		return resp
 	}
-	switch r := resp.(type) {
+	switch typed := resp.(type) {
 	case *kmsg.ProduceResponse:
-		if c.version < 10 {
+		if r.call.version < 10 {
 			return resp
 		}
-		for i := range r.Topics {
-			for k := range r.Topics[i].Partitions {
-				if p := &r.Topics[i].Partitions[k]; moved(p.ErrorCode) {
+		for i := range typed.Topics {
+			for k := range typed.Topics[i].Partitions {
+				if p := &typed.Topics[i].Partitions[k]; moved(p.ErrorCode) {
 					p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = leader, epoch
-					r.Brokers = []kmsg.ProduceResponseBroker{kmsg.ProduceResponseBroker(at)}
+					typed.Brokers = []kmsg.ProduceResponseBroker{kmsg.ProduceResponseBroker(at)}
 				}
 			}
 		}
 	case *fetchResponse:
-		if c.version < 16 || r.recordBytes() > 0 { // the encoding with records has no such fields; the next response has them
+		// the encoding with records has no such fields; the next response has them
+		if r.call.version < 16 || typed.recordBytes() > 0 {
 			return resp
 		}
-		r.release()
-		for i := range r.Topics {
-			for k := range r.Topics[i].Partitions {
-				if p := &r.Topics[i].Partitions[k]; moved(p.ErrorCode) {
+		typed.release()
+		for i := range typed.Topics {
+			for k := range typed.Topics[i].Partitions {
+				if p := &typed.Topics[i].Partitions[k]; moved(p.ErrorCode) {
 					p.CurrentLeader.LeaderID, p.CurrentLeader.LeaderEpoch = leader, epoch
-					r.Brokers = []kmsg.FetchResponseBroker{kmsg.FetchResponseBroker(at)}
+					typed.Brokers = []kmsg.FetchResponseBroker{kmsg.FetchResponseBroker(at)}
 				}
 			}
 		}
-		return &r.FetchResponse
+		return &typed.FetchResponse
 	}
 	return resp
 }

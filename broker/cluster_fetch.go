@@ -16,52 +16,51 @@ import (
 //
 // The leader sends clients here as soon as it has committed a topic or an ACL, which may be before this
 // node has applied it. So the follower catches up before it refuses a Fetch.
-func (c *call) isNearby(req kmsg.Request) bool {
+func (r *routing) isNearby(req kmsg.Request) bool {
 	fetch, ok := req.(*kmsg.FetchRequest)
-	wanted := c.isFromOwnRack(req) || req.Key() == kmsg.DescribeProducers.Int16()
-	if !wanted || c.leads || c.cluster.look().otherLeader() < 0 {
+	wanted := r.isFromOwnRack(req) || req.Key() == kmsg.DescribeProducers.Int16()
+	if !wanted || r.call.leads || r.cluster.look().otherLeader() < 0 {
 		return false
 	}
-	if c.ending.Err() == nil && c.isCurrent() && (!ok || c.hasPartitions(fetch)) {
+	if r.call.ending.Err() == nil && r.call.isCurrent() && (!ok || r.hasPartitions(fetch)) {
 		return true
 	}
-	return c.awaitConfirmed() && !c.leads && c.ending.Err() == nil
+	return r.awaitConfirmed() && !r.call.leads && r.call.ending.Err() == nil
 }
 
 // isFromOwnRack reports whether a request is a Fetch of a consumer in the rack of this node.
-func (c *call) isFromOwnRack(req kmsg.Request) bool {
+func (r *routing) isFromOwnRack(req kmsg.Request) bool {
 	fetch, ok := req.(*kmsg.FetchRequest)
-	return ok && fetch.Rack != "" && fetch.Rack == c.options.Rack
+	return ok && fetch.Rack != "" && fetch.Rack == r.call.options.Rack
 }
 
 // preferLeader names the last known leader as the preferred replica when a follower refuses a Fetch from
 // its rack. While the leader epoch stays the same, franz-go ignores the error and asks this follower
 // again for 30 minutes. It does follow a preferred replica.
-func (c *call) preferLeader(req kmsg.Request, resp kmsg.Response) kmsg.Response {
-	r, ok := resp.(*fetchResponse)
-	if !ok || c.absent == nil || c.leads || !c.isFromOwnRack(req) {
-		return resp
+func (r *routing) preferLeader(req kmsg.Request, resp *fetchResponse) {
+	if r.call.leads || !r.isFromOwnRack(req) {
+		return
 	}
-	if leader := c.cluster.look().lastLeader; leader != c.node() {
-		for i := range r.Topics {
-			for k := range r.Topics[i].Partitions {
-				r.Topics[i].Partitions[k].PreferredReadReplica = leader
+	if leader := r.cluster.look().lastLeader; leader != r.call.node() {
+		for i := range resp.Topics {
+			for k := range resp.Topics[i].Partitions {
+				resp.Topics[i].Partitions[k].PreferredReadReplica = leader
 			}
 		}
 	}
-	return resp
 }
 
 // hasPartitions reports whether the store has all partitions that a Fetch names, and the user may read them.
-func (c *call) hasPartitions(req *kmsg.FetchRequest) bool {
+func (r *routing) hasPartitions(req *kmsg.FetchRequest) bool {
 	for i := range req.Topics {
 		t := &req.Topics[i]
-		name, err := c.topicName(t.Topic, t.TopicID, req.Version >= fetchByID)
-		if err != nil || !c.can(kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic, name) {
+		name, err := r.call.topicName(t.Topic, t.TopicID, req.Version >= fetchByID)
+		if err != nil || !r.call.can(kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic, name) {
 			return false
 		}
 		for k := range t.Partitions {
-			if _, err := c.store.Find(oncelog.TopicPartition{Topic: name, Index: t.Partitions[k].Partition}); err != nil {
+			if _, err := r.call.store.Find(oncelog.TopicPartition{Topic: name,
+				Index: t.Partitions[k].Partition}); err != nil {
 				return false
 			}
 		}

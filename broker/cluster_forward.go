@@ -50,17 +50,17 @@ const answerFactor = 8
 // A request must not wait for memory during a call, because the leader would hold the answer meanwhile.
 // So an answer that does not fit is dropped, and the request is sent again when it has the memory. Only a
 // request with an effect, which must not be repeated, waits in the call.
-func (c *call) forward(leader int32, req kmsg.Request, repeatable bool) (kmsg.Response, error) {
-	request, err := json.Marshal(c.origin())
+func (r *routing) forward(leader int32, req kmsg.Request, repeatable bool) (kmsg.Response, error) {
+	request, err := json.Marshal(r.call.origin())
 	if err != nil {
 		return nil, err
 	}
-	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(c.clientID)).AppendRequest(nil, req, 0)
+	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(r.call.clientID)).AppendRequest(nil, req, 0)
 	request = append(append(request, '\n'), frame[4:]...)
 	for {
-		body, lacked, err := c.callLeader(leader, request, repeatable)
+		body, lacked, err := r.callLeader(leader, request, repeatable)
 		if lacked > 0 {
-			if err = c.payResponse(lacked + lacked/8); err == nil { // the next answer may be larger
+			if err = r.call.payResponse(lacked + lacked/8); err == nil { // the next answer may be larger
 				continue
 			}
 		}
@@ -73,9 +73,9 @@ func (c *call) forward(leader int32, req kmsg.Request, repeatable bool) (kmsg.Re
 }
 
 // callLeader makes one call. If it drops the answer, it returns the memory that the response needs.
-func (c *call) callLeader(leader int32, request []byte, repeatable bool) (body []byte, lacked int, err error) {
-	k := c.cluster
-	ctx, cancel := k.whileLeads(c.ctx, leader)
+func (r *routing) callLeader(leader int32, request []byte, repeatable bool) (body []byte, lacked int, err error) {
+	k := r.cluster
+	ctx, cancel := k.whileLeads(r.call.ctx, leader)
 	defer cancel()
 	select {
 	case k.calls <- struct{}{}:
@@ -87,15 +87,15 @@ func (c *call) callLeader(leader int32, request []byte, repeatable bool) (body [
 	body, err = k.node.CallReserving(ctx, leader, request, func(size int) error {
 		need := answerFactor * size
 		switch {
-		case need <= c.paid:
-		case c.tryTake(need - c.paid):
-			c.paid = need
+		case need <= r.call.paid:
+		case r.call.tryTake(need - r.call.paid):
+			r.call.paid = need
 		case repeatable:
 			lacked = need
 			return errNoMemory
 		default:
 			endTurn() // the request that has the memory may be waiting for a turn
-			return c.payResponse(need)
+			return r.call.payResponse(need)
 		}
 		return nil
 	})
@@ -136,23 +136,26 @@ func (k *clustered) answer(ctx context.Context, from int32, request []byte) ([]b
 	if err != nil {
 		return nil, err
 	}
-	a, known := b.apis[h.key]
-	if key := kmsg.Key(h.key); !known || h.version < a.min || h.version > a.max || routes[key].place != atLeader && key != kmsg.InitProducerID {
+	a := b.apis[h.key]
+	if !a.serves(h.version) || !a.isForwarded() {
 		return nil, fmt.Errorf("%w: version %d of the API %d is not taken from other nodes", errMalformed, h.version, h.key)
 	}
-	client := &conn{broker: b, listener: &listener{entrance: &entrance{Listener: Listener{Name: o.Name}, key: o.Listener}}, net: forwardedConn{host: o.Host}, ctx: ctx, origin: o}
-	c := &call{role: b.role(), ctx: ctx, host: o.Host, user: string(o.User), conn: client, claim: b.account.Claim(freeBytes),
-		header: h, version: h.version, clientID: h.clientID}
+	client := &conn{
+		broker: b, listener: &listener{entrance: &entrance{Listener: Listener{Name: o.Name}, key: o.Listener}},
+		net: forwardedConn{host: o.Host}, ctx: ctx, origin: o, host: o.Host, user: string(o.User),
+	}
+	q := client.newRequest(freeBytes)
+	q.setHeader(h)
 	// The memory is in use until the answer is sent. It must not be released while the request is handled.
-	defer func() { context.AfterFunc(ctx, c.end) }()
-	if err := c.handle(a, body); err != nil {
+	defer func() { context.AfterFunc(ctx, q.end) }()
+	if err := q.handle(a, body); err != nil {
 		return nil, err
 	}
-	c.reply.response.SetVersion(h.version)
-	if _, err := c.payWhole(c.reply.response); err != nil {
+	q.reply.response.SetVersion(h.version)
+	if _, err := q.payWhole(q.reply.response); err != nil {
 		return nil, err
 	}
-	return c.reply.response.AppendTo(nil), nil
+	return q.reply.response.AppendTo(nil), nil
 }
 
 // forwardedConn stands for the connection of a client to another node. Handlers use only its address.

@@ -36,12 +36,6 @@ func (k *clustered) guard() {
 	})
 }
 
-// admit records that the request uses the store of this node, until it ends.
-func (c *call) admit() {
-	c.admitted = true
-	c.conn.admitted.Add(1)
-}
-
 var errOverdue = errors.New("broker: the node cannot complete a request, so the client has to ask another node; see /health or 'oncelog cluster status'")
 
 // endRequests ends the waits for records. With closing it also closes the connections whose requests are

@@ -106,8 +106,8 @@ func (k *clustered) confirmedRole(ctx context.Context) (*role, bool) {
 }
 
 // awaitConfirmed gives the call the result of confirmedRole.
-func (c *call) awaitConfirmed() (confirmed bool) {
-	c.role, confirmed = c.cluster.confirmedRole(c.ctx)
+func (r *routing) awaitConfirmed() (confirmed bool) {
+	r.call.role, confirmed = r.cluster.confirmedRole(r.call.ctx)
 	return confirmed
 }
 

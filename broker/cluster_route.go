@@ -2,106 +2,13 @@ package broker
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
-	"github.com/oncelog/oncelog/internal/cluster/member"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
-
-// place is where in a cluster a request is answered.
-type place uint8
-
-const (
-	atAny         place = iota // on the node that has it
-	atPartition                // on the leader; the others name it
-	atCoordinator              // on the leader; the client asks for it again
-	atEach                     // a list that clients collect from all nodes; that of a follower is empty
-	atLeader                   // on the leader; the others forward it
-)
-
-// route says how a node of a cluster treats the requests of an API.
-type route struct {
-	place place
-	// elsewhere is the code of a node that cannot answer. Clients try again after it.
-	elsewhere int16
-	// confirms is set for reads that must have all that was acknowledged before, and for changes
-	// that succeed without a write if they find nothing to do.
-	confirms bool
-}
-
-var (
-	toPartition     = route{atPartition, errorcode.NotLeaderOrFollower, false}
-	fromPartition   = route{atPartition, errorcode.NotLeaderOrFollower, true}
-	toCoordinator   = route{atCoordinator, errorcode.NotCoordinator, false}
-	fromCoordinator = route{atCoordinator, errorcode.NotCoordinator, true}
-	fromEach        = route{atEach, errorcode.CoordinatorLoadInProgress, true}
-	toController    = route{atLeader, errorcode.NotController, true}
-	fromController  = route{atLeader, errorcode.RequestTimedOut, true}
-	forMetadata     = route{atLeader, errorcode.LeaderNotAvailable, false}
-	forProducerID   = route{atLeader, errorcode.CoordinatorLoadInProgress, false}
-	ofNode          = route{place: atAny}
-	ofUsers         = route{place: atAny, confirms: true} // it depends on what is stored
-)
-
-// routes has the route of every API.
-var routes = map[kmsg.Key]route{
-	kmsg.ApiVersions: ofNode, kmsg.SASLHandshake: ofNode, kmsg.SASLAuthenticate: ofNode, kmsg.DescribeQuorum: ofNode,
-	kmsg.DescribeLogDirs: ofUsers, kmsg.AlterReplicaLogDirs: ofUsers, kmsg.DescribeClientQuotas: ofUsers, kmsg.AlterClientQuotas: ofUsers,
-	kmsg.AddRaftVoter: ofUsers, kmsg.RemoveRaftVoter: ofUsers, kmsg.UpdateFeatures: ofUsers, kmsg.DescribeCluster: ofUsers,
-
-	kmsg.Produce: toPartition, kmsg.Fetch: toPartition,
-	kmsg.DeleteRecords: fromPartition, kmsg.WriteTxnMarkers: fromPartition,
-	kmsg.ListOffsets: fromPartition, kmsg.OffsetForLeaderEpoch: fromPartition, kmsg.DescribeProducers: fromPartition,
-
-	kmsg.InitProducerID: toCoordinator, kmsg.AddPartitionsToTxn: toCoordinator, kmsg.AddOffsetsToTxn: toCoordinator, kmsg.EndTxn: toCoordinator,
-	kmsg.TxnOffsetCommit: toCoordinator, kmsg.OffsetCommit: toCoordinator,
-	kmsg.JoinGroup: toCoordinator, kmsg.SyncGroup: toCoordinator, kmsg.Heartbeat: toCoordinator, kmsg.LeaveGroup: toCoordinator,
-	kmsg.ConsumerGroupHeartbeat: toCoordinator,
-
-	kmsg.OffsetFetch: fromCoordinator, kmsg.DescribeGroups: fromCoordinator, kmsg.ConsumerGroupDescribe: fromCoordinator, kmsg.DescribeTransactions: fromCoordinator,
-	kmsg.OffsetDelete: fromCoordinator, kmsg.DeleteGroups: fromCoordinator,
-	kmsg.ListGroups: fromEach, kmsg.ListTransactions: fromEach,
-
-	kmsg.Metadata: forMetadata, kmsg.DescribeTopicPartitions: forMetadata, kmsg.FindCoordinator: {atLeader, errorcode.CoordinatorNotAvailable, false},
-
-	kmsg.CreateTopics: toController, kmsg.DeleteTopics: toController, kmsg.CreatePartitions: toController, kmsg.AlterConfigs: toController,
-	kmsg.IncrementalAlterConfigs: toController, kmsg.CreateACLs: toController, kmsg.DeleteACLs: toController, kmsg.AlterUserSCRAMCredentials: toController,
-	kmsg.ElectLeaders: toController, kmsg.AlterPartitionAssignments: toController, kmsg.ListPartitionReassignments: toController,
-
-	kmsg.DescribeConfigs: fromController, kmsg.ListConfigResources: fromController, kmsg.DescribeACLs: fromController, kmsg.DescribeUserSCRAMCredentials: fromController,
-}
-
-// routeOf returns the route of a request: that of its API, with three exceptions.
-func routeOf(req kmsg.Request) route {
-	switch r := req.(type) {
-	case *kmsg.InitProducerIDRequest:
-		if r.TransactionalID == nil {
-			return forProducerID
-		}
-	case *kmsg.AlterPartitionAssignmentsRequest:
-		if len(r.Topics) == 1 && r.Topics[0].Topic == member.MetadataTopic { // the leader's role would end under it
-			return ofUsers
-		}
-	case *kmsg.DescribeConfigsRequest:
-		if slices.ContainsFunc(r.Resources, namesBroker) { // only that node knows its properties
-			return ofUsers
-		}
-	}
-	return routes[kmsg.Key(req.Key())]
-}
-
-// routed puts the routes before the handlers.
-func routed(table map[int16]api) map[int16]api {
-	for key, a := range table {
-		handle := a.handle
-		a.handle = func(c *call, req kmsg.Request) reply { return c.route(req, handle) }
-		table[key] = a
-	}
-	return table
-}
 
 // How long requests wait.
 const (
@@ -112,66 +19,98 @@ const (
 	confirmMax = 3 * time.Second
 )
 
-// route has a handler or the leader answer a request, or refuses it as one for another node.
-func (c *call) route(req kmsg.Request, handle func(*call, kmsg.Request) reply) reply {
-	how := routeOf(req)
-	if how.place == atAny {
-		return c.answerHere(req, how, handle)
+// routing is the state of one request at a node of a cluster.
+type routing struct {
+	cluster *clustered
+	q       *request
+	call    *call // of q; its role is replaced while the request waits for a leader
+	how     route
+
+	refused  *refusal.Error // why this node cannot answer; nil: it can
+	closes   bool           // the connection is closed after the response
+	admitted bool           // the request is counted in conn.admitted
+}
+
+// checkLeadership is the second check of a request: whether this node may answer it. If not, it returns the
+// leader's response, a refusal that sends the client to another node, or a reply that closes the connection.
+func (q *request) checkLeadership(req kmsg.Request) (answer reply, done bool) {
+	k := q.conn.broker.cluster
+	if k == nil {
+		return reply{}, false
+	}
+	r, c := &q.routing, &q.call
+	*r = routing{cluster: k, q: q, call: c, how: q.api.leadership.routeOf(req)}
+	if r.how.place == atAny {
+		return hangUpQuietly, !r.mayAnswerHere(req)
 	}
 	if !c.serves() {
-		if answer, done := c.redirect(req, &how); done {
-			return answer
+		if answer, done := r.redirect(req); done {
+			return answer, true
 		}
 	}
-	if nearby := c.isNearby(req); !nearby && !c.serves() || how.confirms && !c.confirm() {
-		c.absent = c.errAbsent(how)
+	if nearby := r.isNearby(req); !nearby && !c.serves() || r.how.confirms && !c.confirm() {
+		r.refused = c.errAbsent(r.how)
 	}
-	if batches, ok := req.(*kmsg.ProduceRequest); ok {
-		if c.mayOvertake(batches) {
-			return hangUpQuietly
-		}
-		c.conn.appending.Store(c)
-		defer c.conn.appending.Store(nil)
+	if batches, ok := req.(*kmsg.ProduceRequest); ok && r.mayOvertake(batches) {
+		return hangUpQuietly, true
 	}
-	switch {
-	case c.absent == nil:
-		c.admit()
-	case how.place == atEach:
-		return ready(refusedList(req, how.elsewhere))
-	case how.place == atLeader:
-		return c.sendAway(req, how, handle)
+	if r.refused == nil {
+		return reply{}, false
 	}
-	return c.handleAndVouch(req, how, handle)
+	return r.refuse(req)
 }
 
-// handleAndVouch runs a handler, and checks the errors of its response.
-func (c *call) handleAndVouch(req kmsg.Request, how route, handle func(*call, kmsg.Request) reply) reply {
-	answer := handle(c, req)
-	if wait := answer.wait; wait != nil {
-		answer.wait = func(ctx context.Context) kmsg.Response { return c.vouch(c.preferLeader(req, wait(ctx)), how) }
-	} else if answer.response != nil {
-		answer.response = c.vouch(c.preferLeader(req, answer.response), how)
-	}
-	return answer
-}
-
-// sendAway answers a request that any node should be able to answer, although this one reaches no
-// leader. It closes the connection afterwards, because clients repeat such requests on a connection that
-// is open, and choose a node again only when there is none.
-func (c *call) sendAway(req kmsg.Request, how route, handle func(*call, kmsg.Request) reply) reply {
-	if how == forMetadata {
+// refuse answers a request that this node cannot serve. It makes one exception, for which it returns false:
+// the handler of a request for metadata may report what the node knows, without naming a leader.
+func (r *routing) refuse(req kmsg.Request) (answer reply, done bool) {
+	c := r.call
+	// Clients repeat a request that any node should answer on an open connection. They choose another node
+	// only when they have none.
+	r.closes = r.how.place == atLeader
+	if r.how == forMetadata {
 		// Clients replace their brokers and topics by those of the response, so a partial list is worse
 		// than none.
 		authorizes := c.isCurrent() || c.acls.Exempt(c.user)
-		if !c.cluster.look().isMajority(len(c.brokers())) || !authorizes && listsTopics(req) {
-			return hangUpQuietly
+		if !r.cluster.look().isMajority(len(c.brokers())) || !authorizes && listsTopics(req) {
+			return hangUpQuietly, true
 		}
-		if authorizes { // the handler says what the node knows, and names no leader
-			c.absent = nil
+		if authorizes {
+			r.refused = nil
+			return reply{}, false
 		}
 	}
-	answer := c.handleAndVouch(req, how, handle)
-	answer.closes = true
+	return r.finish(req, r.q.api.refuse(c, req, r.refused)), true
+}
+
+// handle runs the handler of a request that has passed checkLeadership. The guard can see the request meanwhile.
+func (r *routing) handle(req kmsg.Request) reply {
+	q := r.q
+	if r.how.place == atAny {
+		answer := q.api.handle(r.call, req)
+		if req.Key() == kmsg.DescribeLogDirs.Int16() && r.call.ending.Err() != nil {
+			return hangUpQuietly
+		}
+		return answer
+	}
+	if req.Key() == produceKey {
+		q.conn.appending.Store(q)
+		defer q.conn.appending.Store(nil)
+	}
+	if !r.closes {
+		r.admitted = true
+		q.conn.admitted.Add(1)
+	}
+	return r.finish(req, q.api.handle(r.call, req))
+}
+
+// finish has the errors of a response confirmed before it is sent.
+func (r *routing) finish(req kmsg.Request, answer reply) reply {
+	if wait := answer.wait; wait != nil {
+		answer.wait = func(ctx context.Context) kmsg.Response { return r.vouch(req, wait(ctx)) }
+	} else if answer.response != nil {
+		answer.response = r.vouch(req, answer.response)
+	}
+	answer.closes = answer.closes || r.closes
 	return answer
 }
 
@@ -187,95 +126,92 @@ func listsTopics(req kmsg.Request) bool {
 }
 
 // redirect waits for a leader. If that is another node, it answers the requests that need no handler.
-func (c *call) redirect(req kmsg.Request, how *route) (answer reply, done bool) {
-	if !c.awaitReady(readyMax) {
+func (r *routing) redirect(req kmsg.Request) (answer reply, done bool) {
+	if !r.awaitReady(readyMax) {
 		return hangUpQuietly, true
 	}
 	for tries := 0; ; tries++ {
-		leader := c.awaitLeader()
+		leader := r.awaitLeader()
 		switch {
-		case leader < 0 || c.conn.origin != nil:
+		case leader < 0 || r.q.conn.origin != nil:
 			return reply{}, false
-		case how.place == atEach:
+		case r.how.place == atEach:
 			return ready(req.ResponseKind()), true
-		case how.place != atLeader:
+		case r.how.place != atLeader:
 			return reply{}, false
 		}
-		resp, err := c.forward(leader, req, *how != toController)
-		switch changes := *how == toController; {
-		case err == nil && (changes || tries >= forwardsMax || !hasCode(resp, how.elsewhere)):
+		resp, err := r.forward(leader, req, r.how != toController)
+		switch changes := r.how == toController; {
+		case err == nil && (changes || tries >= forwardsMax || !hasCode(resp, r.how.elsewhere)):
 			return ready(resp), true
-		case c.cluster.closing.Load() || c.ctx.Err() != nil:
+		case r.cluster.closing.Load() || r.call.ctx.Err() != nil:
 			return hangUpQuietly, true
 		case changes: // the leader may have made the change
-			how.elsewhere = errorcode.RequestTimedOut
-			c.absent = c.errAbsent(*how)
+			r.how.elsewhere = errorcode.RequestTimedOut
+			r.refused = r.call.errAbsent(r.how)
 			return reply{}, false
 		case tries >= forwardsMax:
 			return reply{}, false
 		}
-		c.cluster.awaitNews(c.ctx, c.cluster.news.Load(), time.Now().Add(watchPause))
+		r.cluster.awaitNews(r.call.ctx, r.cluster.news.Load(), time.Now().Add(watchPause))
 	}
 }
 
 // forwardsMax is how often a request without an effect is forwarded again.
 const forwardsMax = 3
 
-// answerHere answers a request that every node can answer. A node that cannot confirm the cluster's ACLs
-// neither allows nor denies anything by them: it closes the connection. Users who need no ACL can still
-// ask it for its status.
-func (c *call) answerHere(req kmsg.Request, how route, handle func(*call, kmsg.Request) reply) reply {
-	key, free := kmsg.Key(req.Key()), c.acls.Exempt(c.user)
-	if slices.Contains(loginAPIs, req.Key()) || key == kmsg.DescribeQuorum && free { // logIn has its own check
-		return handle(c, req)
+// mayAnswerHere reports whether this node may answer a request that needs no leader. A node that cannot confirm
+// the cluster's ACLs neither allows nor denies anything by them. Users who need no ACL can still ask it for its
+// status.
+func (r *routing) mayAnswerHere(req kmsg.Request) bool {
+	c := r.call
+	key, exempt := kmsg.Key(req.Key()), c.acls.Exempt(c.user)
+	if r.q.api.authentication == beforeLogin || key == kmsg.DescribeQuorum && exempt { // see conn.storedUsers
+		return true
 	}
-	if key == kmsg.DescribeQuorum && c.cluster.look().Leader < 0 && !c.isCurrent() { // the command asks the next node
-		return hangUpQuietly
+	if key == kmsg.DescribeQuorum && r.cluster.look().Leader < 0 && !c.isCurrent() { // the command asks the next node
+		return false
 	}
-	if key != kmsg.DescribeQuorum && !c.awaitReady(readyMax) {
-		return hangUpQuietly
+	if key != kmsg.DescribeQuorum && !r.awaitReady(readyMax) {
+		return false
 	}
-	needed := !free || key == kmsg.DescribeConfigs
-	if (needed || how.confirms && c.cluster.look().otherLeader() >= 0) && !c.awaitConfirmed() && needed {
-		return hangUpQuietly
+	needed := !exempt || key == kmsg.DescribeConfigs
+	if needed || r.how.confirms && r.cluster.look().otherLeader() >= 0 {
+		return r.awaitConfirmed() || !needed
 	}
-	answer := handle(c, req)
-	if key == kmsg.DescribeLogDirs && c.ending.Err() != nil {
-		return hangUpQuietly
-	}
-	return answer
+	return true
 }
 
 // isReady reports whether the role has the cluster's users, rules and topics, perhaps old ones.
-func (c *call) isReady() bool { return c.isLeading() || c.clusterID != "" && c.cluster.look().votes() }
+func (r *role) isReady() bool { return r.isLeading() || r.clusterID != "" && r.cluster.look().votes() }
 
 // awaitReady loads roles until one is ready, and reports whether that has happened in time.
-func (c *call) awaitReady(most time.Duration) bool {
+func (r *routing) awaitReady(most time.Duration) bool {
 	for until := time.Now().Add(most); ; {
-		n := c.cluster.news.Load()
-		if c.role = c.Broker.role(); c.isReady() {
+		n := r.cluster.news.Load()
+		if r.call.role = r.cluster.broker.role(); r.call.isReady() {
 			return true
 		}
-		if !c.cluster.awaitNews(c.ctx, n, until) {
+		if !r.cluster.awaitNews(r.call.ctx, n, until) {
 			return false
 		}
 	}
 }
 
 // awaitLeader loads roles until one serves as the leader, or another node leads. It returns that other node, or -1.
-func (c *call) awaitLeader() int32 {
+func (r *routing) awaitLeader() int32 {
 	for began := time.Now(); ; {
-		n := c.cluster.news.Load()
-		if c.role = c.Broker.role(); c.serves() {
+		n := r.cluster.news.Load()
+		if r.call.role = r.cluster.broker.role(); r.call.serves() {
 			return -1
 		}
-		if leader := c.cluster.look().otherLeader(); leader >= 0 {
+		if leader := r.cluster.look().otherLeader(); leader >= 0 {
 			return leader
 		}
 		if !n.unsettled.IsZero() && n.unsettled.Before(began) {
 			began = n.unsettled
 		}
-		if !c.cluster.awaitNews(c.ctx, n, began.Add(settleMax)) {
+		if !r.cluster.awaitNews(r.call.ctx, n, began.Add(settleMax)) {
 			return -1
 		}
 	}
@@ -296,11 +232,11 @@ func (k *clustered) awaitNews(ctx context.Context, n *news, until time.Time) boo
 }
 
 // confirm reports whether the role still lasts, and its store has all that was acknowledged before.
-func (c *call) confirm() bool {
-	if c.ending.Err() != nil {
+func (r *role) confirm() bool {
+	if r.ending.Err() != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(c.ending, confirmMax)
+	ctx, cancel := context.WithTimeout(r.ending, confirmMax)
 	defer cancel()
-	return c.cluster.node.Confirm(ctx) == nil && c.ending.Err() == nil
+	return r.cluster.node.Confirm(ctx) == nil && r.ending.Err() == nil
 }

@@ -67,16 +67,17 @@ type producing struct {
 }
 
 // mayOvertake reports whether a request has a batch that could be stored before an earlier one.
-func (c *call) mayOvertake(req *kmsg.ProduceRequest) bool {
-	p := &c.conn.producing
-	p.several = p.several || p.last != 0 && p.last != c.serial
-	if p.last = c.serial; !p.several || c.absent != nil {
+func (r *routing) mayOvertake(req *kmsg.ProduceRequest) bool {
+	p := &r.q.conn.producing
+	p.several = p.several || p.last != 0 && p.last != r.call.serial
+	if p.last = r.call.serial; !p.several || r.refused != nil {
 		return false
 	}
 	for _, t := range req.Topics {
-		name, _ := c.topicName(t.Topic, t.TopicID, req.Version >= produceByID) // without a name it is not found below
+		// without a name it is not found below
+		name, _ := r.call.topicName(t.Topic, t.TopicID, req.Version >= produceByID)
 		for _, records := range t.Partitions {
-			if c.lacksPredecessor(oncelog.TopicPartition{Topic: name, Index: records.Partition}, records.Records) {
+			if r.call.lacksPredecessor(oncelog.TopicPartition{Topic: name, Index: records.Partition}, records.Records) {
 				return true
 			}
 		}

@@ -45,14 +45,6 @@ func refusedWith(resp kmsg.Response, wanted ...int16) bool {
 	return len(codes) > 0 && !slices.ContainsFunc(codes, func(code int16) bool { return !slices.Contains(wanted, code) })
 }
 
-func TestRoutes_EveryAPI(t *testing.T) {
-	for key := range tableOf(ownAPIs, groupAPIs, clusterAPIs) {
-		if _, found := routes[kmsg.Key(key)]; !found {
-			t.Errorf("%s has no route", kmsg.NameForKey(key))
-		}
-	}
-}
-
 // TestCluster_EveryAPI: a follower has Kafka's code for a wrong broker, or the answer of the leader.
 // A node without a majority has only codes after which clients try again.
 func TestCluster_EveryAPI(t *testing.T) {

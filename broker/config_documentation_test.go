@@ -17,7 +17,7 @@ func TestConfigs_Documented(t *testing.T) {
 	end, other := net.Pipe()
 	defer end.Close()
 	defer other.Close()
-	c := &call{role: b.role(), conn: newConn(b, b.listeners[0], end)}
+	c := &newConn(b, b.listeners[0], end).newRequest(0).call
 	for _, v := range append(c.brokerConfigs(), topicConfigs(&topicconfig.Settings{}, c.defaults())...) {
 		if v.document() == nil {
 			t.Errorf("%s has no documentation", v.name)

@@ -11,7 +11,6 @@ import (
 	"io"
 	"net"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -41,8 +40,8 @@ type conn struct {
 	charged            atomic.Bool // the latest request has taken memory of the account
 
 	// For clustered.guard.
-	admitted  atomic.Int32         // requests that use the store; see call.admit
-	appending atomic.Pointer[call] // the Produce whose handler is running, or nil
+	admitted  atomic.Int32            // requests that use the store; see routing.handle
+	appending atomic.Pointer[request] // the Produce whose handler is running, or nil
 
 	// Of the goroutine that reads.
 	largest   int    // size of the largest request so far
@@ -62,7 +61,7 @@ type conn struct {
 
 	mu       sync.Mutex
 	written  sync.Cond          // a response left the queue, or writing ended
-	queue    []*call            // in the order of the requests
+	queue    []*request         // in the order of the requests
 	queueKey int16              // the API of the last request that waits
 	writing  bool               // a second goroutine writes the queue
 	drained  time.Time          // when writing last ended
@@ -247,7 +246,7 @@ func (c *conn) serveRequest(r *bufio.Reader) error {
 		free = 0
 	}
 	c.charged.Store(false)
-	q := &call{role: c.broker.role(), ctx: c.ctx, host: c.host, user: c.user, conn: c, claim: c.broker.account.Claim(free)}
+	q := c.newRequest(free)
 	if err = q.readFrame(r, size); err == nil {
 		c.broker.received.Add(int64(size))
 		err = c.apply(q)
@@ -258,8 +257,8 @@ func (c *conn) serveRequest(r *bufio.Reader) error {
 		q.end()
 		return err
 	case q.reply.wait != nil && !q.prepaid():
-		q.claim.Close() // a wait for the members of a group is long, and the group has what it keeps
-		q.paid = 0
+		q.call.claim.Close() // a wait for the members of a group is long, and the group has what it keeps
+		q.call.paid = 0
 	}
 	closes := q.reply.closes // send passes q to another goroutine
 	if err = c.send(q); err == nil && closes {
@@ -269,7 +268,7 @@ func (c *conn) serveRequest(r *bufio.Reader) error {
 }
 
 // apply applies the request in q.frame, and sets q.reply.
-func (c *conn) apply(q *call) error {
+func (c *conn) apply(q *request) error {
 	if c.login.bare {
 		return c.applyBare(q.frame.B)
 	}
@@ -277,43 +276,23 @@ func (c *conn) apply(q *call) error {
 	if err != nil {
 		return err
 	}
-	if (c.login.needed || c.login.expired()) && !slices.Contains(loginAPIs, h.key) {
-		return fmt.Errorf("%w: the client has not logged in, or has to do it again", errMalformed)
+	a := c.broker.apis[h.key]
+	if err := c.checkAuthentication(a); err != nil {
+		return err
 	}
-	a, known := c.broker.apis[h.key]
 	if h.key == apiVersionsKey && h.version > a.max {
 		h.version = 0
-		q.header, q.api, q.began, q.reply = h, a.apiState, time.Now(), ready(unsupportedVersion(a))
+		q.header, q.api, q.began, q.reply = h, a, time.Now(), ready(unsupportedVersion(a))
 		return nil
 	}
-	if !known || h.version < a.min || h.version > a.max {
+	if !a.serves(h.version) {
 		return fmt.Errorf("%w: version %d of the API %d (%s) is not served", errMalformed, h.version, h.key, kmsg.NameForKey(h.key))
 	}
-	q.header, q.version, q.clientID = h, h.version, h.clientID
+	q.setHeader(h)
 	if err = q.handle(a, body); errors.Is(err, errTooHeavy) {
 		return q.refuseHeavy(err)
 	}
 	return err
-}
-
-// handle decodes a request, and runs its handler.
-func (c *call) handle(a api, body []byte) error {
-	req, err := c.decode(a.layouts[c.version](), body)
-	if err == nil {
-		err = c.payResponse(a.expected.get())
-	}
-	if err != nil {
-		return err
-	}
-	c.api, c.began = a.apiState, time.Now()
-	c.reply = a.handle(c, req)
-	if c.reply.quiet {
-		return errElsewhere
-	}
-	if c.reply.closes && c.reply.response == nil {
-		return fmt.Errorf("%w: %s: %s", errHangUp, kmsg.NameForKey(a.key), cmp.Or(c.reply.reason, "it is not allowed here"))
-	}
-	return c.refused
 }
 
 // applyBare applies a message of a SASL mechanism that has no header.

@@ -35,7 +35,7 @@ type gathered struct {
 var gatherBuffers bytebufferpool.Pool
 
 // gather adds a response to the gathered ones.
-func (c *conn) gather(q *call) error {
+func (c *conn) gather(q *request) error {
 	g := &c.gathered
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -124,5 +124,5 @@ func (c *conn) hasAppend(r *bufio.Reader) bool {
 func beginsWithAppend(r *bufio.Reader, arrived int) bool {
 	head, _ := r.Peek(min(arrived, 6)) // after an error the next read fails too, and ends the connection
 	return len(head) == 6 && int64(binary.BigEndian.Uint32(head))+4 <= int64(min(arrived, gatherRequestBytes)) &&
-		appends(int16(binary.BigEndian.Uint16(head[4:])))
+		isPipelined(int16(binary.BigEndian.Uint16(head[4:])))
 }

@@ -12,17 +12,6 @@ import (
 // queuedsMax is the number of responses of a connection that can wait. Then it reads no requests.
 const queuedsMax = 1 << 10
 
-// appends reports whether an API decides on what was appended, and not on what readers see. Its
-// requests are applied while earlier ones of such APIs wait for their flush, which they then share.
-func appends(key int16) bool {
-	switch kmsg.Key(key) {
-	case kmsg.Produce, kmsg.OffsetCommit, kmsg.TxnOffsetCommit,
-		kmsg.InitProducerID, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.EndTxn:
-		return true
-	}
-	return false
-}
-
 // awaitTurn returns when a request of an API may be applied: when all earlier requests of the
 // connection are answered and their effects are visible, unless it and they append. It returns the
 // number of responses that still wait.
@@ -32,14 +21,14 @@ func (c *conn) awaitTurn(key int16) (ahead int) {
 		// The connection is not read meanwhile, so it does not notice if the client is gone.
 		defer time.AfterFunc(c.broker.options.IdleMax, c.hurry).Stop()
 	}
-	for c.writing && (!appends(key) || !appends(c.queueKey) || len(c.queue) >= queuedsMax) {
+	for c.writing && (!isPipelined(key) || !isPipelined(c.queueKey) || len(c.queue) >= queuedsMax) {
 		c.written.Wait() // the goroutine that writes ends: with the queue, or with the connection
 	}
 	if c.writing {
 		ahead = len(c.queue) + 1
 	}
 	c.mu.Unlock()
-	if !appends(key) || len(c.unseen.ends) >= unseenMax {
+	if !isPipelined(key) || len(c.unseen.ends) >= unseenMax {
 		c.unseen.await(c.ctx, c.broker.Store())
 	}
 	return ahead
@@ -98,7 +87,7 @@ func (u *unseen) await(ctx context.Context, store *oncelog.Store) {
 
 // send writes or gathers the response of a request if it is complete and no earlier one waits.
 // Otherwise it goes into the queue.
-func (c *conn) send(q *call) error {
+func (c *conn) send(q *request) error {
 	c.mu.Lock()
 	if !c.writing && q.reply.wait == nil {
 		c.mu.Unlock()
@@ -136,7 +125,7 @@ func (c *conn) drain() {
 // effect, and a wait that is ended would answer that they failed.
 func (c *conn) answerAppends() {
 	c.mu.Lock()
-	waits := c.writing && appends(c.queueKey)
+	waits := c.writing && isPipelined(c.queueKey)
 	c.mu.Unlock()
 	if waits {
 		defer time.AfterFunc(c.broker.options.IdleMax, c.close).Stop()
@@ -149,7 +138,7 @@ func (c *conn) answerAppends() {
 func (c *conn) writeQueue() {
 	for q := c.nextQueued(); q != nil; q = c.nextQueued() {
 		if r := &q.reply; r.wait != nil {
-			if r.awaits == nil || !visible(q.store, r.awaits...) {
+			if r.awaits == nil || !visible(q.call.store, r.awaits...) {
 				c.flushOrClose()
 			}
 			r.response = r.wait(c.ctx)
@@ -163,7 +152,7 @@ func (c *conn) writeQueue() {
 
 // nextQueued takes the next request from the queue. If there is none, it flushes, ends the writing
 // and returns nil.
-func (c *conn) nextQueued() *call {
+func (c *conn) nextQueued() *request {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.endWait = nil

@@ -12,7 +12,7 @@ import (
 const writeBytes = 1<<20 + frameStep
 
 // write writes or gathers the response of a request, and releases its memory.
-func (c *conn) write(q *call) error {
+func (c *conn) write(q *request) error {
 	defer q.end()
 	h, resp := q.header, q.reply.response
 	if !c.answered && h.key != apiVersionsKey {
@@ -23,8 +23,8 @@ func (c *conn) write(q *call) error {
 	if q.api != nil {
 		q.api.stats.errors.addAll(resp)
 	}
-	size := q.fields / 4 // more than the usual answer for each element
-	if appends(h.key) && size < gatherBytes {
+	size := q.call.fields / 4 // more than the usual answer for each element
+	if isPipelined(h.key) && size < gatherBytes {
 		return c.gather(q)
 	}
 	records, isFetch := resp.(*fetchResponse)

@@ -84,3 +84,8 @@ func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic) error {
 		return nil
 	})
 }
+
+func refuseCreatePartitions(c *call, req *kmsg.CreatePartitionsRequest, reason *refusal.Error) reply {
+	req.Topics = withoutRepeats(req.Topics, func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic })
+	return refuseEach(c, req, reason)
+}

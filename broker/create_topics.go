@@ -205,3 +205,8 @@ func (c *call) assigned(list []kmsg.CreateTopicsRequestTopicReplicaAssignment) (
 	}
 	return all, nil
 }
+
+func refuseCreateTopics(c *call, req *kmsg.CreateTopicsRequest, reason *refusal.Error) reply {
+	req.Topics = withoutRepeats(req.Topics, func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic })
+	return refuseEach(c, req, reason)
+}

@@ -44,3 +44,13 @@ func (c *call) deleteBelow(tp oncelog.TopicPartition, offset int64) (int64, erro
 	start, err := p.DeleteRecords(c.ctx, offset)
 	return start, c.logChange(err, recordsDeleted, "partition", tp.String(), "log_start", start)
 }
+
+func refuseDeleteRecords(_ *call, req *kmsg.DeleteRecordsRequest, reason *refusal.Error) reply {
+	resp := withEachRefused(kmsg.NewPtrDeleteRecordsResponse(), req, reason)
+	for _, t := range resp.Topics {
+		for i := range t.Partitions {
+			t.Partitions[i].LowWatermark = -1
+		}
+	}
+	return ready(resp)
+}

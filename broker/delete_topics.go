@@ -15,15 +15,28 @@ type deletion struct {
 	id    oncelog.TopicID
 }
 
-// deleteTopics answers DeleteTopics. What groups committed for a topic goes with it.
-func deleteTopics(c *call, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResponse {
-	var list []deletion
+func deletionsOf(req *kmsg.DeleteTopicsRequest) (list []deletion) {
 	for _, t := range req.Topics {
 		list = append(list, deletion{t.Topic != nil, textOf(t.Topic), t.TopicID})
 	}
 	for _, name := range req.TopicNames { // below version 6
 		list = append(list, deletion{named: true, name: name})
 	}
+	return list
+}
+
+// answer returns an answer that names the topic as the request does.
+func (d deletion) answer() kmsg.DeleteTopicsResponseTopic {
+	a := kmsg.NewDeleteTopicsResponseTopic()
+	if a.TopicID = d.id; d.named {
+		a.Topic = &d.name
+	}
+	return a
+}
+
+// deleteTopics answers DeleteTopics. What groups committed for a topic goes with it.
+func deleteTopics(c *call, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResponse {
+	list := deletionsOf(req)
 	asked := map[deletion]int{}
 	for _, d := range list {
 		asked[d]++
@@ -34,10 +47,7 @@ func deleteTopics(c *call, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResp
 			continue
 		}
 		answered[d] = true
-		a := kmsg.NewDeleteTopicsResponseTopic()
-		if a.TopicID = d.id; d.named {
-			a.Topic = &d.name
-		}
+		a := d.answer()
 		var err error
 		switch {
 		case c.options.KeepTopics && req.Version < 3: // these do not have the other code
@@ -96,4 +106,14 @@ func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopic
 	}
 	defer c.groups.TopicsChanged()
 	return c.logChange(c.store.DeleteTopic(c.ctx, name), topicDeleted, "topic", name)
+}
+
+func refuseDeleteTopics(_ *call, req *kmsg.DeleteTopicsRequest, reason *refusal.Error) reply {
+	resp := kmsg.NewPtrDeleteTopicsResponse()
+	for _, d := range withoutRepeats(deletionsOf(req), func(d deletion) deletion { return d }) {
+		a := d.answer()
+		a.ErrorCode, a.ErrorMessage = reason.Code, message(reason)
+		resp.Topics = append(resp.Topics, a)
+	}
+	return ready(resp)
 }

@@ -191,3 +191,11 @@ func (c *call) brokerConfigs() (list []configValue) {
 	slices.SortFunc(list, func(a, b configValue) int { return strings.Compare(a.name, b.name) })
 	return list
 }
+
+// describeConfigsRoute does not forward a request about one broker, because only that node knows its properties.
+var describeConfigsRoute routeFunc = func(req kmsg.Request) route {
+	if slices.ContainsFunc(req.(*kmsg.DescribeConfigsRequest).Resources, namesBroker) {
+		return ofUsers
+	}
+	return fromController
+}

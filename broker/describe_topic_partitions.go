@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -16,21 +15,15 @@ const describedMax = 2000
 // describeTopicPartitions answers DescribeTopicPartitions: the same as Metadata, in pages.
 func describeTopicPartitions(c *call, req *kmsg.DescribeTopicPartitionsRequest) *kmsg.DescribeTopicPartitionsResponse {
 	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
-	refuse := func(name string, code errorcode.Code) {
-		t := kmsg.NewDescribeTopicPartitionsResponseTopic()
-		t.Topic, t.ErrorCode = &name, code
-		resp.Topics = append(resp.Topics, t)
-	}
-	var from kmsg.DescribeTopicPartitionsRequestCursor
-	if req.Cursor != nil {
-		from = *req.Cursor
-	}
-	names := c.pageOf(req.Topics, from.Topic)
-	if req.Cursor != nil && (from.Partition < 0 || len(req.Topics) > 0 && !slices.Contains(names, from.Topic)) {
-		for _, t := range req.Topics {
-			refuse(t.Topic, errorcode.InvalidRequest)
+	var all []string
+	if len(req.Topics) == 0 {
+		for _, info := range c.store.Topics() {
+			all = append(all, info.Name)
 		}
-		return resp
+	}
+	names, from, valid := pageOf(req, all)
+	if !valid {
+		return withFailedTopics(resp, errorcode.InvalidRequest, names...)
 	}
 	left := max(min(int(req.ResponsePartitionLimit), describedMax), 1)
 	for _, name := range names {
@@ -43,7 +36,7 @@ func describeTopicPartitions(c *call, req *kmsg.DescribeTopicPartitionsRequest) 
 		}
 		switch denied := c.mayTopic(kmsg.ACLOperationDescribe, name); {
 		case denied != nil:
-			refuse(name, refusal.CodeOf(denied))
+			withFailedTopics(resp, refusal.CodeOf(denied), name)
 		case left == 0:
 			resp.NextCursor = &kmsg.DescribeTopicPartitionsResponseNextCursor{Topic: name, Partition: int32(first)}
 		default:
@@ -71,20 +64,39 @@ func addPage(resp *kmsg.DescribeTopicPartitionsResponse, t *kmsg.MetadataRespons
 	return len(t.Partitions)
 }
 
-// pageOf returns the names of the topics to describe, from one on, sorted. Without any all are meant.
-func (c *call) pageOf(asked []kmsg.DescribeTopicPartitionsRequestTopic, from string) (names []string) {
-	for _, t := range asked {
+// pageOf returns the sorted names of the topics to describe from the cursor on, and the cursor. The names are those
+// of the request, added to all. If the cursor is not valid, it returns the names of the request as they are.
+func pageOf(req *kmsg.DescribeTopicPartitionsRequest,
+	all []string) (names []string, from kmsg.DescribeTopicPartitionsRequestCursor, valid bool) {
+	for _, t := range req.Topics {
 		names = append(names, t.Topic)
 	}
-	if len(asked) == 0 {
-		for _, info := range c.store.Topics() {
-			names = append(names, info.Name)
+	if req.Cursor != nil {
+		if from = *req.Cursor; from.Partition < 0 || len(names) > 0 && !slices.Contains(names, from.Topic) {
+			return names, from, false
 		}
 	}
+	names = append(names, all...)
 	slices.Sort(names)
 	names = slices.Compact(names)
-	at, _ := slices.BinarySearchFunc(names, from, cmp.Compare[string])
-	return names[at:]
+	at, _ := slices.BinarySearch(names, from.Topic)
+	return names[at:], from, true
+}
+
+// withFailedTopics adds topics with an error code to a response, and returns it.
+func withFailedTopics(resp *kmsg.DescribeTopicPartitionsResponse, code errorcode.Code,
+	names ...string) *kmsg.DescribeTopicPartitionsResponse {
+	for _, name := range names {
+		t := kmsg.NewDescribeTopicPartitionsResponseTopic()
+		t.Topic, t.ErrorCode = &name, code
+		resp.Topics = append(resp.Topics, t)
+	}
+	return resp
+}
+
+func refuseDescribeTopicPartitions(_ *call, req *kmsg.DescribeTopicPartitionsRequest, reason *refusal.Error) reply {
+	names, _, _ := pageOf(req, nil)
+	return ready(withFailedTopics(kmsg.NewPtrDescribeTopicPartitionsResponse(), reason.Code, names...))
 }
 
 // withELR returns the description of a topic in the form of DescribeTopicPartitions. No replica is

@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -28,12 +29,11 @@ const fetchBytesMax = 55 << 20
 // fetch answers Fetch. If there are not enough records it waits for them.
 func fetch(c *call, req *kmsg.FetchRequest) reply {
 	acls := c.acls.Version()
-	f, err := c.newFetching(req)
+	session, err := c.sessions.Begin(c, req)
 	if err != nil {
-		resp := kmsg.NewPtrFetchResponse()
-		resp.ErrorCode = refusal.CodeOf(err)
-		return ready(resp)
+		return ready(errorResponse(req, err))
 	}
+	f := c.newFetching(req, session)
 	resp := f.read(c.ctx, 0)
 	if resp == nil {
 		return noResponse // the connection has ended
@@ -45,9 +45,25 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 	f.budget.release()
 	return later(func(ctx context.Context) kmsg.Response {
 		resp := f.await(ctx)
-		f.recheck(acls)
+		f.recheck(resp, acls)
 		return f.complete(resp)
 	})
+}
+
+// refuseFetch refuses every partition of the request's session, including those that the request does not repeat.
+func refuseFetch(c *call, req *kmsg.FetchRequest, reason *refusal.Error) reply {
+	session, err := c.sessions.Begin(c, req)
+	if err != nil {
+		return ready(errorResponse(req, err))
+	}
+	f, n := &fetching{call: c, req: req, session: session}, len(session.Partitions)
+	f.refused = slices.Repeat([]error{reason}, n)
+	resp := &fetchResponse{results: make([]oncelog.FetchResult, n), elsewhere: reason}
+	resp.Default()
+	for i, p := range session.Partitions {
+		resp.results[i].Index, resp.results[i].Err = p.Index, reason
+	}
+	return ready(f.complete(resp))
 }
 
 // await reads when there are enough records or the client's wait has run out.
@@ -82,11 +98,7 @@ type fetching struct {
 	budget  readBudget
 }
 
-func (c *call) newFetching(req *kmsg.FetchRequest) (*fetching, error) {
-	s, err := c.sessions.Begin(c, req)
-	if err != nil {
-		return nil, err
-	}
+func (c *call) newFetching(req *kmsg.FetchRequest, s fetchsession.Request) *fetching {
 	f := &fetching{call: c, req: req, session: s, budget: readBudget{call: c}}
 	f.asked, f.refused = make([]oncelog.FetchRequest, len(s.Partitions)), make([]error, len(s.Partitions))
 	var near racks
@@ -113,7 +125,7 @@ func (c *call) newFetching(req *kmsg.FetchRequest) (*fetching, error) {
 		f.refused[i] = err
 		f.failed = f.failed || err != nil
 	}
-	return f, nil
+	return f
 }
 
 // mayFetch returns an error unless the user may read a topic. A request of a replica needs the

@@ -1,12 +1,17 @@
 package broker
 
-// recheck refuses the partitions that the client must not read any more after a wait. The client chooses
-// the length of that wait, so it could otherwise outlast a deleted ACL or the lease of the node. acls
-// is the version of the ACLs from before the request was authorized.
-func (f *fetching) recheck(acls any) {
+// recheck repeats the checks of leadership and authorization after a wait. The client chooses the length of that
+// wait, so it could otherwise outlast the lease of the node or a deleted ACL. acls is the version of the ACLs from
+// before the request was authorized.
+func (f *fetching) recheck(resp *fetchResponse, acls any) {
 	if !f.isCurrent() {
-		f.absent = f.errAbsent(toPartition)
-	} else if acls == f.acls.Version() {
+		resp.elsewhere = f.errAbsent(toPartition)
+		for i := range f.refused {
+			f.refused[i] = resp.elsewhere
+		}
+		return
+	}
+	if acls == f.acls.Version() {
 		return
 	}
 	for i := range f.asked {

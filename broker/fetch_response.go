@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // copiedMax is the size up to which records are copied into the response. Larger ones go from
@@ -20,6 +21,8 @@ type fetchResponse struct {
 	results []oncelog.FetchResult
 	large   []*oncelog.Fetched // the results in the response with more than copiedMax bytes, in its order
 	sparse  bool               // the results are copies, and the client must not get their batches without records
+
+	elsewhere *refusal.Error // why the node has refused all partitions; nil: it serves
 }
 
 // release gives the memory of the records back.

@@ -20,13 +20,29 @@ const coordinatorsMany = 4
 
 // findCoordinator answers FindCoordinator: this broker coordinates all groups and transactions.
 func findCoordinator(c *call, req *kmsg.FindCoordinatorRequest) *kmsg.FindCoordinatorResponse {
+	return coordinators(req, func(key string) kmsg.FindCoordinatorResponseCoordinator {
+		return c.coordinatorOf(req.CoordinatorType, key)
+	})
+}
+
+func refuseFindCoordinator(_ *call, req *kmsg.FindCoordinatorRequest, reason *refusal.Error) reply {
+	return ready(coordinators(req, func(key string) kmsg.FindCoordinatorResponseCoordinator {
+		return kmsg.FindCoordinatorResponseCoordinator{
+			Key: key, NodeID: -1, Port: -1, ErrorCode: reason.Code, ErrorMessage: message(reason),
+		}
+	}))
+}
+
+// coordinators returns the response that has the result of find for each key of a request.
+func coordinators(req *kmsg.FindCoordinatorRequest,
+	find func(key string) kmsg.FindCoordinatorResponseCoordinator) *kmsg.FindCoordinatorResponse {
 	resp := kmsg.NewPtrFindCoordinatorResponse()
 	if req.Version < coordinatorsMany {
-		one := c.coordinatorOf(req.CoordinatorType, req.CoordinatorKey)
+		one := find(req.CoordinatorKey)
 		resp.NodeID, resp.Host, resp.Port, resp.ErrorCode, resp.ErrorMessage = one.NodeID, one.Host, one.Port, one.ErrorCode, one.ErrorMessage
 	}
 	for _, key := range req.CoordinatorKeys {
-		resp.Coordinators = append(resp.Coordinators, c.coordinatorOf(req.CoordinatorType, key))
+		resp.Coordinators = append(resp.Coordinators, find(key))
 	}
 	return resp
 }

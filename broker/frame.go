@@ -55,23 +55,23 @@ func (c *conn) readSize(r *bufio.Reader) (size int, key int16, err error) {
 	return size, int16(binary.BigEndian.Uint16(head)), nil
 }
 
-// readFrame reads a frame into c.frame. A client that announces more than it sends gets no more
+// readFrame reads a frame into q.frame. A client that announces more than it sends gets no more
 // memory than twice of what it has sent, in this request or an earlier one.
-func (c *call) readFrame(r *bufio.Reader, size int) error {
-	receiving := &c.conn.receiving
+func (q *request) readFrame(r *bufio.Reader, size int) error {
+	receiving := &q.conn.receiving
 	defer receiving.end()
-	for have := 0; c.frame == nil || have < size; {
+	for have := 0; q.frame == nil || have < size; {
 		receiving.end() // a wait for memory is not the client's delay
-		if err := c.growFrame(min(size, max(frameFirst, 2*have, 2*c.conn.largest))); err != nil {
+		if err := q.growFrame(min(size, max(frameFirst, 2*have, 2*q.conn.largest))); err != nil {
 			return err
 		}
 		if r.Buffered() < size-have {
-			if err := c.conn.readWithin(c.conn.idleMax()); err != nil {
+			if err := q.conn.readWithin(q.conn.idleMax()); err != nil {
 				return err
 			}
 		}
-		for b := c.frame.B; have < len(b); {
-			if c.claim.Charged() {
+		for b := q.frame.B; have < len(b); {
+			if q.call.claim.Charged() {
 				receiving.step(time.Now())
 			}
 			n, err := io.ReadAtLeast(r, b[have:], min(len(b)-have, frameStep))
@@ -80,7 +80,7 @@ func (c *call) readFrame(r *bufio.Reader, size int) error {
 			}
 		}
 	}
-	c.conn.latest, c.conn.largest = size, max(c.conn.largest, size)
+	q.conn.latest, q.conn.largest = size, max(q.conn.largest, size)
 	return nil
 }
 
@@ -88,29 +88,29 @@ func (c *call) readFrame(r *bufio.Reader, size int) error {
 func frameWeight(size int) int { return size + size/4 }
 
 // growFrame replaces the frame by a larger one that begins with its bytes.
-func (c *call) growFrame(size int) error {
-	if err := c.Take(frameWeight(size)); err != nil {
+func (q *request) growFrame(size int) error {
+	if err := q.call.Take(frameWeight(size)); err != nil {
 		return err
 	}
 	larger := bufpool.Get(size)
-	if c.frame != nil {
-		copy(larger.B, c.frame.B)
+	if q.frame != nil {
+		copy(larger.B, q.frame.B)
 	}
-	c.dropFrame()
-	c.frame = larger
+	q.dropFrame()
+	q.frame = larger
 	return nil
 }
 
 // dropFrame releases the frame, if there is one. A connection keeps no buffer between requests.
-func (c *call) dropFrame() {
-	if c.frame == nil {
+func (q *request) dropFrame() {
+	if q.frame == nil {
 		return
 	}
-	c.claim.Release(frameWeight(len(c.frame.B)))
-	if c.ctx.Err() == nil { // otherwise a write to a slow device may still use it
-		bufpool.Put(c.frame)
+	q.call.claim.Release(frameWeight(len(q.frame.B)))
+	if q.call.ctx.Err() == nil { // otherwise a write to a slow device may still use it
+		bufpool.Put(q.frame)
 	}
-	c.frame = nil
+	q.frame = nil
 }
 
 // header is the header of a request.
@@ -162,8 +162,8 @@ func skipTags(b []byte) ([]byte, error) {
 
 // decode charges the request for what it takes decoded and answered, and decodes it. Its byte
 // slices alias the body.
-func (c *call) decode(layout *weight.Layout, body []byte) (_ kmsg.Request, err error) {
-	h := c.header
+func (q *request) decode(layout *weight.Layout, body []byte) (_ kmsg.Request, err error) {
+	h := q.header
 	malformed := func(err error) error {
 		return fmt.Errorf("%w: %s version %d: %w", errMalformed, kmsg.NameForKey(h.key), h.version, err)
 	}
@@ -178,15 +178,15 @@ func (c *call) decode(layout *weight.Layout, body []byte) (_ kmsg.Request, err e
 	if err != nil {
 		return nil, malformed(err)
 	}
-	if w.Fields > int64(c.weightMax()) {
-		return nil, c.tooHeavy()
+	if w.Fields > int64(q.call.weightMax()) {
+		return nil, q.call.tooHeavy()
 	}
-	c.fields = int(w.Fields)
-	bytes := callBytes + len(h.clientID) + c.fields
+	q.call.fields = int(w.Fields)
+	bytes := requestBytes + len(h.clientID) + q.call.fields
 	if h.key != produceKey { // other handlers copy the bytes, and put them into a record
 		bytes += 2 * int(w.Blobs)
 	}
-	if err := c.Take(bytes); err != nil {
+	if err := q.call.Take(bytes); err != nil {
 		return nil, err
 	}
 	if err := req.ReadFrom(body); err != nil {

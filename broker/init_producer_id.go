@@ -63,3 +63,17 @@ type abortingError interface {
 	error
 	AbortedProducer() int64
 }
+
+// initProducerIDRoute lets any node forward the request of a producer that has no coordinator.
+var initProducerIDRoute routeFunc = func(req kmsg.Request) route {
+	if req.(*kmsg.InitProducerIDRequest).TransactionalID == nil {
+		return forProducerID
+	}
+	return toCoordinator
+}
+
+func refuseInitProducerID(_ *call, req *kmsg.InitProducerIDRequest, reason *refusal.Error) reply {
+	resp := errorResponse(req, reason).(*kmsg.InitProducerIDResponse)
+	resp.ProducerID, resp.ProducerEpoch = batch.None, batch.None
+	return ready(resp)
+}

@@ -75,7 +75,7 @@ func TestLinear_EveryAPI(t *testing.T) {
 		"numbers":  func(v reflect.Value, i int) { vary(v, i, false) },
 		"names":    func(v reflect.Value, i int) { vary(v, i, true) },
 	}
-	for _, a := range tableOf(ownAPIs, groupAPIs) {
+	for _, a := range newAPIs(false) {
 		t.Run(kmsg.NameForKey(a.key), func(t *testing.T) {
 			b := withOrders(t, Options{}, 2)
 			b.options.AutoCreateTopics = false

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -38,13 +39,14 @@ func (l *login) open() bool { return l.needed || !l.until.IsZero() }
 // expired reports whether a login has ended.
 func (l *login) expired() bool { return !l.until.IsZero() && time.Now().After(l.until) }
 
-// APIs that a client may use before it has logged in.
-var loginAPIs = []int16{saslHandshakeKey, apiVersionsKey, saslAuthenticateKey}
-
-const (
-	saslHandshakeKey    = 17
-	saslAuthenticateKey = 36
-)
+// checkAuthentication is the first check of a request. It returns an error, which closes the connection, if the
+// client must authenticate before it uses an API. a is nil for an unknown API.
+func (c *conn) checkAuthentication(a *api) error {
+	if (c.login.needed || c.login.expired()) && (a == nil || a.authentication != beforeLogin) {
+		return fmt.Errorf("%w: the client has not logged in, or has to do it again", errMalformed)
+	}
+	return nil
+}
 
 // Reasons for which a login is refused.
 var (

@@ -40,9 +40,9 @@ func (c *call) tooHeavy() error {
 
 // refuseHeavy answers a request that exceeds weightMax with a code for the whole request. If the
 // version of the response has no such code, it returns the reason, which closes the connection.
-func (c *call) refuseHeavy(reason error) error {
-	resp := kmsg.ResponseForKey(c.header.key)
-	resp.SetVersion(c.version)
+func (q *request) refuseHeavy(reason error) error {
+	resp := kmsg.ResponseForKey(q.header.key)
+	resp.SetVersion(q.call.version)
 	fields, plain := reflect.ValueOf(resp).Elem(), resp.AppendTo(nil)
 	if code := fields.FieldByName("ErrorCode"); code.IsValid() {
 		code.SetInt(int64(errorcode.InvalidRequest))
@@ -53,8 +53,8 @@ func (c *call) refuseHeavy(reason error) error {
 	if text := fields.FieldByName("ErrorMessage"); text.Kind() == reflect.Pointer {
 		text.Set(reflect.ValueOf(message(reason)))
 	}
-	c.refusedLog.Warn(c.conn.net.RemoteAddr(), reason, "api", kmsg.NameForKey(c.header.key))
-	c.api, c.began, c.reply = c.apis[c.header.key].apiState, time.Now(), ready(resp)
+	q.conn.broker.refusedLog.Warn(q.conn.net.RemoteAddr(), reason, "api", kmsg.NameForKey(q.header.key))
+	q.api, q.began, q.reply = q.conn.broker.apis[q.header.key], time.Now(), ready(resp)
 	return nil
 }
 
@@ -107,10 +107,10 @@ func (c *call) payResponse(bytes int) error {
 }
 
 // payWhole charges a complete response and the buffer for its encoding. It returns the weight of the response.
-func (c *call) payWhole(resp kmsg.Response) (size int, err error) {
+func (q *request) payWhole(resp kmsg.Response) (size int, err error) {
 	size = weight.Of(resp)
-	c.api.expected.learn(size)
-	return size, c.payResponse(2*size + size/4)
+	q.api.expected.learn(size)
+	return size, q.call.payResponse(2*size + size/4)
 }
 
 // expectation is the weight of the recent large responses of an API. A request is charged that much

@@ -100,13 +100,15 @@ func applied(t *testing.T, b *Broker, req kmsg.Request) (charged int, resp kmsg.
 	defer c.close()
 	ctx, cancel := context.WithTimeout(c.ctx, time.Minute)
 	defer cancel()
-	q := &call{role: b.role(), ctx: ctx, user: c.user, conn: c, claim: b.account.Claim(0), frame: &bufpool.Buffer{B: framed(req)[4:]}}
+	c.ctx = ctx
+	q := c.newRequest(0)
+	q.frame = &bufpool.Buffer{B: framed(req)[4:]}
 	defer q.end()
 	if err := c.apply(q); err != nil {
 		t.Logf("%s: %v", kmsg.NameForKey(req.Key()), err)
 	}
 	if f, ok := q.reply.response.(*fetchResponse); ok {
-		return q.claim.Held(), &f.FetchResponse
+		return q.call.claim.Held(), &f.FetchResponse
 	}
-	return q.claim.Held(), q.reply.response
+	return q.call.claim.Held(), q.reply.response
 }

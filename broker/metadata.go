@@ -31,6 +31,31 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		return resp
 	}
 	create := c.options.AutoCreateTopics && (req.AllowAutoTopicCreation || req.Version < 4) && (c.cluster == nil || c.serves())
+	for _, t := range askedTopics(req) {
+		resp.Topics = append(resp.Topics, c.metadataOf(t, create, req.IncludeTopicAuthorizedOperations))
+		if !c.affords(&resp.Topics[len(resp.Topics)-1]) {
+			break
+		}
+	}
+	return resp
+}
+
+// refuseMetadata still names the brokers, so that the client can ask another one.
+func refuseMetadata(c *call, req *kmsg.MetadataRequest, reason *refusal.Error) reply {
+	resp := kmsg.NewPtrMetadataResponse()
+	resp.ClusterID, resp.ControllerID, resp.Brokers = &c.clusterID, c.controller(), c.brokers()
+	if req.IncludeClusterAuthorizedOperations {
+		resp.AuthorizedOperations = 0
+	}
+	for _, t := range askedTopics(req) {
+		resp.Topics = append(resp.Topics, failedTopic(t, reason, req.Version))
+	}
+	return ready(resp)
+}
+
+// askedTopics returns the topics that a request names, each once. It reuses the request's list.
+func askedTopics(req *kmsg.MetadataRequest) []kmsg.MetadataRequestTopic {
+	asked := req.Topics[:0]
 	// As in Kafka, a request with ids is answered for these only, whatever names it has.
 	byID := slices.ContainsFunc(req.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.TopicID != [16]byte{} })
 	names, ids := map[string]bool{}, map[[16]byte]bool{}
@@ -41,12 +66,19 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 		if names[textOf(t.Topic)], ids[t.TopicID] = true, true; byID && !(plant.Enabled && plant.Is(plant.NameOverID)) {
 			t.Topic = nil
 		}
-		resp.Topics = append(resp.Topics, c.metadataOf(t, create, req.IncludeTopicAuthorizedOperations))
-		if !c.affords(&resp.Topics[len(resp.Topics)-1]) {
-			break
-		}
+		asked = append(asked, t)
 	}
-	return resp
+	return asked
+}
+
+// failedTopic returns the answer for a topic that is not described.
+func failedTopic(t kmsg.MetadataRequestTopic, reason error, version int16) kmsg.MetadataResponseTopic {
+	failed := kmsg.NewMetadataResponseTopic()
+	failed.Topic, failed.TopicID, failed.ErrorCode = t.Topic, t.TopicID, refusal.CodeOf(reason)
+	if failed.Topic == nil && version < 12 { // older versions need a name
+		failed.Topic = kmsg.StringPtr("")
+	}
+	return failed
 }
 
 // asksForAll reports whether a request is for all topics.
@@ -70,14 +102,10 @@ func (c *call) metadataOf(t kmsg.MetadataRequestTopic, create, operations bool) 
 		}
 	}
 	if err != nil {
-		failed := kmsg.NewMetadataResponseTopic()
-		failed.Topic, failed.TopicID, failed.ErrorCode = t.Topic, t.TopicID, refusal.CodeOf(err)
+		failed := failedTopic(t, err, c.version)
 		failed.IsInternal = failed.ErrorCode == errorcode.UnknownTopicOrPartition && oncelog.TopicPartition{Topic: name}.Internal()
 		if operations && (failed.ErrorCode == errorcode.UnknownTopicOrPartition || failed.ErrorCode == errorcode.InvalidTopic) {
 			failed.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeTopic, name)
-		}
-		if failed.Topic == nil && c.version < 12 { // older versions need a name
-			failed.Topic = kmsg.StringPtr("")
 		}
 		return failed
 	}

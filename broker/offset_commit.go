@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/groups"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // offsetCommit answers OffsetCommit. Offsets are published while the membership of the group
@@ -150,4 +151,12 @@ func (c *call) authorizeCommit(transactionalID *string, group string, offsets []
 		}
 	}
 	return errs
+}
+
+// refuseTxnOffsetCommit also records that the producer has sent its offsets; see lateOffsets.
+func refuseTxnOffsetCommit(c *call, req *kmsg.TxnOffsetCommitRequest, reason *refusal.Error) reply {
+	if c.cluster != nil {
+		c.cluster.late.arrive(req.TransactionalID)
+	}
+	return refuseEach(c, req, reason)
 }

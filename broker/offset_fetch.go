@@ -20,16 +20,7 @@ const (
 func offsetFetch(c *call, req *kmsg.OffsetFetchRequest) *kmsg.OffsetFetchResponse {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	if req.Version < offsetFetchGroups {
-		g := kmsg.NewOffsetFetchRequestGroup()
-		g.Group = req.Group
-		for _, t := range req.Topics {
-			x := kmsg.NewOffsetFetchRequestGroupTopic()
-			x.Topic, x.Partitions = t.Topic, t.Partitions
-			g.Topics = append(g.Topics, x)
-		}
-		if req.Topics != nil && g.Topics == nil { // an empty list is none, null is all
-			g.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
-		}
+		g := onlyGroup(req)
 		a := c.offsetsOf(&g, req.RequireStable)
 		if req.Version < offsetFetchError && a.ErrorCode != errorcode.None {
 			a.Topics = refusedPartitions(g.Topics, a.ErrorCode)
@@ -134,4 +125,34 @@ func offsetFetchCode(err error) int16 {
 		return code
 	}
 	return errorcode.NotCoordinator
+}
+
+// onlyGroup returns the group of an older request in the form of the newer versions.
+func onlyGroup(req *kmsg.OffsetFetchRequest) kmsg.OffsetFetchRequestGroup {
+	g := kmsg.NewOffsetFetchRequestGroup()
+	g.Group = req.Group
+	for _, t := range req.Topics {
+		x := kmsg.NewOffsetFetchRequestGroupTopic()
+		x.Topic, x.Partitions = t.Topic, t.Partitions
+		g.Topics = append(g.Topics, x)
+	}
+	if req.Topics != nil && g.Topics == nil { // an empty list is none, null is all
+		g.Topics = []kmsg.OffsetFetchRequestGroupTopic{}
+	}
+	return g
+}
+
+func refuseOffsetFetch(_ *call, req *kmsg.OffsetFetchRequest, reason *refusal.Error) reply {
+	resp := kmsg.NewPtrOffsetFetchResponse()
+	if req.Version < offsetFetchGroups {
+		a := kmsg.OffsetFetchResponseGroup{ErrorCode: reason.Code}
+		if req.Version < offsetFetchError {
+			a.Topics = refusedPartitions(onlyGroup(req).Topics, reason.Code)
+		}
+		singleGroup(resp, a)
+	}
+	for _, g := range req.Groups {
+		resp.Groups = append(resp.Groups, kmsg.OffsetFetchResponseGroup{Group: g.Group, ErrorCode: reason.Code})
+	}
+	return ready(resp)
 }

@@ -45,12 +45,12 @@ type appended struct {
 // once for all of them.
 func produce(c *call, req *kmsg.ProduceRequest) reply {
 	if req.Version < produceOldest {
-		return hangUpFor("versions below 3 have no record batches")
+		return hangUpTooOld
 	}
 	a := c.appendAll(req)
 	switch {
 	case req.Acks == 0 && a.failed != nil:
-		return hangUpFor("with acks=0: " + a.failed.Error())
+		return hangUpUnacknowledged(a.failed)
 	case req.Acks == 0:
 		c.conn.unseen.add(a.positions)
 		return noResponse
@@ -65,6 +65,41 @@ func produce(c *call, req *kmsg.ProduceRequest) reply {
 		}
 		return &a.ProduceResponse
 	})
+}
+
+var hangUpTooOld = hangUpFor("versions below 3 have no record batches")
+
+// hangUpUnacknowledged reports a refused batch to a client that expects no response.
+func hangUpUnacknowledged(reason error) reply { return hangUpFor("with acks=0: " + reason.Error()) }
+
+func refuseProduce(_ *call, req *kmsg.ProduceRequest, reason *refusal.Error) reply {
+	if req.Version < produceOldest {
+		return hangUpTooOld
+	}
+	resp, seen := kmsg.NewPtrProduceResponse(), map[partitionKey]bool{}
+	for _, t := range req.Topics {
+		answers := kmsg.NewProduceResponseTopic()
+		answers.Topic, answers.TopicID = t.Topic, t.TopicID
+		for _, p := range t.Partitions {
+			if key := (partitionKey{t.Topic, t.TopicID, p.Partition}); !seen[key] {
+				seen[key] = true
+				a := kmsg.NewProduceResponseTopicPartition()
+				a.Partition = p.Partition
+				refuseBatch(&a, reason, req.Version)
+				answers.Partitions = append(answers.Partitions, a)
+			}
+		}
+		if len(t.Partitions) > 0 {
+			resp.Topics = append(resp.Topics, answers)
+		}
+	}
+	switch {
+	case req.Acks != 0:
+		return ready(resp)
+	case len(seen) > 0:
+		return hangUpUnacknowledged(reason)
+	}
+	return noResponse
 }
 
 // appendedTogether is the largest number of batches in one call of the store. It bounds the memory

@@ -18,12 +18,6 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
-// clusterAPIs are the APIs that only the nodes of a cluster have.
-var clusterAPIs = []api{
-	answer(0, 1, addRaftVoter),
-	answer(0, 0, removeRaftVoter),
-}
-
 // changeMax is how long a change of the members, the lead or the level may take.
 const changeMax = 30 * time.Second
 

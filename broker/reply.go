@@ -3,17 +3,12 @@ package broker
 import (
 	"context"
 	"strings"
-	"sync"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/broker/internal/memory"
-	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/broker/internal/weight"
-	"github.com/oncelog/oncelog/internal/bufpool"
 )
 
 // reply is what a handler returns.
@@ -29,13 +24,10 @@ type reply struct {
 // noResponse is the reply to a request that gets none.
 var noResponse = reply{}
 
-// hangUp closes the connection, where the protocol has no other way to refuse a request.
-var hangUp = reply{closes: true}
-
-// hangUpQuietly is hangUp for a client that has done nothing wrong, and is to ask another node.
+// hangUpQuietly closes the connection of a client that has done nothing wrong, so that it asks another node.
 var hangUpQuietly = reply{closes: true, quiet: true}
 
-// hangUpFor is hangUp with a reason for the log.
+// hangUpFor closes the connection, where the protocol has no other way to refuse a request. It logs the reason.
 func hangUpFor(reason string) reply { return reply{closes: true, reason: reason} }
 
 // ready is a reply with a complete response.
@@ -50,27 +42,17 @@ func laterFor(positions []oncelog.Position, wait func(context.Context) kmsg.Resp
 	return reply{wait: wait, awaits: positions}
 }
 
-// call is one request, with what handlers need to know of its connection.
+// call is what a handler gets of a request.
 type call struct {
 	*role
 	// ctx ends when the client is gone or the broker must stop.
-	ctx      context.Context
-	version  int16 // of the request
-	clientID string
-	host     string // of the client, as Kafka writes it: "/" and the IP address
-	user     string // as in "User:alice"
-	conn     *conn
-	absent   *refusal.Error // why this node of a cluster cannot answer; every check of access returns it
-	denied   *auth.Action   // the last one that was logged as denied
-
-	// Of the connection.
-	header header
-	frame  *bufpool.Buffer // nil after the handler
-	api    *apiState       // nil before the handler
-	began  time.Time
-	reply  reply
-
-	admitted bool // see admit
+	ctx          context.Context
+	key, version int16 // of the request
+	clientID     string
+	host         string // of the client, as Kafka writes it: "/" and the IP address
+	user         string // as in "User:alice"
+	conn         *conn
+	denied       *auth.Action // the last one that was logged as denied
 
 	// Memory, in bytes; see memory.go.
 	claim   memory.Claim
@@ -80,66 +62,5 @@ type call struct {
 	refused error // why affords has failed
 }
 
-// callBytes is what a call takes with its request and response, without their elements.
-const callBytes = 1 << 10
-
-// prepaid reports whether the response is charged with the request, or by its handler. A response
-// in the queue must not wait for memory, because the requests behind it hold some.
-func (c *call) prepaid() bool { return appends(c.header.key) || c.header.key == kmsg.Fetch.Int16() }
-
-// end releases the memory of a request, and counts it.
-func (c *call) end() {
-	c.claim.Close()
-	if c.admitted {
-		c.conn.admitted.Add(-1)
-	}
-	if c.api != nil {
-		c.api.stats.done(c.began)
-	}
-}
-
 // ip returns the address of the client.
 func (c *call) ip() string { return strings.TrimPrefix(c.host, "/") }
-
-// api is an entry of the table of APIs.
-type api struct {
-	key       int16
-	min, max  int16 // versions that ApiVersions lists
-	handle    func(*call, kmsg.Request) reply
-	*apiState // set by tableOf
-}
-
-// apiState is what a broker knows of an API.
-type apiState struct {
-	stats    requestStats
-	expected expectation
-	buffers  responseBuffers
-	layouts  []func() *weight.Layout // by version
-}
-
-// answer is an entry whose handler returns the response itself.
-func answer[Q kmsg.Request, R kmsg.Response](min, max int16, handle func(*call, Q) R) api {
-	var q Q
-	return api{key: q.Key(), min: min, max: max, handle: func(c *call, req kmsg.Request) reply { return ready(handle(c, req.(Q))) }}
-}
-
-// defers is an entry whose handler returns a reply, which may wait.
-func defers[Q kmsg.Request](min, max int16, handle func(*call, Q) reply) api {
-	var q Q
-	return api{key: q.Key(), min: min, max: max, handle: func(c *call, req kmsg.Request) reply { return handle(c, req.(Q)) }}
-}
-
-// tableOf returns the entries by key.
-func tableOf(lists ...[]api) map[int16]api {
-	table := map[int16]api{}
-	for _, list := range lists {
-		for _, a := range list {
-			a.apiState = new(apiState)
-			for version := range a.max + 1 {
-				a.layouts = append(a.layouts, sync.OnceValue(func() *weight.Layout { return weight.LayoutOf(a.key, version) }))
-			}
-			table[a.key] = a
-		}
-	}
-	return table
-}

@@ -81,3 +81,11 @@ func alteredUsers(req *kmsg.AlterUserSCRAMCredentialsRequest,
 	}
 	return resp
 }
+
+func refuseDescribeUsers(_ *call, req *kmsg.DescribeUserSCRAMCredentialsRequest, reason *refusal.Error) reply {
+	return ready(describeUsersError(req, reason))
+}
+
+func refuseAlterUsers(_ *call, req *kmsg.AlterUserSCRAMCredentialsRequest, reason *refusal.Error) reply {
+	return ready(alteredUsers(req, func(string, changeKind) error { return reason }))
+}

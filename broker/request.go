@@ -1,0 +1,91 @@
+package broker
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/internal/bufpool"
+)
+
+// request is one request on its way through a connection: it is read, decoded, checked, handled and answered.
+// A handler gets only its call.
+type request struct {
+	call    call
+	conn    *conn
+	routing routing // in a cluster
+
+	header header
+	frame  *bufpool.Buffer // nil after the handler
+	api    *api            // nil before the checks
+	began  time.Time
+	reply  reply
+}
+
+// requestBytes is what a request takes with its decoded form and its response, without their elements.
+const requestBytes = 1 << 10
+
+// newRequest returns the next request of a connection. Its first free bytes are not charged to the account.
+func (c *conn) newRequest(free int) *request {
+	q := &request{conn: c}
+	q.call = call{role: c.broker.role(), ctx: c.ctx, host: c.host, user: c.user, conn: c,
+		claim: c.broker.account.Claim(free)}
+	return q
+}
+
+func (q *request) setHeader(h header) {
+	q.header = h
+	q.call.key, q.call.version, q.call.clientID = h.key, h.version, h.clientID
+}
+
+// handle decodes and dispatches a request that has passed conn.checkAuthentication, and sets its reply.
+func (q *request) handle(a *api, body []byte) error {
+	req, err := q.decode(a.layouts[q.header.version](), body)
+	if err == nil {
+		err = q.call.payResponse(a.expected.get())
+	}
+	if err != nil {
+		return err
+	}
+	q.api, q.began = a, time.Now()
+	q.reply = q.dispatch(req)
+	if q.reply.quiet {
+		return errElsewhere
+	}
+	if q.reply.closes && q.reply.response == nil {
+		reason := cmp.Or(q.reply.reason, "it is not allowed here")
+		return fmt.Errorf("%w: %s: %s", errHangUp, kmsg.NameForKey(a.key), reason)
+	}
+	return q.call.refused
+}
+
+// dispatch runs the checks that need the decoded request, and then the handler, which authorizes it. The handler
+// does not run for a request that a check has refused.
+func (q *request) dispatch(req kmsg.Request) reply {
+	if answer, done := q.checkLeadership(req); done {
+		return answer
+	}
+	if q.conn.broker.cluster == nil {
+		return q.api.handle(&q.call, req)
+	}
+	return q.routing.handle(req)
+}
+
+// prepaid reports whether the response is charged with the request, or by its handler. A response
+// in the queue must not wait for memory, because the requests behind it hold some.
+func (q *request) prepaid() bool {
+	return isPipelined(q.header.key) || q.header.key == kmsg.Fetch.Int16()
+}
+
+// end releases the memory of a request, and counts it.
+func (q *request) end() {
+	q.call.claim.Close()
+	if q.routing.admitted {
+		q.conn.admitted.Add(-1)
+	}
+	if q.api != nil {
+		q.api.stats.done(q.began)
+	}
+}
