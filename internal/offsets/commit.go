@@ -6,6 +6,7 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -142,9 +143,16 @@ func buildCommits(w *statetopic.Writer, group string, commits []Commit, header b
 	w.Reset(header)
 	for i := range commits {
 		c := &commits[i]
-		w.Key = appendOffsetKey(w.Key[:0], group, c.Partition.Topic, c.Partition.Index)
+		w.Key = grouprecord.AppendOffsetKey(w.Key[:0], group, c.Partition.Topic, c.Partition.Index)
 		w.Value = appendValue(w.Value[:0], c, at, version)
 		w.Add(at, w.Key, w.Value)
 	}
 	return w.Finish()
+}
+
+// appendValue appends the value of c, which is committed at a time in ms.
+func appendValue(dst []byte, c *Commit, at int64, version int16) []byte {
+	return grouprecord.AppendOffset(dst, grouprecord.Commit{
+		Offset: c.Offset, LeaderEpoch: c.LeaderEpoch, Metadata: c.Metadata, CommitMs: at, ExpireMs: c.ExpireMs,
+	}, version)
 }

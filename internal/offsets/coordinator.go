@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -25,8 +26,8 @@ type GroupRecord = storage.GroupRecord
 func (s *Store) PublishRecords(ctx context.Context, group string, records []GroupRecord) (Published, error) {
 	nothing := Published{End: unknown}
 	for i := range records {
-		k, known, err := readKey(records[i].Key)
-		if err != nil || !known || k.isOffset() || string(k.group) != group {
+		k, known, err := grouprecord.ReadKey(records[i].Key)
+		if err != nil || !known || k.Type.IsOffset() || string(k.Group) != group {
 			return nothing, fmt.Errorf("%w: the key of record %d is none of group %q", ErrInvalidGroup, i, group)
 		}
 	}
@@ -102,7 +103,7 @@ func (s *Store) Records(ctx context.Context, group string) ([]GroupRecord, error
 	}
 	var list []ordered
 	for id, r := range g.records.current {
-		list = append(list, ordered{GroupRecord{Key: append(appendGroupKey(nil, id.version, group), id.rest...), Value: r.value}, r.record})
+		list = append(list, ordered{GroupRecord{Key: append(grouprecord.AppendKey(nil, id.typ, group), id.rest...), Value: r.value}, r.record})
 	}
 	slices.SortFunc(list, func(a, b ordered) int { return cmp.Compare(a.record, b.record) })
 	records := make([]GroupRecord, len(list))

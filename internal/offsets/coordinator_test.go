@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/log"
 )
 
 // member returns the key of the record of a KIP-848 member, type 5.
 func memberKey(group, member string) []byte {
-	return appendString(appendGroupKey(nil, 5, group), member)
+	return grouprecord.AppendString(grouprecord.AppendKey(nil, 5, group), member)
 }
 
 func (b *bed) publish(group string, records ...GroupRecord) {
@@ -44,7 +45,7 @@ func TestPublishRecords(t *testing.T) {
 	b.publish("g", GroupRecord{Key: n.Key})
 	b.wantRecords("g", m)
 	b.wantRecords("absent")
-	for _, key := range [][]byte{nil, memberKey("h", "m"), appendOffsetKey(nil, "g", "t", 0), {0, 5, 0, 9}} {
+	for _, key := range [][]byte{nil, memberKey("h", "m"), grouprecord.AppendOffsetKey(nil, "g", "t", 0), {0, 5, 0, 9}} {
 		if _, err := b.s.PublishRecords(ctx, "g", []GroupRecord{m, {Key: key}}); !errors.Is(err, ErrInvalidGroup) {
 			t.Errorf("key %q: %v, want ErrInvalidGroup", key, err)
 		}
@@ -60,7 +61,7 @@ func TestTrim_GroupRecords(t *testing.T) {
 	b.s = b.store()
 	records := []GroupRecord{
 		{Key: memberKey("g", "m"), Value: []byte("member")},
-		{Key: appendGroupKey(nil, 99, "g"), Value: []byte("of the future")},
+		{Key: grouprecord.AppendKey(nil, 99, "g"), Value: []byte("of the future")},
 	}
 	b.publish("g", records[0])
 	b.publish("g", records[1])

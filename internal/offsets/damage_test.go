@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -83,7 +84,7 @@ func second[T any](_ T, err error) error { return err }
 
 // TestUnreadableRecord: a record that cannot be read may be the newest offset of any group.
 func TestUnreadableRecord(t *testing.T) {
-	key := appendOffsetKey(nil, "g", "t", 0)
+	key := grouprecord.AppendOffsetKey(nil, "g", "t", 0)
 	for name, c := range map[string]struct{ key, value []byte }{
 		"key cut":                    {key[:len(key)-1], unhex("0003000000000000002affffffff00000000018bcfe56800")},
 		"key empty":                  {[]byte{}, []byte{}},
@@ -105,8 +106,8 @@ func TestUnreadableRecord(t *testing.T) {
 // are skipped.
 func TestTombstonesOnly(t *testing.T) {
 	b := newBed(t, 1, log.Options{})
-	b.records("g", appendOffsetKey(nil, "g", "t", 0), nil, appendGroupKey(nil, keyClassic, "g"), nil, appendGroupKey(nil, keyVersion(3), "g"), nil,
-		appendString(appendGroupKey(nil, keyVersion(5), "g"), "m"), nil, unhex("0063 01"), []byte("newer"), unhex("0010 0001 67 0001 72"), nil)
+	b.records("g", grouprecord.AppendOffsetKey(nil, "g", "t", 0), nil, grouprecord.AppendKey(nil, grouprecord.TypeClassic, "g"), nil, grouprecord.AppendKey(nil, grouprecord.Type(3), "g"), nil,
+		grouprecord.AppendString(grouprecord.AppendKey(nil, grouprecord.Type(5), "g"), "m"), nil, unhex("0063 01"), []byte("newer"), unhex("0010 0001 67 0001 72"), nil)
 	b.end("g", 9, true)
 	b.end("g", 9, false)
 	b.want("g", 0, -1, -1)
@@ -208,7 +209,7 @@ func TestCompressed(t *testing.T) {
 		var w batch.Builder
 		w.Reset(nil, o)
 		c := at(int32(i), int64(i+10))
-		w.Add(at0, appendOffsetKey(nil, "g", "t", int32(i)), appendValue(nil, &c, at0, valueVersion))
+		w.Add(at0, grouprecord.AppendOffsetKey(nil, "g", "t", int32(i)), appendValue(nil, &c, at0, grouprecord.OffsetVersion))
 		if _, err := b.logs[0].Append(ctx, must(w.Finish()), log.AppendOptions{Origin: log.OriginCoordinator}); err != nil {
 			t.Fatal(err)
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -31,11 +32,11 @@ func (b *bed) records(group string, keysAndValues ...[]byte) {
 func (b *bed) group(group, protocolType string, members int) {
 	b.t.Helper()
 	v := unhex("0003")
-	v = appendString(v, protocolType)
+	v = grouprecord.AppendString(v, protocolType)
 	v = append(v, unhex("00000001 ffff ffff")...)
 	v = append(v, unhex(fmt.Sprintf("%016x %08x", b.clock().UnixMilli(), members))...)
 	v = append(v, make([]byte, members*memberBytes)...)
-	b.records(group, appendGroupKey(nil, keyClassic, group), v)
+	b.records(group, grouprecord.AppendKey(nil, grouprecord.TypeClassic, group), v)
 }
 
 // memberBytes is the size of a member with empty fields.
@@ -82,9 +83,9 @@ func TestDeleteGroup_OtherProtocols(t *testing.T) {
 		t.Run(c.kind.String(), func(t *testing.T) {
 			b := newBed(t, 1, log.Options{})
 			for _, v := range c.types {
-				key := appendGroupKey(nil, keyVersion(v), "g")
-				if typeOf(keyVersion(v)).second {
-					key = appendString(key, "m")
+				key := grouprecord.AppendKey(nil, grouprecord.Type(v), "g")
+				if grouprecord.Type(v).HasName() {
+					key = grouprecord.AppendString(key, "m")
 				}
 				b.records("g", key, unhex("0000 00000001 00"))
 			}
@@ -135,7 +136,7 @@ func (b *bed) tombstones(from int64) (types []int) {
 // Kafka deletes both.
 func TestDeleteGroup_ShareState(t *testing.T) {
 	b := newBed(t, 1, log.Options{})
-	b.records("g", appendGroupKey(nil, 11, "g"), unhex("0000 00000001 0000000000000000 00"), appendGroupKey(nil, keyShareState, "g"), unhex("0000 01 01 01 00"))
+	b.records("g", grouprecord.AppendKey(nil, 11, "g"), unhex("0000 00000001 0000000000000000 00"), grouprecord.AppendKey(nil, grouprecord.TypeShareState, "g"), unhex("0000 01 01 01 00"))
 	b.pass(30 * 24 * time.Hour)
 	if _, err := b.s.Expire(ctx, ExpireOptions{}); err != nil {
 		t.Error(err)
@@ -151,7 +152,7 @@ func TestDeleteGroup_ShareState(t *testing.T) {
 // TestExpire_UnknownType: a record of an unknown type may be a member.
 func TestExpire_UnknownType(t *testing.T) {
 	b := newBed(t, 1, log.Options{})
-	b.records("g", appendGroupKey(nil, 24, "g"), unhex("0000 00"))
+	b.records("g", grouprecord.AppendKey(nil, 24, "g"), unhex("0000 00"))
 	b.commit("g", at(0, 1))
 	b.pass(30 * 24 * time.Hour)
 	if n, err := b.s.Expire(ctx, ExpireOptions{}); n != 0 || err != nil {
@@ -167,14 +168,14 @@ func TestCommit_VersionOfTheTopic(t *testing.T) {
 		b := newBed(t, 2, log.Options{})
 		other := "b" // in the other partition than g
 		if version > 0 {
-			b.records(other, appendOffsetKey(nil, other, "t", 0), appendValue(nil, &Commit{Offset: 1, LeaderEpoch: -1}, at0, version))
+			b.records(other, grouprecord.AppendOffsetKey(nil, other, "t", 0), appendValue(nil, &Commit{Offset: 1, LeaderEpoch: -1}, at0, version))
 		}
 		b.commit("g", at(0, 1))
 		f := must(b.of("g").Read(0, log.ReadOptions{}))
 		var records batch.Records
 		for v := range f.Batches() {
 			for records.Reset(v); records.Next(); {
-				if got := must(readValue(records.Record().Value)).version; got != max(version, 3) {
+				if got := must(grouprecord.ReadOffset(records.Record().Value)).Version; got != max(version, 3) {
 					t.Errorf("version %d, want that of the topic, %d", got, version)
 				}
 			}
@@ -230,7 +231,7 @@ func TestExpire(t *testing.T) {
 	b.group("alive", "consumer", 1)
 	b.commit("left", at(0, 1))
 	b.group("left", "consumer", 1)
-	b.records("torn", appendGroupKey(nil, keyClassic, "torn"), []byte{0, 99})
+	b.records("torn", grouprecord.AppendKey(nil, grouprecord.TypeClassic, "torn"), []byte{0, 99})
 	b.commit("torn", at(0, 1))
 	own := at(0, 1)
 	own.ExpireMs = at0 + time.Hour.Milliseconds()
@@ -344,8 +345,8 @@ func TestExpireClock(t *testing.T) {
 func TestExpireJoined(t *testing.T) {
 	b := newBed(t, 1, log.Options{Replicated: true})
 	seen := func() { b.logs[0].AdvanceHighWatermark(b.logs[0].Frontiers().LogEnd) }
-	consumer := appendGroupKey(nil, keyVersion(3), "new")
-	member := appendString(appendGroupKey(nil, keyVersion(5), "new"), "m")
+	consumer := grouprecord.AppendKey(nil, grouprecord.Type(3), "new")
+	member := grouprecord.AppendString(grouprecord.AppendKey(nil, grouprecord.Type(5), "new"), "m")
 	b.group("old", "consumer", 0)
 	b.records("new", consumer, []byte{0, 0})
 	seen()

@@ -109,7 +109,7 @@ func (g *groupState) describe() Group {
 		d.Kind, d.ProtocolType, d.Generation, d.StateMs = KindClassic, c.protocolType, c.generation, c.stateMs
 	}
 	for id := range g.records.current {
-		d.Kind = max(d.Kind, typeOf(id.version).kind)
+		d.Kind = max(d.Kind, id.typ.Kind())
 	}
 	for _, t := range g.topics {
 		for _, e := range t.entries {

@@ -6,6 +6,7 @@ import (
 	"sort"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 )
 
 // value is an offset of a record.
@@ -22,10 +23,10 @@ type value struct {
 var none = value{offset: batch.None, commitMs: batch.None, expireMs: batch.None, record: batch.None, leaderEpoch: batch.None}
 
 // set copies the fields of a record. It keeps the string of a text that stays the same.
-func (v *value) set(f *fields, record int64) {
-	v.offset, v.leaderEpoch, v.commitMs, v.expireMs, v.record = f.offset, f.leaderEpoch, f.commitMs, f.expireMs, record
-	if v.metadata != string(f.metadata) {
-		v.metadata = string(f.metadata)
+func (v *value) set(f *grouprecord.Offset, record int64) {
+	v.offset, v.leaderEpoch, v.commitMs, v.expireMs, v.record = f.Offset, f.LeaderEpoch, f.CommitMs, f.ExpireMs, record
+	if v.metadata != string(f.Metadata) {
+		v.metadata = string(f.Metadata)
 	}
 }
 

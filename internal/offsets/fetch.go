@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -104,14 +105,14 @@ func (p *partition) unreadPending(ctx context.Context, l *log.Log, group string,
 	if !o.RequireStable || l.Frontiers().LogEnd <= p.next {
 		return nil, nil
 	}
-	err = p.unread(ctx, l, true, func(k *key) {
-		if !k.isOffset() || string(k.group) != group {
+	err = p.unread(ctx, l, true, func(k *grouprecord.Key) {
+		if !k.Type.IsOffset() || string(k.Group) != group {
 			return
 		}
 		if list == nil {
 			list = map[topic.Partition]bool{}
 		}
-		list[topic.Partition{Topic: string(k.topic), Index: k.partition}] = true
+		list[topic.Partition{Topic: string(k.Topic), Index: k.Partition}] = true
 	})
 	return list, err
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -154,17 +155,17 @@ func TestFixturesRecords(t *testing.T) {
 				for v := range f.Batches() {
 					for records.Reset(v); !v.IsControl() && records.Next(); {
 						r := records.Record()
-						k, known, err := readKey(r.Key)
+						k, known, err := grouprecord.ReadKey(r.Key)
 						switch {
 						case err != nil:
 							t.Errorf("%s: %x: %v", path, r.Key, err)
-						case known && k.isOffset() && r.Value == nil:
+						case known && k.Type.IsOffset() && r.Value == nil:
 							tombstones++
-						case known && k.isOffset():
+						case known && k.Type.IsOffset():
 							sameOffset(t, &k, r)
 							offsets++
-						case known && k.version == keyClassic && r.Value != nil:
-							if _, err := readClassic(r.Value); err != nil {
+						case known && k.Type == grouprecord.TypeClassic && r.Value != nil:
+							if _, err := grouprecord.ReadClassic(r.Value); err != nil {
 								t.Errorf("%s: %x: %v", path, r.Value, err)
 							}
 							classic++
@@ -182,18 +183,18 @@ func TestFixturesRecords(t *testing.T) {
 	}
 }
 
-func sameOffset(t *testing.T, k *key, r *batch.Record) {
+func sameOffset(t *testing.T, k *grouprecord.Key, r *batch.Record) {
 	t.Helper()
-	f, err := readValue(r.Value)
+	f, err := grouprecord.ReadOffset(r.Value)
 	if err != nil {
 		t.Errorf("%x: %v", r.Value, err)
 		return
 	}
-	c := Commit{Partition: topic.Partition{Topic: string(k.topic), Index: k.partition}, Offset: f.offset, LeaderEpoch: f.leaderEpoch, Metadata: string(f.metadata)}
-	if got := appendOffsetKey(nil, string(k.group), c.Partition.Topic, c.Partition.Index); !bytes.Equal(got, r.Key) {
+	c := Commit{Partition: topic.Partition{Topic: string(k.Topic), Index: k.Partition}, Offset: f.Offset, LeaderEpoch: f.LeaderEpoch, Metadata: string(f.Metadata)}
+	if got := grouprecord.AppendOffsetKey(nil, string(k.Group), c.Partition.Topic, c.Partition.Index); !bytes.Equal(got, r.Key) {
 		t.Errorf("key %x, want %x", got, r.Key)
 	}
-	if got := appendValue(nil, &c, f.commitMs, valueVersion); !bytes.Equal(got, r.Value) {
+	if got := appendValue(nil, &c, f.CommitMs, grouprecord.OffsetVersion); !bytes.Equal(got, r.Value) {
 		t.Errorf("value %x, want %x", got, r.Value)
 	}
 }

@@ -1,21 +1,33 @@
 package offsets
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/wire"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 )
 
 // groupRecords are the current records of a group and of its members, apart from offsets. A
-// group coordinator writes and decodes them, in broker/internal/membership. Here they are kept as they are,
-// and only what deletion and expiry need is decoded; types.go lists the types.
+// group coordinator writes them. This package keeps their bytes, and decodes only what deletion and
+// expiry need.
 type groupRecords struct {
 	current map[recordID]groupRecord // nil: none
 	classic *classicGroup            // what the record of the classic protocol says; nil: there is none
 	members int                      // number of members that have records of their own
 	unknown int                      // records of unknown types, which may be members
+}
+
+// recordID identifies a record of a group by its type and by the bytes after the group in its key.
+type recordID struct {
+	typ  grouprecord.Type
+	rest string
+}
+
+// compareDeleted orders the tombstones of a group.
+func compareDeleted(a, b recordID) int {
+	return cmp.Or(cmp.Compare(a.typ.DeletionOrder(), b.typ.DeletionOrder()),
+		cmp.Compare(a.rest, b.rest), cmp.Compare(a.typ, b.typ))
 }
 
 // groupRecord is the value of a record, and its log offset.
@@ -29,7 +41,7 @@ const membersUnknown = -1
 
 // set applies a record. Without a value it is deleted.
 func (r *groupRecords) set(id recordID, v []byte, record int64) {
-	if id.version == keyClassic {
+	if id.typ == grouprecord.TypeClassic {
 		if r.classic = nil; v != nil {
 			r.classic = newClassicGroup(v)
 		}
@@ -44,10 +56,10 @@ func (r *groupRecords) set(id recordID, v []byte, record int64) {
 		r.current[id] = groupRecord{slices.Clone(v), record}
 	}
 	change += len(r.current)
-	switch t := typeOf(id.version); {
-	case t.member:
+	switch {
+	case id.typ.IsMember():
 		r.members += change
-	case t.kind == KindSimple:
+	case !id.typ.Known():
 		r.unknown += change
 	}
 }
@@ -78,7 +90,7 @@ func (r *groupRecords) memberCount() int {
 
 // hasShareState reports whether another topic has state of the group.
 func (r *groupRecords) hasShareState() bool {
-	_, has := r.current[recordID{version: keyShareState}]
+	_, has := r.current[recordID{typ: grouprecord.TypeShareState}]
 	return has
 }
 
@@ -93,37 +105,9 @@ type classicGroup struct {
 // newClassicGroup decodes the record of a classic group. One that cannot be read says nothing
 // about offsets, so it is no error; the group may have members, so that nothing of it expires.
 func newClassicGroup(v []byte) *classicGroup {
-	c, err := readClassic(v)
+	c, members, err := grouprecord.ReadClassicHeader(v)
 	if err != nil {
-		c = classicGroup{stateMs: batch.None, members: membersUnknown}
+		return &classicGroup{stateMs: batch.None, members: membersUnknown}
 	}
-	return &c
-}
-
-// Versions of the value of a classic group.
-const (
-	classicVersionMax   = 4
-	classicVersionState = 2 // has the time of the state, as all later ones
-)
-
-// readClassic reads the value of a classic group up to its members.
-func readClassic(b []byte) (classicGroup, error) {
-	r := wire.Reader{Rest: b}
-	version := r.Int16()
-	if r.Err == nil && (version < 0 || version > classicVersionMax) {
-		return classicGroup{}, fmt.Errorf("group: version %d is not known", version)
-	}
-	r.Flexible = version >= flexibleFrom
-	c := classicGroup{protocolType: r.Text(), generation: r.Int32(), stateMs: batch.None}
-	r.Nullable() // protocol
-	r.Nullable() // leader
-	if version >= classicVersionState {
-		c.stateMs = r.Int64()
-	}
-	const memberBytesMin = 5
-	c.members = max(r.Count(memberBytesMin), 0)
-	if r.Err != nil {
-		return classicGroup{}, fmt.Errorf("group: %w", r.Err)
-	}
-	return c, nil
+	return &classicGroup{c.ProtocolType, c.Generation, c.StateMs, members}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -228,13 +229,13 @@ func (l *life) note(from int64) {
 		f := must(l.log().Read(at, log.ReadOptions{Replica: true}))
 		for v := range f.Batches() {
 			for records.Reset(v); records.Next(); {
-				k, known, err := readKey(records.Record().Key)
-				if !known || err != nil || !k.isOffset() {
+				k, known, err := grouprecord.ReadKey(records.Record().Key)
+				if !known || err != nil || !k.Type.IsOffset() {
 					l.t.Fatalf("record %+v, want one about an offset", records.Record())
 				}
-				e := event{record: records.Record().Offset, name: entryName{string(k.group), topic.Partition{Topic: string(k.topic), Index: k.partition}}, offset: -1}
+				e := event{record: records.Record().Offset, name: entryName{string(k.Group), topic.Partition{Topic: string(k.Topic), Index: k.Partition}}, offset: -1}
 				if v := records.Record().Value; v != nil {
-					e.offset = must(readValue(v)).offset
+					e.offset = must(grouprecord.ReadOffset(v)).Offset
 				}
 				l.m = append(l.m, e)
 			}
@@ -365,9 +366,9 @@ func (m model) table(t *testing.T) *table {
 			c := Commit{Partition: e.name.partition, Offset: e.offset, LeaderEpoch: -1}
 			var v []byte
 			if e.offset >= 0 {
-				v = appendValue(nil, &c, at0, valueVersion)
+				v = appendValue(nil, &c, at0, grouprecord.OffsetVersion)
 			}
-			w.Add(at0, appendOffsetKey(nil, e.name.group, e.name.partition.Topic, e.name.partition.Index), v)
+			w.Add(at0, grouprecord.AppendOffsetKey(nil, e.name.group, e.name.partition.Topic, e.name.partition.Index), v)
 			b = must(w.Finish())
 		}
 		b.Stamp(e.record, 0)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -132,12 +133,12 @@ func (p *partition) explain(err error) error {
 // since they are not below the high watermark. They may still be lost. With transactional,
 // it passes over records outside of transactions. visit must not keep the key. Called with
 // mu held, after follow.
-func (p *partition) unread(ctx context.Context, l *log.Log, transactional bool, visit func(k *key)) error {
+func (p *partition) unread(ctx context.Context, l *log.Log, transactional bool, visit func(k *grouprecord.Key)) error {
 	err := p.reader.ReadAll(ctx, l, p.next, func(b batch.Batch, r *batch.Record) error {
 		if b.IsControl() || transactional && b.ProducerID() < 0 {
 			return nil
 		}
-		k, known, err := readKey(r.Key)
+		k, known, err := grouprecord.ReadKey(r.Key)
 		if err == nil && known {
 			visit(&k)
 		}

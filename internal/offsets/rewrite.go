@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -55,7 +56,7 @@ func (r *rewrite) recommit(e *entry, offset, at int64) {
 		return
 	}
 	v := &e.committed
-	r.w.Key = appendOffsetKey(r.w.Key[:0], e.topic.group.name, e.topic.name, e.partition)
+	r.w.Key = grouprecord.AppendOffsetKey(r.w.Key[:0], e.topic.group.name, e.topic.name, e.partition)
 	r.w.Value = appendValue(r.w.Value[:0], &Commit{Offset: offset, LeaderEpoch: v.leaderEpoch, Metadata: v.metadata, ExpireMs: max(v.expireMs, 0)}, at, r.version)
 	// The text may have half the size of a full batch.
 	if r.more = r.count > 0 && r.w.Len()+len(r.w.Key)+len(r.w.Value) > r.bytes; r.more {
@@ -83,7 +84,7 @@ func (r *rewrite) deleteEntries(g *groupState, chosen func(*entry) bool) {
 }
 
 func (r *rewrite) deleteEntry(e *entry) {
-	r.w.Key = appendOffsetKey(r.w.Key[:0], e.topic.group.name, e.topic.name, e.partition)
+	r.w.Key = grouprecord.AppendOffsetKey(r.w.Key[:0], e.topic.group.name, e.topic.name, e.partition)
 	r.deleteKey()
 	r.deleted++
 }
@@ -95,7 +96,7 @@ func (r *rewrite) deleteGroup(g *groupState) {
 			r.more = true
 			return
 		}
-		r.w.Key = append(appendGroupKey(r.w.Key[:0], id.version, g.name), id.rest...)
+		r.w.Key = append(grouprecord.AppendKey(r.w.Key[:0], id.typ, g.name), id.rest...)
 		r.deleteKey()
 	}
 }
@@ -106,7 +107,7 @@ func (r *rewrite) rewriteRecords(g *groupState, until int64) {
 		if old.record >= until {
 			continue
 		}
-		r.w.Key = append(appendGroupKey(r.w.Key[:0], id.version, g.name), id.rest...)
+		r.w.Key = append(grouprecord.AppendKey(r.w.Key[:0], id.typ, g.name), id.rest...)
 		if r.more = r.more || r.count > 0 && r.w.Len()+len(r.w.Key)+len(old.value) > r.bytes; r.more {
 			return
 		}
@@ -155,7 +156,7 @@ func (s *Store) rewriteBatch(ctx context.Context, p *partition, r *rewrite, name
 	if err != nil {
 		return nil, names, Published{}, err
 	}
-	r.version = max(p.table.version, valueVersionEpoch)
+	r.version = max(p.table.version, grouprecord.OffsetVersionEpoch)
 	names, err = p.fill(ctx, l, r, names, choose)
 	p.mu.Unlock()
 	if err != nil || r.count == 0 {
@@ -174,12 +175,12 @@ func (p *partition) fill(ctx context.Context, l *log.Log, r *rewrite, names []st
 	r.w.Reset(batch.Plain)
 	r.bytes = statetopic.BatchBytes(l)
 	r.unread, r.active, r.changing = map[entryName]struct{}{}, map[string]struct{}{}, map[string]struct{}{}
-	err := p.unread(ctx, l, false, func(k *key) {
-		if !k.isOffset() {
-			r.changing[string(k.group)] = struct{}{}
+	err := p.unread(ctx, l, false, func(k *grouprecord.Key) {
+		if !k.Type.IsOffset() {
+			r.changing[string(k.Group)] = struct{}{}
 			return
 		}
-		name := entryName{string(k.group), topic.Partition{Topic: string(k.topic), Index: k.partition}}
+		name := entryName{string(k.Group), topic.Partition{Topic: string(k.Topic), Index: k.Partition}}
 		r.unread[name] = struct{}{}
 		r.active[name.group] = struct{}{}
 	})

@@ -6,6 +6,7 @@ import (
 	"unique"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/plant"
 )
 
@@ -44,7 +45,7 @@ func (t *table) apply(b batch.Batch, r *batch.Record) error {
 		}
 		return err
 	}
-	k, known, err := readKey(r.Key)
+	k, known, err := grouprecord.ReadKey(r.Key)
 	if err != nil {
 		return err
 	}
@@ -52,19 +53,19 @@ func (t *table) apply(b batch.Batch, r *batch.Record) error {
 		return nil
 	}
 	switch {
-	case t.keep != nil && !t.keep(t, k.group):
-		if k.isOffset() && r.Value != nil {
-			_, err = readValue(r.Value)
+	case t.keep != nil && !t.keep(t, k.Group):
+		if k.Type.IsOffset() && r.Value != nil {
+			_, err = grouprecord.ReadOffset(r.Value)
 		}
 		return err
-	case k.isOffset() && r.Value == nil:
+	case k.Type.IsOffset() && r.Value == nil:
 		t.delete(&k)
-	case k.isOffset():
-		v, err := readValue(r.Value)
+	case k.Type.IsOffset():
+		v, err := grouprecord.ReadOffset(r.Value)
 		if err != nil {
 			return err
 		}
-		t.version = max(t.version, v.version)
+		t.version = max(t.version, v.Version)
 		t.set(&k, b.ProducerID(), &v, r.Offset)
 	default:
 		t.setGroup(&k, r.Value, r.Offset)
@@ -73,10 +74,10 @@ func (t *table) apply(b batch.Batch, r *batch.Record) error {
 }
 
 // set applies an offset: it is committed, or pending if a producer wrote it in a transaction.
-func (t *table) set(k *key, producer int64, v *fields, record int64) {
+func (t *table) set(k *grouprecord.Key, producer int64, v *grouprecord.Offset, record int64) {
 	e := t.entry(k)
 	if producer < 0 || plant.Enabled && plant.Is(plant.OffsetsEarly) {
-		t.size.values += len(v.metadata) - len(e.committed.metadata)
+		t.size.values += len(v.Metadata) - len(e.committed.metadata)
 		t.committed(e).set(v, record)
 		return
 	}
@@ -96,7 +97,7 @@ func (t *table) set(k *key, producer int64, v *fields, record int64) {
 		t.pending++
 		t.size.values += len(p.metadata)
 	}
-	t.size.values += len(v.metadata) - len(p.metadata)
+	t.size.values += len(v.Metadata) - len(p.metadata)
 	p.set(v, record)
 }
 
@@ -130,12 +131,12 @@ func (t *table) oldest() int64 {
 }
 
 // delete deletes what is committed and pending for a partition.
-func (t *table) delete(k *key) {
-	g := t.groups[string(k.group)]
+func (t *table) delete(k *grouprecord.Key) {
+	g := t.groups[string(k.Group)]
 	if g == nil {
 		return
 	}
-	e := g.entry(string(k.topic), k.partition)
+	e := g.entry(string(k.Topic), k.Partition)
 	if e == nil {
 		return
 	}
@@ -199,15 +200,15 @@ func (t *table) deletePending(p *pending) {
 }
 
 // setGroup applies a record of a group or of one of its members.
-func (t *table) setGroup(k *key, v []byte, record int64) {
-	g := t.groups[string(k.group)]
+func (t *table) setGroup(k *grouprecord.Key, v []byte, record int64) {
+	g := t.groups[string(k.Group)]
 	if g == nil {
 		if v == nil {
 			return
 		}
-		g = t.newGroup(string(k.group))
+		g = t.newGroup(string(k.Group))
 	}
-	id := recordID{k.version, string(k.rest)}
+	id := recordID{k.Type, string(k.Rest)}
 	t.countRecord(g, id, -1)
 	g.records.set(id, v, record)
 	t.countRecord(g, id, 1)
@@ -224,22 +225,22 @@ func (t *table) countRecord(g *groupState, id recordID, n int) {
 }
 
 // entry returns the entry of a key. It adds one if there is none.
-func (t *table) entry(k *key) *entry {
-	g := t.groups[string(k.group)]
+func (t *table) entry(k *grouprecord.Key) *entry {
+	g := t.groups[string(k.Group)]
 	if g == nil {
-		g = t.newGroup(string(k.group))
+		g = t.newGroup(string(k.Group))
 	}
-	n, found := findTopic(g, k.topic)
+	n, found := findTopic(g, k.Topic)
 	if !found {
 		// Groups read the same topics, whose names are in memory once.
-		g.topics = slices.Insert(g.topics, n, &topicEntries{group: g, name: unique.Make(string(k.topic)).Value()})
+		g.topics = slices.Insert(g.topics, n, &topicEntries{group: g, name: unique.Make(string(k.Topic)).Value()})
 	}
 	of := g.topics[n]
-	i, found := of.find(k.partition)
+	i, found := of.find(k.Partition)
 	if found {
 		return of.entries[i]
 	}
-	e := &entry{topic: of, partition: k.partition, committed: none}
+	e := &entry{topic: of, partition: k.Partition, committed: none}
 	of.entries = slices.Insert(of.entries, i, e)
 	t.size.keys += len(g.name) + len(of.name)
 	return e

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -52,7 +53,7 @@ func TestTrim_LargeRecords(t *testing.T) {
 	for _, segmentBytes := range []int64{4 << 20, 1 << 30} {
 		b := newBed(t, 1, log.Options{Config: log.Config{SegmentBytes: segmentBytes, Durability: log.DurabilityOS}})
 		b.commit("idle", at(0, 7))
-		record := GroupRecord{Key: appendGroupKey(nil, 3, "large"), Value: make([]byte, 900<<10)}
+		record := GroupRecord{Key: grouprecord.AppendKey(nil, 3, "large"), Value: make([]byte, 900<<10)}
 		for range 40 {
 			must(b.s.PublishRecords(ctx, "large", []GroupRecord{record}))
 		}

@@ -2,6 +2,7 @@ package offsets
 
 import (
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -16,7 +17,7 @@ func (s *Store) valueVersionFor(newest int16) int16 {
 	if v := s.version.Load(); v > 0 {
 		return int16(v)
 	}
-	v := int16(valueVersionEpoch)
+	v := int16(grouprecord.OffsetVersionEpoch)
 	for p := range s.present() {
 		v = max(v, s.sampleVersion(p))
 	}
@@ -39,11 +40,11 @@ func (s *Store) sampleVersion(p *partition) (version int16) {
 		if b.IsControl() || r.Value == nil {
 			return nil
 		}
-		if k, _, err := readKey(r.Key); err != nil || !k.isOffset() {
+		if k, _, err := grouprecord.ReadKey(r.Key); err != nil || !k.Type.IsOffset() {
 			return err
 		}
-		v, err := readValue(r.Value)
-		version = max(version, v.version)
+		v, err := grouprecord.ReadOffset(r.Value)
+		version = max(version, v.Version)
 		return err
 	}) // an error ends the sample
 	return version

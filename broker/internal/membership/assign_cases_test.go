@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/grouprecord"
 )
 
 // settle has all members send heartbeats until nothing changes, and returns the partitions of
@@ -138,14 +140,14 @@ func recoveryCases() []testCase {
 			b.hear(beat("a", 1), "1 null")
 		}},
 		{43, "tombstones come first", func(b *bed) {
-			for _, t := range []Type{TypeCurrent, TypeTarget, TypeMember} {
+			for _, t := range []grouprecord.Type{TypeCurrent, TypeTarget, TypeMember} {
 				b.log = append(b.log, [2][]byte{Record{Key: Key{t, "m"}}.AppendKey(nil, "g"), nil})
 			}
 			b.crash()
 			b.want("known", fmt.Sprint(b.g.Known()), "false")
 		}},
 		{44, "records of other protocols", func(b *bed) {
-			for _, t := range []Type{11, 23, 99} {
+			for _, t := range []grouprecord.Type{11, 23, 99} {
 				b.log = append(b.log, [2][]byte{Record{Key: Key{Type: t}}.AppendKey(nil, "g"), {0, 0, 1, 2, 3}})
 			}
 			b.crash()

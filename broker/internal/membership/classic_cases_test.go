@@ -6,13 +6,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/grouprecord"
 )
 
 // subscribe returns the metadata of a classic consumer, version 0.
 func subscribe(topics ...string) []byte {
 	b := binary.BigEndian.AppendUint32([]byte{0, 0}, uint32(len(topics)))
 	for _, t := range topics {
-		b = appendLong(b, t)
+		b = grouprecord.AppendString(b, t)
 	}
 	return append(b, 0xff, 0xff, 0xff, 0xff)
 }
@@ -21,7 +23,7 @@ func subscribe(topics ...string) []byte {
 func assigned(of ...int32) []byte {
 	b := append([]byte{0, 0, 0, 0, 0, 1, 0, 1, 't'}, binary.BigEndian.AppendUint32(nil, uint32(len(of)))...)
 	for _, p := range of {
-		b = appendInt32(b, p)
+		b = binary.BigEndian.AppendUint32(b, uint32(p))
 	}
 	return append(b, 0xff, 0xff, 0xff, 0xff)
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/plant"
 )
 
@@ -224,7 +225,7 @@ func (c *consumer) state() State {
 func (g *Group) deleteConsumer() {
 	c := g.consumer
 	members := c.sorted()
-	for _, t := range []Type{TypeCurrent, TypeTarget} {
+	for _, t := range []grouprecord.Type{TypeCurrent, TypeTarget} {
 		for _, id := range members {
 			g.write(Record{Key: Key{t, id}})
 		}

@@ -1,5 +1,7 @@
 package membership
 
+import "github.com/oncelog/oncelog/internal/grouprecord"
+
 // removeConsumers removes members. If only classic members are left, the group becomes a classic
 // one.
 func (g *Group) removeConsumers(ids []string) {
@@ -22,7 +24,7 @@ func (g *Group) removeConsumers(ids []string) {
 
 // deleteMember deletes the records of a member.
 func (g *Group) deleteMember(id string) {
-	for _, t := range []Type{TypeCurrent, TypeTarget, TypeMember} {
+	for _, t := range []grouprecord.Type{TypeCurrent, TypeTarget, TypeMember} {
 		g.write(Record{Key: Key{t, id}})
 	}
 	g.cancelAll(id)

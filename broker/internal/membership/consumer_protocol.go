@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/wire"
 )
 
@@ -96,10 +97,10 @@ func appendAssignment(version int16, p Partitions, topics *Topics) []byte {
 	known := p.filter(func(x Partition) bool { return topics.Identified(x.Topic) != nil })
 	b = binary.BigEndian.AppendUint32(b, uint32(known.topics()))
 	byTopic(known, func(x *Partition) TopicID { return x.Topic }, func(id TopicID, list []Partition) {
-		b = appendLong(b, topics.Identified(id).Name)
+		b = grouprecord.AppendString(b, topics.Identified(id).Name)
 		b = binary.BigEndian.AppendUint32(b, uint32(len(list)))
 		for _, x := range list {
-			b = appendInt32(b, x.Index)
+			b = binary.BigEndian.AppendUint32(b, uint32(x.Index))
 		}
 	})
 	return binary.BigEndian.AppendUint32(b, 0xffffffff) // no data of an assignor

@@ -84,7 +84,7 @@ func (g *Group) apply(r Record) (undo func()) {
 	switch {
 	case r.Key.Type == TypeClassic:
 		return g.applyClassic(r)
-	case r.Key.Type.isConsumer():
+	case isConsumer(r.Key.Type):
 		return g.applyConsumer(r)
 	}
 	before := g.foreign[r.Key]

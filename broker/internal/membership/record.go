@@ -1,38 +1,35 @@
 package membership
 
 import (
-	"encoding/binary"
-	"errors"
+	"cmp"
 	"fmt"
+	"time"
 
-	"github.com/oncelog/oncelog/internal/wire"
+	"github.com/oncelog/oncelog/internal/grouprecord"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
-// Type is the type of a record of __consumer_offsets.
-type Type int16
+// The records of this package are the state of a group, in the form that its rules work with.
+// Package grouprecord defines how they are stored.
 
 // The types that this package reads and writes.
 const (
-	TypeClassic     Type = 2
-	TypeEpoch       Type = 3 // of a KIP-848 group
-	TypeMetadata    Type = 4 // partition metadata of releases up to 4.0; only deleted
-	TypeMember      Type = 5
-	TypeTargetEpoch Type = 6
-	TypeTarget      Type = 7 // of a member
-	TypeCurrent     Type = 8 // assignment of a member
-	TypeRegex       Type = 16
+	TypeClassic     = grouprecord.TypeClassic
+	TypeEpoch       = grouprecord.TypeConsumerGroup
+	TypeMetadata    = grouprecord.TypeConsumerPartitions // only deleted
+	TypeMember      = grouprecord.TypeConsumerMember
+	TypeTargetEpoch = grouprecord.TypeConsumerTargetEpoch
+	TypeTarget      = grouprecord.TypeConsumerTarget
+	TypeCurrent     = grouprecord.TypeConsumerAssignment
+	TypeRegex       = grouprecord.TypeConsumerRegex
 )
 
-func (t Type) isConsumer() bool { return t >= TypeEpoch && t <= TypeCurrent || t == TypeRegex }
-
-// named reports whether a member or a regular expression follows the group in the key.
-func (t Type) named() bool {
-	return t == TypeMember || t == TypeTarget || t == TypeCurrent || t == TypeRegex
-}
+// isConsumer reports whether t is a record type of a KIP-848 group.
+func isConsumer(t grouprecord.Type) bool { return t.Kind() == storage.GroupConsumer }
 
 // Key is the key of a record, without the group.
 type Key struct {
-	Type Type
+	Type grouprecord.Type
 	Name string // of the member; a regular expression
 }
 
@@ -44,21 +41,20 @@ type Record struct {
 
 // Value is the decoded value of a record.
 type Value interface {
-	// append appends the bytes of the value behind its version.
-	append(dst []byte) []byte
+	// encode returns the stored bytes of the value.
+	encode() []byte
 }
 
-// opaque is the value of a type that this package does not decode.
+// opaque is the value of a type that this package does not decode. It is never written.
 type opaque struct{}
 
-func (opaque) append(dst []byte) []byte { return dst }
+func (opaque) encode() []byte { return []byte{} }
 
 // AppendKey appends the bytes of the key.
 func (r Record) AppendKey(dst []byte, group string) []byte {
-	dst = binary.BigEndian.AppendUint16(dst, uint16(r.Key.Type))
-	dst = appendLong(dst, group)
-	if r.Key.Type.named() {
-		dst = appendLong(dst, r.Key.Name)
+	dst = grouprecord.AppendKey(dst, r.Key.Type, group)
+	if r.Key.Type.HasName() {
+		dst = grouprecord.AppendString(dst, r.Key.Name)
 	}
 	return dst
 }
@@ -68,87 +64,59 @@ func (r Record) Encode() []byte {
 	if r.Value == nil {
 		return nil
 	}
-	version := uint16(0)
-	if r.Key.Type == TypeClassic {
-		version = classicVersion
-	}
-	return r.Value.append(binary.BigEndian.AppendUint16(nil, version))
+	return r.Value.encode()
 }
 
 // Decode decodes a record about a group. The result shares no memory with its input.
 func Decode(key, value []byte) (group string, r Record, err error) {
-	k := wire.Reader{Rest: key}
-	r.Key.Type = Type(k.Int16())
-	group = k.Text()
-	if r.Key.Type.named() {
-		r.Key.Name = k.Text()
-	} else if r.Key.Type != TypeClassic && !r.Key.Type.isConsumer() {
-		r.Key.Name, k.Rest = string(k.Rest), nil
+	k, hasGroup, err := grouprecord.ReadKey(key)
+	if !hasGroup {
+		return "", r, cmp.Or(err, fmt.Errorf("the key of type %d names no group", k.Type))
 	}
-	if err := k.EndOf("key of a group"); err != nil || value == nil {
-		return group, r, err
+	group, r.Key = string(k.Group), Key{k.Type, string(k.Rest)}
+	if k.Type.HasName() {
+		r.Key.Name = string(k.Name())
 	}
-	if r.Value, err = decodeValue(r.Key.Type, value); err != nil {
-		err = fmt.Errorf("group %q: record of type %d: %w", group, r.Key.Type, err)
+	if value == nil {
+		return group, r, nil
+	}
+	if r.Value, err = decodeValue(k.Type, value); err != nil {
+		err = fmt.Errorf("group %q: record of type %d: %w", group, k.Type, err)
 	}
 	return group, r, err
 }
 
-var errVersion = errors.New("the version is not known")
-
-func decodeValue(t Type, b []byte) (v Value, err error) {
-	r := wire.Reader{Rest: b}
-	version := r.Int16()
+func decodeValue(t grouprecord.Type, b []byte) (Value, error) {
 	if t == TypeClassic {
-		return decodeClassic(&r, version)
+		return decodeClassic(b)
 	}
-	if r.Flexible = true; version != 0 && t.isConsumer() {
-		return nil, errVersion
-	}
-	switch t {
-	case TypeEpoch:
-		v = decodeEpoch(&r)
-	case TypeTargetEpoch:
-		v = TargetEpoch(r.Int32())
-		r.Tags(nil)
-	case TypeMember:
-		v = decodeMember(&r)
-	case TypeTarget:
-		v = Target(decodeHeld(&r).partitions())
-		r.Tags(nil)
-	case TypeCurrent:
-		v = decodeCurrent(&r)
-	case TypeRegex:
-		v = decodeRegex(&r)
-	default:
+	if !isConsumer(t) || t == TypeMetadata {
 		return opaque{}, nil
 	}
-	return v, r.EndOf("value")
-}
-
-// appendLong appends a string with a length of two bytes.
-func appendLong(dst []byte, s string) []byte {
-	return append(binary.BigEndian.AppendUint16(dst, uint16(len(s))), s...)
-}
-
-// appendCompact appends a string or bytes with a compact length.
-func appendCompact[T string | []byte](dst []byte, s T) []byte {
-	return append(appendLength(dst, len(s)), s...)
-}
-
-// appendNullable is appendCompact, with null for an empty string.
-func appendNullable(dst []byte, s string) []byte {
-	if s == "" {
-		return append(dst, 0)
+	stored, err := grouprecord.ReadValue(t, b)
+	switch v := stored.(type) {
+	case *grouprecord.ConsumerGroup:
+		return epochOf(v), nil
+	case *grouprecord.TargetEpoch:
+		return TargetEpoch(v.AssignmentEpoch), nil
+	case *grouprecord.ConsumerMember:
+		return memberOf(v), nil
+	case *grouprecord.Target:
+		return targetOf(v), nil
+	case *grouprecord.ConsumerAssignment:
+		return currentOf(v), nil
+	case *grouprecord.ResolvedRegex:
+		return &Resolved{orNil(v.Topics), v.TopicVersion, time.UnixMilli(v.ResolvedMs)}, nil
 	}
-	return appendCompact(dst, s)
+	return nil, err
 }
 
-// appendLength appends the compact length of a string or an array.
-func appendLength(dst []byte, n int) []byte { return binary.AppendUvarint(dst, uint64(n)+1) }
+// orNil returns nil for an empty list, so that a loaded group equals the group that was stored.
+func orNil(names []string) []string {
+	if len(names) == 0 {
+		return nil
+	}
+	return names
+}
 
-// appendUvarint appends a number of variable size.
-func appendUvarint(dst []byte, n int) []byte { return binary.AppendUvarint(dst, uint64(n)) }
-
-func appendInt32(dst []byte, v int32) []byte { return binary.BigEndian.AppendUint32(dst, uint32(v)) }
-func appendInt64(dst []byte, v int64) []byte { return binary.BigEndian.AppendUint64(dst, uint64(v)) }
+func milliseconds(n int32) time.Duration { return time.Duration(n) * time.Millisecond }

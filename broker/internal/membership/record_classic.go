@@ -1,19 +1,9 @@
 package membership
 
 import (
-	"encoding/binary"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/wire"
-)
-
-// Versions of the record of a classic group.
-const (
-	classicVersion         = 3 // that is written, as Kafka does
-	classicVersionMax      = 4 // the newest that is read, the first with compact lengths
-	classicVersionTime     = 2 // the first with the time of the state
-	classicVersionTimeout  = 1 // the first with the rebalance timeouts of members
-	classicVersionInstance = 3 // the first with instance ids
+	"github.com/oncelog/oncelog/internal/grouprecord"
 )
 
 // ClassicGroup is the record of a classic group.
@@ -33,88 +23,43 @@ type ClassicMember struct {
 	Subscription, Assignment []byte
 }
 
-func appendLongNullable(dst []byte, s string) []byte {
-	if s == "" {
-		return append(dst, 0xff, 0xff)
+func (c *ClassicGroup) encode() []byte {
+	v := grouprecord.Classic{
+		ProtocolType: c.ProtocolType, Generation: c.Generation, StateMs: c.Changed.UnixMilli(),
+		Protocol: grouprecord.Nullable(c.Protocol), Leader: grouprecord.Nullable(c.Leader),
+		Members: make([]grouprecord.ClassicMember, len(c.Members)),
 	}
-	return appendLong(dst, s)
-}
-
-func (c *ClassicGroup) append(dst []byte) []byte {
-	dst = appendLong(dst, c.ProtocolType)
-	dst = appendInt32(dst, c.Generation)
-	dst = appendLongNullable(dst, c.Protocol)
-	dst = appendLongNullable(dst, c.Leader)
-	dst = appendInt64(dst, c.Changed.UnixMilli())
-	dst = appendInt32(dst, int32(len(c.Members)))
-	for i := range c.Members {
-		m := &c.Members[i]
-		dst = appendLong(dst, m.ID)
-		dst = appendLongNullable(dst, m.Instance)
-		dst = appendLong(dst, m.ClientID)
-		dst = appendLong(dst, m.ClientHost)
-		dst = appendInt32(dst, int32(m.Rebalance.Milliseconds()))
-		dst = appendInt32(dst, int32(m.Session.Milliseconds()))
-		dst = append(binary.BigEndian.AppendUint32(dst, uint32(len(m.Subscription))), m.Subscription...)
-		dst = append(binary.BigEndian.AppendUint32(dst, uint32(len(m.Assignment))), m.Assignment...)
-	}
-	return dst
-}
-
-func decodeClassic(r *wire.Reader, version int16) (Value, error) {
-	if version < 0 || version > classicVersionMax {
-		return nil, errVersion
-	}
-	r.Flexible = version >= classicVersionMax
-	c := &ClassicGroup{ProtocolType: r.Text(), Generation: r.Int32(), Protocol: string(r.Nullable()), Leader: readID(r)}
-	c.Changed = time.UnixMilli(-1) // not known
-	if version >= classicVersionTime {
-		c.Changed = time.UnixMilli(r.Int64())
-	}
-	const memberBytesMin = 5
-	for n := r.Count(memberBytesMin); n > 0 && r.Err == nil; n-- {
-		m := ClassicMember{ID: readID(r)}
-		if version >= classicVersionInstance {
-			m.Instance = string(r.Nullable())
+	for i, m := range c.Members {
+		v.Members[i] = grouprecord.ClassicMember{
+			ID: m.ID, Instance: grouprecord.Nullable(m.Instance), ClientID: m.ClientID, ClientHost: m.ClientHost,
+			RebalanceTimeoutMs: int32(m.Rebalance.Milliseconds()), SessionTimeoutMs: int32(m.Session.Milliseconds()),
+			Subscription: m.Subscription, Assignment: m.Assignment,
 		}
-		m.ClientID, m.ClientHost = r.Text(), r.Text()
-		rebalance := int32(-1)
-		if version >= classicVersionTimeout {
-			rebalance = r.Int32()
-		}
-		m.Session = milliseconds(r.Int32())
-		if m.Rebalance = milliseconds(rebalance); rebalance < 0 {
-			m.Rebalance = m.Session
-		}
-		m.Subscription, m.Assignment = longBytes(r), longBytes(r)
-		if r.Flexible {
-			r.Tags(nil)
-		}
-		c.Members = append(c.Members, m)
 	}
-	if r.Flexible {
-		r.Tags(nil)
-	}
-	return c, r.EndOf("value")
+	return grouprecord.AppendClassic(nil, &v)
 }
 
-// readID reads a member id, or "" for null. Release 0.2.0 stored ids that are longer than
-// textBytesMax, so a length of two bytes is read without a sign.
-func readID(r *wire.Reader) string {
-	n := r.Length()
-	if n < -1 {
-		n += 1 << 16
+func decodeClassic(b []byte) (Value, error) {
+	v, err := grouprecord.ReadClassic(b)
+	if err != nil {
+		return nil, err
 	}
-	return string(r.Take(max(n, 0)))
+	c := &ClassicGroup{
+		ProtocolType: v.ProtocolType, Generation: v.Generation, Changed: time.UnixMilli(v.StateMs),
+		Protocol: grouprecord.Text(v.Protocol), Leader: grouprecord.Text(v.Leader),
+	}
+	for _, m := range v.Members {
+		if m.RebalanceTimeoutMs < 0 {
+			m.RebalanceTimeoutMs = m.SessionTimeoutMs
+		}
+		c.Members = append(c.Members, ClassicMember{
+			ID: m.ID, Instance: grouprecord.Text(m.Instance), ClientID: m.ClientID, ClientHost: m.ClientHost,
+			Rebalance: milliseconds(m.RebalanceTimeoutMs), Session: milliseconds(m.SessionTimeoutMs),
+			Subscription: m.Subscription, Assignment: m.Assignment,
+		})
+	}
+	return c, nil
 }
-
-// longBytes reads bytes, whose length has four bytes if it is not compact.
-func longBytes(r *wire.Reader) []byte {
-	n := r.Count(1)
-	return append([]byte(nil), r.Take(max(n, 0))...)
-}
-
-func milliseconds(n int32) time.Duration { return time.Duration(n) * time.Millisecond }
 
 // storeClassic writes the record of the group.
 func (g *Group) storeClassic() {

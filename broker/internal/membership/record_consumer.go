@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/wire"
+	"github.com/oncelog/oncelog/internal/grouprecord"
 )
 
 // Epoch is the record with the epoch of a group and a hash of the topics it reads.
@@ -81,159 +81,121 @@ type Resolved struct {
 	At      time.Time
 }
 
-func (e Epoch) append(dst []byte) []byte {
-	if dst = appendInt32(dst, e.Epoch); e.Hash == 0 {
-		return append(dst, 0)
+func (e Epoch) encode() []byte {
+	v := grouprecord.ConsumerGroup{Epoch: e.Epoch}
+	if e.Hash != 0 {
+		v.MetadataHash = &e.Hash
 	}
-	return appendInt64(append(dst, 1, 0, 8), e.Hash)
+	return grouprecord.AppendValue(nil, &v)
 }
 
-func decodeEpoch(r *wire.Reader) Value {
-	e := Epoch{Epoch: r.Int32()}
-	r.Tags(func(number uint32, f *wire.Reader) {
-		if number == 0 {
-			e.Hash = f.Int64()
-		}
-	})
-	return e
+func epochOf(v *grouprecord.ConsumerGroup) Epoch {
+	if v.MetadataHash == nil {
+		return Epoch{Epoch: v.Epoch}
+	}
+	return Epoch{v.Epoch, *v.MetadataHash}
 }
 
-func (e TargetEpoch) append(dst []byte) []byte { return append(appendInt32(dst, int32(e)), 0) }
+func (e TargetEpoch) encode() []byte {
+	return grouprecord.AppendValue(nil, &grouprecord.TargetEpoch{AssignmentEpoch: int32(e)})
+}
 
-func (t Target) append(dst []byte) []byte {
-	dst = appendLength(dst, Partitions(t).topics())
+func (t Target) encode() []byte {
+	var v grouprecord.Target
 	byTopic(t, func(p *Partition) TopicID { return p.Topic }, func(id TopicID, list []Partition) {
-		dst = appendLength(append(dst, id[:]...), len(list))
+		indexes := make([]int32, len(list))
 		for i := range list {
-			dst = appendInt32(dst, list[i].Index)
+			indexes[i] = list[i].Index
 		}
-		dst = append(dst, 0)
+		v.Partitions = append(v.Partitions, grouprecord.TopicPartitions{TopicID: id, Partitions: indexes})
 	})
-	return append(dst, 0)
+	return grouprecord.AppendValue(nil, &v)
 }
 
-func (m *Member) append(dst []byte) []byte {
-	dst = appendNullable(appendNullable(dst, m.Instance), m.Rack)
-	dst = appendCompact(appendCompact(dst, m.ClientID), m.ClientHost)
-	dst = appendLength(dst, len(m.Topics))
-	for _, t := range m.Topics {
-		dst = appendCompact(dst, t)
-	}
-	dst = appendCompact(dst, m.Regex)
-	dst = appendInt32(dst, int32(m.Rebalance.Milliseconds()))
-	dst = appendNullable(dst, m.Assignor)
-	var classic []byte
-	if c := m.Classic; c == nil {
-		classic = []byte{0} // the tag is written in any case
-	} else {
-		classic = appendInt32([]byte{1}, int32(c.Session.Milliseconds()))
-		classic = appendLength(classic, len(c.Protocols))
-		for _, p := range c.Protocols {
-			classic = append(appendCompact(appendCompact(classic, p.Name), p.Metadata), 0)
+func targetOf(v *grouprecord.Target) (t Target) {
+	for _, topic := range v.Partitions {
+		for _, index := range topic.Partitions {
+			t = append(t, Partition{topic.TopicID, index})
 		}
-		classic = append(classic, 0)
 	}
-	dst = appendUvarint(append(dst, 1, 0), len(classic))
-	return append(dst, classic...)
+	slices.SortFunc(t, Partition.compare)
+	return t
 }
 
-func decodeMember(r *wire.Reader) Value {
-	m := &Member{Instance: string(r.Nullable()), Rack: string(r.Nullable()), ClientID: r.Text(), ClientHost: r.Text()}
-	m.Topics = decodeNames(r)
-	m.Regex, m.Rebalance, m.Assignor = string(r.Nullable()), milliseconds(r.Int32()), string(r.Nullable())
-	r.Tags(func(number uint32, f *wire.Reader) {
-		if number != 0 || f.Int8() <= 0 {
-			return
+func (m *Member) encode() []byte {
+	v := grouprecord.ConsumerMember{
+		InstanceID: grouprecord.Nullable(m.Instance), RackID: grouprecord.Nullable(m.Rack),
+		ClientID: m.ClientID, ClientHost: m.ClientHost, Topics: m.Topics, Regex: &m.Regex,
+		RebalanceTimeoutMs: int32(m.Rebalance.Milliseconds()), ServerAssignor: grouprecord.Nullable(m.Assignor),
+	}
+	if m.Classic != nil {
+		v.Classic = &grouprecord.ClassicProtocols{SessionTimeoutMs: int32(m.Classic.Session.Milliseconds())}
+		for _, p := range m.Classic.Protocols {
+			v.Classic.Protocols = append(v.Classic.Protocols, grouprecord.Protocol{Name: p.Name, Metadata: p.Metadata})
 		}
-		c := &ClassicMembership{Session: milliseconds(f.Int32())}
-		for n := f.Count(3); n > 0 && f.Err == nil; n-- {
-			p := Protocol{Name: f.Text(), Metadata: slices.Clone(f.Bytes())}
-			f.Tags(nil)
-			c.Protocols = append(c.Protocols, p)
+	}
+	return grouprecord.AppendValue(nil, &v)
+}
+
+func memberOf(v *grouprecord.ConsumerMember) *Member {
+	m := &Member{
+		Instance: grouprecord.Text(v.InstanceID), Rack: grouprecord.Text(v.RackID),
+		ClientID: v.ClientID, ClientHost: v.ClientHost, Topics: orNil(v.Topics), Regex: grouprecord.Text(v.Regex),
+		Rebalance: milliseconds(v.RebalanceTimeoutMs), Assignor: grouprecord.Text(v.ServerAssignor),
+	}
+	if v.Classic != nil {
+		var protocols []Protocol
+		for _, p := range v.Classic.Protocols {
+			protocols = append(protocols, Protocol{p.Name, p.Metadata})
 		}
-		f.Tags(nil)
-		c.Protocols = distinct(c.Protocols)
-		m.Classic = c
-	})
+		m.Classic = &ClassicMembership{milliseconds(v.Classic.SessionTimeoutMs), distinct(protocols)}
+	}
 	return m
 }
 
-func decodeNames(r *wire.Reader) (names []string) {
-	for n := r.Count(1); n > 0 && r.Err == nil; n-- {
-		names = append(names, r.Text())
-	}
-	return names
-}
-
-func (c *Current) append(dst []byte) []byte {
-	dst = append(appendInt32(appendInt32(dst, c.Epoch), c.Previous), byte(c.State))
-	return append(c.Revoking.append(c.Assigned.append(dst)), 0)
-}
-
-// append appends the partitions by topic. The epochs are a tag, which Kafka reads since 4.2.
-func (h Holding) append(dst []byte) []byte {
-	dst = appendLength(dst, h.partitions().topics())
-	byTopic(h, func(x *Held) TopicID { return x.Topic }, func(id TopicID, list []Held) {
-		dst = appendLength(append(dst, id[:]...), len(list))
-		var epochs []byte
-		for i := range list {
-			dst, epochs = appendInt32(dst, list[i].Index), appendInt32(epochs, list[i].Since)
-		}
-		count := appendLength(nil, len(list))
-		dst = appendUvarint(append(dst, 1, 0), len(count)+len(epochs))
-		dst = append(append(dst, count...), epochs...)
+func (c *Current) encode() []byte {
+	return grouprecord.AppendValue(nil, &grouprecord.ConsumerAssignment{
+		MemberEpoch: c.Epoch, PreviousMemberEpoch: c.Previous, State: int8(c.State),
+		Assigned: c.Assigned.stored(), PendingRevocation: c.Revoking.stored(),
 	})
-	return dst
 }
 
-// decodeHeld reads partitions by topic. Since is -1 if the record has no epochs.
-func decodeHeld(r *wire.Reader) Holding {
-	const topicBytesMin = 18
-	var all Holding
-	for n := r.Count(topicBytesMin); n > 0 && r.Err == nil; n-- {
-		id, first := r.UUID(), len(all)
-		for m := r.Count(4); m > 0 && r.Err == nil; m-- {
-			all = append(all, Held{Partition{id, r.Int32()}, -1})
-		}
-		r.Tags(func(number uint32, f *wire.Reader) {
-			if number != 0 {
-				return
-			}
-			m := f.Count(4)
-			for i := range min(m, len(all)-first) {
-				all[first+i].Since = f.Int32()
-			}
-			f.Rest = nil
-		})
+func currentOf(v *grouprecord.ConsumerAssignment) *Current {
+	return &Current{
+		Epoch: v.MemberEpoch, Previous: v.PreviousMemberEpoch, State: MemberState(v.State),
+		Assigned: holdingOf(v.Assigned, v.MemberEpoch), Revoking: holdingOf(v.PendingRevocation, v.MemberEpoch),
 	}
-	slices.SortFunc(all, func(a, b Held) int { return a.compare(b.Partition) })
-	return all
 }
 
-func decodeCurrent(r *wire.Reader) Value {
-	c := &Current{Epoch: r.Int32(), Previous: r.Int32(), State: MemberState(r.Int8())}
-	c.Assigned, c.Revoking = decodeHeld(r), decodeHeld(r)
-	r.Tags(nil)
-	for _, h := range []Holding{c.Assigned, c.Revoking} {
-		for i := range h {
-			if h[i].Since < 0 { // written by Kafka 4.1
-				h[i].Since = c.Epoch
+// stored returns the partitions by topic.
+func (h Holding) stored() (topics []grouprecord.AssignedPartitions) {
+	byTopic(h, func(x *Held) TopicID { return x.Topic }, func(id TopicID, list []Held) {
+		indexes, epochs := make([]int32, len(list)), make([]int32, len(list))
+		for i := range list {
+			indexes[i], epochs[i] = list[i].Index, list[i].Since
+		}
+		topics = append(topics, grouprecord.AssignedPartitions{TopicID: id, Partitions: indexes, Epochs: epochs})
+	})
+	return topics
+}
+
+// holdingOf is the inverse of Holding.stored. Kafka 4.1 does not store the epoch of a partition, so
+// the member's epoch takes its place.
+func holdingOf(topics []grouprecord.AssignedPartitions, memberEpoch int32) (h Holding) {
+	for _, topic := range topics {
+		for i, index := range topic.Partitions {
+			since := memberEpoch
+			if i < len(topic.Epochs) && topic.Epochs[i] >= 0 {
+				since = topic.Epochs[i]
 			}
+			h = append(h, Held{Partition{topic.TopicID, index}, since})
 		}
 	}
-	return c
+	slices.SortFunc(h, func(a, b Held) int { return a.compare(b.Partition) })
+	return h
 }
 
-func (e *Resolved) append(dst []byte) []byte {
-	dst = appendLength(dst, len(e.Topics))
-	for _, t := range e.Topics {
-		dst = appendCompact(dst, t)
-	}
-	return append(appendInt64(appendInt64(dst, e.Version), e.At.UnixMilli()), 0)
-}
-
-func decodeRegex(r *wire.Reader) Value {
-	e := &Resolved{Topics: decodeNames(r), Version: r.Int64(), At: time.UnixMilli(r.Int64())}
-	r.Tags(nil)
-	return e
+func (e *Resolved) encode() []byte {
+	v := grouprecord.ResolvedRegex{Topics: e.Topics, TopicVersion: e.Version, ResolvedMs: e.At.UnixMilli()}
+	return grouprecord.AppendValue(nil, &v)
 }

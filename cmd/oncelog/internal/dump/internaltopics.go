@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/topic"
 )
 
@@ -53,13 +54,10 @@ func decoderOfName(name string) (d recordDecoder, auto bool, err error) {
 		name, decoderAuto, decoderNone, decoderTransactions, decoderOffsets)
 }
 
-// Why a record of a state topic is not decoded. Kafka skips records of an unknown type or
-// version: a newer release wrote them.
+// Errors for a key or value of less than two bytes.
 var (
-	errNoType         = errors.New("too short to have a record type")
-	errNoVersion      = errors.New("too short to have a version")
-	errUnknownType    = errors.New("record type is unknown to this program")
-	errUnknownVersion = errors.New("version of the value is unknown to this program")
+	errNoType    = errors.New("too short to have a record type")
+	errNoVersion = errors.New("too short to have a version")
 )
 
 // undecoded is printed for a key or value that cannot be decoded.
@@ -81,7 +79,7 @@ func (d recordDecoder) decode(key, value []byte) (_, _ any) {
 	}
 	kind, known := recordKindOf(d, number)
 	if !known {
-		return undecoded{Type: &number, Error: errUnknownType.Error()}, nil
+		return undecoded{Type: &number, Error: grouprecord.ErrUnknownType.Error()}, nil
 	}
 	k, err := kind.key(key)
 	if err != nil {
@@ -96,7 +94,7 @@ func (d recordDecoder) decode(key, value []byte) (_, _ any) {
 	case err != nil:
 		return k, undecoded{Error: errNoVersion.Error()}
 	case version < 0 || version > kind.versionMax:
-		return k, undecoded{Version: &version, Error: errUnknownVersion.Error()}
+		return k, undecoded{Version: &version, Error: grouprecord.ErrUnknownVersion.Error()}
 	}
 	v, err := kind.value(value)
 	if err != nil {
@@ -116,49 +114,6 @@ func recordKindOf(d recordDecoder, number int16) (recordKind, bool) {
 	if d == decodeTransactions {
 		return recordKind{1, transactionKey, transactionValue}, number == 0
 	}
-	if number < 0 || int(number) >= len(offsetsRecords) {
-		return recordKind{}, false
-	}
-	return offsetsRecords[number], true
-}
-
-// offsetsRecords are the kinds of records of __consumer_offsets, by type. Only early
-// releases of their protocols wrote types 9 and 18.
-var offsetsRecords = [...]recordKind{
-	0:  {4, offsetKey, offsetValue},
-	1:  {4, offsetKey, offsetValue},
-	2:  {4, classicGroupKey, classicGroupValue},
-	3:  {0, groupKey, valueOf[consumerGroupFields]},
-	4:  {0, groupKey, valueOf[groupPartitionsFields]},
-	5:  {0, memberKey, valueOf[memberFields]},
-	6:  {0, groupKey, valueOf[targetFields]},
-	7:  {0, memberKey, valueOf[targetMemberFields]},
-	8:  {0, memberKey, valueOf[currentAssignmentFields]},
-	9:  {0, groupKey, valueOf[groupPartitionsFields]},
-	10: {0, memberKey, valueOf[shareMemberFields]},
-	11: {0, groupKey, valueOf[epochFields]},
-	12: {0, groupKey, valueOf[targetFields]},
-	13: {0, memberKey, valueOf[targetMemberFields]},
-	14: {0, memberKey, valueOf[shareAssignmentFields]},
-	15: {0, groupKey, valueOf[shareStateFields]},
-	16: {0, expressionKey, valueOf[expressionFields]},
-	17: {0, groupKey, valueOf[epochFields]},
-	18: {0, groupKey, valueOf[groupPartitionsFields]},
-	19: {0, memberKey, valueOf[streamsMemberFields]},
-	20: {0, groupKey, valueOf[targetFields]},
-	21: {0, memberKey, valueOf[streamsTargetFields]},
-	22: {0, memberKey, valueOf[streamsAssignmentFields]},
-	23: {0, groupKey, valueOf[topologyFields]},
-}
-
-// offsetsRecordNames are Kafka's names of the types, of their schemas.
-var offsetsRecordNames = [...]string{
-	"LegacyOffsetCommit", "OffsetCommit", "GroupMetadata",
-	"ConsumerGroupMetadata", "ConsumerGroupPartitionMetadata", "ConsumerGroupMemberMetadata",
-	"ConsumerGroupTargetAssignmentMetadata", "ConsumerGroupTargetAssignmentMember", "ConsumerGroupCurrentMemberAssignment",
-	"ShareGroupPartitionMetadata", "ShareGroupMemberMetadata", "ShareGroupMetadata", "ShareGroupTargetAssignmentMetadata",
-	"ShareGroupTargetAssignmentMember", "ShareGroupCurrentMemberAssignment", "ShareGroupStatePartitionMetadata",
-	"ConsumerGroupRegularExpression",
-	"StreamsGroupMetadata", "StreamsGroupPartitionMetadata", "StreamsGroupMemberMetadata", "StreamsGroupTargetAssignmentMetadata",
-	"StreamsGroupTargetAssignmentMember", "StreamsGroupCurrentMemberAssignment", "StreamsGroupTopology",
+	t := grouprecord.Type(number)
+	return recordKind{t.VersionMax(), groupKey, func(b []byte) (any, error) { return groupValue(t, b) }}, t.Known()
 }

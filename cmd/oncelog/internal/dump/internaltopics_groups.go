@@ -1,67 +1,109 @@
 package dump
 
 import (
-	"strconv"
+	"cmp"
+	"errors"
 
+	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/internal/grouprecord"
+	"github.com/oncelog/oncelog/internal/wire"
 )
 
-// offsetKeyFields is the key of a committed offset in __consumer_offsets.
-type offsetKeyFields struct {
-	Type      int16  `json:"type"`
-	Group     string `json:"group"`
-	Topic     string `json:"topic"`
-	Partition int32  `json:"partition"`
-	Record    string `json:"record"`
+// The types in this file are the JSON form of the records in __consumer_offsets. Package grouprecord
+// decodes them.
+
+// groupKeyFields is a key. Each type of record has only some of the pointers.
+type groupKeyFields struct {
+	Type      int16   `json:"type"`
+	Group     string  `json:"group"`
+	Topic     *string `json:"topic,omitempty"`
+	Partition *int32  `json:"partition,omitempty"`
+	MemberID  *string `json:"member_id,omitempty"`
+	Regex     *string `json:"regular_expression,omitempty"`
+	Record    string  `json:"record"` // the name of the type
+}
+
+func groupKey(b []byte) (any, error) {
+	k, _, err := grouprecord.ReadKey(b)
+	if err := printedError(k.Type, err); err != nil {
+		return nil, err
+	}
+	f := groupKeyFields{Type: int16(k.Type), Group: string(k.Group), Record: k.Type.Name()}
+	switch {
+	case k.Type.IsOffset():
+		f.Topic, f.Partition = new(string(k.Topic)), &k.Partition
+	case k.Type == grouprecord.TypeConsumerRegex:
+		f.Regex = new(string(k.Name()))
+	case k.Type.HasName():
+		f.MemberID = new(string(k.Name()))
+	}
+	return f, nil
+}
+
+func groupValue(t grouprecord.Type, b []byte) (any, error) {
+	switch {
+	case t.IsOffset():
+		return offsetValue(b)
+	case t == grouprecord.TypeClassic:
+		return classicGroupValue(b)
+	}
+	v, err := grouprecord.ReadValue(t, b)
+	return v, printedError(t, err)
+}
+
+// printedError returns the error that the output shows for a key or value of type t. Offsets and
+// classic groups are reported like the records of the transaction log: extra bytes after the last field
+// are ignored, and all other faults have the same text.
+func printedError(t grouprecord.Type, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case !t.IsOffset() && t != grouprecord.TypeClassic:
+		return cmp.Or(errors.Unwrap(err), err) // The output already shows whether it is a key or a value.
+	case errors.Is(err, wire.ErrLeft):
+		return nil
+	}
+	return kbin.ErrNotEnoughData
 }
 
 // offsetValueFields is the value of a committed offset.
 type offsetValueFields struct {
-	Version     int16             `json:"version"`
-	Offset      int64             `json:"offset"`
-	LeaderEpoch *int32            `json:"leader_epoch,omitempty"` // from version 3 on
-	Metadata    string            `json:"metadata"`
-	CommitMs    int64             `json:"commit_ms"`
-	ExpireMs    *int64            `json:"expire_ms,omitempty"` // version 1
-	TopicID     string            `json:"topic_id,omitempty"`
-	UnknownTags map[string]string `json:"unknown_tags,omitempty"`
-}
-
-func offsetKey(b []byte) (any, error) {
-	k := kmsg.NewOffsetCommitKey()
-	if err := k.ReadFrom(b); err != nil {
-		return nil, err
-	}
-	return offsetKeyFields{Type: k.Version, Group: k.Group, Topic: k.Topic, Partition: k.Partition, Record: offsetsRecordNames[k.Version]}, nil
+	Version     int16                        `json:"version"`
+	Offset      int64                        `json:"offset"`
+	LeaderEpoch *int32                       `json:"leader_epoch,omitempty"` // from version 3 on
+	Metadata    string                       `json:"metadata"`
+	CommitMs    int64                        `json:"commit_ms"`
+	ExpireMs    *int64                       `json:"expire_ms,omitempty"` // version 1
+	TopicID     string                       `json:"topic_id,omitempty"`
+	UnknownTags map[uint32]grouprecord.Bytes `json:"unknown_tags,omitempty"`
 }
 
 func offsetValue(b []byte) (any, error) {
-	v := kmsg.NewOffsetCommitValue()
-	if err := v.ReadFrom(b); err != nil {
+	v, err := grouprecord.ReadOffset(b)
+	id, unknown, tagsErr := v.Tags()
+	if err := printedError(grouprecord.TypeOffset, cmp.Or(tagsErr, err)); err != nil {
 		return nil, err
 	}
 	f := offsetValueFields{
 		Version:     v.Version,
 		Offset:      v.Offset,
-		Metadata:    v.Metadata,
-		CommitMs:    v.CommitTimestamp,
-		TopicID:     topicIDText(v.TopicID),
-		UnknownTags: unknownTags(&v.UnknownTags),
+		Metadata:    string(v.Metadata),
+		CommitMs:    v.CommitMs,
+		TopicID:     topicIDText(id),
+		UnknownTags: map[uint32]grouprecord.Bytes{},
 	}
-	if v.Version >= 3 {
+	for number, content := range unknown {
+		f.UnknownTags[number] = content
+	}
+	if v.Version >= grouprecord.OffsetVersionEpoch {
 		f.LeaderEpoch = &v.LeaderEpoch
 	}
-	if v.Version == 1 {
-		f.ExpireMs = &v.ExpireTimestamp
+	if v.Version == grouprecord.OffsetVersionExpires {
+		f.ExpireMs = &v.ExpireMs
 	}
 	return f, nil
-}
-
-// groupKeyFields is the key of records about a whole group.
-type groupKeyFields struct {
-	Type   int16  `json:"type"`
-	Group  string `json:"group"`
-	Record string `json:"record"` // name of the type
 }
 
 // classicGroupFields is a group of the classic protocol (JoinGroup and SyncGroup).
@@ -86,17 +128,9 @@ type classicMemberFields struct {
 	Assignment         any     `json:"assignment"`
 }
 
-func classicGroupKey(b []byte) (any, error) {
-	k := kmsg.NewGroupMetadataKey()
-	if err := k.ReadFrom(b); err != nil {
-		return nil, err
-	}
-	return groupKeyFields{Type: k.Version, Group: k.Group, Record: offsetsRecordNames[k.Version]}, nil
-}
-
 func classicGroupValue(b []byte) (any, error) {
-	v := kmsg.NewGroupMetadataValue()
-	if err := v.ReadFrom(b); err != nil {
+	v, err := grouprecord.ReadClassic(b)
+	if err := printedError(grouprecord.TypeClassic, err); err != nil {
 		return nil, err
 	}
 	f := classicGroupFields{
@@ -107,20 +141,20 @@ func classicGroupValue(b []byte) (any, error) {
 		Leader:       v.Leader,
 		Members:      []classicMemberFields{},
 	}
-	if v.Version >= 2 {
-		f.StateMs = &v.CurrentStateTimestamp
+	if v.Version >= grouprecord.ClassicVersionTime {
+		f.StateMs = &v.StateMs
 	}
 	consumer := v.ProtocolType == "consumer"
 	for _, m := range v.Members {
 		f.Members = append(f.Members, classicMemberFields{
-			MemberID:           m.MemberID,
-			InstanceID:         m.InstanceID,
+			MemberID:           m.ID,
+			InstanceID:         m.Instance,
 			ClientID:           m.ClientID,
 			ClientHost:         m.ClientHost,
-			RebalanceTimeoutMs: m.RebalanceTimeoutMillis,
-			SessionTimeoutMs:   m.SessionTimeoutMillis,
-			Subscription:       subscription(m.Subscription, consumer),
-			Assignment:         assignment(m.Assignment, consumer),
+			RebalanceTimeoutMs: m.RebalanceTimeoutMs,
+			SessionTimeoutMs:   m.SessionTimeoutMs,
+			Subscription:       subscription(orEmpty(m.Subscription), consumer),
+			Assignment:         assignment(orEmpty(m.Assignment), consumer),
 		})
 	}
 	return f, nil
@@ -183,16 +217,4 @@ func orEmpty[T any](s []T) []T {
 		return []T{}
 	}
 	return s
-}
-
-// unknownTags returns the tagged fields of a newer Kafka, as hex by number.
-func unknownTags(tags *kmsg.Tags) map[string]string {
-	if tags.Len() == 0 {
-		return nil
-	}
-	all := make(map[string]string, tags.Len())
-	tags.Each(func(number uint32, value []byte) {
-		all[strconv.FormatUint(uint64(number), 10)] = *hexText(append([]byte{}, value...))
-	})
-	return all
 }

@@ -2,6 +2,7 @@ package dump
 
 import (
 	"encoding/hex"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -88,4 +89,16 @@ func hexText(b []byte) *string {
 	}
 	text := hex.EncodeToString(b)
 	return &text
+}
+
+// unknownTags returns the tagged fields of a newer Kafka, as hex by number.
+func unknownTags(tags *kmsg.Tags) map[string]string {
+	if tags.Len() == 0 {
+		return nil
+	}
+	all := make(map[string]string, tags.Len())
+	tags.Each(func(number uint32, value []byte) {
+		all[strconv.FormatUint(uint64(number), 10)] = *hexText(append([]byte{}, value...))
+	})
+	return all
 }
