@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/log"
 )
@@ -45,7 +46,7 @@ type AppendOptions struct {
 	// the batch. If a marker has ended the transaction since, it has raised the epoch, and the
 	// log refuses the batch.
 	listed bool
-	// built is set for the batches of a Producer; see AppendTo of log.Hold.
+	// built is set for the batches of a Producer; see AppendTo of hook.Log.
 	built owner.Built
 }
 
@@ -110,7 +111,7 @@ func (s *Store) appendTo(ctx context.Context, a *Appended, l *log.Log, b batch.B
 			return s.closedCause(l.Partition(), l, err)
 		}
 	}
-	if err = log.Hold(l, owner.Store()).AppendTo(ctx, a, b, &lo, o.built); err != nil {
+	if err = hook.Log(l).AppendTo(ctx, a, b, &lo, o.built); err != nil {
 		return s.appendErr(ctx, l, err, o)
 	}
 	return nil
@@ -136,7 +137,7 @@ func (p *Partition) AppendDraft(ctx context.Context, d *batch.Draft, o AppendOpt
 			return a, p.store.closedCause(p.name, l, err)
 		}
 	}
-	if err = log.Hold(l, owner.Store()).AppendDraft(ctx, &a, d, &lo); err != nil {
+	if err = hook.Log(l).AppendDraft(ctx, &a, d, &lo); err != nil {
 		err = p.store.appendErr(ctx, l, err, &o)
 	}
 	return a, err
@@ -220,7 +221,7 @@ func (s *Store) AppendAll(ctx context.Context, list []Submission, o AppendOption
 		switch b := rest[0].Batch; {
 		case failed[tp]:
 			if err = ErrSkipped; l != nil {
-				log.Hold(l, owner.Store()).Skip(b)
+				hook.Log(l).Skip(b)
 			}
 		case err != nil:
 		case isTransactional(b):
@@ -231,7 +232,7 @@ func (s *Store) AppendAll(ctx context.Context, list []Submission, o AppendOption
 			}
 		}
 		if err == nil {
-			last, n = l, log.Hold(l, owner.Store()).Submit(ctx, rest[:n], &lo)
+			last, n = l, hook.Log(l).Submit(ctx, rest[:n], &lo)
 			err = rest[n-1].Err
 		}
 		if err != nil {
@@ -250,7 +251,7 @@ func (s *Store) AppendAll(ctx context.Context, list []Submission, o AppendOption
 	}
 	for i := range list {
 		one := &list[i]
-		if l := log.Hold(last, owner.Store()).Acknowledge(ctx, one, &lo); l != nil {
+		if l := hook.Log(last).Acknowledge(ctx, one, &lo); l != nil {
 			one.Err = s.closedCause(one.Partition, l, one.Err)
 		}
 		if one.Err != nil && first == nil {

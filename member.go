@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -21,12 +21,8 @@ type held struct {
 	defaults string // the property that first is configured with
 }
 
-// OpenHeld is for the packages of this module: it opens the directory of a node of a cluster.
-// Programs cannot get a key, and get ErrOwned. They use package cluster.
-func OpenHeld(k owner.Key, dir string, o Options, n catalog.Node) (*held, error) {
-	if !k.Fits() {
-		return nil, ErrOwned
-	}
+// openNode opens the directory of a cluster node.
+func openNode(dir string, o Options, n catalog.Node) (*held, error) {
 	s, err := open(dir, o, n)
 	if err != nil {
 		return nil, err
@@ -37,7 +33,7 @@ func OpenHeld(k owner.Key, dir string, o Options, n catalog.Node) (*held, error)
 // Catalog returns the catalog of the stores.
 func (h *held) Catalog() *catalog.Catalog { return h.first.catalog }
 
-// First returns the store that OpenHeld has opened.
+// First returns the store that openNode has opened.
 func (h *held) First() *Store { return h.first }
 
 // Promote returns the store of a leader, which starts as a store does after a crash: it completes
@@ -122,7 +118,7 @@ func (s *Store) openFollower(ctx context.Context) (err error) {
 	if s.transactions, err = txn.Open(ctx, txn.Options{Manual: true, Now: s.now, Clock: s.clock}, noParticipants{}); err != nil {
 		return err
 	}
-	s.closeTransactions, s.reopened = s.transactions.Hold(owner.Store())
+	s.closeTransactions, s.reopened = hook.OwnCoordinator(s.transactions)
 	s.openGroups(s.options)
 	return nil
 }

@@ -11,7 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/ctxlock"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -179,7 +179,7 @@ func (p *participants) Barrier(ctx context.Context, set, next []TopicPartition) 
 		// A partition that is not available, or whose level is being changed, may be at
 		// DurabilityOS at the next append. Frozen is called first: if a change begins later,
 		// everything published until now is in the journal.
-		ordered = ordered && err == nil && !log.Hold(l, owner.Store()).Frozen() && journaled(l)
+		ordered = ordered && err == nil && !hook.Log(l).Frozen() && journaled(l)
 	}
 	strongest, safe := DurabilityOS, ordered
 	for _, tp := range set {

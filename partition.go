@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -34,7 +34,7 @@ func (s *Store) Find(tp TopicPartition) (*Partition, error) {
 
 // writable returns the log of the partition, and looks it up again if it was closed.
 func (p *Partition) writable() (*log.Log, error) {
-	if l := p.log.Load(); l != nil && !log.Hold(l, owner.Store()).Ended() {
+	if l := p.log.Load(); l != nil && !hook.Log(l).Ended() {
 		return l, nil
 	}
 	l, err := p.store.catalog.Partition(p.name)

@@ -5,8 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/owner"
-	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/internal/hook"
 )
 
 // scanBytes is what Scan reads of a partition at once. The bytes are still in the cache of the
@@ -74,7 +73,7 @@ func (r *Reader) scanResult(ctx context.Context, s *source, f *Fetched, each fun
 
 // scanRecords is the part of scanResult that runs in the view.
 func (r *Reader) scanRecords(ctx context.Context, s *source, f *Fetched, at *scanned, each func(*Record) error) error {
-	logs, drops, ended := log.Hold(nil, owner.Store()), r.drops, ctx.Done()
+	logs, drops, ended := hook.Log(nil), r.drops, ctx.Done()
 	record := &r.record
 	record.TopicPartition = s.TopicPartition
 	for s.view.Reset(f); s.view.Next(); at.done = at.given {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -57,7 +57,7 @@ func (s *Store) reportStalls(now time.Duration, reported map[WaitsFor]bool) {
 		if l == nil {
 			return
 		}
-		if on, since := log.Hold(l, owner.Store()).Stalled(now); now-since > stallAfter {
+		if on, since := hook.Log(l).Stalled(now); now-since > stallAfter {
 			add(on, 1, now-since, tp)
 		}
 	})

@@ -12,7 +12,6 @@ import (
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/ctxlock"
-	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 	"github.com/oncelog/oncelog/log"
@@ -209,15 +208,6 @@ func (s *Store) workOnce(ctx context.Context) {
 //
 // Deprecated: use Find. Its Partition stays usable, and has no methods that only the store may call.
 func (s *Store) Partition(tp TopicPartition) (*log.Log, error) { return s.catalog.Partition(tp) }
-
-// HeldLog is for the packages of this module: tools and tests that look into a log. It returns
-// what Partition does. Programs cannot get a key, and get ErrOwned.
-func (s *Store) HeldLog(k owner.Key, tp TopicPartition) (*log.Log, error) {
-	if !k.Fits() {
-		return nil, ErrOwned
-	}
-	return s.catalog.Partition(tp)
-}
 
 // readable returns the log for reading a partition, even if the partition is damaged and takes
 // no appends.

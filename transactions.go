@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/offsets"
-	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -75,7 +75,7 @@ func (s *Store) openTransactions(o Options) error {
 	if s.transactions, err = txn.Open(context.Background(), t, s.participants); err != nil {
 		return err
 	}
-	s.closeTransactions, s.reopened = s.transactions.Hold(owner.Store())
+	s.closeTransactions, s.reopened = hook.OwnCoordinator(s.transactions)
 	s.openGroups(o)
 	if t.ReadOnly && !whole { // with CompleteDecided it has ended what lost records
 		return nil

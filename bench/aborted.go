@@ -8,7 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -39,7 +39,7 @@ func (a *abortedRead) prepare(ctx context.Context) error {
 	if err := a.engine.open(ctx); err != nil {
 		return err
 	}
-	l, err := a.engine.store.HeldLog(owner.Store(), a.engine.partitions[0])
+	l, err := hook.StoreLog(a.engine.store, a.engine.partitions[0])
 	if err != nil {
 		return err
 	}

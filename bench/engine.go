@@ -12,7 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 )
 
 // topicName is the topic that workloads append to.
@@ -104,7 +104,7 @@ func (e *engine) reset(ctx context.Context) (fresh bool, err error) {
 // trim deletes the records of all partitions, and thereby their sealed segments.
 func (e *engine) trim(ctx context.Context) error {
 	for _, tp := range e.partitions {
-		l, err := e.store.HeldLog(owner.Store(), tp)
+		l, err := hook.StoreLog(e.store, tp)
 		if err != nil {
 			return err
 		}

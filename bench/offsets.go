@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 )
 
 // offsetsTopic is the topic that stores committed offsets.
@@ -58,7 +58,7 @@ func (o *committing) begin(ctx context.Context) error {
 	if err := o.commit(ctx, 0, 0); err != nil {
 		return err
 	}
-	l, err := o.engine.store.HeldLog(owner.Store(), oncelog.TopicPartition{Topic: offsetsTopic})
+	l, err := hook.StoreLog(o.engine.store, oncelog.TopicPartition{Topic: offsetsTopic})
 	if err != nil {
 		return err
 	}

@@ -27,12 +27,6 @@ type cleaning struct{ log *Log }
 // Cleaning returns what the cleaner needs of the log.
 func (h held) Cleaning() cleaner.Log { return cleaning(h) }
 
-// CompactedTo returns the offset below which a cleaner may have removed or rewritten batches, or 0.
-// It is durable before they are.
-func (h held) CompactedTo() int64 {
-	return max(h.log.swaps.rewritten.Load(), h.log.gaps.source.Gaps.CompactedTo)
-}
-
 // CompactedBeyondEnd reports whether the files say that the log was cleaned beyond the end that it
 // was loaded with.
 func (h held) CompactedBeyondEnd() bool { return h.log.gaps.source.Gaps.Rewritten > h.log.opening.end }

@@ -14,8 +14,10 @@ import (
 // held has the methods of a log that only its store may use.
 type held struct{ log *Log }
 
-// Hold is for the packages of this module. It returns what only the store may do with a log.
-// Programs cannot get a key; with one that is made up, the result has no log.
+// Hold returns the methods of a log that only its store may call. Without a valid key, the result
+// has no log.
+//
+// Deprecated: programs cannot use it, because they cannot get a key.
 func Hold(l *Log, k owner.Key) held {
 	if !k.Fits() {
 		return held{}

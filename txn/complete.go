@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -198,7 +198,7 @@ func (c *Coordinator) showDecided() (err error) {
 				continue // an ongoing transaction there is the next one
 			}
 			m := batch.Marker{Producer: e.t.Producer, Commit: e.t.commits(tp, info), Timestamp: c.now()}
-			if e := log.Hold(l, owner.Store()).ShowEnded(m); e != nil && !errors.Is(e, log.ErrNotReadOnly) {
+			if e := hook.Log(l).ShowEnded(m); e != nil && !errors.Is(e, log.ErrNotReadOnly) {
 				err = errors.Join(err, fmt.Errorf("show the end of a transaction in %s: %w", tp, e))
 			}
 		}

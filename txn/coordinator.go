@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -170,15 +171,23 @@ func (c *Coordinator) Close() {
 	}
 }
 
-// Hold is for the packages of this module. It makes the coordinator that of a store, and returns
-// the functions that the store calls to close it, and after it has reopened a partition. Programs
-// cannot get a key.
+func init() {
+	hook.OwnCoordinator = func(coordinator any) (func(), hook.Reopened) {
+		c := coordinator.(*Coordinator)
+		c.held.Store(true)
+		return c.close, c.reopened
+	}
+}
+
+// Hold makes a store the owner of the coordinator. It returns the functions that the store calls to
+// close the coordinator, and after it has reopened a partition.
+//
+// Deprecated: programs cannot use it, because they cannot get a key.
 func (c *Coordinator) Hold(k owner.Key) (close func(), reopened func(ctx context.Context, tp topic.Partition, lost bool) error) {
 	if !k.Fits() {
 		return c.Close, nil
 	}
-	c.held.Store(true)
-	return c.close, c.reopened
+	return hook.OwnCoordinator(c)
 }
 
 func (c *Coordinator) close() {

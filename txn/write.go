@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/log"
@@ -47,7 +48,7 @@ func (c *Coordinator) publish(ctx context.Context, n int, l *log.Log, b batch.Ba
 		return position{}, fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}
 	var a log.Appended
-	err := log.Hold(l, owner.Store()).AppendTo(ctx, &a, b, &log.AppendOptions{NoWait: true, Origin: log.OriginCoordinator, Reserve: reserve}, owner.BuiltIf(true))
+	err := hook.Log(l).AppendTo(ctx, &a, b, &log.AppendOptions{NoWait: true, Origin: log.OriginCoordinator, Reserve: reserve}, owner.BuiltIf(true))
 	switch {
 	case err == nil:
 		return position{l, a.LastOffset + 1}, nil

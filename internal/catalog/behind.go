@@ -10,7 +10,7 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// After a crash a store serves first, and syncs behind: see log.Hold(…).Defer. This file does
+// After a crash a store serves first, and syncs behind: see hook.Log(…).Defer. This file does
 // what the logs have left.
 
 // served reports whether the last store ended between its opening and its Close: only then does

@@ -15,9 +15,9 @@ import (
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/invariant"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
-	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -121,7 +121,7 @@ func (c *Catalog) Partition(tp topic.Partition) (*log.Log, error) {
 func (c *Catalog) Lookups() int64 { return c.lookups.Load() }
 
 // own returns the owner's methods of a log, which only its store may call.
-var own = owner.Bind(log.Hold)
+var own = hook.Log
 
 // Width returns how many partitions of a topic are in this directory, 0 if there is no such
 // topic. Like Nth it takes no lock and allocates nothing.

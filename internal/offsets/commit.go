@@ -7,7 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/grouprecord"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -120,7 +120,7 @@ func (s *Store) publish(ctx context.Context, group string, commits []Commit, hea
 // append appends a batch. The caller holds the turn.
 func (p *partition) append(ctx context.Context, l *log.Log, b batch.Batch, o log.AppendOptions) (Published, error) {
 	o.Origin, o.NoWait = log.OriginCoordinator, true
-	a, err := log.Hold(l, owner.Store()).Append(ctx, b, o)
+	a, err := hook.Log(l).Append(ctx, b, o)
 	if err != nil {
 		return Published{Partition: p.Partition, End: unknown}, err
 	}

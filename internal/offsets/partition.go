@@ -9,7 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/grouprecord"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -112,7 +112,7 @@ func (p *partition) step(l *log.Log, until int64) (done bool, err error) {
 // endShown ends the transactions that are decided and lack their marker in a log that is
 // open read-only. Called with mu held, after all records were read.
 func (p *partition) endShown(l *log.Log) {
-	for _, m := range log.Hold(l, owner.Store()).ShownEnds()[p.shown:] {
+	for _, m := range hook.Log(l).ShownEnds()[p.shown:] {
 		p.table.end(m.Producer.ID, m.Commit)
 		p.shown++
 	}

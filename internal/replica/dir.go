@@ -11,7 +11,6 @@ import (
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/kraft"
-	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -124,7 +123,7 @@ func (d *Dir) Survey() (s Survey, err error) {
 // asPlain calls do with the directory open as a plain store, which appends nothing.
 func (d *Dir) asPlain(o oncelog.Options, do func(*catalog.Catalog) error) error {
 	o.Transactions.ReadOnly, o.Transactions.CompleteDecided = true, false
-	h, err := oncelog.OpenHeld(owner.Store(), d.path, o, catalog.Node{Lock: d.lock})
+	h, err := openStores(d.path, o, catalog.Node{Lock: d.lock})
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/quorum"
 )
 
@@ -51,6 +51,15 @@ type stores interface {
 	Close(context.Context) error
 }
 
+// openStores opens the directory of a node.
+func openStores(dir string, o oncelog.Options, n catalog.Node) (stores, error) {
+	opened, err := hook.OpenNode(dir, o, n)
+	if err != nil {
+		return nil, err
+	}
+	return opened.(stores), nil
+}
+
 // Replica is one opening of a member. It follows, then leads in at most one term, and is closed.
 // One goroutine at a time may call Apply, Copy, Heal, Restored, Promote or Detach; the other methods are safe
 // for concurrent use.
@@ -67,7 +76,9 @@ type Replica struct {
 // Open opens a member as a follower. notify is called when Err or Damaged has changed. It must not
 // block, and may be nil.
 func (d *Dir) Open(notify func()) (*Replica, error) {
-	h, err := oncelog.OpenHeld(owner.Store(), d.path, d.options, catalog.Node{Lock: d.lock, Member: true, Notify: notify, Confirm: d.Confirm, Settled: d.Settled, Clock: d.clock})
+	h, err := openStores(d.path, d.options, catalog.Node{
+		Lock: d.lock, Member: true, Notify: notify, Confirm: d.Confirm, Settled: d.Settled, Clock: d.clock,
+	})
 	if err != nil {
 		return nil, err
 	}

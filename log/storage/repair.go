@@ -79,10 +79,16 @@ type RepairPlan struct {
 	changes owner.Changes // nil in a plan that a program made
 }
 
-// SetChanges is for the packages of this module: programs cannot get a key.
+func init() {
+	owner.SetChanges = func(plan any, c owner.Changes) { plan.(*RepairPlan).changes = c }
+}
+
+// SetChanges attaches to a plan the files that it writes. It does nothing without a valid key.
+//
+// Deprecated: programs cannot use it, because they cannot get a key.
 func SetChanges(k owner.Key, p *RepairPlan, c owner.Changes) {
 	if k.Fits() {
-		p.changes = c
+		owner.SetChanges(p, c)
 	}
 }
 

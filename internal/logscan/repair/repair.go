@@ -45,7 +45,7 @@ type plan struct {
 func (o Partition) newPlan() *plan {
 	p := &plan{o: o}
 	p.Partition = o.Partition
-	storage.SetChanges(owner.Store(), &p.RepairPlan, p)
+	owner.SetChanges(&p.RepairPlan, p)
 	return p
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // TestDeprecated_Unused fails if code other than tests uses a deprecated name of the module. A
-// deprecated declaration may, and so may the methods of a deprecated type.
+// deprecated declaration may, and so may the methods of a deprecated type and hook.Log.
 func TestDeprecated_Unused(t *testing.T) {
 	old, folders := deprecations{}, map[string][]*source{}
 	for _, s := range load(t) {
@@ -32,7 +32,10 @@ func TestDeprecated_Unused(t *testing.T) {
 	from := compiled(t, slices.Collect(maps.Keys(folders)))
 	for _, sources := range folders {
 		for _, complaint := range old.uses(t, from, sources) {
-			t.Error(complaint)
+			// The comment of hook.Log explains why it needs log.Hold.
+			if sources[0].pkg() != "internal/hook" || !strings.Contains(complaint, "/log Hold is") {
+				t.Error(complaint)
+			}
 		}
 	}
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 )
 
 // Found is an output record.
@@ -84,7 +84,7 @@ func (p *Plan) readInput(ctx context.Context, store *oncelog.Store, partition in
 }
 
 func (p *Plan) readOutput(ctx context.Context, store *oncelog.Store, o *Output) error {
-	l, err := store.HeldLog(owner.Store(), o.TopicPartition)
+	l, err := hook.StoreLog(store, o.TopicPartition)
 	if err != nil {
 		return err
 	}

@@ -2,7 +2,7 @@ package sim
 
 import (
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -63,7 +63,7 @@ func (h *history) append(p *partition, l *log.Log, e entry, o log.AppendOptions)
 
 // appendByAnyCall does the same as Log.Append, by the call that rig.CallFor chooses.
 func appendByAnyCall(l *log.Log, b batch.Batch, o log.AppendOptions) (a log.Appended, err error) {
-	held := log.Hold(l, owner.Store())
+	held := hook.Log(l)
 	switch call, d := rig.CallFor(b); call {
 	case rig.CallAppendDraft:
 		err = held.AppendDraft(ctx, &a, d, &o)

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -46,7 +46,7 @@ func (h *history) checkNewEpoch(p *partition, l *log.Log, again bool) {
 
 // storedEpochs returns the epochs of a log without one that awaits its first batch.
 func storedEpochs(l *log.Log) []checkpoint.EpochEntry {
-	return log.Hold(l, owner.Store()).StoredEpochs()
+	return hook.Log(l).StoredEpochs()
 }
 
 // assign adds an epoch, and removes those that contradict it.

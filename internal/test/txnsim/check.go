@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -60,7 +60,7 @@ func (h *history) checkAll() {
 // readPartition reads the committed records of a partition in two ways, by the markers in its
 // log and with a Reader. Both must agree.
 func (h *history) readPartition(tp oncelog.TopicPartition, visible seen) {
-	l, err := h.store.HeldLog(owner.Store(), tp)
+	l, err := hook.StoreLog(h.store, tp)
 	if err != nil {
 		h.fail("%s: %v", tp, err)
 	}
@@ -241,7 +241,7 @@ func (h *history) checkLastStable() {
 			continue
 		}
 		for tp, first := range t.first {
-			l, err := h.store.HeldLog(owner.Store(), tp)
+			l, err := hook.StoreLog(h.store, tp)
 			if err != nil {
 				h.fail("%s: %v", tp, err)
 			}
@@ -271,7 +271,7 @@ func (h *history) endAll() {
 	}
 	h.check()
 	for _, tp := range h.everyPartition() {
-		l, err := h.store.HeldLog(owner.Store(), tp)
+		l, err := hook.StoreLog(h.store, tp)
 		if err != nil {
 			h.fail("%v", err)
 		}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/test/cleanmodel"
 	"github.com/oncelog/oncelog/log"
 )
@@ -44,7 +44,7 @@ func (h *history) key(tp oncelog.TopicPartition) []byte {
 // compact runs the cleaner over a partition of the compacted topic.
 func (h *history) compact() {
 	tp := h.partitions[len(h.partitions)-1]
-	l, err := h.store.HeldLog(owner.Store(), tp)
+	l, err := hook.StoreLog(h.store, tp)
 	if err != nil {
 		h.fail("%s: %v", tp, err)
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -192,7 +192,7 @@ func (c *compaction) show(s *oncelog.Store, tp oncelog.TopicPartition, r *oncelo
 	case c.request.DryRun:
 		state = "not changed"
 	}
-	l, gone := s.HeldLog(owner.Store(), tp)
+	l, gone := hook.StoreLog(s, tp)
 	var end int64
 	if gone == nil {
 		if end = l.Frontiers().LogEnd; err == nil {

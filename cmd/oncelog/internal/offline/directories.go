@@ -12,8 +12,8 @@ import (
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/offsets"
-	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -43,12 +43,12 @@ func joinDirectories(v *view, stores []*oncelog.Store, node bool, o txn.Options)
 			for _, index := range info.Partitions {
 				tp := topic.Partition{Topic: info.Name, Index: index}
 				before, twice := d.holders[tp]
-				_, err := s.HeldLog(owner.Store(), tp)
+				_, err := hook.StoreLog(s, tp)
 				if twice && err != nil { // the manifest of one directory names a partition that is in the other
 					continue
 				}
 				if twice {
-					if _, err := before.HeldLog(owner.Store(), tp); err == nil {
+					if _, err := hook.StoreLog(before, tp); err == nil {
 						return nil, fmt.Errorf("%s is in %s and in %s: name the log directories of one broker", tp, v.dirs[slices.Index(stores, before)], v.dirs[n])
 					}
 				}
@@ -139,7 +139,7 @@ func (d *directories) holder(tp topic.Partition) *oncelog.Store {
 
 // Partition returns the log of a partition, as Store.Partition does.
 func (d *directories) Partition(tp topic.Partition) (*log.Log, error) {
-	return d.holder(tp).HeldLog(owner.Store(), tp)
+	return hook.StoreLog(d.holder(tp), tp)
 }
 
 // stateTopic returns what is known of a state topic in all directories together. It uses the

@@ -14,7 +14,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/follow"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -119,7 +119,7 @@ func (r *recovery) recover(ctx context.Context) error {
 	for _, t := range s.Topics() {
 		for _, index := range t.Partitions {
 			p := recovered{TopicPartition: oncelog.TopicPartition{Topic: t.Name, Index: index}}
-			l, err := s.HeldLog(owner.Store(), p.TopicPartition)
+			l, err := hook.StoreLog(s, p.TopicPartition)
 			if p.refused = err; err == nil {
 				f := l.Frontiers()
 				p.logStart, p.logEnd = f.LogStart, f.LogEnd

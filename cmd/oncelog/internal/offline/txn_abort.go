@@ -13,7 +13,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/follow"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -76,7 +76,7 @@ func (i *inspection) abort(cmd *cobra.Command, id string) (err error) {
 // showAborted prints the row of a partition in which a transaction was aborted. If its marker
 // is not written yet (left), it reports that instead.
 func (i *inspection) showAborted(s *oncelog.Store, tp topic.Partition, left bool) {
-	l, err := s.HeldLog(owner.Store(), tp)
+	l, err := hook.StoreLog(s, tp)
 	switch {
 	case left && errors.Is(err, oncelog.ErrUnknownPartition):
 		i.unread = append(i.unread, fmt.Errorf("%s: the transaction is aborted and stays open here: the partition lies in another directory, and the broker writes the marker when it starts with all of them", tp))

@@ -12,7 +12,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -192,7 +192,7 @@ func (h *hanging) endIn(ctx context.Context, dir string, rows []hangingRow) (err
 		if r.dir != dir {
 			continue
 		}
-		l, err := s.HeldLog(owner.Store(), r.Partition)
+		l, err := hook.StoreLog(s, r.Partition)
 		if err != nil {
 			return fmt.Errorf("%s: %w", r.Partition, err)
 		}

@@ -1,0 +1,37 @@
+package oncelog
+
+import (
+	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/log"
+)
+
+func init() {
+	hook.StoreLog = func(store any, tp TopicPartition) (*log.Log, error) {
+		return store.(*Store).catalog.Partition(tp)
+	}
+	hook.OpenNode = func(dir string, options, node any) (any, error) {
+		return openNode(dir, options.(Options), node.(catalog.Node))
+	}
+}
+
+// OpenHeld opens the directory of a cluster node. Without a valid key, it returns ErrOwned.
+//
+// Deprecated: programs cannot get a key. Use package cluster.
+func OpenHeld(k owner.Key, dir string, o Options, n catalog.Node) (*held, error) {
+	if !k.Fits() {
+		return nil, ErrOwned
+	}
+	return openNode(dir, o, n)
+}
+
+// HeldLog returns the log of a partition. Without a valid key, it returns ErrOwned.
+//
+// Deprecated: programs cannot get a key. Use Find.
+func (s *Store) HeldLog(k owner.Key, tp TopicPartition) (*log.Log, error) {
+	if !k.Fits() {
+		return nil, ErrOwned
+	}
+	return hook.StoreLog(s, tp)
+}

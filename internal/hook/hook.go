@@ -1,0 +1,36 @@
+// Package hook gives the packages of this module the operations of the public packages that
+// programs must not call. Because the package is internal, they stay out of the public API.
+//
+// Most hooks are variables that the public package sets when it is initialized. This package
+// cannot import a package that sets a hook, so the types of that package appear as any. The hook
+// of package storage, which is below package log, is owner.SetChanges.
+package hook
+
+import (
+	"context"
+
+	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// Log returns the methods of a log that only its store may call.
+//
+// This is the module's only use of log.Hold. A hook that package log sets would have to return an
+// interface, and the arguments of every append would then be allocated on the heap.
+var Log = owner.Bind(log.Hold)
+
+// StoreLog returns the log of a partition of an *oncelog.Store, for tools and tests. If a damaged
+// partition can be read in part, it returns the log together with the error.
+var StoreLog func(store any, tp storage.TopicPartition) (*log.Log, error)
+
+// OpenNode opens the directory of a cluster node, given an oncelog.Options and a catalog.Node.
+// The result has the methods that package replica needs.
+var OpenNode func(dir string, options, node any) (stores any, err error)
+
+// Reopened is what a store calls after it has reopened a partition, which may have lost records.
+type Reopened = func(ctx context.Context, tp storage.TopicPartition, lost bool) error
+
+// OwnCoordinator makes a store the owner of a *txn.Coordinator, whose Close method then does
+// nothing. It returns the functions that only the owner may call.
+var OwnCoordinator func(coordinator any) (close func(), reopened Reopened)
