@@ -29,17 +29,6 @@ func (c *Catalog) arrived() (map[string]string, error) {
 	return map[string]string{kraft.StateProperty: kraft.Pending}, nil
 }
 
-// markArrival stores that mark. It runs before any other file of the store is written: after a
-// crash these would show an earlier use.
-func (c *Catalog) markArrival(s *survey) error {
-	mark, err := c.arrived()
-	if mark == nil {
-		return err
-	}
-	s.manifest = s.manifest.WithProperties(mark)
-	return c.commit(c.manifest.WithProperties(mark))
-}
-
 // Cluster reads the metadata log of the Kafka node that had the directory. See kraft.ReadCluster.
 func (c *Catalog) Cluster(tornEnd bool) (*kraft.Cluster, error) {
 	ours, err := c.clusterID(c.dir)

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/datadir"
@@ -227,4 +229,56 @@ func (c *Catalog) durability() log.Durability {
 		return log.DurabilityFsync
 	}
 	return c.o.Durability
+}
+
+// dropFiles removes journal and mapped file, whose contents are in the segments.
+func (c *Catalog) dropFiles() error {
+	s := c.manifest.InUse.State
+	if !s.Journal && !s.Mapped {
+		return nil
+	}
+	if err := c.commit(c.manifest.WithInUse(datadir.InUse{})); err != nil {
+		return err
+	}
+	return wal.Remove(c.fs, c.dir, s)
+}
+
+// dropMappedFile removes a mapped file that is not used again. What it had is in the segments.
+func (c *Catalog) dropMappedFile() error {
+	s := c.manifest.InUse
+	if !s.Mapped {
+		return nil
+	}
+	if s.Mapped = false; !s.Journal {
+		s = datadir.InUse{}
+	}
+	if err := c.commit(c.manifest.WithInUse(s)); err != nil {
+		return err
+	}
+	return datadir.RemoveFile(c.fs, filepath.Join(c.dir, wal.BufferFile))
+}
+
+// yieldMappedFile is dropMappedFile for a device that has no space for a new manifest: it
+// first gives the space of the mapped file to the reserve.
+func (c *Catalog) yieldMappedFile() error {
+	path := filepath.Join(c.dir, wal.RecoveredFile)
+	err := c.fs.Rename(filepath.Join(c.dir, wal.BufferFile), path)
+	if err == nil {
+		err = c.fs.SyncDir(c.dir)
+	}
+	if err = ignoreMissing(err); err != nil {
+		return err
+	}
+	f, err := c.fs.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.Truncate(0), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	c.reserve.Regain()
+	if err := c.dropMappedFile(); err != nil {
+		return err
+	}
+	return datadir.RemoveFile(c.fs, path)
 }

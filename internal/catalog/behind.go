@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"context"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -12,33 +11,6 @@ import (
 
 // After a crash a store serves first, and syncs behind: see hook.Log(…).Defer. This file does
 // what the logs have left.
-
-// served reports whether the last store ended between its opening and its Close: only then does
-// the reserve exist. On a full device it does not.
-func (c *Catalog) served() bool {
-	_, err := c.fs.Stat(filepath.Join(c.dir, ReserveFile))
-	return err == nil
-}
-
-// deferSyncs lets the loaded logs and the mapped file leave syncs for later. A member of a cluster
-// leaves none.
-func (c *Catalog) deferSyncs(s *survey, list []*partition) {
-	if c.found.Clean || c.member != nil {
-		return
-	}
-	// At another level the state topics would be synced in another order than before.
-	same := !s.restarted && c.formerLevel(c.manifest) == c.durability()
-	goesOn := s.served && same && !c.o.Log.Replicated
-	for _, p := range list {
-		if p.log != nil {
-			own(p.log).Defer(s.served, same)
-			goesOn = goesOn && !own(p.log).Found().Cut
-		}
-	}
-	if goesOn && c.backing != nil {
-		c.backing.GoOn()
-	}
-}
 
 // syncBehind does what recovery has left, on a goroutine of its own, because maintenance must be
 // free for the journal. It begins after a tick, so that the flushes of the rest of the opening and

@@ -4,13 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/cleaner"
@@ -259,194 +256,53 @@ func (c *Catalog) JournalFlushes() int64 {
 	return j.Stats().Runs
 }
 
-// closeGrace is how long Close waits after the end of its context: enough to close the files
-// of logs that are left as after a crash.
-const closeGrace = 200 * time.Millisecond
-
-// Close closes every log and leaves a directory that opens without recovery, here and in
-// Kafka. If ctx ends first, the remaining logs are left as after a crash, and Close returns
-// the error of ctx. If a call of the file system or a change of topics hangs, Close returns
-// without waiting for it; the directory stays locked and its files open until that call ends
-// and the rest is done. A second Close waits for the first one, until its own ctx ends, and
-// does nothing else.
-func (c *Catalog) Close(ctx context.Context) error {
-	c.mu.Lock()
-	again := c.closed.Swap(true)
-	c.mu.Unlock()
-	if c.o.Manual { // on this goroutine, so that simulations are deterministic
-		if again {
-			return nil
-		}
-		return c.close(ctx)
-	}
-	if !again {
-		go func() { // ends after the last call of the file system
-			c.closeErr = c.close(ctx)
-			close(c.ended)
-		}()
-	}
-	if !c.awaitEnd(ctx) {
-		return fmt.Errorf("close data directory %s: %w: a call of the file system is still under way, and the directory locked until it ends", c.dir, ctx.Err())
-	}
-	if again {
-		return nil
-	}
-	return c.closeErr
-}
-
-// Dir returns the absolute path of the data directory.
-func (c *Catalog) Dir() string { return c.dir }
-
-// Background returns the context of background work. It ends when Close begins.
-func (c *Catalog) Background() context.Context { return c.background }
-
-// awaitEnd waits until close has ended. It returns false if ctx ended more than closeGrace
-// before.
-func (c *Catalog) awaitEnd(ctx context.Context) bool {
-	select {
-	case <-c.ended:
-		return true
-	case <-ctx.Done():
-	}
-	grace := time.NewTimer(closeGrace)
-	defer grace.Stop()
-	select {
-	case <-c.ended:
-		return true
-	case <-grace.C:
-		return false
-	}
-}
-
-// close does the work of the first Close.
-func (c *Catalog) close(ctx context.Context) error {
-	c.stopAppends(c.all())
-	c.changeMu.Lock()
-	defer c.changeMu.Unlock()
-	c.stop()
-	c.loop.Wait()
-	c.cleaner.Wait()
-	spent := c.reserve.close() // first: the next steps may need the space
-	doubt := c.endChanges(ctx)
-	list := c.all()
-	settled := c.member.drained(ctx, c.flushJournal(ctx, list))
-	if c.workers != nil {
-		c.workers.Close()
-	}
-	c.settleTogether(ctx, list)
-	err := inParallel(len(list), c.o.Parallelism, func(i int) error { return c.closeLog(ctx, list[i]) })
-	if c.o.ReadOnly {
-		return err
-	}
-	err = errors.Join(err, spent, settled, doubt)
-	c.member.closed(err)
-	whole := err == nil && !c.member.isBroken() && !c.unseen && !c.deletionInPlace() && !slices.ContainsFunc(list, func(p *partition) bool { return p.err != nil && !p.missing })
-	if e := c.checkpoints.Write(context.WithoutCancel(ctx), true); e != nil {
-		err = errors.Join(err, fmt.Errorf("write the checkpoints of %s: %w", c.dir, e))
-	}
-	c.closeClock()
-	if c.backing != nil {
-		err = errors.Join(err, c.backing.end(err == nil))
-	}
-	if whole && err == nil {
-		err = wal.RemoveRescue(c.fs, c.dir)
-	}
-	if whole && err == nil {
-		if e := c.markClean(); e != nil {
-			err = fmt.Errorf("write the clean mark of %s: %w", c.dir, e)
-		}
-	}
-	return errors.Join(err, c.lock.Release())
-}
-
-// endChanges resolves changes that are in doubt and tries pending deletions again. It returns
-// an error if a change stays in doubt.
-func (c *Catalog) endChanges(ctx context.Context) error {
-	if c.o.ReadOnly {
-		return nil
-	}
-	if err := c.resolveDoubt(); err != nil {
-		for _, p := range c.leaving {
-			_ = own(p.log).Abandon() // what it has in memory stays, as after a crash
-		}
-		return err
-	}
-	if ctx.Err() == nil {
-		_ = c.finishDeletions("") // reports errors as events
+// abandon closes the log of a partition without writing anything.
+func (p *partition) abandon() error {
+	switch {
+	case p.log != nil:
+		return own(p.log).Abandon()
+	case p.around != nil:
+		return own(p.around).Abandon()
 	}
 	return nil
 }
 
-// stopAppends makes all later appends fail, and waits for those that have begun.
-func (c *Catalog) stopAppends(list []*partition) {
-	_ = inParallel(len(list), c.o.Parallelism, func(i int) error {
-		if list[i].log != nil {
-			own(list[i].log).StopAppends()
+// serving returns the partitions that take appends. A failed one gets no maintenance until it
+// is reopened.
+func (c *Catalog) serving() []*partition {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	list := make([]*partition, 0, len(c.partitions))
+	for _, p := range c.partitions {
+		if p.log != nil && p.log.Failed() == nil {
+			list = append(list, p)
 		}
-		return nil
-	})
-}
-
-// flushJournal stops appends and flushes the journal.
-func (c *Catalog) flushJournal(ctx context.Context, list []*partition) error {
-	j := c.journal()
-	if j == nil {
-		return nil
 	}
-	c.stopAppends(list) // also of partitions created since
-	err := c.drainJournal(ctx, j)
-	// The logs are closed next and make no checkpoints any more.
-	c.drained.Store(true)
-	return err
+	return list
 }
 
-// drainJournal flushes everything that is queued in the journal, and makes the checkpoints
-// that free it if it is full.
-func (c *Catalog) drainJournal(ctx context.Context, j *wal.Journal) error {
-	for !j.IsFlushed() {
-		if err := ctx.Err(); err != nil {
-			return err
+// byKey returns the partition with a key, or nil.
+func (c *Catalog) byKey(key wal.Key) *partition {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	name := c.names[key.Topic]
+	if name == "" && len(c.names) < len(c.topics) { // old topics of Kafka have no id
+		for _, t := range c.topics {
+			if datadir.WALTopicID(t.Name, t.ID) == key.Topic {
+				name = t.Name
+			}
 		}
-		if j.TryFlush() {
-			continue
-		}
-		if err := errors.Join(j.Err(), c.freeJournal(context.WithoutCancel(ctx))); err != nil {
-			j.Block() // otherwise waiters for room in it might wait for ever
-			return err
-		}
-		if j.IsStuck() {
-			return fmt.Errorf("write the journal: %w", log.ErrNoSpace)
-		}
-		runtime.Gosched() // there may be a flusher
+	}
+	if list := c.partitionMap.of(name); key.Partition >= 0 && int(key.Partition) < len(list) {
+		return list[key.Partition]
 	}
 	return nil
 }
 
-// closeLog closes one log and records its points.
-func (c *Catalog) closeLog(ctx context.Context, p *partition) error {
-	if p.log == nil || c.o.ReadOnly || c.member.isBroken() {
-		return p.abandon()
-	}
-	if err := ctx.Err(); err != nil {
-		return errors.Join(fmt.Errorf("close %s: %w", p.Partition, err), own(p.log).Abandon())
-	}
-	points, err := own(p.log).Close(ctx)
-	if err != nil {
-		return fmt.Errorf("close %s: %w", p.Partition, err)
-	}
-	c.checkpoints.Set(p.Partition, points)
-	return nil
-}
-
-// markClean writes Kafka's mark of a clean stop, after everything else is durable. It keeps
-// the broker epoch of the mark that Open found, since the logs still have everything that the
-// broker had.
-func (c *Catalog) markClean() error {
-	if err := c.fs.SyncDir(c.dir); err != nil {
-		return err
-	}
-	mark := checkpoint.CleanShutdown{BrokerEpoch: c.found.BrokerEpoch}
-	return vfs.Replace(c.fs, filepath.Join(c.dir, checkpoint.CleanShutdownFile), checkpoint.AppendCleanShutdown(nil, mark))
+func (c *Catalog) keyOf(tp topic.Partition) wal.Key {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	return wal.Key{Topic: datadir.WALTopicID(tp.Topic, c.topics[tp.Topic].ID), Partition: tp.Index}
 }
 
 // syncParallelism is how many logs are synced at the same time. It does not depend on the number
@@ -462,33 +318,8 @@ func (c *Catalog) SyncLogs(ctx context.Context, logs []*log.Log) error {
 	return inParallel(len(logs), limit, func(i int) error { return logs[i].Sync(ctx) })
 }
 
-// inParallel calls do for 0 to n-1, at most limit at a time, and joins the errors.
-func inParallel(n, limit int, do func(i int) error) error {
-	var errs errorList
-	if limit == 1 { // on this goroutine, so that simulations are deterministic
-		for i := range n {
-			errs.add(do(i))
-		}
-		return errs.join()
-	}
-	var group sync.WaitGroup
-	var next atomic.Int64
-	var mu sync.Mutex
-	for range min(n, limit) {
-		group.Go(func() { // ends when nothing is left
-			for {
-				i := int(next.Add(1) - 1)
-				if i >= n {
-					return
-				}
-				if err := do(i); err != nil {
-					mu.Lock()
-					errs.add(err)
-					mu.Unlock()
-				}
-			}
-		})
-	}
-	group.Wait()
-	return errs.join()
-}
+// Dir returns the absolute path of the data directory.
+func (c *Catalog) Dir() string { return c.dir }
+
+// Background returns the context of background work. It ends when Close begins.
+func (c *Catalog) Background() context.Context { return c.background }

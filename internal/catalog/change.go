@@ -195,97 +195,6 @@ func (c *Catalog) addLocked(ctx context.Context, name string, total int) error {
 	return c.enact(ctx, &datadir.Change{Topics: []datadir.Topic{t}})
 }
 
-// grow creates the partitions of a topic from an index on: first the directories, then the
-// manifest, then the logs.
-func (c *Catalog) grow(ctx context.Context, ch *datadir.Change, from int32) error {
-	t := ch.Topics[0]
-	var members []datadir.Member
-	for i := from; i < t.Partitions; i++ {
-		members = append(members, datadir.Member{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t})
-	}
-	if err := c.prepareGrow(ch, members); err != nil {
-		return err
-	}
-	if err := c.makeDirs(members); err != nil {
-		c.unmakeDirs(members)
-		return err
-	}
-	before := c.manifest
-	if err := c.decide(ch); err != nil {
-		if !c.inDoubt.Load() { // otherwise the file may name them
-			c.unmakeDirs(members)
-		}
-		return err
-	}
-	for _, m := range members {
-		c.checkpoints.Add(m.Partition, log.Points{})
-	}
-	var list []*partition
-	var err error
-	if !ch.Committed {
-		err = c.reserve.roomForMore() // the manifest may have taken the space
-	}
-	if err == nil {
-		list, err = c.openMembers(ctx, members)
-	}
-	if err != nil && ch.Committed {
-		return err
-	}
-	if err != nil {
-		return errors.Join(err, c.undoGrow(before, t, from, members, err))
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.enterLocked(t)
-	c.placeLocked(list...)
-	return nil
-}
-
-// prepareGrow removes what a deleted topic of the same name has left. A committed change cannot be
-// refused, so it also gets the last space.
-func (c *Catalog) prepareGrow(ch *datadir.Change, members []datadir.Member) error {
-	if len(members) > 0 && members[0].Partition.Index == 0 {
-		if err := c.finishDeletions(ch.Topics[0].Name); err != nil {
-			return err
-		}
-	}
-	if c.member != nil {
-		if err := c.clearWay(members); err != nil || ch.Committed {
-			return err
-		}
-	}
-	return c.reserve.roomForMore()
-}
-
-// undoGrow removes new partitions whose logs did not open because of cause: a new topic is
-// deleted, another one gets back its old number. If that cannot be written, the partitions
-// exist and are refused, and Reopen tries again.
-func (c *Catalog) undoGrow(before *datadir.Manifest, t datadir.Topic, from int32, members []datadir.Member, cause error) error {
-	back := before
-	if from == 0 {
-		back = c.manifest.Without(t.Name)
-	}
-	if err := c.commit(back); err != nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.enterLocked(t)
-		for _, m := range members {
-			c.placeLocked(&partition{Partition: m.Partition, err: cause})
-		}
-		return fmt.Errorf("take it back: %w", err)
-	}
-	if from == 0 {
-		return c.finishDeletions(t.Name)
-	}
-	for _, m := range members {
-		c.checkpoints.Drop([]topic.Partition{m.Partition})
-		if err := removeTree(c.fs, filepath.Join(c.dir, m.Partition.String())); err != nil {
-			return err
-		}
-	}
-	return c.fs.SyncDir(c.dir)
-}
-
 // AlterTopic replaces the configuration of a topic, durably, and applies it. Partitions must
 // be 0 or the present number.
 //
@@ -378,4 +287,29 @@ func (c *Catalog) emptyBuffers(ctx context.Context, list []*partition) error {
 		return err
 	}
 	return inParallel(len(list), c.o.Parallelism, func(i int) error { return own(list[i].log).Unseat() })
+}
+
+// tryResolveDoubt resolves a change that is in doubt, and finishes a deletion that was. A
+// failure is reported, and tried again at the next tick.
+func (c *Catalog) tryResolveDoubt() {
+	if !c.inDoubt.Load() || !c.changeMu.TryLock() {
+		return
+	}
+	defer c.changeMu.Unlock()
+	if err := c.changeable(); err != nil {
+		c.failed(topic.Partition{}, "manifest", err)
+		return
+	}
+	_ = c.finishDeletions("") // reports errors as events
+}
+
+// failedOf returns the error of a failed partition of the topic, or nil. What such a partition
+// has in memory can only be recovered at the level that it was appended at.
+func (c *Catalog) failedOf(name string) error {
+	for _, p := range c.all() {
+		if p.Topic == name && p.log != nil && p.log.Failed() != nil {
+			return fmt.Errorf("%s: %w", p.Partition, p.log.Failed())
+		}
+	}
+	return nil
 }

@@ -2,41 +2,12 @@ package catalog
 
 import (
 	"cmp"
-	"errors"
-	"fmt"
-	"io/fs"
-	"path/filepath"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
-
-// readCluster finds out whether the directory belongs to a Kafka node, and which topics the
-// cluster has.
-func (c *Catalog) readCluster(m *datadir.Manifest) error {
-	if m.IsMember() { // it has all partitions, wherever they came from
-		return nil
-	}
-	_, err := c.fs.Stat(filepath.Join(c.dir, checkpoint.MetaFile))
-	if c.node = err == nil; err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if c.node || c.o.MetadataDir != "" {
-		c.cluster = ClusterPartitions(c.fs, c.metadataDir())
-	}
-	if c.cluster == nil && c.o.MetadataDir != "" {
-		return fmt.Errorf("%s cannot be read or is not whole; MetadataDir is the directory that has it", filepath.Join(c.o.MetadataDir, kraft.Dir))
-	}
-	made := func(name string) bool { i, found := m.Find(name); return found && !m.Topics[i].Foreign }
-	if !Covers(c.cluster, c.checkpoints.StatePartitions(), made) {
-		c.cluster = nil
-	}
-	return nil
-}
 
 // Covers reports whether a cluster has all the partitions that checkpoint files name, except
 // those of topics that were created here. If not, the metadata is of another cluster, or a

@@ -8,11 +8,9 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/cleaner"
-	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -211,17 +209,3 @@ func (c *Catalog) Compaction(tp topic.Partition) (cleaner.Status, error) {
 
 // CompactionMetrics returns the metrics of the cleaner.
 func (c *Catalog) CompactionMetrics() cleaner.Metrics { return c.cleaner.Metrics() }
-
-// compactedBeyond returns wal.ErrBusy if another process has cleaned a partition beyond the end that
-// this read-only store found. The store would lack records, and the newer ones too.
-func (c *Catalog) compactedBeyond() error {
-	for _, p := range c.all() {
-		if p.log == nil || !own(p.log).CompactedBeyondEnd() {
-			continue
-		}
-		if now, _ := datadir.ReadCheckpoints(c.fs, c.dir); now.Get(p.Partition).RecoveryPoint > c.checkpoints.Get(p.Partition).RecoveryPoint {
-			return fmt.Errorf("%w: %s was compacted meanwhile", wal.ErrBusy, p.Partition)
-		}
-	}
-	return nil
-}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -33,24 +32,6 @@ func (c *Catalog) readEpochs(members []datadir.Member) error {
 		}
 	}
 	return nil
-}
-
-// beginEpochs gives the loaded logs their leader epochs, and new ones where offsets may be given
-// out again. It comes before recovery, which removes the signs of a loss. A read-only store
-// begins none: to it a running store looks like one that has crashed.
-func (c *Catalog) beginEpochs(s *survey) error {
-	next, byClock := maps.Clone(c.epochs), c.epochByClock()
-	for _, m := range s.members {
-		if s.restarted && m.Topic.Durability(s.standard) == log.DurabilityOS && !(plant.Enabled && plant.Is(plant.LeaderEpochKept)) {
-			next.Require(m.EpochKey(), leaderepoch.NeedLost)
-		}
-		if p := c.partitionMap.find(m.Partition); p.log != nil {
-			c.beginEpoch(next, m, p.log, byClock)
-		} else if p.around != nil {
-			awaitEpoch(p.around, next[m.EpochKey()])
-		}
-	}
-	return c.recordEpochs(next)
 }
 
 // beginEpochAgain is beginEpochs for a log that is reopened. Readers have seen the offsets below
@@ -115,17 +96,4 @@ func (c *Catalog) recordEpochs(next leaderepoch.Table) error {
 	}
 	c.epochs = next
 	return nil
-}
-
-// copiedEpochs returns the table of a copy, in which every partition begins a new epoch. m is
-// the manifest of the copy: that of a read-only store lacks the topics that were only found. The
-// caller holds changeMu.
-func (c *Catalog) copiedEpochs(m *datadir.Manifest, members []*partition) leaderepoch.Table {
-	copied := leaderepoch.Table{}
-	for _, p := range members {
-		k := m.EpochKey(p.Partition)
-		copied[k] = c.epochs[k]
-		copied.Require(k, leaderepoch.NeedRestored)
-	}
-	return copied
 }

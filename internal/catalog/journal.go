@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 
-	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -111,8 +111,52 @@ func (c *Catalog) owners(keys []wal.Key) (serving []*partition, lost []topic.Par
 	return serving, lost
 }
 
-func (c *Catalog) keyOf(tp topic.Partition) wal.Key {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return wal.Key{Topic: datadir.WALTopicID(tp.Topic, c.topics[tp.Topic].ID), Partition: tp.Index}
+// tryFreeJournal frees the closed half of the journal, unless another goroutine is doing that.
+// A failure is reported, and tried again at the next tick.
+func (c *Catalog) tryFreeJournal(ctx context.Context) {
+	if !c.freeMu.TryLock() {
+		return
+	}
+	defer c.freeMu.Unlock()
+	if err := c.freeLocked(ctx); err != nil {
+		c.failed(topic.Partition{}, "journal", err)
+	}
+}
+
+// drainJournal flushes everything that is queued in the journal, and makes the checkpoints
+// that free it if it is full.
+func (c *Catalog) drainJournal(ctx context.Context, j *wal.Journal) error {
+	for !j.IsFlushed() {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if j.TryFlush() {
+			continue
+		}
+		if err := errors.Join(j.Err(), c.freeJournal(context.WithoutCancel(ctx))); err != nil {
+			j.Block() // otherwise waiters for room in it might wait for ever
+			return err
+		}
+		if j.IsStuck() {
+			return fmt.Errorf("write the journal: %w", log.ErrNoSpace)
+		}
+		runtime.Gosched() // there may be a flusher
+	}
+	return nil
+}
+
+// rescue copies what the journal has of partitions, which cannot write it into their segments,
+// to the rescue file. The caller holds freeMu.
+func (c *Catalog) rescue(lost []topic.Partition) error {
+	keys := make([]wal.Key, len(lost))
+	for i, tp := range lost {
+		keys[i] = c.keyOf(tp)
+	}
+	return wal.SetAside(c.fs, c.dir, keys)
+}
+
+// dropRescued removes a partition, which has everything in its segments now, from the rescue
+// file. The caller holds freeMu.
+func (c *Catalog) dropRescued(tp topic.Partition) error {
+	return wal.DropRescued(c.fs, c.dir, c.keyOf(tp))
 }

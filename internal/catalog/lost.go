@@ -35,21 +35,6 @@ func (c *Catalog) TakeShortened(tp topic.Partition) (end int64, shortened bool) 
 	return end, shortened
 }
 
-// lostInCopy marks the topics in the manifest of a copy whose transactions and groups its first
-// opening must correct. The caller holds changeMu.
-func (c *Catalog) lostInCopy(m *datadir.Manifest) *datadir.Manifest {
-	switch {
-	case !c.o.ReadOnly: // the topics in memory keep the marks that they had at the opening
-		m, _ = m.WithLost(func(t *datadir.Topic) bool {
-			i, found := c.manifest.Find(t.Name)
-			return found && c.manifest.Topics[i].Lost
-		})
-	case !c.found.Clean: // a store may be running, and its logs at DurabilityOS were read one by one
-		m, _ = m.AfterPowerLoss(c.formerLevel(c.manifest))
-	}
-	return m
-}
-
 // ForgetLost removes the named topics from Lost, or all if it gets no names. Call it when all
 // transactions that may have lost records have ended, and the offsets of groups were corrected.
 // Errors: log.ErrReadOnly, log.ErrClosed, those of the file system.

@@ -3,8 +3,6 @@ package catalog
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/quorum"
@@ -133,31 +131,6 @@ func (c *Catalog) checkpointDue(now time.Time) (busy bool) {
 	return busy
 }
 
-// serving returns the partitions that take appends. A failed one gets no maintenance until it
-// is reopened.
-func (c *Catalog) serving() []*partition {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	list := make([]*partition, 0, len(c.partitions))
-	for _, p := range c.partitions {
-		if p.log != nil && p.log.Failed() == nil {
-			list = append(list, p)
-		}
-	}
-	return list
-}
-
-// failedOf returns the error of a failed partition of the topic, or nil. What such a partition
-// has in memory can only be recovered at the level that it was appended at.
-func (c *Catalog) failedOf(name string) error {
-	for _, p := range c.all() {
-		if p.Topic == name && p.log != nil && p.log.Failed() != nil {
-			return fmt.Errorf("%s: %w", p.Partition, p.log.Failed())
-		}
-	}
-	return nil
-}
-
 // Work runs the background work that is due, if Options.Manual is set: flushes that no caller
 // waits for, sealing and preparing segments, syncs that recovery has left.
 func (c *Catalog) Work() {
@@ -174,94 +147,6 @@ func (c *Catalog) Work() {
 	}
 	c.workers.Run()
 	c.workBehind()
-}
-
-// tryResolveDoubt resolves a change that is in doubt, and finishes a deletion that was. A
-// failure is reported, and tried again at the next tick.
-func (c *Catalog) tryResolveDoubt() {
-	if !c.inDoubt.Load() || !c.changeMu.TryLock() {
-		return
-	}
-	defer c.changeMu.Unlock()
-	if err := c.changeable(); err != nil {
-		c.failed(topic.Partition{}, "manifest", err)
-		return
-	}
-	_ = c.finishDeletions("") // reports errors as events
-}
-
-// tryFreeJournal frees the closed half of the journal, unless another goroutine is doing that.
-// A failure is reported, and tried again at the next tick.
-func (c *Catalog) tryFreeJournal(ctx context.Context) {
-	if !c.freeMu.TryLock() {
-		return
-	}
-	defer c.freeMu.Unlock()
-	if err := c.freeLocked(ctx); err != nil {
-		c.failed(topic.Partition{}, "journal", err)
-	}
-}
-
-// Checkpoint checkpoints all partitions that take appends, and records their points.
-func (c *Catalog) Checkpoint(ctx context.Context) error {
-	list := c.serving()
-	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
-	return c.checkpointAll(ctx, list)
-}
-
-// checkpointSome checkpoints logs, records all their points with one rewrite of the files, and
-// returns the errors by partition.
-func (c *Catalog) checkpointSome(ctx context.Context, list []*partition) map[topic.Partition]error {
-	errs := make([]error, len(list))
-	_ = inParallel(len(list), c.o.Parallelism, func(i int) error {
-		errs[i] = list[i].log.CheckpointTo(ctx, func(points log.Points) { c.enter(list[i], points) })
-		return nil
-	})
-	err := c.recordPoints(ctx, list, true)
-	failed := map[topic.Partition]error{}
-	for i, p := range list {
-		if e := errors.Join(errs[i], err); e != nil {
-			failed[p.Partition] = e
-		}
-	}
-	return failed
-}
-
-// recordPoints writes the points of all partitions, as Checkpoints.Write does, and then lets the
-// logs of some rely on theirs.
-func (c *Catalog) recordPoints(ctx context.Context, list []*partition, marks bool) error {
-	points := make([]log.Points, len(list))
-	for i, p := range list {
-		points[i] = c.checkpoints.Get(p.Partition) // of a later partition only if this log is closed
-	}
-	if err := c.checkpoints.Write(ctx, marks); err != nil {
-		return err
-	}
-	for i, p := range list {
-		if p.log != nil {
-			own(p.log).Recorded(points[i])
-		}
-	}
-	return nil
-}
-
-// enter sets the points of a partition, unless it was deleted or opened again since: the name
-// may belong to another one now.
-func (c *Catalog) enter(p *partition, points log.Points) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	if c.partitions[p.Partition] == p {
-		c.checkpoints.Set(p.Partition, points)
-	}
-}
-
-// checkpointAll is checkpointSome, with the errors joined.
-func (c *Catalog) checkpointAll(ctx context.Context, list []*partition) error {
-	var errs errorList
-	for _, err := range c.checkpointSome(ctx, list) {
-		errs.add(err)
-	}
-	return errs.join()
 }
 
 func (c *Catalog) retain() {
@@ -296,4 +181,14 @@ func (c *Catalog) failed(tp topic.Partition, what string, err error) {
 		return
 	}
 	c.event(Event{Kind: storage.EventMaintenanceFailed, Partition: tp, File: what, Err: err})
+}
+
+// retainLog does the retention of a log. A follower only removes segments that were kept for a copy.
+func (c *Catalog) retainLog(l *log.Log) (err error) {
+	if c.member.follows() {
+		_, err = own(l).ApplyStart(c.background, 0)
+	} else {
+		_, err = l.Retain(c.background)
+	}
+	return err
 }

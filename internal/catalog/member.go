@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/clock"
+	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/quorum"
@@ -229,12 +230,6 @@ func (m *Member) commit(encode func() ([]byte, error)) (index uint64, err error)
 	return index, nil
 }
 
-// advance raises applied.
-func (m *Member) advance(index uint64) {
-	for now := m.applied.Load(); now < index && !m.applied.CompareAndSwap(now, index); now = m.applied.Load() {
-	}
-}
-
 // commitRun takes the place of the journal file. What a follower has published is committed already.
 func (m *Member) commitRun(run wal.Run) error {
 	if m.role.Load() == following {
@@ -286,4 +281,28 @@ func (m *Member) RaiseStart(key wal.Key, start int64, raise func() error) error 
 		}
 	}
 	return fmt.Errorf("%w: %w", log.ErrOutcomeUnknown, m.fail(err))
+}
+
+// followable returns why the member can apply no entry or copy, or nil.
+func (m *Member) followable() error {
+	switch {
+	case m.c.closed.Load():
+		return log.ErrClosed
+	case m.role.Load() != following && m.Err() == nil:
+		return errors.New("catalog: the member leads; close it and open it again to follow")
+	}
+	return m.Err()
+}
+
+// follows reports whether the log starts come from entries only. It is false for nil.
+func (m *Member) follows() bool { return m != nil && !m.retains.Load() }
+
+// Settle returns once readers see all that was applied or published before the call.
+func (m *Member) Settle(ctx context.Context) error {
+	c := m.c
+	if err := ctxlock.Lock(ctx, &c.changeMu); err != nil { // a leader may be applying a change
+		return err
+	}
+	c.changeMu.Unlock()
+	return errors.Join(c.journal().Flush(ctx), m.Err())
 }

@@ -19,17 +19,6 @@ func (m *Member) Applied() uint64 { return m.applied.Load() }
 // Changes returns the index of the last change of topics or properties that a follower has applied.
 func (m *Member) Changes() uint64 { return m.changes.Load() }
 
-// followable returns why the member can apply no entry or copy, or nil.
-func (m *Member) followable() error {
-	switch {
-	case m.c.closed.Load():
-		return log.ErrClosed
-	case m.role.Load() != following && m.Err() == nil:
-		return errors.New("catalog: the member leads; close it and open it again to follow")
-	}
-	return m.Err()
-}
-
 // Apply applies a committed entry, unless the member has it. An empty one only moves the index, and
 // is the only kind that a leader takes. One goroutine at a time may call Apply, Copy or Heal.
 //
@@ -149,34 +138,6 @@ func (m *Member) applyTo(key wal.Key, apply func(*log.Log) (fits bool, err error
 	return nil
 }
 
-// byKey returns the partition with a key, or nil.
-func (c *Catalog) byKey(key wal.Key) *partition {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	name := c.names[key.Topic]
-	if name == "" && len(c.names) < len(c.topics) { // old topics of Kafka have no id
-		for _, t := range c.topics {
-			if datadir.WALTopicID(t.Name, t.ID) == key.Topic {
-				name = t.Name
-			}
-		}
-	}
-	if list := c.partitionMap.of(name); key.Partition >= 0 && int(key.Partition) < len(list) {
-		return list[key.Partition]
-	}
-	return nil
-}
-
-// Settle returns once readers see all that was applied or published before the call.
-func (m *Member) Settle(ctx context.Context) error {
-	c := m.c
-	if err := ctxlock.Lock(ctx, &c.changeMu); err != nil { // a leader may be applying a change
-		return err
-	}
-	c.changeMu.Unlock()
-	return errors.Join(c.journal().Flush(ctx), m.Err())
-}
-
 // Checkpoint makes all entries up to the returned index durable in the partitions, so that the
 // next opening does not need them.
 func (m *Member) Checkpoint(ctx context.Context) (index uint64, err error) {
@@ -218,15 +179,8 @@ func (m *Member) checkpoint(ctx context.Context, copied bool) (index uint64, err
 	return index, nil
 }
 
-// follows reports whether the log starts come from entries only. It is false for nil.
-func (m *Member) follows() bool { return m != nil && !m.retains.Load() }
-
-// retainLog does the retention of a log. A follower only removes segments that were kept for a copy.
-func (c *Catalog) retainLog(l *log.Log) (err error) {
-	if c.member.follows() {
-		_, err = own(l).ApplyStart(c.background, 0)
-	} else {
-		_, err = l.Retain(c.background)
+// advance raises applied.
+func (m *Member) advance(index uint64) {
+	for now := m.applied.Load(); now < index && !m.applied.CompareAndSwap(now, index); now = m.applied.Load() {
 	}
-	return err
 }

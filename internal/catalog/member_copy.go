@@ -52,28 +52,6 @@ func (m *Member) newTarget(ctx context.Context, peer Peer) (t *target, err error
 	return t, nil
 }
 
-// lockAtInstant locks changeMu when all partitions are as of one instant. After a crash or a copy some
-// of a follower's are ahead of the others, until it has applied what was committed by then.
-func (c *Catalog) lockAtInstant(ctx context.Context) error {
-	m, confirm := c.member, c.o.Node.Confirm
-	if m == nil || confirm == nil || m.role.Load() != following {
-		return ctxlock.Lock(ctx, &c.changeMu)
-	}
-	for {
-		plans := m.plans.Load()
-		if err := confirm(ctx); err != nil {
-			return fmt.Errorf("a follower must catch up first: %w", err)
-		}
-		if err := ctxlock.Lock(ctx, &c.changeMu); err != nil {
-			return err
-		}
-		if plans == m.plans.Load() {
-			return nil
-		}
-		c.changeMu.Unlock()
-	}
-}
-
 // Copy gives a follower all that a source has applied, and returns the index of its last entry. A
 // partition that is damaged there, and that the follower lacks a part of, is damaged here afterwards.
 // After an error what was copied is kept.

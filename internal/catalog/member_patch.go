@@ -193,18 +193,6 @@ func (t healing) loadPatched(p *partition) (*partition, error) {
 	return opened, err
 }
 
-// loadAt loads and recovers the log of a member's partition. The caller holds changeMu.
-func (c *Catalog) loadAt(m datadir.Member, points log.Points, clean bool) (*log.Log, error) {
-	l, err := log.Load(c.logOptions(m, points, clean))
-	if err != nil {
-		return nil, err
-	}
-	if _, err := l.Recover(context.Background()); err != nil {
-		return nil, errors.Join(err, own(l).Abandon())
-	}
-	return l, nil
-}
-
 // sendIntact writes some intact batches of a partition, from an offset on.
 func (s *Source) sendIntact(p *partition, from int64, write func([]byte) error) error {
 	l, err := s.readable(p)

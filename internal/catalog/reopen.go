@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -123,4 +124,12 @@ func (c *Catalog) reload(ctx context.Context, m datadir.Member, visible int64) (
 	}
 	own(l).Recorded(points)
 	return l, nil
+}
+
+// readRunning reads what the files of the open store have of partitions that are not open.
+func (c *Catalog) readRunning() (*wal.Recovery, error) {
+	if c.backing == nil {
+		return nil, nil
+	}
+	return wal.ReadRecovery(c.fs, c.dir, c.backing.State(), true)
 }

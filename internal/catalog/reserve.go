@@ -200,14 +200,3 @@ func (c *Catalog) regainRoom() {
 		c.catchUp(func(*log.Log) bool { return true })
 	}
 }
-
-// writePieces writes what journal and write buffer have into the segments of all logs, before
-// the recovery of one of them takes the space for that.
-func (c *Catalog) writePieces(list []*partition) {
-	_ = inParallel(len(list), c.o.Parallelism, func(i int) error {
-		if p := list[i]; p.log != nil {
-			_ = p.log.WritePieces() // Recover tries again, and returns the error
-		}
-		return nil
-	})
-}

@@ -1,8 +1,6 @@
 package catalog
 
 import (
-	"slices"
-
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -72,53 +70,6 @@ func (s StateLogs) Complete() error {
 
 // Partition is StateLog.
 func (s StateLogs) Partition(tp topic.Partition) (*log.Log, error) { return s.catalog.StateLog(tp) }
-
-// proveStates determines how many partitions the state topics that Kafka created have, and
-// corrects numbers that an earlier opening stored.
-func (c *Catalog) proveStates(s *survey) error {
-	if s.manifest.IsMember() {
-		return nil
-	}
-	c.node = c.node || slices.ContainsFunc(s.manifest.Topics, func(t datadir.Topic) bool { return t.Foreign })
-	for _, name := range [...]string{topic.ConsumerOffsets, topic.TransactionState} {
-		i, found := s.manifest.Find(name)
-		if !found || !s.manifest.Topics[i].Foreign {
-			continue
-		}
-		t := s.manifest.Topics[i]
-		if t.Partitions, t.Assumed = c.countPartitions(t); t.Partitions == 0 {
-			t.Partitions, t.Unproven = max(s.manifest.Topics[i].Partitions, 1), true
-		}
-		if stored := c.stored(t); name == topic.ConsumerOffsets && !t.Unproven && stored > 0 && stored != t.Partitions {
-			t.Former = stored
-		}
-		if t != s.manifest.Topics[i] {
-			s.manifest, s.changed = s.manifest.With(t), true
-		}
-	}
-	c.setTopics(s.manifest)
-	return nil
-}
-
-// countPartitions returns how many partitions a state topic has, or 0 if that is not known.
-// assumed is set if others may be in another directory.
-func (c *Catalog) countPartitions(t datadir.Topic) (total int32, assumed bool) {
-	if total := c.cluster[t.Name]; total > 0 {
-		return total, false
-	}
-	found := c.StateTopic(t.Name)
-	found.Total = c.stored(t)
-	total, proven := statetopic.Count(found, c.checkpoints.StatePartitions(), func(tp topic.Partition) *log.Log { return c.partitionMap.find(tp).log })
-	return total, !proven
-}
-
-// stored returns the number of partitions that an earlier opening stored, or 0.
-func (c *Catalog) stored(t datadir.Topic) int32 {
-	if i, found := c.manifest.Find(t.Name); found && c.manifest.Topics[i].ID == t.ID {
-		return c.manifest.Topics[i].Partitions
-	}
-	return 0
-}
 
 // vacant reports whether a state topic has no partition left, so that CreateTopic may create
 // it again. A state topic that was created here has one partition.

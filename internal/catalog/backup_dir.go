@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -9,14 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
-	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
-	"github.com/oncelog/oncelog/log/storage"
 )
 
 // PartialSuffix ends the name of the directory that a snapshot is written to. It is renamed
@@ -26,36 +21,6 @@ const PartialSuffix = ".partial"
 // ErrSnapshotTarget: a snapshot cannot be written to the requested directory. The text has the
 // reason, and what to do.
 var ErrSnapshotTarget = errors.New("catalog: no place for a snapshot")
-
-// SnapshotPartition is a partition of a snapshot.
-type SnapshotPartition struct {
-	topic.Partition
-	LogStart, LogEnd int64
-	Bytes            int64 // of its segments
-	Shared           int64 // of these, in files that it shares with the original
-	// Refused is the reason why the store does not serve the partition, or nil. Its files are
-	// copied as they are, and the copy is refused too.
-	Refused error
-}
-
-// Snapshot copies the store, while it is in use, into a new directory. The copy has all
-// partitions as readers saw them at one instant, and is closed cleanly. See
-// oncelog.Store.Snapshot.
-func (c *Catalog) Snapshot(ctx context.Context, dir string) ([]SnapshotPartition, error) {
-	var made *snapshot
-	if err := c.finish(ctx, func() (err error) {
-		made, err = c.snapshot(ctx, dir)
-		return err
-	}); err != nil {
-		return nil, err
-	}
-	return made.partitions, nil
-}
-
-func (c *Catalog) snapshot(ctx context.Context, dir string) (*snapshot, error) {
-	s := &snapshot{c: c, fs: c.o.Log.FS} // not c.fs: the reserve is only for operations that free space
-	return s, s.run(c.dir, dir, func() error { return s.write(ctx) })
-}
 
 // WriteCopy makes a new directory as Snapshot does, for a store that is elsewhere. write fills the
 // locked directory partial.
@@ -95,26 +60,6 @@ func (s *snapshot) run(from, dir string, write func() error) error {
 		return fmt.Errorf("copy %s to %s: %w%s", from, s.dir, err, advice)
 	}
 	return nil
-}
-
-// snapshot is the state of one call of Snapshot.
-type snapshot struct {
-	c            *Catalog // nil in WriteCopy
-	fs           vfs.FS   // of the directory and the copy
-	dir, partial string
-	lock         *datadir.Lock // on partial
-	replaced     bool          // dir existed, and was empty
-	mode         fs.FileMode   // of dir if it existed, otherwise of the data directory
-
-	manifest   *datadir.Manifest // of the copy
-	epochs     leaderepoch.Table // of the copy
-	members    []*partition
-	copies     []*log.Copy  // of members; nil for those that are not served
-	recorded   []log.Points // of members
-	cleaned    []byte       // the cleaner's checkpoint at the cut; nil: there is none
-	durable    bool         // recorded is durable, so that recovery would start from it
-	partitions []SnapshotPartition
-	points     []log.Points // of partitions
 }
 
 // checkSource takes the mode of the data directory, and refuses a target inside of it.
@@ -247,115 +192,4 @@ func (s *snapshot) publish() error {
 		s.partial = s.dir // a crash may undo the rename, so the copy is removed
 	}
 	return err
-}
-
-// write writes the copy.
-func (s *snapshot) write(ctx context.Context) error {
-	if err := s.cut(ctx); err != nil {
-		return err
-	}
-	if err := s.copyPartitions(ctx); err != nil {
-		return err
-	}
-	return s.writeRoot(ctx)
-}
-
-// cut decides what the copy has. No topic is created, changed or deleted during that:
-// otherwise the copy might have something that depends on records of a topic that it does not
-// have.
-func (s *snapshot) cut(ctx context.Context) error {
-	c := s.c
-	if err := c.lockAtInstant(ctx); err != nil {
-		return err
-	}
-	defer c.changeMu.Unlock()
-	if c.closed.Load() {
-		return log.ErrClosed
-	}
-	s.members = slices.DeleteFunc(c.all(), func(p *partition) bool { return p.missing })
-	s.manifest = c.copiedManifest()
-	s.epochs = c.copiedEpochs(s.manifest, s.members)
-	for _, p := range s.members {
-		s.recorded = append(s.recorded, c.checkpoints.Get(p.Partition))
-	}
-	// For example on a full device the points cannot be written now. Then no files are shared.
-	s.durable = c.o.ReadOnly || c.checkpoints.Write(ctx, false) == nil
-	s.cleaned = c.checkpoints.Content(checkpoint.CleanerFile)
-	var begun []*log.Copy
-	s.copies = make([]*log.Copy, len(s.members))
-	for i, p := range s.members {
-		if p.log != nil {
-			s.copies[i] = own(p.log).BeginCopy()
-			begun = append(begun, s.copies[i])
-		}
-	}
-	log.CutCopies(begun)
-	return nil
-}
-
-// copyPartitions copies the partitions in parallel. The first error ends all copies.
-func (s *snapshot) copyPartitions(ctx context.Context) error {
-	ctx, fail := context.WithCancelCause(ctx)
-	defer fail(nil)
-	copied := make([]SnapshotPartition, len(s.members))
-	points := make([]log.Points, len(s.members))
-	deleted := make([]bool, len(s.members))
-	bar := s.c.progress("copy", len(s.members))
-	_ = inParallel(len(s.members), s.c.o.Parallelism, func(i int) (err error) {
-		defer bar.step()
-		if s.copies[i] != nil {
-			defer s.copies[i].End()
-		}
-		if ctx.Err() != nil {
-			return nil
-		}
-		copied[i], points[i], err = s.copyPartition(ctx, i)
-		if deleted[i] = err != nil && !s.c.has(s.members[i].Topic, s.manifest); err != nil && !deleted[i] {
-			fail(err)
-		}
-		return nil
-	})
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	for i, p := range s.members {
-		if deleted[i] {
-			s.manifest = s.manifest.Omitting(p.Topic)
-		}
-	}
-	for i, p := range s.members {
-		if _, kept := s.manifest.Find(p.Topic); kept {
-			s.partitions, s.points = append(s.partitions, copied[i]), append(s.points, points[i])
-		} else if err := removeTree(s.fs, filepath.Join(s.partial, p.String())); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// copyPartition copies one partition.
-func (s *snapshot) copyPartition(ctx context.Context, i int) (SnapshotPartition, log.Points, error) {
-	p := s.members[i]
-	from, to := filepath.Join(s.c.dir, p.String()), filepath.Join(s.partial, p.String())
-	made := SnapshotPartition{Partition: p.Partition, Refused: p.err}
-	if p.log == nil {
-		s.c.event(Event{Kind: storage.EventPartitionRefused, Partition: p.Partition, Err: fmt.Errorf("copied as it is: %w", p.err)})
-		bytes, err := copyTree(ctx, s.fs, from, to)
-		made.Bytes = bytes
-		return made, s.recorded[i], err
-	}
-	if err := s.fs.Mkdir(to, 0o755); err != nil {
-		return made, log.Points{}, err
-	}
-	if err := copyMetadata(s.fs, from, to); err != nil {
-		return made, log.Points{}, err
-	}
-	o := log.CopyOptions{FS: s.fs, Dir: to}
-	if s.durable {
-		o.Recorded = s.recorded[i].RecoveryPoint
-	}
-	copied, err := s.copies[i].Write(ctx, o)
-	made.LogStart, made.LogEnd = copied.Points.LogStart, copied.Points.RecoveryPoint
-	made.Bytes, made.Shared = copied.Bytes, copied.Shared
-	return made, copied.Points, err
 }

@@ -17,28 +17,6 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// copiedManifest returns the manifest of a copy: the present topics, with everything in their
-// segments. The caller holds changeMu.
-func (c *Catalog) copiedManifest() *datadir.Manifest {
-	m := &datadir.Manifest{IDs: c.manifest.IDs, Properties: c.manifest.Properties}
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	for _, t := range c.topics {
-		m.Topics = append(m.Topics, t)
-	}
-	slices.SortFunc(m.Topics, func(a, b datadir.Topic) int { return strings.Compare(a.Name, b.Name) })
-	return c.lostInCopy(m)
-}
-
-// has reports whether a topic of m still exists.
-func (c *Catalog) has(name string, m *datadir.Manifest) bool {
-	i, found := m.Find(name)
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	now, there := c.topics[name]
-	return found && there && now.ID == m.Topics[i].ID
-}
-
 // writtenAnew lists the files at the root that are not copied: the copy gets its own.
 var writtenAnew = []string{
 	datadir.ManifestFile, datadir.LockFile, checkpoint.CleanShutdownFile, checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile,

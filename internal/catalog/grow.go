@@ -3,6 +3,8 @@ package catalog
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -11,9 +13,128 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
+
+// grow creates the partitions of a topic from an index on: first the directories, then the
+// manifest, then the logs.
+func (c *Catalog) grow(ctx context.Context, ch *datadir.Change, from int32) error {
+	t := ch.Topics[0]
+	var members []datadir.Member
+	for i := from; i < t.Partitions; i++ {
+		members = append(members, datadir.Member{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t})
+	}
+	if err := c.prepareGrow(ch, members); err != nil {
+		return err
+	}
+	if err := c.makeDirs(members); err != nil {
+		c.unmakeDirs(members)
+		return err
+	}
+	before := c.manifest
+	if err := c.decide(ch); err != nil {
+		if !c.inDoubt.Load() { // otherwise the file may name them
+			c.unmakeDirs(members)
+		}
+		return err
+	}
+	for _, m := range members {
+		c.checkpoints.Add(m.Partition, log.Points{})
+	}
+	var list []*partition
+	var err error
+	if !ch.Committed {
+		err = c.reserve.roomForMore() // the manifest may have taken the space
+	}
+	if err == nil {
+		list, err = c.openMembers(ctx, members)
+	}
+	if err != nil && ch.Committed {
+		return err
+	}
+	if err != nil {
+		return errors.Join(err, c.undoGrow(before, t, from, members, err))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.enterLocked(t)
+	c.placeLocked(list...)
+	return nil
+}
+
+// prepareGrow removes what a deleted topic of the same name has left. A committed change cannot be
+// refused, so it also gets the last space.
+func (c *Catalog) prepareGrow(ch *datadir.Change, members []datadir.Member) error {
+	if len(members) > 0 && members[0].Partition.Index == 0 {
+		if err := c.finishDeletions(ch.Topics[0].Name); err != nil {
+			return err
+		}
+	}
+	if c.member != nil {
+		if err := c.clearWay(members); err != nil || ch.Committed {
+			return err
+		}
+	}
+	return c.reserve.roomForMore()
+}
+
+// clearWay renames what is in the way of new partitions, as Kafka does with directories that it does
+// not know. A member that had lost its manifest has those of topics that were deleted meanwhile.
+func (c *Catalog) clearWay(members []datadir.Member) error {
+	for _, m := range members {
+		dir := filepath.Join(c.dir, m.Partition.String())
+		var found datadir.PartitionDir
+		if err := ignoreMissing(found.Look(c.fs, dir)); err != nil {
+			return err
+		}
+		if !found.Segments && !found.Unrelated {
+			continue
+		}
+		var unique [16]byte
+		if _, err := rand.Read(unique[:]); err != nil {
+			return err
+		}
+		suffix := fmt.Sprintf("-%d.%s-stray", m.Partition.Index, hex.EncodeToString(unique[:]))
+		stray := filepath.Join(c.dir, m.Topic.Name[:min(len(m.Topic.Name), dirNameMax-len(suffix))]+suffix)
+		if err := errors.Join(c.checkpoints.SetCleaned(m.Partition, 0, nil), c.fs.Rename(dir, stray)); err != nil {
+			return err
+		}
+		c.event(Event{Kind: storage.EventSetAside, Partition: m.Partition, File: stray, Err: errors.New("it was in the way of a new partition; remove it")})
+	}
+	return nil
+}
+
+// undoGrow removes new partitions whose logs did not open because of cause: a new topic is
+// deleted, another one gets back its old number. If that cannot be written, the partitions
+// exist and are refused, and Reopen tries again.
+func (c *Catalog) undoGrow(before *datadir.Manifest, t datadir.Topic, from int32, members []datadir.Member, cause error) error {
+	back := before
+	if from == 0 {
+		back = c.manifest.Without(t.Name)
+	}
+	if err := c.commit(back); err != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.enterLocked(t)
+		for _, m := range members {
+			c.placeLocked(&partition{Partition: m.Partition, err: cause})
+		}
+		return fmt.Errorf("take it back: %w", err)
+	}
+	if from == 0 {
+		return c.finishDeletions(t.Name)
+	}
+	for _, m := range members {
+		c.checkpoints.Drop([]topic.Partition{m.Partition})
+		if err := removeTree(c.fs, filepath.Join(c.dir, m.Partition.String())); err != nil {
+			return err
+		}
+	}
+	return c.fs.SyncDir(c.dir)
+}
 
 // makeDirs creates the directories of new partitions, durably.
 func (c *Catalog) makeDirs(members []datadir.Member) error {
