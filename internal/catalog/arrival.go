@@ -31,24 +31,24 @@ func (c *Catalog) arrived() (map[string]string, error) {
 
 // Cluster reads the metadata log of the Kafka node that had the directory. See kraft.ReadCluster.
 func (c *Catalog) Cluster(tornEnd bool) (*kraft.Cluster, error) {
-	ours, err := c.clusterID(c.dir)
+	ours, err := clusterID(c.fs, c.dir)
 	if err != nil {
 		return nil, err
 	}
-	theirs, err := c.clusterID(c.metadataDir())
+	theirs, err := clusterID(c.fs, c.o.metadataDir())
 	if err != nil {
 		return nil, err
 	}
 	if ours != "" && theirs != "" && ours != theirs {
-		return nil, fmt.Errorf("%s belongs to the cluster %s, and the data to %s", c.metadataDir(), theirs, ours)
+		return nil, fmt.Errorf("%s belongs to the cluster %s, and the data to %s", c.o.metadataDir(), theirs, ours)
 	}
-	return kraft.ReadCluster(c.fs, c.metadataDir(), tornEnd)
+	return kraft.ReadCluster(c.fs, c.o.metadataDir(), tornEnd)
 }
 
 // clusterID returns the id in the meta.properties of a directory, or "" if it has none.
-func (c *Catalog) clusterID(dir string) (string, error) {
+func clusterID(fsys vfs.FS, dir string) (string, error) {
 	path := filepath.Join(dir, checkpoint.MetaFile)
-	b, err := vfs.ReadFile(c.fs, path, datadir.RootFileMax)
+	b, err := vfs.ReadFile(fsys, path, datadir.RootFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	}

@@ -89,6 +89,14 @@ func (b *backing) release(key wal.Key) {
 	}
 }
 
+// readRunning reads what the files of the open store have of partitions that are not open. b may be nil.
+func (b *backing) readRunning() (*wal.Recovery, error) {
+	if b == nil {
+		return nil, nil
+	}
+	return wal.ReadRecovery(b.c.fs, b.c.dir, b.State(), true)
+}
+
 // journal returns the running journal, or nil.
 func (c *Catalog) journal() *wal.Journal {
 	if c.backing == nil {
@@ -114,7 +122,7 @@ func (b *backing) startJournal() error {
 				return fmt.Errorf("write the checkpoints: %w", err)
 			}
 		}
-		s.Journal, s.Durability = true, b.c.durability()
+		s.Journal, s.Durability = true, b.c.o.durability()
 		return b.c.commit(b.c.manifest.WithInUse(s))
 	})
 	if err != nil {
@@ -153,7 +161,7 @@ func (b *backing) mapFile() error {
 		if s.Mapped && s.Store == b.c.manifest.InUse.Store {
 			return nil
 		}
-		s.Mapped, s.Durability = true, b.c.durability()
+		s.Mapped, s.Durability = true, b.c.o.durability()
 		return b.c.commit(b.c.manifest.WithInUse(s))
 	})
 }
@@ -221,14 +229,6 @@ func (b *backing) end(whole bool) error {
 		return err
 	}
 	return b.c.dropFiles()
-}
-
-// durability returns the level of topics whose configuration has none.
-func (c *Catalog) durability() log.Durability {
-	if c.o.Durability == log.DurabilityDefault {
-		return log.DurabilityFsync
-	}
-	return c.o.Durability
 }
 
 // dropFiles removes journal and mapped file, whose contents are in the segments.

@@ -93,7 +93,7 @@ func (s *snapshot) cut(ctx context.Context) error {
 	}
 	s.members = slices.DeleteFunc(c.all(), func(p *partition) bool { return p.missing })
 	s.manifest = c.copiedManifest()
-	s.epochs = c.copiedEpochs(s.manifest, s.members)
+	s.epochs = c.epochs.forCopy(s.manifest, s.members)
 	for _, p := range s.members {
 		s.recorded = append(s.recorded, c.checkpoints.Get(p.Partition))
 	}
@@ -119,7 +119,7 @@ func (s *snapshot) copyPartitions(ctx context.Context) error {
 	copied := make([]SnapshotPartition, len(s.members))
 	points := make([]log.Points, len(s.members))
 	deleted := make([]bool, len(s.members))
-	bar := s.c.progress("copy", len(s.members))
+	bar := newProgress(&s.c.o, s.c.event, "copy", len(s.members))
 	_ = inParallel(len(s.members), s.c.o.Parallelism, func(i int) (err error) {
 		defer bar.step()
 		if s.copies[i] != nil {
@@ -224,22 +224,9 @@ func (c *Catalog) lostInCopy(m *datadir.Manifest) *datadir.Manifest {
 			return found && c.manifest.Topics[i].Lost
 		})
 	case !c.found.Clean: // a store may be running, and its logs at DurabilityOS were read one by one
-		m, _ = m.AfterPowerLoss(c.formerLevel(c.manifest))
+		m, _ = m.AfterPowerLoss(c.boot.formerLevel(c.manifest))
 	}
 	return m
-}
-
-// copiedEpochs returns the table of a copy, in which every partition begins a new epoch. m is
-// the manifest of the copy: that of a read-only store lacks the topics that were only found. The
-// caller holds changeMu.
-func (c *Catalog) copiedEpochs(m *datadir.Manifest, members []*partition) leaderepoch.Table {
-	copied := leaderepoch.Table{}
-	for _, p := range members {
-		k := m.EpochKey(p.Partition)
-		copied[k] = c.epochs[k]
-		copied.Require(k, leaderepoch.NeedRestored)
-	}
-	return copied
 }
 
 // has reports whether a topic of m still exists.

@@ -3,7 +3,6 @@ package catalog
 import (
 	"bytes"
 	"cmp"
-	"context"
 	"encoding/hex"
 	"errors"
 	"io/fs"
@@ -34,75 +33,71 @@ func bootText(boot [16]byte, level log.Durability) []byte {
 	return append(hex.AppendEncode(nil, boot[:]), '\n')
 }
 
-// readBoot returns the content of BootFile. A file that cannot be read exists, and names no boot.
-func (c *Catalog) readBoot() (text []byte, exists bool) {
-	text, err := vfs.ReadFile(c.fs, filepath.Join(c.dir, BootFile), datadir.RootFileMax)
+// bootFile reads and writes BootFile.
+type bootFile struct {
+	fs        vfs.FS
+	dir       string
+	level     log.Durability // of topics whose configuration has none
+	inCluster bool
+	report    func(Event)
+}
+
+// read returns the content of BootFile. A file that cannot be read exists, and names no boot.
+func (f *bootFile) read() (text []byte, exists bool) {
+	text, err := vfs.ReadFile(f.fs, filepath.Join(f.dir, BootFile), datadir.RootFileMax)
 	return text, !errors.Is(err, fs.ErrNotExist)
 }
 
 // sameBoot reports whether the machine has not stopped since the directory was written, so
 // that the page cache still has everything.
-func (c *Catalog) sameBoot() bool {
-	place, err := c.fs.Place(c.dir)
+func (f *bootFile) sameBoot() bool {
+	place, err := f.fs.Place(f.dir)
 	if err != nil || place.NoBoot {
 		return false
 	}
-	boot, err := wal.ReadBoot(c.fs, c.dir)
+	boot, err := wal.ReadBoot(f.fs, f.dir)
 	if errors.Is(err, fs.ErrNotExist) {
-		text, _ := c.readBoot()
+		text, _ := f.read()
 		return bytes.Equal(text, bootText(place.Boot, log.DurabilityOS)) || bytes.Equal(text, bootText(place.Boot, log.DurabilityFsync))
 	}
 	return err == nil && boot == place.Boot
 }
 
-// formerLevel returns the level that the store had before a crash. If nothing records it, that
+// formerLevel returns the durability that the store had before a crash. If nothing records it, that
 // is the present one.
-func (c *Catalog) formerLevel(m *datadir.Manifest) log.Durability {
-	text, exists := c.readBoot()
+func (f *bootFile) formerLevel(m *datadir.Manifest) log.Durability {
+	text, exists := f.read()
 	if exists && m.InUse.Durability == log.DurabilityDefault && !(plant.Enabled && plant.Is(plant.LevelForgotten)) {
 		if bytes.HasSuffix(text, []byte(bootFsync)) {
 			return log.DurabilityFsync
 		}
 		return log.DurabilityOS
 	}
-	return cmp.Or(m.InUse.Durability, c.durability())
+	return cmp.Or(m.InUse.Durability, f.level)
 }
 
-// noteBoot writes or removes BootFile. Call it when the logs are recovered and the manifest has
+// update writes or removes BootFile. Call it when the logs are recovered and the manifest has
 // what may be lost, before the first append.
-func (c *Catalog) noteBoot() error {
-	path := filepath.Join(c.dir, BootFile)
-	text, exists := c.readBoot()
-	atOS := func(t datadir.Topic) bool { return t.Durability(c.durability()) == log.DurabilityOS }
-	if c.member != nil || c.durability() != log.DurabilityOS && !slices.ContainsFunc(c.manifest.Topics, atOS) {
+func (f *bootFile) update(m *datadir.Manifest) error {
+	path := filepath.Join(f.dir, BootFile)
+	text, exists := f.read()
+	atOS := func(t datadir.Topic) bool { return t.Durability(f.level) == log.DurabilityOS }
+	if f.inCluster || f.level != log.DurabilityOS && !slices.ContainsFunc(m.Topics, atOS) {
 		if !exists {
 			return nil
 		}
-		return datadir.RemoveFile(c.fs, path)
+		return datadir.RemoveFile(f.fs, path)
 	}
-	place, err := c.fs.Place(c.dir)
-	now := bootText(place.Boot, c.durability())
+	place, err := f.fs.Place(f.dir)
+	now := bootText(place.Boot, f.level)
 	if err != nil || bytes.Equal(text, now) {
 		return err
 	}
-	if err = vfs.Replace(c.fs, path, now); vfs.IsFull(err) {
-		// A full device must open, so that it can be freed. The next crash counts as a power loss.
-		c.event(Event{Kind: storage.EventMaintenanceFailed, File: path, Err: err})
+	if err = vfs.Replace(f.fs, path, now); vfs.IsFull(err) {
+		// A store on a full disk must open, so that space can be freed.
+		// The next crash counts as a power loss.
+		f.report(Event{Kind: storage.EventMaintenanceFailed, File: path, Err: err})
 		return nil
 	}
 	return err
-}
-
-// configure runs a change that gives a topic a configuration, and writes BootFile if the topic
-// needs it. If that fails, the change holds, and a crash may count as a power loss.
-func (c *Catalog) configure(ctx context.Context, config TopicConfig, do func() error) error {
-	return c.change(ctx, func() error {
-		if err := do(); err != nil || config.Durability != log.DurabilityOS {
-			return err
-		}
-		if err := c.noteBoot(); err != nil {
-			c.event(Event{Kind: storage.EventMaintenanceFailed, File: filepath.Join(c.dir, BootFile), Err: err})
-		}
-		return nil
-	})
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -49,18 +48,15 @@ type Catalog struct {
 	node         bool               // the directory belongs to a Kafka node, or has one of its topics
 	cluster      map[string]int32   // partitions of each topic according to the cluster's metadata; nil: not known
 	maintained   maintenance        // used by the maintenance loop only
-	spanSaved    int64              // Clock.Since in ClockFile; used by the maintenance loop only
-	savedAt      int64              // ms, when ClockFile was written
-	recovery     *wal.Recovery      // set while Open recovers
-	ended        chan struct{}      // closed at the end of close; then closeErr is set
+	clock        *clockFile
+	boot         *bootFile
+	epochs       *leaderEpochs
+	ended        chan struct{} // closed at the end of close; then closeErr is set
 	closeErr     error
 
 	changeMu sync.Mutex // held during a change of topics or partitions, also over I/O
 	// Guarded by changeMu.
 	manifest *datadir.Manifest // as it is durable, or will be once inDoubt is false
-	epochs   leaderepoch.Table // as it is durable
-
-	shortened sync.Map // log ends by topic.Partition; see TakeShortened
 
 	texts   datadir.TopicTexts // of the topics in it
 	inDoubt atomic.Bool        // a write of the manifest failed, and the file may differ. Also read without the lock

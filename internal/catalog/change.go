@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // commit makes a manifest durable. The caller holds changeMu, or is Open. If that fails,
@@ -312,4 +313,18 @@ func (c *Catalog) failedOf(name string) error {
 		}
 	}
 	return nil
+}
+
+// configure runs a change that gives a topic a configuration, and writes BootFile if the topic
+// needs it. If that fails, the change holds, and a crash may count as a power loss.
+func (c *Catalog) configure(ctx context.Context, config TopicConfig, do func() error) error {
+	return c.change(ctx, func() error {
+		if err := do(); err != nil || config.Durability != log.DurabilityOS {
+			return err
+		}
+		if err := c.boot.update(c.manifest); err != nil {
+			c.event(Event{Kind: storage.EventMaintenanceFailed, File: filepath.Join(c.dir, BootFile), Err: err})
+		}
+		return nil
+	})
 }

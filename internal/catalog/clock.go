@@ -38,22 +38,34 @@ type lived struct {
 	Spans   []clock.Span `json:"spans"`
 }
 
-// resumeClock continues the clock for ages where the last program stopped.
-func (c *Catalog) resumeClock() {
-	spans, saved := c.readClock()
-	if saved && len(spans) > 0 {
-		c.spanSaved, c.savedAt = spans[len(spans)-1].From, spans[len(spans)-1].To
-	}
-	c.o.Log.Clock.Resume(spans)
-	c.saveClockAfterGap() // writes the file if there is none
+// clockFile keeps ClockFile up to date with the clock for ages.
+type clockFile struct {
+	fs        vfs.FS
+	dir       string
+	clock     *clock.Clock
+	inCluster bool
+	report    func(Event)
+
+	spanSaved int64 // the value of Clock.Since that the file has
+	savedAt   int64 // when the file was written, in ms
 }
 
-// readClock reads ClockFile. If there is none, saved is false and the spans are estimated.
-func (c *Catalog) readClock() (spans []clock.Span, saved bool) {
-	path := filepath.Join(c.dir, ClockFile)
-	b, err := vfs.ReadFile(c.fs, path, datadir.RootFileMax)
+// resume continues the clock for ages where the last program stopped.
+func (f *clockFile) resume() {
+	spans, saved := f.read()
+	if saved && len(spans) > 0 {
+		f.spanSaved, f.savedAt = spans[len(spans)-1].From, spans[len(spans)-1].To
+	}
+	f.clock.Resume(spans)
+	f.saveAfterGap() // writes the file if there is none
+}
+
+// read reads ClockFile. If there is none, saved is false and the spans are estimated.
+func (f *clockFile) read() (spans []clock.Span, saved bool) {
+	path := filepath.Join(f.dir, ClockFile)
+	b, err := vfs.ReadFile(f.fs, path, datadir.RootFileMax)
 	if errors.Is(err, fs.ErrNotExist) {
-		return c.usedBefore(), false
+		return f.usedBefore(), false
 	}
 	var l lived
 	if err == nil {
@@ -63,8 +75,8 @@ func (c *Catalog) readClock() (spans []clock.Span, saved bool) {
 		err = fmt.Errorf("version %d, want %d", l.Version, clockVersion)
 	}
 	if err != nil {
-		c.event(Event{Kind: storage.EventCheckpointBad, File: path, Err: err})
-		return c.usedBefore(), false
+		f.report(Event{Kind: storage.EventCheckpointBad, File: path, Err: err})
+		return f.usedBefore(), false
 	}
 	return l.Spans, true
 }
@@ -72,41 +84,41 @@ func (c *Catalog) readClock() (spans []clock.Span, saved bool) {
 // usedBefore returns when Kafka or an older release last used the directory, which is when it
 // wrote the recovery points. It returns nil if that is not known. A node of a cluster learns
 // it from the other nodes.
-func (c *Catalog) usedBefore() []clock.Span {
-	if c.o.Node.Member {
+func (f *clockFile) usedBefore() []clock.Span {
+	if f.inCluster {
 		return clock.UnknownPast()
 	}
-	info, err := c.fs.Stat(filepath.Join(c.dir, checkpoint.RecoveryPointFile))
+	info, err := f.fs.Stat(filepath.Join(f.dir, checkpoint.RecoveryPointFile))
 	if err != nil {
 		return nil
 	}
 	return []clock.Span{{From: math.MinInt64, To: info.ModTime().UnixMilli()}}
 }
 
-// closeClock writes ClockFile, unless it was written less than clockSlack ago.
-func (c *Catalog) closeClock() {
-	if c.saveClockAfterGap(); c.o.Log.Clock.Now()-c.savedAt > clockSlack.Milliseconds() {
-		c.saveClock()
+// close writes ClockFile, unless it was written less than clockSlack ago.
+func (f *clockFile) close() {
+	if f.saveAfterGap(); f.clock.Now()-f.savedAt > clockSlack.Milliseconds() {
+		f.save()
 	}
 }
 
-// saveClockAfterGap writes ClockFile if there was a gap since it was written: otherwise the
+// saveAfterGap writes ClockFile if there was a gap since it was written: otherwise the
 // gap would not be known after a crash.
-func (c *Catalog) saveClockAfterGap() {
-	if c.o.Log.Clock.Since() != c.spanSaved {
-		c.saveClock()
+func (f *clockFile) saveAfterGap() {
+	if f.clock.Since() != f.spanSaved {
+		f.save()
 	}
 }
 
-// saveClock writes ClockFile. A failure is reported as an event and otherwise ignored.
-func (c *Catalog) saveClock() {
-	c.spanSaved, c.savedAt = c.o.Log.Clock.Since(), c.o.Log.Clock.Now()
-	path := filepath.Join(c.dir, ClockFile)
-	b, err := json.Marshal(lived{clockVersion, c.o.Log.Clock.Spans()})
+// save writes ClockFile. A failure is reported as an event and otherwise ignored.
+func (f *clockFile) save() {
+	f.spanSaved, f.savedAt = f.clock.Since(), f.clock.Now()
+	path := filepath.Join(f.dir, ClockFile)
+	b, err := json.Marshal(lived{clockVersion, f.clock.Spans()})
 	if err == nil {
-		err = vfs.Replace(c.fs, path, append(b, '\n'))
+		err = vfs.Replace(f.fs, path, append(b, '\n'))
 	}
 	if err != nil {
-		c.event(Event{Kind: storage.EventMaintenanceFailed, File: path, Err: err})
+		f.report(Event{Kind: storage.EventMaintenanceFailed, File: path, Err: err})
 	}
 }

@@ -88,11 +88,11 @@ func (c *Catalog) close(ctx context.Context) error {
 	}
 	err = errors.Join(err, spent, settled, doubt)
 	c.member.closed(err)
-	whole := err == nil && !c.member.isBroken() && !c.unseen && !c.deletionInPlace() && !slices.ContainsFunc(list, func(p *partition) bool { return p.err != nil && !p.missing })
+	whole := err == nil && !c.member.isBroken() && !c.unseen && !deletionInPlace(c.fs, c.dir, c.manifest) && !slices.ContainsFunc(list, func(p *partition) bool { return p.err != nil && !p.missing })
 	if e := c.checkpoints.Write(context.WithoutCancel(ctx), true); e != nil {
 		err = errors.Join(err, fmt.Errorf("write the checkpoints of %s: %w", c.dir, e))
 	}
-	c.closeClock()
+	c.clock.close()
 	if c.backing != nil {
 		err = errors.Join(err, c.backing.end(err == nil))
 	}

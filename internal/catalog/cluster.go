@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/kraft"
@@ -15,9 +14,6 @@ import (
 func Covers(cluster map[string]int32, named []topic.Partition, made func(name string) bool) bool {
 	return !slices.ContainsFunc(named, func(tp topic.Partition) bool { return tp.Index >= cluster[tp.Topic] && !made(tp.Topic) })
 }
-
-// metadataDir returns the directory that may have the cluster's metadata log.
-func (c *Catalog) metadataDir() string { return cmp.Or(c.o.MetadataDir, c.dir) }
 
 // ClusterPartitions returns the number of partitions of each topic of the cluster, from its
 // metadata log. One of the directories of a Kafka node has that log. It returns nil if dir

@@ -136,7 +136,7 @@ func (c *Catalog) finishDeletion(d datadir.Deletion) error {
 		partitions[i] = topic.Partition{Topic: d.Name, Index: int32(i)}
 	}
 	for _, tp := range partitions {
-		if err := c.setAside(tp, d); err != nil {
+		if err := setAside(c.fs, c.dir, tp, d); err != nil {
 			return err
 		}
 	}
@@ -165,9 +165,9 @@ func (c *Catalog) finishDeletion(d datadir.Deletion) error {
 }
 
 // setAside renames the directory of a deleted partition, unless it belongs to another topic.
-func (c *Catalog) setAside(tp topic.Partition, d datadir.Deletion) error {
+func setAside(fsys vfs.FS, dir string, tp topic.Partition, d datadir.Deletion) error {
 	found := datadir.PartitionDir{Partition: tp}
-	if err := found.Inspect(c.fs, c.dir); errors.Is(err, fs.ErrNotExist) {
+	if err := found.Inspect(fsys, dir); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	} else if err != nil {
 		return err
@@ -175,10 +175,10 @@ func (c *Catalog) setAside(tp topic.Partition, d datadir.Deletion) error {
 	if found.Contradicts(d.ID) || found.Unrelated {
 		return nil
 	}
-	path := filepath.Join(c.dir, tp.String())
-	err := c.fs.Rename(path, filepath.Join(c.dir, deletedName(tp, d.ID)))
+	path := filepath.Join(dir, tp.String())
+	err := fsys.Rename(path, filepath.Join(dir, deletedName(tp, d.ID)))
 	if errors.Is(err, syscall.EXDEV) || errors.Is(err, syscall.EBUSY) {
-		return removeInPlace(c.fs, path)
+		return removeInPlace(fsys, path)
 	}
 	return err
 }
@@ -219,11 +219,11 @@ func removeInPlace(fsys vfs.FS, dir string) error {
 
 // deletionInPlace reports whether the directory of a deleted partition still has its old name.
 // Its log is as after a crash, so a clean mark would be wrong.
-func (c *Catalog) deletionInPlace() bool {
-	for _, d := range c.manifest.Deletions {
+func deletionInPlace(fsys vfs.FS, dir string, m *datadir.Manifest) bool {
+	for _, d := range m.Deletions {
 		for i := range d.Partitions {
 			found := datadir.PartitionDir{Partition: topic.Partition{Topic: d.Name, Index: i}}
-			err := found.Inspect(c.fs, c.dir)
+			err := found.Inspect(fsys, dir)
 			if !errors.Is(err, fs.ErrNotExist) && (err != nil || !found.Contradicts(d.ID) && !found.Unrelated) {
 				return true
 			}

@@ -26,19 +26,19 @@ func (o *Options) absoluteDir() (err error) {
 }
 
 // findDir makes sure that the directory exists.
-func (c *Catalog) findDir() (made bool, err error) {
-	info, err := c.fs.Stat(c.dir)
+func findDir(fsys vfs.FS, dir string, readOnly bool) (made bool, err error) {
+	info, err := fsys.Stat(dir)
 	switch {
 	case err == nil && info.IsDir():
-		return false, c.refusePartition()
+		return false, refusePartition(fsys, dir)
 	case err == nil:
 		return false, errors.New("it is a file: name a directory, or move the file away")
 	case !errors.Is(err, fs.ErrNotExist):
 		return false, err
-	case c.o.ReadOnly:
+	case readOnly:
 		return false, fmt.Errorf("%w: check the path, or open it for writing once to make it", err)
 	}
-	if err := c.fs.Mkdir(c.dir, 0o755); err != nil {
+	if err := fsys.Mkdir(dir, 0o755); err != nil {
 		if errors.Is(err, fs.ErrNotExist) {
 			return false, fmt.Errorf("%w: make its parent directory first", err)
 		}
@@ -47,28 +47,20 @@ func (c *Catalog) findDir() (made bool, err error) {
 		}
 		return false, err
 	}
-	if err := c.fs.SyncDir(filepath.Dir(filepath.Clean(c.dir))); err != nil {
-		return false, errors.Join(err, c.unmake(true))
+	if err := fsys.SyncDir(filepath.Dir(filepath.Clean(dir))); err != nil {
+		return false, errors.Join(err, fsys.Remove(dir))
 	}
 	return true, nil
 }
 
-// unmake removes the directory if findDir created it.
-func (c *Catalog) unmake(made bool) error {
-	if !made {
-		return nil
-	}
-	return c.fs.Remove(c.dir)
-}
-
 // syncParent makes the name of an unused directory durable: the process that created it may
 // have died before doing that.
-func (c *Catalog) syncParent() error {
-	_, err := c.fs.Stat(filepath.Join(c.dir, datadir.ManifestFile))
+func syncParent(fsys vfs.FS, dir string) error {
+	_, err := fsys.Stat(filepath.Join(dir, datadir.ManifestFile))
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	err = c.fs.SyncDir(filepath.Dir(filepath.Clean(c.dir)))
+	err = fsys.SyncDir(filepath.Dir(filepath.Clean(dir)))
 	if errors.Is(err, fs.ErrPermission) {
 		return nil // then this user did not create it, and it was there before
 	}
@@ -77,8 +69,8 @@ func (c *Catalog) syncParent() error {
 
 // refusePartition returns an error for the directory of a partition. Opened as a data
 // directory it would look empty, and get files that do not belong there.
-func (c *Catalog) refusePartition() error {
-	entries, err := c.fs.ReadDir(c.dir)
+func refusePartition(fsys vfs.FS, dir string) error {
+	entries, err := fsys.ReadDir(dir)
 	if err != nil {
 		return err
 	}
@@ -92,23 +84,22 @@ func (c *Catalog) refusePartition() error {
 	if !holds {
 		return nil
 	}
-	return fmt.Errorf("%w; open %s, and in it the partition %s", ErrPartitionDir, filepath.Dir(filepath.Clean(c.dir)), filepath.Base(c.dir))
+	return fmt.Errorf("%w; open %s, and in it the partition %s", ErrPartitionDir, filepath.Dir(filepath.Clean(dir)), filepath.Base(dir))
 }
 
 // LockDir locks a data directory for a node of a cluster, which may open it several times. It creates
 // the directory as Open does, and returns its path as Catalog.Dir does.
 func LockDir(fsys vfs.FS, dir string) (path string, lock *datadir.Lock, err error) {
-	c := &Catalog{o: Options{Dir: dir}, fs: fsys}
-	c.o.Log.FS = fsys
-	if err := c.o.absoluteDir(); err != nil {
+	o := Options{Dir: dir}
+	o.Log.FS = fsys
+	if err := o.absoluteDir(); err != nil {
 		return "", nil, err
 	}
-	c.dir = c.o.Dir
-	if _, err = c.findDir(); err == nil {
-		lock, err = datadir.LockDir(fsys, c.dir)
+	if _, err = findDir(fsys, o.Dir, false); err == nil {
+		lock, err = datadir.LockDir(fsys, o.Dir)
 	}
 	if err != nil {
-		return "", nil, fmt.Errorf("open data directory %s: %w%s", c.dir, err, datadir.Advice(err))
+		return "", nil, fmt.Errorf("open data directory %s: %w%s", o.Dir, err, datadir.Advice(err))
 	}
-	return c.dir, lock, nil
+	return o.Dir, lock, nil
 }

@@ -4,9 +4,11 @@ import (
 	"errors"
 	"maps"
 	"path/filepath"
+	"sync"
 
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -14,40 +16,50 @@ import (
 // process has the epochs that the stores of this process began by the machine's clock.
 var process leaderepoch.Process
 
-// readEpochs reads the table of leader epochs. It keeps the entries of the members only.
-func (c *Catalog) readEpochs(members []datadir.Member) error {
-	filed, err := leaderepoch.Read(c.fs, c.dir)
+// leaderEpochs decides when a partition begins a new leader epoch, and stores the decisions.
+type leaderEpochs struct {
+	o      *Options
+	fs     vfs.FS
+	report func(Event)
+
+	durable   leaderepoch.Table // guarded by Catalog.changeMu
+	shortened sync.Map          // log ends by topic.Partition; see Catalog.TakeShortened
+}
+
+// read reads the table of leader epochs. It keeps the entries of these partitions only.
+func (t *leaderEpochs) read(members []datadir.Member) error {
+	filed, err := leaderepoch.Read(t.fs, t.o.Dir)
 	damaged := errors.Is(err, leaderepoch.ErrDamaged)
 	if damaged {
-		c.event(Event{Kind: storage.EventCheckpointBad, File: filepath.Join(c.dir, leaderepoch.File), Err: err})
+		t.report(Event{Kind: storage.EventCheckpointBad, File: filepath.Join(t.o.Dir, leaderepoch.File), Err: err})
 	} else if err != nil {
 		return err
 	}
-	c.epochs = leaderepoch.Table{}
+	t.durable = leaderepoch.Table{}
 	for _, m := range members {
 		if e, found := filed[m.EpochKey()]; found {
-			c.epochs[m.EpochKey()] = e
+			t.durable[m.EpochKey()] = e
 		} else if damaged {
-			c.epochs.Require(m.EpochKey(), leaderepoch.NeedRestored)
+			t.durable.Require(m.EpochKey(), leaderepoch.NeedRestored)
 		}
 	}
 	return nil
 }
 
-// beginEpochAgain is beginEpochs for a log that is reopened. Readers have seen the offsets below
+// beginAgain gives a reopened log its epoch. Readers have seen the offsets below
 // visible. The caller holds changeMu.
-func (c *Catalog) beginEpochAgain(m datadir.Member, l *log.Log, visible int64) error {
-	next := maps.Clone(c.epochs)
+func (t *leaderEpochs) beginAgain(m datadir.Member, l *log.Log, visible int64) error {
+	next := maps.Clone(t.durable)
 	if l.Frontiers().LogEnd < visible {
 		next.Require(m.EpochKey(), leaderepoch.NeedLost)
 	}
-	c.beginEpoch(next, m, l, c.epochByClock())
-	return c.recordEpochs(next)
+	t.begin(next, m, l, t.byClock())
+	return t.record(next)
 }
 
-// beginEpoch decides on the epoch of one log, and updates its entry in next.
-func (c *Catalog) beginEpoch(next leaderepoch.Table, m datadir.Member, l *log.Log, byClock int32) {
-	if c.elected() {
+// begin decides on the epoch of one log, and updates its entry in next.
+func (t *leaderEpochs) begin(next leaderepoch.Table, m datadir.Member, l *log.Log, byClock int32) {
+	if t.elected() {
 		return
 	}
 	// Kafka's controller counts the epochs of its topics, and continues with its own number when it
@@ -56,20 +68,20 @@ func (c *Catalog) beginEpoch(next leaderepoch.Table, m datadir.Member, l *log.Lo
 		byClock = 0
 	}
 	e := next[m.EpochKey()]
-	if e.Need == leaderepoch.NeedLost && !c.o.ReadOnly {
-		c.shortened.Store(m.Partition, own(l).Found().End)
+	if e.Need == leaderepoch.NeedLost && !t.o.ReadOnly {
+		t.shortened.Store(m.Partition, own(l).Found().End)
 	}
-	if now := e.Opened(own(l).Found(), byClock); now != e && !c.o.ReadOnly {
+	if now := e.Opened(own(l).Found(), byClock); now != e && !t.o.ReadOnly {
 		e, next[m.EpochKey()] = now, now
-		if c.o.machineClock {
-			process.Began(e.Epoch, c.o.Log.Now())
+		if t.o.machineClock {
+			process.Began(e.Epoch, t.o.Log.Now())
 		}
 	}
 	awaitEpoch(l, e)
 }
 
 // elected reports whether the leader epochs come from elections.
-func (c *Catalog) elected() bool { return c.o.Log.Replicated || c.o.Node.Lock != nil }
+func (t *leaderEpochs) elected() bool { return t.o.Log.Replicated || t.o.Node.Lock != nil }
 
 // awaitEpoch gives a log the epoch of its entry, if no batch has it yet.
 func awaitEpoch(l *log.Log, e leaderepoch.Entry) {
@@ -78,22 +90,35 @@ func awaitEpoch(l *log.Log, e leaderepoch.Entry) {
 	}
 }
 
-// epochByClock returns the least epoch for the partitions of a copy.
-func (c *Catalog) epochByClock() int32 {
-	if c.o.machineClock {
-		return process.ByClock(c.o.Log.Now())
+// byClock returns the least epoch for the partitions of a copy.
+func (t *leaderEpochs) byClock() int32 {
+	if t.o.machineClock {
+		return process.ByClock(t.o.Log.Now())
 	}
-	return leaderepoch.ByClock(c.o.Log.Now())
+	return leaderepoch.ByClock(t.o.Log.Now())
 }
 
-// recordEpochs makes a table durable if it has changed.
-func (c *Catalog) recordEpochs(next leaderepoch.Table) error {
-	if c.o.ReadOnly || c.elected() || maps.Equal(next, c.epochs) {
+// record makes a table durable if it has changed.
+func (t *leaderEpochs) record(next leaderepoch.Table) error {
+	if t.o.ReadOnly || t.elected() || maps.Equal(next, t.durable) {
 		return nil
 	}
-	if err := next.Write(c.fs, c.dir); err != nil {
+	if err := next.Write(t.fs, t.o.Dir); err != nil {
 		return err
 	}
-	c.epochs = next
+	t.durable = next
 	return nil
+}
+
+// forCopy returns the table of a copy, in which every partition begins a new epoch. m is
+// the manifest of the copy: that of a read-only store lacks the topics that were only found. The
+// caller holds changeMu.
+func (t *leaderEpochs) forCopy(m *datadir.Manifest, members []*partition) leaderepoch.Table {
+	copied := leaderepoch.Table{}
+	for _, p := range members {
+		k := m.EpochKey(p.Partition)
+		copied[k] = t.durable[k]
+		copied.Require(k, leaderepoch.NeedRestored)
+	}
+	return copied
 }

@@ -231,7 +231,7 @@ func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]
 	}
 	err := inParallel(len(list), parallelism, func(i int) error {
 		// There is nothing to recover in a new partition, and nothing that a crash could take.
-		l, err := log.Load(c.logOptions(members[i], log.Points{}, true))
+		l, err := log.Load(loader{c: c, clean: true}.options(members[i], log.Points{}))
 		if err != nil {
 			return err
 		}

@@ -5,23 +5,35 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
 
-// atRest returns the directory as it is for a log that is loaded now.
-func (c *Catalog) atRest(clean bool) datadir.Dir {
+// loader loads the log of a partition: at startup, for a new partition, and after a failure or repair.
+// Every log of a catalog gets its options here. The caller holds changeMu, or is startup.
+type loader struct {
+	c        *Catalog
+	recovery *wal.Recovery // what the journal, the mapped file and the rescue file have; may be nil
+	clean    bool          // the log was closed cleanly, or is new
+}
+
+// dir returns the directory as it is for a log that is loaded now.
+func (ld loader) dir() datadir.Dir {
+	c := ld.c
 	d := c.found
-	d.FS, d.Manifest, d.Checkpoints, d.Recovery, d.Clean = c.o.Log.FS, c.manifest, c.checkpoints, c.recovery, clean
+	d.FS, d.Manifest, d.Checkpoints, d.Recovery, d.Clean = c.o.Log.FS, c.manifest, c.checkpoints, ld.recovery, ld.clean
 	return d
 }
 
-// logOptions returns the options for the log of a partition.
-func (c *Catalog) logOptions(m datadir.Member, points log.Points, clean bool) log.Options {
-	o, d := c.o.Log, c.atRest(clean)
+// options returns the options for the log of a partition.
+func (ld loader) options(m datadir.Member, points log.Points) log.Options {
+	c := ld.c
+	o, d := c.o.Log, ld.dir()
 	o.SetSource(d.Source(m))
 	o.Config = c.o.logConfig(m.Partition.Topic, m.Topic.Config)
 	o.Points = points
@@ -42,9 +54,9 @@ func (c *Catalog) logOptions(m datadir.Member, points log.Points, clean bool) lo
 	return o
 }
 
-// loadAt loads and recovers the log of a member's partition. The caller holds changeMu.
-func (c *Catalog) loadAt(m datadir.Member, points log.Points, clean bool) (*log.Log, error) {
-	l, err := log.Load(c.logOptions(m, points, clean))
+// open loads and recovers the log of a partition on a cluster node. The caller holds changeMu.
+func (ld loader) open(m datadir.Member, points log.Points) (*log.Log, error) {
+	l, err := log.Load(ld.options(m, points))
 	if err != nil {
 		return nil, err
 	}
@@ -55,24 +67,24 @@ func (c *Catalog) loadAt(m datadir.Member, points log.Points, clean bool) (*log.
 }
 
 // lostRescue returns the error for a partition whose records the rescue file has lost, or nil.
-func (c *Catalog) lostRescue(m datadir.Member) error {
-	d := c.atRest(false)
-	return repairable(c.dir, d.Lacks(m))
+func (ld loader) lostRescue(m datadir.Member) error {
+	d := ld.dir()
+	return repairable(ld.c.dir, d.Lacks(m))
 }
 
 // readAround opens a partition that refuses to open because of damage, so that readers get
 // what is not damaged. The log takes no appends and changes nothing. The returned error is
 // refusal, joined with the reason if nothing can be read.
-func (c *Catalog) readAround(m datadir.Member, clean bool, refusal error) (*log.Log, error) {
+func (ld loader) readAround(m datadir.Member, refusal error) (*log.Log, error) {
 	if !errors.Is(refusal, log.ErrCorrupt) {
 		return nil, refusal
 	}
-	o := c.logOptions(m, c.checkpoints.Get(m.Partition), clean)
+	o := ld.options(m, ld.c.checkpoints.Get(m.Partition))
 	o.ReadOnly, o.ReadAround = true, true
 	o.Checkpoints, o.Workers, o.Backing = nil, nil, nil
 	o.Events = nil // refusal is reported by the caller
 	var err error
-	if !c.o.ReadOnly { // journal and mapped file will be overwritten
+	if !ld.c.o.ReadOnly { // journal and mapped file will be overwritten
 		o.Pieces = slices.Clone(o.Pieces)
 		for i := range o.Pieces {
 			b := make([]byte, o.Pieces[i].Length)
@@ -87,4 +99,37 @@ func (c *Catalog) readAround(m datadir.Member, clean bool, refusal error) (*log.
 		}
 	}
 	return nil, fmt.Errorf("%w; nothing of it can be read: %w", refusal, err)
+}
+
+// reload loads and recovers the log of a partition. Readers have seen the offsets below visible.
+func (ld loader) reload(ctx context.Context, m datadir.Member, visible int64) (*log.Log, error) {
+	c := ld.c
+	d := datadir.PartitionDir{Partition: m.Partition}
+	if err := d.Inspect(c.fs, c.dir); errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%w: %w", ErrPartitionMissing, err)
+	} else if err != nil {
+		return nil, err
+	}
+	if d.Contradicts(m.Topic.ID) {
+		return nil, d.BelongsElsewhere(m.Topic.ID)
+	}
+	if err := ld.lostRescue(m); err != nil {
+		return nil, err
+	}
+	l, err := log.Load(ld.options(m, c.checkpoints.Get(m.Partition)))
+	if err != nil {
+		return nil, err
+	}
+	if err = c.epochs.beginAgain(m, l, visible); err == nil {
+		_, err = l.Recover(ctx)
+	}
+	points := l.Points()
+	if err == nil {
+		err = c.checkpoints.Record(ctx, m.Partition, points)
+	}
+	if err != nil {
+		return nil, errors.Join(err, own(l).Abandon())
+	}
+	own(l).Recorded(points)
+	return l, nil
 }

@@ -30,7 +30,7 @@ func (c *Catalog) Lost() (names []string) {
 // it was opened or reopened, and where it ended then. The loss may be older than Lost knows, if
 // the partition was not available.
 func (c *Catalog) TakeShortened(tp topic.Partition) (end int64, shortened bool) {
-	found, shortened := c.shortened.LoadAndDelete(tp)
+	found, shortened := c.epochs.shortened.LoadAndDelete(tp)
 	end, _ = found.(int64)
 	return end, shortened
 }

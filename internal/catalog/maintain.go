@@ -68,7 +68,7 @@ func (c *Catalog) maintain() {
 		}
 		if now.Sub(m.clock) >= clockInterval {
 			m.clock = now
-			c.saveClock()
+			c.clock.save()
 		}
 		if busy {
 			timer.Reset(min(tickBusy, c.o.CheckpointInterval))
@@ -80,7 +80,7 @@ func (c *Catalog) maintain() {
 
 // tick passes the time to the logs, unless Options.Log has a clock.
 func (c *Catalog) tick(now time.Time) {
-	c.saveClockAfterGap()
+	c.clock.saveAfterGap()
 	if c.o.machineClock {
 		c.workers.Tick(time.UnixMilli(c.o.Log.Clock.Correct(now.UnixMilli())))
 	}
@@ -137,7 +137,7 @@ func (c *Catalog) Work() {
 	if c.o.ReadOnly {
 		return
 	}
-	c.saveClockAfterGap()
+	c.clock.saveAfterGap()
 	c.tryResolveDoubt()
 	c.regainRoom()
 	if j := c.journal(); j != nil {

@@ -14,9 +14,9 @@ import (
 func (c *Catalog) EpochMax() (greatest int32) {
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
-	for _, e := range c.epochs {
+	for _, e := range c.epochs.durable {
 		if greatest = max(greatest, e.Epoch); e.Need == leaderepoch.NeedRestored {
-			greatest = max(greatest, c.epochByClock())
+			greatest = max(greatest, c.epochs.byClock())
 		}
 	}
 	for _, p := range c.serving() {

@@ -7,7 +7,7 @@ import (
 	"github.com/oncelog/oncelog/internal/quorum"
 )
 
-// This file has the steps that opening, closing and changing a catalog take for a member.
+// This file has the steps that startup and Close add on a cluster node.
 
 // start is the last step of opening. m may be nil.
 func (m *Member) start() error {
@@ -18,7 +18,7 @@ func (m *Member) start() error {
 	m.cluster = c.manifest.Membership.Cluster
 	m.applied.Store(c.checkpoints.Applied())
 	m.changes.Store(c.manifest.Membership.Index)
-	if err := c.removeStaged(); err != nil {
+	if err := removeStaged(c.fs, c.dir); err != nil {
 		return err
 	}
 	return c.backing.StartJournal([16]byte{}, func() error { return nil })

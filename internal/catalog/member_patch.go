@@ -116,7 +116,7 @@ func (t healing) patchFiles(ctx context.Context, i int, p *partition) (inplace.R
 		defer own(p.log).BeginCopy().End()
 	}
 	c.changeMu.Lock()
-	m, d := c.manifest.Member(p.Partition), c.atRest(false)
+	m, d := c.manifest.Member(p.Partition), loader{c: c}.dir()
 	o := inplace.Options{Source: d.Source(m), SegmentBytes: c.o.logConfig(p.Topic, m.Topic.Config).SegmentBytes, Only: t.known(p).left}
 	c.changeMu.Unlock()
 	if p.log != nil {
@@ -177,14 +177,14 @@ func (t healing) loadPatched(p *partition) (*partition, error) {
 		return p, fmt.Errorf("its recovery point %d is not at its end", points.RecoveryPoint)
 	}
 	t.takeOut(p, fmt.Errorf("%s: %w", p.Partition, errBehind))
-	d := c.atRest(false)
+	d := loader{c: c}.dir()
 	src, opened := d.Source(m), &partition{Partition: p.Partition}
 	err := inplace.RemoveIndexes(&src, t.known(p).changed)
 	if err == nil {
-		opened.log, err = c.loadAt(m, points, false)
+		opened.log, err = loader{c: c}.open(m, points)
 	}
 	if err != nil {
-		opened.around, opened.err = c.readAround(m, false, err)
+		opened.around, opened.err = loader{c: c}.readAround(m, err)
 	}
 	c.mu.Lock()
 	c.placeLocked(opened)
@@ -220,7 +220,8 @@ func (s *Source) readable(p *partition) (l *log.Log, err error) {
 		if !c.current(p) {
 			return nil, log.ErrClosed
 		}
-		if l, err = c.readAround(c.manifest.Member(p.Partition), false, errBehind); l == nil {
+		l, err = loader{c: c}.readAround(c.manifest.Member(p.Partition), errBehind)
+		if l == nil {
 			return nil, err
 		}
 		s.opened = &partition{Partition: p.Partition, around: l}

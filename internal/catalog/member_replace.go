@@ -25,10 +25,10 @@ func (t *target) replace(ctx context.Context, i int, p *partition) (err error) {
 		return errSourceDamaged
 	}
 	dir := filepath.Join(c.dir, datadir.IncomingDir)
-	if err := c.removeStaged(); err != nil {
+	if err := removeStaged(c.fs, c.dir); err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.removeStaged()) }()
+	defer func() { err = errors.Join(err, removeStaged(c.fs, c.dir)) }()
 	if err := fsys.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
@@ -38,7 +38,7 @@ func (t *target) replace(ctx context.Context, i int, p *partition) (err error) {
 	c.changeMu.Lock()
 	m := c.manifest.Member(p.Partition)
 	points := log.Points{RecoveryPoint: planned.End, HighWatermark: planned.End, LogStart: planned.Start, Listed: planned.Start > 0}
-	d := c.atRest(false)
+	d := loader{c: c}.dir()
 	o := log.Options{Config: c.o.logConfig(p.Topic, m.Topic.Config), Now: c.o.Log.Now, Clock: c.o.Log.Clock}
 	o.SetSource(d.Incoming(m, points, planned.Cleaned))
 	c.changeMu.Unlock()
@@ -66,8 +66,9 @@ func (t *target) replace(ctx context.Context, i int, p *partition) (err error) {
 }
 
 // removeStaged removes the directories that replace uses.
-func (c *Catalog) removeStaged() error {
-	return errors.Join(removeTree(c.fs, filepath.Join(c.dir, datadir.IncomingDir)), removeTree(c.fs, filepath.Join(c.dir, datadir.ReplacedDir)))
+func removeStaged(fsys vfs.FS, dir string) error {
+	return errors.Join(removeTree(fsys, filepath.Join(dir, datadir.IncomingDir)),
+		removeTree(fsys, filepath.Join(dir, datadir.ReplacedDir)))
 }
 
 // receiveFiles writes the pieces of a stream into new files, and syncs them.
@@ -165,7 +166,7 @@ func (t *target) swap(p *partition, m datadir.Member, points log.Points, cleaned
 		return err
 	}
 	c.checkpoints.Set(p.Partition, points)
-	l, err := c.loadAt(m, points, true)
+	l, err := loader{c: c, clean: true}.open(m, points)
 	if err != nil {
 		return err
 	}

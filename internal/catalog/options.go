@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"log/slog"
 	"runtime"
 	"time"
@@ -114,3 +115,14 @@ func (o Options) withDefaults() Options {
 // withinDescriptors limits how many logs are worked on at once. Each needs two descriptors, and
 // together they get an eighth of those of the process.
 func withinDescriptors(logs int) int { return min(logs, max(vfs.DescriptorsMax()/16, 2)) }
+
+// durability returns the durability of topics whose configuration has none.
+func (o *Options) durability() log.Durability {
+	if o.Durability == log.DurabilityDefault {
+		return log.DurabilityFsync
+	}
+	return o.Durability
+}
+
+// metadataDir returns the directory that may have the cluster's metadata log.
+func (o *Options) metadataDir() string { return cmp.Or(o.MetadataDir, o.Dir) }

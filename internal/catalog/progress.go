@@ -13,9 +13,10 @@ const progressInterval = time.Second
 
 // progress counts the partitions that are done, and reports the count.
 type progress struct {
-	c     *Catalog
-	stage string
-	total int
+	report func(Event)
+	manual bool // makes due always true
+	stage  string
+	total  int
 
 	mu       sync.Mutex // leaf
 	n        int
@@ -23,9 +24,9 @@ type progress struct {
 	last     time.Time // when due last returned true
 }
 
-func (c *Catalog) progress(stage string, total int) *progress {
+func newProgress(o *Options, report func(Event), stage string, total int) *progress {
 	now := time.Now()
-	return &progress{c: c, stage: stage, total: total, reported: now, last: now}
+	return &progress{report: report, manual: o.Manual, stage: stage, total: total, reported: now, last: now}
 }
 
 // step counts one more partition.
@@ -38,7 +39,7 @@ func (p *progress) step() {
 	}
 	p.mu.Unlock()
 	if due {
-		p.c.event(Event{Kind: storage.EventProgress, File: p.stage, Count: n, Total: p.total})
+		p.report(Event{Kind: storage.EventProgress, File: p.stage, Count: n, Total: p.total})
 	}
 }
 
@@ -46,7 +47,7 @@ func (p *progress) step() {
 func (p *progress) due() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if time.Since(p.last) < progressInterval && !p.c.o.Manual {
+	if time.Since(p.last) < progressInterval && !p.manual {
 		return false
 	}
 	p.last = time.Now()

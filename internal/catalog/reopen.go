@@ -9,7 +9,6 @@ import (
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
-	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -57,11 +56,10 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 			}
 		}
 	}
-	var err error
-	if c.recovery, err = c.readRunning(); err != nil {
+	recovery, err := c.backing.readRunning()
+	if err != nil {
 		return err
 	}
-	defer func() { c.recovery = nil }()
 	var final log.Metrics
 	visible := p.visible
 	if p.log != nil {
@@ -69,12 +67,12 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 		_ = own(p.log).Abandon()
 		final, visible = p.log.Metrics(), p.log.Frontiers().HighWatermark
 	}
-	m := c.manifest.Member(tp)
-	l, err := c.reload(ctx, m, visible)
-	around, err := c.readAround(m, false, err)
+	m, ld := c.manifest.Member(tp), loader{c: c, recovery: recovery}
+	l, err := ld.reload(ctx, m, visible)
+	around, err := ld.readAround(m, err)
 	c.freeMu.Lock() // until the partition is known to serve: otherwise it might be written to the rescue file again
 	defer c.freeMu.Unlock()
-	if err == nil && c.recovery != nil {
+	if err == nil && recovery != nil {
 		// Otherwise what the rescue file has would undo a later truncation.
 		if err = c.dropRescued(tp); err != nil {
 			err, l = errors.Join(err, own(l).Abandon()), nil
@@ -92,44 +90,4 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 		_ = p.abandon() // it was only read
 	}
 	return err
-}
-
-// reload loads and recovers the log of a partition. Readers have seen the offsets below visible.
-func (c *Catalog) reload(ctx context.Context, m datadir.Member, visible int64) (*log.Log, error) {
-	d := datadir.PartitionDir{Partition: m.Partition}
-	if err := d.Inspect(c.fs, c.dir); errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%w: %w", ErrPartitionMissing, err)
-	} else if err != nil {
-		return nil, err
-	}
-	if d.Contradicts(m.Topic.ID) {
-		return nil, d.BelongsElsewhere(m.Topic.ID)
-	}
-	if err := c.lostRescue(m); err != nil {
-		return nil, err
-	}
-	l, err := log.Load(c.logOptions(m, c.checkpoints.Get(m.Partition), false))
-	if err != nil {
-		return nil, err
-	}
-	if err = c.beginEpochAgain(m, l, visible); err == nil {
-		_, err = l.Recover(ctx)
-	}
-	points := l.Points()
-	if err == nil {
-		err = c.checkpoints.Record(ctx, m.Partition, points)
-	}
-	if err != nil {
-		return nil, errors.Join(err, own(l).Abandon())
-	}
-	own(l).Recorded(points)
-	return l, nil
-}
-
-// readRunning reads what the files of the open store have of partitions that are not open.
-func (c *Catalog) readRunning() (*wal.Recovery, error) {
-	if c.backing == nil {
-		return nil, nil
-	}
-	return wal.ReadRecovery(c.fs, c.dir, c.backing.State(), true)
 }

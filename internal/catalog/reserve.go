@@ -44,9 +44,9 @@ type reserve struct {
 	file     int64 // size of the file
 }
 
-func (c *Catalog) newReserve() *reserve {
-	return &reserve{fs: c.o.Log.FS, path: filepath.Join(c.dir, ReserveFile),
-		size: min(max(c.o.JournalBytes/2, reserveBytesMin), reserveBytesMax), room: c.workers.Room()}
+func newReserve(o *Options, room *log.Room) *reserve {
+	return &reserve{fs: o.Log.FS, path: filepath.Join(o.Dir, ReserveFile),
+		size: min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax), room: room}
 }
 
 // withReserve returns the file system for files that are needed to free space: if they find

@@ -13,17 +13,17 @@ import (
 
 // hideSecrets makes a manifest with secrets private, with its temporary file and the copies of
 // repairs. Earlier releases, and programs that copy files, leave them readable.
-func (c *Catalog) hideSecrets() error {
-	if !c.manifest.HasSecrets() {
+func hideSecrets(fsys vfs.FS, dir string, m *datadir.Manifest) error {
+	if !m.HasSecrets() {
 		return nil
 	}
-	entries, err := c.fs.ReadDir(c.dir)
+	entries, err := fsys.ReadDir(dir)
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
 		if name := e.Name(); name == datadir.ManifestFile || strings.HasPrefix(name, datadir.ManifestFile+".") && e.Type().IsRegular() {
-			if err := makePrivate(c.fs, filepath.Join(c.dir, name)); err != nil {
+			if err := makePrivate(fsys, filepath.Join(dir, name)); err != nil {
 				return fmt.Errorf("%s has hashes of passwords, and other users can read it: %w; run chmod 600 on it", name, err)
 			}
 		}

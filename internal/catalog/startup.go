@@ -30,6 +30,16 @@ func Open(o Options) (*Catalog, error) {
 	if files := o.Log.Files; files != nil {
 		o.Log.FS = &vfs.Retry{FS: o.Log.FS, Relieve: files.Relieve}
 	}
+	s := &startup{c: newCatalog(o), suspects: suspects{}}
+	if err := s.run(); err != nil {
+		s.c.stop()
+		return nil, fmt.Errorf("open data directory %s: %w%s", o.Dir, err, datadir.Advice(err))
+	}
+	return s.c, nil
+}
+
+// newCatalog returns a catalog that has not touched its directory yet.
+func newCatalog(o Options) *Catalog {
 	c := &Catalog{o: o, fs: o.Log.FS, dir: o.Dir, full: make(chan struct{}, 1), ended: make(chan struct{}), texts: datadir.TopicTexts{}}
 	if o.Node.Member {
 		c.member = newMember(c)
@@ -40,72 +50,54 @@ func Open(o Options) (*Catalog, error) {
 	c.cleaner = cleaner.New(compacting{c}, o.Log.Clock, o.Compaction)
 	c.eraser = newEraser(c)
 	c.background, c.stop = context.WithCancel(context.Background())
-	if err := c.open(); err != nil {
-		c.stop()
-		return nil, fmt.Errorf("open data directory %s: %w%s", c.dir, err, datadir.Advice(err))
-	}
-	return c, nil
+	return c
 }
 
-func (c *Catalog) open() error {
-	made, err := c.findDir()
-	if err == nil && !made {
-		err = c.refuseMember(nil)
+// startup is one call of Open. It has the state that the catalog does not need once it is open.
+type startup struct {
+	c        *Catalog
+	madeDir  bool     // the directory did not exist before
+	suspects suspects // the damage that the reads so far have found
+	survey            // the result of the last read
+}
+
+// run locks, reads and recovers the directory, and starts the background work.
+func (s *startup) run() (err error) {
+	c := s.c
+	if s.madeDir, err = findDir(c.fs, c.dir, c.o.ReadOnly); err == nil && !s.madeDir {
+		err = s.refuseMember(nil)
 	}
 	if err != nil {
 		return err
 	}
 	if !c.o.ReadOnly {
-		if c.lock, err = c.lockDir(); err != nil {
-			return errors.Join(err, c.unmake(made))
-		}
-		if c.o.Manual {
-			c.workers = log.ManualWorkers()
-		} else {
-			c.workers = log.NewWorkers(workers)
-		}
-		own(nil).OnRemoval(c.workers, c.eraser.request)
-		c.reserve = c.newReserve()
-		c.workers.Room().Keep(c.reserve)
-		c.fs = c.reserve.withReserve()
-	}
-	suspected := suspects{}
-	survey, err := c.readConfirmed(suspected)
-	for try := 1; err != nil && c.o.ReadOnly && c.mayBeRunning(err) && try < datadir.LiveTries; try++ {
-		if err = c.abandonAll(); err == nil {
-			survey, err = c.readConfirmed(suspected)
+		if err := s.prepareWriting(); err != nil {
+			return errors.Join(err, s.removeMadeDir())
 		}
 	}
-	if c.acceptsForeign(err) {
-		if err = errors.Join(c.abandonLogs(), survey.close()); err == nil {
-			err = c.setFilesAside()
-		}
-		if err == nil {
-			survey, err = c.read()
-		}
-	}
-	if err == nil && !c.o.ReadOnly {
-		err = c.syncParent()
+	s.attachFiles()
+	if err = s.readWithRetries(); err == nil && !c.o.ReadOnly {
+		err = syncParent(c.fs, c.dir)
 	}
 	if err != nil {
-		err = errors.Join(err, c.abandonAll(), survey.close())
+		err = errors.Join(err, s.abandonAll(), s.survey.close())
 		if c.lock != nil {
 			err = errors.Join(err, c.lock.Undo())
 		}
-		return errors.Join(err, c.unmake(made))
+		return errors.Join(err, s.removeMadeDir())
 	}
 	if c.o.ReadOnly {
-		if err := c.proveStates(survey); err != nil {
-			return errors.Join(err, c.abandonAll())
+		if err := s.proveStates(); err != nil {
+			return errors.Join(err, s.abandonAll())
 		}
-		c.reportRefused()
+		s.reportRefused()
 		return nil
 	}
-	if err := c.begin(survey); err != nil {
-		return errors.Join(err, c.abandonAll(), c.recovery.Close(), c.lock.Release())
+	if err := s.recover(); err != nil {
+		return errors.Join(err, s.abandonAll(), s.recovery.Close(), c.lock.Release())
 	}
-	c.reportRefused()
-	c.warnReplicated()
+	s.reportRefused()
+	s.warnReplicated()
 	if !c.o.Manual {
 		c.tick(time.Now())
 		c.loop.Go(c.maintain)      // ends when background does
@@ -116,27 +108,84 @@ func (c *Catalog) open() error {
 	return nil
 }
 
+// prepareWriting locks the directory, and creates the workers and the reserve.
+func (s *startup) prepareWriting() (err error) {
+	c := s.c
+	if c.lock, err = s.lockDir(); err != nil {
+		return err
+	}
+	if c.o.Manual {
+		c.workers = log.ManualWorkers()
+	} else {
+		c.workers = log.NewWorkers(workers)
+	}
+	own(nil).OnRemoval(c.workers, c.eraser.request)
+	c.reserve = newReserve(&c.o, c.workers.Room())
+	c.workers.Room().Keep(c.reserve)
+	c.fs = c.reserve.withReserve()
+	return nil
+}
+
+// attachFiles creates the owners of the small files at the root. It runs after prepareWriting, so that
+// they can use the reserve on a full disk.
+func (s *startup) attachFiles() {
+	c, inCluster := s.c, s.c.member != nil
+	c.clock = &clockFile{fs: c.fs, dir: c.dir, clock: c.o.Log.Clock, inCluster: inCluster, report: c.event}
+	c.boot = &bootFile{fs: c.fs, dir: c.dir, level: c.o.durability(), inCluster: inCluster, report: c.event}
+	c.epochs = &leaderEpochs{o: &c.o, fs: c.fs, report: c.event}
+}
+
+// readWithRetries reads the directory. It reads again if another process may have changed the files
+// meanwhile, and after it has set files aside for Options.AcceptForeign.
+func (s *startup) readWithRetries() error {
+	err := s.readConfirmed()
+	for try := 1; err != nil && s.c.o.ReadOnly && mayBeRunning(err) && try < datadir.LiveTries; try++ {
+		if err = s.abandonAll(); err == nil {
+			err = s.readConfirmed()
+		}
+	}
+	if !s.acceptsForeign(err) {
+		return err
+	}
+	if err := errors.Join(s.abandonLogs(), s.survey.close()); err != nil {
+		return err
+	}
+	if err := s.setFilesAside(); err != nil {
+		return err
+	}
+	return s.read()
+}
+
+// removeMadeDir removes the directory if this startup created it.
+func (s *startup) removeMadeDir() error {
+	if !s.madeDir {
+		return nil
+	}
+	return s.c.fs.Remove(s.c.dir)
+}
+
 // workers is how many goroutines seal segments.
 const workers = 2
 
 // abandonAll closes the files of a catalog that cannot be opened.
-func (c *Catalog) abandonAll() error {
-	if c.workers != nil {
-		c.workers.Close()
+func (s *startup) abandonAll() error {
+	if s.c.workers != nil {
+		s.c.workers.Close()
 	}
-	return c.abandonLogs()
+	return s.abandonLogs()
 }
 
-func (c *Catalog) abandonLogs() error {
+func (s *startup) abandonLogs() error {
 	var err error
-	for _, p := range c.all() {
+	for _, p := range s.c.all() {
 		err = errors.Join(err, p.abandon())
 	}
 	return err
 }
 
 // lockDir locks the directory, unless its node has done that.
-func (c *Catalog) lockDir() (*datadir.Lock, error) {
+func (s *startup) lockDir() (*datadir.Lock, error) {
+	c := s.c
 	if lock := c.o.Node.Lock; lock != nil {
 		return lock.Lent(), nil
 	}
@@ -145,7 +194,8 @@ func (c *Catalog) lockDir() (*datadir.Lock, error) {
 
 // refuseMember returns an error if a program opens the directory of a member as a plain store. m is
 // its manifest, or nil if that was not read yet.
-func (c *Catalog) refuseMember(m *datadir.Manifest) error {
+func (s *startup) refuseMember(m *datadir.Manifest) error {
+	c := s.c
 	if c.o.Node.Lock != nil || m != nil && !m.IsMember() {
 		return nil
 	}
@@ -155,12 +205,13 @@ func (c *Catalog) refuseMember(m *datadir.Manifest) error {
 // warnReplicated reports partitions of this directory that have replicas on other brokers,
 // according to Kafka's metadata, if that is here. Kafka compares replicas by offset and leader
 // epoch, and does not notice records that only one of them has.
-func (c *Catalog) warnReplicated() {
+func (s *startup) warnReplicated() {
+	c := s.c
 	if c.member != nil {
 		return
 	}
-	e := Event{Kind: storage.EventReplicated, File: filepath.Join(c.metadataDir(), kraft.Dir)}
-	list, err := kraft.ReadReplicated(c.fs, c.metadataDir())
+	e := Event{Kind: storage.EventReplicated, File: filepath.Join(c.o.metadataDir(), kraft.Dir)}
+	list, err := kraft.ReadReplicated(c.fs, c.o.metadataDir())
 	if err != nil {
 		e.Err = fmt.Errorf("whether partitions have replicas on other brokers is not known: %w", err)
 		c.event(e)
@@ -179,10 +230,10 @@ func (c *Catalog) warnReplicated() {
 }
 
 // reportRefused reports the partitions that are not served.
-func (c *Catalog) reportRefused() {
-	for _, p := range c.all() {
+func (s *startup) reportRefused() {
+	for _, p := range s.c.all() {
 		if p.err != nil {
-			c.event(Event{Kind: storage.EventPartitionRefused, Partition: p.Partition, Err: p.err})
+			s.c.event(Event{Kind: storage.EventPartitionRefused, Partition: p.Partition, Err: p.err})
 		}
 	}
 }

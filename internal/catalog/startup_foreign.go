@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -15,19 +16,20 @@ import (
 // acceptsForeign reports whether Options.AcceptForeign applies to an error of reading the
 // directory: another program wrote into it after a crash, or setting the files aside was
 // interrupted.
-func (c *Catalog) acceptsForeign(err error) bool {
+func (s *startup) acceptsForeign(err error) bool {
+	c := s.c
 	if !c.o.AcceptForeign || c.o.ReadOnly {
 		return false
 	}
 	_, foreign := errors.AsType[*log.ForeignWriterError](err)
 	gone := errors.Is(err, ErrJournalMissing) || errors.Is(err, ErrTailMissing)
-	return foreign || gone && c.keptBefore()
+	return foreign || gone && keptBefore(c.fs, c.dir)
 }
 
 // keptBefore reports whether a file was set aside. It is called while the manifest still has
 // it in use.
-func (c *Catalog) keptBefore() bool {
-	entries, err := c.fs.ReadDir(c.dir)
+func keptBefore(fsys vfs.FS, dir string) bool {
+	entries, err := fsys.ReadDir(dir)
 	if err != nil {
 		return false
 	}
@@ -41,7 +43,8 @@ func (c *Catalog) keptBefore() bool {
 
 // setFilesAside renames journal, rescue file and mapped file, all of them. From then on only
 // the segments are valid.
-func (c *Catalog) setFilesAside() error {
+func (s *startup) setFilesAside() error {
+	c := s.c
 	if err := c.found.LoseAllRecords(); err != nil {
 		return err
 	}
@@ -59,7 +62,7 @@ func (c *Catalog) setFilesAside() error {
 		c.event(Event{Kind: storage.EventSetAside, File: kept})
 	}
 	// First make the new names durable: with a manifest that does not have the files in use,
-	// the next opening would remove them.
+	// the next startup would remove them.
 	if err := c.fs.SyncDir(c.dir); err != nil {
 		return err
 	}

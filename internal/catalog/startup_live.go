@@ -12,7 +12,7 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// suspects has the places at which the readings of a read-only opening have found damage. If another
+// suspects has the places at which the reads of a read-only startup have found damage. If another
 // process writes, the files are read at different moments, and sound ones may not fit together.
 type suspects map[suspect]bool
 
@@ -41,17 +41,17 @@ func (s suspects) confirm(list []*partition) (err error) {
 }
 
 // readConfirmed is read, with the check of confirm if another process may be writing.
-func (c *Catalog) readConfirmed(suspected suspects) (*survey, error) {
-	s, err := c.read()
-	if err == nil && c.o.ReadOnly && !c.found.Clean {
-		err = suspected.confirm(c.all())
+func (s *startup) readConfirmed() error {
+	err := s.read()
+	if err == nil && s.c.o.ReadOnly && !s.c.found.Clean {
+		err = s.suspects.confirm(s.c.all())
 	}
-	return s, err
+	return err
 }
 
-// mayBeRunning reports whether an error of a read-only opening may be caused by another
+// mayBeRunning reports whether an error of a read-only startup may be caused by another
 // process that writes: journal, mapped file and segments were read one after the other.
-func (c *Catalog) mayBeRunning(err error) bool {
+func mayBeRunning(err error) bool {
 	_, foreign := errors.AsType[*log.ForeignWriterError](err)
 	damaged, _ := errors.AsType[*wal.SlotError](err)
 	return foreign || damaged != nil || errors.Is(err, wal.ErrBusy) || errors.Is(err, ErrJournalMissing) || errors.Is(err, ErrTailMissing)
@@ -60,7 +60,8 @@ func (c *Catalog) mayBeRunning(err error) bool {
 // changedMeanwhile reports whether an error may be caused by another process that writes:
 // files disappear when segments are deleted, and shrink when they are sealed, and a truncation
 // may make the recovery point that was read too high. It reads the points again.
-func (c *Catalog) changedMeanwhile(tp topic.Partition, err error) bool {
+func (s *startup) changedMeanwhile(tp topic.Partition, err error) bool {
+	c := s.c
 	moved := errors.Is(err, fs.ErrNotExist) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 	if !moved && !errors.Is(err, log.ErrCorrupt) || c.manifest.IsMember() {
 		return false
@@ -79,16 +80,16 @@ func (c *Catalog) changedMeanwhile(tp topic.Partition, err error) bool {
 // sameFiles returns an error if journal or mapped file are in use now, and neither was when
 // the manifest was read: then each log was read at another moment. So it does if a directory
 // belongs to another topic, and its own topic was deleted meanwhile.
-func (c *Catalog) sameFiles(m *datadir.Manifest, members []datadir.Member) error {
-	now, err := datadir.ReadManifest(c.fs, c.dir)
+func (s *startup) sameFiles(m *datadir.Manifest) error {
+	now, err := datadir.ReadManifest(s.c.fs, s.c.dir)
 	if err != nil {
 		return err
 	}
 	if m.InUse == (datadir.InUse{}) && now.InUse != m.InUse {
 		return fmt.Errorf("%w: its store began to write", wal.ErrBusy)
 	}
-	for i := range members {
-		one := &members[i]
+	for i := range s.members {
+		one := &s.members[i]
 		if one.Missing || !errors.Is(one.Err, datadir.ErrPartitionMissing) {
 			continue
 		}
@@ -102,7 +103,8 @@ func (c *Catalog) sameFiles(m *datadir.Manifest, members []datadir.Member) error
 
 // compactedBeyond returns wal.ErrBusy if another process has cleaned a partition beyond the end that
 // this read-only store found. The store would lack records, and the newer ones too.
-func (c *Catalog) compactedBeyond() error {
+func (s *startup) compactedBeyond() error {
+	c := s.c
 	for _, p := range c.all() {
 		if p.log == nil || !own(p.log).CompactedBeyondEnd() {
 			continue

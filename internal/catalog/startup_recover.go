@@ -19,26 +19,27 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// begin runs recovery. From here on the directory changes.
-func (c *Catalog) begin(s *survey) error {
-	if c.found.Marked { // valid or not: the next opening might take it for valid
+// recover recovers the directory that read has loaded. From here on the directory changes.
+func (s *startup) recover() error {
+	c := s.c
+	if c.found.Marked { // valid or not: the next startup might take it for valid
 		if err := c.fs.Remove(filepath.Join(c.dir, checkpoint.CleanShutdownFile)); err != nil {
 			return err
 		}
 	}
-	// Also without a mark: an earlier opening may have removed it and died before that was
+	// Also without a mark: an earlier startup may have removed it and died before that was
 	// durable. It must not come back after something was written.
 	if err := c.fs.SyncDir(c.dir); err != nil {
 		return err
 	}
-	if err := c.markArrival(s); err != nil {
+	if err := s.markArrival(); err != nil {
 		return err
 	}
-	c.resumeClock()
+	c.clock.resume()
 	if err := c.reserve.open(); err != nil {
 		return err
 	}
-	if err := c.beginEpochs(s); err != nil {
+	if err := s.beginEpochs(); err != nil {
 		return err
 	}
 	if !(plant.Enabled && plant.Is(plant.RunNotRewritten)) {
@@ -58,13 +59,13 @@ func (c *Catalog) begin(s *survey) error {
 	if !c.manifestLost {
 		c.checkpoints.Keep(kept, slices.Concat(s.future, c.checkpoints.StatePartitions()))
 	}
-	if err := c.recoverAll(s); err != nil {
+	if err := s.recoverAll(); err != nil {
 		return err
 	}
 	if err := c.recordPoints(c.background, c.all(), false); err != nil {
 		return fmt.Errorf("write the checkpoints: %w", err)
 	}
-	if err := c.proveStates(s); err != nil {
+	if err := s.proveStates(); err != nil {
 		return err
 	}
 	if s.changed {
@@ -74,25 +75,26 @@ func (c *Catalog) begin(s *survey) error {
 	}
 	c.manifest = s.manifest
 	if s.recovery != nil {
-		if err := c.endRecovery(s.recovery); err != nil {
+		if err := s.endRecovery(); err != nil {
 			return err
 		}
 	}
 	if err := c.finishDeletions(""); err != nil {
 		return err
 	}
-	if err := c.hideSecrets(); err != nil {
+	if err := hideSecrets(c.fs, c.dir, c.manifest); err != nil {
 		return err
 	}
 	c.reserve.Regain()
 	c.catchUp(func(l *log.Log) bool { return !own(l).Behind() })
 	c.behind.Store(slices.ContainsFunc(c.serving(), isBehind))
-	return errors.Join(c.noteBoot(), c.member.start())
+	return errors.Join(c.boot.update(c.manifest), c.member.start())
 }
 
-// markArrival stores that mark. It runs before any other file of the store is written: after a
-// crash these would show an earlier use.
-func (c *Catalog) markArrival(s *survey) error {
+// markArrival stores the mark of a directory that comes straight from a Kafka node. It runs before any
+// other file of the store is written, because after a crash such a file would show an earlier use.
+func (s *startup) markArrival() error {
+	c := s.c
 	mark, err := c.arrived()
 	if mark == nil {
 		return err
@@ -104,27 +106,29 @@ func (c *Catalog) markArrival(s *survey) error {
 // beginEpochs gives the loaded logs their leader epochs, and new ones where offsets may be given
 // out again. It comes before recovery, which removes the signs of a loss. A read-only store
 // begins none: to it a running store looks like one that has crashed.
-func (c *Catalog) beginEpochs(s *survey) error {
-	next, byClock := maps.Clone(c.epochs), c.epochByClock()
+func (s *startup) beginEpochs() error {
+	c := s.c
+	next, byClock := maps.Clone(c.epochs.durable), c.epochs.byClock()
 	for _, m := range s.members {
 		if s.restarted && m.Topic.Durability(s.standard) == log.DurabilityOS && !(plant.Enabled && plant.Is(plant.LeaderEpochKept)) {
 			next.Require(m.EpochKey(), leaderepoch.NeedLost)
 		}
 		if p := c.partitionMap.find(m.Partition); p.log != nil {
-			c.beginEpoch(next, m, p.log, byClock)
+			c.epochs.begin(next, m, p.log, byClock)
 		} else if p.around != nil {
 			awaitEpoch(p.around, next[m.EpochKey()])
 		}
 	}
-	return c.recordEpochs(next)
+	return c.epochs.record(next)
 }
 
 // recoverAll recovers the logs in parallel.
-func (c *Catalog) recoverAll(s *survey) error {
+func (s *startup) recoverAll() error {
+	c := s.c
 	list := c.all()
-	c.deferSyncs(s, list)
-	c.writePieces(list)
-	bar := c.progress("recover", len(list))
+	s.deferSyncs(list)
+	s.writePieces(list)
+	bar := newProgress(&c.o, c.event, "recover", len(list))
 	return inParallel(len(list), c.o.Parallelism, func(i int) error {
 		defer bar.step()
 		p := list[i]
@@ -150,14 +154,15 @@ func (c *Catalog) recoverAll(s *survey) error {
 	})
 }
 
-// deferSyncs lets the loaded logs and the mapped file leave syncs for later. A member of a cluster
+// deferSyncs allows the loaded logs and the mapped file to leave syncs for later. A cluster node
 // leaves none.
-func (c *Catalog) deferSyncs(s *survey, list []*partition) {
+func (s *startup) deferSyncs(list []*partition) {
+	c := s.c
 	if c.found.Clean || c.member != nil {
 		return
 	}
-	// At another level the state topics would be synced in another order than before.
-	same := !s.restarted && c.formerLevel(c.manifest) == c.durability()
+	// With another durability the state topics would be synced in another order than before.
+	same := !s.restarted && c.boot.formerLevel(c.manifest) == c.o.durability()
 	goesOn := s.served && same && !c.o.Log.Replicated
 	for _, p := range list {
 		if p.log != nil {
@@ -172,8 +177,8 @@ func (c *Catalog) deferSyncs(s *survey, list []*partition) {
 
 // writePieces writes what journal and write buffer have into the segments of all logs, before
 // the recovery of one of them takes the space for that.
-func (c *Catalog) writePieces(list []*partition) {
-	_ = inParallel(len(list), c.o.Parallelism, func(i int) error {
+func (s *startup) writePieces(list []*partition) {
+	_ = inParallel(len(list), s.c.o.Parallelism, func(i int) error {
 		if p := list[i]; p.log != nil {
 			_ = p.log.WritePieces() // Recover tries again, and returns the error
 		}
@@ -183,7 +188,8 @@ func (c *Catalog) writePieces(list []*partition) {
 
 // endRecovery ends recovery, when everything is in the segments: it writes what belongs to
 // refused partitions into the rescue file, and prepares the files for new appends.
-func (c *Catalog) endRecovery(r *wal.Recovery) error {
+func (s *startup) endRecovery() error {
+	c, r := s.c, s.recovery
 	var rescue wal.Rescue
 	for _, p := range c.all() {
 		if p.log == nil {
@@ -192,7 +198,7 @@ func (c *Catalog) endRecovery(r *wal.Recovery) error {
 			p.missing = p.missing && !found // its directory may be put back
 		}
 	}
-	if err := c.keepDamagedRescue(r); err != nil {
+	if err := s.keepDamagedRescue(); err != nil {
 		return err
 	}
 	if !rescue.IsEmpty() || r.HasRescue() {
@@ -200,13 +206,13 @@ func (c *Catalog) endRecovery(r *wal.Recovery) error {
 			return err
 		}
 	}
-	c.recovery = nil
+	s.recovery = nil
 	if err := r.Close(); err != nil {
 		return err
 	}
-	if s := c.manifest.InUse; (s.Journal || s.Mapped) && s.Durability != c.durability() {
-		s.Durability = c.durability()
-		if err := c.commit(c.manifest.WithInUse(s)); err != nil {
+	if use := c.manifest.InUse; (use.Journal || use.Mapped) && use.Durability != c.o.durability() {
+		use.Durability = c.o.durability()
+		if err := c.commit(c.manifest.WithInUse(use)); err != nil {
 			return err
 		}
 	}
@@ -220,8 +226,9 @@ func (c *Catalog) endRecovery(r *wal.Recovery) error {
 }
 
 // keepDamagedRescue keeps a copy of a damaged rescue file that is about to be replaced.
-func (c *Catalog) keepDamagedRescue(r *wal.Recovery) error {
-	damage := r.RescueDamage()
+func (s *startup) keepDamagedRescue() error {
+	c := s.c
+	damage := s.recovery.RescueDamage()
 	if damage == nil {
 		return nil
 	}

@@ -10,8 +10,9 @@ import (
 )
 
 // proveStates determines how many partitions the state topics that Kafka created have, and
-// corrects numbers that an earlier opening stored.
-func (c *Catalog) proveStates(s *survey) error {
+// corrects numbers that an earlier startup stored.
+func (s *startup) proveStates() error {
+	c := s.c
 	if s.manifest.IsMember() {
 		return nil
 	}
@@ -22,10 +23,10 @@ func (c *Catalog) proveStates(s *survey) error {
 			continue
 		}
 		t := s.manifest.Topics[i]
-		if t.Partitions, t.Assumed = c.countPartitions(t); t.Partitions == 0 {
+		if t.Partitions, t.Assumed = s.countPartitions(t); t.Partitions == 0 {
 			t.Partitions, t.Unproven = max(s.manifest.Topics[i].Partitions, 1), true
 		}
-		if stored := c.stored(t); name == topic.ConsumerOffsets && !t.Unproven && stored > 0 && stored != t.Partitions {
+		if stored := s.stored(t); name == topic.ConsumerOffsets && !t.Unproven && stored > 0 && stored != t.Partitions {
 			t.Former = stored
 		}
 		if t != s.manifest.Topics[i] {
@@ -38,18 +39,20 @@ func (c *Catalog) proveStates(s *survey) error {
 
 // countPartitions returns how many partitions a state topic has, or 0 if that is not known.
 // assumed is set if others may be in another directory.
-func (c *Catalog) countPartitions(t datadir.Topic) (total int32, assumed bool) {
+func (s *startup) countPartitions(t datadir.Topic) (total int32, assumed bool) {
+	c := s.c
 	if total := c.cluster[t.Name]; total > 0 {
 		return total, false
 	}
 	found := c.StateTopic(t.Name)
-	found.Total = c.stored(t)
+	found.Total = s.stored(t)
 	total, proven := statetopic.Count(found, c.checkpoints.StatePartitions(), func(tp topic.Partition) *log.Log { return c.partitionMap.find(tp).log })
 	return total, !proven
 }
 
-// stored returns the number of partitions that an earlier opening stored, or 0.
-func (c *Catalog) stored(t datadir.Topic) int32 {
+// stored returns the number of partitions that an earlier startup stored, or 0.
+func (s *startup) stored(t datadir.Topic) int32 {
+	c := s.c
 	if i, found := c.manifest.Find(t.Name); found && c.manifest.Topics[i].ID == t.ID {
 		return c.manifest.Topics[i].Partitions
 	}
