@@ -27,7 +27,7 @@ type backing struct {
 func newBacking(c *Catalog) *backing {
 	o := wal.Options{
 		FS: c.o.Log.FS, Dir: c.dir, MemoryBytes: c.o.MemoryBytes, MappedBytes: c.o.TailBytes, JournalBytes: c.o.JournalBytes,
-		Manual: c.o.Manual, Full: c.journalFull,
+		Manual: c.o.Manual, Full: c.space.signalFull,
 	}
 	if c.member != nil {
 		o.Commit = c.member.commitRun
@@ -60,7 +60,7 @@ func (b *backing) Writer(level log.Durability) (*wal.Writer, error) {
 func (b *backing) Help() { b.c.Work() }
 
 // FreeJournal implements log.Backing.
-func (b *backing) FreeJournal() { b.c.tryFreeJournal(context.Background()) }
+func (b *backing) FreeJournal() { b.c.space.tryFree(context.Background()) }
 
 // Unblock implements log.Backing.
 func (b *backing) Unblock() error {
@@ -70,7 +70,7 @@ func (b *backing) Unblock() error {
 	}
 	if b.c.o.Manual {
 		b.FreeJournal()
-	} else if err := b.c.freeJournal(b.c.background); err != nil {
+	} else if err := b.c.space.free(b.c.background); err != nil {
 		return segment.NoSpace(err)
 	}
 	if j.IsStuck() {
@@ -151,7 +151,7 @@ func (b *backing) mapFile() error {
 		}
 		b.NoMapping()
 		b.c.event(Event{Kind: storage.EventNoTail, File: place.Name})
-		return b.c.dropMappedFile()
+		return b.dropMappedFile()
 	}
 	if place.Kind == vfs.PlaceVolatile {
 		b.c.event(Event{Kind: storage.EventVolatile, File: place.Name})
@@ -177,7 +177,7 @@ func (c *Catalog) Starting() bool {
 		return false
 	}
 	unsettled := func(p *partition) bool { return p.log.Config().Durability == log.DurabilityFsync && isBehind(p) }
-	if b.IsMaking() || c.behind.Load() && slices.ContainsFunc(c.serving(), unsettled) {
+	if b.IsMaking() || c.deferred.pending.Load() && slices.ContainsFunc(c.serving(), unsettled) {
 		return true
 	}
 	j := b.Journal()
@@ -212,11 +212,11 @@ func (b *backing) resume() error {
 	// On a full device the space of the mapped file goes to the reserve, without which no
 	// topic could be deleted.
 	if b.c.reserve.Regain(); b.c.workers.Room().IsShort() || wal.IsSetAside(b.c.fs, b.c.dir) {
-		return b.c.yieldMappedFile()
+		return b.yieldMappedFile()
 	}
 	err := b.mapFile()
 	if vfs.IsFull(err) || errors.Is(err, vfs.ErrFault) {
-		return b.c.dropMappedFile() // an append creates it again once there is space
+		return b.dropMappedFile() // an append creates it again once there is space
 	}
 	return err
 }
@@ -244,7 +244,8 @@ func (c *Catalog) dropFiles() error {
 }
 
 // dropMappedFile removes a mapped file that is not used again. What it had is in the segments.
-func (c *Catalog) dropMappedFile() error {
+func (b *backing) dropMappedFile() error {
+	c := b.c
 	s := c.manifest.InUse
 	if !s.Mapped {
 		return nil
@@ -258,9 +259,10 @@ func (c *Catalog) dropMappedFile() error {
 	return datadir.RemoveFile(c.fs, filepath.Join(c.dir, wal.BufferFile))
 }
 
-// yieldMappedFile is dropMappedFile for a device that has no space for a new manifest: it
+// yieldMappedFile is dropMappedFile for a disk that has no space for a new manifest: it
 // first gives the space of the mapped file to the reserve.
-func (c *Catalog) yieldMappedFile() error {
+func (b *backing) yieldMappedFile() error {
+	c := b.c
 	path := filepath.Join(c.dir, wal.RecoveredFile)
 	err := c.fs.Rename(filepath.Join(c.dir, wal.BufferFile), path)
 	if err == nil {
@@ -277,7 +279,7 @@ func (c *Catalog) yieldMappedFile() error {
 		return err
 	}
 	c.reserve.Regain()
-	if err := c.dropMappedFile(); err != nil {
+	if err := b.dropMappedFile(); err != nil {
 		return err
 	}
 	return datadir.RemoveFile(c.fs, path)

@@ -3,7 +3,6 @@ package catalog
 import (
 	"context"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -33,29 +32,22 @@ type SnapshotPartition struct {
 // partitions as readers saw them at one instant, and is closed cleanly. See
 // oncelog.Store.Snapshot.
 func (c *Catalog) Snapshot(ctx context.Context, dir string) ([]SnapshotPartition, error) {
-	var made *snapshot
-	if err := c.finish(ctx, func() (err error) {
-		made, err = c.snapshot(ctx, dir)
-		return err
-	}); err != nil {
+	b := &backup{c: c, fs: c.o.Log.FS} // not c.fs: the reserve is only for operations that free space
+	err := c.finish(ctx, func() error {
+		d := &backupDir{fs: b.fs, source: c.dir}
+		return d.create(c.dir, dir, func() error { return b.write(ctx, d.partial) })
+	})
+	if err != nil {
 		return nil, err
 	}
-	return made.partitions, nil
+	return b.partitions, nil
 }
 
-func (c *Catalog) snapshot(ctx context.Context, dir string) (*snapshot, error) {
-	s := &snapshot{c: c, fs: c.o.Log.FS} // not c.fs: the reserve is only for operations that free space
-	return s, s.run(c.dir, dir, func() error { return s.write(ctx) })
-}
-
-// snapshot is the state of one call of Snapshot.
-type snapshot struct {
-	c            *Catalog // nil in WriteCopy
-	fs           vfs.FS   // of the directory and the copy
-	dir, partial string
-	lock         *datadir.Lock // on partial
-	replaced     bool          // dir existed, and was empty
-	mode         fs.FileMode   // of dir if it existed, otherwise of the data directory
+// backup is one call of Snapshot. It decides what the copy has, and writes that into a backupDir.
+type backup struct {
+	c       *Catalog
+	fs      vfs.FS // of the data directory and the copy
+	partial string // the directory that is written
 
 	manifest   *datadir.Manifest // of the copy
 	epochs     leaderepoch.Table // of the copy
@@ -68,44 +60,45 @@ type snapshot struct {
 	points     []log.Points // of partitions
 }
 
-// write writes the copy.
-func (s *snapshot) write(ctx context.Context) error {
-	if err := s.cut(ctx); err != nil {
+// write writes the copy into a directory.
+func (b *backup) write(ctx context.Context, partial string) error {
+	b.partial = partial
+	if err := b.cut(ctx); err != nil {
 		return err
 	}
-	if err := s.copyPartitions(ctx); err != nil {
+	if err := b.copyPartitions(ctx); err != nil {
 		return err
 	}
-	return s.writeRoot(ctx)
+	return b.writeRoot(ctx)
 }
 
 // cut decides what the copy has. No topic is created, changed or deleted during that:
 // otherwise the copy might have something that depends on records of a topic that it does not
 // have.
-func (s *snapshot) cut(ctx context.Context) error {
-	c := s.c
-	if err := c.lockAtInstant(ctx); err != nil {
+func (b *backup) cut(ctx context.Context) error {
+	c := b.c
+	if err := b.lockAtInstant(ctx); err != nil {
 		return err
 	}
 	defer c.changeMu.Unlock()
 	if c.closed.Load() {
 		return log.ErrClosed
 	}
-	s.members = slices.DeleteFunc(c.all(), func(p *partition) bool { return p.missing })
-	s.manifest = c.copiedManifest()
-	s.epochs = c.epochs.forCopy(s.manifest, s.members)
-	for _, p := range s.members {
-		s.recorded = append(s.recorded, c.checkpoints.Get(p.Partition))
+	b.members = slices.DeleteFunc(c.all(), func(p *partition) bool { return p.missing })
+	b.manifest = b.copiedManifest()
+	b.epochs = c.epochs.forCopy(b.manifest, b.members)
+	for _, p := range b.members {
+		b.recorded = append(b.recorded, c.checkpoints.Get(p.Partition))
 	}
-	// For example on a full device the points cannot be written now. Then no files are shared.
-	s.durable = c.o.ReadOnly || c.checkpoints.Write(ctx, false) == nil
-	s.cleaned = c.checkpoints.Content(checkpoint.CleanerFile)
+	// For example on a full disk the points cannot be written now. Then no files are shared.
+	b.durable = c.o.ReadOnly || c.checkpoints.Write(ctx, false) == nil
+	b.cleaned = c.checkpoints.Content(checkpoint.CleanerFile)
 	var begun []*log.Copy
-	s.copies = make([]*log.Copy, len(s.members))
-	for i, p := range s.members {
+	b.copies = make([]*log.Copy, len(b.members))
+	for i, p := range b.members {
 		if p.log != nil {
-			s.copies[i] = own(p.log).BeginCopy()
-			begun = append(begun, s.copies[i])
+			b.copies[i] = own(p.log).BeginCopy()
+			begun = append(begun, b.copies[i])
 		}
 	}
 	log.CutCopies(begun)
@@ -113,23 +106,23 @@ func (s *snapshot) cut(ctx context.Context) error {
 }
 
 // copyPartitions copies the partitions in parallel. The first error ends all copies.
-func (s *snapshot) copyPartitions(ctx context.Context) error {
+func (b *backup) copyPartitions(ctx context.Context) error {
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
-	copied := make([]SnapshotPartition, len(s.members))
-	points := make([]log.Points, len(s.members))
-	deleted := make([]bool, len(s.members))
-	bar := newProgress(&s.c.o, s.c.event, "copy", len(s.members))
-	_ = inParallel(len(s.members), s.c.o.Parallelism, func(i int) (err error) {
+	copied := make([]SnapshotPartition, len(b.members))
+	points := make([]log.Points, len(b.members))
+	deleted := make([]bool, len(b.members))
+	bar := newProgress(&b.c.o, b.c.event, "copy", len(b.members))
+	_ = inParallel(len(b.members), b.c.o.Parallelism, func(i int) (err error) {
 		defer bar.step()
-		if s.copies[i] != nil {
-			defer s.copies[i].End()
+		if b.copies[i] != nil {
+			defer b.copies[i].End()
 		}
 		if ctx.Err() != nil {
 			return nil
 		}
-		copied[i], points[i], err = s.copyPartition(ctx, i)
-		if deleted[i] = err != nil && !s.c.has(s.members[i].Topic, s.manifest); err != nil && !deleted[i] {
+		copied[i], points[i], err = b.copyPartition(ctx, i)
+		if deleted[i] = err != nil && !b.topicExists(b.members[i].Topic); err != nil && !deleted[i] {
 			fail(err)
 		}
 		return nil
@@ -137,15 +130,15 @@ func (s *snapshot) copyPartitions(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	for i, p := range s.members {
+	for i, p := range b.members {
 		if deleted[i] {
-			s.manifest = s.manifest.Omitting(p.Topic)
+			b.manifest = b.manifest.Omitting(p.Topic)
 		}
 	}
-	for i, p := range s.members {
-		if _, kept := s.manifest.Find(p.Topic); kept {
-			s.partitions, s.points = append(s.partitions, copied[i]), append(s.points, points[i])
-		} else if err := removeTree(s.fs, filepath.Join(s.partial, p.String())); err != nil {
+	for i, p := range b.members {
+		if _, kept := b.manifest.Find(p.Topic); kept {
+			b.partitions, b.points = append(b.partitions, copied[i]), append(b.points, points[i])
+		} else if err := removeTree(b.fs, filepath.Join(b.partial, p.String())); err != nil {
 			return err
 		}
 	}
@@ -153,27 +146,28 @@ func (s *snapshot) copyPartitions(ctx context.Context) error {
 }
 
 // copyPartition copies one partition.
-func (s *snapshot) copyPartition(ctx context.Context, i int) (SnapshotPartition, log.Points, error) {
-	p := s.members[i]
-	from, to := filepath.Join(s.c.dir, p.String()), filepath.Join(s.partial, p.String())
+func (b *backup) copyPartition(ctx context.Context, i int) (SnapshotPartition, log.Points, error) {
+	p := b.members[i]
+	from, to := filepath.Join(b.c.dir, p.String()), filepath.Join(b.partial, p.String())
 	made := SnapshotPartition{Partition: p.Partition, Refused: p.err}
 	if p.log == nil {
-		s.c.event(Event{Kind: storage.EventPartitionRefused, Partition: p.Partition, Err: fmt.Errorf("copied as it is: %w", p.err)})
-		bytes, err := copyTree(ctx, s.fs, from, to)
+		b.c.event(Event{Kind: storage.EventPartitionRefused, Partition: p.Partition,
+			Err: fmt.Errorf("copied as it is: %w", p.err)})
+		bytes, err := copyTree(ctx, b.fs, from, to)
 		made.Bytes = bytes
-		return made, s.recorded[i], err
+		return made, b.recorded[i], err
 	}
-	if err := s.fs.Mkdir(to, 0o755); err != nil {
+	if err := b.fs.Mkdir(to, 0o755); err != nil {
 		return made, log.Points{}, err
 	}
-	if err := copyMetadata(s.fs, from, to); err != nil {
+	if err := copyMetadata(b.fs, from, to); err != nil {
 		return made, log.Points{}, err
 	}
-	o := log.CopyOptions{FS: s.fs, Dir: to}
-	if s.durable {
-		o.Recorded = s.recorded[i].RecoveryPoint
+	o := log.CopyOptions{FS: b.fs, Dir: to}
+	if b.durable {
+		o.Recorded = b.recorded[i].RecoveryPoint
 	}
-	copied, err := s.copies[i].Write(ctx, o)
+	copied, err := b.copies[i].Write(ctx, o)
 	made.LogStart, made.LogEnd = copied.Points.LogStart, copied.Points.RecoveryPoint
 	made.Bytes, made.Shared = copied.Bytes, copied.Shared
 	return made, copied.Points, err
@@ -181,7 +175,8 @@ func (s *snapshot) copyPartition(ctx context.Context, i int) (SnapshotPartition,
 
 // lockAtInstant locks changeMu when all partitions are as of one instant. After a crash or a copy some
 // of a follower's are ahead of the others, until it has applied what was committed by then.
-func (c *Catalog) lockAtInstant(ctx context.Context) error {
+func (b *backup) lockAtInstant(ctx context.Context) error {
+	c := b.c
 	m, confirm := c.member, c.o.Node.Confirm
 	if m == nil || confirm == nil || m.role.Load() != following {
 		return ctxlock.Lock(ctx, &c.changeMu)
@@ -203,22 +198,24 @@ func (c *Catalog) lockAtInstant(ctx context.Context) error {
 
 // copiedManifest returns the manifest of a copy: the present topics, with everything in their
 // segments. The caller holds changeMu.
-func (c *Catalog) copiedManifest() *datadir.Manifest {
+func (b *backup) copiedManifest() *datadir.Manifest {
+	c := b.c
 	m := &datadir.Manifest{IDs: c.manifest.IDs, Properties: c.manifest.Properties}
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	for _, t := range c.topics {
 		m.Topics = append(m.Topics, t)
 	}
-	slices.SortFunc(m.Topics, func(a, b datadir.Topic) int { return strings.Compare(a.Name, b.Name) })
-	return c.lostInCopy(m)
+	slices.SortFunc(m.Topics, func(x, y datadir.Topic) int { return strings.Compare(x.Name, y.Name) })
+	return b.lostInCopy(m)
 }
 
 // lostInCopy marks the topics in the manifest of a copy whose transactions and groups its first
-// opening must correct. The caller holds changeMu.
-func (c *Catalog) lostInCopy(m *datadir.Manifest) *datadir.Manifest {
+// startup must correct. The caller holds changeMu.
+func (b *backup) lostInCopy(m *datadir.Manifest) *datadir.Manifest {
+	c := b.c
 	switch {
-	case !c.o.ReadOnly: // the topics in memory keep the marks that they had at the opening
+	case !c.o.ReadOnly: // the topics in memory keep the marks that they had at startup
 		m, _ = m.WithLost(func(t *datadir.Topic) bool {
 			i, found := c.manifest.Find(t.Name)
 			return found && c.manifest.Topics[i].Lost
@@ -229,11 +226,12 @@ func (c *Catalog) lostInCopy(m *datadir.Manifest) *datadir.Manifest {
 	return m
 }
 
-// has reports whether a topic of m still exists.
-func (c *Catalog) has(name string, m *datadir.Manifest) bool {
-	i, found := m.Find(name)
+// topicExists reports whether a topic of the copy still exists.
+func (b *backup) topicExists(name string) bool {
+	c := b.c
+	i, found := b.manifest.Find(name)
 	c.mu.RLock()
 	defer c.mu.RUnlock()
 	now, there := c.topics[name]
-	return found && there && now.ID == m.Topics[i].ID
+	return found && there && now.ID == b.manifest.Topics[i].ID
 }

@@ -22,31 +22,43 @@ const PartialSuffix = ".partial"
 // reason, and what to do.
 var ErrSnapshotTarget = errors.New("catalog: no place for a snapshot")
 
+// backupDir is the directory that a backup is written to. It gets its name only when the backup is
+// complete and durable.
+type backupDir struct {
+	fs     vfs.FS
+	source string      // the data directory; "" if that is on another node
+	mode   fs.FileMode // of path if it existed, otherwise of source
+
+	path, partial string
+	lock          *datadir.Lock // on partial
+	replaced      bool          // path existed, and was empty
+}
+
 // WriteCopy makes a new directory as Snapshot does, for a store that is elsewhere. write fills the
 // locked directory partial.
 func WriteCopy(fsys vfs.FS, dir string, write func(partial string, lock *datadir.Lock) error) error {
-	s := &snapshot{fs: fsys, mode: 0o755}
-	return s.run("a node", dir, func() error { return write(s.partial, s.lock) })
+	d := &backupDir{fs: fsys, mode: 0o755}
+	return d.create("a node", dir, func() error { return write(d.partial, d.lock) })
 }
 
-// run reserves a directory, lets write fill it, and gives it its name.
-func (s *snapshot) run(from, dir string, write func() error) error {
-	target, err := vfs.Resolve(s.fs, dir)
+// create reserves a directory, calls write to fill it, and gives it its name.
+func (d *backupDir) create(from, dir string, write func() error) error {
+	target, err := vfs.Resolve(d.fs, dir)
 	if err == nil && dir == "" { // it would be the working directory
 		err = errors.New("its name is empty")
 	}
 	if err != nil {
 		return fmt.Errorf("copy %s to %s: %w: %w; name a new directory", from, dir, ErrSnapshotTarget, err)
 	}
-	s.dir, s.partial = target, target+PartialSuffix
-	err = s.reserve()
+	d.path, d.partial = target, target+PartialSuffix
+	err = d.reserve()
 	if err == nil {
 		err = write()
 		if err == nil {
-			err = s.publish()
+			err = d.publish()
 		}
 		if err != nil {
-			err = errors.Join(err, s.discard())
+			err = errors.Join(err, d.discard())
 		}
 	}
 	if err != nil {
@@ -55,141 +67,143 @@ func (s *snapshot) run(from, dir string, write func() error) error {
 			err = segment.NoSpace(err)
 		}
 		if errors.Is(err, log.ErrNoSpace) {
-			advice = fmt.Sprintf("; the device of %s is full: make room, or copy to another one", s.dir)
+			advice = fmt.Sprintf("; the device of %s is full: make room, or copy to another one", d.path)
 		}
-		return fmt.Errorf("copy %s to %s: %w%s", from, s.dir, err, advice)
+		return fmt.Errorf("copy %s to %s: %w%s", from, d.path, err, advice)
 	}
 	return nil
 }
 
 // checkSource takes the mode of the data directory, and refuses a target inside of it.
-func (s *snapshot) checkSource() error {
-	if s.c == nil {
+func (d *backupDir) checkSource() error {
+	if d.source == "" {
 		return nil
 	}
-	source, err := vfs.Resolve(s.fs, s.c.dir)
+	source, err := vfs.Resolve(d.fs, d.source)
 	if err != nil {
 		return err
 	}
-	if inside, err := filepath.Rel(source, s.dir); err == nil && inside != ".." && !strings.HasPrefix(inside, ".."+string(filepath.Separator)) {
+	inside, err := filepath.Rel(source, d.path)
+	if err == nil && inside != ".." && !strings.HasPrefix(inside, ".."+string(filepath.Separator)) {
 		return fmt.Errorf("%w: it would lie in the data directory itself; name a directory elsewhere", ErrSnapshotTarget)
 	}
-	return s.takeMode(source)
+	return d.takeMode(source)
 }
 
 // reserve creates the directory that the copy is written to, and locks it.
-func (s *snapshot) reserve() error {
-	fsys := s.fs
-	if err := s.checkSource(); err != nil {
+func (d *backupDir) reserve() error {
+	fsys := d.fs
+	if err := d.checkSource(); err != nil {
 		return err
 	}
-	entries, err := fsys.ReadDir(s.dir)
+	entries, err := fsys.ReadDir(d.path)
 	switch {
 	case err == nil && len(entries) > 0:
 		return fmt.Errorf("%w: the directory is not empty; name a new one", ErrSnapshotTarget)
 	case err == nil:
-		if err := s.takeMode(s.dir); err != nil {
+		if err := d.takeMode(d.path); err != nil {
 			return err
 		}
-		if err := fsys.Remove(s.dir); err != nil { // this also shows whether it can be replaced
+		if err := fsys.Remove(d.path); err != nil { // this also shows whether it can be replaced
 			return fmt.Errorf("%w: %w; name a new directory", ErrSnapshotTarget, err)
 		}
-		s.replaced = true
+		d.replaced = true
 	case !errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("%w: %w; name a new directory", ErrSnapshotTarget, err)
 	}
-	err = fsys.Mkdir(s.partial, s.mode)
+	err = fsys.Mkdir(d.partial, d.mode)
 	switch made := err == nil; {
 	case made || errors.Is(err, fs.ErrExist):
-		err = s.take(made)
+		err = d.take(made)
 	case errors.Is(err, fs.ErrNotExist):
 		err = fmt.Errorf("%w: %w; make its parent directory first", ErrSnapshotTarget, err)
 	}
 	if err != nil {
-		return errors.Join(err, s.restore())
+		return errors.Join(err, d.restore())
 	}
 	return nil
 }
 
 // take locks the directory that the copy is written to. If several snapshots have the same
 // target, the first one that locks it continues, whichever created it.
-func (s *snapshot) take(made bool) error {
-	lock, err := datadir.LockDir(s.fs, s.partial)
+func (d *backupDir) take(made bool) error {
+	lock, err := datadir.LockDir(d.fs, d.partial)
 	if errors.Is(err, vfs.ErrLocked) {
 		return fmt.Errorf("%w: another snapshot is being written there: %w", ErrSnapshotTarget, err)
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		return s.overtaken(err)
+		return d.overtaken(err)
 	}
 	if err != nil && made {
-		return errors.Join(err, removeTree(s.fs, s.partial))
+		return errors.Join(err, removeTree(d.fs, d.partial))
 	}
 	if err != nil {
 		return err
 	}
 	if !made {
-		entries, err := s.fs.ReadDir(s.partial)
+		entries, err := d.fs.ReadDir(d.partial)
 		if err == nil && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() != datadir.LockFile }) {
-			err = fmt.Errorf("%w: %s is there, left by a snapshot that was killed; it is incomplete: remove it", ErrSnapshotTarget, s.partial)
+			err = fmt.Errorf("%w: %s is there, left by a snapshot that was killed; it is incomplete: remove it",
+				ErrSnapshotTarget, d.partial)
 		}
 		if err != nil {
 			return errors.Join(err, lock.Undo())
 		}
 	}
-	s.lock = lock
+	d.lock = lock
 	return nil
 }
 
 // overtaken returns the error of a snapshot whose target has the copy of another one.
-func (s *snapshot) overtaken(err error) error {
+func (d *backupDir) overtaken(err error) error {
 	return fmt.Errorf("%w: another snapshot was written there meanwhile: %w; name a new directory", ErrSnapshotTarget, err)
 }
 
 // restore creates the empty directory again that reserve removed.
-func (s *snapshot) restore() error {
-	if !s.replaced {
+func (d *backupDir) restore() error {
+	if !d.replaced {
 		return nil
 	}
-	return s.fs.Mkdir(s.dir, s.mode)
+	return d.fs.Mkdir(d.path, d.mode)
 }
 
 // takeMode sets the permissions of the copy to those of a directory.
-func (s *snapshot) takeMode(dir string) error {
-	info, err := s.fs.Stat(dir)
+func (d *backupDir) takeMode(dir string) error {
+	info, err := d.fs.Stat(dir)
 	if err == nil {
-		s.mode = info.Mode().Perm() | 0o700 // the copy must be writable
+		d.mode = info.Mode().Perm() | 0o700 // the copy must be writable
 	}
 	return err
 }
 
 // discard removes what a failed snapshot has written.
-func (s *snapshot) discard() error {
+func (d *backupDir) discard() error {
 	var err error
-	if s.lock != nil {
-		err = s.lock.Release()
+	if d.lock != nil {
+		err = d.lock.Release()
 	}
-	if err = errors.Join(err, removeTree(s.fs, s.partial), s.restore()); err != nil {
-		return fmt.Errorf("remove %s: %w", s.partial, err)
+	if err = errors.Join(err, removeTree(d.fs, d.partial), d.restore()); err != nil {
+		return fmt.Errorf("remove %s: %w", d.partial, err)
 	}
 	return nil
 }
 
 // publish renames the complete copy to its target.
-func (s *snapshot) publish() error {
-	err := s.lock.Release()
-	s.lock = nil
+func (d *backupDir) publish() error {
+	err := d.lock.Release()
+	d.lock = nil
 	if err == nil {
-		err = s.fs.Rename(s.partial, s.dir)
+		err = d.fs.Rename(d.partial, d.path)
 	}
 	if errors.Is(err, fs.ErrExist) {
-		return s.overtaken(err)
+		return d.overtaken(err)
 	}
 	if err != nil {
 		return err
 	}
-	s.replaced = false
-	if err = s.fs.SyncDir(filepath.Dir(s.dir)); err != nil {
-		s.partial = s.dir // a crash may undo the rename, so the copy is removed
+	d.replaced = false
+	if err = d.fs.SyncDir(filepath.Dir(d.path)); err != nil {
+		d.partial = d.path // a crash may undo the rename, so the copy is removed
 	}
 	return err
 }

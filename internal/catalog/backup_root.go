@@ -25,81 +25,81 @@ var writtenAnew = []string{
 }
 
 // writeRoot writes the files at the root, the clean mark last.
-func (s *snapshot) writeRoot(ctx context.Context) error {
-	c, fsys := s.c, s.fs
-	checkpoints := &datadir.Checkpoints{FS: fsys, Dir: s.partial, Points: map[topic.Partition]log.Points{}}
-	if err := s.copyForeign(ctx, checkpoints); err != nil {
+func (b *backup) writeRoot(ctx context.Context) error {
+	c, fsys := b.c, b.fs
+	checkpoints := &datadir.Checkpoints{FS: fsys, Dir: b.partial, Points: map[topic.Partition]log.Points{}}
+	if err := b.copyForeign(ctx, checkpoints); err != nil {
 		return err
 	}
-	if s.cleaned != nil {
-		if err := vfs.WriteTemp(fsys, filepath.Join(s.partial, checkpoint.CleanerFile), s.cleaned); err != nil {
+	if b.cleaned != nil {
+		if err := vfs.WriteTemp(fsys, filepath.Join(b.partial, checkpoint.CleanerFile), b.cleaned); err != nil {
 			return err
 		}
 	}
 	refused := false
-	for i, p := range s.partitions {
-		checkpoints.Add(p.Partition, s.points[i])
+	for i, p := range b.partitions {
+		checkpoints.Add(p.Partition, b.points[i])
 		refused = refused || p.Refused != nil
 	}
 	if refused {
-		if err := s.copyRescue(); err != nil {
+		if err := b.copyRescue(); err != nil {
 			return err
 		}
 	}
 	if err := checkpoints.Write(ctx, true); err != nil {
 		return err
 	}
-	if err := s.epochs.Write(fsys, s.partial); err != nil {
+	if err := b.epochs.Write(fsys, b.partial); err != nil {
 		return err
 	}
 	arrival, err := c.arrived() // the copy of a Kafka node can be taken over like the original
 	if err != nil {
 		return err
 	}
-	b, err := s.manifest.WithProperties(arrival).Encode(nil)
+	text, err := b.manifest.WithProperties(arrival).Encode(nil)
 	if err != nil {
 		return err
 	}
-	if err := vfs.Replace(s.manifest.FS(fsys), filepath.Join(s.partial, datadir.ManifestFile), b); err != nil || refused || c.unseen {
+	err = vfs.Replace(b.manifest.FS(fsys), filepath.Join(b.partial, datadir.ManifestFile), text)
+	if err != nil || refused || c.unseen {
 		return err
 	}
-	mark := checkpoint.CleanShutdown{BrokerEpoch: c.found.BrokerEpoch}
-	return vfs.Replace(fsys, filepath.Join(s.partial, checkpoint.CleanShutdownFile), checkpoint.AppendCleanShutdown(nil, mark))
+	return writeCleanMark(fsys, b.partial, &c.found)
 }
 
 // copyForeign copies the files of Kafka at the root, which do not change while the store is
 // open: the identity of the node, its metadata log, unfinished moves of replicas. It adds the
 // points of the latter to the checkpoints of the copy.
-func (s *snapshot) copyForeign(ctx context.Context, checkpoints *datadir.Checkpoints) error {
-	entries, err := s.fs.ReadDir(s.c.dir)
+func (b *backup) copyForeign(ctx context.Context, checkpoints *datadir.Checkpoints) error {
+	entries, err := b.fs.ReadDir(b.c.dir)
 	if err != nil {
 		return err
 	}
 	for _, e := range entries {
 		name := e.Name()
-		from, to := filepath.Join(s.c.dir, name), filepath.Join(s.partial, name)
+		from, to := filepath.Join(b.c.dir, name), filepath.Join(b.partial, name)
 		p, future := datadir.ParseFuture(name)
 		switch {
 		case e.IsDir() && (future || name == (topic.Partition{Topic: topic.ClusterMetadata}).String()):
-			_, err = copyTree(ctx, datadir.Copying(s.fs, from), from, to)
+			_, err = copyTree(ctx, datadir.Copying(b.fs, from), from, to)
 		case e.Type().IsRegular() && !slices.Contains(writtenAnew, name) && !strings.HasSuffix(name, ".tmp") && !strings.HasSuffix(name, ".kept"):
-			err = vfs.Copy(datadir.Copying(s.fs, from), from, to)
+			err = vfs.Copy(datadir.Copying(b.fs, from), from, to)
 		}
 		if err != nil {
 			return err
 		}
 		if future {
-			checkpoints.Add(p, s.c.checkpoints.Get(p))
+			checkpoints.Add(p, b.c.checkpoints.Get(p))
 		}
 	}
 	return nil
 }
 
 // copyRescue copies the rescue file, for partitions that are not served.
-func (s *snapshot) copyRescue() error {
-	s.c.freeMu.Lock()
-	defer s.c.freeMu.Unlock()
-	err := vfs.Copy(s.fs, filepath.Join(s.c.dir, wal.RescueFile), filepath.Join(s.partial, wal.RescueFile))
+func (b *backup) copyRescue() error {
+	b.c.space.mu.Lock()
+	defer b.c.space.mu.Unlock()
+	err := vfs.Copy(b.fs, filepath.Join(b.c.dir, wal.RescueFile), filepath.Join(b.partial, wal.RescueFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -3,35 +3,41 @@ package catalog
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
-// After a crash a store serves first, and syncs behind: see hook.Log(…).Defer. This file does
-// what the logs have left.
+// deferredSyncs makes the syncs and checkpoints that recovery has left for later, so that a store can
+// serve sooner after a crash. See startup.deferSyncs.
+type deferredSyncs struct {
+	c       *Catalog
+	pending atomic.Bool // some may be left
+}
 
-// syncBehind does what recovery has left, on a goroutine of its own, because maintenance must be
-// free for the journal. It begins after a tick, so that the flushes of the rest of the opening and
+// run does what recovery has left, on a goroutine of its own, because maintenance must be
+// free for the journal. It begins after a tick, so that the flushes of the rest of startup and
 // of the first requests do not wait behind it. It ends when nothing is left, or with background.
-func (c *Catalog) syncBehind() {
-	for wait := tickBusy; c.behind.Load(); wait = tickIdle {
+func (d *deferredSyncs) run() {
+	for wait := tickBusy; d.pending.Load(); wait = tickIdle {
 		select {
 		case <-time.After(wait):
-			c.workBehind()
-		case <-c.background.Done():
+			d.work()
+		case <-d.c.background.Done():
 			return
 		}
 	}
 }
 
-// workBehind tries once to do what recovery has left. Failures are reported.
-func (c *Catalog) workBehind() {
-	if !c.behind.Load() {
+// work tries once to do what recovery has left. Failures are reported.
+func (d *deferredSyncs) work() {
+	c := d.c
+	if !d.pending.Load() {
 		return
 	}
-	c.catchUp(func(*log.Log) bool { return true })
+	d.catchUp(func(*log.Log) bool { return true })
 	list := c.serving()
 	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
 	for i, err := range c.settle(c.background, list) {
@@ -39,14 +45,18 @@ func (c *Catalog) workBehind() {
 			c.failed(list[i].Partition, "sync", err)
 		}
 	}
-	c.behind.Store(slices.ContainsFunc(c.serving(), isBehind))
+	d.update()
 }
+
+// update records whether any log has something left.
+func (d *deferredSyncs) update() { d.pending.Store(slices.ContainsFunc(d.c.serving(), isBehind)) }
 
 func isBehind(p *partition) bool { return p.log.Postponed() || own(p.log).Unsettled() }
 
 // catchUp checkpoints the chosen logs if their recovery postponed that. It does so only once the
 // reserve is allocated, because a checkpoint may need all other space.
-func (c *Catalog) catchUp(chosen func(*log.Log) bool) {
+func (d *deferredSyncs) catchUp(chosen func(*log.Log) bool) {
+	c := d.c
 	if c.workers.Room().IsShort() {
 		return
 	}

@@ -25,34 +25,35 @@ type Catalog struct {
 	lookups atomic.Int64 // calls of Partition
 
 	// Set by Open.
-	o            Options
-	fs           vfs.FS
-	dir          string
-	lock         *datadir.Lock // nil if read-only
-	checkpoints  *datadir.Checkpoints
-	workers      *log.Workers // nil if read-only
-	backing      *backing     // nil if read-only or direct
-	member       *Member      // nil in a plain store
-	reserve      *reserve     // nil if read-only
-	cleaner      *cleaner.Cleaner
-	eraser       *eraser
-	full         chan struct{} // half of the journal is full
-	drained      atomic.Bool   // Close has flushed the journal, and no half is freed any more
-	behind       atomic.Bool   // recovery may have left syncs
-	background   context.Context
-	stop         context.CancelFunc // ends background
-	loop         sync.WaitGroup     // the maintenance loop
-	found        datadir.Dir        // as Open read it
-	unseen       bool               // some logs were not opened, and may be unclean
-	manifestLost bool               // of a member; its partitions are not opened, and keep their points
-	node         bool               // the directory belongs to a Kafka node, or has one of its topics
-	cluster      map[string]int32   // partitions of each topic according to the cluster's metadata; nil: not known
-	maintained   maintenance        // used by the maintenance loop only
-	clock        *clockFile
-	boot         *bootFile
-	epochs       *leaderEpochs
-	ended        chan struct{} // closed at the end of close; then closeErr is set
-	closeErr     error
+	o          Options
+	fs         vfs.FS
+	dir        string
+	lock       *datadir.Lock // nil if read-only
+	background context.Context
+	stop       context.CancelFunc // ends background
+	loop       sync.WaitGroup     // the goroutines of the background work
+
+	// The parts that have state of their own. Open sets them.
+	checkpoints *datadir.Checkpoints
+	workers     *log.Workers // nil if read-only
+	backing     *backing     // nil if read-only or direct
+	member      *Member      // nil in a plain store
+	reserve     *reserve     // nil if read-only
+	space       *journalSpace
+	deferred    *deferredSyncs
+	cleaner     *cleaner.Cleaner
+	eraser      *eraser
+	clock       *clockFile
+	boot        *bootFile
+	epochs      *leaderEpochs
+	shutdown    *shutdown
+
+	// What startup has found.
+	found        datadir.Dir      // as it was read
+	unseen       bool             // some logs were not opened, and may be unclean
+	manifestLost bool             // of a cluster node; its partitions are not opened, and keep their points
+	node         bool             // the directory belongs to a Kafka node, or has one of its topics
+	cluster      map[string]int32 // partitions of each topic according to the cluster's metadata; nil: not known
 
 	changeMu sync.Mutex // held during a change of topics or partitions, also over I/O
 	// Guarded by changeMu.
@@ -60,10 +61,6 @@ type Catalog struct {
 
 	texts   datadir.TopicTexts // of the topics in it
 	inDoubt atomic.Bool        // a write of the manifest failed, and the file may differ. Also read without the lock
-
-	// freeMu is held to free half of the journal and to change the rescue file, which freeing
-	// reads. It is locked after changeMu.
-	freeMu sync.Mutex
 
 	partitionMap partitionMap // look-up of partitions without a lock
 	closed       atomic.Bool  // written under mu

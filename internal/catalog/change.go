@@ -273,14 +273,15 @@ func (c *Catalog) refuse(list []*partition, cause error) {
 // leaves nothing of them in the journal and the write buffers. Their appends wait.
 func (c *Catalog) emptyBuffers(ctx context.Context, list []*partition) error {
 	if j := c.journal(); j != nil {
-		if err := c.drainJournal(ctx, j); err != nil {
+		if err := c.space.drain(ctx, j); err != nil {
 			return err
 		}
-		if err := c.freeJournal(ctx); err != nil { // a half that is already closed: otherwise the current one could not be closed
+		// First free a half that is already closed. Otherwise the current one could not be closed.
+		if err := c.space.free(ctx); err != nil {
 			return err
 		}
 		j.CloseHalf()
-		if err := c.freeJournal(ctx); err != nil {
+		if err := c.space.free(ctx); err != nil {
 			return err
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 )
@@ -31,64 +32,73 @@ func (c *Catalog) Close(ctx context.Context) error {
 		if again {
 			return nil
 		}
-		return c.close(ctx)
+		return c.shutdown.run(ctx)
 	}
 	if !again {
 		go func() { // ends after the last call of the file system
-			c.closeErr = c.close(ctx)
-			close(c.ended)
+			c.shutdown.err = c.shutdown.run(ctx)
+			close(c.shutdown.ended)
 		}()
 	}
-	if !c.awaitEnd(ctx) {
+	if !c.shutdown.await(ctx) {
 		return fmt.Errorf("close data directory %s: %w: a call of the file system is still under way, and the directory locked until it ends", c.dir, ctx.Err())
 	}
 	if again {
 		return nil
 	}
-	return c.closeErr
+	return c.shutdown.err
 }
 
-// awaitEnd waits until close has ended. It returns false if ctx ended more than closeGrace
+// shutdown is the work of the first Close, and its result.
+type shutdown struct {
+	c     *Catalog
+	ended chan struct{} // closed when run has returned, unless Options.Manual is set
+	err   error         // the result of run; set before ended is closed
+}
+
+// await waits until run has ended. It returns false if ctx ended more than closeGrace
 // before.
-func (c *Catalog) awaitEnd(ctx context.Context) bool {
+func (s *shutdown) await(ctx context.Context) bool {
 	select {
-	case <-c.ended:
+	case <-s.ended:
 		return true
 	case <-ctx.Done():
 	}
 	grace := time.NewTimer(closeGrace)
 	defer grace.Stop()
 	select {
-	case <-c.ended:
+	case <-s.ended:
 		return true
 	case <-grace.C:
 		return false
 	}
 }
 
-// close does the work of the first Close.
-func (c *Catalog) close(ctx context.Context) error {
-	c.stopAppends(c.all())
+// run does the work of the first Close.
+func (s *shutdown) run(ctx context.Context) error {
+	c := s.c
+	s.stopAppends(c.all())
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
 	c.stop()
 	c.loop.Wait()
 	c.cleaner.Wait()
 	spent := c.reserve.close() // first: the next steps may need the space
-	doubt := c.endChanges(ctx)
+	doubt := s.endChanges(ctx)
 	list := c.all()
-	settled := c.member.drained(ctx, c.flushJournal(ctx, list))
+	settled := c.member.drained(ctx, s.flushJournal(ctx, list))
 	if c.workers != nil {
 		c.workers.Close()
 	}
 	c.settleTogether(ctx, list)
-	err := inParallel(len(list), c.o.Parallelism, func(i int) error { return c.closeLog(ctx, list[i]) })
+	err := inParallel(len(list), c.o.Parallelism, func(i int) error { return s.closeLog(ctx, list[i]) })
 	if c.o.ReadOnly {
 		return err
 	}
 	err = errors.Join(err, spent, settled, doubt)
 	c.member.closed(err)
-	whole := err == nil && !c.member.isBroken() && !c.unseen && !deletionInPlace(c.fs, c.dir, c.manifest) && !slices.ContainsFunc(list, func(p *partition) bool { return p.err != nil && !p.missing })
+	whole := err == nil && !c.member.isBroken() && !c.unseen && !deletionInPlace(c.fs, c.dir, c.manifest) &&
+		!slices.ContainsFunc(list, func(p *partition) bool { return p.err != nil && !p.missing })
 	if e := c.checkpoints.Write(context.WithoutCancel(ctx), true); e != nil {
 		err = errors.Join(err, fmt.Errorf("write the checkpoints of %s: %w", c.dir, e))
 	}
@@ -100,7 +110,7 @@ func (c *Catalog) close(ctx context.Context) error {
 		err = wal.RemoveRescue(c.fs, c.dir)
 	}
 	if whole && err == nil {
-		if e := c.markClean(); e != nil {
+		if e := s.markClean(); e != nil {
 			err = fmt.Errorf("write the clean mark of %s: %w", c.dir, e)
 		}
 	}
@@ -109,7 +119,8 @@ func (c *Catalog) close(ctx context.Context) error {
 
 // endChanges resolves changes that are in doubt and tries pending deletions again. It returns
 // an error if a change stays in doubt.
-func (c *Catalog) endChanges(ctx context.Context) error {
+func (s *shutdown) endChanges(ctx context.Context) error {
+	c := s.c
 	if c.o.ReadOnly {
 		return nil
 	}
@@ -126,8 +137,8 @@ func (c *Catalog) endChanges(ctx context.Context) error {
 }
 
 // stopAppends makes all later appends fail, and waits for those that have begun.
-func (c *Catalog) stopAppends(list []*partition) {
-	_ = inParallel(len(list), c.o.Parallelism, func(i int) error {
+func (s *shutdown) stopAppends(list []*partition) {
+	_ = inParallel(len(list), s.c.o.Parallelism, func(i int) error {
 		if list[i].log != nil {
 			own(list[i].log).StopAppends()
 		}
@@ -136,20 +147,22 @@ func (c *Catalog) stopAppends(list []*partition) {
 }
 
 // flushJournal stops appends and flushes the journal.
-func (c *Catalog) flushJournal(ctx context.Context, list []*partition) error {
+func (s *shutdown) flushJournal(ctx context.Context, list []*partition) error {
+	c := s.c
 	j := c.journal()
 	if j == nil {
 		return nil
 	}
-	c.stopAppends(list) // also of partitions created since
-	err := c.drainJournal(ctx, j)
+	s.stopAppends(list) // also of partitions created since
+	err := c.space.drain(ctx, j)
 	// The logs are closed next and make no checkpoints any more.
-	c.drained.Store(true)
+	c.space.drained.Store(true)
 	return err
 }
 
 // closeLog closes one log and records its points.
-func (c *Catalog) closeLog(ctx context.Context, p *partition) error {
+func (s *shutdown) closeLog(ctx context.Context, p *partition) error {
+	c := s.c
 	if p.log == nil || c.o.ReadOnly || c.member.isBroken() {
 		return p.abandon()
 	}
@@ -164,13 +177,18 @@ func (c *Catalog) closeLog(ctx context.Context, p *partition) error {
 	return nil
 }
 
-// markClean writes Kafka's mark of a clean stop, after everything else is durable. It keeps
-// the broker epoch of the mark that Open found, since the logs still have everything that the
-// broker had.
-func (c *Catalog) markClean() error {
+// markClean writes the clean mark, after everything else is durable.
+func (s *shutdown) markClean() error {
+	c := s.c
 	if err := c.fs.SyncDir(c.dir); err != nil {
 		return err
 	}
-	mark := checkpoint.CleanShutdown{BrokerEpoch: c.found.BrokerEpoch}
-	return vfs.Replace(c.fs, filepath.Join(c.dir, checkpoint.CleanShutdownFile), checkpoint.AppendCleanShutdown(nil, mark))
+	return writeCleanMark(c.fs, c.dir, &c.found)
+}
+
+// writeCleanMark writes Kafka's mark of a clean stop. It keeps the broker epoch of the mark that Open
+// found, since the logs still have everything that the broker had.
+func writeCleanMark(fsys vfs.FS, dir string, found *datadir.Dir) error {
+	mark := checkpoint.AppendCleanShutdown(nil, checkpoint.CleanShutdown{BrokerEpoch: found.BrokerEpoch})
+	return vfs.Replace(fsys, filepath.Join(dir, checkpoint.CleanShutdownFile), mark)
 }

@@ -98,11 +98,11 @@ func (k compacting) EmptyJournal(ctx context.Context) error {
 	if j == nil || !j.HasFile() {
 		return nil
 	}
-	if err := k.c.freeJournal(ctx); err != nil { // the other half
+	if err := k.c.space.free(ctx); err != nil { // the other half
 		return segment.NoSpace(err)
 	}
 	j.CloseHalf()
-	return segment.NoSpace(k.c.freeJournal(ctx))
+	return segment.NoSpace(k.c.space.free(ctx))
 }
 
 func (k compacting) Borrowed() bool { return vfs.Borrowed(k.c.o.Log.FS, k.c.dir) }

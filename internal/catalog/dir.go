@@ -84,7 +84,8 @@ func refusePartition(fsys vfs.FS, dir string) error {
 	if !holds {
 		return nil
 	}
-	return fmt.Errorf("%w; open %s, and in it the partition %s", ErrPartitionDir, filepath.Dir(filepath.Clean(dir)), filepath.Base(dir))
+	return fmt.Errorf("%w; open %s, and in it the partition %s",
+		ErrPartitionDir, filepath.Dir(filepath.Clean(dir)), filepath.Base(dir))
 }
 
 // LockDir locks a data directory for a node of a cluster, which may open it several times. It creates

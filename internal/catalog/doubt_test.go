@@ -112,7 +112,7 @@ func TestDeleteTopic_InDoubtThenCrash(t *testing.T) {
 	put(t, mem, datadir.ManifestFile, old) // as if the rename was lost
 	if j := c.journal(); j != nil {
 		j.CloseHalf()
-		if err := c.freeJournal(t.Context()); !errors.Is(err, log.ErrOutcomeUnknown) {
+		if err := c.space.free(t.Context()); !errors.Is(err, log.ErrOutcomeUnknown) {
 			t.Errorf("the journal is freed: %v", err)
 		}
 	}

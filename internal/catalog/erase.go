@@ -181,8 +181,8 @@ func (e *eraser) eraseMapped() error {
 // eraseRescued removes the partitions of deleted topics from the rescue file.
 func (e *eraser) eraseRescued() error {
 	c := e.c
-	c.freeMu.Lock()
-	defer c.freeMu.Unlock()
+	c.space.mu.Lock()
+	defer c.space.mu.Unlock()
 	present := map[wal.Key]bool{}
 	for _, p := range c.all() {
 		present[c.keyOf(p.Partition)] = true

@@ -19,62 +19,77 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// grow creates the partitions of a topic from an index on: first the directories, then the
-// manifest, then the logs.
+// growth is a change that creates the partitions of a topic from an index on. Its caller holds changeMu.
+type growth struct {
+	c       *Catalog
+	change  *datadir.Change
+	topic   datadir.Topic    // as it is after the change
+	from    int32            // the index of the first new partition
+	members []datadir.Member // the new partitions
+}
+
+// grow applies a change that creates the partitions of a topic from an index on.
 func (c *Catalog) grow(ctx context.Context, ch *datadir.Change, from int32) error {
-	t := ch.Topics[0]
-	var members []datadir.Member
-	for i := from; i < t.Partitions; i++ {
-		members = append(members, datadir.Member{Partition: topic.Partition{Topic: t.Name, Index: i}, Topic: t})
+	g := &growth{c: c, change: ch, topic: ch.Topics[0], from: from}
+	for i := from; i < g.topic.Partitions; i++ {
+		tp := topic.Partition{Topic: g.topic.Name, Index: i}
+		g.members = append(g.members, datadir.Member{Partition: tp, Topic: g.topic})
 	}
-	if err := c.prepareGrow(ch, members); err != nil {
+	return g.apply(ctx)
+}
+
+// apply creates the directories, then writes the manifest, and then opens the logs.
+func (g *growth) apply(ctx context.Context) error {
+	c := g.c
+	if err := g.prepare(); err != nil {
 		return err
 	}
-	if err := c.makeDirs(members); err != nil {
-		c.unmakeDirs(members)
+	if err := g.makeDirs(); err != nil {
+		g.unmakeDirs()
 		return err
 	}
 	before := c.manifest
-	if err := c.decide(ch); err != nil {
+	if err := c.decide(g.change); err != nil {
 		if !c.inDoubt.Load() { // otherwise the file may name them
-			c.unmakeDirs(members)
+			g.unmakeDirs()
 		}
 		return err
 	}
-	for _, m := range members {
+	for _, m := range g.members {
 		c.checkpoints.Add(m.Partition, log.Points{})
 	}
 	var list []*partition
 	var err error
-	if !ch.Committed {
+	if !g.change.Committed {
 		err = c.reserve.roomForMore() // the manifest may have taken the space
 	}
 	if err == nil {
-		list, err = c.openMembers(ctx, members)
+		list, err = g.openLogs(ctx)
 	}
-	if err != nil && ch.Committed {
+	if err != nil && g.change.Committed {
 		return err
 	}
 	if err != nil {
-		return errors.Join(err, c.undoGrow(before, t, from, members, err))
+		return errors.Join(err, g.undo(before, err))
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.enterLocked(t)
+	c.enterLocked(g.topic)
 	c.placeLocked(list...)
 	return nil
 }
 
-// prepareGrow removes what a deleted topic of the same name has left. A committed change cannot be
+// prepare removes what a deleted topic of the same name has left. A committed change cannot be
 // refused, so it also gets the last space.
-func (c *Catalog) prepareGrow(ch *datadir.Change, members []datadir.Member) error {
-	if len(members) > 0 && members[0].Partition.Index == 0 {
-		if err := c.finishDeletions(ch.Topics[0].Name); err != nil {
+func (g *growth) prepare() error {
+	c := g.c
+	if len(g.members) > 0 && g.members[0].Partition.Index == 0 {
+		if err := c.finishDeletions(g.topic.Name); err != nil {
 			return err
 		}
 	}
 	if c.member != nil {
-		if err := c.clearWay(members); err != nil || ch.Committed {
+		if err := g.clearWay(); err != nil || g.change.Committed {
 			return err
 		}
 	}
@@ -82,9 +97,10 @@ func (c *Catalog) prepareGrow(ch *datadir.Change, members []datadir.Member) erro
 }
 
 // clearWay renames what is in the way of new partitions, as Kafka does with directories that it does
-// not know. A member that had lost its manifest has those of topics that were deleted meanwhile.
-func (c *Catalog) clearWay(members []datadir.Member) error {
-	for _, m := range members {
+// not know. A node that had lost its manifest has the directories of topics that were deleted meanwhile.
+func (g *growth) clearWay() error {
+	c := g.c
+	for _, m := range g.members {
 		dir := filepath.Join(c.dir, m.Partition.String())
 		var found datadir.PartitionDir
 		if err := ignoreMissing(found.Look(c.fs, dir)); err != nil {
@@ -107,27 +123,28 @@ func (c *Catalog) clearWay(members []datadir.Member) error {
 	return nil
 }
 
-// undoGrow removes new partitions whose logs did not open because of cause: a new topic is
+// undo removes new partitions whose logs did not open because of cause: a new topic is
 // deleted, another one gets back its old number. If that cannot be written, the partitions
 // exist and are refused, and Reopen tries again.
-func (c *Catalog) undoGrow(before *datadir.Manifest, t datadir.Topic, from int32, members []datadir.Member, cause error) error {
+func (g *growth) undo(before *datadir.Manifest, cause error) error {
+	c := g.c
 	back := before
-	if from == 0 {
-		back = c.manifest.Without(t.Name)
+	if g.from == 0 {
+		back = c.manifest.Without(g.topic.Name)
 	}
 	if err := c.commit(back); err != nil {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.enterLocked(t)
-		for _, m := range members {
+		c.enterLocked(g.topic)
+		for _, m := range g.members {
 			c.placeLocked(&partition{Partition: m.Partition, err: cause})
 		}
 		return fmt.Errorf("take it back: %w", err)
 	}
-	if from == 0 {
-		return c.finishDeletions(t.Name)
+	if g.from == 0 {
+		return c.finishDeletions(g.topic.Name)
 	}
-	for _, m := range members {
+	for _, m := range g.members {
 		c.checkpoints.Drop([]topic.Partition{m.Partition})
 		if err := removeTree(c.fs, filepath.Join(c.dir, m.Partition.String())); err != nil {
 			return err
@@ -137,11 +154,14 @@ func (c *Catalog) undoGrow(before *datadir.Manifest, t datadir.Topic, from int32
 }
 
 // makeDirs creates the directories of new partitions, durably.
-func (c *Catalog) makeDirs(members []datadir.Member) error {
-	if c.syncsTogether(len(members)) && c.makeDirsTogether(members) == nil {
+func (g *growth) makeDirs() error {
+	c := g.c
+	if c.syncsTogether(len(g.members)) && g.makeDirsTogether() == nil {
 		return c.fs.SyncDir(c.dir)
 	}
-	err := inParallel(len(members), c.o.Parallelism, func(i int) error { return c.makeDir(&members[i], vfs.Replace) })
+	err := inParallel(len(g.members), c.o.Parallelism, func(i int) error {
+		return g.makeDir(&g.members[i], vfs.Replace)
+	})
 	if err != nil {
 		return err
 	}
@@ -156,13 +176,14 @@ const linksMax = 1000
 // partitions, and nothing changes it in place. So most get a link to one that is synced: that takes
 // no block, and no power loss leaves an empty file, which Kafka would refuse. After an error it can
 // be done again.
-func (c *Catalog) makeDirsTogether(members []datadir.Member) error {
-	dirs := make([]string, len(members))
-	for i := range members {
-		dirs[i] = filepath.Join(c.dir, members[i].Partition.String())
+func (g *growth) makeDirsTogether() error {
+	c := g.c
+	dirs := make([]string, len(g.members))
+	for i := range g.members {
+		dirs[i] = filepath.Join(c.dir, g.members[i].Partition.String())
 	}
-	for first := 0; first < len(members); first += linksMax {
-		if err := c.makeDir(&members[first], vfs.Replace); err != nil {
+	for first := 0; first < len(g.members); first += linksMax {
+		if err := g.makeDir(&g.members[first], vfs.Replace); err != nil {
 			return err
 		}
 		synced := filepath.Join(dirs[first], checkpoint.PartitionMetadataFile)
@@ -172,21 +193,22 @@ func (c *Catalog) makeDirsTogether(members []datadir.Member) error {
 			}
 			return vfs.Replace(fsys, path, content) // it succeeds, or names the cause
 		}
-		rest := members[first+1 : min(first+linksMax, len(members))]
-		if err := inParallel(len(rest), c.unsyncedParallelism(), func(i int) error { return c.makeDir(&rest[i], link) }); err != nil {
+		rest := g.members[first+1 : min(first+linksMax, len(g.members))]
+		err := inParallel(len(rest), g.unsyncedParallelism(), func(i int) error { return g.makeDir(&rest[i], link) })
+		if err != nil {
 			return err
 		}
 	}
 	return c.lock.SyncAll(c.o.Log.FS, dirs)
 }
 
-// unsyncedParallelism is Options.Parallelism for work that does not wait for the device.
-func (c *Catalog) unsyncedParallelism() int { return min(c.o.Parallelism, runtime.GOMAXPROCS(0)) }
+// unsyncedParallelism is Options.Parallelism for work that does not wait for the disk.
+func (g *growth) unsyncedParallelism() int { return min(g.c.o.Parallelism, runtime.GOMAXPROCS(0)) }
 
 // makeDir creates the directory of a new partition, and writes its topic id with write.
-func (c *Catalog) makeDir(m *datadir.Member, write func(fsys vfs.FS, path string, content []byte) error) error {
-	fsys := c.o.Log.FS // the reserve is only for operations that free space
-	dir := filepath.Join(c.dir, m.Partition.String())
+func (g *growth) makeDir(m *datadir.Member, write func(fsys vfs.FS, path string, content []byte) error) error {
+	fsys := g.c.o.Log.FS // the reserve is only for operations that free space
+	dir := filepath.Join(g.c.dir, m.Partition.String())
 	if err := fsys.Mkdir(dir, 0o755); err == nil {
 		m.SetEmpty()
 	} else {
@@ -211,8 +233,9 @@ func (c *Catalog) makeDir(m *datadir.Member, write func(fsys vfs.FS, path string
 
 // unmakeDirs removes directories without segments, as far as possible. Open ignores those that
 // stay, and a later creation reuses them.
-func (c *Catalog) unmakeDirs(members []datadir.Member) {
-	for _, m := range members {
+func (g *growth) unmakeDirs() {
+	c := g.c
+	for _, m := range g.members {
 		dir := filepath.Join(c.dir, m.Partition.String())
 		if found := (datadir.PartitionDir{}); found.Look(c.fs, dir) != nil || found.Segments || found.Unrelated {
 			continue
@@ -221,21 +244,22 @@ func (c *Catalog) unmakeDirs(members []datadir.Member) {
 	}
 }
 
-// openMembers opens the logs of new partitions.
-func (c *Catalog) openMembers(ctx context.Context, members []datadir.Member) ([]*partition, error) {
+// openLogs opens the logs of new partitions.
+func (g *growth) openLogs(ctx context.Context) ([]*partition, error) {
+	c := g.c
 	ctx = context.WithoutCancel(ctx) // the manifest has the change, so it goes on
-	list, together := make([]*partition, len(members)), c.syncsTogether(len(members))
+	list, together := make([]*partition, len(g.members)), c.syncsTogether(len(g.members))
 	parallelism := c.o.Parallelism
 	if together {
-		parallelism = c.unsyncedParallelism()
+		parallelism = g.unsyncedParallelism()
 	}
 	err := inParallel(len(list), parallelism, func(i int) error {
 		// There is nothing to recover in a new partition, and nothing that a crash could take.
-		l, err := log.Load(loader{c: c, clean: true}.options(members[i], log.Points{}))
+		l, err := log.Load(loader{c: c, clean: true}.options(g.members[i], log.Points{}))
 		if err != nil {
 			return err
 		}
-		list[i] = &partition{Partition: members[i].Partition, log: l}
+		list[i] = &partition{Partition: g.members[i].Partition, log: l}
 		if together {
 			own(l).Defer(false, false)
 		}

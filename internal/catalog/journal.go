@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"runtime"
+	"sync"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -14,29 +16,43 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// journalFull wakes the maintenance loop, which makes the checkpoints that free half of the
+// journalSpace frees space in the journal. It checkpoints the partitions that have entries there, and
+// moves the entries of failed partitions to the rescue file. A store without a journal has one too,
+// because it may have a rescue file.
+type journalSpace struct {
+	c       *Catalog
+	full    chan struct{} // has a token while half of the journal is full
+	drained atomic.Bool   // Close has flushed the journal, and no half is freed any more
+
+	// mu is held to free half of the journal and to change the rescue file, which freeing reads. It is
+	// locked after Catalog.changeMu.
+	mu sync.Mutex
+}
+
+// signalFull wakes the maintenance loop, which makes the checkpoints that free half of the
 // journal.
-func (c *Catalog) journalFull() {
+func (s *journalSpace) signalFull() {
 	select {
-	case c.full <- struct{}{}:
+	case s.full <- struct{}{}:
 	default:
 	}
 }
 
-// freeJournal makes the checkpoints that free the closed half of the journal, if there is one.
-// What a failed partition cannot checkpoint goes to the rescue file. If the device is full or
+// free makes the checkpoints that free the closed half of the journal, if there is one.
+// What a failed partition cannot checkpoint goes to the rescue file. If the disk is full or
 // no descriptor is left, the half stays as it is, and is tried again. Any other failure ends
 // the journal, and with it appends of the whole store.
-func (c *Catalog) freeJournal(ctx context.Context) error {
-	c.freeMu.Lock()
-	defer c.freeMu.Unlock()
-	return c.freeLocked(ctx)
+func (s *journalSpace) free(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.freeLocked(ctx)
 }
 
-// freeLocked is freeJournal with freeMu held.
-func (c *Catalog) freeLocked(ctx context.Context) error {
+// freeLocked is free with mu held.
+func (s *journalSpace) freeLocked(ctx context.Context) error {
+	c := s.c
 	j := c.journal()
-	if j == nil || c.drained.Load() {
+	if j == nil || s.drained.Load() {
 		return nil
 	}
 	for {
@@ -49,7 +65,7 @@ func (c *Catalog) freeLocked(ctx context.Context) error {
 		if !due {
 			return nil
 		}
-		list, lost := c.owners(keys)
+		list, lost := s.owners(keys)
 		if plant.Enabled && plant.Is(plant.HalfReused) {
 			list = nil
 		}
@@ -66,7 +82,7 @@ func (c *Catalog) freeLocked(ctx context.Context) error {
 			lost = append(lost, tp)
 		}
 		if errs == nil {
-			errs = c.rescue(lost)
+			errs = s.rescue(lost)
 		}
 		if errs == nil && c.inDoubt.Load() {
 			// If that topic comes back, what the half has of it may be needed.
@@ -93,13 +109,13 @@ func (c *Catalog) freeLocked(ctx context.Context) error {
 
 // owners returns the partitions with these keys. Those that serve can write what the journal
 // has of them; those in lost cannot. Deleted topics are in neither list.
-func (c *Catalog) owners(keys []wal.Key) (serving []*partition, lost []topic.Partition) {
+func (s *journalSpace) owners(keys []wal.Key) (serving []*partition, lost []topic.Partition) {
 	wanted := make(map[wal.Key]bool, len(keys))
 	for _, key := range keys {
 		wanted[key] = true
 	}
-	for _, p := range c.all() {
-		if !wanted[c.keyOf(p.Partition)] {
+	for _, p := range s.c.all() {
+		if !wanted[s.c.keyOf(p.Partition)] {
 			continue
 		}
 		if p.log != nil && p.log.Failed() == nil {
@@ -111,21 +127,21 @@ func (c *Catalog) owners(keys []wal.Key) (serving []*partition, lost []topic.Par
 	return serving, lost
 }
 
-// tryFreeJournal frees the closed half of the journal, unless another goroutine is doing that.
+// tryFree frees the closed half of the journal, unless another goroutine is doing that.
 // A failure is reported, and tried again at the next tick.
-func (c *Catalog) tryFreeJournal(ctx context.Context) {
-	if !c.freeMu.TryLock() {
+func (s *journalSpace) tryFree(ctx context.Context) {
+	if !s.mu.TryLock() {
 		return
 	}
-	defer c.freeMu.Unlock()
-	if err := c.freeLocked(ctx); err != nil {
-		c.failed(topic.Partition{}, "journal", err)
+	defer s.mu.Unlock()
+	if err := s.freeLocked(ctx); err != nil {
+		s.c.failed(topic.Partition{}, "journal", err)
 	}
 }
 
-// drainJournal flushes everything that is queued in the journal, and makes the checkpoints
+// drain flushes everything that is queued in the journal, and makes the checkpoints
 // that free it if it is full.
-func (c *Catalog) drainJournal(ctx context.Context, j *wal.Journal) error {
+func (s *journalSpace) drain(ctx context.Context, j *wal.Journal) error {
 	for !j.IsFlushed() {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -133,7 +149,7 @@ func (c *Catalog) drainJournal(ctx context.Context, j *wal.Journal) error {
 		if j.TryFlush() {
 			continue
 		}
-		if err := errors.Join(j.Err(), c.freeJournal(context.WithoutCancel(ctx))); err != nil {
+		if err := errors.Join(j.Err(), s.free(context.WithoutCancel(ctx))); err != nil {
 			j.Block() // otherwise waiters for room in it might wait for ever
 			return err
 		}
@@ -146,8 +162,9 @@ func (c *Catalog) drainJournal(ctx context.Context, j *wal.Journal) error {
 }
 
 // rescue copies what the journal has of partitions, which cannot write it into their segments,
-// to the rescue file. The caller holds freeMu.
-func (c *Catalog) rescue(lost []topic.Partition) error {
+// to the rescue file. The caller holds mu.
+func (s *journalSpace) rescue(lost []topic.Partition) error {
+	c := s.c
 	keys := make([]wal.Key, len(lost))
 	for i, tp := range lost {
 		keys[i] = c.keyOf(tp)
@@ -156,7 +173,8 @@ func (c *Catalog) rescue(lost []topic.Partition) error {
 }
 
 // dropRescued removes a partition, which has everything in its segments now, from the rescue
-// file. The caller holds freeMu.
-func (c *Catalog) dropRescued(tp topic.Partition) error {
+// file. The caller holds mu.
+func (s *journalSpace) dropRescued(tp topic.Partition) error {
+	c := s.c
 	return wal.DropRescued(c.fs, c.dir, c.keyOf(tp))
 }

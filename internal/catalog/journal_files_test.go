@@ -24,11 +24,11 @@ func TestFreeJournal_NoDescriptorLeft(t *testing.T) {
 		fsys.SetPlan(faultfs.FailFrom(first, syscall.EMFILE, faultfs.Open, faultfs.SyncDir))
 		j := c.journal()
 		j.CloseHalf()
-		if err := c.freeJournal(t.Context()); err != nil && !errors.Is(err, syscall.EMFILE) || first == 0 && err == nil {
+		if err := c.space.free(t.Context()); err != nil && !errors.Is(err, syscall.EMFILE) || first == 0 && err == nil {
 			t.Errorf("without a descriptor from operation %d on: %v", first, err)
 		}
 		fsys.SetPlan(faultfs.Plan{})
-		if err := errors.Join(j.Err(), c.freeJournal(t.Context())); err != nil {
+		if err := errors.Join(j.Err(), c.space.free(t.Context())); err != nil {
 			t.Fatalf("with descriptors again, after operation %d: %v", first, err)
 		}
 	}

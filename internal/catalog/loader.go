@@ -54,7 +54,7 @@ func (ld loader) options(m datadir.Member, points log.Points) log.Options {
 	return o
 }
 
-// open loads and recovers the log of a partition on a cluster node. The caller holds changeMu.
+// open loads and recovers the log of a partition on a cluster node.
 func (ld loader) open(m datadir.Member, points log.Points) (*log.Log, error) {
 	l, err := log.Load(ld.options(m, points))
 	if err != nil {

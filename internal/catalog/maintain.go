@@ -18,8 +18,9 @@ const (
 	tickIdle = time.Second
 )
 
-// maintenance is the state of the maintenance loop.
+// maintenance is the loop that does the periodic work. Only its goroutine uses the fields.
 type maintenance struct {
+	c         *Catalog
 	seen      map[topic.Partition]seen
 	retention time.Time // of the last round
 	expiry    time.Time
@@ -34,37 +35,37 @@ type seen struct {
 	notUntil time.Time // no checkpoint before this time, after a failure
 }
 
-// maintain runs everything that is due by time, on one goroutine: checkpoints, retention,
+// run does everything that is due by time, on one goroutine: checkpoints, retention,
 // expiry of producers. An error is reported and the work tried again later; other partitions
 // are not affected. It ends when background does.
-func (c *Catalog) maintain() {
+func (m *maintenance) run() {
+	c := m.c
 	timer := time.NewTimer(tickIdle)
 	defer timer.Stop()
-	m := &c.maintained
 	m.seen = map[topic.Partition]seen{}
 	m.retention, m.expiry, m.clock = time.Now(), time.Now(), time.Now()
 	for {
 		select {
 		case <-timer.C:
-		case <-c.full:
-			c.tryFreeJournal(c.background)
+		case <-c.space.full:
+			c.space.tryFree(c.background)
 			continue
 		case <-c.background.Done():
 			return
 		}
 		now := time.Now()
-		c.tick(now)
+		m.tick(now)
 		c.tryResolveDoubt()
-		c.tryFreeJournal(c.background)
+		c.space.tryFree(c.background)
 		c.regainRoom()
-		busy := c.checkpointDue(now)
+		busy := m.checkpointDue(now)
 		if now.Sub(m.retention) >= c.o.RetentionInterval {
 			m.retention = now
-			c.retain()
+			m.retain()
 		}
 		if now.Sub(m.expiry) >= c.o.ExpiryInterval {
 			m.expiry = now
-			c.expire()
+			m.expire()
 		}
 		if now.Sub(m.clock) >= clockInterval {
 			m.clock = now
@@ -79,7 +80,8 @@ func (c *Catalog) maintain() {
 }
 
 // tick passes the time to the logs, unless Options.Log has a clock.
-func (c *Catalog) tick(now time.Time) {
+func (m *maintenance) tick(now time.Time) {
+	c := m.c
 	c.clock.saveAfterGap()
 	if c.o.machineClock {
 		c.workers.Tick(time.UnixMilli(c.o.Log.Clock.Correct(now.UnixMilli())))
@@ -91,12 +93,13 @@ func (c *Catalog) tick(now time.Time) {
 
 // checkpointDue makes the checkpoints that are due, and reports whether anything was appended
 // since the last ones.
-func (c *Catalog) checkpointDue(now time.Time) (busy bool) {
+func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
+	c := m.c
 	list := c.serving()
-	next := make(map[topic.Partition]seen, len(c.maintained.seen))
+	next := make(map[topic.Partition]seen, len(m.seen))
 	var due []*partition
 	for _, p := range list {
-		s := c.maintained.seen[p.Partition]
+		s := m.seen[p.Partition]
 		if s.log != p.log {
 			s = seen{log: p.log}
 		}
@@ -117,7 +120,7 @@ func (c *Catalog) checkpointDue(now time.Time) (busy bool) {
 			next[p.Partition] = s
 		}
 	}
-	c.maintained.seen = next
+	m.seen = next
 	if len(due) == 0 {
 		return busy
 	}
@@ -142,19 +145,21 @@ func (c *Catalog) Work() {
 	c.regainRoom()
 	if j := c.journal(); j != nil {
 		j.Run()
-		c.tryFreeJournal(context.Background()) // also while Close waits for it
+		c.space.tryFree(context.Background()) // also while Close waits for it
 		j.Run()
 	}
 	c.workers.Run()
-	c.workBehind()
+	c.deferred.work()
 }
 
-func (c *Catalog) retain() {
+// retain applies retention to all partitions, and tries pending deletions again.
+func (m *maintenance) retain() {
+	c := m.c
 	if c.retentionHeld() {
 		return
 	}
 	for _, p := range c.serving() {
-		if err := c.retainLog(p.log); err != nil {
+		if err := m.retainLog(p.log); err != nil {
 			c.failed(p.Partition, "retention", err)
 		}
 	}
@@ -168,8 +173,8 @@ func (c *Catalog) retain() {
 	}
 }
 
-func (c *Catalog) expire() {
-	for _, p := range c.serving() {
+func (m *maintenance) expire() {
+	for _, p := range m.c.serving() {
 		p.log.ExpireProducers()
 	}
 }
@@ -184,7 +189,8 @@ func (c *Catalog) failed(tp topic.Partition, what string, err error) {
 }
 
 // retainLog does the retention of a log. A follower only removes segments that were kept for a copy.
-func (c *Catalog) retainLog(l *log.Log) (err error) {
+func (m *maintenance) retainLog(l *log.Log) (err error) {
+	c := m.c
 	if c.member.follows() {
 		_, err = own(l).ApplyStart(c.background, 0)
 	} else {

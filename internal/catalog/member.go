@@ -38,19 +38,16 @@ type Node struct {
 type Member struct {
 	// Set by Open.
 	c       *Catalog
+	applier *applier
 	cluster [16]byte
 	leads   context.Context // see Term
 	endTerm context.CancelCauseFunc
 
 	role    atomic.Uint32
-	term    atomic.Int32 // 0 while it follows
-	retains atomic.Bool  // it leads, and its topics are configured
-	full    atomic.Bool  // data is refused
-	backlog atomic.Int64 // see Backlog
-	// applied is the index up to which all entries are applied, or are being applied by a goroutine
-	// that settle waits for.
-	applied atomic.Uint64
-	changes atomic.Uint64 // index of the last change that is in effect
+	term    atomic.Int32  // 0 while it follows
+	retains atomic.Bool   // it leads, and its topics are configured
+	full    atomic.Bool   // data is refused
+	backlog atomic.Int64  // see Backlog
 	plans   atomic.Uint64 // how many copies to this member have begun
 
 	ended  atomic.Pointer[error] // why nothing is committed or applied any more; it wraps ErrNotLeader
@@ -69,6 +66,7 @@ const (
 
 func newMember(c *Catalog) *Member {
 	m := &Member{c: c}
+	m.applier = &applier{c: c, member: m}
 	m.leads, m.endTerm = context.WithCancelCause(context.Background())
 	return m
 }
@@ -226,7 +224,7 @@ func (m *Member) commit(encode func() ([]byte, error)) (index uint64, err error)
 	if err != nil {
 		return 0, m.fail(err)
 	}
-	m.advance(index)
+	m.applier.advance(index)
 	return index, nil
 }
 
@@ -281,6 +279,27 @@ func (m *Member) RaiseStart(key wal.Key, start int64, raise func() error) error 
 		}
 	}
 	return fmt.Errorf("%w: %w", log.ErrOutcomeUnknown, m.fail(err))
+}
+
+// Applied returns the index of the last entry that the member has.
+func (m *Member) Applied() uint64 { return m.applier.applied.Load() }
+
+// Changes returns the index of the last change of topics or properties that a follower has applied.
+func (m *Member) Changes() uint64 { return m.applier.changes.Load() }
+
+// Apply applies a committed entry, unless the member has it. An empty one only moves the index, and
+// is the only kind that a leader takes. One goroutine at a time may call Apply, Copy or Heal.
+//
+// Errors: quorum.ErrUnknownEntry and ErrDamaged, with nothing changed; that of ctx, after which the
+// call can be repeated. Any other one ends the member.
+func (m *Member) Apply(ctx context.Context, index uint64, entry []byte) error {
+	return m.applier.apply(ctx, index, entry)
+}
+
+// Checkpoint makes all entries up to the returned index durable in the partitions, so that the
+// next opening does not need them.
+func (m *Member) Checkpoint(ctx context.Context) (index uint64, err error) {
+	return m.applier.checkpoint(ctx, false)
 }
 
 // followable returns why the member can apply no entry or copy, or nil.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
@@ -13,40 +14,48 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// Applied returns the index of the last entry that the member has.
-func (m *Member) Applied() uint64 { return m.applied.Load() }
+// applier applies the committed entries of a cluster to the catalog. It tracks how far the catalog has
+// them, and records that index in checkpoints.
+type applier struct {
+	c      *Catalog
+	member *Member
 
-// Changes returns the index of the last change of topics or properties that a follower has applied.
-func (m *Member) Changes() uint64 { return m.changes.Load() }
+	// applied is the index up to which all entries are applied, or are being applied by a goroutine
+	// that Member.Settle waits for.
+	applied atomic.Uint64
+	changes atomic.Uint64 // index of the last change that is in effect
+}
 
-// Apply applies a committed entry, unless the member has it. An empty one only moves the index, and
-// is the only kind that a leader takes. One goroutine at a time may call Apply, Copy or Heal.
-//
-// Errors: quorum.ErrUnknownEntry and ErrDamaged, with nothing changed; that of ctx, after which the
-// call can be repeated. Any other one ends the member.
-func (m *Member) Apply(ctx context.Context, index uint64, entry []byte) error {
-	if index <= m.Applied() {
+// resume continues at the indexes that startup has read.
+func (a *applier) resume() {
+	a.applied.Store(a.c.checkpoints.Applied())
+	a.changes.Store(a.c.manifest.Membership.Index)
+}
+
+// apply implements Member.Apply.
+func (a *applier) apply(ctx context.Context, index uint64, entry []byte) error {
+	if index <= a.applied.Load() {
 		return nil
 	}
-	if len(entry) == 0 && m.role.Load() != following && m.Err() == nil {
-		m.advance(index)
+	if len(entry) == 0 && a.member.role.Load() != following && a.member.Err() == nil {
+		a.advance(index)
 		return nil
 	}
-	if err := errors.Join(m.followable(), m.complete()); err != nil {
+	if err := errors.Join(a.member.followable(), a.member.complete()); err != nil {
 		return err
 	}
-	if err := m.applyEntry(ctx, index, entry); err != nil {
+	if err := a.applyEntry(ctx, index, entry); err != nil {
 		err = fmt.Errorf("apply entry %d: %w", index, err)
 		if !errors.Is(err, quorum.ErrUnknownEntry) && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
-			_ = m.fail(err)
+			_ = a.member.fail(err)
 		}
 		return err
 	}
-	m.advance(index)
+	a.advance(index)
 	return nil
 }
 
-func (m *Member) applyEntry(ctx context.Context, index uint64, entry []byte) error {
+func (a *applier) applyEntry(ctx context.Context, index uint64, entry []byte) error {
 	if len(entry) == 0 {
 		return nil
 	}
@@ -55,15 +64,15 @@ func (m *Member) applyEntry(ctx context.Context, index uint64, entry []byte) err
 	case err != nil:
 		return err
 	case kind == quorum.KindRun:
-		return m.applyRun(ctx, body)
+		return a.applyRun(ctx, body)
 	case kind == quorum.KindStart:
-		return m.applyStart(ctx, body)
+		return a.applyStart(ctx, body)
 	}
 	ch, err := datadir.DecodeChange(body)
 	if err != nil {
 		return fmt.Errorf("%w: %w", quorum.ErrUnknownEntry, err)
 	}
-	c := m.c
+	c := a.c
 	if err := ctxlock.Lock(ctx, &c.changeMu); err != nil {
 		return err
 	}
@@ -71,23 +80,23 @@ func (m *Member) applyEntry(ctx context.Context, index uint64, entry []byte) err
 	if index <= c.manifest.Membership.Index && !(plant.Enabled && plant.Is(plant.ChangeReplayed)) {
 		return nil
 	}
-	return m.applyChange(ch, index)
+	return a.applyChange(ch, index)
 }
 
 // applyChange applies a committed change. The caller holds changeMu.
-func (m *Member) applyChange(ch *datadir.Change, index uint64) error {
+func (a *applier) applyChange(ch *datadir.Change, index uint64) error {
 	ch.Committed, ch.Index = true, index
-	err := m.c.changeable()
+	err := a.c.changeable()
 	if err == nil {
-		err = m.c.apply(context.Background(), ch)
+		err = a.c.apply(context.Background(), ch)
 	}
 	if err == nil {
-		m.changes.Store(m.c.manifest.Membership.Index)
+		a.changes.Store(a.c.manifest.Membership.Index)
 	}
 	return err
 }
 
-func (m *Member) applyRun(ctx context.Context, body []byte) (err error) {
+func (a *applier) applyRun(ctx context.Context, body []byte) (err error) {
 	for rest := body; len(rest) > 0; { // first, so that nothing of a malformed entry is applied
 		if _, _, rest, err = quorum.NextFrame(rest); err != nil {
 			return err
@@ -97,39 +106,39 @@ func (m *Member) applyRun(ctx context.Context, body []byte) (err error) {
 		var key wal.Key
 		var batches []byte
 		key, batches, body, _ = quorum.NextFrame(body)
-		err = m.applyTo(key, func(l *log.Log) (bool, error) { return own(l).Apply(ctx, batches) })
+		err = a.applyTo(key, func(l *log.Log) (bool, error) { return own(l).Apply(ctx, batches) })
 	}
-	m.c.journal().TryFlush() // readers see it
+	a.c.journal().TryFlush() // readers see it
 	return err
 }
 
-func (m *Member) applyStart(ctx context.Context, body []byte) error {
+func (a *applier) applyStart(ctx context.Context, body []byte) error {
 	key, start, err := quorum.ParseStart(body)
 	if err == nil {
-		err = m.c.journal().Flush(ctx)
+		err = a.c.journal().Flush(ctx)
 	}
 	if err != nil {
 		return err
 	}
-	return m.applyTo(key, func(l *log.Log) (bool, error) { return own(l).ApplyStart(ctx, start) })
+	return a.applyTo(key, func(l *log.Log) (bool, error) { return own(l).ApplyStart(ctx, start) })
 }
 
 // applyTo applies a part of an entry to its partition. If that is not possible, the partition is
 // behind from then on. One that does not exist was deleted by a later entry, which the manifest has.
-func (m *Member) applyTo(key wal.Key, apply func(*log.Log) (fits bool, err error)) error {
-	p := m.c.byKey(key)
+func (a *applier) applyTo(key wal.Key, apply func(*log.Log) (fits bool, err error)) error {
+	p := a.c.byKey(key)
 	switch {
 	case p == nil:
 		return nil
 	case p.log == nil:
-		m.addDamage(p.Partition, datadir.Behind, p.err)
+		a.member.addDamage(p.Partition, datadir.Behind, p.err)
 		return nil
 	}
 	fits, err := apply(p.log)
 	if !fits {
-		m.c.changeMu.Lock()
-		defer m.c.changeMu.Unlock()
-		m.leaveBehind(p, err)
+		a.c.changeMu.Lock()
+		defer a.c.changeMu.Unlock()
+		a.member.leaveBehind(p, err)
 		return nil
 	}
 	if err != nil {
@@ -138,20 +147,14 @@ func (m *Member) applyTo(key wal.Key, apply func(*log.Log) (fits bool, err error
 	return nil
 }
 
-// Checkpoint makes all entries up to the returned index durable in the partitions, so that the
-// next opening does not need them.
-func (m *Member) Checkpoint(ctx context.Context) (index uint64, err error) {
-	return m.checkpoint(ctx, false)
-}
-
-// checkpoint is Checkpoint, and with copied the end of a copy.
-func (m *Member) checkpoint(ctx context.Context, copied bool) (index uint64, err error) {
-	c := m.c
+// checkpoint implements Member.Checkpoint. With copied, it also records the end of a copy.
+func (a *applier) checkpoint(ctx context.Context, copied bool) (index uint64, err error) {
+	c := a.c
 	if c.closed.Load() {
 		return 0, log.ErrClosed
 	}
-	index = m.Applied()
-	if err := m.Settle(ctx); err != nil {
+	index = a.applied.Load()
+	if err := a.member.Settle(ctx); err != nil {
 		return 0, err
 	}
 	list := c.all()
@@ -169,7 +172,7 @@ func (m *Member) checkpoint(ctx context.Context, copied bool) (index uint64, err
 		}
 		return err
 	})
-	if err = errors.Join(err, m.Err()); err == nil {
+	if err = errors.Join(err, a.member.Err()); err == nil {
 		c.checkpoints.SetApplied(index, copied)
 		err = c.recordPoints(ctx, list, false)
 	}
@@ -180,7 +183,7 @@ func (m *Member) checkpoint(ctx context.Context, copied bool) (index uint64, err
 }
 
 // advance raises applied.
-func (m *Member) advance(index uint64) {
-	for now := m.applied.Load(); now < index && !m.applied.CompareAndSwap(now, index); now = m.applied.Load() {
+func (a *applier) advance(index uint64) {
+	for now := a.applied.Load(); now < index && !a.applied.CompareAndSwap(now, index); now = a.applied.Load() {
 	}
 }

@@ -67,8 +67,8 @@ func (m *Member) Copy(ctx context.Context, peer Peer) (index uint64, err error) 
 		err = t.each(func(i int, p *partition) error { return t.catchUp(ctx, i, p) })
 	}
 	if err == nil {
-		m.advance(t.plan.Index)
-		index, err = m.checkpoint(ctx, true)
+		m.applier.advance(t.plan.Index)
+		index, err = m.applier.checkpoint(ctx, true)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("copy to %s: %w", m.c.dir, err)
@@ -173,7 +173,7 @@ func (t *target) takeManifest(ctx context.Context) error {
 		if i == len(steps)-1 {
 			mine = theirs
 		}
-		if err := t.applyChange(ch, mine); err != nil {
+		if err := t.applier.applyChange(ch, mine); err != nil {
 			return t.fail(err)
 		}
 	}

@@ -9,15 +9,14 @@ import (
 
 // This file has the steps that startup and Close add on a cluster node.
 
-// start is the last step of opening. m may be nil.
+// start is the last step of startup. m may be nil.
 func (m *Member) start() error {
 	if m == nil {
 		return nil
 	}
 	c := m.c
 	m.cluster = c.manifest.Membership.Cluster
-	m.applied.Store(c.checkpoints.Applied())
-	m.changes.Store(c.manifest.Membership.Index)
+	m.applier.resume()
 	if err := removeStaged(c.fs, c.dir); err != nil {
 		return err
 	}

@@ -77,7 +77,7 @@ func (t healing) heal(ctx context.Context, i int, p *partition) error {
 // partition again and verifies it.
 func (t healing) patch(ctx context.Context, i int, p *partition) error {
 	if p.log != nil { // so that the files have all batches, below the recovery point
-		if _, err := t.checkpoint(ctx, false); err != nil {
+		if _, err := t.applier.checkpoint(ctx, false); err != nil {
 			return err
 		}
 	}

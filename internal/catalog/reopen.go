@@ -44,13 +44,13 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 		// other logs have what was published later.
 		if j := c.journal(); j != nil {
 			if !plant.Enabled || !plant.Is(plant.QueueDropped) {
-				if err := c.drainJournal(ctx, j); err != nil {
+				if err := c.space.drain(ctx, j); err != nil {
 					return err
 				}
 			}
-			c.freeMu.Lock()
-			err := c.rescue([]topic.Partition{tp})
-			c.freeMu.Unlock()
+			c.space.mu.Lock()
+			err := c.space.rescue([]topic.Partition{tp})
+			c.space.mu.Unlock()
 			if err != nil {
 				return err
 			}
@@ -70,11 +70,11 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 	m, ld := c.manifest.Member(tp), loader{c: c, recovery: recovery}
 	l, err := ld.reload(ctx, m, visible)
 	around, err := ld.readAround(m, err)
-	c.freeMu.Lock() // until the partition is known to serve: otherwise it might be written to the rescue file again
-	defer c.freeMu.Unlock()
+	c.space.mu.Lock() // until the partition is known to serve: otherwise it might be written to the rescue file again
+	defer c.space.mu.Unlock()
 	if err == nil && recovery != nil {
 		// Otherwise what the rescue file has would undo a later truncation.
-		if err = c.dropRescued(tp); err != nil {
+		if err = c.space.dropRescued(tp); err != nil {
 			err, l = errors.Join(err, own(l).Abandon()), nil
 		}
 	}

@@ -20,7 +20,7 @@ func TestOpen_RecoveryPointsUnreadable(t *testing.T) {
 	}
 	if j := c.journal(); j != nil {
 		j.CloseHalf()
-		if err := c.freeJournal(t.Context()); err != nil {
+		if err := c.space.free(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -197,6 +197,6 @@ func (c *Catalog) regainRoom() {
 	}
 	if c.workers.Room().IsShort() {
 		c.reserve.Regain()
-		c.catchUp(func(*log.Log) bool { return true })
+		c.deferred.catchUp(func(*log.Log) bool { return true })
 	}
 }

@@ -69,12 +69,12 @@ func TestFullDevice_WhatFreesItWorks(t *testing.T) {
 			},
 			"retention": func(c *Catalog) error {
 				err := c.AlterTopic(t.Context(), "b", TopicConfig{SegmentBytes: 64 << 10, Cleanup: CleanupDelete, RetentionBytes: 1})
-				c.retain()
+				(&maintenance{c: c}).retain()
 				return err
 			},
 			"retention of all records": func(c *Catalog) error {
 				err := c.AlterTopic(t.Context(), "b", TopicConfig{SegmentBytes: 64 << 10, Cleanup: CleanupDelete, RetentionAge: time.Millisecond})
-				c.retain()
+				(&maintenance{c: c}).retain()
 				return err
 			},
 		} {

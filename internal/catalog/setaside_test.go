@@ -174,7 +174,7 @@ func TestRescue_TwoGoroutines(t *testing.T) {
 		for range 3 {
 			all.Go(func() {
 				j.CloseHalf()
-				if err := c.freeJournal(t.Context()); err != nil {
+				if err := c.space.free(t.Context()); err != nil {
 					t.Error(err)
 				}
 			})

@@ -40,7 +40,10 @@ func Open(o Options) (*Catalog, error) {
 
 // newCatalog returns a catalog that has not touched its directory yet.
 func newCatalog(o Options) *Catalog {
-	c := &Catalog{o: o, fs: o.Log.FS, dir: o.Dir, full: make(chan struct{}, 1), ended: make(chan struct{}), texts: datadir.TopicTexts{}}
+	c := &Catalog{o: o, fs: o.Log.FS, dir: o.Dir, texts: datadir.TopicTexts{}}
+	c.space = &journalSpace{c: c, full: make(chan struct{}, 1)}
+	c.deferred = &deferredSyncs{c: c}
+	c.shutdown = &shutdown{c: c, ended: make(chan struct{})}
 	if o.Node.Member {
 		c.member = newMember(c)
 	}
@@ -99,10 +102,11 @@ func (s *startup) run() (err error) {
 	s.reportRefused()
 	s.warnReplicated()
 	if !c.o.Manual {
-		c.tick(time.Now())
-		c.loop.Go(c.maintain)      // ends when background does
+		m := &maintenance{c: c}
+		m.tick(time.Now())
+		c.loop.Go(m.run)           // ends when background does
 		c.loop.Go(c.keepCompacted) // likewise
-		c.loop.Go(c.syncBehind)    // likewise, or before
+		c.loop.Go(c.deferred.run)  // likewise, or before
 		c.eraser.start()
 	}
 	return nil

@@ -22,7 +22,7 @@ type suspect struct {
 	pos, offset int64
 }
 
-// confirm returns wal.ErrBusy if a partition is refused for damage that no earlier reading has found.
+// confirm returns wal.ErrBusy if a partition is refused for damage that no earlier read has found.
 // The caller then reads the directory again.
 func (s suspects) confirm(list []*partition) (err error) {
 	for _, p := range list {

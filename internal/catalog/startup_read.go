@@ -191,8 +191,9 @@ func (s *startup) reportLeftOut(dirs []datadir.PartitionDir) {
 // bit.
 func (s *startup) reportWrongIDs(dirs []datadir.PartitionDir) {
 	datadir.EachWrongID(s.manifest, dirs, func(d datadir.PartitionDir, id checkpoint.TopicID) {
-		s.c.event(Event{Kind: storage.EventCheckpointBad, Partition: d.Partition, File: filepath.Join(s.c.dir, d.Partition.String(), checkpoint.PartitionMetadataFile),
-			Err: fmt.Errorf("it has topic id %s, and the topic %s: one bit differs; Kafka sets a partition with a wrong id aside, and 'oncelog repair' corrects it if it can be known", d.ID, id)})
+		s.c.event(Event{Kind: storage.EventCheckpointBad, Partition: d.Partition,
+			File: filepath.Join(s.c.dir, d.Partition.String(), checkpoint.PartitionMetadataFile),
+			Err:  fmt.Errorf("it has topic id %s, and the topic %s: one bit differs; Kafka sets a partition with a wrong id aside, and 'oncelog repair' corrects it if it can be known", d.ID, id)})
 	})
 }
 
@@ -239,7 +240,8 @@ func (s *startup) load(m datadir.Member) (*partition, error) {
 	for try := 1; ; try++ {
 		p.log, p.err = log.Load(ld.options(m, c.checkpoints.Get(m.Partition)))
 		switch {
-		case p.err == nil && c.o.ReadOnly && try < datadir.LiveTries && p.log.LocalStart() > p.log.Frontiers().LogStart && s.changedMeanwhile(m.Partition, log.ErrCorrupt):
+		case p.err == nil && c.o.ReadOnly && try < datadir.LiveTries && p.log.LocalStart() > p.log.Frontiers().LogStart &&
+			s.changedMeanwhile(m.Partition, log.ErrCorrupt):
 			if p.err = own(p.log).Abandon(); p.err != nil { // retention moved the log start during the load
 				return nil, p.err
 			}

@@ -86,8 +86,8 @@ func (s *startup) recover() error {
 		return err
 	}
 	c.reserve.Regain()
-	c.catchUp(func(l *log.Log) bool { return !own(l).Behind() })
-	c.behind.Store(slices.ContainsFunc(c.serving(), isBehind))
+	c.deferred.catchUp(func(l *log.Log) bool { return !own(l).Behind() })
+	c.deferred.update()
 	return errors.Join(c.boot.update(c.manifest), c.member.start())
 }
 
