@@ -14,14 +14,13 @@ import (
 // comment of package log lists them.
 const logFieldsMax = 50
 
-// largeTypes has the types that attract code, and the most functions that each may have. Lower a limit when
-// a type shrinks, and never raise one.
+// largeTypes has the types that attract code, and the most functions that each may have. Never raise a limit.
 var largeTypes = []struct {
 	pkg, name    string
 	functionsMax int
 }{
 	{"log", "Log", 318},
-	{"internal/catalog", "Catalog", 254},
+	{"internal/catalog", "Catalog", 150},
 	{"broker", "call", 215},
 }
 
