@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -8,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
@@ -106,6 +108,31 @@ func TestProduce_BrokerGone(t *testing.T) {
 	fmt.Fprintln(lines, "second")
 	<-ctx.Done()
 	if err := context.Cause(ctx); !strings.Contains(err.Error(), "did not answer within 3s") || !strings.Contains(err.Error(), "\nRecords sent: 2") {
+		t.Error(err)
+	}
+}
+
+// readerFunc is an io.Reader that calls a function.
+type readerFunc func([]byte) (int, error)
+
+func (f readerFunc) Read(b []byte) (int, error) { return f(b) }
+
+// TestProduce_AbortedBeforeCommit aborts the transaction after its record is stored, and then ends the input.
+func TestProduce_AbortedBeforeCommit(t *testing.T) {
+	b := brokertest.Start(t, "t")
+	p, err := b.Store().Find(oncelog.TopicPartition{Topic: "t"})
+	mustSucceed(t, err)
+	abort := readerFunc(func([]byte) (int, error) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		if err := p.Wait(ctx, log.FrontierHighWatermark, 1); err != nil {
+			return 0, err
+		}
+		return 0, cmp.Or(b.Store().Transactions().Abort(ctx, "import"), io.EOF)
+	})
+	_, err = runClient(io.MultiReader(strings.NewReader("first\n"), abort),
+		"produce", "--server", b.Addr(), "--topic", "t", "--partition", "0", "--transactional-id", "import")
+	if !strings.Contains(fmt.Sprint(err), "\nNothing is committed. The transaction has timed out or was aborted") {
 		t.Error(err)
 	}
 }

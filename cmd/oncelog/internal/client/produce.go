@@ -8,11 +8,15 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/text"
@@ -81,6 +85,7 @@ type producing struct {
 	headers         []kgo.RecordHeader
 	transactionalID string
 
+	commits      commitAttempts
 	sent, stored int64 // records
 	bytes        int64 // of the keys and values that are stored
 }
@@ -130,7 +135,8 @@ func (p *producing) parse(headers []string, codec string, onePartition bool) ([]
 		options = append(options, kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	}
 	if p.transactionalID != "" {
-		options = append(options, kgo.TransactionalID(p.transactionalID), kgo.TransactionTimeout(transactionTimeout))
+		options = append(options, kgo.TransactionalID(p.transactionalID), kgo.TransactionTimeout(transactionTimeout),
+			kgo.WithHooks(&p.commits))
 	}
 	return options, nil
 }
@@ -180,10 +186,33 @@ func (p *producing) transact(ctx context.Context, in io.Reader) error {
 		return fmt.Errorf("%w\nNothing is committed. The next producer with this id aborts the transaction, which failed now: %w", failed, err)
 	case failed != nil:
 		return fmt.Errorf("%w\nThe transaction is aborted", failed)
+	case err != nil && p.commits.refused(err):
+		return fmt.Errorf("%w\nNothing is committed. The transaction has timed out or was aborted, "+
+			"or the broker does not accept this producer any more", err)
 	case err != nil:
-		return fmt.Errorf("the transaction may be committed or not: %w", err)
+		return fmt.Errorf("the transaction may or may not be committed: %w", err)
 	}
 	return nil
+}
+
+// commitAttempts is a hook of the client that counts its EndTxn requests.
+type commitAttempts struct{ sent atomic.Int32 }
+
+// OnBrokerWrite implements kgo.HookBrokerWrite.
+func (c *commitAttempts) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key == kmsg.EndTxn.Int16() {
+		c.sent.Add(1)
+	}
+}
+
+// refused reports whether the error of a commit proves that the transaction is not committed. The
+// refusal of a repeated request proves nothing, because an earlier one may have succeeded.
+func (c *commitAttempts) refused(err error) bool {
+	refusals := []error{
+		kerr.ProducerFenced, kerr.InvalidProducerEpoch, kerr.InvalidProducerIDMapping, kerr.InvalidTxnState,
+		kerr.TransactionAbortable, kerr.TransactionalIDAuthorizationFailed, kerr.OperationNotAttempted,
+	}
+	return c.sent.Load() <= 1 && slices.ContainsFunc(refusals, func(e error) bool { return errors.Is(err, e) })
 }
 
 // sendAll sends lines until their end or the first error, and waits for the answers.
