@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"regexp"
 	"slices"
 	"time"
 
@@ -98,10 +99,18 @@ func (l *loop) answered(address string, g *protocol.Greeting, err error) {
 	if (x.err == nil) != (err == nil) {
 		l.touch()
 	}
-	if x.err = err; err == nil {
-		l.hear(x, g)
+	if err != nil {
+		x.err = errors.New(localAddress.ReplaceAllString(err.Error(), ""))
+		return
 	}
+	x.err = nil
+	l.hear(x, g)
 }
+
+// localAddress matches the local address in a network error, such as "read tcp LOCAL->REMOTE: …".
+// Its port differs for each connection. If the reason for a wait contained the port, every new
+// connection would look like a new reason, and would be logged.
+var localAddress = regexp.MustCompile(`\S+:\d+->`)
 
 // greeted takes the greeting of another node.
 func (l *loop) greeted(g *protocol.Greeting) {
