@@ -33,10 +33,10 @@
 // that write to the batch: Stamp, SetMaxTimestamp, Restamp and Retarget. A Records or a
 // Builder must be used by one goroutine at a time.
 //
-// # Bytes
+// # Format
 //
-// header.go has a drawing of the header. The records follow it, compressed as a whole if
-// the attributes name a codec:
+// A batch has a header of 61 bytes. The records follow the header, and are compressed
+// together if its attributes name a codec. A record is encoded as
 //
 //	length  attributes  timestamp  offset  key     key  value   value  header  headers
 //	varint  int8 = 0    delta      delta   length       length         count

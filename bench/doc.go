@@ -16,17 +16,16 @@
 // time, not from the start of the call, so that a stall shows in all appends that it
 // delays.
 //
-// References are minimal code in this package, without the engine. They are the floor
-// (copy and checksum, into memory that is already mapped), the prototype (a ring buffer
-// in a mapped file, which a goroutine writes to files in pieces of 256 KiB), a write with
-// a flush, a group commit, and a read.
+// References are minimal code in this package, without the engine. The one named "floor"
+// copies and checksums batches into memory that is already mapped. The one named "prototype"
+// fills a ring buffer in a mapped file, which a goroutine writes to files in pieces of 256 KiB.
+// The others perform a write with a flush, a group commit, and a read.
 //
 // # Files
 //
 // The package writes to one directory only (Workspace), which must not contain other
-// files, and removes it at the end. It uses the engine's public API, except that some
-// workloads reach a partition's log through an internal key. It prints nothing, and reports
-// its progress to Config.Progress.
+// files, and removes it at the end. It prints nothing, and reports its progress to
+// Config.Progress.
 //
 // # Concurrency
 //

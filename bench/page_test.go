@@ -88,7 +88,7 @@ func TestPage_Structure(t *testing.T) {
 		t.Errorf("%d charts, want one of sizes and one of writers", charts)
 	}
 	for _, want := range []string{"A &amp; B, 8 cores", "v1 &lt;script&gt;", "71.0 µs (p50), 1.11 ms (p99)", "1 goal reached, 1 missed, 1 not judged.", "✓ reached", "✗ missed", "? busy",
-		"appends at level fsync, one writer", "Pebble&#39;s log (memory)", "3.00 ms", "≤ 1.15 ×<"} {
+		"appends with fsync durability, one writer", "Pebble&#39;s log (memory)", "3.00 ms", "≤ 1.15 ×<"} {
 		if !bytes.Contains(page, []byte(want)) {
 			t.Errorf("no %q", want)
 		}

@@ -75,18 +75,18 @@ type Promise struct {
 // Promises returns the goals that a suite can measure.
 func Promises() []Promise {
 	return []Promise{
-		{"P1", "burst", "appends at level os, in bursts"},
-		{"P2", "sustained", "appends at level os, over many segments"},
-		{"P3", "flush", "appends at level fsync, one writer"},
-		{"P4", "shared-flush", "appends at level fsync, many writers"},
-		{"P5", "beside-flush", "appends at level os, while flushes run"},
+		{"P1", "burst", "bursts of appends with os durability"},
+		{"P2", "sustained", "appends with os durability, over many segments"},
+		{"P3", "flush", "appends with fsync durability, one writer"},
+		{"P4", "shared-flush", "appends with fsync durability, many writers"},
+		{"P5", "beside-flush", "appends with os durability, while flushes run"},
 		{"P6", "read", "sequential reads"},
-		{"P9", "transaction", "transactions at level fsync"},
-		{"P11", "crash", "opening after kill -9, and after power loss"},
+		{"P9", "transaction", "transactions with fsync durability"},
+		{"P11", "crash", "recovery after kill -9 and after a power loss"},
 		{"P12", "steady", "allocations, garbage collection, stalls"},
 		{"P15", "idle", "resources of idle partitions"},
 		{"P16", "written", "bytes written for each byte appended"},
-		{"growth", "growth", "transactions beside many others"},
+		{"growth", "growth", "transactions while many others exist"},
 	}
 }
 

@@ -30,7 +30,7 @@ type Options struct {
 	Plaintext          bool         // accept all addresses without TLS: every program that reaches them can read and change the store
 	Listener           net.Listener // to use instead of listening at the node's address; the node closes it, also if Open fails
 	CopyBytesPerSecond int64        // of the copies that this node sends to others; 0: 100 MiB
-	FreeBytesMin       int64        // records are refused while the leader's device or those of a majority have less; 0: 512 MiB
+	FreeBytesMin       int64        // records are refused while the leader's disk or those of a majority have less; 0: 512 MiB
 }
 
 // NewKey returns a private key with its certificate, as PEM. It is the secret of one cluster.
@@ -60,7 +60,7 @@ func (n *Node) member() *member.Member { return (*member.Member)(n) }
 func (n *Node) node() *node.Node       { return n.member().Node() }
 
 // Open opens the directory of a node, which is made if it is missing. It does not wait for the
-// other nodes. What is wrong only beside them stops the node later: see Done.
+// other nodes. A conflict with their options stops the node later; see Done.
 //
 // Errors: oncelog.ErrInvalidOptions, ErrMisconfigured, those of oncelog.Open and of the network.
 func Open(dir string, o Options) (*Node, error) {
@@ -163,7 +163,7 @@ func (n *Node) Upgrade(ctx context.Context) (level int, err error) { return n.no
 func (n *Node) Done() <-chan struct{} { return n.node().Done() }
 
 // Err returns nil until Done is closed. Then it returns ErrClosed, or why the node has stopped by
-// itself: ErrMisconfigured, ErrRemoved, an error of the device. Close is needed in any case.
+// itself: ErrMisconfigured, ErrRemoved, an error of the disk. Close is needed in any case.
 func (n *Node) Err() error {
 	select {
 	case <-n.Done():

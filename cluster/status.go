@@ -16,7 +16,7 @@ type Status struct {
 	Members []MemberStatus
 
 	Tolerates int    // how many more nodes may fail; -1: no majority is in sync
-	Full      bool   // records are refused, because devices are nearly full
+	Full      bool   // records are refused, because disks are nearly full
 	Waiting   string // for whom and why the node waits, or ""
 	// Disagreements has a sentence for each other node whose clock differs from this node's by more than
 	// 10 s, and for each option that decides what is deleted and has another value there.
@@ -44,7 +44,7 @@ type MemberStatus struct {
 	Lag         uint64    // entries that it has not applied yet; without a leader, that it lacks of the newest log
 	Version     string    // of oncelog
 	LevelMax    int       // the highest feature level that it supports
-	FreeBytes   int64     // on its device; -1: unknown
+	FreeBytes   int64     // on its disk; -1: unknown
 	Damaged     int       // partitions that wait to be healed
 }
 

@@ -29,9 +29,8 @@
 //
 // One goroutine at a time may append, while any number read without a lock. A reader sees
 // a prefix of the entries: all whose append returned before the read, and possibly more.
-// The comment of type file explains why this needs no lock.
 //
-// # Bytes
+// # Format
 //
 // Entries have a fixed size and follow each other without a header. Numbers are
 // big-endian. Offsets are relative to the base offset of the segment, except in

@@ -21,7 +21,7 @@ type decision struct {
 	fresh bool
 	fence bool // the caller must first abort the ongoing transaction, and then repeat the request
 	// durable is set for an end that is whole after a power loss, whatever the level of the
-	// transaction log: each of its stages is on the device before the next is written.
+	// transaction log: each of its stages is on the disk before the next is written.
 	durable bool
 	renews  bool // the id is not stale afterwards
 	// memory is the pooled list that has target's partitions, if it differs from that of

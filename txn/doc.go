@@ -17,15 +17,12 @@
 //
 // Only one goroutine at a time completes a decided transaction. It skips partitions that
 // are not available or that it would have to wait for, and their markers are retried in
-// the background. So they delay neither other partitions nor other transactions. No lock
-// is held while waiting.
+// the background, so they delay neither other partitions nor other transactions.
 //
 // # State
 //
-// Decisions are pure functions (decide.go). Only entry.apply changes state, for requests
-// and when the log is read. A hash distributes the ids over several locks. No lock is
-// held during I/O or while waiting. Instead the id has a pending state, and other
-// requests for it return ErrConcurrent.
+// The coordinator holds no lock during I/O or while it waits. While a change of a
+// transactional id is being written, other requests for that id return ErrConcurrent.
 //
 // The transaction log is authoritative. Records are written only to the log from which
 // the state was read. After a write with an unknown outcome, and after the log was
@@ -36,6 +33,6 @@
 // A producer's epoch rises when the producer is initialised. With transactions of version
 // 2 it also rises with every transaction, so that a late batch, marker, commit or abort
 // cannot affect the next transaction. After its last epoch, a transactional id gets
-// another producer id. So does every id whose records the transaction log may have lost
-// in a power loss; see Options.Torn.
+// a new producer id. An id also gets a new producer id if the transaction log may have lost
+// its records in a power loss; see Options.Torn.
 package txn

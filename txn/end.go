@@ -21,7 +21,7 @@ type EndOptions struct {
 	// not available, requests for the id return ErrConcurrent until its marker is
 	// written.
 	Async bool
-	// Durability is the level of the transaction, if it is stronger than that of the
+	// Durability is the durability of the transaction, if it is stronger than that of the
 	// transaction log. At DurabilityFsync it is whole or absent after a power loss.
 	Durability log.Durability
 }

@@ -54,7 +54,7 @@ func (c *Coordinator) Describe(ctx context.Context, id string) (Description, err
 		err = c.waitState(ctx, id, log.DurabilityDefault)
 	}
 	if err != nil && ctx.Err() != nil {
-		return Description{}, fmt.Errorf("describe transactional id %q: its newest state is not on the device yet: %w", id, ctx.Err())
+		return Description{}, fmt.Errorf("describe transactional id %q: its newest state is not on the disk yet: %w", id, ctx.Err())
 	}
 	return d, err
 }

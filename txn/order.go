@@ -66,7 +66,7 @@ type syncer interface {
 	SyncLogs(ctx context.Context, logs []*log.Log) error
 }
 
-// syncPartitions waits until the device has what the partitions have now.
+// syncPartitions waits until the disk has what the partitions have now.
 func (c *Coordinator) syncPartitions(ctx context.Context, partitions []topic.Partition) (err error) {
 	logs := make([]*log.Log, 0, len(partitions))
 	for _, tp := range partitions {

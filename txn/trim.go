@@ -13,7 +13,7 @@ import (
 // moves the log start. Otherwise opening would take longer with every transaction.
 
 // trimLoop trims the transaction log periodically until Close. It is separate from loop
-// because it waits for the device, which would delay timeouts.
+// because it waits for the disk, which would delay timeouts.
 func (c *Coordinator) trimLoop() {
 	tick := time.NewTicker(c.o.AbortInterval)
 	defer tick.Stop()

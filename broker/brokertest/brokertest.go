@@ -4,7 +4,7 @@
 //		b := brokertest.Start(t, "orders", "bills")
 //		client, err := kgo.NewClient(kgo.SeedBrokers(b.Addr()))
 //		…
-//		b.Kill() // as with kill -9; the client goes on
+//		b.Kill() // as with kill -9; the client reconnects
 //	}
 //
 // The broker is ready in milliseconds, listens on a free port, keeps its data in memory, and ends

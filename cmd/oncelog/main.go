@@ -1,5 +1,5 @@
-// Command oncelog is a broker, a client of any broker, and a tool for the log directories of Kafka
-// and of the engine. The subcommands are in the packages below internal; root.go lists them.
+// Command oncelog is a Kafka-compatible broker, a client for any Kafka broker, and a tool for the log
+// directories of oncelog and Apache Kafka. Run "oncelog --help" for a list of its subcommands.
 package main
 
 import (

@@ -10,7 +10,7 @@ import (
 const (
 	checkInterval      = 2 * tickInterval
 	checkpointInterval = 30 * time.Second // unless the options of the store have one
-	// lowInterval is the time between checkpoints on a nearly full device, where the log must be short,
+	// lowInterval is the time between checkpoints on a nearly full disk, where the log must be short,
 	// and while an erasure waits for one.
 	lowInterval = time.Second
 )
@@ -56,5 +56,5 @@ func (n *Node) checkpoint(o *opening) {
 	}
 }
 
-// isLow reports whether a device with so many free bytes counts as full.
+// isLow reports whether a disk with so many free bytes counts as full.
 func (n *Node) isLow(free int64) bool { return free >= 0 && free < n.o.FreeBytesMin }

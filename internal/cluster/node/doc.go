@@ -1,6 +1,6 @@
 // Package node is one node of a cluster: a store whose journal is a Raft log.
 //
-// What a leading store acknowledges is on the devices of a majority. The node founds or joins the
+// What a leading store acknowledges is on the disks of a majority. The node founds or joins the
 // cluster, replaces a wiped directory, heals damage from its peers and refuses wrong setups by
 // itself. Consensus is go.etcd.io/raft/v3; connections are left to a protocol.Transport, and the meaning
 // of entries to package replica.

@@ -21,7 +21,7 @@ const (
 	EventStranger       EventKind = "stranger"        // a node that does not fit this cluster was refused
 	EventDamage         EventKind = "damage"          // of partitions or old entries; other nodes have them
 	EventReplicaDropped EventKind = "replica dropped" // the node joins again, as after a wiped disk
-	EventFull           EventKind = "full"            // a device is nearly full
+	EventFull           EventKind = "full"            // a disk is nearly full
 	EventRoom           EventKind = "room"            // data is taken again
 	EventExposed        EventKind = "exposed"         // other users of the machine can read the Raft log
 	EventDisagreement   EventKind = "disagreement"    // the clocks of nodes differ, or their settings that delete data

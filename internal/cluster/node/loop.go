@@ -228,7 +228,7 @@ func (l *loop) fail(err error) {
 		if s := l.Status(); l.now.Sub(l.cramped) >= crampPause && slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Alive && m.Applied > s.Applied }) {
 			l.cramped = l.now
 		}
-		if l.lacks = "space on its device"; vfs.IsOutOfFiles(err) {
+		if l.lacks = "space on its disk"; vfs.IsOutOfFiles(err) {
 			l.lacks = "a free file descriptor; raise its limit of open files"
 		}
 		l.warn(EventFull, fmt.Sprintf("node %d takes no entries until it has %s", l.o.Node, l.lacks))

@@ -44,7 +44,7 @@ type Status struct {
 	Members  []MemberStatus // by number; before the node has joined, the nodes that it was started with
 
 	Tolerates int    // how many more voters may fail; -1: no majority is in sync
-	Full      bool   // data is refused, because devices are nearly full
+	Full      bool   // data is refused, because disks are nearly full
 	Waiting   string // for whom and why the node waits, or ""
 	// Disagreements has a sentence for each clock of another node that differs from this node's, and for
 	// each setting that deletes data and differs.

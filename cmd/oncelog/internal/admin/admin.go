@@ -68,7 +68,7 @@ func Start(o Options) (*Admin, error) {
 	a.server = standardLimits.server(a.routes(o))
 	a.work.Go(func() { // ends with the server
 		if err := a.server.Serve(listener); !errors.Is(err, http.ErrServerClosed) {
-			o.Logger.Error("the admin address does not answer any more", "error", err)
+			o.Logger.Error("the admin server has stopped", "error", err)
 		}
 	})
 	var ctx context.Context

@@ -38,7 +38,7 @@ func (l *findingList) add(when bool, f finding) {
 	}
 }
 
-// freeMin is the free space below which a device counts as nearly full, unless the data is small beside it.
+// freeMin is the free space below which a disk counts as nearly full, unless the data is much smaller.
 const freeMin = 1 << 30
 
 // findings returns what the counters show to be wrong.
@@ -56,10 +56,10 @@ func (c *counters) findings() (l findingList) {
 	l.add(!m.Full && m.FreeBytes >= 0 && m.FreeBytes < max(min(freeMin, 10*m.Bytes), m.Bytes/20), finding{levelWarning,
 		"The disk is nearly full: " + ui.SizeText(m.FreeBytes) + " are free", "Delete topics, shorten their retention, or add space.", "topics"})
 	l.add(m.Refused > 0 || m.Latched > 0, finding{levelWarning,
-		fmt.Sprintf("%d partitions cannot be opened, and %d take no records after an error", m.Refused, m.Latched),
+		fmt.Sprintf("%d partitions cannot be opened, and %d refuse appends after an error", m.Refused, m.Latched),
 		"The broker's log has the reasons. 'oncelog verify' finds damage, and 'oncelog repair' fixes it.", "partitions"})
-	l.add(m.Stalled > 0, finding{levelWarning, counted(m.Stalled, "operation waits", "operations wait") + " for longer than 5 s",
-		"The broker's log says what they wait for. Usually the disk is slow or hangs.", ""})
+	l.add(m.Stalled > 0, finding{levelWarning, counted(m.Stalled, "operation has", "operations have") + " waited for more than 5 s",
+		"The broker's log shows the cause. Usually the disk is slow or hangs.", ""})
 	l.add(m.CompactionsStopped > 0, finding{levelWarning, "Compaction has stopped in " + counted(m.CompactionsStopped, "partition", "partitions"),
 		"These partitions grow until the cause is fixed.", "partitions"})
 	if c.Cluster != nil {

@@ -226,9 +226,9 @@ func (t topicState) Cleanup() string {
 }
 
 // compactionWords has the states of compaction, the one first that matters most.
-var compactionWords = [][2]string{{"failed", "stopped by an error"}, {"unknown", "not cleaned"}, {"disabled", "switched off"},
-	{"transaction", "waits for a transaction"}, {"running", "running"}, {"due", "due"}, {"lag", "waits for min.compaction.lag.ms"},
-	{"ratio", "waits for more dirty bytes"}, {"clean", "clean"}}
+var compactionWords = [][2]string{{"failed", "stopped by an error"}, {"unknown", "not cleaned"}, {"disabled", "disabled"},
+	{"transaction", "waiting for a transaction"}, {"running", "running"}, {"due", "due"}, {"lag", "waiting for min.compaction.lag.ms"},
+	{"ratio", "waiting for more dirty bytes"}, {"clean", "clean"}}
 
 // Compaction returns the state of the compaction of a topic, or "" if it has none.
 func (t topicState) Compaction() string {

@@ -32,7 +32,7 @@ type Flags struct {
 
 // Add adds the flags to a command.
 func (f *Flags) Add(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&f.servers, "server", "", "broker, as HOST:PORT; several with commas, or the flag again")
+	cmd.Flags().StringVar(&f.servers, "server", "", "HOST:PORT of a broker; can be repeated, or separated by commas")
 	ui.JoinRepeated(cmd.Flags(), "server")
 	cmd.Flags().StringVar(&f.config, "client-config", "", "file with Kafka's client properties for TLS and passwords")
 	cmd.Flags().DurationVar(&f.Timeout, "timeout", 30*time.Second, "how long the broker may take to answer")

@@ -17,7 +17,7 @@ func NewCommand() *cobra.Command {
 	d := &dumper{fs: vfs.Machine()}
 	cmd := &cobra.Command{
 		Use:     "dump PATH...",
-		Short:   "Print what is in files, partitions or log directories",
+		Short:   "Print the contents of files, partitions or log directories",
 		Long:    dumpHelp,
 		Example: dumpExamples,
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -35,7 +35,7 @@ func NewCommand() *cobra.Command {
 	})
 	cmd.Flags().BoolVarP(&d.records, "records", "r", false, "show the records of each batch")
 	cmd.Flags().StringVar(&decoder, "decoder", decoderAuto,
-		"meaning of keys and values: auto (by the name of the topic), none, transactions (__transaction_state) or offsets (__consumer_offsets)")
+		"how to decode keys and values: auto (by topic name), none, transactions (__transaction_state) or offsets (__consumer_offsets)")
 	return cmd
 }
 

@@ -2,27 +2,29 @@ package dump
 
 import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 
-const dumpHelp = `Print the contents of files of a log directory. PATH is one of these:
+const dumpHelp = `Print the contents of the files in a log directory. PATH can be:
 
-  a segment (.log), under any name, such as those of remote stores
-  an index (.index, .timeindex, .txnindex) or a producer snapshot (.snapshot)
-  a checkpoint, leader-epoch-checkpoint, partition.metadata, meta.properties or
-  .kafka_cleanshutdown
-  oncelog.manifest, oncelog.journal, oncelog.rescue or oncelog.tail
-  the directory of a partition, or a log directory: all files in it
+  - a segment (.log) under any name, such as one from a remote store
+  - an index (.index, .timeindex, .txnindex) or a producer snapshot (.snapshot)
+  - a checkpoint file, leader-epoch-checkpoint, partition.metadata,
+    meta.properties or .kafka_cleanshutdown
+  - oncelog.manifest, oncelog.journal, oncelog.rescue or oncelog.tail
+  - a partition's directory or a log directory, to print all files in it
 
-Segments are printed as recovery would leave them, with the batches that only
-the commit journal or the write buffer has; rows "held" say which these are.
-Zeros and an incomplete batch at the end of a file are reported as its tail.
-Bytes that are not a batch and wrong checksums are reported as damage, with file
-and position. In a directory that is in use, a batch that is being written is
-the tail, and files that are deleted meanwhile are reported as skipped.
+A segment is printed as recovery would leave it. This includes batches that are
+only in the journal or the write buffer so far, which the rows of kind "held"
+identify.
+
+Zeros or an incomplete batch at the end of a file are reported as its tail.
+Other invalid bytes and wrong checksums are reported as damage, with the file
+and the position. If the directory is in use, a batch that is being written is
+reported as the tail, and files that disappear are reported as skipped.
 
 ` + ui.ReadsOnlyHelp + `
 
 ` + ui.ExitCodesHelp
 
-const dumpExamples = `  # every batch of a segment, and what is in its index
+const dumpExamples = `  # every batch of a segment, and the entries of its index
   oncelog dump orders-0/00000000000000000000.log
   oncelog dump orders-0/00000000000000000000.index
 

@@ -50,21 +50,23 @@ type benchRun struct {
 // commonFlags adds the flags that all measuring commands share.
 func (r *benchRun) commonFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&r.dir, "dir", ".", "where to make the directory "+benchDirName+": on the file system to measure")
-	f.BoolVar(&r.keep, "keep", false, "leave the files; the next bench in the same place removes them")
-	f.StringVarP(&r.format, "output", "o", ui.FormatText, "format: text (tables), json (one object a line) or go (Go benchmarks, for benchstat)")
+	f.StringVar(&r.dir, "dir", ".", "create "+benchDirName+" in this directory, whose disk is measured")
+	f.BoolVar(&r.keep, "keep", false, "keep the files until the next benchmark in the same directory")
+	f.StringVarP(&r.format, "output", "o", ui.FormatText, "text, json (one object per line) or go (for benchstat)")
 	r.page.flags(cmd)
-	f.StringVar(&r.profile, "profile", "", "leave CPU, heap, mutex and block profiles and an execution trace in this directory; costs time")
+	f.StringVar(&r.profile, "profile", "",
+		"write CPU, heap, mutex and block profiles and a trace to this directory; this slows the benchmark")
 }
 
 // flags adds the flags that all commands with rounds of a given length share.
 func (r *benchRun) flags(cmd *cobra.Command) {
 	r.commonFlags(cmd)
 	f := cmd.Flags()
-	f.BoolVar(&r.config.Direct, "direct", false, "open the store without mapped tail and journal")
-	f.IntVar(&r.config.Rounds, "rounds", 0, "rounds of each side (default 5, or the suite's)")
-	f.DurationVar(&r.config.Length, "length", 0, "length of a round (default 1s, or the suite's)")
-	f.Var(ui.SizeFlag{Size: &r.config.Bytes}, "bytes", "a round ends with this many bytes at the latest; what read, aborted and recovery write first (default 256MiB, or the suite's)")
+	f.BoolVar(&r.config.Direct, "direct", false, "open the store without the write buffer and the journal")
+	f.IntVar(&r.config.Rounds, "rounds", 0, "number of rounds (default 5, or as the suite chooses)")
+	f.DurationVar(&r.config.Length, "length", 0, "length of a round (default 1s, or as the suite chooses)")
+	f.Var(ui.SizeFlag{Size: &r.config.Bytes}, "bytes", "maximum bytes per round; for read, aborted and recovery, "+
+		"the size of the data (default 256MiB, or as the suite chooses)")
 }
 
 // run creates the workspace, measures and prints.
@@ -104,7 +106,7 @@ func (r *benchRun) run(cmd *cobra.Command, estimate bench.Estimate, measure func
 	case err == nil:
 		return nil
 	case ctx.Err() != nil && errors.Is(err, ctx.Err()):
-		return &ui.ExitError{Code: exitStopped, Err: errors.New("stopped; the figures are of the rounds that were done")}
+		return &ui.ExitError{Code: exitStopped, Err: errors.New("stopped; the figures are of the completed rounds")}
 	case errors.Is(err, bench.ErrInvalidConfig):
 		return ui.UsageError(cmd, err)
 	}

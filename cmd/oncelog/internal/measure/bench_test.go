@@ -41,7 +41,7 @@ func TestBench_Interrupted(t *testing.T) {
 			if code != exitStopped {
 				t.Errorf("status %d, want %d: %s", code, exitStopped, stderr.String())
 			}
-			if !strings.Contains(stderr.String(), "stopped; the figures are of the rounds that were done") {
+			if !strings.Contains(stderr.String(), "stopped; the figures are of the completed rounds") {
 				t.Errorf("it says %s", stderr.String())
 			}
 			if _, err := os.Stat(filepath.Join(dir, benchDirName)); !os.IsNotExist(err) {

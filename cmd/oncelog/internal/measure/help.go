@@ -8,7 +8,7 @@ import (
 )
 
 const benchExitHelp = `Exit status: 0 measured, 2 could not measure (wrong usage included),
-3 stopped by Ctrl-C or SIGTERM, with the figures of the rounds that were done.`
+3 stopped by Ctrl-C or SIGTERM, after printing the completed rounds.`
 
 const benchHelp = `Measure the engine on this machine. The engine and a minimal reference program
 run in alternating rounds in one process. Each figure is the median of the
@@ -20,10 +20,10 @@ needs before it starts, and does not start if there is too little space.
 
 ` + benchExitHelp
 
-const benchExamples = `  # whether this machine is about right, in under a minute
+const benchExamples = `  # a first check of this machine, in about a minute
   oncelog bench suite quick --dir /var/lib/oncelog
 
-  # 16 writers that wait for the disk, and a bare group commit
+  # 16 writers with fsync durability, compared with a plain group commit
   oncelog bench append --level fsync --writers 16 --limits
 
   # the results as a web page in one file
@@ -32,24 +32,22 @@ const benchExamples = `  # whether this machine is about right, in under a minut
 var benchSuiteHelp = `Measure the main operations, alternating with minimal reference programs, and
 print each performance goal, the result, and whether the goal is met.
 
-  quick     a minute, little data: whether things are about right
-  standard  some ten minutes: figures that are worth comparing
-  nvme      an hour, on a real server with a fast device and 40 GiB of space
+  quick     takes a minute, and gives rough figures
+  standard  takes about ten minutes, and gives figures that you can compare
+  nvme      takes an hour, and needs a fast disk with 40 GiB of free space
 
-The quick profile is the default. It has shorter rounds and fewer producers and
-partitions than the promises are about; each row says how many. A goal that does
-not hold is not an error.
+The quick profile is the default. It uses shorter rounds and fewer producers and
+partitions than the goals specify, and each row shows the numbers that it used.
+A missed goal is not an error.
 
-Other programs disturb a measurement. Rounds in which they used more than a
-fifth of the processors are repeated while there is time. If that does not help,
-goals that are missed are not judged: they show as "busy". On a slow or busy
-machine there are fewer rounds, so that the suite takes the time that it
-announced.
+If other programs use more than a fifth of the processors during a round, the
+round is repeated while time remains. If the machine stays busy, a missed goal
+is shown as "busy" instead. On a slow or busy machine, the suite runs fewer
+rounds in order to finish in the announced time.
 
-What --only takes:
+--only accepts these ids and names:
 
 ` + benchPromises() + `
-
 ` + benchExitHelp
 
 // benchPromises lists what a suite can measure.
@@ -69,19 +67,18 @@ const benchSuiteExamples = `  oncelog bench suite quick
   oncelog bench suite standard -o json > after.json
   oncelog bench compare before.json after.json`
 
-const benchScaleHelp = `Do the same work at three sizes, and print what each unit of it costs and how
-each cost grows: constant, linear, or worse. Work on ten times as much should
-cost ten times as much at most, and nothing more where only one of many things
-is used.
+const benchScaleHelp = `Run each workload at three sizes, and print its cost per unit and whether that
+cost is constant, linear or worse. Ten times the work should cost at most ten
+times as much. An operation on one of many objects should not become more
+expensive with their number.
 
-Costs are the time, the processor time of all goroutines, allocations (number
-and bytes), memory that stays in use, and what the store does with its files:
-bytes read and written, calls, and flushes. The growth is the exponent between
-the two larger sizes: 1 is linear, 2 quadratic. Time is shown and not judged,
-because other programs show in it.
+The costs are elapsed time, processor time, allocations, retained memory, bytes
+read and written, file system calls, and flushes. Growth is the exponent between
+the two larger sizes, so 1 is linear and 2 is quadratic. Elapsed time is shown
+but not judged, because other programs affect it.
 
-The default takes about a minute. --times 10 shows more, and takes ten times as
-long, or longer where a cost grows too fast.
+The default run takes about a minute. --times 10 uses larger sizes and takes at
+least ten times as long.
 
 ` + benchExitHelp
 
@@ -93,13 +90,13 @@ const benchScaleExamples = `  oncelog bench scale
   oncelog bench scale -o json > after.json
   oncelog bench compare before.json after.json`
 
-const benchCompareHelp = `Compare results that 'oncelog bench … -o json' wrote: for each workload that is
-in both, print the medians, the ranges, the change, and whether chance explains
-it (Mann-Whitney; below 0.05 it does not).
+const benchCompareHelp = `Compare two files that 'oncelog bench … -o json' wrote. For each workload in
+both files, the command prints the medians, the ranges, the change, and the
+p-value of a Mann-Whitney test. A change is significant if p is below 0.05.
 
-Results of different machines are refused: CPU, cores, architecture, file system
-and device must be the same. Another kernel, Go or engine is reported, and may
-be what is compared.
+Both runs must have used the same CPU, number of cores, architecture, file
+system and disk. A different version of the kernel, Go or oncelog is allowed,
+and is reported.
 
 Exit status: 0 compared, 2 could not compare (wrong usage included).`
 

@@ -20,8 +20,9 @@ type benchPage struct {
 }
 
 func (p *benchPage) flags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&p.name, "html", "", "also write the results as a web page to this `file`, which needs no other")
-	cmd.Flags().StringArrayVar(&p.peers, "peers", nil, "show these results on the page: a `file` of 'make bench-peers SAVE=file' or of 'make bench-kafka SAVE=file'; give it twice for both")
+	cmd.Flags().StringVar(&p.name, "html", "", "also write the results to this `file`, as a self-contained web page")
+	cmd.Flags().StringArrayVar(&p.peers, "peers", nil, "add the results in this `file` to the web page; "+
+		"'make bench-peers SAVE=file' and 'make bench-kafka SAVE=file' write such files; can be repeated")
 }
 
 // check returns what is wrong with the flags, before something is measured.

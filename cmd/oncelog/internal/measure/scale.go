@@ -37,9 +37,9 @@ func newBenchScaleCommand() *cobra.Command {
 	}
 	r.commonFlags(cmd)
 	f := cmd.Flags()
-	f.StringSliceVar(&s.Only, "only", nil, "what to measure, of "+strings.Join(bench.ScaleWorks(), ", "))
-	f.IntVar(&s.Times, "times", 1, "multiply the sizes by this")
-	f.IntVar(&s.Rounds, "rounds", 1, "measure everything that often")
+	f.StringSliceVar(&s.Only, "only", nil, "run only some of these workloads: "+strings.Join(bench.ScaleWorks(), ", "))
+	f.IntVar(&s.Times, "times", 1, "multiply the sizes by this factor")
+	f.IntVar(&s.Rounds, "rounds", 1, "number of rounds")
 	return cmd
 }
 

@@ -45,7 +45,7 @@ func newBenchSuiteCommand() *cobra.Command {
 		},
 	}
 	r.flags(cmd)
-	cmd.Flags().StringSliceVar(&s.Only, "only", nil, "promises to measure, by name or id, such as burst or P1 (default all)")
-	cmd.Flags().BoolVar(&limits, "limits", true, "measure the bare references too; most goals are relative to them")
+	cmd.Flags().StringSliceVar(&s.Only, "only", nil, "goals to measure, by name or id, such as burst or P1 (default all)")
+	cmd.Flags().BoolVar(&limits, "limits", true, "run the reference programs, which most goals are relative to")
 	return cmd
 }

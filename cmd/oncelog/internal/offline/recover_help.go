@@ -27,7 +27,7 @@ Kafka replicas, those records exist only here, and Kafka does not notice. If the
 directory has Kafka's metadata (__cluster_metadata-0), such partitions are
 reported as "replicas elsewhere".
 
-Ctrl-C stops safely: what is done stays done, and the next run continues.
+Ctrl-C stops safely: the next run continues where this one ended.
 
 Exit status: 0 recovered and closed cleanly, 1 some partitions are damaged, 2
 not done or not all (no permission, wrong usage), or stopped.`

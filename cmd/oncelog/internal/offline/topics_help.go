@@ -14,7 +14,7 @@ allocated space. Offsets run from the lowest first offset of the partitions to
 the highest last one. Transaction markers count as records. Times are in UTC.
 
 In a directory that is in use or was not stopped cleanly, the ends are
-estimates: recovery may cut more, for example behind a gap. The command says so
+estimates: recovery may cut more, for example after a gap. The command says so
 on stderr, and JSON has "estimated": true. 'oncelog verify' shows where recovery
 will end each log.
 

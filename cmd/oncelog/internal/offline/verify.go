@@ -21,7 +21,7 @@ func NewVerifyCommand() *cobra.Command {
 	v := &verification{fs: vfs.Machine()}
 	cmd := &cobra.Command{
 		Use:     "verify DIR...",
-		Short:   "Read log directories or partitions whole, and find damage",
+		Short:   "Check log directories or partitions for damage",
 		Long:    verifyHelp,
 		Example: verifyExamples,
 		Args:    ui.Usage(cobra.MinimumNArgs(1)),

@@ -12,7 +12,7 @@ Findings are of three kinds, and only damage makes the exit status 1:
   damage   files contradict themselves or each other
   warning  nothing is damaged, but something may go wrong, such as a batch that
            Kafka stored and that a consumer cannot read
-  note     what is worth knowing, such as a torn tail that recovery will cut
+  note     a harmless finding, such as a torn tail that recovery will cut
 
 If the directory was not closed cleanly, invalid bytes above the recovery point
 are a torn tail, and are not damage.
@@ -20,7 +20,7 @@ are a torn tail, and are not damage.
 ` + ui.ReadsOnlyHelp + `
 Ctrl-C stops, and shows what was found so far.
 
-Exit status: 0 sound, 1 damage found, 2 could not check everything (wrong
+Exit status: 0 no damage, 1 damage found, 2 could not check everything (wrong
 usage included), or stopped.`
 
 const verifyExamples = `  # a whole log directory

@@ -17,7 +17,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 )
 
-// authorizers are Kafka's own classes for access rules, of today and of earlier releases.
+// authorizers are Kafka's own classes for ACLs, of today and of earlier releases.
 var authorizers = []string{"org.apache.kafka.metadata.authorizer.StandardAuthorizer", "kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer"}
 
 func (s *serving) setAuthorizer(v settings.Value) {

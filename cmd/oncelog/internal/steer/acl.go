@@ -15,7 +15,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
-// rule is an access rule.
+// rule is an ACL.
 type rule = kmsg.CreateACLsRequestCreation
 
 // rules is one run of a subcommand of acl.
@@ -62,7 +62,7 @@ func (r *rules) stored(ctx context.Context) (found []rule, err error) {
 		err = refusal(response.ErrorCode, response.ErrorMessage)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("list the access rules: %w", err)
+		return nil, fmt.Errorf("list the ACLs: %w", err)
 	}
 	for _, of := range response.Resources {
 		for _, a := range of.ACLs {
@@ -83,7 +83,7 @@ func (r *rules) stored(ctx context.Context) (found []rule, err error) {
 func (r *rules) list(ctx context.Context, _ []string) error {
 	found, err := r.stored(ctx)
 	if err == nil && len(found) == 0 {
-		r.note("the broker has no such access rules")
+		r.note("the broker has no such ACLs")
 	}
 	for i := range found {
 		r.show(&found[i], "")
@@ -112,7 +112,7 @@ func (r *rules) remove(ctx context.Context, _ []string) error {
 	// To take a right away must not remove a rule that denies it.
 	found = slices.DeleteFunc(found, func(one rule) bool { return one.PermissionType != r.permission() })
 	if err != nil || len(found) == 0 {
-		return cmp.Or(err, errors.New("the broker has no such access rules: see 'oncelog acl list'"))
+		return cmp.Or(err, errors.New("the broker has no such ACLs: see 'oncelog acl list'"))
 	}
 	request := kmsg.NewPtrDeleteACLsRequest()
 	for i := range found {

@@ -17,7 +17,7 @@ import (
 // operationWords lists the operations of a rule.
 var operationWords = []string{"all", "read", "write", "create", "delete", "alter", "describe", "cluster-action", "describe-configs", "alter-configs", "idempotent-write"}
 
-// ruleFlags describe access rules: those to add, or those to look for.
+// ruleFlags describe ACLs: those to add, or those to look for.
 type ruleFlags struct {
 	user, principal, host          string
 	topics, groups, ids, operation []string

@@ -8,7 +8,7 @@ import (
 )
 
 // ExitCodesHelp is the last paragraph of commands that have no exit codes of their own.
-const ExitCodesHelp = `Exit status: 0 sound, 1 damage found, 2 any other error (wrong usage included).`
+const ExitCodesHelp = `Exit status: 0 success, 1 damage found, 2 any other error or wrong usage.`
 
 // ReadsOnlyHelp is a paragraph for commands that never write.
 const ReadsOnlyHelp = `The command only reads and takes no lock, so the directory may be in use or

@@ -36,6 +36,6 @@ func (s *Session) Open(cmd *cobra.Command) (err error) {
 
 // OutputFlag adds the flag that chooses the format of the output.
 func OutputFlag(cmd *cobra.Command, format *string) {
-	cmd.Flags().StringVarP(format, "output", "o", FormatText, "text, wide (all columns on a narrow terminal) or json (one object a line)")
+	cmd.Flags().StringVarP(format, "output", "o", FormatText, "text, wide (all columns on a narrow terminal) or json (one object per line)")
 	CompleteChoices(cmd, "output", FormatText, "wide", FormatJSON)
 }
