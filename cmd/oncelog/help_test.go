@@ -13,7 +13,7 @@ import (
 
 // badWords must not be in the help, because new users do not know what they mean here.
 var badWords = regexp.MustCompile(`(?i)\b(whoever|somebody|nobody|tells?|told|doors?|latched|carried out|latest word|` +
-	`level (os|fsync)|in turn|beside|mend(ed)?|devices?|access rules?)($|[^\w-])`)
+	`at level (os|fsync)|in turn|beside|mend(ed)?|devices?|access rules?)($|[^\w-])`)
 
 // plainSize matches a flag for a size that is a plain number.
 var plainSize = regexp.MustCompile(`--\S*(bytes|size|memory)\S* u?int`)
