@@ -302,6 +302,71 @@ func TestHeal_CompactedDifferently(t *testing.T) {
 	}
 }
 
+// compactedFollowers returns a leader, and followers that have compacted 60 batches of one size. Every
+// third one has been superseded.
+func (c *cluster) compactedFollowers(n int) (s *oncelog.Store, followers []*node) {
+	s, _ = c.nodes[0].lead()
+	oneSegment := compacted
+	oneSegment.SegmentBytes = 1 << 20
+	check(s.CreateTopic(ctx, "t", oneSegment))
+	for i := range 60 {
+		key := fmt.Sprintf("%03d", i)
+		if i%3 == 1 {
+			key = "old"
+		}
+		must(s.Append(ctx, t0, c.record(key, "v", 100), oncelog.AppendOptions{}))
+	}
+	for range n {
+		f := c.add(oncelog.Options{}).join().catchUp()
+		f.compact(t0)
+		must(f.Checkpoint(ctx))
+		followers = append(followers, f)
+	}
+	return s, followers
+}
+
+// All three nodes have a zeroed range in a compacted segment. Each batch is intact on two of them.
+func TestHeal_ZeroedRangesOfACompactedSegment(t *testing.T) {
+	for _, skipped := range []int64{0, 5, 20, 70} { // intact bytes of the first damaged batch
+		run(t, 1, func(c *cluster) {
+			s, nodes := c.compactedFollowers(3)
+			for i, n := range nodes {
+				all := n.places()
+				want(all[0].name == all[len(all)-1].name, "the batches are in several segments")
+				at := all[[]int{0, 20, len(all) - 4}[i]] // the start, the middle and the end of the file
+				n.zero(place{name: at.name, pos: at.pos + skipped, size: 4*at.size - skipped})
+				check(n.Verify(ctx))
+				want(len(n.Damaged()) == 1, "the damage of node %d is not found", i)
+			}
+			healEachOther(nodes)
+			for _, n := range nodes {
+				wantEqual(n.store(), s)
+				check(n.powerLoss(nil).Verify(ctx))
+				want(len(n.Damaged()) == 0, "the repair has not survived a power loss")
+			}
+		})
+	}
+}
+
+// The first two batches of a node that has not compacted would fill the zeroed place of two batches,
+// but the newest record of a key would then be missing.
+func TestHeal_ZeroedRangeTakesNoPartOfALongerOne(t *testing.T) {
+	run(t, 1, func(c *cluster) {
+		s, nodes := c.compactedFollowers(2)
+		n, uncompacted := nodes[0], c.add(oncelog.Options{}).join().catchUp()
+		uncompacted.reopen() // so that it reads its files
+		at, late := n.places()[2], uncompacted.places()[50]
+		want(at.offset == 3 && n.places()[3].offset == 5, "the batches are %v", n.places()[:4])
+		n.zero(place{name: at.name, pos: at.pos, size: 2 * at.size})
+		uncompacted.flip(late.name, late.pos+70) // so that its partition cannot be copied whole
+		check(errors.Join(n.Verify(ctx), uncompacted.Verify(ctx)))
+		want(len(n.Damaged()) == 1 && len(uncompacted.Damaged()) == 1, "the damage is not found")
+		wantError(n.healFrom(uncompacted), ErrDamaged)
+		check(n.healFrom(nodes[1]))
+		wantEqual(n.store(), s)
+	})
+}
+
 // Each kind of reader records each kind of failure.
 func TestDamage_RecordedByEveryReader(t *testing.T) {
 	readers := map[string]func(n *node){

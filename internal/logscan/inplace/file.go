@@ -63,7 +63,7 @@ func (p *patcher) restoreFile(f *file) (err error) {
 		case f.next >= f.until, compacted && f.pos >= f.size:
 			return nil
 		case compacted, f.next < p.start && !f.created: // the deleted batches may have been erased
-			err = p.restoreIdentified(f)
+			err = p.restoreRewritten(f)
 		default:
 			err = p.restoreAppended(f)
 		}
@@ -182,7 +182,7 @@ func (p *patcher) restoreIdentified(f *file) error {
 			from = next
 		}
 	}
-	return fmt.Errorf("%w that is compacted in the same way", ErrUnavailable)
+	return errCompactedDifferently
 }
 
 // read returns the n bytes at the next position. Those that cannot be read are zeros.

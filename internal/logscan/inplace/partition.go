@@ -6,10 +6,10 @@
 // can continue with another replica, and can run while the log is open. Indexes and the memory of an
 // open log may still reflect the damage: the caller opens the log again when all is restored.
 //
-// Each replica compacts by itself. In a compacted segment a batch is therefore restored only if the
-// damaged bytes still identify it. Taking the replica's version of a range could bring back records
-// whose tombstones or markers are gone here. The same holds below the log start, where each replica erases
-// the deleted records by itself: the replica's batch can be longer than the one that it would replace.
+// Each replica compacts by itself, and erases the records below the log start by itself, so the replica's
+// batches can be longer or shorter than those that they would replace. In such segments a batch is
+// restored only if the damaged bytes still identify it, or if the replica's batches between the intact
+// neighbors fill the damaged place exactly.
 package inplace
 
 import (
