@@ -70,7 +70,7 @@ func TestAccess_EveryAPI(t *testing.T) {
 				}
 				return r.response
 			}
-			b.audit.init(b.logger) // the rates begin again
+			b.audit.init(b.logger, b.options.LogLevel) // the rates begin again
 			response := reflect.ValueOf(ask("User:mallory")).Elem()
 			codes, entries := found(response)
 			line := `msg="denied a request" api=` + kmsg.NameForKey(key) + ` operation=[A-Z_]+ ((topic|group|transactional_id)=secret|cluster=kafka-cluster) by=User:mallory client=127.0.0.1 `

@@ -16,7 +16,7 @@ func (c *call) mayRules(do kmsg.ACLOperation) error {
 	if !c.options.Access.Enforce {
 		return errNoRules
 	}
-	return c.mayCluster(do)
+	return c.access.mayCluster(do)
 }
 
 // describeACLs answers DescribeAcls, which lists access rules.
@@ -67,7 +67,7 @@ func createACLs(c *call, req *kmsg.CreateACLsRequest) *kmsg.CreateACLsResponse {
 	if len(valid) > 0 {
 		var added []auth.Rule
 		if added, failed = c.acls.Add(c.ctx, valid); len(added) > 0 {
-			c.logChange(failed, rulesAdded, "rules", len(added), "which", listOf(added, auth.Rule.String))
+			c.audit.logChange(failed, rulesAdded, "rules", len(added), "which", listOf(added, auth.Rule.String))
 		}
 	}
 	resp := kmsg.NewPtrCreateACLsResponse()
@@ -94,7 +94,7 @@ func deleteACLs(c *call, req *kmsg.DeleteACLsRequest) *kmsg.DeleteACLsResponse {
 			resp.Results[i] = deletionResult(selected, err)
 		})
 		if len(deleted) > 0 {
-			c.logChange(failed, rulesRemoved, "rules", len(deleted), "which", listOf(deleted, auth.Rule.String))
+			c.audit.logChange(failed, rulesRemoved, "rules", len(deleted), "which", listOf(deleted, auth.Rule.String))
 		}
 	}
 	if failed != nil {

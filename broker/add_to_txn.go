@@ -22,7 +22,8 @@ const addPartitionsBatched = 4
 func addPartitionsToTxn(c *call, req *kmsg.AddPartitionsToTxnRequest) *kmsg.AddPartitionsToTxnResponse {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	if req.Version >= addPartitionsBatched {
-		if resp.ErrorCode = refusal.CodeOf(c.mayCluster(kmsg.ACLOperationClusterAction)); resp.ErrorCode != errorcode.None {
+		if err := c.access.mayCluster(kmsg.ACLOperationClusterAction); err != nil {
+			resp.ErrorCode = refusal.CodeOf(err)
 			return resp
 		}
 		for i := range req.Transactions {
@@ -76,13 +77,13 @@ type partitionCodes map[oncelog.TopicPartition]int16
 func (c *call) addAll(t *kmsg.AddPartitionsToTxnRequestTransaction, list []oncelog.TopicPartition) (own partitionCodes, others int16) {
 	byClient := c.version < addPartitionsBatched
 	if byClient {
-		if err := c.mayTxn(kmsg.ACLOperationWrite, t.TransactionalID); err != nil {
+		if err := c.access.mayTxn(kmsg.ACLOperationWrite, t.TransactionalID); err != nil {
 			return nil, refusal.CodeOf(err)
 		}
 	}
 	own = partitionCodes{}
 	for _, tp := range list {
-		if byClient && (c.mayTopic(kmsg.ACLOperationWrite, tp.Topic) != nil || tp.Internal()) {
+		if byClient && (c.access.mayTopic(kmsg.ACLOperationWrite, tp.Topic) != nil || tp.Internal()) {
 			own[tp] = errorcode.TopicDenied
 		} else if _, err := c.store.Find(tp); errors.Is(err, oncelog.ErrUnknownPartition) {
 			own[tp] = errorcode.UnknownTopicOrPartition
@@ -120,9 +121,9 @@ func (codes partitionCodes) set(partitions []oncelog.TopicPartition, code int16)
 // transaction.
 func addOffsetsToTxn(c *call, req *kmsg.AddOffsetsToTxnRequest) *kmsg.AddOffsetsToTxnResponse {
 	resp := kmsg.NewPtrAddOffsetsToTxnResponse()
-	err := c.mayTxn(kmsg.ACLOperationWrite, req.TransactionalID)
+	err := c.access.mayTxn(kmsg.ACLOperationWrite, req.TransactionalID)
 	if err == nil {
-		err = c.mayGroup(kmsg.ACLOperationRead, req.Group)
+		err = c.access.mayGroup(kmsg.ACLOperationRead, req.Group)
 	}
 	if err != nil {
 		resp.ErrorCode = refusal.CodeOf(err)
@@ -133,8 +134,8 @@ func addOffsetsToTxn(c *call, req *kmsg.AddOffsetsToTxnRequest) *kmsg.AddOffsets
 		err = c.store.Transactions().AwaitAdded(c.ctx, req.TransactionalID)
 	}
 	resp.ErrorCode = transactionCode(err, kmsg.AddOffsetsToTxn, req.Version)
-	if err == nil && c.cluster != nil {
-		c.cluster.late.expect(c.conn, req.TransactionalID)
+	if err == nil {
+		c.conn.expectOffsets(req.TransactionalID)
 	}
 	return resp
 }

@@ -42,7 +42,7 @@ func (b *Broker) remove(c *conn) {
 }
 
 // connectionsOf returns how many connections a host may have, if there is a limit. The host is
-// written as in call.
+// written as in clientInfo.
 func (o *Options) connectionsOf(host string) (most int, limited bool) {
 	most, limited = o.ConnectionsOfHostMax, o.ConnectionsOfHostMax > 0
 	ip, err := netip.ParseAddr(strings.TrimPrefix(host, "/"))

@@ -102,7 +102,7 @@ func (c *call) alterAll(list []alteration, validateOnly bool) []error {
 			if a.kind == kmsg.ConfigResourceTypeBrokerLogger {
 				kind = logLevelChanged
 			}
-			c.logChange(nil, kind, a.kindName(), cmp.Or(a.name, "all"), "change", a.String())
+			c.audit.logChange(nil, kind, a.kindName(), cmp.Or(a.name, "all"), "change", a.String())
 		}
 	}
 	return errs
@@ -117,12 +117,12 @@ func (c *call) alter(a *alteration, validateOnly bool) error {
 		}
 		seen[x.Name] = true
 		if x.Name == minInSync && x.Op == kmsg.IncrementalAlterConfigOpSet {
-			if err := c.checkInSync(*x.Value); err != nil {
+			if err := c.topology.checkInSync(*x.Value); err != nil {
 				return err
 			}
 		}
 	}
-	if err := c.mayConfigs(kmsg.ACLOperationAlterConfigs, a.configResource); err != nil {
+	if err := c.access.mayConfigs(kmsg.ACLOperationAlterConfigs, a.configResource); err != nil {
 		return err
 	}
 	switch a.kind {
@@ -131,7 +131,7 @@ func (c *call) alter(a *alteration, validateOnly bool) error {
 	case kmsg.ConfigResourceTypeBroker:
 		return c.alterBroker(a, validateOnly)
 	case kmsg.ConfigResourceTypeBrokerLogger:
-		return c.alterLogger(a, validateOnly)
+		return c.levels.alter(c.ctx, a, validateOnly)
 	case resourceGroup:
 		return c.groupConfigs.alter(c.ctx, a, validateOnly)
 	}
@@ -149,19 +149,6 @@ func (r configResource) kindName() string {
 		return "group"
 	}
 	return strings.ToLower(r.kind.String())
-}
-
-// mayConfigs returns an error if the user may not describe or alter the configurations of a resource.
-func (c *call) mayConfigs(do kmsg.ACLOperation, r configResource) error {
-	switch r.kind {
-	case kmsg.ConfigResourceTypeTopic:
-		return c.mayTopic(do, r.name)
-	case resourceGroup:
-		return c.mayGroup(do, r.name)
-	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger, resourceClientMetrics:
-		return c.mayCluster(do)
-	}
-	return nil
 }
 
 func (c *call) alterTopic(a *alteration, validateOnly bool) error {
@@ -199,13 +186,14 @@ func errNotDynamic(name string) error {
 			fmt.Sprintf("%q cannot be changed for a broker that runs: set %s", name, k.Broker))
 	}
 	return refusal.New(errorcode.InvalidConfig,
-		fmt.Sprintf("%.100q is unknown, or set when the broker starts; only defaults of topics can be changed while it runs", name))
+		fmt.Sprintf("%.100q is unknown, or set when the broker starts; "+
+			"only defaults of topics can be changed while it runs", name))
 }
 
 // alterBroker changes the dynamic defaults of topics: those of the broker, or without a name those
 // of all brokers.
 func (c *call) alterBroker(a *alteration, validateOnly bool) error {
-	if err := c.checkBroker(a.name); err != nil {
+	if err := c.topology.checkBroker(a.name); err != nil {
 		return err
 	}
 	for _, x := range a.operations {

@@ -19,7 +19,7 @@ var errNoReassignment = refusal.New(errorcode.NoReassignmentInProgress, "the par
 // brokers. There is one copy of the data, so this takes effect at once.
 func alterReassignments(c *call, req *kmsg.AlterPartitionAssignmentsRequest) *kmsg.AlterPartitionAssignmentsResponse {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
-	denied := c.mayCluster(kmsg.ACLOperationAlter)
+	denied := c.access.mayCluster(kmsg.ACLOperationAlter)
 	if resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(denied), message(denied); denied == nil &&
 		len(req.Topics) > 0 {
 		resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
@@ -55,15 +55,15 @@ func (c *call) reassign(tp oncelog.TopicPartition, replicas []int32, resize bool
 		return oncelog.ErrUnknownPartition
 	case replicas == nil:
 		return errNoReassignment
-	case !c.areBrokers(replicas):
+	case !c.topology.areBrokers(replicas):
 		return refusal.New(errorcode.InvalidReplicaAssignment, "the assignment needs different brokers of the cluster")
-	case c.cluster != nil && len(replicas) < len(c.brokerIDs()):
+	case c.cluster != nil && len(replicas) < len(c.topology.brokerIDs()):
 		return refusal.New(errorcode.InvalidReplicaAssignment,
 			"every node has every partition: see 'oncelog cluster remove' and 'oncelog cluster lead'")
 	case c.cluster != nil:
 		return nil
 	}
-	before := c.placementOf(&info).replicas(tp.Index)
+	before := c.topology.placementOf(&info).replicas(tp.Index)
 	if len(before) != len(replicas) && !resize {
 		return refusal.New(errorcode.InvalidReplicationFactor,
 			"the assignment changes the replication factor, which the request does not allow")
@@ -72,10 +72,10 @@ func (c *call) reassign(tp oncelog.TopicPartition, replicas []int32, resize bool
 		return nil
 	}
 	err = c.changeSettings(c.ctx, tp.Topic, func(s *topicconfig.Settings) error {
-		s.Placement = c.placement(s.Placement).with(tp.Index, replicas)
+		s.Placement = c.topology.placement(s.Placement).with(tp.Index, replicas)
 		return nil
 	})
-	return c.logChange(err, partitionReassigned, "partition", tp.String(), "replicas", replicas)
+	return c.audit.logChange(err, partitionReassigned, "partition", tp.String(), "replicas", replicas)
 }
 
 // reassignmentRoute does not forward a request that moves the leadership, because the leader's role would end

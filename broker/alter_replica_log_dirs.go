@@ -12,7 +12,7 @@ import (
 // store has one, where they are already.
 func alterReplicaLogDirs(c *call, req *kmsg.AlterReplicaLogDirsRequest) *kmsg.AlterReplicaLogDirsResponse {
 	resp := kmsg.NewPtrAlterReplicaLogDirsResponse()
-	denied := c.mayCluster(kmsg.ACLOperationAlter)
+	denied := c.access.mayCluster(kmsg.ACLOperationAlter)
 	for _, dir := range req.Dirs {
 		for _, t := range dir.Topics {
 			answers := kmsg.NewAlterReplicaLogDirsResponseTopic()

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"maps"
 	"regexp"
 	"slices"
 
@@ -21,14 +22,14 @@ type feature struct {
 // features returns the features that change how clients work. From group.version 1 on there is
 // the newer protocol of consumer groups. At transaction.version 2 the epoch of a producer rises
 // with each transaction.
-func (b *Broker) features() []feature {
+func (t *topology) features() []feature {
 	transactions := feature{name: "transaction.version", max: 2, use: 2}
-	if b.options.Store.Transactions.TV1 {
+	if t.options.Store.Transactions.TV1 {
 		transactions.use = 1
 	}
 	list := []feature{{name: "group.version", max: 1, use: 1}, transactions}
-	if b.cluster != nil {
-		list = append(list, feature{member.Feature, 1, node.LevelMax, int16(max(b.cluster.look().Level, 1))})
+	if t.cluster != nil {
+		list = append(list, feature{member.Feature, 1, node.LevelMax, int16(max(t.cluster.look().Level, 1))})
 	}
 	return list
 }
@@ -43,12 +44,9 @@ func apiVersions(c *call, req *kmsg.ApiVersionsRequest) *kmsg.ApiVersionsRespons
 		resp.ErrorCode = errorcode.InvalidRequest
 		return resp
 	}
-	for _, a := range c.apis {
-		resp.ApiKeys = append(resp.ApiKeys, versionsOf(a))
-	}
-	slices.SortFunc(resp.ApiKeys, func(a, b kmsg.ApiVersionsResponseApiKey) int { return int(a.ApiKey) - int(b.ApiKey) })
+	resp.ApiKeys = slices.Clone(c.versions)
 	resp.FinalizedFeaturesEpoch = 1
-	for _, f := range c.features() {
+	for _, f := range c.topology.features() {
 		if f.name == member.Feature { // the only one that changes
 			resp.FinalizedFeaturesEpoch = int64(f.use)
 		}
@@ -63,6 +61,14 @@ func apiVersions(c *call, req *kmsg.ApiVersionsRequest) *kmsg.ApiVersionsRespons
 		resp.FinalizedFeatures = append(resp.FinalizedFeatures, u)
 	}
 	return resp
+}
+
+// listVersions returns the versions of APIs, sorted by key.
+func listVersions(apis map[int16]*api) (list []kmsg.ApiVersionsResponseApiKey) {
+	for _, key := range slices.Sorted(maps.Keys(apis)) {
+		list = append(list, versionsOf(apis[key]))
+	}
+	return list
 }
 
 func versionsOf(a *api) kmsg.ApiVersionsResponseApiKey {

@@ -94,7 +94,7 @@ func TestAPIs_RefuseEveryVersion(t *testing.T) {
 			fill(reflect.ValueOf(req).Elem(), "orders", oncelog.TopicID{1}, version)
 			q := newConn(b, b.listeners[0], end).newRequest(freeBytes)
 			q.setHeader(header{key: key, version: version})
-			q.call.role = &role{Broker: b}
+			q.call.use(&role{options: &b.options, topology: &b.topology, sessions: b.sessions})
 			sent, received := a.refuse(&q.call, req, reason).response, req.ResponseKind()
 			sent.SetVersion(version)
 			if err := received.ReadFrom(sent.AppendTo(nil)); err != nil || !refusedWith(received, reason.Code) {

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"strings"
@@ -67,13 +68,16 @@ var changeMessages = [changeKinds]string{
 
 // auditLog logs every administrative change and every denied request, with the user who sent it.
 // The node that decides writes the line, so the leader writes it for a forwarded request. Handlers
-// report changes with logChange; call.may reports denials.
+// report changes with logChange; access.may reports denials.
 type auditLog struct {
+	logger  *slog.Logger
+	level   *slog.LevelVar // of logger; nil: clients cannot change it
 	changes [changeKinds]*clientlog.Log
 	denials *clientlog.Log
 }
 
-func (a *auditLog) init(logger *slog.Logger) {
+func (a *auditLog) init(logger *slog.Logger, level *slog.LevelVar) {
+	a.logger, a.level = logger, level
 	for kind, message := range changeMessages {
 		a.changes[kind] = clientlog.Changes(logger, message)
 	}
@@ -88,50 +92,61 @@ func (a *auditLog) flush() {
 	a.denials.Flush()
 }
 
+// auditor writes the lines of one request to the audit log.
+type auditor struct {
+	log    *auditLog
+	client *clientInfo
+	api    int16
+	denied *auth.Action // the last action that was logged as denied
+}
+
 // logChange logs a change that the request has made, unless err is set. It returns err. The resource
 // is logged under the key, followed by more pairs of key and value, which must not have a secret.
-func (c *call) logChange(err error, kind changeKind, key string, resource any, more ...any) error {
+func (a *auditor) logChange(err error, kind changeKind, key string, resource any, more ...any) error {
 	level := slog.LevelInfo
 	if kind == logLevelChanged && err == nil { // the new level must not hide who has set it
-		level = max(level, c.options.LogLevel.Level())
+		level = max(level, a.log.level.Level())
 	}
-	if err != nil || !c.logger.Enabled(c.ctx, level) {
+	if err != nil || !a.log.logger.Enabled(context.Background(), level) {
 		return err
 	}
 	var about clientlog.Subject
 	if name, chosen := resource.(string); chosen {
-		// a consumer without membership commits all the time
+		// A consumer without membership commits all the time.
 		if resource = clientlog.Shorten(name); kind == offsetsSet {
-			about = clientlog.Subject{User: c.user, Resource: name}
+			about = clientlog.Subject{User: a.client.user, Resource: name}
 		}
 	}
-	l := c.audit.changes[kind]
+	l := a.log.changes[kind]
 	if omitted, admitted := l.Admit(about, time.Now()); admitted {
-		l.Write(level, omitted, c.withSender(append([]any{key, resource}, more...)))
+		l.Write(level, omitted, a.withSender(append([]any{key, resource}, more...)))
 	}
 	return nil
 }
 
 // logDenial logs that the ACLs deny an action of the request. A request that repeats the action
 // for several partitions gets one line.
-func (c *call) logDenial(denied auth.Action) {
-	if c.denied != nil && *c.denied == denied {
+func (a *auditor) logDenial(denied auth.Action) {
+	if a.denied != nil && *a.denied == denied {
 		return
 	}
-	c.denied = new(denied)
-	l := c.audit.denials
-	about := clientlog.Subject{User: c.user, Resource: denied.Name, Action: int(denied.Kind)<<8 | int(denied.Operation)}
+	a.denied = new(denied)
+	l := a.log.denials
+	about := clientlog.Subject{User: a.client.user, Resource: denied.Name,
+		Action: int(denied.Kind)<<8 | int(denied.Operation)}
 	if omitted, admitted := l.Admit(about, time.Now()); admitted {
-		l.Write(slog.LevelWarn, omitted,
-			c.withSender([]any{"api", kmsg.NameForKey(c.key), "operation", denied.Operation.String(),
-				strings.ToLower(denied.Kind.String()), clientlog.Shorten(denied.Name)}))
+		l.Write(slog.LevelWarn, omitted, a.withSender([]any{
+			"api", kmsg.NameForKey(a.api), "operation", denied.Operation.String(),
+			strings.ToLower(denied.Kind.String()), clientlog.Shorten(denied.Name),
+		}))
 	}
 }
 
 // withSender appends who has sent the request to the pairs of a log line.
-func (c *call) withSender(pairs []any) []any {
-	pairs = append(pairs, "by", clientlog.Shorten(c.user), "client", c.ip(), "client_id", clientlog.Shorten(c.clientID))
-	if from := c.conn.origin; from != nil {
+func (a *auditor) withSender(pairs []any) []any {
+	pairs = append(pairs, "by", clientlog.Shorten(a.client.user), "client", a.client.ip(),
+		"client_id", clientlog.Shorten(a.client.id))
+	if from := a.client.origin; from != nil {
 		pairs = append(pairs, "via_node", from.node)
 	}
 	return pairs

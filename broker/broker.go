@@ -27,6 +27,7 @@ type Broker struct {
 	owned       bool            // Close closes the store
 	passwords   *auth.Passwords // of Options.Users
 	cluster     *clustered      // nil: none
+	topology    topology
 	apis        map[int16]*api
 	sessions    *fetchsession.Cache
 	account     *memory.Account
@@ -135,9 +136,10 @@ func alone(store *oncelog.Store) func(*Broker) error {
 // serve starts a broker, after begin has given it a role.
 func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker, error) {
 	b := &Broker{options: o, logger: o.Store.Logger, listeners: listeners, conns: map[*conn]struct{}{}, hosts: map[string]int{}}
+	b.topology.options = &b.options
 	b.account = memory.NewAccount(o.MemoryMax)
 	b.groupMemory = b.account.Share(o.MemoryMax / 2)
-	b.sessions = fetchsession.NewCache(b.account.Share(o.MemoryMax/4), b.weightMax())
+	b.sessions = fetchsession.NewCache(b.account.Share(o.MemoryMax/4), o.weightMax())
 	b.patient.Store(int64(patientMax))
 	if b.logger == nil {
 		b.logger = slog.New(slog.DiscardHandler)
@@ -145,7 +147,7 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 	b.closedLog = clientlog.Warnings(b.logger, "closed a connection")
 	b.loginLog = clientlog.Warnings(b.logger, "refused a login")
 	b.refusedLog = clientlog.Warnings(b.logger, "refused a request")
-	b.audit.init(b.logger)
+	b.audit.init(b.logger, b.options.LogLevel)
 	var err error
 	if b.passwords, err = auth.HashPasswords(o.Users); err != nil {
 		return nil, err
@@ -153,7 +155,7 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 	b.apis = newAPIs(o.Cluster != nil)
 	b.running, b.kill = context.WithCancel(context.Background())
 	b.stopping, b.stop = context.WithCancel(b.running)
-	b.firstLevel = b.lowestLevel()
+	b.firstLevel = lowestLevel(b.logger)
 	if err := begin(b); err != nil {
 		b.kill()
 		return nil, err

@@ -1,58 +1,55 @@
 package broker
 
 import (
+	"fmt"
 	"net"
 	"slices"
+	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
-// The brokers that clients see are the nodes of a cluster, or the virtual brokers of one that is alone.
-
-// brokerIDs returns the ids of all brokers, also of those that are down.
-func (b *Broker) brokerIDs() (ids []int32) {
-	if b.cluster != nil {
-		ids, _, _ = b.cluster.look().replicas(-1)
-		return ids
-	}
-	for i := range int32(b.options.VirtualBrokers) {
-		ids = append(ids, b.node()+i)
-	}
-	return ids
+// endpoints are the brokers as one client sees them, which depends on its listener and on the node that it has asked.
+type endpoints struct {
+	role   *role
+	client *clientInfo
 }
 
 // coordinates reports whether the client has asked the virtual broker that FindCoordinator names.
 // Clients join the lists of all brokers, so the others list no group and no transaction.
-func (c *call) coordinates() bool { return c.conn.listener.node == 0 }
+func (e endpoints) coordinates() bool { return e.client.listener.node == 0 }
 
 // hasReplica reports whether the virtual broker that the client has asked is a replica of a partition.
-func (c *call) hasReplica(info *oncelog.TopicInfo) func(partition int32) bool {
-	if c.options.VirtualBrokers <= 1 {
+func (e endpoints) hasReplica(info *oncelog.TopicInfo) func(partition int32) bool {
+	if e.role.options.VirtualBrokers <= 1 {
 		return func(int32) bool { return true }
 	}
-	placed, asked := c.placementOf(info), c.node()+int32(c.conn.listener.node)
+	placed, asked := e.role.topology.placementOf(info), e.role.topology.node()+int32(e.client.listener.node)
 	return func(partition int32) bool { return slices.Contains(placed.replicas(partition), asked) }
 }
 
 // brokers returns the brokers that the client can reach.
-func (c *call) brokers() (list []kmsg.MetadataResponseBroker) {
-	if c.cluster != nil {
-		return c.cluster.look().brokers(c.listenerID(), c.serves())
+func (e endpoints) brokers() (list []kmsg.MetadataResponseBroker) {
+	if e.role.cluster != nil {
+		return e.role.cluster.look().brokers(e.listenerID(), e.role.serves())
 	}
-	for i, at := range c.conn.listener.nodes {
+	for i, at := range e.client.listener.nodes {
 		if at.host == "" {
-			at.host, _, _ = net.SplitHostPort(c.conn.net.LocalAddr().String())
+			at.host, _, _ = net.SplitHostPort(e.client.socket.LocalAddr().String())
 		}
-		list = append(list, kmsg.MetadataResponseBroker{NodeID: c.node() + int32(i), Host: at.host, Port: at.port, Rack: nullable(c.options.Rack)})
+		list = append(list, kmsg.MetadataResponseBroker{NodeID: e.role.topology.node() + int32(i), Host: at.host,
+			Port: at.port, Rack: nullable(e.role.options.Rack)})
 	}
 	return list
 }
 
 // endpoint returns a broker, if the client can reach it.
-func (c *call) endpoint(node int32) (kmsg.MetadataResponseBroker, bool) {
-	list := c.brokers()
+func (e endpoints) endpoint(node int32) (kmsg.MetadataResponseBroker, bool) {
+	list := e.brokers()
 	if i := slices.IndexFunc(list, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == node }); i >= 0 {
 		return list[i], true
 	}
@@ -60,31 +57,50 @@ func (c *call) endpoint(node int32) (kmsg.MetadataResponseBroker, bool) {
 }
 
 // address returns the address of a broker for this client.
-func (c *call) address(node int32) address {
-	at, _ := c.endpoint(node)
+func (e endpoints) address(node int32) address {
+	at, _ := e.endpoint(node)
 	return address{at.Host, at.Port}
 }
 
 // controller returns the broker that leads, as far as this one can serve as such, and otherwise -1.
-func (c *call) controller() int32 {
-	if c.cluster == nil {
-		return c.node()
+func (e endpoints) controller() int32 {
+	if e.role.cluster == nil {
+		return e.role.topology.node()
 	}
-	if _, reachable := c.endpoint(c.node()); reachable && c.serves() {
-		return c.node()
+	if _, reachable := e.endpoint(e.role.topology.node()); reachable && e.role.serves() {
+		return e.role.topology.node()
 	}
 	return -1
 }
 
-// areBrokers reports whether a list has brokers of the cluster, each once, and at least one.
-func (c *call) areBrokers(nodes []int32) bool {
-	left := c.brokerIDs()
-	for _, n := range nodes {
-		i := slices.Index(left, n)
-		if i < 0 {
-			return false
-		}
-		left = slices.Delete(left, i, i+1)
+// listenerID returns the listener of the client, which may be one of a node that has forwarded the request.
+func (e endpoints) listenerID() listenerID {
+	id := listenerID{e.role.topology.node(), e.client.listener.key, e.client.listener.Name}
+	if e.client.origin != nil {
+		id.node = e.client.origin.node
 	}
-	return len(nodes) > 0
+	return id
+}
+
+// origin returns the client and the node that it has asked.
+func (e endpoints) origin() *origin {
+	if e.client.origin != nil {
+		return e.client.origin
+	}
+	return &origin{[]byte(e.client.user), e.client.host, e.client.listener.key, e.client.listener.Name,
+		e.client.listener.protocol(), e.role.store.Dir(), e.role.topology.node()}
+}
+
+// checkAsked returns an error if a name is the id of another node than the one that the client has asked.
+// A node does not know the properties of the others. Kafka refuses such a request too.
+func (e endpoints) checkAsked(name string) error {
+	if e.role.cluster == nil {
+		return nil
+	}
+	asked := e.origin().node
+	if id, err := strconv.Atoi(name); err != nil || id != int(asked) {
+		return refusal.New(errorcode.InvalidRequest,
+			fmt.Sprintf("this is node %d: ask node %.100s itself for its configuration", asked, name))
+	}
+	return nil
 }

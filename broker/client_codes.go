@@ -45,8 +45,8 @@ func produceCode(err error, version int16) int16 {
 
 // readCode returns the code of an error of a read. A cluster repairs damage and lets another node
 // lead meanwhile, so its clients get a code after which they try again.
-func (c *call) readCode(err error) int16 {
-	if c.cluster != nil && errors.Is(err, log.ErrCorrupt) {
+func (r *role) readCode(err error) int16 {
+	if r.cluster != nil && errors.Is(err, log.ErrCorrupt) {
 		return errorcode.StorageError
 	}
 	return refusal.CodeOf(err)

@@ -13,7 +13,7 @@ import (
 // credentials of users.
 func describeQuotas(c *call, req *kmsg.DescribeClientQuotasRequest) *kmsg.DescribeClientQuotasResponse {
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
-	err := cmp.Or(c.mayCluster(kmsg.ACLOperationDescribeConfigs), checkQuotaFilter(req.Components))
+	err := cmp.Or(c.access.mayCluster(kmsg.ACLOperationDescribeConfigs), checkQuotaFilter(req.Components))
 	if resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err); err == nil {
 		resp.Entries = []kmsg.DescribeClientQuotasResponseEntry{}
 	}
@@ -45,7 +45,7 @@ func checkQuotaFilter(filter []kmsg.DescribeClientQuotasRequestComponent) error 
 // alterQuotas answers AlterClientQuotas, and refuses all quotas.
 func alterQuotas(c *call, req *kmsg.AlterClientQuotasRequest) *kmsg.AlterClientQuotasResponse {
 	resp := kmsg.NewPtrAlterClientQuotasResponse()
-	err := c.mayCluster(kmsg.ACLOperationAlterConfigs)
+	err := c.access.mayCluster(kmsg.ACLOperationAlterConfigs)
 	if err == nil {
 		err = refusal.New(errorcode.InvalidRequest, "the broker has no quotas")
 	}

@@ -22,14 +22,12 @@ import (
 // a role for each role of the node.
 type clustered struct {
 	// Set by join.
+	*clusterNode
 	broker *Broker
-	member *member.Member
-	node   *node.Node
 	lease  lease
 	calls  chan struct{} // has an element for each request that is being forwarded
 	opened chan struct{} // closed when the broker can answer other nodes
 
-	view    atomic.Pointer[view]
 	news    atomic.Pointer[news]
 	closing atomic.Bool
 	late    lateOffsets
@@ -39,6 +37,15 @@ type clustered struct {
 	mu sync.Mutex // held while the role is replaced
 	// Guarded by mu.
 	failed time.Time // when a role could not be made
+}
+
+// clusterNode is the part of a cluster node that handlers can use: its status, and changes of the cluster.
+type clusterNode struct {
+	// Set by join.
+	member *member.Member
+	node   *node.Node
+
+	view atomic.Pointer[view] // see look
 }
 
 // news is what the watcher saw last.
@@ -69,6 +76,7 @@ const rackBytesMax = 255
 
 // join opens the node of a cluster, and starts the watcher.
 func (b *Broker) join(dir string) error {
+	b.topology.cluster = new(clusterNode)
 	blank, err := b.blankRole()
 	if err != nil {
 		return err
@@ -78,7 +86,8 @@ func (b *Broker) join(dir string) error {
 	if err != nil {
 		return err
 	}
-	k := &clustered{broker: b, calls: make(chan struct{}, callsMax), opened: make(chan struct{})}
+	k := &clustered{clusterNode: b.topology.cluster, broker: b, calls: make(chan struct{}, callsMax),
+		opened: make(chan struct{})}
 	k.lease.started, k.lease.wanted = time.Now(), make(chan struct{}, 1)
 	k.news.Store(&news{unsettled: time.Now(), next: make(chan struct{})})
 	o := member.Options(*b.options.Cluster)
@@ -107,7 +116,7 @@ func (b *Broker) blankRole() (*role, error) {
 	if err = errors.Join(err, store.Close(context.Background())); err != nil {
 		return nil, err
 	}
-	r.follow(b.stopping)
+	b.follow(b.stopping, r)
 	r.finish()
 	return r, nil
 }
@@ -220,7 +229,7 @@ func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
 		return nil, err
 	}
 	r.identity, r.clusterID = texts, texts[0]
-	r.follow(source.Context)
+	b.follow(source.Context, r)
 	return r, nil
 }
 
@@ -251,7 +260,7 @@ const handOverMax = time.Second
 // leave begins to close the node, and returns when another one leads. The function that it returns
 // waits until the node is closed.
 func (k *clustered) leave(ctx context.Context) (closed func() error) {
-	led := k.node.Status().Leader == k.broker.node()
+	led := k.node.Status().Leader == k.broker.topology.node()
 	result := make(chan error, 1)
 	done, cancel := context.WithTimeout(ctx, handOverMax)
 	defer cancel()

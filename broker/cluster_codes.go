@@ -56,7 +56,7 @@ func (r *routing) vouch(req kmsg.Request, resp kmsg.Response) kmsg.Response {
 			reason = r.call.errAbsent(r.how)
 		}
 		eachCode(resp, func(code *int16, text **string) {
-			// it may have been done
+			// A write that has timed out may have been applied.
 			unknown := *code == errorcode.RequestTimedOut && (r.how == toPartition || r.how == toController)
 			if *code == errorcode.None || unknown || nearby && isTrueNearby(*code) {
 				return
@@ -152,9 +152,9 @@ func (r *routing) nameLeader(resp kmsg.Response) kmsg.Response {
 	v := r.cluster.look()
 	leader, epoch := v.otherLeader(), v.Term
 	if present := r.cluster.broker.role(); present.serves() {
-		leader, epoch = r.call.node(), present.term
+		leader, epoch = r.call.topology.node(), present.term
 	}
-	at, known := r.call.endpoint(leader)
+	at, known := r.call.endpoints().endpoint(leader)
 	if !known {
 		return resp
 	}

@@ -41,7 +41,7 @@ func (r *routing) preferLeader(req kmsg.Request, resp *fetchResponse) {
 	if r.call.leads || !r.isFromOwnRack(req) {
 		return
 	}
-	if leader := r.cluster.look().lastLeader; leader != r.call.node() {
+	if leader := r.cluster.look().lastLeader; leader != r.call.topology.node() {
 		for i := range resp.Topics {
 			for k := range resp.Topics[i].Partitions {
 				resp.Topics[i].Partitions[k].PreferredReadReplica = leader
@@ -55,7 +55,7 @@ func (r *routing) hasPartitions(req *kmsg.FetchRequest) bool {
 	for i := range req.Topics {
 		t := &req.Topics[i]
 		name, err := r.call.topicName(t.Topic, t.TopicID, req.Version >= fetchByID)
-		if err != nil || !r.call.can(kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic, name) {
+		if err != nil || !r.call.access.can(kmsg.ACLOperationRead, kmsg.ACLResourceTypeTopic, name) {
 			return false
 		}
 		for k := range t.Partitions {
@@ -113,7 +113,7 @@ func (c *call) checkRack(r *racks, rack string, tp oncelog.TopicPartition, offse
 	}
 	if c.leads {
 		if r.followers == nil {
-			r.followers = c.cluster.look().inRack(rack, c.listenerID())
+			r.followers = c.cluster.look().inRack(rack, c.endpoints().listenerID())
 		}
 		if len(r.followers) == 0 || offset < at.LogStart || offset > at.HighWatermark {
 			return nil

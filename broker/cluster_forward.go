@@ -33,14 +33,6 @@ const (
 	callsMax   = 16               // at a time: all clients ask for Metadata at once after a fail-over
 )
 
-// origin returns the client and the node that it has asked.
-func (c *call) origin() *origin {
-	if c.conn.origin != nil {
-		return c.conn.origin
-	}
-	return &origin{[]byte(c.user), c.host, c.conn.listener.key, c.conn.listener.Name, c.conn.listener.protocol(), c.store.Dir(), c.node()}
-}
-
 // answerFactor is the memory that is charged for each byte of an answer of the leader before it is read.
 // It covers these bytes, the decoded response, and the frame for the client.
 const answerFactor = 8
@@ -51,16 +43,16 @@ const answerFactor = 8
 // So an answer that does not fit is dropped, and the request is sent again when it has the memory. Only a
 // request with an effect, which must not be repeated, waits in the call.
 func (r *routing) forward(leader int32, req kmsg.Request, repeatable bool) (kmsg.Response, error) {
-	request, err := json.Marshal(r.call.origin())
+	request, err := json.Marshal(r.call.endpoints().origin())
 	if err != nil {
 		return nil, err
 	}
-	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(r.call.clientID)).AppendRequest(nil, req, 0)
+	frame := kmsg.NewRequestFormatter(kmsg.FormatterClientID(r.call.client.id)).AppendRequest(nil, req, 0)
 	request = append(append(request, '\n'), frame[4:]...)
 	for {
 		body, lacked, err := r.callLeader(leader, request, repeatable)
 		if lacked > 0 {
-			if err = r.call.payResponse(lacked + lacked/8); err == nil { // the next answer may be larger
+			if err = r.call.memory.payResponse(lacked + lacked/8); err == nil { // the next answer may be larger
 				continue
 			}
 		}
@@ -87,15 +79,15 @@ func (r *routing) callLeader(leader int32, request []byte, repeatable bool) (bod
 	body, err = k.node.CallReserving(ctx, leader, request, func(size int) error {
 		need := answerFactor * size
 		switch {
-		case need <= r.call.paid:
-		case r.call.tryTake(need - r.call.paid):
-			r.call.paid = need
+		case need <= r.call.memory.paid:
+		case r.call.memory.tryTake(need - r.call.memory.paid):
+			r.call.memory.paid = need
 		case repeatable:
 			lacked = need
 			return errNoMemory
 		default:
 			endTurn() // the request that has the memory may be waiting for a turn
-			return r.call.payResponse(need)
+			return r.call.memory.payResponse(need)
 		}
 		return nil
 	})
@@ -140,11 +132,11 @@ func (k *clustered) answer(ctx context.Context, from int32, request []byte) ([]b
 	if !a.serves(h.version) || !a.isForwarded() {
 		return nil, fmt.Errorf("%w: version %d of the API %d is not taken from other nodes", errMalformed, h.version, h.key)
 	}
-	client := &conn{
+	sender := &conn{
 		broker: b, listener: &listener{entrance: &entrance{Listener: Listener{Name: o.Name}, key: o.Listener}},
 		net: forwardedConn{host: o.Host}, ctx: ctx, origin: o, host: o.Host, user: string(o.User),
 	}
-	q := client.newRequest(freeBytes)
+	q := sender.newRequest(freeBytes)
 	q.setHeader(h)
 	// The memory is in use until the answer is sent. It must not be released while the request is handled.
 	defer func() { context.AfterFunc(ctx, q.end) }()

@@ -106,8 +106,9 @@ func (k *clustered) confirmedRole(ctx context.Context) (*role, bool) {
 }
 
 // awaitConfirmed gives the call the result of confirmedRole.
-func (r *routing) awaitConfirmed() (confirmed bool) {
-	r.call.role, confirmed = r.cluster.confirmedRole(r.call.ctx)
+func (r *routing) awaitConfirmed() bool {
+	latest, confirmed := r.cluster.confirmedRole(r.call.ctx)
+	r.call.use(latest)
 	return confirmed
 }
 

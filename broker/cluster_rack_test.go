@@ -20,6 +20,7 @@ func (s *lastSource) OnFetchBatchRead(from kgo.BrokerMetadata, _ string, _ int32
 // TestCluster_ClientReadsInItsRack: a consumer gets every record once, from the follower in its
 // rack, and from another node when that one is gone.
 func TestCluster_ClientReadsInItsRack(t *testing.T) {
+	t.Parallel()
 	k := newBed(t, Options{})
 	checkLeavesRack(t, k, k.kill, kgo.RecheckPreferredReplicaInterval(time.Second))
 }

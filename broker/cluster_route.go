@@ -70,8 +70,8 @@ func (r *routing) refuse(req kmsg.Request) (answer reply, done bool) {
 	if r.how == forMetadata {
 		// Clients replace their brokers and topics by those of the response, so a partial list is worse
 		// than none.
-		authorizes := c.isCurrent() || c.acls.Exempt(c.user)
-		if !r.cluster.look().isMajority(len(c.brokers())) || !authorizes && listsTopics(req) {
+		authorizes := c.isCurrent() || c.acls.Exempt(c.client.user)
+		if !r.cluster.look().isMajority(len(c.endpoints().brokers())) || !authorizes && listsTopics(req) {
 			return hangUpQuietly, true
 		}
 		if authorizes {
@@ -165,7 +165,7 @@ const forwardsMax = 3
 // status.
 func (r *routing) mayAnswerHere(req kmsg.Request) bool {
 	c := r.call
-	key, exempt := kmsg.Key(req.Key()), c.acls.Exempt(c.user)
+	key, exempt := kmsg.Key(req.Key()), c.acls.Exempt(c.client.user)
 	if r.q.api.authentication == beforeLogin || key == kmsg.DescribeQuorum && exempt { // see conn.storedUsers
 		return true
 	}
@@ -189,7 +189,7 @@ func (r *role) isReady() bool { return r.isLeading() || r.clusterID != "" && r.c
 func (r *routing) awaitReady(most time.Duration) bool {
 	for until := time.Now().Add(most); ; {
 		n := r.cluster.news.Load()
-		if r.call.role = r.cluster.broker.role(); r.call.isReady() {
+		if r.call.use(r.cluster.broker.role()); r.call.isReady() {
 			return true
 		}
 		if !r.cluster.awaitNews(r.call.ctx, n, until) {
@@ -202,7 +202,7 @@ func (r *routing) awaitReady(most time.Duration) bool {
 func (r *routing) awaitLeader() int32 {
 	for began := time.Now(); ; {
 		n := r.cluster.news.Load()
-		if r.call.role = r.cluster.broker.role(); r.call.serves() {
+		if r.call.use(r.cluster.broker.role()); r.call.serves() {
 			return -1
 		}
 		if leader := r.cluster.look().otherLeader(); leader >= 0 {

@@ -56,3 +56,15 @@ func (l *lateOffsets) arrive(id string) {
 	defer l.mu.Unlock()
 	delete(l.timers, id)
 }
+
+func (c *conn) expectOffsets(transactionalID string) {
+	if k := c.broker.cluster; k != nil {
+		k.late.expect(c, transactionalID)
+	}
+}
+
+func (c *conn) offsetsArrived(transactionalID string) {
+	if k := c.broker.cluster; k != nil {
+		k.late.arrive(transactionalID)
+	}
+}

@@ -31,15 +31,6 @@ type listenerID struct {
 	key, name string
 }
 
-// listenerID returns the listener of the client, which may be one of a node that has forwarded the request.
-func (c *call) listenerID() listenerID {
-	id := listenerID{c.node(), c.conn.listener.key, c.conn.listener.Name}
-	if c.conn.origin != nil {
-		id.node = c.conn.origin.node
-	}
-	return id
-}
-
 // ownInfo gives the listeners their keys, and returns what other nodes have to know of this one. A key
 // is the security protocol, and the position among the listeners with that protocol.
 func (b *Broker) ownInfo() nodeInfo {
@@ -66,7 +57,7 @@ type view struct {
 }
 
 // look returns the present view.
-func (k *clustered) look() *view {
+func (k *clusterNode) look() *view {
 	status, old := k.node.StatusNow(), k.view.Load()
 	if old != nil && old.Status == status {
 		return old

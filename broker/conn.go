@@ -24,13 +24,14 @@ import (
 // readBytes is read at once.
 const readBytes = 4 << 10
 
-// conn is the connection of one client.
+// conn is the connection of one client. One goroutine reads a request, applies it, and writes the response. If a
+// response has to wait, for the disk or for records, a second goroutine waits and writes until nothing waits.
 type conn struct {
 	broker   *Broker
 	listener *listener
 	net      net.Conn
 	socket   syscall.RawConn // of net, if writes go to the kernel as they are
-	host     string          // as in call
+	host     string          // as in clientInfo
 	ctx      context.Context // ends with the connection, or when the broker is closed by force
 	cancel   context.CancelFunc
 	origin   *origin // nil, unless another node has the connection
@@ -95,6 +96,8 @@ func socketOf(c net.Conn) syscall.RawConn {
 	}
 	return nil
 }
+
+func (c *conn) writesToKernel() bool { return c.socket != nil }
 
 // linger sets how the connection ends, also if the process is killed. After 0 it is reset. That is
 // right before the first response but to ApiVersions: clients then try again, where some take a
@@ -257,8 +260,8 @@ func (c *conn) serveRequest(r *bufio.Reader) error {
 		q.end()
 		return err
 	case q.reply.wait != nil && !q.prepaid():
-		q.call.claim.Close() // a wait for the members of a group is long, and the group has what it keeps
-		q.call.paid = 0
+		q.call.memory.claim.Close() // a wait for the members of a group is long, and the group has what it keeps
+		q.call.memory.paid = 0
 	}
 	closes := q.reply.closes // send passes q to another goroutine
 	if err = c.send(q); err == nil && closes {

@@ -209,3 +209,5 @@ func (c *conn) hurry() {
 		c.endWait()
 	}
 }
+
+func (c *conn) effects() *unseen { return &c.unseen }

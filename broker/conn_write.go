@@ -23,7 +23,7 @@ func (c *conn) write(q *request) error {
 	if q.api != nil {
 		q.api.stats.errors.addAll(resp)
 	}
-	size := q.call.fields / 4 // more than the usual answer for each element
+	size := q.call.memory.fields / 4 // more than the usual answer for each element
 	if isPipelined(h.key) && size < gatherBytes {
 		return c.gather(q)
 	}

@@ -40,7 +40,7 @@ func createPartitions(c *call, req *kmsg.CreatePartitionsRequest) *kmsg.CreatePa
 
 // checkGrowth returns how many partitions a topic gets, which may not be more than most.
 func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (added int, err error) {
-	if err := c.mayTopic(kmsg.ACLOperationAlter, t.Topic); err != nil {
+	if err := c.access.mayTopic(kmsg.ACLOperationAlter, t.Topic); err != nil {
 		return 0, err
 	}
 	info, err := c.store.Topic(t.Topic)
@@ -57,9 +57,9 @@ func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (adde
 	case added > most:
 		return 0, errTooManyPartitions
 	}
-	factor := len(c.placementOf(&info).replicas(0))
+	factor := len(c.topology.placementOf(&info).replicas(0))
 	for _, a := range t.Assignment {
-		if len(a.Replicas) != factor && c.cluster == nil || !c.areBrokers(a.Replicas) {
+		if len(a.Replicas) != factor && c.cluster == nil || !c.topology.areBrokers(a.Replicas) {
 			return 0, errAssignment
 		}
 	}
@@ -67,7 +67,8 @@ func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (adde
 }
 
 func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic) error {
-	err := c.logChange(c.store.AddPartitions(c.ctx, t.Topic, int(t.Count)), partitionsAdded, "topic", t.Topic, "partitions", t.Count)
+	err := c.audit.logChange(c.store.AddPartitions(c.ctx, t.Topic, int(t.Count)), partitionsAdded, "topic", t.Topic,
+		"partitions", t.Count)
 	c.groups.TopicsChanged()
 	if errors.Is(err, oncelog.ErrInvalidConfig) { // there are more than are possible, or another client was faster
 		return refusal.New(errorcode.InvalidPartitions, err.Error())
@@ -80,7 +81,7 @@ func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic) error {
 		assigned = append(assigned, a.Replicas)
 	}
 	return c.changeSettings(c.ctx, t.Topic, func(s *topicconfig.Settings) error {
-		s.Placement = c.placement(s.Placement).with(t.Count-int32(len(assigned)), assigned...)
+		s.Placement = c.topology.placement(s.Placement).with(t.Count-int32(len(assigned)), assigned...)
 		return nil
 	})
 }

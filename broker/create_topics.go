@@ -32,7 +32,8 @@ func createTopics(c *call, req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResp
 	}
 	var partitions int64
 	for _, t := range req.Topics {
-		if named[t.Topic] == 1 && (c.canCluster(kmsg.ACLOperationCreate) || c.can(kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic, t.Topic)) {
+		if named[t.Topic] == 1 && (c.access.canCluster(kmsg.ACLOperationCreate) ||
+			c.access.can(kmsg.ACLOperationCreate, kmsg.ACLResourceTypeTopic, t.Topic)) {
 			partitions += int64(max(c.partitionsOf(&t), 0))
 		}
 	}
@@ -55,7 +56,7 @@ func createTopics(c *call, req *kmsg.CreateTopicsRequest) *kmsg.CreateTopicsResp
 		named[t.Topic] = 0
 		a.ErrorCode, a.ErrorMessage = refusal.CodeOf(err), message(err)
 		resp.Topics = append(resp.Topics, a)
-		if !c.affords(&resp.Topics[len(resp.Topics)-1]) {
+		if !c.memory.affords(&resp.Topics[len(resp.Topics)-1]) {
 			break
 		}
 	}
@@ -100,7 +101,7 @@ func (c *creation) create(t *kmsg.CreateTopicsRequestTopic, a *kmsg.CreateTopics
 	if info, err := c.store.Topic(t.Topic); err == nil {
 		a.TopicID = info.ID
 	}
-	if err := c.authorize(kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic, t.Topic); err != nil {
+	if err := c.access.authorize(kmsg.ACLOperationDescribeConfigs, kmsg.ACLResourceTypeTopic, t.Topic); err != nil {
 		a.ConfigErrorCode = refusal.CodeOf(err)
 		return nil
 	}
@@ -125,7 +126,7 @@ func (c *creation) checkNew(name string) error {
 	if name == member.MetadataTopic {
 		return refusal.New(errorcode.InvalidRequest, "the name of this topic is reserved for Kafka's metadata")
 	}
-	if err := c.mayCreate(name); err != nil {
+	if err := c.access.mayCreate(name); err != nil {
 		return err
 	}
 	// The store decides what state topics are like. They exist as soon as a client names them.
@@ -159,11 +160,11 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 		}
 		texts[x.Name] = *x.Value
 	}
-	if err := cmp.Or(s.Replace(texts, c.defaults()), c.checkInSync(texts[minInSync])); err != nil {
+	if err := cmp.Or(s.Replace(texts, c.defaults()), c.topology.checkInSync(texts[minInSync])); err != nil {
 		return s, err
 	}
 	if s.Factor = int(t.ReplicationFactor); s.Factor == -1 {
-		s.Factor = c.defaultFactor()
+		s.Factor = c.topology.defaultFactor()
 	}
 	if len(t.ReplicaAssignment) > 0 {
 		if t.NumPartitions != -1 || t.ReplicationFactor != -1 {
@@ -174,17 +175,18 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 		if err != nil {
 			return s, err
 		}
-		s.Placement = c.placement(topicconfig.Placement{Factor: len(assigned[0])}).with(0, assigned...)
+		s.Placement = c.topology.placement(topicconfig.Placement{Factor: len(assigned[0])}).with(0, assigned...)
 	}
 	errFactor := refusal.New(errorcode.InvalidReplicationFactor,
-		fmt.Sprintf("replication factor %d is not possible: there are %d brokers", s.Factor, len(c.brokerIDs())))
+		fmt.Sprintf("replication factor %d is not possible: there are %d brokers", s.Factor,
+			len(c.topology.brokerIDs())))
 	switch n := c.partitionsOf(t); {
 	case s.Factor < 1:
 		return s, errFactor
 	case n < 1:
 		return s, refusal.New(errorcode.InvalidPartitions,
 			fmt.Sprintf("%d partitions are not possible: a topic has one at least", n))
-	case s.Factor > len(c.brokerIDs()) && !c.options.AnyReplication:
+	case s.Factor > len(c.topology.brokerIDs()) && !c.options.AnyReplication:
 		return s, errFactor
 	}
 	return s, nil
@@ -198,7 +200,8 @@ var errAssignment = refusal.New(errorcode.InvalidReplicaAssignment,
 func (c *call) assigned(list []kmsg.CreateTopicsRequestTopicReplicaAssignment) ([][]int32, error) {
 	all := make([][]int32, len(list))
 	for _, a := range list {
-		if a.Partition < 0 || int(a.Partition) >= len(all) || all[a.Partition] != nil || !c.areBrokers(a.Replicas) || len(a.Replicas) != len(list[0].Replicas) {
+		if a.Partition < 0 || int(a.Partition) >= len(all) || all[a.Partition] != nil ||
+			!c.topology.areBrokers(a.Replicas) || len(a.Replicas) != len(list[0].Replicas) {
 			return nil, errAssignment
 		}
 		all[a.Partition] = a.Replicas

@@ -31,7 +31,7 @@ func deleteRecords(c *call, req *kmsg.DeleteRecordsRequest) *kmsg.DeleteRecordsR
 // deleteBelow deletes the records below an offset, and returns where the partition starts then.
 // -1 means all records that consumers see.
 func (c *call) deleteBelow(tp oncelog.TopicPartition, offset int64) (int64, error) {
-	if err := c.mayTopic(kmsg.ACLOperationDelete, tp.Topic); err != nil {
+	if err := c.access.mayTopic(kmsg.ACLOperationDelete, tp.Topic); err != nil {
 		return 0, err
 	}
 	if tp.Internal() {
@@ -42,7 +42,7 @@ func (c *call) deleteBelow(tp oncelog.TopicPartition, offset int64) (int64, erro
 		return 0, err
 	}
 	start, err := p.DeleteRecords(c.ctx, offset)
-	return start, c.logChange(err, recordsDeleted, "partition", tp.String(), "log_start", start)
+	return start, c.audit.logChange(err, recordsDeleted, "partition", tp.String(), "log_start", start)
 }
 
 func refuseDeleteRecords(_ *call, req *kmsg.DeleteRecordsRequest, reason *refusal.Error) reply {

@@ -74,7 +74,7 @@ var errKeepTopics = refusal.New(errorcode.TopicDeletionDisabled,
 // one answer, which refuses both.
 func (c *call) alsoByID(d deletion, asked map[deletion]int) bool {
 	info, err := c.store.Topic(d.name)
-	return err == nil && info.ID != oncelog.TopicID{} && asked[deletion{id: info.ID}] > 0 && c.seesTopic(d.name)
+	return err == nil && info.ID != oncelog.TopicID{} && asked[deletion{id: info.ID}] > 0 && c.access.seesTopic(d.name)
 }
 
 // deleteOne deletes a topic. It adds its name and id to the answer, if the user may know them.
@@ -84,14 +84,15 @@ func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopic
 		return err
 	}
 	var hidden, denied error
-	if !c.canCluster(kmsg.ACLOperationDelete) {
-		hidden, denied = c.authorize(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, name), c.mayTopic(kmsg.ACLOperationDelete, name)
+	if !c.access.canCluster(kmsg.ACLOperationDelete) {
+		hidden, denied = c.access.authorize(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, name),
+			c.access.mayTopic(kmsg.ACLOperationDelete, name)
 	}
 	if hidden != nil && denied != nil {
 		return denied
 	}
 	if hidden != nil && d.named {
-		return c.mayTopic(kmsg.ACLOperationDescribe, name)
+		return c.access.mayTopic(kmsg.ACLOperationDescribe, name)
 	}
 	a.Topic = &name
 	info, err := c.store.Topic(name)
@@ -105,7 +106,7 @@ func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopic
 		return errTopicTwice
 	}
 	defer c.groups.TopicsChanged()
-	return c.logChange(c.store.DeleteTopic(c.ctx, name), topicDeleted, "topic", name)
+	return c.audit.logChange(c.store.DeleteTopic(c.ctx, name), topicDeleted, "topic", name)
 }
 
 func refuseDeleteTopics(_ *call, req *kmsg.DeleteTopicsRequest, reason *refusal.Error) reply {

@@ -27,16 +27,16 @@ func describeCluster(c *call, req *kmsg.DescribeClusterRequest) *kmsg.DescribeCl
 		resp.ErrorCode, resp.ErrorMessage = err.Code, &err.Text
 		return resp
 	}
-	resp.ClusterID, resp.ControllerID = c.clusterID, c.controller()
+	resp.ClusterID, resp.ControllerID = c.clusterID, c.endpoints().controller()
 	if resp.ControllerID < 0 {
 		resp.ControllerID = c.cluster.look().otherLeader()
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = c.clusterOperations()
+		resp.ClusterAuthorizedOperations = c.access.clusterOperations()
 	}
-	brokers := c.brokers()
+	brokers := c.endpoints().brokers()
 	if c.cluster != nil {
-		brokers = c.cluster.look().brokers(c.listenerID(), resp.ControllerID >= 0)
+		brokers = c.cluster.look().brokers(c.endpoints().listenerID(), resp.ControllerID >= 0)
 	}
 	for _, b := range brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: b.NodeID, Host: b.Host, Port: b.Port, Rack: b.Rack})
@@ -51,7 +51,7 @@ func describeCluster(c *call, req *kmsg.DescribeClusterRequest) *kmsg.DescribeCl
 func (c *call) addFenced(resp *kmsg.DescribeClusterResponse) {
 	v := c.cluster.look()
 	for i := range v.Members {
-		b, found := v.endpoint(i, c.listenerID())
+		b, found := v.endpoint(i, c.endpoints().listenerID())
 		if !found || v.isUp(&v.Members[i]) {
 			continue
 		}

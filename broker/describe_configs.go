@@ -2,7 +2,6 @@ package broker
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -34,7 +33,7 @@ func describeConfigs(c *call, req *kmsg.DescribeConfigsRequest) *kmsg.DescribeCo
 			}
 		}
 		resp.Resources = append(resp.Resources, a)
-		if !c.affords(&resp.Resources[len(resp.Resources)-1]) {
+		if !c.memory.affords(&resp.Resources[len(resp.Resources)-1]) {
 			break
 		}
 	}
@@ -56,7 +55,7 @@ type configValue struct {
 }
 
 func (c *call) configsOf(r configResource) ([]configValue, error) {
-	if err := c.mayConfigs(kmsg.ACLOperationDescribeConfigs, r); err != nil {
+	if err := c.access.mayConfigs(kmsg.ACLOperationDescribeConfigs, r); err != nil {
 		return nil, err
 	}
 	switch r.kind {
@@ -67,49 +66,27 @@ func (c *call) configsOf(r configResource) ([]configValue, error) {
 		}
 		return topicConfigs(new(settingsOf(&info)), c.defaults()), nil
 	case kmsg.ConfigResourceTypeBroker:
-		if err := c.checkBroker(r.name); err != nil {
+		if err := c.topology.checkBroker(r.name); err != nil {
 			return nil, err
 		}
 		if r.name == "" {
 			return clusterConfigs(c.defaults()), nil
 		}
-		if err := c.checkAsked(r.name); err != nil {
+		if err := c.endpoints().checkAsked(r.name); err != nil {
 			return nil, err
 		}
 		return c.brokerConfigs(), nil
 	case kmsg.ConfigResourceTypeBrokerLogger:
-		return c.describeLogger(r.name)
+		return c.levels.describe(r.name, c.endpoints())
 	case resourceGroup:
 		return c.groupConfigs.describe(r.name)
 	}
 	return nil, errNoConfigs(r.kind)
 }
 
-// checkBroker returns an error unless a name is the id of a broker, or empty for all brokers.
-func (c *call) checkBroker(name string) error {
-	if id, err := strconv.ParseInt(name, 10, 32); name != "" && (err != nil || !c.areBrokers([]int32{int32(id)})) {
-		return refusal.New(errorcode.InvalidRequest, fmt.Sprintf("there is no broker %.100q", name))
-	}
-	return nil
-}
-
 // namesBroker reports whether a resource is the configuration or the log level of one broker.
 func namesBroker(r kmsg.DescribeConfigsRequestResource) bool {
 	return r.ResourceName != "" && (r.ResourceType == kmsg.ConfigResourceTypeBroker || r.ResourceType == kmsg.ConfigResourceTypeBrokerLogger)
-}
-
-// checkAsked returns an error if a name is the id of another node than the one that the client has asked.
-// A node does not know the properties of the others. Kafka refuses such a request too.
-func (c *call) checkAsked(name string) error {
-	if c.cluster == nil {
-		return nil
-	}
-	asked := c.origin().node
-	if id, err := strconv.Atoi(name); err != nil || id != int(asked) {
-		return refusal.New(errorcode.InvalidRequest,
-			fmt.Sprintf("this is node %d: ask node %.100s itself for its configuration", asked, name))
-	}
-	return nil
 }
 
 // describe returns the configuration as clients get it.
@@ -160,7 +137,7 @@ func clusterConfigs(d *topicconfig.Defaults) (list []configValue) {
 
 // brokerConfigs returns what clients look up about a broker, by Kafka's names.
 func (c *call) brokerConfigs() (list []configValue) {
-	o, d, asked := &c.options, c.defaults(), c.origin()
+	o, d, asked := c.options, c.defaults(), c.endpoints().origin()
 	for i := range topicconfig.Keys {
 		if k := &topicconfig.Keys[i]; k.Broker != "" {
 			list = append(list, configValue{name: k.Broker, key: k, values: d.Values(k)})
@@ -174,13 +151,13 @@ func (c *call) brokerConfigs() (list []configValue) {
 		}
 		list = append(list, configValue{name: name, key: k, values: given.Values(k), fixed: true})
 	}
-	add("advertised.listeners", topicconfig.List, "", asked.Protocol+"://"+c.address(asked.node).String())
+	add("advertised.listeners", topicconfig.List, "", asked.Protocol+"://"+c.endpoints().address(asked.node).String())
 	add("auto.create.topics.enable", topicconfig.Bool, "true", strconv.FormatBool(o.AutoCreateTopics))
 	add("broker.id", topicconfig.Int, "-1", strconv.Itoa(int(asked.node)))
-	if at, _ := c.endpoint(asked.node); at.Rack != nil {
+	if at, _ := c.endpoints().endpoint(asked.node); at.Rack != nil {
 		add("broker.rack", topicconfig.String, "", *at.Rack)
 	}
-	add("default.replication.factor", topicconfig.Int, "1", strconv.Itoa(c.defaultFactor()))
+	add("default.replication.factor", topicconfig.Int, "1", strconv.Itoa(c.topology.defaultFactor()))
 	add("delete.topic.enable", topicconfig.Bool, "true", strconv.FormatBool(!o.KeepTopics))
 	add("log.dirs", topicconfig.String, "", asked.Dir)
 	add("node.id", topicconfig.Int, "", strconv.Itoa(int(asked.node)))

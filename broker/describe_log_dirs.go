@@ -12,7 +12,7 @@ import (
 // describeLogDirs answers DescribeLogDirs: the size of partitions.
 func describeLogDirs(c *call, req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLogDirsResponse {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
-	if err := c.mayCluster(kmsg.ACLOperationDescribe); err != nil {
+	if err := c.access.mayCluster(kmsg.ACLOperationDescribe); err != nil {
 		resp.ErrorCode = refusal.CodeOf(err)
 		return resp
 	}
@@ -47,7 +47,7 @@ func describeLogDirs(c *call, req *kmsg.DescribeLogDirsRequest) *kmsg.DescribeLo
 func (c *call) sizesOf(info oncelog.TopicInfo, some map[int32]bool) kmsg.DescribeLogDirsResponseDirTopic {
 	t := kmsg.NewDescribeLogDirsResponseDirTopic()
 	t.Topic = info.Name
-	here := c.hasReplica(&info)
+	here := c.endpoints().hasReplica(&info)
 	for _, i := range info.Partitions {
 		if some != nil && !some[i] || !here(i) {
 			continue

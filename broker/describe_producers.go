@@ -22,7 +22,7 @@ func describeProducers(c *call, req *kmsg.DescribeProducersRequest) *kmsg.Descri
 				err = invalid
 			}
 			a.ActiveProducers, a.ErrorCode, a.ErrorMessage = producers, refusal.CodeOf(err), message(err)
-			if !c.affords(&producers) {
+			if !c.memory.affords(&producers) {
 				return resp
 			}
 			answers.Partitions = append(answers.Partitions, a)
@@ -34,7 +34,7 @@ func describeProducers(c *call, req *kmsg.DescribeProducersRequest) *kmsg.Descri
 
 // producersOf returns what a partition remembers of its producers.
 func (c *call) producersOf(tp oncelog.TopicPartition) (list []kmsg.DescribeProducersResponseTopicPartitionActiveProducer, err error) {
-	if err := c.mayTopic(kmsg.ACLOperationRead, tp.Topic); err != nil {
+	if err := c.access.mayTopic(kmsg.ACLOperationRead, tp.Topic); err != nil {
 		return nil, err
 	}
 	p, err := c.store.Find(tp)

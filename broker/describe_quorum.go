@@ -9,13 +9,14 @@ import (
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 )
 
 // describeQuorum answers DescribeQuorum: the nodes of a cluster, or this broker as the only controller.
 func describeQuorum(c *call, req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuorumResponse {
 	resp := kmsg.NewPtrDescribeQuorumResponse()
-	if err := c.mayCluster(kmsg.ACLOperationDescribe); err != nil {
+	if err := c.access.mayCluster(kmsg.ACLOperationDescribe); err != nil {
 		resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err)
 		return resp
 	}
@@ -47,9 +48,9 @@ func describeQuorum(c *call, req *kmsg.DescribeQuorumRequest) *kmsg.DescribeQuor
 // describeAlone describes the quorum of a broker without a cluster.
 func (c *call) describeAlone(resp *kmsg.DescribeQuorumResponse) {
 	a, voter := &resp.Topics[0].Partitions[0], kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-	voter.ReplicaID = c.node()
-	a.LeaderID, a.CurrentVoters = c.node(), append(a.CurrentVoters, voter)
-	resp.Nodes = append(resp.Nodes, quorumNode(c.node(), c.address(c.node())))
+	voter.ReplicaID = c.topology.node()
+	a.LeaderID, a.CurrentVoters = c.topology.node(), append(a.CurrentVoters, voter)
+	resp.Nodes = append(resp.Nodes, quorumNode(c.topology.node(), c.endpoints().address(c.topology.node())))
 }
 
 func quorumNode(id int32, at address) kmsg.DescribeQuorumResponseNode {
@@ -88,7 +89,7 @@ func (c *call) describeMembers(resp *kmsg.DescribeQuorumResponse) {
 func (c *call) addStatus(req *kmsg.DescribeQuorumRequest, resp *kmsg.DescribeQuorumResponse) {
 	req.UnknownTags.Each(func(tag uint32, _ []byte) {
 		if tag == member.StatusTag {
-			text, _ := json.Marshal(c.Node().Status()) // no field can fail
+			text, _ := json.Marshal((*cluster.Node)(c.cluster.member).Status()) // no field can fail
 			resp.UnknownTags.Set(tag, text)
 		}
 	})

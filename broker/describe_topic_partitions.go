@@ -31,10 +31,10 @@ func describeTopicPartitions(c *call, req *kmsg.DescribeTopicPartitionsRequest) 
 		if name == from.Topic {
 			first = int(from.Partition)
 		}
-		if len(req.Topics) == 0 && !c.seesTopic(name) {
+		if len(req.Topics) == 0 && !c.access.seesTopic(name) {
 			continue
 		}
-		switch denied := c.mayTopic(kmsg.ACLOperationDescribe, name); {
+		switch denied := c.access.mayTopic(kmsg.ACLOperationDescribe, name); {
 		case denied != nil:
 			withFailedTopics(resp, refusal.CodeOf(denied), name)
 		case left == 0:

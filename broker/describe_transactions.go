@@ -21,14 +21,15 @@ func describeTransactions(c *call, req *kmsg.DescribeTransactionsRequest) *kmsg.
 		a := kmsg.NewDescribeTransactionsResponseTransactionState()
 		a.TransactionalID = id
 		d, err := c.store.Transactions().Describe(c.ctx, id)
-		if denied := c.mayTxn(kmsg.ACLOperationDescribe, id); denied != nil {
+		if denied := c.access.mayTxn(kmsg.ACLOperationDescribe, id); denied != nil {
 			err = denied
 		}
 		if a.ErrorCode = refusal.CodeOf(err); err == nil {
-			d.Partitions = slices.DeleteFunc(d.Partitions, func(tp oncelog.TopicPartition) bool { return !c.seesTopic(tp.Topic) })
+			d.Partitions = slices.DeleteFunc(d.Partitions,
+				func(tp oncelog.TopicPartition) bool { return !c.access.seesTopic(tp.Topic) })
 			describeTransaction(&a, &d)
 		}
-		if !c.affords(&a) {
+		if !c.memory.affords(&a) {
 			break
 		}
 		resp.TransactionStates = append(resp.TransactionStates, a)
@@ -80,11 +81,11 @@ func listTransactions(c *call, req *kmsg.ListTransactionsRequest) *kmsg.ListTran
 			return resp
 		}
 	}
-	if !c.coordinates() {
+	if !c.endpoints().coordinates() {
 		return resp
 	}
 	for d := range c.store.Transactions().All(f) {
-		if !c.can(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, d.TransactionalID) {
+		if !c.access.can(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTransactionalId, d.TransactionalID) {
 			continue
 		}
 		a := kmsg.NewListTransactionsResponseTransactionState()

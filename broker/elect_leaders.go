@@ -12,7 +12,7 @@ import (
 // for, Kafka names only those with an election or an error, which are none.
 func electLeaders(c *call, req *kmsg.ElectLeadersRequest) *kmsg.ElectLeadersResponse {
 	resp := kmsg.NewPtrElectLeadersResponse()
-	refused := c.mayCluster(kmsg.ACLOperationAlter)
+	refused := c.access.mayCluster(kmsg.ACLOperationAlter)
 	if refused == nil && req.ElectionType != 0 && req.ElectionType != 1 {
 		refused = refusal.New(errorcode.InvalidRequest, "the types of elections are 0 (preferred) and 1 (unclean)")
 	}
@@ -40,7 +40,7 @@ func electLeaders(c *call, req *kmsg.ElectLeadersRequest) *kmsg.ElectLeadersResp
 // listReassignments answers ListPartitionReassignments: there are none.
 func listReassignments(c *call, _ *kmsg.ListPartitionReassignmentsRequest) *kmsg.ListPartitionReassignmentsResponse {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
-	err := c.mayCluster(kmsg.ACLOperationDescribe)
+	err := c.access.mayCluster(kmsg.ACLOperationDescribe)
 	resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err)
 	return resp
 }

@@ -16,7 +16,7 @@ const endTxnRaises = 5
 // marker now, the coordinator goes on, and the next transaction has to wait.
 func endTxn(c *call, req *kmsg.EndTxnRequest) *kmsg.EndTxnResponse {
 	resp := kmsg.NewPtrEndTxnResponse()
-	if err := c.mayTxn(kmsg.ACLOperationWrite, req.TransactionalID); err != nil {
+	if err := c.access.mayTxn(kmsg.ACLOperationWrite, req.TransactionalID); err != nil {
 		resp.ErrorCode = refusal.CodeOf(err)
 		return resp
 	}
@@ -25,7 +25,7 @@ func endTxn(c *call, req *kmsg.EndTxnRequest) *kmsg.EndTxnResponse {
 	if resp.ErrorCode = transactionCode(err, kmsg.EndTxn, req.Version); err != nil {
 		return resp
 	}
-	c.conn.unseen.decided(c.ctx, c.store, req.TransactionalID)
+	c.conn.effects().decided(c.ctx, c.store, req.TransactionalID)
 	if req.Version >= endTxnRaises {
 		resp.ProducerID, resp.ProducerEpoch = next.ID, next.Epoch
 	}

@@ -29,7 +29,7 @@ const fetchBytesMax = 55 << 20
 // fetch answers Fetch. If there are not enough records it waits for them.
 func fetch(c *call, req *kmsg.FetchRequest) reply {
 	acls := c.acls.Version()
-	session, err := c.sessions.Begin(c, req)
+	session, err := c.sessions.Begin(&c.memory, req)
 	if err != nil {
 		return ready(errorResponse(req, err))
 	}
@@ -52,7 +52,7 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 
 // refuseFetch refuses every partition of the request's session, including those that the request does not repeat.
 func refuseFetch(c *call, req *kmsg.FetchRequest, reason *refusal.Error) reply {
-	session, err := c.sessions.Begin(c, req)
+	session, err := c.sessions.Begin(&c.memory, req)
 	if err != nil {
 		return ready(errorResponse(req, err))
 	}
@@ -99,14 +99,14 @@ type fetching struct {
 }
 
 func (c *call) newFetching(req *kmsg.FetchRequest, s fetchsession.Request) *fetching {
-	f := &fetching{call: c, req: req, session: s, budget: readBudget{call: c}}
+	f := &fetching{call: c, req: req, session: s, budget: readBudget{request: &c.memory}}
 	f.asked, f.refused = make([]oncelog.FetchRequest, len(s.Partitions)), make([]error, len(s.Partitions))
 	var near racks
 	for i := range s.Partitions {
 		p := &s.Partitions[i]
 		name, err := c.topicName(p.Topic, p.ID, req.Version >= fetchByID)
 		if err == nil {
-			err = c.mayFetch(req, name)
+			err = c.access.mayFetch(req, name)
 		}
 		tp := oncelog.TopicPartition{Topic: name, Index: p.Index}
 		if err == nil && p.LeaderEpoch >= 0 { // only in this request every negative epoch means none
@@ -128,22 +128,6 @@ func (c *call) newFetching(req *kmsg.FetchRequest, s fetchsession.Request) *fetc
 	return f
 }
 
-// mayFetch returns an error unless the user may read a topic. A request of a replica needs the
-// rights of a broker instead.
-func (c *call) mayFetch(req *kmsg.FetchRequest, topic string) error {
-	replica := req.ReplicaID
-	if req.Version >= fetchReplicaState {
-		replica = req.ReplicaState.ID
-	}
-	if replica < 0 {
-		return c.mayTopic(kmsg.ACLOperationRead, topic)
-	}
-	if err := c.mayCluster(kmsg.ACLOperationClusterAction); err != nil {
-		return refusal.New(errorcode.TopicDenied, err.Error())
-	}
-	return nil
-}
-
 // readLeast is what a response may have if the memory of the broker is used up.
 const readLeast = 1 << 20
 
@@ -153,8 +137,8 @@ const readLeast = 1 << 20
 func (f *fetching) read(ctx context.Context, wait time.Duration) *fetchResponse {
 	o := oncelog.FetchOptions{BytesMin: int(f.req.MinBytes), WaitMax: wait, Budget: &f.budget}
 	// The kernel returns an error for a fault, while one in TLS or in another wrapper would end the process.
-	o.InPlace = f.conn.socket != nil
-	o.BytesMax = min(f.bytesMax(), max(f.account.Room()/2, readLeast))
+	o.InPlace = f.conn.writesToKernel()
+	o.BytesMax = min(f.bytesMax(), max(f.memory.account.Room()/2, readLeast))
 	if f.req.IsolationLevel == 1 {
 		o.Isolation = oncelog.ReadCommitted
 	}
@@ -258,7 +242,7 @@ func (f *fetching) partition(r *oncelog.FetchResult, refused error) kmsg.FetchRe
 		a.RecordBatches = records
 	}
 	if f.req.IsolationLevel == 1 {
-		_ = f.Take(abortedBytes * len(aborted)) // if it fails, the connection has ended
+		_ = f.memory.Take(abortedBytes * len(aborted)) // if it fails, the connection has ended
 		a.AbortedTransactions = make([]kmsg.FetchResponseTopicPartitionAbortedTransaction, len(aborted))
 		for i, x := range aborted {
 			a.AbortedTransactions[i].ProducerID, a.AbortedTransactions[i].FirstOffset = x.ProducerID, x.First

@@ -8,16 +8,16 @@ var errNoMemory = errors.New("broker: no memory is free for the records")
 // readBudget charges the records of a response to its request, before the store reads them. It
 // does not wait while the store reads.
 type readBudget struct {
-	call   *call
-	paid   int // bytes that are charged to the request
-	spent  int // of paid, by reads
-	lacked int // what spent would have been after the first refused read; 0: none was refused
+	request *budget
+	paid    int // bytes that are charged to the request
+	spent   int // of paid, by reads
+	lacked  int // what spent would have been after the first refused read; 0: none was refused
 }
 
 // Take implements batch.Budget.
 func (b *readBudget) Take(bytes int) error {
 	next := b.spent + frameWeight(bytes) + min(bytes, copiedMax)
-	if next > b.paid && !b.call.tryTake(next-b.paid) {
+	if next > b.paid && !b.request.tryTake(next-b.paid) {
 		if b.lacked == 0 {
 			b.lacked = next
 		}
@@ -29,15 +29,15 @@ func (b *readBudget) Take(bytes int) error {
 
 // release gives the memory back, after the results were closed.
 func (b *readBudget) release() {
-	b.call.claim.Release(b.paid)
-	*b = readBudget{call: b.call}
+	b.request.claim.Release(b.paid)
+	*b = readBudget{request: b.request}
 }
 
 // await waits for the memory that a read lacked, after the results were closed. It returns without
 // the memory if the connection ends.
 func (b *readBudget) await() {
 	lacked := b.lacked
-	if b.release(); b.call.Take(lacked) == nil {
+	if b.release(); b.request.Take(lacked) == nil {
 		b.paid = lacked
 	}
 }

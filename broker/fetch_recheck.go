@@ -16,7 +16,7 @@ func (f *fetching) recheck(resp *fetchResponse, acls any) {
 	}
 	for i := range f.asked {
 		if f.refused[i] == nil {
-			f.refused[i] = f.mayFetch(f.req, f.asked[i].Topic)
+			f.refused[i] = f.access.mayFetch(f.req, f.asked[i].Topic)
 		}
 	}
 }

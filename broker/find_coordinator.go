@@ -54,9 +54,9 @@ func (c *call) coordinatorOf(kind int8, key string) kmsg.FindCoordinatorResponse
 	var err error
 	switch kind {
 	case coordinatorTxn:
-		err = c.mayTxn(kmsg.ACLOperationDescribe, key)
+		err = c.access.mayTxn(kmsg.ACLOperationDescribe, key)
 	case coordinatorGroup:
-		if err = c.mayGroup(kmsg.ACLOperationDescribe, key); err == nil {
+		if err = c.access.mayGroup(kmsg.ACLOperationDescribe, key); err == nil {
 			// Committing nothing makes the topic of offsets, as with Kafka. The group does not have
 			// to wait for that later.
 			err = c.store.Groups().Commit(c.ctx, key, nil, oncelog.CommitOptions{})
@@ -64,13 +64,13 @@ func (c *call) coordinatorOf(kind int8, key string) kmsg.FindCoordinatorResponse
 	default:
 		err = refusal.New(errorcode.InvalidRequest, "there are coordinators of groups and of transactions only")
 	}
-	if err == nil && c.controller() < 0 {
+	if err == nil && c.endpoints().controller() < 0 {
 		err = refusal.New(errorcode.CoordinatorNotAvailable,
 			"the leader has no listener with the protection of this one")
 	}
 	if a.ErrorCode, a.ErrorMessage = int16(groups.MemberCode(err)), message(err); err == nil {
-		at := c.address(c.node())
-		a.NodeID, a.Host, a.Port = c.node(), at.host, at.port
+		at := c.endpoints().address(c.topology.node())
+		a.NodeID, a.Host, a.Port = c.topology.node(), at.host, at.port
 	}
 	return a
 }

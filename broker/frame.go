@@ -71,7 +71,7 @@ func (q *request) readFrame(r *bufio.Reader, size int) error {
 			}
 		}
 		for b := q.frame.B; have < len(b); {
-			if q.call.claim.Charged() {
+			if q.call.memory.claim.Charged() {
 				receiving.step(time.Now())
 			}
 			n, err := io.ReadAtLeast(r, b[have:], min(len(b)-have, frameStep))
@@ -89,7 +89,7 @@ func frameWeight(size int) int { return size + size/4 }
 
 // growFrame replaces the frame by a larger one that begins with its bytes.
 func (q *request) growFrame(size int) error {
-	if err := q.call.Take(frameWeight(size)); err != nil {
+	if err := q.call.memory.Take(frameWeight(size)); err != nil {
 		return err
 	}
 	larger := bufpool.Get(size)
@@ -106,7 +106,7 @@ func (q *request) dropFrame() {
 	if q.frame == nil {
 		return
 	}
-	q.call.claim.Release(frameWeight(len(q.frame.B)))
+	q.call.memory.claim.Release(frameWeight(len(q.frame.B)))
 	if q.call.ctx.Err() == nil { // otherwise a write to a slow device may still use it
 		bufpool.Put(q.frame)
 	}
@@ -178,15 +178,15 @@ func (q *request) decode(layout *weight.Layout, body []byte) (_ kmsg.Request, er
 	if err != nil {
 		return nil, malformed(err)
 	}
-	if w.Fields > int64(q.call.weightMax()) {
-		return nil, q.call.tooHeavy()
+	if w.Fields > int64(q.call.memory.weightMax) {
+		return nil, q.call.memory.tooHeavy()
 	}
-	q.call.fields = int(w.Fields)
-	bytes := requestBytes + len(h.clientID) + q.call.fields
+	q.call.memory.fields = int(w.Fields)
+	bytes := requestBytes + len(h.clientID) + q.call.memory.fields
 	if h.key != produceKey { // other handlers copy the bytes, and put them into a record
 		bytes += 2 * int(w.Blobs)
 	}
-	if err := q.call.Take(bytes); err != nil {
+	if err := q.call.memory.Take(bytes); err != nil {
 		return nil, err
 	}
 	if err := req.ReadFrom(body); err != nil {

@@ -12,7 +12,7 @@ import (
 func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kmsg.ConsumerGroupDescribeResponse {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	describe := c.groups.Describer(c.ctx)
-	allowed, denied := c.splitGroups(kmsg.ACLOperationDescribe, req.Groups)
+	allowed, denied := c.access.splitGroups(kmsg.ACLOperationDescribe, req.Groups)
 	for _, name := range allowed {
 		a := kmsg.NewConsumerGroupDescribeResponseGroup()
 		a.Group = name
@@ -27,14 +27,14 @@ func consumerGroupDescribe(c *call, req *kmsg.ConsumerGroupDescribeRequest) *kms
 		default:
 			c.describeConsumer(&a, &d)
 		}
-		if !c.affords(&a) {
+		if !c.memory.affords(&a) {
 			break
 		}
-		if c.mayDescribeAssigned(&a) != nil {
+		if c.access.mayDescribeAssigned(&a) != nil {
 			a = kmsg.NewConsumerGroupDescribeResponseGroup()
 			a.Group, a.ErrorCode = name, errorcode.TopicDenied
 		} else if req.IncludeAuthorizedOperations && a.ErrorCode == errorcode.None {
-			a.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeGroup, name)
+			a.AuthorizedOperations = c.access.operations(kmsg.ACLResourceTypeGroup, name)
 		}
 		resp.Groups = append(resp.Groups, a)
 	}
@@ -68,18 +68,4 @@ func (c *call) describeConsumer(a *kmsg.ConsumerGroupDescribeResponseGroup, d *m
 		}
 		a.Members = append(a.Members, o)
 	}
-}
-
-// mayDescribeAssigned returns an error unless the user may describe all topics that a group reads.
-func (c *call) mayDescribeAssigned(g *kmsg.ConsumerGroupDescribeResponseGroup) error {
-	for _, m := range g.Members {
-		for _, assigned := range []kmsg.Assignment{m.Assignment, m.TargetAssignment} {
-			for _, t := range assigned.TopicPartitions {
-				if err := c.mayTopic(kmsg.ACLOperationDescribe, t.Topic); err != nil {
-					return err
-				}
-			}
-		}
-	}
-	return nil
 }

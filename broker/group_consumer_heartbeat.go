@@ -5,29 +5,31 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 )
 
 // consumerGroupHeartbeat answers ConsumerGroupHeartbeat, by which members of KIP-848 join, live,
 // learn what to read, and leave.
 func consumerGroupHeartbeat(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) reply {
-	if err := c.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
+	if err := c.access.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
 		return ready(errorResponse(req, err))
 	}
 	for _, name := range req.SubscribedTopicNames {
-		if err := c.mayTopic(kmsg.ACLOperationDescribe, name); err != nil {
+		if err := c.access.mayTopic(kmsg.ACLOperationDescribe, name); err != nil {
 			return ready(errorResponse(req, err))
 		}
 	}
 	return askGroup(c, req.Group, func(to any) membership.Event {
 		e := &membership.ConsumerHeartbeat{
-			To: to, Version: req.Version, MemberID: req.MemberID, NewID: newMemberID(c.clientID), Epoch: req.MemberEpoch,
+			To: to, Version: req.Version, MemberID: req.MemberID, NewID: newMemberID(c.client.id),
+			Epoch:      req.MemberEpoch,
 			InstanceID: req.InstanceID, Rack: req.RackID, Rebalance: milliseconds(req.RebalanceTimeoutMillis),
 			Topics: req.SubscribedTopicNames, Regex: req.SubscribedTopicRegex, Assignor: req.ServerAssignor,
-			ClientID: c.clientID, ClientHost: c.host,
+			ClientID: c.client.id, ClientHost: c.client.host,
 		}
-		if !c.acls.Exempt(c.user) {
-			e.Viewer = viewer{c.role, c.user, c.host}
+		if !c.acls.Exempt(c.client.user) {
+			e.Viewer = viewer{c.acls, c.client.user, c.client.ip()}
 		}
 		if req.Topics != nil {
 			owned := []membership.Partition{}
@@ -55,16 +57,16 @@ func consumerGroupHeartbeat(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) re
 	})
 }
 
-// viewer is a user at an address, for whom access rules decide which topics a regular expression
-// matches.
+// viewer is a user at an address, for whom the ACLs decide which topics a regular expression matches.
 type viewer struct {
-	role       *role
-	user, host string
+	acls     *auth.Authorizer
+	user, ip string
 }
 
 func (v viewer) MayDescribe(topic string) bool {
-	c := call{role: v.role, user: v.user, host: v.host}
-	return c.seesTopic(topic)
+	return v.acls.Allows(&auth.Action{
+		User: v.user, Host: v.ip, Operation: kmsg.ACLOperationDescribe, Kind: kmsg.ACLResourceTypeTopic, Name: topic,
+	})
 }
 
 // eachTopic calls visit for each topic of a set of partitions.

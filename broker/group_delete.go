@@ -10,11 +10,11 @@ import (
 // deleteGroups answers DeleteGroups: groups without members are forgotten with their offsets.
 func deleteGroups(c *call, req *kmsg.DeleteGroupsRequest) *kmsg.DeleteGroupsResponse {
 	resp := kmsg.NewPtrDeleteGroupsResponse()
-	allowed, denied := c.splitGroups(kmsg.ACLOperationDelete, req.Groups)
+	allowed, denied := c.access.splitGroups(kmsg.ACLOperationDelete, req.Groups)
 	for _, name := range allowed {
 		a := kmsg.NewDeleteGroupsResponseGroup()
 		a.Group, a.ErrorCode = name,
-			int16(groups.MemberCode(c.logChange(c.groups.Delete(c.ctx, name), groupDeleted, "group", name)))
+			int16(groups.MemberCode(c.audit.logChange(c.groups.Delete(c.ctx, name), groupDeleted, "group", name)))
 		resp.Groups = append(resp.Groups, a)
 	}
 	for _, name := range denied {

@@ -17,7 +17,7 @@ const describeNotFound = 6
 func describeGroups(c *call, req *kmsg.DescribeGroupsRequest) *kmsg.DescribeGroupsResponse {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	describe := c.groups.Describer(c.ctx)
-	allowed, denied := c.splitGroups(kmsg.ACLOperationDescribe, req.Groups)
+	allowed, denied := c.access.splitGroups(kmsg.ACLOperationDescribe, req.Groups)
 	for _, name := range allowed {
 		a := kmsg.NewDescribeGroupsResponseGroup()
 		a.Group, a.State = name, string(membership.Dead)
@@ -31,10 +31,10 @@ func describeGroups(c *call, req *kmsg.DescribeGroupsRequest) *kmsg.DescribeGrou
 			a.ErrorCode, a.ErrorMessage = errorcode.GroupIDNotFound, notFound(name, &d, "classic")
 		}
 		if req.IncludeAuthorizedOperations && a.ErrorCode == errorcode.None {
-			a.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeGroup, name)
+			a.AuthorizedOperations = c.access.operations(kmsg.ACLResourceTypeGroup, name)
 		}
 		resp.Groups = append(resp.Groups, a)
-		if !c.affords(&resp.Groups[len(resp.Groups)-1]) {
+		if !c.memory.affords(&resp.Groups[len(resp.Groups)-1]) {
 			break
 		}
 	}

@@ -8,7 +8,7 @@ import (
 
 // heartbeat answers Heartbeat: a member of a classic group lives, and learns of rebalances.
 func heartbeat(c *call, req *kmsg.HeartbeatRequest) reply {
-	if err := c.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
+	if err := c.access.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
 		return ready(errorResponse(req, err))
 	}
 	return askGroup(c, req.Group, func(to any) membership.Event {

@@ -17,14 +17,14 @@ const (
 
 // joinGroup answers JoinGroup: the client becomes a member, when all others have joined too.
 func joinGroup(c *call, req *kmsg.JoinGroupRequest) reply {
-	if err := c.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
+	if err := c.access.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
 		return ready(errorResponse(req, err))
 	}
 	instance := textOf(req.InstanceID)
 	return askGroup(c, req.Group, func(to any) membership.Event {
 		e := &membership.Join{
-			To: to, MemberID: req.MemberID, InstanceID: instance, NewID: newMemberID(cmp.Or(instance, c.clientID)),
-			ClientID: c.clientID, ClientHost: c.host,
+			To: to, MemberID: req.MemberID, InstanceID: instance, NewID: newMemberID(cmp.Or(instance, c.client.id)),
+			ClientID: c.client.id, ClientHost: c.client.host,
 			Session: milliseconds(req.SessionTimeoutMillis), Rebalance: milliseconds(req.RebalanceTimeoutMillis),
 			ProtocolType: req.ProtocolType, NeedsID: req.Version >= joinNeedsID, SkipsAssignment: req.Version >= joinSkips,
 		}

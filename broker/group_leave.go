@@ -15,7 +15,7 @@ const leaveMany = 3
 
 // leaveGroup answers LeaveGroup, which removes members.
 func leaveGroup(c *call, req *kmsg.LeaveGroupRequest) reply {
-	if err := c.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
+	if err := c.access.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
 		return ready(errorResponse(req, err))
 	}
 	leaving := []membership.Leaving{{MemberID: req.MemberID}}
@@ -28,7 +28,7 @@ func leaveGroup(c *call, req *kmsg.LeaveGroupRequest) reply {
 	return askGroup(c, req.Group, func(to any) membership.Event {
 		return &membership.Leave{To: to, Members: leaving}
 	}, func(a membership.Left) kmsg.Response {
-		c.logRemoved(req.Group, leaving, a.Codes)
+		c.audit.logRemoved(req.Group, leaving, a.Codes)
 		resp := kmsg.NewPtrLeaveGroupResponse()
 		if resp.ErrorCode = int16(a.Code); req.Version < leaveMany {
 			if len(a.Codes) > 0 {
@@ -47,15 +47,16 @@ func leaveGroup(c *call, req *kmsg.LeaveGroupRequest) reply {
 
 // logRemoved logs the members that a client has removed, other than itself. A member that leaves
 // sends its own member id, which begins with its client id unless it has an instance id.
-func (c *call) logRemoved(group string, leaving []membership.Leaving, codes []membership.Code) {
+func (a *auditor) logRemoved(group string, leaving []membership.Leaving, codes []membership.Code) {
 	var removed []string
 	for i, code := range codes {
 		m := leaving[i]
-		if itself := m.MemberID != "" && (m.InstanceID != "" || strings.HasPrefix(m.MemberID, c.clientID)); code == membership.OK && !itself {
+		if itself := m.MemberID != "" &&
+			(m.InstanceID != "" || strings.HasPrefix(m.MemberID, a.client.id)); code == membership.OK && !itself {
 			removed = append(removed, cmp.Or(m.InstanceID, m.MemberID))
 		}
 	}
 	if len(removed) > 0 {
-		c.logChange(nil, membersRemoved, "group", group, "members", listOf(removed, clientlog.Shorten))
+		a.logChange(nil, membersRemoved, "group", group, "members", listOf(removed, clientlog.Shorten))
 	}
 }

@@ -11,15 +11,15 @@ import (
 // listGroups answers ListGroups. An error stands beside the groups that can be read.
 func listGroups(c *call, req *kmsg.ListGroupsRequest) *kmsg.ListGroupsResponse {
 	resp := kmsg.NewPtrListGroupsResponse()
-	if !c.coordinates() {
+	if !c.endpoints().coordinates() {
 		return resp
 	}
 	all, err := c.groups.List(c.ctx)
 	resp.ErrorCode = int16(groups.MemberCode(err))
 	states, types := filterOf(req.StatesFilter), filterOf(req.TypesFilter)
-	seesAll := c.canCluster(kmsg.ACLOperationDescribe)
+	seesAll := c.access.canCluster(kmsg.ACLOperationDescribe)
 	for _, g := range all {
-		sees := seesAll || c.can(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, g.Group)
+		sees := seesAll || c.access.can(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeGroup, g.Group)
 		if sees && states(g.GroupState) && types(g.GroupType) {
 			resp.Groups = append(resp.Groups, g)
 		}

@@ -13,7 +13,7 @@ const syncNamesProtocol = 5
 
 // syncGroup answers SyncGroup: the leader assigns partitions, and each member gets its own.
 func syncGroup(c *call, req *kmsg.SyncGroupRequest) reply {
-	if err := c.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
+	if err := c.access.mayGroup(kmsg.ACLOperationRead, req.Group); err != nil {
 		return ready(errorResponse(req, err))
 	}
 	if req.Version >= syncNamesProtocol && (req.ProtocolType == nil || req.Protocol == nil) {

@@ -30,7 +30,7 @@ func initProducerID(c *call, req *kmsg.InitProducerIDRequest) *kmsg.InitProducer
 
 func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error) {
 	if req.TransactionalID == nil {
-		if err := c.mayProduce(); err != nil {
+		if err := c.access.mayProduce(); err != nil {
 			return batch.Producer{}, err
 		}
 		if (req.ProducerID < 0) != (req.ProducerEpoch < 0) {
@@ -38,10 +38,13 @@ func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error)
 		}
 		return c.store.Transactions().NewProducerID(c.ctx)
 	}
-	if err := c.mayTxn(kmsg.ACLOperationWrite, *req.TransactionalID); err != nil {
+	if err := c.access.mayTxn(kmsg.ACLOperationWrite, *req.TransactionalID); err != nil {
 		return batch.Producer{}, err
 	}
-	if err := c.admitID(*req.TransactionalID); err != nil {
+	if err := c.ids.admit(c.ctx, *req.TransactionalID); err != nil {
+		if errors.Is(err, errIDsMemory) {
+			c.refusedLog.Warn(c.client.socket.RemoteAddr(), err, "transactional_id", *req.TransactionalID)
+		}
 		return batch.Producer{}, err
 	}
 	o := txn.InitOptions{Timeout: time.Duration(req.TransactionTimeoutMillis) * time.Millisecond}
@@ -53,7 +56,8 @@ func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error)
 	}
 	producer, err := c.store.Transactions().InitProducerID(c.ctx, *req.TransactionalID, o)
 	if aborted, ok := errors.AsType[abortingError](err); ok {
-		c.logChange(nil, transactionAborted, "transactional_id", *req.TransactionalID, "producer_id", aborted.AbortedProducer())
+		c.audit.logChange(nil, transactionAborted, "transactional_id", *req.TransactionalID, "producer_id",
+			aborted.AbortedProducer())
 	}
 	return producer, err
 }

@@ -23,7 +23,7 @@ var configResources = []int8{int8(kmsg.ConfigResourceTypeTopic), int8(kmsg.Confi
 // listConfigResources answers ListConfigResources: what has configurations.
 func listConfigResources(c *call, req *kmsg.ListConfigResourcesRequest) *kmsg.ListConfigResourcesResponse {
 	resp := kmsg.NewPtrListConfigResourcesResponse()
-	if err := c.mayCluster(kmsg.ACLOperationDescribeConfigs); err != nil {
+	if err := c.access.mayCluster(kmsg.ACLOperationDescribeConfigs); err != nil {
 		resp.ErrorCode = refusal.CodeOf(err)
 		return resp
 	}
@@ -55,7 +55,7 @@ func (c *call) configured(kind kmsg.ConfigResourceType) (names []string) {
 	case resourceGroup:
 		names = c.groupConfigs.own.Resources()
 	case kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger:
-		for _, id := range c.brokerIDs() {
+		for _, id := range c.topology.brokerIDs() {
 			names = append(names, strconv.Itoa(int(id)))
 		}
 	}

@@ -44,7 +44,7 @@ func listOffsets(c *call, req *kmsg.ListOffsetsRequest) *kmsg.ListOffsetsRespons
 			a := kmsg.NewListOffsetsResponseTopicPartition()
 			a.Partition = p.Partition
 			tp := oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}
-			err := c.mayTopic(kmsg.ACLOperationDescribe, tp.Topic)
+			err := c.access.mayTopic(kmsg.ACLOperationDescribe, tp.Topic)
 			if err == nil && named[tp] > 1 {
 				err = refusal.New(errorcode.InvalidRequest, "the request names the partition more than once")
 			}
@@ -73,8 +73,8 @@ func (c *call) listOffset(tp oncelog.TopicPartition, p *kmsg.ListOffsetsRequestT
 		return err
 	}
 	if p.Timestamp >= 0 || p.Timestamp == greatest {
-		defer c.releaseTo(c.claim.Held())
-		if err := c.Take(searchBytes); err != nil {
+		defer c.memory.releaseTo(c.memory.claim.Held())
+		if err := c.memory.Take(searchBytes); err != nil {
 			return err
 		}
 	}

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -27,59 +29,69 @@ const levelStep = slog.LevelWarn - slog.LevelInfo
 // levelAt returns the level with an index in levelNames.
 func levelAt(i int) slog.Level { return slog.LevelDebug + slog.Level(i-1)*levelStep }
 
-// lowestLevel returns the index of the first level that the logger writes.
-func (b *Broker) lowestLevel() (i int) {
-	for i < len(levelNames)-1 && !b.logger.Enabled(b.running, levelAt(i)) {
+// lowestLevel returns the index of the first level that a logger writes.
+func lowestLevel(logger *slog.Logger) (i int) {
+	for i < len(levelNames)-1 && !logger.Enabled(context.Background(), levelAt(i)) {
 		i++
 	}
 	return i
 }
 
+// logLevels has the log levels that clients have set for the nodes, and applies that of this node.
+type logLevels struct {
+	topology *topology
+	logger   *slog.Logger
+	level    *slog.LevelVar // of logger; nil: clients cannot change it
+	first    int            // index of the level at the start, in levelNames
+	byNode   stored.Configs
+}
+
 // loggingNode returns the node whose log a broker writes to. Virtual brokers share one.
-func (c *call) loggingNode(broker string) (string, error) {
+func (t *topology) loggingNode(broker string) (string, error) {
 	if broker == "" {
 		return "", refusal.New(errorcode.InvalidRequest, "a log level is that of one broker: name its id")
 	}
-	if err := c.checkBroker(broker); err != nil {
+	if err := t.checkBroker(broker); err != nil {
 		return "", err
 	}
-	if c.cluster == nil {
-		return strconv.Itoa(int(c.node())), nil
+	if t.cluster == nil {
+		return strconv.Itoa(int(t.node())), nil
 	}
 	id, err := strconv.Atoi(broker)
 	return strconv.Itoa(id), err
 }
 
-// describeLogger returns the log level of a broker. Without a stored one it is the level with which
+// describe returns the log level of a broker. Without a stored one it is the level with which
 // this node has started.
-func (c *call) describeLogger(broker string) ([]configValue, error) {
-	node, err := c.loggingNode(broker)
+func (l *logLevels) describe(broker string, asked endpoints) ([]configValue, error) {
+	node, err := l.topology.loggingNode(broker)
 	if err != nil {
 		return nil, err
 	}
-	level, set := c.levels.Of(node)[rootLogger]
+	level, set := l.byNode.Of(node)[rootLogger]
 	if !set {
-		if err := c.checkAsked(node); err != nil {
+		if err := asked.checkAsked(node); err != nil {
 			return nil, err
 		}
-		level = levelNames[c.firstLevel]
+		level = levelNames[l.first]
 	}
-	return []configValue{{name: rootLogger, key: &topicconfig.Key{Name: rootLogger}, values: []topicconfig.Value{{Text: level, Source: fromLogger}}}}, nil
+	values := []topicconfig.Value{{Text: level, Source: fromLogger}}
+	return []configValue{{name: rootLogger, key: &topicconfig.Key{Name: rootLogger}, values: values}}, nil
 }
 
-// alterLogger sets the log level of a broker. Unlike in Kafka it is stored, so it can be deleted too.
-func (c *call) alterLogger(a *alteration, validateOnly bool) error {
-	node, err := c.loggingNode(a.name)
+// alter sets the log level of a broker. Unlike in Kafka it is stored, so it can be deleted too.
+func (l *logLevels) alter(ctx context.Context, a *alteration, validateOnly bool) error {
+	node, err := l.topology.loggingNode(a.name)
 	switch {
 	case err != nil:
 		return err
 	case a.replace:
 		return refusal.New(errorcode.InvalidRequest, "only IncrementalAlterConfigs changes log levels")
-	case c.options.LogLevel == nil:
+	case l.level == nil:
 		return refusal.New(errorcode.InvalidRequest,
 			"the program that runs this broker does not let clients change its log level")
 	}
-	err = c.levels.Change(c.ctx, node, validateOnly, func(set map[string]string) (map[string]string, error) {
+	err = l.byNode.Change(ctx, node, validateOnly, func(set map[string]string) (map[string]string, error) {
 		for _, x := range a.operations {
 			switch {
 			case x.Op != kmsg.IncrementalAlterConfigOpSet && x.Op != kmsg.IncrementalAlterConfigOpDelete:
@@ -98,25 +110,25 @@ func (c *call) alterLogger(a *alteration, validateOnly bool) error {
 		}
 		return set, nil
 	})
-	c.applyLevel()
+	l.apply()
 	return err
 }
 
-// applyLevel gives the log of this node its stored level, or the one that it has started with.
-func (r *role) applyLevel() {
-	if r.options.LogLevel == nil {
+// apply gives the log of this node its stored level, or the one that it has started with.
+func (l *logLevels) apply() {
+	if l.level == nil {
 		return
 	}
-	r.levels.Apply(strconv.Itoa(int(r.node())), func(set map[string]string) {
+	l.byNode.Apply(strconv.Itoa(int(l.topology.node())), func(set map[string]string) {
 		i := slices.Index(levelNames, set[rootLogger])
 		byClient := i >= 0
 		if !byClient {
-			i = r.firstLevel
+			i = l.first
 		}
-		if i != r.lowestLevel() {
-			r.logger.Log(r.running, max(slog.LevelInfo, r.options.LogLevel.Level()), "the log level changes",
+		if i != lowestLevel(l.logger) {
+			l.logger.Log(context.Background(), max(slog.LevelInfo, l.level.Level()), "the log level changes",
 				"to", levelNames[i], "set_by_client", byClient)
-			r.options.LogLevel.Set(levelAt(i))
+			l.level.Set(levelAt(i))
 		}
 	})
 }

@@ -56,38 +56,44 @@ var (
 )
 
 // saslHandshake answers SaslHandshake, with which a client chooses how to log in.
-func saslHandshake(c *call, req *kmsg.SASLHandshakeRequest) reply {
+func saslHandshake(c *call, req *kmsg.SASLHandshakeRequest) reply { return c.conn.handshake(req) }
+
+func (c *conn) handshake(req *kmsg.SASLHandshakeRequest) reply {
 	resp := kmsg.NewPtrSASLHandshakeResponse()
-	l := &c.conn.login
+	l := &c.login
 	if !l.open() || l.mechanism != "" {
 		resp.ErrorCode = errLoginStep.Code
-		return c.conn.wrongStep(resp)
+		return c.wrongStep(resp)
 	}
-	resp.SupportedMechanisms = c.conn.listener.SASL
+	resp.SupportedMechanisms = c.listener.SASL
 	if !slices.Contains(resp.SupportedMechanisms, req.Mechanism) {
 		resp.ErrorCode = errMechanism.Code
-		c.conn.logRefused(errMechanism, req.Mechanism, "")
+		c.logRefused(errMechanism, req.Mechanism, "")
 		return reply{response: resp, closes: true}
 	}
 	l.mechanism, l.bare = req.Mechanism, req.Version == 0
-	realm := auth.Realm{Broker: c.passwords, Listener: c.conn.listener.users, Stored: c.conn.storedUsers}
+	realm := auth.Realm{Broker: c.broker.passwords, Listener: c.listener.users, Stored: c.storedUsers}
 	l.exchange = auth.NewMechanism(req.Mechanism, realm)
 	return ready(resp)
 }
 
 // saslAuthenticate answers SaslAuthenticate, which has a message of the mechanism.
 func saslAuthenticate(c *call, req *kmsg.SASLAuthenticateRequest) reply {
+	return c.conn.authenticate(req)
+}
+
+func (c *conn) authenticate(req *kmsg.SASLAuthenticateRequest) reply {
 	resp := kmsg.NewPtrSASLAuthenticateResponse()
-	l := &c.conn.login
+	l := &c.login
 	if l.mechanism == "" {
 		resp.ErrorCode, resp.ErrorMessage = errLoginStep.Code, message(errLoginStep)
-		r := c.conn.wrongStep(resp)
+		r := c.wrongStep(resp)
 		if r.closes { // Kafka does not answer before a handshake
 			r.response = nil
 		}
 		return r
 	}
-	answer, err := c.conn.logIn(req.SASLAuthBytes)
+	answer, err := c.logIn(req.SASLAuthBytes)
 	if errors.Is(err, errElsewhere) {
 		return hangUpQuietly
 	}
@@ -97,7 +103,7 @@ func saslAuthenticate(c *call, req *kmsg.SASLAuthenticateRequest) reply {
 	}
 	resp.SASLAuthBytes = answer
 	if l.mechanism == "" { // the client has logged in
-		resp.SessionLifetimeMillis = c.conn.listener.LoginMax.Milliseconds()
+		resp.SessionLifetimeMillis = c.listener.LoginMax.Milliseconds()
 	}
 	return ready(resp)
 }

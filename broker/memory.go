@@ -2,7 +2,6 @@ package broker
 
 import (
 	"errors"
-	"fmt"
 	"reflect"
 	"slices"
 	"sync/atomic"
@@ -28,15 +27,10 @@ const (
 
 // weightMax limits the memory for the elements of one request, and that for the elements of its
 // response. It bounds how far a request can overdraw the account.
-func (b *Broker) weightMax() int { return min(max(b.options.MemoryMax/2, weightLeast), weightMost) }
+func (o *Options) weightMax() int { return min(max(o.MemoryMax/2, weightLeast), weightMost) }
 
 // errTooHeavy is the reason to refuse a request that exceeds weightMax.
 var errTooHeavy = errors.New("broker: a request takes too much memory")
-
-func (c *call) tooHeavy() error {
-	return fmt.Errorf("%w: more than %d MiB; name fewer topics, partitions or groups in one request, or raise queued.max.request.bytes",
-		errTooHeavy, c.weightMax()>>20)
-}
 
 // refuseHeavy answers a request that exceeds weightMax with a code for the whole request. If the
 // version of the response has no such code, it returns the reason, which closes the connection.
@@ -58,59 +52,11 @@ func (q *request) refuseHeavy(reason error) error {
 	return nil
 }
 
-// Take charges bytes to the request, and waits for them if necessary. The caller holds no lock. It
-// fails only if the connection has ended. It makes a call a batch.Budget.
-func (c *call) Take(bytes int) error {
-	if c.tryTake(bytes) {
-		return nil
-	}
-	err := c.claim.Take(c.ctx, bytes)
-	c.conn.charged.Store(true)
-	return err
-}
-
-// tryTake charges bytes to the request if that needs no wait, and reports whether it did.
-func (c *call) tryTake(bytes int) bool {
-	taken := c.claim.TryTake(bytes)
-	if c.claim.Charged() {
-		c.conn.charged.Store(true)
-	}
-	return taken
-}
-
-// releaseTo gives back what was charged since the request held so many bytes.
-func (c *call) releaseTo(held int) { c.claim.Release(c.claim.Held() - held) }
-
-// affords charges a part of the response, given by a pointer. A handler calls it for each element of
-// a request whose answer can be much larger than the element, because a request can repeat it. If
-// the result is false, the handler returns at once, and the request is refused.
-func (c *call) affords(part any) bool {
-	if c.built += weight.Of(part); c.refused == nil && c.built > c.weightMax() {
-		c.refused = c.tooHeavy()
-	}
-	if c.refused == nil {
-		c.refused = c.payResponse(c.built)
-	}
-	return c.refused == nil
-}
-
-// payResponse raises what is charged for the response to so many bytes.
-func (c *call) payResponse(bytes int) error {
-	if bytes <= c.paid {
-		return nil
-	}
-	if err := c.Take(bytes - c.paid); err != nil {
-		return err
-	}
-	c.paid = bytes
-	return nil
-}
-
 // payWhole charges a complete response and the buffer for its encoding. It returns the weight of the response.
 func (q *request) payWhole(resp kmsg.Response) (size int, err error) {
 	size = weight.Of(resp)
 	q.api.expected.learn(size)
-	return size, q.call.payResponse(2*size + size/4)
+	return size, q.call.memory.payResponse(2*size + size/4)
 }
 
 // expectation is the weight of the recent large responses of an API. A request is charged that much

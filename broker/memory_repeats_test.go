@@ -108,7 +108,7 @@ func applied(t *testing.T, b *Broker, req kmsg.Request) (charged int, resp kmsg.
 		t.Logf("%s: %v", kmsg.NameForKey(req.Key()), err)
 	}
 	if f, ok := q.reply.response.(*fetchResponse); ok {
-		return q.call.claim.Held(), &f.FetchResponse
+		return q.call.memory.claim.Held(), &f.FetchResponse
 	}
-	return q.call.claim.Held(), q.reply.response
+	return q.call.memory.claim.Held(), q.reply.response
 }

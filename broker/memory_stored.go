@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"time"
@@ -15,9 +16,9 @@ const storedLeast = 64 << 20
 
 // storedMax returns how much memory clients may add to the store in groups and offsets, and again
 // in transactional ids. What the store has at the start does not count, so every store can be served.
-func (b *Broker) storedMax() int64 {
+func (o *Options) storedMax() int64 {
 	const most = 1 << 60 // a sum with it does not overflow
-	return min(max(int64(b.options.MemoryMax), storedLeast), most)
+	return min(max(int64(o.MemoryMax), storedLeast), most)
 }
 
 // transactionalIDs limits the memory of transactional ids. Measuring it takes time in proportion to
@@ -39,7 +40,8 @@ const (
 )
 
 var errIDsMemory = refusal.New(errorcode.CoordinatorNotAvailable,
-	"transactional ids use all the memory that they may; lower transactional.id.expiration.ms, or raise queued.max.request.bytes")
+	"transactional ids use all the memory that they may; "+
+		"lower transactional.id.expiration.ms, or raise queued.max.request.bytes")
 
 // init sets by how many bytes the ids may grow.
 func (l *transactionalIDs) init(c *txn.Coordinator, growth int64) {
@@ -61,14 +63,13 @@ func (l *transactionalIDs) take(id string) bool {
 	return true
 }
 
-// admitID returns an error for a new transactional id for which there is no memory.
-func (c *call) admitID(id string) error {
-	if c.ids.take(id) {
+// admit returns errIDsMemory for a new transactional id for which there is no memory.
+func (l *transactionalIDs) admit(ctx context.Context, id string) error {
+	if l.take(id) {
 		return nil
 	}
-	_, err := c.store.Transactions().Describe(c.ctx, id)
+	_, err := l.coordinator.Describe(ctx, id)
 	if errors.Is(err, txn.ErrUnknownID) {
-		c.refusedLog.Warn(c.conn.net.RemoteAddr(), errIDsMemory, "transactional_id", id)
 		return errIDsMemory
 	}
 	return err

@@ -15,15 +15,15 @@ import (
 // metadata answers Metadata: the brokers, and the partitions of some or all topics.
 func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	resp := kmsg.NewPtrMetadataResponse()
-	resp.ClusterID, resp.ControllerID, resp.Brokers = &c.clusterID, c.controller(), c.brokers()
+	resp.ClusterID, resp.ControllerID, resp.Brokers = &c.clusterID, c.endpoints().controller(), c.endpoints().brokers()
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = c.clusterOperations()
+		resp.AuthorizedOperations = c.access.clusterOperations()
 	}
 	if asksForAll(req) {
 		for _, info := range c.store.Topics() {
-			if c.seesTopic(info.Name) {
+			if c.access.seesTopic(info.Name) {
 				resp.Topics = append(resp.Topics, c.describe(info, req.IncludeTopicAuthorizedOperations))
-				if !c.affords(&resp.Topics[len(resp.Topics)-1]) {
+				if !c.memory.affords(&resp.Topics[len(resp.Topics)-1]) {
 					break
 				}
 			}
@@ -33,7 +33,7 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 	create := c.options.AutoCreateTopics && (req.AllowAutoTopicCreation || req.Version < 4) && (c.cluster == nil || c.serves())
 	for _, t := range askedTopics(req) {
 		resp.Topics = append(resp.Topics, c.metadataOf(t, create, req.IncludeTopicAuthorizedOperations))
-		if !c.affords(&resp.Topics[len(resp.Topics)-1]) {
+		if !c.memory.affords(&resp.Topics[len(resp.Topics)-1]) {
 			break
 		}
 	}
@@ -43,7 +43,7 @@ func metadata(c *call, req *kmsg.MetadataRequest) *kmsg.MetadataResponse {
 // refuseMetadata still names the brokers, so that the client can ask another one.
 func refuseMetadata(c *call, req *kmsg.MetadataRequest, reason *refusal.Error) reply {
 	resp := kmsg.NewPtrMetadataResponse()
-	resp.ClusterID, resp.ControllerID, resp.Brokers = &c.clusterID, c.controller(), c.brokers()
+	resp.ClusterID, resp.ControllerID, resp.Brokers = &c.clusterID, c.endpoints().controller(), c.endpoints().brokers()
 	if req.IncludeClusterAuthorizedOperations {
 		resp.AuthorizedOperations = 0
 	}
@@ -90,14 +90,14 @@ func asksForAll(req *kmsg.MetadataRequest) bool {
 func (c *call) metadataOf(t kmsg.MetadataRequestTopic, create, operations bool) kmsg.MetadataResponseTopic {
 	name, err := c.topicName(textOf(t.Topic), t.TopicID, t.Topic == nil)
 	if err == nil {
-		err = c.mayTopic(kmsg.ACLOperationDescribe, name)
+		err = c.access.mayTopic(kmsg.ACLOperationDescribe, name)
 	}
 	var info oncelog.TopicInfo
 	if err == nil {
 		info, err = c.topicFor(name, false)
 	}
 	if create && t.Topic != nil && (errors.Is(err, oncelog.ErrUnknownPartition) || errors.Is(err, oncelog.ErrInvalidTopicName)) {
-		if err = c.mayCreate(name); err == nil {
+		if err = c.access.mayCreate(name); err == nil {
 			info, err = c.topicFor(name, true)
 		}
 	}
@@ -105,7 +105,7 @@ func (c *call) metadataOf(t kmsg.MetadataRequestTopic, create, operations bool) 
 		failed := failedTopic(t, err, c.version)
 		failed.IsInternal = failed.ErrorCode == errorcode.UnknownTopicOrPartition && oncelog.TopicPartition{Topic: name}.Internal()
 		if operations && (failed.ErrorCode == errorcode.UnknownTopicOrPartition || failed.ErrorCode == errorcode.InvalidTopic) {
-			failed.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeTopic, name)
+			failed.AuthorizedOperations = c.access.operations(kmsg.ACLResourceTypeTopic, name)
 		}
 		return failed
 	}
@@ -117,7 +117,7 @@ func (c *call) metadataOf(t kmsg.MetadataRequestTopic, create, operations bool) 
 func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataResponseTopic {
 	t := kmsg.NewMetadataResponseTopic()
 	if operations {
-		t.AuthorizedOperations = c.operations(kmsg.ACLResourceTypeTopic, info.Name)
+		t.AuthorizedOperations = c.access.operations(kmsg.ACLResourceTypeTopic, info.Name)
 	}
 	t.Topic, t.TopicID = &info.Name, info.ID
 	t.IsInternal = oncelog.TopicPartition{Topic: info.Name}.Internal()
@@ -125,7 +125,7 @@ func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataRe
 		t.Partitions = c.replicated(&info)
 		return t
 	}
-	placed := c.placementOf(&info)
+	placed := c.topology.placementOf(&info)
 	for _, i := range info.Partitions {
 		p := kmsg.NewMetadataResponseTopicPartition()
 		p.Partition, p.Replicas = i, placed.replicas(i)
@@ -145,7 +145,7 @@ func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataRe
 // replicated describes the partitions of a topic in a cluster. They all have its leader and members.
 func (c *call) replicated(info *oncelog.TopicInfo) []kmsg.MetadataResponseTopicPartition {
 	p, v := kmsg.NewMetadataResponseTopicPartition(), c.cluster.look()
-	if p.Leader, p.LeaderEpoch = c.controller(), c.epoch(); p.Leader < 0 {
+	if p.Leader, p.LeaderEpoch = c.endpoints().controller(), c.epoch(); p.Leader < 0 {
 		p.ErrorCode = errorcode.LeaderNotAvailable
 	}
 	p.Replicas, p.ISR, p.OfflineReplicas = v.replicas(p.Leader)

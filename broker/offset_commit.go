@@ -33,8 +33,8 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 	}
 	by := &groups.Commit{
 		Group: req.Group, MemberID: req.MemberID, InstanceID: textOf(req.InstanceID), Generation: req.Generation,
-		Version: req.Version, Client: c.conn.net.RemoteAddr(),
-		Offsets: offsets, Errs: c.authorizeCommit(nil, req.Group, offsets),
+		Version: req.Version, Client: c.client.socket.RemoteAddr(),
+		Offsets: offsets, Errs: c.access.authorizeCommit(nil, req.Group, offsets),
 	}
 	c.groups.Publish(c.ctx, by, func(some []oncelog.OffsetCommit) (oncelog.Position, []error) {
 		return c.store.Groups().Publish(c.ctx, req.Group, some)
@@ -42,7 +42,7 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 	return later(func(ctx context.Context) kmsg.Response {
 		errs := c.groups.AwaitCommit(ctx, by)
 		if req.MemberID == "" {
-			c.logReset(req.Group, offsets, errs)
+			c.audit.logReset(req.Group, offsets, errs)
 		}
 		resp := kmsg.NewPtrOffsetCommitResponse()
 		for _, t := range req.Topics {
@@ -62,7 +62,7 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 
 // logReset logs the offsets that a client has committed without being a member of the group. Tools
 // reset offsets in this way, and consumers that assign their partitions themselves commit in this way.
-func (c *call) logReset(group string, offsets []oncelog.OffsetCommit, errs []error) {
+func (a *auditor) logReset(group string, offsets []oncelog.OffsetCommit, errs []error) {
 	committed := offsets
 	if cmp.Or(errs...) != nil {
 		committed = nil
@@ -73,7 +73,7 @@ func (c *call) logReset(group string, offsets []oncelog.OffsetCommit, errs []err
 		}
 	}
 	if len(committed) > 0 {
-		c.logChange(nil, offsetsSet, "group", group, "offsets", listOf(committed, func(o oncelog.OffsetCommit) string {
+		a.logChange(nil, offsetsSet, "group", group, "offsets", listOf(committed, func(o oncelog.OffsetCommit) string {
 			return fmt.Sprintf("%v at %d", o.Partition, o.Offset)
 		}))
 	}
@@ -81,9 +81,7 @@ func (c *call) logReset(group string, offsets []oncelog.OffsetCommit, errs []err
 
 // txnOffsetCommit answers TxnOffsetCommit: offsets that count when a transaction commits.
 func txnOffsetCommit(c *call, req *kmsg.TxnOffsetCommitRequest) reply {
-	if c.cluster != nil {
-		c.cluster.late.arrive(req.TransactionalID)
-	}
+	c.conn.offsetsArrived(req.TransactionalID)
 	var offsets []oncelog.OffsetCommit
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
@@ -95,8 +93,8 @@ func txnOffsetCommit(c *call, req *kmsg.TxnOffsetCommitRequest) reply {
 		Producer: batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, Verify: req.Version < txnOffsetEnlists}
 	by := &groups.Commit{
 		Group: req.Group, MemberID: req.MemberID, InstanceID: textOf(req.InstanceID), Generation: req.Generation,
-		Transactional: true, Version: req.Version, Client: c.conn.net.RemoteAddr(),
-		Offsets: offsets, Errs: c.authorizeCommit(&req.TransactionalID, req.Group, offsets),
+		Transactional: true, Version: req.Version, Client: c.client.socket.RemoteAddr(),
+		Offsets: offsets, Errs: c.access.authorizeCommit(&req.TransactionalID, req.Group, offsets),
 	}
 	c.groups.Publish(c.ctx, by, func(some []oncelog.OffsetCommit) (oncelog.Position, []error) {
 		commit.Offsets = some
@@ -134,29 +132,8 @@ func txnOffsetCode(err error, version int16) int16 {
 	return code
 }
 
-// authorizeCommit returns the error of each offset that the user may not commit. A commit in a transaction has
-// a transactional id.
-func (c *call) authorizeCommit(transactionalID *string, group string, offsets []oncelog.OffsetCommit) []error {
-	var denied error
-	if transactionalID != nil {
-		denied = c.mayTxn(kmsg.ACLOperationWrite, *transactionalID)
-	}
-	if denied == nil {
-		denied = c.mayGroup(kmsg.ACLOperationRead, group)
-	}
-	errs := make([]error, len(offsets))
-	for i := range offsets {
-		if errs[i] = denied; denied == nil {
-			errs[i] = c.mayTopic(kmsg.ACLOperationRead, offsets[i].Partition.Topic)
-		}
-	}
-	return errs
-}
-
 // refuseTxnOffsetCommit also records that the producer has sent its offsets; see lateOffsets.
 func refuseTxnOffsetCommit(c *call, req *kmsg.TxnOffsetCommitRequest, reason *refusal.Error) reply {
-	if c.cluster != nil {
-		c.cluster.late.arrive(req.TransactionalID)
-	}
+	c.conn.offsetsArrived(req.TransactionalID)
 	return refuseEach(c, req, reason)
 }

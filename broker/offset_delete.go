@@ -12,17 +12,17 @@ import (
 // offsetDelete answers OffsetDelete, which forgets offsets of a group.
 func offsetDelete(c *call, req *kmsg.OffsetDeleteRequest) *kmsg.OffsetDeleteResponse {
 	resp := kmsg.NewPtrOffsetDeleteResponse()
-	err := c.mayGroup(kmsg.ACLOperationDelete, req.Group)
+	err := c.access.mayGroup(kmsg.ACLOperationDelete, req.Group)
 	if err == nil && req.Group == "" {
 		err = refusal.New(errorcode.InvalidGroupID, "the group has no name")
 	}
 	if err == nil {
 		var deleted []oncelog.TopicPartition
 		resp.Topics, deleted, err = c.groups.DeleteOffsets(c.ctx, req, func(topic string) error {
-			return c.mayTopic(kmsg.ACLOperationRead, topic)
+			return c.access.mayTopic(kmsg.ACLOperationRead, topic)
 		})
 		if len(deleted) > 0 {
-			c.logChange(err, offsetsDeleted, "group", req.Group, "partitions",
+			c.audit.logChange(err, offsetsDeleted, "group", req.Group, "partitions",
 				listOf(deleted, oncelog.TopicPartition.String))
 		}
 	}

@@ -25,14 +25,14 @@ func offsetFetch(c *call, req *kmsg.OffsetFetchRequest) *kmsg.OffsetFetchRespons
 		if req.Version < offsetFetchError && a.ErrorCode != errorcode.None {
 			a.Topics = refusedPartitions(g.Topics, a.ErrorCode)
 		}
-		if c.affords(&a) {
+		if c.memory.affords(&a) {
 			singleGroup(resp, a)
 		}
 		return resp
 	}
 	for i := range req.Groups {
 		resp.Groups = append(resp.Groups, c.offsetsOf(&req.Groups[i], req.RequireStable))
-		if !c.affords(&resp.Groups[len(resp.Groups)-1]) {
+		if !c.memory.affords(&resp.Groups[len(resp.Groups)-1]) {
 			break
 		}
 	}
@@ -44,7 +44,7 @@ func (c *call) offsetsOf(g *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.Offs
 	a := kmsg.NewOffsetFetchResponseGroup()
 	a.Group = g.Group
 	var committed []oncelog.OffsetCommitted
-	err := c.mayGroup(kmsg.ACLOperationDescribe, g.Group)
+	err := c.access.mayGroup(kmsg.ACLOperationDescribe, g.Group)
 	if err == nil {
 		err = c.groups.CheckRead(c.ctx, g.Group, g.MemberID, g.MemberEpoch)
 	}
@@ -67,10 +67,10 @@ func (c *call) offsetsOf(g *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.Offs
 		return a
 	}
 	for _, o := range committed { // those of a topic follow each other
-		if g.Topics == nil && !c.seesTopic(o.Partition.Topic) {
+		if g.Topics == nil && !c.access.seesTopic(o.Partition.Topic) {
 			continue
 		}
-		if denied := c.mayTopic(kmsg.ACLOperationDescribe, o.Partition.Topic); denied != nil {
+		if denied := c.access.mayTopic(kmsg.ACLOperationDescribe, o.Partition.Topic); denied != nil {
 			o = oncelog.OffsetCommitted{Err: denied, Partition: o.Partition, Offset: -1, LeaderEpoch: -1}
 		}
 		if n := len(a.Topics); n == 0 || a.Topics[n-1].Topic != o.Partition.Topic {

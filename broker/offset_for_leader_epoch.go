@@ -33,8 +33,8 @@ func offsetForLeaderEpoch(c *call, req *kmsg.OffsetForLeaderEpochRequest) *kmsg.
 // epochEnd returns where a leader epoch of a partition ends. The client believes that current is the
 // present one.
 func (c *call) epochEnd(tp oncelog.TopicPartition, current, epoch int32) (end log.EpochEnd, err error) {
-	if !c.canCluster(kmsg.ACLOperationClusterAction) {
-		if err := c.mayTopic(kmsg.ACLOperationDescribe, tp.Topic); err != nil {
+	if !c.access.canCluster(kmsg.ACLOperationClusterAction) {
+		if err := c.access.mayTopic(kmsg.ACLOperationDescribe, tp.Topic); err != nil {
 			return end, err
 		}
 	}

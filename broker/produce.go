@@ -52,7 +52,7 @@ func produce(c *call, req *kmsg.ProduceRequest) reply {
 	case req.Acks == 0 && a.failed != nil:
 		return hangUpUnacknowledged(a.failed)
 	case req.Acks == 0:
-		c.conn.unseen.add(a.positions)
+		c.conn.effects().add(a.positions)
 		return noResponse
 	case visible(c.store, a.positions...):
 		return ready(&a.ProduceResponse)
@@ -113,7 +113,7 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 	a.positions, a.answers = a.onePosition[:0], a.oneAnswer[:0]
 	var room [8]oncelog.Submission
 	list := c.submissions(req, a, room[:0])
-	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists, Budget: c}
+	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists, Budget: &c.memory}
 	if req.TransactionID != nil {
 		o.TransactionalID = *req.TransactionID
 	}
@@ -126,7 +126,7 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 		for n < min(len(list), appendedTogether) && !isCompressed(list[n-1].Batch) && !codecs.changes(&list[n-1]) {
 			n++
 		}
-		held, sent, taken := c.claim.Held(), list[n-1].Batch, n
+		held, sent, taken := c.memory.claim.Held(), list[n-1].Batch, n
 		if list[n-1].Err = c.recompress(&list[n-1], &codecs); list[n-1].Err != nil {
 			taken--
 		}
@@ -134,7 +134,7 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 		// For the last batch first: it is decompressed again, in the memory that is charged.
 		bad := badRecords(list[n-1].Batch, list[n-1].Err)
 		list[n-1].Batch = sent
-		c.releaseTo(held)
+		c.memory.releaseTo(held)
 		for i := range n - 1 {
 			c.answerBatch(a, &list[i], answers[i], badRecords(list[i].Batch, list[i].Err), req.Version)
 		}
@@ -163,7 +163,7 @@ func (c *call) submissions(req *kmsg.ProduceRequest, a *appended, list []oncelog
 	if transactional && req.TransactionID == nil {
 		denied = oncelog.ErrNoTransactionalID
 	} else if transactional {
-		denied = c.mayTxn(kmsg.ACLOperationWrite, *req.TransactionID)
+		denied = c.access.mayTxn(kmsg.ACLOperationWrite, *req.TransactionID)
 	}
 	several := len(req.Topics) > 1 || len(req.Topics) == 1 && len(req.Topics[0].Partitions) > 1
 	seen := map[partitionKey]bool{} // as the client names them: an unknown id has no name
@@ -176,7 +176,7 @@ func (c *call) submissions(req *kmsg.ProduceRequest, a *appended, list []oncelog
 		answers.Topic, answers.TopicID = t.Topic, t.TopicID
 		name, refused := c.topicName(t.Topic, t.TopicID, req.Version >= produceByID)
 		if refused == nil {
-			refused = c.mayTopic(kmsg.ACLOperationWrite, name)
+			refused = c.access.mayTopic(kmsg.ACLOperationWrite, name)
 		}
 		// The answers do not move any more: a.answers points to them.
 		answers.Partitions = make([]kmsg.ProduceResponseTopicPartition, 0, len(t.Partitions))
@@ -193,7 +193,7 @@ func (c *call) submissions(req *kmsg.ProduceRequest, a *appended, list []oncelog
 			tp := oncelog.TopicPartition{Topic: name, Index: p.Partition}
 			err := cmp.Or(denied, refused)
 			if err == nil {
-				err = c.unlessAbsent(tp, cmp.Or(oneBatch(p.Records, req.Version), whole))
+				err = unlessAbsent(c.store, tp, cmp.Or(oneBatch(p.Records, req.Version), whole))
 			}
 			if err == nil {
 				err = c.checkOrder(tp, p.Records)
@@ -210,9 +210,9 @@ func (c *call) submissions(req *kmsg.ProduceRequest, a *appended, list []oncelog
 }
 
 // unlessAbsent returns why a batch is refused, or nil. Kafka first looks whether its partition exists.
-func (c *call) unlessAbsent(tp oncelog.TopicPartition, refused error) error {
+func unlessAbsent(store *oncelog.Store, tp oncelog.TopicPartition, refused error) error {
 	if refused != nil {
-		if _, absent := c.store.Find(tp); errors.Is(absent, oncelog.ErrUnknownPartition) {
+		if _, absent := store.Find(tp); errors.Is(absent, oncelog.ErrUnknownPartition) {
 			return absent
 		}
 	}
@@ -231,9 +231,9 @@ const badRecordBytes = 256
 // answerBatch answers for a batch that the store has taken or refused.
 func (c *call) answerBatch(a *appended, s *oncelog.Submission, answer *kmsg.ProduceResponseTopicPartition, bad []kmsg.ProduceResponseTopicPartitionErrorRecord, version int16) {
 	if s.Err != nil {
-		answer.LogStartOffset = c.logStart(s.Partition, s.Batch, s.Err)
+		answer.LogStartOffset = logStart(c.store, s.Partition, s.Batch, s.Err)
 		// The list is optional: without it all records of the batch fail with the code.
-		if len(bad) > 0 && c.tryTake(badRecordBytes*len(bad)) {
+		if len(bad) > 0 && c.memory.tryTake(badRecordBytes*len(bad)) {
 			answer.ErrorRecords = bad
 		}
 		a.refuse(answer, s.Err, version)
@@ -329,7 +329,7 @@ func readable(b batch.Batch) bool {
 
 // logStart returns the log start offset for the answer to a refused batch: that of the
 // partition if its log refused the batch, and -1 if the coordinator did.
-func (c *call) logStart(tp oncelog.TopicPartition, records []byte, err error) int64 {
+func logStart(store *oncelog.Store, tp oncelog.TopicPartition, records []byte, err error) int64 {
 	byLog := errors.Is(err, oncelog.ErrFenced) && !batch.Batch(records).IsTransactional()
 	for _, refused := range []error{oncelog.ErrOutOfOrder, oncelog.ErrDuplicate, oncelog.ErrTxnState, batch.ErrInvalidRecord, batch.ErrInvalidTimestamp, batch.ErrUnsupportedCodec} {
 		byLog = byLog || errors.Is(err, refused)
@@ -337,7 +337,7 @@ func (c *call) logStart(tp oncelog.TopicPartition, records []byte, err error) in
 	if !byLog {
 		return -1
 	}
-	offsets, err := offsetsOf(c.store, tp)
+	offsets, err := offsetsOf(store, tp)
 	if err != nil {
 		return -1
 	}

@@ -30,11 +30,11 @@ func (c *call) recompress(s *oncelog.Submission, m *compressions) error {
 	if !m.changes(s) {
 		return nil
 	}
-	held, rules := c.claim.Held(), batch.Rules{SizeMax: m.SizeMax, Budget: c}
+	held, rules := c.memory.claim.Held(), batch.Rules{SizeMax: m.SizeMax, Budget: &c.memory}
 	made, err := rules.Recompress(s.Batch, m.Codec, m.Level)
-	c.releaseTo(held + len(made))
+	c.memory.releaseTo(held + len(made))
 	if err == nil {
 		s.Batch = made
 	}
-	return c.unlessAbsent(s.Partition, err)
+	return unlessAbsent(c.store, s.Partition, err)
 }

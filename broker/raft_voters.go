@@ -29,7 +29,8 @@ func addRaftVoter(c *call, req *kmsg.AddRaftVoterRequest) *kmsg.AddRaftVoterResp
 			return refusal.New(errorcode.InvalidRequest, "a node has one listener for the other nodes")
 		}
 		address := net.JoinHostPort(req.Listeners[0].Host, strconv.Itoa(int(req.Listeners[0].Port)))
-		return c.logChange(c.cluster.member.Add(ctx, req.VoterID, address), nodeAdded, "node", req.VoterID, "address",
+		return c.audit.logChange(c.cluster.member.Add(ctx, req.VoterID, address), nodeAdded, "node", req.VoterID,
+			"address",
 			clientlog.Shorten(address))
 	})
 	return &kmsg.AddRaftVoterResponse{ErrorCode: refusal.CodeOf(err), ErrorMessage: message(err)}
@@ -41,7 +42,7 @@ func removeRaftVoter(c *call, req *kmsg.RemoveRaftVoterRequest) *kmsg.RemoveRaft
 		if m, found := c.cluster.look().Member(req.VoterID); found && req.VoterDirectoryID != [16]byte{} && req.VoterDirectoryID != directoryID(&m) {
 			return refusal.New(errorcode.VoterNotFound, fmt.Sprintf("node %d has another directory id", req.VoterID))
 		}
-		return c.logChange(c.cluster.node.Remove(ctx, req.VoterID), nodeRemoved, "node", req.VoterID)
+		return c.audit.logChange(c.cluster.node.Remove(ctx, req.VoterID), nodeRemoved, "node", req.VoterID)
 	})
 	return &kmsg.RemoveRaftVoterResponse{ErrorCode: refusal.CodeOf(err), ErrorMessage: message(err)}
 }
@@ -59,7 +60,7 @@ func (c *call) moveLead(partition int32, replicas []int32) error {
 			"to move the lead, assign partition 0 of this topic to one node")
 	}
 	return c.changeCluster(nil, func(ctx context.Context) error {
-		return c.logChange(c.cluster.node.Transfer(ctx, replicas[0]), leadMoved, "node", replicas[0])
+		return c.audit.logChange(c.cluster.node.Transfer(ctx, replicas[0]), leadMoved, "node", replicas[0])
 	})
 }
 
@@ -81,13 +82,13 @@ func (c *call) raiseLevel(level int16, validateOnly bool) error {
 	}
 	return c.changeCluster(nil, func(ctx context.Context) error {
 		_, err := c.cluster.node.Upgrade(ctx)
-		return c.logChange(err, levelRaised, "feature_level", level)
+		return c.audit.logChange(err, levelRaised, "feature_level", level)
 	})
 }
 
 // changeCluster makes a change if the user may, and returns its error with Kafka's code.
 func (c *call) changeCluster(clusterID *string, change func(context.Context) error) error {
-	if err := c.mayCluster(kmsg.ACLOperationAlter); err != nil {
+	if err := c.access.mayCluster(kmsg.ACLOperationAlter); err != nil {
 		return err
 	}
 	if clusterID != nil && *clusterID != c.clusterID {

@@ -2,16 +2,18 @@ package broker
 
 import (
 	"context"
-	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/broker/internal/auth"
-	"github.com/oncelog/oncelog/broker/internal/memory"
 )
 
-// reply is what a handler returns.
+// reply is what a handler returns: ready, later, noResponse or a hang-up.
+//
+// A handler applies its request before it returns, because the next request of the connection may depend on it.
+// Handlers of different connections run concurrently. Byte slices in a request are valid until the handler returns;
+// strings and everything else stay valid. A response belongs to the connection, and must not share memory that
+// changes later.
 type reply struct {
 	response kmsg.Response // nil: none, or that of wait
 	wait     func(context.Context) kmsg.Response
@@ -34,33 +36,11 @@ func hangUpFor(reason string) reply { return reply{closes: true, reason: reason}
 func ready(r kmsg.Response) reply { return reply{response: r} }
 
 // later is a reply whose response has to wait. wait runs when all earlier responses are
-// written, and ends with its context.
+// written, and ends with its context, which ends when the client is gone. A long wait, as for records or for the
+// other members of a group, must also end with role.ending, so that the broker can stop.
 func later(wait func(context.Context) kmsg.Response) reply { return reply{wait: wait} }
 
 // laterFor is later for a response that waits only until positions are visible.
 func laterFor(positions []oncelog.Position, wait func(context.Context) kmsg.Response) reply {
 	return reply{wait: wait, awaits: positions}
 }
-
-// call is what a handler gets of a request.
-type call struct {
-	*role
-	// ctx ends when the client is gone or the broker must stop.
-	ctx          context.Context
-	key, version int16 // of the request
-	clientID     string
-	host         string // of the client, as Kafka writes it: "/" and the IP address
-	user         string // as in "User:alice"
-	conn         *conn
-	denied       *auth.Action // the last one that was logged as denied
-
-	// Memory, in bytes; see memory.go.
-	claim   memory.Claim
-	fields  int   // charged for the elements of the request, and their usual answers
-	built   int   // of the parts of the response that were passed to affords
-	paid    int   // charged for the response beside fields
-	refused error // why affords has failed
-}
-
-// ip returns the address of the client.
-func (c *call) ip() string { return strings.TrimPrefix(c.host, "/") }

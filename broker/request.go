@@ -29,22 +29,30 @@ const requestBytes = 1 << 10
 
 // newRequest returns the next request of a connection. Its first free bytes are not charged to the account.
 func (c *conn) newRequest(free int) *request {
-	q := &request{conn: c}
-	q.call = call{role: c.broker.role(), ctx: c.ctx, host: c.host, user: c.user, conn: c,
-		claim: c.broker.account.Claim(free)}
+	b, q := c.broker, &request{conn: c}
+	h := &q.call
+	h.ctx, h.conn = c.ctx, c
+	h.client = clientInfo{host: c.host, user: c.user, listener: c.listener, origin: c.origin, socket: c.net}
+	h.audit = auditor{log: &b.audit, client: &h.client}
+	h.access = access{client: &h.client, audit: &h.audit}
+	h.memory = budget{
+		ctx: c.ctx, account: b.account, claim: b.account.Claim(free), weightMax: b.options.weightMax(),
+		charged: &c.charged,
+	}
+	h.use(b.role())
 	return q
 }
 
 func (q *request) setHeader(h header) {
 	q.header = h
-	q.call.key, q.call.version, q.call.clientID = h.key, h.version, h.clientID
+	q.call.audit.api, q.call.version, q.call.client.id = h.key, h.version, h.clientID
 }
 
 // handle decodes and dispatches a request that has passed conn.checkAuthentication, and sets its reply.
 func (q *request) handle(a *api, body []byte) error {
 	req, err := q.decode(a.layouts[q.header.version](), body)
 	if err == nil {
-		err = q.call.payResponse(a.expected.get())
+		err = q.call.memory.payResponse(a.expected.get())
 	}
 	if err != nil {
 		return err
@@ -58,7 +66,7 @@ func (q *request) handle(a *api, body []byte) error {
 		reason := cmp.Or(q.reply.reason, "it is not allowed here")
 		return fmt.Errorf("%w: %s: %s", errHangUp, kmsg.NameForKey(a.key), reason)
 	}
-	return q.call.refused
+	return q.call.memory.refused
 }
 
 // dispatch runs the checks that need the decoded request, and then the handler, which authorizes it. The handler
@@ -81,7 +89,7 @@ func (q *request) prepaid() bool {
 
 // end releases the memory of a request, and counts it.
 func (q *request) end() {
-	q.call.claim.Close()
+	q.call.memory.claim.Close()
 	if q.routing.admitted {
 		q.conn.admitted.Add(-1)
 	}

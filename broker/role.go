@@ -2,21 +2,35 @@ package broker
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/auth"
+	"github.com/oncelog/oncelog/broker/internal/clientlog"
+	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/groups"
-	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
 // role is a store with what the broker has made of it. A request loads the role once, and keeps it.
 // A broker without a cluster has one role for all its life. A node gets a new one with each
 // change of its store, while listeners and connections stay.
+//
+// Handlers can use every field, so a role has only the parts of the Broker that they need.
 type role struct {
-	*Broker
+	// The same in all roles.
+	options    *Options
+	logger     *slog.Logger
+	refusedLog *clientlog.Log
+	topology   *topology
+	cluster    *clusterNode // nil: none
+	sessions   *fetchsession.Cache
+	versions   []kmsg.ApiVersionsResponseApiKey // of all APIs, by key
+	stopping   context.Context                  // ends when the broker begins to stop
 
 	// Set before the role is served.
 	store     *oncelog.Store
@@ -37,7 +51,7 @@ type role struct {
 	confirmed moment // in a cluster; see lease
 
 	groupConfigs *groupConfigs
-	levels       stored.Configs
+	levels       logLevels
 
 	ending context.Context // ends with the role, or when the broker stops: long waits end then
 	finish context.CancelFunc
@@ -49,7 +63,13 @@ func (b *Broker) role() *role { return b.present.Load() }
 
 // newRole returns a role with the users and rules of a store. It writes nothing.
 func (b *Broker) newRole(store *oncelog.Store, policy AccessOptions) (r *role, err error) {
-	r = &role{Broker: b, store: store, serial: b.roles.Add(1)}
+	r = &role{
+		options: &b.options, logger: b.logger, refusedLog: b.refusedLog, topology: &b.topology,
+		cluster:  b.topology.cluster,
+		sessions: b.sessions, versions: listVersions(b.apis), stopping: b.stopping, store: store,
+		serial: b.roles.Add(1),
+		levels: logLevels{topology: &b.topology, logger: b.logger, level: b.options.LogLevel, first: b.firstLevel},
+	}
 	if r.users, err = auth.LoadUsers(store, b.passwords); err != nil {
 		return nil, err
 	}
@@ -59,7 +79,7 @@ func (b *Broker) newRole(store *oncelog.Store, policy AccessOptions) (r *role, e
 	if r.groupConfigs, err = loadGroupConfigs(store, b.options.Groups); err != nil {
 		return nil, err
 	}
-	if err := r.levels.Load(store, levelsProperty); err != nil {
+	if err := r.levels.byNode.Load(store, levelsProperty); err != nil {
 		return nil, err
 	}
 	return r, nil
@@ -78,29 +98,29 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 		return nil, err
 	}
 	r.declare(ctx)
-	r.ids.init(store.Transactions(), b.storedMax())
-	r.begin(ctx)
+	r.ids.init(store.Transactions(), b.options.storedMax())
+	b.begin(ctx, r)
 	r.leads = true
 	r.loader.Go(func() { r.groups.KeepLoaded(r.ending) }) // ends with the role
 	return r, nil
 }
 
 // follow completes the role of a follower, which has no groups.
-func (r *role) follow(ctx context.Context) {
-	r.begin(ctx)
+func (b *Broker) follow(ctx context.Context, r *role) {
+	b.begin(ctx, r)
 	r.groups.Close()
 }
 
 // begin starts a role that ends with ctx at the latest.
-func (r *role) begin(ctx context.Context) {
+func (b *Broker) begin(ctx context.Context, r *role) {
 	r.ending, r.finish = context.WithCancel(ctx)
 	release := context.AfterFunc(r.stopping, r.finish)
 	context.AfterFunc(r.ending, func() { release() })
-	r.groups = groups.New(r.running, r.store, groups.Options{
+	r.groups = groups.New(b.running, r.store, groups.Options{
 		Logger: r.logger, Defaults: r.groupConfigs.defaults, ConfigOf: r.groupConfigs.of,
-		Memory: r.groupMemory, StoredMax: r.storedMax(),
+		Memory: b.groupMemory, StoredMax: b.options.storedMax(),
 	})
-	r.applyLevel()
+	r.levels.apply()
 }
 
 // isLeading reports whether the role leads, as far as the node knows.

@@ -13,7 +13,7 @@ import (
 
 // describeUsers answers DescribeUserScramCredentials: which users have which mechanisms.
 func describeUsers(c *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) *kmsg.DescribeUserSCRAMCredentialsResponse {
-	if err := c.mayCluster(kmsg.ACLOperationDescribe); err != nil {
+	if err := c.access.mayCluster(kmsg.ACLOperationDescribe); err != nil {
 		return describeUsersError(req, err)
 	}
 	names := map[string]int{}
@@ -54,12 +54,12 @@ func describeUsersError(req *kmsg.DescribeUserSCRAMCredentialsRequest,
 // alterUsers answers AlterUserScramCredentials, which creates and deletes users and changes their passwords.
 func alterUsers(c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) *kmsg.AlterUserSCRAMCredentialsResponse {
 	var refused map[string]error
-	failed := c.mayCluster(kmsg.ACLOperationAlter)
+	failed := c.access.mayCluster(kmsg.ACLOperationAlter)
 	if failed == nil {
 		refused, failed = c.users.Alter(c.ctx, req)
 	}
 	return alteredUsers(req, func(name string, what changeKind) error {
-		return c.logChange(cmp.Or(refused[name], failed), what, "user", name)
+		return c.audit.logChange(cmp.Or(refused[name], failed), what, "user", name)
 	})
 }
 

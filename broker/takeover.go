@@ -40,9 +40,6 @@ func (o *Options) checkKafka() error {
 	return nil
 }
 
-// node returns the id of the broker. Virtual brokers have the ids that follow.
-func (b *Broker) node() int32 { return int32(*b.options.NodeID) }
-
 // takeOver gives the broker what a Kafka node left in the store: its id, rules and users. It runs
 // before any client is served.
 func (r *role) takeOver(ctx context.Context) error {

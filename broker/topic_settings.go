@@ -40,23 +40,23 @@ func (r *role) changeSettings(ctx context.Context, name string, change func(*top
 }
 
 // defaultFactor returns the replication factor of a topic whose creator does not say it.
-func (b *Broker) defaultFactor() int {
-	if b.cluster == nil {
+func (t *topology) defaultFactor() int {
+	if t.cluster == nil {
 		return 1
 	}
-	return len(b.brokerIDs())
+	return len(t.brokerIDs())
 }
 
 const minInSync = "min.insync.replicas"
 
 // checkInSync refuses a value of min.insync.replicas that a cluster can never have.
-func (b *Broker) checkInSync(value string) error {
-	if b.cluster == nil || b.options.AnyReplication {
+func (t *topology) checkInSync(value string) error {
+	if t.cluster == nil || t.options.AnyReplication {
 		return nil
 	}
-	if n, err := strconv.Atoi(strings.TrimSpace(value)); err == nil && n > len(b.brokerIDs()) {
+	if n, err := strconv.Atoi(strings.TrimSpace(value)); err == nil && n > len(t.brokerIDs()) {
 		return refusal.New(errorcode.InvalidConfig,
-			fmt.Sprintf("%s=%d is not possible: there are %d nodes", minInSync, n, len(b.brokerIDs())))
+			fmt.Sprintf("%s=%d is not possible: there are %d nodes", minInSync, n, len(t.brokerIDs())))
 	}
 	return nil
 }
@@ -68,15 +68,15 @@ type placement struct {
 	brokers int   // 0: every node of a cluster has every partition
 }
 
-func (b *Broker) placement(p topicconfig.Placement) placement {
-	if b.cluster != nil {
+func (t *topology) placement(p topicconfig.Placement) placement {
+	if t.cluster != nil {
 		return placement{Placement: p}
 	}
-	return placement{p, b.node(), b.options.VirtualBrokers}
+	return placement{p, t.node(), t.options.VirtualBrokers}
 }
 
-func (b *Broker) placementOf(t *oncelog.TopicInfo) placement {
-	return b.placement(topicconfig.PlacementOf((*topicconfig.Config)(&t.Config)))
+func (t *topology) placementOf(info *oncelog.TopicInfo) placement {
+	return t.placement(topicconfig.PlacementOf((*topicconfig.Config)(&info.Config)))
 }
 
 // replicas returns the ids of the brokers of a partition; the first one leads.

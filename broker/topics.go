@@ -22,7 +22,8 @@ func (c *call) createTopic(name string, partitions int, s *topicconfig.Settings)
 		return err
 	}
 	defer c.groups.TopicsChanged()
-	return c.logChange(c.store.CreateTopic(c.ctx, name, oncelog.TopicConfig(config)), topicCreated, "topic", name, "partitions", partitions, configsAttr(s))
+	return c.audit.logChange(c.store.CreateTopic(c.ctx, name, oncelog.TopicConfig(config)), topicCreated, "topic", name,
+		"partitions", partitions, configsAttr(s))
 }
 
 // configsAttr returns the values that are set for a topic, for the log.

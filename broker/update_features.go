@@ -14,7 +14,7 @@ import (
 // only confirms that. The level of a cluster can rise.
 func updateFeatures(c *call, req *kmsg.UpdateFeaturesRequest) *kmsg.UpdateFeaturesResponse {
 	resp := kmsg.NewPtrUpdateFeaturesResponse()
-	err := c.mayCluster(kmsg.ACLOperationAlter)
+	err := c.access.mayCluster(kmsg.ACLOperationAlter)
 	for _, u := range req.FeatureUpdates {
 		if err == nil && req.Version >= 1 && (u.UpgradeType < 1 || u.UpgradeType > 3) {
 			err = refusal.New(errorcode.InvalidUpdateVersion,
@@ -23,7 +23,7 @@ func updateFeatures(c *call, req *kmsg.UpdateFeaturesRequest) *kmsg.UpdateFeatur
 		if err == nil && c.cluster != nil && u.Feature == member.Feature {
 			err = c.raiseLevel(u.MaxVersionLevel, req.ValidateOnly)
 		} else if err == nil {
-			err = c.checkLevel(u.Feature, u.MaxVersionLevel)
+			err = c.topology.checkLevel(u.Feature, u.MaxVersionLevel)
 		}
 	}
 	resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err)
@@ -38,8 +38,8 @@ func updateFeatures(c *call, req *kmsg.UpdateFeaturesRequest) *kmsg.UpdateFeatur
 }
 
 // checkLevel returns an error if a feature does not have this level.
-func (c *call) checkLevel(name string, level int16) error {
-	for _, f := range c.features() {
+func (t *topology) checkLevel(name string, level int16) error {
+	for _, f := range t.features() {
 		if f.name == name && f.use == level {
 			return nil
 		} else if f.name == name {

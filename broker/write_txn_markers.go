@@ -16,8 +16,8 @@ import (
 func writeTxnMarkers(c *call, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMarkersResponse {
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	var denied error
-	if !c.canCluster(kmsg.ACLOperationClusterAction) {
-		denied = c.mayCluster(kmsg.ACLOperationAlter)
+	if !c.access.canCluster(kmsg.ACLOperationClusterAction) {
+		denied = c.access.mayCluster(kmsg.ACLOperationAlter)
 	}
 	requests := make([]txn.MarkerRequest, len(req.Markers))
 	for i, m := range req.Markers {
@@ -43,7 +43,7 @@ func writeTxnMarkers(c *call, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMa
 		if len(errs) == 0 && denied == nil {
 			continue
 		}
-		c.logMarkers(&requests[i], errs)
+		c.audit.logMarkers(&requests[i], errs)
 		m := &req.Markers[i]
 		a := kmsg.NewWriteTxnMarkersResponseMarker()
 		a.ProducerID = m.ProducerID
@@ -64,7 +64,7 @@ func writeTxnMarkers(c *call, req *kmsg.WriteTxnMarkersRequest) *kmsg.WriteTxnMa
 }
 
 // logMarkers logs the partitions that have taken a marker. errs has the outcome of each partition.
-func (c *call) logMarkers(r *txn.MarkerRequest, errs []error) {
+func (a *auditor) logMarkers(r *txn.MarkerRequest, errs []error) {
 	var written []oncelog.TopicPartition
 	for i, err := range errs {
 		if err == nil {
@@ -72,7 +72,7 @@ func (c *call) logMarkers(r *txn.MarkerRequest, errs []error) {
 		}
 	}
 	if len(written) > 0 {
-		c.logChange(nil, markersWritten, "producer_id", r.Marker.Producer.ID, "commit", r.Marker.Commit,
+		a.logChange(nil, markersWritten, "producer_id", r.Marker.Producer.ID, "commit", r.Marker.Commit,
 			"partitions", listOf(written, oncelog.TopicPartition.String))
 	}
 }

@@ -1,0 +1,62 @@
+package broker
+
+import (
+	"context"
+	"net"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// call is what a handler gets of a request. It does not lead to the Broker, to its connections or to the state of
+// other requests; TestCall_DoesNotReachBroker checks that.
+type call struct {
+	*role
+	// ctx ends when the client is gone or the broker must stop.
+	ctx     context.Context
+	version int16 // of the request
+
+	client clientInfo
+	conn   connection
+	access access  // authorizes the request
+	audit  auditor // logs its changes
+	memory budget  // is charged for it
+}
+
+// use sets the role with which the request is answered.
+func (c *call) use(r *role) { c.role, c.access.acls = r, r.acls }
+
+// endpoints returns the brokers as the client sees them.
+func (c *call) endpoints() endpoints { return endpoints{c.role, &c.client} }
+
+// clientInfo describes the sender of a request.
+type clientInfo struct {
+	id       string // Kafka's client id
+	host     string // as Kafka writes it: "/" and the IP address
+	user     string // as in "User:alice"
+	listener *listener
+	origin   *origin // nil, unless another node has forwarded the request
+	socket   interface {
+		LocalAddr() net.Addr // not for a forwarded request
+		RemoteAddr() net.Addr
+	}
+}
+
+// ip returns the address of the client.
+func (c *clientInfo) ip() string { return strings.TrimPrefix(c.host, "/") }
+
+// connection is what a handler may do with the connection of its request.
+type connection interface {
+	// handshake and authenticate apply the steps of a SASL authentication.
+	handshake(*kmsg.SASLHandshakeRequest) reply
+	authenticate(*kmsg.SASLAuthenticateRequest) reply
+	// effects returns the effects of answered requests that later requests of the connection must see.
+	effects() *unseen
+	// beginWait returns the context of a wait for records.
+	beginWait(*role) context.Context
+	// writesToKernel reports whether responses go to the kernel as they are, without TLS or another wrapper.
+	writesToKernel() bool
+	// expectOffsets and offsetsArrived report the two steps of a transactional offset commit; see lateOffsets.
+	expectOffsets(transactionalID string)
+	offsetsArrived(transactionalID string)
+}
