@@ -124,6 +124,7 @@ func (t healing) patchFiles(ctx context.Context, i int, p *partition) (inplace.R
 	} else if o.SegmentBytes == 0 {
 		o.SegmentBytes = log.DefaultSegmentBytes
 	}
+	o.ReplicaCleanedLess = t.plan.Partitions[i].Cleaned < c.checkpoints.Cleaned(p.Partition)
 	o.Fetch = func(offset int64) ([]byte, error) { return t.fetchIntact(ctx, i, offset) }
 	return inplace.Partition(ctx, o)
 }

@@ -348,23 +348,35 @@ func TestHeal_ZeroedRangesOfACompactedSegment(t *testing.T) {
 	}
 }
 
-// The first two batches of a node that has not compacted would fill the zeroed place of two batches,
-// but the newest record of a key would then be missing.
-func TestHeal_ZeroedRangeTakesNoPartOfALongerOne(t *testing.T) {
-	run(t, 1, func(c *cluster) {
-		s, nodes := c.compactedFollowers(2)
-		n, uncompacted := nodes[0], c.add(oncelog.Options{}).join().catchUp()
-		uncompacted.reopen() // so that it reads its files
-		at, late := n.places()[2], uncompacted.places()[50]
-		want(at.offset == 3 && n.places()[3].offset == 5, "the batches are %v", n.places()[:4])
-		n.zero(place{name: at.name, pos: at.pos, size: 2 * at.size})
-		uncompacted.flip(late.name, late.pos+70) // so that its partition cannot be copied whole
-		check(errors.Join(n.Verify(ctx), uncompacted.Verify(ctx)))
-		want(len(n.Damaged()) == 1 && len(uncompacted.Damaged()) == 1, "the damage is not found")
-		wantError(n.healFrom(uncompacted), ErrDamaged)
-		check(n.healFrom(nodes[1]))
-		wantEqual(n.store(), s)
-	})
+// One node has cleaned once, and the other again after the key of offset 2 was written anew. So the
+// first has offsets 0, 2, 3, 5 and 6, and the second has 0, 3, 5 and 6, all in batches of one size.
+func TestHeal_ZeroedRangeOfNodesThatCleanedDifferently(t *testing.T) {
+	for _, x := range []struct {
+		name          string
+		node, place   int // that is zeroed
+		wantsRestored bool
+	}{
+		{"offset 3 would fill the place of offset 2", 0, 1, false},
+		{"offset 5 is the same on both nodes", 0, 3, true},
+		{"offset 5 fits, but comes from the node that has cleaned less", 1, 2, false},
+	} {
+		run(t, 1, func(c *cluster) {
+			s, nodes := c.compactedFollowers(2)
+			must(s.Append(ctx, t0, c.record("002", "w", 100), oncelog.AppendOptions{}))
+			nodes[1].catchUp().compact(t0)
+			n, source := nodes[x.node].catchUp().reopen(), nodes[1-x.node].catchUp().reopen()
+			want(nodes[0].places()[1].offset == 2 && nodes[1].places()[1].offset == 3, "the nodes have cleaned alike")
+			n.zero(n.places()[x.place])
+			late := source.places()[30]
+			source.flip(late.name, late.pos+70) // so that its partition cannot be copied whole
+			check(errors.Join(n.Verify(ctx), source.Verify(ctx)))
+			want(len(n.Damaged()) == 1 && len(source.Damaged()) == 1, "%s: the damage is not found", x.name)
+			err := n.healFrom(source)
+			want(err == nil == x.wantsRestored, "%s: %v", x.name, err)
+			healEachOther(nodes)
+			wantEqual(n.store(), s)
+		})
+	}
 }
 
 // Each kind of reader records each kind of failure.

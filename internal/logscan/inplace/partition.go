@@ -8,8 +8,8 @@
 //
 // Each replica compacts by itself, and erases the records below the log start by itself, so the replica's
 // batches can be longer or shorter than those that they would replace. In such segments a batch is
-// restored only if the damaged bytes still identify it, or if the replica's batches between the intact
-// neighbors fill the damaged place exactly.
+// restored only if the damaged bytes still identify it, or if the replica has cleaned at least as far and
+// its batches between the intact neighbors fill the damaged place exactly.
 package inplace
 
 import (
@@ -43,6 +43,9 @@ type Options struct {
 	// Only has the base offsets of the segments to look at, from an earlier Result.Left; nil: all.
 	Only  []int64
 	Fetch Fetch
+	// ReplicaCleanedLess is set if the replica's cleaner has not come as far as this one. Its batches may
+	// then hold values whose tombstones this cleaner will never read again.
+	ReplicaCleanedLess bool
 }
 
 // Result is what Partition has done, also if it has returned an error.

@@ -39,6 +39,9 @@ func allZero(bytes []byte) bool {
 // restoreRange restores batches of which nothing is left, such as those in a zeroed sector. The
 // replica's batches between the intact neighbors must fill the place exactly.
 func (p *patcher) restoreRange(f *file) error {
+	if p.ReplicaCleanedLess { // Its batches could fit by chance, and bring a deleted value back.
+		return errCompactedDifferently
+	}
 	lost, err := p.measureRange(f)
 	for err == nil && len(lost) > 0 {
 		before := len(lost)
