@@ -9,9 +9,11 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/consume"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/dump"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/groupcmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/serve"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/steer"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/txncmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
@@ -28,7 +30,8 @@ func newRootCommand() *cobra.Command {
 	root.SetVersionTemplate("oncelog {{.Version}}\n")
 	ui.WrapFlags(root)
 	root.AddCommand(offline.NewTopicsCommand(), dump.NewCommand(), offline.NewRecoverCommand(), offline.NewBackupCommand(), offline.NewRepairCommand(), offline.NewCompactCommand(), consume.NewCommand(), offline.NewVerifyCommand(), serve.NewCommand(), client.NewProduceCommand(), client.NewTopicCommand(), newVersionCommand())
-	root.AddCommand(steer.NewTxnCommand(), steer.NewGroupCommand(), steer.NewUserCommand(), steer.NewACLCommand(), steer.NewConfigCommand(), clustercmd.NewCommand())
+	root.AddCommand(txncmd.NewCommand(), groupcmd.NewCommand(), clustercmd.NewCommand())
+	root.AddCommand(remote.NewUserCommand(), remote.NewACLCommand(), remote.NewConfigCommand())
 	addBench(root)
 	return root
 }

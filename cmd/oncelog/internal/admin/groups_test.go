@@ -11,7 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/steer"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/groupcmd"
 )
 
 // TestLag_OneDefinition: the page, the metrics and the command show the same lag for each way in which a
@@ -39,7 +39,7 @@ func TestLag_OneDefinition(t *testing.T) {
 	for group, want := range map[string]string{"behind": "7", "at-transaction": "4", "in-transaction": "2", "at-end": "0", "deleted": "9", "beyond": "",
 		"classic-member": "8", "consumer-member": "8"} {
 		var described strings.Builder
-		cmd := steer.NewGroupCommand()
+		cmd := groupcmd.NewCommand()
 		cmd.SetArgs([]string{"describe", group, "--server", b.broker.Addr(), "-o", "json"})
 		cmd.SetOut(&described)
 		must(t, cmd.Execute())

@@ -36,7 +36,7 @@ type directories struct {
 
 // joinDirectories reads the stores of a view as one. It fails if a partition is in two of
 // them. node is true if one of them is a directory of a Kafka node.
-func joinDirectories(v *view, stores []*oncelog.Store, node bool, o txn.Options) (*directories, error) {
+func joinDirectories(v *View, stores []*oncelog.Store, node bool, o txn.Options) (*directories, error) {
 	d := &directories{stores: stores, holders: map[topic.Partition]*oncelog.Store{}}
 	for n, s := range stores {
 		for _, info := range s.Topics() {
@@ -49,7 +49,7 @@ func joinDirectories(v *view, stores []*oncelog.Store, node bool, o txn.Options)
 				}
 				if twice {
 					if _, err := hook.StoreLog(before, tp); err == nil {
-						return nil, fmt.Errorf("%s is in %s and in %s: name the log directories of one broker", tp, v.dirs[slices.Index(stores, before)], v.dirs[n])
+						return nil, fmt.Errorf("%s is in %s and in %s: name the log directories of one broker", tp, v.Dirs[slices.Index(stores, before)], v.Dirs[n])
 					}
 				}
 				d.holders[tp] = s
@@ -58,7 +58,7 @@ func joinDirectories(v *view, stores []*oncelog.Store, node bool, o txn.Options)
 		}
 	}
 	var named []topic.Partition
-	for _, dir := range v.dirs {
+	for _, dir := range v.Dirs {
 		points, flaws := datadir.ReadCheckpoints(v.fs, dir)
 		if err := flaws.Unreadable(); err != nil {
 			return nil, err

@@ -1,4 +1,4 @@
-// Package offline has the commands that work on a data directory without a broker: topics, txn,
-// group, verify, repair, recover and backup. Only recover, repair --apply, txn abort and
-// txn hanging --end write to the directory.
+// Package offline has the commands that work on a data directory without a broker: topics, verify,
+// repair, compact, recover and backup. It also has the View through which the txn and group commands
+// read directories.
 package offline

@@ -210,8 +210,8 @@ func addExtent(o *ui.Output, e *extent) {
 		o.Int("bytes", e.bytes)
 		o.Int("log_start", e.logStart)
 		o.Int("log_end", e.logEnd)
-		o.Time("first", timeOf(e.first))
-		o.Time("last", timeOf(e.last))
+		o.Time("first", ui.TimeOf(e.first))
+		o.Time("last", ui.TimeOf(e.last))
 		if e.estimated {
 			o.Bool("estimated", true)
 		}

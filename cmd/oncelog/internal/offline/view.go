@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"path/filepath"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/follow"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -18,12 +18,12 @@ import (
 	"github.com/oncelog/oncelog/txn"
 )
 
-// view reads some partitions of a broker's log directories, as of the time when it was opened.
+// View reads some partitions of a broker's log directories, as of the time when it was opened.
 // It writes nothing and takes no lock, so the directories may be in use or crashed. It is not
 // safe for concurrent use.
-type view struct {
+type View struct {
 	fs   vfs.FS
-	dirs []string
+	Dirs []string
 	// named are all directories of the command line, including one that has only the metadata
 	// log.
 	named []string
@@ -31,45 +31,47 @@ type view struct {
 	// that; "" and nil if no such directory was given.
 	metadata string
 	cluster  map[string]int32
-	now      func() time.Time // by which ages are computed; nil: time.Now
+	now      func() time.Time // the time by which ages are computed
 
-	watch  recoveryWatch // progress of opening and reading
-	store  *directories  // nil before open
-	damage []error       // errors of the transaction log
-	absent error         // what is missing of it because it is in another directory, or nil
+	watch   recoveryWatch // progress of opening and reading
+	Store   *directories  // nil before Open
+	Damage  []error       // errors of the transaction log
+	Absent  error         // reports the part of the transaction log that is in another directory
+	skipped []error       // errors of partitions that the output leaves out
+	stderr  io.Writer
 }
 
 // setDirs sets the directories of the command line. A directory with only the metadata log of
 // the cluster is not read as a log directory, but shows which topics exist.
-func (v *view) setDirs(dirs []string) {
-	v.named, v.dirs = dirs, dirs
+func (v *View) setDirs(dirs []string) {
+	v.named, v.Dirs = dirs, dirs
 	for i, dir := range dirs {
 		if v.cluster = catalog.ClusterPartitions(v.fs, dir); v.cluster == nil {
 			continue
 		}
 		v.metadata = dir
 		if c, err := ListContents(v.fs, dir); err == nil && !c.IsLogDirectory() && len(dirs) > 1 {
-			v.dirs = slices.Delete(slices.Clone(dirs), i, i+1)
+			v.Dirs = slices.Delete(slices.Clone(dirs), i, i+1)
 		}
 		return
 	}
 }
 
-// name returns the directories as text for messages.
-func (v *view) name() string { return strings.Join(v.dirs, ", ") }
+// Name returns the directories as text for messages.
+func (v *View) Name() string { return strings.Join(v.Dirs, ", ") }
 
-// open opens the partitions for which keep returns true, and closes those that were open. The
+// Open opens the partitions for which keep returns true, and closes those that were open. The
 // error includes advice.
-func (v *view) open(keep func(topic.Partition) bool) error {
-	v.close()
+func (v *View) Open(keep func(topic.Partition) bool) error {
+	v.Close()
 	node, err := CheckOneCluster(v.fs, v.named)
 	if err != nil {
 		return err
 	}
-	v.damage, v.absent = nil, nil
+	v.Damage, v.Absent = nil, nil
 	events := func(e txn.Event) { v.noteDamage(keep, e) }
 	var stores []*oncelog.Store
-	for _, dir := range v.dirs {
+	for _, dir := range v.Dirs {
 		var s *oncelog.Store
 		if s, err = v.openDirectory(dir, keep, events); err != nil {
 			break
@@ -77,51 +79,51 @@ func (v *view) open(keep func(topic.Partition) bool) error {
 		stores = append(stores, s)
 	}
 	if err == nil {
-		v.store, err = joinDirectories(v, stores, node, txn.Options{Now: v.now, Events: events})
+		v.Store, err = joinDirectories(v, stores, node, txn.Options{Now: v.now, Events: events})
 	}
 	if err != nil {
 		CloseAll(stores)
-		v.store = nil
+		v.Store = nil
 	}
 	return err
 }
 
 // noteDamage records the events about partitions of the transaction log that cannot be read
 // completely.
-func (v *view) noteDamage(keep func(topic.Partition) bool, e txn.Event) {
+func (v *View) noteDamage(keep func(topic.Partition) bool, e txn.Event) {
 	switch {
 	case !keep(e.Partition): // it is not read
 	case e.Kind == txn.EventUnreadable && errors.Is(e.Err, txn.ErrPartitionElsewhere):
-		v.absent = fmt.Errorf("%s: %w", v.name(), e.Err)
+		v.Absent = fmt.Errorf("%s: %w", v.Name(), e.Err)
 	case e.Kind == txn.EventUnreadable:
-		v.damage = append(v.damage, fmt.Errorf("%s: %w", v.path(e.Partition), e.Err))
+		v.Damage = append(v.Damage, fmt.Errorf("%s: %w", v.path(e.Partition), e.Err))
 	case e.Kind == txn.EventSkipped:
-		v.damage = append(v.damage, fmt.Errorf("%s: a record is left out: %w", v.path(e.Partition), e.Err))
+		v.Damage = append(v.Damage, fmt.Errorf("%s: a record is left out: %w", v.path(e.Partition), e.Err))
 	}
 }
 
 // path returns the directory of a partition, or its name if that is unknown.
-func (v *view) path(tp topic.Partition) string {
-	for _, dir := range v.dirs {
+func (v *View) path(tp topic.Partition) string {
+	for _, dir := range v.Dirs {
 		path := filepath.Join(dir, tp.String())
-		if _, err := v.fs.Stat(path); err == nil || len(v.dirs) == 1 {
+		if _, err := v.fs.Stat(path); err == nil || len(v.Dirs) == 1 {
 			return path
 		}
 	}
 	return tp.String()
 }
 
-// dirOf returns the log directory of a partition.
-func (v *view) dirOf(tp topic.Partition) string {
-	return v.dirs[slices.Index(v.store.stores, v.store.holder(tp))]
+// DirOf returns the log directory of a partition.
+func (v *View) DirOf(tp topic.Partition) string {
+	return v.Dirs[slices.Index(v.Store.stores, v.Store.holder(tp))]
 }
 
 // openDirectory opens one directory.
-func (v *view) openDirectory(dir string, keep func(topic.Partition) bool, events func(txn.Event)) (s *oncelog.Store, err error) {
+func (v *View) openDirectory(dir string, keep func(topic.Partition) bool, events func(txn.Event)) (s *oncelog.Store, err error) {
 	if err := checkLogDirectory(v.fs, dir); err != nil {
 		return nil, err
 	}
-	if len(v.dirs) > 1 { // the transaction log is read later, from all directories together
+	if len(v.Dirs) > 1 { // the transaction log is read later, from all directories together
 		events = nil
 	}
 	progress := func(e oncelog.Event) {
@@ -131,7 +133,7 @@ func (v *view) openDirectory(dir string, keep func(topic.Partition) bool, events
 	}
 	fsys := &InterruptibleFS{FS: v.fs, Ctx: context.Background(), Read: v.watch.read}
 	err = follow.WhileStable(v.fs, dir, func() error {
-		v.damage, v.absent = nil, nil
+		v.Damage, v.Absent = nil, nil
 		s, err = OpenPartitions(fsys, dir, keep, oncelog.Options{
 			MetadataDir: v.metadata, Now: v.now, Events: progress, Transactions: oncelog.TransactionOptions{Events: events},
 		})
@@ -140,30 +142,22 @@ func (v *view) openDirectory(dir string, keep func(topic.Partition) bool, events
 	return s, err
 }
 
-// close closes the stores that are open.
-func (v *view) close() {
-	if v.store != nil {
-		v.store.close()
-		v.store = nil
+// Close closes the stores that are open.
+func (v *View) Close() {
+	if v.Store != nil {
+		v.Store.close()
+		v.Store = nil
 	}
 }
 
-// has reports whether a topic exists.
-func (v *view) has(name string) bool {
-	for _, t := range v.store.Topics() {
+// Has reports whether a topic exists.
+func (v *View) Has(name string) bool {
+	for _, t := range v.Store.Topics() {
 		if t.Name == name {
 			return true
 		}
 	}
 	return false
-}
-
-// time returns the time by which ages are computed.
-func (v *view) time() time.Time {
-	if v.now == nil {
-		return time.Now()
-	}
-	return v.now()
 }
 
 // checkLogDirectory returns an error unless dir is a log directory. The error includes advice.
@@ -175,25 +169,22 @@ func checkLogDirectory(fsys vfs.FS, dir string) error {
 	return c.Refusal(dir)
 }
 
-// internalTopics selects the partitions of the state topics.
-func internalTopics(tp topic.Partition) bool {
-	return tp.Topic == topic.TransactionState || tp.Topic == topic.ConsumerOffsets
-}
-
-// clockFlag is a flag for the time by which ages are computed.
-type clockFlag struct{ now *func() time.Time }
-
-func (f clockFlag) String() string { return "" }
-func (f clockFlag) Type() string   { return "time" }
-
-func (f clockFlag) Set(text string) error {
-	ms, ok, err := ui.ParseMillis(text)
-	if errors.Is(err, ui.ErrSeconds) {
-		return err
+// CheckPartition returns an error that lists the existing partitions, unless the directories have tp.
+// A negative index stands for any partition of the topic.
+func (v *View) CheckPartition(tp topic.Partition) error {
+	for _, t := range v.Store.Topics() {
+		if t.Name == tp.Topic && (tp.Index < 0 && len(t.Partitions) > 0 || slices.Contains(t.Partitions, tp.Index)) {
+			return nil
+		}
 	}
-	if err != nil || !ok {
-		return errors.New("want a time like 2026-01-02T15:04:05Z, or one like @1700000000000")
+	var all Contents
+	for _, dir := range v.Dirs {
+		c, err := ListContents(v.fs, dir)
+		if err != nil {
+			return err
+		}
+		all.Partitions = append(all.Partitions, c.Partitions...)
 	}
-	*f.now = func() time.Time { return time.UnixMilli(ms) }
-	return nil
+	slices.SortFunc(all.Partitions, topic.Partition.Compare)
+	return all.Absent(v.Name(), tp)
 }

@@ -133,6 +133,14 @@ func (o *Output) OptionalInt(name string, v int64, ok bool) {
 	}
 }
 
+// OptionalString adds a text that may be empty, which a table shows as a dash.
+func (o *Output) OptionalString(name, v string) {
+	if v == "" && !o.JSON {
+		v = "-"
+	}
+	o.String(name, v)
+}
+
 // OptionalBool adds a bool. JSON omits it if it is unknown.
 func (o *Output) OptionalBool(name string, v, known bool) {
 	switch {

@@ -113,3 +113,11 @@ func durationText(d time.Duration) string {
 	}
 	return text + rest
 }
+
+// TimeOf returns a time in ms as a time.Time, zero if it is negative.
+func TimeOf(ms int64) time.Time {
+	if ms < 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms)
+}

@@ -1,4 +1,4 @@
-package steer
+package remote
 
 import (
 	"cmp"
@@ -20,7 +20,7 @@ type rule = kmsg.CreateACLsRequestCreation
 
 // rules is one run of a subcommand of acl.
 type rules struct {
-	session
+	Session
 	ruleFlags
 	dryRun bool
 }
@@ -28,11 +28,11 @@ type rules struct {
 // NewACLCommand returns the command acl.
 func NewACLCommand() *cobra.Command {
 	r := &rules{}
-	list := r.command(&cobra.Command{Use: "list", Short: "List ACLs", Long: aclListHelp, Example: aclListExamples, Args: cobra.NoArgs},
+	list := r.Command(&cobra.Command{Use: "list", Short: "List ACLs", Long: aclListHelp, Example: aclListExamples, Args: cobra.NoArgs},
 		func([]string) error { return r.parse() }, r.list)
-	add := r.command(&cobra.Command{Use: "add", Short: "Add ACLs", Long: aclAddHelp, Example: aclAddExamples, Args: cobra.NoArgs},
+	add := r.Command(&cobra.Command{Use: "add", Short: "Add ACLs", Long: aclAddHelp, Example: aclAddExamples, Args: cobra.NoArgs},
 		func([]string) error { return cmp.Or(r.parse(), r.complete(), r.canMatch()) }, r.add)
-	remove := r.command(&cobra.Command{Use: "remove", Short: "Remove ACLs", Long: aclRemoveHelp, Example: aclRemoveExamples, Args: cobra.NoArgs},
+	remove := r.Command(&cobra.Command{Use: "remove", Short: "Remove ACLs", Long: aclRemoveHelp, Example: aclRemoveExamples, Args: cobra.NoArgs},
 		func([]string) error {
 			if r.user == "" && r.principal == "" && len(r.resources()) == 0 {
 				return errors.New("name a user or a resource whose rules are to be removed")
@@ -41,10 +41,10 @@ func NewACLCommand() *cobra.Command {
 		}, r.remove)
 	for _, c := range []*cobra.Command{list, add, remove} {
 		r.flags(c)
-		r.broker.CompleteFlag(c, "user", client.Users)
-		r.broker.CompleteFlag(c, "topic", client.Topics)
-		r.broker.CompleteFlag(c, "group", client.Groups)
-		r.broker.CompleteFlag(c, "transactional-id", client.TransactionalIDs)
+		r.Broker.CompleteFlag(c, "user", client.Users)
+		r.Broker.CompleteFlag(c, "topic", client.Topics)
+		r.Broker.CompleteFlag(c, "group", client.Groups)
+		r.Broker.CompleteFlag(c, "transactional-id", client.TransactionalIDs)
 	}
 	for _, c := range []*cobra.Command{add, remove} {
 		c.Flags().BoolVar(&r.dryRun, "dry-run", false, "show the ACLs, and change nothing")
@@ -57,7 +57,7 @@ func (r *rules) stored(ctx context.Context) (found []rule, err error) {
 	request := kmsg.NewPtrDescribeACLsRequest()
 	request.ResourceType, request.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
 	request.Operation, request.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	response, err := request.RequestWith(ctx, r.client)
+	response, err := request.RequestWith(ctx, r.Client)
 	if err == nil {
 		err = refusal(response.ErrorCode, response.ErrorMessage)
 	}
@@ -83,7 +83,7 @@ func (r *rules) stored(ctx context.Context) (found []rule, err error) {
 func (r *rules) list(ctx context.Context, _ []string) error {
 	found, err := r.stored(ctx)
 	if err == nil && len(found) == 0 {
-		r.note("the broker has no such ACLs")
+		r.Note("the broker has no such ACLs")
 	}
 	for i := range found {
 		r.show(&found[i], "")
@@ -95,7 +95,7 @@ func (r *rules) add(ctx context.Context, _ []string) error {
 	request := kmsg.NewPtrCreateACLsRequest()
 	request.Creations = r.named()
 	return r.change(request.Creations, "added", func() (errs []error, err error) {
-		response, err := request.RequestWith(ctx, r.client)
+		response, err := request.RequestWith(ctx, r.Client)
 		if err != nil {
 			return nil, err
 		}
@@ -121,7 +121,7 @@ func (r *rules) remove(ctx context.Context, _ []string) error {
 			ResourcePatternType: f.ResourcePatternType, Principal: &f.Principal, Host: &f.Host, Operation: f.Operation, PermissionType: f.PermissionType})
 	}
 	return r.change(found, "removed", func() (errs []error, err error) {
-		response, err := request.RequestWith(ctx, r.client)
+		response, err := request.RequestWith(ctx, r.Client)
 		if err != nil {
 			return nil, err
 		}

@@ -1,6 +1,9 @@
-package offline
+package txncmd
 
-import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+import (
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/source"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+)
 
 const txnHelp = `Show the transactions of a log directory or, with --server, of a running broker,
 as kafka-transactions.sh does:
@@ -20,14 +23,10 @@ const txnExamples = `  oncelog txn list /var/lib/kafka/data --state Ongoing
   oncelog txn describe /var/lib/kafka/data billing
   oncelog txn abort billing --server localhost:9092`
 
-// stateTopicDirsHelp explains DIR for the commands that read a state topic.
-const stateTopicDirsHelp = `DIR is a log directory; name all directories of a broker that has several
-(log.dirs).`
-
 const txnListHelp = `Print the transactional ids in the transaction log of a log directory, as
 kafka-transactions.sh list and describe do.
 
-` + stateTopicDirsHelp + `
+` + source.DirsHelp + `
 
 If a partition of __transaction_state is elsewhere, its ids are missing: the
 command says so, and the exit status is 2. A DIR with only the metadata of the
@@ -44,6 +43,11 @@ completed, for longer. Kafka's --duration-filter also selects ids without one.
 
 ` + ui.ReadsOnlyHelp + `
 
+With --server, the command asks a running broker, which does not report when the
+state last changed.
+
+` + ui.ClientHelp + `
+
 ` + ui.ExitCodesHelp
 
 const txnListExamples = `  # ongoing transactions
@@ -57,12 +61,15 @@ const txnListExamples = `  # ongoing transactions
   oncelog txn list /d1/kafka /d2/kafka
 
   # the transactional id of a producer id
-  oncelog txn list /var/lib/kafka/data --producer-id 4711`
+  oncelog txn list /var/lib/kafka/data --producer-id 4711
+
+  # with a running broker
+  oncelog txn list --server localhost:9092`
 
 const txnDescribeHelp = `Print a transactional id, as kafka-transactions.sh describe does, and the
 partitions in which its transaction is open.
 
-` + stateTopicDirsHelp + `
+` + source.DirsHelp + `
 
 The command needs the directory with the id's partition of __transaction_state.
 
@@ -75,6 +82,11 @@ columns.
 
 ` + ui.ReadsOnlyHelp + `
 
+With --server, the command asks a running broker, and shows the number of
+blocked offsets instead of records and bytes.
+
+` + ui.ClientHelp + `
+
 ` + ui.ExitCodesHelp
 
 const txnDescribeExamples = `  oncelog txn describe /var/lib/kafka/data billing
@@ -84,13 +96,16 @@ const txnDescribeExamples = `  oncelog txn describe /var/lib/kafka/data billing
 
   # bytes that wait for it, by partition
   oncelog txn describe /var/lib/kafka/data billing -o json |
-      jq -c 'select(.kind == "partition") | [.partition, .held_bytes]'`
+      jq -c 'select(.kind == "partition") | [.partition, .held_bytes]'
+
+  # with a running broker
+  oncelog txn describe billing --server localhost:9092`
 
 const txnHangingHelp = `Print the transactions that are ongoing in a partition and unknown to the
 transaction log, as kafka-transactions.sh find-hanging does. They never end, and
 read_committed consumers of the partition wait forever.
 
-` + stateTopicDirsHelp + `
+` + source.DirsHelp + `
 
 To judge a transaction of an unknown producer, the command needs all partitions
 of __transaction_state. If some are missing, it omits the transaction and says
@@ -110,6 +125,12 @@ crash left and completes decided transactions, as every start of a store does.
 It never ends a transaction that is in the transaction log. Without --end
 nothing is written, and directories that are in use or crashed can be read.
 
+With --server, the command asks a running broker, and --end makes the broker
+write the markers. The user must be allowed to describe all transactional ids,
+because the transaction of a hidden id looks as if it were hanging.
+
+` + ui.ClientHelp + `
+
 Exit status: 0 none, or all are ended, 1 there are some, or damage, 2 any other
 error (wrong usage included).`
 
@@ -119,7 +140,10 @@ const txnHangingExamples = `  oncelog txn hanging /var/lib/kafka/data
   oncelog txn hanging /var/lib/kafka/data --end
 
   # a broker with two disks
-  oncelog txn hanging /d1/kafka /d2/kafka`
+  oncelog txn hanging /d1/kafka /d2/kafka
+
+  # with a running broker
+  oncelog txn hanging --server localhost:9092`
 
 const txnAbortHelp = `Abort the ongoing transaction of a transactional id in all its partitions, so
 that read_committed consumers continue after it. Its producer is fenced, and a
@@ -135,6 +159,11 @@ other ongoing transaction, however old, and no producer or record expires.
 A decided transaction, such as one in PrepareCommit, cannot be aborted. It
 completes as decided.
 
+With --server, a running broker aborts the transaction, as it does when a new
+producer takes the id. A commit that arrives first still succeeds.
+
+` + ui.ClientHelp + `
+
 Exit status: 0 aborted, 1 damage found, 2 not aborted: nothing is ongoing, the
 id is unknown, or the directory is in use (wrong usage included).`
 
@@ -142,4 +171,7 @@ const txnAbortExamples = `  # what is ongoing, and what it holds back
   oncelog txn list /var/lib/kafka/data --state Ongoing
   oncelog txn describe /var/lib/kafka/data billing
 
-  oncelog txn abort /var/lib/kafka/data billing`
+  oncelog txn abort /var/lib/kafka/data billing
+
+  # with a running broker
+  oncelog txn abort billing --server localhost:9092`

@@ -1,4 +1,4 @@
-package steer
+package remote
 
 import (
 	"bytes"
@@ -26,7 +26,7 @@ var mechanisms = []kadm.ScramMechanism{kadm.ScramSha256, kadm.ScramSha512}
 
 // users is one run of a subcommand of user.
 type users struct {
-	session
+	Session
 	mechanism  string
 	file       string
 	generate   bool
@@ -39,15 +39,15 @@ type users struct {
 // NewUserCommand returns the command user.
 func NewUserCommand() *cobra.Command {
 	u := &users{}
-	list := u.command(&cobra.Command{Use: "list", Short: "List the users", Long: userListHelp, Example: userListExamples, Args: cobra.NoArgs}, nil, u.list)
+	list := u.Command(&cobra.Command{Use: "list", Short: "List the users", Long: userListHelp, Example: userListExamples, Args: cobra.NoArgs}, nil, u.list)
 	set := &cobra.Command{Use: "set USER", Short: "Create a user, or change its password", Long: userSetHelp, Example: userSetExamples,
-		Args: cobra.ExactArgs(1), ValidArgsFunction: u.broker.Complete(client.Users)}
-	u.command(set, func(args []string) error { return cmp.Or(u.choose(args), u.readPassword(set.InOrStdin())) }, u.set)
+		Args: cobra.ExactArgs(1), ValidArgsFunction: u.Broker.Complete(client.Users)}
+	u.Command(set, func(args []string) error { return cmp.Or(u.choose(args), u.readPassword(set.InOrStdin())) }, u.set)
 	set.Flags().StringVar(&u.file, "password-file", "", "read the password from this `file`; - is standard input")
 	set.Flags().BoolVar(&u.generate, "generate", false, "generate a random password, and print it")
 	set.Flags().Int32Var(&u.iterations, "iterations", 4096, "rounds of hashing, 4096 to 16384")
-	remove := u.command(&cobra.Command{Use: "delete USER", Short: "Delete a user", Long: userDeleteHelp, Example: userDeleteExamples,
-		Args: cobra.ExactArgs(1), ValidArgsFunction: u.broker.Complete(client.Users)}, u.choose, u.delete)
+	remove := u.Command(&cobra.Command{Use: "delete USER", Short: "Delete a user", Long: userDeleteHelp, Example: userDeleteExamples,
+		Args: cobra.ExactArgs(1), ValidArgsFunction: u.Broker.Complete(client.Users)}, u.choose, u.delete)
 	for _, c := range []*cobra.Command{set, remove} {
 		c.Flags().StringVar(&u.mechanism, "mechanism", "", "only for SCRAM-SHA-256 or SCRAM-SHA-512 (default both)")
 		ui.CompleteChoices(c, "mechanism", mechanisms[0].String(), mechanisms[1].String())
@@ -99,13 +99,13 @@ func (u *users) readPassword(in io.Reader) error {
 }
 
 func (u *users) list(ctx context.Context, _ []string) error {
-	all, err := u.admin.DescribeUserSCRAMs(ctx)
+	all, err := u.Admin.DescribeUserSCRAMs(ctx)
 	if err == nil && len(all) == 0 {
-		u.note("the broker has stored no users")
+		u.Note("the broker has stored no users")
 	}
 	for _, user := range all.Sorted() {
 		if user.Err != nil {
-			err = ui.AddError(err, fmt.Errorf("user %q: %w", user.User, explained(user.Err, user.ErrMessage)))
+			err = ui.AddError(err, fmt.Errorf("user %q: %w", user.User, Explained(user.Err, user.ErrMessage)))
 		}
 		slices.SortFunc(user.CredInfos, func(a, b kadm.CredInfo) int { return cmp.Compare(a.Mechanism, b.Mechanism) })
 		for _, c := range user.CredInfos {
@@ -122,7 +122,7 @@ func (u *users) list(ctx context.Context, _ []string) error {
 // set sends a request for each mechanism, since Kafka refuses two changes of a user in one.
 func (u *users) set(ctx context.Context, args []string) error {
 	for _, m := range u.chosen {
-		answers, err := u.admin.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: args[0], Mechanism: m, Iterations: u.iterations, Password: u.password}})
+		answers, err := u.Admin.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: args[0], Mechanism: m, Iterations: u.iterations, Password: u.password}})
 		if err := u.changed(args[0], m, "password set", answers, err); err != nil {
 			return err
 		}
@@ -133,7 +133,7 @@ func (u *users) set(ctx context.Context, args []string) error {
 func (u *users) delete(ctx context.Context, args []string) error {
 	found := false
 	for _, m := range u.chosen {
-		answers, err := u.admin.AlterUserSCRAMs(ctx, []kadm.DeleteSCRAM{{User: args[0], Mechanism: m}}, nil)
+		answers, err := u.Admin.AlterUserSCRAMs(ctx, []kadm.DeleteSCRAM{{User: args[0], Mechanism: m}}, nil)
 		if errors.Is(answers[args[0]].Err, kerr.ResourceNotFound) {
 			continue
 		}
@@ -151,7 +151,7 @@ func (u *users) delete(ctx context.Context, args []string) error {
 // changed prints a change, or returns the error with which the broker refused it.
 func (u *users) changed(name string, m kadm.ScramMechanism, change string, answers kadm.AlteredUserSCRAMs, err error) error {
 	answer, answered := answers[name]
-	if err = cmp.Or(err, explained(answer.Err, answer.ErrMessage)); err == nil && !answered {
+	if err = cmp.Or(err, Explained(answer.Err, answer.ErrMessage)); err == nil && !answered {
 		err = errors.New("the broker did not answer for it")
 	}
 	if err != nil {

@@ -1,4 +1,4 @@
-package steer
+package groupcmd
 
 import (
 	"cmp"
@@ -13,12 +13,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
 // reset is one run of 'group reset'.
 type reset struct {
-	session
+	broker
 	topics     []string
 	partitions []int32
 	to         string
@@ -30,17 +31,17 @@ type reset struct {
 	isTime         bool
 }
 
-func newGroupResetCommand() *cobra.Command {
-	r := &reset{}
+func newResetCommand() *cobra.Command {
+	r := &reset{broker: broker{&remote.Session{}}}
 	cmd := &cobra.Command{Use: "reset GROUP {--to WHERE | --by N}", Short: "Move the committed offsets of a group", Long: groupResetHelp,
-		Example: groupResetExamples, Args: cobra.ExactArgs(1), ValidArgsFunction: r.broker.Complete(client.Groups)}
-	r.command(cmd, func([]string) error { return r.parse(cmd.Flags().Changed("by")) }, r.run)
+		Example: groupResetExamples, Args: cobra.ExactArgs(1), ValidArgsFunction: r.Broker.Complete(client.Groups)}
+	r.Command(cmd, func([]string) error { return r.parse(cmd.Flags().Changed("by")) }, r.run)
 	cmd.Flags().StringVar(&r.to, "to", "", "earliest, latest, an offset, a time or @milliseconds")
 	cmd.Flags().Int64Var(&r.by, "by", 0, "move by so many offsets; negative: back")
 	cmd.Flags().StringArrayVar(&r.topics, "topic", nil, "all partitions of this `topic`; can be repeated (default those with an offset)")
 	cmd.Flags().Int32SliceVar(&r.partitions, "partition", nil, "only these `partitions` of --topic, with commas between them")
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "show what would change, and change nothing")
-	r.broker.CompleteFlag(cmd, "topic", client.Topics)
+	r.Broker.CompleteFlag(cmd, "topic", client.Topics)
 	ui.CompleteChoices(cmd, "to", "earliest", "latest")
 	return cmd
 }
@@ -72,7 +73,7 @@ type move struct {
 	topic     string
 	partition int32
 	from, to  int64 // from is −1 if nothing was committed
-	extent
+	remote.Extent
 }
 
 func (r *reset) run(ctx context.Context, args []string) error {
@@ -80,11 +81,11 @@ func (r *reset) run(ctx context.Context, args []string) error {
 	g, err := r.group(ctx, name)
 	switch {
 	case errors.Is(err, errNoGroup) && len(r.topics) > 0 && name != "":
-		r.note("the broker shows no group %q: it is new", name)
+		r.Note("the broker shows no group %q: it is new", name)
 	case err != nil:
 		return err
 	case len(g.members) > 0 && r.dryRun:
-		r.note("group %q has members: stop its consumers before the reset", name)
+		r.Note("group %q has members: stop its consumers before the reset", name)
 	case len(g.members) > 0:
 		return fmt.Errorf("group %q has members, which would overwrite the offsets: stop its consumers first; 'oncelog group describe' shows them", name)
 	}
@@ -93,7 +94,7 @@ func (r *reset) run(ctx context.Context, args []string) error {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
 	if r.dryRun {
-		r.note("dry run: nothing is changed")
+		r.Note("dry run: nothing is changed")
 		for i := range moves {
 			r.show(&moves[i])
 		}
@@ -142,7 +143,7 @@ func (r *reset) commit(ctx context.Context, group string, moves []move) (kadm.Of
 	for _, m := range moves {
 		offsets.AddOffset(m.topic, m.partition, m.to, -1)
 	}
-	answers, err := r.admin.CommitOffsets(ctx, group, offsets)
+	answers, err := r.Admin.CommitOffsets(ctx, group, offsets)
 	refused := answers.Error()
 	if err != nil || len(moves) == 1 || !errors.Is(refused, kerr.UnknownServerError) && !errors.Is(refused, kerr.InvalidCommitOffsetSize) {
 		return answers, err
@@ -163,22 +164,24 @@ func (r *reset) show(m *move) {
 	r.Out.Int("partition", int64(m.partition))
 	r.Out.OptionalInt("old_offset", m.from, m.from >= 0)
 	r.Out.Int("new_offset", m.to)
-	r.Out.Int("log_start", m.start)
-	r.Out.Int("log_end", m.end)
-	r.Out.Int("lag", m.end-m.to)
+	r.Out.Int("log_start", m.Start)
+	r.Out.Int("log_end", m.End)
+	r.Out.Int("lag", m.End-m.to)
 	r.Out.Bool("changed", !r.dryRun)
 	r.Out.End()
 }
 
 // plan returns the move of each partition that the flags select.
 func (r *reset) plan(ctx context.Context, name string) (moves []move, err error) {
-	committed, err := r.admin.FetchOffsets(ctx, name)
+	committed, err := r.Admin.FetchOffsets(ctx, name)
 	if err = cmp.Or(err, committed.Error()); err != nil {
 		return nil, fmt.Errorf("offsets of group %q: %w", name, err)
 	}
-	partitions, err := r.selected(ctx, committed)
-	if err != nil {
-		return nil, err
+	partitions := committed.Partitions()
+	if len(r.topics) > 0 {
+		if partitions, err = r.Partitions(ctx, r.topics, r.partitions...); err != nil {
+			return nil, err
+		}
 	}
 	if len(partitions) == 0 {
 		return nil, fmt.Errorf("group %q has no offsets: name a topic with --topic", name)
@@ -186,19 +189,19 @@ func (r *reset) plan(ctx context.Context, name string) (moves []move, err error)
 	var atTime kadm.ListedOffsets
 	if r.isTime {
 		if r.millis > time.Now().Add(time.Hour).UnixMilli() { // as with microseconds, or a wrong year
-			r.note("--to is %s, which is in the future; times are in UTC, and @ takes milliseconds", ui.TimeText(r.millis))
+			r.Note("--to is %s, which is in the future; times are in UTC, and @ takes milliseconds", ui.TimeText(r.millis))
 		}
-		if atTime, err = r.admin.ListOffsetsAfterMilli(ctx, r.millis, partitions.Topics()...); cmp.Or(err, atTime.Error()) != nil {
+		if atTime, err = r.Admin.ListOffsetsAfterMilli(ctx, r.millis, partitions.Topics()...); cmp.Or(err, atTime.Error()) != nil {
 			return nil, fmt.Errorf("offsets at %s: %w", ui.TimeText(r.millis), cmp.Or(err, atTime.Error()))
 		}
 	}
-	e, err := r.extents(ctx, partitions.Topics())
+	e, err := r.Extents(ctx, partitions.Topics())
 	if err != nil {
 		return nil, err
 	}
 	for _, t := range partitions.Sorted() {
 		for _, p := range t.Partitions {
-			m := move{topic: t.Topic, partition: p, from: -1, extent: e.of(t.Topic, p)}
+			m := move{topic: t.Topic, partition: p, from: -1, Extent: e.Of(t.Topic, p)}
 			if c, found := committed.Lookup(t.Topic, p); found {
 				m.from = c.At
 			}
@@ -211,37 +214,15 @@ func (r *reset) plan(ctx context.Context, name string) (moves []move, err error)
 	return moves, nil
 }
 
-// selected returns the partitions of --topic and --partition, or else those with an offset.
-func (r *reset) selected(ctx context.Context, committed kadm.OffsetResponses) (chosen kadm.TopicsSet, err error) {
-	if len(r.topics) == 0 {
-		return committed.Partitions(), nil
-	}
-	for _, name := range r.topics {
-		d, err := client.TopicDetail(ctx, r.admin, name)
-		if err != nil {
-			return nil, err
-		}
-		all := d.Partitions.Numbers()
-		if i := slices.IndexFunc(r.partitions, func(p int32) bool { return !slices.Contains(all, p) }); i >= 0 {
-			return nil, fmt.Errorf("topic %q has no partition %d: it has 0 to %d", name, r.partitions[i], len(all)-1)
-		}
-		if len(r.partitions) > 0 {
-			all = r.partitions
-		}
-		chosen.Add(name, all...)
-	}
-	return chosen, nil
-}
-
 // aim sets the new offset. One outside of the partition becomes its nearest end, as with Kafka's tool.
 func (r *reset) aim(m *move, atTime int64) error {
 	switch {
-	case !m.known:
+	case !m.Known:
 		return fmt.Errorf("the broker has no partition %s-%d: choose the others with --topic", m.topic, m.partition)
 	case r.to == "earliest":
-		m.to = m.start
+		m.to = m.Start
 	case r.to == "latest":
-		m.to = m.end
+		m.to = m.End
 	case r.isTime:
 		m.to = atTime
 	case r.to != "":
@@ -249,10 +230,10 @@ func (r *reset) aim(m *move, atTime int64) error {
 	case m.from < 0:
 		return fmt.Errorf("--by: the group has no offset for %s-%d", m.topic, m.partition)
 	default:
-		m.to = m.from + min(r.by, m.end+1) // which cannot overflow
+		m.to = m.from + min(r.by, m.End+1) // which cannot overflow
 	}
-	if inside := min(max(m.to, m.start), m.end); inside != m.to {
-		r.note("%s-%d starts at %d and ends at %d: its offset becomes %d", m.topic, m.partition, m.start, m.end, inside)
+	if inside := min(max(m.to, m.Start), m.End); inside != m.to {
+		r.Note("%s-%d starts at %d and ends at %d: its offset becomes %d", m.topic, m.partition, m.Start, m.End, inside)
 		m.to = inside
 	}
 	return nil

@@ -1,6 +1,9 @@
-package offline
+package groupcmd
 
-import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+import (
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/source"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+)
 
 const groupHelp = `Show the consumer groups of a log directory or, with --server, of a running
 broker, as kafka-consumer-groups.sh does:
@@ -20,7 +23,7 @@ const groupExamples = `  oncelog group list /var/lib/kafka/data
 
 const groupListHelp = `Print the consumer groups in __consumer_offsets of a log directory.
 
-` + stateTopicDirsHelp + `
+` + source.DirsHelp + `
 
 If a partition of __consumer_offsets is elsewhere, its groups are missing: the
 command says so, and the exit status is 2. A DIR with only the metadata of the
@@ -34,6 +37,11 @@ offsets that are pending in ongoing transactions, and of these transactions.
 
 ` + ui.ReadsOnlyHelp + `
 
+With --server, the command asks a running broker. The columns are then group,
+type, protocol type, state and number of members.
+
+` + ui.ClientHelp + `
+
 ` + ui.ExitCodesHelp
 
 const groupListExamples = `  oncelog group list /var/lib/kafka/data
@@ -43,12 +51,15 @@ const groupListExamples = `  oncelog group list /var/lib/kafka/data
 
   # groups with offsets in ongoing transactions, as JSON
   oncelog group list /var/lib/kafka/data -o json |
-      jq -r 'select(.pending > 0) | .group'`
+      jq -r 'select(.pending > 0) | .group'
+
+  # with a running broker
+  oncelog group list --server localhost:9092`
 
 const groupDescribeHelp = `Print the committed offsets of a consumer group and how far it is behind, as
 kafka-consumer-groups.sh does.
 
-` + stateTopicDirsHelp + `
+` + source.DirsHelp + `
 
 Columns for each partition: committed offset, which is that of the next record
 to read, or - if one is only pending; last stable offset and end of the log;
@@ -66,6 +77,14 @@ the lag as the status page, the metrics and --server define it.
 
 ` + ui.ReadsOnlyHelp + `
 
+With --server, the command asks a running broker. It shows the members and which
+client reads each partition, but no pending offsets. Lag is then the number of
+offsets from the committed offset, or from the log start if there is none, to
+the high watermark, as on the status page. With --isolation read_committed, it
+ends at the last stable offset.
+
+` + ui.ClientHelp + `
+
 ` + ui.ExitCodesHelp
 
 const groupDescribeExamples = `  oncelog group describe /var/lib/kafka/data billing
@@ -73,4 +92,38 @@ const groupDescribeExamples = `  oncelog group describe /var/lib/kafka/data bill
   # lag by partition, for a read_committed consumer
   oncelog group describe /var/lib/kafka/data billing -o json \
       --isolation read_committed |
-      jq -c 'select(.kind == "offset") | [.partition, .lag]'`
+      jq -c 'select(.kind == "offset") | [.partition, .lag]'
+
+  # with a running broker
+  oncelog group describe billing --server localhost:9092`
+
+const groupResetHelp = `Move the committed offsets of a consumer group, so that its consumers read
+records again or skip some. Stop them first: a group with members is refused.
+
+--to says where each partition continues:
+  earliest              at the log start
+  latest                at its end
+  1234                  at this offset
+  '2026-01-02 15:04'    at the first record that is not older than this time, or
+                        at the end if all are older; without a zone it is in UTC
+  @1700000000000        the same, in ms since 1970
+
+An offset outside of a partition becomes its nearest end. With --topic the group
+may be new. The output has the old offsets: keep it to undo the change.`
+
+const groupResetExamples = `  oncelog group reset billing --server localhost:9092 --to earliest --dry-run
+
+  # read one topic again from a time on
+  oncelog group reset billing --server localhost:9092 --topic orders \
+      --to '2026-01-02 15:04'
+
+  # skip one record that the consumer cannot handle
+  oncelog group reset billing --server localhost:9092 --topic orders \
+      --partition 2 --by 1`
+
+const groupDeleteHelp = `Delete a consumer group with its committed offsets. It must have no members.
+With --topic only those offsets are deleted, and members that read other topics
+may stay.`
+
+const groupDeleteExamples = `  oncelog group delete billing --server localhost:9092
+  oncelog group delete billing --server localhost:9092 --topic old-orders`

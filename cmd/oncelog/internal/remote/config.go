@@ -1,4 +1,4 @@
-package steer
+package remote
 
 import (
 	"cmp"
@@ -19,7 +19,7 @@ import (
 
 // configs is one run of a subcommand of config.
 type configs struct {
-	session
+	Session
 	topic, group string
 	node, logger int32
 	defaults     bool
@@ -34,10 +34,10 @@ type configs struct {
 func NewConfigCommand() *cobra.Command {
 	c := &configs{}
 	show := &cobra.Command{Use: "show [NAME...]", Short: "Show configurations", Long: configShowHelp, Example: configShowExamples, Args: cobra.ArbitraryArgs}
-	c.command(show, func([]string) error { return c.choose(show) }, c.show)
+	c.Command(show, func([]string) error { return c.choose(show) }, c.show)
 	show.Flags().BoolVar(&c.all, "all", false, "also those that have their default")
 	set := &cobra.Command{Use: "set NAME=VALUE...", Short: "Set configurations", Long: configSetHelp, Example: configSetExamples, Args: cobra.MinimumNArgs(1)}
-	c.command(set, func(args []string) error {
+	c.Command(set, func(args []string) error {
 		if i := slices.IndexFunc(args, func(a string) bool { return strings.Index(a, "=") < 1 }); i >= 0 {
 			return fmt.Errorf("%q: want NAME=VALUE, such as retention.ms=86400000", args[i])
 		}
@@ -46,13 +46,13 @@ func NewConfigCommand() *cobra.Command {
 		return c.alter(ctx, kmsg.IncrementalAlterConfigOpSet, args)
 	})
 	unset := &cobra.Command{Use: "unset NAME...", Short: "Return configurations to their defaults", Long: configUnsetHelp, Example: configUnsetExamples, Args: cobra.MinimumNArgs(1)}
-	c.command(unset, func(args []string) error {
+	c.Command(unset, func(args []string) error {
 		if i := slices.IndexFunc(args, func(a string) bool { return strings.Contains(a, "=") }); i >= 0 {
 			return fmt.Errorf("%q: want a name without a value", args[i])
 		}
 		return c.choose(unset)
 	}, func(ctx context.Context, args []string) error {
-		if err := client.CheckConfigNames(ctx, c.client, c.kind, c.name, args); err != nil {
+		if err := client.CheckConfigNames(ctx, c.Client, c.kind, c.name, args); err != nil {
 			return c.about(err)
 		}
 		return c.alter(ctx, kmsg.IncrementalAlterConfigOpDelete, args)
@@ -63,8 +63,8 @@ func NewConfigCommand() *cobra.Command {
 		cmd.Flags().BoolVar(&c.defaults, "defaults", false, "of all brokers, such as the defaults of topics")
 		cmd.Flags().Int32Var(&c.node, "node", 0, "of the broker with this `id`")
 		cmd.Flags().Int32Var(&c.logger, "logger", 0, "the log levels of the broker with this `id`")
-		c.broker.CompleteFlag(cmd, "topic", client.Topics)
-		c.broker.CompleteFlag(cmd, "group", client.Groups)
+		c.Broker.CompleteFlag(cmd, "topic", client.Topics)
+		c.Broker.CompleteFlag(cmd, "group", client.Groups)
 	}
 	for _, cmd := range []*cobra.Command{set, unset} {
 		cmd.Flags().BoolVar(&c.dryRun, "dry-run", false, "let the broker check the change, and change nothing")
@@ -111,7 +111,7 @@ var sourceWords = map[kmsg.ConfigSource]string{1: "topic", 2: "node", 3: "all br
 func (c *configs) show(ctx context.Context, names []string) error {
 	request := kmsg.NewPtrDescribeConfigsRequest()
 	request.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: c.kind, ResourceName: c.name}}
-	response, err := request.RequestWith(ctx, c.client)
+	response, err := request.RequestWith(ctx, c.Client)
 	if err != nil {
 		return c.about(err)
 	}
@@ -137,7 +137,7 @@ func (c *configs) show(ctx context.Context, names []string) error {
 		}
 	}
 	if err == nil && len(shown) == 0 {
-		c.note("nothing is set for %s", c.title)
+		c.Note("nothing is set for %s", c.title)
 	}
 	return err
 }
@@ -145,7 +145,7 @@ func (c *configs) show(ctx context.Context, names []string) error {
 func (c *configs) showOne(one *kmsg.DescribeConfigsResponseResourceConfig) {
 	c.Out.Begin("config")
 	c.Out.String("config", one.Name)
-	c.text("value", orEmpty(one.Value))
+	c.Out.OptionalString("value", OrEmpty(one.Value))
 	c.Out.String("source", cmp.Or(sourceWords[one.Source], word(one.Source)))
 	c.Out.Bool("read_only", one.ReadOnly)
 	c.Out.Bool("secret", one.IsSensitive)
@@ -165,7 +165,7 @@ func (c *configs) alter(ctx context.Context, op kmsg.IncrementalAlterConfigOp, a
 	}
 	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	request.Resources, request.ValidateOnly = append(request.Resources, resource), c.dryRun
-	response, err := request.RequestWith(ctx, c.client)
+	response, err := request.RequestWith(ctx, c.Client)
 	if err != nil {
 		return c.about(err)
 	}

@@ -1,62 +1,9 @@
-package steer
+package remote
 
 import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 
 // helpEnd ends the help of each command that needs a broker.
 const helpEnd = "\n\n" + ui.ClientHelp + "\n\nExit status: 0 done, 2 any error."
-
-const groupListHelp = `With --server, the command asks a running broker. The columns are then group,
-type, protocol type, state and number of members.`
-
-const groupDescribeHelp = `With --server, the command asks a running broker. It shows the members and which
-client reads each partition, but no pending offsets. Lag is then the number of
-offsets from the committed offset, or from the log start if there is none, to
-the high watermark, as on the status page. With --isolation read_committed, it
-ends at the last stable offset.`
-
-const groupResetHelp = `Move the committed offsets of a consumer group, so that its consumers read
-records again or skip some. Stop them first: a group with members is refused.
-
---to says where each partition continues:
-  earliest              at the log start
-  latest                at its end
-  1234                  at this offset
-  '2026-01-02 15:04'    at the first record that is not older than this time, or
-                        at the end if all are older; without a zone it is in UTC
-  @1700000000000        the same, in ms since 1970
-
-An offset outside of a partition becomes its nearest end. With --topic the group
-may be new. The output has the old offsets: keep it to undo the change.`
-
-const groupResetExamples = `  oncelog group reset billing --server localhost:9092 --to earliest --dry-run
-
-  # read one topic again from a time on
-  oncelog group reset billing --server localhost:9092 --topic orders \
-      --to '2026-01-02 15:04'
-
-  # skip one record that the consumer cannot handle
-  oncelog group reset billing --server localhost:9092 --topic orders \
-      --partition 2 --by 1`
-
-const groupDeleteHelp = `Delete a consumer group with its committed offsets. It must have no members.
-With --topic only those offsets are deleted, and members that read other topics
-may stay.`
-
-const groupDeleteExamples = `  oncelog group delete billing --server localhost:9092
-  oncelog group delete billing --server localhost:9092 --topic old-orders`
-
-const txnListHelp = `With --server, the command asks a running broker, which does not report when the
-state last changed.`
-
-const txnDescribeHelp = `With --server, the command asks a running broker, and shows the number of
-blocked offsets instead of records and bytes.`
-
-const txnHangingHelp = `With --server, the command asks a running broker, and --end makes the broker
-write the markers. The user must be allowed to describe all transactional ids,
-because the transaction of a hidden id looks as if it were hanging.`
-
-const txnAbortHelp = `With --server, a running broker aborts the transaction, as it does when a new
-producer takes the id. A commit that arrives first still succeeds.`
 
 const userHelp = `Manage the SCRAM users of a running broker, which may be oncelog, Apache Kafka
 or any other. Use 'oncelog acl' to grant them access.`

@@ -1,0 +1,87 @@
+package groupcmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/source"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/log"
+)
+
+// NewCommand returns the command group.
+func NewCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "group",
+		Short:   "Show consumer groups and their lag; reset and delete them",
+		Long:    groupHelp,
+		Example: groupExamples,
+		Args:    ui.UnknownCommand,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
+	}
+	cmd.AddCommand(newListCommand(), newDescribeCommand(), newResetCommand(), newDeleteCommand())
+	return cmd
+}
+
+// backend reads consumer groups. A method may return a partial result together with an error.
+type backend interface {
+	// list calls visit for all groups, in order.
+	list(ctx context.Context, visit func(*group)) error
+	// describe returns a group and its offsets, with the lag of a consumer at an isolation level.
+	describe(ctx context.Context, name string, isolation log.Isolation) (*group, []offset, error)
+}
+
+// run is one run of list or describe.
+type run struct{ source.Run }
+
+func (r *run) backend() backend {
+	if r.View != nil {
+		return directories{r.View}
+	}
+	return broker{&r.Session}
+}
+
+func newListCommand() *cobra.Command {
+	var r run
+	cmd := &cobra.Command{
+		Use: "list {DIR... | --server HOST:PORT}", Short: "List the consumer groups",
+		Long: groupListHelp, Example: groupListExamples, Args: cobra.MinimumNArgs(1),
+	}
+	return r.Command(cmd, 0, nil, func(ctx context.Context, _ []string) error {
+		return r.backend().list(ctx, r.showGroup)
+	})
+}
+
+func newDescribeCommand() *cobra.Command {
+	var r run
+	var isolation log.Isolation
+	cmd := &cobra.Command{
+		Use:   "describe {DIR... | --server HOST:PORT} GROUP",
+		Short: "Print what a consumer group committed, and how far it is behind",
+		Long:  groupDescribeHelp, Example: groupDescribeExamples, Args: cobra.MinimumNArgs(2),
+		ValidArgsFunction: r.Broker.Complete(client.Groups),
+	}
+	level := cmd.Flags().String("isolation", log.ReadUncommitted.String(),
+		"read_uncommitted or read_committed: of the consumers whose lag is wanted")
+	check := func() (err error) {
+		isolation, err = offline.ParseIsolation(*level)
+		return err
+	}
+	return r.Command(cmd, 1, check, func(ctx context.Context, args []string) error {
+		g, offsets, err := r.backend().describe(ctx, args[0], isolation)
+		if g == nil {
+			return err
+		}
+		r.showGroup(g)
+		for i := range g.members {
+			r.showMember(&g.members[i])
+		}
+		for i := range offsets {
+			r.showOffset(&offsets[i])
+		}
+		return err
+	})
+}
