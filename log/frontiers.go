@@ -261,13 +261,12 @@ func (f *frontiers) enterJournal(at reach) {
 }
 
 // journalFlushed is flushed for a flush of the journal. It returns how far the journal held the
-// log before.
+// log before. The caller wakes the waiters.
 func (f *frontiers) journalFlushed(to reach) (before reach) {
 	f.mu.Lock()
 	before, f.journaled = f.journaled, to
 	f.durableLocked(min(to.next, f.logEnd.Load()))
 	f.mu.Unlock()
-	f.wake()
 	return before
 }
 

@@ -26,10 +26,8 @@ func (l *Log) Wait(ctx context.Context, f Frontier, offset int64) error {
 		if err := l.life.stopped(f); err != nil {
 			return err
 		}
-		select {
-		case <-w.ready:
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := w.await(ctx); err != nil {
+			return err
 		}
 	}
 }
@@ -146,6 +144,9 @@ var errFull = fmt.Errorf("%w: the journal is full, and what would empty it finds
 // no other goroutine is flushing. It registers first, then reads the frontier again, then
 // tries to flush. So a concurrent flusher either collects the append and wakes this waiter,
 // or finds it waiting at the end and hands the next flush over to it.
+//
+// A journal that becomes stuck wakes the waiter too. Waiting on the channel of Journal.Stuck instead
+// would make all waiters of a store contend for the lock of that channel.
 func (l *Log) waitJournal(ctx context.Context, j *wal.Journal, p promise) error {
 	w := l.front.register(FrontierDurable, p.offset, false, WaitsForFlush)
 	defer l.front.deregister(w)
@@ -168,14 +169,12 @@ func (l *Log) waitJournal(ctx context.Context, j *wal.Journal, p promise) error 
 			}
 			continue
 		}
-		select {
-		case <-w.ready:
-		case <-j.Stuck():
+		if j.IsStuck() {
 			if l.front.awaited(p) && !l.unstick(ctx, p) {
 				return l.refused(errStuck)
 			}
-		case <-ctx.Done():
-			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, ctx.Err())
+		} else if err := w.await(ctx); err != nil {
+			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 		}
 	}
 	return nil

@@ -1,7 +1,7 @@
 package log
 
 import (
-	"slices"
+	"context"
 	"time"
 )
 
@@ -13,6 +13,7 @@ type waiter struct {
 	leads    bool // makes the next flush itself when it is woken for that
 	on       WaitsFor
 	seen     time.Duration // when Stalled first saw it, 0: not yet; guarded by waitMu
+	index    int           // in frontiers.waiting, while it is registered; guarded by waitMu
 	ready    chan struct{}
 
 	changed chan<- int // of a Watch, in place of ready: it gets id, and the waiter is removed
@@ -27,6 +28,21 @@ type waiter struct {
 // with package synctest, which cannot use channels from outside their bubble.
 func newWaiter() any { return &waiter{ready: make(chan struct{}, 1)} }
 
+// await waits for a token, or returns the error of ctx.
+func (w *waiter) await(ctx context.Context) error {
+	done := ctx.Done()
+	if done == nil { // a receive costs less than a select
+		<-w.ready
+		return nil
+	}
+	select {
+	case <-w.ready:
+		return nil
+	case <-done:
+		return ctx.Err()
+	}
+}
+
 func (f *frontiers) register(which Frontier, offset int64, leads bool, on WaitsFor) *waiter {
 	w := f.waiters.Get().(*waiter)
 	w.frontier, w.offset, w.leads, w.on, w.seen = which, offset, leads, on, 0
@@ -39,6 +55,7 @@ func (f *frontiers) add(w *waiter) {
 		f.endAwaited.Store(true)
 	}
 	f.waitMu.Lock()
+	w.index = len(f.waiting)
 	f.waiting = append(f.waiting, w)
 	f.waitingCount.Add(1)
 	f.waitMu.Unlock()
@@ -48,25 +65,31 @@ func (f *frontiers) add(w *waiter) {
 func (f *frontiers) remove(w *waiter) bool {
 	f.waitMu.Lock()
 	defer f.waitMu.Unlock()
-	for i, other := range f.waiting {
-		if other == w {
-			last := len(f.waiting) - 1
-			f.waiting[i], f.waiting[last] = f.waiting[last], nil
-			f.waiting = f.waiting[:last]
-			f.waitingCount.Add(-1)
-			return true
-		}
+	if w.index >= len(f.waiting) || f.waiting[w.index] != w {
+		return false
 	}
-	return false
+	f.removeLocked(w.index)
+	return true
 }
 
-// deregister removes the waiter. An unused token may have been the request to make the next
-// flush, so it is passed on to another waiter.
+// removeLocked removes the i-th waiter. The last one takes its place.
+func (f *frontiers) removeLocked(i int) {
+	last := len(f.waiting) - 1
+	f.waiting[last].index = i
+	f.waiting[i], f.waiting[last] = f.waiting[last], nil
+	f.waiting = f.waiting[:last]
+	f.waitingCount.Add(-1)
+}
+
+// deregister removes the waiter. If it makes flushes, an unused token may have been the request
+// to make the next one, so it is passed on to another waiter.
 func (f *frontiers) deregister(w *waiter) {
 	f.remove(w)
 	select {
 	case <-w.ready:
-		f.lead()
+		if w.leads {
+			f.lead()
+		}
 	default:
 	}
 	if !w.left {
@@ -94,23 +117,40 @@ func (f *frontiers) wakeReached(all bool) {
 	ready := room[:0]
 	now := f.now()
 	f.waitMu.Lock()
-	f.waiting = slices.DeleteFunc(f.waiting, func(w *waiter) bool {
-		switch {
+	for i := 0; i < len(f.waiting); i++ {
+		switch w := f.waiting[i]; {
 		case !all && now.Of(w.frontier) < w.offset:
 		case w.changed != nil:
 			w.notify()
-			f.waitingCount.Add(-1)
-			return true
+			f.removeLocked(i)
+			i-- // another waiter has taken its place
 		case w.on == WaitsForFlush && len(ready) < len(room):
 			ready = append(ready, w.ready)
 		default:
 			w.notify()
 		}
-		return false
-	})
+	}
 	f.waitMu.Unlock()
 	for _, c := range ready {
 		signal(c)
+	}
+}
+
+// journalWaiters is the part of wal.Member that wakes the waiters of a log.
+type journalWaiters struct{ frontiers *frontiers }
+
+// Wake wakes the waiters whose offsets the last run has reached.
+func (j journalWaiters) Wake() { j.frontiers.wake() }
+
+// Stuck wakes the waiters that wait for a flush, so that they return an error.
+func (j journalWaiters) Stuck() {
+	f := j.frontiers
+	f.waitMu.Lock()
+	defer f.waitMu.Unlock()
+	for _, w := range f.waiting {
+		if w.on == WaitsForFlush {
+			w.notify()
+		}
 	}
 }
 

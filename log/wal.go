@@ -68,7 +68,7 @@ func (l *Log) setWriter() error {
 		return err
 	}
 	if w.Journal() != nil {
-		w.Join(wal.Key{Topic: l.o.TopicID, Partition: l.o.Partition.Index}, member{l})
+		w.Join(wal.Key{Topic: l.o.TopicID, Partition: l.o.Partition.Index}, member{l, journalWaiters{&l.front}})
 		l.front.enterJournal(reach{l.active.Base, l.active.Size(), l.front.logEnd.Load()})
 	}
 	l.writer.Store(w)
@@ -208,7 +208,10 @@ func (l *Log) flushLimit() reach {
 }
 
 // member is the log as the journal sees it.
-type member struct{ *Log }
+type member struct {
+	*Log
+	journalWaiters
+}
 
 // Durable moves the durable frontier.
 func (m member) Durable(segment, pos, next int64) {

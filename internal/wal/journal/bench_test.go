@@ -22,6 +22,8 @@ type plain struct {
 }
 
 func (p *plain) Durable(_, _, next int64) { p.durable = next }
+func (p *plain) Wake()                    {}
+func (p *plain) Stuck()                   {}
 func (p *plain) Fail(error)               {}
 
 func (p *plain) publish(size int64) {

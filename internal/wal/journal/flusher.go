@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"runtime"
 	"slices"
 	"time"
@@ -328,6 +329,13 @@ func (j *Journal) markDurable(run []entry, size int64) {
 		last := i+1 == len(run) || run[i+1].handle != e.handle || run[i+1].frame.Kind == KindTruncation
 		if e.frame.Kind != KindTruncation && last {
 			e.handle.member.Durable(e.frame.Segment, e.frame.Pos+e.frame.Length, e.frame.Next)
+			e.handle.moved = true
+		}
+	}
+	for i := range run {
+		if h := run[i].handle; h.moved {
+			h.moved = false
+			h.member.Wake()
 		}
 	}
 	j.sequence++
@@ -381,10 +389,7 @@ func (j *Journal) fail(op string, cause error) error {
 	err := fmt.Errorf("%w: %s: %w", ErrFailed, op, cause)
 	j.queue.mu.Lock()
 	first := j.queue.failLocked(err)
-	members := make([]*Handle, 0, len(j.members))
-	for h := range j.members {
-		members = append(members, h)
-	}
+	members := slices.Collect(maps.Keys(j.members))
 	j.queue.mu.Unlock()
 	j.pending, j.used, j.progress = nil, 0, true
 	if first {

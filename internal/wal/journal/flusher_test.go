@@ -331,16 +331,17 @@ func TestFlush_PowerLossKeepsPrefix(t *testing.T) {
 	wg.Wait()
 }
 
-// orderedMember records the order in which members get Durable.
+// orderedMember records the order in which members get Durable, and Wake as their negative id.
 type orderedMember struct {
 	waitingLog
 	heard *[]int64
 }
 
 func (m *orderedMember) Durable(_, _, next int64) { *m.heard = append(*m.heard, int64(m.id)*100+next) }
+func (m *orderedMember) Wake()                    { *m.heard = append(*m.heard, -int64(m.id)) }
 
 // TestDurable_OrderOfPublishing: a waiter that is woken for a commit finds its markers
-// visible, since they were published before.
+// visible, since they were published before. A run wakes each member once, at its end.
 func TestDurable_OrderOfPublishing(t *testing.T) {
 	j := started(t, Options{Manual: true})
 	var heard []int64
@@ -354,7 +355,7 @@ func TestDurable_OrderOfPublishing(t *testing.T) {
 		members[i].publish(0, nil)
 	}
 	j.Run()
-	if want := []int64{101, 202, 102, 203}; !slices.Equal(heard, want) {
+	if want := []int64{101, 202, 102, 203, -1, -2}; !slices.Equal(heard, want) {
 		t.Errorf("heard %v, want %v", heard, want)
 	}
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/oncelog/oncelog/internal/plant"
 )
@@ -74,12 +76,24 @@ func (j *Journal) CloseHalf() bool {
 func (j *Journal) Block() {
 	j.flushMu.Lock()
 	defer j.release()
-	if !j.stalled {
+	if j.stalled {
+		j.becomeStuck()
+	}
+}
+
+// becomeStuck marks the journal as stuck, and then reports that to all members. A waiter that has
+// registered with its log is woken, and a later one sees IsStuck. The caller holds flushMu.
+func (j *Journal) becomeStuck() {
+	if j.IsStuck() {
 		return
 	}
 	j.queue.mu.Lock()
-	defer j.queue.mu.Unlock()
 	j.queue.setStuckLocked()
+	members := slices.Collect(maps.Keys(j.members))
+	j.queue.mu.Unlock()
+	for _, h := range members {
+		h.member.Stuck()
+	}
 }
 
 // Stuck returns a channel that is closed while the journal is full and cannot be emptied. What

@@ -12,9 +12,14 @@ import (
 type Member interface {
 	// Durable reports that the log is durable below offset next, which is byte pos of a
 	// segment. The calls of one flush come in the order of publishing, over all members. So a
-	// waiter that is woken for one append finds that everything published before it is known
+	// caller that sees one append as durable finds that everything published before it is known
 	// to be durable, in any log.
 	Durable(segment, pos, next int64)
+	// Wake is called once for each member of a run, after all calls of Durable for that run. A
+	// run can have an entry for each waiter, so waking in Durable would take quadratic time.
+	Wake()
+	// Stuck reports that the journal has become stuck; see Journal.IsStuck.
+	Stuck()
 	// Fail reports that the journal has failed: nothing more becomes durable. It is called
 	// once.
 	Fail(err error)
@@ -29,8 +34,11 @@ type Handle struct {
 	key     Key
 	member  Member
 
-	left bool    // guarded by queue.mu
-	in   [2]bool // whether it has frames in each half; guarded by flushMu
+	left bool // guarded by queue.mu
+
+	// Guarded by flushMu.
+	in    [2]bool // whether it has frames in each half
+	moved bool    // Durable was called for the current run, and Wake was not
 }
 
 // Publish queues data, which is at byte pos of a segment and has the offsets [first, next).

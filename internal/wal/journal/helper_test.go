@@ -84,6 +84,9 @@ func (l *fakeLog) Durable(_, _, next int64) {
 	}
 }
 
+func (l *fakeLog) Wake()  {}
+func (l *fakeLog) Stuck() {}
+
 func (l *fakeLog) Fail(err error) {
 	if l.failed != nil {
 		l.w.t.Errorf("reported twice: %v, %v", l.failed, err)

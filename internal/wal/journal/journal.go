@@ -25,8 +25,8 @@ import (
 // No wake-up is lost. A waiter asks to raise wanted (1), reads its frontier (2) and tries to lock
 // flushMu (3). If (3) fails, the holder has yet to unlock and then to check wanted (4). (1) is
 // before (3), (3) before the unlock, and that before (4), so (4) sees wanted. If the holder's
-// run had the waiter's entry, Durable was called before the unlock: the waiter saw the
-// frontier at (2), or had registered with its log before and is woken by Durable. Otherwise
+// run had the waiter's entry, Durable and Wake were called before the unlock: the waiter saw the
+// frontier at (2), or had registered with its log before and is woken by Wake. Otherwise
 // done is below wanted at (4), and the holder leaves a token for the goroutine. That takes
 // the token and tries to lock flushMu; if it fails there is another holder, for which the
 // same argument holds.

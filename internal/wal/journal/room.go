@@ -30,9 +30,9 @@ func noRoom(err error) error {
 func (j *Journal) stallNoRoom() {
 	j.noRoom, j.stalled = true, true // stalled: otherwise the flusher and the goroutine would wake each other in a loop
 	j.queue.mu.Lock()
-	defer j.queue.mu.Unlock()
 	j.queue.stats.Stalls++
-	j.queue.setStuckLocked()
+	j.queue.mu.Unlock()
+	j.becomeStuck()
 }
 
 // clearNoRoom ends the state that stallNoRoom began, once a run was written or none is

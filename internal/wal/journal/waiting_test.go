@@ -42,13 +42,20 @@ func (l *waitingLog) Durable(_, _, next int64) {
 		l.t.Errorf("durable goes from %d to %d", l.durable, next)
 	}
 	l.durable = next
+}
+
+func (l *waitingLog) Wake() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
 	for ready, offset := range l.waiters {
-		if offset <= next {
+		if offset <= l.durable {
 			delete(l.waiters, ready)
 			close(ready)
 		}
 	}
 }
+
+func (l *waitingLog) Stuck() {}
 
 func (l *waitingLog) Fail(err error) {
 	l.mu.Lock()
