@@ -310,6 +310,11 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 
 // again waits for what an append lacked, and reports whether to try it again.
 func (l *Log) again(ctx context.Context, err error) (bool, error) {
+	if lacking, ok := err.(*roomError); ok {
+		if err = lacking.await(ctx, l); err == nil {
+			return true, nil
+		}
+	}
 	switch err {
 	case errNoWriter:
 		err = l.makeWriter(ctx)

@@ -8,7 +8,8 @@ import (
 	"github.com/oncelog/oncelog/batch"
 )
 
-// makeRoomLocked rolls or extends the active segment so that a batch fits into it.
+// makeRoomLocked rolls the active segment if a batch needs a new one. It returns a *roomError if the
+// segment must be extended first.
 func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error {
 	c := l.config.Load()
 	if int64(h.Size) > c.SegmentBytes {
@@ -40,11 +41,7 @@ func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error 
 		}
 	}
 	if l.active.Room() < need {
-		if err := l.active.Extend(need); passing(err) {
-			return err
-		} else if err != nil {
-			return l.latch("extend", err)
-		}
+		return &roomError{extension{l.active, need}}
 	}
 	if reserve == ReserveNone { // other batches may have used the reserve
 		l.noSpace = false

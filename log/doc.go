@@ -7,7 +7,7 @@
 //	validate the bytes                        no lock
 //	lock appendMu                             after waiting until no other goroutine keeps appends out
 //	  producerstate.Check                     new, duplicate (answer the original), or refused
-//	  roll or extend the segment              if it is full
+//	  roll the segment                        if it is full
 //	  choose the append target                write buffer, or segment file
 //	  copy, encode or write it                after the published bytes
 //	  stamp base offset and leader epoch      in the copy; the caller's bytes stay as they are
@@ -17,9 +17,9 @@
 //	unlock
 //	wait for durability                       or until a truncation removes the batch
 //
-// If an append needs something first (memory, the journal or buffer, a sealed
-// predecessor), it waits without the lock and starts again. A batch that was not written
-// is in no index, not in the producer state, and not below a frontier. After a failed
+// If an append needs something first (memory, the journal or buffer, a sealed predecessor,
+// blocks for the segment), it gets that without the lock and starts again. A batch that was not
+// written is in no index, not in the producer state, and not below a frontier. After a failed
 // write or flush the log has failed: appends are disabled until it is opened again, but
 // reads continue.
 //
@@ -53,7 +53,7 @@
 // The goroutine that releases flushMu wakes an append that needs a flush and could not lock it.
 //
 // No file is flushed with appendMu held. What happens under it is a write to the segment file
-// if the write buffer has no room, and creating or extending the active segment. The exception
+// if the write buffer has no room, and creating the next segment. The exception
 // is a truncation: it changes what the next append builds on, so it records and syncs with all
 // three locks held. It keeps appends out before it takes the locks (Freeze), so that no
 // goroutine queues up for them. A large append of a log with a journal is written and synced

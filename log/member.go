@@ -111,17 +111,24 @@ func roomForRunLocked(l *Log, h batch.Header, run *replicaRun, now int64) error 
 		return l.makeRoomLocked(&h, now, ReserveNone)
 	}
 	h.Size = int(min(int64(h.Size), l.config.Load().SegmentBytes))
-	err := l.makeRoomLocked(&h, now, ReserveNone)
-	if errors.Is(err, ErrNoSpace) {
-		err = l.makeRoomLocked(&h, now, ReserveAll)
-	}
-	if err != nil || l.active.Room() >= int64(run.Size) {
+	// A follower has only one appender, so it extends the segment without releasing the append lock.
+	makeRoom := func(reserve Reserve) error {
+		err := l.makeRoomLocked(&h, now, reserve)
+		if lacking, ok := err.(*roomError); ok {
+			if err = lacking.run(l); err == nil {
+				err = l.makeRoomLocked(&h, now, reserve)
+			}
+		}
 		return err
 	}
-	if err = l.active.Extend(int64(run.Size)); err != nil && !passing(err) {
-		return l.latch("extend", err)
+	err := makeRoom(ReserveNone)
+	if errors.Is(err, ErrNoSpace) {
+		err = makeRoom(ReserveAll)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return extension{l.active, int64(run.Size)}.run(l)
 }
 
 // ApplyStart raises the log start to a committed one, and removes the segments below it. The

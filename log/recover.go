@@ -395,10 +395,11 @@ func (p *loader) isAsLeft() bool {
 }
 
 // isUntouched reports whether the files are still as the last clean stop left them, or as those
-// of a new log.
+// of a new log. It is for closing: the active segment cannot be extended afterwards.
 func (l *Log) isUntouched() bool {
+	extended := l.active.EndGrowth()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return l.opening.asLeft && l.appends == 0 && !l.prepared && !l.dirUnsync.Load() && !l.active.IsExtended() && l.front.logEnd.Load() == l.opening.end && l.front.logStart.Load() == l.opening.start &&
+	return l.opening.asLeft && l.appends == 0 && !l.prepared && !l.dirUnsync.Load() && !extended && l.front.logEnd.Load() == l.opening.end && l.front.logStart.Load() == l.opening.start &&
 		(len(l.epochs.known()) == 0 || !l.epochs.isDirty())
 }

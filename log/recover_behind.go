@@ -158,14 +158,16 @@ func (p *postponed) rewriteLength(l *Log) (*segment.Segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.appendMu.Lock() // an append may extend the file
-	size, err := f.Size()
-	if err == nil {
-		if err = segment.RewriteLength(f, size); err != nil {
-			err = errors.Join(err, f.Truncate(size))
+	err = active.WithLength(func() error {
+		size, err := f.Size()
+		if err != nil {
+			return err
 		}
-	}
-	l.appendMu.Unlock()
+		if err = segment.RewriteLength(f, size); err != nil {
+			return errors.Join(err, f.Truncate(size))
+		}
+		return nil
+	})
 	return active, errors.Join(err, f.Close())
 }
 

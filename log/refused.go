@@ -45,7 +45,10 @@ func (l *Log) refusedLocked(h *batch.Header, now int64) {
 
 // isRetried reports whether a producer sends the same batch again after an error.
 func isRetried(err error) bool {
-	for _, passing := range []error{ErrNoSpace, ErrLatched, batch.ErrCorrupt, context.Canceled, context.DeadlineExceeded, wal.ErrNoBuffer, errNoWriter, errUnsealed, errBacklog} {
+	for _, passing := range []error{
+		ErrNoSpace, ErrLatched, batch.ErrCorrupt, context.Canceled, context.DeadlineExceeded,
+		wal.ErrNoBuffer, errNoWriter, errUnsealed, errBacklog, errNoRoom,
+	} {
 		if errors.Is(err, passing) {
 			return true
 		}

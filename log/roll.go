@@ -161,11 +161,12 @@ func (l *Log) maintain() error {
 	return l.prepare()
 }
 
-// prepare creates the file of the next segment in advance, but not for a log that never filled
-// a segment. A full disk is no error here, because the roll will report it.
+// prepare creates the file of the next segment in advance, but not for a log that is far from
+// filling its first segment. A full disk is no error here, because the roll will report it.
 func (l *Log) prepare() error {
 	l.appendMu.Lock()
-	needed := !l.prepared && len(l.view.Load().segments) > 1
+	_, last := l.active.IsRunningOut()
+	needed := !l.prepared && (last || len(l.view.Load().segments) > 1)
 	l.appendMu.Unlock()
 	if !needed {
 		return nil
@@ -187,11 +188,12 @@ func (l *Log) prepare() error {
 // The caller must hold maintainMu.
 func (l *Log) releasePrepared() error {
 	l.appendMu.Lock()
-	defer l.appendMu.Unlock()
-	if !l.prepared {
+	prepared := l.prepared
+	l.prepared = false // no roll uses the file from here on
+	l.appendMu.Unlock()
+	if !prepared {
 		return nil
 	}
-	l.prepared = false
 	return segment.RemovePrepared(l.env)
 }
 

@@ -140,6 +140,7 @@ func (w *Workers) writeShard(s *writeShard) bool {
 	s.mu.Unlock()
 	for _, l := range writes {
 		_ = l.writeBack(false)
+		w.extendAhead(l)
 		l.closeIdle()
 	}
 	slices.SortFunc(holders, func(a, b *Log) int { return a.o.Partition.Compare(b.o.Partition) })

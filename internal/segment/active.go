@@ -16,13 +16,10 @@ import (
 // active is the state of a segment that is being written. The append lock of the log
 // guards it, except for the file, which the flusher syncs.
 type active struct {
-	file      vfs.File // the write buffer, if the log has one, otherwise the .log file
-	indexer   *Indexer
-	txns      *index.Txn
-	allocated int64  // bytes of the file with allocated blocks, a limit for appends
-	extended  bool   // Extend may have made the file longer than allocated
-	limit     int64  // largest number of bytes to allocate
-	written   [3]int // entries of each index that its file holds, -1: perhaps others; one checkpoint at a time
+	file    vfs.File // the write buffer, if the log has one, otherwise the .log file
+	indexer *Indexer
+	txns    *index.Txn
+	written [3]int // entries of each index that its file holds, -1: perhaps others; one checkpoint at a time
 }
 
 // unwritten is the initial state of the index files of an opened segment, and fresh that
@@ -35,16 +32,6 @@ var (
 // ErrNoSpace: the device has no space for the next piece of a segment. Nothing was
 // written, and appends succeed again when there is space.
 var ErrNoSpace = errors.New("segment: no space left on device")
-
-// Steps in which the file of an active segment grows. An idle partition must use little
-// disk space, and a busy one must extend its file rarely.
-const (
-	allocateFirst = 32 << 10
-	allocateMax   = 16 << 20
-	// MarkerReserve is the space at the end of the allocated bytes that is reserved for
-	// markers and decisions, so that transactions can end on a full disk.
-	MarkerReserve = 4 << 10
-)
 
 // Create creates a new, empty active segment at base, with space for room bytes. If
 // prepared is set, it uses the file PreparedName with the space that this has. The caller
@@ -74,14 +61,15 @@ func Create(env *Environment, base, limit int64, interval int, prepared bool, ro
 	}
 	x := NewIndexer(base, index.NewOffset(base), index.NewTime(base), int64(interval))
 	w := newWritable(s, f, true)
-	a := &active{file: w, indexer: x, txns: index.NewTxn(base), limit: limit, written: fresh}
+	a := &active{file: w, indexer: x, txns: index.NewTxn(base), written: fresh}
 	s.addBuffer(a)
+	var allocated int64
 	if prepared {
-		if a.allocated, err = f.Size(); err != nil {
+		if allocated, err = f.Size(); err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
 	}
-	s.activate(a, w)
+	s.activate(a, w, allocated, limit)
 	if prepared || room == 0 {
 		return s, nil
 	}
@@ -149,11 +137,11 @@ func ContinueLater(env *Environment, f SegmentFiles, x *Indexer, txns *index.Txn
 
 func (s *Segment) resume(w *writableFile, x *Indexer, txns *index.Txn, size, allocated, limit int64) {
 	s.size.Store(size)
-	a := &active{file: w, indexer: x, txns: txns, allocated: allocated, limit: limit, written: unwritten}
+	a := &active{file: w, indexer: x, txns: txns, written: unwritten}
 	if w.write {
 		s.addBuffer(a)
 	}
-	s.activate(a, w)
+	s.activate(a, w, allocated, limit)
 }
 
 // addBuffer adds the write buffer to an active segment, if the log has one.
@@ -165,40 +153,13 @@ func (s *Segment) addBuffer(a *active) {
 	}
 }
 
-func (s *Segment) activate(a *active, w *writableFile) {
-	s.active = a
+func (s *Segment) activate(a *active, w *writableFile, allocated, limit int64) {
+	s.active, s.growth.limit = a, limit
+	s.growth.begin(allocated)
 	h := &Handle{File: a.file, Offsets: a.indexer.Offsets, Times: a.indexer.TimeIndex, Txns: a.txns, writable: w}
 	h.refs.Store(1)
 	s.handle.Store(h)
 }
-
-// Room returns the number of bytes that can be appended before the file must grow.
-func (s *Segment) Room() int64 { return s.active.allocated - s.size.Load() }
-
-// Extend allocates space for at least n more bytes, in steps that grow with the segment.
-// Only the writer may call it. On a full disk it returns ErrNoSpace and changes nothing.
-func (s *Segment) Extend(n int64) error {
-	a, size := s.active, s.size.Load()
-	step := min(max(size, allocateFirst), allocateMax)
-	want := max(size+n, min(size+step, a.limit))
-	if want <= a.allocated {
-		return nil
-	}
-	a.extended = true
-	err := allocate(a.file, want)
-	if errors.Is(err, ErrNoSpace) && size+n < want {
-		want = size + n // use the rest of the limit too
-		err = allocate(a.file, want)
-	}
-	if err == nil {
-		a.allocated = max(a.allocated, want)
-	}
-	return err
-}
-
-// IsExtended reports whether the file may have more than the published bytes. Only the writer may
-// call it.
-func (s *Segment) IsExtended() bool { return s.active.extended }
 
 func allocate(f vfs.File, size int64) error {
 	return NoSpace(f.Allocate(size))

@@ -53,11 +53,11 @@ func (s *Segment) Unsealed() bool {
 // append may follow.
 func (s *Segment) Trim() error {
 	size := s.size.Load()
-	if s.active.allocated > size {
+	if extended := s.EndGrowth(); extended || s.growth.allocated.Load() > size {
 		if err := s.active.file.Truncate(size); err != nil {
 			return NoSpace(err)
 		}
-		s.active.allocated = size
+		s.growth.allocated.Store(size)
 	}
 	if err := s.active.file.Sync(); err != nil {
 		return err
@@ -232,6 +232,7 @@ func RewriteLength(f vfs.File, size int64) error {
 // writer may call it, and no flush may be in progress. The caller must sync the
 // directory. On a full disk FlushIndexes must write the indexes later.
 func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, error) {
+	s.EndGrowth() // the new segment owns the length of the file
 	h, err := s.Acquire()
 	if err != nil {
 		return nil, err
@@ -260,14 +261,15 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 	if s.Outcomes.Load() != nil {
 		n.Outcomes.Store(&Outcomes{Until: -1})
 	}
-	s.size.Store(size)            // before the cut, because readers past the end check the size
-	n.active.allocated = size + 1 // so that Trim cuts
+	s.size.Store(size)                 // before the cut, because readers past the end check the size
+	n.growth.allocated.Store(size + 1) // so that Trim cuts
 	if plant.Enabled && plant.Is(plant.NotCut) {
-		n.active.allocated = size
+		n.growth.allocated.Store(size)
 	}
 	if err := n.Trim(); err != nil {
 		return nil, errors.Join(err, n.Retire())
 	}
+	n.growth.begin(size)
 	if err := n.FlushIndexes(); err != nil && !errors.Is(err, ErrNoSpace) {
 		return nil, errors.Join(err, n.Retire())
 	}

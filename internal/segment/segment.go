@@ -66,6 +66,7 @@ type Segment struct {
 	paths   Paths
 
 	active *active // state of an unsealed segment; nil after sealing
+	growth growth
 
 	buffer atomic.Pointer[wal.Buffer] // of an unsealed segment; nil: the file has everything
 
@@ -294,6 +295,7 @@ func (s *Segment) has(k Kind) bool {
 // Retire prevents new handles. The files are closed when the last reader releases its
 // handle. Retire does not remove files.
 func (s *Segment) Retire() error {
+	s.EndGrowth() // the file may get another owner
 	s.mu.Lock()
 	s.retired = true
 	h := s.handle.Swap(nil)

@@ -21,13 +21,20 @@ type machineFile struct {
 	// Set by OpenFile.
 	file *os.File
 	raw  syscall.RawConn
+
+	// zerosMu keeps writes out while Allocate writes zeros, which would overwrite what they add.
+	zerosMu sync.RWMutex
 }
 
 func (f *machineFile) Name() string { return f.file.Name() }
 
 func (f *machineFile) ReadAt(p []byte, pos int64) (int, error) { return f.file.ReadAt(p, pos) }
 
-func (f *machineFile) WriteAt(p []byte, pos int64) (int, error) { return f.file.WriteAt(p, pos) }
+func (f *machineFile) WriteAt(p []byte, pos int64) (int, error) {
+	f.zerosMu.RLock()
+	defer f.zerosMu.RUnlock()
+	return f.file.WriteAt(p, pos)
+}
 
 func (f *machineFile) Close() error { return f.file.Close() }
 
@@ -47,6 +54,8 @@ func (f *machineFile) WriteVAt(bufs [][]byte, pos int64) (int, error) {
 	if pos < 0 {
 		return 0, f.pathError("write", errNegativePos)
 	}
+	f.zerosMu.RLock()
+	defer f.zerosMu.RUnlock()
 	c := calls.Get().(*call)
 	c.bufs, c.pos = bufs, pos
 	err := f.run(c, (*call).writeVectors)
@@ -74,8 +83,8 @@ func (f *machineFile) StartSync(pos, n int64) error {
 	return f.pathError("start the sync of", err)
 }
 
-// Allocate writes zeros if the file system has no fallocate. Then no other write to the
-// file may run at the same time. After an error the file can be longer than before.
+// Allocate writes zeros if the file system has no fallocate. Writes through f wait meanwhile, and
+// no other write to the file may run. After an error the file can be longer than before.
 func (f *machineFile) Allocate(size int64) error {
 	if size <= 0 {
 		return nil
@@ -84,7 +93,9 @@ func (f *machineFile) Allocate(size int64) error {
 		return retry(func() error { return unix.Fallocate(fd, 0, 0, size) })
 	})
 	if errors.Is(err, unix.EOPNOTSUPP) || errors.Is(err, unix.ENOSYS) {
-		return writeZeros(f, size)
+		f.zerosMu.Lock()
+		defer f.zerosMu.Unlock()
+		return writeZeros(&machineFile{file: f.file, raw: f.raw}, size) // the same file, without the lock
 	}
 	return f.pathError("allocate", err)
 }
