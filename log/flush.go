@@ -46,7 +46,7 @@ func (l *Log) syncIdle(wait bool) bool {
 // be repeated because idle files were synced and closed. The caller must not hold a lock
 // of a log.
 func (l *Log) mayReopen(err error) bool {
-	return vfs.IsOutOfFiles(err) && l.o.Files != nil && l.o.Files.SyncAndClose(err)
+	return vfs.IsOutOfFiles(err) && l.o.Files.SyncAndClose(err)
 }
 
 // unlockFlush releases flushMu. Goroutines that needed a flush meanwhile could not

@@ -187,6 +187,9 @@ func (l *Log) writeSynced(bufs [][]byte) error {
 				l.dirUnsync.Store(true)
 			}
 		}
+		if err != nil && !passing(err) { // before another sync of the file can succeed
+			err = l.latch("append to", err)
+		}
 		l.unlockFlush()
 	}
 	l.appendMu.Lock()
@@ -198,8 +201,8 @@ func (l *Log) writeSynced(bufs [][]byte) error {
 // reach is a place in a log: a byte of a segment, and the offset there.
 type reach struct{ segment, pos, next int64 }
 
-// flushLimit returns up to where the files may be written: as far as the journal holds the
-// log, or to the log end without one.
+// flushLimit returns up to where the write buffer may be written back: as far as the journal holds
+// the log, or to the log end without one.
 func (l *Log) flushLimit() reach {
 	if l.journal() == nil {
 		return reach{segment: -1, next: l.front.logEnd.Load()}

@@ -141,12 +141,12 @@ func (w *Workers) writeShard(s *writeShard) bool {
 	for _, l := range writes {
 		_ = l.writeBack(false)
 		w.extendAhead(l)
-		l.closeIdle()
+		l.o.Files.SyncAndClose(nil)
 	}
 	slices.SortFunc(holders, func(a, b *Log) int { return a.o.Partition.Compare(b.o.Partition) })
 	for _, l := range holders {
 		_ = l.releaseBuffer()
-		l.closeIdle()
+		l.o.Files.SyncAndClose(nil)
 		if l.unsealed.Load() > 0 { // they have memory until they are sealed, and sealing may have failed
 			w.submit(l)
 		}
@@ -156,11 +156,4 @@ func (w *Workers) writeShard(s *writeShard) bool {
 	s.spare = writes[:0]
 	s.mu.Unlock()
 	return len(writes) > 0
-}
-
-// closeIdle syncs and closes written files if too many are open.
-func (l *Log) closeIdle() {
-	if l.o.Files != nil {
-		l.o.Files.SyncAndClose(nil)
-	}
 }

@@ -35,7 +35,7 @@ func (l *Log) writeBack(all bool) error {
 		return ErrClosed
 	}
 	if err := l.life.latched(); err != nil {
-		return err
+		return l.refused(err)
 	}
 	at := l.flushLimit()
 	v := l.view.Load()
@@ -54,6 +54,9 @@ func (l *Log) writeBack(all bool) error {
 			below -= below % writeBackBytes
 		}
 		err := s.WriteBack(below)
+		if all {
+			s.Buffer().DropKept()
+		}
 		if err == nil && !all && at.segment >= 0 {
 			// Otherwise a checkpoint hands the device many MiB at once, and flushes of the journal
 			// wait behind them.

@@ -25,13 +25,16 @@ func (s *Source) Overlay() (Source, error) {
 	if over.Pieces = nil; s.Clean {
 		return over, nil
 	}
-	for i := range s.References {
-		if err := s.checkReference(&s.References[i]); err != nil {
-			return *s, err
-		}
-	}
 	check := pieceCheck{source: s}
 	defer check.close()
+	for i := range s.References {
+		// References take little space, so the journal can refer to far more than recovery has to read.
+		if r := &s.References[i]; r.First >= s.Points.RecoveryPoint {
+			if err := check.reference(r); err != nil {
+				return *s, err
+			}
+		}
+	}
 	for _, p := range s.Pieces {
 		err := check.piece(p)
 		if _, foreign := errors.AsType[*storage.ForeignWriterError](err); foreign && (!p.Certain || plant.Enabled && plant.Is(plant.ForeignOverwritten)) {
@@ -72,7 +75,7 @@ func (s *Source) WritePieces(pieces []wal.Piece, o WriteOptions) ([]wal.Piece, e
 	return wal.WritePieces(s.FS, s.Dir, pieces, o)
 }
 
-// pieceCheck compares pieces with their files, which it reads from front to back. A journal can
+// pieceCheck compares pieces and references with their files, which it reads from front to back. A journal can
 // have a piece for each batch.
 type pieceCheck struct {
 	source *Source
@@ -175,28 +178,17 @@ func (s *Source) overrunIn(f segment.SegmentFiles, offset int64, why string) err
 	return nil
 }
 
-// checkReference compares a large batch with what the journal has of it. If the batch is
-// damaged, checkJournal reports that.
-func (s *Source) checkReference(r *storage.Reference) error {
-	path := s.logPath(r.Segment)
-	f, err := s.FS.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	if err != nil {
+// reference compares a batch with what the journal has of it. If the batch is damaged, checkJournal
+// reports that.
+func (c *pieceCheck) reference(r *storage.Reference) error {
+	if err := c.open(r.Segment); err != nil || c.under.size-r.Pos < batch.HeaderSize {
 		return err
 	}
-	defer f.Close()
-	size, err := f.Size()
-	if err != nil || size-r.Pos < batch.HeaderSize {
+	other, err := c.under.batch(r.Pos)
+	if err != nil || len(other) == 0 || other.CRC() == r.CRC && other.BaseOffset() == r.First || other.Check() != nil {
 		return err
 	}
-	w := window{file: f, size: size}
-	other, err := w.batch(r.Pos)
-	if err != nil || len(other) == 0 || other.Check() != nil || other.CRC() == r.CRC && other.BaseOffset() == r.First {
-		return err
-	}
-	return &storage.ForeignWriterError{File: path, Pos: r.Pos, Offset: r.First,
+	return &storage.ForeignWriterError{File: c.path, Pos: r.Pos, Offset: r.First,
 		Reason: fmt.Sprintf("a batch of %d bytes at offset %d stands there", len(other), other.BaseOffset())}
 }
 

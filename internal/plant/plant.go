@@ -253,6 +253,21 @@ const (
 	BehindNotRewritten Bug = "backlog synced and not written again"
 )
 
+// Bugs in writing a large share of a journal run directly into its segment.
+const (
+	// ShareUnsynced: the journal refers to a share before its segment is synced.
+	ShareUnsynced Bug = "share referred to before its segment is synced"
+	// ShareNameUnsynced: the journal refers to a share in a segment whose name is not durable.
+	ShareNameUnsynced Bug = "share referred to before its directory is synced"
+	// ShareFailureIgnored: the journal refers to a share whose write or sync has failed.
+	ShareFailureIgnored Bug = "failed share referred to"
+	// SharePadsLarge: the zeros that fill the last block of a share overwrite a large batch after it.
+	SharePadsLarge Bug = "padding of a share overwrites a large batch"
+)
+
+// Shares has those bugs.
+var Shares = []Bug{ShareUnsynced, ShareNameUnsynced, ShareFailureIgnored, SharePadsLarge}
+
 // All has the bugs that show without a coordinator.
 var All = []Bug{
 	AcknowledgedEarly, SnapshotAhead, IndexBelieved, DuplicateEarly,

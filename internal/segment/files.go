@@ -55,8 +55,11 @@ func (f *Files) Relieve(err error) bool {
 
 // SyncAndClose syncs and closes written files beyond the limit and, if an error means that no
 // descriptor is left, a quarter of them. It reports whether it closed any. The caller
-// must not hold a lock of a log.
+// must not hold a lock of a log. A nil Files closes nothing.
 func (f *Files) SyncAndClose(err error) (closed bool) {
+	if f == nil {
+		return false
+	}
 	n := f.active.len() - f.active.limit
 	if vfs.IsOutOfFiles(err) {
 		n = max(n, (f.active.len()+3)/4)

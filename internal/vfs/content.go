@@ -116,7 +116,7 @@ func (c *content) grow(n int) {
 }
 
 func (c *content) markDirty(i int) {
-	c.cells[i].dirty = true
+	c.cells[i].dirty, c.cells[i].uncached = true, false
 	if c.dirtyFrom == c.dirtyTo {
 		c.dirtyFrom, c.dirtyTo = i, i+1
 		return

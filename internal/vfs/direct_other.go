@@ -2,5 +2,10 @@
 
 package vfs
 
-// OpenDirect returns nil: only on Linux do writes go past the page cache.
-func OpenDirect(FS, string) File { return nil }
+// Only on Linux do writes bypass the page cache, so only a Mem gets the flag.
+const (
+	machineHasDirect = false
+	directFlag       = 1 << 30
+)
+
+func adviseHuge([]byte) {}

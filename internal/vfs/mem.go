@@ -28,6 +28,8 @@ type Mem struct {
 	clock func() time.Time
 	place Place
 
+	directBytes int64 // see SetDirect
+
 	windows map[cuttable]*content // the open ones, with their files; nil before SetWindows
 }
 
@@ -112,7 +114,7 @@ func (s *space) give(n int) { s.used -= n }
 
 // cloneLocked returns a Mem with a cloned tree of m.
 func (m *Mem) cloneLocked(root *node) *Mem {
-	c := &Mem{root: root, clock: m.clock, place: m.place}
+	c := &Mem{root: root, clock: m.clock, place: m.place, directBytes: m.directBytes}
 	if m.windows != nil {
 		c.windows = map[cuttable]*content{}
 	}
@@ -222,7 +224,10 @@ func (m *Mem) openLocked(name string, flag int, perm fs.FileMode) (*memFile, err
 		n.file.modified = m.clock()
 	}
 	n.file.handles++
-	return &memFile{mem: m, content: n.file, name: name, readable: flag&os.O_WRONLY == 0, writable: writable}, nil
+	return &memFile{
+		mem: m, content: n.file, name: name,
+		readable: flag&os.O_WRONLY == 0, writable: writable, direct: IsDirect(flag),
+	}, nil
 }
 
 // Remove implements FS.

@@ -14,6 +14,7 @@ type memFile struct {
 	content            *content
 	name               string
 	readable, writable bool
+	direct             bool
 
 	closed bool // guarded by Mem.mu
 }
@@ -67,7 +68,11 @@ func (f *memFile) writeLocked(p []byte, pos int64) (int, error) {
 	if int64(len(p)) > sizeMax-pos {
 		return 0, f.pathError("write", syscall.EFBIG)
 	}
-	n, err := f.content.writeAt(&f.mem.space, p, pos)
+	write := (*content).writeAt
+	if f.direct {
+		write = (*content).writeDirect
+	}
+	n, err := write(f.content, &f.mem.space, p, pos)
 	if n > 0 {
 		f.content.modified = f.mem.clock()
 	}

@@ -20,9 +20,10 @@ type cell struct {
 	disk  *page // content after a power loss; nil: zeros
 	base  *page // of a pinned cell: the cache content when it was last clean; nil: zeros
 
-	dirty   bool // written by a call and not stored since
-	owned   bool // cache may be changed in place
-	charged bool // counts as a block of the disk
+	dirty    bool // written by a call and not stored since
+	owned    bool // cache may be changed in place
+	charged  bool // counts as a block of the disk
+	uncached bool // dirty by direct writes only
 }
 
 // equalShared reports whether two pages are equal. nil means zeros.

@@ -33,7 +33,7 @@ func (c *content) freeze(i int) *page {
 // markClean marks page i, which must be frozen, as stored.
 func (c *content) markClean(i int, frozen *page) {
 	e := &c.cells[i]
-	e.dirty = false
+	e.dirty, e.uncached = false, false
 	if i < c.pinned {
 		e.base = frozen
 	}
@@ -134,6 +134,9 @@ func (c *content) become(m image) {
 func (c *content) failSync(l *lottery) {
 	c.become(c.image(l))
 	for i := range c.cells {
+		if e := &c.cells[i]; e.uncached && i >= c.pinned {
+			e.cache, e.owned = e.disk, false
+		}
 		if c.isDirty(i) {
 			c.markClean(i, c.freeze(i))
 		}

@@ -15,6 +15,8 @@ type (
 	Run = journal.Run
 	// Reader is a Member whose large batches can be read back.
 	Reader = journal.Reader
+	// ShareWriter is a Member that can make its queued bytes durable in their segment.
+	ShareWriter = journal.ShareWriter
 	// Key identifies a partition, by the id of its topic.
 	Key = journal.Key
 	// Buffer is the write buffer of a segment; see package buffer.
@@ -22,6 +24,9 @@ type (
 	// Identity identifies the segment of a Buffer.
 	Identity = buffer.Identity
 )
+
+// ErrNotDirect is returned by Buffer.WriteDirect if the journal has to take the bytes.
+var ErrNotDirect = buffer.ErrNotDirect
 
 // ErrNotFreed is returned by Journal.EraseSome until the halves are freed.
 var ErrNotFreed = journal.ErrNotFreed

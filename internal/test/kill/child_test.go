@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
@@ -50,6 +51,7 @@ type childOptions struct {
 	MemoryBytes, JournalBytes, TailBytes int64
 	CheckpointBytes, BacklogBytesMax     int64
 	OpenSegmentsMax                      int
+	ShareBytes                           int64 // for vfs.ForceDirectBytes, in a child only
 }
 
 // drawOptions returns random options for the next store.
@@ -61,6 +63,7 @@ func drawOptions(random *rand.Rand) childOptions {
 		return o
 	}
 	o.MemoryBytes, o.JournalBytes, o.TailBytes = pick(littleMemory, 0), pick(64<<10, 256<<10, 1<<20, 0), pick(256<<10, 1<<20, 0)
+	o.ShareBytes = rig.ShareBytes(random.Uint64())
 	return o
 }
 
@@ -153,6 +156,7 @@ func (c *child) run(ctx context.Context) error {
 		c.last[stream{s.Writer, s.At}] = stored{s.N, s.Base}
 	}
 	fmt.Println(saysOpening)
+	vfs.ForceDirectBytes(c.Options.ShareBytes)
 	o := c.Options.store()
 	if c.Moment == afterHang {
 		o.FS = faultfs.New(vfs.Machine(), faultfs.Plan{Hook: c.progress.hook})

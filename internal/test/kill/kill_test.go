@@ -7,6 +7,8 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/rig"
 )
 
 var (
@@ -30,6 +32,7 @@ const killsOfALife = 10
 const lifeKinds = 3
 
 func TestMain(m *testing.M) {
+	rig.ShareFlag(flag.CommandLine)
 	if what := os.Getenv(childEnv); what != "" {
 		os.Exit(runChild(what))
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/test/pipeline"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // pipelineOrders has the instructions for a child that works on a pipeline.
@@ -41,6 +42,7 @@ func runPipeline(ctx context.Context, encoded []byte) error {
 		return err
 	}
 	fmt.Println(saysOpening)
+	vfs.ForceDirectBytes(o.Options.ShareBytes)
 	store, err := oncelog.Open(o.Dir, o.Options.over(options))
 	if err != nil {
 		return err

@@ -40,7 +40,7 @@ var allowedImports = map[string][]string{
 	"internal/segment":         {"internal/ordered", "batch", "index", "internal/wal", "internal/plant", "internal/vfs", "internal/invariant"},
 	"internal/wal":             {"batch", "internal/wal/buffer", "internal/wal/journal", "internal/vfs"},
 	"internal/wal/buffer":      {"internal/ordered", "log/storage", "batch", "internal/plant", "internal/vfs", "internal/invariant"},
-	"internal/wal/journal":     {"internal/ctxlock", "internal/plant", "internal/vfs", "internal/invariant"},
+	"internal/wal/journal":     {"batch", "internal/ctxlock", "internal/plant", "internal/vfs", "internal/invariant"},
 	"internal/quorum":          {"internal/topic", "internal/wal"},
 	"internal/logscan":         {"log/storage", "batch", "index", "internal/checkpoint", "internal/producerstate", "internal/segment", "internal/wal", "internal/plant", "internal/topic", "internal/vfs"},
 	"internal/logscan/verify":  {"internal/logscan", "log/storage", "batch", "index", "internal/checkpoint", "internal/producerstate", "internal/segment", "internal/topic", "internal/vfs"},

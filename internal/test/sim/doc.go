@@ -13,6 +13,9 @@
 // is replicated logs alone, which a Store does not support yet. A smaller test runs the whole
 // Store with its goroutines, which no seed can reproduce.
 //
+// In two of five histories the file system has direct I/O, and even a tiny share of a journal run is
+// written directly into its segment. The flag -share.bytes=1 does that in all histories.
+//
 // A history consists of lives. A life opens the store, checks everything, works, and ends:
 // cleanly, or because operation k of the file system and all after it fail. The next life finds
 // the file system as the end of the process leaves it, with everything that was written, or as

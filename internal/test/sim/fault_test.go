@@ -72,7 +72,10 @@ func TestEveryOperationFails(t *testing.T) {
 // the first possible one after it. It returns the operation at which the failure happened.
 func runScript(t *testing.T, f fault, life int, bare bool, n int) (at int, came bool) {
 	h := newHistory(uint64(n), true)
-	h.use(setup{bare: bare, direct: bare, replicated: bare, memory: 1 << 20, journal: wal.JournalBytesMin, tail: 256 << 10})
+	h.use(setup{
+		bare: bare, direct: bare, replicated: bare, memory: 1 << 20, journal: wal.JournalBytesMin, tail: 256 << 10,
+		shareBytes: rig.ShareBytes(0), // the same for every n
+	})
 	armed, from := h.disk, 0
 	defer func() {
 		switch r := recover().(type) {

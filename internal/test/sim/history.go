@@ -28,6 +28,7 @@ type Counts struct {
 	Appends, Batches, Refused int64
 	Duplicates, Checks        int64
 	Large                     int64 // batches that do not go through the journal
+	Shares                    int64 // of journal runs, which were to be written directly into their segments
 	Freed                     int64 // halves of journals
 	Broken                    int64 // partitions that could not be written
 	Foreign, ForeignDetected  int64 // logs that another program wrote to; those of them that were detected
@@ -52,6 +53,7 @@ func (c *Counts) add(o Counts) {
 	c.Duplicates += o.Duplicates
 	c.Checks += o.Checks
 	c.Large += o.Large
+	c.Shares += o.Shares
 	c.Freed += o.Freed
 	c.Broken += o.Broken
 	c.Foreign += o.Foreign
@@ -119,6 +121,7 @@ func newHistory(seed uint64, keep bool) *history {
 	h.disk = h.newDisk(mem)
 	s := drawSetup(h.rng)
 	s.compacting, s.cleaner = !s.bare && seed%compactingOneIn == 0, cleanerOptions(seed)
+	s.shareBytes = rig.ShareBytes(seed)
 	h.use(s)
 	return h
 }
@@ -126,6 +129,7 @@ func newHistory(seed uint64, keep bool) *history {
 // use applies the setup of the history.
 func (h *history) use(s setup) {
 	h.setup, h.topics, h.bare = s, nil, s.bare
+	h.disk.Mem.SetDirect(s.shareBytes)
 	h.open = storeOpener(s)
 	if s.bare {
 		h.openBare()
@@ -135,7 +139,9 @@ func (h *history) use(s setup) {
 // newDisk returns a disk with the given files.
 func (h *history) newDisk(mem *vfs.Mem) *disk {
 	mem.SetCopyOnWrite(h.copyOnWrite())
-	return newDisk(mem, h.rng, h.clock)
+	d := newDisk(mem, h.rng, h.clock)
+	d.Shares = &h.count.Shares
+	return d
 }
 
 func (h *history) clock() time.Time { return time.UnixMilli(h.now) }

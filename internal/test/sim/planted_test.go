@@ -18,25 +18,32 @@ const plantedHistories = 60_000
 // plantedSetups selects the setups in which a bug can show, for bugs that need particular ones.
 // Histories with other setups are skipped.
 var plantedSetups = map[plant.Bug]func(s *setup) bool{
-	plant.TicketIgnored:      (*setup).journaled,
-	plant.TornRun:            (*setup).journaled,
-	plant.HalfReused:         (*setup).journaled,
-	plant.HeaderLazy:         (*setup).journaled,
-	plant.PointAhead:         (*setup).journaled,
-	plant.RunNotRewritten:    (*setup).journaled,
-	plant.WatermarkEarly:     func(s *setup) bool { return !s.replicated },
-	plant.NoFlush:            (*setup).journaled,
-	plant.TruncationEarly:    func(s *setup) bool { return s.journaled() && s.replicated },
-	plant.LargeUnsynced:      (*setup).journaled,
-	plant.AboveJournal:       (*setup).journaled,
-	plant.QueueDropped:       (*setup).journaled,
-	plant.ForeignOverwritten: (*setup).journaled,
-	plant.RoomIgnored:        (*setup).journaled,
-	plant.LeaderEpochKept:    func(s *setup) bool { return !s.replicated },
-	plant.BehindDurable:      func(s *setup) bool { return !s.replicated },
-	plant.BehindNotRewritten: func(s *setup) bool { return !s.replicated },
-	plant.AcknowledgedBefore: nil,
+	plant.TicketIgnored:       (*setup).journaled,
+	plant.TornRun:             (*setup).journaled,
+	plant.HalfReused:          (*setup).journaled,
+	plant.HeaderLazy:          (*setup).journaled,
+	plant.PointAhead:          (*setup).journaled,
+	plant.RunNotRewritten:     (*setup).journaled,
+	plant.WatermarkEarly:      func(s *setup) bool { return !s.replicated },
+	plant.NoFlush:             (*setup).journaled,
+	plant.TruncationEarly:     func(s *setup) bool { return s.journaled() && s.replicated },
+	plant.LargeUnsynced:       (*setup).journaled,
+	plant.AboveJournal:        (*setup).journaled,
+	plant.QueueDropped:        (*setup).journaled,
+	plant.ForeignOverwritten:  (*setup).journaled,
+	plant.RoomIgnored:         (*setup).journaled,
+	plant.LeaderEpochKept:     func(s *setup) bool { return !s.replicated },
+	plant.BehindDurable:       func(s *setup) bool { return !s.replicated },
+	plant.BehindNotRewritten:  func(s *setup) bool { return !s.replicated },
+	plant.ShareUnsynced:       (*setup).sharing,
+	plant.ShareNameUnsynced:   (*setup).sharing,
+	plant.ShareFailureIgnored: (*setup).sharing,
+	plant.SharePadsLarge:      (*setup).sharing,
+	plant.AcknowledgedBefore:  nil,
 }
+
+// sharing reports whether shares of journal runs are written directly into their segments.
+func (s *setup) sharing() bool { return s.journaled() && s.shareBytes > 0 }
 
 // plantedHarms has what must be reported of a bug that could be noticed by a lesser harm.
 var plantedHarms = map[plant.Bug]string{
@@ -52,7 +59,7 @@ var plantedHarms = map[plant.Bug]string{
 // without it.
 func TestPlanted(t *testing.T) {
 	defer plant.Set(plant.None)
-	for _, bug := range slices.Concat(plant.All, plant.Cleaning) {
+	for _, bug := range slices.Concat(plant.All, plant.Shares, plant.Cleaning) {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
 			plant.Set(bug)
 			begin := time.Now()

@@ -15,6 +15,7 @@ type setup struct {
 	compacting bool // all topics are compacted, and the cleaner runs
 
 	memory, journal, tail int64 // bytes
+	shareBytes            int64 // see rig.ShareBytes
 	cleaner               cleaner.Options
 }
 

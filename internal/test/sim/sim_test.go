@@ -9,6 +9,8 @@ import (
 
 var runner = rig.NewRunner(flag.CommandLine, "sim", Run, (*Counts).add)
 
+func init() { rig.ShareFlag(flag.CommandLine) }
+
 func TestHistories(t *testing.T) {
 	fixed, random := int64(1000), int64(2000)
 	if raceDetector {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -26,7 +27,10 @@ var (
 // lifetime is how long the store is open before it is closed and opened again.
 const lifetime = 1500 * time.Millisecond
 
+func init() { rig.ShareFlag(flag.CommandLine) }
+
 func TestStress(t *testing.T) {
+	defer vfs.ForceDirectBytes(0)
 	t.Run("memory", func(t *testing.T) { stress(t, vfs.NewMem(), "data", *duration) })
 	t.Run("disk", func(t *testing.T) { stress(t, vfs.Machine(), t.TempDir(), *duration) })
 }
@@ -55,6 +59,7 @@ type run struct {
 	failing atomic.Pointer[string] // path prefix of the log whose next write fails
 	closing atomic.Bool
 	slow    atomic.Int64 // maximum duration of a sync, in ns
+	shares  atomic.Int64 // of journal runs, written directly
 	pauses  int
 	failed  chan error // has the first error
 
@@ -84,6 +89,10 @@ func newRun(fs vfs.FS, dir string) *run {
 // hook delays syncs of the journal, like a device, and makes one write to a chosen log fail.
 func (r *run) hook(op faultfs.Op) error {
 	switch op.Kind {
+	case faultfs.Open:
+		if vfs.IsDirect(op.Flag) && strings.HasSuffix(op.Name, ".log") {
+			r.shares.Add(1)
+		}
 	case faultfs.Sync:
 		if slow := r.slow.Load(); slow > 0 && strings.HasSuffix(op.Name, "oncelog.journal") {
 			time.Sleep(time.Duration(slow))
@@ -138,7 +147,7 @@ func (r *run) until(d time.Duration) error {
 }
 
 func (r *run) summary() string {
-	return fmt.Sprintf("%d pauses, done: %v", r.pauses, r.done)
+	return fmt.Sprintf("%d pauses, %d direct writes, done: %v", r.pauses, r.shares.Load(), r.done)
 }
 
 // open opens the store with small limits, so that operations have to wait for space.
@@ -150,6 +159,11 @@ func (r *run) open(maintenance time.Duration) *oncelog.Store {
 		FS: r.fs, SegmentBytes: segmentBytes, MemoryBytes: 2 << 20, JournalBytes: 1 << 20, TailBytes: 256 << 10,
 		CheckpointInterval: maintenance, RetentionInterval: 50 * maintenance, CheckpointBytes: 1 << 20,
 		Compaction: oncelog.CompactionOptions{Interval: 500 * maintenance, MapBytes: 1 << 10},
+	}
+	if share := rig.ShareBytes(rand.Uint64()); r.mem != nil {
+		r.mem.SetDirect(share)
+	} else {
+		vfs.ForceDirectBytes(share)
 	}
 	store, err := oncelog.Open(r.dir, o)
 	if err != nil {

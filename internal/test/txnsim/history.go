@@ -23,6 +23,7 @@ type Counts struct {
 	Steps, WithoutLog                                  int64 // of the clock; openings without the transaction log
 	LevelChanges, ReadOnly, Torn                       int64 // of topics and the store; openings; commits of which a part is left
 	Removed                                            int64 // records, by the cleaner
+	Shares                                             int64 // of journal runs, written directly
 }
 
 func (c *Counts) add(d Counts) {
@@ -43,6 +44,7 @@ func (c *Counts) add(d Counts) {
 	c.ReadOnly += d.ReadOnly
 	c.Torn += d.Torn
 	c.Removed += d.Removed
+	c.Shares += d.Shares
 }
 
 // history is the state of one history.
@@ -148,7 +150,9 @@ func (h *history) setUp() {
 	for i := range clients {
 		h.clients = append(h.clients, &client{id: fmt.Sprint("x", i), tv2: h.chance(0.55)})
 	}
-	h.newDisk(vfs.NewMem())
+	mem := vfs.NewMem()
+	mem.SetDirect(rig.ShareBytes(h.seed))
+	h.newDisk(mem)
 	h.tracef("levels %v, partitions %v", h.levels, h.partitions)
 }
 
@@ -156,6 +160,7 @@ func (h *history) newDisk(mem *vfs.Mem) {
 	ctx, cancel := context.WithCancel(context.Background())
 	h.ctx, h.disk = ctx, rig.NewDisk(mem, h.rng, h.options.Now)
 	h.disk.Died = func(faultfs.Op) { cancel() }
+	h.disk.Shares = &h.count.Shares
 }
 
 // crashSoon makes the process die within n operations, or at the first sync after that.

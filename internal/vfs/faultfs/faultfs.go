@@ -215,3 +215,6 @@ func (f *FS) Place(dir string) (vfs.Place, error) { return f.inner.Place(dir) }
 
 // Space returns that of the inner file system. It never fails by a plan.
 func (f *FS) Space(dir string) (free, total int64) { return vfs.Space(f.inner, dir) }
+
+// SimulatedDirectBytes returns that of the inner file system.
+func (f *FS) SimulatedDirectBytes() int64 { return vfs.SimulatedDirectBytes(f.inner) }

@@ -33,6 +33,12 @@ type Buffer struct {
 	recent  int    // bytes put since the buffer was last idle; appender only
 
 	failed error // of the first write that failed; guarded by writeMu
+	direct span  // the last bytes that WriteDirect made durable; guarded by writeMu
+
+	// straightMu keeps the writes of WriteAt and WriteDirect apart. A page that becomes dirty during a
+	// direct write keeps old bytes, and fails the next sync. It is locked after writeMu.
+	straightMu  sync.Mutex
+	straightEnd int64 // no call of WriteAt or WriteVAt has written beyond it; guarded by straightMu
 
 	evicted atomic.Pointer[evicted] // set before the chunks leave the list; nil: nothing was
 }

@@ -14,8 +14,8 @@ const pieceBytes = 256 << 10
 const pageBytes = 4 << 10
 
 // WriteBack writes to the file what is below position below and not there yet. Then it releases
-// the chunks that are closed and written completely. On return the bytes are in the page cache,
-// not synced.
+// the chunks that are closed and written completely, except the newest of those that WriteDirect
+// wrote. On return the bytes are in the file, but may not be synced.
 //
 // written is the number of bytes that it wrote. After an error of the file the bytes stay in
 // memory. If the device is full, or no descriptor is left, a later call goes on; any other
@@ -39,7 +39,7 @@ func (b *Buffer) WriteBack(below int64) (written int64, err error) {
 			return written, err
 		}
 	}
-	b.dropDrained()
+	b.dropIf(func(c *Chunk) bool { return c.drained() && !b.isKept(c, below) })
 	return written, nil
 }
 
@@ -50,14 +50,18 @@ func (b *Buffer) writeChunk(c *Chunk, below int64) (int64, error) {
 		return 0, nil
 	}
 	defer c.unpin()
-	first := from
+	var written int64
 	for from < to {
 		end := min(to, from-from%pieceBytes+pieceBytes)
-		if _, err := b.file.WriteAt(c.mem[from-c.start:end-c.start], from); err != nil {
-			return from - first, fmt.Errorf("write back %d bytes at %d: %w", end-from, from, err)
+		if b.direct.from <= from && from < b.direct.to {
+			end = min(to, b.direct.to)
+		} else if _, err := b.file.WriteAt(c.mem[from-c.start:end-c.start], from); err != nil {
+			return written, fmt.Errorf("write back %d bytes at %d: %w", end-from, from, err)
+		} else {
+			written += end - from
 		}
 		from = end
 		c.written.Store(from - c.start)
 	}
-	return from - first, nil
+	return written, nil
 }

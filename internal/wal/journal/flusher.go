@@ -174,6 +174,7 @@ func (j *Journal) flushOne() bool {
 	if !j.HasFile() {
 		return j.commitOne()
 	}
+	j.writeShares()
 	run, size := j.nextRun()
 	if len(run) == 0 {
 		j.clearNoRoom()
@@ -306,7 +307,7 @@ func (j *Journal) write(run []entry, size int64) error {
 	if err := j.filler.lost(); err != nil {
 		return err
 	}
-	j.pace.Flushed(began)
+	j.pace.Flushed(began.Add(-j.shares.took))
 	if end := j.pos + padded(size); j.writer.pos != end {
 		invariant.Check(false, "run of %d bytes at %d ends at %d", size, j.pos, j.writer.pos)
 	}

@@ -33,12 +33,14 @@ type Handle struct {
 	journal *Journal
 	key     Key
 	member  Member
+	writer  ShareWriter // the member, if it is one
 
 	left bool // guarded by queue.mu
 
 	// Guarded by flushMu.
 	in    [2]bool // whether it has frames in each half
 	moved bool    // Durable was called for the current run, and Wake was not
+	share int     // in shares.group: 1 + the index of its last share; otherwise 0
 }
 
 // Publish queues data, which is at byte pos of a segment and has the offsets [first, next).

@@ -57,6 +57,7 @@ type Journal struct {
 	writer  *runWriter
 	pending []entry // taken from the queue, and older than all entries in it
 	used    int     // number of pending entries that are written
+	shares  shares
 	// Where the next run goes.
 	current  int // half
 	pos      int64
@@ -103,6 +104,9 @@ func Start(o Options) (*Journal, error) {
 		defer j.release()
 		j.flushOne()
 	}
+	if j.HasFile() {
+		j.shares = shares{bytesMin: vfs.DirectBytes(o.FS, o.Dir), serial: o.Manual}
+	}
 	j.enter(int(h.first))
 	if h.write > 1 {
 		j.erasure.inherit(&h)
@@ -128,6 +132,7 @@ func Start(o Options) (*Journal, error) {
 // Join makes a log part of the journal. If the journal has failed, Join calls m.Fail.
 func (j *Journal) Join(topic [16]byte, partition int32, m Member) *Handle {
 	h := &Handle{journal: j, key: Key{topic, partition}, member: m}
+	h.writer, _ = m.(ShareWriter)
 	j.queue.mu.Lock()
 	err := j.queue.err
 	j.members[h] = struct{}{}
@@ -195,12 +200,13 @@ func (j *Journal) Fail(op string, cause error) error {
 
 // Stats counts what a Journal did since Start.
 type Stats struct {
-	Runs    int64 // written and synced
-	Frames  int64 // in these
-	Bytes   int64 // that these frames carry
-	Written int64 // bytes handed to the file, headers of the file not counted
-	Stalls  int64 // flushes that met no room
-	Freed   int64 // halves
+	Runs     int64 // written and synced
+	Frames   int64 // in these
+	Bytes    int64 // that these frames carry
+	Written  int64 // bytes handed to the file, headers of the file not counted
+	Referred int64 // bytes of shares that were synced in their segments instead
+	Stalls   int64 // flushes that met no room
+	Freed    int64 // halves
 	// Queued entries wait for a flush now, with QueuedBytes.
 	Queued, QueuedBytes int64
 }

@@ -1,0 +1,84 @@
+package vfs
+
+import (
+	"cmp"
+	"os"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"unsafe"
+)
+
+// DirectAlign divides the address, the position and the length of every direct write.
+const DirectAlign = 4 << 10
+
+// directBytesDefault is the size from which a direct write with a sync of its own costs less than
+// a second copy of the bytes.
+const directBytesDefault = 512 << 10
+
+// directBytesForced replaces directBytesDefault if it is not 0.
+var directBytesForced atomic.Int64
+
+// ForceDirectBytes sets the result of DirectBytes for the machine's file systems that have direct I/O,
+// in the whole process. 0 restores the default. It is for tests.
+func ForceDirectBytes(n int64) { directBytesForced.Store(n) }
+
+// DirectBytes returns the size from which bytes should be written directly into a file of dir and
+// synced there, instead of being copied into a file that is synced anyway. It returns 0 unless the
+// file system is known to overwrite blocks in place and to keep its cache coherent with direct writes.
+func DirectBytes(fsys FS, dir string) int64 {
+	if n := SimulatedDirectBytes(fsys); n > 0 {
+		return n
+	}
+	if p, err := fsys.Place(dir); !machineHasDirect || err != nil || p.Name != "ext4" && p.Name != "xfs" {
+		return 0
+	}
+	return cmp.Or(directBytesForced.Load(), directBytesDefault)
+}
+
+// SimulatedDirectBytes returns what Mem.SetDirect has set for the Mem behind fsys, or 0.
+func SimulatedDirectBytes(fsys FS) int64 {
+	if s, ok := fsys.(interface{ SimulatedDirectBytes() int64 }); ok {
+		return s.SimulatedDirectBytes()
+	}
+	return 0
+}
+
+// SimulatedDirectBytes implements the function SimulatedDirectBytes.
+func (r *Retry) SimulatedDirectBytes() int64 { return SimulatedDirectBytes(r.FS) }
+
+// OpenDirect opens a file for writes that bypass the page cache. They must be aligned to DirectAlign,
+// and they are durable only after a sync of the file, by any descriptor. No other write to the file may
+// run at the same time. OpenDirect returns nil if the file cannot be opened so; see DirectBytes.
+func OpenDirect(fsys FS, name string) File {
+	if DirectBytes(fsys, filepath.Dir(name)) == 0 {
+		return nil
+	}
+	f, err := fsys.OpenFile(name, os.O_WRONLY|directFlag, 0)
+	if err != nil {
+		return nil
+	}
+	return f
+}
+
+// IsDirect reports whether the flags of OpenFile are those of OpenDirect.
+func IsDirect(flag int) bool { return flag&directFlag != 0 }
+
+// stageBytes is the size of a huge page, which a disk can take in one piece.
+const stageBytes = 2 << 20
+
+// Stage is aligned memory for a direct write.
+type Stage [stageBytes]byte
+
+var stages = sync.Pool{New: func() any {
+	b := make([]byte, 2*stageBytes) // the part that is skipped is never touched
+	b = b[-uintptr(unsafe.Pointer(&b[0]))%stageBytes:][:stageBytes]
+	adviseHuge(b)
+	return (*Stage)(b)
+}}
+
+// TakeStage returns a Stage with any content. The caller releases it after its writes.
+func TakeStage() *Stage { return stages.Get().(*Stage) }
+
+// Release makes the memory available to the next TakeStage.
+func (s *Stage) Release() { stages.Put(s) }

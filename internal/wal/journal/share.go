@@ -1,0 +1,189 @@
+package journal
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+)
+
+// ShareWriter is a Member that can make its queued bytes durable in their segment, so that the
+// journal needs only references to them.
+type ShareWriter interface {
+	// WriteShare makes the published bytes [from, to) of a segment durable, together with the name
+	// of the segment, and reports whether it did. After false the journal takes the bytes itself.
+	// In either case they must stay in memory, as Publish requires.
+	//
+	// The flusher calls it with flushMu held, for several members at once. It may wait for the
+	// disk, but not for a lock whose holder may wait for the journal.
+	WriteShare(segment, from, to int64) bool
+}
+
+const (
+	// shareWritersMax is the number of shares that are written at the same time.
+	shareWritersMax = 16
+	// shareBatchesMax is the number of batches that a share may have for each shares.bytesMin of its
+	// bytes. Each batch needs a reference, so for tiny ones the journal would save little.
+	shareBatchesMax = 128
+)
+
+// share is a contiguous range of one segment that the pending entries have as bytes.
+type share struct {
+	writer            ShareWriter
+	segment, from, to int64
+	entries           []int // indexes of its pending entries
+	written           bool  // it is durable in the segment
+}
+
+// shares writes the large shares of the pending entries once, into their segments, instead of into
+// the journal first. flushMu guards it.
+type shares struct {
+	bytesMin int64 // of a large share; 0: all bytes go into the journal
+	serial   bool  // no goroutine is started
+
+	list  []share
+	large []*share
+	of    []*share      // for each pending entry, its share if that was written
+	spare []entry       // the other buffer of the pending entries
+	took  time.Duration // of the writes for the current run
+}
+
+// write makes the large shares durable in their segments. It returns the entries with references in
+// place of their bytes, and the number of those bytes. Every segment is synced by itself before the
+// run is written, because a sync of the journal says nothing about another file.
+func (s *shares) write(pending []entry) (_ []entry, referred int64) {
+	if s.took = 0; !s.findLarge(pending) {
+		return pending, 0
+	}
+	began := time.Now()
+	s.writeLarge()
+	s.took = time.Since(began)
+
+	s.of = append(s.of[:0], make([]*share, len(pending))...)
+	for _, sh := range s.large {
+		if sh.written {
+			referred += sh.to - sh.from
+			for _, i := range sh.entries {
+				s.of[i] = sh
+			}
+		}
+	}
+	result := s.spare[:0]
+	for i := range pending {
+		if s.of[i] != nil {
+			result = pending[i].appendReferences(result)
+		} else {
+			result = append(result, pending[i])
+		}
+	}
+	clear(pending)
+	if s.spare = pending[:0]; cap(s.spare) > pendingKept {
+		s.spare = nil
+	}
+	return result, referred
+}
+
+// findLarge sets s.large, and reports whether there is a large share.
+func (s *shares) findLarge(pending []entry) bool {
+	var total int64
+	for i := 0; i < len(pending) && total < s.bytesMin; i++ {
+		total += pending[i].frame.dataBytes()
+	}
+	if s.bytesMin == 0 || total < s.bytesMin {
+		return false
+	}
+	s.group(pending)
+	s.large = s.large[:0]
+	for i := range s.list {
+		if sh := &s.list[i]; s.isLarge(sh, pending) {
+			s.large = append(s.large, sh)
+		}
+	}
+	return len(s.large) > 0
+}
+
+// group sets s.list to the shares of the pending entries.
+func (s *shares) group(pending []entry) {
+	s.list = s.list[:0]
+	for i := range pending {
+		h, f := pending[i].handle, &pending[i].frame
+		if h.writer == nil || f.Kind != KindBytes {
+			continue
+		}
+		if h.share == 0 || s.list[h.share-1].segment != f.Segment || s.list[h.share-1].to != f.Pos {
+			var entries []int
+			if n := len(s.list); n < cap(s.list) {
+				entries = s.list[:n+1][n].entries[:0] // of an earlier run
+			}
+			s.list = append(s.list, share{writer: h.writer, segment: f.Segment, from: f.Pos, entries: entries})
+			h.share = len(s.list)
+		}
+		sh := &s.list[h.share-1]
+		sh.to, sh.entries = f.Pos+f.Length, append(sh.entries, i)
+	}
+	for i := range pending {
+		pending[i].handle.share = 0
+	}
+}
+
+// isLarge reports whether a share has enough bytes, in whole batches that are not too many.
+func (s *shares) isLarge(sh *share, pending []entry) bool {
+	if sh.to-sh.from < s.bytesMin {
+		return false
+	}
+	left := (sh.to - sh.from) * shareBatchesMax / s.bytesMin
+	for _, i := range sh.entries {
+		for rest := pending[i].data; len(rest) > 0; left-- {
+			b, err := batch.Parse(rest)
+			if err != nil || left == 0 {
+				return false
+			}
+			rest = rest[len(b):]
+		}
+	}
+	return true
+}
+
+// writeLarge writes the large shares in parallel, and waits for all of them.
+func (s *shares) writeLarge() {
+	var next atomic.Int64
+	work := func() {
+		for i := next.Add(1) - 1; i < int64(len(s.large)); i = next.Add(1) - 1 {
+			sh := s.large[i]
+			sh.written = sh.writer.WriteShare(sh.segment, sh.from, sh.to)
+		}
+	}
+	var others sync.WaitGroup
+	for i := 1; i < min(len(s.large), shareWritersMax) && !s.serial; i++ {
+		others.Go(work)
+	}
+	work()
+	others.Wait()
+}
+
+// appendReferences appends a reference for each batch of the entry, which isLarge has parsed. One
+// reference for all of them could not be cut by a truncation. They all have the ticket of the entry.
+func (e *entry) appendReferences(list []entry) []entry {
+	f := e.frame
+	f.Kind = KindReference
+	for rest := e.data; len(rest) > 0; f.Pos += f.Length {
+		b, _ := batch.Parse(rest)
+		f.Length, f.First, f.Next, f.CRC = int64(len(b)), b.BaseOffset(), b.NextOffset(), b.CRC()
+		list, rest = append(list, entry{handle: e.handle, frame: f, ticket: e.ticket}), rest[len(b):]
+	}
+	return list
+}
+
+// writeShares replaces the large shares of the pending entries by references. The caller holds flushMu.
+func (j *Journal) writeShares() {
+	if j.stalled { // only Free and removals may make a run fit again, because they wake the goroutine
+		return
+	}
+	var referred int64
+	if j.pending, referred = j.shares.write(j.pending); referred > 0 {
+		j.queue.mu.Lock()
+		j.queue.stats.Referred += referred
+		j.queue.mu.Unlock()
+	}
+}

@@ -1,0 +1,71 @@
+package journal
+
+import (
+	"slices"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// sharingLog is a member that can write its shares.
+type sharingLog struct {
+	waitingLog
+	write func() bool
+}
+
+func (l *sharingLog) WriteShare(_, _, _ int64) bool { return l.write() }
+
+// TestShares_WrittenInParallel lets each write wait for all others. One of them declines. The run
+// must have the batches in the order of publishing, with one reference for each written batch.
+func TestShares_WrittenInParallel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const logs, declining = 3, 1
+		mem := vfs.NewMem()
+		mem.SetDirect(100)
+		j, err := Start(Options{FS: mem, Dir: ".", Bytes: BytesMin, Delay: never})
+		must(t, err)
+		defer j.Close()
+		var all sync.WaitGroup
+		all.Add(logs)
+		var members [logs]*sharingLog
+		for i := range members {
+			m := &sharingLog{waitingLog: waitingLog{t: t}, write: func() bool {
+				all.Done()
+				all.Wait()
+				return i != declining
+			}}
+			m.handle, members[i] = j.Join([16]byte{}, int32(i), m), m
+		}
+		var want []Frame
+		for offset := range int64(2) {
+			for i, m := range members {
+				var builder batch.Builder
+				o := batch.Plain
+				o.BaseOffset = offset
+				builder.Reset(nil, o)
+				builder.Add(0, nil, []byte{byte(i)})
+				b, err := builder.Finish()
+				must(t, err)
+				f := Frame{Partition: int32(i), Kind: KindReference, CRC: batch.Batch(b).CRC(), First: offset, Next: offset + 1}
+				if f.Pos, f.Length = offset*int64(len(b)), int64(len(b)); i == declining {
+					f.Kind, f.CRC = KindBytes, 0
+				}
+				m.handle.Publish(b, 0, f.Pos, f.First, f.Next)
+				want = append(want, f)
+			}
+		}
+		must(t, j.Flush(t.Context()))
+		c, err := Read(mem, ".")
+		must(t, err)
+		defer c.Close()
+		for i := range c.Frames {
+			c.Frames[i].at = 0
+		}
+		if c.Runs != 1 || !slices.Equal(c.Frames, want) {
+			t.Errorf("%d runs have\n%+v\nwant\n%+v", c.Runs, c.Frames, want)
+		}
+	})
+}

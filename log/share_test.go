@@ -1,0 +1,231 @@
+package log
+
+import (
+	"errors"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/internal/wal"
+)
+
+// shareBed is a log whose journal flushes only when a caller waits, on a file system with direct I/O.
+type shareBed struct {
+	*bed
+	mem     *vfs.Mem
+	journal func() *wal.Journal
+	offsets []int64 // of the appended batches
+	bytes   int64
+
+	mu   sync.Mutex
+	ops  []faultfs.Op
+	fail func(faultfs.Op) error
+}
+
+func newShareBed(t *testing.T, directBytes, memory int64) *shareBed {
+	b := &shareBed{bed: newDirectBed(t, Config{})}
+	b.mem = b.fs.(*vfs.Mem)
+	b.mem.SetDirect(directBytes)
+	b.o.FS = faultfs.New(b.mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		if b.ops = append(b.ops, op); b.fail != nil {
+			return b.fail(op)
+		}
+		return nil
+	}})
+	r := newRoom(t, b.o.FS, memory, 8<<20, true)
+	b.backBy(r)
+	b.journal = r.Journal
+	if err := b.mem.SyncDir("."); err != nil {
+		t.Fatal(err)
+	}
+	return b
+}
+
+// queue appends batches without flushing them.
+func (b *shareBed) queue(batches, size int) {
+	b.t.Helper()
+	for range batches {
+		v := valueOf(size)
+		a, err := b.l.Append(b.t.Context(), v, AppendOptions{NoWait: true})
+		if err != nil {
+			b.t.Fatal(err)
+		}
+		b.offsets, b.bytes = append(b.offsets, a.BaseOffset), b.bytes+int64(len(v))
+	}
+}
+
+func (b *shareBed) flush() {
+	b.t.Helper()
+	if err := b.journal().Flush(b.t.Context()); err != nil {
+		b.t.Fatal(err)
+	}
+}
+
+// takeOps returns the operations since the last call, and sets the function that fails later ones.
+func (b *shareBed) takeOps(fail func(faultfs.Op) error) []faultfs.Op {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	ops := b.ops
+	b.ops, b.fail = nil, fail
+	return ops
+}
+
+// checkPowerLoss checks that all batches survive a power loss that keeps nothing unsynced.
+func (b *shareBed) checkPowerLoss() {
+	b.t.Helper()
+	after := &bed{t: b.t, o: Options{Dir: b.o.Dir, Partition: b.o.Partition, OwnOnly: true, Journaled: true}}
+	after.o.FS = b.mem.CrashClone(vfs.CrashOptions{KeepUnsynced: vfs.KeepNone})
+	r, err := wal.ReadRecovery(after.o.FS, "room", wal.State{Journal: true}, false)
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	defer r.Close()
+	after.o.Pieces, after.o.JournalEnd = r.Pieces(wal.Key{}), r.End(wal.Key{})
+	for _, f := range r.References(wal.Key{}) {
+		after.o.References = append(after.o.References, Reference{Segment: f.Segment, Pos: f.Pos, First: f.First, CRC: f.CRC})
+	}
+	after.open()
+	defer after.l.Abandon()
+	if got := after.read(0, ReadOptions{}); !slices.Equal(got, b.offsets) {
+		b.t.Errorf("after a power loss the log has the batches %v, want %v", got, b.offsets)
+	}
+}
+
+func isSegment(op faultfs.Op, kind faultfs.Kind) bool {
+	return op.Kind == kind && strings.HasSuffix(op.Name, ".log")
+}
+
+func TestShare_WrittenOnce(t *testing.T) {
+	b := newShareBed(t, 512<<10, 32<<20)
+	b.queue(1, 100)
+	b.flush()
+	b.l.dirUnsync.Store(true) // as after a roll
+	b.takeOps(nil)
+
+	b.queue(10, 64<<10)
+	b.flush()
+	ops := b.takeOps(nil)
+	var order []string
+	for _, op := range ops {
+		if op.Kind == faultfs.Write || op.Kind == faultfs.Sync || op.Kind == faultfs.SyncDir {
+			order = append(order, op.Kind.String()+filepath.Ext(op.Name))
+		}
+	}
+	want := []string{"write.log", "sync.log", "syncdir", "write.journal", "sync.journal"}
+	if !slices.Equal(order, want) {
+		t.Errorf("the flush made the operations %v, want %v", order, want)
+	}
+	b.checkPowerLoss()
+
+	b.queue(40, 64<<10) // more than one direct write
+	b.flush()
+	if err := b.l.writeBack(false); err != nil {
+		t.Fatal(err)
+	}
+	if got := b.read(0, ReadOptions{}); !slices.Equal(got, b.offsets) {
+		t.Errorf("read the batches %v, want %v", got, b.offsets)
+	}
+	b.checkPowerLoss()
+	if err := b.l.flush(); err != nil {
+		t.Fatal(err)
+	}
+	var written int64
+	for _, op := range append(ops, b.takeOps(nil)...) {
+		if op.Kind == faultfs.Write {
+			written += op.Size
+		}
+		if isSegment(op, faultfs.Read) {
+			t.Errorf("the newest batches were read from the file: %+v", op)
+		}
+	}
+	if written > b.bytes+b.bytes/100 {
+		t.Errorf("%d bytes were written for %d", written, b.bytes)
+	}
+}
+
+func TestShare_FallsBackToJournal(t *testing.T) {
+	failing := func(kind faultfs.Kind, err error) func(faultfs.Op) error {
+		return func(op faultfs.Op) error {
+			if isSegment(op, kind) {
+				return err
+			}
+			return nil
+		}
+	}
+	for _, c := range []struct {
+		name          string
+		noDirect      bool
+		batches, size int
+		thenLarge     bool
+		fail          func(faultfs.Op) error
+		fails         bool // the log
+	}{
+		{name: "small share", batches: 7, size: 64 << 10},
+		{name: "tiny batches", batches: 600, size: 1 << 10},
+		{name: "no direct I/O", noDirect: true, batches: 10, size: 64 << 10},
+		{name: "large batch in the last block", batches: 10, size: 64 << 10, thenLarge: true},
+		{name: "full disk", batches: 10, size: 64 << 10, fail: failing(faultfs.Write, syscall.ENOSPC)},
+		{name: "larger blocks", batches: 10, size: 64 << 10, fail: failing(faultfs.Write, syscall.EINVAL)},
+		{name: "no descriptor", batches: 10, size: 64 << 10, fail: failing(faultfs.Open, syscall.EMFILE)},
+		{name: "failed write", batches: 10, size: 64 << 10, fail: failing(faultfs.Write, syscall.EIO), fails: true},
+		{name: "failed sync", batches: 10, size: 64 << 10, fail: failing(faultfs.Sync, syscall.EIO), fails: true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			directBytes := int64(512 << 10)
+			if c.noDirect {
+				directBytes = 0
+			}
+			b := newShareBed(t, directBytes, 32<<20)
+			b.queue(c.batches, c.size)
+			queued := b.bytes
+			if c.thenLarge {
+				b.queue(1, 2*wal.LargeBytes)
+			}
+			b.takeOps(c.fail)
+			b.flush()
+			if s := b.journal().Stats(); s.Bytes != queued || s.Referred != 0 {
+				t.Errorf("the journal took %d bytes and referred to %d, want %d and none", s.Bytes, s.Referred, queued)
+			}
+			if err := b.l.Failed(); errors.Is(err, syscall.EIO) != c.fails || err != nil && !c.fails {
+				t.Errorf("the failure of the log is %v", err)
+			}
+			b.checkPowerLoss()
+		})
+	}
+}
+
+// TestShare_KeptMemoryIsReleased appends more than the memory holds, which is less than a log keeps.
+func TestShare_KeptMemoryIsReleased(t *testing.T) {
+	b := newShareBed(t, 512<<10, 3<<20)
+	for range 12 {
+		b.queue(10, 64<<10)
+		b.flush()
+	}
+	if b.journal().Stats().Referred == 0 {
+		t.Error("no share was written directly")
+	}
+	if got := b.read(0, ReadOptions{}); !slices.Equal(got, b.offsets) {
+		t.Errorf("read the batches %v, want %v", got, b.offsets)
+	}
+	b.checkPowerLoss()
+}
+
+func TestLoad_SkipsReferencesBelowRecoveryPoint(t *testing.T) {
+	o := abandoned(t, plain(3, "x"), plain(3, "y"))
+	o.Journaled, o.JournalEnd, o.Points.RecoveryPoint = true, 6, 3
+	o.References = []Reference{{CRC: plain(3, "other").CRC()}} // a comparison would fail
+	l, err := Load(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := l.Abandon(); err != nil {
+		t.Fatal(err)
+	}
+}
