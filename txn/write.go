@@ -28,7 +28,7 @@ func (c *Coordinator) write(ctx context.Context, id string, l *log.Log, t *Trans
 	return c.publish(ctx, c.statePartitionOf(id), l, b, reserves[t.State])
 }
 
-// reserves has the reserved space that records of each state may use on a full device, so
+// reserves has the reserved space that records of each state may use on a full disk, so
 // that transactions can end and their producers can be initialised again.
 var reserves = [...]log.Reserve{
 	Empty:         log.ReserveQuarter,

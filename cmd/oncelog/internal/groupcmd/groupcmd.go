@@ -65,7 +65,7 @@ func newDescribeCommand() *cobra.Command {
 		ValidArgsFunction: r.Broker.Complete(client.Groups),
 	}
 	level := cmd.Flags().String("isolation", log.ReadUncommitted.String(),
-		"read_uncommitted or read_committed: of the consumers whose lag is wanted")
+		"isolation level for the lag: read_uncommitted or read_committed")
 	check := func() (err error) {
 		isolation, err = offline.ParseIsolation(*level)
 		return err

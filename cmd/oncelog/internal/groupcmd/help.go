@@ -29,11 +29,12 @@ If a partition of __consumer_offsets is elsewhere, its groups are missing: the
 command says so, and the exit status is 2. A DIR with only the metadata of the
 cluster (metadata.log.dir) shows whether the cluster has that topic at all.
 
-Columns: group; type: simple (offsets only), classic (JoinGroup), consumer
-(KIP-848), share (KIP-932) or streams (KIP-1071); protocol type and generation
-of a classic group; number of members that have records (only a broker knows
-whether they are alive); number of partitions with a committed offset; number of
-offsets that are pending in ongoing transactions, and of these transactions.
+Each row shows the group and its type, which is simple (offsets only), classic
+(JoinGroup), consumer (KIP-848), share (KIP-932) or streams (KIP-1071). A
+classic group also has a protocol type and a generation. The members are those
+in the stored records, because only a broker knows whether they are alive. The
+last columns count the partitions with a committed offset, the offsets that are
+pending in ongoing transactions, and those transactions.
 
 ` + ui.ReadsOnlyHelp + `
 
@@ -61,19 +62,19 @@ kafka-consumer-groups.sh does.
 
 ` + source.DirsHelp + `
 
-Columns for each partition: committed offset, which is that of the next record
-to read, or - if one is only pending; last stable offset and end of the log;
-lag; leader epoch, time and text of the commit. Below it are the offsets that
-are pending in ongoing transactions, with producer id, and transactional id if
-it is known.
+Each partition's row shows the committed offset, which is the offset of the next
+record to read, or - if the only offset is still pending. It also shows the last
+stable offset, the log end, the lag, and the leader epoch, time and metadata of
+the commit. Offsets that are pending in ongoing transactions appear below the
+row, with their producer id and, if it is known, their transactional id.
 
-Lag is the number of records that a consumer has yet to read. Kafka shows a
-difference of offsets; this also leaves out control records and, with
---isolation read_committed, records of aborted transactions and those behind the
-last stable offset. If more than 64 MiB had to be counted, it is the difference
-of offsets, marked with ~ (in JSON: "lag_exact": false). It is - if the offset
-is outside of the log, or the partition is not here. In JSON, "lag_offsets" is
-the lag as the status page, the metrics and --server define it.
+Lag is the number of records that a consumer has yet to read, whereas Kafka
+shows a difference of offsets. Control records are not counted. With --isolation
+read_committed, neither are aborted records and records after the last stable
+offset. If counting would read more than 64 MiB, the lag is the difference of
+offsets, marked with ~ (in JSON, "lag_exact" is false). The lag is - if the
+offset is outside the log or the partition is in another directory. In JSON,
+"lag_offsets" is the lag as the status page, the metrics and --server define it.
 
 ` + ui.ReadsOnlyHelp + `
 

@@ -37,7 +37,7 @@ func newResetCommand() *cobra.Command {
 		Example: groupResetExamples, Args: cobra.ExactArgs(1), ValidArgsFunction: r.Broker.Complete(client.Groups)}
 	r.Command(cmd, func([]string) error { return r.parse(cmd.Flags().Changed("by")) }, r.run)
 	cmd.Flags().StringVar(&r.to, "to", "", "earliest, latest, an offset, a time or @milliseconds")
-	cmd.Flags().Int64Var(&r.by, "by", 0, "move by so many offsets; negative: back")
+	cmd.Flags().Int64Var(&r.by, "by", 0, "move by this many offsets; a negative number moves back")
 	cmd.Flags().StringArrayVar(&r.topics, "topic", nil, "all partitions of this `topic`; can be repeated (default those with an offset)")
 	cmd.Flags().Int32SliceVar(&r.partitions, "partition", nil, "only these `partitions` of --topic, with commas between them")
 	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "show what would change, and change nothing")

@@ -110,7 +110,7 @@ func (c *compaction) withStore(ctx context.Context, readOnly bool, do func(*once
 	s, err := oncelog.Open(c.dir, o)
 	switch {
 	case errors.Is(err, oncelog.ErrLocked):
-		return fmt.Errorf("%w; a running store compacts its topics itself, and --dry-run works beside it", err)
+		return fmt.Errorf("%w; a running store compacts its topics itself, and --dry-run works while it runs", err)
 	case errors.Is(err, oncelog.ErrInvalidOptions):
 		return fmt.Errorf("--map-size or --rate: %w", err)
 	case err != nil:

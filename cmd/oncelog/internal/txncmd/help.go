@@ -32,11 +32,12 @@ If a partition of __transaction_state is elsewhere, its ids are missing: the
 command says so, and the exit status is 2. A DIR with only the metadata of the
 cluster (metadata.log.dir) shows whether the cluster has that topic at all.
 
-Columns: transactional id, producer id and epoch, state; start of the last
-transaction, and how long it has been open; its timeout; the time of the last
-change of state; the number of partitions in which it is open. The states are
-Kafka's: Empty, Ongoing, PrepareCommit and PrepareAbort (decided, markers are
-being written), CompleteCommit, CompleteAbort.
+Each row shows the transactional id, its producer id and epoch, and its state.
+It also shows when the last transaction began, how long it has been open, its
+timeout, when the state last changed, and the number of its partitions. The
+states are Kafka's: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit
+and CompleteAbort. In the two Prepare states, the transaction is decided and its
+markers are being written.
 
 --longer-than selects transactions that have been ongoing, or decided and not
 completed, for longer. Kafka's --duration-filter also selects ids without one.
@@ -73,12 +74,12 @@ partitions in which its transaction is open.
 
 The command needs the directory with the id's partition of __transaction_state.
 
-Columns for each partition: offset of the transaction's first record there, - if
-it has none; last stable offset, where read_committed consumers stop; whether
-this transaction holds it back; end of the log; number of records and bytes
-between the two, including those of others. More than 64 MiB are not counted
-into records. A partition that is missing or cannot be read has - in all
-columns.
+Each partition's row shows the offset of the transaction's first record, or - if
+it has none. It also shows the last stable offset, where read_committed
+consumers stop, and whether this transaction holds that offset back. The last
+columns are the log end, and the records and bytes of all producers between the
+two offsets. Records are not counted if they take more than 64 MiB. A partition
+that is missing or unreadable has - in all columns.
 
 ` + ui.ReadsOnlyHelp + `
 
@@ -94,7 +95,7 @@ const txnDescribeExamples = `  oncelog txn describe /var/lib/kafka/data billing
   # a broker with two disks
   oncelog txn describe /d1/kafka /d2/kafka billing
 
-  # bytes that wait for it, by partition
+  # the bytes that it blocks, by partition
   oncelog txn describe /var/lib/kafka/data billing -o json |
       jq -c 'select(.kind == "partition") | [.partition, .held_bytes]'
 
@@ -115,9 +116,9 @@ A transaction is printed only if the timestamp of its last batch is older than
 --max-transaction-timeout plus five minutes, because a younger transaction may
 still be starting.
 
-Columns: partition; producer id and epoch; offset of the transaction's first
-record there; time of its last batch; records and bytes behind the last stable
-offset of the partition.
+Each row shows the partition, the producer id and epoch, the offset of the
+transaction's first record, and the time of its last batch. It also shows the
+number of records and bytes after the partition's last stable offset.
 
 --end aborts each of them in its partition, with the epoch that its producer has
 there. This writes, and a directory in use is refused. It also recovers what a
@@ -131,8 +132,8 @@ because the transaction of a hidden id looks as if it were hanging.
 
 ` + ui.ClientHelp + `
 
-Exit status: 0 none, or all are ended, 1 there are some, or damage, 2 any other
-error (wrong usage included).`
+Exit status: 0 no transaction hangs, or all were ended, 1 hanging transactions
+or damage found, 2 any other error or wrong usage.`
 
 const txnHangingExamples = `  oncelog txn hanging /var/lib/kafka/data
 

@@ -65,7 +65,7 @@ func newListCommand() *cobra.Command {
 	cmd.Flags().Var(statesFlag{&filter.States}, "state", "only in these `states`, with commas between them")
 	cmd.Flags().Int64SliceVar(&filter.ProducerIDs, "producer-id", nil,
 		"only of these producer `ids`, with commas between them")
-	cmd.Flags().DurationVar(&longer, "longer-than", 0, "only open for longer than this, such as 10m")
+	cmd.Flags().DurationVar(&longer, "longer-than", 0, "only transactions open for longer than this, such as 10m")
 	cmd.Flags().StringVar(&pattern, "pattern", "", "only ids that match this regular expression as a whole")
 	r.AddClock(cmd)
 	check := func() (err error) {
@@ -143,14 +143,14 @@ func newHangingCommand() *cobra.Command {
 	var q hangingQuery
 	cmd := &cobra.Command{
 		Use:   "hanging {DIR... | --server HOST:PORT}",
-		Short: "Find transactions that never end (--end ends them: writes)",
+		Short: "Find transactions that never end (--end writes abort markers)",
 		Long:  txnHangingHelp, Example: txnHangingExamples, Args: cobra.MinimumNArgs(1),
 	}
 	cmd.Flags().StringVar(&q.topic, "topic", "", "only in partitions of this topic")
 	cmd.Flags().Int32Var(&q.partition, "partition", -1, "only in this partition of --topic")
 	cmd.Flags().DurationVar(&q.timeout, "max-transaction-timeout", 15*time.Minute,
 		"the longest timeout that a producer may ask for (transaction.max.timeout.ms)")
-	cmd.Flags().BoolVar(&q.end, "end", false, "abort them (writes)")
+	cmd.Flags().BoolVar(&q.end, "end", false, "abort the hanging transactions (writes)")
 	r.AddClock(cmd)
 	return r.Command(cmd, 0, q.check, func(ctx context.Context, _ []string) error {
 		found, err := r.backend().findHanging(ctx, &q)
