@@ -43,15 +43,15 @@ const (
 
 // changeMessages has the message of the log line of each kind.
 var changeMessages = [changeKinds]string{
-	topicCreated:        "made a topic",
+	topicCreated:        "created a topic",
 	topicDeleted:        "deleted a topic",
 	partitionsAdded:     "added partitions",
 	partitionReassigned: "reassigned a partition",
 	recordsDeleted:      "deleted records",
 	configChanged:       "changed a configuration",
 	logLevelChanged:     "changed a configuration",
-	rulesAdded:          "added access rules",
-	rulesRemoved:        "removed access rules",
+	rulesAdded:          "added ACLs",
+	rulesRemoved:        "removed ACLs",
 	passwordSet:         "set a password",
 	passwordDeleted:     "deleted a password",
 	groupDeleted:        "deleted a group",

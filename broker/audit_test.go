@@ -81,8 +81,8 @@ func changesAlone(hanging int64) []audited {
 	}
 	const rule = `rules=1 which="ALLOW User:hr from * READ TOPIC LITERAL other"`
 	return []audited{
-		{&kmsg.CreateTopicsRequest{Version: 5, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "a", NumPartitions: 1, ReplicationFactor: 1}}}, `"made a topic" topic=a partitions=1`},
-		{&kmsg.MetadataRequest{Version: 9, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new("b")}}}, `"made a topic" topic=b partitions=1`},
+		{&kmsg.CreateTopicsRequest{Version: 5, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "a", NumPartitions: 1, ReplicationFactor: 1}}}, `"created a topic" topic=a partitions=1`},
+		{&kmsg.MetadataRequest{Version: 9, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new("b")}}}, `"created a topic" topic=b partitions=1`},
 		{&kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "a", Count: 2}}}, `"added partitions" topic=a partitions=2`},
 		{&kmsg.AlterPartitionAssignmentsRequest{Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "a",
 			Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: []int32{2, 1}}}}}}, `"reassigned a partition" partition=a-0 replicas="[2 1]"`},
@@ -94,8 +94,8 @@ func changesAlone(hanging int64) []audited {
 		{alter(kmsg.ConfigResourceTypeTopic, "a", "no.such", "9"), ""},
 		{&kmsg.CreateACLsRequest{Version: 1, Creations: []kmsg.CreateACLsRequestCreation{{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "other",
 			ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral, Principal: "User:hr", Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}}},
-			`"added access rules" ` + rule},
-		{&kmsg.DeleteACLsRequest{Version: 1, Filters: []kmsg.DeleteACLsRequestFilter{{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1}}}, `"removed access rules" ` + rule},
+			`"added ACLs" ` + rule},
+		{&kmsg.DeleteACLsRequest{Version: 1, Filters: []kmsg.DeleteACLsRequestFilter{{ResourceType: 1, ResourcePatternType: 1, Operation: 1, PermissionType: 1}}}, `"removed ACLs" ` + rule},
 		{&kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "hr", Mechanism: 1, Iterations: 4096,
 			Salt: []byte("secret"), SaltedPassword: []byte("secret")}}}, `"set a password" user=hr`},
 		{&kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "hr", Mechanism: 1}}}, `"deleted a password" user=hr`},

@@ -74,6 +74,6 @@ func (r *role) declareOne(ctx context.Context, t *DeclaredTopic) error {
 	if err := r.store.CreateTopic(ctx, t.Name, oncelog.TopicConfig(config)); err != nil {
 		return err
 	}
-	r.logger.Info("made a topic", "topic", t.Name, "partitions", config.Partitions, configsAttr(&s), "by", "its declaration")
+	r.logger.Info("created a topic", "topic", t.Name, "partitions", config.Partitions, configsAttr(&s), "by", "its declaration")
 	return nil
 }

@@ -63,7 +63,7 @@ func TestLog_Changes(t *testing.T) {
 
 	const by = ` by=User:ANONYMOUS client=127.0.0.1 client_id=tool`
 	want := []string{
-		`"made a topic" topic=orders partitions=1 configs.retention.ms=5000` + by,
+		`"created a topic" topic=orders partitions=1 configs.retention.ms=5000` + by,
 		`"changed a configuration" topic=orders change="set retention.ms=7000"` + by,
 		`"set a password" user=hr` + by,
 		`"a group rebalances" group=classic reason="a member has joined" members=1 epoch=\d member=\S+ client=127.0.0.1`,
@@ -102,7 +102,7 @@ func TestLog_Rules(t *testing.T) {
 	if err := b.Close(context.Background()); err != nil {
 		t.Fatal(err)
 	}
-	const line = `.*"added access rules" rules=1 which="DENY User:hr from \* READ TOPIC LITERAL `
+	const line = `.*"added ACLs" rules=1 which="DENY User:hr from \* READ TOPIC LITERAL `
 	if got := lines.text.String(); !regexp.MustCompile(`^` + line + `a".*\n` + line + `b".*\n$`).MatchString(got) {
 		t.Errorf("the log has\n%s", got)
 	}

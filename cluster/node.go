@@ -17,7 +17,7 @@ import (
 type Options struct {
 	Node int32 // the number of this node, 0 or more
 	// Peers has host:port of all nodes by their numbers, including this one, which listens there.
-	// After the founding it only helps to find the others.
+	// Once the cluster has formed, the list is only used to find the other nodes.
 	Peers map[int32]string
 	// TLS protects the connections between nodes; see SharedKey. It needs this node's certificate,
 	// and RootCAs. Without ServerName each node's certificate is for the host in its address.
@@ -41,14 +41,14 @@ func NewKey() ([]byte, error) { return transport.NewKey() }
 func SharedKey(pem []byte) (*tls.Config, error) { return transport.SharedKey(text.PEM(pem)) }
 
 // Errors of a Node. Its stores return oncelog.ErrNotLeader for writes that were not made, and
-// oncelog.ErrOutcomeUnknown for those that waited while the lead was lost.
+// oncelog.ErrOutcomeUnknown for those that waited while the node lost its leadership.
 var (
 	ErrNoLeader      = node.ErrNoLeader      // no majority has a leader; try again
 	ErrUnreachable   = node.ErrUnreachable   // the leader did not answer; the change may have been made
 	ErrClosed        = node.ErrClosed        // the node is closed, or has stopped by itself
 	ErrRefused       = node.ErrRefused       // a change was not made; the text says why
-	ErrUnknownNode   = node.ErrUnknownNode   // no member has that number
-	ErrDuplicateNode = node.ErrDuplicateNode // a member has that number or address
+	ErrUnknownNode   = node.ErrUnknownNode   // the cluster has no node with that number
+	ErrDuplicateNode = node.ErrDuplicateNode // another node has that number or address
 	ErrMisconfigured = node.ErrMisconfigured // the number, list or directory does not fit the other nodes
 	ErrRemoved       = node.ErrRemoved       // this node was removed from its cluster
 )
@@ -59,7 +59,7 @@ type Node member.Member
 func (n *Node) member() *member.Member { return (*member.Member)(n) }
 func (n *Node) node() *node.Node       { return n.member().Node() }
 
-// Open opens the directory of a node, which is made if it is missing. It does not wait for the
+// Open opens the directory of a node, and creates it if it is missing. It does not wait for the
 // other nodes. A conflict with their options stops the node later; see Done.
 //
 // Errors: oncelog.ErrInvalidOptions, ErrMisconfigured, those of oncelog.Open and of the network.
@@ -79,8 +79,8 @@ func (n *Node) Lead(ctx context.Context, f func(context.Context, *oncelog.Store)
 	return n.run(ctx, true, f)
 }
 
-// Follow is Lead for the times in which this node follows. The store is read-only, and has what
-// the leader has acknowledged, a moment later; see Confirm.
+// Follow is like Lead, but calls f each time this node becomes a follower. The store is read-only,
+// and receives the leader's acknowledged writes after a short delay; see Confirm.
 func (n *Node) Follow(ctx context.Context, f func(context.Context, *oncelog.Store) error) error {
 	return n.run(ctx, false, f)
 }
@@ -136,8 +136,8 @@ func within(ctx context.Context, r *node.Role, f func(context.Context, *oncelog.
 // Errors: ErrNoLeader, ErrClosed, that of ctx.
 func (n *Node) Confirm(ctx context.Context) error { return n.node().Confirm(ctx) }
 
-// Add makes a node a member, or changes its address. Start that node afterwards: it copies the
-// store, and votes when it has caught up. Like the other changes, Add works on any node.
+// Add adds a node to the cluster, or changes its address. Start that node afterwards: it copies the
+// store, and votes when it has caught up. Like the other changes, Add can be called on any node.
 //
 // Errors: ErrRefused, ErrDuplicateNode, ErrNoLeader, ErrUnreachable, ErrClosed, that of ctx.
 func (n *Node) Add(ctx context.Context, number int32, address string) error {
@@ -155,8 +155,8 @@ func (n *Node) Transfer(ctx context.Context, number int32) error {
 	return n.node().Transfer(ctx, number)
 }
 
-// Upgrade raises the feature level to the highest that all members support, and returns it.
-// Programs that do not know that level cannot be members afterwards. Errors: those of Add.
+// Upgrade raises the feature level to the highest that all nodes support, and returns it.
+// Releases that do not support that level cannot join afterwards. Errors: those of Add.
 func (n *Node) Upgrade(ctx context.Context) (level int, err error) { return n.node().Upgrade(ctx) }
 
 // Done returns a channel that is closed when the node has stopped, by Close or by itself.
@@ -176,6 +176,6 @@ func (n *Node) Err() error {
 	return ErrClosed
 }
 
-// Close hands the lead to another node, if this one has it, and closes the store. If ctx ends
+// Close transfers the leadership if this node is the leader, and closes the store. If ctx ends
 // first, the directory is left as after a crash.
 func (n *Node) Close(ctx context.Context) error { return n.member().Close(ctx) }

@@ -6,9 +6,9 @@ import (
 )
 
 // Status is what a node knows of its cluster. It is at most a fraction of a second old. While the disk
-// of the node hangs, it has no leader and no member in sync, and Waiting says so.
+// of the node hangs, it has no leader and no node in sync, and Waiting says so.
 type Status struct {
-	Node    int32  // the node that knows it
+	Node    int32  // the node that reports this status
 	Leader  int32  // -1: none
 	Term    int32  // rises with each election; it is the leader epoch of all partitions
 	Commit  uint64 // index of the last entry that is on a majority
@@ -17,7 +17,7 @@ type Status struct {
 
 	Tolerates int    // how many more nodes may fail; -1: no majority is in sync
 	Full      bool   // records are refused, because disks are nearly full
-	Waiting   string // for whom and why the node waits, or ""
+	Waiting   string // what the node is waiting for, or ""
 	// Disagreements has a sentence for each other node whose clock differs from this node's by more than
 	// 10 s, and for each option that decides what is deleted and has another value there.
 	Disagreements []string
@@ -29,7 +29,7 @@ type Status struct {
 	CopiedBytes int64 // received for both
 }
 
-// MemberStatus is what a node knows of a member, or of itself.
+// MemberStatus is what a node knows of another node, or of itself.
 type MemberStatus struct {
 	Node    int32
 	Address string
@@ -48,7 +48,7 @@ type MemberStatus struct {
 	Damaged     int       // partitions that wait to be healed
 }
 
-// Status returns the status of the cluster, with the members by number.
+// Status returns the status of the cluster, with the nodes sorted by number.
 func (n *Node) Status() Status {
 	s := n.node().StatusNow()
 	status := Status{Node: s.Node, Leader: s.Leader, Term: s.Term, Commit: s.Commit, Level: s.Level, Tolerates: s.Tolerates, Full: s.Full,
@@ -61,12 +61,12 @@ func (n *Node) Status() Status {
 	return status
 }
 
-// InSync reports whether the node that knows the status is in sync.
+// InSync reports whether the node that reports the status is in sync.
 func (s Status) InSync() bool {
 	return slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Node == s.Node && m.InSync })
 }
 
-// AllInSync reports whether all members are in sync.
+// AllInSync reports whether all nodes are in sync.
 func (s Status) AllInSync() bool {
 	return len(s.Members) > 0 && !slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return !m.InSync })
 }

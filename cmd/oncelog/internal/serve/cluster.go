@@ -45,7 +45,7 @@ func (s *serving) setCluster(p *settings.Properties) {
 	if s.options.Store.Durability == oncelog.DurabilityOS {
 		p.Get("oncelog.durability").Refuse("cannot be os in a cluster, whose nodes must not forget what they acknowledged: leave it out")
 	}
-	const once = "is not possible in a cluster: serve the directory once with it and without --cluster (detach a member first), and then leave it out"
+	const once = "is not possible in a cluster: serve the directory once with it and without --cluster (detach a node first), and then leave it out"
 	if s.options.Store.MetadataDir != "" {
 		p.Get("metadata.log.dir").Refuse(once)
 	}
