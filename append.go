@@ -111,7 +111,7 @@ func (s *Store) appendTo(ctx context.Context, a *Appended, l *log.Log, b batch.B
 			return s.closedCause(l.Partition(), l, err)
 		}
 	}
-	if err = hook.Log(l).AppendTo(ctx, a, b, &lo, o.built); err != nil {
+	if err = hook.AppendTo(ctx, l, a, b, &lo, o.built); err != nil {
 		return s.appendErr(ctx, l, err, o)
 	}
 	return nil
@@ -137,7 +137,7 @@ func (p *Partition) AppendDraft(ctx context.Context, d *batch.Draft, o AppendOpt
 			return a, p.store.closedCause(p.name, l, err)
 		}
 	}
-	if err = hook.Log(l).AppendDraft(ctx, &a, d, &lo); err != nil {
+	if err = hook.AppendDraft(ctx, l, &a, d, &lo); err != nil {
 		err = p.store.appendErr(ctx, l, err, &o)
 	}
 	return a, err

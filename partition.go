@@ -34,7 +34,7 @@ func (s *Store) Find(tp TopicPartition) (*Partition, error) {
 
 // writable returns the log of the partition, and looks it up again if it was closed.
 func (p *Partition) writable() (*log.Log, error) {
-	if l := p.log.Load(); l != nil && !hook.Log(l).Ended() {
+	if l := p.log.Load(); l != nil && !hook.Ended(l) {
 		return l, nil
 	}
 	l, err := p.store.catalog.Partition(p.name)

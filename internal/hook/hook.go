@@ -9,6 +9,7 @@ package hook
 import (
 	"context"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -16,9 +17,26 @@ import (
 
 // Log returns the methods of a log that only its store may call.
 //
-// This is the module's only use of log.Hold. A hook that package log sets would have to return an
+// Only this package uses log.Hold. A hook that package log sets would have to return an
 // interface, and the arguments of every append would then be allocated on the heap.
 var Log = owner.Bind(log.Hold)
+
+// The next three functions run in every append. They avoid the indirect calls of Log.
+
+// Ended is Log(l).Ended.
+func Ended(l *log.Log) bool { return log.Hold(l, owner.Store()).Ended() }
+
+// AppendTo is Log(l).AppendTo.
+func AppendTo(
+	ctx context.Context, l *log.Log, a *log.Appended, b batch.Batch, o *log.AppendOptions, built owner.Built,
+) error {
+	return log.Hold(l, owner.Store()).AppendTo(ctx, a, b, o, built)
+}
+
+// AppendDraft is Log(l).AppendDraft.
+func AppendDraft(ctx context.Context, l *log.Log, a *log.Appended, d *batch.Draft, o *log.AppendOptions) error {
+	return log.Hold(l, owner.Store()).AppendDraft(ctx, a, d, o)
+}
 
 // StoreLog returns the log of a partition of an *oncelog.Store, for tools and tests. If a damaged
 // partition can be read in part, it returns the log together with the error.

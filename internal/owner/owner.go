@@ -14,7 +14,8 @@ func (k Key) Fits() bool { return k.fits }
 
 // Bind returns hold with the key of the store filled in.
 func Bind[T, H any](hold func(T, Key) H) func(T) H {
-	return func(t T) H { return hold(t, Store()) }
+	key := Store()
+	return func(t T) H { return hold(t, key) }
 }
 
 // Built records whether the store built a batch itself, so that its checksum and structure need no

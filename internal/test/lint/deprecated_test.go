@@ -15,7 +15,7 @@ import (
 )
 
 // TestDeprecated_Unused fails if code other than tests uses a deprecated name of the module. A
-// deprecated declaration may, and so may the methods of a deprecated type and hook.Log.
+// deprecated declaration may, and so may the methods of a deprecated type and package hook.
 func TestDeprecated_Unused(t *testing.T) {
 	old, folders := deprecations{}, map[string][]*source{}
 	for _, s := range load(t) {

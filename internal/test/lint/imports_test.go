@@ -49,7 +49,7 @@ var allowedImports = map[string][]string{
 	"internal/cleaner":         {"log/storage", "batch", "index", "internal/clock", "internal/segment", "internal/plant"},
 	"log": {"internal/eventlog", "internal/cleaner", "internal/ordered", "internal/quorum", "internal/logscan/verify", "internal/logscan/repair", "internal/logscan", "internal/leaderepoch", "internal/bufpool", "internal/owner", "log/storage", "batch", "index", "internal/clock", "internal/producerstate", "internal/segment", "internal/wal",
 		"internal/checkpoint", "internal/ctxlock", "internal/plant", "internal/topic", "internal/vfs", "internal/invariant"},
-	"internal/hook":         {"internal/owner", "log", "log/storage"},
+	"internal/hook":         {"batch", "internal/owner", "log", "log/storage"},
 	"internal/datadir":      {"internal/plant", "log", "internal/logscan", "log/storage", "batch", "internal/kraft", "internal/leaderepoch", "internal/wal", "internal/segment", "internal/checkpoint", "internal/topic", "internal/vfs", "internal/invariant"},
 	"internal/fsck":         {"internal/datadir", "log", "internal/logscan", "internal/logscan/verify", "internal/logscan/repair", "log/storage", "batch", "internal/kraft", "internal/wal", "internal/segment", "internal/checkpoint", "internal/topic", "internal/vfs"},
 	"internal/catalog":      {"internal/logscan/inplace", "internal/eventlog", "internal/cleaner", "internal/quorum", "internal/datadir", "internal/leaderepoch", "internal/statetopic", "internal/hook", "internal/owner", "log/storage", "log", "internal/clock", "internal/kraft", "batch", "internal/wal", "internal/segment", "internal/checkpoint", "internal/ctxlock", "internal/plant", "internal/topic", "internal/vfs", "internal/invariant"},
