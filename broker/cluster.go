@@ -12,7 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/auth"
-	"github.com/oncelog/oncelog/broker/internal/stored"
+	"github.com/oncelog/oncelog/broker/internal/persisted"
 	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/cluster/node"
@@ -58,7 +58,7 @@ type news struct {
 func (o *Options) checkCluster() error {
 	bad := func(text string) error { return fmt.Errorf("%w: %s", oncelog.ErrInvalidOptions, text) }
 	switch c := o.Cluster; {
-	case len(o.Rack) > rackBytesMax || !stored.ValidText(o.Rack):
+	case len(o.Rack) > rackBytesMax || !persisted.ValidText(o.Rack):
 		return bad(fmt.Sprintf("Rack is not UTF-8, or has more than %d bytes", rackBytesMax))
 	case c == nil:
 		return nil

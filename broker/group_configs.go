@@ -11,8 +11,8 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
+	"github.com/oncelog/oncelog/broker/internal/persisted"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -65,7 +65,7 @@ func withOwn(c membership.Config, set map[string]string) *membership.Config {
 type groupConfigs struct {
 	options  GroupOptions
 	defaults membership.Config
-	own      stored.Configs
+	own      persisted.Configs
 }
 
 func loadGroupConfigs(store *oncelog.Store, o GroupOptions) (*groupConfigs, error) {
@@ -104,7 +104,7 @@ func (g *groupConfigs) describe(group string) (list []configValue, _ error) {
 
 // alter changes the configurations of a group. Members get them with their next heartbeat.
 func (g *groupConfigs) alter(ctx context.Context, a *alteration, validateOnly bool) error {
-	if a.name == "" || !stored.ValidText(a.name) {
+	if a.name == "" || !persisted.ValidText(a.name) {
 		return errGroupName
 	}
 	return g.own.Change(ctx, a.name, validateOnly, func(set map[string]string) (map[string]string, error) {

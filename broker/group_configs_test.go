@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/broker/internal/stored"
+	"github.com/oncelog/oncelog/broker/internal/persisted"
 )
 
 const (
@@ -131,7 +131,7 @@ func TestGroupConfigs_Effect(t *testing.T) {
 func TestGroupConfigs_Bounded(t *testing.T) {
 	p := newPipeline(t, limited(t, Options{}))
 	name := func(i int) string { return fmt.Sprint(i, strings.Repeat("g", 32_000)) }
-	fit := stored.ConfigsBytesMax / 32_100
+	fit := persisted.ConfigsBytesMax / 32_100
 	for i := range fit {
 		mustChange(p, resourceGroup, name(i), opSet, groupSession+"=50000")
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/persisted"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -43,7 +43,7 @@ type logLevels struct {
 	logger   *slog.Logger
 	level    *slog.LevelVar // of logger; nil: clients cannot change it
 	first    int            // index of the level at the start, in levelNames
-	byNode   stored.Configs
+	byNode   persisted.Configs
 }
 
 // loggingNode returns the node whose log a broker writes to. Virtual brokers share one.

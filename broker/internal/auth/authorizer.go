@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/broker/internal/stored"
+	"github.com/oncelog/oncelog/broker/internal/persisted"
 )
 
 // Properties of the store that hold the ACLs and the users.
@@ -38,7 +38,7 @@ type Authorizer struct {
 // LoadAuthorizer returns an authorizer with the ACLs of a store.
 func LoadAuthorizer(store *oncelog.Store, policy Policy) (*Authorizer, error) {
 	var list []Rule
-	if err := stored.Load(store, RulesProperty, &list); err != nil {
+	if err := persisted.Load(store, RulesProperty, &list); err != nil {
 		return nil, err
 	}
 	a := &Authorizer{policy: policy, store: store}
@@ -107,7 +107,7 @@ func (a *Authorizer) change(ctx context.Context, edit func([]Rule) []Rule) error
 	if slices.Equal(next.list, a.rules.Load().list) {
 		return nil
 	}
-	if err := stored.Save(ctx, a.store, RulesProperty, next.list); err != nil {
+	if err := persisted.Save(ctx, a.store, RulesProperty, next.list); err != nil {
 		return err
 	}
 	a.rules.Store(next)

@@ -11,8 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/persisted"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/plant"
 )
 
@@ -180,7 +180,7 @@ func (r *Rule) Check() error {
 		return bad("the rule has an unknown operation")
 	case r.Permission != kmsg.ACLPermissionTypeAllow && r.Permission != kmsg.ACLPermissionTypeDeny:
 		return bad("the permission must be allow or deny")
-	case !stored.ValidText(r.Name) || !stored.ValidText(r.User) || !stored.ValidText(r.Host):
+	case !persisted.ValidText(r.Name) || !persisted.ValidText(r.User) || !persisted.ValidText(r.Host):
 		return bad("a text of the rule is not UTF-8, or too long")
 	}
 	return nil

@@ -6,8 +6,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog/broker/internal/persisted"
 	"github.com/oncelog/oncelog/broker/internal/scram"
-	"github.com/oncelog/oncelog/broker/internal/stored"
 	"github.com/oncelog/oncelog/internal/kraft"
 )
 
@@ -15,7 +15,7 @@ import (
 // unchanged. It must run before clients are served, so that it can safely start again after a crash.
 func TakeOver(ctx context.Context, acls *Authorizer, users *Users, logger *slog.Logger) error {
 	var theirs *kraft.Access
-	if err := stored.Load(acls.store, kraft.AccessProperty, &theirs); err != nil || theirs == nil {
+	if err := persisted.Load(acls.store, kraft.AccessProperty, &theirs); err != nil || theirs == nil {
 		return err
 	}
 	err := acls.change(ctx, func(list []Rule) []Rule {

@@ -11,9 +11,9 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/broker/internal/persisted"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/broker/internal/scram"
-	"github.com/oncelog/oncelog/broker/internal/stored"
 )
 
 // Users are the SCRAM credentials that clients manage (KIP-554). Its methods are safe for concurrent use.
@@ -28,7 +28,7 @@ type Users struct {
 // LoadUsers returns the users of a store. configured are the passwords of the broker's configuration.
 func LoadUsers(store *oncelog.Store, configured *Passwords) (*Users, error) {
 	saved := passwords{}
-	if err := stored.Load(store, UsersProperty, &saved); err != nil {
+	if err := persisted.Load(store, UsersProperty, &saved); err != nil {
 		return nil, err
 	}
 	u := &Users{store: store, configured: configured}
@@ -90,7 +90,7 @@ func (u *Users) change(ctx context.Context, edit func(passwords) (changed bool))
 	if !edit(next) {
 		return nil
 	}
-	if err := stored.Save(ctx, u.store, UsersProperty, next); err != nil {
+	if err := persisted.Save(ctx, u.store, UsersProperty, next); err != nil {
 		return err
 	}
 	u.saved.Store(&next)
@@ -112,7 +112,7 @@ type userEdit struct {
 // edit applies all edits of a user, or none. Kafka takes one edit of a user in a request, and
 // answers any further one as a duplicate. Here a valid edit of another mechanism is accepted too.
 func (p passwords) edit(name string, edits []userEdit) error {
-	if name == "" || !stored.ValidText(name) {
+	if name == "" || !persisted.ValidText(name) {
 		return refusal.New(errorcode.UnacceptableCredential, "the name of the user is empty, too long or not UTF-8")
 	}
 	next := credentials{}

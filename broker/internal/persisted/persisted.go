@@ -1,5 +1,5 @@
-// Package stored keeps the broker's settings in properties of the store, as JSON.
-package stored
+// Package persisted keeps the broker's settings in properties of the store, as JSON.
+package persisted
 
 import (
 	"context"
