@@ -21,7 +21,7 @@ var largeTypes = []struct {
 }{
 	{"log", "Log", 318},
 	{"internal/catalog", "Catalog", 150},
-	{"broker", "call", 215},
+	{"broker", "call", 80},
 }
 
 // TestSize_LargeTypes checks that the large types do not grow.
@@ -62,12 +62,14 @@ func (e *embeds) g()   {}
 func h(n int, t *T)    {}
 func i(a, b named)     {}
 func (o *own) no(t *T) {}
+func handler(t *T, req *kmsg.FetchRequest) {}
+func helper(t *T, p *kmsg.FetchRequestTopic) {}
 func none(o *own) *T   { return nil }
 `))
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := typeSize{methods: 2, wrapperMethods: 5, plain: 2}
+	want := typeSize{methods: 2, wrapperMethods: 5, plain: 3}
 	if got := measure([]*ast.File{s.file}, "T"); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -92,7 +94,7 @@ func measure(files []*ast.File, name string) (size typeSize) {
 			switch {
 			case !ok:
 			case f.Recv == nil:
-				if slices.ContainsFunc(f.Type.Params.List, takesOne) {
+				if slices.ContainsFunc(f.Type.Params.List, takesOne) && !answersRequest(f) {
 					size.plain++
 				}
 			case baseName(f.Recv.List[0].Type) == name:
@@ -103,6 +105,17 @@ func measure(files []*ast.File, name string) (size typeSize) {
 		}
 	}
 	return size
+}
+
+// answersRequest reports whether a function has the form func(c *call, req *kmsg.XRequest, …). The broker has one
+// or two of these for each Kafka API, so they do not count.
+func answersRequest(f *ast.FuncDecl) bool {
+	parameters := f.Type.Params.List
+	if len(parameters) < 2 {
+		return false
+	}
+	request := types.ExprString(parameters[1].Type)
+	return strings.HasPrefix(request, "*kmsg.") && strings.HasSuffix(request, "Request")
 }
 
 // withWrappers returns name, the types that wrap it, and the types that wrap those.
