@@ -27,8 +27,8 @@ func describeACLs(c *call, req *kmsg.DescribeACLsRequest) *kmsg.DescribeACLsResp
 	if err == nil {
 		rules, err = c.acls.Find(kmsg.DeleteACLsRequestFilter{
 			ResourceType: req.ResourceType, ResourcePatternType: req.ResourcePatternType,
-			ResourceName: req.ResourceName,
-			Principal:    req.Principal, Host: req.Host, Operation: req.Operation, PermissionType: req.PermissionType,
+			ResourceName: req.ResourceName, Principal: req.Principal, Host: req.Host,
+			Operation: req.Operation, PermissionType: req.PermissionType,
 		})
 	}
 	if resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(err), message(err); err != nil {

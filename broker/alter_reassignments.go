@@ -20,8 +20,8 @@ var errNoReassignment = refusal.New(errorcode.NoReassignmentInProgress, "the par
 func alterReassignments(c *call, req *kmsg.AlterPartitionAssignmentsRequest) *kmsg.AlterPartitionAssignmentsResponse {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	denied := c.access.mayCluster(kmsg.ACLOperationAlter)
-	if resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(denied), message(denied); denied == nil &&
-		len(req.Topics) > 0 {
+	resp.ErrorCode, resp.ErrorMessage = refusal.CodeOf(denied), message(denied)
+	if denied == nil && len(req.Topics) > 0 {
 		resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
 	}
 	for _, t := range req.Topics {

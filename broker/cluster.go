@@ -238,8 +238,8 @@ func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
 type identity [5]string
 
 func identityOf(store *oncelog.Store) (texts identity, err error) {
-	for i, name := range (identity{clusterProperty, auth.UsersProperty, auth.RulesProperty, levelsProperty,
-		groupConfigsProperty}) {
+	names := identity{clusterProperty, auth.UsersProperty, auth.RulesProperty, levelsProperty, groupConfigsProperty}
+	for i, name := range names {
 		if texts[i], err = store.Property(name); err != nil {
 			break
 		}

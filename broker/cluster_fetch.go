@@ -59,8 +59,8 @@ func (r *routing) hasPartitions(req *kmsg.FetchRequest) bool {
 			return false
 		}
 		for k := range t.Partitions {
-			if _, err := r.call.store.Find(oncelog.TopicPartition{Topic: name,
-				Index: t.Partitions[k].Partition}); err != nil {
+			tp := oncelog.TopicPartition{Topic: name, Index: t.Partitions[k].Partition}
+			if _, err := r.call.store.Find(tp); err != nil {
 				return false
 			}
 		}

@@ -85,8 +85,8 @@ func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopic
 	}
 	var hidden, denied error
 	if !c.access.canCluster(kmsg.ACLOperationDelete) {
-		hidden, denied = c.access.authorize(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, name),
-			c.access.mayTopic(kmsg.ACLOperationDelete, name)
+		hidden = c.access.authorize(kmsg.ACLOperationDescribe, kmsg.ACLResourceTypeTopic, name)
+		denied = c.access.mayTopic(kmsg.ACLOperationDelete, name)
 	}
 	if hidden != nil && denied != nil {
 		return denied

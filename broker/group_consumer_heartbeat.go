@@ -23,9 +23,9 @@ func consumerGroupHeartbeat(c *call, req *kmsg.ConsumerGroupHeartbeatRequest) re
 	return askGroup(c, req.Group, func(to any) membership.Event {
 		e := &membership.ConsumerHeartbeat{
 			To: to, Version: req.Version, MemberID: req.MemberID, NewID: newMemberID(c.client.id),
-			Epoch:      req.MemberEpoch,
-			InstanceID: req.InstanceID, Rack: req.RackID, Rebalance: milliseconds(req.RebalanceTimeoutMillis),
-			Topics: req.SubscribedTopicNames, Regex: req.SubscribedTopicRegex, Assignor: req.ServerAssignor,
+			Epoch: req.MemberEpoch, InstanceID: req.InstanceID, Rack: req.RackID,
+			Rebalance: milliseconds(req.RebalanceTimeoutMillis),
+			Topics:    req.SubscribedTopicNames, Regex: req.SubscribedTopicRegex, Assignor: req.ServerAssignor,
 			ClientID: c.client.id, ClientHost: c.client.host,
 		}
 		if !c.acls.Exempt(c.client.user) {

@@ -13,8 +13,8 @@ func deleteGroups(c *call, req *kmsg.DeleteGroupsRequest) *kmsg.DeleteGroupsResp
 	allowed, denied := c.access.splitGroups(kmsg.ACLOperationDelete, req.Groups)
 	for _, name := range allowed {
 		a := kmsg.NewDeleteGroupsResponseGroup()
-		a.Group, a.ErrorCode = name,
-			int16(groups.MemberCode(c.audit.logChange(c.groups.Delete(c.ctx, name), groupDeleted, "group", name)))
+		err := c.audit.logChange(c.groups.Delete(c.ctx, name), groupDeleted, "group", name)
+		a.Group, a.ErrorCode = name, int16(groups.MemberCode(err))
 		resp.Groups = append(resp.Groups, a)
 	}
 	for _, name := range denied {

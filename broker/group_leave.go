@@ -51,8 +51,8 @@ func (a *auditor) logRemoved(group string, leaving []membership.Leaving, codes [
 	var removed []string
 	for i, code := range codes {
 		m := leaving[i]
-		if itself := m.MemberID != "" &&
-			(m.InstanceID != "" || strings.HasPrefix(m.MemberID, a.client.id)); code == membership.OK && !itself {
+		itself := m.MemberID != "" && (m.InstanceID != "" || strings.HasPrefix(m.MemberID, a.client.id))
+		if code == membership.OK && !itself {
 			removed = append(removed, cmp.Or(m.InstanceID, m.MemberID))
 		}
 	}

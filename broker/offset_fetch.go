@@ -79,8 +79,8 @@ func (c *call) offsetsOf(g *kmsg.OffsetFetchRequestGroup, stable bool) kmsg.Offs
 			a.Topics = append(a.Topics, t)
 		}
 		p := kmsg.NewOffsetFetchResponseGroupTopicPartition()
-		p.Partition, p.Offset, p.LeaderEpoch, p.Metadata, p.ErrorCode = o.Partition.Index, o.Offset, o.LeaderEpoch,
-			&o.Metadata, refusal.CodeOf(o.Err)
+		p.Partition, p.Offset, p.LeaderEpoch = o.Partition.Index, o.Offset, o.LeaderEpoch
+		p.Metadata, p.ErrorCode = &o.Metadata, refusal.CodeOf(o.Err)
 		t := &a.Topics[len(a.Topics)-1]
 		t.Partitions = append(t.Partitions, p)
 	}

@@ -21,10 +21,10 @@ var errOffsetsMemory = refusal.New(errorcode.InvalidCommitOffsetSize, errGroupMe
 
 // Code returns the code for an error of a request about groups or committed offsets. Clients
 // expect the codes of a log only from Produce and Fetch, and give up after them elsewhere. So
-// whatever keeps the store from reading or writing is a coordinator that is not available.
+// any failure to read or write the store is reported as an unavailable coordinator.
 func Code(err error) int16 {
 	if errors.Is(err, oncelog.ErrShareState) {
-		return errorcode.GroupIDNotFound // half of its state is elsewhere
+		return errorcode.GroupIDNotFound // part of a share group's state is in another topic
 	}
 	switch code := refusal.CodeOf(err); code {
 	case errorcode.MessageTooLarge, errorcode.RecordListTooLarge:

@@ -113,7 +113,7 @@ func (c *Coordinator) asMember(ctx context.Context, by *Commit, offsets []oncelo
 	if code := w.body.(membership.Coded).Code; code != membership.OK {
 		if !g.machine.Known() {
 			switch _, err := c.store.Groups().Describe(ctx, by.Group); {
-			case err == nil: // it has offsets: to clients that is a group without members
+			case err == nil: // it has offsets, so clients see a group without members
 				code = membership.UnknownMemberID
 			case !errors.Is(err, oncelog.ErrUnknownGroup):
 				return err
