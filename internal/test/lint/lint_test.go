@@ -9,6 +9,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -87,10 +88,10 @@ func TestRules_Module(t *testing.T) {
 	})
 }
 
-// TestRules_PeersAreFormatted covers the nested module.
+// TestRules_PeersAreFormatted applies gofmt and the order of imports to the nested module.
 func TestRules_PeersAreFormatted(t *testing.T) {
 	for _, s := range loadModule(t, filepath.Join(root, "bench", "peers")) {
-		for _, complaint := range checkFormat(s) {
+		for _, complaint := range slices.Concat(checkFormat(s), checkImportGroups(s)) {
 			t.Error(complaint)
 		}
 	}
