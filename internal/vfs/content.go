@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"bytes"
 	"fmt"
 	"io"
 	"syscall"
@@ -77,11 +78,15 @@ func (c *content) writeAt(s *space, p []byte, pos int64) (int, error) {
 			return n, err
 		}
 		step := min(len(p)-n, pageSize-from)
-		dst := c.open(i, step == pageSize)[from:]
-		if i < c.pinned {
-			copyShared(dst, p[n:n+step])
-		} else {
-			copy(dst, p[n:n+step])
+		switch src := p[n : n+step]; {
+		case i < c.pinned:
+			copyShared(c.open(i, step == pageSize)[from:], src)
+		case bytes.Equal(src, zeroPage[:]):
+			c.grow(i + 1)
+			c.markDirty(i)
+			c.cells[i].cache, c.cells[i].owned = zeroPage, false
+		default:
+			copy(c.open(i, step == pageSize)[from:], src)
 		}
 		n, pos = n+step, pos+int64(step)
 		if pos > c.size {
@@ -257,7 +262,7 @@ func (c *content) pin(size int64) {
 	for i := range c.pinned {
 		e := &c.cells[i]
 		p := (*page)(unsafe.Pointer(unsafe.SliceData(c.mapped[i*pageSize:])))
-		if e.cache != nil {
+		if e.cache != nil && e.cache != zeroPage {
 			*p = *e.cache // p is not shared yet
 		}
 		// base is not used while the cell is dirty.

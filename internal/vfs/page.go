@@ -8,6 +8,10 @@ const pageSize = 4 << 10
 // their clones and the disk share it.
 type page [pageSize]byte
 
+// zeroPage is shared by all pages that were written with zeros, so that a new journal needs no memory.
+// Unlike a nil page, it is not a hole. No cell owns it.
+var zeroPage = new(page)
+
 // pages returns the number of pages for size bytes.
 func pages(size int64) int { return int((size + pageSize - 1) / pageSize) }
 
@@ -31,12 +35,11 @@ func equalShared(a, b *page) bool {
 	if a == b {
 		return true
 	}
-	var zeros page
 	if a == nil {
-		a = &zeros
+		a = zeroPage
 	}
 	if b == nil {
-		b = &zeros
+		b = zeroPage
 	}
 	return samePage(a, b)
 }
