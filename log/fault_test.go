@@ -7,6 +7,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -63,13 +64,13 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// stride returns the step between the operations that are failed or crashed. It is larger with
-// the race detector, which makes these tests slow and finds nothing in them.
+// stride returns the step between the operations that are failed or crashed. It is larger in a sample,
+// and largest with the race detector, which makes these tests slow and finds nothing in them.
 func stride(n int) int {
 	if raced {
 		return 11 + n%7
 	}
-	return 1
+	return sample.Size(1, 3+n%5)
 }
 
 // failed checks a log after a failure, in the same process.

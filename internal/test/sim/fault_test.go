@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/test/rig"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -54,12 +55,13 @@ func TestEveryOperationFails(t *testing.T) {
 							continue
 						}
 						failed, missed = failed+1, 0
-						if n = at + 1; raceDetector {
-							n += 12
+						n = at + sample.Size(1, 5)
+						if raceDetector {
+							n = at + 13
 						}
 					}
 					t.Logf("%d operations failed", failed)
-					if failed == 0 || failed < 3 && !raceDetector {
+					if failed < sample.Size(3, 1) {
 						t.Errorf("only %d operations failed", failed)
 					}
 				})

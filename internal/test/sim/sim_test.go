@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/test/rig"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 var runner = rig.NewRunner(flag.CommandLine, "sim", Run, (*Counts).add)
@@ -12,9 +13,9 @@ var runner = rig.NewRunner(flag.CommandLine, "sim", Run, (*Counts).add)
 func init() { rig.ShareFlag(flag.CommandLine) }
 
 func TestHistories(t *testing.T) {
-	fixed, random := int64(1000), int64(2000)
+	fixed, random := sample.Size[int64](1000, 200), sample.Size[int64](2000, 200)
 	if raceDetector {
-		fixed, random = fixed/20, random/20
+		fixed, random = 50, 100
 	}
 	runner.Test(t, fixed, random)
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 // TestOpen_MorePartitionsThanDescriptors runs a store with more partitions than files that its
@@ -29,7 +30,7 @@ func TestOpen_MorePartitionsThanDescriptors(t *testing.T) {
 	}{
 		{100, 64, oncelog.DurabilityFsync},
 		{100, 64, oncelog.DurabilityOS},
-		{1000, 256, oncelog.DurabilityFsync},
+		{sample.Size(1000, 300), sample.Size(256, 128), oncelog.DurabilityFsync},
 	} {
 		t.Run(fmt.Sprintf("partitions=%d/limit=%d/level=%d", c.partitions, c.limit, c.level), func(t *testing.T) {
 			if testing.Short() && c.partitions > 100 {

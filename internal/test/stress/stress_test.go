@@ -15,13 +15,15 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/test/rig"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 var (
-	duration = flag.Duration("stress.duration", 5*time.Second, "how long to run on memory, and as long on disk")
-	limit    = flag.Duration("stress.limit", 30*time.Second, "how long an operation may make no progress")
+	duration = flag.Duration("stress.duration", sample.Size(5*time.Second, 2*time.Second),
+		"how long to run on memory, and as long on disk")
+	limit = flag.Duration("stress.limit", 30*time.Second, "how long an operation may make no progress")
 )
 
 // lifetime is how long the store is open before it is closed and opened again.

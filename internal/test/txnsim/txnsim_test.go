@@ -5,10 +5,14 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/test/rig"
+	"github.com/oncelog/oncelog/internal/test/sample"
 )
 
 var runner = rig.NewRunner(flag.CommandLine, "txnsim", Run, (*Counts).add)
 
 func init() { rig.ShareFlag(flag.CommandLine) }
 
-func TestHistories(t *testing.T) { runner.Test(t, 300, 300) }
+func TestHistories(t *testing.T) {
+	n := sample.Size[int64](300, 100)
+	runner.Test(t, n, n)
+}

@@ -1,0 +1,6 @@
+//go:build sampled || race
+
+package sample
+
+// enabled is true in builds that try only a sample of the cases.
+const enabled = true
