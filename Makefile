@@ -55,10 +55,12 @@ DIFFPORT ?= 0
 # make release: not empty: the commit has a tag, and the archives go to a draft of its release.
 PUBLISH ?=
 PORTABLE_TESTS = TestServe_Kill|TestTxn_DirectoryInUse|TestScripts/(backup|compact|consume$$|group$$|recover|topics|txn_end)
+# Code that is only checked and never runs compiles faster without optimization and debug information.
+UNOPTIMIZED = -gcflags='all=-N -l -dwarf=false'
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
+.PHONY: docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -86,12 +88,11 @@ clients: ## run the test suites of Kafka's clients against oncelog serve: SUITE=
 chaos: ## three client libraries copy records in a chain while the broker is killed RESTARTS (40) times
 	@GO="$(GO)" ./scripts/clients/run.sh chaos
 
-test: ## all tests, with invariants and the fuzz corpora
-	$(GO) test -vet=off -tags $(TAGS) $(PKG)
-	$(GO) test -vet=off -tags $(TAGS) ./internal/catalog -direct
-	$(GO) test -vet=off -tags $(TAGS) ./log -backed -skip TestVerify_FlippedBits
-	$(GO) test -vet=off -count=1 -tags '$(TAGS) plant' -run Planted ./internal/wal/buffer ./internal/replica ./internal/test/sim ./internal/test/txnsim ./internal/test/clustersim ./internal/test/stress ./broker/internal/membership
-	cd bench/peers && $(GO) test -vet=off -tags few ./...
+test: ## all tests, with invariants and the fuzz corpora; the longest try a sample of their cases: PKG=packages
+	@GO="$(GO)" ./scripts/test.sh sampled "$(TAGS)" $(PKG)
+
+test-full: ## all tests with all their cases, those of bench/peers, and the short tests of seeded bugs: PKG=packages
+	@GO="$(GO)" ./scripts/test.sh full "$(TAGS)" $(PKG)
 
 test-peers: ## check bench/peers with all the logs that it measures: builds for minutes
 	cd bench/peers && $(GO) mod tidy -diff
@@ -100,8 +101,8 @@ test-peers: ## check bench/peers with all the logs that it measures: builds for 
 	cd bench/peers && $(GO) test ./...
 
 portable: ## compile for macOS and Windows, and test their file layer on this machine
-	GOOS=darwin GOARCH=arm64 $(GO) build -gcflags='all=-N -l' . ./broker/brokertest ./cluster ./cmd/oncelog
-	GOOS=windows GOARCH=amd64 $(GO) build -gcflags='all=-N -l' . ./broker/brokertest ./cluster ./cmd/oncelog
+	GOOS=darwin GOARCH=arm64 $(GO) build $(UNOPTIMIZED) -ldflags=-w . ./broker/brokertest ./cluster ./cmd/oncelog
+	GOOS=windows GOARCH=amd64 $(GO) build $(UNOPTIMIZED) -ldflags=-w . ./broker/brokertest ./cluster ./cmd/oncelog
 	$(GO) test -vet=off -tags '$(TAGS) portable' -run '$(PORTABLE_TESTS)' ./cmd/oncelog
 
 test-arm64: ## the tests that depend on the architecture, for arm64, in emulation
@@ -114,7 +115,7 @@ fuzz: ## run each fuzz target for FUZZTIME (1m)
 	@GO="$(GO)" ./scripts/fuzz.sh "$(TAGS)" "$(FUZZTIME)" $(PKG)
 
 sim: ## the crash models of logs, transactions, groups and clusters, with random seeds, for SIMTIME (10m) each
-	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/wal/buffer ./internal/test/sim ./internal/test/txnsim ./broker/internal/membership
+	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -run Planted ./internal/wal/buffer ./internal/test/sim ./internal/test/txnsim ./broker/internal/membership
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 ./internal/test/sim -sim.duration=$(SIMTIME) -share.bytes=$(SHARE)
 	$(GO) test -tags $(TAGS) -count=1 -run Histories ./internal/replica -seed=$$(date +%s) -seeds=1000
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/txnsim -txnsim.duration=$(SIMTIME) -share.bytes=$(SHARE)
@@ -149,7 +150,7 @@ lint-deploy: ## check the alerts, compose files and workflows with their own too
 	scripts/tools.sh actionlint .github/workflows/*.yaml
 
 vet: ## go vet: for arm64 without build tags, for amd64 with them
-	GOOS=linux GOARCH=arm64 $(GO) vet $(PKG)
+	GOOS=linux GOARCH=arm64 $(GO) vet $(UNOPTIMIZED) $(PKG)
 	GOOS=linux GOARCH=amd64 $(GO) vet -tags '$(TAGS) plant' $(PKG)
 	GOOS=linux GOARCH=amd64 $(GO) vet -tags '$(TAGS) plant interop differential' ./internal/test/interop/... ./internal/test/differential/...
 	cd bench/peers && $(GO) vet -tags few ./...
@@ -165,6 +166,7 @@ docs: ## regenerate the reference pages and the README's results; make test fail
 
 staticcheck: ## run staticcheck, which is downloaded if necessary
 	$(GO) run $(STATICCHECK) -tags $(TAGS) $(PKG)
+	cd bench/peers && $(GO) run $(STATICCHECK) -tags '$(TAGS) few' ./...
 
 bench: ## benchmarks, for benchstat: BENCH=regexp COUNT=n BENCHTIME=t PKG=packages
 	$(GO) test -run '^$$' -timeout 2h -bench '$(BENCH)' -benchtime $(BENCHTIME) -count $(COUNT) $(PKG)

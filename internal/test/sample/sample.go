@@ -3,7 +3,7 @@
 //
 // Two kinds of builds take a sample. The build tag "sampled" keeps "make test" short. The race detector
 // learns nothing from more cases, and makes each ten to twenty times as slow. All other builds try
-// every case, including "make test-full", which CI runs.
+// every case, including "make test-full", which runs every night.
 package sample
 
 // Skips reports whether case i is left out. A sample has one case in n.
