@@ -24,6 +24,9 @@ func TestSettings_IgnoredAreNamed(t *testing.T) {
 		{"", "ONCELOG_NUM_PARTITIONS=hunter2", "ONCELOG_NUM_PARTITIONS"},
 		{"", "KAFKA_NUM_PARTITION=hunter2", "KAFKA_NUM_PARTITION"},
 		{"num.partition=hunter2", "", "num.partition"},
+		{"log.flush.interval.messages=1", "ONCELOG_DURABILITY=os", "log.flush.interval.messages"},
+		{"log.roll.jitter.hours=1", "", "log.roll.jitter.hours"},
+		{"", "KAFKA_MIN_INSYNC_REPLICAS=3", "KAFKA_MIN_INSYNC_REPLICAS"},
 		{"broker.rack=hunter2\nbroker.rack=b", "", ":2: broker.rack has no effect"},
 		{"log.retention.ms=5", "KAFKA_LOG_RETENTION_HOURS=1", "log.retention.hours has no effect: log.retention.ms takes precedence"},
 		{"broker.id=1\nnode.id=2", "", "broker.id has no effect"},
@@ -33,7 +36,8 @@ func TestSettings_IgnoredAreNamed(t *testing.T) {
 			t.Errorf("%+v: the log has %q", c, got)
 		}
 	}
-	if got := startupLog(t, "num.partitions=2\nnum.partitions=2", "ONCELOG_DURABILITY=os", "KAFKA_NUM_PARTITIONS=3"); got != "" {
+	if got := startupLog(t, "num.partitions=2\nnum.partitions=2\ncompression.type=lz4\nlog.roll.hours=1",
+		"ONCELOG_DURABILITY=os", "KAFKA_NUM_PARTITIONS=3"); got != "" {
 		t.Errorf("with properties that take effect, the log has %q", got)
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
+	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
 // property is a row of the table of properties.
@@ -255,11 +256,14 @@ func atMost(most int64) func(settings.Value) {
 	}
 }
 
-// topic sets a configuration of all topics.
+// topic sets a configuration of all topics. Startup names it if it is only shown to clients.
 func (s *serving) topic(name string) func(settings.Value) {
 	return func(v settings.Value) {
 		if check(broker.Options{Topics: map[string]string{name: v.Text}}, v) {
 			s.options.Topics[name] = v.Text
+		}
+		if topicconfig.Find(name).Ignored() {
+			s.ignored = append(s.ignored, v.Title())
 		}
 	}
 }
