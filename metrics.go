@@ -13,6 +13,7 @@ type Metrics struct {
 	Partitions int
 	Refused    int // partitions that failed to open; Partition returns the error
 	Latched    int // partitions whose appends were disabled by an I/O error
+	Damaged    int // partitions in which a read found damage; Partition.Metrics returns the error
 
 	Full       bool  // appends are refused until the device has room again
 	JournalErr error // why nothing becomes durable any more at DurabilityFsync; nil: it does
@@ -97,5 +98,8 @@ func (m *Metrics) add(p log.Metrics) {
 	m.Full = m.Full || p.Full
 	if p.Failed != nil {
 		m.Latched++
+	}
+	if p.Damage != nil {
+		m.Damaged++
 	}
 }

@@ -14,6 +14,8 @@ type counters struct {
 	flushes, rolls, checkpoints, noSpace atomic.Int64
 	indexFallbacks, memoryWaits          atomic.Int64
 	latched                              atomic.Int32
+
+	damage foundDamage
 }
 
 // Metrics has the counts and sizes of a log at one time.
@@ -36,6 +38,9 @@ type Metrics struct {
 	Full                   bool  // the last append that needed space was refused
 	OpenTransactions       bool
 	Failed                 error // the error that disabled appends; nil: none
+	// Damage is the error of a read that found damage since the log was opened, until the log start
+	// passes it. It is nil in a read-only log, and in a cluster, whose status reports damage.
+	Damage error
 }
 
 // AppendedBytes returns the number of bytes appended since the log was opened. It takes
@@ -52,6 +57,7 @@ func (l *Log) Metrics() Metrics {
 		Flushes: l.metrics.flushes.Load(), Rolls: l.metrics.rolls.Load(), Checkpoints: l.metrics.checkpoints.Load(),
 		NoSpace: l.metrics.noSpace.Load(), IndexFallbacks: l.metrics.indexFallbacks.Load(), MemoryWaits: l.metrics.memoryWaits.Load(),
 		Failed: l.life.latched(),
+		Damage: l.metrics.damage.current(l.front.logStart.Load()),
 	}
 	for s := range l.Segments() {
 		m.Segments++

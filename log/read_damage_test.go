@@ -3,9 +3,11 @@ package log
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
@@ -306,6 +308,36 @@ func TestRead_SegmentShortenedWhileOpen(t *testing.T) {
 				}
 				f.Close()
 			}
+		}
+	}
+}
+
+// TestRead_DamageIsReportedToTheOperator: damage is logged once, and stays in the metrics until the log start has passed all of it.
+func TestRead_DamageIsReportedToTheOperator(t *testing.T) {
+	b := newDirectBed(t, Config{SegmentBytes: 500, IndexIntervalBytes: 100})
+	var lines strings.Builder
+	b.l.o.Logger = slog.New(slog.NewTextHandler(&lines, nil))
+	appendTimed(b, 18) // a segment has 6 batches of 73 bytes
+	b.checkpoint()
+	if _, err := b.l.Read(19, ReadOptions{}); err == nil || b.l.Metrics().Damage != nil {
+		t.Fatalf("a read beyond the end returns %v, and leaves the damage %v", err, b.l.Metrics().Damage)
+	}
+	for _, path := range b.paths(segment.KindLog)[:2] {
+		b.overwrite(path, flipped(b.content(path), 70, 0))
+	}
+	for _, offset := range []int64{0, 6, 0} {
+		if _, err := b.l.Read(offset, ReadOptions{}); !errors.Is(err, ErrCorrupt) {
+			t.Fatalf("offset %d: %v", offset, err)
+		}
+	}
+	if n := strings.Count(lines.String(), "a read found damage"); n != 1 {
+		t.Errorf("the damage was logged %d times: %s", n, &lines)
+	}
+	for _, start := range []int64{0, 6, 12} {
+		_, err := b.l.DeleteRecords(t.Context(), start)
+		b.ok(err)
+		if damage := b.l.Metrics().Damage; errors.Is(damage, ErrCorrupt) != (start <= 6) {
+			t.Errorf("with the log start at %d, the damage is %v", start, damage)
 		}
 	}
 }

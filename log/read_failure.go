@@ -4,13 +4,15 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"sync/atomic"
+	"syscall"
 
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
 // readFailed returns the error that a reader gets for a failed read at an offset, or -1 if that is
 // unknown. In a cluster it also reports the failure to the node, which repairs damage from a peer.
-// It returns nil for nil.
+// Otherwise it reports damage to the operator. It returns nil for nil.
 func readFailed(l *Log, offset int64, err error) error {
 	if err == nil || l.life.is(stageClosed) {
 		return err
@@ -24,10 +26,54 @@ func readFailed(l *Log, offset int64, err error) error {
 		}
 		err = damage
 	}
-	if l.o.role != nil {
+	switch {
+	case l.o.role != nil:
 		l.o.role.ReadFailed(l.o.Partition, err)
+	case !l.o.ReadOnly && l.metrics.damage.record(err, offset, l.front.logStart.Load()):
+		l.o.Logger.Error("a read found damage; 'oncelog verify' lists it, and 'oncelog repair' fixes it",
+			"partition", l.o.Partition.String(), "error", err)
 	}
 	return err
+}
+
+// foundDamage remembers the damage with the highest offset that a read has found. The log is damaged
+// until its start has passed that offset. It is safe for concurrent use.
+type foundDamage struct{ last atomic.Pointer[damagedRead] }
+
+type damagedRead struct {
+	offset int64 // -1: unknown
+	err    error
+}
+
+// record remembers the error of a read if it shows damage. It reports whether no damage was known before.
+func (d *foundDamage) record(err error, offset, logStart int64) (first bool) {
+	if damage, ok := errors.AsType[*CorruptionError](err); ok {
+		offset = max(offset, damage.Offset)
+	} else if !errors.Is(err, ErrCorrupt) && !errors.Is(err, syscall.EIO) {
+		return false
+	}
+	for {
+		known := d.last.Load()
+		if first = !known.remains(logStart); !first && offset <= known.offset {
+			return false
+		}
+		if d.last.CompareAndSwap(known, &damagedRead{offset, err}) {
+			return first
+		}
+	}
+}
+
+// current returns the error of the damage that the log still has, or nil.
+func (d *foundDamage) current(logStart int64) error {
+	if known := d.last.Load(); known.remains(logStart) {
+		return known.err
+	}
+	return nil
+}
+
+// remains reports whether the damage may still be in the log. It is false for nil.
+func (r *damagedRead) remains(logStart int64) bool {
+	return r != nil && (r.offset < 0 || r.offset >= logStart)
 }
 
 // lacksBytes reports whether an error means that a file of the log is too short or missing.

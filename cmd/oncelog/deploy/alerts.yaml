@@ -30,6 +30,13 @@ groups:
         annotations:
           summary: "Partitions of {{ $labels.instance }} take no records"
           description: "The status page has the errors. 'oncelog verify' finds damage, and 'oncelog repair' fixes it."
+      - alert: OncelogDataDamaged
+        expr: oncelog_partitions_damaged > 0 or (oncelog_cluster_node_damaged_partitions > 0 and on (instance) oncelog_cluster_leads == 1)
+        for: 15m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} reports damaged partitions that have not been repaired"
+          description: "Consumers may be unable to read past the damage. The log names the partitions, and 'oncelog repair' fixes a single broker."
       - alert: OncelogStalled
         expr: oncelog_stalled > 0
         for: 1m

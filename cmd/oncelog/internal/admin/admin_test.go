@@ -40,8 +40,11 @@ type bed struct {
 	broker  *broker.Broker
 }
 
-func newBed(t *testing.T, o broker.Options) *bed {
-	b, err := broker.Start("", o)
+func newBed(t *testing.T, o broker.Options) *bed { return newBedIn(t, "", o) }
+
+// newBedIn starts the broker on a directory, or in memory for "".
+func newBedIn(t *testing.T, dir string, o broker.Options) *bed {
+	b, err := broker.Start(dir, o)
 	must(t, err)
 	t.Cleanup(func() { must(t, b.Close(context.Background())) })
 	a := &Admin{}
@@ -114,7 +117,7 @@ func TestPage_HeldReaders(t *testing.T) {
 	b := heldBed(t, "billing-7", "shipping")
 	page := b.want("/", http.StatusOK, "<title>1 transaction holds readers back", "open for 2 min", "<b>4 offsets</b> in <b>orders-1</b>",
 		"read_committed: <b><bdi>shipping</bdi></b>.", "The transaction times out in 12 min", "<code>oncelog txn abort billing-7 --server example.com:9092</code>",
-		`data-name="lag">6<`, "4 behind a transaction", `data-name="cleanup">compact<`)
+		`data-name="lag">6<`, "4 blocked by a transaction", `data-name="cleanup">compact<`)
 	if strings.Contains(page, "secret") {
 		t.Error("the page shows a record")
 	}

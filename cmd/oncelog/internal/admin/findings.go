@@ -58,6 +58,8 @@ func (c *counters) findings() (l findingList) {
 	l.add(m.Refused > 0 || m.Latched > 0, finding{levelWarning,
 		fmt.Sprintf("%d partitions cannot be opened, and %d refuse appends after an error", m.Refused, m.Latched),
 		"The broker's log has the reasons. 'oncelog verify' finds damage, and 'oncelog repair' fixes it.", "partitions"})
+	l.add(m.Damaged > 0, finding{levelWarning, "Reads have found damage in " + counted(m.Damaged, "partition", "partitions"),
+		"Consumers stop at the damaged batches. Stop the broker, and run 'oncelog repair'.", "partitions"})
 	l.add(m.Stalled > 0, finding{levelWarning, counted(m.Stalled, "operation has", "operations have") + " waited for more than 5 s",
 		"The broker's log shows the cause. Usually the disk is slow or hangs.", ""})
 	l.add(m.CompactionsStopped > 0, finding{levelWarning, "Compaction has stopped in " + counted(m.CompactionsStopped, "partition", "partitions"),

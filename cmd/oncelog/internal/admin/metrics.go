@@ -114,6 +114,8 @@ func (e exposition) store(c *counters) {
 	e.number("oncelog_partitions", gauge, "Number of partitions.", float64(m.Partitions))
 	e.number("oncelog_partitions_refused", gauge, "Partitions that could not be opened.", float64(m.Refused))
 	e.number("oncelog_partitions_failed", gauge, "Partitions that refuse appends after a disk error.", float64(m.Latched))
+	e.number("oncelog_partitions_damaged", gauge,
+		"Partitions of a single broker in which a read has found damage since startup.", float64(m.Damaged))
 	e.number("oncelog_log_bytes", gauge, "Size of all segments.", float64(m.Bytes))
 	e.number("oncelog_mapped_bytes", gauge, "Size of the memory-mapped parts of segments.", float64(m.MappedBytes))
 	e.number("oncelog_appends_total", counter, "Appended batches.", float64(m.Appends))

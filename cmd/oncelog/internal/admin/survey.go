@@ -72,10 +72,11 @@ type compaction struct {
 	LastCleaned time.Time
 }
 
-// troubledPartition takes no records, or is not compacted, because of an error.
+// troubledPartition refuses appends, is not compacted, or cannot be read, because of an error.
 type troubledPartition struct {
 	Partition  oncelog.TopicPartition
 	Compaction bool // only that has stopped
+	Damaged    bool // only reads of the damaged batches fail
 	Err        error
 }
 
@@ -140,6 +141,9 @@ func (s *surveyor) addPartition(t *topicState, tp oncelog.TopicPartition) {
 	m, err := p.Metrics()
 	if err = cmp.Or(err, m.Failed); err != nil && !errors.Is(err, oncelog.ErrUnknownPartition) && !errors.Is(err, oncelog.ErrClosed) {
 		s.Troubled = append(s.Troubled, troubledPartition{Partition: tp, Err: err})
+	}
+	if m.Damage != nil {
+		s.Troubled = append(s.Troubled, troubledPartition{Partition: tp, Damaged: true, Err: m.Damage})
 	}
 	if m.Segments == 0 {
 		return
