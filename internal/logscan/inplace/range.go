@@ -13,7 +13,7 @@ import (
 // errCompactedDifferently reports that the replica's batches do not fit into a damaged place.
 var errCompactedDifferently = fmt.Errorf("%w that is compacted in the same way", ErrUnavailable)
 
-// fingerprint tells a batch from a version of it that a cleaner has rewritten.
+// fingerprint distinguishes a batch from a version of it that a cleaner has rewritten.
 type fingerprint struct {
 	offset   int64
 	checksum uint32
