@@ -2,6 +2,32 @@
 // offsets, in Kafka's segment files. It also maintains the state that must match them:
 // indexes, producer state, leader epochs and frontiers.
 //
+// Most programs use package oncelog, which opens and maintains the logs of a directory.
+//
+// An append is validated, deduplicated and written, and returns when it has the required
+// durability. After a failed write or flush, appends are disabled until the log is opened
+// again, but reads continue. Reads take no locks.
+//
+// # Frontiers
+//
+//	log start ≤ high watermark ≤ log end,   last stable ≤ high watermark,   durable ≤ log end
+//
+// Readers stop at the high watermark, and at read_committed at the last stable offset. At
+// DurabilityFsync the high watermark is the end of the flushed records, and at
+// DurabilityOS the log end. In a replicated log the caller moves it. The last stable
+// offset is the high watermark or, if earlier, the first offset of the earliest
+// transaction whose marker is not below the high watermark.
+//
+// # Startup
+//
+// Load reads the files and changes nothing. Recover then applies the result. If the log was not
+// closed cleanly, every batch from the recovery point on is checked. Invalid bytes in that range are
+// a torn tail, which is cut off, saved in a .cut file, and reported. Invalid bytes below the
+// recovery point are damage, for which Load returns a *CorruptionError.
+package log
+
+// The rest of this file describes the implementation.
+//
 // # Steps of an append
 //
 //	validate the bytes                        no lock
@@ -22,16 +48,6 @@
 // written is in no index, not in the producer state, and not below a frontier. After a failed
 // write or flush the log has failed: appends are disabled until it is opened again, but
 // reads continue.
-//
-// # Frontiers
-//
-//	log start ≤ high watermark ≤ log end,   last stable ≤ high watermark,   durable ≤ log end
-//
-// Readers stop at the high watermark, and at read_committed at the last stable offset. At
-// DurabilityFsync the high watermark is the end of the flushed records, and at
-// DurabilityOS the log end. In a replicated log the caller moves it. The last stable
-// offset is the high watermark or, if earlier, the first offset of the earliest
-// transaction whose marker is not below the high watermark.
 //
 // # What each type owns
 //
@@ -64,13 +80,7 @@
 // before it is retired. Only a reader above the high watermark can read what a truncation
 // removes meanwhile: it detects that by the era, and reads again.
 //
-// # Opening
-//
-// Load reads and changes nothing; Recover performs what Load decided. In a log that was not
-// closed cleanly, every batch from the recovery point on is checked. What fails the check there
-// is a torn tail: it is cut, saved in a .cut file, and reported. Below the recovery point it is
-// damage: Load returns a *CorruptionError and changes nothing.
+// # Recovery
 //
 // Where a log ends is decided in internal/logscan, for Load, Verify and PlanRepair alike. This
 // package builds its state in memory from that plan, and applies it to the files.
-package log
