@@ -94,6 +94,9 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	if err := l.checkpointFiles(last, l.snapshots.isReady(end)); err != nil {
 		return Points{}, err
 	}
+	if end == l.front.logEnd.Load() { // the log is idle, so its readers have probably caught up
+		last.Buffer().DropKept()
+	}
 	l.recoveryPoint = max(l.recoveryPoint, end)
 	l.metrics.checkpoints.Add(1)
 	l.metrics.checkpointedBytes.Store(appended)

@@ -195,7 +195,7 @@ func (p *loader) saveCut(c logscan.Cut) (string, error) {
 			return "", err
 		}
 	}
-	err = logscan.CopyRange(to, 0, from, c.Pos, c.Files.Size-c.Pos)
+	err = logscan.CopySparse(to, from, c.Pos, c.Files.Size)
 	if err == nil {
 		err = to.Sync()
 	}

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -31,6 +32,7 @@ func newShareBed(t *testing.T, directBytes, memory int64) *shareBed {
 	b := &shareBed{bed: newDirectBed(t, Config{})}
 	b.mem = b.fs.(*vfs.Mem)
 	b.mem.SetDirect(directBytes)
+	b.mem.SetWindows()
 	b.o.FS = faultfs.New(b.mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
 		b.mu.Lock()
 		defer b.mu.Unlock()
@@ -41,6 +43,7 @@ func newShareBed(t *testing.T, directBytes, memory int64) *shareBed {
 	}})
 	r := newRoom(t, b.o.FS, memory, 8<<20, true)
 	b.backBy(r)
+	b.o.Files.WithWindows(segment.WindowLimits{Count: 4, Stride: segment.WindowStride, ReadMin: segment.WindowReadMin})
 	b.journal = r.Journal
 	if err := b.mem.SyncDir("."); err != nil {
 		t.Fatal(err)
@@ -103,7 +106,7 @@ func isSegment(op faultfs.Op, kind faultfs.Kind) bool {
 }
 
 func TestShare_WrittenOnce(t *testing.T) {
-	b := newShareBed(t, 512<<10, 32<<20)
+	b := newShareBed(t, 512<<10, 64<<20)
 	b.queue(1, 100)
 	b.flush()
 	b.l.dirUnsync.Store(true) // as after a roll
@@ -129,8 +132,10 @@ func TestShare_WrittenOnce(t *testing.T) {
 	if err := b.l.writeBack(false); err != nil {
 		t.Fatal(err)
 	}
-	if got := b.read(0, ReadOptions{}); !slices.Equal(got, b.offsets) {
-		t.Errorf("read the batches %v, want %v", got, b.offsets)
+	for _, o := range []ReadOptions{{}, {InPlace: true, BytesMax: 200 << 10}} {
+		if got := b.read(0, o); !slices.Equal(got, b.offsets) {
+			t.Errorf("read the batches %v, want %v", got, b.offsets)
+		}
 	}
 	b.checkPowerLoss()
 	if err := b.l.flush(); err != nil {
@@ -141,12 +146,18 @@ func TestShare_WrittenOnce(t *testing.T) {
 		if op.Kind == faultfs.Write {
 			written += op.Size
 		}
-		if isSegment(op, faultfs.Read) {
+		if isSegment(op, faultfs.Read) || isSegment(op, faultfs.Map) {
 			t.Errorf("the newest batches were read from the file: %+v", op)
 		}
 	}
 	if written > b.bytes+b.bytes/100 {
 		t.Errorf("%d bytes were written for %d", written, b.bytes)
+	}
+	if _, err := b.l.Checkpoint(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if b.l.active.Buffer().IsKept(0, 1) {
+		t.Error("an idle log keeps its batches in memory after a checkpoint")
 	}
 }
 
@@ -201,12 +212,18 @@ func TestShare_FallsBackToJournal(t *testing.T) {
 	}
 }
 
-// TestShare_KeptMemoryIsReleased appends more than the memory holds, which is less than a log keeps.
+// TestShare_KeptMemoryIsReleased appends more than the memory holds. No append may have to wait for it.
 func TestShare_KeptMemoryIsReleased(t *testing.T) {
-	b := newShareBed(t, 512<<10, 3<<20)
+	b := newShareBed(t, 512<<10, 4<<20)
 	for range 12 {
 		b.queue(10, 64<<10)
 		b.flush()
+		if err := b.l.writeBack(false); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if waits := b.l.Metrics().MemoryWaits; waits > 0 {
+		t.Errorf("%d appends waited for memory", waits)
 	}
 	if b.journal().Stats().Referred == 0 {
 		t.Error("no share was written directly")

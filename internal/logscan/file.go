@@ -181,3 +181,24 @@ func CopyRange(to vfs.File, at int64, from vfs.File, pos, n int64) error {
 	}
 	return nil
 }
+
+// CopySparse copies the bytes [pos, end) of a file into an empty one. Zeros at their end become a hole,
+// because a segment may have many allocated bytes that were never written.
+func CopySparse(to, from vfs.File, pos, end int64) error {
+	data := end
+	for data > pos {
+		start := max(data-windowBytes, pos)
+		zeros, err := OnlyZeros(from, start, data)
+		if err != nil {
+			return err
+		}
+		if !zeros {
+			break
+		}
+		data = start
+	}
+	if err := CopyRange(to, 0, from, pos, data-pos); err != nil || data == end {
+		return err
+	}
+	return to.Truncate(end - pos)
+}

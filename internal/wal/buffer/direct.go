@@ -12,7 +12,11 @@ import (
 
 // keepBytes is how many of the newest bytes stay in memory after they were written directly. They are
 // not in the page cache, so a reader at the end of the log would otherwise read them from the disk.
-const keepBytes = 4 << 20
+// A buffer keeps at most the free memory of its pool divided by keepDivisor.
+const (
+	keepBytes   = 4 << 20
+	keepDivisor = 8
+)
 
 // ErrNotDirect is returned if bytes cannot be written directly now. They are still in memory, and
 // the file has not failed.
@@ -95,10 +99,23 @@ func (b *Buffer) unwrittenBefore(pos int64) int64 {
 	return pos
 }
 
-// isKept reports whether a written chunk stays in memory after a WriteBack up to below. The caller
-// holds writeMu.
-func (b *Buffer) isKept(c *Chunk, below int64) bool {
-	return c.start < b.direct.to && c.end() > below-keepBytes
+// isKept reports whether a written chunk stays in memory after a WriteBack up to below. A buffer keeps
+// less as the pool fills, so that kept bytes rarely make an append wait.
+func isKept(c *Chunk, below int64) bool {
+	pool, ok := c.recycler.(*Pool)
+	if !ok || !c.direct.Load() {
+		return false
+	}
+	s := pool.Stats()
+	return c.end() > below-min(keepBytes, (s.Limit-s.InUse)/keepDivisor)
+}
+
+// IsKept reports whether memory has a part of the bytes [from, to) that bypassed the page cache. It is
+// false for a nil Buffer. It takes no lock.
+func (b *Buffer) IsKept(from, to int64) bool {
+	return b != nil && slices.ContainsFunc(*b.chunks.Load(), func(c *Chunk) bool {
+		return c.direct.Load() && c.start < to && from < c.end()
+	})
 }
 
 // DropKept releases the written chunks that WriteBack has kept for readers.

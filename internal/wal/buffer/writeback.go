@@ -39,7 +39,7 @@ func (b *Buffer) WriteBack(below int64) (written int64, err error) {
 			return written, err
 		}
 	}
-	b.dropIf(func(c *Chunk) bool { return c.drained() && !b.isKept(c, below) })
+	b.dropIf(func(c *Chunk) bool { return c.drained() && !isKept(c, below) })
 	return written, nil
 }
 
@@ -55,6 +55,7 @@ func (b *Buffer) writeChunk(c *Chunk, below int64) (int64, error) {
 		end := min(to, from-from%pieceBytes+pieceBytes)
 		if b.direct.from <= from && from < b.direct.to {
 			end = min(to, b.direct.to)
+			c.direct.Store(true)
 		} else if _, err := b.file.WriteAt(c.mem[from-c.start:end-c.start], from); err != nil {
 			return written, fmt.Errorf("write back %d bytes at %d: %w", end-from, from, err)
 		} else {
