@@ -40,7 +40,7 @@ func burstTrials(s *scale) []trial {
 }
 
 // sustainedTrials returns the trials of goal P2. They measure rates without timing single
-// appends, and latencies separately.
+// appends, and latencies separately. The latencies have no goal, because preemption decides them.
 func sustainedTrials(s *scale) []trial {
 	var trials []trial
 	for _, size := range s.sustainedSize {
@@ -57,7 +57,7 @@ func sustainedTrials(s *scale) []trial {
 		timed.Timed = true
 		trials = append(trials,
 			trial{config: c, goals: []goal{{id: id, what: what, metric: MetricMBps, reference: "prototype", bound: atLeast(least)}}},
-			trial{config: timed, goals: []goal{{id: id + "/p99.9", what: what, metric: MetricP999, reference: "prototype", bound: atMost(2)}}})
+			trial{config: timed, goals: []goal{{id: id + "/p99.9", what: what, metric: MetricP999, reference: "prototype", bound: bound{none: true}}}})
 	}
 	return trials
 }

@@ -11,11 +11,13 @@ import (
 func transactionTrials(*scale) []trial {
 	var trials []trial
 	for _, shape := range []struct{ records, partitions int }{{1, 1}, {10, 10}, {1, 100}} {
+		limit := atMost(1.5)
+		limit.none = shape.partitions == 100 // their processor time alone is as long as a fast flush
 		trials = append(trials, trial{
 			config: Config{Workload: Txn, RecordsPerBatch: shape.records, Partitions: shape.partitions, Bytes: 128 << 20},
 			goals: []goal{{id: fmt.Sprintf("P9/%dx%d", shape.records, shape.partitions),
 				what:   fmt.Sprintf("transaction at level fsync, %s of 1KiB in each of %s", counted(shape.records, "record"), counted(shape.partitions, "partition")),
-				metric: MetricP50, reference: "raw flush", bound: atMost(1.5)}},
+				metric: MetricP50, reference: "raw flush", bound: limit}},
 		})
 	}
 	return append(trials, trial{

@@ -28,7 +28,9 @@ func TestSuite(t *testing.T) {
 	for _, row := range r.Rows {
 		promise, _, _ := strings.Cut(row.ID, "/")
 		seen[promise] = true
-		if row.Measured == nil || row.Holds == nil != row.Disturbed || row.Spread == nil || row.Goal == "" || row.What == "" {
+		withoutGoal := row.ID == "P9/1x100" || row.ID == "P2/1KiB/p99.9"
+		judged := !withoutGoal && !row.Disturbed
+		if row.Measured == nil || row.Holds != nil != judged || row.Spread == nil || row.Goal == "" != withoutGoal || row.What == "" {
 			t.Errorf("row %+v", row)
 		}
 		if (row.ReferenceKind == "") != (row.Reference == nil) || (row.Reference == nil) != (row.Ratio == nil) {
