@@ -16,7 +16,7 @@ func (b *Buffer) Cut(pos int64) {
 	b.writeMu.Lock()
 	defer b.writeMu.Unlock()
 	b.Skip()
-	b.direct = span{min(b.direct.from, pos), min(b.direct.to, pos)}
+	b.direct = byteRange{min(b.direct.from, pos), min(b.direct.to, pos)}
 	b.dropIf(func(c *Chunk) bool { return c.start >= pos })
 	for _, c := range *b.chunks.Load() {
 		if c.end() > pos {

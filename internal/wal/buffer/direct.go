@@ -22,8 +22,8 @@ const (
 // the file has not failed.
 var ErrNotDirect = errors.New("buffer: the bytes cannot be written directly")
 
-// span is the range [from, to) of a file.
-type span struct{ from, to int64 }
+// byteRange is the range [from, to) of a file.
+type byteRange struct{ from, to int64 }
 
 // WriteDirect writes the bytes [from, to), which must be in chunks, through direct, which is the
 // file as vfs.OpenDirect returns it. It includes the unwritten bytes just before them. Then it calls
@@ -35,7 +35,7 @@ type span struct{ from, to int64 }
 // straight to the file. Otherwise, and on a full disk, the error is ErrNotDirect. Any other error is
 // that of sync, or is final as for WriteBack. Only one call at a time is allowed, and no Cut may run.
 func (b *Buffer) WriteDirect(direct vfs.File, from, to, allocated int64, sync func() error) error {
-	written, err := b.writeBlocks(direct, span{from, to}, allocated)
+	written, err := b.writeBlocks(direct, byteRange{from, to}, allocated)
 	if err == nil {
 		err = sync()
 	}
@@ -52,7 +52,7 @@ func (b *Buffer) WriteDirect(direct vfs.File, from, to, allocated int64, sync fu
 }
 
 // writeBlocks makes the writes of WriteDirect, and returns the bytes that they cover.
-func (b *Buffer) writeBlocks(direct vfs.File, s span, allocated int64) (span, error) {
+func (b *Buffer) writeBlocks(direct vfs.File, s byteRange, allocated int64) (byteRange, error) {
 	b.writeMu.Lock()
 	defer b.writeMu.Unlock()
 	b.straightMu.Lock()
