@@ -43,7 +43,7 @@ func deleteTopics(c *call, req *kmsg.DeleteTopicsRequest) *kmsg.DeleteTopicsResp
 	}
 	resp, answered := kmsg.NewPtrDeleteTopicsResponse(), map[deletion]bool{}
 	for _, d := range list {
-		if answered[d] || d.named && c.alsoByID(d, asked) {
+		if answered[d] || c.alsoByID(d, asked) {
 			continue
 		}
 		answered[d] = true
@@ -71,8 +71,11 @@ var errKeepTopics = refusal.New(errorcode.TopicDeletionDisabled,
 	"topics cannot be deleted: the broker has delete.topic.enable=false")
 
 // alsoByID reports whether the request has the id of a named topic too. As in Kafka, it then gets
-// one answer, which refuses both.
+// one answer, which refuses both. An entry with both a name and an id is invalid, and names no topic.
 func (c *call) alsoByID(d deletion, asked map[deletion]int) bool {
+	if !d.named || d.id != (oncelog.TopicID{}) {
+		return false
+	}
 	info, err := c.store.Topic(d.name)
 	return err == nil && info.ID != oncelog.TopicID{} && asked[deletion{id: info.ID}] > 0 && c.access.seesTopic(d.name)
 }
