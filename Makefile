@@ -142,7 +142,8 @@ differential: ## send random requests to oncelog serve and to a real Apache Kafk
 lint: vet tidy ## gofmt, vet, go.mod, import order, and the compatibility of the exported API
 	$(GO) test -vet=off -tags $(TAGS) -count=1 ./internal/test/lint
 
-lint-deploy: ## check the alerts, compose files and workflows with their own tools, which are installed if necessary
+lint-deploy: ## check the scripts, alerts, compose files and workflows with their own tools, which are installed if necessary
+	scripts/lint-scripts.sh
 	scripts/tools.sh promtool check rules cmd/oncelog/deploy/alerts.yaml
 	scripts/tools.sh promtool test rules cmd/oncelog/deploy/alerts_test.yaml
 	scripts/tools.sh docker-compose -f cmd/oncelog/deploy/compose.yaml config --quiet

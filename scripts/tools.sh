@@ -35,10 +35,13 @@ from_debian() {
 if [[ ! -x $home/bin/$program ]]; then
 	case $program in
 	actionlint) from_conda actionlint=1.7 ;;
+	biome) from_conda biome=2.4 ;;
 	docker-compose) from_conda docker-compose=5 ;;
 	goreleaser) from_conda goreleaser=2 ;;
 	promtool) from_debian prometheus ;;
-	*) echo "tools: want actionlint, docker-compose, goreleaser or promtool, not $program" && exit 2 ;;
+	ruff) from_conda ruff=0.16 ;;
+	shellcheck) from_conda shellcheck=0.11 ;;
+	*) echo "tools: want actionlint, biome, docker-compose, goreleaser, promtool, ruff or shellcheck, not $program" && exit 2 ;;
 	esac >&2
 fi
 exec "$home/bin/$program" "$@"
