@@ -140,7 +140,9 @@ func (c *Catalog) Work() {
 	if c.o.ReadOnly {
 		return
 	}
-	c.clock.saveAfterGap()
+	if c.o.Manual { // Otherwise the file belongs to the maintenance loop.
+		c.clock.saveAfterGap()
+	}
 	c.tryResolveDoubt()
 	c.regainRoom()
 	if j := c.journal(); j != nil {
