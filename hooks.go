@@ -1,6 +1,8 @@
 package oncelog
 
 import (
+	"time"
+
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/owner"
@@ -11,6 +13,7 @@ func init() {
 	hook.StoreLog = func(store any, tp TopicPartition) (*log.Log, error) {
 		return store.(*Store).catalog.Partition(tp)
 	}
+	hook.FlusherTime = func(store any) time.Duration { return store.(*Store).catalog.JournalStats().Serial }
 	hook.OpenNode = func(dir string, options, node any) (any, error) {
 		return openNode(dir, options.(Options), node.(catalog.Node))
 	}

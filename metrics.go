@@ -53,7 +53,7 @@ const roomAgainBytes = 128 << 20
 // and asks the file system for its free space. After Close it returns the last counts.
 func (s *Store) Metrics() Metrics {
 	m := Metrics{
-		Topics: s.catalog.TopicCount(), CheckpointWrites: s.catalog.CheckpointWrites(), JournalFlushes: s.catalog.JournalFlushes(), OpenSegments: s.files.Open(),
+		Topics: s.catalog.TopicCount(), CheckpointWrites: s.catalog.CheckpointWrites(), JournalFlushes: s.catalog.JournalStats().Runs, OpenSegments: s.files.Open(),
 		Fetches: s.fetches.Load(), FetchWaits: s.waits.Load(), Stalled: int(s.stalled.Load()), Stalls: s.stalls.Load(),
 		MappedBytes: int64(s.files.Windows()) * segment.WindowStride,
 	}

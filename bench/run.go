@@ -106,7 +106,9 @@ func (c *Config) appendSides(dir string) []namedSide {
 	side := func(name string, s sink) namedSide {
 		return namedSide{name: name, params: c.name(), metric: metric, side: newLoad(c, name, s)}
 	}
-	sides := []namedSide{{name: "engine", params: c.name(), metric: metric, side: newLoad(c, stageAppend, newEngine(c, dir))}}
+	e := newEngine(c, dir)
+	sides := []namedSide{{name: "engine", params: c.name(), metric: metric, side: newLoad(c, stageAppend, e)}}
+	sides = c.withSerial(e, sides)
 	if !c.Limits {
 		return sides
 	}

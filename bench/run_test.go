@@ -49,7 +49,7 @@ func TestWorkloads(t *testing.T) {
 		sides  string
 	}{
 		{"append fsync", small(Append), "engine, raw flush"},
-		{"append fsync shared", with(Append, func(c *Config) { c.Writers, c.Partitions = 4, 8 }), "engine, raw group commit"},
+		{"append fsync shared", with(Append, func(c *Config) { c.Writers, c.Partitions = 4, 8 }), "engine, flusher, raw group commit"},
 		{"append os", with(Append, func(c *Config) { c.Level = "os" }), "engine, prototype"},
 		{"append os plain fresh", with(Append, func(c *Config) { c.Level, c.Producer, c.Files = "os", Plain, Fresh }), "engine, prototype"},
 		{"append idempotent fresh", with(Append, func(c *Config) { c.Files = Fresh }), "engine, raw flush"},
@@ -61,7 +61,7 @@ func TestWorkloads(t *testing.T) {
 		{"read", with(Read, func(c *Config) { c.Writers, c.Partitions = 2, 3 }), "engine, floor"},
 		{"dedup", small(Dedup), "engine, one producer, duplicates"},
 		{"txn", with(Txn, func(c *Config) { c.RecordsPerBatch, c.Partitions = 3, 4 }), "engine, records, flushes, raw flush"},
-		{"txn shared", with(Txn, func(c *Config) { c.Writers, c.WithOffsets, c.AbortShare = 4, true, 0.5 }), "engine, records, flushes, raw group commit"},
+		{"txn shared", with(Txn, func(c *Config) { c.Writers, c.WithOffsets, c.AbortShare = 4, true, 0.5 }), "engine, records, flushes, flusher, raw group commit"},
 		{"txn os fresh", with(Txn, func(c *Config) { c.Level, c.Files = "os", Fresh }), "engine, records, flushes, raw write"},
 		{"txn direct", with(Txn, func(c *Config) { c.Direct, c.Limits = true, false }), "engine, records, flushes"},
 		{"offsets", with(Offsets, func(c *Config) { c.Groups, c.Partitions = 3, 4 }), "engine, raw flush"},
@@ -82,6 +82,11 @@ func TestWorkloads(t *testing.T) {
 			checkReport(t, r, c.config.Rounds)
 			if got := strings.Join(sidesOf(r), ", "); got != c.sides {
 				t.Errorf("sides %s, want %s", got, c.sides)
+			}
+			for _, one := range r.Results {
+				if one.Metric == unitSerial && one.Measured.Min <= 0 {
+					t.Errorf("the flusher's serial time is %+v", one.Measured)
+				}
 			}
 			if r.Interrupted || reports == 0 {
 				t.Errorf("interrupted %t, %d progress reports", r.Interrupted, reports)
@@ -119,7 +124,7 @@ func checkReport(t *testing.T, r *Report, rounds int) {
 		if one.Measured.Min > one.Measured.Median || one.Measured.Median > one.Measured.Max {
 			t.Errorf("%s: spread %+v", one.Side, one.Measured)
 		}
-		if one.Config.Timed && one.Latency == nil && one.Config.Workload == Append {
+		if one.Config.Timed && one.Latency == nil && one.Config.Workload == Append && one.Metric != unitSerial {
 			t.Errorf("%s: timed, but no latency", one.Side)
 		}
 	}

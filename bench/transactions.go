@@ -33,6 +33,7 @@ func (c *Config) txnSides(dir string) []namedSide {
 		side("records", MetricRecords, derived(&t.records)),
 		side("flushes", unitFlushes, derived(&t.flushes)),
 	}
+	sides = c.withSerial(t.engine, sides)
 	if c.Limits {
 		sides = append(sides, c.rawSide(filepath.Join(dir, "raw"), metric, c.transactionBytes))
 	}

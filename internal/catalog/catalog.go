@@ -237,16 +237,12 @@ func (c *Catalog) CheckpointWrites() int64 {
 	return c.checkpoints.Writes
 }
 
-// JournalFlushes returns how often the commit journal was written and synced.
-func (c *Catalog) JournalFlushes() int64 {
-	if c.backing == nil {
-		return 0
+// JournalStats returns the counts of the commit journal, which are zero if it is not running.
+func (c *Catalog) JournalStats() (stats wal.Stats) {
+	if j := c.journal(); j != nil {
+		stats = j.Stats()
 	}
-	j := c.journal()
-	if j == nil {
-		return 0
-	}
-	return j.Stats().Runs
+	return stats
 }
 
 // abandon closes the log of a partition without writing anything.

@@ -107,7 +107,7 @@ func (k compacting) EmptyJournal(ctx context.Context) error {
 
 func (k compacting) Borrowed() bool { return vfs.Borrowed(k.c.o.Log.FS, k.c.dir) }
 
-func (k compacting) Flushes() int64 { return k.c.JournalFlushes() }
+func (k compacting) Flushes() int64 { return k.c.JournalStats().Runs }
 
 func (k compacting) Report(e Event) { k.c.event(e) }
 

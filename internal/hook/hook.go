@@ -8,6 +8,7 @@ package hook
 
 import (
 	"context"
+	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/owner"
@@ -41,6 +42,10 @@ func AppendDraft(ctx context.Context, l *log.Log, a *log.Appended, d *batch.Draf
 // StoreLog returns the log of a partition of an *oncelog.Store, for tools and tests. If a damaged
 // partition can be read in part, it returns the log together with the error.
 var StoreLog func(store any, tp storage.TopicPartition) (*log.Log, error)
+
+// FlusherTime returns how long the journal's flusher of an *oncelog.Store has worked since Open, apart
+// from waiting for the disk.
+var FlusherTime func(store any) time.Duration
 
 // OpenNode opens the directory of a cluster node, given an oncelog.Options and a catalog.Node.
 // The result has the methods that package replica needs.

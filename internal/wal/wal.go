@@ -11,6 +11,8 @@ type (
 	Journal = journal.Journal
 	// Member is a log, as the commit journal uses it.
 	Member = journal.Member
+	// Stats counts what a Journal did.
+	Stats = journal.Stats
 	// Run is what one flush makes durable.
 	Run = journal.Run
 	// Reader is a Member whose large batches can be read back.

@@ -280,6 +280,7 @@ func (j *Journal) write(run []entry, size int64) error {
 		j.filler = nil
 	}
 	j.erasure.reached[j.current] = max(j.erasure.reached[j.current], j.pos+padded(size))
+	encoding := time.Now()
 	err := j.writer.begin(&h, j.filler == nil)
 	for i := 0; i < len(run) && err == nil; i++ {
 		err = j.writer.frame(&run[i].frame)
@@ -292,6 +293,8 @@ func (j *Journal) write(run []entry, size int64) error {
 	if err != nil {
 		return err
 	}
+	j.writer.close() // hashes the rest
+	j.encoded = time.Since(encoding)
 	sum, err := j.writer.end(&h)
 	if err != nil {
 		return err
@@ -317,6 +320,7 @@ func (j *Journal) write(run []entry, size int64) error {
 
 // markDurable reports a durable run to the members and waiters.
 func (j *Journal) markDurable(run []entry, size int64) {
+	began := time.Now()
 	current := &j.halves[j.current]
 	var data int64
 	for i := range run {
@@ -343,9 +347,11 @@ func (j *Journal) markDurable(run []entry, size int64) {
 	j.used = len(run)
 	j.progress = true
 	left := j.pending[j.used:]
+	serial := j.encoded + time.Since(began)
 	q := &j.queue
 	q.mu.Lock()
 	q.advanceLocked(left)
+	q.stats.Serial += serial
 	if len(left) > 0 { // due: otherwise the run would have had room for them
 		q.wanted = max(q.wanted, left[len(left)-1].ticket)
 	}

@@ -55,8 +55,9 @@ type Journal struct {
 	closed  bool
 	header  header // as it is durable, in both copies
 	writer  *runWriter
-	pending []entry // taken from the queue, and older than all entries in it
-	used    int     // number of pending entries that are written
+	pending []entry       // taken from the queue, and older than all entries in it
+	used    int           // number of pending entries that are written
+	encoded time.Duration // time for encoding the current run
 	shares  shares
 	// Where the next run goes.
 	current  int // half
@@ -207,6 +208,9 @@ type Stats struct {
 	Referred int64 // bytes of shares that were synced in their segments instead
 	Stalls   int64 // flushes that met no room
 	Freed    int64 // halves
+	// Serial is the time that the flusher has spent on encoding runs for the file and on waking their
+	// waiters. It leaves out the last write of each run, the syncs, and the writes of shares.
+	Serial time.Duration
 	// Queued entries wait for a flush now, with QueuedBytes.
 	Queued, QueuedBytes int64
 }
