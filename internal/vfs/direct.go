@@ -1,7 +1,6 @@
 package vfs
 
 import (
-	"cmp"
 	"os"
 	"path/filepath"
 	"sync"
@@ -12,11 +11,8 @@ import (
 // DirectAlign divides the address, the position and the length of every direct write.
 const DirectAlign = 4 << 10
 
-// directBytesDefault is the size from which a direct write with a sync of its own costs less than
-// a second copy of the bytes.
-const directBytesDefault = 512 << 10
-
-// directBytesForced replaces directBytesDefault if it is not 0.
+// directBytesForced is the result of DirectBytes on the machine's file systems. It is 0 outside of
+// tests; docs/internals/decisions/write-once.md says why.
 var directBytesForced atomic.Int64
 
 // ForceDirectBytes sets the result of DirectBytes for the machine's file systems that have direct I/O,
@@ -33,7 +29,7 @@ func DirectBytes(fsys FS, dir string) int64 {
 	if p, err := fsys.Place(dir); !machineHasDirect || err != nil || p.Name != "ext4" && p.Name != "xfs" {
 		return 0
 	}
-	return cmp.Or(directBytesForced.Load(), directBytesDefault)
+	return directBytesForced.Load()
 }
 
 // SimulatedDirectBytes returns what Mem.SetDirect has set for the Mem behind fsys, or 0.
