@@ -20,16 +20,25 @@ var directBytesForced atomic.Int64
 func ForceDirectBytes(n int64) { directBytesForced.Store(n) }
 
 // DirectBytes returns the size from which bytes should be written directly into a file of dir and
-// synced there, instead of being copied into a file that is synced anyway. It returns 0 unless the
-// file system is known to overwrite blocks in place and to keep its cache coherent with direct writes.
+// synced there, instead of being copied into a file that is synced anyway. 0 means never.
 func DirectBytes(fsys FS, dir string) int64 {
 	if n := SimulatedDirectBytes(fsys); n > 0 {
 		return n
 	}
-	if p, err := fsys.Place(dir); !machineHasDirect || err != nil || p.Name != "ext4" && p.Name != "xfs" {
-		return 0
+	if n := directBytesForced.Load(); n > 0 && hasDirect(fsys, dir) {
+		return n
 	}
-	return directBytesForced.Load()
+	return 0
+}
+
+// hasDirect reports whether the file system of dir is known to overwrite blocks in place, and to keep
+// its cache coherent with direct writes.
+func hasDirect(fsys FS, dir string) bool {
+	if SimulatedDirectBytes(fsys) > 0 {
+		return true
+	}
+	p, err := fsys.Place(dir)
+	return machineHasDirect && err == nil && (p.Name == "ext4" || p.Name == "xfs")
 }
 
 // SimulatedDirectBytes returns what Mem.SetDirect has set for the Mem behind fsys, or 0.
@@ -45,9 +54,9 @@ func (r *Retry) SimulatedDirectBytes() int64 { return SimulatedDirectBytes(r.FS)
 
 // OpenDirect opens a file for writes that bypass the page cache. They must be aligned to DirectAlign,
 // and they are durable only after a sync of the file, by any descriptor. No other write to the file may
-// run at the same time. OpenDirect returns nil if the file cannot be opened so; see DirectBytes.
+// run at the same time. OpenDirect returns nil if the file cannot be opened so; see hasDirect.
 func OpenDirect(fsys FS, name string) File {
-	if DirectBytes(fsys, filepath.Dir(name)) == 0 {
+	if !hasDirect(fsys, filepath.Dir(name)) {
 		return nil
 	}
 	f, err := fsys.OpenFile(name, os.O_WRONLY|directFlag, 0)
