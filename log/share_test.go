@@ -162,9 +162,12 @@ func TestShare_WrittenOnce(t *testing.T) {
 }
 
 func TestShare_FallsBackToJournal(t *testing.T) {
+	// Only the share's own operation fails, and not the write-back that follows it in the background.
 	failing := func(kind faultfs.Kind, err error) func(faultfs.Op) error {
+		failed := false
 		return func(op faultfs.Op) error {
-			if isSegment(op, kind) {
+			if isSegment(op, kind) && !failed {
+				failed = true
 				return err
 			}
 			return nil
