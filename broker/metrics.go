@@ -71,10 +71,10 @@ func (b *Broker) Metrics() Metrics {
 	m.MemoryBytes = b.account.Used()
 	for key, a := range b.apis {
 		r := RequestMetrics{API: kmsg.NameForKey(key), Count: a.stats.count.Load(), Duration: time.Duration(a.stats.nanos.Load())}
-		if r.Count == 0 {
+		r.Errors = a.stats.errors.byCode()
+		if r.Count == 0 && len(r.Errors) == 0 { // Errors are counted before a response is sent, and the request after.
 			continue
 		}
-		r.Errors = a.stats.errors.byCode()
 		sum := int64(0)
 		for i, limit := range requestLimits {
 			sum += a.stats.within[i].Load()
