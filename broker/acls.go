@@ -9,7 +9,7 @@ import (
 )
 
 // errNoRules is returned where access rules have no effect.
-var errNoRules = refusal.New(errorcode.SecurityDisabled, "the broker does not enforce access rules")
+var errNoRules = refusal.New(errorcode.SecurityDisabled, "the broker does not enforce ACLs")
 
 // mayRules returns an error if the user may not use the rules in this way.
 func (c *call) mayRules(do kmsg.ACLOperation) error {

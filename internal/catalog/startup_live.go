@@ -95,7 +95,7 @@ func (s *startup) sameFiles(m *datadir.Manifest) error {
 		}
 		was, listed := m.Find(one.Topic.Name)
 		if is, stays := now.Find(one.Topic.Name); listed != stays || stays && now.Topics[is].ID != m.Topics[was].ID {
-			return fmt.Errorf("%w: topic %s was made anew", wal.ErrBusy, one.Topic.Name)
+			return fmt.Errorf("%w: topic %s was deleted and created again", wal.ErrBusy, one.Topic.Name)
 		}
 	}
 	return nil
