@@ -26,6 +26,9 @@ type Options struct {
 	// Store has the options of the store. DurabilityOS, Direct, ReadOnly, Manual and MetadataDir are
 	// refused. Its Logger also gets what happens in the cluster.
 	Store oncelog.Options
+	// URL is where this node's program serves HTTP, such as https://a.example:8443. The node publishes
+	// it to all nodes as MemberStatus.URL. It may have a path, but no user, query or fragment.
+	URL string
 
 	Plaintext          bool         // accept all addresses without TLS: every program that reaches them can read and change the store
 	Listener           net.Listener // to use instead of listening at the node's address; the node closes it, also if Open fails

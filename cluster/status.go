@@ -43,6 +43,7 @@ type MemberStatus struct {
 	Last        uint64    // index of its last entry
 	Lag         uint64    // entries that it has not applied yet; without a leader, that it lacks of the newest log
 	Version     string    // of oncelog
+	URL         string    // its Options.URL without a trailing slash; "": it has published none
 	LevelMax    int       // the highest feature level that it supports
 	FreeBytes   int64     // on its disk; -1: unknown
 	Damaged     int       // partitions that wait to be healed
@@ -56,7 +57,7 @@ func (n *Node) Status() Status {
 	for _, m := range s.Members {
 		status.Members = append(status.Members, MemberStatus{Node: m.Node, Address: m.Address, Voter: m.Voter, Alive: m.Alive, InSync: m.InSync,
 			LastContact: m.LastContact, State: m.State.String(), Last: m.Last, Lag: m.Lag, Version: m.Version, LevelMax: m.LevelMax,
-			FreeBytes: m.FreeBytes, Damaged: m.Damaged})
+			FreeBytes: m.FreeBytes, Damaged: m.Damaged, URL: m.URL})
 	}
 	return status
 }

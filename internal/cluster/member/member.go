@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"net/url"
 	"runtime/debug"
 	"slices"
 	"strconv"
@@ -27,6 +28,7 @@ type Options struct {
 	Peers              map[int32]string
 	TLS                *tls.Config
 	Store              oncelog.Options
+	URL                string
 	Plaintext          bool
 	Listener           net.Listener
 	CopyBytesPerSecond int64
@@ -61,7 +63,29 @@ func CheckAddress(address string) error {
 	return nil
 }
 
-// Validate returns an oncelog.ErrInvalidOptions if the nodes or their protection are wrong.
+// urlBytesMax limits the URL, because every greeting carries it.
+const urlBytesMax = 1024
+
+// CheckURL returns an error unless a node can publish the URL. The error does not quote the URL,
+// which may contain a password.
+func CheckURL(text string) error {
+	u, err := url.Parse(text)
+	if err == nil && u.Port() != "" {
+		err = CheckAddress(u.Host)
+	}
+	switch {
+	case len(text) > urlBytesMax:
+		return fmt.Errorf("the URL has %d bytes: want at most %d", len(text), urlBytesMax)
+	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" ||
+		net.ParseIP(u.Hostname()).IsUnspecified():
+		return errors.New("other machines cannot use the URL: want http://HOST:PORT or https://HOST:PORT")
+	case u.User != nil || strings.ContainsAny(text, "?#"):
+		return errors.New("the URL has a user, a query or a fragment: remove it")
+	}
+	return nil
+}
+
+// Validate returns an oncelog.ErrInvalidOptions if the nodes, their protection or the URL are wrong.
 func (o *Options) Validate() error {
 	var listed protocol.Members
 	err := o.security().Validate()
@@ -76,6 +100,9 @@ func (o *Options) Validate() error {
 	}
 	if err == nil && o.Peers[o.Node] == "" {
 		err = fmt.Errorf("node %d is not in the list of nodes %q: add its address", o.Node, listed)
+	}
+	if err == nil && o.URL != "" {
+		err = CheckURL(o.URL)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", oncelog.ErrInvalidOptions, err)
@@ -106,7 +133,7 @@ func Open(dir string, o Options, g Guest) (*Member, error) {
 	n, err := node.Open(dir, node.Options{
 		Node: o.Node, Peers: maps.Clone(o.Peers), Transport: t, Store: o.Store, Version: version(), Info: g.Info, Answer: g.Answer,
 		Events:             func(e node.Event) { logger.Log(context.Background(), e.Level(), e.String()) },
-		CopyBytesPerSecond: o.CopyBytesPerSecond, FreeBytesMin: o.FreeBytesMin,
+		CopyBytesPerSecond: o.CopyBytesPerSecond, FreeBytesMin: o.FreeBytesMin, URL: strings.TrimRight(o.URL, "/"),
 	})
 	if err != nil {
 		return nil, errors.Join(err, t.Close())

@@ -28,6 +28,7 @@ type Options struct {
 	Store     oncelog.Options
 
 	Version string // of the program
+	URL     string // every node sees it in MemberStatus.URL
 	Info    []byte // every node sees it in MemberStatus.Info
 	// Answer serves Node.Call of other nodes. nil: they get an error. ctx ends when the answer has been sent.
 	Answer func(ctx context.Context, from int32, request []byte) ([]byte, error)

@@ -85,7 +85,7 @@ func (l *loop) publish() {
 // isAlike compares two members by what Changed reports.
 func isAlike(a, b MemberStatus) bool {
 	return a.Node == b.Node && a.Address == b.Address && a.Replica == b.Replica && a.Voter == b.Voter &&
-		a.Alive == b.Alive && a.InSync == b.InSync && a.State == b.State && bytes.Equal(a.Info, b.Info)
+		a.Alive == b.Alive && a.InSync == b.InSync && a.State == b.State && bytes.Equal(a.Info, b.Info) && a.URL == b.URL
 }
 
 // warn reports an event, unless it was reported a short time ago.
@@ -121,6 +121,7 @@ func (l *loop) newGreeting(h holding) *protocol.Greeting {
 		Started: l.started.UnixNano(), Serial: l.report.said.Serial + 1, Members: l.state.Members, State: h.state, Term: l.state.Term,
 		Leads: l.isLeader(), Last: last.Index, LastTerm: last.Term, Applied: h.applied, Needs: max(l.commit, l.offer.GetSnapshot().GetMetadata().GetIndex()),
 		Damaged: h.damaged, Version: l.o.Version, LevelMax: l.o.LevelMax, FreeBytes: h.free, Clock: l.dir.Clock().Reading(), Settings: l.report.settings}
+	g.URL = l.o.URL
 	l.mu.Lock()
 	g.Info = l.info
 	l.mu.Unlock()
@@ -205,7 +206,7 @@ func (l *loop) newMemberStatus(m protocol.Member, own *protocol.Greeting) Member
 		g := x.said
 		s.lastTerm = g.LastTerm
 		s.Alive, s.LastContact, s.Last, s.Applied, s.Damaged = alive, x.heard, g.Last, g.Applied, g.Damaged
-		s.Version, s.LevelMax, s.FreeBytes, s.Info = g.Version, g.LevelMax, g.FreeBytes, g.Info
+		s.Version, s.LevelMax, s.FreeBytes, s.Info, s.URL = g.Version, g.LevelMax, g.FreeBytes, g.Info, g.URL
 		if alive {
 			s.State = g.State
 		}

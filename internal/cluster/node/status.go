@@ -90,6 +90,7 @@ type MemberStatus struct {
 	FreeBytes   int64 // -1: unknown
 	Damaged     int   // partitions
 	Info        []byte
+	URL         string
 
 	route string // the address at which it answers
 }

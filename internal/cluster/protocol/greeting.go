@@ -63,6 +63,7 @@ type Greeting struct {
 	LevelMax  int    `json:"levelMax"`
 	FreeBytes int64  `json:"freeBytes"` // -1: unknown
 	Info      []byte `json:"info,omitempty"`
+	URL       string `json:"url,omitempty"` // release 0.3.0 sends none
 
 	// What is not replicated, and decides what is deleted. Release 0.3.0 sends neither field.
 	Clock    *clock.Reading    `json:"clock,omitempty"`
