@@ -27,7 +27,7 @@ func TestHelp_Complete(t *testing.T) {
 		for _, sub := range cmd.Commands() {
 			check(sub)
 		}
-		if cmd.Hidden || cmd.Name() == "help" || cmd.Name() == "completion" || cmd.Parent() != nil && cmd.Parent().Name() == "completion" {
+		if cmd.Hidden || cmd.Name() == "help" {
 			return
 		}
 		commands++

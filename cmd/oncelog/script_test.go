@@ -18,10 +18,27 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 )
 
 func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){"oncelog": main})
+	testscript.Main(isolatedTests{m}, map[string]func(){"oncelog": main})
+}
+
+// isolatedTests runs the tests without the variables and profiles of the user. It does not affect the
+// commands that the tests start.
+type isolatedTests struct{ *testing.M }
+
+func (m isolatedTests) Run() int {
+	dir, err := os.MkdirTemp("", "profiles")
+	for _, name := range settings.ClientVariables {
+		err = errors.Join(err, os.Unsetenv(name))
+	}
+	if err := errors.Join(err, os.Setenv(settings.ProfileDirVariable, dir)); err != nil {
+		panic(err)
+	}
+	defer os.RemoveAll(dir)
+	return m.M.Run()
 }
 
 // TestScripts runs testdata/*.txtar. $KAFKA is the directory with Kafka's files. There are
@@ -46,6 +63,7 @@ func TestScripts(t *testing.T) {
 		Dir: "testdata",
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("KAFKA", kafka)
+			e.Setenv(settings.ProfileDirVariable, filepath.Join(e.WorkDir, "profiles"))
 			return nil
 		},
 		Condition: func(name string) (bool, error) { return name == "root" && os.Getuid() == 0, nil },

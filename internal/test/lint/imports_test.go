@@ -115,6 +115,8 @@ var allowedImports = map[string][]string{
 	"cmd/oncelog/internal/dump":       {"*"},
 	"cmd/oncelog/internal/consume":    {"*"},
 	"cmd/oncelog/internal/remote":     {"*"},
+	"cmd/oncelog/internal/profile":    {"cmd/oncelog/internal/settings", "internal/text"},
+	"cmd/oncelog/internal/profilecmd": {"*"},
 	"cmd/oncelog/internal/source":     {"*"},
 	"cmd/oncelog/internal/txncmd":     {"*"},
 	"cmd/oncelog/internal/groupcmd":   {"*"},

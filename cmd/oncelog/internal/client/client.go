@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -23,23 +24,43 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
-// Flags are the flags of the commands that connect to a broker, oncelog's or any other.
+// Flags are the flags of the commands that connect to a broker, oncelog's or any other. Flags take
+// precedence over variables, and variables over the selected profile.
 type Flags struct {
-	servers string
-	config  string
-	Timeout time.Duration
+	servers, config, profile string
+	Timeout                  time.Duration
+
+	commands []*cobra.Command // that have the flags; one of them runs
+	chosen   *connection      // nil before the first client
+	options  []kgo.Opt        // for chosen
 }
 
 // Add adds the flags to a command.
 func (f *Flags) Add(cmd *cobra.Command) {
+	f.commands = append(f.commands, cmd)
 	cmd.Flags().StringVar(&f.servers, "server", "", "HOST:PORT of a broker; can be repeated, or separated by commas")
 	ui.JoinRepeated(cmd.Flags(), "server")
 	cmd.Flags().StringVar(&f.config, "client-config", "", "file with Kafka's client properties for TLS and passwords")
+	cmd.Flags().StringVar(&f.profile, "profile", "", "`name` of a saved connection; see 'oncelog profile'")
+	ui.CompleteFlag(cmd, "profile", CompleteProfiles)
 	cmd.Flags().DurationVar(&f.Timeout, "timeout", 30*time.Second, "how long the broker may take to answer")
 }
 
+func (f *Flags) choice() choice {
+	return choice{setting{f.servers, "--server"}, setting{f.config, "--client-config"}, setting{f.profile, "--profile"}}
+}
+
 // Given reports whether the command line names a broker.
-func (f *Flags) Given() bool { return f.servers != "" || f.config != "" }
+func (f *Flags) Given() bool { return !f.choice().isEmpty() }
+
+// Available reports whether the command line, a variable or the selected profile names a broker.
+func (f *Flags) Available() bool {
+	if f.Given() {
+		return true
+	}
+	choices, err := defaultChoices()
+	return err != nil || slices.ContainsFunc(choices, func(c choice) bool { return !c.isEmpty() })
+}
 
 // Connect returns a client that a broker has answered. Close it.
 func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, error) {
@@ -49,41 +70,85 @@ func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, erro
 	}
 	if err := f.Within(ctx, client.Ping); err != nil {
 		client.Close()
-		return nil, fmt.Errorf("connect to %s: %w", f.servers, err)
+		return nil, fmt.Errorf("connect to %s: %w%s", f.Servers(), err, f.bypassedHint())
 	}
 	return client, nil
 }
 
-// Servers returns the brokers of a client, for messages.
-func (f *Flags) Servers() string { return f.servers }
+// bypassedHint explains why a connection had no credentials although the user has configured some.
+func (f *Flags) bypassedHint() string {
+	choices, _ := defaultChoices() // an unreadable selection needs no hint
+	configured := slices.ContainsFunc(choices, func(c choice) bool { return c.config.text+c.profile.text != "" })
+	if !configured || f.chosen.properties != nil {
+		return ""
+	}
+	return fmt.Sprintf("\nTLS and saved passwords were not used, because %s names the broker", f.chosen.serversOrigin)
+}
+
+// Servers returns the brokers of a client for messages, with their origin unless it is --server.
+func (f *Flags) Servers() string {
+	servers := strings.Join(f.chosen.servers, ",")
+	if f.servers != "" {
+		return servers
+	}
+	return fmt.Sprintf("%s (%s)", servers, f.chosen.serversOrigin)
+}
+
+// Announce prints on standard error which cluster the command acts on. Every command that deletes or
+// resets something calls it after it has created its client, and before it changes anything.
+func (f *Flags) Announce() { f.note("acting on " + f.Servers()) }
+
+func (f *Flags) note(text string) { ui.Note(f.commands[0].ErrOrStderr(), "%s", text) }
 
 // Client returns a client that has not connected yet. Close it.
 func (f *Flags) Client(more ...kgo.Opt) (*kgo.Client, error) {
 	if f.Timeout <= 0 {
 		return nil, fmt.Errorf("--timeout %v: want a time such as 30s", f.Timeout)
 	}
-	c, err := settings.Read(f.config, os.Environ())
-	if err != nil {
-		return nil, fmt.Errorf("--client-config: %w", err)
-	}
-	if f.servers != "" {
-		c.Set("bootstrap.servers", f.servers, settings.FromFlag, "--server")
-	}
-	servers := c.Get("bootstrap.servers").List(",")
-	if f.servers = strings.Join(servers, ","); len(servers) == 0 {
-		return nil, errors.New("name a broker, such as --server localhost:9092")
-	}
-	for i, server := range servers { // Kafka's clients also take the form of a listener, and ignore its name
-		if _, address, found := strings.Cut(server, "://"); found {
-			servers[i] = address
+	if f.chosen == nil {
+		if err := f.choose(); err != nil {
+			return nil, err
 		}
 	}
-	options := clientSecurity(c)
-	if err := c.Err(); err != nil {
-		return nil, fmt.Errorf("--client-config: %w", err)
+	own := []kgo.Opt{kgo.ClientID("oncelog"), kgo.MetadataMinAge(250 * time.Millisecond)}
+	return kgo.NewClient(slices.Concat(f.options, own, more)...)
+}
+
+// choose sets the connection for all clients of the command, and prints its warnings.
+func (f *Flags) choose() (err error) {
+	c := &connection{}
+	if err := c.add(f.choice()); err != nil {
+		return err
 	}
-	options = append(options, kgo.SeedBrokers(servers...), kgo.ClientID("oncelog"), kgo.MetadataMinAge(250*time.Millisecond))
-	return kgo.NewClient(append(options, more...)...)
+	if c.servers == nil {
+		if err := f.refuseEmpty(); err != nil {
+			return err
+		}
+		if err := c.addDefaults(); err != nil {
+			return err
+		}
+	}
+	if f.options, err = c.options(); err != nil {
+		return err
+	}
+	f.chosen = c
+	for _, warning := range c.warnings {
+		f.note(warning)
+	}
+	return nil
+}
+
+// refuseEmpty returns an error for a flag with an empty value. A script whose variable is not set must
+// not act on the default cluster.
+func (f *Flags) refuseEmpty() error {
+	for _, cmd := range f.commands {
+		for _, name := range []string{"server", "client-config", "profile"} {
+			if flag := cmd.Flag(name); flag.Changed && flag.Value.String() == "" {
+				return fmt.Errorf("--%s is empty: name a broker, such as --server localhost:9092", name)
+			}
+		}
+	}
+	return nil
 }
 
 // Within calls do with a context that ends after the timeout.
@@ -117,9 +182,14 @@ func topicError(name string, err error, message string) error {
 	return fmt.Errorf("topic %q: %w", name, err)
 }
 
+// Protocol returns security.protocol in upper case, or "" if it is absent or wrong.
+func Protocol(c *settings.Properties) string {
+	return c.Get("security.protocol").Choice("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+}
+
 // clientSecurity returns the options for TLS and passwords, and records the problems of their properties.
 func clientSecurity(c *settings.Properties) (options []kgo.Opt) {
-	protocol := c.Get("security.protocol").Choice("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+	protocol := Protocol(c)
 	if strings.HasSuffix(protocol, "SSL") {
 		options = append(options, kgo.DialTLSConfig(clientTLS(c.Get)))
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/profile"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
 
@@ -45,11 +47,11 @@ func Users(ctx context.Context, admin *kadm.Client) (names []string, err error) 
 // completionMax is how long a shell waits for each answer of the broker.
 const completionMax = 2 * time.Second
 
-// Complete returns the shell completion of an argument: names from the broker, if the command
-// line names one before it. Otherwise the shell offers files.
+// Complete returns the shell completion of an argument: names from the broker. The shell offers
+// files if there is no broker, or if the command line is about a directory.
 func (f *Flags) Complete(of Names) cobra.CompletionFunc {
-	return func(cmd *cobra.Command, _ []string, typed string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
-		if !f.Given() {
+	return func(cmd *cobra.Command, args []string, typed string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
+		if !f.Given() && (!f.Available() || namesDirectory(args, typed)) {
 			return nil, cobra.ShellCompDirectiveDefault
 		}
 		f.Timeout = min(f.Timeout, completionMax)
@@ -72,6 +74,28 @@ func (f *Flags) Complete(of Names) cobra.CompletionFunc {
 		slices.Sort(names)
 		return names, cobra.ShellCompDirectiveNoFileComp
 	}
+}
+
+// namesDirectory reports whether the first argument is a directory, or a path is being typed.
+func namesDirectory(args []string, typed string) bool {
+	if len(args) == 0 {
+		return strings.HasPrefix(typed, ".") || strings.ContainsAny(typed, `/\~`)
+	}
+	info, err := os.Stat(args[0])
+	return err == nil && info.IsDir()
+}
+
+// CompleteProfiles is the shell completion of the name of a profile.
+func CompleteProfiles(*cobra.Command, []string, string) (names []cobra.Completion, _ cobra.ShellCompDirective) {
+	store, err := profile.Locate()
+	if err == nil {
+		names, err = store.Names()
+	}
+	if err != nil {
+		cobra.CompErrorln(err.Error())
+		return nil, cobra.ShellCompDirectiveError
+	}
+	return names, cobra.ShellCompDirectiveNoFileComp
 }
 
 func needsQuotes(r rune) bool {

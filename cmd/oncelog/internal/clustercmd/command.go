@@ -137,6 +137,7 @@ func (o *operator) add(ctx context.Context) error {
 }
 
 func (o *operator) remove(ctx context.Context) error {
+	o.flags.Announce()
 	req := kmsg.NewPtrRemoveRaftVoterRequest()
 	req.VoterID = o.node
 	resp, err := req.RequestWith(ctx, o.server)
@@ -178,6 +179,7 @@ func (o *operator) done(change string, err error) error {
 }
 
 func (o *operator) upgrade(ctx context.Context) error {
+	o.flags.Announce()
 	level := 1 << 14
 	for _, m := range o.status.Members {
 		if !m.Alive {

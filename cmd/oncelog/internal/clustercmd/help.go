@@ -30,7 +30,8 @@ may have been made: see 'oncelog cluster status'.`
 const keyHelp = `Print a new private key with its certificate, as PEM. Pass the same file to all
 nodes with --cluster-key. They then use TLS with each other, and accept no other
 node. Any program that has the file can read and change all data. If the output
-is a new file, only its owner may read it.
+is a new file, only its owner may read it. With -o json, the field "pem" has the
+key.
 
 Exit status: 0 done, 2 any error.`
 

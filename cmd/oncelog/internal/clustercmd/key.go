@@ -1,6 +1,7 @@
 package clustercmd
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"io"
@@ -17,24 +18,32 @@ import (
 )
 
 func newKeyCommand() *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use:     "key",
 		Short:   "Print a new key for the nodes of a cluster",
 		Long:    keyHelp,
 		Example: keyExamples,
 		Args:    ui.Usage(cobra.NoArgs),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			key, err := cluster.NewKey()
-			if err != nil {
-				return err
-			}
-			if err := restrict(cmd.OutOrStdout()); err != nil {
-				ui.Note(cmd.ErrOrStderr(), "other users may be able to read the key: %v", err)
-			}
-			_, err = cmd.OutOrStdout().Write(key)
-			return err
-		},
 	}
+	var s ui.Session
+	s.Bind(cmd, func(context.Context, []string) error {
+		key, err := cluster.NewKey()
+		if err != nil {
+			return err
+		}
+		if err := restrict(cmd.OutOrStdout()); err != nil {
+			ui.Note(s.Stderr, "other users may be able to read the key: %v", err)
+		}
+		if s.Out.JSON {
+			s.Out.Begin("key")
+			s.Out.String("pem", string(key))
+			s.Out.End()
+		} else {
+			s.Out.Write(key)
+		}
+		return s.Out.Flush()
+	})
+	return cmd
 }
 
 // restrict leaves a new file, which the shell has made for the output, to its owner.

@@ -11,7 +11,7 @@ import (
 func Commands(root *cobra.Command) (string, error) {
 	p := newPage("Commands", "the help texts of cmd/oncelog")
 	p.text("This page shows the `--help` text of every command. " +
-		"Most commands print JSON with `-o json`; `serve`, `version` and `cluster key` do not. " +
+		"Most commands print JSON with `-o json`; `serve`, `version` and `completion` do not. " +
 		"The exit status is normally 0 for success, 1 for damage and 2 for any other error. Each command states its own exit statuses.")
 	p.text("Commands that take a directory can read it while a single broker or a program is using it. " +
 		"They refuse the directory of a cluster node that is running or has crashed, so use `--server` there. " +

@@ -108,6 +108,7 @@ func (r *rules) add(ctx context.Context, _ []string) error {
 
 // remove names each rule exactly, so that it removes what a dry run shows and nothing else.
 func (r *rules) remove(ctx context.Context, _ []string) error {
+	r.Broker.Announce()
 	found, err := r.stored(ctx)
 	// To take a right away must not remove a rule that denies it.
 	found = slices.DeleteFunc(found, func(one rule) bool { return one.PermissionType != r.permission() })

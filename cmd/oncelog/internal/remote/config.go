@@ -154,6 +154,7 @@ func (c *configs) showOne(one *kmsg.DescribeConfigsResponseResourceConfig) {
 
 // alter sets or deletes configurations, all or none.
 func (c *configs) alter(ctx context.Context, op kmsg.IncrementalAlterConfigOp, args []string) error {
+	c.Broker.Announce()
 	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: c.kind, ResourceName: c.name}
 	change := "unset"
 	for _, arg := range args {

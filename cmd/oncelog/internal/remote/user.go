@@ -71,31 +71,37 @@ func (u *users) choose(args []string) error {
 // passwordMax limits the bytes of a password file.
 const passwordMax = 4 << 10
 
-func (u *users) readPassword(in io.Reader) error {
+func (u *users) readPassword(in io.Reader) (err error) {
 	switch {
 	case u.generate == (u.file != ""):
 		return errors.New("give either --password-file or --generate; a password on the command line would be visible to others")
 	case u.generate:
 		u.password = rand.Text()
 		return nil
-	case u.file != "-":
-		f, err := os.Open(u.file)
+	}
+	u.password, err = ReadPassword(u.file, in)
+	return err
+}
+
+// ReadPassword returns the line in the file of the flag --password-file. It reads in for the file "-".
+func ReadPassword(file string, in io.Reader) (string, error) {
+	if file != "-" {
+		f, err := os.Open(file)
 		if err != nil {
-			return ui.Unreadable(u.file, err)
+			return "", ui.Unreadable(file, err)
 		}
 		defer f.Close()
 		in = f
 	}
 	saved, err := io.ReadAll(io.LimitReader(in, passwordMax+1))
 	if err != nil {
-		return fmt.Errorf("--password-file: %w", err)
+		return "", fmt.Errorf("--password-file: %w", err)
 	}
 	line := bytes.TrimRight(text.Decode(saved), "\r\n")
 	if len(line) == 0 || len(saved) > passwordMax || bytes.ContainsAny(line, "\r\n") {
-		return fmt.Errorf("--password-file %s: want one line with the password", u.file)
+		return "", fmt.Errorf("--password-file %s: want one line with the password", file)
 	}
-	u.password = string(line)
-	return nil
+	return string(line), nil
 }
 
 func (u *users) list(ctx context.Context, _ []string) error {
@@ -121,6 +127,7 @@ func (u *users) list(ctx context.Context, _ []string) error {
 
 // set sends a request for each mechanism, since Kafka refuses two changes of a user in one.
 func (u *users) set(ctx context.Context, args []string) error {
+	u.Broker.Announce()
 	for _, m := range u.chosen {
 		answers, err := u.Admin.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: args[0], Mechanism: m, Iterations: u.iterations, Password: u.password}})
 		if err := u.changed(args[0], m, "password set", answers, err); err != nil {
@@ -131,6 +138,7 @@ func (u *users) set(ctx context.Context, args []string) error {
 }
 
 func (u *users) delete(ctx context.Context, args []string) error {
+	u.Broker.Announce()
 	found := false
 	for _, m := range u.chosen {
 		answers, err := u.Admin.AlterUserSCRAMs(ctx, []kadm.DeleteSCRAM{{User: args[0], Mechanism: m}}, nil)

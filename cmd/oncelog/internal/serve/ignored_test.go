@@ -37,7 +37,8 @@ func TestSettings_IgnoredAreNamed(t *testing.T) {
 		}
 	}
 	if got := startupLog(t, "num.partitions=2\nnum.partitions=2\ncompression.type=lz4\nlog.roll.hours=1",
-		"ONCELOG_DURABILITY=os", "KAFKA_NUM_PARTITIONS=3"); got != "" {
+		"ONCELOG_DURABILITY=os", "KAFKA_NUM_PARTITIONS=3",
+		"ONCELOG_SERVER=a:1", "ONCELOG_CLIENT_CONFIG=b", "ONCELOG_PROFILE=c", "ONCELOG_PROFILE_DIR=d"); got != "" {
 		t.Errorf("with properties that take effect, the log has %q", got)
 	}
 }

@@ -71,6 +71,9 @@ func propertyOf(variable string) string {
 	if !found && !strings.HasPrefix(variable, "ONCELOG_") || slices.Contains(ofScripts, variable) || secretFiles[variable] != "" {
 		return ""
 	}
+	if slices.Contains(ClientVariables, variable) {
+		return ""
+	}
 	name = strings.TrimPrefix(name, "CFG_")
 	return strings.ToLower(strings.NewReplacer("___", "-", "__", "_", "_", ".").Replace(name))
 }

@@ -24,16 +24,18 @@ type Run struct {
 	at   time.Time     // of --at
 }
 
-// Command completes a command. With --server, the command takes only the given number of names as
-// arguments. Otherwise directories precede the names, and cmd.Args checks the arguments. check validates
-// the flags, and may be nil. do receives the names.
+// Command completes a command. With a broker, the command takes only the given number of names as
+// arguments. Otherwise directories precede the names, and cmd.Args checks the arguments. A directory
+// takes precedence over variables and the selected profile. check validates the flags, and may be nil.
+// do receives the names.
 func (r *Run) Command(cmd *cobra.Command, names int, check func() error, do remote.Action) *cobra.Command {
 	r.Broker.Add(cmd)
 	ui.OutputFlag(cmd, new(string))
-	withDirs := cmd.Args
+	withDirs, usesBroker := cmd.Args, false
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		usesBroker = r.Broker.Given() || len(args) <= names && r.Broker.Available()
 		switch {
-		case !r.Broker.Given():
+		case !usesBroker:
 			return ui.Usage(withDirs)(cmd, args)
 		case cmd.Flags().Changed("at"):
 			return ui.UsageError(cmd, errors.New("--at is for directories, not for --server"))
@@ -49,7 +51,7 @@ func (r *Run) Command(cmd *cobra.Command, names int, check func() error, do remo
 		if err := r.Open(cmd); err != nil {
 			return err
 		}
-		if r.Broker.Given() {
+		if usesBroker {
 			return r.Connected(cmd.Context(), args, do)
 		}
 		dirs := len(args) - names

@@ -105,6 +105,7 @@ func (s broker) describe(ctx context.Context, id string) (*transaction, []partic
 
 // abort ends a transaction as a new producer with its id does, which is also how Kafka's tools do it.
 func (s broker) abort(ctx context.Context, id string) (*transaction, []participant, error) {
+	s.Broker.Announce()
 	before, err := s.transaction(ctx, id)
 	if err == nil {
 		err = described(before).checkAbortable("the broker completes it", "coordinator")
@@ -115,6 +116,7 @@ func (s broker) abort(ctx context.Context, id string) (*transaction, []participa
 	if err := s.fence(ctx, before); err != nil {
 		return nil, nil, fmt.Errorf("abort the transaction of %q: %w", id, err)
 	}
+	s.Note("aborted the transaction of %q and fenced its producer", id)
 	after, err := s.transaction(ctx, id)
 	if err != nil {
 		return nil, nil, err

@@ -16,6 +16,9 @@ import (
 )
 
 func (s broker) findHanging(ctx context.Context, q *hangingQuery) (rows []hanging, err error) {
+	if q.end {
+		s.Broker.Announce()
+	}
 	found, err := s.hangingProducers(ctx, q)
 	if err != nil {
 		return nil, fmt.Errorf("it is not known which transactions hang: %w", err)

@@ -161,7 +161,8 @@ A decided transaction, such as one in PrepareCommit, cannot be aborted. It
 completes as decided.
 
 With --server, a running broker aborts the transaction, as it does when a new
-producer takes the id. A commit that arrives first still succeeds.
+producer takes the id. The state that is printed afterwards is therefore Empty.
+A commit that arrives first still succeeds.
 
 ` + ui.ClientHelp + `
 

@@ -15,7 +15,10 @@ const ReadsOnlyHelp = `The command only reads and takes no lock, so the director
 crashed, unless it belongs to a cluster node.`
 
 // ClientHelp is a paragraph for commands that connect to a broker.
-const ClientHelp = `--client-config takes Kafka's client properties: bootstrap.servers,
+const ClientHelp = `Without --server, the broker comes from --profile, from ONCELOG_SERVER or from
+the selected profile: see 'oncelog profile --help'.
+
+--client-config takes Kafka's client properties: bootstrap.servers,
 security.protocol, sasl.mechanism, sasl.jaas.config (or sasl.username and
 sasl.password), and ssl.truststore.* and ssl.keystore.* in PEM, PKCS12 or JKS.`
 
