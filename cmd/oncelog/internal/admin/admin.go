@@ -28,7 +28,9 @@ type Options struct {
 //	/              the status page
 //	/metrics       for Prometheus
 //	/health        200 while records are taken, and in a cluster while the node serves and is in sync; else 503 with the reason
-//	/live          200 while clients are served; 503 before (recovery) and after
+//	/live          200 while the broker runs, also if its node waits for others; 503 before (recovery) and after
+//	/ready         200 while clients are served, and in a cluster while the node is in sync
+//	/ok-to-stop    200 as soon as the node can stop without taking the majority away
 //	/debug/pprof/  profiles of the process
 type Admin struct {
 	server       *http.Server
@@ -83,6 +85,8 @@ func (a *Admin) routes(o Options) http.Handler {
 	mux.Handle("GET /metrics", surveying(a.metrics(o.Logger)))
 	mux.HandleFunc("GET /health", a.health)
 	mux.HandleFunc("GET /live", a.live)
+	mux.HandleFunc("GET /ready", a.ready)
+	mux.HandleFunc("GET /ok-to-stop", a.okToStop)
 	profileRoutes(mux, o.LocalProfiles)
 	return mux
 }

@@ -204,6 +204,8 @@ func TestHealth_FullDisk(t *testing.T) {
 	}
 	b.want("/health", http.StatusServiceUnavailable, "Records are refused: the disk is full")
 	b.want("/live", http.StatusOK)
+	b.want("/ready", http.StatusOK)
+	b.want("/ok-to-stop", http.StatusOK)
 	b.want("/", http.StatusOK, `class="card down"`)
 	b.want("/metrics", http.StatusOK, "\noncelog_appends_refused 1\n")
 	disk.SetCapacity(1 << 30)
@@ -221,6 +223,7 @@ func TestAdmin_NotServing(t *testing.T) {
 	b.want("/", http.StatusServiceUnavailable, "is starting or stopping")
 	b.want("/health", http.StatusServiceUnavailable)
 	b.want("/live", http.StatusServiceUnavailable)
+	b.want("/ready", http.StatusServiceUnavailable)
 	b.want("/metrics", http.StatusOK, "\noncelog_serving 0\n")
 	b.want("/debug/pprof/heap", http.StatusForbidden, "oncelog.admin.profiles")
 	b.want("/other", http.StatusNotFound)

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"net/http"
 	"time"
+
+	"github.com/oncelog/oncelog/cluster"
 )
 
 // checkMax is how long /health waits for the counters. Reading them takes locks that an append holds
@@ -73,4 +75,67 @@ func (s *serving) runningCheck() *check {
 		c.found = counted.findings()
 	}()
 	return c
+}
+
+// ready answers a readiness probe. Unlike health, it succeeds while records are refused for lack of space,
+// because clients must still be able to connect, read and delete.
+func (a *Admin) ready(w http.ResponseWriter, r *http.Request) {
+	s := a.serving.Load()
+	if s == nil {
+		a.live(w, r)
+		return
+	}
+	if err := s.broker.Health(); err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	} else if node := s.broker.Node(); node != nil && !node.Status().InSync() {
+		http.Error(w, "this node is not in sync", http.StatusServiceUnavailable)
+	} else {
+		fmt.Fprintln(w, "ok")
+	}
+}
+
+// stopCheckInterval is how often okToStop reads the status of the cluster.
+const stopCheckInterval = 100 * time.Millisecond
+
+// okToStop responds when the majority does not depend on this node, or when the broker stops. The client
+// limits the wait, as Kubernetes does for a preStop hook.
+func (a *Admin) okToStop(w http.ResponseWriter, r *http.Request) {
+	if err := http.NewResponseController(w).SetWriteDeadline(time.Time{}); err != nil {
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+		return
+	}
+	tick := time.NewTicker(stopCheckInterval)
+	defer tick.Stop()
+	for {
+		if s := a.serving.Load(); s == nil || s.broker.Node() == nil || !holdsMajority(s.broker.Node().Status()) {
+			fmt.Fprintln(w, "ok")
+			return
+		}
+		select {
+		case <-tick.C:
+		case <-r.Context().Done():
+			http.Error(w, "the majority depends on this node", http.StatusServiceUnavailable)
+			return
+		}
+	}
+}
+
+// holdsMajority reports whether a majority runs, and the other nodes that are in sync do not form one.
+// It reports false for a cluster of fewer than three nodes, which can never spare a node.
+func holdsMajority(s cluster.Status) bool {
+	var voters, running, othersInSync int
+	for _, m := range s.Members {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		if m.Alive {
+			running++
+		}
+		if m.Alive && m.InSync && m.Node != s.Node {
+			othersInSync++
+		}
+	}
+	majority := voters/2 + 1
+	return len(s.Members) >= 3 && running >= majority && othersInSync < majority
 }

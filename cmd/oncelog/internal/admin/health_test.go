@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -38,4 +39,22 @@ func TestHealth_HangingDisk(t *testing.T) {
 	must(t, <-appended)
 	<-b.admin.serving.Load().runningCheck().done
 	b.want("/health", http.StatusOK, "ok\n")
+}
+
+// TestHoldsMajority_States describes each node by a letter, beginning with the node that is asked: s is in
+// sync, b is behind, d is down, h has hung up while the leader still lists it as in sync, and j joins.
+func TestHoldsMajority_States(t *testing.T) {
+	for nodes, want := range map[string]bool{
+		"sss": false, "bss": false, "bdd": false, "jjj": false, "s": false, "ss": false, "ssssd": false,
+		"ssd": true, "ssb": true, "ssh": true, "ssj": true, "bbb": true, "sssdd": true,
+	} {
+		var s cluster.Status
+		for i, state := range nodes {
+			s.Members = append(s.Members, cluster.MemberStatus{Node: int32(i), Voter: state != 'j',
+				Alive: state != 'd' && state != 'h', InSync: state == 's' || state == 'h'})
+		}
+		if got := holdsMajority(s); got != want {
+			t.Errorf("%s: got %v, want %v", nodes, got, want)
+		}
+	}
 }
