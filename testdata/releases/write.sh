@@ -46,7 +46,7 @@ start() {
 	: >ready
 	bin/oncelog serve --data "$1" --listen 127.0.0.1:0 --config properties "${@:2}" >ready &
 	brokers+=($!)
-	until grep -q ready ready; do
+	until [[ -s ready ]]; do
 		kill -0 $!
 		sleep 0.1
 	done

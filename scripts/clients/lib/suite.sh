@@ -85,7 +85,7 @@ serve() {
 	pid=$!
 	disown "$pid"
 	echo "$pid" >"$WORK/broker$1.pid"
-	while ! grep -q ready "$ready"; do
+	while [[ ! -s $ready ]]; do
 		lives "$pid" || fail "the broker did not start: see $LOGS/broker$1.log"
 		sleep 0.02
 	done

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/url"
 	"strconv"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/admin"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
+	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
 	"github.com/oncelog/oncelog/internal/text"
 )
@@ -22,7 +24,8 @@ func (s *serving) setCluster(p *settings.Properties) {
 	list := p.Get("oncelog.cluster")
 	if list.Text == "" {
 		for _, row := range s.effective() {
-			if strings.HasPrefix(row.name, "oncelog.cluster.") && p.Get(row.name).Text != "" {
+			forNodes := strings.HasPrefix(row.name, "oncelog.cluster.") || row.name == "oncelog.admin.url"
+			if forNodes && p.Get(row.name).Text != "" {
 				p.Get(row.name).Refuse("needs the list of nodes: add --cluster")
 			}
 		}
@@ -60,6 +63,7 @@ func (s *serving) setCluster(p *settings.Properties) {
 		return
 	}
 	c.Node, s.options.Cluster = int32(*s.options.NodeID), c
+	s.setStatusURL(p.Get("oncelog.admin.url"), c)
 	if p.Err() != nil { // the options are incomplete
 		return
 	}
@@ -68,6 +72,37 @@ func (s *serving) setCluster(p *settings.Properties) {
 	} else if err != nil {
 		list.Refuse("is not possible: %s", inProperties.Replace(text.Plain(err)))
 	}
+}
+
+// setStatusURL sets the URL of the status page that the node publishes.
+func (s *serving) setStatusURL(v settings.Value, c *cluster.Options) {
+	if v.Text == "" {
+		c.URL = defaultStatusURL(s.admin, c.Peers[c.Node])
+	} else if err := member.CheckURL(v.Text); err != nil {
+		v.Refuse("is not possible: %v", err)
+	} else if s.admin == "" {
+		v.Refuse("needs a status page: add --admin")
+	} else {
+		c.URL = v.Text
+	}
+}
+
+// defaultStatusURL returns the URL of an admin address, or "" if it is of no use to the other nodes.
+func defaultStatusURL(adminAddress, nodeAddress string) string {
+	host, port, _ := splitAddress(adminAddress) // the port is 0 without an address
+	nodeHost, _, _ := splitAddress(nodeAddress)
+	if host == "" || net.ParseIP(host).IsUnspecified() {
+		host = nodeHost
+	}
+	page := url.URL{Scheme: "http", Host: net.JoinHostPort(host, strconv.Itoa(port))}
+	if isLoopback(host) && !isLoopback(nodeHost) || member.CheckURL(page.String()) != nil {
+		return ""
+	}
+	return page.String()
+}
+
+func isLoopback(host string) bool {
+	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 }
 
 // peersOf reads a list such as 1=a.example:9191,2=b.example:9191.

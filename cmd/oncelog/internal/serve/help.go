@@ -6,7 +6,9 @@ with transactions. DIR may be new, or the log directory of a stopped Kafka node.
 The broker prints one line when it is ready, with its addresses and its
 durability. Clients that connect earlier wait. It logs administrative changes,
 rebalances, aborted transactions and failed authentication to standard error.
-With --admin, it also serves a status page and metrics.
+With --admin, it also serves a status page and metrics. A node of a cluster is
+ready when it has caught up with a majority. If that takes more than a second,
+it first prints a line that says what it waits for.
 
 By default, the broker listens on this machine only, without passwords or
 encryption. --config reads Kafka's server.properties, including listeners, TLS,

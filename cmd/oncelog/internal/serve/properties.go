@@ -60,6 +60,7 @@ func (s *serving) effective() []property {
 		{"oncelog.virtual.brokers", orDefault(number(1, &o.VirtualBrokers))},
 		{"oncelog.any.replication", boolean(&o.AnyReplication)},
 		{"oncelog.admin.address", s.setAdmin},
+		{"oncelog.admin.url", nil},      // setStatusURL reads it
 		{"oncelog.admin.profiles", nil}, // configure reads it
 		{"oncelog.memory", boolean(&s.memory)},
 		{"oncelog.log.level", s.log.setLevel},

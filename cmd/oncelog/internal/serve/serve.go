@@ -128,10 +128,13 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 		logger.Warn("recovered after an unclean stop", "partitions", n)
 	}
 	logger.Info("started", "version", ui.Version(), "data", place, "listen", s.listening(b), "admin", s.admin)
-	fmt.Fprintf(stdout, "oncelog serves %s on %s, ready in %v. Acknowledged records survive %s.\n",
-		place, s.listening(b), time.Since(began).Round(time.Millisecond), s.survived())
+	// systemd is notified before a node serves. Otherwise, starting the first node would block until all run.
 	if err := notify("READY=1"); err != nil {
 		logger.Warn(err.Error())
+	}
+	if s.awaitServing(ctx, b, stdout) {
+		fmt.Fprintf(stdout, "oncelog serves %s on %s, ready in %v. Acknowledged records survive %s.\n",
+			place, s.listening(b), time.Since(began).Round(time.Millisecond), s.survived())
 	}
 	stopped := awaitEnd(ctx, b, logger)
 	logger.Info("stopping", "reason", cmp.Or(stopped, context.Cause(ctx)))
@@ -176,6 +179,30 @@ func (s *serving) start(dir string) (*broker.Broker, error) {
 		return nil, err
 	}
 	return broker.Start(dir, s.options)
+}
+
+const (
+	servingCheckInterval = 10 * time.Millisecond
+	waitingLineDelay     = time.Second // a node that serves sooner prints only that it is ready
+)
+
+// awaitServing waits until the broker serves clients, and reports false if ctx ends or the node stops first.
+// A node that has to wait prints the reason once. Its log has the later reasons.
+func (s *serving) awaitServing(ctx context.Context, b *broker.Broker, stdout io.Writer) bool {
+	tick, late := time.NewTicker(servingCheckInterval), time.After(waitingLineDelay)
+	defer tick.Stop()
+	for reason := b.Health(); reason != nil; reason = b.Health() { // only a node has a reason
+		select {
+		case <-ctx.Done():
+			return false
+		case <-b.Node().Done():
+			return false
+		case <-late:
+			fmt.Fprintf(stdout, "oncelog listens on %s, and serves no clients yet: %v\n", s.listening(b), reason)
+		case <-tick.C:
+		}
+	}
+	return true
 }
 
 // awaitEnd returns when ctx ends, or with the reason when the node of a cluster stops by itself. Meanwhile
