@@ -91,9 +91,10 @@ func unavailable(id string, err error) error {
 // atomic loads.
 func (c *Coordinator) read(ctx context.Context, n int) error {
 	p := &c.states[n]
+	existed := p.log.Load() != nil // first, because another goroutine may create the partition meanwhile
 	l, err := c.p.Partition(p.Partition)
 	switch {
-	case errors.Is(err, ErrPartitionGone) && p.log.Load() == nil:
+	case errors.Is(err, ErrPartitionGone) && !existed:
 		return nil // no transaction was ever begun
 	case err != nil:
 		return err

@@ -90,3 +90,38 @@ func TestRereadAfterDecision(t *testing.T) {
 	b.mustEnd("x", next, true)
 	b.wantStable()
 }
+
+// lookedUp calls a function after each look-up of a partition, before its result is returned.
+type lookedUp struct {
+	*bed
+	after func()
+}
+
+func (p *lookedUp) Partition(tp topic.Partition) (*log.Log, error) {
+	defer p.after()
+	return p.bed.Partition(tp)
+}
+
+// TestInit_LogCreatedMeanwhile lets a second producer create the transaction log just after the
+// first one has found that it does not exist.
+func TestInit_LogCreatedMeanwhile(t *testing.T) {
+	b := newBed(t, Options{})
+	b.c.Close()
+	b.logs[stateLog].Abandon()
+	delete(b.logs, stateLog)
+	participants := &lookedUp{bed: b, after: func() {}}
+	c, err := Open(t.Context(), b.o, participants)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	participants.after = func() {
+		participants.after = func() {}
+		if _, err := c.InitProducerID(t.Context(), "second", InitOptions{}); err != nil {
+			t.Error(err)
+		}
+	}
+	if _, err := c.InitProducerID(t.Context(), "first", InitOptions{}); err != nil {
+		t.Error(err)
+	}
+}
