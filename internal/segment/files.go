@@ -38,42 +38,63 @@ func (f *Files) Crowded() bool {
 	return f != nil && f.active.len()-f.active.limit > f.active.limit/4
 }
 
-// CloseSome syncs and closes two written files, more than an append opens. It does not wait for
-// the syncs of others. The caller must not hold a lock of a log.
-func (f *Files) CloseSome() { f.syncAndClose(2, false) }
+// CloseSome syncs and closes two written files, more than an append opens. It skips logs that
+// others are syncing. If the number of open files has kept growing because of that, it waits
+// for those syncs and closes the whole excess. The caller must not hold a lock of a log.
+func (f *Files) CloseSome() {
+	if excess := f.active.len() - f.active.limit; excess > f.active.limit/3 {
+		f.syncAndClose(excess, true)
+		return
+	}
+	f.syncAndClose(2, false)
+}
 
 // Relieve closes the least recently used quarter of the open files if an error means that
-// no descriptor is left. It reports whether it closed any; readers may still use the
-// files of a sealed segment. Files that must be synced first stay open; see SyncAndClose.
+// no descriptor is left. It reports whether any were closed meanwhile, by it or by another
+// goroutine; readers may still use the files of a sealed segment. Files that must be synced
+// first stay open; see SyncAndClose.
 func (f *Files) Relieve(err error) bool {
 	if !vfs.IsOutOfFiles(err) {
 		return false
 	}
-	sealed, active := f.sealed.shrink(), f.active.shrink()
-	return sealed || active
+	before := f.closed()
+	f.sealed.shrink()
+	f.active.shrink()
+	return f.closed() != before
 }
 
+// closed returns how many files were closed to make room.
+func (f *Files) closed() int64 { return f.sealed.closed.Load() + f.active.closed.Load() }
+
 // SyncAndClose syncs and closes written files beyond the limit and, if an error means that no
-// descriptor is left, a quarter of them. It reports whether it closed any. The caller
-// must not hold a lock of a log. A nil Files closes nothing.
+// descriptor is left, a quarter of them. It reports whether any were closed meanwhile: another
+// goroutine may close the files that it has synced. The caller must not hold a lock of a log. A
+// nil Files closes nothing.
 func (f *Files) SyncAndClose(err error) (closed bool) {
 	if f == nil {
 		return false
 	}
+	before := f.closed()
 	n := f.active.len() - f.active.limit
 	if vfs.IsOutOfFiles(err) {
 		n = max(n, (f.active.len()+3)/4)
 	}
-	return n > 0 && f.syncAndClose(n, true)
+	if n > 0 {
+		f.syncAndClose(n, true)
+	}
+	if vfs.IsOutOfFiles(err) && f.closed() == before {
+		f.active.awaitEvictions()
+	}
+	return f.closed() != before
 }
 
-func (f *Files) syncAndClose(n int, wait bool) (closed bool) {
+func (f *Files) syncAndClose(n int, wait bool) {
 	for _, e := range f.active.oldest(n) {
 		if w := e.(*writableFile); w.dirty() && w.segment.env.SyncLog != nil {
 			w.syncLog(wait)
 		}
 	}
-	return f.active.evict(n, nil)
+	f.active.evict(n, nil)
 }
 
 // evictable is an open file that can be closed and opened again.
@@ -87,8 +108,12 @@ type evictable interface {
 
 // ring has the open files in the order in which they are considered for closing.
 type ring struct {
-	limit int
-	count atomic.Int32 // len(list)
+	limit  int
+	count  atomic.Int32 // len(list)
+	closed atomic.Int64 // files that evict has closed
+
+	// evicting is read-locked while evict has taken files from the list that are still open.
+	evicting sync.RWMutex
 
 	mu    sync.Mutex // leaf: guards the rest
 	list  []evictable
@@ -120,11 +145,22 @@ func (r *ring) addLocked(e evictable) {
 	r.count.Add(1)
 }
 
-// shrink closes a quarter of the files and reports whether it closed any.
-func (r *ring) shrink() bool { return r.evict((r.len()+3)/4, nil) }
+// shrink closes a quarter of the files.
+func (r *ring) shrink() { r.evict((r.len()+3)/4, nil) }
+
+// awaitEvictions waits until the files that other goroutines have chosen are closed.
+func (r *ring) awaitEvictions() {
+	r.evicting.Lock()
+	defer r.evicting.Unlock()
+}
 
 // evict closes n files, except keep and those that are in use.
-func (r *ring) evict(n int, keep evictable) (closed bool) {
+func (r *ring) evict(n int, keep evictable) {
+	if n <= 0 {
+		return
+	}
+	r.evicting.RLock()
+	defer r.evicting.RUnlock()
 	var busy []evictable
 	for ; n > 0; n-- {
 		victim := r.take(keep)
@@ -132,7 +168,7 @@ func (r *ring) evict(n int, keep evictable) (closed bool) {
 			break
 		}
 		if victim.evict() {
-			closed = true
+			r.closed.Add(1)
 		} else {
 			busy = append(busy, victim)
 		}
@@ -142,7 +178,6 @@ func (r *ring) evict(n int, keep evictable) (closed bool) {
 	for _, e := range busy {
 		r.addLocked(e)
 	}
-	return closed
 }
 
 // take removes and returns the next file that was not used since the hand last passed it,

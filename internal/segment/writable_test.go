@@ -102,3 +102,38 @@ func TestFiles_OpenUntilSynced(t *testing.T) {
 		t.Errorf("%d files are open, want %d; a sync was asked for: %t", got, open, asked)
 	}
 }
+
+// TestFiles_ClosedByAnother checks that a caller without a descriptor may try again when another
+// goroutine has closed the file that it synced.
+func TestFiles_ClosedByAnother(t *testing.T) {
+	b, segments := crowded(t)
+	b.env.SyncLog = func(bool) bool {
+		for _, s := range segments {
+			b.ok(s.Sync())
+		}
+		for b.env.Files.Relieve(syscall.EMFILE) {
+		}
+		return true
+	}
+	if !b.env.Files.SyncAndClose(syscall.EMFILE) {
+		t.Errorf("no file is reported as closed, and %d of 3 are open", b.env.Files.Active())
+	}
+}
+
+// TestFiles_BoundedWhileOthersSync checks that writers do not use up the descriptors while every
+// log is being synced by another goroutine, as during a checkpoint.
+func TestFiles_BoundedWhileOthersSync(t *testing.T) {
+	const limit = 12
+	b := newBed(t)
+	b.env.Files = NewFiles(1, limit)
+	b.env.SyncLog = func(wait bool) bool { return wait }
+	for i := range int64(3 * limit) {
+		b.active(i*1000, 100, history(i*1000, 5))
+		if b.env.Files.Crowded() {
+			b.env.Files.CloseSome()
+		}
+		if n := b.env.Files.Active(); n > limit*4/3 {
+			t.Fatalf("%d files are open with a limit of %d", n, limit)
+		}
+	}
+}
