@@ -1,7 +1,10 @@
 package oncelog
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -130,5 +133,55 @@ func TestTransaction_Lookups(t *testing.T) {
 		t.Errorf("a transaction over %d partitions looks up %d, want at most %d", n, got, most)
 	} else {
 		t.Logf("%d look-ups for %d partitions", got, n)
+	}
+}
+
+// TestTransact_AbortCannotWait holds the gate for longer than Transact waits for an abort, as a
+// batch does that is appended to a slow disk. The next transaction must complete that abort.
+func TestTransact_AbortCannotWait(t *testing.T) {
+	s, err := Open("data", Options{FS: NewMemFS()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close(t.Context())
+	if err := s.CreateTopic(t.Context(), "t", TopicConfig{}); err != nil {
+		t.Fatal(err)
+	}
+	p, err := s.NewProducer(t.Context(), ProducerOptions{TransactionalID: "p", Linger: -1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.Close(t.Context())
+	failed := errors.New("failed")
+	err = p.Transact(t.Context(), func(ctx context.Context, x *Txn) error {
+		_, err := x.Send(ctx, "t", Message{Value: []byte("aborted")})
+		p.gate.RLock()
+		return cmp.Or(err, failed)
+	})
+	p.gate.RUnlock()
+	if !errors.Is(err, failed) {
+		t.Fatal(err)
+	}
+	err = p.Transact(t.Context(), func(ctx context.Context, x *Txn) error {
+		_, err := x.Send(ctx, "t", Message{Value: []byte("committed")})
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r, err := s.NewReader(ReaderOptions{Topic: "t", Isolation: ReadCommitted})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	var values []string
+	for record, err := range r.Records(t.Context()) {
+		if err != nil {
+			t.Fatal(err)
+		}
+		values = append(values, string(record.Value))
+	}
+	if !slices.Equal(values, []string{"committed"}) {
+		t.Errorf("read %q", values)
 	}
 }

@@ -24,6 +24,7 @@ type Txn struct {
 	state    txnState              // guarded by the producer's gate
 	lost     atomic.Pointer[error] // why it can only be aborted, or nil
 	decided  atomic.Bool           // the coordinator may have decided the outcome, and will complete it
+	left     atomic.Bool           // Abort could not wait for the gate, so the next Begin aborts it
 
 	mu   sync.Mutex           // guards owed
 	owed map[owedOffset]error // offsets that should be in the transaction and are not yet, and why
@@ -73,13 +74,13 @@ func (p *Producer) Begin(ctx context.Context) (*Txn, error) {
 	if err := p.usable(nil); err != nil {
 		return nil, err
 	}
-	if t := p.txn; t != nil && (t.state == txnCommitting || t.state == txnAborting) {
-		if err := t.end(ctx, t.state == txnCommitting); err != nil {
+	if t := p.txn; t != nil {
+		if t.state == txnOpen && !t.left.Load() {
+			return nil, ErrTxnOpen
+		}
+		if err := t.endAsRequested(ctx); err != nil {
 			return nil, fmt.Errorf("end the last transaction: %w", err)
 		}
-	}
-	if t := p.txn; t != nil && t.state == txnOpen {
-		return nil, ErrTxnOpen
 	}
 	if err := p.awaitConflict(ctx); err != nil {
 		return nil, err
@@ -90,6 +91,17 @@ func (p *Producer) Begin(ctx context.Context) (*Txn, error) {
 	p.txn = &Txn{producer: p}
 	p.touched.Store(false)
 	return p.txn, nil
+}
+
+// endAsRequested repeats the Commit or Abort that has not completed, if there is one.
+func (t *Txn) endAsRequested(ctx context.Context) error {
+	switch t.state {
+	case txnDone:
+		return nil
+	case txnOpen:
+		return t.abort(ctx)
+	}
+	return t.end(ctx, t.state == txnCommitting)
 }
 
 // revive gets a new identity if the transactional id was unused for so long that the
@@ -118,18 +130,22 @@ func (p *Producer) Transact(ctx context.Context, f func(context.Context, *Txn) e
 	if err != nil {
 		return err
 	}
-	defer func() { // f may panic
-		if t.open() {
+	ended := false
+	defer func() { // f may panic, and a commit may fail without ending the transaction
+		if !ended {
 			_ = t.leave(ctx)
 		}
 	}()
 	if err := f(ctx, t); err != nil {
+		ended = true
 		if e := t.leave(ctx); e != nil && ClassOf(e) == ClassFatal && ClassOf(err) != ClassFatal && !errors.Is(e, ErrTxnEnded) {
 			err = errors.Join(err, e)
 		}
 		return err
 	}
-	return t.Commit(ctx)
+	err = t.Commit(ctx)
+	ended = err == nil
+	return err
 }
 
 // leave aborts, but waits at most abortPatience. The next Begin waits for the rest.
@@ -137,12 +153,6 @@ func (t *Txn) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortPatience)
 	defer cancel()
 	return t.Abort(ctx)
-}
-
-func (t *Txn) open() bool {
-	t.producer.gate.RLock()
-	defer t.producer.gate.RUnlock()
-	return t.state == txnOpen && t.producer.txn == t
 }
 
 // Send does the same as Producer.Send in the transaction. Additional error: ErrTxnEnded.
@@ -294,11 +304,12 @@ func (t *Txn) Commit(ctx context.Context) error {
 
 // Abort aborts the transaction: its records are never shown at ReadCommitted, and its offsets
 // are not committed. Even after an error of Abort it cannot be committed any more: call Abort
-// again. Errors: those of Commit; ErrOutcomeUnknown during or after a Commit whose outcome is
+// again, or Begin. Errors: those of Commit; ErrOutcomeUnknown during or after a Commit whose outcome is
 // unknown: call Commit again.
 func (t *Txn) Abort(ctx context.Context) error {
 	if err := t.producer.lock(ctx); err != nil {
 		t.lose(ErrAborted)
+		t.left.Store(true)
 		if t.decided.Load() {
 			return outcomeUnknown(err)
 		}
