@@ -277,8 +277,12 @@ var ErrSnapshotTarget = catalog.ErrSnapshotTarget
 // records that are deleted while the copy is made is freed when it is done.
 //
 // dir must not exist, or be empty. The copy is complete and durable when Snapshot returns nil.
-// It is written to dir+".partial" first, which Snapshot removes if it fails or ctx ends. A
-// topic that is deleted meanwhile may be missing in the copy. A damaged partition is copied as
+// It is written to dir+".partial" first, which Snapshot removes if it fails or ctx ends. If
+// the disk is too slow for that, the error is also an ErrOutcomeUnknown: the cleanup continues in
+// the background, and the next Snapshot to dir waits for it. If ctx ended during the final rename,
+// dir has the complete copy.
+//
+// A topic that is deleted meanwhile may be missing in the copy. A damaged partition is copied as
 // it is, is damaged in the copy too, and is reported by EventPartitionRefused.
 //
 // A store that is open read-only can be copied too. docs/how-to/backup.md describes the copy if

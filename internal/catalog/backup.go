@@ -33,7 +33,12 @@ type SnapshotPartition struct {
 // oncelog.Store.Snapshot.
 func (c *Catalog) Snapshot(ctx context.Context, dir string) ([]SnapshotPartition, error) {
 	b := &backup{c: c, fs: c.o.Log.FS} // not c.fs: the reserve is only for operations that free space
-	err := c.finish(ctx, func() error {
+	done, err := runningBackups.begin(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	err = c.finish(ctx, func() error {
+		defer done()
 		d := &backupDir{fs: b.fs, source: c.dir}
 		return d.create(c.dir, dir, func() error { return b.write(ctx, d.partial) })
 	})
@@ -69,7 +74,10 @@ func (b *backup) write(ctx context.Context, partial string) error {
 	if err := b.copyPartitions(ctx); err != nil {
 		return err
 	}
-	return b.writeRoot(ctx)
+	if err := b.writeRoot(ctx); err != nil {
+		return err
+	}
+	return ctx.Err() // a caller that has given up does not expect the copy to appear
 }
 
 // cut decides what the copy has. No topic is created, changed or deleted during that:

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -465,4 +466,34 @@ func TestSnapshot_Permissions(t *testing.T) {
 			t.Errorf("%s: %v, %v, want %v", name, info.Mode(), err, want)
 		}
 	}
+}
+
+// TestSnapshot_RepeatedAfterCancel cancels a snapshot while the disk hangs, and repeats it before
+// the first one has removed its files.
+func TestSnapshot_RepeatedAfterCancel(t *testing.T) {
+	mem := newMem(t)
+	fsys := faultfs.New(mem, faultfs.Plan{})
+	c := busyStore(t, fsys)
+	ctx, cancel := context.WithCancel(t.Context())
+	hold := make(chan struct{})
+	fsys.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if op.Kind == faultfs.Sync && strings.HasPrefix(op.Name, copyDir) && ctx.Err() == nil {
+			cancel()
+			<-hold
+		}
+		return nil
+	}})
+	if _, err := c.Snapshot(ctx, copyDir); !errors.Is(err, context.Canceled) {
+		t.Errorf("the canceled snapshot: %v", err)
+	}
+	impatient, stop := context.WithTimeout(t.Context(), 10*time.Millisecond)
+	defer stop()
+	if _, err := c.Snapshot(impatient, copyDir); !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("while the disk hangs: %v", err)
+	}
+	close(hold)
+	if _, err := c.Snapshot(t.Context(), copyDir); err != nil {
+		t.Fatal(err)
+	}
+	wantCopy(t, mem, copyDir)
 }
