@@ -22,7 +22,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.instance }} is full within six hours"
-          description: "Delete topics, shorten their retention, or add space."
+          description: "Delete old records with 'oncelog topic trim', delete topics, shorten their retention, or add space."
       - alert: OncelogPartitionsUnavailable
         expr: oncelog_partitions_refused + oncelog_partitions_failed > 0
         for: 2m

@@ -21,27 +21,31 @@ import (
 func NewTopicCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "topic",
-		Short:   "List, create, change and delete the topics of a broker",
+		Short:   "List, create, change, trim and delete the topics of a broker",
 		Long:    topicHelp + topicHelpEnd,
 		Example: topicListExamples + "\n" + topicCreateExamples,
 		Args:    ui.UnknownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	t := &topicAdmin{}
-	list := t.command("list", "List the topics", topicListExamples, t.list)
+	list := t.command("list", "List the topics", topicSizesHelp, topicListExamples, t.list)
 	list.Args = ui.Usage(cobra.NoArgs)
-	create := t.command("create TOPIC", "Create a topic", topicCreateExamples, t.create)
+	create := t.command("create TOPIC...", "Create topics", topicSeveralHelp, topicCreateExamples, t.create)
 	create.Flags().Int32Var(&t.partitions, "partitions", 0, "number of partitions (default the broker's)")
 	create.Flags().Int16Var(&t.replicas, "replicas", 0, "replication factor (default the broker's)")
-	alter := t.command("alter TOPIC", "Add partitions to a topic, or change its configuration", topicAlterExamples, t.alter)
+	alter := t.command("alter TOPIC", "Add partitions to a topic, or change its configuration", "",
+		topicAlterExamples, t.alter)
 	alter.Flags().Int32Var(&t.partitions, "partitions", 0, "new number of partitions, larger than before")
 	alter.Flags().StringArrayVar(&t.unset, "unset", nil, "return the configuration `NAME` to its default; can be repeated")
 	for _, c := range []*cobra.Command{create, alter} {
 		c.Flags().StringArrayVar(&t.set, "config", nil, "set a configuration, `NAME=VALUE`; can be repeated")
 	}
-	cmd.AddCommand(list, create, alter,
-		t.command("describe TOPIC", "Show the partitions of a topic, and what is configured for it", topicDescribeExamples, t.describe),
-		t.command("delete TOPIC", "Delete a topic with all its records", topicDeleteExamples, t.delete))
+	describe := t.command("describe TOPIC", "Show the partitions of a topic, and what is configured for it",
+		topicSizesHelp, topicDescribeExamples, t.describe)
+	remove := t.command("delete TOPIC...", "Delete topics with all their records", topicSeveralHelp,
+		topicDeleteExamples, t.delete)
+	create.Args, remove.Args = ui.Usage(cobra.MinimumNArgs(1)), ui.Usage(cobra.MinimumNArgs(1))
+	cmd.AddCommand(list, create, alter, describe, newTrimCommand(), remove)
 	return cmd
 }
 
@@ -51,7 +55,8 @@ type topicAdmin struct {
 	broker     Flags
 	client     *kgo.Client
 	admin      *kadm.Client
-	name       string
+	names      []string // the arguments, each once
+	name       string   // the first of them
 	partitions int32
 	replicas   int16
 	set, unset []string
@@ -59,8 +64,11 @@ type topicAdmin struct {
 }
 
 // command returns a subcommand that connects to the broker and calls run.
-func (t *topicAdmin) command(use, short, examples string, run func(context.Context) error) *cobra.Command {
-	cmd := &cobra.Command{Use: use + " --server HOST:PORT", Short: short, Long: short + "." + topicHelpEnd, Example: examples, Args: ui.Usage(cobra.ExactArgs(1))}
+func (t *topicAdmin) command(use, short, details, examples string, run func(context.Context) error) *cobra.Command {
+	cmd := &cobra.Command{
+		Use: use + " --server HOST:PORT", Short: short, Long: short + "." + details + topicHelpEnd,
+		Example: examples, Args: ui.Usage(cobra.ExactArgs(1)),
+	}
 	t.broker.Add(cmd)
 	cmd.ValidArgsFunction = t.broker.Complete(Topics)
 	t.Bind(cmd, func(ctx context.Context, args []string) error {
@@ -83,6 +91,7 @@ func (t *topicAdmin) parse(args []string) error {
 	if len(args) > 0 {
 		t.name = args[0]
 	}
+	t.names = slices.Compact(slices.Sorted(slices.Values(args)))
 	if t.partitions < 0 || t.replicas < 0 {
 		return errors.New("--partitions and --replicas cannot be negative")
 	}
@@ -105,6 +114,7 @@ func (t *topicAdmin) list(ctx context.Context) error {
 	if err == nil && len(topics) == 0 {
 		fmt.Fprintln(t.Stderr, "oncelog: the broker shows no topics")
 	}
+	sizes := t.sizesOf(ctx, topics)
 	for _, d := range topics.Sorted() {
 		if d.Err != nil {
 			err = ui.AddError(err, topicError(d.Topic, d.Err, ""))
@@ -115,6 +125,7 @@ func (t *topicAdmin) list(ctx context.Context) error {
 		t.Out.Int("partitions", int64(len(d.Partitions)))
 		t.Out.Int("replicas", int64(d.Partitions.NumReplicas()))
 		t.Out.Bool("internal", d.IsInternal)
+		sizes.show(t.Out, d.Topic, d.Partitions.Numbers()...)
 		t.Out.End()
 	}
 	return err
@@ -126,6 +137,24 @@ func TopicDetail(ctx context.Context, admin *kadm.Client, name string) (kadm.Top
 	return topics[name], topicError(name, errors.Join(err, topics[name].Err), "")
 }
 
+// PartitionNumbers returns the given partitions of a topic in order, or all its partitions if none is given.
+// It fails if the topic or a partition does not exist.
+func PartitionNumbers(ctx context.Context, admin *kadm.Client, name string, only []int32) ([]int32, error) {
+	d, err := TopicDetail(ctx, admin, name)
+	if err != nil {
+		return nil, err
+	}
+	if len(only) == 0 {
+		only = d.Partitions.Numbers()
+	}
+	for _, p := range only {
+		if _, found := d.Partitions[p]; !found {
+			return nil, fmt.Errorf("topic %q has no partition %d: it has 0 to %d", name, p, len(d.Partitions)-1)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(only))), nil
+}
+
 func (t *topicAdmin) describe(ctx context.Context) error {
 	d, err := TopicDetail(ctx, t.admin, t.name)
 	if err != nil {
@@ -134,6 +163,7 @@ func (t *topicAdmin) describe(ctx context.Context) error {
 	starts, startErr := t.admin.ListStartOffsets(ctx, t.name)
 	stable, stableErr := t.admin.ListCommittedOffsets(ctx, t.name)
 	ends, endErr := t.admin.ListEndOffsets(ctx, t.name)
+	sizes := t.sizesOf(ctx, kadm.TopicDetails{t.name: d})
 	for _, p := range d.Partitions.Sorted() {
 		offset := func(name string, of kadm.ListedOffsets) {
 			o, found := of.Lookup(t.name, p.Partition)
@@ -147,6 +177,7 @@ func (t *topicAdmin) describe(ctx context.Context) error {
 		offset("log_start", starts)
 		offset("last_stable", stable)
 		offset("high_watermark", ends)
+		sizes.show(t.Out, t.name, p.Partition)
 		t.Out.End()
 	}
 	err = cmp.Or(startErr, stableErr, endErr, starts.Error(), stable.Error(), ends.Error())
@@ -172,8 +203,11 @@ func (t *topicAdmin) describeConfigs(ctx context.Context) error {
 }
 
 func (t *topicAdmin) create(ctx context.Context) error {
-	r, err := t.admin.CreateTopic(ctx, cmp.Or(t.partitions, -1), cmp.Or(t.replicas, -1), t.configs, t.name)
-	return t.done("created", err, r.ErrMessage)
+	all, err := t.admin.CreateTopics(ctx, cmp.Or(t.partitions, -1), cmp.Or(t.replicas, -1), t.configs, t.names...)
+	return t.doneEach("created", func(name string) (string, error) {
+		r, missing := all.On(name, nil)
+		return r.ErrMessage, cmp.Or(err, missing, r.Err)
+	})
 }
 
 // alter changes the configuration first, because new partitions cannot be taken back.
@@ -194,27 +228,51 @@ func (t *topicAdmin) alter(ctx context.Context) error {
 	if len(changes) > 0 {
 		all, err := t.admin.AlterTopicConfigs(ctx, changes, t.name)
 		r, missing := all.On(t.name, nil)
-		if err := t.done("configured", cmp.Or(err, missing, r.Err), r.ErrMessage); err != nil || t.partitions == 0 {
+		err = t.done(t.name, "configured", cmp.Or(err, missing, r.Err), r.ErrMessage)
+		if err != nil || t.partitions == 0 {
 			return err
 		}
 	}
 	all, err := t.admin.UpdatePartitions(ctx, int(t.partitions), t.name)
 	r, missing := all.On(t.name, nil)
-	return t.done("partitions added", cmp.Or(err, missing, r.Err), r.ErrMessage)
+	return t.done(t.name, "partitions added", cmp.Or(err, missing, r.Err), r.ErrMessage)
 }
 
 func (t *topicAdmin) delete(ctx context.Context) error {
-	r, err := t.admin.DeleteTopic(ctx, t.name)
-	return t.done("deleted", err, r.ErrMessage)
+	t.broker.Announce()
+	all, err := t.admin.DeleteTopics(ctx, t.names...)
+	return t.doneEach("deleted", func(name string) (string, error) {
+		r, missing := all.On(name, nil)
+		return r.ErrMessage, cmp.Or(err, missing, r.Err)
+	})
+}
+
+// doneEach reports the change or the error of each topic, and returns an error if any topic failed.
+func (t *topicAdmin) doneEach(change string, answer func(name string) (message string, err error)) error {
+	failed := 0
+	for _, name := range t.names {
+		message, err := answer(name)
+		if err = t.done(name, change, err, message); len(t.names) == 1 {
+			return err
+		}
+		if err != nil {
+			ui.Note(t.Stderr, "%v", err)
+			failed++
+		}
+	}
+	if failed > 0 {
+		return fmt.Errorf("%d of %d topics could not be %s", failed, len(t.names), change)
+	}
+	return nil
 }
 
 // done prints a change, or returns the error with which the broker refused it.
-func (t *topicAdmin) done(change string, err error, message string) error {
+func (t *topicAdmin) done(name, change string, err error, message string) error {
 	if err == nil {
 		t.Out.Begin("change")
-		t.Out.String("topic", t.name)
+		t.Out.String("topic", name)
 		t.Out.String("change", change)
 		t.Out.End()
 	}
-	return topicError(t.name, err, message)
+	return topicError(name, err, message)
 }

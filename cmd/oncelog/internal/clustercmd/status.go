@@ -176,7 +176,8 @@ func Problems(s cluster.Status) (list []string) {
 		list = append(list, s.Waiting)
 	}
 	if s.Full {
-		list = append(list, "records are refused, because disks are nearly full: delete topics or records, or add space")
+		list = append(list, "records are refused, because disks are nearly full: "+
+			"delete old records with 'oncelog topic trim', delete topics, or add space")
 	}
 	for _, m := range s.Members {
 		if m.Damaged > 0 {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -58,16 +57,9 @@ func (e *Extents) Of(topic string, partition int32) Extent {
 // It fails if a topic or a partition does not exist.
 func (s *Session) Partitions(ctx context.Context, topics []string, only ...int32) (chosen kadm.TopicsSet, err error) {
 	for _, name := range topics {
-		d, err := client.TopicDetail(ctx, s.Admin, name)
+		all, err := client.PartitionNumbers(ctx, s.Admin, name, only)
 		if err != nil {
 			return nil, err
-		}
-		all := d.Partitions.Numbers()
-		if i := slices.IndexFunc(only, func(p int32) bool { return !slices.Contains(all, p) }); i >= 0 {
-			return nil, fmt.Errorf("topic %q has no partition %d: it has 0 to %d", name, only[i], len(all)-1)
-		}
-		if len(only) > 0 {
-			all = only
 		}
 		chosen.Add(name, all...)
 	}

@@ -1,8 +1,11 @@
 package ui
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"math"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -15,8 +18,11 @@ var ErrSeconds = errors.New("the number looks like seconds, but @ takes millisec
 const secondsMin = 1_000_000_000
 
 // ParseMillis returns the first millisecond since 1970 that is not before a time, which is written
-// as a date or as @milliseconds. ok is false if the text is neither.
+// as a date, as @milliseconds, or as a time before now such as -1h. ok is false if the text is none of these.
 func ParseMillis(text string) (ms int64, ok bool, err error) {
+	if d, ok := ParseDuration(text); ok && text[0] == '-' {
+		return time.Now().Add(d).UnixMilli(), true, nil
+	}
 	if digits, found := strings.CutPrefix(text, "@"); found {
 		if ms, err = ParseDigits(digits); err != nil {
 			return 0, false, fmt.Errorf("%w after the @", err)
@@ -31,6 +37,39 @@ func ParseMillis(text string) (ms int64, ok bool, err error) {
 		ms++
 	}
 	return ms, ok, nil
+}
+
+// ParseOffsetOrTime parses an offset, or a time as ParseMillis does. Digits alone are always an offset.
+// others lists what else the flag takes, such as "earliest, latest, ", for the text of the error.
+func ParseOffsetOrTime(text, others string) (at int64, isTime bool, err error) {
+	if at, isTime, err = ParseMillis(text); err != nil || isTime {
+		return at, isTime, err
+	}
+	if at, err = ParseDigits(text); err != nil && !errors.Is(err, strconv.ErrRange) {
+		err = fmt.Errorf("want %san offset, a time like '2026-01-02 15:04' (UTC) or 2026-01-02T15:04:05+01:00, "+
+			"or one like @1700000000000 or -1h", others)
+	}
+	return at, false, err
+}
+
+// durationSyntax captures the sign, the days and the rest of a duration.
+var durationSyntax = regexp.MustCompile(`^([+-]?)(?:([\d.]+)d)?((?:[\d.]+(?:h|m|s|ms))*)$`)
+
+// ParseDuration parses a duration with the units d, h, m, s and ms, such as 90m or -1d12h. A day has 24 hours.
+func ParseDuration(text string) (d time.Duration, ok bool) {
+	parts := durationSyntax.FindStringSubmatch(text)
+	if parts == nil || parts[2]+parts[3] == "" {
+		return 0, false
+	}
+	days, daysErr := time.ParseDuration(cmp.Or(parts[2], "0") + "h")
+	rest, restErr := time.ParseDuration(cmp.Or(parts[3], "0"))
+	if daysErr != nil || restErr != nil || days > (math.MaxInt64-rest)/24 {
+		return 0, false
+	}
+	if d = 24*days + rest; parts[1] == "-" {
+		d = -d
+	}
+	return d, true
 }
 
 // parseTime parses a time in RFC 3339, or as the tables print it. Without a zone it is in

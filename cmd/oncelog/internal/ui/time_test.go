@@ -15,3 +15,19 @@ func TestDurationText(t *testing.T) {
 		}
 	}
 }
+
+func TestParseDuration(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"-1h": -time.Hour, "+90m": 90 * time.Minute, "-1d12h": -36 * time.Hour, "1.5d": 36 * time.Hour,
+		"2m500ms": 120500 * time.Millisecond, "0s": 0,
+	} {
+		if got, ok := ParseDuration(text); got != want || !ok {
+			t.Errorf("%q is %v, %v, want %v", text, got, ok, want)
+		}
+	}
+	for _, text := range []string{"", "-", "0", "-10", "h", ".d", "1h1d", "1d-1h", "1w", "1M", "1 h", "-106752d"} {
+		if got, ok := ParseDuration(text); ok {
+			t.Errorf("%q is accepted as %v", text, got)
+		}
+	}
+}
