@@ -118,6 +118,7 @@ var allowedImports = map[string][]string{
 	"cmd/oncelog/internal/profile":    {"cmd/oncelog/internal/settings", "internal/text"},
 	"cmd/oncelog/internal/profilecmd": {"*"},
 	"cmd/oncelog/internal/source":     {"*"},
+	"cmd/oncelog/internal/scan":       {"*"},
 	"cmd/oncelog/internal/txncmd":     {"*"},
 	"cmd/oncelog/internal/groupcmd":   {"*"},
 	"cmd/oncelog/internal/serve":      {"*"},

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -21,14 +22,14 @@ import (
 // NewCommand returns the command consume.
 func NewCommand() *cobra.Command {
 	c := &consumer{source: source{fs: vfs.Machine()}}
-	var output, format, from, isolation string
+	var given options
 	cmd := &cobra.Command{
 		Use:     "consume {DIR... | --server HOST:PORT} --topic T",
-		Short:   "Print the records of a topic, as a consumer gets them",
+		Short:   "Print the records of topics, as a consumer gets them",
 		Long:    consumeHelp,
 		Example: consumeExamples,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if c.broker.Given() == (len(args) > 0) {
+			if len(args) > 0 && c.broker.Given() || len(args) == 0 && !c.broker.Available() {
 				return ui.UsageError(cmd, errors.New("consume needs either a log directory or --server"))
 			}
 			return nil
@@ -39,17 +40,19 @@ func NewCommand() *cobra.Command {
 			} else if c.source.index < 0 {
 				return ui.UsageError(cmd, fmt.Errorf("--partition %d: partitions are counted from 0", c.source.index))
 			}
-			c.source.dirs = args
+			slices.Sort(c.source.topics)
+			c.source.dirs, c.source.topics = args, slices.Compact(c.source.topics)
 			if err := c.source.choosePartition(); err != nil {
 				return err
 			}
-			if err := c.parse(from, isolation); err != nil {
+			given.hasUntil = cmd.Flags().Changed("until")
+			if err := c.parse(given); err != nil {
 				return ui.UsageError(cmd, err)
 			}
-			if c.print.out, err = ui.NewOutput(cmd.OutOrStdout(), output); err != nil {
+			if c.print.out, err = ui.NewOutput(cmd.OutOrStdout(), given.output); err != nil {
 				return ui.UsageError(cmd, err)
 			}
-			if err := c.print.choose(cmd.Flags().Changed("format"), format); err != nil {
+			if err := c.print.choose(cmd.Flags().Changed("format"), given.format); err != nil {
 				return ui.UsageError(cmd, err)
 			}
 			ctx, stop := ui.Interruptible(cmd.Context())
@@ -58,35 +61,53 @@ func NewCommand() *cobra.Command {
 			if ui.TerminalWidth(cmd.OutOrStdout()) == 0 { // otherwise the records show the progress
 				c.progress = ui.NewProgress(c.stderr)
 			}
-			if c.broker.Given() {
+			if len(args) == 0 {
 				return c.runRemote(ctx)
 			}
 			return c.run(ctx)
 		},
 	}
-	cmd.Flags().StringVar(&c.source.topic, "topic", "", "topic (required)")
-	cmd.Flags().Int32Var(&c.source.index, "partition", 0, "only this partition (default all)")
-	cmd.Flags().StringVar(&from, "from", "earliest", "earliest, earliest-local, latest, an offset, a time or @milliseconds")
-	cmd.Flags().StringVar(&isolation, "isolation", log.ReadUncommitted.String(), "read_uncommitted or read_committed")
-	cmd.Flags().Int64VarP(&c.max, "max", "n", 0, "print at most so many records; 0: all")
-	cmd.Flags().BoolVarP(&c.follow, "follow", "f", false, "wait for more at the end, until Ctrl-C")
-	cmd.Flags().StringVar(&c.groupName, "group", "", "with --server: read as a member of this consumer group, and commit what is printed")
+	c.addFlags(cmd, &given)
+	return cmd
+}
+
+// options has the flags that still have to be parsed.
+type options struct {
+	output, format, from, until, isolation string
+	hasUntil                               bool
+}
+
+func (c *consumer) addFlags(cmd *cobra.Command, given *options) {
+	flags := cmd.Flags()
+	flags.StringSliceVar(&c.source.topics, "topic", nil, "`topic` (required); can be repeated, or separated by commas")
+	flags.Int32Var(&c.source.index, "partition", 0, "only this partition of each topic (default all)")
+	flags.StringVar(&given.from, "from", "earliest",
+		"earliest, earliest-local, latest, an offset, -N for the last N records, a time, or a time ago such as -1h")
+	flags.StringVar(&given.until, "until", "", "stop before this offset or time")
+	flags.StringVar(&given.isolation, "isolation", log.ReadUncommitted.String(), "read_uncommitted or read_committed")
+	flags.Int64VarP(&c.max, "max", "n", 0, "print at most so many records; 0: all")
+	flags.BoolVarP(&c.follow, "follow", "f", false, "wait for more at the end, until Ctrl-C")
+	flags.StringVar(&c.groupName, "group", "",
+		"with --server: read as a member of this consumer group, and commit what is printed")
+	c.filter.addFlags(flags)
 	c.broker.Add(cmd)
 	c.broker.CompleteFlag(cmd, "topic", client.Topics)
 	c.broker.CompleteFlag(cmd, "group", client.Groups)
 	ui.CompleteChoices(cmd, "isolation", log.ReadUncommitted.String(), log.ReadCommitted.String())
-	ui.OutputFlag(cmd, &output)
-	cmd.Flags().BoolVar(&c.print.text, "text", false, "with -o json: add keys and values as text")
-	cmd.Flags().StringVar(&format, "format", "", "print each record in this format, such as '%k %v\\n'")
-	return cmd
+	ui.OutputFlag(cmd, &given.output)
+	flags.BoolVar(&c.print.text, "text", false, "with -o json: add keys and values as text")
+	flags.StringVar(&given.format, "format", "", "print each record in this format, such as '%k %v\\n'")
+	flags.BoolVar(&c.print.pretty, "pretty", false, "print whole values, and indent those that are JSON")
 }
 
 // consumer is one run of consume. Not safe for concurrent use.
 type consumer struct {
-	source    source // with a broker only its topic and index
+	source    source // with a broker only its topics and index
 	broker    client.Flags
 	groupName string
 	from      startingPoint
+	until     endingPoint
+	filter    filter
 	isolation log.Isolation
 	max       int64 // records; 0: all
 	follow    bool
@@ -94,30 +115,39 @@ type consumer struct {
 	stderr    io.Writer
 	progress  *ui.Progress
 
-	merged []*partitionReader // partitions with a current record, ordered by its timestamp
-	shown  int64              // records
-	ended  bool               // everything available was printed
-	code   int                // exit code of partitions that failed while others were read
+	merged    []*partitionReader // partitions with a current record, ordered by its timestamp
+	shown     int64              // records
+	unmatched int64              // records that the filter left out
+	ended     bool               // everything available was printed
+	code      int                // exit code of partitions that failed while others were read
 }
 
 // parse checks the flags that cobra does not check.
-func (c *consumer) parse(from, isolation string) (err error) {
+func (c *consumer) parse(given options) (err error) {
+	for _, name := range c.source.topics {
+		if err := topic.CheckName(name); err != nil {
+			return fmt.Errorf("--topic: %w", err)
+		}
+	}
+	c.print.named = len(c.source.topics) > 1
 	switch {
-	case c.source.topic == "":
+	case len(c.source.topics) == 0:
 		return errors.New("consume needs --topic; 'oncelog topics DIR' lists the topics, 'oncelog topic list' those of a broker")
-	case topic.CheckName(c.source.topic) != nil:
-		return fmt.Errorf("--topic: %w", topic.CheckName(c.source.topic))
-	case c.groupName != "" && !c.broker.Given():
+	case given.hasUntil && c.follow:
+		return errors.New("--until and --follow exclude each other")
+	case c.groupName != "" && len(c.source.dirs) > 0:
 		return errors.New("--group needs --server")
 	case c.groupName != "" && c.source.index != allPartitions:
 		return errors.New("--group and --partition exclude each other: the group assigns the partitions")
 	case c.max < 0:
 		return fmt.Errorf("--max %d: want a number of records, or 0 for all", c.max)
 	}
-	if c.isolation, err = offline.ParseIsolation(isolation); err != nil {
+	if c.isolation, err = offline.ParseIsolation(given.isolation); err != nil {
 		return err
 	}
-	c.from, err = parseStartingPoint(from)
+	if c.from, err = parseStartingPoint(given.from); err == nil && given.hasUntil {
+		c.until, err = parseEndingPoint(given.until, c.from)
+	}
 	return err
 }
 
@@ -163,9 +193,6 @@ func (c *consumer) consume(ctx context.Context) error {
 	}
 	for {
 		c.print.placed = len(c.source.partitions) > 1
-		if err := c.begin(); err != nil {
-			return err
-		}
 		if err := c.drain(ctx); err != nil || c.full() || !c.follow {
 			return err
 		}
@@ -183,7 +210,7 @@ func (c *consumer) consume(ctx context.Context) error {
 
 // begin reports partitions that could not be loaded, and sets the starting points of new
 // partitions.
-func (c *consumer) begin() error {
+func (c *consumer) begin(ctx context.Context) error {
 	var outside []error
 	fresh := 0
 	for _, p := range c.source.partitions {
@@ -197,7 +224,10 @@ func (c *consumer) begin() error {
 		}
 		fresh++
 		p.view.Isolation = c.isolation
-		at, err := p.find(c.from)
+		at, err := c.find(ctx, p)
+		if err != nil && (ctx.Err() != nil || errors.Is(err, errRemovedFile)) {
+			return err
+		}
 		if out, ok := errors.AsType[*rangeError](err); ok {
 			outside = append(outside, err)
 			at = out.nearest()
@@ -235,7 +265,10 @@ func (c *consumer) fail(p *partitionReader, err error) error {
 func (c *consumer) drain(ctx context.Context) error {
 	for try := 1; ; try++ {
 		before := c.shown
-		err := c.merge(ctx)
+		err := c.begin(ctx)
+		if err == nil {
+			err = c.merge(ctx)
+		}
 		if c.shown > before {
 			try = 1
 		}
@@ -243,9 +276,6 @@ func (c *consumer) drain(ctx context.Context) error {
 			return err
 		}
 		if err := c.source.load(); err != nil {
-			return err
-		}
-		if err := c.begin(); err != nil {
 			return err
 		}
 	}
@@ -289,7 +319,7 @@ func (c *consumer) advance(ctx context.Context, p *partitionReader) error {
 		return nil
 	}
 	there := p.ready
-	if !there {
+	for !there {
 		if p.fetched == nil && c.print.out.Failed() {
 			return ui.ErrOutput
 		}
@@ -300,6 +330,13 @@ func (c *consumer) advance(ctx context.Context, p *partitionReader) error {
 		}
 		if err != nil {
 			return c.fail(p, err)
+		}
+		if !there {
+			break
+		}
+		if !c.filter.matches(p.view.Record()) {
+			there, p.ready = false, false
+			c.unmatched++
 		}
 	}
 	if there {
@@ -320,7 +357,7 @@ func (c *consumer) full() bool { return c.max > 0 && c.shown >= c.max }
 // stopped returns the error of a run that Ctrl-C stopped.
 func (c *consumer) stopped() error {
 	switch n := len(c.source.partitions); {
-	case n == 0:
+	case n == 0 || c.shown == 0 && c.source.partitions[n-1].fresh:
 		return errors.New("stopped before the first record")
 	case n == 1:
 		return fmt.Errorf("stopped: continue with %s", c.source.partitions[0].from(c.source.partitions[0].position()))
@@ -334,7 +371,7 @@ func (c *consumer) stopped() error {
 
 // read adds n bytes to the progress, and shows the position in the log.
 func (c *consumer) read(n int) {
-	name := c.source.topic
+	name := strings.Join(c.source.topics, ", ")
 	if len(c.source.partitions) == 1 && c.source.partitions[0].log != nil {
 		p := c.source.partitions[0]
 		name = fmt.Sprintf("%s: offset %d of %d", p, p.view.Position, p.log.Frontiers().LogEnd)

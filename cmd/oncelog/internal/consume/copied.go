@@ -81,7 +81,7 @@ func (e renamedEntry) Name() string { return e.name }
 // choosePartition makes the source read the directory of a single partition, if that is what
 // the only directory contains. Then the topic is optional.
 func (s *source) choosePartition() error {
-	if len(s.dirs) != 1 {
+	if len(s.dirs) != 1 || len(s.topics) > 1 {
 		return nil
 	}
 	c, err := offline.ListContents(s.fs, s.dirs[0])
@@ -102,12 +102,12 @@ func (s *source) choosePartition() error {
 			tp.Topic = name
 		}
 	}
-	if s.topic != "" {
-		tp.Topic = s.topic
+	if len(s.topics) == 1 {
+		tp.Topic = s.topics[0]
 	}
 	if s.index != allPartitions {
 		tp.Index = s.index
 	}
-	s.topic, s.dirs, s.fs = tp.Topic, []string{dir}, &partitionFS{FS: s.fs, dir: dir, partition: tp}
+	s.topics, s.dirs, s.fs = []string{tp.Topic}, []string{dir}, &partitionFS{FS: s.fs, dir: dir, partition: tp}
 	return nil
 }

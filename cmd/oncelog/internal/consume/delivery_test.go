@@ -77,6 +77,7 @@ func TestParseStartingPoint(t *testing.T) {
 		{"0", startingPoint{kind: startOffset}},
 		{"2026", startingPoint{kind: startOffset, at: 2026}},
 		{"9223372036854775807", startingPoint{kind: startOffset, at: 1<<63 - 1}},
+		{"-10", startingPoint{kind: startLast, at: 10}},
 		{"@0", startingPoint{kind: startTime}},
 		{"@1700000000000", startingPoint{kind: startTime, at: 1_700_000_000_000}},
 		{"2023-11-14T22:13:20Z", startingPoint{kind: startTime, at: 1_700_000_000_000}},
@@ -95,7 +96,8 @@ func TestParseStartingPoint(t *testing.T) {
 			t.Errorf("%s: %+v, %v, want %+v", c.text, got, err, c.want)
 		}
 	}
-	for _, text := range []string{"", "now", "Latest", "-1", "+1", "1.5", "1e3", " 1", "@", "@-1", "@1s", "9223372036854775808",
+	for _, text := range []string{"", "now", "Latest", "-0", "--1", "-1x", "1h", "+1", "1.5", "1e3", " 1",
+		"@", "@-1", "@1s", "9223372036854775808",
 		"2026-01", "2026-1-2", "2026-01-02 25:04", "2026-13-02T15:04:05Z", "15:04:05Z"} {
 		if got, err := parseStartingPoint(text); err == nil || !strings.Contains(err.Error(), "--from") {
 			t.Errorf("%q: %+v, %v", text, got, err)
@@ -126,7 +128,8 @@ func TestConsume_Stopped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &consumer{source: source{fs: vfs.Machine(), dirs: []string{dir}, topic: "t"}, print: recordPrinter{out: out}, stderr: io.Discard, progress: &ui.Progress{}}
+	c := &consumer{source: source{fs: vfs.Machine(), dirs: []string{dir}, topics: []string{"t"}},
+		print: recordPrinter{out: out}, stderr: io.Discard, progress: &ui.Progress{}}
 	err = c.run(ctx)
 	if err == nil || ui.ExitCode(err) != ui.ExitFailed || err.Error() != "stopped: continue with --from 600" {
 		t.Errorf("got %v", err)

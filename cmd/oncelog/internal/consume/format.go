@@ -69,8 +69,9 @@ func inert(token formatPart) formatPart {
 	}
 }
 
-// parseFormat parses a --format. Programs get the bytes of records as they are.
-func parseFormat(text string, terminal bool) (f recordFormat, err error) {
+// parseFormat parses a --format. Programs get the bytes of records as they are, except that pretty
+// indents JSON values.
+func parseFormat(text string, terminal, pretty bool) (f recordFormat, err error) {
 	literal := []byte{}
 	flush := func() {
 		if len(literal) > 0 {
@@ -89,6 +90,9 @@ func parseFormat(text string, terminal bool) (f recordFormat, err error) {
 			}
 			flush()
 			token := formatTokens[rest[0]]
+			if pretty && (rest[0] == 'v' || rest[0] == 's') {
+				token = appendPretty
+			}
 			if terminal {
 				token = inert(token)
 			}

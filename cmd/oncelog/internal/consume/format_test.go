@@ -10,7 +10,7 @@ import (
 // TestFormat_Terminal: a terminal gets the escape sequences of the format, and none of a record.
 func TestFormat_Terminal(t *testing.T) {
 	for terminal, want := range map[bool]string{false: "\x1b[1m\x1b[2J\n", true: "\x1b[1m\\x1b[2J\n"} {
-		format, err := parseFormat(`\x1b[1m%v`, terminal)
+		format, err := parseFormat(`\x1b[1m%v`, terminal, false)
 		if err != nil {
 			t.Fatal(err)
 		}

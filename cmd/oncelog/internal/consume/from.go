@@ -1,10 +1,12 @@
 package consume
 
 import (
-	"errors"
+	"context"
 	"fmt"
-	"strconv"
+	"math"
+	"strings"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/scan"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -13,7 +15,7 @@ import (
 // startingPoint is where a consumer begins.
 type startingPoint struct {
 	kind startingKind
-	at   int64 // offset, or time in ms
+	at   int64 // offset, time in ms, or number of records
 }
 
 type startingKind uint8
@@ -24,6 +26,7 @@ const (
 	startLatest
 	startOffset
 	startTime
+	startLast
 )
 
 // parseStartingPoint parses a --from. Digits alone are always an offset.
@@ -36,19 +39,19 @@ func parseStartingPoint(text string) (startingPoint, error) {
 	case "latest":
 		return startingPoint{kind: startLatest}, nil
 	}
-	if ms, ok, err := ui.ParseMillis(text); err != nil {
+	if digits, found := strings.CutPrefix(text, "-"); found {
+		if n, err := ui.ParseDigits(digits); err == nil && n > 0 {
+			return startingPoint{kind: startLast, at: n}, nil
+		}
+	}
+	at, isTime, err := ui.ParseOffsetOrTime(text, "earliest, earliest-local, latest, -N for the last N records, ")
+	switch {
+	case err != nil:
 		return startingPoint{}, fmt.Errorf("--from %q: %w", text, err)
-	} else if ok {
-		return startingPoint{kind: startTime, at: ms}, nil
+	case isTime:
+		return startingPoint{kind: startTime, at: at}, nil
 	}
-	n, err := ui.ParseDigits(text)
-	if errors.Is(err, strconv.ErrRange) {
-		return startingPoint{}, fmt.Errorf("--from %q: %w", text, err)
-	}
-	if err != nil {
-		return startingPoint{}, fmt.Errorf("--from %q: want earliest, earliest-local, latest, an offset, a time like '2026-01-02 15:04' (UTC) or 2026-01-02T15:04:05+01:00, or one like @1700000000000", text)
-	}
-	return startingPoint{kind: startOffset, at: n}, nil
+	return startingPoint{kind: startOffset, at: at}, nil
 }
 
 // rangeError reports an offset outside of the log, as a consumer without auto.offset.reset
@@ -74,31 +77,54 @@ func (e *rangeError) Unwrap() error { return log.ErrOffsetOutOfRange }
 // nearest returns the start or the end of the partition, whichever is nearer to the offset.
 func (e *rangeError) nearest() int64 { return min(max(e.offset, e.start), e.next) }
 
-// find returns the offset of the starting point, which is in the log or at its end.
-func (p *partitionReader) find(from startingPoint) (int64, error) {
+// find sets the end of a partition, and returns the offset of the starting point, which is in the log or
+// at its end.
+func (c *consumer) find(ctx context.Context, p *partitionReader) (at int64, err error) {
 	f := p.log.Frontiers()
 	end := f.HighWatermark
-	if p.view.Isolation == log.ReadCommitted {
+	if c.isolation == log.ReadCommitted {
 		end = max(f.LastStable, f.LogStart)
 	}
-	switch from.kind {
+	records, atTime := scan.Log(p.log, c.isolation), end
+	if c.until.kind == endTime {
+		if atTime, err = p.offsetAt(c.until.at, end); err != nil {
+			return 0, err
+		}
+	}
+	until, err := c.until.find(ctx, records, atTime, end)
+	if err != nil {
+		return 0, p.place(p.explain(err))
+	}
+	if p.until = math.MaxInt64; until < end {
+		p.until = until
+	}
+	switch c.from.kind {
 	case startEarliest:
 		return f.LogStart, nil
 	case startLocal:
 		return p.log.LocalStart(), nil
 	case startTime:
-		found, err := p.log.OffsetForTime(from.at, p.view.Isolation)
-		if err != nil {
-			return 0, fmt.Errorf("look for the first record at %s: %w", ui.TimeText(from.at), err)
-		}
-		if found.Offset >= 0 {
-			return found.Offset, nil
-		}
+		return p.offsetAt(c.from.at, end)
 	case startOffset:
-		if from.at < f.LogStart || from.at > f.LogEnd {
-			return 0, &rangeError{partition: p.Partition, offset: from.at, start: f.LogStart, next: f.LogEnd}
+		if c.from.at < f.LogStart || c.from.at > f.LogEnd {
+			return 0, &rangeError{partition: p.Partition, offset: c.from.at, start: f.LogStart, next: f.LogEnd}
 		}
-		return from.at, nil
+		return c.from.at, nil
+	case startLast:
+		found, err := records.Last(ctx, max(f.LogStart, p.log.LocalStart()), until, c.from.at, c.filter.matches)
+		return found.Offset, p.place(p.explain(err))
 	}
 	return end, nil
+}
+
+// offsetAt returns the first offset whose record is not older than a time, or end if there is none.
+func (p *partitionReader) offsetAt(ms, end int64) (int64, error) {
+	found, err := p.log.OffsetForTime(ms, p.view.Isolation)
+	if err != nil {
+		return 0, fmt.Errorf("look for the first record at %s: %w", ui.TimeText(ms), err)
+	}
+	if found.Offset < 0 {
+		return end, nil
+	}
+	return found.Offset, nil
 }

@@ -5,22 +5,28 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/internal/topic"
 )
 
 // membership is the part of a remoteConsumer in a consumer group. The client calls back from its
 // own goroutines, so changes are queued, and the goroutine that prints applies them.
 type membership struct {
 	*remoteConsumer
-	ranges  map[int32]unprinted // of each partition if the group has no offset; fixed before it joins
-	starts  map[int32]int64     // log starts, as fixed
-	awaited int                 // partitions that are assigned, and whose offsets are not known yet
+	ranges  map[topic.Partition]unprinted // of each partition if the group has no offset; fixed before it joins
+	starts  kadm.ListedOffsets            // log starts, as fixed
+	awaited int                           // partitions that are assigned, and whose offsets are not known yet
 	joined  bool
-	printed map[int32]int64 // the next offsets that are not committed yet
+	served  bool                      // it had partitions at some time
+	printed map[topic.Partition]int64 // the next offsets that are not committed yet
 
 	mu      sync.Mutex
 	changes []func()
@@ -33,17 +39,65 @@ func (m *membership) options() []kgo.Opt {
 		kgo.OnPartitionsAssigned(m.assigned), kgo.AdjustFetchOffsetsFn(m.placed), kgo.OnPartitionsRevoked(m.revoked), kgo.OnPartitionsLost(m.revoked)}
 }
 
-// join subscribes to the topic. Call it when ranges is filled.
-func (m *membership) join(ctx context.Context) error {
-	starts, err := m.admin.ListStartOffsets(ctx, m.source.topic)
-	if err = cmp.Or(err, starts.Error()); err != nil {
-		return fmt.Errorf("offsets of topic %q: %w", m.source.topic, err)
+// join subscribes to the topics. Call it when ranges is filled.
+func (m *membership) join(ctx context.Context) (err error) {
+	if !m.follow {
+		if err := m.checkIdle(ctx); err != nil {
+			return err
+		}
 	}
-	for p, start := range starts[m.source.topic] {
-		m.starts[p] = start.Offset
+	m.starts, err = m.admin.ListStartOffsets(ctx, m.source.topics...)
+	if err = cmp.Or(err, m.starts.Error()); err != nil {
+		return fmt.Errorf("offsets of %s: %w", strings.Join(m.source.topics, ", "), err)
 	}
-	m.client.AddConsumeTopics(m.source.topic)
+	m.client.AddConsumeTopics(m.source.topics...)
 	return nil
+}
+
+// sharingAdvice ends the errors about a group whose other members read the topics.
+const sharingAdvice = "omit --group to see the records without changing the group, " +
+	"or add --follow to share the partitions with its members"
+
+// checkIdle returns an error if a member of the group reads one of the topics. A short visit would cause two
+// rebalances, and would get only some of the partitions, or none.
+func (m *membership) checkIdle(ctx context.Context) error {
+	read, err := m.subscriptions(ctx)
+	if err != nil {
+		return fmt.Errorf("group %q: %w", m.groupName, err)
+	}
+	for _, name := range m.source.topics {
+		if slices.Contains(read, name) {
+			return fmt.Errorf("group %q has members that read topic %q: %s", m.groupName, name, sharingAdvice)
+		}
+	}
+	return nil
+}
+
+// subscriptions returns the topics that the members of the group read.
+func (m *membership) subscriptions(ctx context.Context) (topics []string, err error) {
+	classic, err := m.admin.DescribeGroups(ctx, m.groupName)
+	g := classic[m.groupName]
+	if err = cmp.Or(err, g.Err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
+		return nil, err
+	}
+	if err == nil && g.State != "Dead" {
+		return g.JoinTopics(), nil
+	}
+	// The group is new, or uses the protocol of KIP-848. A broker without that protocol fails this
+	// request, and checkAssigned still reports a group that leaves nothing to read.
+	consumer, _ := m.admin.DescribeConsumerGroups(ctx, m.groupName)
+	for _, member := range consumer[m.groupName].Members {
+		topics = slices.Concat(topics, member.SubscribedTopics, member.Assignment.Topics())
+	}
+	return topics, nil
+}
+
+// checkAssigned returns an error if other members, which joined after checkIdle, got all partitions.
+func (m *membership) checkAssigned() error {
+	if m.served {
+		return nil
+	}
+	return fmt.Errorf("group %q assigned all partitions to other members: %s", m.groupName, sharingAdvice)
 }
 
 // isRefusal reports whether the group will not take this member, however often it asks.
@@ -72,45 +126,64 @@ func (m *membership) settle() {
 func (m *membership) waits() bool { return !m.joined || m.awaited > 0 }
 
 func (m *membership) assigned(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
-	n := len(partitions[m.source.topic])
-	m.later(func() { m.joined, m.awaited = true, n })
+	n := len(listOf(partitions))
+	m.later(func() {
+		if m.follow && n == 0 && !m.served && !m.joined {
+			m.note("group %q has assigned no partitions to this consumer yet", m.groupName)
+		}
+		m.joined, m.awaited, m.served = true, n, m.served || n > 0
+	})
 }
 
 func (m *membership) revoked(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
-	gone := partitions[m.source.topic]
+	gone := listOf(partitions)
 	m.later(func() {
-		for _, p := range gone {
-			delete(m.left, p)
-			delete(m.printed, p)
+		for _, tp := range gone {
+			delete(m.left, tp)
+			delete(m.printed, tp)
 			m.joined = false
 		}
 	})
 }
 
+func listOf(partitions map[string][]int32) (all []topic.Partition) {
+	for name, numbers := range partitions {
+		for _, index := range numbers {
+			all = append(all, topic.Partition{Topic: name, Index: index})
+		}
+	}
+	return all
+}
+
 // placed returns where to fetch: at the committed offsets, and without one where --from says.
 func (m *membership) placed(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
-	own := offsets[m.source.topic]
-	for p, o := range own {
-		r, known := m.ranges[p]
-		if !known { // added after the start
-			r.end = m.endOf(0)
+	for name, own := range offsets {
+		for index, o := range own {
+			own[index] = kgo.NewOffset().At(m.place(topic.Partition{Topic: name, Index: index}, o.EpochOffset().Offset))
 		}
-		committed := o.EpochOffset().Offset
-		if committed >= 0 {
-			r.next = max(committed, m.starts[p])
-		}
-		own[p] = kgo.NewOffset().At(r.next)
-		m.later(func() {
-			if committed >= 0 && committed < r.next {
-				m.note("%s-%d: the offsets %d to %d were removed before the group read them", m.source.topic, p, committed, r.next-1)
-			}
-			m.client.ResumeFetchPartitions(map[string][]int32{m.source.topic: {p}})
-			m.left[p] = &unprinted{r.next, max(r.end, r.next)}
-			m.moveTo(p, r.next)
-		})
 	}
 	m.later(func() { m.awaited = 0 })
 	return offsets, nil
+}
+
+// place returns the first offset to fetch in an assigned partition, and queues the start of printing.
+func (m *membership) place(tp topic.Partition, committed int64) int64 {
+	r, known := m.ranges[tp]
+	if !known { // added after the start
+		r.end = m.endOf(0)
+	}
+	if committed >= 0 {
+		r.next = max(committed, m.starts[tp.Topic][tp.Index].Offset)
+	}
+	m.later(func() {
+		if committed >= 0 && committed < r.next {
+			m.note("%s: the offsets %d to %d were removed before the group read them", tp, committed, r.next-1)
+		}
+		m.client.ResumeFetchPartitions(map[string][]int32{tp.Topic: {tp.Index}})
+		m.left[tp] = &unprinted{r.next, max(r.end, r.next)}
+		m.moveTo(tp, r.next)
+	})
+	return r.next
 }
 
 // commit commits what was printed, after it has left the program. Ctrl-C does not stop it.
@@ -119,13 +192,13 @@ func (m *membership) commit(ctx context.Context) error {
 	if len(m.printed) == 0 || m.print.out.Flush() != nil { // the caller reports the output
 		return nil
 	}
-	offsets := map[int32]kgo.EpochOffset{}
-	for p, next := range m.printed {
-		offsets[p] = kgo.EpochOffset{Epoch: -1, Offset: next}
+	offsets := map[string]map[int32]kgo.EpochOffset{}
+	for tp, next := range m.printed {
+		setByTopic(offsets, tp, kgo.EpochOffset{Epoch: -1, Offset: next})
 	}
 	clear(m.printed)
 	err := m.broker.Within(context.WithoutCancel(ctx), func(ctx context.Context) (err error) {
-		m.client.CommitOffsetsSync(ctx, map[string]map[int32]kgo.EpochOffset{m.source.topic: offsets},
+		m.client.CommitOffsetsSync(ctx, offsets,
 			func(_ *kgo.Client, _ *kmsg.OffsetCommitRequest, response *kmsg.OffsetCommitResponse, failed error) {
 				if err = failed; err != nil {
 					return

@@ -3,14 +3,14 @@ package consume
 import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 
 // consumeHelp is the description in 'oncelog consume --help'.
-const consumeHelp = `Print the records of a topic, as Kafka's Java consumer would deliver them. DIR
-is a log directory; name all directories of a broker that has several
+const consumeHelp = `Print the records of one or more topics, as Kafka's Java consumer would deliver
+them. DIR is a log directory; name all directories of a broker that has several
 (log.dirs). DIR may also be a copy of one partition's directory, which needs no
 --topic.
 
 Without --partition, the records of all partitions are merged by their
 timestamps. Each partition keeps its order, and the output names the partition
-of each record.
+of each record. With several topics it also names the topic.
 
 --from says where to begin in each partition:
   earliest              the log start
@@ -24,11 +24,30 @@ of each record.
                         the end if all are older. Date alone, seconds and RFC
                         3339 are taken too; without a zone it is in UTC
   @1700000000000        the same, in ms since 1970
+  -1h                   the same, one hour ago. The units are d, h, m, s and ms,
+                        as in -1d12h
+  -10                   the last 10 records of each partition. Only records that
+                        are printed count: no markers, no offsets that
+                        compaction has emptied, and nothing that --isolation,
+                        --until or a filter leaves out
+
+--until takes an offset or a time. Each partition stops before that offset, or
+before its first record that is not older than that time.
+
+--key, --value, --header, --key-regexp and --value-regexp are filters. A record
+is printed if it has one of the keys and passes all other filters. A null key or
+value passes no filter on it. The command itself filters, so it reads all
+records from --from to --until. --max counts the printed records.
 
 Tables show times in UTC, bytes that are not printable as 0x and hex, and the
 first 120 bytes of long keys and values. JSON (-o json) has all bytes of keys
 and values in hex; --text adds key_text and value_text, which are null unless
 the bytes are UTF-8.
+
+--pretty prints a line about each record, and its whole value below. It indents
+JSON values, and keeps their numbers and the order of their keys. Other values,
+and JSON with more than 64 levels, stay as they are. With --format, it applies
+to %v and %s.
 
 --format takes the format of 'kcat -f', and adds no line end of its own:
   %k  key                   %K  its length, -1 for null
@@ -50,12 +69,14 @@ the output of its partition, and the error names the --from that skips it.
 
 With --server the records come from a running broker, oncelog's or any other, up
 to where its partitions ended at the start. They are printed as they arrive, not
-merged by time, and there is no summary. --follow also reads partitions that are
-added, and waits for a broker that is gone.
+merged by time, and the summary counts only what the filters left out. --follow
+also reads partitions that are added, and waits for a broker that is gone.
 
 --group joins a consumer group, reads its assigned partitions from their
 committed offsets, and commits each record after printing it. --from applies
-only to partitions without a committed offset.
+only to partitions without a committed offset. The group also moves past records
+that a filter leaves out. If other members read the topic, the command joins
+only with --follow, and then takes a share of their partitions.
 
 ` + ui.ClientHelp + `
 
@@ -81,6 +102,17 @@ const consumeExamples = `  # all committed records of a topic
 
   # from a running broker
   oncelog consume --server localhost:9092 --topic orders
+
+  # the last ten records of each partition, with JSON values indented
+  oncelog consume --server localhost:9092 --topic orders --from -10 --pretty
+
+  # one customer in two topics, from two hours ago to one hour ago
+  oncelog consume --server localhost:9092 --topic orders,payments \
+      --from -2h --until -1h --key customer-17
+
+  # the last record of each partition with a header and a text in its value
+  oncelog consume --server localhost:9092 --topic orders --from -1 \
+      --header source=shop --value '"status":"failed"'
 
   # what is new since the last time
   oncelog consume --server localhost:9092 --topic orders --group audit`

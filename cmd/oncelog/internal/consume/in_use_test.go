@@ -14,11 +14,13 @@ import (
 // deletes the records that consume was about to read.
 func TestConsume_DirectoryInUse(t *testing.T) {
 	clitest.WhileInUse(t, func(t *testing.T, fsys vfs.FS) (err error) {
-		c := &consumer{source: source{fs: fsys, dirs: []string{"data"}, topic: "t", index: allPartitions}, stderr: io.Discard, progress: &ui.Progress{}}
+		c := &consumer{source: source{fs: fsys, dirs: []string{"data"}, topics: []string{"t"}, index: allPartitions},
+			stderr: io.Discard, progress: &ui.Progress{}}
 		if c.print.out, err = ui.NewOutput(io.Discard, ui.FormatJSON); err != nil {
 			return err
 		}
-		if err := errors.Join(c.parse("earliest", "read_uncommitted"), c.print.choose(false, "")); err != nil {
+		given := options{from: "earliest", isolation: "read_uncommitted"}
+		if err := errors.Join(c.parse(given), c.print.choose(false, "")); err != nil {
 			return err
 		}
 		err = c.run(t.Context())

@@ -16,7 +16,9 @@ type partitionReader struct {
 	topic.Partition
 	dir    string // the log directory
 	single bool   // no other partition is read
+	named  bool   // other topics are read too
 	log    *log.Log
+	until  int64 // the offset of --until, or math.MaxInt64 if the partition is read to its end
 	loaded bool  // the current load found it
 	fresh  bool  // not read yet; the consumer sets the starting point
 	failed error // the partition is not read any more
@@ -35,6 +37,10 @@ var errRemovedFile = errors.New("a file was removed meanwhile")
 // at once. After errRemovedFile the partition has to be loaded again.
 func (p *partitionReader) next(ctx context.Context, bytes int) (bool, error) {
 	for {
+		if p.view.Position >= p.until {
+			p.release()
+			return false, nil
+		}
 		if p.fetched == nil {
 			if err := ctx.Err(); err != nil {
 				return false, err
@@ -47,6 +53,9 @@ func (p *partitionReader) next(ctx context.Context, bytes int) (bool, error) {
 			p.view.Reset(f)
 		}
 		if p.view.Next() {
+			if p.view.Record().Offset >= p.until {
+				continue
+			}
 			p.ready = true
 			return true, nil
 		}
@@ -84,6 +93,9 @@ func (p *partitionReader) position() int64 {
 func (p *partitionReader) from(offset int64) string {
 	if p.single {
 		return fmt.Sprintf("--from %d", offset)
+	}
+	if p.named {
+		return fmt.Sprintf("--topic %s --partition %d --from %d", p.Topic, p.Index, offset)
 	}
 	return fmt.Sprintf("--partition %d --from %d", p.Index, offset)
 }

@@ -13,9 +13,11 @@ import (
 type recordPrinter struct {
 	out    *ui.Output
 	text   bool // add keys and values as text to JSON
+	pretty bool // indent JSON values
 	format recordFormat
 	line   []byte // buffer for a record in this format
 	placed bool   // the table has a column for the partition
+	named  bool   // the table and JSON name the topic
 }
 
 // choose sets the format if one is given, and refuses options that exclude each other.
@@ -25,8 +27,12 @@ func (p *recordPrinter) choose(given bool, format string) (err error) {
 		return errors.New("--format and -o json exclude each other")
 	case p.text && !p.out.JSON:
 		return errors.New("--text belongs to -o json; tables and --format show text anyway")
+	case p.pretty && p.out.JSON:
+		return errors.New("--pretty and -o json exclude each other: -o json prints one line for each record")
 	case given:
-		p.format, err = parseFormat(format, p.out.Terminal())
+		p.format, err = parseFormat(format, p.out.Terminal(), p.pretty)
+	case p.pretty:
+		p.format = prettyFormat(p.out.Terminal())
 	}
 	return err
 }
@@ -48,6 +54,9 @@ func (p *recordPrinter) record(from topic.Partition, r *batch.Record, timestamps
 		w.Begin("record")
 	}
 	if !w.JSON {
+		if p.named {
+			w.String("topic", from.Topic)
+		}
 		if p.placed {
 			w.Int("partition", int64(from.Index))
 		}
@@ -67,6 +76,9 @@ func (p *recordPrinter) record(from topic.Partition, r *batch.Record, timestamps
 	w.Bytes("value", r.Value)
 	w.Object("headers", ui.HeadersOf(r))
 	w.Int("partition", int64(from.Index))
+	if p.named {
+		w.String("topic", from.Topic)
+	}
 	if p.text {
 		w.Text("key_text", r.Key)
 		w.Text("value_text", r.Value)

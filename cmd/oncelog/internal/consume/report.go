@@ -3,6 +3,7 @@ package consume
 import (
 	"fmt"
 	"io"
+	"math"
 	"path/filepath"
 	"strings"
 
@@ -32,6 +33,7 @@ func (c *consumer) reportLeftOut() {
 		{left.Control, "control record", "control records"},
 		{left.Aborted, "record of aborted transactions", "records of aborted transactions"},
 		{left.Repeated, "record with an offset not above the one before", "records with an offset not above the one before"},
+		{c.unmatched, "record that the filters do not match", "records that the filters do not match"},
 	} {
 		switch {
 		case l.n == 1:
@@ -48,7 +50,7 @@ func (c *consumer) reportLeftOut() {
 // reportEnds reports why the records end before the files do.
 func (c *consumer) reportEnds() {
 	for _, p := range c.source.partitions {
-		if p.failed != nil {
+		if p.failed != nil || p.until != math.MaxInt64 {
 			continue
 		}
 		name := ""

@@ -18,26 +18,26 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// allPartitions is the index of a source that reads every partition of its topic.
+// allPartitions is the index of a source that reads every partition of its topics.
 const allPartitions = -1
 
-// source has the partitions that a consumer reads: one or all partitions of a topic, in the log
+// source has the partitions that a consumer reads: one or all partitions of some topics, in the log
 // directories of one broker, as of the time when they were loaded. Loading them again shows
 // what another process has written since. It is not safe for concurrent use.
 type source struct {
-	fs    vfs.FS
-	dirs  []string
-	topic string
-	index int32 // or allPartitions
+	fs     vfs.FS
+	dirs   []string
+	topics []string
+	index  int32 // or allPartitions
 
-	partitions []*partitionReader // by index; they are kept when the logs are loaded again
+	partitions []*partitionReader // in order; they are kept when the logs are loaded again
 	stores     []*oncelog.Store
 	seen       follow.Sighting // state of the files before they were loaded
 }
 
 // wants reports whether a partition should be read.
 func (s *source) wants(tp topic.Partition) bool {
-	return tp.Topic == s.topic && (s.index == allPartitions || tp.Index == s.index)
+	return slices.Contains(s.topics, tp.Topic) && (s.index == allPartitions || tp.Index == s.index)
 }
 
 // open loads the partitions. The error says what to do.
@@ -58,15 +58,18 @@ func (s *source) open() error {
 		}
 		there.Partitions = append(there.Partitions, c.Partitions...)
 	}
-	if !slices.ContainsFunc(there.Partitions, s.wants) {
-		return s.absent(there)
+	for _, name := range s.topics {
+		wanted := func(tp topic.Partition) bool { return tp.Topic == name && s.wants(tp) }
+		if !slices.ContainsFunc(there.Partitions, wanted) {
+			return s.absent(there, name)
+		}
 	}
 	return s.load()
 }
 
 // absent returns the error for partitions that do not exist.
-func (s *source) absent(there *offline.Contents) error {
-	want := topic.Partition{Topic: s.topic, Index: s.index}
+func (s *source) absent(there *offline.Contents, name string) error {
+	want := topic.Partition{Topic: name, Index: s.index}
 	for _, dir := range s.dirs {
 		path := filepath.Join(dir, want.String())
 		if _, err := s.fs.ReadDir(path); errors.Is(err, syscall.ENOTDIR) {
@@ -182,7 +185,7 @@ func (s *source) enter(found []loadedPartition) error {
 		}
 	}
 	for _, p := range s.partitions {
-		p.single = len(s.partitions) == 1
+		p.single, p.named = len(s.partitions) == 1, len(s.topics) > 1
 		if p.failed == nil && !p.loaded {
 			p.failed = fmt.Errorf("%s was deleted meanwhile", filepath.Join(p.dir, p.String()))
 		}

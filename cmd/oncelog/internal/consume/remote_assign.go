@@ -1,0 +1,180 @@
+package consume
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/log"
+)
+
+// listedPartition has the offsets that the broker lists for a partition at the start.
+type listedPartition struct {
+	topic.Partition
+	start int64 // the first offset that --from allows
+	until int64 // the offset at the time of --until, if that is a time
+	end   int64 // the end of what the isolation level shows
+}
+
+// assign finds where to begin and to end in each partition, and starts fetching.
+func (r *remoteConsumer) assign(ctx context.Context) error {
+	var partitions []listedPartition
+	err := r.broker.Within(ctx, func(ctx context.Context) error {
+		for _, name := range r.source.topics {
+			more, err := r.listPartitions(ctx, name)
+			if err != nil {
+				return err
+			}
+			partitions = append(partitions, more...)
+		}
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	r.print.placed, r.listed = len(partitions) > 1, time.Now()
+	var outside []error
+	for _, p := range partitions {
+		if at := r.from.at; r.from.kind == startOffset && (at < p.start || at > p.end) {
+			outside = append(outside, fmt.Errorf("--from %d: %s starts at %d and ends at %d", at, p, p.start, p.end))
+		}
+	}
+	if len(outside) > 0 && len(outside) == len(partitions) {
+		return outside[0]
+	}
+	for _, err := range outside {
+		r.note("%v", err)
+	}
+	ranges := map[topic.Partition]unprinted{}
+	for _, p := range partitions {
+		if ranges[p.Partition], err = r.rangeOf(ctx, p); err != nil {
+			return fmt.Errorf("read %s: %w", p, err)
+		}
+	}
+	if r.group != nil {
+		r.group.ranges = ranges
+		return r.broker.Within(ctx, r.group.join)
+	}
+	offsets := map[string]map[int32]kgo.Offset{}
+	for tp, left := range ranges {
+		if left.next < left.end {
+			r.left[tp] = &left
+			setByTopic(offsets, tp, kgo.NewOffset().At(left.next))
+		}
+	}
+	r.client.AddConsumePartitions(offsets)
+	return nil
+}
+
+// setByTopic sets the value of a partition in a map of the form that the client library uses.
+func setByTopic[V any](m map[string]map[int32]V, tp topic.Partition, value V) {
+	if m[tp.Topic] == nil {
+		m[tp.Topic] = map[int32]V{}
+	}
+	m[tp.Topic][tp.Index] = value
+}
+
+// rangeOf returns the offsets that --from and --until select in a partition.
+func (r *remoteConsumer) rangeOf(ctx context.Context, p listedPartition) (unprinted, error) {
+	records := r.scanner.Partition(p.Partition)
+	end, err := r.until.find(ctx, records, p.until, p.end)
+	if err != nil {
+		return unprinted{}, err
+	}
+	at := p.start
+	switch r.from.kind {
+	case startLatest:
+		at = p.end
+	case startOffset:
+		at = min(max(r.from.at, p.start), p.end)
+	case startLast:
+		found, err := records.Last(ctx, p.start, end, r.from.at, r.filter.matches)
+		if err != nil {
+			return unprinted{}, err
+		}
+		at = found.Offset
+	}
+	return unprinted{at, r.endOf(end)}, nil
+}
+
+// listPartitions returns the partitions of a topic that --partition selects.
+func (r *remoteConsumer) listPartitions(ctx context.Context, name string) (all []listedPartition, err error) {
+	var only []int32
+	if r.source.index != allPartitions {
+		only = []int32{r.source.index}
+	}
+	numbers, err := client.PartitionNumbers(ctx, r.admin, name, only)
+	if err != nil {
+		return nil, err
+	}
+	starts, untils, ends, err := r.listOffsets(ctx, name)
+	for _, index := range numbers {
+		p := listedPartition{Partition: topic.Partition{Topic: name, Index: index}}
+		var failed error
+		offset := func(listed kadm.ListedOffsets) int64 {
+			o, found := listed.Lookup(name, index)
+			if failed = cmp.Or(failed, o.Err); !found {
+				failed = cmp.Or(failed, err, errors.New("the broker returned none"))
+			}
+			return o.Offset
+		}
+		if p.start, p.until, p.end = offset(starts), offset(untils), offset(ends); failed != nil {
+			return nil, fmt.Errorf("offsets of %s: %w", p, failed)
+		}
+		all = append(all, p)
+	}
+	return all, nil
+}
+
+// listOffsets returns the offsets of listedPartition for a topic. After an error some partitions are missing.
+func (r *remoteConsumer) listOffsets(ctx context.Context, name string) (
+	starts, untils, ends kadm.ListedOffsets, err error,
+) {
+	switch r.from.kind {
+	case startTime:
+		starts, err = r.admin.ListOffsetsAfterMilli(ctx, max(r.from.at, 0), name)
+	case startLocal:
+		starts, err = r.admin.ListLocalLogStartOffsets(ctx, name)
+	default:
+		starts, err = r.admin.ListStartOffsets(ctx, name)
+	}
+	list := r.admin.ListEndOffsets
+	if r.isolation == log.ReadCommitted {
+		list = r.admin.ListCommittedOffsets
+	}
+	ends, endErr := list(ctx, name)
+	if r.until.kind != endTime {
+		return starts, ends, ends, cmp.Or(err, endErr)
+	}
+	untils, untilErr := r.admin.ListOffsetsAfterMilli(ctx, max(r.until.at, 0), name)
+	return starts, untils, ends, cmp.Or(err, endErr, untilErr)
+}
+
+// listEvery is how often --follow asks for new partitions.
+const listEvery = 2 * time.Second
+
+// assignAdded starts fetching the partitions that were added to the topics, from their start.
+func (r *remoteConsumer) assignAdded(ctx context.Context) error {
+	for _, name := range r.source.topics {
+		numbers, err := client.PartitionNumbers(ctx, r.admin, name, nil)
+		if err != nil {
+			return err
+		}
+		for _, index := range numbers {
+			if tp := (topic.Partition{Topic: name, Index: index}); r.left[tp] == nil {
+				r.note("%s is new: reading it too", tp)
+				r.left[tp], r.print.placed = &unprinted{0, math.MaxInt64}, true
+				r.client.AddConsumePartitions(map[string]map[int32]kgo.Offset{name: {index: kgo.NewOffset().AtStart()}})
+			}
+		}
+	}
+	return nil
+}

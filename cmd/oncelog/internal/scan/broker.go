@@ -1,0 +1,165 @@
+package scan
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/log"
+)
+
+// Broker reads partitions from their leaders, without changing what its client consumes. It is not safe
+// for concurrent use.
+type Broker struct {
+	Flags     *client.Flags // Its timeout applies to each fetch.
+	Client    *kgo.Client
+	Isolation log.Isolation
+
+	topics map[string]kadm.TopicDetail
+}
+
+// Level returns an isolation level as the client library names it.
+func Level(isolation log.Isolation) kgo.IsolationLevel {
+	if isolation == log.ReadCommitted {
+		return kgo.ReadCommitted()
+	}
+	return kgo.ReadUncommitted()
+}
+
+// Partition returns the records of a partition. A scan must not end after what the isolation level shows.
+func (b *Broker) Partition(tp topic.Partition) Partition {
+	return func(ctx context.Context, from, to int64, visit func(*batch.Record) bool) error {
+		for from < to {
+			var records []*kgo.Record
+			err := b.Flags.Within(ctx, func(ctx context.Context) (err error) {
+				records, from, err = b.fetchFromLeader(ctx, tp, from, to)
+				return err
+			})
+			if err != nil {
+				return err
+			}
+			for _, k := range records {
+				r, err := RecordOf(k)
+				if err != nil || r.Offset >= to || !visit(&r) {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+}
+
+// retryPause is the time between two attempts to reach the leader of a partition.
+const retryPause = 250 * time.Millisecond
+
+// fetchFromLeader repeats a fetch until it succeeds, the broker refuses it, or the context ends.
+func (b *Broker) fetchFromLeader(ctx context.Context, tp topic.Partition, from, to int64) (
+	records []*kgo.Record, next int64, err error,
+) {
+	for {
+		d, known := b.topics[tp.Topic]
+		if _, has := d.Partitions[tp.Index]; !known || !has {
+			if d, err = client.TopicDetail(ctx, kadm.NewClient(b.Client), tp.Topic); err != nil {
+				return nil, from, err
+			}
+			if b.topics == nil {
+				b.topics = map[string]kadm.TopicDetail{}
+			}
+			b.topics[tp.Topic] = d
+		}
+		records, next, err = b.fetch(ctx, &d, tp.Index, from, to)
+		if _, lost := errors.AsType[unreachedError](err); !lost && !isLeaderChange(err) {
+			return records, next, err
+		}
+		delete(b.topics, tp.Topic)
+		select {
+		case <-ctx.Done():
+			return nil, from, err
+		case <-time.After(retryPause):
+		}
+	}
+}
+
+// isLeaderChange reports whether an error code can pass. The library also counts damaged records as that.
+func isLeaderChange(err error) bool {
+	return kerr.IsRetriable(err) && !errors.Is(err, kerr.CorruptMessage)
+}
+
+// unreachedError reports a fetch that got no response.
+type unreachedError struct{ error }
+
+// bytesPerOffset limits the fetches of a short scan. A broker returns the first batch even if it is larger.
+const bytesPerOffset = 16 << 10
+
+// fetch fetches once. It returns the records that a consumer sees, and the offset of the next fetch.
+func (b *Broker) fetch(ctx context.Context, d *kadm.TopicDetail, partition int32, from, to int64) (
+	records []*kgo.Record, next int64, err error,
+) {
+	p, request := kmsg.NewFetchRequestTopicPartition(), kmsg.NewPtrFetchRequest()
+	p.Partition, p.FetchOffset, p.PartitionMaxBytes = partition, from, log.DefaultReadBytes
+	if to-from < log.DefaultReadBytes/bytesPerOffset {
+		p.PartitionMaxBytes = int32(to-from) * bytesPerOffset
+	}
+	request.IsolationLevel = int8(b.Isolation)
+	request.Topics = []kmsg.FetchRequestTopic{
+		{Topic: d.Topic, TopicID: d.ID, Partitions: []kmsg.FetchRequestTopicPartition{p}},
+	}
+	response, err := request.RequestWith(ctx, b.Client.Broker(int(d.Partitions[partition].Leader)))
+	if err != nil {
+		return nil, from, unreachedError{err}
+	}
+	if len(response.Topics) == 0 || len(response.Topics[0].Partitions) == 0 {
+		return nil, from, cmp.Or(kerr.ErrorForCode(response.ErrorCode), error(kerr.OffsetNotAvailable))
+	}
+	answer := &response.Topics[0].Partitions[0]
+	o := kgo.ProcessFetchPartitionOpts{
+		Topic: d.Topic, Partition: partition, Offset: from, IsolationLevel: Level(b.Isolation),
+	}
+	fetched, next := kgo.ProcessFetchPartition(o, answer, kgo.DefaultDecompressor(), nil)
+	end := answer.HighWatermark
+	if b.Isolation == log.ReadCommitted {
+		end = answer.LastStableOffset
+	}
+	switch {
+	case next > from: // An error after these records comes again with the next fetch.
+		return fetched.Records, next, nil
+	case fetched.Err != nil:
+		return nil, from, fetched.Err
+	case end < to: // A new leader has not caught up yet.
+		return nil, from, kerr.OffsetNotAvailable
+	}
+	return nil, to, nil // Compaction has removed the rest.
+}
+
+// RecordOf returns a record of the client library in the form that the records of a batch have.
+func RecordOf(k *kgo.Record) (batch.Record, error) {
+	r := batch.Record{Offset: k.Offset, Timestamp: k.Timestamp.UnixMilli(), Key: k.Key, Value: k.Value}
+	if len(k.Headers) == 0 {
+		return r, nil
+	}
+	headers := make([]batch.RecordHeader, len(k.Headers))
+	for i, h := range k.Headers {
+		headers[i] = batch.RecordHeader(h)
+	}
+	var builder batch.Builder
+	builder.Reset(nil, batch.Plain)
+	builder.Add(0, nil, nil, headers...)
+	b, err := builder.Finish()
+	if err != nil {
+		return r, err
+	}
+	var records batch.Records
+	records.Reset(b)
+	records.Next()
+	r.Headers = records.Record().Headers
+	return r, records.Err()
+}
