@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 )
 
@@ -39,4 +40,21 @@ func TestGroupReset_ManyOffsets(t *testing.T) {
 		}
 		do("config", "set", "max.message.bytes=100000", "--topic", "__consumer_offsets")
 	}
+}
+
+// TestGroupReset_ManyOffsetsInDirectory: a reset of more than 1 MiB of offsets in a directory is stored, and
+// can be undone.
+func TestGroupReset_ManyOffsetsInDirectory(t *testing.T) {
+	t.Parallel()
+	const partitions = 40
+	s, group := shop{t, t.TempDir()}, strings.Repeat("g", 30_000) // each record has the name
+	store, err := oncelog.Open(s.where, oncelog.Options{Direct: true, Durability: oncelog.DurabilityOS})
+	noError(t, err)
+	noError(t, store.CreateTopic(t.Context(), "wide", oncelog.TopicConfig{Partitions: partitions}))
+	s.want(2, "is in use", "group reset WHERE g --topic wide --to earliest")
+	noError(t, store.Close(t.Context()))
+	saved := s.save(s.want(0, "", "group reset WHERE --topic wide --to earliest", group))
+	s.offsets(group, strings.TrimSpace(strings.Repeat("0 ", partitions)))
+	s.want(0, "", "group reset WHERE --undo", saved, group)
+	s.column("group list WHERE", "group", "partitions", "")
 }

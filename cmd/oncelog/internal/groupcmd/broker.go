@@ -93,8 +93,8 @@ func (s broker) consumerMembers(ctx context.Context, names []string, to map[stri
 	return err
 }
 
-// errNoGroup is about a group that the broker does not list.
-var errNoGroup = errors.New("'oncelog group list' shows all that it has")
+// errNoGroup is about a group that does not exist.
+var errNoGroup = errors.New("'oncelog group list' shows all groups")
 
 // group returns one group, or errNoGroup.
 func (s broker) group(ctx context.Context, name string) (*group, error) {
@@ -107,16 +107,14 @@ func (s broker) group(ctx context.Context, name string) (*group, error) {
 	return &groups[0], err
 }
 
-func (s broker) list(ctx context.Context, visit func(*group)) error {
+func (s broker) list(ctx context.Context, _ bool) ([]group, error) {
 	listed, listErr := s.Admin.ListGroups(ctx)
 	if listErr == nil && len(listed) == 0 {
 		s.Note("the broker shows no groups")
 	}
 	groups, err := s.withMembers(ctx, listed.Sorted())
-	for i := range groups {
-		visit(&groups[i])
-	}
-	return errors.Join(listErr, err)
+	s.addLag(ctx, groups)
+	return groups, errors.Join(listErr, err)
 }
 
 func (s broker) describe(ctx context.Context, name string, isolation log.Isolation) (*group, []offset, error) {

@@ -21,6 +21,7 @@ func newDeleteCommand() *cobra.Command {
 	cmd := s.Command(&cobra.Command{Use: "delete GROUP", Short: "Delete a group, or its offsets for some topics", Long: groupDeleteHelp,
 		Example: groupDeleteExamples, Args: cobra.ExactArgs(1), ValidArgsFunction: s.Broker.Complete(client.Groups)}, nil,
 		func(ctx context.Context, args []string) error {
+			s.Broker.Announce()
 			if len(topics) > 0 {
 				return s.deleteOffsets(ctx, args[0], topics)
 			}

@@ -26,18 +26,22 @@ func storedGroup(g *oncelog.GroupInfo) *group {
 	return &group{name: g.Name, kind: g.Kind.String(), protocol: g.ProtocolType, memberCount: g.Members, stored: g}
 }
 
-func (d directories) list(ctx context.Context, visit func(*group)) error {
+func (d directories) list(ctx context.Context, needsLag bool) ([]group, error) {
 	if err := d.Open(committedOffsets); err != nil {
-		return err
+		return nil, err
 	}
-	groups, err := d.Store.Groups().Groups(ctx)
+	stored, err := d.Store.Groups().Groups(ctx)
 	if err == nil && !d.Has(topic.ConsumerOffsets) {
 		d.Note("%s has no %s: no group has committed anything here", d.Name(), topic.ConsumerOffsets)
 	}
-	for i := range groups {
-		visit(storedGroup(&groups[i]))
+	groups := make([]group, len(stored))
+	for i := range stored {
+		groups[i] = *storedGroup(&stored[i])
 	}
-	return err
+	if needsLag {
+		err = errors.Join(err, d.addLag(ctx, groups))
+	}
+	return groups, err
 }
 
 // load opens the partitions for which keep returns true, and returns one group.
@@ -49,7 +53,7 @@ func (d directories) load(ctx context.Context, name string, keep func(topic.Part
 	}
 	g, err = d.Store.Groups().Describe(ctx, name)
 	if errors.Is(err, oncelog.ErrUnknownGroup) {
-		return g, fmt.Errorf("no group %q in %s; 'oncelog group list' shows all that are", name, d.Name())
+		return g, fmt.Errorf("no group %q in %s; %w", name, d.Name(), errNoGroup)
 	}
 	return g, err
 }

@@ -1,3 +1,3 @@
-// Package groupcmd has the group command. Its subcommands list and describe work with log directories
-// and with a running broker, which are the two implementations of backend. reset and delete need a broker.
+// Package groupcmd has the group command. Its subcommands list, describe and reset work with log directories
+// and with a running broker, which implement backend and editor. delete needs a broker.
 package groupcmd

@@ -2,6 +2,8 @@ package groupcmd
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -28,8 +30,8 @@ func NewCommand() *cobra.Command {
 
 // backend reads consumer groups. A method may return a partial result together with an error.
 type backend interface {
-	// list calls visit for all groups, in order.
-	list(ctx context.Context, visit func(*group)) error
+	// list returns all groups, in order. Without needsLag it omits their lag if that is expensive.
+	list(ctx context.Context, needsLag bool) ([]group, error)
 	// describe returns a group and its offsets, with the lag of a consumer at an isolation level.
 	describe(ctx context.Context, name string, isolation log.Isolation) (*group, []offset, error)
 }
@@ -50,8 +52,23 @@ func newListCommand() *cobra.Command {
 		Use: "list {DIR... | --server HOST:PORT}", Short: "List the consumer groups",
 		Long: groupListHelp, Example: groupListExamples, Args: cobra.MinimumNArgs(1),
 	}
-	return r.Command(cmd, 0, nil, func(ctx context.Context, _ []string) error {
-		return r.backend().list(ctx, r.showGroup)
+	order := cmd.Flags().String("sort", "name", "name, or lag for the largest lag first")
+	ui.CompleteChoices(cmd, "sort", "name", "lag")
+	check := func() error {
+		if *order != "name" && *order != "lag" {
+			return fmt.Errorf("--sort %q: want name or lag", *order)
+		}
+		return nil
+	}
+	return r.Command(cmd, 0, check, func(ctx context.Context, _ []string) error {
+		groups, err := r.backend().list(ctx, *order == "lag")
+		if *order == "lag" {
+			slices.SortStableFunc(groups, byLag)
+		}
+		for i := range groups {
+			r.showGroup(&groups[i])
+		}
+		return err
 	})
 }
 

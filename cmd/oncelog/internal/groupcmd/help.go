@@ -8,12 +8,12 @@ import (
 const groupHelp = `Show the consumer groups of a log directory or, with --server, of a running
 broker, as kafka-consumer-groups.sh does:
 
-  list      the groups
+  list      the groups and their lag
   describe  one of them: its committed offsets, and how far it is behind
-  reset     move its offsets (--server only)
+  reset     move its offsets, or undo that
   delete    delete it, or some of its offsets (--server only)
 
-A directory is only read, without a lock: it may be in use or crashed.
+list and describe only read a directory, so it may be in use or crashed.
 
 ` + ui.ExitCodesHelp
 
@@ -39,7 +39,12 @@ pending in ongoing transactions, and those transactions.
 ` + ui.ReadsOnlyHelp + `
 
 With --server, the command asks a running broker. The columns are then group,
-type, protocol type, state and number of members.
+type, protocol type, state, number of members and lag.
+
+Lag is the number of offsets that the group has yet to read in all its
+partitions together, and - if that is unknown for one of them. --sort lag puts
+the group that lags most first. For a directory only --sort lag shows the lag,
+because it has to open the partitions.
 
 ` + ui.ClientHelp + `
 
@@ -54,8 +59,8 @@ const groupListExamples = `  oncelog group list /var/lib/kafka/data
   oncelog group list /var/lib/kafka/data -o json |
       jq -r 'select(.pending > 0) | .group'
 
-  # with a running broker
-  oncelog group list --server localhost:9092`
+  # the groups of a running broker, with the largest lag first
+  oncelog group list --server localhost:9092 --sort lag`
 
 const groupDescribeHelp = `Print the committed offsets of a consumer group and how far it is behind, as
 kafka-consumer-groups.sh does.
@@ -100,6 +105,7 @@ const groupDescribeExamples = `  oncelog group describe /var/lib/kafka/data bill
 
 const groupResetHelp = `Move the committed offsets of a consumer group, so that its consumers read
 records again or skip some. Stop them first: a group with members is refused.
+DIR is the log directory of a stopped broker that is not part of a cluster.
 
 --to says where each partition continues:
   earliest              at the log start
@@ -108,11 +114,40 @@ records again or skip some. Stop them first: a group with members is refused.
   '2026-01-02 15:04'    at the first record that is not older than this time, or
                         at the end if all are older; without a zone it is in UTC
   @1700000000000        the same, in ms since 1970
+  -1h                   the same, one hour ago; the units are d, h, m, s and ms
 
-An offset outside of a partition becomes its nearest end. With --topic the group
-may be new. The output has the old offsets: keep it to undo the change.`
+--by moves from the group's offset in each partition:
+  -10, 10               back or forward by this many offsets
+  -1h                   back to the first record that is at most one hour older
+                        than the last record before the group's offset
+  1h                    forward to the first record that is at least one hour
+                        newer than the group's next record
+
+--to-group copies the offsets of another group. --to-file takes them from a
+file, which has one of these forms:
+  - lines with topic, partition and offset, separated by commas or spaces, as
+    'kafka-consumer-groups.sh --export' writes them
+  - the output of 'group describe', or the new offsets in the output of
+    'group reset', such as that of a dry run
+
+--undo takes the output of an earlier reset, and restores its old offsets, but
+not their metadata. Both flags read tables and JSON, and delete the group's
+offset where the file has - or null.
+
+--topic and --partition limit any reset, and other partitions keep their
+offsets. An offset outside of a partition becomes its nearest end. With --topic,
+--to-group or a file, the group may be new. Many offsets are committed in
+several steps, so after an error the output shows which have changed.
+
+` + ui.ClientHelp + `
+
+Exit status: 0 done, 1 damage found in DIR, 2 any other error.`
 
 const groupResetExamples = `  oncelog group reset billing --server localhost:9092 --to earliest --dry-run
+
+  # go back by one hour, and undo that
+  oncelog group reset billing --server localhost:9092 --by -1h > reset.txt
+  oncelog group reset billing --server localhost:9092 --undo reset.txt
 
   # read one topic again from a time on
   oncelog group reset billing --server localhost:9092 --topic orders \
@@ -120,7 +155,13 @@ const groupResetExamples = `  oncelog group reset billing --server localhost:909
 
   # skip one record that the consumer cannot handle
   oncelog group reset billing --server localhost:9092 --topic orders \
-      --partition 2 --by 1`
+      --partition 2 --by 1
+
+  # start a new group where another one is
+  oncelog group reset billing-v2 --server localhost:9092 --to-group billing
+
+  # set offsets from a file while the broker is stopped
+  oncelog group reset /var/lib/oncelog billing --to-file offsets.csv`
 
 const groupDeleteHelp = `Delete a consumer group with its committed offsets. It must have no members.
 With --topic only those offsets are deleted, and members that read other topics

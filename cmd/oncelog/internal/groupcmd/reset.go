@@ -1,95 +1,180 @@
 package groupcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
+	"io"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/grouplag"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/scan"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/source"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/topic"
+)
+
+// positions has a number for each of some partitions, such as the committed offsets of a group.
+type positions = map[topic.Partition]int64
+
+// move is the change of one offset. from and to are grouplag.NoOffset if the group has none.
+type move struct {
+	topic.Partition
+	from, to int64
+	remote.Extent
+}
+
+// editor reads and changes the offsets of groups, on a broker or in a directory.
+type editor interface {
+	// announce names the cluster or the directory on standard error.
+	announce()
+	// committed returns the number of active members and the offsets of a group, or errNoGroup.
+	committed(ctx context.Context, group string) (members int, offsets positions, err error)
+	// partitions returns the given partitions of the topics, or all their partitions if none is given.
+	partitions(ctx context.Context, topics []string, only []int32) ([]topic.Partition, error)
+	// setExtents sets the extents of the moves. Call it before records and offsetsAt.
+	setExtents(ctx context.Context, moves []move) error
+	// records returns the records of a partition, including aborted ones.
+	records(tp topic.Partition) scan.Partition
+	// offsetsAt returns the first offset at or after each time in ms, or -1 if all records are older.
+	offsetsAt(ctx context.Context, times positions) (positions, error)
+	// write commits the new offsets and deletes those of removals. It calls done for each stored move.
+	write(ctx context.Context, group string, commits, removals []move, done func(*move)) error
+}
+
+// targetKind is the way in which the command line gives the new offsets.
+type targetKind uint8
+
+const (
+	toEarliest targetKind = iota
+	toLatest
+	toOffset
+	toTime
+	byOffsets
+	byTime
+	toGroup
+	toFile
 )
 
 // reset is one run of 'group reset'.
 type reset struct {
-	broker
-	topics     []string
-	partitions []int32
-	to         string
-	by         int64
-	dryRun     bool
+	source.Run
+	editor editor
+	topics []string
+	only   []int32
+	dryRun bool
 
-	// to, parsed: an offset, or a time in ms. Neither is negative.
-	offset, millis int64
-	isTime         bool
+	kind     targetKind
+	amount   int64      // offset, time in ms, or the difference of either
+	other    string     // group of --to-group, or name of the file
+	file     offsetFile // of --to-file or --undo
+	restores bool       // --undo
 }
 
+// targetFlags are the flags that give the new offsets.
+var targetFlags = []string{"to", "by", "to-group", "to-file", "undo"}
+
 func newResetCommand() *cobra.Command {
-	r := &reset{broker: broker{&remote.Session{}}}
-	cmd := &cobra.Command{Use: "reset GROUP {--to WHERE | --by N}", Short: "Move the committed offsets of a group", Long: groupResetHelp,
-		Example: groupResetExamples, Args: cobra.ExactArgs(1), ValidArgsFunction: r.Broker.Complete(client.Groups)}
-	r.Command(cmd, func([]string) error { return r.parse(cmd.Flags().Changed("by")) }, r.run)
-	cmd.Flags().StringVar(&r.to, "to", "", "earliest, latest, an offset, a time or @milliseconds")
-	cmd.Flags().Int64Var(&r.by, "by", 0, "move by this many offsets; a negative number moves back")
-	cmd.Flags().StringArrayVar(&r.topics, "topic", nil, "all partitions of this `topic`; can be repeated (default those with an offset)")
-	cmd.Flags().Int32SliceVar(&r.partitions, "partition", nil, "only these `partitions` of --topic, with commas between them")
-	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "show what would change, and change nothing")
+	r := &reset{}
+	cmd := &cobra.Command{
+		Use: "reset {DIR | --server HOST:PORT} GROUP", Short: "Move the committed offsets of a group",
+		Long: groupResetHelp, Example: groupResetExamples, Args: cobra.ExactArgs(2),
+		ValidArgsFunction: r.Broker.Complete(client.Groups),
+	}
+	r.Command(cmd, 1, func() error { return r.parse(cmd) }, r.run)
+	flags := cmd.Flags()
+	flags.String("to", "", "earliest, latest, an offset, a time, or a time ago such as -1h")
+	flags.String("by", "", "move by a number of offsets, or by a time such as -1h; a negative amount moves back")
+	flags.String("to-group", "", "copy the offsets of this `group`")
+	flags.String("to-file", "", "set the offsets in this `file`; - is standard input")
+	flags.String("undo", "", "restore the old offsets from this `file` with the output of a reset")
+	flags.StringArrayVar(&r.topics, "topic", nil,
+		"all partitions of this `topic`; can be repeated (default those with an offset)")
+	flags.Int32SliceVar(&r.only, "partition", nil, "only these `partitions` of --topic, with commas between them")
+	flags.BoolVar(&r.dryRun, "dry-run", false, "show what would change, and change nothing")
 	r.Broker.CompleteFlag(cmd, "topic", client.Topics)
+	r.Broker.CompleteFlag(cmd, "to-group", client.Groups)
 	ui.CompleteChoices(cmd, "to", "earliest", "latest")
 	return cmd
 }
 
-func (r *reset) parse(shifts bool) (err error) {
+func (r *reset) parse(cmd *cobra.Command) error {
+	var given []string
+	for _, name := range targetFlags {
+		if cmd.Flags().Changed(name) {
+			given = append(given, name)
+		}
+	}
 	switch {
-	case shifts == (r.to != ""):
-		return errors.New("give either --to or --by")
-	case len(r.partitions) > 0 && len(r.topics) != 1:
+	case len(given) != 1:
+		return errors.New("give either --to or --by, or one of --to-group, --to-file and --undo")
+	case len(r.only) > 0 && len(r.topics) != 1:
 		return errors.New("--partition needs one --topic")
-	case shifts || r.to == "earliest" || r.to == "latest":
-		return nil
 	}
-	if r.millis, r.isTime, err = ui.ParseMillis(r.to); err == nil && !r.isTime {
-		r.offset, err = ui.ParseDigits(r.to)
+	value := cmd.Flag(given[0]).Value.String()
+	if err := r.parseTarget(given[0], value, cmd.InOrStdin()); err != nil {
+		return fmt.Errorf("--%s %q: %w", given[0], value, err)
 	}
-	if errors.Is(err, ui.ErrSeconds) {
-		return fmt.Errorf("--to %q: %w", r.to, err)
-	}
-	if err != nil {
-		return fmt.Errorf("--to %q: want earliest, latest, an offset, a time like '2026-01-02 15:04' (UTC), or one like @1700000000000", r.to)
-	}
-	r.millis = max(r.millis, 0)
 	return nil
 }
 
-// move is the change of one offset.
-type move struct {
-	topic     string
-	partition int32
-	from, to  int64 // from is −1 if nothing was committed
-	remote.Extent
+func (r *reset) parseTarget(flag, value string, stdin io.Reader) (err error) {
+	switch {
+	case flag == "to-group":
+		r.kind, r.other = toGroup, value
+	case flag == "to-file" || flag == "undo":
+		r.kind, r.other, r.restores = toFile, value, flag == "undo"
+		r.file, err = readOffsetFile(value, stdin, r.restores)
+	case flag == "by":
+		if d, ok := ui.ParseDuration(value); ok {
+			r.kind, r.amount = byTime, d.Milliseconds()
+			return nil
+		}
+		r.kind = byOffsets
+		if r.amount, err = strconv.ParseInt(strings.TrimSpace(value), 10, 64); err != nil {
+			return errors.New("want a number of offsets such as -10, or a time such as -1h or 30m")
+		}
+	case value == "earliest":
+		r.kind = toEarliest
+	case value == "latest":
+		r.kind = toLatest
+	default:
+		at, isTime, err := ui.ParseOffsetOrTime(value, "earliest, latest, ")
+		if r.kind, r.amount = toOffset, max(at, 0); isTime {
+			r.kind = toTime
+		}
+		return err
+	}
+	return err
 }
 
 func (r *reset) run(ctx context.Context, args []string) error {
 	name := args[0]
-	g, err := r.group(ctx, name)
+	if r.editor = newBrokerEditor(&r.Session); r.View != nil {
+		r.editor = directories{r.View}
+	}
+	r.editor.announce()
+	members, committed, err := r.editor.committed(ctx, name)
+	mayBeNew := name != "" && (len(r.topics) > 0 || r.kind == toGroup || r.kind == toFile)
 	switch {
-	case errors.Is(err, errNoGroup) && len(r.topics) > 0 && name != "":
-		r.Note("the broker shows no group %q: it is new", name)
+	case errors.Is(err, errNoGroup) && mayBeNew:
+		r.Note("there is no group %q: it is new", name)
 	case err != nil:
 		return err
-	case len(g.members) > 0 && r.dryRun:
+	case members > 0 && r.dryRun:
 		r.Note("group %q has members: stop its consumers before the reset", name)
-	case len(g.members) > 0:
-		return fmt.Errorf("group %q has members, which would overwrite the offsets: stop its consumers first; 'oncelog group describe' shows them", name)
+	case members > 0:
+		return fmt.Errorf("group %q has members, which would overwrite the offsets: stop its consumers first; "+
+			"'oncelog group describe' shows them", name)
 	}
-	moves, err := r.plan(ctx, name)
+	r.remark(committed)
+	moves, err := r.plan(ctx, name, committed)
 	if err != nil {
 		return fmt.Errorf("%w; nothing was changed", err)
 	}
@@ -100,22 +185,58 @@ func (r *reset) run(ctx context.Context, args []string) error {
 		}
 		return nil
 	}
-	for done := 0; done < len(moves); {
-		some := moves[done : done+movesInCommit(name, moves[done:])]
-		answers, failed := r.commit(ctx, name, some)
-		if failed != nil {
-			return ui.AddError(err, fmt.Errorf("commit the offsets of group %q, after %d of %d: %w", name, done, len(moves), failed))
+	var commits, removals []move
+	for _, m := range moves {
+		switch {
+		case m.to != grouplag.NoOffset:
+			commits = append(commits, m)
+		case m.from != grouplag.NoOffset:
+			removals = append(removals, m)
+		default:
+			r.show(&m)
 		}
-		for _, m := range some {
-			if c, answered := answers.Lookup(m.topic, m.partition); c.Err != nil || !answered {
-				err = ui.AddError(err, fmt.Errorf("%s-%d was not reset: %w", m.topic, m.partition, cmp.Or(c.Err, errors.New("the broker did not answer for it"))))
-			} else {
-				r.show(&m)
-			}
-		}
-		done += len(some)
 	}
-	return err
+	return r.editor.write(ctx, name, commits, removals, r.show)
+}
+
+// remark points out a target that is probably not what the user wants.
+func (r *reset) remark(committed positions) {
+	moved := 0
+	for tp, after := range r.file.applied {
+		if offsetOf(committed, tp) != after {
+			moved++
+		}
+	}
+	switch {
+	case r.kind == toTime && r.amount > time.Now().Add(time.Hour).UnixMilli(): // as with microseconds, or a wrong year
+		r.Note("--to is %s, which is in the future; times are in UTC, and @ takes milliseconds", ui.TimeText(r.amount))
+	case r.restores && moved > 0:
+		r.Note("in %d of %d partitions the group is not where that reset left it", moved, len(r.file.applied))
+	case !r.restores && len(r.file.applied) > 0:
+		r.Note("--to-file sets the new offsets of that reset again; --undo restores the old ones")
+	}
+}
+
+// offsetOf returns the offset of a partition, or grouplag.NoOffset.
+func offsetOf(offsets positions, tp topic.Partition) int64 {
+	if at, found := offsets[tp]; found && at >= 0 {
+		return at
+	}
+	return grouplag.NoOffset
+}
+
+func (r *reset) show(m *move) {
+	lag, _ := grouplag.Of(m.to, m.Start, m.End) // A new offset is never beyond the end.
+	r.Out.Begin("reset")
+	r.Out.String("topic", m.Topic)
+	r.Out.Int("partition", int64(m.Index))
+	r.Out.OptionalInt("old_offset", m.from, m.from >= 0)
+	r.Out.OptionalInt("new_offset", m.to, m.to >= 0)
+	r.Out.Int("log_start", m.Start)
+	r.Out.Int("log_end", m.End)
+	r.Out.Int("lag", lag)
+	r.Out.Bool("changed", !r.dryRun)
+	r.Out.End()
 }
 
 // A broker stores the offsets of one commit in one batch, of at most 1 MiB unless it is configured
@@ -129,112 +250,9 @@ const (
 func movesInCommit(group string, moves []move) int {
 	bytes := 0
 	for i := range moves {
-		if bytes += len(group) + len(moves[i].topic) + recordOverhead; bytes > commitBytesMax {
+		if bytes += len(group) + len(moves[i].Topic) + recordOverhead; bytes > commitBytesMax {
 			return max(i, 1)
 		}
 	}
 	return len(moves)
-}
-
-// commit commits the new offsets of some moves. If the broker refuses them as too large, which Kafka
-// reports as an unknown error, it commits each half by itself.
-func (r *reset) commit(ctx context.Context, group string, moves []move) (kadm.OffsetResponses, error) {
-	var offsets kadm.Offsets
-	for _, m := range moves {
-		offsets.AddOffset(m.topic, m.partition, m.to, -1)
-	}
-	answers, err := r.Admin.CommitOffsets(ctx, group, offsets)
-	refused := answers.Error()
-	if err != nil || len(moves) == 1 || !errors.Is(refused, kerr.UnknownServerError) && !errors.Is(refused, kerr.InvalidCommitOffsetSize) {
-		return answers, err
-	}
-	for half := range slices.Chunk(moves, (len(moves)+1)/2) {
-		more, err := r.commit(ctx, group, half)
-		if err != nil {
-			return nil, err
-		}
-		more.Each(func(o kadm.OffsetResponse) { answers.Add(o) })
-	}
-	return answers, nil
-}
-
-func (r *reset) show(m *move) {
-	r.Out.Begin("reset")
-	r.Out.String("topic", m.topic)
-	r.Out.Int("partition", int64(m.partition))
-	r.Out.OptionalInt("old_offset", m.from, m.from >= 0)
-	r.Out.Int("new_offset", m.to)
-	r.Out.Int("log_start", m.Start)
-	r.Out.Int("log_end", m.End)
-	r.Out.Int("lag", m.End-m.to)
-	r.Out.Bool("changed", !r.dryRun)
-	r.Out.End()
-}
-
-// plan returns the move of each partition that the flags select.
-func (r *reset) plan(ctx context.Context, name string) (moves []move, err error) {
-	committed, err := r.Admin.FetchOffsets(ctx, name)
-	if err = cmp.Or(err, committed.Error()); err != nil {
-		return nil, fmt.Errorf("offsets of group %q: %w", name, err)
-	}
-	partitions := committed.Partitions()
-	if len(r.topics) > 0 {
-		if partitions, err = r.Partitions(ctx, r.topics, r.partitions...); err != nil {
-			return nil, err
-		}
-	}
-	if len(partitions) == 0 {
-		return nil, fmt.Errorf("group %q has no offsets: name a topic with --topic", name)
-	}
-	var atTime kadm.ListedOffsets
-	if r.isTime {
-		if r.millis > time.Now().Add(time.Hour).UnixMilli() { // as with microseconds, or a wrong year
-			r.Note("--to is %s, which is in the future; times are in UTC, and @ takes milliseconds", ui.TimeText(r.millis))
-		}
-		if atTime, err = r.Admin.ListOffsetsAfterMilli(ctx, r.millis, partitions.Topics()...); cmp.Or(err, atTime.Error()) != nil {
-			return nil, fmt.Errorf("offsets at %s: %w", ui.TimeText(r.millis), cmp.Or(err, atTime.Error()))
-		}
-	}
-	e, err := r.Extents(ctx, partitions.Topics())
-	if err != nil {
-		return nil, err
-	}
-	for _, t := range partitions.Sorted() {
-		for _, p := range t.Partitions {
-			m := move{topic: t.Topic, partition: p, from: -1, Extent: e.Of(t.Topic, p)}
-			if c, found := committed.Lookup(t.Topic, p); found {
-				m.from = c.At
-			}
-			if err := r.aim(&m, atTime[t.Topic][p].Offset); err != nil {
-				return nil, err
-			}
-			moves = append(moves, m)
-		}
-	}
-	return moves, nil
-}
-
-// aim sets the new offset. One outside of the partition becomes its nearest end, as with Kafka's tool.
-func (r *reset) aim(m *move, atTime int64) error {
-	switch {
-	case !m.Known:
-		return fmt.Errorf("the broker has no partition %s-%d: choose the others with --topic", m.topic, m.partition)
-	case r.to == "earliest":
-		m.to = m.Start
-	case r.to == "latest":
-		m.to = m.End
-	case r.isTime:
-		m.to = atTime
-	case r.to != "":
-		m.to = r.offset
-	case m.from < 0:
-		return fmt.Errorf("--by: the group has no offset for %s-%d", m.topic, m.partition)
-	default:
-		m.to = m.from + min(r.by, m.End+1) // which cannot overflow
-	}
-	if inside := min(max(m.to, m.Start), m.End); inside != m.to {
-		r.Note("%s-%d starts at %d and ends at %d: its offset becomes %d", m.topic, m.partition, m.Start, m.End, inside)
-		m.to = inside
-	}
-	return nil
 }

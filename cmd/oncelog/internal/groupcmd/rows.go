@@ -16,7 +16,8 @@ import (
 // group is a consumer group of any protocol.
 type group struct {
 	name, kind, protocol string
-	memberCount          int // -1 if it is unknown
+	memberCount          int       // -1 if it is unknown
+	lag                  *totalLag // nil if it is not shown
 
 	stored *oncelog.GroupInfo // only from directories
 
@@ -71,6 +72,9 @@ func (r *run) showGroup(g *group) {
 		o.Int("partitions", int64(s.Offsets))
 		o.Int("pending", int64(s.Pending))
 		o.Int("transactions", int64(s.Transactions))
+	}
+	if g.lag != nil {
+		o.OptionalInt("lag", g.lag.offsets, g.lag.known)
 	}
 	o.End()
 }

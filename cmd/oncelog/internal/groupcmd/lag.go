@@ -1,0 +1,133 @@
+package groupcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/grouplag"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/topic"
+)
+
+// totalLag is the lag of a group in all its partitions together.
+type totalLag struct {
+	offsets int64
+	known   bool
+}
+
+// sumLag adds up the lag at some offsets. The sum is unknown if the lag in any partition is.
+func sumLag(offsets positions, extentOf func(topic.Partition) remote.Extent) *totalLag {
+	total := &totalLag{known: true}
+	for tp, at := range offsets {
+		e := extentOf(tp)
+		lag, known := grouplag.Of(at, e.Start, e.End)
+		if !known || !e.Known {
+			return &totalLag{}
+		}
+		total.offsets += lag
+	}
+	return total
+}
+
+// byLag orders groups by falling lag. Those with an unknown lag come last.
+func byLag(a, b group) int {
+	rank := func(g *group) int64 {
+		if g.lag == nil || !g.lag.known {
+			return -1
+		}
+		return g.lag.offsets
+	}
+	return cmp.Compare(rank(&b), rank(&a))
+}
+
+// addLag sets the lag of the groups. A failure only leaves it unknown, with a remark, because the list of
+// groups is also needed while partitions are unavailable.
+func (s broker) addLag(ctx context.Context, groups []group) {
+	ctx, cancel := s.Broker.Optional(ctx)
+	defer cancel()
+	var names []string
+	for i := range groups {
+		if groups[i].lag = (&totalLag{}); groups[i].kind != "share" { // Share groups commit no offsets.
+			names = append(names, groups[i].name)
+		}
+	}
+	fetched := s.Admin.FetchManyOffsets(ctx, names...)
+	var failed error
+	var read kadm.TopicsSet
+	offsets := map[string]positions{}
+	for _, g := range groups {
+		f, asked := fetched[g.name]
+		if err := cmp.Or(f.Err, f.Fetched.Error()); err != nil {
+			failed = ui.AddError(failed, fmt.Errorf("offsets of group %q: %w", g.name, err))
+		} else if asked {
+			all := positions{}
+			for _, m := range g.members {
+				m.assigned.Each(func(t string, p int32) { all[topic.Partition{Topic: t, Index: p}] = grouplag.NoOffset })
+			}
+			maps.Copy(all, positionsOf(f.Fetched))
+			for tp := range all {
+				read.Add(tp.Topic, tp.Index)
+			}
+			offsets[g.name] = all
+		}
+	}
+	extents, err := s.Extents(ctx, read.Topics())
+	if failed = ui.AddError(failed, err); failed != nil {
+		s.Note("the lag of some groups is unknown: %v", failed)
+	}
+	for i := range groups {
+		if all, known := offsets[groups[i].name]; known {
+			groups[i].lag = sumLag(all, func(tp topic.Partition) remote.Extent { return extents.Of(tp.Topic, tp.Index) })
+		}
+	}
+}
+
+// addLag sets the lag of the groups. It opens all partitions in which they have offsets.
+func (d directories) addLag(ctx context.Context, groups []group) error {
+	offsets := make([]positions, len(groups))
+	read := map[topic.Partition]bool{}
+	for i := range groups {
+		groups[i].lag = &totalLag{}
+		g, err := d.Store.Groups().Describe(ctx, groups[i].name)
+		if err != nil {
+			d.Skip(fmt.Errorf("group %q: %w", groups[i].name, err))
+			continue
+		}
+		offsets[i] = committedIn(&g)
+		for tp := range offsets[i] {
+			read[tp] = true
+		}
+	}
+	if err := d.Open(func(tp topic.Partition) bool { return read[tp] }); err != nil {
+		return err
+	}
+	extents := map[topic.Partition]remote.Extent{}
+	for tp := range read {
+		l, err := d.Store.Partition(tp)
+		if d.SkipPartition(tp, err); err == nil {
+			f := l.Frontiers()
+			extents[tp] = remote.Extent{Start: f.LogStart, End: f.HighWatermark, Known: true}
+		}
+	}
+	for i := range groups {
+		if offsets[i] != nil && groups[i].kind != "share" {
+			groups[i].lag = sumLag(offsets[i], func(tp topic.Partition) remote.Extent { return extents[tp] })
+		}
+	}
+	return nil
+}
+
+// committedIn returns the committed offsets of a stored group.
+func committedIn(g *oncelog.GroupDescription) positions {
+	offsets := positions{}
+	for i := range g.Committed {
+		offsets[g.Committed[i].Partition] = g.Committed[i].Offset
+	}
+	return offsets
+}

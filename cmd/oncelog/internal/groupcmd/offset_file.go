@@ -1,0 +1,283 @@
+package groupcmd
+
+import (
+	"cmp"
+	"encoding/csv"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/grouplag"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/topic"
+)
+
+// offsetFile is the content of a file for --to-file or --undo.
+type offsetFile struct {
+	offsets positions // to be set; grouplag.NoOffset removes an offset
+	applied positions // the new offsets, if the file is the output of a reset that was not a dry run
+}
+
+// offsetFileBytesMax is enough for more than a million partitions in any of the formats.
+const offsetFileBytesMax = 256 << 20
+
+// readOffsetFile reads a file, or stdin for "-". With old, it takes the offsets from before a reset.
+func readOffsetFile(path string, stdin io.Reader, old bool) (offsetFile, error) {
+	in := stdin
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return offsetFile{}, ui.Unreadable(path, err)
+		}
+		defer f.Close()
+		in = f
+	}
+	b, err := io.ReadAll(io.LimitReader(in, offsetFileBytesMax+1))
+	switch {
+	case err != nil:
+		return offsetFile{}, ui.Unreadable(path, err)
+	case len(b) > offsetFileBytesMax:
+		return offsetFile{}, fmt.Errorf("the file is larger than %s: split it", ui.SizeText(offsetFileBytesMax))
+	}
+	return parseOffsetFile(b, old)
+}
+
+// parseOffsetFile parses the formats that the help of 'group reset' lists.
+func parseOffsetFile(b []byte, old bool) (offsetFile, error) {
+	p := offsetParser{offsetFile: offsetFile{positions{}, positions{}}, old: old}
+	content := withoutRemarks(string(text.Decode(b)))
+	var err error
+	if start := strings.TrimSpace(content); strings.HasPrefix(start, "{") || strings.HasPrefix(start, "[") {
+		err = p.parseJSON(content)
+	} else {
+		err = p.parseTable(strings.Split(content, "\n"))
+	}
+	if err == nil && len(p.offsets) == 0 {
+		err = errors.New("the file has no offsets")
+	}
+	return p.offsetFile, err
+}
+
+// withoutRemarks empties the lines with comments or with the command's messages, and ends all lines with \n.
+func withoutRemarks(content string) string {
+	var kept strings.Builder
+	for line := range strings.SplitSeq(strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(content), "\n") {
+		if start := strings.TrimSpace(line); !strings.HasPrefix(start, "#") && !strings.HasPrefix(start, "oncelog: ") {
+			kept.WriteString(line)
+		}
+		kept.WriteByte('\n')
+	}
+	return kept.String()
+}
+
+// offsetParser collects the rows of an offsetFile.
+type offsetParser struct {
+	offsetFile
+	old bool
+}
+
+// row has the cells of one partition by the names of their columns, which are those of the JSON output.
+type row map[string]string
+
+// add checks a row, and adds its offset.
+func (p *offsetParser) add(cells row) error {
+	if err := topic.CheckName(cells["topic"]); err != nil {
+		return err
+	}
+	index, err := ui.ParseDigits(cells["partition"])
+	if err != nil || index > math.MaxInt32 {
+		return fmt.Errorf("the partition is %.40q: want a number from 0 on", cells["partition"])
+	}
+	tp := topic.Partition{Topic: cells["topic"], Index: int32(index)}
+	columns := []string{"new_offset", "offset", "current_offset"}
+	if p.old {
+		columns = []string{"old_offset"}
+	}
+	i := slices.IndexFunc(columns, func(name string) bool { _, found := cells[name]; return found })
+	switch {
+	case i < 0 && p.old:
+		return errors.New("there is no old offset: --undo takes the output of 'group reset', and --to-file other files")
+	case i < 0:
+		return errors.New("there is no column offset or new_offset")
+	}
+	at, err := parseOffset(cells[columns[i]])
+	if err != nil {
+		return err
+	}
+	if before, repeated := p.offsets[tp]; repeated && before != at {
+		return fmt.Errorf("%s has another offset earlier in the file: keep only one of them", tp)
+	}
+	p.offsets[tp] = at
+	if strings.EqualFold(cells["changed"], "true") {
+		p.applied[tp], err = parseOffset(cells["new_offset"])
+	}
+	return err
+}
+
+func parseOffset(cell string) (int64, error) {
+	if cell == "-" {
+		return grouplag.NoOffset, nil
+	}
+	at, err := ui.ParseDigits(cell)
+	if err != nil {
+		return 0, fmt.Errorf("the offset is %.40q: want only digits, or - for no offset", cell)
+	}
+	return at, nil
+}
+
+// parseJSON parses a sequence of objects, or of arrays of objects.
+func (p *offsetParser) parseJSON(content string) error {
+	d := json.NewDecoder(strings.NewReader(content))
+	d.UseNumber() // A float64 would round large offsets.
+	for {
+		start := int(d.InputOffset())
+		var value any
+		err := d.Decode(&value)
+		if err == io.EOF {
+			return nil
+		}
+		objects, isArray := value.([]any)
+		if !isArray {
+			objects = []any{value}
+		}
+		for i := 0; i < len(objects) && err == nil; i++ {
+			if err = p.addObject(objects[i]); err != nil && isArray {
+				err = fmt.Errorf("element %d: %w", i+1, err)
+			}
+		}
+		if err != nil {
+			rest := strings.TrimLeft(content[start:], " \t\n")
+			return fmt.Errorf("line %d: %w", 1+strings.Count(content[:len(content)-len(rest)], "\n"), err)
+		}
+	}
+}
+
+func (p *offsetParser) addObject(value any) error {
+	object, ok := value.(map[string]any)
+	if !ok {
+		return errors.New("want an object with topic, partition and offset")
+	}
+	if kind := object["kind"]; kind == "group" || kind == "member" || kind == "pending" { // of 'group describe'
+		return nil
+	}
+	cells := row{}
+	for name, v := range object {
+		if cells[columnName(name)] = fmt.Sprint(v); v == nil {
+			cells[columnName(name)] = "-"
+		}
+	}
+	if object["topic"] == nil && cells["topic"] == "-" {
+		return errors.New("the topic is null")
+	}
+	return p.add(cells)
+}
+
+var columnSpelling = strings.NewReplacer("-", "_", " ", "_")
+
+// columnName returns the name of a column as the JSON output spells it.
+func columnName(name string) string { return columnSpelling.Replace(strings.ToLower(name)) }
+
+// tableLayout describes the rows below a heading.
+type tableLayout struct {
+	separator rune // 0 for white space
+	columns   []string
+}
+
+// parseTable parses tables with headings, and lines with topic, partition and offset.
+func (p *offsetParser) parseTable(lines []string) error {
+	hasHeading := slices.ContainsFunc(lines, func(line string) bool { return layoutOf(line).columns != nil })
+	var layout tableLayout
+	pendingIndent := "" // of the pending offsets that 'group describe' prints below a row
+	for i, line := range lines {
+		var err error
+		switch heading := layoutOf(line); {
+		case strings.Trim(line, " \t,;\"\x1a") == "":
+		case heading.columns != nil:
+			layout = heading
+		case strings.HasPrefix(strings.TrimSpace(line), "PENDING_OFFSET"):
+			pendingIndent, _, _ = strings.Cut(line, "PENDING_OFFSET")
+		case pendingIndent != "" && strings.HasPrefix(line, pendingIndent):
+		case layout.columns != nil:
+			err = p.addLine(layout, line)
+		case !hasHeading || isPlainRow(line): // Other lines above a heading are titles or other tables.
+			err = p.addLine(tableLayout{separatorOf(line), []string{"topic", "partition", "offset"}}, line)
+		}
+		if err != nil {
+			return fmt.Errorf("line %d: %w", i+1, err)
+		}
+	}
+	return nil
+}
+
+// isPlainRow reports whether a line consists of a name and two numbers.
+func isPlainRow(line string) bool {
+	cells := cellsOf(line, separatorOf(line))
+	if len(cells) != 3 {
+		return false
+	}
+	_, partitionErr := ui.ParseDigits(cells[1])
+	_, offsetErr := parseOffset(cells[2])
+	return cmp.Or(partitionErr, offsetErr) == nil
+}
+
+func (p *offsetParser) addLine(layout tableLayout, line string) error {
+	cells := cellsOf(line, layout.separator)
+	// In the tables of 'group describe', the last columns can contain spaces.
+	extra := len(cells) > len(layout.columns) && strings.Join(cells[len(layout.columns):], "") != ""
+	if len(cells) < len(layout.columns) || extra && !slices.Contains(layout.columns, "metadata") {
+		return fmt.Errorf("%.60q has %d columns: want %s", line, len(cells), strings.Join(layout.columns, ", "))
+	}
+	named := row{}
+	for i, name := range layout.columns {
+		named[name] = cells[i]
+	}
+	return p.add(named)
+}
+
+// layoutOf returns the layout that a heading gives. It has no columns if the line is not a heading.
+func layoutOf(line string) tableLayout {
+	if !strings.Contains(strings.ToLower(line), "partition") {
+		return tableLayout{}
+	}
+	layout := tableLayout{separator: separatorOf(line)}
+	for _, cell := range cellsOf(line, layout.separator) {
+		layout.columns = append(layout.columns, columnName(cell))
+	}
+	if !slices.Contains(layout.columns, "topic") || !slices.Contains(layout.columns, "partition") {
+		return tableLayout{}
+	}
+	for last := len(layout.columns) - 1; layout.columns[last] == "" || layout.columns[last] == "…"; last-- {
+		layout.columns = layout.columns[:last] // A narrow terminal ends the heading with an ellipsis.
+	}
+	return layout
+}
+
+// separatorOf returns the separator of the cells of a line, or 0 for white space.
+func separatorOf(line string) rune {
+	if i := strings.IndexAny(line, ";,"); i >= 0 {
+		return rune(line[i])
+	}
+	return 0
+}
+
+// cellsOf splits a line, and removes the spaces and quotes around its cells.
+func cellsOf(line string, separator rune) []string {
+	cells := strings.Fields(line)
+	if separator != 0 {
+		r := csv.NewReader(strings.NewReader(line))
+		r.Comma, r.LazyQuotes, r.TrimLeadingSpace = separator, true, true
+		if quoted, err := r.Read(); err == nil {
+			cells = quoted
+		}
+	}
+	for i := range cells {
+		cells[i] = strings.Trim(strings.TrimSpace(cells[i]), `"`)
+	}
+	return cells
+}
