@@ -19,7 +19,12 @@ type feature struct {
 	min, max, use int16
 }
 
-// features returns the features that change how clients work. From group.version 1 on there is
+// metadataVersion is the level of Kafka's feature metadata.version (KIP-778), by which tools name the release of a
+// cluster. It is 4.0-IV3, the newest level whose client-visible parts the broker has: ListOffsets version 10 and the
+// features below. The next levels stand for eligible leader replicas and Fetch version 18.
+const metadataVersion = 25
+
+// features returns metadata.version, and the features that change how clients work. From group.version 1 on there is
 // the newer protocol of consumer groups. At transaction.version 2 the epoch of a producer rises
 // with each transaction.
 func (t *topology) features() []feature {
@@ -27,7 +32,11 @@ func (t *topology) features() []feature {
 	if t.options.Store.Transactions.TV1 {
 		transactions.use = 1
 	}
-	list := []feature{{name: "group.version", max: 1, use: 1}, transactions}
+	list := []feature{
+		{name: "group.version", max: 1, use: 1},
+		{name: "metadata.version", min: metadataVersion, max: metadataVersion, use: metadataVersion},
+		transactions,
+	}
 	if t.cluster != nil {
 		list = append(list, feature{member.Feature, 1, node.LevelMax, int16(max(t.cluster.look().Level, 1))})
 	}
