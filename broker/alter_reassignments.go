@@ -15,8 +15,8 @@ import (
 // errNoReassignment is returned for a reassignment that cannot be cancelled: all end at once.
 var errNoReassignment = refusal.New(errorcode.NoReassignmentInProgress, "the partition is not being reassigned")
 
-// alterReassignments answers AlterPartitionReassignments, which gives partitions to other virtual
-// brokers. There is one copy of the data, so this takes effect at once.
+// alterReassignments answers AlterPartitionReassignments (KIP-455). It changes which brokers clients see as
+// replicas. No data moves, so it takes effect at once.
 func alterReassignments(c *call, req *kmsg.AlterPartitionAssignmentsRequest) *kmsg.AlterPartitionAssignmentsResponse {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	denied := c.access.mayCluster(kmsg.ACLOperationAlter)
@@ -27,13 +27,13 @@ func alterReassignments(c *call, req *kmsg.AlterPartitionAssignmentsRequest) *km
 	for _, t := range req.Topics {
 		answers := kmsg.NewAlterPartitionAssignmentsResponseTopic()
 		answers.Topic = t.Topic
-		for _, p := range t.Partitions {
-			err := denied
-			if err == nil {
-				err = c.reassign(oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}, p.Replicas, req.Version == 0 || req.AllowReplicationFactorChange)
-			}
+		errs := slices.Repeat([]error{denied}, len(t.Partitions))
+		if denied == nil {
+			errs = c.reassign(&t, req.Version == 0 || req.AllowReplicationFactorChange)
+		}
+		for i, p := range t.Partitions {
 			a := kmsg.NewAlterPartitionAssignmentsResponseTopicPartition()
-			a.Partition, a.ErrorCode, a.ErrorMessage = p.Partition, refusal.CodeOf(err), message(err)
+			a.Partition, a.ErrorCode, a.ErrorMessage = p.Partition, refusal.CodeOf(errs[i]), message(errs[i])
 			answers.Partitions = append(answers.Partitions, a)
 		}
 		resp.Topics = append(resp.Topics, answers)
@@ -41,41 +41,66 @@ func alterReassignments(c *call, req *kmsg.AlterPartitionAssignmentsRequest) *km
 	return resp
 }
 
-// reassign gives a partition to these brokers. Without any it would cancel a reassignment.
-func (c *call) reassign(tp oncelog.TopicPartition, replicas []int32, resize bool) error {
-	if c.cluster != nil && tp.Topic == member.MetadataTopic {
-		return c.moveLead(tp.Index, replicas)
+// reassign stores the possible assignments of a topic's partitions in one step, and returns the result of each.
+func (c *call) reassign(t *kmsg.AlterPartitionAssignmentsRequestTopic, resize bool) []error {
+	errs := make([]error, len(t.Partitions))
+	if c.cluster != nil && t.Topic == member.MetadataTopic {
+		for i, p := range t.Partitions {
+			errs[i] = c.moveLead(p.Partition, p.Replicas)
+		}
+		return errs
 	}
-	info, err := c.store.Topic(tp.Topic)
+	info, err := c.store.Topic(t.Topic)
 	if err != nil {
+		return slices.Repeat([]error{err}, len(errs))
+	}
+	placed := c.placementOf(&info.Config)
+	var moves [][]int32 // by partition
+	if n := len(info.Partitions); n > 0 {
+		moves = make([][]int32, info.Partitions[n-1]+1)
+	}
+	for i, p := range t.Partitions {
+		if errs[i] = checkReassignment(&info, placed, &p, resize); errs[i] != nil {
+			continue
+		}
+		if moves[p.Partition] != nil || !placed.has(p.Partition, p.Replicas) { // of repeats, the last one applies
+			moves[p.Partition] = p.Replicas
+		}
+	}
+	if !slices.ContainsFunc(moves, func(replicas []int32) bool { return replicas != nil }) {
+		return errs
+	}
+	err = c.changeSettings(c.ctx, t.Topic, func(s *topicconfig.Settings) error {
+		s.Placement = c.placement(s.Placement).reassigned(moves)
+		return nil
+	})
+	for i, p := range t.Partitions {
+		if errs[i] == nil && moves[p.Partition] != nil {
+			tp := oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition}
+			errs[i] = c.audit.logChange(err, partitionReassigned, "partition", tp.String(), "replicas", p.Replicas)
+		}
+	}
+	return errs
+}
+
+// checkReassignment returns an error if a partition cannot get the replicas that a request asks for.
+// A request without replicas would cancel a reassignment.
+func checkReassignment(info *oncelog.TopicInfo, placed placement,
+	asked *kmsg.AlterPartitionAssignmentsRequestTopicPartition, resize bool) error {
+	switch {
+	case !slices.Contains(info.Partitions, asked.Partition):
+		return oncelog.ErrUnknownPartition
+	case asked.Replicas == nil:
+		return errNoReassignment
+	}
+	if err := placed.checkReplicas(asked.Replicas); err != nil {
 		return err
 	}
-	switch {
-	case !slices.Contains(info.Partitions, tp.Index):
-		return oncelog.ErrUnknownPartition
-	case replicas == nil:
-		return errNoReassignment
-	case !c.topology.areBrokers(replicas):
-		return refusal.New(errorcode.InvalidReplicaAssignment, "the assignment needs different brokers of the cluster")
-	case c.cluster != nil && len(replicas) < len(c.topology.brokerIDs()):
-		return refusal.New(errorcode.InvalidReplicaAssignment,
-			"every node has every partition: see 'oncelog cluster remove' and 'oncelog cluster lead'")
-	case c.cluster != nil:
-		return nil
-	}
-	before := c.topology.placementOf(&info).replicas(tp.Index)
-	if len(before) != len(replicas) && !resize {
+	if !resize && len(placed.replicas(asked.Partition)) != len(asked.Replicas) { // KIP-860
 		return refusal.New(errorcode.InvalidReplicationFactor,
 			"the assignment changes the replication factor, which the request does not allow")
 	}
-	if slices.Equal(before, replicas) {
-		return nil
-	}
-	err = c.changeSettings(c.ctx, tp.Topic, func(s *topicconfig.Settings) error {
-		s.Placement = c.topology.placement(s.Placement).with(tp.Index, replicas)
-		return nil
-	})
-	return c.audit.logChange(err, partitionReassigned, "partition", tp.String(), "replicas", replicas)
+	return nil
 }
 
 // reassignmentRoute does not forward a request that moves the leadership, because the leader's role would end

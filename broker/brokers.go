@@ -23,12 +23,12 @@ type endpoints struct {
 // Clients join the lists of all brokers, so the others list no group and no transaction.
 func (e endpoints) coordinates() bool { return e.client.listener.node == 0 }
 
-// hasReplica reports whether the virtual broker that the client has asked is a replica of a partition.
+// hasReplica reports whether the broker that the client has asked is described as a replica of a partition.
 func (e endpoints) hasReplica(info *oncelog.TopicInfo) func(partition int32) bool {
-	if e.role.options.VirtualBrokers <= 1 {
+	if e.role.cluster == nil && e.role.options.VirtualBrokers <= 1 {
 		return func(int32) bool { return true }
 	}
-	placed, asked := e.role.topology.placementOf(info), e.role.topology.node()+int32(e.client.listener.node)
+	placed, asked := e.role.placementOf(&info.Config), e.role.topology.node()+int32(e.client.listener.node)
 	return func(partition int32) bool { return slices.Contains(placed.replicas(partition), asked) }
 }
 

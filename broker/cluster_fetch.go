@@ -97,6 +97,19 @@ type racks struct {
 	followers []int32 // in the client's rack, if this node leads and is not in it
 	asked     bool    // a follower has asked the leader how far it is
 	confirmed bool
+
+	topic  string // whose placement was looked up last
+	placed placement
+}
+
+// replicasInRack returns the followers in the client's rack that are described as replicas of a partition. The Java
+// client does not read from any other node. It would ask the leader again and again, and never get a record.
+func (r *racks) replicasInRack(of *role, tp oncelog.TopicPartition) []int32 {
+	if r.topic != tp.Topic {
+		config, _ := of.store.TopicConfig(tp.Topic) // if it was deleted meanwhile, any node reports that
+		r.topic, r.placed = tp.Topic, of.placementOf(&config)
+	}
+	return among(r.followers, r.placed.replicas(tp.Index))
 }
 
 var errNotYet = refusal.New(errorcode.OffsetNotAvailable, "this follower does not have the offset yet")
@@ -118,7 +131,10 @@ func (c *call) checkRack(r *racks, rack string, tp oncelog.TopicPartition, offse
 		if len(r.followers) == 0 || offset < at.LogStart || offset > at.HighWatermark {
 			return nil
 		}
-		return &nearer{r.followers[int(tp.Index)%len(r.followers)], at}
+		if near := r.replicasInRack(c.role, tp); len(near) > 0 {
+			return &nearer{near[int(tp.Index)%len(near)], at}
+		}
+		return nil
 	}
 	if offset <= at.HighWatermark {
 		return nil

@@ -38,7 +38,8 @@ func createPartitions(c *call, req *kmsg.CreatePartitionsRequest) *kmsg.CreatePa
 	return resp
 }
 
-// checkGrowth returns how many partitions a topic gets, which may not be more than most.
+// checkGrowth returns how many partitions a topic gets, which may not be more than most. It completes
+// an assignment that has all brokers and still fewer replicas than the topic.
 func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (added int, err error) {
 	if err := c.access.mayTopic(kmsg.ACLOperationAlter, t.Topic); err != nil {
 		return 0, err
@@ -57,10 +58,17 @@ func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (adde
 	case added > most:
 		return 0, errTooManyPartitions
 	}
-	factor := len(c.topology.placementOf(&info).replicas(0))
-	for _, a := range t.Assignment {
-		if len(a.Replicas) != factor && c.cluster == nil || !c.topology.areBrokers(a.Replicas) {
+	placed := c.placementOf(&info.Config)
+	factor := len(placed.replicas(0))
+	for i := range t.Assignment {
+		a := &t.Assignment[i]
+		// A client cannot name more different brokers than there are. The placement repeats them.
+		if len(a.Replicas) != factor && len(a.Replicas) != min(factor, len(placed.brokers)) ||
+			!placed.areBrokers(a.Replicas) {
 			return 0, errAssignment
+		}
+		if len(a.Replicas) < factor {
+			a.Replicas = placed.complete(0, a.Replicas, factor)
 		}
 	}
 	return added, nil
@@ -81,7 +89,7 @@ func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic) error {
 		assigned = append(assigned, a.Replicas)
 	}
 	return c.changeSettings(c.ctx, t.Topic, func(s *topicconfig.Settings) error {
-		s.Placement = c.topology.placement(s.Placement).with(t.Count-int32(len(assigned)), assigned...)
+		s.Placement = c.placement(s.Placement).with(t.Count-int32(len(assigned)), assigned...)
 		return nil
 	})
 }

@@ -105,7 +105,7 @@ func (c *creation) create(t *kmsg.CreateTopicsRequestTopic, a *kmsg.CreateTopics
 		a.ConfigErrorCode = refusal.CodeOf(err)
 		return nil
 	}
-	a.NumPartitions, a.ReplicationFactor = int32(partitions), int16(s.Factor)
+	a.NumPartitions, a.ReplicationFactor = int32(partitions), int16(c.placement(s.Placement).factor())
 	for _, v := range topicConfigs(&s, c.defaults()) {
 		a.Configs = append(a.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: v.name, Value: &v.values[0].Text, Source: int8(v.values[0].Source)})
 	}
@@ -175,7 +175,7 @@ func (c *call) requested(t *kmsg.CreateTopicsRequestTopic) (s topicconfig.Settin
 		if err != nil {
 			return s, err
 		}
-		s.Placement = c.topology.placement(topicconfig.Placement{Factor: len(assigned[0])}).with(0, assigned...)
+		s.Placement = c.placement(topicconfig.Placement{Factor: len(assigned[0])}).with(0, assigned...)
 	}
 	errFactor := refusal.New(errorcode.InvalidReplicationFactor,
 		fmt.Sprintf("replication factor %d is not possible: there are %d brokers", s.Factor,

@@ -125,7 +125,7 @@ func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataRe
 		t.Partitions = c.replicated(&info)
 		return t
 	}
-	placed := c.topology.placementOf(&info)
+	placed := c.placementOf(&info.Config)
 	for _, i := range info.Partitions {
 		p := kmsg.NewMetadataResponseTopicPartition()
 		p.Partition, p.Replicas = i, placed.replicas(i)
@@ -142,17 +142,32 @@ func (c *call) describe(info oncelog.TopicInfo, operations bool) kmsg.MetadataRe
 	return t
 }
 
-// replicated describes the partitions of a topic in a cluster. They all have its leader and members.
+// replicated describes the partitions of a topic in a cluster. They all have the leader of the cluster.
 func (c *call) replicated(info *oncelog.TopicInfo) []kmsg.MetadataResponseTopicPartition {
-	p, v := kmsg.NewMetadataResponseTopicPartition(), c.cluster.look()
+	p, placed := kmsg.NewMetadataResponseTopicPartition(), c.placementOf(&info.Config)
 	if p.Leader, p.LeaderEpoch = c.endpoints().controller(), c.epoch(); p.Leader < 0 {
 		p.ErrorCode = errorcode.LeaderNotAvailable
 	}
-	p.Replicas, p.ISR, p.OfflineReplicas = v.replicas(p.Leader)
+	_, inSync, offline := c.cluster.look().replicas(p.Leader)
 	list := make([]kmsg.MetadataResponseTopicPartition, len(info.Partitions))
 	for i, index := range info.Partitions {
+		// The partitions without an assignment come last, and share their lists.
+		if i == 0 || placed.isAssigned(info.Partitions[i-1]) {
+			p.Replicas = placed.replicas(index)
+			p.ISR, p.OfflineReplicas = among(p.Replicas, inSync), among(p.Replicas, offline)
+		}
 		list[i] = p
 		list[i].Partition = index
 	}
 	return list
+}
+
+// among returns the ids that are also in another list, in their order.
+func among(ids, other []int32) (found []int32) {
+	for _, id := range ids {
+		if slices.Contains(other, id) {
+			found = append(found, id)
+		}
+	}
+	return found
 }

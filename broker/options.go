@@ -52,7 +52,8 @@ type Options struct {
 	// listener, and the others those that follow, or with port 0 free ones. It is for programs
 	// that insist on several; there is one copy of the data in any case. 0: 1.
 	VirtualBrokers int
-	// AnyReplication accepts every replication factor. There is one copy of the data in any case.
+	// AnyReplication accepts every replication factor, which adds no copy of the data. If the factor exceeds the
+	// number of brokers, the replicas of a partition repeat brokers, up to a length of 16.
 	AnyReplication bool
 	// Topics has configurations of topics that do not set them, by Kafka's names, such as
 	// "retention.ms". The others have Kafka's defaults. See oncelog.TopicDefaults.

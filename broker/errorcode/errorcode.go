@@ -83,6 +83,7 @@ const (
 	UnsupportedCompression      Code = 76
 	OffsetNotAvailable          Code = 78
 	MemberIDRequired            Code = 79
+	PreferredLeaderNotAvailable Code = 80
 	GroupMaxSizeReached         Code = 81
 	FencedInstanceID            Code = 82
 	ElectionNotNeeded           Code = 84

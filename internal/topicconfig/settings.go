@@ -19,10 +19,10 @@ type Settings struct {
 	state bool // of a state topic: it is always compacted, and has none of the broker's defaults
 }
 
-// Placement is where clients see the replicas of a topic. The first broker has the number 1,
-// whatever its id is.
+// Placement is where clients see the replicas of a topic. The first virtual broker has the number 1,
+// whatever its id is. The number of a cluster node is its id.
 type Placement struct {
-	Factor   int       `json:"replication_factor,omitempty"` // that clients asked for; 0: 1
+	Factor   int       `json:"replication_factor,omitempty"` // that clients asked for; 0: 1, or all nodes of a cluster
 	Assigned [][]int32 `json:"replicas,omitempty"`           // of each partition, if a client chose them
 }
 
