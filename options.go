@@ -195,6 +195,6 @@ func (o Options) catalog(dir string, files *segment.Files, ages *clock.Clock) ca
 		Direct: o.Direct, AcceptForeign: o.AcceptForeign, MetadataDir: o.MetadataDir, MemoryBytes: o.MemoryBytes, JournalBytes: o.JournalBytes, TailBytes: o.TailBytes,
 		Parallelism: o.RecoveryParallelism, CheckpointInterval: o.CheckpointInterval, CheckpointBytes: o.CheckpointBytes,
 		RetentionInterval: o.RetentionInterval, Events: o.Events, Manual: o.Manual, HoldRetention: o.Kafka != nil,
-		Compaction: cleaner.Options(o.Compaction), CompactionOf: topicconfig.Compaction,
+		Compaction: cleaner.Options(o.Compaction), CompactionOf: topicconfig.CacheCompaction(),
 	}
 }

@@ -21,7 +21,9 @@ type compacting struct{ c *Catalog }
 // policy returns how a topic is compacted, or the state of cleaner.Status that says why it is not.
 func (k compacting) policy(name string) (p cleaner.Policy, not string) {
 	c := k.c
-	t, _ := c.Topic(name)
+	c.mu.RLock()
+	t := infoWithoutPartitions(c.topics[name]) // the status of each partition needs the policy
+	c.mu.RUnlock()
 	config, known := t.Config, t.Stored
 	switch {
 	case (topic.Partition{Topic: name}).Internal(): // they are trimmed instead

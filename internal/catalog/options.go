@@ -60,7 +60,7 @@ type Options struct {
 	Node          Node
 	Compaction    cleaner.Options
 	// CompactionOf returns the cleanup policy and the fields of the cleaner that are in effect for a
-	// topic, and whether they are known. nil: those of its stored configuration.
+	// topic, and whether they are known. t has no Partitions. nil: those of its stored configuration.
 	CompactionOf func(t *TopicInfo, defaults TopicConfig) (TopicConfig, bool)
 	sizes        *sizes
 	Events       func(Event) // may be nil; must not call methods that change the catalog, since changeMu may be held

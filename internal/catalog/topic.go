@@ -132,7 +132,8 @@ func (c *Catalog) TopicName(id checkpoint.TopicID) string {
 	return c.names[id]
 }
 
-func (c *Catalog) infoLocked(t datadir.Topic) TopicInfo {
+// infoWithoutPartitions describes a topic in a time that does not depend on the number of its partitions.
+func infoWithoutPartitions(t datadir.Topic) TopicInfo {
 	info := TopicInfo{Name: t.Name, ID: t.ID, Total: int(t.Partitions), Foreign: t.Foreign}
 	if t.Unproven {
 		info.Total = 0
@@ -140,7 +141,11 @@ func (c *Catalog) infoLocked(t datadir.Topic) TopicInfo {
 	if t.Config != nil {
 		info.Config, info.Stored = *t.Config, true
 	}
-	here := c.partitionMap.of(t.Name)
+	return info
+}
+
+func (c *Catalog) infoLocked(t datadir.Topic) TopicInfo {
+	info, here := infoWithoutPartitions(t), c.partitionMap.of(t.Name)
 	info.Partitions = slices.Grow(info.Partitions, len(here))
 	for _, p := range here {
 		info.Partitions = append(info.Partitions, p.Index)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/catalog"
@@ -70,4 +71,29 @@ func Compaction(t *Topic, defaults Config) (c Config, known bool) {
 	}
 	c.Cleanup = policy
 	return c, true
+}
+
+// CacheCompaction returns Compaction with a cache of the last result. Compaction parses the settings of the topic,
+// and the status page calls it for each partition. The returned function is safe for concurrent use.
+func CacheCompaction() func(t *Topic, defaults Config) (c Config, known bool) {
+	type arguments struct {
+		name             string
+		config, defaults Config
+		stored, foreign  bool
+	}
+	type call struct {
+		arguments
+		result Config
+		known  bool
+	}
+	var cache atomic.Pointer[call]
+	return func(t *Topic, defaults Config) (Config, bool) {
+		given, last := arguments{t.Name, t.Config, defaults, t.Stored, t.Foreign}, cache.Load()
+		if last == nil || last.arguments != given {
+			last = &call{arguments: given}
+			last.result, last.known = Compaction(t, defaults)
+			cache.Store(last)
+		}
+		return last.result, last.known
+	}
 }
