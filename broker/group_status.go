@@ -23,3 +23,21 @@ func (b *Broker) Groups() (all []GroupStatus) {
 func (b *Broker) Assigned(group string) (all []oncelog.TopicPartition) {
 	return b.role().groups.Assigned(group)
 }
+
+// GroupMember describes a member of a consumer group.
+type GroupMember struct {
+	ID, InstanceID string // InstanceID is "" unless the member is static (KIP-345)
+	ClientID, Host string
+	Assigned       []oncelog.TopicPartition
+	// AssignedKnown is false while a classic group waits for a new assignment, and if its members are no
+	// consumers, as in Kafka Connect.
+	AssignedKnown bool
+}
+
+// Members returns the members of a group, by id. In a cluster only the leader knows any.
+func (b *Broker) Members(group string) (all []GroupMember) {
+	for _, m := range b.role().groups.Members(group) {
+		all = append(all, GroupMember(m))
+	}
+	return all
+}

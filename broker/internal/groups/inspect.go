@@ -106,14 +106,42 @@ func (c *Coordinator) Active() (all []Status) {
 }
 
 // Assigned returns the partitions that the members of a consumer group have.
-func (c *Coordinator) Assigned(group string) (all []oncelog.TopicPartition) {
+func (c *Coordinator) Assigned(group string) []oncelog.TopicPartition {
 	topics := c.topics.now().topics
 	g := c.enter(group)
 	defer c.unlock(g)
 	if g.machine == nil {
 		return nil
 	}
-	for _, p := range g.machine.Assigned(topics) {
+	return namePartitions(g.machine.Assigned(topics), topics)
+}
+
+// Member describes a member of a group.
+type Member struct {
+	ID, InstanceID string
+	ClientID, Host string
+	Assigned       []oncelog.TopicPartition
+	AssignedKnown  bool
+}
+
+// Members returns the members of a group, by id.
+func (c *Coordinator) Members(group string) (all []Member) {
+	topics := c.topics.now().topics
+	g := c.enter(group)
+	defer c.unlock(g)
+	if g.machine == nil {
+		return nil
+	}
+	for _, m := range g.machine.Describe(&c.config).Members {
+		own, known := g.machine.AssignedTo(m.ID, topics)
+		all = append(all, Member{m.ID, m.Instance, m.ClientID, m.ClientHost, namePartitions(own, topics), known})
+	}
+	return all
+}
+
+// namePartitions returns partitions with the names of their topics, and omits those of deleted topics.
+func namePartitions(partitions []membership.Partition, topics *membership.Topics) (all []oncelog.TopicPartition) {
+	for _, p := range partitions {
 		if t := topics.Identified(p.Topic); t != nil {
 			all = append(all, oncelog.TopicPartition{Topic: t.Name, Index: p.Index})
 		}

@@ -53,7 +53,7 @@ func readSubscription(b []byte, topics *Topics) (s subscription, err error) {
 }
 
 // readAssignment reads what the leader of a classic group assigned to a member. Members without
-// an assignment have no bytes at all.
+// an assignment have no bytes at all. With errUserData, it still returns the partitions.
 func readAssignment(b []byte, topics *Topics) (Partitions, error) {
 	if len(b) == 0 {
 		return nil, nil
@@ -62,7 +62,7 @@ func readAssignment(b []byte, topics *Topics) (Partitions, error) {
 	r.Int16()
 	p := readNamed(&r, topics)
 	if data := readUserData(&r); data > 0 {
-		return nil, errUserData
+		return p, errUserData
 	}
 	return p, r.Err
 }

@@ -1,6 +1,11 @@
 package membership
 
-import "slices"
+import (
+	"errors"
+	"iter"
+	"maps"
+	"slices"
+)
 
 // Description describes a group to administrators. It shares no memory with the group.
 type Description struct {
@@ -70,23 +75,38 @@ func (c *consumer) describe(config *Config) Description {
 	return d
 }
 
-// Assigned returns the partitions that the members have. It skips an assignment of a classic group
-// that is not in the format of consumers.
+// Assigned returns the partitions that the members have. It skips an assignment that is not known.
 func (g *Group) Assigned(topics *Topics) (all []Partition) {
+	var ids iter.Seq[string]
 	switch {
 	case g.consumer != nil:
-		for id := range g.consumer.members {
-			now := g.consumer.at(id)
-			all = slices.AppendSeq(all, now.held())
-		}
-	case g.classic != nil && g.classic.protocolType == protocolConsumer && !g.classic.void:
-		for _, m := range g.classic.members {
-			if own, err := readAssignment(m.assignment, topics); err == nil {
-				all = append(all, own...)
-			}
-		}
+		ids = maps.Keys(g.consumer.members)
+	case g.classic != nil:
+		ids = maps.Keys(g.classic.members)
+	default:
+		return nil
+	}
+	for id := range ids {
+		own, _ := g.AssignedTo(id, topics)
+		all = append(all, own...)
 	}
 	return all
+}
+
+// AssignedTo returns the partitions of a member, which must be in the group. The assignment in a classic group
+// is not known during a rebalance that has revoked it, or if it is not in the format of consumers.
+func (g *Group) AssignedTo(id string, topics *Topics) (_ Partitions, known bool) {
+	if g.consumer != nil {
+		return slices.Collect(g.consumer.at(id).held()), true
+	}
+	if g.classic.protocolType != protocolConsumer || g.classic.void {
+		return nil, false
+	}
+	own, err := readAssignment(g.classic.members[id].assignment, topics)
+	if err != nil && !errors.Is(err, errUserData) { // Kafka Streams adds user data
+		return nil, false
+	}
+	return own, true
 }
 
 // CheckDelete returns the code for a request to delete the group.
