@@ -26,6 +26,9 @@ type Options struct {
 // Admin serves what operators need, on an address of its own:
 //
 //	/              the status page
+//	/topics/NAME   the page of a topic
+//	/groups/NAME   the page of a group
+//	/search        finds topics and groups by a part of their name
 //	/metrics       for Prometheus
 //	/health        200 while records are taken, and in a cluster while the node serves and is in sync; else 503 with the reason
 //	/live          200 while the broker runs, also if its node waits for others; 503 before (recovery) and after
@@ -46,6 +49,7 @@ type serving struct {
 	address string // for the clients in commands
 	guarded bool   // they need --client-config
 	history history
+	trends  trends
 
 	certificates func() []Certificate // nil: none
 
@@ -76,12 +80,16 @@ func Start(o Options) (*Admin, error) {
 	var ctx context.Context
 	ctx, a.stop = context.WithCancel(context.Background())
 	a.work.Go(func() { a.record(ctx) })
+	go a.recordTrends(ctx) // Close does not wait for it, because a survey blocks while the disk hangs
 	return a, nil
 }
 
 func (a *Admin) routes(o Options) http.Handler {
 	mux, surveying := http.NewServeMux(), standardLimits.surveying()
-	mux.Handle("GET /{$}", surveying(http.HandlerFunc(a.page)))
+	mux.Handle("GET /{$}", surveying(a.page((*serving).frontPage)))
+	mux.Handle("GET /topics/{name...}", surveying(a.page((*serving).topicPage)))
+	mux.Handle("GET /groups/{name...}", surveying(a.page((*serving).groupPage)))
+	mux.Handle("GET /search", surveying(a.page((*serving).searchPage)))
 	mux.Handle("GET /metrics", surveying(a.metrics(o.Logger)))
 	mux.HandleFunc("GET /health", a.health)
 	mux.HandleFunc("GET /live", a.live)

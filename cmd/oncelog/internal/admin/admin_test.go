@@ -115,8 +115,9 @@ func heldBed(t *testing.T, id, group string) *bed {
 
 func TestPage_HeldReaders(t *testing.T) {
 	b := heldBed(t, "billing-7", "shipping")
-	page := b.want("/", http.StatusOK, "<title>1 transaction holds readers back", "open for 2 min", "<b>4 offsets</b> in <b>orders-1</b>",
-		"read_committed: <b><bdi>shipping</bdi></b>.", "The transaction times out in 12 min", "<code>oncelog txn abort billing-7 --server example.com:9092</code>",
+	page := b.want("/", http.StatusOK, "<title>1 transaction holds readers back", "open for 2 min",
+		`<b>4 offsets</b> in <b><a href="./topics/orders">orders-1</a></b>`,
+		`read_committed: <b><a href="./groups/shipping"><bdi>shipping</bdi></a></b>.`, "The transaction times out in 12 min", "<code>oncelog txn abort billing-7 --server example.com:9092</code>",
 		`data-name="lag">6<`, "4 blocked by a transaction", `data-name="cleanup">compact<`)
 	if strings.Contains(page, "secret") {
 		t.Error("the page shows a record")
@@ -130,10 +131,10 @@ func TestPage_HeldReaders(t *testing.T) {
 	}
 }
 
-// TestPage_Browser opens a page with hostile names in Chromium.
-func TestPage_Browser(t *testing.T) {
+// browseHeld opens the front page with a transaction and a group that have hostile names.
+func browseHeld(t *testing.T, chromium *browser) {
 	const id, group = `-a' <img src=x> $(b)`, "</td><script>\u202e" + "0123456789012345678901234567890123456789012345678901234567890123456789"
-	b, chromium := heldBed(t, id, group), startBrowser(t)
+	b := heldBed(t, id, group)
 	server := httptest.NewServer(b.handler)
 	defer server.Close()
 	colours := map[string]bool{}
@@ -144,7 +145,7 @@ func TestPage_Browser(t *testing.T) {
 			"document.querySelector('.holder bdi').innerText":                    id,
 			"document.querySelector('code').innerText":                           `oncelog txn abort --server 127.0.0.1:9092 -- $'-a\x27\x20\x3cimg\x20src\x3dx\x3e\x20\x24\x28b\x29'`,
 			"document.querySelectorAll('img, script').length":                    "0",
-			"document.querySelectorAll('svg.plot').length":                       "5",
+			"document.querySelectorAll('.legend').length":                        "5",
 			"document.documentElement.scrollWidth <= window.innerWidth":          "true",
 			"document.querySelector('h1').getBoundingClientRect().bottom < 200 ": "true",
 		} {
@@ -220,7 +221,9 @@ func TestHealth_FullDisk(t *testing.T) {
 func TestAdmin_NotServing(t *testing.T) {
 	b := newBed(t, broker.Options{})
 	b.admin.Stops()
-	b.want("/", http.StatusServiceUnavailable, "is starting or stopping")
+	for _, path := range []string{"/", "/topics/orders", "/groups/billing", "/search"} {
+		b.want(path, http.StatusServiceUnavailable, "is starting or stopping")
+	}
 	b.want("/health", http.StatusServiceUnavailable)
 	b.want("/live", http.StatusServiceUnavailable)
 	b.want("/ready", http.StatusServiceUnavailable)
@@ -259,21 +262,6 @@ func TestMetrics_Names(t *testing.T) {
 		if !strings.Contains(page, "# TYPE "+name+" ") && !strings.Contains(string(ofCluster)+string(ofTLS), `"`+name+`"`) {
 			t.Errorf("there is no metric %s", name)
 		}
-	}
-}
-
-// TestAdmin_ManyPartitions: page and metrics do not grow with the partitions, and are bounded in the topics.
-func TestAdmin_ManyPartitions(t *testing.T) {
-	b := newBed(t, broker.Options{})
-	b.topic("wide", 10_000, oncelog.CleanupCompact)
-	for i := range rowsFirst {
-		b.topic(fmt.Sprint("t", i), 1, 0)
-	}
-	if page := b.want("/", http.StatusOK, "1 more: "); len(page) > 32<<10 {
-		t.Errorf("the page has %d bytes", len(page))
-	}
-	if page := b.want("/metrics", http.StatusOK); strings.Count(page, "\n") > 500 {
-		t.Errorf("the metrics have %d lines", strings.Count(page, "\n"))
 	}
 }
 

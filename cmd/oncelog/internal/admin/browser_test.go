@@ -111,12 +111,29 @@ func (b *browser) call(method string, params map[string]any, result any) {
 	}
 }
 
+func (b *browser) resize(width int) {
+	b.call("Emulation.setDeviceMetricsOverride",
+		map[string]any{"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false}, nil)
+}
+
 // open loads a page on a screen of this width, with the colour scheme light or dark.
 func (b *browser) open(address string, width int, scheme string) {
-	b.call("Emulation.setDeviceMetricsOverride", map[string]any{"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": false}, nil)
+	b.resize(width)
 	b.call("Emulation.setEmulatedMedia", map[string]any{"features": []any{map[string]any{"name": "prefers-color-scheme", "value": scheme}}}, nil)
 	b.loaded = false
 	for b.call("Page.navigate", map[string]any{"url": address}, nil); !b.loaded; {
+		b.next()
+	}
+}
+
+// follow runs an expression that leads to another page, such as a click, and waits for that page.
+func (b *browser) follow(expression string) {
+	b.t.Helper()
+	b.loaded = false
+	if got := b.value("(" + expression + ", 'done')"); got != "done" {
+		b.t.Fatalf("%s fails on %s", expression, b.value("location"))
+	}
+	for !b.loaded {
 		b.next()
 	}
 }

@@ -31,6 +31,7 @@ func TestAdmin_DamageFoundByAFetch(t *testing.T) {
 		t.Fatalf("the consumer gets %v", err)
 	}
 	b.want("/metrics", http.StatusOK, "\noncelog_partitions_damaged 1\n")
-	b.want("/", http.StatusOK, "Reads have found damage in 1 partition", "<td>orders-0</td><td>damage found</td>")
+	b.want("/", http.StatusOK, "Reads have found damage in 1 partition", "orders-0</bdi></a></td><td>damage found</td>")
+	b.want("/topics/orders", http.StatusOK, `<td class="prose"><span class="tone down">`)
 	b.want("/health", http.StatusOK) // the broker still accepts records
 }

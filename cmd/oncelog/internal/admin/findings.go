@@ -41,6 +41,9 @@ func (l *findingList) add(when bool, f finding) {
 // freeMin is the free space below which a disk counts as nearly full, unless the data is much smaller.
 const freeMin = 1 << 30
 
+// freeSpace is the advice for a disk that is full or nearly full.
+const freeSpace = "Delete old records with 'oncelog topic trim', delete topics, shorten their retention, or add space."
+
 // findings returns what the counters show to be wrong.
 func (c *counters) findings() (l findingList) {
 	m := &c.Store
@@ -48,15 +51,16 @@ func (c *counters) findings() (l findingList) {
 		l.add(true, unfit(c.Unfit))
 	}
 	l.add(m.Full, finding{levelDown, "Records are refused: the disk is full",
-		"Delete topics, shorten their retention, or add space. Writes resume as soon as there is space.", "topics"})
+		freeSpace + " Writes resume as soon as there is space.", "topics"})
 	if m.JournalErr != nil {
 		l.add(true, finding{levelDown, "Records are refused: the journal cannot be written",
 			text.Plain(m.JournalErr) + ". Check the disk, then restart the broker.", ""})
 	}
 	l.add(!m.Full && m.FreeBytes >= 0 && m.FreeBytes < max(min(freeMin, 10*m.Bytes), m.Bytes/20), finding{levelWarning,
-		"The disk is nearly full: " + ui.SizeText(m.FreeBytes) + " are free", "Delete topics, shorten their retention, or add space.", "topics"})
+		"The disk is nearly full: " + ui.SizeText(m.FreeBytes) + " are free", freeSpace, "topics"})
 	l.add(m.Refused > 0 || m.Latched > 0, finding{levelWarning,
-		fmt.Sprintf("%d partitions cannot be opened, and %d refuse appends after an error", m.Refused, m.Latched),
+		counted(m.Refused, "partition", "partitions") + " cannot be opened, and " +
+			counted(m.Latched, "refuses", "refuse") + " appends after an error",
 		"The broker's log has the reasons. 'oncelog verify' finds damage, and 'oncelog repair' fixes it.", "partitions"})
 	l.add(m.Damaged > 0, finding{levelWarning, "Reads have found damage in " + counted(m.Damaged, "partition", "partitions"),
 		"Consumers stop at the damaged batches. Stop the broker, and run 'oncelog repair'.", "partitions"})
@@ -80,7 +84,7 @@ func unfit(err error) finding {
 func (l *findingList) addCluster(s *cluster.Status) {
 	l.add(s.Leader < 0, finding{levelDown, "Records are refused: the cluster has no leader", "A majority of the nodes must run and reach each other.", "nodes"})
 	l.add(s.Leader >= 0 && !s.InSync(), finding{levelDown, "This node is not in sync", "It catches up by itself while it reaches the leader.", "nodes"})
-	l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full", "Delete topics, shorten their retention, or add space.", "nodes"})
+	l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full", freeSpace, "nodes"})
 	l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + clustercmd.Summary(*s), "Start the nodes that are down.", "nodes"})
 	for _, problem := range clustercmd.Problems(*s) {
 		l.add(true, finding{levelWarning, "The cluster has a problem", strings.ToUpper(problem[:1]) + problem[1:] + ".", "nodes"})

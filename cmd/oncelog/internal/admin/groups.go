@@ -10,20 +10,50 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/grouplag"
+	"github.com/oncelog/oncelog/log"
 )
 
 // groupState describes a consumer group.
 type groupState struct {
 	broker.GroupStatus
+	lagSum
+	ByTopic map[string]topicLag
+}
+
+// lagSum is how far a group is behind in several partitions.
+type lagSum struct {
 	Lag     int64 // in the partitions where it is known
 	Held    int64 // the part of Lag that waits behind an ongoing transaction
 	Unknown int   // partitions whose lag is not known
-	ByTopic map[string]topicLag
+	// Unassessed is set on a follower for a group without offsets, whose assignments only the leader knows.
+	Unassessed bool
+}
+
+// complete reports whether Lag is the whole lag.
+func (s lagSum) complete() bool { return s.Unknown == 0 && !s.Unassessed }
+
+func (s *lagSum) add(more lagSum) {
+	s.Lag, s.Held, s.Unknown = s.Lag+more.Lag, s.Held+more.Held, s.Unknown+more.Unknown
+}
+
+// compareLags sorts unknown lags first, and then the largest.
+func compareLags(a, b lagSum) int {
+	return cmp.Or(cmp.Compare(b.Unknown, a.Unknown), cmp.Compare(b.Lag, a.Lag))
+}
+
+// partitionLag is how far a group is behind in one partition.
+type partitionLag struct {
+	lagSum
+	Partition oncelog.TopicPartition
+	Offset    int64 // that the group has committed, or grouplag.NoOffset
+	CommitMs  int64
+	Readable  bool // At is known
+	At        log.Frontiers
 }
 
 // topicLag is how far a group is behind in the partitions of one topic.
 type topicLag struct {
-	Lag       int64
+	lagSum
 	Known     bool  // the lag of one partition at least
 	Stable    int64 // from the committed offsets to the last stable offsets
 	Committed bool  // the group has an offset in one partition at least
@@ -32,67 +62,101 @@ type topicLag struct {
 // groupsMax limits the groups of a survey: those with members come first.
 const groupsMax = 10_000
 
-func (s *surveyor) addGroups(ctx context.Context, b *broker.Broker) {
+// listGroups returns the groups, first those with members. After an error, some may be missing.
+func (s *surveyor) listGroups(ctx context.Context, b *broker.Broker) ([]broker.GroupStatus, error) {
 	live := b.Groups()
 	stored, err := s.store.Groups().List(ctx)
-	s.GroupsErr = err
 	all := live
 	for _, g := range stored {
-		if _, found := slices.BinarySearchFunc(live, g.Name, func(l broker.GroupStatus, name string) int { return strings.Compare(l.Name, name) }); !found {
+		if _, found := slices.BinarySearchFunc(live, g.Name, compareName); !found {
 			all = append(all, broker.GroupStatus{Name: g.Name})
 		}
 	}
+	return all, err
+}
+
+func compareName(g broker.GroupStatus, name string) int { return strings.Compare(g.Name, name) }
+
+func (s *surveyor) addGroups(ctx context.Context, b *broker.Broker) {
+	all, err := s.listGroups(ctx, b)
+	s.GroupsErr = err
 	if len(all) > groupsMax {
 		all, s.GroupsErr = all[:groupsMax], errors.Join(s.GroupsErr, errors.New("there are more than 10 000"))
 	}
 	for _, status := range all {
-		d, err := s.store.Groups().Describe(ctx, status.Name)
+		lags, err := s.measureLags(ctx, b, status)
 		if err != nil && !errors.Is(err, oncelog.ErrUnknownGroup) {
 			s.GroupsErr = cmp.Or(s.GroupsErr, err)
 			continue
 		}
-		g, counted := groupState{GroupStatus: status, ByTopic: map[string]topicLag{}}, map[oncelog.TopicPartition]bool{}
-		for _, c := range d.Committed {
-			counted[c.Partition] = true
-			s.addLag(&g, c.Partition, c.Offset)
-		}
-		if status.Members > 0 { // a member that is stuck at its first record has committed nothing
-			for _, tp := range b.Assigned(status.Name) {
-				if !counted[tp] {
-					counted[tp] = true
-					s.addLag(&g, tp, grouplag.NoOffset)
-				}
+		for _, l := range lags {
+			if h := s.heldBy[l.Partition]; h != nil && (len(h.Groups) == 0 || h.Groups[len(h.Groups)-1] != status.Name) {
+				h.Groups = append(h.Groups, status.Name)
 			}
 		}
-		s.Groups = append(s.Groups, g)
+		s.Groups = append(s.Groups, s.sumLags(status, lags))
 	}
 }
 
-// addLag adds the lag of a group in one partition.
-func (s *surveyor) addLag(g *groupState, tp oncelog.TopicPartition, committed int64) {
-	at, readable := s.offsets[tp]
-	if !readable || committed > at.HighWatermark { // the group may have moved on since the partition was surveyed
-		p, err := s.store.Find(tp)
-		if errors.Is(err, oncelog.ErrUnknownPartition) { // deleted meanwhile
-			return
+// measureLags returns the lag of a group in each partition in which it has an offset or an assignment. It returns
+// oncelog.ErrUnknownGroup if the group has no members, and the store does not know it.
+func (s *surveyor) measureLags(ctx context.Context, b *broker.Broker, g broker.GroupStatus) ([]partitionLag, error) {
+	d, err := s.store.Groups().Describe(ctx, g.Name)
+	if err != nil && (g.Members == 0 || !errors.Is(err, oncelog.ErrUnknownGroup)) {
+		return nil, err
+	}
+	lags, counted := make([]partitionLag, 0, len(d.Committed)), map[oncelog.TopicPartition]bool{}
+	add := func(l partitionLag) {
+		if !counted[l.Partition] && s.measureLag(&l) {
+			lags = append(lags, l)
+		}
+		counted[l.Partition] = true
+	}
+	for _, c := range d.Committed {
+		add(partitionLag{Partition: c.Partition, Offset: c.Offset, CommitMs: c.CommitMs})
+	}
+	if g.Members > 0 { // a member that is stuck at its first record has committed nothing
+		for _, tp := range b.Assigned(g.Name) {
+			add(partitionLag{Partition: tp, Offset: grouplag.NoOffset})
+		}
+	}
+	return lags, nil
+}
+
+// measureLag completes l, which has a partition and an offset. It reports whether the partition exists.
+func (s *surveyor) measureLag(l *partitionLag) bool {
+	l.At, l.Readable = s.offsets[l.Partition]
+	if !l.Readable || l.Offset > l.At.HighWatermark { // the group may have moved on since the partition was surveyed
+		p, err := s.store.Find(l.Partition)
+		if errors.Is(err, oncelog.ErrUnknownPartition) {
+			return false
 		}
 		if err == nil {
-			at, err = p.Offsets()
+			l.At, err = p.Offsets()
 		}
-		readable = err == nil
+		l.Readable = err == nil
 	}
-	t := g.ByTopic[tp.Topic]
-	if offsets, known := grouplag.Of(committed, at.LogStart, at.HighWatermark); known && readable {
-		t.Lag, t.Known = t.Lag+offsets, true
-		g.Lag, g.Held = g.Lag+offsets, g.Held+min(offsets, at.HighWatermark-at.LastStable)
+	if offsets, known := grouplag.Of(l.Offset, l.At.LogStart, l.At.HighWatermark); known && l.Readable {
+		l.Lag, l.Held = offsets, min(offsets, l.At.HighWatermark-l.At.LastStable)
 	} else {
-		g.Unknown++
+		l.Unknown = 1
 	}
-	if readable && committed >= 0 {
-		t.Stable, t.Committed = t.Stable+max(at.LastStable-committed, 0), true
+	return true
+}
+
+// sumLags returns the state of a group that has these lags.
+func (s *surveyor) sumLags(status broker.GroupStatus, lags []partitionLag) groupState {
+	g := groupState{GroupStatus: status, ByTopic: map[string]topicLag{}}
+	g.Unassessed = s.Follows() && len(lags) == 0
+	for _, l := range lags {
+		t := g.ByTopic[l.Partition.Topic]
+		g.add(l.lagSum)
+		t.add(l.lagSum)
+		t.Known = t.Known || l.Unknown == 0
+		if l.Readable && l.Offset >= 0 {
+			t.Stable, t.Committed = t.Stable+max(l.At.LastStable-l.Offset, 0), true
+		}
+		g.ByTopic[l.Partition.Topic] = t
 	}
-	g.ByTopic[tp.Topic] = t
-	if h := s.heldBy[tp]; h != nil && (len(h.Groups) == 0 || h.Groups[len(h.Groups)-1] != g.Name) {
-		h.Groups = append(h.Groups, g.Name)
-	}
+	return g
 }

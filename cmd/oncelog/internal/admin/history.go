@@ -87,10 +87,10 @@ func percentile(share float64, of func(*sample) *broker.RequestMetrics) measure 
 	}
 }
 
-// point is a value at a time.
+// point is the value for a span of time, or NaN if it is not known.
 type point struct {
-	at    time.Time
-	value float64
+	from, to time.Time
+	value    float64
 }
 
 // points returns the values of a measure, the oldest first.
@@ -98,7 +98,7 @@ func (h *history) points(of measure) (all []point) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for i := 1; i < len(h.samples); i++ {
-		all = append(all, point{h.samples[i].at, of(&h.samples[i-1], &h.samples[i])})
+		all = append(all, point{h.samples[i-1].at, h.samples[i].at, of(&h.samples[i-1], &h.samples[i])})
 	}
 	return all
 }

@@ -3,6 +3,7 @@ package admin
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,7 +14,7 @@ import (
 // plot is a chart of the history, in a box of plotWidth and plotHeight.
 type plot struct {
 	Title string
-	Top   string // the value at the upper edge; "": there are no values
+	Top   string // the value at the upper edge; "": no value is above zero
 	Lines []plotLine
 }
 
@@ -29,46 +30,54 @@ const (
 
 // curve is a line of a plot before it is drawn.
 type curve struct {
-	name string
-	of   measure
+	name   string
+	points []point
 }
 
-// plots returns the plots of the page.
+func byteRateText(v float64) string { return ui.SizeText(int64(v)) + "/s" }
+
+func rateText(v float64) string { return figureText(v) + "/s" }
+
+// plots returns the plots of the front page.
 func (h *history) plots(now time.Time) []plot {
-	rate := func(name string, counter func(*sample) int64) curve { return curve{name, perSecond(counter)} }
-	latency := func(of func(*sample) *broker.RequestMetrics) []curve {
-		return []curve{{"median", percentile(0.5, of)}, {"p99", percentile(0.99, of)}}
+	rate := func(name string, counter func(*sample) int64) curve { return curve{name, h.points(perSecond(counter))} }
+	latency := func(title string, of func(*sample) *broker.RequestMetrics) plot {
+		return drawPlot(now, title, secondsText,
+			curve{"median", h.points(percentile(0.5, of))}, curve{"p99", h.points(percentile(0.99, of))})
 	}
-	bytes := func(v float64) string { return ui.SizeText(int64(v)) + "/s" }
-	number := func(v float64) string { return figureText(v) + "/s" }
 	return []plot{
-		h.plot(now, "Network", bytes, rate("in", func(s *sample) int64 { return s.received }), rate("out", func(s *sample) int64 { return s.sent })),
-		h.plot(now, "Requests", number, rate("all", func(s *sample) int64 { return s.requests }), rate("error codes", func(s *sample) int64 { return s.errors })),
-		h.plot(now, "Transactions", number, rate("committed", func(s *sample) int64 { return s.committed }), rate("aborted", func(s *sample) int64 { return s.aborted })),
-		h.plot(now, "Produce latency", secondsText, latency(func(s *sample) *broker.RequestMetrics { return &s.produce })...),
-		h.plot(now, "Commit and abort latency", secondsText, latency(func(s *sample) *broker.RequestMetrics { return &s.endTxn })...),
+		drawPlot(now, "Network", byteRateText, rate("in", func(s *sample) int64 { return s.received }),
+			rate("out", func(s *sample) int64 { return s.sent })),
+		drawPlot(now, "Requests", rateText, rate("all", func(s *sample) int64 { return s.requests }),
+			rate("error codes", func(s *sample) int64 { return s.errors })),
+		drawPlot(now, "Transactions", rateText, rate("committed", func(s *sample) int64 { return s.committed }),
+			rate("aborted", func(s *sample) int64 { return s.aborted })),
+		latency("Produce latency", func(s *sample) *broker.RequestMetrics { return &s.produce }),
+		latency("Commit and abort latency", func(s *sample) *broker.RequestMetrics { return &s.endTxn }),
 	}
 }
 
-func (h *history) plot(now time.Time, title string, text func(float64) string, curves ...curve) plot {
+// Blank reports whether the plot has no value, not even zero.
+func (p plot) Blank() bool {
+	return !slices.ContainsFunc(p.Lines, func(l plotLine) bool { return l.Path != "" })
+}
+
+func drawPlot(now time.Time, title string, text func(float64) string, curves ...curve) plot {
 	p, top := plot{Title: title}, 0.0
-	var all [][]point
 	for _, c := range curves {
-		points := h.points(c.of)
-		for _, one := range points {
+		for _, one := range c.points {
 			if one.value > top {
 				top = one.value
 			}
 		}
-		all = append(all, points)
 	}
 	if top > 0 {
 		p.Top = text(top)
 	}
-	for i, points := range all {
-		line := plotLine{Name: curves[i].name, Now: "–", Path: pathOf(points, now, top)}
-		if n := len(points); n > 0 && !math.IsNaN(points[n-1].value) {
-			line.Now = text(points[n-1].value)
+	for _, c := range curves {
+		line := plotLine{Name: c.name, Now: "–", Path: pathOf(c.points, now, top)}
+		if n := len(c.points); n > 0 && !math.IsNaN(c.points[n-1].value) {
+			line.Now = text(c.points[n-1].value)
 		}
 		p.Lines = append(p.Lines, line)
 	}
@@ -92,9 +101,9 @@ func pathOf(points []point, now time.Time, top float64) string {
 		if joined {
 			fmt.Fprintf(&path, "V%.1f", y)
 		} else {
-			fmt.Fprintf(&path, "M%.1f %.1f", x(p.at.Add(-historyStep)), y)
+			fmt.Fprintf(&path, "M%.1f %.1f", x(p.from), y)
 		}
-		fmt.Fprintf(&path, "H%.1f", x(p.at))
+		fmt.Fprintf(&path, "H%.1f", x(p.to))
 		joined = true
 	}
 	return path.String()

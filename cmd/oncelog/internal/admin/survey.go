@@ -60,6 +60,8 @@ type topicState struct {
 	Known      bool // the policy
 	Bytes      int64
 	Offsets    int64 // from the starts to the ends
+	Ends       int64 // the sum of the high watermarks
+	Unreadable int   // partitions that the sums lack
 
 	AppendedBytes, ReadBytes int64 // since the partitions were opened
 	compaction
@@ -107,10 +109,15 @@ type surveyor struct {
 	heldBy  map[oncelog.TopicPartition]*holder
 }
 
+// newSurveyor begins a survey, which has only the counters so far.
+func newSurveyor(b *broker.Broker) *surveyor {
+	return &surveyor{survey: &survey{counters: countersOf(b)}, store: b.Store(), holders: map[int64]*holder{},
+		offsets: map[oncelog.TopicPartition]log.Frontiers{}, heldBy: map[oncelog.TopicPartition]*holder{}}
+}
+
 // surveyOf makes a survey. On a node that does not lead it updates f.
 func surveyOf(b *broker.Broker, f *followed) *survey {
-	s := surveyor{survey: &survey{counters: countersOf(b)}, store: b.Store(),
-		offsets: map[oncelog.TopicPartition]log.Frontiers{}, holders: map[int64]*holder{}, heldBy: map[oncelog.TopicPartition]*holder{}}
+	s := newSurveyor(b)
 	for _, info := range s.store.Topics() {
 		t := topicState{Name: info.Name, Partitions: len(info.Partitions)}
 		t.Policy, t.Known = info.Cleanup()
@@ -127,7 +134,7 @@ func surveyOf(b *broker.Broker, f *followed) *survey {
 	s.addGroups(ctx, b)
 	slices.SortStableFunc(s.Topics, func(a, b topicState) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	slices.SortFunc(s.Groups, func(a, b groupState) int {
-		return cmp.Or(cmp.Compare(b.Unknown, a.Unknown), cmp.Compare(b.Lag, a.Lag), strings.Compare(a.Name, b.Name))
+		return cmp.Or(compareLags(a.lagSum, b.lagSum), strings.Compare(a.Name, b.Name))
 	})
 	slices.SortFunc(s.Holders, func(a, b *holder) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Producer, b.Producer)) })
 	return s.survey
@@ -136,6 +143,7 @@ func surveyOf(b *broker.Broker, f *followed) *survey {
 func (s *surveyor) addPartition(t *topicState, tp oncelog.TopicPartition) {
 	p, err := s.store.Find(tp)
 	if err != nil { // deleted meanwhile
+		t.Unreadable++
 		return
 	}
 	m, err := p.Metrics()
@@ -146,8 +154,10 @@ func (s *surveyor) addPartition(t *topicState, tp oncelog.TopicPartition) {
 		s.Troubled = append(s.Troubled, troubledPartition{Partition: tp, Damaged: true, Err: m.Damage})
 	}
 	if m.Segments == 0 {
+		t.Unreadable++
 		return
 	}
+	t.Ends += m.HighWatermark
 	t.Bytes, t.Offsets = t.Bytes+m.Bytes, t.Offsets+m.HighWatermark-m.LogStart
 	t.AppendedBytes, t.ReadBytes = t.AppendedBytes+m.AppendedBytes, t.ReadBytes+m.ReadBytes
 	s.offsets[tp] = log.Frontiers{LogStart: m.LogStart, LastStable: m.LastStable, HighWatermark: m.HighWatermark}

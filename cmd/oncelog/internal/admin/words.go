@@ -13,7 +13,7 @@ import (
 )
 
 // counted returns a number with the form of the words that fits it.
-func counted(n int, one, several string) string {
+func counted[N int | int64](n N, one, several string) string {
 	if n == 1 {
 		return "1 " + one
 	}
@@ -27,6 +27,17 @@ func numberText(n int64) string {
 		text = text[:i] + "\u202f" + text[i:]
 	}
 	return text
+}
+
+// sumText returns a sum. An incomplete sum is a lower bound, and is never shown as zero.
+func sumText(text func(int64) string, sum int64, complete bool) string {
+	switch {
+	case complete:
+		return text(sum)
+	case sum > 0:
+		return "at least " + text(sum)
+	}
+	return "unknown"
 }
 
 // figureText returns a measured value with about three digits.
@@ -65,6 +76,13 @@ const nameMax = 200
 
 // nameText returns a name that a client chose, so that all its characters can be seen.
 func nameText(name string) string {
+	characters := 0
+	for i := range name {
+		if characters++; characters > nameMax+1 { // the rest is never shown, and can be long
+			name = name[:i]
+			break
+		}
+	}
 	if shown := []rune(ui.Printable(name)); len(shown) > nameMax {
 		return string(shown[:nameMax]) + "…"
 	}

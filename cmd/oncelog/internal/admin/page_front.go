@@ -1,10 +1,7 @@
 package admin
 
 import (
-	"bytes"
-	_ "embed"
 	"fmt"
-	"html/template"
 	"maps"
 	"net"
 	"net/http"
@@ -13,67 +10,33 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
+	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/text"
 	"github.com/oncelog/oncelog/txn"
 )
 
-var (
-	//go:embed page.gohtml
-	pageText string
-	//go:embed page.css
-	pageStyle string
-)
-
-var pageTemplate = template.Must(template.New("page").Funcs(template.FuncMap{
-	"size": ui.SizeText, "number": numberText, "name": nameText, "counted": counted, "plain": text.Plain,
-	"date": dateText, "summary": clustercmd.Summary, "style": func() template.CSS { return template.CSS(pageStyle) },
-}).Parse(pageText))
-
-// Rows of each table of the page: at first, and when all are asked for.
-const (
-	rowsFirst = 20
-	rowsMax   = 10_000
-)
-
-// started is when the process began, nearly.
-var started = time.Now()
-
-// pageView is what the template shows.
-type pageView struct {
-	*survey  // nil: the broker is not ready
-	Version  string
+// frontView is what the front page shows.
+type frontView struct {
+	frame
 	Findings []finding
 	Plots    []plot
-	Paused   bool // the page does not load itself again
-	Rows     int  // of each table
 
 	server string // the flags of commands
 }
 
-// page serves the status page. With ?paused it stays as it is, and with ?all it has every row too.
-func (a *Admin) page(w http.ResponseWriter, r *http.Request) {
-	query := r.URL.Query()
-	v := pageView{Version: ui.Version(), Paused: query.Has("paused") || query.Has("all"), Rows: rowsFirst}
-	if query.Has("all") {
-		v.Rows = rowsMax
+// frontPage serves the front page.
+func (s *serving) frontPage(w http.ResponseWriter, r *http.Request) {
+	v := frontView{frame: newFrame(r, s.survey()), server: s.flags(r.Host)}
+	v.Findings, v.Plots = v.findings(), s.history.plots(v.At)
+	if v.Follows() { // most clients talk only to the leader
+		v.Plots = slices.DeleteFunc(v.Plots, func(p plot) bool { return p.Top == "" })
+		v.Plots = slices.Insert(v.Plots, 0, s.trends.storePlot(v.At))
 	}
-	status := http.StatusServiceUnavailable
-	if s := a.serving.Load(); s != nil {
-		status, v.survey = http.StatusOK, s.survey()
-		v.Findings, v.Plots, v.server = v.findings(), s.history.plots(v.At), s.flags(r.Host)
+	v.Title = "All is well"
+	if len(v.Findings) > 0 {
+		v.Title = v.Findings[0].What
 	}
-	var page bytes.Buffer
-	if err := pageTemplate.Execute(&page, &v); err != nil {
-		http.Error(w, err.Error(), http.StatusInternalServerError)
-		return
-	}
-	w.Header().Set("Content-Type", "text/html; charset=utf-8")
-	w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'none'")
-	w.Header().Set("Cache-Control", "no-store")
-	w.WriteHeader(status)
-	_, _ = page.WriteTo(w) // it fails if the client has gone
+	render(w, http.StatusOK, "front.gohtml", &v)
 }
 
 // flags returns the flags with which a command reaches the broker. If that listens on all addresses,
@@ -92,73 +55,74 @@ func (s *serving) flags(pageHost string) string {
 	return "--server " + shellWord(address)
 }
 
-// Ready reports whether there is a survey.
-func (v *pageView) Ready() bool { return v.survey != nil }
-
 // Level returns the class of the worst finding.
-func (v *pageView) Level() string {
-	switch {
-	case !v.Ready():
-		return string(levelWarning)
-	case len(v.Findings) > 0:
+func (v *frontView) Level() string {
+	if len(v.Findings) > 0 {
 		return string(v.Findings[0].Level)
 	}
 	return "well"
 }
 
-// Headline says in a few words how the broker is.
-func (v *pageView) Headline() string {
+// NodeState returns the state of a node in words.
+func (v *frontView) NodeState(m cluster.MemberStatus) string {
 	switch {
-	case !v.Ready():
-		return "The broker is starting or stopping"
-	case len(v.Findings) > 0:
-		return v.Findings[0].What
+	case m.InSync:
+		return "in sync"
+	case !m.Alive:
+		return "not responding"
+	case m.Damaged > 0:
+		return "repairing " + counted(m.Damaged, "partition", "partitions")
+	case v.Cluster.Leader < 0:
+		return "waiting for a leader"
+	case !m.Voter:
+		return "joining"
+	case m.Lag == 0:
+		return "not in sync"
 	}
-	return "All is well"
+	return "behind"
 }
 
-// Ago returns the time between t and the survey.
-func (v *pageView) Ago(t time.Time) string { return ageText(v.At.Sub(t)) }
-
-// Uptime returns for how long the process runs.
-func (v *pageView) Uptime() string { return v.Ago(started) }
+// NodeLag returns how many entries a node is behind. Without a leader, a node that does not respond may have more
+// entries than all that do.
+func (v *frontView) NodeLag(m cluster.MemberStatus) string {
+	return sumText(numberText, int64(m.Lag), v.Cluster.Leader >= 0)
+}
 
 // UsedPercent returns the share that the data has of what it could have.
-func (v *pageView) UsedPercent() float64 {
+func (v *frontView) UsedPercent() float64 {
 	return 100 * float64(v.Store.Bytes) / max(float64(v.Store.Bytes)+float64(v.Store.FreeBytes), 1)
 }
 
-// shown is the head of a list.
-type shown[T any] struct {
-	Rows []T
-	More int
-}
-
-func head[T any](all []T, n int) shown[T] {
-	return shown[T]{all[:min(len(all), n)], max(len(all)-n, 0)}
-}
-
 // ShownTopics and the methods below return the rows of the tables.
-func (v *pageView) ShownTopics() shown[topicState] { return head(v.Topics, v.Rows) }
+func (v *frontView) ShownTopics() table[topicState] {
+	return newTable(&v.frame, "topics", v.Topics, rowsFirst)
+}
 
-func (v *pageView) ShownGroups() shown[groupState] { return head(v.Groups, v.Rows) }
+func (v *frontView) ShownGroups() table[groupState] {
+	return newTable(&v.frame, "groups", v.Groups, rowsFirst)
+}
 
-func (v *pageView) ShownTroubled() shown[troubledPartition] { return head(v.Troubled, v.Rows) }
+func (v *frontView) ShownTroubled() table[troubledPartition] {
+	return newTable(&v.frame, "partitions", v.Troubled, rowsFirst)
+}
 
-func (v *pageView) ShownCertificates() shown[Certificate] { return head(v.Certificates, v.Rows) }
+func (v *frontView) ShownCertificates() table[Certificate] {
+	return newTable(&v.frame, "certificates", v.Certificates, rowsFirst)
+}
 
 // briefly is the age up to which a transaction is not listed: every busy producer has one.
 const briefly = time.Second
 
-func (v *pageView) ShownHolders() shown[*holder] {
-	return head(slices.DeleteFunc(slices.Clone(v.Holders), func(h *holder) bool { return v.At.Sub(h.Since) < briefly }), v.Rows/2)
+func (v *frontView) ShownHolders() table[*holder] {
+	old := slices.DeleteFunc(slices.Clone(v.Holders), func(h *holder) bool { return v.At.Sub(h.Since) < briefly })
+	return newTable(&v.frame, "transactions", old, rowsFirst/2)
 }
 
 // Long reports whether a transaction is a finding.
-func (v *pageView) Long(h *holder) bool { return len(h.Held) > 0 && v.At.Sub(h.Since) >= holdsLong }
+func (v *frontView) Long(h *holder) bool { return len(h.Held) > 0 && v.At.Sub(h.Since) >= holdsLong }
 
 // Outlook says how a transaction ends if it is left alone.
-func (v *pageView) Outlook(h *holder) string {
+func (v *frontView) Outlook(h *holder) string {
 	switch {
 	case h.TransactionalID == "" && v.Follows():
 		return "This node does not know the transactional id. To ask the leader:"
@@ -173,7 +137,7 @@ func (v *pageView) Outlook(h *holder) string {
 }
 
 // Command returns the command that Outlook announces, or "".
-func (v *pageView) Command(h *holder) string {
+func (v *frontView) Command(h *holder) string {
 	switch {
 	case h.TransactionalID == "" && v.Follows():
 		return fmt.Sprintf("oncelog txn list %s --producer-id %d", v.server, h.Producer)
@@ -213,13 +177,22 @@ func (g groupState) Furthest() (name string) {
 	return name
 }
 
+// Text returns the lag, and says so if it is not known in all partitions.
+func (s lagSum) Text() string { return sumText(numberText, s.Lag, s.complete()) }
+
+// BytesText returns the size of a topic.
+func (t topicState) BytesText() string { return sumText(ui.SizeText, t.Bytes, t.Unreadable == 0) }
+
+// OffsetsText returns the number of offsets in a topic.
+func (t topicState) OffsetsText() string { return sumText(numberText, t.Offsets, t.Unreadable == 0) }
+
 // Cleanup returns the policy of a topic.
 func (t topicState) Cleanup() string {
 	switch {
 	case oncelog.TopicPartition{Topic: t.Name}.Internal():
 		return "trimmed"
 	case !t.Known:
-		return "not known"
+		return "unknown"
 	}
 	return map[oncelog.Cleanup]string{0: "keep", oncelog.CleanupDelete: "delete", oncelog.CleanupCompact: "compact",
 		oncelog.CleanupCompact | oncelog.CleanupDelete: "compact, delete"}[t.Policy]
