@@ -30,9 +30,7 @@ func (m *model) attach(at *process) *consumer {
 	m.w.start(nil, func() {
 		for ; !c.stops; m.w.sleep(100 * time.Millisecond) {
 			if at == nil || !c.fetch(at) {
-				if at = nil; len(m.w.processes()) > 0 {
-					at = pick(m.w, m.w.processes())
-				}
+				at = m.w.pickOther(m.w.processes(), at)
 			}
 		}
 		c.stopped = true

@@ -46,17 +46,30 @@ func (p *process) confirms(role *node.Role) func() error {
 	return func() error { return errors.Join(p.node.Confirm(ctx), role.Context.Err()) }
 }
 
+// pickOther returns the node that a client tries after one has failed it, or nil if the list is empty. It returns
+// the same node only if there is no other, because a broker without a lease sends its clients away.
+func (w *world) pickOther(list []*process, failed *process) *process {
+	if len(list) == 0 {
+		return nil
+	}
+	if len(list) > 1 {
+		list = slices.DeleteFunc(slices.Clone(list), func(p *process) bool { return p == failed })
+	}
+	return pick(w, list)
+}
+
 // insist repeats a request at any node that takes itself for the leader, until it succeeds or gets an
 // error that is fine. A try that got no answer may still have its effect later.
 func insist[T any](w *world, what string, f func(*oncelog.Store) (T, error), fine ...error) T {
 	last := ""
+	var silent *process // gave no answer to the last try
 	for deadline := w.now.Add(3 * time.Minute); w.now.Before(deadline); w.sleep(w.duration(100 * time.Millisecond)) {
 		leaders := slices.DeleteFunc(w.processes(), func(p *process) bool { return !p.leads() })
 		if len(leaders) == 0 {
 			continue
 		}
 		var result T
-		p, abandoned := pick(w, leaders), false
+		p, abandoned := w.pickOther(leaders, silent), false
 		role := p.node.Role()
 		err := p.use(role, 2*time.Second, func(s *oncelog.Store) (err error) {
 			if abandoned { // the client has closed its connection
@@ -76,6 +89,10 @@ func insist[T any](w *world, what string, f func(*oncelog.Store) (T, error), fin
 			return result
 		}
 		w.counts.Retries++
+		silent = nil
+		if errors.Is(err, errNoAnswer) {
+			silent = p
+		}
 		if text := fmt.Sprintf("%s at node %d: %v", what, p.number, err); text != last {
 			w.note("%s", text)
 			last = text
