@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/broker"
 )
@@ -31,9 +32,11 @@ type member struct {
 	*kgo.Client
 	mu     sync.Mutex
 	has    map[int32]bool // partitions
-	values map[string]int
+	values map[string]int // how often each was read
 }
 
+// joinGroup starts a member. With kgo.BlockRebalanceOnPoll, it commits the records of each poll before it counts
+// them and before it gives up their partitions.
 func joinGroup(t *testing.T, b *broker.Broker, group, topic string, o ...kgo.Opt) *member {
 	t.Helper()
 	m := &member{has: map[int32]bool{}, values: map[string]int{}}
@@ -54,14 +57,24 @@ func joinGroup(t *testing.T, b *broker.Broker, group, topic string, o ...kgo.Opt
 		kgo.OnPartitionsAssigned(change(true)), kgo.OnPartitionsRevoked(change(false)), kgo.OnPartitionsLost(change(false)),
 	}, o...)
 	m.Client = connect(t, b, o...)
+	commits := m.OptValue(kgo.BlockRebalanceOnPoll).(bool)
 	ctx, cancel := context.WithCancel(t.Context())
 	var polling sync.WaitGroup
 	polling.Go(func() {
 		for ctx.Err() == nil {
 			fetches := m.PollFetches(ctx)
+			if commits && fetches.NumRecords() > 0 {
+				if err := m.CommitRecords(ctx, fetches.Records()...); err != nil && ctx.Err() == nil {
+					t.Errorf("commit: %v", err)
+				}
+			}
 			m.mu.Lock()
 			fetches.EachRecord(func(r *kgo.Record) { m.values[string(r.Value)]++ })
 			m.mu.Unlock()
+			m.AllowRebalance()
+			if fetches.IsClientClosed() {
+				return
+			}
 		}
 	})
 	t.Cleanup(func() { cancel(); polling.Wait() })
@@ -72,6 +85,19 @@ func (m *member) partitions() []int32 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Sorted(maps.Keys(m.has))
+}
+
+// countReads returns how often the members together have read each value.
+func countReads(members ...*member) map[string]int {
+	sum := map[string]int{}
+	for _, m := range members {
+		m.mu.Lock()
+		for v, times := range m.values {
+			sum[v] += times
+		}
+		m.mu.Unlock()
+	}
+	return sum
 }
 
 // eventually waits until a condition holds.
@@ -113,54 +139,46 @@ func produceTo(t *testing.T, b *broker.Broker, topic string, from, to int) {
 
 // TestGroup_Consumers: consumers share the partitions of a topic, take over from one that leaves,
 // and go on over a restart of the broker, each record read once.
+//
+// Kafka promises that only for committed records. franz-go joins again if a heartbeat finds the broker down, so a
+// rebalance can follow the restart at any time, and the members commit after each poll. Their sessions outlast
+// every wait of the test, so a member that is slow keeps its partitions, and only leaving hands them over.
 func TestGroup_Consumers(t *testing.T) {
 	for name, protocol := range protocols {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			dir, o := t.TempDir(), quick()
+			o.Groups.Session = time.Minute
+			options := append([]kgo.Opt{
+				kgo.BlockRebalanceOnPoll(), kgo.SessionTimeout(time.Minute), kgo.RebalanceTimeout(time.Minute),
+			}, protocol...)
 			b := start(t, dir, o)
 			create(t, b, "orders", 4)
-			first := joinGroup(t, b, "billing", "orders", protocol...)
+			first := joinGroup(t, b, "billing", "orders", options...)
 			eventually(t, "the first member has all partitions", sharing(first))
-			second := joinGroup(t, b, "billing", "orders", protocol...)
+			second := joinGroup(t, b, "billing", "orders", options...)
 			eventually(t, "two members share the partitions", sharing(first, second))
 
 			produceTo(t, b, "orders", 0, 40)
 			read := func(n int) func() bool {
 				return func() bool {
-					sum := map[string]int{}
-					for _, m := range []*member{first, second} {
-						m.mu.Lock()
-						for v, times := range m.values {
-							if sum[v] += times; sum[v] > 1 {
-								t.Fatalf("record %s was read twice", v)
-							}
+					sum := countReads(first, second)
+					for v, times := range sum {
+						if times > 1 {
+							t.Fatalf("record %s was read %d times", v, times)
 						}
-						m.mu.Unlock()
 					}
 					return len(sum) == n
 				}
 			}
 			eventually(t, "all records are read", read(40))
-			for _, m := range []*member{first, second} {
-				if err := m.CommitUncommittedOffsets(t.Context()); err != nil {
-					t.Fatal(err)
-				}
-			}
 
 			o.Listen = b.Addr()
 			stop(t, b)
 			b = start(t, dir, o)
 			produceTo(t, b, "orders", 40, 80)
 			eventually(t, "all records are read after a restart", read(80))
-			if !sharing(first, second)() {
-				t.Errorf("after a restart the members have %v and %v", first.partitions(), second.partitions())
-			}
-			for _, m := range []*member{first, second} {
-				if err := m.CommitUncommittedOffsets(t.Context()); err != nil {
-					t.Fatal(err)
-				}
-			}
+			eventually(t, "two members share the partitions after a restart", sharing(first, second))
 
 			second.Close()
 			eventually(t, "the first member takes over", sharing(first))
@@ -174,6 +192,27 @@ func TestGroup_Consumers(t *testing.T) {
 			}
 			wantGroup(t, b, "billing", "")
 		})
+	}
+}
+
+// TestGroup_RestartBeginsNoRebalance: a member that only sends heartbeats keeps its generation and its assignment.
+func TestGroup_RestartBeginsNoRebalance(t *testing.T) {
+	dir := t.TempDir()
+	b := start(t, dir, broker.Options{})
+	w := dial(t, b)
+	joined := askCoordinator[*kmsg.JoinGroupResponse](w, joinRequest(3, "g", nil))
+	syncGroup := &kmsg.SyncGroupRequest{Group: "g", MemberID: joined.MemberID, Generation: joined.Generation}
+	syncGroup.GroupAssignment = []kmsg.SyncGroupRequestGroupAssignment{
+		{MemberID: joined.MemberID, MemberAssignment: []byte("all")},
+	}
+	wantCodes(w, syncGroup)
+
+	stop(t, b)
+	w = dial(t, start(t, dir, broker.Options{}))
+	wantCodes(w, &kmsg.HeartbeatRequest{Group: "g", MemberID: joined.MemberID, Generation: joined.Generation})
+	syncGroup.GroupAssignment = nil
+	if got := askCoordinator[*kmsg.SyncGroupResponse](w, syncGroup); string(got.MemberAssignment) != "all" {
+		t.Errorf("after a restart SyncGroup gets %+v, want the same assignment", got)
 	}
 }
 

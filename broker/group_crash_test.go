@@ -36,17 +36,7 @@ func TestGroup_PowerLoss(t *testing.T) {
 				eventually(t, fmt.Sprintf("%d members share the partitions after power loss %d", len(members), round), sharing(members...))
 			}
 			produceTo(t, b, "orders", 0, 40)
-			eventually(t, "all records are read", func() bool {
-				read := map[string]bool{}
-				for _, m := range members {
-					m.mu.Lock()
-					for v := range m.values {
-						read[v] = true
-					}
-					m.mu.Unlock()
-				}
-				return len(read) == 40
-			})
+			eventually(t, "all records are read", func() bool { return len(countReads(members...)) == 40 })
 		})
 	}
 }
