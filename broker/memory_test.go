@@ -141,8 +141,8 @@ func TestConnections_Max(t *testing.T) {
 		}
 		defer c.Close()
 		open = append(open, c)
-		time.Sleep(20 * time.Millisecond) // the broker accepts them in their order
 	}
+	until(t, "the broker has accepted both connections", func() bool { return b.Metrics().Connections == 2 })
 	if c, err := net.Dial("tcp", b.Addr()); err == nil { // or it is reset at once
 		defer c.Close()
 		c.SetReadDeadline(time.Now().Add(5 * time.Second))
@@ -151,7 +151,7 @@ func TestConnections_Max(t *testing.T) {
 		}
 	}
 	open[0].Close()
-	time.Sleep(50 * time.Millisecond)
+	until(t, "the broker has noticed the closed connection", func() bool { return b.Metrics().Connections == 1 })
 	c, err := net.Dial("tcp", b.Addr())
 	if err != nil {
 		t.Fatal(err)

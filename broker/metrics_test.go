@@ -1,6 +1,7 @@
 package broker_test
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -19,10 +20,14 @@ func TestMetrics(t *testing.T) {
 	w := dial(t, b)
 	w.request(1, fetchRequest("orders", 1, 30*time.Millisecond))
 	w.response()
-	m := b.Metrics()
-	for end := time.Now().Add(5 * time.Second); len(m.Requests) < 5 && time.Now().Before(end); m = b.Metrics() {
-		time.Sleep(time.Millisecond) // the last response is counted after it was sent
+	for _, api := range []string{"Produce", "Fetch"} { // a response is counted after it was sent, and last in Within
+		eventually(t, api+" is counted", func() bool {
+			return slices.ContainsFunc(b.Metrics().Requests, func(r broker.RequestMetrics) bool {
+				return r.API == api && r.Within[len(r.Within)-1].Count > 0
+			})
+		})
 	}
+	m := b.Metrics()
 	if m.Connections < 2 || m.ReceivedBytes == 0 || m.SentBytes == 0 {
 		t.Errorf("%+v", m)
 	}

@@ -68,10 +68,12 @@ func TestPowerLoss_ConsumerSkipsNoNewRecord(t *testing.T) {
 			}))
 		consume(t, consumer, kept+5)
 		for round := range 2 { // the second loses all records of the first's epoch
-			away.Lock()
-			b.LosePower()
-			want := b.write(fmt.Sprint("new", round, "-"), 10)
-			away.Unlock()
+			want := func() []string {
+				away.Lock()
+				defer away.Unlock() // also after a failure, because closing the consumer waits for its dialer
+				b.LosePower()
+				return b.write(fmt.Sprint("new", round, "-"), 10)
+			}()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			var got []string
 			for !slices.Contains(got, want[9]) && ctx.Err() == nil {

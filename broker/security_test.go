@@ -220,7 +220,7 @@ func TestTLS_Certificates(t *testing.T) {
 // TestLogin_Again: a client that does not log in again in time loses its connection.
 func TestLogin_Again(t *testing.T) {
 	t.Parallel() // it waits
-	const lifetime = time.Second
+	const lifetime = 3 * time.Second
 	b := start(t, "", broker.Options{Listeners: []broker.Listener{{SASL: mechanisms}}, Users: map[string]string{"alice": "apples", "bob": "pears"}, LoginMax: lifetime})
 	logIn := func(w *wire, user, password string) *kmsg.SASLAuthenticateResponse {
 		t.Helper()
@@ -253,9 +253,9 @@ func TestLogin_Again(t *testing.T) {
 	if resp := logIn(changing, "bob", "pears"); resp.ErrorCode != kerr.SaslAuthenticationFailed.Code {
 		t.Errorf("another user on the same connection: %+v", resp)
 	}
-	time.Sleep(lifetime * 3 / 4)
-	logIn(renewing, "alice", "apples")
 	time.Sleep(lifetime / 2)
+	logIn(renewing, "alice", "apples")
+	time.Sleep(lifetime / 2) // the first sessions have expired now, and half of the renewed one is left
 	works(renewing)
 	late.request(4, kmsg.NewPtrMetadataRequest())
 	late.closed()

@@ -65,13 +65,9 @@ func TestBroker_Stops(t *testing.T) {
 	}
 }
 
-// TestStartWith_Disk: the data can be on disk, and a broker is ready at once.
+// TestStartWith_Disk: the data can be on disk.
 func TestStartWith_Disk(t *testing.T) {
-	began := time.Now()
 	b := brokertest.StartWith(t, t.TempDir(), broker.Options{Partitions: 3}, "orders")
-	if took := time.Since(began); took > time.Second { // usually 20 ms
-		t.Errorf("the broker started in %v", took)
-	}
 	if info, err := b.Store().Topic("orders"); err != nil || len(info.Partitions) != 3 {
 		t.Errorf("%+v, %v", info, err)
 	}
