@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"time"
@@ -94,22 +95,34 @@ func (a *Admin) ready(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// stopCheckInterval is how often okToStop reads the status of the cluster.
-const stopCheckInterval = 100 * time.Millisecond
+const (
+	stopCheckInterval = 100 * time.Millisecond
+	// lostChecksMax is how many consecutive checks must find no majority before it counts as lost. A short
+	// interruption must not permit a stop.
+	lostChecksMax = 100
+)
 
-// okToStop responds when the majority does not depend on this node, or when the broker stops. The client
-// limits the wait, as Kubernetes does for a preStop hook.
+// okToStop responds when the majority does not depend on this node, when it is lost anyway, or when the
+// broker stops. The client limits the wait, as Kubernetes does for a preStop hook.
 func (a *Admin) okToStop(w http.ResponseWriter, r *http.Request) {
-	if err := http.NewResponseController(w).SetWriteDeadline(time.Time{}); err != nil {
+	err := http.NewResponseController(w).SetWriteDeadline(time.Time{})
+	if err != nil && !errors.Is(err, http.ErrNotSupported) { // a writer without deadlines has none to clear
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
 	tick := time.NewTicker(stopCheckInterval)
 	defer tick.Stop()
-	for {
-		if s := a.serving.Load(); s == nil || s.broker.Node() == nil || !holdsMajority(s.broker.Node().Status()) {
-			fmt.Fprintln(w, "ok")
-			return
+	for lostChecks := 0; lostChecks < lostChecksMax; {
+		s := a.serving.Load()
+		if s == nil || s.broker.Node() == nil {
+			break
+		}
+		state := judgeMajority(s.broker.Node().Status())
+		if state == majorityIndependent {
+			break
+		}
+		if lostChecks++; state != majorityLost {
+			lostChecks = 0
 		}
 		select {
 		case <-tick.C:
@@ -118,11 +131,21 @@ func (a *Admin) okToStop(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
+	fmt.Fprintln(w, "ok")
 }
 
-// holdsMajority reports whether a majority runs, and the other nodes that are in sync do not form one.
-// It reports false for a cluster of fewer than three nodes, which can never spare a node.
-func holdsMajority(s cluster.Status) bool {
+// majorityState is the relation between a node and the majority of its cluster.
+type majorityState int
+
+const (
+	majorityIndependent majorityState = iota // the other nodes that are in sync form a majority
+	majorityDependent                        // a majority runs, but not without this node
+	majorityLost                             // no majority runs
+)
+
+// judgeMajority returns the state for the node that reports a status. A cluster of fewer than three nodes
+// counts as independent, because no wait would enable it to spare a node.
+func judgeMajority(s cluster.Status) majorityState {
 	var voters, running, othersInSync int
 	for _, m := range s.Members {
 		if !m.Voter {
@@ -136,6 +159,11 @@ func holdsMajority(s cluster.Status) bool {
 			othersInSync++
 		}
 	}
-	majority := voters/2 + 1
-	return len(s.Members) >= 3 && running >= majority && othersInSync < majority
+	switch majority := voters/2 + 1; {
+	case len(s.Members) < 3 || othersInSync >= majority:
+		return majorityIndependent
+	case running >= majority:
+		return majorityDependent
+	}
+	return majorityLost
 }

@@ -41,19 +41,21 @@ func TestHealth_HangingDisk(t *testing.T) {
 	b.want("/health", http.StatusOK, "ok\n")
 }
 
-// TestHoldsMajority_States describes each node by a letter, beginning with the node that is asked: s is in
+// TestJudgeMajority_States describes each node by a letter, beginning with the node that is asked: s is in
 // sync, b is behind, d is down, h has hung up while the leader still lists it as in sync, and j joins.
-func TestHoldsMajority_States(t *testing.T) {
-	for nodes, want := range map[string]bool{
-		"sss": false, "bss": false, "bdd": false, "jjj": false, "s": false, "ss": false, "ssssd": false,
-		"ssd": true, "ssb": true, "ssh": true, "ssj": true, "bbb": true, "sssdd": true,
+func TestJudgeMajority_States(t *testing.T) {
+	for nodes, want := range map[string]majorityState{
+		"sss": majorityIndependent, "bss": majorityIndependent, "ssssd": majorityIndependent,
+		"s": majorityIndependent, "ss": majorityIndependent, "bdd": majorityLost, "jjj": majorityLost,
+		"ssd": majorityDependent, "ssb": majorityDependent, "ssh": majorityDependent, "ssj": majorityDependent,
+		"bbb": majorityDependent, "sssdd": majorityDependent,
 	} {
 		var s cluster.Status
 		for i, state := range nodes {
 			s.Members = append(s.Members, cluster.MemberStatus{Node: int32(i), Voter: state != 'j',
 				Alive: state != 'd' && state != 'h', InSync: state == 's' || state == 'h'})
 		}
-		if got := holdsMajority(s); got != want {
+		if got := judgeMajority(s); got != want {
 			t.Errorf("%s: got %v, want %v", nodes, got, want)
 		}
 	}
