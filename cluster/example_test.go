@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 
@@ -45,18 +46,18 @@ func billing(ctx context.Context, store *oncelog.Store) error {
 // with the orders. Whichever leads makes the bills, and a follower reads them.
 func ExampleNode_Lead() {
 	ctx, stop := context.WithCancel(context.Background())
-	defer stop()
 	disks := []oncelog.FS{shop(ctx, "apples", "pears", "plums"), oncelog.NewMemFS(), oncelog.NewMemFS()}
 	peers, listeners := freeAddresses(len(disks))
 
-	bills := make(chan []string)
+	bills, ended := make(chan []string), make(chan error, 2*len(disks))
 	for i, disk := range disks {
 		node := must(cluster.Open("data", cluster.Options{Node: int32(i), Peers: peers, Listener: listeners[i], Store: oncelog.Options{FS: disk}}))
-		defer node.Close(context.Background())
-		go node.Lead(ctx, billing)
-		go node.Follow(ctx, func(ctx context.Context, store *oncelog.Store) error {
-			if err := node.Confirm(ctx); err != nil { // the store has the topics from here on
-				return err
+		defer func() { check(node.Close(context.Background())) }()
+		report := func(ctx context.Context, store *oncelog.Store) error {
+			for err := cluster.ErrNoLeader; err != nil; { // afterwards, the store has the topics
+				if err = node.Confirm(ctx); err != nil && !errors.Is(err, cluster.ErrNoLeader) {
+					return err
+				}
 			}
 			values, err := read(ctx, store, "bills", 3)
 			if err == nil {
@@ -66,9 +67,17 @@ func ExampleNode_Lead() {
 				}
 			}
 			return err
-		})
+		}
+		go func() { ended <- node.Lead(ctx, billing) }()
+		go func() { ended <- node.Follow(ctx, report) }()
 	}
-	fmt.Println(<-bills)
+	select {
+	case values := <-bills:
+		fmt.Println(values)
+	case err := <-ended:
+		fmt.Println("a node has failed:", err)
+	}
+	stop()
 	// Output: [apples pears plums]
 }
 

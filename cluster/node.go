@@ -27,7 +27,7 @@ type Options struct {
 	// refused. Its Logger also gets what happens in the cluster.
 	Store oncelog.Options
 	// URL is where this node's program serves HTTP, such as https://a.example:8443. The node publishes
-	// it to all nodes as MemberStatus.URL. It may have a path, but no user, query or fragment.
+	// it to all nodes as MemberStatus.URL; see Forwarder. It may have a path, but no user, query or fragment.
 	URL string
 
 	Plaintext          bool         // accept all addresses without TLS: every program that reaches them can read and change the store

@@ -147,6 +147,9 @@ func TestOpen_WrongOptions(t *testing.T) {
 		"want host:port":     func(o *cluster.Options) { o.Peers[1] = "127.0.0.1" },
 		"same address":       func(o *cluster.Options) { o.Peers[1] = o.Peers[0] },
 		"durability os":      func(o *cluster.Options) { o.Store.Durability = oncelog.DurabilityOS },
+		"want http://":       func(o *cluster.Options) { o.URL = "http://0.0.0.0:80" },
+		"has a user":         func(o *cluster.Options) { o.URL = "http://me:secret@a.example" },
+		"want at most 1024":  func(o *cluster.Options) { o.URL = "http://" + strings.Repeat("a", 1024) },
 		"CopyBytesPerSecond": func(o *cluster.Options) { o.CopyBytesPerSecond = 1 },
 	} {
 		peers, listeners := freeAddresses(1)

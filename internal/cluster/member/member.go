@@ -46,6 +46,8 @@ type Member struct {
 	node      *node.Node
 	transport *transport.Transport
 	security  transport.Security
+	url       string
+	logger    *slog.Logger
 }
 
 func (o *Options) security() transport.Security {
@@ -138,7 +140,7 @@ func Open(dir string, o Options, g Guest) (*Member, error) {
 	if err != nil {
 		return nil, errors.Join(err, t.Close())
 	}
-	return &Member{n, t, o.security()}, nil
+	return &Member{n, t, o.security(), o.URL, logger}, nil
 }
 
 // listen returns the transport. It sets o.Listener if that is nil.
@@ -174,6 +176,12 @@ func version() string {
 
 // Node returns the node. Add and Close are those of the Member.
 func (m *Member) Node() *node.Node { return m.node }
+
+// URL returns Options.URL.
+func (m *Member) URL() string { return m.url }
+
+// Logger returns the logger of the store, or one that discards its input.
+func (m *Member) Logger() *slog.Logger { return m.logger }
 
 // Add adds a node, if this one may dial its address.
 func (m *Member) Add(ctx context.Context, id int32, address string) error {
