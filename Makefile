@@ -142,12 +142,13 @@ differential: ## send random requests to oncelog serve and to a real Apache Kafk
 lint: vet tidy ## gofmt, vet, go.mod, import order, and the compatibility of the exported API
 	$(GO) test -vet=off -tags $(TAGS) -count=1 ./internal/test/lint
 
-lint-deploy: ## check the scripts, alerts, compose files and workflows with their own tools, which are installed if necessary
+lint-deploy: ## check the scripts, alerts, compose files, Kubernetes manifest and workflows with their own tools, which are installed if necessary
 	scripts/lint-scripts.sh
 	scripts/tools.sh promtool check rules cmd/oncelog/deploy/alerts.yaml
 	scripts/tools.sh promtool test rules cmd/oncelog/deploy/alerts_test.yaml
 	scripts/tools.sh docker-compose -f cmd/oncelog/deploy/compose.yaml config --quiet
 	scripts/tools.sh docker-compose -f cmd/oncelog/deploy/compose-cluster.yaml config --quiet
+	scripts/tools.sh kubernetes-validate --strict --kubernetes-version 1.32 cmd/oncelog/deploy/kubernetes/oncelog.yaml
 	scripts/tools.sh actionlint .github/workflows/*.yaml
 
 vet: ## go vet: for arm64 without build tags, for amd64 with them

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs a program that Go does not build. If it is not on the path, it is first installed into
-# .cache/tools: promtool from Debian's package, the others from conda-forge.
+# .cache/tools: promtool from Debian's package, kubernetes-validate from PyPI, the others from conda-forge.
 #
 #   scripts/tools.sh PROGRAM [argument…]
 set -euo pipefail
@@ -32,16 +32,23 @@ from_debian() {
 	(cd "$home" && apt-get download -qq "$1" && dpkg-deb --fsys-tarfile ./*.deb | tar -x --strip-components 2 "./usr/bin/$program" && rm ./*.deb)
 }
 
+# from_pypi REQUIREMENT: needs no virtual environment, which would take longer to create than the installation.
+from_pypi() {
+	need pip
+	pip install --quiet --disable-pip-version-check --root-user-action ignore --no-compile --upgrade --target "$home" "$1"
+}
+
 if [[ ! -x $home/bin/$program ]]; then
 	case $program in
 	actionlint) from_conda actionlint=1.7 ;;
 	biome) from_conda biome=2.4 ;;
 	docker-compose) from_conda docker-compose=5 ;;
 	goreleaser) from_conda goreleaser=2 ;;
+	kubernetes-validate) from_pypi 'kubernetes-validate==1.37.*' ;;
 	promtool) from_debian prometheus ;;
 	ruff) from_conda ruff=0.16 ;;
 	shellcheck) from_conda shellcheck=0.11 ;;
-	*) echo "tools: want actionlint, biome, docker-compose, goreleaser, promtool, ruff or shellcheck, not $program" && exit 2 ;;
+	*) echo "tools: want actionlint, biome, docker-compose, goreleaser, kubernetes-validate, promtool, ruff or shellcheck, not $program" && exit 2 ;;
 	esac >&2
 fi
-exec "$home/bin/$program" "$@"
+PYTHONPATH=$home exec "$home/bin/$program" "$@"

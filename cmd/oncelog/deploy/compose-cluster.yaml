@@ -35,6 +35,7 @@ services:
     environment:
       <<: *environment
       KAFKA_NODE_ID: "1"
+      KAFKA_ONCELOG_ADMIN_URL: http://localhost:9641
       KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9091,CONTAINERS://one:19092
     volumes:
       - one:/data
@@ -47,6 +48,7 @@ services:
     environment:
       <<: *environment
       KAFKA_NODE_ID: "2"
+      KAFKA_ONCELOG_ADMIN_URL: http://localhost:9642
       KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9092,CONTAINERS://two:19092
     volumes:
       - two:/data
@@ -59,6 +61,7 @@ services:
     environment:
       <<: *environment
       KAFKA_NODE_ID: "3"
+      KAFKA_ONCELOG_ADMIN_URL: http://localhost:9643
       KAFKA_ADVERTISED_LISTENERS: HOST://localhost:9093,CONTAINERS://three:19092
     volumes:
       - three:/data
