@@ -44,7 +44,8 @@ type, protocol type, state, number of members and lag.
 Lag is the number of offsets that the group has yet to read in all its
 partitions together, and - if that is unknown for one of them. --sort lag puts
 the group that lags most first. For a directory only --sort lag shows the lag,
-because it has to open the partitions.
+because it has to open the partitions. A broker leaves out the topics that the
+user may not describe.
 
 ` + ui.ClientHelp + `
 

@@ -88,7 +88,7 @@ type row map[string]string
 // add checks a row, and adds its offset.
 func (p *offsetParser) add(cells row) error {
 	if err := topic.CheckName(cells["topic"]); err != nil {
-		return err
+		return fmt.Errorf("topic: %w", err)
 	}
 	index, err := ui.ParseDigits(cells["partition"])
 	if err != nil || index > math.MaxInt32 {
@@ -235,6 +235,9 @@ func (p *offsetParser) addLine(layout tableLayout, line string) error {
 	}
 	named := row{}
 	for i, name := range layout.columns {
+		if before, repeated := named[name]; repeated && name != "" && before != cells[i] {
+			return fmt.Errorf("two columns are named %.40q, and their values differ: keep only one of them", name)
+		}
 		named[name] = cells[i]
 	}
 	return p.add(named)
@@ -247,6 +250,9 @@ func layoutOf(line string) tableLayout {
 	}
 	layout := tableLayout{separator: separatorOf(line)}
 	for _, cell := range cellsOf(line, layout.separator) {
+		if _, err := ui.ParseDigits(cell); err == nil { // It is a row, whose metadata can have any words.
+			return tableLayout{}
+		}
 		layout.columns = append(layout.columns, columnName(cell))
 	}
 	if !slices.Contains(layout.columns, "topic") || !slices.Contains(layout.columns, "partition") {

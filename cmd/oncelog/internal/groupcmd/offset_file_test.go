@@ -15,7 +15,7 @@ func TestParseOffsetFile_Formats(t *testing.T) {
 		"Windows":        "\ufeff\"a\";\"0\";\"$\"\r\n;;\r\ntopic;1;-;\r\n",
 		"spreadsheet":    "Offsets of billing,,\nNew Offset,Topic,Partition,\n$,a,0,\n-,topic,1,\n",
 		"Kafka's table":  "GROUP TOPIC PARTITION CURRENT-OFFSET LAG\ng a 0 $ 1\ng topic 1 - -\n",
-		"describe": "GROUP TYPE\ng classic\nTOPIC PARTITION OFFSET METADATA  …\na 0 $ two, words\n" +
+		"describe": "GROUP TYPE\ng classic\nTOPIC PARTITION OFFSET METADATA  …\na 0 $ a topic partition word\n" +
 			"    PENDING_OFFSET PRODUCER_ID\n    7 1000\ntopic 1 - \"\"\n",
 		"JSON lines": `oncelog: acting on b:1` + "\n" + `{"kind":"group"}` + "\n" +
 			`{"topic":"a","partition":0,"offset":$}{"topic":"topic","partition":1,"offset":null}`,
@@ -31,17 +31,18 @@ func TestParseOffsetFile_Formats(t *testing.T) {
 
 func TestParseOffsetFile_Refusals(t *testing.T) {
 	for content, want := range map[string]string{
-		"":                     "no offsets",
-		"a,0,1\na,0,2":         "line 2: a-0 has another offset",
-		"a,0,1,234":            "line 1: \"a,0,1,234\" has 4 columns",
-		"a;0;1.234":            "line 1: the offset is \"1.234\"",
-		"a,0,":                 "the offset is \"\"",
-		"a,0,-2":               "the offset is \"-2\"",
-		"a,4294967296,1":       "the partition is",
-		"a/b,0,1":              "a/b",
-		"TOPIC PARTITION\na 0": "line 2: there is no column offset",
-		"\n{\"topic\":\"a\",":  "line 2: unexpected EOF",
-		"[[]]":                 "element 1: want an object",
+		"":                                       "no offsets",
+		"a,0,1\na,0,2":                           "line 2: a-0 has another offset",
+		"a,0,1,234":                              "line 1: \"a,0,1,234\" has 4 columns",
+		"a;0;1.234":                              "line 1: the offset is \"1.234\"",
+		"a,0,":                                   "the offset is \"\"",
+		"a,0,-2":                                 "the offset is \"-2\"",
+		"a,4294967296,1":                         "the partition is",
+		"topic,partition,offset,offset\na,0,1,2": "two columns are named \"offset\"",
+		"a/b,0,1":                                "a/b",
+		"TOPIC PARTITION\na 0":                   "line 2: there is no column offset",
+		"\n{\"topic\":\"a\",":                    "line 2: unexpected EOF",
+		"[[]]":                                   "element 1: want an object",
 		"TOPIC PARTITION NEW_OFFSET CHANGED\na 0 12 true\na 1 1": "line 3: \"a 1 1\" has 3 columns",
 	} {
 		if _, err := parseOffsetFile([]byte(content), false); err == nil || !strings.Contains(err.Error(), want) {
