@@ -176,38 +176,46 @@ func TestGroupReset_Targets(t *testing.T) {
 		s.want(0, "acting on", "group reset WHERE g --topic orders --to -1h")
 		s.offsets("g", "7 7")
 		s.want(0, "", "group reset WHERE g --topic orders --partition 1 --to latest")
-		for _, format := range []string{"wide", "json"} { // In a file, text equals wide.
-			saved := s.save(s.want(0, "", "group reset WHERE g --by -1h -o "+format))
-			s.offsets("g", "3 6")
-			s.want(0, "", "group reset WHERE g --undo", saved)
-			s.offsets("g", "7 10")
-			s.want(0, "--undo restores", "group reset WHERE g --dry-run --to-file", saved)
-			s.want(0, "in 2 of 2 partitions", "group reset WHERE g --dry-run --undo", saved)
-
-			described := s.save(s.want(0, "", "group describe WHERE g -o "+format))
-			s.want(0, "it is new", "group reset WHERE "+format+" --to-file", described)
-			s.offsets(format, "7 10")
-
-			// Undoing the first offset of a partition deletes it.
-			saved = s.save(s.want(0, "", "group reset WHERE g --topic prices --to 1 -o "+format))
-			s.offsets("g", "7 10 1")
-			s.want(0, "", "group reset WHERE g --undo", saved)
-			s.offsets("g", "7 10")
-		}
+		s.want(0, "", "group reset WHERE h --to-group g")
+		s.want(0, "", "group reset WHERE g --by -1h")
+		s.offsets("g", "3 6")
 		s.want(0, "", "group reset WHERE g --by 30m")
-		s.offsets("g", "9 10")
+		s.offsets("g", "5 8")
 		s.want(0, "", "group reset WHERE g --by -1000d")
 		s.offsets("g", "0 0")
-		s.want(0, "", "group reset WHERE json --to-group g --topic orders --partition 1")
-		s.offsets("json", "7 0")
+		s.want(0, "", "group reset WHERE h --to-group g --topic orders --partition 1")
+		s.offsets("h", "7 0")
 		s.want(2, "orders-2", "group reset WHERE g --to-file", s.save("orders,0,5\norders,2,5\n"))
 		s.want(2, "no group \"absent\"", "group reset WHERE g --to-group absent")
-		s.want(2, "no offsets for topic \"bills\"", "group reset WHERE g --to-group json --topic bills")
-		s.offsets("g", "0 0")
-		s.column("group list WHERE --sort lag", "group", "group", "g json wide")
+		s.want(2, "no offsets for topic \"bills\"", "group reset WHERE g --to-group h --topic bills")
+		s.column("group list WHERE --sort lag", "group", "lag", "20 13")
 		s.want(0, "", "group reset WHERE g --to latest")
-		s.column("group list WHERE --sort lag", "group", "lag", "13 3 0")
+		s.column("group list WHERE --sort lag", "group", "group", "h g")
 	})
+}
+
+func TestGroupReset_OwnOutput(t *testing.T) {
+	t.Parallel()
+	s := newShop(t).served()
+	s.want(0, "", "group reset WHERE g --to-file", s.save("orders,0,7\norders,1,10\n"))
+	for _, format := range []string{"text", "wide", "json"} {
+		saved := s.save(s.want(0, "", "group reset WHERE g --by -1h -o "+format))
+		s.offsets("g", "3 6")
+		s.want(0, "", "group reset WHERE g --undo", saved)
+		s.offsets("g", "7 10")
+		s.want(0, "--undo restores", "group reset WHERE g --dry-run --to-file", saved)
+		s.want(0, "in 2 of 2 partitions", "group reset WHERE g --dry-run --undo", saved)
+
+		described := s.save(s.want(0, "", "group describe WHERE g -o "+format))
+		s.want(0, "it is new", "group reset WHERE "+format+" --to-file", described)
+		s.offsets(format, "7 10")
+
+		// Undoing the first offset of a partition deletes it.
+		saved = s.save(s.want(0, "", "group reset WHERE g --topic prices --to 1 -o "+format))
+		s.offsets("g", "7 10 1")
+		s.want(0, "", "group reset WHERE g --undo", saved)
+		s.offsets("g", "7 10")
+	}
 }
 
 func TestTopicTrim(t *testing.T) {

@@ -61,6 +61,7 @@ type topicAdmin struct {
 	replicas   int16
 	set, unset []string
 	configs    map[string]*string // set, parsed
+	check      func() error       // validates the flags that only one subcommand has; may be nil
 }
 
 // command returns a subcommand that connects to the broker and calls run.
@@ -105,6 +106,9 @@ func (t *topicAdmin) parse(args []string) error {
 			return fmt.Errorf("--config gives %s two values: write a list as %[1]s=[a,b]", name)
 		}
 		t.configs[name] = &value
+	}
+	if t.check != nil {
+		return t.check()
 	}
 	return nil
 }

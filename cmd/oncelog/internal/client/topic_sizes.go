@@ -3,10 +3,12 @@ package client
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -15,8 +17,8 @@ import (
 // partitionSizes has the bytes of the leader's replica of each partition whose size is known.
 type partitionSizes map[topic.Partition]int64
 
-// sizesOf asks the leaders for the sizes of their partitions. A failure only leaves sizes unknown, with a
-// remark, because a user may be allowed to see topics but not their sizes.
+// sizesOf asks the leaders for the sizes of their partitions. A failure only leaves sizes unknown. It gets a
+// remark unless it is a denial, because many users are allowed to see topics but not their sizes.
 func (t *topicAdmin) sizesOf(ctx context.Context, topics kadm.TopicDetails) partitionSizes {
 	led := map[int32]kadm.TopicsSet{}
 	topics.EachPartition(func(p kadm.PartitionDetail) {
@@ -38,7 +40,7 @@ func (t *topicAdmin) sizesOf(ctx context.Context, topics kadm.TopicDetails) part
 			dirs, err := t.admin.DescribeBrokerLogDirs(ctx, leader, partitions)
 			mu.Lock()
 			defer mu.Unlock()
-			if err = cmp.Or(err, dirs.Error()); err != nil {
+			if err = cmp.Or(err, dirs.Error()); err != nil && !errors.Is(err, kerr.ClusterAuthorizationFailed) {
 				failed = ui.AddError(failed, fmt.Errorf("broker %d: %w", leader, err))
 			}
 			dirs.EachPartition(func(p kadm.DescribedLogDirPartition) {

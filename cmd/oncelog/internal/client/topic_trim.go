@@ -37,12 +37,7 @@ func newTrimCommand() *cobra.Command {
 	t := &trim{}
 	cmd := t.command("trim TOPIC --before WHERE", "Delete the oldest records of a topic", topicTrimHelp,
 		topicTrimExamples, t.run)
-	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
-		if err := t.parseBefore(); err != nil {
-			return ui.UsageError(cmd, err)
-		}
-		return nil
-	}
+	t.check = t.parseBefore
 	cmd.Flags().StringVar(&t.before, "before", "", "an offset, a time, a time ago such as -7d, or latest (required)")
 	cmd.Flags().Int32SliceVar(&t.only, "partition", nil, "only these `partitions`, with commas between them")
 	cmd.Flags().BoolVar(&t.dryRun, "dry-run", false, "show what would be deleted, and delete nothing")
