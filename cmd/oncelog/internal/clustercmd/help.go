@@ -14,6 +14,7 @@ Exit status: 0 done, 1 not all nodes are in sync (status), 2 any other error.`
 const clusterExamples = `  # three nodes on this machine
   for N in 1 2 3; do
     oncelog serve --data n$N --listen 127.0.0.1:909$N --node $N \
+        --create-topics \
         --cluster 1=127.0.0.1:9191,2=127.0.0.1:9192,3=127.0.0.1:9193 &
   done
   oncelog cluster status --wait --server 127.0.0.1:9091`
