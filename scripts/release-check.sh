@@ -2,10 +2,15 @@
 # Checks the archives of a release. Then installs the one of this machine, which must run Linux, outside
 # the checkout, and runs the commands of the README with it.
 #
-#   scripts/release-check.sh DIR      the directory with the archives
+#   scripts/release-check.sh DIR [SYSTEM…]
+#
+# DIR has the archives. It must have one for each SYSTEM, such as linux_amd64; the default is all six.
 set -euo pipefail
 
 release=$(cd "${1:?name the directory with the archives}" && pwd)
+systems=("${@:2}")
+[[ $# -gt 1 ]] || systems=({linux,darwin,windows}_{amd64,arm64})
+scripts=$(cd "$(dirname "$0")" && pwd)
 go=${GO:-go}
 work=$(mktemp -d)
 trap 'kill -KILL $(jobs -p) 2>/dev/null || true; rm -rf "$work"' EXIT
@@ -22,7 +27,7 @@ want() {
 
 cd "$release"
 sha256sum --check --quiet checksums.txt
-for system in {linux,darwin,windows}_{amd64,arm64}; do
+for system in "${systems[@]}"; do
 	grep -q "_$system\." checksums.txt
 	want CGO_ENABLED=0 "$go" version -m oncelog_"$system"*/oncelog*
 done
@@ -30,7 +35,19 @@ done
 cd "$work"
 tar -xzf "$release"/oncelog_*_linux_"$("$go" env GOHOSTARCH)".tar.gz --strip-components 1
 PATH=$work:$PATH
-test -s licences/go.txt -a -s LICENSE -a -s docs/how-to/configure.md -a -s docs/internals/decisions/README.md -a -s deploy/alerts.yaml
+
+# All archives have the same files except for the command, so this one stands for all.
+want '' ls licences/go.txt LICENSE README.md docs/how-to/configure.md docs/internals/decisions/README.md \
+	deploy/{alerts.yaml,oncelog.service,oncelog.socket,compose.yaml,compose-cluster.yaml} deploy/kubernetes/*.yaml
+want 'context: https://' cat deploy/compose.yaml
+want 'context: https://' cat deploy/compose-cluster.yaml
+dead=$("$scripts/dead-links.sh" .)
+if [[ -n $dead ]]; then
+	printf '%s\nrelease-check: these links lead to no file of the archive\n' "$dead" >&2
+	exit 1
+fi
+echo "ok  links"
+
 want bench.pgo "$go" version -m oncelog
 want 'oncelog v' oncelog version
 
@@ -64,6 +81,7 @@ want '"offset":0' oncelog group describe data billing -o json
 want billing-7 oncelog txn list data
 want orders oncelog topics data
 want 'The last ten minutes' curl --silent --fail --noproxy '*' "http://$host:9644/"
+want goroutines oncelog debug bundle bundle.zip --admin "$host:9644" --duration 1s
 want copy oncelog backup data copy
 stop
 want sound oncelog verify data

@@ -10,6 +10,7 @@ snapshot:
 before:
   hooks:
     - scripts/licences.sh bin/licences
+    - scripts/release-files.sh bin/release-files
 
 builds:
   - main: ./cmd/oncelog
@@ -31,14 +32,8 @@ archives:
     wrap_in_directory: true
     builds_info: { owner: root, group: root, mode: 0755 }
     files:
-      - { src: LICENSE, info: &fixed { owner: root, group: root, mode: 0644, mtime: "{{ .Env.COMMIT_DATE }}" } }
-      - { src: README.md, info: *fixed }
-      - { src: CHANGELOG.md, info: *fixed }
-      - { src: CONTRIBUTING.md, info: *fixed }
-      - { src: "docs/**/*", info: *fixed }
-      - { src: "cmd/oncelog/deploy/{Dockerfile,compose*.yaml,oncelog.service,oncelog.socket,alerts.yaml}", info: *fixed } # where the manual links to them
+      - { src: bin/release-files, dst: ., info: &fixed { owner: root, group: root, mode: 0644, mtime: "{{ .Env.COMMIT_DATE }}" } }
       - { src: "bin/licences/*", dst: licences, info: *fixed }
-      - { src: "cmd/oncelog/deploy/{oncelog.service,oncelog.socket,alerts.yaml}", dst: deploy, info: *fixed }
 
 checksum:
   name_template: checksums.txt
