@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/bundle"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clustercmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/consume"
@@ -33,7 +34,7 @@ func newRootCommand() *cobra.Command {
 	root.AddCommand(offline.NewTopicsCommand(), dump.NewCommand(), offline.NewRecoverCommand(), offline.NewBackupCommand(), offline.NewRepairCommand(), offline.NewCompactCommand(), consume.NewCommand(), offline.NewVerifyCommand(), serve.NewCommand(), client.NewProduceCommand(), client.NewTopicCommand(), newVersionCommand())
 	root.AddCommand(txncmd.NewCommand(), groupcmd.NewCommand(), clustercmd.NewCommand())
 	root.AddCommand(remote.NewUserCommand(), remote.NewACLCommand(), remote.NewConfigCommand())
-	root.AddCommand(profilecmd.NewCommand(), newCompletionCommand())
+	root.AddCommand(profilecmd.NewCommand(), bundle.NewCommand(), newCompletionCommand())
 	addBench(root)
 	return root
 }

@@ -18,7 +18,9 @@ import (
 type Options struct {
 	Address       string // "": there is none
 	Logger        *slog.Logger
-	LocalProfiles bool // only clients on this machine get profiles
+	LocalProfiles bool // only clients on this machine get the routes below /debug/
+	// Configuration has the properties of the broker as text, without secrets.
+	Configuration string
 	// Certificates returns the certificates that are in use now; nil: there are none.
 	Certificates func() []Certificate
 }
@@ -35,6 +37,7 @@ type Options struct {
 //	/ready         200 while clients are served, and in a cluster while the node is in sync
 //	/ok-to-stop    200 as soon as the node can stop without taking the majority away
 //	/debug/pprof/  profiles of the process
+//	/debug/        version, configuration, topics and cluster, for 'oncelog debug bundle'
 type Admin struct {
 	server       *http.Server
 	certificates func() []Certificate
@@ -96,6 +99,7 @@ func (a *Admin) routes(o Options) http.Handler {
 	mux.HandleFunc("GET /ready", a.ready)
 	mux.HandleFunc("GET /ok-to-stop", a.okToStop)
 	profileRoutes(mux, o.LocalProfiles)
+	a.debugRoutes(mux, o)
 	return mux
 }
 

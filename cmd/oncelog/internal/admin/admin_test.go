@@ -229,6 +229,9 @@ func TestAdmin_NotServing(t *testing.T) {
 	b.want("/ready", http.StatusServiceUnavailable)
 	b.want("/metrics", http.StatusOK, "\noncelog_serving 0\n")
 	b.want("/debug/pprof/heap", http.StatusForbidden, "oncelog.admin.profiles")
+	for _, name := range []string{"version", "configuration", "cluster", "topics"} {
+		b.want("/debug/"+name, http.StatusForbidden, "oncelog.admin.profiles")
+	}
 	b.want("/other", http.StatusNotFound)
 }
 

@@ -15,14 +15,20 @@ func profileRoutes(mux *http.ServeMux, local bool) {
 		"": pprof.Index, "cmdline": pprof.Cmdline, "profile": pprof.Profile, "symbol": pprof.Symbol, "trace": pprof.Trace,
 		"mutex": mutexWaits.serve, "block": blockWaits.serve,
 	} {
-		mux.HandleFunc("/debug/pprof/"+path, func(w http.ResponseWriter, r *http.Request) {
-			if from, err := netip.ParseAddrPort(r.RemoteAddr); local && (err != nil || !from.Addr().IsLoopback()) {
-				http.Error(w, "profiles are offered on this machine only; oncelog.admin.profiles=true offers them to the network", http.StatusForbidden)
-				return
-			}
-			serve(w, r)
-		})
+		mux.Handle("/debug/pprof/"+path, onlyLocal(local, serve))
 	}
+}
+
+// onlyLocal returns a handler that refuses clients on other machines if local is set.
+func onlyLocal(local bool, serve http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if from, err := netip.ParseAddrPort(r.RemoteAddr); local && (err != nil || !from.Addr().IsLoopback()) {
+			http.Error(w, "/debug/ is served on this machine only; oncelog.admin.profiles=true serves it to the network",
+				http.StatusForbidden)
+			return
+		}
+		serve.ServeHTTP(w, r)
+	})
 }
 
 // waitProfile is a profile that costs time while the runtime records it. So it is recorded only

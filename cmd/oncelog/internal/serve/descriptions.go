@@ -190,7 +190,7 @@ var monitoringProperties = []Description{
 	{"oncelog.admin.address", "string", "", "HTTP address for the status page, metrics, health checks and profiles. It has no authentication.", ""},
 	{"oncelog.admin.url", "string", "", "URL of this node's status page, to which the other nodes of a cluster link. " +
 		"The default is the admin address, with the host from `oncelog.cluster` if it listens on all interfaces.", ""},
-	{"oncelog.admin.profiles", "boolean", "true", "Serve `/debug/pprof/` to other machines. The default is false if only `--default-admin` set the address, as in the container image.", ""},
+	{"oncelog.admin.profiles", "boolean", "true", "Serve the profiles and the other routes below `/debug/`, which `oncelog debug bundle` reads, to other machines. The default is false if only `--default-admin` set the address, as in the container image.", ""},
 	{"oncelog.log.level", "string", "info", "`debug`, `info`, `warn` or `error`.", ""},
 	{"oncelog.log.format", "string", "text", "`text` or `json`.", ""},
 }

@@ -16,7 +16,9 @@ func (s *serving) setListeners(p *settings.Properties, line *commandLine) {
 	advertised := r.read(p.Get("advertised.listeners"))
 	from := p.Get("listeners")
 	list := r.read(from)
-	p.Set("listeners", line.defaultListen, settings.FromDefault, "--default-listen")
+	if from.Source == settings.Absent {
+		p.Set("listeners", line.defaultListen, settings.FromDefault, "--default-listen")
+	}
 	switch standard := p.Get("listeners"); {
 	case from.Source != settings.Absent:
 	case slices.ContainsFunc(advertised, func(e endpoint) bool { return e.name != plaintext }):

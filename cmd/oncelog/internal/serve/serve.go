@@ -86,7 +86,8 @@ type serving struct {
 	controllers   []string        // names of listeners that are left out
 	ignored       []string        // properties without an effect
 	warnings      []string
-	memory        bool // there is no directory
+	redacted      string // the properties without secrets
+	memory        bool   // there is no directory
 	localProfiles bool
 	log           logging
 	certificates  certificates
@@ -112,7 +113,8 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 			recovered.Add(1)
 		}
 	}
-	admin, err := admin.Start(admin.Options{Address: s.admin, Logger: logger, LocalProfiles: s.localProfiles, Certificates: s.certificates.all})
+	admin, err := admin.Start(admin.Options{Address: s.admin, Logger: logger, LocalProfiles: s.localProfiles,
+		Certificates: s.certificates.all, Configuration: s.redacted})
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}

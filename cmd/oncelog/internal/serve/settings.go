@@ -84,7 +84,7 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 	s.checkTogether(p)
 	s.setCluster(p)
 	s.checkUnused(p)
-	s.warnings = p.Warnings()
+	s.warnings, s.redacted = p.Warnings(), redact(p)
 	return s, p.Err()
 }
 
