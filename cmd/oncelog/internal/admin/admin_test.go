@@ -117,7 +117,8 @@ func TestPage_HeldReaders(t *testing.T) {
 	b := heldBed(t, "billing-7", "shipping")
 	page := b.want("/", http.StatusOK, "<title>1 transaction holds readers back", "open for 2 min",
 		`<b>4 offsets</b> in <b><a href="./topics/orders">orders-1</a></b>`,
-		`read_committed: <b><a href="./groups/shipping"><bdi>shipping</bdi></a></b>.`, "The transaction times out in 12 min", "<code>oncelog txn abort billing-7 --server example.com:9092</code>",
+		`read_committed: <b><a href="./groups/shipping"><bdi>shipping</bdi></a></b>.`,
+		"The transaction times out in 12 min", "<code>oncelog txn abort billing-7 --server example.com:9092</code>",
 		`data-name="lag">6<`, "4 blocked by a transaction", `data-name="cleanup">compact<`)
 	if strings.Contains(page, "secret") {
 		t.Error("the page shows a record")

@@ -84,7 +84,8 @@ func unfit(err error) finding {
 func (l *findingList) addCluster(s *cluster.Status) {
 	l.add(s.Leader < 0, finding{levelDown, "Records are refused: the cluster has no leader", "A majority of the nodes must run and reach each other.", "nodes"})
 	l.add(s.Leader >= 0 && !s.InSync(), finding{levelDown, "This node is not in sync", "It catches up by itself while it reaches the leader.", "nodes"})
-	l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full", freeSpace, "nodes"})
+	l.add(s.Full, finding{levelDown, "Records are refused: the disks of the cluster are nearly full",
+		freeSpace, "nodes"})
 	l.add(s.Leader >= 0 && !s.AllInSync(), finding{levelWarning, "Not all nodes are in sync: " + clustercmd.Summary(*s), "Start the nodes that are down.", "nodes"})
 	for _, problem := range clustercmd.Problems(*s) {
 		l.add(true, finding{levelWarning, "The cluster has a problem", strings.ToUpper(problem[:1]) + problem[1:] + ".", "nodes"})

@@ -90,7 +90,8 @@ func (s *surveyor) addGroups(ctx context.Context, b *broker.Broker) {
 			continue
 		}
 		for _, l := range lags {
-			if h := s.heldBy[l.Partition]; h != nil && (len(h.Groups) == 0 || h.Groups[len(h.Groups)-1] != status.Name) {
+			h := s.heldBy[l.Partition]
+			if h != nil && (len(h.Groups) == 0 || h.Groups[len(h.Groups)-1] != status.Name) {
 				h.Groups = append(h.Groups, status.Name)
 			}
 		}

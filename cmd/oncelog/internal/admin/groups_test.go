@@ -49,7 +49,8 @@ func TestLag_OneDefinition(t *testing.T) {
 			{"topic's page", b.want("/topics/orders", http.StatusOK), `<bdi>%s</bdi>.*data-name="lag">(\d+)<`},
 			{"group's page", own, `(?s)<bdi>%s</bdi>.*id="lag">(\d+)<`},
 			{"group's plot", own, `(?s)<bdi>%s</bdi>.*total</span> (\d+) offset`},
-			{"group's partition", own, `(?s)<bdi>%s</bdi>.*data-name="partition">0</td><td class="n" data-name="lag">(\d+)`},
+			{"group's partition", own,
+				`(?s)<bdi>%s</bdi>.*data-name="partition">0</td><td class="n" data-name="lag">(\d+)`},
 			{"metrics", metrics, `oncelog_group_lag_offsets\{group="%s",topic="orders"\} (\d+)`},
 			{"command", described.String(), `(?s)"%s".*"lag":(\d+)`},
 		} {

@@ -59,7 +59,7 @@ func (s *serving) groupPage(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		renderNotice(w, http.StatusServiceUnavailable, v.frame, "The group cannot be read",
-			text.Plain(cmp.Or(v.Unfit, err))+".")
+			"Reason: "+text.Plain(cmp.Or(v.Unfit, err))+".")
 		return
 	}
 	v.Title, v.Group = "Group "+nameText(status.Name), surveyor.sumLags(status, lags)

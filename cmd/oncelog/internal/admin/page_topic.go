@@ -54,7 +54,7 @@ func (s *serving) topicPage(w http.ResponseWriter, r *http.Request) {
 	i := slices.IndexFunc(v.Topics, func(t topicState) bool { return t.Name == name })
 	if errors.Is(err, oncelog.ErrClosed) || i < 0 && v.Unfit != nil {
 		renderNotice(w, http.StatusServiceUnavailable, v.frame, "The topic cannot be read",
-			text.Plain(cmp.Or(v.Unfit, err))+".")
+			"Reason: "+text.Plain(cmp.Or(v.Unfit, err))+".")
 		return
 	}
 	if err != nil || i < 0 {

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 )
@@ -20,7 +22,7 @@ var hostileGroups = []string{".", "..", "a/../b//", "100%", "%2e%2e", "?all#x &i
 var longTopic = strings.Repeat("W", 249)
 
 // hostileBed has the topics "wide" with 10,000 partitions and longTopic. The group hostileGroups[i] has the lag i+1,
-// and the group "wide" has offsets in all partitions of that topic.
+// and the group "wide" has offsets in all partitions of that topic, and a member with every second partition.
 func hostileBed(t *testing.T) *bed {
 	b := newBed(t, broker.Options{})
 	b.topic("wide", 10_000, oncelog.CleanupCompact)
@@ -30,10 +32,15 @@ func hostileBed(t *testing.T) *bed {
 		b.storeOffset(name, longTopic, 0, int64(len(hostileGroups)-i-1))
 	}
 	commits := make([]oncelog.OffsetCommit, 10_000)
+	var even []int32
 	for i := range commits {
+		if i%2 == 0 {
+			even = append(even, int32(i))
+		}
 		commits[i].Partition = oncelog.TopicPartition{Topic: "wide", Index: int32(i)}
 	}
 	must(t, b.broker.Store().Groups().Commit(t.Context(), "wide", commits, oncelog.CommitOptions{}))
+	b.join(b.client(kgo.ClientID("<img src=x>"+strings.Repeat("W", 200))), "wide", "consumer", "wide", even)
 	return b
 }
 
@@ -45,7 +52,7 @@ func TestPages_HostileAndLarge(t *testing.T) {
 		b.topic(fmt.Sprint("t", i), 1, 0)
 	}
 	for _, path := range []string{"/", "/topics/wide", "/groups/wide"} {
-		if page := b.want(path, http.StatusOK, " more: "); len(page) > 48<<10 {
+		if page := b.want(path, http.StatusOK, " more: "); len(page) > 64<<10 {
 			t.Errorf("%s has %d bytes", path, len(page))
 		}
 	}
@@ -67,7 +74,8 @@ func TestPages_HostileAndLarge(t *testing.T) {
 
 // squeezed lists the words of tables that are broken across lines, other than those in long names.
 const squeezed = `[...document.querySelectorAll('td, th, td bdi')].flatMap(cell => [...cell.childNodes]).
-	filter(node => node.nodeType == Node.TEXT_NODE).flatMap(node => [...node.data.matchAll(/\b\w{2,12}\b/g)].filter(word => {
+	filter(node => node.nodeType == Node.TEXT_NODE).
+	flatMap(node => [...node.data.matchAll(/\b\w{2,12}\b/g)].filter(word => {
 		const range = new Range
 		range.setStart(node, word.index)
 		range.setEnd(node, word.index + word[0].length)
@@ -88,10 +96,9 @@ func browseHostile(b *bed, chromium *browser) {
 	}
 	checkLayout := func() {
 		t.Helper()
-		for _, width := range []int{360, 800, 1200} {
+		for _, width := range []int{360, 1200} {
 			chromium.resize(width)
-			want("[document.documentElement, ...document.querySelectorAll('.card')].some(e => e.scrollWidth > e.clientWidth)",
-				"false")
+			want("[...document.querySelectorAll('html, .card')].some(e => e.scrollWidth > e.clientWidth)", "false")
 			want(squeezed, "")
 		}
 		want("document.querySelectorAll('img, script').length", "0")

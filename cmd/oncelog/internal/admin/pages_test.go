@@ -48,7 +48,8 @@ func wantRows(t *testing.T, page, id string, patterns ...string) {
 	t.Helper()
 	got := rowsOf(page, id)
 	if !slices.EqualFunc(got, patterns, func(row, pattern string) bool {
-		return regexp.MustCompile("^" + strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, `[^|]*`) + "$").MatchString(row)
+		pattern = strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, `[^|]*`)
+		return regexp.MustCompile("^" + pattern + "$").MatchString(row)
 	}) {
 		t.Errorf("the table %s has the rows %q, want %q", id, got, patterns)
 	}
@@ -72,7 +73,25 @@ func await(t *testing.T, check func() string) {
 func (b *bed) storeOffset(group, topic string, partition int32, offset int64) {
 	commit := oncelog.OffsetCommit{Partition: oncelog.TopicPartition{Topic: topic, Index: partition}, Offset: offset,
 		LeaderEpoch: -1, Metadata: "secret metadata"}
-	must(b.T, b.broker.Store().Groups().Commit(b.Context(), group, []oncelog.OffsetCommit{commit}, oncelog.CommitOptions{}))
+	groups := b.broker.Store().Groups()
+	must(b.T, groups.Commit(b.Context(), group, []oncelog.OffsetCommit{commit}, oncelog.CommitOptions{}))
+}
+
+// join makes a client the only member of a classic group. Its assignment has user data.
+func (b *bed) join(c *kgo.Client, group, protocol, topic string, partitions []int32) {
+	join := kmsg.JoinGroupRequest{Group: group, ProtocolType: protocol, SessionTimeoutMillis: 600_000,
+		RebalanceTimeoutMillis: 600_000, InstanceID: new("a"),
+		Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "own"}}}
+	joined, err := join.RequestWith(b.Context(), c)
+	must(b.T, err)
+	assignment := kmsg.ConsumerMemberAssignment{UserData: []byte("secret"),
+		Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: topic, Partitions: partitions}}}
+	sync := kmsg.SyncGroupRequest{Group: group, Generation: joined.Generation, MemberID: joined.MemberID,
+		ProtocolType: &protocol, Protocol: joined.Protocol, GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
+			{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)}}}
+	synced, err := sync.RequestWith(b.Context(), c)
+	must(b.T, err)
+	must(b.T, kerr.ErrorForCode(synced.ErrorCode))
 }
 
 func TestTopicPage_PartitionsAndGroups(t *testing.T) {
@@ -89,7 +108,7 @@ func TestTopicPage_PartitionsAndGroups(t *testing.T) {
 			t.Errorf("%s shows a record or the metadata of an offset", path)
 		}
 	}
-	for _, path := range []string{"/topics/other", "/topics/", "/topics/%3Cimg%3E%00", "/groups/other", "/groups/?id=00"} {
+	for _, path := range []string{"/topics/b", "/topics/", "/topics/%3Cimg%3E%00", "/groups/b", "/groups/?id=00"} {
 		if strings.Contains(b.want(path, http.StatusNotFound, "There is no such"), "<img") {
 			t.Errorf("%s does not escape the name", path)
 		}
@@ -146,19 +165,8 @@ func TestGroupPage_OtherAssignors(t *testing.T) {
 	b.topic("orders", 2, oncelog.CleanupDelete)
 	c := b.client()
 	b.produce(c, "orders", 1, 5)
-	assignment := kmsg.ConsumerMemberAssignment{UserData: []byte("secret"),
-		Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: "orders", Partitions: []int32{1}}}}
 	for protocol, want := range map[string]string{"consumer": "*|*|*|5|orders 1", "connect": "*|*|*|unknown|unknown"} {
-		join := kmsg.JoinGroupRequest{Group: protocol, ProtocolType: protocol, SessionTimeoutMillis: 300_000,
-			RebalanceTimeoutMillis: 300_000, InstanceID: new("a"), Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "own"}}}
-		joined, err := join.RequestWith(t.Context(), c)
-		must(t, err)
-		sync := kmsg.SyncGroupRequest{Group: protocol, Generation: joined.Generation, MemberID: joined.MemberID,
-			ProtocolType: &protocol, Protocol: joined.Protocol, GroupAssignment: []kmsg.SyncGroupRequestGroupAssignment{
-				{MemberID: joined.MemberID, MemberAssignment: assignment.AppendTo(nil)}}}
-		synced, err := sync.RequestWith(t.Context(), c)
-		must(t, err)
-		must(t, kerr.ErrorForCode(synced.ErrorCode))
+		b.join(c, protocol, protocol, "orders", []int32{1})
 		wantRows(t, b.want("/groups/"+protocol, http.StatusOK), "members", want)
 	}
 }
@@ -225,7 +233,8 @@ func TestPage_Follower(t *testing.T) {
 		} {
 			_, page := nodes[(leader+1)%3].get(path)
 			link := fmt.Sprintf(`<a href="http://node%d.example/admin%s">Open this page on the leader`, leader, path)
-			if !strings.Contains(page, link) || !strings.Contains(page, text) || strings.Contains(page, "Produce latency") {
+			if !strings.Contains(page, link) || !strings.Contains(page, text) ||
+				strings.Contains(page, "Produce latency") {
 				return fmt.Sprintf("%s of a follower is %s", path, page)
 			}
 			if _, page = nodes[leader].get(path); strings.Contains(page, `id="leader"`) {
@@ -238,8 +247,8 @@ func TestPage_Follower(t *testing.T) {
 
 // frontOf returns the front page for a survey.
 func frontOf(s *survey) string {
-	w := httptest.NewRecorder()
-	render(w, http.StatusOK, "front.gohtml", &frontView{frame: newFrame(httptest.NewRequest(http.MethodGet, "/", nil), s)})
+	w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/", nil)
+	render(w, http.StatusOK, "front.gohtml", &frontView{frame: newFrame(r, s)})
 	return w.Body.String()
 }
 
@@ -263,7 +272,8 @@ func TestPage_UnknownIsNotZero(t *testing.T) {
 	}
 
 	status.Leader = 2 // of a release that publishes no address
-	if page = frontOf(s.survey); !strings.Contains(page, "It has not published") || strings.Contains(page, "Open this") {
+	page = frontOf(s.survey)
+	if !strings.Contains(page, "It has not published") || strings.Contains(page, "Open this") {
 		t.Errorf("the page is %s", page)
 	}
 	wantRows(t, page, "nodes", "1 (this one)|*|*|not in sync|0|unknown|now|*", "2|*|*|not responding|3|0 B|* ago|*")

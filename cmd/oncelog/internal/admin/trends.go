@@ -95,7 +95,8 @@ func (s *trendSet) add(now time.Time, n int, get func(i int) (string, reading)) 
 		}
 	}
 	for name, old := range s.byName { // a survey lacks names while a node changes its role
-		if next[name] == nil && len(next) < trendsMax && slices.ContainsFunc(old, func(r reading) bool { return r.known }) {
+		useful := slices.ContainsFunc(old, func(r reading) bool { return r.known })
+		if useful && next[name] == nil && len(next) < trendsMax {
 			next[name] = old.with(reading{at: now})
 		}
 	}

@@ -28,7 +28,8 @@ func TestTrends_Gaps(t *testing.T) {
 	now := time.Now()
 	for _, s := range []*survey{
 		{Topics: []topicState{{AppendedBytes: 100}}, Groups: []groupState{groupWithLag("", lagSum{Lag: 1})}},
-		{Topics: []topicState{{AppendedBytes: 150}}, Groups: []groupState{groupWithLag("", lagSum{Lag: 2, Unknown: 1})}},
+		{Topics: []topicState{{AppendedBytes: 150}},
+			Groups: []groupState{groupWithLag("", lagSum{Lag: 2, Unknown: 1})}},
 		{Topics: []topicState{{AppendedBytes: 10}}},
 		{Topics: []topicState{{AppendedBytes: 10, Unreadable: 1}}, Groups: []groupState{groupWithLag("", lagSum{})}},
 		{Topics: []topicState{{AppendedBytes: 900}}, Groups: []groupState{groupWithLag("", lagSum{Lag: 7})}},

@@ -180,7 +180,10 @@ func Problems(s cluster.Status) (list []string) {
 			"delete old records with 'oncelog topic trim', delete topics, or add space")
 	}
 	for _, m := range s.Members {
-		if m.Damaged > 0 {
+		if m.Damaged == 1 {
+			list = append(list,
+				fmt.Sprintf("node %d has 1 damaged partition, which it repairs from other nodes", m.Node))
+		} else if m.Damaged > 1 {
 			list = append(list, fmt.Sprintf("node %d has %d damaged partitions, which it repairs from other nodes", m.Node, m.Damaged))
 		}
 	}
