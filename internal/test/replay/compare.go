@@ -78,6 +78,7 @@ func (c *comparison) objects(path string, want, got Object) {
 	if c.values(path+".ErrorCode", want["ErrorCode"], got["ErrorCode"]); len(c.found) > before {
 		return
 	}
+	want, got = withoutUnstableAborts(want), withoutUnstableAborts(got)
 	both := maps.Clone(want)
 	maps.Copy(both, got)
 	for _, name := range slices.Sorted(maps.Keys(both)) {
@@ -86,6 +87,27 @@ func (c *comparison) objects(path string, want, got Object) {
 			c.values(path+"."+name, x, y)
 		}
 	}
+}
+
+// withoutUnstableAborts returns a partition of a Fetch response without the aborted transactions that
+// begin at or above its last stable offset. They cannot concern a record of the response. Kafka lists
+// them if they end before the next entry of its offset index.
+func withoutUnstableAborts(partition Object) Object {
+	aborted, listed := partition["AbortedTransactions"].([]any)
+	stable, known := partition["LastStableOffset"].(int64)
+	if !listed || !known {
+		return partition
+	}
+	aborted = slices.DeleteFunc(slices.Clone(aborted), func(e any) bool {
+		transaction, _ := e.(Object)
+		first, known := transaction["FirstOffset"].(int64)
+		return known && first >= stable
+	})
+	partition = maps.Clone(partition)
+	if partition["AbortedTransactions"] = aborted; len(aborted) == 0 {
+		delete(partition, "AbortedTransactions")
+	}
+	return partition
 }
 
 // lists compares element by element, and reports whether the elements could be paired:

@@ -29,6 +29,9 @@ func TestCompare(t *testing.T) {
 		{`{"A": [1, 2]}`, `{"A": [1]}`, false, `[.A: want [1,2], got [1]]`},
 		{`{"ErrorCode": 3, "A": 1}`, `{"ErrorCode": 0, "A": 2}`, false, `[.ErrorCode: want 3, got 0]`},
 		{`{"Configs": [{"Name": "b"}]}`, `{"Configs": [{"Name": "a"}, {"Name": "b"}]}`, true, `[.Configs.[a]: want null, got {"Name":"a"}]`},
+		{`{"LastStableOffset": 2, "AbortedTransactions": [{"FirstOffset": 2}]}`, `{"LastStableOffset": 2}`, true, `[]`},
+		{`{"LastStableOffset": 2, "AbortedTransactions": [{"FirstOffset": 1}]}`, `{"LastStableOffset": 2}`, true,
+			`[.AbortedTransactions: want [{"FirstOffset":1}], got null]`},
 		{`"closed"`, `{}`, true, `[: want "closed", got {}]`},
 	} {
 		if got := fmt.Sprint(compare(mustParse(t, c.want), mustParse(t, c.got), c.strict)); got != c.differences {
