@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -42,7 +44,7 @@ func (m *membership) options() []kgo.Opt {
 // join subscribes to the topics. Call it when ranges is filled.
 func (m *membership) join(ctx context.Context) (err error) {
 	if !m.follow {
-		if err := m.checkIdle(ctx); err != nil {
+		if err := m.checkSpare(ctx); err != nil {
 			return err
 		}
 	}
@@ -58,22 +60,38 @@ func (m *membership) join(ctx context.Context) (err error) {
 const sharingAdvice = "omit --group to see the records without changing the group, " +
 	"or add --follow to share the partitions with its members"
 
-// checkIdle returns an error if a member of the group reads one of the topics. A short visit would cause two
-// rebalances, and would get only some of the partitions, or none.
-func (m *membership) checkIdle(ctx context.Context) error {
+// checkSpare returns an error if the other members of the group need all partitions. Joining would then
+// cause two rebalances for nothing.
+func (m *membership) checkSpare(ctx context.Context) error {
 	read, err := m.subscriptions(ctx)
 	if err != nil {
 		return fmt.Errorf("group %q: %w", m.groupName, err)
 	}
-	for _, name := range m.source.topics {
-		if slices.Contains(read, name) {
-			return fmt.Errorf("group %q has members that read topic %q: %s", m.groupName, name, sharingAdvice)
-		}
+	switch shared, spare := sharing(maps.Keys(m.ranges), read); {
+	case shared && !spare:
+		return fmt.Errorf("group %q has a member for every partition already: %s", m.groupName, sharingAdvice)
+	case shared:
+		m.note("group %q has other members, so only the partitions that it assigns to this one are read", m.groupName)
 	}
 	return nil
 }
 
-// subscriptions returns the topics that the members of the group read.
+// sharing reports whether other members read any of the partitions' topics, and whether one of those
+// topics has more partitions than such members. subscribed has a topic once for each of its members.
+func sharing(partitions iter.Seq[topic.Partition], subscribed []string) (shared, spare bool) {
+	members := map[string]int{}
+	for _, name := range subscribed {
+		members[name]++
+	}
+	for tp := range partitions {
+		shared = shared || members[tp.Topic] > 0
+		members[tp.Topic]--
+		spare = spare || members[tp.Topic] < 0
+	}
+	return shared, spare
+}
+
+// subscriptions returns the topics that the members of the group read, once for each member.
 func (m *membership) subscriptions(ctx context.Context) (topics []string, err error) {
 	classic, err := m.admin.DescribeGroups(ctx, m.groupName)
 	g := classic[m.groupName]
@@ -81,18 +99,25 @@ func (m *membership) subscriptions(ctx context.Context) (topics []string, err er
 		return nil, err
 	}
 	if err == nil && g.State != "Dead" {
-		return g.JoinTopics(), nil
+		for _, member := range g.Members {
+			if subscription, ok := member.Join.AsConsumer(); ok {
+				topics = append(topics, subscription.Topics...)
+			}
+		}
+		return topics, nil
 	}
 	// The group is new, or uses the protocol of KIP-848. A broker without that protocol fails this
 	// request, and checkAssigned still reports a group that leaves nothing to read.
 	consumer, _ := m.admin.DescribeConsumerGroups(ctx, m.groupName)
 	for _, member := range consumer[m.groupName].Members {
-		topics = slices.Concat(topics, member.SubscribedTopics, member.Assignment.Topics())
+		own := slices.Concat(member.SubscribedTopics, member.Assignment.Topics()) // a pattern names no topics
+		slices.Sort(own)
+		topics = append(topics, slices.Compact(own)...)
 	}
 	return topics, nil
 }
 
-// checkAssigned returns an error if other members, which joined after checkIdle, got all partitions.
+// checkAssigned returns an error if the other members got all partitions although there were enough.
 func (m *membership) checkAssigned() error {
 	if m.served {
 		return nil

@@ -75,8 +75,8 @@ also reads partitions that are added, and waits for a broker that is gone.
 --group joins a consumer group, reads its assigned partitions from their
 committed offsets, and commits each record after printing it. --from applies
 only to partitions without a committed offset. The group also moves past records
-that a filter leaves out. If other members read the topic, the command joins
-only with --follow, and then takes a share of their partitions.
+that a filter leaves out. If the group has other members, the command reads only
+its share of the partitions. Without --follow, it fails if none is left for it.
 
 ` + ui.ClientHelp + `
 
