@@ -216,6 +216,7 @@ func (t *topicAdmin) create(ctx context.Context) error {
 
 // alter changes the configuration first, because new partitions cannot be taken back.
 func (t *topicAdmin) alter(ctx context.Context) error {
+	t.broker.Announce()
 	var changes []kadm.AlterConfig
 	for name, value := range t.configs {
 		changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: value})

@@ -72,14 +72,14 @@ func (f *saveFlags) properties(in io.Reader) (*settings.Properties, error) {
 		{"--mechanism", "sasl.mechanism", f.mechanism},
 	} {
 		if !settings.IsLiteral(given.value) {
-			return nil, fmt.Errorf("%s: a profile cannot hold a value with surrounding spaces or ${...:...}", given.flag)
+			return nil, fmt.Errorf("%s: a profile cannot hold surrounding spaces or ${...:...}", given.flag)
 		}
 		if given.value != "" {
 			p.Set(given.property, given.value, settings.FromFlag, given.flag)
 		}
 	}
 	if f.user != "" && password == "" && f.config == "" {
-		return nil, errors.New("--user needs --password-file; a password on the command line would be visible to others")
+		return nil, errors.New("--user needs --password-file; others could see a password on the command line")
 	}
 	f.setProtocol(p)
 	dir, err := os.Getwd()
