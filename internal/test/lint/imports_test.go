@@ -70,7 +70,7 @@ var allowedImports = map[string][]string{
 	"internal/cluster/node":           {"", "internal/clock", "internal/replica", "internal/cluster/protocol", "internal/cluster/nodefile", "internal/cluster/raftlog", "internal/bufpool", "internal/invariant", "internal/plant", "internal/vfs"},
 	"internal/cluster/member":         {"", "internal/cluster/node", "internal/cluster/protocol", "internal/cluster/transport"},
 	"cluster":                         {"", "internal/text", "internal/cluster/member", "internal/cluster/node", "internal/cluster/transport"},
-	"examples/kv":                     {"", "cluster"},
+	"cluster/examples/kv":             {"", "cluster"},
 	"broker/internal/membership":      {"internal/grouprecord", "log/storage", "internal/wire", "internal/plant"},
 	"broker/internal/memory":          {},
 	"broker/internal/weight":          {},
