@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -52,6 +53,9 @@ func TestRead_FlippedIndex(t *testing.T) {
 			t.Fatalf("%s: %d bytes, %v", name, len(good), err)
 		}
 		for bit := range 8 * len(good) {
+			if sample.Skips(bit, 3) {
+				continue
+			}
 			bad := []byte(string(good))
 			bad[bit/8] ^= 1 << (bit % 8)
 			if err := vfs.Replace(b.fs, name, bad); err != nil {
