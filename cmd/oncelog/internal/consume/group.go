@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/internal/topic"
 )
 
@@ -91,7 +92,8 @@ func sharing(partitions iter.Seq[topic.Partition], subscribed []string) (shared,
 	return shared, spare
 }
 
-// subscriptions returns the topics that the members of the group read, once for each member.
+// subscriptions returns the topics that the members of the group read, once for each member. It omits
+// other runs of this command, because one that was killed stays a member until its session expires.
 func (m *membership) subscriptions(ctx context.Context) (topics []string, err error) {
 	classic, err := m.admin.DescribeGroups(ctx, m.groupName)
 	g := classic[m.groupName]
@@ -100,7 +102,7 @@ func (m *membership) subscriptions(ctx context.Context) (topics []string, err er
 	}
 	if err == nil && g.State != "Dead" {
 		for _, member := range g.Members {
-			if subscription, ok := member.Join.AsConsumer(); ok {
+			if subscription, ok := member.Join.AsConsumer(); ok && member.ClientID != client.ID {
 				topics = append(topics, subscription.Topics...)
 			}
 		}

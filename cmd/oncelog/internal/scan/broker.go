@@ -125,19 +125,15 @@ func (b *Broker) fetch(ctx context.Context, d *kadm.TopicDetail, partition int32
 		Topic: d.Topic, Partition: partition, Offset: from, IsolationLevel: Level(b.Isolation),
 	}
 	fetched, next := kgo.ProcessFetchPartition(o, answer, kgo.DefaultDecompressor(), nil)
-	end := answer.HighWatermark
-	if b.Isolation == log.ReadCommitted {
-		end = answer.LastStableOffset
-	}
 	switch {
 	case next > from: // An error after these records comes again with the next fetch.
 		return fetched.Records, next, nil
 	case fetched.Err != nil:
 		return nil, from, fetched.Err
-	case end < to: // A new leader has not caught up yet.
-		return nil, from, kerr.OffsetNotAvailable
 	}
-	return nil, to, nil // Compaction has removed the rest.
+	// A new leader has not caught up yet, or the broker's read took too long. An empty response does not
+	// prove that the offsets have no records, because a compacted log still ends with a batch.
+	return nil, from, kerr.OffsetNotAvailable
 }
 
 // RecordOf returns a record of the client library in the form that the records of a batch have.
