@@ -201,8 +201,13 @@ func TestGroupReset_OwnOutput(t *testing.T) {
 	for _, format := range []string{"text", "wide", "json"} {
 		saved := s.save(s.want(0, "", "group reset WHERE g --by -1h -o "+format))
 		s.offsets("g", "3 6")
+		s.want(2, `a reset of group "g", not of "other"`, "group reset WHERE other --undo", saved)
+		dry := s.save(s.want(0, "", "group reset WHERE g --to latest --dry-run -o "+format))
+		s.want(2, "output of a dry run", "group reset WHERE g --undo", dry)
 		s.want(0, "", "group reset WHERE g --undo", saved)
 		s.offsets("g", "7 10")
+		spaced := s.save(s.want(0, "", "group reset WHERE --topic orders --to 1 -o "+format, "two words"))
+		s.want(0, "", "group reset WHERE --undo", spaced, "two words")
 		s.want(0, "--undo restores", "group reset WHERE g --dry-run --to-file", saved)
 		s.want(0, "in 2 of 2 partitions", "group reset WHERE g --dry-run --undo", saved)
 
@@ -227,6 +232,10 @@ func TestTopicTrim(t *testing.T) {
 	}
 	s.column("topic trim orders WHERE --before -1h --dry-run", "trim", "new_start", "7 7")
 	s.want(2, "orders-0 ends at 10", "topic trim orders WHERE --before 11")
+	seconds := time.Now().Unix()
+	s.want(2, fmt.Sprintf("write @%d000", seconds), fmt.Sprint("topic trim orders WHERE --before ", seconds))
+	s.want(0, "", "group reset WHERE slow --topic orders --to 3")
+	s.want(0, `group "slow" has not read 4 of the trimmed`, "topic trim orders WHERE --before 5 --dry-run")
 	s.want(2, "in the future", "topic trim orders WHERE --before @1700000000000000")
 	s.want(2, "give --before", "topic trim orders WHERE")
 	s.want(2, "no partition 2", "topic trim orders WHERE --before 1 --partition 0,2")

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -70,19 +71,24 @@ func (f *Flags) Connect(ctx context.Context, more ...kgo.Opt) (*kgo.Client, erro
 	}
 	if err := f.Within(ctx, client.Ping); err != nil {
 		client.Close()
-		return nil, fmt.Errorf("connect to %s: %w%s", f.Servers(), err, f.bypassedHint())
+		return nil, fmt.Errorf("connect to %s: %w%s", f.Servers(), err, f.bypassedHint(err))
 	}
 	return client, nil
 }
 
+// ID is the client id of all commands.
+const ID = "oncelog"
+
 // bypassedHint explains why a connection had no credentials although the user has configured some.
-func (f *Flags) bypassedHint() string {
+func (f *Flags) bypassedHint(err error) string {
 	choices, _ := defaultChoices() // an unreadable selection needs no hint
 	configured := slices.ContainsFunc(choices, func(c choice) bool { return c.config.text+c.profile.text != "" })
-	if !configured || f.chosen.properties != nil {
+	failed, isNetwork := errors.AsType[*net.OpError](err)
+	if !configured || f.chosen.properties != nil || isNetwork && failed.Op == "dial" {
 		return ""
 	}
-	return fmt.Sprintf("\nTLS and saved passwords were not used, because %s names the broker", f.chosen.serversOrigin)
+	return fmt.Sprintf("\nTLS and saved passwords were not used, because %s names the broker: "+
+		"add --profile or --client-config", f.chosen.serversOrigin)
 }
 
 // Servers returns the brokers of a client for messages, with their origin unless it is --server.
@@ -110,7 +116,7 @@ func (f *Flags) Client(more ...kgo.Opt) (*kgo.Client, error) {
 			return nil, err
 		}
 	}
-	own := []kgo.Opt{kgo.ClientID("oncelog"), kgo.MetadataMinAge(250 * time.Millisecond)}
+	own := []kgo.Opt{kgo.ClientID(ID), kgo.MetadataMinAge(250 * time.Millisecond)}
 	return kgo.NewClient(slices.Concat(f.options, own, more)...)
 }
 

@@ -23,6 +23,8 @@ type setting struct{ text, origin string }
 
 func (c choice) isEmpty() bool { return c.servers.text+c.config.text+c.profile.text == "" }
 
+const selectedOrigin = "the selected profile"
+
 // defaultChoices returns the choices that apply after the flags, in their order of precedence. The
 // error concerns only the selected profile.
 func defaultChoices() ([]choice, error) {
@@ -35,7 +37,7 @@ func defaultChoices() ([]choice, error) {
 		return choices, nil // a user without a home directory has no profiles
 	}
 	name, err := store.Selected()
-	return append(choices, choice{profile: setting{name, "the selected profile"}}), err
+	return append(choices, choice{profile: setting{name, selectedOrigin}}), err
 }
 
 // connection has the brokers of a client, and the properties with which it authenticates to them.
@@ -56,6 +58,10 @@ var errNoBroker = errors.New("name a broker, such as --server localhost:9092, or
 func (c *connection) addDefaults() error {
 	choices, unreadable := defaultChoices()
 	for _, next := range choices {
+		if next.profile.origin == selectedOrigin && c.properties != nil {
+			// The user did not name this cluster, so the password may belong to another one.
+			return fmt.Errorf("%s has no bootstrap.servers: add --server or --profile", c.propertiesOrigin)
+		}
 		if err := c.add(next); err != nil || c.servers != nil {
 			return err
 		}

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -15,6 +17,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/topic"
 )
 
 // NewTopicCommand returns the command topic.
@@ -244,12 +248,33 @@ func (t *topicAdmin) alter(ctx context.Context) error {
 }
 
 func (t *topicAdmin) delete(ctx context.Context) error {
+	if err := checkNoDirectory(t.names); err != nil {
+		return err
+	}
 	t.broker.Announce()
 	all, err := t.admin.DeleteTopics(ctx, t.names...)
 	return t.doneEach("deleted", func(name string) (string, error) {
 		r, missing := all.On(name, nil)
 		return r.ErrMessage, cmp.Or(err, missing, r.Err)
 	})
+}
+
+// checkNoDirectory refuses several names if one of them is a path or a data directory. Other commands take a
+// directory as their first argument, and here the remaining arguments would be deleted on the default broker.
+func checkNoDirectory(names []string) error {
+	if len(names) == 1 {
+		return nil
+	}
+	for _, name := range names {
+		if err := topic.CheckName(name); err != nil {
+			return fmt.Errorf("%w; nothing was deleted, and this command takes no directory", err)
+		}
+		if _, err := os.Stat(filepath.Join(name, datadir.LockFile)); err == nil {
+			return fmt.Errorf("%q is a data directory, and this command takes only topics of a broker; "+
+				"nothing was deleted: if a topic has this name, delete it alone", name)
+		}
+	}
+	return nil
 }
 
 // doneEach reports the change or the error of each topic, and returns an error if any topic failed.

@@ -37,7 +37,8 @@ their offsets. --before says where each partition starts afterwards:
 
 A time in the future is refused, and so is a topic whose cleanup.policy is only
 compact. OFFSETS counts the deleted offsets, which include transaction markers.
-The disk space is freed in the background.`
+The disk space is freed in the background. Groups that have not read all of the
+records are named on standard error, also in a dry run.`
 )
 
 const (

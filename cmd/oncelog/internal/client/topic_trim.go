@@ -37,7 +37,7 @@ func newTrimCommand() *cobra.Command {
 	t := &trim{}
 	cmd := t.command("trim TOPIC --before WHERE", "Delete the oldest records of a topic", topicTrimHelp,
 		topicTrimExamples, t.run)
-	t.check = t.parseBefore
+	t.check, cmd.SuggestFor = t.parseBefore, []string{"trim-prefix"}
 	cmd.Flags().StringVar(&t.before, "before", "", "an offset, a time, a time ago such as -7d, or latest (required)")
 	cmd.Flags().Int32SliceVar(&t.only, "partition", nil, "only these `partitions`, with commas between them")
 	cmd.Flags().BoolVar(&t.dryRun, "dry-run", false, "show what would be deleted, and delete nothing")
@@ -71,6 +71,7 @@ func (t *trim) run(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w; nothing was deleted", err)
 	}
+	t.warnUnread(ctx, cuts)
 	var offsets kadm.Offsets
 	if t.dryRun {
 		ui.Note(t.Stderr, "dry run: nothing is deleted")
@@ -141,13 +142,47 @@ func (t *trim) plan(ctx context.Context) (cuts []cut, err error) {
 			c.to = t.at
 		}
 		if c.to > c.end {
-			return nil, fmt.Errorf("--before %d: %s-%d ends at %d: choose partitions with --partition, "+
-				"or delete all records with --before latest", c.to, t.name, p, c.end)
+			return nil, fmt.Errorf("--before %d: %s-%d ends at %d%s", c.to, t.name, p, c.end, cmp.Or(ui.TimeHint(c.to),
+				": choose partitions with --partition, or delete all records with --before latest"))
 		}
 		c.to = max(c.to, c.from)
 		cuts = append(cuts, c)
 	}
 	return cuts, nil
+}
+
+// unreadGroupsMax is how many groups warnUnread names.
+const unreadGroupsMax = 10
+
+// warnUnread names the groups whose committed offsets are in the part that is deleted.
+func (t *trim) warnUnread(ctx context.Context, cuts []cut) {
+	groups, err := t.admin.ListGroups(ctx)
+	var fetched kadm.FetchOffsetsResponses
+	if len(groups) > 0 {
+		fetched = t.admin.FetchManyOffsets(ctx, groups.Groups()...)
+	}
+	behind := 0
+	for _, name := range groups.Groups() {
+		err = cmp.Or(err, fetched[name].Err)
+		unread := int64(0)
+		for _, c := range cuts {
+			if o, found := fetched[name].Fetched.Lookup(t.name, c.partition); found && o.At >= 0 {
+				unread += max(c.to-max(o.At, c.from), 0)
+			}
+		}
+		if unread == 0 {
+			continue
+		}
+		if behind++; behind <= unreadGroupsMax {
+			ui.Note(t.Stderr, "group %q has not read %d of the trimmed offsets", name, unread)
+		}
+	}
+	if behind > unreadGroupsMax {
+		ui.Note(t.Stderr, "%d more groups have not read all of them", behind-unreadGroupsMax)
+	}
+	if err != nil {
+		ui.Note(t.Stderr, "it is unknown whether all groups have read these records: %v", err)
+	}
 }
 
 // checkTrimmable returns an error for a topic that the broker would refuse to trim, so that a dry run

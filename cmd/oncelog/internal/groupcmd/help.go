@@ -131,9 +131,9 @@ file, which has one of these forms:
   - the output of 'group describe', or the new offsets in the output of
     'group reset', such as that of a dry run
 
---undo takes the output of an earlier reset, and restores its old offsets, but
-not their metadata. Both flags read tables and JSON, and delete the group's
-offset where the file has - or null.
+--undo takes the output of a reset of the same group, and restores its old
+offsets, but not their metadata. Both flags read tables and JSON, and delete the
+group's offset where the file has - or null.
 
 --topic and --partition limit any reset, and other partitions keep their
 offsets. An offset outside of a partition becomes its nearest end. With --topic,

@@ -9,6 +9,7 @@ import (
 	"io"
 	"math"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -22,6 +23,21 @@ import (
 type offsetFile struct {
 	offsets positions // to be set; grouplag.NoOffset removes an offset
 	applied positions // the new offsets, if the file is the output of a reset that was not a dry run
+	group   string    // the first that the file names, or ""
+}
+
+// plainName matches the group names that a table shows unchanged.
+var plainName = regexp.MustCompile(`^[\w.-]+$`)
+
+// checkUndo returns an error unless the file can be the output of a reset that has changed this group.
+func (f *offsetFile) checkUndo(group string) error {
+	switch {
+	case f.group != group && plainName.MatchString(f.group) && plainName.MatchString(group):
+		return fmt.Errorf("it is the output of a reset of group %.40q, not of %.40q", f.group, group)
+	case f.group != "" && len(f.applied) == 0:
+		return errors.New("it is the output of a dry run, so there is nothing to undo")
+	}
+	return nil
 }
 
 // offsetFileBytesMax is enough for more than a million partitions in any of the formats.
@@ -50,7 +66,7 @@ func readOffsetFile(path string, stdin io.Reader, old bool) (offsetFile, error) 
 
 // parseOffsetFile parses the formats that the help of 'group reset' lists.
 func parseOffsetFile(b []byte, old bool) (offsetFile, error) {
-	p := offsetParser{offsetFile: offsetFile{positions{}, positions{}}, old: old}
+	p := offsetParser{offsetFile: offsetFile{offsets: positions{}, applied: positions{}}, old: old}
 	content := withoutRemarks(string(text.Decode(b)))
 	var err error
 	if start := strings.TrimSpace(content); strings.HasPrefix(start, "{") || strings.HasPrefix(start, "[") {
@@ -82,11 +98,22 @@ type offsetParser struct {
 	old bool
 }
 
+// checkGroup refuses a file with the offsets of several groups, which would all be applied to one.
+func (p *offsetParser) checkGroup(name string) error {
+	if p.group = cmp.Or(p.group, name); name != "" && name != p.group {
+		return fmt.Errorf("the file has the groups %.40q and %.40q: keep only the rows of one", p.group, name)
+	}
+	return nil
+}
+
 // row has the cells of one partition by the names of their columns, which are those of the JSON output.
 type row map[string]string
 
 // add checks a row, and adds its offset.
 func (p *offsetParser) add(cells row) error {
+	if err := p.checkGroup(cells["group"]); err != nil {
+		return err
+	}
 	if err := topic.CheckName(cells["topic"]); err != nil {
 		return fmt.Errorf("topic: %w", err)
 	}
@@ -164,7 +191,8 @@ func (p *offsetParser) addObject(value any) error {
 		return errors.New("want an object with topic, partition and offset")
 	}
 	if kind := object["kind"]; kind == "group" || kind == "member" || kind == "pending" { // of 'group describe'
-		return nil
+		name, _ := object["group"].(string)
+		return p.checkGroup(name)
 	}
 	cells := row{}
 	for name, v := range object {
@@ -228,9 +256,10 @@ func isPlainRow(line string) bool {
 
 func (p *offsetParser) addLine(layout tableLayout, line string) error {
 	cells := cellsOf(line, layout.separator)
-	// In the tables of 'group describe', the last columns can contain spaces.
+	// In the tables of 'group describe', the last columns can contain spaces, and so can the group of a reset.
 	extra := len(cells) > len(layout.columns) && strings.Join(cells[len(layout.columns):], "") != ""
-	if len(cells) < len(layout.columns) || extra && !slices.Contains(layout.columns, "metadata") {
+	spaced := slices.Contains(layout.columns, "metadata") || layout.columns[len(layout.columns)-1] == "group"
+	if len(cells) < len(layout.columns) || extra && !spaced {
 		return fmt.Errorf("%.60q has %d columns: want %s", line, len(cells), strings.Join(layout.columns, ", "))
 	}
 	named := row{}

@@ -43,7 +43,9 @@ func TestParseOffsetFile_Refusals(t *testing.T) {
 		"TOPIC PARTITION\na 0":                   "line 2: there is no column offset",
 		"\n{\"topic\":\"a\",":                    "line 2: unexpected EOF",
 		"[[]]":                                   "element 1: want an object",
-		"TOPIC PARTITION NEW_OFFSET CHANGED\na 0 12 true\na 1 1": "line 3: \"a 1 1\" has 3 columns",
+		"GROUP TOPIC PARTITION CURRENT-OFFSET\ng a 0 1\nh b 0 1":      `line 3: the file has the groups "g" and "h"`,
+		`[{"kind":"group","group":"g"},{"kind":"group","group":"h"}]`: `element 2: the file has the groups`,
+		"TOPIC PARTITION NEW_OFFSET CHANGED\na 0 12 true\na 1 1":      "line 3: \"a 1 1\" has 3 columns",
 	} {
 		if _, err := parseOffsetFile([]byte(content), false); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %q", content, err, want)

@@ -75,6 +75,8 @@ type reset struct {
 	other    string     // group of --to-group, or name of the file
 	file     offsetFile // of --to-file or --undo
 	restores bool       // --undo
+
+	group string // that is reset
 }
 
 // targetFlags are the flags that give the new offsets.
@@ -85,7 +87,7 @@ func newResetCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "reset {DIR | --server HOST:PORT} GROUP", Short: "Move the committed offsets of a group",
 		Long: groupResetHelp, Example: groupResetExamples, Args: cobra.ExactArgs(2),
-		ValidArgsFunction: r.Broker.Complete(client.Groups),
+		ValidArgsFunction: r.Broker.Complete(client.Groups), SuggestFor: []string{"seek"},
 	}
 	r.Command(cmd, 1, func() error { return r.parse(cmd) }, r.run)
 	flags := cmd.Flags()
@@ -156,6 +158,11 @@ func (r *reset) parseTarget(flag, value string, stdin io.Reader) (err error) {
 
 func (r *reset) run(ctx context.Context, args []string) error {
 	name := args[0]
+	if r.group = name; r.restores {
+		if err := r.file.checkUndo(name); err != nil {
+			return fmt.Errorf("--undo %q: %w; nothing was changed", r.other, err)
+		}
+	}
 	if r.editor = newBrokerEditor(&r.Session); r.View != nil {
 		r.editor = directories{r.View}
 	}
@@ -210,6 +217,8 @@ func (r *reset) remark(committed positions) {
 	switch {
 	case r.kind == toTime && r.amount > time.Now().Add(time.Hour).UnixMilli(): // as with microseconds, or a wrong year
 		r.Note("--to is %s, which is in the future; times are in UTC, and @ takes milliseconds", ui.TimeText(r.amount))
+	case r.kind == toOffset && ui.TimeHint(r.amount) != "":
+		r.Note("--to %d is taken as an offset%s", r.amount, ui.TimeHint(r.amount))
 	case r.restores && moved > 0:
 		r.Note("in %d of %d partitions the group is not where that reset left it", moved, len(r.file.applied))
 	case !r.restores && len(r.file.applied) > 0:
@@ -236,6 +245,7 @@ func (r *reset) show(m *move) {
 	r.Out.Int("log_end", m.End)
 	r.Out.Int("lag", lag)
 	r.Out.Bool("changed", !r.dryRun)
+	r.Out.String("group", r.group)
 	r.Out.End()
 }
 

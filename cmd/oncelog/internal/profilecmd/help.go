@@ -13,8 +13,9 @@ broker decides where a command connects:
 Later ones are then ignored, so their passwords never reach another broker.
 --server together with --profile uses the profile only if the profile lists that
 address, and the same holds for the two variables. A --client-config without
-bootstrap.servers replaces the TLS and SASL settings of a profile. A command
-that is given a directory ignores the variables and the selected profile.
+bootstrap.servers replaces the TLS and SASL settings of a profile that you name,
+and is never combined with the selected one. A command that is given a directory
+ignores the variables and the selected profile.
 
 Each profile is a file of client properties that only you can read. It holds the
 password unencrypted. The files are in ~/.config/oncelog/profiles on Linux, in

@@ -59,6 +59,7 @@ func (r *run) command(cmd *cobra.Command, do func(args []string) error) *cobra.C
 func newSelectCommand(r *run) *cobra.Command {
 	cmd := &cobra.Command{Use: "select {NAME | --none}", Short: "Make a profile the default", Long: selectHelp,
 		Example: selectExamples, Args: cobra.MaximumNArgs(1)}
+	cmd.SuggestFor = []string{"use"}
 	none := cmd.Flags().Bool("none", false, "select no profile")
 	return r.command(cmd, func(args []string) error {
 		switch {

@@ -27,7 +27,8 @@ type saveFlags struct {
 
 func newSaveCommand(r *run) *cobra.Command {
 	cmd := &cobra.Command{Use: "save NAME --server HOST:PORT", Short: "Save a connection under a name", Long: saveHelp,
-		Example: saveExamples, Args: cobra.ExactArgs(1)}
+		SuggestFor: []string{"create"},
+		Example:    saveExamples, Args: cobra.ExactArgs(1)}
 	var f saveFlags
 	flags := cmd.Flags()
 	flags.StringVar(&f.servers, "server", "", "HOST:PORT of a broker; can be repeated, or separated by commas")

@@ -160,3 +160,15 @@ func TimeOf(ms int64) time.Time {
 	}
 	return time.UnixMilli(ms)
 }
+
+// TimeHint returns the end of a message about an offset that looks like the present time in seconds or
+// milliseconds, or "" for any other offset.
+func TimeHint(offset int64) string {
+	const near = 10 * 365 * 24 * time.Hour
+	for _, ms := range []int64{offset, min(offset, 1<<40) * 1000} {
+		if time.Since(time.UnixMilli(ms)).Abs() < near {
+			return fmt.Sprintf("; if you mean a time, write @%d", ms)
+		}
+	}
+	return ""
+}
