@@ -38,11 +38,14 @@ func (f *Files) Crowded() bool {
 	return f != nil && f.active.len()-f.active.limit > f.active.limit/4
 }
 
+// excessMin is how many written files may always be open beyond the limit before a writer waits.
+const excessMin = 8
+
 // CloseSome syncs and closes two written files, more than an append opens. It skips logs that
 // others are syncing. If the number of open files has kept growing because of that, it waits
 // for those syncs and closes the whole excess. The caller must not hold a lock of a log.
 func (f *Files) CloseSome() {
-	if excess := f.active.len() - f.active.limit; excess > f.active.limit/3 {
+	if excess := f.active.len() - f.active.limit; excess > max(f.active.limit/3, excessMin) {
 		f.syncAndClose(excess, true)
 		return
 	}

@@ -123,7 +123,7 @@ func TestFiles_ClosedByAnother(t *testing.T) {
 // TestFiles_BoundedWhileOthersSync checks that writers do not use up the descriptors while every
 // log is being synced by another goroutine, as during a checkpoint.
 func TestFiles_BoundedWhileOthersSync(t *testing.T) {
-	const limit = 12
+	const limit = 30
 	b := newBed(t)
 	b.env.Files = NewFiles(1, limit)
 	b.env.SyncLog = func(wait bool) bool { return wait }
