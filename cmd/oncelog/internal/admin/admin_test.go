@@ -148,7 +148,7 @@ func browseHeld(t *testing.T, chromium *browser) {
 			"document.querySelectorAll('img, script').length":                    "0",
 			"document.querySelectorAll('.legend').length":                        "5",
 			"document.documentElement.scrollWidth <= window.innerWidth":          "true",
-			"document.querySelector('h1').getBoundingClientRect().bottom < 200 ": "true",
+			"document.querySelector('h1').getBoundingClientRect().bottom < 260 ": "true", // the header may wrap
 		} {
 			if got := chromium.value(expression); got != want {
 				t.Errorf("at a width of %d, %s is %q, want %q", width, expression, got, want)
