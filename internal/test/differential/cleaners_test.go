@@ -173,7 +173,8 @@ func (h *history) withPasses(move func()) {
 	case h.err() != nil:
 		return
 	case h.aligned:
-		err = cleanmodel.Same(h.ours.anonymous(got), h.kafka.anonymous(want), len(h.bases))
+		// oncelog may keep one more header for each segment and for each producer that has an id.
+		err = cleanmodel.Same(h.ours.anonymous(got), h.kafka.anonymous(want), len(h.bases)+historyProducers-1)
 	case oursLimit > kafkaLimit || h.ours.retention == 1:
 		return
 	case !slices.Equal(dataRecords(got), dataRecords(want)):
