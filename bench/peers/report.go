@@ -124,8 +124,11 @@ func rowsOf(w *work, results []bench.Result) (rows []bench.Row) {
 		rows = append(rows, row)
 	}
 	if row, ok := rowOf(w, results, -1, tails, isPeer); ok && w.Kind == appends {
-		row.ID, row.Metric, row.Goal = "peers/"+w.Name+tailSuffix, bench.MetricP999, "≤ 1"+bestPeer
-		judge(&row, results, *row.Ratio <= 1)
+		row.ID, row.Metric = "peers/"+w.Name+tailSuffix, bench.MetricP999
+		if w.Flush { // Without a flush, preemption decides this latency.
+			row.Goal = "≤ 1" + bestPeer
+			judge(&row, results, *row.Ratio <= 1)
+		}
 		rows = append(rows, row)
 	}
 	return rows

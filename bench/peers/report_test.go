@@ -25,7 +25,7 @@ func TestRowsOf(t *testing.T) {
 	}{
 		{work{Name: "w", Kind: appends, Goal: 1.5}, 0, 2, 100, "200", "Pebble's log", bench.MetricOps, true, true},
 		{work{Name: "w", Kind: appends, Goal: 2.5}, 0, 2, 100, "200", "Pebble's log", bench.MetricOps, false, true},
-		{work{Name: "w", Kind: appends, Goal: 2}, 1, 1.5, 2, "3.00", "Pebble's log", bench.MetricP999, false, true},
+		{work{Name: "w", Kind: appends, Flush: true, Goal: 2}, 1, 1.5, 2, "3.00", "Pebble's log", bench.MetricP999, false, true},
 		{work{Name: "w", Kind: opens, Goal: 1}, 0, 2, 50, "200", "etcd's log", bench.MetricSeconds, false, false},
 	} {
 		rows := rowsOf(&c.work, rates)
