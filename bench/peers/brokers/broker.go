@@ -29,6 +29,7 @@ type broker struct {
 	command  command
 	nodes    []*node
 	disk     *model.Disk // nil without a model
+	turns    int         // rounds so far, which number its topics
 }
 
 // command returns what starts a node.

@@ -109,6 +109,19 @@ func TestPairs_AreFair(t *testing.T) {
 	}
 }
 
+func TestWarmUps_CoverChosenWorkloads(t *testing.T) {
+	s := settings{rounds: 1, length: 1, partitions: 1, rate: 1}
+	s.only = []string{"transactions-1", "lean-plain", "lean-wide", "latency", "start"}
+	chosen, err := s.selected()
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := []string{"transactions-64", "lean-plain", "latency"}
+	if got := workNames(warmUps(chosen)); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestRun_Usage(t *testing.T) {
 	for _, s := range []settings{
 		{rounds: 0, length: 1, partitions: 1, rate: 1},

@@ -22,6 +22,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
+	"github.com/oncelog/oncelog/bench/peers/internal/model"
 	"github.com/oncelog/oncelog/bench/peers/internal/report"
 )
 
@@ -61,6 +62,7 @@ type settings struct {
 	baseline      string // another build of oncelog to compare with; "": none
 	model         hardware
 	html, save    string // files to write too; "": none
+	format        string // of the standard output: text or json
 	with          string // results of other logs, for the page
 	only, without []string
 	cluster       bool // three nodes of each
@@ -83,6 +85,7 @@ func main() {
 	s := settings{progress: report.ShowProgress}
 	flag.StringVar(&s.dir, "dir", ".", "where to make a directory for the data: on the file system to measure")
 	flag.StringVar(&s.source, "source", "../..", "directory of the module oncelog; KAFKA_VERSION selects the version of Kafka")
+	flag.StringVar(&s.format, "o", "text", "format: text, or json as -save writes it")
 	flag.StringVar(&s.html, "html", "", "also write the results to this file, as a web page")
 	flag.StringVar(&s.save, "save", "", "also write the results to this file, for the flag --peers of oncelog bench")
 	flag.StringVar(&s.with, "with", "", "show these results of other logs on the page too: a file of 'make bench-peers SAVE=file'")
@@ -96,7 +99,8 @@ func main() {
 	flag.BoolVar(&s.cluster, "cluster", false, "measure three nodes of each, with three replicas of which two must answer")
 	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each")
 	flag.DurationVar(&s.length, "time", 2*time.Second, "length of a round")
-	flag.DurationVar(&s.warm, "warm", time.Minute, "how long Kafka does each work before the rounds, for each of its nodes, so that Java has compiled it; the others do it once")
+	flag.DurationVar(&s.warm, "warm", time.Minute,
+		"how long Kafka runs each kind of workload before the first round, multiplied by its number of nodes")
 	flag.IntVar(&s.partitions, "partitions", 1000, "partitions that a broker has when its start is measured")
 	flag.IntVar(&s.rate, "rate", 1000, "records a second when latencies are measured")
 	flag.IntVar(&s.records, "records", 10_000_000, "records of a changelog that is compacted, at least 100; its keys are a hundredth of that, and half")
@@ -106,6 +110,9 @@ func main() {
 	}
 	flag.Parse()
 	s.only, s.without = report.Split(*only), report.Split(*without)
+	if s.model != (hardware{}) {
+		model.ReserveThreads()
+	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := s.measureAndShow(ctx); err != nil {
@@ -116,6 +123,9 @@ func main() {
 
 // measureAndShow prints the results and writes their files, also those before an error.
 func (s *settings) measureAndShow(ctx context.Context) error {
+	if s.format != "text" && s.format != "json" {
+		return fmt.Errorf("-o %q: want text or json", s.format)
+	}
 	logs, err := report.Load(s.with)
 	if err != nil {
 		return err
@@ -126,7 +136,11 @@ func (s *settings) measureAndShow(ctx context.Context) error {
 		return err
 	}
 	t.Interrupted = err != nil
-	t.write(os.Stdout)
+	if s.format == "json" {
+		err = errors.Join(err, t.report().WriteJSON(os.Stdout))
+	} else {
+		t.write(os.Stdout)
+	}
 	return errors.Join(err, report.Save(&bench.Page{Report: t.report(), Peers: logs}, s.save, s.html))
 }
 
@@ -165,6 +179,9 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 			return t, err
 		}
 	}
+	if err := s.warmUp(ctx, t, chosen); err != nil {
+		return t, err
+	}
 	for i := range chosen {
 		if err := s.measure(ctx, t, &chosen[i]); err != nil {
 			return t, err
@@ -173,25 +190,40 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 	return t, nil
 }
 
-// measure warms the brokers up, and runs a workload on them in alternating rounds.
-func (s *settings) measure(ctx context.Context, t *table, w *work) error {
-	turns, rounds := 0, s.rounds
-	turn := func(b *broker, warms bool, which string) ([]figure, error) {
-		s.progress(fmt.Sprintf("%s, %s: %s", w.name, which, b.title))
-		turns++
-		m := measurement{settings: s, broker: b, warms: warms, topic: fmt.Sprintf("%s-%d", w.name, turns)}
-		if err := m.do(ctx, w); err != nil {
-			return nil, fmt.Errorf("%s with %s: %w", w.name, b.title, err)
+// turn runs one round of a workload on one broker, with a topic of its own.
+func (s *settings) turn(ctx context.Context, b *broker, w *work, warms bool, which string) ([]figure, error) {
+	s.progress(fmt.Sprintf("%s, %s: %s", w.name, which, b.title))
+	b.turns++
+	m := measurement{settings: s, broker: b, warms: warms, topic: fmt.Sprintf("%s-%d", w.name, b.turns)}
+	if err := m.do(ctx, w); err != nil {
+		return nil, fmt.Errorf("%s with %s: %w", w.name, b.title, err)
+	}
+	return m.figures, nil
+}
+
+// warmUp gives the JVMs time to compile the chosen workloads. The workloads share much code, so all
+// of them run before the first one is measured.
+func (s *settings) warmUp(ctx context.Context, t *table, chosen []work) error {
+	for _, w := range warmUps(chosen) {
+		for _, b := range t.brokers {
+			end := time.Now().Add(s.warm * time.Duration(len(b.nodes)))
+			for n := 1; b.compiles && time.Now().Before(end); n++ {
+				if _, err := s.turn(ctx, b, &w, true, fmt.Sprintf("warm-up %d", n)); err != nil {
+					return err
+				}
+			}
 		}
-		return m.figures, nil
 	}
-	if w.once {
-		rounds = 1
-	}
-	for _, b := range t.brokers {
-		warm := time.Now().Add(s.warm * time.Duration(len(b.nodes)))
-		for n := 1; !w.once && (n == 1 || b.compiles && time.Now().Before(warm)); n++ {
-			if _, err := turn(b, true, fmt.Sprintf("warm-up %d", n)); err != nil {
+	return nil
+}
+
+// measure runs a workload on the brokers in alternating rounds, after one round that does not count.
+func (s *settings) measure(ctx context.Context, t *table, w *work) error {
+	rounds := 1
+	if !w.once {
+		rounds = s.rounds
+		for _, b := range t.brokers {
+			if _, err := s.turn(ctx, b, w, true, "warm-up"); err != nil {
 				return err
 			}
 		}
@@ -199,7 +231,7 @@ func (s *settings) measure(ctx context.Context, t *table, w *work) error {
 	order := slices.Clone(t.brokers)
 	for round := 1; round <= rounds; round++ {
 		for _, b := range order {
-			figures, err := turn(b, false, fmt.Sprintf("round %d of %d", round, rounds))
+			figures, err := s.turn(ctx, b, w, false, fmt.Sprintf("round %d of %d", round, rounds))
 			if err != nil {
 				return err
 			}

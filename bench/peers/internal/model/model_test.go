@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -83,6 +84,32 @@ func TestDisk_DelaysEachFlush(t *testing.T) {
 	}
 	if err := d.Reset(); err != nil {
 		t.Error(err)
+	}
+}
+
+// TestDisk_FlushesOverlap checks that the model takes new flushes while it holds earlier ones.
+func TestDisk_FlushesOverlap(t *testing.T) {
+	const flushes = 8
+	begun := make(chan struct{}, flushes)
+	d := &Disk{latency: time.Hour, written: func() (int64, error) { begun <- struct{}{}; return 0, nil }}
+	script := strings.Repeat(`sync "$0" & `, flushes) + "wait"
+	process := exec.Command("sh", "-c", script, t.TempDir())
+	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := d.Start(process); err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := syscall.Kill(-process.Process.Pid, syscall.SIGKILL); err != nil {
+			t.Error(err)
+		}
+		_ = process.Wait() // The error says that it was killed.
+	}()
+	for n := range flushes {
+		select {
+		case <-begun:
+		case <-time.After(time.Minute):
+			t.Fatalf("only %d of %d flushes have begun", n, flushes)
+		}
 	}
 }
 
