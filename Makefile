@@ -16,6 +16,8 @@ KILLS ?= 300
 KILLDIR ?=
 # make sim, stress and kill: 1 writes every share of a journal run directly into its segment.
 SHARE ?= 0
+# The same targets: 1 makes flushes overlap as on a slow disk.
+OVERLAP ?= 0
 # Which benchmarks run, how often, and how long each.
 BENCH ?= .
 COUNT ?= 1
@@ -116,20 +118,20 @@ fuzz: ## run each fuzz target for FUZZTIME (1m)
 
 sim: ## the crash models of logs, transactions, groups and clusters, with random seeds, for SIMTIME (10m) each
 	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -run Planted ./internal/wal/buffer ./internal/test/sim ./internal/test/txnsim ./broker/internal/membership
-	$(GO) test -tags $(TAGS) -count=1 -timeout 0 ./internal/test/sim -sim.duration=$(SIMTIME) -share.bytes=$(SHARE)
+	$(GO) test -tags $(TAGS) -count=1 -timeout 0 ./internal/test/sim -sim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 	$(GO) test -tags $(TAGS) -count=1 -run Histories ./internal/replica -seed=$$(date +%s) -seeds=1000
-	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/txnsim -txnsim.duration=$(SIMTIME) -share.bytes=$(SHARE)
+	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/txnsim -txnsim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -v -run Planted ./internal/test/clustersim -clustersim.allbugs
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/clustersim -clustersim.duration=$(SIMTIME) -clustersim.stories=20
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v -run Histories ./broker/internal/membership -group.duration=$(SIMTIME)
 
 stress: ## all operations concurrently under the race detector, for STRESSTIME (1m) in memory and on disk
 	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/test/stress
-	$(GO) test -count=1 -race -tags $(TAGS) -timeout 0 -v -run '^TestStress$$' ./internal/test/stress -stress.duration=$(STRESSTIME) -share.bytes=$(SHARE)
+	$(GO) test -count=1 -race -tags $(TAGS) -timeout 0 -v -run '^TestStress$$' ./internal/test/stress -stress.duration=$(STRESSTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 
 kill: ## kill -9 a process that appends to a real disk KILLS (300) times, and as often one that runs a pipeline
 	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 20m -run Planted ./internal/test/kill
-	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestPipeline)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE)
+	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestPipeline)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 
 interop-kafka: ## exchange data directories with a real Apache Kafka, in both directions: KAFKA_VERSION="4.1.2 4.4.0"
 	@for v in $(KAFKA_VERSION); do echo "Apache Kafka $$v"; KAFKA_VERSION=$$v ./internal/test/interop/run.sh || exit 1; done

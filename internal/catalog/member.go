@@ -229,7 +229,7 @@ func (m *Member) commit(encode func() ([]byte, error)) (index uint64, err error)
 }
 
 // commitRun takes the place of the journal file. What a follower has published is committed already.
-func (m *Member) commitRun(run wal.Run) error {
+func (m *Member) commitRun(run wal.Run) (wait func() error) {
 	if m.role.Load() == following {
 		return nil
 	}
@@ -241,7 +241,7 @@ func (m *Member) commitRun(run wal.Run) error {
 	if plant.Enabled && plant.Is(plant.CommitAssumed) {
 		return nil
 	}
-	return err
+	return func() error { return err }
 }
 
 // commitChange commits a change, after all that was published before it. The caller holds changeMu.

@@ -29,6 +29,7 @@ type Mem struct {
 	place Place
 
 	directBytes int64 // see SetDirect
+	slow        bool  // see SetSlow
 
 	windows map[cuttable]*content // the open ones, with their files; nil before SetWindows
 }
@@ -114,7 +115,7 @@ func (s *space) give(n int) { s.used -= n }
 
 // cloneLocked returns a Mem with a cloned tree of m.
 func (m *Mem) cloneLocked(root *node) *Mem {
-	c := &Mem{root: root, clock: m.clock, place: m.place, directBytes: m.directBytes}
+	c := &Mem{root: root, clock: m.clock, place: m.place, directBytes: m.directBytes, slow: m.slow}
 	if m.windows != nil {
 		c.windows = map[cuttable]*content{}
 	}

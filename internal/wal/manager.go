@@ -34,7 +34,7 @@ type Options struct {
 	Manual       bool   // start no goroutine; see journal.Options
 	Full         func() // called when half of the journal is ready to be freed; see journal.Options
 
-	Commit func(Run) error // takes the place of the journal file in a cluster; see journal.Options
+	Commit func(Run) (wait func() error) // takes the place of the journal file in a cluster; see journal.Options
 }
 
 // BatchMax returns the largest batch whose bytes go into a journal of so many bytes.

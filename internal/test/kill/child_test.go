@@ -15,6 +15,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/overlap"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -52,6 +53,7 @@ type childOptions struct {
 	CheckpointBytes, BacklogBytesMax     int64
 	OpenSegmentsMax                      int
 	ShareBytes                           int64 // for vfs.ForceDirectBytes, in a child only
+	Overlap                              bool  // for overlap.Force, in a child only
 }
 
 // drawOptions returns random options for the next store.
@@ -63,7 +65,8 @@ func drawOptions(random *rand.Rand) childOptions {
 		return o
 	}
 	o.MemoryBytes, o.JournalBytes, o.TailBytes = pick(littleMemory, 0), pick(64<<10, 256<<10, 1<<20, 0), pick(256<<10, 1<<20, 0)
-	o.ShareBytes = rig.ShareBytes(random.Uint64())
+	seed := random.Uint64()
+	o.ShareBytes, o.Overlap = rig.ShareBytes(seed), rig.Overlaps(seed)
 	return o
 }
 
@@ -157,6 +160,7 @@ func (c *child) run(ctx context.Context) error {
 	}
 	fmt.Println(saysOpening)
 	vfs.ForceDirectBytes(c.Options.ShareBytes)
+	overlap.Force(c.Options.Overlap)
 	o := c.Options.store()
 	if c.Moment == afterHang {
 		o.FS = faultfs.New(vfs.Machine(), faultfs.Plan{Hook: c.progress.hook})

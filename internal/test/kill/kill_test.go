@@ -33,6 +33,7 @@ const lifeKinds = 3
 
 func TestMain(m *testing.M) {
 	rig.ShareFlag(flag.CommandLine)
+	rig.OverlapFlag(flag.CommandLine)
 	if what := os.Getenv(childEnv); what != "" {
 		os.Exit(runChild(what))
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/overlap"
 	"github.com/oncelog/oncelog/internal/test/pipeline"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -43,6 +44,7 @@ func runPipeline(ctx context.Context, encoded []byte) error {
 	}
 	fmt.Println(saysOpening)
 	vfs.ForceDirectBytes(o.Options.ShareBytes)
+	overlap.Force(o.Options.Overlap)
 	store, err := oncelog.Open(o.Dir, o.Options.over(options))
 	if err != nil {
 		return err

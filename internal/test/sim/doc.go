@@ -14,7 +14,8 @@
 // Store with its goroutines, which no seed can reproduce.
 //
 // In two of five histories the file system has direct I/O, and even a tiny share of a journal run is
-// written directly into its segment. The flag -share.bytes=1 does that in all histories.
+// written directly into its segment. The flag -share.bytes=1 does that in all histories. In two
+// of seven, several runs are written before the first of them is synced, and -overlap does that in all.
 //
 // A history consists of lives. A life opens the store, checks everything, works, and ends:
 // cleanly, or because operation k of the file system and all after it fail. The next life finds

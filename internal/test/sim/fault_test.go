@@ -77,6 +77,7 @@ func runScript(t *testing.T, f fault, life int, bare bool, n int) (at int, came 
 	h.use(setup{
 		bare: bare, direct: bare, replicated: bare, memory: 1 << 20, journal: wal.JournalBytesMin, tail: 256 << 10,
 		shareBytes: rig.ShareBytes(0), // the same for every n
+		overlaps:   rig.Overlaps(0),
 	})
 	armed, from := h.disk, 0
 	defer func() {

@@ -121,7 +121,7 @@ func newHistory(seed uint64, keep bool) *history {
 	h.disk = h.newDisk(mem)
 	s := drawSetup(h.rng)
 	s.compacting, s.cleaner = !s.bare && seed%compactingOneIn == 0, cleanerOptions(seed)
-	s.shareBytes = rig.ShareBytes(seed)
+	s.shareBytes, s.overlaps = rig.ShareBytes(seed), rig.Overlaps(seed)
 	h.use(s)
 	return h
 }
@@ -130,6 +130,7 @@ func newHistory(seed uint64, keep bool) *history {
 func (h *history) use(s setup) {
 	h.setup, h.topics, h.bare = s, nil, s.bare
 	h.disk.Mem.SetDirect(s.shareBytes)
+	h.disk.Mem.SetSlow(s.overlaps)
 	h.open = storeOpener(s)
 	if s.bare {
 		h.openBare()

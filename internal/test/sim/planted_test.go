@@ -39,11 +39,18 @@ var plantedSetups = map[plant.Bug]func(s *setup) bool{
 	plant.ShareNameUnsynced:   (*setup).sharing,
 	plant.ShareFailureIgnored: (*setup).sharing,
 	plant.SharePadsLarge:      (*setup).sharing,
+	plant.FlightsProven:       (*setup).overlapping,
+	plant.FlightsNotHardened:  (*setup).overlapping,
+	plant.FlightUnsynced:      (*setup).overlapping,
+	plant.FlightRoomIgnored:   (*setup).overlapping,
 	plant.AcknowledgedBefore:  nil,
 }
 
 // sharing reports whether shares of journal runs are written directly into their segments.
 func (s *setup) sharing() bool { return s.journaled() && s.shareBytes > 0 }
+
+// overlapping reports whether runs of the journal overlap.
+func (s *setup) overlapping() bool { return s.journaled() && s.overlaps }
 
 // plantedHarms has what must be reported of a bug that could be noticed by a lesser harm.
 var plantedHarms = map[plant.Bug]string{
@@ -59,7 +66,7 @@ var plantedHarms = map[plant.Bug]string{
 // without it.
 func TestPlanted(t *testing.T) {
 	defer plant.Set(plant.None)
-	for _, bug := range slices.Concat(plant.All, plant.Shares, plant.Cleaning) {
+	for _, bug := range slices.Concat(plant.All, plant.Shares, plant.Flights, plant.Cleaning) {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
 			plant.Set(bug)
 			begin := time.Now()

@@ -16,6 +16,7 @@ type setup struct {
 
 	memory, journal, tail int64 // bytes
 	shareBytes            int64 // see rig.ShareBytes
+	overlaps              bool  // see rig.Overlaps
 	cleaner               cleaner.Options
 }
 

@@ -10,7 +10,10 @@ import (
 
 var runner = rig.NewRunner(flag.CommandLine, "sim", Run, (*Counts).add)
 
-func init() { rig.ShareFlag(flag.CommandLine) }
+func init() {
+	rig.ShareFlag(flag.CommandLine)
+	rig.OverlapFlag(flag.CommandLine)
+}
 
 func TestHistories(t *testing.T) {
 	fixed, random := sample.Size[int64](1000, 200), sample.Size[int64](2000, 200)

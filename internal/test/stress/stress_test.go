@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/overlap"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -29,10 +30,14 @@ var (
 // lifetime is how long the store is open before it is closed and opened again.
 const lifetime = 1500 * time.Millisecond
 
-func init() { rig.ShareFlag(flag.CommandLine) }
+func init() {
+	rig.ShareFlag(flag.CommandLine)
+	rig.OverlapFlag(flag.CommandLine)
+}
 
 func TestStress(t *testing.T) {
 	defer vfs.ForceDirectBytes(0)
+	defer overlap.Force(false)
 	t.Run("memory", func(t *testing.T) { stress(t, vfs.NewMem(), "data", *duration) })
 	t.Run("disk", func(t *testing.T) { stress(t, vfs.Machine(), t.TempDir(), *duration) })
 }
@@ -162,6 +167,7 @@ func (r *run) open(maintenance time.Duration) *oncelog.Store {
 		CheckpointInterval: maintenance, RetentionInterval: 50 * maintenance, CheckpointBytes: 1 << 20,
 		Compaction: oncelog.CompactionOptions{Interval: 500 * maintenance, MapBytes: 1 << 10},
 	}
+	overlap.Force(rig.Overlaps(rand.Uint64()))
 	if share := rig.ShareBytes(rand.Uint64()); r.mem != nil {
 		r.mem.SetDirect(share)
 	} else {

@@ -10,7 +10,10 @@ import (
 
 var runner = rig.NewRunner(flag.CommandLine, "txnsim", Run, (*Counts).add)
 
-func init() { rig.ShareFlag(flag.CommandLine) }
+func init() {
+	rig.ShareFlag(flag.CommandLine)
+	rig.OverlapFlag(flag.CommandLine)
+}
 
 func TestHistories(t *testing.T) {
 	n := sample.Size[int64](300, 100)

@@ -218,3 +218,6 @@ func (f *FS) Space(dir string) (free, total int64) { return vfs.Space(f.inner, d
 
 // SimulatedDirectBytes returns that of the inner file system.
 func (f *FS) SimulatedDirectBytes() int64 { return vfs.SimulatedDirectBytes(f.inner) }
+
+// SimulatesSlowDisk returns that of the inner file system.
+func (f *FS) SimulatesSlowDisk() bool { return vfs.SimulatesSlowDisk(f.inner) }

@@ -38,7 +38,8 @@
 //	          the same order, xxhash64 of all of it u64, zeros to the boundary
 //	run head  "oncerun1", session u64, sequence u64, chain u64 (the xxhash64
 //	          that ends the run before), size u64 (without the zeros), position
-//	          in the file u64, frames u32, zero u32, xxhash64 of these 56 bytes
+//	          in the file u64, frames u32, number of earlier runs in flight u32,
+//	          xxhash64 of these 56 bytes
 //	frame     topic 16 B, partition u32, kind u8, zeros 3 B, segment u64,
 //	          position u64, length u64, first offset u64, next offset u64,
 //	          CRC u32, zeros u32
@@ -48,6 +49,10 @@
 // other. A half is used again once Free has written the header that says so, durably and in
 // both copies. A run is never split. Freed runs stay in the file until later ones overwrite them,
 // or EraseSome does.
+//
+// Runs may overlap, so a run proves only those earlier runs to be durable that were no longer in
+// flight when it was encoded. A missing run is damage if a later header proves it, and otherwise
+// ends the journal. A journal that falls idle writes an empty run, which proves all others.
 //
 // In a cluster there is no file: Options.Commit hands each run to the quorum.
 //

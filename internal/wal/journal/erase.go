@@ -34,7 +34,7 @@ func (e *erasure) overwritten(i int, h *half, end int64) {
 // BeginErasure selects everything that was written so far for EraseSome. What later runs overwrite
 // in the meantime need not be erased, so a busy journal has less to do the longer the caller waits.
 func (j *Journal) BeginErasure() {
-	j.flushMu.Lock()
+	j.lockIdle()
 	defer j.release()
 	e := &j.erasure
 	for i, left := range e.stale {
@@ -58,7 +58,7 @@ var ErrNotFreed = errors.New("journal: the runs to erase are not freed yet")
 // After ErrNotFreed, and if the disk is too full to overwrite the file, it can be called again. Any
 // other error ends the journal.
 func (j *Journal) EraseSome() (done bool, err error) {
-	j.flushMu.Lock()
+	j.lockIdle()
 	defer j.release()
 	if err := j.Err(); err != nil {
 		return false, err

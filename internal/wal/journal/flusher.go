@@ -10,7 +10,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/invariant"
 	"github.com/oncelog/oncelog/internal/plant"
 )
 
@@ -30,8 +29,9 @@ func (j *Journal) Waiting(n int) {
 	}
 }
 
-// TryFlush becomes the flusher, if there is none, and makes one run durable. It returns false
-// if there is a flusher, nothing is queued, there is no room, or the journal has failed.
+// TryFlush becomes the flusher, if there is none, and makes one run durable or starts its flight. It
+// returns false if there is a flusher, nothing is queued, too many runs are in flight, there is no room,
+// or the journal has failed.
 func (j *Journal) TryFlush() bool {
 	if !j.flushMu.TryLock() {
 		return false
@@ -61,7 +61,7 @@ func (j *Journal) Retry() {
 		j.TryFlush()
 		return
 	}
-	j.flushMu.Lock()
+	j.lockIdle()
 	defer j.release()
 	j.flushOne()
 }
@@ -110,12 +110,17 @@ func (j *Journal) waitDurable(ctx context.Context, ticket int64, failStuck bool)
 // work is the goroutine of the journal. Close stops it.
 func (j *Journal) work() {
 	defer j.delay.Stop()
+	defer j.paced.Stop()
 	for {
 		select {
 		case <-j.stop:
 			return
 		case <-j.delay.C:
 			j.queue.want()
+			if j.flights.unproven.Load() {
+				j.prove()
+			}
+		case <-j.paced.C:
 		case <-j.kicked:
 		}
 		for j.queue.isWanted() && j.TryFlush() {
@@ -131,6 +136,16 @@ func (j *Journal) startDelay() {
 	}
 }
 
+// hasten starts a flight for an entry that has entered an empty queue, if runs overlap and a caller waits
+// for an earlier one. The requests of a connection are answered in order, so the entry would otherwise
+// get its waiter only when that earlier run has landed.
+func (j *Journal) hasten() {
+	if j.eager.Load() && j.queue.waiters.Load() > 0 {
+		j.queue.ask()
+		j.kick()
+	}
+}
+
 // kick wakes the goroutine, or keeps it from sleeping, with a token.
 func (j *Journal) kick() {
 	select {
@@ -139,9 +154,18 @@ func (j *Journal) kick() {
 	}
 }
 
-// release unlocks flushMu. If a flush is wanted, it wakes the journal's goroutine for it.
+// release lands the flights that have ended, and unlocks flushMu. A flight that ends meanwhile cannot
+// lock it, so release looks once more after unlocking.
 func (j *Journal) release() {
-	stalled, progress, full := j.stalled, j.progress, j.full
+	for again := true; again; again = j.flights.landable.Load() && j.flushMu.TryLock() {
+		j.landEnded()
+		j.unlock()
+	}
+}
+
+// unlock unlocks flushMu for release. If a flush is wanted, it wakes the journal's goroutine for it.
+func (j *Journal) unlock() {
+	stalled, progress, full := j.stalled || j.isBusy(), j.progress, j.full
 	j.progress, j.full = false, false
 	lost := plant.Enabled && plant.Is(plant.HandOverLost) && !progress
 	if lost {
@@ -166,23 +190,41 @@ func (j *Journal) release() {
 	}
 }
 
-// flushOne makes one run durable, from the front of the queue. The caller holds flushMu.
+// flushOne makes one run durable, from the front of the queue, or starts its flight. The caller holds
+// flushMu.
 func (j *Journal) flushOne() bool {
-	if !j.collect() {
+	if j.splits() {
+		return j.flushSimulated()
+	}
+	return j.flushRun()
+}
+
+func (j *Journal) flushRun() bool {
+	if j.isBusy() || !j.collect() {
 		return false
 	}
 	if !j.HasFile() {
 		return j.commitOne()
 	}
-	j.writeShares()
+	if len(j.flights.list) == 0 {
+		j.writeShares()
+	}
 	run, size := j.nextRun()
-	if len(run) == 0 {
+	if len(run) == 0 && !j.flights.proofDue {
 		j.clearNoRoom()
 		return false
+	}
+	if j.mayLaunch(size) {
+		return j.launchWrite(run, size)
+	}
+	if len(j.flights.list) > 0 {
+		j.landAll()
+		return j.flushRun() // with what was queued meanwhile
 	}
 	if !j.makeRoom(padded(size)) {
 		return false
 	}
+	j.flights.alone = true // until the run is written
 	switch err := j.write(run, size); {
 	case errors.Is(err, errNoRoom):
 		if !plant.Enabled || !plant.Is(plant.RoomIgnored) {
@@ -190,12 +232,14 @@ func (j *Journal) flushOne() bool {
 			return false
 		}
 	case err != nil:
-		_ = j.fail(fmt.Sprintf("write run %d", j.sequence), err) // the members get the error
+		j.failRun(j.sequence, err)
 		return false
 	}
 	j.clearNoRoom()
+	j.flights.alone = padded(size) > gatherBufferBytes || j.shares.took > 0 && !j.o.Manual
 	j.erasure.overwritten(j.current, &j.halves[j.current], j.pos)
-	j.markDurable(run, size)
+	j.take(run)
+	j.markDurable(run, size, j.encoded)
 	return true
 }
 
@@ -209,7 +253,7 @@ func (j *Journal) collect() bool {
 		j.pending = nil
 	}
 	q := &j.queue
-	if n == 0 {
+	if n == 0 && len(j.flights.list) == 0 {
 		j.yieldToWoken()
 	}
 	q.mu.Lock()
@@ -262,7 +306,7 @@ func (j *Journal) nextRun() ([]entry, int64) {
 	size := int64(runFixedBytes)
 	for i := range j.pending {
 		more := j.pending[i].runBytes()
-		if size+more > j.runMax {
+		if size+more > j.runMax || i > 0 && j.splits() {
 			return j.pending[:i], size
 		}
 		size += more
@@ -270,56 +314,27 @@ func (j *Journal) nextRun() ([]entry, int64) {
 	return j.pending, size
 }
 
-// write writes a run at j.pos and syncs it.
-func (j *Journal) write(run []entry, size int64) error {
-	h := runHeader{
-		session: j.session, sequence: j.sequence, chain: j.chain,
-		size: size, pos: j.pos, frames: uint32(len(run)),
+// take records that a run has its sequence number, and that its entries are no longer pending.
+func (j *Journal) take(run []entry) {
+	j.sequence++
+	j.used = len(run)
+}
+
+// advanceLocked updates the tickets of the queue. The caller holds flushMu and queue.mu.
+func (j *Journal) advanceLocked() {
+	var flying []entry
+	for i := 0; i < len(j.flights.list) && len(flying) == 0; i++ {
+		flying = j.flights.list[i].entries
 	}
-	if j.filler != nil && j.filler.wait(j.pos+padded(size)) {
-		j.filler = nil
+	left := j.pending[j.used:]
+	j.queue.advanceLocked(flying, left)
+	if len(left) > 0 { // due: otherwise a run would have had room for them
+		j.queue.wanted = max(j.queue.wanted, left[len(left)-1].ticket)
 	}
-	j.erasure.reached[j.current] = max(j.erasure.reached[j.current], j.pos+padded(size))
-	encoding := time.Now()
-	err := j.writer.begin(&h, j.filler == nil)
-	for i := 0; i < len(run) && err == nil; i++ {
-		err = j.writer.frame(&run[i].frame)
-	}
-	for i := 0; i < len(run) && err == nil; i++ {
-		if len(run[i].data) > 0 {
-			err = j.writer.add(run[i].data)
-		}
-	}
-	if err != nil {
-		return err
-	}
-	j.writer.close() // hashes the rest
-	j.encoded = time.Since(encoding)
-	sum, err := j.writer.end(&h)
-	if err != nil {
-		return err
-	}
-	if plant.Enabled && plant.Is(plant.NoFlush) {
-		j.chain, j.pos = sum, j.writer.pos
-		return nil
-	}
-	began := time.Now()
-	if err := j.file.Datasync(); err != nil {
-		return err
-	}
-	if err := j.filler.lost(); err != nil {
-		return err
-	}
-	j.pace.Flushed(began.Add(-j.shares.took))
-	if end := j.pos + padded(size); j.writer.pos != end {
-		invariant.Check(false, "run of %d bytes at %d ends at %d", size, j.pos, j.writer.pos)
-	}
-	j.chain, j.pos = sum, j.writer.pos
-	return nil
 }
 
 // markDurable reports a durable run to the members and waiters.
-func (j *Journal) markDurable(run []entry, size int64) {
+func (j *Journal) markDurable(run []entry, size int64, encoded time.Duration) {
 	began := time.Now()
 	current := &j.halves[j.current]
 	var data int64
@@ -343,18 +358,12 @@ func (j *Journal) markDurable(run []entry, size int64) {
 			h.member.Wake()
 		}
 	}
-	j.sequence++
-	j.used = len(run)
 	j.progress = true
-	left := j.pending[j.used:]
-	serial := j.encoded + time.Since(began)
+	serial := encoded + time.Since(began)
 	q := &j.queue
 	q.mu.Lock()
-	q.advanceLocked(left)
+	j.advanceLocked()
 	q.stats.Serial += serial
-	if len(left) > 0 { // due: otherwise the run would have had room for them
-		q.wanted = max(q.wanted, left[len(left)-1].ticket)
-	}
 	q.stats.Runs++
 	q.stats.Frames += int64(len(run))
 	q.stats.Bytes += data
@@ -363,7 +372,7 @@ func (j *Journal) markDurable(run []entry, size int64) {
 }
 
 // removeLocked removes the queued and pending entries for which keep returns false. keep may
-// change entries. The caller holds flushMu.
+// change entries. The caller holds flushMu, and no run is in flight.
 func (j *Journal) removeLocked(keep func(*entry) bool) {
 	j.queue.mu.Lock()
 	defer j.queue.mu.Unlock()
@@ -374,7 +383,7 @@ func (j *Journal) removeLocked(keep func(*entry) bool) {
 	for i := range j.queue.entries {
 		j.queue.bytes += j.queue.entries[i].frame.dataBytes()
 	}
-	j.queue.advanceLocked(j.pending)
+	j.queue.advanceLocked(nil, j.pending)
 	j.stalled, j.progress = false, true
 }
 
@@ -388,6 +397,15 @@ func filter(entries []entry, keep func(*entry) bool) []entry {
 	}
 	clear(entries[len(kept):])
 	return kept
+}
+
+// failRun ends the journal because a run has not become durable. The members get the error.
+func (j *Journal) failRun(sequence uint64, cause error) {
+	op := "commit"
+	if j.HasFile() {
+		op = fmt.Sprintf("write run %d", sequence)
+	}
+	_ = j.fail(op, cause)
 }
 
 // fail ends the journal with an error, and reports it to all members. The caller holds

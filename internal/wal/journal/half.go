@@ -28,14 +28,17 @@ func (j *Journal) enter(i int) {
 	j.halves[i] = half{sequence: j.sequence, chain: j.chain, handles: j.halves[i].handles[:0]}
 }
 
+// fitsHalf reports whether a run of size bytes fits into the current half.
+func (j *Journal) fitsHalf(size int64) bool {
+	_, end := j.header.half(j.current)
+	return size <= end-j.pos
+}
+
 // makeRoom makes sure that a run of size bytes fits into the current half, if necessary by
 // closing that half and entering the other one. It returns false if the other one is not free.
 // A run has at most a quarter of a half, so it always fits into an empty one.
 func (j *Journal) makeRoom(size int64) bool {
-	if _, end := j.header.half(j.current); size <= end-j.pos {
-		return true
-	}
-	if j.closeHalf() {
+	if j.fitsHalf(size) || j.closeHalf() {
 		return true
 	}
 	if !j.stalled {
@@ -63,7 +66,7 @@ func (j *Journal) closeHalf() bool {
 // that was flushed before. It returns false if the half is empty, or if the other half has yet
 // to be freed.
 func (j *Journal) CloseHalf() bool {
-	j.flushMu.Lock()
+	j.lockIdle()
 	defer j.release()
 	if j.Err() != nil || j.sequence == j.halves[j.current].sequence {
 		return false
@@ -136,7 +139,7 @@ func (j *Journal) Due() ([]Key, Mark, bool) {
 // It does nothing if the half of this mark was freed before. It needs no room in the journal.
 // Flushes wait while it makes two small ones of its own.
 func (j *Journal) Free(m Mark) error {
-	j.flushMu.Lock()
+	j.lockIdle()
 	defer j.release()
 	if err := j.Err(); err != nil {
 		return err

@@ -69,6 +69,7 @@ func (h *Handle) publish(f *Frame, data []byte) {
 	switch signal, _ := h.journal.queue.put(h, f, data); signal {
 	case signalFirst:
 		h.journal.startDelay()
+		h.journal.hasten()
 	case signalDue:
 		h.journal.kick()
 	}
@@ -85,7 +86,7 @@ func (h *Handle) publish(f *Frame, data []byte) {
 // flush can begin.
 func (h *Handle) Truncate(offset, segment, pos int64) error {
 	j := h.journal
-	j.flushMu.Lock()
+	j.lockIdle()
 	j.removeLocked(func(e *entry) bool { return e.handle != h || e.cut(offset, segment, pos) })
 	_, ticket := j.queue.put(h, &Frame{
 		Topic: h.key.Topic, Partition: h.key.Partition, Kind: KindTruncation,
@@ -121,7 +122,7 @@ func (e *entry) cut(offset, segment, pos int64) bool {
 // whether the log was synced, was deleted, or must be recovered from there.
 func (h *Handle) Leave() {
 	j := h.journal
-	j.flushMu.Lock()
+	j.lockIdle()
 	j.removeLocked(func(e *entry) bool { return e.handle != h })
 	j.queue.mu.Lock()
 	h.left = true

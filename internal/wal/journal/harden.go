@@ -7,10 +7,10 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// Harden makes durable what Read returned, before recovery builds on it. The last run may be
-// whole in the page cache only, because its sync failed or never happened. (Each earlier run
-// was synced before the next one was written.) Harden writes that run again in place, so that
-// its pages are dirty again, and syncs it. It does the same with the valid copy of the header,
+// Harden makes durable what Read returned, before recovery builds on it. The last run and those
+// that were in flight with it may be whole in the page cache only, because their syncs failed or
+// never happened. Harden writes those runs again in place, so that their pages are dirty again,
+// and syncs them. It does the same with the valid copy of the header,
 // since the next writer of the other copy relies on it. It can be repeated, also after a crash
 // during it. The store must not be running.
 func (c *Contents) Harden() error {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/ctxlock"
@@ -16,7 +17,7 @@ import (
 // free, so that a single waiter flushes at once: on its own goroutine or, if its context can
 // end and the device may be slow, on one that StartFlush starts. The goroutine of the journal
 // locks it when a flush is wanted and there is no flusher. A flush is wanted while
-// queue.wanted > queue.done. wanted is raised to the last ticket by every waiter (Waiting,
+// queue.wanted > queue.begun. wanted is raised to the last ticket by every waiter (Waiting,
 // Flush, Truncate), when the delay ends, when FlushBytes are queued, when a run leaves entries
 // behind because it is full, and when Free makes room. Only release unlocks flushMu. It then
 // checks whether a flush is wanted and wakes the goroutine (kick), whatever the lock was held
@@ -27,9 +28,16 @@ import (
 // before (3), (3) before the unlock, and that before (4), so (4) sees wanted. If the holder's
 // run had the waiter's entry, Durable and Wake were called before the unlock: the waiter saw the
 // frontier at (2), or had registered with its log before and is woken by Wake. Otherwise
-// done is below wanted at (4), and the holder leaves a token for the goroutine. That takes
+// begun is below wanted at (4), unless the entry is in flight, and the holder leaves a token for the goroutine. That takes
 // the token and tries to lock flushMu; if it fails there is another holder, for which the
 // same argument holds.
+//
+// Overlap. While flushes are slow (package overlap), the flusher only encodes a small run, and a
+// flight writes and syncs it without flushMu. The flight's goroutine then sets landable and tries
+// to lock flushMu, so that its own release or that of the holder reports the flights that have ended,
+// oldest first. A flush that is wanted while no further flight may start is left to that release, or to
+// the timer paced. Whatever else changes the file or the pending entries first waits for all flights
+// (lockIdle).
 //
 // No room. A flusher that finds no room sets stalled and writes nothing. While stalled is set
 // the goroutine is not woken, since it would find no room either, again and again. Free can
@@ -59,6 +67,7 @@ type Journal struct {
 	used    int           // number of pending entries that are written
 	encoded time.Duration // time for encoding the current run
 	shares  shares
+	flights flights
 	// Where the next run goes.
 	current  int // half
 	pos      int64
@@ -77,6 +86,8 @@ type Journal struct {
 
 	kicked  chan struct{} // one token: the goroutine must check for work
 	delay   *time.Timer   // nil if Manual
+	paced   *time.Timer   // ends the gap between two flights; nil if Manual
+	eager   atomic.Bool   // the last run could overlap with others; see hasten
 	stop    chan struct{}
 	workers sync.WaitGroup
 }
@@ -108,6 +119,7 @@ func Start(o Options) (*Journal, error) {
 	if j.HasFile() {
 		j.shares = shares{bytesMin: vfs.DirectBytes(o.FS, o.Dir), serial: o.Manual}
 	}
+	j.flights.gate.Always = vfs.SimulatesSlowDisk(o.FS)
 	j.enter(int(h.first))
 	if h.write > 1 {
 		j.erasure.inherit(&h)
@@ -124,7 +136,7 @@ func Start(o Options) (*Journal, error) {
 		if j.HasFile() {
 			j.writer.direct = vfs.OpenDirect(o.FS, filepath.Join(o.Dir, Name))
 		}
-		j.delay = time.NewTimer(o.Delay)
+		j.delay, j.paced = time.NewTimer(o.Delay), time.NewTimer(o.Delay)
 		j.workers.Go(j.work)
 	}
 	return j, nil
@@ -161,7 +173,7 @@ func (j *Journal) Err() error {
 // Close stops the journal and closes its file, which stays. It flushes nothing: what is queued
 // is lost, and waiting calls of Flush and Truncate return ErrClosed. It does not call members.
 func (j *Journal) Close() error {
-	j.flushMu.Lock()
+	j.lockIdle()
 	if j.closed {
 		j.release()
 		return nil
@@ -181,7 +193,7 @@ func (j *Journal) Close() error {
 	if !j.HasFile() {
 		return nil
 	}
-	return errors.Join(j.writer.closeDirect(), j.file.Close())
+	return errors.Join(j.flights.close(), j.writer.closeDirect(), j.file.Close())
 }
 
 // IsFlushed reports whether everything that was queued is durable.
@@ -194,7 +206,7 @@ func (j *Journal) IsFlushed() bool {
 // Fail ends the journal as a failed write does, because what it has cannot be written into the
 // segments.
 func (j *Journal) Fail(op string, cause error) error {
-	j.flushMu.Lock()
+	j.lockIdle()
 	defer j.release()
 	return j.fail(op, cause)
 }

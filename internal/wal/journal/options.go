@@ -40,9 +40,11 @@ type Options struct {
 	// finds no room. It is called without a lock held, by a goroutine that flushed, and must
 	// not block. It may be nil.
 	Full func()
-	// Commit, if set, takes the place of the file: a run is durable when it returns, and an error
-	// ends the journal. The flusher calls it. Bytes only limits the size of runs then.
-	Commit func(Run) error
+	// Commit, if set, takes the place of the file: the flusher calls it for each run, in order.
+	// The run is durable when the returned function returns, or at once if that is nil. An error ends the
+	// journal. If runs overlap, each such function is called on a goroutine of its own. Bytes only limits
+	// the size of runs then.
+	Commit func(Run) (wait func() error)
 }
 
 func (o Options) withDefaults() Options {

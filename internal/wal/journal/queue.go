@@ -27,7 +27,8 @@ type queue struct {
 	bytes   int64      // of data in entries
 	last    int64      // ticket of the newest entry
 	done    int64      // all entries up to this ticket are durable or removed
-	// A flush is wanted until done reaches this ticket. Invariant: done ≤ last, wanted ≤ last.
+	begun   int64      // all entries up to this ticket are durable, removed or in flight
+	// A flush is wanted until begun reaches this ticket. Invariant: done ≤ begun ≤ last, wanted ≤ last.
 	wanted  int64
 	err     error         // final: nothing is queued after it
 	changed chan struct{} // closed when done or err changes; nil if nothing waits for that
@@ -138,7 +139,7 @@ func (q *queue) takeAskedLocked() {
 	}
 }
 
-// isWanted reports whether a flush was requested and not yet made.
+// isWanted reports whether a flush was requested and has not begun.
 func (q *queue) isWanted() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -147,7 +148,7 @@ func (q *queue) isWanted() bool {
 
 func (q *queue) isWantedLocked() bool {
 	q.takeAskedLocked()
-	return q.err == nil && q.wanted > q.done
+	return q.err == nil && q.wanted > q.begun
 }
 
 // progress reports whether everything up to the ticket is durable. If not, it returns a
@@ -175,17 +176,21 @@ func (q *queue) notifyLocked() {
 	}
 }
 
-// advanceLocked moves done up to the entry before the first one that is left. taken are the
-// entries that the flusher has taken and not written; they are older than those queued. The
-// caller holds flushMu too.
-func (q *queue) advanceLocked(taken []entry) {
+// advanceLocked sets begun and done. flying are the entries of the oldest run in flight. taken are those
+// that the flusher has taken and that are in no run; they are older than the queued ones. The caller
+// holds flushMu too.
+func (q *queue) advanceLocked(flying, taken []entry) {
 	switch {
 	case len(taken) > 0:
-		q.done = taken[0].ticket - 1
+		q.begun = taken[0].ticket - 1
 	case len(q.entries) > 0:
-		q.done = q.entries[0].ticket - 1
+		q.begun = q.entries[0].ticket - 1
 	default:
-		q.done = q.last
+		q.begun = q.last
+	}
+	q.done = q.begun
+	if len(flying) > 0 {
+		q.done = flying[0].ticket - 1
 	}
 }
 

@@ -1,5 +1,7 @@
 package journal
 
+import "time"
+
 // Run is the front of the queue, as Options.Commit gets it. It is valid until that returns.
 type Run struct{ entries []entry }
 
@@ -38,7 +40,7 @@ func (j *Journal) commitOne() bool {
 	n, size := 0, int64(0)
 	for ; n < len(j.pending); n++ {
 		more := frameHeaderBytes + j.pending[n].frame.Length
-		if n > 0 && size+more > j.runMax {
+		if n > 0 && (size+more > j.runMax || j.splits()) {
 			break
 		}
 		size += more
@@ -46,10 +48,22 @@ func (j *Journal) commitOne() bool {
 	if n == 0 {
 		return false
 	}
-	if err := j.o.Commit(Run{j.pending[:n]}); err != nil {
-		_ = j.fail("commit", err) // the members get the error
-		return false
+	run, began, behind := j.pending[:n], time.Now(), len(j.flights.list)
+	wait := j.o.Commit(Run{run})
+	if behind > 0 || wait != nil && j.overlaps() {
+		f := j.nextFlight()
+		f.header, f.wait = runHeader{size: size, behind: uint32(behind)}, wait
+		j.launch(f, run, began)
+		return true
 	}
-	j.markDurable(j.pending[:n], size)
+	if wait != nil {
+		if err := wait(); err != nil {
+			j.failRun(j.sequence, err)
+			return false
+		}
+		j.sample(size, time.Since(began), 0)
+	}
+	j.take(run)
+	j.markDurable(run, size, 0)
 	return true
 }

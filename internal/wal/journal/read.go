@@ -16,8 +16,8 @@ type Contents struct {
 	Store   [16]byte // as Options.Store was
 	Frames  []Frame  // in the order of publishing
 	Runs    int
-	// DroppedRun is the run that was begun last and is not whole, or nil. It was never
-	// acknowledged, and Frames has none of its frames.
+	// DroppedRun is the first run that was begun and is not whole, or nil. Neither it nor a later
+	// run was acknowledged, and Frames has none of their frames.
 	DroppedRun *DroppedRun
 
 	fs     vfs.FS

@@ -89,7 +89,7 @@ func (r *rescuer) next(frames []RescueFrame) (int, error) {
 	}
 	h := r.run
 	h.size, h.frames = size, uint32(n)
-	if err := r.writer.begin(&h, true); err != nil {
+	if err := r.writer.begin(&h, false); err != nil {
 		return 0, err
 	}
 	for i := range frames[:n] {
@@ -103,6 +103,9 @@ func (r *rescuer) next(frames []RescueFrame) (int, error) {
 		}
 	}
 	sum, err := r.writer.end(&h)
+	if err == nil {
+		err = r.writer.send()
+	}
 	r.run.pos = r.writer.pos
 	r.run.sequence, r.run.chain = h.sequence+1, sum
 	return n, err

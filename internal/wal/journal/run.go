@@ -35,6 +35,12 @@ type runHeader struct {
 	size     int64  // from the header to the checksum, both included, without padding
 	pos      int64  // in the file: a run that was copied to another place is not valid
 	frames   uint32
+	behind   uint32 // the number of runs before this one that were still in flight when it was encoded
+}
+
+// proves reports whether the run was written after the run with this sequence had become durable.
+func (h *runHeader) proves(sequence uint64) bool {
+	return h.sequence > sequence+uint64(h.behind)
 }
 
 func (h *runHeader) put(b []byte) {
@@ -45,7 +51,8 @@ func (h *runHeader) put(b []byte) {
 	binary.LittleEndian.PutUint64(b[24:], h.chain)
 	binary.LittleEndian.PutUint64(b[32:], uint64(h.size))
 	binary.LittleEndian.PutUint64(b[40:], uint64(h.pos))
-	binary.LittleEndian.PutUint64(b[48:], uint64(h.frames))
+	binary.LittleEndian.PutUint32(b[48:], h.frames)
+	binary.LittleEndian.PutUint32(b[52:], h.behind)
 	binary.LittleEndian.PutUint64(b[56:], xxhash.Sum64(b[:56]))
 }
 
@@ -61,6 +68,7 @@ func parseRunHeader(b []byte) (runHeader, bool) {
 		size:     int64(binary.LittleEndian.Uint64(b[32:])),
 		pos:      int64(binary.LittleEndian.Uint64(b[40:])),
 		frames:   binary.LittleEndian.Uint32(b[48:]),
+		behind:   binary.LittleEndian.Uint32(b[52:]),
 	}, true
 }
 

@@ -72,6 +72,9 @@ func (c *Contents) salvage() (lost int, err error) {
 	slices.SortFunc(runs, func(a, b runHeader) int { return cmp.Compare(a.sequence, b.sequence) })
 	due := h.sequence
 	for i := range runs {
+		if runs[i].sequence < due { // it was left by a flight that had to be repeated
+			continue
+		}
 		before := len(w.frames)
 		err := w.parse(&runs[i])
 		if err != nil && !errors.Is(err, ErrDamaged) {

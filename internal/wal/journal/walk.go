@@ -6,6 +6,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/oncelog/oncelog/internal/overlap"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -25,7 +26,8 @@ type walker struct {
 
 	frames  []Frame
 	runs    int
-	last    region // the last valid run, without padding
+	starts  []int64 // the positions of the valid runs in the current region
+	last    region  // the valid runs that no other one proves, without the last padding
 	dropped *DroppedRun
 	buffer  []byte
 }
@@ -40,8 +42,8 @@ const (
 )
 
 // walk reads the valid runs in order. Where the next one is missing, it checks that it was
-// never durable: the header of any later run would prove that it was, because a run is written
-// only after the one before it was synced.
+// never durable: the header of a later run proves that it was, unless it was still in flight when
+// that run was encoded.
 func (w *walker) walk() error {
 	sequence, chain := w.header.sequence, w.header.chain
 	r, pos := 0, w.regions[0].pos
@@ -57,7 +59,7 @@ func (w *walker) walk() error {
 				return err
 			}
 			if otherFound == atWhole {
-				r++
+				r, w.starts = r+1, w.starts[:0]
 				run, sum, found = other, otherSum, otherFound
 			} else if found == atNothing {
 				run, found = other, otherFound
@@ -73,7 +75,12 @@ func (w *walker) walk() error {
 			return err
 		}
 		w.runs++
-		w.last = region{run.pos, run.pos + run.size}
+		w.starts = append(w.starts, run.pos)
+		unproven := min(uint64(run.behind), uint64(len(w.starts)-1))
+		if plant.Enabled && plant.Is(plant.FlightsNotHardened) {
+			unproven = 0
+		}
+		w.last = region{w.starts[len(w.starts)-1-int(unproven)], run.pos + run.size}
 		pos = run.pos + padded(run.size)
 		sequence, chain = sequence+1, sum
 	}
@@ -165,18 +172,24 @@ func (w *walker) parse(h *runHeader) error {
 	return nil
 }
 
-// checkEnd returns an error if any run after the missing one was ever begun. places are where
-// the missing run could be; a later one begins at most one run of the largest size behind.
+// checkEnd returns an error if a later run proves the missing one. places are where the missing run
+// could be. The first run that proves it follows either that run or the runs in flight with it.
 func (w *walker) checkEnd(places []region, sequence, chain uint64) error {
 	for _, place := range places {
-		place.end = min(place.end, place.pos+runMax(w.header.halfBytes)+blockBytes)
+		place.end = min(place.end, place.pos+max(runMax(w.header.halfBytes), overlap.DepthMax*gatherBufferBytes)+blockBytes)
 		var later *runHeader
 		err := w.pieces(place, func(pos int64, p []byte) bool {
 			for ; len(p) >= runHeaderBytes; p, pos = p[min(blockBytes, len(p)):], pos+blockBytes {
 				h, ok := parseRunHeader(p)
-				if ok && h.session == w.header.session && h.pos == pos && h.sequence > sequence {
+				if !ok || h.session != w.header.session || h.pos != pos || h.sequence <= sequence {
+					continue
+				}
+				if h.proves(sequence) {
 					later = &h
 					return false
+				}
+				if w.dropped == nil {
+					w.dropped = &DroppedRun{Pos: places[0].pos, Sequence: sequence}
 				}
 			}
 			return true

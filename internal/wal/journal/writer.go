@@ -32,7 +32,7 @@ type runWriter struct {
 	// direct is the same file for writes past the page cache, or nil. They spare a copy, and the
 	// search of the sync for dirty pages. It takes the runs that fit into buffer.
 	direct vfs.File
-	whole  bool // the present run is gathered in buffer, for direct
+	whole  bool // the present run is gathered in buffer
 
 	pos     int64 // where the next bytes go
 	hash    xxhash.Digest
@@ -47,11 +47,10 @@ func newRunWriter(file vfs.File) *runWriter {
 	return &runWriter{file: file, buffer: buffer[skip:][:0:gatherBufferBytes], vectors: make([][]byte, 0, vectorsMax)}
 }
 
-// begin starts a run at the position in its header.
-// alone is set if no other goroutine writes the file. A page of the cache can be large enough for the
-// bytes of both, and one that is dirty during a direct write keeps the old bytes, and fails the sync.
-func (w *runWriter) begin(h *runHeader, alone bool) error {
-	w.pos, w.whole = h.pos, alone && w.direct != nil && padded(h.size) <= gatherBufferBytes
+// begin starts a run at the position in its header. With whole set, the run is gathered in the buffer,
+// into which it must fit.
+func (w *runWriter) begin(h *runHeader, whole bool) error {
+	w.pos, w.whole = h.pos, whole
 	w.hash.Reset()
 	w.vectors, w.buffer, w.open = w.vectors[:0], w.buffer[:0], 0 // the last run may not have been finished
 	b, err := w.room(runHeaderBytes)
@@ -88,7 +87,7 @@ func (w *runWriter) add(p []byte) error {
 	return nil
 }
 
-// end writes the checksum and the padding, flushes, and returns the checksum.
+// end writes the checksum and the padding, and returns the checksum.
 func (w *runWriter) end(h *runHeader) (sum uint64, err error) {
 	w.close()
 	sum = w.hash.Sum64()
@@ -97,20 +96,22 @@ func (w *runWriter) end(h *runHeader) (sum uint64, err error) {
 		return 0, err
 	}
 	binary.LittleEndian.PutUint64(b, sum)
-	if err := w.add(zeroBlock[:padded(h.size)-h.size]); err != nil {
-		return 0, err
-	}
+	return sum, w.add(zeroBlock[:padded(h.size)-h.size])
+}
+
+// send writes the rest of the run to the file, and a gathered run past the page cache.
+func (w *runWriter) send() error {
 	if w.whole {
 		_, err := w.direct.WriteAt(w.buffer, w.pos)
 		if !errors.Is(err, syscall.EINVAL) {
 			w.pos += int64(len(w.buffer))
-			return sum, noRoom(err)
+			return noRoom(err)
 		}
 		if err := w.closeDirect(); err != nil { // the device has larger blocks
-			return 0, err
+			return err
 		}
 	}
-	return sum, w.flush()
+	return w.flush()
 }
 
 // closeDirect makes all later runs go through the page cache.

@@ -1,0 +1,113 @@
+// Package overlap decides how many flushes of a log may be in flight at once.
+//
+// With one flush at a time, an append waits for the flush in progress and then for its own. Starting
+// the second one at once saves that first wait, but costs goroutine switches and more operations on the
+// disk. It therefore pays only if flushes are slow, and only as long as the disk serves them in parallel.
+package overlap
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// DepthMax is the largest number of flushes in flight.
+	DepthMax = 8
+	// SampleBytesMax is the size of the largest flush to report to a Gate. The time of a larger one
+	// shows the bandwidth and not the latency.
+	SampleBytesMax = 256 << 10
+
+	// slow is the time of a flush from which on flushes overlap.
+	slow = 750 * time.Microsecond
+	// windowFlushes is the number of flushes between two decisions.
+	windowFlushes = 16
+	// aloneMin is the number of flushes in a window that must have started alone before the window can
+	// show that the disk has become slower. Otherwise the overlap may be the cause.
+	aloneMin = 4
+	// holdWindows is the number of windows for which a reduced depth is kept.
+	holdWindows = 16
+	// halvingsMax reduces DepthMax to 1.
+	halvingsMax = 3
+)
+
+var forced atomic.Bool
+
+// Force makes every Gate of the process allow DepthMax flushes, or ends that. It is for tests.
+func Force(on bool) { forced.Store(on) }
+
+// Gate derives the depth from the times of recent flushes. The zero value allows one flush at a time
+// until it has seen enough of them. A Gate is not safe for concurrent use.
+type Gate struct {
+	// Always makes this Gate allow DepthMax flushes. It is for simulations.
+	Always bool
+
+	base     time.Duration // the time of a flush that waits for no other; 0 if it is not known
+	halvings int           // of DepthMax, because flushes have queued in the disk
+	hold     int           // windows until the depth may rise again
+	window   window
+}
+
+// window summarizes the flushes since the last decision.
+type window struct {
+	flushes int
+	alone   int // started while no other was in flight
+	queued  int // took so much longer than the base that waiting for their turn would have been as fast
+	least   time.Duration
+}
+
+// Took records a flush that started while inFlight others had not ended.
+func (g *Gate) Took(d time.Duration, inFlight int) {
+	w := &g.window
+	if w.flushes == 0 || d < w.least {
+		w.least = d
+	}
+	if inFlight == 0 {
+		w.alone++
+	} else if d > g.base*7/5 {
+		w.queued++
+	}
+	if w.flushes++; w.flushes == windowFlushes {
+		g.decide()
+		g.window = window{}
+	}
+}
+
+// decide ends a window. The shortest flush sets the base, so that a busy processor or a single stall
+// does not make a fast disk look slow.
+func (g *Gate) decide() {
+	w := &g.window
+	if w.alone >= aloneMin || w.least < g.base {
+		g.base = w.least
+	}
+	switch {
+	case w.queued > windowFlushes/2:
+		g.halvings, g.hold = min(g.halvings+1, halvingsMax), holdWindows
+	case g.hold > 0:
+		g.hold--
+	default:
+		g.halvings = max(g.halvings-1, 0)
+	}
+}
+
+func (g *Gate) isForced() bool { return g.Always || forced.Load() }
+
+// Depth returns the number of flushes that may be in flight.
+func (g *Gate) Depth() int {
+	switch {
+	case g.isForced():
+		return DepthMax
+	case g.base < slow:
+		return 1
+	}
+	return DepthMax >> g.halvings
+}
+
+// Gap returns the time that must lie between the starts of the previous flush and the next one, while
+// inFlight flushes have not ended. Without it, a burst of appends would use up the depth with tiny
+// flushes, and the rest of the burst would wait for a whole flush.
+func (g *Gate) Gap(inFlight int) time.Duration {
+	if depth := g.Depth(); 2*inFlight >= depth && !g.isForced() {
+		return g.base / time.Duration(depth)
+	}
+	return 0
+}

@@ -1,0 +1,74 @@
+package overlap
+
+import (
+	"testing"
+	"time"
+)
+
+// disk is the time of a flush that starts while inFlight others have not ended.
+type disk func(inFlight int) time.Duration
+
+func parallel(d time.Duration) disk { return func(int) time.Duration { return d } }
+
+// saturate makes flushes at the depth that the gate allows, and returns the mean depth.
+func saturate(g *Gate, d disk, flushes int) float64 {
+	sum := 0
+	for range flushes {
+		depth := g.Depth()
+		sum += depth
+		g.Took(d(depth-1), depth-1)
+	}
+	return float64(sum) / float64(flushes)
+}
+
+func TestGate_FollowsTheDisk(t *testing.T) {
+	var g Gate
+	for _, step := range []struct {
+		flush time.Duration
+		want  int
+	}{
+		{100 * time.Microsecond, 1},
+		{2 * time.Millisecond, DepthMax},
+		{20 * time.Millisecond, DepthMax}, // at first this looks like the effect of the overlap
+		{300 * time.Microsecond, 1},
+	} {
+		if saturate(&g, parallel(step.flush), 1000); g.Depth() != step.want {
+			t.Errorf("the depth is %d with flushes of %v, want %d", g.Depth(), step.flush, step.want)
+		}
+	}
+}
+
+func TestGate_StallsOfAFastDisk(t *testing.T) {
+	var g Gate
+	n := 0
+	stalling := func(int) time.Duration {
+		if n++; n%10 == 0 {
+			return 100 * time.Microsecond
+		}
+		return 50 * time.Millisecond
+	}
+	if mean := saturate(&g, stalling, 1000); mean != 1 {
+		t.Errorf("the mean depth is %v, want 1", mean)
+	}
+}
+
+func TestGate_LimitedDisks(t *testing.T) {
+	for _, lanes := range []int{1, 2, 4} { // the number of flushes that the disk serves at once
+		var g Gate
+		limited := func(inFlight int) time.Duration {
+			return time.Millisecond * time.Duration(max(inFlight+1, lanes)) / time.Duration(lanes)
+		}
+		saturate(&g, limited, 200)
+		if mean := saturate(&g, limited, 10_000); mean < float64(lanes) || mean > 1.1*float64(lanes) {
+			t.Errorf("the mean depth is %v for a disk that serves %d flushes at once", mean, lanes)
+		}
+	}
+}
+
+func TestGate_Gap(t *testing.T) {
+	var g Gate
+	saturate(&g, parallel(8*time.Millisecond), 100)
+	if few, many := g.Gap(1), g.Gap(DepthMax-1); few != 0 || many != time.Millisecond {
+		t.Errorf("the gaps are %v and %v, want 0 and an eighth of a flush", few, many)
+	}
+}

@@ -1,0 +1,16 @@
+package plant
+
+// Bugs that show only while runs of the journal overlap.
+const (
+	// FlightsProven: a run claims to prove the runs that are still in flight.
+	FlightsProven Bug = "run in flight counted as proven"
+	// FlightsNotHardened: recovery rewrites only the last run, and not those in flight with it.
+	FlightsNotHardened Bug = "runs in flight not rewritten"
+	// FlightUnsynced: a run in flight is reported without its sync.
+	FlightUnsynced Bug = "run in flight not synced"
+	// FlightRoomIgnored: a run in flight for which the disk had no space counts as written.
+	FlightRoomIgnored Bug = "run in flight without room counted"
+)
+
+// Flights lists these bugs.
+var Flights = []Bug{FlightsProven, FlightsNotHardened, FlightUnsynced, FlightRoomIgnored}
