@@ -70,8 +70,8 @@ func (s *settings) run(ctx context.Context) (r *bench.Report, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, space.Close(false)) }()
-	needed := 2 * (keptSegments + 1) * s.segmentBytes
-	if err := space.Check(needed); err != nil {
+	stored := (keptSegments + 1) * s.segmentBytes
+	if err := space.Check(2 * stored); err != nil {
 		return nil, err
 	}
 	r = &bench.Report{Started: time.Now(), Profile: "stalls"}
@@ -83,7 +83,7 @@ func (s *settings) run(ctx context.Context) (r *bench.Report, err error) {
 		name string
 		open func(ctx context.Context, dir string, segmentBytes int64) (writer, error)
 	}{{"oncelog", openStore}, {"bare writer", openBare}} {
-		if err := errors.Join(os.Mkdir(dir, 0o755), bench.PrepareRound(dir, needed)); err != nil {
+		if err := errors.Join(os.Mkdir(dir, 0o755), bench.PrepareRound(dir, stored)); err != nil {
 			return nil, err
 		}
 		w, err := side.open(ctx, dir, s.segmentBytes)
