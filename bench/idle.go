@@ -249,18 +249,21 @@ func writtenBytes(c *Config, dir string) *figure {
 func bytesWritten() int64 { return field(readText("/proc/self/io"), "wchar:") }
 
 // writtenSides returns the sides and goals of P16.
-func writtenSides(small, large, busy *Config, dir string) ([]namedSide, []goal) {
+func writtenSides(small, large, bulk, busy *Config, dir string) ([]namedSide, []goal) {
 	side := func(name string, unit Metric, c *Config, f *figure) namedSide {
 		return namedSide{name: name, params: c.name(), metric: unit, side: f}
 	}
 	sides := []namedSide{
 		side("written small", unitWritten, small, writtenBytes(small, filepath.Join(dir, "small"))),
 		side("written large", unitWritten, large, writtenBytes(large, filepath.Join(dir, "large"))),
+		side("written bulk", unitWritten, bulk, writtenBytes(bulk, filepath.Join(dir, "bulk"))),
 		side("busy memory", unitKiB, busy, busyMemory(busy, filepath.Join(dir, "busy"))),
 	}
 	return sides, []goal{
 		{id: "P16/small", what: fmt.Sprintf("bytes written a byte, %s, %d writers", SizeText(int64(small.RecordBytes)), small.Writers), metric: unitWritten, engine: "written small", bound: atMost(2.1)},
 		{id: "P16/large", what: fmt.Sprintf("bytes written a byte, batches of %s", SizeText(large.batchBytes()/1024*1024)), metric: unitWritten, engine: "written large", bound: atMost(1.1)},
+		{id: "P16/bulk", metric: unitWritten, engine: "written bulk", bound: atMost(1.2),
+			what: fmt.Sprintf("bytes written a byte, %s, %d writers", SizeText(int64(bulk.RecordBytes)), bulk.Writers)},
 		{id: "P16/memory", what: "memory of a busy partition, its tail aside", metric: unitKiB, engine: "busy memory", bound: atMost(64)},
 	}
 }

@@ -76,7 +76,7 @@ func flushTrials(*scale) []trial {
 }
 
 // sharedTrials returns the trials of goal P4.
-func sharedTrials(*scale) []trial {
+func sharedTrials(s *scale) []trial {
 	var trials []trial
 	for _, writers := range []int{16, 64} {
 		for _, partitions := range []int{1, 64} {
@@ -88,7 +88,15 @@ func sharedTrials(*scale) []trial {
 			})
 		}
 	}
-	return trials
+	id, what := fmt.Sprintf("P4/%dx4", s.writers), fmt.Sprintf("%d writers, 4 partitions", s.writers)
+	return append(trials, trial{
+		config: Config{Workload: Append, Level: "fsync", Writers: s.writers, Partitions: 4},
+		goals: []goal{
+			{id: id, what: "appends with fsync durability, " + what, metric: MetricOps,
+				reference: "raw group commit", bound: bound{none: true}},
+			serialRow(id, "an append, "+what),
+		},
+	})
 }
 
 // besideTrials returns the trials of goal P5.
@@ -168,7 +176,10 @@ func writtenTrials(s *scale) []trial {
 			large.Workload, large.Producers, large.RecordBytes, large.Writers = Append, 0, 256<<10, 4
 			busy.Workload, busy.Level, busy.Producers, busy.Writers, busy.Partitions = Append, "os", 0, 1, 64
 			busy.Bytes = 64 * (256 << 10)
-			return writtenSides(&small, &large, &busy, dir)
+			bulk := large // as many batches in flight as 24 connections to a broker have
+			bulk.RecordBytes, bulk.Writers, bulk.Partitions = 64<<10, 120, 6
+			bulk.Bytes = min(8*c.Bytes, 256<<20)
+			return writtenSides(&small, &large, &bulk, &busy, dir)
 		},
 	}}
 }

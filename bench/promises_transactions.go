@@ -23,7 +23,7 @@ func transactionTrials(*scale) []trial {
 	return append(trials, trial{
 		config: Config{Workload: Txn, Writers: 64, Partitions: 1, Bytes: 128 << 20},
 		goals: []goal{{id: "P9/64", what: "flushes of a transaction at level fsync, 64 producers", metric: unitFlushes,
-			engine: "flushes", bound: atMost(0.05)}},
+			engine: "flushes", bound: atMost(0.05)}, serialRow("P9/64", "a transaction, 64 producers")},
 	})
 }
 

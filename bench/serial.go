@@ -10,6 +10,12 @@ import (
 // Only one flusher runs at a time, so this time limits the rate on any number of cores.
 const unitSerial Metric = "serial µs/op"
 
+// serialRow returns a row without a goal for the flusher's serial time in a trial.
+func serialRow(id, what string) goal {
+	return goal{id: id + "/serial", what: "the flusher's serial time for " + what, metric: unitSerial,
+		engine: "flusher", bound: bound{none: true}}
+}
+
 // serialSide is a side of the engine whose rounds also measure the flusher's serial time.
 type serialSide struct {
 	side

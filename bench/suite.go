@@ -31,6 +31,7 @@ type scale struct {
 	sustainedSize []int // of records
 	recovered     []int64
 	idle          int
+	writers       int // of the trial with the most writers
 	producers     int
 	transactions  int     // growth
 	rate          float64 // P5
@@ -39,13 +40,14 @@ type scale struct {
 var scales = map[Profile]scale{
 	Quick: {rounds: 5, few: 3, length: 100 * time.Millisecond, warmup: 30 * time.Millisecond, burst: 8 << 20,
 		sustained: 16 << 20, segment: 2 << 20, sustainedSize: []int{1 << 10, 16 << 10},
-		recovered: []int64{32 << 20}, idle: 100, producers: 10_000, transactions: 10_000, rate: 5000},
+		recovered: []int64{32 << 20}, idle: 100, writers: 1024, producers: 10_000, transactions: 10_000, rate: 5000},
 	Standard: {rounds: 7, few: 5, length: 2 * time.Second, warmup: 300 * time.Millisecond, burst: 64 << 20,
 		sustained: 256 << 20, segment: 16 << 20, sustainedSize: []int{100, 1 << 10, 16 << 10, 64 << 10},
-		recovered: []int64{1 << 30}, idle: 2000, producers: 1_000_000, transactions: 100_000, rate: 10_000},
+		recovered: []int64{1 << 30}, idle: 2000, writers: 1024, producers: 1_000_000, transactions: 100_000, rate: 10_000},
 	NVMe: {rounds: 9, few: 5, length: 5 * time.Second, warmup: time.Second, burst: 512 << 20,
 		sustained: 4 << 30, segment: 256 << 20, sustainedSize: []int{100, 1 << 10, 16 << 10, 64 << 10},
-		recovered: []int64{1 << 30, 10 << 30}, idle: idleAll, producers: 1_000_000, transactions: 100_000, rate: 50_000},
+		recovered: []int64{1 << 30, 10 << 30}, idle: idleAll, writers: 1024, producers: 1_000_000,
+		transactions: 100_000, rate: 50_000},
 }
 
 // SuiteConfig configures a suite.
