@@ -47,6 +47,10 @@ SAVE ?=
 WITH ?=
 # make bench-kafka: not empty: three nodes of each broker.
 CLUSTER ?=
+# make bench-publish: the benchmarks to run, by their names in bench/results.json (empty: all), and
+# the minutes that they may take together (0: no limit).
+ONLY ?=
+MINUTES ?= 0
 # make differential: the seed of its first sequence (empty: a random one), how long it plays
 # sequences (0: only that one), how many of them restart the brokers, and the first of its
 # seven ports (0: free ones).
@@ -62,7 +66,7 @@ UNOPTIMIZED = -gcflags='all=-N -l -dwarf=false'
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka cover clean
+.PHONY: docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-programs bench-publish cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -185,6 +189,16 @@ bench-peers: ## the same work with oncelog and the logs that a Go program could 
 bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same client: DIR=dir KAFKA_VERSION=4.1.2 HTML=page SAVE=file WITH=file CLUSTER=1
 	@cd bench/peers && KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) $(GO) run ./brokers -dir $(abspath $(DIR)) \
 		-html '$(abspath $(HTML))' -save '$(abspath $(SAVE))' -with '$(abspath $(WITH))' $(if $(CLUSTER),-cluster)
+
+bench-programs: ## build what bench-publish runs, in bin/bench; needs the git history, Maven and Java
+	$(GO) build -o bin/bench/ ./cmd/oncelog ./cmd/oncelog/internal/publish
+	cd bench/peers && $(GO) build -o ../../bin/bench/ . ./brokers ./stalls
+	old=$$(GO="$(GO)" scripts/build-release.sh) && ln -sf "$$old" bin/bench/oncelog-0.3.0
+	KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) internal/test/interop/kafka/kafka.sh --classpath >/dev/null
+
+bench-publish: bench-programs ## measure the tables of the benchmark page again, on an idle machine: DIR=dir ONLY=broker,suite MINUTES=30
+	@KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) bin/bench/publish -dir '$(DIR)' -only '$(ONLY)' -minutes $(MINUTES); \
+		status=$$?; $(MAKE) docs && exit $$status
 
 release: ## archives for Linux, macOS and Windows in bin/release; then try the one for this machine
 	VERSION=$$(git describe --tags --always --dirty | sed 's/^v//') COMMIT_DATE=$$(git log -1 --format=%cI) \

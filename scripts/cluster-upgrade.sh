@@ -6,23 +6,10 @@
 # first of 15 ports, and SEED fixes the lengths of the pauses.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-go=${GO:-go} release=${RELEASE:-c8f778cd} # 0.3.0
-old=${OLD:-$PWD/bin/oncelog-$release}
-mkdir -p bin
-
-if [[ -z ${OLD:-} && ! -x $old ]]; then
-	git cat-file -e "$release^{commit}" 2>/dev/null || {
-		echo "cluster-upgrade: the git history of this checkout lacks commit $release, from which the old program is built." >&2
-		echo "Fetch it with 'git fetch --unshallow', or name a built command of that release with OLD=PATH." >&2
-		exit 2
-	}
-	source=$(mktemp -d)
-	trap 'rm -rf "$source"' EXIT
-	git archive "$release" | tar x -C "$source"
-	(cd "$source" && "$go" build -o "$old" ./cmd/oncelog)
-fi
+go=${GO:-go}
+old=$(scripts/build-release.sh)
 "$go" build -tags "$1" -o bin/oncelog ./cmd/oncelog
 rm -rf bin/cluster-upgrade
 "$go" test -vet=off -tags "$1" -count=1 -timeout 30m -v -run '^TestUpgrade$' ./internal/test/clusterchaos \
-	-chaos.oncelog="$PWD/bin/oncelog" -chaos.old="$(realpath "$old")" -chaos.port="${PORT:-22000}" -chaos.seed="${SEED:-0}" \
+	-chaos.oncelog="$PWD/bin/oncelog" -chaos.old="$old" -chaos.port="${PORT:-22000}" -chaos.seed="${SEED:-0}" \
 	-chaos.dir="$PWD/bin/cluster-upgrade" -chaos.failures="$PWD/bin/cluster-failures"

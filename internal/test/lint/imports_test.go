@@ -119,6 +119,7 @@ var allowedImports = map[string][]string{
 	"cmd/oncelog/internal/remote":     {"*"},
 	"cmd/oncelog/internal/profile":    {"cmd/oncelog/internal/settings", "internal/text"},
 	"cmd/oncelog/internal/profilecmd": {"*"},
+	"cmd/oncelog/internal/publish":    {"cmd/oncelog/internal/reference", "bench", "internal/stats"},
 	"cmd/oncelog/internal/bundle":     {"cmd/oncelog/internal/ui"},
 	"cmd/oncelog/internal/source":     {"*"},
 	"cmd/oncelog/internal/scan":       {"*"},

@@ -1,93 +1,30 @@
 package reference
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 )
 
-// Results are saved benchmark results. They have all figures of the benchmark page, of the
-// README's table and of its chart.
-type Results struct {
-	Setup    string            `json:"setup"`    // the README's paragraph before its table
-	Caveats  string            `json:"caveats"`  // the README's paragraph after its table
-	About    []string          `json:"about"`    // paragraphs at the top of the page
-	Machines map[string]string `json:"machines"` // descriptions of hardware, by name
-	Runs     []Run             `json:"runs"`
-}
-
-// Run is one table of results that share a method and a machine.
-type Run struct {
-	Title   string   `json:"title"`
-	Version string   `json:"version"` // of oncelog
-	Machine string   `json:"machine"`
-	Command string   `json:"command"` // "": the program is not in the repository
-	Method  string   `json:"method"`
-	Columns []string `json:"columns"`
-	Rows    []Row    `json:"rows"`
-	Notes   []string `json:"notes"`
-}
-
-// Row is one figure, with a value for each column of its run. A null value was not measured.
-type Row struct {
-	Name   string     `json:"name"`
-	Unit   string     `json:"unit"`
-	Values []*float64 `json:"values"`
-	// Headline is "higher" or "lower" for a row that the README shows, and says which is better.
-	Headline string `json:"headline"`
-}
-
-// ReadResults decodes and checks saved results.
-func ReadResults(text []byte) (*Results, error) {
-	var r Results
-	decoder := json.NewDecoder(bytes.NewReader(text))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&r); err != nil {
-		return nil, err
-	}
-	for _, run := range r.Runs {
-		if run.Version == "" || run.Method == "" || r.Machines[run.Machine] == "" {
-			return nil, fmt.Errorf("%q needs a version, a method and one of the machines", run.Title)
-		}
-		for _, row := range run.Rows {
-			if len(row.Values) != len(run.Columns) {
-				return nil, fmt.Errorf("%q of %q has %d values for %d columns", row.Name, run.Title, len(row.Values), len(run.Columns))
-			}
-		}
-	}
-	columns, rows := r.headlines()
-	if len(rows) == 0 || len(columns) > len(barColors) {
-		return nil, fmt.Errorf("the results need headline rows, with at most %d columns", len(barColors))
-	}
-	return &r, nil
-}
-
-// headlines returns the rows that the README shows, with the columns of all their runs.
+// headlines returns the rows that the README shows, with their values in the README's columns.
 func (r *Results) headlines() (columns []string, rows []Row) {
-	for _, run := range r.Runs {
-		for _, row := range run.Rows {
+	for _, table := range r.Tables {
+		for _, row := range table.Rows {
 			if row.Headline == "" {
 				continue
 			}
-			var values []*float64
-			for i, column := range run.Columns {
-				if !slices.Contains(columns, column) {
-					columns = append(columns, column)
+			values := make([]*float64, len(r.Columns))
+			for i, column := range r.Columns {
+				if at := slices.Index(table.Columns, column); at >= 0 {
+					values[i] = row.Values[at]
 				}
-				values = append(values, make([]*float64, len(columns)-len(values))...)
-				values[slices.Index(columns, column)] = row.Values[i]
 			}
 			row.Values = values
 			rows = append(rows, row)
 		}
 	}
-	for i := range rows {
-		rows[i].Values = append(rows[i].Values, make([]*float64, len(columns)-len(rows[i].Values))...)
-	}
-	return columns, rows
+	return r.Columns, rows
 }
 
 // Page returns the benchmark page.
@@ -96,18 +33,19 @@ func (r *Results) Page() string {
 	for _, paragraph := range r.About {
 		p.text(paragraph)
 	}
-	for _, run := range r.Runs {
-		p.text("## " + run.Title)
-		p.text(run.Method)
-		setup := fmt.Sprintf("- Version: %s\n- Hardware: %s", run.Version, r.Machines[run.Machine])
-		if run.Command != "" {
-			setup += "\n- Command: " + code(run.Command)
-		}
-		p.text(setup)
-		p.results(run.Columns, run.Rows)
-		for _, note := range run.Notes {
+	for i := range r.Tables {
+		table := &r.Tables[i]
+		p.text("## " + table.Title)
+		p.text(table.Method)
+		p.results(table.Columns, table.Ratio, table.Rows)
+		for _, note := range table.Notes {
 			p.text(note)
 		}
+		setup := fmt.Sprintf("- Version: %s\n- Hardware: %s", table.Version, table.Hardware)
+		for _, command := range table.Commands {
+			setup += "\n- Command: " + code(command)
+		}
+		p.text(setup)
 	}
 	return p.String()
 }
@@ -116,21 +54,48 @@ func (r *Results) Page() string {
 func (r *Results) Headlines() string {
 	p := &page{}
 	p.text(r.Setup)
-	p.results(r.headlines())
+	columns, rows := r.headlines()
+	p.results(columns, "", rows)
 	p.text(r.Caveats)
 	return p.String()
 }
 
-func (p *page) results(columns []string, rows []Row) {
+// Markdown returns the values of a table as the page shows them.
+func (t *Table) Markdown() string {
+	p := &page{}
+	p.results(t.Columns, t.Ratio, t.Rows)
+	return p.String()
+}
+
+// results adds a table of values, and a last column with their ratios if that has a title.
+func (p *page) results(columns []string, ratio string, rows []Row) {
+	head := append([]string{"Measurement"}, columns...)
+	if ratio != "" {
+		head = append(head, ratio)
+	}
 	var lines [][]string
 	for _, row := range rows {
 		line := []string{row.Name}
 		for _, v := range row.Values {
 			line = append(line, row.format(v))
 		}
+		if ratio != "" {
+			line = append(line, row.formatRatio())
+		}
 		lines = append(lines, line)
 	}
-	p.table(append([]string{"Measurement"}, columns...), lines, 1)
+	p.table(head, lines, 1)
+}
+
+// formatRatio returns the ratio of the row, with its range if that is known.
+func (row *Row) formatRatio() string {
+	switch len(row.Ratio) {
+	case 0:
+		return "–"
+	case 1:
+		return fmt.Sprintf("%g×", row.Ratio[0])
+	}
+	return fmt.Sprintf("%g× (%g–%g)", row.Ratio[0], row.Ratio[1], row.Ratio[2])
 }
 
 // format returns a value with thousands separators and the unit of the row.
@@ -145,7 +110,7 @@ func (row *Row) format(v *float64) string {
 	if fraction != "" {
 		whole += "." + fraction
 	}
-	if row.Unit == "" || row.Unit == "/s" || row.Unit == "×" {
+	if row.Unit == "" || row.Unit == "/s" {
 		return whole + row.Unit
 	}
 	return whole + " " + row.Unit

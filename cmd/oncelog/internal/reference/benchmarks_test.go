@@ -5,12 +5,30 @@ import (
 	"testing"
 )
 
-const savedResults = `{"setup": "Before.", "caveats": "After.", "machines": {"m": "two cores"}, "runs": [
-	{"title": "A", "version": "1", "machine": "m", "method": "x", "columns": ["ours", "theirs"], "rows": [
+const savedResults = `{"setup": "Before.", "caveats": "After.", "columns": ["ours", "theirs", "tuned"],
+	"benchmarks": [{"name": "a", "seconds": 1, "steps": [{"commands": ["run"]}]}], "tables": [
+	{"title": "A", "version": "1", "hardware": "m", "method": "x", "benchmark": "a",
+		"columns": ["ours", "theirs"], "sides": ["o", "t"], "ratio": "Ratio", "rows": [
 		{"name": "rate", "unit": "/s", "values": [1234567, 81.5], "headline": "higher"},
-		{"name": "detail", "unit": "ms", "values": [1, 2]}]},
-	{"title": "B", "version": "1", "machine": "m", "method": "y", "columns": ["tuned", "ours"], "rows": [
-		{"name": "memory", "unit": "MiB", "values": [200, 50], "headline": "lower"}]}]}`
+		{"name": "detail", "unit": "ms", "values": [1, 2], "ratio": [0.5, 0.4, 0.75]}]},
+	{"title": "B", "version": "1", "hardware": "n", "method": "y", "columns": ["tuned", "other", "ours"], "rows": [
+		{"name": "memory", "unit": "MiB", "values": [200, 7, 50], "headline": "lower"}]}]}`
+
+func TestPage_Ratios(t *testing.T) {
+	r, err := ReadResults([]byte(savedResults))
+	if err != nil {
+		t.Fatal(err)
+	}
+	const want = `
+| Measurement | ours | theirs | Ratio |
+|---|--:|--:|--:|
+| rate | 1,234,567/s | 81.5/s | – |
+| detail | 1 ms | 2 ms | 0.5× (0.4–0.75) |
+`
+	if got := r.Page(); !strings.Contains(got, want) {
+		t.Errorf("got %s\nwant %s", got, want)
+	}
+}
 
 // TestHeadlines_ColumnsOfSeveralRuns checks that each value lands under the column of its name.
 func TestHeadlines_ColumnsOfSeveralRuns(t *testing.T) {
@@ -39,7 +57,9 @@ After.
 func TestReadResults_Incomplete(t *testing.T) {
 	for _, c := range []struct{ old, new, want string }{
 		{`"method": "x"`, `"method": ""`, "needs a version, a method"},
-		{`{"m":`, `{"other":`, "one of the machines"},
+		{`"benchmark": "a"`, `"benchmark": "b"`, "one of the benchmarks"},
+		{`["o", "t"]`, `["o"]`, "a side for each column"},
+		{`0.4, 0.75`, `0.4`, "a ratio"},
 		{`[1, 2]`, `[1]`, "1 values for 2 columns"},
 		{`"unit"`, `"units"`, "unknown field"},
 	} {
