@@ -6,6 +6,14 @@ const (
 	RaftLogUnsynced Bug = "Raft log not synced"
 	// RotTakenForTear: a damaged write in the Raft log is cut with all after it, like a torn one.
 	RotTakenForTear Bug = "damage in the Raft log taken for a torn write"
+	// HoleTakenForDamage: a write in the Raft log counts as proof of those that were in flight with it.
+	HoleTakenForDamage Bug = "torn overlapping write in the Raft log taken for damage"
+	// StaleWriteJoined: the Raft log continues in a file that has whole writes beyond a torn one.
+	StaleWriteJoined Bug = "stale write joined to the Raft log"
+	// OnlyLastRewritten: of the unproven writes in the Raft log, startup makes only the last one durable.
+	OnlyLastRewritten Bug = "unproven writes in the Raft log not rewritten"
+	// AnsweredOutOfOrder: a node acknowledges a write of the Raft log while an earlier one is in flight.
+	AnsweredOutOfOrder Bug = "write of the Raft log acknowledged out of order"
 	// CommittedAlone: a proposal is answered when the leader alone has it.
 	CommittedAlone Bug = "acknowledged without a majority"
 	// TermIgnored: a proposal that waits while the term ends is answered as committed.

@@ -5,10 +5,16 @@
 // blocks do. Nothing that was written is changed while it counts: entries are replaced by beginning a
 // new file before them.
 //
-// Load distinguishes a torn last write, which was never acknowledged, from damage, which returns
-// ErrDamaged: a write begins only when the one before it is durable, so every write proves the earlier
-// ones. Mark writes such a proof for the last entries.
+// On a slow disk the caller uses Start, Flight.Flush and Finish instead, so that several writes are in
+// flight. They finish in the order of their start, and only finished writes are part of the log.
 //
-// One goroutine calls the methods that change the log, and Entries. All others are safe for
+// Load distinguishes a torn tail, which was never acknowledged, from damage, which returns ErrDamaged.
+// Each write records how far the file was durable when it began, and so proves the writes up to there.
+// The log ends before the first incomplete write, which is damage if it is proven. Whole writes may
+// follow a torn one, so such a file is abandoned, and the log continues in another. Mark writes a
+// proof for the last entries.
+//
+// One goroutine calls the methods that change the log, and Entries, ShareOf and Tail. It calls Append,
+// Mark, Retire, Begin and Close only while no write is in flight. All other methods are safe for
 // concurrent use. docs/reference/file-formats.md describes the format.
 package raftlog

@@ -95,6 +95,7 @@ func (l *Log) removeOthers() error {
 // nextFile makes a file of at least need bytes the newest one. It takes the oldest file if that is
 // trimmed. Its header alone places it in the log, so that costs no change of the directory.
 func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
+	l.checkIdle()
 	if err := l.writer.close(); err != nil {
 		return nil, err
 	}

@@ -90,7 +90,7 @@ func decodeHeader(b []byte) (header, bool) {
 
 // record precedes the data of an entry:
 //
-//	CRC-32C 4 | flags 1 | type 1 | 0 2 | size 4 | checksum of the data 4 | index 8 | term 8 |
+//	CRC-32C 4 | flags 1 | type 1 | behind 2 | size 4 | checksum of the data 4 | index 8 | term 8 |
 //	commit 8 | applied 8
 //
 // The CRC covers the rest of the record. It continues from the salt in the first record of a write,
@@ -98,6 +98,7 @@ func decodeHeader(b []byte) (header, bool) {
 type record struct {
 	flags    uint8
 	kind     pb.EntryType
+	behind   uint16 // the blocks before its write that were not known to be durable when it began
 	size     uint32
 	sum      uint32
 	id       ID
@@ -112,8 +113,12 @@ const (
 	flagMark              // no entry; its index is that of the entry before
 )
 
+// proves returns the position up to which the file was durable when the write at pos began.
+func (r record) proves(pos int64) int64 { return pos - int64(r.behind)*blockBytes }
+
 func (r record) put(b []byte, chain uint32) uint32 {
-	b[4], b[5], b[6], b[7] = r.flags, byte(r.kind), 0, 0
+	b[4], b[5] = r.flags, byte(r.kind)
+	binary.BigEndian.PutUint16(b[6:], r.behind)
 	binary.BigEndian.PutUint32(b[8:], r.size)
 	binary.BigEndian.PutUint32(b[12:], r.sum)
 	for i, v := range [...]uint64{r.id.Index, r.id.Term, r.progress.Commit, r.progress.Applied} {
@@ -129,6 +134,7 @@ func decodeRecord(b []byte, chain uint32) (r record, next uint32, ok bool) {
 		return r, 0, false
 	}
 	at := func(i int) uint64 { return binary.BigEndian.Uint64(b[16+8*i:]) }
-	return record{flags: b[4], kind: pb.EntryType(b[5]), size: binary.BigEndian.Uint32(b[8:]), sum: binary.BigEndian.Uint32(b[12:]),
+	return record{flags: b[4], kind: pb.EntryType(b[5]), behind: binary.BigEndian.Uint16(b[6:]),
+		size: binary.BigEndian.Uint32(b[8:]), sum: binary.BigEndian.Uint32(b[12:]),
 		id: ID{at(0), at(1)}, progress: Progress{at(2), at(3)}}, next, true
 }

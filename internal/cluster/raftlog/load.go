@@ -14,7 +14,7 @@ import (
 )
 
 // Load reads the log that began at an origin, and makes what it has read durable. It leaves out a
-// torn last write, and old files that are damaged if all their entries were applied. Of those old
+// torn tail, and old files that are damaged if all their entries were applied. Of those old
 // files it reads only the records; their data is checked when it is read.
 //
 // After ErrDamaged no file has changed, and the log has the entries before the damage as far as they
@@ -90,7 +90,7 @@ func (l *Log) openFile(name string, o Origin) (*file, error) {
 	return &file{File: f, header: h, end: blockBytes}, nil
 }
 
-// scanNewest reads the newest file, and returns the position of its last write.
+// scanNewest reads the newest file, and returns the position of its first write that no other one proves.
 func (l *Log) scanNewest(f *file) (tail int64, err error) {
 	s := scanner{f: f, verify: true, progress: f.progress, marked: true}
 	err = s.scan()
@@ -108,9 +108,14 @@ func (l *Log) scanNewest(f *file) (tail int64, err error) {
 		return s.tail, s.err
 	}
 	for pos := f.end + blockBytes; pos < s.size; pos += blockBytes {
-		if r, _, ok := s.record(pos, f.salt); ok && r.flags&flagFirst != 0 {
+		r, _, ok := s.record(pos, f.salt)
+		if !ok || r.flags&flagFirst == 0 {
+			continue
+		}
+		if r.proves(pos) > f.end || plant.Enabled && plant.Is(plant.HoleTakenForDamage) {
 			return 0, fmt.Errorf("%w: %s cannot be read at position %d, but a later write follows at %d", ErrDamaged, f.Name(), f.end, pos)
 		}
+		f.abandoned = true
 	}
 	if s.err != nil {
 		return 0, s.err
@@ -157,7 +162,7 @@ func (f *file) lastID() ID {
 	return ID{f.prev.Index + uint64(len(f.slots)), f.slots[len(f.slots)-1].term}
 }
 
-// rewrite writes the last write, or the header of an empty file, again and syncs it. It may be in
+// rewrite writes the unproven writes, or the header of an empty file, again and syncs them. They may be in
 // the page cache only, even marked as clean after a failed sync.
 func (f *file) rewrite(tail int64) error {
 	b := make([]byte, f.end-tail)
@@ -180,7 +185,7 @@ type scanner struct {
 	windowAt int64
 	err      error
 
-	tail     int64 // position of the last whole write
+	tail     int64 // position of the first whole write that no later whole one proves
 	progress Progress
 	marked   bool
 }
@@ -215,7 +220,10 @@ func (s *scanner) write() bool {
 			return false
 		}
 		if pos, chain = one.end(), next; r.flags&flagLast != 0 {
-			s.tail, s.progress, s.marked = f.end, r.progress, r.flags&flagMark != 0
+			s.tail, s.progress, s.marked = max(r.proves(f.end), blockBytes), r.progress, r.flags&flagMark != 0
+			if plant.Enabled && plant.Is(plant.OnlyLastRewritten) {
+				s.tail = f.end
+			}
 			f.slots, f.end = slots, roundUp(pos)
 			return true
 		}

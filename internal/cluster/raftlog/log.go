@@ -45,12 +45,12 @@ type Log struct {
 	fileBytes int64
 
 	// Of the goroutine that changes the log.
-	progress Progress // as stored
-	marked   bool     // no entry follows the last mark or header
-	reusable uint64   // entries up to this one may be overwritten
-	fresh    uint64   // files with a lower sequence are retired: they are deleted instead of being used again
-	records  []byte
-	vectors  [][]byte
+	progress Progress  // as stored
+	marked   bool      // no entry follows the last mark or header
+	reusable uint64    // entries up to this one may be overwritten
+	fresh    uint64    // files with a lower sequence are retired: they are deleted instead of being used again
+	inline   write     // of Append and Mark
+	flights  []*Flight // oldest first
 	writer   writer
 	end      endFile
 
@@ -67,8 +67,11 @@ type file struct {
 	vfs.File
 	header
 	slots  []slot // of the entries after prev
-	end    int64  // position of the next write
+	end    int64  // position after the last finished write
 	before int64  // the volume up to prev
+	// abandoned is set if whole writes may lie beyond end. The file takes no more writes, because one that
+	// filled the gap would make those part of the log.
+	abandoned bool
 }
 
 // slot is what the log remembers of an entry.
@@ -86,7 +89,7 @@ func New(fsys vfs.FS, dir string, fileBytes int64) *Log {
 	return &Log{fsys: fsys, dir: dir, fileBytes: roundUp(fileBytes)}
 }
 
-// Bounds returns the entry before the first one, and the last one.
+// Bounds returns the entry before the first one, and the last durable one.
 func (l *Log) Bounds() (base, last ID) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -157,6 +160,7 @@ func (l *Log) Within(bytes int64) uint64 {
 
 // Close closes the files. The log then has no entries.
 func (l *Log) Close() (err error) {
+	l.checkIdle()
 	l.mu.Lock()
 	files := l.files
 	l.evictLocked(len(l.cache))

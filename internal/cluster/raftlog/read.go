@@ -117,14 +117,21 @@ func (l *Log) readFile(f *file, lo uint64, slots []slot, bytesMax uint64, pooled
 	return nil, nil, ErrTrimmed // the file was closed or used again meanwhile
 }
 
-// ShareOf returns the share of an entry that Entries has returned, or nil if it needs none.
+// ShareOf returns the share of an entry that Entries has returned or that is in flight, or nil if it
+// needs none.
 func (l *Log) ShareOf(e *pb.Entry) *Share {
-	if back := l.last.Index - e.GetIndex(); back < uint64(len(l.cache)) {
-		if c := l.cache[len(l.cache)-1-int(back)]; c.entry == e {
-			return c.share
-		}
+	if c, found := findCached(l.cache, l.last.Index, e); found {
+		return c.share
 	}
-	return nil
+	return l.shareInFlight(e)
+}
+
+// findCached looks for an entry in a list of consecutive entries that ends at an index.
+func findCached(list []cached, last uint64, e *pb.Entry) (c cached, found bool) {
+	if back := last - e.GetIndex(); back < uint64(len(list)) {
+		c = list[len(list)-1-int(back)]
+	}
+	return c, c.entry == e
 }
 
 // Evict takes the entries up to an index out of memory, and more if there are too many.

@@ -7,9 +7,77 @@ import (
 
 	"github.com/oncelog/oncelog/internal/invariant"
 	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 var padding [blockBytes]byte
+
+// write is the content of one write to the newest file.
+type write struct {
+	pos, end int64
+	records  []byte
+	vectors  [][]byte // whole blocks, so that no page is read first
+	slots    []slot
+	entries  []cached // empty for a mark
+	last     ID
+	progress Progress
+}
+
+// sizeOf returns the bytes that a write of entries takes in its file.
+func sizeOf(entries []*pb.Entry) int64 {
+	size := int64(len(entries)) * recordBytes
+	for _, e := range entries {
+		size += int64(len(e.Data))
+	}
+	return roundUp(size)
+}
+
+// encode fills an empty write with entries for a position of a file, and holds their shares.
+func (w *write) encode(f *file, pos int64, entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progress) {
+	w.pos, w.progress, w.records = pos, p, slices.Grow(w.records[:0], len(entries)*recordBytes)
+	behind, chain := uint16((pos-f.end)/blockBytes), f.salt
+	for i, e := range entries {
+		w.last = ID{e.GetIndex(), e.GetTerm()}
+		r := record{kind: e.GetType(), behind: behind, size: uint32(len(e.Data)), sum: sumOf(e.GetType(), e.Data),
+			id: w.last, progress: p}
+		if i == 0 {
+			r.flags |= flagFirst
+		}
+		if i == len(entries)-1 {
+			r.flags |= flagLast
+		}
+		b := w.records[i*recordBytes : (i+1)*recordBytes]
+		chain = r.put(b, chain)
+		w.vectors = append(w.vectors, b, e.Data)
+		w.slots = append(w.slots, r.slot(pos))
+		w.entries = append(w.entries, cached{e, shares[e].Hold()})
+		pos = w.slots[i].end()
+	}
+	w.end = roundUp(pos)
+	w.vectors = append(w.vectors, padding[:w.end-pos])
+}
+
+// encodeMark fills an empty write with a mark for the end of a file.
+func (w *write) encodeMark(f *file, last ID, p Progress) {
+	w.pos, w.end, w.last, w.progress = f.end, f.end+blockBytes, last, p
+	w.records = slices.Grow(w.records[:0], recordBytes)[:recordBytes]
+	record{flags: flagFirst | flagLast | flagMark, id: last, progress: p}.put(w.records, f.salt)
+	w.vectors = append(w.vectors, w.records, padding[recordBytes:])
+}
+
+// release releases the shares of a write whose entries are not added to the log.
+func (w *write) release() {
+	for _, c := range w.entries {
+		c.share.Release()
+	}
+}
+
+// reset empties the write, and keeps its memory.
+func (w *write) reset() {
+	clear(w.vectors)
+	clear(w.entries)
+	w.vectors, w.slots, w.entries = w.vectors[:0], w.slots[:0], w.entries[:0]
+}
 
 // Append makes entries durable, and replaces those from the first one's index on. The log becomes
 // a user of the share of each entry that has one. After ErrNoRoom those may be gone, but none is added.
@@ -18,43 +86,12 @@ func (l *Log) Append(entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progres
 	var known bool
 	prev.Term, known = l.Term(prev.Index)
 	invariant.Check(known, "entry %d does not follow the log, which has %d to %d", prev.Index+1, l.base.Index+1, l.last.Index)
-	size := int64(len(entries)) * recordBytes
-	for _, e := range entries {
-		size += int64(len(e.Data))
-	}
-	f, err := l.room(prev, roundUp(size))
+	f, err := l.room(prev, sizeOf(entries))
 	if err != nil {
 		return err
 	}
-	l.records = slices.Grow(l.records[:0], len(entries)*recordBytes)
-	slots, pos, chain := f.slots, f.end, f.salt
-	for i, e := range entries {
-		r := record{kind: e.GetType(), size: uint32(len(e.Data)), sum: sumOf(e.GetType(), e.Data), id: ID{e.GetIndex(), e.GetTerm()}, progress: p}
-		if i == 0 {
-			r.flags |= flagFirst
-		}
-		if i == len(entries)-1 {
-			r.flags |= flagLast
-		}
-		b := l.records[i*recordBytes : (i+1)*recordBytes]
-		chain = r.put(b, chain)
-		l.vectors = append(l.vectors, b, e.Data)
-		slots = append(slots, r.slot(pos))
-		pos = slots[len(slots)-1].end()
-	}
-	if err := l.write(f, size, p, false); err != nil {
-		return err
-	}
-	l.marked = false
-	last := entries[len(entries)-1]
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	f.slots, l.last = slots, ID{last.GetIndex(), last.GetTerm()}
-	for _, e := range entries {
-		l.cache = append(l.cache, cached{e, shares[e].Hold()})
-		l.cacheBytes += weight(e)
-	}
-	return nil
+	l.inline.encode(f, f.end, entries, shares, p)
+	return l.flushInline(f)
 }
 
 // slot returns the slot of a record at a position.
@@ -72,39 +109,53 @@ func (l *Log) Mark(p Progress) error {
 	if err != nil {
 		return err
 	}
-	l.records = slices.Grow(l.records[:0], recordBytes)[:recordBytes]
-	record{flags: flagFirst | flagLast | flagMark, id: l.last, progress: p}.put(l.records, f.salt)
-	l.vectors = append(l.vectors, l.records)
-	err = l.write(f, recordBytes, p, true)
-	l.marked = err == nil
-	return err
+	l.inline.encodeMark(f, l.last, p)
+	return l.flushInline(f)
 }
 
-// write writes and syncs the vectors, which have size bytes. Whole pages need not be read first.
-// pauses is set if no other write is expected soon.
-func (l *Log) write(f *file, size int64, p Progress, pauses bool) error {
-	l.vectors = append(l.vectors, padding[:roundUp(size)-size])
-	err := l.writer.write(l.fsys, f, l.vectors, f.end)
-	clear(l.vectors)
-	l.vectors = l.vectors[:0]
-	if err == nil && !(plant.Enabled && plant.Is(plant.RaftLogUnsynced)) {
-		err = f.Datasync()
+// flushInline writes and syncs l.inline, and adds it to the log.
+func (l *Log) flushInline(f *file) error {
+	w := &l.inline
+	defer w.reset()
+	err := l.writer.write(l.fsys, f, w.vectors, w.pos)
+	if err == nil {
+		err = syncWrite(f)
 	}
 	if err != nil {
+		w.release()
 		return OrNoRoom(err) // where blocks are copied on write. The next write covers the same pages
 	}
-	f.end, l.progress = f.end+roundUp(size), p
-	return l.end.record(l.fsys, l.dir, f, pauses)
+	return l.add(f, w)
+}
+
+func syncWrite(f vfs.File) error {
+	if plant.Enabled && plant.Is(plant.RaftLogUnsynced) {
+		return nil
+	}
+	return f.Datasync()
+}
+
+// add adds a durable write at the end of the newest file to the log.
+func (l *Log) add(f *file, w *write) error {
+	f.end, l.progress, l.marked = w.end, w.progress, len(w.entries) == 0
+	l.mu.Lock()
+	f.slots, l.last, l.cache = append(f.slots, w.slots...), w.last, append(l.cache, w.entries...)
+	for _, c := range w.entries {
+		l.cacheBytes += weight(c.entry)
+	}
+	l.mu.Unlock()
+	return l.end.record(l.fsys, l.dir, f, l.marked) // no write is expected soon after a mark
 }
 
 // room returns the file for a write of size bytes that follows an entry.
 func (l *Log) room(prev ID, size int64) (*file, error) {
+	l.checkIdle()
 	f := l.files[len(l.files)-1]
-	if prev == l.last && f.end+size <= f.size {
+	if prev == l.last && f.hasRoom(f.end, size) {
 		return f, nil
 	}
 	want := f.size
-	if prev == l.last {
+	if prev == l.last && !f.abandoned {
 		want *= 4
 	}
 	return l.roll(prev, size, want)
@@ -120,5 +171,9 @@ func (l *Log) roll(prev ID, size, want int64) (*file, error) {
 	if _, err := f.WriteAt(f.seal(), sealPos); err != nil {
 		return nil, err
 	}
-	return next, f.Datasync()
+	err = f.Datasync()
+	if f.abandoned { // this descriptor may report the failure of a write in flight once more
+		err = OrNoRoom(err)
+	}
+	return next, err
 }

@@ -1,0 +1,102 @@
+package raftlog
+
+import (
+	"math"
+	"slices"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/oncelog/oncelog/internal/invariant"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// Flight is a write that may overlap others. Its entries are not in the log until Finish.
+type Flight struct {
+	write
+	// file is used by no other write in flight. Linux reports a failed write-back once for each
+	// descriptor, so a sync through a shared one could take the error of another write.
+	file   vfs.File
+	direct bool
+	err    error // set by Flush
+}
+
+// Start begins a write of entries that follow the Tail. The caller calls Flush of the result, and later
+// Finish. The log becomes a user of the share of each entry that has one.
+//
+// Start returns nil if the write cannot overlap others, for example because it replaces entries or needs
+// a new file. The caller then finishes all writes in flight, and calls Append.
+func (l *Log) Start(entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progress) *Flight {
+	f := l.files[len(l.files)-1]
+	pos := f.end
+	if n := len(l.flights); n > 0 {
+		pos = l.flights[n-1].end
+	}
+	if entries[0].GetIndex() != l.Tail()+1 || !f.hasRoom(pos, sizeOf(entries)) || (pos-f.end)/blockBytes > math.MaxUint16 {
+		return nil
+	}
+	file, direct := l.writer.lend(l.fsys, f.Name())
+	if file == nil {
+		return nil
+	}
+	w := &Flight{file: file, direct: direct}
+	w.encode(f, pos, entries, shares, p)
+	l.flights = append(l.flights, w)
+	return w
+}
+
+// Tail returns the index of the last entry, including those in flight.
+func (l *Log) Tail() uint64 {
+	if n := len(l.flights); n > 0 {
+		return l.flights[n-1].last.Index
+	}
+	return l.last.Index
+}
+
+// Flush writes and syncs the entries. It may run on any goroutine, at the same time as other calls.
+func (w *Flight) Flush() {
+	if w.direct {
+		stage := vfs.TakeStage()
+		w.err = writeDirect(w.file, stage[:], w.vectors, w.pos)
+		stage.Release()
+	} else {
+		_, w.err = w.file.WriteVAt(w.vectors, w.pos)
+	}
+	if w.err == nil {
+		w.err = syncWrite(w.file)
+	}
+}
+
+// Finish adds the entries of the oldest write in flight to the log. Its Flush must have returned. If that
+// has failed, Finish returns the error, and later calls drop the writes that were started after it.
+func (l *Log) Finish() error {
+	w, f := l.flights[0], l.files[len(l.files)-1]
+	l.flights = slices.Delete(l.flights, 0, 1)
+	l.writer.giveBack(w.file)
+	if w.err != nil || f.abandoned {
+		w.release()
+		f.abandoned = true
+		return OrNoRoom(w.err)
+	}
+	return l.add(f, &w.write)
+}
+
+// hasRoom reports whether the file takes a write of size bytes at a position.
+func (f *file) hasRoom(pos, size int64) bool {
+	return pos+size <= f.size && (!f.abandoned || plant.Enabled && plant.Is(plant.StaleWriteJoined))
+}
+
+// checkIdle asserts that no write is in flight.
+func (l *Log) checkIdle() {
+	invariant.Check(len(l.flights) == 0, "the log is changed while writes are in flight")
+}
+
+// shareInFlight returns the share of an entry in flight, or nil.
+func (l *Log) shareInFlight(e *pb.Entry) *Share {
+	for _, w := range l.flights {
+		if c, found := findCached(w.entries, w.last.Index, e); found {
+			return c.share
+		}
+	}
+	return nil
+}
