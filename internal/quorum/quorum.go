@@ -37,11 +37,14 @@ const (
 // Quorum commits the entries of one term.
 type Quorum interface {
 	// Buffer returns an empty slice with room for size bytes. The store appends an entry to it,
-	// and passes that to Commit.
+	// and passes that to Propose.
 	Buffer(size int) []byte
-	// Commit returns once a majority has the entry on its devices, or the term has ended. After an
-	// error the outcome is unknown. It owns the entry, and is called by one goroutine at a time.
-	Commit(entry []byte) (index uint64, err error)
+	// Propose appends an entry after those of earlier calls, without waiting. It owns the entry, and is
+	// called by one goroutine at a time.
+	//
+	// wait returns once a majority has the entry and all earlier ones on its disks, or the term has ended.
+	// After an error the outcome is unknown. The waits of several entries may run at the same time.
+	Propose(entry []byte) (wait func() (index uint64, err error), err error)
 	// Confirm returns nil once a majority has shown that no later term had committed anything before the
 	// call. It fails only when the term or ctx has ended. It is safe for concurrent use.
 	Confirm(ctx context.Context) error

@@ -120,7 +120,12 @@ type term struct {
 
 func (q *term) Buffer(size int) []byte { return make([]byte, 0, size) }
 
-func (q *term) Commit(entry []byte) (uint64, error) {
+func (q *term) Propose(entry []byte) (func() (uint64, error), error) {
+	index, err := q.commit(entry)
+	return func() (uint64, error) { return index, err }, nil
+}
+
+func (q *term) commit(entry []byte) (uint64, error) {
 	if q.during != nil {
 		q.during()
 	}

@@ -369,11 +369,16 @@ type slowTerm struct {
 	*term
 }
 
-func (q *slowTerm) Commit(entry []byte) (uint64, error) {
-	runtime.Gosched()
+func (q *slowTerm) Propose(entry []byte) (func() (uint64, error), error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.term.Commit(entry)
+	index, err := q.commit(entry)
+	return func() (uint64, error) {
+		for range index % 4 { // so that the waits return in any order
+			runtime.Gosched()
+		}
+		return index, err
+	}, nil
 }
 
 // With goroutines: writers, checkpoints, changes and a copy run while the term ends.

@@ -5,7 +5,7 @@
 // itself. Consensus is go.etcd.io/raft/v3; connections are left to a protocol.Transport, and the meaning
 // of entries to package replica.
 //
-// A node has three tasks, and one more for each stream:
+// A node has three tasks, and one more for each stream and for each write in flight on a slow disk:
 //
 //   - The loop owns Raft, the Raft log, the node file, and what is known of the other nodes. It never
 //     waits for the store. Other tasks reach it through its inbox, and read its progress.

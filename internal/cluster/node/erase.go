@@ -55,6 +55,9 @@ func (l *loop) beginErasure() error {
 	if l.now.Sub(l.started) < eraseInterval || l.now.Sub(e.began) < eraseInterval || l.state.StoreAhead || removals == e.removals {
 		return nil
 	}
+	if err := l.awaitFlushes(0); err != nil {
+		return err
+	}
 	if err := l.log.Retire(); errors.Is(err, raftlog.ErrNoRoom) {
 		e.began = l.now // it is tried again
 		return nil

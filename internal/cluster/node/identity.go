@@ -18,6 +18,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/replica"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // errReplaced: the cluster has removed the replica, and still has the node.
@@ -49,6 +50,7 @@ func newLoop(n *Node) (*loop, error) {
 	now := n.tasks.now()
 	l := &loop{Node: n, started: now, now: now, shares: map[*pb.Entry]*raftlog.Share{},
 		contacts: contacts{byAddress: map[string]*contact{}}, trust: trust{}, report: newReport(n.o.listed(), n.dir.DeletingSettings(), now)}
+	l.flushes.gate.Always = vfs.SimulatesSlowDisk(n.dir.FS())
 	state, lost, err := readState(n.dir)
 	if err != nil {
 		return nil, err

@@ -60,19 +60,20 @@ type loop struct {
 	outbox   outbox
 	offer    *pb.Message // the snapshot for which the store is copied
 	term     *term       // in which the store leads, or nil
-	proposal *proposal   // the entry of data in flight, or nil
 	change   *outcome    // the change of members in flight, or nil
 	reading  *read       // for which the leader was asked, or nil
 	handover *handover
 	suspect  *suspect
 	ranOff   bool // see planRunoff
 
-	contacts contacts
-	trust    trust
-	erasure  erasure
-	report   report
-	nextTick time.Time
-	ticks    int
+	proposals proposals
+	flushes   flushes
+	contacts  contacts
+	trust     trust
+	erasure   erasure
+	report    report
+	nextTick  time.Time
+	ticks     int
 }
 
 // run runs the loop until the node stops, and returns the error of the last write.
@@ -92,7 +93,10 @@ func (l *loop) run() (err error) {
 		l.tasks.wait(l.running, l.inbox.bell, l.due())
 	}
 	if l.running.Err() == nil && l.raft != nil {
-		if err = l.mark(); errors.Is(err, raftlog.ErrNoRoom) {
+		if err = l.dropResponses(); err == nil {
+			err = l.mark()
+		}
+		if errors.Is(err, raftlog.ErrNoRoom) {
 			err = nil // the next start learns the commit index from the leader
 		}
 	}
@@ -116,6 +120,9 @@ func (l *loop) handle(it item) error {
 
 // turn does what is due after the items of the inbox.
 func (l *loop) turn() error {
+	if err := l.finishFlushes(); err != nil {
+		return err
+	}
 	if !l.now.Before(l.nextTick) {
 		l.nextTick = l.now.Add(tickInterval) // ticks that a pause has missed are left out
 		if err := l.tick(); err != nil {
@@ -128,6 +135,9 @@ func (l *loop) turn() error {
 		l.moveHandover()
 		l.askToRead()
 		if err := l.drain(); err != nil {
+			return err
+		}
+		if err := l.propose(); err != nil {
 			return err
 		}
 		l.sendDelayed()
@@ -174,7 +184,7 @@ func (l *loop) tick() error {
 	if err := l.trim(); err != nil {
 		return err
 	}
-	if !l.written {
+	if !l.written && len(l.flushes.inFlight) == 0 {
 		if err := l.mark(); !errors.Is(err, raftlog.ErrNoRoom) {
 			return err
 		}
@@ -258,8 +268,8 @@ func (l *loop) step(m *pb.Message, share *raftlog.Share) error {
 			l.shares[e] = share.Hold()
 		}
 	case pb.MsgSnap:
-		if l.holdBack(m) {
-			return nil
+		if err := l.awaitFlushes(0); err != nil || l.holdBack(m) {
+			return err
 		}
 	case pb.MsgReadIndex:
 		if !l.leads() { // a sole voter would answer before it knows what is committed

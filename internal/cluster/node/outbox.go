@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
@@ -30,21 +31,14 @@ type parcel struct {
 	entries int
 }
 
-// encode returns the messages that may be sent before the node's own write, and the others.
+// encode returns the messages that may be sent before the node's own write, and the others. It leaves
+// out those for the node itself.
 func (l *loop) encode(messages []*pb.Message) (early, late []parcel) {
 	for _, m := range messages {
-		p := parcel{to: m.GetTo(), entries: len(m.Entries)}
-		if m.GetType() == pb.MsgApp {
-			p.channel = protocol.ChannelData
-			var shares raftlog.Shares
-			for _, e := range m.Entries {
-				if share := cmp.Or(l.shares[e], l.log.ShareOf(e)); share != nil {
-					shares = append(shares, share.Hold())
-				}
-			}
-			p.Done = shares.Release
+		if raft.IsLocalMsgTarget(m.GetTo()) {
+			continue
 		}
-		p.Parts = protocol.EncodeMessage(l.state.Founding, m)
+		p := l.encodeOne(m)
 		if l.isLeader() && (m.GetType() == pb.MsgApp || m.GetType() == pb.MsgHeartbeat) {
 			early = append(early, p)
 		} else {
@@ -52,6 +46,22 @@ func (l *loop) encode(messages []*pb.Message) (early, late []parcel) {
 		}
 	}
 	return early, late
+}
+
+func (l *loop) encodeOne(m *pb.Message) parcel {
+	p := parcel{to: m.GetTo(), entries: len(m.Entries)}
+	if m.GetType() == pb.MsgApp {
+		p.channel = protocol.ChannelData
+		var shares raftlog.Shares
+		for _, e := range m.Entries {
+			if share := cmp.Or(l.shares[e], l.log.ShareOf(e)); share != nil {
+				shares = append(shares, share.Hold())
+			}
+		}
+		p.Done = shares.Release
+	}
+	p.Parts = protocol.EncodeMessage(l.state.Founding, m)
+	return p
 }
 
 func (l *loop) send(parcels []parcel) {

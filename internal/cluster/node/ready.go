@@ -23,7 +23,7 @@ func (l *loop) startRaft() error {
 	l.commit = max(l.log.Progress().Applied, l.state.Members.Index, base.Index)
 	l.proven = 0
 	r, err := raft.NewRawNode(&raft.Config{
-		ID: l.state.Replica, Storage: storage{l}, Applied: l.commit, Logger: silence{},
+		ID: l.state.Replica, Storage: storage{l}, Applied: l.commit, Logger: silence{}, AsyncStorageWrites: true,
 		ElectionTick: electionTicks, HeartbeatTick: 1, PreVote: true, CheckQuorum: true,
 		StepDownOnRemoval: true, DisableProposalForwarding: true, ReadOnlyOption: raft.ReadOnlySafe,
 		MaxSizePerMsg: 1 << 20, MaxInflightMsgs: 256, MaxInflightBytes: 32 << 20, MaxCommittedSizePerReady: 16 << 20,
@@ -43,6 +43,9 @@ func (l *loop) startRaft() error {
 
 // rest ends Raft, and all that depends on what it has in memory.
 func (l *loop) rest() {
+	if err := l.dropResponses(); err != nil {
+		l.stop(err)
+	}
 	l.observe(raft.SoftState{}, l.state.Term)
 	l.raft, l.offer, l.suspect, l.outbox.delayed = nil, nil, nil, nil
 	l.endHandover(fmt.Errorf("%w: the node has stopped taking entries", ErrNoLeader))
@@ -62,20 +65,17 @@ func (l *loop) drain() error {
 	return nil
 }
 
-// ready makes durable what Raft has decided, and only then lets others know. The exception is what a
-// leader sends: its followers write while it does.
+// ready stores what Raft has decided. Votes and acknowledgements wait until that is durable, and other messages
+// only until the term is. A leader sends before its own write, so that its followers write while it does.
 func (l *loop) ready(rd raft.Ready) error {
 	status := l.raft.BasicStatus()
-	l.attachProposal(rd.Entries)
+	l.attachProposals(rd.Entries)
 	l.observe(status.SoftState, status.GetTerm())
 	// The log releases buffers when it is changed, so the messages take theirs before.
 	early, late := l.encode(rd.Messages)
-	if status.GetTerm() != l.state.Term || status.GetVote() != l.state.Vote {
-		l.state.Term, l.state.Vote = status.GetTerm(), status.GetVote()
-		if err := l.save(); err != nil {
-			drop(append(early, late...))
-			return err
-		}
+	if err := l.saveVote(status.GetTerm(), status.GetVote()); err != nil {
+		drop(append(early, late...))
+		return err
 	}
 	l.send(early)
 	if err := l.store(rd, status.GetCommit()); err != nil {
@@ -83,15 +83,38 @@ func (l *loop) ready(rd raft.Ready) error {
 		return err
 	}
 	l.send(late)
-	l.answerProposal()
+	for _, m := range rd.Messages {
+		switch m.GetType() {
+		case pb.MsgStorageAppend:
+			l.respond(m.Responses)
+		case pb.MsgStorageApply:
+			l.deliver(m.Responses)
+		}
+	}
+	l.answerProposals()
 	l.answerRead(rd.ReadStates)
-	l.raft.Advance(rd)
 	return nil
 }
 
-// store writes the snapshot, the entries and the changes of members of a Ready.
+// saveVote saves the term and the vote if they have changed, after the writes in flight.
+func (l *loop) saveVote(term, vote uint64) error {
+	if term == l.state.Term && vote == l.state.Vote {
+		return nil
+	}
+	if err := l.awaitFlushes(0); err != nil {
+		return err
+	}
+	l.state.Term, l.state.Vote = term, vote
+	return l.save()
+}
+
+// store writes the snapshot, the entries and the changes of members of a Ready. The write of the entries may
+// still be in flight afterwards.
 func (l *loop) store(rd raft.Ready, commit uint64) error {
 	if !raft.IsEmptySnap(rd.Snapshot) {
+		if err := l.awaitFlushes(0); err != nil {
+			return err
+		}
 		if err := l.install(rd.Snapshot); err != nil {
 			return err
 		}
@@ -99,10 +122,9 @@ func (l *loop) store(rd raft.Ready, commit uint64) error {
 	if len(rd.Entries) > 0 {
 		// The commit index is stored with the entries. So after a crash Raft knows of every change
 		// of members but the last, and does not campaign before it has applied them.
-		if err := l.log.Append(rd.Entries, l.shares, raftlog.Progress{Commit: commit, Applied: l.commit}); err != nil {
+		if err := l.appendEntries(rd.Entries, raftlog.Progress{Commit: commit, Applied: l.commit}); err != nil {
 			return err
 		}
-		l.written = true
 	}
 	for _, e := range rd.CommittedEntries {
 		if e.GetType() == pb.EntryConfChange {
@@ -124,8 +146,10 @@ func (l *loop) observe(soft raft.SoftState, term uint64) {
 		return
 	}
 	if l.isLeader() {
-		if plant.Enabled && plant.Is(plant.TermIgnored) && l.proposal != nil {
-			l.proposal.finish(nil)
+		if plant.Enabled && plant.Is(plant.TermIgnored) {
+			for _, p := range l.proposals.inFlight {
+				p.finish(nil)
+			}
 		}
 		l.endTerm()
 		l.endChange(fmt.Errorf("%w: the lead was lost while the change was being committed; look at the status, and repeat it if it is missing", ErrNoLeader))

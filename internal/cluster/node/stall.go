@@ -63,7 +63,8 @@ func (l *loop) watchStalls() error {
 		s.patience = 0
 	}
 	// Appends that wait while no entry is proposed do not wait for the other nodes.
-	blocked := l.term != nil && l.proposal == nil && l.now.Sub(s.reportedAt) < leaderLagFirst && l.now.Sub(s.appendedAt) > probeInterval
+	blocked := l.term != nil && len(l.proposals.inFlight) == 0 &&
+		l.now.Sub(s.reportedAt) < leaderLagFirst && l.now.Sub(s.appendedAt) > probeInterval
 	if blocked || l.now.Sub(s.movedAt) > leaderLagFirst+s.patience {
 		l.replaceStuckLeader()
 	}

@@ -5,7 +5,8 @@
 // are cut; processes are killed and paused; machines lose power; disks hang, are wiped, fill up, get
 // flipped bits or lose the end of the Raft log; clocks are wrong; members are added and removed. Meanwhile
 // clients append, run transactions, commit offsets, change topics and credentials, and repeat what got no
-// answer. A consumer stays with one node while that node confirms reads, and must make progress.
+// answer. A consumer stays with one node while that node confirms reads, and must make progress. In half of
+// the histories entries and flushes overlap, and on slow disks those flushes end in any order.
 //
 // After every step of a node, what its store shows is compared with a ledger of all that any node has
 // ever shown. That holds the four rules of package replica: a byte that was never committed, or was

@@ -34,6 +34,9 @@ func isOfNode(name string) bool {
 // beforeOperation is called before each operation on the disk.
 func (p *process) beforeOperation(op faultfs.Op) error {
 	if isOfNode(op.Name) {
+		if before := p.w.beforeLogFlush; before != nil && p.node != nil && isLogFlush(op) {
+			before(p, op)
+		}
 		if p.awaitDisk(hangsAll); p.dead {
 			return rig.ErrCrashed
 		}

@@ -21,12 +21,15 @@ import (
 
 var storySeeds = flag.Int("clustersim.stories", 1, "run each single situation with so many seeds")
 
+func init() { rig.OverlapFlag(flag.CommandLine) }
+
 // counts is what histories have tested.
 type counts struct {
 	Histories, Acknowledged, Retries, Reads                       int
 	Crashes, Pauses, Cuts, Wipes, Flips, FullDisks, MemberChanges int
 	Promotions, Copies, DroppedReplicas, Damage                   int
 	ZeroedEnds, SkewedClocks, HangingDisks, CredentialChanges     int
+	Overlapping                                                   int
 }
 
 func (c *counts) count(e node.Event) {
@@ -88,6 +91,13 @@ func runHistory(w *world) {
 	w.counts.Histories++
 	w.build(h.highest)
 	w.weather = pick(w, []weather{{}, {lost: 0.02, doubled: 0.02, late: 0.01, flipped: 0.002}, {lost: 0.1, doubled: 0.1, late: 0.05, flipped: 0.01}})
+	w.overlaps = w.chance(0.3) || w.overlaps
+	if w.overlaps {
+		w.counts.Overlapping++
+	}
+	if limit := pick(w, []time.Duration{0, 3 * time.Millisecond, 20 * time.Millisecond}); limit > 0 {
+		w.slowDownDisks(limit)
+	}
 	w.startAll()
 	h.spawn(func() {
 		h.model = newModel(w)
@@ -105,6 +115,7 @@ func runHistory(w *world) {
 	w.await(time.Minute, "the attached consumer reaches the end", h.consumer.isAtEnd)
 	h.consumer.stop()
 	h.model.check()
+	w.checkVotesKept()
 	h.detachOne()
 }
 
@@ -358,6 +369,7 @@ func (w *world) flipAt(m *machine, name string, pos int64) {
 	b[0] ^= 1 << w.rng.IntN(8)
 	_, writeErr := f.WriteAt(b[:], pos)
 	w.must(errors.Join(readErr, writeErr, f.Sync(), f.Close()))
+	m.tampered = true
 	m.rotten = m.rotten || strings.HasSuffix(name, ".log")
 }
 

@@ -33,6 +33,7 @@ func (w *world) zeroLogEnd(m *machine, blocks int64) {
 	if from >= end {
 		return
 	}
+	m.tampered = true
 	w.note("zero the blocks %d to %d of %s of node %d", from, end, newest, m.number)
 	f, err := m.files.OpenFile(newest, os.O_RDWR, 0)
 	w.must(err)

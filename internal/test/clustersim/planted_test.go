@@ -18,17 +18,19 @@ var allBugs = flag.Bool("clustersim.allbugs", false, "look for every seeded bug 
 func TestPlanted_Stories(t *testing.T) {
 	defer func() { plant.Set(plant.None); expected = nil }()
 	for bug, story := range map[plant.Bug]func(*testing.T){
-		plant.RaftLogUnsynced: TestOthers_AllLosePower,
-		plant.RotTakenForTear: TestOthers_DamagedRaftStateHasNoVote,
-		plant.CommittedAlone:  TestOthers_TermChangesWhileWriteWaits,
-		plant.TermIgnored:     TestOthers_RetryOfUncommittedOriginalWaits,
-		plant.CommitAssumed:   TestOthers_RetryOfUncommittedOriginalWaits,
-		plant.ReadUnconfirmed: TestOthers_PausedLeaderAnswersNoRead,
-		plant.ReplicaReused:   TestOthers_WipedAndLaggingAreNoMajority,
-		plant.PromotedEarly:   TestOthers_RetryAtNewLeaderIsDuplicate,
-		plant.MembersUnsaved:  TestOthers_CrashAfterChangeOfMembers,
-		plant.CopySkipped:     TestFounding_FromPlainStore,
-		plant.AppliedAhead:    TestOthers_CrashBetweenIndexAndData,
+		plant.RaftLogUnsynced:    TestOthers_AllLosePower,
+		plant.RotTakenForTear:    TestOthers_DamagedRaftStateHasNoVote,
+		plant.CommittedAlone:     TestOthers_TermChangesWhileWriteWaits,
+		plant.TermIgnored:        TestOthers_RetryOfUncommittedOriginalWaits,
+		plant.CommitAssumed:      TestOthers_RetryOfUncommittedOriginalWaits,
+		plant.ReadUnconfirmed:    TestOthers_PausedLeaderAnswersNoRead,
+		plant.ReplicaReused:      TestOthers_WipedAndLaggingAreNoMajority,
+		plant.PromotedEarly:      TestOthers_RetryAtNewLeaderIsDuplicate,
+		plant.MembersUnsaved:     TestOthers_CrashAfterChangeOfMembers,
+		plant.CopySkipped:        TestFounding_FromPlainStore,
+		plant.AnsweredOutOfOrder: TestOverlap_LaterWriteEndsFirst,
+		plant.HoleTakenForDamage: TestOverlap_LaterWriteEndsFirst,
+		plant.AppliedAhead:       TestOthers_CrashBetweenIndexAndData,
 	} {
 		var found *rig.Violation
 		expected = func(v *rig.Violation) { found = v }

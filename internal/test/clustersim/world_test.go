@@ -46,19 +46,23 @@ type world struct {
 	cut       map[link]bool
 	weather   weather
 	drops     func(from *process, to string, message []byte) bool // may be nil
+
+	overlaps       bool                       // nodes overlap their entries and flushes, however fast the disks are
+	beforeLogFlush func(*process, faultfs.Op) // may suspend the task that writes or syncs a Raft log; may be nil
 }
 
 // machine is a disk, and the command line of its node.
 type machine struct {
-	number  int32
-	address string
-	peers   map[int32]string
-	files   *vfs.Mem
-	process *process      // nil: none is running
-	rotten  bool          // a bit of a segment was flipped, and may not be healed yet
-	mayStop bool          // the test expects the node to stop by itself
-	skew    time.Duration // of its clock
-	events  []node.Event
+	number   int32
+	address  string
+	peers    map[int32]string
+	files    *vfs.Mem
+	process  *process      // nil: none is running
+	rotten   bool          // a bit of a segment was flipped, and may not be healed yet
+	tampered bool          // a fault has changed a file behind the back of the node
+	mayStop  bool          // the test expects the node to stop by itself
+	skew     time.Duration // of its clock
+	events   []node.Event
 }
 
 // process is one start of a node. It is its Scheduler and its Transport.
@@ -88,6 +92,7 @@ func simulate(t *testing.T, seed uint64, story func(*world)) (*world, *rig.Viola
 	defer oneAtATime.Unlock()
 	cryptotest.SetGlobalRandom(t, seed)
 	w := &world{seed: seed, listening: map[string]*process{}, dark: map[string]bool{}, cut: map[link]bool{}, ledger: newLedger()}
+	w.overlaps = rig.Overlaps(seed)
 	w.scheduler = scheduler{rng: rand.New(rand.NewPCG(seed, 23)), now: epoch, stepped: w.observe}
 	return w, rig.Guard(seed, &w.trace, func() {
 		w.run(func() {
@@ -205,6 +210,7 @@ func (w *world) boot(m *machine) *process {
 func (w *world) tryBoot(m *machine) (*process, error) {
 	w.note("start node %d", m.number)
 	p := &process{machine: m, w: w, greeting: map[string]bool{}}
+	m.files.SetSlow(w.overlaps)
 	p.disk = rig.NewDisk(m.files, w.rng, p.wallTime)
 	p.disk.Before = p.beforeOperation
 	p.disk.Died = func(faultfs.Op) { p.died() }

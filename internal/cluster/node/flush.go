@@ -1,0 +1,157 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/oncelog/oncelog/internal/cluster/raftlog"
+	"github.com/oncelog/oncelog/internal/overlap"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// flushes is the state of the writes of the Raft log. On a fast disk the loop writes and syncs inline. On a slow
+// one each write has a task of its own, and the loop goes on.
+//
+// Raft hands out only entries that are durable on this node, even if the others have committed more. So the
+// commit index of the loop, and all that follows from it, never exceeds the durable log.
+type flushes struct {
+	gate     overlap.Gate
+	inFlight []*flush // oldest first
+}
+
+// flush is one write in flight.
+type flush struct {
+	began     time.Time
+	bytes     int
+	behind    int           // the number of writes in flight at its start
+	responses []*pb.Message // are delivered when this write and all earlier ones are durable
+	done      chan struct{}
+	took      time.Duration // set before done is closed
+}
+
+// sample reports the time of a write to the gate, unless it shows the bandwidth of the disk and not its latency.
+func (f *flushes) sample(bytes int, took time.Duration, behind int) {
+	if bytes <= overlap.SampleBytesMax {
+		f.gate.Took(took, behind)
+	}
+}
+
+// appendEntries writes entries to the log, or starts to.
+func (l *loop) appendEntries(entries []*pb.Entry, p raftlog.Progress) error {
+	l.written = true
+	bytes := 0
+	for _, e := range entries {
+		bytes += len(e.Data)
+	}
+	if depth := l.flushes.gate.Depth(); depth > 1 && vfs.SyncErrorsReachAll {
+		if err := l.awaitFlushes(depth - 1); err != nil {
+			return err
+		}
+		if w := l.log.Start(entries, l.shares, p); w != nil {
+			l.startFlush(w, bytes)
+			return nil
+		}
+	}
+	if err := l.awaitFlushes(0); err != nil {
+		return err
+	}
+	began := l.tasks.now()
+	err := l.log.Append(entries, l.shares, p)
+	l.flushes.sample(bytes, l.tasks.now().Sub(began), 0)
+	return err
+}
+
+func (l *loop) startFlush(w *raftlog.Flight, bytes int) {
+	f := &flush{began: l.now, bytes: bytes, behind: len(l.flushes.inFlight), done: make(chan struct{})}
+	l.flushes.inFlight = append(l.flushes.inFlight, f)
+	l.tasks.start(func() { // rest waits for it
+		began := l.tasks.now()
+		w.Flush()
+		f.took = l.tasks.now().Sub(began)
+		close(f.done)
+		l.inbox.bell.ring()
+	})
+}
+
+// respond delivers the responses to a write once all that was written so far is durable.
+func (l *loop) respond(responses []*pb.Message) {
+	if n := len(l.flushes.inFlight); n > 0 {
+		last := l.flushes.inFlight[n-1]
+		last.responses = append(last.responses, responses...)
+	} else {
+		l.deliver(responses)
+	}
+}
+
+// deliver passes responses to the Raft of this node or to other nodes.
+func (l *loop) deliver(responses []*pb.Message) {
+	for _, m := range responses {
+		if m.GetTo() == l.state.Replica {
+			_ = l.raft.Step(m) // it refuses the answers of a replica that was removed
+		} else {
+			l.transmit(l.encodeOne(m))
+		}
+	}
+}
+
+// finishFlushes finishes the oldest writes, as far as they have ended. It waits for a write that is older than
+// a tick. A disk that hangs therefore blocks the loop, as it does in an inline write; see stall.go.
+func (l *loop) finishFlushes() error {
+	for len(l.flushes.inFlight) > 0 {
+		if f := l.flushes.inFlight[0]; !received(f.done) && l.now.Sub(f.began) < tickInterval {
+			break
+		}
+		if err := l.awaitFlushes(len(l.flushes.inFlight) - 1); err != nil {
+			return err
+		}
+	}
+	if plant.Enabled && plant.Is(plant.AnsweredOutOfOrder) {
+		for _, f := range l.flushes.inFlight {
+			if received(f.done) {
+				isOwn := func(m *pb.Message) bool { return m.GetTo() == l.state.Replica }
+				l.deliver(slices.DeleteFunc(slices.Clone(f.responses), isOwn))
+			}
+		}
+	}
+	return nil
+}
+
+// awaitFlushes finishes the oldest writes and delivers their responses, until at most left are in flight. After
+// an error Raft must not be used any more.
+func (l *loop) awaitFlushes(left int) error {
+	for len(l.flushes.inFlight) > left {
+		responses, err := l.finishOldest()
+		if err != nil {
+			return cmp.Or(l.dropResponses(), err)
+		}
+		l.deliver(responses)
+	}
+	return nil
+}
+
+// dropResponses finishes all writes in flight without delivering their responses. It returns the first error
+// after which the log is not usable.
+func (l *loop) dropResponses() (failure error) {
+	for len(l.flushes.inFlight) > 0 {
+		if _, err := l.finishOldest(); failure == nil && !errors.Is(err, raftlog.ErrNoRoom) {
+			failure = err
+		}
+	}
+	return failure
+}
+
+// finishOldest waits for the oldest write in flight, and adds its entries to the log.
+func (l *loop) finishOldest() (responses []*pb.Message, err error) {
+	f := l.flushes.inFlight[0]
+	l.tasks.wait(context.Background(), f.done, never)
+	l.flushes.inFlight = slices.Delete(l.flushes.inFlight, 0, 1)
+	l.flushes.sample(f.bytes, f.took, f.behind)
+	l.written = true
+	return f.responses, l.log.Finish()
+}

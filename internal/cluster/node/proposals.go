@@ -1,0 +1,136 @@
+package node
+
+import (
+	"slices"
+	"time"
+
+	pb "go.etcd.io/raft/v3/raftpb"
+
+	"github.com/oncelog/oncelog/internal/cluster/raftlog"
+	"github.com/oncelog/oncelog/internal/invariant"
+	"github.com/oncelog/oncelog/internal/plant"
+)
+
+// proposal is an entry of the leading store.
+type proposal struct {
+	*outcome
+	term  *term
+	data  []byte
+	share *raftlog.Share
+	since time.Time
+}
+
+// proposals has the entries of the leading store that are not committed, each list in the order of the log.
+type proposals struct {
+	queued   []*proposal // Raft does not have them yet
+	detached []*proposal // Raft has their entries without data; see attachProposals
+	inFlight []*proposal
+	bytes    int // of the data in flight
+}
+
+// Raft gets entries without their data, so its own limits do not apply. A single entry may exceed these.
+const (
+	// proposedBytesMax limits the entries that are proposed together, and so the size of a message.
+	proposedBytesMax = 1 << 20
+	// uncommittedBytesMax limits the entries in flight to less than the transport queues for a node.
+	uncommittedBytesMax = 16 << 20
+)
+
+// How long a proposal may wait while a majority answers heartbeats.
+const (
+	commitTimeout = 10 * time.Second
+	// copyCommitTimeout applies while a voter copies. The majority may need that voter, whose copy may
+	// need this store, which sends none before its proposal is committed. As a follower's it does.
+	copyCommitTimeout = time.Second
+)
+
+// queueProposal takes a proposal, if the node still leads in the term of the store.
+func (l *loop) queueProposal(p *proposal) {
+	if l.term == p.term {
+		l.proposals.queued = append(l.proposals.queued, p)
+	} else {
+		p.share.Release()
+	}
+}
+
+// proposable returns the number of queued proposals that fit into the next write.
+func (ps *proposals) proposable() (n int) {
+	bytes := 0
+	for _, p := range ps.queued {
+		bytes += len(p.data)
+		if n > 0 && bytes > proposedBytesMax || ps.bytes > 0 && ps.bytes+bytes > uncommittedBytesMax {
+			break
+		}
+		n++
+	}
+	return n
+}
+
+// propose appends the queued proposals. Those that have arrived during an inline flush share the next one.
+// Raft must be drained, so that the term is known to be Raft's and the log has been given all earlier entries.
+func (l *loop) propose() error {
+	ps := &l.proposals
+	for n := ps.proposable(); n > 0; n = ps.proposable() {
+		for i, p := range ps.queued[:n] {
+			if l.raft.Propose(nil) != nil {
+				invariant.Check(i == 0, "Raft has refused a proposal directly after taking one")
+				l.endTerm()
+				return nil
+			}
+			p.index, p.since = l.log.Tail()+1+uint64(i), l.now
+		}
+		ps.detached = append(ps.detached, ps.queued[:n]...)
+		ps.queued = slices.Delete(ps.queued, 0, n)
+		if err := l.drain(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// attachProposals puts the data of new proposals into their entries, which the messages share. Raft would
+// have copied data that it was given.
+func (l *loop) attachProposals(entries []*pb.Entry) {
+	ps := &l.proposals
+	for i, p := range ps.detached {
+		invariant.Check(len(entries) == len(ps.detached) && entries[i].GetIndex() == p.index &&
+			entries[i].GetTerm() == p.term.number, "the new entries do not match the proposal of entry %d", p.index)
+		entries[i].Data, l.shares[entries[i]] = p.data, p.share
+		ps.inFlight, ps.bytes = append(ps.inFlight, p), ps.bytes+len(p.data)
+	}
+	ps.detached = slices.Delete(ps.detached, 0, len(ps.detached))
+}
+
+// answerProposals reports the committed proposals to the store, in order.
+func (l *loop) answerProposals() {
+	if l.term == nil {
+		return
+	}
+	ps := &l.proposals
+	for len(ps.inFlight) > 0 && (ps.inFlight[0].index <= l.commit || plant.Enabled && plant.Is(plant.CommittedAlone)) {
+		ps.bytes -= len(ps.inFlight[0].data)
+		ps.inFlight[0].finish(nil)
+		ps.inFlight = slices.Delete(ps.inFlight, 0, 1)
+	}
+	l.term.commit.Store(l.commit) // after the answers: see keeper.takeCommit
+}
+
+// drop forgets all proposals. Their callers see the end of the term.
+func (ps *proposals) drop() {
+	for _, p := range slices.Concat(ps.queued, ps.detached) {
+		p.share.Release()
+	}
+	*ps = proposals{}
+}
+
+// endStalledTerm deposes the store if a proposal has waited too long. The node stays Raft's leader,
+// and promotes its store again once the entry is committed.
+func (l *loop) endStalledTerm() {
+	if len(l.proposals.inFlight) == 0 {
+		return
+	}
+	copies := slices.ContainsFunc(l.Status().Members, func(m MemberStatus) bool { return m.Voter && m.State == StateCopying })
+	if waited := l.now.Sub(l.proposals.inFlight[0].since); waited > commitTimeout || copies && waited > copyCommitTimeout {
+		l.endTerm()
+	}
+}
