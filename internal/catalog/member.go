@@ -53,8 +53,8 @@ type Member struct {
 	ended  atomic.Pointer[error] // why nothing is committed or applied any more; it wraps ErrNotLeader
 	broken atomic.Bool           // the logs or the manifest may differ from the entries
 
-	commitMu sync.Mutex    // held during a commit; only the journal's flushMu, changeMu and maintainMu come before it
-	quorum   quorum.Quorum // set before role is leading
+	proposeMu sync.Mutex    // orders entries; only the journal's flushMu, changeMu and maintainMu come before it
+	quorum    quorum.Quorum // set before role is leading
 }
 
 // Roles of a Member.
@@ -210,22 +210,37 @@ const backlogMax = 64 << 20
 // Backlog implements quorum.Role. The count is rough: every committed run lowers it.
 func (m *Member) Backlog(size int) bool { return m.backlog.Add(int64(size)) > backlogMax }
 
-// commit commits the entry that encode returns. Any failure ends the member.
-func (m *Member) commit(encode func() ([]byte, error)) (index uint64, err error) {
-	m.commitMu.Lock()
-	defer m.commitMu.Unlock()
-	if err := m.Err(); err != nil {
-		return 0, m.fail(err)
-	}
-	entry, err := encode()
+// propose proposes the entry that encode returns, after all earlier ones. wait returns once it is
+// committed. Any failure ends the member.
+func (m *Member) propose(encode func() ([]byte, error)) (wait func() (index uint64, err error)) {
+	m.proposeMu.Lock()
+	defer m.proposeMu.Unlock()
+	var entry []byte
+	var committed func() (uint64, error)
+	err := m.Err()
 	if err == nil {
-		index, err = m.quorum.Commit(entry)
+		entry, err = encode()
+	}
+	if err == nil {
+		committed, err = m.quorum.Propose(entry)
 	}
 	if err != nil {
-		return 0, m.fail(err)
+		ended := m.fail(err) // before the next entry can be proposed
+		return func() (uint64, error) { return 0, ended }
 	}
-	m.applier.advance(index)
-	return index, nil
+	return func() (uint64, error) {
+		index, err := committed()
+		if err != nil {
+			return 0, m.fail(err)
+		}
+		m.applier.advance(index) // all earlier entries are committed too, even if their waits have not returned
+		return index, nil
+	}
+}
+
+// commit proposes an entry, and waits until it is committed.
+func (m *Member) commit(encode func() ([]byte, error)) (index uint64, err error) {
+	return m.propose(encode)()
 }
 
 // commitRun takes the place of the journal file. What a follower has published is committed already.
@@ -233,15 +248,18 @@ func (m *Member) commitRun(run wal.Run) (wait func() error) {
 	if m.role.Load() == following {
 		return nil
 	}
-	_, err := m.commit(func() ([]byte, error) {
+	committed := m.propose(func() ([]byte, error) {
 		entry, err := quorum.Run(m.quorum, run)
 		m.backlog.Add(-min(int64(len(entry)), m.backlog.Load()))
 		return entry, err
 	})
-	if plant.Enabled && plant.Is(plant.CommitAssumed) {
-		return nil
+	return func() error {
+		_, err := committed()
+		if plant.Enabled && plant.Is(plant.CommitAssumed) {
+			return nil
+		}
+		return err
 	}
-	return func() error { return err }
 }
 
 // commitChange commits a change, after all that was published before it. The caller holds changeMu.

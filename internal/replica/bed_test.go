@@ -79,10 +79,11 @@ func run(t *testing.T, n int, do func(*cluster)) {
 
 // cluster has members whose log is a list.
 type cluster struct {
-	entries [][]byte // entry i+1; nil for the first of a term
-	term    int32
-	now     time.Time
-	nodes   []*node
+	entries  [][]byte // entry i+1; nil for the first of a term
+	term     int32
+	now      time.Time
+	nodes    []*node
+	overlaps bool // leaders have several entries in flight
 }
 
 func newCluster(n int) *cluster {
@@ -159,6 +160,7 @@ const dirName = "data"
 
 func (n *node) use(mem *vfs.Mem) {
 	mem.SetClock(n.options.Now)
+	mem.SetSlow(n.cluster.overlaps)
 	n.mem, n.faults, n.dir, n.Replica = mem, faultfs.New(mem, faultfs.Plan{}), nil, nil
 	n.options.FS = n.faults
 }

@@ -384,7 +384,10 @@ func (q *slowTerm) Propose(entry []byte) (func() (uint64, error), error) {
 // With goroutines: writers, checkpoints, changes and a copy run while the term ends.
 func TestFailOver_Concurrent(t *testing.T) {
 	for seed := range uint64(12) {
-		run(t, 1, func(c *cluster) { failOverUnderLoad(c, rand.New(rand.NewPCG(seed, 5))) })
+		run(t, 1, func(c *cluster) {
+			c.overlaps = seed%2 == 1
+			failOverUnderLoad(c, rand.New(rand.NewPCG(seed, 5)))
+		})
 	}
 }
 

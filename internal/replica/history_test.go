@@ -56,6 +56,7 @@ func TestHistories(t *testing.T) {
 func runHistory(seed uint64) {
 	h := &history{cluster: newCluster(0), r: rand.New(rand.NewPCG(seed, 23)), appended: map[oncelog.TopicPartition]map[int64]string{},
 		transactions: map[string]outcome{}, possible: map[string][]string{}, starts: map[oncelog.TopicPartition]int64{}, ids: map[int64]bool{}}
+	h.overlaps = seed%2 == 1
 	for _, size := range []int64{64 << 10, 40 << 10, 1 << 20, 8 << 10} {
 		o := oncelog.Options{SegmentBytes: size, Kafka: &oncelog.KafkaOptions{}, Transactions: oncelog.TransactionOptions{StateRecords: 6}}
 		h.add(o).join()

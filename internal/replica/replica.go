@@ -133,7 +133,7 @@ func (r *Replica) Promote(ctx context.Context, term int32, q Quorum) (*oncelog.S
 }
 
 // Depose ends the term, and does not wait. Writes that wait get oncelog.ErrOutcomeUnknown once the
-// commit under way has returned, and later ones oncelog.ErrNotLeader. Call Close next.
+// commits under way have returned, and later ones oncelog.ErrNotLeader. Call Close next.
 func (r *Replica) Depose(cause error) { r.member.Depose(cause) }
 
 // Resign makes a leader refuse new writes, and commits those that it has taken. Close is clean then.

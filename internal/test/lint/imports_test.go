@@ -68,7 +68,7 @@ var allowedImports = map[string][]string{
 	"internal/cluster/protocol":       {"internal/clock", "internal/bufpool", "internal/crc32c", "internal/wire"},
 	"internal/cluster/nodefile":       {"internal/cluster/protocol", "internal/crc32c", "internal/vfs"},
 	"internal/cluster/raftlog":        {"internal/bufpool", "internal/crc32c", "internal/invariant", "internal/plant", "internal/vfs"},
-	"internal/cluster/node":           {"", "internal/clock", "internal/replica", "internal/cluster/protocol", "internal/cluster/nodefile", "internal/cluster/raftlog", "internal/bufpool", "internal/invariant", "internal/plant", "internal/vfs"},
+	"internal/cluster/node":           {"", "internal/clock", "internal/replica", "internal/cluster/protocol", "internal/cluster/nodefile", "internal/cluster/raftlog", "internal/bufpool", "internal/invariant", "internal/overlap", "internal/plant", "internal/vfs"},
 	"internal/cluster/member":         {"", "internal/cluster/node", "internal/cluster/protocol", "internal/cluster/transport"},
 	"cluster":                         {"", "internal/text", "internal/cluster/member", "internal/cluster/node", "internal/cluster/transport"},
 	"cluster/examples/kv":             {"", "cluster"},
