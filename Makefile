@@ -79,7 +79,7 @@ cluster: ## three nodes on this machine: their status, kill -9 of the leader und
 	@$(GO) run ./internal/test/clusterdemo -oncelog bin/oncelog
 
 cluster-chaos: ## three nodes under faults of processes, links, disks, clocks and credentials, with three client libraries: SEED=n CHAOSTIME=2m
-	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" SEED=$(SEED) CHAOSTIME=$(CHAOSTIME) FAULTS='$(FAULTS)' ./scripts/clients/run.sh cluster-chaos; \
+	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" SEED=$(SEED) CHAOSTIME=$(CHAOSTIME) FAULTS='$(FAULTS)' TEST_OVERLAP=$(OVERLAP) ./scripts/clients/run.sh cluster-chaos; \
 		status=$$?; cat bin/clients/cluster-chaos/ledger; exit $$status
 
 cluster-resume: ## time the consumers and transactional producers of three libraries after a leader is isolated, hangs or is paused
@@ -121,12 +121,12 @@ fuzz: ## run each fuzz target for FUZZTIME (1m)
 	@GO="$(GO)" ./scripts/fuzz.sh "$(TAGS)" "$(FUZZTIME)" $(PKG)
 
 sim: ## the crash models of logs, transactions, groups and clusters, with random seeds, for SIMTIME (10m) each
-	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -run Planted ./internal/wal/buffer ./internal/test/sim ./internal/test/txnsim ./broker/internal/membership
+	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -run Planted ./internal/cluster/raftlog ./internal/wal/buffer ./internal/test/sim ./internal/test/txnsim ./broker/internal/membership
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 ./internal/test/sim -sim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 	$(GO) test -tags $(TAGS) -count=1 -run Histories ./internal/replica -seed=$$(date +%s) -seeds=1000
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/txnsim -txnsim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -v -run Planted ./internal/test/clustersim -clustersim.allbugs
-	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/clustersim -clustersim.duration=$(SIMTIME) -clustersim.stories=20
+	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/clustersim -clustersim.duration=$(SIMTIME) -clustersim.stories=20 -overlap=$(OVERLAP)
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v -run Histories ./broker/internal/membership -group.duration=$(SIMTIME)
 
 stress: ## all operations concurrently under the race detector, for STRESSTIME (1m) in memory and on disk
