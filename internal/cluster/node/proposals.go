@@ -129,8 +129,9 @@ func (l *loop) endStalledTerm() {
 	if len(l.proposals.inFlight) == 0 {
 		return
 	}
-	copies := slices.ContainsFunc(l.Status().Members, func(m MemberStatus) bool { return m.Voter && m.State == StateCopying })
-	if waited := l.now.Sub(l.proposals.inFlight[0].since); waited > commitTimeout || copies && waited > copyCommitTimeout {
+	isCopying := func(m MemberStatus) bool { return m.Voter && m.State == StateCopying }
+	copies, waited := slices.ContainsFunc(l.Status().Members, isCopying), l.now.Sub(l.proposals.inFlight[0].since)
+	if waited > commitTimeout || copies && waited > copyCommitTimeout {
 		l.endTerm()
 	}
 }

@@ -32,7 +32,8 @@ func (l *Log) Start(entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progress
 	if n := len(l.flights); n > 0 {
 		pos = l.flights[n-1].end
 	}
-	if entries[0].GetIndex() != l.Tail()+1 || !f.hasRoom(pos, sizeOf(entries)) || (pos-f.end)/blockBytes > math.MaxUint16 {
+	behind := (pos - f.end) / blockBytes
+	if entries[0].GetIndex() != l.Tail()+1 || !f.hasRoom(pos, sizeOf(entries)) || behind > math.MaxUint16 {
 		return nil
 	}
 	file, direct := l.writer.lend(l.fsys, f.Name())

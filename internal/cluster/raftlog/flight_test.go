@@ -43,7 +43,7 @@ func (m *flightModel) adopt(t *testing.T, l *Log) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("the log has %d entries, of which %d were durable, and is no prefix of what was written", n, m.durable)
+	return fmt.Errorf("the log has %d entries, want a prefix of what was written with at least %d", n, m.durable)
 }
 
 // step starts, flushes or finishes a write. Flushes run in any order.
@@ -158,7 +158,8 @@ func checkOverlappingWrites(t *testing.T) error {
 				}
 			}
 			if mem = mem.KillClone(); m.rng.IntN(2) == 0 {
-				mem = mem.CrashClone(vfs.CrashOptions{Rand: m.rng, KeepUnsynced: m.rng.Float64(), Tear: m.rng.IntN(2) == 0})
+				crash := vfs.CrashOptions{Rand: m.rng, KeepUnsynced: m.rng.Float64(), Tear: m.rng.IntN(2) == 0}
+				mem = mem.CrashClone(crash)
 			}
 		}
 	}
@@ -197,7 +198,8 @@ func checkProofs(t *testing.T) error {
 			loaded := New(m, dir, fileBytes)
 			err := loaded.Load(origin)
 			if errors.Is(err, ErrDamaged) != (write <= proven) || loaded.Tail() != origin.Index+uint64(write)-1 {
-				return fmt.Errorf("with %d proven writes, damage in write %d leaves entry %d and %v", proven, write, loaded.Tail(), err)
+				return fmt.Errorf("with %d proven writes, damage in write %d leaves entry %d and %v",
+					proven, write, loaded.Tail(), err)
 			}
 		}
 		must(t, l.Mark(l.Progress()))

@@ -85,7 +85,8 @@ func (l *Log) Append(entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progres
 	prev := ID{Index: entries[0].GetIndex() - 1}
 	var known bool
 	prev.Term, known = l.Term(prev.Index)
-	invariant.Check(known, "entry %d does not follow the log, which has %d to %d", prev.Index+1, l.base.Index+1, l.last.Index)
+	invariant.Check(known, "entry %d does not follow the log, which has %d to %d",
+		prev.Index+1, l.base.Index+1, l.last.Index)
 	f, err := l.room(prev, sizeOf(entries))
 	if err != nil {
 		return err
