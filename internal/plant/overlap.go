@@ -4,8 +4,6 @@ package plant
 const (
 	// FlightsProven: a run claims to prove the runs that are still in flight.
 	FlightsProven Bug = "run in flight counted as proven"
-	// FlightsNotHardened: recovery rewrites only the last run, and not those in flight with it.
-	FlightsNotHardened Bug = "runs in flight not rewritten"
 	// FlightUnsynced: a run in flight is reported without its sync.
 	FlightUnsynced Bug = "run in flight not synced"
 	// FlightRoomIgnored: a run in flight for which the disk had no space counts as written.
@@ -13,4 +11,4 @@ const (
 )
 
 // Flights lists these bugs.
-var Flights = []Bug{FlightsProven, FlightsNotHardened, FlightUnsynced, FlightRoomIgnored}
+var Flights = []Bug{FlightsProven, FlightUnsynced, FlightRoomIgnored}

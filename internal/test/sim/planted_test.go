@@ -40,7 +40,6 @@ var plantedSetups = map[plant.Bug]func(s *setup) bool{
 	plant.ShareFailureIgnored: (*setup).sharing,
 	plant.SharePadsLarge:      (*setup).sharing,
 	plant.FlightsProven:       (*setup).overlapping,
-	plant.FlightsNotHardened:  (*setup).overlapping,
 	plant.FlightUnsynced:      (*setup).overlapping,
 	plant.FlightRoomIgnored:   (*setup).overlapping,
 	plant.AcknowledgedBefore:  nil,

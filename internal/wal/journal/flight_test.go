@@ -248,6 +248,26 @@ func TestFlights_TornOrDamaged(t *testing.T) {
 	})
 }
 
+// TestFlights_Hardened: a failed sync leaves all runs in flight readable, but not on the disk.
+func TestFlights_Hardened(t *testing.T) {
+	overlapping(t, false, func(t *testing.T, a *airfield) {
+		a.launch(3)
+		a.mem = a.mem.KillClone()
+		f, err := a.mem.OpenFile(Name, os.O_RDWR, 0)
+		must(t, err)
+		nothing := vfs.CrashOptions{Rand: seeded(1)}
+		f.(vfs.Loser).LoseSync(nothing)
+		must(t, f.Close())
+		if before := read(t, a.mem.CrashClone(nothing)); before.Runs != 0 {
+			t.Errorf("%d runs are durable before Harden", before.Runs)
+		}
+		must(t, read(t, a.mem).Harden())
+		if after := read(t, a.mem.CrashClone(nothing)); after.Runs != 3 {
+			t.Errorf("%d runs are durable after Harden, want 3", after.Runs)
+		}
+	})
+}
+
 // TestFlights_SwitchedOnByTime counts the flushes for which an append waits, in simulated time.
 func TestFlights_SwitchedOnByTime(t *testing.T) {
 	for flush, overlaps := range map[time.Duration]bool{200 * time.Microsecond: false, 2 * time.Millisecond: vfs.SyncErrorsReachAll} {

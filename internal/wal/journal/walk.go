@@ -77,9 +77,6 @@ func (w *walker) walk() error {
 		w.runs++
 		w.starts = append(w.starts, run.pos)
 		unproven := min(uint64(run.behind), uint64(len(w.starts)-1))
-		if plant.Enabled && plant.Is(plant.FlightsNotHardened) {
-			unproven = 0
-		}
 		w.last = region{w.starts[len(w.starts)-1-int(unproven)], run.pos + run.size}
 		pos = run.pos + padded(run.size)
 		sequence, chain = sequence+1, sum
