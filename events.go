@@ -48,6 +48,8 @@ const (
 //	ValidAfter bool // of EventTailCut: whole batches follow the damage
 //	Err        error
 //
+//	Unacknowledged bool // of EventTailCut: only appends that the crash interrupted were cut
+//
 //	WaitsFor WaitsFor      // of EventStalled
 //	Waited   time.Duration // of EventStalled: duration of the longest wait
 type Event = storage.Event

@@ -25,6 +25,7 @@ type Metrics struct {
 	Fetches, FetchWaits    int64 // calls of Fetch, and those of them that waited
 	Flushes, Rolls         int64 // of segments
 	JournalFlushes         int64 // of the commit journal: each for all partitions at DurabilityFsync
+	WrittenOnceBytes       int64 // of batches up to 256 KiB that bypassed the journal, as bulk data does
 	Checkpoints            int64 // of partitions
 	CheckpointWrites       int64 // of the checkpoint files
 	NoSpace                int64 // appends refused because the device was full
@@ -52,8 +53,10 @@ const roomAgainBytes = 128 << 20
 // Metrics returns the current metrics. It locks every partition briefly, one after the other,
 // and asks the file system for its free space. After Close it returns the last counts.
 func (s *Store) Metrics() Metrics {
+	journal := s.catalog.JournalStats()
 	m := Metrics{
-		Topics: s.catalog.TopicCount(), CheckpointWrites: s.catalog.CheckpointWrites(), JournalFlushes: s.catalog.JournalStats().Runs, OpenSegments: s.files.Open(),
+		Topics: s.catalog.TopicCount(), CheckpointWrites: s.catalog.CheckpointWrites(), OpenSegments: s.files.Open(),
+		JournalFlushes: journal.Runs, WrittenOnceBytes: journal.Referred,
 		Fetches: s.fetches.Load(), FetchWaits: s.waits.Load(), Stalled: int(s.stalled.Load()), Stalls: s.stalls.Load(),
 		MappedBytes: int64(s.files.Windows()) * segment.WindowStride,
 	}

@@ -39,7 +39,10 @@ type Event struct {
 	Count     int
 	// ValidAfter is set if complete batches follow the damage in a removed tail.
 	ValidAfter bool
-	Err        error
+	// Unacknowledged is set if a removed tail has only appends that the crash interrupted, so that nothing
+	// is lost. A store erases File together with removed records.
+	Unacknowledged bool
+	Err            error
 }
 
 // outbox has the events until they can be reported.
@@ -82,7 +85,7 @@ func (l *Log) deliver() {
 	l.outbox.mu.Unlock()
 	for _, e := range events {
 		eventlog.Write(l.o.Logger, storage.Event{Kind: storage.EventKind(e.Kind), Partition: e.Partition, File: e.File, From: e.From, To: e.To,
-			Bytes: e.Bytes, Count: e.Count, ValidAfter: e.ValidAfter, Err: e.Err})
+			Bytes: e.Bytes, Count: e.Count, ValidAfter: e.ValidAfter, Unacknowledged: e.Unacknowledged, Err: e.Err})
 		if l.o.Events != nil {
 			l.o.Events(e)
 		}

@@ -2,11 +2,13 @@ package log
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
+	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/producerstate"
 )
@@ -106,8 +108,8 @@ func (h held) Found() leaderepoch.Found {
 		for _, e := range p.plan.Epochs.Entries {
 			f.Greatest = max(f.Greatest, e.Epoch)
 		}
-		for _, c := range p.plan.Cuts {
-			f.Cut = f.Cut || !c.Zeros && c.Files.Size > c.Pos
+		if slices.ContainsFunc(p.plan.Cuts, logscan.Cut.HasBytes) {
+			f.Unseen, f.Cut = !f.Cut && p.cutsUnacknowledged(), true
 		}
 	}
 	return f

@@ -42,6 +42,7 @@ type Log struct {
 	postponed     postponed
 	indexed       map[int64]int64 // by base of the active segment: how many bytes of the log its index files cover
 	snapshots     snapshotFiles
+	unacked       unackedCuts
 	leftover      []*segment.Segment // deleted segments whose files could not be removed yet
 	markOffered   int64              // high watermark of the last checkpoint, which the caller of the checkpoint records
 	markRecorded  int64              // high watermark after a crash

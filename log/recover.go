@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Recovery is the result of Recover.
@@ -124,29 +121,10 @@ func (p *loader) finishSwaps() error {
 }
 
 // applyCuts saves what is cut in another file, syncs that, and then cuts.
-func (p *loader) applyCuts(r *Recovery) (err error) {
+func (p *loader) applyCuts(r *Recovery) error {
 	l := p.log
-	for i, c := range p.plan.Cuts {
-		if p.source.Member {
-			break
-		}
-		reported := Event{Kind: EventTailCut, From: c.Offset, To: c.Offset, Bytes: c.Files.Size - c.Pos, ValidAfter: c.ValidAfter, Err: c.Err}
-		if i+1 < len(p.plan.Cuts) && p.plan.Cuts[i+1].Whole {
-			reported.To = p.plan.Cuts[i+1].Offset
-		}
-		if c.Zeros && c.ValidAfter {
-			p.events = append(p.events, reported)
-		}
-		if c.Zeros || reported.Bytes == 0 {
-			continue
-		}
-		if reported.File, err = p.saveCut(c); err != nil {
-			return err
-		}
-		r.CutFiles = append(r.CutFiles, reported.File)
-		r.CutBytes += reported.Bytes
-		r.ValidAfter = r.ValidAfter || c.ValidAfter
-		p.events = append(p.events, reported)
+	if err := p.saveCuts(r); err != nil {
+		return err
 	}
 	if len(p.plan.Cuts) > 0 && (p.pace == paceFull || len(r.CutFiles) > 0) {
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
@@ -173,33 +151,6 @@ func (p *loader) applyCuts(r *Recovery) (err error) {
 		all = append(all, segment.OpenSealed(l.env, f))
 	}
 	return segment.Remove(l.env, all...)
-}
-
-// saveCut saves a part of the log that is about to be cut, and syncs the copy.
-func (p *loader) saveCut(c logscan.Cut) (string, error) {
-	l := p.log
-	from, err := l.o.FS.Open(c.Files.Paths[segment.KindLog])
-	if err != nil {
-		return "", err
-	}
-	defer from.Close()
-	var to vfs.File
-	var name string
-	for at := l.o.Now().UnixMilli(); ; at++ {
-		name = filepath.Join(l.o.Dir, segment.CutName(c.Files.Base, at))
-		to, err = l.o.FS.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o644)
-		if err == nil {
-			break
-		}
-		if !errors.Is(err, fs.ErrExist) {
-			return "", err
-		}
-	}
-	err = logscan.CopySparse(to, from, c.Pos, c.Files.Size)
-	if err == nil {
-		err = to.Sync()
-	}
-	return name, errors.Join(err, to.Close())
 }
 
 func (p *loader) truncateFile(path string, size int64) error {

@@ -31,22 +31,26 @@ const (
 // eraser removes from all files the records that retention, compaction, DeleteRecords or the deletion
 // of their topic has removed from a log. It does nothing unless there was a removal or a crash.
 //
-// It has two tasks, each with a goroutine, so that a large segment does not delay the other. One
-// erases the copies of records in the journal, the mapped file and the rescue file. The other erases
-// the records that lie below the log start in the first segment of a log.
+// It has three tasks, each with a goroutine, so that a large segment does not delay the others. One
+// erases the copies of records in the journal, the mapped file and the rescue file. One erases the
+// records that lie below the log start in the first segment of a log. The third removes the copies of
+// unacknowledged appends that recovery has saved.
 type eraser struct {
 	c *Catalog
 	// Each has a token while its task is due.
-	copiesDue, segmentsDue chan struct{}
-	requests               atomic.Int64
+	copiesDue, segmentsDue, cutsDue chan struct{}
+	requests                        atomic.Int64
 
 	mu     sync.Mutex         // held while segments are erased
 	erased map[*log.Log]int64 // no segment of the log has a record below this offset; guarded by mu
 }
 
 func newEraser(c *Catalog) *eraser {
-	e := &eraser{c: c, copiesDue: make(chan struct{}, 1), segmentsDue: make(chan struct{}, 1)}
-	schedule(e.segmentsDue) // the last store may have stopped before it was done
+	e := &eraser{c: c}
+	e.copiesDue, e.segmentsDue, e.cutsDue = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	// The last store may have stopped before it was done.
+	schedule(e.segmentsDue)
+	schedule(e.cutsDue)
 	return e
 }
 
@@ -57,11 +61,12 @@ func schedule(due chan struct{}) {
 	}
 }
 
-// request makes both tasks due. It does not block.
+// request makes all tasks due. It does not block.
 func (e *eraser) request() {
 	e.requests.Add(1)
 	schedule(e.copiesDue)
 	schedule(e.segmentsDue)
+	schedule(e.cutsDue)
 }
 
 // Removals returns a number that rises whenever records may have been removed from a topic that is no
@@ -88,8 +93,8 @@ type eraseTask struct {
 	run func(context.Context) time.Duration
 }
 
-func (e *eraser) tasks() [2]eraseTask {
-	return [...]eraseTask{{e.copiesDue, e.eraseCopies}, {e.segmentsDue, e.eraseSegments}}
+func (e *eraser) tasks() [3]eraseTask {
+	return [...]eraseTask{{e.copiesDue, e.eraseCopies}, {e.segmentsDue, e.eraseSegments}, {e.cutsDue, e.eraseCuts}}
 }
 
 // start starts the goroutines, which end when background does.
@@ -247,6 +252,23 @@ func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 		}
 	}
 	return max(pause, time.Duration(float64(written)/eraseBytesPerSecond*float64(time.Second)))
+}
+
+// eraseCuts removes the copies of unacknowledged appends that may have a removed record. It returns how
+// long the next run must wait.
+func (e *eraser) eraseCuts(ctx context.Context) (pause time.Duration) {
+	pause = min(eraseDelay, e.c.o.CheckpointInterval) // further removals are collected
+	for _, p := range e.c.all() {
+		if p.log == nil || p.log.Failed() != nil { // Reopen requests an erasure
+			continue
+		}
+		if err := own(p.log).EraseCuts(ctx); err != nil && !errors.Is(err, log.ErrClosed) {
+			e.c.failed(p.Partition, "erasure", err)
+			schedule(e.cutsDue)
+			pause = min(eraseRetry, e.c.o.CheckpointInterval)
+		}
+	}
+	return pause
 }
 
 // shortened returns the logs whose start has moved since their segments were erased, and forgets

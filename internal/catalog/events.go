@@ -18,7 +18,7 @@ func (c *Catalog) logEvent(e log.Event) {
 		return
 	}
 	c.o.Events(Event{Kind: storage.EventKind(e.Kind), Partition: e.Partition, File: e.File, From: e.From, To: e.To,
-		Bytes: e.Bytes, Count: e.Count, ValidAfter: e.ValidAfter, Err: e.Err})
+		Bytes: e.Bytes, Count: e.Count, ValidAfter: e.ValidAfter, Unacknowledged: e.Unacknowledged, Err: e.Err})
 }
 
 // Report reports an event on behalf of a package that uses the catalog.

@@ -65,6 +65,7 @@ func (d *Dir) sourceAt(m Member, dir string) logscan.Source {
 	// what was checkpointed.
 	s.Journaled = use.Journal && m.Topic.Durability(use.Durability) == log.DurabilityFsync && !d.NoPoints
 	s.JournalEnd = r.End(key)
+	_, s.RunDropped = r.Dropped()
 	return s
 }
 

@@ -25,6 +25,9 @@ func Write(logger *slog.Logger, e storage.Event) {
 	if !routine {
 		level = slog.LevelWarn
 	}
+	if e.Unacknowledged { // a normal result of a crash, whose sentence has the reason
+		level, e.Err = slog.LevelInfo, nil
+	}
 	if !logger.Enabled(context.Background(), level) {
 		return
 	}

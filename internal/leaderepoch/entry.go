@@ -41,12 +41,13 @@ type Found struct {
 	Latest   int32 // its last epoch; -1: none
 	Greatest int32 // like Latest, including epochs that began in a part that it has lost
 	Cut      bool  // recovery removes bytes from its end, or it ends before a recorded offset
+	Unseen   bool  // no client can have read what is cut
 }
 
 // Opened returns the entry after its log was loaded. It has a new epoch if offsets may be given
 // out again. For a copy that is at least byClock.
 func (e Entry) Opened(f Found, byClock int32) Entry {
-	if e.Need == NeedNone && !f.Cut && f.End >= e.Start {
+	if e.Need == NeedNone && (!f.Cut || f.Unseen) && f.End >= e.Start {
 		return e
 	}
 	seen := max(e.Epoch, f.Greatest, 0) // a partition without epochs is in epoch 0

@@ -25,6 +25,10 @@ type End struct {
 	// PointBeyond is set if the recovery point is after the end, and nothing shows that it is
 	// right.
 	PointBeyond bool
+	// Unjournaled is set if the log ends where the journal says, bytes follow, and no file suggests that
+	// they were acknowledged or that Kafka wrote them. That is a normal result of a crash, because large
+	// batches and shares reach their segment before the journal refers to them.
+	Unjournaled bool
 }
 
 // Cut is a part of a segment, or a whole one, that recovery removes.
@@ -160,7 +164,7 @@ func (w *Walk) leftovers(segments []segment.SegmentFiles) (n int, err error) {
 }
 
 // conclude compares the end of the batches with what other files know of the log.
-func (w *Walk) conclude() error {
+func (w *Walk) conclude() (err error) {
 	s, e := w.Source, &w.end
 	e.Start, e.Offset = s.Points.LogStart, w.at.Offset
 	if segments := w.Listing.Segments; len(segments) > 0 {
@@ -173,5 +177,6 @@ func (w *Walk) conclude() error {
 		w.checkJournal()
 	}
 	w.checkOrphans()
-	return nil
+	e.Unjournaled, err = w.isUnjournaled()
+	return err
 }

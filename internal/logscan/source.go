@@ -46,6 +46,8 @@ type Source struct {
 	// JournalEnd or the recovery point, whichever is later.
 	Journaled  bool
 	JournalEnd int64
+	// RunDropped is set if the last run of the journal is incomplete.
+	RunDropped bool
 	// Member is set in a member of a cluster. Its points have a checksum, so a log that ends before
 	// them is damaged. What follows them is in the cluster's log or was never acknowledged, so it is
 	// cut without a copy.

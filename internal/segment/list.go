@@ -30,6 +30,7 @@ type Listing struct {
 	Segments  []SegmentFiles // ascending
 	Snapshots []int64        // ascending offsets of live snapshots
 	Orphans   []SegmentFiles // ascending: index files without a .log, which Apply removes
+	Unacked   []UnackedCut
 
 	dir        string
 	swapping   bool        // there is a .cleaned or a .swap
@@ -81,6 +82,9 @@ func ListEntries(fsys vfs.FS, dir string, entries []fs.DirEntry) (*Listing, erro
 			}
 			l.directories[name] = true
 			l.removed = append(l.removed, e.Name())
+		}
+		if cut, is := ParseUnackedCut(e.Name()); is && !e.IsDir() {
+			l.Unacked = append(l.Unacked, cut)
 		}
 		if !ok || e.IsDir() {
 			continue

@@ -1,6 +1,7 @@
 package vfs
 
 import (
+	"cmp"
 	"os"
 	"path/filepath"
 	"sync"
@@ -11,8 +12,11 @@ import (
 // DirectAlign divides the address, the position and the length of every direct write.
 const DirectAlign = 4 << 10
 
-// directBytesForced is the result of DirectBytes on the machine's file systems. It is 0 outside of
-// tests; docs/internals/decisions/write-once.md says why.
+// directBytesDefault is the size from which a direct write with a sync of its own costs less than
+// a second copy of the bytes.
+const directBytesDefault = 512 << 10
+
+// directBytesForced replaces directBytesDefault if it is not 0.
 var directBytesForced atomic.Int64
 
 // ForceDirectBytes sets the result of DirectBytes for the machine's file systems that have direct I/O,
@@ -25,10 +29,10 @@ func DirectBytes(fsys FS, dir string) int64 {
 	if n := SimulatedDirectBytes(fsys); n > 0 {
 		return n
 	}
-	if n := directBytesForced.Load(); n > 0 && hasDirect(fsys, dir) {
-		return n
+	if !hasDirect(fsys, dir) {
+		return 0
 	}
-	return 0
+	return cmp.Or(directBytesForced.Load(), directBytesDefault)
 }
 
 // hasDirect reports whether the file system of dir is known to overwrite blocks in place, and to keep

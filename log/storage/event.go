@@ -72,6 +72,10 @@ type Event struct {
 	ValidAfter bool // of EventTailCut: whole batches follow the damage
 	Err        error
 
+	// Unacknowledged is set in an EventTailCut if only appends that the crash interrupted were cut, so that
+	// nothing is lost. File is then a temporary copy, which is erased with removed records.
+	Unacknowledged bool
+
 	WaitsFor WaitsFor      // of EventStalled
 	Waited   time.Duration // of EventStalled: duration of the longest wait
 }
@@ -95,6 +99,10 @@ func (e *Event) what() string {
 	case EventRecovered:
 		return fmt.Sprintf("recovered after an unclean stop: offsets %d to %d, %d bytes checked", e.From, e.To, e.Bytes)
 	case EventTailCut:
+		if e.Unacknowledged {
+			return fmt.Sprintf("appends that the crash interrupted were cut from offset %d on, and none was acknowledged%s",
+				e.From, e.file("; a temporary copy is in %s"))
+		}
 		return fmt.Sprintf("the torn end of the log, %d bytes from offset %d on, was cut%s", e.Bytes, e.From, e.file("; a copy is in %s"))
 	case EventIndexRebuilt:
 		return "an index was built again" + e.file(": %s")

@@ -59,6 +59,7 @@ func (v *verifier) hasSegment(base int64) bool {
 func fileText(e fs.DirEntry) string {
 	name := e.Name()
 	parsed, ours := segment.ParseName(name)
+	_, unacked := segment.ParseUnackedCut(name)
 	switch {
 	case e.IsDir() && strings.HasPrefix(name, logscan.KeptPrefix):
 		return "what a repair took away; its README says how to put it back"
@@ -72,6 +73,8 @@ func fileText(e fs.DirEntry) string {
 		return ""
 	case name == segment.RewrittenName+".tmp", name == segment.ProgressName+".tmp", name == checkpoint.LeaderEpochFile+".tmp", name == checkpoint.PartitionMetadataFile+".tmp", strings.HasSuffix(name, "index.tmp"), strings.HasSuffix(name, ".snapshot.tmp"):
 		return "an unfinished write; it is never read"
+	case unacked:
+		return "a temporary copy of appends that a crash interrupted"
 	case strings.HasSuffix(name, ".cut"):
 		return "a torn tail that a recovery cut and kept"
 	}

@@ -223,7 +223,7 @@ func (v *verifier) reportCuts(end *logscan.End) {
 			v.resolveGap(true)
 			v.addFinding(at.finding(storage.SeverityNote, storage.FindingTail, "%d zero bytes follow the last batch: allocated, never written", rest))
 			continue
-		case c.Err == logscan.ErrNotJournaled:
+		case c.Err == logscan.ErrNotJournaled, end.Unjournaled && c.ValidAfter:
 			v.addFinding(finding(storage.SeverityNote, storage.FindingMemory, v.src.Dir, -1, v.follow.next,
 				fmt.Sprintf("batches from offset %d on are not in the journal: they were not acknowledged, and recovery cuts them", v.follow.next)))
 		case refused && c.Whole:
