@@ -23,8 +23,9 @@ func shareArgument() string {
 }
 
 // ShareBytes returns the size from which the store of a seed writes a share directly into its segment,
-// or 0 for none. Unless the flag decides, two of five seeds get a tiny size. It draws no random number,
-// so it does not change the other choices of a history.
+// or 0. With 0 a Mem has no direct I/O, and a real disk uses the default size. Unless the flag decides,
+// two of five seeds get a tiny size. It draws no random number, so it does not change the other choices
+// of a history.
 func ShareBytes(seed uint64) int64 {
 	if shareBytes != 0 {
 		return max(shareBytes, 0)
