@@ -14,7 +14,9 @@ STRESSTIME ?= 1m
 # system to test; empty: a temporary directory.
 KILLS ?= 300
 KILLDIR ?=
-# make sim, stress and kill: 1 writes every share of a journal run directly into its segment.
+# How long make power-loss starts new runs. Its images are in KILLDIR.
+POWERTIME ?= 90s
+# make sim, stress, kill and power-loss: 1 writes every share of a journal run directly into its segment.
 SHARE ?= 0
 # The same targets: 1 makes flushes overlap as on a slow disk.
 OVERLAP ?= 0
@@ -66,7 +68,7 @@ UNOPTIMIZED = -gcflags='all=-N -l -dwarf=false'
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full test-peers test-arm64 race fuzz sim stress kill interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-programs bench-publish cover clean
+.PHONY: docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full test-peers test-arm64 race fuzz sim stress kill power-loss interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-programs bench-publish cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -136,6 +138,10 @@ stress: ## all operations concurrently under the race detector, for STRESSTIME (
 kill: ## kill -9 a process that appends to a real disk KILLS (300) times, and as often one that runs a pipeline
 	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 20m -run Planted ./internal/test/kill
 	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestPipeline)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
+
+power-loss: ## cut the power of ext4 and XFS images under appends and transactions for POWERTIME (90s); needs Linux and root
+	@[ "$$(uname -s) $$(id -u)" = "Linux 0" ] || { echo "make power-loss mounts images, so it needs Linux and root" >&2; exit 1; }
+	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -v -run '^TestPowerLoss' ./internal/test/kill -kill.power=$(POWERTIME) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE)
 
 interop-kafka: ## exchange data directories with a real Apache Kafka, in both directions: KAFKA_VERSION="4.1.2 4.4.0"
 	@for v in $(KAFKA_VERSION); do echo "Apache Kafka $$v"; KAFKA_VERSION=$$v ./internal/test/interop/run.sh || exit 1; done

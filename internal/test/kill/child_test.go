@@ -54,6 +54,7 @@ type childOptions struct {
 	OpenSegmentsMax                      int
 	ShareBytes                           int64 // for vfs.ForceDirectBytes, in a child only
 	Overlap                              bool  // for overlap.Force, in a child only
+	Bulk                                 bool  // the child also appends bulk data, and all its topics have fsync durability
 }
 
 // drawOptions returns random options for the next store.
@@ -88,12 +89,14 @@ type lastStored struct {
 // by the log start, log end and digest that the store has there after opening. "counts"
 // is written repeatedly, followed by the numbers of rolled segments, checkpoints, appends
 // that waited for memory, and turns of the journal. "behind" says that the opening has left syncs for later,
-// and "reached" that the child has reached the goal of its moment.
+// and "reached" that the child has reached the goal of its moment. "once" is followed by the number of
+// bytes that were written once.
 const (
 	saysOpening   = "opening"
 	saysHolds     = "holds"
 	saysBehind    = "behind"
 	saysCounts    = "counts"
+	saysOnce      = "once"
 	saysAppending = "appending"
 	saysReached   = "reached"
 	saysClosing   = "closing"
@@ -144,7 +147,12 @@ func runAppends(ctx context.Context, encoded []byte) error {
 		return err
 	}
 	plantBug(o.Bug)
-	return (&child{orders: o, workload: newWorkload(o.Seed), last: map[stream]stored{}}).run(ctx)
+	s := newWorkload(o.Seed)
+	if o.Options.Bulk {
+		useFsyncOnly()
+		s.addBulk()
+	}
+	return (&child{orders: o, workload: s, last: map[stream]stored{}}).run(ctx)
 }
 
 // run opens the directory, prints its content, sends the last stored batches again, and
@@ -191,6 +199,9 @@ func (c *child) run(ctx context.Context) error {
 	}
 	fmt.Println(saysAppending)
 	go c.count() // ends with the process
+	if c.Options.Bulk {
+		go reportShares(c.store, c.Moment == afterShares)
+	}
 	return c.work(ctx)
 }
 

@@ -16,6 +16,9 @@
 // and checks that each record was processed exactly once. Its work and its checks are in
 // package pipeline.
 //
+// With the flag -kill.power, both run on ext4 and XFS images whose power is cut with each kill.
+// All topics then have fsync durability, and the children also append bulk data.
+//
 // A life is the history of one directory: several kills, a clean stop, and a verification
 // of all files. The seed determines its operations, but not their timing.
 package kill

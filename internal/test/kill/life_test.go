@@ -23,6 +23,7 @@ type life struct {
 	bug      string        // seeded bug of the children, see plantBug
 	opened   time.Duration // how long the last opening took
 	counts   counts
+	power    power
 }
 
 // counts has the events of a life that are not in its tally.
@@ -46,7 +47,7 @@ func newLife(parent string, seed uint64) (*life, error) {
 
 // live kills that many children, one after the other.
 func (l *life) live(ctx context.Context, rounds int) error {
-	for n, m := range drawMoments(l.random)[:rounds] {
+	for n, m := range l.power.drawMoments(l.random)[:rounds] {
 		if err := l.round(ctx, n, m); err != nil {
 			return fmt.Errorf("kill %d: %w", n, err)
 		}
@@ -64,7 +65,7 @@ func (l *life) live(ctx context.Context, rounds int) error {
 
 // round starts a child, kills it, and checks the directory.
 func (l *life) round(ctx context.Context, n int, m moment) error {
-	o := orders{Seed: l.workload.seed, Round: n, Dir: l.data, Records: filepath.Join(l.home, fmt.Sprint("records-", n)), Moment: m, Options: m.options(l.random), Bug: l.bug}
+	o := orders{Seed: l.workload.seed, Round: n, Dir: l.data, Records: filepath.Join(l.home, fmt.Sprint("records-", n)), Moment: m, Options: l.power.options(m, l.random), Bug: l.bug}
 	for who, is := range l.known.streams {
 		o.Streams = append(o.Streams, lastStored{who.writer, who.at, is.n, is.base})
 	}
@@ -78,7 +79,7 @@ func (l *life) round(ctx context.Context, n int, m moment) error {
 		return fmt.Errorf("moment %d, %+v: %w", m, o.Options, err)
 	}
 	time.Sleep(at.after)
-	if err := v.kill(); err != nil {
+	if err := l.power.end(v); err != nil {
 		return err
 	}
 	l.counts.killed(m, o.Options)
@@ -91,7 +92,7 @@ func (l *life) round(ctx context.Context, n int, m moment) error {
 	if err := l.look(ctx, o); err != nil {
 		return fmt.Errorf("%s, %+v, killed %v after %q: %w", o.Records, o.Options, at.after, at.until, err)
 	}
-	return os.Remove(o.Records)
+	return errors.Join(l.power.checkCuts(l.data), os.Remove(o.Records))
 }
 
 // heard compares the content that the child found after recovery with the last snapshot.

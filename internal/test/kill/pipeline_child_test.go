@@ -24,7 +24,7 @@ type pipelineOrders struct {
 	Notes      string // name of the file for notes
 	Options    childOptions
 	CloseAfter time.Duration // after the first work; 0: it never closes
-	Stall      bool          // see afterHang
+	Moment     moment
 }
 
 // aheadMax is the largest number of unprocessed input records in each partition.
@@ -50,7 +50,7 @@ func runPipeline(ctx context.Context, encoded []byte) error {
 		return err
 	}
 	run := newRun(plan, store, notes, o.Round)
-	if o.Stall {
+	if o.Moment == afterHang {
 		run.Stall = func() {
 			fmt.Println(saysReached)
 			select {} // until the process is killed
@@ -61,7 +61,10 @@ func runPipeline(ctx context.Context, encoded []byte) error {
 	}
 	fmt.Println(saysHolds)
 	fmt.Println(saysAppending)
-	return workUntilClosed(ctx, run, o.CloseAfter)
+	if o.Options.Bulk {
+		go reportShares(store, o.Moment == afterShares)
+	}
+	return workUntilClosed(ctx, run, o.CloseAfter, o.Options.Bulk)
 }
 
 // over returns the options of the store, with those that the plan sets.
@@ -104,10 +107,11 @@ func takeOver(ctx context.Context, run *pipeline.Run, notes string) error {
 
 // workUntilClosed appends and processes input until an error occurs or the store closes.
 // Then it waits to be killed.
-func workUntilClosed(ctx context.Context, run *pipeline.Run, closeAfter time.Duration) error {
+func workUntilClosed(ctx context.Context, run *pipeline.Run, closeAfter time.Duration, bulk bool) error {
 	var closing atomic.Bool
-	failed := make(chan error, run.Plan.Input.Partitions+2)
+	failed, started := make(chan error, run.Plan.Input.Partitions+3), 0
 	do := func(what string, f func() error) {
+		started++
 		go func() { // ends with the store, or with the process
 			err := f()
 			if closing.Load() && (errors.Is(err, oncelog.ErrClosed) || errors.Is(err, oncelog.ErrOutcomeUnknown)) {
@@ -126,6 +130,9 @@ func workUntilClosed(ctx context.Context, run *pipeline.Run, closeAfter time.Dur
 	}
 	do("watch", func() error { return run.Watch(ctx) })
 	do("work", func() error { return run.Work(ctx) })
+	if bulk {
+		do("bulk", func() error { return appendBulk(ctx, run.Store) })
+	}
 	if closeAfter == 0 {
 		return <-failed
 	}
@@ -139,7 +146,7 @@ func workUntilClosed(ctx context.Context, run *pipeline.Run, closeAfter time.Dur
 	if err := run.Store.Close(ctx); err != nil {
 		return err
 	}
-	for range cap(failed) {
+	for range started {
 		if err := <-failed; err != nil {
 			return err
 		}

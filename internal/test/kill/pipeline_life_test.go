@@ -58,6 +58,7 @@ type pipelineLife struct {
 	seen              *pipeline.State // last
 	opened            time.Duration   // how long the last opening took
 	counts            pipelineCounts
+	power             power
 }
 
 // pipelineCounts counts the events.
@@ -81,7 +82,7 @@ func newPipelineLife(parent string, seed uint64) (*pipelineLife, error) {
 // live kills that many children, one after the other. Then it processes the rest of the
 // input, and checks that every record was processed exactly once.
 func (l *pipelineLife) live(ctx context.Context, kills int) error {
-	for n, m := range drawMoments(l.random)[:kills] {
+	for n, m := range l.power.drawMoments(l.random)[:kills] {
 		if err := l.kill(ctx, m); err != nil {
 			return fmt.Errorf("kill %d: %w", n, err)
 		}
@@ -96,13 +97,13 @@ func (l *pipelineLife) live(ctx context.Context, kills int) error {
 
 // kill starts a child, kills it, and checks the directory.
 func (l *pipelineLife) kill(ctx context.Context, m moment) error {
-	o := pipelineOrders{Seed: l.plan.Seed, Round: l.round, Dir: l.data, Notes: l.notes, Options: m.options(l.random)}
+	o := pipelineOrders{Seed: l.plan.Seed, Round: l.round, Dir: l.data, Notes: l.notes, Options: l.power.options(m, l.random)}
 	l.round++
 	if m == afterTurns || m == afterWaits { // a pipeline has no such goals
 		m = whileAppending
 	}
 	at := m.draw(l.random, l.opened)
-	o.CloseAfter, o.Stall = at.closeAfter, m == afterHang
+	o.CloseAfter, o.Moment = at.closeAfter, m
 	v, err := start(ctx, pipelines, o)
 	if err != nil {
 		return err
@@ -111,7 +112,7 @@ func (l *pipelineLife) kill(ctx context.Context, m moment) error {
 		return err
 	}
 	time.Sleep(at.after)
-	if err := v.kill(); err != nil {
+	if err := l.power.end(v); err != nil {
 		return err
 	}
 	l.counts.killed(m, o.Options)
@@ -126,7 +127,7 @@ func (l *pipelineLife) kill(ctx context.Context, m moment) error {
 	if slices.ContainsFunc(state.Outputs, func(o pipeline.Output) bool { return o.LastStable < o.HighWatermark }) {
 		l.counts.undecided++
 	}
-	return nil
+	return l.power.checkCuts(l.data)
 }
 
 // look reads the directory with a read-only store, and checks it.

@@ -85,10 +85,13 @@ func (v *victim) await(what string) error {
 	}
 }
 
-// kill kills the child and reads the rest of its output. It returns an error if the child
-// had already ended.
-func (v *victim) kill() error {
+// kill kills the child, calls then without waiting for its end, and reads the rest of its
+// output. It returns an error if the child had already ended.
+func (v *victim) kill(then func() error) error {
 	if err := v.cmd.Process.Kill(); err != nil {
+		return v.end(err)
+	}
+	if err := then(); err != nil {
 		return v.end(err)
 	}
 	for line := range v.lines {

@@ -62,6 +62,7 @@ type writer struct {
 	pause   int  // longest pause between two batches, µs
 	// restless keeps the burst from ending before afterHang, so that the writer is not waiting then.
 	restless bool
+	bulk     bool // its batches have bulkBatchBytes
 }
 
 const (
@@ -172,6 +173,8 @@ func (s *workload) build(b *batch.Builder, dst []byte, w *writer, n int) (batch.
 // in a small journal, and some writers have batches that fit in none.
 func (w *writer) size(random *rand.Rand, n int, s *workload) int {
 	switch segmentBytes := int(s.segmentBytes); {
+	case w.bulk:
+		return bulkBatchBytes
 	case w.large > 0 && n%w.large == w.large-1 && s.hasLarge():
 		return 270<<10 + random.IntN(500<<10)
 	case w.large > 0 && n%w.large == w.large-1:

@@ -1,0 +1,35 @@
+//go:build plant
+
+package kill
+
+import (
+	"errors"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/plant"
+)
+
+// TestPowerLoss_SeededBug checks that power losses reveal a share that is not synced. No kill can.
+func TestPowerLoss_SeededBug(t *testing.T) {
+	ctx := needPower(t)
+	for _, kind := range fileSystems {
+		t.Run(kind, func(t *testing.T) {
+			losses := 0
+			for range plantedLives {
+				l, err := cutAppends(ctx, t.TempDir(), kind, rand.Uint64N(1<<32), string(plant.ShareUnsynced))
+				if err != nil && !errors.Is(err, oncelog.ErrCorrupt) {
+					t.Fatalf("want a damaged log, got %v", err)
+				}
+				if losses += l.counts.kills; err != nil {
+					line, _, _ := strings.Cut(err.Error(), "\n")
+					t.Logf("found by power loss %d: %s", losses, line)
+					return
+				}
+			}
+			t.Errorf("not found in %d power losses", losses)
+		})
+	}
+}
