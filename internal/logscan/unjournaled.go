@@ -3,12 +3,10 @@ package logscan
 import (
 	"errors"
 	"io/fs"
-	"math"
 	"slices"
 
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // HasBytes reports whether the cut removes anything but unwritten space.
@@ -21,40 +19,38 @@ func (w *Walk) isUnjournaled() (bool, error) {
 	if s.Member || e.Offset != s.limit() || len(e.Missing) > 0 || !slices.ContainsFunc(e.Cuts, Cut.HasBytes) {
 		return false, nil
 	}
-	// The file of recovery points has no checksum, so the other files must agree with it.
+	// The file of recovery points has no checksum, so the other files must agree with it. Indexes prove
+	// nothing, because a checkpoint also writes the entries of batches that are not durable yet.
 	beyond := func(offset int64) bool { return offset > e.Offset }
 	if beyond(s.Points.HighWatermark) || beyond(s.Gaps.Rewritten) || slices.ContainsFunc(w.Listing.Snapshots, beyond) {
 		return false, nil
 	}
 	for _, c := range e.Cuts {
-		if objects, err := s.indexObjects(c.Files, e.Offset); objects || err != nil {
+		if kafka, err := s.wasActiveInKafka(c.Files); kafka || err != nil {
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-// indexObjects reports whether the offset index of a segment shows that the batches from end on may
-// have been acknowledged. A store writes entries only for durable batches, and no unused space. Kafka
-// keeps unused space in the index of its active segment until it stops cleanly.
-func (s *Source) indexObjects(f segment.SegmentFiles, end int64) (bool, error) {
+// wasActiveInKafka reports whether the offset index of a segment ends in unused space. Kafka keeps such
+// space in the index of its active segment until it stops cleanly, and a store never writes any.
+func (s *Source) wasActiveInKafka(f segment.SegmentFiles) (bool, error) {
 	path := f.Paths[segment.KindOffsetIndex]
 	if path == "" {
 		return false, nil
 	}
-	b, err := vfs.ReadFile(s.FS, path, SmallFileMax)
-	switch {
-	case errors.Is(err, fs.ErrNotExist): // a running store has removed it
+	file, err := s.FS.Open(path)
+	if errors.Is(err, fs.ErrNotExist) { // a running store has removed it
 		return false, nil
-	case errors.Is(err, vfs.ErrTooLarge):
-		return true, nil
-	case err != nil:
+	}
+	if err != nil {
 		return false, err
 	}
-	var unused [index.OffsetEntrySize]byte
-	if n := len(b) - len(unused); n >= 0 && slices.Equal(b[n:], unused[:]) {
-		return true, nil
+	defer file.Close()
+	size, err := file.Size()
+	if err != nil || size < index.OffsetEntrySize {
+		return false, err
 	}
-	last, ok := index.LoadOffset(f.Base, b, math.MaxInt64, math.MaxInt64).Last()
-	return ok && last.Offset >= end, nil
+	return OnlyZeros(file, size-index.OffsetEntrySize, size)
 }

@@ -201,9 +201,6 @@ func TestUnackedCut_OtherWriters(t *testing.T) {
 		"Kafka has crashed": func(t *testing.T, mem *vfs.Mem) {
 			overwriteAt(t, mem, firstIndex, 0, make([]byte, 1<<10)) // the unused space of an active index
 		},
-		"indexed": func(t *testing.T, mem *vfs.Mem) {
-			overwriteAt(t, mem, firstIndex, 0, []byte{0, 0, 0, 1, 0, 0, 0, 76})
-		},
 		"below the high watermark": func(t *testing.T, mem *vfs.Mem) {
 			overwriteAt(t, mem, "data/replication-offset-checkpoint", 0, []byte("0\n1\nt 0 2\n"))
 		},
