@@ -141,7 +141,7 @@ kill: ## kill -9 a process that appends to a real disk KILLS (300) times, and as
 
 power-loss: ## cut the power of ext4 and XFS images under appends and transactions for POWERTIME (90s); needs Linux and root
 	@[ "$$(uname -s) $$(id -u)" = "Linux 0" ] || { echo "make power-loss mounts images, so it needs Linux and root" >&2; exit 1; }
-	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -v -run '^TestPowerLoss' ./internal/test/kill -kill.power=$(POWERTIME) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE)
+	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -v -run '^TestPowerLoss' ./internal/test/kill -kill.power=$(POWERTIME) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 
 interop-kafka: ## exchange data directories with a real Apache Kafka, in both directions: KAFKA_VERSION="4.1.2 4.4.0"
 	@for v in $(KAFKA_VERSION); do echo "Apache Kafka $$v"; KAFKA_VERSION=$$v ./internal/test/interop/run.sh || exit 1; done
