@@ -159,25 +159,24 @@ func (j *Journal) kick() {
 func (j *Journal) release() {
 	for again := true; again; again = j.flights.landable.Load() && j.flushMu.TryLock() {
 		j.landEnded()
-		j.unlock()
+		blocked, progress, full := j.stalled || j.isBusy(), j.progress, j.full
+		j.progress, j.full = false, false
+		lost := plant.Enabled && plant.Is(plant.HandOverLost) && !progress
+		if lost {
+			time.Sleep(100 * time.Microsecond) // as if the thread was preempted
+		}
+		j.flushMu.Unlock()
+		if !lost {
+			j.handOver(blocked, progress, full)
+		}
 	}
 }
 
-// unlock unlocks flushMu for release. If a flush is wanted, it wakes the journal's goroutine for it.
-func (j *Journal) unlock() {
-	stalled, progress, full := j.stalled || j.isBusy(), j.progress, j.full
-	j.progress, j.full = false, false
-	lost := plant.Enabled && plant.Is(plant.HandOverLost) && !progress
-	if lost {
-		time.Sleep(100 * time.Microsecond) // as if the thread was preempted
-	}
-	j.flushMu.Unlock()
-	if lost {
-		return
-	}
-
+// handOver wakes those who could not lock flushMu. If a flush is wanted and not blocked, that includes
+// the journal's goroutine.
+func (j *Journal) handOver(blocked, progress, full bool) {
 	j.queue.mu.Lock()
-	more := j.queue.isWantedLocked() && !stalled
+	more := j.queue.isWantedLocked() && !blocked
 	if progress || more {
 		j.queue.notifyLocked()
 	}
