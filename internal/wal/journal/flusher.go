@@ -213,7 +213,9 @@ func (j *Journal) flushRun() bool {
 		j.clearNoRoom()
 		return false
 	}
-	if j.mayLaunch(size) {
+	// Under bulk load, small runs in flight would only keep the next shares from growing.
+	bulk := j.shares.took > 0 && !j.o.Manual
+	if !bulk && j.mayLaunch(size) {
 		return j.launchWrite(run, size)
 	}
 	if len(j.flights.list) > 0 {
@@ -235,7 +237,7 @@ func (j *Journal) flushRun() bool {
 		return false
 	}
 	j.clearNoRoom()
-	j.flights.alone = padded(size) > gatherBufferBytes || j.shares.took > 0 && !j.o.Manual
+	j.flights.alone = padded(size) > gatherBufferBytes || bulk
 	j.erasure.overwritten(j.current, &j.halves[j.current], j.pos)
 	j.take(run)
 	j.markDurable(run, size, j.encoded)

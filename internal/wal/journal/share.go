@@ -26,6 +26,9 @@ const (
 	// shareBatchesMax is the number of batches that a share may have for each shares.bytesMin of its
 	// bytes. Each batch needs a reference, so for tiny ones the journal would save little.
 	shareBatchesMax = 128
+	// shareJoinDivisor divides shares.bytesMin for a share that joins a large one. The run waits for a
+	// round of syncs anyway, so one more in parallel costs little.
+	shareJoinDivisor = 4
 )
 
 // share is a contiguous range of one segment that the pending entries have as bytes.
@@ -84,7 +87,7 @@ func (s *shares) write(pending []entry) (_ []entry, referred int64) {
 	return result, referred
 }
 
-// findLarge sets s.large, and reports whether there is a large share.
+// findLarge sets s.large to the large shares and those that join them, and reports whether there are any.
 func (s *shares) findLarge(pending []entry) bool {
 	var total int64
 	for i := 0; i < len(pending) && total < s.bytesMin; i++ {
@@ -96,7 +99,13 @@ func (s *shares) findLarge(pending []entry) bool {
 	s.group(pending)
 	s.large = s.large[:0]
 	for i := range s.list {
-		if sh := &s.list[i]; s.isLarge(sh, pending) {
+		if sh := &s.list[i]; sh.to-sh.from >= s.bytesMin && s.hasFewBatches(sh, pending) {
+			s.large = append(s.large, sh)
+		}
+	}
+	for i := 0; i < len(s.list) && 0 < len(s.large) && len(s.large) < shareWritersMax; i++ {
+		sh := &s.list[i]
+		if n := sh.to - sh.from; s.bytesMin/shareJoinDivisor <= n && n < s.bytesMin && s.hasFewBatches(sh, pending) {
 			s.large = append(s.large, sh)
 		}
 	}
@@ -127,11 +136,8 @@ func (s *shares) group(pending []entry) {
 	}
 }
 
-// isLarge reports whether a share has enough bytes, in whole batches that are not too many.
-func (s *shares) isLarge(sh *share, pending []entry) bool {
-	if sh.to-sh.from < s.bytesMin {
-		return false
-	}
+// hasFewBatches reports whether a share consists of whole batches that are not too many for its size.
+func (s *shares) hasFewBatches(sh *share, pending []entry) bool {
 	left := (sh.to - sh.from) * shareBatchesMax / s.bytesMin
 	for _, i := range sh.entries {
 		for rest := pending[i].data; len(rest) > 0; left-- {
@@ -162,7 +168,7 @@ func (s *shares) writeLarge() {
 	others.Wait()
 }
 
-// appendReferences appends a reference for each batch of the entry, which isLarge has parsed. One
+// appendReferences appends a reference for each batch of the entry, which hasFewBatches has parsed. One
 // reference for all of them could not be cut by a truncation. They all have the ticket of the entry.
 func (e *entry) appendReferences(list []entry) []entry {
 	f := e.frame

@@ -69,3 +69,40 @@ func TestShares_WrittenInParallel(t *testing.T) {
 		}
 	})
 }
+
+// TestShares_JoinLargeOne checks that a share from a quarter of the size on is written once only together
+// with a large one.
+func TestShares_JoinLargeOne(t *testing.T) {
+	const large = 4000
+	for _, c := range []struct {
+		sizes []int
+		want  []bool
+	}{
+		{[]int{large / 2, large / 2, large / 2}, []bool{false, false, false}},
+		{[]int{large / 4, large, large / 8}, []bool{true, true, false}},
+	} {
+		mem := vfs.NewMem()
+		mem.SetDirect(large)
+		j, err := Start(Options{FS: mem, Dir: ".", Bytes: 1 << 20, Delay: never})
+		must(t, err)
+		written := make([]bool, len(c.sizes))
+		for i, size := range c.sizes {
+			m := &sharingLog{waitingLog: waitingLog{t: t}, write: func() bool {
+				written[i] = true
+				return true
+			}}
+			m.handle = j.Join([16]byte{}, int32(i), m)
+			var builder batch.Builder
+			builder.Reset(nil, batch.Plain)
+			builder.Add(0, nil, make([]byte, size))
+			b, err := builder.Finish()
+			must(t, err)
+			m.handle.Publish(b, 0, 0, 0, 1)
+		}
+		must(t, j.Flush(t.Context()))
+		must(t, j.Close())
+		if !slices.Equal(written, c.want) {
+			t.Errorf("of shares with %v bytes, %v were written once, want %v", c.sizes, written, c.want)
+		}
+	}
+}
