@@ -1,8 +1,10 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -109,16 +111,31 @@ func TestPairs_AreFair(t *testing.T) {
 	}
 }
 
-func TestWarmUps_CoverChosenWorkloads(t *testing.T) {
-	s := settings{rounds: 1, length: 1, partitions: 1, rate: 1}
-	s.only = []string{"transactions-1", "lean-plain", "lean-wide", "latency", "start"}
-	chosen, err := s.selected()
-	if err != nil {
-		t.Fatal(err)
+func TestCompilerThreadTime(t *testing.T) {
+	const rest = " S 7 7 7 0 -1 4194368 5200 0 0 0 250 12 3 4 20 0 90 0 1000\n"
+	for name, want := range map[string]time.Duration{"C2 CompilerThre": 2620 * time.Millisecond, "GC Thread#0": 0} {
+		if got := compilerThreadTime("9 (" + name + ")" + rest); got != want {
+			t.Errorf("%s: got %v, want %v", name, got, want)
+		}
 	}
-	want := []string{"transactions-64", "lean-plain", "latency"}
-	if got := workNames(warmUps(chosen)); !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
+}
+
+// TestWarmUp_EndsWhenCompiled uses this process as a JVM, and a workload that reports its own compiling.
+func TestWarmUp_EndsWhenCompiled(t *testing.T) {
+	self := &node{process: &exec.Cmd{Process: &os.Process{Pid: os.Getpid()}}}
+	brokers := []*broker{{nodes: []*node{self}}, {nodes: []*node{self}, compiles: true}}
+	order := ""
+	fake := func(name string, once bool, percents ...float64) work {
+		return work{name, once, func(m *measurement, _ context.Context) error {
+			m.add("compiling", percents[strings.Count(order, name)], metricPercent)
+			order += name
+			return nil
+		}}
+	}
+	s := settings{warm: time.Hour, progress: func(string) {}}
+	chosen := []work{fake("a", false, 50, 5, 50, 5, 5), fake("b", false, 5, 5), fake("c", true)}
+	if err := s.warmUp(t.Context(), &table{brokers: brokers}, chosen); err != nil || order != "ababaaa" {
+		t.Errorf("the workloads ran in the order %q: %v", order, err)
 	}
 }
 

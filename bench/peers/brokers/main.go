@@ -100,7 +100,7 @@ func main() {
 	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each")
 	flag.DurationVar(&s.length, "time", 2*time.Second, "length of a round")
 	flag.DurationVar(&s.warm, "warm", time.Minute,
-		"how long Kafka runs each kind of workload before the first round, multiplied by its number of nodes")
+		"the longest warm-up of a Kafka, for each workload and node; it ends when the JVM has compiled them")
 	flag.IntVar(&s.partitions, "partitions", 1000, "partitions that a broker has when its start is measured")
 	flag.IntVar(&s.rate, "rate", 1000, "records a second when latencies are measured")
 	flag.IntVar(&s.records, "records", 10_000_000, "records of a changelog that is compacted, at least 100; its keys are a hundredth of that, and half")
@@ -195,26 +195,14 @@ func (s *settings) turn(ctx context.Context, b *broker, w *work, warms bool, whi
 	s.progress(fmt.Sprintf("%s, %s: %s", w.name, which, b.title))
 	b.turns++
 	m := measurement{settings: s, broker: b, warms: warms, topic: fmt.Sprintf("%s-%d", w.name, b.turns)}
-	if err := m.do(ctx, w); err != nil {
+	do := m.do
+	if b.compiles && !w.once {
+		do = m.doOnJVM
+	}
+	if err := do(ctx, w); err != nil {
 		return nil, fmt.Errorf("%s with %s: %w", w.name, b.title, err)
 	}
 	return m.figures, nil
-}
-
-// warmUp gives the JVMs time to compile the chosen workloads. The workloads share much code, so all
-// of them run before the first one is measured.
-func (s *settings) warmUp(ctx context.Context, t *table, chosen []work) error {
-	for _, w := range warmUps(chosen) {
-		for _, b := range t.brokers {
-			end := time.Now().Add(s.warm * time.Duration(len(b.nodes)))
-			for n := 1; b.compiles && time.Now().Before(end); n++ {
-				if _, err := s.turn(ctx, b, &w, true, fmt.Sprintf("warm-up %d", n)); err != nil {
-					return err
-				}
-			}
-		}
-	}
-	return nil
 }
 
 // measure runs a workload on the brokers in alternating rounds, after one round that does not count.

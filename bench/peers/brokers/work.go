@@ -49,18 +49,6 @@ var clusterWorks = append(slices.DeleteFunc(slices.Clone(works), func(w work) bo
 	return !slices.Contains([]string{"transactions-1", "transactions-64", "lean-plain", "lean-wide", "latency"}, w.name)
 }), work{"failover", true, (*measurement).failovers})
 
-// warmedBy names the workload that warms a JVM up for another one. It runs the same code of the
-// broker, and sends at least as many requests.
-var warmedBy = map[string]string{"transactions-1": "transactions-64", "lean-wide": "lean-plain"}
-
-// warmUps returns the workloads that warm a JVM up for the chosen ones.
-func warmUps(chosen []work) []work {
-	return slices.DeleteFunc(slices.Clone(works), func(w work) bool {
-		needs := func(c work) bool { return cmp.Or(warmedBy[c.name], c.name) == w.name }
-		return w.once || !slices.ContainsFunc(chosen, needs)
-	})
-}
-
 func workNames(of []work) (names []string) {
 	for i := range of {
 		names = append(names, of[i].name)

@@ -154,7 +154,7 @@ func chooseUnit(m bench.Metric, value float64) (unit string, factor float64) {
 		factor = 1e-3
 	case strings.Contains(string(m), "µs"):
 		factor = 1e-6
-	case slices.Contains([]bench.Metric{bench.MetricMBps, "MB/cpu-s", "MiB", "KiB", "B"}, m):
+	case slices.Contains([]bench.Metric{bench.MetricMBps, "MB/cpu-s", "MiB", "KiB", "B", "%"}, m):
 		return string(m), 1
 	default: // The name of the row says what is counted.
 		return "", 1

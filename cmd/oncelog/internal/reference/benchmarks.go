@@ -110,7 +110,7 @@ func (row *Row) format(v *float64) string {
 	if fraction != "" {
 		whole += "." + fraction
 	}
-	if row.Unit == "" || row.Unit == "/s" {
+	if row.Unit == "" || row.Unit == "/s" || row.Unit == "%" {
 		return whole + row.Unit
 	}
 	return whole + " " + row.Unit
