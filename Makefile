@@ -15,7 +15,7 @@ STRESSTIME ?= 1m
 KILLS ?= 300
 KILLDIR ?=
 # How long make power-loss starts new runs. Its images are in KILLDIR.
-POWERTIME ?= 90s
+POWERTIME ?= 1m
 # make sim, stress, kill and power-loss: 1 writes every share of a journal run directly into its segment.
 SHARE ?= 0
 # The same targets: 1 makes flushes overlap as on a slow disk.
@@ -139,7 +139,7 @@ kill: ## kill -9 a process that appends to a real disk KILLS (300) times, and as
 	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 20m -run Planted ./internal/test/kill
 	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestPipeline)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 
-power-loss: ## cut the power of ext4 and XFS images under appends and transactions for POWERTIME (90s); needs Linux and root
+power-loss: ## cut the power of ext4 and XFS images under appends and transactions for POWERTIME (1m); needs Linux and root
 	@[ "$$(uname -s) $$(id -u)" = "Linux 0" ] || { echo "make power-loss mounts images, so it needs Linux and root" >&2; exit 1; }
 	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -v -run '^TestPowerLoss' ./internal/test/kill -kill.power=$(POWERTIME) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 
