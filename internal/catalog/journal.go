@@ -139,14 +139,14 @@ func (s *journalSpace) tryFree(ctx context.Context) {
 	}
 }
 
-// drain flushes everything that is queued in the journal, and makes the checkpoints
+// drain flushes everything that was queued in the journal before the call, and makes the checkpoints
 // that free it if it is full.
 func (s *journalSpace) drain(ctx context.Context, j *wal.Journal) error {
-	for !j.IsFlushed() {
+	for ticket := j.Last(); !j.IsFlushedTo(ticket); {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if j.TryFlush() {
+		if j.TryFlush() || j.TryLand() {
 			continue
 		}
 		if err := errors.Join(j.Err(), s.free(context.WithoutCancel(ctx))); err != nil {

@@ -141,6 +141,22 @@ func TestFlights_LandInOrder(t *testing.T) {
 	})
 }
 
+func TestFlights_TryLand(t *testing.T) {
+	overlapping(t, true, func(t *testing.T, a *airfield) {
+		a.launch(1)
+		ticket := a.j.Last()
+		a.launch(1)
+		var landed atomic.Bool
+		go func() { landed.Store(a.j.TryLand()) }()
+		if synctest.Wait(); landed.Load() || a.j.IsFlushedTo(ticket) {
+			t.Error("the first run counts as durable while it is in flight")
+		}
+		if a.end(0, nil); !landed.Load() || !a.j.IsFlushedTo(ticket) || a.j.IsFlushed() {
+			t.Error("not exactly the first run counts as durable")
+		}
+	})
+}
+
 func TestFlights_Depth(t *testing.T) {
 	overlapping(t, true, func(t *testing.T, a *airfield) {
 		a.launch(overlap.DepthMax + 3)
@@ -196,10 +212,15 @@ func TestFlights_WriteRepeated(t *testing.T) {
 			a.launch(3)
 			a.letGo()
 			a.wantDurable("after the repetition", 4)
-			a.launch(2)
-			got := offsets(t, read(t, a.mem.CrashClone(vfs.CrashOptions{Rand: seeded(1)})))
-			if !slices.Equal(got, []int64{0, 1, 2, 3, 4, 5}) {
-				t.Errorf("after %v, the journal has the offsets %v", refusal, got)
+			a.launch(1) // the last flight of before is still in the file, behind this run
+			crashed := a.mem.CrashClone(vfs.CrashOptions{Rand: seeded(1)})
+			salvaged, _, err := Salvage(crashed, ".", Name)
+			must(t, err)
+			defer salvaged.Close()
+			for _, c := range []*Contents{read(t, crashed), salvaged} {
+				if got := offsets(t, c); !slices.Equal(got, []int64{0, 1, 2, 3, 4}) {
+					t.Errorf("after %v, the journal has the offsets %v", refusal, got)
+				}
 			}
 		})
 	}

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/overlap"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
@@ -192,9 +193,16 @@ func TestStartFlush_SingleWaiter(t *testing.T) {
 // TestStartFlush_ManyWaiters checks that every wait ends after at most two flushes, and that
 // waiters share them.
 func TestStartFlush_ManyWaiters(t *testing.T) {
+	t.Run("fast", func(t *testing.T) { manyWaiters(t, 500*time.Microsecond, 3) })
+	t.Run("overlapping", func(t *testing.T) { manyWaiters(t, time.Millisecond, 2*overlap.DepthMax) })
+}
+
+// manyWaiters allows runsMax runs for one append of every writer.
+func manyWaiters(t *testing.T, flush time.Duration, runsMax int64) {
 	synctest.Test(t, func(t *testing.T) {
 		const writers, appends = 64, 50
-		j := started(t, Options{FS: slow(time.Millisecond), Delay: never})
+		j := started(t, Options{FS: slow(flush), Delay: never, Bytes: 8 << 20})
+		time.Sleep(time.Second) // the filler ends
 		var wg sync.WaitGroup
 		for i := range writers {
 			l := join(t, j, int32(i), appends)
@@ -202,14 +210,14 @@ func TestStartFlush_ManyWaiters(t *testing.T) {
 				for range appends {
 					begin := time.Now()
 					must(t, l.wait(l.publish(0, nil)))
-					if d := time.Since(begin); d > 2*time.Millisecond {
+					if d := time.Since(begin); d > 2*flush {
 						t.Errorf("waited for %v", d)
 					}
 				}
 			})
 		}
 		wg.Wait()
-		if s := j.Stats(); s.Frames != writers*appends || s.Runs > 3*appends {
+		if s := j.Stats(); s.Frames != writers*appends || s.Runs > runsMax*appends {
 			t.Errorf("%+v", s)
 		}
 	})

@@ -203,6 +203,21 @@ func (j *Journal) IsFlushed() bool {
 	return j.queue.done == j.queue.last
 }
 
+// Last returns the ticket of the newest entry, for IsFlushedTo.
+func (j *Journal) Last() int64 {
+	j.queue.mu.Lock()
+	defer j.queue.mu.Unlock()
+	return j.queue.last
+}
+
+// IsFlushedTo reports whether everything up to a ticket is durable. Unlike IsFlushed, it becomes true
+// while other logs keep appending.
+func (j *Journal) IsFlushedTo(ticket int64) bool {
+	j.queue.mu.Lock()
+	defer j.queue.mu.Unlock()
+	return j.queue.done >= ticket
+}
+
 // Fail ends the journal as a failed write does, because what it has cannot be written into the
 // segments.
 func (j *Journal) Fail(op string, cause error) error {

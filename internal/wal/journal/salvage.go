@@ -51,9 +51,10 @@ func (c *Contents) salvage() (lost int, err error) {
 		}
 	}
 	var whole, damaged []runHeader
+	sums := map[int64]uint64{} // of the whole runs, by position
 	for _, r := range w.regions {
 		for pos := r.pos; pos+blockBytes <= r.end; {
-			run, ok, err := w.runAt(region{pos, r.end})
+			run, sum, ok, err := w.runAt(region{pos, r.end})
 			if err != nil {
 				return 0, err
 			}
@@ -64,17 +65,17 @@ func (c *Contents) salvage() (lost int, err error) {
 				pos += blockBytes
 				continue
 			}
-			whole = append(whole, run)
+			whole, sums[pos] = append(whole, run), sum
 			pos += padded(run.size)
 		}
 	}
 	runs := slices.Concat(whole, damaged)
 	slices.SortFunc(runs, func(a, b runHeader) int { return cmp.Compare(a.sequence, b.sequence) })
+	if c.magic == journalMagic {
+		runs = withoutRepeated(runs, sums)
+	}
 	due := h.sequence
 	for i := range runs {
-		if runs[i].sequence < due { // it was left by a flight that had to be repeated
-			continue
-		}
 		before := len(w.frames)
 		err := w.parse(&runs[i])
 		if err != nil && !errors.Is(err, ErrDamaged) {
@@ -93,6 +94,25 @@ func (c *Contents) salvage() (lost int, err error) {
 	}
 	c.take(&w)
 	return lost, nil
+}
+
+// withoutRepeated removes the runs that were in flight behind a run that had to be repeated (see rewind).
+// Such a run does not continue the chain of the run before it, or continues that of another such run.
+func withoutRepeated(runs []runHeader, sums map[int64]uint64) (kept []runHeader) {
+	removed := map[uint64]bool{} // by checksum
+	for _, run := range runs {
+		stale := removed[run.chain]
+		if n := len(kept); n > 0 {
+			last := &kept[n-1]
+			stale = stale || run.sequence == last.sequence || run.sequence == last.sequence+1 && run.chain != sums[last.pos]
+		}
+		if stale {
+			removed[sums[run.pos]] = true
+		} else {
+			kept = append(kept, run)
+		}
+	}
+	return kept
 }
 
 // continues reports whether the frames from index n on continue where the one before them
@@ -114,25 +134,25 @@ func continues(frames []Frame, n int) bool {
 	return len(frames) > n
 }
 
-// runAt returns the run at the beginning of a region, if it is valid, and reports whether it
-// is whole. Runs of an earlier pass over the file are not valid; they have a lower sequence.
-func (w *walker) runAt(in region) (h runHeader, ok bool, err error) {
+// runAt returns the run at the beginning of a region, if it is valid, with its checksum, and reports
+// whether it is whole. Runs of an earlier pass over the file are not valid; they have a lower sequence.
+func (w *walker) runAt(in region) (h runHeader, sum uint64, ok bool, err error) {
 	var b [runHeaderBytes]byte
 	if _, err := w.file.ReadAt(b[:], in.pos); err != nil {
-		return h, false, w.readError(err, in.pos)
+		return h, 0, false, w.readError(err, in.pos)
 	}
 	h, ok = parseRunHeader(b[:])
 	if !ok || h.session != w.header.session || h.sequence < w.header.sequence || h.pos != in.pos || !h.fits(in.end) {
-		return runHeader{}, false, nil
+		return runHeader{}, 0, false, nil
 	}
 	end := in.pos + h.size - runTrailerBytes
-	sum, err := w.sum(in.pos, h.size-runTrailerBytes)
+	sum, err = w.sum(in.pos, h.size-runTrailerBytes)
 	if err != nil {
-		return h, false, err
+		return h, 0, false, err
 	}
 	var trailer [runTrailerBytes]byte
 	if _, err := w.file.ReadAt(trailer[:], end); err != nil {
-		return h, false, w.readError(err, end)
+		return h, 0, false, w.readError(err, end)
 	}
-	return h, binary.LittleEndian.Uint64(trailer[:]) == sum, nil
+	return h, sum, binary.LittleEndian.Uint64(trailer[:]) == sum, nil
 }

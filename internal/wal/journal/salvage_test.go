@@ -25,7 +25,7 @@ func TestSalvage_OneRunDamaged(t *testing.T) {
 		runs = map[int64][]Frame{}
 		walk := walker{file: c.file, header: c.header, buffer: make([]byte, walkBufferBytes)}
 		for pos := int64(halvesPos); pos < c.header.fileBytes(); pos += blockBytes {
-			run, ok, err := walk.runAt(region{pos, c.header.fileBytes()})
+			run, _, ok, err := walk.runAt(region{pos, c.header.fileBytes()})
 			must(t, err)
 			if ok {
 				walk.frames = nil
