@@ -272,7 +272,9 @@ func (l *loop) step(m *pb.Message, share *raftlog.Share) error {
 			return err
 		}
 	case pb.MsgReadIndex:
-		if !l.leads() { // a sole voter would answer before it knows what is committed
+		// A sole voter would answer before it knows what is committed. A leader that has stepped down since
+		// the last drain would forward the question, possibly to the node that has asked it.
+		if !l.leads() || l.raft.BasicStatus().RaftState != raft.StateLeader {
 			return nil
 		}
 	case pb.MsgTimeoutNow:
