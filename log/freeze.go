@@ -18,6 +18,10 @@ type appendLock struct {
 	thawed  chan struct{} // closed when the wait ends; nil if no goroutine waits
 
 	frozen atomic.Bool // by freeze; written with the mutex held
+
+	// write is held while an append writes to its segment with the mutex released. It is locked with
+	// the mutex held, and no lock of the log is taken under it.
+	write sync.Mutex
 }
 
 // lockThawed locks the mutex, after waiting until no other goroutine keeps appends out or the
@@ -61,8 +65,11 @@ func (a *appendLock) admitLocked() {
 	a.wakeLocked()
 }
 
-// endLocked ends all waits, now and later, because the log is closed.
+// endLocked ends all waits, now and later, because the log is closed. It first waits for a running
+// write, which could otherwise overwrite batches of the next log that is opened in the directory.
 func (a *appendLock) endLocked() {
+	a.write.Lock()
+	defer a.write.Unlock()
 	a.ended = true
 	a.wakeLocked()
 }

@@ -176,8 +176,10 @@ func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 func (l *Log) writeSynced(bufs [][]byte) error {
 	s := l.active
 	l.appendMu.busy, l.appendMu.writing = true, true
+	l.appendMu.write.Lock()
 	l.appendMu.Unlock()
 	err := writeTo(s, bufs)
+	l.appendMu.write.Unlock()
 	if err == nil {
 		l.flushMu.Lock() // one sync of a file at a time
 		if plant.Enabled && plant.Is(plant.LargeUnsynced) {
