@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"sync/atomic"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
@@ -16,10 +15,6 @@ type machineWindow struct {
 	b    []byte
 	pos  int64
 	name string
-
-	// populated is the end in b of the farthest Load. Below it page tables are filled, or an access
-	// fills them from the page cache.
-	populated atomic.Int64
 }
 
 // OpenWindow implements the function OpenWindow.
@@ -65,19 +60,13 @@ func hidesResidence(fd int) bool {
 }
 
 // Load asks the kernel each time, because it can evict a page whenever it needs memory. A page
-// fault keeps its processor from other goroutines, which a system call does not.
+// fault keeps its processor from other goroutines, which a system call does not. For cached pages a
+// fault is short, and faster than MADV_POPULATE_READ, which visits every page.
 func (w *machineWindow) Load(pos, n int64) ([]byte, error) {
 	from, to := pos-w.pos, pos-w.pos+n
 	pages := w.b[from&^int64(os.Getpagesize()-1) : to]
 	if !resident(pages) {
 		return nil, ErrCold
-	}
-	if to > w.populated.Load() {
-		// Kernels before 5.14 return EINVAL. There the accesses fill the page tables.
-		if err := unix.Madvise(pages, unix.MADV_POPULATE_READ); err != nil && err != unix.EINVAL {
-			return nil, &fs.PathError{Op: "populate", Path: w.name, Err: err}
-		}
-		w.populated.Store(to)
 	}
 	return w.b[from:to:to], nil
 }
