@@ -124,7 +124,8 @@ type outcome struct {
 func (o outcome) results(side string) []bench.Result {
 	result := func(name string, m bench.Metric, value float64) bench.Result {
 		samples := []float64{value}
-		return bench.Result{Name: name, Side: side, Metric: m, Rounds: 1, Samples: samples, Measured: report.Spread(samples)}
+		return bench.Result{Name: name, Side: side, Metric: m, Rounds: 1,
+			Samples: samples, Measured: report.Spread(samples)}
 	}
 	return []bench.Result{
 		result("longest append", bench.MetricSeconds, o.longest.Seconds()),
