@@ -63,7 +63,7 @@ func (p *loader) saveCuts(r *Recovery) (err error) {
 func (p *loader) cutsUnacknowledged() bool { return p.plan.Unjournaled && !p.source.RunDropped }
 
 // saveCut saves one cut, and completes its event. A full disk must not keep a partition closed after an
-// ordinary crash, so bytes that the journal never had are then cut without a copy, and with a warning.
+// ordinary crash, so bytes that no client knows of are then cut without a copy, and with a warning.
 func (p *loader) saveCut(c logscan.Cut, e *Event) (err error) {
 	if !p.plan.Unjournaled {
 		e.File, err = p.copyCut(c, func(at int64) string { return segment.CutName(c.Files.Base, at) })
@@ -75,7 +75,7 @@ func (p *loader) saveCut(c logscan.Cut, e *Event) (err error) {
 		return saved.Name()
 	})
 	switch {
-	case vfs.IsFull(err):
+	case vfs.IsFull(err) && e.Unacknowledged:
 		e.Unacknowledged, e.Err = false, fmt.Errorf("%w; no copy was saved: %w", e.Err, segment.NoSpace(err))
 		return nil
 	case err != nil:

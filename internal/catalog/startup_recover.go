@@ -113,7 +113,11 @@ func (s *startup) beginEpochs() error {
 		if s.restarted && m.Topic.Durability(s.standard) == log.DurabilityOS && !(plant.Enabled && plant.Is(plant.LeaderEpochKept)) {
 			next.Require(m.EpochKey(), leaderepoch.NeedLost)
 		}
-		if p := c.partitionMap.find(m.Partition); p.log != nil {
+		p := c.partitionMap.find(m.Partition)
+		if _, dropped := s.recovery.Dropped(); dropped && p.log == nil { // its recovery will not see that run
+			next.Require(m.EpochKey(), leaderepoch.NeedLost)
+		}
+		if p.log != nil {
 			c.epochs.begin(next, m, p.log, byClock)
 		} else if p.around != nil {
 			awaitEpoch(p.around, next[m.EpochKey()])

@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -247,6 +248,47 @@ func TestUnackedCut_DamagedRun(t *testing.T) {
 	})
 }
 
+// TestUnackedCut_VanishedRun zeroes the run of an acknowledged append in a store that has fallen idle.
+func TestUnackedCut_VanishedRun(t *testing.T) {
+	for _, value := range []string{secretShare, secretLarge} {
+		synctest.Test(t, func(t *testing.T) {
+			s := newInterrupted(t, oncelog.CleanupDelete)
+			s.crash(value)
+			time.Sleep(100 * time.Millisecond)
+			synctest.Wait()
+			left := s.mem.CrashClone(vfs.CrashOptions{})
+			overwriteAt(t, left, journalPath, s.runPos, make([]byte, 4096))
+			if _, err := oncelog.Open("data", oncelog.Options{FS: left}); !errors.Is(err, oncelog.ErrJournalDamaged) {
+				t.Errorf("opened with %v, want a damaged journal", err)
+			}
+		})
+	}
+}
+
+// TestUnackedCut_DamagedRunOnFullDisk checks that what may be acknowledged is never cut without a copy.
+func TestUnackedCut_DamagedRunOnFullDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newInterrupted(t, oncelog.CleanupDelete)
+		s.crash(secretShare)
+		left := s.mem.CrashClone(vfs.CrashOptions{})
+		overwriteAt(t, left, journalPath, s.runPos+100, []byte("damage"))
+		full := faultfs.New(left, faultfs.Plan{Hook: refuseCopies})
+		if opened, err := oncelog.Open("data", oncelog.Options{FS: full}); err == nil {
+			s.must(opened.Close(t.Context()))
+		}
+		if b, err := vfs.ReadFile(left, firstOfT, 1<<30); err != nil || !bytes.Contains(b, []byte(secret)) {
+			t.Errorf("the segment has lost the record: %v", err)
+		}
+	})
+}
+
+func refuseCopies(op faultfs.Op) error {
+	if op.Kind == faultfs.Write && filepath.Ext(op.Name) == ".cut" {
+		return syscall.ENOSPC
+	}
+	return nil
+}
+
 func TestUnackedCut_RepeatedCrashes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newInterrupted(t, oncelog.CleanupDelete)
@@ -264,12 +306,7 @@ func TestUnackedCut_RepeatedCrashes(t *testing.T) {
 
 func TestUnackedCut_FullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := openInterrupted(t, newInterrupted(t, oncelog.CleanupDelete).crash(secretShare), func(op faultfs.Op) error {
-			if op.Kind == faultfs.Write && filepath.Ext(op.Name) == ".cut" {
-				return syscall.ENOSPC
-			}
-			return nil
-		})
+		s := openInterrupted(t, newInterrupted(t, oncelog.CleanupDelete).crash(secretShare), refuseCopies)
 		s.put(batch.Plain, "second")
 		s.checkErased([]string{"first", "second"})
 		entries, err := s.mem.ReadDir("data/t-0")

@@ -41,8 +41,8 @@ type flights struct {
 	// alone is set if the next run must be written by the flusher itself: after a large run, because bulk
 	// data gains more from large runs than from overlap, and after a write that has to be repeated.
 	alone bool
-	// unproven is set while the last run that was written does not prove all runs before it. The
-	// journal's goroutine reads it without the lock.
+	// unproven is set while the last run that was written does not prove all runs before it, or has
+	// references. The journal's goroutine reads it without the lock.
 	unproven atomic.Bool
 	// landable is set by a flight that has ended, without the lock. The next release lands it.
 	landable atomic.Bool
@@ -288,8 +288,9 @@ func (j *Journal) rewind(first *flight) {
 	j.advanceLocked()
 }
 
-// prove writes a run without entries if the journal has fallen idle after overlapping runs. Without a
-// later run that proves them, recovery would take damage in the last of them for a torn write.
+// prove writes a run without entries if the journal has fallen idle after overlapping runs or
+// references. Without a later run that proves them, recovery would take damage in the last of them for a
+// torn write.
 func (j *Journal) prove() {
 	if !j.flushMu.TryLock() {
 		j.startDelay()

@@ -241,6 +241,9 @@ func (j *Journal) flushRun() bool {
 	j.erasure.overwritten(j.current, &j.halves[j.current], j.pos)
 	j.take(run)
 	j.markDurable(run, size, j.encoded)
+	if j.flights.unproven.Load() {
+		j.startDelay() // see prove
+	}
 	return true
 }
 

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/invariant"
@@ -11,7 +12,10 @@ import (
 // nextHeader returns the header of a run at j.pos, and records that the run is about to be written.
 func (j *Journal) nextHeader(run []entry, size int64) runHeader {
 	behind := len(j.flights.list)
-	j.flights.unproven.Store(behind > 0)
+	// Recovery takes batches that no run refers to for unacknowledged. A run of references is so small that
+	// damage can remove it without a trace, so it needs a later run as its proof.
+	refers := slices.ContainsFunc(run, func(e entry) bool { return e.frame.Kind == KindReference })
+	j.flights.unproven.Store(behind > 0 || refers && j.delay != nil)
 	j.erasure.reached[j.current] = max(j.erasure.reached[j.current], j.pos+padded(size))
 	if plant.Enabled && plant.Is(plant.FlightsProven) {
 		behind = 0
