@@ -101,11 +101,15 @@ func (l *loop) deliver(responses []*pb.Message) {
 }
 
 // finishFlushes finishes the oldest writes, as far as they have ended. It waits for a write that is older than
-// a tick. A disk that hangs therefore blocks the loop, as it does in an inline write; see stall.go.
+// a tick. A disk that hangs therefore blocks the loop, as it does in an inline write; see stall.go. It waits only
+// once, so that heartbeats go out between the writes of a slow disk.
 func (l *loop) finishFlushes() error {
-	for len(l.flushes.inFlight) > 0 {
-		if f := l.flushes.inFlight[0]; !received(f.done) && l.now.Sub(f.began) < tickInterval {
-			break
+	for waited := false; len(l.flushes.inFlight) > 0; {
+		if f := l.flushes.inFlight[0]; !received(f.done) {
+			if waited || l.now.Sub(f.began) < tickInterval {
+				break
+			}
+			waited = true
 		}
 		if err := l.awaitFlushes(len(l.flushes.inFlight) - 1); err != nil {
 			return err

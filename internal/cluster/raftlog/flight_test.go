@@ -209,6 +209,22 @@ func checkProofs(t *testing.T) error {
 
 func TestLoad_OverlappingWritesProveOnlyFinishedOnes(t *testing.T) { must(t, checkProofs(t)) }
 
+// A write whose sync has failed may be whole. A power loss must not join it to a write of a later term.
+func TestStart_RefusedUntilFailedWriteIsReplaced(t *testing.T) {
+	fsys := faultfs.New(vfs.NewMem(), faultfs.Plan{})
+	l := begin(t, fsys)
+	add(t, l, 1, 70)
+	fsys.SetPlan(faultfs.FailNth(0, syscall.ENOSPC, faultfs.Sync))
+	if err := l.Append([]*pb.Entry{entry(102, 3, 70)}, nil, l.Progress()); !errors.Is(err, ErrNoRoom) {
+		t.Fatalf("a sync without space returns %v", err)
+	}
+	if l.Start([]*pb.Entry{entry(102, 4, 70)}, nil, l.Progress()) != nil {
+		t.Fatal("a write overlaps others before the failed one is replaced")
+	}
+	add(t, l, 1, 70)
+	startNext(t, l)
+}
+
 func TestFlight_HasItsOwnDescriptorAndHoldsItsBuffer(t *testing.T) {
 	l := begin(t, vfs.NewMem())
 	add(t, l, 1, 70)

@@ -103,7 +103,7 @@ func (r record) slot(pos int64) slot {
 // Mark stores the progress, and proves that the last entries were written whole: if they rot, Load
 // reports damage. It does nothing if both are done.
 func (l *Log) Mark(p Progress) error {
-	if l.marked && p == l.progress {
+	if l.marked && p == l.progress && !l.files[len(l.files)-1].abandoned {
 		return nil
 	}
 	f, err := l.room(l.last, blockBytes)
@@ -124,6 +124,8 @@ func (l *Log) flushInline(f *file) error {
 	}
 	if err != nil {
 		w.release()
+		// This write may be whole. Until another one has replaced it durably, a later one could be joined to it.
+		l.writer.settled = false
 		return OrNoRoom(err) // where blocks are copied on write. The next write covers the same pages
 	}
 	return l.add(f, w)
