@@ -23,6 +23,7 @@ func (p *purse) Take(bytes int) error {
 
 // allocated returns the bytes that do allocates while all pools are empty.
 func allocated(do func()) int {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // each processor would fill the pools again
 	var before, after runtime.MemStats
 	runtime.GC()
 	runtime.GC()
