@@ -144,8 +144,12 @@ func testHangingFollower(t *testing.T) {
 	disks[stuck].hang("late-0")
 	atTheLeader[kmsg.Response](k, createTopicRequest("late"))
 	until(t, "the node blames its store", healthHas(k.running[stuck], "its store to apply"))
-	if resp := at[kmsg.Response](k, stuck, nearbyFetch(k, stuck, "orders")); !refusedWith(resp, errorcode.NotLeaderOrFollower) {
-		t.Errorf("a Fetch gets %+v", resp)
+	resp := at[*kmsg.FetchResponse](k, stuck, nearbyFetch(k, stuck, "orders"))
+	if !refusedWith(resp, errorcode.NotLeaderOrFollower) {
+		t.Fatalf("a Fetch gets %+v", resp)
+	}
+	if to := resp.Topics[0].Partitions[0].PreferredReadReplica; to < 0 || to == stuck {
+		t.Errorf("the consumer is sent to node %d, want the leader", to)
 	}
 	until(t, "the leader serves the rack", func() bool {
 		return atTheLeader[*kmsg.FetchResponse](k, nearbyFetch(k, stuck, "orders")).Topics[0].Partitions[0].PreferredReadReplica == -1

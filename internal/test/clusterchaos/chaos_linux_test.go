@@ -197,7 +197,9 @@ func (r *run) work(torment func()) {
 	atLeader, atFollower := content{}, content{}
 	r.seen = []content{atLeader, atFollower}
 	readers.Go(func() { r.watch(reading, atLeader, &arrived[0]) })
-	readers.Go(func() { r.watch(reading, atFollower, &arrived[1], kgo.Rack(rack(2))) })
+	// Once its metadata lacks a follower, franz-go never asks that node, and so is not sent to the leader.
+	recheck := kgo.RecheckPreferredReplicaInterval(patience / 3)
+	readers.Go(func() { r.watch(reading, atFollower, &arrived[1], kgo.Rack(rack(2)), recheck) })
 	writers.Go(func() { r.rotate(working) })
 	for _, node := range nodes {
 		writers.Go(func() { r.tryRights(working, node) })
