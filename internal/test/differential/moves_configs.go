@@ -20,6 +20,8 @@ var (
 	numbers  = []string{"1", "100", "86400000", "86400000", "0", "-1", "-2", "2147483647", "2147483648", "9223372036854775807"}
 	sizes    = []string{"1048576", "10485760", "1073741824", "2147483647", "1048575", "4", "0", "-1"}
 	replicas = []string{"", "*", "0:1", "0:1,1:1", "0", "0:1,*"}
+	// Kafka accepts an index of 4 bytes, but then cannot start again, because no entry fits into it.
+	indexSizes = []string{"1048576", "10485760", "1073741824", "2147483647", "1048575", "12", "3", "-1"}
 )
 
 // configValues has values for each configuration of topics, valid ones and others.
@@ -29,7 +31,7 @@ var configValues = map[string][]string{
 	"compression.gzip.level": {"-1", "0", "1", "9", "10"}, "compression.lz4.level": {"0", "1", "17", "18"},
 	"compression.zstd.level": {"-131073", "-131072", "0", "22", "23"},
 	"message.timestamp.type": {"CreateTime", "LogAppendTime"}, "min.cleanable.dirty.ratio": {"0", "0.25", ".5", "1", "1e-1", "1.5", "-0.1", "0.50"},
-	"min.insync.replicas": {"1", "2", "0"}, "segment.bytes": sizes, "segment.index.bytes": sizes, "max.message.bytes": sizes,
+	"min.insync.replicas": {"1", "2", "0"}, "segment.bytes": sizes, "segment.index.bytes": indexSizes, "max.message.bytes": sizes,
 	"follower.replication.throttled.replicas": replicas, "leader.replication.throttled.replicas": replicas,
 	"preallocate": {"false"}, "remote.log.copy.disable": booleans, "remote.log.delete.on.disable": booleans, "remote.storage.enable": booleans,
 	"unclean.leader.election.enable": booleans, "delete.retention.ms": numbers, "file.delete.delay.ms": numbers, "flush.messages": numbers,
