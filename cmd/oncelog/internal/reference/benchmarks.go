@@ -27,7 +27,14 @@ func (r *Results) headlines() (columns []string, rows []Row) {
 	return r.Columns, rows
 }
 
-// Page returns the benchmark page.
+// isMeasured reports whether the table has any value.
+func (t *Table) isMeasured() bool {
+	return slices.ContainsFunc(t.Rows, func(row Row) bool {
+		return slices.ContainsFunc(row.Values, func(v *float64) bool { return v != nil })
+	})
+}
+
+// Page returns the benchmark page. It leaves out the tables that were never measured.
 func (r *Results) Page() string {
 	p := newPage("Benchmarks", "bench/results.json")
 	for _, paragraph := range r.About {
@@ -35,6 +42,9 @@ func (r *Results) Page() string {
 	}
 	for i := range r.Tables {
 		table := &r.Tables[i]
+		if !table.isMeasured() {
+			continue
+		}
 		p.text("## " + table.Title)
 		p.text(table.Method)
 		p.results(table.Columns, table.Ratio, table.Rows)

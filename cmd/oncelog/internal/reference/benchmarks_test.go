@@ -68,3 +68,13 @@ func TestReadResults_Incomplete(t *testing.T) {
 		}
 	}
 }
+
+func TestPage_LeavesOutUnmeasuredTables(t *testing.T) {
+	table := func(title string, value *float64) Table {
+		return Table{Title: title, Columns: []string{"a", "b"}, Rows: []Row{{Name: "rate", Values: []*float64{nil, value}}}}
+	}
+	r := Results{Tables: []Table{table("Planned", nil), table("Measured", new(0.0))}}
+	if page := r.Page(); strings.Contains(page, "Planned") || !strings.Contains(page, "## Measured") {
+		t.Errorf("the page is:\n%s", page)
+	}
+}
