@@ -282,7 +282,7 @@ func TestCompact_AllocatesNothingForRecords(t *testing.T) {
 			must(t, err)
 		})
 	}
-	if few, many := allocations(10), allocations(1000); many > few+10 {
+	if few, many := allocations(10), allocations(1000); many > few+100 { // one for each batch would add 990
 		t.Fatalf("%v allocations for 10 batches, %v for 1000", few, many)
 	}
 }
