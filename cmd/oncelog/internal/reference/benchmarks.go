@@ -27,10 +27,10 @@ func (r *Results) headlines() (columns []string, rows []Row) {
 	return r.Columns, rows
 }
 
-// isMeasured reports whether the table has any value.
+// isMeasured reports whether the table has any value or ratio.
 func (t *Table) isMeasured() bool {
 	return slices.ContainsFunc(t.Rows, func(row Row) bool {
-		return slices.ContainsFunc(row.Values, func(v *float64) bool { return v != nil })
+		return len(row.Ratio) > 0 || slices.ContainsFunc(row.Values, func(v *float64) bool { return v != nil })
 	})
 }
 

@@ -73,8 +73,9 @@ func TestPage_LeavesOutUnmeasuredTables(t *testing.T) {
 	table := func(title string, value *float64) Table {
 		return Table{Title: title, Columns: []string{"a", "b"}, Rows: []Row{{Name: "rate", Values: []*float64{nil, value}}}}
 	}
-	r := Results{Tables: []Table{table("Planned", nil), table("Measured", new(0.0))}}
-	if page := r.Page(); strings.Contains(page, "Planned") || !strings.Contains(page, "## Measured") {
+	r := Results{Tables: []Table{table("Planned", nil), table("Measured", new(0.0)), table("Measured", nil)}}
+	r.Tables[2].Ratio, r.Tables[2].Rows[0].Ratio = "Ratio", []float64{2}
+	if page := r.Page(); strings.Contains(page, "Planned") || strings.Count(page, "## Measured") != 2 {
 		t.Errorf("the page is:\n%s", page)
 	}
 }
