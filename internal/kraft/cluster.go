@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -18,7 +20,8 @@ type Cluster struct {
 	// Brokers has the dynamic configurations by node id, and under "" those of all brokers.
 	Brokers map[string]map[string]string
 	Access
-	// Others describes the quotas, the configurations of groups and metrics, and the delegation tokens.
+	Quotas []Quota
+	// Others describes the configurations of groups and metrics, the delegation tokens, and quotas that are not finite.
 	Others []string
 	End    int64 // the offset after the last record
 }
@@ -28,6 +31,28 @@ type Configured struct {
 	Name    string
 	Configs map[string]string
 }
+
+// Quota is one quota of an entity.
+type Quota struct {
+	Entity map[string]*string `json:"entity"` // names by their type; nil: the default
+	Key    string             `json:"key"`
+	Value  float64            `json:"value"`
+}
+
+// String describes the quota without its value. The text is the same only for the same key and entity.
+func (q Quota) String() string {
+	var parts []string
+	for _, kind := range slices.Sorted(maps.Keys(q.Entity)) {
+		if name := q.Entity[kind]; name == nil {
+			parts = append(parts, "default "+kind)
+		} else {
+			parts = append(parts, fmt.Sprintf("%s %q", kind, *name))
+		}
+	}
+	return "quota " + q.Key + " of " + strings.Join(parts, " and ")
+}
+
+func (q Quota) isFinite() bool { return !math.IsNaN(q.Value) && !math.IsInf(q.Value, 0) }
 
 // Access has the access rules and the SCRAM credentials.
 type Access struct {
@@ -93,13 +118,22 @@ func ReadCluster(fsys vfs.FS, dir string, tornEnd bool) (*Cluster, error) {
 	c.Credentials = slices.SortedFunc(maps.Values(m.credentials), func(a, b Credential) int {
 		return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.Mechanism, b.Mechanism))
 	})
+	for _, name := range slices.Sorted(maps.Keys(m.quotas)) {
+		if q := m.quotas[name]; q.isFinite() {
+			c.Quotas = append(c.Quotas, q)
+		}
+	}
 	c.Others, c.End = m.others(), m.end
 	return c, nil
 }
 
 // others returns Cluster.Others.
-func (m *metadata) others() []string {
-	list := slices.Collect(maps.Keys(m.quotas))
+func (m *metadata) others() (list []string) {
+	for name, q := range m.quotas {
+		if !q.isFinite() {
+			list = append(list, name)
+		}
+	}
 	kinds := map[int8]string{groupResource: "group", metricsResource: "client metrics"}
 	for of, configs := range m.configs {
 		for key := range configs {

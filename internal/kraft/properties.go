@@ -21,6 +21,10 @@ const TakenProperty = "kafka.taken"
 // until a broker has added it to its own rules and users.
 const AccessProperty = "kafka.access"
 
+// QuotasProperty is the property of a store with the JSON of a list of Quota, from the time it is taken
+// until a broker has added it to its own quotas.
+const QuotasProperty = "kafka.quotas"
+
 // AccessLostProperty marks a store whose manifest a repair has made anew, until a broker has reported
 // that its access rules and users are lost.
 const AccessLostProperty = "access.lost"

@@ -3,8 +3,7 @@ package kraft
 import (
 	"bytes"
 	"fmt"
-	"slices"
-	"strings"
+	"math"
 
 	"github.com/oncelog/oncelog/internal/wire"
 )
@@ -54,8 +53,8 @@ type metadata struct {
 	configs     map[resource]map[string]string
 	rules       map[[16]byte]Rule
 	credentials map[credentialKey]Credential
-	quotas      map[string]bool // by their descriptions
-	tokens      map[string]bool // by id
+	quotas      map[string]Quota // by their descriptions
+	tokens      map[string]bool  // by id
 
 	ongoing bool     // a transaction has begun
 	held    [][]byte // its records, which count when it ends
@@ -70,7 +69,7 @@ type metadata struct {
 
 func newMetadata() *metadata {
 	return &metadata{topics: map[[16]byte]string{}, replicas: map[partitionKey]int{}, configs: map[resource]map[string]string{},
-		rules: map[[16]byte]Rule{}, credentials: map[credentialKey]Credential{}, quotas: map[string]bool{}, tokens: map[string]bool{}, whole: true}
+		rules: map[[16]byte]Rule{}, credentials: map[credentialKey]Credential{}, quotas: map[string]Quota{}, tokens: map[string]bool{}, whole: true}
 }
 
 // sound reports whether no records are missing, except possibly at the end.
@@ -104,7 +103,7 @@ func (m *metadata) apply(value []byte) {
 	default:
 		m.applyTopic(kind, &r)
 		m.applyAccess(kind, &r)
-		m.applyOther(kind, r)
+		m.applyToken(kind, r)
 		if r.Err != nil {
 			m.suspect("a record of type %d before offset %d cannot be read: %w", kind, m.end, r.Err)
 		}
@@ -151,7 +150,7 @@ func (m *metadata) applyTopic(kind uint32, r *wire.Reader) {
 	}
 }
 
-// applyAccess applies a record about access rules or users, and ignores others.
+// applyAccess applies a record about access rules, users or quotas, and ignores others.
 func (m *metadata) applyAccess(kind uint32, r *wire.Reader) {
 	switch kind {
 	case ruleRecord:
@@ -170,28 +169,35 @@ func (m *metadata) applyAccess(kind uint32, r *wire.Reader) {
 		}
 	case removeCredentialRecord:
 		delete(m.credentials, credentialKey{r.Text(), r.Int8()})
+	case quotaRecord:
+		m.applyQuota(r)
 	}
 }
 
-// applyOther applies a record about quotas or delegation tokens, and ignores others. These are only
-// reported, so one that cannot be read does not stop the rest.
-func (m *metadata) applyOther(kind uint32, r wire.Reader) {
+// applyQuota applies a record about a quota.
+func (m *metadata) applyQuota(r *wire.Reader) {
+	q := Quota{Entity: map[string]*string{}}
+	for range r.Count(3) {
+		kind, name := r.Text(), r.Nullable()
+		if q.Entity[kind] = nil; name != nil {
+			q.Entity[kind] = new(string(name))
+		}
+		r.Tags(func(uint32, *wire.Reader) {})
+	}
+	q.Key, q.Value = r.Text(), math.Float64frombits(uint64(r.Int64()))
+	switch removed := r.Int8() != 0; {
+	case r.Err != nil:
+	case removed:
+		delete(m.quotas, q.String())
+	default:
+		m.quotas[q.String()] = q
+	}
+}
+
+// applyToken applies a record about delegation tokens, and ignores others. These are only reported, so
+// one that cannot be read does not stop the rest.
+func (m *metadata) applyToken(kind uint32, r wire.Reader) {
 	switch kind {
-	case quotaRecord:
-		var entities []string
-		for range r.Count(3) {
-			of, name := r.Text(), r.Nullable()
-			if r.Tags(func(uint32, *wire.Reader) {}); name == nil {
-				name = []byte("<default>")
-			}
-			entities = append(entities, of+" "+string(name))
-		}
-		slices.Sort(entities)
-		quota := "quota " + r.Text() + " of " + strings.Join(entities, " and ")
-		r.Int64() // its value
-		if m.quotas[quota] = true; r.Int8() != 0 {
-			delete(m.quotas, quota)
-		}
 	case tokenRecord:
 		r.Text() // its owner
 		r.Text() // who asked for it

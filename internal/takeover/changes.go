@@ -16,6 +16,7 @@ type mark struct {
 	End    int64             `json:"end"`
 	Node   string            `json:"node"`             // a digest of rules, users and configurations of brokers
 	Topics map[string]string `json:"topics,omitempty"` // digests of the configurations that are not empty, by topic
+	Quotas string            `json:"quotas,omitempty"` // a digest; "": there were none, or the release took none
 }
 
 func markOf(cluster *kraft.Cluster) mark {
@@ -24,6 +25,9 @@ func markOf(cluster *kraft.Cluster) mark {
 		if len(t.Configs) > 0 {
 			m.Topics[t.Name] = digest(t.Configs)
 		}
+	}
+	for _, q := range cluster.Quotas {
+		m.Quotas = digest(m.Quotas, q.String(), fmt.Sprint(q.Value))
 	}
 	return m
 }
@@ -41,8 +45,8 @@ func (p *Plan) setMark(m mark) error {
 }
 
 // takeChanges takes what Kafka has changed since the metadata was taken. A topic gets Kafka's
-// configuration if Kafka has changed it, since an earlier one may remove records. Rules, users and
-// defaults are only added, and only with Force: the store does not record which are Kafka's.
+// configuration if Kafka has changed it, since an earlier one may remove records. Rules, users,
+// quotas and defaults are only added, and only with Force: the store does not record which are Kafka's.
 func (p *Plan) takeChanges(c *catalog.Catalog, cluster *kraft.Cluster, mode Mode) error {
 	var before mark
 	text := c.StoredProperty(kraft.TakenProperty)
@@ -53,7 +57,7 @@ func (p *Plan) takeChanges(c *catalog.Catalog, cluster *kraft.Cluster, mode Mode
 		return fmt.Errorf("read %s of the store: %w", kraft.TakenProperty, err)
 	}
 	now := markOf(cluster)
-	if now.End < before.End || now.End == before.End && now.Node == before.Node {
+	if now.End < before.End || now.End == before.End && now.Node == before.Node && now.Quotas == before.Quotas {
 		return nil
 	}
 	switch {
@@ -64,6 +68,15 @@ func (p *Plan) takeChanges(c *catalog.Catalog, cluster *kraft.Cluster, mode Mode
 		}
 	default:
 		p.changed, now.Node = true, before.Node
+	}
+	switch {
+	case now.Quotas == before.Quotas:
+	case mode == Force:
+		if err := p.takeQuotas(cluster); err != nil {
+			return err
+		}
+	default:
+		p.newQuotas, now.Quotas = true, before.Quotas
 	}
 	for _, t := range c.Topics() {
 		s := topicconfig.Of(&t)

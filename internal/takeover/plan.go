@@ -31,11 +31,13 @@ type Plan struct {
 	Settings   map[string]topicconfig.Settings // by topic
 	Properties map[string]string               // of the store
 
-	taken    *kraft.Cluster // if it is taken for the first time
-	withheld *kraft.Cluster // if it is not taken, because the directory was in use before
-	changed  bool           // Kafka has changed rules, users or defaults since they were taken
-	unread   error          // why the metadata that should be taken cannot be
-	left     []string       // configurations that are not possible here
+	taken     *kraft.Cluster // if it is taken for the first time
+	withheld  *kraft.Cluster // if it is not taken, because the directory was in use before
+	changed   bool           // Kafka has changed rules, users or defaults since they were taken
+	quotas    int            // how many are taken
+	newQuotas bool           // Kafka has other quotas than those that were taken
+	unread    error          // why the metadata that should be taken cannot be
+	left      []string       // configurations that are not possible here
 }
 
 // IsNode reports whether the directory has this node id, or none. A damaged meta.properties confirms
@@ -119,13 +121,25 @@ func (p *Plan) takeNode(c *catalog.Catalog, cluster *kraft.Cluster) error {
 	if err != nil {
 		return err
 	}
-	p.Properties = map[string]string{kraft.StateProperty: kraft.Taken, kraft.NodeProperty: node, kraft.ClusterProperty: id}
+	if err := p.takeQuotas(cluster); err != nil {
+		return err
+	}
+	maps.Copy(p.Properties, map[string]string{kraft.StateProperty: kraft.Taken, kraft.NodeProperty: node, kraft.ClusterProperty: id})
 	if len(cluster.Rules)+len(cluster.Credentials) > 0 {
 		p.Properties[kraft.AccessProperty] = string(access)
 	}
 	p.Defaults.Node, p.Defaults.Cluster = merged(ofNode, p.Defaults.Node), merged(ofCluster, p.Defaults.Cluster)
 	p.taken, p.left = cluster, append(left, cluster.Others...)
 	return p.setMark(markOf(cluster))
+}
+
+// takeQuotas takes the quotas. After an error the plan is unchanged.
+func (p *Plan) takeQuotas(cluster *kraft.Cluster) error {
+	text, err := json.Marshal(cluster.Quotas)
+	if err == nil && len(cluster.Quotas) > 0 {
+		p.Properties[kraft.QuotasProperty], p.quotas = string(text), len(cluster.Quotas)
+	}
+	return err
 }
 
 // merged returns the values of Kafka, replaced by those that were set here.

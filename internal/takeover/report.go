@@ -26,6 +26,13 @@ func (p *Plan) Report(logger *slog.Logger, topics []catalog.TopicInfo, d *topicc
 		}
 		logger.Warn("took over the configurations of Kafka's topics", "count", len(list), "topics", some(list))
 	}
+	if p.quotas > 0 {
+		logger.Warn("took over Kafka's quotas", "count", p.quotas)
+	}
+	if p.newQuotas {
+		logger.Warn("Kafka's metadata has other quotas than those that were taken over, and these have no effect. " +
+			"Start once with oncelog.take.over=force to add what is new, and repeat the other changes here")
+	}
 	if len(p.left) > 0 {
 		logger.Warn("some of Kafka's configurations are not possible here, and were not taken over", "configurations", some(p.left))
 	}
