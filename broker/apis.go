@@ -60,7 +60,7 @@ var apiTable = []apiEntry{
 	{answer(0, 0, describeUsers), afterLogin, fromController, denies, serial, typed(refuseDescribeUsers)},
 	{answer(0, 0, alterUsers), afterLogin, toController, denies, serial, typed(refuseAlterUsers)},
 	{answer(0, 1, describeQuotas), afterLogin, ofUsers, denies, serial, nil},
-	{answer(0, 1, alterQuotas), afterLogin, ofUsers, denies, serial, nil},
+	{answer(0, 1, alterQuotas), afterLogin, toController, denies, serial, typed(refuseAlterQuotas)},
 
 	{answer(0, 2, describeCluster), afterLogin, ofUsers, unrestricted, serial, nil},
 	{answer(0, 4, describeLogDirs), afterLogin, ofUsers, denies, serial, nil},

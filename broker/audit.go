@@ -28,6 +28,7 @@ const (
 	rulesRemoved
 	passwordSet
 	passwordDeleted
+	quotaChanged
 	groupDeleted
 	membersRemoved
 	offsetsSet
@@ -54,6 +55,7 @@ var changeMessages = [changeKinds]string{
 	rulesRemoved:        "removed ACLs",
 	passwordSet:         "set a password",
 	passwordDeleted:     "deleted a password",
+	quotaChanged:        "changed a quota",
 	groupDeleted:        "deleted a group",
 	membersRemoved:      "removed members from a group",
 	offsetsSet:          "set offsets of a group without being a member",

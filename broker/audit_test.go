@@ -53,7 +53,7 @@ var withoutChanges = []kmsg.Key{
 	kmsg.Produce, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.EndTxn, kmsg.TxnOffsetCommit,
 	kmsg.JoinGroup, kmsg.SyncGroup, kmsg.Heartbeat, kmsg.ConsumerGroupHeartbeat,
 
-	kmsg.AlterClientQuotas, kmsg.ElectLeaders, kmsg.AlterReplicaLogDirs,
+	kmsg.ElectLeaders, kmsg.AlterReplicaLogDirs,
 	kmsg.UpdateFeatures, // the only feature that can change is the level of a cluster, and there is one level so far
 }
 
@@ -99,6 +99,10 @@ func changesAlone(hanging int64) []audited {
 		{&kmsg.AlterUserSCRAMCredentialsRequest{Upsertions: []kmsg.AlterUserSCRAMCredentialsRequestUpsertion{{Name: "hr", Mechanism: 1, Iterations: 4096,
 			Salt: []byte("secret"), SaltedPassword: []byte("secret")}}}, `"set a password" user=hr`},
 		{&kmsg.AlterUserSCRAMCredentialsRequest{Deletions: []kmsg.AlterUserSCRAMCredentialsRequestDeletion{{Name: "hr", Mechanism: 1}}}, `"deleted a password" user=hr`},
+		{setQuota("user=hr,client-id", "producer_byte_rate", 1<<20), `"changed a quota" entity="default client-id and user hr" change="set producer_byte_rate=1048576"`},
+		{setQuota("user=hr,client-id", "producer_byte_rate", 1<<20), ""},
+		{setQuota("user=hr,client-id", "producer_byte_rate", -1), ""},
+		{setQuota("user=hr,client-id", "producer_byte_rate", 0), `"changed a quota" entity="default client-id and user hr" change="delete producer_byte_rate"`},
 		{commit("missing"), ""},
 		{commit("a"), `"set offsets of a group without being a member" ` + group + ` offsets="a-0 at 5"`},
 		{commit("b"), `"set offsets of a group without being a member" ` + group + ` offsets="b-0 at 5"`},

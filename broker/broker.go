@@ -32,7 +32,8 @@ type Broker struct {
 	sessions    *fetchsession.Cache
 	account     *memory.Account
 	groupMemory *memory.Share // of account, for groups and their members
-	patient     atomic.Int64  // patientMax, except in tests
+	throttling  throttling
+	patient     atomic.Int64 // patientMax, except in tests
 
 	present atomic.Pointer[role]
 	roles   atomic.Int64 // that were made
@@ -140,6 +141,7 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 	b.account = memory.NewAccount(o.MemoryMax)
 	b.groupMemory = b.account.Share(o.MemoryMax / 2)
 	b.sessions = fetchsession.NewCache(b.account.Share(o.MemoryMax/4), o.weightMax())
+	b.throttling.meter = o.Quotas.newMeter()
 	b.patient.Store(int64(patientMax))
 	if b.logger == nil {
 		b.logger = slog.New(slog.DiscardHandler)
@@ -205,6 +207,9 @@ func (b *Broker) accept(l *listener) {
 			continue
 		}
 		c := newConn(b, l, n)
+		if b.throttleNew(c) {
+			continue
+		}
 		if err := b.add(c); err != nil {
 			if !errors.Is(err, errClosing) {
 				b.refused.Add(1)

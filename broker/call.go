@@ -21,6 +21,8 @@ type call struct {
 	access access  // authorizes the request
 	audit  auditor // logs its changes
 	memory budget  // is charged for it
+
+	metering *metering // charges it to the quotas of the client
 }
 
 // use sets the role with which the request is answered.

@@ -233,12 +233,14 @@ func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
 	return r, nil
 }
 
-// identity has the properties that a role is made of: the cluster id, users, rules, log levels and
-// the configurations of groups.
-type identity [5]string
+// identity has the properties that a role is made of: the cluster id, users, rules, log levels,
+// the configurations of groups, and quotas.
+type identity [6]string
 
 func identityOf(store *oncelog.Store) (texts identity, err error) {
-	names := identity{clusterProperty, auth.UsersProperty, auth.RulesProperty, levelsProperty, groupConfigsProperty}
+	names := identity{
+		clusterProperty, auth.UsersProperty, auth.RulesProperty, levelsProperty, groupConfigsProperty, quotasProperty,
+	}
 	for i, name := range names {
 		if texts[i], err = store.Property(name); err != nil {
 			break

@@ -144,6 +144,7 @@ func (k *clustered) answer(ctx context.Context, from int32, request []byte) ([]b
 		return nil, err
 	}
 	q.reply.response.SetVersion(h.version)
+	q.call.metering.report(q.reply.response) // the other node mutes the connection
 	if _, err := q.payWhole(q.reply.response); err != nil {
 		return nil, err
 	}

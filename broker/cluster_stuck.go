@@ -38,6 +38,10 @@ func (l *lateOffsets) expect(c *conn, id string) {
 	timer = time.AfterFunc(offsetsLateMax, func() {
 		l.mu.Lock()
 		late := l.timers[id] == timer
+		if unmuted := c.muting.until.age(); late && unmuted < offsetsLateMax { // a throttled client has to wait
+			late = false
+			timer.Reset(offsetsLateMax - unmuted)
+		}
 		if late {
 			delete(l.timers, id)
 		}

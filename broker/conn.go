@@ -52,6 +52,7 @@ type conn struct {
 	login     login
 	unseen    unseen
 	producing producing
+	muting    muting
 
 	addedOffsets bool // of that goroutine too; see lateOffsets
 
@@ -188,12 +189,13 @@ func (c *conn) secure() error {
 func (c *conn) readAll() error {
 	r := bufio.NewReaderSize(c.net, readBytes)
 	for {
+		c.awaitUnmuted()
 		if err := c.awaitRequest(r); err != nil {
 			return err
 		}
 		for more := true; more; {
 			err := c.serveRequest(r)
-			more = err == nil && c.hasAppend(r) && c.broker.stopping.Err() == nil
+			more = err == nil && !c.muting.isMuted() && c.hasAppend(r) && c.broker.stopping.Err() == nil
 			if err := cmp.Or(err, c.afterRequest(more)); err != nil {
 				return err
 			}
@@ -243,6 +245,9 @@ func (c *conn) serveRequest(r *bufio.Reader) error {
 	size, key, err := c.readSize(r)
 	if err != nil {
 		return err
+	}
+	if key == produceKey && !c.muting.produces {
+		c.awaitEarlierDebt(r, size)
 	}
 	free := freeBytes
 	if c.awaitTurn(key) >= freeRequests {

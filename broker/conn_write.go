@@ -20,6 +20,7 @@ func (c *conn) write(q *request) error {
 		c.linger(-1)
 	}
 	resp.SetVersion(h.version)
+	q.call.metering.report(resp)
 	if q.api != nil {
 		q.api.stats.errors.addAll(resp)
 	}
@@ -46,6 +47,7 @@ func (c *conn) write(q *request) error {
 	if isFetch {
 		var frame net.Buffers
 		frame, out.B = records.encode(out.B, h)
+		q.call.metering.fetched(frame)
 		return c.writeFetch(frame, records)
 	}
 	out.B = appendResponse(out.B, h, resp)

@@ -28,7 +28,7 @@ func createPartitions(c *call, req *kmsg.CreatePartitionsRequest) *kmsg.CreatePa
 			added, err = c.checkGrowth(&t, left)
 		}
 		if left -= added; err == nil && !req.ValidateOnly {
-			err = c.grow(&t)
+			err = c.grow(&t, added)
 		}
 		named[t.Topic] = 0
 		a := kmsg.NewCreatePartitionsResponseTopic()
@@ -74,7 +74,10 @@ func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (adde
 	return added, nil
 }
 
-func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic) error {
+func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic, added int) error {
+	if err := c.metering.mutate(added, c.version >= createPartitionsStrict); err != nil {
+		return err
+	}
 	err := c.audit.logChange(c.store.AddPartitions(c.ctx, t.Topic, int(t.Count)), partitionsAdded, "topic", t.Topic,
 		"partitions", t.Count)
 	c.groups.TopicsChanged()

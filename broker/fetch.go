@@ -28,6 +28,9 @@ const fetchBytesMax = 55 << 20
 
 // fetch answers Fetch. If there are not enough records it waits for them.
 func fetch(c *call, req *kmsg.FetchRequest) reply {
+	if c.metering.throttlesFetch(req) {
+		return ready(throttledFetch(c, req))
+	}
 	acls := c.acls.Version()
 	session, err := c.sessions.Begin(&c.memory, req)
 	if err != nil {

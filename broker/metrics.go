@@ -19,6 +19,9 @@ type Metrics struct {
 	SentBytes          int64
 	LoginsRefused      int64
 	Requests           []RequestMetrics // by API, without those that were never used
+
+	ConnectionsThrottled int            // that are not read now, because of a quota
+	Quotas               []QuotaMetrics // one for each kind of quota
 }
 
 // RequestMetrics are those of one API. The duration of a request ends when its response is sent,
@@ -69,6 +72,7 @@ func (b *Broker) Metrics() Metrics {
 	m.Connections = len(b.conns)
 	b.mu.Unlock()
 	m.MemoryBytes = b.account.Used()
+	m.ConnectionsThrottled, m.Quotas = int(b.throttling.muted.Load()), b.quotaMetrics()
 	for key, a := range b.apis {
 		r := RequestMetrics{API: kmsg.NameForKey(key), Count: a.stats.count.Load(), Duration: time.Duration(a.stats.nanos.Load())}
 		r.Errors = a.stats.errors.byCode()

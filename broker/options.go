@@ -73,6 +73,7 @@ type Options struct {
 	TakeOver oncelog.TakeOver
 
 	Groups GroupOptions
+	Quotas QuotaOptions
 
 	RequestBytesMax int // a connection that announces a larger request is closed; 0: 100 MiB
 	// MemoryMax limits the memory that clients make the broker hold: requests, their decompressed
@@ -138,7 +139,7 @@ func (o Options) Validate() error {
 	case o.IdleMax < 0:
 		return bad("IdleMax is %v, want 0 (10 min) or more", o.IdleMax)
 	}
-	if err := cmp.Or(o.checkCluster(), o.checkKafka(), o.checkDeclared()); err != nil {
+	if err := cmp.Or(o.checkCluster(), o.checkKafka(), o.checkDeclared(), o.Quotas.validate()); err != nil {
 		return err
 	}
 	for network, most := range o.ConnectionsOfHosts {

@@ -1,12 +1,10 @@
 package broker_test
 
 import (
-	"errors"
 	"slices"
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -45,18 +43,5 @@ func TestProduce_NamesAllBadRecords(t *testing.T) {
 	}
 	if answer.ErrorCode != kerr.InvalidRecord.Code || !slices.Equal(bad, []int32{0, 2}) {
 		t.Errorf("code %d for the records %v", answer.ErrorCode, bad)
-	}
-}
-
-func TestQuotas_Refused(t *testing.T) {
-	a := admin(t, start(t, "", broker.Options{}))
-	altered, err := a.AlterClientQuotas(t.Context(), []kadm.AlterClientQuotaEntry{{
-		Entity: kadm.ClientQuotaEntity{{Type: "user", Name: new("alice")}}, Ops: []kadm.AlterClientQuotaOp{{Key: "producer_byte_rate", Value: 1000}},
-	}})
-	if err != nil || len(altered) != 1 || !errors.Is(altered[0].Err, kerr.InvalidRequest) || altered[0].ErrMessage == "" {
-		t.Errorf("alter: %+v, %v", altered, err)
-	}
-	if all, err := a.DescribeClientQuotas(t.Context(), false, nil); err != nil || len(all) > 0 {
-		t.Errorf("describe: %+v, %v", all, err)
 	}
 }

@@ -50,6 +50,7 @@ func (q *request) setHeader(h header) {
 
 // handle decodes and dispatches a request that has passed conn.checkAuthentication, and sets its reply.
 func (q *request) handle(a *api, body []byte) error {
+	q.call.metering = q.newMetering(a)
 	req, err := q.decode(a.layouts[q.header.version](), body)
 	if err == nil {
 		err = q.call.memory.payResponse(a.expected.get())
@@ -59,6 +60,7 @@ func (q *request) handle(a *api, body []byte) error {
 	}
 	q.api, q.began = a, time.Now()
 	q.reply = q.dispatch(req)
+	q.charge(req, headerBytes+2+len(q.header.clientID)+len(body))
 	if q.reply.quiet {
 		return errElsewhere
 	}
@@ -72,7 +74,8 @@ func (q *request) handle(a *api, body []byte) error {
 // dispatch runs the checks that need the decoded request, and then the handler, which authorizes it. The handler
 // does not run for a request that a check has refused.
 func (q *request) dispatch(req kmsg.Request) reply {
-	if answer, done := q.checkLeadership(req); done {
+	answer, done := q.checkLeadership(req)
+	if q.call.metering.admit(); done {
 		return answer
 	}
 	if q.conn.broker.cluster == nil {

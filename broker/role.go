@@ -52,6 +52,7 @@ type role struct {
 
 	groupConfigs *groupConfigs
 	levels       logLevels
+	quotas       storedQuotas
 
 	ending context.Context // ends with the role, or when the broker stops: long waits end then
 	finish context.CancelFunc
@@ -77,6 +78,9 @@ func (b *Broker) newRole(store *oncelog.Store, policy AccessOptions) (r *role, e
 		return nil, err
 	}
 	if r.groupConfigs, err = loadGroupConfigs(store, b.options.Groups); err != nil {
+		return nil, err
+	}
+	if err := r.quotas.load(store, b.logger); err != nil {
 		return nil, err
 	}
 	if err := r.levels.byNode.Load(store, levelsProperty); err != nil {

@@ -50,7 +50,7 @@ func (c *call) topicFor(name string, create bool) (oncelog.TopicInfo, error) {
 	}
 	if (oncelog.TopicPartition{Topic: name}).Internal() {
 		err = c.store.CreateStateTopic(c.ctx, name)
-	} else {
+	} else if err = c.metering.autoCreate(c.options.Partitions); err == nil {
 		err = c.createTopic(name, c.options.Partitions, &topicconfig.Settings{})
 	}
 	if _, elsewhere := errors.AsType[*oncelog.StateError](err); elsewhere {

@@ -91,6 +91,7 @@ const (
 	GroupSubscribedToTopic      Code = 86
 	InvalidRecord               Code = 87
 	UnstableOffsetCommit        Code = 88
+	ThrottlingQuotaExceeded     Code = 89
 	ProducerFenced              Code = 90
 	ResourceNotFound            Code = 91
 	DuplicateResource           Code = 92

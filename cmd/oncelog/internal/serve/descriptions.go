@@ -34,6 +34,7 @@ func Sections() []Section {
 		{"Consumer groups", groupProperties},
 		{"TLS", tlsProperties},
 		{"Authentication and authorization", accessProperties},
+		{"Quotas", quotaProperties},
 		{"Cluster", clusterProperties},
 		{"Monitoring", monitoringProperties},
 	}
@@ -146,6 +147,13 @@ var groupProperties = []Description{
 }
 
 const widened = "oncelog widens the default to include the broker's own value."
+
+var quotaProperties = []Description{
+	{"quota.window.num", "integer", "11", "A client that has stayed below its quota may use that of all but one of these windows at once.", "A new client may use the quota of one window at once, and in Kafka that of all but one."},
+	{"quota.window.size.seconds", "integer", "1", "Length of such a window. It is also the longest throttle time for request time and for new connections.", ""},
+	{"controller.quota.window.num", "integer", "11", "A client may create or delete at once as many partitions as its `controller_mutation_rate` allows in this number of windows.", ""},
+	{"controller.quota.window.size.seconds", "integer", "1", "Length of such a window.", ""},
+}
 
 var tlsProperties = []Description{
 	{"ssl.keystore.location", "string", "", "File with the broker's private key and certificate chain.", ""},

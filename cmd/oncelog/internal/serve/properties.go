@@ -49,6 +49,11 @@ func (s *serving) effective() []property {
 		{"max.connections.per.ip", s.setLimitOfHost},
 		{"connections.max.idle.ms", orNoLimit(orDefault(duration(1, ms, &o.IdleMax)))},
 
+		{"quota.window.num", number(1, &o.Quotas.Windows)},
+		{"quota.window.size.seconds", duration(1, time.Second, &o.Quotas.WindowSize)},
+		{"controller.quota.window.num", number(1, &o.Quotas.ControllerWindows)},
+		{"controller.quota.window.size.seconds", duration(1, time.Second, &o.Quotas.ControllerWindowSize)},
+
 		{"authorizer.class.name", s.setAuthorizer},
 		{"super.users", s.setSuperUsers},
 		{"allow.everyone.if.no.acl.found", boolean(&o.Access.AllowWithoutRule)},
