@@ -42,7 +42,7 @@ func (c *Coordinator) claim(id string, again bool) *completion {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.entries[id]
-	if e == nil || !e.t.State.prepared() || e.completing {
+	if e == nil || !e.t.State.decided() || e.completing {
 		return nil
 	}
 	e.completing = true
@@ -185,7 +185,7 @@ func epochOf(l *log.Log) int32 {
 // markers. Otherwise readers would see only a part of these transactions.
 func (c *Coordinator) showDecided() (err error) {
 	c.each(func(e *entry) {
-		if !e.t.State.prepared() {
+		if !e.t.State.decided() {
 			return
 		}
 		for _, tp := range e.t.Partitions {

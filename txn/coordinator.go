@@ -294,7 +294,7 @@ func (c *Coordinator) Metrics() Metrics {
 		if e.t.State == Ongoing {
 			m.Ongoing++
 		}
-		if e.t.State.prepared() {
+		if e.t.State.decided() {
 			m.Completing++
 		}
 	})

@@ -52,7 +52,7 @@ func decideInit(s subject, expected batch.Producer, timeoutMs int32, now int64) 
 		return decision{}, ErrConcurrent
 	case asks && epoch != batch.None && expected.ID != current.ID && (expected.ID != s.PrevID || expected.Epoch < epochsUsed):
 		return decision{}, fenced(expected, current)
-	case s.State.prepared():
+	case s.State.decided():
 		return decision{}, ErrConcurrent
 	case s.State == Ongoing:
 		return decision{fence: true}, nil
@@ -94,7 +94,7 @@ func decideAdd(s subject, p batch.Producer, list []topic.Partition, tv2 bool, no
 	if err := s.identify(p); err != nil {
 		return decision{}, err
 	}
-	if s.State.prepared() {
+	if s.State.decided() {
 		return decision{}, ErrConcurrent
 	}
 	if s.State == Ongoing && s.hasAll(list) {
@@ -122,7 +122,7 @@ func decideVerify(s subject, id string, p batch.Producer, list []topic.Partition
 	if err := s.identify(p); err != nil {
 		return err
 	}
-	if s.State.prepared() {
+	if s.State.decided() {
 		return ErrConcurrent
 	}
 	if absent := s.missing(list); len(absent) > 0 {
@@ -147,7 +147,7 @@ func decideEnd(s subject, p batch.Producer, commit, tv2 bool, now int64) (decisi
 	}
 	switch s.State {
 	case Ongoing:
-		return prepare(s, commit, false, now), nil
+		return decideOutcome(s, commit, false, now), nil
 	case PrepareCommit, PrepareAbort:
 		if commit == (s.State == PrepareCommit) {
 			return decision{}, ErrConcurrent
@@ -176,7 +176,7 @@ func decideEndTV2(s subject, p batch.Producer, commit bool, now int64) (decision
 	}
 	current := p == client
 	retry := rotated || p.Epoch != lastEpoch && p.ID == client.ID && client.Epoch == p.Epoch+1
-	if accepted := current || retry; !accepted || retry && (s.State == Empty || s.State == Ongoing) || current && s.State.prepared() {
+	if accepted := current || retry; !accepted || retry && (s.State == Empty || s.State == Ongoing) || current && s.State.decided() {
 		return decision{}, fenced(p, client)
 	}
 	if s.pending != pendingNone {
@@ -184,19 +184,19 @@ func decideEndTV2(s subject, p batch.Producer, commit bool, now int64) (decision
 	}
 	switch {
 	case s.State == Ongoing, current && !commit: // an abort is valid even without an ongoing transaction
-		return prepare(s, commit, true, now), nil
+		return decideOutcome(s, commit, true, now), nil
 	case current:
 		return decision{}, s.cannotEnd(commit)
 	case commit != (s.State == PrepareCommit || s.State == CompleteCommit):
 		return decision{}, s.cannotEnd(commit)
-	case s.State.prepared():
+	case s.State.decided():
 		return decision{}, ErrConcurrent
 	}
 	return decision{target: *s.Transaction}, nil // once more
 }
 
-// prepare returns the decision to commit or abort.
-func prepare(s subject, commit, tv2 bool, now int64) decision {
+// decideOutcome returns the decision to commit or abort.
+func decideOutcome(s subject, commit, tv2 bool, now int64) decision {
 	d := decision{log: true, target: *s.Transaction}
 	t, client := &d.target, s.client()
 	t.PrevID, t.UpdatedMs = client.ID, now
@@ -225,14 +225,14 @@ func prepare(s subject, commit, tv2 bool, now int64) decision {
 // its producer in every partition.
 func decideFence(s subject, tv2 bool, now int64) decision {
 	if s.Producer.Epoch == lastEpoch { // written by Kafka: there is no higher epoch
-		d := prepare(s, false, false, now)
+		d := decideOutcome(s, false, false, now)
 		d.target.LastEpoch = -1
 		return d
 	}
 	if tv2 {
-		return prepare(s, false, true, now)
+		return decideOutcome(s, false, true, now)
 	}
-	d := prepare(s, false, false, now)
+	d := decideOutcome(s, false, false, now)
 	d.target.LastEpoch = -1
 	d.target.Producer.Epoch++
 	if d.target.NextEpoch >= 0 {
@@ -247,7 +247,7 @@ func decideFence(s subject, tv2 bool, now int64) decision {
 // decided one stays unchanged. markers is the epoch for markers.
 func decideRaise(s subject, known int16, tv2 bool, now int64) (d decision, markers int16) {
 	known = max(known, s.Producer.Epoch)
-	if s.State.prepared() {
+	if s.State.decided() {
 		return decision{}, known
 	}
 	raised := *s.Transaction

@@ -47,7 +47,7 @@ func (t *Transaction) commits(tp topic.Partition, open storage.ProducerInfo) boo
 // wroteAt reports whether the records of an ongoing or decided transaction can have an epoch.
 // A decision may have raised the epoch above theirs.
 func (t *Transaction) wroteAt(epoch int16) bool {
-	if t.State.prepared() && epoch == t.Producer.Epoch-1 {
+	if t.State.decided() && epoch == t.Producer.Epoch-1 {
 		return true
 	}
 	return epoch == t.Producer.Epoch && !t.raised()
@@ -57,7 +57,7 @@ func (t *Transaction) wroteAt(epoch int16) bool {
 // records. At the last epoch they can be the same. That is safe, because no other transaction
 // can follow at this epoch.
 func (t *Transaction) raised() bool {
-	return t.State.prepared() && t.ClientVersion == 2 && t.Producer.Epoch != lastEpoch
+	return t.State.decided() && t.ClientVersion == 2 && t.Producer.Epoch != lastEpoch
 }
 
 // needsFirsts reports whether the record of t needs the header. A record of version 0 does not

@@ -83,7 +83,7 @@ func (c *Coordinator) owned(producer int64, tp topic.Partition) (known, ends boo
 
 // ends reports whether the coordinator will end the transaction in a partition.
 func (t *Transaction) ends(tp topic.Partition) bool {
-	return t.has(tp) && (t.State == Ongoing || t.State.prepared())
+	return t.has(tp) && (t.State == Ongoing || t.State.decided())
 }
 
 // EndHanging aborts a hanging transaction in its partition, with the epoch that its

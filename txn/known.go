@@ -165,7 +165,7 @@ func (c *Coordinator) reachable(id string) error {
 	s := c.shard(id)
 	s.mu.Lock()
 	var open []topic.Partition
-	if e := s.entries[id]; e != nil && (e.t.State == Ongoing || e.t.State.prepared()) {
+	if e := s.entries[id]; e != nil && (e.t.State == Ongoing || e.t.State.decided()) {
 		open = slices.Clone(e.t.Partitions)
 	}
 	s.mu.Unlock()

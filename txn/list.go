@@ -35,7 +35,7 @@ func (e *entry) describe() Description {
 		d.Start = time.UnixMilli(e.t.StartMs)
 	}
 	list := e.t.Partitions
-	if e.t.State.prepared() {
+	if e.t.State.decided() {
 		list = e.left
 	}
 	d.Partitions = slices.Clone(list)

@@ -217,7 +217,7 @@ func (c *Coordinator) in(n int) func(*entry) bool {
 func (c *Coordinator) resume(of func(*entry) bool) (ends []position) {
 	var ids []string
 	c.each(func(e *entry) {
-		if e.t.State.prepared() && of(e) {
+		if e.t.State.decided() && of(e) {
 			ids = append(ids, e.id)
 		}
 	})

@@ -285,7 +285,7 @@ func (m *model) judgeLog() {
 				continue
 			}
 			v := must(ReadValue(r.Value))
-			if !v.State.prepared() || v.ClientVersion != 2 {
+			if !v.State.decided() || v.ClientVersion != 2 {
 				continue
 			}
 			if was, there := decided[v.Producer]; there {

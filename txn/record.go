@@ -175,7 +175,7 @@ func (m *moreTags) add(number uint64, field []byte) {
 
 // usualLastEpoch returns the LastEpoch of a record without that field.
 func (t *Transaction) usualLastEpoch() int16 {
-	if t.ClientVersion == 2 && (t.State.prepared() || t.State == CompleteCommit || t.State == CompleteAbort) && t.Producer.Epoch > 0 {
+	if t.ClientVersion == 2 && (t.State.decided() || t.State == CompleteCommit || t.State == CompleteAbort) && t.Producer.Epoch > 0 {
 		return t.Producer.Epoch - 1
 	}
 	return -1

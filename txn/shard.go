@@ -31,7 +31,7 @@ type shard struct {
 
 // forget removes an entry. The caller must hold the lock.
 func (s *shard) forget(e *entry) {
-	if e.t.State.prepared() {
+	if e.t.State.decided() {
 		e.t.State = Dead // wakes the goroutines that wait for its completion
 		e.settle()
 	}
@@ -96,7 +96,7 @@ func (e *entry) subject() subject {
 // apply sets the state to a record of the log, after writing it or when reading the log.
 func (e *entry) apply(t Transaction, at int64) {
 	e.t, e.at = t, at
-	if e.left = nil; t.State.prepared() {
+	if e.left = nil; t.State.decided() {
 		e.left, e.reported = t.Partitions, false
 	}
 }
@@ -108,7 +108,7 @@ func (e *entry) settle() {
 		return
 	}
 	e.pending = pendingNone
-	if e.t.State.prepared() {
+	if e.t.State.decided() {
 		e.pending = e.t.State.complete()
 		return
 	}
@@ -195,7 +195,7 @@ func (c *Coordinator) logDecision(ctx context.Context, id string, l *log.Log, d 
 		if err != nil {
 			return position{}, err
 		}
-		if d.target.State.prepared() {
+		if d.target.State.decided() {
 			d.target.NextID = fresh
 		} else {
 			d.target.Producer.ID = fresh
@@ -237,11 +237,11 @@ func breaks(from, to *Transaction) string {
 		return "it has no beginning"
 	case from.State == Ongoing && to.State == Ongoing && len(to.missing(from.Partitions)) > 0:
 		return "partitions are missing"
-	case from.State == Ongoing && to.State.prepared() && len(to.Partitions) != len(from.Partitions):
+	case from.State == Ongoing && to.State.decided() && len(to.Partitions) != len(from.Partitions):
 		return "the partitions are others"
-	case to.State.prepared() && to.TimeoutMs != from.TimeoutMs:
+	case to.State.decided() && to.TimeoutMs != from.TimeoutMs:
 		return "the timeout is another"
-	case from.State.prepared() && len(to.Partitions) > 0:
+	case from.State.decided() && len(to.Partitions) > 0:
 		return "partitions are left"
 	}
 	return ""

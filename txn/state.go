@@ -38,8 +38,8 @@ func ParseState(name string) (State, bool) {
 	return 0, false
 }
 
-// prepared reports whether the transaction is decided but not complete.
-func (s State) prepared() bool { return s == PrepareCommit || s == PrepareAbort }
+// decided reports whether the transaction is decided but not complete.
+func (s State) decided() bool { return s == PrepareCommit || s == PrepareAbort }
 
 // expirable reports whether an id in this state may be removed.
 func (s State) expirable() bool { return s == Empty || s == CompleteCommit || s == CompleteAbort }

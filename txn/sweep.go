@@ -129,7 +129,7 @@ func (c *Coordinator) raise(ctx context.Context, o orphan) (epoch int16, err err
 		return min(known, lastEpoch-1) + 1, nil
 	}
 	d, at, err := c.change(ctx, o.id, func(s subject) (d decision, err error) {
-		if s.Transaction == nil || s.pending != pendingNone && s.pending != pendingRenewal && !s.State.prepared() {
+		if s.Transaction == nil || s.pending != pendingNone && s.pending != pendingRenewal && !s.State.decided() {
 			return d, ErrConcurrent
 		}
 		d, epoch = decideRaise(s, known, !c.o.TV1, c.now())
