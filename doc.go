@@ -7,7 +7,8 @@
 // uses transactions: the records that a Txn sends to any partitions, and the offsets that it
 // commits for consumer groups, become visible together or not at all. A Reader returns records,
 // starting at the committed offsets of its group. Begin with the package's examples for
-// exactly-once, at-least-once and at-most-once processing.
+// exactly-once, at-least-once and at-most-once processing. With ProducerOptions.TwoPhase, a
+// transaction can also commit together with one in a database; see Txn.Prepare.
 //
 // Brokers use the lower-level API. Store.Append takes record batches, which package batch builds,
 // and Store.Fetch returns batches from several partitions at once. Store.Transactions returns the

@@ -164,6 +164,18 @@ var (
 	ErrAbortNeeded = errors.New("oncelog: not all of the transaction is there: abort it")
 	// ErrNotSent: the Ack is from a Send that returned an error. Fatal.
 	ErrNotSent = errors.New("oncelog: the record was not sent: see the error of Send")
+	// ErrNotTwoPhase: Prepare and Resolve need ProducerOptions.TwoPhase. Fatal.
+	ErrNotTwoPhase = errors.New("oncelog: two-phase commit needs a producer with TwoPhase")
+	// ErrUnresolved: a producer with TwoPhase must call Resolve before its first transaction, and
+	// after Transact has left one prepared. Fatal.
+	ErrUnresolved = errors.New("oncelog: a prepared transaction may wait for its outcome: call Resolve first, with the id that the database has")
+	// ErrPrepared: the call would change or abort a prepared transaction. Nothing has changed. Fatal.
+	ErrPrepared = txn.ErrPrepared
+	// ErrDiverged: the database names a transaction that the store cannot commit and has not committed
+	// last; see Producer.Resolve. Nothing has changed. Fatal.
+	ErrDiverged = txn.ErrDiverged
+	// ErrFeatureLevel: two-phase commit needs a cluster whose nodes all support it. Fatal.
+	ErrFeatureLevel = txn.ErrFeatureLevel
 	// ErrAborted: the record was sent in a transaction that was aborted.
 	ErrAborted = errors.New("oncelog: the transaction was aborted")
 )

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
@@ -27,6 +28,8 @@ type participants struct {
 
 	deleted sync.Map // names of topics deleted since Open, and of those in the manifest
 
+	reopening sync.Map // has a *TopicPartition for each call of Reopen that is in progress
+
 	mu     sync.Mutex
 	looked bool  // seen is set
 	seen   int64 // the greatest producer id in any log when it was first needed; −1: none
@@ -38,6 +41,20 @@ func (p *participants) Term() context.Context {
 		return m.Term()
 	}
 	return context.Background()
+}
+
+// MayPrepare returns why no transaction with these partitions may be prepared now, or nil.
+func (p *participants) MayPrepare(partitions []TopicPartition) error {
+	if m := p.catalog.Member(); m != nil && !m.Supports(quorum.LevelTwoPhase) {
+		return fmt.Errorf("%w: two-phase commit needs level %d; upgrade all nodes, and then run `oncelog cluster upgrade`", ErrFeatureLevel, quorum.LevelTwoPhase)
+	}
+	// A partition that has lost records takes appends before Reopen has aborted their transactions.
+	for key := range p.reopening.Range {
+		if tp := *key.(*TopicPartition); slices.Contains(partitions, tp) {
+			return fmt.Errorf("%w: %s is being reopened", txn.ErrUnavailable, tp)
+		}
+	}
+	return nil
 }
 
 // Partition implements txn.Participants.

@@ -32,6 +32,9 @@ type ProducerOptions struct {
 	// TransactionTimeout is how long a transaction may take. Then it is aborted and the
 	// producer is fenced. 0: one minute.
 	TransactionTimeout time.Duration
+	// TwoPhase lets transactions commit together with those of a database; see Txn.Prepare. The
+	// producer needs a TransactionalID, and must call Resolve before its first transaction.
+	TwoPhase bool
 	// Durability requires a stronger level than that of the topics for Wait, Flush and Commit.
 	Durability Durability
 	// BatchBytes is the size of the uncompressed records in a batch at which it is appended, or
@@ -71,6 +74,8 @@ type Producer struct {
 	conflict atomic.Pointer[conflict]
 	touched  atomic.Bool // the transaction may have reached a log
 
+	twoPhase twoPhase
+
 	enlisting sync.Mutex       // guards the next two, which are kept to reuse their memory
 	joining   []TopicPartition // partitions that enlist adds to the transaction
 	joined    []*accumulator   // their accumulators
@@ -91,9 +96,10 @@ type Producer struct {
 // NewProducer creates a producer. Close it. With a transactional id it fences the producer that
 // used the id before: an ongoing transaction of that one is aborted, and a decided one is
 // completed first. Options.Transactions.Events receives an event for an aborted transaction
-// before NewProducer returns (txn.EventFenced).
+// before NewProducer returns (txn.EventFenced). A prepared transaction is never aborted: a producer
+// with TwoPhase takes it over, and any other one is refused.
 //
-// Errors: ErrInvalidOptions; txn.ErrInvalidTimeout; ErrReadOnly; ErrClosed; those of
+// Errors: ErrInvalidOptions; txn.ErrInvalidTimeout; ErrPrepared; ErrFeatureLevel; ErrReadOnly; ErrClosed; those of
 // Transactions().InitProducerID.
 func (s *Store) NewProducer(ctx context.Context, o ProducerOptions) (*Producer, error) {
 	switch {
@@ -103,6 +109,8 @@ func (s *Store) NewProducer(ctx context.Context, o ProducerOptions) (*Producer, 
 		return nil, fmt.Errorf("%w: Durability is %d, want DurabilityFsync or DurabilityOS", ErrInvalidOptions, o.Durability)
 	case o.Compression > batch.CodecZstd:
 		return nil, fmt.Errorf("%w: Compression is %d, want one of batch.Codec…", ErrInvalidOptions, o.Compression)
+	case o.TwoPhase && o.TransactionalID == "":
+		return nil, fmt.Errorf("%w: TwoPhase needs a TransactionalID", ErrInvalidOptions)
 	case o.BatchBytes == 0:
 		o.BatchBytes = defaultBatchBytes
 	}
@@ -113,7 +121,7 @@ func (s *Store) NewProducer(ctx context.Context, o ProducerOptions) (*Producer, 
 	p.partitioner = partitioner{store: s, sticky: map[string]*stickiness{}}
 	var err error
 	if p.transactional() {
-		p.identity, err = s.Transactions().InitProducerID(ctx, o.TransactionalID, txn.InitOptions{Timeout: o.TransactionTimeout, Wait: true})
+		p.identity, err = s.Transactions().InitProducerID(ctx, o.TransactionalID, txn.InitOptions{Timeout: o.TransactionTimeout, Wait: true, TwoPhase: o.TwoPhase})
 	} else {
 		p.identity, err = s.Transactions().NewProducerID(ctx)
 	}
@@ -197,10 +205,20 @@ func (p *Producer) usable(t *Txn) error {
 		return fmt.Errorf("producer: %w", ErrClosed)
 	case p.failed != nil:
 		return p.failed
-	case t != nil && (t.state != txnOpen || p.txn != t):
-		return ErrTxnEnded
+	case t == nil || t.state == txnOpen && p.txn == t:
+		return nil
+	case t.state == txnPrepared:
+		return errSendPrepared
+	case t.state == txnPreparing:
+		return errMaybePrepared
 	}
-	return nil
+	return ErrTxnEnded
+}
+
+// fail makes the producer unusable after a fatal error.
+func (p *Producer) fail(err error) error {
+	p.failed = fmt.Errorf("producer of %q: %w", p.o.TransactionalID, err)
+	return p.failed
 }
 
 // accumulator returns the accumulator for a record. It creates it if necessary.
@@ -287,8 +305,9 @@ func (p *Producer) flush(ctx context.Context) error {
 	return errs
 }
 
-// Close sends the remaining records and closes the producer. It aborts an ongoing transaction.
-// Errors: those of Flush and Abort. After an error it can be called again.
+// Close sends the remaining records and closes the producer. It aborts an ongoing transaction,
+// unless that is prepared.
+// Errors: those of Flush, Commit and Abort. After an error it can be called again.
 func (p *Producer) Close(ctx context.Context) error {
 	if err := p.lock(ctx); err != nil {
 		return err
@@ -300,8 +319,8 @@ func (p *Producer) Close(ctx context.Context) error {
 	switch t := p.txn; {
 	case p.failed != nil:
 		return nil
-	case t != nil && (t.state == txnOpen || t.state == txnAborting && !t.decided.Load()):
-		return t.abort(ctx)
+	case t != nil && t.state != txnPrepared && !t.decided.Load():
+		return t.endAsRequested(ctx)
 	case p.transactional():
 		return nil
 	}

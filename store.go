@@ -232,6 +232,8 @@ func (s *Store) Reopen(ctx context.Context, tp TopicPartition) error {
 	if err := s.leads(); err != nil {
 		return err
 	}
+	s.participants.reopening.Store(&tp, nil)
+	defer s.participants.reopening.Delete(&tp)
 	if err := s.catalog.Reopen(ctx, tp); err != nil {
 		return err
 	}

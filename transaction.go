@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/ctxlock"
-	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -22,9 +20,10 @@ import (
 type Txn struct {
 	producer *Producer
 	state    txnState              // guarded by the producer's gate
+	prepared bool                  // guarded by the gate; the coordinator may have prepared it
 	lost     atomic.Pointer[error] // why it can only be aborted, or nil
 	decided  atomic.Bool           // the coordinator may have decided the outcome, and will complete it
-	left     atomic.Bool           // Abort could not wait for the gate, so the next Begin aborts it
+	left     atomic.Bool           // Abort could not wait for the gate, so the next Begin aborts it; or it was left prepared
 
 	mu   sync.Mutex           // guards owed
 	owed map[owedOffset]error // offsets that should be in the transaction and are not yet, and why
@@ -40,6 +39,8 @@ type txnState uint8
 
 const (
 	txnOpen       txnState = iota
+	txnPreparing           // the result of Prepare is unknown; only Prepare and an abort are possible
+	txnPrepared            // Prepare has returned its id, so only the program knows the outcome
 	txnCommitting          // a commit was requested that may have been decided; its result is unknown
 	txnAborting            // an abort was requested; its result is unknown, and only an abort is possible
 	txnDone
@@ -58,7 +59,7 @@ const abortPatience = time.Second
 // If an expectation of the last transaction failed, Begin waits until the records in the way
 // can be read at ReadCommitted; see Txn.Expect.
 //
-// Errors: ErrNotTransactional, ErrTxnOpen; those of Commit or Abort if the last transaction
+// Errors: ErrNotTransactional, ErrTxnOpen, ErrUnresolved; those of Commit or Abort if the last transaction
 // cannot end now; that of ctx; ErrClosed; txn.ErrProducerFenced.
 func (p *Producer) Begin(ctx context.Context) (*Txn, error) {
 	if !p.transactional() {
@@ -74,13 +75,11 @@ func (p *Producer) Begin(ctx context.Context) (*Txn, error) {
 	if err := p.usable(nil); err != nil {
 		return nil, err
 	}
-	if t := p.txn; t != nil {
-		if t.state == txnOpen && !t.left.Load() {
-			return nil, ErrTxnOpen
-		}
-		if err := t.endAsRequested(ctx); err != nil {
-			return nil, fmt.Errorf("end the last transaction: %w", err)
-		}
+	if p.o.TwoPhase && !p.twoPhase.resolved {
+		return nil, ErrUnresolved
+	}
+	if err := p.endLast(ctx); err != nil {
+		return nil, err
 	}
 	if err := p.awaitConflict(ctx); err != nil {
 		return nil, err
@@ -88,9 +87,26 @@ func (p *Producer) Begin(ctx context.Context) (*Txn, error) {
 	if err := p.revive(ctx); err != nil {
 		return nil, err
 	}
-	p.txn = &Txn{producer: p}
+	p.txn, p.twoPhase.consumed = &Txn{producer: p}, p.twoPhase.consumed[:0]
 	p.touched.Store(false)
 	return p.txn, nil
+}
+
+// endLast returns nil once the last transaction has ended, and ErrUnresolved if that was left prepared.
+func (p *Producer) endLast(ctx context.Context) error {
+	t := p.txn
+	switch {
+	case t == nil:
+		return nil
+	case (t.state == txnOpen || t.state == txnPreparing || t.state == txnPrepared) && !t.left.Load():
+		return ErrTxnOpen
+	case t.state == txnPrepared:
+		return ErrUnresolved
+	}
+	if err := t.endAsRequested(ctx); err != nil {
+		return fmt.Errorf("end the last transaction: %w", err)
+	}
+	return nil
 }
 
 // endAsRequested repeats the Commit or Abort that has not completed, if there is one.
@@ -98,7 +114,7 @@ func (t *Txn) endAsRequested(ctx context.Context) error {
 	switch t.state {
 	case txnDone:
 		return nil
-	case txnOpen:
+	case txnOpen, txnPreparing:
 		return t.abort(ctx)
 	}
 	return t.end(ctx, t.state == txnCommitting)
@@ -111,13 +127,12 @@ func (p *Producer) revive(ctx context.Context) error {
 	if err := c.Verify(ctx, p.o.TransactionalID, p.identity, nil); !errors.Is(err, txn.ErrInvalidIDMapping) {
 		return nil // the transaction will return any other error, if it persists
 	}
-	identity, err := c.InitProducerID(ctx, p.o.TransactionalID, txn.InitOptions{Timeout: p.o.TransactionTimeout, Expected: &p.identity, Wait: true})
+	identity, err := c.InitProducerID(ctx, p.o.TransactionalID, txn.InitOptions{Timeout: p.o.TransactionTimeout, Expected: &p.identity, Wait: true, TwoPhase: p.o.TwoPhase})
 	switch {
 	case err == nil:
 		p.identity = identity
 	case txn.ClassOf(err) == txn.ClassFatal:
-		p.failed = fmt.Errorf("producer of %q: %w", p.o.TransactionalID, err)
-		return p.failed
+		return p.fail(err)
 	}
 	return err
 }
@@ -125,6 +140,9 @@ func (p *Producer) revive(ctx context.Context) error {
 // Transact runs f in a transaction, and commits it if f returns no error, or otherwise aborts
 // it. It returns the error of f, or of the commit. An abort does not end with ctx, but Transact
 // waits at most a second for it: the next transaction begins after it.
+//
+// If f fails after it has prepared the transaction, the database may have committed, so Transact does
+// not abort. Its error then also wraps ErrPrepared, and Resolve must end the transaction.
 func (p *Producer) Transact(ctx context.Context, f func(context.Context, *Txn) error) error {
 	t, err := p.Begin(ctx)
 	if err != nil {
@@ -138,7 +156,7 @@ func (p *Producer) Transact(ctx context.Context, f func(context.Context, *Txn) e
 	}()
 	if err := f(ctx, t); err != nil {
 		ended = true
-		if e := t.leave(ctx); e != nil && ClassOf(e) == ClassFatal && ClassOf(err) != ClassFatal && !errors.Is(e, ErrTxnEnded) {
+		if e := t.leave(ctx); e == errLeftPrepared || e != nil && ClassOf(e) == ClassFatal && ClassOf(err) != ClassFatal && !errors.Is(e, ErrTxnEnded) {
 			err = errors.Join(err, e)
 		}
 		return err
@@ -148,14 +166,16 @@ func (p *Producer) Transact(ctx context.Context, f func(context.Context, *Txn) e
 	return err
 }
 
-// leave aborts, but waits at most abortPatience. The next Begin waits for the rest.
+// leave aborts, but waits at most abortPatience. The next Begin waits for the rest. A prepared
+// transaction stays as it is.
 func (t *Txn) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortPatience)
 	defer cancel()
-	return t.Abort(ctx)
+	return t.requestAbort(ctx, true)
 }
 
-// Send does the same as Producer.Send in the transaction. Additional error: ErrTxnEnded.
+// Send does the same as Producer.Send in the transaction. Additional errors: ErrTxnEnded,
+// ErrPrepared.
 func (t *Txn) Send(ctx context.Context, topic string, m Message) (Ack, error) {
 	return t.producer.send(ctx, t, topic, nil, &m)
 }
@@ -168,7 +188,7 @@ func (t *Txn) SendTo(ctx context.Context, tp TopicPartition, m Message) (Ack, er
 // SendOffsets adds offsets of a consumer group to the transaction: they are committed with it.
 // The offset of a partition is that of the next record to read, as returned by Reader.Position.
 //
-// Errors: ErrTxnEnded; those of Groups.CommitTransactional. After a retriable error call it
+// Errors: ErrTxnEnded, ErrPrepared; those of Groups.CommitTransactional. After a retriable error call it
 // again, or abort: without the offsets the transaction cannot be committed.
 func (t *Txn) SendOffsets(ctx context.Context, group string, offsets ...OffsetCommit) error {
 	err := t.sendOffsets(ctx, group, offsets)
@@ -200,6 +220,9 @@ func (t *Txn) sendOffsets(ctx context.Context, group string, offsets []OffsetCom
 		return err
 	}
 	p.touched.Store(true)
+	if p.o.TwoPhase {
+		p.consume(offsets)
+	}
 	return p.store.groups.CommitTransactional(ctx, TransactionalCommit{
 		Group: group, TransactionalID: p.o.TransactionalID, Producer: p.identity, Offsets: offsets, NoWait: true,
 	})
@@ -262,6 +285,9 @@ func (p *Producer) enlist(ctx context.Context) {
 //
 // Fatal: with txn.ErrProducerFenced a newer producer has the id, or the transaction exceeded
 // its timeout and was aborted; ErrTxnEnded.
+//
+// A prepared transaction cannot be aborted after Commit was called. After an error call Commit again,
+// or Begin. After a fatal error, Resolve of the next producer commits it.
 func (t *Txn) Commit(ctx context.Context) error {
 	p := t.producer
 	if err := p.lock(ctx); err != nil {
@@ -271,12 +297,23 @@ func (t *Txn) Commit(ctx context.Context) error {
 		return err
 	}
 	defer p.gate.Unlock()
+	if t.state == txnPrepared && !p.closed {
+		t.state = txnCommitting
+	}
 	if t.state == txnCommitting {
 		if err := p.usable(nil); err != nil {
 			return outcomeUnknown(err)
 		}
-		return t.end(ctx, true)
+	} else if err := t.sendRest(ctx); err != nil {
+		return err
 	}
+	return t.end(ctx, true)
+}
+
+// sendRest appends the remaining records of an open transaction. It returns an error unless the logs
+// then have everything that was sent in it.
+func (t *Txn) sendRest(ctx context.Context) error {
+	p := t.producer
 	if err := p.usable(t); err != nil {
 		return err
 	}
@@ -296,17 +333,17 @@ func (t *Txn) Commit(ctx context.Context) error {
 		}
 		return fmt.Errorf("%w: %w", ErrAbortNeeded, *lost)
 	}
-	if err := t.missing(); err != nil {
-		return err
-	}
-	return t.end(ctx, true)
+	return t.missing()
 }
 
 // Abort aborts the transaction: its records are never shown at ReadCommitted, and its offsets
 // are not committed. Even after an error of Abort it cannot be committed any more: call Abort
 // again, or Begin. Errors: those of Commit; ErrOutcomeUnknown during or after a Commit whose outcome is
 // unknown: call Commit again.
-func (t *Txn) Abort(ctx context.Context) error {
+func (t *Txn) Abort(ctx context.Context) error { return t.requestAbort(ctx, false) }
+
+// requestAbort does the same as Abort. With spare it leaves a prepared transaction to Resolve.
+func (t *Txn) requestAbort(ctx context.Context, spare bool) error {
 	if err := t.producer.lock(ctx); err != nil {
 		t.lose(ErrAborted)
 		t.left.Store(true)
@@ -316,6 +353,10 @@ func (t *Txn) Abort(ctx context.Context) error {
 		return err
 	}
 	defer t.producer.gate.Unlock()
+	if spare && t.state == txnPrepared {
+		t.left.Store(true)
+		return errLeftPrepared
+	}
 	return t.abortOpen(ctx)
 }
 
@@ -325,7 +366,7 @@ func (t *Txn) abortOpen(ctx context.Context) error {
 	switch t.state {
 	case txnCommitting:
 		return fmt.Errorf("%w: it may be committed; Commit again", ErrOutcomeUnknown)
-	case txnAborting:
+	case txnAborting, txnPreparing, txnPrepared:
 		if err := p.usable(nil); err != nil {
 			return err
 		}
@@ -381,7 +422,7 @@ func (t *Txn) end(ctx context.Context, commit bool) error {
 // not available.
 func (t *Txn) endOnCoordinator(ctx context.Context, commit bool) (batch.Producer, error) {
 	p := t.producer
-	o := txn.EndOptions{Commit: commit, TV2: true, Async: p.closed, Durability: p.o.Durability}
+	o := txn.EndOptions{Commit: commit, TV2: true, Async: p.closed, Durability: p.o.Durability, Prepared: t.prepared}
 	for {
 		next, err := p.store.Transactions().End(ctx, p.o.TransactionalID, p.identity, o)
 		if !errors.Is(err, txn.ErrConcurrent) {
@@ -401,11 +442,10 @@ func outcomeUnknown(err error) error {
 	return fmt.Errorf("%w: the transaction may be committed: %w", ErrOutcomeUnknown, err)
 }
 
-// fail makes the producer unusable after a fatal error.
+// fail ends the transaction, and makes the producer unusable after a fatal error.
 func (t *Txn) fail(err error) error {
-	t.producer.failed = fmt.Errorf("producer of %q: %w", t.producer.o.TransactionalID, err)
 	t.done()
-	return t.producer.failed
+	return t.producer.fail(err)
 }
 
 // done ends the transaction and clears its state.
@@ -414,63 +454,4 @@ func (t *Txn) done() {
 	for _, l := range t.producer.all() {
 		l.drop()
 	}
-}
-
-// conflict is the actual end of a partition, after an expectation of a transaction failed.
-type conflict struct {
-	TopicPartition
-	end int64
-}
-
-// Expect makes the transaction conditional: its next record in the partition must get this
-// offset, so that no other writer has appended since the caller read up to there. Otherwise
-// Commit returns an ErrAbortNeeded that wraps an *UnexpectedEndError.
-//
-// After that, abort, and call Begin or Transact again. It waits until the records in the way
-// can be read at ReadCommitted. Read them, and decide again. Markers of transactions also take
-// offsets, so use Reader.Position, not the offset after the last record.
-//
-// The expectation is about the partition, not about a key in it; see AppendOptions.Expect.
-//
-// Errors: the same as Send.
-func (t *Txn) Expect(ctx context.Context, tp TopicPartition, offset int64) error {
-	p := t.producer
-	if err := p.rlock(ctx); err != nil {
-		return err
-	}
-	defer p.gate.RUnlock()
-	if err := p.usable(t); err != nil {
-		return err
-	}
-	l, err := p.accumulator("", &tp, nil)
-	if err != nil {
-		return err
-	}
-	if err := ctxlock.Lock(ctx, &l.mu); err != nil {
-		return err
-	}
-	defer l.mu.Unlock()
-	if err := l.publish(ctx); err != nil { // the expectation does not apply to earlier records
-		return err
-	}
-	l.expect = ExpectOffset(offset)
-	return nil
-}
-
-// awaitConflict waits until readers at ReadCommitted can see the records that made the last
-// expectation fail. The last transaction has ended by then, so two transactions never wait for
-// each other.
-func (p *Producer) awaitConflict(ctx context.Context) error {
-	c := p.conflict.Load()
-	if c == nil {
-		return nil
-	}
-	if l, err := p.store.catalog.Partition(c.TopicPartition); err == nil {
-		_ = l.Wait(ctx, log.FrontierLastStable, c.end) // the next Send returns the error of a failed partition
-	}
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	p.conflict.Store(nil)
-	return nil
 }

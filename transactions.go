@@ -155,13 +155,15 @@ func (s *Store) rewindGroups(ctx context.Context, ends map[TopicPartition]int64)
 }
 
 // abortProducers aborts the ongoing transactions of these producers, and reports whether none is left.
+// Prepared ones stay, and do not count: what they have consumed was durable.
 func (s *Store) abortProducers(ctx context.Context, ids []int64) (all bool) {
 	if len(ids) == 0 { // which as a filter means every producer
 		return true
 	}
 	all = true
 	for _, d := range s.transactions.List(txn.Filter{States: []txn.State{txn.Ongoing}, ProducerIDs: ids}) {
-		all = s.transactions.Abort(ctx, d.TransactionalID) == nil && all
+		err := s.transactions.Abort(ctx, d.TransactionalID)
+		all = all && (err == nil || errors.Is(err, ErrPrepared))
 	}
 	return all
 }

@@ -59,6 +59,9 @@ func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error)
 		c.audit.logChange(nil, transactionAborted, "transactional_id", *req.TransactionalID, "producer_id",
 			aborted.AbortedProducer())
 	}
+	if errors.Is(err, txn.ErrPrepared) { // the response has only a code
+		c.refusedLog.Warn(c.client.socket.RemoteAddr(), err, "transactional_id", *req.TransactionalID)
+	}
 	return producer, err
 }
 

@@ -281,6 +281,9 @@ func (c *Coordinator) writable() error {
 type Metrics struct {
 	IDs, Ongoing, Completing                      int   // known ids; ids with an ongoing transaction; ids with a decided transaction that is not complete
 	Committed, Aborted, Fenced, TimedOut, Expired int64 // since Open
+
+	Prepared       int       // ongoing transactions that are prepared
+	OldestPrepared time.Time // when the first of them was prepared; zero: there is none
 }
 
 // Metrics returns the current metrics. It iterates over all ids.
@@ -296,6 +299,11 @@ func (c *Coordinator) Metrics() Metrics {
 		}
 		if e.t.State.decided() {
 			m.Completing++
+		}
+		if id, at := e.t.Prepared(); id != "" {
+			if m.Prepared++; m.Prepared == 1 || at.Before(m.OldestPrepared) {
+				m.OldestPrepared = at
+			}
 		}
 	})
 	return m

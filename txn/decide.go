@@ -17,13 +17,15 @@ type decision struct {
 	log    bool        // target must be logged, and is the new state then
 	target Transaction // without log: the current state
 	// fresh is set if target needs a new producer id: as its own with epoch 0, or as
-	// NextID of a decided transaction.
+	// NextID of a prepared or decided transaction.
 	fresh bool
 	fence bool // the caller must first abort the ongoing transaction, and then repeat the request
 	// durable is set for an end that is whole after a power loss, whatever the level of the
 	// transaction log: each of its stages is on the disk before the next is written.
-	durable bool
-	renews  bool // the id is not stale afterwards
+	durable  bool
+	renews   bool         // the id is not stale afterwards
+	prepares bool         // target is prepared, so its records must be durable first
+	checks   *Transaction // the prepared transaction, if its records must be checked first
 	// memory is the pooled list that has target's partitions, if it differs from that of
 	// the last state; otherwise nil.
 	memory *partitionList
@@ -63,6 +65,9 @@ func decideInit(s subject, expected batch.Producer, timeoutMs int32, now int64) 
 	t.State, t.Partitions = Empty, nil
 	t.TimeoutMs, t.StartMs, t.UpdatedMs = timeoutMs, -1, now
 	t.ClientVersion = 0
+	if plant.Enabled && plant.Is(plant.CommittedForgotten) {
+		t.twoPhase = nil
+	}
 	switch {
 	case epoch >= epochsUsed && (!asks || expected.Epoch == epoch):
 		d.fresh, t.Producer.Epoch, t.LastEpoch = true, 0, -1
@@ -96,6 +101,9 @@ func decideAdd(s subject, p batch.Producer, list []topic.Partition, tv2 bool, no
 	}
 	if s.State.decided() {
 		return decision{}, ErrConcurrent
+	}
+	if s.inDoubt() {
+		return decision{}, s.refuse("nothing can be added to it")
 	}
 	if s.State == Ongoing && s.hasAll(list) {
 		return decision{target: *s.Transaction}, nil
@@ -169,7 +177,7 @@ func decideEndTV2(s subject, p batch.Producer, commit bool, now int64) (decision
 	client := s.client()
 	rotated := p.ID == s.PrevID && p.Epoch == epochsUsed && client.Epoch == 0 && p.ID != client.ID
 	if p.ID != client.ID && !rotated {
-		return decision{}, mismatch(p, client)
+		return decision{}, s.mismatch(p)
 	}
 	if plant.Enabled && plant.Is(plant.WrongEnd) && p.Epoch < s.Producer.Epoch && s.State == CompleteCommit {
 		return decision{target: *s.Transaction}, nil
@@ -205,6 +213,9 @@ func decideOutcome(s subject, commit, tv2 bool, now int64) decision {
 	}
 	if s.State != Ongoing { // an abort without a transaction
 		t.Partitions, t.StartMs = nil, now
+	}
+	if s.inDoubt() {
+		d.endPrepared(commit)
 	}
 	if t.ClientVersion = 0; !tv2 || plant.Enabled && plant.Is(plant.EpochKept) {
 		return d
@@ -244,10 +255,10 @@ func decideFence(s subject, tv2 bool, now int64) decision {
 // decideRaise raises the epoch of an id above the epoch known, which a partition has for
 // its producer. This fences the producer that wrote there, so that its later commit or
 // abort is not mistaken for a repeated one. An ongoing transaction is aborted, and a
-// decided one stays unchanged. markers is the epoch for markers.
+// prepared or decided one stays unchanged. markers is the epoch for markers.
 func decideRaise(s subject, known int16, tv2 bool, now int64) (d decision, markers int16) {
 	known = max(known, s.Producer.Epoch)
-	if s.State.decided() {
+	if s.State.decided() || s.inDoubt() && !(plant.Enabled && plant.Is(plant.PreparedSwept)) {
 		return decision{}, known
 	}
 	raised := *s.Transaction
@@ -306,16 +317,18 @@ func decideComplete(t *Transaction, now int64) Transaction {
 	return done
 }
 
-// decideExpire reports whether an id can be removed because it was not used since a time.
+// decideExpire reports whether an id can be removed because it was not used since a time. An id
+// that has committed a prepared transaction stays, because a database may name that at any later time.
 func decideExpire(s subject, since int64) bool {
-	return s.Transaction != nil && s.pending == pendingNone && s.State.expirable() && s.UpdatedMs <= since
+	return s.Transaction != nil && s.pending == pendingNone && s.State.expirable() && s.UpdatedMs <= since &&
+		(s.LastCommitted() == "" || plant.Enabled && plant.Is(plant.CommittedExpires))
 }
 
 // identify returns an error unless p is the producer of the id.
 func (s subject) identify(p batch.Producer) error {
 	switch client := s.client(); {
 	case p.ID != client.ID:
-		return mismatch(p, client)
+		return s.mismatch(p)
 	case p.Epoch != client.Epoch:
 		return fenced(p, client)
 	}
@@ -334,8 +347,14 @@ func unknown() error {
 	return fmt.Errorf("%w: nothing is known of it", ErrInvalidIDMapping)
 }
 
-func mismatch(got, want batch.Producer) error {
-	return fmt.Errorf("%w: %d, it has %d", ErrInvalidIDMapping, got.ID, want.ID)
+// mismatch returns the error for another producer id than that of the client. In two-phase commit that
+// is how producers are fenced.
+func (s subject) mismatch(p batch.Producer) error {
+	err := fmt.Errorf("%w: %d, it has %d", ErrInvalidIDMapping, p.ID, s.client().ID)
+	if s.twoPhase != nil {
+		return fmt.Errorf("%w: %w", ErrProducerFenced, err)
+	}
+	return err
 }
 
 func fenced(got, want batch.Producer) error {

@@ -19,6 +19,13 @@
 // are not available or that it would have to wait for, and their markers are retried in
 // the background, so they delay neither other partitions nor other transactions.
 //
+// # Two-phase commit
+//
+// Prepare makes an ongoing transaction durable and removes its timeout. Its state stays Ongoing, as in
+// Kafka, and is not to be confused with PrepareCommit and PrepareAbort, which are decisions. From then on
+// the coordinator never ends the transaction by itself. Its producer does that with End, the next
+// producer with Resolve, or an operator with Force.
+//
 // # State
 //
 // The coordinator holds no lock during I/O or while it waits. While a change of a

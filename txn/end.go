@@ -24,6 +24,8 @@ type EndOptions struct {
 	// Durability is the durability of the transaction, if it is stronger than that of the
 	// transaction log. At DurabilityFsync it is whole or absent after a power loss.
 	Durability log.Durability
+	// Prepared must be set to end a prepared transaction. It implies TV2 and DurabilityFsync.
+	Prepared bool
 }
 
 // End commits or aborts the ongoing transaction of a producer. It publishes decision,
@@ -37,27 +39,43 @@ type EndOptions struct {
 // After the decision is published, the coordinator completes the transaction even if ctx
 // ends. The error is ErrOutcomeUnknown then.
 //
-// Errors: ErrInvalidIDMapping, ErrProducerFenced, ErrInvalidState, ErrConcurrent,
+// Errors: ErrInvalidIDMapping, ErrProducerFenced, ErrInvalidState, ErrPrepared, ErrConcurrent,
 // ErrUnavailable, ErrOutcomeUnknown, ErrClosed.
 func (c *Coordinator) End(ctx context.Context, id string, p batch.Producer, o EndOptions) (batch.Producer, error) {
 	if err := c.usable(ctx, id); err != nil {
 		return none, err
 	}
+	if o.Prepared && !(plant.Enabled && plant.Is(plant.PreparedEndUnsafe)) {
+		o.Durability = log.DurabilityFsync
+	}
 	d, at, err := c.change(ctx, id, func(s subject) (d decision, err error) {
-		d, err = decideEnd(s, p, o.Commit, o.TV2, c.now())
-		d.durable = o.Durability == log.DurabilityFsync
+		d, err = decideEnd(s, p, o.Commit, o.TV2 || o.Prepared, c.now())
+		if err == nil && s.inDoubt() && !o.Prepared {
+			return decision{}, s.refuse("only a producer with TwoPhase can end it")
+		}
+		d.durable = d.durable || o.Durability == log.DurabilityFsync
 		return d, err
 	})
 	if err != nil {
-		if errors.Is(err, log.ErrOutcomeUnknown) { // the decision may be in the log
-			err = errors.Join(ErrOutcomeUnknown, err)
-		}
-		return none, err
+		return none, undecided(err)
 	}
+	return c.conclude(ctx, id, &d, at, o)
+}
+
+// undecided adds ErrOutcomeUnknown to the error of a change if its record may be in the log.
+func undecided(err error) error {
+	if errors.Is(err, log.ErrOutcomeUnknown) && !errors.Is(err, ErrOutcomeUnknown) {
+		return errors.Join(ErrOutcomeUnknown, err)
+	}
+	return err
+}
+
+// conclude does the rest of End after the decision, and returns the next identity of the producer.
+func (c *Coordinator) conclude(ctx context.Context, id string, d *decision, at position, o EndOptions) (batch.Producer, error) {
 	if !d.log { // a repeated call: wait, because the first one may have returned before all was durable
 		return d.target.client(), c.waitState(ctx, id, o.Durability)
 	}
-	if o.Commit {
+	if d.target.State == PrepareCommit {
 		c.counters.committed.Add(1)
 	} else {
 		c.counters.aborted.Add(1)

@@ -35,6 +35,18 @@ var (
 	// way. Fatal.
 	ErrInvalidState = errors.New("txn: not possible in this state of the transaction")
 
+	// ErrPrepared: the transaction is prepared, so only its producer, a new two-phase producer or
+	// Force can end it, and nothing can be added to it. Nothing has changed. Fatal.
+	ErrPrepared = errors.New("txn: the transaction is prepared")
+
+	// ErrDiverged: the id that Resolve got does not fit the transaction log. Nothing has changed, and
+	// the text says how to continue. Fatal.
+	ErrDiverged = errors.New("txn: the database and the log disagree")
+
+	// ErrFeatureLevel: the cluster may have nodes of a release that would abort prepared
+	// transactions. Fatal: upgrade it.
+	ErrFeatureLevel = errors.New("txn: the feature level of the cluster is too low")
+
 	// ErrInvalidIDMapping: the transactional id is unknown, or has another producer id.
 	// Fatal: initialise the producer again.
 	ErrInvalidIDMapping = errors.New("txn: producer id is not that of the transactional id")

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -21,6 +22,9 @@ type InitOptions struct {
 	Expected *batch.Producer
 	// Wait makes InitProducerID wait instead of returning ErrConcurrent.
 	Wait bool
+	// TwoPhase takes over a prepared transaction of the id, which the caller must then end with Resolve.
+	// Without it, an id with a prepared transaction is refused.
+	TwoPhase bool
 }
 
 // timeoutDefault is the default of Kafka.
@@ -28,10 +32,12 @@ const timeoutDefault = time.Minute
 
 // InitProducerID returns a new identity for the producer of a transactional id, and
 // fences earlier producers of the id: their ongoing transaction is aborted, and their
-// writes are refused. The identity is durable when it returns.
+// writes are refused. A prepared transaction is never aborted; see InitOptions.TwoPhase.
+// The identity is durable when it returns.
 //
 // Errors: ErrInvalidRequest, ErrInvalidTimeout, ErrProducerFenced (Expected is not the
-// current identity), ErrConcurrent, ErrUnavailable, ErrOutcomeUnknown, ErrClosed.
+// current identity), ErrPrepared, ErrFeatureLevel, ErrConcurrent, ErrUnavailable,
+// ErrOutcomeUnknown, ErrClosed.
 // ErrPartitionElsewhere: the state of the id, or a part of its last transaction, is in
 // another directory; nothing has changed.
 func (c *Coordinator) InitProducerID(ctx context.Context, id string, o InitOptions) (batch.Producer, error) {
@@ -49,6 +55,11 @@ func (c *Coordinator) InitProducerID(ctx context.Context, id string, o InitOptio
 	}
 	if o.Timeout < time.Millisecond || o.Timeout > c.o.TimeoutMax {
 		return none, fmt.Errorf("%w: %v, want 1ms to %v", ErrInvalidTimeout, o.Timeout, c.o.TimeoutMax)
+	}
+	if o.TwoPhase {
+		if err := c.mayPrepare(nil); err != nil {
+			return none, err
+		}
 	}
 	for {
 		if err := c.reachable(id); err != nil {
@@ -74,6 +85,9 @@ func (c *Coordinator) init(ctx context.Context, id string, o InitOptions) (batch
 			return decision{}, ErrConcurrent
 		}
 		last = s.Producer.ID
+		if s.inDoubt() {
+			return decideTakeOver(s, *o.Expected, o.TwoPhase, int32(o.Timeout.Milliseconds()), c.now())
+		}
 		return decideInit(s, *o.Expected, int32(o.Timeout.Milliseconds()), c.now())
 	})
 	if err != nil {
@@ -93,10 +107,14 @@ func (c *Coordinator) init(ctx context.Context, id string, o InitOptions) (batch
 		}
 		return none, err
 	}
-	if err := c.wait(ctx, []position{at}, log.DurabilityDefault); err != nil {
+	level := log.DurabilityDefault
+	if d.durable {
+		level = log.DurabilityFsync
+	}
+	if err := c.wait(ctx, []position{at}, level); err != nil {
 		return none, unsure(err)
 	}
-	return d.target.Producer, nil
+	return d.target.client(), nil
 }
 
 // abortingError is the ErrConcurrent of the call that has aborted a transaction. The broker uses it to
@@ -138,7 +156,7 @@ func (c *Coordinator) know(ctx context.Context, id string) error {
 
 // fence aborts the ongoing transaction of an id, with an epoch above that of its
 // producer. It does not wait. It returns the position of the decision, without a log if
-// there was nothing to abort.
+// there was nothing to abort, or the transaction is prepared.
 func (c *Coordinator) fence(ctx context.Context, id string, why EventKind) (position, error) {
 	d, at, err := c.change(ctx, id, func(s subject) (decision, error) {
 		switch {
@@ -147,6 +165,8 @@ func (c *Coordinator) fence(ctx context.Context, id string, why EventKind) (posi
 		case s.pending != pendingNone:
 			return decision{}, ErrConcurrent
 		case s.State != Ongoing || why == EventTimedOut && !s.expired(c.o.Clock.Lived()):
+			return decision{}, nil
+		case s.inDoubt() && !(plant.Enabled && plantAborts(why)):
 			return decision{}, nil
 		}
 		return decideFence(s, !c.o.TV1, c.now()), nil

@@ -24,6 +24,12 @@ type Description struct {
 	// Partitions has the partitions of an ongoing transaction, or those of a decided one
 	// that have no marker yet.
 	Partitions []topic.Partition
+
+	// Prepared is the id of the ongoing transaction if that is prepared, and waits for its outcome.
+	Prepared   PreparedID
+	PreparedAt time.Time // zero: it is not prepared
+	// LastCommitted is the id of the last prepared transaction that was committed, or "".
+	LastCommitted PreparedID
 }
 
 func (e *entry) describe() Description {
@@ -34,6 +40,8 @@ func (e *entry) describe() Description {
 	if e.t.StartMs >= 0 {
 		d.Start = time.UnixMilli(e.t.StartMs)
 	}
+	d.Prepared, d.PreparedAt = e.t.Prepared()
+	d.LastCommitted = e.t.LastCommitted()
 	list := e.t.Partitions
 	if e.t.State.decided() {
 		list = e.left
@@ -89,11 +97,14 @@ type Filter struct {
 	ProducerIDs []int64
 	Longer      time.Duration  // ongoing for longer; ids without a transaction match too, as in Kafka
 	Pattern     *regexp.Regexp // must match the whole id
+	Prepared    bool           // has a prepared transaction
 }
 
 func (f *Filter) fits(e *entry, now int64) bool {
 	switch {
 	case e.pending == Dead || e.t.Producer.Epoch < 0:
+		return false
+	case f.Prepared && !e.t.inDoubt():
 		return false
 	case len(f.States) > 0 && !slices.Contains(f.States, e.t.State):
 		return false
@@ -138,7 +149,7 @@ func (c *Coordinator) matching(f Filter) (iter.Seq[Description], int) {
 	// The lists can be long, and each id is looked up in them.
 	f.States, f.ProducerIDs = slices.Compact(slices.Sorted(slices.Values(f.States))), slices.Sorted(slices.Values(f.ProducerIDs))
 	var ids []string
-	if len(f.States)+len(f.ProducerIDs) == 0 && f.Pattern == nil { // growing the list would need twice its memory
+	if len(f.States)+len(f.ProducerIDs) == 0 && f.Pattern == nil && !f.Prepared { // growing the list would need twice its memory
 		ids = make([]string, 0, c.Metrics().IDs)
 	}
 	now := c.now()
@@ -160,8 +171,8 @@ func (c *Coordinator) matching(f Filter) (iter.Seq[Description], int) {
 
 // Abort aborts the ongoing transaction of an id and fences its producer. It returns when
 // the decision is durable. Errors: ErrUnknownID, ErrInvalidState (no transaction is
-// ongoing, or it ended meanwhile), ErrConcurrent, ErrUnavailable, log.ErrReadOnly,
-// ErrClosed.
+// ongoing, or it ended meanwhile), ErrPrepared (see Force), ErrConcurrent, ErrUnavailable,
+// log.ErrReadOnly, ErrClosed.
 func (c *Coordinator) Abort(ctx context.Context, id string) error {
 	if err := c.writable(); err != nil {
 		return err
@@ -181,6 +192,9 @@ func (c *Coordinator) Abort(ctx context.Context, id string) error {
 		return err
 	}
 	if at.log == nil {
+		if now, _ := c.described(id); now.Prepared != "" {
+			return errPrepared(now.Prepared, fmt.Sprintf(forceAdvice, id))
+		}
 		return fmt.Errorf("%w: the transaction of %q ended before it was aborted", ErrInvalidState, id)
 	}
 	return unsure(c.wait(ctx, []position{at}, log.DurabilityDefault))

@@ -17,6 +17,9 @@ import (
 // which partitions and clients have them, or whether a client is in a transaction that left no
 // trace. So each of its ids is stale: it gets a producer id that was never used. Only the
 // commit that was read is still written under the old one; see Transaction.commits.
+//
+// An id whose newest record is that of a prepared transaction has lost nothing: its records were durable
+// before that one, and every later record is durable before it has any effect. It stays as it is.
 
 // pendingRenewal is the pending state of a stale id between two transactions.
 const pendingRenewal State = -2
@@ -133,7 +136,7 @@ func (c *Coordinator) renewAll(ctx context.Context, of func(*entry) bool) (all b
 	}
 	var ids []string
 	c.each(func(e *entry) {
-		if of(e) && c.stateTorn(e.id) {
+		if of(e) && c.stateTorn(e.id) && !e.t.inDoubt() {
 			e.stale, ids = true, append(ids, e.id)
 		}
 	})

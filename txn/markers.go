@@ -2,6 +2,8 @@ package txn
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -15,19 +17,24 @@ type MarkerRequest struct {
 	Partitions []topic.Partition
 }
 
-// WriteMarkers writes markers without checking the transaction log. It is for operators
+// WriteMarkers writes markers without a decision in the transaction log. It is for operators
 // that end a hanging transaction, and for coordinators in other processes. It publishes
 // all markers first, and then waits until they are visible. It returns an error or nil
 // for each partition of each request.
 //
-// Errors: ErrPartitionGone, producerstate's (the epoch or the coordinator epoch of
+// Errors: ErrPartitionGone, ErrPrepared (see Force), producerstate's (the epoch or the coordinator epoch of
 // the marker is stale), log.ErrOutcomeUnknown, those of the logs.
 func (c *Coordinator) WriteMarkers(ctx context.Context, requests []MarkerRequest) [][]error {
 	answers := make([][]error, len(requests))
 	ends := make([][]position, len(requests))
+	prepared := c.preparedOf()
 	for i, r := range requests {
 		answers[i], ends[i] = make([]error, len(r.Partitions)), make([]position, len(r.Partitions))
 		for j, tp := range r.Partitions {
+			if d, found := prepared[r.Producer.ID]; found && slices.Contains(d.Partitions, tp) {
+				answers[i][j] = errPrepared(d.Prepared, fmt.Sprintf(forceAdvice, d.TransactionalID))
+				continue
+			}
 			ends[i][j], answers[i][j] = c.writeMarker(ctx, tp, &r)
 		}
 	}

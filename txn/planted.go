@@ -2,6 +2,7 @@ package txn
 
 import (
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -14,6 +15,17 @@ func (c *Coordinator) plantWallClock() {
 			c.scheduleAt(e, 1)
 		}
 	})
+}
+
+// plantAborts reports whether a bug aborts a prepared transaction for a reason.
+func plantAborts(why EventKind) bool {
+	switch why {
+	case EventTimedOut:
+		return plant.Is(plant.PreparedTimesOut)
+	case EventTorn:
+		return plant.Is(plant.PreparedTorn)
+	}
+	return plant.Is(plant.PreparedFenced) || plant.Is(plant.PreparedUnguarded)
 }
 
 // plantMarkers is the bug plant.MarkerEarly: the markers of a decision that is not

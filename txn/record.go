@@ -30,6 +30,7 @@ const (
 	// tagLastEpoch does not exist in Kafka, which skips unknown tags. After a restart it
 	// distinguishes a repeated initialisation from a request of a fenced producer.
 	tagLastEpoch = 10_000
+	tagTwoPhase  = 10_001 // does not exist in Kafka either; see twoPhase
 )
 
 // errVersion: the record has an unknown version and is skipped. Such records remain after
@@ -139,7 +140,11 @@ func appendTags(dst []byte, t *Transaction) []byte {
 	add(tagClientVersion, 2, int64(t.ClientVersion), 0)
 	add(tagNextEpoch, 2, int64(t.NextEpoch), -1)
 	add(tagLastEpoch, 2, int64(t.LastEpoch), int64(t.usualLastEpoch()))
-	dst = binary.AppendUvarint(dst, uint64(n)+uint64(t.more.count))
+	count := n + t.more.count
+	if t.twoPhase != nil {
+		count++
+	}
+	dst = binary.AppendUvarint(dst, uint64(count))
 	for _, g := range tags[:n] {
 		if g.number == tagLastEpoch {
 			dst = append(dst, t.more.fields...)
@@ -154,6 +159,9 @@ func appendTags(dst []byte, t *Transaction) []byte {
 	}
 	if n == 0 || tags[n-1].number != tagLastEpoch {
 		dst = append(dst, t.more.fields...)
+	}
+	if t.twoPhase != nil {
+		dst = t.twoPhase.appendField(binary.AppendUvarint(dst, tagTwoPhase))
 	}
 	return dst
 }
@@ -211,6 +219,8 @@ func ReadValue(b []byte) (Transaction, error) {
 				t.NextEpoch = field.Int16()
 			case tagLastEpoch:
 				last = int64(field.Int16())
+			case tagTwoPhase:
+				t.twoPhase = readTwoPhase(field, &t)
 			default:
 				t.more.add(uint64(number), field.Rest)
 			}

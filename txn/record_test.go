@@ -119,7 +119,7 @@ func TestRecordsDamaged(t *testing.T) {
 }
 
 func FuzzReadValue(f *testing.F) {
-	for _, h := range []string{emptyHex, ongoingHex, prepareHex, completeHex, emptyV0Hex, ongoingV0Hex, unknownTagHex, newerVersionHex} {
+	for _, h := range []string{emptyHex, ongoingHex, prepareHex, completeHex, emptyV0Hex, ongoingV0Hex, unknownTagHex, newerVersionHex, preparedHex} {
 		f.Add(unhex(f, h))
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {

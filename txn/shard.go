@@ -190,12 +190,22 @@ func (c *Coordinator) change(ctx context.Context, id string, decide func(subject
 // logDecision assigns a new producer id if the decision needs one, orders the committed
 // data before the record, and publishes the record.
 func (c *Coordinator) logDecision(ctx context.Context, id string, l *log.Log, d *decision) (position, error) {
+	var err error
+	switch {
+	case d.prepares:
+		err = c.secure(ctx, id, &d.target)
+	case d.checks != nil:
+		err = c.checkExtents(ctx, d.checks)
+	}
+	if err != nil {
+		return position{}, err
+	}
 	if d.fresh {
 		fresh, err := c.ids.take(ctx)
 		if err != nil {
 			return position{}, err
 		}
-		if d.target.State.decided() {
+		if d.target.State.decided() || d.target.inDoubt() {
 			d.target.NextID = fresh
 		} else {
 			d.target.Producer.ID = fresh
@@ -239,8 +249,10 @@ func breaks(from, to *Transaction) string {
 		return "partitions are missing"
 	case from.State == Ongoing && to.State.decided() && len(to.Partitions) != len(from.Partitions):
 		return "the partitions are others"
-	case to.State.decided() && to.TimeoutMs != from.TimeoutMs:
+	case to.State.decided() && to.TimeoutMs != from.TimeoutMs && !from.inDoubt():
 		return "the timeout is another"
+	case from.inDoubt() && to.State == Ongoing && (!to.inDoubt() || len(to.Partitions) != len(from.Partitions)):
+		return "the prepared transaction is another"
 	case from.State.decided() && len(to.Partitions) > 0:
 		return "partitions are left"
 	}

@@ -14,6 +14,9 @@ const entryBytes = int(unsafe.Sizeof(entry{})) + 96
 func (c *Coordinator) MemoryBytes() (n int64) {
 	c.each(func(e *entry) {
 		n += int64(entryBytes + len(e.id) + cap(e.t.Partitions)*int(unsafe.Sizeof(topic.Partition{})))
+		if p := e.t.twoPhase; p != nil {
+			n += int64(unsafe.Sizeof(*p)) + int64(len(p.committed.id)+len(p.aborted.id)+len(p.prepared)+cap(p.extents)*int(unsafe.Sizeof(extent{})))
+		}
 	})
 	return n
 }

@@ -38,6 +38,8 @@ type Transaction struct {
 	V0   bool
 	more moreTags // removed by the next transition, as in Kafka
 
+	twoPhase *twoPhase // nil: the id has never prepared a transaction
+
 	// firsts has the first offset in each of the partitions, for a commit that was read from the
 	// log; see firstsHeader. nil: not known.
 	firsts []int64

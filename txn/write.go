@@ -22,6 +22,9 @@ func (c *Coordinator) write(ctx context.Context, id string, l *log.Log, t *Trans
 	if err != nil {
 		return position{}, err
 	}
+	if t.inDoubt() && t.NextEpoch >= 0 { // a takeover, which must be as possible as a decision
+		return c.publish(ctx, c.statePartitionOf(id), l, b, reserves[Empty])
+	}
 	if most := l.Config().BatchMost(); t.State == Ongoing && len(b)+decisionBytes > most {
 		return position{}, fmt.Errorf("%w: %d take a record of %d bytes, the transaction log takes %d", ErrTooManyPartitions, len(t.Partitions), len(b), most)
 	}

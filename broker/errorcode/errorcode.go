@@ -125,6 +125,7 @@ var table = []struct {
 	{txn.ErrTooManyPartitions, TransactionAbortable},
 	{txn.ErrConcurrent, ConcurrentTransactions},
 	{txn.ErrInvalidState, InvalidTxnState},
+	{txn.ErrPrepared, InvalidTxnState},
 	{txn.ErrInvalidIDMapping, InvalidProducerIDMapping},
 	{txn.ErrInvalidTimeout, InvalidTransactionTimeout},
 	{txn.ErrUnknownID, TransactionalIDNotFound},

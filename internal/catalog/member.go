@@ -28,6 +28,8 @@ type Node struct {
 	// Settled returns the lowest result of Member.Settled on the other members, or 0 if one is not known.
 	// nil: the cleaner does not wait for other members.
 	Settled func(context.Context, PartitionKey) int64
+	// Level returns the feature level of the cluster. nil: every feature is available.
+	Level func() int
 	// Clock, if it is not nil, is the clock that the node compares with those of the other nodes.
 	Clock *clock.Clock
 }
@@ -69,6 +71,11 @@ func newMember(c *Catalog) *Member {
 	m.applier = &applier{c: c, member: m}
 	m.leads, m.endTerm = context.WithCancelCause(context.Background())
 	return m
+}
+
+// Supports reports whether the cluster has at least a feature level. That never goes back.
+func (m *Member) Supports(level int) bool {
+	return m.c.o.Node.Level == nil || m.c.o.Node.Level() >= level
 }
 
 // Term returns a context that ends when the member resigns or is ended. Its cause is an ErrNotLeader.

@@ -34,6 +34,10 @@ const (
 	EntryBytesMax = BatchBytesMax + 1<<20
 )
 
+// LevelTwoPhase is the feature level of a cluster from which transactions may be prepared. A node that
+// supports only level 1 would abort them if it became the leader.
+const LevelTwoPhase = 2
+
 // Quorum commits the entries of one term.
 type Quorum interface {
 	// Buffer returns an empty slice with room for size bytes. The store appends an entry to it,

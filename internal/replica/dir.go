@@ -32,6 +32,8 @@ type Dir struct {
 	// Settled, if it is set before Open, is called before a round of the cleaner. It returns the lowest
 	// result of Replica.Settled on the other members, or 0 if one is not known.
 	Settled func(context.Context, PartitionKey) int64
+	// Level, if it is set before Open, returns the feature level of the cluster.
+	Level func() int
 
 	path    string
 	options oncelog.Options

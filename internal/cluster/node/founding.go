@@ -82,7 +82,7 @@ func (l *loop) discover() error {
 		l.report.wanted = "greetings of an existing cluster, before it founds a new one"
 		return nil
 	}
-	return l.found()
+	return l.found(others)
 }
 
 // calledFrom returns the address of a node of an existing cluster that greets this node, or "".
@@ -131,10 +131,15 @@ func (l *loop) misfit(g *protocol.Greeting) error {
 	return nil
 }
 
-// found makes this node the only voter of a new cluster. startRaft writes that down.
-func (l *loop) found() error {
+// found makes this node the only voter of a new cluster. startRaft writes that down. The cluster has the
+// highest feature level that this node and the others support.
+func (l *loop) found(others []*protocol.Greeting) error {
+	level := l.o.LevelMax
+	for _, g := range others {
+		level = min(level, max(g.LevelMax, 1))
+	}
 	members := l.report.listed.With(protocol.Member{Node: l.o.Node, Address: l.o.Peers[l.o.Node], Replica: l.state.Replica, Voter: true})
-	members.Index, members.Level, members.Forming = 1, 1, l.plain.topics == 0 && len(members.List) > 1
+	members.Index, members.Level, members.Forming = 1, level, l.plain.topics == 0 && len(members.List) > 1
 	term := uint64(max(l.plain.epochMax, 1)) // the first leader has the next one
 	if term >= termMax/2 {
 		return fmt.Errorf("%w: the store has the leader epoch %d, which leaves too few terms for a cluster", ErrMisconfigured, term)

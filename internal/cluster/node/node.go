@@ -100,6 +100,7 @@ func Open(dir string, o Options) (*Node, error) {
 	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, log: newLog(d, o.LogFileBytes), inbox: box, keeper: newBell(),
 		done: make(chan struct{}), info: slices.Clone(o.Info), holding: holding{state: StateWaiting, free: -1, workers: 2}}
 	d.Confirm, d.Settled = n.Confirm, n.settledElsewhere
+	d.Level = func() int { return n.Status().Level }
 	n.closing, n.abort = context.WithCancel(context.Background())
 	n.running, n.stop = context.WithCancelCause(n.closing)
 	n.keeping, n.stopKeeping = context.WithCancel(n.running)

@@ -11,8 +11,8 @@ import (
 	"github.com/oncelog/oncelog/internal/replica"
 )
 
-// LevelMax is the highest feature level that this program supports.
-const LevelMax = 1
+// LevelMax is the highest feature level that this program supports. Level 2 adds two-phase commit.
+const LevelMax = 2
 
 // Limits of what the layers above pass through a node.
 const (

@@ -269,6 +269,12 @@ func TestMembers_WholeClusterMoves(t *testing.T) {
 
 func TestUpgrade_NeedsAllMembers(t *testing.T) {
 	play(t, func(w *world) {
+		earlier := func(o *node.Options) { o.LevelMax = 1 }
+		w.configure = func(o *node.Options) { // the founder is newer than one of the others
+			if o.Node == 2 {
+				earlier(o)
+			}
+		}
 		m, _ := running3(w)
 		upgrade := func(want error, level int) {
 			w.machines[0].process.call(want, func(n *node.Node) error {
@@ -279,9 +285,18 @@ func TestUpgrade_NeedsAllMembers(t *testing.T) {
 				return err
 			})
 		}
-		w.configure = func(o *node.Options) { o.LevelMax = 2 }
+		twoPhase := func(want error) {
+			_, err := once(w.awaitLeader(time.Minute), func(s *oncelog.Store) (*oncelog.Producer, error) {
+				return s.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "two-phase", TwoPhase: true})
+			})
+			if !errors.Is(err, want) {
+				w.fail("a two-phase producer gets %v, want %v", err, want)
+			}
+		}
+		w.configure = nil
 		for i, m := range w.machines {
 			upgrade(nil, 1)
+			twoPhase(oncelog.ErrFeatureLevel)
 			if m.process.stop(); i == 2 {
 				w.sleep(3 * tick) // a greeting has failed then
 				upgrade(node.ErrRefused, 0)
@@ -289,11 +304,13 @@ func TestUpgrade_NeedsAllMembers(t *testing.T) {
 			w.startAll()
 			w.awaitSync()
 		}
+		twoPhase(oncelog.ErrFeatureLevel)
 		upgrade(nil, 2)
+		twoPhase(nil)
 		m.check()
 		old := w.followers()[0]
 		old.stop()
-		w.configure = nil
+		w.configure = earlier
 		old.mayStop = true
 		if _, err := w.tryBoot(old.machine); !errors.Is(err, oncelog.ErrNewerFormat) {
 			w.fail("an old program opens the node with %v, want ErrNewerFormat", err)

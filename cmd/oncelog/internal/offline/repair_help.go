@@ -19,9 +19,10 @@ line below a partition is one damaged place:
 
 If a transaction loses records or its marker, the repair names it, with the
 outcome that readers see afterwards. oncelog aborts transactions that are still
-ongoing when it opens the directory. If __transaction_state or
-__consumer_offsets loses records, the repair names the transactional ids and
-groups whose newest record may be lost: check them before you continue.
+ongoing when it opens the directory, unless they are prepared: force their
+outcome with 'oncelog txn'. If __transaction_state or __consumer_offsets loses
+records, the repair names the transactional ids and groups whose newest record
+may be lost: check them before you continue.
 
 The repair keeps a copy of each file that it replaces or removes. A partition's
 files are in oncelog.repair.TIME inside its directory, with a README that shows

@@ -1,0 +1,164 @@
+package txn
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/log"
+)
+
+// PrepareOptions of Prepare.
+type PrepareOptions struct {
+	// Consumed has the partitions whose offsets the transaction commits. Prepare makes them durable
+	// too, so that no power loss leaves these offsets beyond the end of their partition.
+	Consumed []topic.Partition
+}
+
+// Prepare is the first phase of a two-phase commit, for producers that use Enlist. It makes the
+// ongoing transaction durable at DurabilityFsync, and returns its new id. Without an ongoing
+// transaction it prepares an empty one. If the call is repeated, it returns the same id.
+//
+// A prepared transaction takes no more partitions and has no timeout. Only End with
+// EndOptions.Prepared, Resolve and Force end it.
+//
+// Errors: ErrInvalidIDMapping, ErrProducerFenced, ErrPrepared (the transaction is that of an earlier
+// producer), ErrTooManyPartitions, ErrNotInTransaction (a marker has ended it in a partition),
+// ErrFeatureLevel, ErrUnavailable, ErrOutcomeUnknown, ErrClosed.
+func (c *Coordinator) Prepare(ctx context.Context, id string, p batch.Producer, o PrepareOptions) (PreparedID, error) {
+	if err := c.usable(ctx, id); err != nil {
+		return "", err
+	}
+	if len(o.Consumed) > 0 && !(plant.Enabled && plant.Is(plant.ConsumedUnsafe)) {
+		if err := c.orderPartitions(ctx, id, o.Consumed, true); err != nil {
+			return "", fmt.Errorf("%w: make the consumed records durable: %w", ErrUnavailable, err)
+		}
+	}
+	prepared := newPreparedID(p)
+	d, at, err := c.changeInTurn(ctx, id, func(s subject) (decision, error) { return decidePrepare(s, p, prepared, c.now()) })
+	switch {
+	case err != nil:
+		return "", undecided(err)
+	case plant.Enabled && plant.Is(plant.PrepareEarly):
+	case d.log:
+		err = unsure(at.log.Await(ctx, at.end, log.DurabilityFsync))
+	default:
+		err = c.waitState(ctx, id, log.DurabilityFsync)
+	}
+	if err != nil {
+		return "", err
+	}
+	return d.target.twoPhase.prepared, nil
+}
+
+// Resolve ends the transaction that a producer has taken over with InitOptions.TwoPhase, and returns
+// the producer's next identity. stored is the last id that the other system has committed, or "".
+//
+// If stored is the id of the prepared transaction, Resolve commits that. If it is the id of the last
+// one that was committed, or "", Resolve aborts the transaction, if there is one. When it returns,
+// the outcome is durable and visible. The call can be repeated.
+//
+// Errors: ErrDiverged (nothing has changed), ErrInvalidIDMapping, ErrProducerFenced, ErrUnavailable,
+// ErrOutcomeUnknown, ErrClosed.
+func (c *Coordinator) Resolve(ctx context.Context, id string, p batch.Producer, stored PreparedID) (batch.Producer, error) {
+	d, at, err := c.changeInTurn(ctx, id, func(s subject) (decision, error) { return decideResolve(s, p, stored, c.now()) })
+	if err != nil {
+		return none, undecided(err)
+	}
+	return c.conclude(ctx, id, &d, at, EndOptions{Durability: log.DurabilityFsync})
+}
+
+// Force commits or aborts the prepared transaction of an id if that is the given one, and fences its
+// producer. It is for operators, when no producer will resolve the transaction. If the other system
+// has the opposite outcome, the next Resolve returns ErrDiverged.
+//
+// When Force returns, the outcome is durable. It is also visible, unless a partition is not available.
+// If the transaction already has this outcome, Force changes nothing.
+//
+// Errors: ErrUnknownID, ErrInvalidState (the id has no prepared transaction, or another one),
+// ErrUnavailable, ErrOutcomeUnknown, log.ErrReadOnly, ErrClosed.
+func (c *Coordinator) Force(ctx context.Context, id string, prepared PreparedID, commit bool) error {
+	var partitions []topic.Partition
+	d, at, err := c.changeInTurn(ctx, id, func(s subject) (decision, error) {
+		d, err := decideForce(s, prepared, commit, c.now())
+		partitions = slices.Clone(d.target.Partitions)
+		return d, err
+	})
+	if err == nil {
+		o := EndOptions{Durability: log.DurabilityFsync, Async: slices.ContainsFunc(partitions, c.unavailable)}
+		_, err = c.conclude(ctx, id, &d, at, o)
+	}
+	if err != nil {
+		return fmt.Errorf("transactional id %q: %w", id, undecided(err))
+	}
+	return nil
+}
+
+// unavailable reports whether a partition exists and cannot take a marker now.
+func (c *Coordinator) unavailable(tp topic.Partition) bool {
+	l, err := c.p.Partition(tp)
+	if err != nil {
+		return !errors.Is(err, ErrPartitionGone)
+	}
+	return l.Failed() != nil
+}
+
+// changeInTurn is change for requests that wait for other changes of the id, instead of returning
+// ErrConcurrent.
+func (c *Coordinator) changeInTurn(ctx context.Context, id string, decide func(subject) (decision, error)) (decision, position, error) {
+	for {
+		if err := c.usable(ctx, id); err != nil {
+			return decision{}, position{}, err
+		}
+		d, at, err := c.change(ctx, id, decide)
+		if !errors.Is(err, ErrConcurrent) {
+			return d, at, err
+		}
+		if err := c.Settle(ctx, id); err != nil {
+			return decision{}, position{}, err
+		}
+	}
+}
+
+// preparer is implemented by Participants that cannot keep a prepared transaction at all times.
+type preparer interface {
+	// MayPrepare returns why no transaction with these partitions may be prepared now, or nil.
+	MayPrepare([]topic.Partition) error
+}
+
+func (c *Coordinator) mayPrepare(partitions []topic.Partition) error {
+	if p, ok := c.p.(preparer); ok {
+		return p.MayPrepare(partitions)
+	}
+	return nil
+}
+
+// secure notes where the records of a transaction are that is being prepared, and keeps its record from
+// surviving a crash without them.
+func (c *Coordinator) secure(ctx context.Context, id string, t *Transaction) (err error) {
+	if t.twoPhase.extents, err = c.extentsOf(t); err != nil {
+		return err
+	}
+	if !(plant.Enabled && plant.Is(plant.PrepareDataUnsafe)) {
+		if err := c.orderPartitions(ctx, id, t.Partitions, true); err != nil {
+			return fmt.Errorf("%w: make the records durable: %w", ErrUnavailable, err)
+		}
+	}
+	return c.mayPrepare(t.Partitions)
+}
+
+// preparedOf returns the ids and partitions of the prepared transactions, by the producer id of their
+// records.
+func (c *Coordinator) preparedOf() map[int64]Description {
+	found := map[int64]Description{}
+	c.each(func(e *entry) {
+		if e.t.inDoubt() {
+			found[e.t.Producer.ID] = e.describe()
+		}
+	})
+	return found
+}
