@@ -43,6 +43,14 @@ func (p *participants) Term() context.Context {
 	return context.Background()
 }
 
+// Confirm returns an error unless a member of a cluster still leads.
+func (p *participants) Confirm(ctx context.Context) error {
+	if m := p.catalog.Member(); m != nil {
+		return m.Confirm(ctx)
+	}
+	return nil
+}
+
 // MayPrepare returns why no transaction with these partitions may be prepared now, or nil.
 func (p *participants) MayPrepare(partitions []TopicPartition) error {
 	if m := p.catalog.Member(); m != nil && !m.Supports(quorum.LevelTwoPhase) {

@@ -27,7 +27,7 @@ type ReaderOptions struct {
 	// Group makes the reader begin at the last committed offsets of the group, and at Start in
 	// partitions without one. If an ongoing transaction commits offsets there, NewReader
 	// returns ErrUnstable. Create the transactional producer first, which ends the transaction
-	// of its predecessor.
+	// of its predecessor, or does so in Resolve if it has TwoPhase.
 	//
 	// Readers of one group do not divide its partitions among them, as Kafka's consumers do:
 	// each reads all partitions that it was given. Give them different Partitions.

@@ -287,7 +287,8 @@ func (p *Producer) enlist(ctx context.Context) {
 // its timeout and was aborted; ErrTxnEnded.
 //
 // A prepared transaction cannot be aborted after Commit was called. After an error call Commit again,
-// or Begin. After a fatal error, Resolve of the next producer commits it.
+// or Begin. After a fatal error, Resolve of the next producer commits it. ErrDiverged means that
+// damage has taken some of its records.
 func (t *Txn) Commit(ctx context.Context) error {
 	p := t.producer
 	if err := p.lock(ctx); err != nil {

@@ -26,6 +26,7 @@ type decision struct {
 	renews   bool         // the id is not stale afterwards
 	prepares bool         // target is prepared, so its records must be durable first
 	checks   *Transaction // the prepared transaction, if its records must be checked first
+	thorough bool         // see checkExtents
 	// memory is the pooled list that has target's partitions, if it differs from that of
 	// the last state; otherwise nil.
 	memory *partitionList

@@ -40,7 +40,7 @@ type EndOptions struct {
 // ends. The error is ErrOutcomeUnknown then.
 //
 // Errors: ErrInvalidIDMapping, ErrProducerFenced, ErrInvalidState, ErrPrepared, ErrConcurrent,
-// ErrUnavailable, ErrOutcomeUnknown, ErrClosed.
+// ErrDiverged (a prepared transaction has lost records), ErrUnavailable, ErrOutcomeUnknown, ErrClosed.
 func (c *Coordinator) End(ctx context.Context, id string, p batch.Producer, o EndOptions) (batch.Producer, error) {
 	if err := c.usable(ctx, id); err != nil {
 		return none, err

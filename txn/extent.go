@@ -12,7 +12,7 @@ import (
 
 // No crash takes records from a prepared transaction, but damage can, and so can a copy of a directory
 // that was made while it changed. Startup cannot distinguish that from a power loss, so the transaction
-// records where its records are, and Resolve checks that they are still there before it commits them.
+// records where its records are, and a commit that is not forced checks that they are still there.
 
 // extent is the place of a prepared transaction in one partition.
 type extent struct {
@@ -63,17 +63,19 @@ func (c *Coordinator) extentsOf(t *Transaction) ([]extent, error) {
 	return extents, nil
 }
 
-// checkExtents returns ErrDiverged if a prepared transaction has lost records.
-func (c *Coordinator) checkExtents(ctx context.Context, t *Transaction) error {
+// checkExtents returns ErrDiverged if a prepared transaction has lost records. Unless it is thorough, it
+// reads nothing and skips partitions that are not available. That is enough for the producer that has
+// prepared the transaction, because no repair or restore can have happened since.
+func (c *Coordinator) checkExtents(ctx context.Context, t *Transaction, thorough bool) error {
 	p := t.twoPhase
 	for i, tp := range t.Partitions {
 		l, err := c.p.Partition(tp)
-		if errors.Is(err, ErrPartitionGone) {
+		if errors.Is(err, ErrPartitionGone) || err != nil && !thorough {
 			continue
 		}
 		intact := false
 		if err == nil {
-			intact, err = p.extents[i].intact(ctx, l, t.Producer)
+			intact, err = p.extents[i].intact(ctx, l, t.Producer, thorough)
 		}
 		if err != nil {
 			return fmt.Errorf("%w: check the prepared records in %s: %w", ErrUnavailable, tp, err)
@@ -87,14 +89,17 @@ func (c *Coordinator) checkExtents(ctx context.Context, t *Transaction) error {
 }
 
 // intact reports whether a log has all records of the extent, except those that were deleted on purpose.
-func (e extent) intact(ctx context.Context, l *log.Log, writer batch.Producer) (bool, error) {
+func (e extent) intact(ctx context.Context, l *log.Log, writer batch.Producer, read bool) (bool, error) {
 	f := l.Frontiers()
 	if e.first < 0 || e.topic != topicOf(l) || max(e.first, e.last) < f.LogStart {
 		return true, nil
 	}
 	now, _ := extentIn(l, writer)
-	if now.first < 0 || max(now.first, f.LogStart) != max(e.first, f.LogStart) || now.last != e.last {
+	if now.first < 0 || max(now.first, f.LogStart) != max(e.first, f.LogStart) || now.last < e.last {
 		return false, nil
+	}
+	if !read {
+		return true, nil
 	}
 	end := e.last + 1
 	if e.last < 0 {

@@ -195,7 +195,7 @@ func (c *Coordinator) logDecision(ctx context.Context, id string, l *log.Log, d 
 	case d.prepares:
 		err = c.secure(ctx, id, &d.target)
 	case d.checks != nil:
-		err = c.checkExtents(ctx, d.checks)
+		err = c.checkExtents(ctx, d.checks, d.thorough)
 	}
 	if err != nil {
 		return position{}, err

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -66,6 +67,10 @@ func (c *Coordinator) Prepare(ctx context.Context, id string, p batch.Producer, 
 // ErrOutcomeUnknown, ErrClosed.
 func (c *Coordinator) Resolve(ctx context.Context, id string, p batch.Producer, stored PreparedID) (batch.Producer, error) {
 	d, at, err := c.changeInTurn(ctx, id, func(s subject) (decision, error) { return decideResolve(s, p, stored, c.now()) })
+	if leader, ok := c.p.(confirmer); ok && errors.Is(err, ErrDiverged) {
+		// A leader that was replaced does not know the later transactions, and its advice would do harm.
+		err = cmp.Or(leader.Confirm(ctx), err)
+	}
 	if err != nil {
 		return none, undecided(err)
 	}
@@ -122,6 +127,12 @@ func (c *Coordinator) changeInTurn(ctx context.Context, id string, decide func(s
 			return decision{}, position{}, err
 		}
 	}
+}
+
+// confirmer is implemented by Participants whose store can lose the lead of a cluster without noticing.
+type confirmer interface {
+	// Confirm returns nil if no other store had the lead when it was called.
+	Confirm(context.Context) error
 }
 
 // preparer is implemented by Participants that cannot keep a prepared transaction at all times.

@@ -76,10 +76,7 @@ func decideResolve(s subject, p batch.Producer, stored PreparedID, now int64) (d
 		return decision{target: *s.Transaction}, nil
 	}
 	d := decideOutcome(s, commit, true, now)
-	if commit {
-		before := *s.Transaction
-		d.checks = &before
-	}
+	d.thorough = true
 	return d, nil
 }
 
@@ -100,7 +97,7 @@ func decideForce(s subject, prepared PreparedID, commit bool, now int64) (decisi
 		return decision{}, ErrConcurrent
 	}
 	d := decideOutcome(s, commit, true, now)
-	d.fresh, d.target.NextEpoch, d.target.LastEpoch = true, 0, batch.None
+	d.fresh, d.target.NextEpoch, d.target.LastEpoch, d.checks = true, 0, batch.None, nil
 	d.target.twoPhase.of(commit).forced = true
 	return d, nil
 }
@@ -108,6 +105,10 @@ func decideForce(s subject, prepared PreparedID, commit bool, now int64) (decisi
 // endPrepared adds to the decision of a prepared transaction what it changes beside the state.
 func (d *decision) endPrepared(commit bool) {
 	t := &d.target
+	if commit {
+		before := *t
+		d.checks = &before
+	}
 	ended := &twoPhase{outcomes: t.twoPhase.outcomes}
 	*ended.of(commit) = outcome{id: t.twoPhase.prepared}
 	t.TimeoutMs, t.twoPhase = t.twoPhase.timeoutMs, ended

@@ -271,7 +271,7 @@ func TestUpgrade_NeedsAllMembers(t *testing.T) {
 	play(t, func(w *world) {
 		earlier := func(o *node.Options) { o.LevelMax = 1 }
 		w.configure = func(o *node.Options) { // the founder is newer than one of the others
-			if o.Node == 2 {
+			if o.Node == 3 {
 				earlier(o)
 			}
 		}

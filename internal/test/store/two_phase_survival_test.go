@@ -11,8 +11,10 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -138,7 +140,7 @@ func TestTwoPhase_RestoreOneSide(t *testing.T) {
 // while a transaction is prepared and again after its commit.
 func TestTwoPhase_Maintenance(t *testing.T) {
 	ctx, clock := t.Context(), newClock(time.Now())
-	m := newPowered(t, oncelog.Options{Now: clock.Now, ProducerExpiration: time.Minute, OffsetsRetention: time.Minute, RetentionInterval: time.Second,
+	m := newPowered(t, oncelog.Options{Now: clock.Now, ProducerExpiration: time.Minute, OffsetsRetention: time.Minute,
 		Transactions: oncelog.TransactionOptions{StateRecords: 2, Expiration: time.Minute}})
 	check(m.AlterTopic(ctx, "a", oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, RetentionAge: time.Minute, RetentionBytes: 1, SegmentAge: time.Minute}))
 	check(m.AlterTopic(ctx, "b", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact, SegmentAge: time.Minute}))
@@ -154,7 +156,9 @@ func TestTwoPhase_Maintenance(t *testing.T) {
 				return tx.SendOffsets(ctx, "busy", oncelog.OffsetOf(partitionA, 0))
 			}))
 			m.Work(ctx)
-			must(m.Groups().Expire(ctx))
+			l := must(hook.StoreLog(m.Store, partitionA))
+			must(l.Retain(ctx))
+			l.ExpireProducers()
 			must(m.Compact(ctx, oncelog.TopicPartition{Topic: "b"}, oncelog.CompactOptions{}))
 		}
 		wantRefusal(t, errorOf(m.Transactions().Describe(ctx, "idle")), txn.ErrUnknownID)
@@ -176,6 +180,7 @@ func TestTwoPhase_Maintenance(t *testing.T) {
 	m.wantEnded("v", "abg")
 	wait()
 	m.resolved(id)
+	m.wantEnded("v", "b") // retention and expiry have only waited
 }
 
 // TestTwoPhase_UnpreparedTimesOut: the producer has its timeout again after a prepared transaction.
@@ -307,6 +312,22 @@ func TestTwoPhase_SkewedCopy(t *testing.T) {
 		mustAppend(t, m.Store, partitionA, "the offsets", "are used again")
 		wantRefusal(t, m.successor().Resolve(ctx, id), oncelog.ErrDiverged, "lost records in a-0")
 	}
+}
+
+// TestTwoPhase_ChangedBehindItsBack: a marker that the coordinator has not seen keeps the producer from committing
+// a part. A batch that a caller appends with the producer's identity does not keep it from committing.
+func TestTwoPhase_ChangedBehindItsBack(t *testing.T) {
+	ctx, m := t.Context(), newPowered(t, oncelog.Options{})
+	p := m.resolved("")
+	_, id := m.prepare(p, "v")
+	must(m.Append(ctx, partitionA, recordsOf(batch.BuilderOptions{Producer: p.ID(), BaseSequence: 1, Transactional: true}, "more"), oncelog.AppendOptions{}))
+	p = m.resolved(id)
+	m.wantEnded("v", "abg")
+
+	tx, id := m.prepare(p, "cut")
+	must(must(hook.StoreLog(m.Store, partitionA)).AppendMarker(ctx, batch.Marker{Producer: p.ID()}, log.MarkerOptions{}))
+	wantRefusal(t, tx.Commit(ctx), oncelog.ErrDiverged, "lost records in a-0")
+	m.wantPrepared("cut", id)
 }
 
 // TestTwoPhase_PartitionAway: Resolve waits for a partition that it cannot check, and Force does not.
