@@ -61,6 +61,7 @@ var allowedImports = map[string][]string{
 	"internal/consumerview": {"log", "batch", "index", "internal/invariant"},
 	"internal/offsets":      {"internal/statetopic", "internal/hook", "log/storage", "log", "internal/grouprecord", "internal/clock", "batch", "internal/plant", "internal/topic", "internal/invariant"},
 	"txn":                   {"internal/statetopic", "internal/hook", "internal/owner", "log/storage", "log", "internal/wire", "internal/ctxlock", "internal/clock", "batch", "internal/plant", "internal/topic", "internal/invariant"},
+	"txn/sqltx":             {"", "txn", "internal/plant"},
 	"internal/replica":      {"", "log", "internal/clock", "internal/offsets", "internal/statetopic", "internal/topicconfig", "internal/catalog", "internal/datadir", "internal/kraft", "internal/quorum", "internal/hook", "internal/vfs"},
 	"": {"internal/cleaner", "internal/quorum", "internal/datadir", "internal/fsck", "internal/takeover", "internal/topicconfig", "internal/bufpool", "internal/follow", "internal/statetopic", "internal/hook", "internal/owner", "log/storage", "txn", "internal/offsets", "internal/consumerview", "internal/catalog", "internal/clock", "log", "internal/wal", "internal/segment",
 		"internal/producerstate", "index", "batch", "internal/checkpoint", "internal/topic", "internal/vfs", "internal/invariant", "internal/ctxlock"},

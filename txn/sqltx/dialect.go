@@ -1,0 +1,71 @@
+package sqltx
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+)
+
+// dialect has what differs between PostgreSQL and SQLite. Both accept the placeholders $1, $2 and
+// so on, if they first appear in that order.
+type dialect struct {
+	// guard is an expression that every change of the state table evaluates, for its side effects
+	// on the rest of the SQL transaction.
+	guard string
+	// isolation is the level at which a statement waits for a row's lock and then sees its new value.
+	isolation sql.IsolationLevel
+}
+
+// lockIdleMax is how long PostgreSQL waits for the next statement of a session that has locked a
+// row of the state table. It then ends the session, so that a paused or disconnected instance
+// cannot block its successor.
+const lockIdleMax = 5 * time.Second
+
+// postgresGuard limits the idle time, and makes the commit durable. It keeps every value of
+// synchronous_commit that flushes.
+const postgresGuard = `set_config('idle_in_transaction_session_timeout', '%d', true) ||
+	CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) ELSE '' END`
+
+// detect returns the dialect of a database.
+func detect(ctx context.Context, db *sql.DB, timeout time.Duration) (dialect, error) {
+	if err := db.PingContext(ctx); err != nil {
+		return dialect{}, fmt.Errorf("connect to the database: %w", err)
+	}
+	const want = "want PostgreSQL or SQLite, or call Prepare and Resolve yourself"
+	var version string
+	notPostgres := db.QueryRowContext(ctx, "SELECT version()").Scan(&version)
+	switch {
+	case notPostgres == nil && strings.HasPrefix(version, "PostgreSQL "):
+		idle := max(min(timeout, lockIdleMax).Milliseconds(), 1)
+		return dialect{guard: fmt.Sprintf(postgresGuard, idle), isolation: sql.LevelReadCommitted}, nil
+	case notPostgres == nil:
+		return dialect{}, fmt.Errorf("%w: the database is %q: %s", errors.ErrUnsupported, version, want)
+	}
+	if err := db.QueryRowContext(ctx, "SELECT sqlite_version()").Scan(&version); err != nil {
+		return dialect{}, fmt.Errorf("identify the database (%s): %w", want, errors.Join(notPostgres, err))
+	}
+	return dialect{guard: "''"}, checkSQLite(ctx, db)
+}
+
+// checkSQLite returns an error if a power loss can undo a commit. SQLite does not allow a
+// transaction to change the setting.
+func checkSQLite(ctx context.Context, db *sql.DB) error {
+	var journal string
+	var synchronous int
+	const query = "SELECT journal_mode, synchronous FROM pragma_journal_mode, pragma_synchronous"
+	if err := db.QueryRowContext(ctx, query).Scan(&journal, &synchronous); err != nil {
+		return fmt.Errorf("read the settings of SQLite: %w", err)
+	}
+	needed, name := 2, "FULL"
+	if journal == "delete" { // Only EXTRA flushes the removal of the journal, which is the commit.
+		needed, name = 3, "EXTRA"
+	}
+	if synchronous < needed {
+		return fmt.Errorf("%w: with journal_mode=%s and synchronous=%d, SQLite can lose a commit: set synchronous=%s in the data source name",
+			errors.ErrUnsupported, journal, synchronous, name)
+	}
+	return nil
+}

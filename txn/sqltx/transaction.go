@@ -1,0 +1,247 @@
+package sqltx
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/txn"
+)
+
+// Transact runs f in a SQL transaction and a transaction of the store. If f returns nil, both
+// commit. If f returns an error or panics, neither does. f must not commit or abort them itself.
+//
+// Transact returns nil when the SQL transaction has committed and the records are durable. They
+// become visible one flush later, which Flush waits for. If the answer to the SQL commit is lost,
+// Transact asks the database for the outcome until ctx ends or Options.Timeout has passed.
+//
+// To keep the records about a row in the order of its changes, change the row before you send.
+//
+// After an error that wraps oncelog.ErrOutcomeUnknown, both sides have committed or neither has.
+// The Producer or the next Open completes the transaction, and the database shows the outcome.
+// After any other error, nothing was committed and the call can be repeated. Those errors are:
+// that of f; those of the driver, such as a serialization failure; those of Txn.Prepare;
+// ErrStopped; that of ctx.
+func (p *Producer) Transact(ctx context.Context, f func(ctx context.Context, rows *sql.Tx, events *oncelog.Txn) error) error {
+	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
+	defer cancel()
+	t, err := p.begin(ctx)
+	if err != nil {
+		return certain(err)
+	}
+	switch o, err := t.run(ctx, f); o {
+	case committed:
+		return nil
+	case aborted:
+		return certain(err)
+	default:
+		return t.awaitOutcome(ctx, err)
+	}
+}
+
+// transaction is one call of Transact, and the goroutine that then ends it in the store.
+type transaction struct {
+	producer *Producer
+	slot     *slot
+	events   *oncelog.Txn
+	id       oncelog.PreparedID
+
+	found    chan outcome          // gets the result of findOutcome
+	ended    chan struct{}         // is closed when the goroutine has finished
+	obstacle atomic.Pointer[error] // why the transaction has not ended yet, or nil
+}
+
+// outcome is the fate of a SQL transaction.
+type outcome uint8
+
+const (
+	aborted outcome = iota
+	committed
+	unknown
+)
+
+// unfenced is a seeded bug: a transaction commits although its row belongs to a newer Producer.
+const unfenced plant.Bug = "SQL transaction not fenced"
+
+// The pauses between the attempts to end a transaction.
+const (
+	pauseMin = 5 * time.Millisecond
+	pauseMax = time.Second
+)
+
+func (p *Producer) begin(ctx context.Context) (*transaction, error) {
+	s, err := p.acquire(ctx)
+	if err != nil {
+		return nil, err
+	}
+	events, err := s.producer.Begin(ctx)
+	if err != nil {
+		p.free <- s
+		return nil, p.storeError("begin", err)
+	}
+	return &transaction{producer: p, slot: s, events: events, found: make(chan outcome, 1), ended: make(chan struct{})}, nil
+}
+
+// storeError describes an error of the store, and stops the Producer if the error is fatal.
+func (p *Producer) storeError(step string, err error) error {
+	err = fmt.Errorf("%s the store's transaction: %w", step, err)
+	if isFatal(err) {
+		return p.stop(err)
+	}
+	return err
+}
+
+// run calls f and commits the SQL transaction. However it returns, it starts the goroutine that
+// ends the store's transaction and frees the slot.
+func (t *transaction) run(ctx context.Context, f func(context.Context, *sql.Tx, *oncelog.Txn) error) (o outcome, err error) {
+	defer func() { // If f panics, o is aborted.
+		t.slot.ending.Store(t)
+		go t.end(o)
+	}()
+	rows, err := t.producer.table.db.BeginTx(ctx, &sql.TxOptions{Isolation: t.producer.o.Isolation})
+	if err != nil {
+		return aborted, fmt.Errorf("begin a SQL transaction: %w", err)
+	}
+	defer rollBack(rows)
+	if err := f(ctx, rows, t.events); err != nil {
+		return aborted, err
+	}
+	if err := t.prepare(ctx, rows); err != nil {
+		return aborted, err
+	}
+	if err := commit(ctx, rows); err != nil {
+		return unknown, err
+	}
+	return committed, nil
+}
+
+// prepare prepares the store's transaction, and records its id in the SQL transaction.
+func (t *transaction) prepare(ctx context.Context, rows *sql.Tx) (err error) {
+	p := t.producer
+	if t.id, err = t.events.Prepare(ctx); errors.Is(err, oncelog.ErrTxnEnded) {
+		return fmt.Errorf("sqltx: the function has ended the store's transaction itself, so its rows are rolled back: %w", err)
+	} else if err != nil {
+		return p.storeError("prepare", err)
+	}
+	r, err := p.table.record(ctx, rows, t.slot.number, t.slot.last, t.id)
+	switch {
+	case ctx.Err() != nil:
+		return ctx.Err()
+	case errors.Is(err, sql.ErrTxDone):
+		return fmt.Errorf("sqltx: the function has ended the SQL transaction itself, so its records are aborted: %w", err)
+	case err != nil:
+		return err
+	case plant.Enabled && plant.Is(unfenced):
+		return nil
+	case r.owner != p.owner || r.prepared != t.id:
+		return t.stopFor(r)
+	}
+	return nil
+}
+
+// stopFor stops the Producer because a row is not as this Producer left it.
+func (t *transaction) stopFor(r row) error {
+	p := t.producer
+	if r.owner != p.owner {
+		return p.stop(fmt.Errorf("%w: slot %d of %q in oncelog_transactions has another owner",
+			txn.ErrProducerFenced, t.slot.number, p.o.TransactionalID))
+	}
+	return p.stop(fmt.Errorf("%w: the database has lost a commit: slot %d of %q in oncelog_transactions has %q, want %q",
+		oncelog.ErrDiverged, t.slot.number, p.o.TransactionalID, r.prepared, t.slot.last))
+}
+
+// awaitOutcome returns the result of Transact after the SQL commit has returned an error.
+func (t *transaction) awaitOutcome(ctx context.Context, cause error) error {
+	select {
+	case o := <-t.found:
+		switch o {
+		case committed:
+			return nil
+		case aborted:
+			return cause
+		}
+		cause = errors.Join(cause, context.Cause(t.producer.running))
+	case <-ctx.Done():
+		if !errors.Is(cause, ctx.Err()) {
+			cause = errors.Join(cause, ctx.Err())
+		}
+	}
+	return fmt.Errorf("%w: the transaction may be committed: %w", oncelog.ErrOutcomeUnknown, cause)
+}
+
+// end gives the store's transaction the outcome of the SQL transaction, and frees the slot. If it
+// cannot, the Producer has stopped and the next Open does so.
+func (t *transaction) end(o outcome) {
+	p := t.producer
+	defer func() {
+		close(t.ended)
+		p.free <- t.slot
+	}()
+	if o == unknown {
+		o = t.findOutcome()
+		t.found <- o
+	}
+	switch o {
+	case committed:
+		t.slot.last = t.id
+		t.complete("commit", t.events.Commit)
+	case aborted:
+		t.complete("abort", t.events.Abort)
+	}
+}
+
+// findOutcome asks the database whether the SQL transaction has committed. That transaction locked
+// the slot's row before it requested the commit, so a commit that is still in flight is waited for.
+func (t *transaction) findOutcome() outcome {
+	p := t.producer
+	var r row
+	answered := t.retry(func(ctx context.Context) (err error) {
+		ctx, cancel := context.WithTimeout(ctx, p.o.Timeout+lockIdleMax)
+		defer cancel()
+		r, err = p.table.await(ctx, t.slot.number)
+		return err
+	})
+	switch {
+	case !answered:
+		return unknown
+	case r.prepared == t.id:
+		return committed
+	case r.prepared == t.slot.last:
+		return aborted
+	}
+	err := t.stopFor(r) // A newer Producer has committed since, and has resolved this transaction.
+	t.obstacle.Store(&err)
+	return unknown
+}
+
+// complete commits or aborts the store's transaction.
+func (t *transaction) complete(step string, end func(context.Context) error) {
+	t.retry(func(ctx context.Context) error {
+		if err := end(ctx); err != nil && !errors.Is(err, oncelog.ErrTxnEnded) {
+			return t.producer.storeError(step, err)
+		}
+		return nil
+	})
+}
+
+// retry calls attempt until it succeeds, returns ErrStopped, or Close gives up. It reports whether
+// an attempt succeeded.
+func (t *transaction) retry(attempt func(context.Context) error) bool {
+	ctx := t.producer.background
+	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+		err := attempt(ctx)
+		if err == nil {
+			t.obstacle.Store(nil)
+			return true
+		}
+		t.obstacle.Store(&err)
+		if errors.Is(err, ErrStopped) || !await(ctx, time.After(pause)) {
+			return false
+		}
+	}
+}
