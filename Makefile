@@ -14,6 +14,8 @@ STRESSTIME ?= 1m
 # system to test; empty: a temporary directory.
 KILLS ?= 300
 KILLDIR ?=
+# How many faults each test of make kill-sql plays.
+SQLKILLS ?= 60
 # How long make power-loss starts new runs. Its images are in KILLDIR.
 POWERTIME ?= 1m
 # make sim, stress, kill and power-loss: 1 writes every share of a journal run directly into its segment.
@@ -65,10 +67,13 @@ PUBLISH ?=
 PORTABLE_TESTS = TestServe_Kill|TestTxn_DirectoryInUse|TestScripts/(backup|compact|consume$$|group$$|recover|topics|txn_end)
 # Code that is only checked and never runs compiles faster without optimization and debug information.
 UNOPTIMIZED = -gcflags='all=-N -l -dwarf=false'
+# The module with the SQL drivers, and its build tags. It links the system's SQLite.
+DATABASES = internal/test/databases
+DATABASE_TAGS = $(TAGS) libsqlite3
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full test-peers test-arm64 race fuzz sim stress kill power-loss interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-programs bench-publish cover clean
+.PHONY: docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full test-peers test-sql kill-sql test-arm64 race fuzz sim stress kill power-loss interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-programs bench-publish cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-15s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -107,6 +112,15 @@ test-peers: ## check bench/peers with all the logs that it measures: builds for 
 	cd bench/peers && GOOS=linux GOARCH=amd64 $(GO) vet ./...
 	cd bench/peers && GOOS=linux GOARCH=arm64 $(GO) vet ./...
 	cd bench/peers && $(GO) test ./...
+
+test-sql: ## test package sqltx against PostgreSQL and SQLite, which are installed if necessary
+	@scripts/install-databases.sh
+	$(GO) test -C $(DATABASES) -vet=off -tags '$(DATABASE_TAGS)' -parallel 8 ./...
+
+kill-sql: ## kill and pause processes that write to a database and a store SQLKILLS (60) times, and compare the two
+	@scripts/install-databases.sh
+	$(GO) test -C $(DATABASES) -count=1 -tags '$(DATABASE_TAGS) plant' -timeout 0 -v -run Planted .
+	$(GO) test -C $(DATABASES) -count=1 -tags '$(DATABASE_TAGS)' -timeout 0 -v -run '^TestKill' . -kills=$(SQLKILLS)
 
 portable: ## compile for macOS and Windows, and test their file layer on this machine
 	GOOS=darwin GOARCH=arm64 $(GO) build $(UNOPTIMIZED) -ldflags=-w . ./broker/brokertest ./cluster ./cmd/oncelog
@@ -168,9 +182,11 @@ vet: ## go vet: for arm64 without build tags, for amd64 with them
 	GOOS=linux GOARCH=amd64 $(GO) vet -tags '$(TAGS) plant' $(PKG)
 	GOOS=linux GOARCH=amd64 $(GO) vet -tags '$(TAGS) plant interop differential' ./internal/test/interop/... ./internal/test/differential/...
 	cd bench/peers && $(GO) vet -tags few ./...
+	cd $(DATABASES) && $(GO) vet -tags '$(DATABASE_TAGS) plant' ./...
 
 tidy: ## fail if go mod tidy would change a go.mod
 	$(GO) mod tidy -diff
+	cd $(DATABASES) && $(GO) mod tidy -diff
 
 api: ## add new exported names to the listings that keep the API compatible
 	$(GO) test -count=1 -run '^TestAPI_Compatible$$' ./internal/test/lint -api
@@ -181,6 +197,7 @@ docs: ## regenerate the reference pages and the README's results; make test fail
 staticcheck: ## run staticcheck, which is downloaded if necessary
 	$(GO) run $(STATICCHECK) -tags $(TAGS) $(PKG)
 	cd bench/peers && $(GO) run $(STATICCHECK) -tags '$(TAGS) few' ./...
+	cd $(DATABASES) && $(GO) run $(STATICCHECK) -tags '$(DATABASE_TAGS)' ./...
 
 bench: ## benchmarks, for benchstat: BENCH=regexp COUNT=n BENCHTIME=t PKG=packages
 	$(GO) test -run '^$$' -timeout 2h -bench '$(BENCH)' -benchtime $(BENCHTIME) -count $(COUNT) $(PKG)
@@ -199,6 +216,8 @@ bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same clien
 bench-programs: ## build what bench-publish runs, in bin/bench; needs the git history, Maven and Java
 	$(GO) build -o bin/bench/ ./cmd/oncelog ./cmd/oncelog/internal/publish
 	cd bench/peers && $(GO) build -o ../../bin/bench/ . ./brokers ./stalls
+	scripts/install-databases.sh
+	cd $(DATABASES) && $(GO) build -o $(CURDIR)/bin/bench/ ./outbox
 	old=$$(GO="$(GO)" scripts/build-release.sh) && ln -sf "$$old" bin/bench/oncelog-0.3.0
 	KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) internal/test/interop/kafka/kafka.sh --classpath >/dev/null
 

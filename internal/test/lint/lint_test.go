@@ -88,9 +88,10 @@ func TestRules_Module(t *testing.T) {
 	})
 }
 
-// TestRules_PeersAreFormatted applies gofmt and the order of imports to the nested module.
+// TestRules_PeersAreFormatted applies gofmt and the order of imports to the nested modules.
 func TestRules_PeersAreFormatted(t *testing.T) {
-	for _, s := range loadModule(t, filepath.Join(root, "bench", "peers")) {
+	peers, databases := filepath.Join(root, "bench", "peers"), filepath.Join(root, "internal", "test", "databases")
+	for _, s := range slices.Concat(loadModule(t, peers), loadModule(t, databases)) {
 		for _, complaint := range slices.Concat(checkFormat(s), checkImportGroups(s)) {
 			t.Error(complaint)
 		}

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog/bench"
+)
+
+// Each round itself checks that the reader gets as many events as there were changes.
+func TestRun_FillsPublishedTable(t *testing.T) {
+	dir, err := os.MkdirTemp("", "outbox") // The server's user cannot enter t.TempDir.
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	if err := os.Chmod(dir, 0o755); err != nil {
+		t.Fatal(err)
+	}
+	s := settings{dir: dir, format: "json", length: 50 * time.Millisecond, rounds: 1}
+	r, err := s.run(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	if err := s.write(&out, r); err != nil {
+		t.Fatal(err)
+	}
+	if r, err = bench.ReadReport(strings.NewReader(out.String())); err != nil || len(r.Results) == 0 {
+		t.Fatalf("the report has no results: %v\n%s", err, &out)
+	}
+	published, err := os.ReadFile("../../../../bench/results.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, result := range r.Results {
+		for _, name := range []string{result.Name, result.Side} {
+			if !strings.Contains(string(published), `"`+name+`"`) {
+				t.Errorf("bench/results.json does not have %q", name)
+			}
+		}
+	}
+}
