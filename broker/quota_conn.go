@@ -28,7 +28,19 @@ type muting struct {
 	quotas   *quotaSet // that have throttled the last request; nil: it was not throttled
 	role     *role     // of that request
 	produces bool      // a Produce has arrived
+	fetch    fetchTurn
 }
+
+// fetchTurn is the state of a connection after its last Fetch.
+type fetchTurn uint8
+
+const (
+	fetchChecked fetchTurn = iota // the next Fetch is throttled if it finds a debt
+	fetchWaits                    // the last one was throttled
+	// fetchDue follows the whole throttle time: the next Fetch gets records, even if other clients of the quota have
+	// left a new debt. Otherwise the consumer with the shortest round trip would take all of a shared quota.
+	fetchDue
+)
 
 // begin makes the connection wait before its next request. The wait is bounded, because a connection that is not
 // read does not notice that its client is gone.
@@ -59,9 +71,15 @@ func (c *conn) awaitUnmuted() {
 	defer timer.Stop()
 	select {
 	case <-timer.C:
+		if m.fetch == fetchWaits {
+			m.fetch = fetchDue
+		}
 	case <-m.quotas.replaced:
 	case <-ending.Done():
 	case <-c.ctx.Done():
+	}
+	if m.fetch == fetchWaits {
+		m.fetch = fetchChecked
 	}
 	m.quotas, m.role = nil, nil
 }

@@ -21,6 +21,7 @@ type metering struct {
 	quotas *quotaSet
 	meter  *quota.Meter
 	client quota.Client
+	due    bool // see fetchDue
 
 	began    time.Time // when decoding began
 	admitted time.Time // when the check of leadership ended, whose waits are not request time
@@ -36,7 +37,7 @@ func (q *request) newMetering(a *api) *metering {
 	}
 	return &metering{
 		quotas: set, meter: q.conn.broker.throttling.meter, client: quotaClient(q.call.client.user, q.call.client.id),
-		began: time.Now(),
+		due: q.conn.muting.fetch == fetchDue, began: time.Now(),
 	}
 }
 
@@ -66,6 +67,9 @@ func (q *request) charge(req kmsg.Request, bytes int) {
 			m.charge(quota.RequestTime, spent, now)
 		}
 	case *kmsg.FetchRequest:
+		if q.conn.muting.fetch = fetchChecked; m.throttle > 0 {
+			q.conn.muting.fetch = fetchWaits
+		}
 		// A throttled Fetch is free. Otherwise the next one would find its debt, and none would get records.
 		if b, limited := m.quotas.Of(quota.RequestTime, m.client); limited && m.throttle == 0 {
 			m.meter.Record(b, spent, now)
@@ -105,11 +109,13 @@ func (m *metering) throttlesFetch(req *kmsg.FetchRequest) bool {
 		return false
 	}
 	now := time.Now()
-	if b, limited := m.quotas.Of(quota.RequestTime, m.client); limited {
+	if b, limited := m.quotas.Of(quota.RequestTime, m.client); limited && !m.due {
 		m.throttle = m.meter.Admit(b, 0, now)
 	}
 	if b, limited := m.quotas.Of(quota.Fetch, m.client); limited {
-		m.throttle = max(m.throttle, m.meter.Admit(b, 0, now))
+		if !m.due {
+			m.throttle = max(m.throttle, m.meter.Admit(b, 0, now))
+		}
 		req.MaxBytes = int32(min(float64(req.MaxBytes), max(m.meter.Portion(b, now), 1)))
 		req.MinBytes = min(req.MinBytes, req.MaxBytes)
 	}

@@ -206,6 +206,24 @@ func TestQuota_Fetch(t *testing.T) {
 	}
 }
 
+// TestQuota_SharedFetch: a consumer that has waited out its throttle time gets records once, although a faster
+// consumer of the same quota has left a new debt.
+func TestQuota_SharedFetch(t *testing.T) {
+	t.Parallel()
+	b := withOrders(t, Options{Quotas: QuotaOptions{WindowSize: time.Millisecond}}, 2)
+	slow, small, all := newPipeline(t, b), fetchOrders(1, 0), fetchOrders(2, 0)
+	all.Topics[0].Partitions = all.Topics[0].Partitions[1:]
+	roundTrip[kmsg.Response](slow, produceOrders(zeros(t, batch.Plain, 200), zeros(t, batch.Plain, 200_000)))
+	slow.setQuota("user", "consumer_byte_rate", 1000)
+	until(t, "the slow consumer is throttled", func() bool { return roundTrip[*kmsg.FetchResponse](slow, small).ThrottleMillis > 0 })
+	fast := newPipeline(t, b)
+	until(t, "the fast consumer gets records", func() bool { return roundTrip[*kmsg.FetchResponse](fast, all).ThrottleMillis == 0 })
+	first, second := roundTrip[*kmsg.FetchResponse](slow, small), roundTrip[*kmsg.FetchResponse](slow, small)
+	if len(first.Topics) != 1 || len(first.Topics[0].Partitions[0].RecordBatches) == 0 || second.ThrottleMillis < 100_000 {
+		t.Errorf("the slow consumer gets %+v, and then %+v", first, second)
+	}
+}
+
 // TestQuota_RequestTime: any request is throttled, for one window at most, and waits are free.
 func TestQuota_RequestTime(t *testing.T) {
 	t.Parallel()

@@ -89,11 +89,15 @@ func (m *Meter) Debt(b Budget, now time.Time) time.Duration {
 	return m.accountLocked(b, now).timeUntil(0)
 }
 
-// Portion returns how much a client should use at once: its credit, and at least that of a new account.
+// Portion returns how much a client should use at once: its credit, and at least that of a new account. While
+// there is a debt it returns less, so that many clients of one budget do not pile up a large one.
 func (m *Meter) Portion(b Budget, now time.Time) float64 {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	a := m.accountLocked(b, now)
+	if a.credit < 0 {
+		return a.terms.first * a.limit / 4
+	}
 	return max(a.credit, a.terms.first*a.limit)
 }
 
