@@ -1,5 +1,5 @@
-// Package rig has what the simulators sim and txnsim share: a disk that crashes, and the runner
-// of their histories.
+// Package rig has what the simulators share: a disk that crashes, the model of a SQL database, and
+// the runner of their histories.
 package rig
 
 import (

@@ -15,9 +15,13 @@ import (
 // act performs one random operation.
 func (h *history) act() {
 	h.now += int64(h.rng.IntN(20))
-	c := h.clients[1+h.rng.IntN(len(h.clients)-1)]
+	c := h.pickClient()
 	h.acting = c
 	switch n := h.rng.IntN(100); {
+	case h.full.service != nil:
+		h.actWhileFull()
+	case len(h.services) > 0 && h.chance(0.4):
+		h.actTwoPhase()
 	case h.isCompacted(compactedTopic) && h.chance(0.08):
 		h.untilDead(h.compact)
 	case n < 3:
@@ -47,6 +51,11 @@ func (h *history) act() {
 	}
 }
 
+// pickClient returns a client that neither warms up nor belongs to a service.
+func (h *history) pickClient() *client {
+	return h.clients[1+h.rng.IntN(len(h.clients)-1-len(h.services))]
+}
+
 // actDuringSync lets another client act while a file is synced. That client must not wait for
 // the device itself, for example to begin a transaction in a partition where this needs a
 // flush: it would wait for the sync that it interrupts.
@@ -55,7 +64,7 @@ func (h *history) actDuringSync() {
 		return
 	}
 	h.count.DuringSync++
-	c := h.clients[1+h.rng.IntN(len(h.clients)-1)]
+	c := h.pickClient()
 	h.tracef("  during a sync:")
 	switch {
 	case h.chance(0.4) && h.ordered():
@@ -218,7 +227,8 @@ func (h *history) offsets(c *client) {
 		}
 		t.offsetIn = true
 	}
-	o := oncelog.OffsetOf(h.partitions[0], int64(t.serial))
+	t.consumed = int64(t.serial)
+	o := oncelog.OffsetOf(h.partitions[0], t.consumed)
 	o.Metadata = strconv.Itoa(t.serial)
 	r := oncelog.TransactionalCommit{Group: c.group(), TransactionalID: c.id, Producer: t.identity, Verify: !c.tv2,
 		Offsets: []oncelog.OffsetCommit{o}, NoWait: h.chance(0.6)}
@@ -295,6 +305,7 @@ func (h *history) passTimeout() {
 		c.maybeFenced = c.maybeFenced || c.current != nil
 	}
 	h.store.Work(h.ctx)
+	h.untilDead(h.checkTimedOut)
 }
 
 // passExpiration advances the clock until transactional ids and producers expire.
@@ -305,6 +316,7 @@ func (h *history) passExpiration() {
 	for _, c := range h.clients {
 		c.maybeFenced = true
 	}
+	h.endZombies()
 	h.passTime(2 * expiration)
 }
 

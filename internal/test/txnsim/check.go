@@ -55,6 +55,7 @@ func (h *history) checkAll() {
 		h.checkOffset(c)
 	}
 	h.checkLastStable()
+	h.checkServices()
 }
 
 // readPartition reads the committed records of a partition in two ways, by the markers in its
@@ -68,7 +69,8 @@ func (h *history) readPartition(tp oncelog.TopicPartition, visible seen) {
 	if read := h.read(tp); !slices.Equal(marked, read) {
 		h.fail("%s: a reader gets %v, the markers say %v", tp, read, marked)
 	}
-	for _, value := range all {
+	for _, p := range append(h.expiredIn(l), all...) {
+		value := p.value
 		serial, err := strconv.Atoi(value[:strings.IndexByte(value, '.')])
 		if err != nil {
 			h.fail("%s: %q names no transaction", tp, value)
@@ -80,17 +82,17 @@ func (h *history) readPartition(tp oncelog.TopicPartition, visible seen) {
 	}
 }
 
-// pending is a record of an ongoing transaction, with its offset.
+// pending is a record of a transaction, with its offset.
 type pending struct {
 	offset int64
 	value  string
 }
 
-// committedByMarkers reads the batches of a log. It returns the committed values, and those of
-// them that are below the last stable offset and that the cleaner has not removed.
-func (h *history) committedByMarkers(l *log.Log) (values, stable []string) {
+// committedByMarkers reads the batches of a log. It returns the committed records, and the values of
+// those that are below the last stable offset and that the cleaner has not removed.
+func (h *history) committedByMarkers(l *log.Log) (all []pending, stable []string) {
 	f := l.Frontiers()
-	open, all, there := map[int64][]pending{}, []pending(nil), map[int64]bool{}
+	open, there := map[int64][]pending{}, map[int64]bool{}
 	written, left := h.batches(l)
 	for _, b := range left {
 		for _, r := range b.Records {
@@ -118,11 +120,11 @@ func (h *history) committedByMarkers(l *log.Log) (values, stable []string) {
 	}
 	slices.SortFunc(all, func(a, b pending) int { return cmp.Compare(a.offset, b.offset) })
 	for _, p := range all {
-		if values = append(values, p.value); p.offset < f.LastStable && there[p.offset] {
+		if p.offset < f.LastStable && there[p.offset] {
 			stable = append(stable, p.value)
 		}
 	}
-	return values, stable
+	return all, stable
 }
 
 func (h *history) read(tp oncelog.TopicPartition) (values []string) {
@@ -203,7 +205,7 @@ func (h *history) committedOffset(c *client, stable bool) int64 {
 		return -1
 	}
 	serial, err := strconv.ParseInt(got[0].Metadata, 10, 64)
-	if err != nil || got[0].Offset > serial {
+	if err != nil || !c.mayCommit(serial, got[0].Offset) {
 		h.fail("offsets of %s: %+v", c.group(), got[0])
 	}
 	return serial

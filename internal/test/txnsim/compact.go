@@ -30,6 +30,9 @@ func (h *history) topicConfig(name string, partitions int, level oncelog.Durabil
 	if h.isCompacted(name) {
 		c.Cleanup, c.TombstoneAge = oncelog.CleanupCompact, markerAge
 	}
+	if len(h.services) > 0 && name == h.partitions[0].Topic {
+		c.Cleanup, c.RetentionAge = oncelog.CleanupDelete, retentionAge
+	}
 	return c
 }
 

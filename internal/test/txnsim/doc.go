@@ -46,10 +46,25 @@
 //   - the state of the coordinator and the groups is the same after a clean stop, also without
 //     indexes and snapshots.
 //
+// # Two-phase commit
+//
+// A quarter of the histories also have services, which use a Producer with TwoPhase and the model of
+// a SQL database. An instance of a service makes one call at a time, and continues as a zombie when
+// a newer one starts. SQL commits are rolled back, or lose their answer and arrive later. While a
+// transaction is prepared the disk fills up, retention and the cleaner run, the state topics are
+// trimmed, time passes, an operator forces the outcome, and a backup is made that a later life
+// restores. These histories also check:
+//
+//   - the log commits exactly the prepared transactions that the database has committed;
+//   - a prepared transaction stays until its end is requested, and the newest instance can always end it;
+//   - a transaction that was never prepared times out;
+//   - no prepared id is given out twice;
+//   - zombies and mistakes are refused and change nothing, such as an id from only one restored side.
+//
 // # What is left out
 //
-// Disks have no other failures than crashes. Topics are not deleted. Groups have no members.
-// Epochs are not used up.
+// Disks have no other failures than crashes and a lack of space. Topics are not deleted. Groups
+// have no members. Epochs are not used up.
 //
 // # How the model is tested
 //

@@ -24,6 +24,7 @@ type Counts struct {
 	LevelChanges, ReadOnly, Torn                       int64 // of topics and the store; openings; commits of which a part is left
 	Removed                                            int64 // records, by the cleaner
 	Shares                                             int64 // of journal runs, written directly
+	TwoPhase                                           TwoPhaseCounts
 }
 
 func (c *Counts) add(d Counts) {
@@ -45,6 +46,7 @@ func (c *Counts) add(d Counts) {
 	c.Torn += d.Torn
 	c.Removed += d.Removed
 	c.Shares += d.Shares
+	c.TwoPhase.add(d.TwoPhase)
 }
 
 // history is the state of one history.
@@ -62,7 +64,7 @@ type history struct {
 	disk       *rig.Disk
 	store      *oncelog.Store
 	now        int64     // ms
-	clients    []*client // the first one only warms up
+	clients    []*client // the first one only warms up, and the last ones are those of the services
 	acting     *client
 	warm       bool // everything that is created on first use exists
 	serial     int
@@ -75,24 +77,36 @@ type history struct {
 	mortal  bool // this life may end in a crash
 
 	compacted cleanmodel.History // of the last partition
+
+	// These are used only in histories with two-phase commit.
+	services    []*service
+	producers   []*oncelog.Producer // of the services, in this life
+	preparedIDs map[oncelog.PreparedID]*transaction
+	full        fullDisk
+	backup      *backup   // nil: there is none
+	expired     []pending // committed records of the first partition, which retention may have removed
 }
 
 // Run runs the history of a seed. With keep, a violation has a trace of what happened.
-func Run(seed uint64, keep bool) (Counts, *rig.Violation) {
+func Run(seed uint64, keep bool) (Counts, *rig.Violation) { return play(seed, keep, (*history).run) }
+
+// play sets up the history of a seed, and runs a story with it.
+func play(seed uint64, keep bool, story func(*history)) (Counts, *rig.Violation) {
 	h := &history{seed: seed, keep: keep, rng: rand.New(rand.NewPCG(seed, 7)), now: 1_700_000_000_000}
 	h.count.Histories = 1
-	v := rig.Guard(seed, &h.trace, h.run)
+	v := rig.Guard(seed, &h.trace, func() { h.setUp(); story(h) })
 	return h.count, v
 }
 
 func (h *history) run() {
-	h.setUp()
 	lives := 1 + h.rng.IntN(4)
 	if h.outages {
 		lives += 3
 	}
 	for range lives {
-		h.life(false)
+		if h.life(false); h.backup != nil && h.chance(0.5) {
+			h.restore()
+		}
 	}
 	h.life(true)
 	if len(h.twice) > 0 {
@@ -150,6 +164,7 @@ func (h *history) setUp() {
 	for i := range clients {
 		h.clients = append(h.clients, &client{id: fmt.Sprint("x", i), tv2: h.chance(0.55)})
 	}
+	h.addServices()
 	mem := vfs.NewMem()
 	mem.SetDirect(rig.ShareBytes(h.seed))
 	mem.SetSlow(rig.Overlaps(h.seed))
@@ -173,6 +188,7 @@ func (h *history) crashSoon(n int) {
 
 // life runs one life of the store. The last one ends cleanly, with no transaction left.
 func (h *history) life(last bool) {
+	defer h.endInstances()
 	if h.count.Lives++; h.count.Lives > 1 && h.chance(0.2) {
 		h.count.LevelChanges++
 		h.drawOpening()
@@ -195,6 +211,7 @@ func (h *history) life(last bool) {
 	}
 	h.disk.DuringSync = nil
 	if last {
+		h.resolveAll()
 		h.endAll()
 	}
 	h.disk.CrashAt, h.mortal = rig.Never, false
@@ -256,7 +273,9 @@ func (h *history) open() bool {
 func (h *history) warmUp() {
 	c := h.clients[0]
 	c.restart()
-	h.warm = false
+	if h.warm = false; h.full.service != nil {
+		return
+	}
 	h.tracef("warm up")
 	h.initialise(c)
 	if h.disk.Dead || !c.ready {
@@ -300,6 +319,7 @@ func (h *history) crash() {
 	h.abandon()
 	h.tracef("crash, power lost: %v", power)
 	h.newDisk(left)
+	h.crashedWhileFull()
 	for _, c := range h.clients {
 		// Some clients survive, as those of a broker do, and continue if all they sent is
 		// acknowledged as durable.
@@ -319,6 +339,7 @@ func (h *history) crash() {
 // stop closes the store cleanly. Its state must be the same afterwards, also without indexes
 // and snapshots.
 func (h *history) stop() {
+	h.freeDisk()
 	h.check()
 	before := h.dumpState()
 	if err := h.store.Close(context.Background()); err != nil {

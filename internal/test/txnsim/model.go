@@ -2,6 +2,7 @@ package txnsim
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
@@ -25,7 +26,8 @@ type transaction struct {
 	sent       []sent
 	first      map[oncelog.TopicPartition]int64 // offset of the first record
 	joined     map[oncelog.TopicPartition]bool  // in version 1: partitions that were added
-	offset     bool                             // it commits its serial number as an offset of the client's group
+	offset     bool                             // it commits an offset of the client's group, with its serial number as metadata
+	consumed   int64                            // that offset
 	offsetIn   bool                             // in version 1: the group was added
 	notDurable bool                             // something was sent without waiting until it is durable
 	outcome    outcome
@@ -35,6 +37,10 @@ type transaction struct {
 	exposed        bool
 	mayLoseRecords bool         // the power failed while it was exposed: it may have lost any part
 	left           map[sent]int // with mayLoseRecords: what was visible after that; nil: not looked at yet
+
+	// These are used only by services.
+	prepared oncelog.PreparedID // that Prepare returned
+	ending   bool               // its end was requested after Prepare
 }
 
 // sent is a record that was accepted.
@@ -63,6 +69,16 @@ type client struct {
 }
 
 func (c *client) group() string { return "g-" + c.id }
+
+// mayCommit reports whether the group can have an offset from the transaction with a serial number.
+// It is lowered when the partition lost records, which Prepare prevents.
+func (c *client) mayCommit(serial, offset int64) bool {
+	i := slices.IndexFunc(c.transactions, func(t *transaction) bool { return int64(t.serial) == serial })
+	if i >= 0 && c.transactions[i].prepared != "" {
+		return offset == c.transactions[i].consumed
+	}
+	return i >= 0 && offset <= c.transactions[i].consumed
+}
 
 // restart makes a client start again. A transaction for which no commit was requested can never
 // become visible.

@@ -25,11 +25,17 @@ var cleaning = []plant.Bug{plant.AbortedSupersedes, plant.MarkerBeforeData, plan
 // without it.
 func TestPlanted(t *testing.T) {
 	defer plant.Set(plant.None)
-	for _, bug := range slices.Concat(plant.Transactional, cleaning) {
+	for _, bug := range slices.Concat(plant.Transactional, cleaning, plant.TwoPhase) {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
 			plant.Set(bug)
 			begin, n, seeds := time.Now(), 0, rand.New(rand.NewPCG(3, 5))
-			counts, v := runner.RunAll(func() (uint64, bool) { n++; return seeds.Uint64(), n <= plantedHistories }, harms[bug])
+			counts, v := runner.RunAll(func() (uint64, bool) {
+				seed := seeds.Uint64()
+				if n++; slices.Contains(plant.TwoPhase, bug) {
+					seed -= seed % twoPhaseOneIn
+				}
+				return seed, n <= plantedHistories
+			}, harms[bug])
 			if v == nil {
 				t.Fatalf("not found in %d histories, %s", counts.Histories, time.Since(begin).Round(time.Millisecond))
 			}
