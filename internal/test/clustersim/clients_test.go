@@ -33,6 +33,8 @@ type model struct {
 	start    int64 // of short
 
 	credentials int // the last version that was acknowledged
+
+	service *service // may be nil
 }
 
 // isRetriable reports whether a client repeats a request after an error, with the same sequence.
@@ -353,6 +355,9 @@ func (m *model) compare(s *oncelog.Store) error {
 					tp, len(got), len(want), i, fmt.Sprint(got[i:min(i+2, len(got))]), fmt.Sprint(want[i:min(i+2, len(want))]))
 			}
 		}
+	}
+	if m.service != nil {
+		return m.service.compare(s)
 	}
 	return nil
 }

@@ -7,12 +7,14 @@
 // clients append, run transactions, commit offsets, change topics and credentials, and repeat what got no
 // answer. A consumer stays with one node while that node confirms reads, and must make progress. In half of
 // the histories entries and flushes overlap, and on slow disks those flushes end in any order.
+// In half of them a service writes to the model of a database and to the log with two-phase commit. Its
+// instances die, become zombies, and leave SQL commits that arrive late.
 //
 // After every step of a node, what its store shows is compared with a ledger of all that any node has
 // ever shown. That holds the four rules of package replica: a byte that was never committed, or was
 // applied twice, contradicts the ledger. Also, a store leads in one term, and a term has one node. At
 // the end the faults stop: the clients must finish, all members must be in sync and equal, and have
-// exactly what was acknowledged.
+// exactly what was acknowledged, and exactly the orders that the database has.
 //
 // The other tests here play single situations: those in which other systems have lost data, and the
 // tasks and mistakes of an operator.

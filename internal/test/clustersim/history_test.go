@@ -29,7 +29,7 @@ type counts struct {
 	Crashes, Pauses, Cuts, Wipes, Flips, FullDisks, MemberChanges int
 	Promotions, Copies, DroppedReplicas, Damage                   int
 	ZeroedEnds, SkewedClocks, HangingDisks, CredentialChanges     int
-	Overlapping                                                   int
+	Overlapping, Prepared, Zombies                                int
 }
 
 func (c *counts) count(e node.Event) {
@@ -114,6 +114,9 @@ func runHistory(w *world) {
 	w.sleep(3 * time.Second) // until late messages have arrived
 	w.await(time.Minute, "the attached consumer reaches the end", h.consumer.isAtEnd)
 	h.consumer.stop()
+	if s := h.model.service; s != nil {
+		s.resolveLast()
+	}
 	h.model.check()
 	w.checkVotesKept()
 	h.detachOne()
@@ -167,6 +170,11 @@ func (h *history) startClients() {
 			}
 			h.sleep(time.Millisecond)
 		})
+	}
+	if h.seed%2 == 1 {
+		s := m.newService(oncelog.TopicConfig{})
+		h.repeat(200*time.Millisecond, s.run)
+		h.repeat(10*time.Second, s.run) // a second instance, which fences the first
 	}
 }
 

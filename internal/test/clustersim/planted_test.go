@@ -4,6 +4,7 @@ package clustersim
 
 import (
 	"flag"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -31,6 +32,14 @@ func TestPlanted_Stories(t *testing.T) {
 		plant.AnsweredOutOfOrder: TestOverlap_LaterWriteEndsFirst,
 		plant.HoleTakenForDamage: TestOverlap_LaterWriteEndsFirst,
 		plant.AppliedAhead:       TestOthers_CrashBetweenIndexAndData,
+		plant.PreparedTimesOut:   TestTwoPhase_PreparedOutlastsMaintenanceAndCopies,
+		plant.CommittedExpires:   TestTwoPhase_PreparedOutlastsMaintenanceAndCopies,
+		plant.PreparedUnguarded:  TestTwoPhase_DatabaseDecidesAfterFailover,
+		plant.PreparedFenced:     TestTwoPhase_DatabaseDecidesAfterFailover,
+		plant.ResolveBlind:       TestTwoPhase_DatabaseDecidesAfterFailover,
+		plant.PrepareEarly:       TestTwoPhase_AnswerIsLost,
+		plant.CommittedForgotten: TestTwoPhase_AnswerIsLost,
+		plant.ZombieKept:         TestTwoPhase_ZombieAtSameLeader,
 	} {
 		var found *rig.Violation
 		expected = func(v *rig.Violation) { found = v }
@@ -46,6 +55,9 @@ func TestPlanted_Stories(t *testing.T) {
 // plantedHistories is the number of histories within which a seeded bug must be found.
 const plantedHistories = 1500
 
+// twoPhase has the bugs of two-phase commit that random histories must find.
+var twoPhase = []plant.Bug{plant.PreparedTimesOut, plant.PrepareEarly, plant.PreparedFenced, plant.ResolveBlind, plant.CommittedForgotten}
+
 // TestPlanted_Histories checks that random histories find each seeded bug, and that the same history passes
 // without it.
 func TestPlanted_Histories(t *testing.T) {
@@ -53,7 +65,7 @@ func TestPlanted_Histories(t *testing.T) {
 		t.Skip("takes minutes: -clustersim.allbugs")
 	}
 	defer plant.Set(plant.None)
-	for _, bug := range plant.Clustered {
+	for _, bug := range slices.Concat(plant.Clustered, twoPhase) {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
 			running = t
 			plant.Set(bug)

@@ -36,6 +36,8 @@ type world struct {
 	counts counts
 	ledger ledger
 
+	producers []*oncelog.Producer // are closed when the story has ended
+
 	shift time.Duration // of the clocks of all machines, against the time of the scheduler
 
 	machines  []*machine
@@ -102,6 +104,9 @@ func simulate(t *testing.T, seed uint64, story func(*world)) (*world, *rig.Viola
 			}
 			if !w.within(2*time.Minute, func() bool { return len(w.tasks) == 1 }) {
 				w.fail("%d tasks are left after all nodes were closed", len(w.tasks)-1)
+			}
+			for _, p := range w.producers {
+				_ = p.Close(ctx) // it only stops the timer, because the store is closed
 			}
 		})
 	})
