@@ -11,13 +11,15 @@
 // count is 0.
 //
 // TestCompaction gives copies of one changelog to Kafka's cleaner, to ours, and to both in
-// turn. After each pass all copies must read the same.
+// turn. After each pass all copies must read the same. TestPrepared gives Kafka the prepared
+// transactions of two-phase commit, and resolves them afterwards.
 //
 //	kafka/kafka.sh    runs a class against the jars, which Maven resolves once
 //	kafka/broker.sh   starts, stops and kills a broker
 //	kafka/src         Produce  fills topics
 //	                  Truth writes the truth: what broker and consumer return
 //	                  Continue continues where Produce stopped, with the same producers
+//	                  Initialize initializes transactional ids
 //	                  Dump     runs DumpLogSegments over every file
 //
 // testdata/kafka-4.1.2/README.md describes the format of the truth. kafka/kafka.sh and
