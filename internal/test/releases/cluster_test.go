@@ -45,7 +45,10 @@ func TestReleases_Cluster(t *testing.T) {
 			})
 			checkServed(t, b)
 		}
-		asLeader(ctx, brokers[3].Node(), 3, func(store *oncelog.Store) { commitNext(ctx, store) })
+		asLeader(ctx, brokers[3].Node(), 3, func(store *oncelog.Store) {
+			commitNext(ctx, store)
+			checkLevelRefused(ctx, t, store)
+		})
 		for _, b := range brokers {
 			retry(ctx, func() error { return b.Node().Confirm(ctx) })
 		}

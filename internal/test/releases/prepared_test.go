@@ -1,0 +1,201 @@
+package releases
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/cluster"
+)
+
+var oldCommand = flag.String("releases.old", "", "the command of release 0.3.0, which has no two-phase commit")
+
+// old returns a command line of the old release. It is killed when the test ends.
+func old(t *testing.T, args ...string) *exec.Cmd {
+	if *oldCommand == "" {
+		t.Skip("run make cluster-upgrade")
+	}
+	return exec.CommandContext(t.Context(), *oldCommand, args...)
+}
+
+// serveOld starts a broker of the old release. It returns its address, and a function that stops it.
+func serveOld(t *testing.T, dir string, flags ...string) (address string, stop func()) {
+	cmd := old(t, append([]string{"serve", "--data", dir, "--listen", "127.0.0.1:0"}, flags...)...)
+	cmd.Stderr = t.Output()
+	out := must(cmd.StdoutPipe())
+	check(cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() }) // stop has the result
+	ready := must(bufio.NewReader(out).ReadString('\n'))
+	return regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(ready), func() {
+		check(cmd.Process.Signal(syscall.SIGTERM))
+		check(cmd.Wait())
+	}
+}
+
+// The topics of these tests have the names of the transactional ids that write to them.
+
+func newTwoPhase(ctx context.Context, store *oncelog.Store, id string) (*oncelog.Producer, error) {
+	return store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: id, TwoPhase: true})
+}
+
+// begin begins a transaction of a new topic, with one record that is in the log.
+func begin(ctx context.Context, store *oncelog.Store, id string, timeout time.Duration) *oncelog.Txn {
+	check(store.CreateTopic(ctx, id, oncelog.TopicConfig{Partitions: 1}))
+	producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: id, TwoPhase: true, TransactionTimeout: timeout}))
+	check(producer.Resolve(ctx, ""))
+	tx := must(producer.Begin(ctx))
+	must(must(tx.Send(ctx, id, oncelog.Message{Value: []byte("order")})).Wait(ctx))
+	return tx
+}
+
+// checkResolve checks the result of Resolve, and that the record is visible only if it succeeds.
+func checkResolve(t *testing.T, store *oncelog.Store, id string, stored oncelog.PreparedID, want error) {
+	t.Helper()
+	producer := must(newTwoPhase(t.Context(), store, id))
+	defer producer.Close(t.Context())
+	if err := producer.Resolve(t.Context(), stored); !errors.Is(err, want) {
+		t.Errorf("%s: Resolve returns %v, want %v", id, err, want)
+	}
+	reader := must(store.NewReader(oncelog.ReaderOptions{Topic: id, Isolation: oncelog.ReadCommitted}))
+	defer reader.Close()
+	records := 0
+	for _, err := range reader.Records(t.Context()) {
+		check(err)
+		records++
+	}
+	if (records == 1) != (want == nil) {
+		t.Errorf("%s has %d committed records", id, records)
+	}
+}
+
+// TestOld_PreparedTransaction lets the old release serve prepared transactions whose timeout has passed. It
+// keeps them, except where a client or an operator ends one. Back in this release, Resolve commits the
+// others, and reports those that were aborted.
+func TestOld_PreparedTransaction(t *testing.T) {
+	old(t)
+	ctx, dir := t.Context(), t.TempDir()
+	store := must(oncelog.Open(dir, oncelog.Options{Transactions: oncelog.TransactionOptions{Manual: true}})) // nothing times out here
+	ids := map[string]oncelog.PreparedID{}
+	for _, id := range []string{"kept", "taken-over", "initialized", "aborted"} {
+		ids[id] = must(begin(ctx, store, id, time.Millisecond).Prepare(ctx))
+	}
+	check(must(newTwoPhase(ctx, store, "taken-over")).Close(ctx))
+	begin(ctx, store, "unprepared", 100*time.Millisecond)
+	check(store.Close(ctx))
+
+	address, stop := serveOld(t, dir)
+	client := must(kgo.NewClient(kgo.SeedBrokers(address), kgo.TransactionalID("initialized")))
+	defer client.Close()
+	admin := kadm.NewClient(client)
+	// ongoing returns the ids with an ongoing transaction, which hold back the readers of their topics.
+	ongoing := func() (list []string) {
+		stable := must(admin.ListCommittedOffsets(ctx))
+		for _, d := range must(admin.DescribeTransactions(ctx)).Sorted() {
+			if o, _ := stable.Lookup(d.TxnID, 0); d.State == "Ongoing" && o.Offset == 0 {
+				list = append(list, d.TxnID)
+			}
+		}
+		return list
+	}
+	await := func(want ...string) {
+		limited, cancel := context.WithTimeout(ctx, 2*time.Minute)
+		defer cancel()
+		retry(limited, func() error {
+			if got := ongoing(); !slices.Equal(got, want) {
+				return fmt.Errorf("the ongoing transactions are %q, want %q", got, want)
+			}
+			return nil
+		})
+	}
+	await("aborted", "initialized", "kept", "taken-over")
+	_, _, err := client.ProducerID(ctx)
+	check(err)
+	await("aborted", "kept", "taken-over")
+	stop()
+	must(old(t, "txn", "abort", dir, "aborted").Output())
+
+	store = must(oncelog.Open(dir, oncelog.Options{}))
+	defer store.Close(ctx)
+	for id, want := range map[string]error{"kept": nil, "taken-over": nil, "initialized": oncelog.ErrDiverged, "aborted": oncelog.ErrDiverged} {
+		checkResolve(t, store, id, ids[id], want)
+	}
+}
+
+// TestOld_MixedCluster upgrades three nodes of the old release one at a time. Two-phase commit is refused
+// until the feature level is raised. From then on the old release refuses the directory of a node.
+func TestOld_MixedCluster(t *testing.T) {
+	old(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	root, peers, numbers := t.TempDir(), map[int32]string{}, []int32{1, 2, 3}
+	var list []string
+	for _, node := range numbers {
+		l := must(net.Listen("tcp", "127.0.0.1:0"))
+		peers[node], list = l.Addr().String(), append(list, fmt.Sprintf("%d=%s", node, l.Addr()))
+		check(l.Close())
+	}
+	dirOf := func(node int32) string { return filepath.Join(root, fmt.Sprint("n", node)) }
+	flagsOf := func(node int32) []string {
+		return []string{"--node", fmt.Sprint(node), "--cluster", strings.Join(list, ",")}
+	}
+	stops, address := map[int32]func(){}, ""
+	for _, node := range numbers {
+		address, stops[node] = serveOld(t, dirOf(node), flagsOf(node)...)
+	}
+	must(old(t, "cluster", "status", "--wait", "--timeout", "1m", "--server", address).Output())
+
+	nodes := map[int32]*cluster.Node{}
+	for _, node := range numbers {
+		stops[node]()
+		n := must(cluster.Open(dirOf(node), cluster.Options{Node: node, Peers: peers}))
+		defer n.Close(ctx)
+		nodes[node] = n
+		asLeader(ctx, n, node, func(store *oncelog.Store) { checkLevelRefused(ctx, t, store) })
+		if node < 3 && upgrade(ctx, n) != 1 {
+			t.Fatalf("the feature level rises while node 3 runs the old release")
+		}
+	}
+	upgrade(ctx, nodes[3])
+	var id oncelog.PreparedID
+	asLeader(ctx, nodes[3], 3, func(store *oncelog.Store) { id = must(begin(ctx, store, "orders", time.Minute).Prepare(ctx)) })
+	asLeader(ctx, nodes[1], 1, func(store *oncelog.Store) { checkResolve(t, store, "orders", id, nil) })
+
+	check(nodes[1].Close(ctx))
+	again := old(t, append([]string{"serve", "--data", dirOf(1), "--listen", "127.0.0.1:0"}, flagsOf(1)...)...)
+	defer time.AfterFunc(time.Minute, func() { _ = again.Process.Signal(os.Kill) }).Stop()
+	if out, err := again.CombinedOutput(); err == nil || !strings.Contains(string(out), "feature level 2") {
+		t.Errorf("the old release does not refuse the upgraded node: %v\n%s", err, out)
+	}
+}
+
+// upgrade raises the feature level as far as possible, and returns it.
+func upgrade(ctx context.Context, n *cluster.Node) (level int) {
+	retry(ctx, func() (err error) { // it is refused until all nodes have answered
+		level, err = n.Upgrade(ctx)
+		return err
+	})
+	return level
+}
+
+func checkLevelRefused(ctx context.Context, t *testing.T, store *oncelog.Store) {
+	t.Helper()
+	if _, err := newTwoPhase(ctx, store, "orders"); !errors.Is(err, oncelog.ErrFeatureLevel) {
+		t.Errorf("NewProducer with TwoPhase returns %v, want ErrFeatureLevel", err)
+	}
+}
