@@ -81,6 +81,7 @@ func Start(dir string, o Options) (*Broker, error) {
 			o.Store.FS = oncelog.NewMemFS()
 		}
 	}
+	saveKeysIn(listeners, o.Store.FS, dir)
 	if o.Cluster != nil {
 		b, err := serve(listeners, o, func(b *Broker) error { return b.join(dir) })
 		if err != nil {
@@ -162,6 +163,7 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 		b.kill()
 		return nil, err
 	}
+	b.watchKeys()
 	b.work.Go(b.reclaim) // ends when the broker stops
 	for _, l := range listeners {
 		b.work.Go(func() { b.accept(l) }) // ends when the listener is closed

@@ -30,8 +30,8 @@
 //
 // # Users
 //
-// Each Listener can use TLS and require a password (SASL). The store holds the ACLs, and the
-// passwords as salted hashes. Kafka's tools manage both.
+// Each Listener can use TLS and require a password or an OAuth token (SASL). The store holds the
+// ACLs, and the passwords as salted hashes. Kafka's tools manage both.
 //
 // # In a cluster
 //

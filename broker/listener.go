@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"time"
 
@@ -32,9 +33,11 @@ type Listener struct {
 	// UserOf returns the name of the user, without "User:", for the subject of a certificate; nil: the
 	// subject is the name. An error closes the connection. It is not called if the listener has SASL.
 	UserOf func(subject string) (string, error)
-	// SASL lists how clients can log in: MechanismPlain, MechanismSCRAM256, MechanismSCRAM512.
-	// Until they have, they get nothing else. If it is empty, they need no password.
+	// SASL lists how clients can log in: MechanismPlain, MechanismSCRAM256, MechanismSCRAM512,
+	// MechanismOAuthBearer. Until they have, they get nothing else. If it is empty, they need no password.
 	SASL []string
+	// OAuth says which tokens are valid. It must be set if and only if SASL has MechanismOAuthBearer.
+	OAuth *OAuthOptions
 	// Users has passwords by name that count on this listener only, beside Options.Users. If it is
 	// not nil, stored users cannot log in with PLAIN here, as with Kafka's PlainLoginModule.
 	Users map[string]string
@@ -45,11 +48,14 @@ type Listener struct {
 	ConnectionsMax int
 }
 
-// Mechanisms with which clients log in. PLAIN sends the password as it is: use TLS with it.
+// Mechanisms with which clients log in. PLAIN sends the password as it is, and OAUTHBEARER the token: use TLS
+// with them.
 const (
 	MechanismPlain    = "PLAIN"
 	MechanismSCRAM256 = "SCRAM-SHA-256"
 	MechanismSCRAM512 = "SCRAM-SHA-512"
+
+	MechanismOAuthBearer = "OAUTHBEARER"
 )
 
 // listener is an open Listener, or one of several for virtual brokers: each has a port of its own,
@@ -64,9 +70,10 @@ type listener struct {
 // entrance is what the ports of one Listener share.
 type entrance struct {
 	Listener
-	users *auth.Passwords // of Listener.Users; nil if that is
-	key   string          // its name among the nodes of a cluster
-	conns int             // guarded by Broker.mu
+	users  *auth.Passwords // of Listener.Users; nil if that is
+	tokens *tokenCheck     // of Listener.OAuth; nil if that is
+	key    string          // its name among the nodes of a cluster
+	conns  int             // guarded by Broker.mu
 }
 
 // address is a host and port as clients get them. The host is "" if it depends on the
@@ -98,6 +105,9 @@ func listen(list []Listener, brokers int) (all []*listener, err error) {
 			if shared.users, err = auth.HashPasswords(o.Users); err != nil {
 				return nil, errors.Join(err, closeAll(all))
 			}
+		}
+		if shared.tokens, err = newTokenCheck(&o); err != nil {
+			return nil, errors.Join(err, closeAll(all))
 		}
 		nodes := make([]address, brokers)
 		for i := range nodes {
@@ -157,15 +167,15 @@ func (o *Listener) validate() error {
 	if o.LoginMax < 0 || o.ConnectionsMax < 0 {
 		return fmt.Errorf("%w: LoginMax or ConnectionsMax of a listener is negative", oncelog.ErrInvalidOptions)
 	}
-	if len(o.Users) > 0 && len(o.SASL) == 0 {
+	if len(o.Users) > 0 && !slices.ContainsFunc(o.SASL, func(m string) bool { return m != MechanismOAuthBearer }) {
 		return fmt.Errorf("%w: a listener has Users, and would not ask for their passwords: set SASL", oncelog.ErrInvalidOptions)
 	}
 	for _, m := range o.SASL {
 		if auth.NewMechanism(m, auth.Realm{}) == nil {
-			return fmt.Errorf("%w: there is no SASL mechanism %q, want PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512", oncelog.ErrInvalidOptions, m)
+			return fmt.Errorf("%w: there is no SASL mechanism %q, want PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER", oncelog.ErrInvalidOptions, m)
 		}
 	}
-	return nil
+	return o.validateOAuth()
 }
 
 // advertised returns the address that responses name for a broker. Its port is higher by some than

@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,12 +11,16 @@ import (
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/auth"
+	"github.com/oncelog/oncelog/broker/internal/bearer"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
 // A client logs in with SASL in two steps: SaslHandshake chooses the mechanism, and then the
 // messages of the mechanism come in SaslAuthenticate requests. After version 0 of
 // SaslHandshake they come without any header.
+//
+// A session can have a limited lifetime (KIP-368). The client then repeats both steps on the same
+// connection, and the first other request after the end of the session closes the connection.
 
 // Limits before a client has logged in.
 const (
@@ -26,11 +31,16 @@ const (
 
 // login is how far a client is with logging in.
 type login struct {
-	needed    bool           // the client has to log in, and has not yet
+	needed    bool           // the client has to log in, or has begun to do it again, and has not finished
 	mechanism string         // "": not chosen
 	bare      bool           // messages come without a header
 	exchange  auth.Mechanism // of the chosen mechanism
-	until     time.Time      // then the client has to log in again; zero: never
+	refused   bool           // the mechanism has reported a failure, which the client still has to acknowledge
+
+	// Of the latest successful login.
+	previous string        // its mechanism; "": there was none
+	lifetime time.Duration // 0: unlimited
+	until    time.Time     // then the client has to log in again; zero: never
 }
 
 // open reports whether the client may log in now, for the first time or again.
@@ -71,8 +81,8 @@ func (c *conn) handshake(req *kmsg.SASLHandshakeRequest) reply {
 		c.logRefused(errMechanism, req.Mechanism, "")
 		return reply{response: resp, closes: true}
 	}
-	l.mechanism, l.bare = req.Mechanism, req.Version == 0
-	realm := auth.Realm{Broker: c.broker.passwords, Listener: c.listener.users, Stored: c.storedUsers}
+	l.needed, l.mechanism, l.bare = true, req.Mechanism, req.Version == 0
+	realm := auth.Realm{Broker: c.broker.passwords, Listener: c.listener.users, Stored: c.storedUsers, Token: c.validateToken}
 	l.exchange = auth.NewMechanism(req.Mechanism, realm)
 	return ready(resp)
 }
@@ -103,7 +113,7 @@ func (c *conn) authenticate(req *kmsg.SASLAuthenticateRequest) reply {
 	}
 	resp.SASLAuthBytes = answer
 	if l.mechanism == "" { // the client has logged in
-		resp.SessionLifetimeMillis = c.listener.LoginMax.Milliseconds()
+		resp.SessionLifetimeMillis = l.lifetime.Milliseconds()
 	}
 	return ready(resp)
 }
@@ -120,32 +130,70 @@ func (c *conn) logRefused(reason error, mechanism, user string) {
 	c.broker.loginLog.Warn(c.net.RemoteAddr(), reason, "mechanism", mechanism, "user", user)
 }
 
-// logIn applies a message of the chosen mechanism, and returns the answer.
+// logIn applies a message of the chosen mechanism, and returns the answer. It returns errElsewhere if the broker
+// cannot check the credentials now.
 func (c *conn) logIn(message []byte) (answer []byte, err error) {
 	l := &c.login
-	answer, name, complete, err := l.exchange.Step(message)
-	if err == nil && complete && !l.needed && c.user != "User:"+name {
-		err = errors.New("a client must not log in again as another user")
+	step, err := l.exchange.Step(message)
+	if err == nil && step.Done {
+		err = c.checkRenewal(step.User)
+	}
+	if errors.Is(err, bearer.ErrUnavailable) {
+		c.logRefused(err, l.mechanism, "")
+		err = errElsewhere
 	}
 	if errors.Is(err, errElsewhere) {
 		c.linger(0) // some clients take a plain end for a wrong password
 		return nil, err
 	}
-	if err != nil {
-		c.logRefused(err, l.mechanism, name)
+	if reason := cmp.Or(err, step.Refusal); reason != nil && !l.refused {
+		l.refused = true
+		c.logRefused(reason, l.mechanism, step.User)
 		select {
 		case <-time.After(loginDelay):
 		case <-c.ctx.Done():
 		}
+	}
+	if err != nil {
 		return nil, err
 	}
-	if complete {
-		c.user, c.login = "User:"+name, login{}
-		if most := c.listener.LoginMax; most > 0 {
-			c.login.until = time.Now().Add(most)
-		}
+	if step.Done {
+		c.user, c.login = "User:"+step.User, c.listener.session(l.mechanism, step.Expires)
 	}
-	return answer, nil
+	return step.Answer, nil
+}
+
+// checkRenewal returns an error if a client logs in again as another user, or with another mechanism.
+func (c *conn) checkRenewal(user string) error {
+	switch l := &c.login; {
+	case l.previous == "":
+		return nil
+	case l.mechanism != l.previous:
+		return errors.New("a client must not log in again with another mechanism")
+	case c.user != "User:"+user:
+		return errors.New("a client must not log in again as another user")
+	}
+	return nil
+}
+
+// session returns the state after a successful login with a credential that expires at a time, or never.
+func (e *entrance) session(mechanism string, expires time.Time) login {
+	l, now := login{previous: mechanism, lifetime: e.LoginMax}, time.Now()
+	if mechanism == MechanismOAuthBearer {
+		l.lifetime = e.tokens.loginMax
+	}
+	if left := expires.Sub(now); !expires.IsZero() && (l.lifetime == 0 || left < l.lifetime) {
+		l.lifetime = max(left, time.Millisecond) // clients take 0 as unlimited
+	}
+	if l.lifetime > 0 {
+		l.until = now.Add(l.lifetime)
+	}
+	return l
+}
+
+// validateToken returns the identity that a token of OAUTHBEARER proves.
+func (c *conn) validateToken(token string) (bearer.Identity, error) {
+	return c.listener.tokens.Validate(c.ctx, token)
 }
 
 // storedUsers returns the stored users, against which a password is checked. A node of a cluster first confirms

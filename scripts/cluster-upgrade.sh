@@ -15,3 +15,4 @@ rm -rf bin/cluster-upgrade
 "$go" test -vet=off -tags "$1" -count=1 -timeout 30m -v -run '^TestUpgrade$' ./internal/test/clusterchaos \
 	-chaos.oncelog="$PWD/bin/oncelog" -chaos.old="$old" -chaos.port="${PORT:-22000}" -chaos.seed="${SEED:-0}" \
 	-chaos.dir="$PWD/bin/cluster-upgrade" -chaos.failures="$PWD/bin/cluster-failures"
+"$go" test -vet=off -tags "$1" -count=1 -run '^TestOAuth_EarlierLeader$' ./broker -oauth.old="$old"

@@ -4,16 +4,28 @@ import (
 	"bytes"
 	"cmp"
 	"errors"
+	"time"
 
+	"github.com/oncelog/oncelog/broker/internal/bearer"
 	"github.com/oncelog/oncelog/broker/internal/scram"
 )
 
 // Mechanism is the broker's side of one SASL authentication.
 type Mechanism interface {
-	// Step applies the next message of the client, and returns the answer. user is the name that the client
-	// claims, as far as it is known; it is authenticated only if done is set and err is nil. Step must not be
-	// called again after done or an error.
-	Step(message []byte) (answer []byte, user string, done bool, err error)
+	// Step applies the next message of the client. It must not be called again after Done or an error.
+	Step(message []byte) (Progress, error)
+}
+
+// Progress is the result of one step of a Mechanism.
+type Progress struct {
+	Answer []byte
+	// User is the name that the client claims, as far as it is known. It is authenticated only if Done is set and
+	// the step has no error.
+	User    string
+	Done    bool
+	Expires time.Time // of the client's credential; zero: never
+	// Refusal is set if Answer reports a failure to the client. The next step then returns an error.
+	Refusal error
 }
 
 // Realm has the credentials against which the clients of one listener are checked.
@@ -23,6 +35,8 @@ type Realm struct {
 	// Stored returns the current stored users, and may wait for them. It is called only if the configuration
 	// alone does not decide. Step returns its error.
 	Stored func() (*Users, error)
+	// Token validates a token of OAUTHBEARER. Step returns its error if that is bearer.ErrUnavailable.
+	Token func(token string) (bearer.Identity, error)
 }
 
 // mechanisms has the constructor of each mechanism, by its SASL name.
@@ -30,6 +44,7 @@ var mechanisms = map[string]func(Realm) Mechanism{
 	"PLAIN":         func(r Realm) Mechanism { return plainMechanism{r} },
 	"SCRAM-SHA-256": func(r Realm) Mechanism { return &scramMechanism{realm: r, hash: scram.SHA256} },
 	"SCRAM-SHA-512": func(r Realm) Mechanism { return &scramMechanism{realm: r, hash: scram.SHA512} },
+	"OAUTHBEARER":   func(r Realm) Mechanism { return &bearerMechanism{realm: r} },
 }
 
 // NewMechanism begins an authentication. It returns nil if there is no mechanism with this name.
@@ -59,13 +74,13 @@ func (r *Realm) storedFor(name string) (passwords, error) {
 type plainMechanism struct{ realm Realm }
 
 // Step checks the only message: another user to act for, the user and the password, separated by zero bytes.
-func (p plainMechanism) Step(message []byte) (answer []byte, user string, done bool, err error) {
+func (p plainMechanism) Step(message []byte) (Progress, error) {
 	parts := bytes.SplitN(message, []byte{0}, 4)
 	if len(parts) != 3 || len(parts[1]) == 0 || len(parts[0]) > 0 && !bytes.Equal(parts[0], parts[1]) {
-		return nil, "", true, errors.New("malformed message, or a user who wants to act for another one")
+		return Progress{}, errors.New("malformed message, or a user who wants to act for another one")
 	}
-	user = string(parts[1])
-	return nil, user, true, p.check(user, string(parts[2]))
+	user := string(parts[1])
+	return Progress{User: user, Done: true}, p.check(user, string(parts[2]))
 }
 
 // check returns an error unless a password is right. The users of a listener replace the stored users.
@@ -101,19 +116,20 @@ type scramMechanism struct {
 	exchange *scram.Exchange // nil before the first message
 }
 
-func (s *scramMechanism) Step(message []byte) (answer []byte, user string, done bool, err error) {
+func (s *scramMechanism) Step(message []byte) (p Progress, err error) {
 	if s.exchange == nil {
 		var unavailable error
-		s.exchange, answer, err = scram.Begin(s.hash, message, func(name string) (c scram.Credential) {
+		s.exchange, p.Answer, err = scram.Begin(s.hash, message, func(name string) (c scram.Credential) {
 			c, unavailable = s.credentialOf(name)
 			return c
 		})
-		return answer, "", false, cmp.Or(unavailable, err)
+		return p, cmp.Or(unavailable, err)
 	}
-	if answer, err = s.exchange.Finish(message); errors.Is(err, scram.ErrDenied) {
+	if p.Answer, err = s.exchange.Finish(message); errors.Is(err, scram.ErrDenied) {
 		err = errWrongPassword
 	}
-	return answer, s.exchange.User, true, err
+	p.User, p.Done = s.exchange.User, true
+	return p, err
 }
 
 // credentialOf returns the credential of a user, or a decoy if there is none.

@@ -14,12 +14,12 @@ func authenticate(t *testing.T, client sasl.Mechanism, realm Realm) (string, err
 	session, message, err := client.Authenticate(t.Context(), "")
 	server := NewMechanism(client.Name(), realm)
 	for err == nil {
-		answer, user, done, refused := server.Step(message)
+		p, refused := server.Step(message)
 		if refused != nil {
 			return "", refused
 		}
-		if _, message, err = session.Challenge(answer); done {
-			return user, err
+		if _, message, err = session.Challenge(p.Answer); p.Done {
+			return p.User, err
 		}
 	}
 	return "", err
@@ -45,15 +45,15 @@ func TestMechanisms_SourcesOfPasswords(t *testing.T) {
 		user, password string
 		plain, scram   error
 	}{
-		{Realm{ofBroker, nil, current}, "saved", "secret", nil, nil},
-		{Realm{ofBroker, nil, current}, "saved", "wrong", errWrongPassword, errWrongPassword},
-		{Realm{ofBroker, nil, current}, "unknown", "secret", errWrongPassword, errWrongPassword},
-		{Realm{ofBroker, ofListener, current}, "local", "secret", nil, nil},
-		{Realm{ofBroker, ofListener, current}, "saved", "secret", errWrongPassword, nil},
-		{Realm{ofBroker, nil, unavailable}, "admin", "secret", nil, nil},
-		{Realm{ofBroker, nil, unavailable}, "saved", "secret", errUnavailable, errUnavailable},
-		{Realm{ofBroker, nil, unavailable}, "unknown", "secret", errUnavailable, errUnavailable},
-		{Realm{ofBroker, ofListener, unavailable}, "local", "secret", nil, errUnavailable},
+		{Realm{ofBroker, nil, current, nil}, "saved", "secret", nil, nil},
+		{Realm{ofBroker, nil, current, nil}, "saved", "wrong", errWrongPassword, errWrongPassword},
+		{Realm{ofBroker, nil, current, nil}, "unknown", "secret", errWrongPassword, errWrongPassword},
+		{Realm{ofBroker, ofListener, current, nil}, "local", "secret", nil, nil},
+		{Realm{ofBroker, ofListener, current, nil}, "saved", "secret", errWrongPassword, nil},
+		{Realm{ofBroker, nil, unavailable, nil}, "admin", "secret", nil, nil},
+		{Realm{ofBroker, nil, unavailable, nil}, "saved", "secret", errUnavailable, errUnavailable},
+		{Realm{ofBroker, nil, unavailable, nil}, "unknown", "secret", errUnavailable, errUnavailable},
+		{Realm{ofBroker, ofListener, unavailable, nil}, "local", "secret", nil, errUnavailable},
 	} {
 		check := func(client sasl.Mechanism, want error) {
 			if user, err := authenticate(t, client, c.realm); !errors.Is(err, want) || err == nil && user != c.user {

@@ -3,12 +3,9 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -20,7 +17,6 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/oncelog/oncelog/cmd/oncelog/internal/keystore"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 )
@@ -197,7 +193,7 @@ func Protocol(c *settings.Properties) string {
 func clientSecurity(c *settings.Properties) (options []kgo.Opt) {
 	protocol := Protocol(c)
 	if strings.HasSuffix(protocol, "SSL") {
-		options = append(options, kgo.DialTLSConfig(clientTLS(c.Get)))
+		options = append(options, kgo.DialTLSConfig(settings.ClientTLS(c.Get)))
 	}
 	if strings.HasPrefix(protocol, "SASL_") {
 		options = append(options, kgo.SASL(clientLogin(c)))
@@ -205,53 +201,22 @@ func clientSecurity(c *settings.Properties) (options []kgo.Opt) {
 	return options
 }
 
-// clientTLS trusts the authorities of the system, unless there is a trust store.
-func clientTLS(get settings.Getter) *tls.Config {
-	config := &tls.Config{MinVersion: tls.VersionTLS12}
-	settings.LimitCiphers(config, get("ssl.cipher.suites"))
-	if get("ssl.truststore.location").Text+get("ssl.truststore.certificates").Text != "" {
-		config.RootCAs = keystore.Pool(settings.TrustStore(get))
-	} else if info, err := os.Stat(get("ssl.ca.location").Text); err == nil && !info.IsDir() { // librdkafka's name for it
-		config.RootCAs = keystore.Pool(settings.TrustStore(func(name string) settings.Value {
-			return get(strings.Replace(name, "ssl.truststore.location", "ssl.ca.location", 1))
-		}))
-	}
-	if v := get("ssl.endpoint.identification.algorithm"); v.Source != settings.Absent && v.Text == "" {
-		trustAnyName(config)
-	}
-	if get("ssl.keystore.location").Text+get("ssl.keystore.key").Text != "" {
-		if pair, ok := settings.KeyStore(get); ok {
-			config.Certificates = []tls.Certificate{pair}
-		}
-	}
-	return config
-}
-
-// trustAnyName makes a client check who has signed the broker's certificate, and not for which host.
-func trustAnyName(config *tls.Config) {
-	config.InsecureSkipVerify = true // the function below takes its place
-	config.VerifyConnection = func(s tls.ConnectionState) error {
-		o := x509.VerifyOptions{Roots: config.RootCAs, Intermediates: x509.NewCertPool()}
-		for _, c := range s.PeerCertificates[1:] {
-			o.Intermediates.AddCert(c)
-		}
-		_, err := s.PeerCertificates[0].Verify(o)
-		return err
-	}
-}
-
-// clientLogin takes user and password from the properties of Java's client, or of librdkafka.
+// clientLogin takes the credentials from the properties of Java's client, or of librdkafka.
 func clientLogin(c *settings.Properties) sasl.Mechanism {
+	mechanism := c.Get("sasl.mechanism")
+	if other := c.Get("sasl.mechanisms"); mechanism.Text == "" && other.Text != "" {
+		mechanism = other
+	}
+	name := mechanism.ChoicePart(mechanism.Text, "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
+	if name == "OAUTHBEARER" {
+		return tokenLogin(c)
+	}
 	jaas, _ := c.Get("sasl.jaas.config").Module()
 	user, password := cmp.Or(c.Get("sasl.username").Text, jaas.Options["username"]), cmp.Or(c.Get("sasl.password").Text, jaas.Options["password"])
 	if user == "" || password == "" {
 		c.Refuse("user or password is missing: set sasl.username and sasl.password, or sasl.jaas.config")
 	}
-	mechanism := c.Get("sasl.mechanism")
-	if other := c.Get("sasl.mechanisms"); mechanism.Text == "" && other.Text != "" {
-		mechanism = other
-	}
-	switch mechanism.ChoicePart(mechanism.Text, "PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512") {
+	switch name {
 	case "SCRAM-SHA-256":
 		return scram.Auth{User: user, Pass: password}.AsSha256Mechanism()
 	case "SCRAM-SHA-512":

@@ -34,13 +34,22 @@ key stores, but does not connect. 'oncelog topic list --profile NAME' does.
 other flags override them. Use it for key stores that have a password. Key
 stores may be PEM, PKCS12 or JKS. They are not copied: the profile has their
 absolute paths. Placeholders of config.providers are saved unreplaced, so the
-password can stay in a variable or in another file.`
+password can stay in a variable or in another file.
+
+With OAUTHBEARER, commands get their tokens from the identity provider at
+--token-url, or read --token-file each time they authenticate. With neither
+flag, they take the token from the variable ONCELOG_TOKEN. Without
+--client-secret-file, they take the secret from ONCELOG_CLIENT_SECRET.`
 
 const saveExamples = `  oncelog profile save local --server localhost:9092 --select
 
   # TLS and a password from a secret store
   pass show kafka/admin | oncelog profile save prod --server a.example:9093 \
       --truststore ca.pem --user admin --password-file -
+
+  # single sign-on with client credentials
+  oncelog profile save prod --server a.example:9093 --tls --client-id billing \
+      --token-url https://login.example/token --client-secret-file secret.txt
 
   # from the properties of a Java client
   oncelog profile save prod --server a.example:9093 \

@@ -1,6 +1,7 @@
 package profilecmd
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -22,6 +23,7 @@ type saveFlags struct {
 	tls                           bool
 	truststore, keystore          string
 	user, mechanism, passwordFile string
+	token                         tokenFlags
 	replace, selects              bool
 }
 
@@ -39,8 +41,9 @@ func newSaveCommand(r *run) *cobra.Command {
 	flags.StringVar(&f.keystore, "keystore", "", "use TLS with the private key and certificate in this `file`")
 	flags.StringVar(&f.user, "user", "", "authenticate with SASL as the user of this `name`")
 	flags.StringVar(&f.passwordFile, "password-file", "", "read the password from this `file`; - is standard input")
-	flags.StringVar(&f.mechanism, "mechanism", "", "SCRAM-SHA-512 (the default), SCRAM-SHA-256 or PLAIN")
-	ui.CompleteChoices(cmd, "mechanism", "SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN")
+	flags.StringVar(&f.mechanism, "mechanism", "", "SCRAM-SHA-512 (the default), SCRAM-SHA-256, PLAIN or OAUTHBEARER")
+	ui.CompleteChoices(cmd, "mechanism", "SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", oauthBearer)
+	f.token.add(cmd)
 	flags.BoolVar(&f.selects, "select", false, "also make the profile the default")
 	flags.BoolVar(&f.replace, "replace", false, "overwrite an existing profile of this name")
 	return r.command(cmd, func(args []string) error {
@@ -52,6 +55,9 @@ func newSaveCommand(r *run) *cobra.Command {
 	})
 }
 
+// flagProperty is a property that a flag sets, unless the value is empty.
+type flagProperty struct{ flag, property, value string }
+
 // properties returns those of --client-config, overridden by the other flags, with absolute paths.
 func (f *saveFlags) properties(in io.Reader) (*settings.Properties, error) {
 	p, err := settings.Read(f.config, os.Environ())
@@ -60,18 +66,22 @@ func (f *saveFlags) properties(in io.Reader) (*settings.Properties, error) {
 	}
 	password := ""
 	if f.passwordFile != "" {
-		if password, err = remote.ReadPassword(f.passwordFile, in); err != nil {
+		if password, err = remote.ReadSecret("--password-file", f.passwordFile, in); err != nil {
 			return nil, err
 		}
 	}
-	for _, given := range []struct{ flag, property, value string }{
+	ofToken, err := f.token.properties(f.mechanism, in)
+	if err != nil {
+		return nil, err
+	}
+	for _, given := range append([]flagProperty{
 		{"--server", "bootstrap.servers", strings.TrimSpace(f.servers)},
 		{"--truststore", "ssl.truststore.location", f.truststore},
 		{"--keystore", "ssl.keystore.location", f.keystore},
 		{"--user", "sasl.username", f.user},
 		{"--password-file", "sasl.password", password},
 		{"--mechanism", "sasl.mechanism", f.mechanism},
-	} {
+	}, ofToken...) {
 		if !settings.IsLiteral(given.value) {
 			return nil, fmt.Errorf("%s: a profile cannot hold surrounding spaces or ${...:...}", given.flag)
 		}
@@ -90,7 +100,7 @@ func (f *saveFlags) properties(in io.Reader) (*settings.Properties, error) {
 
 // setProtocol adds TLS and SASL to security.protocol if the flags ask for them.
 func (f *saveFlags) setProtocol(p *settings.Properties) {
-	useTLS, useSASL := f.tls || f.truststore+f.keystore != "", f.user+f.passwordFile+f.mechanism != ""
+	useTLS, useSASL := f.tls || f.truststore+f.keystore != "", f.user+f.passwordFile+f.mechanism != "" || f.token != tokenFlags{}
 	if !useTLS && !useSASL {
 		return
 	}
@@ -128,7 +138,11 @@ func (r *run) save(name string, p *settings.Properties, f *saveFlags) error {
 		ui.Note(r.Stderr, "%s", warning)
 	}
 	if client.Protocol(p) == "SASL_PLAINTEXT" {
-		ui.Note(r.Stderr, "the profile has a password but no TLS; --tls or --truststore adds it")
+		secret := "password"
+		if strings.EqualFold(cmp.Or(p.Get("sasl.mechanism").Text, p.Get("sasl.mechanisms").Text), oauthBearer) {
+			secret = "token"
+		}
+		ui.Note(r.Stderr, "the profile has a %s but no TLS; --tls or --truststore adds it", secret)
 	}
 	r.showChange(name, "saved")
 	if f.selects {

@@ -79,12 +79,12 @@ func (u *users) readPassword(in io.Reader) (err error) {
 		u.password = rand.Text()
 		return nil
 	}
-	u.password, err = ReadPassword(u.file, in)
+	u.password, err = ReadSecret("--password-file", u.file, in)
 	return err
 }
 
-// ReadPassword returns the line in the file of the flag --password-file. It reads in for the file "-".
-func ReadPassword(file string, in io.Reader) (string, error) {
+// ReadSecret returns the line in the file of a flag such as --password-file. It reads in for the file "-".
+func ReadSecret(flag, file string, in io.Reader) (string, error) {
 	if file != "-" {
 		f, err := os.Open(file)
 		if err != nil {
@@ -95,11 +95,11 @@ func ReadPassword(file string, in io.Reader) (string, error) {
 	}
 	saved, err := io.ReadAll(io.LimitReader(in, passwordMax+1))
 	if err != nil {
-		return "", fmt.Errorf("--password-file: %w", err)
+		return "", fmt.Errorf("%s: %w", flag, err)
 	}
 	line := bytes.TrimRight(text.Decode(saved), "\r\n")
 	if len(line) == 0 || len(saved) > passwordMax || bytes.ContainsAny(line, "\r\n") {
-		return "", fmt.Errorf("--password-file %s: want one line with the password", file)
+		return "", fmt.Errorf("%s %s: want one line with the password", flag, file)
 	}
 	return string(line), nil
 }

@@ -49,7 +49,7 @@ const unexpandedProblem = "has a password of the form ${…}, which nothing has 
 
 // setUsers reads the users of all listeners. It follows setListeners.
 func (s *serving) setUsers(p *settings.Properties) {
-	asked := slices.ContainsFunc(s.options.Listeners, func(l broker.Listener) bool { return len(l.SASL) > 0 })
+	asked := slices.ContainsFunc(s.options.Listeners, func(l broker.Listener) bool { return len(passwordMechanisms(&l)) > 0 })
 	for _, name := range p.Names() {
 		user, found := strings.CutPrefix(name, userPrefix)
 		if !found {

@@ -34,6 +34,7 @@ func Sections() []Section {
 		{"Consumer groups", groupProperties},
 		{"TLS", tlsProperties},
 		{"Authentication and authorization", accessProperties},
+		{"OAuth tokens", oauthProperties},
 		{"Quotas", quotaProperties},
 		{"Cluster", clusterProperties},
 		{"Monitoring", monitoringProperties},
@@ -173,12 +174,12 @@ var tlsProperties = []Description{
 }
 
 var accessProperties = []Description{
-	{"sasl.enabled.mechanisms", "list", "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN", "SASL mechanisms that clients may use.", "Kafka's default is `GSSAPI`, which oncelog does not support."},
-	{"sasl.jaas.config", "password", "", "JAAS text with the `user_NAME` options of Kafka's `PlainLoginModule`.", ""},
+	{"sasl.enabled.mechanisms", "list", "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN", "SASL mechanisms that clients may use. `OAUTHBEARER` needs the properties for [OAuth tokens](#oauth-tokens).", "Kafka's default is `GSSAPI`, which oncelog does not support."},
+	{"sasl.jaas.config", "password", "", "JAAS text with the `user_NAME` options of Kafka's `PlainLoginModule`, or with the `ssl.` options of its `OAuthBearerLoginModule`.", ""},
 	{"oncelog.user.NAME", "password", "", "Password of the user NAME on all listeners, such as the first administrator.", ""},
 	{"client.users", "list", "", "Names of users of all listeners, as in Bitnami's Kafka image.", ""},
 	{"client.passwords", "password", "", "Passwords of `client.users`, in the same order.", ""},
-	{"connections.max.reauth.ms", "integer", "0", "Time after which a client must authenticate again. 0 means never.", ""},
+	{"connections.max.reauth.ms", "integer", "0", "Time after which a client must authenticate again. 0 means never. A session also ends when its token expires.", "If it differs between the password mechanisms of a listener, oncelog applies the shortest time to all of them."},
 	{"authorizer.class.name", "string", "", "Set it to `org.apache.kafka.metadata.authorizer.StandardAuthorizer` to enforce ACLs.", "Custom classes are not supported."},
 	{"super.users", "list", "", "Principals that may do everything, separated by semicolons.", ""},
 	{"allow.everyone.if.no.acl.found", "boolean", "false", "Allow all access to resources that have no ACL.", ""},

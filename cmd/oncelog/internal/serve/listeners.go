@@ -101,7 +101,10 @@ func (s *serving) listener(of scope) broker.Listener {
 			l.Users = plainUsers(of)
 		}
 		s.addSharedUsers(of, &l)
-		l.LoginMax = loginMax(of, l.SASL)
+		l.LoginMax = loginMax(of, passwordMechanisms(&l)) // one password works with all of them
+		if slices.Contains(l.SASL, broker.MechanismOAuthBearer) {
+			l.OAuth = tokenOptions(of)
+		}
 	}
 	return l
 }

@@ -9,11 +9,11 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 )
 
-// mechanisms returns how clients can log in: all ways, unless the property lists some.
+// mechanisms returns how clients can log in: all ways with a password, unless the property lists some.
 func mechanisms(v settings.Value) (list []string) {
 	all := []string{broker.MechanismSCRAM512, broker.MechanismSCRAM256, broker.MechanismPlain}
 	for _, name := range v.List(",") {
-		if m := v.ChoicePart(name, all...); m != "" && !slices.Contains(list, m) {
+		if m := v.ChoicePart(name, append(all, broker.MechanismOAuthBearer)...); m != "" && !slices.Contains(list, m) {
 			list = append(list, m)
 		}
 	}
@@ -21,7 +21,7 @@ func mechanisms(v settings.Value) (list []string) {
 		return list
 	}
 	if v.Source != settings.Absent && len(v.List(",")) == 0 {
-		v.Refuse("is empty: list PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512, or remove it")
+		v.Refuse("is empty: list PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 or OAUTHBEARER, or remove it")
 	}
 	return all
 }
@@ -58,12 +58,12 @@ const unknownModule = "has a login module that is not supported, want " + plainM
 // Kafka ignores such a property, and so it counts only where Kafka would lack JAAS text.
 func (s *serving) addSharedUsers(of scope, l *broker.Listener) {
 	lacks := func(mechanism string) bool { return of.own(mechanism+".sasl.jaas.config").Text == "" }
-	if l.Users != nil || of.all.Java(javaLogins).Text != "" || !slices.ContainsFunc(l.SASL, lacks) {
+	if l.Users != nil || of.all.Java(javaLogins).Text != "" || !slices.ContainsFunc(passwordMechanisms(l), lacks) {
 		return
 	}
 	v := of.get("sasl.jaas.config")
 	switch m, ok := v.Module(); {
-	case !ok:
+	case !ok || m.Class == settings.OAuthModule:
 	case !isPlain(m) && m.Class != scramModule:
 		v.Refuse(unknownModule)
 	case v.Name == "sasl.jaas.config":
@@ -77,8 +77,8 @@ func (s *serving) addSharedUsers(of scope, l *broker.Listener) {
 
 func isPlain(m settings.Module) bool { return m.Class == plainModule || m.Class == "PlainLoginModule" }
 
-// usersOfFile returns the users in the section of a listener, or else in that of all listeners.
-func usersOfFile(file settings.Value, listener string) map[string]string {
+// modulesOfFile returns the modules in the section of a listener, or else in that of all listeners.
+func modulesOfFile(file settings.Value, listener string) []settings.Module {
 	sections, err := settings.ReadJAAS(strings.TrimPrefix(strings.TrimPrefix(file.Text, "="), "file:"))
 	if err != nil {
 		file.Refuse("cannot be used: %v", err)
@@ -91,8 +91,13 @@ func usersOfFile(file settings.Value, listener string) map[string]string {
 			file.Refuse("names a file without a section KafkaServer or %s", own)
 		}
 	}
+	return modules
+}
+
+// usersOfFile returns the users of a listener in a file with JAAS text.
+func usersOfFile(file settings.Value, listener string) map[string]string {
 	users := map[string]string{}
-	for _, m := range slices.Backward(modules) { // the first module with a user counts
+	for _, m := range slices.Backward(modulesOfFile(file, listener)) { // the first module with a user counts
 		if !isPlain(m) {
 			continue
 		}

@@ -24,7 +24,7 @@ type property struct {
 func (s *serving) effective() []property {
 	const ms = time.Millisecond
 	o := &s.options
-	return slices.Concat(s.topicDefaults(), s.cleaner(), s.groups(), []property{
+	return slices.Concat(s.topicDefaults(), s.cleaner(), s.groups(), oauthRows(), []property{
 		{"log.dir", s.setDir},
 		{"log.dirs", s.setDirs},
 		{"metadata.log.dir", s.setMetadataDir},
@@ -167,7 +167,7 @@ var ineffective = []property{
 	{"sasl.server.max.receive.size", atLeast(512 << 10)},
 	{"connection.failed.authentication.delay.ms", atMost(100)},
 	{"principal.builder.class", only("org.apache.kafka.common.security.authenticator.DefaultKafkaPrincipalBuilder")},
-	{"sasl.server.callback.handler.class", only("org.apache.kafka.common.security.plain.internals.PlainServerCallbackHandler")},
+	{handlerProperty, only(serverHandlers...)},
 	{"ssl.engine.factory.class", only("org.apache.kafka.common.security.ssl.DefaultSslEngineFactory")},
 
 	// These concern connections between brokers, Java's implementation, stores that are not read, or

@@ -9,10 +9,10 @@ import (
 )
 
 // private are the properties that are hidden although their type is not password. They name users,
-// or hold PEM text into which a private key may have been pasted.
+// hold PEM text into which a private key may have been pasted, or are URLs that may have a password.
 var private = []string{
 	"client.users", "super.users", "ssl.principal.mapping.rules",
-	"ssl.keystore.certificate.chain", "ssl.truststore.certificates",
+	"ssl.keystore.certificate.chain", "ssl.truststore.certificates", keysProperty,
 }
 
 // withAssignments are the properties whose values contain "=". In any other value, "=" suggests that

@@ -251,8 +251,11 @@ func (s *serving) listening(b *broker.Broker) string {
 		if l.TLS != nil {
 			protection = append(protection, "TLS")
 		}
-		if len(l.SASL) > 0 {
+		if len(passwordMechanisms(&l)) > 0 {
 			protection = append(protection, "password")
+		}
+		if l.OAuth != nil {
+			protection = append(protection, "token")
 		}
 		if len(protection) > 0 {
 			list[i] += " (" + strings.Join(protection, ", ") + ")"

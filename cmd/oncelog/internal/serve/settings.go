@@ -83,6 +83,7 @@ func configure(line *commandLine, flags *pflag.FlagSet, environment []string) (*
 	s.setUsers(p)
 	s.checkTogether(p)
 	s.setCluster(p)
+	s.checkOAuthNames(p)
 	s.checkUnused(p)
 	s.warnings, s.redacted = p.Warnings(), redact(p)
 	return s, p.Err()
@@ -249,7 +250,9 @@ func (s *serving) checkUnused(p *settings.Properties) {
 			known[at].apply(p.Get(v.Name))
 		}
 		if at < 0 && protects(v.Name) {
-			v.Refuse("is not known, or not supported: correct its name, or remove it if nothing depends on it")
+			v.Refuse(unknownProblem)
 		}
 	}
 }
+
+const unknownProblem = "is not known, or not supported: correct its name, or remove it if nothing depends on it"

@@ -28,7 +28,9 @@ func (p *Properties) ResolvePaths(dir string) {
 			}
 			return "${" + parts[1] + ":" + resolve(parts[2]) + ":" + parts[3] + "}"
 		})
-		switch {
+		switch file, isFile := fileOf(v.Text); {
+		case name == TokenURLProperty && isFile && !placeholder.MatchString(v.Text):
+			v.Text = FileURL(resolve(file))
 		case strings.HasSuffix(name, ".location"):
 			v.Text = resolve(v.Text)
 		case strings.HasSuffix(name, ".param.allowed.paths"):

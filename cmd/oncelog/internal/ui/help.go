@@ -20,7 +20,8 @@ the selected profile: see 'oncelog profile --help'.
 
 --client-config takes Kafka's client properties: bootstrap.servers,
 security.protocol, sasl.mechanism, sasl.jaas.config (or sasl.username and
-sasl.password), and ssl.truststore.* and ssl.keystore.* in PEM, PKCS12 or JKS.`
+sasl.password), and ssl.truststore.* and ssl.keystore.* in PEM, PKCS12 or JKS.
+OAUTHBEARER takes sasl.oauthbearer.*, or a token in ONCELOG_TOKEN.`
 
 // HelpColumns is the width of all help.
 const HelpColumns = 80

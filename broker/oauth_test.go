@@ -1,0 +1,331 @@
+package broker
+
+import (
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/go-jose/go-jose/v4"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/errorcode"
+	"github.com/oncelog/oncelog/internal/test/openid"
+)
+
+// TestOAuth_InvalidTokens: each check refuses a token on every node, and the log has the reason.
+func TestOAuth_InvalidTokens(t *testing.T) {
+	withTokenBeds(t, nil, func(t *testing.T, k *tokenBed) {
+		p, now := k.provider, time.Now().Unix()
+		valid := strings.Split(p.Token("admin", nil), ".")
+		forged := openid.NewKey("ES256")
+		forged.KeyID = p.Key().KeyID
+		symmetric := openid.Key{JSONWebKey: jose.JSONWebKey{Key: openid.KeySet(p.Key()), KeyID: p.Key().KeyID, Algorithm: "HS256"}}
+		var cases sync.WaitGroup
+		for _, c := range []struct{ token, reason string }{
+			{base64.RawURLEncoding.EncodeToString([]byte(`{"alg":"none"}`)) + "." + valid[1] + ".", "is unsigned"},
+			{symmetric.Sign(p.Claims("admin", nil), nil), "is symmetric"},
+			{forged.Sign(p.Claims("admin", nil), nil), "signature is wrong"},
+			{p.Token("admin", openid.Claims{"iss": "https://other.example"}), "another issuer"},
+			{p.Token("admin", openid.Claims{"aud": "mail"}), "another audience"},
+			{p.Token("admin", openid.Claims{"exp": now - 60}), "has expired"},
+			{p.Token("admin", openid.Claims{"nbf": now + 3000}), "not valid yet"},
+			{"an-opaque-token-of-another-service", "not a signed JWT"},
+		} {
+			cases.Go(func() {
+				k.onEach(c.reason, func(t *testing.T, b *Broker) { k.refused(t, b, c.reason, c.token) })
+				if !strings.Contains(k.logged(), c.reason) {
+					t.Errorf("the log lacks %q", c.reason)
+				}
+			})
+		}
+		cases.Wait()
+		if n := k.node().Metrics().LoginsRefused; n != 8 {
+			t.Errorf("a node counts %d refusals, want 8", n)
+		}
+	})
+}
+
+// TestOAuth_Exchange: the steps that RFC 7628 has besides a plain token.
+func TestOAuth_Exchange(t *testing.T) {
+	withTokenBeds(t, nil, func(t *testing.T, k *tokenBed) {
+		b, valid, invalid := k.node(), k.bearer(k.provider.Token("admin", nil)), k.bearer("invalid")
+		metadata := metadataOfTopic("orders")
+		for message, want := range map[string]int16{
+			strings.Replace(valid, "n,,", "n,a=admin,", 1):                        0,
+			strings.Replace(valid, "\x01\x01", "\x01logicalCluster=a\x01\x01", 1): 0,
+			strings.Replace(valid, "n,,", "n,a=bob,", 1):                          errorcode.SASLAuthenticationFailed,
+			strings.TrimSuffix(valid, "\x01"):                                     errorcode.SASLAuthenticationFailed,
+		} {
+			p := newPipeline(t, b)
+			if resp := p.beginLogin(MechanismOAuthBearer, message); resp.ErrorCode != want || len(resp.SASLAuthBytes) > 0 {
+				t.Errorf("%q: %+v, want the code %d", message, resp, want)
+			} else if want != 0 {
+				p.mustBeClosed("after a refusal", metadata)
+			}
+		}
+
+		p := newPipeline(t, b)
+		p.beginLogin(MechanismOAuthBearer, invalid)
+		p.mustBeClosed("a request instead of the acknowledgement", metadata)
+
+		p = newPipeline(t, b)
+		p.beginLogin(MechanismOAuthBearer, invalid)
+		if resp := roundTrip[*kmsg.SASLAuthenticateResponse](p, saslMessage(valid)); resp.ErrorCode != errorcode.SASLAuthenticationFailed {
+			t.Errorf("a token instead of the acknowledgement: %+v", resp)
+		}
+
+		p = newPipeline(t, b) // after version 0 of the handshake, messages have no header
+		roundTrip[*kmsg.SASLHandshakeResponse](p, &kmsg.SASLHandshakeRequest{Mechanism: MechanismOAuthBearer})
+		size := []byte{1, 1, 1, 1}
+		if _, err := p.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(valid))), valid...)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := io.ReadFull(p, size); err != nil || binary.BigEndian.Uint32(size) != 0 {
+			t.Fatalf("the answer without a header has the size %x, %v", size, err)
+		}
+		if resp := settledAt[*kmsg.MetadataResponse](p, metadata); resp.Topics[0].ErrorCode != 0 {
+			t.Errorf("after a message without a header: %+v", resp)
+		}
+	})
+}
+
+// TestOAuth_Principal: the subject is the user for ACLs and in the audit log, also of a forwarded request.
+func TestOAuth_Principal(t *testing.T) {
+	withTokenBeds(t, nil, func(t *testing.T, k *tokenBed) {
+		k.checkSubjectDecides(t, k.node())
+		if log := k.logged(); !strings.Contains(log, "User:CN=Müller,O=Example") || !strings.Contains(log, "User:bob") {
+			t.Errorf("the log lacks the users:\n%s", log)
+		}
+		for subject, want := range map[string]error{"admin": nil, "bob": kerr.TopicAuthorizationFailed} {
+			if err := k.clientOf(subject, kgo.DisableIdempotentWrite()).ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr(); !errors.Is(err, want) {
+				t.Errorf("%s produces: %v, want %v", subject, err, want)
+			}
+		}
+	})
+}
+
+// TestOAuth_Keys: tokens with unknown keys cause few requests, and none to the URLs in them. A new key works at once.
+func TestOAuth_Keys(t *testing.T) {
+	withTokenBeds(t, nil, func(t *testing.T, k *tokenBed) {
+		own := openid.NewKey("ES256")
+		var visits atomic.Int64
+		second := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			visits.Add(1)
+			_, _ = w.Write(openid.KeySet(own))
+		}))
+		defer second.Close()
+		k.onEach("first key", func(t *testing.T, b *Broker) { k.accepted(t, b, k.provider.Token("alice", nil)) })
+		before, began := k.provider.KeyRequests.Load(), time.Now()
+		k.provider.Publish(openid.NewKey("ES256"))
+		var clients sync.WaitGroup
+		for i := range 10 {
+			key := own
+			if i > 0 {
+				key.KeyID = second.URL + strings.Repeat("/k", i)
+			}
+			token := key.Sign(k.provider.Claims("admin", openid.Claims{"iss": second.URL}), openid.Claims{"jku": second.URL, "x5u": second.URL})
+			clients.Go(func() {
+				k.onEach("unknown key", func(t *testing.T, b *Broker) { k.refused(t, b, "an unknown key", token) })
+			})
+		}
+		k.onEach("new key", func(t *testing.T, b *Broker) {
+			k.accepted(t, b, k.provider.Key().Sign(k.provider.Claims("alice", nil), openid.Claims{"jku": second.URL}))
+		})
+		clients.Wait()
+		nodes := int64(1)
+		if k.cluster != nil {
+			nodes = 3
+		}
+		if n, most := k.provider.KeyRequests.Load()-before, nodes*int64(1+time.Since(began)/(2*time.Second)); n > most {
+			t.Errorf("the provider got %d requests, want at most %d", n, most)
+		}
+		if visits.Load() > 0 {
+			t.Error("a URL in a token was fetched")
+		}
+	})
+}
+
+// TestOAuth_ProviderDown: known keys work during an outage, also after a restart. A client with a newer key is not
+// refused, which would be final for it, but disconnected.
+func TestOAuth_ProviderDown(t *testing.T) {
+	quick := func(l *Listener) {
+		l.OAuth.Refresh, l.OAuth.RetryBackoffMax = 100*time.Millisecond, 100*time.Millisecond
+	}
+	withTokenBeds(t, quick, func(t *testing.T, k *tokenBed) {
+		known := k.provider.Token("alice", nil)
+		k.onEach("before", func(t *testing.T, b *Broker) { k.accepted(t, b, known) })
+		k.provider.Down.Store(true)
+		until(t, "the outage is logged", func() bool { return strings.Contains(k.logged(), "HTTP status 503") })
+		newer := openid.NewKey("ES256")
+		during := func(t *testing.T, b *Broker) {
+			k.accepted(t, b, known)
+			p := newPipeline(t, b)
+			p.chooseMechanism(MechanismOAuthBearer)
+			p.mustBeClosed("a newer key", saslMessage(k.bearer(newer.Sign(k.provider.Claims("alice", nil), nil))))
+		}
+		k.onEach("during", during)
+		k.restart()
+		k.onEach("restarted", during)
+		k.provider.Publish(newer)
+		k.provider.Down.Store(false)
+		k.onEach("after", func(t *testing.T, b *Broker) {
+			k.accepted(t, b, k.provider.Token("alice", nil))
+			k.refused(t, b, "a removed key", known)
+		})
+	})
+}
+
+func TestOAuth_KeysFile(t *testing.T) {
+	first, second := openid.NewKey("ES256"), openid.NewKey("EdDSA")
+	write := func(file string, key openid.Key) {
+		if err := os.WriteFile(file, openid.KeySet(key), 0o600); err != nil {
+			t.Error(err)
+		}
+	}
+	fromFile := func(l *Listener) {
+		l.OAuth.KeysURL, l.OAuth.KeysFile = "", filepath.Join(t.TempDir(), "keys.json")
+		write(l.OAuth.KeysFile, first)
+	}
+	withTokenBeds(t, fromFile, func(t *testing.T, k *tokenBed) {
+		claims := k.provider.Claims("alice", nil)
+		k.onEach("first", func(t *testing.T, b *Broker) { k.accepted(t, b, first.Sign(claims, nil)) })
+		write(k.options.Listeners[0].OAuth.KeysFile, second)
+		k.onEach("second", func(t *testing.T, b *Broker) {
+			k.accepted(t, b, second.Sign(claims, nil))
+			k.refused(t, b, "a removed key", first.Sign(claims, nil))
+		})
+	})
+}
+
+// TestOAuth_Sessions: a session ends with its token or at the limit, unless the same user renews it.
+func TestOAuth_Sessions(t *testing.T) {
+	limits := func(l *Listener) { l.LoginMax, l.OAuth.LoginMax = time.Minute, 10*time.Minute }
+	withTokenBeds(t, limits, func(t *testing.T, k *tokenBed) {
+		b, metadata := k.node(), metadataOfTopic("orders")
+		lasting := func(subject string) string { return k.bearer(k.provider.Token(subject, nil)) }
+		const password = "\x00alice\x00apples"
+		if resp := newPipeline(t, b).beginLogin(MechanismOAuthBearer, lasting("alice")); resp.SessionLifetimeMillis != 600_000 {
+			t.Errorf("a token for an hour: %+v, want the limit of tokens", resp)
+		}
+		if resp := newPipeline(t, b).beginLogin(MechanismPlain, password); resp.SessionLifetimeMillis != 60_000 {
+			t.Errorf("a password: %+v, want the limit of the listener", resp)
+		}
+		for _, other := range [][2]string{{MechanismOAuthBearer, lasting("bob")}, {MechanismPlain, password}} {
+			p := k.accepted(t, b, k.provider.Token("alice", nil))
+			if resp := p.beginLogin(other[0], other[1]); resp.ErrorCode != errorcode.SASLAuthenticationFailed {
+				t.Errorf("a renewal as another user or with another mechanism: %+v", resp)
+			}
+			p.mustBeClosed("after a failed renewal", metadata)
+		}
+		p := k.accepted(t, b, k.provider.Token("alice", nil))
+		p.beginLogin(MechanismOAuthBearer, k.bearer("invalid"))
+		p.mustBeClosed("after a renewal with an invalid token", metadata)
+
+		expires := time.Now().Add(3 * time.Second).Truncate(time.Second)
+		short := k.bearer(k.provider.Token("alice", openid.Claims{"exp": expires.Unix()}))
+		late, early, idle := newPipeline(t, b), newPipeline(t, b), newPipeline(t, b)
+		for _, p := range []*pipeline{late, early, idle} {
+			most := time.Until(expires).Milliseconds()
+			ms := p.beginLogin(MechanismOAuthBearer, short).SessionLifetimeMillis
+			if least := time.Until(expires).Milliseconds(); least <= 0 {
+				t.Skip("the machine is too slow: the token has expired already")
+			} else if ms < least || ms > most {
+				t.Errorf("the session lasts %d ms, want %d to %d", ms, least, most)
+			}
+		}
+		early.beginLogin(MechanismOAuthBearer, lasting("alice"))
+		time.Sleep(time.Until(expires) + 10*time.Millisecond)
+		late.mustBeClosed("after the token has expired", metadata)
+		roundTrip[*kmsg.MetadataResponse](early, metadata)
+		idle.beginLogin(MechanismOAuthBearer, lasting("alice")) // clients renew only before their next request
+		roundTrip[*kmsg.MetadataResponse](idle, metadata)
+	})
+}
+
+// renewals counts the connections of a client, and their authentications.
+type renewals struct{ connections, handshakes atomic.Int64 }
+
+func (r *renewals) OnBrokerConnect(kgo.BrokerMetadata, time.Duration, net.Conn, error) {
+	r.connections.Add(1)
+}
+
+func (r *renewals) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
+	if key == kmsg.SASLHandshake.Int16() {
+		r.handshakes.Add(1)
+	}
+}
+
+// TestLogin_ClientRenews: with each mechanism, franz-go renews its sessions on the same connections while it produces.
+func TestLogin_ClientRenews(t *testing.T) {
+	withTokenBeds(t, func(l *Listener) { l.LoginMax = 2 * time.Second }, func(t *testing.T, k *tokenBed) {
+		acl := kmsg.CreateACLsRequestCreation{ResourceType: kmsg.ACLResourceTypeTopic, ResourceName: "orders", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal: "User:alice", Host: "*", Operation: kmsg.ACLOperationWrite, PermissionType: kmsg.ACLPermissionTypeAllow}
+		resp, err := (&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{acl}}).RequestWith(t.Context(), k.clientOf("admin"))
+		if err != nil || resp.Results[0].ErrorCode != 0 {
+			t.Fatal(resp, err)
+		}
+		secret := scram.Auth{User: "alice", Pass: "apples"}
+		var clients sync.WaitGroup
+		for _, m := range []sasl.Mechanism{nil, plain.Auth{User: "alice", Pass: "apples"}.AsMechanism(), secret.AsSha256Mechanism(), secret.AsSha512Mechanism()} {
+			var seen renewals
+			o := []kgo.Opt{kgo.WithHooks(&seen), kgo.DisableIdempotentWrite(), kgo.MetadataMinAge(10 * time.Millisecond)}
+			var c *kgo.Client
+			if m == nil {
+				c = k.clientOf("alice", o...)
+			} else {
+				c = client(t, k.node(), append(o, kgo.SASL(m))...)
+			}
+			clients.Go(func() {
+				for end := time.Now().Add(time.Minute); seen.handshakes.Load() < seen.connections.Load()+3; time.Sleep(100 * time.Millisecond) {
+					if err := c.ProduceSync(t.Context(), &kgo.Record{Topic: "orders"}).FirstErr(); err != nil || time.Now().After(end) {
+						t.Errorf("%T: %v after %d handshakes on %d connections", m, err, seen.handshakes.Load(), seen.connections.Load())
+						return
+					}
+				}
+			})
+		}
+		clients.Wait()
+	})
+}
+
+func TestOAuth_InvalidOptions(t *testing.T) {
+	for name, change := range map[string]func(*Listener){
+		"no options":        func(l *Listener) { l.OAuth = nil },
+		"no mechanism":      func(l *Listener) { l.SASL = []string{MechanismPlain} },
+		"no SASL":           func(l *Listener) { l.SASL = nil },
+		"unused passwords":  func(l *Listener) { l.Users = map[string]string{"alice": "apples"} },
+		"no issuer":         func(l *Listener) { l.OAuth.Issuer = "" },
+		"no audience":       func(l *Listener) { l.OAuth.Audiences = nil },
+		"an empty audience": func(l *Listener) { l.OAuth.Audiences = []string{"kafka", ""} },
+		"no keys":           func(l *Listener) { l.OAuth.KeysURL = "" },
+		"keys twice":        func(l *Listener) { l.OAuth.KeysFile = "keys.json" },
+		"a path as the URL": func(l *Listener) { l.OAuth.KeysURL = "/keys.json" },
+		"a negative skew":   func(l *Listener) { l.OAuth.ClockSkew = -1 },
+	} {
+		l := Listener{SASL: []string{MechanismOAuthBearer}, OAuth: &OAuthOptions{KeysURL: "https://login.example/keys", Issuer: "a", Audiences: []string{"kafka"}}}
+		if err := (Options{Listeners: []Listener{l}}).Validate(); err != nil {
+			t.Fatal(err)
+		}
+		change(&l)
+		if err := (Options{Listeners: []Listener{l}}).Validate(); !errors.Is(err, oncelog.ErrInvalidOptions) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
