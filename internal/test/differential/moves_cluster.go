@@ -1,7 +1,7 @@
 package differential
 
 var clusterMoves = family{apiVersions, describeCluster, describeQuorum, findCoordinator, findCoordinator, describeLogDirs, alterLogDirs,
-	electLeaders, reassign, listReassignments, updateFeatures, describeQuotas, alterQuotas}
+	electLeaders, reassign, listReassignments, updateFeatures}
 
 func apiVersions(g *gen) {
 	g.ask("ApiVersions", object{
@@ -69,28 +69,4 @@ func updateFeatures(g *gen) {
 		return object{"Feature": name, "MaxVersionLevel": g.odd(levels[name], 99, -1), "UpgradeType": g.odd(1, 0, 2, 3, 9)}
 	})
 	g.ask("UpdateFeatures", object{"FeatureUpdates": updates, "ValidateOnly": g.flag(), "TimeoutMillis": timeout})
-}
-
-func (g *gen) entityType() string {
-	return g.odd(g.one("user", "client-id"), "ip", "other", "").(string)
-}
-
-func describeQuotas(g *gen) {
-	components := g.list(func() any {
-		c := object{"EntityType": g.entityType(), "MatchType": g.odd(g.one(0, 1, 2), 3)}
-		if (c["MatchType"] == 0) != g.percent(7) {
-			c["Match"] = "$name"
-		}
-		return c
-	})
-	g.ask("DescribeClientQuotas", object{"Components": components, "Strict": g.flag()})
-}
-
-// alterQuotas only validates, because a quota would slow down later sequences.
-func alterQuotas(g *gen) {
-	entry := object{
-		"Entity": []any{object{"Type": g.entityType(), "Name": g.one("$name", nil)}},
-		"Ops":    []any{object{"Key": g.odd("producer_byte_rate", "other"), "Value": 1_000_000, "Remove": g.flag()}},
-	}
-	g.ask("AlterClientQuotas", object{"Entries": g.odd([]any{entry}, []any{}), "ValidateOnly": true})
 }

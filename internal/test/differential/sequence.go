@@ -43,12 +43,13 @@ var themes = map[string]family{
 	"consumers":    slices.Concat(consumerMoves, consumerMoves, groupMoves, offsetMoves, family{createPartitions, commitInTransaction}),
 	"mixed":        slices.Concat(classicMoves, consumerMoves, groupMoves, offsetMoves, family{commitInTransaction, endTransaction}),
 	"rules":        slices.Concat(ruleMoves, ruleMoves, loginMoves),
+	"quotas":       quotaMoves,
 	"users":        allMoves,
 	"all":          allMoves,
 }
 
 var allMoves = slices.Concat(clusterMoves, topicMoves, configMoves, recordMoves, transactionMoves, classicMoves, consumerMoves,
-	groupMoves, offsetMoves, ruleMoves, loginMoves)
+	groupMoves, offsetMoves, ruleMoves, loginMoves, quotaMoves)
 
 // themeNames has the theme of users several times, because it crosses all others.
 var themeNames = append(slices.Sorted(maps.Keys(themes)), "users", "users")
@@ -89,9 +90,9 @@ func newRestart(seed uint64, how string) sequence {
 	r := rand.New(rand.NewPCG(seed, 1))
 	s := sequence{seed: seed, theme: "restart", members: 2}
 	writes := slices.Concat(transactionMoves, offsetMoves, family{produce, produce, produce, incrementalAlterConfigs, createPartitions,
-		createTopics, grant, consumerHeartbeat, consumerHeartbeat})
+		createTopics, grant, consumerHeartbeat, consumerHeartbeat, alterQuotas})
 	reads := family{metadata, describeConfigs, listOffsets, fetch, fetchOffsets, describeGroups, describeConsumers, listGroups,
-		describeTransactions, listTransactions, describeProducers, describeRules}
+		describeTransactions, listTransactions, describeProducers, describeRules, describeQuotas}
 	s.add(r, writes, 2*sequenceMoves)
 	s.restart = len(s.moves)
 	s.add(r, family{func(g *gen) { g.restart(how) }}, 1)

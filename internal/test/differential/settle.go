@@ -19,7 +19,7 @@ const own = "of-the-run"
 
 // ofController are the APIs that Kafka's controller answers before its broker knows the change.
 var ofController = []string{"CreateTopics", "DeleteTopics", "CreatePartitions", "AlterConfigs", "IncrementalAlterConfigs", "CreateACLs",
-	"DeleteACLs", "AlterUserSCRAMCredentials", "AlterPartitionAssignments"}
+	"DeleteACLs", "AlterUserSCRAMCredentials", "AlterPartitionAssignments", "AlterClientQuotas"}
 
 // settle waits until a step has its whole effect in Kafka.
 func (r *Run) settle(p *replay.Player, step object) error {
@@ -143,8 +143,8 @@ func addOwnUser(p *replay.Player) error {
 	return nil
 }
 
-// cleanUp removes what a later sequence could see: topics, access rules, users, and the group
-// with the empty id.
+// cleanUp removes what a later sequence could see: topics, access rules, users, quotas, and the
+// group with the empty id.
 func cleanUp(p *replay.Player) error {
 	listed, err := p.Ask(&kmsg.MetadataRequest{Version: 12})
 	if err != nil {
@@ -178,5 +178,28 @@ func cleanUp(p *replay.Player) error {
 			return err
 		}
 	}
-	return nil
+	return removeQuotas(p)
+}
+
+// removeQuotas removes all quotas.
+func removeQuotas(p *replay.Player) error {
+	listed, err := p.Ask(&kmsg.DescribeClientQuotasRequest{})
+	if err != nil {
+		return err
+	}
+	req := &kmsg.AlterClientQuotasRequest{}
+	for _, e := range listed.(*kmsg.DescribeClientQuotasResponse).Entries {
+		var entry kmsg.AlterClientQuotasRequestEntry
+		for _, part := range e.Entity {
+			entry.Entity = append(entry.Entity, kmsg.AlterClientQuotasRequestEntryEntity{Type: part.Type, Name: part.Name})
+		}
+		for _, v := range e.Values {
+			entry.Ops = append(entry.Ops, kmsg.AlterClientQuotasRequestEntryOp{Key: v.Key, Remove: true})
+		}
+		req.Entries = append(req.Entries, entry)
+	}
+	if len(req.Entries) > 0 {
+		_, err = p.Ask(req)
+	}
+	return err
 }

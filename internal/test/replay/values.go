@@ -237,13 +237,13 @@ func (n *names) set(to reflect.Value, v any) error {
 		n.sent[v.(string)] = true
 		to.SetString(n.text(v.(string)))
 		return nil
+	case to.CanFloat(): // an integer, or a text such as "0.5"
+		f, err := strconv.ParseFloat(fmt.Sprint(v), 64)
+		to.SetFloat(f)
+		return err
 	}
 	i, err := n.number(v)
-	if to.CanFloat() {
-		to.SetFloat(float64(i))
-	} else {
-		to.SetInt(i)
-	}
+	to.SetInt(i)
 	return err
 }
 
