@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # The command-line tools of Apache Kafka, with what their output must hold.
+# TESTS is a regular expression for names. Most tests need the earlier ones, but "^quotas" needs none.
 source "$(dirname "$0")/lib/suite.sh"
 source "$here/lib/java.sh"
 use_java ${CLIENT:+"$CLIENT"}
@@ -10,7 +11,7 @@ server=(--bootstrap-server "$BROKER")
 
 # tool NAME PATTERN CLASS [ARGUMENT…]: the tool must end with status 0, and print PATTERN ("": nothing
 # is looked for; "!PATTERN": must not print it).
-tool() { result "$1" run_tool "${@:2}"; }
+tool() { [[ ! $1 =~ ${TESTS:-.} ]] || result "$1" run_tool "${@:2}"; }
 run_tool() {
 	local output status=0
 	output=$(timeout 90 java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dorg.slf4j.simpleLogger.defaultLogLevel=off -cp "$classpath" "${@:2}" 2>&1) || status=$?
@@ -38,6 +39,24 @@ tool "configs: describe" 'max.message.bytes=2000000.*synonyms=\{DYNAMIC_TOPIC_CO
 tool "configs: delete" 'Completed updating' "${config[@]}" --alter --entity-type topics --entity-name out --delete-config max.message.bytes
 fails "configs: unknown" 'InvalidConfigurationException|Unknown topic config' "${config[@]}" --alter --entity-type topics --entity-name out --add-config no.such=1
 tool "configs: broker" 'message.max.bytes' "${config[@]}" --describe --all --entity-type brokers --entity-name 1
+
+# Quotas. The producer sends 1.5 MB, which takes its whole burst and some seconds more.
+slow=(--entity-type clients --entity-name slow)
+pair=(--entity-type users --entity-name alice --entity-type clients --entity-default)
+address=(--entity-type ips --entity-name 192.0.2.1)
+tool "quotas: set for a client id" 'Completed updating' "${config[@]}" --alter "${slow[@]}" --add-config producer_byte_rate=100000
+tool "quotas: set for a user's client ids" 'Completed updating' "${config[@]}" --alter "${pair[@]}" --add-config consumer_byte_rate=2048,request_percentage=12.5,controller_mutation_rate=5
+tool "quotas: set for an address" 'Completed updating' "${config[@]}" --alter "${address[@]}" --add-config connection_creation_rate=20
+fails "quotas: zero" 'InvalidRequestException' "${config[@]}" --alter "${slow[@]}" --add-config producer_byte_rate=0
+tool "quotas: describe client ids" "client-id 'slow' are producer_byte_rate=100000.0$" "${config[@]}" --describe --entity-type clients
+tool "quotas: describe a user's client ids" "'alice', the default client-id are .*request_percentage=12.5" "${config[@]}" --describe "${pair[@]}"
+tool "quotas: describe addresses" "ip '192.0.2.1' are connection_creation_rate=20.0$" "${config[@]}" --describe --entity-type ips
+tool "quotas: create a topic" 'Created topic limited\.' "${topics[@]}" --create --topic limited --partitions 1
+tool "quotas: a producer is throttled" 'produce-throttle-time-max:\{client-id=slow\} *: [1-9]' "$tools.ProducerPerformance" --topic limited \
+	--num-records 1500 --record-size 1000 --throughput -1 --print-metrics --producer-props "bootstrap.servers=$BROKER" client.id=slow
+tool "quotas: all its records are stored" '^limited:0:1500$' "$tools.GetOffsetShell" "${server[@]}" --topic limited --time -1
+tool "quotas: delete" 'Completed updating' "${config[@]}" --alter "${slow[@]}" --delete-config producer_byte_rate
+tool "quotas: describe after the deletion" '!slow' "${config[@]}" --describe --entity-type clients
 
 # Records and transactions.
 copier=("$tools.TransactionalMessageCopier" --broker-list "$BROKER" --input-topic in --output-topic out --transaction-size 100 --transaction-timeout 40000 --max-messages 5000)
