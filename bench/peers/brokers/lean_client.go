@@ -28,6 +28,7 @@ type leanClient struct {
 }
 
 const (
+	leanClientID   = "lean"
 	produceVersion = 8 // the last without tagged fields, as is fetchVersion
 	fetchVersion   = 11
 	inFlight       = 5        // requests of a connection, as with Kafka's clients
@@ -67,7 +68,7 @@ func (c *leanClient) receive() ([]byte, error) {
 
 // encode returns a request as it is sent.
 func encode(r kmsg.Request) []byte {
-	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("lean")).AppendRequest(nil, r, 1)
+	return kmsg.NewRequestFormatter(kmsg.FormatterClientID(leanClientID)).AppendRequest(nil, r, 1)
 }
 
 // produceRequest returns a request with one batch and acks=all, as it is sent.

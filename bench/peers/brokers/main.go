@@ -47,7 +47,9 @@ three Kafkas, and then Java is not needed.
   kfake    the test broker of franz-go, which keeps everything in memory
 
 Workloads that begin with "lean" use a minimal client, which sends prebuilt
-batches and discards what it fetches. All others use franz-go.
+batches and discards what it fetches. All others use franz-go. The workloads
+quota-rate and quota-latency run only if -only names them, and need brokers
+that enforce quotas.
 
 The -model flags imitate a cloud disk and a network by adding delays. The disk
 model delays only flushes, so it does not slow a broker that never flushes.

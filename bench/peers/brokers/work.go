@@ -68,6 +68,9 @@ func (s *settings) selected() (found []work, err error) {
 	if s.cluster {
 		all = clusterWorks
 	}
+	if len(s.only) > 0 {
+		all = slices.Concat(all, quotaWorks)
+	}
 	for _, w := range all {
 		if len(s.only) == 0 || slices.ContainsFunc(s.only, func(name string) bool { return strings.HasPrefix(w.name, name) }) {
 			found = append(found, w)
