@@ -121,6 +121,25 @@ func TestOAuth_Principal(t *testing.T) {
 	})
 }
 
+// TestOAuth_Quota: the subject is the user for quotas, also of a forwarded request.
+func TestOAuth_Quota(t *testing.T) {
+	withTokenBeds(t, nil, func(t *testing.T, k *tokenBed) {
+		b := k.node()
+		p := k.accepted(t, b, k.provider.Token("admin", nil))
+		for _, c := range []struct {
+			limited, topic string
+			want           int16
+		}{{"bob", "a", 0}, {"bob", "b", 0}, {"admin", "c", 0}, {"admin", "d", kerr.ThrottlingQuotaExceeded.Code}} {
+			settledAt[*kmsg.AlterClientQuotasResponse](p, setQuota("user="+c.limited, "controller_mutation_rate", 0.001))
+			create := newTopic(6, c.topic, 2)
+			create.TimeoutMillis, create.Topics[0].ReplicationFactor = 30_000, -1
+			if code := settledAt[*kmsg.CreateTopicsResponse](p, create).Topics[0].ErrorCode; code != c.want {
+				t.Errorf("admin creates %s with a quota for %s: code %d, want %d", c.topic, c.limited, code, c.want)
+			}
+		}
+	})
+}
+
 // TestOAuth_Keys: tokens with unknown keys cause few requests, and none to the URLs in them. A new key works at once.
 func TestOAuth_Keys(t *testing.T) {
 	withTokenBeds(t, nil, func(t *testing.T, k *tokenBed) {
