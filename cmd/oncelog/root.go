@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/groupcmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/profilecmd"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/quotacmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/serve"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/txncmd"
@@ -33,7 +34,7 @@ func newRootCommand() *cobra.Command {
 	ui.WrapFlags(root)
 	root.AddCommand(offline.NewTopicsCommand(), dump.NewCommand(), offline.NewRecoverCommand(), offline.NewBackupCommand(), offline.NewRepairCommand(), offline.NewCompactCommand(), consume.NewCommand(), offline.NewVerifyCommand(), serve.NewCommand(), client.NewProduceCommand(), client.NewTopicCommand(), newVersionCommand())
 	root.AddCommand(txncmd.NewCommand(), groupcmd.NewCommand(), clustercmd.NewCommand())
-	root.AddCommand(remote.NewUserCommand(), remote.NewACLCommand(), remote.NewConfigCommand())
+	root.AddCommand(remote.NewUserCommand(), remote.NewACLCommand(), remote.NewConfigCommand(), quotacmd.NewCommand())
 	root.AddCommand(profilecmd.NewCommand(), bundle.NewCommand(), newCompletionCommand())
 	addBench(root)
 	return root
@@ -58,8 +59,9 @@ const rootHelp = `oncelog is a Kafka-compatible broker with exactly-once transac
 with 'oncelog serve --data DIR', alone or as a node of a cluster.
 
 This command is also a client for any Kafka broker (produce, consume, topic,
-group, txn, user, acl, config), and a tool for the log directories of oncelog
-and Apache Kafka (topics, verify, dump, backup, recover, repair, compact).
+group, txn, user, acl, config, quota), and a tool for the log directories of
+oncelog and Apache Kafka (topics, verify, dump, backup, recover, repair,
+compact).
 Save a broker's address and credentials with 'oncelog profile save'.
 
 ` + ui.ExitCodesHelp
