@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
 
@@ -29,8 +30,8 @@ func NewCommand() *cobra.Command {
 		Long:    consumeHelp,
 		Example: consumeExamples,
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 && c.broker.Given() || len(args) == 0 && !c.broker.Available() {
-				return ui.UsageError(cmd, errors.New("consume needs either a log directory or --server"))
+			if err := c.checkArgs(args); err != nil {
+				return ui.UsageError(cmd, err)
 			}
 			return nil
 		},
@@ -69,6 +70,23 @@ func NewCommand() *cobra.Command {
 	}
 	c.addFlags(cmd, &given)
 	return cmd
+}
+
+// checkArgs returns an error unless the command line names either directories or a broker.
+func (c *consumer) checkArgs(args []string) error {
+	switch {
+	case len(args) > 0 && len(c.source.topics) == 0 && c.broker.Available() && isTopic(args[0]):
+		return fmt.Errorf("%q is not a directory: to read the topic of that name, write --topic %[1]s", args[0])
+	case len(args) > 0 && c.broker.Given(), len(args) == 0 && !c.broker.Available():
+		return errors.New("consume needs either a log directory or --server")
+	}
+	return nil
+}
+
+// isTopic reports whether an argument can be the name of a topic, and is not a directory.
+func isTopic(arg string) bool {
+	info, err := os.Stat(arg)
+	return topic.CheckName(arg) == nil && (err != nil || !info.IsDir())
 }
 
 // options has the flags that still have to be parsed.
