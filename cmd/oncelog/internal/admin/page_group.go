@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/cmd/oncelog/internal/grouplag"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/text"
 )
@@ -39,6 +40,9 @@ type lagRow struct {
 
 // CommitTime returns when the offset was committed.
 func (l lagRow) CommitTime() time.Time { return time.UnixMilli(l.CommitMs) }
+
+// Missed returns the number of offsets that were deleted before the group read them.
+func (l lagRow) Missed() int64 { return grouplag.Missed(l.Offset, l.At.LogStart) }
 
 // groupPage serves the page of the group that the path names, or whose digest the parameter id has. It measures the
 // group itself, because a survey lacks the partitions of groups, and groups beyond groupsMax.

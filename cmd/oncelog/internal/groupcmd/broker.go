@@ -143,6 +143,10 @@ func (s broker) describe(ctx context.Context, name string, isolation log.Isolati
 			}
 			lag, known := grouplag.Of(c.Offset, c.Start, c.End)
 			c.lag, c.lagKnown = lag, known && c.Known
+			if missed := grouplag.Missed(c.Offset, c.Start); c.Known && missed > 0 {
+				s.Note("%s: offsets %d to %d were deleted before the group read them, and do not count as lag",
+					c.Partition, c.Offset, c.Start-1)
+			}
 			if held := min(lag, c.End-c.Stable); isolation == log.ReadCommitted && c.Known && held > 0 {
 				c.lag -= held
 				s.Note("%s: %d more offsets wait behind an ongoing transaction; see 'oncelog txn list'",

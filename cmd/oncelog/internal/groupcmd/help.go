@@ -87,8 +87,8 @@ offset is outside the log or the partition is in another directory. In JSON,
 With --server, the command asks a running broker. It shows the members and which
 client reads each partition, but no pending offsets. Lag is then the number of
 offsets from the committed offset, or from the log start if there is none, to
-the high watermark, as on the status page. With --isolation read_committed, it
-ends at the last stable offset.
+the high watermark, as on the status page. Deleted offsets do not count. With
+--isolation read_committed, the lag ends at the last stable offset.
 
 ` + ui.ClientHelp + `
 
@@ -138,7 +138,8 @@ group's offset where the file has - or null.
 --topic and --partition limit any reset, and other partitions keep their
 offsets. An offset outside of a partition becomes its nearest end. With --topic,
 --to-group or a file, the group may be new. Many offsets are committed in
-several steps, so after an error the output shows which have changed.
+several steps, so after an error the output shows which were stored. CHANGED is
+false in a dry run, and if the new offset equals the old one.
 
 ` + ui.ClientHelp + `
 

@@ -141,7 +141,8 @@ func (p *offsetParser) add(cells row) error {
 		return fmt.Errorf("%s has another offset earlier in the file: keep only one of them", tp)
 	}
 	p.offsets[tp] = at
-	if strings.EqualFold(cells["changed"], "true") {
+	// The output of earlier releases has no column dry_run.
+	if strings.EqualFold(cells["changed"], "true") || strings.EqualFold(cells["dry_run"], "false") {
 		p.applied[tp], err = parseOffset(cells["new_offset"])
 	}
 	return err

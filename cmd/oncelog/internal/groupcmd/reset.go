@@ -244,7 +244,8 @@ func (r *reset) show(m *move) {
 	r.Out.Int("log_start", m.Start)
 	r.Out.Int("log_end", m.End)
 	r.Out.Int("lag", lag)
-	r.Out.Bool("changed", !r.dryRun)
+	r.Out.Bool("changed", !r.dryRun && m.to != m.from)
+	r.Out.Bool("dry_run", r.dryRun)
 	r.Out.String("group", r.group)
 	r.Out.End()
 }

@@ -6,15 +6,20 @@ package grouplag
 const NoOffset = -1
 
 // Of returns the lag of a group in a partition: the offsets from its committed offset to the high
-// watermark, as in Kafka's tools. The lag includes offsets that wait behind an ongoing transaction, and
-// offsets that were deleted before the group read them. Without a committed offset it counts from the
-// log start. The lag is not known if the committed offset is beyond the high watermark.
+// watermark. The lag includes offsets that wait behind an ongoing transaction. Unlike in Kafka's tools,
+// it omits offsets before the log start, which the group can never read. Without a committed offset it
+// counts from the log start. The lag is not known if the committed offset is beyond the high watermark.
 func Of(committed, logStart, highWatermark int64) (offsets int64, known bool) {
-	if committed < 0 {
-		committed = logStart
-	}
-	if committed > highWatermark {
+	if committed = max(committed, logStart); committed > highWatermark {
 		return 0, false
 	}
 	return highWatermark - committed, true
+}
+
+// Missed returns the number of offsets that were deleted before a group read them.
+func Missed(committed, logStart int64) int64 {
+	if committed < 0 {
+		return 0
+	}
+	return max(logStart-committed, 0)
 }
