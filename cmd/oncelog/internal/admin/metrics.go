@@ -43,6 +43,7 @@ func (c brokerCollector) Collect(to chan<- prometheus.Metric) {
 	e.broker(&s.Broker)
 	e.store(&s.counters)
 	e.transactions(s)
+	e.throttling(&s.Broker, s.Throttled)
 	e.certificates(s.Certificates)
 	e.number("oncelog_topics_omitted", gauge, "Topics without series of their own, because there are too many.", float64(e.topics(s.Topics)))
 	e.number("oncelog_groups_omitted", gauge, "Groups without series of their own, because there are too many.", float64(e.groups(s)))

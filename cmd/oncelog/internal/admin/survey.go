@@ -47,9 +47,11 @@ type survey struct {
 	Groups    []groupState // those with unknown lag first, then the furthest behind
 	GroupsErr error        // why some groups are missing
 	Holders   []*holder    // the oldest first
+	Unnamed   bool         // the transaction log cannot be read, so it is not known which transactions are prepared
 	Troubled  []troubledPartition
 
-	Certificates []Certificate // the first to expire first
+	Throttled    []broker.ThrottledClient // those that waited longest first
+	Certificates []Certificate            // the first to expire first
 }
 
 // topicState sums up the partitions of a topic.
@@ -132,6 +134,7 @@ func surveyOf(b *broker.Broker, f *followed) *survey {
 		s.nameHolders(s.open(ctx, f))
 	}
 	s.addGroups(ctx, b)
+	s.Throttled = b.Throttled()
 	slices.SortStableFunc(s.Topics, func(a, b topicState) int { return cmp.Compare(b.Bytes, a.Bytes) })
 	slices.SortFunc(s.Groups, func(a, b groupState) int {
 		return cmp.Or(compareLags(a.lagSum, b.lagSum), strings.Compare(a.Name, b.Name))
