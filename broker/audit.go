@@ -35,6 +35,7 @@ const (
 	offsetsDeleted
 	transactionAborted
 	markersWritten
+	outcomeForced
 	nodeAdded
 	nodeRemoved
 	leadMoved
@@ -62,6 +63,7 @@ var changeMessages = [changeKinds]string{
 	offsetsDeleted:      "deleted offsets of a group",
 	transactionAborted:  "aborted a transaction and fenced its producer",
 	markersWritten:      "ended a transaction by writing its markers",
+	outcomeForced:       "forced the outcome of a prepared transaction",
 	nodeAdded:           "added a node to the cluster",
 	nodeRemoved:         "removed a node from the cluster",
 	leadMoved:           "moved the leadership of the cluster",

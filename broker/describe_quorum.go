@@ -87,10 +87,8 @@ func (c *call) describeMembers(resp *kmsg.DescribeQuorumResponse) {
 
 // addStatus adds what Kafka's fields have no room for, if the request asks for it.
 func (c *call) addStatus(req *kmsg.DescribeQuorumRequest, resp *kmsg.DescribeQuorumResponse) {
-	req.UnknownTags.Each(func(tag uint32, _ []byte) {
-		if tag == member.StatusTag {
-			text, _ := json.Marshal((*cluster.Node)(c.cluster.member).Status()) // no field can fail
-			resp.UnknownTags.Set(tag, text)
-		}
-	})
+	if _, asked := findTag(&req.UnknownTags, member.StatusTag); asked {
+		text, _ := json.Marshal((*cluster.Node)(c.cluster.member).Status()) // no field can fail
+		resp.UnknownTags.Set(member.StatusTag, text)
+	}
 }

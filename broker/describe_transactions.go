@@ -11,12 +11,14 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/internal/txntag"
 	"github.com/oncelog/oncelog/txn"
 )
 
 // describeTransactions answers DescribeTransactions.
 func describeTransactions(c *call, req *kmsg.DescribeTransactionsRequest) *kmsg.DescribeTransactionsResponse {
 	resp := kmsg.NewPtrDescribeTransactionsResponse()
+	_, withPrepared := findTag(&req.UnknownTags, txntag.Describe)
 	for _, id := range req.TransactionalIDs {
 		a := kmsg.NewDescribeTransactionsResponseTransactionState()
 		a.TransactionalID = id
@@ -28,6 +30,9 @@ func describeTransactions(c *call, req *kmsg.DescribeTransactionsRequest) *kmsg.
 			d.Partitions = slices.DeleteFunc(d.Partitions,
 				func(tp oncelog.TopicPartition) bool { return !c.access.seesTopic(tp.Topic) })
 			describeTransaction(&a, &d)
+			if withPrepared {
+				describePrepared(&a, &d)
+			}
 		}
 		if !c.memory.affords(&a) {
 			break

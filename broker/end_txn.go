@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/internal/txntag"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -16,6 +17,10 @@ const endTxnRaises = 5
 // marker now, the coordinator goes on, and the next transaction has to wait.
 func endTxn(c *call, req *kmsg.EndTxnRequest) *kmsg.EndTxnResponse {
 	resp := kmsg.NewPtrEndTxnResponse()
+	if prepared, forced := findTag(&req.UnknownTags, txntag.Force); forced {
+		resp.ErrorCode = transactionCode(forceOutcome(c, req, prepared), kmsg.EndTxn, req.Version)
+		return resp
+	}
 	if err := c.access.mayTxn(kmsg.ACLOperationWrite, req.TransactionalID); err != nil {
 		resp.ErrorCode = refusal.CodeOf(err)
 		return resp
