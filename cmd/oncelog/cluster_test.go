@@ -131,6 +131,7 @@ func TestCluster_Life(t *testing.T) {
 	s.produce(2, "apples")
 	s.want(2, "no node of a cluster", "cluster status --server HOST:19092")
 	s.stop(2, syscall.SIGTERM)
+	prepared := s.leavePrepared("n2")
 
 	s.serve(1, flags)
 	s.page(1, "health", `(?s)^503 .*wait.*2.*3`)
@@ -148,6 +149,7 @@ func TestCluster_Life(t *testing.T) {
 	s.want(0, "leads", "cluster lead 3 --server HOST:19091")
 	s.want(0, `"leader":3`, wait+"2 -o json")
 	s.produce(1, "pears")
+	s.resolvePrepared(1, prepared)
 	s.holdAndEnd(1)
 	s.want(2, "node 7", "cluster lead 7 --server HOST:19091")
 	s.want(2, "node 7", "cluster remove 7 --server HOST:19091")

@@ -50,7 +50,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A transaction on {{ $labels.instance }} has been open for more than five minutes"
-          description: "Consumers with read_committed wait for it. The status page has the command that ends it."
+          description: "Consumers with read_committed wait for it. The status page says how to end it."
+      - alert: OncelogTransactionPreparedLong
+        expr: oncelog_oldest_prepared_transaction_age_seconds > 120
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "A prepared transaction on {{ $labels.instance }} has waited for its application for {{ $value | humanizeDuration }}"
+          description: "It never times out, and consumers with read_committed wait for it. 'oncelog txn list --prepared' names it. Start its application."
       - alert: OncelogCompactionStopped
         expr: oncelog_compactions_stopped > 0
         for: 30m

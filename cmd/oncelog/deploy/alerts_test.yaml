@@ -11,6 +11,8 @@ tests:
       - { series: 'oncelog_disk_free_bytes{instance="slowly"}', values: 200000-10x70 }
       - { series: 'oncelog_oldest_transaction_age_seconds{instance="held"}', values: 0+60x70 }
       - { series: 'oncelog_oldest_transaction_age_seconds{instance="busy"}', values: 2x70 }
+      - { series: 'oncelog_oldest_prepared_transaction_age_seconds{instance="abandoned"}', values: 0x55 0+60x15 }
+      - { series: 'oncelog_oldest_prepared_transaction_age_seconds{instance="restarting"}', values: 0x58 50 110 0x10 }
       - { series: 'oncelog_group_lag_offsets{instance="a",group="stopped",topic="t"}', values: 0x19 5+5x50 }
       - { series: 'oncelog_group_members{instance="a",group="stopped"}', values: 2x19 0x50 }
       - { series: 'oncelog_group_lag_offsets{instance="a",group="old",topic="t"}', values: 7x70 }
@@ -32,6 +34,7 @@ tests:
           - { labels: '{alertname="OncelogAppendsRefused",instance="full"}', value: 1 }
           - { labels: '{alertname="OncelogDiskFillsUp",instance="fills"}', value: 1 }
           - { labels: '{alertname="OncelogTransactionOpenLong",instance="held"}', value: 1 }
+          - { labels: '{alertname="OncelogTransactionPreparedLong",instance="abandoned"}', value: 1 }
           - { labels: '{alertname="OncelogCertificateExpired",instance="ended"}', value: 1 }
           - { labels: '{alertname="OncelogCertificateExpiresSoon",instance="soon"}', value: 1 }
           - { labels: '{alertname="OncelogGroupStuck",instance="a",group="stopped"}', value: 1 }

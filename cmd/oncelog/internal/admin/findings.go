@@ -96,10 +96,24 @@ func (l *findingList) addCluster(s *cluster.Status) {
 // keep one open for longer on purpose.
 const holdsLong = 10 * time.Second
 
+// holdsLong reports whether a transaction has held readers back for long.
+func (s *survey) holdsLong(h *holder) bool { return len(h.Held) > 0 && s.At.Sub(h.Since) >= holdsLong }
+
+// waitsLong reports whether a transaction has been prepared for long.
+func (s *survey) waitsLong(h *holder) bool {
+	return h.Prepared != "" && s.At.Sub(h.PreparedAt) >= holdsLong
+}
+
 // findings returns all that is wrong.
 func (s *survey) findings() findingList {
 	l := s.counters.findings()
-	old := slices.DeleteFunc(slices.Clone(s.Holders), func(h *holder) bool { return len(h.Held) == 0 || s.At.Sub(h.Since) < holdsLong })
+	if count, longest := s.prepared(holdsLong); count > 0 {
+		what := counted(count, "prepared transaction waits for its application",
+			"prepared transactions wait for their applications")
+		l.add(true, finding{levelWarning, what, fmt.Sprintf("The oldest was prepared %s ago. Start the application, "+
+			"because a prepared transaction never times out.", ageText(longest)), "transactions"})
+	}
+	old := slices.DeleteFunc(slices.Clone(s.Holders), func(h *holder) bool { return !s.holdsLong(h) || s.waitsLong(h) })
 	if len(old) > 0 {
 		l.add(true, finding{levelWarning, counted(len(old), "transaction holds", "transactions hold") + " readers back",
 			fmt.Sprintf("Consumers with read_committed have been waiting for %s.", ageText(s.At.Sub(old[0].Since))), "transactions"})

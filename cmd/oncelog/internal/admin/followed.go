@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/oncelog/oncelog"
@@ -19,6 +20,10 @@ type followed struct {
 // update reads what was added to the transaction log since the last call.
 func (f *followed) update(ctx context.Context, store *oncelog.Store) error {
 	reader, err := store.NewReader(oncelog.ReaderOptions{Topic: topic.TransactionState, BytesMax: 1 << 20})
+	if errors.Is(err, oncelog.ErrUnknownPartition) { // no transactional id was used yet
+		*f = followed{}
+		return nil
+	}
 	if err != nil {
 		return err
 	}
@@ -60,6 +65,7 @@ func (f *followed) apply(r *oncelog.Record) error {
 		d.Start = time.UnixMilli(t.StartMs)
 	}
 	d.Timeout = time.Duration(t.TimeoutMs) * time.Millisecond
+	d.Prepared, d.PreparedAt = t.Prepared()
 	f.open[id] = d
 	return nil
 }

@@ -148,10 +148,16 @@ func (e exposition) transactions(s *survey) {
 	e.number("oncelog_transactions_timed_out_total", counter, "Transactions that were aborted after their timeout.", float64(m.TimedOut))
 	e.number("oncelog_transactions_fenced_total", counter, "Transactions that were aborted for a newer producer with their id, or by an operator.", float64(m.Fenced))
 	age := 0.0
-	if len(s.Holders) > 0 {
-		age = max(s.At.Sub(s.Holders[0].Since).Seconds(), 0)
+	if i := slices.IndexFunc(s.Holders, func(h *holder) bool { return !h.Empty }); i >= 0 {
+		age = max(s.At.Sub(s.Holders[i].Since).Seconds(), 0)
 	}
 	e.number("oncelog_oldest_transaction_age_seconds", gauge, "Age of the oldest ongoing transaction that has written records, or 0 if there is none.", age)
+	if count, longest := s.prepared(0); !s.Unnamed {
+		e.number("oncelog_transactions_prepared", gauge,
+			"Prepared transactions of two-phase commit that wait for their outcome.", float64(count))
+		e.number("oncelog_oldest_prepared_transaction_age_seconds", gauge,
+			"Time for which the oldest prepared transaction has been prepared, or 0 if there is none.", longest.Seconds())
+	}
 }
 
 // Limits of the series: the largest topics have some, and the groups that are furthest behind.

@@ -119,7 +119,7 @@ func (v *frontView) ShownHolders() table[*holder] {
 }
 
 // Long reports whether a transaction is a finding.
-func (v *frontView) Long(h *holder) bool { return len(h.Held) > 0 && v.At.Sub(h.Since) >= holdsLong }
+func (v *frontView) Long(h *holder) bool { return v.holdsLong(h) || v.waitsLong(h) }
 
 // Outlook says how a transaction ends if it is left alone.
 func (v *frontView) Outlook(h *holder) string {
@@ -130,6 +130,9 @@ func (v *frontView) Outlook(h *holder) string {
 		return "The coordinator does not know this transaction, so it never times out. To abort it once it has been idle for five minutes:"
 	case h.State != txn.Ongoing:
 		return "The transaction is decided, and ends as soon as its markers are written."
+	case h.Prepared != "":
+		return "The transaction never times out, and only its application's database knows the outcome. " +
+			"Start the application. If that is impossible, this command changes nothing, and explains how to force an outcome:"
 	case h.Timeout <= 0:
 		return "The transaction has no timeout. To abort it:"
 	}
@@ -146,10 +149,18 @@ func (v *frontView) Command(h *holder) string {
 		return fmt.Sprintf("oncelog txn hanging %s --topic=%s --max-transaction-timeout 0s --end", v.server, shellWord(tp.Topic))
 	case h.State != txn.Ongoing:
 		return ""
-	case strings.HasPrefix(h.TransactionalID, "-"):
-		return fmt.Sprintf("oncelog txn abort %s -- %s", v.server, shellWord(h.TransactionalID))
+	case h.Prepared != "": // The operator has to add the outcome.
+		return txnCommand("resolve", h.TransactionalID, v.server+" --prepared-id "+shellWord(string(h.Prepared)))
 	}
-	return fmt.Sprintf("oncelog txn abort %s %s", shellWord(h.TransactionalID), v.server)
+	return txnCommand("abort", h.TransactionalID, v.server)
+}
+
+// txnCommand returns a command line for one transactional id.
+func txnCommand(verb, id, flags string) string {
+	if strings.HasPrefix(id, "-") {
+		return fmt.Sprintf("oncelog txn %s %s -- %s", verb, flags, shellWord(id))
+	}
+	return fmt.Sprintf("oncelog txn %s %s %s", verb, shellWord(id), flags)
 }
 
 // namesMax limits the names in a sentence.

@@ -84,11 +84,12 @@ type troubledPartition struct {
 	Err        error
 }
 
-// holder is an ongoing transaction that has written records.
+// holder is an ongoing transaction that has written records, or is prepared.
 type holder struct {
 	Producer        int64
 	txn.Description // zero if the coordinator does not list it
 	Since           time.Time
+	Empty           bool            // it is prepared, and has no records
 	Held            []heldPartition // in which it is the first
 	Groups          []string        // that have offsets in these
 }
@@ -130,7 +131,7 @@ func surveyOf(b *broker.Broker, f *followed) *survey {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), surveyMax)
 	defer cancel()
-	if len(s.holders) > 0 {
+	if len(s.holders) > 0 || s.Transactions.Prepared > 0 || s.Follows() {
 		s.nameHolders(s.open(ctx, f))
 	}
 	s.addGroups(ctx, b)
@@ -211,7 +212,7 @@ func (s *surveyor) open(ctx context.Context, f *followed) iter.Seq[txn.Descripti
 		return s.store.Transactions().All(txn.Filter{States: []txn.State{txn.Ongoing, txn.PrepareCommit, txn.PrepareAbort}})
 	}
 	if f.update(ctx, s.store) != nil { // the page sends the reader to the leader
-		*f = followed{}
+		*f, s.Unnamed = followed{}, true
 	}
 	return maps.Values(f.open)
 }
@@ -220,6 +221,10 @@ func (s *surveyor) open(ctx context.Context, f *followed) iter.Seq[txn.Descripti
 // so that it does not look as if it hung.
 func (s *surveyor) nameHolders(open iter.Seq[txn.Description]) {
 	for d := range open {
+		if d.Prepared != "" && s.holders[d.Producer.ID] == nil {
+			h := &holder{Producer: d.Producer.ID, Since: d.PreparedAt, Empty: true}
+			s.holders[h.Producer], s.Holders = h, append(s.Holders, h)
+		}
 		if h := s.holders[d.Producer.ID]; h != nil {
 			if h.Description = d; !d.Start.IsZero() {
 				h.Since = d.Start
@@ -238,4 +243,15 @@ func (s *surveyor) nameHolders(open iter.Seq[txn.Description]) {
 		now, err := p.Offsets()
 		return err != nil || now.LastStable != s.offsets[first].LastStable
 	})
+}
+
+// prepared returns the number of transactions that have been prepared for at least a duration, and the longest
+// time for which one has been.
+func (s *survey) prepared(least time.Duration) (count int, longest time.Duration) {
+	for _, h := range s.Holders {
+		if age := max(s.At.Sub(h.PreparedAt), 0); h.Prepared != "" && age >= least {
+			count, longest = count+1, max(longest, age)
+		}
+	}
+	return count, longest
 }

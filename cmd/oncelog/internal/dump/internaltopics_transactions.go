@@ -8,6 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/txn"
 )
 
 // transactionKeyFields is the key of __transaction_state.
@@ -31,6 +32,9 @@ type transactionValueFields struct {
 	NextProducerID     *int64            `json:"next_producer_id,omitempty"`
 	ClientVersion      *int16            `json:"client_transaction_version,omitempty"`
 	NextEpoch          *int16            `json:"next_epoch,omitempty"`
+	PreparedID         string            `json:"prepared_id,omitempty"`
+	PreparedMs         int64             `json:"prepared_ms,omitempty"`
+	LastCommittedID    string            `json:"last_committed_id,omitempty"`
 	UnknownTags        map[string]string `json:"unknown_tags,omitempty"` // number: hex
 }
 
@@ -70,6 +74,12 @@ func transactionValue(b []byte) (any, error) {
 		f.NextProducerID = &v.NextProducerID
 		f.ClientVersion = &v.ClientTransactionVersion
 		f.NextEpoch = &v.NextProducerEpoch
+	}
+	if t, err := txn.ReadValue(b); err == nil { // Otherwise the tagged field is shown only as hex.
+		if id, at := t.Prepared(); id != "" {
+			f.PreparedID, f.PreparedMs = string(id), at.UnixMilli()
+		}
+		f.LastCommittedID = string(t.LastCommitted())
 	}
 	return f, nil
 }

@@ -1,7 +1,6 @@
 package txncmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,16 +21,32 @@ import (
 // broker is the backend for a running broker.
 type broker struct{ *remote.Session }
 
-func described(d *kadm.DescribedTransaction) *transaction {
+func described(d *kmsg.DescribeTransactionsResponseTransactionState) (*transaction, error) {
+	if err := kerr.ErrorForCode(d.ErrorCode); err != nil {
+		return nil, err
+	}
 	t := &transaction{
-		id: d.TxnID, producer: batch.Producer{ID: d.ProducerID, Epoch: d.ProducerEpoch}, state: d.State,
+		id: d.TransactionalID, producer: batch.Producer{ID: d.ProducerID, Epoch: d.ProducerEpoch}, state: d.State,
 		start: ui.TimeOf(d.StartTimestamp), timeout: time.Duration(d.TimeoutMillis) * time.Millisecond,
 	}
-	d.Topics.Each(func(name string, index int32) {
-		t.partitions = append(t.partitions, topic.Partition{Topic: name, Index: index})
-	})
+	for _, of := range d.Topics {
+		for _, index := range of.Partitions {
+			t.partitions = append(t.partitions, topic.Partition{Topic: of.Topic, Index: index})
+		}
+	}
 	slices.SortFunc(t.partitions, topic.Partition.Compare)
-	return t
+	if err := t.addPrepared(&d.UnknownTags); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// partitionSet returns the partitions of the transaction for a request.
+func (t *transaction) partitionSet() (set kadm.TopicsSet) {
+	for _, tp := range t.partitions {
+		set.Add(tp.Topic, tp.Index)
+	}
+	return set
 }
 
 func (s broker) list(ctx context.Context, f txn.Filter, visit func(*transaction)) error {
@@ -43,13 +58,11 @@ func (s broker) list(ctx context.Context, f txn.Filter, visit func(*transaction)
 	}
 	slices.Sort(ids)
 	for some := range slices.Chunk(ids, 1000) {
-		all, failed := s.Admin.DescribeTransactions(ctx, some...)
+		all, failed := s.describeAll(ctx, some)
 		err = ui.AddError(err, failed)
-		for _, d := range all.Sorted() {
-			if d.Err == nil {
-				visit(described(&d))
-			} else if !errors.Is(d.Err, kerr.TransactionalIDNotFound) { // it has expired meanwhile
-				err = ui.AddError(err, fmt.Errorf("transactional id %q: %w", d.TxnID, d.Err))
+		for _, t := range all {
+			if !f.Prepared || t.prepared != "" {
+				visit(t)
 			}
 		}
 	}
@@ -57,50 +70,49 @@ func (s broker) list(ctx context.Context, f txn.Filter, visit func(*transaction)
 }
 
 // transaction returns one transactional id.
-func (s broker) transaction(ctx context.Context, id string) (*kadm.DescribedTransaction, error) {
-	all, err := s.Admin.DescribeTransactions(ctx, id)
-	d, missing := all.On(id, nil)
-	switch err = cmp.Or(err, missing, d.Err); {
-	case errors.Is(err, kerr.TransactionalIDNotFound) || id == "":
+func (s broker) transaction(ctx context.Context, id string) (*transaction, error) {
+	all, err := s.describeAll(ctx, []string{id})
+	switch {
+	case err == nil && len(all) == 0 || id == "":
 		return nil, fmt.Errorf("the broker has no transactional id %q: 'oncelog txn list' shows all that it has", id)
 	case err != nil:
-		return nil, fmt.Errorf("transactional id %q: %w", id, err)
+		return nil, err
 	}
-	return &d, nil
+	return all[0], nil
 }
 
 // participants returns the partitions of a transaction with their extents.
-func (s broker) participants(ctx context.Context, d *kadm.DescribedTransaction) (all []participant, err error) {
-	e, err := s.Extents(ctx, d.Topics.Topics())
-	for _, tp := range described(d).partitions {
+func (s broker) participants(ctx context.Context, t *transaction) (all []participant, err error) {
+	e, err := s.Extents(ctx, t.partitionSet().Topics())
+	for _, tp := range t.partitions {
 		all = append(all, participant{Partition: tp, blocked: blocked{Extent: e.Of(tp.Topic, tp.Index)}, first: -1})
 	}
 	return all, err
 }
 
 func (s broker) describe(ctx context.Context, id string) (*transaction, []participant, error) {
-	d, err := s.transaction(ctx, id)
+	t, err := s.transaction(ctx, id)
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(d.Topics) == 0 {
-		return described(d), nil, nil
+	if len(t.partitions) == 0 {
+		return t, nil, nil
 	}
-	producers, producersErr := s.Admin.DescribeProducers(ctx, d.Topics)
-	all, err := s.participants(ctx, d)
+	producers, producersErr := s.Admin.DescribeProducers(ctx, t.partitionSet())
+	all, err := s.participants(ctx, t)
 	for i := range all {
 		p := &all[i]
 		there := producers[p.Topic].Partitions[p.Index]
 		if there.Err != nil && !errors.Is(there.Err, kerr.UnknownTopicOrPartition) {
 			err = ui.AddError(err, fmt.Errorf("producers of %s: %w", p.Partition, there.Err))
 		}
-		if own, wrote := there.ActiveProducers[d.ProducerID]; wrote {
+		if own, wrote := there.ActiveProducers[t.producer.ID]; wrote {
 			p.first = own.CurrentTxnStartOffset
 		}
 		p.holdsBack = p.first >= 0 && max(p.first, p.Start) == p.Stable
 		p.holdsKnown = p.Known && there.Err == nil && producersErr == nil
 	}
-	return described(d), all, errors.Join(producersErr, err)
+	return t, all, errors.Join(producersErr, err)
 }
 
 // abort ends a transaction as a new producer with its id does, which is also how Kafka's tools do it.
@@ -108,27 +120,36 @@ func (s broker) abort(ctx context.Context, id string) (*transaction, []participa
 	s.Broker.Announce()
 	before, err := s.transaction(ctx, id)
 	if err == nil {
-		err = described(before).checkAbortable("the broker completes it", "coordinator")
+		err = before.checkAbortable("the broker completes it", "coordinator")
 	}
 	if err != nil {
 		return nil, nil, err
 	}
-	if err := s.fence(ctx, before); err != nil {
+	switch err := s.fence(ctx, before); {
+	case errors.Is(err, kerr.InvalidTxnState):
+		return nil, nil, fmt.Errorf("the transaction of %q was not aborted, and may have been prepared meanwhile: "+
+			"see 'oncelog txn describe' (%s)", id, kerr.InvalidTxnState.Message)
+	case err != nil:
 		return nil, nil, fmt.Errorf("abort the transaction of %q: %w", id, err)
 	}
 	s.Note("aborted the transaction of %q and fenced its producer", id)
-	after, err := s.transaction(ctx, id)
+	return s.ended(ctx, before)
+}
+
+// ended returns the new state of an id whose transaction has ended, and the partitions that it had.
+func (s broker) ended(ctx context.Context, before *transaction) (*transaction, []participant, error) {
+	after, err := s.transaction(ctx, before.id)
 	if err != nil {
 		return nil, nil, err
 	}
 	all, err := s.participants(ctx, before)
-	return described(after), all, err
+	return after, all, err
 }
 
 // fence gives the id a new epoch, and returns when its transaction has ended.
-func (s broker) fence(ctx context.Context, d *kadm.DescribedTransaction) error {
+func (s broker) fence(ctx context.Context, t *transaction) error {
 	request := kmsg.NewPtrInitProducerIDRequest()
-	request.TransactionalID, request.TransactionTimeoutMillis = &d.TxnID, d.TimeoutMillis
+	request.TransactionalID, request.TransactionTimeoutMillis = &t.id, int32(t.timeout.Milliseconds())
 	for {
 		response, err := request.RequestWith(ctx, s.Client)
 		if err != nil || response.ErrorCode != kerr.ConcurrentTransactions.Code {
@@ -137,10 +158,18 @@ func (s broker) fence(ctx context.Context, d *kadm.DescribedTransaction) error {
 			}
 			return err
 		}
-		select {
-		case <-time.After(20 * time.Millisecond): // for the markers
-		case <-ctx.Done():
-			return ctx.Err()
+		if err := pause(ctx); err != nil { // for the markers
+			return err
 		}
+	}
+}
+
+// pause waits before a request is repeated.
+func pause(ctx context.Context) error {
+	select {
+	case <-time.After(20 * time.Millisecond):
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
 	}
 }

@@ -23,7 +23,11 @@ type directories struct{ *offline.View }
 func transactionLog(tp topic.Partition) bool { return tp.Topic == topic.TransactionState }
 
 func stored(d *txn.Description) *transaction {
-	return &transaction{d.TransactionalID, d.Producer, d.State.String(), d.Start, d.Updated, d.Timeout, d.Partitions}
+	return &transaction{
+		id: d.TransactionalID, producer: d.Producer, state: d.State.String(), start: d.Start, updated: d.Updated,
+		timeout: d.Timeout, partitions: d.Partitions,
+		prepared: d.Prepared, preparedAt: d.PreparedAt, lastCommitted: d.LastCommitted,
+	}
 }
 
 func (d directories) list(_ context.Context, f txn.Filter, visit func(*transaction)) error {
@@ -97,15 +101,37 @@ func (d directories) participant(tp topic.Partition, producer int64) (participan
 	return p, nil
 }
 
-// abort checks the id in the read-only view first, so that a wrong id writes nothing.
-func (d directories) abort(ctx context.Context, id string) (_ *transaction, all []participant, err error) {
+func (d directories) abort(ctx context.Context, id string) (*transaction, []participant, error) {
+	check := func(t *transaction) error {
+		return t.checkAbortable("it completes when a program, such as a broker, opens the directory", "transaction log")
+	}
+	return d.end(ctx, &verdict{id: id}, check, func(c *txn.Coordinator) error {
+		if err := c.Abort(ctx, id); err != nil {
+			return fmt.Errorf("abort the transaction of %q: %w", id, err)
+		}
+		return nil
+	})
+}
+
+func (d directories) force(ctx context.Context, v *verdict) (*transaction, []participant, error) {
+	return d.end(ctx, v, v.check, func(c *txn.Coordinator) error {
+		if err := c.Force(ctx, v.id, v.prepared, v.commit); err != nil {
+			return fmt.Errorf("force the outcome of the transaction of %q: %w", v.id, err)
+		}
+		d.Note("%s", v.done())
+		return nil
+	})
+}
+
+// end ends a transaction with decide. It calls check in the read-only view first, so that a mistake writes nothing.
+func (d directories) end(ctx context.Context, v *verdict, check func(*transaction) error,
+	decide func(*txn.Coordinator) error) (_ *transaction, all []participant, err error) {
 	if err := d.RefuseNode(); err != nil {
 		return nil, nil, err
 	}
-	before, err := d.load(ctx, id, nil)
+	before, err := d.load(ctx, v.id, nil)
 	if err == nil {
-		err = before.checkAbortable("it completes when a program, such as a broker, opens the directory",
-			"transaction log")
+		err = check(before)
 	}
 	if err != nil {
 		return nil, nil, err
@@ -116,20 +142,20 @@ func (d directories) abort(ctx context.Context, id string) (_ *transaction, all 
 		return nil, nil, err
 	}
 	defer func() { err = errors.Join(err, closeStore()) }()
-	if err := s.Transactions().Abort(ctx, id); err != nil {
-		return nil, nil, fmt.Errorf("abort the transaction of %q: %w", id, err)
+	if err := decide(s.Transactions()); err != nil {
+		return nil, nil, err
 	}
 	if err := s.Sync(ctx); err != nil { // including the markers
-		return nil, nil, fmt.Errorf("the transaction of %q is aborted, but: %w", id, err)
+		return nil, nil, fmt.Errorf("the transaction of %q is %s, but: %w", v.id, v.outcome(), err)
 	}
-	after, err := s.Transactions().Describe(ctx, id)
+	after, err := s.Transactions().Describe(ctx, v.id)
 	if err != nil {
 		return nil, nil, err
 	}
 	for _, tp := range before.partitions {
 		l, err := hook.StoreLog(s, tp)
 		if slices.Contains(after.Partitions, tp) {
-			d.Skip(missingMarker(tp, l, err))
+			d.Skip(missingMarker(v, tp, l, err))
 		} else if err == nil { // Otherwise the topic was deleted.
 			all = append(all, participant{Partition: tp, blocked: blocked{Extent: source.ExtentOf(l.Frontiers())}})
 		}
@@ -137,9 +163,9 @@ func (d directories) abort(ctx context.Context, id string) (_ *transaction, all 
 	return stored(&after), all, nil
 }
 
-// missingMarker explains why a partition has no abort marker. err is the error of looking up its log l.
-func missingMarker(tp topic.Partition, l *log.Log, err error) error {
-	const open = "the transaction is aborted and stays open here"
+// missingMarker explains why a partition has no marker. err is the error of looking up its log l.
+func missingMarker(v *verdict, tp topic.Partition, l *log.Log, err error) error {
+	open := "the transaction is " + v.outcome() + " and stays open here"
 	if errors.Is(err, oncelog.ErrUnknownPartition) {
 		return fmt.Errorf("%s: %s: the partition lies in another directory, "+
 			"and the broker writes the marker when it starts with all of them", tp, open)

@@ -13,9 +13,10 @@ as kafka-transactions.sh does:
   hanging   transactions that are ongoing in a partition and unknown to the
             coordinator: they never end, and read_committed consumers wait
   abort     abort the ongoing transaction of an id (writes)
+  resolve   force the outcome of a prepared transaction (writes)
 
-Only 'abort' and 'hanging --end' write. The others also read directories that
-are in use or crashed.
+Only 'abort', 'resolve' and 'hanging --end' write. The others also read
+directories that are in use or crashed.
 
 ` + ui.ExitCodesHelp
 
@@ -39,6 +40,11 @@ states are Kafka's: Empty, Ongoing, PrepareCommit, PrepareAbort, CompleteCommit
 and CompleteAbort. In the two Prepare states, the transaction is decided and its
 markers are being written.
 
+A prepared transaction of two-phase commit is Ongoing, has no timeout, and waits
+for its application. A row below it shows its prepared id, how long it has been
+prepared, and the last prepared id that was committed. In JSON, these are fields
+of the transaction. --prepared selects such transactions.
+
 --longer-than selects transactions that have been ongoing, or decided and not
 completed, for longer. Kafka's --duration-filter also selects ids without one.
 
@@ -57,6 +63,9 @@ const txnListExamples = `  # ongoing transactions
   # ids whose transaction has been open for more than ten minutes
   oncelog txn list /var/lib/kafka/data --longer-than 10m -o json |
       jq -r .transactional_id
+
+  # prepared transactions that wait for their application
+  oncelog txn list /var/lib/kafka/data --prepared
 
   # a broker with two disks
   oncelog txn list /d1/kafka /d2/kafka
@@ -158,7 +167,8 @@ partitions that the transaction log does not list. It ends nothing else: no
 other ongoing transaction, however old, and no producer or record expires.
 
 A decided transaction, such as one in PrepareCommit, cannot be aborted. It
-completes as decided.
+completes as decided. A prepared transaction of two-phase commit is refused too:
+see 'oncelog txn resolve'.
 
 With --server, a running broker aborts the transaction, as it does when a new
 producer takes the id. The state that is printed afterwards is therefore Empty.
@@ -177,3 +187,39 @@ const txnAbortExamples = `  # what is ongoing, and what it holds back
 
   # with a running broker
   oncelog txn abort billing --server localhost:9092`
+
+const txnResolveHelp = `Commit or abort a prepared transaction of two-phase commit in place of its
+application, and fence its producer. DIR is a log directory that is not in use.
+
+A prepared transaction never times out, and read_committed consumers wait for
+it. Only the application's database knows its outcome, so start the application
+if you can: it ends the transaction correctly.
+
+Forcing cannot be undone. A wrong commit publishes events for a change that
+never happened, and a wrong abort loses the events of a change that did. So stop
+all instances of the application, wait until their database sessions have ended,
+and look up the prepared id in the database:
+
+  the database has the id       --force commit
+  it has another id, or none    --force abort
+
+--prepared-id names the transaction that you looked up, so that the command
+cannot end a later one. 'oncelog txn list --prepared' shows the id.
+
+With --server, the user needs the ACLs alter on the cluster and write on the
+transactional id, and the broker writes the change to its audit log.
+
+` + ui.ClientHelp + `
+
+Exit status: 0 forced, 1 damage found, 2 not forced or unknown: the id has no
+such prepared transaction, or any other error (wrong usage included).`
+
+const txnResolveExamples = `  oncelog txn list --prepared --server localhost:9092
+
+  # the database has this prepared id
+  oncelog txn resolve orders --server localhost:9092 \
+      --prepared-id 5f0c1e7ab2d94c6e8a31f7d20b9e4c55 --force commit
+
+  # it does not, and no program has the directory open
+  oncelog txn resolve /var/lib/oncelog orders \
+      --prepared-id 5f0c1e7ab2d94c6e8a31f7d20b9e4c55 --force abort`

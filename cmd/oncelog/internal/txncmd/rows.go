@@ -20,6 +20,10 @@ type transaction struct {
 	updated    time.Time // A broker does not report it.
 	timeout    time.Duration
 	partitions []topic.Partition
+
+	prepared      txn.PreparedID // of the transaction if it waits for its outcome, or ""
+	preparedAt    time.Time
+	lastCommitted txn.PreparedID
 }
 
 // isOpen reports whether the transaction is ongoing, or decided and not completed yet.
@@ -27,10 +31,13 @@ func (t *transaction) isOpen() bool {
 	return t.state == "Ongoing" || strings.HasPrefix(t.state, "Prepare")
 }
 
-// checkAbortable returns an error unless the transaction is ongoing. completion says how a decided
-// transaction completes, and registry names what keeps track of transactions.
+// checkAbortable returns an error unless the transaction is ongoing and not prepared. completion says how
+// a decided transaction completes, and registry names what keeps track of transactions.
 func (t *transaction) checkAbortable(completion, registry string) error {
 	switch {
+	case t.prepared != "":
+		return fmt.Errorf("the transaction of %q is prepared, and its application's database may have committed it: "+
+			"start the application, or see 'oncelog txn resolve --help'; nothing was changed", t.id)
 	case t.state == "Ongoing":
 		return nil
 	case t.isOpen():
@@ -62,7 +69,8 @@ type hanging struct {
 	ended bool
 }
 
-func (r *run) showTransaction(t *transaction) {
+// showTransaction prints t. A table has the fields of two-phase commit in a row of their own, if twoPhase is set.
+func (r *run) showTransaction(t *transaction, twoPhase bool) {
 	o := r.Out
 	o.Begin("transaction")
 	o.String("transactional_id", t.id)
@@ -71,18 +79,27 @@ func (r *run) showTransaction(t *transaction) {
 	o.String("state", t.state)
 	o.Time("start", t.start)
 	o.Duration("open_for", r.Now().Sub(t.start), t.isOpen() && !t.start.IsZero())
-	o.Duration("timeout", t.timeout, true)
+	o.Duration("timeout", t.timeout, t.prepared == "")
 	if r.View != nil {
 		o.Time("updated", t.updated)
 	}
 	o.Int("partitions", int64(len(t.partitions)))
+	if twoPhase && !o.JSON {
+		o.End()
+		o.BeginChild("prepared")
+	}
+	if twoPhase || o.JSON && t.lastCommitted != "" {
+		o.OptionalString("prepared_id", string(t.prepared))
+		o.Duration("prepared_for", r.Now().Sub(t.preparedAt), t.prepared != "")
+		o.OptionalString("last_committed_id", string(t.lastCommitted))
+	}
 	o.End()
 }
 
 // showWithPartitions prints t, unless it is nil, and a row with the given fields for each partition.
 func (r *run) showWithPartitions(t *transaction, partitions []participant, fields func(*participant)) {
 	if t != nil {
-		r.showTransaction(t)
+		r.showTransaction(t, t.prepared != "" || t.lastCommitted != "")
 	}
 	for i := range partitions {
 		r.Out.BeginChild("partition")
@@ -102,7 +119,7 @@ func (r *run) showParticipant(p *participant) {
 	}
 }
 
-func (r *run) showAborted(p *participant) {
+func (r *run) showEnded(p *participant) {
 	r.Out.OptionalInt("last_stable", p.Stable, p.Known)
 	r.Out.OptionalInt("log_end", p.End, p.Known)
 }

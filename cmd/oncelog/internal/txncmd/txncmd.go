@@ -27,7 +27,7 @@ func NewCommand() *cobra.Command {
 		Args:    ui.UnknownCommand,
 		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newListCommand(), newDescribeCommand(), newHangingCommand(), newAbortCommand())
+	cmd.AddCommand(newListCommand(), newDescribeCommand(), newHangingCommand(), newAbortCommand(), newResolveCommand())
 	return cmd
 }
 
@@ -39,6 +39,8 @@ type backend interface {
 	describe(ctx context.Context, id string) (*transaction, []participant, error)
 	// abort aborts the transaction of an id. It returns the new state and the partitions that were unblocked.
 	abort(ctx context.Context, id string) (*transaction, []participant, error)
+	// force commits or aborts a prepared transaction, and returns the same as abort.
+	force(ctx context.Context, v *verdict) (*transaction, []participant, error)
 	// findHanging returns the transactions that are unknown to the coordinator, and aborts them if q.end is set.
 	findHanging(ctx context.Context, q *hangingQuery) ([]hanging, error)
 }
@@ -65,6 +67,7 @@ func newListCommand() *cobra.Command {
 	cmd.Flags().Var(statesFlag{&filter.States}, "state", "only in these `states`, with commas between them")
 	cmd.Flags().Int64SliceVar(&filter.ProducerIDs, "producer-id", nil,
 		"only of these producer `ids`, with commas between them")
+	cmd.Flags().BoolVar(&filter.Prepared, "prepared", false, "only prepared transactions, which wait for their application")
 	cmd.Flags().DurationVar(&longer, "longer-than", 0, "only transactions open for longer than this, such as 10m")
 	cmd.Flags().StringVar(&pattern, "pattern", "", "only ids that match this regular expression as a whole")
 	r.AddClock(cmd)
@@ -82,7 +85,7 @@ func newListCommand() *cobra.Command {
 	return r.Command(cmd, 0, check, func(ctx context.Context, _ []string) error {
 		return r.backend().list(ctx, filter, func(t *transaction) {
 			if longer == 0 || t.isOpen() && r.Now().Sub(t.start) > longer {
-				r.showTransaction(t)
+				r.showTransaction(t, t.prepared != "")
 			}
 		})
 	})
@@ -112,7 +115,7 @@ func newAbortCommand() *cobra.Command {
 	}
 	return r.Command(cmd, 1, nil, func(ctx context.Context, args []string) error {
 		t, partitions, err := r.backend().abort(ctx, args[0])
-		r.showWithPartitions(t, partitions, r.showAborted)
+		r.showWithPartitions(t, partitions, r.showEnded)
 		return err
 	})
 }
