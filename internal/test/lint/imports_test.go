@@ -86,7 +86,7 @@ var allowedImports = map[string][]string{
 	"broker/internal/groups":          {"", "batch", "broker/errorcode", "broker/internal/clientlog", "broker/internal/membership", "broker/internal/memory", "broker/internal/refusal"},
 	"broker/internal/quota":           {"broker/errorcode", "broker/internal/refusal"},
 	"broker/internal/scram":           {},
-	"broker":                          {"internal/text", "internal/vfs", "", "cluster", "internal/cluster/member", "internal/cluster/node", "internal/plant", "internal/topicconfig", "internal/kraft", "log", "log/storage", "txn", "batch", "index", "internal/bufpool", "broker/errorcode", "broker/internal/memory", "broker/internal/weight", "broker/internal/membership", "broker/internal/refusal", "broker/internal/clientlog", "broker/internal/persisted", "broker/internal/fetchsession", "broker/internal/auth", "broker/internal/bearer", "broker/internal/groups", "broker/internal/quota"},
+	"broker":                          {"internal/text", "internal/txntag", "internal/vfs", "", "cluster", "internal/cluster/member", "internal/cluster/node", "internal/plant", "internal/topicconfig", "internal/kraft", "log", "log/storage", "txn", "batch", "index", "internal/bufpool", "broker/errorcode", "broker/internal/memory", "broker/internal/weight", "broker/internal/membership", "broker/internal/refusal", "broker/internal/clientlog", "broker/internal/persisted", "broker/internal/fetchsession", "broker/internal/auth", "broker/internal/bearer", "broker/internal/groups", "broker/internal/quota"},
 	"broker/brokertest":               {"", "broker"},
 	"broker/errorcode":                {"", "log", "txn", "batch"},
 	"internal/test/replay":            {"", "batch", "txn", "broker", "broker/errorcode"},
