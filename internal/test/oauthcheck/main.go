@@ -81,6 +81,9 @@ func renew(server, provider, topic string) error {
 		return err
 	}
 	defer client.Close()
+	if err := client.Ping(ctx); err != nil { // a producer would retry a refused token until ctx ends
+		return err
+	}
 	for i := 0; seen.renewed.Load() < 4; i++ {
 		value := strconv.Itoa(i)
 		if err := client.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr(); err != nil {
