@@ -192,6 +192,7 @@ func (h *history) life(last bool) {
 	if h.count.Lives++; h.count.Lives > 1 && h.chance(0.2) {
 		h.count.LevelChanges++
 		h.drawOpening()
+		h.freeDisk() // other options may need a journal that does not exist yet
 	}
 	if h.mortal = !last; h.mortal && h.chance(0.8) && (!h.outages || h.chance(0.3)) {
 		h.crashSoon([...]int{100, 400, 1200}[h.rng.IntN(3)])

@@ -172,7 +172,7 @@ func (h *history) continueIn(i *instance) {
 		}
 	case n < 55:
 		h.sendOffsetIn(i)
-	case n < 93:
+	case n < 88:
 		h.prepare(i)
 	default:
 		h.endUnprepared(i, h.chance(0.5))
@@ -253,6 +253,9 @@ func (h *history) endPrepared(i *instance) {
 // endUnprepared ends a transaction without Prepare, as an ordinary producer does.
 func (h *history) endUnprepared(i *instance, commit bool) {
 	t := i.t
+	if len(t.sent) > 0 && h.full.service == nil { // a power loss may then take only the marker
+		h.sync(t.sent[0].tp, oncelog.DurabilityOS)
+	}
 	if commit = commit && !t.empty() && !i.isZombie(); commit {
 		t.outcome, t.exposed = outcomeUnknown, h.allAt(oncelog.DurabilityOS)
 	}

@@ -46,7 +46,11 @@ type fullDisk struct {
 	crashes int
 }
 
+// fillDisk fills the disk, unless the journal may not exist yet: no reserve is large enough to create it.
 func (h *history) fillDisk(s *service) {
+	if !h.warm {
+		return
+	}
 	h.tracef("the disk is full")
 	h.countPrepared(&h.count.TwoPhase.FullDisks)
 	h.full, h.warm = fullDisk{service: s}, false
