@@ -66,6 +66,11 @@ func TestTxn_Prepared(t *testing.T) {
 			s.column("txn list WHERE --prepared", "transaction", "prepared_id", kept)
 			s.column("txn resolve WHERE kept --force commit --prepared-id "+strings.ToUpper(kept), "transaction", "state", "CompleteCommit")
 			s.want(2, "is already committed", "txn resolve WHERE kept --force abort --prepared-id", kept)
+			if where == "broker" { // as after a timeout
+				s.want(0, "is already committed", "txn resolve WHERE kept --force commit --prepared-id", kept)
+				s.want(0, "is already aborted", "txn resolve WHERE lost --force abort --prepared-id", lost)
+			}
+			s.want(2, "has no prepared transaction", "txn resolve WHERE lost --force commit --prepared-id", lost)
 			s.column("txn describe WHERE kept", "transaction", "last_committed_id", kept)
 			if got := s.want(0, "", "consume WHERE --topic orders --isolation read_committed --format %v"); got != "kept" {
 				t.Errorf("readers get %q, want only the committed record", got)

@@ -90,11 +90,13 @@ func (t *transaction) addPrepared(tags *kmsg.Tags) (err error) {
 func (s broker) force(ctx context.Context, v *verdict) (*transaction, []participant, error) {
 	s.Broker.Announce()
 	before, err := s.transaction(ctx, v.id)
-	if err == nil {
-		err = v.check(before)
-	}
 	if err != nil {
 		return nil, nil, err
+	}
+	// Without a prepared transaction the command may be a repetition, which the broker confirms.
+	mismatch := v.check(before)
+	if mismatch != nil && before.prepared != "" {
+		return nil, nil, mismatch
 	}
 	request := kmsg.NewPtrEndTxnRequest()
 	request.TransactionalID, request.Commit = v.id, v.commit
@@ -105,6 +107,9 @@ func (s broker) force(ctx context.Context, v *verdict) (*transaction, []particip
 		err = kerr.ErrorForCode(response.ErrorCode)
 	}
 	switch {
+	case mismatch != nil && (errors.Is(err, kerr.InvalidTxnState) || errors.Is(err, kerr.InvalidProducerIDMapping) ||
+		errors.Is(err, kerr.InvalidRequest)):
+		return nil, nil, mismatch
 	case errors.Is(err, kerr.InvalidTxnState):
 		return nil, nil, fmt.Errorf("the transaction of %q has ended meanwhile: see 'oncelog txn describe'", v.id)
 	case errors.Is(err, kerr.ClusterAuthorizationFailed), errors.Is(err, kerr.TransactionalIDAuthorizationFailed):
@@ -112,6 +117,9 @@ func (s broker) force(ctx context.Context, v *verdict) (*transaction, []particip
 	case err != nil:
 		return nil, nil, fmt.Errorf("the transaction of %q may or may not be %s, so repeat the command: %w",
 			v.id, v.outcome(), err)
+	case mismatch != nil:
+		s.Note("the prepared transaction %s of %q is already %s", v.prepared, v.id, v.outcome())
+		return before, nil, nil
 	}
 	s.Note("%s", v.done())
 	return s.ended(ctx, before)

@@ -196,9 +196,15 @@ it. Only the application's database knows its outcome, so start the application
 if you can: it ends the transaction correctly.
 
 Forcing cannot be undone. A wrong commit publishes events for a change that
-never happened, and a wrong abort loses the events of a change that did. So stop
-all instances of the application, wait until their database sessions have ended,
-and look up the prepared id in the database:
+never happened, and a wrong abort loses the events of a change that did. The
+command does not fence the application in its database, where a paused instance
+could still commit. So stop the application, and take over its row with a write
+that waits for commits in flight. With sqltx, for the id orders-3:
+
+  UPDATE oncelog_transactions SET owner = 'operator'
+      WHERE name = 'orders' AND slot = 3 RETURNING prepared;
+
+Commit that statement, and compare its result with the prepared id:
 
   the database has the id       --force commit
   it has another id, or none    --force abort
@@ -207,7 +213,8 @@ and look up the prepared id in the database:
 cannot end a later one. 'oncelog txn list --prepared' shows the id.
 
 With --server, the user needs the ACLs alter on the cluster and write on the
-transactional id, and the broker writes the change to its audit log.
+transactional id, and the broker writes the change to its audit log. After a
+timeout, repeat the command: it succeeds if the transaction has that outcome.
 
 ` + ui.ClientHelp + `
 
@@ -217,9 +224,9 @@ such prepared transaction, or any other error (wrong usage included).`
 const txnResolveExamples = `  oncelog txn list --prepared --server localhost:9092
 
   # the database has this prepared id
-  oncelog txn resolve orders --server localhost:9092 \
+  oncelog txn resolve orders-3 --server localhost:9092 \
       --prepared-id 5f0c1e7ab2d94c6e8a31f7d20b9e4c55 --force commit
 
   # it does not, and no program has the directory open
-  oncelog txn resolve /var/lib/oncelog orders \
+  oncelog txn resolve /var/lib/oncelog orders-3 \
       --prepared-id 5f0c1e7ab2d94c6e8a31f7d20b9e4c55 --force abort`

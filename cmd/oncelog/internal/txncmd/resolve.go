@@ -47,8 +47,8 @@ var errNotForced = errors.New(`nothing was changed, because --force is missing.
 Only the application's database knows whether a prepared transaction must commit. If you can, start the
 application, which then ends the transaction correctly. A wrong outcome cannot be undone: readers get events
 for a change that never happened, or miss the events of a change that did.
-Otherwise stop the application, and look up the prepared id in its database. Add '--force commit' if the
-database has this id, and '--force abort' if it does not`)
+Otherwise fence the application in its database, and read the prepared id there, as the help describes.
+Add '--force commit' if the database has this id, and '--force abort' if it does not`)
 
 func newResolveCommand() *cobra.Command {
 	var r run
