@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -52,6 +53,8 @@ type connection interface {
 	// handshake and authenticate apply the steps of a SASL authentication.
 	handshake(*kmsg.SASLHandshakeRequest) reply
 	authenticate(*kmsg.SASLAuthenticateRequest) reply
+	// sessionEnd returns when the client must authenticate again, or zero. Call it before the handler returns.
+	sessionEnd() time.Time
 	// effects returns the effects of answered requests that later requests of the connection must see.
 	effects() *unseen
 	// beginWait returns the context of a wait for records.

@@ -46,6 +46,9 @@ func fetch(c *call, req *kmsg.FetchRequest) reply {
 	}
 	resp.release()
 	f.budget.release()
+	if end := c.conn.sessionEnd(); !end.IsZero() { // later records are not for this session
+		req.MaxWaitMillis = int32(min(int64(req.MaxWaitMillis), max(time.Until(end).Milliseconds(), 0)))
+	}
 	return later(func(ctx context.Context) kmsg.Response {
 		resp := f.await(ctx)
 		f.recheck(resp, acls)

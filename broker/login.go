@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/auth"
 	"github.com/oncelog/oncelog/broker/internal/bearer"
+	"github.com/oncelog/oncelog/broker/internal/quota"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
@@ -29,6 +30,9 @@ const (
 	loginDelay    = 100 * time.Millisecond // of the answer to a wrong password, so that guessing takes time
 )
 
+// renewalPause is the least time between two renewals of a session, as in Kafka. No quota covers their cost.
+const renewalPause = time.Second
+
 // login is how far a client is with logging in.
 type login struct {
 	needed    bool           // the client has to log in, or has begun to do it again, and has not finished
@@ -41,18 +45,33 @@ type login struct {
 	previous string        // its mechanism; "": there was none
 	lifetime time.Duration // 0: unlimited
 	until    time.Time     // then the client has to log in again; zero: never
+	muted    time.Duration // for which quotas have stopped the reading of the connection since then
+	renewed  time.Time     // when the client last began to log in again
 }
 
 // open reports whether the client may log in now, for the first time or again.
 func (l *login) open() bool { return l.needed || !l.until.IsZero() }
 
-// expired reports whether a login has ended.
-func (l *login) expired() bool { return !l.until.IsZero() && time.Now().After(l.until) }
+// expired reports whether a session has ended for the requests of an API, which may be nil. Records that were sent
+// in time may have waited unread because of a quota, and with acks=0 the client would not send them again. So
+// Produce gets that time back, up to a limit.
+func (l *login) expired(a *api) bool {
+	if l.until.IsZero() {
+		return false
+	}
+	late := time.Since(l.until)
+	if a != nil && a.key == kmsg.Produce.Int16() {
+		late -= min(l.muted, quota.DebtMax)
+	}
+	return late > 0
+}
+
+func (c *conn) sessionEnd() time.Time { return c.login.until }
 
 // checkAuthentication is the first check of a request. It returns an error, which closes the connection, if the
 // client must authenticate before it uses an API. a is nil for an unknown API.
 func (c *conn) checkAuthentication(a *api) error {
-	if (c.login.needed || c.login.expired()) && (a == nil || a.authentication != beforeLogin) {
+	if (c.login.needed || c.login.expired(a)) && (a == nil || a.authentication != beforeLogin) {
 		return fmt.Errorf("%w: the client has not logged in, or has to do it again", errMalformed)
 	}
 	return nil
@@ -81,10 +100,23 @@ func (c *conn) handshake(req *kmsg.SASLHandshakeRequest) reply {
 		c.logRefused(errMechanism, req.Mechanism, "")
 		return reply{response: resp, closes: true}
 	}
+	if l.previous != "" {
+		c.paceRenewal()
+	}
 	l.needed, l.mechanism, l.bare = true, req.Mechanism, req.Version == 0
 	realm := auth.Realm{Broker: c.broker.passwords, Listener: c.listener.users, Stored: c.storedUsers, Token: c.validateToken}
 	l.exchange = auth.NewMechanism(req.Mechanism, realm)
 	return ready(resp)
+}
+
+// paceRenewal waits until the client may log in again.
+func (c *conn) paceRenewal() {
+	select {
+	case <-time.After(renewalPause - time.Since(c.login.renewed)):
+	case <-c.ctx.Done():
+	case <-c.broker.stopping.Done():
+	}
+	c.login.renewed = time.Now()
 }
 
 // saslAuthenticate answers SaslAuthenticate, which has a message of the mechanism.
@@ -158,7 +190,9 @@ func (c *conn) logIn(message []byte) (answer []byte, err error) {
 		return nil, err
 	}
 	if step.Done {
-		c.user, c.login = "User:"+step.User, c.listener.session(l.mechanism, step.Expires)
+		next := c.listener.session(l.mechanism, step.Expires)
+		next.renewed = l.renewed
+		c.user, c.login = "User:"+step.User, next
 	}
 	return step.Answer, nil
 }

@@ -34,9 +34,9 @@ type OAuthOptions struct {
 	// ClockSkew is the tolerance for the claims exp and nbf; 0: 30 s.
 	ClockSkew time.Duration
 
-	// Refresh is the time between two requests for the keys, and so the longest time for which a removed key
-	// works; 0: 1 h. A token with an unknown key causes an earlier request, at most one in 2 s. KeysFile is read
-	// at least every second.
+	// Refresh is the time between two requests for the keys, and a removed key works until one succeeds;
+	// 0: 1 h. A token with an unknown key causes an earlier request, at most one in 2 s. KeysFile is read at least
+	// every second.
 	Refresh time.Duration
 	// RetryBackoff is the pause after a failed request; 0: 100 ms. It doubles up to RetryBackoffMax; 0: 10 s.
 	RetryBackoff, RetryBackoffMax time.Duration

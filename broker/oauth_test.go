@@ -25,6 +25,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/internal/test/openid"
 )
@@ -275,6 +276,41 @@ func TestOAuth_Sessions(t *testing.T) {
 		roundTrip[*kmsg.MetadataResponse](early, metadata)
 		idle.beginLogin(MechanismOAuthBearer, lasting("alice")) // clients renew only before their next request
 		roundTrip[*kmsg.MetadataResponse](idle, metadata)
+	})
+}
+
+// TestOAuth_SessionsThatWait: a Fetch does not wait beyond its session, records that a quota has held back beyond
+// it are stored, and renewals wait for each other.
+func TestOAuth_SessionsThatWait(t *testing.T) {
+	withTokenBeds(t, func(l *Listener) { l.OAuth.LoginMax = 2 * time.Second }, func(t *testing.T, k *tokenBed) {
+		b, token := k.single, k.provider.Token("admin", nil)
+		if k.cluster != nil {
+			b = k.cluster.running[k.cluster.inSync()]
+		}
+		limit := func(rate float64) {
+			settledAt[*kmsg.AlterClientQuotasResponse](k.accepted(t, b, token), setQuota("user=admin", "producer_byte_rate", rate))
+		}
+		limit(1)
+		producer, records := k.accepted(t, b, token), produceOrders(zeros(t, batch.Plain, 300))
+		records.Acks = 0
+		producer.post(records, records, records)
+		untilMuted(t, b, 1)
+
+		consumer, fetch := k.accepted(t, b, token), fetchOrders(1, time.Hour)
+		fetch.MinBytes = 1 << 20
+		roundTrip[*kmsg.FetchResponse](consumer, fetch)
+
+		renewing, began := k.accepted(t, b, token), time.Now()
+		for range 2 {
+			renewing.beginLogin(MechanismOAuthBearer, k.bearer(token))
+		}
+		if took := time.Since(began); took < time.Second {
+			t.Errorf("two renewals took %v, want a second between them", took)
+		}
+
+		limit(0) // the producer's session has ended before the consumer's
+		until(t, "all records are stored", func() bool { return endOfOrders(t, b) == 3 })
+		producer.mustBeClosed("another request after the session", metadataOfTopic("orders"))
 	})
 }
 

@@ -67,6 +67,7 @@ func (c *conn) awaitUnmuted() {
 	}
 	c.broker.throttling.muted.Add(1)
 	defer c.broker.throttling.muted.Add(-1)
+	began := time.Now()
 	timer := time.NewTimer(time.Until(*m.until.Load()))
 	defer timer.Stop()
 	select {
@@ -78,6 +79,7 @@ func (c *conn) awaitUnmuted() {
 	case <-ending.Done():
 	case <-c.ctx.Done():
 	}
+	c.login.muted += time.Since(began)
 	if m.fetch == fetchWaits {
 		m.fetch = fetchChecked
 	}

@@ -69,7 +69,7 @@ with_librdkafka() { "$python" "$here/oauth.py" "$WORK/librdkafka.$1" librdkafka;
 with_franz_go() { "$check" franz-go "$guarded" "$(cat "$WORK/$1")" franz-go; }
 with_command() {
 	for i in {1..25}; do echo "$i" && sleep 1; done | "$ONCELOG" produce --topic command --client-config "$WORK/java.$1" || return
-	diff <(seq 25) <("$ONCELOG" consume --topic command --client-config "$WORK/librdkafka.$1")
+	diff <(seq 25) <("$ONCELOG" consume --topic command --format '%v\n' --client-config "$WORK/librdkafka.$1")
 }
 
 # refuses COMMAND…: the command fails, and reports the broker's answer to an invalid token.
