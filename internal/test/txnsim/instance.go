@@ -238,7 +238,7 @@ func (h *history) endPrepared(i *instance) {
 	if !i.isZombie() {
 		i.requestEnd()
 	}
-	// A zombie may be told what has happened already.
+	// The call of a zombie may succeed if the transaction already has that outcome.
 	check := h.decided
 	if i.isZombie() && i.t.ending {
 		check = h.succeeded

@@ -78,8 +78,8 @@ func (s *service) waiting() *transaction {
 	return nil
 }
 
-// requestEnd notes that the log is told the outcome that the database has for the unsettled
-// transaction. It returns that transaction, or nil.
+// requestEnd notes that the end of the unsettled transaction is requested, with the outcome that
+// the database has. It returns that transaction, or nil.
 func (s *service) requestEnd() *transaction {
 	t := s.unsettled()
 	if t != nil {
