@@ -288,12 +288,16 @@ const (
 	yieldsMax    = 1000
 )
 
+// yieldWaitersMax is the number of waiters above which the flusher does not yield. So many take longer
+// to run than a flush, and the disk would be idle meanwhile.
+const yieldWaitersMax = 256
+
 // yieldToWoken yields until the waiters that the last flush woke have run. Most of them append again at
 // once, and a larger run costs little more. They have run when all remaining waiters came after
 // that flush began, so the flusher does not wait for a writer that has stopped appending.
 func (j *Journal) yieldToWoken() {
 	q := &j.queue
-	if q.waiters.Load() <= 1 {
+	if n := q.waiters.Load(); n <= 1 || n > yieldWaitersMax {
 		return
 	}
 	began := time.Now()
