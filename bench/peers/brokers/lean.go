@@ -22,6 +22,7 @@ import (
 
 const (
 	largeRecords = 64 // of recordBytes, in a large batch
+	usualRecords = 16 // in a batch of about the default batch.size of Kafka's Java producer
 	smallBytes   = 100
 
 	wideConnections = 4 * partitions
@@ -29,12 +30,13 @@ const (
 	producedPlain = "produced in batches of 64 KiB, MB/s"
 	producedWide  = "the same over 24 connections, MB/s"
 	writtenWide   = "  bytes written to disk for each byte"
+	producedUsual = "produced in batches of 16 KiB, MB/s"
 	producedSmall = "requests of one record of 100 B, a second"
 )
 
 // leanPlain measures producing large batches, and fetching them with one and with four consumers.
 func (m *measurement) leanPlain(ctx context.Context) error {
-	ends, err := m.leanLarge(ctx, batch.CodecNone, producedPlain, "  processor time for a GiB produced")
+	ends, err := m.leanBatches(ctx, batch.CodecNone, largeRecords, producedPlain, "  processor time for a GiB produced")
 	if err != nil {
 		return err
 	}
@@ -79,13 +81,20 @@ func (m *measurement) leanWide(ctx context.Context) error {
 
 // leanCompressed measures producing large batches that the broker has to decompress for its checks.
 func (m *measurement) leanCompressed(ctx context.Context, codec batch.Codec) error {
-	_, err := m.leanLarge(ctx, codec, fmt.Sprintf("the same with %v, MB/s before it", codec), fmt.Sprintf("  processor time for a GiB, %v", codec))
+	_, err := m.leanBatches(ctx, codec, largeRecords, fmt.Sprintf("the same with %v, MB/s before it", codec), fmt.Sprintf("  processor time for a GiB, %v", codec))
 	return err
 }
 
-// leanLarge produces large batches, and returns where the partitions end.
-func (m *measurement) leanLarge(ctx context.Context, codec batch.Codec, rate, cost string) (ends []int64, err error) {
-	records, err := eventBatch(codec, largeRecords, recordBytes)
+// leanUsual measures producing batches of the usual size. With fewer bytes in flight, it depends more
+// on the time of a commit and less on the processors.
+func (m *measurement) leanUsual(ctx context.Context) error {
+	_, err := m.leanBatches(ctx, batch.CodecNone, usualRecords, producedUsual, "  processor time for a GiB in such batches")
+	return err
+}
+
+// leanBatches produces batches of so many records, and returns where the partitions end.
+func (m *measurement) leanBatches(ctx context.Context, codec batch.Codec, count int, rate, cost string) (ends []int64, err error) {
+	records, err := eventBatch(codec, count, recordBytes)
 	if err != nil {
 		return nil, err
 	}

@@ -36,6 +36,7 @@ var works = []work{
 	{"throughput", false, (*measurement).throughput},
 	{"lean-plain", false, (*measurement).leanPlain},
 	{"lean-wide", false, (*measurement).leanWide},
+	{"lean-16k", false, (*measurement).leanUsual},
 	{"lean-lz4", false, func(m *measurement, ctx context.Context) error { return m.leanCompressed(ctx, batch.CodecLZ4) }},
 	{"lean-zstd", false, func(m *measurement, ctx context.Context) error { return m.leanCompressed(ctx, batch.CodecZstd) }},
 	{"lean-small", false, (*measurement).leanSmall},
@@ -46,7 +47,7 @@ var works = []work{
 
 // clusterWorks is the work of three nodes.
 var clusterWorks = append(slices.DeleteFunc(slices.Clone(works), func(w work) bool {
-	return !slices.Contains([]string{"transactions-1", "transactions-64", "lean-plain", "lean-wide", "latency"}, w.name)
+	return !slices.Contains([]string{"transactions-1", "transactions-64", "lean-plain", "lean-wide", "lean-16k", "latency"}, w.name)
 }), work{"failover", true, (*measurement).failovers})
 
 func workNames(of []work) (names []string) {
