@@ -17,23 +17,27 @@ import (
 )
 
 func TestDisk_FlushEnd(t *testing.T) {
-	var written int64
-	d := &Disk{latency: time.Millisecond, bytesPerSecond: 250e6, written: func() (int64, error) { return written, nil }}
+	var disk counters
+	d := &Disk{latency: time.Millisecond, bytesPerSecond: 250e6, count: func() (counters, error) { return disk, nil }}
 	began := time.Now()
 	for _, c := range []struct {
-		name     string
-		reset    bool
-		bytes    int64
-		at, want time.Duration // in milliseconds
+		name           string
+		reset          bool
+		bytes          int64
+		busy, at, want time.Duration // in milliseconds
 	}{
-		{"nothing was written", false, 0, 0, 1},
-		{"1 MB takes 4 ms", false, 1e6, 10, 15},
-		{"the latency overlaps with that of the last flush", false, 0, 11, 15},
-		{"the bandwidth is shared with the last flush", false, 1e6, 12, 19},
-		{"an idle disk saves no bandwidth for later", false, 500e3, 100, 103},
-		{"a reset forgets what was written", true, 1e9, 100, 101},
+		{"nothing was written", false, 0, 0, 0, 1},
+		{"1 MB takes 4 ms", false, 1e6, 0, 10, 15},
+		{"the latency overlaps with that of the last flush", false, 0, 0, 11, 15},
+		{"the bandwidth is shared with the last flush", false, 1e6, 0, 12, 19},
+		{"an idle disk saves no bandwidth for later", false, 500e3, 0, 100, 103},
+		{"the real disk has taken 3 of the 4 ms", false, 1e6, 3, 200, 202},
+		{"the time of the real disk does not raise the bandwidth", false, 1e6, 3, 202, 206},
+		{"a slower real disk leaves only the latency", false, 1e6, 9, 300, 301},
+		{"a reset forgets what was written", true, 1e9, 0, 100, 101},
 	} {
-		written += c.bytes
+		disk.written += c.bytes
+		disk.busy += c.busy * time.Millisecond
 		if c.reset {
 			if err := d.Reset(); err != nil {
 				t.Fatal(err)
@@ -48,9 +52,9 @@ func TestDisk_FlushEnd(t *testing.T) {
 
 func TestDisk_ReportsItsFailure(t *testing.T) {
 	broken := errors.New("no counter")
-	d := &Disk{bytesPerSecond: 1, written: func() (int64, error) { return 0, broken }}
+	d := &Disk{bytesPerSecond: 1, count: func() (counters, error) { return counters{}, broken }}
 	d.flushEnd(time.Now())
-	d.written = func() (int64, error) { return 0, nil }
+	d.count = func() (counters, error) { return counters{}, nil }
 	if err := d.Reset(); !errors.Is(err, broken) {
 		t.Errorf("got %v, want the earlier failure", err)
 	}
@@ -67,7 +71,7 @@ func TestDisk_DelaysEachFlush(t *testing.T) {
 		t.Fatal(err)
 	}
 	var flushes atomic.Int64
-	d := &Disk{latency: latency, written: func() (int64, error) { flushes.Add(1); return 0, nil }}
+	d := &Disk{latency: latency, count: func() (counters, error) { flushes.Add(1); return counters{}, nil }}
 	process := exec.Command("sh", "-ec", `cat "$0"; sync "$0"; sync --data "$0"; sync --file-system /proc`, name)
 	began := time.Now()
 	if err := d.Start(process); err != nil {
@@ -91,7 +95,7 @@ func TestDisk_DelaysEachFlush(t *testing.T) {
 func TestDisk_FlushesOverlap(t *testing.T) {
 	const flushes = 8
 	begun := make(chan struct{}, flushes)
-	d := &Disk{latency: time.Hour, written: func() (int64, error) { begun <- struct{}{}; return 0, nil }}
+	d := &Disk{latency: time.Hour, count: func() (counters, error) { begun <- struct{}{}; return counters{}, nil }}
 	script := strings.Repeat(`sync "$0" & `, flushes) + "wait"
 	process := exec.Command("sh", "-c", script, t.TempDir())
 	process.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
