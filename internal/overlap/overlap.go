@@ -13,10 +13,11 @@ import (
 const (
 	// DepthMax is the largest number of flushes in flight.
 	DepthMax = 8
-	// SampleBytesMax is the size of the largest flush to report to a Gate. The time of a larger one
-	// shows the bandwidth and not the latency.
-	SampleBytesMax = 256 << 10
 
+	// latencyBytesMax is the size of the largest flush whose time shows the latency and not the bandwidth.
+	latencyBytesMax = 256 << 10
+	// bulkBytes is the size from which a flush costs much more for its bytes than for being overlapped.
+	bulkBytes = 32 << 10
 	// slow is the time of a flush from which on flushes overlap.
 	slow = 750 * time.Microsecond
 	// windowFlushes is the number of flushes between two decisions.
@@ -55,21 +56,33 @@ type window struct {
 	least   time.Duration
 }
 
-// Took records a flush that started while inFlight others had not ended.
-func (g *Gate) Took(d time.Duration, inFlight int) {
+// Took records a flush of so many bytes that started while inFlight others had not ended.
+func (g *Gate) Took(d time.Duration, bytes int64, inFlight int) {
+	if inFlight == 0 && bytes > latencyBytesMax {
+		return
+	}
 	w := &g.window
 	if w.flushes == 0 || d < w.least {
 		w.least = d
 	}
 	if inFlight == 0 {
 		w.alone++
-	} else if d > g.base*7/5 {
+	} else if d > g.limit(bytes) {
 		w.queued++
 	}
 	if w.flushes++; w.flushes == windowFlushes {
 		g.decide()
 		g.window = window{}
 	}
+}
+
+// limit returns the time above which an overlapping flush counts as queued. Bulk data takes longer than
+// the base even without overlap, and still gains as long as the latency is a third of its time.
+func (g *Gate) limit(bytes int64) time.Duration {
+	if bytes >= bulkBytes {
+		return g.base * 3
+	}
+	return g.base * 7 / 5
 }
 
 // decide ends a window. The shortest flush sets the base, so that a busy processor or a single stall

@@ -10,13 +10,15 @@ type disk func(inFlight int) time.Duration
 
 func parallel(d time.Duration) disk { return func(int) time.Duration { return d } }
 
-// saturate makes flushes at the depth that the gate allows, and returns the mean depth.
-func saturate(g *Gate, d disk, flushes int) float64 {
+// saturate makes small flushes at the depth that the gate allows, and returns the mean depth.
+func saturate(g *Gate, d disk, flushes int) float64 { return saturateWith(g, d, flushes, 4<<10) }
+
+func saturateWith(g *Gate, d disk, flushes int, bytes int64) float64 {
 	sum := 0
 	for range flushes {
 		depth := g.Depth()
 		sum += depth
-		g.Took(d(depth-1), depth-1)
+		g.Took(d(depth-1), bytes, depth-1)
 	}
 	return float64(sum) / float64(flushes)
 }
@@ -61,6 +63,26 @@ func TestGate_LimitedDisks(t *testing.T) {
 		saturate(&g, limited, 200)
 		if mean := saturate(&g, limited, 10_000); mean < float64(lanes) || mean > 1.1*float64(lanes) {
 			t.Errorf("the mean depth is %v for a disk that serves %d flushes at once", mean, lanes)
+		}
+	}
+}
+
+func TestGate_Bulk(t *testing.T) {
+	for _, c := range []struct {
+		name          string
+		latency, bulk time.Duration
+		bytes         int64
+		want          int
+	}{
+		{"the latency is half of the time", 6 * time.Millisecond, 12 * time.Millisecond, 64 << 10, DepthMax},
+		{"the bandwidth is the limit", time.Millisecond, 20 * time.Millisecond, 1 << 20, 1},
+		{"large flushes do not make a fast disk look slow", 100 * time.Microsecond, 20 * time.Millisecond, 1 << 20, 1},
+	} {
+		var g Gate
+		saturate(&g, parallel(c.latency), 100)
+		saturateWith(&g, parallel(c.bulk), 100, c.bytes)
+		if mean := saturateWith(&g, parallel(c.bulk), 1000, c.bytes); mean != float64(c.want) {
+			t.Errorf("%s: the mean depth is %v, want %d", c.name, mean, c.want)
 		}
 	}
 }

@@ -28,26 +28,19 @@ type flushes struct {
 // flush is one write in flight.
 type flush struct {
 	began     time.Time
-	bytes     int
+	bytes     int64
 	behind    int           // the number of writes in flight at its start
 	responses []*pb.Message // are delivered when this write and all earlier ones are durable
 	done      chan struct{}
 	took      time.Duration // set before done is closed
 }
 
-// sample reports the time of a write to the gate, unless it shows the bandwidth of the disk and not its latency.
-func (f *flushes) sample(bytes int, took time.Duration, behind int) {
-	if bytes <= overlap.SampleBytesMax {
-		f.gate.Took(took, behind)
-	}
-}
-
 // appendEntries writes entries to the log, or starts to.
 func (l *loop) appendEntries(entries []*pb.Entry, p raftlog.Progress) error {
 	l.written = true
-	bytes := 0
+	var bytes int64
 	for _, e := range entries {
-		bytes += len(e.Data)
+		bytes += int64(len(e.Data))
 	}
 	if depth := l.flushes.gate.Depth(); depth > 1 && vfs.SyncErrorsReachAll {
 		if err := l.awaitFlushes(depth - 1); err != nil {
@@ -63,11 +56,11 @@ func (l *loop) appendEntries(entries []*pb.Entry, p raftlog.Progress) error {
 	}
 	began := l.tasks.now()
 	err := l.log.Append(entries, l.shares, p)
-	l.flushes.sample(bytes, l.tasks.now().Sub(began), 0)
+	l.flushes.gate.Took(l.tasks.now().Sub(began), bytes, 0)
 	return err
 }
 
-func (l *loop) startFlush(w *raftlog.Flight, bytes int) {
+func (l *loop) startFlush(w *raftlog.Flight, bytes int64) {
 	f := &flush{began: l.now, bytes: bytes, behind: len(l.flushes.inFlight), done: make(chan struct{})}
 	l.flushes.inFlight = append(l.flushes.inFlight, f)
 	l.tasks.start(func() { // rest waits for it
@@ -155,7 +148,7 @@ func (l *loop) finishOldest() (responses []*pb.Message, err error) {
 	f := l.flushes.inFlight[0]
 	l.tasks.wait(context.Background(), f.done, never)
 	l.flushes.inFlight = slices.Delete(l.flushes.inFlight, 0, 1)
-	l.flushes.sample(f.bytes, f.took, f.behind)
+	l.flushes.gate.Took(f.took, f.bytes, f.behind)
 	l.written = true
 	return f.responses, l.log.Finish()
 }

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/overlap"
 	"github.com/oncelog/oncelog/internal/plant"
 )
 
@@ -85,7 +84,7 @@ func (j *Journal) write(run []entry, size int64) error {
 
 // sample reports the time of a run to the gate. A simulation must not depend on it.
 func (j *Journal) sample(size int64, took time.Duration, inFlight int) {
-	if size <= overlap.SampleBytesMax && !j.o.Manual {
-		j.flights.gate.Took(took, inFlight)
+	if !j.o.Manual {
+		j.flights.gate.Took(took, size, inFlight)
 	}
 }
