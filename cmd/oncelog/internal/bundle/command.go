@@ -122,7 +122,7 @@ func (r *run) toFile(ctx context.Context, name string) error {
 	if err := r.Out.Flush(); err != nil {
 		return fmt.Errorf("write the output: %w", err)
 	}
-	ui.Note(r.Stderr, "wrote %s; it has the names of hosts, topics and groups, but no records or passwords", name)
+	ui.Note(r.Stderr, "wrote %s; it has the names of hosts, users, topics and groups, but no records or passwords", name)
 	return r.reportMissing(results)
 }
 
@@ -169,8 +169,8 @@ of them the archive has:
   *.pprof            profiles of the heap, the CPU, blocking and mutexes
 
 The archive has no records, passwords or private keys. It does have the names of
-hosts, files, topics, groups and transactional ids. Attach the broker's log
-separately.
+hosts, files, topics, groups, transactional ids, and throttled users and
+clients. Attach the broker's log separately.
 
 A part that cannot be collected is named with its reason, in the output and in
 ` + summaryFile + `. After Ctrl-C, the archive has the parts that were complete. If a
