@@ -59,6 +59,9 @@ func checkSQLite(ctx context.Context, db *sql.DB) error {
 	if err := db.QueryRowContext(ctx, query).Scan(&journal, &synchronous); err != nil {
 		return fmt.Errorf("read the settings of SQLite: %w", err)
 	}
+	if journal == "off" || journal == "memory" {
+		return fmt.Errorf("%w: with journal_mode=%s, a crash can tear a commit of SQLite: use a file with journal_mode=WAL", errors.ErrUnsupported, journal)
+	}
 	needed, name := 2, "FULL"
 	if journal == "delete" { // Only EXTRA flushes the removal of the journal, which is the commit.
 		needed, name = 3, "EXTRA"

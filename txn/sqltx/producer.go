@@ -6,9 +6,11 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/txn"
 )
 
 // Producer runs transactions over a database and a store. It is safe for concurrent use.
@@ -87,7 +89,7 @@ func (p *Producer) takeOver(ctx context.Context, store *oncelog.Store) error {
 	if err != nil {
 		return err
 	}
-	var lastCommitted []oncelog.PreparedID
+	var inStore []txn.Description
 	for number := range owners {
 		o := p.o.producerOptions(number)
 		producer, err := store.NewProducer(ctx, o)
@@ -99,13 +101,10 @@ func (p *Producer) takeOver(ctx context.Context, store *oncelog.Store) error {
 		if err != nil {
 			return err
 		}
-		lastCommitted = append(lastCommitted, d.LastCommitted)
+		inStore = append(inStore, d)
 	}
-	ids, err := p.table.take(ctx, owners, p.owner)
+	ids, err := p.table.take(ctx, owners, p.owner, func(ids []oncelog.PreparedID) error { return checkIDs(ids, inStore) })
 	if err != nil {
-		return err
-	}
-	if err := checkEmptyRows(ids, lastCommitted); err != nil {
 		return err
 	}
 	var failures error // One slot's failure must not leave the others prepared.
@@ -123,18 +122,27 @@ func (p *Producer) takeOver(ctx context.Context, store *oncelog.Store) error {
 	return closeSlots(ctx, retired)
 }
 
-// checkEmptyRows returns an error if a row has no id although the store had committed a transaction
-// of its slot before the row was read. Resolve would accept that, and abort a transaction that the
-// right database has committed.
-func checkEmptyRows(inTable, inStore []oncelog.PreparedID) (failures error) {
-	for slot, id := range inStore {
-		if id != "" && inTable[slot] == "" {
-			failures = errors.Join(failures, fmt.Errorf(
-				"slot %d of oncelog_transactions: %w: the row has no transaction: use the right database, or set the column prepared to %q to go on",
-				slot, oncelog.ErrDiverged, id))
+// checkIDs returns ErrDiverged unless every row names the prepared or the last committed transaction
+// of its slot. One row that does not shows that the database is behind or the wrong one. Resolving
+// the other slots could then abort transactions that the right database has committed.
+func checkIDs(inTable []oncelog.PreparedID, inStore []txn.Description) error {
+	var mismatches []string
+	for slot, d := range inStore {
+		id := inTable[slot]
+		if id == d.LastCommitted || id != "" && id == d.Prepared {
+			continue
 		}
+		text := fmt.Sprintf("slot %d has %q, but the store last committed %q", slot, id, d.LastCommitted)
+		if d.Prepared != "" {
+			text += fmt.Sprintf(" and has prepared %q", d.Prepared)
+		}
+		mismatches = append(mismatches, text)
 	}
-	return failures
+	if mismatches == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: in oncelog_transactions, %s; check the database and the directory, or store one of the store's ids in the column prepared",
+		oncelog.ErrDiverged, strings.Join(mismatches, "; "))
 }
 
 func closeSlots(ctx context.Context, slots []*slot) (err error) {

@@ -29,16 +29,17 @@ const createStatement = `CREATE TABLE IF NOT EXISTS oncelog_transactions (
 	slot     INTEGER NOT NULL,
 	owner    TEXT    NOT NULL,
 	prepared TEXT    NOT NULL,
+	writes   BIGINT  NOT NULL DEFAULT 0,
 	PRIMARY KEY (name, slot)
 )`
 
 // swapStatement locks a row, sets a column to $4 if it is $3, and returns the row. It creates a
-// missing row, without an owner.
+// missing row, without an owner. It counts its writes, because SQLite does not flush an unchanged row.
 //
 // An UPDATE would scan the small table, and serializable transactions of different slots would
 // then conflict. An upsert always uses the index.
 const swapStatement = `INSERT INTO oncelog_transactions AS t (name, slot, owner, prepared) VALUES ($1, $2, '', '')
-	ON CONFLICT (name, slot) DO UPDATE SET %[1]s = CASE t.%[1]s WHEN $3 THEN $4 ELSE t.%[1]s END
+	ON CONFLICT (name, slot) DO UPDATE SET %[1]s = CASE t.%[1]s WHEN $3 THEN $4 ELSE t.%[1]s END, writes = t.writes + 1
 	RETURNING owner, prepared, %[2]s`
 
 // openTable checks the database and returns its state table. Close it.
@@ -111,8 +112,9 @@ func (t *table) owners(ctx context.Context, n int) ([]string, error) {
 var errTaken = errors.New("sqltx: the owner has changed")
 
 // take replaces the owners of all slots, and returns the last committed id of each. It waits for
-// SQL transactions that have recorded an id and may still commit.
-func (t *table) take(ctx context.Context, owners []string, owner string) (ids []oncelog.PreparedID, err error) {
+// SQL transactions that have recorded an id and may still commit. If check refuses the ids, the
+// table is unchanged.
+func (t *table) take(ctx context.Context, owners []string, owner string, check func([]oncelog.PreparedID) error) (ids []oncelog.PreparedID, err error) {
 	err = t.transact(ctx, func(tx *sql.Tx) error {
 		for slot, old := range owners {
 			r, err := t.swap(ctx, tx, t.swapOwner, slot, old, owner)
@@ -127,7 +129,7 @@ func (t *table) take(ctx context.Context, owners []string, owner string) (ids []
 			}
 			ids = append(ids, r.prepared)
 		}
-		return nil
+		return check(ids)
 	})
 	return ids, err
 }

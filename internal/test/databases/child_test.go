@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	mathrand "math/rand/v2"
 	"net"
 	"os"
 	"strings"
@@ -103,7 +104,7 @@ func (slowDialer) DialTimeout(network, address string, timeout time.Duration) (n
 type slowConn struct{ net.Conn }
 
 func (c slowConn) Write(message []byte) (int, error) {
-	time.Sleep(5 * time.Millisecond)
+	time.Sleep(mathrand.N(10 * time.Millisecond))
 	return c.Conn.Write(message)
 }
 

@@ -16,22 +16,22 @@ import (
 
 const guide = "../../../docs/how-to/database.md"
 
-func firstBlockOfGuide(t *testing.T, language string) string {
+func blockOfGuide(t *testing.T, language string, index int) string {
 	blocks, err := tutorial.Blocks(guide, language)
-	if err != nil || len(blocks) == 0 {
-		t.Fatalf("the guide has no %s code: %v", language, err)
+	if err != nil || len(blocks) <= index {
+		t.Fatalf("the guide has too little %s code: %v", language, err)
 	}
-	return blocks[0]
+	return blocks[index]
 }
 
 // tableOfGuide returns the statement with which the guide creates the state table.
-func tableOfGuide(t *testing.T) string { return firstBlockOfGuide(t, "sql") }
+func tableOfGuide(t *testing.T) string { return blockOfGuide(t, "sql", 0) }
 
 // TestGuide builds the order service of the guide, runs the commands of that page and compares their output.
 func TestGuide(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	check(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(firstBlockOfGuide(t, "go")), 0o644))
+	check(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(blockOfGuide(t, "go", 0)), 0o644))
 	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, "orders"), filepath.Join(dir, "main.go"))
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)

@@ -210,7 +210,7 @@ func (r *killRun) awaitProgress(except *child) (writer *child) {
 		}
 		return writer != nil
 	})
-	time.Sleep(rand.N(30 * time.Millisecond))
+	time.Sleep(rand.N(150 * time.Millisecond))
 	return writer
 }
 

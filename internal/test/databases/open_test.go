@@ -196,7 +196,7 @@ func TestDiverged_DatabaseLostCommit(t *testing.T) {
 		}
 		_, err := b.tryOpen(one)
 		wantError(t, err, oncelog.ErrDiverged)
-		b.exec(t, "UPDATE oncelog_transactions SET prepared = '"+last+"' WHERE name = 'shop' AND slot = 0")
+		b.exec(t, strings.NewReplacer("'orders', 3", "'shop', 0", "'ID'", "'"+last+"'").Replace(blockOfGuide(t, "sql", 1)))
 		p = b.open(one)
 		check(t, p.Transact(t.Context(), order("plums")))
 		b.want(p, "apples", "pears", "plums")
@@ -207,17 +207,44 @@ func TestDiverged_StoreLostCommit(t *testing.T) {
 	onBoth(t, func(t *testing.T, b *bed) {
 		p := b.open(one)
 		check(t, p.Transact(t.Context(), order("apples")))
-		check(t, p.Close(t.Context()))
 		empty := newBed(t, b.database)
 		_, err := empty.tryOpen(one)
 		wantError(t, err, oncelog.ErrDiverged)
-		b.want(b.open(one), "apples")
+		check(t, p.Transact(t.Context(), order("pears"))) // The mistake has not fenced the running instance.
+		b.want(p, "apples", "pears")
 	})
+}
+
+// A copy of the database lacks the last commit of each slot. The row of the second slot still fits
+// the store, but its prepared transaction must wait for the right database.
+func TestDiverged_AbortsNothing(t *testing.T) {
+	b := onPostgres(t)
+	two := sqltx.Options{Concurrency: 2}
+	p := b.open(two)
+	check(t, p.Transact(t.Context(), order("apples")))
+	b.want(p, "apples")
+	leaveUnknown(b, p, "pears", (*link).cutClient)
+	eventually(t, "both rows are committed", func() bool { return len(b.column(t, "SELECT item FROM orders")) == 2 })
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	wantError(t, p.Close(ctx), context.Canceled)
+	b.restartStore()
+	b.proxy.down.Store(false)
+
+	_, err := sqltx.Open(t.Context(), b.store, newPostgres(t, shared).direct, sqltx.Options{TransactionalID: "shop"})
+	wantError(t, err, oncelog.ErrDiverged)
+	b.exec(t, "CREATE TABLE saved AS TABLE oncelog_transactions", "UPDATE oncelog_transactions SET prepared = CASE slot WHEN 0 THEN 'older' ELSE '' END")
+	_, err = b.tryOpen(two)
+	wantError(t, err, oncelog.ErrDiverged)
+	b.exec(t, "UPDATE oncelog_transactions t SET prepared = saved.prepared FROM saved WHERE saved.slot = t.slot")
+	b.want(b.open(two), "apples", "pears")
 }
 
 func TestOpen_SQLiteSettings(t *testing.T) {
 	b := newBed(t, newSQLite(t))
 	for settings, durable := range map[string]bool{
+		"_journal_mode=OFF&_synchronous=EXTRA":    false,
+		"_journal_mode=MEMORY&_synchronous=EXTRA": false,
 		"_journal_mode=WAL&_synchronous=NORMAL":   false,
 		"_journal_mode=WAL&_synchronous=FULL":     true,
 		"_journal_mode=DELETE&_synchronous=FULL":  false,

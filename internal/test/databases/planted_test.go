@@ -14,7 +14,7 @@ func init() { removeFence = func() { plant.Set("SQL transaction not fenced") } }
 
 // TestPlanted_KillWithoutFence shows that the zombies of TestKill_ClusterWithZombies are real.
 func TestPlanted_KillWithoutFence(t *testing.T) {
-	const attempts = 10
+	const attempts = 20
 	found := false
 	for attempt := 0; attempt < attempts && !found && !t.Failed(); attempt++ {
 		t.Run("attempt", func(t *testing.T) {
