@@ -170,9 +170,9 @@ func (s *service) run() {
 func (i *instance) checkError(err error) {
 	switch {
 	case err == nil, isRetriable(err), err == errFencedInDatabase, i.process.rotten, i.process.isTight():
-	case errors.Is(err, oncelog.ErrDiverged) && i.number == i.started:
+	case errors.Is(err, oncelog.ErrDiverged):
 		i.w.fail("instance %d finds that the database and the log have diverged: %v", i.number, err)
-	case errors.Is(err, txn.ErrProducerFenced), errors.Is(err, oncelog.ErrDiverged): // a deposed leader decides by an old state
+	case errors.Is(err, txn.ErrProducerFenced), errors.Is(err, oncelog.ErrFenced):
 		i.w.counts.Zombies++
 	case !errors.Is(err, oncelog.ErrAbortNeeded):
 		i.w.fail("instance %d gets an error that is not retriable: %v", i.number, err)
