@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # write.sh COMMIT VERSION [KIND] builds that commit, has it write stores, and packs them as
-# VERSION-{library,broker,member,cluster}-{clean,killed}.tar.gz in the directory of this script.
-# With a KIND it writes only that one of the four.
+# VERSION-{library,prepared,broker,member,cluster}-{clean,killed}.tar.gz in the directory of this script.
+# With a KIND it writes only that one of the five.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
 commit=$1 version=$2 kind=${3:-} brokers=()
@@ -27,13 +27,18 @@ pack() {
 
 wanted() { [[ -z $kind || $kind == "$1" ]]; }
 
-if wanted library; then
-	build library
-	bin/library data clean
-	pack library-clean
-	bin/library data killed || [[ $? -eq 137 ]]
-	pack library-killed
-fi
+# embed NAME runs a program that embeds the store, and lets it end in both ways.
+embed() {
+	build "$1"
+	"bin/$1" data clean
+	pack "$1-clean"
+	"bin/$1" data killed || [[ $? -eq 137 ]]
+	pack "$1-killed"
+}
+
+! wanted library || embed library
+if wanted prepared && [[ -f two_phase.go ]]; then embed prepared; fi
+[[ $kind != library && $kind != prepared ]] || exit 0
 
 [[ -d broker ]] || exit 0
 build broker

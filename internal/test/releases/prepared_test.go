@@ -21,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cluster"
 )
 
@@ -72,16 +73,54 @@ func checkResolve(t *testing.T, store *oncelog.Store, id string, stored oncelog.
 	if err := producer.Resolve(t.Context(), stored); !errors.Is(err, want) {
 		t.Errorf("%s: Resolve returns %v, want %v", id, err, want)
 	}
-	reader := must(store.NewReader(oncelog.ReaderOptions{Topic: id, Isolation: oncelog.ReadCommitted}))
+	if _, values := readCommitted(t.Context(), store, id); (len(values) == 1) != (want == nil) {
+		t.Errorf("%s has the committed records %q", id, values)
+	}
+}
+
+func readCommitted(ctx context.Context, store *oncelog.Store, topic string) (keys, values []string) {
+	reader := must(store.NewReader(oncelog.ReaderOptions{Topic: topic, Isolation: oncelog.ReadCommitted}))
 	defer reader.Close()
-	records := 0
-	for _, err := range reader.Records(t.Context()) {
+	for record, err := range reader.Records(ctx) {
 		check(err)
-		records++
+		keys, values = append(keys, string(record.Key)), append(values, string(record.Value))
 	}
-	if (records == 1) != (want == nil) {
-		t.Errorf("%s has %d committed records", id, records)
-	}
+	return keys, values
+}
+
+// TestReleases_Prepared finds the quota that prepared.go.txt has set, and resolves the transactions that it
+// has left, each with the id in the topic "database".
+func TestReleases_Prepared(t *testing.T) {
+	eachStore(t, "*-prepared-*", func(t *testing.T, dir string, o oncelog.Options) {
+		ctx := t.Context()
+		b := must(broker.Start(dir, broker.Options{Store: o, Listeners: []broker.Listener{{Address: "127.0.0.1:0"}}}))
+		defer b.Close(ctx)
+		client := must(kgo.NewClient(kgo.SeedBrokers(b.Addr())))
+		defer client.Close()
+		quotas := must(kadm.NewClient(client).DescribeClientQuotas(ctx, false, nil))
+		if len(quotas) != 1 || len(quotas[0].Entity) != 1 || *quotas[0].Entity[0].Name != "alice" ||
+			!slices.Equal(quotas[0].Values, kadm.ClientQuotaValues{{Key: "producer_byte_rate", Value: 1 << 20}}) {
+			t.Errorf("the quotas are %v", quotas)
+		}
+
+		stored := map[string]oncelog.PreparedID{}
+		keys, values := readCommitted(ctx, b.Store(), "database")
+		for i, id := range keys {
+			stored[id] = oncelog.PreparedID(values[i])
+		}
+		for id, want := range map[string][2]string{"committed": {"12", "12"}, "stored": {"1", "12"}, "taken-over": {"1", "12"}, "rolled-back": {"1", "1"}} {
+			_, before := readCommitted(ctx, b.Store(), id)
+			producer := must(newTwoPhase(ctx, b.Store(), id))
+			check(errors.Join(producer.Resolve(ctx, stored[id]), producer.Close(ctx)))
+			_, after := readCommitted(ctx, b.Store(), id)
+			if got := [2]string{strings.Join(before, ""), strings.Join(after, "")}; got != want {
+				t.Errorf("%s has %q before and after Resolve, want %q", id, got, want)
+			}
+		}
+		if left := b.Store().Transactions().Metrics().Ongoing; left != 0 {
+			t.Errorf("%d transactions are still ongoing", left)
+		}
+	})
 }
 
 // TestOld_PreparedTransaction lets the old release serve prepared transactions whose timeout has passed. It
