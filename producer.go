@@ -316,6 +316,9 @@ func (p *Producer) Close(ctx context.Context) error {
 	p.closed = true
 	p.linger.Stop()
 	p.cancel()
+	if p.txn != nil {
+		p.txn.followRequest()
+	}
 	switch t := p.txn; {
 	case p.failed != nil:
 		return nil

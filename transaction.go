@@ -25,6 +25,10 @@ type Txn struct {
 	decided  atomic.Bool           // the coordinator may have decided the outcome, and will complete it
 	left     atomic.Bool           // Abort could not wait for the gate, so the next Begin aborts it; or it was left prepared
 
+	// request is txnPrepared from a successful Prepare on, and then txnCommitting or txnAborting from the
+	// first Commit or Abort on, even if that call could not wait for the gate.
+	request atomic.Uint32
+
 	mu   sync.Mutex           // guards owed
 	owed map[owedOffset]error // offsets that should be in the transaction and are not yet, and why
 }
@@ -95,9 +99,10 @@ func (p *Producer) Begin(ctx context.Context) (*Txn, error) {
 // endLast returns nil once the last transaction has ended, and ErrUnresolved if that was left prepared.
 func (p *Producer) endLast(ctx context.Context) error {
 	t := p.txn
-	switch {
-	case t == nil:
+	if t == nil {
 		return nil
+	}
+	switch t.followRequest(); {
 	case (t.state == txnOpen || t.state == txnPreparing || t.state == txnPrepared) && !t.left.Load():
 		return ErrTxnOpen
 	case t.state == txnPrepared:
@@ -171,7 +176,7 @@ func (p *Producer) Transact(ctx context.Context, f func(context.Context, *Txn) e
 func (t *Txn) leave(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortPatience)
 	defer cancel()
-	return t.requestAbort(ctx, true)
+	return t.abortUnlessPrepared(ctx)
 }
 
 // Send does the same as Producer.Send in the transaction. Additional errors: ErrTxnEnded,
@@ -286,10 +291,18 @@ func (p *Producer) enlist(ctx context.Context) {
 // Fatal: with txn.ErrProducerFenced a newer producer has the id, or the transaction exceeded
 // its timeout and was aborted; ErrTxnEnded.
 //
-// A prepared transaction cannot be aborted after Commit was called. After an error call Commit again,
+// A prepared transaction cannot be aborted after Commit was called, so never send its records again.
+// If ctx ends before the decision, Commit goes on for a second. After ErrOutcomeUnknown call Commit again,
 // or Begin. After a fatal error, Resolve of the next producer commits it. ErrDiverged means that
 // damage has taken some of its records.
 func (t *Txn) Commit(ctx context.Context) error {
+	if t.requestEnd(txnCommitting) {
+		return t.commitPrepared(ctx)
+	}
+	return t.commit(ctx)
+}
+
+func (t *Txn) commit(ctx context.Context) error {
 	p := t.producer
 	if err := p.lock(ctx); err != nil {
 		if t.decided.Load() {
@@ -298,10 +311,7 @@ func (t *Txn) Commit(ctx context.Context) error {
 		return err
 	}
 	defer p.gate.Unlock()
-	if t.state == txnPrepared && !p.closed {
-		t.state = txnCommitting
-	}
-	if t.state == txnCommitting {
+	if t.followRequest(); t.state == txnCommitting {
 		if err := p.usable(nil); err != nil {
 			return outcomeUnknown(err)
 		}
@@ -341,10 +351,15 @@ func (t *Txn) sendRest(ctx context.Context) error {
 // are not committed. Even after an error of Abort it cannot be committed any more: call Abort
 // again, or Begin. Errors: those of Commit; ErrOutcomeUnknown during or after a Commit whose outcome is
 // unknown: call Commit again.
-func (t *Txn) Abort(ctx context.Context) error { return t.requestAbort(ctx, false) }
+func (t *Txn) Abort(ctx context.Context) error {
+	if t.requestEnd(txnAborting) {
+		return t.patiently(ctx, t.abortUnlessPrepared)
+	}
+	return t.abortUnlessPrepared(ctx)
+}
 
-// requestAbort does the same as Abort. With spare it leaves a prepared transaction to Resolve.
-func (t *Txn) requestAbort(ctx context.Context, spare bool) error {
+// abortUnlessPrepared does the same as Abort, but leaves a prepared transaction without a request to Resolve.
+func (t *Txn) abortUnlessPrepared(ctx context.Context) error {
 	if err := t.producer.lock(ctx); err != nil {
 		t.lose(ErrAborted)
 		t.left.Store(true)
@@ -354,7 +369,7 @@ func (t *Txn) requestAbort(ctx context.Context, spare bool) error {
 		return err
 	}
 	defer t.producer.gate.Unlock()
-	if spare && t.state == txnPrepared {
+	if t.followRequest(); t.state == txnPrepared {
 		t.left.Store(true)
 		return errLeftPrepared
 	}
@@ -367,7 +382,7 @@ func (t *Txn) abortOpen(ctx context.Context) error {
 	switch t.state {
 	case txnCommitting:
 		return fmt.Errorf("%w: it may be committed; Commit again", ErrOutcomeUnknown)
-	case txnAborting, txnPreparing, txnPrepared:
+	case txnAborting, txnPreparing:
 		if err := p.usable(nil); err != nil {
 			return err
 		}

@@ -47,7 +47,7 @@ func (t *Txn) Prepare(ctx context.Context) (PreparedID, error) {
 	if err := p.usable(nil); err != nil {
 		return "", err
 	}
-	switch {
+	switch t.followRequest(); {
 	case t.state == txnPrepared:
 		return p.twoPhase.prepared, nil
 	case t.state != txnPreparing:
@@ -59,6 +59,7 @@ func (t *Txn) Prepare(ctx context.Context) (PreparedID, error) {
 	switch {
 	case err == nil:
 		t.state, p.twoPhase.prepared = txnPrepared, id
+		t.request.Store(uint32(txnPrepared))
 	case errors.Is(err, ErrOutcomeUnknown):
 		t.state = txnPreparing
 	case txn.ClassOf(err) == txn.ClassFatal:
@@ -117,6 +118,43 @@ func (p *Producer) Resolve(ctx context.Context, stored PreparedID) error {
 	}
 	p.identity, p.twoPhase.resolved = next, true
 	return nil
+}
+
+// requestEnd records that the program wants a prepared transaction committed or aborted, unless it has
+// asked for the opposite before. It reports whether the transaction is prepared and will end in this way.
+func (t *Txn) requestEnd(state txnState) bool {
+	request := txnState(t.request.Load())
+	return request == state || request == txnPrepared && t.request.CompareAndSwap(uint32(txnPrepared), uint32(state))
+}
+
+// followRequest gives a prepared transaction the state that requestEnd has recorded. The caller holds the gate.
+func (t *Txn) followRequest() {
+	if t.state == txnPrepared {
+		t.state = txnState(t.request.Load())
+	}
+}
+
+// commitPrepared is Commit for a prepared transaction. That is committed in the end even after an error, so
+// the error must not invite the caller to repeat its change.
+func (t *Txn) commitPrepared(ctx context.Context) error {
+	err := t.patiently(ctx, t.commit)
+	if ClassOf(err) == ClassRetriable {
+		return outcomeUnknown(err)
+	}
+	return err
+}
+
+// patiently ends a prepared transaction. If ctx ends before the decision, it tries again for abortPatience.
+// Such a transaction has no timeout, so a canceled request would otherwise hold back readers until the next
+// one begins. The coordinator completes a decided one by itself.
+func (t *Txn) patiently(ctx context.Context, end func(context.Context) error) error {
+	err := end(ctx)
+	if ctx.Err() == nil || !errors.Is(err, ctx.Err()) || t.decided.Load() {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortPatience)
+	defer cancel()
+	return end(ctx)
 }
 
 // consume records the partitions of offsets that are sent in the transaction.

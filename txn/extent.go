@@ -81,8 +81,9 @@ func (c *Coordinator) checkExtents(ctx context.Context, t *Transaction, thorough
 			return fmt.Errorf("%w: check the prepared records in %s: %w", ErrUnavailable, tp, err)
 		}
 		if !intact {
-			return fmt.Errorf("%w: the database names the prepared transaction %s, which has lost records in %s, as after a repair; "+
-				"nothing has changed: restore a backup, or force the commit of the remaining records with `oncelog txn`", ErrDiverged, p.prepared, tp)
+			return fmt.Errorf("%w: the database names the prepared transaction %s, which has lost records in %s or was ended there, "+
+				"as after a repair or in a copy of a running store; "+
+				"nothing has changed: restore another backup, or force the commit of the remaining records with `oncelog txn`", ErrDiverged, p.prepared, tp)
 		}
 	}
 	return nil

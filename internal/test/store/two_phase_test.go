@@ -3,7 +3,6 @@ package store
 import (
 	"context"
 	"errors"
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -271,15 +270,37 @@ func TestTwoPhase_Transact(t *testing.T) {
 	check(p.Resolve(ctx, id))
 	m.wantEnded("panics", "a")
 
-	for _, finish := range []func() error{
-		func() error { return must(p.Begin(ctx)).Abort(ctx) },
-		func() error { return p.Close(ctx) },
-	} {
-		canceled, cancel := context.WithCancel(ctx)
-		value := fmt.Sprint("canceled after ", id)
-		wantRefusal(t, transact(canceled, value, func() error { cancel(); return nil }), context.Canceled)
-		check(finish())
-		m.wantEnded(value, "a")
+	canceled, cancel := context.WithCancel(ctx)
+	check(transact(canceled, "canceled", func() error { cancel(); return nil }))
+	m.wantEnded("canceled", "a")
+	tx, _ := m.prepare(p, "aborted")
+	check(tx.Abort(canceled))
+	m.wantEnded("aborted", "")
+}
+
+// TestTwoPhase_CommitFails: a commit that cannot be decided now is neither retriable nor abortable, and Begin
+// or Close finishes it.
+func TestTwoPhase_CommitFails(t *testing.T) {
+	for _, closes := range []bool{false, true} {
+		ctx, fsys := t.Context(), faultfs.New(oncelog.NewMemFS(), faultfs.Plan{})
+		m := &powered{t: t, Store: newStore(t, 1, oncelog.Options{FS: fsys, Durability: oncelog.DurabilityOS, Direct: true, Manual: true})}
+		check(errors.Join(m.CreateTopic(ctx, "a", oncelog.TopicConfig{}), m.CreateTopic(ctx, "b", oncelog.TopicConfig{})))
+		p := m.resolved("")
+		tx, _ := m.prepare(p, "v")
+		m.producerOf("other")
+		fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{
+			Kinds: []faultfs.Kind{faultfs.Sync}, Match: func(op faultfs.Op) bool { return strings.Contains(op.Name, stateTopic) },
+		}}})
+		wantRefusal(t, m.Sync(ctx), oncelog.ErrLatched)
+		wantRefusal(t, tx.Commit(ctx), oncelog.ErrOutcomeUnknown)
+		wantRefusal(t, tx.Abort(ctx), oncelog.ErrOutcomeUnknown)
+		fsys.SetPlan(faultfs.Plan{})
+		if check(m.Reopen(ctx, oncelog.TopicPartition{Topic: stateTopic})); closes {
+			check(p.Close(ctx))
+		} else {
+			must(p.Begin(ctx))
+		}
+		m.wantEnded("v", "abg")
 	}
 }
 
