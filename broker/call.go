@@ -13,7 +13,7 @@ import (
 // other requests; TestCall_DoesNotReachBroker checks that.
 type call struct {
 	*role
-	// ctx ends when the client is gone or the broker must stop.
+	// ctx ends when the client is gone or the broker must stop. For changes, see request.outlastClient.
 	ctx     context.Context
 	version int16 // of the request
 

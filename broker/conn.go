@@ -189,7 +189,9 @@ func (c *conn) secure() error {
 func (c *conn) readAll() error {
 	r := bufio.NewReaderSize(c.net, readBytes)
 	for {
-		c.awaitUnmuted()
+		if err := c.awaitUnmuted(r); err != nil {
+			return err
+		}
 		if err := c.awaitRequest(r); err != nil {
 			return err
 		}
@@ -247,7 +249,9 @@ func (c *conn) serveRequest(r *bufio.Reader) error {
 		return err
 	}
 	if key == produceKey && !c.muting.produces {
-		c.awaitEarlierDebt(r, size)
+		if err := c.awaitEarlierDebt(r, size); err != nil {
+			return err
+		}
 	}
 	free := freeBytes
 	if c.awaitTurn(key) >= freeRequests {
@@ -290,7 +294,10 @@ func (c *conn) apply(q *request) error {
 	}
 	if h.key == apiVersionsKey && h.version > a.max {
 		h.version = 0
-		q.header, q.api, q.began, q.reply = h, a, time.Now(), ready(unsupportedVersion(a))
+		q.setHeader(h)
+		q.call.metering = q.newMetering(a)
+		q.api, q.began, q.reply = a, time.Now(), ready(unsupportedVersion(a))
+		q.chargeRefused()
 		return nil
 	}
 	if !a.serves(h.version) {

@@ -75,12 +75,11 @@ func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (adde
 }
 
 func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic, added int) error {
-	if err := c.metering.mutate(added, c.version >= createPartitionsStrict); err != nil {
-		return err
-	}
-	err := c.audit.logChange(c.store.AddPartitions(c.ctx, t.Topic, int(t.Count)), partitionsAdded, "topic", t.Topic,
-		"partitions", t.Count)
-	c.groups.TopicsChanged()
+	err := c.metering.mutate(added, c.version >= createPartitionsStrict, func() error {
+		defer c.groups.TopicsChanged()
+		return c.audit.logChange(c.store.AddPartitions(c.ctx, t.Topic, int(t.Count)), partitionsAdded, "topic", t.Topic,
+			"partitions", t.Count)
+	})
 	if errors.Is(err, oncelog.ErrInvalidConfig) { // there are more than are possible, or another client was faster
 		return refusal.New(errorcode.InvalidPartitions, err.Error())
 	}

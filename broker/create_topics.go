@@ -92,10 +92,10 @@ func (c *creation) create(t *kmsg.CreateTopicsRequestTopic, a *kmsg.CreateTopics
 	}
 	partitions := c.partitionsOf(t)
 	if !c.validateOnly {
-		if err := c.metering.mutate(partitions, c.version >= createTopicsStrict); err != nil {
-			return err
-		}
-		if err := c.createTopic(t.Topic, partitions, &s); errors.Is(err, oncelog.ErrTopicExists) {
+		err := c.metering.mutate(partitions, c.version >= createTopicsStrict, func() error {
+			return c.createTopic(t.Topic, partitions, &s)
+		})
+		if errors.Is(err, oncelog.ErrTopicExists) {
 			return errExists(t.Topic, err)
 		} else if err != nil {
 			return err

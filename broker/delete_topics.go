@@ -108,11 +108,10 @@ func (c *call) deleteOne(d deletion, asked map[deletion]int, a *kmsg.DeleteTopic
 	if a.TopicID = info.ID; !d.named && asked[deletion{named: true, name: name}] > 0 {
 		return errTopicTwice
 	}
-	if err := c.metering.mutate(len(info.Partitions), c.version >= deleteTopicsStrict); err != nil {
-		return err
-	}
-	defer c.groups.TopicsChanged()
-	return c.audit.logChange(c.store.DeleteTopic(c.ctx, name), topicDeleted, "topic", name)
+	return c.metering.mutate(len(info.Partitions), c.version >= deleteTopicsStrict, func() error {
+		defer c.groups.TopicsChanged()
+		return c.audit.logChange(c.store.DeleteTopic(c.ctx, name), topicDeleted, "topic", name)
+	})
 }
 
 func refuseDeleteTopics(_ *call, req *kmsg.DeleteTopicsRequest, reason *refusal.Error) reply {

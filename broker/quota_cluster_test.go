@@ -53,7 +53,11 @@ func TestQuota_Cluster(t *testing.T) {
 	k.kill(k.leader())
 	var resp *kmsg.ProduceResponse
 	until(t, "the next leader takes records", func() bool {
-		resp = roundTripAs[*kmsg.ProduceResponse](newPipeline(t, k.running[k.leader()]), id, large)
+		p := newPipeline(t, k.running[k.leader()])
+		if !hasCode(roundTrip[kmsg.Response](p, large), errorcode.None) { // a refused request would leave a debt too
+			return false
+		}
+		resp = roundTripAs[*kmsg.ProduceResponse](p, id, large)
 		return hasCode(resp, errorcode.None)
 	})
 	if resp.ThrottleMillis == 0 {

@@ -4,6 +4,8 @@ import (
 	"bufio"
 	"encoding/binary"
 	"errors"
+	"fmt"
+	"os"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -16,6 +18,7 @@ import (
 type throttling struct {
 	meter *quota.Meter // set by serve
 	muted atomic.Int64 // connections that are not read
+	long  atomic.Int64 // those of them that have waited for longer than shortWaitMax
 	held  atomic.Int64 // refused connections that are not closed yet
 }
 
@@ -42,8 +45,8 @@ const (
 	fetchDue
 )
 
-// begin makes the connection wait before its next request. The wait is bounded, because a connection that is not
-// read does not notice that its client is gone.
+// begin makes the connection wait before its next request. The wait is bounded, because a connection that has
+// unread requests does not notice that its client is gone.
 func (m *muting) begin(until time.Time, quotas *quotaSet, r *role) {
 	if latest := time.Now().Add(quota.DebtMax); until.After(latest) {
 		until = latest
@@ -54,24 +57,59 @@ func (m *muting) begin(until time.Time, quotas *quotaSet, r *role) {
 
 func (m *muting) isMuted() bool { return m.quotas != nil }
 
+// shortWaitMax is well below the request timeouts of clients. Those that wait longer may give up and connect again.
+const shortWaitMax = 5 * time.Second
+
+// Reasons for which the broker ends a throttled connection.
+var (
+	errThrottledMany = fmt.Errorf("%w: its client has a long throttle time, and such clients have half of "+
+		"max.connections; raise their quotas or slow them down", errHangUp)
+	errDebtFull = fmt.Errorf("%w: its client is minutes above its producer_byte_rate, and has connected again "+
+		"instead of waiting; raise the quota or slow the client down", errHangUp)
+)
+
 // awaitUnmuted returns when the throttle time of the last request is over. It returns earlier if the broker stops,
 // or if the quotas or the role of the node change: the next request is then judged anew, and finds the same debt.
-func (c *conn) awaitUnmuted() {
-	m := &c.muting
+//
+// A long wait must not cost other clients their connections. It ends with an error if the client is gone, or if
+// such waits have half of the broker's connections already.
+func (c *conn) awaitUnmuted(r *bufio.Reader) error {
+	m, t := &c.muting, &c.broker.throttling
 	if !m.isMuted() {
-		return
+		return nil
 	}
+	t.muted.Add(1)
+	defer t.muted.Add(-1)
+	defer func(began time.Time) { c.login.muted += time.Since(began) }(time.Now())
+	if c.awaitUnmutedShortly() {
+		return nil
+	}
+	defer t.long.Add(-1)
+	if t.long.Add(1) > int64(max(c.broker.options.ConnectionsMax/2, 1)) {
+		return errThrottledMany
+	}
+	for {
+		if err := c.checkOpen(r); err != nil || c.awaitUnmutedShortly() {
+			return err
+		}
+	}
+}
+
+// awaitUnmutedShortly waits for shortWaitMax at most, and reports whether the muting has ended.
+func (c *conn) awaitUnmutedShortly() bool {
+	m := &c.muting
 	ending := m.role.ending
 	if ending.Err() != nil { // a node without a role keeps its last one
 		ending = c.broker.stopping
 	}
-	c.broker.throttling.muted.Add(1)
-	defer c.broker.throttling.muted.Add(-1)
-	began := time.Now()
-	timer := time.NewTimer(time.Until(*m.until.Load()))
+	left := time.Until(*m.until.Load())
+	timer := time.NewTimer(min(left, shortWaitMax))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
+		if left > shortWaitMax {
+			return false
+		}
 		if m.fetch == fetchWaits {
 			m.fetch = fetchDue
 		}
@@ -79,47 +117,85 @@ func (c *conn) awaitUnmuted() {
 	case <-ending.Done():
 	case <-c.ctx.Done():
 	}
-	c.login.muted += time.Since(began)
 	if m.fetch == fetchWaits {
 		m.fetch = fetchChecked
 	}
 	m.quotas, m.role = nil, nil
+	return true
 }
 
-// firstProduceWaitMax is well below the request timeouts of clients, which do not know of this wait.
-const firstProduceWaitMax = 5 * time.Second
+// checkOpen returns an error if the client has closed the connection and has left no request to apply.
+func (c *conn) checkOpen(r *bufio.Reader) error {
+	err := c.readWithin(50 * time.Millisecond)
+	if err == nil {
+		_, err = r.Peek(1)
+	}
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return nil
+	}
+	return err
+}
+
+// fullDebt leaves room for the requests of open connections below quota.DebtMax, beyond which bytes are free.
+const fullDebt = quota.DebtMax - time.Minute
 
 // awaitEarlierDebt delays the first Produce of a connection while its quota has a debt. A client could otherwise
 // escape each throttle time by connecting again. r is at the header of the request, of which no more is read yet.
-func (c *conn) awaitEarlierDebt(r *bufio.Reader, size int) {
+//
+// The delay is short, because clients do not know of it. If the debt is full after that, the request stays unread
+// and the connection ends, so that the client sends it again. A client with acks=0 would not, so its request waits.
+func (c *conn) awaitEarlierDebt(r *bufio.Reader, size int) error {
 	c.muting.produces = true
-	present := c.broker.role()
+	if c.broker.role().quotas.present.Load() == nil || c.login.needed || c.login.bare {
+		return nil
+	}
+	id, silent := peekProduce(r, size)
+	client := quotaClient(c.user, id)
+	if c.muteForDebt(client, 0, shortWaitMax); !c.muting.isMuted() {
+		return nil
+	}
+	if err := c.awaitUnmuted(r); err != nil {
+		return err
+	}
+	if c.muteForDebt(client, fullDebt, quota.DebtMax-shortWaitMax); c.muting.isMuted() && !silent {
+		return errDebtFull
+	}
+	return c.awaitUnmuted(r)
+}
+
+// muteForDebt mutes the connection for the debt of a producer, up to waitMax, if that debt is above a threshold.
+func (c *conn) muteForDebt(client quota.Client, above, waitMax time.Duration) {
+	present, now := c.broker.role(), time.Now()
 	quotas := present.quotas.present.Load()
-	if quotas == nil || c.login.needed || c.login.bare {
+	if quotas == nil {
 		return
 	}
-	b, limited := quotas.Of(quota.Produce, quotaClient(c.user, peekClientID(r, size)))
-	if !limited {
-		return
-	}
-	now := time.Now()
-	if debt := c.broker.throttling.meter.Debt(b, now); debt > 0 {
-		c.muting.begin(now.Add(min(debt, firstProduceWaitMax)), quotas, present)
-		c.awaitUnmuted()
+	if b, limited := quotas.Of(quota.Produce, client); limited {
+		if debt := c.broker.throttling.meter.Debt(b, now); debt > above {
+			c.muting.begin(now.Add(min(debt, waitMax)), quotas, present)
+		}
 	}
 }
 
-// peekClientID returns the client id of the next frame, as far as the reader can hold it. It ignores errors, which
-// the reading of the frame meets again.
-func peekClientID(r *bufio.Reader, size int) string {
+// peekProduce returns the client id of the next frame, which is a Produce, and whether it has acks=0, as far as the
+// reader can hold them. It ignores errors, which the reading of the frame meets again.
+func peekProduce(r *bufio.Reader, size int) (clientID string, silent bool) {
 	const at = headerBytes + 2
 	head, _ := r.Peek(min(at, size))
 	if len(head) < at {
-		return ""
+		return "", false
 	}
-	length := max(int(int16(binary.BigEndian.Uint16(head[headerBytes:]))), 0)
-	head, _ = r.Peek(min(at+length, size, r.Size()))
-	return string(head[at:])
+	// What follows the client id with acks=0, which transactions cannot have.
+	start := "\x00\x00"
+	if version := int16(binary.BigEndian.Uint16(head[2:])); version >= 9 {
+		start = "\x00\x00" + start // no tagged fields, and no transactional id
+	} else if version >= 3 {
+		start = "\xff\xff" + start // no transactional id
+	}
+	end := at + max(int(int16(binary.BigEndian.Uint16(head[headerBytes:]))), 0)
+	head, _ = r.Peek(min(end+len(start), size, r.Size()))
+	end = min(end, len(head))
+	return string(head[at:end]), string(head[end:]) == start
 }
 
 // heldMax limits the refused connections that stay open, each of which takes a file descriptor.

@@ -1,12 +1,14 @@
 package broker
 
 import (
+	"errors"
 	"net"
 	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/quota"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
@@ -81,7 +83,20 @@ func (q *request) charge(req kmsg.Request, bytes int) {
 			m.throttle = max(m.throttle, time.Duration(millis)*time.Millisecond)
 		}
 	}
-	if m.throttle > 0 {
+	q.mute(now)
+}
+
+// chargeRefused charges the time of a request that reaches no handler, since its connection may stay open.
+func (q *request) chargeRefused() {
+	if m := q.call.metering; m != nil {
+		now := time.Now()
+		m.charge(quota.RequestTime, 100*now.Sub(m.began).Seconds(), now)
+		q.mute(now)
+	}
+}
+
+func (q *request) mute(now time.Time) {
+	if m := q.call.metering; m.throttle > 0 {
 		q.conn.muting.begin(now.Add(m.throttle), m.quotas, q.call.role)
 	}
 }
@@ -167,35 +182,54 @@ var (
 	errCreatedLater = refusal.New(errorcode.LeaderNotAvailable, mutationsExceeded)
 )
 
-// mutate charges the partitions that a request is about to create or delete. If strict is set, it returns an
-// error while there is a debt. Otherwise it accepts them, and throttles the request for the debt that they leave.
-func (m *metering) mutate(partitions int, strict bool) error {
+// mutate runs a change that creates or deletes partitions, and charges them unless the store refuses it. If strict
+// is set, it returns an error instead while there is a debt. Otherwise it throttles the request for the debt that
+// the change leaves.
+func (m *metering) mutate(partitions int, strict bool, change func() error) error {
 	if m == nil {
-		return nil
+		return change()
 	}
 	if !strict {
-		m.charge(quota.Mutations, float64(partitions), time.Now())
-		return nil
+		err := change()
+		if mayHaveChanged(err) {
+			m.charge(quota.Mutations, float64(partitions), time.Now())
+		}
+		return err
 	}
-	wait := m.admitMutation(partitions)
+	wait, err := m.admitMutation(partitions, change)
 	if m.throttle = max(m.throttle, wait); wait > 0 {
 		return errMutations
 	}
-	return nil
+	return err
 }
 
-// autoCreate charges the partitions of a topic that Metadata is about to create, or returns an error while there
-// is a debt. It does not throttle the request, which the client also needs for its other topics.
-func (m *metering) autoCreate(partitions int) error {
-	if m != nil && m.admitMutation(partitions) > 0 {
+// autoCreate is a strict mutate for a topic that Metadata creates. It does not throttle the request, which the
+// client also needs for its other topics.
+func (m *metering) autoCreate(partitions int, create func() error) error {
+	if m == nil {
+		return create()
+	}
+	wait, err := m.admitMutation(partitions, create)
+	if wait > 0 {
 		return errCreatedLater
 	}
-	return nil
+	return err
 }
 
-func (m *metering) admitMutation(partitions int) (wait time.Duration) {
-	if b, limited := m.quotas.Of(quota.Mutations, m.client); limited {
-		return m.meter.Admit(b, float64(partitions), time.Now())
+// admitMutation runs a change unless there is a debt. It charges in advance, so that concurrent requests find the
+// debt of this one.
+func (m *metering) admitMutation(partitions int, change func() error) (wait time.Duration, err error) {
+	b, limited := m.quotas.Of(quota.Mutations, m.client)
+	if !limited {
+		return 0, change()
 	}
-	return 0
+	if wait = m.meter.Admit(b, float64(partitions), time.Now()); wait > 0 {
+		return wait, nil
+	}
+	if err = change(); !mayHaveChanged(err) {
+		m.meter.Refund(b, float64(partitions), time.Now())
+	}
+	return 0, err
 }
+
+func mayHaveChanged(err error) bool { return err == nil || errors.Is(err, oncelog.ErrOutcomeUnknown) }

@@ -127,7 +127,7 @@ func TestQuota_Produce(t *testing.T) {
 }
 
 // TestQuota_NoEscape: a client gains nothing by pipelining, by ignoring its throttle times, or by a new connection
-// and client id for each request.
+// and client id for each request. TestQuota_FullDebt has the debts that are too large to wait for.
 func TestQuota_NoEscape(t *testing.T) {
 	t.Parallel()
 	const rate, size, requests = 1 << 20, 32 << 10, 10

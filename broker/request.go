@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"time"
 
@@ -56,6 +57,7 @@ func (q *request) handle(a *api, body []byte) error {
 		err = q.call.memory.payResponse(a.expected.get())
 	}
 	if err != nil {
+		q.chargeRefused()
 		return err
 	}
 	q.api, q.began = a, time.Now()
@@ -78,10 +80,32 @@ func (q *request) dispatch(req kmsg.Request) reply {
 	if q.call.metering.admit(); done {
 		return answer
 	}
+	if q.api.leadership.routeOf(req) == toController && q.call.ctx.Err() == nil {
+		defer q.outlastClient()()
+	}
 	if q.conn.broker.cluster == nil {
 		return q.api.handle(&q.call, req)
 	}
 	return q.routing.handle(req)
+}
+
+// outlastClient gives the handler of an administrative change a context that does not end with the client, or with
+// the node that has forwarded the request. The store completes a change that it has begun, so the handler must wait
+// for the outcome, or the role would keep ACLs, users, quotas or configurations that the store has replaced. The
+// context ends when the broker is closed by force or the node loses its role: the next role reads the store anew.
+func (q *request) outlastClient() (restore func()) {
+	c, ofClient := &q.call, q.call.ctx
+	ctx, cancel := context.WithCancel(q.conn.broker.running)
+	release := func() bool { return false }
+	if c.source != nil {
+		release = context.AfterFunc(c.source.Context, cancel)
+	}
+	c.ctx = ctx
+	return func() {
+		c.ctx = ofClient
+		release()
+		cancel()
+	}
 }
 
 // prepaid reports whether the response is charged with the request, or by its handler. A response

@@ -50,8 +50,10 @@ func (c *call) topicFor(name string, create bool) (oncelog.TopicInfo, error) {
 	}
 	if (oncelog.TopicPartition{Topic: name}).Internal() {
 		err = c.store.CreateStateTopic(c.ctx, name)
-	} else if err = c.metering.autoCreate(c.options.Partitions); err == nil {
-		err = c.createTopic(name, c.options.Partitions, &topicconfig.Settings{})
+	} else {
+		err = c.metering.autoCreate(c.options.Partitions, func() error {
+			return c.createTopic(name, c.options.Partitions, &topicconfig.Settings{})
+		})
 	}
 	if _, elsewhere := errors.AsType[*oncelog.StateError](err); elsewhere {
 		return info, fmt.Errorf("%w: %s", oncelog.ErrUnknownPartition, err.Error())

@@ -5,6 +5,6 @@
 //
 // Kafka measures a rate over sampled windows, so a client that sends too much alternates between long bursts and
 // long pauses. A Meter keeps a credit instead, which grows at the rate of the quota up to what Kafka allows in one
-// burst. A client is throttled until its debt is repaid. It therefore gets exactly its quota, however large its
-// requests are and however many connections it has.
+// burst. A client is throttled until its debt is repaid. It therefore gets its quota with requests of any size and
+// any number of connections, as long as its debt of bytes stays below [DebtMax]. What exceeds that is not charged.
 package quota

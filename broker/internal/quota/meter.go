@@ -82,6 +82,15 @@ func (m *Meter) Admit(b Budget, amount float64, now time.Time) time.Duration {
 	return m.throttleLocked(b.Kind, a, wait, now)
 }
 
+// Refund takes back an amount that was admitted but not used.
+func (m *Meter) Refund(b Budget, amount float64, now time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	a := m.accountLocked(b, now)
+	a.credit += amount // the next use finds no more than the largest credit
+	a.periods[1].used = max(a.periods[1].used-amount, 0)
+}
+
 // Debt returns the time until a budget has no debt. It does not count as a throttle time.
 func (m *Meter) Debt(b Budget, now time.Time) time.Duration {
 	m.mu.Lock()
