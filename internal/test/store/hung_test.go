@@ -24,6 +24,9 @@ type hungBed struct {
 	transactor  *oncelog.Producer
 	idle        *oncelog.Producer // transactional, without a transaction
 	transaction *oncelog.Txn      // ongoing, of transactor
+	twoPhase    *oncelog.Txn      // ongoing, and can be prepared
+	heir        *oncelog.Producer // has taken over the transaction with the id prepared
+	prepared    oncelog.PreparedID
 	reader      *oncelog.Reader
 	at          oncelog.TopicPartition
 	next        int64 // the end of the log
@@ -67,6 +70,15 @@ func newHungBed(t *testing.T) *hungBed {
 	b.transactor = must(b.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "id"}))
 	b.transaction = must(b.transactor.Begin(ctx))
 	must(must(b.transaction.SendTo(ctx, b.at, oncelog.Message{Value: []byte("3")})).Wait(ctx))
+	begin := func(id string) *oncelog.Txn {
+		p := must(b.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: id, TwoPhase: true}))
+		check(p.Resolve(ctx, ""))
+		tx := must(p.Begin(ctx))
+		must(must(tx.SendTo(ctx, b.at, oncelog.Message{})).Wait(ctx))
+		return tx
+	}
+	b.twoPhase, b.prepared = begin("two-phase"), must(begin("prepared").Prepare(ctx))
+	b.heir = must(b.store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "prepared", TwoPhase: true}))
 	must(b.producer.SendTo(ctx, b.at, oncelog.Message{Value: []byte("4")}))
 	check(b.producer.Flush(ctx))
 	b.reader = must(b.store.NewReader(oncelog.ReaderOptions{Topic: "a", Group: "g"}))
@@ -137,8 +149,9 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 		_, _ = b.producer.SendTo(ctx, b.at, oncelog.Message{})
 		_ = b.producer.Flush(ctx)
 	},
-	"Producer.Send":   func(ctx context.Context, b *hungBed) { _, _ = b.producer.Send(ctx, "a", oncelog.Message{}) },
-	"Producer.SendTo": func(ctx context.Context, b *hungBed) { _, _ = b.producer.SendTo(ctx, b.at, oncelog.Message{}) },
+	"Producer.Resolve": func(ctx context.Context, b *hungBed) { _ = b.heir.Resolve(ctx, b.prepared) },
+	"Producer.Send":    func(ctx context.Context, b *hungBed) { _, _ = b.producer.Send(ctx, "a", oncelog.Message{}) },
+	"Producer.SendTo":  func(ctx context.Context, b *hungBed) { _, _ = b.producer.SendTo(ctx, b.at, oncelog.Message{}) },
 	"Producer.Transact": func(ctx context.Context, b *hungBed) {
 		_ = b.idle.Transact(ctx, func(ctx context.Context, t *oncelog.Txn) error {
 			_, err := t.SendTo(ctx, b.at, oncelog.Message{})
@@ -146,10 +159,11 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 		})
 	},
 
-	"Txn.Abort":  func(ctx context.Context, b *hungBed) { _ = b.transaction.Abort(ctx) },
-	"Txn.Commit": func(ctx context.Context, b *hungBed) { _ = b.transaction.Commit(ctx) },
-	"Txn.Expect": func(ctx context.Context, b *hungBed) { _ = b.transaction.Expect(ctx, b.at, b.next) },
-	"Txn.Send":   func(ctx context.Context, b *hungBed) { _, _ = b.transaction.Send(ctx, "a", oncelog.Message{}) },
+	"Txn.Abort":   func(ctx context.Context, b *hungBed) { _ = b.transaction.Abort(ctx) },
+	"Txn.Commit":  func(ctx context.Context, b *hungBed) { _ = b.transaction.Commit(ctx) },
+	"Txn.Expect":  func(ctx context.Context, b *hungBed) { _ = b.transaction.Expect(ctx, b.at, b.next) },
+	"Txn.Prepare": func(ctx context.Context, b *hungBed) { _, _ = b.twoPhase.Prepare(ctx) },
+	"Txn.Send":    func(ctx context.Context, b *hungBed) { _, _ = b.transaction.Send(ctx, "a", oncelog.Message{}) },
 	"Txn.SendOffsets": func(ctx context.Context, b *hungBed) {
 		_ = b.transaction.SendOffsets(ctx, "g", oncelog.OffsetOf(b.at, 2))
 	},
@@ -235,13 +249,22 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 	"Coordinator.Enlist": func(ctx context.Context, b *hungBed) {
 		_ = b.store.Transactions().Enlist(ctx, "idle", b.idle.ID(), []oncelog.TopicPartition{b.at})
 	},
+	"Coordinator.Force": func(ctx context.Context, b *hungBed) {
+		_ = b.store.Transactions().Force(ctx, "prepared", b.prepared, true)
+	},
 	"Coordinator.Hanging": func(ctx context.Context, b *hungBed) { _, _ = b.store.Transactions().Hanging(ctx, 0) },
 	"Coordinator.InitProducerID": func(ctx context.Context, b *hungBed) {
 		_, _ = b.store.Transactions().InitProducerID(ctx, "id", txn.InitOptions{Wait: true})
 	},
 	"Coordinator.Missing":       func(ctx context.Context, b *hungBed) { _ = b.store.Transactions().Missing(ctx) },
 	"Coordinator.NewProducerID": func(ctx context.Context, b *hungBed) { _, _ = b.store.Transactions().NewProducerID(ctx) },
-	"Coordinator.Settle":        func(ctx context.Context, b *hungBed) { _ = b.store.Transactions().Settle(ctx, "id") },
+	"Coordinator.Prepare": func(ctx context.Context, b *hungBed) {
+		_, _ = b.store.Transactions().Prepare(ctx, "id", b.transactor.ID(), txn.PrepareOptions{Consumed: []oncelog.TopicPartition{b.at}})
+	},
+	"Coordinator.Resolve": func(ctx context.Context, b *hungBed) {
+		_, _ = b.store.Transactions().Resolve(ctx, "prepared", b.heir.ID(), b.prepared)
+	},
+	"Coordinator.Settle": func(ctx context.Context, b *hungBed) { _ = b.store.Transactions().Settle(ctx, "id") },
 	"Coordinator.Verify": func(ctx context.Context, b *hungBed) {
 		_ = b.store.Transactions().Verify(ctx, "id", b.transactor.ID(), []oncelog.TopicPartition{b.at})
 	},
