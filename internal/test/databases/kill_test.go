@@ -75,6 +75,7 @@ type killRun struct {
 	t        *testing.T
 	database *database
 	children []*child
+	fatal    func(...any) // ends the run because the service cannot go on
 
 	mu       sync.Mutex        // guards the following, and the counters of the children
 	results  map[string]string // by item
@@ -93,7 +94,7 @@ type child struct {
 }
 
 func newKillRun(t *testing.T, d *database, nodes int32, unfenced bool) *killRun {
-	r := &killRun{t: t, database: d, results: map[string]string{}}
+	r := &killRun{t: t, database: d, fatal: t.Fatal, results: map[string]string{}}
 	if d.proxy != nil {
 		d.proxy.hook.Store(new(disturb))
 	}
@@ -188,7 +189,7 @@ func (r *killRun) await(what string, holds func() bool) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if len(r.crashes) > 0 {
-			r.t.Fatal(r.crashes)
+			r.fatal(r.crashes)
 		}
 		return holds()
 	})
@@ -321,7 +322,7 @@ func (r *killRun) recoverTopic() []string {
 		failures = errors.Join(failures, <-result)
 	}
 	if len(topics) == 0 {
-		r.t.Fatal("the topic cannot be read:", failures)
+		r.fatal("the topic cannot be read:", failures)
 	}
 	return <-topics
 }

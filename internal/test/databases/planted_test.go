@@ -3,10 +3,12 @@
 package databases
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/plant"
 )
 
@@ -19,6 +21,12 @@ func TestPlanted_KillWithoutFence(t *testing.T) {
 	for attempt := 0; attempt < attempts && !found && !t.Failed(); attempt++ {
 		t.Run("attempt", func(t *testing.T) {
 			r := newKillRun(t, newPostgres(t, shared), 3, true)
+			r.fatal = func(reason ...any) { // Open notices the split itself if the row still has the zombie's id.
+				if found = strings.Contains(fmt.Sprint(reason...), oncelog.ErrDiverged.Error()); found {
+					t.Skip(reason...)
+				}
+				t.Fatal(reason...)
+			}
 			for range 2 {
 				r.pause(r.awaitProgress(nil))
 			}
