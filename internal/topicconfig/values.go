@@ -26,14 +26,18 @@ func Parse(texts map[string]string) (map[string]string, error) {
 	return values, nil
 }
 
-// Append returns a list with those elements of another one that it lacks.
+// Append returns a list with those elements of another one that it lacks. As in Kafka, empty elements
+// count unless they follow a comma at the end, so the result may be invalid.
 func Append(list, more string) string {
-	all := elements(list)
-	seen := map[string]bool{"": true}
+	all, added := elements(list), elements(strings.TrimRight(more, ","))
+	if more == "" {
+		added = []string{""}
+	}
+	seen := map[string]bool{}
 	for _, e := range all {
 		seen[e] = true
 	}
-	for _, e := range elements(more) {
+	for _, e := range added {
 		if !seen[e] {
 			all, seen[e] = append(all, e), true
 		}
