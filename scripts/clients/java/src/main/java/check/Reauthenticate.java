@@ -33,6 +33,8 @@ public final class Reauthenticate {
         }
         String topic = args[1];
         settings.putAll(Map.of("group.id", topic, "auto.offset.reset", "earliest"));
+        // Java never renews a token that expires while the client starts. On a busy machine, loading the classes takes that long.
+        new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer()).close();
         Instant end = Instant.now().plusSeconds(120);
         try (KafkaProducer<String, String> producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
                 KafkaConsumer<String, String> consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
