@@ -150,7 +150,7 @@ func (m *metadata) applyTopic(kind uint32, r *wire.Reader) {
 	}
 }
 
-// applyAccess applies a record about access rules, users or quotas, and ignores others.
+// applyAccess applies a record about ACLs, users or quotas, and ignores others.
 func (m *metadata) applyAccess(kind uint32, r *wire.Reader) {
 	switch kind {
 	case ruleRecord:

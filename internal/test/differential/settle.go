@@ -143,7 +143,7 @@ func addOwnUser(p *replay.Player) error {
 	return nil
 }
 
-// cleanUp removes what a later sequence could see: topics, access rules, users, quotas, and the
+// cleanUp removes what a later sequence could see: topics, ACLs, users, quotas, and the
 // group with the empty id.
 func cleanUp(p *replay.Player) error {
 	listed, err := p.Ask(&kmsg.MetadataRequest{Version: 12})
