@@ -28,8 +28,9 @@ type broker struct {
 	compiles bool // gets faster while it runs
 	command  command
 	nodes    []*node
-	disk     *model.Disk // nil without a model
-	turns    int         // rounds so far, which number its topics
+	disk     *model.Disk      // nil without a model
+	turns    int              // rounds so far, which number its topics
+	produced map[string]int64 // bytes in its best round of each work
 }
 
 // command returns what starts a node.

@@ -140,7 +140,7 @@ func (m *measurement) leanProduce(ctx context.Context, records batch.Batch, conn
 		return nil, took, err
 	}
 	room := min(roundBytes, int64(m.length.Seconds()*4*roundBytes))
-	if err := m.prepareRound(room * int64(len(m.broker.nodes)) * 5 / 4); err != nil {
+	if err := m.prepareProducing(room, len(m.broker.nodes)); err != nil {
 		return nil, took, err
 	}
 	most := int(room) / connections / len(records)
@@ -153,6 +153,7 @@ func (m *measurement) leanProduce(ctx context.Context, records batch.Batch, conn
 	for i, n := range batches {
 		ends[i%partitions] += int64(n) * int64(records.RecordCount())
 	}
+	m.noteProduced(sum(ends) / int64(records.RecordCount()) * int64(len(records)))
 	return ends, took, err
 }
 

@@ -90,6 +90,7 @@ func (s *settings) selected() (found []work, err error) {
 type measurement struct {
 	*settings
 	broker  *broker
+	work    string // its name
 	topic   string // of this round
 	warms   bool   // its figures do not count
 	created bool   // the topic
@@ -98,6 +99,7 @@ type measurement struct {
 
 // do does the work, and deletes its topic, so that a long run needs no more room than a round.
 func (m *measurement) do(ctx context.Context, w *work) error {
+	m.work = w.name
 	if err := errors.Join(m.resetDisk(), w.run(m, ctx), m.resetDisk()); err != nil || !m.created {
 		return err
 	}
@@ -212,6 +214,24 @@ func (m *measurement) prepareRound(bytes int64) error {
 	return m.resetDisk()
 }
 
+// prepareProducing prepares the machine for a round that produces at most so many bytes, and that needs
+// memory for so many copies of them. It expects a little more than the broker's best round of this work
+// produced. The host of a virtual machine takes unused memory back, and its disk can stall meanwhile.
+func (m *measurement) prepareProducing(most int64, copies int) error {
+	if best, ok := m.broker.produced[m.work]; ok {
+		most = min(most, best)
+	}
+	return m.prepareRound(most * int64(copies) * 5 / 4)
+}
+
+// noteProduced records the bytes of this round for prepareProducing.
+func (m *measurement) noteProduced(bytes int64) {
+	if m.broker.produced == nil {
+		m.broker.produced = map[string]int64{}
+	}
+	m.broker.produced[m.work] = max(m.broker.produced[m.work], bytes)
+}
+
 // resetDisk makes the model of the disk idle, and fails if the model has not worked.
 func (m *measurement) resetDisk() error {
 	if m.broker.disk == nil {
@@ -291,7 +311,7 @@ func (m *measurement) throughput(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := m.prepareRound(min(roundBytes, int64(m.length.Seconds()*roundBytes)) * 2); err != nil {
+	if err := m.prepareProducing(min(roundBytes, int64(m.length.Seconds()*roundBytes)), 2); err != nil {
 		return err
 	}
 	usedBefore, _, err := m.broker.usage()
@@ -314,6 +334,7 @@ func (m *measurement) throughput(ctx context.Context) error {
 	if err := failed.Load(); err != nil {
 		return *err
 	}
+	m.noteProduced(int64(sent) * recordBytes)
 	m.add("produced 1 KiB records, MB/s", float64(sent)*recordBytes/1e6/time.Since(began).Seconds(), bench.MetricMBps)
 
 	reader, err := m.broker.client(kgo.ConsumeTopics(m.topic))
