@@ -148,6 +148,9 @@ func (r *recovery) event(e oncelog.Event) {
 		r.watch.stage(fmt.Sprintf("%s: %d of %d partitions", e.File, e.Count, e.Total))
 		return
 	}
+	if e.Kind == oncelog.EventTierFailed { // recovery is local, so this command opens the store without its bucket
+		return
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.events = append(r.events, e)
