@@ -1,0 +1,43 @@
+package releases
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog"
+)
+
+// TestReleases_Queue works off the queue that queue.go.txt has left. It gets exactly the unfinished
+// records, with their delivery counts.
+func TestReleases_Queue(t *testing.T) {
+	eachStore(t, "*-queue-*", func(t *testing.T, dir string, o oncelog.Options) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		store := must(oncelog.Open(dir, o))
+		defer store.Close(ctx)
+		producer := must(store.NewProducer(ctx, oncelog.ProducerOptions{TransactionalID: "worker"})) // aborts the ongoing transaction
+		defer producer.Close(ctx)
+		must(must(producer.Begin(ctx)).Send(ctx, "jobs", oncelog.Message{Value: []byte("last")}))
+		check(producer.Flush(ctx))
+
+		queue := must(store.NewQueue(ctx, oncelog.QueueOptions{Group: "workers", Topic: "jobs"}))
+		defer queue.Close(ctx)
+		var got []string
+		for job := must(queue.Receive(ctx)); string(job.Value) != "last"; job = must(queue.Receive(ctx)) {
+			got = append(got, string(job.Value))
+			if want, known := map[int64]int{2: 2, 8: 1, 9: 1}[job.Offset]; known && job.Count != want {
+				t.Errorf("offset %d has the delivery count %d, want %d", job.Offset, job.Count, want)
+			}
+		}
+		if want := []string{"2", "6", "7", "8", "9"}; !slices.Equal(got, want) {
+			t.Errorf("the queue delivers %q, want %q", got, want)
+		}
+		for topic, want := range map[string]string{"results": "5", "dlq.jobs": "3"} {
+			if _, values := readCommitted(ctx, store, topic); !slices.Equal(values, []string{want}) {
+				t.Errorf("%s has %q, want only %q", topic, values, want)
+			}
+		}
+	})
+}
