@@ -167,10 +167,16 @@ func (g *groupConfigs) alter(ctx context.Context, a *alteration, validateOnly bo
 				return nil, err
 			}
 		}
-		own := withOwn(g.defaults, next)
-		return next, cmp.Or(checkLonger(groupSession, own.ConsumerSession, groupHeartbeat, own.ConsumerHeartbeat),
-			checkLonger(shareSession, own.ShareSession, shareHeartbeat, own.ShareHeartbeat))
+		return next, g.checkSessions(next)
 	})
+}
+
+// checkSessions returns an error if a group with these configurations would have a session that is not
+// longer than the interval of its heartbeats.
+func (g *groupConfigs) checkSessions(set map[string]string) error {
+	own := withOwn(g.defaults, set)
+	return cmp.Or(checkLonger(groupSession, own.ConsumerSession, groupHeartbeat, own.ConsumerHeartbeat),
+		checkLonger(shareSession, own.ShareSession, shareHeartbeat, own.ShareHeartbeat))
 }
 
 // checkLonger returns an error unless one configuration is a longer time than another.

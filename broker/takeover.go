@@ -40,8 +40,8 @@ func (o *Options) checkKafka() error {
 	return nil
 }
 
-// takeOver gives the broker what a Kafka node left in the store: its id, rules, users and quotas.
-// It runs before any client is served.
+// takeOver gives the broker what a Kafka node left in the store: its id, rules, users, quotas and group
+// configurations. It runs before any client is served.
 func (r *role) takeOver(ctx context.Context) error {
 	if r.options.NodeID == nil {
 		id, err := storedNode(r.store)
@@ -55,6 +55,9 @@ func (r *role) takeOver(ctx context.Context) error {
 	}
 	if err := r.quotas.takeOver(ctx, r.logger); err != nil {
 		return fmt.Errorf("take over Kafka's quotas: %w", err)
+	}
+	if err := r.groupConfigs.takeOver(ctx, r.store, r.logger); err != nil {
+		return fmt.Errorf("take over Kafka's group configurations: %w", err)
 	}
 	if err := r.checkProtection(); err != nil {
 		return err

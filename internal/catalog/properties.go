@@ -60,7 +60,7 @@ func (c *Catalog) setPropertyLocked(ctx context.Context, name, value string) err
 	ch := &datadir.Change{Properties: map[string]string{name: value}}
 	size := 0
 	for name, value := range c.manifest.After(ch).Properties {
-		if name != kraft.AccessProperty && name != kraft.QuotasProperty { // the broker replaces them by properties that count
+		if !kraft.IsHandOver(name) { // the broker replaces them by properties that count
 			size += len(name) + len(value)
 		}
 	}

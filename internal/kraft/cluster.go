@@ -21,7 +21,8 @@ type Cluster struct {
 	Brokers map[string]map[string]string
 	Access
 	Quotas []Quota
-	// Others describes the configurations of groups and metrics, the delegation tokens, and quotas that are not finite.
+	Groups map[string]map[string]string // the configurations of groups, by their names
+	// Others describes the configurations of metrics, the delegation tokens, and quotas that are not finite.
 	Others []string
 	End    int64 // the offset after the last record
 }
@@ -103,13 +104,17 @@ func ReadCluster(fsys vfs.FS, dir string, tornEnd bool) (*Cluster, error) {
 	if !m.sound() || m.lostEnd != nil && !tornEnd {
 		return nil, fmt.Errorf("%s: %w", filepath.Join(dir, Dir), cmp.Or(m.doubt, m.lostEnd, errors.New("its first records are missing")))
 	}
-	c := &Cluster{Topics: map[[16]byte]Configured{}, Brokers: map[string]map[string]string{}}
+	c := &Cluster{Topics: map[[16]byte]Configured{}, Brokers: map[string]map[string]string{}, Groups: map[string]map[string]string{}}
 	for id, name := range m.topics {
 		c.Topics[id] = Configured{name, m.configs[resource{topicResource, name}]}
 	}
 	for of, configs := range m.configs {
-		if of.kind == brokerResource && len(configs) > 0 {
+		switch {
+		case len(configs) == 0:
+		case of.kind == brokerResource:
 			c.Brokers[of.name] = configs
+		case of.kind == groupResource:
+			c.Groups[of.name] = configs
 		}
 	}
 	for _, id := range slices.SortedFunc(maps.Keys(m.rules), func(a, b [16]byte) int { return bytes.Compare(a[:], b[:]) }) {
@@ -134,11 +139,10 @@ func (m *metadata) others() (list []string) {
 			list = append(list, name)
 		}
 	}
-	kinds := map[int8]string{groupResource: "group", metricsResource: "client metrics"}
 	for of, configs := range m.configs {
 		for key := range configs {
-			if kind := kinds[of.kind]; kind != "" {
-				list = append(list, key+" of "+kind+" "+of.name)
+			if of.kind == metricsResource {
+				list = append(list, key+" of client metrics "+of.name)
 			}
 		}
 	}

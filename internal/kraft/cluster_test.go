@@ -146,7 +146,7 @@ func TestReadCluster_DamagedSnapshot(t *testing.T) {
 	}
 }
 
-// TestReadCluster_Others: quotas are read and what is not taken over is named, unless it was removed.
+// TestReadCluster_Others: quotas and group configurations are read, and what is not taken over is named, unless it was removed.
 func TestReadCluster_Others(t *testing.T) {
 	quota := func(key, remove string) string { // of the user hr, with any client id
 		return "\x01\x0e\x00\x03\x05user\x03hr\x00\x0aclient-id\x00\x00\x02" + key + "\x40\x90\x00\x00\x00\x00\x00\x00" + remove + "\x00"
@@ -155,16 +155,20 @@ func TestReadCluster_Others(t *testing.T) {
 		return "\x01\x0a\x00\x02o\x02o\x02\x02r" + string(make([]byte, 24)) + "\x02" + id + "\x00"
 	}
 	records := []string{quota("a", "\x00"), quota("b", "\x00"), quota("a", "\x01"), strings.Replace(quota("c", "\x00"), "\x40\x90", "\x7f\xf0", 1),
-		token("x"), token("y"), "\x01\x1a\x00\x02x\x00", "\x01\x04\x00\x20\x02g\x02c\x021\x00"}
+		token("x"), token("y"), "\x01\x1a\x00\x02x\x00", "\x01\x04\x00\x20\x02g\x02c\x021\x00", "\x01\x04\x00\x10\x02m\x02c\x021\x00",
+		"\x01\x04\x00\x20\x02h\x02c\x021\x00", "\x01\x04\x00\x20\x02h\x02c\x00\x00"}
 	for i, r := range records {
 		records[i] = hex.EncodeToString([]byte(r))
 	}
 	c, err := readFiles(t, map[string][]byte{nodeLog: batchOf(t, records)}, false)
-	if want := []string{"delegation tokens (1)", "c of group g", `quota c of default client-id and user "hr"`}; err != nil || !slices.Equal(c.Others, want) {
+	if want := []string{"delegation tokens (1)", "c of client metrics m", `quota c of default client-id and user "hr"`}; err != nil || !slices.Equal(c.Others, want) {
 		t.Fatalf("%+v, %v", c, err)
 	}
 	if want := []Quota{{map[string]*string{"user": new("hr"), "client-id": nil}, "b", 1024}}; !reflect.DeepEqual(c.Quotas, want) {
 		t.Errorf("got the quotas %v, want %v", c.Quotas, want)
+	}
+	if want := map[string]map[string]string{"g": {"c": "1"}}; !reflect.DeepEqual(c.Groups, want) {
+		t.Errorf("got the groups %v, want %v", c.Groups, want)
 	}
 }
 

@@ -25,6 +25,15 @@ const AccessProperty = "kafka.access"
 // until a broker has added it to its own quotas.
 const QuotasProperty = "kafka.quotas"
 
+// GroupsProperty is the property of a store with the JSON of Cluster.Groups, from the time it is taken
+// until a broker has added it to its own group configurations.
+const GroupsProperty = "kafka.groups"
+
+// IsHandOver reports whether a property exists only until a broker has replaced it by one of its own.
+func IsHandOver(property string) bool {
+	return property == AccessProperty || property == QuotasProperty || property == GroupsProperty
+}
+
 // AccessLostProperty marks a store whose manifest a repair has made anew, until a broker has reported
 // that its access rules and users are lost.
 const AccessLostProperty = "access.lost"

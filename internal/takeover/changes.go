@@ -17,6 +17,7 @@ type mark struct {
 	Node   string            `json:"node"`             // a digest of rules, users and configurations of brokers
 	Topics map[string]string `json:"topics,omitempty"` // digests of the configurations that are not empty, by topic
 	Quotas string            `json:"quotas,omitempty"` // a digest; "": there were none, or the release took none
+	Groups string            `json:"groups,omitempty"` // the same for the configurations of groups
 }
 
 func markOf(cluster *kraft.Cluster) mark {
@@ -28,6 +29,9 @@ func markOf(cluster *kraft.Cluster) mark {
 	}
 	for _, q := range cluster.Quotas {
 		m.Quotas = digest(m.Quotas, q.String(), fmt.Sprint(q.Value))
+	}
+	if len(cluster.Groups) > 0 {
+		m.Groups = digest(cluster.Groups)
 	}
 	return m
 }
@@ -45,8 +49,8 @@ func (p *Plan) setMark(m mark) error {
 }
 
 // takeChanges takes what Kafka has changed since the metadata was taken. A topic gets Kafka's
-// configuration if Kafka has changed it, since an earlier one may remove records. Rules, users,
-// quotas and defaults are only added, and only with Force: the store does not record which are Kafka's.
+// configuration if Kafka has changed it, since an earlier one may remove records. Everything else
+// is only added, and only with Force: the store does not record which settings are Kafka's.
 func (p *Plan) takeChanges(c *catalog.Catalog, cluster *kraft.Cluster, mode Mode) error {
 	var before mark
 	text := c.StoredProperty(kraft.TakenProperty)
@@ -57,7 +61,7 @@ func (p *Plan) takeChanges(c *catalog.Catalog, cluster *kraft.Cluster, mode Mode
 		return fmt.Errorf("read %s of the store: %w", kraft.TakenProperty, err)
 	}
 	now := markOf(cluster)
-	if now.End < before.End || now.End == before.End && now.Node == before.Node && now.Quotas == before.Quotas {
+	if now.End < before.End || now.End == before.End && now.Node == before.Node && now.Quotas == before.Quotas && now.Groups == before.Groups {
 		return nil
 	}
 	switch {
@@ -69,14 +73,16 @@ func (p *Plan) takeChanges(c *catalog.Catalog, cluster *kraft.Cluster, mode Mode
 	default:
 		p.changed, now.Node = true, before.Node
 	}
-	switch {
-	case now.Quotas == before.Quotas:
-	case mode == Force:
-		if err := p.takeQuotas(cluster); err != nil {
-			return err
+	for _, a := range additionsOf(cluster) {
+		switch theirs, taken := a.digest(&now), *a.digest(&before); {
+		case *theirs == taken:
+		case mode == Force:
+			if err := p.takeAdditions(a); err != nil {
+				return err
+			}
+		default:
+			p.outdated, *theirs = append(p.outdated, a.name), taken
 		}
-	default:
-		p.newQuotas, now.Quotas = true, before.Quotas
 	}
 	for _, t := range c.Topics() {
 		s := topicconfig.Of(&t)

@@ -31,13 +31,13 @@ type Plan struct {
 	Settings   map[string]topicconfig.Settings // by topic
 	Properties map[string]string               // of the store
 
-	taken     *kraft.Cluster // if it is taken for the first time
-	withheld  *kraft.Cluster // if it is not taken, because the directory was in use before
-	changed   bool           // Kafka has changed rules, users or defaults since they were taken
-	quotas    int            // how many are taken
-	newQuotas bool           // Kafka has other quotas than those that were taken
-	unread    error          // why the metadata that should be taken cannot be
-	left      []string       // configurations that are not possible here
+	taken    *kraft.Cluster // if it is taken for the first time
+	withheld *kraft.Cluster // if it is not taken, because the directory was in use before
+	changed  bool           // Kafka has changed rules, users or defaults since they were taken
+	added    map[string]int // how many are taken, by the name of the addition
+	outdated []string       // names of the additions that Kafka has changed since they were taken
+	unread   error          // why the metadata that should be taken cannot be
+	left     []string       // configurations that are not possible here
 }
 
 // IsNode reports whether the directory has this node id, or none. A damaged meta.properties confirms
@@ -49,7 +49,7 @@ func IsNode(c *catalog.Catalog, id int) bool {
 
 // Prepare reads the metadata, if the state of the directory and the mode call for that.
 func (p *Plan) Prepare(c *catalog.Catalog, mode Mode) error {
-	p.Settings, p.Properties = map[string]topicconfig.Settings{}, map[string]string{}
+	p.Settings, p.Properties, p.added = map[string]topicconfig.Settings{}, map[string]string{}, map[string]int{}
 	state, topics := c.StoredProperty(kraft.StateProperty), c.Topics()
 	topics = slices.DeleteFunc(topics, func(t catalog.TopicInfo) bool { return topicconfig.Of(&t).Origin != topicconfig.Unknown })
 	switch {
@@ -121,7 +121,7 @@ func (p *Plan) takeNode(c *catalog.Catalog, cluster *kraft.Cluster) error {
 	if err != nil {
 		return err
 	}
-	if err := p.takeQuotas(cluster); err != nil {
+	if err := p.takeAdditions(additionsOf(cluster)...); err != nil {
 		return err
 	}
 	maps.Copy(p.Properties, map[string]string{kraft.StateProperty: kraft.Taken, kraft.NodeProperty: node, kraft.ClusterProperty: id})
@@ -131,15 +131,6 @@ func (p *Plan) takeNode(c *catalog.Catalog, cluster *kraft.Cluster) error {
 	p.Defaults.Node, p.Defaults.Cluster = merged(ofNode, p.Defaults.Node), merged(ofCluster, p.Defaults.Cluster)
 	p.taken, p.left = cluster, append(left, cluster.Others...)
 	return p.setMark(markOf(cluster))
-}
-
-// takeQuotas takes the quotas. After an error the plan is unchanged.
-func (p *Plan) takeQuotas(cluster *kraft.Cluster) error {
-	text, err := json.Marshal(cluster.Quotas)
-	if err == nil && len(cluster.Quotas) > 0 {
-		p.Properties[kraft.QuotasProperty], p.quotas = string(text), len(cluster.Quotas)
-	}
-	return err
 }
 
 // merged returns the values of Kafka, replaced by those that were set here.

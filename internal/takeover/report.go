@@ -26,11 +26,11 @@ func (p *Plan) Report(logger *slog.Logger, topics []catalog.TopicInfo, d *topicc
 		}
 		logger.Warn("took over the configurations of Kafka's topics", "count", len(list), "topics", some(list))
 	}
-	if p.quotas > 0 {
-		logger.Warn("took over Kafka's quotas", "count", p.quotas)
+	for _, name := range slices.Sorted(maps.Keys(p.added)) {
+		logger.Warn("took over Kafka's "+name, "count", p.added[name])
 	}
-	if p.newQuotas {
-		logger.Warn("Kafka's metadata has other quotas than those that were taken over, and these have no effect. " +
+	for _, name := range p.outdated {
+		logger.Warn("Kafka's metadata has other " + name + " than those that were taken over, and these have no effect. " +
 			"Start once with oncelog.take.over=force to add what is new, and repeat the other changes here")
 	}
 	if len(p.left) > 0 {

@@ -30,6 +30,10 @@ type configsByResource map[string]map[string]string
 // ConfigsBytesMax limits the bytes of one property, so that users and ACLs keep their room.
 const ConfigsBytesMax = 1 << 20
 
+// ErrConfigsTooLarge is the error of a change that would exceed ConfigsBytesMax.
+var ErrConfigsTooLarge = refusal.New(errorcode.InvalidConfig,
+	fmt.Sprintf("the configurations of this type would have more than %d MiB: delete those that are not used", ConfigsBytesMax>>20))
+
 // Load reads the configurations from a property, in which Change then stores them.
 func (s *Configs) Load(store *oncelog.Store, property string) error {
 	s.store, s.property = store, property
@@ -57,19 +61,36 @@ func (s *Configs) Change(ctx context.Context, resource string, validateOnly bool
 	if err != nil || maps.Equal(set, s.Of(resource)) {
 		return err
 	}
+	return s.saveLocked(ctx, configsByResource{resource: set}, validateOnly)
+}
+
+// ChangeAll is Change for several resources, in one durable step.
+func (s *Configs) ChangeAll(ctx context.Context, resources []string,
+	edit func(resource string, set map[string]string) map[string]string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed := configsByResource{}
+	for _, resource := range resources {
+		changed[resource] = edit(resource, s.Of(resource))
+	}
+	return s.saveLocked(ctx, changed, false)
+}
+
+// saveLocked replaces the configurations of some resources, once they are durable.
+func (s *Configs) saveLocked(ctx context.Context, changed configsByResource, validateOnly bool) error {
 	next := configsByResource{}
 	maps.Copy(next, s.present())
-	if next[resource] = set; len(set) == 0 {
-		delete(next, resource)
+	for resource, set := range changed {
+		if next[resource] = set; len(set) == 0 {
+			delete(next, resource)
+		}
 	}
 	text, err := json.Marshal(next)
 	switch {
 	case err != nil:
 		return err
 	case len(text) > ConfigsBytesMax:
-		return refusal.New(errorcode.InvalidConfig,
-			fmt.Sprintf("the configurations of this type would have more than %d MiB: delete those that are not used",
-				ConfigsBytesMax>>20))
+		return ErrConfigsTooLarge
 	case validateOnly:
 		return nil
 	case len(next) == 0:

@@ -15,7 +15,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
 )
@@ -43,10 +45,12 @@ func TestQueues(t *testing.T) {
 	w.check(err)
 	eventually(t, "Kafka creates __transaction_state", func() bool { return admin.FindTxnCoordinators(t.Context(), "any").Error() == nil })
 	w.turn(localAddress(b.port), "begun-in-kafka", "begun-in-kafka-too")
+	w.setIsolation(localAddress(b.port), "begun-in-kafka")
 	b.stop(t)
 
 	c := buildCommand(t, work)
 	stop := c.serve(t, "--config", filepath.Join(work, "server.properties"))()
+	w.wantIsolation(localAddress(b.port), "begun-in-kafka")
 	w.turn(localAddress(b.port), "begun-in-oncelog")
 	stop()
 	store := b.openAt(t, 0)
@@ -86,6 +90,32 @@ func (w *queueWork) check(err error) {
 	w.Helper()
 	if err != nil {
 		w.Fatal(err)
+	}
+}
+
+const (
+	isolationConfig = "share.isolation.level"
+	isolationValue  = "read_committed"
+)
+
+// setIsolation gives a group a configuration of its own.
+func (w *queueWork) setIsolation(address, group string) {
+	response, err := (&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group,
+		Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: isolationConfig, Value: new(isolationValue)}},
+	}}}).RequestWith(w.Context(), connect(w.T, address))
+	w.check(err)
+	w.check(kerr.ErrorForCode(response.Resources[0].ErrorCode))
+}
+
+// wantIsolation checks that a group has the configuration of setIsolation.
+func (w *queueWork) wantIsolation(address, group string) {
+	response, err := (&kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{{
+		ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group, ConfigNames: []string{isolationConfig},
+	}}}).RequestWith(w.Context(), connect(w.T, address))
+	w.check(err)
+	if got := response.Resources[0].Configs; len(got) != 1 || *got[0].Value != isolationValue {
+		w.Errorf("%s has %+v, want %s=%s", group, got, isolationConfig, isolationValue)
 	}
 }
 
