@@ -314,6 +314,9 @@ func (h *history) checkReopened(without bool, before []string) {
 	}
 	o := h.options
 	o.FS = mem
+	if h.bucket != nil { // Of two copies of a store that has not claimed its prefix yet, the second would be refused.
+		o.Tier.Bucket = h.bucket.Clone()
+	}
 	s, err := oncelog.Open("data", o)
 	if err != nil {
 		h.fail("open again, stripped %v: %v", without, err)

@@ -19,3 +19,10 @@ func TestHistories(t *testing.T) {
 	n := sample.Size[int64](300, 100)
 	runner.Test(t, n, n)
 }
+
+// TestHistories_Unclaimed plays a history whose bucket fails until the store is closed for the last time.
+func TestHistories_Unclaimed(t *testing.T) {
+	if v := runner.Replay(5800488404375934504); v != nil {
+		t.Fatal(v.What)
+	}
+}
