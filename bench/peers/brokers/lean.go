@@ -140,7 +140,7 @@ func (m *measurement) leanProduce(ctx context.Context, records batch.Batch, conn
 		return nil, took, err
 	}
 	room := min(roundBytes, int64(m.length.Seconds()*4*roundBytes))
-	if err := m.prepareProducing(room, len(m.broker.nodes)); err != nil {
+	if err := m.prepareProducing(room*5/4, len(m.broker.nodes)); err != nil {
 		return nil, took, err
 	}
 	most := int(room) / connections / len(records)

@@ -214,18 +214,22 @@ func (m *measurement) prepareRound(bytes int64) error {
 	return m.resetDisk()
 }
 
-// prepareProducing prepares the machine for a round that produces at most so many bytes, and that needs
-// memory for so many copies of them. It expects a little more than the broker's best round of this work
+// prepareProducing prepares the machine for a round that needs at most so many bytes of memory for each
+// copy of its records. It expects a little more than the broker's best round of this work
 // produced. The host of a virtual machine takes unused memory back, and its disk can stall meanwhile.
 func (m *measurement) prepareProducing(most int64, copies int) error {
 	if best, ok := m.broker.produced[m.work]; ok {
-		most = min(most, best)
+		most = min(most, best*5/4)
 	}
-	return m.prepareRound(most * int64(copies) * 5 / 4)
+	return m.prepareRound(most * int64(copies))
 }
 
-// noteProduced records the bytes of this round for prepareProducing.
+// noteProduced records the bytes of this round for prepareProducing. A warm-up round runs on a machine
+// that was not prepared, so it would predict too little.
 func (m *measurement) noteProduced(bytes int64) {
+	if m.warms {
+		return
+	}
 	if m.broker.produced == nil {
 		m.broker.produced = map[string]int64{}
 	}
