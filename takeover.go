@@ -32,8 +32,8 @@ const (
 	// configurations that Kafka has changed.
 	TakeOverAuto = TakeOver(takeover.Auto)
 	// TakeOverForce also takes it into a directory that was in use before, and also if its last
-	// records are torn. Rules and users are added again only if Kafka has changed some; what was set
-	// here stays.
+	// records are torn. Rules, users, quotas and group configurations are added again only if Kafka has
+	// changed some; what was set here stays.
 	TakeOverForce = TakeOver(takeover.Force)
 	// TakeOverNever leaves it, and TakeOverAuto then leaves it too.
 	TakeOverNever = TakeOver(takeover.Never)
@@ -41,8 +41,8 @@ const (
 
 // Configure sets the defaults of topics, and takes over what the metadata log of a Kafka node has
 // (see Options.MetadataDir): the configurations of its topics, its dynamic defaults, and for the
-// broker its access rules and SCRAM users. After a crash all of that has happened, or nothing.
-// Options.Logger gets what was taken, and what is not known.
+// broker its access rules, SCRAM users, quotas and group configurations. After a crash all of that has
+// happened, or nothing. Options.Logger gets what was taken, and what is not known.
 //
 // Nothing is removed from a topic whose configuration is not known; see TopicInfo.Cleanup. A
 // read-only store takes nothing over. Prefer Options.Kafka: until Configure is called, retention

@@ -35,7 +35,8 @@ func (g *groupConfigs) takeOver(ctx context.Context, store *oncelog.Store, logge
 		return err
 	}
 	if len(refused) > 0 {
-		logger.Warn("some of Kafka's group configurations are not possible here, and were not taken over",
+		logger.Warn("some of Kafka's group configurations are not possible here, and were not taken over. "+
+			"No later start imports them, so set what you need with oncelog config set --group",
 			"configurations", listOf(refused, error.Error))
 	}
 	return store.SetProperty(ctx, kraft.GroupsProperty, "")

@@ -49,7 +49,7 @@ func TestTakeOver_GroupConfigs(t *testing.T) {
 		groupConfigRecord("hasty", "share.session.timeout.ms", "4000"), // below the heartbeat interval
 		groupConfigRecord("hasty", "share.auto.offset.reset", "earliest"))
 	text := said(t, dir, o)
-	for _, want := range []string{"took over Kafka's group configurations", "is 999999", "share.of.a.later.release", "is 4000"} {
+	for _, want := range []string{"took over Kafka's group configurations", "is 999999", "share.of.a.later.release", "is 4000", "config set --group"} {
 		if !strings.Contains(text, want) {
 			t.Errorf("the log lacks %q: %s", want, text)
 		}

@@ -66,7 +66,7 @@ type Options struct {
 
 	// NodeID is the id of the broker; nil: that of the Kafka node that had the directory, or 1.
 	NodeID *int
-	// TakeOver says when the topic configurations, access rules and users of that node are taken
+	// TakeOver says when the configurations, access rules, users and quotas of that node are taken
 	// over; see oncelog.Store.Configure. Kafka's defaults remove records from its topics only if
 	// NodeID is its id, or Topics has cleanup.policy or retention.ms. These options replace Store.Kafka.
 	// In a cluster only Topics counts for that, and TakeOver and Store.MetadataDir must not be set.
