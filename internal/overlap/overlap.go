@@ -51,29 +51,40 @@ type Gate struct {
 // window summarizes the flushes since the last decision.
 type window struct {
 	flushes int
-	alone   int // started while no other was in flight
+	alone   int // small, and started while no other was in flight
 	queued  int // took so much longer than the base that waiting for their turn would have been as fast
 	least   time.Duration
 }
 
 // Took records a flush of so many bytes that started while inFlight others had not ended.
 func (g *Gate) Took(d time.Duration, bytes int64, inFlight int) {
-	if inFlight == 0 && bytes > latencyBytesMax {
+	large := bytes > latencyBytesMax
+	if inFlight == 0 && large && !g.needsLarge(d, bytes) {
 		return
 	}
 	w := &g.window
 	if w.flushes == 0 || d < w.least {
 		w.least = d
 	}
-	if inFlight == 0 {
+	if inFlight == 0 && !large {
 		w.alone++
-	} else if d > g.limit(bytes) {
+	} else if inFlight > 0 && d > g.limit(bytes) {
 		w.queued++
 	}
 	if w.flushes++; w.flushes == windowFlushes {
 		g.decide()
 		g.window = window{}
 	}
+}
+
+// needsLarge reports whether a large flush that ran alone counts. Its time is only an upper bound of the
+// latency, so it never raises a known base. But bulk load without overlap has no other flushes, and they
+// must be able to set the first base, and to end the hold of a reduced depth.
+func (g *Gate) needsLarge(d time.Duration, bytes int64) bool {
+	if g.base == 0 { // Would a small flush be slow even if the time were all bandwidth?
+		return d >= slow*time.Duration(bytes)/latencyBytesMax
+	}
+	return g.base >= slow && g.halvings > 0
 }
 
 // limit returns the time above which an overlapping flush counts as queued. Bulk data takes longer than
@@ -89,7 +100,7 @@ func (g *Gate) limit(bytes int64) time.Duration {
 // does not make a fast disk look slow.
 func (g *Gate) decide() {
 	w := &g.window
-	if w.alone >= aloneMin || w.least < g.base {
+	if g.base == 0 || w.alone >= aloneMin || w.least < g.base {
 		g.base = w.least
 	}
 	switch {

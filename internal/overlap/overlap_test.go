@@ -75,7 +75,6 @@ func TestGate_Bulk(t *testing.T) {
 		want          int
 	}{
 		{"the latency is half of the time", 6 * time.Millisecond, 12 * time.Millisecond, 64 << 10, DepthMax},
-		{"the bandwidth is the limit", time.Millisecond, 20 * time.Millisecond, 1 << 20, 1},
 		{"large flushes do not make a fast disk look slow", 100 * time.Microsecond, 20 * time.Millisecond, 1 << 20, 1},
 	} {
 		var g Gate
@@ -84,6 +83,27 @@ func TestGate_Bulk(t *testing.T) {
 		if mean := saturateWith(&g, parallel(c.bulk), 1000, c.bytes); mean != float64(c.want) {
 			t.Errorf("%s: the mean depth is %v, want %d", c.name, mean, c.want)
 		}
+	}
+}
+
+func TestGate_BulkFromTheStart(t *testing.T) {
+	for flush, want := range map[time.Duration]int{time.Millisecond: 1, 10 * time.Millisecond: DepthMax} {
+		var g Gate
+		if saturateWith(&g, parallel(flush), 100, 1<<20); g.Depth() != want {
+			t.Errorf("the depth is %d if 1 MiB takes %v, want %d", g.Depth(), flush, want)
+		}
+	}
+}
+
+func TestGate_BulkRecoversFromSaturation(t *testing.T) {
+	var g Gate
+	saturate(&g, parallel(time.Millisecond), 100)
+	saturateWith(&g, parallel(20*time.Millisecond), 100, 1<<20)
+	if mean := saturateWith(&g, parallel(20*time.Millisecond), 1000, 1<<20); mean > 1.1 {
+		t.Errorf("the mean depth is %v while the bandwidth is the limit, want 1 except for rare probes", mean)
+	}
+	if saturateWith(&g, parallel(2*time.Millisecond), 1000, 1<<20); g.Depth() != DepthMax {
+		t.Errorf("the depth is %d afterwards, want %d", g.Depth(), DepthMax)
 	}
 }
 
