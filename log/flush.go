@@ -102,14 +102,21 @@ func (l *Log) flushLocked() error {
 	return nil
 }
 
-// syncSegments syncs the files up to at.
+// syncSegments syncs the files up to at. Only a log without a journal can have a large backlog, because
+// writeBack starts the bytes of the others on their way to the disk.
 func (l *Log) syncSegments(at reach) error {
+	hurry := func() bool { return l.life.is(stageClosing) || l.flushQueued.Load() || l.front.isFlushAwaited() }
 	v := l.view.Load()
 	for i := max(v.find(l.filed.Load()), 0); i < len(v.segments); i++ {
 		if plant.Enabled && plant.Is(plant.AcknowledgedEarly) {
 			continue
 		}
 		s := v.segments[i]
+		if at.segment < 0 {
+			if err := s.SyncAhead(hurry); err != nil {
+				return err
+			}
+		}
 		size := s.Size()
 		if at.segment >= 0 {
 			if s.Base > at.segment {

@@ -2,6 +2,7 @@ package log
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -134,6 +135,13 @@ func (f *frontiers) wakeReached(all bool) {
 	for _, c := range ready {
 		signal(c)
 	}
+}
+
+// isFlushAwaited reports whether a caller waits for a flush of the log's own files.
+func (f *frontiers) isFlushAwaited() bool {
+	f.waitMu.Lock()
+	defer f.waitMu.Unlock()
+	return slices.ContainsFunc(f.waiting, func(w *waiter) bool { return w.leads || w.on == WaitsForSeal })
 }
 
 // journalWaiters is the part of wal.Member that wakes the waiters of a log.

@@ -138,6 +138,7 @@ func ContinueLater(env *Environment, f SegmentFiles, x *Indexer, txns *index.Txn
 
 func (s *Segment) resume(w *writableFile, x *Indexer, txns *index.Txn, size, allocated, limit int64) {
 	s.size.Store(size)
+	s.resumed.Store(size)
 	a := &active{file: w, indexer: x, txns: txns, written: unwritten}
 	if w.write {
 		s.addBuffer(a)

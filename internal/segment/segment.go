@@ -53,11 +53,12 @@ type Segment struct {
 	Base int64
 	env  *Environment
 
-	size   atomic.Int64 // size of the complete, published batches in bytes
-	synced atomic.Int64 // bytes known to be on the device
-	handle atomic.Pointer[Handle]
-	used   atomic.Bool // used since the last check of Files
-	wrong  atomic.Bool // an index file of the sealed segment was found unusable
+	size    atomic.Int64 // size of the complete, published batches in bytes
+	synced  atomic.Int64 // bytes known to be on the device
+	resumed atomic.Int64 // size when an existing file was opened for appends; see SyncAhead
+	handle  atomic.Pointer[Handle]
+	used    atomic.Bool // used since the last check of Files
+	wrong   atomic.Bool // an index file of the sealed segment was found unusable
 
 	mu      sync.Mutex // guards opening and closing the handle
 	retired bool

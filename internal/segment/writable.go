@@ -267,13 +267,19 @@ func (w *writableFile) sync(do func(vfs.File) error) error {
 	return errors.Join(err, d.release())
 }
 
-// StartSync implements vfs.StartSync. A file without a descriptor is synced or given up.
-func (w *writableFile) StartSync(pos, n int64) error {
+// StartSync implements vfs.StartSync.
+func (w *writableFile) StartSync(pos, n int64) error { return w.writeOut(vfs.StartSync, pos, n) }
+
+// SyncRange implements vfs.SyncRange.
+func (w *writableFile) SyncRange(pos, n int64) error { return w.writeOut(vfs.SyncRange, pos, n) }
+
+// writeOut calls do with the open descriptor. A file without one is synced or given up.
+func (w *writableFile) writeOut(do func(f vfs.File, pos, n int64) error, pos, n int64) error {
 	d := w.open.Load()
 	if d == nil || !tryRef(&d.refs) {
 		return nil
 	}
-	return errors.Join(vfs.StartSync(d.File, pos, n), d.release())
+	return errors.Join(do(d.File, pos, n), d.release())
 }
 
 // Map implements vfs.File. The mapping does not need the descriptor.

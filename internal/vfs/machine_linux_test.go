@@ -227,3 +227,27 @@ func TestOpenWhatIsNoFile(t *testing.T) {
 		}
 	}
 }
+
+func TestSyncRange_WritesTheRange(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "f")
+	f, err := machine{}.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o644)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, err := f.WriteAt(make([]byte, 1<<20), 0); err != nil {
+		t.Fatal(err)
+	}
+	const pos, n = 100_001, 2 << 20 // The range starts within a page, and ends beyond the file.
+	if err := SyncRange(f, pos, n); err != nil {
+		t.Fatal(err)
+	}
+	var pages unix.Cachestat_t
+	err = unix.Cachestat(uint(f.(*machineFile).file.Fd()), &unix.CachestatRange{Off: pos, Len: n}, &pages, 0)
+	if err != nil || !hasDirect(machine{}, filepath.Dir(name)) {
+		t.Skipf("counting dirty pages needs Linux 6.5, and ext4 or XFS: %v", err)
+	}
+	if pages.Dirty+pages.Writeback > 0 {
+		t.Errorf("some pages are not on the disk: %+v", pages)
+	}
+}

@@ -124,6 +124,16 @@ func StartSync(f File, pos, n int64) error {
 	return nil
 }
 
+// SyncRange writes bytes [pos, pos+n) of a file from the page cache to the disk, and waits until they have
+// left the disk's cache, so that the next sync has less to do. It may also do nothing, for example if the
+// file has no method of that name, so it makes nothing durable. An error counts as that of a sync.
+func SyncRange(f File, pos, n int64) error {
+	if s, ok := f.(interface{ SyncRange(pos, n int64) error }); ok {
+		return s.SyncRange(pos, n)
+	}
+	return nil
+}
+
 // DataEnd returns a position up to size from which on the first size bytes of a file are known to
 // be zeros, because they were allocated and never written. It returns size if the file has no
 // method of that name, or its file system does not know.

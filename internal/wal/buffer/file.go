@@ -48,6 +48,9 @@ func (b *Buffer) Datasync() error { return b.file.Datasync() }
 // StartSync implements vfs.StartSync, for what is written.
 func (b *Buffer) StartSync(pos, n int64) error { return vfs.StartSync(b.file, pos, n) }
 
+// SyncRange implements vfs.SyncRange, for what is written.
+func (b *Buffer) SyncRange(pos, n int64) error { return vfs.SyncRange(b.file, pos, n) }
+
 // Map implements vfs.File, for what is written.
 func (b *Buffer) Map(size int64, writable bool) (vfs.Mapping, error) {
 	return b.file.Map(size, writable)
