@@ -53,9 +53,12 @@ func (h hardware) label() string {
 }
 
 // mount puts the disk in memory on a directory, if the model has one.
-func (h hardware) mount(ctx context.Context, dir string) (unmount func() error, err error) {
+func (h hardware) mount(ctx context.Context, dir string, cluster bool) (unmount func() error, err error) {
 	if !h.inMemory {
 		return func() error { return nil }, nil
+	}
+	if cluster { // A round has three copies, and each node keeps the files of its Raft log.
+		return model.MountMemory(ctx, dir, 2*memoryDiskBytes)
 	}
 	return model.MountMemory(ctx, dir, memoryDiskBytes)
 }

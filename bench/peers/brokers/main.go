@@ -165,7 +165,7 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	unmount, err := s.model.mount(ctx, dir)
+	unmount, err := s.model.mount(ctx, dir, s.cluster)
 	if err != nil {
 		return nil, err
 	}
