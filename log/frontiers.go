@@ -79,7 +79,7 @@ type frontiers struct {
 	cutAt     int64 // at an offset that the high watermark and the durable frontier must not pass
 	heldBack  int64 // end of what was flushed meanwhile
 
-	waitMu       sync.Mutex // leaf
+	waitMu       sync.Mutex // only wakeQueue.mu is locked under it
 	waiting      []*waiter  // guarded by waitMu
 	waitingCount atomic.Int32
 	endAwaited   atomic.Bool // there is or was a waiter for FrontierLogEnd

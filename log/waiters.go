@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // waiter waits for a frontier to reach an offset. Its channel holds one
@@ -15,6 +17,7 @@ type waiter struct {
 	on       WaitsFor
 	seen     time.Duration // when Stalled first saw it, 0: not yet; guarded by waitMu
 	index    int           // in frontiers.waiting, while it is registered; guarded by waitMu
+	queued   bool          // its offset was reached, and a wakeQueue has its channel; guarded by waitMu
 	ready    chan struct{}
 
 	changed chan<- int // of a Watch, in place of ready: it gets id, and the waiter is removed
@@ -46,7 +49,7 @@ func (w *waiter) await(ctx context.Context) error {
 
 func (f *frontiers) register(which Frontier, offset int64, leads bool, on WaitsFor) *waiter {
 	w := f.waiters.Get().(*waiter)
-	w.frontier, w.offset, w.leads, w.on, w.seen = which, offset, leads, on, 0
+	w.frontier, w.offset, w.leads, w.on, w.seen, w.queued = which, offset, leads, on, 0, false
 	f.add(w)
 	return w
 }
@@ -120,7 +123,7 @@ func (f *frontiers) wakeReached(all bool) {
 	f.waitMu.Lock()
 	for i := 0; i < len(f.waiting); i++ {
 		switch w := f.waiting[i]; {
-		case !all && now.Of(w.frontier) < w.offset:
+		case !all && (w.queued || now.Of(w.frontier) < w.offset):
 		case w.changed != nil:
 			w.notify()
 			f.removeLocked(i)
@@ -137,6 +140,32 @@ func (f *frontiers) wakeReached(all bool) {
 	}
 }
 
+// wakeInSteps is wake for a crowded journal. It leaves the waiters of the flush to a queue.
+func (f *frontiers) wakeInSteps(q *wakeQueue) {
+	var room [128]chan struct{}
+	ready := room[:0]
+	f.waitMu.Lock()
+	// A queued waiter gets one token only, so the frontier must not be from before a truncation that the
+	// waiter has followed.
+	durable, others := f.durable.Load(), false
+	for _, w := range f.waiting {
+		switch {
+		case w.on != WaitsForFlush || w.leads:
+			others = true
+		case !w.queued && w.offset <= durable:
+			w.queued = true
+			if ready = append(ready, w.ready); len(ready) == len(room) {
+				q.add(ready)
+				ready = room[:0]
+			}
+		}
+	}
+	f.waitMu.Unlock()
+	if q.add(ready); others {
+		f.wake()
+	}
+}
+
 // isFlushAwaited reports whether a caller waits for a flush of the log's own files.
 func (f *frontiers) isFlushAwaited() bool {
 	f.waitMu.Lock()
@@ -145,10 +174,20 @@ func (f *frontiers) isFlushAwaited() bool {
 }
 
 // journalWaiters is the part of wal.Member that wakes the waiters of a log.
-type journalWaiters struct{ frontiers *frontiers }
+type journalWaiters struct {
+	frontiers *frontiers
+	of        *wal.Journal
+	queue     *wakeQueue
+}
 
 // Wake wakes the waiters whose offsets the last run has reached.
-func (j journalWaiters) Wake() { j.frontiers.wake() }
+func (j journalWaiters) Wake() {
+	if j.of.IsCrowded() && !j.queue.isPaused() {
+		j.frontiers.wakeInSteps(j.queue)
+	} else {
+		j.frontiers.wake()
+	}
+}
 
 // Stuck wakes the waiters that wait for a flush, so that they return an error.
 func (j journalWaiters) Stuck() {

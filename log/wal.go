@@ -68,7 +68,7 @@ func (l *Log) setWriter() error {
 		return err
 	}
 	if w.Journal() != nil {
-		w.Join(wal.Key{Topic: l.o.TopicID, Partition: l.o.Partition.Index}, member{l, journalWaiters{&l.front}})
+		w.Join(wal.Key{Topic: l.o.TopicID, Partition: l.o.Partition.Index}, member{l, journalWaiters{&l.front, w.Journal(), l.o.Workers.wakes}})
 		l.front.enterJournal(reach{l.active.Base, l.active.Size(), l.front.logEnd.Load()})
 	}
 	l.writer.Store(w)

@@ -26,6 +26,7 @@ type Workers struct {
 	taskCh chan struct{}
 
 	memory *memoryWork
+	wakes  *wakeQueue
 	room   Room
 	manual bool
 
@@ -54,7 +55,7 @@ func (l *Log) coarse() int64 {
 // waits for all.
 func NewWorkers(n int) *Workers {
 	w := &Workers{
-		stop: make(chan struct{}), tasks: map[*Log]bool{},
+		stop: make(chan struct{}), tasks: map[*Log]bool{}, wakes: newWakeQueue(),
 		dueCh: make(chan struct{}, 1), nowCh: make(chan struct{}, 1), taskCh: make(chan struct{}, 1), memory: newMemoryWork(writeShards()),
 	}
 	w.group.Go(w.flushLoop)
@@ -71,7 +72,7 @@ func NewWorkers(n int) *Workers {
 // for simulations, which must be reproducible.
 func ManualWorkers() *Workers {
 	return &Workers{
-		stop: make(chan struct{}), tasks: map[*Log]bool{},
+		stop: make(chan struct{}), tasks: map[*Log]bool{}, wakes: newWakeQueue(),
 		dueCh: make(chan struct{}, 1), nowCh: make(chan struct{}, 1), taskCh: make(chan struct{}, 1), memory: newMemoryWork(1), manual: true,
 	}
 }

@@ -288,16 +288,19 @@ const (
 	yieldsMax    = 1000
 )
 
-// yieldWaitersMax is the number of waiters above which the flusher does not yield. So many take longer
-// to run than a flush, and the disk would be idle meanwhile.
-const yieldWaitersMax = 256
+// crowd is the number of waiters above which a journal is crowded.
+const crowd = 256
+
+// IsCrowded reports whether so many goroutines wait that running all of them takes longer than a flush. The
+// flusher then does not yield to them, because the disk would be idle meanwhile.
+func (j *Journal) IsCrowded() bool { return j.queue.waiters.Load() > crowd }
 
 // yieldToWoken yields until the waiters that the last flush woke have run. Most of them append again at
 // once, and a larger run costs little more. They have run when all remaining waiters came after
 // that flush began, so the flusher does not wait for a writer that has stopped appending.
 func (j *Journal) yieldToWoken() {
 	q := &j.queue
-	if n := q.waiters.Load(); n <= 1 || n > yieldWaitersMax {
+	if q.waiters.Load() <= 1 || j.IsCrowded() {
 		return
 	}
 	began := time.Now()

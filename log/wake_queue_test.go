@@ -1,0 +1,171 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+)
+
+func channels(n int) []chan struct{} {
+	list := make([]chan struct{}, n)
+	for i := range list {
+		list[i] = make(chan struct{}, 1)
+	}
+	return list
+}
+
+// wokenOf returns the number of channels that have a token, and fails unless they are the first ones.
+func wokenOf(t *testing.T, list []chan struct{}) int {
+	hasToken := func(c chan struct{}) bool { return len(c) > 0 }
+	n := 0
+	for n < len(list) && hasToken(list[n]) {
+		n++
+	}
+	if slices.ContainsFunc(list[n:], hasToken) {
+		t.Errorf("a later waiter was woken before waiter %d", n)
+	}
+	return n
+}
+
+func TestWakeQueue_Steps(t *testing.T) {
+	const steps = 3 * slowYieldsMax
+	for name, c := range map[string]struct {
+		isSlow func(yield int) bool
+		yields int
+	}{
+		"idle processors":    {func(int) bool { return false }, steps},
+		"single slow yields": {func(n int) bool { return n%slowYieldsMax > 0 }, steps},
+		"busy processors":    {func(int) bool { return true }, slowYieldsMax},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				q := newWakeQueue()
+				for range 2 { // The second time, a pause has ended.
+					list, yields := channels(steps*wakeStep), 0
+					q.yield = func() {
+						if yields++; wokenOf(t, list) != yields*wakeStep {
+							t.Errorf("yield %d came after %d waiters", yields, wokenOf(t, list))
+						}
+						if c.isSlow(yields) {
+							time.Sleep(slowYield)
+						}
+					}
+					q.add(list)
+					time.Sleep(stepsPause / 2)
+					synctest.Wait()
+					if n := wokenOf(t, list); n != len(list) || yields != c.yields || q.isPaused() != (yields < steps) {
+						t.Errorf("woke %d of %d with %d yields, want %d; paused: %v", n, len(list), yields, c.yields, q.isPaused())
+					}
+					time.Sleep(stepsPause)
+				}
+			})
+		})
+	}
+}
+
+// TestWakeQueue_NoLostWakeUp adds to the queue while its goroutine starts and ends.
+func TestWakeQueue_NoLostWakeUp(t *testing.T) {
+	synctest.Test(t, func(*testing.T) { // A lost wake-up is a deadlock of the bubble.
+		q := newWakeQueue()
+		var waiters sync.WaitGroup
+		for _, c := range channels(4) {
+			waiters.Go(func() {
+				for range 5000 {
+					q.add([]chan struct{}{c})
+					<-c
+				}
+			})
+		}
+		waiters.Wait()
+	})
+}
+
+// crowdedBed returns a log whose journal takes some time for each sync, and then returns the result of synced.
+func crowdedBed(t *testing.T, synced func() error) *bed {
+	b := newDirectBed(t, Config{})
+	fsys := faultfs.New(b.fs, faultfs.Plan{})
+	b.backBy(newRoom(t, fsys, 8<<20, 8<<20, false))
+	b.append(plain(1, "starts the journal"))
+	synctest.Wait()
+	fsys.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if op.Kind != faultfs.Sync || !strings.HasSuffix(op.Name, ".journal") {
+			return nil
+		}
+		time.Sleep(100 * time.Microsecond)
+		return synced()
+	}})
+	return b
+}
+
+const crowdWriters = 1000
+
+// TestAppend_Crowd checks that each of very many writers is acknowledged only for durable records, and that a
+// reader which waits among them is woken too.
+func TestAppend_Crowd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const appends = 5
+		b := crowdedBed(t, func() error { return nil })
+		var yields atomic.Int64
+		yield := b.o.Workers.wakes.yield
+		b.o.Workers.wakes.yield = func() { yields.Add(1); yield() }
+		var all sync.WaitGroup
+		all.Go(func() {
+			if err := b.l.Wait(t.Context(), FrontierHighWatermark, crowdWriters/2); err != nil {
+				t.Error(err)
+			}
+			if seen := b.l.Frontiers().HighWatermark; seen > 2*crowdWriters {
+				t.Errorf("the reader was woken only at offset %d", seen)
+			}
+		})
+		for range crowdWriters {
+			all.Go(func() {
+				for range appends {
+					a, err := b.l.Append(context.Background(), plain(1, "value"), AppendOptions{})
+					if durable := b.l.Frontiers().Durable; err != nil || durable <= a.LastOffset {
+						t.Errorf("offset %d was acknowledged with %v while the log is durable below %d", a.LastOffset, err, durable)
+					}
+				}
+			})
+		}
+		all.Wait()
+		if got := len(b.read(0, ReadOptions{})); got != 1+crowdWriters*appends || yields.Load() == 0 {
+			t.Errorf("the log has %d batches, and the waiters were woken in %d steps", got, yields.Load())
+		}
+	})
+}
+
+// TestAppend_CrowdWhenJournalFails checks that every wait ends, and that no durable append gets the error.
+func TestAppend_CrowdWhenJournalFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var syncs, acknowledged atomic.Int64
+		b := crowdedBed(t, func() error {
+			if syncs.Add(1) > 4 {
+				return errors.New("the disk has failed")
+			}
+			return nil
+		})
+		var all sync.WaitGroup
+		for range crowdWriters {
+			all.Go(func() {
+				for {
+					if _, err := b.l.Append(context.Background(), plain(1, "value"), AppendOptions{}); err != nil {
+						return
+					}
+					acknowledged.Add(1)
+				}
+			})
+		}
+		all.Wait()
+		if got, want := acknowledged.Load(), b.l.Frontiers().Durable-1; got != want || got < crowdWriters {
+			t.Errorf("%d appends were acknowledged, and %d are durable", got, want)
+		}
+	})
+}
