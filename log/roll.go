@@ -226,7 +226,12 @@ func (l *Log) sealAll() error {
 func (l *Log) seal(s sealing) error {
 	unsealed := s.segment.Unsealed() // if it is sealed, only the directory has to be synced
 	l.flushMu.Lock()
-	err := l.flushLocked()
+	err := l.life.stopped(FrontierDurable)
+	// A flush covers all that was appended meanwhile. With one for each segment, sealing would fall ever
+	// further behind a writer that is faster than the disk.
+	if l.filed.Load() <= s.end {
+		err = l.flushLocked()
+	}
 	if err == nil && unsealed {
 		err = s.segment.Trim()
 	}

@@ -270,6 +270,41 @@ func TestRoll_LimitsUnsealedSegments(t *testing.T) {
 	})
 }
 
+// TestSeal_SharesOneFlush appends during every sync, as a writer does that is faster than the disk. The
+// waiting segments must not each flush what it has appended.
+func TestSeal_SharesOneFlush(t *testing.T) {
+	b := newDirectBed(t, Config{Durability: DurabilityOS})
+	fsys := faultfs.New(b.fs, faultfs.Plan{})
+	b.o.FS, b.o.Workers = fsys, nil
+	b.reopen()
+	const rolls = sealingMax / 2
+	for range rolls {
+		b.append(plain(1, "sealed"))
+		if err := b.l.Roll(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	b.append(plain(1, "active"))
+	if n := b.l.unsealed.Load(); n != rolls {
+		t.Fatalf("%d segments wait, want %d", n, rolls)
+	}
+	active, activeSyncs := b.l.active.Path(segment.KindLog), 0
+	fsys.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if op.Kind == faultfs.Sync {
+			b.append(plain(1, "meanwhile"))
+			if op.Name == active {
+				activeSyncs++
+			}
+		}
+		return nil
+	}})
+	err := b.l.maintain()
+	fsys.SetPlan(faultfs.Plan{})
+	if left := b.l.unsealed.Load(); err != nil || left != 0 || activeSyncs != 1 {
+		t.Errorf("got %v, %d unsealed segments and %d syncs of the active one, want only one sync", err, left, activeSyncs)
+	}
+}
+
 // TestSeal_FullDisk: an append that finds too many unsealed segments, and no space to seal
 // them, is refused. The transaction can still end, and appends continue once there is space.
 func TestSeal_FullDisk(t *testing.T) {
