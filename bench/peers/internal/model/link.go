@@ -2,24 +2,27 @@ package model
 
 import (
 	"context"
+	"errors"
+	"io"
 	"net"
-	"sync"
+	"syscall"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
 const (
-	chunkBytes = 64 << 10
-	// chunksInFlight bounds the memory of one direction, like a TCP window of up to 16 MiB.
-	chunksInFlight = 256
+	// pipeBytes is the largest pipe that Linux gives to any user by default. A pipe counts pieces and
+	// not bytes, so it holds several times as much of a bulk transfer.
+	pipeBytes = 1 << 20
+	// chunksInFlight is more than the pieces that such a pipe holds.
+	chunksInFlight = 512
 )
 
-var chunks = sync.Pool{New: func() any { return new([chunkBytes]byte) }}
-
-// chunk is what one read returned.
+// chunk is what one read has moved into the pipe.
 type chunk struct {
-	bytes *[chunkBytes]byte
-	size  int
-	due   time.Time
+	size int64
+	due  time.Time
 }
 
 // Link is the model of a network link. It returns an address on loopback that forwards connections
@@ -52,36 +55,66 @@ func connect(ctx context.Context, near net.Conn, target string, delay time.Durat
 		return
 	}
 	defer far.Close()
+	nearSocket, nearErr := near.(*net.TCPConn).SyscallConn()
+	farSocket, farErr := far.(*net.TCPConn).SyscallConn()
+	if nearErr != nil || farErr != nil {
+		return
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { defer cancel(); forward(ctx, far, near, delay) }()
-	go func() { defer cancel(); forward(ctx, near, far, delay) }()
+	go func() { defer cancel(); forward(ctx, farSocket, nearSocket, delay) }()
+	go func() { defer cancel(); forward(ctx, nearSocket, farSocket, delay) }()
 	<-ctx.Done()
 }
 
-// forward writes what it reads after the delay. It goes on reading while earlier bytes wait.
-func forward(ctx context.Context, to, from net.Conn, delay time.Duration) {
+// forward writes what it reads after the delay. It goes on reading while earlier bytes wait. They wait
+// in a pipe and are never copied, because the model shares the processors with what it measures.
+func forward(ctx context.Context, to, from syscall.RawConn, delay time.Duration) {
+	var pipe [2]int
+	if unix.Pipe2(pipe[:], unix.O_CLOEXEC) != nil {
+		return
+	}
+	defer unix.Close(pipe[0]) // It ends a read that waits for room in the pipe.
 	inFlight := make(chan chunk, chunksInFlight)
 	go func() {
 		defer close(inFlight)
-		for {
-			bytes := chunks.Get().(*[chunkBytes]byte)
-			size, err := from.Read(bytes[:])
-			if err != nil {
-				return
-			}
-			select {
-			case inFlight <- chunk{bytes, size, time.Now().Add(delay)}:
-			case <-ctx.Done():
-				return
+		defer unix.Close(pipe[1])
+		_, err := unix.FcntlInt(uintptr(pipe[1]), unix.F_SETPIPE_SZ, pipeBytes)
+		for err == nil {
+			var size int64
+			if size, err = splice(from.Read, func(socket int) (int, int) { return socket, pipe[1] }, pipeBytes); err == nil {
+				select {
+				case inFlight <- chunk{size, time.Now().Add(delay)}:
+				case <-ctx.Done():
+					return
+				}
 			}
 		}
 	}()
 	for c := range inFlight {
 		SleepUntil(c.due)
-		if _, err := to.Write(c.bytes[:c.size]); err != nil {
-			return
+		for left := c.size; left > 0; {
+			size, err := splice(to.Write, func(socket int) (int, int) { return pipe[0], socket }, int(left))
+			if err != nil {
+				return
+			}
+			left -= size
 		}
-		chunks.Put(c.bytes)
 	}
+}
+
+// splice moves up to so many bytes between a socket and a pipe, once the socket is ready. whenReady is the
+// socket's Read or Write, and ends returns the source and the target.
+func splice(whenReady func(func(uintptr) bool) error, ends func(socket int) (from, to int), most int) (size int64, err error) {
+	closed := whenReady(func(socket uintptr) bool {
+		from, to := ends(int(socket))
+		for err = unix.EINTR; errors.Is(err, unix.EINTR); {
+			size, err = unix.Splice(from, nil, to, nil, most, 0)
+		}
+		return !errors.Is(err, unix.EAGAIN)
+	})
+	if err = errors.Join(closed, err); err == nil && size == 0 {
+		err = io.EOF
+	}
+	return size, err
 }

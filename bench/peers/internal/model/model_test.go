@@ -143,7 +143,7 @@ func TestLink_DelaysBothDirections(t *testing.T) {
 		t.Fatal(err)
 	}
 	random := rand.NewChaCha8([32]byte{})
-	for _, size := range []int{1, 20 * chunkBytes} {
+	for _, size := range []int{1, 20 * pipeBytes} {
 		sent, got := make([]byte, size), make([]byte, size)
 		if _, err := random.Read(sent); err != nil {
 			t.Fatal(err)
