@@ -3,7 +3,9 @@ package model
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
+	"log"
 	"net"
 	"syscall"
 	"time"
@@ -65,13 +67,16 @@ func connect(ctx context.Context, near net.Conn, target string, delay time.Durat
 	go func() { defer cancel(); forward(ctx, farSocket, nearSocket, delay) }()
 	go func() { defer cancel(); forward(ctx, nearSocket, farSocket, delay) }()
 	<-ctx.Done()
+	// Close waits for a read, which may wait for room in its pipe until the write on the other socket ends.
+	_ = errors.Join(near.SetDeadline(time.Now()), far.SetDeadline(time.Now())) // Both are still open.
 }
 
 // forward writes what it reads after the delay. It goes on reading while earlier bytes wait. They wait
 // in a pipe and are never copied, because the model shares the processors with what it measures.
 func forward(ctx context.Context, to, from syscall.RawConn, delay time.Duration) {
-	var pipe [2]int
-	if unix.Pipe2(pipe[:], unix.O_CLOEXEC) != nil {
+	pipe, err := newPipe()
+	if err != nil {
+		log.Printf("the model of the network drops a connection: %v", err)
 		return
 	}
 	defer unix.Close(pipe[0]) // It ends a read that waits for room in the pipe.
@@ -79,15 +84,15 @@ func forward(ctx context.Context, to, from syscall.RawConn, delay time.Duration)
 	go func() {
 		defer close(inFlight)
 		defer unix.Close(pipe[1])
-		_, err := unix.FcntlInt(uintptr(pipe[1]), unix.F_SETPIPE_SZ, pipeBytes)
-		for err == nil {
-			var size int64
-			if size, err = splice(from.Read, func(socket int) (int, int) { return socket, pipe[1] }, pipeBytes); err == nil {
-				select {
-				case inFlight <- chunk{size, time.Now().Add(delay)}:
-				case <-ctx.Done():
-					return
-				}
+		for {
+			size, err := splice(from.Read, func(socket int) (int, int) { return socket, pipe[1] }, pipeBytes)
+			if err != nil {
+				return
+			}
+			select {
+			case inFlight <- chunk{size, time.Now().Add(delay)}:
+			case <-ctx.Done():
+				return
 			}
 		}
 	}()
@@ -101,6 +106,18 @@ func forward(ctx context.Context, to, from syscall.RawConn, delay time.Duration)
 			left -= size
 		}
 	}
+}
+
+// newPipe returns the ends of a blocking pipe of pipeBytes, for reading and for writing.
+func newPipe() (pipe [2]int, err error) {
+	if err := unix.Pipe2(pipe[:], unix.O_CLOEXEC); err != nil {
+		return pipe, fmt.Errorf("create a pipe: %w", err)
+	}
+	if _, err := unix.FcntlInt(uintptr(pipe[1]), unix.F_SETPIPE_SZ, pipeBytes); err != nil {
+		err = fmt.Errorf("enlarge a pipe: %w; raise fs.pipe-max-size and fs.pipe-user-pages-soft, or run as root", err)
+		return pipe, errors.Join(err, unix.Close(pipe[0]), unix.Close(pipe[1]))
+	}
+	return pipe, nil
 }
 
 // splice moves up to so many bytes between a socket and a pipe, once the socket is ready. whenReady is the

@@ -2,6 +2,7 @@ package model
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"io"
 	"math/rand/v2"
@@ -149,14 +150,59 @@ func TestLink_DelaysBothDirections(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if _, err := conn.Write(sent); err != nil {
-			t.Fatal(err)
-		}
-		if _, err := io.ReadFull(conn, got); err != nil || !bytes.Equal(got, sent) {
+		written := make(chan error, 1)
+		go func() { // The buffers need not hold all of it.
+			_, err := conn.Write(sent)
+			written <- err
+		}()
+		_, err := io.ReadFull(conn, got)
+		if err = errors.Join(err, <-written); err != nil || !bytes.Equal(got, sent) {
 			t.Fatalf("%d bytes did not come back unchanged: %v", size, err)
 		}
 		if took := time.Since(began); took < roundTrip {
 			t.Errorf("%d bytes came back after %v, want at least %v", size, took, roundTrip)
 		}
+	}
+}
+
+// TestLink_EndsWhileNobodyReads fills all buffers between a sender and a receiver that does not read. The
+// end of the link must still reach the sender.
+func TestLink_EndsWhileNobodyReads(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer listener.Close()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	address, err := Link(ctx, listener.Addr().String(), time.Millisecond)
+	if err != nil {
+		t.Fatal(err)
+	}
+	receiver, err := net.Dial("tcp", address)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer receiver.Close()
+	sender, err := listener.Accept()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer sender.Close()
+	data := make([]byte, pipeBytes)
+	sendUntilError := func(patience time.Duration) (err error) {
+		for err == nil {
+			if err = sender.SetDeadline(time.Now().Add(patience)); err == nil {
+				_, err = sender.Write(data)
+			}
+		}
+		return err
+	}
+	if err := sendUntilError(200 * time.Millisecond); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("got %v, want a write that blocks", err)
+	}
+	cancel()
+	if err := sendUntilError(time.Minute); errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Error("the link has kept its connection open")
 	}
 }
