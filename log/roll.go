@@ -228,7 +228,8 @@ func (l *Log) seal(s sealing) error {
 	l.flushMu.Lock()
 	err := l.life.stopped(FrontierDurable)
 	// A flush covers all that was appended meanwhile. With one for each segment, sealing would fall ever
-	// further behind a writer that is faster than the disk.
+	// further behind a writer that is faster than the disk. A flush that has only reached the end of this
+	// segment may have missed the name of the next one.
 	if l.filed.Load() <= s.end {
 		err = l.flushLocked()
 	}

@@ -112,7 +112,7 @@ func (f *frontiers) wake() {
 // wakeAll makes every waiter check again: the log is closed, truncated or has failed.
 func (f *frontiers) wakeAll() { f.wakeReached(true) }
 
-// wakeReached notifies the waiters whose offset is reached, or all. It removes those of watches.
+// wakeReached notifies all waiters, or those whose offset is reached and that no queue has. It removes watches.
 //
 // Those that share a flush get their tokens after waitMu is unlocked, which they need next. So a token
 // can reach a waiter that has returned, and is used again: every wait checks its condition itself.
