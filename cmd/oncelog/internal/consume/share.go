@@ -26,6 +26,7 @@ import (
 type shareConsumer struct {
 	remoteConsumer
 	member  *kgo.Client
+	feed    *shareFeed
 	answers atomic.Int64 // to ShareFetch
 
 	mu      sync.Mutex
@@ -78,13 +79,9 @@ func (c *consumer) runShare(ctx context.Context, places bool) (err error) {
 
 // join prints records as a member of the group.
 func (s *shareConsumer) join(ctx context.Context) (err error) {
-	// The client does not prefetch, so that a record counts as delivered only if it is printed. For the same
-	// reason, --max takes one record at a time.
-	options := []kgo.Opt{kgo.ShareGroup(s.shareGroup), kgo.ConsumeTopics(s.source.topics...), kgo.ShareMaxRecordsStrict(),
-		kgo.ShareAckCallback(s.acknowledged), kgo.FetchMaxWait(shareWait), kgo.WithHooks(s)}
-	if s.max > 0 {
-		options = append(options, kgo.ShareMaxRecords(1))
-	}
+	s.feed = newShareFeed(s.max)
+	options := append(s.feed.options(), kgo.ShareGroup(s.shareGroup), kgo.ConsumeTopics(s.source.topics...),
+		kgo.ShareAckCallback(s.acknowledged), kgo.FetchMaxWait(shareWait), kgo.WithHooks(s))
 	if s.member, err = s.broker.Client(options...); err != nil {
 		return err
 	}
@@ -195,9 +192,9 @@ func (s *shareConsumer) printAll(ctx context.Context) error {
 // After an error the caller must not poll again, because that would accept the remaining records.
 func (s *shareConsumer) printNext(ctx context.Context) (fetched bool, err error) {
 	poll, cancel := context.WithTimeout(ctx, shareWait)
-	fetches := s.member.PollRecords(poll, int(min(s.max, 1)))
+	records, failures := s.feed.next(poll, s.member)
 	cancel()
-	for k := range fetches.RecordsAll() {
+	for _, k := range records {
 		record, err := scan.RecordOf(k)
 		if err != nil {
 			return true, err
@@ -209,28 +206,28 @@ func (s *shareConsumer) printNext(ctx context.Context) (fetched bool, err error)
 		fetched = true
 	}
 	if fetched {
-		if err := s.accept(ctx); err != nil {
+		if err := s.accept(ctx, records); err != nil {
 			return true, err
 		}
 	}
-	for _, e := range fetches.Errors() {
+	for _, e := range failures {
 		switch session, ofGroup := errors.AsType[*kgo.ErrGroupSession](e.Err); {
 		case ofGroup && s.follow && !isRefusal(session.Err): // the client joins again
 		case ofGroup:
 			return false, fmt.Errorf("share group %q: %w", s.shareGroup, session.Err)
-		case !errors.Is(e.Err, context.DeadlineExceeded):
+		default:
 			return false, fmt.Errorf("read %s-%d: %w", e.Topic, e.Partition, e.Err)
 		}
 	}
 	return fetched, nil
 }
 
-// accept accepts the records of the last poll, after they have left the program. Ctrl-C does not stop it.
-func (s *shareConsumer) accept(ctx context.Context) error {
+// accept accepts records after they have left the program. Ctrl-C does not stop it.
+func (s *shareConsumer) accept(ctx context.Context, records []*kgo.Record) error {
 	if s.print.out.Flush() != nil {
 		return ui.ErrOutput
 	}
-	s.member.MarkAcks(kgo.AckAccept)
+	s.member.MarkAcks(kgo.AckAccept, records...)
 	err := s.broker.Within(context.WithoutCancel(ctx), s.member.FlushAcks)
 	s.mu.Lock()
 	err, s.refused = cmp.Or(err, s.refused), nil
