@@ -6,7 +6,9 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
@@ -24,13 +26,23 @@ func TestShareGroup_SameNumbersEverywhere(t *testing.T) {
 	starts.AddOffset("jobs", 0, 0, -1)
 	_, err := kadm.NewClient(plain).AlterShareGroupOffsets(t.Context(), "workers", starts)
 	must(t, err)
-	worker := b.client(kgo.ShareGroup("workers"), kgo.ConsumeTopics("jobs"), kgo.ShareMaxRecords(4), kgo.ShareMaxRecordsStrict())
-	first := worker.PollFetches(t.Context()).Records()
-	first[1].Ack(kgo.AckAccept)
-	worker.MarkAcks(kgo.AckRelease)
-	must(t, worker.FlushAcks(t.Context()))
-	if again := worker.PollFetches(t.Context()).Records(); len(first) != 4 || len(again) != 4 {
-		t.Fatalf("the worker got %d and %d records, want 4 each time", len(first), len(again))
+	// The worker sends its own requests, because franz-go's consumer may fetch ahead.
+	group, member := "workers", "worker"
+	joined, err := (&kmsg.ShareGroupHeartbeatRequest{GroupID: group, MemberID: member, SubscribedTopicNames: []string{"jobs"}}).RequestWith(t.Context(), plain)
+	must(t, err)
+	must(t, kerr.ErrorForCode(joined.ErrorCode))
+	jobs, err := b.broker.Store().Topic("jobs")
+	must(t, err)
+	accept, release := int8(kgo.AckAccept), int8(kgo.AckRelease)
+	for epoch, acks := range [][]kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{
+		nil, {{LastOffset: 3, AcknowledgeTypes: []int8{release, accept, release, release}}},
+	} {
+		fetched, err := (&kmsg.ShareFetchRequest{GroupID: &group, MemberID: &member, ShareSessionEpoch: int32(epoch),
+			MaxWaitMillis: 30_000, MinBytes: 1, MaxBytes: 1 << 20, MaxRecords: 4, BatchSize: 4, ShareAcquireMode: 1,
+			Topics: []kmsg.ShareFetchRequestTopic{{TopicID: jobs.ID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{AcknowledgementBatches: acks}}}},
+		}).RequestWith(t.Context(), plain.SeedBrokers()[0])
+		must(t, err)
+		must(t, kerr.ErrorForCode(fetched.ErrorCode))
 	}
 
 	b.want("/groups/workers", http.StatusOK, `id="lag">9<`, `id="in-flight">4<`, `id="redeliveries">3<`, `data-name="backlog">9<`,
