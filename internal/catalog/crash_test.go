@@ -31,35 +31,43 @@ type life struct {
 	death    *death // nil: it is not stopped
 }
 
-// death ends a program at its n-th file operation.
+// death ends a program at a file operation.
 type death struct {
-	mem  *vfs.Mem
-	n    int
-	dead atomic.Bool // set before left is made: the program ignores later results
-	mu   sync.Mutex
-	left *vfs.Mem // what the program leaves; nil: it is running
+	mem   *vfs.Mem
+	dead  atomic.Bool // set before left is made: the program ignores later results
+	mu    sync.Mutex
+	grace int      // how many more operations succeed; negative: all
+	left  *vfs.Mem // what the program leaves; nil: it is running
 }
 
 var errDied = errors.New("died")
 
 // hook stops the program. Of operations on other goroutines that are in progress, left has all
 // or nothing.
-func (d *death) hook(op faultfs.Op) error {
+func (d *death) hook(faultfs.Op) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.left == nil && op.N == d.n {
+	if d.left == nil && d.grace == 0 {
 		d.dead.Store(true)
 		d.left = d.mem.KillClone()
 	}
+	d.grace--
 	if d.left != nil {
 		return errDied
 	}
 	return nil
 }
 
-// dieAt returns a file system for a program that ends at operation n.
+// after lets the program end after n more operations, or never if n is negative.
+func (d *death) after(n int) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.grace = n
+}
+
+// dieAt returns a file system for a program that ends at operation n, or never if n is negative.
 func dieAt(mem *vfs.Mem, n int) (vfs.FS, *death) {
-	d := &death{mem: mem, n: n}
+	d := &death{mem: mem, grace: n}
 	return faultfs.New(mem, faultfs.Plan{Hook: d.hook}), d
 }
 
@@ -71,11 +79,13 @@ func (l *life) heard(err error) error {
 	return err
 }
 
-// steps are the steps of a life. Each returns the first error.
-var steps = []struct {
+// step is a step of a life.
+type step struct {
 	name string
-	do   func(l *life) error
-}{
+	do   func(l *life) error // returns the first error
+}
+
+var steps = []step{
 	{"open", func(l *life) (err error) { l.c, err = Open(on(l.fs)); return err }},
 	{"create a", func(l *life) error { return l.create("a", TopicConfig{Partitions: 2, SegmentBytes: 1000}) }},
 	{"append a", func(l *life) error { return l.append(at("a", 1), 28) }}, // fills two segments up to the last record
@@ -142,9 +152,13 @@ func (l *life) append(tp topic.Partition, n int) error {
 	return nil
 }
 
-// run performs the steps until one fails, and returns its name, or "" if none did.
-func (l *life) run() (string, error) {
-	l.exist, l.appended = map[string]bool{}, map[topic.Partition][]string{}
+// newLife returns a program that has not yet opened its directory. d may be nil.
+func newLife(fsys vfs.FS, d *death) *life {
+	return &life{fs: fsys, death: d, exist: map[string]bool{}, appended: map[topic.Partition][]string{}}
+}
+
+// run performs steps until one fails, and returns its name, or "" if none did.
+func (l *life) run(steps []step) (string, error) {
 	for _, s := range steps {
 		if err := l.heard(s.do(l)); err != nil {
 			return s.name, err
@@ -216,40 +230,49 @@ func (l *life) check(t *testing.T, what string, fsys vfs.FS, failed string, powe
 // The program is killed at every file operation; then the power fails, and any part of what
 // was not synced survives. Nothing acknowledged is lost, and nothing deleted comes back.
 func TestKill_EveryOperation(t *testing.T) {
-	reached := map[string]int{}
-	// The number of operations varies: workers may run late and find less to do.
-	const spare = 20
-	for n, lived := 0, 0; lived < spare; n++ {
-		fsys, death := dieAt(newMem(t), n)
-		l := &life{fs: fsys, death: death}
-		failed, err := l.run()
-		if l.c != nil {
-			l.c.Close(context.Background())
+	// The number of operations varies, because workers may run late and find less to do. They are
+	// counted from the start of each step, so that this cannot skip a short step.
+	const spare = 3
+	kills := 0
+	for i, s := range steps {
+		before := kills
+		for n, lived := 0, 0; lived < spare && !t.Failed(); n++ {
+			l := newLife(dieAt(newMem(t), -1))
+			if failed, err := l.run(steps[:i]); err != nil {
+				t.Fatalf("%s: %v", failed, err)
+			}
+			l.death.after(n)
+			_, err := l.run(steps[i : i+1])
+			l.death.after(-1)
+			if l.c != nil {
+				l.c.Close(context.Background())
+			}
+			if l.death.left == nil {
+				if err != nil {
+					t.Fatalf("%s: %v", s.name, err)
+				}
+				lived++
+				continue
+			}
+			if kills++; !sample.Skips(kills, 7) {
+				l.checkRemains(t, fmt.Sprintf("operation %d of %q (%v)", n, s.name, err), s.name, uint64(kills))
+			}
 		}
-		killed := death.left
-		if killed == nil {
-			lived++
-			continue
-		}
-		reached[failed]++
-		if sample.Skips(n, 7) {
-			continue
-		}
-		what := fmt.Sprintf("operation %d, in %q (%v)", n, failed, err)
-		l.check(t, "killed at "+what, killed.KillClone(), failed, false)
-		l.check(t, "power lost at "+what, killed.CrashClone(vfs.CrashOptions{}), failed, true)
-		r := rand.New(rand.NewPCG(uint64(n), 1))
-		for range 6 {
-			l.check(t, "power lost in part at "+what, killed.CrashClone(vfs.CrashOptions{Rand: r, KeepUnsynced: r.Float64(), Tear: true}), failed, true)
-		}
-		if t.Failed() {
-			return
-		}
-	}
-	for _, s := range steps {
-		if reached[s.name] == 0 {
+		if kills == before && !t.Failed() {
 			t.Errorf("nothing was stopped in %q", s.name)
 		}
+	}
+}
+
+// checkRemains checks what a killed program has left, with and without a loss of power.
+func (l *life) checkRemains(t *testing.T, what, failed string, seed uint64) {
+	t.Helper()
+	killed := l.death.left
+	l.check(t, "killed at "+what, killed.KillClone(), failed, false)
+	l.check(t, "power lost at "+what, killed.CrashClone(vfs.CrashOptions{}), failed, true)
+	r := rand.New(rand.NewPCG(seed, 1))
+	for range 6 {
+		l.check(t, "power lost in part at "+what, killed.CrashClone(vfs.CrashOptions{Rand: r, KeepUnsynced: r.Float64(), Tear: true}), failed, true)
 	}
 }
 
@@ -259,8 +282,8 @@ func TestFailure_EveryOperation(t *testing.T) {
 	for n := 0; ; n++ {
 		mem := newMem(t)
 		fsys := faultfs.New(mem, faultfs.FailNth(n, nil))
-		l := &life{fs: fsys}
-		failed, err := l.run()
+		l := newLife(fsys, nil)
+		failed, err := l.run(steps)
 		fired := fsys.Fired()
 		fsys.SetPlan(faultfs.Plan{})
 		if l.c != nil {
