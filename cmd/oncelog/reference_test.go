@@ -23,6 +23,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/admin"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/reference"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/serve"
+	"github.com/oncelog/oncelog/internal/test/port"
 )
 
 var writeDocs = flag.Bool("docs", false, "write the generated pages of the manual instead of checking them")
@@ -140,7 +141,9 @@ func checkDefaults(t *testing.T, b *broker.Broker) {
 // checkExported checks that each metric that a node exports was found in the source, with its type.
 func checkExported(t *testing.T, b *broker.Broker, metrics []reference.Metric) {
 	clientForReference(t, b)
-	address := unusedAddress(t)
+	ports, err := port.Reserve(1)
+	noError(t, err)
+	address := ports[0].String()
 	a, err := admin.Start(admin.Options{Address: address, Logger: slog.New(slog.DiscardHandler)})
 	noError(t, err)
 	defer a.Close()
@@ -159,12 +162,4 @@ func checkExported(t *testing.T, b *broker.Broker, metrics []reference.Metric) {
 	if len(exported) < 40 {
 		t.Errorf("only %d metrics were compared", len(exported))
 	}
-}
-
-// unusedAddress returns a loopback address whose port was free a moment ago.
-func unusedAddress(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	noError(t, err)
-	noError(t, l.Close())
-	return l.Addr().String()
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/bench/peers/internal/model"
+	"github.com/oncelog/oncelog/internal/test/port"
 )
 
 // broker is one of the programs that are compared, with its nodes.
@@ -42,18 +42,15 @@ const (
 	stopMax  = 2 * time.Minute
 )
 
-// place gives the broker its nodes, each with free ports and a directory below dir.
-func (b *broker) place(dir string, nodes int) (err error) {
+// place gives the broker its nodes, each with its own ports and a directory below dir.
+func (b *broker) place(dir string, nodes int) error {
 	for id := 1; id <= nodes; id++ {
-		n := &node{id: id, dir: filepath.Join(dir, strconv.Itoa(id))}
-		for _, address := range []*string{&n.address, &n.peerListener, &n.controllerAddress} {
-			l, refused := net.Listen("tcp", "127.0.0.1:0")
-			if refused != nil {
-				return refused
-			}
-			defer func() { err = errors.Join(err, l.Close()) }() // held, so that the next one differs
-			*address = l.Addr().String()
+		ports, err := port.Reserve(3)
+		if err != nil {
+			return err
 		}
+		n := &node{id: id, dir: filepath.Join(dir, strconv.Itoa(id)),
+			address: ports[0].String(), peerListener: ports[1].String(), controllerAddress: ports[2].String()}
 		n.peerAddress = n.peerListener
 		b.nodes = append(b.nodes, n)
 	}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/test/databases/postgres"
+	"github.com/oncelog/oncelog/internal/test/port"
 	"github.com/oncelog/oncelog/internal/test/tutorial"
 )
 
@@ -38,15 +39,14 @@ func TestGuide(t *testing.T) {
 	}
 	_, err := connect(t, "postgres", postgres.DataSource(shared.Sockets)).ExecContext(t.Context(), "DROP TABLE IF EXISTS orders, oncelog_transactions")
 	check(t, err)
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	ports, err := port.Reserve(1)
 	check(t, err)
-	check(t, free.Close())
 	steps, err := tutorial.Steps(guide)
 	if err != nil || len(steps) < 5 {
 		t.Fatalf("the guide has %d commands: %v", len(steps), err)
 	}
 	for _, step := range steps {
-		cmd := exec.CommandContext(t.Context(), "bash", "-c", strings.ReplaceAll(step.Command, "localhost:8080", free.Addr().String()))
+		cmd := exec.CommandContext(t.Context(), "bash", "-c", strings.ReplaceAll(step.Command, "localhost:8080", ports[0].String()))
 		cmd.Dir = dir
 		cmd.Env = []string{"HOME=" + dir, "PATH=" + shared.Programs + ":" + os.Getenv("PATH"), "DATABASE=" + postgres.DataSource(shared.Sockets)}
 		cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -60,7 +60,7 @@ func TestGuide(t *testing.T) {
 		}
 		if err == nil && strings.HasPrefix(step.Command, "kill") {
 			eventually(t, "the service has ended", func() bool {
-				conn, err := net.Dial("tcp", free.Addr().String())
+				conn, err := net.Dial("tcp", ports[0].String())
 				return err != nil || conn.Close() != nil
 			})
 		}

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/port"
 )
 
 // addresses are those of a broker's listeners, without and with passwords.
@@ -175,12 +177,11 @@ func ports(first, n int) (all []int, err error) {
 			all = append(all, first+i)
 			continue
 		}
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		reserved, err := port.Reserve(1)
 		if err != nil {
 			return nil, err
 		}
-		defer l.Close()
-		all = append(all, l.Addr().(*net.TCPAddr).Port)
+		all = append(all, int(reserved[0].Port()))
 	}
 	return all, nil
 }

@@ -7,13 +7,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/port"
 )
 
 // programLimit is the longest time that a Java program may take.
@@ -103,14 +104,13 @@ func decodeLines[T any](t *testing.T, b []byte) []T {
 // freePorts returns unused ports of 127.0.0.1.
 func freePorts(t *testing.T, n int) []int {
 	t.Helper()
+	reserved, err := port.Reserve(n)
+	if err != nil {
+		t.Fatal(err)
+	}
 	var ports []int
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		ports = append(ports, l.Addr().(*net.TCPAddr).Port)
+	for _, address := range reserved {
+		ports = append(ports, int(address.Port()))
 	}
 	return ports
 }

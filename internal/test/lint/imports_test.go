@@ -24,6 +24,7 @@ var allowedImports = map[string][]string{
 	"internal/ctxlock":         {},
 	"internal/overlap":         {},
 	"internal/wire":            {},
+	"internal/test/port":       {},
 	"internal/test/sample":     {},
 	"internal/test/tutorial":   {},
 	"internal/eventlog":        {"internal/text", "log/storage"},
@@ -149,7 +150,7 @@ var allowedImports = map[string][]string{
 	// Segments in a bucket.
 	"log/bucket":                     {"log/storage", "internal/bufpool", "internal/vfs"},
 	"log/bucket/s3bucket":            {"log/bucket"},
-	"internal/test/s3test":           {},
+	"internal/test/s3test":           {"internal/test/port"},
 	"cmd/oncelog/internal/bucketurl": {"log/bucket", "log/bucket/s3bucket", "internal/vfs"},
 	"internal/test/tierbench":        {"", "batch", "bench", "log/bucket", "log/bucket/s3bucket", "internal/stats", "internal/test/s3test", "internal/tier/membucket"},
 	"internal/tier/membucket":        {"log/bucket"},

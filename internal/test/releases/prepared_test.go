@@ -6,7 +6,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -23,6 +22,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cluster"
+	"github.com/oncelog/oncelog/internal/test/port"
 )
 
 var oldCommand = flag.String("releases.old", "", "the command of release 0.3.0, which has no two-phase commit")
@@ -185,9 +185,8 @@ func TestOld_MixedCluster(t *testing.T) {
 	root, peers, numbers := t.TempDir(), map[int32]string{}, []int32{1, 2, 3}
 	var list []string
 	for _, node := range numbers {
-		l := must(net.Listen("tcp", "127.0.0.1:0"))
-		peers[node], list = l.Addr().String(), append(list, fmt.Sprintf("%d=%s", node, l.Addr()))
-		check(l.Close())
+		peers[node] = must(port.Reserve(1))[0].String()
+		list = append(list, fmt.Sprintf("%d=%s", node, peers[node]))
 	}
 	dirOf := func(node int32) string { return filepath.Join(root, fmt.Sprint("n", node)) }
 	flagsOf := func(node int32) []string {

@@ -4,13 +4,14 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/port"
 )
 
 // Seaweed is a running SeaweedFS.
@@ -125,17 +126,13 @@ func call(method, url, body string) error {
 	return err
 }
 
-// FreeAddresses returns n loopback addresses whose ports were free a moment ago.
+// FreeAddresses reserves n loopback addresses.
 func FreeAddresses(n int) (addresses []string, err error) {
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			return nil, err
-		}
-		defer l.Close()
-		addresses = append(addresses, l.Addr().String())
+	reserved, err := port.Reserve(n)
+	for _, address := range reserved {
+		addresses = append(addresses, address.String())
 	}
-	return addresses, nil
+	return addresses, err
 }
 
 func portOf(address string) string { return address[strings.LastIndexByte(address, ':')+1:] }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"net"
 	"net/http"
 	"path/filepath"
 	"regexp"
@@ -16,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/oncelog/oncelog/broker"
+	"github.com/oncelog/oncelog/internal/test/port"
 )
 
 // get returns the status and the text of a page.
@@ -35,12 +35,11 @@ func get(t *testing.T, url string) (int, string) {
 
 // TestServe_Admin: the admin address has the state of the broker and its metrics.
 func TestServe_Admin(t *testing.T) {
-	free, err := net.Listen("tcp", "127.0.0.1:0")
+	ports, err := port.Reserve(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	address := free.Addr().String()
-	free.Close()
+	address := ports[0].String()
 	s := &serving{dir: filepath.Join(t.TempDir(), "data"), admin: address, options: broker.Options{AutoCreateTopics: true}}
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
