@@ -8,14 +8,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/scan"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
@@ -27,7 +25,7 @@ type shareConsumer struct {
 	remoteConsumer
 	member  *kgo.Client
 	feed    *shareFeed
-	answers atomic.Int64 // to ShareFetch
+	answers shareAnswers
 
 	mu      sync.Mutex
 	refused error // the first acknowledgement that has failed since the last look
@@ -81,7 +79,7 @@ func (c *consumer) runShare(ctx context.Context, places bool) (err error) {
 func (s *shareConsumer) join(ctx context.Context) (err error) {
 	s.feed = newShareFeed(s.max)
 	options := append(s.feed.options(), kgo.ShareGroup(s.shareGroup), kgo.ConsumeTopics(s.source.topics...),
-		kgo.ShareAckCallback(s.acknowledged), kgo.FetchMaxWait(shareWait), kgo.WithHooks(s))
+		kgo.ShareAckCallback(s.acknowledged), kgo.FetchMaxWait(shareWait), kgo.WithHooks(&s.answers))
 	if s.member, err = s.broker.Client(options...); err != nil {
 		return err
 	}
@@ -153,32 +151,20 @@ func (s *shareConsumer) place(ctx context.Context, partitions []listedPartition)
 	return nil
 }
 
-const (
-	// shareWait is how long the broker waits for records.
-	shareWait = 200 * time.Millisecond
-	// idleAnswers is the number of responses without records after which the group has nothing more. Kafka
-	// returns none while it loads the state of a partition.
-	idleAnswers = 3
-)
-
-// OnBrokerRead counts the responses to ShareFetch.
-func (s *shareConsumer) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, err error) {
-	if key == int16(kmsg.ShareFetch) && err == nil {
-		s.answers.Add(1)
-	}
-}
+// shareWait is how long the broker waits for records.
+const shareWait = 200 * time.Millisecond
 
 // printAll prints records until the group has no more, or with --follow until ctx ends.
 func (s *shareConsumer) printAll(ctx context.Context) error {
 	for s.moved = time.Now(); !s.full(); {
-		idle := s.answers.Load() >= idleAnswers
+		idle := s.answers.isIdle()
 		fetched, err := s.printNext(ctx)
 		switch {
 		case err != nil || ctx.Err() != nil:
 			return cmp.Or(err, ctx.Err())
 		case fetched || s.follow:
 			s.moved = time.Now()
-			s.answers.Store(0)
+			s.answers.reset()
 		case idle:
 			return nil
 		case time.Since(s.moved) > s.broker.Timeout:
