@@ -201,7 +201,7 @@ func (s *shareConsumer) printNext(ctx context.Context) (fetched bool, err error)
 		case ofGroup && s.follow && !isRefusal(session.Err): // the client joins again
 		case ofGroup:
 			return false, fmt.Errorf("share group %q: %w", s.shareGroup, session.Err)
-		default:
+		case !errors.Is(e.Err, context.DeadlineExceeded):
 			return false, fmt.Errorf("read %s-%d: %w", e.Topic, e.Partition, e.Err)
 		}
 	}

@@ -38,7 +38,7 @@ func (a *shareAnswers) reset() {
 	clear(a.counts)
 }
 
-// isIdle reports whether the group has nothing more. The client asks the brokers in turn, so all of them
+// isIdle reports whether the group has nothing more. The client asks the brokers round-robin, so all of them
 // have been asked when one has answered several times.
 func (a *shareAnswers) isIdle() bool {
 	a.mu.Lock()

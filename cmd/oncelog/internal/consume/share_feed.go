@@ -2,7 +2,6 @@ package consume
 
 import (
 	"context"
-	"errors"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -70,7 +69,7 @@ func (f *shareFeed) next(ctx context.Context, member *kgo.Client) (records []*kg
 	f.polling.Lock()
 	if f.complete.Err() == nil {
 		for _, e := range member.PollFetches(ctx).Errors() {
-			if !errors.Is(e.Err, context.Canceled) && !errors.Is(e.Err, context.DeadlineExceeded) {
+			if e.Err != ctx.Err() { // An error of the group may wrap the same value, and must be kept.
 				failures = append(failures, e)
 			}
 		}

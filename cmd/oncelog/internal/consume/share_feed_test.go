@@ -16,7 +16,7 @@ type slowPoll struct{}
 
 func (slowPoll) OnFetchRecordUnbuffered(*kgo.Record, bool) { time.Sleep(50 * time.Millisecond) }
 
-// Members take one, two and three records in turn. Each record is delivered once, to the member that wants it.
+// Successive members take one, two and three records. Each record is delivered once, to the member that wants it.
 func TestShareFeed_FetchesNothingBeyondTheLimit(t *testing.T) {
 	must := func(err error) {
 		t.Helper()
