@@ -232,7 +232,7 @@ func (l *life) check(t *testing.T, what string, fsys vfs.FS, failed string, powe
 func TestKill_EveryOperation(t *testing.T) {
 	// The number of operations varies, because workers may run late and find less to do. They are
 	// counted from the start of each step, so that this cannot skip a short step.
-	const spare = 3
+	const spare = 20
 	kills := 0
 	for i, s := range steps {
 		before := kills
