@@ -16,7 +16,7 @@ import (
 type Room struct {
 	keeper Keeper // set by Keep; nil: no shortage is ever declared, because nothing would end it
 
-	short atomic.Bool
+	short atomic.Bool   // changed with mu held, together with began
 	given atomic.Int64  // how often the keeper released its space
 	mu    sync.Mutex    // leaf
 	began chan struct{} // closed during a shortage; nil if no goroutine asked for it
@@ -41,11 +41,11 @@ func (r *Room) Given() {
 
 // RunOut begins a shortage, because there is no space for data that was accepted.
 func (r *Room) RunOut() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if r.keeper == nil || r.short.Swap(true) {
 		return
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
 	if r.began == nil {
 		r.began = make(chan struct{})
 	}
