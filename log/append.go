@@ -184,7 +184,7 @@ var errKeptOut = errors.New("log: appends are kept out")
 func (l *Log) retryAppend(ctx context.Context, a *Appended, r *request, d *batch.Draft, err error) error {
 	relief := relief{log: l}
 	for err != nil {
-		if r.try && (err == wal.ErrNoBuffer || err == errUnsealed || err == errBacklog) {
+		if r.try && (errors.Is(err, wal.ErrNoBuffer) || err == errUnsealed || err == errBacklog) {
 			return ErrBusy
 		}
 		if err != errKeptOut {
@@ -310,7 +310,11 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 
 // again waits for what an append lacked, and reports whether to try it again.
 func (l *Log) again(ctx context.Context, err error) (bool, error) {
-	if lacking, ok := err.(*roomError); ok {
+	switch lacking := err.(type) {
+	case wal.NoBufferError:
+		err = l.waitMemory(ctx, lacking.Freed)
+		return err == nil, err
+	case *roomError:
 		if err = lacking.await(ctx, l); err == nil {
 			return true, nil
 		}
@@ -318,8 +322,6 @@ func (l *Log) again(ctx context.Context, err error) (bool, error) {
 	switch err {
 	case errNoWriter:
 		err = l.makeWriter(ctx)
-	case wal.ErrNoBuffer:
-		err = l.waitMemory(ctx)
 	case errUnsealed:
 		err = l.relieve(ctx)
 	case errBacklog:

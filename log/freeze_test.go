@@ -6,8 +6,6 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // ended runs an append and returns a function for its result, which is nil while the append
@@ -68,28 +66,4 @@ func eitherWayHere(t *testing.T, test func(b *bed)) {
 	b := newDirectBed(t, Config{})
 	b.back()
 	test(b)
-}
-
-// TestWaitMemory_LogFails checks that an append that waits for memory held by other logs ends
-// when its own log fails.
-func TestWaitMemory_LogFails(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b := newDirectBed(t, Config{})
-		b.back()
-		others, err := b.o.Backing.Writer(DurabilityFsync)
-		for err == nil { // as other logs do
-			_, _, err = others.Reserve(wal.NewBuffer(nil, wal.Identity{}), 0, 0, 1)
-		}
-		if err != wal.ErrNoBuffer {
-			t.Fatal(err)
-		}
-		result := ended(t, context.Background(), b.l)
-		if err := result(); err != nil {
-			t.Fatal(err)
-		}
-		failed := b.l.latch("write", errors.New("broken"))
-		if err := result(); !errors.Is(err, failed) {
-			t.Errorf("ended with %v", err)
-		}
-	})
 }

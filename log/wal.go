@@ -83,7 +83,7 @@ func (l *Log) Ordered() bool { return l.journal() != nil }
 // journal returns the journal that the log's appends go through, or nil.
 func (l *Log) journal() *wal.Journal { return l.writer.Load().Journal() }
 
-// reserveLocked finds where an append of size bytes lands. It returns wal.ErrNoBuffer if the
+// reserveLocked finds where an append of size bytes lands. It returns a wal.NoBufferError if the
 // append has to wait for memory, and errNoWriter before the first append.
 func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 	w := l.writer.Load()
@@ -268,10 +268,11 @@ func (l *Log) journalRoom(j *wal.Journal) error {
 	return nil
 }
 
-// waitMemory waits until there may be memory again, or the log takes no appends.
-func (l *Log) waitMemory(ctx context.Context) error {
-	writer := l.writer.Load()
-	if writer.Freed() == nil {
+// waitMemory waits until there may be memory again, or the log takes no appends. freed is the channel
+// with which the append was refused.
+func (l *Log) waitMemory(ctx context.Context, freed <-chan struct{}) error {
+	j := l.journal()
+	if j == nil { // the level has changed, and the append may no longer need memory
 		return nil
 	}
 	w := l.front.register(FrontierDurable, math.MaxInt64, false, WaitsForMemory) // woken when the log fails or closes
@@ -282,24 +283,17 @@ func (l *Log) waitMemory(ctx context.Context) error {
 	l.metrics.memoryWaits.Add(1)
 	l.o.Workers.memory.waiting.Add(1)
 	defer l.o.Workers.memory.waiting.Add(-1)
-	freed, j := writer.Freed(), writer.Journal()
-	if j != nil {
-		j.TryFlush() // only what the journal holds can be written back
-	}
+	j.TryFlush() // only what the journal holds can be written back
 	l.o.Workers.pressed()
 	if l.o.Workers.manual {
 		return l.helpMemory(freed)
-	}
-	var stuck <-chan struct{}
-	if j != nil {
-		stuck = j.Stuck()
 	}
 	select {
 	case <-freed:
 		return l.life.latched()
 	case <-w.ready: // the append is tried again, and returns the error
 		return nil
-	case <-stuck:
+	case <-j.Stuck():
 		return fmt.Errorf("%w: memory for appends is used up, and the journal, which is full, cannot take it", ErrNoSpace)
 	case <-l.o.Workers.room.Short():
 		return fmt.Errorf("%w: memory for appends is used up, and cannot be written into the segments", ErrNoSpace)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
 // memoryWork is the part of Workers for write buffers. They write them to the segments in large
@@ -107,15 +108,27 @@ func (w *Workers) releasable() {
 	}
 }
 
+// releaseRetry is the time after which memory is requested again for appends that still wait. A write may
+// have lacked a file descriptor, and nothing reports when one is free.
+const releaseRetry = 100 * time.Millisecond
+
 // writeLoop ends when stop is closed.
 func (w *Workers) writeLoop(s *writeShard) {
+	retry := time.NewTimer(releaseRetry)
+	retry.Stop()
+	defer retry.Stop()
 	for {
 		select {
 		case <-s.ready:
+		case <-retry.C:
+			w.releasable()
 		case <-w.stop:
 			return
 		}
 		for w.writeShard(s) {
+		}
+		if w.memory.waiting.Load() > 0 {
+			retry.Reset(releaseRetry)
 		}
 	}
 }

@@ -21,9 +21,17 @@ const (
 // flush.
 const LargeBytes = 256 << 10
 
-// ErrNoBuffer reports that no memory is free for an append. It has to wait; the log is
-// unchanged.
+// ErrNoBuffer is wrapped by every NoBufferError.
 var ErrNoBuffer = errors.New("wal: no write buffer is free")
+
+// NoBufferError reports that no memory is free for an append, which has to wait. The log is unchanged.
+type NoBufferError struct {
+	// Freed is closed by any release of memory since the refusal, even if the wait has not begun yet.
+	Freed <-chan struct{}
+}
+
+func (NoBufferError) Error() string { return ErrNoBuffer.Error() }
+func (NoBufferError) Unwrap() error { return ErrNoBuffer }
 
 // Writer takes the appends of one log at one level of durability. It decides where each is
 // stored, and queues it in the commit journal. The zero value is for a log without write
@@ -60,7 +68,7 @@ func (w *Writer) Leave() {
 
 // Reserve returns where the next append is stored. It has size bytes and the given offset, and
 // goes to byte pos of the segment that has the write buffer b. pressed reports that there is
-// no memory for it although it is small enough. Then Reserve returns ErrNoBuffer at level
+// no memory for it although it is small enough. Then Reserve returns a NoBufferError at level
 // fsync, where the journal needs the copy in memory; at level os the append goes to the
 // segment file.
 func (w *Writer) Reserve(b *Buffer, pos, offset int64, size int) (at Target, pressed bool, err error) {
@@ -71,10 +79,15 @@ func (w *Writer) Reserve(b *Buffer, pos, offset int64, size int) (at Target, pre
 		return TargetSegment, false, nil
 	case b.Reserve(w.memory, pos, offset, size):
 		return TargetBuffer, false, nil
-	case w.journal != nil:
-		return 0, true, ErrNoBuffer
+	case w.journal == nil:
+		return TargetSegment, true, nil
 	}
-	return TargetSegment, true, nil
+	// The channel reports only later releases, so the attempt that decides must follow it.
+	freed := w.memory.Freed()
+	if b.Reserve(w.memory, pos, offset, size) {
+		return TargetBuffer, false, nil
+	}
+	return 0, true, NoBufferError{Freed: freed}
 }
 
 // RoomFor returns the size to reserve for several batches that are put into the write buffer
@@ -111,14 +124,4 @@ func (w *Writer) SyncCut() error {
 		}
 	}
 	return nil
-}
-
-// Freed returns a channel that is closed when memory is released after the call, or nil if
-// appends need no memory. It takes no lock. To wait for memory: get the channel, append again,
-// then wait.
-func (w *Writer) Freed() <-chan struct{} {
-	if w == nil || w.memory == nil {
-		return nil
-	}
-	return w.memory.Freed()
 }

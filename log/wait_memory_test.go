@@ -1,0 +1,98 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/internal/wal"
+)
+
+// takeMemory takes all free memory for appends, as other logs do, and returns a function that releases it.
+func (b *bed) takeMemory() (release func()) {
+	b.t.Helper()
+	var taken []*wal.Buffer
+	others, err := b.o.Backing.Writer(DurabilityFsync)
+	for err == nil {
+		buffer := wal.NewBuffer(nil, wal.Identity{})
+		taken = append(taken, buffer)
+		_, _, err = others.Reserve(buffer, 0, 0, 1)
+	}
+	if !errors.Is(err, wal.ErrNoBuffer) {
+		b.t.Fatal(err)
+	}
+	return func() {
+		for _, buffer := range taken {
+			buffer.Forget()
+		}
+	}
+}
+
+// TestWaitMemory_LogFails checks that an append that waits for memory held by other logs ends
+// when its own log fails.
+func TestWaitMemory_LogFails(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newDirectBed(t, Config{})
+		b.back()
+		b.takeMemory()
+		result := ended(t, t.Context(), b.l)
+		succeed(t, result())
+		failed := b.l.latch("write", errors.New("broken"))
+		if err := result(); !errors.Is(err, failed) {
+			t.Errorf("ended with %v", err)
+		}
+	})
+}
+
+// TestWaitMemory_ReleasedBeforeTheWait releases all memory after an append was refused, and before it
+// begins to wait. No later release will wake it.
+func TestWaitMemory_ReleasedBeforeTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		b := newDirectBed(t, Config{})
+		b.back()
+		succeed(t, b.l.makeWriter(ctx))
+		release := b.takeMemory()
+		b.l.appendMu.Lock()
+		_, refusal := b.l.reserveLocked(0, 100)
+		b.l.appendMu.Unlock()
+		release()
+		began := time.Now()
+		if again, err := b.l.again(ctx, refusal); !again || time.Since(began) > 0 {
+			t.Errorf("the wait ended after %v with %v, want another attempt at once", time.Since(began), err)
+		}
+	})
+}
+
+// TestWaitMemory_NoDescriptorLeft checks that an append gets its memory although the first attempts to
+// write the buffer back find no file descriptor.
+func TestWaitMemory_NoDescriptorLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		b := newDirectBed(t, Config{})
+		faults := faultfs.New(b.fs, faultfs.Plan{})
+		b.o.FS = faults
+		b.backWith(4 << 10)
+		record := plain(1, strings.Repeat("x", 3000))
+		b.append(record)
+		succeed(t, second(b.l.Checkpoint(ctx)))
+		succeed(t, b.l.releaseBuffer())
+		b.append(record)
+		synctest.Wait()
+		const shortage = 10 * time.Second
+		faults.SetPlan(faultfs.FailFrom(0, syscall.EMFILE, faultfs.Open))
+		b.o.Files.Relieve(syscall.EMFILE)
+		time.AfterFunc(shortage, func() { faults.SetPlan(faultfs.Plan{}) })
+		began := time.Now()
+		if _, err := b.l.Append(ctx, record, AppendOptions{}); err != nil || time.Since(began) < shortage {
+			t.Errorf("the append ended after %v with %v, want success after the shortage", time.Since(began), err)
+		}
+	})
+}
