@@ -88,8 +88,12 @@ func (s *journalSpace) freeLocked(ctx context.Context) error {
 			// If that topic comes back, what the half has of it may be needed.
 			return fmt.Errorf("free half of the journal: %w: the manifest is in doubt", log.ErrOutcomeUnknown)
 		}
+		if errs == nil {
+			errs = j.Free(mark) // on a file system that copies on write, this needs space too
+		}
 		if errs != nil {
 			switch {
+			case j.Err() != nil: // the journal has failed already
 			case errors.Is(segment.NoSpace(errs), log.ErrNoSpace):
 				if c.reserve.GiveHalf() { // without the journal no transaction ends
 					continue
@@ -100,9 +104,6 @@ func (s *journalSpace) freeLocked(ctx context.Context) error {
 				errs = j.Fail("free half of the journal", errs)
 			}
 			return errs
-		}
-		if err := j.Free(mark); err != nil {
-			return err
 		}
 	}
 }
