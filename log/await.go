@@ -15,8 +15,8 @@ import (
 // closed; ErrTruncated if a truncation removed the records. Await allocates nothing in
 // steady state.
 func (l *Log) Await(ctx context.Context, end int64, level Durability) error {
+	p := l.front.upTo()
 	if max(level, l.level()) == DurabilityFsync {
-		p := l.front.upTo()
 		if p.offset < end {
 			return ErrTruncated
 		}
@@ -25,7 +25,7 @@ func (l *Log) Await(ctx context.Context, end int64, level Durability) error {
 			return unsure(err)
 		}
 	}
-	return unsure(l.Wait(ctx, FrontierHighWatermark, end))
+	return unsure(l.front.waitFor(ctx, &l.life, FrontierHighWatermark, promise{end, p.era}))
 }
 
 // unsure returns ErrOutcomeUnknown with the cause, for an append whose write or wait

@@ -12,24 +12,40 @@ import (
 // is closed, and, for every frontier but the log start, when an I/O error has disabled
 // appends. It allocates nothing in steady state.
 func (l *Log) Wait(ctx context.Context, f Frontier, offset int64) error {
-	if l.Frontiers().Of(f) >= offset {
-		return nil
+	return l.front.waitFor(ctx, &l.life, f, promise{offset: offset})
+}
+
+// waitFor waits until a frontier has reached the offset of p. If p has an era, it returns ErrTruncated
+// once a truncation has removed the record below that offset.
+func (f *frontiers) waitFor(ctx context.Context, life *lifecycle, which Frontier, p promise) error {
+	if done, err := f.settled(which, p); done {
+		return err
 	}
-	w := l.front.register(f, offset, false, WaitsForNothing)
-	defer l.front.deregister(w)
+	w := f.register(which, p.offset, false, WaitsForNothing)
+	defer f.deregister(w)
 	for {
 		// Read the frontier again after registering: a goroutine that moves it later sees
 		// the waiter, and an earlier move is seen here.
-		if l.Frontiers().Of(f) >= offset {
-			return nil
+		if done, err := f.settled(which, p); done {
+			return err
 		}
-		if err := l.life.stopped(f); err != nil {
+		if err := life.stopped(which); err != nil {
 			return err
 		}
 		if err := w.await(ctx); err != nil {
 			return err
 		}
 	}
+}
+
+// settled reports whether waitFor is done, and its result. It checks the era last, because no other
+// batch gets the offset before the era has ended.
+func (f *frontiers) settled(which Frontier, p promise) (bool, error) {
+	reached := f.now().Of(which) >= p.offset
+	if p.era != nil && p.era.took(p.offset) {
+		return true, ErrTruncated
+	}
+	return reached, nil
 }
 
 // Subscribe sends a token to ready once the frontier has reached offset, and when the log
