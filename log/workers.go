@@ -128,15 +128,28 @@ func signal(ch chan struct{}) {
 	}
 }
 
+// retryInterval is the pause before background work that lacked space or a file descriptor is repeated.
+// Nothing reports when those are free again.
+const retryInterval = 100 * time.Millisecond
+
 // flushLoop ends when stop is closed.
 func (w *Workers) flushLoop() {
 	timer := time.NewTimer(wal.FlushInterval)
 	timer.Stop()
 	defer timer.Stop()
+	owed := map[*Log]bool{} // logs whose flush lacked space or a file descriptor
+	var retry <-chan time.Time
 	for {
+		if retry == nil && len(owed) > 0 {
+			retry = time.After(retryInterval)
+		}
 		select {
 		case <-w.dueCh:
 			timer.Reset(wal.FlushInterval)
+		case <-retry:
+			retry = nil
+			w.flushAgain(owed)
+			continue
 		case <-w.stop:
 			return
 		}
@@ -154,14 +167,31 @@ func (w *Workers) flushLoop() {
 			// Remove the log from the list before the flush: a later append that this
 			// flush does not include adds it again.
 			l.flushQueued.Store(false)
-			// After a failure the log has failed and has reported it.
-			_ = l.flush()
+			if passing(l.flush()) { // after any other error the log has failed and has reported it
+				owed[l] = true
+			}
 			w.flushes.Add(1)
 			due[i] = nil
 		}
 		w.mu.Lock()
 		w.spare = due
 		w.mu.Unlock()
+	}
+}
+
+// flushAgain repeats the flushes of logs, and removes those that need no further attempt. A shortage
+// that continues is not reported or counted again.
+func (w *Workers) flushAgain(owed map[*Log]bool) {
+	for l := range owed {
+		switch err := l.flushOnce(); {
+		case err == nil:
+			w.flushes.Add(1)
+		case l.life.latched() != nil:
+			_ = l.refused(err) // reports the failure; waiters get it from the log
+		case l.mayReopen(err) || passing(err):
+			continue
+		}
+		delete(owed, l)
 	}
 }
 

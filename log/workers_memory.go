@@ -108,13 +108,10 @@ func (w *Workers) releasable() {
 	}
 }
 
-// releaseRetry is the time after which memory is requested again for appends that still wait. A write may
-// have lacked a file descriptor, and nothing reports when one is free.
-const releaseRetry = 100 * time.Millisecond
-
-// writeLoop ends when stop is closed.
+// writeLoop ends when stop is closed. While appends wait, it keeps asking for memory, because a write
+// may have lacked a file descriptor.
 func (w *Workers) writeLoop(s *writeShard) {
-	retry := time.NewTimer(releaseRetry)
+	retry := time.NewTimer(retryInterval)
 	retry.Stop()
 	defer retry.Stop()
 	for {
@@ -128,7 +125,7 @@ func (w *Workers) writeLoop(s *writeShard) {
 		for w.writeShard(s) {
 		}
 		if w.memory.waiting.Load() > 0 {
-			retry.Reset(releaseRetry)
+			retry.Reset(retryInterval)
 		}
 	}
 }
