@@ -237,12 +237,12 @@ func (l *Log) moveStart(ctx context.Context, start int64) error {
 	}
 	l.front.setStart(start)
 	l.epochs.truncateStart(start)
+	l.front.wake()
 	if l.o.Checkpoints == nil { // only the leader epochs show the next opening that the segments below are not lost
 		if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {
 			return fmt.Errorf("write the leader epochs from %d on: %w", start, err)
 		}
 	}
-	l.front.wake()
 	return l.removal.below(start)
 }
 

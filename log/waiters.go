@@ -85,16 +85,18 @@ func (f *frontiers) removeLocked(i int) {
 	f.waitingCount.Add(-1)
 }
 
-// deregister removes the waiter. If it makes flushes, an unused token may have been the request
-// to make the next one, so it is passed on to another waiter.
+// deregister removes the waiter. If it makes flushes, and leaves with an unused token or before its
+// offset is durable, it may have been asked to make the next one. Another waiter is then asked instead.
 func (f *frontiers) deregister(w *waiter) {
 	f.remove(w)
+	unused := false
 	select {
 	case <-w.ready:
-		if w.leads {
-			f.lead()
-		}
+		unused = true
 	default:
+	}
+	if w.leads && (unused || w.offset > f.durable.Load()) {
+		f.lead()
 	}
 	if !w.left {
 		f.waiters.Put(w)
