@@ -12,20 +12,21 @@ import (
 // flushes all of them.
 //
 // Errors: ErrOutcomeUnknown, with the reason, if ctx ended or the log failed or was
-// closed; ErrTruncated if a truncation removed the records. Await allocates nothing in
-// steady state.
+// closed; ErrTruncated if a truncation removed the records, unless others took their offsets
+// before the call. Await allocates nothing in steady state.
 func (l *Log) Await(ctx context.Context, end int64, level Durability) error {
-	p := l.front.upTo()
-	if max(level, l.level()) == DurabilityFsync {
-		if p.offset < end {
-			return ErrTruncated
-		}
-		p.offset = end
+	p, flushes := l.front.upTo(), max(level, l.level()) == DurabilityFsync
+	// If no flush is needed and nothing was ever truncated, the records may be yet to come.
+	if p.offset < end && (flushes || l.front.firstEra.ended()) {
+		return ErrTruncated
+	}
+	p.offset = end
+	if flushes {
 		if err := l.waitDurable(ctx, p); err != nil {
 			return unsure(err)
 		}
 	}
-	return unsure(l.front.waitFor(ctx, &l.life, FrontierHighWatermark, promise{end, p.era}))
+	return unsure(l.front.waitFor(ctx, &l.life, FrontierHighWatermark, p))
 }
 
 // unsure returns ErrOutcomeUnknown with the cause, for an append whose write or wait

@@ -23,8 +23,8 @@ var (
 	// ErrOutcomeUnknown: the wait for durability ended early. The append is in
 	// the log and may survive a crash or not.
 	ErrOutcomeUnknown = errors.New("log: outcome unknown")
-	// ErrTruncated: a truncation removed the append before it was durable. It is not in
-	// the log.
+	// ErrTruncated: a truncation removed the append before it was durable or, for Await,
+	// visible. It is not in the log.
 	ErrTruncated = errors.New("log: truncated before it was safe")
 	// ErrUnexpectedEnd: another writer has appended since; see *UnexpectedEndError.
 	ErrUnexpectedEnd = errors.New("log: the log does not end where the append expects it")

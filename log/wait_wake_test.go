@@ -111,3 +111,37 @@ func TestWait_StartMovesDespiteError(t *testing.T) {
 		succeed(t, <-moved)
 	})
 }
+
+// TestAwait_TruncatedBeforeTheCall checks that Await does not wait for records that are already gone.
+func TestAwait_TruncatedBeforeTheCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		b := newBed(t, Config{Durability: DurabilityOS})
+		b.o.Replicated = true
+		b.reopen()
+		b.append(plain(1, "removed"))
+		succeed(t, b.l.Truncate(ctx, 0))
+		if err := b.l.Await(ctx, 1, DurabilityDefault); !errors.Is(err, ErrTruncated) {
+			t.Errorf("got %v, want ErrTruncated", err)
+		}
+	})
+}
+
+// TestRun_FlushLacksDescriptor checks that manual workers repeat a flush in their next run.
+func TestRun_FlushLacksDescriptor(t *testing.T) {
+	b := newDirectBed(t, Config{Durability: DurabilityFsync})
+	faults := faultfs.New(b.fs, faultfs.Plan{})
+	b.o.FS, b.o.Workers = faults, ManualWorkers()
+	b.reopen()
+	b.append(plain(1, "first"))
+	succeed(t, b.l.Roll())
+	succeed(t, second(b.l.Append(t.Context(), plain(1, "second"), AppendOptions{NoWait: true})))
+	for i, plan := range []faultfs.Plan{faultfs.FailFrom(0, syscall.EMFILE, faultfs.SyncDir), {}} {
+		faults.SetPlan(plan)
+		b.o.Workers.Run()
+		if got, want := b.l.Frontiers().Durable, int64(i+1); got != want {
+			t.Errorf("after run %d, %d records are durable, want %d", i+1, got, want)
+		}
+	}
+}

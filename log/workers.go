@@ -87,7 +87,9 @@ func (w *Workers) Run() {
 	w.mu.Unlock()
 	for _, l := range due {
 		l.flushQueued.Store(false)
-		_ = l.flush() // after a failure the log has failed and reported it
+		if passing(l.flush()) && l.life.latched() == nil { // otherwise the log has reported its failure
+			l.flushIfDue(DurabilityFsync, 0)
+		}
 	}
 	for _, l := range tasks {
 		_ = l.maintain()
@@ -204,7 +206,7 @@ func (w *Workers) taskLoop() {
 			return
 		}
 		for l := w.takeTask(); l != nil; l = w.takeTask() {
-			// After a failure the log has failed and has reported it.
+			// The log reports a failure. After a shortage, the next checkpoint seals the segments.
 			_ = l.maintain()
 		}
 	}

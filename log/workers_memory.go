@@ -137,8 +137,8 @@ func (w *Workers) writeMemory() {
 	}
 }
 
-// writeShard does the pending work of a shard and reports whether there was any. If it fails for a
-// log, that log has failed and reported it.
+// writeShard does the pending work of a shard and reports whether there was any. A log reports its
+// own failure, and keeps its memory after a shortage of space or file descriptors.
 func (w *Workers) writeShard(s *writeShard) bool {
 	s.mu.Lock()
 	writes, pressure := s.writes, s.pressure
