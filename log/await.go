@@ -17,7 +17,7 @@ import (
 func (l *Log) Await(ctx context.Context, end int64, level Durability) error {
 	p, flushes := l.front.upTo(), max(level, l.level()) == DurabilityFsync
 	// If no flush is needed and nothing was ever truncated, the records may be yet to come.
-	if p.offset < end && (flushes || l.front.firstEra.ended()) {
+	if p.offset < end && (flushes || l.front.wasTruncated()) {
 		return ErrTruncated
 	}
 	p.offset = end

@@ -31,6 +31,9 @@ func (f *frontiers) era() *era {
 	return &f.firstEra
 }
 
+// wasTruncated reports whether the log was truncated since it was loaded.
+func (f *frontiers) wasTruncated() bool { return f.lastEra.Load() != nil }
+
 // endEra begins the next era before the log is truncated at offset. The caller must
 // hold the append lock, call it before any append at that offset, and wake all waiters
 // afterwards.
