@@ -247,7 +247,7 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 		}
 		return err
 	}
-	r.header.LeaderEpoch = l.epochs.appended(end)
+	r.header.LeaderEpoch = l.epochs.next()
 	data, err := l.storeLocked(at, &r.header, r.batch, d)
 	if err == nil {
 		err = l.applyLocked(&r.header, r.markerOrNil(), data, r.now)
@@ -297,6 +297,7 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 			return err
 		}
 	}
+	l.epochs.appended(h.LeaderEpoch, h.BaseOffset)
 	pos, size := s.Size(), int64(h.Size)
 	l.writer.Load().Publish(data, s.Base, pos, h.Size, h.BaseOffset, h.NextOffset(), h.CRC)
 	s.Publish(size)

@@ -82,15 +82,21 @@ func (c *epochCache) known() []checkpoint.EpochEntry {
 	return nil
 }
 
-// appended returns the epoch that a leader stamps into a batch at offset: the latest one. If
-// there is none, or it is below least, that begins there.
-func (c *epochCache) appended(offset int64) int32 {
+// next returns the epoch that a leader stamps into its next batch: the latest one, or least if there is
+// none or it is lower.
+func (c *epochCache) next() int32 {
 	least := c.least.Load()
 	if newest := c.newest.Load(); newest != nil && newest.Epoch >= least {
 		return newest.Epoch
 	}
-	c.assign(least, offset)
 	return least
+}
+
+// appended records the epoch of a stored batch at offset, if it is a new one.
+func (c *epochCache) appended(epoch int32, offset int64) {
+	if newest := c.newest.Load(); newest == nil || newest.Epoch < epoch {
+		c.assign(epoch, offset)
+	}
 }
 
 // choose is assign for an epoch that the caller of the log chose. The caller counts the epochs

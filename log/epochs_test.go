@@ -4,9 +4,11 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // TestEpochCache checks Kafka's rules for assigning and truncating epochs.
@@ -193,4 +195,21 @@ func TestLoad_EpochsAfterLogEnd(t *testing.T) {
 		}
 		m.ok(m.l.Abandon())
 	}
+}
+
+// TestEpochs_RefusedAppend checks that an append without space does not record the epoch that the store
+// began. No batch has that epoch yet, so the caller can still choose a lower one.
+func TestEpochs_RefusedAppend(t *testing.T) {
+	b := newDirectBed(t, Config{})
+	faults := faultfs.New(b.fs, faultfs.Plan{})
+	b.o.FS = faults
+	b.reopen()
+	b.append(plain(1, "first"))
+	held{b.l}.AwaitEpoch(5)
+	faults.SetPlan(faultfs.FailFrom(0, syscall.ENOSPC, faultfs.Write))
+	if _, err := b.l.Append(t.Context(), plain(1, "refused"), AppendOptions{}); !errors.Is(err, ErrNoSpace) {
+		t.Fatalf("got %v, want ErrNoSpace", err)
+	}
+	faults.SetPlan(faultfs.Plan{})
+	succeed(t, b.l.BeginEpoch(3))
 }
