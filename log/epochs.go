@@ -232,7 +232,6 @@ func (c *epochCache) write(fsys vfs.FS, dir string) error {
 	name := filepath.Join(dir, EpochsName)
 	err := vfs.Replace(fsys, name, checkpoint.AppendEpochs(nil, entries))
 	if err != nil {
-		_ = fsys.Remove(name + ".tmp") // it may take up space; leaving it does no harm
 		c.mu.Lock()
 		c.dirty = true
 		c.mu.Unlock()

@@ -31,8 +31,6 @@ func (s *snapshotFiles) listing() *segment.Listing {
 func (s *snapshotFiles) store(file []byte, offset int64) error {
 	path := s.path(offset)
 	if err := vfs.Replace(s.env.FS, path, file); err != nil {
-		// A partial file takes up space on a full disk; leaving it does no harm.
-		_ = s.env.FS.Remove(path + ".tmp")
 		return segment.NoSpace(err)
 	}
 	if i, found := slices.BinarySearch(s.offsets, offset); !found {

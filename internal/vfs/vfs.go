@@ -87,12 +87,15 @@ var ErrTooLarge = errors.New("vfs: file larger than expected")
 // Replace replaces the content of a file atomically: after a crash at any time the file
 // has the complete old or new content. When it returns without error, the new content is
 // durable. Replace first writes a temporary file name+".tmp", with the same suffix as
-// Kafka.
+// Kafka, and removes it after an error.
 func Replace(fsys FS, name string, content []byte) error {
-	if err := WriteTemp(fsys, name+".tmp", content); err != nil {
-		return err
+	temp := name + ".tmp"
+	err := WriteTemp(fsys, temp, content)
+	if err == nil {
+		err = fsys.Rename(temp, name)
 	}
-	if err := fsys.Rename(name+".tmp", name); err != nil {
+	if err != nil {
+		_ = fsys.Remove(temp) // if it stays, it only takes up space
 		return err
 	}
 	return fsys.SyncDir(filepath.Dir(name))
