@@ -16,7 +16,8 @@ import (
 // before the call. Await allocates nothing in steady state.
 func (l *Log) Await(ctx context.Context, end int64, level Durability) error {
 	p, flushes := l.front.upTo(), max(level, l.level()) == DurabilityFsync
-	// If no flush is needed and nothing was ever truncated, the records may be yet to come.
+	// At DurabilityOS a caller may wait for records that are not appended yet. After a truncation, that
+	// looks the same as a wait for removed records, which must fail.
 	if p.offset < end && (flushes || l.front.wasTruncated()) {
 		return ErrTruncated
 	}

@@ -92,7 +92,8 @@ func (c *epochCache) next() int32 {
 	return least
 }
 
-// appended records the epoch of a stored batch at offset, if it is a new one.
+// appended records the epoch of a stored batch at offset, if it is a new one. It is separate from next
+// because an append that is refused must not begin an epoch.
 func (c *epochCache) appended(epoch int32, offset int64) {
 	if newest := c.newest.Load(); newest == nil || newest.Epoch < epoch {
 		c.assign(epoch, offset)
