@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/share"
 )
 
@@ -123,7 +122,7 @@ func (q *Queue) acknowledge(ctx context.Context, kind share.AckType, delay time.
 		}
 	}
 	for _, d := range deliveries {
-		if a := d.answer.Load(); a != nil && a.kind == kind && !(plant.Enabled && plant.Is(plant.AckEarly)) {
+		if a := d.answer.Load(); a != nil && a.kind == kind {
 			if err := a.ticket.Await(ctx); err != nil {
 				errs = append(errs, d.explain(err))
 			}

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/share"
 )
 
@@ -109,7 +108,7 @@ func (t *Txn) stageAccepted(ctx context.Context, listed bool) error {
 		if err == nil {
 			err = first.share.Stage(ctx, p.identity, guard, a.held)
 		}
-		if err != nil && !(plant.Enabled && plant.Is(plant.ExpiredCommits)) {
+		if err != nil {
 			t.lose(first.queue.explain(fmt.Errorf("accept records of %s: %w", first.TopicPartition, lockError(err))))
 			return nil
 		}

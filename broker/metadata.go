@@ -9,7 +9,6 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // metadata answers Metadata: the brokers, and the partitions of some or all topics.
@@ -63,7 +62,7 @@ func askedTopics(req *kmsg.MetadataRequest) []kmsg.MetadataRequestTopic {
 		if byID && (t.TopicID == [16]byte{} || ids[t.TopicID]) || !byID && names[textOf(t.Topic)] {
 			continue
 		}
-		if names[textOf(t.Topic)], ids[t.TopicID] = true, true; byID && !(plant.Enabled && plant.Is(plant.NameOverID)) {
+		if names[textOf(t.Topic)], ids[t.TopicID] = true, true; byID {
 			t.Topic = nil
 		}
 		asked = append(asked, t)

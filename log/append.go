@@ -173,7 +173,7 @@ func (l *Log) append(ctx context.Context, a *Appended, r *request, d *batch.Draf
 	if max(r.level, l.level()) != DurabilityFsync {
 		return nil
 	}
-	return r.acknowledge(ctx, l, a)
+	return r.acknowledge(ctx, l)
 }
 
 // errKeptOut reports that another goroutine keeps appends out for a while.

@@ -119,7 +119,7 @@ func (held) Acknowledge(ctx context.Context, s *Submission, o *AppendOptions) (f
 	r := request{level: o.Durability, noWait: o.NoWait, safe: s.safe, now: l.coarse()}
 	r.header.Decode(s.Batch)
 	s.log = nil
-	if s.Err = r.acknowledge(ctx, l, &s.Appended); s.Err != nil {
+	if s.Err = r.acknowledge(ctx, l); s.Err != nil {
 		return l
 	}
 	return nil

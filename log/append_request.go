@@ -5,7 +5,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
 )
 
@@ -104,16 +103,12 @@ func (r *request) stamp(greatest int64) {
 
 // acknowledge ends a published append that has to become durable: it waits for that, or with noWait
 // makes sure that a flush follows.
-func (r *request) acknowledge(ctx context.Context, l *Log, a *Appended) error {
-	switch {
-	case plant.Enabled && (plant.Is(plant.AcknowledgedBefore) || a.Duplicate && plant.Is(plant.DuplicateEarly)):
-	case r.noWait && !isBacklogged(l, r.header.Size):
+func (r *request) acknowledge(ctx context.Context, l *Log) error {
+	if r.noWait && !isBacklogged(l, r.header.Size) {
 		l.flushIfDue(r.level, r.header.Size)
-	default:
-		if err := l.waitDurable(ctx, r.safe); err != nil {
-			l.doubt(r)
-			return unsure(err)
-		}
+	} else if err := l.waitDurable(ctx, r.safe); err != nil {
+		l.doubt(r)
+		return unsure(err)
 	}
 	return nil
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/internal/ctxlock"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
@@ -69,10 +68,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	// In a log with a journal the point is at most the end of what the journal holds. The
 	// checkpoint does not wait for the journal, because a full journal may be waiting for
 	// this checkpoint.
-	end := reached
-	if !plant.Enabled || !plant.Is(plant.PointAhead) {
-		end = min(end, l.flushLimit().next)
-	}
+	end := min(reached, l.flushLimit().next)
 	if err := l.repairIndexes(); err != nil {
 		return Points{}, l.unwritten("write the indexes of", err)
 	}

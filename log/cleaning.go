@@ -14,7 +14,6 @@ import (
 	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -58,9 +57,6 @@ func (c cleaning) Secure(ctx context.Context) (cleaner.State, error) {
 	s, err := c.State()
 	if err == nil {
 		err = c.locked(ctx, c.tidy)
-	}
-	if plant.Enabled && plant.Is(plant.CleanedAhead) && err == nil {
-		return s, c.locked(ctx, l.sealAll)
 	}
 	for try := 0; err == nil; try++ {
 		if try == secureTries {

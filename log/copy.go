@@ -10,7 +10,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -99,9 +98,6 @@ func CutCopies(copies []*Copy) {
 func (c *Copy) Write(ctx context.Context, to CopyOptions) (Copied, error) {
 	if c.refused != nil {
 		return Copied{}, c.refused
-	}
-	if plant.Enabled && plant.Is(plant.CopyTorn) {
-		c.at = c.log.Frontiers()
 	}
 	c.to = to
 	c.made = Copied{Points: Points{RecoveryPoint: c.at.HighWatermark, LogStart: c.at.LogStart, HighWatermark: c.at.HighWatermark,

@@ -10,7 +10,6 @@ import (
 	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/logscan/repair"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/segment"
 )
@@ -39,7 +38,6 @@ func (s sender) Batches(from int64, missed bool, emit func([]byte) error) error 
 	}
 	out := continuation{next: from, epoch: batch.None, epochs: c.epochs, gapless: c.log.gapless(), emit: emit}
 	switch {
-	case plant.Enabled && plant.Is(plant.ThinnedCopied):
 	case !missed:
 		out.dropped = c.at.HighWatermark
 	case !out.gapless:

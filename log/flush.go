@@ -6,7 +6,6 @@ import (
 	"runtime"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 )
@@ -85,7 +84,7 @@ func (l *Log) flushLocked() error {
 		return l.latch("flush", err)
 	}
 	// The name of a new segment must be durable before anything in it counts.
-	if l.dirUnsync.Swap(false) && !(plant.Enabled && plant.Is(plant.NameNotSynced)) {
+	if l.dirUnsync.Swap(false) {
 		if err := l.o.FS.SyncDir(l.o.Dir); vfs.IsOutOfFiles(err) {
 			l.dirUnsync.Store(true)
 			return err
@@ -108,9 +107,6 @@ func (l *Log) syncSegments(at reach) error {
 	hurry := func() bool { return l.life.is(stageClosing) || l.flushQueued.Load() || l.front.isFlushAwaited() }
 	v := l.view.Load()
 	for i := max(v.find(l.filed.Load()), 0); i < len(v.segments); i++ {
-		if plant.Enabled && plant.Is(plant.AcknowledgedEarly) {
-			continue
-		}
 		s := v.segments[i]
 		if at.segment < 0 {
 			if err := s.SyncAhead(hurry); err != nil {

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/ordered"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
 )
 
@@ -192,7 +191,7 @@ func (f *frontiers) catchUpLocked(end int64) bool {
 	if safe := min(f.journaled.next, end); safe > durable && f.ordered {
 		f.durableLocked(safe)
 	}
-	if f.rule == followsEnd || plant.Enabled && plant.Is(plant.WatermarkEarly) && f.rule != followsCaller {
+	if f.rule == followsEnd {
 		f.raiseLocked(end)
 	} else {
 		f.deriveLocked()

@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
@@ -24,7 +23,7 @@ type gapCheck struct {
 // gapless reports whether every offset must have a batch: the log was never compacted, and
 // takes no batches that a leader compacted.
 func (l *Log) gapless() bool {
-	never := l.gaps.source.Gaps.None() && !l.swaps.compacted.Load() || plant.Enabled && plant.Is(plant.CleanedGapRefused)
+	never := l.gaps.source.Gaps.None() && !l.swaps.compacted.Load()
 	return never && (!l.config.Load().Compact || l.o.Partition.Internal())
 }
 
@@ -37,7 +36,7 @@ func (l *Log) checkGap(v *view, i int, from int64) error {
 		next = v.segments[i].Base
 		c.ReadableFrom = next
 	}
-	if from >= next || plant.Enabled && plant.Is(plant.GapPassed) {
+	if from >= next {
 		return nil
 	}
 	if i == 0 && l.remote(v.segments) {

@@ -7,7 +7,6 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
@@ -93,7 +92,7 @@ func nextPart(raw []byte, end, segmentBytes int64) (part, rest []byte, err error
 		case n == 0 && b.NextOffset() <= end:
 			raw = raw[len(b):]
 			continue
-		case n == 0 && b.BaseOffset() != end && !(plant.Enabled && plant.Is(plant.GapApplied)):
+		case n == 0 && b.BaseOffset() != end:
 			return nil, nil, fmt.Errorf("%w: offset %d, the log ends at %d", ErrUnexpectedOffset, b.BaseOffset(), end)
 		case n > 0 && (int64(n+len(b)) > segmentBytes || b.NextOffset()-end > math.MaxInt32):
 			return raw[:n], raw[n:], nil

@@ -10,7 +10,6 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -41,10 +40,7 @@ func (l *Log) newestSnapshot(listing *segment.Listing, head, offset int64, bad f
 		b, err := vfs.ReadFile(l.o.FS, listing.SnapshotPath(at), logscan.SnapshotMax)
 		if err == nil {
 			var t *producerstate.Table
-			idle := int64(0) // keeps all producers, because their idle time is unknown
-			if plant.Enabled && plant.Is(plant.ProducersAged) {
-				idle = l.config.Load().ProducerExpiration.Milliseconds()
-			}
+			const idle = 0 // keeps all producers, because their idle time is unknown
 			if t, err = producerstate.LoadSnapshot(options, b, l.o.Now().UnixMilli(), idle); err == nil {
 				return t, at, nil
 			}

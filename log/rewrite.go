@@ -11,7 +11,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -39,7 +38,7 @@ func (p *postponed) isOwed() bool { return p.any.Load() || p.unsettled.Load() }
 // the log is as durable as before the crash.
 func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
 	l := p.log
-	if l.o.Clean || plant.Enabled && plant.Is(plant.NotRewritten) {
+	if l.o.Clean {
 		return nil
 	}
 	mayWait := l.level() == DurabilityOS && !l.o.Journaled
@@ -76,9 +75,6 @@ func (p *loader) postpone(s byteRange) {
 	l.postponed.ranges = append(l.postponed.ranges, s)
 	l.postponed.any.Store(true)
 	l.recoveryPoint = min(l.recoveryPoint, l.o.Points.RecoveryPoint)
-	if plant.Enabled && plant.Is(plant.BehindDurable) {
-		return
-	}
 	if l.front.doubt(l.recoveryPoint); p.pace == paceBehind {
 		l.filed.Store(l.recoveryPoint)
 	}
@@ -233,9 +229,6 @@ func (l *Log) rewriteByteRange(ctx context.Context, s byteRange) error {
 	f, err := l.o.FS.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
-	}
-	if plant.Enabled && plant.Is(plant.BehindNotRewritten) {
-		s.from = s.to
 	}
 	err = vfs.Rewrite(l.o.FS, f, func(f vfs.File) error { return checkAgain(ctx, rewriting{f}, s.from, s.to) })
 	return errors.Join(err, f.Close())

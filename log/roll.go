@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 )
@@ -269,9 +268,6 @@ func (l *Log) seal(s sealing) error {
 // on the disk.
 func (l *Log) writeSnapshot(s *producerstate.Snapshot, offset int64) error {
 	file := encodeSnapshot(l, s)
-	if plant.Enabled && plant.Is(plant.SnapshotAhead) {
-		file = l.table.AppendSnapshot(nil)
-	}
 	l.snapshots.taken = l.AppendedBytes()
 	return l.storeSnapshot(file, offset)
 }

@@ -3,7 +3,6 @@ package log
 import (
 	"errors"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 )
@@ -29,7 +28,7 @@ func (m member) WriteShare(base, from, to int64) bool {
 	if errors.Is(err, wal.ErrNotDirect) {
 		return false
 	}
-	if err == nil && !(plant.Enabled && plant.Is(plant.ShareNameUnsynced)) && m.dirUnsync.Swap(false) {
+	if err == nil && m.dirUnsync.Swap(false) {
 		if err = m.o.FS.SyncDir(m.o.Dir); vfs.IsOutOfFiles(err) {
 			m.dirUnsync.Store(true)
 			return false
@@ -39,5 +38,5 @@ func (m member) WriteShare(base, from, to int64) bool {
 		_ = m.latch("write", err) // its waiters and later appends get the error
 		m.writeSoon()             // reports the event, which the flusher must not wait for
 	}
-	return err == nil || plant.Enabled && plant.Is(plant.ShareFailureIgnored)
+	return err == nil
 }

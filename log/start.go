@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/ctxlock"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -134,7 +133,7 @@ func (p startPass) eachOf(moves []*startMove, do func(*startMove)) {
 
 // commitStarts commits the starts that rise, if the logs are those of a cluster node.
 func commitStarts(moves []*startMove) {
-	if len(moves) == 0 || moves[0].log.o.role == nil || plant.Enabled && plant.Is(plant.StartLocal) {
+	if len(moves) == 0 || moves[0].log.o.role == nil {
 		return
 	}
 	var rising []*startMove
@@ -196,9 +195,6 @@ func (m *startMove) enter(ctx context.Context, shared sharedCheckpoints) error {
 	l := m.log
 	l.removal.entered = append(l.removal.entered, m.start)
 	m.points = l.points()
-	if plant.Enabled && plant.Is(plant.StartNotRecorded) {
-		m.points.LogStart = l.front.logStart.Load()
-	}
 	if shared != nil {
 		shared.Set(l.o.Partition, m.points)
 		return nil

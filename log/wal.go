@@ -9,7 +9,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/bufpool"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -182,9 +181,7 @@ func (l *Log) writeSynced(bufs [][]byte) error {
 	l.appendMu.write.Unlock()
 	if err == nil {
 		l.flushMu.Lock() // one sync of a file at a time
-		if plant.Enabled && plant.Is(plant.LargeUnsynced) {
-			err = nil
-		} else if err = s.Datasync(); err == nil && l.dirUnsync.Swap(false) {
+		if err = s.Datasync(); err == nil && l.dirUnsync.Swap(false) {
 			if err = l.o.FS.SyncDir(l.o.Dir); vfs.IsOutOfFiles(err) {
 				l.dirUnsync.Store(true)
 			}

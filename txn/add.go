@@ -7,7 +7,6 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -82,9 +81,6 @@ func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, list
 	// coordinator would never end that transaction, nor notice a loss where data is only
 	// in the page cache and the record was not durable. A concurrent call may just have
 	// added the partition, so the barrier is needed even if there was nothing to log.
-	if plant.Enabled && plant.Is(plant.ListedLate) {
-		return nil
-	}
 	if err := c.barrier(ctx, id, nil, list); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, err)
 	}

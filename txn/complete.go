@@ -7,7 +7,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/hook"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -48,7 +47,7 @@ func (c *Coordinator) claim(id string, again bool) *completion {
 	e.completing = true
 	k := completions.Get().(*completion)
 	k.entry, k.id, k.t, k.log, k.again = e, id, e.t, p.log.Load(), again
-	k.durable = e.durable && !(again && plant.Enabled && plant.Is(plant.ResumedUnsafe))
+	k.durable = e.durable
 	k.left = append(k.left[:0], e.left...)
 	return k
 }
@@ -57,8 +56,7 @@ func (c *Coordinator) claim(id string, again bool) *completion {
 // completion to the transaction log. Without wait it skips partitions that it would have
 // to wait for, and busy is true then. If done is false, the caller must try again later.
 func (c *Coordinator) complete(k *completion, wait bool) (done, busy bool) {
-	unsafe := plant.Enabled && plant.Is(plant.DecisionUnsafe)
-	if unsafe || c.orderDecision(k) == nil {
+	if c.orderDecision(k) == nil {
 		busy = c.markAll(k, wait)
 		done = len(k.left) == 0 && c.logCompletion(k)
 	}
@@ -80,10 +78,7 @@ func (c *Coordinator) complete(k *completion, wait bool) (done, busy bool) {
 func (c *Coordinator) markAll(k *completion, wait bool) (busy bool) {
 	m := batch.Marker{Producer: k.t.Producer, Commit: k.t.State == PrepareCommit, CoordinatorEpoch: epochOf(k.log), Timestamp: c.now()}
 	left := k.left[:0]
-	for i, tp := range k.left {
-		if plant.Enabled && plant.Is(plant.MarkerLost) && i > 0 && i == len(k.left)-1 {
-			continue
-		}
+	for _, tp := range k.left {
 		at, err := c.mark(k, tp, m, wait)
 		switch {
 		case errors.Is(err, log.ErrBusy):
@@ -149,8 +144,7 @@ func (c *Coordinator) mark(k *completion, tp topic.Partition, m batch.Marker, wa
 // logCompletion writes the completion of a transaction to the transaction log, and
 // releases the claim if that succeeds.
 func (c *Coordinator) logCompletion(k *completion) bool {
-	unsafe := plant.Enabled && plant.Is(plant.MarkersUnsafe)
-	if !unsafe && c.orderPartitions(c.background, k.id, k.t.Partitions, k.durable) != nil {
+	if c.orderPartitions(c.background, k.id, k.t.Partitions, k.durable) != nil {
 		return false
 	}
 	target := decideComplete(&k.t, c.now())

@@ -11,7 +11,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/owner"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -118,7 +117,6 @@ func (c *Coordinator) start(ctx context.Context) error {
 		case errors.Is(err, ErrPartitionGone): // created at first use
 		case err != nil && ctx.Err() != nil:
 			return err
-		case plant.Enabled && plant.Is(plant.AbsentEmpty): // ignores the error
 		case err != nil:
 			// The other partitions are available. Each request for this one reads it
 			// again.

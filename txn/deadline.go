@@ -6,8 +6,6 @@ import (
 	"sort"
 	"sync"
 	"time"
-
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // deadlines has the ongoing transactions in order of their timeout, so that a single
@@ -109,9 +107,6 @@ func (c *Coordinator) dueOf(t *Transaction) int64 {
 
 // abortExpired aborts the ongoing transactions whose timeout has passed.
 func (c *Coordinator) abortExpired(ctx context.Context) {
-	if plant.Enabled && plant.Is(plant.WallClock) {
-		c.plantWallClock()
-	}
 	lived := c.o.Clock.Lived()
 	for ctx.Err() == nil {
 		d, due := c.deadlines.take(lived)

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 )
 
@@ -66,9 +65,6 @@ func decideInit(s subject, expected batch.Producer, timeoutMs int32, now int64) 
 	t.State, t.Partitions = Empty, nil
 	t.TimeoutMs, t.StartMs, t.UpdatedMs = timeoutMs, -1, now
 	t.ClientVersion = 0
-	if plant.Enabled && plant.Is(plant.CommittedForgotten) {
-		t.twoPhase = nil
-	}
 	switch {
 	case epoch >= epochsUsed && (!asks || expected.Epoch == epoch):
 		d.fresh, t.Producer.Epoch, t.LastEpoch = true, 0, -1
@@ -180,9 +176,6 @@ func decideEndTV2(s subject, p batch.Producer, commit bool, now int64) (decision
 	if p.ID != client.ID && !rotated {
 		return decision{}, s.mismatch(p)
 	}
-	if plant.Enabled && plant.Is(plant.WrongEnd) && p.Epoch < s.Producer.Epoch && s.State == CompleteCommit {
-		return decision{target: *s.Transaction}, nil
-	}
 	current := p == client
 	retry := rotated || p.Epoch != lastEpoch && p.ID == client.ID && client.Epoch == p.Epoch+1
 	if accepted := current || retry; !accepted || retry && (s.State == Empty || s.State == Ongoing) || current && s.State.decided() {
@@ -218,7 +211,7 @@ func decideOutcome(s subject, commit, tv2 bool, now int64) decision {
 	if s.inDoubt() {
 		d.endPrepared(commit)
 	}
-	if t.ClientVersion = 0; !tv2 || plant.Enabled && plant.Is(plant.EpochKept) {
+	if t.ClientVersion = 0; !tv2 {
 		return d
 	}
 	t.ClientVersion, t.LastEpoch = 2, client.Epoch
@@ -259,7 +252,7 @@ func decideFence(s subject, tv2 bool, now int64) decision {
 // prepared or decided one stays unchanged. markers is the epoch for markers.
 func decideRaise(s subject, known int16, tv2 bool, now int64) (d decision, markers int16) {
 	known = max(known, s.Producer.Epoch)
-	if s.State.decided() || s.inDoubt() && !(plant.Enabled && plant.Is(plant.PreparedSwept)) {
+	if s.State.decided() || s.inDoubt() {
 		return decision{}, known
 	}
 	raised := *s.Transaction
@@ -322,7 +315,7 @@ func decideComplete(t *Transaction, now int64) Transaction {
 // that has committed a prepared transaction stays, because a database may name that at any later time.
 func decideExpire(s subject, since int64) bool {
 	return s.Transaction != nil && s.pending == pendingNone && s.State.expirable() && s.UpdatedMs <= since &&
-		(s.LastCommitted() == "" || plant.Enabled && plant.Is(plant.CommittedExpires))
+		s.LastCommitted() == ""
 }
 
 // identify returns an error unless p is the producer of the id.

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -47,7 +46,7 @@ func (c *Coordinator) End(ctx context.Context, id string, p batch.Producer, o En
 	if err := c.usable(ctx, id); err != nil {
 		return none, err
 	}
-	if o.Prepared && !(plant.Enabled && plant.Is(plant.PreparedEndUnsafe)) {
+	if o.Prepared {
 		o.Durability = log.DurabilityFsync
 	}
 	d, at, err := c.change(ctx, id, func(s subject) (d decision, err error) {
@@ -114,9 +113,6 @@ func (c *Coordinator) finish(ctx context.Context, id string, at position, o EndO
 	done, busy := c.complete(k, c.o.Manual)
 	if !done {
 		c.retryLater(id, busy)
-	}
-	if plant.Enabled && plant.Is(plant.EndEarly) {
-		return nil
 	}
 	switch {
 	case o.Async:

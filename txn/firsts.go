@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -35,8 +34,6 @@ func (t *Transaction) commits(tp topic.Partition, open storage.ProducerInfo) boo
 	switch {
 	case t.State != PrepareCommit:
 		return false
-	case plant.Enabled && plant.Is(plant.CommitBlind):
-		return true
 	case t.firsts == nil:
 		return t.ClientVersion != 2 || t.wroteAt(open.Producer.Epoch)
 	}

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -165,7 +164,7 @@ func (c *Coordinator) fence(ctx context.Context, id string, why EventKind) (posi
 			return decision{}, ErrConcurrent
 		case s.State != Ongoing || why == EventTimedOut && !s.expired(c.o.Clock.Lived()):
 			return decision{}, nil
-		case s.inDoubt() && !(plant.Enabled && plantAborts(why)):
+		case s.inDoubt():
 			return decision{}, nil
 		}
 		return decideFence(s, !c.o.TV1, c.now()), nil

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -29,11 +28,7 @@ const pendingRenewal State = -2
 // done is false if an id is still stale, so that the next Open must do it again.
 func (c *Coordinator) endLost(ctx context.Context, of func(*entry) bool, whole bool) (done bool, err error) {
 	torn := func(e *entry) bool {
-		kept := plant.Enabled && plant.Is(plant.TornKept)
-		return of(e) && (c.stateTorn(e.id) || !kept && slices.ContainsFunc(e.t.Partitions, c.o.Torn))
-	}
-	if plant.Enabled && plant.Is(plant.SweepLate) {
-		return true, errors.Join(c.abortTorn(ctx, torn), c.sweep(ctx, c.p.All(), of, whole))
+		return of(e) && (c.stateTorn(e.id) || slices.ContainsFunc(e.t.Partitions, c.o.Torn))
 	}
 	// The sweep is first, because it knows the epochs that the partitions have.
 	if err := c.sweep(ctx, c.p.All(), of, whole); err != nil {
@@ -131,9 +126,6 @@ func (c *Coordinator) abortTorn(ctx context.Context, torn func(*entry) bool) err
 // whether all have one. An id whose decision is not complete, or whose record finds no room,
 // stays stale. Its next request tries again, and gets the error.
 func (c *Coordinator) renewAll(ctx context.Context, of func(*entry) bool) (all bool) {
-	if plant.Enabled && plant.Is(plant.IdentityKept) {
-		return true
-	}
 	var ids []string
 	c.each(func(e *entry) {
 		if of(e) && c.stateTorn(e.id) && !e.t.inDoubt() {

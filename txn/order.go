@@ -5,7 +5,6 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -31,9 +30,6 @@ var barriers = sync.Pool{New: func() any { return new(barrierSet) }}
 // orderPartitions keeps the next record of id from surviving a crash without what the
 // partitions have now.
 func (c *Coordinator) orderPartitions(ctx context.Context, id string, partitions []topic.Partition, durable bool) error {
-	if plant.Enabled && plant.Is(plant.OwnLevels) && !durable {
-		return c.p.Barrier(ctx, partitions, nil)
-	}
 	if c.exceedsBarrier(id, durable) {
 		if err := c.syncPartitions(ctx, partitions); err != nil {
 			return err
@@ -55,9 +51,6 @@ func (c *Coordinator) orderDecision(k *completion) error {
 // exceedsBarrier reports whether an end needs more than Participants.Barrier, which does not
 // prepare for a power loss if the transaction log is at DurabilityOS.
 func (c *Coordinator) exceedsBarrier(id string, durable bool) bool {
-	if plant.Enabled && plant.Is(plant.CallLevelIgnored) {
-		return false
-	}
 	return durable && c.states[c.statePartitionOf(id)].log.Load().Config().Durability != log.DurabilityFsync
 }
 

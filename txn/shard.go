@@ -10,7 +10,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -211,9 +210,6 @@ func (c *Coordinator) logDecision(ctx context.Context, id string, l *log.Log, d 
 			d.target.Producer.ID = fresh
 		}
 	}
-	if plant.Enabled && plant.Is(plant.MarkerEarly) && d.target.State == PrepareCommit {
-		c.plantMarkers(&d.target)
-	}
 	at, err := c.logInOrder(ctx, id, l, d)
 	if err == errNoFirsts {
 		d.durable = true
@@ -224,7 +220,7 @@ func (c *Coordinator) logDecision(ctx context.Context, id string, l *log.Log, d 
 
 // logInOrder publishes the record of a decision, after the data that it commits.
 func (c *Coordinator) logInOrder(ctx context.Context, id string, l *log.Log, d *decision) (position, error) {
-	if d.target.State == PrepareCommit && !(plant.Enabled && plant.Is(plant.DataUnsafe)) {
+	if d.target.State == PrepareCommit {
 		if err := c.orderPartitions(ctx, id, d.target.Partitions, d.durable); err != nil {
 			return position{}, fmt.Errorf("%w: order the data before its commit: %w", ErrUnavailable, err)
 		}

@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -110,7 +109,7 @@ func (c *Coordinator) orphans(ctx context.Context, in iter.Seq[topic.Partition],
 
 // lists reports whether the end of t ends an ongoing transaction in a partition with that epoch.
 func (t *Transaction) lists(tp topic.Partition, epoch int16) bool {
-	return t.ends(tp) && (t.wroteAt(epoch) || plant.Enabled && plant.Is(plant.SweepLate) && epoch == t.Producer.Epoch)
+	return t.ends(tp) && t.wroteAt(epoch)
 }
 
 // raise returns the epoch for the markers of an orphan. It is above all epochs of the

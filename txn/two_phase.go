@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -34,7 +33,7 @@ func (c *Coordinator) Prepare(ctx context.Context, id string, p batch.Producer, 
 	if err := c.usable(ctx, id); err != nil {
 		return "", err
 	}
-	if len(o.Consumed) > 0 && !(plant.Enabled && plant.Is(plant.ConsumedUnsafe)) {
+	if len(o.Consumed) > 0 {
 		if err := c.orderPartitions(ctx, id, o.Consumed, true); err != nil {
 			return "", fmt.Errorf("%w: make the consumed records durable: %w", ErrUnavailable, err)
 		}
@@ -44,7 +43,6 @@ func (c *Coordinator) Prepare(ctx context.Context, id string, p batch.Producer, 
 	switch {
 	case err != nil:
 		return "", undecided(err)
-	case plant.Enabled && plant.Is(plant.PrepareEarly):
 	case d.log:
 		err = unsure(at.log.Await(ctx, at.end, log.DurabilityFsync))
 	default:
@@ -154,10 +152,8 @@ func (c *Coordinator) secure(ctx context.Context, id string, t *Transaction) (er
 	if t.twoPhase.extents, err = c.extentsOf(t); err != nil {
 		return err
 	}
-	if !(plant.Enabled && plant.Is(plant.PrepareDataUnsafe)) {
-		if err := c.orderPartitions(ctx, id, t.Partitions, true); err != nil {
-			return fmt.Errorf("%w: make the records durable: %w", ErrUnavailable, err)
-		}
+	if err := c.orderPartitions(ctx, id, t.Partitions, true); err != nil {
+		return fmt.Errorf("%w: make the records durable: %w", ErrUnavailable, err)
 	}
 	return c.mayPrepare(t.Partitions)
 }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // decidePrepare decides on preparing the transaction of a producer under a new id.
@@ -27,9 +26,7 @@ func decidePrepare(s subject, p batch.Producer, id PreparedID, now int64) (decis
 	}
 	t.PrevID, t.UpdatedMs, t.ClientVersion, t.V0 = p.ID, now, 2, false
 	t.twoPhase = &twoPhase{outcomes: s.outcomes(), prepared: id, preparedMs: now, timeoutMs: s.TimeoutMs}
-	if !(plant.Enabled && plant.Is(plant.PreparedTimesOut)) {
-		t.TimeoutMs, t.due = noTimeout, 0
-	}
+	t.TimeoutMs, t.due = noTimeout, 0
 	return d, nil
 }
 
@@ -41,8 +38,6 @@ func decideTakeOver(s subject, expected batch.Producer, twoPhase bool, timeoutMs
 		return decision{}, ErrConcurrent
 	case expected != none && expected != s.client():
 		return decision{}, fenced(expected, s.client())
-	case plant.Enabled && (twoPhase && plant.Is(plant.PreparedFenced) || !twoPhase && plant.Is(plant.PreparedUnguarded)):
-		return decision{fence: true}, nil
 	case !twoPhase:
 		return decision{}, s.refuse("only a producer with TwoPhase can take over this transactional id; start one, or force an outcome with `oncelog txn`")
 	}
@@ -50,9 +45,7 @@ func decideTakeOver(s subject, expected batch.Producer, twoPhase bool, timeoutMs
 	t, next := &d.target, *s.twoPhase
 	next.timeoutMs = timeoutMs
 	t.PrevID, t.LastEpoch, t.UpdatedMs, t.twoPhase = s.client().ID, batch.None, now, &next
-	if !(plant.Enabled && plant.Is(plant.ZombieKept)) {
-		d.fresh, t.NextEpoch = true, 0
-	}
+	d.fresh, t.NextEpoch = true, 0
 	return d, nil
 }
 
@@ -68,7 +61,7 @@ func decideResolve(s subject, p batch.Producer, stored PreparedID, now int64) (d
 	if err != nil {
 		return decision{}, err
 	}
-	commit := s.inDoubt() && (stored == s.twoPhase.prepared || plant.Enabled && plant.Is(plant.ResolveBlind))
+	commit := s.inDoubt() && stored == s.twoPhase.prepared
 	if last := s.outcomes().committed; !commit && stored != last.id && (stored != "" || last.forced) {
 		return decision{}, s.diverged(stored)
 	}
@@ -112,7 +105,7 @@ func (d *decision) endPrepared(commit bool) {
 	ended := &twoPhase{outcomes: t.twoPhase.outcomes}
 	*ended.of(commit) = outcome{id: t.twoPhase.prepared}
 	t.TimeoutMs, t.twoPhase = t.twoPhase.timeoutMs, ended
-	d.durable = !(plant.Enabled && plant.Is(plant.PreparedEndUnsafe))
+	d.durable = true
 }
 
 // idle returns an error unless the id is known, and no change of it is in progress.

@@ -5,12 +5,10 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"strings"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/wire"
 )
 
@@ -22,9 +20,6 @@ type PreparedID string
 const preparedIDBytes = 16
 
 func newPreparedID(p batch.Producer) PreparedID {
-	if plant.Enabled && plant.Is(plant.PreparedIDRepeats) {
-		return PreparedID(fmt.Sprintf("%016x%016x", p.ID, p.Epoch))
-	}
 	var id [preparedIDBytes]byte
 	_, _ = rand.Read(id[:]) // it never fails
 	return PreparedID(hex.EncodeToString(id[:]))

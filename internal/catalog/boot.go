@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/datadir"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -67,7 +66,7 @@ func (f *bootFile) sameBoot() bool {
 // is the present one.
 func (f *bootFile) formerLevel(m *datadir.Manifest) log.Durability {
 	text, exists := f.read()
-	if exists && m.InUse.Durability == log.DurabilityDefault && !(plant.Enabled && plant.Is(plant.LevelForgotten)) {
+	if exists && m.InUse.Durability == log.DurabilityDefault {
 		if bytes.HasSuffix(text, []byte(bootFsync)) {
 			return log.DurabilityFsync
 		}

@@ -12,7 +12,6 @@ import (
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/datadir"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -107,7 +106,7 @@ func (c *Catalog) Cut(ctx context.Context) (*Cut, error) {
 
 // Sync waits until the store cannot lose any part of the cut.
 func (cut *Cut) Sync(ctx context.Context) error {
-	if len(cut.unsynced) == 0 || plant.Enabled && plant.Is(plant.PointUnsynced) {
+	if len(cut.unsynced) == 0 {
 		return nil
 	}
 	return cut.c.SyncLogs(ctx, cut.unsynced)

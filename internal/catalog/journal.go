@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -66,9 +65,6 @@ func (s *journalSpace) freeLocked(ctx context.Context) error {
 			return nil
 		}
 		list, lost := s.owners(keys)
-		if plant.Enabled && plant.Is(plant.HalfReused) {
-			list = nil
-		}
 		failed := c.checkpointSome(ctx, list)
 		var errs error
 		for tp, err := range failed {

@@ -11,7 +11,6 @@ import (
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -266,9 +265,6 @@ func (m *Member) commitRun(run wal.Run) (wait func() error) {
 	})
 	return func() error {
 		_, err := committed()
-		if plant.Enabled && plant.Is(plant.CommitAssumed) {
-			return nil
-		}
 		return err
 	}
 }

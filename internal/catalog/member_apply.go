@@ -8,7 +8,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -78,7 +77,7 @@ func (a *applier) applyEntry(ctx context.Context, index uint64, entry []byte) er
 		return err
 	}
 	defer c.changeMu.Unlock()
-	if index <= c.manifest.Membership.Index && !(plant.Enabled && plant.Is(plant.ChangeReplayed)) {
+	if index <= c.manifest.Membership.Index {
 		return nil
 	}
 	return a.applyChange(ch, index)
@@ -176,9 +175,6 @@ func (a *applier) checkpoint(ctx context.Context, copied bool) (index uint64, er
 		return 0, err
 	}
 	list := c.all()
-	if plant.Enabled && plant.Is(plant.AppliedAhead) {
-		list = nil
-	}
 	err = inParallel(len(list), c.o.Parallelism, func(i int) error {
 		p := list[i]
 		if p.log == nil {

@@ -7,7 +7,6 @@ import (
 	"io/fs"
 
 	"github.com/oncelog/oncelog/internal/datadir"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -95,10 +94,8 @@ func (c *Catalog) rescueFailed(ctx context.Context, tp topic.Partition) error {
 	if j == nil {
 		return nil
 	}
-	if !plant.Enabled || !plant.Is(plant.QueueDropped) {
-		if err := c.space.drain(ctx, j); err != nil {
-			return err
-		}
+	if err := c.space.drain(ctx, j); err != nil {
+		return err
 	}
 	c.space.mu.Lock()
 	defer c.space.mu.Unlock()

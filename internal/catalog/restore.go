@@ -13,7 +13,6 @@ import (
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -152,8 +151,7 @@ const (
 // records. So the first opening aborts the ongoing transactions that are not prepared, and gives
 // the transactional ids new producer ids, whatever epochs the old ones have reached since the cut.
 func (r *Restoration) manifest() *datadir.Manifest {
-	kept := plant.Enabled && plant.Is(plant.RestoredProducersKept)
-	m, _ := r.Manifest.WithLost(func(t *datadir.Topic) bool { return t.Lost || t.Name == topic.TransactionState && !kept })
+	m, _ := r.Manifest.WithLost(func(t *datadir.Topic) bool { return t.Lost || t.Name == topic.TransactionState })
 	if m.IDs == (datadir.IDRange{}) && r.Meta != nil {
 		m.IDs = datadir.IDRange{First: datadir.KafkaIDs, End: datadir.KafkaIDs}
 	}

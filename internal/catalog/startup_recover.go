@@ -11,7 +11,6 @@ import (
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -38,13 +37,11 @@ func (s *startup) recover() error {
 	if err := s.beginEpochs(); err != nil {
 		return err
 	}
-	if !(plant.Enabled && plant.Is(plant.RunNotRewritten)) {
-		if err := s.recovery.Harden(); err != nil {
-			return fmt.Errorf("make the journal durable: %w", err)
-		}
-		if pos, dropped := s.recovery.Dropped(); dropped {
-			c.event(Event{Kind: storage.EventRunDropped, File: filepath.Join(c.dir, wal.JournalFile), From: pos})
-		}
+	if err := s.recovery.Harden(); err != nil {
+		return fmt.Errorf("make the journal durable: %w", err)
+	}
+	if pos, dropped := s.recovery.Dropped(); dropped {
+		c.event(Event{Kind: storage.EventRunDropped, File: filepath.Join(c.dir, wal.JournalFile), From: pos})
 	}
 	s.keepPoints()
 	if err := s.recoverAll(); err != nil {
@@ -132,7 +129,7 @@ func (s *startup) beginEpochs() error {
 	c := s.c
 	next, byClock := maps.Clone(c.epochs.durable), c.epochs.byClock()
 	for _, m := range s.members {
-		if s.restarted && m.Topic.Durability(s.standard) == log.DurabilityOS && !(plant.Enabled && plant.Is(plant.LeaderEpochKept)) {
+		if s.restarted && m.Topic.Durability(s.standard) == log.DurabilityOS {
 			next.Require(m.EpochKey(), leaderepoch.NeedLost)
 		}
 		p := c.partitionMap.find(m.Partition)

@@ -5,7 +5,6 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -38,7 +37,7 @@ func newLastBatches(producers []storage.ProducerInfo) lastBatches {
 // has reports whether the state of a producer could not be rebuilt without the batch.
 func (l lastBatches) has(b batch.Batch) bool {
 	p, known := l[b.ProducerID()]
-	if !known || plant.Enabled && plant.Is(plant.LastBatchDropped) {
+	if !known {
 		return false
 	}
 	return p.offset == b.LastOffset() || p.offset < 0 && b.IsControl() && b.ProducerEpoch() == p.epoch
@@ -102,7 +101,7 @@ func (f *filter) apply(b batch.Batch, stays bool) (out batch.Batch, err error) {
 // control decides on a control batch. Its record is never compared with the keys of others.
 func (f *filter) control(b batch.Batch) (batch.Batch, error) {
 	_, isMarker, err := batch.ReadMarker(b)
-	needed := f.isEnding(b) && !(plant.Enabled && plant.Is(plant.MarkerBeforeData))
+	needed := f.isEnding(b)
 	if isMarker {
 		delete(f.written, b.ProducerID())
 	}
@@ -128,8 +127,7 @@ func (f *filter) control(b batch.Batch) (batch.Batch, error) {
 }
 
 func (f *filter) hasExpired(b batch.Batch) bool {
-	return b.HasDeleteHorizon() && b.BaseTimestamp() <= f.expired && b.LastOffset() < f.removable ||
-		plant.Enabled && plant.Is(plant.TombstoneEarly) && !b.IsControl()
+	return b.HasDeleteHorizon() && b.BaseTimestamp() <= f.expired && b.LastOffset() < f.removable
 }
 
 // hasEarlyHorizon reports whether a dirty batch has a horizon already, as one from another copy of the

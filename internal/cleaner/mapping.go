@@ -4,7 +4,6 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -52,7 +51,7 @@ func (m *mapping) batch(s *source, b batch.Batch) (more bool, err error) {
 		return true, nil
 	case b.IsTransactional():
 		aborted, err := m.outcomes.isAborted(b)
-		if err != nil || aborted && !(plant.Enabled && plant.Is(plant.AbortedSupersedes)) {
+		if err != nil || aborted {
 			return true, err
 		}
 	}

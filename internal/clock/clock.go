@@ -9,8 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 const (
@@ -160,9 +158,6 @@ func (c *Clock) Ago(age time.Duration) int64 {
 	defer c.mu.Unlock()
 	c.lookLocked()
 	byWall := c.Correct(c.last.UnixMilli()) - age.Milliseconds()
-	if plant.Enabled && plant.Is(plant.GapsLived) {
-		return byWall
-	}
 	return min(c.quorum.ago(ago(c.spans, age), age), byWall)
 }
 

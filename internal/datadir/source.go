@@ -10,7 +10,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -41,7 +40,7 @@ func (d *Dir) sourceAt(m Member, dir string) logscan.Source {
 	}
 	s.Gaps = d.gaps(m, stop, &s)
 	if s.Member = d.Manifest.IsMember(); s.Member { // it ends at its recovery point
-		s.Journaled, s.Gaps.Tiered = !(plant.Enabled && plant.Is(plant.TailKept)), false
+		s.Journaled, s.Gaps.Tiered = true, false
 		return s
 	}
 	if stop.Clean {

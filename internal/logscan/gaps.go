@@ -8,7 +8,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -81,7 +80,7 @@ func (s *Source) Between(from, next int64) Gap {
 	kept, _ := slices.BinarySearch(g.Kept, from)
 	settled := s.Clean || g.Settled && from < s.Durable()
 	switch {
-	case g.Chained && next-from <= math.MaxInt32 && from < s.Durable() && !(plant.Enabled && plant.Is(plant.LostSegmentCompacted)):
+	case g.Chained && next-from <= math.MaxInt32 && from < s.Durable():
 		return GapDamage
 	case settled && kept < len(g.Kept) && g.Kept[kept] < next:
 		return GapDamage

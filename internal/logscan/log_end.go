@@ -6,7 +6,6 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
@@ -49,7 +48,7 @@ var ErrNotJournaled = errors.New("log: written, but not in the journal, so never
 
 // limit returns the offset at which the log ends, whatever its files have.
 func (s *Source) limit() int64 {
-	if s.Clean || !s.Journaled || plant.Enabled && plant.Is(plant.AboveJournal) {
+	if s.Clean || !s.Journaled {
 		return math.MaxInt64
 	}
 	return max(s.JournalEnd, s.Points.RecoveryPoint)

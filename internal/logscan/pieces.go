@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -41,7 +40,7 @@ func (s *Source) Overlay() (Source, error) {
 	}
 	for _, p := range s.Pieces {
 		err := check.piece(p)
-		if _, foreign := errors.AsType[*storage.ForeignWriterError](err); foreign && (!p.Certain || plant.Enabled && plant.Is(plant.ForeignOverwritten)) {
+		if _, foreign := errors.AsType[*storage.ForeignWriterError](err); foreign && !p.Certain {
 			continue
 		}
 		if err != nil {
@@ -145,7 +144,7 @@ func (c *pieceCheck) piece(p wal.Piece) error {
 // overrun returns an error for two segments that both have batches for the same offsets, if
 // the journal shows which of them this program wrote: another program continued the other.
 func (s *Source) overrun(before, f segment.SegmentFiles) error {
-	if s.Clean || !s.Journaled || f.Base < s.Durable() || f.Base >= s.JournalEnd || plant.Enabled && plant.Is(plant.ForeignOverwritten) {
+	if s.Clean || !s.Journaled || f.Base < s.Durable() || f.Base >= s.JournalEnd {
 		return nil
 	}
 	ours := func(in segment.SegmentFiles) bool {

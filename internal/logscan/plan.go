@@ -9,7 +9,6 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -197,16 +196,12 @@ func (p *planner) Gap(g Gap, d *Damage) error {
 // Segment implements Visitor. Reading begins at the last valid index entry below the recovery
 // point, or at the start of the segment.
 func (p *planner) Segment(_ int, f segment.SegmentFiles, file vfs.File) (Place, error) {
-	point := p.walk.Source.Durable()
-	believed := point // the indexes are used below this offset
-	if plant.Enabled && plant.Is(plant.IndexBelieved) {
-		believed = math.MaxInt64
-	}
-	x, err := p.readIndexes(f, believed)
+	point := p.walk.Source.Durable() // the indexes are used below this offset
+	x, err := p.readIndexes(f, point)
 	if err != nil {
 		return Place{}, err
 	}
-	entry, err := p.firstRead(file, f, x, believed)
+	entry, err := p.firstRead(file, f, x, point)
 	if err != nil {
 		return Place{}, err
 	}

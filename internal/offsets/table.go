@@ -7,7 +7,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/grouprecord"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // table is what the records of one partition say, up to an offset. It changes in apply and
@@ -76,7 +75,7 @@ func (t *table) apply(b batch.Batch, r *batch.Record) error {
 // set applies an offset: it is committed, or pending if a producer wrote it in a transaction.
 func (t *table) set(k *grouprecord.Key, producer int64, v *grouprecord.Offset, record int64) {
 	e := t.entry(k)
-	if producer < 0 || plant.Enabled && plant.Is(plant.OffsetsEarly) {
+	if producer < 0 {
 		t.size.values += len(v.Metadata) - len(e.committed.metadata)
 		t.committed(e).set(v, record)
 		return

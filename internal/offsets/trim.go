@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -64,7 +63,7 @@ func (s *Store) recommitBelow(ctx context.Context, p *partition, until int64) er
 	_, err = s.rewrite(ctx, p, names, func(g *groupState, r *rewrite) {
 		r.deleteEntries(g, func(e *entry) bool {
 			// A pending offset has an older record than the new one, and would lose against it.
-			if old(e) && (e.pending == nil || plant.Enabled && plant.Is(plant.SupersededPending)) && !r.isUnread(e) {
+			if old(e) && e.pending == nil && !r.isUnread(e) {
 				r.recommit(e, e.committed.offset, e.committed.commitMs)
 			}
 			return false

@@ -4,7 +4,6 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // Origin is the source of a batch.
@@ -184,12 +183,10 @@ func (t *Table) checkMarker(m *batch.Marker, tv2 bool) (Verdict, error) {
 		return Verdict{}, &EpochError{Producer: m.Producer, Current: e.epoch}
 	}
 	if tv2 && m.Producer.Epoch == e.epoch { // M3
-		switch {
-		case !e.open():
+		if !e.open() {
 			return Verdict{Kind: DoneMarker}, nil
-		case !plant.Enabled || !plant.Is(plant.LateMarker):
-			return Verdict{}, &EpochError{Producer: m.Producer, Current: e.epoch}
 		}
+		return Verdict{}, &EpochError{Producer: m.Producer, Current: e.epoch}
 	}
 	if m.CoordinatorEpoch < e.coordinatorEpoch { // M4
 		return Verdict{}, fmt.Errorf("%w: marker of producer %d has coordinator epoch %d, partition has %d",

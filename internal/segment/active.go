@@ -9,7 +9,6 @@ import (
 
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/ordered"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 )
@@ -207,12 +206,7 @@ func (s *Segment) WriteDirect(from, to int64) error {
 	if direct == nil {
 		return wal.ErrNotDirect
 	}
-	err := b.WriteDirect(direct, from, to, s.growth.allocated.Load(), func() error {
-		if plant.Enabled && plant.Is(plant.ShareUnsynced) {
-			return nil
-		}
-		return b.Datasync()
-	})
+	err := b.WriteDirect(direct, from, to, s.growth.allocated.Load(), b.Datasync)
 	if closed := direct.Close(); closed != nil && (err == nil || errors.Is(err, wal.ErrNotDirect)) {
 		return closed
 	}

@@ -9,7 +9,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -126,7 +125,7 @@ func (c *Cleaned) Finish(modified time.Time) error {
 		if len(content) > 0 {
 			_, err = f.WriteAt(content, 0)
 		}
-		if err == nil && c.has(Kind(k)) && !(plant.Enabled && plant.Is(plant.CleanedUnsynced)) {
+		if err == nil && c.has(Kind(k)) {
 			err = f.Sync()
 		}
 		c.files[k] = nil

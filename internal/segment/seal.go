@@ -9,7 +9,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -271,9 +270,6 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 	}
 	s.size.Store(size)                 // before the cut, because readers past the end check the size
 	n.growth.allocated.Store(size + 1) // so that Trim cuts
-	if plant.Enabled && plant.Is(plant.NotCut) {
-		n.growth.allocated.Store(size)
-	}
 	if err := n.Trim(); err != nil {
 		return nil, errors.Join(err, n.Retire())
 	}

@@ -7,7 +7,6 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // Reasons why a batch cannot be at its position.
@@ -72,10 +71,6 @@ func (s *Sequence) Accept(b batch.Batch, pos int64) error {
 // AcceptOffset does the same as Accept without checking the leader epoch. rest has the
 // bytes after the batch, as far as they were read.
 func (s *Sequence) AcceptOffset(b batch.Batch, pos int64, rest []byte) error {
-	if plant.Enabled && plant.Is(plant.PlaceIgnored) {
-		s.Next = b.NextOffset()
-		return nil
-	}
 	least := max(s.Next, s.base)
 	switch {
 	case b.BaseOffset() < least, s.gapless && s.Next >= 0 && b.BaseOffset() != s.Next:

@@ -3,8 +3,6 @@ package segment
 import (
 	"errors"
 	"io/fs"
-
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // Swap replaces consecutive segments by cleaned ones, with the names that Kafka uses. The directory
@@ -42,9 +40,6 @@ func NewSwap(env *Environment, old []*Segment, cleaned []*Cleaned) *Swap {
 		w.New = append(w.New, s)
 	}
 	w.steps = []func() error{w.sync, w.removeOld, w.sync}
-	if plant.Enabled && plant.Is(plant.SwapUnordered) {
-		w.steps = w.steps[1:]
-	}
 	for _, s := range w.New {
 		w.steps = append(w.steps, func() error { return s.settle(KindLog, KindLog) }, w.sync)
 	}

@@ -9,7 +9,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/hook"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log/storage"
@@ -86,9 +85,6 @@ func (c *Coordinator) supersede(ctx context.Context, s *shard) (until int64, err
 	}
 	f := s.log.Frontiers()
 	until, due := statetopic.TrimPoint(s.log, f.HighWatermark, live, cmp.Or(c.o.StateRecords, statetopic.RecordsDefault))
-	if plant.Enabled && plant.Is(plant.PinTrimmed) {
-		f.LastStable = until
-	}
 	if until = min(until, f.LastStable); !due || until <= f.LogStart {
 		return 0, nil
 	}
@@ -117,9 +113,7 @@ func (p *Partition) supersede(ctx context.Context, until int64) (int64, error) {
 	defer p.writeTurn.Unlock()
 	p.mu.Lock()
 	for i := range p.pins { // the outcome of a pin that is gone is among the changes that are saved next
-		if !(plant.Enabled && plant.Is(plant.PinTrimmed)) {
-			until = min(until, p.pins[i].at)
-		}
+		until = min(until, p.pins[i].at)
 	}
 	p.needsSnapshot = p.needsSnapshot || p.snapshotAt < until
 	p.mu.Unlock()

@@ -12,7 +12,6 @@ import (
 	"unsafe"
 
 	"github.com/oncelog/oncelog/internal/hook"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/share/delivery"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
 	"github.com/oncelog/oncelog/internal/topic"
@@ -260,9 +259,6 @@ func (p *Partition) UnacquireMember(member string) {
 
 // cutAt forgets the offsets from end on. The partition must not be published yet.
 func (p *Partition) cutAt(end int64) {
-	if plant.Enabled && plant.Is(plant.QueueNotRewound) {
-		return
-	}
 	p.window.Cut(end)
 	p.pins = withoutOffsets(p.pins, func(offset int64) bool { return offset >= end })
 	if p.needsSnapshot = true; p.cut < 0 || end < p.cut {

@@ -6,9 +6,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/producerstate"
-	"github.com/oncelog/oncelog/internal/share/staterecord"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
@@ -44,9 +42,6 @@ func (p *Partition) Stage(ctx context.Context, producer batch.Producer, guard pr
 	defer records.Put(r)
 
 	r.notes.Accept, r.notes.AcceptEpoch = staged.offsets, staged.epoch
-	if plant.Enabled && plant.Is(plant.StagedAsAccepted) {
-		r.value.Ranges = append(r.value.Ranges, staterecord.Range{First: held[0].Offset, Last: held[0].Offset, State: staterecord.Acknowledged, Count: 1})
-	}
 	header := batch.Plain
 	header.Producer, header.Transactional = producer, true
 	at, err := p.write(ctx, r, header, guard)

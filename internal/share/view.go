@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/share/delivery"
 	"github.com/oncelog/oncelog/internal/share/staterecord"
 	"github.com/oncelog/oncelog/internal/statetopic"
@@ -190,9 +189,8 @@ func (e *entry) state(next int64, crashed bool) state {
 		if p.epoch == s.stateEpoch && len(p.offsets) > 0 {
 			s.pins = append(s.pins, p)
 			for _, offset := range p.offsets {
-				if pinned[offset] = true; !(plant.Enabled && plant.Is(plant.PinForgotten)) {
-					s.window.LoadPin(offset)
-				}
+				pinned[offset] = true
+				s.window.LoadPin(offset)
 			}
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/crc32c"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/log/bucket"
 	"github.com/oncelog/oncelog/log/storage"
@@ -223,9 +222,6 @@ func (o *Others) NeedAll(history ID) bool { return o.owned[history] || o.all[his
 
 // Need reports whether another history may need a segment.
 func (o *Others) Need(n Name) bool {
-	if plant.Enabled && plant.Is(plant.HoldIgnored) {
-		return o.owned[n.History]
-	}
 	return o.NeedAll(n.History) ||
 		slices.ContainsFunc(o.held[heldPartition{n.History, n.Key}], func(h Hold) bool { return n.Base < h.To && h.From < n.Next })
 }

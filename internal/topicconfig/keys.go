@@ -15,7 +15,6 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // Kind is the type of a configuration, with its number in DescribeConfigs.
@@ -143,7 +142,7 @@ func (k *Key) Parse(text string) (string, error) {
 func (k *Key) read(text string) (value, want string) {
 	switch k.Kind {
 	case Bool:
-		if value = strings.ToLower(text); value != "true" && value != "false" || plant.Enabled && plant.Is(plant.BooleanCase) && value != text {
+		if value = strings.ToLower(text); value != "true" && value != "false" {
 			return "", "true or false"
 		}
 		return value, ""

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -71,9 +70,6 @@ const (
 	committed
 	unknown
 )
-
-// unfenced is a seeded bug: a transaction commits although its row belongs to a newer Producer.
-const unfenced plant.Bug = "SQL transaction not fenced"
 
 // The pauses between the attempts to end a transaction.
 const (
@@ -172,8 +168,6 @@ func (t *transaction) prepare(ctx context.Context, rows *sql.Tx) (err error) {
 		return fmt.Errorf("sqltx: the function has ended the SQL transaction itself, so its records are aborted: %w", err)
 	case err != nil:
 		return err
-	case plant.Enabled && plant.Is(unfenced):
-		return nil
 	case r.owner != p.owner || r.prepared != t.id:
 		return t.stopFor(r)
 	}

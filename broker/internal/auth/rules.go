@@ -13,7 +13,6 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/persisted"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // Rule is an ACL: it allows or denies a user an operation on resources.
@@ -165,8 +164,7 @@ func (s *ruleSet) allowsSome(a *Action, otherwise bool) bool {
 func (r *Rule) Check() error {
 	bad := func(text string) error { return refusal.New(errorcode.InvalidRequest, text) }
 	switch {
-	case r.Kind <= kmsg.ACLResourceTypeAny || r.Kind > kmsg.ACLResourceTypeUser,
-		plant.Enabled && plant.Is(plant.TxnRuleRefused) && r.Kind == kmsg.ACLResourceTypeTransactionalId:
+	case r.Kind <= kmsg.ACLResourceTypeAny || r.Kind > kmsg.ACLResourceTypeUser:
 		return bad("the rule is for an unknown type of resource")
 	case r.Pattern != kmsg.ACLResourcePatternTypeLiteral && r.Pattern != kmsg.ACLResourcePatternTypePrefixed:
 		return bad("the pattern type of the resource must be literal or prefixed")

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // Members of a KIP-848 group may speak the classic protocol. The coordinator is their leader: it
@@ -117,8 +115,7 @@ func (g *Group) checkJoinConsumer(e *Join, owned Partitions) Code {
 // hasAll reports whether a member has what it says. One that was silent for too long may believe
 // to have partitions that others have by now: it must give them up before it joins again.
 func (c *consumer) hasAll(id string, owned Partitions) bool {
-	return plant.Enabled && plant.Is(plant.FormerJoins) ||
-		!slices.ContainsFunc(owned, func(p Partition) bool { return c.owners[p] != id })
+	return !slices.ContainsFunc(owned, func(p Partition) bool { return c.owners[p] != id })
 }
 
 func firstMetadata(p []Protocol) []byte {

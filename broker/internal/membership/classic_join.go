@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"time"
-
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // Join is a JoinGroup request.
@@ -116,9 +114,7 @@ func (e *Join) bytes(c *classic) (before, after int) {
 func (g *Group) createClassic() *classic {
 	generation := int32(0)
 	if g.consumer != nil {
-		if !(plant.Enabled && plant.Is(plant.EpochRestarted)) {
-			generation = g.consumer.epoch
-		}
+		generation = g.consumer.epoch
 		g.deleteConsumer()
 	}
 	g.write(Record{Key{Type: TypeClassic}, &ClassicGroup{Generation: generation, Changed: g.env.Now}})

@@ -3,8 +3,6 @@ package membership
 import (
 	"maps"
 	"slices"
-
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // rebalance starts the join phase, or ends it if it runs and all members have joined.
@@ -17,9 +15,6 @@ func (g *Group) rebalance() {
 		return
 	}
 	for _, m := range c.sorted() {
-		if plant.Enabled && plant.Is(plant.SyncForgotten) {
-			m.sync = nil
-		}
 		if m.sync != nil {
 			g.refuseSync(m, RebalanceInProgress)
 			g.set(TimerSession, m.id, m.session) // it could send no heartbeat so far

@@ -1,7 +1,5 @@
 package membership
 
-import "github.com/oncelog/oncelog/internal/plant"
-
 // Commit asks whether a member may commit offsets: by OffsetCommit, or by TxnOffsetCommit in a
 // transaction.
 type Commit struct {
@@ -59,8 +57,6 @@ func (c *consumer) checkCommit(e *Commit, stranger bool) Code {
 	}
 	m, now := c.members[e.MemberID], c.at(e.MemberID)
 	switch {
-	case plant.Enabled && plant.Is(plant.StrangerCommits):
-		return OK
 	case m == nil:
 		return UnknownMemberID
 	case m.Classic == nil && !e.KnowsEpochs && !e.Transactional:

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/grouprecord"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // consumer is a KIP-848 group. It is what its records say, and changes in applyConsumer only.
@@ -171,10 +170,7 @@ func (c *consumer) own(id string, now *Current) {
 // held iterates over the partitions that no other member can have.
 func (c *Current) held() func(func(Partition) bool) {
 	return func(yield func(Partition) bool) {
-		for n, h := range []Holding{c.Assigned, c.Revoking} {
-			if plant.Enabled && plant.Is(plant.RevokingFree) && n > 0 {
-				return
-			}
+		for _, h := range []Holding{c.Assigned, c.Revoking} {
 			for i := range h {
 				if !yield(h[i].Partition) {
 					return

@@ -1,10 +1,6 @@
 package membership
 
-import (
-	"time"
-
-	"github.com/oncelog/oncelog/internal/plant"
-)
+import "time"
 
 // Group is the state of one group. The zero value with a name is a group that nothing is known
 // of.
@@ -134,16 +130,13 @@ type Refused struct {
 func (e Refused) step(g *Group) {
 	failed, undo := g.out.Answers, g.undo
 	g.out, g.cuts, g.undo = Output{}, nil, nil
-	if plant.Enabled && plant.Is(plant.RefusedKept) {
-		undo = nil
-	}
 	for i := len(undo) - 1; i >= 0; i-- {
 		undo[i]()
 	}
 	for _, a := range failed {
 		g.answer(a.To, Failure(a.Body, e.Code, e.Cause))
 	}
-	if c := g.consumer; c != nil && !(plant.Enabled && plant.Is(plant.TopicsKept)) { // what was found in the topics was not stored
+	if c := g.consumer; c != nil { // what was found in the topics was not stored
 		c.topics, c.assignedAt = nil, time.Time{}
 		c.forgetResolving()
 	}
@@ -181,9 +174,7 @@ func (e Loaded) step(g *Group) {
 			g.rebalance()
 		}
 	}
-	if !(plant.Enabled && plant.Is(plant.TimersForgotten)) {
-		g.restoreTimers()
-	}
+	g.restoreTimers()
 }
 
 // restoreTimers sets the timers that members need and lack, and cancels those of members that

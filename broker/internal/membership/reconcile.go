@@ -1,10 +1,6 @@
 package membership
 
-import (
-	"slices"
-
-	"github.com/oncelog/oncelog/internal/plant"
-)
+import "slices"
 
 // reconcile takes a member one step towards its target. It first loses partitions, gives them up
 // and says so, and only then takes the new epoch, and the new partitions that are free. owned is
@@ -18,7 +14,7 @@ func (g *Group) reconcile(id string, owned Partitions) {
 			return
 		}
 	case MemberUnrevoked:
-		if owned == nil && !(plant.Enabled && plant.Is(plant.OwnedAssumed)) || len(owned.and(now.Revoking.partitions())) > 0 {
+		if owned == nil || len(owned.and(now.Revoking.partitions())) > 0 {
 			return
 		}
 	}

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"go.etcd.io/raft/v3"
-
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 const (
@@ -81,9 +79,7 @@ func (l *loop) askToRead() {
 		_, _ = rand.Read(l.reading.id[:]) // it never fails. A late answer to an earlier process must not match
 	}
 	r := l.reading
-	if plant.Enabled && plant.Is(plant.ReadUnconfirmed) && l.leads() {
-		l.answerRead([]raft.ReadState{{Index: l.commit, RequestCtx: r.id[:]}})
-	} else if !l.now.Before(r.again) && (l.leads() || !l.isLeader() && l.soft.Lead != 0) {
+	if !l.now.Before(r.again) && (l.leads() || !l.isLeader() && l.soft.Lead != 0) {
 		r.again = l.now.Add(readRetry)
 		l.raft.ReadIndex(r.id[:])
 	}

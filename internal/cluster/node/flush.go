@@ -11,7 +11,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/overlap"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -106,14 +105,6 @@ func (l *loop) finishFlushes() error {
 		}
 		if err := l.awaitFlushes(len(l.flushes.inFlight) - 1); err != nil {
 			return err
-		}
-	}
-	if plant.Enabled && plant.Is(plant.AnsweredOutOfOrder) {
-		for _, f := range l.flushes.inFlight {
-			if received(f.done) {
-				isOwn := func(m *pb.Message) bool { return m.GetTo() == l.state.Replica }
-				l.deliver(slices.DeleteFunc(slices.Clone(f.responses), isOwn))
-			}
 		}
 	}
 	return nil

@@ -16,7 +16,6 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/nodefile"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/replica"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -122,9 +121,6 @@ func (l *loop) trySave() error {
 
 // newReplica returns a Raft id that was never used.
 func (l *loop) newReplica() uint64 {
-	if plant.Enabled && plant.Is(plant.ReplicaReused) {
-		return uint64(l.o.Node) + 1
-	}
 	var b [8]byte
 	_, _ = rand.Read(b[:])                      // it never fails
 	return binary.BigEndian.Uint64(b[:])>>2 | 1 // neither 0 nor one of the highest, which Raft reserves
@@ -192,8 +188,7 @@ func (l *loop) enrollStore() error {
 func (l *loop) holdBack(m *pb.Message) bool {
 	meta := m.Snapshot.Metadata
 	term, known := l.log.Term(meta.GetIndex())
-	if m.GetTerm() < l.state.Term || meta.GetIndex() <= l.commit || known && term == meta.GetTerm() ||
-		plant.Enabled && plant.Is(plant.CopySkipped) {
+	if m.GetTerm() < l.state.Term || meta.GetIndex() <= l.commit || known && term == meta.GetTerm() {
 		return false // Raft keeps its log
 	}
 	// The leader repeats its offer with higher indexes. A copy that followed them would never end.

@@ -9,7 +9,6 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/replica"
 )
 
@@ -194,7 +193,7 @@ func (k *keeper) serve() error {
 		}
 		var err error
 		switch {
-		case p.offer > h.checkpoint || p.commit > 0 && (applied < base.Index && !(plant.Enabled && plant.Is(plant.CopySkipped)) || k.store.NeedsCopy()):
+		case p.offer > h.checkpoint || p.commit > 0 && (applied < base.Index || k.store.NeedsCopy()):
 			k.copyStore(max(p.offer, applied, base.Index))
 			goal = 0
 		case k.crowded && applied < p.commit && len(k.sources()) > 0:
@@ -208,7 +207,7 @@ func (k *keeper) serve() error {
 			err = k.beginFollowing()
 		case len(damaged) > 0 && !k.tasks.now().Before(k.healAt) && !p.mayLead:
 			k.heal(damaged)
-		case applied < p.commit && !(plant.Enabled && plant.Is(plant.PromotedEarly) && p.mayLead):
+		case applied < p.commit:
 			err = k.apply(max(applied, base.Index)+1, p.commit)
 		case p.cramped != k.cramped:
 			if k.cramped = p.cramped; !p.mayLead && len(k.sources()) > 0 {

@@ -11,7 +11,6 @@ import (
 	"go.etcd.io/raft/v3/tracker"
 
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // errNotNow: this node does not lead, or is busy with another change. Nothing was done.
@@ -142,14 +141,10 @@ func (l *loop) applyChange(e *pb.Entry) error {
 }
 
 func (l *loop) setMembers(members protocol.Members) error {
-	old := l.state.Members
 	if l.state.Members = members; members.Index > l.contacts.newest.Index {
 		l.contacts.newest = members
 	}
 	l.touch()
-	if plant.Enabled && plant.Is(plant.MembersUnsaved) && l.state.Begun && !old.Forming {
-		return nil
-	}
 	return l.save()
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // A node must not vote with a Raft log that has lost entries, because it may have acknowledged them. The
@@ -20,7 +19,7 @@ func (l *loop) checkLength(stored uint64) error {
 	case last.Index < l.state.Members.Index || last.Term > l.state.Term:
 		return fmt.Errorf("%w: it ends at entry %d of term %d, but the node file has entry %d and term %d",
 			raftlog.ErrDamaged, last.Index, last.Term, l.state.Members.Index, l.state.Term)
-	case last.Index < stored && !l.state.StoreAhead && !(plant.Enabled && plant.Is(plant.RotTakenForTear)):
+	case last.Index < stored && !l.state.StoreAhead:
 		return fmt.Errorf("%w: it ends at entry %d, but the store has applied entry %d", raftlog.ErrDamaged, last.Index, stored)
 	}
 	return nil

@@ -8,7 +8,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // proposal is an entry of the leading store.
@@ -104,7 +103,7 @@ func (l *loop) answerProposals() {
 		return
 	}
 	ps := &l.proposals
-	for len(ps.inFlight) > 0 && (ps.inFlight[0].index <= l.commit || plant.Enabled && plant.Is(plant.CommittedAlone)) {
+	for len(ps.inFlight) > 0 && ps.inFlight[0].index <= l.commit {
 		ps.bytes -= len(ps.inFlight[0].data)
 		ps.inFlight[0].finish(nil)
 		ps.inFlight = slices.Delete(ps.inFlight, 0, 1)

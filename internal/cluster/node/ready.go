@@ -8,7 +8,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // startRaft starts Raft on what the node file and the log have, as after a crash.
@@ -146,11 +145,6 @@ func (l *loop) observe(soft raft.SoftState, term uint64) {
 		return
 	}
 	if l.isLeader() {
-		if plant.Enabled && plant.Is(plant.TermIgnored) {
-			for _, p := range l.proposals.inFlight {
-				p.finish(nil)
-			}
-		}
 		l.endTerm()
 		l.endChange(fmt.Errorf("%w: the lead was lost while the change was being committed; look at the status, and repeat it if it is missing", ErrNoLeader))
 	}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/oncelog/oncelog/internal/bufpool"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/replica"
 )
 
@@ -69,7 +68,7 @@ func (l *loop) mayLead() bool {
 // bind returns the term for a store that has applied the whole log, or nil. An earlier store of this
 // node may have led in the same term: all that it proposed is in that log.
 func (l *loop) bind(applied uint64) *term {
-	if !l.mayLead() || l.term != nil || applied < l.log.Tail() && !(plant.Enabled && plant.Is(plant.PromotedEarly)) {
+	if !l.mayLead() || l.term != nil || applied < l.log.Tail() {
 		return nil
 	}
 	l.term = &term{n: l.Node, number: l.state.Term}

@@ -7,7 +7,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -64,7 +63,7 @@ func (w *Flight) Flush() {
 		_, w.err = w.file.WriteVAt(w.vectors, w.pos)
 	}
 	if w.err == nil {
-		w.err = syncWrite(w.file)
+		w.err = w.file.Datasync()
 	}
 }
 
@@ -84,7 +83,7 @@ func (l *Log) Finish() error {
 
 // hasRoom reports whether the file takes a write of size bytes at a position.
 func (f *file) hasRoom(pos, size int64) bool {
-	return pos+size <= f.size && (!f.abandoned || plant.Enabled && plant.Is(plant.StaleWriteJoined))
+	return pos+size <= f.size && !f.abandoned
 }
 
 // checkIdle asserts that no write is in flight.

@@ -10,7 +10,6 @@ import (
 	"os"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -110,15 +109,12 @@ func (l *Log) scanNewest(f *file) (tail int64, err error) {
 	if bytes.Equal(s.bytes(sealPos, len(f.seal())), f.seal()) {
 		return 0, fmt.Errorf("%w: the file after %s is missing", ErrDamaged, f.Name())
 	}
-	if plant.Enabled && plant.Is(plant.RotTakenForTear) {
-		return s.tail, s.err
-	}
 	for pos := f.end + blockBytes; pos < s.size; pos += blockBytes {
 		r, _, ok := s.record(pos, f.salt)
 		if !ok || r.flags&flagFirst == 0 {
 			continue
 		}
-		if r.proves(pos) > f.end || plant.Enabled && plant.Is(plant.HoleTakenForDamage) {
+		if r.proves(pos) > f.end {
 			return 0, fmt.Errorf("%w: %s cannot be read at position %d, but a later write follows at %d", ErrDamaged, f.Name(), f.end, pos)
 		}
 		f.abandoned = true
@@ -224,9 +220,6 @@ func (s *scanner) write() bool {
 		}
 		if pos, chain = one.end(), next; r.flags&flagLast != 0 {
 			s.tail, s.progress, s.marked = max(r.proves(f.end), blockBytes), r.progress, r.flags&flagMark != 0
-			if plant.Enabled && plant.Is(plant.OnlyLastRewritten) {
-				s.tail = f.end
-			}
 			f.slots, f.end = slots, roundUp(pos)
 			return true
 		}

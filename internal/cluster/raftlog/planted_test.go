@@ -5,7 +5,7 @@ package raftlog
 import (
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/test/plant"
 )
 
 // TestPlanted checks that the tests of overlapping writes find each seeded bug.

@@ -7,8 +7,6 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/plant"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 var padding [blockBytes]byte
@@ -121,7 +119,7 @@ func (l *Log) flushInline(f *file) error {
 	defer w.reset()
 	err := l.writer.write(l.fsys, f, w.vectors, w.pos)
 	if err == nil {
-		err = syncWrite(f)
+		err = f.Datasync()
 		f.abandoned = f.abandoned || err != nil // no later sync of it counts
 	}
 	if err != nil {
@@ -131,13 +129,6 @@ func (l *Log) flushInline(f *file) error {
 		return OrNoRoom(err) // where blocks are copied on write. The next write covers the same pages
 	}
 	return l.add(f, w)
-}
-
-func syncWrite(f vfs.File) error {
-	if plant.Enabled && plant.Is(plant.RaftLogUnsynced) {
-		return nil
-	}
-	return f.Datasync()
 }
 
 // add adds a durable write at the end of the newest file to the log.

@@ -4,8 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // Errors of acknowledgements.
@@ -95,7 +93,7 @@ func (w *Window) checkAck(rules *Rules, o Owner, a *Ack) error {
 	}
 	first := max(a.First, w.start)
 	for i := w.find(first); i < len(w.runs) && w.runs[i].first <= a.Last; i++ {
-		if r := &w.runs[i]; !r.locked() || r.owner != o && !(plant.Enabled && plant.Is(plant.OwnerIgnored)) {
+		if r := &w.runs[i]; !r.locked() || r.owner != o {
 			return notHeld(max(first, r.first))
 		}
 	}
@@ -199,9 +197,6 @@ func (w *Window) Pin(held []Held) error {
 			return notHeld(h.Offset)
 		}
 	}
-	if plant.Enabled && plant.Is(plant.PinExpires) {
-		return nil
-	}
 	for _, h := range held {
 		w.update(h.Offset, h.Offset, func(r *run) { r.pinned, r.kept, r.deadline = true, h.Kept, 0 })
 	}
@@ -213,8 +208,8 @@ func (w *Window) Pin(held []Held) error {
 func (w *Window) Unpin(rules *Rules, offset int64, committed bool) {
 	w.update(offset, offset, func(r *run) {
 		switch due := r.deadline; {
-		case !r.pinned && !(plant.Enabled && plant.Is(plant.PinExpires)): // the log start has passed it
-		case committed, plant.Enabled && plant.Is(plant.AbortAccepts):
+		case !r.pinned: // the log start has passed it
+		case committed:
 			w.Tally.Accepted++
 			r.become(acknowledged)
 		case r.cause == CauseRejected:

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/test/plant"
 )
 
 func init() { setBug = func(name string) { plant.Set(plant.Bug(name)) } }

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/test/plant"
 )
 
 func init() { removeFence = func() { plant.Set("SQL transaction not fenced") } }

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/test/cleanmodel"
+	"github.com/oncelog/oncelog/internal/test/plant"
 )
 
 // The shape of a history. Producer 0 has no id, the next ones are idempotent, and the others have transactions.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/test/plant"
 )
 
 // plantBug activates a seeded bug in this process; "": none.

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/test/loopdisk"
+	"github.com/oncelog/oncelog/internal/test/plant"
 )
 
 // TestPowerLoss_SeededBug checks that power losses reveal a share that is not synced. No kill can.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/test/plant"
 )
 
 // plantedHistories is the number of histories within which a seeded bug must be found.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/hook"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/log"
@@ -231,9 +230,6 @@ func (m *Manager) removeFrom(ctx context.Context, p partition) error {
 		if err != nil {
 			return ofStore(err)
 		}
-	}
-	if plant.Enabled && plant.Is(plant.ReleasedUnrecorded) {
-		until = p.log.Frontiers().HighWatermark
 	}
 	return hook.Log(p.log).Tier().Release(ctx, until)
 }

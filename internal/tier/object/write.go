@@ -13,7 +13,6 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/crc32c"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/log/bucket"
 )
@@ -66,9 +65,6 @@ func Write(ctx context.Context, b bucket.Bucket, s Source) (Info, error) {
 func (s *Source) index(ctx context.Context) (*Index, error) {
 	x := &Index{Info: Info{Name: s.Name, Base: s.Base, Next: s.Next, MaxTimestamp: batch.None, Size: s.Size}, Aborted: index.NewTxn(s.Base)}
 	for _, t := range s.Aborted {
-		if plant.Enabled && plant.Is(plant.LaterAbortsOmitted) && t.Last >= s.Next {
-			continue
-		}
 		if err := x.Aborted.Append(t); err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrSource, err)
 		}

@@ -11,7 +11,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
@@ -75,12 +74,8 @@ func (b *builder) partition(src source) (*saved, error) {
 	if err != nil {
 		return nil, err
 	}
-	covered := src.tiered.End
-	if plant.Enabled && plant.Is(plant.PointTrustsTier) && covered >= 0 {
-		covered = src.End
-	}
 	// The producer state at the end needs the batches after the snapshot, or all without one.
-	segments, err := src.Files.Segments(min(max(src.Start, covered), at))
+	segments, err := src.Files.Segments(min(max(src.Start, src.tiered.End), at))
 	if err != nil {
 		return nil, err
 	}
@@ -137,9 +132,7 @@ func (b *builder) segment(src source, in *segment.Segment, k *knownSegment) erro
 		k.Offsets = b.file(h.Offsets.Truncated(k.next).AppendTo(nil, 0))
 		k.Times = b.file(h.Times.Truncated(k.next).AppendTo(nil, 0))
 	}
-	if !(plant.Enabled && plant.Is(plant.PointWithoutAborts)) {
-		k.Txns = b.file(h.Txns.Truncated(k.next).AppendTo(nil, 0))
-	}
+	k.Txns = b.file(h.Txns.Truncated(k.next).AppendTo(nil, 0))
 	return nil
 }
 

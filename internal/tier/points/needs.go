@@ -4,7 +4,6 @@ import (
 	"context"
 	"math"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/tier"
 )
 
@@ -28,9 +27,6 @@ func (w *Writer) Needs(ctx context.Context, s tier.Session) (func(tier.Entry) bo
 	}
 	for _, n := range names {
 		oldest = min(oldest, n.stateEnd)
-	}
-	if plant.Enabled && plant.Is(plant.PointForgotten) {
-		oldest = math.MaxInt64
 	}
 	byRetirement := func(e tier.Entry) bool { return oldest <= e.RetiredAt }
 	if !w.o.Off || len(names) == 0 {

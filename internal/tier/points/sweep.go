@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/clock"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/tier"
 )
 
@@ -132,9 +131,6 @@ func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, now
 // forgets the points and packs that are gone.
 func (w *sweeper) unused(packs []string, names []Name, m *memory, now time.Time) (unused []string) {
 	maps.DeleteFunc(w.noted, func(n Name, _ bool) bool { return !slices.Contains(names, n) })
-	if plant.Enabled && plant.Is(plant.PointPacksSwept) {
-		names = names[max(len(names)-1, 0):]
-	}
 	maps.DeleteFunc(w.uses, func(_ string, s span) bool {
 		i, _ := slices.BinarySearchFunc(names, s.first, func(n Name, first int64) int { return cmp.Compare(n.Sequence, first) })
 		return i == len(names) || names[i].Sequence > s.last

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"syscall"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -60,7 +59,7 @@ func (b *Buffer) writeBlocks(direct vfs.File, s byteRange, allocated int64) (byt
 	if b.failed != nil {
 		return s, b.failed
 	}
-	followed := b.straightEnd > s.to && !(plant.Enabled && plant.Is(plant.SharePadsLarge))
+	followed := b.straightEnd > s.to
 	if followed || alignUp(s.to) > allocated || s.from < b.direct.to {
 		return s, ErrNotDirect
 	}

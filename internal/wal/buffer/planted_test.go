@@ -5,7 +5,7 @@ package buffer
 import (
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/plant"
+	"github.com/oncelog/oncelog/internal/test/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 

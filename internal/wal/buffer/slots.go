@@ -10,7 +10,6 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -222,12 +221,8 @@ func (s *Slots) Take(id Identity, pos, offset int64, size, _ int) *Chunk {
 	if sl == nil {
 		return nil
 	}
-	generation := rand.Uint64()
-	if plant.Enabled && plant.Is(plant.StaleSlot) {
-		generation = 1
-	}
 	err := sl.tryTake(slotHeader{
-		sequence: s.sequence.Add(1), generation: generation, state: stateUsed,
+		sequence: s.sequence.Add(1), generation: rand.Uint64(), state: stateUsed,
 		identity: id, pos: pos, offset: offset, slot: sl.number,
 	})
 	if err != nil {

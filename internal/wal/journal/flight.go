@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/overlap"
-	"github.com/oncelog/oncelog/internal/plant"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -166,9 +165,6 @@ func (j *Journal) launch(f *flight, run []entry, began time.Time) {
 // write hands the encoded run to the file.
 func (f *flight) write() error {
 	_, err := f.writer.file.WriteAt(f.writer.buffer, f.header.pos)
-	if vfs.IsFull(err) && plant.Enabled && plant.Is(plant.FlightRoomIgnored) {
-		return nil
-	}
 	if vfs.IsFull(err) || errors.Is(err, syscall.EINVAL) {
 		return errRepeat
 	}
@@ -183,7 +179,7 @@ func (j *Journal) finish(f *flight) {
 		if !j.o.Manual {
 			f.err = f.write()
 		}
-		if f.err == nil && !(plant.Enabled && plant.Is(plant.FlightUnsynced)) {
+		if f.err == nil {
 			f.err = f.writer.file.Datasync()
 			j.pace.Flushed(f.began)
 		}

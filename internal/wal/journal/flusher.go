@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -9,8 +8,6 @@ import (
 	"runtime"
 	"slices"
 	"time"
-
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // pendingKept is the capacity above which an empty list of pending entries is released.
@@ -161,14 +158,8 @@ func (j *Journal) release() {
 		j.landEnded()
 		blocked, progress, full := j.stalled || j.isBusy(), j.progress, j.full
 		j.progress, j.full = false, false
-		lost := plant.Enabled && plant.Is(plant.HandOverLost) && !progress
-		if lost {
-			time.Sleep(100 * time.Microsecond) // as if the thread was preempted
-		}
 		j.flushMu.Unlock()
-		if !lost {
-			j.handOver(blocked, progress, full)
-		}
+		j.handOver(blocked, progress, full)
 	}
 }
 
@@ -228,10 +219,8 @@ func (j *Journal) flushRun() bool {
 	j.flights.alone = true // until the run is written
 	switch err := j.write(run, size); {
 	case errors.Is(err, errNoRoom):
-		if !plant.Enabled || !plant.Is(plant.RoomIgnored) {
-			j.stallNoRoom()
-			return false
-		}
+		j.stallNoRoom()
+		return false
 	case err != nil:
 		j.failRun(j.sequence, err)
 		return false
@@ -275,9 +264,6 @@ func (j *Journal) collect() bool {
 	q.bytes = 0
 	q.takeAskedLocked() // now, so that it does not cover what comes during this flush
 	q.arrived.Store(0)
-	if plant.Enabled && plant.Is(plant.TicketIgnored) {
-		slices.SortStableFunc(j.pending, func(a, b entry) int { return bytes.Compare(a.frame.Topic[:], b.frame.Topic[:]) })
-	}
 	return true
 }
 

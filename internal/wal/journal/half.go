@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // half is the state of one of the two halves of the file. The zero value is a free half.
@@ -150,9 +148,7 @@ func (j *Journal) Free(m Mark) error {
 	next := j.header
 	next.write++
 	next.first, next.sequence, next.chain = uint32(j.current), j.halves[j.current].sequence, j.halves[j.current].chain
-	if plant.Enabled && plant.Is(plant.HeaderLazy) {
-		next = j.header
-	} else if err := writeHeader(j.file, &next, journalMagic, 0); errors.Is(err, errNoRoom) {
+	if err := writeHeader(j.file, &next, journalMagic, 0); errors.Is(err, errNoRoom) {
 		return fmt.Errorf("free half of the journal: %w", err) // the old header and the new one are both true; the next call writes it again
 	} else if err != nil {
 		return j.fail("write the header", err)

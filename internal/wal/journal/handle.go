@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // Member is a log, as the journal uses it. The flusher makes all calls, with flushMu held, so
@@ -93,9 +92,6 @@ func (h *Handle) Truncate(offset, segment, pos int64) error {
 		Segment: segment, Pos: pos, First: offset, Next: offset,
 	}, nil)
 	j.release()
-	if plant.Enabled && plant.Is(plant.TruncationEarly) {
-		return nil
-	}
 	// Without a goroutine nothing would make room during this wait.
 	return j.waitDurable(context.Background(), ticket, j.o.Manual)
 }

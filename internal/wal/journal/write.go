@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/plant"
 )
 
 // nextHeader returns the header of a run at j.pos, and records that the run is about to be written.
@@ -16,9 +15,6 @@ func (j *Journal) nextHeader(run []entry, size int64) runHeader {
 	refers := slices.ContainsFunc(run, func(e entry) bool { return e.frame.Kind == KindReference })
 	j.flights.unproven.Store(behind > 0 || refers && j.delay != nil)
 	j.erasure.reached[j.current] = max(j.erasure.reached[j.current], j.pos+padded(size))
-	if plant.Enabled && plant.Is(plant.FlightsProven) {
-		behind = 0
-	}
 	return runHeader{
 		session: j.session, sequence: j.sequence, chain: j.chain,
 		size: size, pos: j.pos, frames: uint32(len(run)), behind: uint32(behind),
@@ -61,10 +57,6 @@ func (j *Journal) write(run []entry, size int64) error {
 	writing := time.Now()
 	if err := j.writer.send(); err != nil {
 		return err
-	}
-	if plant.Enabled && plant.Is(plant.NoFlush) {
-		j.chain, j.pos = sum, j.writer.pos
-		return nil
 	}
 	syncing := time.Now()
 	if err := j.file.Datasync(); err != nil {
