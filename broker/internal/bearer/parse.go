@@ -127,7 +127,7 @@ func (m members) checkUse() error {
 	case m["key_ops"] != nil && !slices.Contains(operations, any("verify")):
 		return fmt.Errorf("%w: its key_ops lack verify", errOtherUse)
 	case m["use"] != "sig" && encryptionAlgorithm.MatchString(m.text("alg")):
-		return fmt.Errorf("%w: its alg is %.32q", errOtherUse, m.text("alg"))
+		return fmt.Errorf("%w: its alg is %.32q; if it signs tokens, set its use to sig", errOtherUse, m.text("alg"))
 	}
 	return nil
 }
@@ -158,6 +158,8 @@ func (m members) publicNumbers() (map[string][]byte, error) {
 		return map[string][]byte{"x": decodeBase64(m.text("x"))}, nil
 	case kind == "EC" || kind == "OKP":
 		return nil, fmt.Errorf("its curve is %.32q, want P-256, P-384, P-521 or Ed25519", curve)
+	case kind == "oct":
+		return nil, errors.New("it is symmetric, so anyone who can read the key set could forge tokens; use an RSA, EC or Ed25519 key")
 	default:
 		return nil, fmt.Errorf("its type is %.32q, want RSA, EC or OKP", kind)
 	}

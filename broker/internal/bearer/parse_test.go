@@ -79,6 +79,7 @@ func TestKeys_AsKafkaReadsThem(t *testing.T) {
 		"empty chain":            {r, with(r, members{"x5c": []string{}})},
 		"null members":           {r, with(r, members{"use": nil, "alg": nil, "key_ops": nil, "x5t": nil})},
 		"Java's algorithm name":  {r, with(r, members{"alg": "SHA256withRSA"})},
+		"signing key for OAEP":   {r, with(r, members{"alg": "RSA-OAEP", "use": "sig"})},
 		"private exponent alone": {r, with(r, members{"d": "AQAB"})},
 		"members of other types": {r, with(r, members{"x": 1, "k": "?", "crv": []int{}})},
 		"extra commas":           {r, replaced("}", ",}")},
@@ -119,7 +120,9 @@ func TestKeys_DroppedAreLogged(t *testing.T) {
 		"not a valid public":  membersOf(t, ec, members{"x": "AQAB"}),
 		"too large for":       membersOf(t, ec, members{"x": strings.Repeat("B", 44)}),
 		"want P-256, P-384":   {"kty": "OKP", "crv": "Ed448"},
-		"want RSA, EC or OKP": {"kty": "oct", "k": "hunter2"},
+		"want RSA, EC or OKP": {"kty": "AKP"},
+		"2 to 31 bits":        membersOf(t, r, members{"e": "AQAAAA8"}),
+		"it is symmetric":     {"kty": "oct", "k": "hunter2"},
 	}
 	var set []members
 	for reason, m := range reasons {
@@ -179,15 +182,29 @@ func TestValidate_Unverified(t *testing.T) {
 	})
 }
 
-// TestKeys_OtherAlgorithm: the refusal of a token says so if only the label of its key is in the way.
+// TestKeys_OtherAlgorithm has the answers of jose4j 0.9.6 to a PS256 token whose key has the alg RS256.
 func TestKeys_OtherAlgorithm(t *testing.T) {
 	k := rsaKey()
-	k.Algorithm, k.KeyID = "PS256", "one"
-	keys, _, err := parseKeys(setOf(t, membersOf(t, k, members{"alg": "RS256"})))
-	mustSucceed(t, err)
-	signed, err := jose.ParseSignedCompact(k.Sign(openid.Claims{}, nil), algorithms)
-	mustSucceed(t, err)
-	if _, err := keys.verify(signed); !strings.Contains(fmt.Sprint(err), "PS256, but that key is for RS256") {
-		t.Errorf("the token gets %v", err)
+	one, two := membersOf(t, k, members{"alg": "RS256", "kid": "one"}), membersOf(t, k, members{"alg": "RS256", "kid": "two"})
+	ed := membersOf(t, openid.NewKey("EdDSA"), members{"kid": "one"})
+	for name, c := range map[string]struct {
+		id, refusal string
+		set         []members
+	}{
+		"the only key":             {"one", "", []members{one}},
+		"the only key with its id": {"one", "", []members{one, two}},
+		"the only RSA key":         {"one", "", []members{one, ed}},
+		"no id, and one RSA key":   {"", "", []members{one, ed}},
+		"no id, and two RSA keys":  {"", "has no key", []members{one, two}},
+		"two RSA keys with its id": {"one", "PS256, but that key is for RS256", []members{one, one}},
+	} {
+		keys, _, err := parseKeys(setOf(t, c.set...))
+		mustSucceed(t, err)
+		k.Algorithm, k.KeyID = "PS256", c.id
+		signed, err := jose.ParseSignedCompact(k.Sign(openid.Claims{}, nil), algorithms)
+		mustSucceed(t, err)
+		if _, err := keys.verify(signed); (err == nil) != (c.refusal == "") || !strings.Contains(fmt.Sprint(err), c.refusal) {
+			t.Errorf("%s: got %v, want the refusal %q", name, err, c.refusal)
+		}
 	}
 }

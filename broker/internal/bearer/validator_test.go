@@ -168,7 +168,7 @@ func TestValidate_Algorithms(t *testing.T) {
 		}
 		other := rsaKey()
 		other.Algorithm, other.KeyID = "PS256", "RS256"
-		v.expect("another algorithm than the key's", other.Sign(claims, nil), errUnknownKey)
+		v.expect("another algorithm than the key's", other.Sign(claims, nil), nil)
 	})
 }
 
