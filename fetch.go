@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/consumerview"
+	"github.com/oncelog/oncelog/internal/tier/fetcher"
+	"github.com/oncelog/oncelog/internal/tier/logreader"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -83,8 +86,8 @@ type FetchResult struct {
 	*Fetched
 	Err error
 
-	lease   uint64   // of Fetched
-	pending download // it is empty, because its batches are being downloaded
+	lease   uint64             // of Fetched
+	pending logreader.Download // it is empty, because its batches are being downloaded
 }
 
 // Close releases the memory of the result. It does nothing if the result has an error, or if the result
@@ -143,7 +146,7 @@ func (s *Store) Fetch(ctx context.Context, requests []FetchRequest, o FetchOptio
 
 // pendingOf returns the first download that the results wait for, or nil. It is closed no later than
 // those of the other results.
-func pendingOf(results []FetchResult) download {
+func pendingOf(results []FetchResult) logreader.Download {
 	for i := range results {
 		if results[i].pending != nil {
 			return results[i].pending
@@ -163,7 +166,7 @@ func (s *Store) pollBucket(ctx context.Context, results []FetchResult, requests 
 	for i := range results {
 		if r := &results[i]; r.pending != nil {
 			r.Close()
-			r.Err, r.pending = s.errTierLate(), nil
+			r.Err, r.pending = s.tier.reader.TimeoutError(), nil
 		}
 	}
 	return results, err
@@ -178,10 +181,10 @@ func (s *Store) read(results []FetchResult, requests []FetchRequest, o *FetchOpt
 		if most == 0 {
 			most = log.DefaultReadBytes
 		}
-		f, pending, err := s.readOne(r, log.ReadOptions{
+		f, pending, err := s.tryRead(r.TopicPartition, r.Offset, log.ReadOptions{
 			Isolation: o.Isolation, Unchecked: o.Unchecked, InPlace: o.InPlace, Budget: o.Budget,
 			BytesMax: max(min(most, left), 1), NoOversize: total > 0,
-		})
+		}, nil)
 		results[i].Fetched, results[i].Err, results[i].lease, results[i].pending = f, err, f.Lease(), pending
 		if err != nil {
 			enough = true
@@ -189,27 +192,21 @@ func (s *Store) read(results []FetchResult, requests []FetchRequest, o *FetchOpt
 		}
 		total += f.Len()
 		left -= f.Len()
-		more = more || f.NextOffset() < shown(f, o.Isolation)
+		more = more || f.NextOffset() < consumerview.End(f.Frontiers, o.Isolation)
 	}
 	// If there is more to read, in the next segment or in a batch that does not fit, waiting
 	// would not add anything.
 	return enough || total >= min(o.BytesMin, o.BytesMax) || total > 0 && more
 }
 
-// shown returns the end of what the isolation level showed when f was read.
-func shown(f *Fetched, i Isolation) int64 {
-	if i == ReadCommitted {
-		return f.LastStable
-	}
-	return f.HighWatermark
-}
-
-func (s *Store) readOne(r *FetchRequest, o log.ReadOptions) (*Fetched, download, error) {
-	l, err := s.readable(r.TopicPartition)
+// tryRead reads one partition, and does not wait for the bucket. See logreader.Reader.TryRead.
+func (s *Store) tryRead(tp TopicPartition, offset int64, o log.ReadOptions, hold *fetcher.Hold) (*Fetched, logreader.Download, error) {
+	l, err := s.readable(tp)
 	if err != nil {
 		return nil, nil, err
 	}
-	return s.readLog(r.TopicPartition, l, r.Offset, o)
+	f, pending, err := s.tier.reader.TryRead(l, offset, o, hold)
+	return f, pending, s.closedCause(tp, l, err)
 }
 
 func closeAll(results []FetchResult) {
@@ -320,7 +317,7 @@ func await(waits []awaited, results []FetchResult, o *FetchOptions) (missing int
 	missing = int64(min(o.BytesMin, o.BytesMax))
 	for i := range results {
 		f := results[i].Fetched
-		waits[i] = awaited{next: f.NextOffset(), shown: shown(f, o.Isolation), remote: results[i].pending != nil}
+		waits[i] = awaited{next: f.NextOffset(), shown: consumerview.End(f.Frontiers, o.Isolation), remote: results[i].pending != nil}
 		missing -= int64(f.Len())
 	}
 	return missing
@@ -336,7 +333,7 @@ func (s *Store) count(waits []awaited, requests []FetchRequest, i Isolation, mis
 			return 0
 		}
 		if w.remote {
-			w.shown = boundOf(l.Frontiers(), i)
+			w.shown = consumerview.End(l.Frontiers(), i)
 			continue
 		}
 		m, err := l.Measure(w.next, i)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/tier/logreader"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -102,7 +103,8 @@ func (p *Partition) Read(offset int64, o log.ReadOptions) (*Fetched, error) {
 	if err != nil {
 		return nil, err
 	}
-	return p.store.readWhole(p.name, l, offset, o)
+	f, err := p.store.tier.reader.Read(l, offset, o)
+	return f, p.store.closedCause(p.name, l, err)
 }
 
 // Offsets returns where the partition starts and ends, and where readers stop.
@@ -131,7 +133,7 @@ func (p *Partition) OffsetForTime(ms int64, i Isolation) (log.TimeOffset, error)
 	if err != nil {
 		return log.TimeOffset{}, err
 	}
-	return p.store.search(l, TimeSearch{Timestamp: ms, Isolation: i})
+	return p.store.tier.reader.Search(l, logreader.Query{Timestamp: ms, Isolation: i})
 }
 
 // MaxTimestamp returns the first record with the greatest timestamp. Its offset is -1 if there is
@@ -141,7 +143,25 @@ func (p *Partition) MaxTimestamp(i Isolation) (log.TimeOffset, error) {
 	if err != nil {
 		return log.TimeOffset{}, err
 	}
-	return p.store.search(l, TimeSearch{Greatest: true, Isolation: i})
+	return p.store.tier.reader.Search(l, logreader.Query{Greatest: true, Isolation: i})
+}
+
+// TimeSearch is a search of Partition.TrySearch.
+type TimeSearch struct {
+	Timestamp int64 // search as OffsetForTime does
+	Greatest  bool  // search as MaxTimestamp does instead
+	Isolation Isolation
+}
+
+// TrySearch does the same as OffsetForTime or MaxTimestamp, but never waits for the bucket. If it
+// needs records that are only there, it starts their download and returns a channel instead of a
+// result. Call it again when the channel is closed.
+func (p *Partition) TrySearch(q TimeSearch) (found log.TimeOffset, retry <-chan struct{}, err error) {
+	l, err := p.readable()
+	if err != nil {
+		return log.TimeOffset{}, nil, err
+	}
+	return p.store.tier.reader.TrySearch(l, logreader.Query(q))
 }
 
 // Producer returns the state of a producer id in the partition, and whether it is known.

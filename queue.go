@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/share"
+	"github.com/oncelog/oncelog/internal/share/queuecache"
 	"github.com/oncelog/oncelog/internal/turn"
 )
 
@@ -82,11 +83,11 @@ type Queue struct {
 	// turn is held while a goroutine receives, which includes its wait for records. It guards the rest.
 	turn    *turn.Turn
 	sources []*queueSource
-	current int        // index of the source whose records are delivered now
-	turnEnd int64      // the time of Clock.Lived at which the next source gets its turn
-	cache   queueCache // has records of that source
-	serial  uint64     // of the last delivery
-	changed chan int   // gets a token when a watched source may have a record
+	current int              // index of the source whose records are delivered now
+	turnEnd int64            // the time of Clock.Lived at which the next source gets its turn
+	cache   queuecache.Cache // has records of that source
+	serial  uint64           // of the last delivery
+	changed chan int         // gets a token when a watched source may have a record
 }
 
 // queueSource is one partition of a queue.

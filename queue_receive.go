@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/share"
+	"github.com/oncelog/oncelog/internal/share/queuecache"
 )
 
 // partitionsInterval is how often a waiting queue looks for partitions that were added to its topic.
@@ -158,7 +159,7 @@ func (q *Queue) acquire(ctx context.Context) (*Delivery, error) {
 
 // stopReading frees the memory with the next records.
 func (q *Queue) stopReading() {
-	q.cache = queueCache{}
+	q.cache = queuecache.Cache{}
 	for _, source := range q.sources {
 		source.share.StopReading()
 	}
@@ -182,18 +183,17 @@ func (q *Queue) acquireFrom(ctx context.Context, source *queueSource, mayRead bo
 
 // acquireWithHandle is acquireFrom, but returns share.ErrStale if the source needs a new handle.
 func (q *Queue) acquireWithHandle(ctx context.Context, source *queueSource, mayRead bool) (*Delivery, error) {
-	c, isolation := &q.cache, q.store.shares.Config(q.options.Group).Isolation
+	isolation := q.store.shares.Config(q.options.Group).Isolation
 	for {
-		if c.isOf(source.share, isolation) {
-			owner := share.Owner{Member: q.member, Serial: q.serial + 1}
-			a, ok, err := source.share.AcquireOne(owner, c.from, c.spans)
-			if err != nil {
-				return nil, err
-			}
-			if ok {
-				q.serial++
-				return &Delivery{Record: c.copyOf(a.First), Count: int(a.Count), queue: q, share: source.share, held: share.Held{Owner: owner, Offset: a.First}}, nil
-			}
+		owner := share.Owner{Member: q.member, Serial: q.serial + 1}
+		r, count, err := q.cache.Acquire(source.share, isolation, owner)
+		if err != nil {
+			return nil, err
+		}
+		if r != nil {
+			q.serial++
+			cached := Record{source.TopicPartition, r.Offset, r.Timestamp, r.Key, r.Value, r.Headers}
+			return &Delivery{Record: *cached.Clone(), Count: count, queue: q, share: source.share, held: share.Held{Owner: owner, Offset: r.Offset}}, nil
 		}
 		if !mayRead {
 			return nil, nil
@@ -202,7 +202,8 @@ func (q *Queue) acquireWithHandle(ctx context.Context, source *queueSource, mayR
 		if err != nil || !ok {
 			return nil, err
 		}
-		if more, err := c.read(source, offset, isolation); err != nil || !more {
+		again, download, err := q.cache.Fill(source.share, offset, isolation)
+		if source.download = download; err != nil || !again {
 			return nil, err
 		}
 	}

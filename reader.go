@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/consumerview"
 	"github.com/oncelog/oncelog/internal/grouplag"
 	"github.com/oncelog/oncelog/internal/scan"
+	"github.com/oncelog/oncelog/internal/tier/logreader"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -303,7 +304,7 @@ func (s *Store) locate(tp TopicPartition, to Start, i Isolation) (int64, error) 
 	case startTime:
 		return s.locateTime(tp, l, to.at, i)
 	case startLatest:
-		return boundOf(f, i), nil
+		return consumerview.End(f, i), nil
 	}
 	return f.LogStart, nil
 }
@@ -312,24 +313,16 @@ func (s *Store) locate(tp TopicPartition, to Start, i Isolation) (int64, error) 
 func (s *Store) locateTime(tp TopicPartition, l *log.Log, ms int64, i Isolation) (int64, error) {
 	for {
 		f := l.Frontiers() // before the search, so that a record that arrives meanwhile is not skipped
-		indexed, err := s.search(l, TimeSearch{Timestamp: ms, Isolation: i})
+		indexed, err := s.tier.reader.Search(l, logreader.Query{Timestamp: ms, Isolation: i})
 		if err != nil {
 			return 0, err
 		}
-		offset, err := s.reads(tp).Records(i).AtTime(context.Background(), ms, indexed.Offset, boundOf(f, i))
+		offset, err := s.reads(tp).Records(i).AtTime(context.Background(), ms, indexed.Offset, consumerview.End(f, i))
 		if !errors.Is(err, log.ErrOffsetOutOfRange) || l.Frontiers().LogStart == f.LogStart {
 			return offset, err
 		}
 		// The records were deleted during the search.
 	}
-}
-
-// boundOf returns the end of what an isolation level shows.
-func boundOf(f log.Frontiers, i Isolation) int64 {
-	if i == ReadCommitted {
-		return f.LastStable
-	}
-	return f.HighWatermark
 }
 
 // Next waits for the next record. The record is valid until the next call that moves the
@@ -433,7 +426,8 @@ func (s *Store) reads(tp TopicPartition) scan.Read {
 		if err != nil {
 			return nil, err
 		}
-		return s.readWhole(tp, l, offset, o)
+		f, err := s.tier.reader.Read(l, offset, o)
+		return f, s.closedCause(tp, l, err)
 	}
 }
 

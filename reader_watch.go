@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/consumerview"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -113,7 +114,7 @@ func (r *Reader) watchIdle(results []FetchResult, found bool) {
 		s.due = false
 		if endsWait(f) || f.pending != nil {
 			r.markDue(s)
-		} else if end := shown(f.Fetched, r.options.Isolation); found && s.view.Position < end || !r.watch(s, end) {
+		} else if end := consumerview.End(f.Fetched.Frontiers, r.options.Isolation); found && s.view.Position < end || !r.watch(s, end) {
 			r.markDue(s)
 		}
 	}

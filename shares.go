@@ -68,13 +68,9 @@ func (s shareStore) Read(ctx context.Context, tp TopicPartition, offset int64, o
 	return results[0].Fetched, results[0].Err
 }
 
-func (s shareStore) ReadNow(tp TopicPartition, offset int64, o log.ReadOptions, hold *fetcher.Hold) (*Fetched, download, error) {
+func (s shareStore) ReadNow(tp TopicPartition, offset int64, o log.ReadOptions, hold *fetcher.Hold) (*Fetched, share.Download, error) {
 	s.store.fetches.Add(1)
-	l, err := s.store.readable(tp)
-	if err != nil {
-		return nil, nil, err
-	}
-	return s.store.readHeld(tp, l, offset, o, hold)
+	return s.store.tryRead(tp, offset, o, hold)
 }
 
 func (s shareStore) OffsetForTime(tp TopicPartition, ms int64) (int64, error) {

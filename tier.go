@@ -14,8 +14,8 @@ import (
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
+	"github.com/oncelog/oncelog/internal/tier/logreader"
 	"github.com/oncelog/oncelog/internal/tier/manager"
-	"github.com/oncelog/oncelog/internal/tier/object"
 	"github.com/oncelog/oncelog/internal/tier/points"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -73,11 +73,16 @@ func (o *TierOptions) validate() error {
 // segments of this store, or an old copy of it. The text says which, and what to do.
 var ErrTierOwner = manager.ErrOwner
 
+// ErrTierUnavailable: the records are only in the bucket, which has failed or has not answered within
+// TierOptions.ReadTimeout. Read again later. It wraps the error of the bucket.
+var ErrTierUnavailable = fetcher.ErrUnavailable
+
 // tiering is the tiered storage of an open directory. The stores of a cluster node share it.
 type tiering struct {
 	table   *tier.Table
 	manager *manager.Manager
 	fetcher *fetcher.Reader
+	reader  *logreader.Reader
 	enabled bool // the store has a bucket
 	enrolls bool // the directory is about to join or found a cluster, whose leader does the work
 }
@@ -95,6 +100,7 @@ func newTiering(c *catalog.Catalog, o *Options, n catalog.Node, ages *clock.Cloc
 		return c.Partition(tier.StatePartition)
 	})
 	t.fetcher = fetcher.New(fetcher.Options{Bucket: o.Tier.Bucket, CacheBytes: o.Tier.CacheBytes, Timeout: o.Tier.ReadTimeout, Logger: o.Logger, Manual: o.Manual})
+	t.reader = logreader.New(t.table, t.fetcher, t.enabled)
 	t.manager = manager.New(manager.Options{
 		Catalog: c, Table: t.table, Bucket: o.Tier.Bucket, FS: cmp.Or[vfs.FS](o.FS, vfs.Machine()), Clock: ages, Supported: func() error { return supportsTier(c) },
 		Interval: cmp.Or(o.Tier.Interval, 30*time.Second), PointInterval: cmp.Or(o.Tier.RestorePointInterval, time.Minute),
@@ -238,10 +244,4 @@ func (s *Store) checkTiered(name string, c *catalog.TopicConfig) error {
 		return fmt.Errorf("%w: %w", ErrInvalidConfig, err)
 	}
 	return nil
-}
-
-// tieredSegment returns the first segment of a log in the bucket that ends after an offset, and whether there is one.
-func (s *Store) tieredSegment(l *log.Log, offset int64) (object.Info, bool, error) {
-	segment, found, err := s.tier.table.Find(tier.KeyOf(l), offset)
-	return segment.Info, found, err
 }

@@ -250,3 +250,11 @@ func (v *View) wanted(b batch.Batch) (n int64) {
 	}
 	return n
 }
+
+// End returns the end of the offsets that an isolation level shows.
+func End(f log.Frontiers, i log.Isolation) int64 {
+	if i == log.ReadCommitted {
+		return f.LastStable
+	}
+	return f.HighWatermark
+}

@@ -1,45 +1,35 @@
-package oncelog
+package logreader
 
 import (
+	"github.com/oncelog/oncelog/internal/consumerview"
 	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
 	"github.com/oncelog/oncelog/log"
 )
 
-// TimeSearch is a search of Partition.TrySearch.
-type TimeSearch struct {
-	Timestamp int64 // search as OffsetForTime does
-	Greatest  bool  // search as MaxTimestamp does instead
-	Isolation Isolation
-}
-
-// TrySearch does the same as OffsetForTime or MaxTimestamp, but never waits for the bucket. If it
-// needs records that are only there, it starts their download and returns a channel instead of a
-// result. Call it again when the channel is closed.
-func (p *Partition) TrySearch(q TimeSearch) (found log.TimeOffset, retry <-chan struct{}, err error) {
-	l, err := p.readable()
-	if err != nil {
-		return log.TimeOffset{}, nil, err
-	}
-	return p.store.trySearch(l, q)
+// Query is a search by time.
+type Query struct {
+	Timestamp int64 // find the first record with at least this timestamp
+	Greatest  bool  // find the first record with the greatest timestamp instead
+	Isolation log.Isolation
 }
 
 var noRecord = log.TimeOffset{Timestamp: -1, Offset: -1}
 
-// search searches a log by time, and waits for the bucket.
-func (s *Store) search(l *log.Log, q TimeSearch) (log.TimeOffset, error) {
-	return awaitDownloads(s, func() (log.TimeOffset, download, error) { return s.trySearch(l, q) })
+// Search searches a log by time, and waits for the bucket.
+func (r *Reader) Search(l *log.Log, q Query) (log.TimeOffset, error) {
+	return awaitDownloads(r, func() (log.TimeOffset, Download, error) { return r.TrySearch(l, q) })
 }
 
-// trySearch searches the bucket and the local segments of a log.
-func (s *Store) trySearch(l *log.Log, q TimeSearch) (log.TimeOffset, download, error) {
+// TrySearch searches the bucket and the local segments of a log, and does not wait for the bucket.
+func (r *Reader) TrySearch(l *log.Log, q Query) (log.TimeOffset, Download, error) {
 	for {
 		local, at := l.LocalStart(), l.Frontiers()
-		g := fetcher.Range{Segments: s.segmentsOf(l), From: at.LogStart, To: local}
-		bound := boundOf(at, q.Isolation)
-		found, err := s.searchRange(l, g, q, bound)
+		g := fetcher.Range{Segments: r.segmentsOf(l), From: at.LogStart, To: local}
+		bound := consumerview.End(at, q.Isolation)
+		found, err := r.searchRange(l, g, q, bound)
 		if err == nil {
-			found, err = s.searchFilled(l, g, q, found, bound)
+			found, err = r.searchFilled(l, g, q, found, bound)
 		}
 		if now := l.LocalStart(); now != local && now > l.Frontiers().LogStart {
 			continue // a segment was moved to the bucket, and neither part of the search may have covered it
@@ -53,16 +43,16 @@ func (s *Store) trySearch(l *log.Log, q TimeSearch) (log.TimeOffset, download, e
 		if err == nil {
 			return found, nil, nil
 		}
-		pending, err := tierOutcome(err, &log.RemoteError{Requested: g.From, LogStart: g.From, LocalStart: local})
+		pending, err := outcomeOf(err, &log.RemoteError{Requested: g.From, LogStart: g.From, LocalStart: local})
 		return noRecord, pending, err
 	}
 }
 
 // searchRange searches a range in the bucket, and the local segments after it. The result may be at
 // or above bound.
-func (s *Store) searchRange(l *log.Log, g fetcher.Range, q TimeSearch, bound int64) (log.TimeOffset, error) {
+func (r *Reader) searchRange(l *log.Log, g fetcher.Range, q Query, bound int64) (log.TimeOffset, error) {
 	if !q.Greatest {
-		if old, err := s.tier.fetcher.First(g, q.Timestamp); old.Offset >= 0 || err != nil {
+		if old, err := r.fetcher.First(g, q.Timestamp); old.Offset >= 0 || err != nil {
 			return log.TimeOffset(old), err
 		}
 		return hook.Log(l).Tier().LocalOffsetForTime(q.Timestamp, bound)
@@ -71,7 +61,7 @@ func (s *Store) searchRange(l *log.Log, g fetcher.Range, q TimeSearch, bound int
 	if err != nil {
 		return noRecord, err
 	}
-	old, err := s.tier.fetcher.Greatest(g, max(found.Timestamp, 0))
+	old, err := r.fetcher.Greatest(g, max(found.Timestamp, 0))
 	if old.Offset >= 0 || err != nil {
 		return log.TimeOffset(old), err
 	}
@@ -80,7 +70,7 @@ func (s *Store) searchRange(l *log.Log, g fetcher.Range, q TimeSearch, bound int
 
 // searchFilled repeats a search with more of the bucket if the table shows that the local segments lack the
 // right result. They do where a repair has put empty batches in the place of uploaded ones.
-func (s *Store) searchFilled(l *log.Log, g fetcher.Range, q TimeSearch, found log.TimeOffset, bound int64) (log.TimeOffset, error) {
+func (r *Reader) searchFilled(l *log.Log, g fetcher.Range, q Query, found log.TimeOffset, bound int64) (log.TimeOffset, error) {
 	filled := func(offset int64) bool {
 		b, err := hook.Log(l).Tier().Batch(offset)
 		return err == nil && b.Empty
@@ -106,13 +96,13 @@ func (s *Store) searchFilled(l *log.Log, g fetcher.Range, q TimeSearch, found lo
 	if g.To == local {
 		return found, nil
 	}
-	return s.searchRange(l, g, q, bound)
+	return r.searchRange(l, g, q, bound)
 }
 
 // checkCovered applies the rule of Log.OffsetForTime to offsets that are neither local nor in the
 // bucket, such as those that Kafka has tiered. If the record before the result is one of them, it
 // could be the right result.
-func checkCovered(l *log.Log, g fetcher.Range, q TimeSearch, found log.TimeOffset, bound int64) error {
+func checkCovered(l *log.Log, g fetcher.Range, q Query, found log.TimeOffset, bound int64) error {
 	before := bound - 1
 	if found.Offset >= 0 && !q.Greatest {
 		before = found.Offset - 1
