@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/bandwidth"
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/log/storage"
@@ -67,8 +68,8 @@ type Cleaner struct {
 	options   Options
 	store     Store
 	clock     *clock.Clock
-	turns     chan struct{} // holds a value for each run
-	bandwidth bandwidth
+	turns     chan struct{}      // holds a value for each run
+	bandwidth *bandwidth.Limiter // nil: no fixed limit
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
@@ -108,8 +109,12 @@ type Status struct {
 func New(s Store, ages *clock.Clock, o Options) *Cleaner {
 	o.MapBytes, o.Interval = cmp.Or(o.MapBytes, DefaultMapBytes), cmp.Or(o.Interval, DefaultInterval)
 	o.Parallelism = max(o.Parallelism, 1)
+	var limiter *bandwidth.Limiter
+	if o.BytesPerSecond > 0 {
+		limiter = bandwidth.New(o.BytesPerSecond, time.Now)
+	}
 	return &Cleaner{options: o, store: s, clock: ages, turns: make(chan struct{}, o.Parallelism),
-		bandwidth: bandwidth{limit: o.BytesPerSecond}, running: map[Log]chan struct{}{}, logs: map[Log]history{}}
+		bandwidth: limiter, running: map[Log]chan struct{}{}, logs: map[Log]history{}}
 }
 
 // Interval returns the time between two calls of Look.

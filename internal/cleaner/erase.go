@@ -31,7 +31,7 @@ func (c *Cleaner) EraseBelow(ctx context.Context, t Target, start int64, emptyJo
 	}
 	defer c.unclaim(t.Log)
 	e := &erasure{start: start, run: run{Target: t, cleaner: c, ctx: ctx}}
-	e.pace = pace{ctx: ctx, bandwidth: &c.bandwidth, flushes: func() int64 { return c.store.Flushes() + t.Log.Flushes() }}
+	e.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth, flushes: func() int64 { return c.store.Flushes() + t.Log.Flushes() }}
 	e.pace.began, e.pace.flushed = time.Now(), e.pace.flushes()
 	defer e.filter.close()
 	defer e.freeing.Wait()

@@ -2,9 +2,9 @@ package cleaner
 
 import (
 	"context"
-	"sync"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/bandwidth"
 	"github.com/oncelog/oncelog/internal/segment"
 )
 
@@ -26,31 +26,13 @@ const (
 	borrowedPause = 100 * time.Millisecond
 )
 
-// bandwidth is what all runs may read and write together.
-type bandwidth struct {
-	limit int64 // Options.BytesPerSecond; negative: no pauses
-
-	mu    sync.Mutex // leaf
-	spent time.Time  // until when it is used up
-}
-
-// spend returns the time at which bytes are paid for whose transfer began at began.
-func (b *bandwidth) spend(bytes int64, began time.Time) time.Time {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if began.After(b.spent) {
-		b.spent = began
-	}
-	b.spent = b.spent.Add(time.Duration(float64(bytes) / float64(b.limit) * float64(time.Second)))
-	return b.spent
-}
-
 // pace counts the bytes of a run, reports its progress, and slows it down.
 type pace struct {
-	ctx context.Context
-	*bandwidth
-	flushes  func() int64 // changes whenever appends are flushed
-	progress func(done, total int64)
+	ctx       context.Context
+	limit     int64              // Options.BytesPerSecond; negative: no pauses
+	bandwidth *bandwidth.Limiter // of all runs together; nil unless limit is positive
+	flushes   func() int64       // changes whenever appends are flushed
+	progress  func(done, total int64)
 
 	done, total int64 // bytes read
 	pending     int64 // bytes read and written in this step
@@ -104,7 +86,7 @@ func (p *pace) pause(now time.Time) time.Duration {
 	case p.limit < 0:
 		return 0
 	case p.limit > 0:
-		return p.spend(p.pending, p.began).Sub(now)
+		return p.bandwidth.Reserve(int(p.pending), now.Sub(p.began))
 	}
 	if p.isBusy(now) {
 		return min(pauseFactor*now.Sub(p.began), pauseMax)

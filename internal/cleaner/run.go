@@ -50,7 +50,7 @@ const restartsMax = 8
 // result has what was done until then.
 func (c *Cleaner) clean(ctx context.Context, t Target, req Request) (Result, error) {
 	r := &run{Target: t, Request: req, cleaner: c, ctx: ctx}
-	r.pace = pace{ctx: ctx, bandwidth: &c.bandwidth, progress: req.Progress,
+	r.pace = pace{ctx: ctx, limit: c.options.BytesPerSecond, bandwidth: c.bandwidth, progress: req.Progress,
 		flushes: func() int64 { return c.store.Flushes() + t.Log.Flushes() }}
 	defer r.filter.close()
 	began := time.Now()

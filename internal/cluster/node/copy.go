@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/oncelog/oncelog"
@@ -18,24 +17,6 @@ import (
 
 // pieceBytes is how much of a copy is sent between two pauses.
 const pieceBytes = 256 << 10
-
-// pace limits the rate of all copies that a node sends.
-type pace struct {
-	mu   sync.Mutex // leaf
-	next time.Time  // when the bytes so far are paid for
-}
-
-// reserve returns when so many bytes may be sent.
-func (p *pace) reserve(now time.Time, bytes int, perSecond int64) time.Time {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	// A little credit makes up for pauses that took too long.
-	if earliest := now.Add(-tickInterval); p.next.Before(earliest) {
-		p.next = earliest
-	}
-	p.next = p.next.Add(time.Duration(bytes) * time.Second / time.Duration(perSecond))
-	return p.next
-}
 
 // serveCopy is the source of a copy, until the target hangs up or the store is closed.
 func (n *Node) serveCopy(raw *stream, r request) error {
@@ -73,8 +54,8 @@ func (n *Node) writePaced(ctx context.Context, s *stream, b []byte) error {
 		return err
 	}
 	for piece := range slices.Chunk(b, pieceBytes) {
-		now := n.tasks.now()
-		if at := n.pace.reserve(now, len(piece), n.o.CopyBytesPerSecond); at.After(now) && !n.tasks.sleep(ctx, at.Sub(now)) {
+		// A little credit makes up for pauses that took too long.
+		if pause := n.pace.Reserve(len(piece), tickInterval); pause > 0 && !n.tasks.sleep(ctx, pause) {
 			return ctx.Err()
 		}
 		if _, err := s.Write(piece); err != nil {

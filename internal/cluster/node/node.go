@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/bandwidth"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/replica"
 )
@@ -22,7 +23,7 @@ type Node struct {
 	log     *raftlog.Log
 	inbox   *inbox
 	keeper  bell
-	pace    pace // of the copies that this node sends
+	pace    *bandwidth.Limiter // of the copies that this node sends
 	idle    idleStreams
 	done    chan struct{} // closed when all files are
 	closing context.Context
@@ -100,6 +101,7 @@ func Open(dir string, o Options) (*Node, error) {
 	}
 	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, log: newLog(d, o.LogFileBytes), inbox: box, keeper: newBell(),
 		done: make(chan struct{}), info: slices.Clone(o.Info), holding: holding{state: StateWaiting, free: -1, workers: 2}}
+	n.pace = bandwidth.New(o.CopyBytesPerSecond, n.tasks.now)
 	d.Confirm, d.Settled = n.Confirm, n.settledElsewhere
 	d.Level = func() int { return n.Status().Level }
 	n.closing, n.abort = context.WithCancel(context.Background())

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"sync"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/bandwidth"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
@@ -19,6 +19,8 @@ const (
 	// requests. The pause doubles from pauseMin.
 	attemptsMax = 3
 	pauseMin    = 50 * time.Millisecond
+	// paceSlack is how much unused time counts later. It makes up for timers that fire late.
+	paceSlack = 20 * time.Millisecond
 )
 
 var errStalled = fmt.Errorf("the bucket has not answered for %v", stallMax)
@@ -28,7 +30,7 @@ var errStalled = fmt.Errorf("the bucket has not answered for %v", stallMax)
 type patientBucket struct {
 	inner    bucket.Bucket
 	attempts int
-	pace     *pace // nil: no limit
+	pace     *bandwidth.Limiter // nil: no limit
 }
 
 func newPatientBucket(inner bucket.Bucket, bytesPerSecond int64, manual bool) *patientBucket {
@@ -37,7 +39,7 @@ func newPatientBucket(inner bucket.Bucket, bytesPerSecond int64, manual bool) *p
 		b.attempts = 1
 	}
 	if bytesPerSecond > 0 {
-		b.pace = &pace{bytesPerSecond: bytesPerSecond}
+		b.pace = bandwidth.New(bytesPerSecond, time.Now)
 	}
 	return b
 }
@@ -97,7 +99,7 @@ func (b *patientBucket) String() string { return b.inner.String() }
 type pacedContent struct {
 	ctx     context.Context
 	content io.ReaderAt
-	pace    *pace
+	pace    *bandwidth.Limiter
 	stall   *time.Timer
 }
 
@@ -105,7 +107,7 @@ func (c *pacedContent) ReadAt(b []byte, pos int64) (n int, err error) {
 	n, err = c.content.ReadAt(b, pos)
 	if c.pace != nil {
 		c.stall.Stop()
-		if err := sleep(c.ctx, c.pace.reserve(n)); err != nil {
+		if err := sleep(c.ctx, c.pace.Reserve(n, paceSlack)); err != nil {
 			return 0, err
 		}
 	}
@@ -116,27 +118,4 @@ func (c *pacedContent) ReadAt(b []byte, pos int64) (n int, err error) {
 // Unpaced returns the content without the limit, for a bucket that computes a checksum before it sends.
 func (c *pacedContent) Unpaced() io.ReaderAt {
 	return &pacedContent{ctx: c.ctx, content: c.content, stall: c.stall}
-}
-
-// pace limits the bytes per second of all its users. It is safe for concurrent use.
-type pace struct {
-	bytesPerSecond int64
-
-	mu   sync.Mutex
-	free time.Time // when the reserved bytes have had their time
-}
-
-// paceSlack is how much unused time counts later. It makes up for timers that fire late.
-const paceSlack = 20 * time.Millisecond
-
-// reserve returns how long the caller must wait before it sends bytes.
-func (p *pace) reserve(bytes int) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	now := time.Now()
-	if earliest := now.Add(-paceSlack); p.free.Before(earliest) {
-		p.free = earliest
-	}
-	p.free = p.free.Add(time.Duration(float64(bytes) / float64(p.bytesPerSecond) * float64(time.Second)))
-	return p.free.Sub(now)
 }
