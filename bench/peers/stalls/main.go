@@ -15,14 +15,13 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/bench/peers/internal/report"
+	"github.com/oncelog/oncelog/internal/test/benchmain"
 )
 
 const (
@@ -35,7 +34,6 @@ const (
 
 // settings are the flags.
 type settings struct {
-	dir, format  string
 	length       time.Duration
 	rate         float64 // MB/s; 0 sets no limit
 	segmentBytes int64
@@ -43,67 +41,53 @@ type settings struct {
 
 func main() {
 	s := settings{segmentBytes: 1 << 30} // oncelog's default
-	flag.StringVar(&s.dir, "dir", ".", "create oncelog-bench in this directory, whose disk is measured")
-	flag.StringVar(&s.format, "o", "text", "format: text or json")
 	flag.DurationVar(&s.length, "time", time.Minute, "how long each of the two writes")
 	flag.Float64Var(&s.rate, "rate", 0, "write at most this many MB/s; 0 sets no limit")
-	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	r, err := s.run(ctx)
-	if err == nil {
-		err = s.write(os.Stdout, r)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "stalls:", err)
-		os.Exit(1)
+	s.program().Main()
+}
+
+func (s *settings) program() benchmain.Program {
+	return benchmain.Program{
+		Name: "stalls", Profile: "stalls", Validate: s.validate, Measure: s.run, WriteText: writeText,
+		SpaceBytes: func() int64 { return 2 * s.storedBytes() },
 	}
 }
 
+func (s *settings) validate() error {
+	if s.length <= 0 || !(s.rate >= 0) {
+		return errors.New("want a positive -time, and a -rate of 0 or more")
+	}
+	return nil
+}
+
+// storedBytes returns the most that one writer keeps on the disk.
+func (s *settings) storedBytes() int64 { return (keptSegments + 1) * s.segmentBytes }
+
 // run measures oncelog and then the bare writer. The results of the two have the same order.
-func (s *settings) run(ctx context.Context) (r *bench.Report, err error) {
-	if s.length <= 0 || !(s.rate >= 0) || s.format != "text" && s.format != "json" {
-		return nil, errors.New("want a positive -time, a -rate of 0 or more, and -o text or -o json")
-	}
-	space, err := bench.OpenWorkspace(filepath.Join(s.dir, "oncelog-bench"))
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, space.Close(false)) }()
-	stored := (keptSegments + 1) * s.segmentBytes
-	if err := space.Check(2 * stored); err != nil {
-		return nil, err
-	}
-	r = &bench.Report{Started: time.Now(), Profile: "stalls"}
-	if r.Machine, err = bench.ThisMachine(ctx, space); err != nil {
-		return nil, err
-	}
-	rate, dir := s.rate, filepath.Join(space.Dir(), "trial-stalls")
+func (s *settings) run(ctx context.Context, workspace string, r *bench.Report) error {
+	rate, dir := s.rate, filepath.Join(workspace, "trial-stalls")
 	for _, side := range []struct {
 		name string
 		open func(ctx context.Context, dir string, segmentBytes int64) (writer, error)
 	}{{"oncelog", openStore}, {"bare writer", openBare}} {
-		if err := errors.Join(os.Mkdir(dir, 0o755), bench.PrepareRound(dir, stored)); err != nil {
-			return nil, err
+		if err := errors.Join(os.Mkdir(dir, 0o755), bench.PrepareRound(dir, s.storedBytes())); err != nil {
+			return err
 		}
 		w, err := side.open(ctx, dir, s.segmentBytes)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		got, err := sustain(ctx, w, s.length, rate)
 		if err = errors.Join(err, w.close(), os.RemoveAll(dir)); err != nil {
-			return nil, fmt.Errorf("%s: %w", side.name, err)
+			return fmt.Errorf("%s: %w", side.name, err)
 		}
 		r.Results, rate = append(r.Results, got.results(side.name)...), got.rate
 	}
-	return r, nil
+	return nil
 }
 
-// write prints a report of run.
-func (s *settings) write(out io.Writer, r *bench.Report) error {
-	if s.format == "json" {
-		return r.WriteJSON(out)
-	}
+// writeText prints a report of run.
+func writeText(out io.Writer, r *bench.Report) error {
 	ours, bare := r.Results[:len(r.Results)/2], r.Results[len(r.Results)/2:]
 	lines := [][]string{{"", ours[0].Side, bare[0].Side, ""}}
 	for i := range ours {
@@ -122,15 +106,10 @@ type outcome struct {
 }
 
 func (o outcome) results(side string) []bench.Result {
-	result := func(name string, m bench.Metric, value float64) bench.Result {
-		samples := []float64{value}
-		return bench.Result{Name: name, Side: side, Metric: m, Rounds: 1,
-			Samples: samples, Measured: report.Spread(samples)}
-	}
 	return []bench.Result{
-		result("longest append", bench.MetricSeconds, o.longest.Seconds()),
-		result(fmt.Sprint("appends over ", longAppend), "count", float64(o.stalls)),
-		result("throughput", bench.MetricMBps, o.rate),
+		benchmain.Result("longest append", side, bench.MetricSeconds, o.longest.Seconds()),
+		benchmain.Result(fmt.Sprint("appends over ", longAppend), side, "count", float64(o.stalls)),
+		benchmain.Result("throughput", side, bench.MetricMBps, o.rate),
 	}
 }
 

@@ -11,16 +11,13 @@ import (
 )
 
 func TestRun_ReportsBothWriters(t *testing.T) {
-	s := settings{dir: t.TempDir(), format: "text", length: 20 * time.Millisecond, segmentBytes: 1 << 20}
-	r, err := s.run(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	dir := t.TempDir()
+	s := settings{length: 20 * time.Millisecond, segmentBytes: 1 << 20}
 	var out strings.Builder
-	if err := s.write(&out, r); err != nil || !strings.Contains(out.String(), "oncelog  bare writer\nlongest append ") {
+	if err := s.program().Run(t.Context(), dir, "text", &out); err != nil || !strings.Contains(out.String(), "oncelog  bare writer\nlongest append ") {
 		t.Errorf("%v\n%s", err, out.String())
 	}
-	if left, err := os.ReadDir(s.dir); err != nil || len(left) > 0 {
+	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
 		t.Errorf("left %v, %v", left, err)
 	}
 }

@@ -14,24 +14,21 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
 	"path/filepath"
 	"slices"
-	"syscall"
 	"text/tabwriter"
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/internal/stats"
+	"github.com/oncelog/oncelog/internal/test/benchmain"
 	"github.com/oncelog/oncelog/internal/test/databases/postgres"
 )
 
 // settings are the flags.
 type settings struct {
-	dir, format string
-	length      time.Duration
-	rounds      int
+	length time.Duration
+	rounds int
 }
 
 // sides has what is compared. The ratios divide the first side by each other side.
@@ -45,45 +42,34 @@ var writerCounts = []int{1, 16}
 
 func main() {
 	var s settings
-	flag.StringVar(&s.dir, "dir", ".", "create oncelog-bench in this directory, for the database and the store")
-	flag.StringVar(&s.format, "o", "text", "format: text or json")
 	flag.DurationVar(&s.length, "time", time.Second, "how long each round is measured")
 	flag.IntVar(&s.rounds, "rounds", 5, "how many rounds each side runs")
-	flag.Parse()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	r, err := s.run(ctx)
-	if err == nil {
-		err = s.write(os.Stdout, r)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, "outbox:", err)
-		os.Exit(1)
+	s.program().Main()
+}
+
+func (s *settings) program() benchmain.Program {
+	return benchmain.Program{
+		Name: "outbox", Profile: "outbox", Validate: s.validate, Measure: s.run, WriteText: writeText,
 	}
 }
 
-// run returns a report in which each figure has one result for each side, in the order of the sides.
-func (s *settings) run(ctx context.Context) (r *bench.Report, err error) {
-	if s.length <= 0 || s.rounds <= 0 || s.format != "text" && s.format != "json" {
-		return nil, errors.New("want a positive -time, positive -rounds, and -o text or -o json")
+func (s *settings) validate() error {
+	if s.length <= 0 || s.rounds <= 0 {
+		return errors.New("want a positive -time and positive -rounds")
 	}
-	space, err := bench.OpenWorkspace(filepath.Join(s.dir, "oncelog-bench"))
+	return nil
+}
+
+// run gives each figure of the report one result for each side, in the order of the sides.
+func (s *settings) run(ctx context.Context, workspace string, r *bench.Report) (err error) {
+	server, err := postgres.Start(workspace)
 	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, space.Close(false)) }()
-	r = &bench.Report{Started: time.Now(), Profile: "outbox"}
-	if r.Machine, err = bench.ThisMachine(ctx, space); err != nil {
-		return nil, err
-	}
-	server, err := postgres.Start(space.Dir())
-	if err != nil {
-		return nil, err
+		return err
 	}
 	defer func() { err = errors.Join(err, server.Close()) }()
 	db, err := sql.Open("postgres", postgres.DataSource(server.Sockets))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer db.Close()
 	db.SetMaxIdleConns(2 * slices.Max(writerCounts))
@@ -92,17 +78,17 @@ func (s *settings) run(ctx context.Context) (r *bench.Report, err error) {
 		for number := range s.rounds {
 			for turn := range sides {
 				i := (number + turn) % len(sides) // No side is always the first.
-				one := round{db: db, dir: filepath.Join(space.Dir(), "trial-store"), writers: writers, length: s.length}
+				one := round{db: db, dir: filepath.Join(workspace, "trial-store"), writers: writers, length: s.length}
 				o, err := one.measure(ctx, sides[i])
 				if err != nil {
-					return nil, fmt.Errorf("%s with %d writers: %w", sides[i].name, writers, err)
+					return fmt.Errorf("%s with %d writers: %w", sides[i].name, writers, err)
 				}
 				outcomes[i] = append(outcomes[i], o)
 			}
 		}
 		r.Results = append(r.Results, results(writers, outcomes)...)
 	}
-	return r, nil
+	return nil
 }
 
 // results converts the outcomes of each side's rounds.
@@ -122,11 +108,7 @@ func results(writers int, outcomes [][]outcome) (all []bench.Result) {
 			for _, o := range rounds {
 				samples = append(samples, figure.value(o))
 			}
-			all = append(all, bench.Result{
-				Name: fmt.Sprintf("%s, writers: %d", figure.name, writers), Side: sides[i].name,
-				Metric: figure.metric, Rounds: len(samples), Samples: samples,
-				Measured: bench.Spread{Median: stats.Median(samples), Min: slices.Min(samples), Max: slices.Max(samples)},
-			})
+			all = append(all, benchmain.Result(fmt.Sprintf("%s, writers: %d", figure.name, writers), sides[i].name, figure.metric, samples...))
 		}
 	}
 	return all
@@ -138,10 +120,7 @@ func percentile(times []time.Duration, percent int) float64 {
 	return float64(times[len(times)*percent/100]) / float64(time.Microsecond)
 }
 
-func (s *settings) write(out io.Writer, r *bench.Report) error {
-	if s.format == "json" {
-		return r.WriteJSON(out)
-	}
+func writeText(out io.Writer, r *bench.Report) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(w, "\t%s", sides[0].name)
 	for _, other := range sides[1:] {

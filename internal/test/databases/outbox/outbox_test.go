@@ -19,16 +19,13 @@ func TestRun_FillsPublishedTable(t *testing.T) {
 	if err := os.Chmod(dir, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	s := settings{dir: dir, format: "json", length: 50 * time.Millisecond, rounds: 1}
-	r, err := s.run(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := settings{length: 50 * time.Millisecond, rounds: 1}
 	var out strings.Builder
-	if err := s.write(&out, r); err != nil {
+	if err := s.program().Run(t.Context(), dir, "json", &out); err != nil {
 		t.Fatal(err)
 	}
-	if r, err = bench.ReadReport(strings.NewReader(out.String())); err != nil || len(r.Results) == 0 {
+	r, err := bench.ReadReport(strings.NewReader(out.String()))
+	if err != nil || len(r.Results) == 0 {
 		t.Fatalf("the report has no results: %v\n%s", err, &out)
 	}
 	published, err := os.ReadFile("../../../../bench/results.json")
