@@ -83,10 +83,14 @@ OURS_UNOPTIMIZED = -gcflags='github.com/oncelog/oncelog/...=-N -l -dwarf=false'
 # The module with the SQL drivers, and its build tags. It links the system's SQLite.
 DATABASES = internal/test/databases
 DATABASE_TAGS = $(TAGS) libsqlite3
+# The flag that builds with the seeded bugs, and the packages in which make test-bugs looks for them.
+BUGS = -overlay '$(CURDIR)/bin/bugs/overlay.json'
+BUG_TESTS = ./internal/cluster/raftlog ./internal/wal/buffer ./internal/replica ./broker/internal/membership \
+	$(addprefix ./internal/test/,sim txnsim queuesim tiersim clustersim stress kill)
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-tier bench-programs bench-publish cover clean
+.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full bugs test-bugs test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-tier bench-programs bench-publish cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { line = sprintf("  make %-16s", $$1); n = split($$2, words, " "); \
@@ -123,6 +127,12 @@ test: ## all tests, with invariants and the fuzz corpora; the longest try a samp
 test-full: ## all tests with all their cases, those of bench/peers, and the short tests of seeded bugs: PKG=packages
 	@GO="$(GO)" ./scripts/test.sh full "$(TAGS)" $(PKG)
 
+bugs: ## apply the patches with the seeded bugs to copies of the source in bin/bugs; fails if one is stale
+	@$(GO) run ./internal/test/bugs bin/bugs >/dev/null
+
+test-bugs: bugs ## check that the tests find the seeded bugs, except those that need root or other servers: PKG=packages
+	$(GO) test -count=1 -vet=off -tags '$(TAGS) plant' $(BUGS) -timeout 0 -run Planted $(or $(filter-out ./...,$(PKG)),$(BUG_TESTS))
+
 test-readme: ## run the README's commands unshortened, in a fresh clone of the last commit
 	$(GO) test -count=1 -timeout 0 -v ./internal/test/readme -readme.full
 
@@ -136,9 +146,9 @@ test-sql: ## test package sqltx against PostgreSQL and SQLite, which are install
 	@scripts/install-databases.sh
 	$(GO) test -C $(DATABASES) -vet=off -tags '$(DATABASE_TAGS)' -parallel 8 ./...
 
-kill-sql: ## kill and pause processes that write to a database and a store SQLKILLS (60) times, and compare the two
+kill-sql: bugs ## kill and pause processes that write to a database and a store SQLKILLS (60) times, and compare the two
 	@scripts/install-databases.sh
-	$(GO) test -C $(DATABASES) -count=1 -tags '$(DATABASE_TAGS) plant' -timeout 0 -v -run Planted .
+	$(GO) test -C $(DATABASES) -count=1 -tags '$(DATABASE_TAGS) plant' $(BUGS) -timeout 0 -v -run Planted .
 	$(GO) test -C $(DATABASES) -count=1 -tags '$(DATABASE_TAGS)' -timeout 0 -v -run '^TestKill' . -kills=$(SQLKILLS)
 
 tier: ## tiered storage and restores under kills and faults, against SeaweedFS, which is installed if necessary: TIERKILLS=10
@@ -168,31 +178,31 @@ race: ## all tests under the race detector
 fuzz: ## run each fuzz target for FUZZTIME (1m)
 	@GO="$(GO)" ./scripts/fuzz.sh "$(TAGS)" "$(FUZZTIME)" $(PKG)
 
-sim: ## the crash models of logs, transactions, queues, tiering, groups and clusters, with random seeds, for SIMTIME (10m) each
-	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -run Planted ./internal/cluster/raftlog ./internal/wal/buffer ./internal/test/sim ./internal/test/txnsim ./internal/test/queuesim ./internal/test/tiersim ./broker/internal/membership
+sim: bugs ## the crash models of logs, transactions, queues, tiering, groups and clusters, with random seeds, for SIMTIME (10m) each
+	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -run Planted ./internal/cluster/raftlog ./internal/wal/buffer ./internal/test/sim ./internal/test/txnsim ./internal/test/queuesim ./internal/test/tiersim ./broker/internal/membership
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 ./internal/test/sim -sim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 	$(GO) test -tags $(TAGS) -count=1 -run Histories ./internal/replica -seed=$$(date +%s) -seeds=1000
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/txnsim -txnsim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/queuesim -queuesim.duration=$(SIMTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/tiersim -tiersim.duration=$(SIMTIME)
-	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -v -run Planted ./internal/test/clustersim -clustersim.allbugs
+	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -v -run Planted ./internal/test/clustersim -clustersim.allbugs
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/clustersim -clustersim.duration=$(SIMTIME) -clustersim.stories=20 -overlap=$(OVERLAP)
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v -run Histories ./broker/internal/membership -group.duration=$(SIMTIME)
 
-stress: ## all operations concurrently under the race detector, for STRESSTIME (1m) in memory and on disk
-	$(GO) test -count=1 -tags '$(TAGS) plant' -run Planted ./internal/test/stress
+stress: bugs ## all operations concurrently under the race detector, for STRESSTIME (1m) in memory and on disk
+	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -run Planted ./internal/test/stress
 	$(GO) test -count=1 -race -tags $(TAGS) -timeout 0 -v -run '^TestStress$$' ./internal/test/stress -stress.duration=$(STRESSTIME) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 
 stress-fallbacks: ## the stress test on the disk of TMPDIR, without each optional system call or file system feature for FALLBACKTIME (10s)
 	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^TestFallbacks$$' ./internal/test/stress -stress.fallbacks=$(FALLBACKTIME) -share.bytes=$(or $(filter-out 0,$(SHARE)),1) -overlap=$(OVERLAP)
 
-kill: ## kill -9 a process that appends to a real disk KILLS (300) times, and as often one that runs a pipeline or a worker pool
-	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 20m -run Planted ./internal/test/kill
+kill: bugs ## kill -9 a process that appends to a real disk KILLS (300) times, and as often one that runs a pipeline or a worker pool
+	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 20m -run Planted ./internal/test/kill
 	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestPipeline|TestPool)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 
-power-loss: ## cut the power of ext4 and XFS images under appends and transactions for POWERTIME (1m); needs Linux and root
+power-loss: bugs ## cut the power of ext4 and XFS images under appends and transactions for POWERTIME (1m); needs Linux and root
 	@[ "$$(uname -s) $$(id -u)" = "Linux 0" ] || { echo "make power-loss mounts images, so it needs Linux and root" >&2; exit 1; }
-	$(GO) test -count=1 -tags '$(TAGS) plant' -timeout 0 -v -run '^TestPowerLoss' ./internal/test/kill -kill.power=$(POWERTIME) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
+	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -v -run '^TestPowerLoss' ./internal/test/kill -kill.power=$(POWERTIME) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 
 kernels: ## failed syncs, full disks and power losses on ext4 and XFS, with Debian's kernels in QEMU: KERNELS="6.1 6.12"
 	@GO="$(GO)" ./scripts/kernels.sh "$(TAGS)" $(KERNELS)
@@ -207,7 +217,7 @@ differential: ## send random requests to oncelog serve and to a real Apache Kafk
 	cd internal/test/differential && KAFKA_VERSION=$(lastword $(KAFKA_VERSION)) $(GO) test -count=1 -tags differential -timeout 0 -v \
 		-run '^TestKafka$$' -differential.shares -differential.seed=$(or $(SEED),0) -differential.duration=$(DIFFTIME) -differential.port=$(DIFFPORT)
 
-lint: vet tidy ## gofmt, vet, go.mod, import order, and the compatibility of the exported API
+lint: vet tidy ## gofmt, vet, go.mod, import order, the patches of seeded bugs, and the compatibility of the exported API
 	$(GO) test -vet=off -tags $(TAGS) -count=1 ./internal/test/lint
 
 lint-deploy: ## check the scripts, alerts, compose files, Kubernetes manifest and workflows with their own tools, which are installed if necessary
@@ -219,11 +229,11 @@ lint-deploy: ## check the scripts, alerts, compose files, Kubernetes manifest an
 	scripts/tools.sh kubernetes-validate --strict --kubernetes-version 1.32 cmd/oncelog/deploy/kubernetes/oncelog.yaml
 	scripts/tools.sh actionlint .github/workflows/*.yaml
 
-vet: ## go vet: all packages for amd64 with the build tags, and those with assembly for arm64
+vet: bugs ## go vet: all packages for amd64 with the build tags and the seeded bugs, and those with assembly for arm64
 	GOOS=linux GOARCH=arm64 $(GO) vet $(UNOPTIMIZED) $$($(GO) list -f '{{if .SFiles}}{{.ImportPath}}{{end}}' ./...)
-	GOOS=linux GOARCH=amd64 $(GO) vet $(OURS_UNOPTIMIZED) -tags '$(TAGS) plant interop differential' $(PKG)
+	GOOS=linux GOARCH=amd64 $(GO) vet $(OURS_UNOPTIMIZED) -tags '$(TAGS) plant interop differential' $(BUGS) $(PKG)
 	cd bench/peers && $(GO) vet -tags '$(TAGS) few' ./...
-	cd $(DATABASES) && $(GO) vet $(OURS_UNOPTIMIZED) -tags '$(DATABASE_TAGS) plant' ./...
+	cd $(DATABASES) && $(GO) vet $(OURS_UNOPTIMIZED) -tags '$(DATABASE_TAGS) plant' $(BUGS) ./...
 
 tidy: ## fail if go mod tidy would change a go.mod
 	$(GO) mod tidy -diff

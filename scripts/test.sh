@@ -75,7 +75,8 @@ if [[ $mode == full && $* == ./... ]]; then
 fi
 mapfile -t seeded < <(selected ./internal/wal/buffer ./internal/replica ./internal/test/clustersim ./internal/test/stress)
 if [[ $mode == full && ${#seeded[@]} -gt 0 ]]; then
-	start test -vet=off -count=1 -tags "$tags,plant" -run Planted "${seeded[@]}"
+	overlay=$("$go" run ./internal/test/bugs bin/bugs)
+	start test -vet=off -count=1 -tags "$tags,plant" -overlay "$overlay" -run Planted "${seeded[@]}"
 fi
 for job in "${started[@]}"; do
 	wait "$job" || failed=1

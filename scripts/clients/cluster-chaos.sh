@@ -13,4 +13,5 @@ version "franz-go, confluent-kafka (Python) $confluent_version, Java $java_versi
 add_program copier "$program" copy
 add_program copier "$python" "$here/chaos.py"
 add_program copier "${java[@]}" check.Copy
-run_cluster "${TESTS:-Serve|Embedded|Planted}" "${CHAOSTIME:-2m}" 'invariants plant'
+overlay=$("${GO:-go}" run -C "$here/../.." ./internal/test/bugs bin/bugs)
+run_cluster "${TESTS:-Serve|Embedded|Planted}" "${CHAOSTIME:-2m}" 'invariants plant' -overlay "$overlay"

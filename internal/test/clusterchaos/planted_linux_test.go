@@ -15,6 +15,7 @@ func init() { setBug = func(name string) { plant.Set(plant.Bug(name)) } }
 
 // TestPlanted: a leader that is cut off and acknowledges alone is found.
 func TestPlanted(t *testing.T) {
+	plant.Require()
 	r := newRun(t)
 	r.embed(string(plant.CommittedAlone))
 	isolate := fault{"cut off the leader", func(s *scene) { // lost records never reach the consumers, so it does not wait for them

@@ -5,9 +5,7 @@ package clustersim
 import (
 	"flag"
 	"slices"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/oncelog/oncelog/internal/test/plant"
 	"github.com/oncelog/oncelog/internal/test/rig"
@@ -64,21 +62,8 @@ func TestPlanted_Histories(t *testing.T) {
 	if !*allBugs {
 		t.Skip("takes minutes: -clustersim.allbugs")
 	}
-	defer plant.Set(plant.None)
-	for _, bug := range slices.Concat(plant.Clustered, twoPhase) {
-		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
-			running = t
-			plant.Set(bug)
-			begin, seed := time.Now(), uint64(0)
-			counts, v := runner.RunAll(func() (uint64, bool) { seed++; return seed, seed <= plantedHistories }, "")
-			if v == nil {
-				t.Fatalf("not found in %d histories, %s", counts.Histories, time.Since(begin).Round(time.Millisecond))
-			}
-			plant.Set(plant.None)
-			if v := runner.Replay(v.Seed); v != nil {
-				t.Fatalf("seed %d fails without any bug: %s", v.Seed, v.What)
-			}
-			t.Logf("found in history %d, after %s: %.150q", v.Seed, time.Since(begin).Round(time.Millisecond), v.What)
-		})
-	}
+	runner.FindBugs(t, slices.Concat(plant.Clustered, twoPhase), func(t *testing.T, _ plant.Bug) rig.Search {
+		running = t
+		return rig.Search{Histories: plantedHistories}
+	})
 }

@@ -12,10 +12,11 @@ import (
 	"github.com/oncelog/oncelog/internal/test/plant"
 )
 
-func init() { removeFence = func() { plant.Set("SQL transaction not fenced") } }
+func init() { removeFence = func() { plant.Set(plant.SQLUnfenced) } }
 
 // TestPlanted_KillWithoutFence shows that the zombies of TestKill_ClusterWithZombies are real.
 func TestPlanted_KillWithoutFence(t *testing.T) {
+	plant.Require()
 	const attempts = 20
 	found := false
 	for attempt := 0; attempt < attempts && !found && !t.Failed(); attempt++ {

@@ -244,7 +244,7 @@ func TestCleaners(t *testing.T) {
 	if *durationFlag == 0 || t.Failed() {
 		return
 	}
-	binary := build(t, "invariants plant")
+	binary := buildWithBugs(t)
 	for _, bug := range []plant.Bug{plant.AbortedSupersedes, plant.TombstoneEarly, plant.MarkerBeforeData, plant.LastBatchDropped} {
 		t.Run("planted/"+string(bug), func(t *testing.T) {
 			ours := startCleaning(t, binary, string(bug))
@@ -264,7 +264,7 @@ func TestCleaners(t *testing.T) {
 // compareCleaners plays histories for a third of the time of the run, and at least one of each kind.
 func compareCleaners(t *testing.T, k *kafka) {
 	const kinds = 4
-	ours, counts := startCleaning(t, build(t, "invariants"), ""), new(cleanerCounts)
+	ours, counts := startCleaning(t, build(t), ""), new(cleanerCounts)
 	for seed, end := *seedFlag, time.Now().Add(*durationFlag/3); counts.Histories < kinds || time.Now().Before(end); seed++ {
 		if err := playHistory(k, ours, seed, counts); err != nil {
 			t.Fatalf("SEED=%d: %v", seed, err)

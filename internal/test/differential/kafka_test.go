@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 	"time"
@@ -82,13 +83,27 @@ func withKafka(m *testing.M) (code int, err error) {
 	return m.Run(), nil
 }
 
-// build returns the file of the command, built with these tags.
-func build(t *testing.T, tags string) string {
+// build returns the file of the command, built with invariants and these flags.
+func build(t *testing.T, flags ...string) string {
 	binary := filepath.Join(t.TempDir(), "oncelog")
-	if out, err := exec.CommandContext(interrupted, "go", "build", "-tags", tags, "-o", binary, "../../../cmd/oncelog").CombinedOutput(); err != nil {
-		t.Fatalf("build the command: %v\n%s", err, out)
-	}
+	runGo(t, slices.Concat([]string{"build", "-tags", "invariants", "-o", binary}, flags, []string{"./cmd/oncelog"})...)
 	return binary
+}
+
+// buildWithBugs returns the file of a command that has the seeded bugs.
+func buildWithBugs(t *testing.T) string {
+	dir := t.TempDir()
+	runGo(t, "run", "./internal/test/bugs", dir)
+	return build(t, "-overlay", filepath.Join(dir, "overlay.json"))
+}
+
+// runGo runs the go command in the root of the module.
+func runGo(t *testing.T, args ...string) {
+	cmd := exec.CommandContext(interrupted, "go", args...)
+	cmd.Dir = "../../.."
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %v\n%s", cmd, err, out)
+	}
 }
 
 // startRun starts oncelog serve, with a seeded bug or none, to compare it with Kafka.
@@ -124,7 +139,7 @@ const coveringMax = 1000
 
 // TestKafka compares oncelog serve with Apache Kafka.
 func TestKafka(t *testing.T) {
-	r := startRun(t, build(t, "invariants"), "", *outFlag)
+	r := startRun(t, build(t), "", *outFlag)
 	seed := *seedFlag
 	fmt.Printf("SEED=%d\n", seed)
 	var err error

@@ -20,7 +20,7 @@ func TestPlanted(t *testing.T) {
 	if *durationFlag == 0 {
 		t.Skip("one sequence is asked for")
 	}
-	binary := build(t, "invariants plant")
+	binary := buildWithBugs(t)
 	for _, bug := range plant.Answers {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
 			r := startRun(t, binary, string(bug), t.TempDir())

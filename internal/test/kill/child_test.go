@@ -17,6 +17,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/overlap"
 	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/test/plant"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
@@ -43,7 +44,7 @@ type orders struct {
 	Options    childOptions
 	CloseAfter time.Duration // after the first appends; 0: it never closes
 	Streams    []lastStored  // last stored batch of each stream
-	Bug        string        // seeded bug of the child, in builds with the tag plant
+	Bug        string        // seeded bug of the child
 }
 
 // childOptions are the options of the store that differ from round to round.
@@ -150,7 +151,7 @@ func runAppends(ctx context.Context, encoded []byte) error {
 	if err := json.Unmarshal(encoded, &o); err != nil {
 		return err
 	}
-	plantBug(o.Bug)
+	plant.Set(plant.Bug(o.Bug))
 	s := newWorkload(o.Seed)
 	if o.Options.Bulk {
 		useFsyncOnly()

@@ -21,7 +21,7 @@ type life struct {
 	workload *workload
 	known    *known
 	random   *rand.Rand
-	bug      string        // seeded bug of the children, see plantBug
+	bug      string        // seeded bug of the children
 	opened   time.Duration // how long the last opening took
 	counts   counts
 	power    power

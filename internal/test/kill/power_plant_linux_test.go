@@ -15,6 +15,7 @@ import (
 
 // TestPowerLoss_SeededBug checks that power losses reveal a share that is not synced. No kill can.
 func TestPowerLoss_SeededBug(t *testing.T) {
+	plant.Require()
 	ctx := needPower(t)
 	for _, kind := range loopdisk.FileSystems {
 		t.Run(kind, func(t *testing.T) {

@@ -46,6 +46,7 @@ var allowedImports = map[string][]string{
 	"internal/producerstate":   {"internal/crc32c", "log/storage", "batch", "internal/invariant"},
 	"internal/leaderepoch":     {"internal/checkpoint", "internal/topic", "internal/vfs"},
 	"internal/grouprecord":     {"log/storage", "internal/wire"},
+	"internal/test/bugs":       {},
 	"internal/test/plant":      {},
 	"internal/segment":         {"internal/ordered", "batch", "index", "internal/wal", "internal/vfs", "internal/invariant"},
 	"internal/wal":             {"batch", "internal/wal/buffer", "internal/wal/journal", "internal/vfs"},
@@ -231,7 +232,9 @@ func checkOurs(s *source) (complaints []string) {
 	}
 	for _, i := range s.file.Imports {
 		name, ours := ourPackage(i.Path.Value)
-		if ours && !slices.Contains(allowed, name) && !slices.Contains(allowed, "*") {
+		if ours && name == "internal/test/plant" && !within(s.pkg(), "internal/test") {
+			complaints = append(complaints, s.at(i.Pos(), "%q may not import %q: a seeded bug belongs in a patch in internal/test/bugs", s.pkg(), name))
+		} else if ours && !slices.Contains(allowed, name) && !slices.Contains(allowed, "*") {
 			complaints = append(complaints, s.at(i.Pos(), "%q may not import %q: imports point downward", s.pkg(), name))
 		}
 	}

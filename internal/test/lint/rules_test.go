@@ -18,6 +18,7 @@ func TestRules(t *testing.T) {
 		{"checkpoint from segment", "imports of ours", "internal/segment/x.go", "package segment\nimport _ \"" + module + "/internal/checkpoint\"\n", "may not import"},
 		{"test", "imports of ours", "batch/x_test.go", "package batch\nimport _ \"" + module + "/log\"\n", ""},
 		{"command", "imports of ours", "cmd/oncelog/x.go", "package main\nimport _ \"" + module + "/internal/segment\"\n", ""},
+		{"seeded bug", "imports of ours", "cmd/oncelog/x.go", "package main\nimport _ \"" + module + "/internal/test/plant\"\n", "belongs in a patch"},
 		{"no row", "imports of ours", "shed/x.go", "package shed\n", "no row"},
 		{"standard log", "imports of others", "index/x_test.go", "package index\nimport _ \"log\"\n", "never imported"},
 		{"slog", "imports of others", "index/x.go", "package index\nimport _ \"log/slog\"\n", ""},

@@ -1,12 +1,6 @@
-// Package plant has seeded bugs, which prove that the crash model finds such errors. Without
-// the build tag "plant" there are none: Enabled is a constant false, and the compiler removes
-// the code of every bug.
-//
-// The engine has them as follows:
-//
-//	if plant.Enabled && plant.Is(plant.AcknowledgedEarly) {
-//
-// With the tag, Set activates one bug at a time.
+// Package plant names the seeded bugs, which prove that the tests find such errors, and activates one at a
+// time. Their code is in the patches of internal/test/bugs, so only a build with that overlay has them. The
+// build tag "plant" selects the tests that need such a build.
 package plant
 
 // Bug names a seeded bug.

@@ -37,3 +37,6 @@ var TwoPhase = []Bug{
 	PreparedTimesOut, PreparedTorn, PreparedSwept, PrepareDataUnsafe, ConsumedUnsafe, PrepareEarly, PreparedEndUnsafe,
 	PreparedFenced, PreparedUnguarded, ZombieKept, ResolveBlind, CommittedForgotten, CommittedExpires, PreparedIDRepeats,
 }
+
+// SQLUnfenced: a SQL transaction commits although its row belongs to a newer producer.
+const SQLUnfenced Bug = "SQL transaction not fenced"

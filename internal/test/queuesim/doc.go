@@ -34,5 +34,5 @@
 //
 // # How the model is tested
 //
-// Package plant has seeded bugs, compiled in by the build tag plant. A test shows that each is found.
+// TestPlanted shows that the seeded bugs of internal/test/bugs are found.
 package queuesim

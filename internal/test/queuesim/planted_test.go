@@ -3,10 +3,10 @@
 package queuesim
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/test/plant"
+	"github.com/oncelog/oncelog/internal/test/rig"
 )
 
 // plantedHistories is the number of histories within which a seeded bug must be found.
@@ -27,23 +27,7 @@ var harms = map[plant.Bug]string{
 
 // TestPlanted checks that the model finds each seeded bug, and that the same history passes without it.
 func TestPlanted(t *testing.T) {
-	defer plant.Set(plant.None)
-	for _, bug := range plant.Queues {
-		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
-			plant.Set(bug)
-			seed := uint64(0)
-			counts, v := runner.RunAll(func() (uint64, bool) {
-				seed++
-				return seed, seed <= plantedHistories
-			}, harms[bug])
-			if v == nil {
-				t.Fatalf("not found in %d histories", counts.Histories)
-			}
-			plant.Set(plant.None)
-			if v := runner.Replay(v.Seed); v != nil {
-				t.Fatalf("seed %d fails without any bug: %s", v.Seed, v.What)
-			}
-			t.Logf("found with seed %d: %s", v.Seed, v.What)
-		})
-	}
+	runner.FindBugs(t, plant.Queues, func(_ *testing.T, bug plant.Bug) rig.Search {
+		return rig.Search{Histories: plantedHistories, Harm: harms[bug]}
+	})
 }

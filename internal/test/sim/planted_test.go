@@ -4,9 +4,7 @@ package sim
 
 import (
 	"slices"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/oncelog/oncelog/internal/test/plant"
 	"github.com/oncelog/oncelog/internal/test/rig"
@@ -64,45 +62,25 @@ var plantedHarms = map[plant.Bug]string{
 // TestPlanted checks that the model finds each seeded bug, and that the same histories pass
 // without it.
 func TestPlanted(t *testing.T) {
-	defer plant.Set(plant.None)
-	for _, bug := range slices.Concat(plant.All, plant.Shares, plant.Flights, plant.Cleaning) {
-		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
-			plant.Set(bug)
-			begin := time.Now()
-			fits := plantedSetups[bug]
-			counts, v := plantedRun(func(s *setup) bool {
-				return s.compacting == slices.Contains(plant.Cleaning, bug) && (fits == nil || fits(s))
-			}, plantedHarms[bug])
-			took := time.Since(begin).Round(time.Millisecond)
-			if v == nil {
-				t.Fatalf("not found in %d histories, %s", counts.Histories, took)
-			}
-			plant.Set(plant.None)
-			if v := runner.Replay(v.Seed); v != nil {
-				t.Fatalf("seed %d fails without any bug: %s", v.Seed, v.What)
-			}
-			t.Logf("found in history %d, after %s: seed %d: %s", counts.Histories, took, v.Seed, firstLine(v.What))
-		})
-	}
-	plant.Set(plant.None)
+	runner.FindBugs(t, slices.Concat(plant.All, plant.Shares, plant.Flights, plant.Cleaning), func(_ *testing.T, bug plant.Bug) rig.Search {
+		return rig.Search{Histories: plantedHistories, Harm: plantedHarms[bug], Seed: seedsFor(bug)}
+	})
 	n := uint64(0)
 	if _, err := runner.RunAll(func() (uint64, bool) { n++; return n, n <= 200 }, ""); err != nil {
 		t.Fatalf("found without any bug: %v", err)
 	}
 }
 
-// plantedRun runs seeds 1, 2, 3 … whose setups fit, until one reports the harm.
-func plantedRun(fits func(*setup) bool, harm string) (Counts, *rig.Violation) {
-	seed, n := uint64(0), 0
-	return runner.RunAll(func() (uint64, bool) {
-		for seed++; !fits(&newHistory(seed, false).setup); seed++ {
+// seedsFor returns the source of those of the seeds 1, 2, 3 … in whose setups a bug can show.
+func seedsFor(bug plant.Bug) func() uint64 {
+	seed, fits := uint64(0), plantedSetups[bug]
+	return func() uint64 {
+		for {
+			seed++
+			s := &newHistory(seed, false).setup
+			if s.compacting == slices.Contains(plant.Cleaning, bug) && (fits == nil || fits(s)) {
+				return seed
+			}
 		}
-		n++
-		return seed, n <= plantedHistories
-	}, harm)
-}
-
-func firstLine(s string) string {
-	line, _, _ := strings.Cut(s, "\n")
-	return line[:min(len(line), 200)]
+	}
 }

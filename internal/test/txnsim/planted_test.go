@@ -5,11 +5,10 @@ package txnsim
 import (
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
-	"time"
 
 	"github.com/oncelog/oncelog/internal/test/plant"
+	"github.com/oncelog/oncelog/internal/test/rig"
 )
 
 // plantedHistories is the number of histories within which a seeded bug must be found.
@@ -24,27 +23,14 @@ var cleaning = []plant.Bug{plant.AbortedSupersedes, plant.MarkerBeforeData, plan
 // TestPlanted checks that the model finds each seeded bug, and that the same history passes
 // without it.
 func TestPlanted(t *testing.T) {
-	defer plant.Set(plant.None)
-	for _, bug := range slices.Concat(plant.Transactional, cleaning, plant.TwoPhase) {
-		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
-			plant.Set(bug)
-			begin, n, seeds := time.Now(), 0, rand.New(rand.NewPCG(3, 5))
-			counts, v := runner.RunAll(func() (uint64, bool) {
-				seed := seeds.Uint64()
-				if n++; slices.Contains(plant.TwoPhase, bug) {
-					seed -= seed % twoPhaseOneIn
-				}
-				return seed, n <= plantedHistories
-			}, harms[bug])
-			if v == nil {
-				t.Fatalf("not found in %d histories, %s", counts.Histories, time.Since(begin).Round(time.Millisecond))
+	runner.FindBugs(t, slices.Concat(plant.Transactional, cleaning, plant.TwoPhase), func(_ *testing.T, bug plant.Bug) rig.Search {
+		seeds := rand.New(rand.NewPCG(3, 5))
+		return rig.Search{Histories: plantedHistories, Harm: harms[bug], Seed: func() uint64 {
+			seed := seeds.Uint64()
+			if slices.Contains(plant.TwoPhase, bug) {
+				seed -= seed % twoPhaseOneIn
 			}
-			plant.Set(plant.None)
-			if v := runner.Replay(v.Seed); v != nil {
-				t.Fatalf("seed %d fails without any bug: %s", v.Seed, v.What)
-			}
-			what, _, _ := strings.Cut(v.What, "\n")
-			t.Logf("found in history %d, after %s: seed %d: %s", counts.Histories, time.Since(begin).Round(time.Millisecond), v.Seed, what)
-		})
-	}
+			return seed
+		}}
+	})
 }

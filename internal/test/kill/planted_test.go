@@ -11,9 +11,6 @@ import (
 	"github.com/oncelog/oncelog/internal/test/plant"
 )
 
-// plantBug activates a seeded bug in this process; "": none.
-func plantBug(name string) { plant.Set(plant.Bug(name)) }
-
 // plantedLives is the number of lives in which a seeded bug must be found.
 const plantedLives = 40
 
@@ -27,6 +24,7 @@ var killable = []plant.Bug{
 
 // TestPlanted checks that kills reveal these seeded bugs.
 func TestPlanted(t *testing.T) {
+	plant.Require()
 	for _, bug := range killable {
 		t.Run(strings.ReplaceAll(string(bug), " ", "_"), func(t *testing.T) {
 			kills := 0
