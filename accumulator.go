@@ -10,8 +10,8 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/bufpool"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/owner"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -82,7 +82,7 @@ func (a Ack) Wait(ctx context.Context) (offset int64, err error) {
 		return -1, ErrNotSent
 	}
 	l := a.sent.accumulator
-	if err := ctxlock.Lock(ctx, &l.mu); err != nil {
+	if err := wait.Lock(ctx, &l.mu); err != nil {
 		return -1, pendingError(err)
 	}
 	if l.open == a.sent {
@@ -130,7 +130,7 @@ func (l *accumulator) add(ctx context.Context, m *Message, identity batch.Produc
 	o := &l.producer.o
 	size := sizeOf(m)
 	if !l.mu.TryLock() {
-		if err := ctxlock.Lock(ctx, &l.mu); err != nil {
+		if err := wait.Lock(ctx, &l.mu); err != nil {
 			return Ack{}, err
 		}
 	}
@@ -321,7 +321,7 @@ func (l *accumulator) drop() {
 
 // flush appends the current batch.
 func (l *accumulator) flush(ctx context.Context) error {
-	if err := ctxlock.Lock(ctx, &l.mu); err != nil {
+	if err := wait.Lock(ctx, &l.mu); err != nil {
 		return err
 	}
 	defer l.mu.Unlock()
@@ -330,7 +330,7 @@ func (l *accumulator) flush(ctx context.Context) error {
 
 // await waits until the appended batches are durable, and returns what was lost.
 func (l *accumulator) await(ctx context.Context) error {
-	if err := ctxlock.Lock(ctx, &l.mu); err != nil {
+	if err := wait.Lock(ctx, &l.mu); err != nil {
 		return err
 	}
 	at, end, lost := l.log, l.end, l.err

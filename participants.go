@@ -10,11 +10,11 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -245,7 +245,7 @@ func journaled(l *log.Log) bool { return l.Config().Durability == DurabilityFsyn
 
 // ReserveIDs implements txn.Participants. The ids are above every id that any log knows.
 func (p *participants) ReserveIDs(ctx context.Context, n int) (int64, error) {
-	if err := ctxlock.Lock(ctx, &p.mu); err != nil {
+	if err := wait.Lock(ctx, &p.mu); err != nil {
 		return 0, err
 	}
 	defer p.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -333,14 +333,14 @@ func (p *Producer) Close(ctx context.Context) error {
 
 // lock locks the gate for writing, unless ctx ends before. Another goroutine may hold it while
 // it waits for a partition that is not available.
-func (p *Producer) lock(ctx context.Context) error { return ctxlock.Lock(ctx, &p.gate) }
+func (p *Producer) lock(ctx context.Context) error { return wait.Lock(ctx, &p.gate) }
 
 // rlock locks the gate for reading.
 func (p *Producer) rlock(ctx context.Context) error {
 	if p.gate.TryRLock() {
 		return nil
 	}
-	return ctxlock.Lock(ctx, reading{&p.gate})
+	return wait.Lock(ctx, reading{&p.gate})
 }
 
 // reading is the gate as a lock for reading.

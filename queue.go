@@ -11,7 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/share/queuecache"
-	"github.com/oncelog/oncelog/internal/turn"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // QueueOptions of NewQueue. Group and Topic must be set.
@@ -81,7 +81,7 @@ type Queue struct {
 	close   context.CancelFunc
 
 	// turn is held while a goroutine receives, which includes its wait for records. It guards the rest.
-	turn    *turn.Turn
+	turn    *wait.Turn
 	sources []*queueSource
 	current int              // index of the source whose records are delivered now
 	turnEnd int64            // the time of Clock.Lived at which the next source gets its turn
@@ -107,7 +107,7 @@ func (s *Store) NewQueue(ctx context.Context, o QueueOptions) (*Queue, error) {
 	if err := o.validate(); err != nil {
 		return nil, err
 	}
-	q := &Queue{store: s, options: o, member: "queue-" + rand.Text(), turn: turn.New(), changed: make(chan int, 1)}
+	q := &Queue{store: s, options: o, member: "queue-" + rand.Text(), turn: wait.NewTurn(), changed: make(chan int, 1)}
 	if err := q.join(ctx); err != nil {
 		return nil, q.explain(err)
 	}

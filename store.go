@@ -11,11 +11,11 @@ import (
 
 	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/clock"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/topicconfig"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -211,7 +211,7 @@ func (s *Store) Work(ctx context.Context) {
 		s.workOnce(ctx)
 		return
 	}
-	_, _ = ctxlock.Run(ctx, func() error { // it returns no error: the rest is done later
+	_, _ = wait.Run(ctx, func() error { // it returns no error: the rest is done later
 		s.workOnce(ctx)
 		return nil
 	})

@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/takeover"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // KafkaOptions makes a store configure its topics as a Kafka node does. See Store.Configure.
@@ -62,7 +62,7 @@ func (s *Store) configure(ctx context.Context, o KafkaOptions) error {
 	if o.TakeOver < TakeOverAuto || o.TakeOver > TakeOverNever {
 		return fmt.Errorf("%w: TakeOver is %d, want TakeOverAuto, TakeOverForce or TakeOverNever", ErrInvalidConfig, o.TakeOver)
 	}
-	if err := ctxlock.Lock(ctx, &s.topicsMu); err != nil {
+	if err := wait.Lock(ctx, &s.topicsMu); err != nil {
 		return err
 	}
 	defer s.topicsMu.Unlock()
@@ -94,6 +94,6 @@ func (s *Store) planTakeOver(ctx context.Context, mode takeover.Mode, plan *take
 	if s.options.Manual { // on this goroutine, so that simulations are deterministic
 		return plan, prepare()
 	}
-	_, err := ctxlock.Run(ctx, prepare)
+	_, err := wait.Run(ctx, prepare)
 	return plan, err
 }

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/points"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/bucket"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -209,7 +209,7 @@ func (s *Store) closePoints(ctx context.Context) error {
 func (s *Store) writeLastPoint(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, lastPointMax)
 	defer cancel()
-	_, err := ctxlock.Run(limited, func() error { return s.tier.manager.WriteLastPoint(limited) }) // the bucket may ignore its context
+	_, err := wait.Run(limited, func() error { return s.tier.manager.WriteLastPoint(limited) }) // the bucket may ignore its context
 	if err != nil && !errors.Is(context.Cause(ctx), ErrNotLeader) {
 		s.catalog.Report(storage.Event{Kind: storage.EventTierFailed, File: "write a last restore point",
 			Err: fmt.Errorf("the bucket may lack the newest records until the store runs again: %w", err)})

@@ -8,8 +8,8 @@ import (
 	"strconv"
 
 	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/topicconfig"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // TopicDefaults are the configurations of topics that do not set them, by Kafka's names, such as
@@ -46,7 +46,7 @@ func (s *Store) ChangeTopicDefaults(ctx context.Context, change func(*TopicDefau
 	if err := s.leads(); err != nil {
 		return err
 	}
-	if err := ctxlock.Lock(ctx, &s.topicsMu); err != nil {
+	if err := wait.Lock(ctx, &s.topicsMu); err != nil {
 		return err
 	}
 	defer s.topicsMu.Unlock()

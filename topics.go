@@ -9,10 +9,10 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/tier/manager"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/topicconfig"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -129,7 +129,7 @@ func (s *Store) CreateTopic(ctx context.Context, name string, c TopicConfig) err
 	if err := s.participants.raise(ctx, c.Durability); err != nil {
 		return err
 	}
-	if err := ctxlock.Lock(ctx, &s.topicsMu); err != nil {
+	if err := wait.Lock(ctx, &s.topicsMu); err != nil {
 		return err
 	}
 	defer s.topicsMu.Unlock()
@@ -172,7 +172,7 @@ func (s *Store) CreateStateTopic(ctx context.Context, name string) error {
 // State topics keep at least the strongest level of any topic. Errors: ErrUnknownPartition,
 // ErrInvalidConfig, those of CreateTopic.
 func (s *Store) AlterTopic(ctx context.Context, name string, c TopicConfig) error {
-	if err := ctxlock.Lock(ctx, &s.topicsMu); err != nil {
+	if err := wait.Lock(ctx, &s.topicsMu); err != nil {
 		return err
 	}
 	defer s.topicsMu.Unlock()
@@ -224,7 +224,7 @@ func (s *Store) DeleteTopic(ctx context.Context, name string) error {
 
 // deleteTopic deletes a topic and its committed offsets, and returns its id.
 func (s *Store) deleteTopic(ctx context.Context, name string) (TopicID, error) {
-	if err := ctxlock.Lock(ctx, &s.topicsMu); err != nil {
+	if err := wait.Lock(ctx, &s.topicsMu); err != nil {
 		return TopicID{}, err
 	}
 	defer s.topicsMu.Unlock()
@@ -295,7 +295,7 @@ func (s *Store) ChangeTopic(ctx context.Context, name string, change func(*Topic
 	if err := s.leads(); err != nil {
 		return err
 	}
-	if err := ctxlock.Lock(ctx, &s.topicsMu); err != nil {
+	if err := wait.Lock(ctx, &s.topicsMu); err != nil {
 		return err
 	}
 	defer s.topicsMu.Unlock()

@@ -3,7 +3,7 @@ package oncelog
 import (
 	"context"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -37,7 +37,7 @@ func (t *Txn) Expect(ctx context.Context, tp TopicPartition, offset int64) error
 	if err != nil {
 		return err
 	}
-	if err := ctxlock.Lock(ctx, &l.mu); err != nil {
+	if err := wait.Lock(ctx, &l.mu); err != nil {
 		return err
 	}
 	defer l.mu.Unlock()

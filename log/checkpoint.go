@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // Checkpoint writes and syncs the published batches, then the indexes, the leader epochs and,
@@ -29,7 +29,7 @@ func (l *Log) CheckpointTo(ctx context.Context, enter func(Points)) error {
 }
 
 func (l *Log) checkpointTo(ctx context.Context, enter func(Points)) error {
-	if err := ctxlock.Lock(ctx, &l.maintainMu); err != nil {
+	if err := wait.Lock(ctx, &l.maintainMu); err != nil {
 		return err
 	}
 	defer l.maintainMu.Unlock()

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // errBacklog reports that the append must wait for a checkpoint. The log is unchanged.
@@ -21,7 +21,7 @@ func isBacklogFull(l *Log) bool {
 // goes on alone if ctx ends.
 func shortenBacklog(ctx context.Context, l *Log) error {
 	_, err := l.run(ctx, func() error {
-		if err := ctxlock.Lock(ctx, &l.maintainMu); err != nil {
+		if err := wait.Lock(ctx, &l.maintainMu); err != nil {
 			return err
 		}
 		defer l.maintainMu.Unlock()

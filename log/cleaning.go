@@ -12,11 +12,11 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/cleaner"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // cleaning is a log as its cleaner sees it; cleaner.Log describes the methods. Those that change
@@ -107,7 +107,7 @@ func (c cleaning) awaitsSeal(s *segment.Segment) bool {
 // locked calls do with maintainMu held, if the log takes appends. Names in the directory are used
 // only in this way: once the log is closed, they may belong to another topic.
 func (c cleaning) locked(ctx context.Context, do func() error) error {
-	if err := ctxlock.Lock(ctx, &c.log.maintainMu); err != nil {
+	if err := wait.Lock(ctx, &c.log.maintainMu); err != nil {
 		return err
 	}
 	defer c.log.maintainMu.Unlock()

@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // finish runs an operation that waits for the disk. If ctx ends first, the operation
@@ -17,13 +17,13 @@ func (l *Log) finish(ctx context.Context, do func() error) error {
 	return err
 }
 
-// run is ctxlock.Run. If the workers are run manually, do runs on this goroutine, so that a
+// run is wait.Run. If the workers are run manually, do runs on this goroutine, so that a
 // simulation is deterministic.
 func (l *Log) run(ctx context.Context, do func() error) (done bool, err error) {
 	if w := l.o.Workers; w != nil && w.manual {
 		return true, do()
 	}
-	return ctxlock.Run(ctx, do)
+	return wait.Run(ctx, do)
 }
 
 // finished does the same as finish for an operation with a result. It returns the zero value if

@@ -9,11 +9,11 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
@@ -48,9 +48,9 @@ type Log struct {
 	markRecorded  int64   // high watermark after a crash
 	loader        *loader // nil after Recover
 
-	flushMu   sync.Mutex   // held by the goroutine that flushes
-	pace      ctxlock.Pace // measures the disk
-	dirUnsync atomic.Bool  // a segment file was created whose name is not durable yet
+	flushMu   sync.Mutex  // held by the goroutine that flushes
+	pace      wait.Pace   // measures the disk
+	dirUnsync atomic.Bool // a segment file was created whose name is not durable yet
 
 	appendMu appendLock
 	// Guarded by appendMu.

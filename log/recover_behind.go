@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // pace says which syncs Recover leaves for later. A log without a store leaves none.
@@ -244,7 +244,7 @@ func (h held) Settled(ctx context.Context) error {
 // locked calls do with maintainMu held, unless l is closed or has failed: a sync that failed is
 // not repeated.
 func (p *postponed) locked(ctx context.Context, l *Log, do func() error) error {
-	if err := ctxlock.Lock(ctx, &l.maintainMu); err != nil {
+	if err := wait.Lock(ctx, &l.maintainMu); err != nil {
 		return err
 	}
 	defer l.maintainMu.Unlock()

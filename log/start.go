@@ -8,10 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
@@ -355,7 +355,7 @@ func errorsOf(moves []startMove) []error {
 // flushed. fits is false if the log ends before the start.
 func (h held) ApplyStart(ctx context.Context, start int64) (fits bool, err error) {
 	l := h.log
-	if err := ctxlock.Lock(ctx, &l.maintainMu); err != nil {
+	if err := wait.Lock(ctx, &l.maintainMu); err != nil {
 		return true, err
 	}
 	defer l.maintainMu.Unlock()

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // tiering is the part of a log that moves its oldest segments to a bucket. The store uploads them and
@@ -263,7 +263,7 @@ func (t *tiering) recordPoints(ctx context.Context) error {
 
 func (t *tiering) locked(ctx context.Context, do func() error) error {
 	l := t.log
-	if err := ctxlock.Lock(ctx, &l.maintainMu); err != nil {
+	if err := wait.Lock(ctx, &l.maintainMu); err != nil {
 		return err
 	}
 	defer l.maintainMu.Unlock()

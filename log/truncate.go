@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
@@ -172,7 +172,7 @@ func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int6
 // lockSealed locks maintainMu when no rolled segment is left to seal. Appends must be frozen.
 func (l *Log) lockSealed(ctx context.Context) error {
 	for {
-		if err := ctxlock.Lock(ctx, &l.maintainMu); err != nil {
+		if err := wait.Lock(ctx, &l.maintainMu); err != nil {
 			return err
 		}
 		err := l.sealAll()

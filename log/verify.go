@@ -7,10 +7,10 @@ import (
 	"io/fs"
 	"sync"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/logscan/verify"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -99,7 +99,7 @@ func (l *Log) check(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := ctxlock.Lock(ctx, &l.maintainMu); err != nil {
+	if err := wait.Lock(ctx, &l.maintainMu); err != nil {
 		return err
 	}
 	defer l.maintainMu.Unlock()

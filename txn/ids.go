@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/ctxlock"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // ids assigns producer ids from reserved blocks.
@@ -21,7 +21,7 @@ type ids struct {
 const idBlock = 1000
 
 func (i *ids) take(ctx context.Context) (int64, error) {
-	if err := ctxlock.Lock(ctx, &i.mu); err != nil {
+	if err := wait.Lock(ctx, &i.mu); err != nil {
 		return 0, err
 	}
 	defer i.mu.Unlock()

@@ -11,10 +11,10 @@ import (
 type waits struct {
 	mu       sync.Mutex // leaf
 	last     int
-	underway map[int]wait
+	underway map[int]waitingCall
 }
 
-type wait struct {
+type waitingCall struct {
 	id    string
 	since time.Time
 }
@@ -23,10 +23,10 @@ func (w *waits) begin(id string) (key int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.underway == nil {
-		w.underway = map[int]wait{}
+		w.underway = map[int]waitingCall{}
 	}
 	w.last++
-	w.underway[w.last] = wait{id, time.Now()}
+	w.underway[w.last] = waitingCall{id, time.Now()}
 	return w.last
 }
 

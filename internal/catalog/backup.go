@@ -10,12 +10,12 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -225,14 +225,14 @@ func (b *backup) lockAtInstant(ctx context.Context) error {
 	c := b.c
 	m, confirm := c.member, c.o.Node.Confirm
 	if m == nil || confirm == nil || m.role.Load() != following {
-		return ctxlock.Lock(ctx, &c.changeMu)
+		return wait.Lock(ctx, &c.changeMu)
 	}
 	for {
 		plans := m.plans.Load()
 		if err := confirm(ctx); err != nil {
 			return fmt.Errorf("a follower must catch up first: %w", err)
 		}
-		if err := ctxlock.Lock(ctx, &c.changeMu); err != nil {
+		if err := wait.Lock(ctx, &c.changeMu); err != nil {
 			return err
 		}
 		if plans == m.plans.Load() {

@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -81,7 +81,7 @@ func (c *Catalog) change(ctx context.Context, do func() error) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if err := ctxlock.Lock(ctx, &c.changeMu); err != nil {
+	if err := wait.Lock(ctx, &c.changeMu); err != nil {
 		return err
 	}
 	return c.finish(ctx, func() error {
@@ -97,7 +97,7 @@ func (c *Catalog) finish(ctx context.Context, do func() error) error {
 	if c.o.Manual { // on this goroutine, so that simulations are deterministic
 		return do()
 	}
-	done, err := ctxlock.Run(ctx, do)
+	done, err := wait.Run(ctx, do)
 	if !done {
 		return fmt.Errorf("%w: it goes on: %w", log.ErrOutcomeUnknown, err)
 	}

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/clock"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/quorum"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
@@ -317,7 +317,7 @@ func (m *Member) RaiseStarts(starts []quorum.LogStart, raise func()) error {
 
 // awaitStarts returns once the logs have the starts that were committed before the call.
 func (m *Member) awaitStarts(ctx context.Context) error {
-	if err := ctxlock.Lock(ctx, &m.startsMu); err != nil {
+	if err := wait.Lock(ctx, &m.startsMu); err != nil {
 		return err
 	}
 	m.startsMu.Unlock()
@@ -362,7 +362,7 @@ func (m *Member) follows() bool { return m != nil && !m.retains.Load() }
 // Settle returns once readers see all that was applied or published before the call.
 func (m *Member) Settle(ctx context.Context) error {
 	c := m.c
-	if err := ctxlock.Lock(ctx, &c.changeMu); err != nil { // a leader may be applying a change
+	if err := wait.Lock(ctx, &c.changeMu); err != nil { // a leader may be applying a change
 		return err
 	}
 	c.changeMu.Unlock()

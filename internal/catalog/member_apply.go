@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/quorum"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
@@ -73,7 +73,7 @@ func (a *applier) applyEntry(ctx context.Context, index uint64, entry []byte) er
 		return fmt.Errorf("%w: %w", quorum.ErrUnknownEntry, err)
 	}
 	c := a.c
-	if err := ctxlock.Lock(ctx, &c.changeMu); err != nil {
+	if err := wait.Lock(ctx, &c.changeMu); err != nil {
 		return err
 	}
 	defer c.changeMu.Unlock()

@@ -10,9 +10,9 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/quorum"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
@@ -146,7 +146,7 @@ func (t *target) each(do func(i int, p *partition) error) error {
 // between which it is as of no entry: so the member is incomplete until the copy ends.
 func (t *target) takeManifest(ctx context.Context) error {
 	c := t.c
-	if err := ctxlock.Lock(ctx, &c.changeMu); err != nil {
+	if err := wait.Lock(ctx, &c.changeMu); err != nil {
 		return err
 	}
 	defer c.changeMu.Unlock()

@@ -9,9 +9,9 @@ import (
 	"iter"
 	"sync"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/quorum"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -230,7 +230,7 @@ func (s *Source) plan(ctx context.Context) (_ []byte, err error) {
 	if err := errors.Join(m.complete(), m.Settle(ctx)); err != nil {
 		return nil, err
 	}
-	if err := ctxlock.Lock(ctx, &c.changeMu); err != nil {
+	if err := wait.Lock(ctx, &c.changeMu); err != nil {
 		return nil, err
 	}
 	defer c.changeMu.Unlock()

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -39,7 +39,7 @@ func (c *Catalog) DeleteRecords(ctx context.Context, logs []*log.Log, offsets []
 	run := func() error { errs = own(nil).DeleteAll(ctx, logs, offsets, removing{c}.each); return nil }
 	if c.o.Manual {
 		_ = run()
-	} else if done, err := ctxlock.Run(ctx, run); !done {
+	} else if done, err := wait.Run(ctx, run); !done {
 		return slices.Repeat([]error{fmt.Errorf("%w: the operation continues in the background: %w", log.ErrOutcomeUnknown, err)}, len(logs))
 	}
 	return errs

@@ -19,7 +19,7 @@ import (
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
 	"github.com/oncelog/oncelog/internal/topic"
-	"github.com/oncelog/oncelog/internal/turn"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -74,7 +74,7 @@ type Coordinator struct {
 	closed   atomic.Bool
 	bytes    atomic.Int64
 
-	admin *turn.Turn      // loading shards; creating, replacing and deleting partitions; trimming
+	admin *wait.Turn      // loading shards; creating, replacing and deleting partitions; trimming
 	views map[int32]*view // guarded by admin; what a coordinator that cannot write has read
 
 	mu      sync.Mutex
@@ -91,7 +91,7 @@ type shard struct {
 
 // New returns a coordinator. It reads nothing and starts nothing until it is used.
 func New(o Options) *Coordinator {
-	c := &Coordinator{o: o, logs: o.Catalog.StateLogs(topic.ShareGroupState), term: context.Background(), admin: turn.New(),
+	c := &Coordinator{o: o, logs: o.Catalog.StateLogs(topic.ShareGroupState), term: context.Background(), admin: wait.NewTurn(),
 		views: map[int32]*view{}, shards: map[int32]*shard{}, groups: map[string]map[Key]*Partition{}}
 	if m := o.Catalog.Member(); m != nil {
 		c.term = m.Term()

@@ -10,11 +10,11 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/consumerview"
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/share/delivery"
 	"github.com/oncelog/oncelog/internal/share/staterecord"
 	"github.com/oncelog/oncelog/internal/statetopic"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -62,7 +62,7 @@ func (p *Partition) WriteLetters(ctx context.Context) error {
 		return err
 	}
 	// The work goes on if ctx ends. An append that was left behind could follow the search for its letters.
-	_, err := ctxlock.Run(ctx, func() error {
+	_, err := wait.Run(ctx, func() error {
 		defer p.letterTurn.Unlock()
 		return p.writeLettersInTurn(p.c.term)
 	})

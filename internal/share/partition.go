@@ -15,7 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/share/delivery"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
 	"github.com/oncelog/oncelog/internal/topic"
-	"github.com/oncelog/oncelog/internal/turn"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -52,19 +52,19 @@ type Partition struct {
 	registered atomic.Bool             // the state is durable, and __consumer_offsets lists the partition
 	served     atomic.Bool             // Fetch was called, which only a broker does
 
-	fetchTurn *turn.Turn
+	fetchTurn *wait.Turn
 	sizes     sizes // guarded by fetchTurn
 
 	hold fetcher.Hold // keeps the next records in the cache if they are only in a bucket
 
-	writeTurn *turn.Turn
+	writeTurn *wait.Turn
 	written   int64 // guarded by writeTurn; end of the last append
 
 	settled  atomic.Int64 // the high watermark of the state log at the last call of Settle
 	settleMu sync.Mutex
 	markers  []marker // guarded by settleMu
 
-	letterTurn *turn.Turn
+	letterTurn *wait.Turn
 	letterRest int64 // guarded by letterTurn; when the background may try again after an error
 
 	mu sync.Mutex // guards the rest
@@ -90,7 +90,7 @@ type Partition struct {
 
 func (c *Coordinator) newPartition(k Key, s *shard, st state) *Partition {
 	p := &Partition{c: c, key: k, shard: s, state: st, config: defaults, cut: -1,
-		fetchTurn: turn.New(), writeTurn: turn.New(), letterTurn: turn.New()}
+		fetchTurn: wait.NewTurn(), writeTurn: wait.NewTurn(), letterTurn: wait.NewTurn()}
 	if st.letterTopic != "" {
 		p.config.DeadLetterTopic, p.config.DeadLetterCopy, p.config.lettersOfQueue = st.letterTopic, true, true
 	}

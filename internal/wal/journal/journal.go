@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/ctxlock"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // Journal is the commit journal of a store, open for writing.
@@ -80,9 +80,9 @@ type Journal struct {
 	progress bool // since flushMu was locked: wake the goroutines that look at the queue
 	full     bool // Options.Full is to be called on release
 
-	filler    *filler      // of a new file; nil when it has ended
-	pace      ctxlock.Pace // of the device
-	flushHeld func()       // makes one flush with flushMu held, and releases it; set by Start
+	filler    *filler   // of a new file; nil when it has ended
+	pace      wait.Pace // of the device
+	flushHeld func()    // makes one flush with flushMu held, and releases it; set by Start
 
 	kicked  chan struct{} // one token: the goroutine must check for work
 	delay   *time.Timer   // nil if Manual

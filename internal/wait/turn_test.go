@@ -1,4 +1,4 @@
-package turn
+package wait
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 // TestTurn_Waiters: only one goroutine has the turn, and waiters that give up do not keep the others waiting.
 func TestTurn_Waiters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		turn, holders, done := New(), 0, 0
+		turn, holders, done := NewTurn(), 0, 0
 		var group sync.WaitGroup
 		for i := range 40 {
 			group.Go(func() {

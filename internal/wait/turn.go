@@ -1,9 +1,4 @@
-// Package turn has a lock for short sections that sometimes wait for the disk, with many callers that
-// have a context.
-//
-// Package ctxlock starts a goroutine for each caller that has to wait. A channel does not, but hands the lock
-// to a goroutine that is not running yet, so that all later callers queue up behind it.
-package turn
+package wait
 
 import (
 	"context"
@@ -15,14 +10,18 @@ const spins = 4000
 
 // Turn is a lock whose waiters give up when their context ends. A free turn goes to the first caller that
 // runs, which need not be the one that has waited longest. Any goroutine may unlock it.
+//
+// It suits short sections that have many callers and sometimes wait for the disk. The function Lock would start
+// a goroutine for each caller that has to wait. A channel would hand the lock to a goroutine that is not running
+// yet, so that all later callers queue up behind it.
 type Turn struct {
 	held    atomic.Bool
 	waiters atomic.Int32
 	freed   chan struct{} // has a token if the turn may have become free since a waiter looked
 }
 
-// New returns a free turn.
-func New() *Turn { return &Turn{freed: make(chan struct{}, 1)} }
+// NewTurn returns a free turn.
+func NewTurn() *Turn { return &Turn{freed: make(chan struct{}, 1)} }
 
 // Lock takes the turn. If ctx ends first, it returns the error of ctx. It takes a free turn even then.
 func (t *Turn) Lock(ctx context.Context) error {
@@ -46,9 +45,6 @@ func (t *Turn) Lock(ctx context.Context) error {
 // Unlock frees the turn.
 func (t *Turn) Unlock() {
 	if t.held.Store(false); t.waiters.Load() > 0 {
-		select {
-		case t.freed <- struct{}{}:
-		default:
-		}
+		Notify(t.freed)
 	}
 }

@@ -1,4 +1,4 @@
-package ctxlock
+package wait
 
 import (
 	"context"

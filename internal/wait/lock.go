@@ -1,6 +1,4 @@
-// Package ctxlock waits for mutexes and calls that may be held up by a device, for callers
-// that have a context.
-package ctxlock
+package wait
 
 import "context"
 

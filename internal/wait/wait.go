@@ -1,0 +1,99 @@
+// Package wait has the ways in which a goroutine waits for another one, or for a device, until its context
+// ends.
+//
+// To wait for a state, give it a Signal, call Notify after every change, and pass a check of the state to
+// Until. A wake-up only means "check again": it carries no result and no duty, so a needless one does no
+// harm, and a goroutine that stops waiting has nothing to pass on.
+package wait
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+// ErrBlocked is what an attempt returns, unwrapped, if it must be repeated after a wake-up.
+var ErrBlocked = errors.New("wait: blocked")
+
+// signalsMax is the number of signals that one wait can listen to.
+const signalsMax = 2
+
+// Waiter is the reusable state of one waiting goroutine, for callers that must not allocate.
+type Waiter struct {
+	// Ready must have a capacity of 1. Calling Notify with it wakes the waiter, as a signal does.
+	Ready chan struct{}
+
+	listeners [signalsMax]listener
+}
+
+// Until repeats attempt after each wake-up for as long as it returns ErrBlocked, and returns its first other
+// result, or the error of ctx. It takes at most two signals, and ignores those that are nil.
+//
+// No wake-up is lost, because Until listens before the first attempt. A change is either seen by an attempt,
+// or leaves a token in Ready that causes the next one.
+func (w *Waiter) Until(ctx context.Context, attempt func() error, signals ...*Signal) error {
+	for i, s := range signals {
+		if s != nil {
+			s.add(&w.listeners[i], w.Ready)
+		}
+	}
+	defer w.stopListening()
+	for {
+		if err := attempt(); err != ErrBlocked {
+			return err
+		}
+		pause()
+		done := ctx.Done()
+		if done == nil { // A receive costs less than a select.
+			<-w.Ready
+			continue
+		}
+		select {
+		case <-w.Ready:
+		case <-done:
+			return ctx.Err()
+		}
+	}
+}
+
+// stopListening leaves the signals, and drops an unused token, which would cost the next wait an attempt.
+func (w *Waiter) stopListening() {
+	for i := range w.listeners {
+		if l := &w.listeners[i]; l.signal != nil {
+			l.signal.remove(l)
+		}
+	}
+	select {
+	case <-w.Ready:
+	default:
+	}
+}
+
+// Until is Waiter.Until with a new Waiter, which it allocates only if the first attempt is blocked.
+func Until(ctx context.Context, attempt func() error, signals ...*Signal) error {
+	if err := attempt(); err != ErrBlocked {
+		return err
+	}
+	w := Waiter{Ready: make(chan struct{}, 1)}
+	return w.Until(ctx, attempt, signals...)
+}
+
+// Notify puts a token into a channel, unless the channel is full.
+func Notify(ready chan<- struct{}) {
+	select {
+	case ready <- struct{}{}:
+	default:
+	}
+}
+
+// Sleep waits for d. If ctx ends first, it returns the error of ctx.
+func Sleep(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
