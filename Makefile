@@ -8,6 +8,8 @@ PKG ?= ./...
 # How long each fuzz target and each simulator runs.
 FUZZTIME ?= 1m
 SIMTIME ?= 10m
+# How many histories make liveness runs. SEED is the seed of the first; empty: the time.
+HISTORIES ?= 20000
 # How long make stress runs in memory, and again on disk.
 STRESSTIME ?= 1m
 # How long make stress-fallbacks runs without each feature.
@@ -90,7 +92,7 @@ BUG_TESTS = ./internal/cluster/raftlog ./internal/wal/buffer ./internal/replica 
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full bugs test-bugs test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-tier bench-programs bench-publish cover clean
+.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full bugs test-bugs test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim liveness stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-tier bench-programs bench-publish cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { line = sprintf("  make %-16s", $$1); n = split($$2, words, " "); \
@@ -188,6 +190,9 @@ sim: bugs ## the crash models of logs, transactions, queues, tiering, groups and
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -v -run Planted ./internal/test/clustersim -clustersim.allbugs
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/clustersim -clustersim.duration=$(SIMTIME) -clustersim.stories=20 -overlap=$(OVERLAP)
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v -run Histories ./broker/internal/membership -group.duration=$(SIMTIME)
+
+liveness: ## check that every wait ends, with real goroutines and shortages, in HISTORIES (20000) histories
+	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v ./internal/test/liveness -liveness.histories=$(HISTORIES) -liveness.from=$(or $(SEED),$$(date +%s))
 
 stress: bugs ## all operations concurrently under the race detector, for STRESSTIME (1m) in memory and on disk
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -run Planted ./internal/test/stress

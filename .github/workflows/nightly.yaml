@@ -16,7 +16,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [test-full, test-readme, race, sim, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, differential, test-peers, portable]
+        target: [test-full, test-readme, race, sim, liveness, stress, stress-fallbacks, fuzz, kill, kill-sql, tier, cluster-chaos, differential, test-peers, portable]
     env:
       TARGET: ${{ matrix.target }}
     defaults:

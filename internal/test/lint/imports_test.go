@@ -124,6 +124,7 @@ var allowedImports = map[string][]string{
 	"internal/test/kafkadir":          {},
 	"internal/test/releases":          {},
 	"internal/test/store":             {},
+	"internal/test/liveness":          {},
 	"internal/test/stress":            {},
 	"internal/changelog":              {"", "internal/hook", "log", "batch"},
 	"internal/test/cleanmodel":        {"batch"},
