@@ -101,8 +101,13 @@ func newTiering(c *catalog.Catalog, o *Options, n catalog.Node, ages *clock.Cloc
 	})
 	t.fetcher = fetcher.New(fetcher.Options{Bucket: o.Tier.Bucket, CacheBytes: o.Tier.CacheBytes, Timeout: o.Tier.ReadTimeout, Logger: o.Logger, Manual: o.Manual})
 	t.reader = logreader.New(t.table, t.fetcher, t.enabled)
+	var cluster manager.Cluster
+	if m := c.Member(); m != nil {
+		cluster = m
+	}
 	t.manager = manager.New(manager.Options{
-		Catalog: c, Table: t.table, Bucket: o.Tier.Bucket, FS: cmp.Or[vfs.FS](o.FS, vfs.Machine()), Clock: ages, Supported: func() error { return supportsTier(c) },
+		Store: c, Cluster: cluster, Table: t.table, Bucket: o.Tier.Bucket,
+		Dir: c.Dir(), FS: cmp.Or[vfs.FS](o.FS, vfs.Machine()), Clock: ages, Supported: func() error { return supportsTier(c) },
 		Interval: cmp.Or(o.Tier.Interval, 30*time.Second), PointInterval: cmp.Or(o.Tier.RestorePointInterval, time.Minute),
 		DeleteDelay: cmp.Or(o.Tier.DeleteDelay, 24*time.Hour), BytesPerSecond: o.Tier.UploadBytesPerSecond,
 		StateRecords: cmp.Or(o.Transactions.StateRecords, tierStateRecords), Manual: o.Manual,

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/catalog"
 	"github.com/oncelog/oncelog/internal/kraft"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
@@ -51,7 +50,7 @@ func (p *Plan) setMark(m mark) error {
 // takeChanges takes what Kafka has changed since the metadata was taken. A topic gets Kafka's
 // configuration if Kafka has changed it, since an earlier one may remove records. Everything else
 // is only added, and only with Force: the store does not record which settings are Kafka's.
-func (p *Plan) takeChanges(c *catalog.Catalog, cluster *kraft.Cluster, mode Mode) error {
+func (p *Plan) takeChanges(c Store, cluster *kraft.Cluster, mode Mode) error {
 	var before mark
 	text := c.StoredProperty(kraft.TakenProperty)
 	if text == "" {

@@ -40,15 +40,24 @@ type Plan struct {
 	left     []string       // configurations that are not possible here
 }
 
+// Store is what a plan reads of a data directory. catalog.Catalog implements it, and describes the methods.
+type Store interface {
+	Topics() []catalog.TopicInfo
+	Property(name string) (string, error)
+	StoredProperty(name string) string
+	FromKafka() bool
+	Cluster(tornEnd bool) (*kraft.Cluster, error)
+}
+
 // IsNode reports whether the directory has this node id, or none. A damaged meta.properties confirms
 // no id.
-func IsNode(c *catalog.Catalog, id int) bool {
+func IsNode(c Store, id int) bool {
 	node, err := c.Property(kraft.NodeProperty)
 	return err == nil && (node == "" || node == strconv.Itoa(id))
 }
 
 // Prepare reads the metadata, if the state of the directory and the mode call for that.
-func (p *Plan) Prepare(c *catalog.Catalog, mode Mode) error {
+func (p *Plan) Prepare(c Store, mode Mode) error {
 	p.Settings, p.Properties, p.added = map[string]topicconfig.Settings{}, map[string]string{}, map[string]int{}
 	state, topics := c.StoredProperty(kraft.StateProperty), c.Topics()
 	topics = slices.DeleteFunc(topics, func(t catalog.TopicInfo) bool { return topicconfig.Of(&t).Origin != topicconfig.Unknown })
@@ -90,7 +99,7 @@ func (p *Plan) Prepare(c *catalog.Catalog, mode Mode) error {
 }
 
 // takeNode takes all but the topics. After an error the plan is unchanged.
-func (p *Plan) takeNode(c *catalog.Catalog, cluster *kraft.Cluster) error {
+func (p *Plan) takeNode(c Store, cluster *kraft.Cluster) error {
 	node, err := c.Property(kraft.NodeProperty)
 	if err != nil {
 		return err

@@ -27,7 +27,7 @@ func (m *Manager) checkOnce(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if id, _, err := m.identity(); err != nil || id == (tier.Identity{}) && m.o.Catalog.Member() != nil {
+	if id, _, err := m.identity(); err != nil || id == (tier.Identity{}) && m.o.Cluster != nil {
 		return err // a new node does not know the identity of its cluster yet
 	}
 	return m.admit(ctx, claims)
@@ -77,7 +77,7 @@ func (m *Manager) admit(ctx context.Context, claims []tier.Claim) error {
 		return err
 	}
 	// A single store without segments may move to another bucket. A node must not move without the others.
-	if claimed && len(own) == 0 && len(recent) == 0 && m.o.Catalog.Member() != nil {
+	if claimed && len(own) == 0 && len(recent) == 0 && m.o.Cluster != nil {
 		return m.require(ctx, id.History.String()+"/", fmt.Sprintf("has nothing of the store %v, which this cluster has claimed in another bucket", id.History))
 	}
 	return nil

@@ -33,9 +33,11 @@ import (
 
 // Options configure a Manager. The durations have no defaults.
 type Options struct {
-	Catalog *catalog.Catalog
+	Store   Store
+	Cluster Cluster // nil in a single store
 	Table   *tier.Table
 	Bucket  bucket.Bucket // nil: only retention runs
+	Dir     string        // the data directory
 	FS      vfs.FS        // of the data directory
 	Clock   *clock.Clock
 	// Supported returns an error if the cluster cannot use a bucket yet.
@@ -150,7 +152,7 @@ type partition struct {
 
 // partitions returns the available partitions that use or have used a remote store, in order.
 func (m *Manager) partitions() (list []partition) {
-	c := m.o.Catalog
+	c := m.o.Store
 	for _, t := range c.Topics() {
 		// A topic whose manifest was rebuilt has lost its mark, and counts as foreign.
 		if !t.Tiered && !t.Foreign {

@@ -72,7 +72,7 @@ func (w *sweeper) judgeOrphans(ctx context.Context, s tier.Session, entries []ti
 	}
 	w.unique = j.differ
 	if w.publish(func(c *Comparison) { c.Unused = len(unused) }); len(unused) > 0 {
-		m.o.Catalog.Report(storage.Event{Kind: storage.EventTierUnused, File: fmt.Sprintf("%v/%v", m.bucket, unused[0]), Count: len(unused)})
+		m.o.Store.Report(storage.Event{Kind: storage.EventTierUnused, File: fmt.Sprintf("%v/%v", m.bucket, unused[0]), Count: len(unused)})
 	}
 	if err := errors.Join(j.retire(ctx, retired), j.forgetDeletions(ctx)); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (j *judge) fate(ctx context.Context, n tier.Name) (fate, error) {
 	if j.deletions[n.Key.Topic] != 0 {
 		return fateRetired, nil
 	}
-	l, err := m.o.Catalog.Partition(storage.TopicPartition{Topic: name, Index: n.Key.Partition})
+	l, err := m.o.Store.Partition(storage.TopicPartition{Topic: name, Index: n.Key.Partition})
 	if err != nil || tier.KeyOf(l) != n.Key { // the segment may be all that is left of the partition
 		return fateUnused, nil
 	}

@@ -72,8 +72,8 @@ func (o *owner) fence(ctx context.Context, c *tier.Claim, confirm bool) error {
 	if err != nil {
 		return err
 	}
-	if member := o.m.o.Catalog.Member(); member != nil && confirm {
-		if err := member.Confirm(ctx); err != nil {
+	if cluster := o.m.o.Cluster; cluster != nil && confirm {
+		if err := cluster.Confirm(ctx); err != nil {
 			return err
 		}
 	}
@@ -183,7 +183,7 @@ func (m *Manager) identity() (id tier.Identity, recorded tier.Owner, err error) 
 	if recorded, err = m.o.Table.Owner(); err != nil {
 		return id, recorded, err
 	}
-	text := m.o.Catalog.StoredProperty(tier.Property)
+	text := m.o.Store.StoredProperty(tier.Property)
 	if text == "" { // a repair may have rebuilt the manifest
 		return recorded.Identity, recorded, nil
 	}
@@ -198,7 +198,7 @@ const tokensKept = 8
 
 // record makes the identity and the token of this opening durable, and forks if that is necessary.
 func (o *owner) record(ctx context.Context, claims []tier.Claim) (tier.Owner, error) {
-	m, c := o.m, o.m.o.Catalog
+	m := o.m
 	id, was, err := m.identity()
 	if err == nil && id == (tier.Identity{}) {
 		id, err = tier.Identity{Family: tier.NewID(), History: tier.NewID()}, probe(ctx, m.bucket)
@@ -209,7 +209,7 @@ func (o *owner) record(ctx context.Context, claims []tier.Claim) (tier.Owner, er
 	if err != nil {
 		return was, err
 	}
-	here := standing{cluster: c.Member() != nil}
+	here := standing{cluster: m.o.Cluster != nil}
 	if here.end, err = m.o.Table.Settle(ctx); err != nil {
 		return was, err
 	}
@@ -258,9 +258,9 @@ func (m *Manager) Enroll(ctx context.Context) error {
 // fork gives the store a new history.
 func (m *Manager) fork(ctx context.Context, id tier.Identity, reason error) (tier.Identity, error) {
 	id.History = tier.NewID()
-	err := m.o.Catalog.SetProperty(ctx, tier.Property, id.String())
+	err := m.o.Store.SetProperty(ctx, tier.Property, id.String())
 	if err == nil {
-		m.o.Catalog.Report(storage.Event{Kind: storage.EventTierForked, File: id.History.String(), Err: reason})
+		m.o.Store.Report(storage.Event{Kind: storage.EventTierForked, File: id.History.String(), Err: reason})
 	}
 	return id, err
 }
@@ -270,7 +270,7 @@ const stateSegmentBytes = 4 << 20
 
 // prepare gives the store its identity and the state topic, unless it has them.
 func (o *owner) prepare(ctx context.Context, id tier.Identity) error {
-	c := o.m.o.Catalog
+	c := o.m.o.Store
 	if c.StoredProperty(tier.Property) == "" {
 		if err := c.SetProperty(ctx, tier.Property, id.String()); err != nil {
 			return err
@@ -287,10 +287,10 @@ var StateConfig = catalog.TopicConfig{Cleanup: catalog.CleanupCompact, SegmentBy
 
 // place returns the value for tier.Owner.Place.
 func (o *owner) place() (uint64, error) {
-	if o.m.o.Catalog.Member() != nil {
+	if o.m.o.Cluster != nil {
 		return 0, nil
 	}
-	info, err := o.m.o.FS.Stat(filepath.Join(o.m.o.Catalog.Dir(), tier.StatePartition.String()))
+	info, err := o.m.o.FS.Stat(filepath.Join(o.m.o.Dir, tier.StatePartition.String()))
 	if err != nil {
 		return 0, err
 	}

@@ -79,7 +79,7 @@ func (m *Manager) WriteLastPoint(ctx context.Context) error {
 		return err
 	}
 	c := m.owner.valid.Load()
-	if m.o.Catalog.Member() == nil || c == nil {
+	if m.o.Cluster == nil || c == nil {
 		return (*m.points.Load()).Write(ctx, s)
 	}
 	s.Fence = func(ctx context.Context) error { return m.owner.fence(ctx, c, false) }

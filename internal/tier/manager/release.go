@@ -191,7 +191,7 @@ func (r *releaser) check(ctx context.Context, session func() (tier.Session, erro
 
 // isTiered reports whether the topic of a log has tiered storage turned on now.
 func (m *Manager) isTiered(l *log.Log) bool {
-	c, _ := m.o.Catalog.TopicConfig(l.Partition().Topic)
+	c, _ := m.o.Store.TopicConfig(l.Partition().Topic)
 	return c.Tiered
 }
 
@@ -222,8 +222,8 @@ func (m *Manager) removeFrom(ctx context.Context, p partition) error {
 		return ofStore(err)
 	}
 	// A node that crashes has the state topic only up to its recovery point, until it has applied the entries again.
-	if m.o.Catalog.Member() != nil {
-		state, err := m.o.Catalog.StateLog(tier.StatePartition)
+	if m.o.Cluster != nil {
+		state, err := m.o.Store.StateLog(tier.StatePartition)
 		if err == nil {
 			err = hook.Log(state).Tier().Persist(ctx)
 		}

@@ -63,7 +63,7 @@ func (r *retainer) raiseStarts(ctx context.Context) map[tier.Key]error {
 			keys, logs, starts = append(keys, p.key), append(logs, p.log), append(starts, min(start, f.LastStable))
 		}
 	}
-	for i, err := range r.m.o.Catalog.DeleteRecords(ctx, logs, starts) {
+	for i, err := range r.m.o.Store.DeleteRecords(ctx, logs, starts) {
 		failed[keys[i]] = err
 	}
 	return failed
@@ -129,7 +129,7 @@ func (r *retainer) findGap(p partition, whole map[tier.Key]int64) error {
 	}
 	err = fmt.Errorf("%w: some offsets from %d to %d are neither on this disk nor recorded in %s; restore the store, or delete these records",
 		log.ErrCorrupt, from, local-1, tier.StatePartition)
-	r.m.o.Catalog.Member().ReadFailed(p.log.Partition(), err) // another node may have them
+	r.m.readFailed(p.log.Partition(), err) // another node may have them
 	return err
 }
 

@@ -15,7 +15,7 @@ func (m *Manager) reupload(ctx context.Context, s tier.Session, j *job, cause er
 	j.from, j.again = max(j.from, j.replaces.Base, j.log.LocalStart()), true
 	err := m.runJob(ctx, s, j)
 	if j.recorded {
-		m.o.Catalog.Report(storage.Event{Kind: storage.EventTierDropped, Partition: j.log.Partition(), From: j.from, To: j.next, Err: cause})
+		m.o.Store.Report(storage.Event{Kind: storage.EventTierDropped, Partition: j.log.Partition(), From: j.from, To: j.next, Err: cause})
 	}
 	return err
 }

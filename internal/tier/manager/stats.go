@@ -65,7 +65,7 @@ func (m *Manager) Stats() Stats {
 func (m *Manager) Partition(l *log.Log) (s Sizes, end int64, err error) {
 	x, err := m.o.Table.Extent(tier.KeyOf(l))
 	s.Segments, s.Bytes = x.Segments, x.Bytes
-	if c, _ := m.o.Catalog.TopicConfig(l.Partition().Topic); err != nil || !c.Tiered || c.TierPaused {
+	if c, _ := m.o.Store.TopicConfig(l.Partition().Topic); err != nil || !c.Tiered || c.TierPaused {
 		return s, x.End, err
 	}
 	uploaded, before := max(x.End, l.LocalStart()), int64(0)
@@ -80,7 +80,7 @@ func (m *Manager) Partition(l *log.Log) (s Sizes, end int64, err error) {
 
 // HadBucket reports whether the store has ever used a bucket.
 func (m *Manager) HadBucket() bool {
-	c := m.o.Catalog
+	c := m.o.Store
 	return c.Width(storage.TierState) > 0 || c.StoredProperty(tier.Property) != ""
 }
 
@@ -89,7 +89,7 @@ func (m *Manager) lacksBucket() error {
 	if m.bucket != nil {
 		return nil
 	}
-	for _, t := range m.o.Catalog.Topics() {
+	for _, t := range m.o.Store.Topics() {
 		if t.Config.Tiered {
 			return fmt.Errorf("topic %q uses tiered storage, but the store has no bucket: its older records cannot be read, and its segments stay on the disk; "+
 				"start with --tier, or set Options.Tier.Bucket", t.Name)
@@ -105,6 +105,6 @@ func (m *Manager) lacksBucket() error {
 // Warn reports once that the store lacks the bucket that it needs.
 func (m *Manager) Warn() {
 	if err := m.lacksBucket(); err != nil {
-		m.o.Catalog.Report(storage.Event{Kind: storage.EventTierFailed, File: "find a bucket", Err: err})
+		m.o.Store.Report(storage.Event{Kind: storage.EventTierFailed, File: "find a bucket", Err: err})
 	}
 }

@@ -206,7 +206,7 @@ func (w *sweeper) noteMissing(ctx context.Context, entries []tier.Entry, listed 
 		if count < 0 {
 			count = len(missing)
 		}
-		m.o.Catalog.Report(storage.Event{Kind: storage.EventTierMissing, Partition: storage.TopicPartition{Topic: topics[e.Key.Topic], Index: e.Key.Partition},
+		m.o.Store.Report(storage.Event{Kind: storage.EventTierMissing, Partition: storage.TopicPartition{Topic: topics[e.Key.Topic], Index: e.Key.Partition},
 			File: fmt.Sprintf("%v/%v", m.bucket, e.Name), From: e.Base, To: e.Next, Count: count})
 		missing = missing[count:]
 	}

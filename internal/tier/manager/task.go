@@ -77,7 +77,7 @@ func (t *task) once(ctx context.Context, m *Manager, all bool) (wait time.Durati
 	}
 	defer t.running.Unlock()
 	before := t.achieved()
-	if err = t.run(ctx, all); err != nil && (ctx.Err() != nil || errors.Is(err, quorum.ErrNotLeader) || m.o.Catalog.Background().Err() != nil) {
+	if err = t.run(ctx, all); err != nil && (ctx.Err() != nil || errors.Is(err, quorum.ErrNotLeader) || m.o.Store.Background().Err() != nil) {
 		return t.interval, err // the caller has left, or the store ends
 	}
 	wait, changed := t.note(m.o.Clock.Time(), err, t.achieved() > before)
@@ -85,9 +85,9 @@ func (t *task) once(ctx context.Context, m *Manager, all bool) (wait time.Durati
 		m.failures.Add(1)
 	}
 	if changed && err != nil {
-		m.o.Catalog.Report(storage.Event{Kind: storage.EventTierFailed, File: t.what, Err: err})
+		m.o.Store.Report(storage.Event{Kind: storage.EventTierFailed, File: t.what, Err: err})
 	} else if changed {
-		m.o.Catalog.Report(storage.Event{Kind: storage.EventTierRecovered, File: t.what})
+		m.o.Store.Report(storage.Event{Kind: storage.EventTierRecovered, File: t.what})
 	}
 	return wait, err
 }

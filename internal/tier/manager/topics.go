@@ -13,7 +13,7 @@ import (
 // DeleteTopic deletes a topic, and records that in the table. A topic that is only absent from the catalog keeps
 // its segments, because the disk may have lost it.
 func (m *Manager) DeleteTopic(ctx context.Context, name string) error {
-	c := m.o.Catalog
+	c := m.o.Store
 	t, found := c.Topic(name)
 	id := storage.TopicID(t.MemoryID())
 	if !found || c.Total(storage.TierState) == 0 || !t.Tiered && !m.hasSegments(id) {
@@ -42,10 +42,10 @@ func (m *Manager) hasSegments(topic storage.TopicID) bool {
 // topics returns the names of all topics by id. sure is false if a crash may bring another one back.
 func (m *Manager) topics() (names map[storage.TopicID]string, sure bool) {
 	names = map[storage.TopicID]string{}
-	for _, t := range m.o.Catalog.Topics() {
+	for _, t := range m.o.Store.Topics() {
 		names[t.MemoryID()] = t.Name
 	}
-	return names, !m.o.Catalog.InDoubt()
+	return names, !m.o.Store.InDoubt()
 }
 
 // deletedTopics returns the result of topics, and the part of Table.Deletions whose topics are certain to be gone.
@@ -68,7 +68,7 @@ func (m *Manager) forgetDeleted(ctx context.Context) error {
 		if k := keys[i]; names[k.Topic] == "" {
 			err = m.state.forget(ctx, k, func() bool {
 				x, err := m.o.Table.Extent(k)
-				return deleted[k.Topic] != 0 || err == nil && x.Segments == 0 && !m.o.Catalog.InDoubt()
+				return deleted[k.Topic] != 0 || err == nil && x.Segments == 0 && !m.o.Store.InDoubt()
 			})
 		}
 	}

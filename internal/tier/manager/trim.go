@@ -15,7 +15,7 @@ import (
 // RecordTrims records that a user is about to delete the records of logs below some offsets, so that their
 // segments are retired even after a crash. Deleting must work on a full disk, so a failure is only reported.
 func (m *Manager) RecordTrims(ctx context.Context, logs []*log.Log, offsets []int64) {
-	if m.o.Catalog.Total(storage.TierState) == 0 {
+	if m.o.Store.Total(storage.TierState) == 0 {
 		return
 	}
 	var records []tier.Record
@@ -35,7 +35,7 @@ func (m *Manager) RecordTrims(ctx context.Context, logs []*log.Log, offsets []in
 		return
 	}
 	if err := m.state.write(ctx, records...); err != nil && ctx.Err() == nil {
-		m.o.Catalog.Report(storage.Event{Kind: storage.EventMaintenanceFailed, File: "record a deletion of uploaded records", Err: err})
+		m.o.Store.Report(storage.Event{Kind: storage.EventMaintenanceFailed, File: "record a deletion of uploaded records", Err: err})
 	}
 }
 

@@ -202,7 +202,7 @@ func (m *Manager) runJob(ctx context.Context, s tier.Session, j *job) error {
 	}
 	m.uploads.Add(1)
 	m.uploadedBytes.Add(e.Size)
-	m.o.Catalog.Report(storage.Event{Kind: storage.EventTierUploaded, Partition: j.log.Partition(), From: e.Base, To: e.Next, Bytes: e.Size})
+	m.o.Store.Report(storage.Event{Kind: storage.EventTierUploaded, Partition: j.log.Partition(), From: e.Base, To: e.Next, Bytes: e.Size})
 	return nil
 }
 
@@ -213,10 +213,10 @@ func (m *Manager) uploadError(j *job, err error) error {
 		return nil
 	case errors.Is(err, object.ErrSource):
 		err = fmt.Errorf("%w: %w", log.ErrCorrupt, err)
-		if t, _ := m.o.Catalog.Topic(j.log.Partition().Topic); t.Foreign {
+		if t, _ := m.o.Store.Topic(j.log.Partition().Topic); t.Foreign {
 			return fmt.Errorf("%w; if Kafka once compacted this topic, it cannot use tiered storage", err)
 		}
-		m.o.Catalog.Member().ReadFailed(j.log.Partition(), err)
+		m.readFailed(j.log.Partition(), err)
 		return err
 	}
 	return ofRequest(err)

@@ -34,7 +34,7 @@ func (w *Writer) cut(ctx context.Context, s tier.Session) (*cut, error) {
 		return nil, err
 	}
 	c := &cut{time: time.UnixMilli(w.o.Now().UnixMilli())}
-	if c.Cut, err = w.o.Catalog.Cut(ctx); err != nil {
+	if c.Cut, err = w.o.Cut(ctx); err != nil {
 		return nil, err
 	}
 	c.Manifest = c.Manifest.WithProperties(map[string]string{tier.Property: s.Identity.String()})

@@ -20,10 +20,11 @@ import (
 
 // Options configure a Writer.
 type Options struct {
-	Catalog *catalog.Catalog
-	Table   *tier.Table
-	Now     func() time.Time
-	Ages    *clock.Clock // decides how old a point is
+	// Cut fixes the state of the store at one instant.
+	Cut   func(context.Context) (*catalog.Cut, error)
+	Table *tier.Table
+	Now   func() time.Time
+	Ages  *clock.Clock // decides how old a point is
 	// Off is set if the store writes no points, so that Write is never called.
 	Off bool
 	// Retention is how far back the store can be restored.
