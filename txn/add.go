@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // AddPartitions adds partitions to a producer's transaction, and begins the transaction if none is
@@ -21,14 +22,14 @@ import (
 // partition is unavailable, the error is ErrUnavailable, which wraps the partition's own error. The
 // other errors are ErrInvalidRequest, ErrInvalidIDMapping, ErrProducerFenced, ErrConcurrent,
 // ErrTooManyPartitions and ErrClosed.
-func (c *Coordinator) AddPartitions(ctx context.Context, id string, p batch.Producer, partitions []topic.Partition) error {
+func (c *Coordinator) AddPartitions(ctx context.Context, id string, p batch.Producer, partitions []storage.TopicPartition) error {
 	return c.add(ctx, id, p, partitions, false)
 }
 
 // Enlist is AddPartitions for version 2 of Kafka's transaction protocol, in which a producer writes
 // without adding partitions first, and its epoch rises with every transaction. Store.Append calls
 // Enlist for a transaction's first batch in each partition.
-func (c *Coordinator) Enlist(ctx context.Context, id string, p batch.Producer, partitions []topic.Partition) error {
+func (c *Coordinator) Enlist(ctx context.Context, id string, p batch.Producer, partitions []storage.TopicPartition) error {
 	return c.add(ctx, id, p, partitions, true)
 }
 
@@ -42,15 +43,15 @@ func (c *Coordinator) AddOffsets(ctx context.Context, id string, p batch.Produce
 			return fmt.Errorf("%w: create the offsets topic: %w", ErrUnavailable, err)
 		}
 	}
-	return c.add(ctx, id, p, []topic.Partition{tp}, false)
+	return c.add(ctx, id, p, []storage.TopicPartition{tp}, false)
 }
 
 // OffsetsPartition returns the partition with the committed offsets of a group.
-func (c *Coordinator) OffsetsPartition(group string) topic.Partition {
-	return topic.Partition{Topic: topic.ConsumerOffsets, Index: int32(PartitionOf(group, c.p.OffsetsPartitions()))}
+func (c *Coordinator) OffsetsPartition(group string) storage.TopicPartition {
+	return storage.TopicPartition{Topic: topic.ConsumerOffsets, Index: int32(PartitionOf(group, c.p.OffsetsPartitions()))}
 }
 
-func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, list []topic.Partition, tv2 bool) error {
+func (c *Coordinator) add(ctx context.Context, id string, p batch.Producer, list []storage.TopicPartition, tv2 bool) error {
 	if err := c.usable(ctx, id); err != nil {
 		return err
 	}
@@ -108,8 +109,8 @@ func (c *Coordinator) AwaitAdded(ctx context.Context, id string) error {
 }
 
 // present returns an error unless all partitions of a call exist and are available.
-func (c *Coordinator) present(list []topic.Partition) error {
-	var absent []topic.Partition
+func (c *Coordinator) present(list []storage.TopicPartition) error {
+	var absent []storage.TopicPartition
 	for _, tp := range list {
 		switch _, err := c.p.Partition(tp); {
 		case errors.Is(err, ErrPartitionGone), errors.Is(err, ErrPartitionElsewhere):
@@ -130,7 +131,7 @@ func (c *Coordinator) present(list []topic.Partition) error {
 //
 // The other errors are ErrInvalidIDMapping, ErrProducerFenced, ErrConcurrent, ErrUnavailable and
 // ErrClosed.
-func (c *Coordinator) Verify(ctx context.Context, id string, p batch.Producer, partitions []topic.Partition) error {
+func (c *Coordinator) Verify(ctx context.Context, id string, p batch.Producer, partitions []storage.TopicPartition) error {
 	if err := c.usable(ctx, id); err != nil {
 		return err
 	}

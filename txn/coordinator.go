@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Coordinator begins, commits and aborts transactions. All methods are safe for
@@ -110,9 +111,9 @@ func termOf(p Participants) context.Context {
 func (c *Coordinator) start(ctx context.Context) error {
 	whole := c.o.Unplaced == nil
 	var elsewhere absence // reported once, because there can be many
-	var first topic.Partition
+	var first storage.TopicPartition
 	for i := range c.states {
-		c.states[i].Partition = topic.Partition{Topic: topic.TransactionState, Index: int32(i)}
+		c.states[i].Partition = storage.TopicPartition{Topic: topic.TransactionState, Index: int32(i)}
 		switch err := c.load(ctx, i); {
 		case errors.Is(err, ErrPartitionGone): // created at first use
 		case err != nil && ctx.Err() != nil:
@@ -133,7 +134,7 @@ func (c *Coordinator) start(ctx context.Context) error {
 		}
 	}
 	if c.o.Unplaced != nil && elsewhere.count == 0 { // partitions in other directories have higher numbers
-		first = topic.Partition{Topic: topic.TransactionState, Index: int32(len(c.states))}
+		first = storage.TopicPartition{Topic: topic.TransactionState, Index: int32(len(c.states))}
 		elsewhere.add(&ElsewhereError{Err: c.o.Unplaced})
 	}
 	if err := elsewhere.err(len(c.states)); err != nil {
@@ -181,7 +182,7 @@ func init() {
 // close the coordinator, and after it has reopened a partition.
 //
 // Deprecated: programs cannot use it, because they cannot get a key.
-func (c *Coordinator) Hold(k owner.Key) (close func(), reopened func(ctx context.Context, tp topic.Partition, lost bool) error) {
+func (c *Coordinator) Hold(k owner.Key) (close func(), reopened func(ctx context.Context, tp storage.TopicPartition, lost bool) error) {
 	if !k.Fits() {
 		return c.Close, nil
 	}

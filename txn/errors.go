@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Errors of the coordinator. The comments say how to react.
@@ -94,7 +94,7 @@ func (e *ElsewhereError) Unwrap() []error { return []error{ErrPartitionElsewhere
 // ErrNotInTransaction.
 type PartitionsError struct {
 	TransactionalID string
-	Partitions      []topic.Partition
+	Partitions      []storage.TopicPartition
 }
 
 func (e *PartitionsError) Error() string {
@@ -105,7 +105,7 @@ func (e *PartitionsError) Unwrap() error { return ErrNotInTransaction }
 
 // UnknownPartitionsError lists the partitions of a call that do not exist. The call added
 // none of its partitions. It wraps ErrInvalidRequest.
-type UnknownPartitionsError struct{ Partitions []topic.Partition }
+type UnknownPartitionsError struct{ Partitions []storage.TopicPartition }
 
 func (e *UnknownPartitionsError) Error() string {
 	return fmt.Sprintf("%v: there are no partitions %v; none was added", ErrInvalidRequest, e.Partitions)
@@ -115,7 +115,7 @@ func (e *UnknownPartitionsError) Unwrap() error { return ErrInvalidRequest }
 
 // RecordError reports a damaged record of the transaction log. It wraps ErrCorrupt.
 type RecordError struct {
-	Partition topic.Partition
+	Partition storage.TopicPartition
 	Offset    int64
 	Reason    string
 }

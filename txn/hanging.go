@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Hanging is an ongoing transaction in a partition that no coordinator will end.
 type Hanging struct {
-	Partition topic.Partition
+	Partition storage.TopicPartition
 	Producer  batch.Producer
 	First     int64     // offset of its first batch, which limits the last stable offset
 	Last      time.Time // timestamp of its last batch
@@ -72,7 +72,7 @@ func (c *Coordinator) producers() map[int64]Transaction {
 
 // owned reports whether a transactional id has the producer id, and whether the
 // coordinator will end its ongoing transaction in a partition.
-func (c *Coordinator) owned(producer int64, tp topic.Partition) (known, ends bool) {
+func (c *Coordinator) owned(producer int64, tp storage.TopicPartition) (known, ends bool) {
 	c.each(func(e *entry) {
 		if e.t.Producer.ID == producer {
 			known, ends = true, e.t.ends(tp)
@@ -82,7 +82,7 @@ func (c *Coordinator) owned(producer int64, tp topic.Partition) (known, ends boo
 }
 
 // ends reports whether the coordinator will end the transaction in a partition.
-func (t *Transaction) ends(tp topic.Partition) bool {
+func (t *Transaction) ends(tp storage.TopicPartition) bool {
 	return t.has(tp) && (t.State == Ongoing || t.State.decided())
 }
 

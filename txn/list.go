@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Description describes a transactional id and its transaction.
@@ -23,7 +23,7 @@ type Description struct {
 	Updated         time.Time
 	// Partitions has the partitions of an ongoing transaction, or those of a decided one
 	// that have no marker yet.
-	Partitions []topic.Partition
+	Partitions []storage.TopicPartition
 
 	// Prepared is the id of the ongoing transaction if that is prepared, and waits for its outcome.
 	Prepared   PreparedID

@@ -6,15 +6,15 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // MarkerRequest is a request to write a marker of one producer to some partitions.
 type MarkerRequest struct {
 	batch.Marker
 	TV2        bool
-	Partitions []topic.Partition
+	Partitions []storage.TopicPartition
 }
 
 // WriteMarkers writes markers without a decision in the transaction log. It is for operators
@@ -48,7 +48,7 @@ func (c *Coordinator) WriteMarkers(ctx context.Context, requests []MarkerRequest
 	return answers
 }
 
-func (c *Coordinator) writeMarker(ctx context.Context, tp topic.Partition, r *MarkerRequest) (position, error) {
+func (c *Coordinator) writeMarker(ctx context.Context, tp storage.TopicPartition, r *MarkerRequest) (position, error) {
 	if err := c.writable(); err != nil {
 		return position{}, err
 	}

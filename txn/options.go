@@ -8,8 +8,8 @@ import (
 
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/statetopic"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Options of a coordinator. The zero value takes every default.
@@ -53,7 +53,7 @@ type Options struct {
 	// only in the page cache when the power was lost. Open aborts the ongoing
 	// transactions in such partitions. The ids in such a partition of the transaction log get
 	// new producer ids, which fences their producers. nil: none.
-	Torn func(topic.Partition) bool
+	Torn func(storage.TopicPartition) bool
 	// Whole is called by Open after the records for all of that are
 	// durable. Torn need not report these partitions at the next Open. May be nil.
 	Whole func()
@@ -83,7 +83,7 @@ func (o Options) withDefaults() Options {
 		o.StateRecords = statetopic.RecordsDefault
 	}
 	if o.Torn == nil {
-		o.Torn = func(topic.Partition) bool { return false }
+		o.Torn = func(storage.TopicPartition) bool { return false }
 	}
 	if o.Whole == nil {
 		o.Whole = func() {}
@@ -106,11 +106,11 @@ type Participants interface {
 	// Partition returns the open log of a partition. ErrPartitionGone: its topic was
 	// deleted or never created. ErrPartitionElsewhere: the partition exists, but not
 	// here. All other errors are considered temporary.
-	Partition(topic.Partition) (*log.Log, error)
+	Partition(storage.TopicPartition) (*log.Log, error)
 	// Create creates an internal topic if it does not exist.
 	Create(ctx context.Context, name string) error
 	// All iterates over the available partitions.
-	All() iter.Seq[topic.Partition]
+	All() iter.Seq[storage.TopicPartition]
 	// StatePartitions and OffsetsPartitions return the numbers of partitions of the two
 	// state topics. They must not change.
 	StatePartitions() int
@@ -119,7 +119,7 @@ type Participants interface {
 	// transaction log or in the partitions next cannot survive a crash without the
 	// records that were published in the partitions set before. With a commit journal
 	// that orders all of them, it returns at once. It must not keep the lists.
-	Barrier(ctx context.Context, set, next []topic.Partition) error
+	Barrier(ctx context.Context, set, next []storage.TopicPartition) error
 	// ReserveIDs durably reserves n consecutive new producer ids, and returns the first.
 	ReserveIDs(ctx context.Context, n int) (first int64, err error)
 	// Reserved reports whether a producer id was reserved by ReserveIDs.
@@ -131,7 +131,7 @@ type Event struct {
 	Kind            EventKind
 	TransactionalID string
 	Producer        int64 // id
-	Partition       topic.Partition
+	Partition       storage.TopicPartition
 	Err             error
 }
 

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // waits has the calls that wait for the end of a transaction.
@@ -39,7 +39,7 @@ func (w *waits) end(key int) {
 // Stalled returns the number of calls that have waited longer than after for the end of a
 // transaction. For the longest of them it returns the duration, and a partition without a
 // marker, or none if the call waits for the transaction log itself.
-func (c *Coordinator) Stalled(after time.Duration) (n int, longest time.Duration, unmarked topic.Partition) {
+func (c *Coordinator) Stalled(after time.Duration) (n int, longest time.Duration, unmarked storage.TopicPartition) {
 	c.waits.mu.Lock()
 	var id string
 	for _, w := range c.waits.underway {
@@ -53,7 +53,7 @@ func (c *Coordinator) Stalled(after time.Duration) (n int, longest time.Duration
 	}
 	c.waits.mu.Unlock()
 	if n == 0 {
-		return 0, 0, topic.Partition{}
+		return 0, 0, storage.TopicPartition{}
 	}
 	s := c.shard(id)
 	s.mu.Lock()

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Transaction is the record of a transactional id in the transaction log: its producer
@@ -27,8 +27,8 @@ type Transaction struct {
 	TimeoutMs int32 // noTimeout: never
 
 	State      State
-	Partitions []topic.Partition // sorted; of an ongoing or decided transaction
-	StartMs    int64             // when the first partition was added; -1: no transaction
+	Partitions []storage.TopicPartition // sorted; of an ongoing or decided transaction
+	StartMs    int64                    // when the first partition was added; -1: no transaction
 	UpdatedMs  int64
 	// ClientVersion is 2 if the client's epoch rises with every transaction.
 	ClientVersion int16
@@ -76,13 +76,13 @@ const (
 )
 
 // has reports whether a partition is part of the transaction.
-func (t *Transaction) has(p topic.Partition) bool {
-	_, found := slices.BinarySearchFunc(t.Partitions, p, topic.Partition.Compare)
+func (t *Transaction) has(p storage.TopicPartition) bool {
+	_, found := slices.BinarySearchFunc(t.Partitions, p, storage.TopicPartition.Compare)
 	return found
 }
 
 // missing returns the partitions of a list that are not part of the transaction.
-func (t *Transaction) missing(list []topic.Partition) (absent []topic.Partition) {
+func (t *Transaction) missing(list []storage.TopicPartition) (absent []storage.TopicPartition) {
 	for _, p := range list {
 		if t.State != Ongoing || !t.has(p) {
 			absent = append(absent, p)
@@ -92,7 +92,7 @@ func (t *Transaction) missing(list []topic.Partition) (absent []topic.Partition)
 }
 
 // hasAll reports whether all partitions of a list are part of the transaction.
-func (t *Transaction) hasAll(list []topic.Partition) bool {
+func (t *Transaction) hasAll(list []storage.TopicPartition) bool {
 	for _, p := range list {
 		if !t.has(p) {
 			return false
@@ -106,15 +106,15 @@ func (t *Transaction) hasAll(list []topic.Partition) bool {
 const insertsMax = 16
 
 // union returns the sorted union of t.Partitions and list, in the memory of dst.
-func (t *Transaction) union(dst, list []topic.Partition) []topic.Partition {
+func (t *Transaction) union(dst, list []storage.TopicPartition) []storage.TopicPartition {
 	dst = append(dst[:0], t.Partitions...)
 	if len(list) > insertsMax {
 		dst = append(dst, list...)
-		slices.SortFunc(dst, topic.Partition.Compare)
+		slices.SortFunc(dst, storage.TopicPartition.Compare)
 		return slices.Compact(dst)
 	}
 	for _, p := range list {
-		if i, found := slices.BinarySearchFunc(dst, p, topic.Partition.Compare); !found {
+		if i, found := slices.BinarySearchFunc(dst, p, storage.TopicPartition.Compare); !found {
 			dst = slices.Insert(dst, i, p)
 		}
 	}

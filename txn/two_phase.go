@@ -8,15 +8,15 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // PrepareOptions of Prepare.
 type PrepareOptions struct {
 	// Consumed has the partitions whose offsets the transaction commits. Prepare makes them durable
 	// too, so that no power loss leaves these offsets beyond the end of their partition.
-	Consumed []topic.Partition
+	Consumed []storage.TopicPartition
 }
 
 // Prepare is the first phase of a two-phase commit, for producers that use Enlist. It makes the
@@ -85,7 +85,7 @@ func (c *Coordinator) Resolve(ctx context.Context, id string, p batch.Producer, 
 // Errors: ErrUnknownID, ErrInvalidState (the id has no prepared transaction, or another one),
 // ErrUnavailable, ErrOutcomeUnknown, log.ErrReadOnly, ErrClosed.
 func (c *Coordinator) Force(ctx context.Context, id string, prepared PreparedID, commit bool) error {
-	var partitions []topic.Partition
+	var partitions []storage.TopicPartition
 	d, at, err := c.changeInTurn(ctx, id, func(s subject) (decision, error) {
 		d, err := decideForce(s, prepared, commit, c.now())
 		partitions = slices.Clone(d.target.Partitions)
@@ -102,7 +102,7 @@ func (c *Coordinator) Force(ctx context.Context, id string, prepared PreparedID,
 }
 
 // unavailable reports whether a partition exists and cannot take a marker now.
-func (c *Coordinator) unavailable(tp topic.Partition) bool {
+func (c *Coordinator) unavailable(tp storage.TopicPartition) bool {
 	l, err := c.p.Partition(tp)
 	if err != nil {
 		return !errors.Is(err, ErrPartitionGone)
@@ -136,10 +136,10 @@ type confirmer interface {
 // preparer is implemented by Participants that cannot keep a prepared transaction at all times.
 type preparer interface {
 	// MayPrepare returns why no transaction with these partitions may be prepared now, or nil.
-	MayPrepare([]topic.Partition) error
+	MayPrepare([]storage.TopicPartition) error
 }
 
-func (c *Coordinator) mayPrepare(partitions []topic.Partition) error {
+func (c *Coordinator) mayPrepare(partitions []storage.TopicPartition) error {
 	if p, ok := c.p.(preparer); ok {
 		return p.MayPrepare(partitions)
 	}
