@@ -7,15 +7,12 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/leaderepoch"
-	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -90,14 +87,14 @@ func (b *backup) write(ctx context.Context, partial string) error {
 // have.
 func (b *backup) cut(ctx context.Context) error {
 	c := b.c
-	if err := b.lockAtInstant(ctx); err != nil {
+	if err := c.lockAtInstant(ctx); err != nil {
 		return err
 	}
 	defer c.changeMu.Unlock()
 	if c.closed.Load() {
 		return log.ErrClosed
 	}
-	b.manifest = b.copiedManifest()
+	b.manifest = c.copiedManifest()
 	if err := b.findMembers(); err != nil {
 		return err
 	}
@@ -217,59 +214,6 @@ func (b *backup) copyPartition(ctx context.Context, i int) (SnapshotPartition, l
 	made.LogStart, made.LogEnd = copied.Points.LogStart, copied.Points.RecoveryPoint
 	made.Bytes, made.Shared = copied.Bytes, copied.Shared
 	return made, copied.Points, err
-}
-
-// lockAtInstant locks changeMu when all partitions are as of one instant. After a crash or a copy some
-// of a follower's are ahead of the others, until it has applied what was committed by then.
-func (b *backup) lockAtInstant(ctx context.Context) error {
-	c := b.c
-	m, confirm := c.member, c.o.Node.Confirm
-	if m == nil || confirm == nil || m.role.Load() != following {
-		return wait.Lock(ctx, &c.changeMu)
-	}
-	for {
-		plans := m.plans.Load()
-		if err := confirm(ctx); err != nil {
-			return fmt.Errorf("a follower must catch up first: %w", err)
-		}
-		if err := wait.Lock(ctx, &c.changeMu); err != nil {
-			return err
-		}
-		if plans == m.plans.Load() {
-			return nil
-		}
-		c.changeMu.Unlock()
-	}
-}
-
-// copiedManifest returns the manifest of a copy: the present topics, with everything in their
-// segments. The caller holds changeMu.
-func (b *backup) copiedManifest() *datadir.Manifest {
-	c := b.c
-	m := &datadir.Manifest{IDs: c.manifest.IDs, Properties: c.manifest.Properties}
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	for _, t := range c.topics {
-		m.Topics = append(m.Topics, t)
-	}
-	slices.SortFunc(m.Topics, func(x, y datadir.Topic) int { return strings.Compare(x.Name, y.Name) })
-	return b.lostInCopy(tier.ForCopy(m))
-}
-
-// lostInCopy marks the topics in the manifest of a copy whose transactions and groups its first
-// startup must correct. The caller holds changeMu.
-func (b *backup) lostInCopy(m *datadir.Manifest) *datadir.Manifest {
-	c := b.c
-	switch {
-	case !c.o.ReadOnly: // the topics in memory keep the marks that they had at startup
-		m, _ = m.WithLost(func(t *datadir.Topic) bool {
-			i, found := c.manifest.Find(t.Name)
-			return found && c.manifest.Topics[i].Lost
-		})
-	case !c.found.Clean: // a store may be running, and its logs at DurabilityOS were read one by one
-		m, _ = m.AfterPowerLoss(c.boot.formerLevel(c.manifest))
-	}
-	return m
 }
 
 // topicExists reports whether a topic of the copy still exists.

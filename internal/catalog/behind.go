@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -13,8 +14,18 @@ import (
 // deferredSyncs makes the syncs and checkpoints that recovery has left for later, so that a store can
 // serve sooner after a crash. See startup.deferSyncs.
 type deferredSyncs struct {
-	c       *Catalog
-	pending atomic.Bool // some may be left
+	store      syncStore
+	room       *log.Room
+	background context.Context
+	pending    atomic.Bool // some may be left
+}
+
+// syncStore is what deferredSyncs needs of its catalog.
+type syncStore interface {
+	serving() []*partition
+	settle(context.Context, []*partition) []error
+	checkpointSome(context.Context, []*partition) map[topic.Partition]error
+	failed(tp topic.Partition, what string, err error)
 }
 
 // run does what recovery has left, on a goroutine of its own, because maintenance must be
@@ -25,7 +36,7 @@ func (d *deferredSyncs) run() {
 		select {
 		case <-time.After(wait):
 			d.work()
-		case <-d.c.background.Done():
+		case <-d.background.Done():
 			return
 		}
 	}
@@ -33,40 +44,38 @@ func (d *deferredSyncs) run() {
 
 // work tries once to do what recovery has left. Failures are reported.
 func (d *deferredSyncs) work() {
-	c := d.c
 	if !d.pending.Load() {
 		return
 	}
 	d.catchUp(func(*log.Log) bool { return true })
-	list := c.serving()
+	list := d.store.serving()
 	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
-	for i, err := range c.settle(c.background, list) {
+	for i, err := range d.store.settle(d.background, list) {
 		if err != nil {
-			c.failed(list[i].Partition, "sync", err)
+			d.store.failed(list[i].Partition, "sync", err)
 		}
 	}
 	d.update()
 }
 
 // update records whether any log has something left.
-func (d *deferredSyncs) update() { d.pending.Store(slices.ContainsFunc(d.c.serving(), isBehind)) }
+func (d *deferredSyncs) update() { d.pending.Store(slices.ContainsFunc(d.store.serving(), isBehind)) }
 
 func isBehind(p *partition) bool { return p.log.Postponed() || own(p.log).Unsettled() }
 
 // catchUp checkpoints the chosen logs if their recovery postponed that. It does so only once the
 // reserve is allocated, because a checkpoint may need all other space.
 func (d *deferredSyncs) catchUp(chosen func(*log.Log) bool) {
-	c := d.c
-	if c.workers.Room().IsShort() {
+	if d.room.IsShort() {
 		return
 	}
-	due := slices.DeleteFunc(c.serving(), func(p *partition) bool { return !p.log.Postponed() || !chosen(p.log) })
+	due := slices.DeleteFunc(d.store.serving(), func(p *partition) bool { return !p.log.Postponed() || !chosen(p.log) })
 	if len(due) == 0 {
 		return
 	}
 	slices.SortFunc(due, func(a, b *partition) int { return a.Compare(b.Partition) })
-	for tp, err := range c.checkpointSome(c.background, due) {
-		c.failed(tp, "checkpoint", err) // the next checkpoint tries it again
+	for tp, err := range d.store.checkpointSome(d.background, due) {
+		d.store.failed(tp, "checkpoint", err) // the next checkpoint tries it again
 	}
 }
 

@@ -102,7 +102,7 @@ func (s *shutdown) run(ctx context.Context) error {
 	if e := c.checkpoints.Write(context.WithoutCancel(ctx), true); e != nil {
 		err = errors.Join(err, fmt.Errorf("write the checkpoints of %s: %w", c.dir, e))
 	}
-	err = errors.Join(err, loader{c: c}.forgetServed(c.manifest))
+	err = errors.Join(err, c.forgetServed(c.manifest))
 	c.clock.close()
 	if c.backing != nil {
 		err = errors.Join(err, c.backing.end(err == nil))

@@ -4,38 +4,48 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/cleaner"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// compacting is a catalog as its cleaner sees it; cleaner.Store describes the methods.
-type compacting struct{ c *Catalog }
+// compaction decides which partitions are compacted, and by which policy. It implements cleaner.Store, which
+// describes the exported methods.
+type compaction struct {
+	o           *Options
+	registry    *registry
+	store       compactionStore
+	checkpoints *datadir.Checkpoints // set when startup has read them
+}
+
+// compactionStore is what compaction needs of its catalog.
+type compactionStore interface {
+	emptyJournal(context.Context) error
+	JournalStats() wal.Stats
+	Report(Event)
+}
 
 // policy returns how a topic is compacted, or the state of cleaner.Status that says why it is not.
-func (k compacting) policy(name string) (p cleaner.Policy, not string) {
-	c := k.c
-	c.mu.RLock()
-	t := infoWithoutPartitions(c.topics[name]) // the status of each partition needs the policy
-	c.mu.RUnlock()
+func (k *compaction) policy(name string) (p cleaner.Policy, not string) {
+	t := infoWithoutPartitions(k.registry.entry(name)) // the status of each partition needs the policy
 	config, known := t.Config, t.Stored
 	switch {
 	case (topic.Partition{Topic: name}).Internal(): // they are trimmed instead
 		return p, cleaner.StatePolicy
-	case c.retentionHeld():
+	case k.o.retentionHeld():
 		return p, cleaner.StateUnknown
-	case c.o.CompactionOf != nil:
+	case k.o.CompactionOf != nil:
 		var defaults TopicConfig
-		if d := c.o.sizes.load(); d != nil {
+		if d := k.o.sizes.load(); d != nil {
 			defaults = *d
 		}
-		config, known = c.o.CompactionOf(&t, defaults)
+		config, known = k.o.CompactionOf(&t, defaults)
 	}
 	switch {
 	case !known:
@@ -47,22 +57,16 @@ func (k compacting) policy(name string) (p cleaner.Policy, not string) {
 }
 
 // topics returns the topics that may be compacted, in order.
-func (k compacting) topics() (names []string) {
-	k.c.mu.RLock()
-	for name, t := range k.c.topics {
-		if t.Config != nil && t.Config.Cleanup&CleanupCompact != 0 && !(topic.Partition{Topic: name}).Internal() {
-			names = append(names, name)
-		}
-	}
-	k.c.mu.RUnlock()
-	slices.Sort(names)
-	return names
+func (k *compaction) topics() []string {
+	return k.registry.namesOf(func(t datadir.Topic) bool {
+		return t.Config != nil && t.Config.Cleanup&CleanupCompact != 0 && !(topic.Partition{Topic: t.Name}).Internal()
+	})
 }
 
-func (k compacting) Targets() (targets []cleaner.Target) {
+func (k *compaction) Targets() (targets []cleaner.Target) {
 	for _, name := range k.topics() {
 		policy, not := k.policy(name)
-		for _, p := range k.c.partitionMap.of(name) {
+		for _, p := range k.registry.partitionMap.of(name) {
 			if not == "" && p.log != nil && p.log.Failed() == nil {
 				targets = append(targets, cleaner.Target{Partition: p.Partition, Log: own(p.log).Cleaning(), Policy: policy})
 			}
@@ -71,14 +75,14 @@ func (k compacting) Targets() (targets []cleaner.Target) {
 	return targets
 }
 
-func (k compacting) Target(tp topic.Partition) (cleaner.Target, bool) {
+func (k *compaction) Target(tp topic.Partition) (cleaner.Target, bool) {
 	t, not, err := k.target(tp)
 	return t, not == "" && err == nil
 }
 
 // target returns a partition for the cleaner, or why it is not compacted.
-func (k compacting) target(tp topic.Partition) (t cleaner.Target, not string, err error) {
-	l, err := k.c.Partition(tp)
+func (k *compaction) target(tp topic.Partition) (t cleaner.Target, not string, err error) {
+	l, err := k.registry.Partition(tp)
 	if err != nil {
 		return t, "", err
 	}
@@ -86,37 +90,27 @@ func (k compacting) target(tp topic.Partition) (t cleaner.Target, not string, er
 	return cleaner.Target{Partition: tp, Log: own(l).Cleaning(), Policy: policy}, not, nil
 }
 
-func (k compacting) Cleaned(t cleaner.Target) int64 { return k.c.checkpoints.Cleaned(t.Partition) }
+func (k *compaction) Cleaned(t cleaner.Target) int64 { return k.checkpoints.Cleaned(t.Partition) }
 
-func (k compacting) SetCleaned(t cleaner.Target, offset int64) error {
-	return k.c.checkpoints.SetCleaned(t.Partition, offset, func() bool {
-		p := k.c.partitionMap.find(t.Partition)
+func (k *compaction) SetCleaned(t cleaner.Target, offset int64) error {
+	return k.checkpoints.SetCleaned(t.Partition, offset, func() bool {
+		p := k.registry.partitionMap.find(t.Partition)
 		return p != nil && p.log != nil && own(p.log).Cleaning() == t.Log
 	})
 }
 
-func (k compacting) EmptyJournal(ctx context.Context) error {
-	j := k.c.journal()
-	if j == nil || !j.HasFile() {
-		return nil
-	}
-	if err := k.c.space.free(ctx); err != nil { // the other half
-		return segment.NoSpace(err)
-	}
-	j.CloseHalf()
-	return segment.NoSpace(k.c.space.free(ctx))
-}
+func (k *compaction) EmptyJournal(ctx context.Context) error { return k.store.emptyJournal(ctx) }
 
-func (k compacting) Borrowed() bool { return vfs.Borrowed(k.c.o.Log.FS, k.c.dir) }
+func (k *compaction) Borrowed() bool { return vfs.Borrowed(k.o.Log.FS, k.o.Dir) }
 
-func (k compacting) Flushes() int64 { return k.c.JournalStats().Runs }
+func (k *compaction) Flushes() int64 { return k.store.JournalStats().Runs }
 
-func (k compacting) Report(e Event) { k.c.event(e) }
+func (k *compaction) Report(e Event) { k.store.Report(e) }
 
 // AnnounceCompaction reports the topics whose compaction begins, if the cleaner in the background has
 // never met one in this directory. Call it when the topics have their configuration.
 func (c *Catalog) AnnounceCompaction() {
-	k := compacting{c}
+	k := c.compaction
 	if c.o.ReadOnly || c.o.Compaction.Disabled || len(k.topics()) == 0 || c.checkpoints.CleanerHasBegun() {
 		return
 	}
@@ -129,9 +123,9 @@ func (c *Catalog) AnnounceCompaction() {
 }
 
 // mark records that compaction has begun, if it has.
-func (k compacting) mark() {
-	if c := k.c; !c.o.Compaction.Disabled && len(k.topics()) > 0 && !c.checkpoints.CleanerHasBegun() && len(k.Targets()) > 0 {
-		_ = c.checkpoints.MarkCleanerBegun() // without it the next start announces the topics again
+func (k *compaction) mark() {
+	if !k.o.Compaction.Disabled && len(k.topics()) > 0 && !k.checkpoints.CleanerHasBegun() && len(k.Targets()) > 0 {
+		_ = k.checkpoints.MarkCleanerBegun() // without it the next start announces the topics again
 	}
 }
 
@@ -159,7 +153,7 @@ func (c *Catalog) CompactDue(ctx context.Context) {
 	ctx, cancel := c.untilClose(ctx)
 	defer cancel()
 	if ctx.Err() == nil {
-		compacting{c}.mark()
+		c.compaction.mark()
 		c.cleaner.Look(ctx)
 	}
 }
@@ -176,7 +170,7 @@ func (c *Catalog) untilClose(ctx context.Context) (context.Context, func()) {
 
 // Compact cleans a partition now. See oncelog.Store.Compact.
 func (c *Catalog) Compact(ctx context.Context, tp topic.Partition, r cleaner.Request) (res cleaner.Result, err error) {
-	t, not, err := compacting{c}.target(tp)
+	t, not, err := c.compaction.target(tp)
 	switch {
 	case err != nil:
 	case tp.Internal():
@@ -202,7 +196,7 @@ func (c *Catalog) Compact(ctx context.Context, tp topic.Partition, r cleaner.Req
 
 // Compaction describes the compaction of a partition. See oncelog.Store.Compaction.
 func (c *Catalog) Compaction(tp topic.Partition) (cleaner.Status, error) {
-	t, not, err := compacting{c}.target(tp)
+	t, not, err := c.compaction.target(tp)
 	if err != nil || not != "" {
 		return cleaner.Status{State: not}, err
 	}

@@ -7,14 +7,17 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -24,7 +27,7 @@ type Cut struct {
 	Root
 	Partitions []*CutPartition // in order
 
-	c        *Catalog
+	syncLogs func(context.Context, []*log.Log) error
 	unsynced []*log.Log // those whose part of the cut may not be durable
 }
 
@@ -71,8 +74,7 @@ func (c *Catalog) Cut(ctx context.Context) (*Cut, error) {
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
-	b := &backup{c: c}
-	if err := b.lockAtInstant(ctx); err != nil {
+	if err := c.lockAtInstant(ctx); err != nil {
 		return nil, err
 	}
 	defer c.changeMu.Unlock()
@@ -83,7 +85,7 @@ func (c *Catalog) Cut(ctx context.Context) (*Cut, error) {
 	if i := slices.IndexFunc(members, func(p *partition) bool { return p.log == nil }); i >= 0 {
 		return nil, fmt.Errorf("%s is not available: %w", members[i].Partition, members[i].err)
 	}
-	cut := &Cut{c: c, Root: Root{Manifest: b.copiedManifest(), Meta: meta, Spans: c.o.Log.Clock.Spans()}}
+	cut := &Cut{syncLogs: c.SyncLogs, Root: Root{Manifest: c.copiedManifest(), Meta: meta, Spans: c.o.Log.Clock.Spans()}}
 	epochs, copies := c.epochs.forCopy(cut.Manifest, members), make([]*log.Copy, len(members))
 	for i, p := range members {
 		cleaned := c.checkpoints.Cleaned(p.Partition) // first: the cleaner raises it after its swap
@@ -109,7 +111,7 @@ func (cut *Cut) Sync(ctx context.Context) error {
 	if len(cut.unsynced) == 0 {
 		return nil
 	}
-	return cut.c.SyncLogs(ctx, cut.unsynced)
+	return cut.syncLogs(ctx, cut.unsynced)
 }
 
 // Release releases all partitions.
@@ -125,4 +127,54 @@ func (p *CutPartition) Release() {
 		p.copy.End()
 		p.copy = nil
 	}
+}
+
+// lockAtInstant locks changeMu when all partitions are as of one instant. After a crash or a copy some
+// of a follower's are ahead of the others, until it has applied what was committed by then.
+func (c *Catalog) lockAtInstant(ctx context.Context) error {
+	m, confirm := c.member, c.o.Node.Confirm
+	if m == nil || confirm == nil || m.role.Load() != following {
+		return wait.Lock(ctx, &c.changeMu)
+	}
+	for {
+		plans := m.plans.Load()
+		if err := confirm(ctx); err != nil {
+			return fmt.Errorf("a follower must catch up first: %w", err)
+		}
+		if err := wait.Lock(ctx, &c.changeMu); err != nil {
+			return err
+		}
+		if plans == m.plans.Load() {
+			return nil
+		}
+		c.changeMu.Unlock()
+	}
+}
+
+// copiedManifest returns the manifest of a copy: the present topics, with everything in their
+// segments. The caller holds changeMu.
+func (c *Catalog) copiedManifest() *datadir.Manifest {
+	m := &datadir.Manifest{IDs: c.manifest.IDs, Properties: c.manifest.Properties}
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	for _, t := range c.topics {
+		m.Topics = append(m.Topics, t)
+	}
+	slices.SortFunc(m.Topics, func(x, y datadir.Topic) int { return strings.Compare(x.Name, y.Name) })
+	return c.lostInCopy(tier.ForCopy(m))
+}
+
+// lostInCopy marks the topics in the manifest of a copy whose transactions and groups its first
+// startup must correct. The caller holds changeMu.
+func (c *Catalog) lostInCopy(m *datadir.Manifest) *datadir.Manifest {
+	switch {
+	case !c.o.ReadOnly: // the topics in memory keep the marks that they had at startup
+		m, _ = m.WithLost(func(t *datadir.Topic) bool {
+			i, found := c.manifest.Find(t.Name)
+			return found && c.manifest.Topics[i].Lost
+		})
+	case !c.found.Clean: // a store may be running, and its logs at DurabilityOS were read one by one
+		m, _ = m.AfterPowerLoss(c.boot.formerLevel(c.manifest))
+	}
+	return m
 }

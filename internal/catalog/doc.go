@@ -3,30 +3,37 @@
 //
 // # Layout
 //
-// Catalog has the topics, the partitions and the manifest, and the methods that other packages call.
-// Other work belongs to a type that has its own state:
+// Catalog has the manifest and the methods that other packages call. It embeds a registry, which has the
+// topics and partitions in memory. These parts get only the pieces that they use, or a small interface:
 //
-//	startup         startup*.go       one call of Open: it reads, checks and recovers the directory
-//	loader          loader.go         loads one log; every log gets its options here
-//	shutdown        close.go          the first call of Close
-//	backup          backup*.go        one call of Snapshot; backupDir is the directory that it writes
-//	growth          grow.go           one change that creates partitions
-//	maintenance     maintain.go       the loop for checkpoints, retention and expiry
-//	deferredSyncs   behind.go         the syncs that recovery has left for later
+//	compaction      compact.go        tells the cleaner which partitions to compact
 //	eraser          erase.go          erases removed records from all files
-//	backing         backing.go        the journal and the mapped file
-//	journalSpace    journal.go        frees the journal, and writes the rescue file
+//	deferredSyncs   behind.go         the syncs that recovery has left for later
+//	Cut             cut.go            the store at one instant, for a restore point
+//	backupDir       backup_dir.go     the directory that a backup writes
 //	reserve         reserve.go        the space that is kept for a full disk
 //	leaderEpochs    epochs.go         the table of leader epochs
 //	clockFile       clock.go          ClockFile
 //	bootFile        boot.go           BootFile
+//
+// The following types are the catalog's own life cycle. They hold the whole Catalog, because they set its
+// fields, work under changeMu, or drive its other parts:
+//
+//	startup         startup*.go       one call of Open: it reads, checks and recovers the directory
+//	loader          loader.go         loads one log; every log gets its options here
+//	growth          grow.go           one change that creates partitions
+//	backup          backup*.go        one call of Snapshot
+//	shutdown        close.go          the first call of Close
+//	maintenance     maintain.go       the loop for checkpoints, retention and expiry
+//	backing         backing.go        the journal and the mapped file
+//	journalSpace    journal.go        frees the journal, and writes the rescue file
 //	Member          member.go         the role of a cluster node, and its commits
 //	applier         member_apply.go   applies committed entries, and tracks their index
 //	Source, Healer  member_*.go       copy and repair partitions between nodes
 //
-// Background work in another package sees the catalog through a small interface, which the
-// catalog implements as compact.go does for the cleaner. newCatalog creates such a part, startup.run
-// starts it, and shutdown.run waits for it.
+// New background work belongs to the first kind. In another package it defines the interface that it needs,
+// as the cleaner and the manager of tiered storage do. newCatalog creates a part, startup.run starts it, and
+// shutdown.run waits for it.
 //
 // # Opening
 //
@@ -78,7 +85,7 @@
 //
 // All methods are safe for concurrent use. Locks are taken in this order: changeMu, for one change
 // of topics at a time; journalSpace.mu, for one goroutine that frees the journal or writes the rescue
-// file; the locks of a log. Catalog.mu guards maps, and with it held only the checkpoints are called,
+// file; the locks of a log. registry.mu guards maps, and with it held only the checkpoints are called,
 // whose lock is a leaf. One goroutine does checkpoints, retention and expiry; the workers of package
 // log do the other background work. Close waits for all of them until its context ends.
 package catalog

@@ -36,7 +36,11 @@ const (
 // records that lie below the log start in the first segment of a log. The third removes the copies of
 // unacknowledged appends that recovery has saved.
 type eraser struct {
-	c *Catalog
+	o        *Options
+	registry *registry
+	cleaner  *cleaner.Cleaner
+	store    eraserStore
+
 	// Each has a token while its task is due.
 	copiesDue, segmentsDue, cutsDue chan struct{}
 	requests                        atomic.Int64
@@ -46,8 +50,17 @@ type eraser struct {
 	retrying bool               // the last run has left work, for which the next one waits only briefly; guarded by mu
 }
 
-func newEraser(c *Catalog) *eraser {
-	e := &eraser{c: c}
+// eraserStore is what an eraser needs of its catalog.
+type eraserStore interface {
+	journal() *wal.Journal
+	emptyJournal(context.Context) error
+	eraseMapped() error
+	eraseRescued() error
+	failed(tp topic.Partition, what string, err error)
+}
+
+func newEraser(o *Options, r *registry, c *cleaner.Cleaner, store eraserStore) *eraser {
+	e := &eraser{o: o, registry: r, cleaner: c, store: store}
 	e.copiesDue, e.segmentsDue, e.cutsDue = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	// The last store may have stopped before it was done.
 	schedule(e.segmentsDue)
@@ -65,10 +78,10 @@ func schedule(due chan struct{}) {
 // delay returns how long a task collects removals. One that comes just too late for a run waits for the
 // next one, so each gets half of what Options.ErasureTime adds to the default.
 func (e *eraser) delay() time.Duration {
-	if o := &e.c.o; o.ErasureTime > DefaultErasureTime {
-		return eraseDelay + (o.ErasureTime-DefaultErasureTime)/2
+	if e.o.ErasureTime > DefaultErasureTime {
+		return eraseDelay + (e.o.ErasureTime-DefaultErasureTime)/2
 	}
-	return min(eraseDelay, e.c.o.CheckpointInterval)
+	return min(eraseDelay, e.o.CheckpointInterval)
 }
 
 // request makes all tasks due. It does not block.
@@ -77,24 +90,6 @@ func (e *eraser) request() {
 	schedule(e.copiesDue)
 	schedule(e.segmentsDue)
 	schedule(e.cutsDue)
-}
-
-// Removals returns a number that rises whenever records may have been removed from a topic that is no
-// state topic. It begins at 0 with each opening.
-func (c *Catalog) Removals() int64 { return c.eraser.requests.Load() }
-
-// Erase erases now the removed records that are due, if Options.Manual is set. It reports failures
-// as events.
-func (c *Catalog) Erase(ctx context.Context) {
-	if e := c.eraser; c.o.Manual && !c.o.ReadOnly && !c.closed.Load() {
-		for _, task := range e.tasks() {
-			select {
-			case <-task.due:
-				task.run(ctx)
-			default:
-			}
-		}
-	}
 }
 
 // eraseTask is one of the tasks of an eraser. run returns how long the next run must wait.
@@ -107,11 +102,10 @@ func (e *eraser) tasks() [3]eraseTask {
 	return [...]eraseTask{{e.copiesDue, e.eraseCopies}, {e.segmentsDue, e.eraseSegments}, {e.cutsDue, e.eraseCuts}}
 }
 
-// start starts the goroutines, which end when background does.
-func (e *eraser) start() {
-	ctx := e.c.background
+// start starts the goroutines, which end when ctx does.
+func (e *eraser) start(ctx context.Context, group *sync.WaitGroup) {
 	for _, task := range e.tasks() {
-		e.c.loop.Go(func() {
+		group.Go(func() {
 			for {
 				select {
 				case <-task.due:
@@ -126,7 +120,7 @@ func (e *eraser) start() {
 
 // sleep waits, unless the store has no background work. It returns the error of ctx.
 func (e *eraser) sleep(ctx context.Context, d time.Duration) error {
-	if d > 0 && !e.c.o.Manual {
+	if d > 0 && !e.o.Manual {
 		select {
 		case <-time.After(d):
 		case <-ctx.Done():
@@ -138,8 +132,7 @@ func (e *eraser) sleep(ctx context.Context, d time.Duration) error {
 // eraseCopies erases the journal, the mapped file and the rescue file. It erases removed records and
 // others alike: all that were there at its start are in their segments afterwards.
 func (e *eraser) eraseCopies(ctx context.Context) time.Duration {
-	c := e.c
-	j := c.journal()
+	j := e.store.journal()
 	if j != nil && !j.HasFile() {
 		j = nil
 	}
@@ -148,14 +141,14 @@ func (e *eraser) eraseCopies(ctx context.Context) time.Duration {
 	}
 	err := e.sleep(ctx, e.delay())
 	if err == nil {
-		err = errors.Join(e.eraseMapped(), e.eraseJournal(ctx, j), e.eraseRescued())
+		err = errors.Join(e.store.eraseMapped(), e.eraseJournal(ctx, j), e.store.eraseRescued())
 	}
 	if err == nil {
 		return 0
 	}
-	c.failed(topic.Partition{}, "erasure", segment.NoSpace(err))
+	e.store.failed(topic.Partition{}, "erasure", segment.NoSpace(err))
 	schedule(e.copiesDue)
-	return min(eraseRetry, c.o.CheckpointInterval)
+	return min(eraseRetry, e.o.CheckpointInterval)
 }
 
 // eraseJournal overwrites what the journal had at BeginErasure. j may be nil.
@@ -163,7 +156,7 @@ func (e *eraser) eraseJournal(ctx context.Context, j *wal.Journal) error {
 	for emptied := false; j != nil; {
 		done, err := j.EraseSome()
 		if errors.Is(err, wal.ErrNotFreed) && !emptied {
-			emptied, err = true, compacting{e.c}.EmptyJournal(ctx)
+			emptied, err = true, e.store.emptyJournal(ctx)
 		}
 		if done || err != nil {
 			return err
@@ -175,39 +168,6 @@ func (e *eraser) eraseJournal(ctx context.Context, j *wal.Journal) error {
 	return nil
 }
 
-func (e *eraser) eraseMapped() error {
-	if e.c.backing == nil {
-		return nil
-	}
-	return e.c.backing.EraseMapped(func() error {
-		var errs errorList
-		for _, p := range e.c.all() {
-			if p.log == nil || p.log.Failed() != nil { // its slots stay until Reopen, which requests an erasure
-				continue
-			}
-			if err := own(p.log).ReleaseSlots(); !errors.Is(err, log.ErrClosed) {
-				errs.add(err)
-			}
-		}
-		return errs.join()
-	})
-}
-
-// eraseRescued removes the partitions of deleted topics from the rescue file.
-func (e *eraser) eraseRescued() error {
-	c := e.c
-	c.space.mu.Lock()
-	defer c.space.mu.Unlock()
-	present := map[wal.Key]bool{}
-	for _, p := range c.all() {
-		present[c.keyOf(p.Partition)] = true
-	}
-	if c.inDoubt.Load() { // a topic that is gone here may come back after a crash
-		return fmt.Errorf("%w: the manifest is in doubt", log.ErrOutcomeUnknown)
-	}
-	return wal.KeepRescued(c.fs, c.dir, func(key wal.Key) bool { return present[key] })
-}
-
 // shortened is a log whose segments may have records below its start.
 type shortened struct {
 	*partition
@@ -217,7 +177,6 @@ type shortened struct {
 // eraseSegments erases the records below the log starts. With the cleaner disabled it rewrites no
 // segment, and only removes whole ones.
 func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
-	c := e.c
 	if !e.mu.TryLock() { // another call of Erase
 		schedule(e.segmentsDue)
 		return 0
@@ -232,7 +191,7 @@ func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 	if e.retrying {
 		delay = min(eraseDelay, delay)
 	}
-	if e.retrying = e.sleep(ctx, delay) != nil || c.retentionHeld(); e.retrying {
+	if e.retrying = e.sleep(ctx, delay) != nil || e.o.retentionHeld(); e.retrying {
 		schedule(e.segmentsDue)
 		return 0
 	}
@@ -240,25 +199,25 @@ func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 		e.retrying = true
 		schedule(e.segmentsDue)
 		if !errors.Is(err, cleaner.ErrBusy) && !errors.Is(err, segment.ErrGone) && !errors.Is(err, log.ErrClosed) {
-			c.failed(s.Partition, "erasure", err)
-			pause = min(eraseRetry, c.o.CheckpointInterval)
+			e.store.failed(s.Partition, "erasure", err)
+			pause = min(eraseRetry, e.o.CheckpointInterval)
 		}
 	}
-	rewrites := !c.o.Compaction.Disabled
+	rewrites := !e.o.Compaction.Disabled
 	if rewrites {
 		errs := make([]error, len(due))
-		removing{c}.each(len(due), func(i int) { errs[i] = own(due[i].log).SealDeleted(ctx, due[i].start) })
+		e.o.each(len(due), func(i int) { errs[i] = own(due[i].log).SealDeleted(ctx, due[i].start) })
 		due = succeeded(due, errs, failed)
 	}
 	due = e.sweep(ctx, due, rewrites, failed)
 	written := int64(0)
 	if rewrites {
 		// The first segments of all these logs have ended, so emptying the journal once serves all.
-		emptyJournal := sync.OnceValue(func() error { return compacting{c}.EmptyJournal(ctx) })
+		emptyJournal := sync.OnceValue(func() error { return e.store.emptyJournal(ctx) })
 		errs := make([]error, len(due))
 		for i, s := range due {
 			var n int64
-			n, errs[i] = c.cleaner.EraseBelow(ctx, cleaner.Target{Partition: s.Partition, Log: own(s.log).Cleaning()}, s.start, emptyJournal)
+			n, errs[i] = e.cleaner.EraseBelow(ctx, cleaner.Target{Partition: s.Partition, Log: own(s.log).Cleaning()}, s.start, emptyJournal)
 			written += n
 		}
 		due = e.sweep(ctx, succeeded(due, errs, failed), false, failed) // a part may have only deleted batches
@@ -275,7 +234,7 @@ func (e *eraser) sweep(ctx context.Context, due []shortened, secure bool, failed
 	for i, s := range due {
 		logs[i] = s.log
 	}
-	errs := own(nil).SweepAll(ctx, logs, secure, removing{e.c}.each)
+	errs := own(nil).SweepAll(ctx, logs, secure, e.o.each)
 	for i, s := range due {
 		if errs[i] == nil {
 			errs[i] = own(s.log).CheckSwept(ctx, s.start)
@@ -299,15 +258,15 @@ func succeeded(list []shortened, errs []error, failed func(shortened, error)) (l
 // eraseCuts removes the copies of unacknowledged appends that may have a removed record. It returns how
 // long the next run must wait.
 func (e *eraser) eraseCuts(ctx context.Context) (pause time.Duration) {
-	pause = min(eraseDelay, e.c.o.CheckpointInterval) // further removals are collected
-	for _, p := range e.c.all() {
+	pause = min(eraseDelay, e.o.CheckpointInterval) // further removals are collected
+	for _, p := range e.registry.all() {
 		if p.log == nil || p.log.Failed() != nil { // Reopen requests an erasure
 			continue
 		}
 		if err := own(p.log).EraseCuts(ctx); err != nil && !errors.Is(err, log.ErrClosed) {
-			e.c.failed(p.Partition, "erasure", err)
+			e.store.failed(p.Partition, "erasure", err)
 			schedule(e.cutsDue)
-			pause = min(eraseRetry, e.c.o.CheckpointInterval)
+			pause = min(eraseRetry, e.o.CheckpointInterval)
 		}
 	}
 	return pause
@@ -317,7 +276,7 @@ func (e *eraser) eraseCuts(ctx context.Context) (pause time.Duration) {
 // the logs that do not serve any more.
 func (e *eraser) shortened() (list []shortened) {
 	erased := map[*log.Log]int64{}
-	for _, p := range e.c.all() {
+	for _, p := range e.registry.all() {
 		if p.log == nil || p.log.Failed() != nil || p.Internal() {
 			continue
 		}
@@ -329,4 +288,68 @@ func (e *eraser) shortened() (list []shortened) {
 	}
 	e.erased = erased
 	return list
+}
+
+// Removals returns a number that rises whenever records may have been removed from a topic that is no
+// state topic. It begins at 0 with each opening.
+func (c *Catalog) Removals() int64 { return c.eraser.requests.Load() }
+
+// Erase erases now the removed records that are due, if Options.Manual is set. It reports failures
+// as events.
+func (c *Catalog) Erase(ctx context.Context) {
+	if e := c.eraser; c.o.Manual && !c.o.ReadOnly && !c.closed.Load() {
+		for _, task := range e.tasks() {
+			select {
+			case <-task.due:
+				task.run(ctx)
+			default:
+			}
+		}
+	}
+}
+
+// emptyJournal frees both halves of the journal, so that recovery replays nothing that was there before.
+func (c *Catalog) emptyJournal(ctx context.Context) error {
+	j := c.journal()
+	if j == nil || !j.HasFile() {
+		return nil
+	}
+	if err := c.space.free(ctx); err != nil { // the other half
+		return segment.NoSpace(err)
+	}
+	j.CloseHalf()
+	return segment.NoSpace(c.space.free(ctx))
+}
+
+// eraseMapped has the logs release their slots of the mapped file, and erases that file.
+func (c *Catalog) eraseMapped() error {
+	if c.backing == nil {
+		return nil
+	}
+	return c.backing.EraseMapped(func() error {
+		var errs errorList
+		for _, p := range c.all() {
+			if p.log == nil || p.log.Failed() != nil { // its slots stay until Reopen, which requests an erasure
+				continue
+			}
+			if err := own(p.log).ReleaseSlots(); !errors.Is(err, log.ErrClosed) {
+				errs.add(err)
+			}
+		}
+		return errs.join()
+	})
+}
+
+// eraseRescued removes the partitions of deleted topics from the rescue file.
+func (c *Catalog) eraseRescued() error {
+	c.space.mu.Lock()
+	defer c.space.mu.Unlock()
+	present := map[wal.Key]bool{}
+	for _, p := range c.all() {
+		present[c.keyOf(p.Partition)] = true
+	}
+	if c.inDoubt.Load() { // a topic that is gone here may come back after a crash
+		return fmt.Errorf("%w: the manifest is in doubt", log.ErrOutcomeUnknown)
+	}
+	return wal.KeepRescued(c.fs, c.dir, func(key wal.Key) bool { return present[key] })
 }

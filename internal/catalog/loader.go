@@ -60,7 +60,7 @@ func (ld loader) open(m datadir.Member, points log.Points) (*log.Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	err = ld.recoverRefused(m, l, func() error {
+	err = ld.c.recoverRefused(m, l, func() error {
 		_, err := l.Recover(context.Background())
 		return err
 	})
@@ -126,7 +126,7 @@ func (ld loader) reload(ctx context.Context, m datadir.Member, visible int64) (*
 		return nil, err
 	}
 	var points log.Points
-	err = ld.recoverRefused(m, l, func() error {
+	err = c.recoverRefused(m, l, func() error {
 		if err := c.epochs.beginAgain(m, l, visible); err != nil {
 			return err
 		}

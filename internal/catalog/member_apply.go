@@ -115,7 +115,7 @@ func (a *applier) applyRun(ctx context.Context, body []byte) (err error) {
 // applyBatches appends committed batches to a partition.
 func (a *applier) applyBatches(ctx context.Context, p *partition, batches []byte) (fits bool, err error) {
 	if fits, err = own(p.log).Apply(ctx, batches); errors.Is(err, log.ErrNoSpace) { // an earlier entry may have freed some
-		removing{a.c}.sweepApplied(ctx)
+		a.c.sweepApplied(ctx)
 		return own(p.log).Apply(ctx, batches)
 	}
 	return fits, err

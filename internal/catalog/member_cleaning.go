@@ -12,11 +12,11 @@ import (
 // PartitionKey identifies a partition on all members.
 type PartitionKey = wal.Key
 
-func (k compacting) InCluster() bool { return k.c.member != nil && k.c.o.Node.Settled != nil }
+func (k *compaction) InCluster() bool { return k.o.Node.Member && k.o.Node.Settled != nil }
 
-func (k compacting) SettledElsewhere(ctx context.Context, t cleaner.Target) int64 {
-	topic, _ := k.c.Topic(t.Partition.Topic) // no node knows the key of a topic that is gone
-	return k.c.o.Node.Settled(ctx, PartitionKey{Topic: datadir.WALTopicID(t.Partition.Topic, topic.ID), Partition: t.Partition.Index})
+func (k *compaction) SettledElsewhere(ctx context.Context, t cleaner.Target) int64 {
+	topic, _ := k.registry.Topic(t.Partition.Topic) // no node knows the key of a topic that is gone
+	return k.o.Node.Settled(ctx, PartitionKey{Topic: datadir.WALTopicID(t.Partition.Topic, topic.ID), Partition: t.Partition.Index})
 }
 
 // Settled returns the offset below which this member had cleaned a partition at least one TombstoneAge
@@ -26,7 +26,7 @@ func (m *Member) Settled(key PartitionKey) (int64, error) {
 	if p == nil {
 		return 0, ErrUnknownPartition
 	}
-	t, not, err := compacting{m.c}.target(p.Partition)
+	t, not, err := m.c.compaction.target(p.Partition)
 	if err != nil {
 		return 0, err
 	}

@@ -277,7 +277,7 @@ func hasCompacted(batches []byte, from int64) bool {
 
 // raiseStarts deletes the records that the source has deleted, as far as the partitions reach.
 func (t *target) raiseStarts(ctx context.Context) error {
-	defer removing{t.c}.sweepApplied(ctx)
+	defer t.c.sweepApplied(ctx)
 	return t.each(func(i int, p *partition) error { return t.raiseStart(ctx, i, p) })
 }
 

@@ -188,9 +188,7 @@ func (t healing) loadPatched(p *partition) (*partition, error) {
 	if err != nil {
 		opened.around, opened.err = loader{c: c}.readAround(m, err)
 	}
-	c.mu.Lock()
-	c.placeLocked(opened)
-	c.mu.Unlock()
+	c.place(opened)
 	c.eraser.request() // the damage may have kept deleted records from being erased
 	return opened, err
 }

@@ -148,7 +148,7 @@ func (t *target) swap(p *partition, m datadir.Member, points log.Points, cleaned
 	if err := c.checkpoints.Write(ctx, false); err != nil {
 		return err
 	}
-	if err := (loader{c: c}).forget(m); err != nil {
+	if err := c.forgetRefused(m); err != nil {
 		return err
 	}
 	place := filepath.Join(c.dir, p.Partition.String())
@@ -174,9 +174,7 @@ func (t *target) swap(p *partition, m datadir.Member, points log.Points, cleaned
 		return err
 	}
 	c.checkpoints.Healed(p.Partition)
-	c.mu.Lock()
-	c.placeLocked(&partition{Partition: p.Partition, log: l})
-	c.mu.Unlock()
+	c.place(&partition{Partition: p.Partition, log: l})
 	c.eraser.request() // the source may not have erased its deleted records yet
 	return c.checkpoints.Write(ctx, false)
 }

@@ -35,3 +35,8 @@ func inParallel(n, limit int, do func(i int) error) error {
 	group.Wait()
 	return errs.join()
 }
+
+// each calls do for 0 to n-1, as many at a time as the options allow.
+func (o *Options) each(n int, do func(i int)) {
+	_ = inParallel(n, min(n, o.Parallelism), func(i int) error { do(i); return nil })
+}

@@ -10,7 +10,7 @@ import (
 )
 
 // partitionMap finds the open partition for an append or a read. Readers take no lock, which
-// all processors would write to. Changes are made under Catalog.mu, and copy what they change.
+// all processors would write to. Changes are made under registry.mu, and copy what they change.
 type partitionMap struct {
 	topics atomic.Pointer[map[string][]*partition] // partitions of each topic, ordered by index
 }

@@ -34,7 +34,7 @@ func (s *sizes) load() *TopicConfig {
 }
 
 // retentionHeld reports whether retention waits for the first Reconfigure.
-func (c *Catalog) retentionHeld() bool { return c.o.HoldRetention && c.o.sizes.load() == nil }
+func (o *Options) retentionHeld() bool { return o.HoldRetention && o.sizes.load() == nil }
 
 // Reconfigure stores and applies a change. After a crash all of it is there, or nothing. A change
 // without topics and properties writes nothing.

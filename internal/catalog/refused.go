@@ -52,13 +52,12 @@ func (s *startup) recordRecovered() error {
 	if err := c.recordPoints(c.background, c.all(), false); err != nil {
 		return fmt.Errorf("write the checkpoints: %w", err)
 	}
-	return loader{c: c}.forgetServed(s.manifest)
+	return c.forgetServed(s.manifest)
 }
 
 // forgetServed removes the entries of partitions that serve, or whose topic is gone. It also repeats a
 // write that has failed.
-func (ld loader) forgetServed(m *datadir.Manifest) error {
-	c := ld.c
+func (c *Catalog) forgetServed(m *datadir.Manifest) error {
 	if !c.manifestLost {
 		c.found.Refused.Forget(func(k leaderepoch.Key, _ datadir.Stop) bool {
 			p := c.partitionMap.find(k.Partition)
@@ -70,15 +69,14 @@ func (ld loader) forgetServed(m *datadir.Manifest) error {
 
 // recoverRefused calls recover for a loaded log in a running store, and removes the entry of its
 // partition. If that fails, it abandons the log.
-func (ld loader) recoverRefused(m datadir.Member, l *log.Log, recover func() error) error {
-	c := ld.c
+func (c *Catalog) recoverRefused(m datadir.Member, l *log.Log, recover func() error) error {
 	c.found.Refused.Touch(m)
 	err := c.found.Refused.Write(c.fs, c.dir)
 	if err == nil {
 		err = recover()
 	}
 	if err == nil {
-		err = ld.forget(m)
+		err = c.forgetRefused(m)
 	}
 	if err != nil {
 		return errors.Join(err, own(l).Abandon())
@@ -86,9 +84,8 @@ func (ld loader) recoverRefused(m datadir.Member, l *log.Log, recover func() err
 	return nil
 }
 
-// forget durably removes the entry of a partition.
-func (ld loader) forget(m datadir.Member) error {
-	c := ld.c
+// forgetRefused durably removes the entry of a partition.
+func (c *Catalog) forgetRefused(m datadir.Member) error {
 	c.found.Refused.ForgetPartition(m)
 	return c.found.Refused.Write(c.fs, c.dir)
 }

@@ -15,15 +15,6 @@ import (
 // sweepDelay is how long a follower collects further log starts before it removes their segments.
 const sweepDelay = 100 * time.Millisecond
 
-// removing raises the starts of many logs at once, so that the files which list all partitions are
-// rewritten once for all of them.
-type removing struct{ c *Catalog }
-
-// each calls do for 0 to n-1, as many at a time as the options allow.
-func (r removing) each(n int, do func(i int)) {
-	_ = inParallel(n, min(n, r.c.o.Parallelism), func(i int) error { do(i); return nil })
-}
-
 func logsOf(list []*partition) []*log.Log {
 	logs := make([]*log.Log, len(list))
 	for i, p := range list {
@@ -36,7 +27,7 @@ func logsOf(list []*partition) []*log.Log {
 // an error or nil for each. If ctx ends first, the deletions may continue in the background.
 func (c *Catalog) DeleteRecords(ctx context.Context, logs []*log.Log, offsets []int64) []error {
 	var errs []error
-	run := func() error { errs = own(nil).DeleteAll(ctx, logs, offsets, removing{c}.each); return nil }
+	run := func() error { errs = own(nil).DeleteAll(ctx, logs, offsets, c.o.each); return nil }
 	if c.o.Manual {
 		_ = run()
 	} else if done, err := wait.Run(ctx, run); !done {
@@ -63,7 +54,7 @@ func (m *maintenance) keepRetained() {
 			m.retain()
 		case <-applied:
 			if c.eraser.sleep(c.background, sweepDelay) == nil {
-				removing{c}.sweepApplied(c.background)
+				c.sweepApplied(c.background)
 			}
 		case <-c.background.Done():
 			return
@@ -74,14 +65,14 @@ func (m *maintenance) keepRetained() {
 // retain applies retention to all partitions, and tries pending deletions again. A follower only removes
 // segments that were kept for a copy.
 func (m *maintenance) retain() {
-	c, r := m.c, removing{m.c}
-	if c.retentionHeld() {
+	c := m.c
+	if c.o.retentionHeld() {
 		return
 	}
 	if list := c.serving(); c.member.follows() {
-		r.report(list, own(nil).SweepAll(c.background, logsOf(list), false, r.each))
+		c.reportRetention(list, own(nil).SweepAll(c.background, logsOf(list), false, c.o.each))
 	} else {
-		r.report(list, own(nil).RetainAll(c.background, logsOf(list), r.each))
+		c.reportRetention(list, own(nil).RetainAll(c.background, logsOf(list), c.o.each))
 	}
 	// TryLock, because Close waits for this goroutine with changeMu held.
 	if !c.changeMu.TryLock() {
@@ -95,22 +86,28 @@ func (m *maintenance) retain() {
 
 // sweepApplied removes the segments below the starts that a follower has applied since the last call.
 // After a failure, erasure and retention try again.
-func (r removing) sweepApplied(ctx context.Context) {
-	if m := r.c.member; m != nil {
+func (c *Catalog) sweepApplied(ctx context.Context) {
+	if m := c.member; m != nil {
 		m.applier.starts.sweepMu.Lock()
 		defer m.applier.starts.sweepMu.Unlock()
 		list := m.applier.starts.take()
-		r.report(list, own(nil).SweepAll(ctx, logsOf(list), false, r.each))
+		c.reportRetention(list, own(nil).SweepAll(ctx, logsOf(list), false, c.o.each))
 	}
 }
 
-func (r removing) report(list []*partition, errs []error) {
+// reportRetention reports the error of each partition that has one.
+func (c *Catalog) reportRetention(list []*partition, errs []error) {
 	for i, err := range errs {
 		if err != nil {
-			r.c.failed(list[i].Partition, "retention", err)
+			c.failed(list[i].Partition, "retention", err)
 		}
 	}
 }
+
+// removing is the part of retention that Work runs.
+type removing struct{ c *Catalog }
+
+func (r removing) sweepApplied(ctx context.Context) { r.c.sweepApplied(ctx) }
 
 // appliedStarts has the partitions whose start a follower has raised in memory only.
 type appliedStarts struct {

@@ -42,7 +42,6 @@ func Open(o Options) (*Catalog, error) {
 func newCatalog(o Options) *Catalog {
 	c := &Catalog{o: o, fs: o.Log.FS, dir: o.Dir, texts: datadir.TopicTexts{}}
 	c.space = &journalSpace{c: c, full: make(chan struct{}, 1)}
-	c.deferred = &deferredSyncs{c: c}
 	c.shutdown = &shutdown{c: c, ended: make(chan struct{})}
 	if o.Node.Member {
 		c.member = newMember(c)
@@ -50,8 +49,9 @@ func newCatalog(o Options) *Catalog {
 	if !o.Direct && !o.ReadOnly {
 		c.backing = newBacking(c)
 	}
-	c.cleaner = cleaner.New(compacting{c}, o.Log.Clock, o.Compaction)
-	c.eraser = newEraser(c)
+	c.compaction = &compaction{o: &c.o, registry: &c.registry, store: c}
+	c.cleaner = cleaner.New(c.compaction, o.Log.Clock, o.Compaction)
+	c.eraser = newEraser(&c.o, &c.registry, c.cleaner, c)
 	c.background, c.stop = context.WithCancel(context.Background())
 	return c
 }
@@ -89,6 +89,7 @@ func (s *startup) run() (err error) {
 		}
 		return errors.Join(err, s.removeMadeDir())
 	}
+	c.compaction.checkpoints = c.checkpoints
 	if c.o.ReadOnly {
 		if err := s.proveStates(); err != nil {
 			return errors.Join(err, s.abandonAll())
@@ -110,7 +111,7 @@ func (s *startup) run() (err error) {
 		c.loop.Go(m.run)           // ends when background does
 		c.loop.Go(c.keepCompacted) // likewise
 		c.loop.Go(c.deferred.run)  // likewise, or before
-		c.eraser.start()
+		c.eraser.start(c.background, &c.loop)
 	}
 	return nil
 }
@@ -127,6 +128,7 @@ func (s *startup) prepareWriting() (err error) {
 		c.workers = log.NewWorkers(workers)
 	}
 	own(nil).OnRemoval(c.workers, c.eraser.request)
+	c.deferred = &deferredSyncs{store: c, room: c.workers.Room(), background: c.background}
 	c.reserve = newReserve(&c.o, c.workers.Room())
 	c.workers.Room().Keep(c.reserve)
 	c.fs = c.reserve.withReserve()

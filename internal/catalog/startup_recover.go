@@ -164,9 +164,7 @@ func (s *startup) recoverAll() error {
 			}
 			// This partition stays as after a crash during its recovery; the others serve.
 			err = errors.Join(datadir.Unusable(p.Partition, err), own(p.log).Abandon())
-			c.mu.Lock()
-			c.placeLocked(&partition{Partition: p.Partition, err: err})
-			c.mu.Unlock()
+			c.place(&partition{Partition: p.Partition, err: err})
 			return nil
 		}
 		c.checkpoints.Set(p.Partition, p.log.Points())

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
@@ -83,38 +82,6 @@ type TopicInfo struct {
 	Tiered     bool        // the topic uses or has used tiered storage
 }
 
-// setTopics replaces the topics and properties that other methods return by those of a
-// manifest.
-func (c *Catalog) setTopics(m *datadir.Manifest) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.topics = make(map[string]datadir.Topic, len(m.Topics))
-	c.names = make(map[checkpoint.TopicID]string, len(m.Topics))
-	c.properties = m.Properties
-	for _, t := range m.Topics {
-		c.enterLocked(t)
-	}
-}
-
-// enterLocked adds or replaces a topic.
-func (c *Catalog) enterLocked(t datadir.Topic) {
-	c.topics[t.Name] = t
-	if t.ID != (checkpoint.TopicID{}) {
-		c.names[t.ID] = t.Name
-	}
-}
-
-// Topic returns one topic. It returns false if there is none of that name.
-func (c *Catalog) Topic(name string) (TopicInfo, bool) {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	t, found := c.topics[name]
-	if !found {
-		return TopicInfo{}, false
-	}
-	return c.infoLocked(t), true
-}
-
 // TopicConfig returns the Config of Topic. It allocates nothing.
 func (c *Catalog) TopicConfig(name string) (config TopicConfig, found bool) {
 	c.mu.RLock()
@@ -128,18 +95,9 @@ func (c *Catalog) TopicConfig(name string) (config TopicConfig, found bool) {
 
 // CheckConfig returns the error that an existing or new topic would get for a configuration.
 func (c *Catalog) CheckConfig(name string, config TopicConfig) error {
-	c.mu.RLock()
-	t := c.topics[name]
-	c.mu.RUnlock()
+	t := c.entry(name)
 	t.Name = name
 	return cmp.Or(c.o.validate(config), t.Configure(config))
-}
-
-// TopicName returns the name of the topic with an id, or "" if there is none.
-func (c *Catalog) TopicName(id checkpoint.TopicID) string {
-	c.mu.RLock()
-	defer c.mu.RUnlock()
-	return c.names[id]
 }
 
 // infoWithoutPartitions describes a topic in a time that does not depend on the number of its partitions.
@@ -150,15 +108,6 @@ func infoWithoutPartitions(t datadir.Topic) TopicInfo {
 	}
 	if t.Config != nil {
 		info.Config, info.Stored = *t.Config, true
-	}
-	return info
-}
-
-func (c *Catalog) infoLocked(t datadir.Topic) TopicInfo {
-	info, here := infoWithoutPartitions(t), c.partitionMap.of(t.Name)
-	info.Partitions = slices.Grow(info.Partitions, len(here))
-	for _, p := range here {
-		info.Partitions = append(info.Partitions, p.Index)
 	}
 	return info
 }

@@ -36,9 +36,7 @@ func (u uploaded) checkAll() {
 	c := u.c
 	for _, p := range c.all() {
 		if next := u.check(p); next != p {
-			c.mu.Lock()
-			c.placeLocked(next)
-			c.mu.Unlock()
+			c.place(next)
 		}
 	}
 }
@@ -54,9 +52,7 @@ func (u uploaded) check(p *partition) *partition {
 		}
 		err = errors.Join(fmt.Errorf("%s: %w", p.Partition, err), own(p.log).Abandon())
 		c := u.c
-		c.mu.RLock()
-		t := c.topics[p.Topic]
-		c.mu.RUnlock()
+		t := c.entry(p.Topic)
 		next.log = nil
 		next.around, next.err = u.readAround(datadir.Member{Partition: p.Partition, Topic: t}, repairable(c.dir, err))
 	}
