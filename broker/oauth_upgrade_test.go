@@ -4,9 +4,10 @@ import (
 	"flag"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/test/serveproc"
 )
 
 var earlierRelease = flag.String("oauth.old", "", "the command of the last release, for TestOAuth_EarlierLeader")
@@ -25,13 +26,9 @@ func TestOAuth_EarlierLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	nodes.ports[3].Close()
-	old := exec.CommandContext(t.Context(), *earlierRelease, "serve", "--data", filepath.Join(dir, "data"), "--config", properties,
+	old := serveproc.Command(*earlierRelease, "--data", filepath.Join(dir, "data"), "--config", properties,
 		"--listen", "SASL_PLAINTEXT://127.0.0.1:0", "--node", "3", "--cluster", fmt.Sprintf("1=%s,2=%s,3=%s", nodes.peers[1], nodes.peers[2], nodes.peers[3]))
-	old.Stderr = t.Output()
-	if err := old.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = old.Wait() }) // the end of the context kills it
+	serveproc.StartForTest(t, old)
 	nodes.start(1)
 	nodes.start(2)
 	follower := nodes.running[1]

@@ -1,14 +1,12 @@
 package main
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"syscall"
 	"testing"
 	"time"
@@ -18,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/test/serveproc"
 )
 
 // servedVariable makes the test binary serve the directory that it names.
@@ -33,24 +32,16 @@ func TestServe_Child(t *testing.T) {
 }
 
 // serveProcess starts a process that serves a directory, and returns its address.
-func serveProcess(t *testing.T, dir string) (*exec.Cmd, string) {
+func serveProcess(t *testing.T, dir string) (*serveproc.Process, string) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestServe_Child$")
 	cmd.Env = append(os.Environ(), servedVariable+"="+dir)
-	out, err := cmd.StdoutPipe()
+	p := serveproc.StartForTest(t, cmd)
+	address, err := p.Ready()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }) // the test may have done both
-	line, err := bufio.NewReader(out).ReadString('\n')
-	found := regexp.MustCompile(` on (127\.0\.0\.1:\d+),`).FindStringSubmatch(line)
-	if err != nil || found == nil {
-		t.Fatalf("the first line is %q, %v", line, err)
-	}
-	return cmd, found[1]
+	return p, address
 }
 
 // TestServe_Killed: after kill -9 everything acknowledged is there. A client whose first
@@ -58,7 +49,7 @@ func serveProcess(t *testing.T, dir string) (*exec.Cmd, string) {
 // for a refusal.
 func TestServe_Killed(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	cmd, address := serveProcess(t, dir)
+	process, address := serveProcess(t, dir)
 	client, err := kgo.NewClient(kgo.SeedBrokers(address))
 	if err != nil {
 		t.Fatal(err)
@@ -96,13 +87,12 @@ func TestServe_Killed(t *testing.T) {
 		t.Fatal(err)
 	}
 	time.Sleep(200 * time.Millisecond) // the broker reads the request
-	if err := cmd.Process.Kill(); err != nil {
+	if err := process.Stop(syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := waiting.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the waiting client got %v, want a reset", err)
 	}
-	_ = cmd.Wait() // it was killed
 
 	_, address = serveProcess(t, dir)
 	client, err = kgo.NewClient(kgo.SeedBrokers(address))

@@ -7,12 +7,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/serveproc"
 )
 
 var nodes = []int{1, 2, 3}
@@ -83,37 +84,24 @@ func (s *site) await(what string, reached func() bool) {
 
 // spawn starts a process whose output goes to a log. If d is not nil, it can make its writes hang.
 func (s *site) spawn(name string, cmd *exec.Cmd, d *disk) *process {
-	p, started := &process{Cmd: cmd, ended: make(chan struct{})}, make(chan error)
+	var prepare func(<-chan struct{})
+	if d != nil {
+		prepare = d.attach // The thread keeps the filter of the disk.
+	}
+	p := &process{Cmd: cmd, ended: make(chan struct{})}
+	started, err := serveproc.StartOnThread(cmd, filepath.Join(s.logs, name+".log"), prepare)
+	if err != nil {
+		s.fail(err)
+		close(p.ended)
+		return p
+	}
 	go func() { // stop waits for it
 		defer close(p.ended)
-		// The process is killed when this thread ends, and the thread keeps the filter of the disk. So it
-		// stays locked, and ends with the goroutine.
-		runtime.LockOSThread()
-		if d != nil {
-			d.attach(p.ended)
-		}
-		err := p.start(filepath.Join(s.logs, name+".log"))
-		if started <- err; err != nil {
-			return
-		}
-		if err := cmd.Wait(); !p.stopped.Load() || cmd.ProcessState.ExitCode() > 0 {
-			s.fail(fmt.Errorf("%s has ended by itself, or badly: %v", name, err))
+		if <-started.Ended(); !p.stopped.Load() || cmd.ProcessState.ExitCode() > 0 {
+			s.fail(fmt.Errorf("%s has ended by itself, or badly: %v", name, cmd.ProcessState))
 		}
 	}()
-	s.must(<-started)
 	return p
-}
-
-func (p *process) start(path string) error {
-	log, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	if p.Stderr, p.SysProcAttr = log, (&syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}); p.Stdout == nil {
-		p.Stdout = log
-	}
-	return p.Start()
 }
 
 func (p *process) signal(signal syscall.Signal) {
@@ -243,7 +231,7 @@ func (s *site) serveLine(node int) *exec.Cmd {
 	}
 	properties := s.data(node) + ".properties"
 	s.must(os.WriteFile(properties, fmt.Appendf(nil, serveProperties, address(portClients, node), address(portLogin, node), address(portPeers, node), rack(node)), 0o644))
-	return exec.Command(s.program(node), "serve", "--data", s.data(node), "--config", properties,
+	return serveproc.Command(s.program(node), "--data", s.data(node), "--config", properties,
 		"--node", fmt.Sprint(node), "--cluster", strings.Join(list, ","), "--cluster-key", keyFile(s.dir))
 }
 

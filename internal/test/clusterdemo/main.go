@@ -17,6 +17,8 @@ import (
 	"strings"
 	"syscall"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/test/serveproc"
 )
 
 const nodes = 3
@@ -26,7 +28,7 @@ type demo struct {
 	program, dir string
 	clients      [nodes + 1]string // addresses by node
 	list         string            // of --cluster
-	running      [nodes + 1]*exec.Cmd
+	running      [nodes + 1]*serveproc.Process
 }
 
 func main() {
@@ -127,38 +129,29 @@ func (d *demo) data(node int) string { return filepath.Join(d.dir, fmt.Sprint("n
 // servers returns the addresses of the nodes that run.
 func (d *demo) servers() string {
 	var list []string
-	for node, cmd := range d.running {
-		if cmd != nil {
+	for node, p := range d.running {
+		if p != nil {
 			list = append(list, d.clients[node])
 		}
 	}
 	return strings.Join(list, ",")
 }
 
-func (d *demo) start(node int) error {
-	log, err := os.OpenFile(d.data(node)+".log", os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o644)
-	if err != nil {
-		return err
-	}
-	defer log.Close()
-	args := []string{"serve", "--data", d.data(node), "--listen", d.clients[node], "--node", fmt.Sprint(node), "--cluster", d.list}
-	fmt.Println("$ oncelog", strings.ReplaceAll(strings.Join(args, " "), d.dir+"/", ""), "&")
-	cmd := exec.Command(d.program, args...)
-	cmd.Stdout, cmd.Stderr = log, log
-	if err = cmd.Start(); err == nil {
-		d.running[node] = cmd
-	}
+func (d *demo) start(node int) (err error) {
+	cmd := serveproc.Command(d.program, "--data", d.data(node), "--listen", d.clients[node], "--node", fmt.Sprint(node), "--cluster", d.list)
+	fmt.Println("$ oncelog", strings.ReplaceAll(strings.Join(cmd.Args[1:], " "), d.dir+"/", ""), "&")
+	d.running[node], err = serveproc.Start(cmd, d.data(node)+".log")
 	return err
 }
 
 // stop sends a signal to a node if it runs, and returns how it has ended.
 func (d *demo) stop(node int, signal syscall.Signal) error {
-	cmd := d.running[node]
-	if cmd == nil {
+	p := d.running[node]
+	if p == nil {
 		return nil
 	}
 	d.running[node] = nil
-	if err := errors.Join(cmd.Process.Signal(signal), cmd.Wait()); err != nil {
+	if err := p.Stop(signal); err != nil {
 		return fmt.Errorf("stop node %d: %w", node, err)
 	}
 	return nil

@@ -3,8 +3,6 @@
 package differential
 
 import (
-	"bufio"
-	"errors"
 	"fmt"
 	"net"
 	"os"
@@ -17,6 +15,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/test/port"
+	"github.com/oncelog/oncelog/internal/test/serveproc"
 )
 
 // addresses are those of a broker's listeners, without and with passwords.
@@ -97,9 +96,9 @@ func (k *kafka) Restart(how string) error {
 type serve struct {
 	addresses
 	binary, dir string
-	bug         string   // the seeded bug that it has
-	more        []string // properties
-	cmd         *exec.Cmd
+	bug         string             // the seeded bug that it has
+	more        []string           // properties
+	process     *serveproc.Process // nil while it does not run
 }
 
 func (s *serve) logFile() string { return filepath.Join(s.dir, "serve.log") }
@@ -111,43 +110,27 @@ func (s *serve) start() error {
 	if err := os.WriteFile(config, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
 		return err
 	}
-	log, err := os.OpenFile(s.logFile(), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	cmd := serveproc.Command(s.binary, "--config", config)
+	cmd.Env = []string{"ONCELOG_PLANT=" + s.bug}          // without the KAFKA_… of the caller, which are properties
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // Ctrl-C reaches the test, which stops it
+	p, err := serveproc.Start(cmd, s.logFile())
 	if err != nil {
 		return err
 	}
-	defer log.Close()
-	cmd := exec.Command(s.binary, "serve", "--config", config)
-	cmd.Env, cmd.Stderr = []string{"ONCELOG_PLANT=" + s.bug}, log                     // without the KAFKA_… of the caller, which are properties
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL} // Ctrl-C reaches the test, which stops it
-	out, err := cmd.StdoutPipe()
-	if err != nil {
+	if _, err := p.Ready(); err != nil {
 		return err
 	}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	defer time.AfterFunc(time.Minute, func() { cmd.Process.Kill() }).Stop()
-	for lines := bufio.NewScanner(out); lines.Scan(); {
-		if strings.HasPrefix(lines.Text(), "oncelog serves") {
-			s.cmd = cmd
-			return nil
-		}
-	}
-	return fmt.Errorf("start oncelog serve: %w\n%s", cmd.Wait(), s.log())
+	s.process = p
+	return nil
 }
 
 // stop ends the process. It returns an error if the process had ended, or does not end cleanly.
 func (s *serve) stop(signal syscall.Signal) error {
-	cmd := s.cmd
-	if s.cmd = nil; cmd == nil {
+	p := s.process
+	if s.process = nil; p == nil {
 		return nil
 	}
-	defer time.AfterFunc(time.Minute, func() { cmd.Process.Kill() }).Stop()
-	err := errors.Join(cmd.Process.Signal(signal), cmd.Wait())
-	if status := cmd.ProcessState.Sys().(syscall.WaitStatus); err != nil && (signal != syscall.SIGKILL || status.Signal() != signal) {
-		return fmt.Errorf("oncelog serve: %w\n%s", err, s.log())
-	}
-	return nil
+	return p.Stop(signal)
 }
 
 func (s *serve) Restart(how string) error {

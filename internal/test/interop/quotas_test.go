@@ -3,12 +3,8 @@
 package interop
 
 import (
-	"bufio"
-	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -23,6 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog/internal/test/serveproc"
 )
 
 // TestQuotas sets, changes and removes quotas in Kafka. A broker on Kafka's directory must describe
@@ -206,31 +204,19 @@ func connect(t *testing.T, address string, o ...kgo.Opt) *kgo.Client {
 // stops it. The end of the test stops it too.
 func (c command) serve(t *testing.T, args ...string) (await func() (stop func())) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), programLimit)
-	cmd := exec.CommandContext(ctx, string(c), append([]string{"serve"}, args...)...)
-	cmd.Env, cmd.Stderr = []string{}, os.Stderr // without the KAFKA_… of the caller, which are properties
-	out, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err != nil {
-		cancel()
-		t.Fatal(err)
-	}
+	cmd := serveproc.Command(string(c), args...)
+	cmd.Env = []string{} // without the KAFKA_… of the caller, which are properties
+	p := serveproc.StartForTest(t, cmd)
 	stop := sync.OnceFunc(func() {
-		defer cancel()
-		if err := errors.Join(cmd.Process.Signal(syscall.SIGTERM), cmd.Wait()); err != nil {
-			t.Errorf("stop oncelog serve %v: %v", args, err)
+		if err := p.Stop(syscall.SIGTERM); err != nil {
+			t.Error(err)
 		}
 	})
 	t.Cleanup(stop)
 	return func() func() {
-		for lines := bufio.NewScanner(out); lines.Scan(); {
-			if strings.HasPrefix(lines.Text(), "oncelog serves") {
-				return stop
-			}
+		if _, err := p.Ready(); err != nil {
+			t.Fatal(err)
 		}
-		t.Fatalf("oncelog serve %v did not start", args)
-		return nil
+		return stop
 	}
 }

@@ -138,7 +138,7 @@ func (l *load) with(brokers []*process, clients func(), signal syscall.Signal) {
 	ctx, cancel := context.WithTimeout(l.t.Context(), *duration+patience)
 	l.brokers, l.ctx, l.cancel = brokers, ctx, cancel
 	for _, b := range brokers {
-		go func() { <-b.ended; cancel() }()
+		go func() { <-b.Ended(); cancel() }()
 	}
 	clients()
 	cancel()
@@ -264,7 +264,7 @@ func (l *load) advance(partition string, records []*kgo.Record) {
 func (l *load) pause(follower *process) {
 	for _, signal := range []syscall.Signal{syscall.SIGSTOP, syscall.SIGCONT} {
 		time.Sleep(*duration / 4)
-		if err := follower.cmd.Process.Signal(signal); err != nil {
+		if err := follower.Cmd.Process.Signal(signal); err != nil {
 			l.t.Errorf("pause a follower: %v", err)
 		}
 	}

@@ -16,17 +16,15 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/cgroup"
+	"github.com/oncelog/oncelog/internal/test/serveproc"
 )
 
 // process is a broker with a memory limit.
 type process struct {
-	cmd     *exec.Cmd
+	*serveproc.Process
 	address netip.AddrPort
-	limit   int64 // that the broker must find
-	log     string
+	limit   int64  // that the broker must find
 	group   string // the directory of its control group; "": it has GOMEMLIMIT
-	ended   chan struct{}
-	err     error // of the process; set before ended is closed
 
 	watcher sync.WaitGroup
 	mu      sync.Mutex
@@ -38,31 +36,22 @@ type process struct {
 // start starts a broker in a control group of its own, or with GOMEMLIMIT if it cannot create one.
 func start(t *testing.T, dir string, address netip.AddrPort, environment []string, args ...string) *process {
 	t.Helper()
-	p := &process{address: address, limit: limit(), log: dir + ".log", ended: make(chan struct{})}
+	p := &process{address: address, limit: limit()}
 	args = append([]string{"serve", "--data", dir, "--listen", address.String()}, args...)
+	var cmd *exec.Cmd
 	var err error
 	if p.group, err = createGroup(t); err == nil {
-		p.cmd = exec.Command("sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, p.group, *program}, args...)...)
+		cmd = exec.Command("sh", append([]string{"-c", `echo $$ >"$0/cgroup.procs" && exec "$@"`, p.group, *program}, args...)...)
 	} else {
 		t.Logf("the broker gets GOMEMLIMIT instead of a control group: %v", err)
 		// The resident size includes the code and the mapped files, which GOMEMLIMIT does not cover.
-		p.cmd, p.limit = exec.Command(*program, args...), limit()/3*2
+		cmd, p.limit = exec.Command(*program, args...), limit()/3*2
 		environment = append(environment, fmt.Sprint("GOMEMLIMIT=", p.limit), fmt.Sprint("KAFKA_SOCKET_REQUEST_MAX_BYTES=", largestMiB()<<20))
 	}
-	log, err := os.Create(p.log)
-	must(t, err)
-	defer log.Close()
-	p.cmd.Env, p.cmd.Stdout, p.cmd.Stderr = append([]string{"PATH=" + os.Getenv("PATH")}, environment...), log, log
-	must(t, p.cmd.Start())
-	go func() { p.err = p.cmd.Wait(); close(p.ended) }()
+	cmd.Env = append([]string{"PATH=" + os.Getenv("PATH")}, environment...)
+	t.Cleanup(p.watcher.Wait) // It runs after the process was killed.
+	p.Process = serveproc.StartForTest(t, cmd)
 	p.watcher.Go(p.watch)
-	t.Cleanup(func() {
-		_ = p.cmd.Process.Kill() // it has normally ended
-		p.watcher.Wait()
-		if text, err := os.ReadFile(p.log); t.Failed() && err == nil {
-			t.Logf("the log of %v ends with:\n%s", address, text[max(len(text)-4000, 0):])
-		}
-	})
 	return p
 }
 
@@ -98,7 +87,7 @@ func createGroup(t *testing.T) (string, error) {
 func (p *process) watch() {
 	for tick := time.Tick(50 * time.Millisecond); ; {
 		select {
-		case <-p.ended:
+		case <-p.Ended():
 			return
 		case <-tick:
 		}
@@ -109,7 +98,7 @@ func (p *process) watch() {
 func (p *process) measure() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.cmd.Process.Pid)) // it fails when the process has just ended
+	status, _ := os.ReadFile(fmt.Sprintf("/proc/%d/status", p.Cmd.Process.Pid)) // it fails when the process has just ended
 	anonymous, sockets := kibibytes(string(status), "RssAnon:"), socketBytes(p.address.Port())
 	p.resident, p.anonymous = max(p.resident, kibibytes(string(status), "VmHWM:")), max(p.anonymous, anonymous)
 	p.sockets, p.pinned = max(p.sockets, sockets), max(p.pinned, anonymous+sockets)
@@ -142,24 +131,19 @@ func socketBytes(port uint16) (bytes int64) {
 func (p *process) stop(t *testing.T, signal syscall.Signal) {
 	t.Helper()
 	p.measure()
-	running := p.cmd.Process.Signal(signal) == nil
-	select {
-	case <-p.ended:
-	case <-time.After(patience):
-		t.Fatalf("%v does not stop", p.address)
-	}
+	stopped := p.Stop(signal)
 	p.watcher.Wait()
 	t.Logf("peaks of %v in MiB: resident %d, anonymous %d, socket queues %d, the last two together %d; processor time %v",
-		p.address, p.resident>>20, p.anonymous>>20, p.sockets>>20, p.pinned>>20, (p.cmd.ProcessState.UserTime() + p.cmd.ProcessState.SystemTime()).Round(time.Second))
-	text, err := os.ReadFile(p.log)
-	switch must(t, err); {
-	case !running || p.err != nil && signal != syscall.SIGKILL:
-		t.Errorf("%v has ended with %v", p.address, p.err)
+		p.address, p.resident>>20, p.anonymous>>20, p.sockets>>20, p.pinned>>20, (p.Cmd.ProcessState.UserTime() + p.Cmd.ProcessState.SystemTime()).Round(time.Second))
+	text := p.Output()
+	switch {
+	case stopped != nil:
+		t.Error(stopped)
 	case p.anonymous == 0:
 		t.Errorf("the memory of %v was never measured", p.address)
 	case p.pinned > limit() || p.group == "" && p.resident > limit():
 		t.Errorf("%v has exceeded %d MiB", p.address, *limitMiB)
-	case !strings.Contains(string(text), fmt.Sprintf(" limit=%d ", p.limit)):
+	case !strings.Contains(text, fmt.Sprintf(" limit=%d ", p.limit)):
 		t.Errorf("%v has not logged its limit", p.address)
 	}
 }

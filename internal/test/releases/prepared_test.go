@@ -1,15 +1,12 @@
 package releases
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -23,6 +20,7 @@ import (
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/internal/test/port"
+	"github.com/oncelog/oncelog/internal/test/serveproc"
 )
 
 var oldCommand = flag.String("releases.old", "", "the command of release 0.3.0, which has no two-phase commit")
@@ -37,16 +35,13 @@ func old(t *testing.T, args ...string) *exec.Cmd {
 
 // serveOld starts a broker of the old release. It returns its address, and a function that stops it.
 func serveOld(t *testing.T, dir string, flags ...string) (address string, stop func()) {
-	cmd := old(t, append([]string{"serve", "--data", dir, "--listen", "127.0.0.1:0"}, flags...)...)
-	cmd.Stderr = t.Output()
-	out := must(cmd.StdoutPipe())
-	check(cmd.Start())
-	t.Cleanup(func() { _ = cmd.Wait() }) // stop has the result
-	ready := must(bufio.NewReader(out).ReadString('\n'))
-	return regexp.MustCompile(`127\.0\.0\.1:\d+`).FindString(ready), func() {
-		check(cmd.Process.Signal(syscall.SIGTERM))
-		check(cmd.Wait())
-	}
+	p := startOld(t, dir, flags...)
+	return must(p.Ready()), func() { check(p.Stop(syscall.SIGTERM)) }
+}
+
+// startOld starts a broker of the old release, and does not wait for it.
+func startOld(t *testing.T, dir string, flags ...string) *serveproc.Process {
+	return serveproc.StartForTest(t, old(t, append([]string{"serve", "--data", dir, "--listen", "127.0.0.1:0"}, flags...)...))
 }
 
 // The topics of these tests have the names of the transactional ids that write to them.
@@ -215,10 +210,11 @@ func TestOld_MixedCluster(t *testing.T) {
 	asLeader(ctx, nodes[1], 1, func(store *oncelog.Store) { checkResolve(t, store, "orders", id, nil) })
 
 	check(nodes[1].Close(ctx))
-	again := old(t, append([]string{"serve", "--data", dirOf(1), "--listen", "127.0.0.1:0"}, flagsOf(1)...)...)
-	defer time.AfterFunc(time.Minute, func() { _ = again.Process.Signal(os.Kill) }).Stop()
-	if out, err := again.CombinedOutput(); err == nil || !strings.Contains(string(out), "feature level 3") {
-		t.Errorf("the old release does not refuse the upgraded node: %v\n%s", err, out)
+	again := startOld(t, dirOf(1), flagsOf(1)...)
+	defer time.AfterFunc(time.Minute, again.Kill).Stop()
+	<-again.Ended()
+	if state, out := again.Cmd.ProcessState, again.Output(); state.Success() || !strings.Contains(out, "feature level 3") {
+		t.Errorf("the old release does not refuse the upgraded node: %v\n%s", state, out)
 	}
 }
 

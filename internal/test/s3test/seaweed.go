@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/test/port"
+	"github.com/oncelog/oncelog/internal/test/serveproc"
 )
 
 // Seaweed is a running SeaweedFS.
@@ -62,7 +63,7 @@ func StartSeaweed(dir string) (*Seaweed, error) {
 	defer log.Close()
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.Env = dir, log, log, []string{"HOME=" + dir, "AWS_EC2_METADATA_DISABLED=true"}
-	EndWithParent(cmd)
+	serveproc.EndWithParent(cmd)
 	if err := cmd.Start(); err != nil {
 		return nil, err
 	}

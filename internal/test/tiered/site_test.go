@@ -14,10 +14,12 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/test/s3test"
+	"github.com/oncelog/oncelog/internal/test/serveproc"
 	"github.com/oncelog/oncelog/log/bucket"
 	"github.com/oncelog/oncelog/log/bucket/s3bucket"
 )
@@ -80,7 +82,7 @@ type node struct {
 	id                  int
 	data                string
 	client, admin, peer string // addresses
-	process             *exec.Cmd
+	process             *serveproc.Process
 	paused              bool
 }
 
@@ -158,13 +160,9 @@ func (s *site) serveArgs(n *node) []string {
 func (s *site) start(nodes ...*node) {
 	s.Helper()
 	for _, n := range nodes {
-		log, err := os.OpenFile(n.data+".log", os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+		p, err := serveproc.Start(exec.Command(*program, s.serveArgs(n)...), n.data+".log")
 		s.must(err)
-		cmd := exec.Command(*program, s.serveArgs(n)...)
-		cmd.Stdout, cmd.Stderr = log, log
-		s3test.EndWithParent(cmd)
-		s.must(errors.Join(cmd.Start(), log.Close()))
-		n.process = cmd
+		n.process = p
 	}
 	for _, n := range nodes {
 		s.until(fmt.Sprintf("node %d serves", n.id), func() error {
@@ -180,8 +178,7 @@ func (s *site) kill(nodes ...*node) {
 		if n.process == nil {
 			continue
 		}
-		err := errors.Join(n.process.Process.Kill(), n.process.Wait())
-		if n.process.ProcessState.ExitCode() != -1 {
+		if err := n.process.Stop(syscall.SIGKILL); err != nil {
 			s.Errorf("node %d has ended by itself: %v", n.id, err)
 		}
 		n.process = nil
@@ -191,7 +188,7 @@ func (s *site) kill(nodes ...*node) {
 // setPaused stops or continues the process of a node.
 func (s *site) setPaused(n *node, paused bool) {
 	signal := map[bool]string{true: "STOP", false: "CONT"}[paused]
-	s.must(exec.Command("sh", "-c", fmt.Sprintf("kill -%s %d", signal, n.process.Process.Pid)).Run())
+	s.must(exec.Command("sh", "-c", fmt.Sprintf("kill -%s %d", signal, n.process.Cmd.Process.Pid)).Run())
 	n.paused = paused
 }
 
