@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -157,7 +158,7 @@ func (p *pool) run(ctx context.Context) error {
 	<-p.receiving.Done()
 	defer time.AfterFunc(p.o.DrainTimeout, p.interrupt).Stop()
 	defer context.AfterFunc(p.working, func() { // ends with finishing at the latest
-		pauseFor(p.finishing, poolGrace)
+		_ = wait.Sleep(p.finishing, poolGrace)
 		abandon()
 	})()
 	workers.Wait()
@@ -198,14 +199,4 @@ func (p *pool) abortOrphans() error {
 		}
 	}
 	return nil
-}
-
-// pauseFor returns after a time, or when ctx ends.
-func pauseFor(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }

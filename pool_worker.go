@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -166,7 +167,7 @@ func (w *poolWorker) connect() (err error) {
 			return err
 		}
 		w.logger.Warn("a worker cannot start its producer, and will try again", "error", err)
-		pauseFor(w.receiving, poolPause)
+		_ = wait.Sleep(w.receiving, poolPause)
 	}
 	return nil
 }
@@ -197,7 +198,7 @@ func (w *poolWorker) receive() (*Delivery, error) {
 			w.logger.Warn("a worker cannot receive a job, and will try again", "error", err)
 		}
 		if failures > w.store.catalog.Width(w.o.Queue.Topic) {
-			pauseFor(w.receiving, poolPause)
+			_ = wait.Sleep(w.receiving, poolPause)
 			failures = 0
 		}
 	}
@@ -276,7 +277,7 @@ func (w *poolWorker) postpone(job *Delivery, cause error) error {
 	w.logger.Warn("the store cannot commit a job now", "partition", job.Index, "offset", job.Offset, "error", cause)
 	err := w.queue.acknowledge(w.finishing, kindGiveBack, 5*poolPause, []*Delivery{job})
 	_ = w.disconnect() // the next producer ends the transaction, or returns the error
-	pauseFor(w.receiving, poolPause)
+	_ = wait.Sleep(w.receiving, poolPause)
 	return unlessSettled(err)
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // transfer is a reference for compaction: it reads so many bytes of the changelog, in pieces of
@@ -61,22 +62,13 @@ func (f *changelogFiles) appendsMeanwhile(ctx context.Context) (one sample, err 
 
 // appendsAlone measures them for as long without a compaction.
 func (f *changelogFiles) appendsAlone(ctx context.Context) (sample, error) {
-	return f.appendsDuring(ctx, func(*oncelog.Store) error { return pause(ctx, f.beside) })
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
-	}
+	return f.appendsDuring(ctx, func(*oncelog.Store) error { return wait.Sleep(ctx, f.beside) })
 }
 
 // appendsDuring warms up, and measures appends during a call.
 func (f *changelogFiles) appendsDuring(ctx context.Context, call func(*oncelog.Store) error) (one sample, err error) {
 	err = f.withCopy(ctx, func(s *oncelog.Store) (err error) {
-		if _, err := appendUntil(ctx, s, func() error { return pause(ctx, f.config.Warmup) }); err != nil {
+		if _, err := appendUntil(ctx, s, func() error { return wait.Sleep(ctx, f.config.Warmup) }); err != nil {
 			return err
 		}
 		one, err = appendUntil(ctx, s, func() error { return call(s) })

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // rawFileBytes is the size of the files that raw flushes write to.
@@ -128,10 +129,7 @@ func (g *groupCommit) append(_ context.Context, _ writer, b batch.Batch) error {
 	}
 	g.waiting = append(g.waiting, done)
 	g.mu.Unlock()
-	select {
-	case g.wake <- struct{}{}:
-	default:
-	}
+	wait.Notify(g.wake)
 	err := <-done
 	g.mu.Lock()
 	g.idle = append(g.idle, done)

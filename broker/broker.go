@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/memory"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // Broker serves one store. All methods are safe for concurrent use.
@@ -208,10 +209,7 @@ func (b *Broker) accept(l *listener) {
 		}
 		if err != nil {
 			b.logger.Error("accept a connection", "error", err)
-			select {
-			case <-time.After(acceptPause):
-			case <-b.stopping.Done():
-			}
+			_ = wait.Sleep(b.stopping, acceptPause)
 			continue
 		}
 		c := newConn(b, l, n)

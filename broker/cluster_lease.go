@@ -7,6 +7,8 @@ import (
 	"math"
 	"sync/atomic"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // A node serves clients only while it has recent proof that it is up to date. Several times a second it
@@ -90,10 +92,7 @@ func (k *clustered) confirmedRole(ctx context.Context) (*role, bool) {
 		last = *t
 	}
 	until := began.Add(max(overdueTime-began.Sub(last), 2*renewPause))
-	select {
-	case k.lease.wanted <- struct{}{}:
-	default:
-	}
+	wait.Notify(k.lease.wanted)
 	for {
 		n, r := k.news.Load(), k.broker.role()
 		if t := r.confirmed.Load(); t != nil && !t.Before(began) {

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/bearer"
 	"github.com/oncelog/oncelog/broker/internal/quota"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // A client logs in with SASL in two steps: SaslHandshake chooses the mechanism, and then the
@@ -181,10 +182,7 @@ func (c *conn) logIn(message []byte) (answer []byte, err error) {
 	if reason := cmp.Or(err, step.Refusal); reason != nil && !l.refused {
 		l.refused = true
 		c.logRefused(reason, l.mechanism, step.User)
-		select {
-		case <-time.After(loginDelay):
-		case <-c.ctx.Done():
-		}
+		_ = wait.Sleep(c.ctx, loginDelay)
 	}
 	if err != nil {
 		return nil, err

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/broker/internal/quota"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // throttling is what a broker keeps for its quotas over all roles. Each node of a cluster has its own, as each
@@ -217,20 +218,17 @@ func (b *Broker) throttleNew(c *conn) bool {
 		return false
 	}
 	t := &b.throttling
-	wait := t.meter.Admit(budget, 1, time.Now())
-	if wait == 0 {
+	delay := t.meter.Admit(budget, 1, time.Now())
+	if delay == 0 {
 		return false
 	}
 	c.logClosed(errConnectionRate)
 	if t.held.Add(1) > heldMax {
-		wait = 0
+		delay = 0
 	}
 	b.work.Go(func() { // ends after the wait
 		defer t.held.Add(-1)
-		select {
-		case <-time.After(wait):
-		case <-b.stopping.Done():
-		}
+		_ = wait.Sleep(b.stopping, delay)
 		c.abort()
 	})
 	return true

@@ -14,6 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // ForwarderOptions configures a Forwarder. The zero value is valid. Give all nodes the same limits.
@@ -186,11 +187,7 @@ func (f *Forwarder) route(waiting context.Context, w http.ResponseWriter, r *htt
 		if err == nil {
 			return nil
 		}
-		select {
-		case <-time.After(retryInterval):
-		case <-waiting.Done():
-		}
-		if waiting.Err() != nil {
+		if wait.Sleep(waiting, retryInterval) != nil || waiting.Err() != nil {
 			return fmt.Errorf("no leader took it within %v: %w", f.options.Timeout, err)
 		}
 	}

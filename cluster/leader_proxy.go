@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // Nodes of different releases exchange these headers, so their names and meanings must not change.
@@ -153,9 +154,7 @@ func (p *leaderProxy) watchLeader(ctx context.Context, cancel context.CancelCaus
 			return
 		}
 	}
-	select {
-	case <-time.After(responseGrace):
+	if wait.Sleep(ctx, responseGrace) == nil {
 		cancel(errors.New("it is no longer known to be the leader"))
-	case <-ctx.Done():
 	}
 }

@@ -6,6 +6,8 @@ import (
 	"sort"
 	"sync"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // deadlines has the ongoing transactions in order of their timeout, so that a single
@@ -45,10 +47,7 @@ func (d *deadlines) add(one deadline) {
 	first := len(d.heap) == 0 || one.at < d.heap[0].at
 	heap.Push(&d.heap, one)
 	if first {
-		select {
-		case d.sooner <- struct{}{}:
-		default:
-		}
+		wait.Notify(d.sooner)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // retries has the ids whose decided transactions could not be completed yet.
@@ -62,10 +64,7 @@ func (r *retries) signal(busy bool) {
 	if busy {
 		to = r.urgent
 	}
-	select {
-	case to <- struct{}{}:
-	default:
-	}
+	wait.Notify(to)
 }
 
 // waiting reports whether there are ids to retry.

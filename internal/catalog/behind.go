@@ -4,10 +4,10 @@ import (
 	"context"
 	"slices"
 	"sync/atomic"
-	"time"
 
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -32,13 +32,8 @@ type syncStore interface {
 // free for the journal. It begins after a tick, so that the flushes of the rest of startup and
 // of the first requests do not wait behind it. It ends when nothing is left, or with background.
 func (d *deferredSyncs) run() {
-	for wait := tickBusy; d.pending.Load(); wait = tickIdle {
-		select {
-		case <-time.After(wait):
-			d.work()
-		case <-d.background.Done():
-			return
-		}
+	for pause := tickBusy; d.pending.Load() && wait.Sleep(d.background, pause) == nil; pause = tickIdle {
+		d.work()
 	}
 }
 

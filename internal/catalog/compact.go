@@ -4,12 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -132,16 +132,8 @@ func (k *compaction) mark() {
 // keepCompacted cleans what is due, until background ends. It has a goroutine of its own, because
 // maintenance also frees the journal.
 func (c *Catalog) keepCompacted() {
-	timer := time.NewTimer(c.cleaner.Interval())
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-		case <-c.background.Done():
-			return
-		}
+	for wait.Sleep(c.background, c.cleaner.Interval()) == nil {
 		c.CompactDue(c.background)
-		timer.Reset(c.cleaner.Interval())
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
 )
@@ -63,16 +64,9 @@ func newEraser(o *Options, r *registry, c *cleaner.Cleaner, store eraserStore) *
 	e := &eraser{o: o, registry: r, cleaner: c, store: store}
 	e.copiesDue, e.segmentsDue, e.cutsDue = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
 	// The last store may have stopped before it was done.
-	schedule(e.segmentsDue)
-	schedule(e.cutsDue)
+	wait.Notify(e.segmentsDue)
+	wait.Notify(e.cutsDue)
 	return e
-}
-
-func schedule(due chan struct{}) {
-	select {
-	case due <- struct{}{}:
-	default:
-	}
 }
 
 // delay returns how long a task collects removals. One that comes just too late for a run waits for the
@@ -87,9 +81,9 @@ func (e *eraser) delay() time.Duration {
 // request makes all tasks due. It does not block.
 func (e *eraser) request() {
 	e.requests.Add(1)
-	schedule(e.copiesDue)
-	schedule(e.segmentsDue)
-	schedule(e.cutsDue)
+	wait.Notify(e.copiesDue)
+	wait.Notify(e.segmentsDue)
+	wait.Notify(e.cutsDue)
 }
 
 // eraseTask is one of the tasks of an eraser. run returns how long the next run must wait.
@@ -121,10 +115,7 @@ func (e *eraser) start(ctx context.Context, group *sync.WaitGroup) {
 // sleep waits, unless the store has no background work. It returns the error of ctx.
 func (e *eraser) sleep(ctx context.Context, d time.Duration) error {
 	if d > 0 && !e.o.Manual {
-		select {
-		case <-time.After(d):
-		case <-ctx.Done():
-		}
+		_ = wait.Sleep(ctx, d)
 	}
 	return ctx.Err()
 }
@@ -147,7 +138,7 @@ func (e *eraser) eraseCopies(ctx context.Context) time.Duration {
 		return 0
 	}
 	e.store.failed(topic.Partition{}, "erasure", segment.NoSpace(err))
-	schedule(e.copiesDue)
+	wait.Notify(e.copiesDue)
 	return min(eraseRetry, e.o.CheckpointInterval)
 }
 
@@ -178,7 +169,7 @@ type shortened struct {
 // segment, and only removes whole ones.
 func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 	if !e.mu.TryLock() { // another call of Erase
-		schedule(e.segmentsDue)
+		wait.Notify(e.segmentsDue)
 		return 0
 	}
 	defer e.mu.Unlock()
@@ -192,12 +183,12 @@ func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 		delay = min(eraseDelay, delay)
 	}
 	if e.retrying = e.sleep(ctx, delay) != nil || e.o.retentionHeld(); e.retrying {
-		schedule(e.segmentsDue)
+		wait.Notify(e.segmentsDue)
 		return 0
 	}
 	failed := func(s shortened, err error) {
 		e.retrying = true
-		schedule(e.segmentsDue)
+		wait.Notify(e.segmentsDue)
 		if !errors.Is(err, cleaner.ErrBusy) && !errors.Is(err, segment.ErrGone) && !errors.Is(err, log.ErrClosed) {
 			e.store.failed(s.Partition, "erasure", err)
 			pause = min(eraseRetry, e.o.CheckpointInterval)
@@ -265,7 +256,7 @@ func (e *eraser) eraseCuts(ctx context.Context) (pause time.Duration) {
 		}
 		if err := own(p.log).EraseCuts(ctx); err != nil && !errors.Is(err, log.ErrClosed) {
 			e.store.failed(p.Partition, "erasure", err)
-			schedule(e.cutsDue)
+			wait.Notify(e.cutsDue)
 			pause = min(eraseRetry, e.o.CheckpointInterval)
 		}
 	}

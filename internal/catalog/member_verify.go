@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -78,20 +79,10 @@ const (
 
 // KeepVerifying calls Verify when that is due, until ctx ends. The next opening goes on where it was.
 func (m *Member) KeepVerifying(ctx context.Context) {
-	for wait := verifyDelay; sleep(ctx, wait); wait = verifyLookInterval {
+	for pause := verifyDelay; wait.Sleep(ctx, pause) == nil; pause = verifyLookInterval {
 		if err := m.verifyIfDue(ctx); err != nil && ctx.Err() == nil {
 			m.c.failed(topic.Partition{}, "verify", err)
 		}
-	}
-}
-
-// sleep reports whether ctx has lasted.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 
@@ -119,7 +110,7 @@ func (m *Member) verifyIfDue(ctx context.Context) error {
 			unrecorded = 0
 			_ = record() // the next one has this too, and the last one is checked
 		}
-		sleep(ctx, time.Duration(bytes)*time.Second/verifyBytesPerSecond)
+		_ = wait.Sleep(ctx, time.Duration(bytes)*time.Second/verifyBytesPerSecond)
 	})
 	if err != nil {
 		return errors.Join(err, record())

@@ -53,7 +53,7 @@ func (m *maintenance) keepRetained() {
 			timer.Reset(c.o.RetentionInterval)
 			m.retain()
 		case <-applied:
-			if c.eraser.sleep(c.background, sweepDelay) == nil {
+			if wait.Sleep(c.background, sweepDelay) == nil {
 				c.sweepApplied(c.background)
 			}
 		case <-c.background.Done():
@@ -125,7 +125,7 @@ func (s *appliedStarts) add(p *partition) {
 		s.set = map[topic.Partition]*partition{}
 	}
 	s.set[p.Partition] = p
-	schedule(s.due)
+	wait.Notify(s.due)
 }
 
 // take returns the partitions in order, and forgets them.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/bandwidth"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 const (
@@ -69,12 +70,7 @@ func (p *pace) step() error {
 // sleep waits before the next step, and returns an error if the run must end.
 func (p *pace) sleep(pause time.Duration) error {
 	if pause > 0 {
-		timer := time.NewTimer(pause)
-		select {
-		case <-timer.C:
-		case <-p.ctx.Done():
-			timer.Stop()
-		}
+		_ = wait.Sleep(p.ctx, pause) // The cause is returned below.
 	}
 	p.pending, p.began = 0, time.Now()
 	return context.Cause(p.ctx)

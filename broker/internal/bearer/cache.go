@@ -8,6 +8,8 @@ import (
 	"os"
 	"sync/atomic"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // keyCache holds the keys of a provider. One goroutine makes all attempts to get them, one after the other. Keys
@@ -67,10 +69,7 @@ func (c *keyCache) await(ctx context.Context, attempt int64) *keyState {
 // demand makes an attempt begin as soon as demandPause allows, and awaits it.
 func (c *keyCache) demand(ctx context.Context, attempt int64) *keyState {
 	if c.started.Load() < attempt {
-		select {
-		case c.demanded <- struct{}{}:
-		default:
-		}
+		wait.Notify(c.demanded)
 	}
 	return c.await(ctx, attempt)
 }

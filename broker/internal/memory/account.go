@@ -22,6 +22,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // Account is safe for concurrent use. It takes no lock while there is room.
@@ -116,10 +118,7 @@ func (a *Account) await(ctx context.Context, c *Claim, bytes int64) error {
 		return nil
 	default:
 	}
-	select {
-	case a.wanted <- struct{}{}:
-	default:
-	}
+	wait.Notify(a.wanted)
 	select {
 	case <-w.granted:
 		return nil

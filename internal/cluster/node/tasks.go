@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // tasks starts tasks and waits, with goroutines or through a Scheduler.
@@ -80,12 +82,7 @@ type bell chan struct{}
 
 func newBell() bell { return make(bell, 1) }
 
-func (b bell) ring() {
-	select {
-	case b <- struct{}{}:
-	default:
-	}
-}
+func (b bell) ring() { wait.Notify(b) }
 
 // broadcast wakes all tasks that wait for it. Its owner's lock guards it.
 type broadcast struct{ c chan struct{} }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/bufpool"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // Limits of the queue of a link, with what is being written.
@@ -84,7 +85,7 @@ func (l *link) send(m protocol.Outgoing) bool {
 		return false
 	}
 	l.queue, l.bytes = append(l.queue, m), l.bytes+size
-	l.signal()
+	wait.Notify(l.wake)
 	return true
 }
 
@@ -92,13 +93,6 @@ func (l *link) isWriting() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.session != nil && l.bytes > 0
-}
-
-func (l *link) signal() {
-	select {
-	case l.wake <- struct{}{}:
-	default:
-	}
 }
 
 var errNoAnswer = fmt.Errorf("no answer within %v", protocol.GreetTimeout)
@@ -123,7 +117,7 @@ func (l *link) greet(greeting []byte) {
 		}
 	})
 	l.greeting, l.awaited = append([]byte{}, greeting...), timer
-	l.signal()
+	wait.Notify(l.wake)
 }
 
 // answered passes the outcome of a greeting on, and reports whether one was awaited.

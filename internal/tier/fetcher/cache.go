@@ -181,7 +181,7 @@ func (r *Reader) releaseLocked(e *entry, spent bool) {
 	}
 	if r.listLocked(e, spent); spent && r.poolOf(e).short {
 		r.poolOf(e).short = false
-		r.notifyLocked()
+		r.changed.Notify()
 	}
 }
 
@@ -192,7 +192,7 @@ func (r *Reader) sweep() {
 	defer r.mu.Unlock()
 	r.tick++
 	r.dropIdleLocked(idleTicks)
-	r.notifyLocked()
+	r.changed.Notify()
 	if len(r.entries) == 0 || r.ctx.Err() != nil {
 		r.sweeper = nil
 	} else {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/bufpool"
 	"github.com/oncelog/oncelog/internal/tier/object"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 const (
@@ -122,7 +123,7 @@ func (r *Reader) startLocked(e *entry) bool {
 func (r *Reader) finishLocked(e *entry, err error) {
 	e.loading, e.err = false, err
 	r.running--
-	r.notifyLocked()
+	r.changed.Notify()
 	if err != nil {
 		r.stats.Errors++
 		// Until a caller takes the error, the entry needs no memory for its content.
@@ -148,7 +149,7 @@ func (r *Reader) download(e *entry) (err error) {
 		if !errors.Is(err, object.ErrDamaged) {
 			tries, doublings = triesMax, min(r.failures.Add(1)-1, pauseDoublings)
 		}
-		if try >= tries || r.o.Manual || !pause(ctx, pauseLeast<<doublings) {
+		if try >= tries || r.o.Manual || wait.Sleep(ctx, jittered(pauseLeast<<doublings)) != nil {
 			break
 		}
 	}
@@ -164,17 +165,8 @@ func (r *Reader) download(e *entry) (err error) {
 	return err
 }
 
-// pause waits for a random time from d to one and a half times d. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d + rand.N(d/2))
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
+// jittered returns a random time from d to one and a half times d.
+func jittered(d time.Duration) time.Duration { return d + rand.N(d/2) }
 
 // request makes one try of a download.
 func (r *Reader) request(ctx context.Context, e *entry) (err error) {

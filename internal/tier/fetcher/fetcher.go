@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
@@ -78,10 +79,10 @@ type Reader struct {
 	indexes  pool
 	blocks   pool
 	holds    holds
-	running  int           // downloads
-	changed  chan struct{} // of the last Cold; nil: it was closed
-	sweeper  *time.Timer   // nil: not running
-	tick     int64         // calls of sweep
+	running  int         // downloads
+	changed  wait.Signal // wakes the callers that got a Cold
+	sweeper  *time.Timer // nil: not running
+	tick     int64       // calls of sweep
 	loggedAt time.Time
 	stats    Stats
 }
@@ -114,10 +115,10 @@ func (r *Reader) Stats() Stats {
 func (r *Reader) Close(ctx context.Context) {
 	r.mu.Lock()
 	r.stop() // under the lock, so that no download starts afterwards
-	r.notifyLocked()
+	r.changed.Notify()
 	defer r.mu.Unlock()
 	for r.running > 0 && ctx.Err() == nil {
-		changed := r.coldLocked().Changed
+		changed := r.changed.Next()
 		r.mu.Unlock()
 		select {
 		case <-changed:
@@ -135,17 +136,4 @@ func (r *Reader) Close(ctx context.Context) {
 }
 
 // coldLocked returns the error for a call that has to wait.
-func (r *Reader) coldLocked() *Cold {
-	if r.changed == nil {
-		r.changed = make(chan struct{})
-	}
-	return &Cold{Changed: r.changed}
-}
-
-// notifyLocked wakes the callers that got a Cold.
-func (r *Reader) notifyLocked() {
-	if r.changed != nil {
-		close(r.changed)
-		r.changed = nil
-	}
-}
+func (r *Reader) coldLocked() *Cold { return &Cold{Changed: r.changed.Next()} }

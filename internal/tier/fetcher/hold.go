@@ -58,7 +58,7 @@ func (h *Hold) MoveTo(offset int64) {
 		h.yields = r.holds.refusals != h.refusals
 		h.quick = !h.yields && r.tick-h.placedAt < neededTicks && r.holds.placed.Len() <= aheadHoldsMax
 		r.vacateLocked(h)
-		r.notifyLocked()
+		r.changed.Notify()
 	}
 }
 
@@ -97,7 +97,7 @@ func (r *Reader) holdBlockLocked(h *Hold, q *Request) (*entry, error) {
 	r.letGoLocked(h, false)
 	if h.yields {
 		h.yields = false
-		defer r.notifyLocked()
+		defer r.changed.Notify()
 		return nil, r.coldLocked()
 	}
 	if h.place == nil && !r.placeLocked(h, q, max(h.bytes, entryBytes+min(q.Segment.Size, blockBytesUsual))) {

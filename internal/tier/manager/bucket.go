@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/bandwidth"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
@@ -56,7 +57,7 @@ func (b *patientBucket) try(ctx context.Context, request func(context.Context, *
 		switch {
 		case err != nil && stalled:
 			return fmt.Errorf("%v: %w", b.inner, errStalled)
-		case err == nil || attempt >= b.attempts || isFinal(err) || sleep(ctx, pause+rand.N(pause)) != nil:
+		case err == nil || attempt >= b.attempts || isFinal(err) || wait.Sleep(ctx, pause+rand.N(pause)) != nil:
 			return err
 		}
 	}
@@ -107,7 +108,7 @@ func (c *pacedContent) ReadAt(b []byte, pos int64) (n int, err error) {
 	n, err = c.content.ReadAt(b, pos)
 	if c.pace != nil {
 		c.stall.Stop()
-		if err := sleep(c.ctx, c.pace.Reserve(n, paceSlack)); err != nil {
+		if err := wait.Sleep(c.ctx, c.pace.Reserve(n, paceSlack)); err != nil {
 			return 0, err
 		}
 	}

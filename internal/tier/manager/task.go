@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/quorum"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -47,26 +48,14 @@ func nextBackoff(last, interval time.Duration) time.Duration {
 // loop runs the task until ctx ends.
 func (t *task) loop(ctx context.Context, m *Manager) {
 	if m.bucket == nil { // a tool that opens the directory for a moment must delete nothing
-		_ = sleep(ctx, t.interval)
+		_ = wait.Sleep(ctx, t.interval)
 	}
 	for ctx.Err() == nil {
-		wait, _ := t.once(ctx, m, false) // it has reported the error
-		_ = sleep(ctx, wait-rand.N(wait/8+1))
+		pause, _ := t.once(ctx, m, false) // it has reported the error
+		_ = wait.Sleep(ctx, pause-rand.N(pause/8+1))
 	}
 	if t.end != nil {
 		t.end()
-	}
-}
-
-// sleep returns the error of ctx if that ends first.
-func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
@@ -188,12 +189,7 @@ func (b *Bucket) serve(ctx context.Context, r Request, count *int64, apply func(
 // wait waits as long as the fault says, and returns the error of ctx.
 func (f *Fault) wait(ctx context.Context) error {
 	if f.Delay > 0 {
-		timer := time.NewTimer(f.Delay)
-		defer timer.Stop()
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-		}
+		_ = wait.Sleep(ctx, f.Delay)
 	}
 	switch f.Hold {
 	case nil:

@@ -6,6 +6,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
@@ -55,9 +56,7 @@ func persist(ctx context.Context, request func(context.Context) error) error {
 		if err == nil || try == requestTries || lasting(err) {
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, pause) != nil {
 			return context.Cause(ctx)
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // Limits of the trends. Together they hold about 8 MiB at most.
@@ -55,10 +57,8 @@ func (a *Admin) recordTrends(ctx context.Context) {
 			s.trends.add(s.survey())
 			pause = min(max(trendStep, 50*time.Since(began)), trendStepMax)
 		}
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, pause) != nil {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/bucket"
 	"github.com/oncelog/oncelog/log/bucket/s3bucket"
 )
@@ -115,10 +116,8 @@ func Probe(ctx context.Context, b bucket.Bucket) error {
 		if err == nil || IsMistake(err) || attempt == probeAttempts-1 {
 			return err
 		}
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, probeBackoff<<attempt) != nil {
 			return err
-		case <-time.After(probeBackoff << attempt):
 		}
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/scan"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -94,10 +95,8 @@ func (s *Scanner) fetchFromLeader(ctx context.Context, tp topic.Partition, from,
 			return records, next, err
 		}
 		delete(s.topics, tp.Topic)
-		select {
-		case <-ctx.Done():
+		if wait.Sleep(ctx, retryPause) != nil {
 			return nil, from, err
-		case <-time.After(retryPause):
 		}
 	}
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // membership is the part of a remoteConsumer in a consumer group. The client calls back from its
@@ -252,10 +253,8 @@ func (m *membership) commit(ctx context.Context) error {
 				return err
 			}
 			m.noteUnreached(err)
-			select {
-			case <-ctx.Done():
+			if wait.Sleep(ctx, commitPause) != nil {
 				return err
-			case <-time.After(commitPause):
 			}
 		}
 	})

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -158,18 +159,11 @@ func (s broker) fence(ctx context.Context, t *transaction) error {
 			}
 			return err
 		}
-		if err := pause(ctx); err != nil { // for the markers
+		if err := wait.Sleep(ctx, retryPause); err != nil { // for the markers
 			return err
 		}
 	}
 }
 
-// pause waits before a request is repeated.
-func pause(ctx context.Context) error {
-	select {
-	case <-time.After(20 * time.Millisecond):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+// retryPause is the time before a request is repeated.
+const retryPause = 20 * time.Millisecond

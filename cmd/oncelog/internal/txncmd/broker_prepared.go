@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/txntag"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -23,7 +24,7 @@ func (s broker) describeAll(ctx context.Context, ids []string) ([]*transaction, 
 	for {
 		routed, err := s.Admin.DescribeTransactions(ctx, ids...)
 		states, failed := s.describeTagged(ctx, routed)
-		if failed != nil && isPassing(failed) && pause(ctx) == nil { // as after a change of the leader
+		if failed != nil && isPassing(failed) && wait.Sleep(ctx, retryPause) == nil { // as after a change of the leader
 			continue
 		}
 		var all []*transaction
