@@ -18,7 +18,7 @@ const endTxnRaises = 5
 func endTxn(c *call, req *kmsg.EndTxnRequest) *kmsg.EndTxnResponse {
 	resp := kmsg.NewPtrEndTxnResponse()
 	if prepared, forced := findTag(&req.UnknownTags, txntag.Force); forced {
-		resp.ErrorCode = transactionCode(forceOutcome(c, req, prepared), kmsg.EndTxn, req.Version)
+		resp.ErrorCode = transactionCode(c.forceOutcome(req, prepared), kmsg.EndTxn, req.Version)
 		return resp
 	}
 	if err := c.access.mayTxn(kmsg.ACLOperationWrite, req.TransactionalID); err != nil {

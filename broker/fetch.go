@@ -29,7 +29,7 @@ const fetchBytesMax = 55 << 20
 // fetch answers Fetch. If there are not enough records it waits for them.
 func fetch(c *call, req *kmsg.FetchRequest) reply {
 	if c.metering.throttlesRead() || !c.metering.reserve(&req.MinBytes, &req.MaxBytes) {
-		return ready(throttledFetch(c, req))
+		return ready(c.throttledFetch(req))
 	}
 	acls := c.acls.Version()
 	session, err := c.sessions.Begin(&c.memory, req)

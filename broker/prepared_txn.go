@@ -40,7 +40,7 @@ const preparedIDMax = 128
 
 // forceOutcome ends a prepared transaction for an operator. That can make the log disagree with a database, so
 // the right to use the transactional id is not enough.
-func forceOutcome(c *call, req *kmsg.EndTxnRequest, prepared []byte) error {
+func (c *call) forceOutcome(req *kmsg.EndTxnRequest, prepared []byte) error {
 	id := req.TransactionalID
 	if err := cmp.Or(c.access.mayTxn(kmsg.ACLOperationWrite, id), c.access.mayCluster(kmsg.ACLOperationAlter)); err != nil {
 		return err

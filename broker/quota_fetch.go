@@ -117,7 +117,7 @@ func (m *metering) throttleMax() time.Duration {
 
 // throttledFetch returns the empty response to a throttled Fetch. As in Kafka, an incremental request continues
 // its session, and a full request opens none: its response would have to list all partitions.
-func throttledFetch(c *call, req *kmsg.FetchRequest) kmsg.Response {
+func (c *call) throttledFetch(req *kmsg.FetchRequest) kmsg.Response {
 	if req.SessionEpoch == 0 {
 		req.SessionEpoch = -1
 	}
