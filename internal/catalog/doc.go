@@ -6,7 +6,7 @@
 // Catalog has the manifest and the methods that other packages call. It embeds a registry, which has the
 // topics and partitions in memory. These parts get only the pieces that they use, or a small interface:
 //
-//	compaction      compact.go        tells the cleaner which partitions to compact
+//	compaction      compact.go        chooses the partitions that the cleaner compacts
 //	eraser          erase.go          erases removed records from all files
 //	deferredSyncs   behind.go         the syncs that recovery has left for later
 //	Cut             cut.go            the store at one instant, for a restore point

@@ -41,7 +41,7 @@ type Cluster interface {
 	ReadFailed(storage.TopicPartition, error)
 }
 
-// readFailed tells the cluster, if there is one, that a local segment could not be read.
+// readFailed reports to the cluster, if there is one, that a local segment could not be read.
 func (m *Manager) readFailed(tp storage.TopicPartition, err error) {
 	if m.o.Cluster != nil {
 		m.o.Cluster.ReadFailed(tp, err)
