@@ -45,7 +45,7 @@ func (p *partition) writer(l load) func(*rand.Rand) {
 			last = r
 			dawdle()
 		}
-		if last != nil && oneIn(rng, 3) {
+		if last != nil && !p.reopens && oneIn(rng, 3) {
 			delay(rng)
 			p.await(ctx, last, o.Durability)
 		}
@@ -55,7 +55,8 @@ func (p *partition) writer(l load) func(*rand.Rand) {
 // append returns nil if the append has failed.
 func (p *partition) append(ctx context.Context, b batch.Batch, o oncelog.AppendOptions) (r *record) {
 	sent := time.Now()
-	p.h.do(ctx, call{name: "Append", allowed: truncated}, func(ctx context.Context) error {
+	due := func() bool { return p.prompt && !p.h.disk.failed.Load() }
+	p.h.do(ctx, call{name: "Append", allowed: truncated, due: due}, func(ctx context.Context) error {
 		a, err := p.api.Append(ctx, b, o)
 		if err == nil {
 			r = p.accept(b, o, a, sent)
@@ -103,7 +104,9 @@ func (p *partition) follow(f log.Frontier) {
 func (p *partition) truncate(rng *rand.Rand) {
 	ctx := p.h.context(rng)
 	for range 1 + rng.IntN(3) {
-		delay(rng)
+		if yield(rng.IntN(8)); oneIn(rng, 2) {
+			delay(rng)
+		}
 		m := p.state()
 		t := truncation{offset: max(m.HighWatermark, m.LogEnd-1-rng.Int64N(8)), began: time.Now()}
 		c := call{name: "Truncate", allowed: []error{log.ErrBelowHighWatermark, log.ErrOffsetOutOfRange}}

@@ -2,6 +2,7 @@ package liveness
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/oncelog/oncelog/internal/test/rig"
+	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -31,7 +33,6 @@ var (
 
 	shortages = []shortage{
 		{name: "no shortage"},
-		{name: "no shortage"},
 		{name: "no descriptors", err: syscall.EMFILE, kinds: opens, spared: 16, mayBlock: true},
 		{name: "no descriptors", err: syscall.EMFILE, kinds: opens, spared: 100, mayBlock: true},
 		{name: "no space", err: syscall.ENOSPC, kinds: writes, spared: 100},
@@ -40,6 +41,7 @@ var (
 			only: func(op faultfs.Op) bool { return !isJournal(op) }},
 		{name: "no space for the journal's header", err: syscall.ENOSPC, kinds: []faultfs.Kind{faultfs.Write}, spared: 3,
 			only: func(op faultfs.Op) bool { return isJournal(op) && op.Pos == 0 }},
+		{name: "a failing bucket", err: membucket.ErrInjected, spared: 8},
 		{name: "failing segments", err: syscall.EIO, kinds: []faultfs.Kind{faultfs.Write, faultfs.Sync}, spared: 20,
 			only: func(op faultfs.Op) bool {
 				return strings.Contains(op.Name, dataTopic) && strings.HasSuffix(op.Name, ".log")
@@ -56,7 +58,8 @@ type disk struct {
 
 	mu       sync.Mutex
 	shortage shortage
-	spared   int
+	spared   int // the operations that still succeed
+	refusals int // the operations that fail after those
 }
 
 func newDisk(seed uint64) *disk {
@@ -75,7 +78,8 @@ func (d *disk) plan(rng *rand.Rand) string {
 	d.failed.Store(false)
 	d.shortage = pick(rng, shortages...)
 	d.spared = rng.IntN(d.shortage.spared+1) >> rng.IntN(3)
-	return fmt.Sprintf("%s after %d operations", d.shortage.name, d.spared)
+	d.refusals = pick(rng, 1+rng.IntN(8), math.MaxInt, math.MaxInt, math.MaxInt)
+	return fmt.Sprintf("%s after %d operations, brief: %t", d.shortage.name, d.spared, d.refusals < math.MaxInt)
 }
 
 func (d *disk) endShortage() {
@@ -85,16 +89,34 @@ func (d *disk) endShortage() {
 }
 
 func (d *disk) before(op faultfs.Op) error {
-	dawdle()
+	if dawdle(); op.Kind == faultfs.Sync {
+		yield(2) // lets callers queue up behind the flush
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := &d.shortage
 	if !slices.Contains(s.kinds, op.Kind) || s.only != nil && !s.only(op) {
 		return nil
 	}
-	if d.spared--; d.spared >= 0 {
+	return d.refuseLocked()
+}
+
+// beforeRequest is before for the requests to a bucket.
+func (d *disk) beforeRequest(membucket.Request) membucket.Fault {
+	dawdle()
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.shortage.err != membucket.ErrInjected {
+		return membucket.Fault{}
+	}
+	return membucket.Fault{Err: d.refuseLocked()}
+}
+
+// refuseLocked counts an operation that the shortage concerns, and returns its error or nil.
+func (d *disk) refuseLocked() error {
+	if d.spared--; d.spared >= 0 || -d.spared > d.refusals {
 		return nil
 	}
 	d.failed.Store(true)
-	return s.err
+	return d.shortage.err
 }

@@ -1,9 +1,9 @@
 // Package liveness tests that every wait ends. Unlike the simulators, it runs the real goroutines, with
 // the simulated clock of package synctest and a file system in memory.
 //
-// A history opens a store or a single log, and plays a few rounds. In each round, clients work
-// concurrently while a random file operation begins a shortage of space or descriptors, or fails. The
-// write buffer and the journal have their smallest sizes. A silence follows each round, so that no later
+// A history opens a store, a catalog or a single log, and plays a few rounds. In each round, clients work
+// concurrently while a random operation begins a shortage of space or descriptors, or a failure of segments
+// or the bucket. The write buffer and the journal are small. A silence follows each round, so that no later
 // call can make up for a lost wake-up. The test checks these rules:
 //
 //   - No call sleeps after its context has ended, or after its frontier has reached its offset.

@@ -8,13 +8,18 @@ import (
 	"sync/atomic"
 	"testing/synctest"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // patience is the simulated time that a call may take. It allows for a few runs of the maintenance loop,
 // but not for a periodic checkpoint, which would hide a forgotten flush.
 const patience = 4 * time.Second
 
-// subject is a store or a single log.
+// never is longer than any history.
+const never = time.Hour
+
+// subject is a store, its catalog or a single log.
 type subject interface {
 	// open opens the subject, and connects the history's partitions to it.
 	open()
@@ -29,17 +34,19 @@ type subject interface {
 
 // history is the run of one seed.
 type history struct {
-	seed       uint64
-	rng        *rand.Rand // only the goroutine of play uses it
-	reached    *tally
-	disk       *disk
-	subject    subject
-	partitions []*partition
-	round      context.Context // ends the calls that wait for something that may never happen
-	clients    sync.WaitGroup
-	closing    atomic.Bool
-	truncating atomic.Int32  // the truncations of this round that may still run
-	lastID     atomic.Uint64 // of the records
+	seed        uint64
+	rng         *rand.Rand // only the goroutine of play uses it
+	reached     *tally
+	disk        *disk
+	subject     subject
+	partitions  []*partition
+	round       context.Context // ends the calls that wait for something that may never happen
+	clients     sync.WaitGroup
+	closing     atomic.Bool
+	pausing     atomic.Bool // a goroutine makes a long pause
+	closeFailed bool
+	truncating  atomic.Int32  // the truncations of this round that may still run
+	lastID      atomic.Uint64 // of the records
 
 	mu      sync.Mutex
 	pending map[*call]bool
@@ -59,10 +66,15 @@ func (h *history) note(format string, args ...any) {
 
 func (h *history) play() {
 	h.disk = newDisk(h.seed)
+	wait.SetPause(h.pause)
 	rounds := 1 + h.rng.IntN(3)
-	if oneIn(h.rng, 2) {
+	switch h.rng.IntN(3) {
+	case 0:
 		h.subject = newStore(h)
-	} else {
+	case 1:
+		h.subject = newTinyCatalog(h)
+		rounds *= 2
+	default:
 		h.subject = newSingleLog(h)
 		rounds *= 3
 	}
@@ -71,11 +83,11 @@ func (h *history) play() {
 		h.playRound(i == rounds-1 && oneIn(h.rng, 3))
 	}
 	h.step("the last check", func() {
+		h.subject.check()
 		for _, p := range h.partitions {
 			p.checkWritable()
 			p.checkReadable()
 		}
-		h.subject.check()
 		h.must("Close", h.subject.close(context.Background()))
 	})
 }
@@ -106,6 +118,12 @@ func (h *history) playRound(closes bool) {
 	h.checkReturned(endsAfterShortage, "after the shortage")
 	endRound()
 	h.step("the end of the clients", h.clients.Wait)
+	for _, p := range h.partitions {
+		if p.reopens || closes && h.closeFailed {
+			p.forgetUnacknowledged()
+			p.reopens = false
+		}
+	}
 	if closes {
 		h.step("open", h.subject.open)
 		h.closing.Store(false)
@@ -120,7 +138,7 @@ func (h *history) playRound(closes bool) {
 func (h *history) closeAtRandom(rng *rand.Rand) {
 	delay(rng)
 	h.closing.Store(true)
-	h.do(context.Background(), call{name: "Close"}, h.subject.close)
+	h.closeFailed = !h.do(context.Background(), call{name: "Close"}, h.subject.close)
 }
 
 // start runs a client with random numbers of its own.

@@ -42,7 +42,7 @@ func (j *jobs) produce(rng *rand.Rand, s *oncelog.Store, id string) {
 	h, ctx := j.h, j.h.context(rng)
 	// The end of a transaction waits with the producer's mutex held. The timer for lingering records would
 	// stop the clock by waiting for that mutex, and so would Close after a failure.
-	o := oncelog.ProducerOptions{TransactionalID: id, Durability: oncelog.DurabilityFsync, Linger: time.Hour, BatchBytes: 2 << 10}
+	o := oncelog.ProducerOptions{TransactionalID: id, Durability: oncelog.DurabilityFsync, Linger: never, BatchBytes: 2 << 10}
 	var p *oncelog.Producer
 	if !h.do(ctx, call{name: "NewProducer", ends: endsAfterShortage}, func(ctx context.Context) (err error) {
 		p, err = s.NewProducer(ctx, o)

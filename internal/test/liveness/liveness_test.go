@@ -111,9 +111,15 @@ func dawdle() {
 }
 
 // pause holds up a goroutine that is about to sleep, sometimes until all others have finished their work.
-func pause() {
-	if rand.IntN(4) == 0 {
-		yield(1 << rand.IntN(10))
+func (h *history) pause() {
+	dawdle()
+	if rand.IntN(4) > 0 || !h.pausing.CompareAndSwap(false, true) {
+		return
+	}
+	defer h.pausing.Store(false)
+	for seen, left := -1, 100; seen != h.disk.fs.Count() && left > 0; left-- {
+		seen = h.disk.fs.Count()
+		yield(16)
 	}
 }
 

@@ -32,7 +32,7 @@ func (l logAPI) Append(ctx context.Context, b batch.Batch, o oncelog.AppendOptio
 
 func newSingleLog(h *history) *singleLog {
 	c := log.Config{Durability: pick(h.rng, log.DurabilityFsync, log.DurabilityFsync, log.DurabilityOS), SegmentBytes: pick[int64](h.rng, 2<<10, 16<<10), IndexBytesMax: 4 << 10}
-	s := &singleLog{h: h, manual: oneIn(h.rng, 6), partition: &partition{h: h, name: "the log", level: c.Durability}}
+	s := &singleLog{h: h, manual: oneIn(h.rng, 6), partition: &partition{h: h, name: "the log", level: c.Durability, prompt: true}}
 	s.options = log.Options{FS: h.disk.fs, Dir: dataTopic, Partition: storage.TopicPartition{Topic: dataTopic}, Config: c, Replicated: !oneIn(h.rng, 3)}
 	h.note("log with durability %s, segments of %d bytes, replicated: %t, manual: %t", c.Durability, c.SegmentBytes, s.options.Replicated, s.manual)
 	h.must("Mkdir", h.disk.fs.Mkdir(s.options.Dir, 0o755))
@@ -46,6 +46,7 @@ func (s *singleLog) open() {
 	} else {
 		s.options.Workers = log.NewWorkers(1)
 	}
+	s.options.Workers.Room().Keep(noReserve{})
 	if !s.options.Clean {
 		s.partition.forgetUnacknowledged()
 	}
@@ -68,6 +69,7 @@ func (s *singleLog) close(ctx context.Context) error {
 }
 
 func (s *singleLog) repair() {
+	s.options.Workers.Room().End()
 	if s.log.Failed() != nil {
 		s.h.do(context.Background(), call{name: "Close"}, s.close)
 		s.open()
@@ -90,11 +92,31 @@ func (s *singleLog) startClients() {
 	if s.options.Replicated {
 		h.start(s.replicate)
 	}
+	if oneIn(h.rng, 8) {
+		h.disk.failed.Store(true)
+		h.start(s.flap)
+		h.start(s.flap)
+	}
 	h.startSometimes(4, h.caller(call{name: "Sync"}, s.log.Sync))
 	h.startSometimes(4, func(rng *rand.Rand) {
 		delay(rng)
 		h.do(context.Background(), call{name: "Roll"}, func(context.Context) error { return s.log.Roll() })
 	})
+}
+
+// noReserve is a log.Keeper without reserved space.
+type noReserve struct{}
+
+func (noReserve) GiveUp() bool { return false }
+func (noReserve) Regain()      {}
+
+// flap begins and ends shortages of space in quick succession, as other logs do on a nearly full disk.
+func (s *singleLog) flap(*rand.Rand) {
+	room := s.options.Workers.Room()
+	for range 5000 {
+		room.RunOut()
+		room.End()
+	}
 }
 
 // replicate moves the high watermark late, so that truncations find records that are awaited.

@@ -29,11 +29,33 @@ type partition struct {
 	api   partitionAPI
 	name  string
 	level log.Durability
+	// prompt is set if an append never needs a timer, unless something is lacking.
+	prompt bool
+	// reopens is set if a client may reopen the partition in this round. Other records may then take the
+	// offsets of unacknowledged ones.
+	reopens bool
 
 	mu          sync.Mutex
 	records     []*record
 	truncations []truncation
 	deletedTo   int64
+}
+
+func (h *history) addPartitions(count int, level log.Durability) {
+	for i := range count {
+		h.partitions = append(h.partitions, &partition{h: h, name: dataPartition(i).String(), level: level})
+	}
+}
+
+func (h *history) reopenFailed(reopen func(context.Context, oncelog.TopicPartition) error) {
+	for i, p := range h.partitions {
+		if err := p.state().Failed; err != nil {
+			h.note("%s has failed: %v", p.name, err)
+			p.forgetUnacknowledged()
+			h.must("Reopen", reopen(context.Background(), dataPartition(i)))
+			h.reached.countIf(true, "Reopen")
+		}
+	}
 }
 
 // record is an accepted batch, which has one record.

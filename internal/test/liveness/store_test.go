@@ -3,6 +3,7 @@ package liveness
 import (
 	"context"
 	"math/rand/v2"
+	"syscall"
 	"time"
 
 	"github.com/oncelog/oncelog"
@@ -22,7 +23,6 @@ type store struct {
 	writers int   // the most in one round
 	jobs    *jobs // nil if the history has no transactions and queues
 	store   *oncelog.Store
-	unclean bool // the last Close has failed
 }
 
 func newStore(h *history) *store {
@@ -32,7 +32,7 @@ func newStore(h *history) *store {
 	*o = oncelog.Options{
 		FS: h.disk.fs, Direct: oneIn(rng, 5), OpenSegmentsMax: 2,
 		Durability:         pick(rng, oncelog.DurabilityFsync, oncelog.DurabilityFsync, oncelog.DurabilityFsync, oncelog.DurabilityOS),
-		CheckpointInterval: pick(rng, time.Hour, time.Hour, time.Hour, time.Second),
+		CheckpointInterval: pick(rng, never, never, never, time.Second),
 		BacklogBytesMax:    pick[int64](rng, 0, 0, 64<<10),
 	}
 	o.MemoryBytes, o.JournalBytes, o.TailBytes = 2<<20, wal.JournalBytesMin, 256<<10
@@ -51,16 +51,16 @@ func newStore(h *history) *store {
 			s.jobs = &jobs{h: h}
 		}
 		if oneIn(rng, 3) {
-			o.Tier = oncelog.TierOptions{Bucket: membucket.New(), Interval: time.Second, CacheBytes: 8 << 20}
+			bucket := membucket.New()
+			bucket.SetFaults(h.disk.beforeRequest)
+			o.Tier = oncelog.TierOptions{Bucket: bucket, Interval: time.Second, CacheBytes: 8 << 20}
 			s.topic.Tiered, s.topic.LocalRetentionBytes, s.topic.Cleanup = true, 1, oncelog.CleanupDelete
 		}
 	}
 	if o.Direct {
 		o.MemoryBytes, o.JournalBytes, o.TailBytes = 0, 0, 0
 	}
-	for i := range s.topic.Partitions {
-		h.partitions = append(h.partitions, &partition{h: h, name: dataPartition(i).String(), level: o.Durability})
-	}
+	h.addPartitions(s.topic.Partitions, o.Durability)
 	h.note("store with durability %s, %d partitions, segments of %d bytes, load %+v, backlog %d, direct: %t, tiered: %t, jobs: %t",
 		o.Durability, s.topic.Partitions, o.SegmentBytes, s.load, o.BacklogBytesMax, o.Direct, s.topic.Tiered, s.jobs != nil)
 	return s
@@ -83,17 +83,10 @@ func (s *store) open() {
 	for i, p := range s.h.partitions {
 		p.api, err = opened.Find(dataPartition(i))
 		s.h.must("Find", err)
-		if s.unclean {
-			p.forgetUnacknowledged()
-		}
 	}
 }
 
-func (s *store) close(ctx context.Context) error {
-	err := s.store.Close(ctx)
-	s.unclean = err != nil
-	return err
-}
+func (s *store) close(ctx context.Context) error { return s.store.Close(ctx) }
 
 func (s *store) repair() {
 	// A state topic whose creation could be neither completed nor undone is unavailable too.
@@ -102,14 +95,7 @@ func (s *store) repair() {
 			s.h.must("Reopen", s.store.Reopen(context.Background(), tp))
 		}
 	}
-	for i, p := range s.h.partitions {
-		if err := p.state().Failed; err != nil {
-			s.h.note("%s has failed: %v", p.name, err)
-			p.forgetUnacknowledged()
-			s.h.must("Reopen", s.store.Reopen(context.Background(), dataPartition(i)))
-			s.h.reached.countIf(true, "Reopen")
-		}
-	}
+	s.h.reopenFailed(s.store.Reopen)
 }
 
 func (s *store) check() {
@@ -118,12 +104,18 @@ func (s *store) check() {
 	}
 	if s.topic.Tiered {
 		s.h.must("SyncTier", s.store.SyncTier(context.Background()))
-		s.h.reached.countIf(s.store.Metrics().Tier.Segments > 0, "remote records")
+		l, err := s.store.Partition(dataPartition(0))
+		s.h.must("Partition", err)
+		s.h.reached.countIf(l.LocalStart() > l.Frontiers().LogStart, "remote records")
 	}
 }
 
 func (s *store) startClients() {
 	h := s.h
+	if i := h.rng.IntN(len(h.partitions)); h.disk.shortage.err == syscall.EIO && oneIn(h.rng, 2) {
+		h.partitions[i].reopens = true
+		h.start(h.caller(call{name: "Reopen among clients"}, func(ctx context.Context) error { return s.store.Reopen(ctx, dataPartition(i)) }))
+	}
 	for range 1 + h.rng.IntN(s.writers) {
 		if oneIn(h.rng, 5) {
 			h.start(s.appendAll)
