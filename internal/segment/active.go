@@ -59,16 +59,16 @@ func Create(env *Environment, base, limit int64, interval int, prepared bool, ro
 	if err != nil {
 		return nil, fmt.Errorf("create segment %d: %w", base, NoSpace(err))
 	}
-	x := NewIndexer(base, index.NewOffset(base), index.NewTime(base), int64(interval))
-	w := newWritable(s, f, true)
-	a := &active{file: w, indexer: x, txns: index.NewTxn(base), written: fresh}
-	s.addBuffer(a)
 	var allocated int64
 	if prepared {
 		if allocated, err = f.Size(); err != nil {
 			return nil, errors.Join(err, f.Close())
 		}
 	}
+	x := NewIndexer(base, index.NewOffset(base), index.NewTime(base), int64(interval))
+	w := newWritable(s, f, true)
+	a := &active{file: w, indexer: x, txns: index.NewTxn(base), written: fresh}
+	s.addBuffer(a)
 	s.activate(a, w, allocated, limit)
 	if prepared || room == 0 {
 		return s, nil

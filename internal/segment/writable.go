@@ -53,7 +53,8 @@ func (s *Segment) openLog(write bool) (vfs.File, error) {
 	return f, nil
 }
 
-// newWritable returns the file of s with the open file f.
+// newWritable returns the file of s with the open file f. The caller must not use f afterwards, because
+// Files may close it at any time.
 func newWritable(s *Segment, f vfs.File, write bool) *writableFile {
 	w := &writableFile{segment: s, write: write}
 	d := &descriptor{File: f}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"syscall"
 	"testing"
+
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // crowded returns a bed with a limit of two written files and with three segments.
@@ -41,6 +43,22 @@ func TestWritableFile_ReopensAfterEviction(t *testing.T) {
 	}
 	if n := b.env.Files.Active(); n != 0 {
 		t.Errorf("%d files are left", n)
+	}
+}
+
+// TestCreate_IdleFilesAreClosedMeanwhile closes idle files before each file operation, as another log may.
+func TestCreate_IdleFilesAreClosedMeanwhile(t *testing.T) {
+	for _, prepared := range []bool{false, true} {
+		b := newBed(t)
+		b.env.Files = NewFiles(1, 1)
+		b.ok(Prepare(b.env, 4096))
+		b.env.FS = faultfs.New(b.mem, faultfs.Plan{Hook: func(faultfs.Op) error {
+			b.env.Files.Relieve(syscall.EMFILE)
+			return nil
+		}})
+		s, err := Create(b.env, 0, 1<<20, 100, prepared, 100)
+		b.ok(err)
+		b.ok(s.Retire())
 	}
 }
 
