@@ -83,9 +83,14 @@ func (p *partition) startBystanders() {
 		p.h.startSometimes(2, func(*rand.Rand) { p.follow(f) })
 	}
 	p.h.startSometimes(3, p.deleteRecords)
+	p.startTruncating(2)
+}
+
+// startTruncating truncates in one of n rounds.
+func (p *partition) startTruncating(n int) {
 	// A truncation that lacks a descriptor sleeps with a mutex held, which would stop the clock.
 	if !p.h.disk.shortage.mayBlock {
-		p.h.startSometimes(2, p.truncate)
+		p.h.startSometimes(n, p.truncate)
 	}
 }
 

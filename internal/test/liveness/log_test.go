@@ -84,6 +84,10 @@ func (s *singleLog) startClients() {
 		h.start(s.workManually)
 		return
 	}
+	if oneIn(h.rng, 3) {
+		s.startContest()
+		return
+	}
 	l := load{batches: pick(h.rng, 1, 3, 8), bytes: 1000}
 	for range 1 + h.rng.IntN(8) {
 		h.start(s.partition.writer(l))
@@ -102,6 +106,19 @@ func (s *singleLog) startClients() {
 		delay(rng)
 		h.do(context.Background(), call{name: "Roll"}, func(context.Context) error { return s.log.Roll() })
 	})
+}
+
+// startContest starts a few appends that compete for the flush, and truncates them. No background flush
+// helps an append that misses its turn.
+func (s *singleLog) startContest() {
+	h, p := s.h, s.partition
+	for range 3 + h.rng.IntN(5) {
+		h.start(func(rng *rand.Rand) {
+			yield(rng.IntN(1 << rng.IntN(6)))
+			p.append(h.round, h.newBatch(nil, 10), oncelog.AppendOptions{Durability: log.DurabilityFsync})
+		})
+	}
+	p.startTruncating(1)
 }
 
 // noReserve is a log.Keeper without reserved space.
