@@ -89,7 +89,7 @@ type Appended struct {
 // with the reason, if the write failed, or if ctx ended, appends were disabled or the log was
 // closed before the batch was durable: it may be there when the log is opened again.
 func (l *Log) Append(ctx context.Context, b batch.Batch, o AppendOptions) (a Appended, err error) {
-	if err = l.foreign(); err == nil {
+	if err = l.checkNotInternalTopic(); err == nil {
 		err = l.appendBatch(ctx, &a, b, &o, false)
 	}
 	return a, err
@@ -190,7 +190,7 @@ func (l *Log) retryAppend(ctx context.Context, a *Appended, r *request, d *batch
 		if err != errKeptOut {
 			again, err := l.again(ctx, err)
 			if !again && !(r.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && relief.make(ctx, r.try)) {
-				return l.refuse(r, l.refused(err))
+				return l.rememberRejected(r, l.reportError(err))
 			}
 		}
 		if err = l.enterAppend(ctx, r.try); err == nil {
@@ -210,7 +210,7 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 		return err
 	}
 	if l.o.role != nil {
-		if err := admitOwn(l, r); err != nil {
+		if err := l.admitOwn(r); err != nil {
 			return err
 		}
 	}
@@ -243,11 +243,11 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 	}
 	if err != nil {
 		if isRetried(err) {
-			l.refusedLocked(&r.header, r.now)
+			l.rememberRejectedLocked(&r.header, r.now)
 		}
 		return err
 	}
-	r.header.LeaderEpoch = l.epochs.next()
+	r.header.LeaderEpoch = l.epochs.Next()
 	data, err := l.storeLocked(at, &r.header, r.batch, d)
 	if err == nil {
 		err = l.applyLocked(&r.header, r.markerOrNil(), data, r.now)
@@ -256,10 +256,10 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 		if errors.Is(err, ErrFault) { // the bytes of the caller, so the log has not failed
 			return fmt.Errorf("append to %s: read the records: %w", l.o.Partition, err)
 		}
-		if passing(err) {
+		if isShortage(err) {
 			return err // a part of it may be in the file, after the published bytes
 		}
-		return unsure(l.latch("append to", err)) // if it is completely in the file, recovery finds it there
+		return wrapOutcomeUnknown(l.fail("append to", err)) // if it is completely in the file, recovery finds it there
 	}
 	a.BaseOffset, a.LastOffset, a.Timestamp, a.LogStart, a.Duplicate = end, r.header.LastOffset(), batch.None, start, false
 	if r.appendTime {
@@ -297,7 +297,7 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 			return err
 		}
 	}
-	l.epochs.appended(h.LeaderEpoch, h.BaseOffset)
+	l.epochs.Appended(h.LeaderEpoch, h.BaseOffset)
 	pos, size := s.Size(), int64(h.Size)
 	l.writer.Load().Publish(data, s.Base, pos, h.Size, h.BaseOffset, h.NextOffset(), h.CRC)
 	s.Publish(size)
@@ -326,16 +326,16 @@ func (l *Log) again(ctx context.Context, err error) (bool, error) {
 	case errUnsealed:
 		err = l.relieve(ctx)
 	case errBacklog:
-		err = shortenBacklog(ctx, l)
+		err = l.shortenBacklog(ctx)
 	default:
 		return l.mayReopen(err), err
 	}
 	return err == nil, err
 }
 
-// refused returns err for the caller of an append. Once for each shortage of space it also
+// reportError returns err for the caller of an append. Once for each shortage of space it also
 // reports an event.
-func (l *Log) refused(err error) error {
+func (l *Log) reportError(err error) error {
 	if errors.Is(err, ErrNoSpace) {
 		l.appendMu.Lock()
 		first := !l.noSpace

@@ -4,12 +4,12 @@ import (
 	"context"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Submission is one of the batches of Store.AppendAll, and what became of it.
 type Submission struct {
-	Partition topic.Partition
+	Partition storage.TopicPartition
 	Batch     batch.Batch
 
 	// Set by AppendAll: the results of Append.
@@ -106,7 +106,7 @@ func (h held) Skip(b batch.Batch) {
 	l, header := h.log, b.Header()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	l.refusedLocked(&header, l.coarse())
+	l.rememberRejectedLocked(&header, l.coarse())
 }
 
 // Acknowledge ends the append of a batch that Submit has published, as Append does, and sets s.Err

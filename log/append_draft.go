@@ -18,7 +18,7 @@ func (h held) AppendDraft(ctx context.Context, a *Appended, d *batch.Draft, o *A
 		return h.appendBuilt(ctx, a, d, o)
 	}
 	if err := l.admit(ctx); err != nil {
-		return l.refuse(&r, err)
+		return l.rememberRejected(&r, err)
 	}
 	r.stamp(r.header.MaxTimestamp)
 	return l.append(ctx, a, &r, d)

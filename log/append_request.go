@@ -64,7 +64,7 @@ func (r *request) take(ctx context.Context, l *Log, b batch.Batch, o *AppendOpti
 		r.header.Decode(b)
 	}
 	if err := l.admit(ctx); err != nil {
-		return l.refuse(r, err)
+		return l.rememberRejected(r, err)
 	}
 	var rules batch.Rules
 	r.begin(l, o, &rules)
@@ -80,7 +80,7 @@ func (r *request) take(ctx context.Context, l *Log, b batch.Batch, o *AppendOpti
 			invariant.Check(false, "built batch with the times %d and %d: %v", greatest, v.MaxTimestamp, err)
 		}
 		if err != nil {
-			return l.refuse(r, err)
+			return l.rememberRejected(r, err)
 		}
 		greatest = v.MaxTimestamp
 	}
@@ -104,11 +104,11 @@ func (r *request) stamp(greatest int64) {
 // acknowledge ends a published append that has to become durable: it waits for that, or with noWait
 // makes sure that a flush follows.
 func (r *request) acknowledge(ctx context.Context, l *Log) error {
-	if r.noWait && !isBacklogged(l, r.header.Size) {
+	if r.noWait && !l.isBacklogged(r.header.Size) {
 		l.flushIfDue(r.level, r.header.Size)
 	} else if err := l.waitDurable(ctx, r.safe); err != nil {
-		l.doubt(r)
-		return unsure(err)
+		l.rememberUncertain(r)
+		return wrapOutcomeUnknown(err)
 	}
 	return nil
 }

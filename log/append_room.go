@@ -25,7 +25,7 @@ func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error 
 	}
 	need := int64(h.Size) + reserve.left()
 	roll := l.mustRoll(c, h, now)
-	if (roll || l.active.Room() < need) && reserve == ReserveNone && isBacklogFull(l) {
+	if (roll || l.active.Room() < need) && reserve == ReserveNone && l.isBacklogFull() {
 		return errBacklog
 	}
 	if roll {

@@ -24,15 +24,15 @@ func (l *Log) Await(ctx context.Context, end int64, level Durability) error {
 	p.offset = end
 	if flushes {
 		if err := l.waitDurable(ctx, p); err != nil {
-			return unsure(err)
+			return wrapOutcomeUnknown(err)
 		}
 	}
-	return unsure(l.front.waitFor(ctx, &l.life, FrontierHighWatermark, p))
+	return wrapOutcomeUnknown(l.front.waitFor(ctx, &l.life, FrontierHighWatermark, p))
 }
 
-// unsure returns ErrOutcomeUnknown with the cause, for an append whose write or wait
+// wrapOutcomeUnknown returns ErrOutcomeUnknown with the cause, for an append whose write or wait
 // failed. It may be in the log, so sending it again can store it twice.
-func unsure(err error) error {
+func wrapOutcomeUnknown(err error) error {
 	if err == nil || errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrTruncated) {
 		return err
 	}

@@ -53,7 +53,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	if err := l.catchUp(ctx); err != nil {
 		return Points{}, err
 	}
-	l.snapshots.takeIfDue(l)
+	l.takeSnapshotIfDue()
 	appended := l.AppendedBytes()
 	// The recovery point must not lie above a segment that was rolled but not sealed,
 	// because recovery would trust its files. So the point lies in the first such segment,
@@ -72,7 +72,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	if err := l.repairIndexes(); err != nil {
 		return Points{}, l.unwritten("write the indexes of", err)
 	}
-	if end <= l.recoveryPoint && !l.dirUnsync.Load() && !l.snapshots.isReady(end) {
+	if end <= l.recoveryPoint && !l.unsyncedNames.Load() && !l.heldSnapshot.isReady(end) {
 		l.metrics.checkpointedBytes.Store(appended)
 		return l.points(), nil
 	}
@@ -80,14 +80,14 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 		return Points{}, err
 	}
 	// The journal has usually caught up with a snapshot meanwhile.
-	if now := min(reached, l.flushLimit().next); !l.snapshots.isReady(end) && l.snapshots.isReady(now) {
-		if end = now; l.filed.Load() < end {
+	if now := min(reached, l.flushLimit().next); !l.heldSnapshot.isReady(end) && l.heldSnapshot.isReady(now) {
+		if end = now; l.syncedOffset.Load() < end {
 			if err := l.flush(); err != nil {
 				return Points{}, err
 			}
 		}
 	}
-	if err := l.checkpointFiles(last, l.snapshots.isReady(end)); err != nil {
+	if err := l.checkpointFiles(last, l.heldSnapshot.isReady(end)); err != nil {
 		return Points{}, err
 	}
 	if end == l.front.logEnd.Load() { // the log is idle, so its readers have probably caught up
@@ -108,17 +108,17 @@ func (l *Log) checkpointFiles(last *segment.Segment, snapshot bool) error {
 	if err != nil {
 		return l.unwritten("write the indexes of", err)
 	}
-	if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {
+	if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
 		return l.unwritten("write the leader epochs of", err)
 	}
 	if wrote {
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
-			l.dirUnsync.Store(true)
+			l.unsyncedNames.Store(true)
 			return l.unwritten("sync the directory of", err)
 		}
 	}
 	if snapshot {
-		if err := l.snapshots.storeHeld(l); err != nil {
+		if err := l.storeHeldSnapshot(); err != nil {
 			return l.unwritten("write a producer snapshot of", err)
 		}
 	}
@@ -174,17 +174,17 @@ func (l *Log) checkpointIndexes(s *segment.Segment, whole bool) (wrote bool, err
 
 // unwritten returns the error for a failed write of data that only saves work later. On a
 // full disk the write can be repeated later; any other error disables appends.
-func (l *Log) unwritten(deed string, cause error) error {
-	if passing(cause) {
-		return l.refused(fmt.Errorf("%s %s: %w", deed, l.o.Partition, cause))
+func (l *Log) unwritten(op string, cause error) error {
+	if isShortage(cause) {
+		return l.reportError(fmt.Errorf("%s %s: %w", op, l.o.Partition, cause))
 	}
-	return l.latchAndReport(deed, cause)
+	return l.failAndReport(op, cause)
 }
 
 // points returns the points from which a recovery would start now. The caller must hold
 // maintainMu.
 func (l *Log) points() Points {
-	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.removal.startToRecord(l.recoveryPoint), HighWatermark: l.front.highWatermark.Load(), Listed: l.o.Points.Listed || l.gaps.tier.on.Load()}
+	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.removal.startToRecord(l.recoveryPoint), HighWatermark: l.front.highWatermark.Load(), Listed: l.o.Points.Listed || l.tier.on.Load()}
 	if !l.life.is(stageOpened) && !l.o.Clean { // the loaded files may not be synced
 		p.RecoveryPoint = min(p.RecoveryPoint, l.o.Points.RecoveryPoint)
 	}
@@ -269,7 +269,7 @@ func (l *Log) closeCleanly() error {
 		if l.opening.unindexed {
 			_ = l.active.CreateIndexes() // nothing is lost without them, so they are not synced either
 		}
-		return l.postponed.settle(l)
+		return l.runDeferredSyncs()
 	}
 	if err := segment.RemovePrepared(l.env); err != nil { // first, because it may free the space that the rest needs
 		return err
@@ -311,7 +311,7 @@ func (l *Log) closeCleanly() error {
 			return err
 		}
 	}
-	if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {
+	if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
 		return err
 	}
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil {

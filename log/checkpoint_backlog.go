@@ -12,20 +12,20 @@ var errBacklog = errors.New("log: too much since the last checkpoint")
 
 // isBacklogFull reports whether Options.BacklogBytesMax is reached. At DurabilityFsync appends
 // wait for the disk anyway, and a member of a cluster makes its own checkpoints.
-func isBacklogFull(l *Log) bool {
+func (l *Log) isBacklogFull() bool {
 	most := l.o.BacklogBytesMax
 	return most > 0 && l.o.role == nil && l.level() == DurabilityOS && l.AppendedBytes()-l.metrics.checkpointedBytes.Load() >= most
 }
 
 // shortenBacklog makes a checkpoint and records it, unless one that was under way is enough. That
 // goes on alone if ctx ends.
-func shortenBacklog(ctx context.Context, l *Log) error {
+func (l *Log) shortenBacklog(ctx context.Context) error {
 	_, err := l.run(ctx, func() error {
 		if err := wait.Lock(ctx, &l.maintainMu); err != nil {
 			return err
 		}
 		defer l.maintainMu.Unlock()
-		if err := l.writable(); err != nil || !isBacklogFull(l) {
+		if err := l.writable(); err != nil || !l.isBacklogFull() {
 			return err
 		}
 		p, err := l.checkpoint(ctx)

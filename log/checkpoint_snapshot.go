@@ -16,12 +16,12 @@ type heldSnapshot struct {
 	offset int64
 }
 
-// isDue reports whether the next checkpoint of l should write a snapshot. The caller must hold
+// isSnapshotDue reports whether the next checkpoint of l should write a snapshot. The caller must hold
 // appendMu.
-func (s *snapshotFiles) isDue(l *Log) bool {
+func (l *Log) isSnapshotDue() bool {
 	// A rolled segment brings its own snapshot. During a truncation the table is not that of the
 	// log end.
-	if s.held.file != nil || len(l.sealing) > 0 || l.appendMu.frozen.Load() {
+	if l.heldSnapshot.file != nil || len(l.sealing) > 0 || l.appendMu.frozen.Load() {
 		return false
 	}
 	least := int64(replayBytesMax)
@@ -29,36 +29,36 @@ func (s *snapshotFiles) isDue(l *Log) bool {
 		least = indexLagMax
 	}
 	least = max(min(least, l.config.Load().SegmentBytes/2), int64(l.table.SnapshotSize()))
-	return l.AppendedBytes()-s.taken >= least
+	return l.AppendedBytes()-l.snapshotBytes >= least
 }
 
-// takeIfDue encodes the producer state at the log end, for storeHeld.
-func (s *snapshotFiles) takeIfDue(l *Log) {
+// takeSnapshotIfDue encodes the producer state at the log end, for storeHeldSnapshot.
+func (l *Log) takeSnapshotIfDue() {
 	l.appendMu.Lock()
-	if !s.isDue(l) {
+	if !l.isSnapshotDue() {
 		l.appendMu.Unlock()
 		return
 	}
-	s.held.offset, s.taken = l.front.logEnd.Load(), l.AppendedBytes()
+	l.heldSnapshot.offset, l.snapshotBytes = l.front.logEnd.Load(), l.AppendedBytes()
 	begun := l.table.BeginSnapshot()
 	l.snapshotting = true // a roll meanwhile begins no snapshot
 	l.appendMu.Unlock()
-	s.held.file = encodeSnapshot(l, begun)
+	l.heldSnapshot.file = l.encodeSnapshot(begun)
 	l.appendMu.Lock()
 	l.snapshotting = false
 	l.appendMu.Unlock()
 }
 
 // isReady reports whether a snapshot is held, and the log is synced up to its offset.
-func (s *snapshotFiles) isReady(synced int64) bool {
-	return s.held.file != nil && s.held.offset <= synced
+func (h *heldSnapshot) isReady(synced int64) bool {
+	return h.file != nil && h.offset <= synced
 }
 
-// storeHeld writes the held snapshot. Without space the log does without it.
-func (s *snapshotFiles) storeHeld(l *Log) error {
-	held := s.held
-	s.held = heldSnapshot{}
-	if err := l.storeSnapshot(held.file, held.offset); !passing(err) {
+// storeHeldSnapshot writes the held snapshot. Without space the log does without it.
+func (l *Log) storeHeldSnapshot() error {
+	held := l.heldSnapshot
+	l.heldSnapshot = heldSnapshot{}
+	if err := l.storeSnapshot(held.file, held.offset); !isShortage(err) {
 		return err
 	}
 	return nil
@@ -68,7 +68,7 @@ func (s *snapshotFiles) storeHeld(l *Log) error {
 const snapshotPiece = 512
 
 // encodeSnapshot finishes a snapshot of the producer state of l, and returns its file.
-func encodeSnapshot(l *Log, s *producerstate.Snapshot) []byte {
+func (l *Log) encodeSnapshot(s *producerstate.Snapshot) []byte {
 	file := make([]byte, 0, s.Size())
 	var piece []byte // so that appends do not wait while new memory is touched
 	for more := true; more; {

@@ -154,8 +154,8 @@ func (c cleaning) anchor(end int64) ([]producerstate.Info, error) {
 	l := c.log
 	safe := max(min(l.recoveryPoint, l.truncatedFrom()), end)
 	for written := false; ; {
-		i, _ := slices.BinarySearch(l.snapshots.offsets, safe+1)
-		if i == 0 || l.snapshots.offsets[i-1] < end {
+		i, _ := slices.BinarySearch(l.snapshots.Offsets(), safe+1)
+		if i == 0 || l.snapshots.Offsets()[i-1] < end {
 			if written {
 				return nil, fmt.Errorf("the producer snapshot of %s at offset %d cannot be read back", l.o.Partition, end)
 			}
@@ -165,8 +165,8 @@ func (c cleaning) anchor(end int64) ([]producerstate.Info, error) {
 			written = true
 			continue
 		}
-		at := l.snapshots.offsets[i-1]
-		b, err := vfs.ReadFile(l.o.FS, l.snapshots.path(at), logscan.SnapshotMax)
+		at := l.snapshots.Offsets()[i-1]
+		b, err := vfs.ReadFile(l.o.FS, l.snapshots.Path(at), logscan.SnapshotMax)
 		if err != nil && !errors.Is(err, vfs.ErrTooLarge) {
 			return nil, err
 		}
@@ -174,8 +174,8 @@ func (c cleaning) anchor(end int64) ([]producerstate.Info, error) {
 		if err == nil {
 			return producers, nil
 		}
-		l.event(Event{Kind: EventSnapshotBad, File: l.snapshots.path(at), From: at, Err: err})
-		if err := l.snapshots.remove(at); err != nil {
+		l.event(Event{Kind: EventSnapshotBad, File: l.snapshots.Path(at), From: at, Err: err})
+		if err := l.snapshots.Remove(at); err != nil {
 			return nil, err
 		}
 	}
@@ -199,7 +199,7 @@ func (c cleaning) SetProgress(ctx context.Context, b []byte) error {
 }
 
 func (c cleaning) Aborted(from, upper int64) ([]index.AbortedTxn, error) {
-	found, err := indexedAborted(c.log, from, upper)
+	found, err := c.log.indexedAborted(from, upper)
 	if err == nil && c.log.view.Load().find(from) < 0 { // the indexes went with their segments
 		return nil, segment.ErrGone
 	}
@@ -215,7 +215,7 @@ func (c cleaning) CheckGap(from int64, s *segment.Segment) error {
 }
 
 func (c cleaning) CheckEpoch(b batch.Batch) error {
-	if known, _ := c.log.epochs.at(b.LastOffset()); known.Epoch == b.LeaderEpoch() {
+	if known, _ := c.log.epochs.At(b.LastOffset()); known.Epoch == b.LeaderEpoch() {
 		return nil
 	}
 	f, err := c.log.Read(b.LastOffset(), ReadOptions{BytesMax: -1}) // it decides whether the batch or the cache is wrong

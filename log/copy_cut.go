@@ -77,7 +77,7 @@ func (s sender) Scan(in *segment.Segment, h *segment.Handle, pos, next int64, ea
 	sequence := segment.NewSequence(h.File, in.Base, size, next, l.gapless())
 	for scan.Next() {
 		b := scan.Batch()
-		if err := errors.Join(sequence.Accept(b, scan.Pos()), checkEpoch(l, b)); err != nil {
+		if err := errors.Join(sequence.Accept(b, scan.Pos()), l.checkEpoch(b)); err != nil {
 			return &CorruptionError{File: in.Path(segment.KindLog), Pos: scan.Pos(), Offset: -1, ReadableFrom: -1, Err: err}
 		}
 		if !each(b) {

@@ -158,7 +158,7 @@ func (s sender) scan(base, from int64, first func(*segment.Handle) error, each f
 	sequence := segment.NewSequence(h.File, base, size, -1, c.log.gapless())
 	for scan.Next() {
 		b := scan.Batch()
-		if err := errors.Join(sequence.Accept(b, scan.Pos()), checkEpoch(c.log, b)); err != nil {
+		if err := errors.Join(sequence.Accept(b, scan.Pos()), c.log.checkEpoch(b)); err != nil {
 			return &CorruptionError{File: in.Path(segment.KindLog), Pos: scan.Pos(), Offset: -1, ReadableFrom: -1, Err: err}
 		}
 		if b.NextOffset() <= from {
@@ -173,8 +173,8 @@ func (s sender) scan(base, from int64, first func(*segment.Handle) error, each f
 
 // checkEpoch compares the leader epoch of a batch, which its checksum does not cover, with that of
 // its offset.
-func checkEpoch(l *Log, b batch.Batch) error {
-	if e, _ := l.epochs.at(b.BaseOffset()); e.Epoch != batch.None && b.LeaderEpoch() != batch.None && b.RecordCount() > 0 && b.LeaderEpoch() != e.Epoch {
+func (l *Log) checkEpoch(b batch.Batch) error {
+	if e, _ := l.epochs.At(b.BaseOffset()); e.Epoch != batch.None && b.LeaderEpoch() != batch.None && b.RecordCount() > 0 && b.LeaderEpoch() != e.Epoch {
 		return fmt.Errorf("%w: the batch at offset %d has %d, and that offset is in epoch %d", ErrStaleLeaderEpoch, b.BaseOffset(), b.LeaderEpoch(), e.Epoch)
 	}
 	return nil
@@ -186,7 +186,7 @@ func checkEpoch(l *Log, b batch.Batch) error {
 func (h held) VerifyBatches(ctx context.Context, from int64, pause func(bytes int, next int64)) error {
 	l := h.log
 	for offset, end := from, l.front.highWatermark.Load(); ; {
-		if l.gaps.tier.on.Load() {
+		if l.tier.on.Load() {
 			offset = max(offset, l.LocalStart())
 		}
 		if offset = max(offset, l.front.logStart.Load()); offset >= end {
@@ -196,14 +196,14 @@ func (h held) VerifyBatches(ctx context.Context, from int64, pause func(bytes in
 			return err
 		}
 		f, err := l.Read(offset, ReadOptions{})
-		if errors.Is(err, ErrOffsetOutOfRange) && offset < l.front.logStart.Load() || errors.Is(err, ErrRemote) && l.gaps.tier.on.Load() {
+		if errors.Is(err, ErrOffsetOutOfRange) && offset < l.front.logStart.Load() || errors.Is(err, ErrRemote) && l.tier.on.Load() {
 			continue
 		}
 		if err != nil {
 			return err
 		}
 		for b := range f.Batches() {
-			if err = checkEpoch(l, b); err != nil {
+			if err = l.checkEpoch(b); err != nil {
 				err = &CorruptionError{File: l.o.Dir, Offset: b.BaseOffset(), ReadableFrom: b.NextOffset(), Err: err}
 				break
 			}
@@ -233,7 +233,7 @@ func (h held) IntactBatches(offset int64, emit func([]byte) error) (err error) {
 		if err = l.fill(f, f.HighWatermark, ReadOptions{BytesMax: bytesMax}); err == nil {
 			return emit(f.Bytes())
 		}
-		if err = readFailed(l, offset, err); errors.Is(err, ErrCorrupt) {
+		if err = l.readFailed(offset, err); errors.Is(err, ErrCorrupt) {
 			break
 		}
 	}

@@ -36,7 +36,7 @@ func TestCopy_FullDiskTakesItsRemovedSegments(t *testing.T) {
 	if err != nil || h.Release() != nil {
 		t.Fatal(err)
 	}
-	_ = b.l.refused(ErrNoSpace)
+	_ = b.l.reportError(ErrNoSpace)
 	if _, err := s.Acquire(segments[1]); !errors.Is(err, segment.ErrGone) {
 		t.Errorf("after the disk was full, the copy gets a removed segment: %v", err)
 	}

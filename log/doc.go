@@ -55,7 +55,7 @@ package log
 //	frontiers      the offsets above, the goroutines that wait for them, the eras between truncations
 //	lifecycle      whether the log is opened, closing, closed, or has failed
 //	appendLock     the order of appends, and keeping them out
-//	epochCache     the leader epochs and their file
+//	epochs.Cache     the leader epochs and their file
 //	snapshotFiles  the files of producer snapshots
 //	swaps          how far segments were replaced by cleaned ones; cleaning has the methods for that
 //	removal        the log start, and the removal of the oldest segments

@@ -13,9 +13,9 @@ import (
 // replaced segments, except in state topics. removed must not block. Call OnRemoval before a log uses w.
 func (held) OnRemoval(w *Workers, removed func()) { w.removed = removed }
 
-// noteRemoval reports that records of l were removed. w may be nil.
-func (w *Workers) noteRemoval(l *Log) {
-	if w != nil && w.removed != nil && !l.o.Partition.Internal() {
+// noteRemoval reports that records of l were removed.
+func (l *Log) noteRemoval() {
+	if w := l.o.Workers; w != nil && w.removed != nil && !l.o.Partition.Internal() {
 		w.removed()
 	}
 }

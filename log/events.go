@@ -4,7 +4,6 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/internal/eventlog"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -32,7 +31,7 @@ func (k EventKind) String() string { return storage.EventKind(k).String() }
 // program. A store passes it on as an oncelog.Event, which has more fields.
 type Event struct {
 	Kind      EventKind
-	Partition topic.Partition
+	Partition storage.TopicPartition
 	File      string
 	From, To  int64 // offsets, if they apply; equal if only the start is known
 	Bytes     int64

@@ -30,10 +30,10 @@ type extension struct {
 // if the segment was sealed, truncated or closed meanwhile.
 func (e extension) run(l *Log) error {
 	err := e.segment.Extend(e.need)
-	if err == nil || passing(err) || errors.Is(err, segment.ErrGone) {
+	if err == nil || isShortage(err) || errors.Is(err, segment.ErrGone) {
 		return err
 	}
-	return l.latch("extend", err)
+	return l.fail("extend", err)
 }
 
 // await is run for an append that starts again afterwards, and so finds out why a segment is gone.
@@ -51,14 +51,14 @@ func (w *Workers) extendAhead(l *Log) {
 	segments := l.view.Load().segments
 	active := segments[len(segments)-1]
 	switch out, last := active.IsRunningOut(); {
-	case !out || l.writable() != nil || l.shortage() != nil || isBacklogFull(l):
+	case !out || l.writable() != nil || l.shortage() != nil || l.isBacklogFull():
 	case last:
 		if len(segments) == 1 { // later segments are prepared after each roll
 			w.submit(l)
 		}
 	default:
 		if err := (extension{active, active.RoomAhead()}).run(l); errors.Is(err, ErrLatched) {
-			_ = l.refused(err) // reports the failure; appends get it from the log
+			_ = l.reportError(err) // reports the failure; appends get it from the log
 		}
 	}
 }

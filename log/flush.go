@@ -18,7 +18,7 @@ func (l *Log) flush() error {
 		err = l.flushOnce()
 	}
 	if err != nil {
-		return l.refused(err)
+		return l.reportError(err)
 	}
 	return nil
 }
@@ -72,7 +72,7 @@ func (l *Log) flushLocked() error {
 	}
 	l.unflushed.Store(0)
 	at := l.flushLimit()
-	if l.filed.Load() >= at.next && !l.dirUnsync.Load() {
+	if l.syncedOffset.Load() >= at.next && !l.unsyncedNames.Load() {
 		return nil
 	}
 	began := time.Now()
@@ -81,23 +81,23 @@ func (l *Log) flushLocked() error {
 	} else if vfs.IsOutOfFiles(err) {
 		return err // the log does not count any file as synced
 	} else if err != nil {
-		return l.latch("flush", err)
+		return l.fail("flush", err)
 	}
 	// The name of a new segment must be durable before anything in it counts.
-	if l.dirUnsync.Swap(false) {
+	if l.unsyncedNames.Swap(false) {
 		if err := l.o.FS.SyncDir(l.o.Dir); vfs.IsOutOfFiles(err) {
-			l.dirUnsync.Store(true)
+			l.unsyncedNames.Store(true)
 			return err
 		} else if err != nil {
-			return l.latch("sync the directory of", err)
+			return l.fail("sync the directory of", err)
 		}
 	}
 	l.pace.Flushed(began)
 	l.metrics.flushes.Add(1)
-	if at.next > l.filed.Load() {
-		l.filed.Store(at.next)
+	if at.next > l.syncedOffset.Load() {
+		l.syncedOffset.Store(at.next)
 	}
-	l.postponed.vouch(l)
+	l.advanceDurable()
 	return nil
 }
 
@@ -106,7 +106,7 @@ func (l *Log) flushLocked() error {
 func (l *Log) syncSegments(at reach) error {
 	hurry := func() bool { return l.life.is(stageClosing) || l.flushQueued.Load() || l.front.isFlushAwaited() }
 	v := l.view.Load()
-	for i := max(v.find(l.filed.Load()), 0); i < len(v.segments); i++ {
+	for i := max(v.find(l.syncedOffset.Load()), 0); i < len(v.segments); i++ {
 		s := v.segments[i]
 		if at.segment < 0 {
 			if err := s.SyncAhead(hurry); err != nil {
@@ -129,9 +129,9 @@ func (l *Log) syncSegments(at reach) error {
 	return nil
 }
 
-// latchAndReport disables appends after an error and emits an event. The caller must not hold
+// failAndReport disables appends after an error and emits an event. The caller must not hold
 // appendMu.
-func (l *Log) latchAndReport(deed string, cause error) error { return l.refused(l.latch(deed, cause)) }
+func (l *Log) failAndReport(op string, cause error) error { return l.reportError(l.fail(op, cause)) }
 
 // flushIfDue asks the workers to flush after an append of size bytes whose caller does not
 // wait. It does nothing if the level needs no flush, or if the journal flushes.
@@ -158,7 +158,7 @@ func (l *Log) Sync(ctx context.Context) error {
 	}
 	for {
 		p := l.front.upTo()
-		if l.front.durable.Load() >= p.offset && !l.dirUnsync.Load() {
+		if l.front.durable.Load() >= p.offset && !l.unsyncedNames.Load() {
 			return nil
 		}
 		err := l.waitDurable(ctx, p)

@@ -52,7 +52,7 @@ func (l *Log) Frontiers() Frontiers { return l.front.now() }
 // above the log end or the offset of a truncation in progress. It never lowers it. A store
 // moves the high watermark of its logs itself, and for them the call does nothing.
 func (l *Log) AdvanceHighWatermark(offset int64) {
-	if !l.o.Replicated && storeOnly(l) != nil {
+	if !l.o.Replicated && l.storeOnly() != nil {
 		return
 	}
 	l.front.advance(offset)

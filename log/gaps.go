@@ -17,7 +17,6 @@ type gapCheck struct {
 
 	compacted atomic.Bool  // the batches show that the log was compacted
 	lost      atomic.Int64 // where the log continues after the last gap that compaction does not explain
-	tier      tiering
 }
 
 // gapless reports whether every offset must have a batch: the log was never compacted, and
@@ -102,7 +101,7 @@ func (l *Log) LocalStart() int64 {
 // remote reports whether offsets from the log start on may be in the remote store only.
 func (l *Log) remote(segments []*segment.Segment) bool {
 	return len(segments) > 0 && l.front.logStart.Load() < segments[0].Base &&
-		(l.gaps.tier.on.Load() || l.gaps.source.Before(segments[0].Base) == logscan.GapRemote)
+		(l.tier.on.Load() || l.gaps.source.Before(segments[0].Base) == logscan.GapRemote)
 }
 
 // Damage returns what cannot be read of a log that was opened with Options.ReadAround, ordered

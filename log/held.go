@@ -100,7 +100,7 @@ func (h held) ShownEnds() []batch.Marker { return h.log.shownEnds() }
 func (h held) Found() leaderepoch.Found {
 	l := h.log
 	f := leaderepoch.Found{End: l.front.logEnd.Load(), Latest: batch.None}
-	if e, ok := l.epochs.latest(); ok {
+	if e, ok := l.epochs.Latest(); ok {
 		f.Latest = e.Epoch
 	}
 	f.Greatest, f.Cut = f.Latest, f.End < max(l.o.Points.RecoveryPoint, l.o.Points.HighWatermark)
@@ -117,7 +117,7 @@ func (h held) Found() leaderepoch.Found {
 
 // AwaitEpoch begins a leader epoch at the log end without writing it: the next batch does that.
 // The store must call it again at each opening until then, before the log is used.
-func (h held) AwaitEpoch(epoch int32) { h.log.epochs.least.Store(epoch) }
+func (h held) AwaitEpoch(epoch int32) { h.log.epochs.Await(epoch) }
 
 // StoredEpochs returns the leader epochs without one that awaits its first batch.
-func (h held) StoredEpochs() []checkpoint.EpochEntry { return h.log.epochs.stored() }
+func (h held) StoredEpochs() []checkpoint.EpochEntry { return h.log.epochs.Stored() }

@@ -8,6 +8,7 @@ import (
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log/internal/snapshots"
 )
 
 // loader opens a log: Load builds its state in memory from a plan, and Recover changes the files
@@ -32,7 +33,7 @@ type loader struct {
 type opening struct {
 	start, end int64 // of the log
 	asLeft     bool  // Recover found all files as a clean stop leaves them; guarded by appendMu
-	behind     bool  // Recover went at paceBehind
+	behind     bool  // Recover went at deferData
 	unindexed  bool  // the log is new, and Recover has left its empty indexes to Close
 }
 
@@ -49,11 +50,11 @@ func Load(o Options) (*Log, error) {
 	l.maintainMu.unlocked = l.deliver
 	l.env = &segment.Environment{FS: l.o.FS, Dir: l.o.Dir, Files: l.o.Files, IndexIntervalBytes: l.o.Config.IndexIntervalBytes,
 		SyncLog: l.syncIdle, Txns: l.rebuildTxns, Rebuilt: l.indexRebuilt, Buffered: l.o.Backing != nil, Topic: l.o.TopicID, Partition: l.o.Partition.Index}
-	l.snapshots.env, l.removal.log = l.env, l
+	l.snapshots, l.removal.log = snapshots.In(l.env), l
 	p := &loader{log: l, source: l.o.source()}
 	l.o.Pieces, l.o.References, l.o.entries = nil, nil, nil
-	l.gaps.source, l.gaps.tier.log = l.o.source(), l
-	l.gaps.tier.on.Store(p.source.Gaps.OwnTier)
+	l.gaps.source, l.tier.log = l.o.source(), l
+	l.tier.on.Store(p.source.Gaps.OwnTier)
 	if err := p.load(); err != nil {
 		return nil, fmt.Errorf("load %s: %w", l.o.Partition, joinClose(err, l.view.Load()))
 	}
@@ -156,7 +157,7 @@ func (l *Log) indexRebuilt(file string, cause error) {
 // replicated.
 func (l *Log) startFrontiers(end int64) {
 	l.front.start(ruleFor(l.level(), l.o.Replicated), l.loadedHighWatermark(end), end, firstUndecided(l.table))
-	l.filed.Store(end)
+	l.syncedOffset.Store(end)
 	l.recoveryPoint = end
 	l.recorded.Store(min(end, l.o.Points.RecoveryPoint))
 	l.markRecorded = l.front.highWatermark.Load()

@@ -15,7 +15,7 @@ import (
 func (p *loader) loadEpochs(settled bool) error {
 	l, f := p.log, &p.plan.Epochs
 	// A file that Kafka would refuse is written again.
-	l.epochs.entries, l.epochs.dirty = f.Entries, f.Err != nil || f.Refused != nil
+	l.epochs.Load(f.Entries, f.Err != nil || f.Refused != nil)
 	for i, e := range p.plan.Begun {
 		end := p.plan.Offset
 		if i+1 < len(p.plan.Begun) {
@@ -23,7 +23,7 @@ func (p *loader) loadEpochs(settled bool) error {
 		}
 		// The file is written before the recovery point, so batches below that which contradict it are damaged.
 		if filed := settled && len(f.Entries) > 0 && end <= l.o.Points.RecoveryPoint; !filed {
-			l.epochs.learn(e.Epoch, e.Start)
+			l.epochs.Learn(e.Epoch, e.Start)
 		}
 	}
 	lost, err := p.epochsLost()
@@ -31,12 +31,12 @@ func (p *loader) loadEpochs(settled bool) error {
 		err = p.scanEpochs()
 	}
 	if g := &p.source.Gaps; (g.None() || g.OwnTier) && l.LocalStart() > p.plan.Start {
-		l.epochs.extendStart(p.plan.Start)
+		l.epochs.ExtendStart(p.plan.Start)
 	}
 	// An epoch that began at the log end stays: BeginEpoch made it durable, though no batch has
 	// it yet.
-	l.epochs.truncateEnd(p.plan.Offset + 1)
-	l.epochs.truncateStart(p.plan.Start)
+	l.epochs.TruncateEnd(p.plan.Offset + 1)
+	l.epochs.TruncateStart(p.plan.Start)
 	return err
 }
 
@@ -90,10 +90,10 @@ func (p *loader) scanEpochs() error {
 	if len(runs) <= logscan.EpochRunsMax {
 		logscan.JudgeEpochs(runs)
 	}
-	l.epochs.truncateEnd(0)
+	l.epochs.TruncateEnd(0)
 	for i, r := range runs {
 		if r.Verdict == logscan.EpochRight {
-			l.epochs.learn(r.Epoch, r.First)
+			l.epochs.Learn(r.Epoch, r.First)
 			continue
 		}
 		next := int64(-1)

@@ -155,7 +155,7 @@ func (p *loader) loadProducers() error {
 	if head > 0 && r.at < 0 {
 		p.events = append(p.events, Event{Kind: EventProducerStateLost, From: l.front.logStart.Load(), To: end})
 	}
-	l.table, l.snapshots.taken = r.table, -r.bytes
+	l.table, l.snapshotBytes = r.table, -r.bytes
 	// If the snapshot is newer than the indexes, a replay from an older one has the missing
 	// entries. It may not know transactions that began before the first segment: the first
 	// unfinished one counts as it is at the log end.

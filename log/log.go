@@ -12,9 +12,11 @@ import (
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log/internal/epochs"
+	"github.com/oncelog/oncelog/log/internal/snapshots"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // Log is the log of one partition. All methods are safe for concurrent use.
@@ -24,6 +26,7 @@ type Log struct {
 	env        *segment.Environment
 	opening    opening
 	gaps       gapCheck
+	tier       tiering
 	shownEnded sync.Map // ids of producers whose transactions ShowEnded ended
 	markers    farMarkers
 	swaps      swaps
@@ -41,16 +44,18 @@ type Log struct {
 	recoveryPoint int64
 	postponed     postponed
 	indexed       map[int64]int64 // by base of the active segment: how many bytes of the log its index files cover
-	snapshots     snapshotFiles
+	snapshots     snapshots.Files
+	heldSnapshot  heldSnapshot
+	snapshotBytes int64 // AppendedBytes at the newest snapshot, about; negative if that is from before the opening
 	unacked       unackedCuts
 	removal       removal
 	markOffered   int64   // high watermark of the last checkpoint, which the caller of the checkpoint records
 	markRecorded  int64   // high watermark after a crash
 	loader        *loader // nil after Recover
 
-	flushMu   sync.Mutex  // held by the goroutine that flushes
-	pace      wait.Pace   // measures the disk
-	dirUnsync atomic.Bool // a segment file was created whose name is not durable yet
+	flushMu       sync.Mutex  // held by the goroutine that flushes
+	pace          wait.Pace   // measures the disk
+	unsyncedNames atomic.Bool // a segment file was created whose name is not durable yet
 
 	appendMu appendLock
 	// Guarded by appendMu.
@@ -72,16 +77,16 @@ type Log struct {
 
 	outbox outbox
 
-	epochs      epochCache
-	flushQueued atomic.Bool                // the workers have the log in their list for the next flush
-	unflushed   atomic.Int64               // approximate bytes published since the last flush began, of appends whose caller does not wait
-	writer      atomic.Pointer[wal.Writer] // nil until the first append at the current durability level
-	writeQueued atomic.Bool                // the workers have the log in their list for writing back the write buffer
-	filed       atomic.Int64               // offsets below are synced in their segment files
-	recorded    atomic.Int64               // a recovery point that is known to be durable
-	unsealed    atomic.Int32               // rolled segments that are not sealed yet
-	copies      copySet
-	metrics     counters
+	epochs       epochs.Cache
+	flushQueued  atomic.Bool                // the workers have the log in their list for the next flush
+	unflushed    atomic.Int64               // approximate bytes published since the last flush began, of appends whose caller does not wait
+	writer       atomic.Pointer[wal.Writer] // nil until the first append at the current durability level
+	writeQueued  atomic.Bool                // the workers have the log in their list for writing back the write buffer
+	syncedOffset atomic.Int64               // offsets below are synced in their segment files
+	recorded     atomic.Int64               // a recovery point that is known to be durable
+	unsealed     atomic.Int32               // rolled segments that are not sealed yet
+	copies       copySet
+	metrics      counters
 }
 
 // sealing is a rolled segment that is not sealed yet, and the producer state at its end.
@@ -123,7 +128,7 @@ func (v *view) after(s *segment.Segment) int64 {
 }
 
 // Partition returns the partition of this log.
-func (l *Log) Partition() topic.Partition { return l.o.Partition }
+func (l *Log) Partition() storage.TopicPartition { return l.o.Partition }
 
 // TopicID returns the id of the topic in the journal and the write buffer; see Options.
 func (l *Log) TopicID() [16]byte { return l.o.TopicID }
@@ -149,18 +154,18 @@ func (l *Log) setConfig(c Config) {
 	l.appendMu.Unlock()
 }
 
-// latch disables appends until the log is opened again, because the page cache may differ from
+// fail disables appends until the log is opened again, because the page cache may differ from
 // the disk after an I/O error. It wakes all waiters with the error. If the log is closed, the
 // error comes from its closed files, and latch returns ErrClosed.
-func (l *Log) latch(deed string, cause error) error {
+func (l *Log) fail(op string, cause error) error {
 	if l.life.is(stageClosed) {
-		return fmt.Errorf("%w: %s %s: %w", ErrClosed, deed, l.o.Partition, cause)
+		return fmt.Errorf("%w: %s %s: %w", ErrClosed, op, l.o.Partition, cause)
 	}
 	advice := "reopen the partition"
 	if errors.Is(cause, wal.ErrFailed) { // the journal failed, and with it all logs that use it
 		advice = "close the store and open it again"
 	}
-	err := fmt.Errorf("%w; %s: %s %s: %w", ErrLatched, advice, deed, l.o.Partition, cause)
+	err := fmt.Errorf("%w; %s: %s %s: %w", ErrLatched, advice, op, l.o.Partition, cause)
 	if errors.Is(cause, quorum.ErrNotLeader) { // no fault of the disk
 		err = fmt.Errorf("%s: %w", l.o.Partition, cause)
 	}

@@ -35,7 +35,7 @@ func (l *Log) visibleEnd(i Isolation) int64 {
 func (l *Log) OffsetForTime(ms int64, i Isolation) (found TimeOffset, err error) {
 	bound := l.visibleEnd(i) // before the list of segments: what lies below it does not change
 	err = l.withView(func(v *view) error {
-		found, err = offsetForTime(l, v.segments, ms, l.front.logStart.Load(), bound)
+		found, err = l.offsetForTime(v.segments, ms, l.front.logStart.Load(), bound)
 		return err
 	})
 	return l.checkSearch(found, bound, err)
@@ -45,7 +45,7 @@ func (l *Log) OffsetForTime(ms int64, i Isolation) (found TimeOffset, err error)
 // read. Without a result, these are the records before bound.
 func (l *Log) checkSearch(found TimeOffset, bound int64, err error) (TimeOffset, error) {
 	if err != nil {
-		return noTimeOffset, readFailed(l, -1, err)
+		return noTimeOffset, l.readFailed(-1, err)
 	}
 	before := bound - 1
 	if found.Offset >= 0 {
@@ -65,7 +65,7 @@ func (l *Log) checkSearch(found TimeOffset, bound int64, err error) (TimeOffset,
 	return found, nil
 }
 
-func offsetForTime(l *Log, segments []*segment.Segment, ms, start, bound int64) (TimeOffset, error) {
+func (l *Log) offsetForTime(segments []*segment.Segment, ms, start, bound int64) (TimeOffset, error) {
 	for _, s := range segments {
 		times, err := s.Times()
 		if err != nil {
@@ -74,7 +74,7 @@ func offsetForTime(l *Log, segments []*segment.Segment, ms, start, bound int64) 
 		if times.Max.Timestamp < ms {
 			continue
 		}
-		found, err := searchTime(l, s, start, func(h *segment.Handle) int64 {
+		found, err := l.searchTime(s, start, func(h *segment.Handle) int64 {
 			return s.Seek(h, max(s.SeekTime(h, ms-1), start))
 		}, func(t int64) bool { return t >= ms })
 		if err != nil {
@@ -96,7 +96,7 @@ func offsetForTime(l *Log, segments []*segment.Segment, ms, start, bound int64) 
 func (l *Log) MaxTimestamp(i Isolation) (found TimeOffset, err error) {
 	bound := l.visibleEnd(i)
 	err = l.withView(func(v *view) error {
-		found, err = maxTimestamp(l, v.segments, l.front.logStart.Load(), bound)
+		found, err = l.maxTimestamp(v.segments, l.front.logStart.Load(), bound)
 		return err
 	})
 	if _, e := l.checkSearch(noTimeOffset, bound, err); e != nil {
@@ -105,7 +105,7 @@ func (l *Log) MaxTimestamp(i Isolation) (found TimeOffset, err error) {
 	return found, nil
 }
 
-func maxTimestamp(l *Log, segments []*segment.Segment, start, bound int64) (TimeOffset, error) {
+func (l *Log) maxTimestamp(segments []*segment.Segment, start, bound int64) (TimeOffset, error) {
 	best, in := int64(-1), (*segment.Segment)(nil)
 	for _, s := range segments {
 		times, err := s.Times()
@@ -122,21 +122,21 @@ func maxTimestamp(l *Log, segments []*segment.Segment, start, bound int64) (Time
 	// Records before the log start do not count, so the greatest timestamp can differ
 	// from that in the index.
 	if in.Base < start {
-		return maxTimestampSince(l, segments, start, bound)
+		return l.maxTimestampSince(segments, start, bound)
 	}
-	found, err := searchTime(l, in, start, func(*segment.Handle) int64 { return 0 }, func(t int64) bool { return t >= best })
+	found, err := l.searchTime(in, start, func(*segment.Handle) int64 { return 0 }, func(t int64) bool { return t >= best })
 	if err != nil || found.Offset >= bound {
 		return noTimeOffset, err
 	}
 	if found.Offset < 0 { // compaction has left only the header of that batch
-		return maxTimestampSince(l, segments, start, bound)
+		return l.maxTimestampSince(segments, start, bound)
 	}
 	return found, nil
 }
 
 // maxTimestampSince scans each segment whose index has a greater timestamp than the records
 // before it, from the log start on.
-func maxTimestampSince(l *Log, segments []*segment.Segment, start, bound int64) (TimeOffset, error) {
+func (l *Log) maxTimestampSince(segments []*segment.Segment, start, bound int64) (TimeOffset, error) {
 	best := noTimeOffset
 	for _, s := range segments {
 		times, err := s.Times()
@@ -146,7 +146,7 @@ func maxTimestampSince(l *Log, segments []*segment.Segment, start, bound int64) 
 		if times.Max.Timestamp <= best.Timestamp {
 			continue
 		}
-		if best, err = greatestTime(l, s, start, best); err != nil {
+		if best, err = l.greatestTime(s, start, best); err != nil {
 			return noTimeOffset, err
 		}
 	}
@@ -158,7 +158,7 @@ func maxTimestampSince(l *Log, segments []*segment.Segment, start, bound int64) 
 
 // greatestTime returns the first record of a segment with its greatest timestamp, from start on, or
 // best if none is greater.
-func greatestTime(l *Log, s *segment.Segment, start int64, best TimeOffset) (TimeOffset, error) {
+func (l *Log) greatestTime(s *segment.Segment, start int64, best TimeOffset) (TimeOffset, error) {
 	h, err := s.Acquire()
 	if err != nil {
 		return noTimeOffset, err
@@ -181,7 +181,7 @@ func greatestTime(l *Log, s *segment.Segment, start int64, best TimeOffset) (Tim
 
 // searchTime scans a segment from the position that from returns, and returns the first
 // record at or after start whose timestamp matches.
-func searchTime(l *Log, s *segment.Segment, start int64, from func(*segment.Handle) int64, match func(int64) bool) (TimeOffset, error) {
+func (l *Log) searchTime(s *segment.Segment, start int64, from func(*segment.Handle) int64, match func(int64) bool) (TimeOffset, error) {
 	h, err := s.Acquire()
 	if err != nil {
 		return noTimeOffset, err

@@ -15,22 +15,22 @@ import (
 // starts from committed entries only.
 
 // refuseInCluster returns an error if the log is that of a member: only entries may change it.
-func refuseInCluster(l *Log, deed string) error {
+func (l *Log) refuseInCluster(op string) error {
 	if l.o.role == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %s %s: the log is one of several copies in a cluster", ErrOwned, deed, l.o.Partition)
+	return fmt.Errorf("%w: %s %s: the log is one of several copies in a cluster", ErrOwned, op, l.o.Partition)
 }
 
 // admitOwn returns why a member may not append the batch, or nil. State topics count as no data,
 // because consumers and transactions must go on while the devices are full.
-func admitOwn(l *Log, r *request) error {
+func (l *Log) admitOwn(r *request) error {
 	return l.o.role.Admit(r.reserve == ReserveNone && !l.o.Partition.Internal())
 }
 
 // isBacklogged reports whether an append that was not to wait must wait for its commit all the same.
 // Large batches take no write buffer, so nothing else keeps them from outrunning the quorum.
-func isBacklogged(l *Log, size int) bool {
+func (l *Log) isBacklogged(size int) bool {
 	return size > wal.LargeBytes && l.o.role != nil && l.o.role.Backlog(size)
 }
 
@@ -104,7 +104,7 @@ func nextPart(raw []byte, end, segmentBytes int64) (part, rest []byte, err error
 
 // roomForRunLocked is makeRoomLocked for the batches of a replica. Committed ones cannot be
 // refused: they may exceed a segment size that was lowered since, and may use up the disk.
-func roomForRunLocked(l *Log, h batch.Header, run *replicaRun, now int64) error {
+func (l *Log) roomForRunLocked(h batch.Header, run *replicaRun, now int64) error {
 	if !run.committed {
 		return l.makeRoomLocked(&h, now, ReserveNone)
 	}

@@ -13,7 +13,6 @@ import (
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log/storage"
@@ -110,14 +109,14 @@ type Points = storage.Points
 // Checkpoints makes the points of a partition durable. Package catalog implements it.
 type Checkpoints interface {
 	// Record returns when the points are durable.
-	Record(ctx context.Context, p topic.Partition, points Points) error
+	Record(ctx context.Context, p storage.TopicPartition, points Points) error
 }
 
 // Options configure a log when it is opened.
 type Options struct {
 	FS        vfs.FS
 	Dir       string // of the partition
-	Partition topic.Partition
+	Partition storage.TopicPartition
 	Config    Config
 
 	Clean  bool   // the log was closed cleanly: all of it is on the disk

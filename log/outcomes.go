@@ -28,7 +28,7 @@ func (l *Log) addAborted(f *Fetched, v *view, i int) (err error) {
 	s := v.segments[i]
 	known := s.Outcomes.Load()
 	if known == nil || known.Until < f.next {
-		if f.Aborted, err = aborted(f.Aborted[:0], v.segments[i:], f.from, f.next); err != nil || !isUnchecked(l, s, f.from) {
+		if f.Aborted, err = aborted(f.Aborted[:0], v.segments[i:], f.from, f.next); err != nil || !l.isUnchecked(s, f.from) {
 			return err
 		}
 		if agree, err := l.outcomesIndexed(f, v, i); agree || err != nil {
@@ -52,7 +52,7 @@ func (l *Log) addAborted(f *Fetched, v *view, i int) (err error) {
 
 // isUnchecked reports whether the index entries for the records of a segment from an offset on must
 // be compared with the log.
-func isUnchecked(l *Log, s *segment.Segment, from int64) bool {
+func (l *Log) isUnchecked(s *segment.Segment, from int64) bool {
 	return from < l.opening.end && s.Outcomes.Load() != nil
 }
 
@@ -106,7 +106,7 @@ func (l *Log) outcomes(v *view, i int, upper int64, f Frontiers) (*segment.Outco
 			gap := l.checkGap(v, j, w.next)
 			if _, ok := errors.AsType[*CorruptionError](gap); ok {
 				w.damaged = true
-				w.giveUp(readFailed(l, w.next, gap))
+				w.giveUp(l.readFailed(w.next, gap))
 			} else if gap != nil {
 				return nil, gap
 			}
@@ -147,7 +147,7 @@ func (w *outcomeWalk) segment(s *segment.Segment) error {
 	}
 	walk := batchWalk{log: w.l, checksums: true, skips: func(damage *CorruptionError) bool {
 		if w.continues(w.next) {
-			_ = readFailed(w.l, w.next, damage) // this reader does not need those batches
+			_ = w.l.readFailed(w.next, damage) // this reader does not need those batches
 			w.damaged = true
 			w.loseMarker(h, damage)
 			w.giveUp(nil)

@@ -76,9 +76,9 @@ func (l *Log) SetConfig(c Config) {
 	}
 }
 
-// foreign returns an error if programs must not append to the log. A record in a state topic
+// checkNotInternalTopic returns an error if programs must not append to the log. A record in a state topic
 // that was not written by Transactions or Groups makes the whole partition unreadable.
-func (l *Log) foreign() error {
+func (l *Log) checkNotInternalTopic() error {
 	if l.o.Owned && l.o.Partition.Internal() {
 		return fmt.Errorf("%w: %s is written by Transactions and Groups only", storage.ErrInternalTopic, l.o.Partition.Topic)
 	}
@@ -86,7 +86,7 @@ func (l *Log) foreign() error {
 }
 
 // storeOnly returns ErrOwned if the log is that of a store.
-func storeOnly(l *Log) error {
+func (l *Log) storeOnly() error {
 	if l.o.Store.Fits() {
 		return ErrOwned
 	}
@@ -95,9 +95,9 @@ func storeOnly(l *Log) error {
 
 // stateOfStore returns ErrInternalTopic if the log is that of a store's state topic. The
 // coordinator and the groups have its content in memory, so only they may change it.
-func stateOfStore(l *Log) error {
+func (l *Log) stateOfStore() error {
 	if l.o.Store.Fits() {
-		return l.foreign()
+		return l.checkNotInternalTopic()
 	}
 	return nil
 }

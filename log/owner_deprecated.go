@@ -22,7 +22,7 @@ func Own(l *Log, _ struct{}) Owner { return Owner{l} }
 
 // do calls f unless the log is that of a store.
 func (o Owner) do(f func(held) error) error {
-	if err := storeOnly(o.Log); err != nil {
+	if err := o.Log.storeOnly(); err != nil {
 		return err
 	}
 	return f(held{o.Log})
@@ -36,7 +36,7 @@ func (o Owner) Append(ctx context.Context, b batch.Batch, options AppendOptions)
 
 // AppendTo does the same as Append, and stores the result in *a.
 func (o Owner) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options *AppendOptions, _ owner.Built) error {
-	if err := stateOfStore(o.Log); err != nil {
+	if err := o.Log.stateOfStore(); err != nil {
 		return err
 	}
 	return o.appendBatch(ctx, a, b, options, false)
@@ -44,7 +44,7 @@ func (o Owner) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options
 
 // Close does the same as Log.Close.
 func (o Owner) Close(ctx context.Context) (Points, error) {
-	if err := storeOnly(o.Log); err != nil {
+	if err := o.Log.storeOnly(); err != nil {
 		return Points{}, err
 	}
 	return o.shut(ctx)
@@ -58,14 +58,14 @@ func (o Owner) Unseat() error { return o.do(held.Unseat) }
 
 // StopAppends does the same as Log.StopAppends.
 func (o Owner) StopAppends() {
-	if storeOnly(o.Log) == nil {
+	if o.Log.storeOnly() == nil {
 		held{o.Log}.StopAppends()
 	}
 }
 
 // SetConfig does the same as Log.SetConfig.
 func (o Owner) SetConfig(c Config) {
-	if storeOnly(o.Log) == nil {
+	if o.Log.storeOnly() == nil {
 		o.setConfig(c)
 	}
 }
@@ -78,7 +78,7 @@ func (o Owner) Freeze(ctx context.Context) error {
 
 // Thaw ends a Freeze.
 func (o Owner) Thaw() {
-	if storeOnly(o.Log) == nil {
+	if o.Log.storeOnly() == nil {
 		o.thaw()
 	}
 }
@@ -94,7 +94,7 @@ func (o Owner) Frozen() bool { return held{o.Log}.Frozen() }
 // snapshots, unless the disk is full. For the log of a store Copy.Write returns ErrOwned: use
 // Store.Snapshot.
 func (o Owner) BeginCopy() *Copy {
-	if err := storeOnly(o.Log); err != nil {
+	if err := o.Log.storeOnly(); err != nil {
 		return &Copy{log: o.Log, refused: err}
 	}
 	return o.beginCopy()
@@ -108,7 +108,7 @@ func (o Owner) Refusals() producerstate.Refusals { return held{o.Log}.Refusals()
 // time since a fixed moment, and above 0. A wait counts from the first call that saw it. A store
 // reports that itself, with EventStalled.
 func (o Owner) Stalled(now time.Duration) (on WaitsFor, since time.Duration) {
-	if storeOnly(o.Log) != nil {
+	if o.Log.storeOnly() != nil {
 		return WaitsForNothing, now
 	}
 	return held{o.Log}.Stalled(now)

@@ -68,7 +68,7 @@ func (l *Log) Read(offset int64, o ReadOptions) (*Fetched, error) {
 		// If the log was truncated meanwhile, the bytes read there may be anything. Only
 		// replicas read that far; for others the lookup may have gone a little farther.
 		if !e.ended() || err == nil && !o.Replica {
-			return f, readFailed(l, offset, err)
+			return f, l.readFailed(offset, err)
 		}
 		if f != nil {
 			f.Close()
@@ -107,7 +107,7 @@ func (l *Log) read(offset int64, o ReadOptions) (*Fetched, error) {
 		return nil, err
 	}
 	if f.window != nil {
-		f.life, f.member, f.settled = &l.life, l.o.role != nil, isSettled(l, f.next)
+		f.life, f.member, f.settled = &l.life, l.o.role != nil, l.isSettled(f.next)
 	}
 	l.metrics.reads.Add(1)
 	l.metrics.readBytes.Add(int64(len(f.bytes)))
@@ -203,7 +203,7 @@ func (l *Log) Aborted(from, upper int64) (found []index.AbortedTxn, err error) {
 	f := l.Frontiers()
 	err = l.withView(func(v *view) error {
 		i := max(v.find(from), 0)
-		if from >= upper || !slices.ContainsFunc(v.segments[i:], func(s *segment.Segment) bool { return s.Base < upper && isUnchecked(l, s, from) }) {
+		if from >= upper || !slices.ContainsFunc(v.segments[i:], func(s *segment.Segment) bool { return s.Base < upper && l.isUnchecked(s, from) }) {
 			found, err = aborted(nil, v.segments[i:], from, upper)
 			return err
 		}
@@ -213,11 +213,11 @@ func (l *Log) Aborted(from, upper int64) (found []index.AbortedTxn, err error) {
 		}
 		return err
 	})
-	return found, readFailed(l, from, err)
+	return found, l.readFailed(from, err)
 }
 
 // indexedAborted is Aborted without the comparison with the log, for a caller that makes it.
-func indexedAborted(l *Log, from, upper int64) (found []index.AbortedTxn, err error) {
+func (l *Log) indexedAborted(from, upper int64) (found []index.AbortedTxn, err error) {
 	err = l.withView(func(v *view) error {
 		found, err = aborted(nil, v.segments[max(v.find(from), 0):], from, upper)
 		return err

@@ -13,7 +13,7 @@ import (
 // readFailed returns the error that a reader gets for a failed read at an offset, or -1 if that is
 // unknown. In a cluster it also reports the failure to the node, which repairs damage from a peer.
 // Otherwise it reports damage to the operator. It returns nil for nil.
-func readFailed(l *Log, offset int64, err error) error {
+func (l *Log) readFailed(offset int64, err error) error {
 	if err == nil || l.life.is(stageClosed) {
 		return err
 	}

@@ -11,12 +11,13 @@ import (
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/log/internal/epochs"
 )
 
 // segmentReader reads whole batches of one segment.
 type segmentReader struct {
 	f        *Fetched
-	epochs   *epochCache
+	epochs   *epochs.Cache
 	s        *segment.Segment
 	h        *segment.Handle
 	size     int64
@@ -46,8 +47,8 @@ func (l *Log) readSegment(f *Fetched, v *view, i int, bound int64, o ReadOptions
 		return false, err
 	}
 	r := segmentReader{f: f, epochs: &l.epochs, s: s, h: h, size: s.Size(), foreign: l.o.ReadOnly, bound: bound, o: o, lastPos: -1}
-	r.txns = o.Isolation == ReadCommitted && isUnchecked(l, s, f.from)
-	r.tiered = !o.Replica && l.gaps.tier.on.Load()
+	r.txns = o.Isolation == ReadCommitted && l.isUnchecked(s, f.from)
+	r.tiered = !o.Replica && l.tier.on.Load()
 	r.sequence = segment.NewSequence(h.File, s.Base, r.size, -1, l.gapless())
 	if i+1 < len(v.segments) {
 		r.sequence.Until = v.segments[i+1].Base
@@ -151,12 +152,12 @@ func (r *segmentReader) follow(b batch.Batch, pos int64, rest []byte) error {
 // batch contradicts them in the same way, the cache is wrong.
 func (r *segmentReader) checkEpoch(b batch.Batch, pos int64, rest []byte) error {
 	epoch := b.LeaderEpoch()
-	r.epoch, r.epochTo = r.epochs.at(b.LastOffset())
+	r.epoch, r.epochTo = r.epochs.At(b.LastOffset())
 	if epoch == batch.None || epoch == r.epoch.Epoch {
 		return nil
 	}
 	if r.epoch.Epoch == batch.None { // the known epochs begin later, and epochs never decrease
-		if next, _ := r.epochs.at(r.epochTo); next.Epoch != batch.None && epoch > next.Epoch {
+		if next, _ := r.epochs.At(r.epochTo); next.Epoch != batch.None && epoch > next.Epoch {
 			return fmt.Errorf("%w: the batch has %d, epoch %d began after it", ErrStaleLeaderEpoch, epoch, next.Epoch)
 		}
 		return nil
@@ -166,7 +167,7 @@ func (r *segmentReader) checkEpoch(b batch.Batch, pos int64, rest []byte) error 
 		return err
 	}
 	if after != nil && after.LeaderEpoch() == epoch {
-		if known, _ := r.epochs.at(after.LastOffset()); known.Epoch != epoch {
+		if known, _ := r.epochs.At(after.LastOffset()); known.Epoch != epoch {
 			return nil
 		}
 	}

@@ -12,14 +12,14 @@ import (
 // isSettled reports whether the files stay as they are below an offset, also when the log is opened
 // again: recovery cuts only above the recorded point. A replica can be truncated below it, and so can
 // the files of another process.
-func isSettled(l *Log, offset int64) bool {
+func (l *Log) isSettled(offset int64) bool {
 	return !l.o.ReadOnly && !l.o.Replicated && offset <= l.recorded.Load()
 }
 
 // Recorded is called when the points of a checkpoint are durable.
 func (h held) Recorded(p Points) {
 	h.log.recorded.Store(p.RecoveryPoint)
-	h.log.gaps.tier.listed.Store(p.Listed)
+	h.log.tier.listed.Store(p.Listed)
 }
 
 // CanSendFile reports whether SendFile may succeed. It requires that the batches were read in place

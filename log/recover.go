@@ -60,7 +60,7 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 	l := p.log
 	r := Recovery{Unclean: !l.o.Clean}
 	p.checkIdle()
-	l.opening.behind = p.pace == paceBehind
+	l.opening.behind = p.pace == deferData
 	steps := []func() error{
 		p.writePieces,
 		p.finishSwaps,
@@ -92,7 +92,7 @@ func (p *loader) writePieces() error {
 	if p.wrote || l.o.Clean || len(p.source.Pieces) == 0 {
 		return nil
 	}
-	written, err := p.source.WritePieces(p.pieces, logscan.WriteOptions{Missing: l.level() == DurabilityOS && !l.o.Journaled, Unsynced: p.pace == paceBehind})
+	written, err := p.source.WritePieces(p.pieces, logscan.WriteOptions{Missing: l.level() == DurabilityOS && !l.o.Journaled, Unsynced: p.pace == deferData})
 	if err == nil {
 		l.o.FS, l.env.FS, p.pieces, p.wrote = p.source.FS, p.source.FS, written, true
 	}
@@ -126,7 +126,7 @@ func (p *loader) applyCuts(r *Recovery) error {
 	if err := p.saveCuts(r); err != nil {
 		return err
 	}
-	if len(p.plan.Cuts) > 0 && (p.pace == paceFull || len(r.CutFiles) > 0) {
+	if len(p.plan.Cuts) > 0 && (p.pace == syncAll || len(r.CutFiles) > 0) {
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
 			return err
 		}
@@ -159,7 +159,7 @@ func (p *loader) truncateFile(path string, size int64) error {
 		return err
 	}
 	err = f.Truncate(size)
-	if err == nil && p.pace == paceFull { // otherwise no batch is cut, and what comes back is cut again
+	if err == nil && p.pace == syncAll { // otherwise no batch is cut, and what comes back is cut again
 		err = f.Sync()
 	}
 	return errors.Join(err, f.Close())
@@ -174,7 +174,7 @@ func (p *loader) reopenWalked() error {
 	c := l.config.Load()
 	loaded, sealed := l.view.Load().segments, len(p.plan.Sealed)
 	segments, open := loaded[:sealed:sealed], segment.Continue
-	if p.pace == paceQuiet {
+	if p.pace == deferMetadata {
 		open = segment.ContinueLater
 	}
 	for i := range p.plan.Walked {
@@ -192,7 +192,7 @@ func (p *loader) reopenWalked() error {
 		switch {
 		case i == len(p.plan.Walked)-1:
 			l.active = s
-		case p.pace == paceBehind: // as if it had just been rolled
+		case p.pace == deferData: // as if it had just been rolled
 			l.sealing = append(l.sealing, sealing{segment: s, end: p.plan.Walked[i+1].Files.Base})
 			l.unsealed.Add(1)
 		default:
@@ -227,7 +227,7 @@ func (l *Log) repairIndexes() error {
 			return err
 		}
 		if repaired {
-			l.dirUnsync.Store(true)
+			l.unsyncedNames.Store(true)
 		}
 	}
 	return nil
@@ -243,13 +243,13 @@ func (p *loader) dropSnapshots() error {
 	}
 	for _, at := range p.plan.Listing.Snapshots {
 		if at <= end && !bad[at] {
-			l.snapshots.offsets = append(l.snapshots.offsets, at)
+			l.snapshots.Found(at)
 			continue
 		}
-		if err := l.snapshots.remove(at); err != nil {
+		if err := l.snapshots.Remove(at); err != nil {
 			return err
 		}
-		l.dirUnsync.Store(true)
+		l.unsyncedNames.Store(true)
 	}
 	return nil
 }
@@ -261,16 +261,16 @@ func (p *loader) makeDurable() error {
 	if p.isNew() {
 		l.opening.asLeft = true
 		if p.idle {
-			l.dirUnsync.Store(true)
+			l.unsyncedNames.Store(true)
 		}
-		if p.pace == paceQuiet {
+		if p.pace == deferMetadata {
 			l.opening.unindexed = p.lacksIndexes()
-			l.dirUnsync.Store(false)
-			l.postponed.unsettle(debts{length: !l.o.Clean})
+			l.unsyncedNames.Store(false)
+			l.postponed.unsettle(deferredSyncs{length: !l.o.Clean})
 			return nil
 		}
 		if p.lacksIndexes() {
-			l.dirUnsync.Store(true)
+			l.unsyncedNames.Store(true)
 			if err := l.active.CreateIndexes(); err != nil {
 				return err
 			}
@@ -278,7 +278,7 @@ func (p *loader) makeDurable() error {
 		return l.syncNames()
 	}
 	l.opening.asLeft = p.isAsLeft()
-	if p.pace != paceFull {
+	if p.pace != syncAll {
 		return p.deferSyncs()
 	}
 	if p.needsTimeSync() {
@@ -288,11 +288,11 @@ func (p *loader) makeDurable() error {
 	}
 	// Write the corrected epochs: wrong entries of the file would be used again once the log
 	// has grown past them.
-	if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {
+	if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
 		return err
 	}
 	if !l.o.Clean {
-		l.dirUnsync.Store(true)
+		l.unsyncedNames.Store(true)
 	}
 	if !l.o.Clean && !p.idle {
 		if err := l.active.FlushIndexes(); err != nil {
@@ -314,7 +314,7 @@ func (p *loader) lacksIndexes() bool {
 
 // syncNames makes the names of new files durable.
 func (l *Log) syncNames() error {
-	if !l.dirUnsync.Swap(false) {
+	if !l.unsyncedNames.Swap(false) {
 		return nil
 	}
 	return l.o.FS.SyncDir(l.o.Dir)
@@ -324,14 +324,14 @@ func (l *Log) syncNames() error {
 // leader epochs that says otherwise must be corrected.
 func (p *loader) isNew() bool {
 	l := p.log
-	return (l.o.Clean || p.idle) && l.opening.end == 0 && (p.plan.Epochs.Err != nil || !l.epochs.isDirty()) && l.table.Len()+len(l.epochs.known())+len(p.events)+len(p.plan.Cuts) == 0
+	return (l.o.Clean || p.idle) && l.opening.end == 0 && (p.plan.Epochs.Err != nil || !l.epochs.IsDirty()) && l.table.Len()+len(l.epochs.Known())+len(p.events)+len(p.plan.Cuts) == 0
 }
 
 // isAsLeft reports whether all files are there and complete, as a clean stop left them, and
 // recovery has changed nothing.
 func (p *loader) isAsLeft() bool {
 	l := p.log
-	if !l.o.Clean && !p.hasClosedIndexes() || l.dirUnsync.Load() || l.epochs.isDirty() || len(p.events)+len(p.plan.Cuts)+len(p.plan.Walked) != 1 {
+	if !l.o.Clean && !p.hasClosedIndexes() || l.unsyncedNames.Load() || l.epochs.IsDirty() || len(p.events)+len(p.plan.Cuts)+len(p.plan.Walked) != 1 {
 		return false
 	}
 	active := &p.plan.Walked[0].Files
@@ -342,7 +342,7 @@ func (p *loader) isAsLeft() bool {
 		return false
 	}
 	end := l.front.logEnd.Load()
-	return slices.Contains(l.snapshots.offsets, end) || end == 0 && l.table.Len() == 0
+	return slices.Contains(l.snapshots.Offsets(), end) || end == 0 && l.table.Len() == 0
 }
 
 // isUntouched reports whether the files are still as the last clean stop left them, or as those
@@ -351,6 +351,6 @@ func (l *Log) isUntouched() bool {
 	extended := l.active.EndGrowth()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return l.opening.asLeft && l.appends == 0 && !l.prepared && !l.dirUnsync.Load() && !extended && l.front.logEnd.Load() == l.opening.end && l.front.logStart.Load() == l.opening.start &&
-		(len(l.epochs.known()) == 0 || !l.epochs.isDirty())
+	return l.opening.asLeft && l.appends == 0 && !l.prepared && !l.unsyncedNames.Load() && !extended && l.front.logEnd.Load() == l.opening.end && l.front.logStart.Load() == l.opening.start &&
+		(len(l.epochs.Known()) == 0 || !l.epochs.IsDirty())
 }

@@ -18,15 +18,15 @@ import (
 type pace uint8
 
 const (
-	// paceFull: the log is durable when Recover returns, unless the disk is full.
-	paceFull pace = iota
-	// paceQuiet: the log ends at its recovery point, so its batches are on the disk. The length
+	// syncAll: the log is durable when Recover returns, unless the disk is full.
+	syncAll pace = iota
+	// deferMetadata: the log ends at its recovery point, so its batches are on the disk. The length
 	// of its segment and its names may not be; it is unsettled until they are synced.
-	paceQuiet
-	// paceBehind: the log is at DurabilityOS, and the page cache has outlived its process. It
+	deferMetadata
+	// deferData: the log is at DurabilityOS, and the page cache has outlived its process. It
 	// continues as if that had gone on: the recovery point stays, and so does the durable frontier,
 	// until a checkpoint or a caller has written the rest again and synced it.
-	paceBehind
+	deferData
 )
 
 // Defer lets Recover leave syncs for later. The store calls it before WritePieces. served is set
@@ -49,9 +49,9 @@ func (p *loader) choosePace(served, sameBoot bool) pace {
 	o, plan := &p.log.o, p.plan
 	if o.Clean {
 		if len(plan.Walked) == 0 && plan.Offset == 0 { // a new log
-			return paceQuiet
+			return deferMetadata
 		}
-		return paceFull
+		return syncAll
 	}
 	atOS := p.log.level() == DurabilityOS && !o.Journaled
 	// Only a replica is truncated at DurabilityOS, and no truncation with a Backing leaves the
@@ -62,27 +62,27 @@ func (p *loader) choosePace(served, sameBoot bool) pace {
 		safe = o.Backing != nil && p.log.level() == DurabilityFsync
 	}
 	if o.Replicated || !safe {
-		return paceFull
+		return syncAll
 	}
 	if plan.Emptied || plan.PointBeyond || slices.ContainsFunc(plan.Cuts, func(c logscan.Cut) bool { return c.ValidAfter || c.Whole }) {
-		return paceFull
+		return syncAll
 	}
 	torn := slices.ContainsFunc(plan.Cuts, func(c logscan.Cut) bool { return !c.Zeros })
 	if plan.Offset == o.Points.RecoveryPoint && len(plan.Walked) == 1 && len(p.pieces)+len(p.events) == 0 && !torn {
-		return paceQuiet
+		return deferMetadata
 	}
 	// What the coordinators do at an opening builds on what they find in the state topics.
 	if atOS && sameBoot && !o.Partition.Internal() && len(plan.Walked) > 0 {
-		return paceBehind
+		return deferData
 	}
-	return paceFull
+	return syncAll
 }
 
-// deferSyncs ends a recovery that is not at paceFull.
+// deferSyncs ends a recovery that is not at syncAll.
 func (p *loader) deferSyncs() error {
 	l := p.log
 	if p.epochsWrong() {
-		if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {
+		if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
 			return err
 		}
 	}
@@ -92,46 +92,46 @@ func (p *loader) deferSyncs() error {
 	if !p.idle { // the files may have entries of batches that are lost: no checkpoint may leave them
 		l.indexed[l.active.Base] = -indexLagMax
 	}
-	if p.pace == paceBehind {
-		l.dirUnsync.Store(true)
+	if p.pace == deferData {
+		l.unsyncedNames.Store(true)
 		return nil
 	}
-	l.postponed.unsettle(debts{length: true, timeIndex: p.needsTimeSync()})
+	l.postponed.unsettle(deferredSyncs{length: true, timeIndex: p.needsTimeSync()})
 	return nil
 }
 
 // epochsWrong reports whether the file of leader epochs has something that the log has not. What
 // it only lacks is learned from the batches again.
 func (p *loader) epochsWrong() bool {
-	f, known := &p.plan.Epochs, p.log.epochs.stored()
+	f, known := &p.plan.Epochs, p.log.epochs.Stored()
 	if f.Refused != nil || f.Err != nil && !errors.Is(f.Err, fs.ErrNotExist) {
 		return true
 	}
-	return len(f.Entries) > len(known) || !slices.Equal(f.Entries, known[:len(f.Entries)]) || p.pace == paceQuiet
+	return len(f.Entries) > len(known) || !slices.Equal(f.Entries, known[:len(f.Entries)]) || p.pace == deferMetadata
 }
 
-// debts has what has to be synced of an unsettled log, beside its directory.
-type debts struct {
+// deferredSyncs has what has to be synced of an unsettled log, beside its directory.
+type deferredSyncs struct {
 	length    bool // of the active segment
 	timeIndex bool // of the active segment
 }
 
-// unsettle records debts.
-func (p *postponed) unsettle(d debts) {
-	p.debts = d
+// unsettle records syncs for later.
+func (p *postponed) unsettle(d deferredSyncs) {
+	p.deferredSyncs = d
 	p.unsettled.Store(true)
 }
 
-// settle pays the debts of l, if it has any. The caller must hold maintainMu.
-func (p *postponed) settle(l *Log) error {
-	if !p.unsettled.Load() {
+// runDeferredSyncs makes the syncs that recovery has left, if any. The caller must hold maintainMu.
+func (l *Log) runDeferredSyncs() error {
+	if !l.postponed.unsettled.Load() {
 		return nil
 	}
-	active, err := p.rewriteLength(l)
-	if err == nil && p.debts.length {
+	active, err := l.rewriteLength()
+	if err == nil && l.postponed.deferredSyncs.length {
 		err = syncFile(l.o.FS, active.Path(segment.KindLog))
 	}
-	if err == nil && p.debts.timeIndex {
+	if err == nil && l.postponed.deferredSyncs.timeIndex {
 		err = rewriteLastTime(l.o.FS, active, true)
 	}
 	if err == nil {
@@ -140,17 +140,17 @@ func (p *postponed) settle(l *Log) error {
 	if err != nil {
 		return l.unwritten("sync", segment.NoSpace(err))
 	}
-	p.unsettled.Store(false)
-	p.vouch(l)
+	l.postponed.unsettled.Store(false)
+	l.advanceDurable()
 	return nil
 }
 
 // rewriteLength sets the length of the active segment again, if that is owed, and returns the
 // segment. One that was rolled meanwhile is synced when it is sealed.
-func (p *postponed) rewriteLength(l *Log) (*segment.Segment, error) {
+func (l *Log) rewriteLength() (*segment.Segment, error) {
 	segments := l.view.Load().segments
 	active := segments[len(segments)-1]
-	if !p.debts.length {
+	if !l.postponed.deferredSyncs.length {
 		return active, nil
 	}
 	f, err := l.o.FS.OpenFile(active.Path(segment.KindLog), os.O_RDWR, 0)
@@ -198,11 +198,11 @@ func syncFile(fsys vfs.FS, path string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// vouch moves the durable frontier to what is synced in the files of l, unless recovery has left
+// advanceDurable moves the durable frontier to what is synced in the files of l, unless recovery has left
 // something that this does not cover. Flushes call it too, so whichever ends last moves it.
-func (p *postponed) vouch(l *Log) {
-	if !p.isOwed() {
-		l.front.flushed(l.filed.Load())
+func (l *Log) advanceDurable() {
+	if !l.postponed.isOwed() {
+		l.front.flushed(l.syncedOffset.Load())
 	}
 }
 
@@ -217,15 +217,15 @@ func (h held) Unsettled() bool { return h.log.postponed.unsettled.Load() }
 
 // Settle makes these syncs. An I/O error disables appends.
 func (h held) Settle(ctx context.Context) error {
-	return h.log.postponed.locked(ctx, h.log, func() error { return h.log.postponed.settle(h.log) })
+	return h.log.withMaintainLock(ctx, h.log.runDeferredSyncs)
 }
 
 // BeginSettling prepares the log for a vfs.SyncAll of its directory, which it returns. After an
 // error, also of that call, use Settle.
 func (h held) BeginSettling(ctx context.Context) (dir string, err error) {
-	return h.log.o.Dir, h.log.postponed.locked(ctx, h.log, func() error {
-		active, err := h.log.postponed.rewriteLength(h.log)
-		if err == nil && h.log.postponed.debts.timeIndex {
+	return h.log.o.Dir, h.log.withMaintainLock(ctx, func() error {
+		active, err := h.log.rewriteLength()
+		if err == nil && h.log.postponed.deferredSyncs.timeIndex {
 			err = rewriteLastTime(h.log.o.FS, active, false)
 		}
 		return err
@@ -234,16 +234,16 @@ func (h held) BeginSettling(ctx context.Context) (dir string, err error) {
 
 // Settled records that the directory was synced after BeginSettling.
 func (h held) Settled(ctx context.Context) error {
-	return h.log.postponed.locked(ctx, h.log, func() error {
+	return h.log.withMaintainLock(ctx, func() error {
 		h.log.postponed.unsettled.Store(false)
-		h.log.postponed.vouch(h.log)
+		h.log.advanceDurable()
 		return nil
 	})
 }
 
-// locked calls do with maintainMu held, unless l is closed or has failed: a sync that failed is
+// withMaintainLock calls do with maintainMu held, unless l is closed or has failed: a sync that failed is
 // not repeated.
-func (p *postponed) locked(ctx context.Context, l *Log, do func() error) error {
+func (l *Log) withMaintainLock(ctx context.Context, do func() error) error {
 	if err := wait.Lock(ctx, &l.maintainMu); err != nil {
 		return err
 	}

@@ -17,27 +17,27 @@ func (l *Log) refusalsNow() producerstate.Refusals {
 	return l.refusals.Clone()
 }
 
-// refuse records a batch that is not in the log, if its producer will send it again. It returns
+// rememberRejected records a batch that is not in the log, if its producer will send it again. It returns
 // err.
-func (l *Log) refuse(r *request, err error) error {
+func (l *Log) rememberRejected(r *request, err error) error {
 	if r.header.Size != 0 && isRetried(err) {
 		l.appendMu.Lock()
-		l.refusedLocked(&r.header, l.coarse())
+		l.rememberRejectedLocked(&r.header, l.coarse())
 		l.appendMu.Unlock()
 	}
 	return err
 }
 
-// doubt records a batch whose outcome is unknown: the log that replaces this one may not have
+// rememberUncertain records a batch whose outcome is unknown: the log that replaces this one may not have
 // it.
-func (l *Log) doubt(r *request) {
+func (l *Log) rememberUncertain(r *request) {
 	l.appendMu.Lock()
 	l.refusals.Add(&r.header, r.now)
 	l.appendMu.Unlock()
 }
 
-// refusedLocked records a batch if the log does not know its producer yet.
-func (l *Log) refusedLocked(h *batch.Header, now int64) {
+// rememberRejectedLocked records a batch if the log does not know its producer yet.
+func (l *Log) rememberRejectedLocked(h *batch.Header, now int64) {
 	if _, known := l.table.Info(h.Producer.ID); !known {
 		l.refusals.Add(h, now)
 	}

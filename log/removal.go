@@ -22,7 +22,7 @@ func (r *removal) show(start int64) {
 	if l := r.log; start > l.front.logStart.Load() {
 		l.front.setStart(start)
 		l.front.wake()
-		l.o.Workers.noteRemoval(l)
+		l.noteRemoval()
 	}
 }
 
@@ -105,7 +105,7 @@ func (r *removal) coveredBySnapshots(n int) int {
 	l := r.log
 	v, last := l.view.Load(), l.truncatedFrom()
 	for ; n > 0; n-- {
-		for _, at := range l.snapshots.offsets {
+		for _, at := range l.snapshots.Offsets() {
 			if at >= v.segments[n].Base && at <= last {
 				return n
 			}

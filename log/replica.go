@@ -26,7 +26,7 @@ type ReplicaOptions struct {
 // all batches are appended or none. Only an I/O error or a crash can leave the first ones
 // in the log, each complete. For a state topic of a store it returns ErrInternalTopic.
 func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (Appended, error) {
-	if err := cmp.Or(stateOfStore(l), refuseInCluster(l, "append a replica's batches to")); err != nil {
+	if err := cmp.Or(l.stateOfStore(), l.refuseInCluster("append a replica's batches to")); err != nil {
 		return Appended{}, err
 	}
 	if err := l.admit(ctx); err != nil {
@@ -61,7 +61,7 @@ func (l *Log) appendRun(ctx context.Context, raw []byte, run *replicaRun, noWait
 		again, err = l.again(ctx, err)
 	}
 	if err != nil {
-		return Appended{}, l.refused(err)
+		return Appended{}, l.reportError(err)
 	}
 	if l.o.Files.Crowded() {
 		l.o.Files.CloseSome()
@@ -128,7 +128,7 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 	if run.BaseOffset < end || run.BaseOffset > end && l.gapless() {
 		return fmt.Errorf("%w: offset %d, the log ends at %d", ErrUnexpectedOffset, run.BaseOffset, end)
 	}
-	if latest, ok := l.epochs.latest(); ok && run.LeaderEpoch >= 0 && run.LeaderEpoch < latest.Epoch {
+	if latest, ok := l.epochs.Latest(); ok && run.LeaderEpoch >= 0 && run.LeaderEpoch < latest.Epoch {
 		return fmt.Errorf("%w: %d, the log is at %d", ErrStaleLeaderEpoch, run.LeaderEpoch, latest.Epoch)
 	}
 	// A segment begins where the previous one ends, so gaps are only inside files, as
@@ -140,7 +140,7 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 	if l.active.Size() == 0 && h.LastOffset()-l.active.Base > math.MaxInt32 {
 		return fmt.Errorf("%w: offset %d is too far from the empty segment's base %d", ErrUnexpectedOffset, h.LastOffset(), l.active.Base)
 	}
-	if err := roomForRunLocked(l, h, run, now); err != nil {
+	if err := l.roomForRunLocked(h, run, now); err != nil {
 		return err
 	}
 	at, err := l.reserveLocked(run.BaseOffset, wal.RoomFor(len(raw), run.batches))
@@ -153,11 +153,11 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 	if err == nil {
 		err = l.applyReplicaLocked(raw, now, at)
 	}
-	if passing(err) {
+	if isShortage(err) {
 		return err // what was applied before it stays
 	}
 	if err != nil {
-		return l.latch("append to", err)
+		return l.fail("append to", err)
 	}
 	l.appends++
 	return nil
@@ -172,7 +172,7 @@ func (l *Log) applyReplicaLocked(raw []byte, now int64, at wal.Target) error {
 			return err
 		}
 		h := b.Header()
-		l.epochs.choose(h.LeaderEpoch, h.BaseOffset)
+		l.epochs.Choose(h.LeaderEpoch, h.BaseOffset)
 		marker := logscan.MarkerOf(b)
 		var data []byte
 		if at == wal.TargetBuffer {

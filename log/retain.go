@@ -27,7 +27,7 @@ func (l *Log) DeleteRecords(ctx context.Context, offset int64) (int64, error) {
 // is compacted. The caller must first have durably rewritten the current records below
 // offset. For a state topic of a store it returns ErrInternalTopic.
 func (l *Log) DeleteSuperseded(ctx context.Context, offset int64) (int64, error) {
-	if err := stateOfStore(l); err != nil {
+	if err := l.stateOfStore(); err != nil {
 		return 0, err
 	}
 	return held{l}.DeleteSuperseded(ctx, offset)
@@ -66,7 +66,7 @@ func (l *Log) rollForRetention() error {
 	}
 	l.appendMu.Unlock()
 	if err != nil {
-		return l.refused(err)
+		return l.reportError(err)
 	}
 	return l.sealAll()
 }
@@ -141,7 +141,7 @@ func (l *Log) isOlder(s *segment.Segment, now, than int64) (bool, error) {
 // never counts the last one.
 func (l *Log) segmentsBelow(offset int64) (n int) {
 	v := l.view.Load()
-	offset = min(offset, max(l.front.durable.Load(), l.filed.Load()))
+	offset = min(offset, max(l.front.durable.Load(), l.syncedOffset.Load()))
 	for n < len(v.segments)-1 && v.segments[n+1].Base <= offset {
 		n++
 	}
@@ -168,7 +168,7 @@ func (l *Log) syncAll(ctx context.Context) error {
 		return l.o.Workers.withReserve(func() error { _, err := l.checkpoint(ctx); return err })
 	}
 	// The records may be all that has the leader epochs.
-	err = l.o.Workers.withReserve(func() error { return l.epochs.write(l.o.FS, l.o.Dir) })
+	err = l.o.Workers.withReserve(func() error { return l.epochs.Write(l.o.FS, l.o.Dir) })
 	if err != nil && !errors.Is(err, ErrNoSpace) {
 		return err
 	}

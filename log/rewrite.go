@@ -22,10 +22,10 @@ type byteRange struct{ base, from, to int64 }
 // postponed has what recovery left for later, to serve sooner or for lack of space. Until it is
 // done, no flush moves the durable frontier. Its fields are written with maintainMu held.
 type postponed struct {
-	ranges    []byteRange // of whole batches, to be written again
-	any       atomic.Bool // ranges is not empty
-	debts     debts
-	unsettled atomic.Bool // the debts are not paid
+	ranges        []byteRange // of whole batches, to be written again
+	any           atomic.Bool // ranges is not empty
+	deferredSyncs deferredSyncs
+	unsettled     atomic.Bool // the deferred syncs have not run
 }
 
 func (p *postponed) isOwed() bool { return p.any.Load() || p.unsettled.Load() }
@@ -33,7 +33,7 @@ func (p *postponed) isOwed() bool { return p.any.Load() || p.unsettled.Load() }
 // rewrite writes the batches above the recovery point again in place; see vfs.Rewrite. It omits the
 // pieces that Recover has just written.
 //
-// A file system that copies blocks needs space for that. If there may be none, and at paceBehind,
+// A file system that copies blocks needs space for that. If there may be none, and at deferData,
 // a log at DurabilityOS does it with its next checkpoint. Until then the recovery point stays, and
 // the log is as durable as before the crash.
 func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
@@ -47,11 +47,11 @@ func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		if r.CheckedBytes += w.End.Pos - w.From; p.pace == paceQuiet {
+		if r.CheckedBytes += w.End.Pos - w.From; p.pace == deferMetadata {
 			continue
 		}
 		from := w.Durable
-		if p.pace == paceBehind || mayWait && l.o.Workers != nil && l.o.Workers.Room().IsShort() {
+		if p.pace == deferData || mayWait && l.o.Workers != nil && l.o.Workers.Room().IsShort() {
 			from = w.End.Pos
 		}
 		err := p.rewriteWalked(w, from)
@@ -62,7 +62,7 @@ func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
 		if err != nil {
 			return err
 		}
-		if from > w.Durable || p.pace == paceBehind {
+		if from > w.Durable || p.pace == deferData {
 			p.postpone(byteRange{w.Files.Base, w.Durable, w.End.Pos})
 		}
 	}
@@ -75,8 +75,8 @@ func (p *loader) postpone(s byteRange) {
 	l.postponed.ranges = append(l.postponed.ranges, s)
 	l.postponed.any.Store(true)
 	l.recoveryPoint = min(l.recoveryPoint, l.o.Points.RecoveryPoint)
-	if l.front.doubt(l.recoveryPoint); p.pace == paceBehind {
-		l.filed.Store(l.recoveryPoint)
+	if l.front.doubt(l.recoveryPoint); p.pace == deferData {
+		l.syncedOffset.Store(l.recoveryPoint)
 	}
 }
 
@@ -96,7 +96,7 @@ func (p *loader) rewriteWalked(w *logscan.Walked, from int64) error {
 	if w.End.Offset >= p.log.o.Points.RecoveryPoint {
 		err = segment.RewriteLength(f, w.End.Pos)
 	}
-	if err != nil || p.pace != paceFull { // at the other paces no bytes are written now
+	if err != nil || p.pace != syncAll { // at the other paces no bytes are written now
 		return errors.Join(err, f.Close())
 	}
 	ranges := p.withoutPieces(byteRange{w.Files.Base, from, w.End.Pos})
@@ -204,7 +204,7 @@ func (l *Log) Postponed() bool { return l.postponed.any.Load() }
 // catchUp does what recovery left. The caller must hold maintainMu.
 func (l *Log) catchUp(ctx context.Context) error {
 	p := &l.postponed
-	if err := p.settle(l); err != nil || !p.any.Load() {
+	if err := l.runDeferredSyncs(); err != nil || !p.any.Load() {
 		return err
 	}
 	for len(p.ranges) > 0 {
@@ -219,7 +219,7 @@ func (l *Log) catchUp(ctx context.Context) error {
 		p.ranges = p.ranges[1:]
 	}
 	p.any.Store(false)
-	p.vouch(l)
+	l.advanceDurable()
 	return nil
 }
 
@@ -241,7 +241,7 @@ func (l *Log) catchUpContext(ctx context.Context) error {
 		return nil
 	}
 	return l.finish(ctx, func() error {
-		return l.postponed.locked(ctx, l, func() error { return l.catchUp(context.WithoutCancel(ctx)) })
+		return l.withMaintainLock(ctx, func() error { return l.catchUp(context.WithoutCancel(ctx)) })
 	})
 }
 

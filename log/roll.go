@@ -76,8 +76,8 @@ func (l *Log) sealable() bool {
 func (l *Log) rollLocked(base, now, room int64) error {
 	last := l.active
 	err := l.activateLocked(base, now, room)
-	if passing(err) {
-		l.dirUnsync.Store(true) // a file may have been created and removed
+	if isShortage(err) {
+		l.unsyncedNames.Store(true) // a file may have been created and removed
 		return err
 	}
 	if err == nil {
@@ -85,7 +85,7 @@ func (l *Log) rollLocked(base, now, room int64) error {
 		err = last.EndTimes()
 	}
 	if err != nil {
-		return l.latch("roll", err)
+		return l.fail("roll", err)
 	}
 	old := sealing{segment: last, end: base}
 	if !l.snapshotting && !slices.ContainsFunc(l.sealing, func(s sealing) bool { return s.snapshot != nil }) {
@@ -109,7 +109,7 @@ func (l *Log) activateLocked(base, now, room int64) error {
 		return err
 	}
 	l.active, l.rollAfter, l.opening.asLeft = s, now, false
-	l.dirUnsync.Store(true)
+	l.unsyncedNames.Store(true)
 	var segments []*segment.Segment
 	if v := l.view.Load(); v != nil {
 		segments = v.segments
@@ -141,7 +141,7 @@ func (l *Log) Roll() error {
 		again, err = l.again(ctx, err)
 	}
 	if err != nil {
-		return l.refused(err)
+		return l.reportError(err)
 	}
 	return nil
 }
@@ -229,7 +229,7 @@ func (l *Log) seal(s sealing) error {
 	// A flush covers all that was appended meanwhile. With one for each segment, sealing would fall ever
 	// further behind a writer that is faster than the disk. A flush that has only reached the end of this
 	// segment may have missed the name of the next one.
-	if l.filed.Load() <= s.end {
+	if l.syncedOffset.Load() <= s.end {
 		err = l.flushLocked()
 	}
 	if err == nil && unsealed {
@@ -244,21 +244,21 @@ func (l *Log) seal(s sealing) error {
 		// older version of its index files.
 		err = l.o.FS.SyncDir(l.o.Dir)
 	}
-	if passing(err) && l.life.latched() == nil {
-		return l.refused(err)
+	if isShortage(err) && l.life.latched() == nil {
+		return l.reportError(err)
 	}
 	if err == nil && s.snapshot != nil {
 		// Without space the log can do without this snapshot, as it does if segments are rolled
 		// quickly.
-		if err = l.writeSnapshot(s.snapshot, s.end); passing(err) {
+		if err = l.writeSnapshot(s.snapshot, s.end); isShortage(err) {
 			err = nil
 		}
 	}
 	if err != nil && l.life.latched() == nil {
-		err = l.latch("seal a segment of", err)
+		err = l.fail("seal a segment of", err)
 	}
 	if err != nil {
-		return l.refused(err)
+		return l.reportError(err)
 	}
 	return nil
 }
@@ -267,18 +267,18 @@ func (l *Log) seal(s sealing) error {
 // unnecessary older ones. The caller must hold maintainMu, and everything below offset must be
 // on the disk.
 func (l *Log) writeSnapshot(s *producerstate.Snapshot, offset int64) error {
-	file := encodeSnapshot(l, s)
-	l.snapshots.taken = l.AppendedBytes()
+	file := l.encodeSnapshot(s)
+	l.snapshotBytes = l.AppendedBytes()
 	return l.storeSnapshot(file, offset)
 }
 
 // storeSnapshot writes a snapshot, and removes those that neither recovery (from the recovery
 // point) nor a truncation (to the high watermark or above) needs any more.
 func (l *Log) storeSnapshot(file []byte, offset int64) error {
-	if err := l.snapshots.store(file, offset); err != nil || l.copies.Load() > 0 {
+	if err := l.snapshots.Store(file, offset); err != nil || l.copies.Load() > 0 {
 		return err // during a copy, the next one removes what is spare
 	}
-	return l.snapshots.removeAll(unneededOf(l.snapshots.offsets, l.view.Load().segments[0].Base, min(l.recoveryPoint, l.truncatedFrom())))
+	return l.snapshots.RemoveUnneeded(l.view.Load().segments[0].Base, min(l.recoveryPoint, l.truncatedFrom()))
 }
 
 // truncatedFrom returns the lowest offset to which the log can be truncated, now and after a

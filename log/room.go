@@ -91,9 +91,9 @@ func (l *Log) shortage() error {
 	return nil
 }
 
-// passing reports whether an operation failed because there was no space or no descriptor. Then
+// isShortage reports whether an operation failed because there was no space or no descriptor. Then
 // it changed nothing, and may succeed later.
-func passing(err error) bool { return errors.Is(err, ErrNoSpace) || vfs.IsOutOfFiles(err) }
+func isShortage(err error) bool { return errors.Is(err, ErrNoSpace) || vfs.IsOutOfFiles(err) }
 
 // The next methods of Workers accept nil, as in a log without workers.
 

@@ -28,15 +28,15 @@ func (m member) WriteShare(base, from, to int64) bool {
 	if errors.Is(err, wal.ErrNotDirect) {
 		return false
 	}
-	if err == nil && m.dirUnsync.Swap(false) {
+	if err == nil && m.unsyncedNames.Swap(false) {
 		if err = m.o.FS.SyncDir(m.o.Dir); vfs.IsOutOfFiles(err) {
-			m.dirUnsync.Store(true)
+			m.unsyncedNames.Store(true)
 			return false
 		}
 	}
 	if err != nil {
-		_ = m.latch("write", err) // its waiters and later appends get the error
-		m.writeSoon()             // reports the event, which the flusher must not wait for
+		_ = m.fail("write", err) // its waiters and later appends get the error
+		m.writeSoon()            // reports the event, which the flusher must not wait for
 	}
 	return err == nil
 }

@@ -10,9 +10,9 @@ import (
 
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // This file raises log starts. Recording one rewrites files that list all partitions of the store, so
@@ -28,7 +28,7 @@ import (
 
 // sharedCheckpoints are Checkpoints that can record the points of many logs with one write.
 type sharedCheckpoints interface {
-	Set(topic.Partition, Points)
+	Set(storage.TopicPartition, Points)
 	Write(ctx context.Context, marks bool) error
 }
 
@@ -233,9 +233,9 @@ func (m *startMove) finish(ctx context.Context) error {
 		l.recorded.Store(max(l.recorded.Load(), min(m.points.RecoveryPoint, l.recoveryPoint)))
 	}
 	l.removal.finished = max(l.removal.finished, m.start)
-	l.epochs.truncateStart(m.start)
+	l.epochs.TruncateStart(m.start)
 	if l.o.Checkpoints == nil { // only the leader epochs show the next opening that the segments below are not lost
-		if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {
+		if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
 			return fmt.Errorf("write the leader epochs from %d on: %w", m.start, err)
 		}
 	}

@@ -55,10 +55,10 @@ func (c cleaning) tidy() error {
 // failed returns the error of a change of names. A full disk and a lack of descriptors only stop
 // the cleaner. After any other error it is not known what the directory has, so appends are disabled.
 func (c cleaning) failed(err error) error {
-	if err == nil || passing(err) {
+	if err == nil || isShortage(err) {
 		return err
 	}
-	return c.log.latchAndReport("replace segments of", err)
+	return c.log.failAndReport("replace segments of", err)
 }
 
 func (c cleaning) Create(ctx context.Context, base int64) (cleaned *segment.Cleaned, err error) {
@@ -149,8 +149,7 @@ func (c cleaning) replace(old []*segment.Segment, cleaned []*segment.Cleaned) er
 	case i < 0 || i+len(old) >= len(v.segments) || !slices.Equal(v.segments[i:i+len(old)], old):
 		return segment.ErrGone
 	}
-	stale, _ := slices.BinarySearch(l.snapshots.offsets, v.segments[i+len(old)].Base)
-	if err := l.snapshots.removeAll(slices.Clone(l.snapshots.offsets[:stale])); err != nil {
+	if err := l.snapshots.RemoveBelow(v.segments[i+len(old)].Base); err != nil {
 		return c.failed(segment.NoSpace(err))
 	}
 	if !cleaned[0].Lossless {
@@ -174,7 +173,7 @@ func (c cleaning) replace(old []*segment.Segment, cleaned []*segment.Cleaned) er
 		_ = s.Retire() // it was only read. From now on no reader opens a file by its old name
 	}
 	if !cleaned[0].Lossless {
-		l.o.Workers.noteRemoval(l)
+		l.noteRemoval()
 	}
 	l.swaps.unfinished = swap
 	if err := l.swaps.finish(); err != nil {

@@ -26,7 +26,7 @@ type tiering struct {
 }
 
 // Tier returns the methods for tiered storage.
-func (h held) Tier() *tiering { return &h.log.gaps.tier }
+func (h held) Tier() *tiering { return &h.log.tier }
 
 // StartRose reports whether the log start has risen since the log was opened. Until then it is only what a
 // checkpoint file says, which has no checksum.
@@ -109,7 +109,7 @@ func (t *tiering) Pin(ctx context.Context, from, next int64) (u upload, err erro
 		}
 		return err
 	})
-	return u, readFailed(l, from, err)
+	return u, l.readFailed(from, err)
 }
 
 // Bytes returns the size of the batches that Pin would pin.
@@ -153,7 +153,7 @@ func (t *tiering) pin(v *view, from, next int64) (span, error) {
 func (t *tiering) aborted(v *view, from, next int64, f Frontiers) ([]index.AbortedTxn, error) {
 	i := v.find(from)
 	s := v.segments[i]
-	if !isUnchecked(t.log, s, from) {
+	if !t.log.isUnchecked(s, from) {
 		return aborted(nil, v.segments[i:], from, next)
 	}
 	known, err := t.log.outcomes(v, i, next, f)

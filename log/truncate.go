@@ -24,10 +24,10 @@ import (
 // has begun, the error is ErrOutcomeUnknown: it continues, and appends wait until it is done.
 // For a state topic of a store it returns ErrInternalTopic.
 func (l *Log) Truncate(ctx context.Context, offset int64) error {
-	if err := stateOfStore(l); err != nil {
+	if err := l.stateOfStore(); err != nil {
 		return err
 	}
-	if err := refuseInCluster(l, "truncate"); err != nil {
+	if err := l.refuseInCluster("truncate"); err != nil {
 		return err
 	}
 	return l.finish(ctx, func() error { return l.truncateAt(ctx, offset) })
@@ -41,7 +41,7 @@ func (l *Log) truncateAt(ctx context.Context, offset int64) error {
 	// truncated there too.
 	if l.o.Backing != nil && l.writer.Load() == nil && l.level() == DurabilityFsync {
 		if err := l.makeWriter(ctx); err != nil {
-			return l.refused(err)
+			return l.reportError(err)
 		}
 	}
 	if err := l.appendMu.freeze(ctx); err != nil {
@@ -50,10 +50,10 @@ func (l *Log) truncateAt(ctx context.Context, offset int64) error {
 	base, pos, err := l.beginTruncation(ctx, offset)
 	if err != nil || pos < 0 {
 		l.thaw()
-		return l.refused(err)
+		return l.reportError(err)
 	}
 	defer l.thaw()
-	return l.refused(l.truncate(base, pos, offset))
+	return l.reportError(l.truncate(base, pos, offset))
 }
 
 // truncate completes a truncation that has begun, with appends kept out. No lock is held
@@ -65,7 +65,7 @@ func (l *Log) truncate(base, pos, offset int64) error {
 			err = errFull
 		}
 		if err != nil {
-			return l.latch("truncate", err)
+			return l.fail("truncate", err)
 		}
 		l.front.enterJournal(reach{base, pos, offset})
 	}
@@ -79,7 +79,7 @@ func (l *Log) truncate(base, pos, offset int64) error {
 	if err == nil || err == ErrClosed {
 		return err
 	}
-	return l.latch("truncate", err)
+	return l.fail("truncate", err)
 }
 
 // A truncation that has begun waits for a file descriptor for 10 s at most. Checkpoints,
@@ -159,10 +159,10 @@ func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int6
 	// A full disk has changed nothing yet.
 	points := l.points()
 	points.RecoveryPoint = min(points.RecoveryPoint, offset)
-	if err := l.record(ctx, points); passing(err) || err != nil && ctx.Err() != nil {
+	if err := l.record(ctx, points); isShortage(err) || err != nil && ctx.Err() != nil {
 		return 0, -1, err
 	} else if err != nil {
-		return 0, -1, l.latch("truncate", err)
+		return 0, -1, l.fail("truncate", err)
 	}
 	l.recoveryPoint = points.RecoveryPoint
 	l.front.truncate(offset)
@@ -195,14 +195,14 @@ func (l *Log) lockSealed(ctx context.Context) error {
 // changes nothing: if they were removed only in memory, they would return after a restart, for
 // the batches that follow. The caller must hold appendMu.
 func (l *Log) dropEpochs(offset int64) error {
-	before := l.epochs.stored()
-	l.epochs.truncateEnd(offset)
-	switch err := l.epochs.write(l.o.FS, l.o.Dir); {
-	case passing(err):
-		l.epochs.restore(before)
+	before := l.epochs.Stored()
+	l.epochs.TruncateEnd(offset)
+	switch err := l.epochs.Write(l.o.FS, l.o.Dir); {
+	case isShortage(err):
+		l.epochs.Restore(before)
 		return err
 	case err != nil:
-		return l.latch("write the leader epochs of", err)
+		return l.fail("write the leader epochs of", err)
 	}
 	return nil
 }
@@ -255,9 +255,12 @@ func (l *Log) truncateMemory(v *view, i int, pos int64) error {
 // point, after truncateMemory. Readers continue meanwhile, since the list of segments that
 // they load never has a retired one.
 func (l *Log) truncateLocked(v *view, i int, offset, pos int64, cut *[]*segment.Segment) error {
-	l.filed.Store(min(l.filed.Load(), offset))
+	l.syncedOffset.Store(min(l.syncedOffset.Load(), offset))
 	l.recoveryPoint = min(l.recoveryPoint, offset)
-	if err := l.snapshots.removeAbove(offset); err != nil {
+	if l.heldSnapshot.offset > offset {
+		l.heldSnapshot = heldSnapshot{}
+	}
+	if err := l.snapshots.RemoveAbove(offset); err != nil {
 		return err
 	}
 	l.view.Store(&view{v.segments[: i+1 : i+1]}) // earlier lists keep what was behind it
@@ -290,11 +293,11 @@ func (l *Log) truncateLocked(v *view, i int, offset, pos int64, cut *[]*segment.
 	if start := l.front.logStart.Load(); start > 0 {
 		// The epoch of the log start stays, although its batches were deleted: a leader must
 		// not use an older one.
-		l.epochs.truncateEnd(max(offset, start+1))
+		l.epochs.TruncateEnd(max(offset, start+1))
 	} else {
-		l.epochs.truncateEnd(offset)
+		l.epochs.TruncateEnd(offset)
 	}
-	if err := l.epochs.write(l.o.FS, l.o.Dir); err != nil {
+	if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
 		return err
 	}
 	if err := l.o.FS.SyncDir(l.o.Dir); err != nil { // indexes

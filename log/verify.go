@@ -111,7 +111,7 @@ func (l *Log) check(ctx context.Context) error {
 	if !l.gapless() {
 		src.Gaps.Scope = logscan.GapsAnywhere
 	}
-	m := verify.Memory{Listing: l.snapshots.listing()}
+	m := verify.Memory{Listing: l.snapshots.Listing()}
 
 	l.appendMu.Lock()
 	for i, s := range l.view.Load().segments {
@@ -124,7 +124,7 @@ func (l *Log) check(ctx context.Context) error {
 		}
 		m.Listing.Segments = append(m.Listing.Segments, f)
 	}
-	m.Producers, m.End, m.Epochs = l.table.AppendSnapshot(nil), l.front.logEnd.Load(), l.epochs.stored()
+	m.Producers, m.End, m.Epochs = l.table.AppendSnapshot(nil), l.front.logEnd.Load(), l.epochs.Stored()
 	l.appendMu.Unlock()
 	thaw()
 

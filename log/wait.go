@@ -68,7 +68,7 @@ func (l *Log) Subscribe(f Frontier, offset int64, ready chan struct{}) (cancel f
 func (l *Log) waitDurable(ctx context.Context, p promise) error {
 	if l.postponed.isOwed() && l.front.durable.Load() < p.offset {
 		if err := l.catchUpContext(ctx); err != nil {
-			return unsure(err)
+			return wrapOutcomeUnknown(err)
 		}
 	}
 	var err error
@@ -103,7 +103,7 @@ func (l *Log) waitFlush(ctx context.Context, p promise) error {
 				return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 			}
 			if err != nil && !errors.Is(err, ErrClosed) && !l.mayReopen(err) {
-				return l.refused(err)
+				return l.reportError(err)
 			}
 			continue
 		}
@@ -173,7 +173,7 @@ func (l *Log) waitJournal(ctx context.Context, j *wal.Journal, p promise) error 
 			if errors.Is(err, ErrClosed) {
 				err = fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
 			}
-			return l.refused(err)
+			return l.reportError(err)
 		}
 		if j.StartFlush(ctx) {
 			continue
@@ -187,7 +187,7 @@ func (l *Log) waitJournal(ctx context.Context, j *wal.Journal, p promise) error 
 		}
 		if j.IsStuck() {
 			if l.front.awaited(p) && !l.unstick(ctx, p) {
-				return l.refused(errStuck)
+				return l.reportError(errStuck)
 			}
 		} else if err := w.await(ctx); err != nil {
 			return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)

@@ -42,7 +42,7 @@ func TestWaitMemory_LogFails(t *testing.T) {
 		b.takeMemory()
 		result := ended(t, t.Context(), b.l)
 		succeed(t, result())
-		failed := b.l.latch("write", errors.New("broken"))
+		failed := b.l.fail("write", errors.New("broken"))
 		if err := result(); !errors.Is(err, failed) {
 			t.Errorf("ended with %v", err)
 		}

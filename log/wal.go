@@ -181,13 +181,13 @@ func (l *Log) writeSynced(bufs [][]byte) error {
 	l.appendMu.write.Unlock()
 	if err == nil {
 		l.flushMu.Lock() // one sync of a file at a time
-		if err = s.Datasync(); err == nil && l.dirUnsync.Swap(false) {
+		if err = s.Datasync(); err == nil && l.unsyncedNames.Swap(false) {
 			if err = l.o.FS.SyncDir(l.o.Dir); vfs.IsOutOfFiles(err) {
-				l.dirUnsync.Store(true)
+				l.unsyncedNames.Store(true)
 			}
 		}
-		if err != nil && !passing(err) { // before another sync of the file can succeed
-			err = l.latch("append to", err)
+		if err != nil && !isShortage(err) { // before another sync of the file can succeed
+			err = l.fail("append to", err)
 		}
 		l.unlockFlush()
 	}
@@ -228,7 +228,7 @@ func (m member) Durable(segment, pos, next int64) {
 }
 
 // Fail disables appends, as in all logs of the store.
-func (m member) Fail(err error) { _ = m.latch("journal", err) }
+func (m member) Fail(err error) { _ = m.fail("journal", err) }
 
 // flushJournal flushes the journal until it holds all queued appends. The caller must not
 // hold a lock of the log that a checkpoint needs.

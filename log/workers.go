@@ -87,7 +87,7 @@ func (w *Workers) Run() {
 	w.mu.Unlock()
 	for _, l := range due {
 		l.flushQueued.Store(false)
-		if passing(l.flush()) && l.life.latched() == nil { // otherwise the log has reported its failure
+		if isShortage(l.flush()) && l.life.latched() == nil { // otherwise the log has reported its failure
 			l.flushIfDue(DurabilityFsync, 0)
 		}
 	}
@@ -169,7 +169,7 @@ func (w *Workers) flushLoop() {
 			// Remove the log from the list before the flush: a later append that this
 			// flush does not include adds it again.
 			l.flushQueued.Store(false)
-			if passing(l.flush()) { // after any other error the log has failed and has reported it
+			if isShortage(l.flush()) { // after any other error the log has failed and has reported it
 				owed[l] = true
 			}
 			w.flushes.Add(1)
@@ -189,8 +189,8 @@ func (w *Workers) flushAgain(owed map[*Log]bool) {
 		case err == nil:
 			w.flushes.Add(1)
 		case l.life.latched() != nil:
-			_ = l.refused(err) // reports the failure; waiters get it from the log
-		case l.mayReopen(err) || passing(err):
+			_ = l.reportError(err) // reports the failure; waiters get it from the log
+		case l.mayReopen(err) || isShortage(err):
 			continue
 		}
 		delete(owed, l)

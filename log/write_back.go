@@ -35,11 +35,11 @@ func (l *Log) writeBack(all bool) error {
 		return ErrClosed
 	}
 	if err := l.life.latched(); err != nil {
-		return l.refused(err)
+		return l.reportError(err)
 	}
 	at := l.flushLimit()
 	v := l.view.Load()
-	for i := max(v.find(l.filed.Load()), 0); i < len(v.segments); i++ {
+	for i := max(v.find(l.syncedOffset.Load()), 0); i < len(v.segments); i++ {
 		s := v.segments[i]
 		below := s.Size()
 		if at.segment >= 0 {
@@ -63,11 +63,11 @@ func (l *Log) writeBack(all bool) error {
 			err = s.StartSync(below - below%l.o.Workers.startSyncBytes())
 		}
 		if errors.Is(err, ErrNoSpace) {
-			return l.refused(l.o.Workers.runOut(err))
+			return l.reportError(l.o.Workers.runOut(err))
 		} else if vfs.IsOutOfFiles(err) {
 			return err // it stays in memory
 		} else if err != nil {
-			return l.latchAndReport("write", err)
+			return l.failAndReport("write", err)
 		}
 	}
 	return nil
