@@ -54,9 +54,9 @@ const (
 	ReserveAll             // markers, and the record that completes them
 )
 
-// left returns how many bytes of that space a batch must leave.
-func (r Reserve) left() int64 {
-	return [...]int64{segment.MarkerReserve, segment.MarkerReserve * 3 / 4, segment.MarkerReserve / 2, 0}[r]
+// roomFor returns the room that a batch needs in its segment, with the part of that space that it must leave.
+func (r Reserve) roomFor(size int) int64 {
+	return int64(size) + [...]int64{segment.MarkerReserve, segment.MarkerReserve * 3 / 4, segment.MarkerReserve / 2, 0}[r]
 }
 
 // Expectation is an offset that a batch must get, or none. ExpectOffset returns one.
@@ -122,7 +122,7 @@ type MarkerOptions struct {
 // TV2 a repeated marker is recognised and not written again: once the first one is safe,
 // AppendMarker returns Duplicate and offsets of -1. With NoWait it may return before.
 func (l *Log) AppendMarker(ctx context.Context, m batch.Marker, o MarkerOptions) (a Appended, err error) {
-	if err := l.admit(ctx); err != nil {
+	if err := l.checkAccepting(ctx); err != nil {
 		return a, err
 	}
 	buffer := markerBuffers.Get().(*markerBuffer)
@@ -148,8 +148,8 @@ type markerBuffer [2 * batch.HeaderSize]byte
 // markerBuffers are reused, because bytes that may be written to a file escape to the heap.
 var markerBuffers = sync.Pool{New: func() any { return new(markerBuffer) }}
 
-// admit returns an error if ctx has ended or the log takes no appends.
-func (l *Log) admit(ctx context.Context) error {
+// checkAccepting returns an error if ctx has ended or the log takes no appends.
+func (l *Log) checkAccepting(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -159,16 +159,8 @@ func (l *Log) admit(ctx context.Context) error {
 // append writes and publishes a batch, then waits until it is durable if that is asked for. d is the
 // batch if r has no bytes. It is no field of r, because then it would escape to the heap with them.
 func (l *Log) append(ctx context.Context, a *Appended, r *request, d *batch.Draft) error {
-	l.appendMu.Lock()
-	err := l.appendLocked(a, r, d)
-	l.appendMu.Unlock()
-	if err != nil {
-		if err = l.retryAppend(ctx, a, r, d, err); err != nil {
-			return err
-		}
-	}
-	if l.o.Files.Crowded() {
-		l.o.Files.CloseSome()
+	if err := l.admit(ctx, new(r.demand()), func() error { return l.appendLocked(a, r, d) }); err != nil {
+		return l.rememberRejected(r, err)
 	}
 	if max(r.level, l.level()) != DurabilityFsync {
 		return nil
@@ -176,58 +168,27 @@ func (l *Log) append(ctx context.Context, a *Appended, r *request, d *batch.Draf
 	return r.acknowledge(ctx, l)
 }
 
-// errKeptOut reports that another goroutine keeps appends out for a while.
-var errKeptOut = errors.New("log: appends are kept out")
-
-// retryAppend continues after an attempt that failed with err. It waits for what was lacking
-// and tries again, for as long as that can help.
-func (l *Log) retryAppend(ctx context.Context, a *Appended, r *request, d *batch.Draft, err error) error {
-	relief := relief{log: l}
-	for err != nil {
-		if r.try && (errors.Is(err, wal.ErrNoBuffer) || err == errUnsealed || err == errBacklog) {
-			return ErrBusy
-		}
-		if err != errKeptOut {
-			again, err := l.again(ctx, err)
-			if !again && !(r.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && relief.make(ctx, r.try)) {
-				return l.rememberRejected(r, l.reportError(err))
-			}
-		}
-		if err = l.enterAppend(ctx, r.try); err == nil {
-			err = l.appendLocked(a, r, d)
-			l.appendMu.Unlock()
-		}
-	}
-	return nil
-}
-
 // appendLocked checks and writes a batch. Unless it fails, it sets *a and r.safe.
 func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
-	if l.appendMu.busy && !l.appendMu.ended {
-		return errKeptOut
-	}
-	if err := l.writable(); err != nil {
-		return err
-	}
 	if l.o.role != nil {
 		if err := l.admitOwn(r); err != nil {
 			return err
 		}
 	}
-	r.safe = l.front.upTo()
-	end := r.safe.offset
+	r.safe = l.front.EndTarget()
+	end := r.safe.Offset
 	verdict, err := l.table.Check(&producerstate.Request{
 		Header: &r.header, Marker: r.markerOrNil(), Origin: r.origin, Guard: r.guard, Refused: &l.refusals, Now: r.now, TV2: r.tv2,
 	})
 	if err != nil {
 		return err
 	}
-	start := l.front.logStart.Load()
+	start := l.front.LogStart()
 	switch verdict.Kind {
 	case producerstate.Duplicate:
 		l.metrics.duplicates.Add(1)
 		*a = Appended{BaseOffset: verdict.FirstOffset, LastOffset: verdict.LastOffset, Timestamp: verdict.Timestamp, LogStart: start, Duplicate: true}
-		r.safe.offset = a.LastOffset + 1
+		r.safe.Offset = a.LastOffset + 1
 		return nil
 	case producerstate.DoneMarker: // the marker is in the log; its offset is not remembered
 		*a = Appended{BaseOffset: -1, LastOffset: -1, Timestamp: -1, LogStart: start, Duplicate: true}
@@ -265,9 +226,9 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 	if r.appendTime {
 		a.Timestamp = r.now
 	}
-	r.safe.offset = r.header.NextOffset()
+	r.safe.Offset = r.header.NextOffset()
 	if r.reserve != ReserveNone {
-		l.reservedEnd.Store(r.safe.offset)
+		l.reservedEnd.Store(r.safe.Offset)
 	}
 	l.appends++
 	return nil
@@ -301,53 +262,10 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 	pos, size := s.Size(), int64(h.Size)
 	l.writer.Load().Publish(data, s.Base, pos, h.Size, h.BaseOffset, h.NextOffset(), h.CRC)
 	s.Publish(size)
-	l.front.publish(h.NextOffset(), firstUndecided(l.table), completed)
+	l.front.Publish(h.NextOffset(), firstUndecided(l.table), completed)
 	ordered.Int64(&l.metrics.appendedBytes, l.metrics.appendedBytes.Load()+size)
 	if pos/writeBackBytes != (pos+size)/writeBackBytes && l.journal() == nil {
-		l.writeSoon()
+		l.jobs.writeBack.Schedule()
 	}
 	return nil
-}
-
-// again waits for what an append lacked, and reports whether to try it again.
-func (l *Log) again(ctx context.Context, err error) (bool, error) {
-	switch lacking := err.(type) {
-	case wal.NoBufferError:
-		err = l.waitMemory(ctx, lacking.Freed)
-		return err == nil, err
-	case *roomError:
-		if err = lacking.await(ctx, l); err == nil {
-			return true, nil
-		}
-	}
-	switch err {
-	case errNoWriter:
-		err = l.makeWriter(ctx)
-	case errUnsealed:
-		err = l.relieve(ctx)
-	case errBacklog:
-		err = l.shortenBacklog(ctx)
-	default:
-		return l.mayReopen(err), err
-	}
-	return err == nil, err
-}
-
-// reportError returns err for the caller of an append. Once for each shortage of space it also
-// reports an event.
-func (l *Log) reportError(err error) error {
-	if errors.Is(err, ErrNoSpace) {
-		l.appendMu.Lock()
-		first := !l.noSpace
-		l.noSpace = true
-		l.appendMu.Unlock()
-		l.metrics.noSpace.Add(1)
-		if first {
-			l.copies.giveUpSpace()
-			l.event(Event{Kind: EventNoSpace, Err: err})
-		}
-	} else if errors.Is(err, ErrLatched) && l.metrics.latched.CompareAndSwap(0, 1) {
-		l.event(Event{Kind: EventLatched, Err: err})
-	}
-	return err
 }

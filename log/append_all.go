@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -17,7 +18,7 @@ type Submission struct {
 	Err      error
 
 	log  *Log // that has the batch; nil if there is nothing to wait for
-	safe promise
+	safe frontier.Target
 }
 
 // groupMax is the largest number of batches that are appended with one lock, and groupBytes the size
@@ -61,27 +62,9 @@ func (h held) submitGroup(ctx context.Context, list []Submission, group []reques
 			r.expect = 0
 		}
 	}
-	done := 0
-	for done < valid {
-		var err error
-		l.appendMu.Lock()
-		for ; done < valid; done++ {
-			if err = l.appendLocked(&list[done].Appended, &group[done], nil); err != nil {
-				break
-			}
-		}
-		l.appendMu.Unlock()
-		if err == nil {
-			break
-		}
-		if err = l.retryAppend(ctx, &list[done].Appended, &group[done], nil, err); err != nil {
-			refused = err
-			break
-		}
-		done++
-	}
-	if l.o.Files.Crowded() {
-		l.o.Files.CloseSome()
+	done, err := l.appendGroup(ctx, list, group[:valid])
+	if err != nil {
+		refused = err
 	}
 	var durable *Log
 	if max(o.Durability, l.level()) == DurabilityFsync {
@@ -95,6 +78,32 @@ func (h held) submitGroup(ctx context.Context, list []Submission, group []reques
 	}
 	list[done] = Submission{Partition: list[done].Partition, Batch: list[done].Batch, Err: refused}
 	return done + 1
+}
+
+// appendGroup appends valid batches under one lock, as far as they lack nothing. It returns how many are in the
+// log, and the error of the next one.
+func (l *Log) appendGroup(ctx context.Context, list []Submission, group []request) (done int, err error) {
+	if len(group) == 0 {
+		return 0, nil
+	}
+	d := group[0].demand()
+	err = l.admit(ctx, &d, func() error {
+		for ; done < len(group); done++ {
+			err := l.writable() // A large batch releases the lock, so the log may have closed since.
+			if err == nil {
+				err = l.appendLocked(&list[done].Appended, &group[done], nil)
+			}
+			if err != nil {
+				d = group[done].demand()
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return done, l.rememberRejected(&group[done], err)
+	}
+	return done, nil
 }
 
 // Skip records that a batch was left out and will be sent again, so that a later one of a producer

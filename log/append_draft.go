@@ -17,7 +17,7 @@ func (h held) AppendDraft(ctx context.Context, a *Appended, d *batch.Draft, o *A
 	if !rules.Measure(d, &r.header) {
 		return h.appendBuilt(ctx, a, d, o)
 	}
-	if err := l.admit(ctx); err != nil {
+	if err := l.checkAccepting(ctx); err != nil {
 		return l.rememberRejected(&r, err)
 	}
 	r.stamp(r.header.MaxTimestamp)

@@ -6,6 +6,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/invariant"
 	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
 // request is one append on its way through the log, and has the steps that need no lock. It stays
@@ -29,7 +30,7 @@ type request struct {
 	try        bool // fail with ErrBusy instead of waiting
 
 	// Set with appendMu held.
-	safe promise // the append may be acknowledged once this is durable
+	safe frontier.Target // the append may be acknowledged once this is durable
 }
 
 // markerOrNil returns the marker that the batch holds, or nil.
@@ -39,6 +40,8 @@ func (r *request) markerOrNil() *batch.Marker {
 	}
 	return nil
 }
+
+func (r *request) demand() demand { return demand{size: r.header.Size, reserve: r.reserve, try: r.try} }
 
 // begin takes the options and the time, and sets the rules of the topic.
 func (r *request) begin(l *Log, o *AppendOptions, rules *batch.Rules) {
@@ -63,7 +66,7 @@ func (r *request) take(ctx context.Context, l *Log, b batch.Batch, o *AppendOpti
 	if r.batch = b; len(b) >= batch.HeaderSize {
 		r.header.Decode(b)
 	}
-	if err := l.admit(ctx); err != nil {
+	if err := l.checkAccepting(ctx); err != nil {
 		return l.rememberRejected(r, err)
 	}
 	var rules batch.Rules

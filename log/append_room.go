@@ -8,7 +8,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 )
 
-// makeRoomLocked rolls the active segment if a batch needs a new one. It returns a *roomError if the
+// makeRoomLocked rolls the active segment if a batch needs a new one. It returns lackBlocks if the
 // segment must be extended first.
 func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error {
 	c := l.config.Load()
@@ -23,17 +23,17 @@ func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error 
 			return err
 		}
 	}
-	need := int64(h.Size) + reserve.left()
+	need := reserve.roomFor(h.Size)
 	roll := l.mustRoll(c, h, now)
 	if (roll || l.active.Room() < need) && reserve == ReserveNone && l.isBacklogFull() {
-		return errBacklog
+		return lackCheckpoint
 	}
 	if roll {
 		err := l.mayRollLocked()
 		if err == nil {
 			err = l.rollLocked(h.BaseOffset, now, need)
 		}
-		if full := err == errUnsealed && l.noSpace || errors.Is(err, ErrNoSpace); full && reserve != ReserveNone && l.fitsReserve(h, need) {
+		if full := err == lackSeal && l.noSpace || errors.Is(err, ErrNoSpace); full && reserve != ReserveNone && l.fitsReserve(h, need) {
 			return nil
 		}
 		if err != nil {
@@ -41,7 +41,7 @@ func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error 
 		}
 	}
 	if l.active.Room() < need {
-		return &roomError{extension{l.active, need}}
+		return lackBlocks
 	}
 	if reserve == ReserveNone { // other batches may have used the reserve
 		l.noSpace = false

@@ -60,7 +60,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	// or at its end. It must not be lower either: the journal is freed on the condition
 	// that the point is above everything that the journal held before.
 	l.appendMu.Lock()
-	last, reached := l.active, l.front.logEnd.Load()
+	last, reached := l.active, l.front.LogEnd()
 	if len(l.sealing) > 0 {
 		last, reached = l.sealing[0].segment, l.sealing[0].end
 	}
@@ -68,7 +68,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	// In a log with a journal the point is at most the end of what the journal holds. The
 	// checkpoint does not wait for the journal, because a full journal may be waiting for
 	// this checkpoint.
-	end := min(reached, l.flushLimit().next)
+	end := min(reached, l.flushLimit().Next)
 	if err := l.repairIndexes(); err != nil {
 		return Points{}, l.unwritten("write the indexes of", err)
 	}
@@ -80,7 +80,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 		return Points{}, err
 	}
 	// The journal has usually caught up with a snapshot meanwhile.
-	if now := min(reached, l.flushLimit().next); !l.heldSnapshot.isReady(end) && l.heldSnapshot.isReady(now) {
+	if now := min(reached, l.flushLimit().Next); !l.heldSnapshot.isReady(end) && l.heldSnapshot.isReady(now) {
 		if end = now; l.syncedOffset.Load() < end {
 			if err := l.flush(); err != nil {
 				return Points{}, err
@@ -90,7 +90,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	if err := l.checkpointFiles(last, l.heldSnapshot.isReady(end)); err != nil {
 		return Points{}, err
 	}
-	if end == l.front.logEnd.Load() { // the log is idle, so its readers have probably caught up
+	if end == l.front.LogEnd() { // the log is idle, so its readers have probably caught up
 		last.Buffer().DropKept()
 	}
 	l.recoveryPoint = max(l.recoveryPoint, end)
@@ -184,7 +184,7 @@ func (l *Log) unwritten(op string, cause error) error {
 // points returns the points from which a recovery would start now. The caller must hold
 // maintainMu.
 func (l *Log) points() Points {
-	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.removal.startToRecord(l.recoveryPoint), HighWatermark: l.front.highWatermark.Load(), Listed: l.o.Points.Listed || l.tier.on.Load()}
+	p := Points{RecoveryPoint: l.recoveryPoint, LogStart: l.removal.startToRecord(l.recoveryPoint), HighWatermark: l.front.HighWatermark(), Listed: l.o.Points.Listed || l.tier.on.Load()}
 	if !l.life.is(stageOpened) && !l.o.Clean { // the loaded files may not be synced
 		p.RecoveryPoint = min(p.RecoveryPoint, l.o.Points.RecoveryPoint)
 	}
@@ -225,19 +225,19 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 	}
 	l.leaveJournal()
 	l.flushMu.Lock()
-	defer l.unlockFlush()
+	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	l.life.enter(stageClosed)
 	l.appendMu.endLocked()
 	l.appendMu.Unlock()
-	l.front.wakeAll()
+	l.front.WakeAll()
 	return l.points(), joinClose(err, l.view.Load())
 }
 
 // refuseAppends makes new appends fail with ErrClosed. If ctx ends before all earlier
 // appends are published, it returns the error of ctx.
 func (l *Log) refuseAppends(ctx context.Context) error {
-	err := l.appendMu.lockThawed(ctx, nil)
+	err := l.lockThawed(ctx)
 	l.life.enter(stageClosing)
 	if err == nil {
 		l.appendMu.Unlock()
@@ -289,7 +289,7 @@ func (l *Log) closeCleanly() error {
 	if err := l.repairIndexes(); err != nil {
 		return err
 	}
-	end := l.front.logEnd.Load()
+	end := l.front.LogEnd()
 	if err := l.active.EndTimes(); err != nil {
 		return err
 	}
@@ -325,7 +325,7 @@ func (l *Log) closeCleanly() error {
 func (l *Log) leaveJournal() {
 	l.writer.Load().Leave()
 	if l.o.Workers != nil {
-		l.o.Workers.released(l)
+		l.o.Workers.setHolder(l, false)
 	}
 }
 
@@ -334,12 +334,12 @@ func (l *Log) abandon() error {
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
 	l.flushMu.Lock()
-	defer l.unlockFlush()
+	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	already := l.life.enter(stageClosed)
 	l.appendMu.endLocked()
 	l.appendMu.Unlock()
-	l.front.wakeAll()
+	l.front.WakeAll()
 	if already {
 		return nil
 	}

@@ -2,13 +2,9 @@ package log
 
 import (
 	"context"
-	"errors"
 
 	"github.com/oncelog/oncelog/internal/wait"
 )
-
-// errBacklog reports that the append must wait for a checkpoint. The log is unchanged.
-var errBacklog = errors.New("log: too much since the last checkpoint")
 
 // isBacklogFull reports whether Options.BacklogBytesMax is reached. At DurabilityFsync appends
 // wait for the disk anyway, and a member of a cluster makes its own checkpoints.

@@ -39,7 +39,7 @@ func (l *Log) takeSnapshotIfDue() {
 		l.appendMu.Unlock()
 		return
 	}
-	l.heldSnapshot.offset, l.snapshotBytes = l.front.logEnd.Load(), l.AppendedBytes()
+	l.heldSnapshot.offset, l.snapshotBytes = l.front.LogEnd(), l.AppendedBytes()
 	begun := l.table.BeginSnapshot()
 	l.snapshotting = true // a roll meanwhile begins no snapshot
 	l.appendMu.Unlock()

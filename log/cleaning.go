@@ -242,7 +242,7 @@ func (c cleaning) Modified(s *segment.Segment) (time.Time, error) {
 
 func (c cleaning) Flushes() int64 {
 	if w := c.log.o.Workers; w != nil {
-		return w.flushes.Load()
+		return w.flushCount.Load()
 	}
 	return 0
 }

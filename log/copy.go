@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
 // Copy copies a log while the log is in use. It must be used by one goroutine at a time.
@@ -78,11 +79,11 @@ func (l *Log) isFull() bool {
 // see of all the logs at one instant. That is a prefix of what was published in them. Appends
 // wait while the frontiers are read, some nanoseconds per log.
 func CutCopies(copies []*Copy) {
-	all := make([]*frontiers, len(copies))
+	all := make([]*frontier.Frontiers, len(copies))
 	for i, c := range copies {
 		all[i] = &c.log.front
 	}
-	atOneInstant(all, func() {
+	frontier.AtOneInstant(all, func() {
 		for _, c := range copies {
 			c.at, c.epochs = c.log.Frontiers(), c.log.epochs.Known()
 		}

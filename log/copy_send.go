@@ -185,18 +185,18 @@ func (l *Log) checkEpoch(b batch.Batch) error {
 // Errors: a *CorruptionError, ErrClosed, that of ctx, those of the file system.
 func (h held) VerifyBatches(ctx context.Context, from int64, pause func(bytes int, next int64)) error {
 	l := h.log
-	for offset, end := from, l.front.highWatermark.Load(); ; {
+	for offset, end := from, l.front.HighWatermark(); ; {
 		if l.tier.on.Load() {
 			offset = max(offset, l.LocalStart())
 		}
-		if offset = max(offset, l.front.logStart.Load()); offset >= end {
+		if offset = max(offset, l.front.LogStart()); offset >= end {
 			return nil
 		}
 		if err := ctx.Err(); err != nil {
 			return err
 		}
 		f, err := l.Read(offset, ReadOptions{})
-		if errors.Is(err, ErrOffsetOutOfRange) && offset < l.front.logStart.Load() || errors.Is(err, ErrRemote) && l.tier.on.Load() {
+		if errors.Is(err, ErrOffsetOutOfRange) && offset < l.front.LogStart() || errors.Is(err, ErrRemote) && l.tier.on.Load() {
 			continue
 		}
 		if err != nil {

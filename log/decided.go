@@ -25,7 +25,7 @@ func (l *Log) showEnded(m batch.Marker) error {
 		return nil
 	}
 	h := batch.Batch(batch.AppendMarker(nil, m)).Header()
-	h.BaseOffset = l.front.logEnd.Load() + int64(len(l.shown)) // after everything that is in the log
+	h.BaseOffset = l.front.LogEnd() + int64(len(l.shown)) // after everything that is in the log
 	l.shown = append(l.shown, m)
 	l.shownEnded.Store(m.Producer.ID, nil)
 	done, ended := l.table.Apply(&h, &m, l.o.Now().UnixMilli())
@@ -35,7 +35,7 @@ func (l *Log) showEnded(m batch.Marker) error {
 			return err
 		}
 	}
-	l.front.setUndecided(firstUndecided(l.table))
+	l.front.SetUndecided(firstUndecided(l.table))
 	return nil
 }
 

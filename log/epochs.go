@@ -20,7 +20,7 @@ type EpochEnd struct {
 
 // EpochEnd returns where a leader epoch ends in this log.
 func (l *Log) EpochEnd(epoch int32) EpochEnd {
-	end := l.front.logEnd.Load()
+	end := l.front.LogEnd()
 	entries := l.epochs.Shown(end)
 	if epoch < 0 || len(entries) == 0 || epoch > entries[len(entries)-1].Epoch {
 		return EpochEnd{Epoch: -1, EndOffset: -1}
@@ -52,7 +52,7 @@ func (l *Log) EpochFor(offset int64) int32 {
 
 // Epochs returns the known leader epochs and where they began, ascending. The caller must not
 // modify the slice.
-func (l *Log) Epochs() []checkpoint.EpochEntry { return l.epochs.Shown(l.front.logEnd.Load()) }
+func (l *Log) Epochs() []checkpoint.EpochEntry { return l.epochs.Shown(l.front.LogEnd()) }
 
 // BeginEpoch durably begins a leader epoch at the log end: batches appended from now on have
 // it. Beginning the current epoch again changes nothing. It returns ErrStaleLeaderEpoch for an
@@ -65,7 +65,7 @@ func (l *Log) BeginEpoch(epoch int32) error {
 	if err := cmp.Or(l.writable(), l.refuseInCluster("begin a leader epoch in")); err != nil {
 		return err
 	}
-	if err := l.appendMu.lockThawed(context.Background(), nil); err != nil {
+	if err := l.lockThawed(context.Background()); err != nil {
 		return err
 	}
 	latest, ok := l.epochs.Latest()
@@ -77,8 +77,8 @@ func (l *Log) BeginEpoch(epoch int32) error {
 		l.appendMu.Unlock()
 		return err
 	}
-	begin := l.front.upTo()
-	l.epochs.Choose(epoch, begin.offset)
+	begin := l.front.EndTarget()
+	l.epochs.Choose(epoch, begin.Offset)
 	l.appendMu.Unlock()
 	// After a crash, an epoch that begins after the end of the log is forgotten, so wait for
 	// the records below it.

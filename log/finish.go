@@ -20,7 +20,7 @@ func (l *Log) finish(ctx context.Context, do func() error) error {
 // run is wait.Run. If the workers are run manually, do runs on this goroutine, so that a
 // simulation is deterministic.
 func (l *Log) run(ctx context.Context, do func() error) (done bool, err error) {
-	if w := l.o.Workers; w != nil && w.manual {
+	if l.o.Workers.isManual() {
 		return true, do()
 	}
 	return wait.Run(ctx, do)

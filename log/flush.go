@@ -4,11 +4,63 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"sync"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
+
+// flushLock is held for every sync of a log's segments and of their names. Only one sync of a file may run at a
+// time, because only one of two would get an error.
+type flushLock struct {
+	sync.Mutex
+	released wait.Signal
+
+	// flushDetached flushes with the lock held, and unlocks it. It is a field, which Load sets, so that starting
+	// its goroutine allocates nothing.
+	flushDetached func()
+	detachedErr   error // the result of its last call; guarded by the lock
+}
+
+// Unlock unlocks the mutex, and wakes the waiters that could not lock it.
+func (f *flushLock) Unlock() {
+	f.Mutex.Unlock()
+	f.released.Notify()
+}
+
+// tryFlush makes one flush for a waiter. It returns wait.ErrBlocked if another goroutine is flushing.
+//
+// If ctx can end and the disk was not fast lately, the flush runs on a goroutine of its own, so that the waiter
+// can leave. tryFlush then sets *detached, and a later call with the same variable returns the result.
+func (l *Log) tryFlush(ctx context.Context, detached *bool) error {
+	if !l.flushMu.TryLock() {
+		return wait.ErrBlocked
+	}
+	if *detached {
+		defer l.flushMu.Unlock()
+		*detached = false
+		return l.flushMu.detachedErr
+	}
+	if l.o.Workers != nil {
+		l.o.Workers.flushCount.Add(1)
+	}
+	if ctx.Done() == nil || l.o.Workers.isManual() || l.pace.IsFast() {
+		defer l.flushMu.Unlock()
+		return l.flushLocked()
+	}
+	*detached = true
+	go l.flushMu.flushDetached()
+	return wait.ErrBlocked
+}
+
+func (l *Log) flushDetached() {
+	defer l.flushMu.Unlock()
+	l.flushMu.detachedErr = l.flushLocked()
+}
 
 // flush writes all published records to their files and syncs them. With a journal these
 // are only the records that the journal has. It waits for a flush in progress.
@@ -17,48 +69,30 @@ func (l *Log) flush() error {
 	for l.mayReopen(err) {
 		err = l.flushOnce()
 	}
-	if err != nil {
-		return l.reportError(err)
-	}
-	return nil
+	return l.reportError(err)
 }
 
 func (l *Log) flushOnce() error {
 	l.flushMu.Lock()
-	defer l.unlockFlush()
+	defer l.flushMu.Unlock()
 	return l.flushLocked()
 }
 
 // syncIdle implements segment.Environment.SyncLog. A log with disabled appends can close
 // its files without loss: missing data is written again when it is opened again.
-func (l *Log) syncIdle(wait bool) bool {
-	if wait {
+func (l *Log) syncIdle(block bool) bool {
+	if block {
 		l.flushMu.Lock()
 	} else if !l.flushMu.TryLock() {
 		return false
 	}
-	defer l.unlockFlush()
+	defer l.flushMu.Unlock()
 	return l.flushLocked() == nil || l.life.latched() != nil
 }
 
-// mayReopen reports whether an operation failed because no descriptor was left, and can
-// be repeated because idle files were synced and closed. The caller must not hold a lock
-// of a log.
-func (l *Log) mayReopen(err error) bool {
-	return vfs.IsOutOfFiles(err) && l.o.Files.SyncAndClose(err)
-}
-
-// unlockFlush releases flushMu. Goroutines that needed a flush meanwhile could not
-// acquire it and are waiting, so unlockFlush wakes one of them.
-func (l *Log) unlockFlush() {
-	l.flushMu.Unlock()
-	l.front.lead()
-}
-
 // flushLocked does the same as flush with flushMu held, for the records that are
-// published when it starts. Only one sync per file may run at a time, because only one of
-// two would get an error. If a sync fails, the log has failed, and the caller must report
-// it (refused) after releasing flushMu. After the log is closed it returns ErrClosed,
+// published when it starts. If a sync fails, the log has failed, and the caller must report
+// it (reportError) after releasing flushMu. After the log is closed it returns ErrClosed,
 // because the files are closed with flushMu held.
 func (l *Log) flushLocked() error {
 	if l.life.is(stageClosed) {
@@ -67,12 +101,12 @@ func (l *Log) flushLocked() error {
 	if err := l.life.latched(); err != nil {
 		return err
 	}
-	if l.front.waitingCount.Load() > 1 {
+	if l.front.Waiters() > 1 {
 		runtime.Gosched() // lets the callers that were just woken append again
 	}
 	l.unflushed.Store(0)
 	at := l.flushLimit()
-	if l.syncedOffset.Load() >= at.next && !l.unsyncedNames.Load() {
+	if l.syncedOffset.Load() >= at.Next && !l.unsyncedNames.Load() {
 		return nil
 	}
 	began := time.Now()
@@ -83,43 +117,90 @@ func (l *Log) flushLocked() error {
 	} else if err != nil {
 		return l.fail("flush", err)
 	}
-	// The name of a new segment must be durable before anything in it counts.
-	if l.unsyncedNames.Swap(false) {
-		if err := l.o.FS.SyncDir(l.o.Dir); vfs.IsOutOfFiles(err) {
-			l.unsyncedNames.Store(true)
-			return err
-		} else if err != nil {
-			return l.fail("sync the directory of", err)
-		}
+	if err := l.syncNames(); vfs.IsOutOfFiles(err) {
+		return err
+	} else if err != nil {
+		return l.fail("sync the directory of", err)
 	}
 	l.pace.Flushed(began)
 	l.metrics.flushes.Add(1)
-	if at.next > l.syncedOffset.Load() {
-		l.syncedOffset.Store(at.next)
+	if at.Next > l.syncedOffset.Load() {
+		l.syncedOffset.Store(at.Next)
 	}
 	l.advanceDurable()
 	return nil
 }
 
+// syncNames makes the names of new files durable, which they must be before any record in them counts. After an
+// error they still need that. The caller holds flushMu, or is recovering the log.
+func (l *Log) syncNames() error {
+	if !l.unsyncedNames.Swap(false) {
+		return nil
+	}
+	err := l.o.FS.SyncDir(l.o.Dir)
+	if err != nil {
+		l.unsyncedNames.Store(true)
+	}
+	return err
+}
+
+// syncLargeBatch makes a batch durable that was written to a segment and is not published yet.
+func (l *Log) syncLargeBatch(s *segment.Segment) error {
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
+	err := s.Datasync()
+	if err == nil {
+		err = l.syncNames()
+	}
+	if err != nil && !isShortage(err) {
+		return l.fail("append to", err)
+	}
+	return err
+}
+
+// syncRange makes the published bytes [from, to) of a segment durable for the journal, and reports whether it
+// did. It declines while another goroutine holds flushMu, because that one may be waiting for the journal, and
+// during a shortage of space, in which a sync may fail. After an I/O error the log has failed, and the journal
+// takes the bytes as it does for any failed log.
+func (l *Log) syncRange(base, from, to int64) bool {
+	if l.o.Workers.room.IsShort() || !l.flushMu.TryLock() {
+		return false
+	}
+	defer l.flushMu.Unlock()
+	v := l.view.Load()
+	i := v.find(base)
+	if l.life.stopped(FrontierDurable) != nil || i < 0 || v.segments[i].Base != base {
+		return false
+	}
+	err := v.segments[i].WriteDirect(from, to)
+	if err == nil {
+		err = l.syncNames()
+	}
+	if err != nil && !errors.Is(err, wal.ErrNotDirect) && !vfs.IsOutOfFiles(err) {
+		l.failInFlusher("write", err)
+	}
+	return err == nil
+}
+
 // syncSegments syncs the files up to at. Only a log without a journal can have a large backlog, because
 // writeBack starts the bytes of the others on their way to the disk.
-func (l *Log) syncSegments(at reach) error {
-	hurry := func() bool { return l.life.is(stageClosing) || l.flushQueued.Load() || l.front.isFlushAwaited() }
+func (l *Log) syncSegments(at frontier.Position) error {
+	hurry := func() bool { return l.life.is(stageClosing) || l.jobs.flush.IsDue() || l.front.IsFlushAwaited() }
 	v := l.view.Load()
 	for i := max(v.find(l.syncedOffset.Load()), 0); i < len(v.segments); i++ {
 		s := v.segments[i]
-		if at.segment < 0 {
+		if at.Segment < 0 {
 			if err := s.SyncAhead(hurry); err != nil {
 				return err
 			}
 		}
 		size := s.Size()
-		if at.segment >= 0 {
-			if s.Base > at.segment {
+		if at.Segment >= 0 {
+			if s.Base > at.Segment {
 				break
 			}
-			if s.Base == at.segment {
-				size = at.pos
+			if s.Base == at.Segment {
+				size = at.Pos
 			}
 		}
 		if err := s.SyncTo(size); err != nil {
@@ -129,41 +210,14 @@ func (l *Log) syncSegments(at reach) error {
 	return nil
 }
 
-// failAndReport disables appends after an error and emits an event. The caller must not hold
-// appendMu.
-func (l *Log) failAndReport(op string, cause error) error { return l.reportError(l.fail(op, cause)) }
-
 // flushIfDue asks the workers to flush after an append of size bytes whose caller does not
 // wait. It does nothing if the level needs no flush, or if the journal flushes.
 func (l *Log) flushIfDue(level Durability, size int) {
 	if max(level, l.level()) != DurabilityFsync || l.o.Workers == nil || l.journal() != nil {
 		return
 	}
-	if !l.flushQueued.Load() && l.flushQueued.CompareAndSwap(false, true) {
-		l.o.Workers.flushDue(l)
-	}
+	l.jobs.flush.Schedule()
 	if l.unflushed.Add(int64(size)) >= wal.FlushBytes {
-		l.o.Workers.flushNow()
-	}
-}
-
-// Sync waits until all records that were appended before the call, and not truncated
-// meanwhile, are on the disk.
-func (l *Log) Sync(ctx context.Context) error {
-	if err := l.writable(); err != nil {
-		return err
-	}
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	for {
-		p := l.front.upTo()
-		if l.front.durable.Load() >= p.offset && !l.unsyncedNames.Load() {
-			return nil
-		}
-		err := l.waitDurable(ctx, p)
-		if !errors.Is(err, ErrTruncated) { // after a truncation there is less to wait for
-			return err
-		}
+		l.o.Workers.flushes.Hurry()
 	}
 }

@@ -38,7 +38,7 @@ func TestFreeze_WaitsEnd(t *testing.T) {
 			if err := errors.Join(limited(), unlimited()); err != nil {
 				t.Fatalf("appends to a frozen log: %v", err)
 			}
-			if err := b.l.appendMu.freeze(ctx); !errors.Is(err, context.DeadlineExceeded) {
+			if err := b.l.freeze(ctx); !errors.Is(err, context.DeadlineExceeded) {
 				t.Errorf("frozen twice, or %v", err)
 			}
 			if err := limited(); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrOutcomeUnknown) {

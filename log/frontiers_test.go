@@ -11,7 +11,7 @@ func TestPublish_AfterFlush(t *testing.T) {
 	b.append(plain(1, "a")) // looks up the journal
 	next := plain(1, "b")
 	s := b.l.active
-	member{Log: b.l}.Durable(s.Base, s.Size()+int64(len(next)), 2)
+	journalClient{log: b.l}.Durable(s.Base, s.Size()+int64(len(next)), 2)
 	if d := b.l.Frontiers().Durable; d != 1 {
 		t.Fatalf("durable is %d, and nothing more is published", d)
 	}

@@ -30,7 +30,7 @@ func (l *Log) gapless() bool {
 // nil if compaction removed them, otherwise a *CorruptionError or *RemoteError. Bytes in the
 // middle of a file cannot be lost, so only whole segments can be missing.
 func (l *Log) checkGap(v *view, i int, from int64) error {
-	next, c := l.front.logEnd.Load(), &CorruptionError{File: l.gaps.source.Path(from, segment.KindLog), Offset: from, ReadableFrom: -1}
+	next, c := l.front.LogEnd(), &CorruptionError{File: l.gaps.source.Path(from, segment.KindLog), Offset: from, ReadableFrom: -1}
 	if i < len(v.segments) {
 		next = v.segments[i].Base
 		c.ReadableFrom = next
@@ -39,7 +39,7 @@ func (l *Log) checkGap(v *view, i int, from int64) error {
 		return nil
 	}
 	if i == 0 && l.remote(v.segments) {
-		return &RemoteError{Requested: from, LogStart: l.front.logStart.Load(), LocalStart: next}
+		return &RemoteError{Requested: from, LogStart: l.front.LogStart(), LocalStart: next}
 	}
 	for _, d := range l.gaps.damage { // also where compaction could have left a gap
 		if i < len(v.segments) && d.Offset < next && (d.ReadableFrom < 0 || d.ReadableFrom > from) {
@@ -91,7 +91,7 @@ func (g *gapCheck) isCompacted(around []*segment.Segment, from, next int64) (boo
 // LocalStart returns the first offset that can be read here. It is above the log start if the
 // segments between them are in a remote store (reading them returns ErrRemote) or lost.
 func (l *Log) LocalStart() int64 {
-	start := l.front.logStart.Load()
+	start := l.front.LogStart()
 	if segments := l.view.Load().segments; len(segments) > 0 {
 		start = max(start, segments[0].Base)
 	}
@@ -100,7 +100,7 @@ func (l *Log) LocalStart() int64 {
 
 // remote reports whether offsets from the log start on may be in the remote store only.
 func (l *Log) remote(segments []*segment.Segment) bool {
-	return len(segments) > 0 && l.front.logStart.Load() < segments[0].Base &&
+	return len(segments) > 0 && l.front.LogStart() < segments[0].Base &&
 		(l.tier.on.Load() || l.gaps.source.Before(segments[0].Base) == logscan.GapRemote)
 }
 

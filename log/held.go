@@ -63,7 +63,7 @@ func (h held) SetConfig(c Config) { h.log.setConfig(c) }
 
 // Freeze makes appends wait until Thaw. It waits for another Freeze to end, unless ctx ends
 // first.
-func (h held) Freeze(ctx context.Context) error { return h.log.appendMu.freeze(ctx) }
+func (h held) Freeze(ctx context.Context) error { return h.log.freeze(ctx) }
 
 // Thaw ends a Freeze.
 func (h held) Thaw() { h.log.thaw() }
@@ -99,7 +99,7 @@ func (h held) ShownEnds() []batch.Marker { return h.log.shownEnds() }
 // Found describes the end of a log between Load and Recover.
 func (h held) Found() leaderepoch.Found {
 	l := h.log
-	f := leaderepoch.Found{End: l.front.logEnd.Load(), Latest: batch.None}
+	f := leaderepoch.Found{End: l.front.LogEnd(), Latest: batch.None}
 	if e, ok := l.epochs.Latest(); ok {
 		f.Latest = e.Epoch
 	}

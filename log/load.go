@@ -47,7 +47,8 @@ func Load(o Options) (*Log, error) {
 	l := &Log{o: o.withDefaults(), refusals: o.Refusals}
 	l.config.Store(&l.o.Config)
 	l.indexed = map[int64]int64{}
-	l.maintainMu.unlocked = l.deliver
+	l.maintainMu.unlocked, l.flushMu.flushDetached = l.deliver, l.flushDetached
+	l.sleepers.New, l.jobs = newSleeper, l.o.Workers.jobsOf(l)
 	l.env = &segment.Environment{FS: l.o.FS, Dir: l.o.Dir, Files: l.o.Files, IndexIntervalBytes: l.o.Config.IndexIntervalBytes,
 		SyncLog: l.syncIdle, Txns: l.rebuildTxns, Rebuilt: l.indexRebuilt, Buffered: l.o.Backing != nil, Topic: l.o.TopicID, Partition: l.o.Partition.Index}
 	l.snapshots, l.removal.log = snapshots.In(l.env), l
@@ -109,7 +110,7 @@ func (p *loader) load() error {
 	if err := p.openSegments(); err != nil {
 		return err
 	}
-	l.front.setStart(start)
+	l.front.SetStart(start)
 	if err := p.loadEpochs(over.Gaps.Settled); err != nil {
 		return err
 	}
@@ -156,18 +157,18 @@ func (l *Log) indexRebuilt(file string, cause error) {
 // startFrontiers sets the frontiers of a loaded log. All of it is visible, unless the log is
 // replicated.
 func (l *Log) startFrontiers(end int64) {
-	l.front.start(ruleFor(l.level(), l.o.Replicated), l.loadedHighWatermark(end), end, firstUndecided(l.table))
+	l.front.Init(ruleFor(l.level(), l.o.Replicated), l.loadedHighWatermark(end), end, firstUndecided(l.table))
 	l.syncedOffset.Store(end)
 	l.recoveryPoint = end
 	l.recorded.Store(min(end, l.o.Points.RecoveryPoint))
-	l.markRecorded = l.front.highWatermark.Load()
+	l.markRecorded = l.front.HighWatermark()
 	l.markOffered = l.markRecorded
 }
 
 // loadedHighWatermark returns the initial high watermark of a log that ends at end.
 func (l *Log) loadedHighWatermark(end int64) int64 {
 	if l.o.Replicated {
-		return min(max(l.o.Points.HighWatermark, l.front.logStart.Load()), end)
+		return min(max(l.o.Points.HighWatermark, l.front.LogStart()), end)
 	}
 	return end
 }

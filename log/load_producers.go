@@ -153,7 +153,7 @@ func (p *loader) loadProducers() error {
 		return err
 	}
 	if head > 0 && r.at < 0 {
-		p.events = append(p.events, Event{Kind: EventProducerStateLost, From: l.front.logStart.Load(), To: end})
+		p.events = append(p.events, Event{Kind: EventProducerStateLost, From: l.front.LogStart(), To: end})
 	}
 	l.table, l.snapshotBytes = r.table, -r.bytes
 	// If the snapshot is newer than the indexes, a replay from an older one has the missing
@@ -170,7 +170,7 @@ func (p *loader) loadProducers() error {
 	}
 	for _, t := range r.ended {
 		if t.LastStable = min(t.LastStable, stableMax); t.Last >= highWatermark {
-			l.front.foundUnstable(t)
+			l.front.FoundUnstable(t)
 		}
 		if err := p.indexAborted(t); err != nil {
 			return err

@@ -2,7 +2,6 @@ package log
 
 import (
 	"errors"
-	"fmt"
 	"iter"
 	"slices"
 	"sync"
@@ -10,11 +9,11 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/producerstate"
-	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log/internal/epochs"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 	"github.com/oncelog/oncelog/log/internal/snapshots"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -30,12 +29,14 @@ type Log struct {
 	shownEnded sync.Map // ids of producers whose transactions ShowEnded ended
 	markers    farMarkers
 	swaps      swaps
+	jobs       jobs
 
 	config atomic.Pointer[Config]
 	view   atomic.Pointer[view] // what readers see; replaced under appendMu
 
-	life  lifecycle // whether the log takes appends
-	front frontiers // how far the log reaches, and who waits for that
+	life     lifecycle          // whether the log takes appends
+	front    frontier.Frontiers // how far the log reaches, and who waits for that
+	sleepers sync.Pool          // of *sleeper
 
 	reservedEnd atomic.Int64 // end of the last batch that was appended with AppendOptions.Reserve
 
@@ -53,7 +54,7 @@ type Log struct {
 	markRecorded  int64   // high watermark after a crash
 	loader        *loader // nil after Recover
 
-	flushMu       sync.Mutex  // held by the goroutine that flushes
+	flushMu       flushLock
 	pace          wait.Pace   // measures the disk
 	unsyncedNames atomic.Bool // a segment file was created whose name is not durable yet
 
@@ -78,10 +79,8 @@ type Log struct {
 	outbox outbox
 
 	epochs       epochs.Cache
-	flushQueued  atomic.Bool                // the workers have the log in their list for the next flush
 	unflushed    atomic.Int64               // approximate bytes published since the last flush began, of appends whose caller does not wait
 	writer       atomic.Pointer[wal.Writer] // nil until the first append at the current durability level
-	writeQueued  atomic.Bool                // the workers have the log in their list for writing back the write buffer
 	syncedOffset atomic.Int64               // offsets below are synced in their segment files
 	recorded     atomic.Int64               // a recovery point that is known to be durable
 	unsealed     atomic.Int32               // rolled segments that are not sealed yet
@@ -150,31 +149,8 @@ func (l *Log) setConfig(c Config) {
 	}
 	l.config.Store(&c)
 	l.table.SetProducersMax(c.ProducersMax)
-	l.front.follow(ruleFor(c.Durability, l.o.Replicated), changed)
+	l.front.Follow(ruleFor(c.Durability, l.o.Replicated), changed)
 	l.appendMu.Unlock()
-}
-
-// fail disables appends until the log is opened again, because the page cache may differ from
-// the disk after an I/O error. It wakes all waiters with the error. If the log is closed, the
-// error comes from its closed files, and latch returns ErrClosed.
-func (l *Log) fail(op string, cause error) error {
-	if l.life.is(stageClosed) {
-		return fmt.Errorf("%w: %s %s: %w", ErrClosed, op, l.o.Partition, cause)
-	}
-	advice := "reopen the partition"
-	if errors.Is(cause, wal.ErrFailed) { // the journal failed, and with it all logs that use it
-		advice = "close the store and open it again"
-	}
-	err := fmt.Errorf("%w; %s: %s %s: %w", ErrLatched, advice, op, l.o.Partition, cause)
-	if errors.Is(cause, quorum.ErrNotLeader) { // no fault of the disk
-		err = fmt.Errorf("%s: %w", l.o.Partition, cause)
-	}
-	if !l.life.fail(err) {
-		return l.life.latched()
-	}
-	l.front.wakeAll()
-	l.o.Workers.releasable()
-	return err
 }
 
 // writable returns why the log takes no appends, or nil if it does.

@@ -35,7 +35,7 @@ func (l *Log) visibleEnd(i Isolation) int64 {
 func (l *Log) OffsetForTime(ms int64, i Isolation) (found TimeOffset, err error) {
 	bound := l.visibleEnd(i) // before the list of segments: what lies below it does not change
 	err = l.withView(func(v *view) error {
-		found, err = l.offsetForTime(v.segments, ms, l.front.logStart.Load(), bound)
+		found, err = l.offsetForTime(v.segments, ms, l.front.LogStart(), bound)
 		return err
 	})
 	return l.checkSearch(found, bound, err)
@@ -51,7 +51,7 @@ func (l *Log) checkSearch(found TimeOffset, bound int64, err error) (TimeOffset,
 	if found.Offset >= 0 {
 		before = found.Offset - 1
 	}
-	if before < l.front.logStart.Load() {
+	if before < l.front.LogStart() {
 		return found, nil
 	}
 	f, err := l.Read(before, ReadOptions{BytesMax: -1})
@@ -96,7 +96,7 @@ func (l *Log) offsetForTime(segments []*segment.Segment, ms, start, bound int64)
 func (l *Log) MaxTimestamp(i Isolation) (found TimeOffset, err error) {
 	bound := l.visibleEnd(i)
 	err = l.withView(func(v *view) error {
-		found, err = l.maxTimestamp(v.segments, l.front.logStart.Load(), bound)
+		found, err = l.maxTimestamp(v.segments, l.front.LogStart(), bound)
 		return err
 	})
 	if _, e := l.checkSearch(noTimeOffset, bound, err); e != nil {

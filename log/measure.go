@@ -23,8 +23,8 @@ func (l *Log) Measure(offset int64, i Isolation) (Measured, error) {
 		return Measured{}, ErrClosed
 	}
 	m := Measured{Next: offset, Bound: l.visibleEnd(i)} // before the list of segments
-	if start := l.front.logStart.Load(); offset < start {
-		return m, &OffsetError{Requested: offset, LogStart: start, LogEnd: l.front.logEnd.Load()}
+	if start := l.front.LogStart(); offset < start {
+		return m, &OffsetError{Requested: offset, LogStart: start, LogEnd: l.front.LogEnd()}
 	}
 	v := l.view.Load()
 	f := newFetched()

@@ -35,8 +35,8 @@ func (l *Log) isBacklogged(size int) bool {
 }
 
 // ReadBack implements wal.Reader. It checks the batch, since no node could apply a wrong one.
-func (m member) ReadBack(segment, pos int64, b []byte) error {
-	err := m.withView(func(v *view) error {
+func (c journalClient) ReadBack(segment, pos int64, b []byte) error {
+	err := c.log.withView(func(v *view) error {
 		s := v.segments[max(v.find(segment), 0)]
 		h, err := s.Acquire()
 		if err != nil {
@@ -53,7 +53,7 @@ func (m member) ReadBack(segment, pos int64, b []byte) error {
 		err = read.Check()
 	}
 	if err != nil {
-		return fmt.Errorf("read the batch at byte %d of segment %d of %s back: %w", pos, segment, m.o.Partition, err)
+		return fmt.Errorf("read the batch at byte %d of segment %d of %s back: %w", pos, segment, c.log.o.Partition, err)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (h held) Apply(ctx context.Context, raw []byte) (fits bool, err error) {
 	l := h.log
 	for len(raw) > 0 && err == nil {
 		var part []byte
-		if part, raw, err = nextPart(raw, l.front.logEnd.Load(), l.config.Load().SegmentBytes); err != nil {
+		if part, raw, err = nextPart(raw, l.front.LogEnd(), l.config.Load().SegmentBytes); err != nil {
 			return false, err
 		}
 		if len(part) == 0 {
@@ -112,8 +112,8 @@ func (l *Log) roomForRunLocked(h batch.Header, run *replicaRun, now int64) error
 	// A follower has only one appender, so it extends the segment without releasing the append lock.
 	makeRoom := func(reserve Reserve) error {
 		err := l.makeRoomLocked(&h, now, reserve)
-		if lacking, ok := err.(*roomError); ok {
-			if err = lacking.run(l); err == nil {
+		if err == lackBlocks {
+			if err = l.extend(l.active, reserve.roomFor(h.Size)); err == nil {
 				err = l.makeRoomLocked(&h, now, reserve)
 			}
 		}
@@ -126,7 +126,7 @@ func (l *Log) roomForRunLocked(h batch.Header, run *replicaRun, now int64) error
 	if err != nil {
 		return err
 	}
-	return extension{l.active, int64(run.Size)}.run(l)
+	return l.extend(l.active, int64(run.Size))
 }
 
 // AwaitAppends returns once the appends that have passed the check of the role are published.

@@ -57,7 +57,7 @@ func (l *Log) Metrics() Metrics {
 		Flushes: l.metrics.flushes.Load(), Rolls: l.metrics.rolls.Load(), Checkpoints: l.metrics.checkpoints.Load(),
 		NoSpace: l.metrics.noSpace.Load(), IndexFallbacks: l.metrics.indexFallbacks.Load(), MemoryWaits: l.metrics.memoryWaits.Load(),
 		Failed: l.life.latched(),
-		Damage: l.metrics.damage.current(l.front.logStart.Load()),
+		Damage: l.metrics.damage.current(l.front.LogStart()),
 	}
 	for s := range l.Segments() {
 		m.Segments++

@@ -47,7 +47,7 @@ func (l *Log) Unseat() error {
 // Freeze makes appends wait until Thaw. On a log of a store it does nothing.
 func (l *Log) Freeze() {
 	if !l.o.Owned {
-		_ = l.appendMu.freeze(context.Background()) // fails with its context only
+		_ = l.freeze(context.Background()) // fails with its context only
 	}
 }
 

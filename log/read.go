@@ -63,11 +63,11 @@ func (l *Log) Read(offset int64, o ReadOptions) (*Fetched, error) {
 	o.BytesMax = min(max(orDefault(o.BytesMax, DefaultReadBytes), 1), SegmentBytesLimit)
 	o.InPlace = o.InPlace && !o.Replica && !l.Postponed() // the rewrite may have to drop pages, so none is mapped
 	for {
-		e := l.front.era()
+		e := l.front.Generation()
 		f, err := l.read(offset, o)
 		// If the log was truncated meanwhile, the bytes read there may be anything. Only
 		// replicas read that far; for others the lookup may have gone a little farther.
-		if !e.ended() || err == nil && !o.Replica {
+		if !e.Ended() || err == nil && !o.Replica {
 			return f, l.readFailed(offset, err)
 		}
 		if f != nil {
@@ -121,7 +121,7 @@ func (l *Log) fill(f *Fetched, bound int64, o ReadOptions) error {
 		f.clear()
 		v := l.view.Load()
 		err := l.fillFrom(f, v, bound, o)
-		if err == nil || !errors.Is(err, segment.ErrGone) && f.from >= l.front.logStart.Load() {
+		if err == nil || !errors.Is(err, segment.ErrGone) && f.from >= l.front.LogStart() {
 			return err
 		}
 		// The segment was deleted, replaced or truncated between the load of the list and its use:
@@ -131,8 +131,8 @@ func (l *Log) fill(f *Fetched, bound int64, o ReadOptions) error {
 		if l.life.is(stageClosed) {
 			return ErrClosed
 		}
-		if start := l.front.logStart.Load(); f.from < start {
-			return &OffsetError{Requested: f.from, LogStart: start, LogEnd: l.front.logEnd.Load()}
+		if start := l.front.LogStart(); f.from < start {
+			return &OffsetError{Requested: f.from, LogStart: start, LogEnd: l.front.LogEnd()}
 		}
 	}
 	return fmt.Errorf("read offset %d: %w", f.from, segment.ErrGone)
@@ -232,8 +232,8 @@ func (l *Log) withView(up func(v *view) error) (err error) {
 		if l.life.is(stageClosed) {
 			return ErrClosed
 		}
-		e := l.front.era()
-		if err = up(l.view.Load()); err == nil || !errors.Is(err, segment.ErrGone) && !e.ended() {
+		e := l.front.Generation()
+		if err = up(l.view.Load()); err == nil || !errors.Is(err, segment.ErrGone) && !e.Ended() {
 			break
 		}
 	}

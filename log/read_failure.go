@@ -29,7 +29,7 @@ func (l *Log) readFailed(offset int64, err error) error {
 	switch {
 	case l.o.role != nil:
 		l.o.role.ReadFailed(l.o.Partition, err)
-	case !l.o.ReadOnly && l.metrics.damage.record(err, offset, l.front.logStart.Load()):
+	case !l.o.ReadOnly && l.metrics.damage.record(err, offset, l.front.LogStart()):
 		l.o.Logger.Error("a read found damage; 'oncelog verify' lists it, and 'oncelog repair' fixes it",
 			"partition", l.o.Partition.String(), "error", err)
 	}

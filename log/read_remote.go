@@ -45,7 +45,7 @@ func (t *tiering) IsFiller(f *Fetched) bool { return f.filler }
 func (t *tiering) LocalOffsetForTime(ms, bound int64) (found TimeOffset, err error) {
 	l := t.log
 	err = l.withView(func(v *view) error {
-		found, err = l.offsetForTime(v.segments, ms, l.front.logStart.Load(), bound)
+		found, err = l.offsetForTime(v.segments, ms, l.front.LogStart(), bound)
 		return err
 	})
 	if _, err := l.checkSearch(found, bound, err); err != nil && !errors.Is(err, ErrRemote) {
@@ -59,7 +59,7 @@ func (t *tiering) LocalOffsetForTime(ms, bound int64) (found TimeOffset, err err
 func (t *tiering) LocalMaxTimestamp(bound int64) (found TimeOffset, err error) {
 	l := t.log
 	err = l.withView(func(v *view) error {
-		found, err = l.maxTimestamp(v.segments, l.front.logStart.Load(), math.MaxInt64)
+		found, err = l.maxTimestamp(v.segments, l.front.LogStart(), math.MaxInt64)
 		return err
 	})
 	if _, err := l.checkSearch(noTimeOffset, bound, err); err != nil && !errors.Is(err, ErrRemote) {

@@ -204,7 +204,7 @@ func (p *loader) reopenWalked() error {
 	l.view.Store(&view{segments})
 	l.rollAfter = l.o.Now().UnixMilli()
 	if l.active == nil {
-		if err := l.activateLocked(l.front.logEnd.Load(), l.rollAfter, 0); err != nil {
+		if err := l.activateLocked(l.front.LogEnd(), l.rollAfter, 0); err != nil {
 			return err
 		}
 	}
@@ -236,7 +236,7 @@ func (l *Log) repairIndexes() error {
 // dropSnapshots removes snapshots that are unusable or beyond the log end.
 func (p *loader) dropSnapshots() error {
 	l := p.log
-	end := l.front.logEnd.Load()
+	end := l.front.LogEnd()
 	bad := map[int64]bool{}
 	for _, at := range p.bad {
 		bad[at] = true
@@ -312,14 +312,6 @@ func (p *loader) lacksIndexes() bool {
 	return paths[segment.KindOffsetIndex] == "" || paths[segment.KindTimeIndex] == ""
 }
 
-// syncNames makes the names of new files durable.
-func (l *Log) syncNames() error {
-	if !l.unsyncedNames.Swap(false) {
-		return nil
-	}
-	return l.o.FS.SyncDir(l.o.Dir)
-}
-
 // isNew reports whether the log never had a record. Then its files may all be empty. A file of
 // leader epochs that says otherwise must be corrected.
 func (p *loader) isNew() bool {
@@ -341,7 +333,7 @@ func (p *loader) isAsLeft() bool {
 	if _, open := l.table.FirstUndecided(); open { // space was reserved for its end
 		return false
 	}
-	end := l.front.logEnd.Load()
+	end := l.front.LogEnd()
 	return slices.Contains(l.snapshots.Offsets(), end) || end == 0 && l.table.Len() == 0
 }
 
@@ -351,6 +343,6 @@ func (l *Log) isUntouched() bool {
 	extended := l.active.EndGrowth()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return l.opening.asLeft && l.appends == 0 && !l.prepared && !l.unsyncedNames.Load() && !extended && l.front.logEnd.Load() == l.opening.end && l.front.logStart.Load() == l.opening.start &&
+	return l.opening.asLeft && l.appends == 0 && !l.prepared && !l.unsyncedNames.Load() && !extended && l.front.LogEnd() == l.opening.end && l.front.LogStart() == l.opening.start &&
 		(len(l.epochs.Known()) == 0 || !l.epochs.IsDirty())
 }

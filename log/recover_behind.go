@@ -202,7 +202,7 @@ func syncFile(fsys vfs.FS, path string) error {
 // something that this does not cover. Flushes call it too, so whichever ends last moves it.
 func (l *Log) advanceDurable() {
 	if !l.postponed.isOwed() {
-		l.front.flushed(l.syncedOffset.Load())
+		l.front.Flushed(l.syncedOffset.Load())
 	}
 }
 

@@ -171,7 +171,7 @@ func (u *unackedCuts) removeOldest(n int) error {
 // segments pass that offset.
 func (h held) EraseCuts(ctx context.Context) error {
 	u := &h.log.unacked
-	removedBelow := max(h.log.front.logStart.Load(), h.log.swaps.rewritten.Load())
+	removedBelow := max(h.log.front.LogStart(), h.log.swaps.rewritten.Load())
 	if due := u.due.Load(); due == 0 || removedBelow < due {
 		return nil
 	}

@@ -6,7 +6,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/producerstate"
-	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // refusalsNow returns a copy of the refused batches that the log expects to be sent again, for
@@ -43,15 +42,9 @@ func (l *Log) rememberRejectedLocked(h *batch.Header, now int64) {
 	}
 }
 
-// isRetried reports whether a producer sends the same batch again after an error.
+// isRetried reports whether admit or the producer tries the same batch again after an error.
 func isRetried(err error) bool {
-	for _, passing := range []error{
-		ErrNoSpace, ErrLatched, batch.ErrCorrupt, context.Canceled, context.DeadlineExceeded,
-		wal.ErrNoBuffer, errNoWriter, errUnsealed, errBacklog, errNoRoom,
-	} {
-		if errors.Is(err, passing) {
-			return true
-		}
-	}
-	return false
+	_, isLack := err.(*lack)
+	return isLack || errors.Is(err, ErrNoSpace) || errors.Is(err, ErrLatched) || errors.Is(err, batch.ErrCorrupt) ||
+		errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded)
 }

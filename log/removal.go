@@ -19,9 +19,8 @@ type removal struct {
 
 // show raises the start that readers see.
 func (r *removal) show(start int64) {
-	if l := r.log; start > l.front.logStart.Load() {
-		l.front.setStart(start)
-		l.front.wake()
+	if l := r.log; start > l.front.LogStart() {
+		l.front.SetStart(start)
 		l.noteRemoval()
 	}
 }
@@ -35,7 +34,7 @@ func (r *removal) forget(start int64) {
 // startToRecord returns the log start for points with a recovery point.
 func (r *removal) startToRecord(recoveryPoint int64) int64 {
 	l := r.log
-	start := l.front.logStart.Load()
+	start := l.front.LogStart()
 	if l.o.role != nil { // after a crash the log ends at its recovery point, which must not be below its start
 		start = max(min(start, recoveryPoint), l.opening.start, r.finished)
 	}
@@ -47,12 +46,12 @@ func (r *removal) startToRecord(recoveryPoint int64) int64 {
 
 // isPending reports whether no pass has finished the start that readers see, as on a follower.
 func (r *removal) isPending() bool {
-	return r.log.front.logStart.Load() > max(r.log.opening.start, r.finished)
+	return r.log.front.LogStart() > max(r.log.opening.start, r.finished)
 }
 
 // unfinished returns the log start if a pass has work to do for it, and otherwise noStart.
 func (r *removal) unfinished() int64 {
-	if start := r.log.front.logStart.Load(); r.isPending() || r.log.segmentsBelow(start) > 0 {
+	if start := r.log.front.LogStart(); r.isPending() || r.log.segmentsBelow(start) > 0 {
 		return start
 	}
 	return noStart
@@ -93,7 +92,7 @@ func (r *removal) ensureSnapshot(n int) error {
 	if r.coveredBySnapshots(n) == n {
 		return nil
 	}
-	if l.truncatedFrom() < l.front.logEnd.Load() {
+	if l.truncatedFrom() < l.front.LogEnd() {
 		return l.snapshotAt(l.view.Load().segments[n].Base)
 	}
 	return l.snapshotNow()

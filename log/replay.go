@@ -106,7 +106,7 @@ func (l *Log) rebuildTxns(base, size int64) (*index.Txn, error) {
 	if i < 0 || v.segments[i].Base != base {
 		return nil, segment.ErrGone
 	}
-	end := l.front.logEnd.Load()
+	end := l.front.LogEnd()
 	if i+1 < len(v.segments) {
 		end = v.segments[i+1].Base
 	}

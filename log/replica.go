@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
 // ReplicaOptions are the options of AppendReplica.
@@ -29,7 +30,7 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 	if err := cmp.Or(l.stateOfStore(), l.refuseInCluster("append a replica's batches to")); err != nil {
 		return Appended{}, err
 	}
-	if err := l.admit(ctx); err != nil {
+	if err := l.checkAccepting(ctx); err != nil {
 		return Appended{}, err
 	}
 	if int64(len(raw)) > l.config.Load().SegmentBytes {
@@ -50,23 +51,15 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 // appendRun appends batches that checkRun has checked.
 func (l *Log) appendRun(ctx context.Context, raw []byte, run *replicaRun, noWait bool) (_ Appended, err error) {
 	now := l.o.Now().UnixMilli()
-	safe := promise{offset: run.NextOffset()}
-	for again := true; again; {
-		if err = l.enterAppend(ctx, false); err != nil {
-			break
-		}
-		safe.era = l.front.era()
-		err = l.appendReplicaLocked(raw, run, now)
-		l.appendMu.Unlock()
-		again, err = l.again(ctx, err)
-	}
+	safe := frontier.Target{Offset: run.NextOffset()}
+	err = l.admit(ctx, &demand{size: len(raw)}, func() error {
+		safe.Generation = l.front.Generation()
+		return l.appendReplicaLocked(raw, run, now)
+	})
 	if err != nil {
-		return Appended{}, l.reportError(err)
+		return Appended{}, err
 	}
-	if l.o.Files.Crowded() {
-		l.o.Files.CloseSome()
-	}
-	a := Appended{BaseOffset: run.BaseOffset, LastOffset: run.LastOffset(), Timestamp: batch.None, LogStart: l.front.logStart.Load()}
+	a := Appended{BaseOffset: run.BaseOffset, LastOffset: run.LastOffset(), Timestamp: batch.None, LogStart: l.front.LogStart()}
 	if !noWait && l.level() == DurabilityFsync {
 		return a, l.waitDurable(ctx, safe)
 	}
@@ -121,10 +114,7 @@ func checkRun(raw []byte, gapless bool) (run replicaRun, err error) {
 }
 
 func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error {
-	if err := l.writable(); err != nil {
-		return err
-	}
-	end := l.front.logEnd.Load()
+	end := l.front.LogEnd()
 	if run.BaseOffset < end || run.BaseOffset > end && l.gapless() {
 		return fmt.Errorf("%w: offset %d, the log ends at %d", ErrUnexpectedOffset, run.BaseOffset, end)
 	}

@@ -38,7 +38,7 @@ func (r *removal) deleteBelow(ctx context.Context, offset int64, superseded bool
 	l := r.log
 	pass := startPass{choose: func(_ int, m *startMove) (int64, error) { return m.deleteBelow(offset, superseded) }}
 	err := pass.run(ctx, []*Log{l})[0].err
-	return l.front.logStart.Load(), err
+	return l.front.LogStart(), err
 }
 
 // Retain removes the oldest segments as configured: those below the log start, then by
@@ -62,7 +62,7 @@ func (l *Log) rollForRetention() error {
 	}
 	err := l.writable()
 	if err == nil && l.active.Size() > 0 {
-		err = l.rollLocked(l.front.logEnd.Load(), now, 0)
+		err = l.rollLocked(l.front.LogEnd(), now, 0)
 	}
 	l.appendMu.Unlock()
 	if err != nil {
@@ -83,8 +83,8 @@ func (c *Config) retention() (age time.Duration, bytes int64) {
 // the first segment to keep. all is set if no segment must be kept.
 func (l *Log) retained(age time.Duration, bytes int64) (start int64, all bool, err error) {
 	v := l.view.Load()
-	start = l.front.logStart.Load()
-	lastStable, end := l.front.lastStable.Load(), l.front.logEnd.Load()
+	start = l.front.LogStart()
+	lastStable, end := l.front.LastStable(), l.front.LogEnd()
 	excess := int64(-1)
 	if bytes > 0 {
 		excess = -bytes
@@ -141,7 +141,7 @@ func (l *Log) isOlder(s *segment.Segment, now, than int64) (bool, error) {
 // never counts the last one.
 func (l *Log) segmentsBelow(offset int64) (n int) {
 	v := l.view.Load()
-	offset = min(offset, max(l.front.durable.Load(), l.syncedOffset.Load()))
+	offset = min(offset, max(l.front.Durable(), l.syncedOffset.Load()))
 	for n < len(v.segments)-1 && v.segments[n+1].Base <= offset {
 		n++
 	}

@@ -81,7 +81,7 @@ func TestRetain(t *testing.T) {
 		b := fixed(t, c.config, c.times...)
 		b.now = time.UnixMilli(now)
 		if c.start > 0 {
-			b.l.front.setStart(c.start)
+			b.l.front.SetStart(c.start)
 		}
 		before := len(bases(b.l))
 		n, err := b.l.Retain(t.Context())

@@ -75,16 +75,9 @@ func (p *loader) postpone(s byteRange) {
 	l.postponed.ranges = append(l.postponed.ranges, s)
 	l.postponed.any.Store(true)
 	l.recoveryPoint = min(l.recoveryPoint, l.o.Points.RecoveryPoint)
-	if l.front.doubt(l.recoveryPoint); p.pace == deferData {
+	if l.front.LowerDurable(l.recoveryPoint); p.pace == deferData {
 		l.syncedOffset.Store(l.recoveryPoint)
 	}
-}
-
-// doubt lowers the durable frontier of a log that is being recovered.
-func (f *frontiers) doubt(durable int64) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.durable.Store(durable)
 }
 
 // rewriteWalked writes the length of a segment again, and its bytes from a position on.

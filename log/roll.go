@@ -1,10 +1,10 @@
 package log
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/producerstate"
@@ -16,14 +16,12 @@ import (
 // first.
 const sealingMax = 16
 
-// errUnsealed reports that too many segments wait to be sealed. The log is unchanged.
-var errUnsealed = errors.New("log: too many segments to seal")
-
+// mayRollLocked returns lackSeal if another roll would exceed sealingMax.
 func (l *Log) mayRollLocked() error {
 	if len(l.sealing) < sealingMax {
 		return nil
 	}
-	if w := l.o.Workers; w != nil && w.manual {
+	if l.o.Workers.isManual() {
 		// With manual workers, an append can run between the steps of a seal or flush, and
 		// would wait for it forever.
 		if !l.maintainMu.TryLock() {
@@ -31,31 +29,22 @@ func (l *Log) mayRollLocked() error {
 		}
 		flushes := !l.flushMu.TryLock()
 		if !flushes {
-			l.unlockFlush()
+			l.flushMu.Unlock()
 		}
 		l.maintainMu.Mutex.Unlock() // emits no events, because appendMu is held
 		if flushes {
 			return nil
 		}
 	}
-	return errUnsealed
+	return lackSeal
 }
 
-// relieve seals the waiting segments in addition to the workers. A segment can be sealed only
-// when the journal has all of it, so relieve flushes the journal first.
-func (l *Log) relieve(ctx context.Context) error {
-	defer l.front.deregister(l.front.register(FrontierDurable, math.MaxInt64, false, WaitsForSeal))
-	if j := l.journal(); j != nil {
-		for !l.sealable() {
-			if err := l.writable(); err != nil {
-				return err
-			}
-			if j.StartFlush(ctx) {
-				continue
-			}
-			if err := l.flushJournal(ctx, j); err != nil {
-				return err
-			}
+// sealPending seals the waiting segments in addition to the workers. A segment can be sealed only when the
+// journal has all of it, so sealPending flushes the journal first if necessary.
+func (l *Log) sealPending(ctx context.Context) error {
+	if j := l.journal(); j != nil && !l.sealable() {
+		if err := l.flushJournal(ctx, j); err != nil && !l.sealable() {
+			return cmp.Or(l.writable(), err)
 		}
 	}
 	return l.finish(ctx, l.maintain)
@@ -65,7 +54,7 @@ func (l *Log) relieve(ctx context.Context) error {
 func (l *Log) sealable() bool {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return len(l.sealing) == 0 || l.sealing[0].end <= l.flushLimit().next
+	return len(l.sealing) == 0 || l.sealing[0].end <= l.flushLimit().Next
 }
 
 // rollLocked creates a new active segment at base, with space for the next append. The previous
@@ -94,9 +83,7 @@ func (l *Log) rollLocked(base, now, room int64) error {
 	l.sealing = append(l.sealing, old)
 	l.unsealed.Add(1)
 	l.metrics.rolls.Add(1)
-	if l.o.Workers != nil {
-		l.o.Workers.submit(l)
-	}
+	l.jobs.seal.Schedule()
 	return nil
 }
 
@@ -125,25 +112,15 @@ func (l *Log) Roll() error {
 	if err := l.writable(); err != nil {
 		return err
 	}
-	ctx := context.Background()
-	var err error
-	for again := true; again; {
-		if err = l.enterAppend(ctx, false); err != nil {
-			break
+	return l.admit(context.Background(), &demand{}, func() error {
+		if l.active.Size() == 0 {
+			return nil
 		}
-		if err = l.writable(); err == nil && l.active.Size() > 0 {
-			err = l.mayRollLocked()
-			if err == nil {
-				err = l.rollLocked(l.front.logEnd.Load(), l.o.Now().UnixMilli(), 0)
-			}
+		if err := l.mayRollLocked(); err != nil {
+			return err
 		}
-		l.appendMu.Unlock()
-		again, err = l.again(ctx, err)
-	}
-	if err != nil {
-		return l.reportError(err)
-	}
-	return nil
+		return l.rollLocked(l.front.LogEnd(), l.o.Now().UnixMilli(), 0)
+	})
 }
 
 // maintain does the work that rolling leaves: it seals segments, writes the snapshot, and
@@ -205,7 +182,7 @@ func (l *Log) sealAll() error {
 	l.appendMu.Unlock()
 	limit := l.flushLimit()
 	for _, next := range due {
-		if next.end > limit.next {
+		if next.end > limit.Next {
 			break
 		}
 		if err := l.seal(next); err != nil {
@@ -235,7 +212,7 @@ func (l *Log) seal(s sealing) error {
 	if err == nil && unsealed {
 		err = s.segment.Trim()
 	}
-	l.unlockFlush()
+	l.flushMu.Unlock()
 	if err == nil && unsealed {
 		err = s.segment.Seal()
 	}
@@ -284,7 +261,7 @@ func (l *Log) storeSnapshot(file []byte, offset int64) error {
 // truncatedFrom returns the lowest offset to which the log can be truncated, now and after a
 // crash. The caller must hold maintainMu.
 func (l *Log) truncatedFrom() int64 {
-	highWatermark := l.front.highWatermark.Load()
+	highWatermark := l.front.HighWatermark()
 	if l.o.Replicated { // transactions that were completed above it are not stable after a crash
 		return min(highWatermark, l.markRecorded)
 	}
@@ -306,10 +283,10 @@ func (l *Log) snapshotNow() error {
 		l.appendMu.Unlock()
 		return l.snapshotAt(base)
 	}
-	end := l.front.logEnd.Load()
-	if limit := l.flushLimit(); limit.next < end {
+	end := l.front.LogEnd()
+	if limit := l.flushLimit(); limit.Next < end {
 		l.appendMu.Unlock()
-		return l.snapshotAt(limit.next)
+		return l.snapshotAt(limit.Next)
 	}
 	s := l.table.BeginSnapshot()
 	l.snapshotting = true // a roll meanwhile begins no snapshot

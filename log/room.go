@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
 // Room coordinates how the logs of a store react to a full disk. During a shortage of space,
@@ -16,10 +16,9 @@ import (
 type Room struct {
 	keeper Keeper // set by Keep; nil: no shortage is ever declared, because nothing would end it
 
-	short atomic.Bool   // changed with mu held, together with began
-	given atomic.Int64  // how often the keeper released its space
-	mu    sync.Mutex    // leaf
-	began chan struct{} // closed during a shortage; nil if no goroutine asked for it
+	short atomic.Bool
+	began wait.Signal  // a shortage has begun
+	given atomic.Int64 // how often the keeper released its space
 }
 
 // Keeper reserves some space of a disk for operations that free more.
@@ -41,37 +40,25 @@ func (r *Room) Given() {
 
 // RunOut begins a shortage, because there is no space for data that was accepted.
 func (r *Room) RunOut() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.keeper == nil || r.short.Swap(true) {
-		return
+	if r.keeper != nil {
+		r.short.Store(true)
+		r.began.Notify()
 	}
-	if r.began == nil {
-		r.began = make(chan struct{})
-	}
-	close(r.began)
 }
 
 // End ends a shortage.
-func (r *Room) End() {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.short.Swap(false) {
-		r.began = nil
-	}
-}
+func (r *Room) End() { r.short.Store(false) }
 
 // IsShort reports whether there is a shortage. It takes no lock.
 func (r *Room) IsShort() bool { return r.short.Load() }
 
 // Short returns a channel that is closed when a shortage begins.
 func (r *Room) Short() <-chan struct{} {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.began == nil {
-		r.began = make(chan struct{})
+	began := r.began.Next()
+	if r.IsShort() {
+		r.began.Notify()
 	}
-	return r.began
+	return began
 }
 
 // Room returns the Room that all logs of these workers share.
@@ -82,18 +69,14 @@ var errShort = fmt.Errorf("%w: what is left is kept for what frees more", ErrNoS
 
 // shortage returns why new data is refused at the moment, or nil.
 func (l *Log) shortage() error {
-	if j := l.journal(); j != nil && j.IsStuck() {
-		return errFull
+	if l.isJournalOutOfSpace() {
+		return errJournalFull
 	}
 	if w := l.o.Workers; w != nil && w.room.IsShort() {
 		return errShort
 	}
 	return nil
 }
-
-// isShortage reports whether an operation failed because there was no space or no descriptor. Then
-// it changed nothing, and may succeed later.
-func isShortage(err error) bool { return errors.Is(err, ErrNoSpace) || vfs.IsOutOfFiles(err) }
 
 // The next methods of Workers accept nil, as in a log without workers.
 
@@ -102,15 +85,15 @@ func isShortage(err error) bool { return errors.Is(err, ErrNoSpace) || vfs.IsOut
 func (w *Workers) withReserve(do func() error) error {
 	for tries := 1; ; tries++ {
 		given := w.reserveReleases()
-		if err := do(); !errors.Is(err, ErrNoSpace) || tries == reliefTries || !w.releaseReserve(given) {
+		if err := do(); !errors.Is(err, ErrNoSpace) || tries == reserveTries || !w.releaseReserve(given) {
 			return err
 		}
 	}
 }
 
-// reliefTries is how often such an operation is tried. The keeper releases its space in two
+// reserveTries is how often such an operation is tried. The keeper releases its space in two
 // steps, and may have reserved it again in between.
-const reliefTries = 4
+const reserveTries = 4
 
 // reserveReleases returns how often the store has released reserved space.
 func (w *Workers) reserveReleases() int64 {
@@ -129,19 +112,19 @@ func (w *Workers) releaseReserve(given int64) bool {
 	return w.reserveReleases() != given || w.room.keeper.GiveUp() || w.reserveReleases() != given
 }
 
-// relief helps a reserved append on a full disk.
-type relief struct {
+// reservedSpace helps a reserved append on a full disk.
+type reservedSpace struct {
 	log   *Log
 	tries int
 	given int64 // at the last try
 }
 
-// make frees space for another try, and reports whether that may succeed. The first time it
+// free frees space for another try, and reports whether that may succeed. The first time it
 // only writes the journal and the write buffer to the segments, where space is allocated
 // already. With try it does not wait for that.
-func (r *relief) make(ctx context.Context, try bool) bool {
+func (r *reservedSpace) free(ctx context.Context, try bool) bool {
 	l := r.log
-	if r.tries == reliefTries || r.tries > 0 && !l.o.Workers.releaseReserve(r.given) {
+	if r.tries == reserveTries || r.tries > 0 && !l.o.Workers.releaseReserve(r.given) {
 		return false
 	}
 	r.tries, r.given = r.tries+1, l.o.Workers.reserveReleases()
@@ -154,15 +137,14 @@ func (r *relief) make(ctx context.Context, try bool) bool {
 // drainMemory empties the journal if it is full, and writes the write buffer to the segments.
 func (l *Log) drainMemory() error {
 	err := l.o.Backing.Unblock()
-	l.o.Workers.pressed()
-	l.o.Workers.writeMemory()
+	l.o.Workers.releaseMemory()
 	return err
 }
 
-// unstick empties a full journal for which a reserved append waits, using the space that the
+// freeJournalFor empties a full journal for which a reserved append waits, using the space that the
 // store reserves. It reports whether the journal has room again.
-func (l *Log) unstick(ctx context.Context, p promise) bool {
-	return p.offset <= l.reservedEnd.Load() &&
+func (l *Log) freeJournalFor(ctx context.Context, p frontier.Target) bool {
+	return p.Offset <= l.reservedEnd.Load() &&
 		l.finish(ctx, func() error { return l.o.Workers.withReserve(l.o.Backing.Unblock) }) == nil
 }
 

@@ -24,7 +24,7 @@ const (
 // time since any fixed moment, and must be above 0. The caller calls it regularly. A wait is
 // measured from the first call that saw it, so that waiting operations need not read the clock.
 func (l *Log) stalledOn(now time.Duration) (on WaitsFor, since time.Duration) {
-	on, since = l.front.longestWait(now)
+	on, since = l.front.LongestWait(now)
 	if j := l.journal(); on == WaitsForFlush && j != nil && j.LacksRoom() {
 		on = WaitsForRoom
 	}

@@ -12,7 +12,7 @@ func TestStalled(t *testing.T) {
 	for on, keep := range map[WaitsFor]func(l *Log) (release func()){
 		WaitsForFlush: func(l *Log) func() {
 			l.flushMu.Lock() // a flush that the device does not finish
-			return l.unlockFlush
+			return l.flushMu.Unlock
 		},
 		WaitsForThaw: func(l *Log) func() {
 			l.Freeze()

@@ -139,7 +139,7 @@ func commitStarts(moves []*startMove) {
 	var rising []*startMove
 	var starts []quorum.LogStart
 	for _, m := range moves {
-		if o := &m.log.o; m.start > m.log.front.logStart.Load() {
+		if o := &m.log.o; m.start > m.log.front.LogStart() {
 			rising = append(rising, m)
 			starts = append(starts, quorum.LogStart{Key: wal.Key{Topic: o.TopicID, Partition: o.Partition.Index}, Offset: m.start})
 		}
@@ -299,7 +299,7 @@ func (m *startMove) retain() (int64, error) {
 			}
 		}
 	}
-	if start > l.front.logStart.Load() {
+	if start > l.front.LogStart() {
 		return start, nil
 	}
 	return l.removal.unfinished(), nil
@@ -334,7 +334,7 @@ func (held) SweepAll(ctx context.Context, logs []*Log, secure bool, each func(n 
 	return errorsOf(startPass{each, func(_ int, m *startMove) (int64, error) {
 		l := m.log
 		chosen, err := m.sweep()
-		start, segments := l.front.logStart.Load(), l.view.Load().segments
+		start, segments := l.front.LogStart(), l.view.Load().segments
 		if secure && len(segments) > 1 && segments[0].Base < start && l.recorded.Load() < segments[1].Base {
 			chosen = start
 		}
@@ -362,7 +362,7 @@ func (h held) ApplyStart(ctx context.Context, start int64) (fits bool, err error
 	if err := l.writable(); err != nil {
 		return true, err
 	}
-	if end := l.front.highWatermark.Load(); start > end {
+	if end := l.front.HighWatermark(); start > end {
 		return false, fmt.Errorf("%w: log start %d, the log ends at %d", ErrUnexpectedOffset, start, end)
 	}
 	l.removal.show(start)

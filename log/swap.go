@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // swaps owns what a log knows of the replacement of its segments by cleaned ones.
@@ -105,12 +106,10 @@ func (c cleaning) Replace(ctx context.Context, old []*segment.Segment, cleaned [
 	}
 	for {
 		err := c.locked(ctx, func() error { return c.replace(old, cleaned) })
-		if w := c.log.o.Workers; err != errCopying || w != nil && w.manual {
+		if err != errCopying || c.log.o.Workers.isManual() {
 			return err
 		}
-		select {
-		case <-time.After(copyPause):
-		case <-ctx.Done():
+		if wait.Sleep(ctx, copyPause) != nil {
 			return context.Cause(ctx)
 		}
 	}
@@ -127,7 +126,7 @@ func (c cleaning) free(old []*segment.Handle, segmentBytes int64, freeing *sync.
 		}
 	}
 	space, _ := vfs.Space(c.log.env.FS, c.log.env.Dir)
-	if w := c.log.o.Workers; w != nil && w.manual || space < 2*segmentBytes+segment.SpareBytes {
+	if c.log.o.Workers.isManual() || space < 2*segmentBytes+segment.SpareBytes {
 		release()
 	} else {
 		freeing.Go(release)

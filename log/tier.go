@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
 // tiering is the part of a log that moves its oldest segments to a bucket. The store uploads them and
@@ -30,7 +31,7 @@ func (h held) Tier() *tiering { return &h.log.tier }
 
 // StartRose reports whether the log start has risen since the log was opened. Until then it is only what a
 // checkpoint file says, which has no checksum.
-func (t *tiering) StartRose() bool { return t.log.front.logStart.Load() > t.log.opening.start }
+func (t *tiering) StartRose() bool { return t.log.front.LogStart() > t.log.opening.start }
 
 // upload is a pinned range of whole batches that no longer changes. The caller releases Batches.
 type upload struct {
@@ -127,7 +128,7 @@ func (t *tiering) Bytes(from, next int64) (bytes int64, err error) {
 func (t *tiering) pin(v *view, from, next int64) (span, error) {
 	l, i, j := t.log, v.find(from), v.find(next-1)
 	if i < 0 { // retention has removed it
-		return nil, &OffsetError{Requested: from, LogStart: l.front.logStart.Load(), LogEnd: l.front.logEnd.Load()}
+		return nil, &OffsetError{Requested: from, LogStart: l.front.LogStart(), LogEnd: l.front.LogEnd()}
 	}
 	regions, err := pin(v.segments[i:j+1], from)
 	if err != nil {
@@ -202,7 +203,7 @@ func (t *tiering) Extend(end int64, cause error) {
 		l.gaps.damage = append(l.gaps.damage, &CorruptionError{File: l.o.Dir, Offset: f.LogEnd, ReadableFrom: -1, Err: cause})
 	}
 	l.opening.end = max(f.LogEnd, end)
-	l.front.start(followsEnd, max(f.HighWatermark, end), l.opening.end, end)
+	l.front.Init(frontier.FollowsEnd, max(f.HighWatermark, end), l.opening.end, end)
 }
 
 // Expired returns the offset below which the local segments exceed an age or a size; 0 is no limit.

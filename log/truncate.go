@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
 // Truncate removes the suffix of the log from offset on. Files, indexes, leader epochs,
@@ -44,7 +45,7 @@ func (l *Log) truncateAt(ctx context.Context, offset int64) error {
 			return l.reportError(err)
 		}
 	}
-	if err := l.appendMu.freeze(ctx); err != nil {
+	if err := l.freeze(ctx); err != nil {
 		return err
 	}
 	base, pos, err := l.beginTruncation(ctx, offset)
@@ -62,12 +63,12 @@ func (l *Log) truncate(base, pos, offset int64) error {
 	if w := l.writer.Load(); w.Journal() != nil {
 		err := w.Truncate(offset, base, pos)
 		if errors.Is(err, wal.ErrFull) {
-			err = errFull
+			err = errJournalFull
 		}
 		if err != nil {
 			return l.fail("truncate", err)
 		}
-		l.front.enterJournal(reach{base, pos, offset})
+		l.front.EnterJournal(frontier.Position{Segment: base, Pos: pos, Next: offset})
 	}
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
@@ -96,7 +97,7 @@ func (l *Log) mayTruncateAgain(err error, try int) bool {
 	if !vfs.IsOutOfFiles(err) || try > truncateTries || l.life.is(stageClosing) {
 		return false
 	}
-	if !l.mayReopen(err) && (l.o.Workers == nil || !l.o.Workers.manual) {
+	if !l.mayReopen(err) && !l.o.Workers.isManual() {
 		time.Sleep(truncatePause)
 	}
 	return true
@@ -107,7 +108,7 @@ func (l *Log) mayTruncateAgain(err error, try int) bool {
 // removed segments.
 func (l *Log) truncateFiles(base, pos, offset int64, cut *[]*segment.Segment) error {
 	l.flushMu.Lock()
-	defer l.unlockFlush()
+	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if l.life.is(stageClosed) {
@@ -125,7 +126,7 @@ func (l *Log) truncateFiles(base, pos, offset int64, cut *[]*segment.Segment) er
 // recorded recovery point first, above which recovery trusts nothing on disk, so that after a
 // crash the log has its old end or the new one. pos is -1 if there is nothing to cut.
 func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int64, err error) {
-	if j := l.journal(); j != nil && l.o.Workers.manual {
+	if j := l.journal(); j != nil && l.o.Workers.isManual() {
 		if err := errors.Join(l.flushJournal(ctx, j), l.journalRoom(j)); err != nil {
 			return 0, -1, err
 		}
@@ -135,7 +136,7 @@ func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int6
 	}
 	defer l.maintainMu.Unlock()
 	l.flushMu.Lock()
-	defer l.unlockFlush()
+	defer l.flushMu.Unlock()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	if err := l.writable(); err != nil {
@@ -147,10 +148,10 @@ func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int6
 	case offset < f.LogStart:
 		return 0, -1, &OffsetError{Requested: offset, LogStart: f.LogStart, LogEnd: f.LogEnd}
 	}
-	if err := l.front.hold(offset); err != nil {
-		return 0, -1, err
+	if !l.front.Hold(offset) {
+		return 0, -1, fmt.Errorf("%w: truncation to %d, readers have seen up to %d", ErrBelowHighWatermark, offset, l.front.HighWatermark())
 	}
-	defer l.front.release()
+	defer l.front.Release()
 	v := l.view.Load()
 	s := v.segments[v.find(offset)]
 	if pos, err = batchStart(s, offset); err != nil {
@@ -165,7 +166,7 @@ func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int6
 		return 0, -1, l.fail("truncate", err)
 	}
 	l.recoveryPoint = points.RecoveryPoint
-	l.front.truncate(offset)
+	l.front.Truncate(offset)
 	return s.Base, pos, nil
 }
 
@@ -290,7 +291,7 @@ func (l *Log) truncateLocked(v *view, i int, offset, pos int64, cut *[]*segment.
 	if err := old.Retire(); err != nil {
 		return err
 	}
-	if start := l.front.logStart.Load(); start > 0 {
+	if start := l.front.LogStart(); start > 0 {
 		// The epoch of the log start stays, although its batches were deleted: a leader must
 		// not use an older one.
 		l.epochs.TruncateEnd(max(offset, start+1))
@@ -315,6 +316,6 @@ func (l *Log) rebuildProducers(end int64) error {
 		return err
 	}
 	l.table = table
-	l.front.setUndecided(firstUndecided(table))
+	l.front.SetUndecided(firstUndecided(table))
 	return nil
 }

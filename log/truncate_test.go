@@ -239,7 +239,7 @@ func TestTruncateLeavesNoWaiter(t *testing.T) {
 		_, err := b.l.Append(context.Background(), plain(1, "x"), AppendOptions{})
 		done <- err
 	}()
-	for b.l.front.waitingCount.Load() == 0 {
+	for b.l.front.Waiters() == 0 {
 		runtime.Gosched()
 	}
 	b.l.flushMu.Unlock()

@@ -90,7 +90,7 @@ func (l *Log) Check(ctx context.Context) error {
 func (l *Log) check(ctx context.Context) error {
 	thaw := func() {}
 	if l.o.Backing != nil { // write the write buffer to the files
-		if err := l.appendMu.freeze(ctx); err != nil {
+		if err := l.freeze(ctx); err != nil {
 			return err
 		}
 		thaw = sync.OnceFunc(l.thaw)
@@ -124,7 +124,7 @@ func (l *Log) check(ctx context.Context) error {
 		}
 		m.Listing.Segments = append(m.Listing.Segments, f)
 	}
-	m.Producers, m.End, m.Epochs = l.table.AppendSnapshot(nil), l.front.logEnd.Load(), l.epochs.Stored()
+	m.Producers, m.End, m.Epochs = l.table.AppendSnapshot(nil), l.front.LogEnd(), l.epochs.Stored()
 	l.appendMu.Unlock()
 	thaw()
 

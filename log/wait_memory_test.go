@@ -18,13 +18,13 @@ func (b *bed) takeMemory() (release func()) {
 	b.t.Helper()
 	var taken []*wal.Buffer
 	others, err := b.o.Backing.Writer(DurabilityFsync)
-	for err == nil {
+	if err != nil {
+		b.t.Fatal(err)
+	}
+	for noMemory := false; !noMemory; {
 		buffer := wal.NewBuffer(nil, wal.Identity{})
 		taken = append(taken, buffer)
-		_, _, err = others.Reserve(buffer, 0, 0, 1)
-	}
-	if !errors.Is(err, wal.ErrNoBuffer) {
-		b.t.Fatal(err)
+		_, noMemory = others.Reserve(buffer, 0, 0, 1)
 	}
 	return func() {
 		for _, buffer := range taken {
@@ -49,25 +49,30 @@ func TestWaitMemory_LogFails(t *testing.T) {
 	})
 }
 
-// TestWaitMemory_ReleasedBeforeTheWait releases all memory after an append was refused, and before it
-// begins to wait. No later release will wake it.
+// TestWaitMemory_ReleasedBeforeTheWait releases all memory after an attempt was refused, and before the append
+// subscribes or sleeps. No later release will wake it.
 func TestWaitMemory_ReleasedBeforeTheWait(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		b := newDirectBed(t, Config{})
-		b.back()
-		succeed(t, b.l.makeWriter(ctx))
-		release := b.takeMemory()
-		b.l.appendMu.Lock()
-		_, refusal := b.l.reserveLocked(0, 100)
-		b.l.appendMu.Unlock()
-		release()
-		began := time.Now()
-		if again, err := b.l.again(ctx, refusal); !again || time.Since(began) > 0 {
-			t.Errorf("the wait ended after %v with %v, want another attempt at once", time.Since(began), err)
-		}
-	})
+	for _, refusals := range []int{1, 2} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			b := newDirectBed(t, Config{})
+			b.back()
+			succeed(t, b.l.makeWriter(ctx))
+			release := b.takeMemory()
+			began := time.Now()
+			err := b.l.admit(ctx, &demand{}, func() error {
+				_, err := b.l.reserveLocked(0, 100)
+				if refusals--; refusals == 0 {
+					release()
+				}
+				return err
+			})
+			if err != nil || time.Since(began) > 0 {
+				t.Errorf("the wait ended after %v with %v, want another attempt at once", time.Since(began), err)
+			}
+		})
+	}
 }
 
 // TestWaitMemory_NoDescriptorLeft checks that an append gets its memory although the first attempts to

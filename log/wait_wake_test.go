@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // parked starts a wait in a synctest bubble, and returns the channel for its result once it is blocked.
@@ -73,19 +74,69 @@ func TestWait_FlushLacksDescriptor(t *testing.T) {
 	})
 }
 
-// TestWait_FlusherLeaves lets the waiter that was asked to make the next flush leave instead, as it does
-// after a truncation. Another waiter must take over.
+// TestWait_FlusherLeaves lets the first waiter for the flush lock leave without a flush, as it does after a
+// truncation. The second one must flush.
 func TestWait_FlusherLeaves(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newDirectBed(t, Config{Durability: DurabilityOS})
 		b.append(plain(1, "x"))
 		b.l.flushMu.Lock()
-		leaving := b.l.front.register(FrontierDurable, 2, true, WaitsForFlush)
+		left := parked(t, func(ctx context.Context) error {
+			next := wait.ErrBlocked
+			return b.l.until(ctx, &condition{signals: signals{&b.l.flushMu.released}}, func() (err error) {
+				err, next = next, nil
+				return err
+			})
+		})
 		synced := parked(t, b.l.Sync)
-		b.l.unlockFlush()
-		<-leaving.ready
-		b.l.front.deregister(leaving)
-		succeed(t, <-synced)
+		b.l.flushMu.Unlock()
+		succeed(t, errors.Join(<-left, <-synced))
+	})
+}
+
+// TestWait_FlushOfWaiterLacksDescriptor checks that a waiter gets the error of its flush, on whichever goroutine
+// that runs, and that its records become durable afterwards although no caller flushes them.
+func TestWait_FlushOfWaiterLacksDescriptor(t *testing.T) {
+	for _, canEnd := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newDirectBed(t, Config{Durability: DurabilityFsync})
+			faults := faultfs.New(b.fs, faultfs.Plan{})
+			b.o.FS, b.o.Workers = faults, NewWorkers(1)
+			defer b.o.Workers.Close()
+			b.reopen()
+			b.l.unsyncedNames.Store(true) // as after a roll, but without a seal, which would flush too
+			faults.SetPlan(faultfs.FailFrom(0, syscall.EMFILE, faultfs.SyncDir))
+			ctx := context.Background()
+			if canEnd {
+				ctx = t.Context()
+			}
+			if _, err := b.l.Append(ctx, plain(1, "x"), AppendOptions{}); !errors.Is(err, ErrOutcomeUnknown) || !errors.Is(err, syscall.EMFILE) {
+				t.Fatalf("got %v, want an unknown outcome for lack of a descriptor", err)
+			}
+			durable := parked(t, func(ctx context.Context) error { return b.l.Wait(ctx, FrontierDurable, 1) })
+			faults.SetPlan(faultfs.Plan{})
+			succeed(t, <-durable)
+		})
+	}
+}
+
+// TestWorkers_SealIsRepeated checks that a segment is sealed after a shortage, without a checkpoint or another roll.
+func TestWorkers_SealIsRepeated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newDirectBed(t, Config{Durability: DurabilityOS})
+		faults := faultfs.New(b.fs, faultfs.Plan{})
+		b.o.FS, b.o.Workers = faults, NewWorkers(1)
+		defer b.o.Workers.Close()
+		b.reopen()
+		b.append(plain(1, "x"))
+		faults.SetPlan(faultfs.FailFrom(0, syscall.EMFILE, faultfs.SyncDir))
+		succeed(t, b.l.Roll())
+		for _, want := range []int32{1, 0} {
+			if time.Sleep(10 * time.Second); b.l.unsealed.Load() != want {
+				t.Errorf("%d segments wait to be sealed, want %d", b.l.unsealed.Load(), want)
+			}
+			faults.SetPlan(faultfs.Plan{})
+		}
 	})
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"syscall"
 
 	"github.com/oncelog/oncelog/batch"
@@ -12,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
 // Backing is the write-ahead path that the logs of a store share. Its methods are called
@@ -32,9 +32,6 @@ type Backing interface {
 
 // directWriter takes the appends of a log without Backing.
 var directWriter = new(wal.Writer)
-
-// errNoWriter reports that the log has no writer: this is the first append at its level.
-var errNoWriter = errors.New("log: no writer")
 
 // makeWriter sets the writer for the present level, before the first append at it. That may
 // have to wait for a change of topics, so it goes on alone if ctx ends.
@@ -67,38 +64,31 @@ func (l *Log) setWriter() error {
 		return err
 	}
 	if w.Journal() != nil {
-		w.Join(wal.Key{Topic: l.o.TopicID, Partition: l.o.Partition.Index}, member{l, journalWaiters{&l.front, w.Journal(), l.o.Workers.wakes}})
-		l.front.enterJournal(reach{l.active.Base, l.active.Size(), l.front.logEnd.Load()})
+		w.Join(wal.Key{Topic: l.o.TopicID, Partition: l.o.Partition.Index}, journalClient{l, w.Journal()})
+		l.o.Workers.memory.freed.Store(w.MemoryFreed())
+		l.front.EnterJournal(frontier.Position{Segment: l.active.Base, Pos: l.active.Size(), Next: l.front.LogEnd()})
 	}
 	l.writer.Store(w)
 	return nil
 }
 
-// Ordered reports whether the commit journal orders what is appended: at DurabilityFsync
-// nothing survives a crash without all that was published before it, in this log and all
-// others that are ordered.
-func (l *Log) Ordered() bool { return l.journal() != nil }
-
-// journal returns the journal that the log's appends go through, or nil.
-func (l *Log) journal() *wal.Journal { return l.writer.Load().Journal() }
-
-// reserveLocked finds where an append of size bytes lands. It returns a wal.NoBufferError if the
-// append has to wait for memory, and errNoWriter before the first append.
+// reserveLocked returns where an append of size bytes is stored, or what it lacks.
 func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 	w := l.writer.Load()
 	if w == nil {
-		return 0, errNoWriter
+		return 0, lackWriter
 	}
-	at, pressed, err := w.Reserve(l.active.Buffer(), l.active.Size(), offset, size)
+	at, noMemory := w.Reserve(l.active.Buffer(), l.active.Size(), offset, size)
 	switch {
-	case err != nil: // waitMemory asks for it
+	case noMemory && at == wal.TargetBuffer:
+		return 0, lackMemory
+	case noMemory:
+		l.o.Workers.noteUnbuffered()
 	case at == wal.TargetBuffer && !l.buffered:
 		l.buffered = true
-		l.o.Workers.buffered(l)
-	case pressed:
-		l.o.Workers.unbuffered()
+		l.o.Workers.setHolder(l, true)
 	}
-	return at, err
+	return at, nil
 }
 
 // storeLocked puts a batch behind the published bytes, where reserveLocked has found room. For the
@@ -180,137 +170,10 @@ func (l *Log) writeSynced(bufs [][]byte) error {
 	err := writeTo(s, bufs)
 	l.appendMu.write.Unlock()
 	if err == nil {
-		l.flushMu.Lock() // one sync of a file at a time
-		if err = s.Datasync(); err == nil && l.unsyncedNames.Swap(false) {
-			if err = l.o.FS.SyncDir(l.o.Dir); vfs.IsOutOfFiles(err) {
-				l.unsyncedNames.Store(true)
-			}
-		}
-		if err != nil && !isShortage(err) { // before another sync of the file can succeed
-			err = l.fail("append to", err)
-		}
-		l.unlockFlush()
+		err = l.syncLargeBatch(s)
 	}
 	l.appendMu.Lock()
 	l.appendMu.writing = false
 	l.thawLocked()
 	return err
-}
-
-// reach is a place in a log: a byte of a segment, and the offset there.
-type reach struct{ segment, pos, next int64 }
-
-// flushLimit returns up to where the write buffer may be written back: as far as the journal holds
-// the log, or to the log end without one.
-func (l *Log) flushLimit() reach {
-	if l.journal() == nil {
-		return reach{segment: -1, next: l.front.logEnd.Load()}
-	}
-	return l.front.journalEnd()
-}
-
-// member is the log as the journal sees it.
-type member struct {
-	*Log
-	journalWaiters
-}
-
-// Durable moves the durable frontier.
-func (m member) Durable(segment, pos, next int64) {
-	before := m.front.journalFlushed(reach{segment, pos, next})
-	if before.pos/writeBackBytes != pos/writeBackBytes {
-		m.writeSoon()
-	}
-	m.o.Workers.releasable()
-	if m.unsealed.Load() > 0 {
-		m.o.Workers.submit(m.Log)
-	}
-}
-
-// Fail disables appends, as in all logs of the store.
-func (m member) Fail(err error) { _ = m.fail("journal", err) }
-
-// flushJournal flushes the journal until it holds all queued appends. The caller must not
-// hold a lock of the log that a checkpoint needs.
-func (l *Log) flushJournal(ctx context.Context, j *wal.Journal) error {
-	if !l.o.Workers.manual {
-		err := j.Flush(ctx)
-		if errors.Is(err, wal.ErrFull) {
-			return errFull
-		}
-		return err
-	}
-	for runs := int64(-1); !j.IsFlushed() && j.Err() == nil && j.Stats().Runs != runs; {
-		runs = j.Stats().Runs
-		l.o.Backing.Help()
-	}
-	if j.IsFlushed() {
-		return j.Err()
-	}
-	if err := l.journalRoom(j); err != nil || !j.IsStuck() {
-		return err
-	}
-	return errFull // the disk has no space to overwrite it, and no other goroutine frees any
-}
-
-// journalRoom makes room in the journal of a store without goroutines.
-func (l *Log) journalRoom(j *wal.Journal) error {
-	l.o.Backing.FreeJournal()
-	if err := j.Err(); err != nil {
-		return err
-	}
-	if _, _, due := j.Due(); due {
-		return fmt.Errorf("%w: the journal is full", ErrNoSpace)
-	}
-	return nil
-}
-
-// waitMemory waits until there may be memory again, or the log takes no appends. freed is the channel
-// with which the append was refused.
-func (l *Log) waitMemory(ctx context.Context, freed <-chan struct{}) error {
-	j := l.journal()
-	if j == nil { // the level has changed, and the append may no longer need memory
-		return nil
-	}
-	w := l.front.register(FrontierDurable, math.MaxInt64, false, WaitsForMemory) // woken when the log fails or closes
-	defer l.front.deregister(w)
-	if err := l.writable(); err != nil {
-		return err
-	}
-	l.metrics.memoryWaits.Add(1)
-	l.o.Workers.memory.waiting.Add(1)
-	defer l.o.Workers.memory.waiting.Add(-1)
-	j.TryFlush() // only what the journal holds can be written back
-	l.o.Workers.pressed()
-	if l.o.Workers.manual {
-		return l.helpMemory(freed)
-	}
-	select {
-	case <-freed:
-		return l.life.latched()
-	case <-w.ready: // the append is tried again, and returns the error
-		return nil
-	case <-j.Stuck():
-		return fmt.Errorf("%w: memory for appends is used up, and the journal, which is full, cannot take it", ErrNoSpace)
-	case <-l.o.Workers.room.Short():
-		return fmt.Errorf("%w: memory for appends is used up, and cannot be written into the segments", ErrNoSpace)
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-// helpMemory is waitMemory for a store without goroutines. After a shortage of space the
-// journal has to be emptied before it takes what is in memory, and that has to be written
-// back then: one step of help each.
-func (l *Log) helpMemory(freed <-chan struct{}) error {
-	for range 3 {
-		l.o.Workers.pressed()
-		l.o.Backing.Help()
-		select {
-		case <-freed:
-			return l.life.latched()
-		default:
-		}
-	}
-	return fmt.Errorf("%w: memory for appends is used up", ErrNoSpace)
 }

@@ -1,6 +1,10 @@
 package log
 
-import "sync/atomic"
+import (
+	"sync/atomic"
+
+	"github.com/oncelog/oncelog/log/internal/frontier"
+)
 
 // Watch reports the next change of a frontier by sending a number to a channel. A reader of many
 // logs gives each log its own number, and reads only the logs whose numbers arrive. The zero
@@ -8,7 +12,7 @@ import "sync/atomic"
 // allocates nothing in steady state.
 type Watch struct {
 	log    atomic.Pointer[Log]
-	waiter waiter
+	waiter frontier.Waiter
 }
 
 // Start sends id to changed once: when a frontier of l differs from seen, or when l is closed,
@@ -17,18 +21,30 @@ type Watch struct {
 // for all watches that use it, because a number that does not fit is lost.
 func (w *Watch) Start(l *Log, f Frontier, seen int64, changed chan<- int, id int) {
 	w.Stop()
-	w.waiter = waiter{frontier: f, offset: seen + 1, changed: changed, id: id}
+	w.waiter = frontier.Waiter{Kind: frontier.Kind(f), Offset: seen + 1, Changed: changed, ID: id}
 	w.log.Store(l)
-	l.front.add(&w.waiter)
-	// Read the frontier again after registering, as in Wait.
-	if (l.Frontiers().Of(f) != seen || l.life.is(stageClosed)) && l.front.remove(&w.waiter) {
-		w.waiter.notify()
+	l.front.Add(&w.waiter)
+	if (l.Frontiers().Of(f) != seen || l.life.is(stageClosed)) && l.front.Remove(&w.waiter) {
+		w.waiter.Notify()
 	}
 }
 
 // Stop ends the watch. Its number is not sent after Stop returns.
 func (w *Watch) Stop() {
 	if l := w.log.Swap(nil); l != nil {
-		l.front.remove(&w.waiter)
+		l.front.Remove(&w.waiter)
 	}
+}
+
+// Subscribe sends a token to ready once the frontier has reached offset, and when the log
+// is closed. It never blocks on ready. A token can arrive at once, and sometimes without
+// need. One channel of capacity 1 can serve many logs, so that a long poll over many
+// partitions waits in one place. cancel ends the subscription and can be called repeatedly.
+func (l *Log) Subscribe(f Frontier, offset int64, ready chan struct{}) (cancel func()) {
+	w := &frontier.Waiter{Kind: frontier.Kind(f), Offset: offset, Ready: ready}
+	l.front.Add(w)
+	if l.Frontiers().Of(f) >= offset || l.life.is(stageClosed) {
+		w.Notify()
+	}
+	return func() { l.front.Remove(w) }
 }

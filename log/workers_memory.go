@@ -1,90 +1,124 @@
 package log
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
+
+	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/work"
 )
 
-// memoryWork is the part of Workers for write buffers. They write them to the segments in large
-// pieces while appends continue. When no memory is left, they release that of idle logs.
+// memoryWork is the part of Workers for write buffers. It writes them to the segments in large pieces while
+// appends continue. When no memory is left, it releases that of idle logs.
 type memoryWork struct {
-	shards       []writeShard
-	holders      atomic.Int64 // logs that have memory
-	untilReclaim atomic.Int64 // calls of unbuffered before the next one asks for memory
-	waiting      atomic.Int32 // appends that wait for memory
+	shards       []*writeShard
+	holders      atomic.Int64                // logs that have memory
+	untilReclaim atomic.Int64                // calls of noteUnbuffered before the next one asks for memory
+	freed        atomic.Pointer[wait.Signal] // of the journal's write buffer; nil until a log has joined the journal
 }
 
 // writeShard is the work of one goroutine. A log always belongs to the same shard, so a write that
 // blocks holds up only the logs of that one.
 type writeShard struct {
-	ready chan struct{} // there is something to do
+	queue   *work.Queue
+	reclaim *work.Job // calls releaseBuffers
 
-	mu       sync.Mutex // leaf
-	writes   []*Log     // logs with a piece to write back
-	spare    []*Log     // the other buffer of writes
-	holders  map[*Log]struct{}
-	pressure bool // release as much memory as possible
+	mu      sync.Mutex // leaf
+	holders map[*Log]struct{}
 }
 
 // writeShards returns the number of shards. Writing a byte back takes about as long as appending
 // it, so half of the processors can keep up with the other half.
 func writeShards() int { return min(max(runtime.GOMAXPROCS(0)/2, 2), 16) }
 
-func newMemoryWork(shards int) *memoryWork {
-	m := &memoryWork{shards: make([]writeShard, shards)}
-	for i := range m.shards {
-		m.shards[i].ready, m.shards[i].holders = make(chan struct{}, 1), map[*Log]struct{}{}
-	}
-	return m
+// errMemoryAwaited keeps the job that reclaims memory in its queue.
+var errMemoryAwaited = errors.New("log: appends still wait for memory")
+
+// errMemoryFull is the error of an append that would wait for memory until the disk has space.
+var errMemoryFull = fmt.Errorf("%w: the write buffer is full, and the disk has no space for its contents", ErrNoSpace)
+
+func (m *memoryWork) addShard() {
+	s := &writeShard{queue: work.NewQueue(0, isTemporary), holders: map[*Log]struct{}{}}
+	s.reclaim = s.queue.NewJob(func() error {
+		if s.releaseBuffers(); m.freed.Load().IsAwaited() {
+			return errMemoryAwaited
+		}
+		return nil
+	})
+	m.shards = append(m.shards, s)
 }
 
 // shardOf returns the shard of a log. The partitions of a topic take turns.
 func (m *memoryWork) shardOf(l *Log) *writeShard {
-	return &m.shards[(uint(l.o.TopicID[15])+uint(l.o.Partition.Index))%uint(len(m.shards))]
+	return m.shards[(uint(l.o.TopicID[15])+uint(l.o.Partition.Index))%uint(len(m.shards))]
 }
 
-// writeDue schedules writing back the write buffer of a log.
-func (w *Workers) writeDue(l *Log) {
-	s := w.memory.shardOf(l)
+// releaseBuffers releases as much memory of the shard's logs as possible, in a reproducible order.
+func (s *writeShard) releaseBuffers() {
 	s.mu.Lock()
-	s.writes = append(s.writes, l)
+	holders := slices.Collect(maps.Keys(s.holders))
 	s.mu.Unlock()
-	signal(s.ready)
-}
-
-// buffered records that a log has memory.
-func (w *Workers) buffered(l *Log) {
-	s := w.memory.shardOf(l)
-	s.mu.Lock()
-	before := len(s.holders)
-	s.holders[l] = struct{}{}
-	w.memory.holders.Add(int64(len(s.holders) - before))
-	s.mu.Unlock()
-}
-
-// released records that a log has no memory any more.
-func (w *Workers) released(l *Log) {
-	s := w.memory.shardOf(l)
-	s.mu.Lock()
-	before := len(s.holders)
-	delete(s.holders, l)
-	w.memory.holders.Add(int64(len(s.holders) - before))
-	s.mu.Unlock()
-}
-
-// pressed requests the release of as much memory as possible.
-func (w *Workers) pressed() {
-	for i := range w.memory.shards {
-		s := &w.memory.shards[i]
-		s.mu.Lock()
-		s.pressure = true
-		s.mu.Unlock()
-		signal(s.ready)
+	slices.SortFunc(holders, func(a, b *Log) int { return a.o.Partition.Compare(b.o.Partition) })
+	for _, l := range holders {
+		_ = l.releaseBuffer() // The log reports its own failure, and keeps its memory during a shortage.
+		l.o.Files.SyncAndClose(nil)
 	}
+}
+
+// setHolder records whether a log has memory.
+func (w *Workers) setHolder(l *Log, holds bool) {
+	s := w.memory.shardOf(l)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := len(s.holders)
+	if holds {
+		s.holders[l] = struct{}{}
+	} else {
+		delete(s.holders, l)
+	}
+	w.memory.holders.Add(int64(len(s.holders) - before))
+}
+
+// releaseMemory releases as much memory as possible, on the caller's goroutine.
+func (w *Workers) releaseMemory() {
+	for _, s := range w.memory.shards {
+		s.releaseBuffers()
+	}
+}
+
+// requestMemory has as much memory as possible released in the background.
+func (w *Workers) requestMemory() {
+	for _, s := range w.memory.shards {
+		s.reclaim.Schedule()
+	}
+}
+
+// requestMemoryIfAwaited is called when a log may be able to release more than before. w may be nil.
+func (w *Workers) requestMemoryIfAwaited() {
+	if w != nil && w.memory.freed.Load().IsAwaited() {
+		w.requestMemory()
+	}
+}
+
+// askForMemory is the request of lackMemory.
+func (l *Log) askForMemory(ctx context.Context) error {
+	j := l.journal()
+	if j == nil { // The durability mode has changed, so the append may no longer need memory.
+		return nil
+	}
+	l.metrics.memoryWaits.Add(1)
+	j.StartFlush(ctx) // Only what the journal holds can be written back.
+	l.o.Workers.requestMemory()
+	if l.shortage() != nil {
+		return errMemoryFull
+	}
+	return wait.ErrBlocked
 }
 
 // unbufferedPerHolder is how many appends at DurabilityOS may go to their segment, for each log that
@@ -92,78 +126,10 @@ func (w *Workers) pressed() {
 // gains nothing while they are busy.
 const unbufferedPerHolder = 16
 
-// unbuffered records that an append found no memory, and went to its segment.
-func (w *Workers) unbuffered() {
+// noteUnbuffered records that an append found no memory, and went to its segment.
+func (w *Workers) noteUnbuffered() {
 	if m := w.memory; m.untilReclaim.Add(-1) < 0 {
 		m.untilReclaim.Store(unbufferedPerHolder * m.holders.Load())
-		w.pressed()
+		w.requestMemory()
 	}
-}
-
-// releasable asks for memory again if appends wait for it, since a log may be able to
-// release more now. w may be nil.
-func (w *Workers) releasable() {
-	if w != nil && w.memory.waiting.Load() > 0 {
-		w.pressed()
-	}
-}
-
-// writeLoop ends when stop is closed. While appends wait, it keeps asking for memory, because a write
-// may have lacked a file descriptor.
-func (w *Workers) writeLoop(s *writeShard) {
-	retry := time.NewTimer(retryInterval)
-	retry.Stop()
-	defer retry.Stop()
-	for {
-		select {
-		case <-s.ready:
-		case <-retry.C:
-			w.releasable()
-		case <-w.stop:
-			return
-		}
-		for w.writeShard(s) {
-		}
-		if w.memory.waiting.Load() > 0 {
-			retry.Reset(retryInterval)
-		}
-	}
-}
-
-// writeMemory does the pending work of all shards.
-func (w *Workers) writeMemory() {
-	for i := range w.memory.shards {
-		w.writeShard(&w.memory.shards[i])
-	}
-}
-
-// writeShard does the pending work of a shard and reports whether there was any. A log reports its
-// own failure, and keeps its memory after a shortage of space or file descriptors.
-func (w *Workers) writeShard(s *writeShard) bool {
-	s.mu.Lock()
-	writes, pressure := s.writes, s.pressure
-	s.writes, s.spare, s.pressure = s.spare, nil, false
-	var holders []*Log
-	if pressure {
-		holders = slices.Collect(maps.Keys(s.holders))
-	}
-	s.mu.Unlock()
-	for _, l := range writes {
-		_ = l.writeBack(false)
-		w.extendAhead(l)
-		l.o.Files.SyncAndClose(nil)
-	}
-	slices.SortFunc(holders, func(a, b *Log) int { return a.o.Partition.Compare(b.o.Partition) })
-	for _, l := range holders {
-		_ = l.releaseBuffer()
-		l.o.Files.SyncAndClose(nil)
-		if l.unsealed.Load() > 0 { // they have memory until they are sealed, and sealing may have failed
-			w.submit(l)
-		}
-	}
-	clear(writes)
-	s.mu.Lock()
-	s.spare = writes[:0]
-	s.mu.Unlock()
-	return len(writes) > 0
 }

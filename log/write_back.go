@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
 // writeBackBytes is the size of the pieces in which the write buffer is written into
@@ -19,18 +20,9 @@ func (w *Workers) startSyncBytes() int64 {
 	return writeBackBytes * max(piecesMax/max(w.memory.holders.Load(), 1), 1)
 }
 
-// writeSoon asks the workers to write back. The log calls it when a piece is complete and, if
-// there is a journal, durable there.
-func (l *Log) writeSoon() {
-	if l.o.Workers != nil && l.writeQueued.CompareAndSwap(false, true) {
-		l.o.Workers.writeDue(l)
-	}
-}
-
 // writeBack writes what is in the write buffer, and may be written, into the segments: whole
 // pieces only, unless all is set.
 func (l *Log) writeBack(all bool) error {
-	l.writeQueued.Store(false)
 	if l.life.is(stageClosed) {
 		return ErrClosed
 	}
@@ -42,12 +34,12 @@ func (l *Log) writeBack(all bool) error {
 	for i := max(v.find(l.syncedOffset.Load()), 0); i < len(v.segments); i++ {
 		s := v.segments[i]
 		below := s.Size()
-		if at.segment >= 0 {
-			if s.Base > at.segment {
+		if at.Segment >= 0 {
+			if s.Base > at.Segment {
 				break
 			}
-			if s.Base == at.segment {
-				below = at.pos
+			if s.Base == at.Segment {
+				below = at.Pos
 			}
 		}
 		if !all {
@@ -57,7 +49,7 @@ func (l *Log) writeBack(all bool) error {
 		if all {
 			s.Buffer().DropKept()
 		}
-		if err == nil && !all && at.segment >= 0 {
+		if err == nil && !all && at.Segment >= 0 {
 			// Otherwise a checkpoint hands the disk many MiB at once, and flushes of the journal
 			// wait behind them.
 			err = s.StartSync(below - below%l.o.Workers.startSyncBytes())
@@ -84,7 +76,7 @@ func (l *Log) releaseBuffer() error {
 	defer l.appendMu.Unlock()
 	if !l.life.is(stageClosed) && !l.appendMu.writing && l.active.Buffer().Drop() && l.unsealed.Load() == 0 {
 		l.buffered = false
-		l.o.Workers.released(l)
+		l.o.Workers.setHolder(l, false)
 	}
 	return nil
 }
@@ -103,22 +95,22 @@ func (l *Log) evict() {
 		return
 	}
 	at := l.flushLimit()
-	if at.next >= l.front.logEnd.Load() { // what follows is part of no append
-		at = reach{segment: -1}
+	if at.Next >= l.front.LogEnd() { // what follows is part of no append
+		at = frontier.Position{Segment: -1}
 	}
 	empty := true
 	for _, s := range l.view.Load().segments {
 		below := int64(math.MaxInt64)
 		switch {
-		case at.segment == s.Base:
-			below = at.pos
-		case at.segment >= 0 && at.segment < s.Base:
+		case at.Segment == s.Base:
+			below = at.Pos
+		case at.Segment >= 0 && at.Segment < s.Base:
 			below = 0
 		}
 		empty = s.Buffer().Evict(below, failure) && empty
 	}
 	if empty {
 		l.buffered = false
-		l.o.Workers.released(l)
+		l.o.Workers.setHolder(l, false)
 	}
 }

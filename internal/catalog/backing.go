@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -27,7 +26,7 @@ type backing struct {
 func newBacking(c *Catalog) *backing {
 	o := wal.Options{
 		FS: c.o.Log.FS, Dir: c.dir, MemoryBytes: c.o.MemoryBytes, MappedBytes: c.o.TailBytes, JournalBytes: c.o.JournalBytes,
-		Manual: c.o.Manual, Full: c.space.signalFull,
+		Manual: c.o.Manual, Full: c.space.job.Schedule,
 	}
 	if c.member != nil {
 		o.Commit = c.member.commitRun
@@ -60,7 +59,7 @@ func (b *backing) Writer(level log.Durability) (*wal.Writer, error) {
 func (b *backing) Help() { b.c.Work() }
 
 // FreeJournal implements log.Backing.
-func (b *backing) FreeJournal() { b.c.space.tryFree(context.Background()) }
+func (b *backing) FreeJournal() { b.c.space.queue.RunDue() }
 
 // Unblock implements log.Backing.
 func (b *backing) Unblock() error {
@@ -73,10 +72,10 @@ func (b *backing) Unblock() error {
 	} else if err := b.c.space.free(b.c.background); err != nil {
 		return segment.NoSpace(err)
 	}
-	if j.IsStuck() {
+	if j.IsOutOfSpace() {
 		j.Retry()
 	}
-	if j.IsStuck() {
+	if j.IsOutOfSpace() {
 		return fmt.Errorf("%w: the journal is full", log.ErrNoSpace)
 	}
 	return j.Err()
@@ -181,7 +180,7 @@ func (c *Catalog) Starting() bool {
 		return true
 	}
 	j := b.Journal()
-	if j != nil && j.IsStuck() {
+	if j != nil && j.IsOutOfSpace() {
 		return true
 	}
 	if j != nil && b.IsMapped() {

@@ -4,14 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"runtime"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/internal/work"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -20,21 +22,23 @@ import (
 // because it may have a rescue file.
 type journalSpace struct {
 	c       *Catalog
-	full    chan struct{} // has a token while half of the journal is full
-	drained atomic.Bool   // Close has flushed the journal, and no half is freed any more
+	queue   *work.Queue
+	job     *work.Job   // calls tryFree; the journal schedules it when a half is full
+	drained atomic.Bool // Close has flushed the journal, and no half is freed any more
 
 	// mu is held to free half of the journal and to change the rescue file, which freeing reads. It is
 	// locked after Catalog.changeMu.
-	mu sync.Mutex
+	mu       sync.Mutex
+	reported time.Time // when tryFree last reported an error; guarded by mu
 }
 
-// signalFull wakes the maintenance loop, which makes the checkpoints that free half of the
-// journal.
-func (s *journalSpace) signalFull() {
-	select {
-	case s.full <- struct{}{}:
-	default:
-	}
+// newJournalSpace returns the journalSpace of a catalog. Its job is repeated after every error, unless the journal
+// has ended.
+func newJournalSpace(c *Catalog) *journalSpace {
+	s := &journalSpace{c: c}
+	s.queue = work.NewQueue(0, func(error) bool { j := c.journal(); return j != nil && j.Err() == nil })
+	s.job = s.queue.NewJob(s.tryFree)
+	return s
 }
 
 // free makes the checkpoints that free the closed half of the journal, if there is one.
@@ -95,7 +99,7 @@ func (s *journalSpace) freeLocked(ctx context.Context) error {
 					continue
 				}
 				j.Block()
-			case vfs.IsOutOfFiles(errs): // tried again with the next tick
+			case vfs.IsOutOfFiles(errs): // The job is repeated.
 			case ctx.Err() == nil:
 				errs = j.Fail("free half of the journal", errs)
 			}
@@ -124,38 +128,46 @@ func (s *journalSpace) owners(keys []wal.Key) (serving []*partition, lost []topi
 	return serving, lost
 }
 
-// tryFree frees the closed half of the journal, unless another goroutine is doing that.
-// A failure is reported, and tried again at the next tick.
-func (s *journalSpace) tryFree(ctx context.Context) {
+// errFreeing is returned by tryFree while another goroutine frees the journal or changes the rescue file.
+var errFreeing = errors.New("catalog: the journal is being freed")
+
+// tryFree frees the closed half of the journal, unless another goroutine is doing that. It reports an error that
+// persists once in each tickIdle.
+func (s *journalSpace) tryFree() error {
 	if !s.mu.TryLock() {
-		return
+		return errFreeing
 	}
 	defer s.mu.Unlock()
-	if err := s.freeLocked(ctx); err != nil {
+	err := s.freeLocked(s.c.background)
+	if err == nil {
+		s.reported = time.Time{}
+	} else if now := s.c.o.Log.Now(); now.Sub(s.reported).Abs() >= tickIdle || errors.Is(err, wal.ErrFailed) {
+		s.reported = now
 		s.c.failed(topic.Partition{}, "journal", err)
 	}
+	return err
 }
 
 // drain flushes everything that was queued in the journal before the call, and makes the checkpoints
 // that free it if it is full.
 func (s *journalSpace) drain(ctx context.Context, j *wal.Journal) error {
-	for ticket := j.Last(); !j.IsFlushedTo(ticket); {
-		if err := ctx.Err(); err != nil {
+	ticket, unending := j.Request(), context.WithoutCancel(ctx)
+	return wait.Until(ctx, func() error {
+		if j.IsFlushedTo(ticket) { // That counts even if the journal has failed since.
+			return nil
+		}
+		if err := ctx.Err(); err != nil || j.TryFlushTo(unending, ticket) == nil {
 			return err
 		}
-		if j.TryFlush() || j.TryLand() {
-			continue
-		}
-		if err := errors.Join(j.Err(), s.free(context.WithoutCancel(ctx))); err != nil {
-			j.Block() // otherwise waiters for room in it might wait for ever
+		if err := errors.Join(j.Err(), s.free(unending)); err != nil {
+			j.Block() // Otherwise the waiters for room in it might wait for ever.
 			return err
 		}
-		if j.IsStuck() {
-			return fmt.Errorf("write the journal: %w", log.ErrNoSpace)
+		if err := j.TryFlushTo(unending, ticket); err != wal.ErrFull {
+			return err
 		}
-		runtime.Gosched() // there may be a flusher
-	}
-	return nil
+		return fmt.Errorf("write the journal: %w", log.ErrNoSpace)
+	}, j.Changed())
 }
 
 // rescue copies what the journal has of partitions, which cannot write it into their segments,

@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"context"
 	"errors"
 	"time"
 
@@ -34,7 +33,7 @@ type seen struct {
 	notUntil time.Time // no checkpoint before this time, after a failure
 }
 
-// run starts retention, and does everything else that is due by time: checkpoints, and the
+// run starts retention and the freeing of the journal, and does everything else that is due by time: checkpoints, and the
 // expiry of producers. An error is reported and the work tried again later; other partitions
 // are not affected. It ends when background does.
 func (m *maintenance) run() {
@@ -44,19 +43,16 @@ func (m *maintenance) run() {
 	m.seen = map[topic.Partition]seen{}
 	m.expiry, m.clock = time.Now(), time.Now()
 	c.loop.Go(m.keepRetained)
+	c.loop.Go(func() { c.space.queue.Serve(c.background) })
 	for {
 		select {
 		case <-timer.C:
-		case <-c.space.full:
-			c.space.tryFree(c.background)
-			continue
 		case <-c.background.Done():
 			return
 		}
 		now := time.Now()
 		m.tick(now)
 		c.tryResolveDoubt()
-		c.space.tryFree(c.background)
 		c.regainRoom()
 		busy := m.checkpointDue(now)
 		if now.Sub(m.expiry) >= c.o.ExpiryInterval {
@@ -143,7 +139,7 @@ func (c *Catalog) Work() {
 	c.regainRoom()
 	if j := c.journal(); j != nil {
 		j.Run()
-		c.space.tryFree(context.Background()) // also while Close waits for it
+		c.space.queue.RunDue()
 		j.Run()
 	}
 	removing{c}.sweepApplied(c.background)

@@ -192,7 +192,7 @@ func ignoreMissing(err error) error {
 // regainRoom ends a shortage of space if possible: the journal writes what it could not write,
 // and the reserve is allocated again.
 func (c *Catalog) regainRoom() {
-	if j := c.journal(); j != nil && j.IsStuck() {
+	if j := c.journal(); j != nil && j.IsOutOfSpace() {
 		j.TryFlush()
 	}
 	if c.workers.Room().IsShort() {

@@ -41,7 +41,7 @@ func Open(o Options) (*Catalog, error) {
 // newCatalog returns a catalog that has not touched its directory yet.
 func newCatalog(o Options) *Catalog {
 	c := &Catalog{o: o, fs: o.Log.FS, dir: o.Dir, texts: datadir.TopicTexts{}}
-	c.space = &journalSpace{c: c, full: make(chan struct{}, 1)}
+	c.space = newJournalSpace(c)
 	c.shutdown = &shutdown{c: c, ended: make(chan struct{})}
 	if o.Node.Member {
 		c.member = newMember(c)

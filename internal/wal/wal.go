@@ -17,8 +17,8 @@ type (
 	Run = journal.Run
 	// Reader is a Member whose large batches can be read back.
 	Reader = journal.Reader
-	// ShareWriter is a Member that can make its queued bytes durable in their segment.
-	ShareWriter = journal.ShareWriter
+	// RangeSyncer is a Member that can make its queued bytes durable in their segment.
+	RangeSyncer = journal.RangeSyncer
 	// Key identifies a partition, by the id of its topic.
 	Key = journal.Key
 	// Buffer is the write buffer of a segment; see package buffer.

@@ -1,8 +1,7 @@
 package wal
 
 import (
-	"errors"
-
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal/buffer"
 	"github.com/oncelog/oncelog/internal/wal/journal"
 )
@@ -20,18 +19,6 @@ const (
 // file, and the journal only refers to it: writing it twice would cost more than a second
 // flush.
 const LargeBytes = 256 << 10
-
-// ErrNoBuffer is wrapped by every NoBufferError.
-var ErrNoBuffer = errors.New("wal: no write buffer is free")
-
-// NoBufferError reports that no memory is free for an append, which has to wait. The log is unchanged.
-type NoBufferError struct {
-	// Freed is closed by any release of memory since the refusal, even if the wait has not begun yet.
-	Freed <-chan struct{}
-}
-
-func (NoBufferError) Error() string { return ErrNoBuffer.Error() }
-func (NoBufferError) Unwrap() error { return ErrNoBuffer }
 
 // Writer takes the appends of one log at one level of durability. It decides where each is
 // stored, and queues it in the commit journal. The zero value is for a log without write
@@ -66,29 +53,26 @@ func (w *Writer) Leave() {
 	}
 }
 
-// Reserve returns where the next append is stored. It has size bytes and the given offset, and
-// goes to byte pos of the segment that has the write buffer b. pressed reports that there is
-// no memory for it although it is small enough. Then Reserve returns a NoBufferError at level
-// fsync, where the journal needs the copy in memory; at level os the append goes to the
-// segment file.
-func (w *Writer) Reserve(b *Buffer, pos, offset int64, size int) (at Target, pressed bool, err error) {
+// Reserve returns where the next append is stored. It has size bytes and the given offset, and goes to byte pos
+// of the segment that has the write buffer b. noMemory reports that the append is small enough for the buffer,
+// which is full. A journal needs the copy in memory, so the target is then still TargetBuffer, and the append must
+// wait for MemoryFreed. Without a journal, it goes to the segment file.
+func (w *Writer) Reserve(b *Buffer, pos, offset int64, size int) (at Target, noMemory bool) {
 	switch {
 	case size > w.sizeMax && w.journal != nil && w.journal.HasFile():
-		return TargetSynced, false, nil
+		return TargetSynced, false
 	case size > w.sizeMax:
-		return TargetSegment, false, nil
+		return TargetSegment, false
 	case b.Reserve(w.memory, pos, offset, size):
-		return TargetBuffer, false, nil
+		return TargetBuffer, false
 	case w.journal == nil:
-		return TargetSegment, true, nil
+		return TargetSegment, true
 	}
-	// The channel reports only later releases, so the attempt that decides must follow it.
-	freed := w.memory.Freed()
-	if b.Reserve(w.memory, pos, offset, size) {
-		return TargetBuffer, false, nil
-	}
-	return 0, true, NoBufferError{Freed: freed}
+	return TargetBuffer, true
 }
+
+// MemoryFreed returns the signal for the write buffer of a log with a journal. It takes no lock.
+func (w *Writer) MemoryFreed() *wait.Signal { return w.memory.Freed() }
 
 // RoomFor returns the size to reserve for several batches that are put into the write buffer
 // one by one. size is their total.

@@ -3,6 +3,7 @@ package buffer
 import (
 	"sync/atomic"
 
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -19,9 +20,8 @@ type Source interface {
 	Take(id Identity, pos, offset int64, size, hint int) *Chunk
 	// ChunkMax returns the largest size for which Take can ever return a chunk.
 	ChunkMax() int
-	// Freed returns a channel that is closed when memory is released after the call. To wait
-	// for memory: get the channel, try Take, then wait.
-	Freed() <-chan struct{}
+	// Freed returns the signal that reports each release of memory.
+	Freed() *wait.Signal
 }
 
 // Chunk is a contiguous part of a segment, from position start on. One appender fills it from

@@ -76,7 +76,7 @@ func (r *race) append() {
 // room waits until there is room for a batch.
 func (r *race) room(pos, offset int64, size int) {
 	for r.buffer.Room() < size {
-		freed := r.source.Freed()
+		freed := r.source.Freed().Next()
 		if r.buffer.Grow(r.source, pos, offset, size) {
 			break
 		}

@@ -47,7 +47,7 @@ func (s *Slots) eraseUnused() error {
 		s.unused = append(s.unused, sl)
 		s.warming--
 		s.mu.Unlock()
-		s.room.announce()
+		s.freed.Notify()
 		_ = s.release() // as in recycle
 		if err != nil {
 			return err

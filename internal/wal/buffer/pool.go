@@ -4,6 +4,7 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/internal/invariant"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // Sizes of the chunks of a Pool: 4, 16, 64 and 256 KiB, 1 MiB. Each written partition needs one,
@@ -23,7 +24,7 @@ func classBytes(class int) int { return ChunkBytesMin << (2 * class) }
 // is safe for concurrent use.
 type Pool struct {
 	limit int64 // Set by NewPool.
-	room  room
+	freed wait.Signal
 
 	mu      sync.Mutex // leaf, locked once when a chunk is taken and once when it is released
 	free    [classes][][]byte
@@ -55,7 +56,7 @@ func (p *Pool) ChunkMax() int {
 }
 
 // Freed implements Source.
-func (p *Pool) Freed() <-chan struct{} { return p.room.wait() }
+func (p *Pool) Freed() *wait.Signal { return &p.freed }
 
 // Stats returns the current counters.
 func (p *Pool) Stats() PoolStats {
@@ -135,7 +136,7 @@ func (p *Pool) recycle(c *Chunk) {
 	mem := c.mem
 	c.mem = nil
 	p.keep(mem)
-	p.room.announce()
+	p.freed.Notify()
 }
 
 func (p *Pool) keep(mem []byte) {

@@ -24,7 +24,7 @@ func TestPool_Limit(t *testing.T) {
 	if s := p.Stats(); s.InUse != 1<<20+16<<10 || s.Held != s.InUse || s.Refused != 1 {
 		t.Errorf("%+v", s)
 	}
-	freed := p.Freed()
+	freed := p.Freed().Next()
 	select {
 	case <-freed:
 		t.Fatal("room without a chunk given back")

@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // SlotsOptions describes the mapped file of Slots.
@@ -56,7 +57,7 @@ type Slots struct {
 	chunkMax int
 	goesOn   bool
 
-	room     room
+	freed    wait.Signal
 	sequence atomic.Uint64 // of the last slot header
 	refs     atomic.Int64  // number of chunks, and 1 until Close; at 0 the file is unmapped
 
@@ -203,7 +204,7 @@ func (s *Slots) freeAll(f vfs.File, h fileHeader) (err error) {
 func (s *Slots) ChunkMax() int { return s.chunkMax }
 
 // Freed implements Source.
-func (s *Slots) Freed() <-chan struct{} { return s.room.wait() }
+func (s *Slots) Freed() *wait.Signal { return &s.freed }
 
 // Stats returns the current counters.
 func (s *Slots) Stats() SlotsStats {
@@ -277,7 +278,7 @@ func (s *Slots) cut(sl *slot, size, n int) {
 // recycle implements recycler.
 func (s *Slots) recycle(c *Chunk) {
 	s.putUnused(c.slot)
-	s.room.announce()
+	s.freed.Notify()
 	// An error can only come from unmapping after Close: no caller is left to return it to.
 	_ = s.release()
 }
@@ -317,7 +318,7 @@ func (s *Slots) Reclaim(topic [16]byte, partition int32) {
 	}
 	s.mu.Unlock()
 	if len(kept) > 0 {
-		s.room.announce()
+		s.freed.Notify()
 	}
 }
 

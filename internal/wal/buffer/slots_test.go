@@ -32,7 +32,7 @@ func TestSlots_AllInUse(t *testing.T) {
 	if least := int64(4 * (12<<10 - 1000 - 12*descriptorSize)); pos < least || buffer.Room() != 0 {
 		t.Errorf("%d bytes fit, want %d; room for %d", pos, least, buffer.Room())
 	}
-	freed := s.Freed()
+	freed := s.Freed().Next()
 	_, err := buffer.WriteBack(math.MaxInt64)
 	must(t, err)
 	<-freed

@@ -47,7 +47,7 @@ func (s *Slots) putWarm(sl *slot) {
 	s.unused = append(s.unused, sl)
 	s.warming--
 	s.mu.Unlock()
-	s.room.announce()
+	s.freed.Notify()
 }
 
 // touch reads or writes every data page. It stops at a page where that fails. The result only

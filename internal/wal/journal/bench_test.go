@@ -23,7 +23,7 @@ type plain struct {
 
 func (p *plain) Durable(_, _, next int64) { p.durable = next }
 func (p *plain) Wake()                    {}
-func (p *plain) Stuck()                   {}
+func (p *plain) OutOfSpace()              {}
 func (p *plain) Fail(error)               {}
 
 func (p *plain) publish(size int64) {

@@ -11,7 +11,7 @@
 // something that is lost.
 //
 // If a log has a large share of a run, the flusher first has the log make those bytes durable in
-// their segment (ShareWriter), and the run gets only references to them. Until the run is complete
+// their segment (RangeSyncer), and the run gets only references to them. Until the run is complete
 // they count for nothing, because the journal decides where a log ends.
 //
 // Left to others: writing the bytes into segments (package log), calling Free when that is

@@ -1,23 +1,24 @@
 package journal
 
 import (
+	"context"
 	"math"
 	"os"
 	"path/filepath"
-	"sync"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // filler writes the zeros of a new file ahead of its runs, so that the first append does not
 // wait for all of them. If the process ends before it is done, later flushes are slower until
 // the runs have passed the whole file once.
 type filler struct {
-	file   vfs.File // opened separately, so that the flusher gets the errors of its own writes
-	mu     sync.Mutex
-	moved  sync.Cond
-	filled int64 // everything below is written; MaxInt64 when the filler has ended
-	ended  bool  // set by stop
+	file   vfs.File     // opened separately, so that the flusher gets the errors of its own writes
+	filled atomic.Int64 // everything below is written; MaxInt64 when the filler has ended
+	moved  wait.Signal  // filled has changed
+	ended  atomic.Bool  // set by stop
 }
 
 // A new file is filled up to fillFirst before the first run, and then in pieces of zerosBytes.
@@ -46,8 +47,8 @@ func newFiller(o *Options) (*filler, error) {
 	if err != nil {
 		return nil, err
 	}
-	f := &filler{file: file, filled: fillFirst}
-	f.moved.L = &f.mu
+	f := &filler{file: file}
+	f.filled.Store(fillFirst)
 	return f, nil
 }
 
@@ -66,26 +67,21 @@ func (f *filler) run(size int64) {
 
 // advance returns false if the filler must end.
 func (f *filler) advance(to int64) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.filled = to
-	f.moved.Broadcast()
-	return !f.ended
+	f.filled.Store(to)
+	f.moved.Notify()
+	return !f.ended.Load()
 }
 
-func (f *filler) stop() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.ended = true
-}
+func (f *filler) stop() { f.ended.Store(true) }
 
 // wait returns when nothing below end will be filled any more, and reports whether the filler
 // has ended.
 func (f *filler) wait(end int64) bool {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for f.filled < end {
-		f.moved.Wait()
-	}
-	return f.filled == math.MaxInt64
+	_ = wait.Until(context.Background(), func() error { // Only a context could make it fail.
+		if f.filled.Load() < end {
+			return wait.ErrBlocked
+		}
+		return nil
+	}, &f.moved)
+	return f.filled.Load() == math.MaxInt64
 }

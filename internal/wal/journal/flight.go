@@ -234,16 +234,6 @@ func (j *Journal) land(wait bool) bool {
 	return true
 }
 
-// TryLand waits for the oldest run in flight, and reports it. It returns false if there is none, or if
-// there is a flusher.
-func (j *Journal) TryLand() bool {
-	if !j.flushMu.TryLock() {
-		return false
-	}
-	defer j.release()
-	return j.land(true)
-}
-
 // landEnded lands the flights that have ended since its last call, as far as their order allows.
 func (j *Journal) landEnded() {
 	if j.flights.landable.Load() {

@@ -14,6 +14,7 @@ import (
 	"github.com/oncelog/oncelog/internal/overlap"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // airfield is a journal whose runs overlap, and whose syncs and commits end when the test says so.
@@ -141,13 +142,15 @@ func TestFlights_LandInOrder(t *testing.T) {
 	})
 }
 
-func TestFlights_TryLand(t *testing.T) {
+func TestFlights_WaitForTicket(t *testing.T) {
 	overlapping(t, true, func(t *testing.T, a *airfield) {
 		a.launch(1)
-		ticket := a.j.Last()
+		ticket := a.j.Request()
 		a.launch(1)
 		var landed atomic.Bool
-		go func() { landed.Store(a.j.TryLand()) }()
+		go func() {
+			landed.Store(wait.Until(t.Context(), func() error { return a.j.TryFlushTo(t.Context(), ticket) }, a.j.Changed()) == nil)
+		}()
 		if synctest.Wait(); landed.Load() || a.j.IsFlushedTo(ticket) {
 			t.Error("the first run counts as durable while it is in flight")
 		}

@@ -8,14 +8,16 @@ import (
 	"runtime"
 	"slices"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // pendingKept is the capacity above which an empty list of pending entries is released.
 const pendingKept = 16 << 10
 
 // Waiting adds n to the number of goroutines that wait for a member's frontier. If n > 0, it
-// also requests a flush of everything queued. A waiter registers with its log, calls
-// Waiting(1), reads the frontier again, and calls TryFlush; if that returns false, it waits
+// also requests a flush of everything queued. A waiter calls Waiting(1), registers
+// with its log, reads the frontier again, and calls TryFlush; if that returns false, it waits
 // until its log wakes it. At the end it calls Waiting(-1). Journal explains why no wake-up is
 // lost.
 func (j *Journal) Waiting(n int) {
@@ -63,44 +65,36 @@ func (j *Journal) Retry() {
 	j.flushOne()
 }
 
-// Flush returns once everything that was queued before the call is durable. It flushes itself
-// if there is no flusher. It returns the error of a failed journal, ErrFull if the journal is
-// stuck, or the error of the context; then the outcome is unknown.
+// Flush waits until everything that was queued before the call is durable. It returns the errors of TryFlushTo, or
+// that of ctx, and then the outcome is unknown.
 func (j *Journal) Flush(ctx context.Context) error {
-	return j.waitDurable(ctx, j.queue.want(), true)
+	ticket := j.Request()
+	return wait.Until(ctx, func() error { return j.TryFlushTo(ctx, ticket) }, j.Changed())
 }
+
+// Request asks for a flush of everything that is queued, and returns the ticket of the newest entry.
+func (j *Journal) Request() int64 { return j.queue.want() }
+
+// TryFlushTo is the attempt of a caller that waits for a ticket of Request, and listens to Changed. It flushes for
+// as long as there is no other flusher. It returns nil once everything up to the ticket is durable, the error of a
+// failed journal, ErrFull if the journal is out of space, and otherwise wait.ErrBlocked.
+func (j *Journal) TryFlushTo(ctx context.Context, ticket int64) error {
+	for j.queue.checkDone(ticket) == wait.ErrBlocked && j.StartFlush(ctx) {
+	}
+	outOfSpace := j.IsOutOfSpace()
+	if err := j.queue.checkDone(ticket); err != wait.ErrBlocked || !outOfSpace {
+		return err
+	}
+	return ErrFull
+}
+
+// Changed returns the signal for a new result of TryFlushTo or Due.
+func (j *Journal) Changed() *wait.Signal { return &j.changed }
 
 // Run flushes until nothing is queued or no flush is possible. It is for a journal without a
 // goroutine.
 func (j *Journal) Run() {
 	for j.TryFlush() {
-	}
-}
-
-// waitDurable waits until everything up to the ticket is durable. If failStuck is set, it
-// returns ErrFull when the journal is stuck.
-func (j *Journal) waitDurable(ctx context.Context, ticket int64, failStuck bool) error {
-	j.queue.want()
-	for {
-		// Before StartFlush, so that every later change closes the channel.
-		done, changed, err := j.queue.progress(ticket)
-		if done || err != nil {
-			return err
-		}
-		if j.StartFlush(ctx) {
-			continue
-		}
-		var full <-chan struct{}
-		if failStuck {
-			full = j.Stuck()
-		}
-		select {
-		case <-changed:
-		case <-full:
-			return ErrFull
-		case <-ctx.Done():
-			return ctx.Err()
-		}
 	}
 }
 
@@ -133,21 +127,13 @@ func (j *Journal) startDelay() {
 	}
 }
 
-// hasten starts a flight for an entry that has entered an empty queue, if runs overlap and a caller waits
+// flushEarly starts a flight for an entry that has entered an empty queue, if runs overlap and a caller waits
 // for an earlier one. The requests of a connection are answered in order, so the entry would otherwise
 // get its waiter only when that earlier run has landed.
-func (j *Journal) hasten() {
+func (j *Journal) flushEarly() {
 	if j.eager.Load() && j.queue.waiters.Load() > 0 {
 		j.queue.ask()
-		j.kick()
-	}
-}
-
-// kick wakes the goroutine, or keeps it from sleeping, with a token.
-func (j *Journal) kick() {
-	select {
-	case j.kicked <- struct{}{}:
-	default:
+		wait.Notify(j.kicked)
 	}
 }
 
@@ -166,14 +152,12 @@ func (j *Journal) release() {
 // handOver wakes those who could not lock flushMu. If a flush is wanted and not blocked, that includes
 // the journal's goroutine.
 func (j *Journal) handOver(blocked, progress, full bool) {
-	j.queue.mu.Lock()
-	more := j.queue.isWantedLocked() && !blocked
-	if progress || more {
-		j.queue.notifyLocked()
+	more := j.queue.isWanted() && !blocked
+	if progress || more || full {
+		j.changed.Notify()
 	}
-	j.queue.mu.Unlock()
 	if more {
-		j.kick()
+		wait.Notify(j.kicked)
 	}
 	if full && j.o.Full != nil {
 		j.o.Full()

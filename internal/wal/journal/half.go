@@ -72,34 +72,29 @@ func (j *Journal) CloseHalf() bool {
 }
 
 // Block reports that the half returned by Due cannot be freed now, and perhaps not for long.
-// If the journal is full, it becomes stuck, which its waiters notice: see Stuck.
+// If the journal is full, its waiters then get an error; see IsOutOfSpace.
 func (j *Journal) Block() {
 	j.flushMu.Lock()
 	defer j.release()
 	if j.stalled {
-		j.becomeStuck()
+		j.runOutOfSpace()
 	}
 }
 
-// becomeStuck marks the journal as stuck, and then reports that to all members. A waiter that has
-// registered with its log is woken, and a later one sees IsStuck. The caller holds flushMu.
-func (j *Journal) becomeStuck() {
-	if j.IsStuck() {
+// runOutOfSpace marks the journal as out of space, and wakes its waiters and those of all members. The caller
+// holds flushMu.
+func (j *Journal) runOutOfSpace() {
+	if j.outOfSpace.Swap(true) {
 		return
 	}
+	j.changed.Notify()
 	j.queue.mu.Lock()
-	j.queue.setStuckLocked()
 	members := slices.Collect(maps.Keys(j.members))
 	j.queue.mu.Unlock()
 	for _, h := range members {
-		h.member.Stuck()
+		h.member.OutOfSpace()
 	}
 }
-
-// Stuck returns a channel that is closed while the journal is full and cannot be emptied. What
-// is queued stays queued and becomes durable once there is room; from then on Stuck returns
-// another channel.
-func (j *Journal) Stuck() <-chan struct{} { return *j.queue.stuck.Load() }
 
 // LacksRoom reports whether the last flush found no room and nothing has changed since. It
 // returns false during a flush.
@@ -111,8 +106,9 @@ func (j *Journal) LacksRoom() bool {
 	return j.stalled
 }
 
-// IsStuck reports whether the channel of Stuck is closed. It takes no lock.
-func (j *Journal) IsStuck() bool { return j.queue.isStuck.Load() }
+// IsOutOfSpace reports whether the journal can write nothing until the disk has space. What is queued stays
+// queued, and becomes durable then. It takes no lock.
+func (j *Journal) IsOutOfSpace() bool { return j.outOfSpace.Load() }
 
 // Due returns the partitions that have frames in the closed half, also those whose logs have
 // left, and the mark to free it with. It returns false if no half is closed.
@@ -160,8 +156,8 @@ func (j *Journal) Free(m Mark) error {
 	clear(j.halves[old].handles)
 	j.halves[old] = half{handles: j.halves[old].handles[:0]}
 	j.stalled, j.progress = false, true
+	j.outOfSpace.Store(false)
 	j.queue.mu.Lock()
-	j.queue.clearStuckLocked()
 	j.queue.stats.Freed++
 	j.queue.wanted = j.queue.last
 	j.queue.mu.Unlock()

@@ -59,33 +59,31 @@ func TestFree_BothHalvesFull(t *testing.T) {
 func TestStuck(t *testing.T) {
 	j := started(t, Options{Bytes: BytesMin, Manual: true})
 	l := join(t, j, 1, 1000)
-	stuck := func() bool {
-		select {
-		case <-j.Stuck():
-			return true
-		default:
-			return false
-		}
-	}
 	l.publish(0, nil)
 	j.Block() // there is room: waiters are not woken
-	if stuck() || j.IsStuck() {
+	if j.IsOutOfSpace() {
 		t.Error("stuck with room left")
 	}
 	for j.TryFlush() {
 		l.publish(0, nil)
 	}
-	if stuck() {
+	if j.IsOutOfSpace() {
 		t.Error("stuck before Block was called")
 	}
+	changed := j.Changed().Next()
 	j.Block()
 	j.Block()
-	if !stuck() || !j.IsStuck() {
+	select {
+	case <-changed:
+	default:
+		t.Error("the waiters were not woken")
+	}
+	if !j.IsOutOfSpace() {
 		t.Error("full, cannot be emptied, and not stuck")
 	}
 	_, mark, _ := j.Due()
 	must(t, j.Free(mark))
-	if stuck() || j.IsStuck() || !j.TryFlush() {
+	if j.IsOutOfSpace() || !j.TryFlush() {
 		t.Error("stuck, or no flush, with a half that is free")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/oncelog/oncelog/internal/invariant"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // Member is a log, as the journal uses it. The flusher makes all calls, with flushMu held, so
@@ -17,8 +18,8 @@ type Member interface {
 	// Wake is called once for each member of a run, after all calls of Durable for that run. A
 	// run can have an entry for each waiter, so waking in Durable would take quadratic time.
 	Wake()
-	// Stuck reports that the journal has become stuck; see Journal.IsStuck.
-	Stuck()
+	// OutOfSpace reports that the journal has run out of space; see Journal.IsOutOfSpace.
+	OutOfSpace()
 	// Fail reports that the journal has failed: nothing more becomes durable. It is called
 	// once.
 	Fail(err error)
@@ -32,7 +33,7 @@ type Handle struct {
 	journal *Journal
 	key     Key
 	member  Member
-	writer  ShareWriter // the member, if it is one
+	writer  RangeSyncer // the member, if it is one
 
 	left bool // guarded by queue.mu
 
@@ -65,12 +66,12 @@ func (h *Handle) PublishLarge(segment, pos, length, first, next int64, crc uint3
 }
 
 func (h *Handle) publish(f *Frame, data []byte) {
-	switch signal, _ := h.journal.queue.put(h, f, data); signal {
-	case signalFirst:
+	switch result, _ := h.journal.queue.put(h, f, data); result {
+	case putFirst:
 		h.journal.startDelay()
-		h.journal.hasten()
-	case signalDue:
-		h.journal.kick()
+		h.journal.flushEarly()
+	case putDue:
+		wait.Notify(h.journal.kicked)
 	}
 }
 
@@ -92,8 +93,15 @@ func (h *Handle) Truncate(offset, segment, pos int64) error {
 		Segment: segment, Pos: pos, First: offset, Next: offset,
 	}, nil)
 	j.release()
-	// Without a goroutine nothing would make room during this wait.
-	return j.waitDurable(context.Background(), ticket, j.o.Manual)
+	j.queue.want()
+	ctx := context.Background()
+	return wait.Until(ctx, func() error {
+		// Without a goroutine nothing would make room during this wait.
+		if err := j.TryFlushTo(ctx, ticket); err != ErrFull || j.o.Manual {
+			return err
+		}
+		return wait.ErrBlocked
+	}, &j.changed)
 }
 
 // cut removes what the entry has at or above the offset, and reports whether anything is left.

@@ -84,8 +84,8 @@ func (l *fakeLog) Durable(_, _, next int64) {
 	}
 }
 
-func (l *fakeLog) Wake()  {}
-func (l *fakeLog) Stuck() {}
+func (l *fakeLog) Wake()       {}
+func (l *fakeLog) OutOfSpace() {}
 
 func (l *fakeLog) Fail(err error) {
 	if l.failed != nil {

@@ -18,9 +18,9 @@ import (
 // end and the device may be slow, on one that StartFlush starts. The goroutine of the journal
 // locks it when a flush is wanted and there is no flusher. A flush is wanted while
 // queue.wanted > queue.begun. wanted is raised to the last ticket by every waiter (Waiting,
-// Flush, Truncate), when the delay ends, when FlushBytes are queued, when a run leaves entries
+// Request, Truncate), when the delay ends, when FlushBytes are queued, when a run leaves entries
 // behind because it is full, and when Free makes room. Only release unlocks flushMu. It then
-// checks whether a flush is wanted and wakes the goroutine (kick), whatever the lock was held
+// checks whether a flush is wanted and wakes the goroutine (kicked), whatever the lock was held
 // for.
 //
 // No wake-up is lost. A waiter asks to raise wanted (1), reads its frontier (2) and tries to lock
@@ -59,6 +59,9 @@ type Journal struct {
 	queue   queue
 	members map[*Handle]struct{} // guarded by queue.mu
 
+	changed    wait.Signal // see Changed
+	outOfSpace atomic.Bool // see IsOutOfSpace; written with flushMu held
+
 	flushMu sync.Mutex // being the flusher; guards all below. Only release unlocks it
 	closed  bool
 	header  header // as it is durable, in both copies
@@ -87,7 +90,7 @@ type Journal struct {
 	kicked  chan struct{} // one token: the goroutine must check for work
 	delay   *time.Timer   // nil if Manual
 	paced   *time.Timer   // ends the gap between two flights; nil if Manual
-	eager   atomic.Bool   // the last run could overlap with others; see hasten
+	eager   atomic.Bool   // the last run could overlap with others; see flushEarly
 	stop    chan struct{}
 	workers sync.WaitGroup
 }
@@ -112,7 +115,6 @@ func Start(o Options) (*Journal, error) {
 		sequence: h.sequence, chain: h.chain,
 		kicked: make(chan struct{}, 1), stop: make(chan struct{}),
 	}
-	j.queue.stuck.Store(new(make(chan struct{})))
 	j.flushHeld = func() {
 		defer j.release()
 		j.flushOne()
@@ -146,7 +148,7 @@ func Start(o Options) (*Journal, error) {
 // Join makes a log part of the journal. If the journal has failed, Join calls m.Fail.
 func (j *Journal) Join(topic [16]byte, partition int32, m Member) *Handle {
 	h := &Handle{journal: j, key: Key{topic, partition}, member: m}
-	h.writer, _ = m.(ShareWriter)
+	h.writer, _ = m.(RangeSyncer)
 	j.queue.mu.Lock()
 	err := j.queue.err
 	j.members[h] = struct{}{}
@@ -172,7 +174,7 @@ func (j *Journal) Err() error {
 }
 
 // Close stops the journal and closes its file, which stays. It flushes nothing: what is queued
-// is lost, and waiting calls of Flush and Truncate return ErrClosed. It does not call members.
+// is lost, and TryFlushTo and waiting calls of Truncate return ErrClosed. It does not call members.
 func (j *Journal) Close() error {
 	j.lockIdle()
 	if j.closed {
@@ -202,13 +204,6 @@ func (j *Journal) IsFlushed() bool {
 	j.queue.mu.Lock()
 	defer j.queue.mu.Unlock()
 	return j.queue.done == j.queue.last
-}
-
-// Last returns the ticket of the newest entry, for IsFlushedTo.
-func (j *Journal) Last() int64 {
-	j.queue.mu.Lock()
-	defer j.queue.mu.Unlock()
-	return j.queue.last
 }
 
 // IsFlushedTo reports whether everything up to a ticket is durable. Unlike IsFlushed, it becomes true

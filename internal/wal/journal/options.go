@@ -34,7 +34,7 @@ type Options struct {
 	Bytes int64
 	// Delay replaces FlushInterval; 0 means FlushInterval.
 	Delay time.Duration
-	// Manual starts no goroutine: only TryFlush, Flush and Run flush.
+	// Manual starts no goroutine: only the callers of its methods flush.
 	Manual bool
 	// Full is called when a half was closed, so that Due returns it, and when a later flush
 	// finds no room. It is called without a lock held, by a goroutine that flushed, and must

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/invariant"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // entry is a frame of one log that is not written yet. Data that follows the last entry in the
@@ -29,14 +30,9 @@ type queue struct {
 	done    int64      // all entries up to this ticket are durable or removed
 	begun   int64      // all entries up to this ticket are durable, removed or in flight
 	// A flush is wanted until begun reaches this ticket. Invariant: done ≤ begun ≤ last, wanted ≤ last.
-	wanted  int64
-	err     error         // final: nothing is queued after it
-	changed chan struct{} // closed when done or err changes; nil if nothing waits for that
-	stats   Stats
-
-	// Written with mu held, and read without it.
-	stuck   atomic.Pointer[chan struct{}] // closed while the journal is full and cannot be emptied
-	isStuck atomic.Bool                   // likewise
+	wanted int64
+	err    error // final: nothing is queued after it
+	stats  Stats
 
 	// asked stands for a call of want by a waiter, which so takes no lock. See takeAskedLocked.
 	asked atomic.Bool
@@ -46,31 +42,17 @@ type queue struct {
 	arrived atomic.Int32 // waiters that came since the flusher last took the entries
 }
 
-// signal is what publishing has to do for the journal's goroutine.
-type signal uint8
+// putResult is what publishing has to do for the journal's goroutine.
+type putResult uint8
 
 const (
-	signalNone  signal = iota
-	signalFirst        // the queue was empty: start the delay
-	signalDue          // FlushBytes are queued: wake the goroutine
+	putQuiet putResult = iota
+	putFirst           // the queue was empty: start the delay
+	putDue             // FlushBytes are queued: wake the goroutine
 )
 
-// setStuckLocked closes the channel of Stuck; clearStuckLocked replaces it.
-func (q *queue) setStuckLocked() {
-	if !q.isStuck.Swap(true) {
-		close(*q.stuck.Load())
-	}
-}
-
-func (q *queue) clearStuckLocked() {
-	if q.isStuck.Load() {
-		q.stuck.Store(new(make(chan struct{})))
-		q.isStuck.Store(false)
-	}
-}
-
 // put queues a frame and returns the ticket of its entry.
-func (q *queue) put(h *Handle, f *Frame, data []byte) (signal, int64) {
+func (q *queue) put(h *Handle, f *Frame, data []byte) (putResult, int64) {
 	if invariant.Enabled && (!f.valid() || f.dataBytes() != int64(len(data)) || f.dataBytes() > h.journal.batchMax) {
 		invariant.Check(false, "frame %+v published", *f)
 	}
@@ -78,7 +60,7 @@ func (q *queue) put(h *Handle, f *Frame, data []byte) (signal, int64) {
 	if q.err != nil || h.left {
 		last := q.last
 		q.mu.Unlock()
-		return signalNone, last
+		return putQuiet, last
 	}
 	n := len(q.entries)
 	before := q.bytes
@@ -87,13 +69,13 @@ func (q *queue) put(h *Handle, f *Frame, data []byte) (signal, int64) {
 		q.last++
 		q.entries = append(q.entries, entry{handle: h, frame: *f, data: data, ticket: q.last})
 	}
-	s := signalNone
+	s := putQuiet
 	switch {
 	case before < FlushBytes && q.bytes >= FlushBytes:
 		q.wanted = q.last
-		s = signalDue
+		s = putDue
 	case n == 0:
-		s = signalFirst
+		s = putFirst
 	}
 	last := q.last
 	q.mu.Unlock()
@@ -143,37 +125,19 @@ func (q *queue) takeAskedLocked() {
 func (q *queue) isWanted() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.isWantedLocked()
-}
-
-func (q *queue) isWantedLocked() bool {
 	q.takeAskedLocked()
 	return q.err == nil && q.wanted > q.begun
 }
 
-// progress reports whether everything up to the ticket is durable. If not, it returns a
-// channel that is closed when that may have changed.
-func (q *queue) progress(ticket int64) (done bool, changed <-chan struct{}, err error) {
+// checkDone returns nil if everything up to the ticket is durable, the error that has ended the queue, or
+// wait.ErrBlocked.
+func (q *queue) checkDone(ticket int64) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.err != nil { // checked first: what was published after the failure is in no queue
-		return false, nil, q.err
+	if q.err == nil && q.done < ticket {
+		return wait.ErrBlocked
 	}
-	if q.done >= ticket {
-		return true, nil, nil
-	}
-	if q.changed == nil {
-		q.changed = make(chan struct{})
-	}
-	return false, q.changed, nil
-}
-
-// notifyLocked wakes the goroutines that wait for a change.
-func (q *queue) notifyLocked() {
-	if q.changed != nil {
-		close(q.changed)
-		q.changed = nil
-	}
+	return q.err // It counts even if done has reached the ticket, because nothing is queued after a failure.
 }
 
 // advanceLocked sets begun and done. flying are the entries of the oldest run in flight. taken are those

@@ -26,13 +26,13 @@ func noRoom(err error) error {
 // The next flush writes a run with the same sequence and chain at the same position, over
 // whatever part of this one is in the file. If the store crashes before that, recovery drops
 // this run as torn, or finds it whole: then all its entries were published, in this order,
-// after what is durable. The journal is stuck until a flush succeeds.
+// after what is durable. The journal is out of space until a flush succeeds.
 func (j *Journal) stallNoRoom() {
 	j.noRoom, j.stalled = true, true // stalled: otherwise the flusher and the goroutine would wake each other in a loop
 	j.queue.mu.Lock()
 	j.queue.stats.Stalls++
 	j.queue.mu.Unlock()
-	j.becomeStuck()
+	j.runOutOfSpace()
 }
 
 // clearNoRoom ends the state that stallNoRoom began, once a run was written or none is
@@ -42,7 +42,5 @@ func (j *Journal) clearNoRoom() {
 		return
 	}
 	j.noRoom, j.stalled = false, false
-	j.queue.mu.Lock()
-	defer j.queue.mu.Unlock()
-	j.queue.clearStuckLocked()
+	j.outOfSpace.Store(false)
 }

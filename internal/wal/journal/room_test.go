@@ -42,8 +42,8 @@ func TestFlush_NoRoom(t *testing.T) {
 			if w.journal.TryFlush() || !fsys.Fired() {
 				t.Fatal("flushed without room")
 			}
-			if err := w.journal.Err(); err != nil || !w.journal.IsStuck() {
-				t.Fatalf("after a write without room: error %v, stuck %v", err, w.journal.IsStuck())
+			if err := w.journal.Err(); err != nil || !w.journal.IsOutOfSpace() {
+				t.Fatalf("after a write without room: error %v, stuck %v", err, w.journal.IsOutOfSpace())
 			}
 			w.survives(mem, r)
 		}
@@ -51,8 +51,8 @@ func TestFlush_NoRoom(t *testing.T) {
 			must(t, w.logs[0].truncate()) // flushes too
 		}
 		w.journal.Run()
-		if !w.journal.IsFlushed() || w.journal.IsStuck() {
-			t.Errorf("with room: flushed %v, stuck %v", w.journal.IsFlushed(), w.journal.IsStuck())
+		if !w.journal.IsFlushed() || w.journal.IsOutOfSpace() {
+			t.Errorf("with room: flushed %v, stuck %v", w.journal.IsFlushed(), w.journal.IsOutOfSpace())
 		}
 		w.survives(mem, r)
 		must(t, w.journal.Close())
@@ -66,11 +66,11 @@ func TestLeave_NoLongerStuck(t *testing.T) {
 	w.start(1)
 	w.logs[0].publish(100, 1)
 	fsys.SetPlan(faultfs.FailNth(0, syscall.EDQUOT, faultfs.Write))
-	if w.journal.TryFlush() || !w.journal.IsStuck() {
+	if w.journal.TryFlush() || !w.journal.IsOutOfSpace() {
 		t.Fatal("flushed without room")
 	}
 	w.logs[0].handle.Leave()
-	if w.journal.TryFlush() || w.journal.IsStuck() {
+	if w.journal.TryFlush() || w.journal.IsOutOfSpace() {
 		t.Error("stuck with nothing to write")
 	}
 	must(t, w.journal.Close())

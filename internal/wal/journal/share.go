@@ -8,16 +8,16 @@ import (
 	"github.com/oncelog/oncelog/batch"
 )
 
-// ShareWriter is a Member that can make its queued bytes durable in their segment, so that the
+// RangeSyncer is a Member that can make its queued bytes durable in their segment, so that the
 // journal needs only references to them.
-type ShareWriter interface {
-	// WriteShare makes the published bytes [from, to) of a segment durable, together with the name
+type RangeSyncer interface {
+	// SyncRange makes the published bytes [from, to) of a segment durable, together with the name
 	// of the segment, and reports whether it did. After false the journal takes the bytes itself.
 	// In either case they must stay in memory, as Publish requires.
 	//
 	// The flusher calls it with flushMu held, for several members at once. It may wait for the
 	// disk, but not for a lock whose holder may wait for the journal.
-	WriteShare(segment, from, to int64) bool
+	SyncRange(segment, from, to int64) bool
 }
 
 const (
@@ -33,7 +33,7 @@ const (
 
 // share is a contiguous range of one segment that the pending entries have as bytes.
 type share struct {
-	writer            ShareWriter
+	writer            RangeSyncer
 	segment, from, to int64
 	entries           []int // indexes of its pending entries
 	written           bool  // it is durable in the segment
@@ -157,7 +157,7 @@ func (s *shares) writeLarge() {
 	work := func() {
 		for i := next.Add(1) - 1; i < int64(len(s.large)); i = next.Add(1) - 1 {
 			sh := s.large[i]
-			sh.written = sh.writer.WriteShare(sh.segment, sh.from, sh.to)
+			sh.written = sh.writer.SyncRange(sh.segment, sh.from, sh.to)
 		}
 	}
 	var others sync.WaitGroup

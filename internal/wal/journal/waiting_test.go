@@ -55,7 +55,7 @@ func (l *waitingLog) Wake() {
 	}
 }
 
-func (l *waitingLog) Stuck() {}
+func (l *waitingLog) OutOfSpace() {}
 
 func (l *waitingLog) Fail(err error) {
 	l.mu.Lock()

@@ -9,30 +9,8 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/log/internal/frontier"
 )
-
-// TestEra checks which offsets were truncated since, over any number of truncations.
-func TestEra(t *testing.T) {
-	var l Log
-	first := l.front.era()
-	if first.ended() || first.took(1<<40) {
-		t.Error("the first era began ended")
-	}
-	for i, cut := range []int64{50, 80, 30, 90} {
-		before := l.front.era()
-		l.front.endEra(cut)
-		if !before.ended() || !before.took(cut+1) || before.took(cut) || l.front.era().ended() {
-			t.Errorf("truncation %d", i)
-		}
-		least := min(cut, 50)
-		if i >= 2 {
-			least = 30
-		}
-		if !first.took(least+1) || first.took(least) {
-			t.Errorf("after truncation %d the first era does not know of %d", i, least)
-		}
-	}
-}
 
 // TestAppend_TruncatedIsNotAcknowledged truncates an append that waits to be durable. Another
 // append gets its offset and becomes durable.
@@ -41,8 +19,8 @@ func TestAppend_TruncatedIsNotAcknowledged(t *testing.T) {
 		b.replicated()
 		b.replicate(plain(1, "stays"), ReplicaOptions{})
 		b.replicate(plain(1, "goes"), ReplicaOptions{NoWait: true})
-		late := b.l.front.upTo() // as an append that has been published and will wait a little later
-		stays := promise{1, late.era}
+		late := b.l.front.EndTarget() // as an append that has been published and will wait a little later
+		stays := frontier.Target{Offset: 1, Generation: late.Generation}
 		if err := b.l.Truncate(t.Context(), 1); err != nil {
 			t.Fatal(err)
 		}
@@ -75,13 +53,12 @@ func TestTruncate_WakesWaiters(t *testing.T) {
 		_, err := b.l.AppendReplica(context.Background(), v, ReplicaOptions{})
 		done <- err
 	}()
-	for b.l.front.waitingCount.Load() == 0 {
+	for b.l.front.Waiters() == 0 {
 		runtime.Gosched()
 	}
 	b.l.appendMu.Lock()
-	b.l.front.endEra(0)
+	b.l.front.Truncate(0)
 	b.l.appendMu.Unlock()
-	b.l.front.wakeAll()
 	if err := <-done; !errors.Is(err, ErrTruncated) {
 		t.Errorf("ended with %v", err)
 	}

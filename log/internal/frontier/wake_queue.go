@@ -1,10 +1,11 @@
-package log
+package frontier
 
 import (
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 const (
@@ -17,13 +18,13 @@ const (
 	stepsPause    = time.Second
 )
 
-// wakeQueue wakes the waiters of a crowded journal on a goroutine of its own, a few at a time and in the
+// WakeQueue wakes the waiters of a crowded journal on a goroutine of its own, a few at a time and in the
 // order of their runs. It is shared by the logs of a store.
 //
 // Go's scheduler has no priorities. If hundreds of waiters became runnable at once, the flusher would queue
 // behind them after each system call, and the disk would be idle meanwhile. Those that overflow the queue of
 // a processor would also be overtaken by the waiters of many later runs.
-type wakeQueue struct {
+type WakeQueue struct {
 	yield func() // lets the woken waiters run
 	drain func() // the function of the goroutine, so that starting it allocates nothing
 
@@ -39,8 +40,9 @@ type wakeQueue struct {
 	slowYields int             // in a row
 }
 
-func newWakeQueue() *wakeQueue {
-	q := &wakeQueue{yield: runtime.Gosched}
+// NewWakeQueue returns a queue that calls yield, which is runtime.Gosched outside of tests, after each step.
+func NewWakeQueue(yield func()) *WakeQueue {
+	q := &WakeQueue{yield: yield}
 	q.drain = func() {
 		for q.take() {
 			q.wakeTaken()
@@ -51,7 +53,7 @@ func newWakeQueue() *wakeQueue {
 
 // add queues the channels of waiters. The goroutine never blocks and ends with the queue, so nothing has to
 // stop it.
-func (q *wakeQueue) add(ready []chan struct{}) {
+func (q *WakeQueue) add(ready []chan struct{}) {
 	if len(ready) == 0 {
 		return
 	}
@@ -65,7 +67,7 @@ func (q *wakeQueue) add(ready []chan struct{}) {
 }
 
 // take moves the queue to q.taken. It returns false if the queue was empty.
-func (q *wakeQueue) take() bool {
+func (q *WakeQueue) take() bool {
 	clear(q.taken)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -74,9 +76,9 @@ func (q *wakeQueue) take() bool {
 	return q.running
 }
 
-func (q *wakeQueue) wakeTaken() {
+func (q *WakeQueue) wakeTaken() {
 	for _, c := range q.taken {
-		signal(c)
+		wait.Notify(c)
 		if q.woken = (q.woken + 1) % wakeStep; q.woken == 0 && !q.isPaused() {
 			q.endStep()
 		}
@@ -84,7 +86,7 @@ func (q *wakeQueue) wakeTaken() {
 }
 
 // endStep lets the waiters of a step run, and begins a pause if that keeps taking long.
-func (q *wakeQueue) endStep() {
+func (q *WakeQueue) endStep() {
 	began := time.Now()
 	q.yield()
 	if time.Since(began) < slowYield {
@@ -96,7 +98,7 @@ func (q *wakeQueue) endStep() {
 }
 
 // isPaused reports whether waiters should be woken all at once.
-func (q *wakeQueue) isPaused() bool {
+func (q *WakeQueue) isPaused() bool {
 	since := q.paused.Load()
 	return since != nil && time.Since(*since) < stepsPause
 }

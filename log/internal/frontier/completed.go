@@ -1,21 +1,11 @@
-package log
+package frontier
 
 import (
 	"math"
-
-	"github.com/oncelog/oncelog/internal/producerstate"
 )
 
-// undecidedNone means that no transaction is ongoing.
-const undecidedNone = math.MaxInt64
-
-// firstUndecided returns the first offset of the earliest ongoing transaction, or undecidedNone.
-func firstUndecided(t *producerstate.Table) int64 {
-	if first, open := t.FirstUndecided(); open {
-		return first
-	}
-	return undecidedNone
-}
+// NoneUndecided is the first undecided offset of a log without an ongoing transaction.
+const NoneUndecided = math.MaxInt64
 
 // completed has the transactions whose marker is not yet below the high watermark, as far
 // as they can limit the last stable offset. A transaction never does if another one began
@@ -50,7 +40,7 @@ func (c *completed) dropStable(highWatermark int64) {
 
 func (c *completed) min() int64 {
 	if c.head == len(c.queue) {
-		return undecidedNone
+		return NoneUndecided
 	}
 	return c.queue[c.head].first
 }

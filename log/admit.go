@@ -1,0 +1,126 @@
+package log
+
+import (
+	"context"
+	"errors"
+
+	"github.com/oncelog/oncelog/internal/wait"
+)
+
+// lack is something that an append needs and does not have yet. An attempt returns it as its error, with the log
+// unchanged, and admit gets it without the append lock. To add a reason to wait, add a value below and return it.
+type lack struct {
+	what string
+	// isBrief is set if even an append with MarkerOptions.Try waits for it.
+	isBrief bool
+	// waitsFor and noSpace are those of the wait's condition.
+	waitsFor WaitsFor
+	noSpace  error
+	// signals returns what reports a change. It is nil if request never returns wait.ErrBlocked.
+	signals func(*Log) signals
+	// request gets what is lacking and returns nil, or asks for it and returns wait.ErrBlocked. Any other
+	// error refuses the append.
+	request func(context.Context, *Log, demand) error
+}
+
+func (k *lack) Error() string { return "log: the append lacks " + k.what }
+
+var (
+	lackThaw = &lack{
+		what:     "its turn, because another goroutine keeps appends out",
+		waitsFor: WaitsForThaw,
+		signals:  func(l *Log) signals { return signals{&l.appendMu.thawed} },
+		request: func(_ context.Context, l *Log, _ demand) error {
+			if l.isJournalOutOfSpace() { // That goroutine may be waiting for the journal.
+				return errJournalFull
+			}
+			return wait.ErrBlocked
+		},
+	}
+	lackMemory = &lack{
+		what:     "memory in the write buffer",
+		waitsFor: WaitsForMemory,
+		noSpace:  errMemoryFull,
+		signals:  func(l *Log) signals { return signals{l.o.Workers.memory.freed.Load(), &l.o.Workers.room.began} },
+		request:  func(ctx context.Context, l *Log, _ demand) error { return l.askForMemory(ctx) },
+	}
+	lackSeal = &lack{
+		what:     "a new segment, because too many wait to be sealed",
+		waitsFor: WaitsForSeal,
+		request:  func(ctx context.Context, l *Log, _ demand) error { return l.sealPending(ctx) },
+	}
+	lackCheckpoint = &lack{
+		what:    "a checkpoint, because Options.BacklogBytesMax is reached",
+		request: func(ctx context.Context, l *Log, _ demand) error { return l.shortenBacklog(ctx) },
+	}
+	lackBlocks = &lack{
+		what:    "allocated blocks in the active segment",
+		isBrief: true,
+		request: func(ctx context.Context, l *Log, d demand) error { return l.extendFor(ctx, d.reserve.roomFor(d.size)) },
+	}
+	lackWriter = &lack{
+		what:    "a writer, because it is the first one in this durability mode",
+		isBrief: true,
+		request: func(ctx context.Context, l *Log, _ demand) error { return l.makeWriter(ctx) },
+	}
+)
+
+// demand is what admit knows about an append.
+type demand struct {
+	size    int
+	reserve Reserve
+	try     bool // see MarkerOptions.Try
+}
+
+// admit is the one retry loop of appends and rolls. It calls write with the append lock held, and again after
+// getting what write lacked, for as long as that can help. A write of several batches sets *d to the demand of
+// the one that failed.
+func (l *Log) admit(ctx context.Context, d *demand, write func() error) error {
+	err := l.attempt(write)
+	for reserved := (reservedSpace{log: l}); err != nil; {
+		switch lacking, _ := err.(*lack); {
+		case lacking != nil && d.try && !lacking.isBrief:
+			return ErrBusy
+		case lacking != nil:
+			err = l.waitForResource(ctx, lacking, d, write)
+		case l.mayReopen(err), d.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && reserved.free(ctx, d.try):
+			err = l.attempt(write)
+		default:
+			return l.reportRefusal(err)
+		}
+	}
+	if l.o.Files.Crowded() {
+		l.o.Files.CloseSome()
+	}
+	return nil
+}
+
+// attempt calls write with the append lock held, if the log takes appends now.
+func (l *Log) attempt(write func() error) (err error) {
+	l.appendMu.Lock()
+	if l.appendMu.keepsOutLocked() {
+		err = lackThaw
+	} else if err = l.writable(); err == nil {
+		err = write()
+	}
+	l.appendMu.Unlock()
+	return err
+}
+
+// waitForResource repeats the attempt, and the request for what it lacks, until the attempt has another result.
+func (l *Log) waitForResource(ctx context.Context, lacking *lack, d *demand, write func() error) error {
+	c := condition{waitsFor: lacking.waitsFor, noSpace: lacking.noSpace}
+	if lacking.signals != nil {
+		c.signals = lacking.signals(l)
+	}
+	return l.until(ctx, &c, func() error {
+		for {
+			if err := l.attempt(write); err != lacking {
+				return err
+			}
+			if err := lacking.request(ctx, l, *d); err != nil {
+				return err
+			}
+		}
+	})
+}

@@ -1,0 +1,90 @@
+package log
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/oncelog/oncelog/internal/quorum"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wal"
+)
+
+// fail disables appends until the log is opened again, because the page cache may differ from
+// the disk after an I/O error. It wakes all waiters with the error. If the log is closed, the
+// error comes from its closed files, and latch returns ErrClosed.
+func (l *Log) fail(op string, cause error) error {
+	if l.life.is(stageClosed) {
+		return fmt.Errorf("%w: %s %s: %w", ErrClosed, op, l.o.Partition, cause)
+	}
+	advice := "reopen the partition"
+	if errors.Is(cause, wal.ErrFailed) { // the journal failed, and with it all logs that use it
+		advice = "close the store and open it again"
+	}
+	err := fmt.Errorf("%w; %s: %s %s: %w", ErrLatched, advice, op, l.o.Partition, cause)
+	if errors.Is(cause, quorum.ErrNotLeader) { // no fault of the disk
+		err = fmt.Errorf("%s: %w", l.o.Partition, cause)
+	}
+	if !l.life.fail(err) {
+		return l.life.latched()
+	}
+	l.front.WakeAll()
+	l.o.Workers.requestMemoryIfAwaited()
+	return err
+}
+
+// failAndReport disables appends after an error and emits an event. The caller must not hold
+// appendMu.
+func (l *Log) failAndReport(op string, cause error) error { return l.reportError(l.fail(op, cause)) }
+
+// failInFlusher is fail for the journal's flusher, which must not wait for the handler of an event. It leaves the
+// report to the write-back job.
+func (l *Log) failInFlusher(op string, cause error) {
+	_ = l.fail(op, cause) // The waiters and later appends get the error.
+	l.jobs.writeBack.Schedule()
+}
+
+// reportError emits an event for the failure of the log, and one for each shortage of space. It returns err, which
+// may be nil. The caller must not hold appendMu.
+func (l *Log) reportError(err error) error {
+	if errors.Is(err, ErrNoSpace) {
+		l.appendMu.Lock()
+		first := !l.noSpace
+		l.noSpace = true
+		l.appendMu.Unlock()
+		if first {
+			l.copies.giveUpSpace()
+			l.event(Event{Kind: EventNoSpace, Err: err})
+		}
+	} else if errors.Is(err, ErrLatched) && l.metrics.latched.CompareAndSwap(0, 1) {
+		l.event(Event{Kind: EventLatched, Err: err})
+	}
+	return err
+}
+
+// reportRefusal is reportError for an error that a writer gets, which also counts in Metrics.NoSpace.
+func (l *Log) reportRefusal(err error) error {
+	if errors.Is(err, ErrNoSpace) {
+		l.metrics.noSpace.Add(1)
+	}
+	return l.reportError(err)
+}
+
+// isShortage reports whether an operation failed because there was no space or no descriptor. Then
+// it changed nothing, and may succeed later.
+func isShortage(err error) bool { return errors.Is(err, ErrNoSpace) || vfs.IsOutOfFiles(err) }
+
+// mayReopen reports whether an operation failed because no descriptor was left, and can
+// be repeated because idle files were synced and closed. The caller must not hold a lock
+// of a log.
+func (l *Log) mayReopen(err error) bool {
+	return vfs.IsOutOfFiles(err) && l.o.Files.SyncAndClose(err)
+}
+
+// wrapOutcomeUnknown returns ErrOutcomeUnknown with the cause, for an append whose write or wait
+// failed. It may be in the log, so sending it again can store it twice.
+func wrapOutcomeUnknown(err error) error {
+	if err == nil || errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrTruncated) {
+		return err
+	}
+	return fmt.Errorf("%w: %w", ErrOutcomeUnknown, err)
+}
