@@ -58,6 +58,11 @@ var (
 		isBrief: true,
 		request: func(ctx context.Context, l *Log, d demand) error { return l.extendFor(ctx, d.reserve.roomFor(d.size)) },
 	}
+	lackName = &lack{
+		what:    "a durable name of the segment that takes its large batch",
+		isBrief: true,
+		request: func(ctx context.Context, l *Log, _ demand) error { return l.syncNamesForAppend(ctx) },
+	}
 	lackWriter = &lack{
 		what:    "a writer, because it is the first one in this durability mode",
 		isBrief: true,
@@ -83,6 +88,8 @@ func (l *Log) admit(ctx context.Context, d *demand, write func() error) error {
 			return ErrBusy
 		case lacking != nil:
 			err = l.waitForResource(ctx, lacking, d, write)
+		case errors.Is(err, ErrOutcomeUnknown): // Another attempt could store the batch twice, or hide this error.
+			return l.reportRefusal(err)
 		case l.mayReopen(err), d.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && reserved.free(ctx, d.try):
 			err = l.attempt(write)
 		default:

@@ -217,7 +217,7 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 		if errors.Is(err, ErrFault) { // the bytes of the caller, so the log has not failed
 			return fmt.Errorf("append to %s: read the records: %w", l.o.Partition, err)
 		}
-		if isShortage(err) {
+		if isTemporary(err) {
 			return err // a part of it may be in the file, after the published bytes
 		}
 		return wrapOutcomeUnknown(l.fail("append to", err)) // if it is completely in the file, recovery finds it there

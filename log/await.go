@@ -27,7 +27,7 @@ func (l *Log) Sync(ctx context.Context) error {
 	}
 	for {
 		p := l.front.EndTarget()
-		if l.front.Durable() >= p.Offset && !l.unsyncedNames.Load() {
+		if l.front.Durable() >= p.Offset && l.unsyncedNames.Load() == 0 {
 			return nil
 		}
 		err := l.waitDurable(ctx, p)

@@ -72,7 +72,7 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	if err := l.repairIndexes(); err != nil {
 		return Points{}, l.unwritten("write the indexes of", err)
 	}
-	if end <= l.recoveryPoint && !l.unsyncedNames.Load() && !l.heldSnapshot.isReady(end) {
+	if end <= l.recoveryPoint && l.unsyncedNames.Load() == 0 && !l.heldSnapshot.isReady(end) {
 		l.metrics.checkpointedBytes.Store(appended)
 		return l.points(), nil
 	}
@@ -113,7 +113,7 @@ func (l *Log) checkpointFiles(last *segment.Segment, snapshot bool) error {
 	}
 	if wrote {
 		if err := l.o.FS.SyncDir(l.o.Dir); err != nil {
-			l.unsyncedNames.Store(true)
+			l.unsyncedNames.Add(1)
 			return l.unwritten("sync the directory of", err)
 		}
 	}

@@ -92,11 +92,12 @@ func TestExtend_AfterSegmentEnded(t *testing.T) {
 			stored := valueOf(10)
 			b.append(stored)
 			b.reopen() // an untouched log is closed without trimming
-			lacking := extension{b.l.active, 1 << 20}
-			if err := errors.Join(end(t, b.l), lacking.await(t.Context(), b.l)); err != nil {
+			lacking := b.l.active
+			succeed(t, end(t, b.l))
+			if err := b.l.extend(lacking, 1<<20); err != nil && !errors.Is(err, segment.ErrGone) {
 				t.Fatal(err)
 			}
-			info, err := b.fs.Stat(lacking.segment.Path(segment.KindLog))
+			info, err := b.fs.Stat(lacking.Path(segment.KindLog))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -106,7 +106,7 @@ func (l *Log) flushLocked() error {
 	}
 	l.unflushed.Store(0)
 	at := l.flushLimit()
-	if l.syncedOffset.Load() >= at.Next && !l.unsyncedNames.Load() {
+	if l.syncedOffset.Load() >= at.Next && l.unsyncedNames.Load() == 0 {
 		return nil
 	}
 	began := time.Now()
@@ -117,10 +117,8 @@ func (l *Log) flushLocked() error {
 	} else if err != nil {
 		return l.fail("flush", err)
 	}
-	if err := l.syncNames(); vfs.IsOutOfFiles(err) {
+	if err := l.syncNamesOrFail(); err != nil {
 		return err
-	} else if err != nil {
-		return l.fail("sync the directory of", err)
 	}
 	l.pace.Flushed(began)
 	l.metrics.flushes.Add(1)
@@ -131,31 +129,52 @@ func (l *Log) flushLocked() error {
 	return nil
 }
 
-// syncNames makes the names of new files durable, which they must be before any record in them counts. After an
-// error they still need that. The caller holds flushMu, or is recovering the log.
+// syncNames makes the names of new files durable, which they must be before any record in them counts. The caller
+// holds flushMu, or is recovering the log.
 func (l *Log) syncNames() error {
-	if !l.unsyncedNames.Swap(false) {
+	changes := l.unsyncedNames.Load()
+	if changes == 0 {
 		return nil
 	}
 	err := l.o.FS.SyncDir(l.o.Dir)
-	if err != nil {
-		l.unsyncedNames.Store(true)
+	if err == nil {
+		l.unsyncedNames.Add(-changes)
 	}
 	return err
 }
 
-// syncLargeBatch makes a batch durable that was written to a segment and is not published yet.
+// syncNamesOrFail is syncNames for a running log, which fails after any error but the lack of a descriptor.
+func (l *Log) syncNamesOrFail() error {
+	err := l.syncNames()
+	if err != nil && !vfs.IsOutOfFiles(err) {
+		return l.fail("sync the directory of", err)
+	}
+	return err
+}
+
+// syncNamesForAppend is the request of lackName. If ctx ends first, the sync continues in the background.
+func (l *Log) syncNamesForAppend(ctx context.Context) error {
+	_, err := l.run(ctx, func() error {
+		l.flushMu.Lock()
+		defer l.flushMu.Unlock()
+		if err := l.life.stopped(FrontierDurable); err != nil {
+			return err
+		}
+		return l.syncNamesOrFail()
+	})
+	return err
+}
+
+// syncLargeBatch makes a batch durable that was written to a segment and is not published yet. The log fails after
+// any error. If another batch took the same place, recovery would find one in the journal and the other in the
+// segment, and would refuse the store.
 func (l *Log) syncLargeBatch(s *segment.Segment) error {
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
-	err := s.Datasync()
-	if err == nil {
-		err = l.syncNames()
-	}
-	if err != nil && !isShortage(err) {
+	if err := s.Datasync(); err != nil {
 		return l.fail("append to", err)
 	}
-	return err
+	return nil
 }
 
 // syncRange makes the published bytes [from, to) of a segment durable for the journal, and reports whether it

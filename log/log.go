@@ -55,8 +55,8 @@ type Log struct {
 	loader        *loader // nil after Recover
 
 	flushMu       flushLock
-	pace          wait.Pace   // measures the disk
-	unsyncedNames atomic.Bool // a segment file was created whose name is not durable yet
+	pace          wait.Pace    // measures the disk
+	unsyncedNames atomic.Int64 // changes of the directory, such as a new segment, that are not durable yet
 
 	appendMu appendLock
 	// Guarded by appendMu.

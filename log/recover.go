@@ -227,7 +227,7 @@ func (l *Log) repairIndexes() error {
 			return err
 		}
 		if repaired {
-			l.unsyncedNames.Store(true)
+			l.unsyncedNames.Add(1)
 		}
 	}
 	return nil
@@ -249,7 +249,7 @@ func (p *loader) dropSnapshots() error {
 		if err := l.snapshots.Remove(at); err != nil {
 			return err
 		}
-		l.unsyncedNames.Store(true)
+		l.unsyncedNames.Add(1)
 	}
 	return nil
 }
@@ -261,16 +261,16 @@ func (p *loader) makeDurable() error {
 	if p.isNew() {
 		l.opening.asLeft = true
 		if p.idle {
-			l.unsyncedNames.Store(true)
+			l.unsyncedNames.Add(1)
 		}
 		if p.pace == deferMetadata {
 			l.opening.unindexed = p.lacksIndexes()
-			l.unsyncedNames.Store(false)
+			l.unsyncedNames.Store(0)
 			l.postponed.unsettle(deferredSyncs{length: !l.o.Clean})
 			return nil
 		}
 		if p.lacksIndexes() {
-			l.unsyncedNames.Store(true)
+			l.unsyncedNames.Add(1)
 			if err := l.active.CreateIndexes(); err != nil {
 				return err
 			}
@@ -292,7 +292,7 @@ func (p *loader) makeDurable() error {
 		return err
 	}
 	if !l.o.Clean {
-		l.unsyncedNames.Store(true)
+		l.unsyncedNames.Add(1)
 	}
 	if !l.o.Clean && !p.idle {
 		if err := l.active.FlushIndexes(); err != nil {
@@ -323,7 +323,7 @@ func (p *loader) isNew() bool {
 // recovery has changed nothing.
 func (p *loader) isAsLeft() bool {
 	l := p.log
-	if !l.o.Clean && !p.hasClosedIndexes() || l.unsyncedNames.Load() || l.epochs.IsDirty() || len(p.events)+len(p.plan.Cuts)+len(p.plan.Walked) != 1 {
+	if !l.o.Clean && !p.hasClosedIndexes() || l.unsyncedNames.Load() > 0 || l.epochs.IsDirty() || len(p.events)+len(p.plan.Cuts)+len(p.plan.Walked) != 1 {
 		return false
 	}
 	active := &p.plan.Walked[0].Files
@@ -343,6 +343,6 @@ func (l *Log) isUntouched() bool {
 	extended := l.active.EndGrowth()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return l.opening.asLeft && l.appends == 0 && !l.prepared && !l.unsyncedNames.Load() && !extended && l.front.LogEnd() == l.opening.end && l.front.LogStart() == l.opening.start &&
+	return l.opening.asLeft && l.appends == 0 && !l.prepared && l.unsyncedNames.Load() == 0 && !extended && l.front.LogEnd() == l.opening.end && l.front.LogStart() == l.opening.start &&
 		(len(l.epochs.Known()) == 0 || !l.epochs.IsDirty())
 }

@@ -93,7 +93,7 @@ func (p *loader) deferSyncs() error {
 		l.indexed[l.active.Base] = -indexLagMax
 	}
 	if p.pace == deferData {
-		l.unsyncedNames.Store(true)
+		l.unsyncedNames.Add(1)
 		return nil
 	}
 	l.postponed.unsettle(deferredSyncs{length: true, timeIndex: p.needsTimeSync()})

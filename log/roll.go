@@ -66,7 +66,7 @@ func (l *Log) rollLocked(base, now, room int64) error {
 	last := l.active
 	err := l.activateLocked(base, now, room)
 	if isShortage(err) {
-		l.unsyncedNames.Store(true) // a file may have been created and removed
+		l.unsyncedNames.Add(1) // a file may have been created and removed
 		return err
 	}
 	if err == nil {
@@ -96,7 +96,7 @@ func (l *Log) activateLocked(base, now, room int64) error {
 		return err
 	}
 	l.active, l.rollAfter, l.opening.asLeft = s, now, false
-	l.unsyncedNames.Store(true)
+	l.unsyncedNames.Add(1)
 	var segments []*segment.Segment
 	if v := l.view.Load(); v != nil {
 		segments = v.segments

@@ -109,7 +109,7 @@ func TestShare_WrittenOnce(t *testing.T) {
 	b := newShareBed(t, 512<<10, 64<<20)
 	b.queue(1, 100)
 	b.flush()
-	b.l.unsyncedNames.Store(true) // as after a roll
+	b.l.unsyncedNames.Add(1) // as after a roll
 	b.takeOps(nil)
 
 	b.queue(10, 64<<10)

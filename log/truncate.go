@@ -21,8 +21,8 @@ import (
 // removed. On return the truncation is durable.
 //
 // Appends wait meanwhile. Those that are removed before they were durable return
-// ErrTruncated. An I/O error disables appends (ErrLatched). If ctx ends after the truncation
-// has begun, the error is ErrOutcomeUnknown: it continues, and appends wait until it is done.
+// ErrTruncated. An I/O error disables appends (ErrLatched), and so does a disk that fills up after the
+// truncation has begun. If ctx ends after that, the error is ErrOutcomeUnknown: it continues, and appends wait until it is done.
 // For a state topic of a store it returns ErrInternalTopic.
 func (l *Log) Truncate(ctx context.Context, offset int64) error {
 	if err := l.stateOfStore(); err != nil {
@@ -147,6 +147,9 @@ func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int6
 		return 0, -1, l.dropEpochs(max(f.LogEnd, f.LogStart+1))
 	case offset < f.LogStart:
 		return 0, -1, &OffsetError{Requested: offset, LogStart: f.LogStart, LogEnd: f.LogEnd}
+	}
+	if l.isJournalOutOfSpace() && offset >= l.front.HighWatermark() { // Later, that would disable appends.
+		return 0, -1, errJournalFull
 	}
 	if !l.front.Hold(offset) {
 		return 0, -1, fmt.Errorf("%w: truncation to %d, readers have seen up to %d", ErrBelowHighWatermark, offset, l.front.HighWatermark())

@@ -104,7 +104,7 @@ func TestWait_FlushOfWaiterLacksDescriptor(t *testing.T) {
 			b.o.FS, b.o.Workers = faults, NewWorkers(1)
 			defer b.o.Workers.Close()
 			b.reopen()
-			b.l.unsyncedNames.Store(true) // as after a roll, but without a seal, which would flush too
+			b.l.unsyncedNames.Add(1) // as after a roll, but without a seal, which would flush too
 			faults.SetPlan(faultfs.FailFrom(0, syscall.EMFILE, faultfs.SyncDir))
 			ctx := context.Background()
 			if canEnd {

@@ -80,6 +80,8 @@ func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 	}
 	at, noMemory := w.Reserve(l.active.Buffer(), l.active.Size(), offset, size)
 	switch {
+	case at == wal.TargetSynced && l.unsyncedNames.Load() > 0:
+		return 0, lackName
 	case noMemory && at == wal.TargetBuffer:
 		return 0, lackMemory
 	case noMemory:
@@ -152,7 +154,7 @@ func encode(d *batch.Draft, dst []byte, h *batch.Header) (err error) {
 func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 	l.vecs = [2][]byte{head, rest}
 	if at == wal.TargetSynced {
-		err = l.writeSynced(l.vecs[:])
+		err = l.active.KeepOpen(func() error { return l.writeSynced(l.vecs[:]) })
 	} else {
 		err = writeTo(l.active, l.vecs[:])
 	}

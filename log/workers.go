@@ -2,7 +2,6 @@ package log
 
 import (
 	"context"
-	"errors"
 	"runtime"
 	"sync"
 	"sync/atomic"
@@ -62,12 +61,6 @@ func newWorkers(shards int) *Workers {
 		w.memory.addShard()
 	}
 	return w
-}
-
-// isTemporary reports whether a job is repeated after an error. After any other error its log is closed or has
-// failed, or the job only prepared something that an append can do itself.
-func isTemporary(err error) bool {
-	return err == errMemoryAwaited || isShortage(err) && !errors.Is(err, ErrLatched) && !errors.Is(err, ErrClosed)
 }
 
 // isManual reports whether the workers have no goroutines. w may be nil.

@@ -44,7 +44,8 @@ var errMemoryAwaited = errors.New("log: appends still wait for memory")
 var errMemoryFull = fmt.Errorf("%w: the write buffer is full, and the disk has no space for its contents", ErrNoSpace)
 
 func (m *memoryWork) addShard() {
-	s := &writeShard{queue: work.NewQueue(0, isTemporary), holders: map[*Log]struct{}{}}
+	queue := work.NewQueue(0, func(err error) bool { return err == errMemoryAwaited || isTemporary(err) })
+	s := &writeShard{queue: queue, holders: map[*Log]struct{}{}}
 	s.reclaim = s.queue.NewJob(func() error {
 		if s.releaseBuffers(); m.freed.Load().IsAwaited() {
 			return errMemoryAwaited

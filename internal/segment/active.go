@@ -16,10 +16,11 @@ import (
 // active is the state of a segment that is being written. The append lock of the log
 // guards it, except for the file, which the flusher syncs.
 type active struct {
-	file    vfs.File // the write buffer, if the log has one, otherwise the .log file
-	indexer *Indexer
-	txns    *index.Txn
-	written [3]int // entries of each index that its file holds, -1: perhaps others; one checkpoint at a time
+	writable *writableFile // the file without its write buffer
+	file     vfs.File      // the write buffer, if the log has one, otherwise the .log file
+	indexer  *Indexer
+	txns     *index.Txn
+	written  [3]int // entries of each index that its file holds, -1: perhaps others; one checkpoint at a time
 }
 
 // unwritten is the initial state of the index files of an opened segment, and fresh that
@@ -155,6 +156,7 @@ func (s *Segment) addBuffer(a *active) {
 }
 
 func (s *Segment) activate(a *active, w *writableFile, allocated, limit int64) {
+	a.writable = w
 	s.active, s.growth.limit = a, limit
 	s.growth.begin(allocated)
 	h := &Handle{File: a.file, Offsets: a.indexer.Offsets, Times: a.indexer.TimeIndex, Txns: a.txns, writable: w}
@@ -233,6 +235,17 @@ func (s *Segment) Cut(pos int64) {
 	b := s.buffer.Load()
 	b.Cut(pos)
 	b.Drop()
+}
+
+// KeepOpen calls do while Files cannot close the descriptor, so that a sync after a write cannot lack one.
+func (s *Segment) KeepOpen(do func() error) error {
+	d, err := s.active.writable.acquire()
+	if err != nil {
+		return err
+	}
+	err = do()
+	_ = d.release() // That closes the file only if the segment was closed, and do has synced what it needs.
+	return err
 }
 
 // Datasync syncs the file without the write buffer.

@@ -66,7 +66,7 @@ func (h *Handle) PublishLarge(segment, pos, length, first, next int64, crc uint3
 }
 
 func (h *Handle) publish(f *Frame, data []byte) {
-	switch result, _ := h.journal.queue.put(h, f, data); result {
+	switch h.journal.queue.put(h, f, data) {
 	case putFirst:
 		h.journal.startDelay()
 		h.journal.flushEarly()
@@ -78,7 +78,7 @@ func (h *Handle) publish(f *Frame, data []byte) {
 // Truncate removes what the log has queued at or above an offset, which is at byte pos of the
 // segment, and queues a frame that removes what the journal file has of it. It returns once
 // that frame is durable, and flushes itself if necessary. If the journal is full it waits for
-// Free, or returns ErrFull if the journal has no goroutine. The only other error is that of
+// Free, or returns ErrFull if the journal is out of space. The only other error is that of
 // Err.
 //
 // Nothing at or above the offset that was not durable before the call becomes durable:
@@ -88,20 +88,12 @@ func (h *Handle) Truncate(offset, segment, pos int64) error {
 	j := h.journal
 	j.lockIdle()
 	j.removeLocked(func(e *entry) bool { return e.handle != h || e.cut(offset, segment, pos) })
-	_, ticket := j.queue.put(h, &Frame{
+	j.queue.put(h, &Frame{
 		Topic: h.key.Topic, Partition: h.key.Partition, Kind: KindTruncation,
 		Segment: segment, Pos: pos, First: offset, Next: offset,
 	}, nil)
 	j.release()
-	j.queue.want()
-	ctx := context.Background()
-	return wait.Until(ctx, func() error {
-		// Without a goroutine nothing would make room during this wait.
-		if err := j.TryFlushTo(ctx, ticket); err != ErrFull || j.o.Manual {
-			return err
-		}
-		return wait.ErrBlocked
-	}, &j.changed)
+	return j.Flush(context.Background())
 }
 
 // cut removes what the entry has at or above the offset, and reports whether anything is left.
