@@ -28,35 +28,27 @@ package log
 
 // The rest of this file describes the implementation.
 //
-// # Steps of an append
+// # The write path
 //
-//	validate the bytes                        no lock
-//	lock appendMu                             after waiting until no other goroutine keeps appends out
-//	  producerstate.Check                     new, duplicate (answer the original), or refused
-//	  roll the segment                        if it is full
-//	  choose the append target                write buffer, or segment file
-//	  copy, encode or write it                after the published bytes
-//	  stamp base offset and leader epoch      in the copy; the caller's bytes stay as they are
-//	  indexes, producerstate.Apply
-//	  put it into the queue of the journal    if there is one
-//	  publish: segment size, then frontiers
-//	unlock
-//	wait for durability                       or until a truncation removes the batch
+// docs/internals/architecture.md walks through an append. Read its files in this order:
 //
-// If an append needs something first (memory, the journal or buffer, a sealed predecessor,
-// blocks for the segment), it gets that without the lock and starts again. A batch that was not
-// written is in no index, not in the producer state, and not below a frontier. After a failed
-// write or flush the log has failed: appends are disabled until it is opened again, but
-// reads continue.
+//	append.go   the checks and changes of one append, under the append lock
+//	admit.go    what an append can lack, and the one loop that retries it
+//	wal.go      where the bytes go
+//	await.go    waiting for durability
+//	wait.go     the one place where a caller sleeps
+//	journal.go  what the log and the journal ask of each other
+//	flush.go    the flush lock, and the syncs under it
+//	workers.go  the background jobs
+//	failure.go  which errors disable appends, and how they are reported
+//
+// A batch that was not written is in no index, not in the producer state, and not below a frontier.
 //
 // # What each type owns
 //
 //	Log            the segments, the producer table, and the order of operations on them
-//	frontiers      the offsets above, the goroutines that wait for them, the eras between truncations
 //	lifecycle      whether the log is opened, closing, closed, or has failed
 //	appendLock     the order of appends, and keeping them out
-//	epochs.Cache     the leader epochs and their file
-//	snapshotFiles  the files of producer snapshots
 //	swaps          how far segments were replaced by cleaned ones; cleaning has the methods for that
 //	removal        the log start, and the removal of the oldest segments
 //	startPass      the steps in which the starts of many logs rise together
@@ -65,11 +57,13 @@ package log
 //	Workers        background work and the reserve for a full disk, for all logs of a store
 //	held           the methods that only the store may call
 //
+// The frontiers with their waiters, the leader epochs and the files of producer snapshots have packages of their
+// own, below internal, which never see a Log.
+//
 // # Locks
 //
 // Lock order: maintainMu (one seal, checkpoint, retention, truncation or close at a time) →
 // flushMu (one flush at a time) → appendMu (order of appends) → the two locks of frontiers (leaves).
-// The goroutine that releases flushMu wakes an append that needs a flush and could not lock it.
 //
 // No file is flushed with appendMu held. What happens under it is a write to the segment file
 // if the write buffer has no room, and creating the next segment. The exception
@@ -81,7 +75,7 @@ package log
 // Readers take no lock: they load the frontiers, then the list of segments, which is replaced
 // and never changed, and pin the segments that they read. A segment is removed from the list
 // before it is retired. Only a reader above the high watermark can read what a truncation
-// removes meanwhile: it detects that by the era, and reads again.
+// removes meanwhile: it detects that by the generation, and reads again.
 //
 // # Recovery
 //

@@ -11,7 +11,7 @@ import (
 
 // fail disables appends until the log is opened again, because the page cache may differ from
 // the disk after an I/O error. It wakes all waiters with the error. If the log is closed, the
-// error comes from its closed files, and latch returns ErrClosed.
+// error comes from its closed files, and fail returns ErrClosed.
 func (l *Log) fail(op string, cause error) error {
 	if l.life.is(stageClosed) {
 		return fmt.Errorf("%w: %s %s: %w", ErrClosed, op, l.o.Partition, cause)
