@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"context"
 	"errors"
 
@@ -57,11 +58,6 @@ var (
 		what:    "allocated blocks in the active segment",
 		isBrief: true,
 		request: func(ctx context.Context, l *Log, d demand) error { return l.extendFor(ctx, d.reserve.roomFor(d.size)) },
-	}
-	lackName = &lack{
-		what:    "a durable name of the segment that takes its large batch",
-		isBrief: true,
-		request: func(ctx context.Context, l *Log, _ demand) error { return l.syncNamesForAppend(ctx) },
 	}
 	lackWriter = &lack{
 		what:    "a writer, because it is the first one in this durability mode",
@@ -125,7 +121,7 @@ func (l *Log) waitForResource(ctx context.Context, lacking *lack, d *demand, wri
 			if err := l.attempt(write); err != lacking {
 				return err
 			}
-			if err := lacking.request(ctx, l, *d); err != nil {
+			if err := cmp.Or(lacking.request(ctx, l, *d), ctx.Err()); err != nil {
 				return err
 			}
 		}

@@ -152,17 +152,14 @@ func (l *Log) syncNamesOrFail() error {
 	return err
 }
 
-// syncNamesForAppend is the request of lackName. If ctx ends first, the sync continues in the background.
-func (l *Log) syncNamesForAppend(ctx context.Context) error {
-	_, err := l.run(ctx, func() error {
-		l.flushMu.Lock()
-		defer l.flushMu.Unlock()
-		if err := l.life.stopped(FrontierDurable); err != nil {
-			return err
-		}
-		return l.syncNamesOrFail()
-	})
-	return err
+// flushNames is syncNamesOrFail for a caller that does not hold flushMu.
+func (l *Log) flushNames() error {
+	l.flushMu.Lock()
+	defer l.flushMu.Unlock()
+	if err := l.life.stopped(FrontierDurable); err != nil {
+		return err
+	}
+	return l.syncNamesOrFail()
 }
 
 // syncLargeBatch makes a batch durable that was written to a segment and is not published yet. The log fails after

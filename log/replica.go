@@ -143,7 +143,7 @@ func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error 
 	if err == nil {
 		err = l.applyReplicaLocked(raw, now, at)
 	}
-	if isShortage(err) {
+	if isTemporary(err) {
 		return err // what was applied before it stays
 	}
 	if err != nil {

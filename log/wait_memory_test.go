@@ -101,3 +101,19 @@ func TestWaitMemory_NoDescriptorLeft(t *testing.T) {
 		}
 	})
 }
+
+// TestWorkers_UnbufferedAppendsRarelyReclaim checks that appends which find no slot do not each make all logs
+// release their memory.
+func TestWorkers_UnbufferedAppendsRarelyReclaim(t *testing.T) {
+	w, reclaims := ManualWorkers(), 0
+	w.memory.holders.Store(4)
+	for range 4 * unbufferedPerHolder {
+		if w.noteUnbuffered(); w.memory.shards[0].reclaim.IsDue() {
+			reclaims++
+		}
+		w.Run()
+	}
+	if reclaims != 1 {
+		t.Errorf("memory was reclaimed %d times, want once", reclaims)
+	}
+}

@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,8 +81,6 @@ func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 	}
 	at, noMemory := w.Reserve(l.active.Buffer(), l.active.Size(), offset, size)
 	switch {
-	case at == wal.TargetSynced && l.unsyncedNames.Load() > 0:
-		return 0, lackName
 	case noMemory && at == wal.TargetBuffer:
 		return 0, lackMemory
 	case noMemory:
@@ -154,7 +153,7 @@ func encode(d *batch.Draft, dst []byte, h *batch.Header) (err error) {
 func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 	l.vecs = [2][]byte{head, rest}
 	if at == wal.TargetSynced {
-		err = l.active.KeepOpen(func() error { return l.writeSynced(l.vecs[:]) })
+		err = l.writeSynced(l.vecs[:])
 	} else {
 		err = writeTo(l.active, l.vecs[:])
 	}
@@ -162,20 +161,32 @@ func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 	return err
 }
 
-// writeSynced writes and syncs a large append before it is published. It releases appendMu
-// meanwhile and keeps other appends out.
+// writeSynced writes and syncs a large append before it is published. It releases appendMu meanwhile and keeps
+// other appends out. Whatever can lack a descriptor comes before the write; see syncLargeBatch.
 func (l *Log) writeSynced(bufs [][]byte) error {
 	s := l.active
 	l.appendMu.busy, l.appendMu.writing = true, true
-	l.appendMu.write.Lock()
-	l.appendMu.Unlock()
-	err := writeTo(s, bufs)
-	l.appendMu.write.Unlock()
-	if err == nil {
-		err = l.syncLargeBatch(s)
+	defer func() {
+		l.appendMu.writing = false
+		l.thawLocked()
+	}()
+	if l.unsyncedNames.Load() > 0 {
+		l.appendMu.Unlock()
+		err := l.flushNames()
+		l.appendMu.Lock()
+		if err = cmp.Or(err, l.life.stopped(FrontierDurable)); err != nil {
+			return err
+		}
 	}
-	l.appendMu.Lock()
-	l.appendMu.writing = false
-	l.thawLocked()
-	return err
+	return s.KeepOpen(func() error {
+		l.appendMu.write.Lock()
+		l.appendMu.Unlock()
+		defer l.appendMu.Lock()
+		err := writeTo(s, bufs)
+		l.appendMu.write.Unlock()
+		if err != nil {
+			return err
+		}
+		return l.syncLargeBatch(s)
+	})
 }

@@ -129,7 +129,7 @@ const unbufferedPerHolder = 16
 
 // noteUnbuffered records that an append found no memory, and went to its segment.
 func (w *Workers) noteUnbuffered() {
-	if m := w.memory; m.untilReclaim.Add(-1) < 0 {
+	if m := &w.memory; m.untilReclaim.Add(-1) < 0 {
 		m.untilReclaim.Store(unbufferedPerHolder * m.holders.Load())
 		w.requestMemory()
 	}

@@ -130,7 +130,7 @@ func (k *compaction) mark() {
 }
 
 // keepCompacted cleans what is due, until background ends. It has a goroutine of its own, because
-// maintenance also frees the journal.
+// checkpoints must not wait for it.
 func (c *Catalog) keepCompacted() {
 	for wait.Sleep(c.background, c.cleaner.Interval()) == nil {
 		c.CompactDue(c.background)

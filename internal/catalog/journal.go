@@ -138,7 +138,11 @@ func (s *journalSpace) tryFree() error {
 		return errFreeing
 	}
 	defer s.mu.Unlock()
-	err := s.freeLocked(s.c.background)
+	ctx := s.c.background
+	if s.c.o.Manual { // A caller waits for the job, also during Close.
+		ctx = context.WithoutCancel(ctx)
+	}
+	err := s.freeLocked(ctx)
 	if err == nil {
 		s.reported = time.Time{}
 	} else if now := s.c.o.Log.Now(); now.Sub(s.reported).Abs() >= tickIdle || errors.Is(err, wal.ErrFailed) {
@@ -156,7 +160,11 @@ func (s *journalSpace) drain(ctx context.Context, j *wal.Journal) error {
 		if j.IsFlushedTo(ticket) { // That counts even if the journal has failed since.
 			return nil
 		}
-		if err := ctx.Err(); err != nil || j.TryFlushTo(unending, ticket) == nil {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		// A run that is being written needs no checkpoint, which could fail.
+		if err := j.TryFlushTo(unending, ticket); err == nil || err == wait.ErrBlocked && !j.LacksRoom() {
 			return err
 		}
 		if err := errors.Join(j.Err(), s.free(unending)); err != nil {

@@ -142,7 +142,7 @@ func (c *Catalog) Work() {
 		c.space.queue.RunDue()
 		j.Run()
 	}
-	removing{c}.sweepApplied(c.background)
+	c.sweepApplied(c.background)
 	c.workers.Run()
 	c.deferred.work()
 }

@@ -104,11 +104,6 @@ func (c *Catalog) reportRetention(list []*partition, errs []error) {
 	}
 }
 
-// removing is the part of retention that Work runs.
-type removing struct{ c *Catalog }
-
-func (r removing) sweepApplied(ctx context.Context) { r.c.sweepApplied(ctx) }
-
 // appliedStarts has the partitions whose start a follower has raised in memory only.
 type appliedStarts struct {
 	due     chan struct{} // has a token while there are some

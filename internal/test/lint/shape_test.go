@@ -209,7 +209,6 @@ func checkAtomics(s *source) (complaints []string) {
 // goroutine that failed to take such a lock waits to be woken by its release.
 var handOvers = map[[2]string]string{
 	{"internal/wal/journal", "flushMu"}: "release",
-	{"log", "flushMu"}:                  "unlockFlush",
 }
 
 // checkHandOver reports locks of handOvers that another function unlocks.

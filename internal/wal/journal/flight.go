@@ -284,7 +284,7 @@ func (j *Journal) prove() {
 	}
 	defer j.release()
 	f := &j.flights
-	if f.unproven.Load() && len(f.list) == 0 && !j.stalled && (j.fitsHalf(blockBytes) || !j.halves[1-j.current].closed) {
+	if f.unproven.Load() && len(f.list) == 0 && !j.LacksRoom() && (j.fitsHalf(blockBytes) || !j.halves[1-j.current].closed) {
 		f.proofDue = true
 		j.flushOne()
 		f.proofDue = false

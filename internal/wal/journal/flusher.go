@@ -67,8 +67,10 @@ func (j *Journal) Retry() {
 
 // Flush waits until everything that was queued before the call is durable. It returns the errors of TryFlushTo, or
 // that of ctx, and then the outcome is unknown.
-func (j *Journal) Flush(ctx context.Context) error {
-	ticket := j.Request()
+func (j *Journal) Flush(ctx context.Context) error { return j.flushTo(ctx, j.Request()) }
+
+func (j *Journal) flushTo(ctx context.Context, ticket int64) error {
+	j.queue.want()
 	return wait.Until(ctx, func() error { return j.TryFlushTo(ctx, ticket) }, j.Changed())
 }
 
@@ -142,7 +144,7 @@ func (j *Journal) flushEarly() {
 func (j *Journal) release() {
 	for again := true; again; again = j.flights.landable.Load() && j.flushMu.TryLock() {
 		j.landEnded()
-		blocked, progress, full := j.stalled || j.isBusy(), j.progress, j.full
+		blocked, progress, full := j.LacksRoom() || j.isBusy(), j.progress, j.full
 		j.progress, j.full = false, false
 		j.flushMu.Unlock()
 		j.handOver(blocked, progress, full)
@@ -365,7 +367,8 @@ func (j *Journal) removeLocked(keep func(*entry) bool) {
 		j.queue.bytes += j.queue.entries[i].frame.dataBytes()
 	}
 	j.queue.advanceLocked(nil, j.pending)
-	j.stalled, j.progress = false, true
+	j.lacksRoom.Store(false)
+	j.progress = true
 }
 
 // filter removes entries in place.
@@ -395,7 +398,7 @@ func (j *Journal) fail(op string, cause error) error {
 	err := fmt.Errorf("%w: %s: %w", ErrFailed, op, cause)
 	j.queue.mu.Lock()
 	first := j.queue.failLocked(err)
-	members := slices.Collect(maps.Keys(j.members))
+	members := slices.SortedFunc(maps.Keys(j.members), compareHandles) // A simulation needs a fixed order.
 	j.queue.mu.Unlock()
 	j.pending, j.used, j.progress = nil, 0, true
 	if first {

@@ -38,8 +38,9 @@ func (j *Journal) makeRoom(size int64) bool {
 	if j.fitsHalf(size) || j.closeHalf() {
 		return true
 	}
-	if !j.stalled {
-		j.stalled, j.full = true, true
+	if !j.LacksRoom() {
+		j.lacksRoom.Store(true)
+		j.full = true
 		j.queue.mu.Lock()
 		j.queue.stats.Stalls++
 		j.queue.mu.Unlock()
@@ -76,7 +77,7 @@ func (j *Journal) CloseHalf() bool {
 func (j *Journal) Block() {
 	j.flushMu.Lock()
 	defer j.release()
-	if j.stalled {
+	if j.LacksRoom() {
 		j.runOutOfSpace()
 	}
 }
@@ -96,15 +97,8 @@ func (j *Journal) runOutOfSpace() {
 	}
 }
 
-// LacksRoom reports whether the last flush found no room and nothing has changed since. It
-// returns false during a flush.
-func (j *Journal) LacksRoom() bool {
-	if !j.flushMu.TryLock() {
-		return false
-	}
-	defer j.release()
-	return j.stalled
-}
+// LacksRoom reports whether the last flush found no room and nothing has changed since. It takes no lock.
+func (j *Journal) LacksRoom() bool { return j.lacksRoom.Load() }
 
 // IsOutOfSpace reports whether the journal can write nothing until the disk has space. What is queued stays
 // queued, and becomes durable then. It takes no lock.
@@ -155,7 +149,8 @@ func (j *Journal) Free(m Mark) error {
 	}
 	clear(j.halves[old].handles)
 	j.halves[old] = half{handles: j.halves[old].handles[:0]}
-	j.stalled, j.progress = false, true
+	j.lacksRoom.Store(false)
+	j.progress = true
 	j.outOfSpace.Store(false)
 	j.queue.mu.Lock()
 	j.queue.stats.Freed++

@@ -1,6 +1,8 @@
 package journal
 
 import (
+	"bytes"
+	"cmp"
 	"context"
 
 	"github.com/oncelog/oncelog/internal/invariant"
@@ -43,6 +45,10 @@ type Handle struct {
 	share int     // in shares.group: 1 + the index of its last share; otherwise 0
 }
 
+func compareHandles(a, b *Handle) int {
+	return cmp.Or(bytes.Compare(a.key.Topic[:], b.key.Topic[:]), cmp.Compare(a.key.Partition, b.key.Partition))
+}
+
 // Publish queues data, which is at byte pos of a segment and has the offsets [first, next).
 // The appender calls it before readers can see the data, so that what is published later, in
 // this log or another, comes later in the journal. data has at most BatchMax bytes. The
@@ -66,7 +72,7 @@ func (h *Handle) PublishLarge(segment, pos, length, first, next int64, crc uint3
 }
 
 func (h *Handle) publish(f *Frame, data []byte) {
-	switch h.journal.queue.put(h, f, data) {
+	switch result, _ := h.journal.queue.put(h, f, data); result {
 	case putFirst:
 		h.journal.startDelay()
 		h.journal.flushEarly()
@@ -88,12 +94,12 @@ func (h *Handle) Truncate(offset, segment, pos int64) error {
 	j := h.journal
 	j.lockIdle()
 	j.removeLocked(func(e *entry) bool { return e.handle != h || e.cut(offset, segment, pos) })
-	j.queue.put(h, &Frame{
+	_, ticket := j.queue.put(h, &Frame{
 		Topic: h.key.Topic, Partition: h.key.Partition, Kind: KindTruncation,
 		Segment: segment, Pos: pos, First: offset, Next: offset,
 	}, nil)
 	j.release()
-	return j.Flush(context.Background())
+	return j.flushTo(context.Background(), ticket)
 }
 
 // cut removes what the entry has at or above the offset, and reports whether anything is left.

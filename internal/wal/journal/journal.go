@@ -39,10 +39,10 @@ import (
 // the timer paced. Whatever else changes the file or the pending entries first waits for all flights
 // (lockIdle).
 //
-// No room. A flusher that finds no room sets stalled and writes nothing. While stalled is set
+// No room. A flusher that finds no room sets lacksRoom and writes nothing. While lacksRoom is set
 // the goroutine is not woken, since it would find no room either, again and again. Free can
 // make room, and so can a removal (Truncate, Leave) that makes the run smaller. Both clear
-// stalled with flushMu held, so that their release sees what is wanted and wakes the
+// lacksRoom with flushMu held, so that their release sees what is wanted and wakes the
 // goroutine; after Free that is everything queued.
 //
 // A failed write or sync is final. queue.err is set before Fail is called for the members, so
@@ -61,6 +61,7 @@ type Journal struct {
 
 	changed    wait.Signal // see Changed
 	outOfSpace atomic.Bool // see IsOutOfSpace; written with flushMu held
+	lacksRoom  atomic.Bool // see LacksRoom; likewise
 
 	flushMu sync.Mutex // being the flusher; guards all below. Only release unlocks it
 	closed  bool
@@ -78,7 +79,6 @@ type Journal struct {
 	chain    uint64
 	halves   [2]half
 	erasure  erasure
-	stalled  bool // the last flusher found no room, and nothing changed since
 	noRoom   bool // on the device; see stallNoRoom
 	progress bool // since flushMu was locked: wake the goroutines that look at the queue
 	full     bool // Options.Full is to be called on release

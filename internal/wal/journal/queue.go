@@ -51,15 +51,16 @@ const (
 	putDue             // FlushBytes are queued: wake the goroutine
 )
 
-// put queues a frame.
-func (q *queue) put(h *Handle, f *Frame, data []byte) putResult {
+// put queues a frame and returns the ticket of its entry.
+func (q *queue) put(h *Handle, f *Frame, data []byte) (putResult, int64) {
 	if invariant.Enabled && (!f.valid() || f.dataBytes() != int64(len(data)) || f.dataBytes() > h.journal.batchMax) {
 		invariant.Check(false, "frame %+v published", *f)
 	}
 	q.mu.Lock()
 	if q.err != nil || h.left {
+		last := q.last
 		q.mu.Unlock()
-		return putQuiet
+		return putQuiet, last
 	}
 	n := len(q.entries)
 	before := q.bytes
@@ -76,8 +77,9 @@ func (q *queue) put(h *Handle, f *Frame, data []byte) putResult {
 	case n == 0:
 		s = putFirst
 	}
+	last := q.last
 	q.mu.Unlock()
-	return s
+	return s, last
 }
 
 // merge adds f to the entry if its data follows in the same segment and in memory.

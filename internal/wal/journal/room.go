@@ -28,7 +28,8 @@ func noRoom(err error) error {
 // this run as torn, or finds it whole: then all its entries were published, in this order,
 // after what is durable. The journal is out of space until a flush succeeds.
 func (j *Journal) stallNoRoom() {
-	j.noRoom, j.stalled = true, true // stalled: otherwise the flusher and the goroutine would wake each other in a loop
+	j.noRoom = true
+	j.lacksRoom.Store(true) // Otherwise the flusher and the goroutine would wake each other in a loop
 	j.queue.mu.Lock()
 	j.queue.stats.Stalls++
 	j.queue.mu.Unlock()
@@ -41,6 +42,7 @@ func (j *Journal) clearNoRoom() {
 	if !j.noRoom {
 		return
 	}
-	j.noRoom, j.stalled = false, false
+	j.noRoom = false
+	j.lacksRoom.Store(false)
 	j.outOfSpace.Store(false)
 }

@@ -183,7 +183,7 @@ func (e *entry) appendReferences(list []entry) []entry {
 
 // writeShares replaces the large shares of the pending entries by references. The caller holds flushMu.
 func (j *Journal) writeShares() {
-	if j.stalled { // only Free and removals may make a run fit again, because they wake the goroutine
+	if j.LacksRoom() { // only Free and removals may make a run fit again, because they wake the goroutine
 		return
 	}
 	var referred int64
