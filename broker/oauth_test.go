@@ -258,25 +258,33 @@ func TestOAuth_Sessions(t *testing.T) {
 		p.beginLogin(MechanismOAuthBearer, k.bearer("invalid"))
 		p.mustBeClosed("after a renewal with an invalid token", metadata)
 
-		expires := time.Now().Add(3 * time.Second).Truncate(time.Second)
-		short := k.bearer(k.provider.Token("alice", openid.Claims{"exp": expires.Unix()}))
-		late, early, idle := newPipeline(t, b), newPipeline(t, b), newPipeline(t, b)
-		for _, p := range []*pipeline{late, early, idle} {
-			most := time.Until(expires).Milliseconds()
-			ms := p.beginLogin(MechanismOAuthBearer, short).SessionLifetimeMillis
-			if least := time.Until(expires).Milliseconds(); least <= 0 {
-				t.Skip("the machine is too slow: the token has expired already")
-			} else if ms < least || ms > most {
-				t.Errorf("the session lasts %d ms, want %d to %d", ms, least, most)
-			}
+		// The logins must precede the end of their token, so a slow machine repeats them with a longer one.
+		var expires time.Time
+		var late, early, idle *pipeline
+		for lifetime := 3 * time.Second; !time.Now().Before(expires); lifetime *= 2 {
+			expires = time.Now().Add(lifetime).Truncate(time.Second)
+			late, early, idle = k.sessionUntil(t, b, expires), k.sessionUntil(t, b, expires), k.sessionUntil(t, b, expires)
+			early.beginLogin(MechanismOAuthBearer, lasting("alice"))
 		}
-		early.beginLogin(MechanismOAuthBearer, lasting("alice"))
 		time.Sleep(time.Until(expires) + 10*time.Millisecond)
 		late.mustBeClosed("after the token has expired", metadata)
 		roundTrip[*kmsg.MetadataResponse](early, metadata)
 		idle.beginLogin(MechanismOAuthBearer, lasting("alice")) // clients renew only before their next request
 		roundTrip[*kmsg.MetadataResponse](idle, metadata)
 	})
+}
+
+// sessionUntil logs alice in with a token that expires at a time. If the answer comes before that time, it must
+// say that the session ends with the token.
+func (k *tokenBed) sessionUntil(t *testing.T, b *Broker, expires time.Time) *pipeline {
+	t.Helper()
+	p, token := newPipeline(t, b), k.bearer(k.provider.Token("alice", openid.Claims{"exp": expires.Unix()}))
+	most := time.Until(expires).Milliseconds()
+	ms := p.beginLogin(MechanismOAuthBearer, token).SessionLifetimeMillis
+	if least := time.Until(expires).Milliseconds(); least > 0 && (ms < least || ms > most) {
+		t.Errorf("the session lasts %d ms, want %d to %d", ms, least, most)
+	}
+	return p
 }
 
 // TestOAuth_SessionsThatWait: a Fetch does not wait beyond its session, records that a quota has held back beyond
