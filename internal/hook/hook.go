@@ -58,6 +58,10 @@ var Shares func(store any) any
 // *oncelog.Delivery, which is nil if there is no record.
 var TryReceive func(ctx context.Context, queue any) (delivery any, err error)
 
+// RunJob makes one attempt of a worker pool at an *oncelog.Delivery on the caller's goroutine, for simulators. It
+// takes an oncelog.PoolOptions and an *oncelog.Producer, and handle gets an *oncelog.Txn. The lock is not renewed.
+var RunJob func(ctx context.Context, options, producer, job any, handle func(tx any) error) error
+
 // OpenNode opens the directory of a cluster node, given an oncelog.Options and a catalog.Node.
 // The result has the methods that package replica needs.
 var OpenNode func(dir string, options, node any) (stores any, err error)

@@ -278,19 +278,12 @@ func (h *history) acknowledge(w *worker) {
 
 // release releases a record with a delay in ms, which may be 0.
 func (h *history) release(l *lock, delay int64) {
-	r, due := l.record, h.now+delay
-	if h.valid(l) {
-		if h.failed(l); delay > 0 {
-			r.dueMost = due + timeStep
-		}
-	}
+	h.mayRelease(l, delay)
 	call := func(ctx context.Context, d ...*oncelog.Delivery) error {
 		return l.queue.ReleaseAfter(ctx, time.Duration(delay)*time.Millisecond, d...)
 	}
 	if h.answer(l, "release", call) {
-		if l.ended, r.countStored, r.due, r.suspect = true, l.delivery.Count, due, false; delay > 0 {
-			h.count.Delayed++
-		}
+		h.released(l, delay)
 	}
 }
 
@@ -339,7 +332,7 @@ func (h *history) drain() {
 	for _, w := range h.workers {
 		h.newProducer(w)
 	}
-	h.pass(2*lockTimeout + timeStep) // the longest delay
+	h.pass(postponement + timeStep) // the longest delay
 	h.work()
 	w := h.workers[0]
 	for h.receive(w) {

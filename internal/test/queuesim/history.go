@@ -20,6 +20,7 @@ type Counts struct {
 	Committed, Aborted, Prepared, InDoubt            int64 // transactions; the last ones were being committed at a crash
 	Trimmed, DeadLetters                             int64
 	Delayed, GivenBack, CrashesCounted               int64 // deliveries
+	Jobs, Postponed                                  int64 // attempts of a pool
 	JobKills, JobsStopped                            int64 // by jobs that end the process; such jobs that were given up
 }
 
@@ -42,6 +43,8 @@ func (c *Counts) add(d Counts) {
 	c.Delayed += d.Delayed
 	c.GivenBack += d.GivenBack
 	c.CrashesCounted += d.CrashesCounted
+	c.Jobs += d.Jobs
+	c.Postponed += d.Postponed
 	c.JobKills += d.JobKills
 	c.JobsStopped += d.JobsStopped
 }

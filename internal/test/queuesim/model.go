@@ -59,6 +59,8 @@ type lock struct {
 	ended    bool         // it was acknowledged or released
 	endedBy  string       // the call that has ended it, which can be repeated
 	pin      *transaction // has asked to commit or prepare it, and has not ended
+
+	delayUnstored bool // its job was postponed while a transaction had it, so a restart may end the delay
 }
 
 // transaction is the model of a transaction. It sends the value "serial/record" to the output for each lock.
@@ -121,6 +123,23 @@ func (h *history) mayFailNow(l *lock) bool {
 // failed notes that a delivery has failed, or may have.
 func (h *history) failed(l *lock) {
 	l.record.mayBeGivenUp = l.record.mayBeGivenUp || l.delivery.Count >= h.queueOptions.DeliveryLimit
+}
+
+// mayRelease notes that a release with a delay in ms is requested. It may take effect without an answer.
+func (h *history) mayRelease(l *lock, delay int64) {
+	if h.valid(l) {
+		if h.failed(l); delay > 0 {
+			l.record.dueMost = h.now + delay + timeStep
+		}
+	}
+}
+
+// released notes that such a release has succeeded.
+func (h *history) released(l *lock, delay int64) {
+	r := l.record
+	if l.ended, r.countStored, r.due, r.suspect = true, l.delivery.Count, h.now+delay, false; delay > 0 {
+		h.count.Delayed++
+	}
 }
 
 // giveBack ends a lock without counting its delivery. A transaction keeps its records.
@@ -191,6 +210,9 @@ func (h *history) restarted(crashed, lossy bool) {
 			h.crashed(r, lossy)
 		} else if r.lock != nil {
 			h.giveBack(r.lock)
+		}
+		if r.lock != nil && r.lock.delayUnstored {
+			r.due = 0
 		}
 		if r.lock != nil && r.lock.pin == nil {
 			r.lock = nil

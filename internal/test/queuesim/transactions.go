@@ -69,6 +69,8 @@ func (h *history) advance(w *worker) {
 		if t == nil || h.chance(0.3) { // a transaction from before the restart holds its records for a while
 			h.newProducer(w)
 		}
+	case t == nil && !w.mayTimeOut && h.chance(0.3):
+		h.runJob(w)
 	case t == nil || t.prepared == "" && h.chance(0.15):
 		h.process(w)
 	case t.prepared != "":
@@ -92,8 +94,7 @@ func (h *history) process(w *worker) {
 	if w.current == nil {
 		x, err := w.producer.Begin(h.ctx)
 		h.must("begin", err)
-		w.current, w.deciding = &transaction{serial: len(h.transactions), worker: w, txn: x, began: h.now}, false
-		h.transactions = append(h.transactions, w.current)
+		h.begin(w, x)
 	}
 	t, l := w.current, h.take(w)
 	h.tracef("%s processes %v in transaction %d", w.id, l.record, t.serial)
@@ -102,14 +103,26 @@ func (h *history) process(w *worker) {
 		return
 	}
 	t.locks = append(t.locks, l)
-	_, err := t.txn.Send(h.ctx, output, oncelog.Message{Value: fmt.Appendf(nil, "%d/%d", t.serial, l.record.serial)})
-	h.must("send", err)
+	h.must("send", h.sendOutput(t, l))
 	if h.chance(0.3) {
 		err := w.producer.Flush(h.ctx)
 		if h.alive(); err != nil && !w.mayTimeOut {
 			h.fail("flush: %v", err)
 		}
 	}
+}
+
+// begin adds a transaction of a worker to the model.
+func (h *history) begin(w *worker, x *oncelog.Txn) *transaction {
+	w.current, w.deciding = &transaction{serial: len(h.transactions), worker: w, txn: x, began: h.now}, false
+	h.transactions = append(h.transactions, w.current)
+	return w.current
+}
+
+// sendOutput sends the output for one lock of a transaction.
+func (h *history) sendOutput(t *transaction, l *lock) error {
+	_, err := t.txn.Send(h.ctx, output, oncelog.Message{Value: fmt.Appendf(nil, "%d/%d", t.serial, l.record.serial)})
+	return err
 }
 
 // commit commits or prepares a transaction, which must succeed if and only if all its locks are valid.
