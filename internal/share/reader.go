@@ -39,14 +39,19 @@ const (
 // once for them, so wait for this instead. Of several, the first that was returned is closed first.
 type Download = <-chan struct{}
 
-// Read reads records for AcquireOne from an offset that Next has returned. It does not wait for a bucket: the
-// result is empty if it returns a Download. Close the result.
+// Read reads records for AcquireOne from an offset that Next has returned. It does not wait for a bucket: it
+// returns either records, which the caller closes, or a Download.
 func (p *Partition) Read(offset int64, o log.ReadOptions) (*log.Fetched, Download, error) {
 	data, err := p.dataLog()
 	if err != nil {
 		return nil, nil, err
 	}
-	return p.c.o.Store.ReadNow(data.Partition(), offset, o, &p.hold)
+	f, download, err := p.c.o.Store.ReadNow(data.Partition(), offset, o, &p.hold)
+	if err == nil && download != nil {
+		f.Close()
+		return nil, download, nil
+	}
+	return f, nil, err
 }
 
 // StopReading frees what the cache of a bucket keeps for the partition. A later read may have to download it again.
@@ -59,17 +64,17 @@ func (r *reader) read(p *Partition, at *position, o *FetchOptions) (*log.Fetched
 	for size, before := r.estimate(at.reach-at.next, o.RecordLimit), 0; ; size *= 4 {
 		size = min(size, most)
 		f, download, err := p.Read(at.next, log.ReadOptions{Isolation: at.isolation, BytesMax: size, InPlace: o.InPlace, Budget: o.Budget})
-		if err != nil {
-			return nil, nil, err
+		if err != nil || download != nil {
+			return nil, download, err
 		}
 		if size < most && f.Len() > before && f.NextOffset() < at.reach {
 			before = f.Len()
 			f.Close()
 			continue
 		}
-		if download != nil || o.NoOversize && f.Len() > most {
+		if o.NoOversize && f.Len() > most {
 			f.Close()
-			return nil, download, nil
+			return nil, nil, nil
 		}
 		if err := f.View(func() error { return r.scan(f, at) }); err != nil {
 			f.Close()
