@@ -120,7 +120,8 @@ func (f *shareFetching) acquire() {
 	for i := range f.parts {
 		p := &f.parts[(int(req.ShareSessionEpoch)+i)%len(f.parts)]
 		o.RecordsMax, o.BytesMax, o.NoOversize = recordsMax-t.records, bytesMax-t.bytes, t.bytes > 0
-		if p.err = f.authorize(p); p.err == nil && o.RecordsMax > 0 && o.BytesMax > 0 && !f.turn.Over() {
+		reads := o.RecordsMax > 0 || recordsMax < 0 // As in Kafka, a negative limit acquires nothing but notices deletions.
+		if p.err = f.authorize(p); p.err == nil && reads && o.BytesMax > 0 && !f.turn.Over() {
 			p.err = f.acquireIn(p, &o)
 			f.download = cmp.Or(f.download, p.got.Download)
 		}

@@ -318,3 +318,29 @@ func TestShareFetch_Quota(t *testing.T) {
 		t.Errorf("after the throttled request: %+v", stats)
 	}
 }
+
+// TestShareAcknowledge_Deleted: the locks of deleted records last until a fetch finds that its next record is gone
+// too, which a full window prevents. From then on, their acknowledgements are ignored, whoever sends them.
+func TestShareAcknowledge_Deleted(t *testing.T) {
+	b := withQueue(t, Options{}, 1, "share.partition.max.record.locks=100")
+	enqueue(t, b, 0, 100, 1)
+	enqueue(t, b, 0, 10, 1)
+	one, other := newWorker(t, b, "one"), newWorker(t, b, "other")
+	one.want(one.request(100, 0), "0-99#1")
+	one.wantCode(&kmsg.DeleteRecordsRequest{Version: 2, TimeoutMillis: 60_000, Topics: []kmsg.DeleteRecordsRequestTopic{{
+		Topic: "orders", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 110}}}}}, 0)
+	other.want(other.request(1, 0), "")
+	other.want(other.acknowledgement(ackOf(5, 5, ackAccept)), "ack 121")
+	one.want(one.acknowledgement(ackOf(0, 0, ackAccept)), "")
+	other.want(other.acknowledgement(ackOf(5, 5, ackAccept)), "ack 121")
+	other.want(other.request(-1, 0), "")
+	other.want(other.acknowledgement(ackOf(5, 5, ackAccept)), "")
+}
+
+// TestShareFetch_EmptyGroupID: an unknown partition has its own code, although the group cannot exist.
+func TestShareFetch_EmptyGroupID(t *testing.T) {
+	w := newWorker(t, withQueue(t, Options{}, 1), "one")
+	req := w.request(1, 0)
+	req.GroupID, req.Topics[0].Partitions[0].Partition = new(""), 7
+	w.wantCode(req, 3)
+}

@@ -172,6 +172,9 @@ func (c *Coordinator) Find(ctx context.Context, k Key) (*Partition, error) {
 		return p, nil
 	}
 	if err := c.lockAdmin(ctx, k.Group); err != nil {
+		if _, unknown := c.dataLog(k); k.Group == "" && unknown != nil { // Kafka checks the partition before the group's id.
+			return nil, unknown
+		}
 		return nil, err
 	}
 	defer c.admin.Unlock()

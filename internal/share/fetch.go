@@ -12,7 +12,7 @@ import (
 
 // FetchOptions of Fetch.
 type FetchOptions struct {
-	RecordsMax  int
+	RecordsMax  int  // below 0: Fetch only sets or moves the start
 	BatchSize   int  // see delivery.Request
 	BytesMax    int  // only the first batch may exceed it; 0: 1 MiB
 	RecordLimit bool // RecordsMax is exact; otherwise the last batch is acquired as a whole
@@ -139,7 +139,10 @@ func (p *Partition) position(ctx context.Context, recordsMax int64) (at position
 	}
 	defer p.unlock()
 	f := at.data.Frontiers()
-	if p.followLogStartLocked(f.LogStart); recordsMax == 0 {
+	if _, room := p.window.Next(&p.rules); room || recordsMax == 0 { // Kafka does not look at the log of a full window.
+		p.followLogStartLocked(f.LogStart)
+	}
+	if recordsMax == 0 {
 		at.next, at.ok = p.nextForQueueLocked()
 	} else {
 		at.next, at.ok = p.window.Next(&p.rules)

@@ -29,7 +29,13 @@ type Ack struct {
 	Types       []int8
 }
 
-// Acknowledge applies all acknowledgements or none. They must be ascending and must not overlap.
+// endsLockAt reports whether the range ends at an offset, and does anything else there than renew the lock.
+func (a *Ack) endsLockAt(offset int64) bool {
+	return a.Last == offset && a.Types[len(a.Types)-1] != Renew
+}
+
+// Acknowledge applies all acknowledgements or none. They must be ascending and must not overlap, except that a range
+// may begin at the last offset of the previous one if that renews its lock.
 //
 // Offsets below the start are ignored, as in Kafka. For an owner with a serial number they are an
 // ErrRecordState, because it wants to know that its lock was lost.
@@ -41,7 +47,7 @@ func (w *Window) Acknowledge(rules *Rules, o Owner, acks []Ack) error {
 		if err := w.checkAck(rules, o, &acks[i]); err != nil {
 			return err
 		}
-		if first := acks[i].First; i > 0 && first == acks[i-1].Last && first >= w.start { // Kafka finds only this overlap so late
+		if first := acks[i].First; i > 0 && first >= w.start && acks[i-1].endsLockAt(first) {
 			return notHeld(first)
 		}
 	}

@@ -140,6 +140,45 @@ func TestAcknowledge_Refused(t *testing.T) {
 	}
 }
 
+// TestAcknowledge_AfterRenewal: Kafka applies the ranges in order, and a renewal leaves the record with its owner.
+func TestAcknowledge_AfterRenewal(t *testing.T) {
+	accept, renew := []int8{Accept}, []int8{Renew}
+	for _, c := range []struct {
+		acks []Ack
+		want error
+		held int64
+	}{
+		{[]Ack{{0, 1, renew}, {1, 2, accept}}, nil, 8},
+		{[]Ack{{1, 1, renew}, {1, 1, renew}}, nil, 10},
+		{[]Ack{{0, 1, []int8{Accept, Renew}}, {1, 2, accept}}, nil, 7},
+		{[]Ack{{0, 1, []int8{Renew, Accept}}, {1, 2, accept}}, ErrRecordState, 10},
+		{[]Ack{{0, 1, accept}, {1, 1, renew}}, ErrRecordState, 10},
+		{[]Ack{{0, 1, renew}, {1, 1, accept}, {1, 2, accept}}, ErrRecordState, 10},
+		{[]Ack{{0, 2, renew}, {1, 2, accept}}, ErrInvalidAck, 10},
+	} {
+		s := newScene(t, 10)
+		s.want(Request{Owner: alice, RecordsMax: 10}, "[{0 9 1}]")
+		if err := s.Acknowledge(&s.rules, alice, c.acks); !errors.Is(err, c.want) || s.Counts().Held != c.held {
+			t.Errorf("%v: got %v and %+v, want %v and %d held", c.acks, err, s.Counts(), c.want, c.held)
+		}
+	}
+}
+
+// TestAcknowledge_Deleted: Kafka's consumers may acknowledge deleted records, whoever held them. A queue's worker
+// learns that its lock is gone, and cannot commit.
+func TestAcknowledge_Deleted(t *testing.T) {
+	s, worker := newScene(t, 10), Owner{Member: "queue", Serial: 1}
+	s.want(Request{Owner: worker, RecordsMax: 10}, "[{0 9 1}]")
+	s.MoveStart(5)
+	s.ack(bob, 0, 4, Accept)
+	if err := s.Acknowledge(&s.rules, worker, []Ack{{4, 4, []int8{Accept}}}); !errors.Is(err, ErrRecordState) {
+		t.Errorf("the worker's acknowledgement returns %v", err)
+	}
+	if err := s.Pin([]Held{{Owner: worker, Offset: 4}}); !errors.Is(err, ErrRecordState) {
+		t.Errorf("the worker's commit returns %v", err)
+	}
+}
+
 func TestMoveStart_WaitsForLetters(t *testing.T) {
 	s := newScene(t, 10)
 	s.rules.DeadLetters = true

@@ -82,10 +82,44 @@ func endEnqueuing(g *gen) {
 }
 
 // trimQueue deletes whole batches of $t-0. Kafka would deliver the deleted records of a batch that is cut.
+// It would also count deleted records of its window against the locks, which a group with few of them would show.
 func trimQueue(g *gen) {
+	if g.shares.narrow && len(g.shares.loaded) > 0 {
+		return
+	}
 	g.send("DeleteRecords", 2, object{"TimeoutMillis": timeout,
 		"Topics": []any{object{"Topic": "$t", "Partitions": []any{object{"Partition": 0, "Offset": g.one(append([]any{-1}, g.shares.batches...)...)}}}}})
-	g.deleted = true
+	g.deleted, g.trial.trimmed = true, true
+}
+
+// showsLateStart reports whether the brokers differ in an acknowledgement that Kafka refuses in $t-0 after trimQueue.
+// Kafka keeps deleted records in its window, where they hold its start offset back. So it refuses a second
+// acknowledgement of finished records, which both brokers ignore below their start.
+func (t *trial) showsLateStart(api string, kafka, ours any) bool {
+	field, acknowledges := map[string]string{"ShareFetch": "AcknowledgeErrorCode", "ShareAcknowledge": "ErrorCode"}[api]
+	if !t.trimmed || !acknowledges {
+		return false
+	}
+	switch want, got := trimmedCode(kafka, field), trimmedCode(ours, field); want {
+	case errorcode.InvalidRecordState: // In oncelog, a later range of the request may still be invalid.
+		return got == errorcode.None || got == errorcode.InvalidRequest
+	case errorcode.InvalidRequest: // The range was never delivered, and only oncelog's window is empty.
+		return got == errorcode.InvalidRecordState
+	}
+	return false
+}
+
+// trimmedCode returns an error code of $t-0 in an answer, or Unknown if the answer lacks that partition.
+func trimmedCode(answer any, field string) int16 {
+	for _, t := range elements(answer, "Topics") {
+		for _, p := range elements(t, "Partitions") {
+			if at(t, "TopicID") == "$t.id" && at(p, "Partition") == int64(0) {
+				n, _ := at(p, field).(int64) // An answer omits zeros.
+				return int16(n)
+			}
+		}
+	}
+	return errorcode.Unknown
 }
 
 // shareTopics returns the topics of a request with some partitions and their acknowledgements.

@@ -91,7 +91,11 @@ func (g *gen) load(partitions []place) {
 			g.shares.loaded[p] = true
 		}
 	}
-	g.trial.aside("ShareFetch", 1, request)
+	if g.deleted { // A new log start ends locks, so both brokers have to notice it at the same step.
+		g.administrator().send("ShareFetch", 1, request, object{"on": "loader"})
+	} else {
+		g.trial.aside("ShareFetch", 1, request)
+	}
 	if fresh && g.shares.fromEnd { // Kafka has chosen the start offsets now, so oncelog has to as well.
 		request = maps.Clone(request)
 		request["MemberID"], request["MaxRecords"], request["BatchSize"] = "$first", recordsMax, recordsMax

@@ -24,6 +24,7 @@ type trial struct {
 	moves    int   // how many have begun
 	findings []finding
 	ended    bool  // the brokers are in different states
+	trimmed  bool  // records of the share group were deleted
 	err      error // of Kafka, or of the sequence
 }
 
@@ -147,6 +148,10 @@ func (t *trial) askKafka(step object) replay.Answer {
 
 func (t *trial) compare(step object, got replay.Answer) {
 	api, _ := got.To["send"].(string)
+	if t.showsLateStart(api, step["expect"], got.Value) {
+		t.ended = true
+		return
+	}
 	for _, d := range t.ours.Against(step, got) {
 		if t.run.Intended.Find("", got.To, step["expect"], d) != nil {
 			t.ended = t.ended || d.Parts(api)
