@@ -116,12 +116,9 @@ func (p *partition) truncate(rng *rand.Rand) {
 		t := truncation{offset: max(m.HighWatermark, m.LogEnd-1-rng.Int64N(8)), began: time.Now()}
 		c := call{name: "Truncate", allowed: []error{log.ErrBelowHighWatermark, log.ErrOffsetOutOfRange}}
 		p.h.do(ctx, c, func(ctx context.Context) error {
-			p.h.truncating.Add(1)
 			err := p.api.Truncate(ctx, t.offset)
 			if t.ended = time.Now(); errors.Is(err, log.ErrOutcomeUnknown) { // the truncation continues
 				t.ended = t.ended.Add(2 * patience)
-			} else {
-				p.h.truncating.Add(-1)
 			}
 			if !errors.Is(err, log.ErrBelowHighWatermark) {
 				p.mu.Lock()

@@ -45,7 +45,6 @@ type history struct {
 	closing     atomic.Bool
 	pausing     atomic.Bool // a goroutine makes a long pause
 	closeFailed bool
-	truncating  atomic.Int32  // the truncations of this round that may still run
 	lastID      atomic.Uint64 // of the records
 
 	mu      sync.Mutex
@@ -97,7 +96,6 @@ func (h *history) playRound(closes bool) {
 	ctx, endRound := context.WithCancel(context.Background())
 	defer endRound()
 	h.round = ctx
-	h.truncating.Store(0)
 	h.note("round with %s, closes: %t", h.disk.plan(h.rng), closes)
 	h.subject.startClients()
 	if closes {
@@ -109,7 +107,7 @@ func (h *history) playRound(closes bool) {
 		h.checkReturned(endsWithClose, "after Close")
 	case !h.disk.failed.Load():
 		h.checkReturned(endsAfterShortage, "although nothing is lacking")
-	case !h.disk.shortage.mayBlock && h.truncating.Load() == 0: // a truncation waits for the journal, and appends wait for it
+	case !h.disk.shortage.mayBlock:
 		h.checkReturned(endsOnFullDisk, "during the shortage")
 	}
 	if h.disk.endShortage(); h.disk.failed.Load() {

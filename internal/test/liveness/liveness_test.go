@@ -18,7 +18,7 @@ import (
 )
 
 var (
-	histories = flag.Uint64("liveness.histories", sample.Size[uint64](2000, 600), "run so many histories")
+	histories = flag.Uint64("liveness.histories", sample.Size[uint64](2000, 900), "run so many histories")
 	firstSeed = flag.Uint64("liveness.from", 1, "the seed of the first history; the others count up from it")
 	onlySeed  = flag.Uint64("liveness.seed", 0, "use this seed for all histories")
 	stuckTime = flag.Duration("liveness.watchdog", 2*time.Minute, "the real time after which a history is stuck")
