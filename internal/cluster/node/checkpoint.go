@@ -15,10 +15,8 @@ const (
 	lowInterval = time.Second
 )
 
-// keepCheckpoints measures the free space, and has the store record its index when that is due. The
-// task that tidies the Raft log runs as long as it does.
+// keepCheckpoints measures the free space, and has the store record its index when that is due.
 func (n *Node) keepCheckpoints() {
-	defer n.startTidying()()
 	last, removals := n.tasks.now(), removalWatch{}
 	for ok := true; ok; ok = n.tasks.sleep(n.keeping, checkInterval) {
 		free, _ := vfs.Space(n.dir.FS(), n.dir.Path())

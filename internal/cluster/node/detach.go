@@ -50,7 +50,7 @@ func detach(ctx context.Context, d *replica.Dir) (found Detached, err error) {
 	if err != nil {
 		return found, err
 	}
-	log := newLog(d, 0)
+	log := newLog(d, 0, nil)
 	defer log.Close() // it is closed before it is removed
 	if found.Lost = lost; state.Begun {
 		if found.Lost = log.Load(originOf(state)); found.Lost != nil && !errors.Is(found.Lost, raftlog.ErrDamaged) {

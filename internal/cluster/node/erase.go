@@ -58,6 +58,9 @@ func (l *loop) beginErasure() error {
 	if l.now.Sub(l.started) < interval || l.now.Sub(e.began) < interval || l.state.StoreAhead || removals == e.removals {
 		return nil
 	}
+	if !l.log.HasEmpty() { // the next tick looks again
+		return nil
+	}
 	if err := l.awaitFlushes(0); err != nil {
 		return err
 	}

@@ -131,7 +131,7 @@ func (l *loop) misfit(g *protocol.Greeting) error {
 	return nil
 }
 
-// found makes this node the only voter of a new cluster. startRaft writes that down. The cluster has the
+// found makes this node the only voter of a new cluster. Its preparation writes that down. The cluster has the
 // highest feature level that this node and the others support.
 func (l *loop) found(others []*protocol.Greeting) error {
 	level := l.o.LevelMax

@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
@@ -23,8 +22,8 @@ import (
 // errReplaced: the cluster has removed the replica, and still has the node.
 var errReplaced = errors.New("the cluster has removed its replica")
 
-func newLog(d *replica.Dir, fileBytes int64) *raftlog.Log {
-	return raftlog.New(d.FS(), filepath.Join(d.Path(), replica.LogDir), fileBytes)
+func newLog(d *replica.Dir, fileBytes int64, wait raftlog.Wait) *raftlog.Log {
+	return raftlog.New(d.FS(), filepath.Join(d.Path(), replica.LogDir), fileBytes, wait)
 }
 
 func nodeFile(d *replica.Dir) string { return filepath.Join(d.Path(), replica.NodeFile) }
@@ -103,8 +102,10 @@ func (l *loop) load(stored uint64) error {
 	return l.checkLength(stored)
 }
 
-func (l *loop) save() error {
-	if err := nodefile.Save(l.dir.FS(), nodeFile(l.dir), l.state); err != nil {
+func (l *loop) save() error { return l.saveState(l.state) }
+
+func (n *Node) saveState(s nodefile.State) error {
+	if err := nodefile.Save(n.dir.FS(), nodeFile(n.dir), s); err != nil {
 		return raftlog.OrNoRoom(fmt.Errorf("save the state of the node: %w", err))
 	}
 	return nil
@@ -139,48 +140,12 @@ func (l *loop) dropReplica(cause error) error {
 	return l.save()
 }
 
-// enroll completes what the node file has begun: the log, and the store as a member's.
-func (l *loop) enroll() error {
-	if !l.enrolled {
-		if err := l.enrollStore(); err != nil {
-			return raftlog.OrNoRoom(err)
-		}
-		l.enrolled = true
-	}
-	if l.state.Begun {
-		return nil
-	}
+// beginLog begins the log at the origin that the node file has.
+func (l *loop) beginLog() error {
 	if err := l.log.Begin(originOf(l.state)); err != nil {
 		return err
 	}
 	l.state.Begun = true
-	return l.save()
-}
-
-func (l *loop) enrollStore() error {
-	if !l.state.Founds {
-		return l.dir.Join(l.state.Founding)
-	}
-	if err := l.dir.Found(l.state.Founding); err != nil {
-		if survey, _ := l.dir.Survey(); !survey.Member { // it stays a plain store
-			err = errors.Join(err, l.dir.FS().Remove(nodeFile(l.dir)), l.dir.FS().SyncDir(l.dir.Path()))
-		}
-		return err
-	}
-	// What the founder has counts as the entries up to the origin, so that all others copy it.
-	r, err := l.dir.Open(nil)
-	if err != nil {
-		return err
-	}
-	ctx := context.WithoutCancel(l.running)
-	if err = r.Apply(ctx, l.state.OriginIndex, nil); err == nil {
-		_, err = r.Checkpoint(ctx)
-	}
-	if err := errors.Join(err, r.Close(ctx)); err != nil {
-		return err
-	}
-	l.event(EventFounded, "node %d has founded the cluster %x with the nodes %s", l.o.Node, l.state.Founding, l.state.Members)
-	l.state.Founds = false
 	return l.save()
 }
 
@@ -223,7 +188,7 @@ func (l *loop) install(s *pb.Snapshot) error {
 	if err := l.setMembers(members); err != nil {
 		return err
 	}
-	if err := l.enroll(); err != nil {
+	if err := l.beginLog(); err != nil {
 		return err
 	}
 	l.commit, l.proven = l.state.OriginIndex, l.state.OriginTerm

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -46,6 +47,8 @@ type loop struct {
 	plain    plainStore     // before the node has a cluster
 	enrolled bool           // the directory is a member's
 	leaving  bool           // Close was called
+
+	preparation *preparation // that is running, or nil
 
 	raft     *raft.RawNode // nil until the node has a cluster, and while it rests
 	resumeAt time.Time
@@ -106,6 +109,9 @@ func (l *loop) run() (err error) {
 	l.leaving = true
 	l.publish()
 	l.announce()
+	if l.preparation != nil { // the next start repeats one that has failed
+		l.tasks.wait(context.Background(), l.preparation.done, never)
+	}
 	return err
 }
 
@@ -120,6 +126,9 @@ func (l *loop) handle(it item) error {
 
 // turn does what is due after the items of the inbox.
 func (l *loop) turn() error {
+	if err := l.finishPreparation(); err != nil {
+		return err
+	}
 	if err := l.finishFlushes(); err != nil {
 		return err
 	}
@@ -154,6 +163,9 @@ func (l *loop) tick() error {
 	if l.ticks++; l.ticks%greetTicks == 1 {
 		l.report.greet = true
 	}
+	if l.preparation != nil {
+		return nil
+	}
 	if err := l.checkPlace(); err != nil || l.state.Founding == (protocol.Founding{}) {
 		return err
 	}
@@ -161,7 +173,7 @@ func (l *loop) tick() error {
 		if l.now.Before(l.resumeAt) {
 			return nil
 		}
-		return l.startRaft()
+		return l.resume()
 	}
 	if !l.leaving || l.isLeader() {
 		l.raft.Tick()
@@ -234,12 +246,15 @@ func (l *loop) fail(err error) {
 	case err == nil:
 	case errors.Is(err, raftlog.ErrNoRoom):
 		l.rest()
-		l.resumeAt = l.now.Add(noRoomPause)
-		if s := l.Status(); l.now.Sub(l.cramped) >= crampPause && slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Alive && m.Applied > s.Applied }) {
+		l.resumeAt = l.tasks.now().Add(noRoomPause)
+		late := errors.Is(err, raftlog.ErrNoFile)
+		if s := l.Status(); !late && l.now.Sub(l.cramped) >= crampPause && slices.ContainsFunc(s.Members, func(m MemberStatus) bool { return m.Alive && m.Applied > s.Applied }) {
 			l.cramped = l.now
 		}
 		if l.lacks = "space on its disk"; vfs.IsOutOfFiles(err) {
 			l.lacks = "a free file descriptor; raise its limit of open files"
+		} else if late {
+			l.lacks = "a new file for its Raft log; check its disk"
 		}
 		l.warn(EventFull, fmt.Sprintf("node %d takes no entries until it has %s", l.o.Node, l.lacks))
 		if err := l.trim(); err != nil {

@@ -99,9 +99,10 @@ func Open(dir string, o Options) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, log: newLog(d, o.LogFileBytes), inbox: box, keeper: newBell(),
+	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, inbox: box, keeper: newBell(),
 		done: make(chan struct{}), info: slices.Clone(o.Info), holding: holding{state: StateWaiting, free: -1, workers: 2}}
 	n.pace = bandwidth.New(o.CopyBytesPerSecond, n.tasks.now)
+	n.log = newLog(d, o.LogFileBytes, n.awaitFile)
 	d.Confirm, d.Settled = n.Confirm, n.settledElsewhere
 	d.Level = func() int { return n.Status().Level }
 	n.closing, n.abort = context.WithCancel(context.Background())
@@ -126,7 +127,9 @@ func (n *Node) run(l *loop) {
 	}
 	n.tasks.start(func() { storeErr = (&keeper{Node: n}).run(); ended() }) // ends with keeping
 	n.tasks.start(func() { n.keepCheckpoints(); ended() })                 // likewise
+	awaitChores := n.keepLogFiles()
 	logErr := l.run()
+	awaitChores()
 	n.until(context.Background(), never, func() bool { return n.holding.workers == 0 })
 	n.closeErr = errors.Join(storeErr, logErr, n.log.Close(), n.dir.Close())
 	n.abort()

@@ -12,12 +12,6 @@ import (
 
 // startRaft starts Raft on what the node file and the log have, as after a crash.
 func (l *loop) startRaft() error {
-	if err := l.save(); err != nil { // the state may be in memory or in the page cache only
-		return err
-	}
-	if err := l.enroll(); err != nil {
-		return err
-	}
 	base, _ := l.log.Bounds()
 	l.commit = max(l.log.Progress().Applied, l.state.Members.Index, base.Index)
 	l.proven = 0

@@ -221,6 +221,8 @@ func (l *loop) awaited(s *Status, own *protocol.Greeting, h holding) string {
 	switch {
 	case l.raft == nil && l.now.Before(l.resumeAt):
 		return l.lacks
+	case l.preparation != nil:
+		return "its disk, to prepare its directory"
 	case l.state.Founding == protocol.Founding{}:
 		if l.report.wanted == "" {
 			return "the answers of the other nodes"

@@ -14,7 +14,7 @@
 // follow a torn one, so such a file is abandoned, and the log continues in another. Mark writes a
 // proof for the last entries.
 //
-// Creating and deleting files is left to Tidy, which another goroutine calls.
+// Creating and deleting files is left to Prepare, Supply and Tidy, which other goroutines call.
 //
 // One goroutine calls the methods that change the log, and Entries, ShareOf and Tail. It calls Append,
 // Mark, Retire, Begin and Close only while no write is in flight. All other methods are safe for

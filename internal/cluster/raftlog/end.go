@@ -55,13 +55,37 @@ type endFile struct {
 	content [endBytes]byte
 }
 
-// record updates the file. It skips the update without space or descriptors, because the write of the log has
-// succeeded.
-func (e *endFile) record(fsys vfs.FS, dir string, newest *file, durably bool) (err error) {
+// createEnd creates that file if it is missing.
+func (l *Log) createEnd() error {
+	f, err := l.fsys.OpenFile(filepath.Join(l.dir, endName), os.O_RDWR|os.O_CREATE, fileMode)
+	if err != nil {
+		return err
+	}
+	if err = errors.Join(f.Close(), l.fsys.SyncDir(l.dir)); err == nil {
+		l.setLacksEnd(false)
+	}
+	return err
+}
+
+func (l *Log) setLacksEnd(lacks bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.supply.lacksEnd = lacks; lacks {
+		l.supply.due.ring()
+	}
+}
+
+// recordEnd updates that file. It skips the update without space or descriptors, or until Supply has replaced a
+// missing file, because the write of the log has succeeded.
+func (l *Log) recordEnd(newest *file, durably bool) (err error) {
+	e := &l.end
 	if e.file == nil {
 		var f vfs.File
-		if f, err = fsys.OpenFile(filepath.Join(dir, endName), os.O_RDWR|os.O_CREATE, fileMode); err == nil {
-			e.file, err = f, fsys.SyncDir(dir)
+		if f, err = l.fsys.OpenFile(filepath.Join(l.dir, endName), os.O_RDWR, 0); err == nil {
+			e.file = f
+		} else if errors.Is(err, fs.ErrNotExist) {
+			l.setLacksEnd(true)
+			return nil
 		}
 	}
 	if err == nil {
@@ -89,6 +113,7 @@ func (e *endFile) close() error {
 func (l *Log) checkEnd(newest *file) error {
 	f, err := l.fsys.Open(filepath.Join(l.dir, endName))
 	if errors.Is(err, fs.ErrNotExist) {
+		l.setLacksEnd(true)
 		return nil
 	} else if err != nil {
 		return err

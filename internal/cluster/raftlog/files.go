@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/invariant"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -23,31 +24,40 @@ const (
 	fileMode = 0o600
 )
 
-// Begin gives up all entries and files, and begins a log that is empty after the origin.
+// Begin gives up all entries and files, and begins a log that is empty after the origin. The log must
+// be open with another origin, or else Prepare must have succeeded.
 func (l *Log) Begin(o Origin) error {
 	var others []string // Load ignores the files of another origin, so these can go later
 	for _, f := range l.files {
-		if f.origin != o {
-			others = append(others, f.Name())
-		}
+		invariant.Check(f.origin != o, "the log begins again at its own origin")
+		others = append(others, f.Name())
 	}
 	if err := l.Close(); err != nil {
 		return err
 	}
-	if len(others) > 0 {
-		l.unwant(others...)
-	} else if err := l.emptyDir(); err != nil {
-		return err
-	}
+	l.unwant(others...)
 	l.progress = Progress{o.Index, o.Index}
 	_, err := l.nextFile(header{sequence: 1, origin: o, prev: o.ID, progress: l.progress}, 2*blockBytes, min(firstFileBytes, l.fileBytes))
+	return err
+}
+
+// Prepare changes the directory of a closed log so that Begin need not. Any goroutine may call it.
+func (l *Log) Prepare() error {
+	err := l.emptyDir()
+	if err == nil {
+		err = l.createEnd()
+	}
+	if err != nil {
+		return OrNoRoom(err)
+	}
+	_, err = l.awaitEmpty()
 	return err
 }
 
 // emptyDir creates the directory, or removes what an earlier log has left in it.
 func (l *Log) emptyDir() error {
 	if err := l.fsys.Mkdir(l.dir, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
-		return OrNoRoom(err)
+		return err
 	}
 	if err := l.fsys.SyncDir(filepath.Dir(l.dir)); err != nil {
 		return err
@@ -90,11 +100,12 @@ func (l *Log) MakePrivate() error {
 	return err
 }
 
-// uses reports whether a file is part of the log, or is left to Tidy.
+// uses reports whether a file is part of the log, or belongs to Supply or Tidy.
 func (l *Log) uses(name string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.chores.has(name) || slices.ContainsFunc(l.files, func(f *file) bool { return f.Name() == name })
+	return name == l.supply.creating || slices.Contains(l.supply.ready, name) || slices.Contains(l.trash.unwanted, name) ||
+		slices.ContainsFunc(l.files, func(f *file) bool { return f.Name() == name })
 }
 
 // removeOthers removes the files that the log does not use.
@@ -131,11 +142,10 @@ func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
 		}
 		f = nil
 	}
-	created := false
 	if f == nil {
 		f = new(file)
-		if f.File, created, err = l.takeEmpty(); err != nil {
-			return nil, OrNoRoom(err)
+		if f.File, err = l.takeEmpty(); err != nil {
+			return nil, err
 		}
 	}
 	for _, size := range []int64{max(f.size, need, want), max(f.size, need)} {
@@ -149,12 +159,9 @@ func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
 	var salt [4]byte
 	_, _ = rand.Read(salt[:]) // it never fails
 	h.salt = binary.BigEndian.Uint32(salt[:])
-	if err := l.writeHeader(f, h, created); err != nil {
-		if vfs.IsOutOfFiles(err) && f.Truncate(0) == nil && f.Sync() == nil { // the file cannot return after a crash
-			err = OrNoRoom(err)
-		}
-		// After a failed sync of the directory, no later one makes the name durable.
-		return nil, errors.Join(err, f.Close(), l.fsys.Remove(f.Name()))
+	if err := f.writeHeader(h); err != nil {
+		// The log is not usable any more. As after a crash, Load rewrites a whole header or removes the file.
+		return nil, errors.Join(err, f.Close())
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -164,12 +171,11 @@ func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
 	}
 	l.truncateCacheLocked(h.prev.Index)
 	l.files, l.last, l.marked = append(l.files, next), h.prev, true
-	l.chores.signal()
 	return next, nil
 }
 
 // writeHeader makes a header durable. The size that it names is durable before it.
-func (l *Log) writeHeader(f *file, h header, created bool) error {
+func (f *file) writeHeader(h header) error {
 	if h.size != f.size {
 		if err := f.Sync(); err != nil {
 			return err
@@ -178,10 +184,7 @@ func (l *Log) writeHeader(f *file, h header, created bool) error {
 	if _, err := f.WriteAt(h.encode(), 0); err != nil {
 		return err
 	}
-	if err := f.Datasync(); err != nil || !created {
-		return err
-	}
-	return l.fsys.SyncDir(l.dir)
+	return f.Datasync()
 }
 
 // start returns the entry before the first one that a list of files has.

@@ -135,10 +135,10 @@ func checkOverlappingWrites(t *testing.T) error {
 	for seed := range uint64(60) {
 		m, mem := &flightModel{rng: rand.New(rand.NewPCG(seed, 2)), term: 3}, vfs.NewMem()
 		mem.SetDirect(int64(seed % 2))
-		must(t, New(mem, dir, 4*fileBytes).Begin(origin))
+		prepareAndBegin(t, newLog(mem, dir, 4*fileBytes))
 		for range 10 {
 			fsys := faultfs.New(mem, faultfs.Plan{})
-			l := New(fsys, dir, 4*fileBytes)
+			l := newLog(fsys, dir, 4*fileBytes)
 			err := l.Load(origin)
 			if err == nil {
 				err = m.adopt(t, l)
@@ -195,7 +195,7 @@ func checkProofs(t *testing.T) error {
 			m := mem.KillClone()
 			must(t, m.Remove(filepath.Join(dir, endName))) // after a power loss it can be old
 			edit(t, m, "raft/0.raft", flip(write*blockBytes+60))
-			loaded := New(m, dir, fileBytes)
+			loaded := newLog(m, dir, fileBytes)
 			err := loaded.Load(origin)
 			if errors.Is(err, ErrDamaged) != (write <= proven) || loaded.Tail() != origin.Index+uint64(write)-1 {
 				return fmt.Errorf("with %d proven writes, damage in write %d leaves entry %d and %v",

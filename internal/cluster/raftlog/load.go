@@ -53,6 +53,7 @@ func (l *Log) Load(o Origin) error {
 			return err
 		}
 	}
+	l.supply.due.ring()
 	return l.removeOthers()
 }
 

@@ -2,6 +2,7 @@ package raftlog
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"sort"
 	"sync"
@@ -20,6 +21,8 @@ var (
 	// ErrNoRoom: the disk is full, or the process has no free file descriptor. The log stays usable, which
 	// it does after no other error of a write.
 	ErrNoRoom = errors.New("there is no room")
+	// ErrNoFile is the ErrNoRoom of a write for which Supply has not created a file in time.
+	ErrNoFile = fmt.Errorf("%w: a new file of the Raft log is not ready", ErrNoRoom)
 )
 
 // ID identifies an entry.
@@ -60,7 +63,8 @@ type Log struct {
 	base, last ID // the log has the entries after base, up to last
 	cache      []cached
 	cacheBytes int
-	chores     chores
+	supply     supply
+	trash      trash
 }
 
 // file is one file of the log.
@@ -85,9 +89,11 @@ type slot struct {
 
 func (s slot) end() int64 { return s.pos + int64(s.size) }
 
-// New returns the log in a directory. It does no I/O.
-func New(fsys vfs.FS, dir string, fileBytes int64) *Log {
-	return &Log{fsys: vfs.Guard(fsys), dir: dir, chores: chores{due: make(chan struct{}, 1)}, fileBytes: roundUp(fileBytes)}
+// New returns the log in a directory. It does no I/O. A write that needs a new file calls wait if Supply has
+// none ready; it may be nil for a log that is only read.
+func New(fsys vfs.FS, dir string, fileBytes int64, wait Wait) *Log {
+	return &Log{fsys: vfs.Guard(fsys), dir: dir, fileBytes: roundUp(fileBytes),
+		supply: supply{due: make(bell, 1), tried: make(bell, 1), wait: wait}, trash: trash{due: make(bell, 1)}}
 }
 
 // Bounds returns the entry before the first one, and the last durable one.

@@ -41,9 +41,22 @@ func entry(index, term uint64, size int) *pb.Entry {
 	return e
 }
 
-func begin(t testing.TB, fsys vfs.FS) *Log {
-	l := New(fsys, dir, fileBytes)
+// newLog returns a log that calls Supply itself instead of waiting for it.
+func newLog(fsys vfs.FS, dir string, fileBytes int64) (l *Log) {
+	return New(fsys, dir, fileBytes, func(<-chan struct{}) bool {
+		_ = l.Supply() // the write that waits gets the error
+		return true
+	})
+}
+
+func prepareAndBegin(t testing.TB, l *Log) {
+	must(t, l.Prepare())
 	must(t, l.Begin(origin))
+}
+
+func begin(t testing.TB, fsys vfs.FS) *Log {
+	l := newLog(fsys, dir, fileBytes)
+	prepareAndBegin(t, l)
 	return l
 }
 
@@ -91,7 +104,7 @@ func compareWithModel(t *testing.T, wrap func(vfs.FS) vfs.FS) {
 		term, commit, trimmed := origin.Term, origin.Index, origin.Index
 		for range 12 {
 			fsys := faultfs.New(mem, faultfs.Plan{})
-			l := New(wrap(fsys), dir, fileBytes)
+			l := newLog(wrap(fsys), dir, fileBytes)
 			must(t, l.Load(origin))
 			i := slices.IndexFunc(possible, func(want []*pb.Entry) bool { return equals(t, l, want, 5000) })
 			if base, last := l.Bounds(); i < 0 || base.Index > trimmed {
@@ -115,7 +128,7 @@ func compareWithModel(t *testing.T, wrap func(vfs.FS) vfs.FS) {
 				case 3:
 					err = l.Retire()
 				case 4:
-					err = l.Tidy()
+					err = errors.Join(l.Supply(), l.Tidy())
 				default:
 					if choice == 2 {
 						term, last = term+1, commit+rng.Uint64N(last-commit+1)
@@ -165,7 +178,7 @@ func TestLoad_Damage(t *testing.T) {
 	load := func(name string, change func(vfs.File) error) (*Log, error) {
 		m := mem.KillClone()
 		edit(t, m, name, change)
-		l := New(m, dir, fileBytes)
+		l := newLog(m, dir, fileBytes)
 		return l, l.Load(origin)
 	}
 	for block := range int64(4) {
@@ -193,7 +206,7 @@ func TestLoad_Damage(t *testing.T) {
 	if _, err := l.Entries(103, 104, 1000); !errors.Is(err, ErrTrimmed) {
 		t.Fatalf("a discarded entry is read with %v", err)
 	}
-	if err := New(mem, dir, fileBytes).Load(Origin{Replica: 10, ID: origin.ID}); !errors.Is(err, ErrDamaged) {
+	if err := newLog(mem, dir, fileBytes).Load(Origin{Replica: 10, ID: origin.ID}); !errors.Is(err, ErrDamaged) {
 		t.Fatalf("the log of another replica loads with %v", err)
 	}
 }
@@ -208,21 +221,21 @@ func TestLoad_ZeroedEnd(t *testing.T) {
 			_, err := f.WriteAt(make([]byte, fileBytes-block*blockBytes), block*blockBytes)
 			return err
 		})
-		if err := New(m, dir, fileBytes).Load(origin); errors.Is(err, ErrDamaged) != (block < 4) {
+		if err := newLog(m, dir, fileBytes).Load(origin); errors.Is(err, ErrDamaged) != (block < 4) {
 			t.Errorf("zeros from block %d on: %v", block, err)
 		}
 	}
 	for pos := range int64(endBytes) {
 		m := mem.KillClone()
 		edit(t, m, "raft/end", flip(pos))
-		must(t, New(m, dir, fileBytes).Load(origin))
+		must(t, newLog(m, dir, fileBytes).Load(origin))
 	}
 }
 
 func TestFiles_OnlyTheOwnerReadsThem(t *testing.T) {
 	path := filepath.Join(t.TempDir(), dir)
-	l := New(vfs.Machine(), path, fileBytes)
-	must(t, l.Begin(origin))
+	l := newLog(vfs.Machine(), path, fileBytes)
+	prepareAndBegin(t, l)
 	defer l.Close()
 	add(t, l, 10, 70)
 	names, err := l.names()
@@ -239,7 +252,7 @@ func TestFiles_OnlyTheOwnerReadsThem(t *testing.T) {
 	for _, name := range append(names, path) {
 		must(t, os.Chmod(name, 0o755))
 	}
-	must(t, New(vfs.Machine(), path, fileBytes).MakePrivate())
+	must(t, newLog(vfs.Machine(), path, fileBytes).MakePrivate())
 	check("after an upgrade")
 }
 

@@ -27,11 +27,11 @@ func TestLoad_AfterFailedSync(t *testing.T) {
 			want = nil
 		}
 		mem = mem.KillClone()
-		l = New(mem, dir, fileBytes)
+		l = newLog(mem, dir, fileBytes)
 		must(t, l.Load(origin))
 		want = append(want, entry(uint64(101+len(want)), 3, 9000))
 		must(t, l.Append(want[len(want)-1:], nil, l.Progress()))
-		l = New(mem.CrashClone(vfs.CrashOptions{}), dir, fileBytes)
+		l = newLog(mem.CrashClone(vfs.CrashOptions{}), dir, fileBytes)
 		if must(t, l.Load(origin)); !equals(t, l, want, 5000) {
 			t.Errorf("torn %t: the device lacks entries", torn)
 		}

@@ -140,7 +140,7 @@ func (l *Log) add(f *file, w *write) error {
 		l.cacheBytes += weight(c.entry)
 	}
 	l.mu.Unlock()
-	return l.end.record(l.fsys, l.dir, f, l.marked) // no write is expected soon after a mark
+	return l.recordEnd(f, l.marked) // no write is expected soon after a mark
 }
 
 // room returns the file for a write of size bytes that follows an entry.

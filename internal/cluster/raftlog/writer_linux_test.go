@@ -54,8 +54,8 @@ func (f directFile) Close() error {
 // fillAndLoad appends entries of all sizes to files that are used again, and reads them from there
 // after each write, so that the page cache has the blocks of the next one.
 func fillAndLoad(t *testing.T, fsys vfs.FS, dir string) {
-	l := New(fsys, dir, fileBytes)
-	must(t, l.Begin(origin))
+	l := newLog(fsys, dir, fileBytes)
+	prepareAndBegin(t, l)
 	var want []*pb.Entry
 	for range 2 {
 		for _, size := range []int{100, 5000, 20_000, 0, 9000, directBytes - recordBytes - SumBytes, 300, directBytes + 5000, 300} {

@@ -2,15 +2,12 @@ package clustersim
 
 import (
 	"fmt"
-	"os"
-	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
-	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
 // filesWith returns the files of running nodes that contain a text.
@@ -113,38 +110,6 @@ func TestErase_WaitsForAMemberThatCatchesUp(t *testing.T) {
 		if w.sleep(15 * time.Second); w.filesWith("secret/1") != nil {
 			w.fail("the removed record is still in %v", w.filesWith("secret/1"))
 		}
-	})
-}
-
-// The Raft log grows, is trimmed and is erased, and the loop of no node waits for a change of a directory.
-func TestErase_LoopCreatesAndDeletesNoFile(t *testing.T) {
-	play(t, func(w *world) {
-		m, p := running3(w)
-		changes, onLoop := 0, ""
-		for _, at := range w.processes() {
-			before := at.disk.Before
-			at.disk.Before = func(op faultfs.Op) error {
-				if op.Kind == faultfs.Remove || op.Kind == faultfs.Rename || op.Kind == faultfs.Open && op.Flag&os.O_CREATE != 0 {
-					if strings.Contains(string(debug.Stack()), "node.(*loop).run") {
-						onLoop = op.Name
-					} else if strings.HasSuffix(op.Name, ".raft") {
-						changes++
-					}
-				}
-				return before(op)
-			}
-		}
-		for range 2 {
-			for range 40 {
-				p.write(events[0], "", 5000)
-			}
-			removals["DeleteRecords"](p)()
-			w.sleep(15 * time.Second)
-		}
-		if onLoop != "" || changes < 12 {
-			w.fail("a loop has created or deleted %q, and other tasks %d files of Raft logs", onLoop, changes)
-		}
-		m.check()
 	})
 }
 

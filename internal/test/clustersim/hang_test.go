@@ -33,6 +33,7 @@ func isOfNode(name string) bool {
 
 // beforeOperation is called before each operation on the disk.
 func (p *process) beforeOperation(op faultfs.Op) error {
+	p.checkNotOnLoop(op)
 	if isOfNode(op.Name) {
 		if before := p.w.beforeLogFlush; before != nil && p.node != nil && isLogFlush(op) {
 			before(p, op)

@@ -86,6 +86,7 @@ type process struct {
 	missed       []func() // while it was paused
 	entered      bool     // a task is inside the store
 	view         view
+	loop         *task // the first task, which runs the Raft loop
 }
 
 // oneAtATime guards the random numbers of package crypto, from which Raft draws its timeouts.
@@ -252,8 +253,13 @@ func (w *world) tryBoot(m *machine) (*process, error) {
 // The methods of node.Scheduler follow.
 
 func (p *process) Now() time.Time                          { return p.w.now }
-func (p *process) Go(task func())                          { p.w.start(p, task) }
 func (p *process) Wait(ready func() bool, until time.Time) { p.w.wait(ready, until) }
+
+func (p *process) Go(task func()) {
+	if p.w.start(p, task); p.loop == nil {
+		p.loop = p.w.tasks[len(p.w.tasks)-1]
+	}
+}
 
 func (p *process) Alone() (leave func()) {
 	for p.awaitDisk(hangsStore); p.entered; p.awaitDisk(hangsStore) {
