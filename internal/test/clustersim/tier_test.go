@@ -37,6 +37,9 @@ func (w *world) bucketOf(p *process) bucket.Bucket {
 		if r.Op == membucket.OpGet && strings.Contains(r.Name, "/segments/") { // the ledger reads outside of any task
 			return f
 		}
+		if !p.dead && p.node.Err() != nil { // with an ended context, the seed does not decide whether a request is made
+			return f
+		}
 		if w.storage.stormy && r.Op == membucket.OpPut && w.chance(0.1) {
 			w.sleep(w.duration(pick(w, []time.Duration{30 * time.Millisecond, 30 * time.Millisecond, 2 * time.Second})))
 		}
