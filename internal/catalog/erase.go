@@ -27,6 +27,8 @@ const (
 	erasePause = time.Millisecond
 	// eraseBytesPerSecond limits the average rate at which first segments are rewritten.
 	eraseBytesPerSecond = 16 << 20
+	// eraseSmallBytes is the size up to which first segments are rewritten in parallel.
+	eraseSmallBytes = 1 << 20
 )
 
 // eraser removes from all files the records that retention, compaction, DeleteRecords or the deletion
@@ -203,20 +205,50 @@ func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 	due = e.sweep(ctx, due, rewrites, failed)
 	written := int64(0)
 	if rewrites {
-		// The first segments of all these logs have ended, so emptying the journal once serves all.
-		emptyJournal := sync.OnceValue(func() error { return e.store.emptyJournal(ctx) })
-		errs := make([]error, len(due))
-		for i, s := range due {
-			var n int64
-			n, errs[i] = e.cleaner.EraseBelow(ctx, cleaner.Target{Partition: s.Partition, Log: own(s.log).Cleaning()}, s.start, emptyJournal)
-			written += n
-		}
+		var errs []error
+		written, errs = e.rewrite(ctx, due)
 		due = e.sweep(ctx, succeeded(due, errs, failed), false, failed) // a part may have only deleted batches
 	}
 	for _, s := range due {
 		e.erased[s.log] = s.start
 	}
 	return max(pause, time.Duration(float64(written)/eraseBytesPerSecond*float64(time.Second)))
+}
+
+// rewrite rewrites the first segments of logs, and returns the bytes written and an error or nil for each log.
+// Small segments are rewritten in parallel, because their time goes into syncs. Large ones follow one at a
+// time, because each needs space for its copy.
+func (e *eraser) rewrite(ctx context.Context, due []shortened) (int64, []error) {
+	// The first segments of all these logs have ended, so emptying the journal once serves all.
+	emptyOnce, turn := sync.OnceValue(func() error { return e.store.emptyJournal(ctx) }), make(chan struct{}, 1)
+	emptyJournal := func() error {
+		turn <- struct{}{} // A wait for the mutex of emptyOnce would stop a simulated clock.
+		defer func() { <-turn }()
+		return emptyOnce()
+	}
+	var written atomic.Int64
+	errs := make([]error, len(due))
+	erase := func(i int) {
+		s := due[i]
+		n, err := e.cleaner.EraseBelow(ctx, cleaner.Target{Partition: s.Partition, Log: own(s.log).Cleaning()}, s.start, emptyJournal)
+		errs[i] = err
+		written.Add(n)
+	}
+	large := make([]bool, len(due))
+	e.o.each(len(due), func(i int) {
+		state, err := own(due[i].log).Cleaning().State()
+		if err != nil {
+			errs[i] = err
+		} else if large[i] = state.Segments[0].Size() > eraseSmallBytes; !large[i] {
+			erase(i)
+		}
+	})
+	for i := range due {
+		if large[i] {
+			erase(i)
+		}
+	}
+	return written.Load(), errs
 }
 
 // sweep removes the whole segments below the starts of logs, and returns the logs for which that has worked.

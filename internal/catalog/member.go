@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -292,7 +293,10 @@ func (m *Member) commitChange(ch *datadir.Change) error {
 	return nil
 }
 
-// RaiseStarts implements quorum.Role. Each start is an entry, and all are proposed before the first wait.
+// startsAtOnce limits the log starts that are proposed together, because later appends wait for them.
+const startsAtOnce = 256
+
+// RaiseStarts implements quorum.Role. Each start is an entry.
 func (m *Member) RaiseStarts(starts []quorum.LogStart, raise func()) error {
 	m.startsMu.RLock()
 	defer m.startsMu.RUnlock()
@@ -302,13 +306,15 @@ func (m *Member) RaiseStarts(starts []quorum.LogStart, raise func()) error {
 	if err := m.Admit(false); err != nil {
 		return err
 	}
-	waits := make([]func() (uint64, error), len(starts))
-	for i, s := range starts {
-		waits[i] = m.propose(func() ([]byte, error) { return quorum.Start(m.quorum, s.Key, s.Offset), nil })
-	}
-	for _, wait := range waits {
-		if _, err := wait(); err != nil {
-			return fmt.Errorf("%w: %w", log.ErrOutcomeUnknown, err)
+	for some := range slices.Chunk(starts, startsAtOnce) {
+		waits := make([]func() (uint64, error), len(some))
+		for i, s := range some {
+			waits[i] = m.propose(func() ([]byte, error) { return quorum.Start(m.quorum, s.Key, s.Offset), nil })
+		}
+		for _, wait := range waits {
+			if _, err := wait(); err != nil {
+				return fmt.Errorf("%w: %w", log.ErrOutcomeUnknown, err)
+			}
 		}
 	}
 	raise()

@@ -103,11 +103,12 @@ func (l *loop) answerProposals() {
 		return
 	}
 	ps := &l.proposals
-	for len(ps.inFlight) > 0 && ps.inFlight[0].index <= l.commit {
-		ps.bytes -= len(ps.inFlight[0].data)
-		ps.inFlight[0].finish(nil)
-		ps.inFlight = slices.Delete(ps.inFlight, 0, 1)
+	n := 0
+	for ; n < len(ps.inFlight) && ps.inFlight[n].index <= l.commit; n++ {
+		ps.bytes -= len(ps.inFlight[n].data)
+		ps.inFlight[n].finish(nil)
 	}
+	ps.inFlight = slices.Delete(ps.inFlight, 0, n)
 	l.term.commit.Store(l.commit) // after the answers: see keeper.takeCommit
 }
 

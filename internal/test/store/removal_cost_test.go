@@ -82,6 +82,29 @@ func TestRemoval_Linear(t *testing.T) {
 	}
 }
 
+// TestRemoval_SyncsOverlap checks that the erasure of many small segments keeps its time, although their
+// syncs together take longer than that.
+func TestRemoval_SyncsOverlap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const n = 40
+		e, faults := wideStore(t, n)
+		var syncs atomic.Int64
+		faults.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+			if op.Kind == faultfs.Sync && strings.HasSuffix(op.Name, ".log.cleaned") {
+				syncs.Add(1)
+				time.Sleep(erasedWithin / n)
+			}
+			return nil
+		}})
+		e.deleteFromAll(n, 1)
+		time.Sleep(erasedWithin)
+		synctest.Wait()
+		if e.checkErased(nil); syncs.Load() < n {
+			t.Errorf("only %d syncs were slow", syncs.Load())
+		}
+	})
+}
+
 // TestRemoval_HoldsUpNoAppend stops a removal inside one partition. Meanwhile another topic must be able
 // to fill the journal several times, which needs checkpoints of the other partitions.
 func TestRemoval_HoldsUpNoAppend(t *testing.T) {
