@@ -73,29 +73,17 @@ type demand struct {
 	try     bool // see MarkerOptions.Try
 }
 
-// admit is the one retry loop of appends and rolls. It calls write with the append lock held, and again after
-// getting what write lacked, for as long as that can help. A write of several batches sets *d to the demand of
-// the one that failed.
+// admit is the entrance of appends and rolls. It calls write with the append lock held, and again after getting what
+// write lacked, for as long as that can help. A write of several batches sets *d to the demand of the one that failed.
 func (l *Log) admit(ctx context.Context, d *demand, write func() error) error {
 	err := l.attempt(write)
-	for reserved := (reservedSpace{log: l}); err != nil; {
-		switch lacking, _ := err.(*lack); {
-		case lacking != nil && d.try && !lacking.isBrief:
-			return ErrBusy
-		case lacking != nil:
-			err = l.waitForResource(ctx, lacking, d, write)
-		case errors.Is(err, ErrOutcomeUnknown): // Another attempt could store the batch twice, or hide this error.
-			return l.reportRefusal(err)
-		case l.mayReopen(err), d.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && reserved.free(ctx, d.try):
-			err = l.attempt(write)
-		default:
-			return l.reportRefusal(err)
-		}
+	if err != nil {
+		err = l.reportRefusal(l.retry(ctx, d, write, err))
 	}
 	if l.o.Files.Crowded() {
 		l.o.Files.CloseSome()
 	}
-	return nil
+	return err
 }
 
 // attempt calls write with the append lock held, if the log takes appends now.
@@ -107,6 +95,25 @@ func (l *Log) attempt(write func() error) (err error) {
 		err = write()
 	}
 	l.appendMu.Unlock()
+	return err
+}
+
+// retry is the one retry loop. It continues after an attempt that has failed with err.
+func (l *Log) retry(ctx context.Context, d *demand, write func() error, err error) error {
+	reserved := reservedSpace{log: l}
+	// After an unknown outcome, another attempt could store the batch twice.
+	for err != nil && !errors.Is(err, ErrOutcomeUnknown) {
+		switch lacking, _ := err.(*lack); {
+		case lacking != nil && d.try && !lacking.isBrief:
+			return ErrBusy
+		case lacking != nil:
+			err = l.waitForResource(ctx, lacking, d, write)
+		case l.mayReopen(err), d.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && reserved.free(ctx, d.try):
+			err = l.attempt(write)
+		default:
+			return err
+		}
+	}
 	return err
 }
 

@@ -8,6 +8,7 @@ import (
 // Frontier identifies one of the Frontiers.
 type Frontier uint8
 
+// The frontiers that a caller can wait for.
 const (
 	FrontierLogStart      = Frontier(frontier.LogStart)
 	FrontierLastStable    = Frontier(frontier.LastStable)

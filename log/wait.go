@@ -29,30 +29,31 @@ type signals [2]*wait.Signal
 
 // sleeper is the reusable state of one call of until. Both parts have the same channel.
 type sleeper struct {
-	loop  wait.Waiter
 	entry frontier.Waiter
+	loop  wait.Waiter
 }
 
 // newSleeper fills Log.sleepers. Each log has its own pool, because tests with package synctest cannot use
 // channels from outside their bubble.
 func newSleeper() any {
 	ready := make(chan struct{}, 1)
-	return &sleeper{wait.Waiter{Ready: ready}, frontier.Waiter{Ready: ready}}
+	return &sleeper{frontier.Waiter{Ready: ready}, wait.Waiter{Ready: ready}}
 }
 
 // until is the one place where a caller of the log sleeps. It subscribes to c, and then repeats attempt for as
 // long as that returns wait.ErrBlocked. It returns the first other result, or the error of ctx, and allocates
 // nothing in steady state.
 func (l *Log) until(ctx context.Context, c *condition, attempt func() error) error {
+	if once := attempt; c.noSpace != nil && l.o.Workers.isManual() {
+		attempt = func() error { return l.runJobsUntil(once, c.noSpace) }
+	}
 	s := l.sleepers.Get().(*sleeper)
-	defer l.sleepers.Put(s)
 	s.entry.Kind, s.entry.Offset, s.entry.WaitsFor = frontier.Kind(c.frontier), cmp.Or(c.offset, math.MaxInt64), c.waitsFor
 	l.front.Add(&s.entry)
-	defer l.front.Remove(&s.entry)
-	if c.noSpace != nil && l.o.Workers.isManual() {
-		return s.loop.Until(ctx, func() error { return l.runJobsUntil(attempt, c.noSpace) }, c.signals[:]...)
-	}
-	return s.loop.Until(ctx, attempt, c.signals[:]...)
+	err := s.loop.Until(ctx, attempt, c.signals[:]...)
+	l.front.Remove(&s.entry)
+	l.sleepers.Put(s)
+	return err
 }
 
 // idleRoundsMax is how often runJobsUntil runs the jobs although the journal writes nothing. After a shortage

@@ -17,7 +17,6 @@ type Signal struct {
 
 // listener is the place of a Waiter in the list of a Signal.
 type listener struct {
-	signal     *Signal
 	ready      chan struct{}
 	prev, next *listener
 }
@@ -57,7 +56,7 @@ func (s *Signal) IsAwaited() bool { return s != nil && s.awaited.Load() }
 func (s *Signal) add(l *listener, ready chan struct{}) {
 	s.mu.Lock()
 	defer s.unlock()
-	*l = listener{signal: s, ready: ready, prev: s.last}
+	*l = listener{ready: ready, prev: s.last}
 	if s.last == nil {
 		s.first = l
 	} else {

@@ -37,35 +37,32 @@ func (w *Waiter) Until(ctx context.Context, attempt func() error, signals ...*Si
 			s.add(&w.listeners[i], w.Ready)
 		}
 	}
-	defer w.stopListening()
-	for {
-		if err := attempt(); err != ErrBlocked {
-			return err
-		}
+	err := attempt()
+	for err == ErrBlocked {
 		pause()
-		done := ctx.Done()
-		if done == nil { // A receive costs less than a select.
+		if done := ctx.Done(); done == nil { // A receive costs less than a select.
 			<-w.Ready
-			continue
+		} else if !w.sleepUnless(done) {
+			err = ctx.Err()
+			break
 		}
-		select {
-		case <-w.Ready:
-		case <-done:
-			return ctx.Err()
+		err = attempt()
+	}
+	for i, s := range signals {
+		if s != nil {
+			s.remove(&w.listeners[i])
 		}
 	}
+	return err
 }
 
-// stopListening leaves the signals, and drops an unused token, which would cost the next wait an attempt.
-func (w *Waiter) stopListening() {
-	for i := range w.listeners {
-		if l := &w.listeners[i]; l.signal != nil {
-			l.signal.remove(l)
-		}
-	}
+// sleepUnless waits for a token, and returns false if done is closed first.
+func (w *Waiter) sleepUnless(done <-chan struct{}) bool {
 	select {
 	case <-w.Ready:
-	default:
+		return true
+	case <-done:
+		return false
 	}
 }
 

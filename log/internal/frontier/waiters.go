@@ -11,20 +11,20 @@ import (
 // Waiter asks to be woken when a frontier has reached an offset. It can also be woken without need, even
 // shortly after Remove, so its owner checks the frontier itself.
 type Waiter struct {
-	Kind   Kind
-	Offset int64
-	// WaitsFor is what holds up a writer. It is WaitsForNothing for a reader, whose wait is no stall.
-	WaitsFor storage.WaitsFor
 	// Ready gets a token for each wake-up, unless it is full.
 	Ready chan struct{}
 	// Changed takes the place of Ready for a watch. It gets ID once, and the waiter is then removed.
 	Changed chan<- int
 	ID      int
+	Offset  int64
+	Kind    Kind
+	// WaitsFor is what holds up a writer. It is WaitsForNothing for a reader, whose wait is no stall.
+	WaitsFor storage.WaitsFor
 
 	// Guarded by waitMu.
+	queued bool          // The offset was reached, and a WakeQueue has the channel.
 	index  int           // in Frontiers.waiting
 	seen   time.Duration // when LongestWait first saw the waiter, or 0
-	queued bool          // The offset was reached, and a WakeQueue has the channel.
 }
 
 // Notify wakes the waiter. It never blocks.
