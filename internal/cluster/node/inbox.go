@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/bufpool"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // inboxItemsMax limits what other nodes can put into the inbox. The rest is dropped.
@@ -28,7 +29,7 @@ type inbox struct {
 	items   []item
 	bytes   int // of the data of appends
 	closed  bool
-	emptied broadcast
+	emptied wait.Signal
 }
 
 // item is a message of Raft, or a function.
@@ -59,7 +60,7 @@ func (b *inbox) offer(it item, bytes int) <-chan struct{} {
 	case b.closed || len(b.items) >= inboxItemsMax:
 		it.share.Release()
 	case bytes > 0 && b.bytes >= b.bytesMax:
-		return b.emptied.next()
+		return b.emptied.Next()
 	default:
 		b.items, b.bytes = append(b.items, it), b.bytes+bytes
 		b.bell.ring()
@@ -74,7 +75,7 @@ func (b *inbox) take(spare []item) []item {
 	defer b.mu.Unlock()
 	items := b.items
 	b.items, b.bytes = spare[:0], 0
-	b.emptied.wake()
+	b.emptied.Notify()
 	return items
 }
 

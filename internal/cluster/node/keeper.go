@@ -69,7 +69,7 @@ func (n *Node) giveBack(o *opening) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	o.users--
-	n.moved.wake()
+	n.moved.Notify()
 }
 
 // run opens the store again after each term and each failure. It returns the error of the last Close.

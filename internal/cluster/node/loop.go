@@ -351,7 +351,7 @@ func (l *loop) showProgress() {
 	}
 	if p != old {
 		l.keeper.ring()
-		l.moved.wake()
+		l.moved.Notify()
 	}
 }
 

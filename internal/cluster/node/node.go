@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/bandwidth"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/replica"
+	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // Node is a running node. Open returns it.
@@ -47,8 +48,8 @@ type Node struct {
 	opening  *opening // nil: the store is not open
 	nextRead *read    // for which the loop has not asked yet
 	info     []byte
-	moved    broadcast // progress, holding or the users of an opening have changed
-	changed  broadcast // see Changed
+	moved    wait.Signal // progress, holding or the users of an opening have changed
+	changed  wait.Signal // see Changed
 }
 
 // progress is what the loop shows to the keeper.
@@ -179,7 +180,7 @@ func (n *Node) Status() *Status { return n.status.Load() }
 func (n *Node) Changed() <-chan struct{} {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.changed.next()
+	return n.changed.Next()
 }
 
 // SetInfo replaces Options.Info. Errors: oncelog.ErrInvalidOptions.
@@ -197,7 +198,7 @@ func (n *Node) SetInfo(info []byte) error {
 func (n *Node) announce() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.changed.wake()
+	n.changed.Notify()
 }
 
 func (n *Node) event(kind EventKind, format string, args ...any) {
@@ -219,7 +220,7 @@ func (n *Node) hold(change func(*holding)) {
 	old := n.holding
 	change(&n.holding)
 	h := n.holding
-	n.moved.wake()
+	n.moved.Notify()
 	n.mu.Unlock()
 	if h.state != old.state || h.checkpoint != old.checkpoint || h.damaged != old.damaged || h.trouble != old.trouble {
 		n.inbox.post((*loop).touch)
@@ -234,7 +235,7 @@ func (n *Node) until(ctx context.Context, deadline time.Time, condition func() b
 			n.mu.Unlock()
 			return true
 		}
-		moved := n.moved.next()
+		moved := n.moved.Next()
 		n.mu.Unlock()
 		if !n.tasks.wait(ctx, moved, deadline) || ctx.Err() != nil || deadline != never && n.tasks.now().After(deadline) {
 			return false

@@ -84,23 +84,6 @@ func newBell() bell { return make(bell, 1) }
 
 func (b bell) ring() { wait.Notify(b) }
 
-// broadcast wakes all tasks that wait for it. Its owner's lock guards it.
-type broadcast struct{ c chan struct{} }
-
-func (b *broadcast) next() <-chan struct{} {
-	if b.c == nil {
-		b.c = make(chan struct{})
-	}
-	return b.c
-}
-
-func (b *broadcast) wake() {
-	if b.c != nil {
-		close(b.c)
-		b.c = nil
-	}
-}
-
 // outcome is the result of something that the loop does for another task.
 type outcome struct {
 	done  chan struct{}
