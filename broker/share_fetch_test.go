@@ -320,7 +320,7 @@ func TestShareFetch_Quota(t *testing.T) {
 }
 
 // TestShareAcknowledge_Deleted: the locks of deleted records last until a fetch finds that its next record is gone
-// too, which a full window prevents. From then on, their acknowledgements are ignored, whoever sends them.
+// too, which a full window prevents. From then on, their acknowledgements are ignored, from any member.
 func TestShareAcknowledge_Deleted(t *testing.T) {
 	b := withQueue(t, Options{}, 1, "share.partition.max.record.locks=100")
 	enqueue(t, b, 0, 100, 1)

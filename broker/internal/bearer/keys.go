@@ -15,7 +15,7 @@ const candidatesMax = 16 // keys that are tried for one token
 // verify returns the payload of a token if one of the keys has signed it. A token without a key id may be from any
 // key, so its error is always errUnknownKey.
 //
-// As in Kafka, the alg of an RSA key only chooses among several candidates. That lets nobody forge a token, because
+// As in Kafka, the alg of an RSA key only chooses among several candidates. That does not help to forge a token, because
 // each accepted algorithm needs the private key.
 func (s keySet) verify(signed *jose.JSONWebSignature) ([]byte, error) {
 	header, tried, hint := signed.Signatures[0].Header, 0, ""

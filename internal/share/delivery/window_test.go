@@ -164,7 +164,7 @@ func TestAcknowledge_AfterRenewal(t *testing.T) {
 	}
 }
 
-// TestAcknowledge_Deleted: Kafka's consumers may acknowledge deleted records, whoever held them. A queue's worker
+// TestAcknowledge_Deleted: Kafka's consumers may acknowledge the deleted records of any member. A queue's worker
 // learns that its lock is gone, and cannot commit.
 func TestAcknowledge_Deleted(t *testing.T) {
 	s, worker := newScene(t, 10), Owner{Member: "queue", Serial: 1}
