@@ -88,7 +88,7 @@ DATABASE_TAGS = $(TAGS) libsqlite3
 # The flag that builds with the seeded bugs, and the packages in which make test-bugs looks for them.
 BUGS = -overlay '$(CURDIR)/bin/bugs/overlay.json'
 BUG_TESTS = ./internal/cluster/raftlog ./internal/wal/buffer ./internal/replica ./broker/internal/membership \
-	$(addprefix ./internal/test/,sim txnsim queuesim tiersim clustersim stress kill)
+	$(addprefix ./internal/test/,sim txnsim queuesim tiersim clustersim liveness stress kill)
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
@@ -191,7 +191,8 @@ sim: bugs ## the crash models of logs, transactions, queues, tiering, groups and
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v ./internal/test/clustersim -clustersim.duration=$(SIMTIME) -clustersim.stories=20 -overlap=$(OVERLAP)
 	$(GO) test -tags $(TAGS) -count=1 -timeout 0 -v -run Histories ./broker/internal/membership -group.duration=$(SIMTIME)
 
-liveness: ## check that every wait ends, with real goroutines and shortages, in HISTORIES (20000) histories
+liveness: bugs ## check that every wait ends, with real goroutines and shortages, in HISTORIES (20000) histories
+	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 0 -v -run Planted ./internal/test/liveness
 	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v ./internal/test/liveness -liveness.histories=$(HISTORIES) -liveness.from=$(or $(SEED),$$(date +%s))
 
 stress: bugs ## all operations concurrently under the race detector, for STRESSTIME (1m) in memory and on disk
