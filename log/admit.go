@@ -80,7 +80,7 @@ func (l *Log) admit(ctx context.Context, d *demand, write func() error) error {
 	if err != nil {
 		err = l.reportRefusal(l.retry(ctx, d, write, err))
 	}
-	if l.o.Files.Crowded() {
+	if err == nil && l.o.Files.Crowded() {
 		l.o.Files.CloseSome()
 	}
 	return err

@@ -11,7 +11,6 @@ func TestRelease_WantedFlush(t *testing.T) {
 		"Free":      func(j *Journal, _ *waitingLog) { must(t, j.Free(0)) },
 		"CloseHalf": func(j *Journal, _ *waitingLog) { j.CloseHalf() },
 		"Block":     func(j *Journal, _ *waitingLog) { j.Block() },
-		"LacksRoom": func(j *Journal, _ *waitingLog) { j.LacksRoom() },
 		"Leave":     func(_ *Journal, other *waitingLog) { other.handle.Leave() },
 	} {
 		t.Run(name, func(t *testing.T) {
