@@ -9,6 +9,9 @@ type lock chan struct{}
 func newLock() lock { return make(lock, 1) }
 
 func (l lock) Lock(ctx context.Context) error {
+	if err := ctx.Err(); err != nil { // The select would choose at random, which a simulation cannot repeat.
+		return err
+	}
 	select {
 	case l <- struct{}{}:
 		return nil
