@@ -244,6 +244,8 @@ func (l *loop) fail(err error) {
 	}
 	switch {
 	case err == nil:
+	case errors.Is(err, raftlog.ErrNoFile) && l.running.Err() != nil: // The stop has ended the wait, and not the disk.
+		l.rest()
 	case errors.Is(err, raftlog.ErrNoRoom):
 		l.rest()
 		l.resumeAt = l.tasks.now().Add(noRoomPause)

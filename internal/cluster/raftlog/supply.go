@@ -109,7 +109,7 @@ func (l *Log) awaitEmpty() (string, error) {
 		l.mu.Unlock()
 		tried := s.wait(s.tried)
 		l.mu.Lock()
-		if !tried {
+		if !tried && len(s.ready) == 0 {
 			return "", ErrNoFile
 		}
 	}
