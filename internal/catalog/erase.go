@@ -215,6 +215,9 @@ func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 	return max(pause, time.Duration(float64(written)/eraseBytesPerSecond*float64(time.Second)))
 }
 
+// rewritesMax limits the rewrites that run at once, because each may decompress a batch and competes with appends.
+const rewritesMax = 4
+
 // rewrite rewrites the first segments of logs, and returns the bytes written and an error or nil for each log.
 // Small segments are rewritten in parallel, because their time goes into syncs. Large ones follow one at a
 // time, because each needs space for its copy.
@@ -235,13 +238,14 @@ func (e *eraser) rewrite(ctx context.Context, due []shortened) (int64, []error) 
 		written.Add(n)
 	}
 	large := make([]bool, len(due))
-	e.o.each(len(due), func(i int) {
+	_ = inParallel(len(due), min(e.o.Parallelism, rewritesMax), func(i int) error {
 		state, err := own(due[i].log).Cleaning().State()
 		if err != nil {
 			errs[i] = err
 		} else if large[i] = state.Segments[0].Size() > eraseSmallBytes; !large[i] {
 			erase(i)
 		}
+		return nil // The error is in errs.
 	})
 	for i := range due {
 		if large[i] {

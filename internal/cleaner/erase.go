@@ -57,6 +57,9 @@ func (c *Cleaner) EraseBelow(ctx context.Context, t Target, start int64, emptyJo
 		return 0, err
 	}
 	if err = e.replace(&s); err == nil {
+		if e.pace.limit > 0 { // Small segments end no step, but many of them must keep to the limit too.
+			_ = e.pace.step() // The segment is replaced, even if ctx ends now.
+		}
 		return e.written, nil
 	}
 	for _, part := range e.parts {
