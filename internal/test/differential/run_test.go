@@ -42,7 +42,7 @@ func localRun(t *testing.T, shares bool, change func(*broker.Options)) *Run {
 	t.Helper()
 	r, err := NewRun(Config{
 		Kafka: startLocal(t, unchanged), Ours: startLocal(t, change), Shares: shares, Intended: &replay.Intended{},
-		Patience: time.Minute, Shrinks: 100, Dir: t.TempDir(), Progress: io.Discard,
+		Patience: time.Minute, Dir: t.TempDir(), Progress: io.Discard,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -110,7 +110,6 @@ func TestRun_Shares(t *testing.T) {
 		t.Errorf("never sent: %v\ndifferences: %v\nnot reliable: %v", r.Missing(), r.Found, r.Unreliable)
 	}
 	r = localRun(t, true, func(o *broker.Options) { o.Shares.LocksMax.Default = 3 })
-	r.Shrinks = 0
 	err := r.Explore(t.Context(), 1, func(n int) bool { return len(r.Found) > 0 || n == len(shareThemes) })
 	if err != nil || len(r.Found) == 0 || !strings.HasPrefix(r.Found[0].Kind, "ShareFetch") {
 		t.Errorf("found %v, want a difference in ShareFetch: %v", r.Found, err)
@@ -122,6 +121,7 @@ func TestRun_Shares(t *testing.T) {
 func TestRun_ShrinksToRecording(t *testing.T) {
 	open := func(o *broker.Options) { o.Access.AllowWithoutRule = true }
 	r := localRun(t, false, open)
+	r.Shrinks = 100
 	if err := r.Explore(t.Context(), 1, func(n int) bool { return len(r.Found) > 0 || n == 100 }); err != nil || len(r.Found) == 0 {
 		t.Fatalf("found nothing: %v", err)
 	}

@@ -96,9 +96,9 @@ func (g *gen) load(partitions []place) {
 	} else {
 		g.trial.aside("ShareFetch", 1, request)
 	}
-	if fresh && g.shares.fromEnd { // Kafka has chosen the start offsets now, so oncelog has to as well.
+	if fresh { // Kafka has chosen the start offsets now, so oncelog has to as well.
 		request = maps.Clone(request)
-		request["MemberID"], request["MaxRecords"], request["BatchSize"] = "$first", recordsMax, recordsMax
+		request["MemberID"] = "$first"
 		g.administrator().send("ShareFetch", 1, request)
 		g.administrator().send("ShareAcknowledge", 1, object{"GroupID": "$g", "MemberID": "$first", "ShareSessionEpoch": -1})
 	}
