@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/broker/internal/sharesession"
 )
 
@@ -36,6 +37,9 @@ type conn struct {
 	ctx      context.Context // ends with the connection, or when the broker is closed by force
 	cancel   context.CancelFunc
 	origin   *origin // nil, unless another node has the connection
+
+	belowTLS  *joiningConn // nil without TLS
+	tlsMemory memory.Claim // for its buffer; guarded by gathered.mu
 
 	// For Broker.reclaim.
 	sending, receiving transfer
@@ -89,7 +93,8 @@ func newConn(b *Broker, l *listener, n net.Conn) *conn {
 		_ = tcp.SetWriteBuffer(b.options.SocketBufferBytes)
 	}
 	if l.TLS != nil {
-		c.net = tls.Server(n, l.TLS)
+		c.belowTLS, c.tlsMemory = &joiningConn{Conn: n}, b.account.Claim(0)
+		c.net = tls.Server(c.belowTLS, l.TLS)
 	}
 	c.socket = socketOf(c.net)
 	c.unread = newUnread(c.socket)
@@ -114,7 +119,9 @@ func (c *conn) writesToKernel() bool { return c.socket != nil }
 // plain end for a refusal. After -1 it ends as usual, and everything written arrives.
 func (c *conn) linger(seconds int) {
 	n := c.net
-	if secure, ok := n.(interface{ NetConn() net.Conn }); ok {
+	if c.belowTLS != nil {
+		n = c.belowTLS.Conn
+	} else if secure, ok := n.(interface{ NetConn() net.Conn }); ok {
 		n = secure.NetConn()
 	}
 	if tcp, ok := n.(*net.TCPConn); ok {

@@ -98,7 +98,7 @@ func (c *conn) writeParts(frame net.Buffers) error {
 		}
 		var part net.Buffers
 		part, frame = cutBuffers(frame, most)
-		n, err := part.WriteTo(c.net)
+		n, err := c.writePart(part)
 		if c.broker.sent.Add(n); err != nil {
 			return err
 		}
