@@ -116,9 +116,16 @@ func Encode(r kmsg.Request) []byte {
 
 // ProduceRequest returns a request with one batch and acks=all, as it is sent.
 func ProduceRequest(topic string, partition int32, records []byte) []byte {
+	return produceRequest(topic, []int32{partition}, records)
+}
+
+func produceRequest(topic string, partitions []int32, records []byte) []byte {
 	r := kmsg.NewPtrProduceRequest()
 	r.Version, r.Acks, r.TimeoutMillis = produceVersion, -1, int32(brokerWait.Milliseconds())
-	r.Topics = []kmsg.ProduceRequestTopic{{Topic: topic, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: records}}}}
+	r.Topics = []kmsg.ProduceRequestTopic{{Topic: topic}}
+	for _, p := range partitions {
+		r.Topics[0].Partitions = append(r.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: p, Records: records})
+	}
 	return Encode(r)
 }
 
@@ -132,19 +139,22 @@ func (c *Conn) Acknowledged(topic string) error {
 	if len(body) < code+2 {
 		return fmt.Errorf("a response to Produce of %d bytes", len(body))
 	}
-	if binary.BigEndian.Uint16(body[code:]) == 0 {
+	if partitions := binary.BigEndian.Uint32(body[code-8:]); partitions == 1 && binary.BigEndian.Uint16(body[code:]) == 0 {
 		return nil
 	}
 	response := kmsg.ProduceResponse{Version: produceVersion}
 	if err := response.ReadFrom(body); err != nil {
 		return err
 	}
-	for _, t := range response.Topics {
-		for _, p := range t.Partitions {
+	if len(response.Topics) != 1 || len(response.Topics[0].Partitions) == 0 {
+		return errors.New("a response to Produce without its partition")
+	}
+	for _, p := range response.Topics[0].Partitions {
+		if p.ErrorCode != 0 {
 			return brokerError(p.ErrorCode, p.ErrorMessage)
 		}
 	}
-	return errors.New("a response to Produce without its partition")
+	return nil
 }
 
 // ThrottleMillis returns the throttle time of the response that Acknowledged has accepted last.
@@ -153,13 +163,33 @@ func (c *Conn) ThrottleMillis() int32 { return int32(binary.BigEndian.Uint32(c.b
 // Produce sends a batch again and again, at most so many times and until the time is over.
 // It returns how many were acknowledged.
 func (c *Conn) Produce(topic string, partition int32, records batch.Batch, most int, until time.Time) (done int, err error) {
-	request := ProduceRequest(topic, partition, records)
-	requests := bytes.Repeat(request, min(most, InFlight))
+	return c.Repeat(NewProduction(topic, []int32{partition}, records, most), until)
+}
+
+// Production is a request that is sent again and again.
+type Production struct {
+	topic          string
+	requests       []byte // as many copies as can be in flight
+	size, most     int    // of one request, and how often it is sent at most
+	records, bytes int64  // of its batches
+}
+
+// NewProduction builds a request with the same batch for each partition, which is sent at most so many times.
+func NewProduction(topic string, partitions []int32, records batch.Batch, most int) *Production {
+	request, n := produceRequest(topic, partitions, records), int64(len(partitions))
+	return &Production{
+		topic: topic, requests: bytes.Repeat(request, min(most, InFlight)), size: len(request), most: most,
+		records: n * int64(records.RecordCount()), bytes: n * int64(len(records)),
+	}
+}
+
+// Repeat sends a request until the time is over or its limit is reached. It returns how many were acknowledged.
+func (c *Conn) Repeat(p *Production, until time.Time) (done int, err error) {
 	var sentAt [InFlight]time.Time
 	for sent := 0; ; {
 		now := time.Now()
-		if n := min(InFlight-(sent-done), most-sent); n > 0 && (sent == 0 || now.Before(until)) {
-			if err := c.Send(requests[:n*len(request)]); err != nil {
+		if n := min(InFlight-(sent-done), p.most-sent); n > 0 && (sent == 0 || now.Before(until)) {
+			if err := c.Send(p.requests[:n*p.size]); err != nil {
 				return done, err
 			}
 			for range n {
@@ -171,10 +201,10 @@ func (c *Conn) Produce(topic string, partition int32, records batch.Batch, most 
 			return done, nil
 		}
 		for more := true; more; more = done < sent && c.in.Buffered() > 0 {
-			if err := c.Acknowledged(topic); err != nil {
+			if err := c.Acknowledged(p.topic); err != nil {
 				return done, err
 			}
-			c.Tally.add(int64(records.RecordCount()), int64(len(records)), time.Since(sentAt[done%InFlight]))
+			c.Tally.add(p.records, p.bytes, time.Since(sentAt[done%InFlight]))
 			done++
 		}
 	}

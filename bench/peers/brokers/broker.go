@@ -20,17 +20,19 @@ import (
 
 // broker is one of the programs that are compared, with its nodes.
 type broker struct {
-	name     string // for the flags
-	title    string // for the table
-	role     role
-	flushes  bool // before it acknowledges a record
-	forgets  bool // keeps its records in memory only
-	compiles bool // gets faster while it runs
-	command  command
-	nodes    []*node
-	disk     *model.Disk      // nil without a model
-	turns    int              // rounds so far, which number its topics
-	produced map[string]int64 // bytes in its best round of each work
+	name      string // for the flags
+	title     string // for the table
+	role      role
+	flushes   bool     // before it acknowledges a record
+	forgets   bool     // keeps its records in memory only
+	writeOnly bool     // serves no consumer
+	only      []string // the workloads in which it takes part; nil: all
+	compiles  bool     // gets faster while it runs
+	command   command
+	nodes     []*node
+	disk      *model.Disk      // nil without a model
+	turns     int              // rounds so far, which number its topics
+	produced  map[string]int64 // bytes in its best round of each work
 }
 
 // command returns what starts a node.

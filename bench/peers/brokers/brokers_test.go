@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,26 +15,20 @@ import (
 	"github.com/oncelog/oncelog/bench/peers/internal/report"
 )
 
-// TestMain lets this program serve kfake, as main does.
+// TestMain lets this program be a server, as main does.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 2 && os.Args[1] == kfakeArgument {
-		if err := serveKfake(os.Args[2]); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
-	}
+	serveIfAsked()
 	os.Exit(m.Run())
 }
 
 // TestRun measures everything for a short time, without Kafka, which needs Java.
 func TestRun(t *testing.T) {
-	s := settings{dir: t.TempDir(), source: "../../..", without: []string{"kafka"}, rounds: 1, length: 50 * time.Millisecond, partitions: 3, rate: 200, records: 1000, progress: func(string) {}}
+	s := settings{dir: t.TempDir(), source: "../../..", without: []string{"kafka", "bare"}, rounds: 1, length: 50 * time.Millisecond, partitions: 3, rate: 200, records: 1000, progress: func(string) {}}
 	got, err := run(t.Context(), &s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	figures := 37
+	figures := 40
 	if _, err := model.BytesWritten(s.dir); err == nil {
 		figures++
 		if r := got.result(writtenWide, got.brokers[0]); r == nil || r.Samples[0] < 1 {
@@ -56,6 +49,30 @@ func TestRun(t *testing.T) {
 	got.write(&out)
 	if lines := strings.Count(out.String(), "\n"); lines != 4+2*figures {
 		t.Errorf("%d lines:\n%s", lines, out.String())
+	}
+}
+
+// TestRun_Bare checks that the bare servers do the unavoidable work. The consumer checks the offsets of what it gets.
+func TestRun_Bare(t *testing.T) {
+	s := settings{dir: t.TempDir(), source: "../../..", without: []string{"kafka", "kfake", "os"}, only: []string{"lean-wide", "lean-1m", "lean-small"},
+		rounds: 1, length: 50 * time.Millisecond, partitions: 1, rate: 1, progress: func(string) {}}
+	got, err := run(t.Context(), &s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	flushing, caching := got.brokers[1], got.brokers[2]
+	for what, b := range map[string]*broker{producedWide: flushing, producedFull: flushing, lateWide: caching, lateFull: caching} {
+		if r := got.result(what, b); r == nil || r.Samples[0] <= 0 {
+			t.Errorf("%s with %s: %+v", what, b.title, r)
+		}
+	}
+	if _, err := model.BytesWritten(s.dir); err == nil {
+		if r := got.result(writtenWide, flushing); r == nil || r.Samples[0] < 1 {
+			t.Errorf("every acknowledged byte must reach the disk: %+v", r)
+		}
+	}
+	if got.result(producedSmall, flushing) != nil {
+		t.Error("a bare server ran a workload for which it is no reference")
 	}
 }
 
@@ -101,10 +118,13 @@ func TestPairs_AreFair(t *testing.T) {
 		"oncelog fsync compared with tuned Kafka (headline)",
 		"oncelog fsync compared with synced Kafka",
 		"oncelog fsync compared with default Kafka",
+		"oncelog fsync compared with bare fsync",
+		"oncelog fsync compared with bare cache",
 		"oncelog os compared with baseline os",
 		"oncelog os compared with tuned Kafka",
 		"oncelog os compared with default Kafka",
 		"oncelog os compared with kfake",
+		"oncelog os compared with bare cache",
 	}
 	if !slices.Equal(rows, want) {
 		t.Errorf("got %q\nwant %q", rows, want)

@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	largeRecords = 64 // of recordBytes, in a large batch
-	usualRecords = 16 // in a batch of about the default batch.size of Kafka's Java producer
+	largeRecords = 64  // of recordBytes, in a large batch
+	usualRecords = 16  // in a batch of about the default batch.size of Kafka's Java producer
+	fullRecords  = 960 // in a batch of almost 1 MB, the default limit of franz-go and librdkafka
 	smallBytes   = 100
 
 	wideConnections = 4 * partitions
@@ -26,6 +27,9 @@ const (
 	producedPlain = "produced in batches of 64 KiB, MB/s"
 	producedWide  = "the same over 24 connections, MB/s"
 	writtenWide   = "  bytes written to disk for each byte"
+	lateWide      = "  a late consumer of batches of 64 KiB, MB/s"
+	producedFull  = "produced by one client in batches of 1 MB, MB/s"
+	lateFull      = "  a late consumer of batches of 1 MB, MB/s"
 	producedUsual = "produced in batches of 16 KiB, MB/s"
 	producedSmall = "requests of one record of 100 B, a second"
 )
@@ -41,14 +45,17 @@ func (m *measurement) leanPlain(ctx context.Context) error {
 		m.add("memory of the largest node", float64(memory)/(1<<20), metricMiB)
 		return err
 	}
+	if m.broker.writeOnly {
+		return nil
+	}
 	if err := m.leanConsume(ctx, 1, ends); err != nil {
 		return err
 	}
 	return m.leanConsume(ctx, 4, ends)
 }
 
-// leanWide measures producing large batches over several connections for each partition, and the
-// bytes that reach the disk for them.
+// leanWide measures producing large batches over several connections for each partition, a late
+// consumer, and the bytes that reach the disk.
 func (m *measurement) leanWide(ctx context.Context) error {
 	records, err := loadgen.EventBatch(batch.CodecNone, largeRecords, recordBytes)
 	if err != nil {
@@ -64,6 +71,9 @@ func (m *measurement) leanWide(ctx context.Context) error {
 	}
 	size := float64(sum(ends)) * recordBytes
 	m.add(producedWide, size/1e6/took.elapsed.Seconds(), bench.MetricMBps)
+	if err := m.leanLate(ctx, lateWide, ends); err != nil {
+		return err
+	}
 	if uncounted != nil || m.broker.forgets { // The figure is not known on a file system without a disk.
 		return nil
 	}
@@ -73,6 +83,20 @@ func (m *measurement) leanWide(ctx context.Context) error {
 	after, err := model.BytesWritten(m.dir)
 	m.add(writtenWide, float64(after-before)/size/float64(len(m.broker.nodes)), metricBytesPerByte)
 	return err
+}
+
+// leanFull measures one client that sends full batches to all partitions in each request, and a late consumer.
+func (m *measurement) leanFull(ctx context.Context) error {
+	records, err := loadgen.EventBatch(batch.CodecNone, fullRecords, recordBytes)
+	if err != nil {
+		return err
+	}
+	ends, took, err := m.leanProduce(ctx, records, 1)
+	if err != nil {
+		return err
+	}
+	m.add(producedFull, float64(sum(ends))*recordBytes/1e6/took.elapsed.Seconds(), bench.MetricMBps)
+	return m.leanLate(ctx, lateFull, ends)
 }
 
 // leanCompressed measures producing large batches that the broker has to decompress for its checks.
@@ -119,8 +143,8 @@ func (m *measurement) leanSmall(ctx context.Context) error {
 	return nil
 }
 
-// leanProduce sends a batch again and again, over connections that each write to one partition, and
-// returns where the partitions end.
+// leanProduce sends a batch again and again over the connections of routesTo, and returns where the
+// partitions end.
 func (m *measurement) leanProduce(ctx context.Context, records batch.Batch, connections int) (ends []int64, took cost, err error) {
 	all, err := m.prepare(ctx, 1, noOptions)
 	defer closeAll(all)
@@ -135,18 +159,56 @@ func (m *measurement) leanProduce(ctx context.Context, records batch.Batch, conn
 	if err := m.prepareProducing(room*5/4, len(m.broker.nodes)); err != nil {
 		return nil, took, err
 	}
-	most := int(room) / connections / len(records)
-	addresses, batches := slices.Repeat(leaders, connections/partitions), make([]int, connections)
+	routes := routesTo(leaders, connections)
+	most := max(int(room)/max(connections, partitions)/len(records), 1)
+	addresses, productions, requests := make([]string, len(routes)), make([]*loadgen.Production, len(routes)), make([]int, len(routes))
+	for i, route := range routes {
+		addresses[i], productions[i] = leaders[route[0]], loadgen.NewProduction(m.topic, route, records, most)
+	}
 	took, err = m.withLeanClients(ctx, addresses, func(i int, c *loadgen.Conn, until time.Time) (err error) {
-		batches[i], err = c.Produce(m.topic, int32(i%partitions), records, most, until)
+		requests[i], err = c.Repeat(productions[i], until)
 		return err
 	})
 	ends = make([]int64, partitions)
-	for i, n := range batches {
-		ends[i%partitions] += int64(n) * int64(records.RecordCount())
+	for i, route := range routes {
+		for _, p := range route {
+			ends[p] += int64(requests[i]) * int64(records.RecordCount())
+		}
 	}
 	m.noteProduced(sum(ends) / int64(records.RecordCount()) * int64(len(records)))
 	return ends, took, err
+}
+
+// routesTo returns the partitions to which each connection writes. Several connections write to one partition each.
+// A single one stands for one client, which has a connection to each leader for all of its partitions.
+func routesTo(leaders []string, connections int) (routes [][]int32) {
+	for i := range max(connections, partitions) {
+		p := int32(i % partitions)
+		shared := slices.IndexFunc(routes, func(route []int32) bool { return leaders[route[0]] == leaders[p] })
+		if connections == 1 && shared >= 0 {
+			routes[shared] = append(routes[shared], p)
+		} else {
+			routes = append(routes, []int32{p})
+		}
+	}
+	return routes
+}
+
+// leanLate measures a consumer that arrives after the producers, and reads their records once.
+func (m *measurement) leanLate(ctx context.Context, what string, ends []int64) error {
+	if len(m.broker.nodes) > 1 || m.broker.writeOnly { // A lean consumer knows only one node.
+		return nil
+	}
+	if err := m.prepareRound(0); err != nil {
+		return err
+	}
+	var size int64
+	took, err := m.withLeanClients(ctx, []string{m.broker.nodes[0].address}, func(_ int, c *loadgen.Conn, _ time.Time) (err error) {
+		size, err = c.Consume(m.topic, ends)
+		return err
+	})
+	m.add(what, float64(size)/1e6/took.elapsed.Seconds(), bench.MetricMBps)
+	return err
 }
 
 // leanConsume lets each consumer read the whole topic, as often as half of a round allows.

@@ -31,7 +31,7 @@ replica.socket.receive.buffer.bytes=-1
 const syncedKafka = tunedKafka + "log.flush.interval.messages=1\n"
 
 // brokerNames are the names that -without accepts. The name "kafka" stands for all three Kafkas.
-var brokerNames = []string{"fsync", "os", "tuned", "synced", "default", "kafka", "kfake"}
+var brokerNames = []string{"fsync", "os", "tuned", "synced", "default", "kafka", "kfake", "bare"}
 
 // lineup returns the brokers to compare, with oncelog's default mode first.
 func (s *settings) lineup(program string) []*broker {
@@ -56,7 +56,10 @@ func (s *settings) lineup(program string) []*broker {
 			&broker{name: "default", title: "default Kafka", role: rival, compiles: true, command: s.serveKafka("")})
 	}
 	if !s.cluster {
-		all = append(all, &broker{name: "kfake", title: "kfake", role: rival, forgets: true, command: serveSelf})
+		all = append(all,
+			&broker{name: "kfake", title: "kfake", role: rival, forgets: true, command: serveSelf(kfakeArgument)},
+			&broker{name: "bare", title: "bare fsync", role: rival, flushes: true, writeOnly: true, only: bareWorks, command: serveSelf(bareFsyncArgument)},
+			&broker{name: "bare", title: "bare cache", role: rival, only: bareWorks, command: serveSelf(bareCacheArgument)})
 	}
 	return slices.DeleteFunc(all, func(b *broker) bool { return slices.Contains(s.without, b.name) })
 }
@@ -104,6 +107,9 @@ func (s *settings) brokers(ctx context.Context, dir string) ([]*broker, error) {
 	}
 	return all, nil
 }
+
+// takesPartIn reports whether the broker can run a workload.
+func (b *broker) takesPartIn(w work) bool { return b.only == nil || slices.Contains(b.only, w.name) }
 
 // comparesWith reports whether a ratio of the two brokers is fair to the other one. An oncelog that
 // flushes may be compared with a program that does not, but not the other way round.

@@ -45,6 +45,8 @@ three Kafkas, and then Java is not needed.
   synced   the tuned Kafka with flush.messages=1, which flushes before it answers
   default  Kafka with its default settings
   kfake    the test broker of franz-go, which keeps everything in memory
+  bare     two servers that do only the unavoidable work for uncompressed lean
+           batches: one flushes before it answers, and one uses the page cache
 
 Workloads that begin with "lean" use a minimal client, which sends prebuilt
 batches and discards what it fetches. All others use franz-go. The workloads
@@ -79,13 +81,7 @@ type settings struct {
 }
 
 func main() {
-	if len(os.Args) > 2 && os.Args[1] == kfakeArgument {
-		if err := serveKfake(os.Args[2]); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
-	}
+	serveIfAsked()
 	s := settings{progress: report.ShowProgress}
 	flag.StringVar(&s.dir, "dir", ".", "where to make a directory for the data: on the file system to measure")
 	flag.StringVar(&s.source, "source", "../..", "directory of the module oncelog; KAFKA_VERSION selects the version of Kafka")
@@ -176,6 +172,7 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 	if err != nil {
 		return nil, err
 	}
+	all = slices.DeleteFunc(all, func(b *broker) bool { return !slices.ContainsFunc(chosen, b.takesPartIn) })
 	t = &table{brokers: all, model: s.model.label(), Report: bench.Report{Started: time.Now(), Profile: "brokers"}}
 	if t.Machine, err = machine(ctx, dir); err != nil {
 		return nil, err
@@ -220,15 +217,15 @@ func (s *settings) turn(ctx context.Context, b *broker, w *work, warms bool, whi
 // measure runs a workload on the brokers in alternating rounds, after one round that does not count.
 func (s *settings) measure(ctx context.Context, t *table, w *work) error {
 	rounds := 1
+	order := slices.DeleteFunc(slices.Clone(t.brokers), func(b *broker) bool { return !b.takesPartIn(*w) })
 	if !w.once {
 		rounds = s.rounds
-		for _, b := range t.brokers {
+		for _, b := range order {
 			if _, err := s.turn(ctx, b, w, true, "warm-up"); err != nil {
 				return err
 			}
 		}
 	}
-	order := slices.Clone(t.brokers)
 	for round := 1; round <= rounds; round++ {
 		for _, b := range order {
 			figures, err := s.turn(ctx, b, w, false, fmt.Sprintf("round %d of %d", round, rounds))

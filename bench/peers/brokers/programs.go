@@ -14,6 +14,8 @@ import (
 	"syscall"
 
 	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/oncelog/oncelog/bench/peers/internal/bare"
 )
 
 func build(ctx context.Context, source, program string) error {
@@ -98,12 +100,41 @@ func (s *settings) serveKafka(more string) command {
 	}
 }
 
-// kfakeArgument makes this program serve kfake.
-const kfakeArgument = "kfake-process"
+// Each of these arguments, followed by an address and a directory, makes this program a server.
+const (
+	kfakeArgument     = "kfake-process"
+	bareFsyncArgument = "bare-fsync-process"
+	bareCacheArgument = "bare-cache-process"
+)
 
-func serveSelf(_ context.Context, _ *broker, n *node) (*exec.Cmd, error) {
-	program, err := os.Executable()
-	return exec.Command(program, kfakeArgument, n.address), err
+func serveSelf(argument string) command {
+	return func(_ context.Context, _ *broker, n *node) (*exec.Cmd, error) {
+		program, err := os.Executable()
+		return exec.Command(program, argument, n.address, n.dir), err
+	}
+}
+
+// serveIfAsked runs the server that serveSelf has asked for, and exits. Otherwise it returns.
+func serveIfAsked() {
+	if len(os.Args) != 4 {
+		return
+	}
+	var err error
+	switch address, dir := os.Args[2], os.Args[3]; os.Args[1] {
+	case kfakeArgument:
+		err = serveKfake(address)
+	case bareFsyncArgument:
+		err = bare.ServeFsync(address, dir)
+	case bareCacheArgument:
+		err = bare.ServeCache(address, dir)
+	default:
+		return
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
+	os.Exit(0)
 }
 
 func serveKfake(address string) error {

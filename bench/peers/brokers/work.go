@@ -32,6 +32,7 @@ var works = []work{
 	{"throughput", false, (*measurement).throughput},
 	{"lean-plain", false, (*measurement).leanPlain},
 	{"lean-wide", false, (*measurement).leanWide},
+	{"lean-1m", false, (*measurement).leanFull},
 	{"lean-16k", false, (*measurement).leanUsual},
 	{"lean-lz4", false, func(m *measurement, ctx context.Context) error { return m.leanCompressed(ctx, batch.CodecLZ4) }},
 	{"lean-zstd", false, func(m *measurement, ctx context.Context) error { return m.leanCompressed(ctx, batch.CodecZstd) }},
@@ -43,8 +44,11 @@ var works = []work{
 
 // clusterWorks is the work of three nodes.
 var clusterWorks = append(slices.DeleteFunc(slices.Clone(works), func(w work) bool {
-	return !slices.Contains([]string{"transactions-1", "transactions-64", "lean-plain", "lean-wide", "lean-16k", "latency"}, w.name)
+	return !slices.Contains([]string{"transactions-1", "transactions-64", "lean-plain", "lean-wide", "lean-1m", "lean-16k", "latency"}, w.name)
 }), work{"failover", true, (*measurement).failovers})
+
+// bareWorks are the workloads for which the bare servers are a reference.
+var bareWorks = []string{"lean-plain", "lean-wide", "lean-1m", "lean-16k"}
 
 func workNames(of []work) (names []string) {
 	for i := range of {
