@@ -108,9 +108,9 @@ func (s *Store) Append(ctx context.Context, tp TopicPartition, b batch.Batch, o 
 	return a, err
 }
 
-// forLog returns the options for the log, without a guard.
-func (o *AppendOptions) forLog() log.AppendOptions {
-	return log.AppendOptions{Durability: o.Durability, NoWait: o.NoWait, Expect: o.Expect, Budget: o.Budget}
+// copyTo sets the options for the log, except its guard. Returning them would cost a copy that stalls the processor.
+func (o *AppendOptions) copyTo(lo *log.AppendOptions) {
+	lo.Durability, lo.NoWait, lo.Expect, lo.Budget = o.Durability, o.NoWait, o.Expect, o.Budget
 }
 
 // isTransactional reports whether b has to be enlisted in its transaction. Control batches, and
@@ -124,7 +124,8 @@ func (s *Store) appendTo(ctx context.Context, a *Appended, l *log.Log, b batch.B
 	if err := s.leads(); err != nil {
 		return err
 	}
-	lo := o.forLog()
+	var lo log.AppendOptions
+	o.copyTo(&lo)
 	if isTransactional(b) {
 		if lo.Guard, err = s.enlist(ctx, l, l.Partition(), b.Producer(), b.BaseSequence(), o); err != nil {
 			return s.closedCause(l.Partition(), l, err)
@@ -150,7 +151,8 @@ func (p *Partition) AppendDraft(ctx context.Context, d *batch.Draft, o AppendOpt
 	if err != nil {
 		return a, err
 	}
-	lo := o.forLog()
+	var lo log.AppendOptions
+	o.copyTo(&lo)
 	if d.Transactional && !d.Control {
 		if lo.Guard, err = p.store.enlist(ctx, l, p.name, d.Producer, d.BaseSequence, &o); err != nil {
 			return a, p.store.closedCause(p.name, l, err)
@@ -228,7 +230,8 @@ var ErrSkipped = errors.New("oncelog: not appended, because an earlier batch for
 // ErrSkipped, so that none overtakes it. o.Expect applies to the first batch of the list, and o.Budget
 // is charged for each compressed batch. AppendAll allocates nothing unless a batch fails.
 func (s *Store) AppendAll(ctx context.Context, list []Submission, o AppendOptions) (first error) {
-	lo := o.forLog()
+	var lo log.AppendOptions
+	o.copyTo(&lo)
 	var failed map[TopicPartition]bool
 	var last *log.Log // that took batches
 	for rest := list; len(rest) > 0; lo.Expect = 0 {

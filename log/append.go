@@ -55,9 +55,9 @@ const (
 )
 
 // roomFor returns the room that a batch needs in its segment, with the part of that space that it must leave.
-func (r Reserve) roomFor(size int) int64 {
-	return int64(size) + [...]int64{segment.MarkerReserve, segment.MarkerReserve * 3 / 4, segment.MarkerReserve / 2, 0}[r]
-}
+func (r Reserve) roomFor(size int) int64 { return int64(size) + reserveLeft[r] }
+
+var reserveLeft = [...]int64{segment.MarkerReserve, segment.MarkerReserve * 3 / 4, segment.MarkerReserve / 2, 0}
 
 // Expectation is an offset that a batch must get, or none. ExpectOffset returns one.
 type Expectation int64
