@@ -18,8 +18,8 @@ type AppendOptions struct {
 	// when readers see the batch.
 	Durability Durability
 	// NoWait returns as soon as the batch has its offsets, before it is durable. Call Store.Await or
-	// Partition.Await before you acknowledge it. With DurabilityFsync, a batch larger than 256 KiB
-	// is still flushed to its segment before the append returns.
+	// Partition.Await before you acknowledge it. With DurabilityFsync, the append of a batch that is
+	// too large for the write buffer, by default above 1 MiB, still waits for a flush of its segment.
 	NoWait bool
 	// Expect makes the append conditional. The batch is appended only if it gets this offset, and
 	// otherwise the error is an *UnexpectedEndError. A writer that has read everything before the

@@ -31,7 +31,8 @@ type AppendOptions struct {
 	// topic's. It does not change when readers see it.
 	Durability Durability
 	// NoWait returns once the batch is published. The caller can wait for FrontierDurable
-	// or FrontierHighWatermark. With a journal, a batch above 256 KiB is synced before that.
+	// or FrontierHighWatermark. With a journal, a batch that is too large for the write buffer
+	// is synced before that.
 	NoWait bool
 	// Expect refuses the batch with an *UnexpectedEndError unless it gets the expected
 	// offset. A batch that is in the log already is still a duplicate.

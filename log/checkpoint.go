@@ -90,9 +90,6 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	if err := l.checkpointFiles(last, l.heldSnapshot.isReady(end)); err != nil {
 		return Points{}, err
 	}
-	if end == l.front.LogEnd() { // the log is idle, so its readers have probably caught up
-		last.Buffer().DropKept()
-	}
 	l.recoveryPoint = max(l.recoveryPoint, end)
 	l.metrics.checkpoints.Add(1)
 	l.metrics.checkpointedBytes.Store(appended)

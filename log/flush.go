@@ -174,11 +174,11 @@ func (l *Log) syncLargeBatch(s *segment.Segment) error {
 	return nil
 }
 
-// syncRange makes the published bytes [from, to) of a segment durable for the journal, and reports whether it
-// did. It declines while another goroutine holds flushMu, because that one may be waiting for the journal, and
-// during a shortage of space, in which a sync may fail. After an I/O error the log has failed, and the journal
-// takes the bytes as it does for any failed log.
-func (l *Log) syncRange(base, from, to int64) bool {
+// syncRange makes the published bytes of a segment below position to durable for the journal, and reports
+// whether it did. It declines while another goroutine holds flushMu, because that one may be waiting for the
+// journal, and during a shortage of space, in which a sync may fail. After an I/O error the log has failed, and the
+// journal takes the bytes as it does for any failed log.
+func (l *Log) syncRange(base, to int64) bool {
 	if l.o.Workers.room.IsShort() || !l.flushMu.TryLock() {
 		return false
 	}
@@ -188,11 +188,15 @@ func (l *Log) syncRange(base, from, to int64) bool {
 	if l.life.stopped(FrontierDurable) != nil || i < 0 || v.segments[i].Base != base {
 		return false
 	}
-	err := v.segments[i].WriteDirect(from, to)
+	buffer := v.segments[i].Buffer()
+	if buffer == nil {
+		return false
+	}
+	err := buffer.WriteOnce(to)
 	if err == nil {
 		err = l.syncNames()
 	}
-	if err != nil && !errors.Is(err, wal.ErrNotDirect) && !vfs.IsOutOfFiles(err) {
+	if err != nil && !errors.Is(err, wal.ErrNotWritten) && !vfs.IsOutOfFiles(err) {
 		l.failInFlusher("write", err)
 	}
 	return err == nil

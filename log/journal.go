@@ -106,6 +106,4 @@ func (c journalClient) OutOfSpace() { c.log.front.WakeWriters() }
 func (c journalClient) Fail(err error) { c.log.failInFlusher("journal", err) }
 
 // SyncRange implements wal.RangeSyncer.
-func (c journalClient) SyncRange(segment, from, to int64) bool {
-	return c.log.syncRange(segment, from, to)
-}
+func (c journalClient) SyncRange(segment, to int64) bool { return c.log.syncRange(segment, to) }

@@ -15,7 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
-// shareBed is a log whose journal flushes only when a caller waits, on a file system with direct I/O.
+// shareBed is a log whose journal flushes only when a caller waits.
 type shareBed struct {
 	*bed
 	mem     *vfs.Mem
@@ -28,10 +28,9 @@ type shareBed struct {
 	fail func(faultfs.Op) error
 }
 
-func newShareBed(t *testing.T, directBytes, memory int64) *shareBed {
+func newShareBed(t *testing.T, memory int64) *shareBed {
 	b := &shareBed{bed: newDirectBed(t, Config{})}
 	b.mem = b.fs.(*vfs.Mem)
-	b.mem.SetDirect(directBytes)
 	b.mem.SetWindows()
 	b.o.FS = faultfs.New(b.mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
 		b.mu.Lock()
@@ -41,7 +40,7 @@ func newShareBed(t *testing.T, directBytes, memory int64) *shareBed {
 		}
 		return nil
 	}})
-	r := newRoom(t, b.o.FS, memory, 8<<20, true)
+	r := newRoom(t, b.o.FS, memory, 16<<20, true)
 	b.backBy(r)
 	b.o.Files.WithWindows(segment.WindowLimits{Count: 4, Stride: segment.WindowStride, ReadMin: segment.WindowReadMin})
 	b.journal = r.Journal
@@ -106,7 +105,7 @@ func isSegment(op faultfs.Op, kind faultfs.Kind) bool {
 }
 
 func TestShare_WrittenOnce(t *testing.T) {
-	b := newShareBed(t, 512<<10, 64<<20)
+	b := newShareBed(t, 64<<20)
 	b.queue(1, 100)
 	b.flush()
 	b.l.unsyncedNames.Add(1) // as after a roll
@@ -122,12 +121,12 @@ func TestShare_WrittenOnce(t *testing.T) {
 		}
 	}
 	want := []string{"write.log", "sync.log", "syncdir", "write.journal", "sync.journal"}
-	if !slices.Equal(order, want) {
+	if order = slices.Compact(order); !slices.Equal(order, want) {
 		t.Errorf("the flush made the operations %v, want %v", order, want)
 	}
 	b.checkPowerLoss()
 
-	b.queue(40, 64<<10) // more than one direct write
+	b.queue(40, 64<<10)
 	b.flush()
 	if err := b.l.writeBack(false); err != nil {
 		t.Fatal(err)
@@ -146,19 +145,39 @@ func TestShare_WrittenOnce(t *testing.T) {
 		if op.Kind == faultfs.Write {
 			written += op.Size
 		}
-		if isSegment(op, faultfs.Read) || isSegment(op, faultfs.Map) {
-			t.Errorf("the newest batches were read from the file: %+v", op)
-		}
 	}
 	if written > b.bytes+b.bytes/100 {
 		t.Errorf("%d bytes were written for %d", written, b.bytes)
 	}
-	if _, err := b.l.Checkpoint(t.Context()); err != nil {
-		t.Fatal(err)
+}
+
+// TestShare_LargeBatchesShareOneSync checks that batches of the size that clients send under load take part in the group commit.
+func TestShare_LargeBatchesShareOneSync(t *testing.T) {
+	for memory, want := range map[int64]int{16 << 20: 1, 8 << 20: 5} {
+		b := newShareBed(t, memory)
+		b.takeOps(nil)
+		b.queue(5, 1_000_000)
+		b.flush()
+		syncs := slices.DeleteFunc(b.takeOps(nil), func(op faultfs.Op) bool { return !isSegment(op, faultfs.Sync) })
+		if copied := b.journal().Stats().Bytes; len(syncs) != want || copied != 0 {
+			t.Errorf("with %d bytes of memory, the segment had %d syncs and the journal took %d bytes, want %d and none",
+				memory, len(syncs), copied, want)
+		}
+		b.checkPowerLoss()
 	}
-	if b.l.active.Buffer().IsKept(0, 1) {
-		t.Error("an idle log keeps its batches in memory after a checkpoint")
+}
+
+// TestShare_AroundUnbufferedBatch writes shares on both sides of a batch that went straight to the segment.
+func TestShare_AroundUnbufferedBatch(t *testing.T) {
+	b := newShareBed(t, 8<<20)
+	b.queue(10, 64<<10)
+	b.queue(1, 2*wal.LargeBytes)
+	b.queue(10, 64<<10)
+	b.flush()
+	if s := b.journal().Stats(); s.Referred == 0 {
+		t.Errorf("nothing was written once: %+v", s)
 	}
+	b.checkPowerLoss()
 }
 
 func TestShare_FallsBackToJournal(t *testing.T) {
@@ -175,33 +194,21 @@ func TestShare_FallsBackToJournal(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name          string
-		noDirect      bool
 		batches, size int
-		thenLarge     bool
 		fail          func(faultfs.Op) error
 		fails         bool // the log
 	}{
-		{name: "small share", batches: 7, size: 64 << 10},
+		{name: "small share", batches: 3, size: 64 << 10},
 		{name: "tiny batches", batches: 600, size: 1 << 10},
-		{name: "no direct I/O", noDirect: true, batches: 10, size: 64 << 10},
-		{name: "large batch in the last block", batches: 10, size: 64 << 10, thenLarge: true},
 		{name: "full disk", batches: 10, size: 64 << 10, fail: failing(faultfs.Write, syscall.ENOSPC)},
-		{name: "larger blocks", batches: 10, size: 64 << 10, fail: failing(faultfs.Write, syscall.EINVAL)},
-		{name: "no descriptor", batches: 10, size: 64 << 10, fail: failing(faultfs.Open, syscall.EMFILE)},
+		{name: "no descriptor", batches: 10, size: 64 << 10, fail: failing(faultfs.Write, syscall.EMFILE)},
 		{name: "failed write", batches: 10, size: 64 << 10, fail: failing(faultfs.Write, syscall.EIO), fails: true},
 		{name: "failed sync", batches: 10, size: 64 << 10, fail: failing(faultfs.Sync, syscall.EIO), fails: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			directBytes := int64(512 << 10)
-			if c.noDirect {
-				directBytes = 0
-			}
-			b := newShareBed(t, directBytes, 32<<20)
+			b := newShareBed(t, 32<<20)
 			b.queue(c.batches, c.size)
 			queued := b.bytes
-			if c.thenLarge {
-				b.queue(1, 2*wal.LargeBytes)
-			}
 			b.takeOps(c.fail)
 			b.flush()
 			if s := b.journal().Stats(); s.Bytes != queued || s.Referred != 0 {
@@ -215,9 +222,9 @@ func TestShare_FallsBackToJournal(t *testing.T) {
 	}
 }
 
-// TestShare_KeptMemoryIsReleased appends more than the memory holds. No append may have to wait for it.
-func TestShare_KeptMemoryIsReleased(t *testing.T) {
-	b := newShareBed(t, 512<<10, 4<<20)
+// TestShare_MemoryIsReleased appends more than the memory holds. No append may have to wait for it.
+func TestShare_MemoryIsReleased(t *testing.T) {
+	b := newShareBed(t, 4<<20)
 	for range 12 {
 		b.queue(10, 64<<10)
 		b.flush()
@@ -229,7 +236,7 @@ func TestShare_KeptMemoryIsReleased(t *testing.T) {
 		t.Errorf("%d appends waited for memory", waits)
 	}
 	if b.journal().Stats().Referred == 0 {
-		t.Error("no share was written directly")
+		t.Error("no share was written once")
 	}
 	if got := b.read(0, ReadOptions{}); !slices.Equal(got, b.offsets) {
 		t.Errorf("read the batches %v, want %v", got, b.offsets)

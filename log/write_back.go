@@ -46,9 +46,6 @@ func (l *Log) writeBack(all bool) error {
 			below -= below % writeBackBytes
 		}
 		err := s.WriteBack(below)
-		if all {
-			s.Buffer().DropKept()
-		}
 		if err == nil && !all && at.Segment >= 0 {
 			// Otherwise a checkpoint hands the disk many MiB at once, and flushes of the journal
 			// wait behind them.

@@ -195,29 +195,6 @@ func (s *Segment) WriteBack(below int64) error {
 	return NoSpace(err)
 }
 
-// WriteDirect makes the bytes [from, to) of the write buffer durable in the file, past the page
-// cache; see wal.Buffer.WriteDirect. After wal.ErrNotDirect the file has not failed. No other sync
-// of the segment may run meanwhile, and it must not be sealed, cut or closed.
-func (s *Segment) WriteDirect(from, to int64) error {
-	b := s.buffer.Load()
-	if b == nil {
-		return wal.ErrNotDirect
-	}
-	// The descriptor is not kept, so that it needs no place in the limit of Files.
-	direct := vfs.OpenDirect(s.env.FS, s.Path(KindLog))
-	if direct == nil {
-		return wal.ErrNotDirect
-	}
-	err := b.WriteDirect(direct, from, to, s.growth.allocated.Load(), b.Datasync)
-	if closed := direct.Close(); closed != nil && (err == nil || errors.Is(err, wal.ErrNotDirect)) {
-		return closed
-	}
-	if vfs.IsOutOfFiles(err) { // no sync was attempted
-		return fmt.Errorf("%w: %w", wal.ErrNotDirect, err)
-	}
-	return err
-}
-
 // StartSync starts to move what was written back below a position to the device; see
 // vfs.StartSync.
 func (s *Segment) StartSync(below int64) error {

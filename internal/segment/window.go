@@ -60,7 +60,7 @@ func (s *Segment) Mapped(h *Handle, pos, n int64) ([]byte, *Window) {
 	}
 	stride := files.limits.Stride
 	start := pos - pos%stride
-	if b := s.buffer.Load(); pos+n > start+2*stride || !b.IsFiled(pos+n) || b.IsKept(pos, pos+n) {
+	if pos+n > start+2*stride || !s.buffer.Load().IsFiled(pos+n) {
 		return nil, nil
 	}
 	w := s.windows.acquire(start)

@@ -1,39 +1,14 @@
 package vfs
 
 import (
-	"cmp"
 	"os"
 	"path/filepath"
 	"sync"
-	"sync/atomic"
 	"unsafe"
 )
 
 // DirectAlign divides the address, the position and the length of every direct write.
 const DirectAlign = 4 << 10
-
-// directBytesDefault is the size from which a direct write with a sync of its own costs less than
-// a second copy of the bytes.
-const directBytesDefault = 512 << 10
-
-// directBytesForced replaces directBytesDefault if it is not 0.
-var directBytesForced atomic.Int64
-
-// ForceDirectBytes sets the result of DirectBytes for the machine's file systems that have direct I/O,
-// in the whole process. 0 restores the default. It is for tests.
-func ForceDirectBytes(n int64) { directBytesForced.Store(n) }
-
-// DirectBytes returns the size from which bytes should be written directly into a file of dir and
-// synced there, instead of being copied into a file that is synced anyway. 0 means never.
-func DirectBytes(fsys FS, dir string) int64 {
-	if n := SimulatedDirectBytes(fsys); n > 0 {
-		return n
-	}
-	if !hasDirect(fsys, dir) {
-		return 0
-	}
-	return cmp.Or(directBytesForced.Load(), directBytesDefault)
-}
 
 // hasDirect reports whether the file system of dir is known to overwrite blocks in place, and to keep
 // its cache coherent with direct writes.

@@ -10,8 +10,8 @@ import (
 // sectors. Unlike other writes they are not in the page cache, so reads no longer see what a failed
 // sync has lost of them.
 
-// SetDirect makes OpenDirect work, also in clones, and sets the result of DirectBytes. 0 disables
-// direct writes, which is the default.
+// SetDirect makes OpenDirect work, also in clones, and sets the size from which a journal on this
+// file system writes bytes once. 0, the default, disables direct writes and leaves the journal its own size.
 func (m *Mem) SetDirect(bytes int64) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -158,11 +158,22 @@ func (m *Manager) Writer(fsync bool) *Writer {
 	w := &Writer{}
 	if fsync {
 		w.journal, w.memory = m.journal, m.pool
-		w.sizeMax = min(LargeBytes, int(m.journal.BatchMax()), m.pool.ChunkMax())
+		w.sizeMax = m.bufferedBytesMax()
 	} else if m.mapped != nil {
 		w.memory, w.sizeMax = m.mapped, m.mapped.ChunkMax()
 	}
 	return w
+}
+
+// bufferedBytesMax returns the size of the largest append at level fsync that goes into the write buffer, and so
+// takes part in the group commit.
+func (m *Manager) bufferedBytesMax() int {
+	const largeChunksMin = 16 // With fewer, a few large batches would make all other appends wait for memory.
+	size := min(int(m.journal.BatchMax()), m.pool.ChunkMax())
+	if !m.journal.HasFile() || m.o.MemoryBytes < largeChunksMin*buffer.ChunkBytesMax {
+		return min(size, LargeBytes)
+	}
+	return size
 }
 
 // Release frees the slots of the mapped file that a closed log of a partition left in use.

@@ -27,8 +27,8 @@ type (
 	Identity = buffer.Identity
 )
 
-// ErrNotDirect is returned by Buffer.WriteDirect if the journal has to take the bytes.
-var ErrNotDirect = buffer.ErrNotDirect
+// ErrNotWritten is returned by Buffer.WriteOnce if the journal has to take the bytes.
+var ErrNotWritten = buffer.ErrNotWritten
 
 // ErrNotFreed is returned by Journal.EraseSome until the halves are freed.
 var ErrNotFreed = journal.ErrNotFreed

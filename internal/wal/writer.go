@@ -15,9 +15,8 @@ const (
 	TargetSynced                // written into the segment file and synced before it is published
 )
 
-// LargeBytes is the size above which an append at level fsync goes directly to the segment
-// file, and the journal only refers to it: writing it twice would cost more than a second
-// flush.
+// LargeBytes is the size above which an append at level fsync goes directly to the segment file in a
+// cluster, or if the write buffer is small. The journal then only refers to it.
 const LargeBytes = 256 << 10
 
 // Writer takes the appends of one log at one level of durability. It decides where each is

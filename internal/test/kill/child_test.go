@@ -21,6 +21,7 @@ import (
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/internal/wal/journal"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -53,7 +54,7 @@ type childOptions struct {
 	MemoryBytes, JournalBytes, TailBytes int64
 	CheckpointBytes, BacklogBytesMax     int64
 	OpenSegmentsMax                      int
-	ShareBytes                           int64 // for vfs.ForceDirectBytes, in a child only
+	ShareBytes                           int64 // for journal.ForceShareBytes, in a child only
 	Overlap                              bool  // for overlap.Force, in a child only
 	Bulk                                 bool  // the child also appends bulk data, and all its topics have fsync durability
 }
@@ -172,7 +173,7 @@ func (c *child) run(ctx context.Context) error {
 		c.last[stream{s.Writer, s.At}] = stored{s.N, s.Base}
 	}
 	fmt.Println(saysOpening)
-	vfs.ForceDirectBytes(c.Options.ShareBytes)
+	journal.ForceShareBytes(c.Options.ShareBytes)
 	overlap.Force(c.Options.Overlap)
 	o := c.Options.store()
 	if c.Moment == afterHang {

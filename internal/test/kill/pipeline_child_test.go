@@ -13,7 +13,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/overlap"
 	"github.com/oncelog/oncelog/internal/test/pipeline"
-	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/wal/journal"
 )
 
 // pipelineOrders has the instructions for a child that works on a pipeline.
@@ -43,7 +43,7 @@ func runPipeline(ctx context.Context, encoded []byte) error {
 		return err
 	}
 	fmt.Println(saysOpening)
-	vfs.ForceDirectBytes(o.Options.ShareBytes)
+	journal.ForceShareBytes(o.Options.ShareBytes)
 	overlap.Force(o.Options.Overlap)
 	store, err := oncelog.Open(o.Dir, o.Options.over(options))
 	if err != nil {

@@ -255,12 +255,10 @@ const (
 	ShareNameUnsynced Bug = "share referred to before its directory is synced"
 	// ShareFailureIgnored: the journal refers to a share whose write or sync has failed.
 	ShareFailureIgnored Bug = "failed share referred to"
-	// SharePadsLarge: the zeros that fill the last block of a share overwrite a large batch after it.
-	SharePadsLarge Bug = "padding of a share overwrites a large batch"
 )
 
 // Shares has those bugs.
-var Shares = []Bug{ShareUnsynced, ShareNameUnsynced, ShareFailureIgnored, SharePadsLarge}
+var Shares = []Bug{ShareUnsynced, ShareNameUnsynced, ShareFailureIgnored}
 
 // All has the bugs that show without a coordinator.
 var All = []Bug{

@@ -29,8 +29,7 @@ type Disk struct {
 	Syncs   int  // if not 0: it dies at this sync of a file from CrashAt on, where a crash does the most harm
 	tear    bool // if the process dies at a write, some of its sectors are written
 	Dead    bool
-	InSync  bool   // DuringSync is running
-	Shares  *int64 // if not nil, it counts the segments that were opened for a direct write
+	InSync  bool // DuringSync is running
 
 	// These may be nil.
 	Died       func(faultfs.Op)       // called with the operation at which the process dies
@@ -60,9 +59,6 @@ func (d *Disk) hook(op faultfs.Op) error {
 			return nil // the fault writes a part of it
 		}
 		return ErrCrashed
-	}
-	if d.Shares != nil && op.Kind == faultfs.Open && vfs.IsDirect(op.Flag) {
-		*d.Shares++
 	}
 	if d.Before != nil {
 		if err := d.Before(op); err != nil {

@@ -23,7 +23,7 @@ func shareArgument() string {
 }
 
 // ShareBytes returns the size from which the store of a seed writes a share directly into its segment,
-// or 0. With 0 a Mem has no direct I/O, and a real disk uses the default size. Unless the flag decides,
+// or 0. With 0 the store uses the default size, and a Mem has no direct I/O. Unless the flag decides,
 // two of five seeds get a tiny size. It draws no random number, so it does not change the other choices
 // of a history.
 func ShareBytes(seed uint64) int64 {

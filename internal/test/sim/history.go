@@ -28,7 +28,6 @@ type Counts struct {
 	Appends, Batches, Refused int64
 	Duplicates, Checks        int64
 	Large                     int64 // batches that do not go through the journal
-	Shares                    int64 // of journal runs, which were to be written directly into their segments
 	Freed                     int64 // halves of journals
 	Broken                    int64 // partitions that could not be written
 	Foreign, ForeignDetected  int64 // logs that another program wrote to; those of them that were detected
@@ -53,7 +52,6 @@ func (c *Counts) add(o Counts) {
 	c.Duplicates += o.Duplicates
 	c.Checks += o.Checks
 	c.Large += o.Large
-	c.Shares += o.Shares
 	c.Freed += o.Freed
 	c.Broken += o.Broken
 	c.Foreign += o.Foreign
@@ -141,7 +139,6 @@ func (h *history) use(s setup) {
 func (h *history) newDisk(mem *vfs.Mem) *disk {
 	mem.SetCopyOnWrite(h.copyOnWrite())
 	d := newDisk(mem, h.rng, h.clock)
-	d.Shares = &h.count.Shares
 	return d
 }
 

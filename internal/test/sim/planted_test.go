@@ -36,7 +36,6 @@ var plantedSetups = map[plant.Bug]func(s *setup) bool{
 	plant.ShareUnsynced:       (*setup).sharing,
 	plant.ShareNameUnsynced:   (*setup).sharing,
 	plant.ShareFailureIgnored: (*setup).sharing,
-	plant.SharePadsLarge:      (*setup).sharing,
 	plant.FlightsProven:       (*setup).overlapping,
 	plant.FlightUnsynced:      (*setup).overlapping,
 	plant.FlightRoomIgnored:   (*setup).overlapping,

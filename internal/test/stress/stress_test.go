@@ -19,6 +19,7 @@ import (
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/internal/wal/journal"
 )
 
 var (
@@ -37,7 +38,7 @@ func init() {
 }
 
 func TestStress(t *testing.T) {
-	defer vfs.ForceDirectBytes(0)
+	defer journal.ForceShareBytes(0)
 	defer overlap.Force(false)
 	t.Run("memory", func(t *testing.T) { stress(t, vfs.NewMem(), "data", *duration) })
 	t.Run("disk", func(t *testing.T) { stress(t, vfs.Machine(), t.TempDir(), *duration) })
@@ -48,7 +49,7 @@ func TestFallbacks(t *testing.T) {
 	if *fallbackTime == 0 {
 		t.Skip("set -stress.fallbacks, or run make stress-fallbacks")
 	}
-	defer vfs.ForceDirectBytes(0)
+	defer journal.ForceShareBytes(0)
 	defer overlap.Force(false)
 	defer vfs.ForceMissing()
 	without := func(name string, features ...vfs.Feature) {
@@ -87,7 +88,6 @@ type run struct {
 	failing atomic.Pointer[string] // path prefix of the log whose next write fails
 	closing atomic.Bool
 	slow    atomic.Int64 // maximum duration of a sync, in ns
-	shares  atomic.Int64 // of journal runs, written directly
 	pauses  int
 	failed  chan error // has the first error
 
@@ -117,10 +117,6 @@ func newRun(fs vfs.FS, dir string) *run {
 // hook delays syncs of the journal, like a device, and makes one write to a chosen log fail.
 func (r *run) hook(op faultfs.Op) error {
 	switch op.Kind {
-	case faultfs.Open:
-		if vfs.IsDirect(op.Flag) && strings.HasSuffix(op.Name, ".log") {
-			r.shares.Add(1)
-		}
 	case faultfs.Sync:
 		if slow := r.slow.Load(); slow > 0 && strings.HasSuffix(op.Name, "oncelog.journal") {
 			time.Sleep(time.Duration(slow))
@@ -175,7 +171,7 @@ func (r *run) until(d time.Duration) error {
 }
 
 func (r *run) summary() string {
-	return fmt.Sprintf("%d pauses, %d direct writes, done: %v", r.pauses, r.shares.Load(), r.done)
+	return fmt.Sprintf("%d pauses, done: %v", r.pauses, r.done)
 }
 
 // open opens the store with small limits, so that operations have to wait for space.
@@ -188,11 +184,14 @@ func (r *run) open(maintenance time.Duration) *oncelog.Store {
 		CheckpointInterval: maintenance, RetentionInterval: 50 * maintenance, CheckpointBytes: 1 << 20,
 		Compaction: oncelog.CompactionOptions{Interval: 500 * maintenance, MapBytes: 1 << 10},
 	}
+	if rand.IntN(4) == 0 { // Large batches go through the write buffer only if it is large too.
+		o.MemoryBytes, o.JournalBytes = 16<<20, 16<<20
+	}
 	overlap.Force(rig.Overlaps(rand.Uint64()))
 	if share := rig.ShareBytes(rand.Uint64()); r.mem != nil {
 		r.mem.SetDirect(share)
 	} else {
-		vfs.ForceDirectBytes(share)
+		journal.ForceShareBytes(share)
 	}
 	store, err := oncelog.Open(r.dir, o)
 	if err != nil {

@@ -24,7 +24,6 @@ type Counts struct {
 	Steps, WithoutLog                                  int64 // of the clock; openings without the transaction log
 	LevelChanges, ReadOnly, Torn                       int64 // of topics and the store; openings; commits of which a part is left
 	Removed                                            int64 // records, by the cleaner
-	Shares                                             int64 // of journal runs, written directly
 	TwoPhase                                           TwoPhaseCounts
 }
 
@@ -46,7 +45,6 @@ func (c *Counts) add(d Counts) {
 	c.ReadOnly += d.ReadOnly
 	c.Torn += d.Torn
 	c.Removed += d.Removed
-	c.Shares += d.Shares
 	c.TwoPhase.add(d.TwoPhase)
 }
 
@@ -180,7 +178,6 @@ func (h *history) newDisk(mem *vfs.Mem) {
 	ctx, cancel := context.WithCancel(context.Background())
 	h.ctx, h.disk = ctx, rig.NewDisk(mem, h.rng, h.options.Now)
 	h.disk.Died = func(faultfs.Op) { cancel() }
-	h.disk.Shares = &h.count.Shares
 }
 
 // crashSoon makes the process die within n operations, or at the first sync after that.

@@ -32,13 +32,8 @@ type Buffer struct {
 	current *Chunk // of chunks, the one that takes more; appender only
 	recent  int    // bytes put since the buffer was last idle; appender only
 
-	failed error     // of the first write that failed; guarded by writeMu
-	direct byteRange // the last bytes that WriteDirect made durable; guarded by writeMu
-
-	// straightMu keeps the writes of WriteAt and WriteDirect apart. A page that becomes dirty during a
-	// direct write keeps old bytes, and fails the next sync. It is locked after writeMu.
-	straightMu  sync.Mutex
-	straightEnd int64 // no call of WriteAt or WriteVAt has written beyond it; guarded by straightMu
+	failed    error // of the first write that failed; guarded by writeMu
+	syncedEnd int64 // WriteOnce has made the bytes below it durable; guarded by writeMu
 
 	evicted atomic.Pointer[evicted] // set before the chunks leave the list; nil: nothing was
 }

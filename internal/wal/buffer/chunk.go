@@ -50,7 +50,6 @@ type Chunk struct {
 	filled  atomic.Int64 // bytes that readers may see; mem[:filled] does not change any more
 	written atomic.Int64 // bytes from the front that are in the file
 	closed  atomic.Bool  // nothing more is put
-	direct  atomic.Bool  // some of the written bytes are not in the page cache
 	refs    atomic.Int64 // 0: released for good
 }
 

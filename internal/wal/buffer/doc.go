@@ -10,7 +10,7 @@
 //   - A ReadAt that begins after a Put returned reads what was put, from memory or from the
 //     file, whatever is written back or released meanwhile.
 //   - After a WriteBack without error, everything below its limit is in the file.
-//   - WriteDirect may write bytes earlier, but it releases no memory, whether or not it fails.
+//   - WriteOnce may write bytes earlier, but it releases no memory, whether or not it fails.
 //   - After the end of the process at any instruction, ReadSlots returns for each slot the
 //     batches that were published and not yet written back completely, and perhaps the one
 //     that was being put.

@@ -10,24 +10,10 @@ func (b *Buffer) Name() string { return b.file.Name() }
 
 // WriteAt writes directly into the file. No chunk may have these bytes: the appender calls
 // Skip first.
-func (b *Buffer) WriteAt(p []byte, pos int64) (int, error) {
-	b.straightMu.Lock()
-	defer b.straightMu.Unlock()
-	b.straightEnd = max(b.straightEnd, pos+int64(len(p)))
-	return b.file.WriteAt(p, pos)
-}
+func (b *Buffer) WriteAt(p []byte, pos int64) (int, error) { return b.file.WriteAt(p, pos) }
 
 // WriteVAt is WriteAt for several buffers.
-func (b *Buffer) WriteVAt(bufs [][]byte, pos int64) (int, error) {
-	end := pos
-	for _, p := range bufs {
-		end += int64(len(p))
-	}
-	b.straightMu.Lock()
-	defer b.straightMu.Unlock()
-	b.straightEnd = max(b.straightEnd, end)
-	return b.file.WriteVAt(bufs, pos)
-}
+func (b *Buffer) WriteVAt(bufs [][]byte, pos int64) (int, error) { return b.file.WriteVAt(bufs, pos) }
 
 // Size implements vfs.File, for the file.
 func (b *Buffer) Size() (int64, error) { return b.file.Size() }

@@ -23,6 +23,7 @@ type testBed struct {
 	model  []byte // content of the segment
 	ends   []int64
 	copies []kept // those that are still valid
+	synced int64  // the bytes below it must not be written again
 }
 
 // kept is the copy that Put returned for a batch.
@@ -84,7 +85,7 @@ func (b *testBed) readAt() {
 
 func (b *testBed) writeBack() {
 	below := b.ends[b.r.IntN(len(b.ends))]
-	before := b.buffer.Unwritten(below)
+	before := b.buffer.Unwritten(below) - b.buffer.Unwritten(min(below, b.synced))
 	b.copies = slices.DeleteFunc(b.copies, func(k kept) bool { return k.pos < below })
 	n, err := b.buffer.WriteBack(below)
 	must(b.t, err)
@@ -97,11 +98,23 @@ func (b *testBed) writeBack() {
 	}
 }
 
+// writeOnce checks that the file has the bytes afterwards, and that the copies stay valid.
+func (b *testBed) writeOnce() {
+	below := b.ends[b.r.IntN(len(b.ends))]
+	must(b.t, b.buffer.WriteOnce(below))
+	b.synced = max(b.synced, below)
+	got := make([]byte, below)
+	if n, err := b.file.ReadAt(got, 0); n < len(got) || !bytes.Equal(got, b.model[:below]) {
+		b.t.Fatalf("the file has other bytes below %d: %v", below, err)
+	}
+	b.checkCopies()
+}
+
 func (b *testBed) cut() {
 	i := b.r.IntN(len(b.ends))
 	pos := b.ends[i]
 	b.buffer.Cut(pos)
-	b.copies = nil
+	b.copies, b.synced = nil, min(b.synced, pos)
 	size, err := b.buffer.Size()
 	must(b.t, err)
 	must(b.t, b.buffer.Truncate(min(size, pos)))
@@ -126,6 +139,8 @@ func (b *testBed) step() {
 		b.append()
 	case n < 70:
 		b.readAt()
+	case n < 75:
+		b.writeOnce()
 	case n < 85:
 		b.writeBack()
 	case n < 90:

@@ -1,35 +1,51 @@
 package journal
 
 import (
+	"cmp"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // RangeSyncer is a Member that can make its queued bytes durable in their segment, so that the
 // journal needs only references to them.
 type RangeSyncer interface {
-	// SyncRange makes the published bytes [from, to) of a segment durable, together with the name
+	// SyncRange makes the published bytes of a segment below position to durable, together with the name
 	// of the segment, and reports whether it did. After false the journal takes the bytes itself.
 	// In either case they must stay in memory, as Publish requires.
 	//
 	// The flusher calls it with flushMu held, for several members at once. It may wait for the
 	// disk, but not for a lock whose holder may wait for the journal.
-	SyncRange(segment, from, to int64) bool
+	SyncRange(segment, to int64) bool
 }
 
 const (
+	// shareBytesDefault is the size from which a sync of the segment costs less than a second copy of the bytes.
+	shareBytesDefault = 256 << 10
 	// shareWritersMax is the number of shares that are written at the same time.
 	shareWritersMax = 16
 	// shareBatchesMax is the number of batches that a share may have for each shares.bytesMin of its
 	// bytes. Each batch needs a reference, so for tiny ones the journal would save little.
-	shareBatchesMax = 128
+	shareBatchesMax = 64
 	// shareJoinDivisor divides shares.bytesMin for a share that joins a large one. The run waits for a
 	// round of syncs anyway, so one more in parallel costs little.
 	shareJoinDivisor = 4
 )
+
+// shareBytesForced replaces shareBytesDefault if it is not 0.
+var shareBytesForced atomic.Int64
+
+// ForceShareBytes sets the size of a large share for the journals that the process starts from now on. 0 restores
+// the default. It is for tests.
+func ForceShareBytes(n int64) { shareBytesForced.Store(n) }
+
+// shareBytes returns the size from which a share is written once on a file system.
+func shareBytes(fsys vfs.FS) int64 {
+	return cmp.Or(vfs.SimulatedDirectBytes(fsys), shareBytesForced.Load(), shareBytesDefault)
+}
 
 // share is a contiguous range of one segment that the pending entries have as bytes.
 type share struct {
@@ -42,7 +58,7 @@ type share struct {
 // shares writes the large shares of the pending entries once, into their segments, instead of into
 // the journal first. flushMu guards it.
 type shares struct {
-	bytesMin int64 // of a large share; 0: all bytes go into the journal
+	bytesMin int64 // of a large share
 	serial   bool  // no goroutine is started
 
 	list  []share
@@ -93,7 +109,7 @@ func (s *shares) findLarge(pending []entry) bool {
 	for i := 0; i < len(pending) && total < s.bytesMin; i++ {
 		total += pending[i].frame.dataBytes()
 	}
-	if s.bytesMin == 0 || total < s.bytesMin {
+	if total < s.bytesMin {
 		return false
 	}
 	s.group(pending)
@@ -157,7 +173,7 @@ func (s *shares) writeLarge() {
 	work := func() {
 		for i := next.Add(1) - 1; i < int64(len(s.large)); i = next.Add(1) - 1 {
 			sh := s.large[i]
-			sh.written = sh.writer.SyncRange(sh.segment, sh.from, sh.to)
+			sh.written = sh.writer.SyncRange(sh.segment, sh.to)
 		}
 	}
 	var others sync.WaitGroup

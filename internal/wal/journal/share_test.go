@@ -16,7 +16,7 @@ type sharingLog struct {
 	write func() bool
 }
 
-func (l *sharingLog) SyncRange(_, _, _ int64) bool { return l.write() }
+func (l *sharingLog) SyncRange(_, _ int64) bool { return l.write() }
 
 // TestShares_WrittenInParallel lets each write wait for all others. One of them declines. The run
 // must have the batches in the order of publishing, with one reference for each written batch.
