@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
-	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // TestAbandon_WaitsForLargeWrite holds back the write of a large append, which runs without the
@@ -29,7 +28,7 @@ func TestAbandon_WaitsForLargeWrite(t *testing.T) {
 	}})
 	appended := make(chan error)
 	go func() {
-		_, err := b.l.Append(t.Context(), valueOf(wal.LargeBytes), AppendOptions{})
+		_, err := b.l.Append(t.Context(), valueOf(unbufferedBytes), AppendOptions{})
 		appended <- err
 	}()
 	<-entered

@@ -45,6 +45,9 @@ func newHangingBed(t *testing.T, c Config) (*bed, *faultfs.FS) {
 	return b, fsys
 }
 
+// unbufferedBytes is the size of a value that a journal of 8 MiB does not take, so that its append syncs it in the segment.
+const unbufferedBytes = 1023 << 10
+
 func valueOf(size int) batch.Batch { return plain(1, strings.Repeat("x", size)) }
 
 func TestAppend_ContinuesWhileAnotherAllocates(t *testing.T) {

@@ -167,6 +167,17 @@ func TestShare_LargeBatchesShareOneSync(t *testing.T) {
 	}
 }
 
+// TestShare_LargeBatchNeverWaitsForMemory queues more large batches than the write buffer holds.
+func TestShare_LargeBatchNeverWaitsForMemory(t *testing.T) {
+	b := newShareBed(t, 16<<20)
+	b.queue(20, 1_000_000)
+	if waits := b.l.Metrics().MemoryWaits; waits > 0 {
+		t.Errorf("%d appends waited for memory", waits)
+	}
+	b.flush()
+	b.checkPowerLoss()
+}
+
 // TestShare_AroundUnbufferedBatch writes shares on both sides of a batch that went straight to the segment.
 func TestShare_AroundUnbufferedBatch(t *testing.T) {
 	b := newShareBed(t, 8<<20)

@@ -10,6 +10,12 @@ import (
 // DirectAlign divides the address, the position and the length of every direct write.
 const DirectAlign = 4 << 10
 
+// OverwritesInPlace reports whether the file system of dir is known to need no space for a write into stored blocks.
+func OverwritesInPlace(fsys FS, dir string) bool {
+	p, err := fsys.Place(dir)
+	return err == nil && !p.Copies && (p.Name == "ext4" || p.Name == "xfs" || p.Name == "memory")
+}
+
 // hasDirect reports whether the file system of dir is known to overwrite blocks in place, and to keep
 // its cache coherent with direct writes.
 func hasDirect(fsys FS, dir string) bool {

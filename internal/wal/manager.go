@@ -170,7 +170,7 @@ func (m *Manager) Writer(fsync bool) *Writer {
 func (m *Manager) bufferedBytesMax() int {
 	const largeChunksMin = 16 // With fewer, a few large batches would make all other appends wait for memory.
 	size := min(int(m.journal.BatchMax()), m.pool.ChunkMax())
-	if !m.journal.HasFile() || m.o.MemoryBytes < largeChunksMin*buffer.ChunkBytesMax {
+	if !m.journal.WritesOnce() || m.o.MemoryBytes < largeChunksMin*buffer.ChunkBytesMax {
 		return min(size, LargeBytes)
 	}
 	return size

@@ -15,8 +15,8 @@ const (
 	TargetSynced                // written into the segment file and synced before it is published
 )
 
-// LargeBytes is the size above which an append at level fsync goes directly to the segment file in a
-// cluster, or if the write buffer is small. The journal then only refers to it.
+// LargeBytes is the size above which an append at level fsync never waits for the write buffer. If that cannot
+// take it, it goes directly to the segment file, and the journal only refers to it.
 const LargeBytes = 256 << 10
 
 // Writer takes the appends of one log at one level of durability. It decides where each is
@@ -66,6 +66,8 @@ func (w *Writer) Reserve(b *Buffer, pos, offset int64, size int) (at Target, noM
 		return TargetBuffer, false
 	case w.journal == nil:
 		return TargetSegment, true
+	case size > LargeBytes: // Smaller appends could overtake it for ever.
+		return TargetSynced, false
 	}
 	return TargetBuffer, true
 }

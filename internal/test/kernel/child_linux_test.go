@@ -41,7 +41,7 @@ const (
 func (s setup) value(number int) []byte {
 	size := 6000 + number%7*1000
 	if s.Large && number%8 == 7 {
-		size = [...]int{1023 << 10, 600 << 10, 300 << 10}[number/8%3] // Each size takes another way to the disk.
+		size = [...]int{300 << 10, 1023 << 10}[number/8%2] // Only the first size goes through the write buffer.
 	}
 	return bytes.Repeat(fmt.Appendf(nil, "%9d ", number), size/10)
 }

@@ -39,7 +39,7 @@ type tally struct {
 	bytes      int64 // of the batches that survived
 }
 
-// Batches above largeBytes are large for any journal, and those up to smallBytes fit in
+// Batches above largeBytes are normally written once, and those up to smallBytes fit in
 // any.
 const (
 	largeBytes = 256 << 10

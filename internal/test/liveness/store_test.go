@@ -43,6 +43,9 @@ func newStore(h *history) *store {
 		o.JournalBytes = 1 << 20 // with a smaller one, these batches would bypass the memory
 	case 2: // some batches bypass the write buffer
 		s.load, o.SegmentBytes, s.writers = load{3, 400 << 10}, 1<<20, 4
+		if oneIn(rng, 16) { // they bypass it only when they have filled it
+			o.MemoryBytes, o.JournalBytes, s.writers, s.topic.Partitions = 16<<20, 4<<20, 24, 24
+		}
 	case 3: // a crowd is woken in steps
 		s.load, o.SegmentBytes, s.writers = load{2, 100}, 64<<10, pick(rng, 30, 30, 30, 1000)
 	default:

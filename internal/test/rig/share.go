@@ -8,7 +8,7 @@ import (
 // shareBytes is the value of the flag of ShareFlag.
 var shareBytes int64
 
-// ShareFlag declares the flag that forces the direct writes of shares on or off in a test program.
+// ShareFlag declares the flag that sets the size from which shares are written once in a test program.
 func ShareFlag(flags *flag.FlagSet) {
 	flags.Int64Var(&shareBytes, "share.bytes", 0,
 		"write a partition's share of a journal run directly from so many bytes on; -1: no tiny size; 0: chosen by the seed")

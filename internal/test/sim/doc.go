@@ -13,8 +13,8 @@
 // is replicated logs alone, which a Store does not support yet. A smaller test runs the whole
 // Store with its goroutines, which no seed can reproduce.
 //
-// In two of five histories the file system has direct I/O, and even a tiny share of a journal run is
-// written directly into its segment. The flag -share.bytes=1 does that in all histories. In two
+// In two of five histories even a tiny share of a journal run is written once, into its segment, and
+// the file system has direct I/O. The flag -share.bytes=1 does that in all histories. In two
 // of seven, several runs are written before the first of them is synced, and -overlap does that in all.
 //
 // A history consists of lives. A life opens the store, checks everything, works, and ends:

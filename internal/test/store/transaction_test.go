@@ -45,13 +45,13 @@ func ended() context.Context {
 // reopened.
 func latched(t *testing.T) (s *oncelog.Store, latch func()) {
 	fsys := faultfs.New(oncelog.NewMemFS(), faultfs.Plan{})
-	s = newStore(t, 2, oncelog.Options{FS: fsys})
+	s = newStore(t, 2, oncelog.Options{FS: fsys, MemoryBytes: 8 << 20})
 	return s, func() {
 		t.Helper()
 		fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{
 			Kinds: []faultfs.Kind{faultfs.Write}, Match: func(op faultfs.Op) bool { return strings.Contains(op.Name, "t-0") },
 		}}})
-		large := recordsOf(batch.Plain, strings.Repeat("x", 400<<10)) // written at once
+		large := recordsOf(batch.Plain, strings.Repeat("x", 400<<10)) // too large for this write buffer
 		if _, err := s.Append(t.Context(), partition(0), large, oncelog.AppendOptions{}); !errors.Is(err, oncelog.ErrLatched) {
 			t.Fatalf("got %v", err)
 		}

@@ -120,7 +120,7 @@ func Start(o Options) (*Journal, error) {
 		j.flushOne()
 	}
 	if j.HasFile() {
-		j.shares = shares{bytesMin: shareBytes(o.FS), serial: o.Manual}
+		j.shares = shares{bytesMin: shareBytes(o.FS, o.Dir), serial: o.Manual}
 	}
 	j.flights.gate.Always = vfs.SimulatesSlowDisk(o.FS)
 	j.enter(int(h.first))

@@ -42,10 +42,17 @@ var shareBytesForced atomic.Int64
 // the default. It is for tests.
 func ForceShareBytes(n int64) { shareBytesForced.Store(n) }
 
-// shareBytes returns the size from which a share is written once on a file system.
-func shareBytes(fsys vfs.FS) int64 {
+// shareBytes returns the size from which a share is written once in a directory, or 0 for never. Recovery writes
+// such bytes again. On a file system that copies on write, that would need more space than is reserved for it.
+func shareBytes(fsys vfs.FS, dir string) int64 {
+	if !vfs.OverwritesInPlace(fsys, dir) {
+		return 0
+	}
 	return cmp.Or(vfs.SimulatedDirectBytes(fsys), shareBytesForced.Load(), shareBytesDefault)
 }
+
+// WritesOnce reports whether the journal leaves large shares to their segments.
+func (j *Journal) WritesOnce() bool { return j.shares.bytesMin > 0 }
 
 // share is a contiguous range of one segment that the pending entries have as bytes.
 type share struct {
@@ -58,7 +65,7 @@ type share struct {
 // shares writes the large shares of the pending entries once, into their segments, instead of into
 // the journal first. flushMu guards it.
 type shares struct {
-	bytesMin int64 // of a large share
+	bytesMin int64 // of a large share; 0: all bytes go into the journal. It never changes.
 	serial   bool  // no goroutine is started
 
 	list  []share
@@ -109,7 +116,7 @@ func (s *shares) findLarge(pending []entry) bool {
 	for i := 0; i < len(pending) && total < s.bytesMin; i++ {
 		total += pending[i].frame.dataBytes()
 	}
-	if total < s.bytesMin {
+	if s.bytesMin == 0 || total < s.bytesMin {
 		return false
 	}
 	s.group(pending)

@@ -106,3 +106,19 @@ func TestShares_JoinLargeOne(t *testing.T) {
 		}
 	}
 }
+
+// copyingFS is a file system that copies on write.
+type copyingFS struct{ vfs.FS }
+
+func (copyingFS) Place(string) (vfs.Place, error) { return vfs.Place{Name: "btrfs", Copies: true}, nil }
+
+func TestShares_NotOnCopyingFileSystem(t *testing.T) {
+	for fsys, want := range map[vfs.FS]bool{vfs.NewMem(): true, copyingFS{vfs.NewMem()}: false} {
+		j, err := Start(Options{FS: fsys, Dir: ".", Bytes: 1 << 20, Manual: true})
+		must(t, err)
+		if got := j.WritesOnce(); got != want {
+			t.Errorf("%T: shares are written once: %t, want %t", fsys, got, want)
+		}
+		must(t, j.Close())
+	}
+}
