@@ -76,12 +76,13 @@ func TestFailedSync_RestartThenBlackout(t *testing.T) {
 							w.fail("node %d has not synced %s", victim.number, part)
 						}
 						w.boot(victim.machine)
-						w.sleep(time.Minute) // the store applies the entries again, and makes a checkpoint
-						stored, err := vfs.ReadFile(victim.files.CrashClone(vfs.CrashOptions{}), lost.name, 1<<30)
-						from := 0
-						if name == "Raft log" { // its first block gets a seal later
-							from = 4096
+						// The store needs time to apply the entries again, and to make a checkpoint.
+						from, pause := 0, time.Minute
+						if name == "Raft log" { // Its first block may get a seal, and the first erasure deletes the file.
+							from, pause = blockBytes, 5*time.Second
 						}
+						w.sleep(pause)
+						stored, err := vfs.ReadFile(victim.files.CrashClone(vfs.CrashOptions{}), lost.name, 1<<30)
 						if w.must(err); len(stored) < len(lost.cached) || !bytes.Equal(stored[from:len(lost.cached)], lost.cached[from:]) {
 							w.fail("after its restart, node %d has %s in the page cache only", victim.number, lost.name)
 						}

@@ -1,7 +1,6 @@
 package clustersim
 
 import (
-	"bytes"
 	"errors"
 	"os"
 	"path"
@@ -11,7 +10,6 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/replica"
 	"github.com/oncelog/oncelog/internal/test/rig"
-	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 const blockBytes = 4096
@@ -19,16 +17,8 @@ const blockBytes = 4096
 // zeroLogEnd replaces the last blocks that were written to the Raft log by zeros, as a disk does that
 // loses writes which it has acknowledged. It keeps the header of the file.
 func (w *world) zeroLogEnd(m *machine, blocks int64) {
-	var newest string
-	var content []byte
-	for _, name := range w.list(m, replica.LogDir) {
-		b, err := vfs.ReadFile(m.files, name, 1<<30)
-		// The sequence number of a file follows the magic and the salt.
-		if w.must(err); len(b) >= blockBytes && (newest == "" || bytes.Compare(b[12:20], content[12:20]) > 0) {
-			newest, content = name, b
-		}
-	}
-	end := (int64(len(bytes.TrimRight(content, "\x00"))) + blockBytes - 1) / blockBytes
+	newest, used := newestLogFile(w, m)
+	end := (used + blockBytes - 1) / blockBytes
 	from := max(end-blocks, 1)
 	if from >= end {
 		return
