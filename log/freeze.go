@@ -14,14 +14,14 @@ type appendLock struct {
 	sync.Mutex
 	// Guarded by the mutex.
 	busy    bool // appends wait, because the log is frozen or writing is set
-	writing bool // an append is being written with the mutex released
+	writing bool // an append or a roll is doing I/O with the mutex released
 	ended   bool // the log is closed: appends wait no more, and get that error
 
 	thawed wait.Signal // appends are no longer kept out
 	frozen atomic.Bool // by freeze; written with the mutex held
 
-	// write is held while an append writes to its segment with the mutex released. It is locked with
-	// the mutex held, and no lock of the log is taken under it.
+	// write is held while that I/O changes a file. It is locked with the mutex held, and no lock of the log
+	// is taken under it.
 	write sync.Mutex
 }
 
@@ -67,6 +67,14 @@ func (l *Log) thaw() {
 	l.appendMu.frozen.Store(false)
 	l.thawLocked()
 	l.appendMu.Unlock()
+}
+
+// beginWritingLocked keeps other appends out until endWritingLocked, so that the caller can release the mutex for I/O.
+func (l *Log) beginWritingLocked() { l.appendMu.busy, l.appendMu.writing = true, true }
+
+func (l *Log) endWritingLocked() {
+	l.appendMu.writing = false
+	l.thawLocked()
 }
 
 func (l *Log) thawLocked() {

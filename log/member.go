@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
@@ -131,6 +132,13 @@ func (l *Log) roomForRunLocked(h batch.Header, run *replicaRun, now int64) error
 
 // AwaitAppends returns once the appends that have passed the check of the role are published.
 func (h held) AwaitAppends() {
-	h.log.appendMu.Lock()
-	defer h.log.appendMu.Unlock()
+	a := &h.log.appendMu
+	_ = wait.Until(context.Background(), func() error { // Only the context could fail it.
+		a.Lock()
+		defer a.Unlock()
+		if a.writing {
+			return wait.ErrBlocked
+		}
+		return nil
+	}, &a.thawed)
 }

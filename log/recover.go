@@ -204,9 +204,11 @@ func (p *loader) reopenWalked() error {
 	l.view.Store(&view{segments})
 	l.rollAfter = l.o.Now().UnixMilli()
 	if l.active == nil {
-		if err := l.activateLocked(l.front.LogEnd(), l.rollAfter, 0); err != nil {
+		s, err := l.createSegment(l.front.LogEnd(), false, 0)
+		if err != nil {
 			return err
 		}
+		l.activateLocked(s, l.rollAfter)
 	}
 	if _, undecided := l.table.FirstUndecided(); !undecided {
 		return nil

@@ -61,15 +61,17 @@ func (l *Log) sealable() bool {
 // segment is sealed later, without the append lock. Only its producer snapshot is begun here,
 // because that must have the state at exactly this offset. On a full disk nothing changes and
 // the error is ErrNoSpace. After any other error appends are disabled: a file of the new
-// segment may exist, and appends to the old one would overlap it.
+// segment may exist, and appends to the old one would overlap it. The append lock is released
+// while the file is created.
 func (l *Log) rollLocked(base, now, room int64) error {
 	last := l.active
-	err := l.activateLocked(base, now, room)
-	if isShortage(err) {
+	next, err := l.createNextLocked(base, room)
+	if isShortage(err) || errors.Is(err, ErrClosed) {
 		l.unsyncedNames.Add(1) // a file may have been created and removed
 		return err
 	}
 	if err == nil {
+		l.activateLocked(next, now)
 		last.Buffer().Skip()
 		err = last.EndTimes()
 	}
@@ -87,14 +89,36 @@ func (l *Log) rollLocked(base, now, room int64) error {
 	return nil
 }
 
-// activateLocked creates the segment at base and adds it to the list.
-func (l *Log) activateLocked(base, now, room int64) error {
-	c := l.config.Load()
-	s, err := segment.Create(l.env, base, c.SegmentBytes, c.IndexIntervalBytes, l.prepared, room)
-	l.prepared = false
-	if err != nil {
-		return err
+// createNextLocked creates the segment at base. Even a prepared file must get its name now, which can take long
+// on a busy file system. It therefore releases appendMu meanwhile, and keeps other appends out.
+func (l *Log) createNextLocked(base, room int64) (*segment.Segment, error) {
+	l.beginWritingLocked()
+	defer l.endWritingLocked()
+	prepared := l.prepared // It stays set meanwhile, so that prepare leaves the file alone.
+	l.appendMu.write.Lock()
+	l.appendMu.Unlock()
+	s, err := l.createSegment(base, prepared, room)
+	l.appendMu.write.Unlock()
+	l.appendMu.Lock()
+	if prepared {
+		l.prepared = false
 	}
+	switch {
+	case !l.life.is(stageClosed):
+		return s, err
+	case err != nil:
+		return nil, ErrClosed
+	}
+	return nil, errors.Join(ErrClosed, s.Retire())
+}
+
+func (l *Log) createSegment(base int64, prepared bool, room int64) (*segment.Segment, error) {
+	c := l.config.Load()
+	return segment.Create(l.env, base, c.SegmentBytes, c.IndexIntervalBytes, prepared, room)
+}
+
+// activateLocked makes a new segment the active one.
+func (l *Log) activateLocked(s *segment.Segment, now int64) {
 	l.active, l.rollAfter, l.opening.asLeft = s, now, false
 	l.unsyncedNames.Add(1)
 	var segments []*segment.Segment
@@ -103,7 +127,6 @@ func (l *Log) activateLocked(base, now, room int64) error {
 	}
 	// Readers of earlier lists do not look behind their end, so the array is shared.
 	l.view.Store(&view{append(segments, s)})
-	return nil
 }
 
 // Roll starts a new segment, unless the active one is empty. The old one is sealed in the
@@ -164,12 +187,12 @@ func (l *Log) prepare() error {
 // The caller must hold maintainMu.
 func (l *Log) releasePrepared() error {
 	l.appendMu.Lock()
-	prepared := l.prepared
-	l.prepared = false // no roll uses the file from here on
-	l.appendMu.Unlock()
-	if !prepared {
+	if !l.prepared || l.appendMu.writing { // A roll may be taking the file.
+		l.appendMu.Unlock()
 		return nil
 	}
+	l.prepared = false // no roll uses the file from here on
+	l.appendMu.Unlock()
 	return segment.RemovePrepared(l.env)
 }
 

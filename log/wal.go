@@ -165,11 +165,8 @@ func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 // other appends out. Whatever can lack a descriptor comes before the write; see syncLargeBatch.
 func (l *Log) writeSynced(bufs [][]byte) error {
 	s := l.active
-	l.appendMu.busy, l.appendMu.writing = true, true
-	defer func() {
-		l.appendMu.writing = false
-		l.thawLocked()
-	}()
+	l.beginWritingLocked()
+	defer l.endWritingLocked()
 	if l.unsyncedNames.Load() > 0 {
 		l.appendMu.Unlock()
 		err := l.flushNames()
