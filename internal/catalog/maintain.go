@@ -20,14 +20,12 @@ const (
 // maintenance is the loop that does the periodic work. Only its goroutine uses the fields.
 type maintenance struct {
 	c      *Catalog
-	seen   map[topic.Partition]seen
 	expiry time.Time // of the last round
 	clock  time.Time
 }
 
 // seen is what the loop last saw of one log.
 type seen struct {
-	log      *log.Log
 	bytes    int64     // appended before its last checkpoint
 	since    time.Time // when the first append after that was noticed; zero: there was none
 	notUntil time.Time // no checkpoint before this time, after a failure
@@ -40,7 +38,6 @@ func (m *maintenance) run() {
 	c := m.c
 	timer := time.NewTimer(tickIdle)
 	defer timer.Stop()
-	m.seen = map[topic.Partition]seen{}
 	m.expiry, m.clock = time.Now(), time.Now()
 	c.loop.Go(m.keepRetained)
 	c.loop.Go(func() { c.space.queue.Serve(c.background) })
@@ -87,14 +84,9 @@ func (m *maintenance) tick(now time.Time) {
 // since the last ones.
 func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 	c := m.c
-	list := c.serving()
-	next := make(map[topic.Partition]seen, len(m.seen))
 	var due []*partition
-	for _, p := range list {
-		s := m.seen[p.Partition]
-		if s.log != p.log {
-			s = seen{log: p.log}
-		}
+	for _, p := range c.serving() {
+		s := &p.seen
 		appended := p.log.AppendedBytes()
 		switch {
 		case appended == s.bytes:
@@ -108,20 +100,16 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 			due = append(due, p)
 			s.bytes, s.since = appended, time.Time{}
 		}
-		if s.bytes > 0 || waiting {
-			next[p.Partition] = s
-		}
 	}
-	m.seen = next
 	if len(due) == 0 {
 		return busy
 	}
 	failed := c.checkpointSome(c.background, due)
-	for tp, err := range failed {
-		s := next[tp]
-		s.bytes, s.notUntil = -1, now.Add(c.o.CheckpointInterval)
-		next[tp] = s
-		c.failed(tp, "checkpoint", err)
+	for _, p := range due {
+		if err := failed[p.Partition]; err != nil {
+			p.seen.bytes, p.seen.notUntil = -1, now.Add(c.o.CheckpointInterval)
+			c.failed(p.Partition, "checkpoint", err)
+		}
 	}
 	return busy
 }

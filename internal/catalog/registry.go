@@ -41,6 +41,7 @@ type partition struct {
 	around  *log.Log // for reading what is not damaged; nil if nothing is damaged or nothing can be read
 	visible int64    // the high watermark of the log that Reopen has closed
 	missing bool     // the directory is gone, and no file has anything of the partition
+	seen    seen     // only the maintenance loop uses it
 }
 
 // abandon closes the log of a partition without writing anything.
