@@ -243,17 +243,20 @@ func TestConn_SlowRequestAfterLargeOne(t *testing.T) {
 // TestConn_LargeRequestsShareABuffer: a busy producer causes no allocation by the size of its
 // requests.
 func TestConn_LargeRequestsShareABuffer(t *testing.T) {
-	const size, requests = 6 << 20, 20
+	const size, requests = 6 << 20, 80
 	w, request := dial(t, start(t, "", broker.Options{})), largeRequest(size)
 	var before, after runtime.MemStats
-	runtime.ReadMemStats(&before)
+	allocating := 0
 	for range requests {
+		runtime.ReadMemStats(&before)
 		w.send(request)
 		w.response()
+		if runtime.ReadMemStats(&after); after.TotalAlloc-before.TotalAlloc >= size {
+			allocating++
+		}
 	}
-	runtime.ReadMemStats(&after)
-	if grown := after.TotalAlloc - before.TotalAlloc; grown > requests*size/2 {
-		t.Errorf("%d requests of %d MiB allocated %d MiB", requests, size>>20, grown>>20)
+	if allocating > requests/2 { // The race detector makes pools drop a quarter of their buffers at random.
+		t.Errorf("%d of %d requests have allocated their %d MiB", allocating, requests, size>>20)
 	}
 }
 
