@@ -70,6 +70,16 @@ func DeleteTopic(ctx context.Context, c kmsg.Requestor, name string) error {
 // AwaitPartitions waits until all partitions of a topic answer, or ctx ends. Kafka opens them after it
 // has confirmed the topic, and a consumer that comes too early pauses for a second.
 func AwaitPartitions(ctx context.Context, c kmsg.Requestor, name string, partitions int) error {
+	for ; ; time.Sleep(retryPause) {
+		_, err := CountRecords(ctx, c, name, partitions)
+		if !kerr.IsRetriable(err) || ctx.Err() != nil { // Not every node knows a new topic at once.
+			return err
+		}
+	}
+}
+
+// CountRecords returns the sum of the high watermarks of a topic's partitions.
+func CountRecords(ctx context.Context, c kmsg.Requestor, name string, partitions int) (records int64, err error) {
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: name}}
 	for i := range int32(partitions) {
@@ -77,19 +87,16 @@ func AwaitPartitions(ctx context.Context, c kmsg.Requestor, name string, partiti
 		p.Partition, p.Timestamp = i, -1
 		request.Topics[0].Partitions = append(request.Topics[0].Partitions, p)
 	}
-	for ; ; time.Sleep(retryPause) {
-		response, err := request.RequestWith(ctx, c)
-		if err == nil {
-			for _, t := range response.Topics {
-				for _, p := range t.Partitions {
-					err = cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
-				}
-			}
-		}
-		if !kerr.IsRetriable(err) || ctx.Err() != nil { // Not every node knows a new topic at once.
-			return err
+	response, err := request.RequestWith(ctx, c)
+	if err != nil {
+		return 0, err
+	}
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			records, err = records+p.Offset, cmp.Or(err, kerr.ErrorForCode(p.ErrorCode))
 		}
 	}
+	return records, err
 }
 
 // Layout says where the partitions of a topic are.
@@ -132,20 +139,28 @@ func layoutOf(response *kmsg.MetadataResponse) (Layout, error) {
 	return l, kerr.ErrorForCode(topic.ErrorCode)
 }
 
-// EventBatch returns a batch of records like events in JSON, which compress to about a third.
-func EventBatch(codec batch.Codec, records, size int) (batch.Batch, error) {
-	random, now := rand.New(rand.NewPCG(1, 2)), time.Now().UnixMilli()
-	options := batch.Plain
-	options.Codec = codec
-	var builder batch.Builder
-	builder.Reset(nil, options)
-	for range records {
+// Events returns different values like events in JSON, which compress to about a third.
+func Events(records, size int) [][]byte {
+	random, values := rand.New(rand.NewPCG(1, 2)), make([][]byte, records)
+	for i := range values {
 		var value []byte
 		for len(value) < size {
 			value = fmt.Appendf(value, `{"order":%d,"customer":"%08x","state":"paid","currency":"EUR","cents":%d},`,
 				random.IntN(math.MaxInt32), random.Uint32(), random.IntN(100_000))
 		}
-		builder.Add(now, nil, value[:size])
+		values[i] = value[:size]
+	}
+	return values
+}
+
+// EventBatch returns a batch with the values of Events.
+func EventBatch(codec batch.Codec, records, size int) (batch.Batch, error) {
+	options, now := batch.Plain, time.Now().UnixMilli()
+	options.Codec = codec
+	var builder batch.Builder
+	builder.Reset(nil, options)
+	for _, value := range Events(records, size) {
+		builder.Add(now, nil, value)
 	}
 	return builder.Finish()
 }
