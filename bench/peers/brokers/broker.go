@@ -20,19 +20,21 @@ import (
 
 // broker is one of the programs that are compared, with its nodes.
 type broker struct {
-	name      string // for the flags
-	title     string // for the table
-	role      role
-	flushes   bool     // before it acknowledges a record
-	forgets   bool     // keeps its records in memory only
-	writeOnly bool     // serves no consumer
-	only      []string // the workloads in which it takes part; nil: all
-	compiles  bool     // gets faster while it runs
-	command   command
-	nodes     []*node
-	disk      *model.Disk      // nil without a model
-	turns     int              // rounds so far, which number its topics
-	produced  map[string]int64 // bytes in its best round of each work
+	name        string // for the flags
+	title       string // for the table
+	role        role
+	flushes     bool     // before it acknowledges a record
+	forgets     bool     // keeps its records in memory only
+	writeOnly   bool     // serves no consumer
+	only        []string // the workloads in which it takes part; nil: all
+	except      []string // the workloads in which it does not
+	compiles    bool     // gets faster while it runs
+	command     command
+	nodes       []*node
+	certificate *certificate     // nil: it starts without a listener for TLS
+	disk        *model.Disk      // nil without a model
+	turns       int              // rounds so far, which number its topics
+	produced    map[string]int64 // bytes in its best round of each work
 }
 
 // command returns what starts a node.
@@ -47,12 +49,12 @@ const (
 // place gives the broker its nodes, each with its own ports and a directory below dir.
 func (b *broker) place(dir string, nodes int) error {
 	for id := 1; id <= nodes; id++ {
-		ports, err := port.Reserve(3)
+		ports, err := port.Reserve(4)
 		if err != nil {
 			return err
 		}
 		n := &node{id: id, dir: filepath.Join(dir, strconv.Itoa(id)),
-			address: ports[0].String(), peerListener: ports[1].String(), controllerAddress: ports[2].String()}
+			address: ports[0].String(), peerListener: ports[1].String(), controllerAddress: ports[2].String(), tlsAddress: ports[3].String()}
 		n.peerAddress = n.peerListener
 		b.nodes = append(b.nodes, n)
 	}
@@ -78,7 +80,7 @@ func (b *broker) start(ctx context.Context) error {
 			return fmt.Errorf("%s %w", b.title, err)
 		}
 	}
-	if len(b.nodes) > 1 {
+	if len(b.nodes) > 1 && b.name != "bare" { // Bare servers elect nobody.
 		return b.awaitCluster(ctx)
 	}
 	return nil

@@ -28,7 +28,7 @@ func TestRun(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	figures := 40
+	figures := 45
 	if _, err := model.BytesWritten(s.dir); err == nil {
 		figures++
 		if r := got.result(writtenWide, got.brokers[0]); r == nil || r.Samples[0] < 1 {
@@ -37,7 +37,7 @@ func TestRun(t *testing.T) {
 	}
 	for _, r := range got.Results {
 		for _, b := range got.brokers {
-			if b.forgets && (strings.Contains(r.Name, "start") || r.Name == writtenWide) || r.Name == "memory then" || b.name != "os" && strings.Contains(r.Name, " keys, ") {
+			if b.forgets && (strings.Contains(r.Name, "start") || strings.Contains(r.Name, "TLS") || r.Name == writtenWide) || r.Name == "memory then" || b.name != "os" && strings.Contains(r.Name, " keys, ") {
 				continue
 			}
 			if one := got.result(r.Name, b); one == nil || len(one.Samples) != 1 || one.Samples[0] <= 0 {
@@ -54,14 +54,15 @@ func TestRun(t *testing.T) {
 
 // TestRun_Bare checks that the bare servers do the unavoidable work. The consumer checks the offsets of what it gets.
 func TestRun_Bare(t *testing.T) {
-	s := settings{dir: t.TempDir(), source: "../../..", without: []string{"kafka", "kfake", "os"}, only: []string{"lean-wide", "lean-1m", "lean-small"},
+	s := settings{dir: t.TempDir(), source: "../../..", without: []string{"kafka", "kfake", "os"}, only: []string{"lean-wide", "lean-1m", "lean-small", tlsWork, "transactions"},
 		rounds: 1, length: 50 * time.Millisecond, partitions: 1, rate: 1, progress: func(string) {}}
 	got, err := run(t.Context(), &s)
 	if err != nil {
 		t.Fatal(err)
 	}
-	flushing, caching := got.brokers[1], got.brokers[2]
-	for what, b := range map[string]*broker{producedWide: flushing, producedFull: flushing, lateWide: caching, lateFull: caching} {
+	flushing, caching, ring := got.brokers[1], got.brokers[2], got.brokers[3]
+	for what, b := range map[string]*broker{producedWide: flushing, producedFull: flushing, lateWide: caching, lateFull: caching,
+		"consumed by 1 over TLS, MB/s": caching, "transactions/s, clients: 1": ring, "transactions/s, clients: 64": ring} {
 		if r := got.result(what, b); r == nil || r.Samples[0] <= 0 {
 			t.Errorf("%s with %s: %+v", what, b.title, r)
 		}
@@ -73,6 +74,54 @@ func TestRun_Bare(t *testing.T) {
 	}
 	if got.result(producedSmall, flushing) != nil {
 		t.Error("a bare server ran a workload for which it is no reference")
+	}
+}
+
+// runBare runs one short round of a workload on the last bare server of the lineup, and returns its first figure.
+func runBare(t *testing.T, s settings, name string) float64 {
+	t.Helper()
+	s.dir, s.program, s.length, s.progress = t.TempDir(), "unused", time.Millisecond, func(string) {}
+	all, err := s.brokers(t.Context(), s.dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	b := all[len(all)-1]
+	defer func() {
+		if err := b.kill(); err != nil {
+			t.Error(err)
+		}
+	}()
+	if err := b.start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	figures, err := s.turn(t.Context(), b, &works[slices.Index(workNames(works), name)], true, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	return figures[0].value
+}
+
+func TestBareRing_WaitsForTwoFlushes(t *testing.T) {
+	slow := hardware{flush: 50 * time.Millisecond}
+	if got, most := runBare(t, settings{model: slow}, "transactions-1"), 1/(2*slow.flush.Seconds()); got <= 0 || got > most {
+		t.Errorf("got %v transactions/s, want at most %v", got, most)
+	}
+}
+
+func TestBareCluster_WaitsForFollowers(t *testing.T) {
+	slow := hardware{roundTrip: 200 * time.Millisecond}
+	most := partitions * fullRecords * recordBytes / 1e6 / slow.roundTrip.Seconds() // The round has one request.
+	if got := runBare(t, settings{cluster: true, model: slow}, "lean-1m"); got <= 0 || got > most {
+		t.Errorf("got %v MB/s, want at most %v", got, most)
+	}
+}
+
+func TestSelected_JavaOnlyIfNamed(t *testing.T) {
+	for only, want := range map[string]bool{"": false, "lean": false, javaWork: true} {
+		s := settings{rounds: 1, length: 1, partitions: 1, rate: 1, only: report.Split(only)}
+		if got, err := s.selected(); err != nil || slices.Contains(workNames(got), javaWork) != want {
+			t.Errorf("-only %q selects %v: %v", only, workNames(got), err)
+		}
 	}
 }
 
@@ -120,6 +169,7 @@ func TestPairs_AreFair(t *testing.T) {
 		"oncelog fsync compared with default Kafka",
 		"oncelog fsync compared with bare fsync",
 		"oncelog fsync compared with bare cache",
+		"oncelog fsync compared with bare ring",
 		"oncelog os compared with baseline os",
 		"oncelog os compared with tuned Kafka",
 		"oncelog os compared with default Kafka",

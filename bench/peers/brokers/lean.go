@@ -48,10 +48,24 @@ func (m *measurement) leanPlain(ctx context.Context) error {
 	if m.broker.writeOnly {
 		return nil
 	}
-	if err := m.leanConsume(ctx, 1, ends); err != nil {
+	one := []string{m.broker.nodes[0].address}
+	if err := m.leanConsume(ctx, "1", one, ends); err != nil {
 		return err
 	}
-	return m.leanConsume(ctx, 4, ends)
+	return m.leanConsume(ctx, "4", slices.Repeat(one, 4), ends)
+}
+
+// leanTLS measures one consumer over TLS. Its records are produced as in leanPlain, without TLS.
+func (m *measurement) leanTLS(ctx context.Context) error {
+	records, err := loadgen.EventBatch(batch.CodecNone, largeRecords, recordBytes)
+	if err != nil {
+		return err
+	}
+	ends, _, err := m.leanProduce(ctx, records, partitions)
+	if err != nil {
+		return err
+	}
+	return m.leanConsume(ctx, "1 over TLS", []string{m.broker.nodes[0].tlsAddress}, ends)
 }
 
 // leanWide measures producing large batches over several connections for each partition, a late
@@ -211,15 +225,12 @@ func (m *measurement) leanLate(ctx context.Context, what string, ends []int64) e
 	return err
 }
 
-// leanConsume lets each consumer read the whole topic, as often as half of a round allows.
-func (m *measurement) leanConsume(ctx context.Context, consumers int, ends []int64) error {
+// leanConsume lets a consumer for each address read the whole topic, as often as half of a round allows.
+func (m *measurement) leanConsume(ctx context.Context, who string, addresses []string, ends []int64) error {
 	if err := m.prepareRound(0); err != nil {
 		return err
 	}
-	addresses, sizes := make([]string, consumers), make([]int64, consumers)
-	for i := range addresses {
-		addresses[i] = m.broker.nodes[0].address
-	}
+	sizes := make([]int64, len(addresses))
 	took, err := m.withLeanClients(ctx, addresses, func(i int, c *loadgen.Conn, until time.Time) error {
 		for sizes[i] == 0 || time.Until(until) > m.length/2 {
 			size, err := c.Consume(m.topic, ends)
@@ -233,8 +244,8 @@ func (m *measurement) leanConsume(ctx context.Context, consumers int, ends []int
 		return err
 	}
 	size := float64(sum(sizes))
-	m.add(fmt.Sprintf("consumed by %d, MB/s", consumers), size/1e6/took.elapsed.Seconds(), bench.MetricMBps)
-	m.add(fmt.Sprintf("  processor time for a GiB, by %d", consumers), took.processor.Seconds()*(1<<30)/size, bench.MetricSeconds)
+	m.add(fmt.Sprintf("consumed by %s, MB/s", who), size/1e6/took.elapsed.Seconds(), bench.MetricMBps)
+	m.add(fmt.Sprintf("  processor time for a GiB, by %s", who), took.processor.Seconds()*(1<<30)/size, bench.MetricSeconds)
 	return nil
 }
 
@@ -245,7 +256,7 @@ type cost struct{ elapsed, processor time.Duration }
 func (m *measurement) withLeanClients(ctx context.Context, addresses []string, work func(i int, c *loadgen.Conn, until time.Time) error) (cost, error) {
 	var clients []*loadgen.Conn
 	for _, address := range addresses {
-		c, err := loadgen.Dial(ctx, address, startMax)
+		c, err := m.dial(ctx, address)
 		if err != nil {
 			return cost{}, err
 		}
@@ -265,6 +276,14 @@ func (m *measurement) withLeanClients(ctx context.Context, addresses []string, w
 	elapsed := time.Since(began)
 	after, _, err := m.broker.usage()
 	return cost{elapsed, after - before}, errors.Join(append(errs, err)...)
+}
+
+// dial connects a lean client, with TLS if the address is that of the listener for it.
+func (m *measurement) dial(ctx context.Context, address string) (*loadgen.Conn, error) {
+	if address == m.broker.nodes[0].tlsAddress {
+		return loadgen.DialTLS(ctx, address, m.broker.certificate.client, startMax)
+	}
+	return loadgen.Dial(ctx, address, startMax)
 }
 
 // leaders returns the address of the leader of each partition of the topic.

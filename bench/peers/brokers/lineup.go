@@ -55,11 +55,15 @@ func (s *settings) lineup(program string) []*broker {
 			&broker{name: "synced", title: "synced Kafka", role: rival, compiles: true, flushes: true, command: s.serveKafka(syncedKafka)},
 			&broker{name: "default", title: "default Kafka", role: rival, compiles: true, command: s.serveKafka("")})
 	}
-	if !s.cluster {
+	if s.cluster {
 		all = append(all,
-			&broker{name: "kfake", title: "kfake", role: rival, forgets: true, command: serveSelf(kfakeArgument)},
+			&broker{name: "bare", title: "bare fsync", role: rival, flushes: true, writeOnly: true, only: bareClusterWorks, command: serveSelf(bareFsyncArgument)})
+	} else {
+		all = append(all,
+			&broker{name: "kfake", title: "kfake", role: rival, forgets: true, except: []string{tlsWork, javaWork}, command: serveSelf(kfakeArgument)},
 			&broker{name: "bare", title: "bare fsync", role: rival, flushes: true, writeOnly: true, only: bareWorks, command: serveSelf(bareFsyncArgument)},
-			&broker{name: "bare", title: "bare cache", role: rival, only: bareWorks, command: serveSelf(bareCacheArgument)})
+			&broker{name: "bare", title: "bare cache", role: rival, only: bareCacheWorks, command: serveSelf(bareCacheArgument)},
+			&broker{name: "bare", title: "bare ring", role: rival, flushes: true, writeOnly: true, only: bareRingWorks, command: serveSelf(bareRingArgument)})
 	}
 	return slices.DeleteFunc(all, func(b *broker) bool { return slices.Contains(s.without, b.name) })
 }
@@ -109,7 +113,9 @@ func (s *settings) brokers(ctx context.Context, dir string) ([]*broker, error) {
 }
 
 // takesPartIn reports whether the broker can run a workload.
-func (b *broker) takesPartIn(w work) bool { return b.only == nil || slices.Contains(b.only, w.name) }
+func (b *broker) takesPartIn(w work) bool {
+	return (b.only == nil || slices.Contains(b.only, w.name)) && !slices.Contains(b.except, w.name)
+}
 
 // comparesWith reports whether a ratio of the two brokers is fair to the other one. An oncelog that
 // flushes may be compared with a program that does not, but not the other way round.

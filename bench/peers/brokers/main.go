@@ -45,14 +45,18 @@ three Kafkas, and then Java is not needed.
   synced   the tuned Kafka with flush.messages=1, which flushes before it answers
   default  Kafka with its default settings
   kfake    the test broker of franz-go, which keeps everything in memory
-  bare     two servers that do only the unavoidable work for uncompressed lean
-           batches: one flushes before it answers, and one uses the page cache
+  bare     servers that do only the unavoidable work: for uncompressed lean
+           batches, "bare fsync" flushes before it answers and "bare cache" uses
+           the page cache; for transactions, "bare ring" flushes a ring file;
+           with -cluster, three nodes of "bare fsync" run lean-1m
 
 Workloads that begin with "lean" use a minimal client, which sends prebuilt
-batches and discards what it fetches. All others use franz-go. The workloads
-quota-rate and quota-latency run only if -only names them, and need brokers
-that enforce quotas. So do queue-rate and queue-latency, which need share groups:
-set KAFKA_VERSION=4.4.0.
+batches and discards what it fetches; lean-tls fetches over TLS. The workload
+java-defaults uses Kafka's Java producer with its defaults, always needs Java,
+and runs only if -only names it. All others use franz-go, and franz-defaults
+changes none of its settings. The workloads quota-rate and quota-latency run
+only if -only names them, and need brokers that enforce quotas. So do queue-rate
+and queue-latency, which need share groups: set KAFKA_VERSION=4.4.0.
 
 The -model flags imitate a cloud disk and a network by adding delays. The disk
 model delays only flushes, so it does not slow a broker that never flushes.
@@ -101,7 +105,7 @@ func main() {
 	flag.IntVar(&s.rounds, "rounds", 5, "rounds of each")
 	flag.DurationVar(&s.length, "time", 2*time.Second, "length of a round")
 	flag.DurationVar(&s.warm, "warm", time.Minute,
-		"the longest warm-up of a Kafka, for each workload and node; it ends when the JVM has compiled them")
+		"the longest warm-up of a Kafka, for each workload and node, and of the Java producer; it ends when the JVM has compiled them")
 	flag.IntVar(&s.partitions, "partitions", 1000, "partitions that a broker has when its start is measured")
 	flag.IntVar(&s.rate, "rate", 1000, "records a second when latencies are measured")
 	flag.IntVar(&s.records, "records", 10_000_000, "records of a changelog that is compacted, at least 100; its keys are a hundredth of that, and half")
@@ -173,6 +177,9 @@ func run(ctx context.Context, s *settings) (t *table, err error) {
 		return nil, err
 	}
 	all = slices.DeleteFunc(all, func(b *broker) bool { return !slices.ContainsFunc(chosen, b.takesPartIn) })
+	if err := certify(all, chosen, dir); err != nil {
+		return nil, err
+	}
 	t = &table{brokers: all, model: s.model.label(), Report: bench.Report{Started: time.Now(), Profile: "brokers"}}
 	if t.Machine, err = machine(ctx, dir); err != nil {
 		return nil, err

@@ -18,9 +18,10 @@ import (
 
 // node is one process of a broker.
 type node struct {
-	id      int
-	dir     string
-	address string // for clients
+	id         int
+	dir        string
+	address    string // for clients
+	tlsAddress string // for clients with TLS, if the broker has a certificate
 
 	peerListener      string // where it listens for replication
 	peerAddress       string // where other nodes connect: the listener, or a link to it

@@ -7,7 +7,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -26,10 +25,16 @@ type work struct {
 	run  func(m *measurement, ctx context.Context) error
 }
 
+const (
+	tlsWork  = "lean-tls"
+	javaWork = "java-defaults"
+)
+
 var works = []work{
 	{"transactions-1", false, func(m *measurement, ctx context.Context) error { return m.transactions(ctx, 1) }},
 	{"transactions-64", false, func(m *measurement, ctx context.Context) error { return m.transactions(ctx, 64) }},
 	{"throughput", false, (*measurement).throughput},
+	{"franz-defaults", false, (*measurement).franzDefaults},
 	{"lean-plain", false, (*measurement).leanPlain},
 	{"lean-wide", false, (*measurement).leanWide},
 	{"lean-1m", false, (*measurement).leanFull},
@@ -37,6 +42,7 @@ var works = []work{
 	{"lean-lz4", false, func(m *measurement, ctx context.Context) error { return m.leanCompressed(ctx, batch.CodecLZ4) }},
 	{"lean-zstd", false, func(m *measurement, ctx context.Context) error { return m.leanCompressed(ctx, batch.CodecZstd) }},
 	{"lean-small", false, (*measurement).leanSmall},
+	{tlsWork, false, (*measurement).leanTLS},
 	{"latency", false, (*measurement).latency},
 	{"start", true, (*measurement).starts},
 	{"compaction", true, (*measurement).compaction},
@@ -47,8 +53,13 @@ var clusterWorks = append(slices.DeleteFunc(slices.Clone(works), func(w work) bo
 	return !slices.Contains([]string{"transactions-1", "transactions-64", "lean-plain", "lean-wide", "lean-1m", "lean-16k", "latency"}, w.name)
 }), work{"failover", true, (*measurement).failovers})
 
-// bareWorks are the workloads for which the bare servers are a reference.
-var bareWorks = []string{"lean-plain", "lean-wide", "lean-1m", "lean-16k"}
+// These are the workloads for which the bare servers are a reference.
+var (
+	bareWorks        = []string{"lean-plain", "lean-wide", "lean-1m", "lean-16k"}
+	bareCacheWorks   = append([]string{tlsWork}, bareWorks...)
+	bareRingWorks    = []string{"transactions-1", "transactions-64"}
+	bareClusterWorks = []string{"lean-1m"}
+)
 
 func workNames(of []work) (names []string) {
 	for i := range of {
@@ -73,7 +84,7 @@ func (s *settings) selected() (found []work, err error) {
 		all = slices.Concat(all, quotaWorks)
 	}
 	if len(s.only) > 0 && !s.cluster {
-		all = slices.Concat(all, queueWorks)
+		all = slices.Concat(javaWorks, all, queueWorks)
 	}
 	for _, w := range all {
 		if len(s.only) == 0 || slices.ContainsFunc(s.only, func(name string) bool { return strings.HasPrefix(w.name, name) }) {
@@ -246,62 +257,6 @@ func (m *measurement) transactions(ctx context.Context, clients int) error {
 
 const recordBytes = 1 << 10
 
-// throughput measures producing with acks=all, and then reading the same records.
-func (m *measurement) throughput(ctx context.Context) error {
-	all, err := m.prepare(ctx, 1, func(int) []kgo.Opt { return []kgo.Opt{kgo.MaxBufferedRecords(50_000)} })
-	defer closeAll(all)
-	if err != nil {
-		return err
-	}
-	if err := m.prepareProducing(min(roundBytes, int64(m.length.Seconds()*roundBytes)), 2); err != nil {
-		return err
-	}
-	usedBefore, _, err := m.broker.usage()
-	if err != nil {
-		return err
-	}
-	value, began, sent := make([]byte, recordBytes), time.Now(), 0
-	var failed atomic.Pointer[error]
-	produced := func(_ *kgo.Record, err error) {
-		if err != nil {
-			failed.CompareAndSwap(nil, new(err))
-		}
-	}
-	for ; sent < roundBytes/recordBytes && (sent%64 != 0 || time.Since(began) < m.length); sent++ {
-		all[0].Produce(ctx, &kgo.Record{Value: value}, produced)
-	}
-	if err := all[0].Flush(ctx); err != nil {
-		return err
-	}
-	if err := failed.Load(); err != nil {
-		return *err
-	}
-	m.noteProduced(int64(sent) * recordBytes)
-	m.add("produced 1 KiB records, MB/s", float64(sent)*recordBytes/1e6/time.Since(began).Seconds(), bench.MetricMBps)
-
-	reader, err := m.broker.client(kgo.ConsumeTopics(m.topic))
-	if err != nil {
-		return err
-	}
-	defer reader.Close()
-	began = time.Now()
-	for read := 0; read < sent; {
-		fetched := reader.PollFetches(ctx)
-		if err := fetched.Err(); err != nil {
-			return err
-		}
-		read += fetched.NumRecords()
-	}
-	m.add("consumed, MB/s", float64(sent)*recordBytes/1e6/time.Since(began).Seconds(), bench.MetricMBps)
-	used, memory, err := m.broker.usage()
-	if err != nil {
-		return err
-	}
-	m.add("processor time for a GiB of both", (used-usedBefore).Seconds()*float64(1<<30)/(float64(sent)*recordBytes), bench.MetricSeconds)
-	m.add("memory after that", float64(memory)/(1<<20), metricMiB)
-	return nil
-}
-
 // latency measures the time from when a record is due to be sent until a consumer has it. Records
 // are due at a fixed rate, whatever the broker does.
 func (m *measurement) latency(ctx context.Context) error {
@@ -344,6 +299,7 @@ func (m *measurement) starts(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	m.broker.certificate = nil // No later workload needs TLS, and setting it up would count as part of a start.
 	for _, way := range []struct {
 		what string
 		end  func() error

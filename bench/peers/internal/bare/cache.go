@@ -17,7 +17,18 @@ import (
 )
 
 // ServeCache runs a server that writes each batch to the page cache, and sends it from there with sendfile.
-func ServeCache(address, dir string) error { return serve(address, &cache{dir: dir}, make(chan error)) }
+// With TLS, it encrypts from a mapping of the file instead.
+func ServeCache(o Options) error {
+	if o.Certificate == "" {
+		return serve(o.Address, &cache{dir: o.Dir}, make(chan error))
+	}
+	l, err := listenTLS(o)
+	if err != nil {
+		return err
+	}
+	defer l.Close()
+	return serve(o.Address, &cache{dir: o.Dir}, make(chan error), l)
+}
 
 // cache is a storage with a file for each partition, which it never flushes.
 type cache struct {
@@ -26,7 +37,8 @@ type cache struct {
 }
 
 type partition struct {
-	file *os.File
+	file   *os.File
+	mapped []byte
 
 	mu                 sync.Mutex
 	offsets, positions []int64 // of each batch, and of the end
@@ -34,7 +46,7 @@ type partition struct {
 
 func (s *cache) reset(partitions int) error {
 	for _, p := range s.partitions {
-		if err := p.file.Close(); err != nil {
+		if err := errors.Join(unix.Munmap(p.mapped), p.file.Close()); err != nil {
 			return err
 		}
 	}
@@ -44,12 +56,16 @@ func (s *cache) reset(partitions int) error {
 		if err != nil {
 			return err
 		}
-		s.partitions = append(s.partitions, &partition{file: f, offsets: []int64{0}, positions: []int64{0}})
+		mapped, err := unix.Mmap(int(f.Fd()), 0, topicBytes, unix.PROT_READ, unix.MAP_SHARED)
+		if err != nil {
+			return errors.Join(err, f.Close())
+		}
+		s.partitions = append(s.partitions, &partition{file: f, mapped: mapped, offsets: []int64{0}, positions: []int64{0}})
 	}
 	return nil
 }
 
-func (s *cache) produce(c *net.TCPConn, batches []kmsg.ProduceRequestTopicPartition, response []byte) error {
+func (s *cache) produce(c net.Conn, batches []kmsg.ProduceRequestTopicPartition, response []byte) error {
 	for _, b := range batches {
 		if err := s.partitions[b.Partition].append(b.Records); err != nil {
 			return err
@@ -72,6 +88,7 @@ func (p *partition) append(b batch.Batch) error {
 // extent is the range [from, to) of a file.
 type extent struct {
 	file     *os.File
+	mapped   []byte // the whole file
 	from, to int64
 }
 
@@ -81,14 +98,14 @@ func (p *partition) find(offset int64, bytes int32) extent {
 	defer p.mu.Unlock()
 	first, _ := slices.BinarySearch(p.offsets, offset)
 	beyond, _ := slices.BinarySearch(p.positions, p.positions[first]+int64(bytes)+1)
-	return extent{p.file, p.positions[first], p.positions[beyond-1]}
+	return extent{p.file, p.mapped, p.positions[first], p.positions[beyond-1]}
 }
 
 // partitionZeros stands for the fields between the number of a partition and its records: the error code, three
 // offsets, the aborted transactions and the preferred replica.
 var partitionZeros [2 + 3*8 + 4 + 4]byte
 
-func (s *cache) fetch(c *net.TCPConn, id int32, topic *kmsg.FetchRequestTopic) error {
+func (s *cache) fetch(c net.Conn, id int32, topic *kmsg.FetchRequestTopic) error {
 	// A response without partitions ends with their count.
 	fields := encode(id, &kmsg.FetchResponse{Version: versions[kmsg.Fetch], Topics: []kmsg.FetchResponseTopic{{Topic: topic.Topic}}})
 	binary.BigEndian.PutUint32(fields[len(fields)-4:], uint32(len(topic.Partitions)))
@@ -111,8 +128,13 @@ func (s *cache) fetch(c *net.TCPConn, id int32, topic *kmsg.FetchRequestTopic) e
 	return nil
 }
 
-func (e extent) sendTo(c *net.TCPConn) error {
-	socket, err := c.SyscallConn()
+func (e extent) sendTo(c net.Conn) error {
+	plain, ok := c.(*net.TCPConn)
+	if !ok {
+		_, err := c.Write(e.mapped[e.from:e.to])
+		return err
+	}
+	socket, err := plain.SyscallConn()
 	if err != nil {
 		return err
 	}

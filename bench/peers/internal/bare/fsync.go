@@ -4,21 +4,31 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sys/unix"
 )
 
-const (
-	groupBytes = 48 << 20 // is more than the clients have in flight
-	blockBytes = 4 << 10
-)
+const groupBytes = 48 << 20 // is more than the clients have in flight
 
 // ServeFsync runs a server that answers all waiting producers after one direct write and one flush, into blocks
-// that were never written. It serves no consumer.
-func ServeFsync(address, dir string) error {
+// that were never written. It also waits until all its followers have done the same. It serves no consumer.
+func ServeFsync(o Options) error {
+	return serveGroups(o.Address, &leader{local: fresh{dir: o.Dir}, addresses: o.Followers})
+}
+
+// ServeRing runs a server like that of ServeFsync, which overwrites a ring of blocks that were written before.
+// Produce and EndTxn each wait for one flush.
+func ServeRing(o Options) error {
+	r, err := newRing(o.Dir)
+	if err != nil {
+		return err
+	}
+	return serveGroups(o.Address, r)
+}
+
+func serveGroups(address string, j journal) error {
 	first, err := newGroup()
 	if err != nil {
 		return err
@@ -27,7 +37,7 @@ func ServeFsync(address, dir string) error {
 	if err != nil {
 		return err
 	}
-	g, failed := &groupCommit{dir: dir, open: first, due: make(chan struct{}, 1)}, make(chan error)
+	g, failed := &groupCommit{journal: j, open: first, due: make(chan struct{}, 1)}, make(chan error)
 	go func() { failed <- g.flushAll(second) }()
 	return serve(address, g, failed)
 }
@@ -35,7 +45,7 @@ func ServeFsync(address, dir string) error {
 // group has the requests of one flush.
 type group struct {
 	data      []byte // aligned for direct writes
-	responses map[*net.TCPConn][]byte
+	responses map[net.Conn][]byte
 }
 
 func newGroup() (*group, error) {
@@ -45,38 +55,27 @@ func newGroup() (*group, error) {
 	}
 	_ = unix.Madvise(data, unix.MADV_HUGEPAGE) // A kernel without huge pages refuses it.
 	clear(data)                                // No round should pay for the page faults.
-	return &group{data: data[:0], responses: map[*net.TCPConn][]byte{}}, nil
+	return &group{data: data[:0], responses: map[net.Conn][]byte{}}, nil
 }
 
-// groupCommit is a storage that appends the batches of all partitions to one file.
+// groupCommit is a storage that appends the batches of all partitions to one journal.
 type groupCommit struct {
-	dir string
 	due chan struct{}
+
+	journalMu sync.Mutex // only orders reset and store, which never run at the same time
+	journal   journal
 
 	mu   sync.Mutex
 	open *group
-	file *os.File
 }
 
-func (g *groupCommit) reset(partitions int) (err error) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.file != nil {
-		err = g.file.Close()
-	}
-	if g.file = nil; err != nil || partitions == 0 {
-		return err
-	}
-	if g.file, err = allocate(g.dir, topicBytes); err != nil {
-		return err
-	}
-	if _, err = unix.FcntlInt(g.file.Fd(), unix.F_SETFL, unix.O_DIRECT); errors.Is(err, unix.EINVAL) {
-		return nil // This file system has no direct I/O, so no broker can use it either.
-	}
-	return err
+func (g *groupCommit) reset(partitions int) error {
+	g.journalMu.Lock()
+	defer g.journalMu.Unlock()
+	return g.journal.reset(partitions)
 }
 
-func (g *groupCommit) produce(c *net.TCPConn, batches []kmsg.ProduceRequestTopicPartition, response []byte) error {
+func (g *groupCommit) produce(c net.Conn, batches []kmsg.ProduceRequestTopicPartition, response []byte) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, b := range batches {
@@ -98,36 +97,35 @@ func (g *groupCommit) flushAll(closed *group) error {
 	for {
 		<-g.due
 		g.mu.Lock()
-		file := g.file
 		closed, g.open = g.open, closed
 		g.mu.Unlock()
-		if err := closed.flush(file); err != nil {
+		if err := g.flush(closed); err != nil {
 			return err
 		}
 	}
 }
 
-// flush makes the group durable, answers its requests, and empties it.
-func (g *group) flush(file *os.File) error {
-	if len(g.responses) == 0 {
+// flush makes a group durable, answers its requests, and empties it.
+func (g *groupCommit) flush(closed *group) error {
+	if len(closed.responses) == 0 {
 		return nil
 	}
-	if _, err := file.Write(g.data[:(len(g.data)+blockBytes-1)/blockBytes*blockBytes]); err != nil {
+	g.journalMu.Lock()
+	err := g.journal.store(closed.data[:(len(closed.data)+blockBytes-1)/blockBytes*blockBytes])
+	g.journalMu.Unlock()
+	if err != nil {
 		return err
 	}
-	if err := unix.Fdatasync(int(file.Fd())); err != nil {
-		return err
-	}
-	for c, responses := range g.responses {
+	for c, responses := range closed.responses {
 		if _, err := c.Write(responses); err != nil && !isDisconnected(err) {
 			return err
 		}
 	}
-	g.data = g.data[:0]
-	clear(g.responses)
+	closed.data = closed.data[:0]
+	clear(closed.responses)
 	return nil
 }
 
-func (*groupCommit) fetch(*net.TCPConn, int32, *kmsg.FetchRequestTopic) error {
+func (*groupCommit) fetch(net.Conn, int32, *kmsg.FetchRequestTopic) error {
 	return errors.New("the bare server that flushes serves no consumer")
 }
