@@ -86,6 +86,15 @@ func (p *process) kill() error {
 	return nil
 }
 
+// restart closes the log, and opens it in a new process.
+func (p *process) restart(ctx context.Context, w *work) error {
+	_, err := p.ask(ctx, &request{Do: doClose})
+	if err = errors.Join(err, p.kill()); err == nil {
+		_, err = p.start(ctx, w)
+	}
+	return err
+}
+
 // end closes the log and removes its directory.
 func (p *process) end() (err error) {
 	if p.command != nil {
@@ -165,6 +174,11 @@ func (p *process) prepare(ctx context.Context, w *work) error {
 }
 
 func (p *process) round(ctx context.Context, w *work, s *settings) (answer, error) {
+	if w.First && p.peer.name == oursName {
+		if err := p.restart(ctx, w); err != nil {
+			return answer{}, err
+		}
+	}
 	if w.Kind != opens {
 		return p.ask(ctx, &request{Do: doRound, Length: w.length(s)})
 	}

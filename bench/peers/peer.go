@@ -40,6 +40,7 @@ type peer struct {
 
 	alwaysFlushes bool // it has no way to append without a flush
 	transactions  bool
+	writeOnly     bool // it cannot read its values back
 	reopens       bool // it can be opened after a kill
 
 	// open opens the log in a directory, which exists and is empty, or has what an earlier
@@ -52,6 +53,9 @@ func (p *peer) forgets() bool { return p.kept == keptNothing }
 
 // oursName is the name of the first of the peers.
 const oursName = "oncelog"
+
+// laterName is the name of the peer with which the first scan in a process is compared.
+const laterName = "later"
 
 // What an append without a flush survives.
 const (
@@ -73,6 +77,8 @@ var peers = slices.Concat([]peer{
 		about: "ascending keys, full pages, a free list that is a map and not stored; what several writers append is one transaction"},
 	{name: "kfake", title: "kfake", open: openKfake, kept: keptNothing, transactions: true,
 		about: "franz-go's broker for tests with franz-go's client, over the loopback interface; in memory, with a flush in files"},
+	{name: laterName, title: "oncelog, later scans", open: openOncelog, kept: keptProcess,
+		about: "a process that has read the same records before. It is only the reference for the first scan in a process"},
 })
 
 func peerNames() (names []string) {

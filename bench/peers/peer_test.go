@@ -39,7 +39,7 @@ func TestPeers(t *testing.T) {
 					t.Fatal(err)
 				}
 				appendAll(t, s, &w, each, round)
-				if p.name != "bare" { // it is no log
+				if p.name != "bare" && !p.writeOnly { // The bare file is no log.
 					checkRead(t, s, &w, each, round)
 				}
 			}
@@ -102,15 +102,15 @@ func TestMeasure(t *testing.T) {
 	s := &settings{rounds: 1, length: 5 * time.Millisecond}
 	r := &bench.Report{}
 	type like struct {
-		kind  kind
-		flush bool
+		kind         kind
+		flush, first bool
 	}
 	done := map[like]bool{}
 	for _, w := range works {
-		if done[like{w.Kind, w.Flush}] {
+		if done[like{w.Kind, w.Flush, w.First}] {
 			continue
 		}
-		done[like{w.Kind, w.Flush}] = true
+		done[like{w.Kind, w.Flush, w.First}] = true
 		w.Bytes = min(w.Bytes, 200<<10)
 		w.Writers = min(w.Writers, 3)
 		if err := measure(t.Context(), s, &w, t.TempDir(), r); err != nil {

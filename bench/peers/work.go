@@ -31,6 +31,7 @@ type work struct {
 	// always do are measured as without it; oncelog uses a Producer.
 	Buffered bool
 	Call     bench.Call // of oncelog; the others append as always
+	First    bool       // oncelog reads in a new process in each round
 	Timed    bool       // the latency of each append is measured
 
 	Records, Partitions int // of a transaction
@@ -66,6 +67,7 @@ var works = []work{
 	{Name: "flush/64", What: "flush each, 64 writers, 1 KiB", Kind: appends, Flush: true, Size: 1 << 10, Writers: 64, Bytes: roundBytes, Timed: true, Goal: 1},
 	{Name: "read/1KiB", What: "read back 64 MiB of 1 KiB, cached", Kind: reads, Size: 1 << 10, Writers: 1, Bytes: readBytes, Goal: 1.1, Headline: true},
 	{Name: "read/16KiB", What: "read back 64 MiB of 16 KiB, cached", Kind: reads, Size: 16 << 10, Writers: 1, Bytes: readBytes, Goal: 1.5},
+	{Name: "read/first", What: "first scan in a process, 64 MiB of 16 KiB, cached", Kind: reads, First: true, Size: 16 << 10, Writers: 1, Bytes: readBytes, Goal: 0.8},
 	{Name: "open/killed", What: "open after kill -9, 64 MiB written", Kind: opens, Size: 16 << 10, Writers: 1, Bytes: readBytes, Goal: 1},
 	{Name: "transactions/1x1", What: "transactions of 1 record", Kind: transactions, Size: 100, Writers: 1, Records: 1, Partitions: 1, Bytes: roundBytes, Timed: true, Goal: 20, Headline: true},
 	{Name: "transactions/10x10", What: "transactions of 10 records in each of 10 partitions", Kind: transactions, Size: 100, Writers: 1, Records: 10, Partitions: 10, Bytes: roundBytes, Timed: true, Goal: 8},
@@ -101,12 +103,17 @@ func (w *work) length(s *settings) time.Duration {
 
 // wants reports whether a peer is measured with some work.
 func (s *settings) wants(p *peer, w *work) bool {
+	if p.name != oursName && (w.First || p.name == laterName) {
+		return w.First && p.name == laterName
+	}
 	if p.name != oursName && len(s.peers) > 0 && !slices.Contains(s.peers, p.name) {
 		return false
 	}
 	switch {
 	case w.Kind == transactions:
 		return p.transactions
+	case w.Kind == reads:
+		return !p.writeOnly
 	case w.Buffered:
 		return p.name == oursName || p.forgets()
 	case (w.Kind == opens || w.Bytes == sustainedBytes) && !p.reopens:
