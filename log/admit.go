@@ -38,6 +38,13 @@ var (
 			return wait.ErrBlocked
 		},
 	}
+	lackRoll = &lack{
+		what:     "the segment that another goroutine is creating",
+		isBrief:  true,
+		waitsFor: WaitsForThaw,
+		signals:  lackThaw.signals,
+		request:  func(context.Context, *Log, demand) error { return wait.ErrBlocked },
+	}
 	lackMemory = &lack{
 		what:     "memory in the write buffer",
 		waitsFor: WaitsForMemory,
@@ -89,10 +96,15 @@ func (l *Log) admit(ctx context.Context, d *demand, write func() error) error {
 // attempt calls write with the append lock held, if the log takes appends now.
 func (l *Log) attempt(write func() error) (err error) {
 	l.appendMu.Lock()
-	if l.appendMu.keepsOutLocked() {
+	switch {
+	case !l.appendMu.keepsOutLocked():
+		if err = l.writable(); err == nil {
+			err = write()
+		}
+	case l.appendMu.rolling:
+		err = lackRoll
+	default:
 		err = lackThaw
-	} else if err = l.writable(); err == nil {
-		err = write()
 	}
 	l.appendMu.Unlock()
 	return err

@@ -15,6 +15,7 @@ type appendLock struct {
 	// Guarded by the mutex.
 	busy    bool // appends wait, because the log is frozen or writing is set
 	writing bool // an append or a roll is doing I/O with the mutex released
+	rolling bool // that I/O is the creation of the next segment
 	ended   bool // the log is closed: appends wait no more, and get that error
 
 	thawed wait.Signal // appends are no longer kept out
@@ -73,7 +74,7 @@ func (l *Log) thaw() {
 func (l *Log) beginWritingLocked() { l.appendMu.busy, l.appendMu.writing = true, true }
 
 func (l *Log) endWritingLocked() {
-	l.appendMu.writing = false
+	l.appendMu.writing, l.appendMu.rolling = false, false
 	l.thawLocked()
 }
 

@@ -136,7 +136,7 @@ func (h held) AwaitAppends() {
 	_ = wait.Until(context.Background(), func() error { // Only the context could fail it.
 		a.Lock()
 		defer a.Unlock()
-		if a.writing {
+		if a.rolling { // No other append of a member releases the lock.
 			return wait.ErrBlocked
 		}
 		return nil

@@ -94,6 +94,7 @@ func (l *Log) rollLocked(base, now, room int64) error {
 func (l *Log) createNextLocked(base, room int64) (*segment.Segment, error) {
 	l.beginWritingLocked()
 	defer l.endWritingLocked()
+	l.appendMu.rolling = true
 	prepared := l.prepared // It stays set meanwhile, so that prepare leaves the file alone.
 	l.appendMu.write.Lock()
 	l.appendMu.Unlock()
@@ -187,7 +188,7 @@ func (l *Log) prepare() error {
 // The caller must hold maintainMu.
 func (l *Log) releasePrepared() error {
 	l.appendMu.Lock()
-	if !l.prepared || l.appendMu.writing { // A roll may be taking the file.
+	if !l.prepared || l.appendMu.rolling { // A roll may be taking the file.
 		l.appendMu.Unlock()
 		return nil
 	}

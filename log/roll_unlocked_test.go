@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
@@ -57,6 +58,20 @@ func TestRoll_OthersCanGiveUpMeanwhile(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRoll_IsAwaitedByAMarker(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, finish := hangRoll(t, DurabilityFsync)
+		result := make(chan error)
+		go func() {
+			_, err := b.l.AppendMarker(t.Context(), batch.Marker{Producer: batch.Producer{ID: 1}}, MarkerOptions{Try: true})
+			result <- err
+		}()
+		synctest.Wait()
+		succeed(t, finish())
+		succeed(t, <-result)
+	})
 }
 
 func TestRoll_KeepsItsPreparedFile(t *testing.T) {
