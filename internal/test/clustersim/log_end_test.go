@@ -1,6 +1,8 @@
 package clustersim
 
 import (
+	"bytes"
+	"encoding/binary"
 	"errors"
 	"os"
 	"path"
@@ -8,11 +10,36 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/cluster/nodefile"
 	"github.com/oncelog/oncelog/internal/replica"
 	"github.com/oncelog/oncelog/internal/test/rig"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 const blockBytes = 4096
+
+// newestLogFile returns the file with the last entries of a node, and its size without the zeros at its end.
+// The name is empty if the node has no log.
+func newestLogFile(w *world, m *machine) (name string, used int64) {
+	state, err := nodefile.Read(m.files, path.Join(dir, replica.NodeFile))
+	if err != nil { // The node has not begun yet, or a fault has damaged that file.
+		return "", 0
+	}
+	origin, err := binary.Append(nil, binary.BigEndian, []uint64{state.Replica, state.OriginIndex, state.OriginTerm})
+	w.must(err)
+	var b []byte
+	for _, next := range w.list(m, replica.LogDir) {
+		content, err := vfs.ReadFile(m.files, next, 1<<30)
+		// Empty files wait to be used, and a power loss can bring back deleted files of an earlier origin.
+		if w.must(err); len(content) < blockBytes || !bytes.HasPrefix(content[28:], origin) {
+			continue
+		}
+		if b == nil || bytes.Compare(content[12:20], b[12:20]) > 0 { // the sequence numbers
+			name, b = next, content
+		}
+	}
+	return name, int64(len(bytes.TrimRight(b, "\x00")))
+}
 
 // zeroLogEnd replaces the last blocks that were written to the Raft log by zeros, as a disk does that
 // loses writes which it has acknowledged. It keeps the header of the file.

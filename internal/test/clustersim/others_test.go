@@ -1,8 +1,6 @@
 package clustersim
 
 import (
-	"bytes"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -13,7 +11,6 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
-	"github.com/oncelog/oncelog/internal/cluster/nodefile"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/replica"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -366,29 +363,6 @@ func needsThirdAfter(t *testing.T, end func(*process), harm func(*world, *machin
 
 func TestOthers_WipedAndLaggingAreNoMajority(t *testing.T) {
 	needsThird(t, func(_ *world, m *machine) { m.files = vfs.NewMem() })
-}
-
-// newestLogFile returns the file with the last entries of a node, and its size without the zeros at its end.
-// The name is empty if the node has no log.
-func newestLogFile(w *world, m *machine) (name string, used int64) {
-	state, err := nodefile.Read(m.files, path.Join(dir, replica.NodeFile))
-	if err != nil { // The node has not begun yet, or a fault has damaged that file.
-		return "", 0
-	}
-	origin, err := binary.Append(nil, binary.BigEndian, []uint64{state.Replica, state.OriginIndex, state.OriginTerm})
-	w.must(err)
-	var b []byte
-	for _, next := range w.list(m, replica.LogDir) {
-		content, err := vfs.ReadFile(m.files, next, 1<<30)
-		// Empty files wait to be used, and a power loss can bring back deleted files of an earlier origin.
-		if w.must(err); len(content) < blockBytes || !bytes.HasPrefix(content[28:], origin) {
-			continue
-		}
-		if b == nil || bytes.Compare(content[12:20], b[12:20]) > 0 { // the sequence numbers
-			name, b = next, content
-		}
-	}
-	return name, int64(len(bytes.TrimRight(b, "\x00")))
 }
 
 // Jepsen: NATS.
