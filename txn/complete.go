@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"sync"
@@ -55,10 +56,15 @@ func (c *Coordinator) claim(id string, again bool) *completion {
 // complete writes the markers of a decided transaction to its partitions, and then its
 // completion to the transaction log. Without wait it skips partitions that it would have
 // to wait for, and busy is true then. If done is false, the caller must try again later.
-func (c *Coordinator) complete(k *completion, wait bool) (done, busy bool) {
-	if c.orderDecision(k) == nil {
+//
+// ctx ends the waits for flushes and for the transaction log, unless no goroutine could take over.
+func (c *Coordinator) complete(ctx context.Context, k *completion, wait bool) (done, busy bool) {
+	if c.o.Manual || ctx.Done() == nil || c.background.Err() != nil {
+		ctx = c.background
+	}
+	if c.orderDecision(ctx, k) == nil {
 		busy = c.markAll(k, wait)
-		done = len(k.left) == 0 && c.logCompletion(k)
+		done = len(k.left) == 0 && c.logCompletion(ctx, k)
 	}
 	if done { // logCompletion released the claim
 		return true, busy
@@ -143,12 +149,12 @@ func (c *Coordinator) mark(k *completion, tp topic.Partition, m batch.Marker, wa
 
 // logCompletion writes the completion of a transaction to the transaction log, and
 // releases the claim if that succeeds.
-func (c *Coordinator) logCompletion(k *completion) bool {
-	if c.orderPartitions(c.background, k.id, k.t.Partitions, k.durable) != nil {
+func (c *Coordinator) logCompletion(ctx context.Context, k *completion) bool {
+	if c.orderPartitions(ctx, k.id, k.t.Partitions, k.durable) != nil {
 		return false
 	}
 	target := decideComplete(&k.t, c.now())
-	at, err := c.write(c.background, k.id, k.log, &target, k.durable)
+	at, err := c.write(ctx, k.id, k.log, &target, k.durable)
 	if err != nil {
 		return false
 	}

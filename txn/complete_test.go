@@ -38,7 +38,7 @@ func TestDecidedWhileCompleting(t *testing.T) {
 	}
 	k := b.c.claim("x", false)
 	b.c.markAll(k, true)
-	if !b.c.logCompletion(k) {
+	if !b.c.logCompletion(ctx, k) {
 		t.Fatal("it is not complete")
 	}
 	next := producer(4000, 1)

@@ -110,9 +110,9 @@ func (c *Coordinator) finish(ctx context.Context, id string, at position, o EndO
 		return c.settled(ctx, id, o)
 	}
 	defer k.release()
-	done, busy := c.complete(k, c.o.Manual)
+	done, busy := c.complete(ctx, k, c.o.Manual)
 	if !done {
-		c.retryLater(id, busy)
+		c.retryLater(id, busy || ctx.Err() != nil)
 	}
 	switch {
 	case o.Async:
@@ -139,14 +139,14 @@ func (c *Coordinator) settled(ctx context.Context, id string, o EndOptions) erro
 
 // completeUnattended completes a decided transaction without waiting until its markers
 // are visible. It returns their positions.
-func (c *Coordinator) completeUnattended(id string, again bool) []position {
+func (c *Coordinator) completeUnattended(ctx context.Context, id string, again bool) []position {
 	k := c.claim(id, again)
 	if k == nil {
 		return nil
 	}
 	defer k.release()
-	if done, busy := c.complete(k, c.o.Manual); !done {
-		c.retryLater(id, busy)
+	if done, busy := c.complete(ctx, k, c.o.Manual); !done {
+		c.retryLater(id, busy || ctx.Err() != nil)
 	}
 	return slices.Clone(k.ends)
 }

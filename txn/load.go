@@ -223,7 +223,7 @@ func (c *Coordinator) resume(of func(*entry) bool) (ends []position) {
 	})
 	for _, id := range ids {
 		c.o.Events(Event{Kind: EventResumed, TransactionalID: id})
-		ends = append(ends, c.completeUnattended(id, true)...)
+		ends = append(ends, c.completeUnattended(c.background, id, true)...)
 	}
 	return ends
 }

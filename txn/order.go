@@ -39,13 +39,13 @@ func (c *Coordinator) orderPartitions(ctx context.Context, id string, partitions
 }
 
 // orderDecision keeps the markers of a transaction from surviving a crash without its decision.
-func (c *Coordinator) orderDecision(k *completion) error {
+func (c *Coordinator) orderDecision(ctx context.Context, k *completion) error {
 	if c.exceedsBarrier(k.id, k.durable) {
-		if err := k.log.Sync(c.background); err != nil {
+		if err := k.log.Sync(ctx); err != nil {
 			return err
 		}
 	}
-	return c.barrier(c.background, k.id, nil, k.left)
+	return c.barrier(ctx, k.id, nil, k.left)
 }
 
 // exceedsBarrier reports whether an end needs more than Participants.Barrier, which does not

@@ -159,7 +159,7 @@ func TestCompletedOnce(t *testing.T) {
 	p := b.init("x")
 	b.mustSend("x", p, part("t", 0), 0, 1)
 	b.barrier = func([]topic.Partition) error {
-		b.c.completeUnattended("x", true)
+		b.c.completeUnattended(ctx, "x", true)
 		return nil
 	}
 	b.mustEnd("x", p, true)

@@ -101,7 +101,7 @@ func (c *Coordinator) retry(ctx context.Context, id string, loop bool) (progress
 		return true // it is complete, or another goroutine completes it
 	}
 	before := len(k.left)
-	done, busy := c.complete(k, c.o.Manual)
+	done, busy := c.complete(ctx, k, c.o.Manual)
 	progress = done || len(k.left) < before
 	k.release()
 	switch {
@@ -131,7 +131,7 @@ func (c *Coordinator) waitSlowly(id string) bool {
 		if k == nil {
 			return
 		}
-		done, _ := c.complete(k, true)
+		done, _ := c.complete(c.background, k, true)
 		k.release()
 		if !done {
 			c.retryLater(id, false)

@@ -141,7 +141,7 @@ func (c *Coordinator) raise(ctx context.Context, o orphan) (epoch int16, err err
 		return 0, fmt.Errorf("raise the epoch of %q: %w", o.id, err)
 	}
 	if d.target.State == PrepareAbort {
-		c.completeUnattended(o.id, false)
+		c.completeUnattended(ctx, o.id, false)
 	}
 	return epoch, nil
 }
