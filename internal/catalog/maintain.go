@@ -29,6 +29,8 @@ type seen struct {
 	bytes    int64     // appended before its last checkpoint
 	since    time.Time // when the first append after that was noticed; zero: there was none
 	notUntil time.Time // no checkpoint before this time, after a failure
+	// early is set if the journal lacked some of those bytes, so that the checkpoint may have left them out.
+	early bool
 }
 
 // run starts retention and the freeing of the journal, and does everything else that is due by time: checkpoints, and the
@@ -95,10 +97,14 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 			s.since = now
 		}
 		waiting := !s.since.IsZero()
-		busy = busy || waiting
-		if waiting && !now.Before(s.notUntil) && (appended-s.bytes >= c.o.CheckpointBytes || now.Sub(s.since) >= c.o.CheckpointInterval) {
+		busy = busy || waiting || s.early
+		isDue := s.early && !awaitsJournal(p.log) // No later append will cause the checkpoint of the rest.
+		if waiting {
+			isDue = !now.Before(s.notUntil) && (appended-s.bytes >= c.o.CheckpointBytes || now.Sub(s.since) >= c.o.CheckpointInterval)
+		}
+		if isDue {
 			due = append(due, p)
-			s.bytes, s.since = appended, time.Time{}
+			s.bytes, s.since, s.early = appended, time.Time{}, awaitsJournal(p.log)
 		}
 	}
 	if len(due) == 0 {
@@ -112,6 +118,12 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 		}
 	}
 	return busy
+}
+
+// awaitsJournal reports whether a log has records that its journal lacks.
+func awaitsJournal(l *log.Log) bool {
+	f := l.Frontiers()
+	return l.Ordered() && f.Durable < f.LogEnd
 }
 
 // Work runs the background work that is due, if Options.Manual is set: flushes that no caller
