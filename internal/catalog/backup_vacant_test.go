@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -97,10 +98,13 @@ func TestSnapshot_InterruptedInAVolume(t *testing.T) {
 		c := busyStore(t, fsys)
 		newVolume(t, mem)
 		before := namesIn(t, mem, copyDir)
+		var mu sync.Mutex // The partitions are copied in parallel.
 		var images []*vfs.Mem
 		onCopy := func(op faultfs.Op) bool { return strings.HasPrefix(op.Name, copyDir) }
 		random := rand.New(rand.NewPCG(uint64(n), 0))
 		fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{N: n, Err: syscall.EIO, Match: onCopy}}, Hook: func(op faultfs.Op) error {
+			mu.Lock()
+			defer mu.Unlock()
 			if onCopy(op) && len(images) < 2 && op.N%97 == n%97 {
 				images = append(images, mem.CrashClone(vfs.CrashOptions{KeepUnsynced: 0.5, Rand: random}))
 			}

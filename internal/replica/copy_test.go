@@ -221,7 +221,7 @@ func TestVerify_Weekly(t *testing.T) {
 			n := c.add(oncelog.Options{})
 			n.options.Manual = false
 			defer func() { check(n.Close(ctx)) }()
-			n.join().catchUp()
+			check(n.join().catchUp().Close(ctx)) // Its goroutines read the clock.
 			for _, day := range []int{0, 6, 2} {
 				c.now = c.now.AddDate(0, 0, day)
 				want(len(n.reopen().Damaged()) == 0, "the damage is found before a week has passed")

@@ -19,6 +19,7 @@ import (
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/bucket"
 )
@@ -227,11 +228,18 @@ func TestRepair_Interrupted(t *testing.T) {
 		for n, dead := rng.IntN(step), true; dead; n += step {
 			b := start.on(start.T)
 			disk := rig.NewDisk(b.files, rng, time.Now)
-			disk.CrashIn(n, false)
-			if _, err := oncelog.Repair(b.Context(), dir, oncelog.RepairOptions{FS: disk.FS, Bucket: b.bucket, Apply: true}); !disk.Dead {
+			// A repair has several goroutines, and disk.CrashIn is for one.
+			dying := faultfs.New(b.files, faultfs.Plan{Hook: func(op faultfs.Op) error {
+				if op.N >= n {
+					return rig.ErrCrashed
+				}
+				return nil
+			}})
+			_, err := oncelog.Repair(b.Context(), dir, oncelog.RepairOptions{FS: dying, Bucket: b.bucket, Apply: true})
+			if dead = dying.Count() > n; !dead {
 				b.ok(err)
 			}
-			dead, b.files = disk.Dead, disk.AfterCrash(n%2 == 0, true)
+			b.files = disk.AfterCrash(n%2 == 0, true)
 			if report, err := b.repair(b.bucket, true); err != nil || !report.Sound {
 				b.Fatalf("after a crash at operation %d: %+v, %v", n, report, err)
 			}
