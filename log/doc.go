@@ -65,9 +65,9 @@ package log
 // Lock order: maintainMu (one seal, checkpoint, retention, truncation or close at a time) →
 // flushMu (one flush at a time) → appendMu (order of appends) → the two locks of frontiers (leaves).
 //
-// No file is flushed with appendMu held. What happens under it is a write to the segment file
-// if the write buffer has no room. A roll releases it while it creates the next segment. The exception
-// is a truncation: it changes what the next append builds on, so it records and syncs with all
+// No append flushes a file with appendMu held. What happens under it is a write to the segment file
+// if the write buffer has no room. A roll releases it while it creates the next segment. Only a truncation
+// flushes under it: it changes what the next append builds on, so it records and syncs with all
 // three locks held. It keeps appends out before it takes the locks (Freeze), so that no
 // goroutine queues up for them. A large append of a log with a journal is written and synced
 // with appendMu released, and keeps other appends out in the same way.
