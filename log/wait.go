@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/internal/frontier"
@@ -45,7 +46,7 @@ func newSleeper() any {
 // nothing in steady state.
 func (l *Log) until(ctx context.Context, c *condition, attempt func() error) error {
 	if once := attempt; c.noSpace != nil && l.o.Workers.isManual() {
-		attempt = func() error { return l.runJobsUntil(once, c.noSpace) }
+		attempt = func() error { return l.runJobsUntil(ctx, once, c.noSpace) }
 	}
 	s := l.sleepers.Get().(*sleeper)
 	s.entry.Kind, s.entry.Offset, s.entry.WaitsFor = frontier.Kind(c.frontier), cmp.Or(c.offset, math.MaxInt64), c.waitsFor
@@ -56,19 +57,29 @@ func (l *Log) until(ctx context.Context, c *condition, attempt func() error) err
 	return err
 }
 
-// idleRoundsMax is how often runJobsUntil runs the jobs although the journal writes nothing. After a shortage
-// of space, the journal must be freed, then take what is in memory, and then that must be written back.
-const idleRoundsMax = 3
+// Limits of runJobsUntil.
+const (
+	// idleRoundsMax is how often it runs the jobs at once although the journal writes nothing. After a shortage
+	// of space, the journal must be freed, then take what is in memory, and then that must be written back.
+	idleRoundsMax = 3
+	// It then pauses before each round, because another caller may be in the middle of the flush or the job.
+	idlePause     = time.Millisecond
+	idlePausesMax = 10_000
+)
 
 // runJobsUntil takes the place of a sleep in a store without goroutines: the caller runs the jobs that it would
-// wait for. It returns noSpace if they make no progress.
-func (l *Log) runJobsUntil(attempt func() error, noSpace error) error {
+// wait for. If they make no progress, it returns noSpace: at once if the attempt confirms that the disk is full, and
+// otherwise after about ten seconds.
+func (l *Log) runJobsUntil(ctx context.Context, attempt func() error, noSpace error) error {
 	for idle := 0; ; {
-		if err := attempt(); err != wait.ErrBlocked && err != noSpace {
+		switch err := attempt(); {
+		case err != wait.ErrBlocked && err != noSpace:
 			return err
-		}
-		if idle == idleRoundsMax {
+		case idle < idleRoundsMax:
+		case err == noSpace || idle == idleRoundsMax+idlePausesMax:
 			return noSpace
+		case wait.Sleep(ctx, idlePause) != nil:
+			return ctx.Err()
 		}
 		before := l.journalRuns()
 		if l.o.Backing.Help(); l.journalRuns() == before {
