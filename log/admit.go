@@ -38,8 +38,8 @@ var (
 			return wait.ErrBlocked
 		},
 	}
-	lackRoll = &lack{
-		what:     "the segment that another goroutine is creating",
+	lackTurn = &lack{
+		what:     "its turn, because another goroutine is creating a segment or writing a large batch",
 		isBrief:  true,
 		waitsFor: WaitsForThaw,
 		signals:  lackThaw.signals,
@@ -101,8 +101,8 @@ func (l *Log) attempt(write func() error) (err error) {
 		if err = l.writable(); err == nil {
 			err = write()
 		}
-	case l.appendMu.rolling:
-		err = lackRoll
+	case l.appendMu.io.isBrief():
+		err = lackTurn
 	default:
 		err = lackThaw
 	}

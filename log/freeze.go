@@ -13,10 +13,9 @@ import (
 type appendLock struct {
 	sync.Mutex
 	// Guarded by the mutex.
-	busy    bool // appends wait, because the log is frozen or writing is set
-	writing bool // an append or a roll is doing I/O with the mutex released
-	rolling bool // that I/O is the creation of the next segment
-	ended   bool // the log is closed: appends wait no more, and get that error
+	busy  bool     // appends wait, because the log is frozen or io is set
+	io    appendIO // what an append or a roll is doing with the mutex released
+	ended bool     // the log is closed: appends wait no more, and get that error
 
 	thawed wait.Signal // appends are no longer kept out
 	frozen atomic.Bool // by freeze; written with the mutex held
@@ -24,6 +23,30 @@ type appendLock struct {
 	// write is held while that I/O changes a file. It is locked with the mutex held, and no lock of the log
 	// is taken under it.
 	write sync.Mutex
+}
+
+// appendIO is the I/O for which an append or a roll has released the mutex of an appendLock.
+type appendIO uint8
+
+const (
+	ioNone  appendIO = iota
+	ioRoll           // creates the next segment
+	ioWrite          // writes a large batch to the page cache
+	ioSync           // writes and syncs a large batch
+)
+
+// isBrief reports whether the I/O waits for neither a flush nor a lock, so that any caller may wait for it.
+func (io appendIO) isBrief() bool { return io == ioRoll || io == ioWrite }
+
+// lockAfterBriefIO locks the mutex once no roll or write is between its checks and its result.
+func (a *appendLock) lockAfterBriefIO() {
+	_ = wait.Until(context.Background(), func() error { // Only the context could fail it.
+		if a.Lock(); a.io.isBrief() {
+			a.Unlock()
+			return wait.ErrBlocked
+		}
+		return nil
+	}, &a.thawed)
 }
 
 // keepsOutLocked reports whether an append has to wait for another goroutine.
@@ -71,11 +94,23 @@ func (l *Log) thaw() {
 }
 
 // beginWritingLocked keeps other appends out until endWritingLocked, so that the caller can release the mutex for I/O.
-func (l *Log) beginWritingLocked() { l.appendMu.busy, l.appendMu.writing = true, true }
+func (l *Log) beginWritingLocked(io appendIO) { l.appendMu.busy, l.appendMu.io = true, io }
 
 func (l *Log) endWritingLocked() {
-	l.appendMu.writing, l.appendMu.rolling = false, false
+	l.appendMu.io = ioNone
 	l.thawLocked()
+}
+
+// unlockedIO calls do with the mutex released, and keeps other appends out meanwhile. do must take no lock of the
+// log. The log may be closed when it returns.
+func (l *Log) unlockedIO(io appendIO, do func()) {
+	l.beginWritingLocked(io)
+	l.appendMu.write.Lock()
+	l.appendMu.Unlock()
+	do()
+	l.appendMu.write.Unlock()
+	l.appendMu.Lock()
+	l.endWritingLocked()
 }
 
 func (l *Log) thawLocked() {

@@ -141,7 +141,7 @@ func (l *Log) level() Durability { return l.config.Load().Durability }
 // setConfig does the same as SetConfig, also for a log that belongs to a store.
 func (l *Log) setConfig(c Config) {
 	c = c.withDefaults()
-	l.appendMu.Lock()
+	l.appendMu.lockAfterBriefIO()
 	changed := c.Durability != l.level()
 	if w := l.writer.Load(); w != nil && changed {
 		w.Leave()

@@ -7,7 +7,6 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/internal/wal"
 )
 
@@ -132,13 +131,6 @@ func (l *Log) roomForRunLocked(h batch.Header, run *replicaRun, now int64) error
 
 // AwaitAppends returns once the appends that have passed the check of the role are published.
 func (h held) AwaitAppends() {
-	a := &h.log.appendMu
-	_ = wait.Until(context.Background(), func() error { // Only the context could fail it.
-		a.Lock()
-		defer a.Unlock()
-		if a.rolling { // No other append of a member releases the lock.
-			return wait.ErrBlocked
-		}
-		return nil
-	}, &a.thawed)
+	h.log.appendMu.lockAfterBriefIO() // No append of a member syncs its own batch.
+	h.log.appendMu.Unlock()
 }

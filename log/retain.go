@@ -55,7 +55,7 @@ func (l *Log) Retain(ctx context.Context) (int, error) {
 
 func (l *Log) rollForRetention() error {
 	now := l.o.Now().UnixMilli()
-	l.appendMu.Lock()
+	l.appendMu.lockAfterBriefIO()
 	if l.appendMu.busy { // the operation that blocks appends may be waiting for maintainMu: try another time
 		l.appendMu.Unlock()
 		return nil

@@ -91,16 +91,9 @@ func (l *Log) rollLocked(base, now, room int64) error {
 
 // createNextLocked creates the segment at base. Even a prepared file must get its name now, which can take long
 // on a busy file system. It therefore releases appendMu meanwhile, and keeps other appends out.
-func (l *Log) createNextLocked(base, room int64) (*segment.Segment, error) {
-	l.beginWritingLocked()
-	defer l.endWritingLocked()
-	l.appendMu.rolling = true
+func (l *Log) createNextLocked(base, room int64) (s *segment.Segment, err error) {
 	prepared := l.prepared // It stays set meanwhile, so that prepare leaves the file alone.
-	l.appendMu.write.Lock()
-	l.appendMu.Unlock()
-	s, err := l.createSegment(base, prepared, room)
-	l.appendMu.write.Unlock()
-	l.appendMu.Lock()
+	l.unlockedIO(ioRoll, func() { s, err = l.createSegment(base, prepared, room) })
 	if prepared {
 		l.prepared = false
 	}
@@ -188,7 +181,7 @@ func (l *Log) prepare() error {
 // The caller must hold maintainMu.
 func (l *Log) releasePrepared() error {
 	l.appendMu.Lock()
-	if !l.prepared || l.appendMu.rolling { // A roll may be taking the file.
+	if !l.prepared || l.appendMu.io == ioRoll { // A roll may be taking the file.
 		l.appendMu.Unlock()
 		return nil
 	}

@@ -152,12 +152,27 @@ func encode(d *batch.Draft, dst []byte, h *batch.Header) (err error) {
 // writeLocked writes batches, given in two parts, into the segment file behind the published bytes.
 func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 	l.vecs = [2][]byte{head, rest}
-	if at == wal.TargetSynced {
+	switch {
+	case at == wal.TargetSynced:
 		err = l.writeSynced(l.vecs[:])
-	} else {
+	case len(head)+len(rest) > wal.LargeBytes:
+		err = l.writeLarge(l.vecs[:])
+	default: // For a small batch, waking the appends that were kept out would cost more than the write.
 		err = writeTo(l.active, l.vecs[:])
 	}
 	clear(l.vecs[:]) // they belong to the caller
+	return err
+}
+
+// writeLarge writes a large append to the page cache with appendMu released, because the kernel makes such writers
+// pause when they outrun the disk.
+func (l *Log) writeLarge(bufs [][]byte) (err error) {
+	s := l.active
+	s.Buffer().Skip() // Erasure closes the current chunk too, so this needs the lock.
+	l.unlockedIO(ioWrite, func() { err = writeTo(s, bufs) })
+	if l.life.is(stageClosed) {
+		return ErrClosed
+	}
 	return err
 }
 
@@ -165,7 +180,7 @@ func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 // other appends out. Whatever can lack a descriptor comes before the write; see syncLargeBatch.
 func (l *Log) writeSynced(bufs [][]byte) error {
 	s := l.active
-	l.beginWritingLocked()
+	l.beginWritingLocked(ioSync)
 	defer l.endWritingLocked()
 	if l.unsyncedNames.Load() > 0 {
 		l.appendMu.Unlock()

@@ -71,7 +71,7 @@ func (l *Log) releaseBuffer() error {
 	}
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if !l.life.is(stageClosed) && !l.appendMu.writing && l.active.Buffer().Drop() && l.unsealed.Load() == 0 {
+	if !l.life.is(stageClosed) && l.appendMu.io == ioNone && l.active.Buffer().Drop() && l.unsealed.Load() == 0 {
 		l.buffered = false
 		l.o.Workers.setHolder(l, false)
 	}

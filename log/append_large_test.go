@@ -1,0 +1,107 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"runtime"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+)
+
+// hangLargeWrite starts an append of 1 MB that blocks in its write, behind one buffered record. finish lets it
+// continue, and returns its error.
+func hangLargeWrite(t *testing.T) (b *bed, finish func() error) {
+	b, fsys := newHangingBed(t, Config{Durability: DurabilityOS, SegmentBytes: 4 << 20})
+	b.append(valueOf(10))
+	synctest.Wait()
+	released, result := make(chan struct{}), make(chan error, 1)
+	var hangs atomic.Bool
+	fsys.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+		if op.Kind == faultfs.Write && !hangs.Swap(true) {
+			<-released
+		}
+		return nil
+	}})
+	go func() {
+		_, err := b.l.Append(context.Background(), valueOf(1_000_000), AppendOptions{})
+		result <- err
+	}()
+	synctest.Wait()
+	finish = sync.OnceValue(func() error { close(released); return <-result })
+	if len(result) > 0 || !b.l.appendMu.TryLock() {
+		t.Fatalf("the append does not wait in its write with the lock released, and returned %v", finish())
+	}
+	b.l.appendMu.Unlock()
+	return b, finish
+}
+
+func TestLargeWrite_OthersCanGiveUpMeanwhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, finish := hangLargeWrite(t)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := b.l.Append(ctx, valueOf(10), AppendOptions{}); !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, ErrOutcomeUnknown) {
+			t.Errorf("an append during the write returned %v, want a refusal by its context", err)
+		}
+		succeed(t, finish())
+		if a := b.append(valueOf(10)); a.BaseOffset != 2 {
+			t.Errorf("the next append got offset %d, want 2", a.BaseOffset)
+		}
+	})
+}
+
+func TestLargeWrite_IsAwaited(t *testing.T) {
+	for name, operation := range map[string]func(*Log) error{
+		"by a leader that resigns": func(l *Log) error { held{l}.AwaitAppends(); return nil },
+		"by a new configuration":   func(l *Log) error { l.setConfig(*l.config.Load()); return nil },
+		"by retention": func(l *Log) error {
+			l.maintainMu.Lock()
+			defer l.maintainMu.Unlock()
+			return l.rollForRetention()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, finish := hangLargeWrite(t)
+				result := make(chan error, 1)
+				go func() { result <- operation(b.l) }()
+				if synctest.Wait(); len(result) > 0 {
+					t.Error("the operation returned before the batch was published")
+				}
+				succeed(t, finish())
+				succeed(t, <-result)
+			})
+		})
+	}
+}
+
+func TestLargeWrite_DoesNotDelayErasure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, finish := hangLargeWrite(t)
+		succeed(t, held{b.l}.ReleaseSlots())
+		succeed(t, finish())
+		if inUse, err := b.o.Backing.(*room).Close(); inUse || err != nil {
+			t.Errorf("closing the mapped file returned %v, and a slot was still in use: %v", err, inUse)
+		}
+	})
+}
+
+func TestLargeWrite_EndsWithItsLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, finish := hangLargeWrite(t)
+		abandoned := make(chan error)
+		go func() { abandoned <- b.l.Abandon() }()
+		for !b.l.life.is(stageClosed) { // Abandon then waits for a mutex, which synctest.Wait does not notice.
+			runtime.Gosched()
+		}
+		if err := finish(); !errors.Is(err, ErrClosed) || !errors.Is(err, ErrOutcomeUnknown) {
+			t.Errorf("the append returned %v, want ErrClosed with an unknown outcome, because the file has the batch", err)
+		}
+		succeed(t, <-abandoned)
+	})
+}
