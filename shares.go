@@ -15,8 +15,12 @@ import (
 
 // openShares creates the share coordinator, which is closed together with the transaction coordinator.
 func (s *Store) openShares(o Options) {
+	term := context.Background()
+	if m := s.catalog.Member(); m != nil {
+		term = m.Term()
+	}
 	s.shares = share.New(share.Options{
-		Store: shareStore{s}, Catalog: s.catalog, Offsets: s.groups.offsets, Clock: s.clock, Now: s.now,
+		Store: shareStore{s}, Catalog: s.catalog, Term: term, Offsets: s.groups.offsets, Clock: s.clock, Now: s.now,
 		StateRecords: o.Transactions.StateRecords, Manual: o.Manual, Partial: o.ReadOnly,
 	})
 	closeTransactions := s.closeTransactions

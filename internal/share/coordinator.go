@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/offsets"
@@ -44,10 +45,25 @@ type Store interface {
 	Append(ctx context.Context, tp topic.Partition, b batch.Batch, level log.Durability) error
 }
 
+// Catalog is what the coordinator needs of a catalog.Catalog. It finds topics and logs, and changes none.
+type Catalog interface {
+	Topic(name string) (catalog.TopicInfo, bool)
+	TopicName(id checkpoint.TopicID) string
+	Total(name string) int
+	Nth(name string, n int) (topic.Partition, bool)
+	Partition(tp topic.Partition) (*log.Log, error)
+	StateTopic(name string) statetopic.Topic
+	StateLog(tp topic.Partition) (*log.Log, error)
+	StateLogs(name string) catalog.StateLogs
+	FromKafka() bool
+	Report(e catalog.Event)
+}
+
 // Options of a Coordinator.
 type Options struct {
 	Store        Store
-	Catalog      *catalog.Catalog
+	Catalog      Catalog
+	Term         context.Context // ends when a cluster node stops leading
 	Offsets      *offsets.Store
 	Clock        *clock.Clock     // times locks
 	Now          func() time.Time // stamps records
@@ -91,11 +107,8 @@ type shard struct {
 
 // New returns a coordinator. It reads nothing and starts nothing until it is used.
 func New(o Options) *Coordinator {
-	c := &Coordinator{o: o, logs: o.Catalog.StateLogs(topic.ShareGroupState), term: context.Background(), admin: wait.NewTurn(),
+	c := &Coordinator{o: o, logs: o.Catalog.StateLogs(topic.ShareGroupState), term: o.Term, admin: wait.NewTurn(),
 		views: map[int32]*view{}, shards: map[int32]*shard{}, groups: map[string]map[Key]*Partition{}}
-	if m := o.Catalog.Member(); m != nil {
-		c.term = m.Term()
-	}
 	c.gate.watches, c.losses.recent = map[*Watch]struct{}{}, map[lossKey]*loss{}
 	c.worker.init(c)
 	return c
