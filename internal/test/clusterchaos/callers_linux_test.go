@@ -1,6 +1,7 @@
 package clusterchaos
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -99,10 +100,15 @@ func (c *caller) run(ctx context.Context, h *history, random *rand.Rand) {
 	}
 }
 
+// batchOf returns the batch of a call. One in twenty has a key that gives it any size up to the limit.
 func batchOf(value int64) ([]byte, error) {
+	var key []byte
+	if random := rand.New(rand.NewPCG(uint64(value), 0)); random.IntN(20) == 0 {
+		key = bytes.Repeat([]byte{'k'}, random.IntN(1<<20-100)>>random.IntN(3))
+	}
 	var b batch.Builder
 	b.Reset(nil, batch.Plain)
-	b.Add(time.Now().UnixMilli(), nil, strconv.AppendInt(nil, value, 10))
+	b.Add(time.Now().UnixMilli(), key, strconv.AppendInt(nil, value, 10))
 	return b.Finish()
 }
 

@@ -50,6 +50,9 @@ func (h *history) entry(p *partition, o batch.BuilderOptions, n int) entry {
 	if most := int(min(p.config.SegmentBytes/2, 32<<10)); most >= largeBytes && !h.disk.InSync && h.chance(0.06) {
 		size = (largeBytes/2 + h.rng.IntN(most-largeBytes/2)) / n
 	}
+	if h.setup.bulk && !h.disk.InSync && h.chance(0.1) {
+		size = h.rng.IntN(1<<20-1<<10) / n
+	}
 	return h.batchOf(p, o, n, size, nil)
 }
 

@@ -120,6 +120,9 @@ func newHistory(seed uint64, keep bool) *history {
 	s := drawSetup(h.rng)
 	s.compacting, s.cleaner = !s.bare && seed%compactingOneIn == 0, cleanerOptions(seed)
 	s.shareBytes, s.overlaps = rig.ShareBytes(seed), rig.Overlaps(seed)
+	if seed%bulkOneIn == bulkOneIn-1 && !s.compacting {
+		s.useBulk()
+	}
 	h.use(s)
 	return h
 }
@@ -187,6 +190,9 @@ func (h *history) topicConfig() catalog.TopicConfig {
 	}
 	if h.chance(0.2) {
 		c.Cleanup |= catalog.CleanupCompact
+	}
+	if h.setup.bulk {
+		c.SegmentBytes = 2 << 20
 	}
 	if h.setup.compacting {
 		h.compactedConfig(&c)

@@ -12,6 +12,7 @@ type setup struct {
 	bare       bool // replicated logs alone, without a store
 	direct     bool // appends are written directly into the segments
 	replicated bool // the high watermark is set from outside
+	bulk       bool // batches have every size up to the limit
 	compacting bool // all topics are compacted, and the cleaner runs
 
 	memory, journal, tail int64 // bytes
@@ -55,4 +56,12 @@ func drawSetup(rng *rand.Rand) setup {
 		s.replicated = true
 	}
 	return s
+}
+
+// bulkOneIn is the share of histories with batches of up to 1 MiB. They are rare, because they are slow.
+const bulkOneIn = 97
+
+// useBulk sets sizes with which large batches take the same paths as with the defaults.
+func (s *setup) useBulk() {
+	s.bulk, s.memory, s.journal, s.tail = true, 64<<20, 10<<20, 4<<20
 }

@@ -118,7 +118,7 @@ func (w *writer) build(p *written) error {
 	size := rand.IntN(200)
 	switch n := rand.IntN(1000); {
 	case n < 2:
-		size = 200<<10 + rand.IntN(800<<10)
+		size = rand.IntN(segmentBytes - 200)
 	case n < 40:
 		size = 20 << 10
 	}
