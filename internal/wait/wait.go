@@ -46,6 +46,7 @@ func (w *Waiter) Until(ctx context.Context, attempt func() error, signals ...*Si
 			err = ctx.Err()
 			break
 		}
+		prefetchStack()
 		err = attempt()
 	}
 	for i, s := range signals {

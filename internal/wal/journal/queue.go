@@ -67,7 +67,10 @@ func (q *queue) put(h *Handle, f *Frame, data []byte) (putResult, int64) {
 	q.bytes += f.dataBytes()
 	if n == 0 || !q.entries[n-1].merge(h, f, data, h.journal.batchMax) {
 		q.last++
-		q.entries = append(q.entries, entry{handle: h, frame: *f, data: data, ticket: q.last})
+		q.entries = append(q.entries, entry{})
+		e := &q.entries[n] // A literal would be built on the stack first, and then copied.
+		e.frame = *f
+		e.handle, e.data, e.ticket = h, data, q.last
 	}
 	s := putQuiet
 	switch {
