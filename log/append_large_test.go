@@ -105,3 +105,29 @@ func TestLargeWrite_EndsWithItsLog(t *testing.T) {
 		succeed(t, <-abandoned)
 	})
 }
+
+// TestLargeWrite_KeepsNoCallerOutTwice checks the rule by which a stream of large writes starves no other caller.
+func TestLargeWrite_KeepsNoCallerOutTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, fsys := newHangingBed(t, Config{Durability: DurabilityOS, SegmentBytes: 4 << 20})
+		b.append(valueOf(1_000_000))
+		synctest.Wait()
+		keptOut := b.l.appendMu.thawed.Next() // This stands for a caller that was woken and has not run yet.
+		var writes atomic.Int32
+		fsys.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+			if op.Kind == faultfs.Write {
+				writes.Add(1)
+			}
+			return nil
+		}})
+		b.append(valueOf(1_000_000))
+		select {
+		case <-keptOut:
+			t.Error("the next large write kept appends out again, instead of letting them queue for the mutex")
+		default:
+		}
+		if writes.Load() == 0 {
+			t.Error("the batch was not written directly")
+		}
+	})
+}

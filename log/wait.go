@@ -84,6 +84,8 @@ func (l *Log) runJobsUntil(ctx context.Context, attempt func() error, noSpace er
 		before := l.journalRuns()
 		if l.o.Backing.Help(); l.journalRuns() == before {
 			idle++
+		} else {
+			idle = 0
 		}
 	}
 }

@@ -165,9 +165,13 @@ func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 }
 
 // writeLarge writes a large append to the page cache with appendMu released, because the kernel makes such writers
-// pause when they outrun the disk.
+// pause when they outrun the disk. It keeps the mutex while callers still wait that an earlier write has kept out.
+// The mutex gives each of them its turn, whereas a stream of large writes could keep them out for ever.
 func (l *Log) writeLarge(bufs [][]byte) (err error) {
 	s := l.active
+	if l.appendMu.thawed.IsAwaited() {
+		return writeTo(s, bufs)
+	}
 	s.Buffer().Skip() // Erasure closes the current chunk too, so this needs the lock.
 	l.unlockedIO(ioWrite, func() { err = writeTo(s, bufs) })
 	if l.life.is(stageClosed) {
