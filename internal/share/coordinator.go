@@ -12,7 +12,6 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/clock"
 	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/offsets"
@@ -48,7 +47,7 @@ type Store interface {
 // Catalog is what the coordinator needs of a catalog.Catalog. It finds topics and logs, and changes none.
 type Catalog interface {
 	Topic(name string) (catalog.TopicInfo, bool)
-	TopicName(id checkpoint.TopicID) string
+	TopicName(id storage.TopicID) string
 	Total(name string) int
 	Nth(name string, n int) (topic.Partition, bool)
 	Partition(tp topic.Partition) (*log.Log, error)
