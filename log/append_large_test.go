@@ -59,6 +59,7 @@ func TestLargeWrite_IsAwaited(t *testing.T) {
 	for name, operation := range map[string]func(*Log) error{
 		"by a leader that resigns": func(l *Log) error { held{l}.AwaitAppends(); return nil },
 		"by a new configuration":   func(l *Log) error { l.setConfig(*l.config.Load()); return nil },
+		"by a health check":        func(l *Log) error { return l.Metrics().Failed },
 		"by retention": func(l *Log) error {
 			l.maintainMu.Lock()
 			defer l.maintainMu.Unlock()
