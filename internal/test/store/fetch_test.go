@@ -167,6 +167,7 @@ func TestFetch_WaitEnds(t *testing.T) {
 				if !errors.Is(err, c.err) {
 					t.Errorf("got %v, want %v", err, c.err)
 				}
+				synctest.Wait() // A reader can see a record before its append has returned.
 				s.Close(t.Context())
 				if m := s.Metrics(); m.Fetches != 1 || m.FetchWaits != 1 {
 					t.Errorf("%d fetches, %d waits", m.Fetches, m.FetchWaits)
@@ -197,6 +198,7 @@ func TestFetch_WaitsForCommit(t *testing.T) {
 		}()
 		start := time.Now()
 		got := fetchAll(t, s, oncelog.FetchOptions{Isolation: oncelog.ReadCommitted, WaitMax: time.Hour}, oncelog.FetchRequest{TopicPartition: partition(0)})
+		synctest.Wait() // The append of the marker must return before its context ends.
 		if got[0] != 3 || time.Since(start) != 2*time.Second {
 			t.Errorf("%d batches after %v, want 3 after 2s", got[0], time.Since(start))
 		}

@@ -52,9 +52,10 @@ func partition(i int) oncelog.TopicPartition {
 	return oncelog.TopicPartition{Topic: "t", Index: int32(i)}
 }
 
+// mustAppend ignores the end of the test, which a reader of the record can reach before the append returns.
 func mustAppend(t testing.TB, s *oncelog.Store, tp oncelog.TopicPartition, values ...string) {
 	t.Helper()
-	if _, err := s.Append(t.Context(), tp, recordsOf(batch.Plain, values...), oncelog.AppendOptions{}); err != nil {
+	if _, err := s.Append(context.WithoutCancel(t.Context()), tp, recordsOf(batch.Plain, values...), oncelog.AppendOptions{}); err != nil {
 		t.Fatal(err)
 	}
 }
