@@ -176,6 +176,7 @@ func TestFetch_AbortedAfterWait(t *testing.T) {
 				if err != nil || results[0].Err != nil {
 					t.Fatal(err, results[0].Err)
 				}
+				synctest.Wait() // The append of the marker must return before its context ends.
 				if got := shown(t, results[0].Fetched); !slices.Equal(got, c.want) || time.Since(start) != 2*time.Second {
 					t.Errorf("%q after %v, want %q", got, time.Since(start), c.want)
 				}

@@ -192,6 +192,7 @@ func TestTxnAccept_Prepared(t *testing.T) {
 					return
 				}
 				time.AfterFunc(time.Second, func() { check(s.Transactions().Force(ctx, "id", prepared, false)) })
+				defer synctest.Wait() // The record can arrive before Force has returned.
 				if d := must(q.Receive(ctx)); string(d.Value) != "a" {
 					t.Errorf("%s is delivered", d.Value)
 				}

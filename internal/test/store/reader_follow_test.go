@@ -188,6 +188,7 @@ func TestReader_ReadOnlyWaitEnds(t *testing.T) {
 		if _, err := r.Next(t.Context()); !errors.Is(err, oncelog.ErrClosed) {
 			t.Errorf("in the closed store: %v", err)
 		}
+		synctest.Wait() // Close must return before its context ends.
 		r.Close()
 		mustCloseStore(t, w)
 	})
