@@ -69,18 +69,20 @@ type acknowledging struct {
 	renews   bool        // the request says that it renews locks
 	acks     []share.Ack // of the partition that apply gets next
 	outcomes []ackOutcome
+	anyValid bool // The acknowledgements of some partition have passed the checks of the request.
 }
 
 // ackOutcome is the outcome of the acknowledgements of one partition.
 type ackOutcome struct {
 	sharesession.PartitionKey
-	ticket share.Ticket
-	err    error
+	ticket  share.Ticket
+	err     error
+	isEmpty bool // The request names the partition without acknowledgements.
 }
 
 // apply applies a.acks to a partition, either all or none. It does not wait for the disk.
 func (a *acknowledging) apply(key sharesession.PartitionKey) {
-	c, o := a.call, ackOutcome{PartitionKey: key}
+	c, o := a.call, ackOutcome{PartitionKey: key, isEmpty: len(a.acks) == 0}
 	topic, err := c.topicName("", key.Topic, true)
 	if err == nil {
 		err = checkAcks(a.acks, a.renews)
@@ -88,13 +90,14 @@ func (a *acknowledging) apply(key sharesession.PartitionKey) {
 	if err == nil {
 		err = c.access.mayTopic(kmsg.ACLOperationRead, topic)
 	}
-	if err == nil && len(a.acks) == 0 {
+	if err == nil && o.isEmpty {
 		_, err = c.store.Find(oncelog.TopicPartition{Topic: topic, Index: key.Index})
 	} else if err == nil {
 		err = a.session.Use(c.ctx, c.queues.shares, a.session.Find(key), func(p *share.Partition) (err error) {
 			o.ticket, err = p.Acknowledge(c.ctx, a.session.Owner, a.acks)
 			return err
 		})
+		a.anyValid = a.anyValid || !errors.Is(err, oncelog.ErrUnknownPartition)
 	}
 	if o.err = err; errors.Is(err, share.ErrNoState) {
 		o.err = refusal.New(errorcode.UnknownTopicOrPartition, "the group does not read this partition")
@@ -105,6 +108,9 @@ func (a *acknowledging) apply(key sharesession.PartitionKey) {
 // await waits until the acknowledgements are durable. It leaves one outcome for each partition, sorted. If a request
 // repeats a partition, that is the first error.
 func (a *acknowledging) await() {
+	if !a.anyValid { // Kafka then lists only the errors.
+		a.outcomes = slices.DeleteFunc(a.outcomes, func(o ackOutcome) bool { return o.isEmpty && o.err == nil })
+	}
 	for i := range a.outcomes {
 		o := &a.outcomes[i]
 		if o.err != nil {
