@@ -124,6 +124,8 @@ func TestOpen_ManyAtOnce(t *testing.T) {
 				wantError(t, err, txn.ErrProducerFenced)
 				continue
 			}
+			// Until this commit is complete, a fenced instance gets the retriable txn.ErrConcurrent, as in Kafka.
+			check(t, p.Flush(t.Context()))
 			survivors, items = append(survivors, p), append(items, item)
 		}
 		if len(survivors) != 1 {
