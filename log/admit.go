@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // lack is something that an append needs and does not have yet. An attempt returns it as its error, with the log
@@ -78,12 +79,13 @@ type demand struct {
 	size    int
 	reserve Reserve
 	try     bool // see MarkerOptions.Try
+	hasTurn bool // It was kept out, and all callers that were kept out before it have entered or given up.
 }
 
 // admit is the entrance of appends and rolls. It calls write with the append lock held, and again after getting what
 // write lacked, for as long as that can help. A write of several batches sets *d to the demand of the one that failed.
 func (l *Log) admit(ctx context.Context, d *demand, write func() error) error {
-	err := l.attempt(write)
+	err := l.attempt(d, write)
 	if err != nil {
 		err = l.reportRefusal(l.retry(ctx, d, write, err))
 	}
@@ -94,11 +96,12 @@ func (l *Log) admit(ctx context.Context, d *demand, write func() error) error {
 }
 
 // attempt calls write with the append lock held, if the log takes appends now.
-func (l *Log) attempt(write func() error) (err error) {
+func (l *Log) attempt(d *demand, write func() error) (err error) {
 	l.appendMu.Lock()
 	switch {
 	case !l.appendMu.keepsOutLocked():
 		if err = l.writable(); err == nil {
+			l.appendMu.hasTurn = d.hasTurn
 			err = write()
 		}
 	case l.appendMu.io.isBrief():
@@ -121,7 +124,7 @@ func (l *Log) retry(ctx context.Context, d *demand, write func() error, err erro
 		case lacking != nil:
 			err = l.waitForResource(ctx, lacking, d, write)
 		case l.mayReopen(err), d.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && reserved.free(ctx, d.try):
-			err = l.attempt(write)
+			err = l.attempt(d, write)
 		default:
 			return err
 		}
@@ -136,8 +139,11 @@ func (l *Log) waitForResource(ctx context.Context, lacking *lack, d *demand, wri
 		c.signals = lacking.signals(l)
 	}
 	return l.until(ctx, &c, func() error {
+		if c.waitsFor == WaitsForThaw && !d.hasTurn { // Waking a large append before its turn would be in vain.
+			d.hasTurn = c.waiter.IsFirst(&l.appendMu.thawed, d.size > wal.LargeBytes)
+		}
 		for {
-			if err := l.attempt(write); err != lacking {
+			if err := l.attempt(d, write); err != lacking {
 				return err
 			}
 			if err := cmp.Or(lacking.request(ctx, l, *d), ctx.Err()); err != nil {

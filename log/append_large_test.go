@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -107,28 +108,48 @@ func TestLargeWrite_EndsWithItsLog(t *testing.T) {
 	})
 }
 
-// TestLargeWrite_KeepsNoCallerOutTwice checks the rule by which a stream of large writes starves no other caller.
-func TestLargeWrite_KeepsNoCallerOutTwice(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		b, fsys := newHangingBed(t, Config{Durability: DurabilityOS, SegmentBytes: 4 << 20})
-		b.append(valueOf(1_000_000))
-		synctest.Wait()
-		keptOut := b.l.appendMu.thawed.Next() // This stands for a caller that was woken and has not run yet.
-		var writes atomic.Int32
-		fsys.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
-			if op.Kind == faultfs.Write {
-				writes.Add(1)
-			}
-			return nil
-		}})
-		b.append(valueOf(1_000_000))
-		select {
-		case <-keptOut:
-			t.Error("the next large write kept appends out again, instead of letting them queue for the mutex")
-		default:
-		}
-		if writes.Load() == 0 {
-			t.Error("the batch was not written directly")
-		}
-	})
+// TestLargeWrite_OvertakesNoCaller checks the rule by which a stream of large writes starves no other caller. Callers
+// arrive one by one during a write, and the first of them gives up.
+func TestLargeWrite_OvertakesNoCaller(t *testing.T) {
+	sizes := []int{unbufferedBytes, unbufferedBytes, 10, unbufferedBytes, unbufferedBytes, 10, unbufferedBytes}
+	const impatient = 1
+	for _, level := range []Durability{DurabilityFsync, DurabilityOS} {
+		t.Run(level.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				b, fsys := newHangingBed(t, Config{Durability: level, SegmentBytes: 32 << 20})
+				b.append(valueOf(10))
+				succeed(t, b.l.extendFor(t.Context(), 16<<20))
+				synctest.Wait()
+				// A write under the mutex would stop the clock, because others would block on that mutex.
+				fsys.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
+					if op.Kind == faultfs.Write && op.Size > 256<<10 {
+						time.Sleep(time.Second)
+					}
+					return nil
+				}})
+				offsets := make([]int64, len(sizes))
+				var callers sync.WaitGroup
+				for i, size := range sizes {
+					ctx, cancel := context.WithCancel(t.Context())
+					defer cancel()
+					if i == impatient {
+						time.AfterFunc(time.Second/2, cancel)
+					}
+					callers.Go(func() {
+						a, err := b.l.Append(ctx, valueOf(size), AppendOptions{})
+						if offsets[i] = a.BaseOffset; (err != nil) != (i == impatient) {
+							t.Errorf("caller %d got the error %v", i, err)
+						}
+					})
+					synctest.Wait()
+				}
+				callers.Wait()
+				for i, size := range sizes {
+					if i > impatient && size == unbufferedBytes && offsets[i] < slices.Max(offsets[:i]) {
+						t.Errorf("caller %d has overtaken an earlier one: the offsets are %v", i, offsets)
+					}
+				}
+			})
+		})
+	}
 }

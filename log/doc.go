@@ -66,8 +66,8 @@ package log
 // flushMu (one flush at a time) → appendMu (order of appends) → the two locks of frontiers (leaves).
 //
 // No append flushes a file with appendMu held. What happens under it is a write to the segment file
-// if the write buffer cannot take the batch. A large write releases it unless others already wait for their
-// turn, and a roll releases it while it creates the next segment. Only a truncation
+// if the write buffer cannot take the batch. A large write releases it, and so does a roll while it creates
+// the next segment. Large writes wait behind all callers that were kept out earlier. Only a truncation
 // flushes under it: it changes what the next append builds on, so it records and syncs with all
 // three locks held. It keeps appends out before it takes the locks (Freeze), so that no
 // goroutine queues up for them. A large append of a log with a journal is written and synced

@@ -16,6 +16,8 @@ type appendLock struct {
 	busy  bool     // appends wait, because the log is frozen or io is set
 	io    appendIO // what an append or a roll is doing with the mutex released
 	ended bool     // the log is closed: appends wait no more, and get that error
+	// hasTurn is demand.hasTurn of the append that is being attempted.
+	hasTurn bool
 
 	thawed wait.Signal // appends are no longer kept out
 	frozen atomic.Bool // by freeze; written with the mutex held
@@ -51,6 +53,10 @@ func (a *appendLock) lockAfterBriefIO() {
 
 // keepsOutLocked reports whether an append has to wait for another goroutine.
 func (a *appendLock) keepsOutLocked() bool { return a.busy && !a.ended }
+
+// mustYieldLocked reports whether an append that is about to keep others out must first let in those that have
+// waited longer. Otherwise, a stream of large batches could keep them out for ever.
+func (a *appendLock) mustYieldLocked() bool { return !a.hasTurn && a.thawed.IsAwaited() }
 
 // endLocked ends all waits, now and later, because the log is closed. It first waits for a running
 // write, which could otherwise overwrite batches of the next log that is opened in the directory.

@@ -23,6 +23,8 @@ type condition struct {
 	// noSpace is set if the caller waits for background jobs. It is the attempt's error for a disk that is too
 	// full for them.
 	noSpace error
+	// waiter is set by until, for the attempts.
+	waiter *wait.Waiter
 }
 
 // signals has those of one wait. Unused ones are nil.
@@ -50,6 +52,7 @@ func (l *Log) until(ctx context.Context, c *condition, attempt func() error) err
 	}
 	s := l.sleepers.Get().(*sleeper)
 	s.entry.Kind, s.entry.Offset, s.entry.WaitsFor = frontier.Kind(c.frontier), cmp.Or(c.offset, math.MaxInt64), c.waitsFor
+	c.waiter = &s.loop
 	l.front.Add(&s.entry)
 	err := s.loop.Until(ctx, attempt, c.signals[:]...)
 	l.front.Remove(&s.entry)

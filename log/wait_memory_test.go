@@ -102,6 +102,29 @@ func TestWaitMemory_NoDescriptorLeft(t *testing.T) {
 	})
 }
 
+// TestLargeBatch_ReclaimsIdleMemory checks that a large batch, which never waits for memory, still asks for it.
+// Otherwise, idle logs would keep all later ones out of the group commit.
+func TestLargeBatch_ReclaimsIdleMemory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 2 * wal.LargeBytes
+		idle := newShareBed(t, 16<<20)
+		idle.queue(1, size)
+		idle.flush()
+		idle.takeMemory()
+		busy := newDirectBed(t, Config{})
+		succeed(t, second(busy.l.Close(t.Context())))
+		busy.o.Partition.Index, busy.o.Workers, busy.o.Backing, busy.o.Events = 1, idle.o.Workers, idle.o.Backing, nil
+		busy.open()
+		defer func() { succeed(t, busy.l.Abandon()) }()
+		for i, want := range []bool{false, true} {
+			succeed(t, second(busy.l.Append(t.Context(), valueOf(size), AppendOptions{NoWait: true})))
+			if synctest.Wait(); busy.l.buffered != want {
+				t.Errorf("batch %d is in the write buffer: %t, want %t", i, !want, want)
+			}
+		}
+	})
+}
+
 // TestWorkers_UnbufferedAppendsRarelyReclaim checks that appends which find no slot do not each make all logs
 // release their memory.
 func TestWorkers_UnbufferedAppendsRarelyReclaim(t *testing.T) {

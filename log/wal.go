@@ -83,6 +83,12 @@ func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 	switch {
 	case noMemory && at == wal.TargetBuffer:
 		return 0, lackMemory
+	case at == wal.TargetSynced && l.appendMu.mustYieldLocked():
+		return 0, lackThaw
+	case at == wal.TargetSegment && size > wal.LargeBytes && l.appendMu.mustYieldLocked():
+		return 0, lackTurn
+	case noMemory && at == wal.TargetSynced: // Idle logs keep their memory until they are asked for it.
+		l.o.Workers.requestMemory()
 	case noMemory:
 		l.o.Workers.noteUnbuffered()
 	case at == wal.TargetBuffer && !l.buffered:
@@ -165,13 +171,9 @@ func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 }
 
 // writeLarge writes a large append to the page cache with appendMu released, because the kernel makes such writers
-// pause when they outrun the disk. It keeps the mutex while callers still wait that an earlier write has kept out.
-// The mutex gives each of them its turn, whereas a stream of large writes could keep them out for ever.
+// pause when they outrun the disk.
 func (l *Log) writeLarge(bufs [][]byte) (err error) {
 	s := l.active
-	if l.appendMu.thawed.IsAwaited() {
-		return writeTo(s, bufs)
-	}
 	s.Buffer().Skip() // Erasure closes the current chunk too, so this needs the lock.
 	l.unlockedIO(ioWrite, func() { err = writeTo(s, bufs) })
 	if l.life.is(stageClosed) {

@@ -19,6 +19,8 @@ type Signal struct {
 type listener struct {
 	ready      chan struct{}
 	prev, next *listener
+	wantsFirst bool // It is woken when it becomes the first one.
+	onlyFirst  bool // Notify skips it until then.
 }
 
 // Notify wakes all goroutines that wait. Call it after the change. It never blocks, and costs one atomic load
@@ -30,7 +32,9 @@ func (s *Signal) Notify() {
 	s.mu.Lock()
 	defer s.unlock()
 	for l := s.first; l != nil; l = l.next {
-		Notify(l.ready)
+		if !l.onlyFirst || l == s.first {
+			Notify(l.ready)
+		}
 	}
 	if s.next != nil {
 		close(s.next)
@@ -53,6 +57,17 @@ func (s *Signal) Next() <-chan struct{} {
 // Signal.
 func (s *Signal) IsAwaited() bool { return s != nil && s.awaited.Load() }
 
+// IsFirst reports whether w has listened to s for longer than all other waiters. If not, w is woken when that
+// changes, and with onlyFirst, s does not wake it earlier. Only an attempt of w.Until may call it, with the first
+// of its signals.
+func (w *Waiter) IsFirst(s *Signal, onlyFirst bool) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	l := &w.listeners[0]
+	l.wantsFirst, l.onlyFirst = true, onlyFirst
+	return s.first == l
+}
+
 func (s *Signal) add(l *listener, ready chan struct{}) {
 	s.mu.Lock()
 	defer s.unlock()
@@ -69,7 +84,9 @@ func (s *Signal) remove(l *listener) {
 	s.mu.Lock()
 	defer s.unlock()
 	if l.prev == nil {
-		s.first = l.next
+		if s.first = l.next; s.first != nil && s.first.wantsFirst {
+			Notify(s.first.ready)
+		}
 	} else {
 		l.prev.next = l.next
 	}

@@ -56,7 +56,7 @@ func (w *Writer) Leave() {
 // Reserve returns where the next append is stored. It has size bytes and the given offset, and goes to byte pos
 // of the segment that has the write buffer b. noMemory reports that the append is small enough for the buffer,
 // which is full. A journal needs the copy in memory, so the target is then still TargetBuffer, and the append must
-// wait for MemoryFreed. Without a journal, it goes to the segment file.
+// wait for MemoryFreed. Without a journal, or above LargeBytes, it goes to the segment file.
 func (w *Writer) Reserve(b *Buffer, pos, offset int64, size int) (at Target, noMemory bool) {
 	switch {
 	case size > w.sizeMax && w.journal != nil && w.journal.HasFile():
@@ -68,7 +68,7 @@ func (w *Writer) Reserve(b *Buffer, pos, offset int64, size int) (at Target, noM
 	case w.journal == nil:
 		return TargetSegment, true
 	case size > LargeBytes: // Smaller appends could overtake it for ever.
-		return TargetSynced, false
+		return TargetSynced, true
 	}
 	return TargetBuffer, true
 }
