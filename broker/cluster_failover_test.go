@@ -267,23 +267,53 @@ func TestFailover_StuckProducer(t *testing.T) {
 			a := at[*kmsg.TxnOffsetCommitResponse](k, leader, req).Topics[0].Partitions[0]
 			c.that(a.ErrorCode == 0, "TxnOffsetCommit: %+v", a)
 		}
-		read := func(conn *pipeline, wait time.Duration) error {
-			err := conn.SetReadDeadline(time.Now().Add(wait))
-			if err == nil {
-				_, err = conn.Read(make([]byte, 1))
-			}
-			return err
-		}
 		sound, offsets := begin("sound")
 		commit(offsets)
 		stuck, offsets := begin("stuck")
 		if *c != nil {
 			return
 		}
-		err := read(stuck, time.Minute)
+		err := readWithin(stuck, time.Minute)
 		c.that(!errors.Is(err, os.ErrDeadlineExceeded), "the connection of the stuck producer stays")
 		commit(offsets)
-		err = read(sound, 50*time.Millisecond)
+		err = readWithin(sound, 50*time.Millisecond)
 		c.that(errors.Is(err, os.ErrDeadlineExceeded), "the connection of the sound producer ends: %v", err)
 	})
+}
+
+// TestFailover_InheritedStuckProducer checks that a producer whose offsets were announced to the former leader loses
+// its silent connection to the new one, and can then send them. A connection that has done other work stays open.
+func TestFailover_InheritedStuckProducer(t *testing.T) {
+	t.Parallel()
+	k := newBed(t, Options{})
+	p := producerAt(k, "stuck")
+	add := &kmsg.AddOffsetsToTxnRequest{TransactionalID: "stuck", ProducerID: p.ID, ProducerEpoch: p.Epoch, Group: "g"}
+	if added := atTheLeader[*kmsg.AddOffsetsToTxnResponse](k, add); added.ErrorCode != 0 {
+		t.Fatalf("AddOffsetsToTxn returned %+v", added)
+	}
+	k.kill(k.inSync())
+	k.leader()
+	k.inOneTerm(func(c *checks, leader, _ int32) {
+		silent, working := newPipeline(t, k.running[leader]), newPipeline(t, k.running[leader])
+		roundTrip[*kmsg.ApiVersionsResponse](silent, &kmsg.ApiVersionsRequest{})
+		roundTrip[*kmsg.ApiVersionsResponse](working, &kmsg.ApiVersionsRequest{})
+		roundTrip[*kmsg.MetadataResponse](working, metadataOfTopic("orders"))
+		c.that(!errors.Is(readWithin(silent, 30*time.Second), os.ErrDeadlineExceeded), "the silent connection stays open")
+		err := readWithin(working, 50*time.Millisecond)
+		c.that(errors.Is(err, os.ErrDeadlineExceeded), "the other connection has ended: %v", err)
+	})
+	offsets := &kmsg.TxnOffsetCommitRequest{Version: 3, TransactionalID: "stuck", Group: "g", ProducerID: p.ID, ProducerEpoch: p.Epoch, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 9}}}}}
+	if a := atTheLeader[*kmsg.TxnOffsetCommitResponse](k, offsets).Topics[0].Partitions[0]; a.ErrorCode != 0 {
+		t.Errorf("TxnOffsetCommit returned %+v", a)
+	}
+}
+
+// readWithin returns the error of reading one byte.
+func readWithin(conn *pipeline, wait time.Duration) error {
+	err := conn.SetReadDeadline(time.Now().Add(wait))
+	if err == nil {
+		_, err = conn.Read(make([]byte, 1))
+	}
+	return err
 }

@@ -61,6 +61,7 @@ type conn struct {
 	shares    *sharesession.Cache // nil: it has opened no share session
 
 	addedOffsets bool // of that goroutine too; see lateOffsets
+	standby      standby
 
 	// answered reports whether linger was set. It belongs to the goroutine that reads while writing
 	// is false, and to the one that writes while it is true.
@@ -266,6 +267,7 @@ func (c *conn) serveRequest(r *bufio.Reader) error {
 	if err != nil {
 		return err
 	}
+	c.standby.note(key)
 	if key == produceKey && !c.muting.produces {
 		if err := c.awaitEarlierDebt(r, size); err != nil {
 			return err
