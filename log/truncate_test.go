@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"math"
-	"runtime"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
@@ -232,26 +232,26 @@ func TestTruncateKeepsTheLastStableOffset(t *testing.T) {
 // TestTruncateLeavesNoWaiter: an append that came for a flush while a truncation
 // held the lock for it is flushed afterwards.
 func TestTruncateLeavesNoWaiter(t *testing.T) {
-	b := newDirectBed(t, Config{})
-	b.l.flushMu.Lock() // as a truncation does
-	done := make(chan error, 1)
-	go func() {
-		_, err := b.l.Append(context.Background(), plain(1, "x"), AppendOptions{})
-		done <- err
-	}()
-	for b.l.front.Waiters() == 0 {
-		runtime.Gosched()
-	}
-	b.l.flushMu.Unlock()
-	if err := b.l.Truncate(t.Context(), math.MaxInt64); err != nil { // cuts nothing
-		t.Fatal(err)
-	}
-	select {
-	case err := <-done:
-		if err != nil {
-			t.Error(err)
+	synctest.Test(t, func(t *testing.T) {
+		b := newDirectBed(t, Config{})
+		b.l.flushMu.Lock() // as a truncation does
+		done := make(chan error, 1)
+		go func() {
+			_, err := b.l.Append(context.Background(), plain(1, "x"), AppendOptions{})
+			done <- err
+		}()
+		synctest.Wait()
+		b.l.flushMu.Unlock()
+		if err := b.l.Truncate(t.Context(), math.MaxInt64); err != nil { // cuts nothing
+			t.Fatal(err)
 		}
-	case <-time.After(time.Minute):
-		t.Error("waits for ever")
-	}
+		select {
+		case err := <-done:
+			if err != nil {
+				t.Error(err)
+			}
+		case <-time.After(time.Minute):
+			t.Error("waits for ever")
+		}
+	})
 }

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/log/internal/frontier"
@@ -42,26 +42,26 @@ func TestAppend_TruncatedIsNotAcknowledged(t *testing.T) {
 // TestTruncate_WakesWaiters checks that an append that waits for a flush returns when it is
 // truncated, and not only after the flush.
 func TestTruncate_WakesWaiters(t *testing.T) {
-	b := newDirectBed(t, Config{})
-	b.replicated()
-	b.l.flushMu.Lock() // a flush is in progress
-	defer b.l.flushMu.Unlock()
-	done := make(chan error, 1)
-	v := plain(1, "goes")
-	v.Stamp(0, 0)
-	go func() {
-		_, err := b.l.AppendReplica(context.Background(), v, ReplicaOptions{})
-		done <- err
-	}()
-	for b.l.front.Waiters() == 0 {
-		runtime.Gosched()
-	}
-	b.l.appendMu.Lock()
-	b.l.front.Truncate(0)
-	b.l.appendMu.Unlock()
-	if err := <-done; !errors.Is(err, ErrTruncated) {
-		t.Errorf("ended with %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		b := newDirectBed(t, Config{})
+		b.replicated()
+		b.l.flushMu.Lock() // a flush is in progress
+		defer b.l.flushMu.Unlock()
+		done := make(chan error, 1)
+		v := plain(1, "goes")
+		v.Stamp(0, 0)
+		go func() {
+			_, err := b.l.AppendReplica(context.Background(), v, ReplicaOptions{})
+			done <- err
+		}()
+		synctest.Wait()
+		b.l.appendMu.Lock()
+		b.l.front.Truncate(0)
+		b.l.appendMu.Unlock()
+		if err := <-done; !errors.Is(err, ErrTruncated) {
+			t.Errorf("ended with %v", err)
+		}
+	})
 }
 
 // TestRead_DuringTruncation checks that reads, copies and lookups below the offset of a
