@@ -106,12 +106,13 @@ func (p *Partition) Key() Key { return p.key }
 
 // lock locks mu, brings the rules up to date and expires locks. After an error mu is not held.
 func (p *Partition) lock() error {
-	if err := p.c.ended(); err != nil {
-		return err
-	}
 	config, known := p.c.config(p.key.Group, p.served.Load())
 	now := p.c.o.Clock.Lived()
 	p.mu.Lock()
+	if err := p.c.ended(); err != nil { // With mu held, so that no caller gets the records that Stop gives back.
+		p.mu.Unlock()
+		return err
+	}
 	if p.stale || hook.Ended(p.shard.log) {
 		p.setLoadLocked(load{})
 		p.mu.Unlock()

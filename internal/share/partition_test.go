@@ -391,3 +391,21 @@ func BenchmarkFetchAndAccept(b *testing.B) {
 	}
 	b.StopTimer()
 }
+
+// TestStop_DuringAcquire stops the coordinator while a worker is about to lock the partition. That worker must not
+// get the record that the stop gives back, because another one is still processing it.
+func TestStop_DuringAcquire(t *testing.T) {
+	r := manual(t, share.Config{})
+	r.produce(1)
+	p := r.partition()
+	r.must(p.Enter(alice.Member))
+	r.want(alice, 1, "[{0 0 1}]")
+	r.shares.SetPolicy(share.Policy{Config: func(string) share.Config {
+		r.shares.SetPolicy(share.Policy{})
+		r.shares.Stop(r.ctx, oncelog.ErrClosed, false)
+		return r.config
+	}})
+	if a, ok, err := p.AcquireOne(bob, 0, []share.Span{{First: 0, Last: 0}}); ok || !errors.Is(err, oncelog.ErrClosed) {
+		t.Errorf("AcquireOne returned %+v, %v, %v", a, ok, err)
+	}
+}
