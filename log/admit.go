@@ -82,6 +82,12 @@ type demand struct {
 	hasTurn bool // It was kept out, and all callers that were kept out before it have entered or given up.
 }
 
+// keepsPlace reports whether an append that waits for its turn stays in that wait after an attempt has returned err.
+// If it left, large appends that came later could overtake it again and again.
+func (d *demand) keepsPlace(err error) bool {
+	return err == lackTurn || err == lackBlocks || err == lackThaw && !d.try
+}
+
 // admit is the entrance of appends and rolls. It calls write with the append lock held, and again after getting what
 // write lacked, for as long as that can help. A write of several batches sets *d to the demand of the one that failed.
 func (l *Log) admit(ctx context.Context, d *demand, write func() error) error {
@@ -143,7 +149,10 @@ func (l *Log) waitForResource(ctx context.Context, lacking *lack, d *demand, wri
 			d.hasTurn = c.waiter.IsFirst(&l.appendMu.thawed, d.size > wal.LargeBytes)
 		}
 		for {
-			if err := l.attempt(d, write); err != lacking {
+			switch err := l.attempt(d, write); {
+			case c.waitsFor == WaitsForThaw && d.keepsPlace(err):
+				lacking = err.(*lack)
+			case err != lacking:
 				return err
 			}
 			if err := cmp.Or(lacking.request(ctx, l, *d), ctx.Err()); err != nil {

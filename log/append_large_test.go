@@ -113,16 +113,20 @@ func TestLargeWrite_EndsWithItsLog(t *testing.T) {
 func TestLargeWrite_OvertakesNoCaller(t *testing.T) {
 	sizes := []int{unbufferedBytes, unbufferedBytes, 10, unbufferedBytes, unbufferedBytes, 10, unbufferedBytes}
 	const impatient = 1
-	for _, level := range []Durability{DurabilityFsync, DurabilityOS} {
-		t.Run(level.String(), func(t *testing.T) {
+	for name, config := range map[string]Config{
+		"fsync": {Durability: DurabilityFsync, SegmentBytes: 32 << 20},
+		"os":    {Durability: DurabilityOS, SegmentBytes: 32 << 20},
+		"rolls": {Durability: DurabilityFsync, SegmentBytes: 1 << 20},
+	} {
+		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b, fsys := newHangingBed(t, Config{Durability: level, SegmentBytes: 32 << 20})
+				b, fsys := newHangingBed(t, config)
 				b.append(valueOf(10))
 				succeed(t, b.l.extendFor(t.Context(), 16<<20))
 				synctest.Wait()
 				// A write under the mutex would stop the clock, because others would block on that mutex.
 				fsys.SetPlan(faultfs.Plan{Hook: func(op faultfs.Op) error {
-					if op.Kind == faultfs.Write && op.Size > 256<<10 {
+					if op.Kind == faultfs.Write && op.Size > 256<<10 || op.Kind == faultfs.Rename {
 						time.Sleep(time.Second)
 					}
 					return nil
