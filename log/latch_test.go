@@ -97,10 +97,13 @@ func TestLatch_FailedSync(t *testing.T) {
 	before := m.l.Frontiers()
 	var a [4]error
 	m.fs.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{Kinds: []faultfs.Kind{faultfs.Sync}, Match: isLog, Effect: faultfs.Lose}}})
+	m.l.flushMu.Lock() // A sync that fails may still store what is written while it runs, so all appends come first.
 	var group sync.WaitGroup
 	for i := range a {
 		group.Go(func() { _, a[i] = m.l.Append(t.Context(), plain(1, "late"), AppendOptions{}) })
 	}
+	m.ok(m.l.Wait(t.Context(), FrontierLogEnd, before.LogEnd+int64(len(a))))
+	m.l.flushMu.Unlock()
 	group.Wait()
 	for _, err := range a {
 		if !errors.Is(err, ErrLatched) || !errors.Is(err, syscall.EIO) {
