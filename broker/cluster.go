@@ -218,7 +218,7 @@ func (k *clustered) roleFor(source *node.Role) (r *role, err error) {
 	if source.Leads {
 		if r, err = b.lead(source.Context, source.Store); err == nil {
 			r.term, r.orderedUntil = source.Term, k.look().orderedUntil()
-			r.loader.Go(func() { k.freeInherited(r) })
+			r.tasks.Go(func() { k.freeInherited(r) })
 		}
 		return r, err
 	}

@@ -294,6 +294,10 @@ func TestFailover_InheritedStuckProducer(t *testing.T) {
 	k.kill(k.inSync())
 	k.leader()
 	k.inOneTerm(func(c *checks, leader, _ int32) {
+		throttled := newPipeline(t, k.running[leader])
+		roundTrip[*kmsg.MetadataResponse](throttled, metadataOfTopic("orders"))
+		k.running[leader].eachConn(func(c *conn) { c.muting.until.Store(new(time.Now().Add(time.Hour))) })
+		roundTrip[*kmsg.ApiVersionsResponse](throttled, &kmsg.ApiVersionsRequest{})
 		silent, working := newPipeline(t, k.running[leader]), newPipeline(t, k.running[leader])
 		roundTrip[*kmsg.ApiVersionsResponse](silent, &kmsg.ApiVersionsRequest{})
 		roundTrip[*kmsg.ApiVersionsResponse](working, &kmsg.ApiVersionsRequest{})
@@ -301,6 +305,8 @@ func TestFailover_InheritedStuckProducer(t *testing.T) {
 		c.that(!errors.Is(readWithin(silent, 30*time.Second), os.ErrDeadlineExceeded), "the silent connection stays open")
 		err := readWithin(working, 50*time.Millisecond)
 		c.that(errors.Is(err, os.ErrDeadlineExceeded), "the other connection has ended: %v", err)
+		err = readWithin(throttled, 50*time.Millisecond)
+		c.that(errors.Is(err, os.ErrDeadlineExceeded), "the throttled connection has ended: %v", err)
 	})
 	offsets := &kmsg.TxnOffsetCommitRequest{Version: 3, TransactionalID: "stuck", Group: "g", ProducerID: p.ID, ProducerEpoch: p.Epoch, Generation: -1,
 		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 9}}}}}

@@ -95,7 +95,10 @@ func (k *clustered) freeInherited(r *role) {
 	})
 	hasEnded := func(before txn.Description) bool {
 		d, err := coordinator.Describe(r.ending, before.TransactionalID)
-		return err != nil || d.State != txn.Ongoing || !d.Start.Equal(before.Start) || !d.PreparedAt.IsZero()
+		if err != nil {
+			return errors.Is(err, txn.ErrUnknownID)
+		}
+		return d.State != txn.Ongoing || !d.Start.Equal(before.Start) || !d.PreparedAt.IsZero()
 	}
 	for round := range inheritedRounds {
 		if len(open) == 0 || wait.Sleep(r.ending, offsetsLateMax<<round) != nil {
@@ -103,7 +106,7 @@ func (k *clustered) freeInherited(r *role) {
 		}
 		var idle []*conn
 		k.broker.eachConn(func(c *conn) {
-			if c.standby.CompareAndSwap(standbyBegun, standbyWatched) {
+			if !c.isHeldUp() && c.standby.CompareAndSwap(standbyBegun, standbyWatched) {
 				idle = append(idle, c)
 			}
 		})
@@ -117,6 +120,9 @@ func (k *clustered) freeInherited(r *role) {
 		}
 	}
 }
+
+// isHeldUp reports whether the client's silence is due to the broker, which owes it a response or throttles it.
+func (c *conn) isHeldUp() bool { return c.admitted.Load() > 0 || c.muting.until.age() < 0 }
 
 // standby records whether a connection may be that of a stuck producer to its coordinator.
 type standby struct{ atomic.Int32 }

@@ -57,7 +57,7 @@ type role struct {
 
 	ending context.Context // ends with the role, or when the broker stops: long waits end then
 	finish context.CancelFunc
-	loader sync.WaitGroup
+	tasks  sync.WaitGroup
 }
 
 // role returns the present role.
@@ -106,7 +106,7 @@ func (b *Broker) lead(ctx context.Context, store *oncelog.Store) (*role, error) 
 	r.ids.init(store.Transactions(), b.options.storedMax())
 	b.begin(ctx, r)
 	r.leads = true
-	r.loader.Go(func() { r.groups.KeepLoaded(r.ending) }) // ends with the role
+	r.tasks.Go(func() { r.groups.KeepLoaded(r.ending) }) // ends with the role
 	return r, nil
 }
 
@@ -135,7 +135,7 @@ func (r *role) isLeading() bool { return r.leads && r.ending.Err() == nil }
 // close ends the long waits of requests, the coordinator of groups, and the share sessions.
 func (r *role) close() {
 	r.finish()
-	r.loader.Wait()
+	r.tasks.Wait()
 	r.groups.Close()
 	r.queues.close()
 }
