@@ -154,7 +154,7 @@ func (h *history) startClients() {
 	h.repeat(400*time.Millisecond, func() {
 		size := h.rng.IntN(5000)
 		if h.chance(0.01) {
-			size = 300 << 10
+			size *= 100 // up to the size of a segment
 		}
 		writer.write(pick(h.world, events[:]), "", size)
 	})

@@ -42,6 +42,8 @@ func (s setup) value(number int) []byte {
 	size := 6000 + number%7*1000
 	if s.Large && number%8 == 7 {
 		size = [...]int{300 << 10, 1023 << 10}[number/8%2] // Only the first size goes through the write buffer.
+	} else if s.Large && number%8 == 3 {
+		size = (12 + number*37%244) << 10 // These sizes are spread over the range that the journal takes.
 	}
 	return bytes.Repeat(fmt.Appendf(nil, "%9d ", number), size/10)
 }

@@ -176,7 +176,7 @@ func (w *writer) size(random *rand.Rand, n int, s *workload) int {
 	case w.bulk:
 		return bulkBatchBytes
 	case w.large > 0 && n%w.large == w.large-1 && s.hasLarge():
-		return 200<<10 + random.IntN(820<<10)
+		return 24<<10 + random.IntN(996<<10)
 	case w.large > 0 && n%w.large == w.large-1:
 		return segmentBytes/4 + random.IntN(segmentBytes/2)
 	case random.IntN(20) == 0:
