@@ -86,6 +86,7 @@
 // All methods are safe for concurrent use. Locks are taken in this order: changeMu, for one change
 // of topics at a time; journalSpace.mu, for one goroutine that frees the journal or writes the rescue
 // file; the locks of a log. registry.mu guards maps, and with it held only the checkpoints are called,
-// whose lock is a leaf. One goroutine does checkpoints, retention and expiry; the workers of package
-// log do the other background work. Close waits for all of them until its context ends.
+// whose lock is a leaf. One goroutine does checkpoints and expiry, one does retention, and one frees the
+// journal. The workers of package log do the other background work. Close waits for all of them until its
+// context ends.
 package catalog
