@@ -73,6 +73,7 @@ func (l *Log) rollLocked(base, now, room int64) error {
 	if err == nil {
 		l.activateLocked(next, now)
 		last.Buffer().Skip()
+		last.Buffer().Drop() // Write-back passes over a segment that is synced, and sealing may have to wait for space.
 		err = last.EndTimes()
 	}
 	if err != nil {

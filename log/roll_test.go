@@ -383,3 +383,20 @@ func TestTruncate_ProducerOfDeletedRecords(t *testing.T) {
 		t.Errorf("after the truncation: %+v, want %+v", got, want)
 	}
 }
+
+// TestRoll_ReleasesWrittenMemory rolls a segment that is already synced. Its memory must not wait for the seal,
+// because that can fail on a full disk while appends wait for the memory.
+func TestRoll_ReleasesWrittenMemory(t *testing.T) {
+	b := newDirectBed(t, Config{})
+	b.back()
+	b.append(valueOf(10))
+	succeed(t, b.l.flush())
+	b.l.maintainMu.Lock()
+	defer b.l.maintainMu.Unlock()
+	rolled := b.l.active
+	succeed(t, b.l.Roll())
+	succeed(t, b.l.releaseBuffer())
+	if held := rolled.Buffer().MemoryBytes(); held != 0 {
+		t.Errorf("the rolled segment holds %d bytes of the write buffer", held)
+	}
+}
