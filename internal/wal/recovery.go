@@ -116,6 +116,7 @@ func (r *Recovery) add(c *journal.Contents) error {
 	for key, folded := range all {
 		if c == r.journal && len(folded.Frames) > 0 {
 			r.begins[key] = folded.Frames[0].First
+			r.dropCopies(key, folded.Frames)
 		}
 		r.ends[key] = folded.Next
 		for _, f := range folded.Frames {
@@ -123,6 +124,23 @@ func (r *Recovery) add(c *journal.Contents) error {
 		}
 	}
 	return nil
+}
+
+// dropCopies removes the rescue file's copies of frames that are still in the journal. Otherwise that file would grow
+// each time it is written again.
+func (r *Recovery) dropCopies(key Key, journaled []journal.Frame) {
+	if len(r.frames[key]) == 0 {
+		return
+	}
+	type extent struct{ segment, pos, length int64 }
+	found := make(map[extent]journal.Kind, len(journaled))
+	for _, f := range journaled {
+		found[extent{f.Segment, f.Pos, f.Length}] = f.Kind
+	}
+	r.frames[key] = slices.DeleteFunc(r.frames[key], func(f journal.RescueFrame) bool {
+		kind, ok := found[extent{f.Segment, f.Pos, f.Length}]
+		return ok && kind == f.Kind
+	})
 }
 
 func (r *Recovery) readMapped(fsys vfs.FS, dir string, store [16]byte, live bool) error {
