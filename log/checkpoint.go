@@ -68,11 +68,14 @@ func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	// In a log with a journal the point is at most the end of what the journal holds. The
 	// checkpoint does not wait for the journal, because a full journal may be waiting for
 	// this checkpoint.
-	end := min(reached, l.flushLimit().Next)
+	limit := l.flushLimit().Next
+	end := min(reached, limit)
 	if err := l.repairIndexes(); err != nil {
 		return Points{}, l.unwritten("write the indexes of", err)
 	}
-	if end <= l.recoveryPoint && l.unsyncedNames.Load() == 0 && !l.heldSnapshot.isReady(end) {
+	// Until a truncation is durable, the journal reaches beyond the log end. Those records must be synced too,
+	// because a recovery would find a gap before the half of the journal that is not freed.
+	if limit <= l.recoveryPoint && l.unsyncedNames.Load() == 0 && !l.heldSnapshot.isReady(end) {
 		l.metrics.checkpointedBytes.Store(appended)
 		return l.points(), nil
 	}

@@ -51,3 +51,23 @@ func TestTruncate_FlushWhileItBegins(t *testing.T) {
 		})
 	}
 }
+
+// TestTruncate_CheckpointBeforeItIsDurable makes a checkpoint after a truncation has lowered the log end, and before
+// the journal has the truncation. The checkpoint frees only half of the journal, so a recovery may still need the
+// truncated records to reach those in the other half.
+func TestTruncate_CheckpointBeforeItIsDurable(t *testing.T) {
+	b := newDirectBed(t, Config{})
+	b.o.Replicated = true
+	b.back()
+	b.replicate(plain(1, "stays"), ReplicaOptions{})
+	succeed(t, second(b.l.Checkpoint(t.Context())))
+	b.replicate(plain(1, "only in the journal"), ReplicaOptions{})
+	_, _, err := b.l.beginTruncation(t.Context(), 1)
+	succeed(t, err)
+	if p, err := b.l.Checkpoint(t.Context()); err != nil || p.RecoveryPoint != 1 {
+		t.Fatalf("Checkpoint returned %+v, %v", p, err)
+	}
+	if synced := b.l.syncedOffset.Load(); synced != 2 {
+		t.Errorf("the segment is synced up to offset %d, and the journal ends at 2", synced)
+	}
+}
