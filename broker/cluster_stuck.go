@@ -110,10 +110,10 @@ func (k *clustered) freeInherited(r *role) {
 				idle = append(idle, c)
 			}
 		})
-		err := wait.Sleep(r.ending, offsetsLateMax)
+		_ = wait.Sleep(r.ending, offsetsLateMax) // The end of the role is checked below.
 		open = slices.DeleteFunc(open, hasEnded)
 		for _, c := range idle {
-			if c.standby.CompareAndSwap(standbyWatched, standbyBegun) && err == nil && len(open) > 0 && c.ctx.Err() == nil {
+			if c.standby.CompareAndSwap(standbyWatched, standbyBegun) && r.ending.Err() == nil && len(open) > 0 && c.ctx.Err() == nil {
 				c.logClosed(errOffsetsLate)
 				c.abort()
 			}
