@@ -36,10 +36,12 @@ func (r *role) afterAppend(err error) error {
 // vouch returns a response whose errors are true. A leader that was replaced, and does not know it,
 // acknowledges nothing. But it may lack a topic, a producer or a member, and clients give up after
 // such errors. So each error waits for a majority, or is replaced by the code for another node.
-func (r *routing) vouch(req kmsg.Request, resp kmsg.Response) kmsg.Response {
+//
+// fetch is the request if that is a Fetch, and otherwise nil.
+func (r *routing) vouch(fetch *kmsg.FetchRequest, resp kmsg.Response) kmsg.Response {
 	if fetched, ok := resp.(*fetchResponse); ok && fetched.elsewhere != nil {
 		r.refused = fetched.elsewhere
-		r.preferLeader(req, fetched)
+		r.preferLeader(fetch, fetched)
 	}
 	failed, deposed := false, false
 	eachCode(resp, func(code *int16, _ **string) {

@@ -105,10 +105,11 @@ func (r *routing) handle(req kmsg.Request) reply {
 
 // finish has the errors of a response confirmed before it is sent.
 func (r *routing) finish(req kmsg.Request, answer reply) reply {
+	fetch, _ := req.(*kmsg.FetchRequest) // Other requests would keep their frames in memory during the wait.
 	if wait := answer.wait; wait != nil {
-		answer.wait = func(ctx context.Context) kmsg.Response { return r.vouch(req, wait(ctx)) }
+		answer.wait = func(ctx context.Context) kmsg.Response { return r.vouch(fetch, wait(ctx)) }
 	} else if answer.response != nil {
-		answer.response = r.vouch(req, answer.response)
+		answer.response = r.vouch(fetch, answer.response)
 	}
 	answer.closes = answer.closes || r.closes
 	return answer

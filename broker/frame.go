@@ -117,11 +117,12 @@ func (q *request) dropFrame() {
 	if q.frame == nil {
 		return
 	}
-	q.call.memory.claim.Release(frameWeight(len(q.frame.B)))
+	charged := frameWeight(len(q.frame.B))
 	if q.call.ctx.Err() == nil { // otherwise a write to a slow device may still use it
 		bufpool.Put(q.frame)
 	}
 	q.frame = nil
+	q.call.memory.claim.Release(charged) // This is last, so that the next request can reuse or collect the frame.
 }
 
 // header is the header of a request.

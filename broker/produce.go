@@ -57,10 +57,11 @@ func produce(c *call, req *kmsg.ProduceRequest) reply {
 	case visible(c.store, a.positions...):
 		return ready(&a.ProduceResponse)
 	}
+	// The wait must not refer to req, which would keep the frame in memory after its charge has ended.
 	return laterFor(a.positions, func(ctx context.Context) kmsg.Response {
 		for i, err := range c.store.Await(ctx, a.positions, oncelog.DurabilityDefault) {
 			if err != nil {
-				refuseBatch(a.answers[i], c.afterAppend(err), req.Version)
+				refuseBatch(a.answers[i], c.afterAppend(err), c.version)
 			}
 		}
 		return &a.ProduceResponse
