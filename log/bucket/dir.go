@@ -30,8 +30,9 @@ type Dir struct {
 const (
 	// callsMax limits the goroutines that a hanging file system can block.
 	callsMax = 64
-	// copyBytes is the size of one read or write of a file.
-	copyBytes = 1 << 20
+	// copyBytes is the size of one read or write of a file. It is small, because each of many concurrent requests
+	// has such a buffer in addition to its caller's.
+	copyBytes = 128 << 10
 	// createTries is how often Put creates a folder that a concurrent Delete removes.
 	createTries = 8
 )
