@@ -44,11 +44,16 @@ type TierOptions struct {
 	// again what its disk has, and TierMetrics.MissingSegments counts the rest.
 	AcceptIncomplete bool
 
-	CacheBytes  int64         // memory for reads from the bucket, at least 8 MiB; 0: 128 MiB
+	// CacheBytes is the memory for reads from the bucket, at least 8 MiB; 0: 128 MiB. Reading segments back before
+	// they leave the disk takes about half as much in addition, and at most 72 MiB.
+	CacheBytes  int64
 	ReadTimeout time.Duration // how long a read waits for the bucket; 0: 30 s
 
 	RestorePointInterval  time.Duration // 0: 1 min; negative: none are written, and the newest stays
 	RestorePointRetention time.Duration // how long older restore points stay; 0: 24 h
+	// RestorePointBufferBytes is the memory for the records of a restore point on their way to the bucket, from
+	// 16 MiB to 80 MiB. With less, the uploads are smaller, and fewer run at once. 0: 80 MiB.
+	RestorePointBufferBytes int64
 }
 
 // tierCacheBytesMin is the least size of the cache, which must hold what one read downloads.
@@ -63,6 +68,9 @@ func (o *TierOptions) validate() error {
 		return fmt.Errorf("%w: Tier.UploadBytesPerSecond is %d, want 0 (no limit) or more", ErrInvalidOptions, o.UploadBytesPerSecond)
 	case o.CacheBytes != 0 && o.CacheBytes < tierCacheBytesMin:
 		return fmt.Errorf("%w: Tier.CacheBytes is %d, want 0 (128 MiB) or at least %d", ErrInvalidOptions, o.CacheBytes, tierCacheBytesMin)
+	case o.RestorePointBufferBytes != 0 && (o.RestorePointBufferBytes < points.BufferBytesMin || o.RestorePointBufferBytes > points.BufferBytesMax):
+		return fmt.Errorf("%w: Tier.RestorePointBufferBytes is %d, want 0 (80 MiB) or %d to %d",
+			ErrInvalidOptions, o.RestorePointBufferBytes, points.BufferBytesMin, points.BufferBytesMax)
 	case o.Bucket == nil && *o != (TierOptions{RestorePointInterval: min(o.RestorePointInterval, 0)}):
 		return fmt.Errorf("%w: Tier has settings, but no Bucket", ErrInvalidOptions)
 	}
@@ -112,6 +120,7 @@ func newTiering(c *catalog.Catalog, o *Options, n catalog.Node, ages *clock.Cloc
 		DeleteDelay: cmp.Or(o.Tier.DeleteDelay, 24*time.Hour), BytesPerSecond: o.Tier.UploadBytesPerSecond,
 		StateRecords: cmp.Or(o.Transactions.StateRecords, tierStateRecords), Manual: o.Manual,
 		RetentionInterval: cmp.Or(o.RetentionInterval, catalog.DefaultRetentionInterval), AcceptIncomplete: o.Tier.AcceptIncomplete,
+		CacheBytes: o.Tier.CacheBytes,
 	})
 	return t
 }

@@ -68,6 +68,7 @@ func TestFit(t *testing.T) {
 		{name: "os", nodes: 1, flags: []string{"--durability", "os"}},
 		{name: "tiered", nodes: 1, tiered: true},
 		{name: "cluster", nodes: 3},
+		{name: "tiered cluster", nodes: 3, tiered: true},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			dir, err := os.MkdirTemp(*parent, "memoryfit.")

@@ -51,6 +51,8 @@ type Options struct {
 	BytesPerSecond    int64         // of all puts; 0: no limit
 	StateRecords      int           // that trimming leaves in the state topic
 	Manual            bool          // start no goroutine, and repeat no request
+	// CacheBytes is the size of the cache for reads, or 0 for the default. See CheckMemory.
+	CacheBytes int64
 }
 
 // Manager manages the bucket of one open data directory, in both roles of a cluster node. It is safe for

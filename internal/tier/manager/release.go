@@ -171,7 +171,7 @@ func (r *releaser) check(ctx context.Context, session func() (tier.Session, erro
 	if e.Base > max(from, p.log.Frontiers().LogStart) {
 		j = gapJob(p.log, from, e.Base)
 		wrong = fmt.Errorf("%s has no record for the offsets %d to %d", tier.StatePartition, from, e.Base-1)
-	} else if wrong = object.Verify(ctx, s.Bucket, e.Segment().Info, r.leads); wrong != nil && !errors.Is(wrong, object.ErrDamaged) {
+	} else if wrong = r.verify(ctx, s, e.Segment().Info); wrong != nil && !errors.Is(wrong, object.ErrDamaged) {
 		return from, ofRequest(wrong)
 	} else if wrong == nil && localBytes(p.log, &e) <= e.Size {
 		return e.Next, nil
@@ -187,6 +187,23 @@ func (r *releaser) check(ctx context.Context, session func() (tier.Session, erro
 		return from, err
 	}
 	return j.next, nil
+}
+
+// checksMax is the number of segments that the leader reads back at once.
+const checksMax = stragglersMax + 1
+
+// CheckMemory returns the memory with which the leader reads segments back, for a value of Options.CacheBytes. Each
+// check has its own part of it, so that an object that does not answer holds up no other.
+func CheckMemory(cacheBytes int64) int64 {
+	return checksMax * min(cmp.Or(cacheBytes/16, object.VerifyMemory), object.VerifyMemory)
+}
+
+// verify reads a segment back: all of it on the leader, and only its end on another node.
+func (r *releaser) verify(ctx context.Context, s tier.Session, info object.Info) error {
+	if !r.leads {
+		return object.Verify(ctx, s.Bucket, info, false)
+	}
+	return object.VerifyWithin(ctx, s.Bucket, info, CheckMemory(r.m.o.CacheBytes)/checksMax)
 }
 
 // isTiered reports whether the topic of a log has tiered storage turned on now.

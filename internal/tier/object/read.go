@@ -24,6 +24,8 @@ const (
 const (
 	verifyRequests = 4
 	verifyBytes    = 2 << 20
+	// VerifyMemory is what Verify takes for a whole segment, unless a batch is larger than a request.
+	VerifyMemory = verifyRequests * verifyBytes
 )
 
 // SpanAt returns the longest span that begins with a block and has at most so many bytes. It has at
@@ -63,13 +65,18 @@ func (x *Index) Read(ctx context.Context, b bucket.Bucket, s Span, dst []byte) e
 // Errors: ErrDamaged, those of the bucket.
 func Verify(ctx context.Context, b bucket.Bucket, info Info, whole bool) error {
 	if whole {
-		return copyIn(ctx, b, info, discard{}, verifyRequests, verifyBytes)
+		return VerifyWithin(ctx, b, info, VerifyMemory)
 	}
 	x, err := ReadIndex(ctx, b, info)
 	if err != nil {
 		return err
 	}
 	return x.copySpan(ctx, b, Span{len(x.Blocks) - 1, len(x.Blocks)}, discard{})
+}
+
+// VerifyWithin is Verify for a whole segment with so many bytes of memory, or with one block if that is larger.
+func VerifyWithin(ctx context.Context, b bucket.Bucket, info Info, memory int64) error {
+	return copyIn(ctx, b, info, discard{}, int(max(memory/verifyBytes, 1)), min(memory, verifyBytes))
 }
 
 type discard struct{}

@@ -247,9 +247,9 @@ func (r *segmentReader) hasRun(u run, pos int64) (bool, error) {
 // newRun puts the batches from a position on into a pack, up to the next offered run.
 func (r *segmentReader) newRun(pos, offset int64) (run, error) {
 	u := run{From: offset}
-	piece := slices.Grow(r.buffer[:0], int(min(r.size-pos, packBytes)))
+	piece := r.packer.grow(r.buffer[:0], r.size-pos)
 	err := r.src.Files.Scan(r.in, r.handle, pos, offset, func(b batch.Batch) bool {
-		if len(piece) > 0 && int64(len(piece)+len(b)) > packBytes {
+		if len(piece) > 0 && int64(len(piece)+len(b)) > r.packer.size {
 			return false
 		}
 		piece = append(piece, b...)

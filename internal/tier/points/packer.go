@@ -12,6 +12,29 @@ import (
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
+const (
+	// packBytes limits the size of a pack, unless one batch or file is larger.
+	packBytes = 16 << 20
+	// packBytesMin is that limit with little memory. A full pack must not count as small, or it would be merged again.
+	packBytesMin = packBytes / 2
+	// filling is the number of packs that are being filled: the shared one, and the next piece.
+	filling = 2
+	// uploadsMax is the number of packs that are uploaded meanwhile.
+	uploadsMax = 3
+)
+
+// The range of Options.BufferBytes.
+const (
+	BufferBytesMin = filling * packBytesMin
+	BufferBytesMax = (filling + uploadsMax) * packBytes
+)
+
+// divideBuffer returns the size of packs, and the number of uploads in the background, that fit into some memory.
+func divideBuffer(bytes int64) (size int64, uploads int) {
+	size = max(bytes/(filling+uploadsMax), packBytesMin)
+	return size, int(bytes/size) - filling
+}
+
 // packer puts the new bytes of one point into packs, and uploads these. Large pieces get a pack of
 // their own, so that they are never uploaded again because their neighbors are unused.
 type packer struct {
@@ -20,6 +43,7 @@ type packer struct {
 	bucket   bucket.Bucket
 	prefix   string
 	now      time.Time
+	size     int64            // limits a pack, unless one batch or file is larger
 	usable   map[string]int64 // gets the new packs; finish removes those that were not stored
 	uploaded func(bytes int64)
 
@@ -47,15 +71,28 @@ func (k *packer) add(piece []byte) (e extent, next []byte) {
 		k.upload(e.Pack, piece)
 		return e, k.buffer()
 	}
-	if int64(len(k.shared))+e.Size > packBytes {
+	if int64(len(k.shared))+e.Size > k.size {
 		k.flush()
 	}
 	if len(k.shared) == 0 {
 		k.sharedName = k.begin()
 	}
 	e.Pack, e.Pos = k.sharedName, int64(len(k.shared))
-	k.shared = append(k.shared, piece...)
+	k.shared = append(k.grow(k.shared, e.Size), piece...)
 	return e, piece[:0]
+}
+
+// grow makes room for more bytes in a buffer, up to the size of a pack. Beyond an eighth of that, it takes the whole
+// size at once, because the old and the new buffer are both in memory for a while.
+func (k *packer) grow(b []byte, more int64) []byte {
+	need := min(int64(len(b))+more, k.size)
+	if need <= int64(cap(b)) {
+		return b
+	}
+	if need = max(need, 2*int64(cap(b))); need > k.size/8 {
+		need = k.size
+	}
+	return append(make([]byte, 0, need), b...)
 }
 
 func contentOf(b []byte) content { return content{Size: int64(len(b)), Sum: xxhash.Sum64(b)} }
@@ -96,6 +133,9 @@ func (k *packer) upload(name string, pack []byte) {
 		}
 		k.stored.Store(name, nil)
 		k.uploaded(int64(len(pack)))
+		if int64(cap(pack)) > k.size { // It has grown for a large batch, which is rare.
+			return
+		}
 		select {
 		case k.spare <- pack:
 		default:

@@ -29,15 +29,13 @@ type Options struct {
 	Off bool
 	// Retention is how far back the store can be restored.
 	Retention time.Duration
+	// BufferBytes limits the memory for packs. It is at least BufferBytesMin, or 0 for BufferBytesMax.
+	BufferBytes int64
 	// Serial makes all requests on the calling goroutine, so that a simulation is deterministic.
 	Serial bool
 }
 
 const (
-	// packBytes limits the size of a pack, unless one batch or file is larger.
-	packBytes = 16 << 20
-	// uploadsMax is the number of packs that are uploaded at once. Two more are being filled.
-	uploadsMax = 3
 	// cutTries limits how often one Write starts over because a topic was deleted meanwhile.
 	cutTries = 3
 	// eraseDelay is how long after a removal of records the packs that may have them are emptied.
@@ -224,10 +222,11 @@ func (w *Writer) upload(ctx context.Context, s tier.Session, c *cut) (*point, ma
 
 // pack adds the partitions of a cut that are not in done yet, and releases them.
 func (w *Writer) pack(ctx context.Context, s tier.Session, c *cut, done map[tier.Key]*saved) error {
+	size, uploads := divideBuffer(cmp.Or(w.o.BufferBytes, BufferBytesMax))
 	k := &packer{bucket: s.Bucket, prefix: tier.PacksPrefix(s.History), now: c.time, usable: w.memory.usable,
-		uploaded: w.countUpload, spare: make(chan []byte, uploadsMax)}
-	if !w.o.Serial {
-		k.slots = make(chan struct{}, uploadsMax)
+		uploaded: w.countUpload, size: size, spare: make(chan []byte, max(uploads, 1))}
+	if !w.o.Serial && uploads > 0 {
+		k.slots = make(chan struct{}, uploads)
 	}
 	k.ctx, k.fail = context.WithCancelCause(ctx)
 	defer k.fail(nil)

@@ -19,6 +19,7 @@ const (
 
 	socketProperty        = "oncelog.socket.buffer.bytes"
 	clusterBufferProperty = "oncelog.cluster.buffer.bytes"
+	pointBufferProperty   = "oncelog.tier.checkpoint.buffer.bytes"
 )
 
 // The smallest sizes that the store accepts, and the largest size of the journal and of the mapped file.

@@ -18,6 +18,8 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
+	"github.com/oncelog/oncelog/internal/tier/manager"
+	"github.com/oncelog/oncelog/internal/tier/points"
 )
 
 // memoryLimit is the memory that the process may use. The zero value is no limit.
@@ -103,6 +105,10 @@ func (s *serving) sizes() []sized {
 	}
 	if t := &store.Tier; s.tier.URL != "" {
 		all = append(all, sized{"oncelog.tier.cache.bytes", 1. / 16, 8 << 20, fetcher.DefaultCacheBytes, t.CacheBytes, func(n int64) { t.CacheBytes = n }, true})
+		if t.RestorePointInterval >= 0 {
+			all = append(all, sized{pointBufferProperty, 1. / 16, points.BufferBytesMin, points.BufferBytesMax, t.RestorePointBufferBytes,
+				func(n int64) { t.RestorePointBufferBytes = n }, true})
+		}
 	}
 	return all
 }
@@ -130,6 +136,9 @@ func (s *serving) fit() {
 				raised = append(raised, b.property)
 			}
 		}
+	}
+	if s.tier.URL != "" {
+		needed += manager.CheckMemory(s.options.Store.Tier.CacheBytes)
 	}
 	if needed <= limit {
 		return

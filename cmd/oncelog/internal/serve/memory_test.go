@@ -73,8 +73,8 @@ func TestFit_Shares(t *testing.T) {
 	s := fitted(t, 256*mib, "", "--tier s3://logs/a")
 	o, store := s.options, s.options.Store
 	got := []int64{int64(o.MemoryMax), int64(o.RequestBytesMax), int64(o.SocketBufferBytes), store.MemoryBytes, store.TailBytes,
-		store.MappedBytes, store.Compaction.MapBytes, store.Tier.CacheBytes}
-	if want := []int64{32 * mib, 0, 128 << 10, 16 * mib, 32 * mib, 32 * mib, 16 * mib, 16 * mib}; !reflect.DeepEqual(got, want) {
+		store.MappedBytes, store.Compaction.MapBytes, store.Tier.CacheBytes, store.Tier.RestorePointBufferBytes}
+	if want := []int64{32 * mib, 0, 128 << 10, 16 * mib, 32 * mib, 32 * mib, 16 * mib, 16 * mib, 16 * mib}; !reflect.DeepEqual(got, want) {
 		t.Errorf("the sizes are %d, want %d", got, want)
 	}
 	checkWarning(t, s, "")
@@ -102,7 +102,7 @@ func TestFit_DefaultsStay(t *testing.T) {
 
 func TestFit_ExplicitWins(t *testing.T) {
 	const file = "queued.max.request.bytes=8388608\nsocket.request.max.bytes=4194304\noncelog.socket.buffer.bytes=-1\noncelog.write.buffer.bytes=33554432\n" +
-		"oncelog.mapped.bytes=1073741824\nlog.cleaner.dedupe.buffer.size=4096\noncelog.tier.cache.bytes=67108864\n"
+		"oncelog.mapped.bytes=1073741824\nlog.cleaner.dedupe.buffer.size=4096\noncelog.tier.cache.bytes=67108864\noncelog.tier.checkpoint.buffer.bytes=25165824\n"
 	for flags, more := range map[string]string{"": "oncelog.tail.bytes=67108864", asNode: "oncelog.cluster.buffer.bytes=67108864"} {
 		flags += "--tier s3://logs/a"
 		s, unlimited := fitted(t, 256*mib, file+more, flags), fitted(t, "max", file+more, flags)

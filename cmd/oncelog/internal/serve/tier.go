@@ -16,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/bucketurl"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
+	"github.com/oncelog/oncelog/internal/tier/points"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -44,6 +45,7 @@ func (s *serving) tierRows() []property {
 			}
 		}},
 		{"oncelog.tier.checkpoint.retention.ms", s.withTier(duration(1, ms, &o.RestorePointRetention))},
+		{pointBufferProperty, s.withTier(size(points.BufferBytesMin, points.BufferBytesMax, &o.RestorePointBufferBytes))},
 		{"oncelog.tier.delete.delay.ms", s.withTier(duration(1, ms, &o.DeleteDelay))},
 		{"oncelog.tier.accept.incomplete", s.withTier(boolean(&o.AcceptIncomplete))},
 		{"oncelog.tier.cache.bytes", s.withTier(func(v settings.Value) { o.CacheBytes, _ = v.Number(8 << 20) })},
@@ -172,6 +174,8 @@ var tierProperties = []Description{
 		"It cannot be changed while the broker runs."},
 	{"oncelog.tier.checkpoint.interval.ms", "integer", "60000", "How often a restore point is written, if the store has changed. -1 means never, and ends the warning of a store that no longer has its bucket.", ""},
 	{"oncelog.tier.checkpoint.retention.ms", "integer", "86400000", "How long earlier restore points are kept. The newest one is always kept.", ""},
+	{pointBufferProperty, "integer", "83886080", "Memory for the records of a restore point on their way to the bucket, from 16 MiB to 80 MiB. " +
+		"With less, the uploads shrink from 16 MiB to 8 MiB each, and then fewer run at once." + shrinks, ""},
 	{"oncelog.tier.delete.delay.ms", "integer", "86400000", "How long an object stays in the bucket after it is no longer needed, and how often the bucket is searched for missing objects.", ""},
 	{"oncelog.tier.accept.incomplete", "boolean", "false",
 		"Continues with an empty bucket or an old copy of the store's own. Set it for one start, [after the bucket was lost](../how-to/tiering.md#continue-after-the-bucket-is-lost).", ""},

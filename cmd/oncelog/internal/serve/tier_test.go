@@ -26,6 +26,7 @@ remote.log.manager.task.interval.ms=1
 remote.log.manager.copy.max.bytes.per.second=2000000
 oncelog.tier.checkpoint.interval.ms=3
 oncelog.tier.checkpoint.retention.ms=4
+oncelog.tier.checkpoint.buffer.bytes=20000000
 oncelog.tier.delete.delay.ms=5
 oncelog.tier.accept.incomplete=true
 oncelog.tier.cache.bytes=60000000
@@ -34,7 +35,7 @@ log.local.retention.ms=8`, nil, "--data", "d", "--tier", "s3://abc/p", "--tier-e
 	mustSucceed(t, err)
 	const ms = time.Millisecond
 	want := oncelog.TierOptions{Interval: ms, UploadBytesPerSecond: 2e6, RestorePointInterval: 3 * ms, RestorePointRetention: 4 * ms,
-		DeleteDelay: 5 * ms, CacheBytes: 6e7, ReadTimeout: 7 * ms, AcceptIncomplete: true}
+		DeleteDelay: 5 * ms, CacheBytes: 6e7, RestorePointBufferBytes: 2e7, ReadTimeout: 7 * ms, AcceptIncomplete: true}
 	if s.options.Store.Tier != want || s.tier.Endpoint != "http://127.0.0.1:0" || s.options.Topics["local.retention.ms"] != "8" ||
 		len(s.ignored)+len(s.warnings) > 0 {
 		t.Errorf("got %+v", s)
@@ -57,6 +58,8 @@ func TestConfigure_TierMistakes(t *testing.T) {
 		{flags: "--data /a/data --tier file:///a", refusal: "overlaps"},
 		{flags: "--data d --tier s3://abc", file: "remote.log.storage.system.enable=false", refusal: "remove one of them"},
 		{flags: "--data d --tier s3://abc", file: "oncelog.tier.checkpoint.interval.ms=0", refusal: "1 or more"},
+		{flags: "--data d --tier s3://abc", file: "oncelog.tier.checkpoint.buffer.bytes=16", refusal: "16777216 or more"},
+		{flags: "--data d --tier s3://abc", file: "oncelog.tier.checkpoint.buffer.bytes=100000000", refusal: "at most 80"},
 		{flags: "--data d", file: "oncelog.tier.checkpoint.interval.ms=1000", refusal: "add --tier"},
 		{flags: "--data d", file: "oncelog.tier.checkpoint.interval.ms=-1"},
 		// Earlier releases start with these.
