@@ -156,7 +156,8 @@ func (o *Options) listen() (*transport.Transport, error) {
 		}
 		o.Listener = l
 	}
-	t, err := transport.New(transport.Options{Security: o.security(), Listener: o.Listener, Peers: slices.Collect(maps.Values(o.Peers)), Logger: o.Store.Logger})
+	t, err := transport.New(transport.Options{Security: o.security(), Listener: o.Listener, Peers: slices.Collect(maps.Values(o.Peers)),
+		QueueBytes: node.SendQueueBytes(o.BufferBytes), Logger: o.Store.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", oncelog.ErrInvalidOptions, err)
 	}

@@ -303,6 +303,10 @@ func (l *loop) step(m *pb.Message, share *raftlog.Share) error {
 	if l.suspect != nil && l.suspect.replica == m.GetFrom() {
 		_ = l.raft.ForgetLeader() // it cannot fail
 	}
+	// A follower that was paused answers many heartbeats at once, and Raft reads entries for each answer.
+	if l.outbox.loaded >= l.o.queueBytes() {
+		return l.drain()
+	}
 	return nil
 }
 

@@ -21,7 +21,7 @@ const (
 	CallBytesMax = 16 << 20
 )
 
-// The range of Options.BufferBytes. With the largest size, Raft has less in flight than the transport queues for a node.
+// The range of Options.BufferBytes.
 const (
 	BufferBytesMin     = 16 << 20
 	DefaultBufferBytes = 128 << 20
@@ -81,6 +81,13 @@ func (o Options) withDefaults() Options {
 
 // cacheBytes limits the newest entries that stay in memory, and the entries in flight to each follower.
 func (o *Options) cacheBytes() int { return int(o.BufferBytes / 4) }
+
+// SendQueueBytes returns how much the transport may queue for one follower, for a value of Options.BufferBytes. It
+// exceeds cacheBytes, so that a follower which catches up rarely loses a message. It is the only limit of new entries for
+// a follower that has stalled, because Raft gets those without their data.
+func SendQueueBytes(bufferBytes int64) int {
+	return int(cmp.Or(bufferBytes, DefaultBufferBytes) / 8 * 3)
+}
 
 // queueBytes limits the entries in the inbox, and the leader's entries that are not committed.
 func (o *Options) queueBytes() int { return int(o.BufferBytes / 8) }

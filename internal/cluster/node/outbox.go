@@ -21,6 +21,7 @@ type outbox struct {
 	delayed     []parcel // at most one for each replica
 	sendAt      time.Time
 	unreachable []uint64 // replicas whose appends were dropped
+	loaded      int      // bytes of entries that Raft has taken from the log since the last drain
 }
 
 // parcel is an encoded message.

@@ -55,6 +55,7 @@ func (l *loop) drain() error {
 		}
 		l.outbox.unreachable = l.outbox.unreachable[:0]
 	}
+	l.outbox.loaded = 0
 	return nil
 }
 
@@ -181,6 +182,9 @@ func (s storage) Entries(lo, hi, bytesMax uint64) ([]*pb.Entry, error) {
 	entries, err := s.l.log.Entries(lo, hi, bytesMax)
 	if damage, ok := errors.AsType[*raftlog.EntryError](err); ok && s.l.discard(damage) || errors.Is(err, raftlog.ErrTrimmed) {
 		return nil, raft.ErrCompacted
+	}
+	for _, e := range entries {
+		s.l.outbox.loaded += len(e.Data)
 	}
 	return entries, err
 }

@@ -20,7 +20,7 @@ import (
 const (
 	queuedMax       = 4096
 	controlBytesMax = 1 << 20
-	dataBytesMax    = 48 << 20 // more than Raft has in flight
+	dataBytesMax    = 48 << 20 // the default of Options.QueueBytes
 )
 
 // How long messages are dropped after a connection could not be made.
@@ -76,7 +76,7 @@ func sizeOf(m protocol.Outgoing) (size int) {
 func (l *link) send(m protocol.Outgoing) bool {
 	size, room := sizeOf(m), controlBytesMax
 	if l.kind == kindData {
-		room = dataBytesMax
+		room = l.t.queueBytes
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -12,6 +12,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -32,6 +33,8 @@ type Options struct {
 	// certificate, it must be valid for the host of one of these, until Trust replaces them.
 	Peers  []string
 	Logger *slog.Logger // nil: no logging
+	// QueueBytes limits the messages of ChannelData that wait for one address. 0: 48 MiB.
+	QueueBytes int
 
 	stallMax time.Duration // 0: protocol.StreamTimeout
 }
@@ -39,13 +42,14 @@ type Options struct {
 // Transport is the connections of one node. All methods are safe for concurrent use.
 type Transport struct {
 	// Set by New and Start.
-	dialer   *Dialer
-	server   *tls.Config // nil: no encryption
-	listener net.Listener
-	receiver protocol.Receiver
-	log      *refusalLog
-	accepted accepted
-	trust    trust
+	dialer     *Dialer
+	server     *tls.Config // nil: no encryption
+	listener   net.Listener
+	receiver   protocol.Receiver
+	log        *refusalLog
+	accepted   accepted
+	trust      trust
+	queueBytes int
 
 	ctx  context.Context // ends with Close
 	stop context.CancelFunc
@@ -75,6 +79,7 @@ func New(o Options) (*Transport, error) {
 		d.stallMax = o.stallMax
 	}
 	t := &Transport{dialer: d, listener: o.Listener, log: newRefusalLog(o.Logger), links: map[linkKey]*link{}}
+	t.queueBytes = cmp.Or(o.QueueBytes, dataBytesMax)
 	t.server = o.serverConfig(t.trust.check)
 	t.ctx, t.stop = context.WithCancel(context.Background())
 	t.Trust(o.Peers)

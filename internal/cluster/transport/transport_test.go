@@ -165,14 +165,19 @@ func TestTransport_Delivers(t *testing.T) {
 
 // TestSend_ReceiverStalls: the queue is bounded, greetings pass it, and each message is finished.
 func TestSend_ReceiverStalls(t *testing.T) {
-	a, b := start(t, Options{}), start(t, Options{})
+	t.Run("default", func(t *testing.T) { testReceiverStalls(t, Options{}, 48) })
+	t.Run("small", func(t *testing.T) { testReceiverStalls(t, Options{QueueBytes: 6 << 20}, 6) })
+}
+
+func testReceiverStalls(t *testing.T, o Options, queueMiB int64) {
+	a, b := start(t, o), start(t, Options{})
 	var unfinished atomic.Int64
 	m := protocol.Outgoing{Parts: [][]byte{make([]byte, 1<<20)}, Done: func() { unfinished.Add(-1) }}
 	for range 1000 {
 		unfinished.Add(1)
 		a.Send(b.address, protocol.ChannelData, m)
 	}
-	if n := unfinished.Load(); n > 2*dataBytesMax>>20 {
+	if n := unfinished.Load(); n > 2*queueMiB {
 		t.Errorf("%d MiB are kept", n)
 	}
 	if unfinished.Add(1); a.Send(b.address, protocol.ChannelControl, m) {
