@@ -58,16 +58,19 @@ func (l *loop) beginErasure() error {
 	if l.now.Sub(l.started) < interval || l.now.Sub(e.began) < interval || l.state.StoreAhead || removals == e.removals {
 		return nil
 	}
-	if !l.log.HasEmpty() { // the next tick looks again
-		return nil
+	ready, err := l.log.PrepareRetire()
+	if ready {
+		if err := l.awaitFlushes(0); err != nil {
+			return err
+		}
+		if ready, err = l.log.PrepareRetire(); ready { // Those writes may have ordered a larger file.
+			err = l.log.Retire()
+		}
 	}
-	if err := l.awaitFlushes(0); err != nil {
-		return err
-	}
-	if err := l.log.Retire(); errors.Is(err, raftlog.ErrNoRoom) {
+	if errors.Is(err, raftlog.ErrNoRoom) {
 		e.began = l.now.Add(eraseInterval - interval) // it is tried again after eraseInterval
 		return nil
-	} else if err != nil {
+	} else if err != nil || !ready { // Without an error, the next tick looks again.
 		return err
 	}
 	_, last := l.log.Bounds()

@@ -17,10 +17,10 @@ func (n *Node) awaitFile(tried <-chan struct{}) bool {
 	return n.tasks.wait(n.running, tried, n.tasks.now().Add(fileWaitMax))
 }
 
-// keepLogFiles starts the tasks that create and delete the files of the Raft log, and returns the function
+// keepLogFiles starts the tasks that prepare and delete the files of the Raft log, and returns the function
 // that waits for their end. They are two, because deleting a large file must not delay a new one.
 func (n *Node) keepLogFiles() (wait func()) {
-	supplying := n.startChore("create", n.log.SupplyDue(), n.log.Supply)
+	supplying := n.startChore("prepare", n.log.SupplyDue(), n.log.Supply)
 	tidying := n.startChore("delete", n.log.TidyDue(), n.log.Tidy)
 	return func() {
 		n.tasks.wait(context.Background(), supplying, never)

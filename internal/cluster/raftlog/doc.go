@@ -5,7 +5,7 @@
 // blocks do. Nothing that was written is changed while it counts: entries are replaced by beginning a
 // new file before them.
 //
-// On a slow disk the caller uses Start, Flight.Flush and Finish instead, so that several writes are in
+// Start, Flight.Flush and Finish do the same on another goroutine, and allow several writes to be in
 // flight. They finish in the order of their start, and only finished writes are part of the log.
 //
 // Load distinguishes a torn tail, which was never acknowledged, from damage, which returns ErrDamaged.
@@ -14,7 +14,7 @@
 // follow a torn one, so such a file is abandoned, and the log continues in another. Mark writes a
 // proof for the last entries.
 //
-// Creating and deleting files is left to Prepare, Supply and Tidy, which other goroutines call.
+// Creating, allocating and deleting files is left to Prepare, Supply and Tidy, which other goroutines call.
 //
 // One goroutine calls the methods that change the log, and Entries, ShareOf and Tail. It calls Append,
 // Mark, Retire, Begin and Close only while no write is in flight. All other methods are safe for

@@ -18,6 +18,8 @@ const (
 	suffix = ".raft"
 	// Files grow from this size, so that a quiet cluster takes little space.
 	firstFileBytes = 1 << 20
+	// leastFileBytes has room for the header and one small write.
+	leastFileBytes = 2 * blockBytes
 
 	// Entries have the hashes of passwords, so only the owner may read them.
 	dirMode  = 0o700
@@ -37,9 +39,12 @@ func (l *Log) Begin(o Origin) error {
 	}
 	l.unwant(others...)
 	l.progress = Progress{o.Index, o.Index}
-	_, err := l.nextFile(header{sequence: 1, origin: o, prev: o.ID, progress: l.progress}, 2*blockBytes, min(firstFileBytes, l.fileBytes))
+	_, err := l.nextFile(header{sequence: 1, origin: o, prev: o.ID, progress: l.progress}, leastFileBytes, l.firstSize())
 	return err
 }
+
+// firstSize returns the size of the first file of a log.
+func (l *Log) firstSize() int64 { return min(firstFileBytes, l.fileBytes) }
 
 // Prepare changes the directory of a closed log so that Begin need not. Any goroutine may call it.
 func (l *Log) Prepare() error {
@@ -50,7 +55,7 @@ func (l *Log) Prepare() error {
 	if err != nil {
 		return OrNoRoom(err)
 	}
-	_, err = l.awaitEmpty()
+	_, err = l.awaitSpare(leastFileBytes, l.firstSize(), false)
 	return err
 }
 
@@ -104,7 +109,7 @@ func (l *Log) MakePrivate() error {
 func (l *Log) uses(name string) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return name == l.supply.creating || slices.Contains(l.supply.ready, name) || slices.Contains(l.trash.unwanted, name) ||
+	return l.supply.owns(name) || slices.Contains(l.trash.unwanted, name) ||
 		slices.ContainsFunc(l.files, func(f *file) bool { return f.Name() == name })
 }
 
@@ -122,9 +127,9 @@ func (l *Log) removeOthers() error {
 	return errors.Join(err, l.fsys.SyncDir(l.dir))
 }
 
-// nextFile makes a file of at least need bytes the newest one. It takes the oldest file if that is
-// trimmed. Its header alone places it in the log, so that costs no change of the directory.
-func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
+// nextFile makes a file of at least need bytes the newest one, and if possible one of want bytes. Its header alone
+// places it in the log, so that costs no change of the directory.
+func (l *Log) nextFile(h header, need, want int64) (*file, error) {
 	l.checkIdle()
 	if err := l.writer.close(); err != nil {
 		return nil, err
@@ -132,40 +137,24 @@ func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
 	if err := l.removeRetired(); err != nil {
 		return nil, err
 	}
-	var f *file
-	if !l.HasRetired() {
-		f = l.takeTrimmed()
-	}
-	if f != nil && f.abandoned { // its syncs may have failed
-		if err := l.giveUp(f); err != nil {
-			return nil, err
-		}
-		f = nil
-	}
-	if f == nil {
-		f = new(file)
-		if f.File, err = l.takeEmpty(); err != nil {
-			return nil, err
-		}
-	}
-	for _, size := range []int64{max(f.size, need, want), max(f.size, need)} {
-		if h.size, err = size, f.Allocate(size); !vfs.IsFull(err) {
-			break
-		}
+	f, size, err := l.takeUsed(need, max(need, want))
+	if f == nil && err == nil {
+		f, size, err = l.takeSpare(need, want)
 	}
 	if err != nil {
-		return nil, errors.Join(OrNoRoom(err), l.giveUp(f))
+		return nil, err
 	}
+	h.size = size
 	var salt [4]byte
 	_, _ = rand.Read(salt[:]) // it never fails
 	h.salt = binary.BigEndian.Uint32(salt[:])
-	if err := f.writeHeader(h); err != nil {
+	if err := writeHeader(f, h); err != nil {
 		// The log is not usable any more. As after a crash, Load rewrites a whole header or removes the file.
 		return nil, errors.Join(err, f.Close())
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	next := &file{File: f.File, header: h, end: blockBytes, before: l.volumeLocked(h.prev.Index)}
+	next := &file{File: f, header: h, end: blockBytes, before: l.volumeLocked(h.prev.Index)}
 	if len(l.files) == 0 {
 		l.base = h.prev
 	}
@@ -174,13 +163,43 @@ func (l *Log) nextFile(h header, need, want int64) (_ *file, err error) {
 	return next, nil
 }
 
-// writeHeader makes a header durable. The size that it names is durable before it.
-func (f *file) writeHeader(h header) error {
-	if h.size != f.size {
-		if err := f.Sync(); err != nil {
-			return err
-		}
+// reusableFile returns the oldest file if it can be written again, or nil.
+func (l *Log) reusableFile() *file {
+	if l.HasRetired() || !l.trimmed(1) {
+		return nil
 	}
+	return l.files[0]
+}
+
+// takeUsed takes the oldest file out of the log if that is trimmed, and returns it with its size. It gives the
+// file up instead, and returns nil, if it has less than need bytes, or less than want bytes and a spare one has them.
+func (l *Log) takeUsed(need, want int64) (vfs.File, int64, error) {
+	if l.reusableFile() == nil {
+		return nil, 0, nil
+	}
+	f := l.takeTrimmed()
+	size, err := f.Size() // Load accepts an old file that has lost its unused end.
+	size = min(size-size%blockBytes, f.size)
+	// The syncs of an abandoned file may have failed.
+	if err != nil || f.abandoned || size < need || size < want && l.hasSpare(want) {
+		return nil, 0, errors.Join(err, l.giveUp(f))
+	}
+	return f.File, size, nil
+}
+
+// grownSize returns the size of the file that follows a full one.
+func (l *Log) grownSize(full *file) int64 { return min(4*full.size, l.fileBytes) }
+
+// planNext orders the file that follows the newest one, unless an old one will do.
+func (l *Log) planNext(newest *file) {
+	want := l.grownSize(newest)
+	if f := l.reusableFile(); f == nil || f.abandoned || f.size < want {
+		l.orderAhead(want)
+	}
+}
+
+// writeHeader makes a header durable. The size that it names must be durable already.
+func writeHeader(f vfs.File, h header) error {
 	if _, err := f.WriteAt(h.encode(), 0); err != nil {
 		return err
 	}
@@ -238,13 +257,23 @@ func (l *Log) Trim(upTo uint64, spareBytes int64) error {
 	return nil
 }
 
+// PrepareRetire reports whether Retire can run without waiting for Supply. If not, it orders a file, and must be
+// called again later. It returns ErrNoRoom if that order has failed.
+func (l *Log) PrepareRetire() (bool, error) { return l.pollSpare(leastFileBytes, l.retiredSize()) }
+
+// retiredSize returns the size of the file with which Retire continues.
+func (l *Log) retiredSize() int64 {
+	f := l.files[len(l.files)-1]
+	return min(f.size, max(4*f.end, firstFileBytes), l.fileBytes)
+}
+
 // Retire continues the log in a file that was never used. The files so far are deleted once they are trimmed,
 // so that none of their bytes stays on the disk.
 func (l *Log) Retire() error {
 	f := l.files[len(l.files)-1]
 	fresh := l.fresh
 	l.fresh = f.sequence + 1
-	_, err := l.roll(l.last, blockBytes, min(f.size, max(4*f.end, firstFileBytes)))
+	_, err := l.roll(l.last, blockBytes, l.retiredSize())
 	if err != nil {
 		l.fresh = fresh
 	}

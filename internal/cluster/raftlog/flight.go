@@ -17,7 +17,11 @@ type Flight struct {
 	// descriptor, so a sync through a shared one could take the error of another write.
 	file   vfs.File
 	direct bool
-	err    error // set by Flush
+	stage  []byte // the log's own memory for direct writes, if no other write uses it
+
+	// Set by Flush.
+	err     error
+	written bool // so that err is that of the sync
 }
 
 // Start begins a write of entries that follow the Tail. The caller calls Flush of the result, and later
@@ -40,6 +44,9 @@ func (l *Log) Start(entries []*pb.Entry, shares map[*pb.Entry]*Share, p Progress
 		return nil
 	}
 	w := &Flight{file: file, direct: direct}
+	if direct && len(l.flights) == 0 {
+		w.stage = l.writer.stage()
+	}
 	w.encode(f, pos, entries, shares, p)
 	l.flights = append(l.flights, w)
 	return w
@@ -55,14 +62,17 @@ func (l *Log) Tail() uint64 {
 
 // Flush writes and syncs the entries. It may run on any goroutine, at the same time as other calls.
 func (w *Flight) Flush() {
-	if w.direct {
+	switch {
+	case w.stage != nil:
+		w.err = writeDirect(w.file, w.stage, w.vectors, w.pos)
+	case w.direct:
 		stage := vfs.TakeStage()
 		w.err = writeDirect(w.file, stage[:], w.vectors, w.pos)
 		stage.Release()
-	} else {
+	default:
 		_, w.err = w.file.WriteVAt(w.vectors, w.pos)
 	}
-	if w.err == nil {
+	if w.written = w.err == nil; w.written {
 		w.err = w.file.Datasync()
 	}
 }
@@ -75,7 +85,9 @@ func (l *Log) Finish() error {
 	l.writer.giveBack(w.file)
 	if w.err != nil || f.abandoned {
 		w.release()
-		f.abandoned = true
+		// If only the last write has failed, the next one replaces it, as in flushInline. A full disk may have
+		// no room for another file.
+		f.abandoned, l.writer.settled = f.abandoned || w.written || len(l.flights) > 0, false
 		return OrNoRoom(w.err)
 	}
 	return l.add(f, &w.write)

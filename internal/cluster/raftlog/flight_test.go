@@ -225,6 +225,24 @@ func TestStart_RefusedUntilFailedWriteIsReplaced(t *testing.T) {
 	startNext(t, l)
 }
 
+// On a full disk that copies on write, the log must not need another file to go on.
+func TestFinish_FailedLastWriteIsReplacedInPlace(t *testing.T) {
+	fsys := faultfs.New(vfs.NewMem(), faultfs.Plan{})
+	l := begin(t, fsys)
+	add(t, l, 1, 70)
+	fsys.SetPlan(faultfs.FailNth(0, syscall.ENOSPC, faultfs.Write))
+	startNext(t, l).Flush()
+	if err := l.Finish(); !errors.Is(err, ErrNoRoom) {
+		t.Fatalf("a write without space returns %v", err)
+	}
+	if l.Start([]*pb.Entry{entry(102, 4, 70)}, nil, l.Progress()) != nil {
+		t.Fatal("a write overlaps others before the failed one is replaced")
+	}
+	if add(t, l, 1, 70); len(l.files) != 1 {
+		t.Errorf("the log has %d files, want 1", len(l.files))
+	}
+}
+
 func TestFlight_HasItsOwnDescriptorAndHoldsItsBuffer(t *testing.T) {
 	l := begin(t, vfs.NewMem())
 	add(t, l, 1, 70)

@@ -21,7 +21,7 @@ var (
 	// ErrNoRoom: the disk is full, or the process has no free file descriptor. The log stays usable, which
 	// it does after no other error of a write.
 	ErrNoRoom = errors.New("there is no room")
-	// ErrNoFile is the ErrNoRoom of a write for which Supply has not created a file in time.
+	// ErrNoFile is the ErrNoRoom of a write for which Supply has not prepared a file in time.
 	ErrNoFile = fmt.Errorf("%w: a new file of the Raft log is not ready", ErrNoRoom)
 )
 

@@ -133,6 +133,9 @@ func (l *Log) flushInline(f *file) error {
 
 // add adds a durable write at the end of the newest file to the log.
 func (l *Log) add(f *file, w *write) error {
+	if half := f.size / 2; f.end <= half && w.end > half {
+		l.planNext(f)
+	}
 	f.end, l.progress, l.marked = w.end, w.progress, len(w.entries) == 0
 	l.mu.Lock()
 	f.slots, l.last, l.cache = append(f.slots, w.slots...), w.last, append(l.cache, w.entries...)
@@ -152,7 +155,7 @@ func (l *Log) room(prev ID, size int64) (*file, error) {
 	}
 	want := f.size
 	if prev == l.last && !f.abandoned {
-		want *= 4
+		want = l.grownSize(f)
 	}
 	return l.roll(prev, size, want)
 }

@@ -19,7 +19,7 @@ type writer struct {
 	direct vfs.File // the newest file; nil: writes use the page cache
 	buffer []byte
 	// settled is set once it is known whether the file takes direct writes. Direct and buffered writes must
-	// not run at the same time, so no write may overlap others before. A failed inline write clears it.
+	// not run at the same time, so no write may overlap others before. A failed write clears it.
 	settled bool
 	idle    []vfs.File // descriptors of the newest file for writes in flight
 }
