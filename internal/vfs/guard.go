@@ -198,8 +198,8 @@ type guardedFile struct {
 }
 
 // Overlap lets the syncs of a newly opened file of a Guard return without waiting for other ones. The
-// descriptor must be used for one write and its sync at a time, and only if SyncErrorsReachAll: then no other
-// sync can take the error of that write.
+// descriptor must be used for one write and its sync at a time. Other syncs of the file may run meanwhile only if
+// SyncErrorsReachAll, so that none of them can take the error of that write.
 func Overlap(f File) File {
 	if g, ok := f.(*guardedFile); ok {
 		g.overlaps = true

@@ -14,8 +14,8 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
-// flushes is the state of the writes of the Raft log. On a fast disk the loop writes and syncs inline. On a slow
-// one each write has a task of its own, and the loop goes on.
+// flushes is the state of the writes of the Raft log. A write of entries has a task of its own, and the loop goes on. A
+// fast disk has one write in flight, and a slow one several.
 //
 // Raft hands out only entries that are durable on this node, even if the others have committed more. So the
 // commit index of the loop, and all that follows from it, never exceeds the durable log.
@@ -34,21 +34,31 @@ type flush struct {
 	took      time.Duration // set before done is closed
 }
 
-// appendEntries writes entries to the log, or starts to.
+// depth returns the number of writes that may be in flight.
+func (f *flushes) depth() int {
+	if !vfs.SyncErrorsReachAll {
+		return 1
+	}
+	return f.gate.Depth()
+}
+
+// isFull reports whether another write would have to wait.
+func (f *flushes) isFull() bool { return len(f.inFlight) >= f.depth() }
+
+// appendEntries starts to write entries to the log. It completes a write that the log cannot start, such as the first
+// one of a new file.
 func (l *loop) appendEntries(entries []*pb.Entry, p raftlog.Progress) error {
 	l.written = true
 	var bytes int64
 	for _, e := range entries {
 		bytes += int64(len(e.Data))
 	}
-	if depth := l.flushes.gate.Depth(); depth > 1 && vfs.SyncErrorsReachAll {
-		if err := l.awaitFlushes(depth - 1); err != nil {
-			return err
-		}
-		if w := l.log.Start(entries, l.shares, p); w != nil {
-			l.startFlush(w, bytes)
-			return nil
-		}
+	if err := l.awaitFlushes(l.flushes.depth() - 1); err != nil {
+		return err
+	}
+	if w := l.log.Start(entries, l.shares, p); w != nil {
+		l.startFlush(w, bytes)
+		return nil
 	}
 	if err := l.awaitFlushes(0); err != nil {
 		return err
@@ -93,7 +103,7 @@ func (l *loop) deliver(responses []*pb.Message) {
 }
 
 // finishFlushes finishes the oldest writes, as far as they have ended. It waits for a write that is older than
-// a tick. A disk that hangs therefore blocks the loop, as it does in an inline write; see stall.go. It waits only
+// a tick. A disk that hangs therefore blocks the loop, so that the node loses its role; see stall.go. It waits only
 // once, so that heartbeats go out between the writes of a slow disk.
 func (l *loop) finishFlushes() error {
 	for waited := false; len(l.flushes.inFlight) > 0; {

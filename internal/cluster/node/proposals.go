@@ -62,11 +62,11 @@ func (ps *proposals) proposable(uncommittedBytesMax int) (n int) {
 	return n
 }
 
-// propose appends the queued proposals. Those that have arrived during an inline flush share the next one.
+// propose appends the queued proposals. Those that arrive while the log takes no further write share the next one.
 // Raft must be drained, so that the term is known to be Raft's and the log has been given all earlier entries.
 func (l *loop) propose() error {
 	ps := &l.proposals
-	for n := ps.proposable(l.o.queueBytes()); n > 0; n = ps.proposable(l.o.queueBytes()) {
+	for n := ps.proposable(l.o.queueBytes()); n > 0 && !l.flushes.isFull(); n = ps.proposable(l.o.queueBytes()) {
 		for i, p := range ps.queued[:n] {
 			if l.raft.Propose(nil) != nil {
 				invariant.Check(i == 0, "Raft has refused a proposal directly after taking one")

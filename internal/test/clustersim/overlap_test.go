@@ -68,8 +68,7 @@ func TestOverlap_LaterWriteEndsFirst(t *testing.T) {
 	})
 }
 
-// A flush that hangs on another task must block the loop, so that the other nodes elect a leader as quickly as after
-// an inline one.
+// A flush that hangs on another task must block the loop, so that the other nodes elect a leader.
 func TestOverlap_HangingFlushEndsTheLead(t *testing.T) {
 	play(t, func(w *world) {
 		w.overlaps = true
