@@ -3,7 +3,6 @@ package log
 import (
 	"cmp"
 	"context"
-	"math"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/wait"
@@ -51,7 +50,7 @@ func (l *Log) until(ctx context.Context, c *condition, attempt func() error) err
 		attempt = func() error { return l.runJobsUntil(ctx, once, c.noSpace) }
 	}
 	s := l.sleepers.Get().(*sleeper)
-	s.entry.Kind, s.entry.Offset, s.entry.WaitsFor = frontier.Kind(c.frontier), cmp.Or(c.offset, math.MaxInt64), c.waitsFor
+	s.entry.Kind, s.entry.Offset, s.entry.WaitsFor = frontier.Kind(c.frontier), cmp.Or(c.offset, frontier.NoOffset), c.waitsFor
 	c.waiter = &s.loop
 	l.front.Add(&s.entry)
 	err := s.loop.Until(ctx, attempt, c.signals[:]...)

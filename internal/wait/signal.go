@@ -12,6 +12,7 @@ type Signal struct {
 
 	mu          sync.Mutex // leaf
 	first, last *listener  // in the order of their arrival
+	eager       int        // the number of listeners without onlyFirst
 	next        chan struct{}
 }
 
@@ -34,6 +35,9 @@ func (s *Signal) Notify() {
 	for l := s.first; l != nil; l = l.next {
 		if !l.onlyFirst || l == s.first {
 			Notify(l.ready)
+		}
+		if s.eager == 0 { // A long queue costs no more than a short one.
+			break
 		}
 	}
 	if s.next != nil {
@@ -58,13 +62,17 @@ func (s *Signal) Next() <-chan struct{} {
 func (s *Signal) IsAwaited() bool { return s != nil && s.awaited.Load() }
 
 // IsFirst reports whether w has listened to s for longer than all other waiters. If not, w is woken when that
-// changes, and with onlyFirst, s does not wake it earlier. Only an attempt of w.Until may call it, with the first
+// changes, and after a call with onlyFirst, s does not wake it earlier. Only an attempt of w.Until may call it, with the first
 // of its signals.
 func (w *Waiter) IsFirst(s *Signal, onlyFirst bool) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := &w.listeners[0]
-	l.wantsFirst, l.onlyFirst = true, onlyFirst
+	if onlyFirst && !l.onlyFirst {
+		l.onlyFirst = true
+		s.eager--
+	}
+	l.wantsFirst = true
 	return s.first == l
 }
 
@@ -78,6 +86,7 @@ func (s *Signal) add(l *listener, ready chan struct{}) {
 		s.last.next = l
 	}
 	s.last = l
+	s.eager++
 }
 
 func (s *Signal) remove(l *listener) {
@@ -94,6 +103,9 @@ func (s *Signal) remove(l *listener) {
 		s.last = l.prev
 	} else {
 		l.next.prev = l.prev
+	}
+	if !l.onlyFirst {
+		s.eager--
 	}
 	*l = listener{}
 }

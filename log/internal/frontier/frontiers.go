@@ -29,10 +29,11 @@ type Frontiers struct {
 	cutAt     int64 // at an offset that the high watermark and the durable frontier must not pass
 	heldBack  int64 // end of what was flushed meanwhile
 
-	waitMu       sync.Mutex // only WakeQueue.mu is locked under it
-	waiting      []*Waiter  // guarded by waitMu
-	waitingCount atomic.Int32
-	endAwaited   atomic.Bool // there is or was a waiter for LogEnd
+	waitMu         sync.Mutex // only WakeQueue.mu is locked under it
+	waiting        []*Waiter  // guarded by waitMu
+	waitingCount   atomic.Int32
+	offsetsAwaited atomic.Int32 // the waiters among them that Wake must look at
+	endAwaited     atomic.Bool  // there is or was a waiter for LogEnd
 
 	firstGeneration Generation
 	lastGeneration  atomic.Pointer[Generation] // nil if there was no truncation yet

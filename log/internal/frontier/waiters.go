@@ -1,12 +1,16 @@
 package frontier
 
 import (
+	"math"
 	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log/storage"
 )
+
+// NoOffset is the offset of a waiter that does not wait for a frontier.
+const NoOffset = math.MaxInt64
 
 // Waiter asks to be woken when a frontier has reached an offset. It can also be woken without need, even
 // shortly after Remove, so its owner checks the frontier itself.
@@ -49,6 +53,9 @@ func (f *Frontiers) Add(w *Waiter) {
 	w.index, w.seen, w.queued = len(f.waiting), 0, false
 	f.waiting = append(f.waiting, w)
 	f.waitingCount.Add(1)
+	if w.Offset != NoOffset {
+		f.offsetsAwaited.Add(1)
+	}
 	f.waitMu.Unlock()
 }
 
@@ -65,6 +72,9 @@ func (f *Frontiers) Remove(w *Waiter) bool {
 
 // removeLocked removes the i-th waiter. The last one takes its place.
 func (f *Frontiers) removeLocked(i int) {
+	if f.waiting[i].Offset != NoOffset {
+		f.offsetsAwaited.Add(-1)
+	}
 	last := len(f.waiting) - 1
 	f.waiting[last].index = i
 	f.waiting[i], f.waiting[last] = f.waiting[last], nil
@@ -77,7 +87,7 @@ func (f *Frontiers) Waiters() int { return int(f.waitingCount.Load()) }
 
 // Wake wakes the waiters whose frontier has reached their offset.
 func (f *Frontiers) Wake() {
-	if f.waitingCount.Load() > 0 {
+	if f.offsetsAwaited.Load() > 0 {
 		f.wake(false)
 	}
 }
