@@ -6,7 +6,6 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/internal/wait"
-	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // lack is something that an append needs and does not have yet. An attempt returns it as its error, with the log
@@ -40,7 +39,7 @@ var (
 		},
 	}
 	lackTurn = &lack{
-		what:     "its turn, because another goroutine is creating a segment or writing a large batch",
+		what:     "its turn, because another goroutine is creating a segment or writing to it",
 		isBrief:  true,
 		waitsFor: WaitsForThaw,
 		signals:  lackThaw.signals,
@@ -83,7 +82,7 @@ type demand struct {
 }
 
 // keepsPlace reports whether an append that waits for its turn stays in that wait after an attempt has returned err.
-// If it left, large appends that came later could overtake it again and again.
+// If it left, unbuffered appends that came later could overtake it again and again.
 func (d *demand) keepsPlace(err error) bool {
 	return err == lackTurn || err == lackBlocks || err == lackThaw && !d.try
 }
@@ -145,8 +144,8 @@ func (l *Log) waitForResource(ctx context.Context, lacking *lack, d *demand, wri
 		c.signals = lacking.signals(l)
 	}
 	return l.until(ctx, &c, func() error {
-		if c.waitsFor == WaitsForThaw && !d.hasTurn { // Waking a large append before its turn would be in vain.
-			d.hasTurn = c.waiter.IsFirst(&l.appendMu.thawed, d.size > wal.LargeBytes)
+		if c.waitsFor == WaitsForThaw && !d.hasTurn { // Only one that may have to give up is woken before its turn.
+			d.hasTurn = c.waiter.IsFirst(&l.appendMu.thawed, !d.try)
 		}
 		for {
 			switch err := l.attempt(d, write); {

@@ -89,7 +89,7 @@ func (l *Log) appendGroup(ctx context.Context, list []Submission, group []reques
 	d := group[0].demand()
 	err = l.admit(ctx, &d, func() error {
 		for ; done < len(group); done++ {
-			err := l.writable() // A large batch releases the lock, so the log may have closed since.
+			err := l.writable() // An unbuffered batch releases the lock, so the log may have closed since.
 			if err == nil {
 				err = l.appendLocked(&list[done].Appended, &group[done], nil)
 			}

@@ -2,7 +2,10 @@ package log
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -156,5 +159,37 @@ func BenchmarkReadCommitted(b *testing.B) {
 				}
 			})
 		}
+	}
+}
+
+// BenchmarkAppendUnbuffered has several writers compete for one log whose appends go directly to its segment.
+func BenchmarkAppendUnbuffered(b *testing.B) {
+	for _, c := range []struct{ writers, bytes int }{{1, 1 << 10}, {4, 1 << 10}, {64, 1 << 10}, {1024, 1 << 10}, {4, 64 << 10}} {
+		b.Run(fmt.Sprintf("writers=%d/bytes=%d", c.writers, c.bytes), func(b *testing.B) {
+			t := diskBed(b, Config{Durability: DurabilityOS})
+			v := sized(batch.Plain, 1, c.bytes)
+			b.SetBytes(int64(len(v)))
+			took := make([]time.Duration, b.N)
+			var taken atomic.Int64
+			var writers sync.WaitGroup
+			b.ResetTimer()
+			for range c.writers {
+				writers.Go(func() {
+					for i := taken.Add(1) - 1; i < int64(b.N); i = taken.Add(1) - 1 {
+						began := time.Now()
+						if _, err := t.l.Append(b.Context(), v, AppendOptions{}); err != nil {
+							b.Error(err)
+							return
+						}
+						took[i] = time.Since(began)
+					}
+				})
+			}
+			writers.Wait()
+			b.StopTimer()
+			slices.Sort(took)
+			b.ReportMetric(float64(took[b.N*99/100]), "p99-ns")
+			b.ReportMetric(float64(took[b.N*999/1000]), "p99.9-ns")
+		})
 	}
 }

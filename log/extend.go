@@ -13,8 +13,23 @@ import (
 
 // extend allocates room for need bytes in a segment, and disables appends after an I/O error. It returns
 // segment.ErrGone if the segment was sealed, truncated or closed meanwhile.
-func (l *Log) extend(s *segment.Segment, need int64) error {
-	err := s.Extend(need)
+func (l *Log) extend(s *segment.Segment, need int64) error { return l.checkExtended(s.Extend(need)) }
+
+// extendLocked is extend for the active segment. It releases appendMu meanwhile, and keeps other appends out.
+func (l *Log) extendLocked(need int64) (err error) {
+	s := l.active
+	if s.Room() >= need {
+		return nil
+	}
+	l.unlockedIO(ioWrite, func() { err = s.Extend(need) })
+	if l.life.is(stageClosed) {
+		return ErrClosed
+	}
+	return l.checkExtended(err)
+}
+
+// checkExtended returns the result of an extension, and disables appends after an I/O error.
+func (l *Log) checkExtended(err error) error {
 	if err == nil || isShortage(err) || errors.Is(err, segment.ErrGone) {
 		return err
 	}

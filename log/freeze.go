@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // appendLock orders the appends of a log. An operation that would hold the mutex too long keeps
@@ -18,6 +19,8 @@ type appendLock struct {
 	ended bool     // the log is closed: appends wait no more, and get that error
 	// hasTurn is demand.hasTurn of the append that is being attempted.
 	hasTurn bool
+	// overtakes counts the unbuffered appends that have found callers waiting, since one last had its turn.
+	overtakes int
 
 	thawed wait.Signal // appends are no longer kept out
 	frozen atomic.Bool // by freeze; written with the mutex held
@@ -33,7 +36,7 @@ type appendIO uint8
 const (
 	ioNone  appendIO = iota
 	ioRoll           // creates the next segment
-	ioWrite          // writes a large batch to the page cache
+	ioWrite          // writes a batch to the page cache, or allocates its blocks
 	ioSync           // writes and syncs a large batch
 )
 
@@ -54,9 +57,20 @@ func (a *appendLock) lockAfterBriefIO() {
 // keepsOutLocked reports whether an append has to wait for another goroutine.
 func (a *appendLock) keepsOutLocked() bool { return a.busy && !a.ended }
 
-// mustYieldLocked reports whether an append that is about to keep others out must first let in those that have
-// waited longer. Otherwise, a stream of large batches could keep them out for ever.
-func (a *appendLock) mustYieldLocked() bool { return !a.hasTurn && a.thawed.IsAwaited() }
+// overtakesMax is how many small writes in a row may overtake waiting callers. If none could, competing writers would
+// sleep once for each append, which takes longer than the write.
+const overtakesMax = 4
+
+// mustYieldLocked reports whether an append of size bytes that is about to keep others out must first let in those that
+// have waited longer. Otherwise, a stream of unbuffered batches could keep them out for ever.
+func (a *appendLock) mustYieldLocked(size int) bool {
+	if a.hasTurn || !a.thawed.IsAwaited() {
+		a.overtakes = 0
+		return false
+	}
+	a.overtakes++
+	return size > wal.LargeBytes || a.overtakes > overtakesMax
+}
 
 // endLocked ends all waits, now and later, because the log is closed. It first waits for a running
 // write, which could otherwise overwrite batches of the next log that is opened in the directory.
@@ -87,6 +101,7 @@ func (l *Log) freeze(ctx context.Context) error {
 	}
 	l.appendMu.busy = true
 	l.appendMu.frozen.Store(true)
+	l.appendMu.thawed.Notify() // A marker that waits for its turn must not wait for the thaw.
 	l.appendMu.Unlock()
 	return nil
 }

@@ -109,11 +109,11 @@ func (l *Log) roomForRunLocked(h batch.Header, run *replicaRun, now int64) error
 		return l.makeRoomLocked(&h, now, ReserveNone)
 	}
 	h.Size = int(min(int64(h.Size), l.config.Load().SegmentBytes))
-	// A follower has only one appender, so it extends the segment without releasing the append lock.
+	// A follower has only one appender, so it extends the segment here and needs no other attempt.
 	makeRoom := func(reserve Reserve) error {
 		err := l.makeRoomLocked(&h, now, reserve)
 		if err == lackBlocks {
-			if err = l.extend(l.active, reserve.roomFor(h.Size)); err == nil {
+			if err = l.extendLocked(reserve.roomFor(h.Size)); err == nil {
 				err = l.makeRoomLocked(&h, now, reserve)
 			}
 		}
@@ -126,7 +126,7 @@ func (l *Log) roomForRunLocked(h batch.Header, run *replicaRun, now int64) error
 	if err != nil {
 		return err
 	}
-	return l.extend(l.active, int64(run.Size))
+	return l.extendLocked(int64(run.Size))
 }
 
 // AwaitAppends returns once the appends that have passed the check of the role are published.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"syscall"
 
 	"github.com/oncelog/oncelog/batch"
@@ -83,9 +84,9 @@ func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 	switch {
 	case noMemory && at == wal.TargetBuffer:
 		return 0, lackMemory
-	case at == wal.TargetSynced && l.appendMu.mustYieldLocked():
+	case at == wal.TargetSynced && l.appendMu.mustYieldLocked(math.MaxInt):
 		return 0, lackThaw
-	case at == wal.TargetSegment && size > wal.LargeBytes && l.appendMu.mustYieldLocked():
+	case at == wal.TargetSegment && l.appendMu.mustYieldLocked(size):
 		return 0, lackTurn
 	case noMemory && at == wal.TargetSynced: // Idle logs keep their memory until they are asked for it.
 		l.o.Workers.requestMemory()
@@ -102,7 +103,7 @@ func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 // arguments see wal.Buffer.Put. It returns the copy in the write buffer, or nil if the batch is in
 // the segment file.
 func (l *Log) storeLocked(at wal.Target, h *batch.Header, b batch.Batch, d *batch.Draft) ([]byte, error) {
-	if at == wal.TargetBuffer {
+	if at == wal.TargetBuffer && l.active.Buffer().Room() >= h.Size { // A run loses its room at the first error.
 		// After an error oncelog.tail has no block for it; the segment has. The journal's buffer is
 		// not mapped: there the bytes of the caller have failed.
 		if data, err := l.active.Buffer().Put(h, b, d, l.active.Size()); err == nil || l.journal() != nil {
@@ -155,24 +156,21 @@ func encode(d *batch.Draft, dst []byte, h *batch.Header) (err error) {
 	return nil
 }
 
-// writeLocked writes batches, given in two parts, into the segment file behind the published bytes.
+// writeLocked writes batches, given in two parts, into the segment file behind the published bytes. It releases
+// appendMu meanwhile, because any write can wait for the disk.
 func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 	l.vecs = [2][]byte{head, rest}
-	switch {
-	case at == wal.TargetSynced:
+	if at == wal.TargetSynced {
 		err = l.writeSynced(l.vecs[:])
-	case len(head)+len(rest) > wal.LargeBytes:
-		err = l.writeLarge(l.vecs[:])
-	default: // For a small batch, waking the appends that were kept out would cost more than the write.
-		err = writeTo(l.active, l.vecs[:])
+	} else {
+		err = l.writeCached(l.vecs[:])
 	}
 	clear(l.vecs[:]) // they belong to the caller
 	return err
 }
 
-// writeLarge writes a large append to the page cache with appendMu released, because the kernel makes such writers
-// pause when they outrun the disk.
-func (l *Log) writeLarge(bufs [][]byte) (err error) {
+// writeCached writes an append to the page cache, and keeps other appends out meanwhile.
+func (l *Log) writeCached(bufs [][]byte) (err error) {
 	s := l.active
 	s.Buffer().Skip() // Erasure closes the current chunk too, so this needs the lock.
 	l.unlockedIO(ioWrite, func() { err = writeTo(s, bufs) })

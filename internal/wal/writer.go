@@ -16,8 +16,7 @@ const (
 )
 
 // LargeBytes is the size above which an append at level fsync never waits for the write buffer. If that cannot
-// take it, it goes directly to the segment file, and the journal only refers to it. At any level, a log prefers
-// to write a batch of that size with its append lock released.
+// take it, it goes directly to the segment file, and the journal only refers to it.
 const LargeBytes = 256 << 10
 
 // Writer takes the appends of one log at one level of durability. It decides where each is
