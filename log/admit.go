@@ -90,6 +90,11 @@ func (d *demand) keepsPlace(err error) bool {
 // admit is the entrance of appends and rolls. It calls write with the append lock held, and again after getting what
 // write lacked, for as long as that can help. A write of several batches sets *d to the demand of the one that failed.
 func (l *Log) admit(ctx context.Context, d *demand, write func() error) error {
+	if l.gate.MayBeClosed() {
+		if err := l.pause(ctx, d); err != nil {
+			return err
+		}
+	}
 	err := l.attempt(d, write)
 	if err != nil {
 		err = l.reportRefusal(l.retry(ctx, d, write, err))

@@ -265,8 +265,9 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 	s.Publish(size)
 	l.front.Publish(h.NextOffset(), firstUndecided(l.table), completed)
 	ordered.Int64(&l.metrics.appendedBytes, l.metrics.appendedBytes.Load()+size)
-	if pos/writeBackBytes != (pos+size)/writeBackBytes && l.journal() == nil {
+	if pieces := (pos+size)/writeBackBytes - pos/writeBackBytes; pieces > 0 && l.journal() == nil {
 		l.jobs.writeBack.Schedule()
+		l.throttle().Charge(throttled{l}, pieces*writeBackBytes, &l.gate)
 	}
 	return nil
 }

@@ -324,6 +324,7 @@ func (l *Log) closeCleanly() error {
 // leaveJournal removes the log from the journal and drops its queued appends.
 func (l *Log) leaveJournal() {
 	l.writer.Load().Leave()
+	l.throttle().Forget(throttled{l})
 	if l.o.Workers != nil {
 		l.o.Workers.setHolder(l, false)
 	}

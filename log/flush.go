@@ -206,6 +206,10 @@ func (l *Log) syncRange(base, to int64) bool {
 // writeBack starts the bytes of the others on their way to the disk.
 func (l *Log) syncSegments(at frontier.Position) error {
 	hurry := func() bool { return l.life.is(stageClosing) || l.jobs.flush.IsDue() || l.front.IsFlushAwaited() }
+	if at.Segment < 0 {
+		l.throttle().BeginFlush()
+		defer l.throttle().EndFlush()
+	}
 	v := l.view.Load()
 	for i := max(v.find(l.syncedOffset.Load()), 0); i < len(v.segments); i++ {
 		s := v.segments[i]

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/log/internal/epochs"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 	"github.com/oncelog/oncelog/log/internal/snapshots"
+	"github.com/oncelog/oncelog/log/internal/throttle"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -58,6 +59,7 @@ type Log struct {
 	pace          wait.Pace    // measures the disk
 	unsyncedNames atomic.Int64 // changes of the directory, such as a new segment, that are not durable yet
 
+	gate     throttle.Gate // makes appends pause while they outrun the disk
 	appendMu appendLock
 	// Guarded by appendMu.
 	table     *producerstate.Table

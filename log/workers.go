@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/internal/work"
 	"github.com/oncelog/oncelog/log/internal/frontier"
+	"github.com/oncelog/oncelog/log/internal/throttle"
 )
 
 // Workers has the background goroutines for all logs of a store: a flusher for appends
@@ -23,9 +24,10 @@ type Workers struct {
 	stop  context.CancelFunc // ends every goroutine; nil for manual workers
 	group sync.WaitGroup
 
-	wakes   *frontier.WakeQueue
-	room    Room
-	removed func() // see held.OnRemoval; may be nil
+	wakes    *frontier.WakeQueue
+	room     Room
+	throttle *throttle.Throttle // see held.Throttle; may be nil
+	removed  func()             // see held.OnRemoval; may be nil
 
 	clock      atomic.Int64 // ms, of the last Tick; 0: there was none
 	flushCount atomic.Int64 // of files of logs, for appends that no journal has

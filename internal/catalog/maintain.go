@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -16,6 +17,16 @@ const (
 	tickBusy = 100 * time.Millisecond
 	tickIdle = time.Second
 )
+
+// backlogLimit returns the backlog of all partitions below which appends are throttled to stay. It is the amount at
+// which the kernel would start large writes of its own. A much lower one would throttle short bursts.
+func backlogLimit() int64 {
+	const least, usual = 512 << 20, 2 << 30
+	if threshold, known := vfs.DirtyThreshold(); known {
+		return max(threshold, least)
+	}
+	return usual
+}
 
 // maintenance is the loop that does the periodic work. Only its goroutine uses the fields.
 type maintenance struct {

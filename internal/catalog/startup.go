@@ -126,6 +126,7 @@ func (s *startup) prepareWriting() (err error) {
 		c.workers = log.ManualWorkers()
 	} else {
 		c.workers = log.NewWorkers(workers)
+		own(nil).Throttle(c.workers, c.o.CheckpointBytes, backlogLimit())
 	}
 	own(nil).OnRemoval(c.workers, c.eraser.request)
 	c.deferred = &deferredSyncs{store: c, room: c.workers.Room(), background: c.background}

@@ -56,6 +56,7 @@ type Segment struct {
 	size    atomic.Int64 // size of the complete, published batches in bytes
 	synced  atomic.Int64 // bytes known to be on the device
 	resumed atomic.Int64 // size when an existing file was opened for appends; see SyncAhead
+	ahead   atomic.Int64 // position that the last SyncAhead has reached
 	handle  atomic.Pointer[Handle]
 	used    atomic.Bool // used since the last check of Files
 	wrong   atomic.Bool // an index file of the sealed segment was found unusable

@@ -94,13 +94,15 @@ func TestSyncAhead_NotWithAJournal(t *testing.T) {
 	b.expect(b.checkpoint(), wholeFile)
 }
 
-func TestSyncAhead_EndsIfAppendsOutrunTheDisk(t *testing.T) {
+func TestSyncAhead_FollowsAppendsUntilItHasCaughtUp(t *testing.T) {
 	b := newBacklog(t, oncelog.DurabilityOS)
 	b.during = func() error {
-		b.grow(16)
+		if len(b.calls) <= 5 {
+			b.grow(16)
+		}
 		return nil
 	}
-	b.expect(b.checkpoint(), 16, 32, 48, 64, 80, wholeFile)
+	b.expect(b.checkpoint(), 16, 32, 48, 64, 80, 96, 112, wholeFile)
 	b.calls = nil
 	b.grow(20)
 	b.expect(b.checkpoint(), 136, wholeFile)
