@@ -85,9 +85,11 @@ func (l *Log) Finish() error {
 	l.writer.giveBack(w.file)
 	if w.err != nil || f.abandoned {
 		w.release()
-		// If only the last write has failed, the next one replaces it, as in flushInline. A full disk may have
-		// no room for another file.
-		f.abandoned, l.writer.settled = f.abandoned || w.written || len(l.flights) > 0, false
+		if w.written || len(l.flights) > 0 {
+			f.abandoned = true
+		} else { // The next write replaces it, as in flushInline. A full disk may have no room for another file.
+			l.writer.settled = false
+		}
 		return OrNoRoom(w.err)
 	}
 	return l.add(f, &w.write)
