@@ -16,7 +16,7 @@ const (
 	WaitsForFlush  = log.WaitsForFlush  // a flush that the disk has not finished
 	WaitsForRoom   = log.WaitsForRoom   // space in the commit journal
 	WaitsForMemory = log.WaitsForMemory // memory of the write buffer
-	WaitsForThaw   = log.WaitsForThaw   // a truncation, a change of level or a large append, which keep other appends out
+	WaitsForThaw   = log.WaitsForThaw   // a truncation, a change of level or an unbuffered append, which keep other appends out
 	WaitsForSeal   = log.WaitsForSeal   // segments that are not sealed yet
 	WaitsForMarker = log.WaitsForMarker // a partition that accepts no marker, so that a transaction cannot be completed
 )

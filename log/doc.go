@@ -65,13 +65,12 @@ package log
 // Lock order: maintainMu (one seal, checkpoint, retention, truncation or close at a time) →
 // flushMu (one flush at a time) → appendMu (order of appends) → the two locks of frontiers (leaves).
 //
-// No append flushes a file with appendMu held. What happens under it is a write to the segment file
-// if the write buffer cannot take the batch. A large write releases it, and so does a roll while it creates
-// the next segment. Large writes wait behind all callers that were kept out earlier. Only a truncation
-// flushes under it: it changes what the next append builds on, so it records and syncs with all
+// No append does I/O with appendMu held. One that writes to its segment, allocates blocks or creates
+// the next segment releases the lock meanwhile, and keeps other appends out with a flag. Such writes
+// wait behind the callers that were kept out earlier, except for a few small ones. Only a truncation
+// flushes under the lock: it changes what the next append builds on, so it records and syncs with all
 // three locks held. It keeps appends out before it takes the locks (Freeze), so that no
-// goroutine queues up for them. A large append of a log with a journal is written and synced
-// with appendMu released, and keeps other appends out in the same way.
+// goroutine queues up for them.
 //
 // Readers take no lock: they load the frontiers, then the list of segments, which is replaced
 // and never changed, and pin the segments that they read. A segment is removed from the list

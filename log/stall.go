@@ -15,7 +15,7 @@ const (
 	WaitsForFlush   = storage.WaitsForFlush  // a flush that the disk has not finished
 	WaitsForRoom    = storage.WaitsForRoom   // space in the commit journal, which checkpoints free
 	WaitsForMemory  = storage.WaitsForMemory // memory of the write buffer, which is free after it is written back
-	WaitsForThaw    = storage.WaitsForThaw   // a truncation, a change of level or a large append that keeps appends out
+	WaitsForThaw    = storage.WaitsForThaw   // a truncation, a change of level or an unbuffered append that keeps appends out
 	WaitsForSeal    = storage.WaitsForSeal   // rolled segments that are not sealed yet
 	WaitsForMarker  = storage.WaitsForMarker // a partition that accepts no marker, so that a transaction cannot be completed
 )

@@ -8,7 +8,7 @@ const (
 	WaitsForFlush            // a flush that the disk has not finished
 	WaitsForRoom             // space in the commit journal, which checkpoints free
 	WaitsForMemory           // memory of the write buffer, which is free after it is written back
-	WaitsForThaw             // a truncation, a change of level or a large append that keeps appends out
+	WaitsForThaw             // a truncation, a change of level or an unbuffered append that keeps appends out
 	WaitsForSeal             // rolled segments that are not sealed yet
 	WaitsForMarker           // a partition that accepts no marker, so that a transaction cannot be completed
 )
