@@ -7,7 +7,7 @@ import (
 )
 
 // DirtyThreshold returns how many modified bytes the page cache holds before the kernel starts to write them by
-// itself. It returns false if the system does not tell.
+// itself. It returns false if the system does not report that.
 func DirtyThreshold() (bytes int64, known bool) {
 	statistics, err := os.ReadFile("/proc/vmstat")
 	if err != nil {
