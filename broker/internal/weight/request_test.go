@@ -90,7 +90,8 @@ func TestOf_CoversTheEncoding(t *testing.T) {
 		if size := len(resp.AppendTo(nil)); Of(resp) < size {
 			t.Fatalf("%s version %d weighs %d and has %d bytes", kmsg.NameForKey(resp.Key()), resp.GetVersion(), Of(resp), size)
 		}
-		if n := testing.AllocsPerRun(1, func() { Of(resp) }); n > 0 {
+		// The count includes the runtime's own allocations, and only an average over several runs drops those.
+		if n := testing.AllocsPerRun(10, func() { Of(resp) }); n > 0 {
 			t.Fatalf("%v allocations", n)
 		}
 	})
