@@ -1,8 +1,8 @@
 // Package crc32c computes CRC-32C (Castagnoli), the checksum of Kafka's record batches.
 //
-// Where the processor can, it folds the input by carry-less multiplication: VPCLMULQDQ on amd64,
-// PMULL on arm64. That is chosen at run time. Other processors, and builds with the tag purego,
-// use package hash/crc32.
+// Where the processor can, it folds the input by carry-less multiplication: VPCLMULQDQ or
+// PCLMULQDQ on amd64, and PMULL on arm64. That is chosen at run time. Other processors, and builds
+// with the tag purego, use package hash/crc32.
 package crc32c
 
 import "hash/crc32"

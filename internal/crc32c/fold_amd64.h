@@ -1,5 +1,5 @@
 // The body of fold and foldCopy. AX: the checksum, SI: the input, CX: its length. KEEP and COPY
-// store what was read at DI, or do nothing. AHEAD requests later input.
+// store what was read at DI, or do nothing. AHEAD requests later input. STEP is WIDE or NARROW.
 
 	NOTL AX
 	CMPQ CX, $256
@@ -16,10 +16,10 @@
 	JMP next256
 
 loop256:
-	TAKE(Y0, 0)
-	TAKE(Y1, 64)
-	TAKE(Y2, 128)
-	TAKE(Y3, 192)
+	TAKE(Y0, X0, 0)
+	TAKE(Y1, X1, 64)
+	TAKE(Y2, X2, 128)
+	TAKE(Y3, X3, 192)
 
 next256:
 	AHEAD
@@ -28,15 +28,15 @@ next256:
 	JAE  loop256
 
 	VBROADCASTI128 BY(192), Y4
-	MOVE(Y0, Y3, Y3, Y4, Y5)
+	STEP(Y0, X0, Y3, Y3)
 	VBROADCASTI128 BY(128), Y4
-	MOVE(Y1, Y3, Y3, Y4, Y5)
+	STEP(Y1, X1, Y3, Y3)
 	VBROADCASTI128 BY(64), Y4
-	MOVE(Y2, Y3, Y3, Y4, Y5)
+	STEP(Y2, X2, Y3, Y3)
 	JMP next64
 
 loop64:
-	TAKE(Y3, 0)
+	TAKE(Y3, X3, 0)
 	ADVANCE(64)
 
 next64:

@@ -12,6 +12,21 @@
 	VPXOR      spare, add, spare; \
 	VPXOR      spare, from, to
 
+// WIDE is MOVE for 32 bytes and the multipliers in Y4. low is the lower half of from.
+#define WIDE(from, low, add, to) MOVE(from, add, to, Y4, Y5)
+
+// NARROW is WIDE for a processor that multiplies only 16 bytes at a time.
+#define NARROW(from, low, add, to) \
+	VEXTRACTI128 $1, from, X9; \
+	VPCLMULQDQ   $0x00, X4, low, X5; \
+	VPCLMULQDQ   $0x11, X4, low, low; \
+	VPCLMULQDQ   $0x00, X4, X9, X10; \
+	VPCLMULQDQ   $0x11, X4, X9, X9; \
+	VPXOR        X5, low, low; \
+	VPXOR        X10, X9, X9; \
+	VINSERTI128  $1, X9, from, from; \
+	VPXOR        from, add, to
+
 // UNIT sets to to 32 bytes that leave the same remainder as the checksum in AX and 64 bytes of the
 // input. The first half goes through the instruction for CRC-32C, which runs beside the
 // multiplications and is as fast, and its checksum is added to the start of the second.
@@ -27,10 +42,10 @@
 	VPXOR   Y7, to, to
 
 // TAKE moves a sum on by Y4, and adds 64 bytes of the input.
-#define TAKE(sum, at) \
+#define TAKE(sum, low, at) \
 	XORL AX, AX; \
 	UNIT(Y6, at); \
-	MOVE(sum, Y6, sum, Y4, Y5)
+	STEP(sum, low, Y6, sum)
 
 // SCALAR adds up to 8 bytes of the input to the checksum.
 #define SCALAR(mov, crc, at) \
@@ -48,10 +63,26 @@
 
 // func fold(crc uint32, p []byte) uint32
 TEXT ·fold(SB), NOSPLIT, $0-36
+	CMPB ·wide(SB), $0
+	JNE  2(PC)
+	JMP  ·foldNarrow(SB)
 	MOVL crc+0(FP), AX
 	MOVQ p_base+8(FP), SI
 	MOVQ p_len+16(FP), CX
+#define STEP(from, low, add, to) WIDE(from, low, add, to)
 #include "fold_amd64.h"
+#undef STEP
+	MOVL AX, ret+32(FP)
+	RET
+
+// func foldNarrow(crc uint32, p []byte) uint32
+TEXT ·foldNarrow(SB), NOSPLIT, $0-36
+	MOVL crc+0(FP), AX
+	MOVQ p_base+8(FP), SI
+	MOVQ p_len+16(FP), CX
+#define STEP(from, low, add, to) NARROW(from, low, add, to)
+#include "fold_amd64.h"
+#undef STEP
 	MOVL AX, ret+32(FP)
 	RET
 
@@ -66,11 +97,28 @@ TEXT ·fold(SB), NOSPLIT, $0-36
 
 // func foldCopy(crc uint32, dst, src []byte) uint32
 TEXT ·foldCopy(SB), NOSPLIT, $0-60
+	CMPB ·wide(SB), $0
+	JNE  2(PC)
+	JMP  ·foldCopyNarrow(SB)
 	MOVL crc+0(FP), AX
 	MOVQ dst_base+8(FP), DI
 	MOVQ src_base+32(FP), SI
 	MOVQ src_len+40(FP), CX
+#define STEP(from, low, add, to) WIDE(from, low, add, to)
 #include "fold_amd64.h"
+#undef STEP
+	MOVL AX, ret+56(FP)
+	RET
+
+// func foldCopyNarrow(crc uint32, dst, src []byte) uint32
+TEXT ·foldCopyNarrow(SB), NOSPLIT, $0-60
+	MOVL crc+0(FP), AX
+	MOVQ dst_base+8(FP), DI
+	MOVQ src_base+32(FP), SI
+	MOVQ src_len+40(FP), CX
+#define STEP(from, low, add, to) NARROW(from, low, add, to)
+#include "fold_amd64.h"
+#undef STEP
 	MOVL AX, ret+56(FP)
 	RET
 

@@ -13,7 +13,7 @@ import (
 // TestFolds_WhereItCan compares the choice with what the kernel says of the processor.
 func TestFolds_WhereItCan(t *testing.T) {
 	info, err := os.ReadFile("/proc/cpuinfo")
-	needed := map[string][]string{"amd64": {"sse4_2", "avx2", "vpclmulqdq"}, "arm64": {"pmull", "crc32"}}[runtime.GOARCH]
+	needed := map[string][]string{"amd64": {"sse4_2", "avx2", "pclmulqdq"}, "arm64": {"pmull", "crc32"}}[runtime.GOARCH]
 	words := strings.Fields(string(info))
 	if err != nil || slices.ContainsFunc(needed, func(f string) bool { return !slices.Contains(words, f) }) {
 		t.Skip("this processor cannot fold")
