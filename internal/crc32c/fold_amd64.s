@@ -16,6 +16,7 @@
 #define WIDE(from, low, add, to) MOVE(from, add, to, Y4, Y5)
 
 // NARROW is WIDE for a processor that multiplies only 16 bytes at a time.
+// With X registers, the instruction VPCLMULQDQ needs only the features PCLMULQDQ and AVX.
 #define NARROW(from, low, add, to) \
 	VEXTRACTI128 $1, from, X9; \
 	VPCLMULQDQ   $0x00, X4, low, X5; \
