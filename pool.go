@@ -76,6 +76,7 @@ func defaultBackoff(attempt int) time.Duration {
 // exactly once. If it returns an error, panics or exceeds JobTimeout, the pool aborts tx and logs the failure
 // to Options.Logger, or else to slog.Default. The job then waits for its next attempt without a worker, or is given
 // up at the delivery limit. RetryAfter and GiveUp change that. The pool renews the job's lock while handle runs.
+// Once the context of handle has ended, no transaction can accept the job, even if handle returns nil.
 //
 // An attempt does not count if the store cannot write its records, for example because the disk is full. The job
 // runs again after 5 s. So handle should return or wrap the errors of tx.

@@ -36,6 +36,25 @@ func (e *jobError) Unwrap() error { return e.error }
 type poolJob struct {
 	tx    *Txn        // the transaction that the handler gets; nil: the delivery is not from a pool
 	moved atomic.Bool // the handler has accepted the job in another transaction
+
+	ctx    context.Context // of the attempt; set before the handler runs
+	inTime atomic.Bool     // the handler has returned nil before ctx ended, so the commit may take longer
+}
+
+// ended returns the error of the attempt's context if the job may no longer be accepted. A handler that has left its
+// work because of that context may return nil, or commit with another context, although its output is incomplete.
+func (j *poolJob) ended() error {
+	if j.ctx == nil || j.inTime.Load() {
+		return nil
+	}
+	if err := j.ctx.Err(); err != nil {
+		return err
+	}
+	// A call that has taken its deadline from the context may notice it before the context does.
+	if deadline, _ := j.ctx.Deadline(); !time.Now().Before(deadline) {
+		return context.DeadlineExceeded
+	}
+	return nil
 }
 
 // moveTo ends the job's own transaction if another one accepts the job. Its records could then no longer be

@@ -220,11 +220,16 @@ func (w *poolWorker) process(job *Delivery) error {
 	a := attempt{job: job}
 	a.ctx, a.cancel = context.WithTimeout(w.working, w.o.JobTimeout)
 	defer a.cancel()
+	job.pool.ctx = a.ctx
 	failure := errInterrupted
 	if w.enterHandler(a) {
 		if failure = w.call(a); w.leaveHandler().job == nil {
 			return nil
 		}
+	}
+	if failure == nil {
+		failure = job.pool.ended()
+		job.pool.inTime.Store(failure == nil)
 	}
 	if isOutage(failure) {
 		return w.postpone(job, failure)
@@ -251,7 +256,7 @@ func (w *poolWorker) call(a attempt) (err error) {
 // failureOf returns why an attempt has ended with an error. A handler may also have used the context of RunPool.
 func (w *poolWorker) failureOf(a attempt, err error) error {
 	switch {
-	case a.ctx.Err() == context.DeadlineExceeded:
+	case a.job.pool.ended() == context.DeadlineExceeded:
 		return fmt.Errorf("the job has exceeded the JobTimeout of %v: %w", w.o.JobTimeout, err)
 	case w.working.Err() != nil, w.receiving.Err() != nil && errors.Is(err, context.Canceled):
 		return errInterrupted

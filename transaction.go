@@ -148,6 +148,8 @@ func (p *Producer) revive(ctx context.Context) error {
 // it. It returns the error of f, or of the commit. An abort does not end with ctx, but Transact
 // waits at most a second for it: the next transaction begins after it.
 //
+// If ctx has ended when f returns, Transact aborts and returns the error of ctx, unless f has prepared the transaction.
+//
 // If f fails after it has prepared the transaction, the database may have committed, so Transact does
 // not abort. Its error then also wraps ErrPrepared, and Resolve must end the transaction.
 func (p *Producer) Transact(ctx context.Context, f func(context.Context, *Txn) error) error {
@@ -184,6 +186,10 @@ func (t *Txn) leave(ctx context.Context) error {
 
 // Send does the same as Producer.Send in the transaction. Additional errors: ErrTxnEnded,
 // ErrPrepared.
+//
+// An error of Send does not end the transaction, which can still be committed without that record. So send
+// the record again, or abort. Only a record that Send has taken and that is lost later, for example because it is
+// too large, makes Commit fail with ErrAbortNeeded. So do the errors of Accept and SendOffsets.
 func (t *Txn) Send(ctx context.Context, topic string, m Message) (Ack, error) {
 	return t.producer.send(ctx, t, topic, nil, &m)
 }
@@ -331,6 +337,9 @@ func (t *Txn) commit(ctx context.Context) error {
 func (t *Txn) sendRest(ctx context.Context) error {
 	p := t.producer
 	if err := p.usable(t); err != nil {
+		return err
+	}
+	if err := ctx.Err(); err != nil { // the caller may have left its work half done for the same reason
 		return err
 	}
 	listed := p.enlist(ctx, p.accepting.sortUnstaged()...)

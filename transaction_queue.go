@@ -97,6 +97,10 @@ func (t *Txn) stageAccepted(ctx context.Context, listed bool) error {
 			if d.share != first.share {
 				break
 			}
+			if err := d.pool.ended(); err != nil {
+				t.lose(d.queue.explain(d.explain(fmt.Errorf("the job's attempt has ended: %w", err))))
+				return nil
+			}
 			a.held = append(a.held, d.held)
 		}
 		p.touched.Store(true)
