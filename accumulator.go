@@ -1,6 +1,7 @@
 package oncelog
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -225,21 +226,13 @@ func (l *accumulator) publish(ctx context.Context) error {
 	p.touched.Store(true)
 	o := AppendOptions{NoWait: true, TransactionalID: p.o.TransactionalID, Expect: l.expect, listed: l.listed, built: owner.BuiltIf(l.size <= batch.DefaultDecompressedMax)}
 	l.listed = false
-	a, err := l.at.Append(ctx, l.bytes, o)
-	if err == nil && a.Duplicate { // this batch was not sent before, so it cannot be a duplicate
-		err = ErrDuplicate
-	}
-	if errors.Is(err, ErrOutcomeUnknown) && !errors.Is(err, ErrClosed) && ctx.Err() == nil {
-		if found, e := l.at.Append(ctx, l.bytes, o); e == nil { // if it is in the log, the result reports that
-			a, err = found, nil
-		}
-	}
-	if outOfStep(err) && !p.transactional() {
-		// The log lost earlier batches, or is a new one. Continue with a new producer id, which
-		// it does not know.
+	a, err := l.appendOnce(ctx, o)
+	for try := 0; try < renewalsMax && outOfStep(err) && !p.transactional(); try++ {
+		// The log lost earlier batches, is a new one, or has batches of another producer with this
+		// id. Continue with a new producer id, which it does not know.
 		if err = l.renew(ctx); err == nil {
 			batch.Retarget(l.bytes, l.identity, l.sequence)
-			a, err = l.at.Append(ctx, l.bytes, o)
+			a, err = l.appendOnce(ctx, o)
 		}
 	}
 	if err != nil {
@@ -259,10 +252,49 @@ func (l *accumulator) publish(ctx context.Context) error {
 	return nil
 }
 
-// outOfStep reports whether the log refused a batch because its last batch of the producer is
-// not the last one that was appended.
+// renewalsMax is the number of new producer ids with which one batch is tried. A new id fails only
+// if a batch of another producer arrives with it at the same moment.
+const renewalsMax = 8
+
+// appendOnce appends the complete batch, which is not in the log yet. It returns no error only if the
+// log then has this very batch. The log recognizes duplicates by their producer id, epoch and sequence
+// numbers alone, and a mirrored batch of another broker's producer can have the same ones.
+func (l *accumulator) appendOnce(ctx context.Context, o AppendOptions) (Appended, error) {
+	a, err := l.at.Append(ctx, l.bytes, o)
+	if (err == nil && a.Duplicate) || errors.Is(err, ErrDuplicate) {
+		// The error must not be ErrDuplicate, which means that the records are stored.
+		return a, fmt.Errorf("%w: another producer has appended with the producer id %d", ErrOutOfOrder, l.identity.ID)
+	}
+	if !errors.Is(err, ErrOutcomeUnknown) || errors.Is(err, ErrClosed) || ctx.Err() != nil {
+		return a, err
+	}
+	// The second attempt stores the batch or finds it. If it does neither, the outcome stays unknown.
+	found, again := l.at.Append(ctx, l.bytes, o)
+	if again == nil && (!found.Duplicate || l.storedAt(found.BaseOffset)) {
+		return found, nil
+	}
+	return a, err
+}
+
+// storedAt reports whether the log certainly has the records of the complete batch at an offset.
+func (l *accumulator) storedAt(offset int64) bool {
+	f, err := l.at.Read(offset, log.ReadOptions{Replica: true, BytesMax: -1})
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	for stored := range f.Batches() {
+		// The log stamps other fields of the header, which changes the checksum too.
+		sameTime := stored.BaseTimestamp() == l.bytes.BaseTimestamp()
+		return sameTime && bytes.Equal(stored[batch.HeaderSize:], l.bytes[batch.HeaderSize:])
+	}
+	return false
+}
+
+// outOfStep reports whether the log refused a batch because its last batch with the producer's id is
+// not the last one that the producer has appended.
 func outOfStep(err error) bool {
-	return errors.Is(err, ErrOutOfOrder) || errors.Is(err, ErrDuplicate) || errors.Is(err, ErrFenced)
+	return errors.Is(err, ErrOutOfOrder) || errors.Is(err, ErrFenced) || errors.Is(err, ErrTxnState)
 }
 
 // refused handles a batch that was not appended, as far as is known.

@@ -14,7 +14,6 @@ import (
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/topic"
-	"github.com/oncelog/oncelog/internal/wait"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )
@@ -30,10 +29,6 @@ type participants struct {
 	deleted sync.Map // names of topics deleted since Open, and of those in the manifest
 
 	reopening sync.Map // has a *TopicPartition for each call of Reopen that is in progress
-
-	mu     sync.Mutex
-	looked bool  // seen is set
-	seen   int64 // the greatest producer id in any log when it was first needed; −1: none
 }
 
 // Term returns a context that ends when a member of a cluster stops leading.
@@ -243,26 +238,14 @@ func (p *participants) SyncLogs(ctx context.Context, logs []*log.Log) error {
 // commit journal.
 func journaled(l *log.Log) bool { return l.Config().Durability == DurabilityFsync && l.Ordered() }
 
-// ReserveIDs implements txn.Participants. The ids are above every id that any log knows.
+// ReserveIDs implements txn.Participants.
 func (p *participants) ReserveIDs(ctx context.Context, n int) (int64, error) {
-	if err := wait.Lock(ctx, &p.mu); err != nil {
-		return 0, err
-	}
-	defer p.mu.Unlock()
-	if !p.looked {
-		p.seen = -1
-		p.catalog.Each(func(_ TopicPartition, l *log.Log, _ error) {
-			if l == nil {
-				return
-			}
-			for _, info := range l.Producers() {
-				p.seen = max(p.seen, info.Producer.ID)
-			}
-		})
-		p.looked = true
-	}
-	return p.catalog.ReserveIDs(ctx, n, p.seen)
+	return p.catalog.ReserveIDs(ctx, n)
 }
+
+// MayHaveID reports whether a log may have seen a producer id of the last block. The coordinator
+// then does not need to ask every log.
+func (p *participants) MayHaveID(id int64) bool { return p.catalog.MayHaveID(id) }
 
 // Reserved implements txn.Participants.
 func (p *participants) Reserved(id int64) bool {

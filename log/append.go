@@ -242,6 +242,9 @@ func (l *Log) applyLocked(h *batch.Header, m *batch.Marker, data []byte, now int
 	if err := s.Index(segment.Entry{LastOffset: h.LastOffset(), MaxTimestamp: h.MaxTimestamp, Size: h.Size}); err != nil {
 		return err
 	}
+	if h.Producer.ID >= 0 {
+		l.usedIDs.Add(h.Producer.ID)
+	}
 	var completed *producerstate.CompletedTxn
 	switch {
 	case h.Producer.ID < 0:

@@ -83,6 +83,17 @@ func (h held) BeginCopy() *Copy { return h.log.beginCopy() }
 // replaces it.
 func (h held) Refusals() producerstate.Refusals { return h.log.refusalsNow() }
 
+// ReportIDs adds the producer ids that the log knows to used, and from now on those of all appends.
+func (h held) ReportIDs(used *producerstate.UsedIDs) {
+	l := h.log
+	l.appendMu.Lock()
+	defer l.appendMu.Unlock()
+	l.usedIDs = used
+	for info := range l.table.All() {
+		used.Add(info.Producer.ID)
+	}
+}
+
 // Stalled returns what the longest waiting operation waits for, and since when. now is the
 // time since a fixed moment, and above 0. A wait counts from the first call that saw it.
 func (h held) Stalled(now time.Duration) (on WaitsFor, since time.Duration) {

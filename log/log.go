@@ -65,6 +65,7 @@ type Log struct {
 	table     *producerstate.Table
 	shown     []batch.Marker // of the transactions that ShowEnded ended
 	refusals  producerstate.Refusals
+	usedIDs   *producerstate.UsedIDs // of the store; nil if the log has none
 	active    *segment.Segment
 	head      [batch.HeaderSize]byte // stamped copy of a batch's header
 	vecs      [2][]byte

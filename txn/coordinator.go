@@ -77,7 +77,7 @@ type counters struct {
 func Open(ctx context.Context, o Options, p Participants) (*Coordinator, error) {
 	c := &Coordinator{o: o.withDefaults(), p: p, seed: maphash.MakeSeed(), slow: make(chan struct{}, slowMax)}
 	c.background, c.stop = context.WithCancel(termOf(p))
-	c.ids.reserve = p.ReserveIDs
+	c.ids.p = p
 	c.deadlines.sooner = make(chan struct{}, 1)
 	c.retries.wake, c.retries.urgent = make(chan struct{}, 1), make(chan struct{}, 1)
 	c.states = make([]statePartition, p.StatePartitions())

@@ -11,7 +11,7 @@ import (
 
 // ids assigns producer ids from reserved blocks.
 type ids struct {
-	reserve func(ctx context.Context, n int) (int64, error)
+	p Participants
 
 	mu        sync.Mutex // held while a block is reserved, because other callers need that block too
 	next, end int64
@@ -20,24 +20,53 @@ type ids struct {
 // idBlock is the number of ids that are reserved at a time.
 const idBlock = 1000
 
+// take returns an id that was never assigned, and that no partition knows. Batches that were copied
+// from another broker may have used an id since its block was reserved, and the batches of a new
+// producer with that id would look like their duplicates.
 func (i *ids) take(ctx context.Context) (int64, error) {
 	if err := wait.Lock(ctx, &i.mu); err != nil {
 		return 0, err
 	}
 	defer i.mu.Unlock()
-	if i.next == i.end {
-		first, err := i.reserve(ctx, idBlock)
-		if err != nil {
-			return 0, fmt.Errorf("%w: reserve producer ids: %w", ErrUnavailable, err)
+	for {
+		if i.next == i.end {
+			first, err := i.p.ReserveIDs(ctx, idBlock)
+			if err != nil {
+				return 0, fmt.Errorf("%w: reserve producer ids: %w", ErrUnavailable, err)
+			}
+			i.next, i.end = first, first+idBlock
 		}
-		i.next, i.end = first, first+idBlock
+		id := i.next
+		i.next++
+		if !i.used(id) {
+			return id, nil
+		}
+		if err := ctx.Err(); err != nil {
+			return 0, err
+		}
 	}
-	i.next++
-	return i.next - 1, nil
 }
 
-// NewProducerID returns a new producer id for an idempotent producer without
-// transactions.
+// used reports whether a partition may know an id of the current block. A store tracks that for all
+// its logs. With other participants, each log is asked.
+func (i *ids) used(id int64) bool {
+	if store, ok := i.p.(interface{ MayHaveID(int64) bool }); ok {
+		return store.MayHaveID(id)
+	}
+	for tp := range i.p.All() {
+		l, err := i.p.Partition(tp)
+		if err != nil {
+			continue // it has become unavailable, and All leaves such partitions out too
+		}
+		if _, known := l.Producer(id); known {
+			return true
+		}
+	}
+	return false
+}
+
+// NewProducerID returns a new producer id for an idempotent producer without transactions. It
+// skips the ids that batches of other brokers have brought into the partitions.
 func (c *Coordinator) NewProducerID(ctx context.Context) (batch.Producer, error) {
 	if err := c.writable(); err != nil {
 		return none, err

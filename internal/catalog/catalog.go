@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cleaner"
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -43,6 +44,8 @@ type Catalog struct {
 	epochs      *leaderEpochs
 	shutdown    *shutdown
 
+	usedIDs producerstate.UsedIDs // the producer ids in the logs
+
 	// What startup has found.
 	found        datadir.Dir      // as it was read
 	unseen       bool             // some logs were not opened, and may be unclean
@@ -71,6 +74,7 @@ func (c *Catalog) place(list ...*partition) {
 // placeLocked is place with mu held.
 func (c *Catalog) placeLocked(list ...*partition) {
 	for _, p := range list {
+		p.reportIDs(&c.usedIDs)
 		c.partitions[p.Partition] = p
 	}
 	c.member.stamp(list)

@@ -21,7 +21,7 @@ func TestChange_EndsWithContext(t *testing.T) {
 			return c.AlterTopic(ctx, "a", TopicConfig{SegmentBytes: 1 << 20})
 		},
 		"delete":  func(ctx context.Context, c *Catalog) error { return c.DeleteTopic(ctx, "a") },
-		"reserve": func(ctx context.Context, c *Catalog) error { _, err := c.ReserveIDs(ctx, 1, 0); return err },
+		"reserve": func(ctx context.Context, c *Catalog) error { _, err := c.ReserveIDs(ctx, 1); return err },
 	} {
 		t.Run(name, func(t *testing.T) {
 			fsys := faultfs.New(newMem(t), faultfs.Plan{})

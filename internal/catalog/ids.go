@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,15 +11,16 @@ import (
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/producerstate"
 )
 
 // ReserveIDs reserves n producer ids, durably, and returns the first of them. They are greater
-// than least and than all that were reserved before. Errors: log.ErrReadOnly, log.ErrClosed,
-// those of the file system.
-func (c *Catalog) ReserveIDs(ctx context.Context, n int, least int64) (int64, error) {
+// than all that were reserved before, and than all in the logs except huge ones. Call MayHaveID
+// before you assign one. Errors: log.ErrReadOnly, log.ErrClosed, those of the file system.
+func (c *Catalog) ReserveIDs(ctx context.Context, n int) (int64, error) {
 	reserved := make(chan int64, 1) // buffered: the change may continue after this call has returned
 	err := c.change(ctx, func() error {
-		first, err := c.reserveIDsLocked(ctx, n, least)
+		first, err := c.reserveIDsLocked(ctx, n)
 		reserved <- first
 		return err
 	})
@@ -28,12 +30,12 @@ func (c *Catalog) ReserveIDs(ctx context.Context, n int, least int64) (int64, er
 	return <-reserved, nil
 }
 
-func (c *Catalog) reserveIDsLocked(ctx context.Context, n int, least int64) (first int64, err error) {
+func (c *Catalog) reserveIDsLocked(ctx context.Context, n int) (first int64, err error) {
 	if err := errors.Join(c.changeable(), ctx.Err()); err != nil {
 		return 0, err
 	}
 	ids := c.manifest.IDs
-	first = max(ids.End, least+1)
+	first = max(ids.End, c.usedIDs.Greatest()+1)
 	if ids == (datadir.IDRange{}) {
 		switch _, err := c.fs.Stat(filepath.Join(c.dir, checkpoint.MetaFile)); {
 		case err == nil:
@@ -50,7 +52,24 @@ func (c *Catalog) reserveIDsLocked(ctx context.Context, n int, least int64) (fir
 	if err := c.enact(ctx, &datadir.Change{IDs: ids}); err != nil {
 		return 0, err
 	}
+	c.usedIDs.BeginBlock(ids.End)
+	if ids.End > producerstate.HugeID {
+		for _, p := range c.all() {
+			p.reportIDs(&c.usedIDs)
+		}
+	}
 	return first, nil
+}
+
+// MayHaveID reports whether a log may have seen a producer id of the block that was reserved last.
+// It takes no lock.
+func (c *Catalog) MayHaveID(id int64) bool { return c.usedIDs.MayHave(id) }
+
+// reportIDs adds the producer ids of the partition to used, also those that it gets later.
+func (p *partition) reportIDs(used *producerstate.UsedIDs) {
+	if l := cmp.Or(p.log, p.around); l != nil {
+		own(l).ReportIDs(used)
+	}
 }
 
 // ReservedIDs returns the first id that was ever reserved, and the one after the last. They

@@ -15,9 +15,10 @@ import (
 func TestReserveIDs(t *testing.T) {
 	mem := newMem(t)
 	c := mustOpen(t, on(mem))
-	take := func(n int, least, want int64) {
+	take := func(n int, used, want int64) {
 		t.Helper()
-		if first, err := c.ReserveIDs(t.Context(), n, least); err != nil || first != want {
+		c.usedIDs.Add(used)
+		if first, err := c.ReserveIDs(t.Context(), n); err != nil || first != want {
 			t.Errorf("got %d, %v, want %d", first, err, want)
 		}
 	}
@@ -41,7 +42,7 @@ func TestReserveIDs(t *testing.T) {
 	if err := c.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.ReserveIDs(t.Context(), 1, -1); !errors.Is(err, log.ErrClosed) {
+	if _, err := c.ReserveIDs(t.Context(), 1); !errors.Is(err, log.ErrClosed) {
 		t.Errorf("reserve when closed: %v", err)
 	}
 

@@ -111,7 +111,7 @@ func TestFullDevice_ReservedAppends(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.ReserveIDs(t.Context(), 1000, 0); err != nil {
+	if _, err := c.ReserveIDs(t.Context(), 1000); err != nil {
 		t.Errorf("producer ids: %v", err)
 	}
 	end := l.Frontiers().LogEnd

@@ -2,7 +2,7 @@
 // batches of each, to recognise retries; their epochs, to fence old producers; ongoing
 // transactions; and verification guards. It decides on appends and derives the state from
 // the log. The same method Apply serves appends of leaders and replicas, recovery and
-// loading.
+// loading. UsedIDs tracks the producer ids of all partitions of a store.
 //
 // # Guarantees
 //

@@ -133,6 +133,22 @@ func replayChanges(c *cluster) {
 	want(must(n.applyTo(2).store().Property("access.users")) == "", "the user is back")
 }
 
+// A new leader does not assign the producer ids that it has applied as a follower.
+func TestFailOver_MirroredProducerIDs(t *testing.T) {
+	run(t, 2, func(c *cluster) {
+		s, _ := c.leadWithTopic()
+		must(s.Transactions().NewProducerID(ctx))
+
+		s, _ = c.nodes[1].lead()
+		mirrored := batch.Producer{ID: 1000} // the first id of the next block
+		must(s.Append(ctx, t0, c.sequenced(mirrored, 0, false), oncelog.AppendOptions{}))
+
+		s, _ = c.nodes[0].reopen().lead()
+		p := must(s.Transactions().NewProducerID(ctx))
+		want(p.ID > mirrored.ID, "the new leader assigns the id %d", p.ID)
+	})
+}
+
 // A transaction with records and offsets spans two terms, and the answer to its commit is lost.
 func TestFailOver_Transaction(t *testing.T) {
 	for _, decided := range []bool{false, true} {
