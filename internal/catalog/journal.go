@@ -59,8 +59,6 @@ func (s *journalSpace) freeLocked(ctx context.Context) error {
 		return nil
 	}
 	for {
-		// After a failure nothing is copied to the rescue file either: the last run may be in
-		// the page cache only.
 		if err := j.Err(); err != nil {
 			return err
 		}
@@ -153,12 +151,12 @@ func (s *journalSpace) tryFree() error {
 }
 
 // drain flushes everything that was queued in the journal before the call, and makes the checkpoints
-// that free it if it is full.
+// that free it if it is full. It returns the error of a failed journal, even if nothing was queued.
 func (s *journalSpace) drain(ctx context.Context, j *wal.Journal) error {
 	ticket, unending := j.Request(), context.WithoutCancel(ctx)
 	return wait.Until(ctx, func() error {
-		if j.IsFlushedTo(ticket) { // That counts even if the journal has failed since.
-			return nil
+		if err := j.CheckFlushed(ticket); err != wait.ErrBlocked {
+			return err
 		}
 		if err := ctx.Err(); err != nil {
 			return err
@@ -186,7 +184,7 @@ func (s *journalSpace) rescue(lost []topic.Partition) error {
 	for i, tp := range lost {
 		keys[i] = c.keyOf(tp)
 	}
-	return wal.SetAside(c.fs, c.dir, keys)
+	return wal.SetAside(c.fs, c.dir, c.journal(), keys)
 }
 
 // dropRescued removes a partition, which has everything in its segments now, from the rescue

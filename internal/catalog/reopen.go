@@ -15,9 +15,13 @@ import (
 // Reopen opens a partition again that has failed, or was refused when the store was opened and
 // has been repaired. It reads the log from the recovery point on, writes that part again in
 // place, and syncs it. Handles of the old log return log.ErrClosed. Reopen does nothing if the
-// partition serves.
+// partition serves. Once the journal has failed, it returns log.ErrLatched for all other partitions.
 func (c *Catalog) Reopen(ctx context.Context, tp topic.Partition) error {
-	if err := c.change(ctx, func() error { return c.reopenLocked(ctx, tp) }); err != nil {
+	err := c.change(ctx, func() error { return c.reopenLocked(ctx, tp) })
+	if errors.Is(err, wal.ErrFailed) {
+		return fmt.Errorf("reopen %s: %w; close the store and open it again: %w", tp, log.ErrLatched, err)
+	}
+	if err != nil {
 		return fmt.Errorf("reopen %s: %w%s", tp, err, datadir.Advice(err))
 	}
 	return nil
@@ -44,12 +48,9 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 			return err
 		}
 	}
-	var recovery *wal.Recovery
-	if c.backing != nil || p.log == nil { // with Options.Direct, only a refused partition can be in the rescue file
-		var err error
-		if recovery, err = wal.ReadRecovery(c.fs, c.dir, c.backing.state(), true); err != nil {
-			return err
-		}
+	recovery, err := c.readRecovery(p)
+	if err != nil {
+		return err
 	}
 	var final log.Metrics
 	visible := p.visible
@@ -85,6 +86,18 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 		_ = p.abandon() // it was only read
 	}
 	return err
+}
+
+// readRecovery reads the files that may have appends of a partition which its segments lack. It returns nil if
+// there can be none.
+func (c *Catalog) readRecovery(p *partition) (*wal.Recovery, error) {
+	switch {
+	case c.backing != nil:
+		return c.backing.ReadRecovery()
+	case p.log == nil: // With Options.Direct, only a refused partition can be in the rescue file.
+		return wal.ReadRecovery(c.fs, c.dir, wal.State{}, true)
+	}
+	return nil, nil
 }
 
 // rescueFailed moves what the journal has of a failed log to the rescue file. The journal drops what is

@@ -54,8 +54,19 @@ const readTries = 16
 // Errors: ErrJournalMissing, ErrMappedMissing, ErrNewerFormat, ErrDamaged, *FormatError,
 // *SlotError, ErrBusy, and those of the file system.
 func ReadRecovery(fsys vfs.FS, dir string, s State, live bool) (*Recovery, error) {
+	return readRecovery(fsys, dir, s, live, nil)
+}
+
+// ReadRecovery is the function ReadRecovery for the store that writes the files. It has only the durable
+// runs of the journal, and returns ErrFailed once the journal has failed.
+func (m *Manager) ReadRecovery() (*Recovery, error) {
+	return readRecovery(m.o.FS, m.o.Dir, m.State(), true, m.Journal())
+}
+
+// readRecovery implements ReadRecovery. running is the journal if this store writes it, and otherwise nil.
+func readRecovery(fsys vfs.FS, dir string, s State, live bool, running *Journal) (*Recovery, error) {
 	for try := 1; ; try++ {
-		r, err := readOnce(fsys, dir, s, live)
+		r, err := readOnce(fsys, dir, s, live, running)
 		if err != nil || !live {
 			return r, err
 		}
@@ -69,11 +80,11 @@ func ReadRecovery(fsys vfs.FS, dir string, s State, live bool) (*Recovery, error
 	}
 }
 
-func readOnce(fsys vfs.FS, dir string, s State, live bool) (*Recovery, error) {
+func readOnce(fsys vfs.FS, dir string, s State, live bool, running *Journal) (*Recovery, error) {
 	r := newRecovery()
 	err := r.readRescue(fsys, dir)
 	if err == nil && s.Journal {
-		err = r.readJournal(fsys, dir, s.Store)
+		err = r.readJournal(fsys, dir, s.Store, running)
 	}
 	if err == nil && s.Mapped {
 		err = r.readMapped(fsys, dir, s.Store, live)
@@ -87,8 +98,13 @@ func readOnce(fsys vfs.FS, dir string, s State, live bool) (*Recovery, error) {
 	return r, nil
 }
 
-func (r *Recovery) readJournal(fsys vfs.FS, dir string, store [16]byte) error {
-	c, err := journal.Read(fsys, dir)
+func (r *Recovery) readJournal(fsys vfs.FS, dir string, store [16]byte, running *Journal) (err error) {
+	var c *journal.Contents
+	if running != nil {
+		c, err = running.ReadDurable()
+	} else {
+		c, err = journal.Read(fsys, dir)
+	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: %w", ErrJournalMissing, err)
 	}

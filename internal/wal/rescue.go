@@ -163,14 +163,14 @@ func (s *Rescue) Write(fsys vfs.FS, dir string) error {
 	return journal.WriteRescue(fsys, dir, s.frames)
 }
 
-// SetAside copies durably, from the journal into the rescue file, the appends of partitions
+// SetAside copies durably, from a running journal into the rescue file, the durable appends of partitions
 // that cannot write them into their segments. Partitions that the rescue file has already stay
-// as they are.
-func SetAside(fsys vfs.FS, dir string, partitions []Key) error {
+// in it. It returns ErrFailed once the journal has failed.
+func SetAside(fsys vfs.FS, dir string, j *Journal, partitions []Key) error {
 	if len(partitions) == 0 {
 		return nil
 	}
-	r, err := ReadRecovery(fsys, dir, State{Journal: true}, false)
+	r, err := readRecovery(fsys, dir, State{Journal: true}, false, j)
 	if err != nil {
 		return err
 	}

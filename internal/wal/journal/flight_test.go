@@ -151,10 +151,10 @@ func TestFlights_WaitForTicket(t *testing.T) {
 		go func() {
 			landed.Store(wait.Until(t.Context(), func() error { return a.j.TryFlushTo(t.Context(), ticket) }, a.j.Changed()) == nil)
 		}()
-		if synctest.Wait(); landed.Load() || a.j.IsFlushedTo(ticket) {
+		if synctest.Wait(); landed.Load() || a.j.CheckFlushed(ticket) != wait.ErrBlocked {
 			t.Error("the first run counts as durable while it is in flight")
 		}
-		if a.end(0, nil); !landed.Load() || !a.j.IsFlushedTo(ticket) || a.j.IsFlushed() {
+		if a.end(0, nil); !landed.Load() || a.j.CheckFlushed(ticket) != nil || a.j.IsFlushed() {
 			t.Error("not exactly the first run counts as durable")
 		}
 	})

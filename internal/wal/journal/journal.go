@@ -47,7 +47,9 @@ import (
 //
 // A failed write or sync is final. queue.err is set before Fail is called for the members, so
 // that a log that joins later gets it from Join. A waiter that registered with its log before
-// is woken by Fail, and one that registers later finds that its log has failed.
+// is woken by Fail, and one that registers later finds that its log has failed. The last runs may be
+// whole in the page cache and missing on the disk. So every method that flushes, frees, erases or reads
+// the journal returns queue.err from then on. Only the next startup uses those runs, after Harden.
 type Journal struct {
 	// Set by Start.
 	o        Options
@@ -206,13 +208,9 @@ func (j *Journal) IsFlushed() bool {
 	return j.queue.done == j.queue.last
 }
 
-// IsFlushedTo reports whether everything up to a ticket is durable. Unlike IsFlushed, it becomes true
-// while other logs keep appending.
-func (j *Journal) IsFlushedTo(ticket int64) bool {
-	j.queue.mu.Lock()
-	defer j.queue.mu.Unlock()
-	return j.queue.done >= ticket
-}
+// CheckFlushed returns the error of Err if there is one. Otherwise it returns nil if everything up to a ticket
+// is durable, and wait.ErrBlocked if not. It flushes nothing.
+func (j *Journal) CheckFlushed(ticket int64) error { return j.queue.checkDone(ticket) }
 
 // Fail ends the journal as a failed write does, because what it has cannot be written into the
 // segments.

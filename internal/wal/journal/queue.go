@@ -147,6 +147,9 @@ func (q *queue) checkDone(ticket int64) error {
 // that the flusher has taken and that are in no run; they are older than the queued ones. The caller
 // holds flushMu too.
 func (q *queue) advanceLocked(flying, taken []entry) {
+	if q.err != nil { // The entries are gone because they were dropped, not because they are durable.
+		return
+	}
 	switch {
 	case len(taken) > 0:
 		q.begun = taken[0].ticket - 1

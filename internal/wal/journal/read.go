@@ -43,14 +43,30 @@ const readsMax = 16
 // Contents is the state at some moment of the call, and Current reports later whether its
 // bytes can still be read. Errors: fs.ErrNotExist, *DamageError, ErrNewerFormat, ErrBusy, and
 // those of the file system.
-func Read(fsys vfs.FS, dir string) (*Contents, error) {
+func Read(fsys vfs.FS, dir string) (*Contents, error) { return readBelow(fsys, dir, 0) }
+
+// ReadDurable is Read for the store that writes the journal. It leaves out the runs that are not synced
+// yet: if the store copied a part of one into a segment or the rescue file, that part could survive a
+// power loss without the rest. It returns the error of Err if there is one.
+func (j *Journal) ReadDurable() (*Contents, error) {
+	j.lockIdle()
+	end, err := j.sequence, j.Err()
+	j.release()
+	if err != nil {
+		return nil, err
+	}
+	return readBelow(j.o.FS, j.o.Dir, end)
+}
+
+// readBelow reads the runs whose sequence is below end, or all runs if end is 0.
+func readBelow(fsys vfs.FS, dir string, end uint64) (*Contents, error) {
 	f, err := fsys.Open(filepath.Join(dir, Name))
 	if err != nil {
 		return nil, err
 	}
 	c := &Contents{fs: fsys, file: f, magic: journalMagic}
 	for range readsMax {
-		if err = c.read(); err != errMoved {
+		if err = c.read(end); err != errMoved {
 			break
 		}
 	}
@@ -66,7 +82,7 @@ func Read(fsys vfs.FS, dir string) (*Contents, error) {
 // read reads the file once. Its result, damage included, is valid only if the header was the
 // same before and afterwards: a half is overwritten only after a header was written that no
 // longer includes it.
-func (c *Contents) read() error {
+func (c *Contents) read(end uint64) error {
 	h, _, err := readHeader(c.file, c.magic)
 	if err != nil {
 		return err
@@ -78,10 +94,10 @@ func (c *Contents) read() error {
 	if size != h.fileBytes() {
 		return &DamageError{File: c.file.Name(), Pos: size, Reason: "the file is not as long as its header says"}
 	}
-	w := walker{file: c.file, header: h, buffer: make([]byte, min(walkBufferBytes, size))}
+	w := walker{file: c.file, header: h, end: end, buffer: make([]byte, min(walkBufferBytes, size))}
 	for i := range 2 {
-		pos, end := h.half(int(h.first) ^ i)
-		w.regions = append(w.regions, region{pos, end})
+		from, to := h.half(int(h.first) ^ i)
+		w.regions = append(w.regions, region{from, to})
 	}
 	walkErr := w.walk()
 	c.header = h

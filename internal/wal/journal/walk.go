@@ -22,6 +22,7 @@ type walker struct {
 	file    vfs.File
 	header  header
 	regions []region // in the order in which they were written
+	end     uint64   // the sequence of the first run that is not read; 0: all are read
 
 	frames  []Frame
 	runs    int
@@ -47,6 +48,9 @@ func (w *walker) walk() error {
 	sequence, chain := w.header.sequence, w.header.chain
 	r, pos := 0, w.regions[0].pos
 	for {
+		if w.end != 0 && sequence >= w.end {
+			return nil
+		}
 		run, sum, found, err := w.run(region{pos, w.regions[r].end}, sequence, chain)
 		if err != nil {
 			return err
