@@ -148,6 +148,11 @@ func (r *repairer) round(ctx context.Context, last bool) (again bool, err error)
 		r.report.Sound = !needed && !slices.ContainsFunc(v.partitions, func(p storage.PartitionRepair) bool { return p.Err != nil })
 		return false, nil
 	}
+	if !v.salvaged { // The next steps copy the last runs into some partitions only, so these runs must not be lost.
+		if err := v.Recovery.Harden(); err != nil {
+			return false, fmt.Errorf("make the journal durable: %w", err)
+		}
+	}
 	if len(v.files) > 0 {
 		err := v.replaceFiles(ctx)
 		r.report.Files = slices.Concat(r.ids, v.files)
