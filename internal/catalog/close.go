@@ -87,6 +87,9 @@ func (s *shutdown) run(ctx context.Context) error {
 	doubt := s.endChanges(ctx)
 	list := c.all()
 	settled := c.member.drained(ctx, s.flushJournal(ctx, list))
+	for _, p := range c.leaving { // Their deletion is still in doubt.
+		_ = own(p.log).Abandon() // What it has in memory stays, as after a crash.
+	}
 	if c.workers != nil {
 		c.workers.Close()
 	}
@@ -126,9 +129,6 @@ func (s *shutdown) endChanges(ctx context.Context) error {
 		return nil
 	}
 	if err := c.resolveDoubt(); err != nil {
-		for _, p := range c.leaving {
-			_ = own(p.log).Abandon() // what it has in memory stays, as after a crash
-		}
 		return err
 	}
 	if ctx.Err() == nil {
@@ -147,7 +147,8 @@ func (s *shutdown) stopAppends(list []*partition) {
 	})
 }
 
-// flushJournal stops appends and flushes the journal.
+// flushJournal stops appends and flushes the journal, or closes the journal if that fails. A log that is
+// closed drops its queued appends, so a later flush would store those of the other logs without them.
 func (s *shutdown) flushJournal(ctx context.Context, list []*partition) error {
 	c := s.c
 	j := c.journal()
@@ -158,7 +159,10 @@ func (s *shutdown) flushJournal(ctx context.Context, list []*partition) error {
 	err := c.space.drain(ctx, j)
 	// The logs are closed next and make no checkpoints any more.
 	c.space.drained.Store(true)
-	return err
+	if err != nil {
+		return errors.Join(err, j.Close())
+	}
+	return nil
 }
 
 // closeLog closes one log and records its points.
