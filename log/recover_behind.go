@@ -173,7 +173,8 @@ func (l *Log) rewriteLength() (*segment.Segment, error) {
 // rewriteLastTime writes the last entry of a time index again; see needsTimeSync. Unless durably is set,
 // it leaves the sync to the caller where that is enough.
 func rewriteLastTime(fsys vfs.FS, s *segment.Segment, durably bool) error {
-	f, err := fsys.OpenFile(s.Path(segment.KindTimeIndex), os.O_RDWR, 0)
+	path := s.Path(segment.KindTimeIndex)
+	f, err := fsys.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // the segment was rolled, and sealing writes its indexes
 	} else if err != nil {
@@ -183,7 +184,7 @@ func rewriteLastTime(fsys vfs.FS, s *segment.Segment, durably bool) error {
 	pos := max(size-index.TimeEntrySize, 0)
 	write := func(f vfs.File) error { return copyInPlace(f, pos, size-pos) }
 	if err == nil && (durably || vfs.MayBeStale(f, pos, size-pos)) {
-		err = vfs.Rewrite(fsys, f, write)
+		err = vfs.Rewrite(fsys, path, f, write)
 	} else if err == nil {
 		err = write(f)
 	}

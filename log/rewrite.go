@@ -82,7 +82,8 @@ func (p *loader) postpone(s byteRange) {
 
 // rewriteWalked writes the length of a segment again, and its bytes from a position on.
 func (p *loader) rewriteWalked(w *logscan.Walked, from int64) error {
-	f, err := p.log.o.FS.OpenFile(w.Files.Paths[segment.KindLog], os.O_RDWR, 0)
+	path := w.Files.Paths[segment.KindLog]
+	f, err := p.log.o.FS.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
@@ -93,7 +94,7 @@ func (p *loader) rewriteWalked(w *logscan.Walked, from int64) error {
 		return errors.Join(err, f.Close())
 	}
 	ranges := p.withoutPieces(byteRange{w.Files.Base, from, w.End.Pos})
-	err = vfs.Rewrite(p.log.o.FS, f, func(f vfs.File) error {
+	err = vfs.Rewrite(p.log.o.FS, path, f, func(f vfs.File) error {
 		for _, s := range ranges {
 			if err := copyInPlace(f, s.from, s.to-s.from); err != nil {
 				return err
@@ -223,7 +224,7 @@ func (l *Log) rewriteByteRange(ctx context.Context, s byteRange) error {
 	if err != nil {
 		return err
 	}
-	err = vfs.Rewrite(l.o.FS, f, func(f vfs.File) error { return checkAgain(ctx, rewriting{f}, s.from, s.to) })
+	err = vfs.Rewrite(l.o.FS, path, f, func(f vfs.File) error { return checkAgain(ctx, rewriting{f}, s.from, s.to) })
 	return errors.Join(err, f.Close())
 }
 

@@ -22,12 +22,16 @@ type extentMap struct {
 
 const (
 	ioctlFiemap     = 0xc020660b // FS_IOC_FIEMAP
+	fiemapSync      = 0x1        // FIEMAP_FLAG_SYNC
 	extentUnwritten = 0x800      // FIEMAP_EXTENT_UNWRITTEN
 )
 
 // blockState implements pageCache. It asks only the file systems that write in place into unwritten
 // extents, and an overlay, which passes the question on. The others give rewritten pages new blocks,
 // or have no such extents.
+//
+// An extent is also unwritten while its pages are dirty, and some sandboxes and wrappers skip syncs. So
+// blockState asks again with a flag that makes the kernel write those pages first.
 func (f *machineFile) blockState(pos, n int64) blockState {
 	state := blocksWritten
 	err := f.control(func(fd int) error {
@@ -39,9 +43,12 @@ func (f *machineFile) blockState(pos, n int64) blockState {
 		if kind != unix.EXT4_SUPER_MAGIC && kind != unix.XFS_SUPER_MAGIC && kind != unix.OVERLAYFS_SUPER_MAGIC {
 			return nil
 		}
-		unwritten, err := hasUnwritten(fd, uint64(pos), uint64(pos+n))
+		unwritten, err := hasUnwritten(fd, uint64(pos), uint64(pos+n), 0)
 		if unwritten {
-			state = blocksUnwritten
+			still, err := hasUnwritten(fd, uint64(pos), uint64(pos+n), fiemapSync)
+			if still || err != nil {
+				state = blocksUnwritten
+			}
 		}
 		if kind == unix.OVERLAYFS_SUPER_MAGIC { // after an error it lies on another file system, such as tmpfs
 			return nil
@@ -55,9 +62,9 @@ func (f *machineFile) blockState(pos, n int64) blockState {
 }
 
 // hasUnwritten reports whether an unwritten extent has one of the bytes [from, to).
-func hasUnwritten(fd int, from, to uint64) (bool, error) {
+func hasUnwritten(fd int, from, to uint64, flags uint32) (bool, error) {
 	for from < to {
-		m := &extentMap{start: from, length: to - from}
+		m := &extentMap{start: from, length: to - from, flags: flags}
 		m.count = uint32(len(m.extents))
 		err := FeatureExtents.call(unix.EOPNOTSUPP, func() error {
 			if _, _, errno := unix.Syscall(unix.SYS_IOCTL, uintptr(fd), ioctlFiemap, uintptr(unsafe.Pointer(m))); errno != 0 {

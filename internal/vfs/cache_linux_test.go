@@ -58,7 +58,7 @@ func TestRenew(t *testing.T) {
 				defer m.Close()
 				must(t, m.Populate())
 			}
-			if err := RewriteBytes(machine{}, f, []byte(content[5000:]), 5000); c.want == nil {
+			if err := RewriteBytes(machine{}, f.Name(), f, []byte(content[5000:]), 5000); c.want == nil {
 				must(t, err)
 			} else {
 				wantErr(t, err, c.want)

@@ -207,6 +207,9 @@ func Overlap(f File) File {
 	return f
 }
 
+// Name returns the name that the guard was given, even if the file system below has changed it.
+func (f *guardedFile) Name() string { return f.name }
+
 func (f *guardedFile) Sync() error { return f.state.sync(f.name, !f.overlaps, f.File.Sync) }
 
 func (f *guardedFile) Datasync() error { return f.state.sync(f.name, !f.overlaps, f.File.Datasync) }

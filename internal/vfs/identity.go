@@ -14,8 +14,8 @@ func (i Identity) Inode() uint64 { return i.inode }
 
 // IdentityOf returns the identity of the file that Stat described.
 func IdentityOf(info fs.FileInfo) Identity {
-	if m, ok := info.(memInfo); ok {
-		return Identity{content: m.content}
+	if m, ok := info.Sys().(memStat); ok {
+		return Identity{content: m.node.file}
 	}
 	if i, ok := info.(interface{ Identity() Identity }); ok { // it describes a view of a file
 		return i.Identity()

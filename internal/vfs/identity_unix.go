@@ -13,3 +13,12 @@ func inodeOf(info fs.FileInfo) uint64 {
 	}
 	return 0
 }
+
+// machineID returns the identity of a file of the machine, or false if info describes another kind of file.
+func machineID(info fs.FileInfo) (fileID, bool) {
+	s, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
+		return fileID{}, false
+	}
+	return fileID{device: uint64(s.Dev), inode: s.Ino}, true
+}

@@ -12,3 +12,6 @@ func inodeOf(info fs.FileInfo) uint64 {
 	}
 	return 0
 }
+
+// machineID returns false, since Stat has no number of a file here.
+func machineID(fs.FileInfo) (fileID, bool) { return fileID{}, false }

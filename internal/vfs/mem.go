@@ -339,7 +339,7 @@ func (m *Mem) ReadDir(name string) ([]fs.DirEntry, error) {
 	}
 	entries := make([]fs.DirEntry, 0, len(d.entries))
 	for _, base := range slices.Sorted(maps.Keys(d.entries)) {
-		entries = append(entries, fs.FileInfoToDirEntry(d.entries[base].info(base)))
+		entries = append(entries, fs.FileInfoToDirEntry(d.entries[base].info(m, base)))
 	}
 	return entries, nil
 }
@@ -370,7 +370,7 @@ func (m *Mem) Stat(name string) (fs.FileInfo, error) {
 	if err != nil {
 		return nil, err
 	}
-	return n.info(path.Base(name)), nil
+	return n.info(m, path.Base(name)), nil
 }
 
 // SyncDir implements FS.
@@ -417,11 +417,11 @@ func (m *Mem) takeLock(name string) (*memLock, error) {
 }
 
 // info returns the fs.FileInfo of n.
-func (n *node) info(base string) fs.FileInfo {
+func (n *node) info(m *Mem, base string) fs.FileInfo {
 	if n.dir != nil {
-		return memInfo{name: base, mode: n.mode, modified: n.dir.modified}
+		return memInfo{name: base, mode: n.mode, modified: n.dir.modified, stat: memStat{m, n}}
 	}
-	return memInfo{name: base, mode: n.mode, size: n.file.size, modified: n.file.modified, content: n.file}
+	return memInfo{name: base, mode: n.mode, size: n.file.size, modified: n.file.modified, stat: memStat{m, n}}
 }
 
 // memInfo implements fs.FileInfo.
@@ -430,7 +430,13 @@ type memInfo struct {
 	size     int64
 	mode     fs.FileMode
 	modified time.Time
-	content  *content // nil for a directory
+	stat     memStat
+}
+
+// memStat is the result of memInfo.Sys. It identifies a file or directory, as syscall.Stat_t does on the machine.
+type memStat struct {
+	mem  *Mem
+	node *node
 }
 
 func (i memInfo) Name() string       { return i.name }
@@ -438,4 +444,4 @@ func (i memInfo) Size() int64        { return i.size }
 func (i memInfo) Mode() fs.FileMode  { return i.mode }
 func (i memInfo) ModTime() time.Time { return i.modified }
 func (i memInfo) IsDir() bool        { return i.mode.IsDir() }
-func (i memInfo) Sys() any           { return nil }
+func (i memInfo) Sys() any           { return i.stat }

@@ -75,13 +75,16 @@ func (m *memMapping) LoseSync(o CrashOptions) {
 	_ = m.content.errors.take(&m.seen) // the caller returns an error of its own
 }
 
-// blockState implements pageCache.
+// blockState implements pageCache. It stores nothing, and counts a page as written if a write-back would store it.
 func (f *memFile) blockState(pos, n int64) blockState {
 	f.mem.mu.RLock()
 	defer f.mem.mu.RUnlock()
 	c := f.content
 	for i := int(pos / pageSize); i < pages(min(pos+n, c.size)); i++ {
-		if i >= len(c.cells) || c.cells[i].disk == nil {
+		if i >= len(c.cells) {
+			return blocksUnwritten
+		}
+		if e := &c.cells[i]; e.disk == nil && (e.stale || !c.isDirty(i)) {
 			return blocksUnwritten
 		}
 	}

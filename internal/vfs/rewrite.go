@@ -14,10 +14,13 @@ import (
 // ext4 in Linux 6.12: the pages remember their blocks as written although the extent is still
 // unwritten. Every later write to them succeeds, and so does its sync, but the file reads as zeros
 // once they have left the cache. Only dropping such stale pages, or a direct write, ends that.
+//
+// The rule holds for files of every type. cached.go finds the page cache behind a wrapper.
 
 // pageCache is implemented by the files that can have stale pages.
 type pageCache interface {
-	// blockState describes the blocks of the bytes [pos, pos+n).
+	// blockState describes the blocks of the bytes [pos, pos+n) as they are after a write-back. So a
+	// sync that was skipped, as on a volatile overlay, does not look like one that has failed.
 	blockState(pos, n int64) blockState
 	// evict drops the clean pages of whole sections. It returns errPagesStay if some are dirty or mapped,
 	// and another error if the system cannot drop pages.
@@ -38,25 +41,11 @@ const (
 // this size, and drops a piece only as a whole.
 const sectionBytes = stageBytes
 
-// cacheOf returns the page cache of a file, or nil. A file that wraps another one has a method Unwrap.
-func cacheOf(f File) pageCache {
-	for {
-		switch inner := f.(type) {
-		case pageCache:
-			return inner
-		case interface{ Unwrap() File }:
-			f = inner.Unwrap()
-		default:
-			return nil
-		}
-	}
-}
-
 // MayBeStale reports whether writing the bytes [pos, pos+n) of a file and syncing them may not be
-// enough after a failed sync, so that Rewrite is needed.
+// enough after a failed sync, so that Rewrite is needed. That is true for every file of an unknown type.
 func MayBeStale(f File, pos, n int64) bool {
-	c := cacheOf(f)
-	return c != nil && n > 0 && c.blockState(pos, n) != blocksWritten
+	cache := cacheOf(f)
+	return n > 0 && (cache == nil || cache.blockState(pos, n) != blocksWritten)
 }
 
 // ErrNotStored reports that a write and its sync have succeeded, but the device does not have the bytes.
@@ -65,30 +54,37 @@ var ErrNotStored = errors.New("an earlier sync has failed, and the kernel does n
 
 // Rewrite makes the writes that write makes to its argument durable, even if an earlier process or
 // an earlier opening has failed to sync the file. Call it before another copy of the bytes is given up.
-// f must be open for reading and writing.
+// f must be open for reading and writing, and name must be its name in fsys.
 //
-// If the device lacks some of the bytes after their sync, Rewrite calls write a second time, and replaces
+// If the device may lack some of the bytes after their sync, Rewrite calls write a second time, and replaces
 // the stale pages. Other writes to the file may run meanwhile only through the Guard that opened f.
-func Rewrite(fsys FS, f File, write func(File) error) error {
-	first := &recordingFile{File: f}
-	if err := write(first); err != nil {
-		return err
-	}
-	if err := f.Datasync(); err != nil {
-		return err
-	}
-	if !slices.ContainsFunc(first.written, func(s span) bool { return MayBeStale(f, s.pos, s.n) }) {
-		return nil
-	}
-	if err := write(&renewingFile{File: f, fsys: fsys, renewed: map[int64]bool{}}); err != nil {
-		return err
-	}
-	return f.Datasync()
+func Rewrite(fsys FS, name string, f File, write func(File) error) error {
+	return withCache(fsys, name, f, func(c *cachedFile) error {
+		if c.shifted { // the positions of the writes say nothing about the pages
+			if err := c.renewAll(); err != nil {
+				return err
+			}
+		}
+		first := &recordingFile{File: f}
+		if err := write(first); err != nil {
+			return err
+		}
+		if err := f.Datasync(); err != nil {
+			return err
+		}
+		if c.shifted || !slices.ContainsFunc(first.written, c.mayBeStale) {
+			return nil
+		}
+		if err := write(&renewingFile{File: f, cached: c, renewed: map[int64]bool{}}); err != nil {
+			return err
+		}
+		return f.Datasync()
+	})
 }
 
 // RewriteBytes calls Rewrite for one write.
-func RewriteBytes(fsys FS, f File, p []byte, pos int64) error {
-	return Rewrite(fsys, f, func(f File) error {
+func RewriteBytes(fsys FS, name string, f File, p []byte, pos int64) error {
+	return Rewrite(fsys, name, f, func(f File) error {
 		_, err := f.WriteAt(p, pos)
 		return err
 	})
@@ -96,27 +92,40 @@ func RewriteBytes(fsys FS, f File, p []byte, pos int64) error {
 
 // DropStale removes the stale pages of a file, so that later writes into its unused space reach the device.
 // Call it before a file of an earlier process is used again, after Rewrite has stored what is still needed:
-// whatever only the cache has may be gone afterwards.
-func DropStale(fsys FS, f File) error {
-	c := cacheOf(f)
-	if c == nil {
-		return nil
-	}
-	size, err := f.Size()
-	for pos := int64(0); err == nil && pos < size && MayBeStale(f, pos, size-pos); pos += sectionBytes {
-		if MayBeStale(f, pos, min(sectionBytes, size-pos)) && c.evict(pos, sectionBytes) != nil {
-			err = renew(fsys, f, nil, pos)
+// whatever only the cache has may be gone afterwards. The arguments are those of Rewrite.
+func DropStale(fsys FS, name string, f File) error {
+	return withCache(fsys, name, f, func(c *cachedFile) error {
+		size, err := c.file.Size()
+		for pos := int64(0); err == nil && c.mayBeStale(span{pos, size - pos}); pos += sectionBytes {
+			if c.mayBeStale(span{pos, min(sectionBytes, size-pos)}) && c.cache.evict(pos, sectionBytes) != nil {
+				err = c.renew(nil, pos)
+			}
 		}
-	}
-	return err
+		return err
+	})
 }
 
 // DropCache drops the clean pages of a file as far as the kernel allows, so that reads show what the device
-// has. It is for bytes that no later opening would rewrite, after their sync has failed.
-func DropCache(f File) {
-	if size, err := f.Size(); err == nil && size > 0 && cacheOf(f) != nil {
-		_ = cacheOf(f).evict(0, (size+sectionBytes-1)/sectionBytes*sectionBytes)
-	}
+// has. It is for bytes that no later opening would rewrite, after their sync has failed. The arguments are
+// those of Rewrite.
+func DropCache(fsys FS, name string, f File) error {
+	return withCache(fsys, name, f, func(c *cachedFile) error {
+		size, err := c.file.Size()
+		if err != nil || size == 0 {
+			return err
+		}
+		if c.cache.evict(0, (size+sectionBytes-1)/sectionBytes*sectionBytes) != errNoCache {
+			return nil
+		}
+		// A direct write drops the pages too, whether it succeeds or not.
+		for pos := int64(0); pos < size; pos += sectionBytes {
+			err = errors.Join(err, c.withSection(pos, func(s *section) error {
+				_, err := s.writeDirect()
+				return err
+			}))
+		}
+		return err
+	})
 }
 
 type span struct{ pos, n int64 }
@@ -142,7 +151,7 @@ func (f *recordingFile) DataEnd(size int64) int64 { return DataEnd(f.File, size)
 // renewingFile renews each section in which WriteAt may meet a stale page.
 type renewingFile struct {
 	File
-	fsys    FS
+	cached  *cachedFile
 	renewed map[int64]bool // by the number of the section
 }
 
@@ -150,8 +159,8 @@ func (f *renewingFile) WriteAt(p []byte, pos int64) (done int, err error) {
 	for done < len(p) {
 		at := pos + int64(done)
 		part := p[done:min(len(p), done+sectionBytes-int(at%sectionBytes))]
-		if section := at / sectionBytes; !f.renewed[section] && MayBeStale(f.File, at, int64(len(part))) {
-			f.renewed[section], err = true, renew(f.fsys, f.File, part, at)
+		if section := at / sectionBytes; !f.renewed[section] && f.cached.mayBeStale(span{at, int64(len(part))}) {
+			f.renewed[section], err = true, f.cached.renew(part, at)
 		} else {
 			_, err = f.File.WriteAt(part, at)
 		}
@@ -163,30 +172,54 @@ func (f *renewingFile) WriteAt(p []byte, pos int64) (done int, err error) {
 	return done, nil
 }
 
-// renew stores the whole section of a file in which p lies, with p at pos, and leaves no stale page in it.
-// It keeps the rest of the section too, because the cache may have the only copy of that.
-func renew(fsys FS, f File, p []byte, pos int64) error {
-	s := section{fsys: fsys, file: f, sync: f.Datasync, pos: pos - pos%sectionBytes, stage: TakeStage()}
-	defer s.stage.Release()
-	if g, ok := f.(*guardedFile); ok {
-		g.state.writing.Lock()
-		defer g.state.writing.Unlock()
-		s.fsys, s.file = g.guard.FS, g.File
+// mayBeStale reports whether a range of the file may have stale pages.
+func (c *cachedFile) mayBeStale(s span) bool {
+	return s.n > 0 && c.cache.blockState(s.pos, s.n) != blocksWritten
+}
+
+// renewAll renews each section of the file that has data and may have stale pages.
+func (c *cachedFile) renewAll() error {
+	size, err := c.file.Size()
+	if err != nil {
+		return err
 	}
-	n, err := s.file.ReadAt(s.stage[:], s.pos)
+	end := DataEnd(c.file, size)
+	for pos := int64(0); err == nil && pos < end; pos += sectionBytes {
+		if c.mayBeStale(span{pos, min(sectionBytes, end-pos)}) {
+			err = c.renew(nil, pos)
+		}
+	}
+	return err
+}
+
+// renew stores the whole section of the file in which p lies, with p at pos, and leaves no stale page in it.
+// It keeps the rest of the section too, because the cache may have the only copy of that.
+func (c *cachedFile) renew(p []byte, pos int64) error {
+	return c.withSection(pos, func(s *section) error {
+		start := int(pos - s.pos)
+		end := start + copy(s.stage[start:], p)
+		s.n = max(s.n, end)
+		return s.store()
+	})
+}
+
+// withSection reads the section in which pos lies, and keeps other writes out until use has returned.
+func (c *cachedFile) withSection(pos int64, use func(*section) error) (err error) {
+	s := &section{cachedFile: c, pos: pos - pos%sectionBytes, stage: TakeStage()}
+	defer s.stage.Release()
+	c.writing.Lock()
+	defer c.writing.Unlock()
+	s.n, err = c.file.ReadAt(s.stage[:], s.pos)
 	if err != nil && err != io.EOF {
 		return err
 	}
-	clear(s.stage[n:])
-	s.n = max(n, int(pos-s.pos)+copy(s.stage[pos-s.pos:], p))
-	return s.store()
+	clear(s.stage[s.n:])
+	return use(s)
 }
 
 // section is a section of a file, with its content in memory. Nothing else writes to the file.
 type section struct {
-	fsys  FS
-	file  File
-	sync  func() error
+	*cachedFile
 	pos   int64
 	stage *Stage
 	n     int // bytes of the file in the stage
@@ -196,8 +229,7 @@ func (s *section) store() error {
 	if err := s.sync(); err != nil { // dirty pages cannot be dropped
 		return err
 	}
-	cache := cacheOf(s.file)
-	evictErr := cache.evict(s.pos, sectionBytes)
+	evictErr := s.cache.evict(s.pos, sectionBytes)
 	direct, directErr := false, error(nil)
 	if evictErr != nil {
 		direct, directErr = s.writeDirect()
@@ -213,8 +245,8 @@ func (s *section) store() error {
 	// Without an answer of the file system, new pages are the only proof. A system that cannot drop pages
 	// either will never give one, and must still be able to recover.
 	mapped := evictErr == errPagesStay && !direct
-	if state := cache.blockState(s.pos, int64(s.n)); state == blocksUnwritten || state == blocksUnknown && mapped {
-		return &fs.PathError{Op: "rewrite", Path: s.file.Name(), Err: ErrNotStored}
+	if state := s.cache.blockState(s.pos, int64(s.n)); state == blocksUnwritten || state == blocksUnknown && mapped {
+		return &fs.PathError{Op: "rewrite", Path: s.name, Err: ErrNotStored}
 	}
 	return nil
 }
@@ -222,9 +254,9 @@ func (s *section) store() error {
 // writeDirect writes the section past the page cache, which drops even its mapped pages. It returns false
 // without an error if the file takes no direct writes.
 func (s *section) writeDirect() (written bool, err error) {
-	direct := OpenDirect(s.fsys, s.file.Name())
+	direct, err := s.openDirect()
 	if direct == nil {
-		return false, nil
+		return false, err
 	}
 	padded := (s.n + DirectAlign - 1) / DirectAlign * DirectAlign
 	_, err = direct.WriteAt(s.stage[:padded], s.pos)

@@ -56,7 +56,7 @@ func TestRewrite(t *testing.T) {
 			f := reopen(t, fsys, "f")
 			// The bytes before these are in the cache only, and must survive.
 			const from = 5*pageSize + 7
-			err := RewriteBytes(fsys, f, []byte(content[from:]), from)
+			err := RewriteBytes(fsys, "f", f, []byte(content[from:]), from)
 			if contentOf(t, mem, "f") != content {
 				t.Error("reads have changed")
 			}
@@ -78,7 +78,7 @@ func TestRewrite_WritesOnceWithoutAFailure(t *testing.T) {
 	eachFS(t, func(t *testing.T, fsys FS, dir string) {
 		f, calls := create(t, fsys, dir+"/f"), 0
 		must(t, f.Allocate(1<<20))
-		must(t, Rewrite(fsys, f, func(f File) error {
+		must(t, Rewrite(fsys, dir+"/f", f, func(f File) error {
 			calls++
 			_, err := f.WriteAt(make([]byte, 10_000), 5000)
 			return err
@@ -98,7 +98,7 @@ func TestDropStale(t *testing.T) {
 		}
 		f := reopen(t, mem, "f")
 		must(t, f.Sync())
-		must(t, DropStale(mem, f))
+		must(t, DropStale(mem, "f", f))
 		writeAt(t, f, "new", 2*pageSize)
 		must(t, f.Sync())
 		if got := onDisk(t, mem); got[:pageSize] != content[:pageSize] || got[2*pageSize:][:3] != "new" {

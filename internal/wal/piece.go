@@ -100,7 +100,7 @@ func writeSegment(fsys vfs.FS, path string, pieces []Piece, o WriteOptions, buff
 	if o.Unsynced {
 		err = write(f)
 	} else {
-		err = vfs.Rewrite(fsys, f, write)
+		err = vfs.Rewrite(fsys, path, f, write)
 	}
 	return pieces, errors.Join(err, f.Close())
 }

@@ -128,13 +128,13 @@ func Save(fsys vfs.FS, name string, s State) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(overwrite(fsys, f, b), f.Close())
+	return errors.Join(overwrite(fsys, name, f, b), f.Close())
 }
 
 // overwrite writes both copies. It begins with the second one if that is not equal to a sound first
 // one, since a torn first copy would then leave nothing, or an older state. The copy that is
 // kept meanwhile is rewritten before, because an earlier save may have failed to sync it.
-func overwrite(fsys vfs.FS, f vfs.File, b []byte) error {
+func overwrite(fsys vfs.FS, name string, f vfs.File, b []byte) error {
 	old := make([]byte, 2*copyBytes)
 	if _, err := f.ReadAt(old, 0); err != nil && err != io.EOF {
 		return err
@@ -143,7 +143,7 @@ func overwrite(fsys vfs.FS, f vfs.File, b []byte) error {
 	if _, err := decode(old[:copyBytes]); err == nil && !bytes.Equal(old[:copyBytes], old[copyBytes:]) {
 		order = [2]int64{copyBytes, 0}
 	}
-	if err := vfs.RewriteBytes(fsys, f, old[order[1]:][:copyBytes], order[1]); err != nil {
+	if err := vfs.RewriteBytes(fsys, name, f, old[order[1]:][:copyBytes], order[1]); err != nil {
 		return err
 	}
 	for _, pos := range order {

@@ -49,7 +49,7 @@ func (l *Log) Load(o Origin) error {
 		return err
 	}
 	for _, f := range l.files { // later writes go into all of them
-		if err := vfs.DropStale(l.fsys, f.File); err != nil {
+		if err := vfs.DropStale(l.fsys, f.Name(), f.File); err != nil {
 			return err
 		}
 	}
@@ -172,7 +172,7 @@ func (f *file) rewrite(fsys vfs.FS, tail int64) error {
 	if _, err := f.ReadAt(b, tail); err != nil {
 		return err
 	}
-	return vfs.RewriteBytes(fsys, f.File, b, tail)
+	return vfs.RewriteBytes(fsys, f.Name(), f.File, b, tail)
 }
 
 // scanner finds the whole writes of a file.

@@ -75,7 +75,8 @@ func (p *patcher) restoreFile(f *file) (err error) {
 func (p *patcher) close(f *file) (err error) {
 	if f.written {
 		if err = f.Sync(); err != nil {
-			vfs.DropCache(f.File) // otherwise the next patch would take the batches for intact
+			// Otherwise the next patch would take the batches for intact.
+			err = errors.Join(err, vfs.DropCache(p.Source.FS, f.path, f.File))
 		}
 	}
 	if err = errors.Join(err, f.Close()); f.created && !f.written {

@@ -48,7 +48,7 @@ func rewriteSegment(fsys vfs.FS, path string) error {
 	}
 	if err == nil {
 		end, buffer := vfs.DataEnd(f, size), make([]byte, rewriteBytes)
-		err = vfs.Rewrite(fsys, f, func(f vfs.File) error { return rewriteReadable(f, 0, end, buffer) })
+		err = vfs.Rewrite(fsys, path, f, func(f vfs.File) error { return rewriteReadable(f, 0, end, buffer) })
 	}
 	return errors.Join(err, f.Close())
 }

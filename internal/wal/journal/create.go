@@ -47,7 +47,7 @@ func openOrCreate(o *Options) (vfs.File, header, error) {
 	}
 	h.write = old.write + 1
 	if err = writeHeader(f, &h, journalMagic, valid); err == nil {
-		err = vfs.DropStale(o.FS, f)
+		err = vfs.DropStale(o.FS, name, f)
 	}
 	if err != nil {
 		return nil, h, errors.Join(fmt.Errorf("begin a session of the journal: %w", err), f.Close())

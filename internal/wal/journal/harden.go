@@ -18,7 +18,7 @@ func (c *Contents) Harden() error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(vfs.Rewrite(c.fs, f, c.rewrite), f.Close())
+	return errors.Join(vfs.Rewrite(c.fs, c.file.Name(), f, c.rewrite), f.Close())
 }
 
 func (c *Contents) rewrite(f vfs.File) error {

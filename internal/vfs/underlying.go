@@ -1,0 +1,83 @@
+package vfs
+
+import (
+	"io/fs"
+	"os"
+)
+
+// This file finds what lies behind a wrapper that lacks an optional method.
+//
+// A wrapper can change names and flags, but it has to answer Stat, and the method Sys of the answer identifies
+// a file of the machine or of a Mem. A path of the machine is used only if it has that identity, so
+// an unrelated file with the same name is never touched.
+
+// openUnderlying opens the file that has the bytes of f, for reading and writing. name is the name of f in fsys.
+// It returns nil if that file cannot be found or opened.
+func openUnderlying(fsys FS, name string, f File) File {
+	info, err := fsys.Stat(name)
+	if err != nil {
+		return nil
+	}
+	if s, ok := info.Sys().(memStat); ok {
+		return s.open(name)
+	}
+	path := machinePath(info, f.Name(), name)
+	if path == "" {
+		return nil
+	}
+	under, err := Machine().OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return nil
+	}
+	return under
+}
+
+// open opens the file for reading and writing. It returns nil for a directory.
+func (s memStat) open(name string) File {
+	s.mem.mu.Lock()
+	defer s.mem.mu.Unlock()
+	c := s.node.file
+	if c == nil {
+		return nil
+	}
+	c.handles++
+	return &memFile{mem: s.mem, content: c, name: name, readable: true, writable: true, seen: c.errors.open()}
+}
+
+// machinePath returns a path on the machine of the file that info describes, or "". It tries some likely
+// paths, and then those of the files that the process has open.
+func machinePath(info fs.FileInfo, likely ...string) string {
+	want, ok := machineID(info)
+	if !ok {
+		return ""
+	}
+	return findPath(likely, func(id fileID) bool { return id == want })
+}
+
+// fileID identifies a file of the machine.
+type fileID struct{ device, inode uint64 }
+
+// findPath returns the first of the likely paths, or else of the open files, whose identity matches, or "".
+func findPath(likely []string, matches func(fileID) bool) string {
+	isMatch := func(path string) bool {
+		info, err := os.Stat(path)
+		if err != nil {
+			return false
+		}
+		id, ok := machineID(info)
+		return ok && matches(id)
+	}
+	for _, path := range likely {
+		if isMatch(path) {
+			return path
+		}
+	}
+	const descriptors = "/proc/self/fd/"
+	entries, _ := os.ReadDir(descriptors) // without this directory only the likely paths are known
+	for _, e := range entries {
+		if path, err := os.Readlink(descriptors + e.Name()); err == nil && isMatch(path) {
+			return path
+		}
+	}
+	return ""
+}
