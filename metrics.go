@@ -45,6 +45,7 @@ type Metrics struct {
 	CompactionFreedBytes int64
 	CompactionDirtyBytes int64 // that may be cleaned, as of the last look of the cleaner
 	CompactionsStopped   int   // partitions whose last cleaning failed
+	ErasuresWaiting      int   // partitions whose deleted records stay in a segment until the disk has space for its copy
 
 	// These count the records that queues and Kafka's share groups will never process. In a cluster only the
 	// leader counts them, from the beginning of its term.
@@ -85,6 +86,7 @@ func (s *Store) Metrics() Metrics {
 	c := s.catalog.CompactionMetrics()
 	m.Compactions, m.CompactionReadBytes, m.CompactionFreedBytes = c.Runs, c.ReadBytes, c.FreedBytes
 	m.CompactionDirtyBytes, m.CompactionsStopped = c.DirtyBytes, c.Stopped
+	m.ErasuresWaiting = s.catalog.ErasuresWaiting()
 	return m
 }
 

@@ -70,6 +70,20 @@ func (c cleaning) Create(ctx context.Context, base int64) (cleaned *segment.Clea
 	return cleaned, err
 }
 
+func (c cleaning) Shortfall(bytes int64) int64 { return segment.Shortfall(c.log.env, bytes, bytes) }
+
+func (c cleaning) TryAllocate(ctx context.Context, base, bytes int64) error {
+	if err := c.locked(ctx, c.tidy); err != nil {
+		return err
+	}
+	cleaned, err := c.Create(ctx, base)
+	if err == nil {
+		err = cleaned.Allocate(bytes)
+		cleaned.Abandon()
+	}
+	return errors.Join(err, c.Discard())
+}
+
 func (c cleaning) Discard() error {
 	l := c.log
 	l.maintainMu.Lock()

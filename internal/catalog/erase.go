@@ -51,6 +51,7 @@ type eraser struct {
 	mu       sync.Mutex         // held while segments are erased
 	erased   map[*log.Log]int64 // no segment of the log has a record below this offset; guarded by mu
 	retrying bool               // the last run has left work, for which the next one waits only briefly; guarded by mu
+	waits    spaceWaits
 }
 
 // eraserStore is what an eraser needs of its catalog.
@@ -176,6 +177,7 @@ func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 	}
 	defer e.mu.Unlock()
 	due := e.shortened()
+	e.waits.keepOnly(due)
 	if len(due) == 0 {
 		return 0
 	}
@@ -191,10 +193,23 @@ func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 	failed := func(s shortened, err error) {
 		e.retrying = true
 		wait.Notify(e.segmentsDue)
-		if !errors.Is(err, cleaner.ErrBusy) && !errors.Is(err, segment.ErrGone) && !errors.Is(err, log.ErrClosed) {
+		if errors.Is(err, cleaner.ErrBusy) || errors.Is(err, segment.ErrGone) || errors.Is(err, log.ErrClosed) {
+			return
+		}
+		if !errors.Is(err, log.ErrNoSpace) || e.waits.add(s, err) { // A wait for space is reported once.
 			e.store.failed(s.Partition, "erasure", err)
+		}
+		if !isRefusedCopy(err) {
 			pause = min(eraseRetry, e.o.CheckpointInterval)
 		}
+	}
+	lacks := make([]error, len(due))
+	for i, s := range due {
+		lacks[i] = e.waits.stillLacking(ctx, e.cleaner, s)
+	}
+	due = succeeded(due, lacks, failed)
+	if len(due) == 0 {
+		return pause
 	}
 	rewrites := !e.o.Compaction.Disabled
 	if rewrites {
@@ -211,6 +226,7 @@ func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 	}
 	for _, s := range due {
 		e.erased[s.log] = s.start
+		e.waits.remove(s.log)
 	}
 	return max(pause, time.Duration(float64(written)/eraseBytesPerSecond*float64(time.Second)))
 }

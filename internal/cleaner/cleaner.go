@@ -122,6 +122,7 @@ func (c *Cleaner) Interval() time.Duration { return c.options.Interval }
 
 // look reports whether a log is due. It ends an active segment that is older than the greatest lag.
 func (c *Cleaner) look(ctx context.Context, t Target) (ratio float64, due bool) {
+	c.resumeIfFits(t.Log)
 	waits := c.options.Disabled
 	c.update(t.Log, func(h *history) {
 		waits = waits || h.skips > 0

@@ -24,7 +24,7 @@ const partBytesMin = 256 << 10
 //
 // Each batch keeps its header and all markers stay, so offsets, producers and transactions are as
 // before. The topic need not be compacted. emptyJournal must remove the segment from the commit
-// journal; it is called only if the segment is replaced.
+// journal; it is called only if the segment is replaced. If the copy does not fit, the error is a *SpaceError.
 func (c *Cleaner) EraseBelow(ctx context.Context, t Target, start int64, emptyJournal func() error) (int64, error) {
 	if !c.claim(t.Log) {
 		return 0, ErrBusy
@@ -38,7 +38,13 @@ func (c *Cleaner) EraseBelow(ctx context.Context, t Target, start int64, emptyJo
 	if due, err := e.isDue(); !due || err != nil {
 		return 0, err
 	}
-	s, err := t.Log.SecureFirst(ctx)
+	s, err := t.Log.State()
+	if err == nil {
+		err = e.checkSpace(&s)
+	}
+	if err == nil {
+		s, err = t.Log.SecureFirst(ctx)
+	}
 	if err != nil || s.Segments[0].Base >= start { // retention may have removed the segment meanwhile
 		return 0, err
 	}
@@ -65,7 +71,8 @@ func (c *Cleaner) EraseBelow(ctx context.Context, t Target, start int64, emptyJo
 	for _, part := range e.parts {
 		part.Abandon()
 	}
-	return 0, errors.Join(err, t.Log.Discard())
+	discarded := t.Log.Discard() // first, because the disk may be full
+	return 0, errors.Join(e.explain(&s, err), discarded)
 }
 
 // claim keeps runs away from a log until unclaim, and returns false if one is in progress. It does not

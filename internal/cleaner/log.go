@@ -47,6 +47,11 @@ type Log interface {
 	Flushes() int64
 	// Roll begins a new segment, unless the active one is empty.
 	Roll() error
+	// Shortfall returns how many more bytes must be free for a replacement of a size, or 0 if it may fit.
+	Shortfall(bytes int64) int64
+	// TryAllocate allocates the space for a replacement and frees it again. It returns segment.ErrNoSpace
+	// if there is not enough. No other replacement may be unfinished.
+	TryAllocate(ctx context.Context, base, bytes int64) error
 	// Create begins a replacement. It must be passed to Replace, or be followed by Discard.
 	Create(ctx context.Context, base int64) (*segment.Cleaned, error)
 	// Replace replaces consecutive segments by finished ones with the same offsets. The space of

@@ -47,7 +47,10 @@ type group struct {
 func (r *run) rewrite(s *State, end int64) error {
 	c, n := r.newScan(s), s.below(end)
 	for i := 0; i < n; {
-		j := s.groupEnd(i, n)
+		j, err := r.fittingEnd(c, i, s.groupEnd(i, n))
+		if err != nil {
+			return err
+		}
 		g := &group{run: r, old: s.Segments[i:j], unchanged: j == i+1}
 		if err := g.replace(&c, i); err != nil {
 			return errors.Join(err, g.discard())

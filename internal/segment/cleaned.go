@@ -99,11 +99,28 @@ func (c *Cleaned) writePiece() (err error) {
 	return err
 }
 
-// write writes the buffer. A replacement that is smaller than the largest piece may use the spare space.
+// Shortfall returns how many more bytes must be free before the last n bytes of a replacement of size bytes may be
+// written. A replacement that is smaller than the largest piece may use the spare space, and one on a device
+// whose free space is not known may try. For both it returns 0.
+func Shortfall(env *Environment, size, n int64) int64 {
+	if size < PieceBytesMax {
+		return 0
+	}
+	free, total := vfs.Space(env.FS, env.Dir)
+	if free < 0 {
+		return 0
+	}
+	return max(n+min(SpareBytes, total/spareShare)-free, 0)
+}
+
+// Allocate allocates the space for batches of n bytes. The Cleaned can only be abandoned afterwards.
+func (c *Cleaned) Allocate(n int64) error { return allocate(c.files[KindLog], n) }
+
+// write writes the buffer.
 func (c *Cleaned) write() error {
 	f, n := c.files[KindLog], int64(len(c.buffer))
-	if free, total := vfs.Space(c.env.FS, c.env.Dir); free >= 0 && c.size >= PieceBytesMax && free-n < min(SpareBytes, total/spareShare) {
-		return fmt.Errorf("%w: write %s: the last %d bytes of the device are left to appends", ErrNoSpace, f.Name(), free)
+	if Shortfall(c.env, c.size, n) > 0 {
+		return fmt.Errorf("%w: write %s: the rest of the device is left to appends", ErrNoSpace, f.Name())
 	}
 	_, err := f.WriteAt(c.buffer, c.size-n)
 	c.buffer = c.buffer[:0]

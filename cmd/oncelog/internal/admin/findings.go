@@ -74,6 +74,8 @@ func (c *counters) findings() (l findingList) {
 		"The broker's log shows the cause. Usually the disk is slow or hangs.", ""})
 	l.add(m.CompactionsStopped > 0, finding{levelWarning, "Compaction has stopped in " + counted(m.CompactionsStopped, "partition", "partitions"),
 		"These partitions grow until the cause is fixed.", "partitions"})
+	l.add(m.ErasuresWaiting > 0, finding{levelWarning, "Erasure is waiting for disk space in " + counted(m.ErasuresWaiting, "partition", "partitions"),
+		"Their deleted records stay in a segment until its copy fits. The broker's log shows how much space that needs.", "partitions"})
 	l.addTier(&m.Tier, c.At, c.Cluster != nil)
 	if c.Cluster != nil {
 		l.addCluster(c.Cluster)
