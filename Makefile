@@ -114,7 +114,7 @@ cluster-chaos: ## three nodes under faults of processes, links, disks, clocks an
 cluster-resume: ## time the consumers and transactional producers of three libraries after a leader is isolated, hangs or is paused
 	@GO="$(GO)" GOFLAGS="$(GOFLAGS) -tags=$(TAGS)" SEED=$(SEED) RESUMETIME=$(RESUMETIME) FAULTS='$(FAULTS)' ./scripts/clients/run.sh cluster-resume
 
-cluster-upgrade: ## upgrade three nodes of 0.3.0 and of 0.4.0 one at a time under writes, and take one back; needs the git history
+cluster-upgrade: ## upgrade three nodes of each release since 0.3.0 one at a time under writes, and take one back; needs the git history
 	@GO="$(GO)" SEED=$(SEED) ./scripts/cluster-upgrade.sh "$(TAGS)"
 
 clients: ## run the test suites of Kafka's clients against oncelog serve: SUITE="kgo librdkafka"; empty: all; NODES=3: a cluster

@@ -19,7 +19,11 @@ func TestReleases_Tiered(t *testing.T) {
 		ctx, b := t.Context(), must(bucket.NewDir(nil, filepath.Join(dir, "bucket")))
 		o.Tier.Bucket, o.Manual = b, true
 		must(oncelog.Restore(ctx, b, filepath.Join(dir, "restored"), oncelog.RestoreOptions{}))
-		for name, end := range map[string]int{"store": 110, "restored": 100} {
+		ends := map[string]int{"store": 110, "restored": 110} // A clean stop writes a last restore point.
+		if strings.Contains(t.Name(), "-killed/") || strings.Contains(t.Name(), "/0.4.0-") {
+			ends["restored"] = 100
+		}
+		for name, end := range ends {
 			store := must(oncelog.Open(filepath.Join(dir, name), o))
 			if c := must(store.Topic("orders")).Config; !c.Tiered || c.LocalRetentionBytes != 1 || c.LocalRetentionAge != time.Hour {
 				t.Errorf("%s: the topic has %+v", name, c)
