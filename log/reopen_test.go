@@ -81,3 +81,15 @@ func TestTruncate_KeepsEpochOfLogStart(t *testing.T) {
 		t.Fatalf("the next batch has epoch %d, want 5: %+v", e, b.l.Epochs())
 	}
 }
+
+// A replica that has led without a record must be able to follow a leader with records of an earlier epoch.
+func TestTruncate_RemovesEpochOfEmptyLog(t *testing.T) {
+	b := newBed(t, Config{})
+	succeed(t, b.l.BeginEpoch(5))
+	succeed(t, b.l.Truncate(t.Context(), 0))
+	b.reopen()
+	earlier := plain(1, "of epoch 4")
+	earlier.Stamp(0, 4)
+	_, err := b.l.AppendReplica(t.Context(), earlier, ReplicaOptions{})
+	succeed(t, err)
+}

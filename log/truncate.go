@@ -144,7 +144,7 @@ func (l *Log) beginTruncation(ctx context.Context, offset int64) (base, pos int6
 	}
 	switch f := l.Frontiers(); {
 	case offset >= f.LogEnd:
-		return 0, -1, l.dropEpochs(max(f.LogEnd, f.LogStart+1))
+		return 0, -1, l.dropEpochs(l.epochsEnd(f.LogEnd))
 	case offset < f.LogStart:
 		return 0, -1, &OffsetError{Requested: offset, LogStart: f.LogStart, LogEnd: f.LogEnd}
 	}
@@ -193,6 +193,15 @@ func (l *Log) lockSealed(ctx context.Context) error {
 			}
 		}
 	}
+}
+
+// epochsEnd returns the offset from which a truncation to offset removes the leader epochs. If batches were
+// deleted, the epoch of the log start stays, because a leader must not use an older one than they had.
+func (l *Log) epochsEnd(offset int64) int64 {
+	if start := l.front.LogStart(); start > 0 {
+		return max(offset, start+1)
+	}
+	return offset
 }
 
 // dropEpochs removes the leader epochs from offset on that have no batch. On a full disk it
@@ -294,13 +303,7 @@ func (l *Log) truncateLocked(v *view, i int, offset, pos int64, cut *[]*segment.
 	if err := old.Retire(); err != nil {
 		return err
 	}
-	if start := l.front.LogStart(); start > 0 {
-		// The epoch of the log start stays, although its batches were deleted: a leader must
-		// not use an older one.
-		l.epochs.TruncateEnd(max(offset, start+1))
-	} else {
-		l.epochs.TruncateEnd(offset)
-	}
+	l.epochs.TruncateEnd(l.epochsEnd(offset))
 	if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
 		return err
 	}

@@ -90,10 +90,10 @@ func entriesOf(epochs []epoch) (entries []checkpoint.EpochEntry) {
 }
 
 // epochsEnd returns the offset from which on a truncation drops epochs. At the log end these
-// are the epochs without a batch, but never the one that contains the log start.
+// are the epochs without a batch, but never the one that contains a log start above 0.
 func (p *partition) epochsEnd(offset int64) int64 {
-	if offset < p.end() && p.start == 0 {
-		return offset
+	if p.start == 0 {
+		return min(offset, p.end())
 	}
 	return max(min(offset, p.end()), p.start+1)
 }
