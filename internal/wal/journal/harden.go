@@ -14,11 +14,11 @@ import (
 // since the next writer of the other copy relies on it. It can be repeated, also after a crash
 // during it. The store must not be running.
 func (c *Contents) Harden() error {
-	f, err := c.fs.OpenFile(c.file.Name(), os.O_RDWR, 0)
+	f, err := c.fs.OpenFile(c.name, os.O_RDWR, 0)
 	if err != nil {
 		return err
 	}
-	return errors.Join(vfs.Rewrite(c.fs, c.file.Name(), f, c.rewrite), f.Close())
+	return errors.Join(vfs.Rewrite(c.fs, c.name, f, c.rewrite), f.Close())
 }
 
 func (c *Contents) rewrite(f vfs.File) error {

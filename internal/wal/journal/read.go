@@ -21,6 +21,7 @@ type Contents struct {
 	DroppedRun *DroppedRun
 
 	fs     vfs.FS
+	name   string // of file in fs, which a wrapper can map to another one
 	file   vfs.File
 	header header
 	magic  string
@@ -60,11 +61,12 @@ func (j *Journal) ReadDurable() (*Contents, error) {
 
 // readBelow reads the runs whose sequence is below end, or all runs if end is 0.
 func readBelow(fsys vfs.FS, dir string, end uint64) (*Contents, error) {
-	f, err := fsys.Open(filepath.Join(dir, Name))
+	name := filepath.Join(dir, Name)
+	f, err := fsys.Open(name)
 	if err != nil {
 		return nil, err
 	}
-	c := &Contents{fs: fsys, file: f, magic: journalMagic}
+	c := &Contents{fs: fsys, name: name, file: f, magic: journalMagic}
 	for range readsMax {
 		if err = c.read(end); err != errMoved {
 			break

@@ -135,11 +135,12 @@ func (r *rescuer) bytes(f *RescueFrame) error {
 // complete. Errors: fs.ErrNotExist, *DamageError, ErrNewerFormat, and those of the file
 // system.
 func ReadRescue(fsys vfs.FS, dir string) (*Contents, error) {
-	f, err := fsys.Open(filepath.Join(dir, RescueName))
+	name := filepath.Join(dir, RescueName)
+	f, err := fsys.Open(name)
 	if err != nil {
 		return nil, err
 	}
-	c := &Contents{fs: fsys, file: f, magic: rescueMagic}
+	c := &Contents{fs: fsys, name: name, file: f, magic: rescueMagic}
 	if err := c.readRescue(); err != nil {
 		return nil, errors.Join(err, f.Close())
 	}

@@ -21,11 +21,12 @@ func Salvage(fsys vfs.FS, dir, name string) (c *Contents, lost int, err error) {
 	if name == RescueName {
 		magic = rescueMagic
 	}
-	f, err := fsys.Open(filepath.Join(dir, name))
+	path := filepath.Join(dir, name)
+	f, err := fsys.Open(path)
 	if err != nil {
 		return nil, 0, err
 	}
-	c = &Contents{fs: fsys, file: f, magic: magic}
+	c = &Contents{fs: fsys, name: path, file: f, magic: magic}
 	if lost, err = c.salvage(); err != nil {
 		return nil, 0, errors.Join(err, f.Close())
 	}
