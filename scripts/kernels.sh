@@ -45,6 +45,7 @@ build_root() {
 	local root=$work/root tools libraries
 	mkdir -p "$root"/{bin,dev,modules,proc,sys,tmp}
 	CGO_ENABLED=0 "$go" test -vet=off -tags "$tags" -ldflags=-w -c -o "$root/" ./internal/test/kernel ./internal/test/kill
+	CGO_ENABLED=0 "$go" build -tags "$tags" -ldflags=-w -o "$root/" ./cmd/oncelog
 	unpack busybox-static
 	cp "$(find "$out/busybox-static" -type f -path '*bin/busybox')" "$root/bin/"
 	tools=("$(command -v mkfs.ext4)" "$(command -v mkfs.xfs)")
@@ -59,7 +60,7 @@ build_root() {
 		ip link set lo up
 		for module in /modules/*; do insmod "$module"; done
 		echo "Linux $(uname -r)"
-		/kernel.test -test.v -test.timeout=25m -test.run="$(cat /selected)" -kernel.run &&
+		/kernel.test -test.v -test.timeout=25m -test.run="$(cat /selected)" -kernel.run -kernel.command=/oncelog &&
 			{ [ -s /selected ] || /kill.test -test.v -test.timeout=15m -test.run='^TestPowerLoss' -kill.power=1s; } &&
 			echo "ALL PASSED"
 		poweroff -f

@@ -25,11 +25,13 @@ const childVariable = "KERNEL_TEST_CHILD"
 //	write FIRST COUNT  commits transactions with these numbers, and prints "acked NUMBER" for each
 //	read               prints "has PARTITION NUMBER" for each committed record
 //	reopen             calls Reopen for each partition
+//	chores             leaves work for the commands; see leaveChores
 type setup struct {
 	Dir        string
 	Node       bool
 	Large      bool // some batches are too large for the journal
 	Checkpoint time.Duration
+	Wrapper    string // a key of wrappers, or "" for the file system of the machine
 }
 
 const (
@@ -63,7 +65,7 @@ func runChild(text string) error {
 		close(commands)
 	}()
 	o := oncelog.Options{
-		JournalBytes: 8 << 20, CheckpointInterval: s.Checkpoint,
+		FS: s.fileSystem(), JournalBytes: 8 << 20, CheckpointInterval: s.Checkpoint,
 		Logger: slog.New(slog.NewTextHandler(os.Stdout, &slog.HandlerOptions{Level: slog.LevelWarn})),
 	}
 	if !s.Node {
@@ -119,6 +121,8 @@ func (s setup) execute(ctx context.Context, store *oncelog.Store, command string
 	switch command {
 	case "read":
 		return s.read(ctx, store)
+	case "chores":
+		return leaveChores(ctx, store)
 	case "reopen":
 		for i := range int32(partitions) {
 			err = errors.Join(err, store.Reopen(ctx, oncelog.TopicPartition{Topic: topic, Index: i}))

@@ -6,5 +6,8 @@
 // start, and again after the file system was mounted anew, both partitions must have the same
 // transactions, and among them every one that was acknowledged or seen before.
 //
+// After a failed sync, the next step is also each command that writes to a directory, and a program that
+// wraps the file system.
+//
 // The node is the only one of its cluster, so that no other node can hide a loss.
 package kernel

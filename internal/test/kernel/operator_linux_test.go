@@ -201,7 +201,7 @@ func (o *operator) checkDevice(remount func() error) {
 	o.checkRecords("after further writes")
 	check(o.t, o.stop())
 	if !o.Node { // A node's directory is not for Repair.
-		report, err := oncelog.Repair(o.t.Context(), o.Dir, oncelog.RepairOptions{})
+		report, err := oncelog.Repair(o.t.Context(), o.Dir, oncelog.RepairOptions{FS: o.fileSystem()})
 		if err != nil || report.Needed() {
 			o.t.Fatalf("the directory needs a repair: %+v, %v", report, err)
 		}

@@ -38,7 +38,8 @@ func afterFailedSegmentSync(t *testing.T) (mem *vfs.Mem, acknowledged []string) 
 // TestWrappedFS_AfterFailedSync restarts with a wrapper after a failed sync, and then cuts the power.
 func TestWrappedFS_AfterFailedSync(t *testing.T) {
 	failed, acknowledged := afterFailedSegmentSync(t)
-	for _, kind := range wrapfs.Kinds {
+	rooted := wrapfs.Kind{Name: "changes names", Wrap: func(inner oncelog.FS) oncelog.FS { return wrapfs.Nameless(wrapfs.Rooted(inner, "/")) }}
+	for _, kind := range append(slices.Clone(wrapfs.Kinds), rooted) {
 		t.Run(kind.Name, func(t *testing.T) {
 			mem := failed.KillClone()
 			want := slices.Clone(acknowledged)

@@ -70,7 +70,13 @@ func WithHeader(inner storage.FS, suffix string) storage.FS {
 		}
 		return f
 	}
-	return &wrapper{FS: inner, file: file}
+	info := func(i fs.FileInfo) fs.FileInfo {
+		if strings.HasSuffix(i.Name(), suffix) {
+			return headerInfo{i}
+		}
+		return i
+	}
+	return &wrapper{FS: inner, file: file, info: info}
 }
 
 // wrapper embeds a file system, and wraps what it returns.
@@ -107,12 +113,35 @@ func (w *wrapper) Stat(name string) (fs.FileInfo, error) {
 	return w.info(info), nil
 }
 
+func (w *wrapper) ReadDir(name string) ([]fs.DirEntry, error) {
+	entries, err := w.FS.ReadDir(name)
+	if w.info != nil {
+		for i, e := range entries {
+			entries[i] = entry{e, w.info}
+		}
+	}
+	return entries, err
+}
+
 func (w *wrapper) Lock(name string) (io.Closer, error) {
 	lock, err := w.FS.Lock(name)
 	if err != nil {
 		return nil, err
 	}
 	return struct{ io.Closer }{lock}, nil
+}
+
+type entry struct {
+	fs.DirEntry
+	info func(fs.FileInfo) fs.FileInfo
+}
+
+func (e entry) Info() (fs.FileInfo, error) {
+	info, err := e.DirEntry.Info()
+	if err != nil {
+		return nil, err
+	}
+	return e.info(info), nil
 }
 
 type opaqueInfo struct{ fs.FileInfo }
@@ -127,6 +156,10 @@ func (unsyncedFile) Datasync() error { return nil }
 type namelessFile struct{ storage.File }
 
 func (f namelessFile) Name() string { return filepath.Base(f.File.Name()) }
+
+type headerInfo struct{ fs.FileInfo }
+
+func (i headerInfo) Size() int64 { return max(i.FileInfo.Size()-HeaderBytes, 0) }
 
 type headerFile struct{ storage.File }
 
