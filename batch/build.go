@@ -8,7 +8,8 @@ import (
 
 // BuilderOptions are the header fields that a Builder does not compute. The zero value
 // means producer 0 with epoch 0 and sequence 0; start from Plain for a batch without a
-// producer.
+// producer. A log takes the first batch with the zero value. It refuses later ones with other
+// records, and reports those with the same records as duplicates.
 type BuilderOptions struct {
 	BaseOffset    int64
 	Producer      Producer
@@ -40,7 +41,9 @@ type Builder struct {
 	// records holds the encoded records of a batch that Finish will compress. Other
 	// records go directly into dst, after the space for the header.
 	records       buffer
-	packed        int // size of the records of the last batch that was compressed
+	lease         lease // of records
+	begun         bool  // Reset was called since the last Finish
+	packed        int   // size of the records of the last batch that was compressed
 	count         int
 	baseTimestamp int64
 	maxTimestamp  int64
@@ -50,10 +53,13 @@ type Builder struct {
 // Reset begins a batch that Finish appends to dst. It discards an unfinished batch.
 func (w *Builder) Reset(dst []byte, o BuilderOptions) {
 	w.options, w.start = o, len(dst)
-	w.count, w.err = 0, nil
+	w.count, w.err, w.begun = 0, nil, true
+	if o.Timestamps > LogAppendTime {
+		w.err = fmt.Errorf("unknown timestamp type %d, want CreateTime or LogAppendTime: %w", o.Timestamps, ErrInvalidTimestamp)
+	}
 	w.baseTimestamp, w.maxTimestamp = None, None
 	if o.Codec != CodecNone {
-		if w.records.ByteBuffer == nil {
+		if !w.lease.renew() || w.records.ByteBuffer == nil {
 			w.records = building.get(w.packed)
 		}
 		w.records.B = w.records.B[:0]
@@ -77,7 +83,7 @@ func (w *Builder) Add(timestamp int64, key, value []byte, headers ...RecordHeade
 		w.baseTimestamp = timestamp
 	}
 	to := &w.dst
-	if w.options.Codec != CodecNone {
+	if w.options.Codec != CodecNone && w.begun {
 		to = &w.records.B
 	}
 	pos, delta := len(*to), timestamp-w.baseTimestamp
@@ -126,9 +132,16 @@ func (w *Builder) Len() int {
 
 // Finish compresses and completes the batch. It returns dst with the batch appended, and
 // the Builder drops its reference to dst. On error it returns dst with its old length.
-// Errors: ErrInvalidRecord if no record was added, ErrTooLarge, ErrInvalidTimestamp for a
-// timestamp below −1, ErrUnsupportedCodec.
+// The batch is valid until the caller uses dst again, for example in the next Reset.
+//
+// Errors: ErrInvalidRecord if Reset was not called or no record was added, ErrTooLarge,
+// ErrInvalidTimestamp for a timestamp below −1 or an unknown type, ErrUnsupportedCodec.
 func (w *Builder) Finish() ([]byte, error) {
+	if !w.begun {
+		w.dst = nil
+		return nil, fmt.Errorf("each batch of a Builder must begin with Reset: %w", ErrInvalidRecord)
+	}
+	w.begun = false
 	var err error
 	if w.err != nil || w.count == 0 || w.options.Codec != CodecNone || len(w.dst) > math.MaxInt32 {
 		err = w.pack()
@@ -153,6 +166,10 @@ func (w *Builder) pack() error {
 		err = fmt.Errorf("batch without a record: %w", ErrInvalidRecord)
 	}
 	if o := &w.options; o.Codec != CodecNone && w.records.ByteBuffer != nil {
+		if !w.lease.end() {
+			w.records = buffer{}
+			return fmt.Errorf("a Builder was copied between Reset and Finish: %w", ErrInvalidRecord)
+		}
 		if err == nil {
 			w.dst, err = Compress(w.dst, w.records.B, o.Codec, o.Level)
 		}

@@ -10,6 +10,8 @@ import (
 // Draft is a batch that is not encoded yet. It stands for the bytes that a Builder makes of its
 // options and records. A log encodes it where the batch is stored, which spares a copy, a checksum
 // and the check of the structure.
+//
+// Start from Plain, as in Draft{BuilderOptions: Plain}, unless the batch has a producer.
 type Draft struct {
 	BuilderOptions // start from Plain, or set the producer
 	Records        []DraftRecord
@@ -17,7 +19,9 @@ type Draft struct {
 
 // DraftRecord has the arguments of Builder.Add.
 type DraftRecord struct {
-	Timestamp  int64  // ms; None: no timestamp
+	// Timestamp is in ms since 1970, such as time.Now().UnixMilli(), or None. The value 0 means 1970, and
+	// not now. AppendDraft refuses a draft without a later timestamp if retention would delete it for that.
+	Timestamp  int64
 	Key, Value []byte // nil is null
 	Headers    []RecordHeader
 }
@@ -42,7 +46,7 @@ func (d *Draft) Build(dst []byte) ([]byte, error) {
 // checksum, and Encode can write the batch. Otherwise Build and Validate decide, and return what
 // is wrong.
 func (r *Rules) Measure(d *Draft, h *Header) bool {
-	if d.Codec != CodecNone || d.BaseOffset != 0 || len(d.Records) == 0 {
+	if d.Codec != CodecNone || d.Timestamps > LogAppendTime || d.BaseOffset != 0 || len(d.Records) == 0 {
 		return false
 	}
 	low, high := r.window()

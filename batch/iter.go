@@ -21,6 +21,7 @@ type Records struct {
 
 	b      []byte // the records, decompressed
 	buffer buffer
+	lease  lease // of buffer
 	// Of the header.
 	baseOffset, baseTimestamp, maxTimestamp int64
 	count                                   int
@@ -38,6 +39,10 @@ type Records struct {
 // of a codec.
 func (r *Records) Reset(b Batch) {
 	r.pos, r.index, r.err = 0, 0, nil
+	if len(b) < HeaderSize {
+		r.fail("the batch has no complete header", ErrShort)
+		return
+	}
 	r.b = b[HeaderSize:]
 	r.baseOffset, r.baseTimestamp, r.maxTimestamp = b.BaseOffset(), b.BaseTimestamp(), b.MaxTimestamp()
 	r.count, r.appendTime = int(b.RecordCount()), b.Timestamps() == LogAppendTime
@@ -46,6 +51,9 @@ func (r *Records) Reset(b Batch) {
 		return
 	}
 	if c := b.Codec(); c != CodecNone && len(r.b) > 0 {
+		if !r.lease.renew() {
+			r.buffer = buffer{}
+		}
 		var err error
 		r.buffer, err = unpack(r.buffer, r.b, c, r.Limit, nil)
 		if r.b = r.buffer.B; err != nil {
@@ -102,12 +110,15 @@ func (r *Records) fill(l *layout) {
 func (r *Records) Record() *Record { return &r.record }
 
 // Err returns the error that ended the iteration, or nil. It is a *RecordError that wraps
-// ErrInvalidRecord or the error of Decompress.
+// ErrInvalidRecord, ErrShort or the error of Decompress.
 func (r *Records) Err() error { return r.err }
 
-// Close releases the buffer. r can be used again after Reset.
+// Close releases the buffer. r can be used again after Reset. A second Close does nothing, also on
+// a copy of r.
 func (r *Records) Close() {
-	r.buffer.release()
+	if r.lease.end() {
+		r.buffer.release()
+	}
 	*r = Records{Limit: r.Limit}
 }
 

@@ -36,7 +36,8 @@ func (h Headers) Len() int { return h.n }
 // Clone returns a copy that aliases nothing.
 func (h Headers) Clone() Headers { return Headers{h.n, bytes.Clone(h.b)} }
 
-// All iterates over keys and values in order. A nil value is null.
+// All iterates over keys and values in order. A nil value is null. They are valid as long as
+// their record.
 func (h Headers) All() iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		pos := 0
