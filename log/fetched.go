@@ -12,7 +12,7 @@ import (
 )
 
 // Fetched is the result of a read: whole batches, as stored. Its contents are valid until
-// Close. It is not safe for concurrent use. A nil Fetched is empty.
+// Close. It is not safe for concurrent use. A nil or closed Fetched is empty.
 type Fetched struct {
 	// Frontiers when the read began.
 	Frontiers
@@ -21,6 +21,19 @@ type Fetched struct {
 	// its ABORT marker.
 	Aborted []index.AbortedTxn
 
+	*fetchState          // nil unless the result is open
+	self        *Fetched // the original, if this is a copy
+	// lease is increased each time the result is opened or closed, so it is odd while it is in use.
+	lease atomic.Uint64
+}
+
+// fetchState is the memory of a result, which a pool keeps for later reads.
+//
+// A read must not allocate, so its *Fetched is used again too, and a second Close of an old result
+// could then close a new one. Each state therefore has several handles, and uses them in turn. A
+// second Close almost always finds its handle closed, and sets closedTwice. From then on the process
+// uses no handle twice, so only programs with that mistake pay for new ones.
+type fetchState struct {
 	from, next int64
 	end        int64 // position in the segment after the batches that were found
 	bytes      []byte
@@ -31,21 +44,59 @@ type Fetched struct {
 	inPlace
 	sending sending
 
-	// lease is increased each time this memory is taken from the pool or returned to it, so it
-	// is odd while it is in use.
-	lease atomic.Uint64
+	aborted []index.AbortedTxn // the memory for Fetched.Aborted
+	handles []Fetched
+	turn    int // index of the next handle
 }
 
-var fetchedPool sync.Pool
+// A state starts with few handles, because a fetch of many partitions has a state for each of them, and
+// uses CloseLease. It gets more at its first Close.
+const (
+	handlesMin = 2
+	handlesMax = 127
+)
+
+var (
+	fetchStates sync.Pool   // of *fetchState
+	closedTwice atomic.Bool // the program has called Close for a result that was closed
+)
 
 func newFetched() *Fetched {
-	f, ok := fetchedPool.Get().(*Fetched)
+	s, ok := fetchStates.Get().(*fetchState)
 	if !ok {
-		f = &Fetched{}
+		s = &fetchState{handles: make([]Fetched, handlesMin)}
 	}
+	f := s.nextHandle()
+	f.fetchState = s
+	f.Aborted = s.aborted
 	f.lease.Add(1)
 	return f
 }
+
+// nextHandle returns the handle that has been closed longest, or a new one.
+func (s *fetchState) nextHandle() *Fetched {
+	if s.turn == len(s.handles) {
+		s.turn = 0
+	}
+	if closedTwice.Load() && s.handles[s.turn].self != nil {
+		s.renewHandles()
+	}
+	f := &s.handles[s.turn]
+	s.turn++
+	if f.self == nil {
+		f.self = f
+	}
+	return f
+}
+
+// renewHandles replaces the handles with unused ones.
+func (s *fetchState) renewHandles() {
+	s.handles = make([]Fetched, handlesMax)
+	s.turn = 0
+}
+
+// isOpen reports whether f is a result that is not closed.
+func (f *Fetched) isOpen() bool { return f != nil && f.fetchState != nil }
 
 // clear discards the batches of a try that has failed.
 func (f *Fetched) clear() {
@@ -72,18 +123,19 @@ func (f *Fetched) grow(n int) []byte {
 
 // Len returns the size of the batches in bytes.
 func (f *Fetched) Len() int {
-	if f == nil {
+	if !f.isOpen() {
 		return 0
 	}
 	return len(f.bytes)
 }
 
-// Bytes returns the batches, one after the other.
+// Bytes returns the batches, one after the other. They are valid until Close, and inside View only
+// until its function returns.
 //
 // Outside of View it first copies batches that were read in place. If their file has failed, the
 // result becomes empty and NextOffset goes back, so that the next read returns them or the error.
 func (f *Fetched) Bytes() []byte {
-	if f == nil {
+	if !f.isOpen() {
 		return nil
 	}
 	if f.window != nil && !f.viewing {
@@ -92,7 +144,7 @@ func (f *Fetched) Bytes() []byte {
 	return f.bytes
 }
 
-// Batches iterates over the batches.
+// Batches iterates over the batches. They are valid as long as the result of Bytes.
 func (f *Fetched) Batches() iter.Seq[batch.Batch] {
 	return func(yield func(batch.Batch) bool) {
 		for rest := f.Bytes(); len(rest) > 0; {
@@ -107,9 +159,9 @@ func (f *Fetched) Batches() iter.Seq[batch.Batch] {
 
 // NextOffset returns the offset to read next, which follows the last batch. For an empty result it
 // is the requested offset, or the bound of the isolation level if compaction has left no batch
-// before that. It returns -1 for a nil Fetched.
+// before that. It returns -1 for a nil or closed Fetched.
 func (f *Fetched) NextOffset() int64 {
-	if f == nil {
+	if !f.isOpen() {
 		return -1
 	}
 	return f.next
@@ -121,9 +173,27 @@ func (f *Fetched) WriteTo(w io.Writer) (int64, error) {
 	return int64(n), err
 }
 
-// Close returns the memory to a pool. f must not be used afterwards. If f or a struct that
-// contains it may be closed twice, use CloseLease.
-func (f *Fetched) Close() { f.CloseLease(f.Lease()) }
+// Close returns the memory to a pool, and leaves f empty. The bytes and batches that f has returned
+// become invalid.
+//
+// A second Close normally does nothing. However, a later read may get the same *Fetched, and until the
+// program's first repeated Close is noticed, that call could close the later result. If f or a struct
+// that contains it may be closed twice, use CloseLease, which is always safe.
+func (f *Fetched) Close() {
+	lease := f.Lease()
+	if lease == 0 {
+		return
+	}
+	s := f.self.endLease(lease)
+	if s == nil {
+		closedTwice.Store(true)
+		return
+	}
+	if len(s.handles) < handlesMax {
+		s.renewHandles()
+	}
+	fetchStates.Put(s)
+}
 
 // Lease returns the value for CloseLease. It differs each time the same memory is used.
 func (f *Fetched) Lease() uint64 {
@@ -137,12 +207,24 @@ func (f *Fetched) Lease() uint64 {
 // before, even if another result uses the memory now. It may be called any number of times,
 // also concurrently.
 func (f *Fetched) CloseLease(lease uint64) {
-	if lease%2 == 0 || !f.lease.CompareAndSwap(lease, lease+1) {
+	if f == nil || f.self == nil {
 		return
 	}
+	if s := f.self.endLease(lease); s != nil {
+		fetchStates.Put(s)
+	}
+}
+
+// endLease empties the result and returns its state, or nil if the lease has already ended.
+func (f *Fetched) endLease(lease uint64) *fetchState {
+	if lease%2 == 0 || !f.lease.CompareAndSwap(lease, lease+1) {
+		return nil
+	}
 	f.hold(nil)
-	bufpool.Put(f.buffer)
-	f.Frontiers, f.Aborted = Frontiers{}, f.Aborted[:0]
-	f.from, f.next, f.end, f.bytes, f.buffer, f.filler = 0, 0, 0, nil, nil, false
-	fetchedPool.Put(f)
+	s := f.fetchState
+	bufpool.Put(s.buffer)
+	s.from, s.next, s.end, s.bytes, s.buffer, s.filler = 0, 0, 0, nil, nil, false
+	s.aborted = f.Aborted[:0]
+	f.Frontiers, f.Aborted, f.fetchState = Frontiers{}, nil, nil
+	return s
 }

@@ -34,7 +34,12 @@ func (p *inPlace) check() error {
 }
 
 // Intact returns ErrFault if the bytes of f have changed. Call it in a function of f.View.
-func (held) Intact(f *Fetched) error { return f.check() }
+func (held) Intact(f *Fetched) error {
+	if !f.isOpen() {
+		return nil
+	}
+	return f.check()
+}
 
 // View calls use and returns its error. Inside use, Bytes and Batches return the batches of a read with
 // InPlace without copying them.
@@ -45,7 +50,7 @@ func (held) Intact(f *Fetched) error { return f.check() }
 // or closed, and in a cluster after the store was closed. Discard whatever use has derived from the
 // bytes in these cases.
 func (f *Fetched) View(use func() error) error {
-	if f == nil || f.window == nil {
+	if !f.isOpen() || f.window == nil {
 		return use()
 	}
 	was, lease, from := f.inPlace, f.Lease(), f.from

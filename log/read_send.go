@@ -24,7 +24,7 @@ func (h held) Recorded(p Points) {
 
 // CanSendFile reports whether SendFile may succeed. It requires that the batches were read in place
 // from a writable store, and that a checkpoint covers them, so that no recovery can remove them.
-func (f *Fetched) CanSendFile() bool { return f != nil && f.settled }
+func (f *Fetched) CanSendFile() bool { return f.isOpen() && f.settled }
 
 // SendFile sends n bytes of the batches to a socket, starting at the byte position from, and returns
 // the number of bytes sent. The kernel sends them from the page cache with sendfile, without a copy.
@@ -55,14 +55,14 @@ func (f *Fetched) SendFile(socket syscall.RawConn, from, n int) (int, error) {
 
 // sending is the state of a call of SendFile. A result keeps it, so that a call allocates nothing.
 type sending struct {
-	step func(socket uintptr) (done bool) // sendSome of the result
+	step func(socket uintptr) (done bool) // sendSome of the state
 	pos  int64                            // in the segment
 	left int
 	err  error
 }
 
 // sendSome sends until the socket is full.
-func (f *Fetched) sendSome(socket uintptr) (done bool) {
+func (f *fetchState) sendSome(socket uintptr) (done bool) {
 	for s := &f.sending; s.left > 0 && s.err == nil; {
 		sent, err := f.window.SendFile(socket, s.pos, s.left)
 		s.pos, s.left = s.pos+int64(sent), s.left-sent

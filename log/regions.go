@@ -1,8 +1,10 @@
 package log
 
 import (
+	"fmt"
 	"io"
 	"slices"
+	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/segment"
 )
@@ -15,18 +17,27 @@ type Region struct {
 	Pos   int64 // byte position of the first batch
 	Bytes int64
 
-	handle *segment.Handle
+	handle   *segment.Handle
+	released *atomic.Bool // shared with copies of the region
 }
 
 // ReadAt implements io.ReaderAt for the bytes of the region; pos is relative to its
 // start. After a truncation, the removed bytes cannot be read any more, or are those of
 // later appends.
 func (r *Region) ReadAt(b []byte, pos int64) (int, error) {
+	if r.released.Load() {
+		return 0, fmt.Errorf("read a region after its Release: %w", ErrClosed)
+	}
 	return io.NewSectionReader(r.handle.File, r.Pos, r.Bytes).ReadAt(b, pos)
 }
 
-// Release unpins the region.
-func (r *Region) Release() error { return r.handle.Release() }
+// Release unpins the region. ReadAt returns ErrClosed afterwards, and a second Release does nothing.
+func (r *Region) Release() error {
+	if r.released.Swap(true) {
+		return nil
+	}
+	return r.handle.Release()
+}
 
 // Regions pins the batches from the one with offset to the log end, including those that
 // are not visible to readers yet. It returns one Region per segment. Release each of
@@ -51,7 +62,7 @@ func pin(segments []*segment.Segment, offset int64) (regions []*Region, err erro
 		if h, err = s.Acquire(); err != nil {
 			break
 		}
-		r := &Region{Base: s.Base, Bytes: s.Size(), handle: h}
+		r := &Region{Base: s.Base, Bytes: s.Size(), handle: h, released: new(atomic.Bool)}
 		regions = append(regions, r)
 		if err = r.startAt(s, offset); err != nil {
 			break
