@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/oncelog/oncelog"
@@ -94,11 +95,8 @@ func (r *role) leaderEpoch(p *oncelog.Partition) (int32, error) {
 	if r.cluster != nil {
 		return r.epoch(), nil
 	}
-	epochs, err := p.Epochs()
-	if len(epochs) == 0 {
-		return 0, err
-	}
-	return max(epochs[len(epochs)-1].Epoch, 0), nil
+	epoch, err := p.EpochFor(math.MaxInt64)
+	return max(epoch, 0), err
 }
 
 // epoch returns the leader epoch of all partitions of a cluster, which is the term.

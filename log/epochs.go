@@ -3,6 +3,7 @@ package log
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
 	"github.com/oncelog/oncelog/log/internal/epochs"
@@ -40,19 +41,17 @@ func (l *Log) EpochEnd(epoch int32) EpochEnd {
 
 // EpochFor returns the leader epoch of an offset, or -1 if it is unknown.
 func (l *Log) EpochFor(offset int64) int32 {
-	epoch := int32(-1)
-	for _, e := range l.Epochs() {
-		if e.Start > offset {
-			break
+	for _, e := range slices.Backward(l.epochs.Shown(l.front.LogEnd())) {
+		if e.Start <= offset {
+			return e.Epoch
 		}
-		epoch = e.Epoch
 	}
-	return epoch
+	return -1
 }
 
-// Epochs returns the known leader epochs and where they began, ascending. The caller must not
-// modify the slice.
-func (l *Log) Epochs() []checkpoint.EpochEntry { return l.epochs.Shown(l.front.LogEnd()) }
+// Epochs returns the known leader epochs and where they began, ascending. The slice is a copy that
+// belongs to the caller.
+func (l *Log) Epochs() []checkpoint.EpochEntry { return slices.Clone(l.epochs.Shown(l.front.LogEnd())) }
 
 // BeginEpoch durably begins a leader epoch at the log end: batches appended from now on have
 // it. Beginning the current epoch again changes nothing. It returns ErrStaleLeaderEpoch for an

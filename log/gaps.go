@@ -106,7 +106,13 @@ func (l *Log) remote(segments []*segment.Segment) bool {
 
 // Damage returns what cannot be read of a log that was opened with Options.ReadAround, ordered
 // by offset.
-func (l *Log) Damage() []*CorruptionError { return l.gaps.damage }
+// The slice and its errors are copies that belong to the caller.
+func (l *Log) Damage() (damage []*CorruptionError) {
+	for _, d := range l.gaps.damage {
+		damage = append(damage, new(*d))
+	}
+	return damage
+}
 
 // lostMarkerErr returns an error if a read at offset would wait for the end of a transaction whose
 // marker may have been in a damaged part: it would wait forever.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
@@ -175,10 +176,7 @@ func (c *Coordinator) logCompletion(ctx context.Context, k *completion) bool {
 // epochOf returns the coordinator epoch of a partition of the transaction log, which is
 // its leader epoch.
 func epochOf(l *log.Log) int32 {
-	if epochs := l.Epochs(); len(epochs) > 0 {
-		return epochs[len(epochs)-1].Epoch
-	}
-	return 0
+	return max(l.EpochFor(math.MaxInt64), 0)
 }
 
 // showDecided makes decided transactions visible in read-only partitions that lack their
