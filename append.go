@@ -61,7 +61,7 @@ type AppendOptions struct {
 // Expectation is an offset that a batch must get, or none; see ExpectOffset.
 type Expectation = log.Expectation
 
-// ExpectOffset returns the expectation that a partition ends at offset.
+// ExpectOffset returns the expectation that a partition ends at offset. A negative offset is never met.
 func ExpectOffset(offset int64) Expectation { return log.ExpectOffset(offset) }
 
 // Appended is the result of an append. It has these fields:
@@ -82,12 +82,16 @@ type Appended = log.Appended
 //
 // If an idempotent producer sends a batch again, with the same sequence number and the same number
 // of records, the batch is not stored again. Append returns the original result with Duplicate set.
+// A batch with the zero batch.BuilderOptions, which mean producer 0, must also have the same keys,
+// values and headers. Otherwise it is refused with batch.ErrInvalidRecord.
 //
-// Append stops waiting when ctx ends. The only exception is the first flush on a disk that was fast
-// until then and suddenly hangs; see docs/concepts/durability.md.
+// Append stops waiting when ctx ends, with three exceptions on a disk that hangs: the first flush on a
+// disk that was fast until then, an append that writes to a segment or starts one itself, and an append
+// that must close files because descriptors are scarce. See docs/internals/crash-recovery.md.
 //
 // Append returns these errors:
 //   - ErrUnknownPartition if the partition does not exist.
+//   - ErrInvalidOptions if o.Durability is none of the constants.
 //   - ErrInternalTopic for a topic that only Transactions and Groups may write.
 //   - An error of package batch if b is invalid. That includes control batches, and records without
 //     a key in a compacted topic.
@@ -142,7 +146,8 @@ func (s *Store) appendTo(ctx context.Context, a *Appended, l *log.Log, b batch.B
 // once, and nothing is checked twice. d is neither modified nor kept.
 //
 // Errors: those of Append, and of batch.Builder.Finish; ErrFault if d has bytes that were read in
-// place, and their file has failed. Nothing is stored then.
+// place, and their file has failed. Nothing is stored then. A draft whose greatest timestamp is 0, as
+// when the field is left out, gets batch.ErrInvalidTimestamp if the topic would delete it for its age.
 func (p *Partition) AppendDraft(ctx context.Context, d *batch.Draft, o AppendOptions) (a Appended, err error) {
 	l, err := p.appendable()
 	if err == nil {
@@ -294,7 +299,7 @@ type Position struct {
 // Call it after appends with NoWait, so that one flush serves all their partitions.
 //
 // Await returns nil if all positions were reached. Otherwise the result has one element for each
-// position, which is nil, ErrOutcomeUnknown, ErrTruncated or ErrUnknownPartition.
+// position, which is nil, ErrOutcomeUnknown, ErrTruncated, ErrUnknownPartition or ErrInvalidOptions.
 func (s *Store) Await(ctx context.Context, positions []Position, level Durability) []error {
 	var errs []error
 	for i, p := range positions {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/consumerview"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
 	"github.com/oncelog/oncelog/internal/tier/logreader"
 	"github.com/oncelog/oncelog/log"
@@ -23,6 +24,9 @@ const (
 	// transactions, so that the caller can skip their records.
 	ReadCommitted = log.ReadCommitted
 )
+
+// noLog has the checks of package log that need no log.
+var noLog = hook.Log(nil)
 
 // Fetched is the result of reading one partition. It contains whole batches, exactly as they are
 // stored. Its methods Batches and Bytes return them, and NextOffset returns the offset to read next.
@@ -106,7 +110,8 @@ func (r *FetchResult) Close() {
 // A result is empty, without an error, if the isolation level shows nothing after the offset. If a
 // partition cannot be read, the Err of its result is ErrUnknownPartition, an *OffsetError, a
 // *CorruptionError, or the error with which the partition failed to open. If ctx ends while Fetch
-// waits, Fetch returns no results and the error of ctx.
+// waits, Fetch returns no results and the error of ctx. For an unknown isolation level, it returns
+// ErrInvalidOptions.
 //
 // To process the records yourself, skip control batches and the batches of the transactions in
 // Fetched.Aborted. Continue at NextOffset, because markers and compaction leave gaps between the
@@ -121,6 +126,9 @@ func (r *FetchResult) Close() {
 // In a read-only store, Fetch returns the data that existed at Open, however long it waits. Only a
 // Reader follows the appends of another process.
 func (s *Store) Fetch(ctx context.Context, requests []FetchRequest, o FetchOptions) ([]FetchResult, error) {
+	if err := noLog.CheckIsolation(o.Isolation); err != nil {
+		return nil, err
+	}
 	if o.BytesMax == 0 {
 		o.BytesMax = fetchBytesDefault
 	}

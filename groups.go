@@ -1,6 +1,7 @@
 package oncelog
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -64,6 +65,9 @@ type CommitOptions struct {
 // It returns ErrInvalidGroup, ErrUnknownPartition, ErrOffsetsDamaged, and the errors of Store.Append.
 // For an invalid offset, it returns ErrInvalidCommit or ErrMetadataTooLong, which name the partition.
 func (g *Groups) Commit(ctx context.Context, group string, offsets []OffsetCommit, o CommitOptions) error {
+	if err := noLog.CheckDurability(o.Durability); err != nil {
+		return err
+	}
 	if err := g.prepare(ctx, group, offsets); err != nil {
 		return err
 	}
@@ -355,12 +359,16 @@ func (g *Groups) PublishRecords(ctx context.Context, group string, records []Gro
 
 // Records returns the records of a group and of its members that are current, in the order in
 // which they were written. A coordinator reads them when it first needs the group. The call
-// waits until those that were published before are safe. The caller must not change the records.
+// waits until those that were published before are safe. The records are copies that belong to the caller.
 //
 // Errors: ErrOffsetsDamaged, that of ctx, ErrClosed.
 func (g *Groups) Records(ctx context.Context, group string) ([]GroupRecord, error) {
 	if err := g.closed(); err != nil {
 		return nil, err
 	}
-	return g.offsets.Records(ctx, group)
+	records, err := g.offsets.Records(ctx, group)
+	for i := range records {
+		records[i].Value = bytes.Clone(records[i].Value)
+	}
+	return records, err
 }

@@ -2,7 +2,6 @@ package oncelog
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math/bits"
@@ -183,7 +182,7 @@ func (o Options) windows() segment.WindowLimits {
 const windowsMax = 16 << 10
 
 // ErrInvalidOptions: an option is invalid. The text says which, and what is valid.
-var ErrInvalidOptions = errors.New("oncelog: invalid options")
+var ErrInvalidOptions = noLog.InvalidOptions()
 
 func (o Options) withDefaults() Options {
 	if o.OpenSegmentsMax == 0 {

@@ -86,7 +86,7 @@ func (p *Partition) BatchBytesMax() (int, error) {
 // Await waits until everything that was appended below the offset end is visible, and durable
 // if level is stronger than that of the topic. Call it after appends with NoWait.
 //
-// Errors: ErrOutcomeUnknown, ErrTruncated.
+// Errors: ErrOutcomeUnknown, ErrTruncated, ErrInvalidOptions.
 func (p *Partition) Await(ctx context.Context, end int64, level Durability) error {
 	l, err := p.writable()
 	if err != nil {
@@ -95,9 +95,10 @@ func (p *Partition) Await(ctx context.Context, end int64, level Durability) erro
 	return l.Await(ctx, end, level)
 }
 
-// Read returns whole batches, starting with the one that contains offset. Close the result.
+// Read returns whole batches, starting with the one that contains offset. Close the result. The
+// batches are valid until then.
 // If the offset is only in the bucket, Read waits for it, at most for TierOptions.ReadTimeout.
-// Errors: *OffsetError, *CorruptionError, ErrTierUnavailable.
+// Errors: ErrInvalidOptions, *OffsetError, *CorruptionError, ErrTierUnavailable.
 func (p *Partition) Read(offset int64, o log.ReadOptions) (*Fetched, error) {
 	l, err := p.readable()
 	if err != nil {
@@ -175,7 +176,7 @@ func (p *Partition) Producer(id int64) (info ProducerInfo, known bool, err error
 }
 
 // Producers returns the state of all producers that the partition remembers, in no order. Appends
-// wait meanwhile, so it is meant for tools.
+// wait meanwhile, so it is meant for tools. The slice belongs to the caller.
 func (p *Partition) Producers() ([]ProducerInfo, error) {
 	l, err := p.readable()
 	if err != nil {
@@ -184,7 +185,8 @@ func (p *Partition) Producers() ([]ProducerInfo, error) {
 	return l.Producers(), nil
 }
 
-// Ongoing returns the ongoing transactions in the partition, by their first offset.
+// Ongoing returns the ongoing transactions in the partition, by their first offset. The slice
+// belongs to the caller.
 func (p *Partition) Ongoing() ([]OngoingTxn, error) {
 	l, err := p.readable()
 	if err != nil {
@@ -193,7 +195,7 @@ func (p *Partition) Ongoing() ([]OngoingTxn, error) {
 	return l.Ongoing(), nil
 }
 
-// Epochs returns the leader epochs of the partition, in order.
+// Epochs returns the leader epochs of the partition, in order. The slice belongs to the caller.
 func (p *Partition) Epochs() ([]EpochEntry, error) {
 	l, err := p.readable()
 	if err != nil {

@@ -64,8 +64,22 @@ var reserveLeft = [...]int64{segment.MarkerReserve, segment.MarkerReserve * 3 / 
 type Expectation int64
 
 // ExpectOffset returns the expectation that the log ends at an offset. With it a writer that
-// has read everything below appends only if no other writer has appended meanwhile.
-func ExpectOffset(offset int64) Expectation { return Expectation(offset + 1) }
+// has read everything below appends only if no other writer has appended meanwhile. No log ends
+// at a negative offset, so such an expectation is never met.
+func ExpectOffset(offset int64) Expectation {
+	if offset < 0 { // -1 must not become the zero value, which expects nothing
+		return Expectation(offset)
+	}
+	return Expectation(offset + 1)
+}
+
+// offset returns the argument of ExpectOffset.
+func (e Expectation) offset() int64 {
+	if e < 0 {
+		return int64(e)
+	}
+	return int64(e) - 1
+}
 
 // Appended is the place of a batch in its log.
 type Appended struct {
@@ -82,9 +96,10 @@ type Appended struct {
 // topic, or of o if that is stronger. It allocates nothing in steady state.
 //
 // A batch that the producer sent before is not written again: Append returns the place of
-// the original once that is safe.
+// the original once that is safe. A batch with the zero batch.BuilderOptions counts as sent before
+// only if it has the same keys, values and headers, and otherwise gets batch.ErrInvalidRecord.
 //
-// Errors: those of batch.Rules and of the producer checks; ErrNoSpace if nothing was written
+// Errors: ErrInvalidOptions; those of batch.Rules and of the producer checks; ErrNoSpace if nothing was written
 // and a later call can succeed; ErrBatchTooLarge, ErrLatched, ErrClosed, ErrReadOnly;
 // ErrTruncated if a truncation removed the batch before it was durable; ErrOutcomeUnknown,
 // with the reason, if the write failed, or if ctx ended, appends were disabled or the log was
@@ -123,6 +138,9 @@ type MarkerOptions struct {
 // TV2 a repeated marker is recognised and not written again: once the first one is safe,
 // AppendMarker returns Duplicate and offsets of -1. With NoWait it may return before.
 func (l *Log) AppendMarker(ctx context.Context, m batch.Marker, o MarkerOptions) (a Appended, err error) {
+	if err := o.Durability.check(); err != nil {
+		return a, err
+	}
 	if err := l.checkAccepting(ctx); err != nil {
 		return a, err
 	}
@@ -161,7 +179,12 @@ func (l *Log) checkAccepting(ctx context.Context) error {
 // batch if r has no bytes. It is no field of r, because then it would escape to the heap with them.
 func (l *Log) append(ctx context.Context, a *Appended, r *request, d *batch.Draft) error {
 	if err := l.admit(ctx, new(r.demand()), func() error { return l.appendLocked(a, r, d) }); err != nil {
-		return l.rememberRejected(r, err)
+		return r.explainZeroOptions(l.rememberRejected(r, err))
+	}
+	if a.Duplicate && r.hasZeroOptions() {
+		if err := l.confirmDuplicate(a, r.batch, d); err != nil {
+			return err
+		}
 	}
 	if max(r.level, l.level()) != DurabilityFsync {
 		return nil
@@ -196,7 +219,7 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 		return nil
 	}
 	if r.expect != 0 && r.expect != ExpectOffset(end) {
-		return &UnexpectedEndError{Expected: int64(r.expect) - 1, End: end}
+		return &UnexpectedEndError{Expected: r.expect.offset(), End: end}
 	}
 	r.header.BaseOffset = end
 	var at wal.Target

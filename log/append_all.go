@@ -61,10 +61,18 @@ func (h held) submitGroup(ctx context.Context, list []Submission, group []reques
 		if size += r.header.Size; valid > 0 {
 			r.expect = 0
 		}
+		if r.hasZeroOptions() { // It may be refused after the lock is released, so it ends the group.
+			size = groupBytes
+		}
 	}
 	done, err := l.appendGroup(ctx, list, group[:valid])
 	if err != nil {
-		refused = err
+		refused = group[done].explainZeroOptions(err)
+	} else if last := done - 1; last >= 0 && list[last].Appended.Duplicate && group[last].hasZeroOptions() {
+		refused = l.confirmDuplicate(&list[last].Appended, list[last].Batch, nil)
+		if refused != nil {
+			done = last
+		}
 	}
 	var durable *Log
 	if max(o.Durability, l.level()) == DurabilityFsync {

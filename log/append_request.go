@@ -63,6 +63,9 @@ func (r *request) begin(l *Log, o *AppendOptions, rules *batch.Rules) {
 // take makes r, which is zero, the request for b, or returns why l refuses it. A built batch has a
 // right checksum and structure, so it is read only if the topic has a rule that it may break.
 func (r *request) take(ctx context.Context, l *Log, b batch.Batch, o *AppendOptions, built bool) error {
+	if !o.isValid() {
+		return o.invalid()
+	}
 	if r.batch = b; len(b) >= batch.HeaderSize {
 		r.header.Decode(b)
 	}

@@ -13,6 +13,9 @@ import (
 // is closed, and, for every frontier but the log start, when an I/O error has disabled
 // appends. It allocates nothing in steady state.
 func (l *Log) Wait(ctx context.Context, f Frontier, offset int64) error {
+	if err := f.check(); err != nil {
+		return err
+	}
 	return l.waitFor(ctx, f, frontier.Target{Offset: offset})
 }
 
@@ -42,10 +45,13 @@ func (l *Log) Sync(ctx context.Context) error {
 // it after appends with NoWait. If these went to several logs of a store, the first call
 // flushes all of them.
 //
-// Errors: ErrOutcomeUnknown, with the reason, if ctx ended or the log failed or was
+// Errors: ErrInvalidOptions; ErrOutcomeUnknown, with the reason, if ctx ended or the log failed or was
 // closed; ErrTruncated if a truncation removed the records, unless others took their offsets
 // before the call. Await allocates nothing in steady state.
 func (l *Log) Await(ctx context.Context, end int64, level Durability) error {
+	if err := level.check(); err != nil {
+		return err
+	}
 	p, flushes := l.front.EndTarget(), max(level, l.level()) == DurabilityFsync
 	// At DurabilityOS a caller may wait for records that are not appended yet. After a truncation, that
 	// looks the same as a wait for removed records, which must fail.

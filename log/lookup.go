@@ -33,6 +33,9 @@ func (l *Log) visibleEnd(i Isolation) int64 {
 // OffsetForTime then returns the error of reading them. It assumes that records before
 // others older than ms are older too.
 func (l *Log) OffsetForTime(ms int64, i Isolation) (found TimeOffset, err error) {
+	if err := i.check(); err != nil {
+		return noTimeOffset, err
+	}
 	bound := l.visibleEnd(i) // before the list of segments: what lies below it does not change
 	err = l.withView(func(v *view) error {
 		found, err = l.offsetForTime(v.segments, ms, l.front.LogStart(), bound)
@@ -94,6 +97,9 @@ func (l *Log) offsetForTime(segments []*segment.Segment, ms, start, bound int64)
 // control records. It returns none if that record is not visible at the isolation level.
 // If the last records of the log cannot be read, it returns the error of reading them.
 func (l *Log) MaxTimestamp(i Isolation) (found TimeOffset, err error) {
+	if err := i.check(); err != nil {
+		return noTimeOffset, err
+	}
 	bound := l.visibleEnd(i)
 	err = l.withView(func(v *view) error {
 		found, err = l.maxTimestamp(v.segments, l.front.LogStart(), bound)

@@ -19,6 +19,9 @@ type Measured struct {
 // reading the data repeatedly. It makes no checks: after an error, call Read to find out
 // the cause. Measure allocates nothing in steady state.
 func (l *Log) Measure(offset int64, i Isolation) (Measured, error) {
+	if err := i.check(); err != nil {
+		return Measured{}, err
+	}
 	if l.life.is(stageClosed) {
 		return Measured{}, ErrClosed
 	}

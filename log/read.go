@@ -20,10 +20,13 @@ const (
 
 // String returns the name that Kafka's clients use.
 func (i Isolation) String() string {
-	if i == ReadCommitted {
+	switch i {
+	case ReadUncommitted:
+		return "read_uncommitted"
+	case ReadCommitted:
 		return "read_committed"
 	}
-	return "read_uncommitted"
+	return fmt.Sprintf("Isolation(%d)", uint8(i))
 }
 
 // DefaultReadBytes is the default of ReadOptions.BytesMax.
@@ -57,9 +60,13 @@ type ReadOptions struct {
 // result is empty; Wait returns when there is more.
 //
 // Errors: *OffsetError outside of the log; *CorruptionError if the first batch is damaged, or its
-// file is too short or missing (the whole batches before it are returned); ErrClosed. Close the
-// result to release its memory. Read takes no lock and allocates nothing in steady state.
+// file is too short or missing (the whole batches before it are returned); ErrInvalidOptions;
+// ErrClosed. The batches are valid until the result is closed, which releases its memory. Read takes
+// no lock and allocates nothing in steady state.
 func (l *Log) Read(offset int64, o ReadOptions) (*Fetched, error) {
+	if err := o.Isolation.check(); err != nil {
+		return nil, err
+	}
 	o.BytesMax = min(max(orDefault(o.BytesMax, DefaultReadBytes), 1), SegmentBytesLimit)
 	o.InPlace = o.InPlace && !o.Replica && !l.Postponed() // the rewrite may have to drop pages, so none is mapped
 	for {
@@ -198,7 +205,8 @@ func aborted(dst []index.AbortedTxn, segments []*segment.Segment, from, upper in
 
 // Aborted returns the aborted transactions that overlap [from, upper), by the offset of their
 // marker. If the range has records from before the log was opened, Aborted reads its segments to
-// verify their transaction indexes. Read returns the same at a lower cost.
+// verify their transaction indexes. Read returns the same at a lower cost. The slice belongs to the
+// caller.
 func (l *Log) Aborted(from, upper int64) (found []index.AbortedTxn, err error) {
 	f := l.Frontiers()
 	err = l.withView(func(v *view) error {

@@ -3,9 +3,11 @@ package txn
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -41,10 +43,13 @@ type EndOptions struct {
 //
 // End returns ErrDiverged if a prepared transaction has lost records. The other errors are
 // ErrInvalidIDMapping, ErrProducerFenced, ErrInvalidState, ErrPrepared, ErrConcurrent,
-// ErrUnavailable and ErrClosed.
+// ErrInvalidRequest, ErrUnavailable and ErrClosed.
 func (c *Coordinator) End(ctx context.Context, id string, p batch.Producer, o EndOptions) (batch.Producer, error) {
 	if err := c.usable(ctx, id); err != nil {
 		return none, err
+	}
+	if err := hook.Log(nil).CheckDurability(o.Durability); err != nil {
+		return none, fmt.Errorf("%w: %w", ErrInvalidRequest, err)
 	}
 	if o.Prepared {
 		o.Durability = log.DurabilityFsync

@@ -140,7 +140,11 @@ const (
 
 // String returns the name of the class for errors and logs.
 func (c Class) String() string {
-	return [...]string{"fatal", "retriable", "abortable", "outcome unknown", "none"}[c]
+	names := [...]string{"fatal", "retriable", "abortable", "outcome unknown", "none"}
+	if int(c) >= len(names) {
+		return fmt.Sprintf("Class(%d)", uint8(c))
+	}
+	return names[c]
 }
 
 // ClassOf returns the class of an error of this package, or of a log that refused a

@@ -23,6 +23,9 @@ func (r *Reader) Search(l *log.Log, q Query) (log.TimeOffset, error) {
 
 // TrySearch searches the bucket and the local segments of a log, and does not wait for the bucket.
 func (r *Reader) TrySearch(l *log.Log, q Query) (log.TimeOffset, Download, error) {
+	if err := hook.Log(l).CheckIsolation(q.Isolation); err != nil {
+		return noRecord, nil, err
+	}
 	for {
 		local, at := l.LocalStart(), l.Frontiers()
 		g := fetcher.Range{Segments: r.segmentsOf(l), From: at.LogStart, To: local}
