@@ -136,6 +136,9 @@ func (l *accumulator) add(ctx context.Context, m *Message, identity batch.Produc
 		}
 	}
 	defer l.mu.Unlock()
+	if s := l.producer.store; s.producers.stopped.Load() {
+		return Ack{}, s.stoppedErr()
+	}
 	var at int64
 	if m.Timestamp.IsZero() {
 		s := l.producer.store

@@ -44,7 +44,7 @@ func (h *held) Promote(ctx context.Context, term int32, q quorum.Quorum) (*Store
 	if err := m.Promote(ctx, term, q); err != nil {
 		return nil, err
 	}
-	s := &Store{options: f.options, catalog: f.catalog, files: f.files, now: f.now, clock: f.clock, tier: f.tier}
+	s := &Store{options: f.options, catalog: f.catalog, files: f.files, now: f.now, clock: f.clock, tier: f.tier, producers: &openProducers{}}
 	if err := s.start(ctx); err != nil {
 		m.Depose(err)
 		return nil, err
@@ -76,9 +76,12 @@ func (h *held) Work(ctx context.Context) {
 }
 
 // Resigning is called before a leader hands its lead over, while it can still append. The records that its queues
-// hold then cost no delivery.
+// hold then cost no delivery, and those that its producers hold are appended.
 func (h *held) Resigning(ctx context.Context) {
 	if s := h.leader.Load(); s != nil {
+		if err := s.stopProducers(ctx); err != nil && s.options.Logger != nil {
+			s.options.Logger.Warn("append the last records before the node hands its lead over", "error", err)
+		}
 		s.shares.Stop(ctx, ErrNotLeader, false)
 	}
 }
@@ -111,6 +114,14 @@ func (s *Store) leads() error {
 		return ErrNotLeader
 	}
 	return nil
+}
+
+// stoppedErr returns the error for a record that is sent after the store has stopped its producers.
+func (s *Store) stoppedErr() error {
+	if s.catalog.Member() != nil {
+		return fmt.Errorf("producer: %w", ErrNotLeader)
+	}
+	return fmt.Errorf("producer: the store: %w", ErrClosed)
 }
 
 // noParticipants gives the coordinator of a follower nothing, so that it answers every request with

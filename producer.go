@@ -132,6 +132,9 @@ func (s *Store) NewProducer(ctx context.Context, o ProducerOptions) (*Producer, 
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	p.linger = time.AfterFunc(time.Hour, p.lingered)
 	p.linger.Stop()
+	if !p.transactional() {
+		s.producers.add(p)
+	}
 	return p, nil
 }
 

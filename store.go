@@ -37,6 +37,7 @@ type Store struct {
 	reopened          func(ctx context.Context, tp TopicPartition, lost bool) error
 	groups            *Groups
 	shares            *share.Coordinator
+	producers         *openProducers
 	topicsMu          sync.Mutex // held while a topic is created, altered or deleted, together with its committed offsets
 
 	defaults atomic.Pointer[topicconfig.Defaults] // of topics; nil until Configure. Replaced with topicsMu held
@@ -78,7 +79,7 @@ func open(dir string, o Options, n catalog.Node) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{options: o, catalog: c, files: files, now: ages.Time, clock: ages, follows: n.Member}
+	s := &Store{options: o, catalog: c, files: files, now: ages.Time, clock: ages, follows: n.Member, producers: &openProducers{}}
 	s.tier = newTiering(c, &o, n, ages)
 	if err := s.start(context.Background()); err != nil {
 		return nil, errors.Join(fmt.Errorf("open %s: %w", dir, err), c.Close(context.Background()))
@@ -151,6 +152,9 @@ func (s *Store) keepOffsets() {
 // Close closes every partition, so that oncelog and Kafka can open the directory without recovery.
 // Appends and fetches that are in progress either complete or return ErrClosed.
 //
+// Close first appends the records that open producers have not flushed, and returns an error if that
+// fails. It commits no transaction, so an ongoing one stays open until its timeout, as after a crash.
+//
 // A store that writes restore points first tries to write a last one. That takes at most ten seconds,
 // and at most half of the time that ctx has left. If it fails, the store reports an event, and Close
 // does not return an error. With Options.Manual, call SyncTier before Close instead.
@@ -171,7 +175,12 @@ func (s *Store) Close(ctx context.Context) error {
 	if panicking() {
 		s.shares.Stop(ctx, ErrClosed, true)
 	}
-	return s.close(ctx)
+	unsent := s.stopProducers(ctx)
+	err := s.close(ctx)
+	if unsent != nil {
+		return errors.Join(unsent, err)
+	}
+	return err
 }
 
 func (s *Store) close(ctx context.Context) error {
