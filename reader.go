@@ -8,6 +8,7 @@ import (
 	"iter"
 	"maps"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
@@ -43,6 +44,16 @@ type ReaderOptions struct {
 	BytesMax int
 }
 
+func (o *ReaderOptions) validate() error {
+	switch {
+	case (o.Topic == "") == (len(o.Partitions) == 0):
+		return fmt.Errorf("%w: a reader needs a Topic or Partitions, and not both", ErrInvalidOptions)
+	case o.Reset > ResetNone:
+		return fmt.Errorf("%w: Reset is %d, want ResetEarliest, ResetLatest or ResetNone", ErrInvalidOptions, o.Reset)
+	}
+	return noLog.CheckIsolation(o.Isolation)
+}
+
 // Start is a position in a partition, which is determined when the reader is created. The zero
 // value is the beginning.
 type Start struct {
@@ -73,8 +84,8 @@ func AtOffset(offset int64) Start { return Start{startOffset, offset} }
 // markers never do.
 func AtTime(t time.Time) Start { return Start{startTime, t.UnixMilli()} }
 
-// Record is a record returned by a Reader. It is valid until the next call of the reader; Clone
-// copies it.
+// Record is a record returned by a Reader. Unless it is from Poll, it is valid only until the reader
+// reads again, seeks or is closed, and so are its key, value and headers. Clone copies it.
 type Record struct {
 	TopicPartition
 	Offset    int64
@@ -94,7 +105,12 @@ func (r *Record) Clone() *Record {
 
 // Reader returns the records of some partitions. Those of one partition are in the order of
 // their offsets. Control records are left out, and at ReadCommitted the records of ongoing and
-// aborted transactions. It is not safe for concurrent use.
+// aborted transactions.
+//
+// One goroutine at a time may use a Reader. While one is in a call or in a loop over the records,
+// reads and seeks of other goroutines change nothing, and return an error that names the concurrent
+// use. The body of the loop may call any method. Another goroutine may call Close to end a loop or a
+// wait.
 //
 // Damaged or deleted data ends an iteration with an error (*CorruptionError,
 // ErrUnknownPartition), and so does an offset out of range (*OffsetError), unless
@@ -114,7 +130,11 @@ type Reader struct {
 	current int       // index in results of the current one
 	record  Record
 	drops   int // how often results were dropped
-	closed  bool
+
+	guard   readerGuard
+	closed  atomic.Bool     // Close was called
+	closing context.Context // ends with Close, to end a wait for records
+	cancel  context.CancelFunc
 
 	followed followed // for a read-only store
 }
@@ -133,11 +153,11 @@ type source struct {
 
 // NewReader creates a reader. Close it.
 //
-// Errors: ErrUnknownPartition, ErrUnstable, ErrClosed, the error with which a partition failed
-// to open.
+// Errors: ErrInvalidOptions, ErrUnknownPartition, ErrUnstable, ErrClosed, the error with which a
+// partition failed to open.
 func (s *Store) NewReader(o ReaderOptions) (*Reader, error) {
-	if (o.Topic == "") == (len(o.Partitions) == 0) {
-		return nil, fmt.Errorf("%w: a reader needs a Topic or Partitions, and not both", ErrInvalidOptions)
+	if err := o.validate(); err != nil {
+		return nil, err
 	}
 	partitions := o.Partitions
 	if o.Topic != "" {
@@ -150,13 +170,14 @@ func (s *Store) NewReader(o ReaderOptions) (*Reader, error) {
 		}
 	}
 	r := &Reader{store: s, options: o, byName: make(map[TopicPartition]*source, len(partitions))}
+	r.closing, r.cancel = context.WithCancel(context.Background())
 	for _, tp := range partitions {
 		if r.find(tp) != nil {
 			return nil, fmt.Errorf("%w: %s is given twice: its records would be, too", ErrInvalidOptions, tp)
 		}
 		s := &source{TopicPartition: tp, index: len(r.sources), view: consumerview.View{Isolation: o.Isolation}}
 		r.sources, r.byName[tp] = append(r.sources, s), s
-		if err := r.SeekTo(tp, o.Start); err != nil {
+		if err := r.seek(tp, o.Start); err != nil {
 			return nil, err
 		}
 		if s.start = o.Start; o.Start.kind != startEarliest {
@@ -188,6 +209,10 @@ func (r *Reader) join(more int) {
 // Errors: ErrInvalidGroup if the reader has no group; ErrUnstable; those of
 // Groups.Fetch.
 func (r *Reader) ToCommitted(ctx context.Context) error {
+	return r.guarded(guardCall, func() error { return r.toCommitted(ctx) })
+}
+
+func (r *Reader) toCommitted(ctx context.Context) error {
 	if r.options.Group == "" {
 		return fmt.Errorf("%w: the reader has none", ErrInvalidGroup)
 	}
@@ -207,14 +232,15 @@ func (r *Reader) ToCommitted(ctx context.Context) error {
 		case f.Offset < 0:
 			to = r.sources[i].start
 		}
-		if err := r.SeekTo(list[i], to); err != nil {
+		if err := r.seek(list[i], to); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// Offsets returns the positions, to be committed with Txn.SendOffsets or Groups.Commit.
+// Offsets returns the positions, to be committed with Txn.SendOffsets or Groups.Commit. The slice
+// belongs to the caller.
 func (r *Reader) Offsets() []OffsetCommit {
 	list := make([]OffsetCommit, len(r.sources))
 	for i, s := range r.sources {
@@ -224,18 +250,29 @@ func (r *Reader) Offsets() []OffsetCommit {
 }
 
 // Close releases the memory of the reader. The last record becomes invalid. The committed
-// offsets of the group may expire from now on.
+// offsets of the group may expire from now on. Reads and seeks return ErrClosed afterwards, and so
+// does a read that is waiting on another goroutine. A second Close does nothing.
 func (r *Reader) Close() {
+	if !r.closed.Swap(true) {
+		r.cancel()
+		if r.options.Group != "" {
+			r.join(-1)
+		}
+	}
+	if r.guard.take(guardCall) { // Otherwise the call that has the guard releases the memory.
+		r.release()
+		r.guard.release()
+	}
+}
+
+// release releases the memory of a closed reader.
+func (r *Reader) release() {
 	r.drop()
 	for _, s := range r.sources {
 		s.view.Close()
 	}
-	if r.options.Group != "" && !r.closed {
-		r.join(-1)
-	}
 	r.watches.close()
 	r.closeView()
-	r.closed = true
 }
 
 // drop discards what was fetched and not returned.
@@ -254,7 +291,7 @@ func (r *Reader) Position(tp TopicPartition) (int64, bool) {
 	return 0, false
 }
 
-// Positions returns the positions in all partitions.
+// Positions returns the positions in all partitions. The map belongs to the caller.
 func (r *Reader) Positions() map[TopicPartition]int64 {
 	return maps.Collect(func(yield func(TopicPartition, int64) bool) {
 		for _, s := range r.sources {
@@ -275,8 +312,12 @@ func (r *Reader) Seek(tp TopicPartition, offset int64) error {
 
 // SeekTo moves to a position. The last record becomes invalid.
 //
-// Errors: ErrUnknownPartition, the error with which the partition failed to open.
+// Errors: ErrUnknownPartition, ErrClosed, the error with which the partition failed to open.
 func (r *Reader) SeekTo(tp TopicPartition, to Start) error {
+	return r.guarded(guardCall, func() error { return r.seek(tp, to) })
+}
+
+func (r *Reader) seek(tp TopicPartition, to Start) error {
 	s := r.find(tp)
 	if s == nil {
 		return fmt.Errorf("%w: %s is not one that the reader reads", ErrUnknownPartition, tp)
@@ -325,31 +366,44 @@ func (s *Store) locateTime(tp TopicPartition, l *log.Log, ms int64, i Isolation)
 	}
 }
 
-// Next waits for the next record. The record is valid until the next call that moves the
-// reader. Next, Poll and Follow read only the partitions that have changed.
+// Next waits for the next record. The record, with its key, value and headers, is valid until the
+// reader reads again, seeks or is closed. Use Record.Clone or Poll to keep records. Next, Poll and
+// Follow read only the partitions that have changed.
 //
 // If the store is open read-only, Next, Poll and Follow open the directory again while they
 // wait, at most every 200 ms, to see what another process has appended. Then the other methods
 // of the reader also use that newer view; those of the store do not.
 func (r *Reader) Next(ctx context.Context) (*Record, error) {
+	if err := r.guarded(guardCall, func() error { return r.advance(ctx) }); err != nil {
+		return nil, err
+	}
+	return &r.record, nil
+}
+
+// advance waits for the next record, and stores it in r.record.
+func (r *Reader) advance(ctx context.Context) error {
 	for {
 		if found, err := r.deliver(); found || err != nil {
-			return &r.record, err
+			return err
 		}
 		if _, err := r.fetch(ctx, readWaiting); err != nil {
-			return nil, err
+			return err
 		}
 	}
 }
 
 // Records iterates over the records that exist now: up to the end of each partition at the time
-// when it is reached. An error ends the iteration. Scan does the same without copies.
+// when it is reached. An error ends the iteration.
+//
+// Each record, with its key, value and headers, is valid only until the next one is read, because the
+// reader uses its memory again. Use Record.Clone or Poll to keep records. Scan is faster.
 func (r *Reader) Records(ctx context.Context) iter.Seq2[*Record, error] {
 	return r.iterate(ctx, readCopies)
 }
 
 // Follow iterates over the existing and all future records until ctx ends, which is not an
-// error. Any other error also ends the iteration.
+// error. Any other error also ends the iteration. As with Records, each record is valid only until the
+// next one is read.
 func (r *Reader) Follow(ctx context.Context) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
 		for record, err := range r.iterate(ctx, readWaiting) {
@@ -365,24 +419,38 @@ func (r *Reader) Follow(ctx context.Context) iter.Seq2[*Record, error] {
 
 func (r *Reader) iterate(ctx context.Context, mode readMode) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
-		for {
-			found, err := false, ctx.Err() // check ctx even if much was fetched already
-			if err == nil {
-				found, err = r.deliver()
+		err := r.guarded(guardIteration, func() error { return r.yieldRecords(ctx, mode, yield) })
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// yieldRecords calls yield for each record, until there is none or yield returns false.
+func (r *Reader) yieldRecords(ctx context.Context, mode readMode, yield func(*Record, error) bool) error {
+	for first := true; ; {
+		if err := ctx.Err(); err != nil { // check ctx even if much was fetched already
+			return err
+		}
+		if r.closed.Load() {
+			return errReaderClosed
+		}
+		found, err := r.deliver()
+		if err != nil {
+			return err
+		}
+		if !found {
+			if any, err := r.fetch(ctx, mode); err != nil || !any {
+				return err
 			}
-			if err == nil && !found {
-				var any bool
-				if any, err = r.fetch(ctx, mode); err == nil && !any {
-					return
-				}
-			}
-			switch {
-			case err != nil:
-				yield(nil, err)
-				return
-			case found && !yield(&r.record, nil):
-				return
-			}
+			continue
+		}
+		if first {
+			r.guard.notePull()
+			first = false
+		}
+		if !yield(&r.record, nil) {
+			return nil
 		}
 	}
 }
@@ -432,12 +500,22 @@ func (s *Store) reads(tp TopicPartition) scan.Read {
 }
 
 // Poll returns the next records, at least one and at most limit. It waits only if there is
-// none, and may return fewer than are available. The records belong to the caller.
+// none, and may return fewer than are available. A limit below 1 counts as 1. The records are copies
+// that belong to the caller, and stay valid.
 //
 // Errors: the same as Next, and that of ctx if it ends before there is a record. With an error
 // it returns no records, and the positions are after those returned before.
 func (r *Reader) Poll(ctx context.Context, limit int) ([]Record, error) {
-	if _, err := r.Next(ctx); err != nil {
+	var list []Record
+	err := r.guarded(guardCall, func() (err error) {
+		list, err = r.poll(ctx, limit)
+		return err
+	})
+	return list, err
+}
+
+func (r *Reader) poll(ctx context.Context, limit int) ([]Record, error) {
+	if err := r.advance(ctx); err != nil {
 		return nil, err
 	}
 	list := []Record{*r.record.Clone()}

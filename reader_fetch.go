@@ -29,8 +29,8 @@ func (r *Reader) fetch(ctx context.Context, mode readMode) (bool, error) {
 // fetchResults returns a result for each of r.reading, and whether it is worth going on. The
 // results are nil after an error or a reset.
 func (r *Reader) fetchResults(ctx context.Context, mode readMode) (results []FetchResult, any bool, err error) {
-	if r.closed {
-		return nil, false, fmt.Errorf("read: the reader: %w", ErrClosed)
+	if r.closed.Load() {
+		return nil, false, errReaderClosed
 	}
 	r.drop()
 	o := FetchOptions{Isolation: r.options.Isolation, BytesMax: r.options.BytesMax, Results: r.results}

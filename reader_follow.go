@@ -38,7 +38,11 @@ func (r *Reader) await(ctx context.Context, o FetchOptions) ([]FetchResult, erro
 	open, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(r.store.catalog.Background(), cancel)()
+	defer context.AfterFunc(r.closing, cancel)()
 	results, err := r.awaitAppends(open, o)
+	if err != nil && r.closed.Load() {
+		return nil, errReaderClosed
+	}
 	if err != nil && ctx.Err() == nil && open.Err() != nil {
 		err = fmt.Errorf("read: the store: %w", ErrClosed)
 	}

@@ -15,15 +15,22 @@ const scanBytes = 256 << 10
 // Scan calls each for the records that Records returns, and is faster: it reads them in place,
 // from the mapped segments, with their checksums verified.
 //
-// The record with its key, value and headers is read-only. It is valid until each returns, and only
-// on the goroutine of each; Clone copies it. If its file is cut or the disk fails meanwhile, each
-// is ended as by a panic, and Scan returns ErrFault.
+// The record with its key, value and headers is read-only. It is valid until each returns or reads
+// from the reader, and only on the goroutine of each; Clone copies it. If its file is cut or the disk
+// fails meanwhile, each is ended as by a panic, and Scan returns ErrFault.
 //
 // Errors: the same as Records, ErrFault, and the first error of each. The reader then continues at
 // the record for which each has not succeeded, as it does after a panic of each.
 func (r *Reader) Scan(ctx context.Context, each func(*Record) error) error {
-	for {
+	return r.guarded(guardIteration, func() error { return r.scan(ctx, each) })
+}
+
+func (r *Reader) scan(ctx context.Context, each func(*Record) error) error {
+	for first := true; ; first = false {
 		results, any, err := r.fetchResults(ctx, readInPlace)
+		if first && any {
+			r.guard.notePull()
+		}
 		if err == nil {
 			err = r.scanResults(ctx, results, each)
 		}
@@ -86,7 +93,7 @@ func (r *Reader) scanRecords(ctx context.Context, s *source, f *Fetched, at *sca
 		if err := each(record); err != nil {
 			return err
 		}
-		if drops != r.drops {
+		if drops != r.drops || r.closed.Load() {
 			return errMoved
 		}
 		if err := logs.Intact(f); err != nil {

@@ -96,6 +96,8 @@ func (r *Reader) fetchChanged(ctx context.Context, o FetchOptions) ([]FetchResul
 		case index := <-r.watches.changed:
 			r.markChanged(index)
 		case <-pending:
+		case <-r.closing.Done():
+			return nil, errReaderClosed
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
