@@ -10,9 +10,18 @@ import (
 )
 
 // FS is a file system for Options.FS. Its methods are Open, OpenFile, Remove, Rename, Mkdir,
-// ReadDir and Stat, as in package os, and SyncDir, Lock and Place. To write one, embed another
-// FS and replace methods. "go doc github.com/oncelog/oncelog/log/storage.FS" describes what
-// each must do.
+// ReadDir and Stat, as in package os, and SyncDir, Lock and Place. "go doc
+// github.com/oncelog/oncelog/log/storage.FS" describes what each must do.
+//
+// To write one, use package os, or wrap another FS and its files. That costs some speed, because
+// reads then copy their bytes and backups copy their files, but it keeps the protections.
+//
+// One of them needs help. After a failed sync, Linux can keep pages in its cache that no write
+// reaches the disk through, and recovery must replace them. So let Stat return the description of
+// the file that has the bytes, or one that embeds it: by its method Sys, the store finds that file,
+// and may open it without the FS. Otherwise recovery uses direct writes, which are much slower, and for which
+// OpenFile must pass on all flags and WriteAt its buffer. If an FS does neither, mount the file
+// system again after a failed sync, before the store is opened.
 type FS = storage.FS
 
 // File is an open file of an FS: an io.ReaderAt, io.WriterAt and io.Closer with WriteVAt,

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // fileCounts has what a store did with its file system. Accesses to mapped memory are not
@@ -21,11 +22,13 @@ type fileCounts struct {
 
 // countingFS counts the operations on another file system. It is safe for concurrent use.
 type countingFS struct {
-	oncelog.FS
+	vfs.Wrapper
 	*fileCounts
 }
 
-func newCountingFS(inner oncelog.FS) countingFS { return countingFS{inner, &fileCounts{}} }
+func newCountingFS(inner oncelog.FS) countingFS {
+	return countingFS{vfs.Wrapper{FS: inner}, &fileCounts{}}
+}
 
 func (c countingFS) Open(name string) (oncelog.File, error) {
 	c.calls.Add(1)
@@ -41,7 +44,7 @@ func (c countingFS) wrap(f oncelog.File, err error) (oncelog.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return countingFile{f, c.fileCounts}, nil
+	return countingFile{vfs.WrapReads(f), c.fileCounts}, nil
 }
 
 func (c countingFS) Remove(name string) error {
@@ -84,58 +87,31 @@ func (c countingFS) Lock(name string) (io.Closer, error) {
 	return c.FS.Lock(name)
 }
 
-// allSyncer is what package vfs looks for in a file system.
-type allSyncer interface {
-	CanSyncAll(dir string) bool
-	SyncAll(dirs []string) error
-}
-
-// CanSyncAll reports whether the other file system can sync many files at once.
-func (c countingFS) CanSyncAll(dir string) bool {
-	s, ok := c.FS.(allSyncer)
-	return ok && s.CanSyncAll(dir)
-}
-
 // SyncAll counts as the two flushes that it is on the machine.
 func (c countingFS) SyncAll(dirs []string) error {
-	s, ok := c.FS.(allSyncer)
-	if !ok {
-		return errors.ErrUnsupported
+	err := vfs.SyncAll(c.FS, dirs)
+	if !errors.Is(err, errors.ErrUnsupported) {
+		c.calls.Add(int64(len(dirs)))
+		c.flushes.Add(2)
 	}
-	c.calls.Add(int64(len(dirs)))
-	c.flushes.Add(2)
-	return s.SyncAll(dirs)
-}
-
-// linker is what package vfs looks for to add a name to a file.
-type linker interface {
-	Link(oldname, newname string) error
-	Clone(oldname, newname string) error
+	return err
 }
 
 // Link adds a name to a file, if the other file system can.
 func (c countingFS) Link(oldname, newname string) error {
-	if l, ok := c.FS.(linker); ok {
+	err := vfs.Link(c.FS, oldname, newname)
+	if !errors.Is(err, errors.ErrUnsupported) {
 		c.calls.Add(1)
-		return l.Link(oldname, newname)
 	}
-	return errors.ErrUnsupported
+	return err
 }
 
 // Clone is not supported, so that the bytes of a copy are counted.
 func (countingFS) Clone(string, string) error { return errors.ErrUnsupported }
 
-// Resolve returns a path without symbolic links, if the other file system has them.
-func (c countingFS) Resolve(name string) (string, error) {
-	if r, ok := c.FS.(interface{ Resolve(string) (string, error) }); ok {
-		return r.Resolve(name)
-	}
-	return filepath.Clean(name), nil
-}
-
 // countingFile counts the operations on a file.
 type countingFile struct {
-	oncelog.File
+	vfs.ReadWrapper
 	*fileCounts
 }
 

@@ -6,7 +6,6 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
-	"strings"
 
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -86,15 +85,14 @@ func (d *backupDir) checkSource() error {
 	if d.source == "" {
 		return nil
 	}
-	source, err := vfs.Resolve(d.fs, d.source)
+	inside, err := vfs.Contains(d.fs, d.source, d.path)
 	if err != nil {
 		return err
 	}
-	inside, err := filepath.Rel(source, d.path)
-	if err == nil && inside != ".." && !strings.HasPrefix(inside, ".."+string(filepath.Separator)) {
+	if inside {
 		return fmt.Errorf("%w: it would lie in the data directory itself; name a directory elsewhere", ErrSnapshotTarget)
 	}
-	info, err := d.fs.Stat(source)
+	info, err := d.fs.Stat(d.source)
 	if err == nil {
 		d.mode = info.Mode().Perm() | 0o700 // the copy must be writable
 	}

@@ -116,7 +116,7 @@ func (r *repairer) look(ctx context.Context) (*repairView, error) {
 // partition returns a partition as it would be opened.
 func (v *repairView) partition(m datadir.Member) repair.Partition {
 	o := repair.Partition{Source: v.Source(m), Now: v.now}
-	if o.FS = (patientFS{o.FS}); m.Missing {
+	if o.FS = patient(o.FS); m.Missing {
 		o.FS = v.vacant(m)
 	}
 	if o.Gaps.None() && v.damaged(checkpoint.LogStartFile) {

@@ -13,7 +13,9 @@ const sectorBytes = 4096
 
 // patientFS returns zeros for bad sectors. So they are damage like any other, and cost only
 // the batches that are in them.
-type patientFS struct{ vfs.FS }
+type patientFS struct{ vfs.Wrapper }
+
+func patient(fsys vfs.FS) patientFS { return patientFS{vfs.Wrapper{FS: fsys}} }
 
 // Open implements vfs.FS.
 func (p patientFS) Open(name string) (vfs.File, error) {
@@ -21,16 +23,10 @@ func (p patientFS) Open(name string) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return patientFile{f}, nil
+	return patientFile{vfs.WrapReads(f)}, nil
 }
 
-// Link passes vfs.Link on to the file system below.
-func (p patientFS) Link(oldname, newname string) error { return vfs.Link(p.FS, oldname, newname) }
-
-// Clone passes vfs.Clone on to the file system below.
-func (p patientFS) Clone(oldname, newname string) error { return vfs.Clone(p.FS, oldname, newname) }
-
-type patientFile struct{ vfs.File }
+type patientFile struct{ vfs.ReadWrapper }
 
 // ReadAt implements io.ReaderAt.
 func (f patientFile) ReadAt(b []byte, pos int64) (n int, err error) {

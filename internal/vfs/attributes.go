@@ -5,7 +5,7 @@ import "time"
 // SetModified sets the time of the last change of a file. It does nothing if the file has no method
 // of that name.
 func SetModified(f File, t time.Time) error {
-	if s, ok := f.(interface{ SetModified(time.Time) error }); ok {
+	if s, ok := f.(timeSetter); ok {
 		return s.SetModified(t)
 	}
 	return nil

@@ -6,12 +6,6 @@ import (
 	"io/fs"
 )
 
-// lender is a file system on which a directory can be borrowed.
-type lender interface {
-	Borrow(dir string) (io.Closer, error)
-	Borrowed(dir string) bool
-}
-
 // Borrow shows other processes that the caller reads a directory, until it closes the result or
 // ends. It needs only the permission to read, never waits, and keeps no one out. Most systems return
 // errors.ErrUnsupported.

@@ -91,11 +91,6 @@ func cacheOf(f File) pageCache {
 	}
 }
 
-// unwrapper is a file that keeps its bytes in another one, at the same positions.
-type unwrapper interface {
-	Unwrap() File
-}
-
 // unknownCache is a page cache that cannot be reached. Its value is the state of all its blocks.
 type unknownCache blockState
 

@@ -28,7 +28,7 @@ func hasDirect(fsys FS, dir string) bool {
 
 // SimulatedDirectBytes returns what Mem.SetDirect has set for the Mem behind fsys, or 0.
 func SimulatedDirectBytes(fsys FS) int64 {
-	if s, ok := fsys.(interface{ SimulatedDirectBytes() int64 }); ok {
+	if s, ok := fsys.(simulator); ok {
 		return s.SimulatedDirectBytes()
 	}
 	return 0

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
-	"time"
 )
 
 // Guard returns a file system on which no sync of a file succeeds once another one has failed,
@@ -138,7 +137,7 @@ func (g *guard) Open(name string) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &guardedFile{File: f, guard: g, name: name, state: g.acquire(name)}, nil
+	return &guardedFile{FileWrapper: FileWrapper{f}, guard: g, name: name, state: g.acquire(name)}, nil
 }
 
 // OpenFile implements FS.
@@ -150,7 +149,7 @@ func (g *guard) OpenFile(name string, flag int, perm fs.FileMode) (File, error) 
 	if flag&os.O_TRUNC != 0 {
 		g.forget(name)
 	}
-	return &guardedFile{File: f, guard: g, name: name, state: g.acquire(name)}, nil
+	return &guardedFile{FileWrapper: FileWrapper{f}, guard: g, name: name, state: g.acquire(name)}, nil
 }
 
 // Remove implements FS.
@@ -179,17 +178,9 @@ func (g *guard) Rename(oldname, newname string) error {
 	return nil
 }
 
-// Chmod implements chmoder. It does nothing on a file system that cannot change permissions.
-func (g *guard) Chmod(name string, mode fs.FileMode) error {
-	if c, ok := g.FS.(chmoder); ok {
-		return c.Chmod(name, mode)
-	}
-	return nil
-}
-
 // guardedFile is an open file of a guard.
 type guardedFile struct {
-	File
+	FileWrapper
 	guard    *guard
 	name     string
 	state    *syncState
@@ -258,21 +249,6 @@ func (f *guardedFile) Map(size int64, writable bool) (Mapping, error) {
 	defer f.guard.mu.Unlock()
 	f.state.users++
 	return &guardedMapping{Mapping: m, file: f}, nil
-}
-
-// The other optional methods of files are passed on.
-
-func (f *guardedFile) Unwrap() File                  { return f.File }
-func (f *guardedFile) StartSync(pos, n int64) error  { return StartSync(f.File, pos, n) }
-func (f *guardedFile) DataEnd(size int64) int64      { return DataEnd(f.File, size) }
-func (f *guardedFile) SetModified(t time.Time) error { return SetModified(f.File, t) }
-
-func (f *guardedFile) OpenWindow(pos, size int64) (Window, error) {
-	return OpenWindow(f.File, pos, size)
-}
-
-func (f *guardedFile) SendFile(socket uintptr, pos int64, n int) (int, error) {
-	return SendFile(f.File, socket, pos, n)
 }
 
 // guardedMapping is a writable mapping of a guardedFile, which may be closed.

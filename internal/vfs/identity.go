@@ -17,7 +17,7 @@ func IdentityOf(info fs.FileInfo) Identity {
 	if m, ok := info.Sys().(memStat); ok {
 		return Identity{content: m.node.file}
 	}
-	if i, ok := info.(interface{ Identity() Identity }); ok { // it describes a view of a file
+	if i, ok := info.(identifier); ok { // it describes a view of a file
 		return i.Identity()
 	}
 	return Identity{inode: inodeOf(info)}

@@ -7,13 +7,6 @@ import (
 	"syscall"
 )
 
-// linker is implemented by file systems on which files can share their bytes. It is
-// optional: without it, files are copied.
-type linker interface {
-	Link(oldname, newname string) error
-	Clone(oldname, newname string) error
-}
-
 // Link adds a second name to a file. Both names have the same content. It returns
 // errors.ErrUnsupported if the file system has no links. Other errors, such as EXDEV
 // between file systems, EPERM or EMLINK, concern only this file.

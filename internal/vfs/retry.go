@@ -51,7 +51,7 @@ func (r *Retry) Open(name string) (f File, err error) {
 func (r *Retry) OpenFile(name string, flag int, perm fs.FileMode) (f File, err error) {
 	err = r.again(func() error { f, err = r.FS.OpenFile(name, flag, perm); return err })
 	if err == nil && r.Writes {
-		f = &retryFile{f, r}
+		f = &retryFile{FileWrapper{f}, r}
 	}
 	return f, err
 }
@@ -100,12 +100,9 @@ func (r *Retry) Lock(name string) (l io.Closer, err error) {
 
 // retryFile is a file of a Retry with Writes set.
 type retryFile struct {
-	File
+	FileWrapper
 	retry *Retry
 }
-
-// Unwrap lets Rewrite reach the page cache.
-func (f *retryFile) Unwrap() File { return f.File }
 
 func (f *retryFile) WriteAt(p []byte, pos int64) (n int, err error) {
 	err = f.retry.again(func() error { n, err = f.File.WriteAt(p, pos); return err })

@@ -17,16 +17,6 @@ import (
 //
 // The rule holds for files of every type. cached.go finds the page cache behind a wrapper.
 
-// pageCache is implemented by the files that can have stale pages.
-type pageCache interface {
-	// blockState describes the blocks of the bytes [pos, pos+n) as they are after a write-back. So a
-	// sync that was skipped, as on a volatile overlay, does not look like one that has failed.
-	blockState(pos, n int64) blockState
-	// evict drops the clean pages of whole sections. It returns errPagesStay if some are dirty or mapped,
-	// and another error if the system cannot drop pages.
-	evict(pos, n int64) error
-}
-
 var errPagesStay = errors.New("vfs: pages stay in the cache")
 
 type blockState uint8

@@ -12,9 +12,7 @@ var ErrWouldBlock = errors.New("vfs: the socket is full")
 // It returns ErrWouldBlock, or errors.ErrUnsupported if the file has no method of that name. It
 // allocates nothing.
 func SendFile(f File, socket uintptr, pos int64, n int) (int, error) {
-	if s, ok := f.(interface {
-		SendFile(socket uintptr, pos int64, n int) (int, error)
-	}); ok {
+	if s, ok := f.(sender); ok {
 		return s.SendFile(socket, pos, n)
 	}
 	return 0, errors.ErrUnsupported

@@ -15,7 +15,7 @@ func (m *Mem) SetSlow(slow bool) {
 
 // SimulatesSlowDisk returns what Mem.SetSlow has set for the Mem behind fsys, or false.
 func SimulatesSlowDisk(fsys FS) bool {
-	s, ok := fsys.(interface{ SimulatesSlowDisk() bool })
+	s, ok := fsys.(simulator)
 	return ok && s.SimulatesSlowDisk()
 }
 

@@ -1,17 +1,12 @@
 package vfs
 
-// spacer is an FS that knows the space of its devices.
-type spacer interface {
-	Space(dir string) (free, total int64)
-}
-
 // Space returns how many bytes this user can still write to the device of a directory, and its
 // size. Both are -1 if the file system has no limit, or does not say.
 func Space(fsys FS, dir string) (free, total int64) {
 	if s, ok := fsys.(spacer); ok {
 		return s.Space(dir)
 	}
-	return -1, -1
+	return underlyingSpace(fsys, dir)
 }
 
 // Space implements spacer.

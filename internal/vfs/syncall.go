@@ -8,12 +8,6 @@ import (
 	"sync"
 )
 
-// allSyncer is implemented by file systems that can sync many files with a few flushes.
-type allSyncer interface {
-	CanSyncAll(dir string) bool
-	SyncAll(dirs []string) error
-}
-
 // CanSyncAll reports whether SyncAll works on the file system of a directory.
 func CanSyncAll(fsys FS, dir string) bool {
 	s, ok := fsys.(allSyncer)
@@ -36,19 +30,12 @@ func SyncAll(fsys FS, dirs []string) error {
 }
 
 // WriteWatch notices failed writes on the file system of a lock, from the moment when the lock was
-// taken. It is safe for concurrent use. A nil WriteWatch notices nothing.
+// taken. It is safe for concurrent use. A nil WriteWatch notices nothing, so its Check always fails.
 type WriteWatch struct {
 	lock writeWatcher
 
 	mu     sync.Mutex // held over I/O, because the lock reports each error to one caller only
 	failed error
-}
-
-// writeWatcher is implemented by the locks of file systems that need a WriteWatch.
-type writeWatcher interface {
-	// FailedWrite returns an error if a write has failed since the lock was taken or since the last
-	// call. It returns errors.ErrUnsupported if one of the directories is on another file system.
-	FailedWrite(dirs []string) error
 }
 
 // WatchWrites returns the watch of a result of FS.Lock, which is valid until the lock is released, or nil.
@@ -63,7 +50,7 @@ func WatchWrites(lock io.Closer) *WriteWatch {
 // taken. Call it after SyncAll. Its errors mean the same as those of SyncAll.
 func (w *WriteWatch) Check(dirs []string) error {
 	if w == nil {
-		return nil
+		return errors.ErrUnsupported
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -82,6 +69,9 @@ func (r *Retry) CanSyncAll(dir string) bool { return CanSyncAll(r.FS, dir) }
 
 // SyncAll implements allSyncer.
 func (r *Retry) SyncAll(dirs []string) error { return SyncAll(r.FS, dirs) }
+
+// FailedWrite implements writeWatcher. The SyncAll of a Mem syncs each file, and so gets its errors.
+func (*memLock) FailedWrite([]string) error { return nil }
 
 // CanSyncAll implements allSyncer.
 func (m *Mem) CanSyncAll(string) bool { return true }

@@ -44,6 +44,53 @@ func (s memStat) open(name string) File {
 	return &memFile{mem: s.mem, content: c, name: name, readable: true, writable: true, seen: c.errors.open()}
 }
 
+// underlyingPath returns the path on the machine of a file or directory of fsys, or "" if none can be found.
+func underlyingPath(fsys FS, name string) string {
+	info, err := fsys.Stat(name)
+	if err != nil {
+		return ""
+	}
+	if _, onMachine := machineID(info); !onMachine {
+		return ""
+	}
+	f, err := fsys.Open(name) // a file with a changed name is found only while it is open
+	if err != nil {
+		return machinePath(info, name)
+	}
+	defer f.Close()
+	return machinePath(info, name, f.Name())
+}
+
+// underlyingSpace is Space for the device on which a directory of fsys lies.
+func underlyingSpace(fsys FS, dir string) (free, total int64) {
+	info, err := fsys.Stat(dir)
+	if err != nil {
+		return -1, -1
+	}
+	if s, ok := info.Sys().(memStat); ok {
+		return s.mem.Space(dir)
+	}
+	want, ok := machineID(info)
+	if !ok {
+		return -1, -1
+	}
+	path := findPath([]string{dir}, func(id fileID) bool { return id.device == want.device })
+	if path == "" {
+		return -1, -1
+	}
+	return deviceSpace(path)
+}
+
+// isSameFile reports whether two results of Stat are known to describe the same file or directory.
+func isSameFile(a, b fs.FileInfo) bool {
+	if s, ok := a.Sys().(memStat); ok {
+		return s == b.Sys()
+	}
+	first, known := machineID(a)
+	second, alsoKnown := machineID(b)
+	return known && alsoKnown && first == second
+}
+
 // machinePath returns a path on the machine of the file that info describes, or "". It tries some likely
 // paths, and then those of the files that the process has open.
 func machinePath(info fs.FileInfo, likely ...string) string {

@@ -5,6 +5,9 @@
 // those of package os: with every implementation they are fs.PathErrors, and errors.Is
 // works with fs.ErrNotExist and the numbers of package syscall. Changes are durable only
 // after Sync, Datasync, Mapping.Sync or SyncDir.
+//
+// Many functions use a method that FS or File lacks. optional.go lists these methods, and what happens
+// without each. The module's own wrappers embed Wrapper and FileWrapper, which pass them on.
 package vfs
 
 import (
@@ -68,12 +71,6 @@ func ReadFile(fsys FS, name string, limit int64) ([]byte, error) {
 	return b[:n], nil
 }
 
-// wholeReader is implemented by file systems that have a shorter way to read a file in the usual
-// case. If that fails, ReadFile finds out why.
-type wholeReader interface {
-	readWhole(name string, limit int64) (b []byte, ok bool)
-}
-
 func (r *Retry) readWhole(name string, limit int64) ([]byte, bool) {
 	if inner, ok := r.FS.(wholeReader); ok {
 		return inner.readWhole(name, limit)
@@ -121,7 +118,7 @@ func WriteTemp(fsys FS, name string, content []byte) error {
 // that the next sync has less to do. It waits only if the queue of the device is full, and makes
 // nothing durable. It does nothing if the file has no method of that name.
 func StartSync(f File, pos, n int64) error {
-	if s, ok := f.(interface{ StartSync(pos, n int64) error }); ok {
+	if s, ok := f.(syncStarter); ok {
 		return s.StartSync(pos, n)
 	}
 	return nil
@@ -131,7 +128,7 @@ func StartSync(f File, pos, n int64) error {
 // left the disk's cache, so that the next sync has less to do. It may also do nothing, for example if the
 // file has no method of that name, so it makes nothing durable. An error counts as that of a sync.
 func SyncRange(f File, pos, n int64) error {
-	if s, ok := f.(interface{ SyncRange(pos, n int64) error }); ok {
+	if s, ok := f.(rangeSyncer); ok {
 		return s.SyncRange(pos, n)
 	}
 	return nil
@@ -141,7 +138,7 @@ func SyncRange(f File, pos, n int64) error {
 // be zeros, because they were allocated and never written. It returns size if the file has no
 // method of that name, or its file system does not know.
 func DataEnd(f File, size int64) int64 {
-	if s, ok := f.(interface{ DataEnd(size int64) int64 }); ok {
+	if s, ok := f.(holeFinder); ok {
 		return s.DataEnd(size)
 	}
 	return size

@@ -30,9 +30,7 @@ const WindowAlign = 64 << 10
 // has no method of that name, if its file system has other rules for mappings than a local disk, or
 // if the kernel hides from this process which of its pages are in memory.
 func OpenWindow(f File, pos, size int64) (Window, error) {
-	if w, ok := f.(interface {
-		OpenWindow(pos, size int64) (Window, error)
-	}); ok {
+	if w, ok := f.(windowOpener); ok {
 		return w.OpenWindow(pos, size)
 	}
 	return nil, errors.ErrUnsupported

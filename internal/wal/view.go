@@ -29,9 +29,9 @@ func (f Files) Add(pieces []Piece, path func(segment int64) string) {
 // EROFS.
 func View(fsys vfs.FS, files Files) vfs.FS {
 	if len(files) == 0 {
-		return readOnly{fsys}
+		return readOnly{vfs.Wrapper{FS: fsys}}
 	}
-	v := &view{readOnly: readOnly{fsys}, files: files, dirs: map[string][]string{}}
+	v := &view{readOnly: readOnly{vfs.Wrapper{FS: fsys}}, files: files, dirs: map[string][]string{}}
 	for path := range files {
 		dir := filepath.Dir(path)
 		v.dirs[dir] = append(v.dirs[dir], filepath.Base(path))
@@ -40,7 +40,7 @@ func View(fsys vfs.FS, files Files) vfs.FS {
 }
 
 // readOnly returns EROFS from all methods that would change something.
-type readOnly struct{ vfs.FS }
+type readOnly struct{ vfs.Wrapper }
 
 func refuse(op, name string) error { return &fs.PathError{Op: op, Path: name, Err: syscall.EROFS} }
 
@@ -55,6 +55,11 @@ func (readOnly) Remove(name string) error               { return refuse("remove"
 func (readOnly) Rename(oldname, _ string) error         { return refuse("rename", oldname) }
 func (readOnly) Mkdir(name string, _ fs.FileMode) error { return refuse("mkdir", name) }
 func (readOnly) SyncDir(name string) error              { return refuse("sync", name) }
+func (readOnly) Link(_, newname string) error           { return refuse("link", newname) }
+func (readOnly) Clone(_, newname string) error          { return refuse("clone", newname) }
+func (readOnly) Chmod(name string, _ fs.FileMode) error { return refuse("chmod", name) }
+func (readOnly) CanSyncAll(string) bool                 { return false }
+func (readOnly) SyncAll([]string) error                 { return errors.ErrUnsupported }
 func (readOnly) Lock(name string) (io.Closer, error)    { return nil, refuse("lock", name) }
 
 // view shows files with pieces in place.

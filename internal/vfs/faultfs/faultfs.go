@@ -39,7 +39,7 @@ type FS struct {
 	fired int
 }
 
-var _ vfs.FS = (*FS)(nil)
+var _ vfs.FullFS = (*FS)(nil)
 
 // New returns a file system that injects the faults of plan into inner.
 func New(inner vfs.FS, plan Plan) *FS {
@@ -215,6 +215,12 @@ func (f *FS) Place(dir string) (vfs.Place, error) { return f.inner.Place(dir) }
 
 // Space returns that of the inner file system. It never fails by a plan.
 func (f *FS) Space(dir string) (free, total int64) { return vfs.Space(f.inner, dir) }
+
+// Holder implements vfs.Holder. It never fails by a plan.
+func (f *FS) Holder(name string) string { return vfs.Holder(f.inner, name) }
+
+// Chmod implements vfs.Chmod. It never fails by a plan.
+func (f *FS) Chmod(name string, mode fs.FileMode) error { return vfs.Chmod(f.inner, name, mode) }
 
 // SimulatedDirectBytes returns that of the inner file system.
 func (f *FS) SimulatedDirectBytes() int64 { return vfs.SimulatedDirectBytes(f.inner) }

@@ -2,6 +2,7 @@ package faultfs
 
 import (
 	"errors"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -158,10 +159,11 @@ func (f *file) Map(size int64, writable bool) (vfs.Mapping, error) {
 
 // The next methods pass the optional ones of the inner file on. They are not counted as operations.
 
-func (f *file) Unwrap() vfs.File             { return f.inner }
-func (f *file) StartSync(pos, n int64) error { return vfs.StartSync(f.inner, pos, n) }
-func (f *file) SyncRange(pos, n int64) error { return vfs.SyncRange(f.inner, pos, n) }
-func (f *file) DataEnd(size int64) int64     { return vfs.DataEnd(f.inner, size) }
+func (f *file) Unwrap() vfs.File              { return f.inner }
+func (f *file) StartSync(pos, n int64) error  { return vfs.StartSync(f.inner, pos, n) }
+func (f *file) SyncRange(pos, n int64) error  { return vfs.SyncRange(f.inner, pos, n) }
+func (f *file) DataEnd(size int64) int64      { return vfs.DataEnd(f.inner, size) }
+func (f *file) SetModified(t time.Time) error { return vfs.SetModified(f.inner, t) }
 
 func (f *file) op(kind Kind, pos int64, size int) Op {
 	return Op{Kind: kind, Name: f.inner.Name(), Pos: pos, Size: int64(size)}

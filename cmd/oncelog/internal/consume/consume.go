@@ -178,7 +178,7 @@ func (c *consumer) parse(given options) (err error) {
 
 // run prints the records, and then reports which were skipped.
 func (c *consumer) run(ctx context.Context) error {
-	c.source.fs = &offline.InterruptibleFS{FS: c.source.fs, Ctx: ctx, Read: c.read}
+	c.source.fs = offline.Interruptible(ctx, c.source.fs, c.read)
 	defer c.source.close()
 	err := c.consume(ctx)
 	c.progress.Done()

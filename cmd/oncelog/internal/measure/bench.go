@@ -145,6 +145,6 @@ func (r *benchRun) prepare(cmd *cobra.Command) *ui.Progress {
 	p := ui.NewProgress(cmd.ErrOrStderr())
 	r.config.Progress = p.Text
 	r.config.Crash = crashChild
-	r.config.AfterPowerLoss = anotherBoot{vfs.Machine()}
+	r.config.AfterPowerLoss = anotherBoot{vfs.Wrapper{FS: vfs.Machine()}}
 	return p
 }

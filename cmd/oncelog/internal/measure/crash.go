@@ -81,7 +81,7 @@ func crashChild(ctx context.Context, dir string, c bench.Config) error {
 }
 
 // anotherBoot is the machine's file system with another boot id, as after a reboot.
-type anotherBoot struct{ vfs.FS }
+type anotherBoot struct{ vfs.Wrapper }
 
 func (anotherBoot) Place(dir string) (vfs.Place, error) {
 	p, err := vfs.Machine().Place(dir)

@@ -106,9 +106,13 @@ func (b *backup) copySteady(ctx context.Context, dir string) ([]catalog.Snapshot
 
 // copyOnce copies the directory, unless another process compacts a partition meanwhile.
 func (b *backup) copyOnce(ctx context.Context, dir string) ([]catalog.SnapshotPartition, error) {
-	fsys := &InterruptibleFS{FS: b.fs, Ctx: ctx, Read: b.watch.read}
+	fsys := Interruptible(ctx, b.fs, b.watch.read)
+	var files vfs.FS = fsys
+	if b.noLinks {
+		files = withoutLinks{vfs.Wrapper{FS: fsys}}
+	}
 	c, err := catalog.Open(catalog.Options{
-		Dir: dir, Log: log.Options{FS: linking{fsys, b.fs, !b.noLinks}, Files: segment.NewFiles(openSegmentsMax, openSegmentsMax)}, ReadOnly: true, Events: b.event,
+		Dir: dir, Log: log.Options{FS: files, Files: segment.NewFiles(openSegmentsMax, openSegmentsMax)}, ReadOnly: true, Events: b.event,
 	})
 	if err != nil {
 		return nil, stoppedBackup(ctx, err)
@@ -135,27 +139,11 @@ func (b *backup) event(e storage.Event) {
 	}
 }
 
-// linking is a file system with the clones and, unless they are disabled, the hard links of
-// another one.
-type linking struct {
-	vfs.FS
-	under vfs.FS
-	links bool
-}
+// withoutLinks is a file system that makes no hard links.
+type withoutLinks struct{ vfs.Wrapper }
 
-// Link implements links for vfs.Link.
-func (l linking) Link(oldname, newname string) error {
-	if !l.links {
-		return errors.ErrUnsupported
-	}
-	return vfs.Link(l.under, oldname, newname)
-}
-
-// Clone implements clones for vfs.Clone.
-func (l linking) Clone(oldname, newname string) error { return vfs.Clone(l.under, oldname, newname) }
-
-// Resolve implements vfs.Resolve.
-func (l linking) Resolve(name string) (string, error) { return vfs.Resolve(l.under, name) }
+// Link returns errors.ErrUnsupported.
+func (withoutLinks) Link(_, _ string) error { return errors.ErrUnsupported }
 
 // show writes a row for each partition, and the sums. It returns how many are damaged.
 func (b *backup) show(made []catalog.SnapshotPartition) (refused int) {

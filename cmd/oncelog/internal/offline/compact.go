@@ -103,7 +103,7 @@ func (c *compaction) run(ctx context.Context) error {
 
 // withStore opens the directory for the time of a call. Nothing in it expires meanwhile.
 func (c *compaction) withStore(ctx context.Context, readOnly bool, do func(*oncelog.Store) error) error {
-	files := &InterruptibleFS{FS: c.fs, Ctx: ctx, Read: func(int) {}}
+	files := Interruptible(ctx, c.fs, func(int) {})
 	o := oncelog.Options{FS: files, ReadOnly: readOnly, RetentionInterval: forever, ProducerExpiration: forever, Compaction: c.cleaner,
 		Transactions: oncelog.TransactionOptions{ReadOnly: true, CompleteDecided: !readOnly}}
 	o.Compaction.Disabled = true

@@ -104,7 +104,7 @@ func (v *View) RefuseNode() error { return memberRefusal(v.fs, v.Dirs[0], true) 
 // disabled as far as possible. The error includes advice.
 func (v *View) OpenWritable(dir string) (_ *oncelog.Store, closeStore func() error, err error) {
 	clean := follow.HasCleanMark(v.fs, dir)
-	fsys := &InterruptibleFS{FS: v.fs, Ctx: context.Background(), Read: v.watch.read}
+	fsys := Interruptible(context.Background(), v.fs, v.watch.read)
 	warn := func(e oncelog.Event) {
 		if e.Kind == oncelog.EventReplicated {
 			v.Note("%s: %v", dir, e.Err)

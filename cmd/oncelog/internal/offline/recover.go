@@ -102,7 +102,7 @@ func (r *recovery) look() error {
 
 // recover opens the directory and closes it. The error includes advice.
 func (r *recovery) recover(ctx context.Context) error {
-	fs := &InterruptibleFS{FS: r.fs, Ctx: ctx, Read: r.watch.read}
+	fs := Interruptible(ctx, r.fs, r.watch.read)
 	s, err := oncelog.Open(r.dir, oncelog.Options{FS: fs, Events: r.event, AcceptForeign: r.acceptForeign, RetentionInterval: forever, ProducerExpiration: forever,
 		// Complete decided transactions, and leave ongoing ones to the next program. With
 		// acceptForeign that is not possible, because the journal and the write buffer are set

@@ -14,24 +14,26 @@ import (
 // its context has ended. Then opening a store fails as after an I/O error. It is as safe for
 // concurrent use as the FS it wraps.
 type InterruptibleFS struct {
-	vfs.FS
-	Ctx      context.Context
-	Read     func(n int) // called for every read
+	vfs.Wrapper
+	ctx      context.Context
+	read     func(n int) // called for every read
 	released atomic.Bool // the context is ignored
+}
+
+// Interruptible returns a file system that stops with ctx, and calls read for every read.
+func Interruptible(ctx context.Context, fsys vfs.FS, read func(n int)) *InterruptibleFS {
+	return &InterruptibleFS{Wrapper: vfs.Wrapper{FS: fsys}, ctx: ctx, read: read}
 }
 
 // release makes the file system ignore the context from now on.
 func (f *InterruptibleFS) release() { f.released.Store(true) }
 
 func (f *InterruptibleFS) stopped(op, name string) error {
-	if f.released.Load() || f.Ctx.Err() == nil {
+	if f.released.Load() || f.ctx.Err() == nil {
 		return nil
 	}
-	return &fs.PathError{Op: op, Path: name, Err: f.Ctx.Err()}
+	return &fs.PathError{Op: op, Path: name, Err: f.ctx.Err()}
 }
-
-// Space returns that of the wrapped file system.
-func (f *InterruptibleFS) Space(dir string) (free, total int64) { return vfs.Space(f.FS, dir) }
 
 // Open opens a file of the wrapped file system.
 func (f *InterruptibleFS) Open(name string) (vfs.File, error) {
@@ -53,11 +55,11 @@ func (f *InterruptibleFS) wrap(file vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &interruptibleFile{File: file, fs: f}, nil
+	return &interruptibleFile{ReadWrapper: vfs.WrapReads(file), fs: f}, nil
 }
 
 type interruptibleFile struct {
-	vfs.File
+	vfs.ReadWrapper
 	fs *InterruptibleFS
 }
 
@@ -66,7 +68,7 @@ func (f *interruptibleFile) ReadAt(b []byte, pos int64) (int, error) {
 		return 0, err
 	}
 	n, err := f.File.ReadAt(b, pos)
-	f.fs.Read(n)
+	f.fs.read(n)
 	return n, err
 }
 

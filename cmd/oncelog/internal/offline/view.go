@@ -131,7 +131,7 @@ func (v *View) openDirectory(dir string, keep func(topic.Partition) bool, events
 			v.watch.stage(fmt.Sprintf("%s: %d of %d partitions", e.File, e.Count, e.Total))
 		}
 	}
-	fsys := &InterruptibleFS{FS: v.fs, Ctx: context.Background(), Read: v.watch.read}
+	fsys := Interruptible(context.Background(), v.fs, v.watch.read)
 	err = follow.WhileStable(v.fs, dir, func() error {
 		v.Damage, v.Absent = nil, nil
 		s, err = OpenPartitions(fsys, dir, keep, oncelog.Options{
