@@ -75,3 +75,27 @@ func TestNoAllocations_Reopened(t *testing.T) {
 		t.Errorf("%v allocations", n)
 	}
 }
+
+func TestOpen_AppendsDoNotAllocate(t *testing.T) {
+	if raced {
+		t.Skip("not under the race detector")
+	}
+	for _, durability := range []Durability{DurabilityOS, DurabilityFsync} {
+		l, err := Open(t.TempDir(), Options{Config: Config{Durability: durability}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		b := numbered(0)
+		allocations := testing.AllocsPerRun(100, func() {
+			if _, err := l.Append(t.Context(), b, AppendOptions{}); err != nil {
+				t.Fatal(err)
+			}
+		})
+		if allocations > 0 {
+			t.Errorf("an append with %s durability allocates %v times", durability, allocations)
+		}
+		if _, err := l.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+	}
+}

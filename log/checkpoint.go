@@ -11,8 +11,8 @@ import (
 
 // Checkpoint writes and syncs the published batches, then the indexes, the leader epochs and,
 // if much was appended since the last one, a producer snapshot, without stopping appends. Recovery
-// after a crash starts there. Checkpoint returns the points to record. They count only after the
-// caller has made them durable, with Checkpoints or in another way.
+// after a crash starts there. Checkpoint returns the points, which the log has stored in its directory.
+// A caller that keeps the points itself must make them durable before they take effect.
 func (l *Log) Checkpoint(ctx context.Context) (p Points, err error) {
 	return finished(ctx, l, func() (p Points, err error) {
 		err = l.checkpointTo(ctx, func(now Points) { p = now })
@@ -37,6 +37,9 @@ func (l *Log) checkpointTo(ctx context.Context, enter func(Points)) error {
 		return err
 	}
 	p, err := l.checkpoint(ctx)
+	if err == nil && l.alone.points != nil {
+		err = l.record(ctx, p)
+	}
 	if err == nil {
 		enter(p)
 	}
@@ -201,10 +204,11 @@ func (l *Log) Points() Points {
 
 // record makes points durable. The caller must hold maintainMu.
 func (l *Log) record(ctx context.Context, p Points) error {
-	if l.o.Checkpoints == nil {
+	checkpoints := l.checkpoints()
+	if checkpoints == nil {
 		return nil
 	}
-	err := segment.NoSpace(l.o.Checkpoints.Record(ctx, l.o.Partition, p))
+	err := segment.NoSpace(checkpoints.Record(ctx, l.o.Partition, p))
 	if err == nil {
 		l.markRecorded, l.markOffered = p.HighWatermark, p.HighWatermark
 		held{l}.Recorded(p)
@@ -222,6 +226,9 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 	}
 	if err == nil && l.life.is(stageOpened) {
 		err = l.closeCleanly()
+		if err == nil {
+			err = l.alone.recordClose(l.points())
+		}
 	}
 	l.leaveJournal()
 	l.flushMu.Lock()
@@ -231,7 +238,7 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 	l.appendMu.endLocked()
 	l.appendMu.Unlock()
 	l.front.WakeAll()
-	return l.points(), joinClose(err, l.view.Load())
+	return l.points(), l.closeFiles(err)
 }
 
 // refuseAppends makes new appends fail with ErrClosed. If ctx ends before all earlier
@@ -345,5 +352,14 @@ func (l *Log) abandon() error {
 		return nil
 	}
 	l.leaveJournal()
-	return joinClose(nil, l.view.Load())
+	return l.closeFiles(nil)
+}
+
+// closeFiles closes the segments of a closed log, and then unlocks its directory. It adds its errors to err.
+func (l *Log) closeFiles(err error) error {
+	err = joinClose(err, l.view.Load())
+	if unlocking := l.alone.release(); unlocking != nil {
+		return errors.Join(err, unlocking)
+	}
+	return err
 }

@@ -296,7 +296,7 @@ func (c *Copy) finish(ctx context.Context) error {
 	o := c.log.o
 	copied, err := Load(Options{
 		FS: c.to.FS, Dir: c.to.Dir, Partition: o.Partition, Config: c.log.Config(), Points: c.made.Points,
-		OwnOnly: c.log.gapless(), TopicID: o.TopicID, Now: o.Now,
+		OwnOnly: c.log.gapless(), TopicID: o.TopicID, Now: o.Now, isCopy: true,
 	})
 	if err != nil {
 		return err

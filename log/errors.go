@@ -14,8 +14,12 @@ import (
 var (
 	// ErrClosed: the log was closed, or its topic deleted.
 	ErrClosed = errors.New("log: closed")
+	// ErrLocked: another writer has the directory, in this process or another. The text names it.
+	ErrLocked = storage.ErrLocked
 	// ErrReadOnly: the log was opened for reading only.
 	ErrReadOnly = errors.New("log: opened read-only")
+	// ErrInvalidOptions: an option is invalid. The text says which, and what is valid.
+	ErrInvalidOptions = errors.New("log: invalid options")
 	// ErrNotReadOnly: the operation works only on a log that is open read-only.
 	ErrNotReadOnly = errors.New("log: opened for writing")
 	// ErrOffsetOutOfRange: the offset is outside the log; see *OffsetError.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"github.com/oncelog/oncelog/internal/logdir"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -15,10 +16,13 @@ import (
 // as the plan says. Afterwards the log drops it. The log's maintainMu guards it.
 type loader struct {
 	log    *Log
+	given  Options        // as the caller has passed them, with their defaults
 	source logscan.Source // with the files as they are on the disk
 	plan   *logscan.Plan
 	pieces []wal.Piece // that have to be written into the segments,
 	wrote  bool        // until this is set; then those that were written
+
+	pointsFile *logdir.PointsFile // see Options.storedSource
 
 	followed []*replayed // during the walk
 	bad      []int64     // unusable producer snapshots, which Recover removes
@@ -37,14 +41,61 @@ type opening struct {
 	unindexed  bool  // the log is new, and Recover has left its empty indexes to Close
 }
 
-// Load opens a log for reading and decides what recovery has to do. It changes nothing on disk.
-// With Options.ReadOnly the log can be read at once, as it would be after recovery. Otherwise
-// call Recover next.
+// Load reads a log and decides what recovery has to do. It changes nothing on the disk. With Options.ReadOnly the
+// log can be read at once, as it would be after recovery. Otherwise call Recover next. Most programs use Open, which
+// does both and also maintains the log.
 //
-// Errors: a *CorruptionError for damage below the recovery point, batch.ErrLegacyMagic for logs
-// in a format older than record batches, errors of the file system.
+// The log stores its points in its directory, unless the caller keeps them and sets Options.Points, Options.Clean or
+// Options.Checkpoints. A log from Load moves its recovery point only in Checkpoint, DeleteRecords, Retain and Close.
+//
+// Load returns a *CorruptionError for damage below the recovery point, batch.ErrLegacyMagic for a log in a format
+// older than record batches, ErrInvalidOptions, and the errors of the file system.
 func Load(o Options) (*Log, error) {
-	l := &Log{o: o.withDefaults(), refusals: o.Refusals}
+	if err := o.Config.validate(); err != nil {
+		return nil, fmt.Errorf("load %s: %w: %w", o.name(), ErrInvalidOptions, err)
+	}
+	l, err := load(o)
+	if err != nil {
+		return nil, fmt.Errorf("load %s: %w", o.name(), err)
+	}
+	return l, nil
+}
+
+// loadTries is how often a log is read whose writer keeps removing records meanwhile.
+const loadTries = 20
+
+// load is Load for valid options.
+func load(o Options) (*Log, error) {
+	o = o.withDefaults()
+	for try := 1; ; try++ {
+		source, file, err := o.storedSource()
+		if err != nil {
+			return nil, err
+		}
+		l, err := loadFrom(o, source, file)
+		if try == loadTries || !o.hasRemovedSince(source.Points) {
+			return l, err
+		}
+		if err == nil {
+			_ = l.abandon() // Nothing was written.
+		}
+	}
+}
+
+// hasRemovedSince reports whether the writer of a read-only log has recorded a deletion or a truncation since the
+// points were read. What it has removed would then look like damage.
+func (o *Options) hasRemovedSince(before Points) bool {
+	if !o.ReadOnly || o.keepsPoints() {
+		return false
+	}
+	now, _, err := o.storedSource()
+	return err == nil && (now.Points.LogStart > before.LogStart || now.Points.RecoveryPoint < before.RecoveryPoint)
+}
+
+func loadFrom(o Options, source logscan.Source, pointsFile *logdir.PointsFile) (*Log, error) {
+	l := &Log{o: o, refusals: o.Refusals}
+	l.o.Points = source.Points
+	l.o.Clean = source.Clean
 	l.config.Store(&l.o.Config)
 	l.indexed = map[int64]int64{}
 	l.maintainMu.unlocked, l.flushMu.flushDetached = l.deliver, l.flushDetached
@@ -52,12 +103,14 @@ func Load(o Options) (*Log, error) {
 	l.env = &segment.Environment{FS: l.o.FS, Dir: l.o.Dir, Files: l.o.Files, IndexIntervalBytes: l.o.Config.IndexIntervalBytes,
 		SyncLog: l.syncIdle, Txns: l.rebuildTxns, Rebuilt: l.indexRebuilt, Buffered: l.o.Backing != nil, Topic: l.o.TopicID, Partition: l.o.Partition.Index}
 	l.snapshots, l.removal.log = snapshots.In(l.env), l
-	p := &loader{log: l, source: l.o.source()}
+	p := &loader{log: l, given: o, source: source, pointsFile: pointsFile}
 	l.o.Pieces, l.o.References, l.o.entries = nil, nil, nil
-	l.gaps.source, l.tier.log = l.o.source(), l
+	source.Pieces, source.References, source.Entries = nil, nil, nil
+	l.gaps.source = source
+	l.tier.log = l
 	l.tier.on.Store(p.source.Gaps.OwnTier)
 	if err := p.load(); err != nil {
-		return nil, fmt.Errorf("load %s: %w", l.o.Partition, joinClose(err, l.view.Load()))
+		return nil, joinClose(err, l.view.Load())
 	}
 	if !l.o.ReadOnly {
 		l.loader = p

@@ -31,6 +31,7 @@ type Log struct {
 	markers    farMarkers
 	swaps      swaps
 	jobs       jobs
+	alone      standalone // guarded by maintainMu
 
 	config atomic.Pointer[Config]
 	view   atomic.Pointer[view] // what readers see; replaced under appendMu

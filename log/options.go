@@ -100,27 +100,65 @@ func orDefault[T int | int64 | time.Duration](v, otherwise T) T {
 	return v
 }
 
-// Points has the offsets of a partition that are stored outside of its directory, in Kafka's
-// checkpoint files.
+// Points has the offsets from which a log is recovered. A store keeps them in Kafka's checkpoint files, and a log on
+// its own in its directory.
 //
 // [storage.Points] describes the fields: RecoveryPoint, LogStart, HighWatermark, Listed.
 type Points = storage.Points
 
-// Checkpoints makes the points of a partition durable. Package catalog implements it.
+// Checkpoints makes the points of a log durable, for a program that keeps them itself.
 type Checkpoints interface {
 	// Record returns when the points are durable.
 	Record(ctx context.Context, p storage.TopicPartition, points Points) error
 }
 
-// Options configure a log when it is opened.
+// Options configure a log when it is opened. The zero value is right for Open. Most programs set only Config, and
+// perhaps one of the next five fields.
 type Options struct {
-	FS        vfs.FS
-	Dir       string // of the partition
-	Partition storage.TopicPartition
-	Config    Config
+	// Config has the durability, the sizes and the retention of the log.
+	Config Config
+	// ReadOnly opens the log without a lock and without changing any file.
+	ReadOnly bool
+	// Replicated is set if the caller moves the high watermark with AdvanceHighWatermark. After a restart, the high
+	// watermark is the one that was recorded last.
+	Replicated bool
+	// Logger receives a line for each event. The default discards them.
+	Logger *slog.Logger
+	// Events is called for each event, without a lock held and possibly late. It may be nil.
+	Events func(Event)
+	// FS is the file system, such as an oncelog.MemFS in a test. The default is that of the machine.
+	FS vfs.FS
 
-	Clean  bool   // the log was closed cleanly: all of it is on the disk
-	Points Points // as last recorded; zero for a new log
+	// Dir is the directory of the log. Open sets it.
+	Dir string
+	// Partition names the log in events and errors. By default, Open takes it from a directory name such as
+	// "orders-0", and errors name the directory.
+	Partition storage.TopicPartition
+	// ReadAround opens a log that is damaged below its recovery point, so that the undamaged
+	// part can be read. Log.Damage returns the damage. It requires ReadOnly, because a damaged
+	// log takes no appends.
+	ReadAround bool
+	// BacklogBytesMax makes appends with DurabilityOS wait for a checkpoint when so many bytes were
+	// appended since the last one. The default is no limit.
+	BacklogBytesMax int64
+	// Workers run the background work of several logs. By default Open starts goroutines for each log, and the
+	// callers of a log from Load do that work themselves. With ManualWorkers, Open does no periodic work either.
+	Workers *Workers
+	// Now returns the current time. The default is time.Now.
+	Now func() time.Time
+
+	// A program that keeps the points itself sets the next three fields, and calls Load. If any of them is set, the
+	// log stores no points in its directory.
+
+	// Points are the points that were recorded last.
+	Points Points
+	// Clean is set if the log was closed cleanly, so that all of it is on the disk.
+	Clean bool
+	// Checkpoints records the points before a deletion or a truncation takes effect.
+	Checkpoints Checkpoints
+
+	// The next four fields say who has written the log. They allow recovery to recognize more kinds of damage.
+
 	// OwnOnly is set if this package wrote every segment and none was compacted. Then offsets
 	// have no gaps, and a gap is damage.
 	OwnOnly bool
@@ -135,44 +173,60 @@ type Options struct {
 	// CompactedTo is the offset up to which Kafka compacted the log. It may be unknown if
 	// another program wrote the log; then the batches show whether it was compacted.
 	CompactedTo int64
+
 	// Pieces has the parts of this log that are in the journal and the write buffer of the
 	// store. They are read as if they were in the segment files, and Recover writes them there.
+	//
+	// Deprecated: only a store needs this.
 	Pieces []wal.Piece
 	// References has the large batches that the journal refers to. They were synced in their
 	// segments before.
+	//
+	// Deprecated: only a store needs this.
 	References []Reference
 	// Journaled is set if, after an unclean stop, the journal alone determines the log end:
 	// JournalEnd or the recovery point, whichever is later. Everything after it is cut, even
 	// valid batches.
-	Journaled  bool
+	//
+	// Deprecated: only a store needs this.
+	Journaled bool
+	// JournalEnd is the log end that the journal has.
+	//
+	// Deprecated: only a store needs this.
 	JournalEnd int64
-	// Replicated is set if the caller moves the high watermark with AdvanceHighWatermark. It
-	// starts at the recorded one.
-	Replicated bool
-	ReadOnly   bool
 	// Owned is set if the log belongs to a store. Then the methods that end, freeze or
 	// configure it return ErrOwned or do nothing, and state topics take no appends.
+	//
+	// Deprecated: only a store needs this.
 	Owned bool
-	// Store is set by a store, together with Owned. Programs leave it zero.
+	// Store is set by a store, together with Owned.
+	//
+	// Deprecated: only a store needs this.
 	Store owner.Key
-	// BacklogBytesMax makes appends at DurabilityOS wait for a checkpoint when so many bytes were
-	// appended since the last one; 0: no limit.
-	BacklogBytesMax int64
-	// ReadAround opens a log that is damaged below its recovery point, so that the undamaged
-	// part can be read. Log.Damage returns the damage. It requires ReadOnly, because a damaged
-	// log takes no appends.
-	ReadAround bool
+	// Backing is the write buffer and the journal, and requires Workers. Without it, appends go straight into the
+	// segments.
+	//
+	// Deprecated: only a store needs this.
+	Backing Backing
+	// Refusals are those of the log that this one replaces.
+	//
+	// Deprecated: only a store needs this.
+	Refusals producerstate.Refusals
+	// TopicID is the id of the topic in what Backing stores.
+	//
+	// Deprecated: only a store needs this.
+	TopicID [16]byte
+	// Files limits the open segments of several logs.
+	//
+	// Deprecated: only a store needs this.
+	Files *segment.Files
+	// Clock measures ages. The default is a clock that uses Now.
+	//
+	// Deprecated: only a store needs this.
+	Clock *clock.Clock
 
-	Checkpoints Checkpoints            // nil: only the caller stores the points
-	Workers     *Workers               // run background work; nil: the callers do it themselves
-	Backing     Backing                // write buffer and journal; requires Workers; nil: appends go straight into the segments
-	Refusals    producerstate.Refusals // of the log that this one replaces
-	TopicID     [16]byte               // the id of the topic in what Backing stores
-	Files       *segment.Files         // nil: no limit on open segments
-	Now         func() time.Time
-	Clock       *clock.Clock // measures ages. A store shares one, and calls its Look every second; nil: one that uses Now
-	Logger      *slog.Logger
-	Events      func(Event) // called without a lock held, possibly delayed; nil: none
+	isCopy     bool // The log is the copy that a store is making of another log.
+	isFromOpen bool
 
 	role    quorum.Role   // the Backing, if it is that of a member of a cluster
 	entries []fs.DirEntry // of SetSource
@@ -182,7 +236,17 @@ type Options struct {
 	gaps    *logscan.Gaps // of SetSource; it overrides OwnOnly, Chained, LocalOnly and CompactedTo
 }
 
-// SetSource sets the options that describe the files of the log. It is for the store.
+// name returns what errors call the log.
+func (o *Options) name() string {
+	if o.Partition.Topic == "" {
+		return o.Dir
+	}
+	return o.Partition.String()
+}
+
+// SetSource sets the options that describe the files of the log.
+//
+// Deprecated: only a store needs this.
 func (o *Options) SetSource(s logscan.Source) {
 	o.FS, o.Dir, o.Partition, o.TopicID, o.Clean, o.Points, o.gaps = s.FS, s.Dir, s.Partition, s.TopicID, s.Clean, s.Points, &s.Gaps
 	o.Pieces, o.References, o.Journaled, o.JournalEnd = s.Pieces, s.References, s.Journaled, s.JournalEnd
@@ -235,4 +299,6 @@ func (o Options) withDefaults() Options {
 // Reference is a large batch that the commit journal refers to.
 //
 // [storage.Reference] describes the fields: Segment, Pos, First, CRC.
+//
+// Deprecated: only a store needs this.
 type Reference = storage.Reference

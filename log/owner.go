@@ -13,8 +13,9 @@ import (
 var ErrOwned = errors.New("log: the log belongs to a store: use the methods of the store")
 
 // Close ends the log cleanly: it flushes everything, trims the active segment, and writes
-// and syncs indexes, producer snapshot and leader epochs. It returns the points to record.
-// If appends are disabled it closes the files only, and returns why. Waiters get ErrClosed.
+// and syncs indexes, producer snapshot and leader epochs. It stores the points and unlocks
+// the directory. Only a caller that keeps the points itself needs the returned ones. If appends are
+// disabled, Close only closes the files, and returns why. Waiters and a second Close get ErrClosed.
 //
 // A log of a store returns ErrOwned: close the store.
 func (l *Log) Close(ctx context.Context) (Points, error) {
@@ -26,7 +27,7 @@ func (l *Log) Close(ctx context.Context) (Points, error) {
 	})
 }
 
-// Abandon closes the files without writing, as after an I/O error or before the directory
+// Abandon closes the files without writing and unlocks the directory, as after an I/O error or before the directory
 // is removed. Waiters get ErrClosed. A log of a store returns ErrOwned.
 func (l *Log) Abandon() error {
 	if l.o.Owned {
@@ -69,11 +70,21 @@ func (l *Log) StopAppends() {
 // SetConfig changes the configuration from the next operation on. If the durability level
 // rises, older appends may be visible without being on the disk until the next flush. If
 // it falls, readers see at once what waited for a flush. On a log of a store it does
-// nothing: use Store.AlterTopic.
+// nothing: use Store.AlterTopic. If Open or Load would refuse c, the log keeps its
+// configuration and reports an event with ErrInvalidOptions.
 func (l *Log) SetConfig(c Config) {
-	if !l.o.Owned {
-		l.setConfig(c)
+	if l.o.Owned {
+		return
 	}
+	validate := c.validate
+	if l.o.isFromOpen {
+		validate = c.validateStrictly
+	}
+	if err := validate(); err != nil {
+		l.reportMaintenance("configuration", fmt.Errorf("%w: %w", ErrInvalidOptions, err))
+		return
+	}
+	l.setConfig(c)
 }
 
 // checkNotInternalTopic returns an error if programs must not append to the log. A record in a state topic

@@ -24,8 +24,11 @@ type Recovery struct {
 // Recover performs what Load decided and opens the log for appends. It can be interrupted at
 // any point: the next Load and Recover do it again. What is cut is saved first. Data that may
 // not be on the disk is written again in place, because after a failed flush the page cache
-// can show bytes that the disk does not have. Then everything is synced. The caller records
-// Points before it relies on them.
+// can show bytes that the disk does not have. Then everything is synced. A caller that keeps the
+// points records Log.Points before it relies on them.
+//
+// Recover first locks the directory, until Close or Abandon. It returns ErrLocked if another writer has
+// the directory or has changed the log since Load, and refuses the partitions of a store as Open does.
 func (l *Log) Recover(ctx context.Context) (Recovery, error) {
 	return finished(ctx, l, func() (Recovery, error) { return l.recover(ctx) })
 }
@@ -40,8 +43,18 @@ func (l *Log) recover(ctx context.Context) (Recovery, error) {
 	if p == nil {
 		return Recovery{}, errors.New("log: recovered before; load the log again")
 	}
+	if l.life.ended() {
+		return Recovery{}, ErrClosed
+	}
+	if err := p.lockDir(); err != nil {
+		return Recovery{}, fmt.Errorf("recover %s: %w", l.o.name(), err)
+	}
 	l.loader = nil // the plan is valid only once, because the files change
-	return p.recover(ctx)
+	r, err := p.recover(ctx)
+	if err != nil { // The caller may load the log again without closing this one.
+		err = errors.Join(err, l.alone.release())
+	}
+	return r, err
 }
 
 // WritePieces writes what journal and write buffer of a crashed store have of the log into
@@ -53,12 +66,15 @@ func (l *Log) WritePieces() error {
 	if l.loader == nil {
 		return nil
 	}
+	if err := l.loader.lockDir(); err != nil {
+		return err
+	}
 	return l.loader.writePieces()
 }
 
 func (p *loader) recover(ctx context.Context) (Recovery, error) {
 	l := p.log
-	r := Recovery{Unclean: !l.o.Clean}
+	r := Recovery{Unclean: !l.o.Clean && !p.isAsClosed()}
 	p.checkIdle()
 	l.opening.behind = p.pace == deferData
 	steps := []func() error{
@@ -70,10 +86,11 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 		l.repairIndexes,
 		p.dropSnapshots,
 		p.makeDurable,
+		func() error { return p.storePoints(ctx) },
 	}
 	for _, step := range steps {
 		if err := step(); err != nil {
-			return r, fmt.Errorf("recover %s: %w", l.o.Partition, err)
+			return r, fmt.Errorf("recover %s: %w", l.o.name(), err)
 		}
 	}
 	l.life.enter(stageOpened)

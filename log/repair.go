@@ -2,9 +2,14 @@ package log
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
 
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/logscan/repair"
+	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -71,34 +76,103 @@ type RepairWatch = storage.RepairWatch
 // log at the first damage, unless the journal determines the log end. A torn tail is left to
 // recovery.
 //
+// Applying the plan locks the directory. It returns ErrLocked if the log is open for writing, or has changed
+// since the plan was made.
+//
 // Errors: those of Verify; ErrCorrupt if the recovery point is impossible.
 func PlanRepair(ctx context.Context, o Options, ro RepairOptions) (*RepairPlan, error) {
-	return o.repaired().Plan(ctx, ro)
+	p, err := o.repaired()
+	if err != nil {
+		return nil, err
+	}
+	return p.Plan(ctx, ro)
 }
 
 // PlanNames plans to rename segment files that have each other's names. It returns nil if there
 // are none. Other damage can be found only with the right names, so this is done first, before
 // anything writes to a segment by its name.
 func PlanNames(ctx context.Context, o Options) (*RepairPlan, error) {
-	return o.repaired().PlanNames(ctx)
+	p, err := o.repaired()
+	if err != nil {
+		return nil, err
+	}
+	return p.PlanNames(ctx)
 }
 
 // RestoreTopicID writes o.TopicID to the partition.metadata of a partition. It returns the
 // directory with a copy of the old file.
 func RestoreTopicID(ctx context.Context, o Options, reason string) (kept string, err error) {
-	return o.repaired().RestoreTopicID(ctx, reason)
+	p, err := o.repaired()
+	if err != nil {
+		return "", err
+	}
+	return p.RestoreTopicID(ctx, reason)
 }
 
 // SettlePieces writes the parts of a log that are in the journal and the write buffer to its
 // segments and syncs them. That is the first step of recovery. If it is interrupted, it can be
 // repeated.
-func SettlePieces(o Options) error { return o.repaired().Settle() }
+func SettlePieces(o Options) error { return o.changeAtRest(repair.Partition.Settle) }
 
 // Vouch prepares a log for a recovery point at its end. Indexes below the recovery point are
 // trusted, so Vouch removes those that may be older than their segment. They are rebuilt when
 // the log is opened.
-func Vouch(o Options) error { return o.repaired().Vouch() }
+func Vouch(o Options) error { return o.changeAtRest(repair.Partition.Vouch) }
 
-func (o Options) repaired() repair.Partition {
-	return repair.Partition{Source: o.source(), Now: o.withDefaults().Now}
+// repaired describes the log for a repair. Outside a store, the repair locks the directory when it changes files.
+func (o Options) repaired() (repair.Partition, error) {
+	source, _, err := o.storedSource()
+	p := repair.Partition{Source: source, Now: o.withDefaults().Now}
+	if err != nil || o.isInStore() {
+		return p, err
+	}
+	o.FS = source.FS
+	planned, listErr := segment.List(o.FS, o.Dir) // The repair reports this error itself.
+	p.Lock = func() (func() error, error) {
+		lock, err := o.lockDir()
+		if err != nil {
+			return nil, err
+		}
+		if listErr == nil {
+			err = o.checkAsPlanned(source.Points, planned)
+		}
+		if err != nil {
+			return nil, errors.Join(err, lock.Release())
+		}
+		return sync.OnceValue(lock.Release), nil
+	}
+	return p, nil
+}
+
+// checkAsPlanned returns an error if a writer has changed the points or the segments since a repair was planned.
+func (o *Options) checkAsPlanned(points Points, planned *segment.Listing) error {
+	source, _, err := o.storedSource()
+	if err != nil {
+		return err
+	}
+	now, err := segment.List(o.FS, o.Dir)
+	if err != nil {
+		return err
+	}
+	isSame := func(a, b segment.SegmentFiles) bool { return a.Base == b.Base && a.Size == b.Size }
+	if source.Points != points || !slices.EqualFunc(now.Segments, planned.Segments, isSame) {
+		return fmt.Errorf("%w: a writer has changed the log since the repair was planned; plan it again", ErrLocked)
+	}
+	return nil
+}
+
+// changeAtRest calls change with the directory locked.
+func (o Options) changeAtRest(change func(repair.Partition) error) error {
+	p, err := o.repaired()
+	if err != nil {
+		return err
+	}
+	if p.Lock == nil {
+		return change(p)
+	}
+	unlock, err := p.Lock()
+	if err != nil {
+		return err
+	}
+	return errors.Join(change(p), unlock())
 }

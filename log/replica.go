@@ -41,11 +41,17 @@ func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (
 		defer bufpool.Put(scratch)
 		raw = append(scratch.B[:0], raw...)
 	}
-	run, err := checkRun(raw, l.gapless())
+	run, err := checkRun(raw, l.refusesGaps())
 	if err != nil {
 		return Appended{}, err
 	}
 	return l.appendRun(ctx, raw, &run, o.NoWait)
+}
+
+// refusesGaps reports whether the batches of a leader must continue the log without a gap. For a log from Open,
+// Config.Compact decides that, because a follower that skips a batch by mistake would lose its records.
+func (l *Log) refusesGaps() bool {
+	return l.gapless() || (l.o.isFromOpen && !l.config.Load().Compact)
 }
 
 // appendRun appends batches that checkRun has checked.
@@ -115,7 +121,7 @@ func checkRun(raw []byte, gapless bool) (run replicaRun, err error) {
 
 func (l *Log) appendReplicaLocked(raw []byte, run *replicaRun, now int64) error {
 	end := l.front.LogEnd()
-	if run.BaseOffset < end || run.BaseOffset > end && l.gapless() {
+	if run.BaseOffset < end || run.BaseOffset > end && l.refusesGaps() {
 		return fmt.Errorf("%w: offset %d, the log ends at %d", ErrUnexpectedOffset, run.BaseOffset, end)
 	}
 	if latest, ok := l.epochs.Latest(); ok && run.LeaderEpoch >= 0 && run.LeaderEpoch < latest.Epoch {

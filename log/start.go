@@ -228,13 +228,13 @@ func (m *startMove) finish(ctx context.Context) error {
 	if m.config != nil && ctx.Err() != nil { // the store is closing, and the next one removes the segments
 		return ctx.Err()
 	}
-	if l.o.Checkpoints != nil {
+	if l.checkpoints() != nil {
 		l.markRecorded, l.markOffered = max(l.markRecorded, m.points.HighWatermark), max(l.markOffered, m.points.HighWatermark)
 		l.recorded.Store(max(l.recorded.Load(), min(m.points.RecoveryPoint, l.recoveryPoint)))
 	}
 	l.removal.finished = max(l.removal.finished, m.start)
 	l.epochs.TruncateStart(m.start)
-	if l.o.Checkpoints == nil { // only the leader epochs show the next opening that the segments below are not lost
+	if l.checkpoints() == nil { // only the leader epochs show the next opening that the segments below are not lost
 		if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
 			return fmt.Errorf("write the leader epochs from %d on: %w", m.start, err)
 		}

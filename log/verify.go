@@ -76,7 +76,11 @@ type VerifyReport = storage.VerifyReport
 // batch.ErrLegacyMagic for a log in a format older than record batches, or the error of ctx.
 // The report has what was found until then.
 func Verify(ctx context.Context, o Options, vo VerifyOptions) (VerifyReport, error) {
-	return verify.Partition(ctx, o.source(), vo)
+	source, _, err := o.storedSource()
+	if err != nil {
+		return VerifyReport{}, err
+	}
+	return verify.Partition(ctx, source, vo)
 }
 
 // Check does the same as Verify for an open log, up to its log end, and compares the state in

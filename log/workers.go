@@ -35,12 +35,14 @@ type Workers struct {
 
 // NewWorkers starts the goroutines, n of them for sealing and preparing segments. Close
 // waits for all.
-func NewWorkers(n int) *Workers {
-	w := newWorkers(writeShards())
+func NewWorkers(n int) *Workers { return startWorkers(n, writeShards()) }
+
+func startWorkers(sealers, shards int) *Workers {
+	w := newWorkers(shards)
 	ctx, stop := context.WithCancel(context.Background())
 	w.stop = stop
 	w.group.Go(func() { w.flushes.Serve(ctx) })
-	for range max(n, 1) {
+	for range max(sealers, 1) {
 		w.group.Go(func() { w.seals.Serve(ctx) })
 	}
 	for _, s := range w.memory.shards {

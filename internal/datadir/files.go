@@ -8,6 +8,7 @@ import (
 	"syscall"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logdir"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -40,9 +41,9 @@ import (
 // Anything else is left alone.
 const (
 	// ManifestFile has the topics and their configuration.
-	ManifestFile = "oncelog.manifest"
+	ManifestFile = logdir.ManifestName
 	// LockFile is the lock file, which Kafka uses too.
-	LockFile = ".lock"
+	LockFile = logdir.StoreLockName
 	// KeptSuffix ends the names of files that were set aside, and of copies of damaged ones.
 	KeptSuffix = ".kept"
 	// futureSuffix ends Kafka's names of directories that a replica is being moved to.
@@ -146,7 +147,8 @@ const offsetDigits = 20
 func IsPartitionFile(name string) bool {
 	_, ok := segment.ParseName(name)
 	ok = ok && strings.IndexByte(name, '.') == offsetDigits // others, such as 20260101.log, may belong to other programs
-	return ok || name == checkpoint.PartitionMetadataFile || name == checkpoint.LeaderEpochFile || name == segment.RewrittenName || name == segment.ProgressName
+	isOfOwnLog := name == logdir.PointsName || name == logdir.LockName
+	return ok || isOfOwnLog || name == checkpoint.PartitionMetadataFile || name == checkpoint.LeaderEpochFile || name == segment.RewrittenName || name == segment.ProgressName
 }
 
 // RemoveFile removes a file of the data directory durably, if there is one.

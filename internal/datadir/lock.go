@@ -2,10 +2,12 @@ package datadir
 
 import (
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"path/filepath"
 
+	"github.com/oncelog/oncelog/internal/logdir"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -27,8 +29,27 @@ func LockDir(fsys vfs.FS, dir string) (*Lock, error) {
 	if l.closer, err = fsys.Lock(l.path); err != nil {
 		return nil, err
 	}
+	if err := checkPartitionsUnlocked(fsys, dir); err != nil {
+		return nil, errors.Join(err, l.Undo())
+	}
 	l.writes = vfs.WatchWrites(l.closer)
 	return l, nil
+}
+
+// checkPartitionsUnlocked returns an error if a program has opened a partition as a log on its own.
+func checkPartitionsUnlocked(fsys vfs.FS, dir string) error {
+	partitions, _, err := listPartitions(fsys, dir)
+	if err != nil {
+		return err
+	}
+	for _, p := range partitions {
+		// Any other error concerns that partition alone, and is reported when its log is read.
+		err := logdir.CheckUnlocked(fsys, filepath.Join(dir, p.Partition.String()))
+		if errors.Is(err, vfs.ErrLocked) {
+			return fmt.Errorf("the partition %s is open as a log on its own: %w", p.Partition, err)
+		}
+	}
+	return nil
 }
 
 // SyncAll does the same as vfs.SyncAll, and also returns an error if a write may have failed since

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logdir"
 	"github.com/oncelog/oncelog/internal/text"
 	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -17,7 +18,7 @@ import (
 // The files of a member of a cluster.
 const (
 	AppliedFile = "oncelog.applied"  // see Applied
-	NodeFile    = "oncelog.node"     // term, vote and members; written before the directory becomes a member
+	NodeFile    = logdir.NodeName    // term, vote and members; written before the directory becomes a member
 	RaftDir     = "oncelog.raft"     // the entries
 	IncomingDir = "oncelog.incoming" // a partition that is being copied from another node
 	ReplacedDir = "oncelog.replaced" // the one that it replaces, until that is removed

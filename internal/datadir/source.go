@@ -18,7 +18,9 @@ import (
 
 // Source describes the files of a partition, for opening, verifying or repairing it.
 func (d *Dir) Source(m Member) logscan.Source {
-	return d.sourceAt(m, filepath.Join(d.Path, m.Partition.String()))
+	s := d.sourceAt(m, filepath.Join(d.Path, m.Partition.String()))
+	_, _ = s.AddOwnPoints() // Loading the log reads the same file, and reports its error.
+	return s
 }
 
 // Incoming is Source for the copy of a partition in IncomingDir, with its points and its first dirty

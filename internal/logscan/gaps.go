@@ -133,7 +133,7 @@ func (s *Source) Start(first int64, epochs []checkpoint.EpochEntry) int64 {
 		return recorded
 	case len(epochs) > 0:
 		return min(max(recorded, epochs[0].Start), first)
-	case s.Gaps.None() || s.Gaps.OwnTier:
+	case s.Gaps.None() || s.Gaps.OwnTier || s.hasOwnStart:
 		return recorded
 	}
 	return first

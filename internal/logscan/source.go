@@ -55,6 +55,8 @@ type Source struct {
 	// them is damaged. What follows them is in the cluster's log or was never acknowledged, so it is
 	// cut without a copy.
 	Member bool
+
+	hasOwnStart bool // The log has recorded its start itself; see UseOwnPoints.
 }
 
 // Durable returns the offset below which everything was on the device: the recovery point, or

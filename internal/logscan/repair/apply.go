@@ -73,6 +73,13 @@ func (p *plan) Renames() bool { return len(p.names) > 0 }
 // Prepare implements owner.Changes.
 func (p *plan) Prepare(ctx context.Context) (kept string, _ owner.Prepared, _ error) {
 	a := &prepared{p: p, fs: p.o.FS, dir: p.o.Dir}
+	if p.o.Lock != nil {
+		unlock, err := p.o.Lock()
+		if err != nil {
+			return "", nil, fmt.Errorf("repair %s: nothing was changed: %w", p.o.Dir, err)
+		}
+		a.unlock = unlock
+	}
 	if err := a.prepare(ctx); err != nil {
 		return "", nil, fmt.Errorf("repair %s: nothing was changed: %w", p.Partition, errors.Join(segment.NoSpace(err), a.Discard()))
 	}
@@ -90,6 +97,16 @@ type prepared struct {
 	made  []string // .log files that exist under their name with newSuffix
 	fresh []string // names that did not exist before
 	swaps []string // additional names of segments that are renamed
+
+	unlock func() error // see Partition.Lock; may be nil
+}
+
+// end unlocks the partition, and adds the error of that to err.
+func (a *prepared) end(err error) error {
+	if a.unlock == nil {
+		return err
+	}
+	return errors.Join(err, a.unlock())
 }
 
 // newSuffix is the suffix of new segment files until Replace. Opening the log removes such
@@ -281,21 +298,21 @@ func (a *prepared) Discard() error {
 		remove(path + newSuffix)
 	}
 	if a.Kept == "" {
-		return err
+		return a.end(err)
 	}
 	for _, name := range append(a.files, keptReadme) {
 		remove(filepath.Join(a.Kept, name))
 	}
 	remove(a.Kept)
-	return err
+	return a.end(err)
 }
 
 // Replace implements owner.Prepared.
 func (a *prepared) Replace() error {
 	if err := a.replace(); err != nil {
-		return fmt.Errorf("repair %s: %w; repair it again to continue", a.p.Partition, err)
+		return a.end(fmt.Errorf("repair %s: %w; repair it again to continue", a.p.Partition, err))
 	}
-	return nil
+	return a.end(nil)
 }
 
 // replace removes the indexes of a segment first, because they have positions in the old one.

@@ -32,7 +32,9 @@ type Partition struct {
 	sealed      int64 // with Unrecovered: segments that end below this offset do not
 	// Remote is the part of the log that the store has uploaded; nil: it is not tiered.
 	Remote Remote
-	start  remoteStart
+	// Lock locks the partition from Prepare until Replace or Discard; nil: the caller has locked it.
+	Lock  func() (unlock func() error, err error)
+	start remoteStart
 }
 
 // plan is a RepairPlan with the changes of files that it needs.

@@ -51,7 +51,8 @@ func newScan(ctx context.Context, p *plan, report *storage.VerifyReport, ro stor
 	if cutsSound(&s.o.Source, report) {
 		s.point = math.MaxInt64
 	}
-	if (s.o.Clean || endsShort(report, ro)) && s.o.Points.RecoveryPoint > 0 && s.o.Points.RecoveryPoint < math.MaxInt64 {
+	isPointCertain := s.o.Clean || s.o.Reached >= s.o.Points.RecoveryPoint
+	if (isPointCertain || endsShort(report, ro)) && s.o.Points.RecoveryPoint > 0 && s.o.Points.RecoveryPoint < math.MaxInt64 {
 		s.end = s.o.Points.RecoveryPoint
 	}
 	if s.o.start.short {

@@ -1,0 +1,622 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/logdir"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+)
+
+// opener is one of the two ways to get a log without a store.
+type opener func(dir string, o Options) (*Log, error)
+
+func loadAndRecover(dir string, o Options) (*Log, error) {
+	if err := o.FS.Mkdir(dir, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		return nil, err
+	}
+	if err := o.FS.SyncDir(filepath.Dir(dir)); err != nil {
+		return nil, err
+	}
+	o.Dir = dir
+	l, err := Load(o)
+	if err == nil && !o.ReadOnly {
+		_, err = l.Recover(context.Background())
+	}
+	return l, err
+}
+
+// lone is a log without a store in the directory "d", whose records have their offsets as values.
+type lone struct {
+	*testing.T
+	opener opener
+	mem    *vfs.Mem
+	config Config
+}
+
+// eachOpener runs a test with Open, and with Load and Recover. A segment takes ten records.
+func eachOpener(t *testing.T, test func(t *lone)) {
+	for name, o := range map[string]opener{"Open": Open, "Load": loadAndRecover} {
+		t.Run(name, func(t *testing.T) {
+			test(&lone{T: t, opener: o, mem: vfs.NewMem(), config: Config{SegmentBytes: 10 * int64(len(numbered(0)))}})
+		})
+	}
+}
+
+func numbered(offset int64) batch.Batch { return plain(1, fmt.Sprintf("%04d", offset)) }
+
+func (t *lone) ok(err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (t *lone) try() (*Log, error) { return t.opener("d", Options{FS: t.mem, Config: t.config}) }
+
+func (t *lone) open() *Log {
+	t.Helper()
+	l, err := t.try()
+	t.ok(err)
+	t.Cleanup(func() { _ = l.Abandon() })
+	return l
+}
+
+// fill appends records until the log ends at end.
+func (t *lone) fill(l *Log, end int64) *Log {
+	t.Helper()
+	for offset := l.Frontiers().LogEnd; offset < end; offset++ {
+		_, err := l.Append(t.Context(), numbered(offset), AppendOptions{})
+		t.ok(err)
+	}
+	return l
+}
+
+func (t *lone) delete(l *Log, below int64) *Log {
+	t.Helper()
+	_, err := l.DeleteRecords(t.Context(), below)
+	t.ok(err)
+	return l
+}
+
+func (t *lone) close(l *Log) Points {
+	t.Helper()
+	p, err := l.Close(t.Context())
+	t.ok(err)
+	return p
+}
+
+func (t *lone) losePower() { t.mem = t.mem.CrashClone(vfs.CrashOptions{}) }
+
+// values reads the whole log, up to the first error.
+func values(l *Log) (found []int64, err error) {
+	var records batch.Records
+	defer records.Close()
+	for at := l.Frontiers().LogStart; at < l.Frontiers().HighWatermark; {
+		f, err := l.Read(at, ReadOptions{})
+		if err != nil {
+			return found, err
+		}
+		for b := range f.Batches() {
+			for records.Reset(b); records.Next(); {
+				n, _ := strconv.ParseInt(string(records.Record().Value), 10, 64)
+				found = append(found, n)
+			}
+		}
+		at = f.NextOffset()
+		f.Close()
+	}
+	return found, nil
+}
+
+func offsetsBetween(from, to int64) (all []int64) {
+	for offset := from; offset < to; offset++ {
+		all = append(all, offset)
+	}
+	return all
+}
+
+func (t *lone) want(l *Log, from, to int64) *Log {
+	t.Helper()
+	if got, err := values(l); err != nil || !slices.Equal(got, offsetsBetween(from, to)) {
+		t.Fatalf("the log has %v (%v), want the records from %d to %d", got, err, from, to-1)
+	}
+	return l
+}
+
+// files returns the content of the files in the log's directory.
+func (t *lone) files() map[string]string {
+	t.Helper()
+	entries, err := t.mem.ReadDir("d")
+	t.ok(err)
+	all := map[string]string{}
+	for _, e := range entries {
+		content, err := vfs.ReadFile(t.mem, filepath.Join("d", e.Name()), 64<<20)
+		t.ok(err)
+		all[e.Name()] = string(content)
+	}
+	return all
+}
+
+func (t *lone) change(base int64, do func(vfs.File) error) {
+	t.Helper()
+	f, err := t.mem.OpenFile(filepath.Join("d", segment.FileName(base, segment.KindLog)), os.O_RDWR, 0)
+	t.ok(err)
+	t.ok(errors.Join(do(f), f.Close()))
+}
+
+// damageRecord changes the last byte of the value of a record.
+func (t *lone) damageRecord(offset int64) {
+	t.change(offset-offset%10, func(f vfs.File) error {
+		_, err := f.WriteAt([]byte{'x'}, (offset%10+1)*int64(len(numbered(0)))-2)
+		return err
+	})
+}
+
+func (t *lone) removeSegment(base int64) {
+	for name := range t.files() {
+		if n, ok := segment.ParseName(name); ok && n.Offset == base && n.Kind != segment.KindSnapshot {
+			t.ok(t.mem.Remove(filepath.Join("d", name)))
+		}
+	}
+}
+
+func TestOpen_DeletedRecordsStayDeleted(t *testing.T) {
+	for name, end := range map[string]func(*lone, *Log){
+		"close":      func(t *lone, l *Log) { t.close(l) },
+		"kill":       func(t *lone, _ *Log) { t.mem = t.mem.KillClone() },
+		"power loss": func(t *lone, _ *Log) { t.losePower() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachOpener(t, func(t *lone) {
+				end(t, t.delete(t.fill(t.open(), 25), 17))
+				end(t, t.fill(t.want(t.open(), 17, 25), 28))
+				end(t, t.delete(t.want(t.open(), 17, 28), 28))
+				t.want(t.fill(t.open(), 29), 28, 29)
+			})
+		})
+	}
+}
+
+func TestOpen_DeleteRecordsFreesFullDisk(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		l := t.fill(t.open(), 35)
+		_, err := l.Checkpoint(t.Context())
+		t.ok(err)
+		t.mem.SetCapacity(t.mem.Used())
+		t.delete(l, 27)
+		if first := slices.Collect(l.Segments())[0].Base; first != 20 {
+			t.Errorf("the first segment begins at %d, want 20", first)
+		}
+		t.losePower()
+		t.want(t.open(), 27, 35)
+	})
+}
+
+func TestOpen_SecondWriterIsRefused(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		first := t.fill(t.open(), 3)
+		for name, second := range map[string]func() (*Log, error){
+			"Open":             func() (*Log, error) { return Open("d", Options{FS: t.mem}) },
+			"Load":             func() (*Log, error) { return loadAndRecover("d", Options{FS: t.mem}) },
+			"Load with points": func() (*Log, error) { return loadAndRecover("d", Options{FS: t.mem, Points: Points{RecoveryPoint: 1}}) },
+		} {
+			before := t.files()
+			if _, err := second(); !errors.Is(err, ErrLocked) || !strings.Contains(err.Error(), "this process") {
+				t.Errorf("%s: got %v, want ErrLocked with the holder", name, err)
+			}
+			if !maps.Equal(t.files(), before) {
+				t.Errorf("%s has changed files", name)
+			}
+		}
+		t.close(t.fill(first, 5))
+		t.ok(t.want(t.open(), 0, 5).Abandon())
+		t.close(t.want(t.open(), 0, 5))
+		if _, found := t.files()[logdir.LockName]; found {
+			t.Error("Close has left the lock file")
+		}
+	})
+}
+
+func TestRecover_RefusesOutdatedPlan(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		writer := t.fill(t.open(), 3)
+		before := t.files()
+		late, err := Load(Options{FS: t.mem, Dir: "d"})
+		t.ok(err)
+		if !maps.Equal(t.files(), before) {
+			t.Error("Load has changed files")
+		}
+		t.ok(t.fill(writer, 5).Abandon())
+		if _, err := late.Recover(t.Context()); !errors.Is(err, ErrLocked) {
+			t.Errorf("Recover after another writer's appends: %v", err)
+		}
+		t.want(t.open(), 0, 5)
+	})
+}
+
+func TestOpen_ReadOnlyBesideWriter(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		writer := t.delete(t.fill(t.open(), 25), 13)
+		reader, err := t.opener("d", Options{FS: t.mem, ReadOnly: true})
+		t.ok(err)
+		t.close(t.want(reader, 13, 25))
+		t.want(t.fill(writer, 26), 13, 26)
+	})
+}
+
+// The writer deletes segments after the reader has read the points, and before it lists the directory.
+func TestOpen_ReadOnlyDuringDeletion(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		writer := t.fill(t.open(), 25)
+		deleting := &beforeListing{FS: t.mem, do: sync.OnceFunc(func() { t.delete(writer, 23) })}
+		reader, err := t.opener("d", Options{FS: deleting, ReadOnly: true})
+		t.ok(err)
+		t.close(t.want(reader, 23, 25))
+	})
+}
+
+type beforeListing struct {
+	vfs.FS
+	do func()
+}
+
+func (f *beforeListing) ReadDir(name string) ([]fs.DirEntry, error) {
+	f.do()
+	return f.FS.ReadDir(name)
+}
+
+func TestOpen_DamageIsReportedAndNotCutOff(t *testing.T) {
+	damages := map[string]func(*lone){
+		"a record in the middle":   func(t *lone) { t.damageRecord(12) },
+		"a record near the end":    func(t *lone) { t.damageRecord(32) },
+		"the last record":          func(t *lone) { t.damageRecord(34) },
+		"the first segment":        func(t *lone) { t.removeSegment(0) },
+		"a segment in the middle":  func(t *lone) { t.removeSegment(10) },
+		"the last segment":         func(t *lone) { t.removeSegment(30) },
+		"the end of the last file": func(t *lone) { t.change(30, func(f vfs.File) error { return f.Truncate(int64(len(numbered(0)))) }) },
+	}
+	ends := map[string]func(*lone, *Log){
+		"close": func(t *lone, l *Log) { t.close(l) },
+		"checkpoint and power loss": func(t *lone, l *Log) {
+			_, err := l.Checkpoint(t.Context())
+			t.ok(err)
+			t.losePower()
+		},
+		"recovery and power loss": func(t *lone, _ *Log) {
+			t.losePower()
+			t.open()
+			t.losePower()
+		},
+	}
+	for what, damage := range damages {
+		for how, end := range ends {
+			t.Run(what+" after "+how, func(t *testing.T) {
+				eachOpener(t, func(t *lone) {
+					end(t, t.fill(t.open(), 35))
+					damage(t)
+					t.wantDamage()
+					t.wantDamage()
+					t.repair()
+					l := t.fill(t.open(), 36)
+					got, err := values(l)
+					if err != nil || len(got) < 26 || got[len(got)-1] != 35 {
+						t.Errorf("after the repair and one append, the log has %v (%v)", got, err)
+					}
+				})
+			})
+		}
+	}
+}
+
+// wantDamage checks that opening or reading the log reports damage, as Verify does, and that no segment has lost a batch.
+func (t *lone) wantDamage() {
+	t.Helper()
+	before := t.files()
+	l, err := t.try()
+	if err == nil {
+		_, err = values(l)
+		t.close(l)
+	}
+	if !errors.Is(err, ErrCorrupt) {
+		t.Fatalf("got %v, want ErrCorrupt", err)
+	}
+	after := t.files()
+	for name, content := range before {
+		if strings.HasSuffix(name, ".log") && !strings.HasPrefix(after[name], strings.TrimRight(content, "\x00")) {
+			t.Fatalf("%s has changed", name)
+		}
+	}
+	report, err := Verify(t.Context(), Options{FS: t.mem, Dir: "d"}, VerifyOptions{})
+	if err != nil || report.Damage == 0 {
+		t.Fatalf("Verify finds no damage: %+v, %v", report.Findings, err)
+	}
+}
+
+func (t *lone) repair() {
+	t.Helper()
+	plan, err := PlanRepair(t.Context(), Options{FS: t.mem, Dir: "d"}, RepairOptions{})
+	t.ok(err)
+	_, err = plan.Apply(t.Context())
+	t.ok(err)
+}
+
+func TestPlanRepair_LeavesWrittenLogAlone(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		t.close(t.fill(t.open(), 25))
+		t.damageRecord(2)
+		plan, err := PlanRepair(t.Context(), Options{FS: t.mem, Dir: "d"}, RepairOptions{})
+		t.ok(err)
+		l := t.open()
+		if _, err := plan.Apply(t.Context()); !errors.Is(err, ErrLocked) {
+			t.Errorf("a repair of an open log: %v", err)
+		}
+		t.close(t.fill(l, 27))
+		if _, err := plan.Apply(t.Context()); !errors.Is(err, ErrLocked) {
+			t.Errorf("a repair with an outdated plan: %v", err)
+		}
+		t.repair()
+		if got, err := values(t.open()); err != nil || len(got) != 26 {
+			t.Errorf("after the repair the log has %v (%v), want all but record 2", got, err)
+		}
+	})
+}
+
+// A power loss can take an unsynced segment and leave a later one.
+func TestOpen_LostSegmentEndsTheLog(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		t.config.Durability = DurabilityOS
+		l, err := t.opener("d", Options{FS: t.mem, Config: t.config, Workers: ManualWorkers()})
+		t.ok(err)
+		t.fill(l, 25)
+		t.mem = t.mem.KillClone()
+		t.removeSegment(10)
+		t.want(t.fill(t.want(t.open(), 0, 10), 12), 0, 12)
+	})
+}
+
+// Kafka and earlier releases append without changing the stored points.
+func TestOpen_AfterAnotherWriter(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		t.close(t.delete(t.fill(t.open(), 5), 2))
+		stale := t.files()[logdir.PointsName]
+		t.ok(t.fill(t.open(), 15).Abandon())
+		t.change(10, func(f vfs.File) error { // The writer has crashed in an append.
+			_, err := f.WriteAt(numbered(15)[:40], 5*int64(len(numbered(0))))
+			return err
+		})
+		t.ok(vfs.Replace(t.mem, filepath.Join("d", logdir.PointsName), []byte(stale)))
+		t.want(t.open(), 2, 15)
+	})
+}
+
+func TestLoad_CallerKeepsPoints(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		points := t.close(t.delete(t.fill(t.open(), 8), 3))
+		l, err := Load(Options{FS: t.mem, Dir: "d", Points: points, Clean: true})
+		t.ok(err)
+		if r, err := l.Recover(t.Context()); err != nil || r.Unclean {
+			t.Fatalf("Recover after a clean close: %+v, %v", r, err)
+		}
+		t.close(t.fill(t.want(l, 3, 8), 9))
+		if _, found := t.files()[logdir.PointsName]; found {
+			t.Error("the log stores points although its caller keeps them")
+		}
+	})
+}
+
+// The caller's points are older than a deletion that only the directory knows.
+func TestLoad_OlderPointsKeepRecordsDeleted(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		old := t.close(t.fill(t.open(), 5))
+		t.delete(t.fill(t.open(), 8), 3)
+		for _, clean := range []bool{true, false} {
+			t.losePower()
+			l, err := loadAndRecover("d", Options{FS: t.mem, Points: old, Clean: clean})
+			t.ok(err)
+			t.close(t.want(l, 3, 8))
+		}
+		t.want(t.open(), 3, 8)
+	})
+}
+
+func TestRecover_ReportsCleanClose(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		t.close(t.fill(t.open(), 5))
+		for _, wantUnclean := range []bool{false, true} {
+			l, err := Load(Options{FS: t.mem, Dir: "d"})
+			t.ok(err)
+			if r, err := l.Recover(t.Context()); err != nil || r.Unclean != wantUnclean {
+				t.Errorf("got %+v (%v), want Unclean to be %t", r, err, wantUnclean)
+			}
+			t.ok(l.Abandon())
+		}
+	})
+}
+
+// After any failed operation the directory must be free, and the next attempt must find all records.
+func TestOpen_EachOperationFails(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		t.delete(t.fill(t.open(), 25), 13)
+		crashed := t.mem
+		for n, failed := 0, true; failed; n++ {
+			t.mem = crashed.CrashClone(vfs.CrashOptions{})
+			left := n
+			failing := faultfs.New(t.mem, faultfs.Plan{Hook: func(faultfs.Op) error {
+				left--
+				if left == -1 {
+					return syscall.EIO
+				}
+				return nil
+			}})
+			l, err := t.opener("d", Options{FS: failing, Config: t.config, Workers: ManualWorkers()})
+			if err == nil {
+				_, _ = l.Close(t.Context())
+			}
+			failed = left < 0
+			t.close(t.want(t.open(), 13, 25))
+		}
+	})
+}
+
+func TestOpen_Mistakes(t *testing.T) {
+	mem := vfs.NewMem()
+	if err := errors.Join(vfs.WriteTemp(mem, "file", nil), mem.Mkdir("store", 0o755), vfs.WriteTemp(mem, "store/"+logdir.ManifestName, nil)); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		dir  string
+		o    Options
+		want string
+	}{
+		{"", Options{}, "empty"},
+		{"file", Options{}, "it is a file"},
+		{"a/b", Options{}, "parent directory"},
+		{"store", Options{}, "data directory of a store"},
+		{"d", Options{ReadOnly: true}, "no such file"},
+		{"d", Options{Dir: "e"}, "Options.Dir"},
+		{"d", Options{Clean: true}, "use Load"},
+		{"d", Options{ReadAround: true}, "Options.ReadOnly"},
+		{"d", Options{Config: Config{Durability: 7}}, "Config.Durability"},
+		{"d", Options{Config: Config{Timestamps: 7}}, "Config.Timestamps"},
+		{"d", Options{Config: Config{SegmentBytes: -1}}, "Config.SegmentBytes"},
+		{"d", Options{Config: Config{SegmentBytes: 4 << 30}}, "Config.SegmentBytes"},
+		{"d", Options{Config: Config{RetentionAge: time.Hour}}, "Config.Delete"},
+	} {
+		c.o.FS = mem
+		if _, err := Open(c.dir, c.o); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("Open(%q): got %v, want an error with %q", c.dir, err, c.want)
+		}
+	}
+	if _, err := mem.Stat("d"); err == nil {
+		t.Error("a refused Open has created its directory")
+	}
+	if _, err := Load(Options{FS: mem, Dir: "store", Config: Config{Durability: 7}}); !errors.Is(err, ErrInvalidOptions) {
+		t.Errorf("Load with an unknown durability: %v", err)
+	}
+}
+
+func TestSetConfig_IgnoresInvalidConfig(t *testing.T) {
+	var reported error
+	l, err := Open("d", Options{FS: vfs.NewMem(), Events: func(e Event) { reported = e.Err }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Abandon()
+	l.SetConfig(Config{Durability: 7})
+	if got := l.Config().Durability; got != DurabilityFsync || !errors.Is(reported, ErrInvalidOptions) {
+		t.Errorf("the durability is %d, and the event has %v", got, reported)
+	}
+}
+
+func TestOpen_SecondCloseLeavesNextWriterLocked(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		first := t.open()
+		t.close(first)
+		t.open()
+		if _, err := first.Close(t.Context()); !errors.Is(err, ErrClosed) {
+			t.Errorf("the second Close: %v", err)
+		}
+		t.ok(first.Abandon())
+		if _, err := t.try(); !errors.Is(err, ErrLocked) {
+			t.Errorf("a third writer: %v", err)
+		}
+	})
+}
+
+func TestOpen_FollowerRefusesGap(t *testing.T) {
+	for _, compact := range []bool{false, true} {
+		l, err := Open("d", Options{FS: vfs.NewMem(), Replicated: true, Config: Config{Compact: compact}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		skipping := numbered(1)
+		skipping.Stamp(1, 0)
+		_, err = l.AppendReplica(t.Context(), skipping, ReplicaOptions{})
+		if compact && err != nil || !compact && !errors.Is(err, ErrUnexpectedOffset) {
+			t.Errorf("with Compact set to %t: %v", compact, err)
+		}
+		_ = l.Abandon()
+	}
+}
+
+// The bubble also shows that Close ends all goroutines.
+func TestOpen_WorksInBackground(t *testing.T) {
+	synctest.Test(t, func(bubble *testing.T) {
+		size := int64(len(numbered(0)))
+		t := &lone{T: bubble, opener: Open, mem: vfs.NewMem(), config: Config{SegmentBytes: 10 * size, Delete: true, RetentionBytes: 15 * size}}
+		l := t.fill(t.open(), 35)
+		time.Sleep(31 * time.Second)
+		synctest.Wait()
+		t.want(l, 20, 35)
+
+		t.fill(l, 37)
+		time.Sleep(31 * time.Second)
+		synctest.Wait()
+		t.losePower()
+		t.close(l)
+		t.damageRecord(36)
+		t.wantDamage()
+	})
+}
+
+func TestOpen_AppendsShareFlushes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const writers, each = 32, 10
+		l, err := Open("d", Options{FS: slowSyncs{vfs.NewMem()}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		var group sync.WaitGroup
+		for range writers {
+			group.Go(func() {
+				for range each {
+					if _, err := l.Append(context.Background(), numbered(0), AppendOptions{}); err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		}
+		group.Wait()
+		if flushes := l.Metrics().Flushes; flushes > 3*each {
+			t.Errorf("%d appends have taken %d flushes", writers*each, flushes)
+		}
+		if _, err := l.Close(t.Context()); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// slowSyncs is a file system whose syncs of data take a millisecond.
+type slowSyncs struct{ vfs.FS }
+
+func (s slowSyncs) OpenFile(name string, flag int, perm fs.FileMode) (vfs.File, error) {
+	f, err := s.FS.OpenFile(name, flag, perm)
+	if err != nil {
+		return nil, err
+	}
+	return slowlySynced{f}, nil
+}
+
+type slowlySynced struct{ vfs.File }
+
+func (f slowlySynced) Datasync() error {
+	time.Sleep(time.Millisecond)
+	return f.File.Datasync()
+}

@@ -1,0 +1,195 @@
+package log
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/logdir"
+	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// standalone does for a log without a store what the store would do: it keeps other writers out of the directory,
+// and stores the points. Package logdir has the files for both. The log's maintainMu guards it.
+//
+//	                              lock   points
+//	Open                          yes    in the directory
+//	Load and Recover              yes    in the directory
+//	the same, with Options.Points,
+//	Clean or Checkpoints          yes    kept by the program
+//	a store                       no     kept by the store
+type standalone struct {
+	lock   *logdir.Lock       // nil unless the directory is locked
+	points *logdir.PointsFile // nil if the caller keeps the points
+	stop   func()             // ends the goroutines that Open has started; may be nil
+}
+
+// isInStore reports whether a store describes the log, and has therefore locked the directory around it.
+func (o *Options) isInStore() bool {
+	return o.Store.Fits() || o.gaps != nil || o.isCopy
+}
+
+// keepsPoints reports whether the caller keeps the points of the log.
+func (o *Options) keepsPoints() bool {
+	hasJournal := o.Backing != nil || o.Journaled || len(o.Pieces) > 0 || len(o.References) > 0
+	return o.isInStore() || hasJournal || o.Checkpoints != nil || o.Clean || o.Points != Points{}
+}
+
+// storedSource returns what the options and the stored points say about the files of the log. The file of those
+// points is nil if the caller keeps the points and the directory has no such file.
+func (o *Options) storedSource() (logscan.Source, *logdir.PointsFile, error) {
+	s := o.source()
+	read := s.UseOwnPoints
+	if o.keepsPoints() {
+		read = s.AddOwnPoints
+	}
+	file, err := read()
+	return s, file, err
+}
+
+// lockDir locks the directory of a log, and makes sure that no store uses it.
+func (o *Options) lockDir() (*logdir.Lock, error) {
+	lock, err := logdir.TakeLock(o.FS, o.Dir)
+	if err != nil {
+		return nil, err
+	}
+	if err := o.checkParent(); err != nil {
+		return nil, errors.Join(err, lock.Release())
+	}
+	return lock, nil
+}
+
+// checkParent returns an error if the directory is a partition of a store, and must be left to that store.
+func (o *Options) checkParent() error {
+	parent, err := logdir.FindParent(o.FS, o.Dir)
+	switch {
+	case parent == nil:
+		return err
+	case !o.keepsPoints():
+		if err := parent.CheckStopped(); err != nil {
+			return err
+		}
+		return parent.CheckComplete()
+	case parent.IsStore:
+		return parent.CheckStopped()
+	}
+	return nil // The program manages a directory in Kafka's format, and may hold its lock.
+}
+
+// errChangedSinceLoad is the error of Recover if its plan is outdated.
+var errChangedSinceLoad = fmt.Errorf("%w: another writer has changed the log since Load; load it again", ErrLocked)
+
+// lockDir locks the directory before the first change. Load could not do that, because it changes nothing, so the
+// files are read once more to see whether the plan still fits them.
+func (p *loader) lockDir() error {
+	l := p.log
+	if l.alone.lock != nil || p.given.isInStore() {
+		return nil
+	}
+	lock, err := p.given.lockDir()
+	if err != nil {
+		return err
+	}
+	if err := p.checkUnchanged(); err != nil {
+		return errors.Join(err, lock.Release())
+	}
+	l.alone.lock = lock
+	return nil
+}
+
+func (p *loader) checkUnchanged() error {
+	source, file, err := p.given.storedSource()
+	if err != nil {
+		return err
+	}
+	over, err := source.Overlay()
+	if err != nil {
+		return err
+	}
+	now, err := logscan.NewPlan(&over, logscan.PlanOptions{IndexIntervalBytes: p.given.Config.IndexIntervalBytes})
+	if err != nil {
+		return err
+	}
+	then := p.plan
+	hasSameFiles := slices.Equal(now.Listing.Segments, then.Listing.Segments) && len(now.Cuts) == len(then.Cuts)
+	if !hasSameFiles || now.Offset != then.Offset || source.Points != p.source.Points {
+		return errChangedSinceLoad
+	}
+	p.pointsFile = file
+	return nil
+}
+
+// isAsClosed reports whether the stored points show that the log was closed, and nothing was added since.
+func (p *loader) isAsClosed() bool {
+	file := p.pointsFile
+	return file != nil && file.Points.Closed && file.Points.RecoveryPoint == p.plan.Offset && len(p.plan.Cuts) == 0
+}
+
+// storePoints is the last step of a recovery. It marks the stored points as those of an open log, or retires them
+// if the caller keeps the points from now on.
+func (p *loader) storePoints(ctx context.Context) error {
+	l, file := p.log, p.pointsFile
+	switch {
+	case file == nil:
+		return nil
+	case !p.given.keepsPoints():
+		l.alone.points = file
+		points := l.points()
+		points.RecoveryPoint = l.recoveryPoint // Recovery has synced the log up to there.
+		err := l.record(ctx, points)
+		if errors.Is(err, ErrNoSpace) { // The log must open on a full disk. The next checkpoint tries again.
+			return nil
+		}
+		return err
+	case file.Points.LogStart <= p.given.Points.LogStart:
+		return file.Remove()
+	}
+	// The file has the only record of the log start. The next recovery removes it if the caller has that start by then.
+	return segment.NoSpace(file.Write(logdir.Points{LogStart: file.Points.LogStart, Closed: true}))
+}
+
+// checkpoints returns what makes the points of the log durable, or nil if that is left to the caller.
+func (l *Log) checkpoints() Checkpoints {
+	if l.alone.points != nil {
+		return &l.alone
+	}
+	return l.o.Checkpoints
+}
+
+// Record implements Checkpoints.
+func (s *standalone) Record(_ context.Context, _ storage.TopicPartition, p Points) error {
+	return s.write(p, false)
+}
+
+func (s *standalone) write(p Points, closed bool) error {
+	return s.points.Write(logdir.Points{LogStart: p.LogStart, RecoveryPoint: p.RecoveryPoint, HighWatermark: p.HighWatermark, Closed: closed})
+}
+
+// recordClose stores the points of a log that was closed cleanly, unless the caller keeps them.
+func (s *standalone) recordClose(p Points) error {
+	if s.points == nil {
+		return nil
+	}
+	err := s.write(p, true)
+	if err != nil && !vfs.IsFull(err) { // On a full disk the earlier points stay, and they are still true.
+		return fmt.Errorf("record the points: %w", err)
+	}
+	return nil
+}
+
+// release ends the goroutines and unlocks the directory. The log must not change its files afterwards.
+func (s *standalone) release() error {
+	if s.stop != nil {
+		s.stop()
+	}
+	lock := s.lock
+	if lock == nil {
+		return nil
+	}
+	s.lock = nil
+	return lock.Release()
+}
