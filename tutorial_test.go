@@ -18,6 +18,11 @@ func TestLibraryTutorial(t *testing.T) {
 	runPage(t, page, filepath.Join(dir, "billing"), 3, saveFirstGoBlock(t, "README.md", readmeHead, filepath.Join(dir, "readme.go")))
 }
 
+// TestLogTutorial does the same for a log without a store.
+func TestLogTutorial(t *testing.T) {
+	runPage(t, "docs/getting-started/log.md", filepath.Join(t.TempDir(), "notes"), 3)
+}
+
 // TestQueueGuide does the same for the worker pool.
 func TestQueueGuide(t *testing.T) {
 	const page = "docs/how-to/queues.md"

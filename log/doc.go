@@ -2,7 +2,29 @@
 // offsets, in Kafka's segment files. It also maintains the state that must match them:
 // indexes, producer state, leader epochs and frontiers.
 //
-// Most programs use package oncelog, which opens and maintains the logs of a directory.
+// Use it for a single log, or to build your own storage. Package oncelog adds topics, transactions over
+// several logs, consumer groups and compaction. docs/getting-started/log.md is a tutorial.
+//
+// # The calls that most programs need
+//
+//   - [Open] locks a directory, recovers it, and returns a log that is ready.
+//   - [Log.Append] appends a batch from a [batch.Builder], and returns when it is durable.
+//   - [Log.Sync] makes all appends durable, also those with [DurabilityOS].
+//   - [Log.Read] returns the batches from an offset on.
+//   - [Log.Wait] waits for new records.
+//   - [Log.Frontiers] returns the offsets at which the log starts and ends.
+//   - [Log.OffsetForTime] finds the first record from a time on.
+//   - [Log.DeleteRecords] deletes the records below an offset.
+//   - [Log.Checkpoint] moves the recovery point to the log end.
+//   - [Log.Close] makes everything durable and unlocks the directory.
+//   - [Verify] checks all files of a log.
+//   - [PlanRepair] plans the repair of a damaged log.
+//
+// A program that replicates a log also sets Options.Replicated, and calls [Log.BeginEpoch], [Log.AppendReplica],
+// [Log.AdvanceHighWatermark] and [Log.Truncate]. The names that only a store needs are marked as deprecated.
+// They keep working.
+//
+// # Appends and reads
 //
 // An append is validated, deduplicated and written, and returns when it has the required
 // durability. After a failed write or flush, appends are disabled until the log is opened
@@ -20,10 +42,10 @@
 //
 // # Startup
 //
-// Load reads the files and changes nothing. Recover then applies the result. If the log was not
-// closed cleanly, every batch from the recovery point on is checked. Invalid bytes in that range are
-// a torn tail, which is cut off, saved in a .cut file, and reported. Invalid bytes below the
-// recovery point are damage, for which Load returns a *CorruptionError.
+// Open checks every batch from the recovery point on. Invalid bytes in that range are a torn tail, which is
+// cut off, saved in a .cut file, and reported as an event. Invalid bytes below the recovery point are damage,
+// for which Open or Read returns a *CorruptionError. [Load] and [Log.Recover] are the two steps of Open, for a
+// program that keeps the points of its logs itself.
 package log
 
 // The rest of this file describes the implementation.
@@ -54,6 +76,8 @@ package log
 //	startPass      the steps in which the starts of many logs rise together
 //	tiering        what a store needs to move those to a bucket
 //	loader         what Load found, until Recover has acted on it
+//	standalone     the lock and the stored points of a log without a store
+//	upkeep         the periodic work of a log from Open
 //	Workers        background work and the reserve for a full disk, for all logs of a store
 //	held           the methods that only the store may call
 //

@@ -3,8 +3,6 @@ package log
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"sync"
 
 	"github.com/oncelog/oncelog/internal/logscan"
@@ -134,7 +132,7 @@ func (o Options) repaired() (repair.Partition, error) {
 			return nil, err
 		}
 		if listErr == nil {
-			err = o.checkAsPlanned(source.Points, planned)
+			err = o.checkAsPlanned(o.FS, source.Points, planned)
 		}
 		if err != nil {
 			return nil, errors.Join(err, lock.Release())
@@ -142,23 +140,6 @@ func (o Options) repaired() (repair.Partition, error) {
 		return sync.OnceValue(lock.Release), nil
 	}
 	return p, nil
-}
-
-// checkAsPlanned returns an error if a writer has changed the points or the segments since a repair was planned.
-func (o *Options) checkAsPlanned(points Points, planned *segment.Listing) error {
-	source, _, err := o.storedSource()
-	if err != nil {
-		return err
-	}
-	now, err := segment.List(o.FS, o.Dir)
-	if err != nil {
-		return err
-	}
-	isSame := func(a, b segment.SegmentFiles) bool { return a.Base == b.Base && a.Size == b.Size }
-	if source.Points != points || !slices.EqualFunc(now.Segments, planned.Segments, isSame) {
-		return fmt.Errorf("%w: a writer has changed the log since the repair was planned; plan it again", ErrLocked)
-	}
-	return nil
 }
 
 // changeAtRest calls change with the directory locked.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/logdir"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
@@ -80,11 +81,28 @@ func (o *Options) checkParent() error {
 	return nil // The program manages a directory in Kafka's format, and may hold its lock.
 }
 
-// errChangedSinceLoad is the error of Recover if its plan is outdated.
-var errChangedSinceLoad = fmt.Errorf("%w: another writer has changed the log since Load; load it again", ErrLocked)
+// errChanged is the error of a recovery or a repair whose plan is outdated.
+var errChanged = fmt.Errorf("%w: another writer has changed the log since it was read; load it or plan its repair again", ErrLocked)
+
+// checkAsPlanned returns errChanged unless the log has these points, and fsys shows these segments.
+func (o *Options) checkAsPlanned(fsys vfs.FS, points Points, planned *segment.Listing) error {
+	source, _, err := o.storedSource()
+	if err != nil {
+		return err
+	}
+	now, err := segment.List(fsys, o.Dir)
+	if err != nil {
+		return err
+	}
+	isSame := func(a, b segment.SegmentFiles) bool { return a.Base == b.Base && a.Size == b.Size }
+	if source.Points != points || !slices.EqualFunc(now.Segments, planned.Segments, isSame) {
+		return errChanged
+	}
+	return nil
+}
 
 // lockDir locks the directory before the first change. Load could not do that, because it changes nothing, so the
-// files are read once more to see whether the plan still fits them.
+// plan must be checked against the files.
 func (p *loader) lockDir() error {
 	l := p.log
 	if l.alone.lock != nil || p.given.isInStore() {
@@ -94,33 +112,53 @@ func (p *loader) lockDir() error {
 	if err != nil {
 		return err
 	}
-	if err := p.checkUnchanged(); err != nil {
+	err = p.checkUnchanged()
+	if err == nil { // Another writer may have created the file, even if it has changed nothing else.
+		_, p.pointsFile, err = p.given.storedSource()
+	}
+	if err != nil {
 		return errors.Join(err, lock.Release())
 	}
 	l.alone.lock = lock
 	return nil
 }
 
+// checkUnchanged returns an error if another writer has changed the points, the segments or the log end since Load.
 func (p *loader) checkUnchanged() error {
-	source, file, err := p.given.storedSource()
-	if err != nil {
+	if err := p.given.checkAsPlanned(p.source.View(p.pieces), p.source.Points, p.plan.Listing); err != nil {
 		return err
 	}
-	over, err := source.Overlay()
+	// Appends to allocated space change neither. The log is read again only if there are bytes after its end.
+	if unwritten, err := p.endsUnwritten(); unwritten || err != nil {
+		return err
+	}
+	over, err := p.source.Overlay()
 	if err != nil {
 		return err
 	}
 	now, err := logscan.NewPlan(&over, logscan.PlanOptions{IndexIntervalBytes: p.given.Config.IndexIntervalBytes})
-	if err != nil {
-		return err
+	if err == nil && (now.Offset != p.plan.Offset || len(now.Cuts) != len(p.plan.Cuts)) {
+		return errChanged
 	}
-	then := p.plan
-	hasSameFiles := slices.Equal(now.Listing.Segments, then.Listing.Segments) && len(now.Cuts) == len(then.Cuts)
-	if !hasSameFiles || now.Offset != then.Offset || source.Points != p.source.Points {
-		return errChangedSinceLoad
+	return err
+}
+
+// endsUnwritten reports whether there is no batch at any place where recovery would cut a file.
+func (p *loader) endsUnwritten() (bool, error) {
+	for _, c := range p.plan.Cuts {
+		if !c.Zeros || len(p.pieces) > 0 {
+			return false, nil
+		}
+		f, err := p.source.FS.Open(c.Files.Paths[segment.KindLog])
+		if err != nil {
+			return false, err
+		}
+		zeros, err := logscan.OnlyZeros(f, c.Pos, min(c.Pos+batch.HeaderSize, c.Files.Size))
+		if err = errors.Join(err, f.Close()); err != nil || !zeros {
+			return false, err
+		}
 	}
-	p.pointsFile = file
-	return nil
+	return true, nil
 }
 
 // isAsClosed reports whether the stored points show that the log was closed, and nothing was added since.

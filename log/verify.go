@@ -80,6 +80,12 @@ func Verify(ctx context.Context, o Options, vo VerifyOptions) (VerifyReport, err
 	if err != nil {
 		return VerifyReport{}, err
 	}
+	if vo.LogStart == nil && !o.keepsPoints() { // The log's writer may delete records meanwhile.
+		vo.LogStart = func() int64 {
+			now, _, _ := o.storedSource() // If the points cannot be read, the earlier start applies.
+			return max(now.Points.LogStart, source.Points.LogStart)
+		}
+	}
 	return verify.Partition(ctx, source, vo)
 }
 

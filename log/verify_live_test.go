@@ -21,10 +21,21 @@ func (r *recorded) Record(_ context.Context, _ topic.Partition, p Points) error 
 // A log in use must be valid at any time while it appends, rolls, ends transactions, makes
 // checkpoints and deletes records: for Check of the open log, and for Verify of its directory.
 func TestVerify_LogInUse(t *testing.T) {
+	t.Run("the log stores its points", func(t *testing.T) { verifyInUse(t, false) })
+	t.Run("the caller keeps them", func(t *testing.T) { verifyInUse(t, true) })
+}
+
+func verifyInUse(t *testing.T, keepsPoints bool) {
 	b := newDirectBed(t, Config{SegmentBytes: 1500, IndexIntervalBytes: 200, Delete: true})
 	var points recorded
 	points.Store(&Points{})
-	b.l.o.Checkpoints = &points
+	var vo VerifyOptions
+	if keepsPoints {
+		b.o.Checkpoints = &points
+		b.reopen()
+		b.o.Clean = false
+		vo.LogStart = func() int64 { return points.Load().LogStart }
+	}
 	done := make(chan error, 1)
 	go func() {
 		defer close(done)
@@ -64,7 +75,7 @@ func TestVerify_LogInUse(t *testing.T) {
 		}
 		o := b.o
 		o.Points = *points.Load()
-		r, err := Verify(t.Context(), o, VerifyOptions{LogStart: func() int64 { return points.Load().LogStart }})
+		r, err := Verify(t.Context(), o, vo)
 		if err != nil || r.Damage > 0 {
 			t.Fatalf("look %d from outside: %v%s", looks, err, findingsText(r))
 		}

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/logdir"
 	"github.com/oncelog/oncelog/internal/logscan"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -71,7 +72,9 @@ func fileText(e fs.DirEntry) string {
 		return "left over; opening the log removes it"
 	case ours, name == segment.RewrittenName, name == segment.ProgressName, name == checkpoint.LeaderEpochFile, name == checkpoint.PartitionMetadataFile:
 		return ""
-	case name == segment.RewrittenName+".tmp", name == segment.ProgressName+".tmp", name == checkpoint.LeaderEpochFile+".tmp", name == checkpoint.PartitionMetadataFile+".tmp", strings.HasSuffix(name, "index.tmp"), strings.HasSuffix(name, ".snapshot.tmp"):
+	case name == logdir.PointsName, name == logdir.LockName:
+		return ""
+	case name == logdir.PointsName+".tmp", name == segment.RewrittenName+".tmp", name == segment.ProgressName+".tmp", name == checkpoint.LeaderEpochFile+".tmp", name == checkpoint.PartitionMetadataFile+".tmp", strings.HasSuffix(name, "index.tmp"), strings.HasSuffix(name, ".snapshot.tmp"):
 		return "an unfinished write; it is never read"
 	case unacked:
 		return "a temporary copy of appends that a crash interrupted"

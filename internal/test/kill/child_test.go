@@ -135,6 +135,8 @@ func runChild(what string) int {
 		switch what {
 		case pipelines:
 			err = runPipeline(context.Background(), line)
+		case ownLogs:
+			err = runOwnLog(context.Background(), line)
 		case pools:
 			limit.Stop() // a follower lives until it becomes the leader
 			err = runPool(context.Background(), line)

@@ -15,6 +15,7 @@
 // A second test runs a pipeline that consumes, transforms and produces in transactions,
 // and checks that each record was processed exactly once. Its work and its checks are in
 // package pipeline. A third one does the same for a worker pool, on a store and on a cluster.
+// A fourth one kills the writer of a log without a store.
 //
 // With the flag -kill.power, both run on ext4 and XFS images whose power is cut with each kill.
 // All topics then have fsync durability, and the children also append bulk data.

@@ -15,7 +15,8 @@ import (
 )
 
 // TestDeprecated_Unused fails if code other than tests uses a deprecated name of the module. A
-// deprecated declaration may, and so may the methods of a deprecated type and package hook.
+// deprecated declaration may, and so may the methods of a deprecated type and package hook. Names that only a
+// store needs are deprecated for programs alone.
 func TestDeprecated_Unused(t *testing.T) {
 	old, folders := deprecations{}, map[string][]*source{}
 	for _, s := range load(t) {
@@ -48,6 +49,9 @@ func TestDeprecated_Unused(t *testing.T) {
 	}
 }
 
+// forStore marks the names of package log that the module itself goes on using.
+const forStore = "\nDeprecated: only a store needs this."
+
 // deprecations has names as "package Name", "package Type.Method" or "package .Field".
 type deprecations map[string]bool
 
@@ -55,7 +59,8 @@ type deprecations map[string]bool
 func (old deprecations) collect(s *source) {
 	add := func(name string, comments ...*ast.CommentGroup) {
 		for _, c := range comments {
-			if strings.Contains("\n"+c.Text(), "\nDeprecated: ") {
+			text := "\n" + c.Text()
+			if strings.Contains(text, "\nDeprecated: ") && !strings.Contains(text, forStore) {
 				old[path.Join(module, s.pkg())+" "+name] = true
 			}
 		}

@@ -10,7 +10,7 @@
 // hook in the file system runs another operation: at a sync the engine holds no lock that an
 // append needs. The tested system is the catalog of a Store with several topics and partitions
 // at both levels, without background goroutines (catalog.Options.Manual). In some histories it
-// is replicated logs alone, which a Store does not support yet. A smaller test runs the whole
+// is logs without a store, whose points either they or the test keep. A smaller test runs the whole
 // Store with its goroutines, which no seed can reproduce.
 //
 // In two of five histories even a tiny share of a journal run is written once, into its segment, and

@@ -42,14 +42,14 @@ var faults = []fault{
 func TestEveryOperationFails(t *testing.T) {
 	for _, f := range faults {
 		for life := range script {
-			for _, bare := range []bool{false, true} {
-				t.Run(fmt.Sprintf("%s/life=%d/bare=%t", f.name, life, bare), func(t *testing.T) {
+			for _, system := range []string{"store", "bare", "alone"} {
+				t.Run(fmt.Sprintf("%s/life=%d/%s", f.name, life, system), func(t *testing.T) {
 					t.Parallel()
 					failed := 0
 					// The seed is n, so histories differ in length, and a single one without a
 					// failure is not the end.
 					for n, missed := 0, 0; missed < 8; {
-						at, came := runScript(t, f, life, bare, n)
+						at, came := runScript(t, f, life, system, n)
 						if !came {
 							missed++
 							n++
@@ -73,10 +73,11 @@ func TestEveryOperationFails(t *testing.T) {
 
 // runScript runs the script with a failure in one of its lives, at operation n of that life or
 // the first possible one after it. It returns the operation at which the failure happened.
-func runScript(t *testing.T, f fault, life int, bare bool, n int) (at int, came bool) {
+func runScript(t *testing.T, f fault, life int, system string, n int) (at int, came bool) {
+	bare := system != "store"
 	h := newHistory(uint64(n), true)
 	h.use(setup{
-		bare: bare, direct: bare, replicated: bare, memory: 1 << 20, journal: wal.JournalBytesMin, tail: 256 << 10,
+		bare: bare, alone: system == "alone", direct: bare, replicated: bare, memory: 1 << 20, journal: wal.JournalBytesMin, tail: 256 << 10,
 		shareBytes: rig.ShareBytes(0), // the same for every n
 		overlaps:   rig.Overlaps(0),
 	})

@@ -119,6 +119,10 @@ func newHistory(seed uint64, keep bool) *history {
 	h.disk = h.newDisk(mem)
 	s := drawSetup(h.rng)
 	s.compacting, s.cleaner = !s.bare && seed%compactingOneIn == 0, cleanerOptions(seed)
+	if s.bare && seed%2 == 1 {
+		s.alone = true
+		s.replicated = seed%4 == 1
+	}
 	s.shareBytes, s.overlaps = rig.ShareBytes(seed), rig.Overlaps(seed)
 	if seed%bulkOneIn == bulkOneIn-1 && !s.compacting {
 		s.useBulk()
@@ -156,13 +160,16 @@ func (h *history) openBare() {
 	var order []topic.Partition
 	for i := range 1 + h.rng.IntN(2) {
 		c := h.logConfig(h.topicConfig())
-		p := newPartition(topic.Partition{Topic: t.name, Index: int32(i)}, c, true)
+		p := newPartition(topic.Partition{Topic: t.name, Index: int32(i)}, c, h.setup.replicated)
 		configs[p.tp] = c
 		order = append(order, p.tp)
 		t.parts = append(t.parts, p)
 	}
 	h.topics = append(h.topics, t)
 	h.open = bareOpener(order, configs)
+	if h.setup.alone {
+		h.open = aloneOpener(order, configs, h.setup.replicated)
+	}
 }
 
 // topicConfig draws a configuration, with tiny segments so that much happens.

@@ -9,7 +9,8 @@ import (
 
 // setup is the configuration of a history.
 type setup struct {
-	bare       bool // replicated logs alone, without a store
+	bare       bool // logs without a store
+	alone      bool // bare, and the logs lock their directories and store their own points
 	direct     bool // appends are written directly into the segments
 	replicated bool // the high watermark is set from outside
 	bulk       bool // batches have every size up to the limit
