@@ -38,7 +38,8 @@ func (h *history) checkNewEpoch(p *partition, l *log.Log, again bool) {
 		}
 		p.awaited = last.Epoch
 	}
-	if again && !p.replicated && p.awaited <= p.given {
+	beginsEpochs := !p.replicated && !h.bare // Without a store, only the caller begins them.
+	if again && beginsEpochs && p.awaited <= p.given {
 		h.fail("%s gives out offsets from %d again in leader epoch %d; the store began %d before", p.tp, p.end(), p.epoch(), p.given)
 	}
 	p.given = max(p.given, p.awaited)
