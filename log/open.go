@@ -72,7 +72,8 @@ func open(dir string, o Options) (*Log, error) {
 	if err != nil {
 		return nil, errors.Join(err, alone.release())
 	}
-	l.alone = alone
+	l.alone.stop = alone.stop
+	l.holdLock(lock)
 	if _, err := l.recover(context.Background()); err != nil {
 		return nil, errors.Join(err, l.abandon())
 	}

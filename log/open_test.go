@@ -234,6 +234,29 @@ func TestOpen_SecondWriterIsRefused(t *testing.T) {
 	})
 }
 
+func TestOpen_ReplacesFailedLog(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		failing := faultfs.New(t.mem, faultfs.Plan{})
+		failed, err := t.opener("d", Options{FS: failing, Workers: ManualWorkers()})
+		t.ok(err)
+		t.fill(failed, 3)
+		failing.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{Kinds: []faultfs.Kind{faultfs.Write}, Err: syscall.EIO}}})
+		if _, err := failed.Append(t.Context(), numbered(3), AppendOptions{}); !errors.Is(err, ErrLatched) {
+			t.Fatalf("the append has not failed the log: %v", err)
+		}
+		next := t.fill(t.open(), 5)
+		t.want(failed, 0, 3)
+		if _, err := failed.Close(t.Context()); !errors.Is(err, ErrLatched) {
+			t.Errorf("Close of the failed log: %v", err)
+		}
+		if _, err := t.try(); !errors.Is(err, ErrLocked) {
+			t.Errorf("a third writer: %v", err)
+		}
+		t.close(next)
+		t.want(t.open(), 0, 5)
+	})
+}
+
 func TestRecover_RefusesOutdatedPlan(t *testing.T) {
 	eachOpener(t, func(t *lone) {
 		writer := t.fill(t.open(), 3)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"weak"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/logdir"
@@ -55,6 +56,10 @@ func (o *Options) storedSource() (logscan.Source, *logdir.PointsFile, error) {
 // lockDir locks the directory of a log, and makes sure that no store uses it.
 func (o *Options) lockDir() (*logdir.Lock, error) {
 	lock, err := logdir.TakeLock(o.FS, o.Dir)
+	if errors.Is(err, ErrLocked) {
+		unlockFailed(o.Dir)
+		lock, err = logdir.TakeLock(o.FS, o.Dir)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +124,7 @@ func (p *loader) lockDir() error {
 	if err != nil {
 		return errors.Join(err, lock.Release())
 	}
-	l.alone.lock = lock
+	l.holdLock(lock)
 	return nil
 }
 
@@ -229,5 +234,6 @@ func (s *standalone) release() error {
 		return nil
 	}
 	s.lock = nil
+	lockHolders.Delete(weak.Make(lock))
 	return lock.Release()
 }

@@ -47,6 +47,10 @@ func (b *bed) commitReread(n int, others func()) {
 			return
 		}
 		if writes++; writes == n {
+			// The first log is in the middle of a write, so it cannot be closed.
+			if err := b.fs.Remove(stateLog.String() + "/oncelog.lock"); err != nil {
+				b.t.Error(err)
+			}
 			b.openLog(stateLog)
 			others()
 		}
