@@ -9,6 +9,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
 	"github.com/oncelog/oncelog/internal/ordered"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/wal"
@@ -106,14 +107,14 @@ type Appended struct {
 // closed before the batch was durable: it may be there when the log is opened again.
 func (l *Log) Append(ctx context.Context, b batch.Batch, o AppendOptions) (a Appended, err error) {
 	if err = l.checkNotInternalTopic(); err == nil {
-		err = l.appendBatch(ctx, &a, b, &o, false)
+		err = l.appendBatch(ctx, &a, b, &o, owner.Built{})
 	}
 	return a, err
 }
 
 // appendBatch is Append without the check for state topics. It sets *a if the batch is in the
 // log. For built see held.AppendTo.
-func (l *Log) appendBatch(ctx context.Context, a *Appended, b batch.Batch, o *AppendOptions, built bool) error {
+func (l *Log) appendBatch(ctx context.Context, a *Appended, b batch.Batch, o *AppendOptions, built owner.Built) error {
 	var r request
 	if err := r.take(ctx, l, b, o, built); err != nil {
 		return err

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -55,7 +56,7 @@ func (h held) submitGroup(ctx context.Context, list []Submission, group []reques
 	valid := 0
 	for size := 0; valid < min(len(list), len(group)) && size < groupBytes; valid++ {
 		r := &group[valid]
-		if refused = r.take(ctx, l, list[valid].Batch, o, false); refused != nil {
+		if refused = r.take(ctx, l, list[valid].Batch, o, owner.Built{}); refused != nil {
 			break
 		}
 		if size += r.header.Size; valid > 0 {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/owner"
 )
 
 // AppendDraft does the same as AppendTo for the batch that d stands for. If the topic accepts it
@@ -46,7 +47,7 @@ func (h held) appendBuilt(ctx context.Context, a *Appended, d *batch.Draft, o *A
 	if batch.Batch(scratch.B).MaxTimestamp() == 0 && h.log.expiresZeroTime() {
 		return h.log.zeroTimeErr()
 	}
-	return h.log.appendBatch(ctx, a, scratch.B, o, false)
+	return h.log.appendBatch(ctx, a, scratch.B, o, owner.Built{})
 }
 
 // expiresZeroTime reports whether records with the timestamp 0 are already due for deletion. A draft has

@@ -5,6 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/invariant"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/producerstate"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
@@ -62,7 +63,7 @@ func (r *request) begin(l *Log, o *AppendOptions, rules *batch.Rules) {
 
 // take makes r, which is zero, the request for b, or returns why l refuses it. A built batch has a
 // right checksum and structure, so it is read only if the topic has a rule that it may break.
-func (r *request) take(ctx context.Context, l *Log, b batch.Batch, o *AppendOptions, built bool) error {
+func (r *request) take(ctx context.Context, l *Log, b batch.Batch, o *AppendOptions, built owner.Built) error {
 	if !o.isValid() {
 		return o.invalid()
 	}
@@ -74,9 +75,12 @@ func (r *request) take(ctx context.Context, l *Log, b batch.Batch, o *AppendOpti
 	}
 	var rules batch.Rules
 	r.begin(l, o, &rules)
+	if built.AnySize() {
+		rules.SizeMax = len(b)
+	}
 	greatest := r.header.MaxTimestamp
 	// The records of a coordinator have keys.
-	trusted := built && rules.BeforeMax|rules.AfterMax == 0 && (!rules.KeysRequired || rules.Coordinator) && len(b) <= rules.SizeMax
+	trusted := built.Is() && rules.BeforeMax|rules.AfterMax == 0 && (!rules.KeysRequired || rules.Coordinator) && len(b) <= rules.SizeMax
 	if !trusted || invariant.Enabled {
 		if trusted {
 			rules.Budget = nil

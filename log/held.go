@@ -29,16 +29,16 @@ func Hold(l *Log, k owner.Key) held {
 
 // Append does the same as Log.Append, also for state topics.
 func (h held) Append(ctx context.Context, b batch.Batch, options AppendOptions) (a Appended, err error) {
-	err = h.log.appendBatch(ctx, &a, b, &options, false)
+	err = h.log.appendBatch(ctx, &a, b, &options, owner.Built{})
 	return a, err
 }
 
 // AppendTo does the same as Append, and stores the result in *a. With built the caller promises
 // that it made b with a batch.Builder, as a producer or coordinator may send it, and that the
 // records have at most batch.DefaultDecompressedMax bytes. Checksum and structure are not
-// checked then; the rules of the topic are.
+// checked then; the rules of the topic are, except its batch size with owner.BuiltOfAnySize.
 func (h held) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options *AppendOptions, built owner.Built) error {
-	return h.log.appendBatch(ctx, a, b, options, built.Is())
+	return h.log.appendBatch(ctx, a, b, options, built)
 }
 
 // DeleteSuperseded does the same as Log.DeleteSuperseded, also for state topics.

@@ -39,7 +39,7 @@ func (o Owner) AppendTo(ctx context.Context, a *Appended, b batch.Batch, options
 	if err := o.Log.stateOfStore(); err != nil {
 		return err
 	}
-	return o.appendBatch(ctx, a, b, options, false)
+	return o.appendBatch(ctx, a, b, options, owner.Built{})
 }
 
 // Close does the same as Log.Close.

@@ -20,10 +20,17 @@ func Bind[T, H any](hold func(T, Key) H) func(T) H {
 
 // Built records whether the store built a batch itself, so that its checksum and structure need no
 // check.
-type Built struct{ is bool }
+type Built struct{ is, anySize bool }
 
 // BuiltIf returns a Built with that value.
-func BuiltIf(is bool) Built { return Built{is} }
+func BuiltIf(is bool) Built { return Built{is: is} }
+
+// BuiltOfAnySize returns a Built for a batch to which the topic's size limit for clients does not apply. It still
+// has to fit into a segment.
+func BuiltOfAnySize() Built { return Built{is: true, anySize: true} }
+
+// AnySize reports whether b is from BuiltOfAnySize.
+func (b Built) AnySize() bool { return b.anySize }
 
 // Is returns the value.
 func (b Built) Is() bool { return b.is }
