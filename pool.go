@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/wait"
@@ -38,7 +39,15 @@ const (
 	poolGrace = 5 * time.Second
 	// poolPause is how long a worker waits after a temporary error of the store.
 	poolPause = time.Second
+	// poolStuckAfter is how long a worker waits for a handler whose attempt has ended, before it is replaced.
+	poolStuckAfter = time.Second
+	// poolStuckPerWorker is how many stuck handlers a pool tolerates for each of its workers.
+	poolStuckPerWorker = 10
 )
+
+// ErrHandlersStuck means that too many handlers of a pool still run although their contexts have ended. Only the
+// end of the process frees what they hold, so exit instead of running the pool again.
+var ErrHandlersStuck = errors.New("oncelog: too many handlers are stuck")
 
 func (o PoolOptions) withDefaults() PoolOptions {
 	o.Queue.Isolation = cmp.Or(o.Queue.Isolation, ReadCommitted)
@@ -78,8 +87,13 @@ func defaultBackoff(attempt int) time.Duration {
 // up at the delivery limit. RetryAfter and GiveUp change that. The pool renews the job's lock while handle runs.
 // Once the context of handle has ended, no transaction can accept the job, even if handle returns nil.
 //
-// An attempt does not count if the store cannot write its records, for example because the disk is full. The job
-// runs again after 5 s. So handle should return or wrap the errors of tx.
+// A handler that still runs a second after its attempt has ended is stuck. The pool logs that and replaces its
+// worker, so the handler then runs in addition to Workers others, and perhaps next to its job's next attempt.
+// With more than 10 stuck handlers for each worker, the pool stops and returns ErrHandlersStuck.
+//
+// An attempt does not count if no job has caused its failure: the store cannot write, for example because the disk
+// is full; a producer is closed, stopped or fenced; or package sqltx cannot begin a transaction. The job runs again
+// after 5 s. So handle should return or wrap the errors of its transactions.
 //
 // To change a database exactly once, accept the job in the transaction of package sqltx and send the records
 // there. That ends tx, and fails if handle has already sent something in tx.
@@ -106,8 +120,8 @@ func (s *Store) RunPool(ctx context.Context, o PoolOptions, handle func(ctx cont
 	if err != nil {
 		return unlessCausedBy(ctx, err)
 	}
-	p := &pool{store: s, queue: q, o: o, handle: handle, logger: cmp.Or(s.options.Logger, slog.Default())}
-	p.logger = p.logger.With("group", o.Queue.Group, "topic", o.Queue.Topic)
+	q.logger = cmp.Or(q.logger, o.Queue.label(slog.Default()))
+	p := &pool{store: s, queue: q, o: o, handle: handle, logger: q.logger}
 	return p.run(ctx)
 }
 
@@ -135,6 +149,9 @@ type pool struct {
 	stop      context.CancelFunc // ends receiving
 	interrupt context.CancelFunc // ends working
 
+	stuck      sync.WaitGroup // the handlers whose workers were replaced
+	stuckCount atomic.Int64
+
 	mu  sync.Mutex
 	err error // the first that has ended a worker
 }
@@ -154,7 +171,7 @@ func (p *pool) run(ctx context.Context) error {
 	var workers sync.WaitGroup
 	workers.Go(func() { p.fail(unlessCausedBy(p.receiving, p.abortOrphans())) })
 	for range p.o.Workers {
-		workers.Go(func() { p.fail(unlessCausedBy(p.receiving, (&poolWorker{pool: p}).run())) })
+		workers.Go(func() { p.fail(unlessCausedBy(p.receiving, p.runWorker())) })
 	}
 	<-p.receiving.Done()
 	defer time.AfterFunc(p.o.DrainTimeout, p.interrupt).Stop()
@@ -165,6 +182,76 @@ func (p *pool) run(ctx context.Context) error {
 	workers.Wait()
 	p.interrupt()
 	p.fail(p.queue.Close(p.finishing))
+	if !errors.Is(p.failure(), ErrHandlersStuck) {
+		p.fail(p.awaitStuck())
+	}
+	return p.failure()
+}
+
+// runWorker runs a worker until the pool stops. If a handler is stuck, a new poolWorker takes over the producer, and
+// the handler keeps only its transaction, which has ended.
+func (p *pool) runWorker() error {
+	w := &poolWorker{pool: p, id: p.claimID()}
+	defer p.store.shares.FreeID(w.id)
+	for {
+		err := unlessCausedBy(p.receiving, w.supervise())
+		if err != nil || p.receiving.Err() != nil {
+			return cmp.Or(err, w.disconnect())
+		}
+		w = &poolWorker{pool: p, id: w.id, producer: w.producer}
+	}
+}
+
+// claimID reserves the first transactional id of the group that no worker has.
+func (p *pool) claimID() string {
+	for n := 0; ; n++ {
+		if id := p.idPrefix() + strconv.Itoa(n); p.store.shares.ClaimID(id) {
+			return id
+		}
+	}
+}
+
+// leaveBehind counts the handler of a job as stuck until its goroutine has ended. It returns an error if there are
+// too many.
+func (p *pool) leaveBehind(job *Delivery, ended <-chan error) error {
+	group, topic := p.o.Queue.Group, p.o.Queue.Topic
+	stuck, limit := p.stuckCount.Add(1), int64(poolStuckPerWorker*p.o.Workers)
+	p.store.shares.AddStuck(group, topic, 1)
+	p.stuck.Go(func() {
+		<-ended
+		p.store.shares.AddStuck(group, topic, -1)
+		p.stuckCount.Add(-1)
+	})
+	p.logger.Warn("a handler is stuck: it ignores the end of its context, so its worker is replaced",
+		"partition", job.Index, "offset", job.Offset, "attempt", job.Count, "stuck", stuck, "limit", limit)
+	if stuck <= limit {
+		return nil
+	}
+	return p.queue.explain(fmt.Errorf("%w: %d still run after their timeout, and the limit is %d; "+
+		"make every call in the handler end with its context, and restart the program", ErrHandlersStuck, stuck, limit))
+}
+
+// awaitStuck gives the stuck handlers the rest of the stop to return. A program may free what its handlers use
+// once RunPool has returned nil.
+func (p *pool) awaitStuck() error {
+	if p.stuckCount.Load() == 0 {
+		return nil
+	}
+	returned := make(chan struct{})
+	go func() { // ends with the last handler
+		p.stuck.Wait()
+		close(returned)
+	}()
+	select {
+	case <-returned:
+		return nil
+	case <-p.finishing.Done():
+		return p.queue.explain(errors.New("a handler still runs, although its context has ended; it can no longer commit"))
+	}
+}
+
+// failure returns the error that has stopped the pool, or nil.
+func (p *pool) failure() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.err
@@ -195,7 +282,9 @@ func (p *pool) abortOrphans() error {
 			continue
 		}
 		w := &poolWorker{pool: p, id: d.TransactionalID}
-		if err := errors.Join(w.connect(), w.close()); err != nil {
+		err := errors.Join(w.connect(), w.disconnect())
+		p.store.shares.FreeID(w.id)
+		if err != nil {
 			return err
 		}
 	}

@@ -34,8 +34,9 @@ func (e *jobError) Unwrap() error { return e.error }
 // poolJob is the part of a Delivery that only the jobs of a pool use. An abort does not release such a job,
 // because the pool decides what becomes of it.
 type poolJob struct {
-	tx    *Txn        // the transaction that the handler gets; nil: the delivery is not from a pool
-	moved atomic.Bool // the handler has accepted the job in another transaction
+	tx    *Txn                // the transaction that the handler gets; nil: the delivery is not from a pool
+	moved atomic.Pointer[Txn] // the other transaction in which the handler has accepted the job, or nil
+	began time.Time
 
 	ctx    context.Context // of the attempt; set before the handler runs
 	inTime atomic.Bool     // the handler has returned nil before ctx ended, so the commit may take longer
@@ -60,7 +61,7 @@ func (j *poolJob) ended() error {
 // moveTo ends the job's own transaction if another one accepts the job. Its records could then no longer be
 // committed together with the acknowledgement, so it must have none.
 func (j *poolJob) moveTo(ctx context.Context, t *Txn) error {
-	if j.tx == nil || j.tx == t || j.moved.Load() {
+	if j.tx == nil || j.tx == t || j.moved.Load() != nil {
 		return nil
 	}
 	p := j.tx.producer
@@ -75,6 +76,6 @@ func (j *poolJob) moveTo(ctx context.Context, t *Txn) error {
 		return fmt.Errorf("%w: the handler has sent records in the pool's transaction, so no other one can accept its job; "+
 			"send them in the transaction that accepts the job", ErrInvalidOptions)
 	}
-	j.moved.Store(true)
+	j.moved.Store(t)
 	return j.tx.abort(ctx)
 }

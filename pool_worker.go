@@ -6,13 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"runtime/debug"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/oncelog/oncelog/internal/wait"
-	"github.com/oncelog/oncelog/txn"
 )
 
 // poolWorker runs one job of a pool at a time. It has two goroutines: work takes the jobs and calls the handler,
@@ -23,11 +21,13 @@ type poolWorker struct {
 	id       string    // the transactional id that it has claimed
 	producer *Producer // nil: a new one is needed. Only work uses it, except while the handler runs
 
-	held atomic.Pointer[Delivery] // the job of process, also before and after its handler
+	held     atomic.Pointer[Delivery] // the job of process, also before and after its handler
+	replaced atomic.Bool              // supervise has returned, so work must take no more jobs
 
 	mu       sync.Mutex // guards the rest; supervise holds it while it ends an attempt
 	handling bool       // the handler runs
 	attempt  attempt    // zero unless the handler runs and its attempt has not been ended
+	over     time.Time  // when supervise last ended an attempt
 }
 
 // attempt is one call of a handler.
@@ -42,17 +42,7 @@ var (
 	errGoexit      = errors.New("the handler has called runtime.Goexit")
 )
 
-// run runs the worker until the pool stops.
-func (w *poolWorker) run() error {
-	for n := 0; w.id == ""; n++ {
-		if id := w.idPrefix() + strconv.Itoa(n); w.store.shares.ClaimID(id) {
-			w.id = id
-		}
-	}
-	return cmp.Or(unlessCausedBy(w.receiving, w.supervise()), w.close())
-}
-
-// supervise starts work, and returns its result. It leaves a handler behind that outlasts the stop of the pool.
+// supervise starts work, and returns its result. It returns earlier if a handler is stuck, and leaves that behind.
 func (w *poolWorker) supervise() error {
 	// The interval is short even for long locks, because a broker can change the group's lock timeout.
 	ticker := time.NewTicker(min(w.store.shares.Config(w.o.Queue.Group).LockDuration/4, time.Second/2))
@@ -75,19 +65,34 @@ func (w *poolWorker) supervise() error {
 				w.abort(a.job, err)
 			}
 			go work()
+			continue
 		case <-ticker.C:
-			w.check()
 		case <-late:
-			if w.check() {
-				return w.queue.explain(errors.New("a handler still runs, although its context has ended; it can no longer commit"))
-			}
-			late = nil // every other call of work ends with the context
+			late = nil // every call of work but the handler ends with the context
+		}
+		w.check()
+		if job := w.giveUpHandler(); job != nil {
+			return w.leaveBehind(job, ended)
 		}
 	}
 }
 
-// check renews the lock of a running attempt, or ends the attempt if it is over. It reports whether the handler runs.
-func (w *poolWorker) check() (handling bool) {
+// giveUpHandler returns the job of a handler that is stuck, or nil. The worker then takes no other job.
+func (w *poolWorker) giveUpHandler() *Delivery {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.handling || w.attempt.job != nil {
+		return nil
+	}
+	if time.Since(w.over) < poolStuckAfter && w.finishing.Err() == nil {
+		return nil
+	}
+	w.replaced.Store(true)
+	return w.held.Load()
+}
+
+// check renews the lock of a running attempt, or ends the attempt if it is over.
+func (w *poolWorker) check() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if a := w.attempt; a.job != nil {
@@ -99,12 +104,12 @@ func (w *poolWorker) check() (handling bool) {
 			err = w.failureOf(a, err)
 			a.cancel()
 			w.attempt = attempt{}
+			w.over = time.Now()
 			w.abort(a.job, err)
 		}
 	} else if job := w.held.Load(); job != nil && !w.handling { // the worker may be waiting for the disk
 		_ = w.renew(job) // it fails as soon as the commit has pinned the lock
 	}
-	return w.handling
 }
 
 // enterHandler hands an attempt to supervise, unless the pool takes no more jobs.
@@ -128,7 +133,7 @@ func (w *poolWorker) leaveHandler() attempt {
 
 // work processes jobs until the pool stops.
 func (w *poolWorker) work() error {
-	for w.receiving.Err() == nil {
+	for w.receiving.Err() == nil && !w.replaced.Load() {
 		if err := w.connect(); err != nil {
 			return err
 		}
@@ -141,21 +146,6 @@ func (w *poolWorker) work() error {
 		}
 	}
 	return nil
-}
-
-// isTemporary reports whether an error of the store may go away by itself.
-func isTemporary(err error) bool {
-	class := ClassOf(err)
-	return !hasNoState(err) && (class == ClassRetriable || class == ClassUnknown || errors.Is(err, ErrTierUnavailable))
-}
-
-// isOutage reports whether an attempt has failed because the store cannot write now, unless the handler has said
-// what it wants for the job.
-func isOutage(err error) bool {
-	if _, asked := errors.AsType[*jobError](err); asked || err == nil {
-		return false
-	}
-	return errors.Is(err, ErrNoSpace) || errors.Is(err, ErrLatched) || errors.Is(err, txn.ErrUnavailable)
 }
 
 // connect creates the producer if there is none. That ends the last transaction of its id.
@@ -181,12 +171,6 @@ func (w *poolWorker) disconnect() error {
 	return p.Close(w.finishing)
 }
 
-// close closes the producer, and frees its id for other pools.
-func (w *poolWorker) close() error {
-	defer w.store.shares.FreeID(w.id)
-	return w.disconnect()
-}
-
 // receive waits for a job. It pauses only after all partitions have had the chance to deliver one.
 func (w *poolWorker) receive() (*Delivery, error) {
 	for failures := 1; ; failures++ {
@@ -207,6 +191,7 @@ func (w *poolWorker) receive() (*Delivery, error) {
 // process makes one attempt at a job. It returns an error only if the pool cannot go on.
 func (w *poolWorker) process(job *Delivery) error {
 	job.held.Kept = true
+	job.pool.began = time.Now()
 	w.held.Store(job)
 	defer w.held.Store(nil)
 	tx, err := w.producer.Begin(w.finishing)
@@ -214,7 +199,9 @@ func (w *poolWorker) process(job *Delivery) error {
 		job.pool.tx = tx
 		err = tx.Accept(w.finishing, job)
 	}
-	if err != nil {
+	if hasNoState(err) {
+		return w.queue.explain(job.explain(err))
+	} else if err != nil {
 		return w.postpone(job, err)
 	}
 	a := attempt{job: job}
@@ -231,11 +218,11 @@ func (w *poolWorker) process(job *Delivery) error {
 		failure = job.pool.ended()
 		job.pool.inTime.Store(failure == nil)
 	}
-	if isOutage(failure) {
+	if job.pool.isBlameless(failure) {
 		return w.postpone(job, failure)
 	} else if failure != nil {
 		w.abort(job, w.failureOf(a, failure))
-	} else if err := tx.Commit(w.finishing); isTemporary(err) || isOutage(err) {
+	} else if err := tx.Commit(w.finishing); isTemporary(err) || job.pool.isBlameless(err) {
 		return w.postpone(job, err)
 	} else if err != nil {
 		w.abort(job, err)
@@ -243,14 +230,16 @@ func (w *poolWorker) process(job *Delivery) error {
 	return nil
 }
 
-// call runs the handler, and turns a panic into an error.
+// call runs the handler, and turns a panic into an error. That includes a panic in the methods of its error.
 func (w *poolWorker) call(a attempt) (err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			err = fmt.Errorf("the handler has panicked: %v\n%s", r, debug.Stack())
 		}
 	}()
-	return w.handle(a.ctx, a.job, a.job.pool.tx)
+	err = w.handle(a.ctx, a.job, a.job.pool.tx)
+	probe(err)
+	return err
 }
 
 // failureOf returns why an attempt has ended with an error. A handler may also have used the context of RunPool.
@@ -273,13 +262,13 @@ func (w *poolWorker) abort(job *Delivery, failure error) {
 	}
 }
 
-// postpone returns a job that the store could not commit. That is not the job's fault, so it costs no attempt.
+// postpone returns a job whose failure is not its own fault, so that it costs no attempt.
 // The job waits for longer than its worker, so that jobs with other outputs get their turn.
 func (w *poolWorker) postpone(job *Delivery, cause error) error {
-	if hasNoState(cause) || w.finishing.Err() != nil {
+	if w.finishing.Err() != nil {
 		return w.queue.explain(job.explain(cause))
 	}
-	w.logger.Warn("the store cannot commit a job now", "partition", job.Index, "offset", job.Offset, "error", cause)
+	w.logger.Warn("the store cannot commit a job now, so the job keeps its attempt", "partition", job.Index, "offset", job.Offset, "error", cause)
 	err := w.queue.acknowledge(w.finishing, kindGiveBack, 5*poolPause, []*Delivery{job})
 	_ = w.disconnect() // the next producer ends the transaction, or returns the error
 	_ = wait.Sleep(w.receiving, poolPause)
@@ -303,7 +292,7 @@ func (w *poolWorker) renew(job *Delivery) error {
 	err := w.queue.Renew(w.finishing, job)
 	if !errors.Is(err, ErrLockExpired) {
 		w.fail(err)
-	} else if job.pool.moved.Load() { // the other transaction may have pinned the lock, and checks it otherwise
+	} else if job.pool.moved.Load() != nil { // the other transaction may have pinned the lock, and checks it otherwise
 		return nil
 	}
 	return err
@@ -318,17 +307,19 @@ func (w *poolWorker) answer(job *Delivery, failure error) (err error) {
 	if !asked {
 		wish = &jobError{delay: max(w.o.Backoff(job.Count), 0)}
 	}
+	ended := failure == ErrTxnEnded // the handler has returned nil, and has taken care of the transaction
+	if ended {
+		failure = errors.New("the handler has returned nil, but the transaction that accepts the job has not committed")
+	}
+	job.share.NoteFailure(job.held, failure, wish.final)
 	job.share.AfterAbort(job.held, wish.delay, wish.final) // package sqltx, for one, aborts in the background
 	if wish.final {
 		err = w.queue.Reject(w.finishing, job)
 	} else {
 		err = w.queue.ReleaseAfter(w.finishing, wish.delay, job)
 	}
-	if failure == ErrTxnEnded { // the handler has returned nil, and has taken care of the transaction
-		if errors.Is(err, ErrLockExpired) {
-			return nil
-		}
-		failure = errors.New("the handler has returned nil, but the transaction that accepts the job has not committed")
+	if ended && errors.Is(err, ErrLockExpired) {
+		return nil
 	}
 	w.logger.Warn("a job has failed", "partition", job.Index, "offset", job.Offset, "attempt", job.Count, "error", failure)
 	return unlessSettled(err)

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"sync"
 	"time"
@@ -32,9 +33,14 @@ type QueueOptions struct {
 	// DeliveryLimit is how often a record is delivered before the group gives it up; 0: 5. At most 32767.
 	// A record that ran next to others in a crash may be delivered more often.
 	DeliveryLimit int
+	// DelayedLimit is how many records of a partition may be delayed, together with those that workers hold or that
+	// wait for another delivery. At the limit the partition delivers no new records, and the queue logs a warning.
+	// Each record takes about 200 bytes of memory; 0: 10,000. At most 100,000.
+	DelayedLimit int
 	// DeadLetterTopic gets a letter for each record that was rejected or has reached the delivery limit. It has
-	// the record's key, value and headers, unless the record was deleted or is too large, and then Kafka's
-	// __dlq.errors headers. The topic must exist. Without one, such records are only counted and logged.
+	// the record's key, value and headers, and then Kafka's __dlq.errors headers. A large letter is compressed, and may
+	// exceed the topic's BatchBytesMax. It lacks the record only if that was deleted, or exceeds a segment or 64 MiB.
+	// The topic must exist. Without one, such records are only counted and logged.
 	DeadLetterTopic string
 }
 
@@ -48,10 +54,17 @@ func (o *QueueOptions) validate() error {
 		return fmt.Errorf("%w: LockTimeout is %v, want at least 1ms, or 0 for the default", ErrInvalidOptions, o.LockTimeout)
 	case o.DeliveryLimit < 0 || o.DeliveryLimit > math.MaxInt16:
 		return fmt.Errorf("%w: DeliveryLimit is %d, want 1 to %d, or 0 for the default", ErrInvalidOptions, o.DeliveryLimit, math.MaxInt16)
+	case o.DelayedLimit < 0 || o.DelayedLimit > share.UnfinishedMaxMax:
+		return fmt.Errorf("%w: DelayedLimit is %d, want 1 to %d, or 0 for the default", ErrInvalidOptions, o.DelayedLimit, share.UnfinishedMaxMax)
 	case o.DeadLetterTopic == o.Topic:
 		return fmt.Errorf("%w: DeadLetterTopic is the queue's own topic %q, so failed records would return for ever", ErrInvalidOptions, o.Topic)
 	}
 	return nil
+}
+
+// label returns a logger that names the queue.
+func (o *QueueOptions) label(l *slog.Logger) *slog.Logger {
+	return l.With("group", o.Group, "topic", o.Topic)
 }
 
 // Queue divides the records of a topic among any number of workers. It is a member of a share group, and
@@ -63,19 +76,22 @@ func (o *QueueOptions) validate() error {
 // delivered again. So Queue.Accept processes each record at least once, and Txn.Accept exactly once.
 //
 // Records are delivered roughly in the order of their offsets, but workers finish in any order. A
-// partition delivers no new records while 10,000 of them are held or wait for another delivery.
+// partition delivers no new records while QueueOptions.DelayedLimit of them are held or wait for another delivery.
 //
 // A crash counts as a delivery of the records that workers hold, except perhaps a first one that began in the last
 // moment. A clean stop does not count: Close, Store.Close, a cancelled transaction or a handover of the lead. A record
 // that has met two crashes in a row, or a crash before its last delivery, then runs alone among all queues of the
-// store. Only a crash while it runs alone gives it up.
+// store. Only a crash while it runs alone gives it up. Such suspects hold up other queues for at most 10 s in all. A
+// suspect that has crashed in three last deliveries next to their records is given up at the next crash even so,
+// and the suspects of other queues wait for that delivery.
 type Queue struct {
 	// Set by NewQueue.
 	store   *Store
 	options QueueOptions
 	topic   TopicID
-	member  string // owns the locks, together with the serial number of each delivery
-	leave   func() // ends the membership; can be called repeatedly
+	member  string       // owns the locks, together with the serial number of each delivery
+	logger  *slog.Logger // nil: none
+	leave   func()       // ends the membership; can be called repeatedly
 
 	closing context.Context // ends with Close
 	close   context.CancelFunc
@@ -88,6 +104,7 @@ type Queue struct {
 	cache   queuecache.Cache // has records of that source
 	serial  uint64           // of the last delivery
 	changed chan int         // gets a token when a watched source may have a record
+	warned  queueWarnings
 }
 
 // queueSource is one partition of a queue.
@@ -108,6 +125,9 @@ func (s *Store) NewQueue(ctx context.Context, o QueueOptions) (*Queue, error) {
 		return nil, err
 	}
 	q := &Queue{store: s, options: o, member: "queue-" + rand.Text(), turn: wait.NewTurn(), changed: make(chan int, 1)}
+	if s.options.Logger != nil {
+		q.logger = o.label(s.options.Logger)
+	}
 	if err := q.join(ctx); err != nil {
 		return nil, q.explain(err)
 	}
@@ -131,7 +151,7 @@ func (q *Queue) join(ctx context.Context) error {
 		}
 	}
 	detach, err := s.shares.Attach(o.Group, share.Config{
-		LockDuration: o.LockTimeout, DeliveryLimit: o.DeliveryLimit, Isolation: o.Isolation,
+		LockDuration: o.LockTimeout, DeliveryLimit: o.DeliveryLimit, Isolation: o.Isolation, UnfinishedMax: o.DelayedLimit,
 		DeadLetterTopic: o.DeadLetterTopic, DeadLetterCopy: o.DeadLetterTopic != "",
 	})
 	if err != nil {
@@ -187,6 +207,9 @@ func (q *Queue) connect(ctx context.Context, start Start, sources ...*queueSourc
 	handles := make([]*share.Partition, len(sources))
 	for i, source := range sources {
 		if handles[i], err = s.shares.Partition(ctx, share.Key{Group: o.Group, Topic: q.topic, Index: source.Index}); err != nil {
+			return err
+		}
+		if err := handles[i].CheckRoom(); err != nil {
 			return err
 		}
 		if err := handles[i].Enter(q.member); err != nil {

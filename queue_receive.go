@@ -136,6 +136,7 @@ func (q *Queue) acquire(ctx context.Context) (*Delivery, error) {
 			return d, q.explain(err)
 		}
 	}
+	q.warnIfHeldBack()
 	if q.store.catalog.Width(q.options.Topic) != len(q.sources) {
 		if err := q.addSources(ctx, Earliest()); err != nil {
 			return nil, q.explain(err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/owner"
 	"github.com/oncelog/oncelog/internal/quorum"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
@@ -87,6 +88,6 @@ func (s shareStore) OffsetForTime(tp TopicPartition, ms int64) (int64, error) {
 }
 
 func (s shareStore) Append(ctx context.Context, tp TopicPartition, b batch.Batch, level Durability) error {
-	_, err := s.store.Append(ctx, tp, b, AppendOptions{Durability: level})
+	_, err := s.store.Append(ctx, tp, b, AppendOptions{Durability: level, built: owner.BuiltOfAnySize()})
 	return err
 }

@@ -137,7 +137,9 @@ func (t *Txn) giveBackIfStopped(ctx context.Context) {
 		return
 	}
 	for _, d := range t.producer.accepting.deliveries {
-		_ = d.publish(ctx, kindGiveBack, 0) // if this fails, the lock is gone
+		if d.pool.tx == nil { // a pool knows whether it stops, and its handler may cancel a context after a failure
+			_ = d.publish(ctx, kindGiveBack, 0) // if this fails, the lock is gone
+		}
 	}
 }
 

@@ -120,6 +120,7 @@ func (c *Coordinator) replace(ctx context.Context, old *Partition, change func(*
 	}
 	p.config, p.configured, p.cut, p.needsSnapshot = old.config, old.configured, old.cut, true
 	p.careful = old.careful
+	p.failures = nil // their offsets may be delivered again, or be those of other records
 	p.registered.Store(old.registered.Load())
 	p.served.Store(old.served.Load())
 	err := change(p)

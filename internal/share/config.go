@@ -28,6 +28,7 @@ type Config struct {
 	LockDuration    time.Duration
 	DeliveryLimit   int
 	LocksMax        int // offsets between the start and the last delivered record of a partition
+	UnfinishedMax   int // held, delayed and waiting records of a partition at which a queue takes no new ones
 	Isolation       log.Isolation
 	Reset           Reset
 	ResetAge        time.Duration
@@ -48,6 +49,12 @@ const (
 	LocksMaxMax      = 10_000
 )
 
+// The default of Config.UnfinishedMax, and its limit.
+const (
+	DefaultUnfinishedMax = 10_000
+	UnfinishedMaxMax     = 100_000
+)
+
 // over returns c with the fields of base where its own are zero.
 func (c Config) over(base Config) Config {
 	return Config{
@@ -55,10 +62,12 @@ func (c Config) over(base Config) Config {
 		LocksMax: cmp.Or(c.LocksMax, base.LocksMax), Isolation: cmp.Or(c.Isolation, base.Isolation),
 		Reset: cmp.Or(c.Reset, base.Reset), ResetAge: cmp.Or(c.ResetAge, base.ResetAge), NoRenew: c.NoRenew || base.NoRenew,
 		DeadLetterTopic: cmp.Or(c.DeadLetterTopic, base.DeadLetterTopic), DeadLetterCopy: c.DeadLetterCopy || base.DeadLetterCopy,
+		UnfinishedMax: cmp.Or(c.UnfinishedMax, base.UnfinishedMax),
 	}
 }
 
-var defaults = Config{LockDuration: DefaultLockDuration, DeliveryLimit: DefaultDeliveryLimit, LocksMax: DefaultLocksMax}
+var defaults = Config{LockDuration: DefaultLockDuration, DeliveryLimit: DefaultDeliveryLimit, LocksMax: DefaultLocksMax,
+	UnfinishedMax: DefaultUnfinishedMax}
 
 func (c *Config) validate() error {
 	switch {

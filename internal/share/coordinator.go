@@ -40,7 +40,7 @@ type Store interface {
 	ReadNow(tp topic.Partition, offset int64, o log.ReadOptions, hold *fetcher.Hold) (*log.Fetched, Download, error)
 	// OffsetForTime returns the first record or transaction marker with at least this timestamp, or −1.
 	OffsetForTime(tp topic.Partition, ms int64) (int64, error)
-	// Append appends a batch as a client does, and waits until it has at least this level.
+	// Append appends a batch as a client does, but of any size, and waits until it has at least this level.
 	Append(ctx context.Context, tp topic.Partition, b batch.Batch, level log.Durability) error
 }
 
@@ -95,6 +95,7 @@ type Coordinator struct {
 	mu      sync.Mutex
 	shards  map[int32]*shard              // by partition of the state topic; changed with admin held too
 	groups  map[string]map[Key]*Partition // changed with admin held too
+	stuck   map[queueName]int             // see AddStuck
 	retired Stats                         // of partitions that are gone, and of dead letters
 }
 
@@ -107,7 +108,7 @@ type shard struct {
 // New returns a coordinator. It reads nothing and starts nothing until it is used.
 func New(o Options) *Coordinator {
 	c := &Coordinator{o: o, logs: o.Catalog.StateLogs(topic.ShareGroupState), term: o.Term, admin: wait.NewTurn(),
-		views: map[int32]*view{}, shards: map[int32]*shard{}, groups: map[string]map[Key]*Partition{}}
+		views: map[int32]*view{}, shards: map[int32]*shard{}, groups: map[string]map[Key]*Partition{}, stuck: map[queueName]int{}}
 	c.gate.watches, c.losses.recent = map[*Watch]struct{}{}, map[lossKey]*loss{}
 	c.worker.init(c)
 	return c

@@ -31,6 +31,8 @@ import (
 const (
 	lettersMax  = 1000 // in one batch
 	lettersRest = 1000 // ms after an error before the background tries again
+	// largeLetterBytesMax limits a letter that exceeds the batch size of its topic. A cluster replicates no larger batch.
+	largeLetterBytesMax = 64 << 20
 )
 
 // The headers of a letter, in Kafka's order, and its messages.
@@ -42,6 +44,7 @@ const (
 	headerGroup     = "__dlq.errors.group"
 	headerCount     = "__dlq.errors.delivery.count"
 	headerMessage   = "__dlq.errors.message"
+	headerFailure   = "__dlq.errors.handler.error" // not one of Kafka's
 )
 
 var letterMessages = map[delivery.Cause]string{
@@ -184,9 +187,10 @@ func (j *letterJob) target(ctx context.Context) (*log.Log, storage.TopicID, erro
 }
 
 // build returns a batch for target with the first letters. A letter whose record is gone or does not fit has only
-// Kafka's headers. A compacted topic refuses a batch in which a key is missing, so such letters are kept from the others.
+// Kafka's headers, but a queue's large letter gets a batch of its own. A compacted topic refuses a batch in which a
+// key is missing, so such letters are kept from the others.
 func (j *letterJob) build(ctx context.Context, w *statetopic.Writer, letters []delivery.Letter, target *log.Log) (batch.Batch, error) {
-	const overhead = 64       // of a record and its six headers, at most
+	const overhead = 80       // of a record and its seven headers, at most
 	const headerOverhead = 10 // of any other header
 	source := sourceReader{store: j.p.c.o.Store, name: j.data.Partition()}
 	defer source.close()
@@ -202,11 +206,24 @@ func (j *letterJob) build(ctx context.Context, w *statetopic.Writer, letters []d
 			if err != nil {
 				return nil, err
 			}
-			if r != nil && batch.HeaderSize+size+len(r.Key)+len(r.Value) <= bytesMax {
-				key, value = r.Key, r.Value
+			if r != nil {
 				own := j.headersOf(r)
-				if more := bytesOf(own) + len(own)*headerOverhead; batch.HeaderSize+size+more+len(key)+len(value) <= bytesMax {
+				bare, more := batch.HeaderSize+size+len(r.Key)+len(r.Value), bytesOf(own)+len(own)*headerOverhead
+				switch {
+				case bare+more <= bytesMax:
+					key, value = r.Key, r.Value
 					headers, size = append(own, headers...), size+more
+				case j.config.lettersOfQueue && w.Count() > 0:
+					return w.Finish()
+				case j.config.lettersOfQueue:
+					if b := buildLarge(now, r, append(own, headers...), config); b != nil {
+						return b, nil
+					}
+					fallthrough
+				default:
+					if bare <= bytesMax {
+						key, value = r.Key, r.Value
+					}
 				}
 			}
 		}
@@ -217,6 +234,24 @@ func (j *letterJob) build(ctx context.Context, w *statetopic.Writer, letters []d
 		w.Add(now, key, value, headers...)
 	}
 	return w.Finish()
+}
+
+// buildLarge returns a compressed batch with one letter, or nil if no topic with this configuration can store it. The
+// batch may exceed the topic's limit for clients: the job's own topic has accepted the job, perhaps with a higher
+// limit or a better compression, and without the letter's headers.
+func buildLarge(now int64, r *batch.Record, headers []batch.RecordHeader, config log.Config) batch.Batch {
+	var w batch.Builder
+	options := batch.Plain
+	options.Codec = batch.CodecZstd
+	w.Reset(nil, options)
+	w.Add(now, r.Key, r.Value, headers...)
+	readable := w.Len() <= batch.DefaultDecompressedMax
+	b, err := w.Finish()
+	bytesMax := max(config.BatchMost(), int(min(config.SegmentBytes, largeLetterBytesMax)))
+	if err != nil || !readable || len(b) > bytesMax {
+		return nil
+	}
+	return b
 }
 
 func bytesOf(headers []batch.RecordHeader) (n int) {
@@ -237,7 +272,7 @@ func (j *letterJob) headersOf(r *batch.Record) []batch.RecordHeader {
 
 func (j *letterJob) headers(l delivery.Letter) []batch.RecordHeader {
 	number := func(n int64) []byte { return strconv.AppendInt(nil, n, 10) }
-	return []batch.RecordHeader{
+	headers := []batch.RecordHeader{
 		{Key: headerTopic, Value: []byte(j.data.Partition().Topic)},
 		{Key: headerPartition, Value: number(int64(j.p.key.Index))},
 		{Key: headerOffset, Value: number(l.Offset)},
@@ -245,6 +280,10 @@ func (j *letterJob) headers(l delivery.Letter) []batch.RecordHeader {
 		{Key: headerCount, Value: number(int64(l.Count))},
 		{Key: headerMessage, Value: []byte(letterMessages[l.Cause])},
 	}
+	if text := j.p.failureOf(l.Offset); text != "" {
+		headers = append(headers, batch.RecordHeader{Key: headerFailure, Value: []byte(text)})
+	}
+	return headers
 }
 
 // record archives the records of letters, sets the place, and returns when that is durable. n is the number of
@@ -259,6 +298,7 @@ func (j *letterJob) record(ctx context.Context, letters []delivery.Letter, place
 			n++
 		}
 	}
+	p.pruneFailures()
 	p.letters, p.needsUpdate = place, true
 	p.unlock()
 	return n, p.saveDurably(ctx)

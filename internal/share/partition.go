@@ -85,6 +85,7 @@ type Partition struct {
 	counted       delivery.Tally // as Coordinator.losses has it
 	watches       watchList
 	bytes         int64     // counted in Coordinator.bytes
+	newFailures   []int64   // the offsets in failures that are not stored yet
 	spare         [][]int64 // memory for the offsets of pins
 }
 
@@ -127,7 +128,7 @@ func (p *Partition) lock() error {
 	p.rules = delivery.Rules{
 		Now: now, LockDuration: max(int64(p.config.LockDuration/time.Millisecond), 1), NoRenew: p.config.NoRenew,
 		DeliveryLimit: int16(min(p.config.DeliveryLimit, DeliveryLimitMax)), LocksMax: int64(min(p.config.LocksMax, LocksMaxMax)),
-		DeadLetters: p.config.DeadLetterTopic != "",
+		DeadLetters: p.config.DeadLetterTopic != "", UnfinishedMax: int64(p.config.UnfinishedMax),
 	}
 	if !p.configured { // no record may be given up on a guess
 		p.rules.DeliveryLimit, p.rules.DeadLetters = math.MaxInt16, true
@@ -153,7 +154,7 @@ func (p *Partition) announceLocked() {
 	p.countLossesLocked()
 	if p.watches.first != nil {
 		next, room := p.window.Next(&p.rules)
-		_, roomForQueue := p.window.NextForQueue()
+		_, roomForQueue := p.window.NextForQueue(&p.rules)
 		p.watches.signal(next, room, roomForQueue)
 	}
 	if n := int64(unsafe.Sizeof(*p)) + partitionBytes + int64(len(p.key.Group)) + p.window.Bytes(); n != p.bytes {

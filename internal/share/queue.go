@@ -97,18 +97,24 @@ type choice struct {
 	suspect bool
 	room    bool // the window has the offset, or may take it
 	gated   bool // the gate holds it back
+	passes  bool // it passes suspects that wait for the final suspect of another queue
 }
 
 // chooseLocked returns the next record for a queue. The caller holds mu and the gate's lock.
 func (p *Partition) chooseLocked() (c choice) {
 	g := &p.c.gate
 	g.changeLocked(&p.load, p.loadLocked())
-	if c.Suspect, c.suspect = p.window.Suspect(&p.rules); c.suspect {
+	c.Suspect, c.suspect = p.window.Suspect(&p.rules)
+	switch {
+	case !c.suspect:
+		c.Offset, c.room = p.window.NextForQueue(&p.rules)
+	case g.final && g.isOtherLocked(p):
+		c = choice{passes: true}
+		c.Offset, c.room = p.window.NextPastSuspects(&p.rules)
+	default:
 		c.room = true
-	} else {
-		c.Offset, c.room = p.window.NextForQueue()
 	}
-	c.gated = !g.admitsLocked(p.rules.Now, c.suspect)
+	c.gated = !g.admitsLocked(p, c.suspect)
 	return c
 }
 
@@ -121,7 +127,8 @@ func (p *Partition) nextForQueueLocked() (offset int64, ok bool) {
 }
 
 func (p *Partition) loadLocked() (l load) {
-	if l.running = p.window.Running(); len(p.members) > 0 {
+	l.running, l.alone = p.window.Running()
+	if len(p.members) > 0 {
 		if _, found := p.window.Suspect(&p.rules); found {
 			l.suspects = 1
 		}
@@ -161,10 +168,11 @@ func (p *Partition) AcquireOne(o Owner, from int64, spans []Span) (a Acquired, o
 		}
 		solo := c.suspect && g.total.running == 0
 		last := solo && c.Last && p.rules.Now >= g.doubt
-		if a, ok = p.window.AcquireOne(&p.rules, o, c.Offset, spans, last); ok && solo {
-			if g.solo, g.until = true, p.rules.Now+gatePatience; last {
-				g.last = p
-			}
+		a, ok = p.window.AcquireOne(&p.rules, o, c.Offset, spans, last)
+		if ok && solo {
+			g.beginSoloLocked(p, last, c.Final)
+		} else if ok {
+			g.beginOtherLocked()
 		}
 	}
 	g.changeLocked(&p.load, p.loadLocked())
@@ -186,7 +194,7 @@ func (p *Partition) RestartLock(h Held) {
 	p.adjust(func() { p.window.LockUntil(h, p.rules.Now+p.rules.LockDuration) })
 }
 
-// adjust calls do with mu held, for a change to a lock that is not stored.
+// adjust calls do with mu held, for a change that need not be appended at once.
 func (p *Partition) adjust(do func()) {
 	if p.lock() == nil { // otherwise the locks are gone
 		do()
@@ -199,9 +207,11 @@ func (p *Partition) adjust(do func()) {
 // Begin waits until that is durable. After an error the caller gives the record back.
 func (p *Partition) Begin(ctx context.Context, offset int64, count int) error {
 	if before := p.c.gate.unsaved.Load(); before != nil {
-		err := before.saveDurably(ctx)
-		if ctx.Err() != nil && err != nil {
-			return err
+		for _, other := range *before {
+			other.adjust(other.endAloneLocked)
+			if err := other.saveDurably(ctx); err != nil && ctx.Err() != nil {
+				return err
+			}
 		}
 		p.c.gate.unsaved.CompareAndSwap(before, nil) // a partition that cannot be saved must not stop the others
 	}
@@ -212,6 +222,15 @@ func (p *Partition) Begin(ctx context.Context, offset int64, count int) error {
 		return err
 	}
 	return nil // the worker learns that the lock is lost when it answers
+}
+
+// endAloneLocked takes back the mark of a last delivery, unless the gate still lets it run alone.
+func (p *Partition) endAloneLocked() {
+	p.c.gate.mu.Lock()
+	defer p.c.gate.mu.Unlock()
+	if p.c.gate.last != p {
+		p.window.EndAlone()
+	}
 }
 
 // ReleaseAfter releases a record, which is delivered again after a delay. Errors: those of Acknowledge.

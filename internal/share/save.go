@@ -40,8 +40,19 @@ func (t Ticket) Await(ctx context.Context) error {
 }
 
 // RecordBytesMax is more than the batch of any record takes, even if all offsets of the longest window differ.
-// A segment of the state topic must have room for it.
+// A segment of the state topic must have room for it. That is with DefaultUnfinishedMax, and it grows in proportion.
 const RecordBytesMax = 1 << 20
+
+// CheckRoom returns an error if a segment of the state topic may be too small for a snapshot of the partition.
+func (p *Partition) CheckRoom() error {
+	limit, have := p.c.Config(p.key.Group).UnfinishedMax, p.shard.log.Config().SegmentBytes
+	need := int64(limit) * RecordBytesMax / DefaultUnfinishedMax
+	if limit > DefaultUnfinishedMax && need > have {
+		return fmt.Errorf("%w: a limit of %d delayed records needs segments of %d bytes in %s, which has %d; lower the limit",
+			ErrConfig, limit, need, p.shard.name.Topic, have)
+	}
+	return nil
+}
 
 // record is a record that is being written, in memory that is reused.
 type record struct {
@@ -108,6 +119,7 @@ func (p *Partition) changesLocked() *record {
 	if p.config.lettersOfQueue && p.window.HasLetters() {
 		r.notes.Queue.DeadLetterTopic = p.config.DeadLetterTopic
 	}
+	r.notes.Failures = p.unsavedFailuresLocked()
 	if p.needsSnapshot {
 		r.kind, r.notes.Cut, r.notes.HasCut = staterecord.TypeSnapshot, p.cut, p.cut >= 0
 		if p.snapshotAt >= 0 {
@@ -144,7 +156,7 @@ func (p *Partition) append(ctx context.Context, w *statetopic.Writer, guard prod
 	b, err := w.Finish()
 	if err == nil {
 		o := log.AppendOptions{Origin: log.OriginCoordinator, NoWait: true, Guard: guard}
-		err = hook.AppendTo(ctx, p.shard.log, &a, b, &o, owner.BuiltIf(true))
+		err = hook.AppendTo(ctx, p.shard.log, &a, b, &o, owner.BuiltOfAnySize())
 	}
 	if err != nil {
 		p.mu.Lock()

@@ -25,6 +25,15 @@ func (p *Partition) Stage(ctx context.Context, producer batch.Producer, guard pr
 	if len(held) == 0 {
 		return nil
 	}
+	err := p.stage(ctx, producer, guard, held)
+	// An earlier transaction may have aborted, while the call of Settle that returns its records is still running.
+	if errors.Is(err, ErrRecordState) && p.settle() == nil {
+		err = p.stage(ctx, producer, guard, held)
+	}
+	return err
+}
+
+func (p *Partition) stage(ctx context.Context, producer batch.Producer, guard producerstate.Guard, held []Held) error {
 	if err := p.writeTurn.Lock(ctx); err != nil {
 		return err
 	}
@@ -51,7 +60,9 @@ func (p *Partition) Stage(ctx context.Context, producer batch.Producer, guard pr
 	if err != nil {
 		if errors.Is(ctx.Err(), context.Canceled) { // a clean stop
 			for _, h := range held {
-				_ = p.window.GiveBack(h) // it fails only if the record was deleted
+				if !h.Kept { // otherwise its pool decides
+					_ = p.window.GiveBack(h) // it fails only if the record was deleted
+				}
 			}
 		}
 		p.unpinLocked(&staged, false)

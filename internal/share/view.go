@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
@@ -31,7 +32,8 @@ type state struct {
 	letters       staterecord.Letters
 	letterTopic   string // when it was read; see staterecord.Queue for this and open
 	open          bool
-	snapshotAt    int64 // offset of the last snapshot in the state log; −1: none
+	failures      map[int64]string // by offset; see NoteFailure
+	snapshotAt    int64            // offset of the last snapshot in the state log; −1: none
 	snapshotEpoch int32
 	stateEpoch    int32
 	leaderEpoch   int32
@@ -150,12 +152,19 @@ func (e *entry) apply(t staterecord.Type, v *staterecord.Value, notes *statereco
 			s.pins, e.committed = withoutOffsets(s.pins, beyond), withoutOffsets(e.committed, beyond)
 		}
 		s.window, e.snapshotStart = delivery.New(-1), v.Start
+		s.failures = nil
 		s.snapshotAt, s.snapshotEpoch, s.stateEpoch, s.createMs = at, v.SnapshotEpoch, v.StateEpoch, v.CreateMs
 	}
 	if t == staterecord.TypeSnapshot || v.LeaderEpoch != -1 {
 		s.leaderEpoch = v.LeaderEpoch
 	}
 	s.window.Load(v)
+	for _, f := range notes.Failures {
+		s.setFailure(f.Offset, f.Text)
+	}
+	if s.letters != notes.Letters {
+		s.pruneFailures()
+	}
 	s.letters, s.letterTopic, s.open = notes.Letters, notes.Queue.DeadLetterTopic, notes.Queue.Open
 	e.committed = withoutOffsets(e.committed, s.window.Done)
 }
@@ -173,6 +182,7 @@ func withoutOffsets(pins []pin, remove func(offset int64) bool) []pin {
 func (e *entry) state(next int64, crashed bool) state {
 	s := e.stored
 	s.window, s.pins = e.stored.window.Clone(), nil
+	s.failures = maps.Clone(s.failures)
 	s.window.Loaded(crashed)
 	for _, p := range e.committed {
 		for _, offset := range p.offsets {

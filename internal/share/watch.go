@@ -42,7 +42,7 @@ func (w *Watch) start(p *Partition, changed chan int, queue bool) {
 			p.mu.Unlock()
 			return
 		}
-		next, room = p.window.NextForQueue()
+		next, room = p.window.NextForQueue(&p.rules)
 	}
 	if !p.confirmed || next < f.LogStart || room && next < f.Of(frontier) {
 		p.mu.Unlock()
@@ -65,7 +65,9 @@ func (w *Watch) awaitGateLocked(p *Partition, changed chan int) bool {
 	g := &p.c.gate
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if w.gated = p.chooseLocked().gated; w.gated {
+	c := p.chooseLocked()
+	w.gated = c.gated || c.passes
+	if w.gated {
 		w.partition, w.changed, w.full, w.shown = p, changed, false, 0
 		p.watches.add(w) // only for signalAll
 		g.watches[w] = struct{}{}

@@ -9,26 +9,68 @@ import (
 
 // This file has the rules that only the library's queues use. Kafka has none of them.
 
-// UnfinishedMax is how many records of a partition may be held, delayed or waiting before a queue takes no new ones.
-const UnfinishedMax = 10_000
-
 // crashesTolerated is how many crashes in a row a record may meet before it is a suspect. A single crash
 // is more likely a kill or a power loss than the fault of a job.
 const crashesTolerated = 1
 
+// sharedLastDeliveries is how many last deliveries of a suspect may end in a crash without showing its guilt, because
+// other records ran next to it.
+const sharedLastDeliveries = 3
+
 // NextForQueue is Next for a queue, for which finished records take no room.
-func (w *Window) NextForQueue() (offset int64, ok bool) {
+func (w *Window) NextForQueue(rules *Rules) (offset int64, ok bool) {
 	offset = w.next()
-	return offset, offset < w.End() || w.End()-w.start-w.sums.done < UnfinishedMax
+	return offset, offset < w.End() || !w.Full(rules)
 }
 
-// Running returns the number of records that the workers of queues have.
-func (w *Window) Running() int64 { return w.sums.running }
+// NextPastSuspects is NextForQueue for the records that are no suspects.
+func (w *Window) NextPastSuspects(rules *Rules) (offset int64, ok bool) {
+	for i := w.find(w.firstAvailable); i < len(w.runs); i++ {
+		if r := &w.runs[i]; r.state == available && !r.suspect(rules) {
+			return r.first, true
+		}
+	}
+	return w.End(), !w.Full(rules)
+}
+
+// Full reports whether so many records are unfinished that a queue takes no new ones.
+func (w *Window) Full(rules *Rules) bool { return w.End()-w.start-w.sums.done >= rules.UnfinishedMax }
+
+// Running returns the number of records that the workers of queues have, and how many of them are marked as alone.
+func (w *Window) Running() (all, alone int64) { return w.sums.running, w.sums.alone }
+
+// Pending has the numbers of offsets in a window that wait for a worker.
+type Pending struct {
+	Delayed, Available int64
+	Suspects           int64 // among the available ones
+}
+
+// Pending counts the offsets that wait for a worker.
+func (w *Window) Pending(rules *Rules) (n Pending) {
+	for i := range w.runs {
+		switch r := &w.runs[i]; r.state {
+		case delayed:
+			n.Delayed += r.size()
+		case available:
+			n.Available += r.size()
+			if r.suspect(rules) {
+				n.Suspects += r.size()
+			}
+		}
+	}
+	return n
+}
 
 // Suspect is an available record that may have caused a crash, and should run alone.
 type Suspect struct {
 	Offset int64
 	Last   bool // its next delivery reaches the limit
+	Final  bool // it has crashed in so many last deliveries that the next crash counts even next to other records
+}
+
+// suspect reports whether an available run should run alone.
+func (r *run) suspect(rules *Rules) bool {
+	return r.crashes > crashesTolerated || (r.crashes > 0 && r.count >= rules.DeliveryLimit-1)
 }
 
 // Suspect returns the first suspect.
@@ -38,12 +80,26 @@ func (w *Window) Suspect(rules *Rules) (s Suspect, found bool) {
 		if r.state != available || r.crashes == 0 {
 			continue
 		}
-		if last := r.count >= rules.DeliveryLimit-1; last || r.crashes > crashesTolerated {
-			return Suspect{r.first, last}, true
+		if r.suspect(rules) {
+			lastDeliveries := int(r.count) - int(rules.DeliveryLimit) + 1
+			final := min(lastDeliveries, int(r.crashes)) >= sharedLastDeliveries
+			return Suspect{Offset: r.first, Last: lastDeliveries >= 0, Final: final}, true
 		}
 		left -= r.size()
 	}
 	return s, false
+}
+
+// EndAlone records that other records run next to those that began alone, so that a crash gives none of them up.
+func (w *Window) EndAlone() {
+	if w.sums.alone == 0 {
+		return
+	}
+	w.update(w.start, w.End()-1, func(r *run) {
+		if r.running && r.alone {
+			r.alone, r.changed = false, true
+		}
+	})
 }
 
 // GiveUpCrashed gives up the records whose last delivery ran alone and ended in a crash. A record that ran
@@ -93,6 +149,17 @@ func (w *Window) holds(h Held) bool {
 	}
 	r := &w.runs[w.find(h.Offset)]
 	return r.locked() && r.owner == h.Owner
+}
+
+// Delivery returns the delivery count of a record that an owner holds, also in a transaction, and otherwise 0.
+func (w *Window) Delivery(h Held) int16 {
+	if h.Offset < w.start || h.Offset >= w.End() {
+		return 0
+	}
+	if r := &w.runs[w.find(h.Offset)]; r.state == acquired && r.owner == h.Owner {
+		return r.count
+	}
+	return 0
 }
 
 // ReleaseAfter releases a record, which becomes available at the time due. Errors: ErrRecordState.

@@ -9,7 +9,8 @@ import (
 // TestQueue_Bounded: a window whose records all wait for long delays, between finished ones, fills up. Its snapshot
 // then still fits into a record of 1 MiB, and ends no delay early.
 func TestQueue_Bounded(t *testing.T) {
-	const total, delay = 2*UnfinishedMax - 1, 1 << 40
+	const limit = 10_000
+	const total, delay = 2*limit - 1, 1 << 40
 	v, notes := staterecord.Value{}, staterecord.Notes{}
 	for offset := range int64(total) {
 		r := staterecord.Range{First: offset, Last: offset, State: acknowledged, Count: 1}
@@ -23,12 +24,12 @@ func TestQueue_Bounded(t *testing.T) {
 	w.Load(&v)
 	w.LoadMarks(&notes.Queue, 0, 0)
 	w.Loaded(true)
-	if offset, ok := w.NextForQueue(); ok {
+	if offset, ok := w.NextForQueue(&Rules{UnfinishedMax: limit}); ok {
 		t.Errorf("a full window takes offset %d", offset)
 	}
 	w.Changes(&v, &notes.Queue, 0, true)
 	size := len(staterecord.AppendValue(nil, staterecord.TypeSnapshot, &v)) + len(new(staterecord.NoteWriter).Headers(&notes)[0].Value)
-	if size > 600<<10 || w.Bytes() > 3<<20 || len(notes.Queue.Marks) != UnfinishedMax {
+	if size > 600<<10 || w.Bytes() > 3<<20 || len(notes.Queue.Marks) != limit {
 		t.Errorf("the snapshot has %d bytes and %d marks, and the window %d bytes", size, len(notes.Queue.Marks), w.Bytes())
 	}
 	rules, owner := Rules{Now: delay, DeliveryLimit: 2, LockDuration: 1}, Owner{"queue", 1}
@@ -39,7 +40,7 @@ func TestQueue_Bounded(t *testing.T) {
 	if err := w.ReleaseAfter(&rules, Held{Owner: owner}, 2*delay); err != nil {
 		t.Fatal(err)
 	}
-	if offset, ok := w.NextForQueue(); !ok || offset != total {
+	if offset, ok := w.NextForQueue(&Rules{UnfinishedMax: limit}); !ok || offset != total {
 		t.Errorf("after a record was given up, the next offset is %d, %v", offset, ok)
 	}
 }

@@ -46,6 +46,7 @@ type Rules struct {
 	LockDuration  int64
 	DeliveryLimit int16
 	LocksMax      int64 // no new records are acquired while the window has this many offsets
+	UnfinishedMax int64 // a queue takes no new records while this many are held, delayed or waiting
 	DeadLetters   bool  // rejected and exhausted records become archiving
 	NoRenew       bool
 }
@@ -93,6 +94,7 @@ type Window struct {
 // sums has numbers of offsets in a window.
 type sums struct {
 	done, running int64
+	alone         int64 // running, and marked as alone
 	crashed       int64 // available after a crash
 }
 
@@ -103,6 +105,9 @@ func (s *sums) add(r *run, sign int64) {
 		s.done += sign * r.size()
 	case r.running:
 		s.running += sign * r.size()
+		if r.alone {
+			s.alone += sign * r.size()
+		}
 	case r.state == available && r.crashes > 0:
 		s.crashed += sign * r.size()
 	}

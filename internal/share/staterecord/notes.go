@@ -13,13 +13,15 @@ import (
 //
 //	oncelog.accept    state epoch:32  offset:64...
 //	oncelog.cut       offset:64
+//	oncelog.failures  (offset:64  length:16  text)...
 //	oncelog.letters   topic id:128  partition:32  offset:64
 //	oncelog.queue     see Queue
 const (
-	HeaderAccept  = "oncelog.accept"
-	HeaderCut     = "oncelog.cut"
-	HeaderLetters = "oncelog.letters"
-	HeaderQueue   = "oncelog.queue"
+	HeaderAccept   = "oncelog.accept"
+	HeaderCut      = "oncelog.cut"
+	HeaderFailures = "oncelog.failures"
+	HeaderLetters  = "oncelog.letters"
+	HeaderQueue    = "oncelog.queue"
 )
 
 // Notes is what oncelog adds to a record. A reader that ignores them may deliver a record again, but
@@ -35,7 +37,18 @@ type Notes struct {
 	// Letters is where dead letters are being written, or zero.
 	Letters Letters
 	Queue   Queue
+	// Failures adds to those of the earlier records, back to the last snapshot.
+	Failures []Failure
 }
+
+// Failure is the error with which a pool has given a record up, for its dead letter.
+type Failure struct {
+	Offset int64
+	Text   string // shorter than 32 KiB
+}
+
+// FailureOverhead is the size of a stored Failure without its text.
+const FailureOverhead = 10
 
 // Letters is a place in a dead-letter topic. The letters of archiving records may be at From or later.
 type Letters struct {
@@ -69,6 +82,14 @@ func (w *NoteWriter) Headers(n *Notes) []batch.RecordHeader {
 		w.values = be.AppendUint64(w.values, uint64(n.Cut))
 		add(HeaderCut)
 	}
+	if len(n.Failures) > 0 {
+		for _, f := range n.Failures {
+			w.values = be.AppendUint64(w.values, uint64(f.Offset))
+			w.values = be.AppendUint16(w.values, uint16(len(f.Text)))
+			w.values = append(w.values, f.Text...)
+		}
+		add(HeaderFailures)
+	}
 	if l := n.Letters; l != (Letters{}) {
 		w.values = be.AppendUint64(be.AppendUint32(append(w.values, l.Topic[:]...), uint32(l.Index)), uint64(l.From))
 		add(HeaderLetters)
@@ -98,6 +119,12 @@ func ReadNotes(h batch.Headers) (n Notes, err error) {
 			}
 		case HeaderCut:
 			n.Cut, n.HasCut = offset(), true
+		case HeaderFailures:
+			for len(r.Rest) > 0 && r.Err == nil {
+				f := Failure{Offset: offset()}
+				f.Text = string(r.Take(int(uint16(r.Int16()))))
+				n.Failures = append(n.Failures, f)
+			}
 		case HeaderLetters:
 			n.Letters = Letters{Topic: r.UUID(), Index: r.Int32(), From: offset()}
 		case HeaderQueue:

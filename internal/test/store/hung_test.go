@@ -153,6 +153,10 @@ var hungCalls = map[string]func(ctx context.Context, b *hungBed){
 		_ = b.queue.Accept(ended(), b.held...) // the backlog waits until that is durable
 		_, _ = b.store.QueueBacklog(ctx, "q", "a")
 	},
+	"Store.QueueStatus": func(ctx context.Context, b *hungBed) {
+		_ = b.queue.Accept(ended(), b.held...)
+		_, _ = b.store.QueueStatus(ctx, "q", "a")
+	},
 	"Store.NewQueue": func(ctx context.Context, b *hungBed) {
 		_, _ = b.store.NewQueue(ctx, oncelog.QueueOptions{Group: "new", Topic: "a"})
 	},

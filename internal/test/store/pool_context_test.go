@@ -2,6 +2,8 @@ package store
 
 import (
 	"context"
+	"runtime"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,4 +84,84 @@ func TestTransact_EndedContext(t *testing.T) {
 		wantIs(t, err, context.Canceled)
 		wantOutput(t, b.Store)
 	}
+}
+
+// TestRunPool_StuckHandler: a handler that ignores its timeout costs its job the attempts, and the only worker goes on.
+// What the handlers do when they wake up has no effect.
+func TestRunPool_StuckHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, woken := newPoolBed(t, oncelog.Options{}, "hangs", "good"), make(chan struct{})
+		o := oncelog.PoolOptions{Workers: 1, JobTimeout: time.Second, Backoff: func(int) time.Duration { return 0 }}
+		stop := b.start(o, func(ctx context.Context, job *oncelog.Delivery, tx *oncelog.Txn) error {
+			if err := copyJob(ctx, job, tx); err != nil || string(job.Value) != "hangs" {
+				return err
+			}
+			<-woken
+			if job.Count == 1 {
+				runtime.Goexit()
+			}
+			if err := tx.Commit(t.Context()); err == nil {
+				t.Error("a stuck handler has committed")
+			}
+			return nil
+		})
+		time.Sleep(20 * time.Second)
+		wantOutput(t, b.Store, "good")
+		b.wantDead("hangs")
+		b.wantLogged("a handler is stuck", "stuck=5 limit=10")
+		b.wantStatus(oncelog.QueueStatus{StuckHandlers: 5})
+		close(woken)
+		mustAppend(t, b.Store, partition(0), "later")
+		time.Sleep(time.Second)
+		b.wantStatus(oncelog.QueueStatus{})
+		wantIs(t, stop(), nil)
+		wantOutput(t, b.Store, "good", "later")
+		b.wantCounts("hangs", 1, 2, 3, 4, 5)
+	})
+}
+
+// TestRunPool_TooManyStuckHandlers: a pool whose handlers all hang returns an error, and the jobs are kept.
+func TestRunPool_TooManyStuckHandlers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		jobs := jobNames(100)
+		b, woken := newPoolBed(t, oncelog.Options{}, jobs...), make(chan struct{})
+		defer close(woken)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var calls atomic.Int64
+		o := oncelog.PoolOptions{Queue: oncelog.QueueOptions{Group: "g", Topic: "t", DeliveryLimit: 100}, Workers: 2, JobTimeout: time.Second}
+		o.Backoff = func(int) time.Duration { return time.Second }
+		err := b.RunPool(ctx, o, func(context.Context, *oncelog.Delivery, *oncelog.Txn) error {
+			calls.Add(1)
+			<-woken
+			return nil
+		})
+		wantIs(t, err, oncelog.ErrHandlersStuck)
+		if n := calls.Load(); n <= 20 || n > 23 || ctx.Err() != nil {
+			t.Errorf("%d handlers hang, and the context has the error %v", n, ctx.Err())
+		}
+		b.runFor(20*time.Second, oncelog.PoolOptions{}, copyJob)
+		wantOutput(t, b.Store, jobs...)
+	})
+}
+
+// TestRunPool_HandlerCancels: a context that the handler itself cancels is no clean stop, so the attempt counts.
+func TestRunPool_HandlerCancels(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newPoolBed(t, oncelog.Options{}, "a")
+		other := newProducer(t, b.Store, oncelog.ProducerOptions{TransactionalID: "other"})
+		o := oncelog.PoolOptions{Queue: oncelog.QueueOptions{DeliveryLimit: 2}, Workers: 1}
+		b.runFor(10*time.Second, o, func(ctx context.Context, job *oncelog.Delivery, _ *oncelog.Txn) error {
+			time.Sleep(time.Second)
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			return other.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+				check(tx.Accept(ctx, job))
+				cancel()
+				return ctx.Err()
+			})
+		})
+		b.wantCounts("a", 1, 2)
+		b.wantDead("a")
+	})
 }

@@ -3,6 +3,8 @@ package store
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io/fs"
 	"log/slog"
 	"strings"
 	"sync"
@@ -211,4 +213,58 @@ func TestRunPool_NoLogger(t *testing.T) {
 		}))
 	})
 	b.wantLogged("no price")
+}
+
+// TestRunPool_UnusableProducer: a producer that is closed or fenced costs no job an attempt, whether it is the
+// handler's or the worker's, and the pool goes on when there is a new one.
+func TestRunPool_UnusableProducer(t *testing.T) {
+	for _, fault := range []string{"closed", "fenced", "worker fenced"} {
+		synctest.Test(t, func(t *testing.T) {
+			jobs, id := jobNames(5), oncelog.ProducerOptions{TransactionalID: "other"}
+			b := newPoolBed(t, oncelog.Options{}, jobs...)
+			var other atomic.Pointer[oncelog.Producer]
+			other.Store(newProducer(t, b.Store, id))
+			if fault == "closed" {
+				check(other.Load().Close(t.Context()))
+			} else {
+				newProducer(t, b.Store, id)
+			}
+			repaired := time.Now().Add(20 * time.Second)
+			stop := b.start(lastAttempt(1), func(ctx context.Context, job *oncelog.Delivery, tx *oncelog.Txn) error {
+				if fault != "worker fenced" {
+					return other.Load().Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+						return errors.Join(tx.Accept(ctx, job), copyJob(ctx, job, tx))
+					})
+				}
+				if time.Now().Before(repaired) {
+					newProducer(t, b.Store, oncelog.ProducerOptions{TransactionalID: "oncelog-pool-g-0"})
+				}
+				if job.Offset%2 == 0 {
+					return copyJob(ctx, job, tx)
+				}
+				_, err := tx.Send(ctx, "out", oncelog.Message{Value: job.Value}) // only the commit fails
+				return err
+			})
+			time.Sleep(time.Until(repaired))
+			wantOutput(t, b.Store)
+			other.Store(newProducer(t, b.Store, id))
+			time.Sleep(10 * time.Second)
+			wantIs(t, stop(), nil)
+			b.wantDead()
+			wantOutput(t, b.Store, jobs...)
+		})
+	}
+}
+
+// TestRunPool_NilPointerAsError: an error whose methods panic is a failed attempt, also inside other errors.
+func TestRunPool_NilPointerAsError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var broken *fs.PathError
+		results := map[string]error{"plain": broken, "wrapped": fmt.Errorf("open: %w", broken), "wish": oncelog.GiveUp(broken)}
+		b := newPoolBed(t, oncelog.Options{}, "plain", "wrapped", "wish")
+		b.runFor(time.Second, lastAttempt(1), func(_ context.Context, job *oncelog.Delivery, _ *oncelog.Txn) error {
+			return results[string(job.Value)]
+		})
+		b.wantDead("plain", "wish", "wrapped")
+	})
 }
