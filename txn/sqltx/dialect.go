@@ -19,17 +19,51 @@ type dialect struct {
 	isolation sql.IsolationLevel
 
 	// A SQL transaction can end without an error from database/sql, and later statements then commit
-	// by themselves. SQLite rolls back after some errors, and a function can run ROLLBACK. So the
-	// statement mark leaves a mark that ends with the transaction. An id is recorded only if the
-	// statement unmark succeeds, if there is one, and the expression marked is true.
-	mark, unmark, marked string
+	// by themselves. SQLite rolls back after some errors, and a function can run ROLLBACK. So mark
+	// leaves a mark that ends with the transaction. An id is recorded only if checkMark succeeds, if
+	// there is such a function, and the expression marked is true. The token is that of one transaction.
+	mark, checkMark func(ctx context.Context, tx *sql.Tx, token int64) error
+	marked          string
 
 	// locate is a query for the state table's name with its schema, or for NULL if the table is
 	// missing. It is empty if a session cannot change the meaning of the plain name.
 	locate string
 }
 
-var sqlite = dialect{guard: "''", mark: "SAVEPOINT oncelog_transaction", unmark: "RELEASE oncelog_transaction", marked: "TRUE"}
+var sqlite = dialect{guard: "''", mark: markSQLite, checkMark: checkSQLiteMark, marked: "TRUE"}
+
+// markSQLite writes the token into a temporary table of the connection, which is too small ever to leave the
+// cache. A savepoint would be simpler, but makes SQLite copy every changed page into a temporary file, and a
+// container may have no directory for that.
+func markSQLite(ctx context.Context, tx *sql.Tx, token int64) error {
+	const create = "CREATE TEMP TABLE IF NOT EXISTS oncelog_mark (id INTEGER PRIMARY KEY, token INTEGER) WITHOUT ROWID"
+	if _, err := tx.ExecContext(ctx, create); err != nil {
+		return err
+	}
+	_, err := tx.ExecContext(ctx, "REPLACE INTO temp.oncelog_mark VALUES (1, $1)", token)
+	return err
+}
+
+// checkSQLiteMark returns an error if the token was rolled back, or if no transaction is open any more.
+func checkSQLiteMark(ctx context.Context, tx *sql.Tx, token int64) error {
+	var found bool
+	const query = "SELECT EXISTS (SELECT 1 FROM temp.oncelog_mark WHERE token = $1)"
+	if err := tx.QueryRowContext(ctx, query, token).Scan(&found); err != nil {
+		return err
+	}
+	if !found {
+		return errors.New("it was rolled back")
+	}
+	if _, err := tx.ExecContext(ctx, "BEGIN"); err == nil { // SQLite refuses this inside a transaction.
+		return errors.New("the function has committed it")
+	}
+	return nil
+}
+
+func markPostgres(ctx context.Context, tx *sql.Tx, _ int64) error {
+	_, err := tx.ExecContext(ctx, "SET LOCAL oncelog.in_transaction = 'on'")
+	return err
+}
 
 // postgres returns the dialect of PostgreSQL. Its mark is a setting, because a savepoint costs a
 // transaction id and forbids SET TRANSACTION.
@@ -38,7 +72,7 @@ func postgres(timeout time.Duration) dialect {
 	return dialect{
 		guard:     fmt.Sprintf(postgresGuard, idle),
 		isolation: sql.LevelReadCommitted,
-		mark:      "SET LOCAL oncelog.in_transaction = 'on'",
+		mark:      markPostgres,
 		marked:    "coalesce(current_setting('oncelog.in_transaction', true), '') = 'on'",
 		locate: `SELECT (SELECT relnamespace::regnamespace::text || '.oncelog_transactions' FROM pg_catalog.pg_class
 			WHERE oid = to_regclass('oncelog_transactions'))`,

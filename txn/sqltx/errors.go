@@ -10,7 +10,18 @@ import (
 // ErrStopped means that a Producer runs no more transactions. Close it, and call Open again unless
 // another instance has taken over. The error also wraps the reason, such as txn.ErrProducerFenced,
 // oncelog.ErrNotLeader, oncelog.ErrDiverged or oncelog.ErrClosed.
-var ErrStopped = errors.New("sqltx: the producer has stopped")
+var ErrStopped = blameless(errors.New("sqltx: the producer has stopped"))
+
+// blameless marks an error that the function of Transact has not caused, so that it costs a job of
+// oncelog.Store.RunPool no attempt.
+func blameless(err error) error { return &blamelessError{err} }
+
+type blamelessError struct{ error }
+
+func (e *blamelessError) Unwrap() error { return e.error }
+
+// NotCausedByJob is the mark that a pool looks for.
+func (e *blamelessError) NotCausedByJob() {}
 
 // certain returns the error of a transaction that has certainly not committed. The cause may be a
 // wait with an unknown outcome, but the caller must not take that for the transaction's outcome.

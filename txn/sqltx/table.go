@@ -193,13 +193,13 @@ func (t *table) take(ctx context.Context, owners []string, owner string, check f
 }
 
 // begin begins the SQL transaction of a call of Transact, and marks it. It is rolled back when ctx ends.
-func (t *table) begin(ctx context.Context, isolation sql.IsolationLevel) (*sql.Tx, error) {
+func (t *table) begin(ctx context.Context, isolation sql.IsolationLevel, token int64) (*sql.Tx, error) {
 	tx, err := bounded(ctx, func() (*sql.Tx, error) {
 		tx, err := t.db.BeginTx(ctx, &sql.TxOptions{Isolation: isolation})
 		if err != nil {
 			return nil, err
 		}
-		if _, err := tx.ExecContext(ctx, t.mark); err != nil {
+		if err := t.mark(ctx, tx, token); err != nil {
 			rollBack(ctx, tx)
 			return nil, err
 		}
@@ -217,10 +217,10 @@ var errEnded = errors.New("sqltx: the SQL transaction has ended inside the funct
 
 // record replaces the id in a slot's row if it is old, and returns the row. The row stays locked
 // until tx ends. It returns errEnded, and records nothing, if tx has lost the mark of begin.
-func (t *table) record(ctx context.Context, tx *sql.Tx, slot int, old, id oncelog.PreparedID) (row, error) {
+func (t *table) record(ctx context.Context, tx *sql.Tx, token int64, slot int, old, id oncelog.PreparedID) (row, error) {
 	return bounded(ctx, func() (row, error) {
-		if t.unmark != "" {
-			if _, err := tx.ExecContext(ctx, t.unmark); err != nil {
+		if t.checkMark != nil {
+			if err := t.checkMark(ctx, tx, token); err != nil {
 				return row{}, fmt.Errorf("%w: %w", errEnded, err)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,22 +32,35 @@ import (
 // The Producer or the next Open completes the transaction, and the database shows the outcome.
 // After any other error, nothing was committed and the call can be repeated. Those errors are:
 // that of f; those of the driver, such as a serialization failure; those of Txn.Prepare;
-// ErrStopped; that of ctx.
+// ErrStopped; that of ctx. Transact first waits for the abort of the records, so that a repeated call can
+// accept the job of a pool again. As with oncelog.Txn.Accept, the deliveries of a queue do not count
+// if ctx was cancelled or Close has aborted the transaction.
 func (p *Producer) Transact(ctx context.Context, f func(ctx context.Context, rows *sql.Tx, events *oncelog.Txn) error) error {
-	ctx, cancel := context.WithTimeout(ctx, p.o.Timeout)
+	limited, cancel := context.WithTimeout(ctx, p.o.Timeout)
 	defer cancel()
-	t, err := p.begin(ctx)
+	t, err := p.begin(limited)
 	if err != nil {
-		return certain(err)
+		return certain(notBegun(ctx, err))
 	}
-	switch o, err := t.run(ctx, f); o {
-	case committed:
-		return nil
-	case aborted:
-		return certain(err)
-	default:
-		return t.awaitOutcome(ctx, err)
+	t.caller = ctx
+	o, err := t.run(limited, f)
+	if o == unknown {
+		o, err = t.awaitOutcome(limited, err)
 	}
+	if o != aborted {
+		return err
+	}
+	t.awaitAbort(limited)
+	return certain(err)
+}
+
+// notBegun returns the error of a transaction whose function was never called. Only the caller's own
+// context can make that its fault.
+func notBegun(caller context.Context, err error) error {
+	if caller.Err() != nil {
+		return err
+	}
+	return blameless(err)
 }
 
 // transaction is one call of Transact, and the goroutine that then ends it in the store.
@@ -55,7 +69,10 @@ type transaction struct {
 	slot     *slot
 	events   *oncelog.Txn
 	id       oncelog.PreparedID
+	token    int64           // marks the SQL transaction
+	caller   context.Context // as passed to Transact
 
+	stopped  bool                  // a clean stop has ended it; set before the goroutine starts
 	finished sync.Once             // starts the goroutine
 	found    chan outcome          // gets the result of findOutcome
 	ended    chan struct{}         // is closed when the goroutine has finished
@@ -87,7 +104,7 @@ func (p *Producer) begin(ctx context.Context) (*transaction, error) {
 		p.free <- s
 		return nil, p.storeError("begin", err)
 	}
-	return &transaction{producer: p, slot: s, events: events, found: make(chan outcome, 1), ended: make(chan struct{})}, nil
+	return &transaction{producer: p, slot: s, events: events, token: rand.Int64(), found: make(chan outcome, 1), ended: make(chan struct{})}, nil
 }
 
 // storeError describes an error of the store, and stops the Producer if the error is fatal.
@@ -109,8 +126,8 @@ func (t *transaction) run(ctx context.Context, f func(context.Context, *sql.Tx, 
 			rollBack(ctx, rows)
 		}
 	}()
-	if rows, err = t.producer.table.begin(ctx, t.producer.o.Isolation); err != nil {
-		return aborted, err
+	if rows, err = t.producer.table.begin(ctx, t.producer.o.Isolation, t.token); err != nil {
+		return aborted, notBegun(t.caller, err)
 	}
 	if err := t.call(ctx, rows, f); err != nil {
 		return aborted, err
@@ -147,6 +164,7 @@ func (t *transaction) call(ctx context.Context, rows *sql.Tx, f func(context.Con
 // finish starts the goroutine that ends the store's transaction, unless it has been started.
 func (t *transaction) finish(o outcome) {
 	t.finished.Do(func() {
+		t.stopped = errors.Is(t.caller.Err(), context.Canceled) || t.producer.background.Err() != nil
 		t.slot.ending.Store(t)
 		go t.end(o)
 	})
@@ -160,7 +178,7 @@ func (t *transaction) prepare(ctx context.Context, rows *sql.Tx) (err error) {
 	} else if err != nil {
 		return p.storeError("prepare", err)
 	}
-	r, err := p.table.record(ctx, rows, t.slot.number, t.slot.last, t.id)
+	r, err := p.table.record(ctx, rows, t.token, t.slot.number, t.slot.last, t.id)
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
@@ -186,14 +204,14 @@ func (t *transaction) stopFor(r row) error {
 }
 
 // awaitOutcome returns the result of Transact after the SQL commit has returned an error.
-func (t *transaction) awaitOutcome(ctx context.Context, cause error) error {
+func (t *transaction) awaitOutcome(ctx context.Context, cause error) (outcome, error) {
 	select {
 	case o := <-t.found:
 		switch o {
 		case committed:
-			return nil
+			return committed, nil
 		case aborted:
-			return cause
+			return aborted, cause
 		}
 		cause = errors.Join(cause, context.Cause(t.producer.running))
 	case <-ctx.Done():
@@ -201,7 +219,22 @@ func (t *transaction) awaitOutcome(ctx context.Context, cause error) error {
 			cause = errors.Join(cause, ctx.Err())
 		}
 	}
-	return fmt.Errorf("%w: the transaction may be committed: %w", oncelog.ErrOutcomeUnknown, cause)
+	return unknown, fmt.Errorf("%w: the transaction may be committed: %w", oncelog.ErrOutcomeUnknown, cause)
+}
+
+// abortPatience is how long Transact waits for an abort after its context has ended.
+const abortPatience = time.Second
+
+// awaitAbort waits until the store's transaction has ended, because it keeps the records that it has
+// accepted until then. The abort goes on if the wait ends first.
+func (t *transaction) awaitAbort(ctx context.Context) {
+	if await(ctx, t.ended) {
+		return
+	}
+	select {
+	case <-t.ended:
+	case <-time.After(abortPatience):
+	}
 }
 
 // end gives the store's transaction the outcome of the SQL transaction, and frees the slot. If it
@@ -221,8 +254,21 @@ func (t *transaction) end(o outcome) {
 		t.slot.last = t.id
 		t.complete("commit", t.events.Commit)
 	case aborted:
-		t.complete("abort", t.events.Abort)
+		t.complete("abort", t.abort)
 	}
+}
+
+// abort aborts the store's transaction. The store knows a clean stop by a cancelled context, with which
+// the abort may not finish, so a second call completes it.
+func (t *transaction) abort(ctx context.Context) error {
+	if t.stopped {
+		cancelled, cancel := context.WithCancel(ctx)
+		cancel()
+		if err := t.events.Abort(cancelled); !errors.Is(err, context.Canceled) {
+			return err
+		}
+	}
+	return t.events.Abort(ctx)
 }
 
 // findOutcome asks the database whether the SQL transaction has committed. That transaction locked

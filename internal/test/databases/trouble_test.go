@@ -49,6 +49,15 @@ func TestTransact_SQLiteRollsBackInsideFunction(t *testing.T) {
 	}
 	wantNoCommit(b, interrupted, ignoring("INSERT INTO customers VALUES ('a')"), ignoring("INSERT INTO totals VALUES (-1)"),
 		ignoring("ROLLBACK"), ignoring("INSERT INTO customers VALUES ('a')", "BEGIN"))
+
+	// The function commits the transaction, and with it the mark, before it has changed anything.
+	p := b.open(one)
+	wantError(t, p.Transact(t.Context(), func(ctx context.Context, rows *sql.Tx, events *oncelog.Txn) error {
+		if _, err := events.Send(ctx, "orders", oncelog.Message{}); err != nil {
+			return err
+		}
+		return ignoring("COMMIT")(ctx, rows, events)
+	}))
 }
 
 func TestTransact_PostgresRollsBackInsideFunction(t *testing.T) {
