@@ -7,7 +7,7 @@ import (
 )
 
 // After an append with an unknown outcome, the duplicate that the log reports may be the batch of
-// another producer. storedAt must tell them apart, also if the log has changed the header.
+// another producer. storedAt must distinguish them, also if the log has changed the header.
 func TestAccumulator_StoredAt(t *testing.T) {
 	succeed := func(err error) {
 		t.Helper()
