@@ -24,6 +24,8 @@ func (l *Log) Checkpoint(ctx context.Context) (p Points, err error) {
 // logs. It calls enter with the points while nothing else can change them. If the caller
 // recorded them later, it could undo a log start or a truncation that was recorded
 // meanwhile. enter must not call methods of the log.
+//
+// Deprecated: only a store needs this.
 func (l *Log) CheckpointTo(ctx context.Context, enter func(Points)) error {
 	return l.finish(ctx, func() error { return l.checkpointTo(ctx, enter) })
 }
@@ -179,7 +181,7 @@ func (l *Log) checkpointIndexes(s *segment.Segment, whole bool) (wrote bool, err
 // full disk the write can be repeated later; any other error disables appends.
 func (l *Log) unwritten(op string, cause error) error {
 	if isShortage(cause) {
-		return l.reportError(fmt.Errorf("%s %s: %w", op, l.o.Partition, cause))
+		return l.reportError(fmt.Errorf("%s %s: %w", op, l.o.name(), cause))
 	}
 	return l.failAndReport(op, cause)
 }

@@ -60,7 +60,7 @@ func (c cleaning) Secure(ctx context.Context) (cleaner.State, error) {
 	}
 	for try := 0; err == nil; try++ {
 		if try == secureTries {
-			return s, fmt.Errorf("no checkpoint of %s has reached offset %d", l.o.Partition, s.End)
+			return s, fmt.Errorf("no checkpoint of %s has reached offset %d", l.o.name(), s.End)
 		}
 		if err = l.Sync(ctx); err != nil {
 			break
@@ -157,7 +157,7 @@ func (c cleaning) anchor(end int64) ([]producerstate.Info, error) {
 		i, _ := slices.BinarySearch(l.snapshots.Offsets(), safe+1)
 		if i == 0 || l.snapshots.Offsets()[i-1] < end {
 			if written {
-				return nil, fmt.Errorf("the producer snapshot of %s at offset %d cannot be read back", l.o.Partition, end)
+				return nil, fmt.Errorf("the producer snapshot of %s at offset %d cannot be read back", l.o.name(), end)
 			}
 			if err := l.snapshotAt(end); err != nil {
 				return nil, err

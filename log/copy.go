@@ -16,6 +16,8 @@ import (
 )
 
 // Copy copies a log while the log is in use. It must be used by one goroutine at a time.
+//
+// Deprecated: only a store needs this.
 type Copy struct {
 	log     *Log
 	at      Frontiers               // what the copy contains; set by CutCopies
@@ -29,6 +31,8 @@ type Copy struct {
 }
 
 // CopyOptions say where a copy goes.
+//
+// Deprecated: only a store needs this.
 type CopyOptions struct {
 	FS  vfs.FS // of the log and of the copy
 	Dir string // of the copied partition; the directory exists and has no segments
@@ -38,6 +42,8 @@ type CopyOptions struct {
 }
 
 // Copied is the result of Copy.Write.
+//
+// Deprecated: only a store needs this.
 type Copied struct {
 	Points Points // of the copy
 	Bytes  int64  // of its segments
@@ -78,6 +84,8 @@ func (l *Log) isFull() bool {
 // CutCopies fixes what each of several copies, of different logs, contains: what readers can
 // see of all the logs at one instant. That is a prefix of what was published in them. Appends
 // wait while the frontiers are read, some nanoseconds per log.
+//
+// Deprecated: only a store needs this.
 func CutCopies(copies []*Copy) {
 	all := make([]*frontier.Frontiers, len(copies))
 	for i, c := range copies {

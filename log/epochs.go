@@ -10,6 +10,8 @@ import (
 )
 
 // EpochsName is the name of Kafka's file of leader epochs.
+//
+// Deprecated: only a store needs this.
 const EpochsName = epochs.FileName
 
 // EpochEnd describes the end of a leader epoch. Epoch is the greatest known epoch that is not

@@ -17,6 +17,8 @@ var errNotJournaled = wrapOutcomeUnknown(errJournalFull)
 // Ordered reports whether the commit journal orders what is appended: at DurabilityFsync
 // nothing survives a crash without all that was published before it, in this log and all
 // others that are ordered.
+//
+// Deprecated: only a store needs this.
 func (l *Log) Ordered() bool { return l.journal() != nil }
 
 // journal returns the journal that the log's appends go through, or nil.

@@ -134,6 +134,8 @@ func (v *view) after(s *segment.Segment) int64 {
 func (l *Log) Partition() storage.TopicPartition { return l.o.Partition }
 
 // TopicID returns the id of the topic in the journal and the write buffer; see Options.
+//
+// Deprecated: only a store needs this.
 func (l *Log) TopicID() [16]byte { return l.o.TopicID }
 
 // Config returns the current configuration.

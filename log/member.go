@@ -19,7 +19,7 @@ func (l *Log) refuseInCluster(op string) error {
 	if l.o.role == nil {
 		return nil
 	}
-	return fmt.Errorf("%w: %s %s: the log is one of several copies in a cluster", ErrOwned, op, l.o.Partition)
+	return fmt.Errorf("%w: %s %s: the log is one of several copies in a cluster", ErrOwned, op, l.o.name())
 }
 
 // admitOwn returns why a member may not append the batch, or nil. State topics count as no data,

@@ -38,6 +38,8 @@ func (l *Log) Abandon() error {
 
 // Unseat writes the write buffer to the segment as far as possible, and releases its memory if
 // it is empty then. A log of a store returns ErrOwned: the store does it.
+//
+// Deprecated: only a store needs this.
 func (l *Log) Unseat() error {
 	if l.o.Owned {
 		return ErrOwned
@@ -46,6 +48,8 @@ func (l *Log) Unseat() error {
 }
 
 // Freeze makes appends wait until Thaw. On a log of a store it does nothing.
+//
+// Deprecated: only a store needs this.
 func (l *Log) Freeze() {
 	if !l.o.Owned {
 		_ = l.freeze(context.Background()) // fails with its context only
@@ -53,6 +57,8 @@ func (l *Log) Freeze() {
 }
 
 // Thaw ends a Freeze. On a log of a store it does nothing.
+//
+// Deprecated: only a store needs this.
 func (l *Log) Thaw() {
 	if !l.o.Owned {
 		l.thaw()
@@ -61,6 +67,8 @@ func (l *Log) Thaw() {
 
 // StopAppends makes new appends fail with ErrClosed; call Close next. On a log of a store it
 // does nothing.
+//
+// Deprecated: only a store needs this.
 func (l *Log) StopAppends() {
 	if !l.o.Owned {
 		_ = l.refuseAppends(context.Background()) // fails with its context only

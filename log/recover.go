@@ -60,6 +60,8 @@ func (l *Log) recover(ctx context.Context) (Recovery, error) {
 // WritePieces writes what journal and write buffer of a crashed store have of the log into
 // its segments. Recover does that too. A store does it for all its logs before it recovers
 // the first, because what Recover writes again may take the space that this needs.
+//
+// Deprecated: only a store needs this.
 func (l *Log) WritePieces() error {
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()

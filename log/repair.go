@@ -99,6 +99,8 @@ func PlanNames(ctx context.Context, o Options) (*RepairPlan, error) {
 
 // RestoreTopicID writes o.TopicID to the partition.metadata of a partition. It returns the
 // directory with a copy of the old file.
+//
+// Deprecated: only a store needs this.
 func RestoreTopicID(ctx context.Context, o Options, reason string) (kept string, err error) {
 	p, err := o.repaired()
 	if err != nil {
@@ -110,11 +112,15 @@ func RestoreTopicID(ctx context.Context, o Options, reason string) (kept string,
 // SettlePieces writes the parts of a log that are in the journal and the write buffer to its
 // segments and syncs them. That is the first step of recovery. If it is interrupted, it can be
 // repeated.
+//
+// Deprecated: only a store needs this.
 func SettlePieces(o Options) error { return o.changeAtRest(repair.Partition.Settle) }
 
 // Vouch prepares a log for a recovery point at its end. Indexes below the recovery point are
 // trusted, so Vouch removes those that may be older than their segment. They are rebuilt when
 // the log is opened.
+//
+// Deprecated: only a store needs this.
 func Vouch(o Options) error { return o.changeAtRest(repair.Partition.Vouch) }
 
 // repaired describes the log for a repair. Outside a store, the repair locks the directory when it changes files.

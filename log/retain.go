@@ -26,6 +26,8 @@ func (l *Log) DeleteRecords(ctx context.Context, offset int64) (int64, error) {
 // DeleteSuperseded does the same as DeleteRecords for the owner of a state topic, which
 // is compacted. The caller must first have durably rewritten the current records below
 // offset. For a state topic of a store it returns ErrInternalTopic.
+//
+// Deprecated: only a store needs this.
 func (l *Log) DeleteSuperseded(ctx context.Context, offset int64) (int64, error) {
 	if err := l.stateOfStore(); err != nil {
 		return 0, err

@@ -193,6 +193,8 @@ func (f rewriting) ReadAt(b []byte, pos int64) (int, error) {
 }
 
 // Postponed reports whether the next checkpoint has to rewrite something that recovery left.
+//
+// Deprecated: only a store needs this.
 func (l *Log) Postponed() bool { return l.postponed.any.Load() }
 
 // catchUp does what recovery left. The caller must hold maintainMu.

@@ -13,6 +13,8 @@ import (
 // Room coordinates how the logs of a store react to a full disk. During a shortage of space,
 // new data is refused with ErrNoSpace. So the remaining space is available for data that was
 // accepted before, and for operations that free more.
+//
+// Deprecated: only a store needs this.
 type Room struct {
 	keeper Keeper // set by Keep; nil: no shortage is ever declared, because nothing would end it
 
@@ -22,6 +24,8 @@ type Room struct {
 }
 
 // Keeper reserves some space of a disk for operations that free more.
+//
+// Deprecated: only a store needs this.
 type Keeper interface {
 	// GiveUp releases that space and reports whether there was any.
 	GiveUp() bool
@@ -62,6 +66,8 @@ func (r *Room) Short() <-chan struct{} {
 }
 
 // Room returns the Room that all logs of these workers share.
+//
+// Deprecated: only a store needs this.
 func (w *Workers) Room() *Room { return &w.room }
 
 // errShort is the error of appends during a shortage.

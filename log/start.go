@@ -234,8 +234,12 @@ func (m *startMove) finish(ctx context.Context) error {
 	}
 	l.removal.finished = max(l.removal.finished, m.start)
 	l.epochs.TruncateStart(m.start)
-	if l.checkpoints() == nil { // only the leader epochs show the next opening that the segments below are not lost
-		if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
+	// Without the points, only the leader epochs show that the segments below are not lost. Earlier releases do not
+	// read a log's own points, but that is no reason to leave a disk full.
+	if l.o.Checkpoints == nil {
+		err := l.epochs.Write(l.o.FS, l.o.Dir)
+		mayWait := l.alone.points != nil && isShortage(segment.NoSpace(err))
+		if err != nil && !mayWait {
 			return fmt.Errorf("write the leader epochs from %d on: %w", m.start, err)
 		}
 	}

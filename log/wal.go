@@ -18,6 +18,8 @@ import (
 
 // Backing is the write-ahead path that the logs of a store share. Its methods are called
 // before the first append of a log at its level, and when appends wait.
+//
+// Deprecated: only a store needs this.
 type Backing interface {
 	// Writer returns what takes the appends of a log, at DurabilityFsync or at DurabilityOS.
 	// It may write files.

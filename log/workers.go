@@ -117,6 +117,8 @@ func (w *Workers) jobsOf(l *Log) jobs {
 
 // Tick sets the coarse time for the logs. Call it about once per second. Without it, logs
 // read their own clock.
+//
+// Deprecated: only a store needs this.
 func (w *Workers) Tick(now time.Time) { w.clock.Store(now.UnixMilli()) }
 
 // coarse returns the time in ms with a precision of about a second. Reading the clock

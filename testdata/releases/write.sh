@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # write.sh COMMIT VERSION [KIND] builds that commit, has it write stores, and packs them as
-# VERSION-{library,prepared,tiered,queue,broker,member,cluster}-{clean,killed}.tar.gz in the directory of this script.
+# VERSION-{library,log,prepared,tiered,queue,broker,member,cluster}-{clean,killed}.tar.gz in the directory of this script.
 # With a KIND it writes only that one of them.
 set -euo pipefail
 here=$(cd "$(dirname "$0")" && pwd)
@@ -37,10 +37,11 @@ embed() {
 }
 
 ! wanted library || embed library
+! wanted log || embed log
 if wanted prepared && [[ -f two_phase.go ]]; then embed prepared; fi
 if wanted tiered && [[ -f tier.go ]]; then embed tiered; fi
 if wanted queue && [[ -f queue.go ]]; then embed queue; fi
-[[ $kind != library && $kind != prepared && $kind != tiered && $kind != queue ]] || exit 0
+[[ $kind != library && $kind != log && $kind != prepared && $kind != tiered && $kind != queue ]] || exit 0
 
 [[ -d broker ]] || exit 0
 build broker
