@@ -40,6 +40,8 @@ var plantedSetups = map[plant.Bug]func(s *setup) bool{
 	plant.FlightUnsynced:      (*setup).overlapping,
 	plant.FlightRoomIgnored:   (*setup).overlapping,
 	plant.AcknowledgedBefore:  nil,
+
+	plant.FailedJournalReplayed: (*setup).journaled,
 }
 
 // sharing reports whether shares of journal runs are written directly into their segments.
@@ -61,7 +63,8 @@ var plantedHarms = map[plant.Bug]string{
 // TestPlanted checks that the model finds each seeded bug, and that the same histories pass
 // without it.
 func TestPlanted(t *testing.T) {
-	runner.FindBugs(t, slices.Concat(plant.All, plant.Shares, plant.Flights, plant.Cleaning), func(_ *testing.T, bug plant.Bug) rig.Search {
+	bugs := slices.Concat(plant.All, plant.Shares, plant.Flights, plant.Cleaning, []plant.Bug{plant.FailedJournalReplayed})
+	runner.FindBugs(t, bugs, func(_ *testing.T, bug plant.Bug) rig.Search {
 		return rig.Search{Histories: plantedHistories, Harm: plantedHarms[bug], Seed: seedsFor(bug)}
 	})
 	n := uint64(0)

@@ -134,7 +134,7 @@ func (h *history) end(last bool) {
 	whole := !h.anyLatched()
 	err := h.sys.close()
 	failed := h.disk.disarm()
-	if h.dead() {
+	if h.dead() || h.journalFailed(err) {
 		return
 	}
 	if err != nil {

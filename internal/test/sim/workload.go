@@ -28,6 +28,7 @@ func (h *history) step() {
 	if h.disk.disarm() {
 		h.count.Failures++
 	}
+	h.outliveJournal()
 }
 
 // armFailure makes one of the next n operations or so fail.

@@ -20,7 +20,8 @@
 // cleanly, or because an operation of the file system and all after it fail. Some clients
 // survive the death of the store, as those of a broker do, and continue with what was
 // acknowledged as durable; others start again. The last life ends cleanly, and no transaction
-// may be left.
+// may be left. In one history of five, a life may also end with a commit in which the journal
+// fails, after which the program deletes a topic and tries to reopen partitions.
 //
 // # What is checked
 //
@@ -64,8 +65,8 @@
 //
 // # What is left out
 //
-// Disks have no other failures than crashes and a lack of space. Topics are not deleted. Groups
-// have no members. Epochs are not used up.
+// Disks have no other failures than crashes, a lack of space and that failed journal. Topics with
+// transactions are not deleted. Groups have no members. Epochs are not used up.
 //
 // # How the model is tested
 //

@@ -24,6 +24,7 @@ type Counts struct {
 	Steps, WithoutLog                                  int64 // of the clock; openings without the transaction log
 	LevelChanges, ReadOnly, Torn                       int64 // of topics and the store; openings; commits of which a part is left
 	Removed                                            int64 // records, by the cleaner
+	FailedJournals                                     int64 // commits in which a sync of the journal was to fail
 	TwoPhase                                           TwoPhaseCounts
 }
 
@@ -45,6 +46,7 @@ func (c *Counts) add(d Counts) {
 	c.ReadOnly += d.ReadOnly
 	c.Torn += d.Torn
 	c.Removed += d.Removed
+	c.FailedJournals += d.FailedJournals
 	c.TwoPhase.add(d.TwoPhase)
 }
 
@@ -212,6 +214,7 @@ func (h *history) life(last bool) {
 		h.act()
 	}
 	h.disk.DuringSync = nil
+	h.mayFailJournal()
 	if last {
 		h.resolveAll()
 		h.endAll()

@@ -23,12 +23,16 @@ var cleaning = []plant.Bug{plant.AbortedSupersedes, plant.MarkerBeforeData, plan
 // TestPlanted checks that the model finds each seeded bug, and that the same history passes
 // without it.
 func TestPlanted(t *testing.T) {
-	runner.FindBugs(t, slices.Concat(plant.Transactional, cleaning, plant.TwoPhase), func(_ *testing.T, bug plant.Bug) rig.Search {
+	bugs := slices.Concat(plant.Transactional, cleaning, plant.TwoPhase, []plant.Bug{plant.FailedJournalReplayed})
+	runner.FindBugs(t, bugs, func(_ *testing.T, bug plant.Bug) rig.Search {
 		seeds := rand.New(rand.NewPCG(3, 5))
 		return rig.Search{Histories: plantedHistories, Harm: harms[bug], Seed: func() uint64 {
 			seed := seeds.Uint64()
 			if slices.Contains(plant.TwoPhase, bug) {
 				seed -= seed % twoPhaseOneIn
+			}
+			for bug == plant.FailedJournalReplayed && !failsJournal(seed) {
+				seed++
 			}
 			return seed
 		}}
