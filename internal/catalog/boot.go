@@ -3,7 +3,6 @@ package catalog
 import (
 	"bytes"
 	"cmp"
-	"encoding/hex"
 	"errors"
 	"io/fs"
 	"path/filepath"
@@ -16,21 +15,8 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// BootFile exists if the store or one of its topics is at DurabilityOS, and has the boot of the
-// machine and the level of the store at the last opening. After a crash without a mapped file, it
-// shows whether the power failed or only the process, and which level the appends had.
-const BootFile = "oncelog.boot"
-
-// bootFsync ends BootFile if the store is at DurabilityFsync.
-const bootFsync = " fsync\n"
-
-// bootText returns the content of BootFile for a boot and the level of the store.
-func bootText(boot [16]byte, level log.Durability) []byte {
-	if level == log.DurabilityFsync {
-		return append(hex.AppendEncode(nil, boot[:]), bootFsync...)
-	}
-	return append(hex.AppendEncode(nil, boot[:]), '\n')
-}
+// BootFile is datadir.BootFile.
+const BootFile = datadir.BootFile
 
 // bootFile reads and writes BootFile.
 type bootFile struct {
@@ -57,7 +43,7 @@ func (f *bootFile) sameBoot() bool {
 	boot, err := wal.ReadBoot(f.fs, f.dir)
 	if errors.Is(err, fs.ErrNotExist) {
 		text, _ := f.read()
-		return bytes.Equal(text, bootText(place.Boot, log.DurabilityOS)) || bytes.Equal(text, bootText(place.Boot, log.DurabilityFsync))
+		return bytes.Equal(text, datadir.BootText(place.Boot, log.DurabilityOS)) || bytes.Equal(text, datadir.BootText(place.Boot, log.DurabilityFsync))
 	}
 	return err == nil && boot == place.Boot
 }
@@ -67,10 +53,7 @@ func (f *bootFile) sameBoot() bool {
 func (f *bootFile) formerLevel(m *datadir.Manifest) log.Durability {
 	text, exists := f.read()
 	if exists && m.InUse.Durability == log.DurabilityDefault {
-		if bytes.HasSuffix(text, []byte(bootFsync)) {
-			return log.DurabilityFsync
-		}
-		return log.DurabilityOS
+		return datadir.BootLevel(text)
 	}
 	return cmp.Or(m.InUse.Durability, f.level)
 }
@@ -88,7 +71,7 @@ func (f *bootFile) update(m *datadir.Manifest) error {
 		return datadir.RemoveFile(f.fs, path)
 	}
 	place, err := f.fs.Place(f.dir)
-	now := bootText(place.Boot, f.level)
+	now := datadir.BootText(place.Boot, f.level)
 	if err != nil || bytes.Equal(text, now) {
 		return err
 	}

@@ -115,7 +115,7 @@ func (r *repairer) look(ctx context.Context) (*repairView, error) {
 
 // partition returns a partition as it would be opened.
 func (v *repairView) partition(m datadir.Member) repair.Partition {
-	o := repair.Partition{Source: v.Source(m), Now: v.now}
+	o := repair.Partition{Source: v.Source(m), Now: v.now, LostPower: v.LostPower(m)}
 	if o.FS = patient(o.FS); m.Missing {
 		o.FS = v.vacant(m)
 	}

@@ -30,6 +30,8 @@ type Partition struct {
 	// segments below it may still end with unwritten space.
 	Unrecovered bool
 	sealed      int64 // with Unrecovered: segments that end below this offset do not
+	// LostPower is set if the log had os durability when its machine stopped.
+	LostPower bool
 	// Remote is the part of the log that the store has uploaded; nil: it is not tiered.
 	Remote Remote
 	// Lock locks the partition from Prepare until Replace or Discard; nil: the caller has locked it.
@@ -71,7 +73,13 @@ func (o Partition) Plan(ctx context.Context, ro storage.RepairOptions) (*storage
 			return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
 		}
 	}
-	if report.Damage > 0 || errors.Is(ro.Refused, storage.ErrCorrupt) || cutsSound(&o.Source, &report) || o.start != (remoteStart{}) {
+	needed := report.Damage > 0 || errors.Is(ro.Refused, storage.ErrCorrupt) || o.start != (remoteStart{})
+	if !needed {
+		if needed, err = o.savesCut(&report); err != nil {
+			return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
+		}
+	}
+	if needed {
 		if p, err = o.planSteps(ctx, ro, &report); err != nil {
 			return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
 		}
