@@ -113,7 +113,8 @@ func (s *Store) start(ctx context.Context) (err error) {
 	if !o.ReadOnly && !o.Manual {
 		s.background, s.stop = context.WithCancel(context.Background())
 		s.startTier()
-		s.work.Go(s.keepOffsets) // ends with background
+		s.work.Go(s.keepOffsets)   // ends with background
+		s.work.Go(s.keepReopening) // likewise
 		if !s.follows {
 			s.work.Go(s.watchStalls) // likewise
 		}
@@ -229,6 +230,7 @@ func (s *Store) Work(ctx context.Context) {
 func (s *Store) workOnce(ctx context.Context) {
 	defer s.catalog.Erase(ctx)
 	s.catalog.Work()
+	s.reopenStarved(ctx)
 	if s.tierWork.active {
 		_ = s.tier.manager.Round(ctx, !s.follows, false) // it reports its errors
 	}
@@ -267,22 +269,6 @@ func (s *Store) readable(tp TopicPartition) (*log.Log, error) {
 // partitions. It skips partitions that failed to open, and topics that are deleted meanwhile.
 // Errors: ErrLatched, ErrReadOnly, ErrClosed, that of ctx.
 func (s *Store) Sync(ctx context.Context) error { return s.catalog.Sync(ctx) }
-
-// Reopen opens a partition again after an I/O error disabled its appends, or after it failed to
-// open with the store and was repaired since. It is read again from its recovery point on.
-// If it has lost records, its ongoing transactions are aborted, and groups that are beyond its end
-// go back. Reopen does nothing if the partition is available.
-func (s *Store) Reopen(ctx context.Context, tp TopicPartition) error {
-	if err := s.leads(); err != nil {
-		return err
-	}
-	s.participants.reopening.Store(&tp, nil)
-	defer s.participants.reopening.Delete(&tp)
-	if err := s.catalog.Reopen(ctx, tp); err != nil {
-		return err
-	}
-	return s.afterReopen(ctx, tp)
-}
 
 // Dir returns the path of the data directory. It is absolute, unless Options.FS is set: then it is the
 // path that Open got.

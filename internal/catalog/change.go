@@ -206,7 +206,7 @@ func (c *Catalog) addLocked(ctx context.Context, name string, total int) error {
 // A new level of durability applies to every append that begins after the return. Appends to
 // the topic wait during the change; what was appended before is on the device before the level
 // changes. If a change of the level returns log.ErrOutcomeUnknown, the partitions are refused
-// until Reopen. The level cannot change while a partition has failed: log.ErrLatched.
+// until Reopen or ReopenStarved. The level cannot change while a partition has failed: log.ErrLatched.
 func (c *Catalog) AlterTopic(ctx context.Context, name string, config TopicConfig) error {
 	if err := c.configure(ctx, config, func() error { return c.alterLocked(ctx, name, config) }); err != nil {
 		return fmt.Errorf("alter topic %q: %w%s", name, err, datadir.Advice(err))
