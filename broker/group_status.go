@@ -12,6 +12,7 @@ type GroupStatus struct {
 }
 
 // Groups returns the groups that have members, by name. In a cluster only the leader has any.
+// The slice belongs to the caller.
 func (b *Broker) Groups() (all []GroupStatus) {
 	for _, g := range b.role().groups.Active() {
 		all = append(all, GroupStatus(g))
@@ -20,7 +21,7 @@ func (b *Broker) Groups() (all []GroupStatus) {
 }
 
 // Assigned returns the partitions that the members of a group have. In a cluster only the
-// leader knows any.
+// leader knows any. The slice belongs to the caller.
 func (b *Broker) Assigned(group string) (all []oncelog.TopicPartition) {
 	return b.role().groups.Assigned(group)
 }
@@ -35,7 +36,8 @@ type GroupMember struct {
 	AssignedKnown bool
 }
 
-// Members returns the members of a group, by id. In a cluster only the leader knows any.
+// Members returns the members of a group, by id. In a cluster only the leader knows any. The
+// slices belong to the caller.
 func (b *Broker) Members(group string) (all []GroupMember) {
 	for _, m := range b.role().groups.Members(group) {
 		all = append(all, GroupMember(m))

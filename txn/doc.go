@@ -35,6 +35,8 @@
 // the state was read. After a write with an unknown outcome, and after the log was
 // reopened, the coordinator reads it again before the next decision.
 //
+// The slices that a method returns belong to the caller, and stay valid.
+//
 // # Epochs
 //
 // A producer's epoch rises when the producer is initialised. With transactions of version

@@ -210,3 +210,23 @@ func TestReader_CompetingPollsDeliverEachRecordOnce(t *testing.T) {
 		t.Errorf("%d of %d records", len(all), total)
 	}
 }
+
+func TestReader_GuardAllocatesNothing(t *testing.T) {
+	if raceEnabled {
+		t.Skip("pools drop entries under the race detector")
+	}
+	ctx, s := t.Context(), newStore(t, 1, oncelog.Options{Manual: true})
+	mustAppend(t, s, partition(0), "a", "b", "c")
+	r, n := newReader(t, s, oncelog.ReaderOptions{Topic: "t"}), 0
+	allocations := testing.AllocsPerRun(50, func() {
+		succeed(t, r.Seek(partition(0), 0))
+		succeed(t, errorOf(r.Next(ctx)))
+		for _, err := range r.Records(ctx) {
+			succeed(t, err)
+			n++
+		}
+	})
+	if allocations > 0 || n != 2*51 {
+		t.Errorf("%v allocations for %d records", allocations, n)
+	}
+}
