@@ -182,7 +182,7 @@ func (o Options) windows() segment.WindowLimits {
 const windowsMax = 16 << 10
 
 // ErrInvalidOptions: an option is invalid. The text says which, and what is valid.
-var ErrInvalidOptions = noLog.InvalidOptions()
+var ErrInvalidOptions = log.ErrInvalidOptions
 
 func (o Options) withDefaults() Options {
 	if o.OpenSegmentsMax == 0 {

@@ -1,12 +1,6 @@
 package log
 
-import (
-	"errors"
-	"fmt"
-)
-
-// errInvalidOptions is oncelog.ErrInvalidOptions.
-var errInvalidOptions = errors.New("oncelog: invalid options")
+import "fmt"
 
 // The options of single calls are checked here, for the store too. Code below these checks compares
 // with one constant, so an unknown value would silently act as the weakest one.
@@ -53,11 +47,8 @@ func (o *AppendOptions) invalid() error {
 }
 
 func unknownValue(option string, value uint8, want string) error {
-	return fmt.Errorf("%w: %s is %d, want %s", errInvalidOptions, option, value, want)
+	return fmt.Errorf("%w: %s is %d, want %s", ErrInvalidOptions, option, value, want)
 }
-
-// InvalidOptions returns the error that the checks wrap. It needs no log.
-func (held) InvalidOptions() error { return errInvalidOptions }
 
 // CheckDurability returns an ErrInvalidOptions for an unknown mode. It needs no log.
 func (held) CheckDurability(d Durability) error { return d.check() }

@@ -18,8 +18,9 @@ var (
 	ErrLocked = storage.ErrLocked
 	// ErrReadOnly: the log was opened for reading only.
 	ErrReadOnly = errors.New("log: opened read-only")
-	// ErrInvalidOptions: an option is invalid. The text says which, and what is valid.
-	ErrInvalidOptions = errors.New("log: invalid options")
+	// ErrInvalidOptions: an option is invalid. The text says which, and what is valid. It is the same
+	// value as oncelog.ErrInvalidOptions.
+	ErrInvalidOptions = errors.New("oncelog: invalid options")
 	// ErrNotReadOnly: the operation works only on a log that is open read-only.
 	ErrNotReadOnly = errors.New("log: opened for writing")
 	// ErrOffsetOutOfRange: the offset is outside the log; see *OffsetError.

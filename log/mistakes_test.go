@@ -19,7 +19,7 @@ func TestCalls_UnknownOptionValues(t *testing.T) {
 	_, errs["OffsetForTime"] = b.l.OffsetForTime(0, 2)
 	_, errs["MaxTimestamp"] = b.l.MaxTimestamp(2)
 	for name, err := range errs {
-		if !errors.Is(err, errInvalidOptions) {
+		if !errors.Is(err, ErrInvalidOptions) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
