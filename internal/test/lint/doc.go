@@ -1,8 +1,8 @@
 // Package lint checks the conventions of the module. A test parses every Go file and
 // fails for each violation. The package has only tests.
 //
-// The rules cover the imports between packages and of other modules, the length of files
-// and functions, comments on packages and exported names, plain words in comments, names
+// The rules cover the imports between packages and of other modules,
+// comments on packages and exported names, plain words in comments, names
 // of packages, libraries that print or read the environment, typed atomics, and gofmt.
 // Each rule is a function that returns the complaints about a parsed file, and has its
 // own test cases.

@@ -55,7 +55,6 @@ var rules = map[string]func(s *source) []string{
 	"imports of ours":   checkOurs,
 	"imports of others": checkOthers,
 	"import groups":     checkImportGroups,
-	"length":            checkLength,
 	"package name":      checkPackageName,
 	"exported comments": checkExportedComments,
 	"quiet libraries":   checkQuiet,

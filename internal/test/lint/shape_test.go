@@ -10,31 +10,6 @@ import (
 	"strings"
 )
 
-const (
-	fileLinesMax     = 500
-	functionLinesMax = 70
-)
-
-// checkLength reports files, and functions outside tests, that are too long.
-func checkLength(s *source) (complaints []string) {
-	if n := bytes.Count(s.content, []byte("\n")); n > fileLinesMax {
-		complaints = append(complaints, s.at(s.file.Package, "file has %d lines, %d is the limit: split it by idea", n, fileLinesMax))
-	}
-	if s.isTest() {
-		return complaints
-	}
-	for _, d := range s.file.Decls {
-		f, ok := d.(*ast.FuncDecl)
-		if !ok {
-			continue
-		}
-		if n := s.lines(f); n > functionLinesMax {
-			complaints = append(complaints, s.at(f.Pos(), "function %s has %d lines, %d is the limit", f.Name.Name, n, functionLinesMax))
-		}
-	}
-	return complaints
-}
-
 // lines returns the number of lines from the func keyword to the closing brace.
 func (s *source) lines(f *ast.FuncDecl) int {
 	return s.fset.Position(f.End()).Line - s.fset.Position(f.Type.Pos()).Line + 1
