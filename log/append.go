@@ -240,7 +240,7 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 	}
 	if err != nil {
 		if errors.Is(err, ErrFault) { // the bytes of the caller, so the log has not failed
-			return fmt.Errorf("append to %s: read the records: %w", l.o.Partition, err)
+			return fmt.Errorf("append to %s: read the records: %w", l.o.name(), err)
 		}
 		if isTemporary(err) {
 			return err // a part of it may be in the file, after the published bytes

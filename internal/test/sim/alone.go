@@ -11,8 +11,8 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// alone has logs from log.Open. Unlike bare, it keeps nothing for them, and does not tell them who wrote their
-// segments.
+// alone has logs from log.Open. Unlike bare, it keeps nothing for them, and its options do not say who
+// wrote their segments.
 type alone struct {
 	*bare
 	replicated bool
