@@ -126,6 +126,12 @@ func (l *Log) attempt(d *demand, write func() error) (err error) {
 // retry is the one retry loop. It continues after an attempt that has failed with err.
 func (l *Log) retry(ctx context.Context, d *demand, write func() error, err error) error {
 	reserved := reservedSpace{log: l}
+	var relief func() bool // set once the append has found the disk full
+	defer func() {
+		if relief != nil {
+			l.advance.set.withheld.Add(-1)
+		}
+	}()
 	// After an unknown outcome, another attempt could store the batch twice.
 	for err != nil && !errors.Is(err, ErrOutcomeUnknown) {
 		switch lacking, _ := err.(*lack); {
@@ -133,7 +139,17 @@ func (l *Log) retry(ctx context.Context, d *demand, write func() error, err erro
 			return ErrBusy
 		case lacking != nil:
 			err = l.waitForResource(ctx, lacking, d, write)
-		case l.mayReopen(err), d.reserve != ReserveNone && errors.Is(err, ErrNoSpace) && reserved.free(ctx, d.try):
+		case l.mayReopen(err):
+			err = l.attempt(d, write)
+		case errors.Is(err, ErrNoSpace):
+			if relief == nil {
+				relief = l.advance.set.relief()
+				l.advance.set.withheld.Add(1)
+			}
+			again := l.relieve(ctx, relief, d.try) || (d.reserve != ReserveNone && reserved.free(ctx, d.try))
+			if !again {
+				return err
+			}
 			err = l.attempt(d, write)
 		default:
 			return err

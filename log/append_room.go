@@ -25,7 +25,7 @@ func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error 
 	}
 	need := reserve.roomFor(h.Size)
 	roll := l.mustRoll(c, h, now)
-	if (roll || l.active.Room() < need) && reserve == ReserveNone && l.isBacklogFull() {
+	if (roll || !l.active.Claim(need)) && reserve == ReserveNone && l.isBacklogFull() {
 		return lackCheckpoint
 	}
 	if roll {
@@ -40,7 +40,7 @@ func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error 
 			return err
 		}
 	}
-	if l.active.Room() < need {
+	if !l.active.Claim(need) {
 		return lackBlocks
 	}
 	if reserve == ReserveNone { // other batches may have used the reserve
@@ -52,7 +52,7 @@ func (l *Log) makeRoomLocked(h *batch.Header, now int64, reserve Reserve) error 
 // fitsReserve reports whether a batch that ends a transaction may make the active segment a
 // little larger than configured, because there is no space for a new one.
 func (l *Log) fitsReserve(h *batch.Header, need int64) bool {
-	return l.active.Room() >= need && l.active.Size()+int64(h.Size) <= SegmentBytesLimit &&
+	return l.active.Claim(need) && l.active.Size()+int64(h.Size) <= SegmentBytesLimit &&
 		h.LastOffset()-l.active.Base <= math.MaxInt32
 }
 

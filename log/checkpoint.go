@@ -226,6 +226,7 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 	if l.life.is(stageClosed) {
 		return l.points(), ErrClosed
 	}
+	l.advance.end()
 	if err == nil && l.life.is(stageOpened) {
 		err = l.closeCleanly()
 		if err == nil {
@@ -343,6 +344,7 @@ func (l *Log) leaveJournal() {
 func (l *Log) abandon() error {
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
+	l.advance.end()
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.appendMu.Lock()

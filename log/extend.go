@@ -13,15 +13,17 @@ import (
 
 // extend allocates room for need bytes in a segment, and disables appends after an I/O error. It returns
 // segment.ErrGone if the segment was sealed, truncated or closed meanwhile.
-func (l *Log) extend(s *segment.Segment, need int64) error { return l.checkExtended(s.Extend(need)) }
+func (l *Log) extend(s *segment.Segment, need int64) error {
+	return l.checkExtended(l.advance.extend(s, need))
+}
 
 // extendLocked is extend for the active segment. It releases appendMu meanwhile, and keeps other appends out.
 func (l *Log) extendLocked(need int64) (err error) {
 	s := l.active
-	if s.Room() >= need {
+	if s.Claim(need) {
 		return nil
 	}
-	l.unlockedIO(ioWrite, func() { err = s.Extend(need) })
+	l.unlockedIO(ioWrite, func() { err = l.advance.extend(s, need) })
 	if l.life.is(stageClosed) {
 		return ErrClosed
 	}
@@ -49,17 +51,14 @@ func (l *Log) extendFor(ctx context.Context, need int64) error {
 // extendAhead extends a large active segment before appends need that, or has the next segment
 // prepared. It leaves a full disk and a full backlog to the append that runs out of room.
 func (l *Log) extendAhead() {
-	segments := l.view.Load().segments
-	active := segments[len(segments)-1]
-	switch out, last := active.IsRunningOut(); {
-	case !out || l.writable() != nil || l.shortage() != nil || l.isBacklogFull():
-	case last:
-		if len(segments) == 1 { // later segments are prepared after each roll
-			l.jobs.seal.Schedule()
-		}
-	default:
-		if err := l.extend(active, active.RoomAhead()); errors.Is(err, ErrLatched) {
-			_ = l.reportError(err) // reports the failure; appends get it from the log
-		}
+	if l.writable() != nil || l.shortage() != nil || l.isBacklogFull() {
+		return
+	}
+	mustPrepare, err := l.advance.extendAhead(l.view.Load())
+	if mustPrepare {
+		l.jobs.seal.Schedule()
+	}
+	if err := l.checkExtended(err); errors.Is(err, ErrLatched) {
+		_ = l.reportError(err) // reports the failure; appends get it from the log
 	}
 }

@@ -36,8 +36,8 @@ func (l *Log) fail(op string, cause error) error {
 // appendMu.
 func (l *Log) failAndReport(op string, cause error) error { return l.reportError(l.fail(op, cause)) }
 
-// failInFlusher is fail for the journal's flusher, which must not wait for the handler of an event. It leaves the
-// report to the write-back job.
+// failInFlusher is fail for the journal's flusher, and for other callers that must not wait for the handler of an event.
+// It leaves the report to the write-back job.
 func (l *Log) failInFlusher(op string, cause error) {
 	_ = l.fail(op, cause) // The waiters and later appends get the error.
 	l.jobs.writeBack.Schedule()
@@ -47,6 +47,7 @@ func (l *Log) failInFlusher(op string, cause error) {
 // may be nil. The caller must not hold appendMu.
 func (l *Log) reportError(err error) error {
 	if errors.Is(err, ErrNoSpace) {
+		l.advance.set.giveBack() // Background work is repeated later, and then finds that space.
 		l.appendMu.Lock()
 		first := !l.noSpace
 		l.noSpace = true

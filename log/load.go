@@ -98,6 +98,7 @@ func loadFrom(o Options, source logscan.Source, pointsFile *logdir.PointsFile) (
 	l.o.Clean = source.Clean
 	l.config.Store(&l.o.Config)
 	l.indexed = map[int64]int64{}
+	l.advance.init(l)
 	l.maintainMu.unlocked, l.flushMu.flushDetached = l.deliver, l.flushDetached
 	l.sleepers.New, l.jobs = newSleeper, l.o.Workers.jobsOf(l)
 	l.env = &segment.Environment{FS: l.o.FS, Dir: l.o.Dir, Files: l.o.Files, IndexIntervalBytes: l.o.Config.IndexIntervalBytes,

@@ -31,6 +31,7 @@ type Log struct {
 	markers    farMarkers
 	swaps      swaps
 	jobs       jobs
+	advance    advance
 	alone      standalone // guarded by maintainMu
 
 	config atomic.Pointer[Config]
@@ -71,7 +72,6 @@ type Log struct {
 	head      [batch.HeaderSize]byte // stamped copy of a batch's header
 	vecs      [2][]byte
 	sealing   []sealing // rolled segments that are not sealed yet
-	prepared  bool      // the file of the next segment is ready
 	rollAfter int64     // ms: when the active segment was created
 	noSpace   bool      // EventNoSpace was reported, and there has been no space since
 	appends   int64     // number of appends; several batches of a replica in one call count once

@@ -364,6 +364,6 @@ func (l *Log) isUntouched() bool {
 	extended := l.active.EndGrowth()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	return l.opening.asLeft && l.appends == 0 && !l.prepared && l.unsyncedNames.Load() == 0 && !extended && l.front.LogEnd() == l.opening.end && l.front.LogStart() == l.opening.start &&
+	return l.opening.asLeft && l.appends == 0 && !l.advance.hasNext() && l.unsyncedNames.Load() == 0 && !extended && l.front.LogEnd() == l.opening.end && l.front.LogStart() == l.opening.start &&
 		(len(l.epochs.Known()) == 0 || !l.epochs.IsDirty())
 }

@@ -65,7 +65,9 @@ func (l *Log) sealable() bool {
 // while the file is created.
 func (l *Log) rollLocked(base, now, room int64) error {
 	last := l.active
-	next, err := l.createNextLocked(base, room)
+	prepared := l.advance.beginRoll(last)
+	next, err := l.createNextLocked(base, prepared, room)
+	defer l.advance.endRoll(prepared, err)
 	if isShortage(err) || errors.Is(err, ErrClosed) {
 		l.unsyncedNames.Add(1) // a file may have been created and removed
 		return err
@@ -92,12 +94,8 @@ func (l *Log) rollLocked(base, now, room int64) error {
 
 // createNextLocked creates the segment at base. Even a prepared file must get its name now, which can take long
 // on a busy file system. It therefore releases appendMu meanwhile, and keeps other appends out.
-func (l *Log) createNextLocked(base, room int64) (s *segment.Segment, err error) {
-	prepared := l.prepared // It stays set meanwhile, so that prepare leaves the file alone.
+func (l *Log) createNextLocked(base int64, prepared bool, room int64) (s *segment.Segment, err error) {
 	l.unlockedIO(ioRoll, func() { s, err = l.createSegment(base, prepared, room) })
-	if prepared {
-		l.prepared = false
-	}
 	switch {
 	case !l.life.is(stageClosed):
 		return s, err
@@ -152,43 +150,15 @@ func (l *Log) maintain() error {
 	if err := l.sealAll(); err != nil {
 		return err
 	}
-	return l.prepare()
-}
-
-// prepare creates the file of the next segment in advance, but not for a log that is far from
-// filling its first segment. A full disk is no error here, because the roll will report it.
-func (l *Log) prepare() error {
-	l.appendMu.Lock()
-	_, last := l.active.IsRunningOut()
-	needed := !l.prepared && (last || len(l.view.Load().segments) > 1)
-	l.appendMu.Unlock()
-	if !needed {
-		return nil
-	}
-	size := min(l.config.Load().SegmentBytes, segment.PreparedBytes)
-	err := segment.Prepare(l.env, size)
-	if errors.Is(err, ErrNoSpace) {
-		return nil
-	}
-	if err == nil {
-		l.appendMu.Lock()
-		l.prepared = true
-		l.appendMu.Unlock()
-	}
-	return err
+	return l.advance.prepare()
 }
 
 // releasePrepared removes the prepared segment to get space for an operation that frees more.
 // The caller must hold maintainMu.
 func (l *Log) releasePrepared() error {
-	l.appendMu.Lock()
-	if !l.prepared || l.appendMu.io == ioRoll { // A roll may be taking the file.
-		l.appendMu.Unlock()
-		return nil
-	}
-	l.prepared = false // no roll uses the file from here on
-	l.appendMu.Unlock()
-	return segment.RemovePrepared(l.env)
+	l.advance.fileMu.Lock()
+	defer l.advance.fileMu.Unlock()
+	return l.advance.removeNext()
 }
 
 // sealAll seals the segments that are rolled now, oldest first. It leaves those that are not

@@ -70,7 +70,14 @@ func (c cleaning) Create(ctx context.Context, base int64) (cleaned *segment.Clea
 	return cleaned, err
 }
 
-func (c cleaning) Shortfall(bytes int64) int64 { return segment.Shortfall(c.log.env, bytes, bytes) }
+// Shortfall takes the space that logs have allocated in advance, if that is enough.
+func (c cleaning) Shortfall(bytes int64) int64 {
+	lacking := segment.Shortfall(c.log.env, bytes, bytes)
+	if set := c.log.advance.set; lacking > 0 && lacking <= set.held() && set.giveBack() {
+		return segment.Shortfall(c.log.env, bytes, bytes)
+	}
+	return lacking
+}
 
 func (c cleaning) TryAllocate(ctx context.Context, base, bytes int64) error {
 	if err := c.locked(ctx, c.tidy); err != nil {
@@ -79,6 +86,9 @@ func (c cleaning) TryAllocate(ctx context.Context, base, bytes int64) error {
 	cleaned, err := c.Create(ctx, base)
 	if err == nil {
 		err = cleaned.Allocate(bytes)
+		if errors.Is(err, ErrNoSpace) && c.log.advance.set.giveBack() {
+			err = cleaned.Allocate(bytes)
+		}
 		cleaned.Abandon()
 	}
 	return errors.Join(err, c.Discard())

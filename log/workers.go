@@ -26,6 +26,7 @@ type Workers struct {
 
 	wakes    *frontier.WakeQueue
 	room     Room
+	advances advanceSet
 	throttle *throttle.Throttle // see held.Throttle; may be nil
 	removed  func()             // see held.OnRemoval; may be nil
 
@@ -61,6 +62,7 @@ func newWorkers(shards int) *Workers {
 		seals:   work.NewQueue(0, isTemporary),
 		wakes:   frontier.NewWakeQueue(runtime.Gosched),
 	}
+	w.advances.room = &w.room
 	for range shards {
 		w.memory.addShard()
 	}
@@ -77,6 +79,7 @@ func (w *Workers) Run() {
 	for _, s := range w.memory.shards {
 		s.queue.RunDue()
 	}
+	w.advances.shrinkQuiet()
 }
 
 // Close stops the goroutines and waits for them. Close the logs afterwards: their Close

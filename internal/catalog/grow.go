@@ -207,7 +207,7 @@ func (g *growth) unsyncedParallelism() int { return min(g.c.o.Parallelism, runti
 
 // makeDir creates the directory of a new partition, and writes its topic id with write.
 func (g *growth) makeDir(m *datadir.Member, write func(fsys vfs.FS, path string, content []byte) error) error {
-	fsys := g.c.o.Log.FS // the reserve is only for operations that free space
+	fsys := g.c.reserve.withoutReserve() // the reserve is only for operations that free space
 	dir := filepath.Join(g.c.dir, m.Partition.String())
 	if err := fsys.Mkdir(dir, 0o755); err == nil {
 		m.SetEmpty()

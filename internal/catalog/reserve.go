@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 
+	"github.com/oncelog/oncelog/internal/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
@@ -34,6 +35,7 @@ type reserve struct {
 	path string
 	size int64
 	room *log.Room
+	logs *log.Workers // Their space in advance is given up before the reserve.
 
 	mu     sync.Mutex // held over I/O on the file; only leaves are taken with it
 	held   int64      // bytes of size that are still reserved: all, half or none
@@ -44,9 +46,9 @@ type reserve struct {
 	file     int64 // size of the file
 }
 
-func newReserve(o *Options, room *log.Room) *reserve {
+func newReserve(o *Options, logs *log.Workers) *reserve {
 	return &reserve{fs: o.Log.FS, path: filepath.Join(o.Dir, ReserveFile),
-		size: min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax), room: room}
+		size: min(max(o.JournalBytes/2, reserveBytesMin), reserveBytesMax), room: logs.Room(), logs: logs}
 }
 
 // withReserve returns the file system for files that are needed to free space: if they find
@@ -55,8 +57,19 @@ func (r *reserve) withReserve() vfs.FS {
 	return &vfs.Retry{FS: r.fs, Writes: true, Relieve: func(err error) bool { return vfs.IsFull(err) && r.GiveUp() }}
 }
 
-// GiveUp implements log.Keeper. It gives up half of the space, then the rest.
+// withoutReserve returns the file system for one operation that may not use the reserve. If it finds no
+// space, the logs give back what they have allocated in advance.
+func (r *reserve) withoutReserve() vfs.FS {
+	relief := own(nil).Relief(r.logs)
+	return &vfs.Retry{FS: r.fs, Writes: true, Relieve: func(err error) bool { return vfs.IsFull(err) && relief() }}
+}
+
+// GiveUp implements log.Keeper. It gives up what the logs have allocated in advance, then half of the
+// reserve, and then the rest.
 func (r *reserve) GiveUp() bool {
+	if own(nil).GiveBack(r.logs) {
+		return true
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.giveHalf() || r.giveRest()
@@ -65,6 +78,9 @@ func (r *reserve) GiveUp() bool {
 // GiveHalf gives up at most half. It is for the journal, whose checkpoints may take more space
 // than they free.
 func (r *reserve) GiveHalf() bool {
+	if own(nil).GiveBack(r.logs) {
+		return true
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.giveHalf()
@@ -128,6 +144,10 @@ func (r *reserve) Regain() {
 // roomForMore returns an error while the device is short of space: a new partition would take
 // the space that was given up for operations that free more.
 func (r *reserve) roomForMore() error {
+	free, _ := vfs.Space(r.fs, filepath.Dir(r.path))
+	if r.room.IsShort() || (free >= 0 && free < segment.SpareBytes) { // Opening a log is not repeated.
+		own(nil).GiveBack(r.logs)
+	}
 	if r.room.IsShort() {
 		r.Regain()
 	}
@@ -193,10 +213,18 @@ func ignoreMissing(err error) error {
 // and the reserve is allocated again.
 func (c *Catalog) regainRoom() {
 	if j := c.journal(); j != nil && j.IsOutOfSpace() {
+		own(nil).GiveBack(c.workers)
 		j.TryFlush()
 	}
 	if c.workers.Room().IsShort() {
+		own(nil).GiveBack(c.workers)
 		c.reserve.Regain()
 		c.deferred.catchUp(func(*log.Log) bool { return true })
 	}
 }
+
+// LacksSpace reports whether the store refuses data because its disk has run full.
+func (m *Member) LacksSpace() bool { return m.c.workers.Room().IsShort() }
+
+// GiveBackSpace frees the space that the logs have allocated in advance.
+func (m *Member) GiveBackSpace() { own(nil).GiveBack(m.c.workers) }

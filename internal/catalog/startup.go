@@ -130,7 +130,7 @@ func (s *startup) prepareWriting() (err error) {
 	}
 	own(nil).OnRemoval(c.workers, c.eraser.request)
 	c.deferred = &deferredSyncs{store: c, room: c.workers.Room(), background: c.background}
-	c.reserve = newReserve(&c.o, c.workers.Room())
+	c.reserve = newReserve(&c.o, c.workers)
 	c.workers.Room().Keep(c.reserve)
 	c.fs = c.reserve.withReserve()
 	return nil

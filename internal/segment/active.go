@@ -84,10 +84,6 @@ func Create(env *Environment, base, limit int64, interval int, prepared bool, ro
 	return s, nil
 }
 
-// PreparedBytes is the number of bytes that are allocated for the next segment in
-// advance.
-const PreparedBytes = allocateMax
-
 // Prepare creates the file for a later Create, with size allocated bytes, and makes its
 // name durable.
 func Prepare(env *Environment, size int64) error {
@@ -158,7 +154,7 @@ func (s *Segment) addBuffer(a *active) {
 func (s *Segment) activate(a *active, w *writableFile, allocated, limit int64) {
 	a.writable = w
 	s.active, s.growth.limit = a, limit
-	s.growth.begin(allocated)
+	s.growth.begin(s.size.Load(), allocated)
 	h := &Handle{File: a.file, Offsets: a.indexer.Offsets, Times: a.indexer.TimeIndex, Txns: a.txns, writable: w}
 	h.refs.Store(1)
 	s.handle.Store(h)

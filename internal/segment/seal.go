@@ -57,7 +57,7 @@ func (s *Segment) Trim() error {
 		if err := s.active.file.Truncate(size); err != nil {
 			return NoSpace(err)
 		}
-		s.growth.allocated.Store(size)
+		s.growth.reset(size)
 	}
 	if err := s.active.file.Sync(); err != nil {
 		return err
@@ -273,7 +273,7 @@ func (s *Segment) Truncated(offset, size, limit int64, interval int) (*Segment, 
 	if err := n.Trim(); err != nil {
 		return nil, errors.Join(err, n.Retire())
 	}
-	n.growth.begin(size)
+	n.growth.begin(size, size)
 	if err := n.FlushIndexes(); err != nil && !errors.Is(err, ErrNoSpace) {
 		return nil, errors.Join(err, n.Retire())
 	}

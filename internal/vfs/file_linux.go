@@ -103,13 +103,40 @@ func (f *machineFile) Allocate(size int64) error {
 	if size <= 0 {
 		return nil
 	}
-	err := f.control(func(fd int) error {
-		return FeatureFallocate.call(unix.EOPNOTSUPP, func() error { return unix.Fallocate(fd, 0, 0, size) })
-	})
+	err := f.control(func(fd int) error { return allocateBlocks(fd, size) })
 	if errors.Is(err, errors.ErrUnsupported) {
 		return f.appendZeros(size)
 	}
 	return f.pathError("allocate", err)
+}
+
+// extentBytesMax limits the extents that Allocate creates on btrfs. That file system keeps a whole extent while a
+// file uses any part of it, so truncating a file would not free the rest of a larger one.
+const extentBytesMax = 1 << 20
+
+// allocateBlocks allocates the first size bytes of a file.
+func allocateBlocks(fd int, size int64) error {
+	for pos, end := int64(0), firstExtentEnd(fd, size); pos < size; pos, end = end, min(end+extentBytesMax, size) {
+		err := FeatureFallocate.call(unix.EOPNOTSUPP, func() error { return unix.Fallocate(fd, 0, pos, end-pos) })
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// firstExtentEnd returns how many of size bytes the first call of fallocate should cover. If the file cannot be
+// examined, it returns size, and that call reports the error.
+func firstExtentEnd(fd int, size int64) int64 {
+	var file unix.Stat_t
+	if size <= extentBytesMax || unix.Fstat(fd, &file) != nil || size-file.Size <= extentBytesMax {
+		return size
+	}
+	var system unix.Statfs_t
+	if unix.Fstatfs(fd, &system) != nil || uint32(system.Type) != unix.BTRFS_SUPER_MAGIC {
+		return size
+	}
+	return file.Size - file.Size%extentBytesMax + extentBytesMax
 }
 
 // zerosBytes is the size of one write of appendZeros.

@@ -1,0 +1,400 @@
+package log
+
+import (
+	"container/list"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// Sizes of what a log allocates in advance.
+const (
+	// quietStepMax is the largest step by which the segment of a log without recent traffic grows.
+	quietStepMax = 1 << 20
+	// stepMax is the step of a busy log, and the size of its next segment.
+	stepMax = 16 << 20
+	// quietBytesMax is what a log may keep without any traffic.
+	quietBytesMax = quietStepMax + quietStepMax/2
+	// aheadBytesMax is the most room at which a segment is extended in the background.
+	aheadBytesMax = stepMax / 4
+	// largeBytes is the size from which even the first segment of a log is extended in the background.
+	largeBytes = stepMax - aheadBytesMax
+	// freeShare limits one step to this fraction of the free space, so that many busy logs do not use it up.
+	freeShare = 16
+)
+
+// advance owns the disk space that a log has allocated and does not use yet: the ends of its unsealed
+// segments, and the prepared file of its next segment.
+//
+// A busy log needs that space, because an allocation can keep an append waiting for a long time. A quiet log
+// would only waste it. The amount therefore follows the recent traffic, and a timer takes it back when the
+// traffic has ended. On a full disk, advanceSet takes it back from all logs. Neither takes a lock of the log,
+// so they can run while the log appends, and any caller may start them.
+// docs/internals/decisions/disk-space.md has the rejected alternatives.
+type advance struct {
+	// Set by init.
+	log *Log
+	set *advanceSet
+
+	// Guarded by set.mu.
+	entry      *list.Element // nil while the log is not in the set
+	allocating int           // operations that may add space at any moment
+
+	// fileMu is held while the prepared file is created, and while space is given back. Only growth.mu
+	// and leaves are taken under it.
+	fileMu sync.Mutex
+
+	mu sync.Mutex // leaf; guards all below
+	// traffic is measured when it is needed, so that appends pay nothing for it.
+	traffic      traffic
+	previousSize int64 // of the segment that was rolled last
+	next         nextFile
+	timer        *time.Timer // calls shrinkIfQuiet
+	isWatched    bool        // the timer is set
+	ended        bool        // the files may belong to another log
+}
+
+// nextFile is the state of the file segment.PreparedName.
+type nextFile struct {
+	bytes   int64 // 0: there is no file
+	isReady bool  // a roll may take it; otherwise it can only be replaced or removed
+	isTaken bool  // a roll is renaming it
+}
+
+func (a *advance) init(l *Log) {
+	a.log = l
+	if w := l.o.Workers; w != nil {
+		a.set = &w.advances
+	} else {
+		a.set = new(advanceSet)
+	}
+}
+
+// end waits for running changes of the files, and prevents later ones.
+func (a *advance) end() {
+	a.fileMu.Lock()
+	a.mu.Lock()
+	a.ended = true
+	if a.timer != nil {
+		a.timer.Stop()
+	}
+	a.mu.Unlock()
+	a.fileMu.Unlock()
+	a.set.removeIfIdle(a)
+}
+
+// now returns the time for the traffic. A simulation has its own, and must not depend on the real one.
+func (a *advance) now() time.Time {
+	if a.log.o.Workers.isManual() {
+		return a.log.o.Now()
+	}
+	return time.Now()
+}
+
+// expected returns how many bytes the log is likely to append soon.
+func (a *advance) expected() int64 {
+	now := a.now()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return min(2*a.traffic.recent(now, a.log.AppendedBytes()), stepMax)
+}
+
+// wanted returns how many bytes the traffic justifies for a segment. The log's segments have shown how large they
+// become, which matters if they are rolled by age.
+func (a *advance) wanted(s *segment.Segment) int64 {
+	expected := a.expected()
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return min(expected, max(s.Size(), 2*a.previousSize))
+}
+
+// step returns by how many bytes a segment should grow.
+func (a *advance) step(s *segment.Segment) int64 {
+	return max(a.wanted(s), min(s.Size(), quietStepMax))
+}
+
+// affordable returns how many of n bytes may be allocated now. Call it between set.begin and set.done.
+func (a *advance) affordable(n int64) int64 {
+	l := a.log
+	if a.set.withheld.Load() > 0 || l.shortage() != nil {
+		return 0
+	}
+	free, _ := vfs.Space(l.env.FS, l.env.Dir)
+	if free < 0 {
+		return n
+	}
+	return min(n, free/freeShare)
+}
+
+// extend allocates room for need bytes in a segment, and a step in advance.
+func (a *advance) extend(s *segment.Segment, need int64) error {
+	step := a.step(s)
+	if step <= segment.ClaimBytes {
+		return s.Extend(need)
+	}
+	a.set.begin(a)
+	defer a.set.done(a)
+	return s.ExtendBy(need, a.affordable(step))
+}
+
+// extendAhead extends the active segment before appends need that. If the segment has all its space, extendAhead
+// reports whether prepare has work to do.
+func (a *advance) extendAhead(v *view) (mustPrepare bool, err error) {
+	s := v.segments[len(v.segments)-1]
+	if !a.isRunningOut(v) {
+		return false, nil
+	}
+	if s.IsAtLimit() {
+		return a.lacksNext(a.nextSize(s)), nil
+	}
+	a.set.begin(a)
+	defer a.set.done(a)
+	return false, s.ExtendAhead(a.affordable(a.step(s)))
+}
+
+// isRunningOut reports whether the active segment will soon need more room than it has. Small logs leave that to
+// their appends, because their steps are short.
+func (a *advance) isRunningOut(v *view) bool {
+	s := v.segments[len(v.segments)-1]
+	isSmall := len(v.segments) == 1 && s.Size() < largeBytes
+	if isSmall || s.Room() >= aheadBytesMax {
+		return false
+	}
+	step := a.step(s)
+	return step >= quietStepMax && s.Room() < min(step/2, aheadBytesMax)
+}
+
+// nextSize returns the size for the segment that follows the active one.
+func (a *advance) nextSize(active *segment.Segment) int64 {
+	return min(max(a.wanted(active), segment.ClaimBytes), a.log.config.Load().SegmentBytes)
+}
+
+// lacksNext reports whether no prepared file is close to a size.
+func (a *advance) lacksNext(size int64) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.lacksNextLocked(size)
+}
+
+func (a *advance) lacksNextLocked(size int64) bool {
+	isUseful := a.next.isReady && a.next.bytes >= size/2
+	return !isUseful && !a.next.isTaken && !a.ended
+}
+
+// hasNext reports whether there may be a prepared file.
+func (a *advance) hasNext() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.next.bytes > 0
+}
+
+// prepare creates the file of the next segment, but not for a log that is far from filling its first segment.
+// A full disk is no error here, because the roll will report it.
+func (a *advance) prepare() error {
+	v := a.log.view.Load()
+	active := v.segments[len(v.segments)-1]
+	if len(v.segments) == 1 && !(active.IsAtLimit() && a.isRunningOut(v)) {
+		return nil
+	}
+	size := a.nextSize(active)
+	if !a.lacksNext(size) {
+		return nil
+	}
+	a.set.begin(a)
+	defer a.set.done(a)
+	a.fileMu.Lock()
+	defer a.fileMu.Unlock()
+	size = a.affordable(size)
+	if size == 0 || !a.reserveNext(size) {
+		return nil
+	}
+	err := segment.Prepare(a.log.env, size)
+	if err == nil {
+		a.setNext(nextFile{bytes: size, isReady: true})
+	}
+	if errors.Is(err, ErrNoSpace) {
+		err = a.removeNext()
+	}
+	if errors.Is(err, ErrNoSpace) {
+		return nil
+	}
+	return err
+}
+
+// reserveNext keeps rolls away from the prepared file if that must be replaced by one of a size, and reports
+// whether it must.
+func (a *advance) reserveNext(size int64) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if !a.lacksNextLocked(size) {
+		return false
+	}
+	a.next = nextFile{bytes: size}
+	return true
+}
+
+func (a *advance) setNext(f nextFile) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.next = f
+}
+
+// beginRoll reports whether the roll of a segment can use the prepared file. It does no I/O. Call endRoll afterwards.
+func (a *advance) beginRoll(last *segment.Segment) (prepared bool) {
+	a.mu.Lock()
+	a.previousSize = last.Size()
+	prepared = a.next.isReady
+	if prepared {
+		a.next.isReady = false
+		a.next.isTaken = true
+	}
+	a.mu.Unlock()
+	if prepared {
+		a.set.begin(a)
+	}
+	return prepared
+}
+
+// endRoll is called once readers can see the new segment, or with the error of the roll. After an error, the
+// prepared file may still have its name.
+func (a *advance) endRoll(prepared bool, err error) {
+	if !prepared {
+		return
+	}
+	a.mu.Lock()
+	a.next.isTaken = false
+	if err == nil {
+		a.next.bytes = 0
+	}
+	a.mu.Unlock()
+	a.set.done(a)
+}
+
+// removeNext removes the prepared file, unless a roll is taking it. The caller must hold fileMu.
+func (a *advance) removeNext() error {
+	a.mu.Lock()
+	isRemovable := a.next.bytes > 0 && !a.next.isTaken
+	a.next.isReady = false
+	a.mu.Unlock()
+	if !isRemovable {
+		return nil
+	}
+	err := segment.RemovePrepared(a.log.env)
+	if err == nil {
+		a.setNext(nextFile{})
+	}
+	return segment.NoSpace(err)
+}
+
+// unsealed returns the newest segments, among which are all that may have unused space.
+func (a *advance) unsealed() []*segment.Segment {
+	segments := a.log.view.Load().segments
+	const uncounted = 2 // the active segment, and one that a roll has not counted yet
+	n := int(a.log.unsealed.Load()) + uncounted
+	return segments[max(len(segments)-n, 0):]
+}
+
+// held returns how many bytes giveBack would free.
+func (a *advance) held() int64 {
+	a.mu.Lock()
+	bytes, ended := a.next.bytes, a.ended
+	a.mu.Unlock()
+	if ended {
+		return 0
+	}
+	for _, s := range a.unsealed() {
+		bytes += s.Unclaimed()
+	}
+	return bytes
+}
+
+// giveBack frees all space of the log that no append has claimed, and reports whether there was any. It disables
+// appends after an I/O error. After a shortage, the log keeps the space until the next call.
+func (a *advance) giveBack() (freed bool) {
+	a.fileMu.Lock()
+	defer a.fileMu.Unlock()
+	now := a.now()
+	a.mu.Lock()
+	a.traffic.restart(now, a.log.AppendedBytes()) // The steps begin small again.
+	hadNext, ended := a.next.bytes > 0 && !a.next.isTaken, a.ended
+	a.mu.Unlock()
+	if ended {
+		return false
+	}
+	check := func(had bool, err error) {
+		freed = freed || (had && err == nil)
+		if err != nil && !isShortage(err) {
+			a.log.failInFlusher("give back unused space of", err)
+		}
+	}
+	check(hadNext, a.removeNext())
+	for _, s := range a.unsealed() {
+		check(s.Shrink())
+	}
+	return freed
+}
+
+// watch sets the timer if the log has more space than a quiet one may keep. Manual workers call shrinkIfQuiet
+// themselves.
+func (a *advance) watch() {
+	if a.log.o.Workers.isManual() || a.held() <= quietBytesMax {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.isWatched || a.ended {
+		return
+	}
+	a.isWatched = true
+	if a.timer == nil {
+		a.timer = time.AfterFunc(trafficPeriod, a.onTimer)
+	} else {
+		a.timer.Reset(trafficPeriod)
+	}
+}
+
+func (a *advance) onTimer() {
+	a.shrinkIfQuiet()
+	a.mu.Lock()
+	a.isWatched = false
+	a.mu.Unlock()
+	a.watch()
+}
+
+// shrinkIfQuiet gives the space back if it is far more than the recent traffic justifies. That is one step for the
+// active segment and one for the next, and twice as much is tolerated, because traffic varies.
+func (a *advance) shrinkIfQuiet() {
+	held := a.held()
+	if held > quietBytesMax && held > 4*a.expected() {
+		a.giveBack()
+		a.set.removeIfIdle(a)
+	}
+}
+
+// trafficPeriod is the time over which the traffic of a log is measured.
+const trafficPeriod = 5 * time.Second
+
+// traffic measures how many bytes a log has appended lately.
+type traffic struct {
+	began    time.Time // of the current period; zero before the first one
+	base     int64     // the bytes that were appended before it
+	previous int64     // the bytes of the period before
+}
+
+// recent returns the bytes of the current period and the one before, given all that were ever appended.
+func (t *traffic) recent(now time.Time, appended int64) int64 {
+	switch elapsed := now.Sub(t.began); {
+	case t.began.IsZero() || elapsed < 0:
+		t.began = now
+	case elapsed >= trafficPeriod:
+		average := float64(appended-t.base) * trafficPeriod.Seconds() / elapsed.Seconds()
+		*t = traffic{began: now, base: appended, previous: int64(average)}
+	}
+	return t.previous + appended - t.base
+}
+
+// restart forgets the traffic so far.
+func (t *traffic) restart(now time.Time, appended int64) { *t = traffic{began: now, base: appended} }
