@@ -166,6 +166,12 @@ func (r *Replica) Close(ctx context.Context) error {
 // Work does the pending background work. It is needed only with Options.Manual.
 func (r *Replica) Work(ctx context.Context) { r.stores.Work(ctx) }
 
+// LacksSpace reports whether the store refuses data because its disk has run full.
+func (r *Replica) LacksSpace() bool { return r.member.LacksSpace() }
+
+// GiveBackSpace frees the space that the partitions have allocated in advance.
+func (r *Replica) GiveBackSpace() { r.member.GiveBackSpace() }
+
 // RefuseData makes appends of data fail with oncelog.ErrNoSpace, or ends that. Markers, the state of
 // transactions and groups, and changes pass, so that space can be freed.
 func (r *Replica) RefuseData(on bool) { r.member.RefuseData(on) }

@@ -19,11 +19,14 @@ const (
 func (n *Node) keepCheckpoints() {
 	last, removals := n.tasks.now(), removalWatch{}
 	for ok := true; ok; ok = n.tasks.sleep(n.keeping, checkInterval) {
-		free, _ := vfs.Space(n.dir.FS(), n.dir.Path())
+		free := n.measureSpace()
 		n.hold(func(h *holding) { h.free = free })
 		o := n.borrowAt(n.keeping, 0, n.tasks.now())
 		if o == nil {
 			continue
+		}
+		if o.LacksSpace() {
+			n.ranFull.Store(true)
 		}
 		removals.look(n, o)
 		interval := cmp.Or(n.o.Store.CheckpointInterval, checkpointInterval)
@@ -42,6 +45,27 @@ func (n *Node) keepCheckpoints() {
 		}
 		n.giveBack(o)
 	}
+}
+
+// measureSpace returns the free space, or -1 if that is unknown. Before the disk counts as full, the store and the
+// Raft log give back what they have allocated in advance.
+func (n *Node) measureSpace() int64 {
+	free, _ := vfs.Space(n.dir.FS(), n.dir.Path())
+	if ranFull := n.ranFull.Swap(false); !ranFull && !n.isLow(free) {
+		return free
+	}
+	if o := n.borrowAt(n.keeping, 0, n.tasks.now()); o != nil {
+		leave := n.tasks.alone()
+		o.GiveBackSpace()
+		leave()
+		n.giveBack(o)
+	}
+	free, _ = vfs.Space(n.dir.FS(), n.dir.Path())
+	soonFree := n.log.GiveBack()
+	if free < 0 {
+		return free
+	}
+	return free + soonFree
 }
 
 func (n *Node) checkpoint(o *opening) {

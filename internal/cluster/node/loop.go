@@ -247,6 +247,9 @@ func (l *loop) fail(err error) {
 	case errors.Is(err, raftlog.ErrNoFile) && l.running.Err() != nil: // The stop has ended the wait, and not the disk.
 		l.rest()
 	case errors.Is(err, raftlog.ErrNoRoom):
+		if vfs.IsFull(err) {
+			l.ranFull.Store(true)
+		}
 		l.rest()
 		l.resumeAt = l.tasks.now().Add(noRoomPause)
 		late := errors.Is(err, raftlog.ErrNoFile)

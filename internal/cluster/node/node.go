@@ -39,6 +39,7 @@ type Node struct {
 	status   atomic.Pointer[Status]
 	greeting atomic.Pointer[[]byte]
 	pointBy  atomic.Pointer[time.Time] // when a last restore point must leave the rest of its time to Close; nil: never
+	ranFull  atomic.Bool               // the store or the Raft log has lacked space since the last measurement
 	closeErr error                     // set before done is closed
 
 	mu sync.Mutex // leaf

@@ -160,6 +160,9 @@ func (l *loop) mark() error {
 func (l *loop) trim() error {
 	_, h := l.shared()
 	upTo, spare := h.checkpoint, l.o.CheckpointBytes+l.o.LogFileBytes
+	if h.free >= 0 { // Files that are only kept for reuse must not make the disk count as full.
+		spare = min(spare, max(h.free-l.o.FreeBytesMin, l.o.LogFileBytes))
+	}
 	if l.isLow(h.free) || l.raft == nil {
 		spare = l.o.LogFileBytes
 	} else {

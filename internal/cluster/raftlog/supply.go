@@ -192,6 +192,31 @@ func (l *Log) orderAhead(size int64) {
 	}
 }
 
+// GiveBack replaces a large spare file by a small one, because the disk is nearly full. It returns how many bytes
+// will be free once Tidy has deleted the file. A file for which a write or an erasure waits stays.
+func (l *Log) GiveBack() (bytes int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	s, small := &l.supply, l.firstSize()
+	if s.order != nil && s.order.need > 0 && s.order.err == nil {
+		return 0
+	}
+	isLarge := func(f spare) bool { return f.size > small }
+	for _, f := range s.spares {
+		if isLarge(f) {
+			bytes += f.size
+			l.trash.unwanted = append(l.trash.unwanted, f.name)
+		}
+	}
+	if bytes == 0 {
+		return 0
+	}
+	s.spares = slices.DeleteFunc(s.spares, isLarge)
+	l.trash.due.ring()
+	s.place(0, small) // The entry that deletes records may need it.
+	return bytes - small
+}
+
 // hasSpare reports whether a spare file of at least size bytes is ready.
 func (l *Log) hasSpare(size int64) bool {
 	l.mu.Lock()

@@ -151,6 +151,34 @@ func TestSupply_IsAheadOfAGrowingLog(t *testing.T) {
 	}
 }
 
+func TestGiveBack_LargeSpare(t *testing.T) {
+	mem := vfs.NewMem()
+	l := newLog(mem, dir, 16*firstFileBytes)
+	prepareAndBegin(t, l)
+	add(t, l, 3, 210<<10) // more than half of the first file
+	must(t, l.Supply())
+	before := mem.Used()
+	promised := l.GiveBack()
+	must(t, errors.Join(l.Tidy(), l.Supply()))
+	if freed := before - mem.Used(); promised != 3*firstFileBytes || freed != promised {
+		t.Errorf("GiveBack promised %d bytes and freed %d, want 3 MiB", promised, freed)
+	}
+	if again := l.GiveBack(); again != 0 {
+		t.Errorf("a second call gave back %d bytes", again)
+	}
+	mem.SetCapacity(mem.Used())
+	for range 5 { // The log continues in the small file.
+		add(t, l, 1, 210<<10)
+	}
+	_, want := l.Bounds()
+	mem.SetCapacity(0)
+	must(t, l.Close())
+	must(t, l.Load(origin))
+	if _, last := l.Bounds(); last != want {
+		t.Errorf("the log ends at %v after Load, want %v", last, want)
+	}
+}
+
 // On a disk that has no space for a larger file, the log goes on in its old ones. An erasure is refused until there
 // is space again.
 func TestSupply_FullDisk(t *testing.T) {

@@ -95,3 +95,40 @@ func TestNoDescriptors_NodesGoOn(t *testing.T) {
 		m.check()
 	})
 }
+
+// The disks count as full only with the space that the Raft log, or the partition, has allocated in advance.
+func TestNearlyFull_SpaceInAdvanceIsGivenBack(t *testing.T) {
+	for name, c := range map[string]struct {
+		logFileBytes int64
+		records      int
+		lacking      int64
+	}{
+		"Raft log":  {16 << 20, 12, 8 << 20},
+		"partition": {128 << 10, 18, 2 << 20},
+	} {
+		t.Run(name, func(t *testing.T) {
+			play(t, func(w *world) {
+				const freeBytesMin = 64 << 20
+				w.configure = func(o *node.Options) { o.LogFileBytes, o.FreeBytesMin = c.logFileBytes, freeBytesMin }
+				m, p := running3(w)
+				large := oncelog.TopicPartition{Topic: "large"}
+				m.create(large.Topic, oncelog.TopicConfig{Partitions: 1, SegmentBytes: 1 << 30})
+				for range c.records {
+					p.write(large, "", 300<<10)
+				}
+				w.sleep(time.Second)
+				for _, p := range w.processes() {
+					p.files.SetCapacity(p.files.Used() + freeBytesMin - c.lacking)
+				}
+				for range 40 {
+					w.sleep(50 * time.Millisecond)
+					if w.leader().node.Status().Full {
+						w.fail("the cluster refuses records")
+					}
+				}
+				p.writeSome(2)
+				m.check()
+			})
+		})
+	}
+}

@@ -330,7 +330,7 @@ func TestFullDisks_RefuseDataButNotDeletion(t *testing.T) {
 			p.write(oncelog.TopicPartition{Topic: "large"}, "", 300<<10)
 		}
 		squeeze := func(p *process) {
-			p.files.SetCapacity(p.files.Used() + freeBytesMin - 1<<20)
+			p.files.SetCapacity(p.files.Used() + freeBytesMin/2) // The space that is given back is not enough.
 			w.sleep(time.Second)
 		}
 		w.sleep(5 * time.Second)
