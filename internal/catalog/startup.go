@@ -182,7 +182,11 @@ func (s *startup) abandonAll() error {
 	if s.c.workers != nil {
 		s.c.workers.Close()
 	}
-	return s.abandonLogs()
+	err := s.abandonLogs()
+	if s.c.backing != nil {
+		err = errors.Join(err, s.c.backing.end(false))
+	}
+	return err
 }
 
 func (s *startup) abandonLogs() error {
