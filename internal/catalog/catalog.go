@@ -10,6 +10,7 @@ import (
 	"github.com/oncelog/oncelog/internal/datadir"
 	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log"
@@ -56,6 +57,8 @@ type Catalog struct {
 	changeMu sync.Mutex // held during a change of topics or partitions, also over I/O
 	// Guarded by changeMu.
 	manifest *datadir.Manifest // as it is durable, or will be once inDoubt is false
+	// undone has, from last to first, the partitions whose addition was taken back and whose directories may be left.
+	undone []topic.Partition
 
 	texts   datadir.TopicTexts // of the topics in it
 	inDoubt atomic.Bool        // a write of the manifest failed, and the file may differ. Also read without the lock

@@ -113,6 +113,11 @@ func (c *Catalog) abandonLeaving() {
 // finishDeletions completes the pending deletions in the manifest, of one topic, or of all if
 // name is "". If it is interrupted, it is called again.
 func (c *Catalog) finishDeletions(name string) error {
+	if err := c.removeUndone(name); err != nil && name != "" {
+		return err
+	} else if err != nil {
+		c.event(Event{Kind: storage.EventDeletionPending, File: c.undone[0].String(), Err: err})
+	}
 	for _, d := range c.manifest.Deletions {
 		if d.Partitions == 0 || name != "" && d.Name != name {
 			continue

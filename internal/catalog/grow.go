@@ -70,7 +70,7 @@ func (g *growth) apply(ctx context.Context) error {
 		return err
 	}
 	if err != nil {
-		return errors.Join(err, g.undo(before, err))
+		return errors.Join(err, g.undo(before))
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -79,10 +79,13 @@ func (g *growth) apply(ctx context.Context) error {
 	return nil
 }
 
-// prepare removes what a deleted topic of the same name has left. A committed change cannot be
-// refused, so it also gets the last space.
+// prepare removes what a deleted topic of the same name, or an earlier attempt, has left.
+// A committed change cannot be refused, so it also gets the last space.
 func (g *growth) prepare() error {
 	c := g.c
+	if err := c.removeUndone(g.topic.Name); err != nil {
+		return err
+	}
 	if len(g.members) > 0 && g.members[0].Partition.Index == 0 {
 		if err := c.finishDeletions(g.topic.Name); err != nil {
 			return err
@@ -121,36 +124,6 @@ func (g *growth) clearWay() error {
 		c.event(Event{Kind: storage.EventSetAside, Partition: m.Partition, File: stray, Err: errors.New("it was in the way of a new partition; remove it")})
 	}
 	return nil
-}
-
-// undo removes new partitions whose logs did not open because of cause: a new topic is
-// deleted, another one gets back its old number. If that cannot be written, the partitions
-// exist and are refused, and Reopen tries again.
-func (g *growth) undo(before *datadir.Manifest, cause error) error {
-	c := g.c
-	back := before
-	if g.from == 0 {
-		back = c.manifest.Without(g.topic.Name)
-	}
-	if err := c.commit(back); err != nil {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.enterLocked(g.topic)
-		for _, m := range g.members {
-			c.placeLocked(&partition{Partition: m.Partition, err: cause})
-		}
-		return fmt.Errorf("take it back: %w", err)
-	}
-	if g.from == 0 {
-		return c.finishDeletions(g.topic.Name)
-	}
-	for _, m := range g.members {
-		c.checkpoints.Drop([]topic.Partition{m.Partition})
-		if err := removeTree(c.fs, filepath.Join(c.dir, m.Partition.String())); err != nil {
-			return err
-		}
-	}
-	return c.fs.SyncDir(c.dir)
 }
 
 // makeDirs creates the directories of new partitions, durably.
