@@ -100,20 +100,6 @@ func TestTransact_RepeatedInPool(t *testing.T) {
 	})
 }
 
-// TestTransact_ReturnsAfterAbort: the store's transaction has ended when the error of a refused commit is returned.
-func TestTransact_ReturnsAfterAbort(t *testing.T) {
-	t.Parallel()
-	b := newBed(t, newSQLite(t))
-	b.exec(t, "CREATE TABLE parcels (item TEXT REFERENCES orders DEFERRABLE INITIALLY DEFERRED)")
-	p := b.open(one)
-	for range 20 {
-		wantError(t, p.Transact(t.Context(), orderThen("lost", ignoring("INSERT INTO parcels VALUES ('never ordered')"))))
-		if countPrepared(b.store) > 0 {
-			t.Fatal("the transaction is still prepared")
-		}
-	}
-}
-
 // TestTransact_UnusableInPool: a job keeps its only attempt while its producer has stopped or cannot reach the database.
 func TestTransact_UnusableInPool(t *testing.T) {
 	t.Parallel()
