@@ -54,15 +54,17 @@ type childOptions struct {
 	MemoryBytes, JournalBytes, TailBytes int64
 	CheckpointBytes, BacklogBytesMax     int64
 	OpenSegmentsMax                      int
-	ShareBytes                           int64 // for journal.ForceShareBytes, in a child only
-	Overlap                              bool  // for overlap.Force, in a child only
-	Bulk                                 bool  // the child also appends bulk data, and all its topics have fsync durability
+	ShareBytes                           int64        // for journal.ForceShareBytes, in a child only
+	Overlap                              bool         // for overlap.Force, in a child only
+	Wrapping                             rig.Wrapping // of the file system
+	Bulk                                 bool         // the child also appends bulk data, and all its topics have fsync durability
 }
 
 // drawOptions returns random options for the next store.
 func drawOptions(random *rand.Rand) childOptions {
 	pick := func(sizes ...int64) int64 { return sizes[random.IntN(len(sizes))] }
 	o := childOptions{CheckpointBytes: pick(64<<10, 1<<20), BacklogBytesMax: pick(0, 0, 128<<10), OpenSegmentsMax: int(pick(4, 0))}
+	o.Wrapping = rig.WrappingOf(random.Uint64())
 	if random.IntN(4) == 0 {
 		o.Direct = true
 		return o
@@ -77,7 +79,7 @@ func (o childOptions) store() oncelog.Options {
 	return oncelog.Options{
 		Direct: o.Direct, MemoryBytes: o.MemoryBytes, JournalBytes: o.JournalBytes, TailBytes: o.TailBytes,
 		CheckpointBytes: o.CheckpointBytes, CheckpointInterval: 50 * time.Millisecond, OpenSegmentsMax: o.OpenSegmentsMax,
-		RetentionInterval: 100 * time.Millisecond, BacklogBytesMax: o.BacklogBytesMax,
+		RetentionInterval: 100 * time.Millisecond, BacklogBytesMax: o.BacklogBytesMax, FS: o.Wrapping.Wrap(vfs.Machine()),
 	}
 }
 
@@ -179,7 +181,7 @@ func (c *child) run(ctx context.Context) error {
 	overlap.Force(c.Options.Overlap)
 	o := c.Options.store()
 	if c.Moment == afterHang {
-		o.FS = faultfs.New(vfs.Machine(), faultfs.Plan{Hook: c.progress.hook})
+		o.FS = faultfs.New(o.FS, faultfs.Plan{Hook: c.progress.hook})
 	}
 	if c.store, err = oncelog.Open(c.Dir, o); err != nil {
 		return err

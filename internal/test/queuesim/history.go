@@ -254,7 +254,7 @@ func (h *history) open() {
 	h.tracef("open")
 	h.opened = h.now
 	o := h.options
-	o.FS = h.disk.FS
+	o.FS = rig.WrappingOf(h.seed).Wrap(h.disk.FS)
 	var err error
 	if h.store, err = oncelog.Open("data", o); h.disk.Dead {
 		h.count.InRecovery++

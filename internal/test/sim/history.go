@@ -140,6 +140,8 @@ func (h *history) use(s setup) {
 	if s.bare {
 		h.openBare()
 	}
+	open, wrapping := h.open, rig.WrappingOf(h.seed)
+	h.open = func(fsys vfs.FS, now func() time.Time) (system, error) { return open(wrapping.Wrap(fsys), now) }
 }
 
 // newDisk returns a disk with the given files.

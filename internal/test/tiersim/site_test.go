@@ -55,7 +55,8 @@ func (s *site) open(files *vfs.Mem) {
 	}
 	var err error
 	s.store, err = oncelog.Open(dir, oncelog.Options{
-		FS: s.disk.FS, Now: s.time, Manual: true, MemoryBytes: 2 << 20, JournalBytes: 1 << 20, TailBytes: 1 << 20, SegmentBytes: 64 << 10, OffsetsRetention: 1 << 62,
+		FS: rig.WrappingOf(s.seed).Wrap(s.disk.FS), Now: s.time,
+		Manual: true, MemoryBytes: 2 << 20, JournalBytes: 1 << 20, TailBytes: 1 << 20, SegmentBytes: 64 << 10, OffsetsRetention: 1 << 62,
 		Compaction:   oncelog.CompactionOptions{Disabled: true, MapBytes: 4 << 10},
 		Transactions: oncelog.TransactionOptions{StateRecords: s.stateRecords, Expiration: 1 << 62},
 		Tier:         tiering,

@@ -232,7 +232,7 @@ func (h *history) life(last bool) {
 func (h *history) open() bool {
 	h.tracef("open at level %v, direct %v", h.options.Durability, h.options.Direct)
 	o := h.options
-	o.FS = h.disk.FS
+	o.FS = rig.WrappingOf(h.seed).Wrap(h.disk.FS)
 	var err error
 	h.store, err = oncelog.Open("data", o)
 	if h.disk.Dead {
