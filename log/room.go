@@ -112,8 +112,11 @@ func (w *Workers) reserveReleases() int64 {
 // releaseReserve releases reserved space, unless another goroutine did so since given was read. It
 // reports whether more space is available than then.
 func (w *Workers) releaseReserve(given int64) bool {
-	if w == nil || w.room.keeper == nil {
+	if w == nil {
 		return false
+	}
+	if w.room.keeper == nil { // Otherwise the keeper begins with this space.
+		return w.advances.giveBack()
 	}
 	return w.reserveReleases() != given || w.room.keeper.GiveUp() || w.reserveReleases() != given
 }
