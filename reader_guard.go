@@ -27,7 +27,7 @@ const (
 	guardCall
 	guardIteration
 	// guardPulled is an iteration that iter.Pull drives. The calls between its records come from
-	// another stack, so they cannot be told from those of a second goroutine, and all are admitted.
+	// another stack, like those of a second goroutine, so all calls are admitted.
 	guardPulled
 )
 

@@ -1,0 +1,40 @@
+package oncelog
+
+import (
+	"fmt"
+	"math"
+
+	"github.com/oncelog/oncelog/internal/grouplag"
+)
+
+// CaughtUp reports whether the reader has returned every record that the isolation level shows
+// now. Control records and records of aborted transactions do not count.
+func (r *Reader) CaughtUp() (bool, error) {
+	n, err := r.behind(1)
+	return n == 0, err
+}
+
+// Lag returns how many records that the isolation level shows now have not been returned, over
+// all partitions. It reads the headers of all their batches, whereas CaughtUp stops at the
+// first. That includes downloading the batches that are only in the bucket.
+func (r *Reader) Lag() (int64, error) { return r.behind(math.MaxInt64) }
+
+// behind counts the records that were not returned yet, up to approximately most. It does not
+// change the state of the reader.
+func (r *Reader) behind(most int64) (n int64, err error) {
+	for _, s := range r.sources {
+		for at := s.view.Position; n < most; {
+			more, next, err := grouplag.Records(r.view().reads(s.TopicPartition), at, r.options.Isolation, most-n)
+			if n += more; err == nil {
+				break
+			}
+			if to, resets := r.resetsTo(err); resets {
+				at, err = r.view().locate(s.TopicPartition, to, r.options.Isolation)
+			}
+			if err != nil {
+				return n, fmt.Errorf("read %s from offset %d: %w", s.TopicPartition, next, err)
+			}
+		}
+	}
+	return n, nil
+}
