@@ -61,5 +61,5 @@ func (l *Log) expiresZeroTime() bool {
 
 func (l *Log) zeroTimeErr() error {
 	return fmt.Errorf("%w: DraftRecord.Timestamp is 0, which means 1970, so the retention of %s would delete the records; "+
-		"set it to time.Now().UnixMilli(), or build the batch and call Append if 1970 is meant", batch.ErrInvalidTimestamp, l.o.Partition)
+		"set it to time.Now().UnixMilli(), or build the batch and call Append if 1970 is meant", batch.ErrInvalidTimestamp, l.o.name())
 }

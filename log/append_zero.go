@@ -62,11 +62,11 @@ func (l *Log) compareStored(offset int64, b batch.Batch) error {
 	stored, err := batch.Parse(f.Bytes())
 	if err != nil || stored.BaseOffset() != offset || stored.RecordCount() != b.RecordCount() {
 		return fmt.Errorf("%w: the batch at offset %d of %s had the same sequence, and is no longer there (%s)",
-			producerstate.ErrDuplicateSequence, offset, l.o.Partition, zeroOptionsAdvice)
+			producerstate.ErrDuplicateSequence, offset, l.o.name(), zeroOptionsAdvice)
 	}
 	if !haveSameRecords(stored, b) {
 		return fmt.Errorf("%w: the batch was not stored, because the one at offset %d of %s has the same sequence and other records: %s",
-			batch.ErrInvalidRecord, offset, l.o.Partition, zeroOptionsAdvice)
+			batch.ErrInvalidRecord, offset, l.o.name(), zeroOptionsAdvice)
 	}
 	return nil
 }

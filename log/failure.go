@@ -14,15 +14,15 @@ import (
 // error comes from its closed files, and fail returns ErrClosed.
 func (l *Log) fail(op string, cause error) error {
 	if l.life.is(stageClosed) {
-		return fmt.Errorf("%w: %s %s: %w", ErrClosed, op, l.o.Partition, cause)
+		return fmt.Errorf("%w: %s %s: %w", ErrClosed, op, l.o.name(), cause)
 	}
 	advice := "reopen the partition"
 	if errors.Is(cause, wal.ErrFailed) { // the journal failed, and with it all logs that use it
 		advice = "close the store and open it again"
 	}
-	err := fmt.Errorf("%w; %s: %s %s: %w", ErrLatched, advice, op, l.o.Partition, cause)
+	err := fmt.Errorf("%w; %s: %s %s: %w", ErrLatched, advice, op, l.o.name(), cause)
 	if errors.Is(cause, quorum.ErrNotLeader) { // no fault of the disk
-		err = fmt.Errorf("%s: %w", l.o.Partition, cause)
+		err = fmt.Errorf("%s: %w", l.o.name(), cause)
 	}
 	if !l.life.fail(err) {
 		return l.life.latched()

@@ -257,6 +257,30 @@ func TestOpen_ReplacesFailedLog(t *testing.T) {
 	})
 }
 
+// A failed log must not give back space in a segment that the next log has filled.
+func TestOpen_ReplacedLogLeavesFilesAlone(t *testing.T) {
+	synctest.Test(t, func(bubble *testing.T) {
+		t := &lone{T: bubble, opener: Open, mem: vfs.NewMem()}
+		fill := func(l *Log, batches int) {
+			for range batches {
+				_, err := l.Append(t.Context(), plain(1, strings.Repeat("x", 500_000)), AppendOptions{})
+				t.ok(err)
+			}
+		}
+		failed := t.open()
+		for failed.advance.held() <= 2*quietBytesMax {
+			fill(failed, 1)
+		}
+		_ = failed.fail("write", syscall.EIO)
+		next := t.open()
+		fill(next, 4)
+		time.Sleep(5 * trafficPeriod)
+		t.ok(next.Check(t.Context()))
+		t.close(next)
+		t.ok(failed.Abandon())
+	})
+}
+
 func TestRecover_RefusesOutdatedPlan(t *testing.T) {
 	eachOpener(t, func(t *lone) {
 		writer := t.fill(t.open(), 3)

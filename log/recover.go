@@ -52,6 +52,7 @@ func (l *Log) recover(ctx context.Context) (Recovery, error) {
 	l.loader = nil // the plan is valid only once, because the files change
 	r, err := p.recover(ctx)
 	if err != nil { // The caller may load the log again without closing this one.
+		l.advance.end()
 		err = errors.Join(err, l.alone.release())
 	}
 	return r, err

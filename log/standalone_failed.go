@@ -37,6 +37,7 @@ func unlockFailed(dir string) {
 func (l *Log) unlockAfterFailure() error {
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()
+	l.advance.end()
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
 	l.appendMu.lockAfterBriefIO()
