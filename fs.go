@@ -16,12 +16,12 @@ import (
 // To write one, use package os, or wrap another FS and its files. That costs some speed, because
 // reads then copy their bytes and backups copy their files, but it keeps the protections.
 //
-// One of them needs help. After a failed sync, Linux can keep pages in its cache that no write
-// reaches the disk through, and recovery must replace them. So let Stat return the description of
-// the file that has the bytes, or one that embeds it: by its method Sys, the store finds that file,
-// and may open it without the FS. Otherwise recovery uses direct writes, which are much slower, and for which
-// OpenFile must pass on all flags and WriteAt its buffer. If an FS does neither, mount the file
-// system again after a failed sync, before the store is opened.
+// One protection depends on the FS. After a failed sync, Linux can keep cached pages whose later
+// writes never reach the disk, so recovery must replace those pages. Let Stat return the FileInfo
+// of the file that has the bytes, or one that embeds it. The store finds that file by the method
+// Sys, and may open it without the FS. Otherwise recovery uses direct writes, which are much
+// slower. For those, OpenFile must pass on all flags, and WriteAt must pass on its buffer. If an FS
+// does neither, mount the file system again after a failed sync, before you open the store.
 type FS = storage.FS
 
 // File is an open file of an FS: an io.ReaderAt, io.WriterAt and io.Closer with WriteVAt,
