@@ -9,7 +9,6 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
-	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/txn"
 )
 
@@ -35,7 +34,7 @@ func (h *history) mayFailJournal() {
 	h.count.FailedJournals++
 	syncs := h.rng.IntN(3) // that still succeed
 	h.disk.Before = func(op faultfs.Op) error {
-		if op.Kind != faultfs.Sync || filepath.Base(op.Name) != wal.JournalFile {
+		if op.Kind != faultfs.Sync || filepath.Base(op.Name) != "oncelog.journal" {
 			return nil
 		}
 		syncs--
