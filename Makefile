@@ -204,7 +204,7 @@ stress-fallbacks: ## the stress test on the disk of TMPDIR, without each optiona
 
 kill: bugs ## kill -9 a process that appends to a real disk KILLS (300) times, and as often one that writes a single log, or runs a pipeline or a worker pool
 	$(GO) test -count=1 -tags '$(TAGS) plant' $(BUGS) -timeout 20m -run Planted ./internal/test/kill
-	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestOwnLog|TestPipeline|TestPool)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
+	$(GO) test -count=1 -tags $(TAGS) -timeout 0 -v -run '^(TestKill|TestOwnLog|TestPipeline|TestPool|TestFailedJournal)$$' ./internal/test/kill -kill.rounds=$(KILLS) -kill.dir=$(KILLDIR) -share.bytes=$(SHARE) -overlap=$(OVERLAP)
 
 power-loss: bugs ## cut the power of ext4 and XFS images under appends and transactions for POWERTIME (1m); needs Linux and root
 	@[ "$$(uname -s) $$(id -u)" = "Linux 0" ] || { echo "make power-loss mounts images, so it needs Linux and root" >&2; exit 1; }

@@ -139,6 +139,8 @@ func runChild(what string) int {
 			err = runPipeline(context.Background(), line)
 		case ownLogs:
 			err = runOwnLog(context.Background(), line)
+		case failingJournals:
+			err = runFailingJournal(context.Background(), line)
 		case pools:
 			limit.Stop() // a follower lives until it becomes the leader
 			err = runPool(context.Background(), line)

@@ -17,7 +17,10 @@
 // package pipeline. A third one does the same for a worker pool, on a store and on a cluster.
 // A fourth one kills the writer of a log without a store.
 //
-// With the flag -kill.power, both run on ext4 and XFS images whose power is cut with each kill.
+// TestFailedJournal fails a sync of the journal during a commit. The child then deletes a topic and
+// tries to reopen partitions until it is killed, and every transaction must be whole or absent.
+//
+// With the flag -kill.power, the first two run on ext4 and XFS images whose power is cut with each kill.
 // All topics then have fsync durability, and the children also append bulk data.
 //
 // A life is the history of one directory: several kills, a clean stop, and a verification

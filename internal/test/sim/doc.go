@@ -47,6 +47,7 @@
 //     of a lost one is accepted;
 //   - at level fsync, with a journal, no batch survives without everything that was published
 //     before it began, in all partitions;
+//   - after the journal has failed, no partition can be reopened, even after topics were deleted;
 //   - if another program worked in the directory after a crash (it cuts invalid bytes off a
 //     log's end, and may append), this is detected where it overwrote durable records, and
 //     nothing is changed; otherwise none of the store's records is missing;
