@@ -17,6 +17,9 @@ func (l *Log) fail(op string, cause error) error {
 		return fmt.Errorf("%w: %s %s: %w", ErrClosed, op, l.o.name(), cause)
 	}
 	advice := "reopen the partition"
+	if !l.o.isInStore() {
+		advice = "close the log and open it again"
+	}
 	if errors.Is(cause, wal.ErrFailed) { // the journal failed, and with it all logs that use it
 		advice = "close the store and open it again"
 	}

@@ -3,6 +3,7 @@ package log
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 
 	"github.com/oncelog/oncelog/internal/logdir"
@@ -73,7 +74,7 @@ func load(o Options) (*Log, error) {
 			return nil, err
 		}
 		l, err := loadFrom(o, source, file)
-		if try == loadTries || !o.hasRemovedSince(source.Points) {
+		if try == loadTries || !o.isOvertaken(source.Points, err) {
 			return l, err
 		}
 		if err == nil {
@@ -82,11 +83,14 @@ func load(o Options) (*Log, error) {
 	}
 }
 
-// hasRemovedSince reports whether the writer of a read-only log has recorded a deletion or a truncation since the
-// points were read. What it has removed would then look like damage.
-func (o *Options) hasRemovedSince(before Points) bool {
-	if !o.ReadOnly || o.keepsPoints() {
+// isOvertaken reports whether another process has removed parts of a read-only log since its points were read.
+// They would then look like damage, or cause loadErr.
+func (o *Options) isOvertaken(before Points, loadErr error) bool {
+	if !o.ReadOnly || o.isInStore() {
 		return false
+	}
+	if errors.Is(loadErr, io.EOF) || errors.Is(loadErr, io.ErrUnexpectedEOF) || errors.Is(loadErr, fs.ErrNotExist) {
+		return true // A file was trimmed or removed after it was listed.
 	}
 	now, _, err := o.storedSource()
 	return err == nil && (now.Points.LogStart > before.LogStart || now.Points.RecoveryPoint < before.RecoveryPoint)
@@ -146,6 +150,9 @@ func (p *loader) load() error {
 		options.Windows = l.o.Files
 	}
 	if p.plan, err = logscan.NewPlan(&over, options); err != nil {
+		return err
+	}
+	if err := p.checkCommitted(); err != nil {
 		return err
 	}
 	if l.o.ReadOnly {

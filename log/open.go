@@ -24,6 +24,8 @@ import (
 //
 // With Options.ReadOnly, Open takes no lock and changes nothing, so it can read a log that another process writes.
 // The result has the records that were there at that moment. Open the log again to see later ones.
+// A store that is running or has crashed may have its newest records only in its journal, and this log then lacks
+// them. To read those too, open the whole store with oncelog.Options.ReadOnly.
 //
 // Open returns ErrLocked if another writer has the directory, or if it is a partition of a store that is running.
 // It also refuses a partition of a store that was not closed, because the store's journal may have its last

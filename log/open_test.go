@@ -209,6 +209,76 @@ func TestOpen_DeleteRecordsFreesFullDisk(t *testing.T) {
 	})
 }
 
+func TestOpen_OnFullDisk(t *testing.T) {
+	for name, end := range map[string]func(*lone, *Log){
+		"close":      func(t *lone, l *Log) { t.close(l) },
+		"kill":       func(t *lone, _ *Log) { t.mem = t.mem.KillClone() },
+		"power loss": func(t *lone, _ *Log) { t.losePower() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachOpener(t, func(t *lone) {
+				t.config.IndexIntervalBytes = 1
+				l, err := t.opener("d", Options{FS: t.mem, Config: t.config, Workers: ManualWorkers()})
+				t.ok(err)
+				_, err = t.fill(l, 35).Checkpoint(t.Context())
+				t.ok(err)
+				end(t, t.fill(l, 65))
+				for range 2 {
+					t.mem.SetCapacity(1)
+					t.want(t.open(), 0, 65)
+					t.losePower()
+				}
+				t.mem.SetCapacity(1)
+				l = t.open()
+				t.mem.SetCapacity(t.mem.Used())
+				t.delete(l, 33)
+				if first := slices.Collect(l.Segments())[0].Base; first != 30 {
+					t.Errorf("the first segment begins at %d, want 30", first)
+				}
+				t.mem.SetCapacity(0)
+				t.close(t.fill(l, 70))
+				t.ok(t.want(t.open(), 33, 70).Check(t.Context()))
+			})
+		})
+	}
+}
+
+func TestOpen_ForgottenReplication(t *testing.T) {
+	l := &lone{T: t, opener: Open, mem: vfs.NewMem()}
+	for _, committed := range []int64{2, 5} {
+		replica, err := Open("d", Options{FS: l.mem, Replicated: true})
+		l.ok(err)
+		l.fill(replica, 5).AdvanceHighWatermark(committed)
+		l.close(replica)
+		for _, readOnly := range []bool{true, false} {
+			_, err := Open("d", Options{FS: l.mem, ReadOnly: readOnly, Workers: ManualWorkers()})
+			if refused := errors.Is(err, ErrInvalidOptions); refused != (committed < 5) {
+				t.Errorf("with %d of 5 records committed: %v", committed, err)
+			}
+		}
+	}
+}
+
+// The writer trims a segment after the reader has listed the directory.
+func TestOpen_ReadOnlyDuringSealing(t *testing.T) {
+	eachOpener(t, func(t *lone) {
+		workers := ManualWorkers()
+		writer, err := t.opener("d", Options{FS: t.mem, Config: t.config, Workers: workers})
+		t.ok(err)
+		t.fill(writer, 25)
+		seal := sync.OnceFunc(workers.Run)
+		sealing := faultfs.New(t.mem, faultfs.Plan{Hook: func(op faultfs.Op) error {
+			if op.Kind == faultfs.Read && strings.HasSuffix(op.Name, ".log") {
+				seal()
+			}
+			return nil
+		}})
+		reader, err := t.opener("d", Options{FS: sealing, ReadOnly: true})
+		t.ok(err)
+		t.close(t.want(reader, 0, 25))
+	})
+}
+
 func TestOpen_SecondWriterIsRefused(t *testing.T) {
 	eachOpener(t, func(t *lone) {
 		first := t.fill(t.open(), 3)

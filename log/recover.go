@@ -209,16 +209,10 @@ func (p *loader) reopenWalked() error {
 		}
 		s.Outcomes.Store(&unknownOutcomes)
 		segments = append(segments, s)
-		switch {
-		case i == len(p.plan.Walked)-1:
+		if i == len(p.plan.Walked)-1 {
 			l.active = s
-		case p.pace == deferData: // as if it had just been rolled
-			l.sealing = append(l.sealing, sealing{segment: s, end: p.plan.Walked[i+1].Files.Base})
-			l.unsealed.Add(1)
-		default:
-			if err := errors.Join(s.Trim(), s.Seal()); err != nil {
-				return err
-			}
+		} else if err := p.sealWalked(s, p.plan.Walked[i+1].Files.Base); err != nil {
+			return err
 		}
 	}
 	l.view.Store(&view{segments})
@@ -237,6 +231,24 @@ func (p *loader) reopenWalked() error {
 	if err := l.active.Extend(segment.MarkerReserve); err != nil && !errors.Is(err, ErrNoSpace) {
 		return err
 	}
+	return nil
+}
+
+// sealWalked seals a scanned segment that ends at an offset, or leaves that for later, as if the segment had just
+// been rolled. The caller must hold appendMu.
+func (p *loader) sealWalked(s *segment.Segment, end int64) error {
+	l := p.log
+	if p.pace != deferData && len(l.sealing) == 0 {
+		err := s.Trim()
+		if err == nil {
+			err = s.Seal()
+		}
+		if !p.leavesToCheckpoint(err) {
+			return err
+		}
+	}
+	l.sealing = append(l.sealing, sealing{segment: s, end: end})
+	l.unsealed.Add(1)
 	return nil
 }
 
@@ -310,14 +322,15 @@ func (p *loader) makeDurable() error {
 	}
 	// Write the corrected epochs: wrong entries of the file would be used again once the log
 	// has grown past them.
-	if err := l.epochs.Write(l.o.FS, l.o.Dir); err != nil {
+	err := l.epochs.Write(l.o.FS, l.o.Dir)
+	if err != nil && (p.epochsWrong() || !p.leavesToCheckpoint(err)) {
 		return err
 	}
 	if !l.o.Clean {
 		l.unsyncedNames.Add(1)
 	}
 	if !l.o.Clean && !p.idle {
-		if err := l.active.FlushIndexes(); err != nil {
+		if err := l.active.FlushIndexes(); err != nil && !p.leavesToCheckpoint(err) {
 			return err
 		}
 	}

@@ -25,9 +25,10 @@ import (
 //	Clean or Checkpoints          yes    kept by the program
 //	a store                       no     kept by the store
 type standalone struct {
-	lock   *logdir.Lock       // nil unless the directory is locked
-	points *logdir.PointsFile // nil if the caller keeps the points
-	stop   func()             // ends the goroutines that Open has started; may be nil
+	lock         *logdir.Lock       // nil unless the directory is locked
+	points       *logdir.PointsFile // nil if the caller keeps the points
+	isReplicated bool               // Options.Replicated
+	stop         func()             // ends the goroutines that Open has started; may be nil
 }
 
 // isInStore reports whether a store describes the log, and has therefore locked the directory around it.
@@ -45,6 +46,9 @@ func (o *Options) keepsPoints() bool {
 // points is nil if the caller keeps the points and the directory has no such file.
 func (o *Options) storedSource() (logscan.Source, *logdir.PointsFile, error) {
 	s := o.source()
+	if o.Dir == "" && o.FS == nil {
+		return s, nil, fmt.Errorf("%w: Options.Dir is empty", ErrInvalidOptions)
+	}
 	read := s.UseOwnPoints
 	if o.keepsPoints() {
 		read = s.AddOwnPoints
@@ -172,6 +176,32 @@ func (p *loader) isAsClosed() bool {
 	return file != nil && file.Points.Closed && file.Points.RecoveryPoint == p.plan.Offset && len(p.plan.Cuts) == 0
 }
 
+// checkCommitted returns an error if Open would commit records of a replicated log because Options.Replicated was
+// forgotten.
+func (p *loader) checkCommitted() error {
+	if !p.given.isFromOpen || p.given.Replicated || !p.pointsFile.Points.Replicated {
+		return nil
+	}
+	committed := max(p.source.Points.HighWatermark, p.plan.Start)
+	if committed >= p.plan.Offset {
+		return nil
+	}
+	return fmt.Errorf("%w: the log is replicated, and its offsets from %d on may not be committed; set Options.Replicated, "+
+		"and to end the replication, advance the high watermark to the log end before Close", ErrInvalidOptions, committed)
+}
+
+// leavesToCheckpoint reports whether recovery goes on after an error in writing indexes or leader epochs. A store
+// keeps a reserve for them, but a log on its own must open on a full disk, so that records can be deleted. The
+// recovery point then stays, and the next checkpoint writes those files.
+func (p *loader) leavesToCheckpoint(err error) bool {
+	l := p.log
+	if !errors.Is(segment.NoSpace(err), ErrNoSpace) || p.given.isInStore() || l.o.Backing != nil {
+		return false
+	}
+	l.recoveryPoint = min(l.recoveryPoint, l.o.Points.RecoveryPoint)
+	return true
+}
+
 // storePoints is the last step of a recovery. It marks the stored points as those of an open log, or retires them
 // if the caller keeps the points from now on.
 func (p *loader) storePoints(ctx context.Context) error {
@@ -181,6 +211,7 @@ func (p *loader) storePoints(ctx context.Context) error {
 		return nil
 	case !p.given.keepsPoints():
 		l.alone.points = file
+		l.alone.isReplicated = l.o.Replicated
 		points := l.points()
 		points.RecoveryPoint = l.recoveryPoint // Recovery has synced the log up to there.
 		err := l.record(ctx, points)
@@ -209,7 +240,8 @@ func (s *standalone) Record(_ context.Context, _ storage.TopicPartition, p Point
 }
 
 func (s *standalone) write(p Points, closed bool) error {
-	return s.points.Write(logdir.Points{LogStart: p.LogStart, RecoveryPoint: p.RecoveryPoint, HighWatermark: p.HighWatermark, Closed: closed})
+	return s.points.Write(logdir.Points{LogStart: p.LogStart, RecoveryPoint: p.RecoveryPoint, HighWatermark: p.HighWatermark,
+		Replicated: s.isReplicated, Closed: closed})
 }
 
 // recordClose stores the points of a log that was closed cleanly, unless the caller keeps them.

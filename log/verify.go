@@ -148,7 +148,7 @@ func (l *Log) check(ctx context.Context) error {
 	}
 	report, err := verify.Running(ctx, src, m)
 	if err != nil {
-		return fmt.Errorf("check %s: %w", src.Partition, err)
+		return fmt.Errorf("check %s: %w", l.o.name(), err)
 	}
 	return report.Err()
 }

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog/internal/logdir"
+	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -16,6 +17,7 @@ type Lock struct {
 	fs     vfs.FS
 	path   string
 	closer io.Closer
+	linked []*logdir.Lock // of the partitions that are symbolic links
 	writes *vfs.WriteWatch
 	Made   bool // the file did not exist before
 }
@@ -29,27 +31,53 @@ func LockDir(fsys vfs.FS, dir string) (*Lock, error) {
 	if l.closer, err = fsys.Lock(l.path); err != nil {
 		return nil, err
 	}
-	if err := checkPartitionsUnlocked(fsys, dir); err != nil {
+	if err := l.excludeLogs(dir); err != nil {
 		return nil, errors.Join(err, l.Undo())
 	}
 	l.writes = vfs.WatchWrites(l.closer)
 	return l, nil
 }
 
-// checkPartitionsUnlocked returns an error if a program has opened a partition as a log on its own.
-func checkPartitionsUnlocked(fsys vfs.FS, dir string) error {
-	partitions, _, err := listPartitions(fsys, dir)
+// excludeLogs returns an error if a program has opened a partition as a log on its own. Such a log looks for the
+// store's lock in its parent directory, and cannot find it from the target of a symbolic link. excludeLogs
+// therefore locks those partitions themselves.
+func (l *Lock) excludeLogs(dir string) error {
+	entries, err := l.fs.ReadDir(dir)
 	if err != nil {
 		return err
 	}
-	for _, p := range partitions {
+	for _, e := range entries {
+		if _, err := topic.ParseDir(e.Name()); err != nil {
+			continue
+		}
+		path := filepath.Join(dir, e.Name())
+		if e.Type()&fs.ModeSymlink == 0 {
+			err = logdir.CheckUnlocked(l.fs, path)
+		} else {
+			err = l.lockLinked(path)
+		}
 		// Any other error concerns that partition alone, and is reported when its log is read.
-		err := logdir.CheckUnlocked(fsys, filepath.Join(dir, p.Partition.String()))
 		if errors.Is(err, vfs.ErrLocked) {
-			return fmt.Errorf("the partition %s is open as a log on its own: %w", p.Partition, err)
+			return fmt.Errorf("another writer has opened the partition %s: %w", e.Name(), err)
 		}
 	}
 	return nil
+}
+
+func (l *Lock) lockLinked(path string) error {
+	lock, err := logdir.TakeLock(l.fs, path)
+	if err == nil {
+		l.linked = append(l.linked, lock)
+	}
+	return err
+}
+
+func (l *Lock) releaseLinked() (err error) {
+	for _, lock := range l.linked {
+		err = errors.Join(err, lock.Release())
+	}
+	l.linked = nil
+	return err
 }
 
 // SyncAll does the same as vfs.SyncAll, and also returns an error if a write may have failed since
@@ -65,7 +93,7 @@ func (l *Lock) SyncAll(fsys vfs.FS, dirs []string) error {
 func (l *Lock) Lent() *Lock { return &Lock{closer: io.NopCloser(nil), writes: l.writes} }
 
 // Release unlocks the directory. The file stays, as Kafka's does.
-func (l *Lock) Release() error { return l.closer.Close() }
+func (l *Lock) Release() error { return errors.Join(l.releaseLinked(), l.closer.Close()) }
 
 // Undo unlocks the directory and removes the file if LockDir created it. It removes it before
 // unlocking, so that it cannot be the file of another process.
@@ -74,5 +102,5 @@ func (l *Lock) Undo() error {
 	if l.Made {
 		err = l.fs.Remove(l.path)
 	}
-	return errors.Join(err, l.closer.Close())
+	return errors.Join(err, l.Release())
 }

@@ -19,6 +19,8 @@ const PointsName = "oncelog.points"
 // Points is the content of that file.
 type Points struct {
 	LogStart, RecoveryPoint, HighWatermark int64
+	// Replicated is set if the records above the high watermark may not be committed.
+	Replicated bool
 	// Closed is set if the writer has ended at the recovery point. Any later record is from another program.
 	Closed bool
 }
@@ -30,7 +32,7 @@ func (p Points) HasOnlyStart() bool { return p.Closed && p.RecoveryPoint == 0 }
 //
 // The file has the same line twice, each at the start of a block of its own:
 //
-//	oncelog points 1 start=7 recovery=10 watermark=10 closed=true crc32c=a53cf527
+//	oncelog points 1 start=7 recovery=10 watermark=10 replicated=false closed=true crc32c=be400511
 //
 // Write overwrites and syncs one block after the other. A crash can therefore tear only one of them, and damage
 // to one of them loses nothing. Replacing the file would be simpler, but it needs free space, and a new log
@@ -52,7 +54,7 @@ const (
 
 	lineVersion = 1
 	lineHead    = "oncelog points %d"
-	lineFields  = lineHead + " start=%d recovery=%d watermark=%d closed=%t"
+	lineFields  = lineHead + " start=%d recovery=%d watermark=%d replicated=%t closed=%t"
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -98,7 +100,7 @@ func (f *PointsFile) whyInvalid(content []byte) error {
 // encode returns one block.
 func encode(p Points) []byte {
 	block := make([]byte, 0, blockBytes)
-	block = fmt.Appendf(block, lineFields, lineVersion, p.LogStart, p.RecoveryPoint, p.HighWatermark, p.Closed)
+	block = fmt.Appendf(block, lineFields, lineVersion, p.LogStart, p.RecoveryPoint, p.HighWatermark, p.Replicated, p.Closed)
 	block = fmt.Appendf(block, " crc32c=%08x", crc32.Checksum(block, castagnoli))
 	block = append(block, bytes.Repeat([]byte{' '}, blockBytes-1-len(block))...)
 	return append(block, '\n')
@@ -107,7 +109,7 @@ func encode(p Points) []byte {
 // decode returns the points of a block, if encode has made that block.
 func decode(block []byte) (p Points, isValid bool) {
 	var version int
-	_, err := fmt.Sscanf(string(block), lineFields, &version, &p.LogStart, &p.RecoveryPoint, &p.HighWatermark, &p.Closed)
+	_, err := fmt.Sscanf(string(block), lineFields, &version, &p.LogStart, &p.RecoveryPoint, &p.HighWatermark, &p.Replicated, &p.Closed)
 	if err != nil || min(p.LogStart, p.RecoveryPoint, p.HighWatermark) < 0 {
 		return Points{}, false
 	}

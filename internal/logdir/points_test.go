@@ -11,7 +11,7 @@ import (
 )
 
 var (
-	earlier = Points{LogStart: 3, RecoveryPoint: 5, HighWatermark: 4}
+	earlier = Points{LogStart: 3, RecoveryPoint: 5, HighWatermark: 4, Replicated: true}
 	later   = Points{LogStart: 7, RecoveryPoint: 10, HighWatermark: 10, Closed: true}
 )
 
@@ -39,7 +39,7 @@ func patch(t *testing.T, fsys vfs.FS, pos int64, text string) {
 
 // The expected checksum comes from another implementation of CRC-32C.
 func TestPoints_Format(t *testing.T) {
-	const want = "oncelog points 1 start=7 recovery=10 watermark=10 closed=true crc32c=a53cf527"
+	const want = "oncelog points 1 start=7 recovery=10 watermark=10 replicated=false closed=true crc32c=be400511"
 	mem := vfs.NewMem()
 	must(t, read(t, mem).Write(later))
 	content, err := vfs.ReadFile(mem, PointsName, 1<<20)
@@ -105,7 +105,7 @@ func TestPoints_UnreadableFileIsAnError(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	f.Add(encode(earlier))
 	f.Add(encode(later))
-	f.Add([]byte("oncelog points 1 start=-1 recovery=0 watermark=0 closed=true"))
+	f.Add([]byte("oncelog points 1 start=-1 recovery=0 watermark=0 replicated=false closed=true"))
 	f.Fuzz(func(t *testing.T, block []byte) {
 		if p, isValid := decode(block); isValid && (len(block) != blockBytes || p.LogStart < 0) {
 			t.Errorf("%q counts as %+v", block, p)

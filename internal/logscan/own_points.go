@@ -31,8 +31,10 @@ func (s *Source) UseOwnPoints() (*logdir.PointsFile, error) {
 	if own.HasOnlyStart() {
 		return file, nil
 	}
-	s.Points.RecoveryPoint = own.RecoveryPoint
-	s.Points.HighWatermark = own.HighWatermark
+	// Kafka or an earlier release may have written the partition since. The log cannot have been truncated below
+	// their high watermark, so their recovery point holds up to there.
+	s.Points.RecoveryPoint = max(own.RecoveryPoint, min(s.Points.RecoveryPoint, s.Points.HighWatermark))
+	s.Points.HighWatermark = max(own.HighWatermark, s.Points.HighWatermark)
 	s.Reached = own.RecoveryPoint
 	s.hasOwnStart = true
 	s.noteOwnWriter(own)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -154,6 +155,47 @@ func TestOwnLog_RefusesRunningStoreBehindLink(t *testing.T) {
 		if _, err := log.Open(name, log.Options{}); !errors.Is(err, log.ErrLocked) {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+func TestOwnLog_ExcludesStoreThatLinksToIt(test *testing.T) {
+	t := &sharedPartition{T: test}
+	dir := t.TempDir()
+	data, partition, moved := filepath.Join(dir, "data"), filepath.Join(dir, sharedDir), filepath.Join(dir, "moved")
+	s, err := oncelog.Open(data, oncelog.Options{Direct: true})
+	t.ok(err)
+	t.ok(s.CreateTopic(t.Context(), "orders", oncelog.TopicConfig{}))
+	t.ok(errors.Join(s.Close(t.Context()), os.Rename(partition, moved), os.Symlink(moved, partition)))
+
+	s, err = oncelog.Open(data, oncelog.Options{Direct: true})
+	t.ok(err)
+	if _, err := log.Open(moved, log.Options{}); !errors.Is(err, log.ErrLocked) {
+		t.Errorf("Open of the link's target: %v", err)
+	}
+	t.ok(s.Close(t.Context()))
+	l, err := log.Open(moved, log.Options{})
+	t.ok(err)
+	if _, err := oncelog.Open(data, oncelog.Options{}); !errors.Is(err, oncelog.ErrLocked) {
+		t.Errorf("a store with a link to an open log: %v", err)
+	}
+	t.closeLog(l)
+}
+
+// Kafka and earlier releases write a partition without changing the points that a log has left there.
+func TestOwnLog_UsesNewerPointsOfStore(test *testing.T) {
+	t := &sharedPartition{test, oncelog.NewMemFS()}
+	t.ok(t.fillStore(t.store(), 0, 3).Close(t.Context()))
+	t.closeLog(t.wantInLog(0, 3))
+	stale, err := vfs.ReadFile(t.mem, sharedDir+"/oncelog.points", 1<<20)
+	t.ok(err)
+	t.ok(t.fillStore(t.store(), 3, 8).Close(t.Context()))
+	t.ok(vfs.Replace(t.mem, sharedDir+"/oncelog.points", stale))
+	f, err := t.mem.OpenFile(sharedDir+"/00000000000000000000.log", os.O_RDWR, 0)
+	t.ok(err)
+	_, err = f.WriteAt([]byte("x"), int64(6*len(t.record(0))-2))
+	t.ok(errors.Join(err, f.Close()))
+	if _, err := t.log(); !errors.Is(err, log.ErrCorrupt) {
+		t.Errorf("got %v, want the damage at offset 5", err)
 	}
 }
 
