@@ -220,8 +220,10 @@ func TestOpen_OnFullDisk(t *testing.T) {
 				t.config.IndexIntervalBytes = 1
 				l, err := t.opener("d", Options{FS: t.mem, Config: t.config, Workers: ManualWorkers()})
 				t.ok(err)
-				_, err = t.fill(l, 35).Checkpoint(t.Context())
-				t.ok(err)
+				for _, end := range []int64{15, 25, 35} { // Each of these segments gets a producer snapshot.
+					_, err = t.fill(l, end).Checkpoint(t.Context())
+					t.ok(err)
+				}
 				end(t, t.fill(l, 65))
 				for range 2 {
 					t.mem.SetCapacity(1)
