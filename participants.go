@@ -39,6 +39,9 @@ func (p *participants) Term() context.Context {
 	return context.Background()
 }
 
+// JournalErr returns the error with which the journal has failed, or nil.
+func (p *participants) JournalErr() error { return p.catalog.JournalErr() }
+
 // Confirm returns an error unless a member of a cluster still leads.
 func (p *participants) Confirm(ctx context.Context) error {
 	if m := p.catalog.Member(); m != nil {

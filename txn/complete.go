@@ -70,6 +70,7 @@ func (c *Coordinator) complete(ctx context.Context, k *completion, wait bool) (d
 	if done { // logCompletion released the claim
 		return true, busy
 	}
+	c.haltIfFinal()
 	s, p := c.shard(k.id), &c.states[c.statePartitionOf(k.id)]
 	s.mu.Lock()
 	k.entry.completing = false
@@ -78,6 +79,18 @@ func (c *Coordinator) complete(ctx context.Context, k *completion, wait bool) (d
 	}
 	s.mu.Unlock()
 	return false, busy
+}
+
+// haltIfFinal ends all waits for completions if the store's journal has failed. Other failures can be repaired
+// while the store runs, so those waits go on.
+func (c *Coordinator) haltIfFinal() {
+	store, hasJournal := c.p.(interface{ JournalErr() error })
+	if !hasJournal {
+		return
+	}
+	if err := store.JournalErr(); err != nil {
+		c.halt(fmt.Errorf("%w: close the store and open it again: %w", ErrUnavailable, err))
+	}
 }
 
 // markAll writes a marker to each partition that has none. Partitions that failed remain

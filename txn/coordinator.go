@@ -28,6 +28,8 @@ type Coordinator struct {
 
 	background context.Context
 	stop       context.CancelFunc
+	halted     context.Context // ends when no transaction can be completed until a restart
+	halt       context.CancelCauseFunc
 	closed     atomic.Bool
 	someStale  atomic.Bool    // an id could not be renewed at once; see entry.stale
 	held       atomic.Bool    // by a store
@@ -77,6 +79,7 @@ type counters struct {
 func Open(ctx context.Context, o Options, p Participants) (*Coordinator, error) {
 	c := &Coordinator{o: o.withDefaults(), p: p, seed: maphash.MakeSeed(), slow: make(chan struct{}, slowMax)}
 	c.background, c.stop = context.WithCancel(termOf(p))
+	c.halted, c.halt = context.WithCancelCause(context.Background())
 	c.ids.p = p
 	c.deadlines.sooner = make(chan struct{}, 1)
 	c.retries.wake, c.retries.urgent = make(chan struct{}, 1), make(chan struct{}, 1)

@@ -298,6 +298,8 @@ func (c *Coordinator) awaitSettled(ctx context.Context, s *shard, e *entry) erro
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
+	case <-c.halted.Done():
+		return context.Cause(c.halted)
 	case <-c.background.Done():
 		return cmp.Or(context.Cause(termOf(c.p)), ErrClosed)
 	}
