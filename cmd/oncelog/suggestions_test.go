@@ -121,8 +121,8 @@ func suggestionsIn(t *testing.T, path string) (all []suggestion) {
 	return all
 }
 
-// withoutSuggestions has the files that repeat the help, or that quote the first lines of oncelog's files.
-var withoutSuggestions = []string{"commands.md", "file-formats.md"}
+// withoutSuggestions has the files that quote the first lines of oncelog's files.
+var withoutSuggestions = []string{"file-formats.md"}
 
 // lenientValue is the value of a flag that also accepts placeholders.
 type lenientValue struct{ pflag.Value }

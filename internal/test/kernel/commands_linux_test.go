@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -80,10 +79,9 @@ func TestCommands_AllListed(t *testing.T) {
 		t.Skip("the virtual machine has no documents")
 	}
 	check(t, err)
-	var documented []string
-	for _, usage := range regexp.MustCompile(`Usage:\n  oncelog ([a-z]+(?: [a-z]+)*) .*\bDIR\b`).FindAllSubmatch(reference, -1) {
-		documented = append(documented, string(usage[1]))
-	}
+	_, rest, _ := strings.Cut(string(reference), "These commands take a log directory: ")
+	names, _, _ := strings.Cut(rest, ".\n")
+	documented := strings.Split(strings.ReplaceAll(names, "`", ""), ", ")
 	listed := slices.AppendSeq(slices.Clone(otherCommands), maps.Keys(writingCommands))
 	slices.Sort(documented)
 	slices.Sort(listed)
