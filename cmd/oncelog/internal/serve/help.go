@@ -12,11 +12,21 @@ it first prints a line that says what it waits for.
 
 By default, the broker listens on this machine only, without passwords or
 encryption. --config reads Kafka's server.properties, including listeners, TLS,
-passwords and ACLs. Environment variables also set properties:
-KAFKA_NUM_PARTITIONS sets num.partitions. All properties are listed in
+passwords and ACLs. All properties are listed in
 docs/reference/broker-configuration.md. The broker refuses to start with a
 security property that it does not support, or with a --listen that is less
 protected than the listeners that it replaces.
+
+Environment variables also set properties, as in Kafka's container images:
+KAFKA_NUM_PARTITIONS sets num.partitions. After the prefix KAFKA_ or KAFKA_CFG_,
+_ stands for a dot, __ for an underscore and ___ for a hyphen.
+ONCELOG_USER_ADMIN sets oncelog.user.admin, and KAFKA_LOG4J_ROOT_LOGLEVEL sets
+the log level. Unlike in those images, a backslash in a value stands for itself,
+except before a line break and in PEM text.
+
+A flag that is repeated with different values either uses all of them or is
+refused. Numbers are always decimal. Where 0 is not a possible size, count or
+time, it selects the default, with a warning.
 
 With --node and --cluster, the broker is one of three or five nodes that each
 store all data; see 'oncelog cluster --help'. Restart a node with the same
