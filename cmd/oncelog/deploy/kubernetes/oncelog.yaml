@@ -31,6 +31,7 @@ spec:
     - name: kafka
       port: 9092
 ---
+# With this budget, "kubectl drain" evicts a pod only while the other two are ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -48,7 +49,8 @@ metadata:
 spec:
   serviceName: oncelog-nodes
   replicas: 3
-  # No node is ready alone, so Kubernetes must not wait for one pod before it creates the next.
+  # No node is ready alone. With the default policy, Kubernetes waits for the first pod to be ready
+  # before it creates the second, and the cluster never forms.
   podManagementPolicy: Parallel
   minReadySeconds: 10
   updateStrategy:
@@ -64,8 +66,9 @@ spec:
       automountServiceAccountToken: false
       # The variables for services would begin with ONCELOG_ or KAFKA_, like the broker's settings.
       enableServiceLinks: false
-      # This limits the wait of the preStop hook.
+      # The preStop hook can delay a stop, but cannot cancel it. After this time, Kubernetes stops the pod anyway.
       terminationGracePeriodSeconds: 600
+      # No machine runs two pods, so the loss of one machine leaves a majority.
       affinity:
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
