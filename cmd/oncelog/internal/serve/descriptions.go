@@ -165,27 +165,30 @@ var quotaProperties = []Description{
 }
 
 var tlsProperties = []Description{
-	{"ssl.keystore.location", "string", "", "File with the broker's private key and certificate chain.", ""},
+	{"ssl.keystore.location", "string", "", "File with the broker's private key and certificate chain. It must contain one key. A PEM file may have a byte order mark, UTF-16 encoding, any line endings, or `\\n` escapes.", ""},
 	{"ssl.keystore.type", "string", "", "`PEM`, `PKCS12` or `JKS`.", "oncelog detects the type from the content."},
-	{"ssl.keystore.password", "password", "", "Password of the key store.", ""},
-	{"ssl.key.password", "password", "", "Password of the private key in a JKS or PEM key store.", ""},
+	{"ssl.keystore.password", "password", "", "Password of the key store. It can also come from the file in `/etc/kafka/secrets` that `KAFKA_SSL_KEYSTORE_CREDENTIALS` names.", ""},
+	{"ssl.key.password", "password", "", "Password of the private key in a JKS or PEM key store. `KAFKA_SSL_KEY_CREDENTIALS` can name its file. A PKCS12 key uses the password of its store. A PEM key encrypted with `openssl pkcs8 -v1` is refused, and the error shows how to convert it.", ""},
 	{"ssl.keystore.key", "password", "", "The private key as PEM text, instead of a file.", ""},
 	{"ssl.keystore.certificate.chain", "string", "", "The certificate chain as PEM text, instead of a file.", ""},
-	{"ssl.truststore.location", "string", "", "File with the authorities that sign client certificates.", ""},
+	{"ssl.truststore.location", "string", "", "File with the authorities that sign client certificates. A PKCS12 file that is also the key store trusts what Java trusts: the key's own certificate, and certificates imported with `keytool -importcert`. With the old RC2 or DES encryption, an authority in the key's own chain must be stored a second time.", ""},
 	{"ssl.truststore.type", "string", "", "`PEM`, `PKCS12` or `JKS`.", "oncelog detects the type from the content."},
-	{"ssl.truststore.password", "password", "", "Password of the trust store.", ""},
+	{"ssl.truststore.password", "password", "", "Password of the trust store. `KAFKA_SSL_TRUSTSTORE_CREDENTIALS` can name its file.", ""},
 	{"ssl.truststore.certificates", "string", "", "The authorities as PEM text, instead of a file.", ""},
-	{"ssl.client.auth", "string", "none", "Whether clients present a certificate: `none`, `requested` or `required`.", "oncelog applies it to `SASL_SSL` listeners even without a listener prefix."},
+	{"ssl.client.auth", "string", "none", "Whether clients present a certificate: `none`, `requested` or `required`.", "oncelog applies it to `SASL_SSL` listeners even without a listener prefix, and warns at startup. For Kafka's behavior, set `listener.name.NAME.ssl.client.auth=none`."},
 	{"ssl.enabled.protocols", "list", "TLSv1.2,TLSv1.3", "Allowed TLS versions.", ""},
-	{"ssl.cipher.suites", "list", "", "Allowed cipher suites.", "oncelog leaves out suites that Go lacks or considers unsafe."},
-	{"ssl.principal.mapping.rules", "string", "DEFAULT", "Rules that map the subject of a client certificate to a user name.", "Patterns have Go's syntax."},
+	{"ssl.cipher.suites", "list", "", "Allowed cipher suites.", "oncelog leaves out suites that lack forward secrecy, or that Go lacks or considers unsafe, with a warning. The three suites of TLS 1.3 can only be enabled together, so a list that omits one of them allows only TLS 1.2."},
+	{"ssl.principal.mapping.rules", "string", "DEFAULT", "Rules that map the subject of a client certificate to a user name. A client that matches no rule is disconnected.", "Patterns have [Go's syntax](https://pkg.go.dev/regexp/syntax), which has no look-around."},
 }
 
 var accessProperties = []Description{
 	{"sasl.enabled.mechanisms", "list", "SCRAM-SHA-512,SCRAM-SHA-256,PLAIN", "SASL mechanisms that clients may use. `OAUTHBEARER` needs the properties for [OAuth tokens](#oauth-tokens).", "Kafka's default is `GSSAPI`, which oncelog does not support."},
-	{"sasl.jaas.config", "password", "", "JAAS text with the `user_NAME` options of Kafka's `PlainLoginModule`, or with the `ssl.` options of its `OAuthBearerLoginModule`.", ""},
+	{"sasl.jaas.config", "password", "", "JAAS text with the `user_NAME` options of Kafka's `PlainLoginModule`, or with the `ssl.` options of its `OAuthBearerLoginModule`. " +
+		"The users of one listener are in `listener.name.NAME.plain.sasl.jaas.config`, or in the file that `KAFKA_OPTS=-Djava.security.auth.login.config=FILE` names. On such a listener, stored users must use SCRAM. " +
+		"Without a prefix, the property defines users of all listeners, unless every listener has its own. " +
+		"A missing final semicolon or missing quotes cause only a warning.", ""},
 	{"oncelog.user.NAME", "password", "", "Password of the user NAME on all listeners, such as the first administrator.", ""},
-	{"client.users", "list", "", "Names of users of all listeners, as in Bitnami's Kafka image.", ""},
+	{"client.users", "list", "", "Names of users of all listeners, as in `KAFKA_CLIENT_USERS` of Bitnami's Kafka image.", ""},
 	{"client.passwords", "password", "", "Passwords of `client.users`, in the same order.", ""},
 	{"connections.max.reauth.ms", "integer", "0", "Time after which a client must authenticate again. 0 means never. A session also ends when its token expires.", "If it differs between the password mechanisms of a listener, oncelog applies the shortest time to all of them."},
 	{"authorizer.class.name", "string", "", "Set it to `org.apache.kafka.metadata.authorizer.StandardAuthorizer` to enforce ACLs.", "Custom classes are not supported."},

@@ -21,12 +21,16 @@ const (
 )
 
 var oauthProperties = []Description{
-	{keysProperty, "string", "", "The `https:`, `http:` or `file:` URL of the identity provider's JSON Web Key Set. It is required.", "Kafka does not start while the URL is unreachable."},
+	{keysProperty, "string", "", "The `https:`, `http:` or `file:` URL of the identity provider's JSON Web Key Set. It is required. " +
+		"The broker uses the proxy in `HTTPS_PROXY`, and trusts the system's certificate authorities. " +
+		"For a private authority, set `listener.name.NAME.oauthbearer.sasl.jaas.config` to " +
+		"`org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required ssl.truststore.type=\"PEM\" ssl.truststore.location=\"provider-ca.pem\";`.",
+		"Kafka does not start while the URL is unreachable."},
 	{issuerProperty, "string", "", "The value that the claim `iss` must have. It is required, unless an unverified issuer is allowed.", ""},
 	{audienceProperty, "list", "", "The claim `aud` must have one of these values. It is required, unless an unverified audience is allowed.", ""},
 	{unverifiedPrefix + "issuer", "boolean", "false", "Accept tokens with any issuer or none, if no issuer is expected. The broker warns at startup.", ""},
-	{unverifiedPrefix + "audience", "boolean", "false", "Accept tokens with any audience or none, if no audience is expected. The broker warns at startup.", ""},
-	{oauthPrefix + "sub.claim.name", "string", "sub", "The claim with the name of the user.", ""},
+	{unverifiedPrefix + "audience", "boolean", "false", "Accept tokens with any audience or none, if no audience is expected. Tokens of Amazon Cognito need this. The broker then also accepts tokens that the provider has issued for any other service, and warns at startup.", ""},
+	{oauthPrefix + "sub.claim.name", "string", "sub", "The claim with the name of the user. It must be a claim that users cannot choose themselves.", ""},
 	{oauthPrefix + "clock.skew.seconds", "integer", "30", "Tolerance for the claims `exp` and `nbf`.", ""},
 	{oauthPrefix + "jwks.endpoint.refresh.ms", "integer", "3600000", "Time between two requests for the keys. A file is read every second.", ""},
 	{oauthPrefix + "jwks.endpoint.retry.backoff.ms", "integer", "100", "Pause after a failed request for the keys. It doubles with each further failure.", ""},
