@@ -1,4 +1,5 @@
 # Alerts for Prometheus: add this file to its rule_files. Add your own alert on "up" for the job.
+# The annotations name pages of the manual, which is in the repository and in the release archives.
 groups:
   - name: oncelog
     rules:
@@ -15,7 +16,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} refuses records"
-          description: "The disk is full, or the journal has failed. The status page says which."
+          description: "The disk is full, or the journal has failed. The status page says which. Free space or restart, as docs/how-to/troubleshoot.md explains."
       - alert: OncelogDiskFillsUp
         expr: predict_linear(oncelog_disk_free_bytes[1h], 6 * 3600) < 0
         for: 30m
@@ -29,21 +30,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Partitions of {{ $labels.instance }} take no records"
-          description: "The status page has the errors. On a single broker, 'oncelog verify' finds damage, and 'oncelog repair' fixes it."
+          description: "The status page has the errors. On a single broker, 'oncelog verify' finds damage, and 'oncelog repair' fixes it. See docs/how-to/repair.md."
       - alert: OncelogDataDamaged
         expr: oncelog_partitions_damaged > 0 or (oncelog_cluster_node_damaged_partitions > 0 and on (instance) oncelog_cluster_leads == 1)
         for: 15m
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} reports damaged partitions that have not been repaired"
-          description: "Consumers may be unable to read past the damage. The log names the partitions, and 'oncelog repair' fixes a single broker."
+          description: "Consumers may be unable to read past the damage. The log names the partitions, and 'oncelog repair' fixes a single broker. See docs/how-to/repair.md."
       - alert: OncelogStalled
         expr: oncelog_stalled > 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "Operations of {{ $labels.instance }} wait for longer than 5 s"
-          description: "Usually the disk is slow or hangs. The log says what they wait for."
+          description: "Usually the disk is slow or hangs. The log says what they wait for. See docs/how-to/troubleshoot.md."
       - alert: OncelogQueueRecordsLost
         expr: >-
           increase(oncelog_share_records_missed_total[15m]) > 0
@@ -59,28 +60,28 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A transaction on {{ $labels.instance }} has been open for more than five minutes"
-          description: "Consumers with read_committed wait for it. The status page says how to end it."
+          description: "Consumers with read_committed wait for it. The status page says how to end it. See docs/how-to/troubleshoot.md."
       - alert: OncelogTransactionPreparedLong
         expr: oncelog_oldest_prepared_transaction_age_seconds > 120
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "A prepared transaction on {{ $labels.instance }} has waited for its application for {{ $value | humanizeDuration }}"
-          description: "It never times out, and consumers with read_committed wait for it. 'oncelog txn list --prepared' names it. Start its application."
+          description: "It never times out, and consumers with read_committed wait for it. 'oncelog txn list --prepared' names it. Start its application. See docs/how-to/troubleshoot.md."
       - alert: OncelogCompactionStopped
         expr: oncelog_compactions_stopped > 0
         for: 30m
         labels: { severity: warning }
         annotations:
           summary: "Compaction has stopped in partitions of {{ $labels.instance }}"
-          description: "They grow until the cause is removed. The status page has the errors."
+          description: "They grow until the cause is removed. The status page has the errors. See docs/how-to/troubleshoot.md."
       - alert: OncelogTierFailing
         expr: oncelog_tier_failing == 1
         for: 10m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot use its bucket"
-          description: "Segments stay on the disk, and restore points may be missing. The status page has the error."
+          description: "Segments stay on the disk, and restore points may be missing. The status page has the error. See docs/how-to/tiering.md."
       - alert: OncelogTierBacklog
         expr: min_over_time(oncelog_tier_backlog_bytes[30m]) > 0 and oncelog_tier_backlog_bytes >= oncelog_tier_backlog_bytes offset 30m unless on (instance) oncelog_cluster_leads == 0
         for: 15m
@@ -108,21 +109,21 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }} cannot read tiered records"
-          description: "Consumers of old records wait. The log has the errors, and 'oncelog verify --tier' finds damaged objects."
+          description: "Consumers of old records wait. The log has the errors, and 'oncelog verify --tier' finds damaged objects. See docs/how-to/restore.md."
       - alert: OncelogTierSegmentsMissing
         expr: oncelog_tier_missing_segments > 0
         for: 5m
         labels: { severity: critical }
         annotations:
           summary: "The bucket of {{ $labels.instance }} has lost {{ $value }} segments"
-          description: "The log names them. Put their objects back while the bucket still has older versions of them."
+          description: "The log names them. Put their objects back while the bucket still has older versions of them. See docs/how-to/tiering.md."
       - alert: OncelogTierSegmentsUnused
         expr: oncelog_tier_unused_segments > 0
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "The bucket of {{ $labels.instance }} has {{ $value }} segments that no partition serves"
-          description: "The store may have lost a topic, or a part of its list of segments. It keeps the objects."
+          description: "The store may have lost a topic, or a part of its list of segments. It keeps the objects. See docs/how-to/tiering.md."
       - alert: OncelogGroupStuck
         expr: oncelog_group_lag_offsets > 0 and on (instance, group) oncelog_group_members == 0 and on (instance, group) max_over_time(oncelog_group_members[2h]) > 0
         for: 15m
@@ -148,8 +149,8 @@ groups:
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} keeps refusing logins"
-          description: "Its log has the addresses."
+          summary: "{{ $labels.instance }} keeps refusing the authentication of clients"
+          description: "Its log has the addresses of the clients, and the reasons."
       - alert: OncelogClusterNoLeader
         expr: oncelog_cluster_leader == -1
         for: 1m
