@@ -33,17 +33,34 @@ type ForwarderOptions struct {
 // node or another one. During an election, requests wait. Every node serves its Forwarder at its
 // Options.URL, and calls Serve from the function that it passes to Lead.
 //
+// Keep routes that each node must answer itself, such as health checks, outside the Forwarder. If you
+// mount it with http.StripPrefix, end Options.URL with that prefix.
+//
+// # Failures
+//
 // A request reaches a handler at most once, and only after a majority has confirmed the leader. The
-// handler's store therefore has every write that was acknowledged before the request arrived. Besides
-// the responses of the handler, a client can get these, with the reason as plain text:
+// handler's store therefore has every write that was acknowledged before the request arrived. A node
+// tries again only if it could not connect, or if the other node refused the request without handling
+// it. A forwarded request is never forwarded again.
 //
-//	400  The body could not be read. The request was not handled.
-//	413  The body exceeds BodyBytesMax. The request was not handled.
-//	502  The leader did not respond. The request may have been handled.
-//	503  No leader took the request in time, or the node is closed. The request was not handled.
+// Besides the responses of the handler, a client can get the following ones. Their bodies have the
+// reason as plain text, which can contain the addresses of nodes.
 //
-// The RemoteAddr and the TLS state of a forwarded request are those of the node that forwarded it. That
-// node appends the client's address to X-Forwarded-For.
+//   - 400: The body could not be read. The request was not handled.
+//   - 413: The body exceeds BodyBytesMax. The request was not handled.
+//   - 502: The connection to the leader broke, the response did not begin within Timeout, or the leader
+//     was replaced and did not respond within 2 s. The request may have been handled.
+//   - 503: No leader took the request within Timeout, or the node is closed. The request was not handled.
+//
+// # Security
+//
+// To protect forwarded requests, serve HTTPS, give each node an https URL, and set ForwarderOptions.TLS
+// to a client configuration that trusts the servers' certificates. With that option, a node never
+// forwards to an http URL. Options.TLS is separate, and protects the replication.
+//
+// The RemoteAddr and the TLS state of a forwarded request are those of the node that forwarded it, so the
+// client's certificate does not reach the leader. That node appends the client's address to
+// X-Forwarded-For. Headers such as Authorization arrive unchanged.
 type Forwarder struct {
 	node    *Node
 	options ForwarderOptions
