@@ -46,8 +46,8 @@
 // # Concurrency and memory
 //
 // All methods of a Store are safe for concurrent use, and so are those of a Producer, a Txn and a
-// Queue. A Reader is for one goroutine at a time, and refuses a second one. Functions passed in
-// Options are called from many goroutines.
+// Queue. A Reader is for one goroutine at a time, and refuses calls that overlap. Functions passed
+// in Options are called from many goroutines.
 //
 // Byte slices passed in are neither kept nor modified. A result of Fetch or Read is valid until its
 // Close, and a record of a Reader until the next read, unless it is from Poll. All other slices and

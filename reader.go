@@ -2,6 +2,7 @@ package oncelog
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,10 +106,12 @@ func (r *Record) Clone() *Record {
 // their offsets. Control records are left out, and at ReadCommitted the records of ongoing and
 // aborted transactions.
 //
-// One goroutine at a time may use a Reader. While one is in a call or in a loop over the records,
-// reads and seeks of other goroutines change nothing, and return an error that names the concurrent
-// use. The body of the loop may call any method. Another goroutine may call Close to end a loop or a
-// wait.
+// A Reader is meant for one goroutine at a time. A read or seek that overlaps another one changes
+// nothing, and returns an error that names the concurrent use. A loop counts as a read except while
+// its body runs. The body, or another goroutine meanwhile, may call any method: each record goes to
+// one caller, and the record of the body stays intact. Next cannot protect its records as well; see
+// there. Position, Positions, Offsets, Lag and CaughtUp must not overlap a read or seek, which is not
+// checked. Another goroutine may call Close at any time to end a loop or a wait.
 //
 // Damaged or deleted data ends an iteration with an error (*CorruptionError,
 // ErrUnknownPartition), and so does an offset out of range (*OffsetError), unless
@@ -126,8 +129,9 @@ type Reader struct {
 	watches watches   // of the other sources
 	next    int       // index in sources at which the next fetch begins
 	current int       // index in results of the current one
-	record  Record
-	drops   int // how often results were dropped
+	drops   int       // how often results were dropped
+	unpacks int64     // the highest source.unpacked
+	loans   loans
 
 	guard   readerGuard
 	closed  atomic.Bool     // Close was called
@@ -142,6 +146,9 @@ type source struct {
 	TopicPartition
 	view  consumerview.View
 	start Start // where the reader began; Latest and AtTime are replaced by the offset
+
+	// unpacked identifies the decompressed records that view has, among all those of the reader; 0: none.
+	unpacked int64
 
 	seeks   int  // calls of SeekTo
 	index   int  // in Reader.sources
@@ -174,6 +181,7 @@ func (s *Store) NewReader(o ReaderOptions) (*Reader, error) {
 			return nil, fmt.Errorf("%w: %s is given twice: its records would be, too", ErrInvalidOptions, tp)
 		}
 		s := &source{TopicPartition: tp, index: len(r.sources), view: consumerview.View{Isolation: o.Isolation}}
+		s.view.Keep = func() *batch.Records { return r.keepUnpacked(s) }
 		r.sources, r.byName[tp] = append(r.sources, s), s
 		if err := r.seek(tp, o.Start); err != nil {
 			return nil, err
@@ -207,10 +215,10 @@ func (r *Reader) join(more int) {
 // Errors: ErrInvalidGroup if the reader has no group; ErrUnstable; those of
 // Groups.Fetch.
 func (r *Reader) ToCommitted(ctx context.Context) error {
-	return r.guarded(guardCall, func() error { return r.toCommitted(ctx) })
-}
-
-func (r *Reader) toCommitted(ctx context.Context) error {
+	if err := r.enter(); err != nil {
+		return err
+	}
+	defer r.leave()
 	if r.options.Group == "" {
 		return fmt.Errorf("%w: the reader has none", ErrInvalidGroup)
 	}
@@ -247,9 +255,10 @@ func (r *Reader) Offsets() []OffsetCommit {
 	return list
 }
 
-// Close releases the memory of the reader. The last record becomes invalid. The committed
-// offsets of the group may expire from now on. Reads and seeks return ErrClosed afterwards, and so
-// does a read that is waiting on another goroutine. A second Close does nothing.
+// Close releases the memory of the reader. It does not change a record that the body of a loop or the
+// caller of Next is using. The committed offsets of the group may expire from now on. Reads and seeks
+// return ErrClosed afterwards, and so does a read that is waiting on another goroutine. A second Close
+// does nothing.
 func (r *Reader) Close() {
 	if !r.closed.Swap(true) {
 		r.cancel()
@@ -257,10 +266,7 @@ func (r *Reader) Close() {
 			r.join(-1)
 		}
 	}
-	if r.guard.take(guardCall) { // Otherwise the call that has the guard releases the memory.
-		r.release()
-		r.guard.release()
-	}
+	r.releaseIfFree()
 }
 
 // release releases the memory of a closed reader.
@@ -275,9 +281,17 @@ func (r *Reader) release() {
 
 // drop discards what was fetched and not returned.
 func (r *Reader) drop() {
-	closeAll(r.results)
+	r.loans.closeResults(r.results)
 	r.results, r.current = r.results[:0], 0
 	r.drops++
+}
+
+// keepUnpacked is the Keep function of the view of a source.
+func (r *Reader) keepUnpacked(s *source) *batch.Records {
+	kept := r.loans.keepDecoder(s.unpacked)
+	r.unpacks++
+	s.unpacked = r.unpacks
+	return kept
 }
 
 // Position returns the next offset to read in a partition, which is what a consumer commits, or
@@ -312,7 +326,11 @@ func (r *Reader) Seek(tp TopicPartition, offset int64) error {
 //
 // Errors: ErrUnknownPartition, ErrClosed, the error with which the partition failed to open.
 func (r *Reader) SeekTo(tp TopicPartition, to Start) error {
-	return r.guarded(guardCall, func() error { return r.seek(tp, to) })
+	if err := r.enter(); err != nil {
+		return err
+	}
+	defer r.leave()
+	return r.seek(tp, to)
 }
 
 func (r *Reader) seek(tp TopicPartition, to Start) error {
@@ -324,6 +342,7 @@ func (r *Reader) seek(tp TopicPartition, to Start) error {
 	if err != nil {
 		return err
 	}
+	r.loans.endOlder()
 	r.drop()
 	s.view.Position, s.seeks = offset, s.seeks+1
 	r.markDue(s)
@@ -368,20 +387,37 @@ func (s *Store) locateTime(tp TopicPartition, l *log.Log, ms int64, i Isolation)
 // reader reads again, seeks or is closed. Use Record.Clone or Poll to keep records. Next, Poll and
 // Follow read only the partitions that have changed.
 //
+// Goroutines that share a reader must use Poll, because Next cannot know when its caller has finished
+// with a record. It only limits the harm of that mistake. A record stays intact until Next has returned
+// 8 more, or until a seek if it is not the newest. Once a call has been refused for concurrent use,
+// Next returns copies. Beyond these limits, a record that is still in use is overwritten without an
+// error, possibly with bytes of another topic.
+//
 // If the store is open read-only, Next, Poll and Follow open the directory again while they
 // wait, at most every 200 ms, to see what another process has appended. Then the other methods
 // of the reader also use that newer view; those of the store do not.
 func (r *Reader) Next(ctx context.Context) (*Record, error) {
-	if err := r.guarded(guardCall, func() error { return r.advance(ctx) }); err != nil {
+	if err := r.enter(); err != nil {
 		return nil, err
 	}
-	return &r.record, nil
+	defer r.leave()
+	oldest := (r.loans.last + 1) % nextLoans
+	l := &r.loans.next[oldest]
+	if err := r.advance(ctx, l); err != nil {
+		return nil, err
+	}
+	r.loans.last = oldest
+	r.loans.hasNext = true
+	if r.guard.overlapped.Load() {
+		return l.record.Clone(), nil
+	}
+	return &l.record, nil
 }
 
-// advance waits for the next record, and stores it in r.record.
-func (r *Reader) advance(ctx context.Context) error {
+// advance waits for the next record, and stores it in l.
+func (r *Reader) advance(ctx context.Context, l *loan) error {
 	for {
-		if found, err := r.deliver(); found || err != nil {
+		if found, err := r.deliver(l); found || err != nil {
 			return err
 		}
 		if _, err := r.fetch(ctx, readWaiting); err != nil {
@@ -417,8 +453,7 @@ func (r *Reader) Follow(ctx context.Context) iter.Seq2[*Record, error] {
 
 func (r *Reader) iterate(ctx context.Context, mode readMode) iter.Seq2[*Record, error] {
 	return func(yield func(*Record, error) bool) {
-		err := r.guarded(guardIteration, func() error { return r.yieldRecords(ctx, mode, yield) })
-		if err != nil {
+		if err := r.yieldRecords(ctx, mode, yield); err != nil {
 			yield(nil, err)
 		}
 	}
@@ -426,14 +461,16 @@ func (r *Reader) iterate(ctx context.Context, mode readMode) iter.Seq2[*Record, 
 
 // yieldRecords calls yield for each record, until there is none or yield returns false.
 func (r *Reader) yieldRecords(ctx context.Context, mode readMode, yield func(*Record, error) bool) error {
-	for first := true; ; {
+	l, err := r.beginLoop()
+	if err != nil {
+		return err
+	}
+	defer r.endLoop(l)
+	for {
 		if err := ctx.Err(); err != nil { // check ctx even if much was fetched already
 			return err
 		}
-		if r.closed.Load() {
-			return errReaderClosed
-		}
-		found, err := r.deliver()
+		found, err := r.deliver(&l.loan)
 		if err != nil {
 			return err
 		}
@@ -443,12 +480,12 @@ func (r *Reader) yieldRecords(ctx context.Context, mode readMode, yield func(*Re
 			}
 			continue
 		}
-		if first {
-			r.guard.notePull()
-			first = false
-		}
-		if !yield(&r.record, nil) {
+		r.pause(l)
+		if !yield(&l.record, nil) {
 			return nil
+		}
+		if !r.resume(l) {
+			return cmp.Or(ctx.Err(), r.refusal())
 		}
 	}
 }
@@ -472,24 +509,20 @@ func (s *Store) reads(tp TopicPartition) scan.Read {
 // Errors: the same as Next, and that of ctx if it ends before there is a record. With an error
 // it returns no records, and the positions are after those returned before.
 func (r *Reader) Poll(ctx context.Context, limit int) ([]Record, error) {
-	var list []Record
-	err := r.guarded(guardCall, func() (err error) {
-		list, err = r.poll(ctx, limit)
-		return err
-	})
-	return list, err
-}
-
-func (r *Reader) poll(ctx context.Context, limit int) ([]Record, error) {
-	if err := r.advance(ctx); err != nil {
+	if err := r.enter(); err != nil {
 		return nil, err
 	}
-	list := []Record{*r.record.Clone()}
+	defer r.leave()
+	var l loan // It is not lent, because the caller gets copies.
+	if err := r.advance(ctx, &l); err != nil {
+		return nil, err
+	}
+	list := []Record{*l.record.Clone()}
 	for len(list) < limit {
-		if found, err := r.deliver(); err != nil || !found {
+		if found, err := r.deliver(&l); err != nil || !found {
 			break // the next call returns the error again
 		}
-		list = append(list, *r.record.Clone())
+		list = append(list, *l.record.Clone())
 	}
 	return list, nil
 }

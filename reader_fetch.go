@@ -77,13 +77,17 @@ func (r *Reader) begin() {
 	}
 }
 
-// deliver moves to the next fetched record, and returns false if there is none.
-func (r *Reader) deliver() (bool, error) {
+// deliver moves to the next fetched record and stores it in l, or returns false if there is none.
+func (r *Reader) deliver(l *loan) (bool, error) {
 	for r.current < len(r.results) {
 		s := r.reading[r.current]
 		if s.view.Next() {
 			d := s.view.Record()
-			r.record = Record{s.TopicPartition, d.Offset, d.Timestamp, d.Key, d.Value, d.Headers}
+			record := &l.record
+			record.TopicPartition = s.TopicPartition
+			record.Offset, record.Timestamp, record.Key, record.Value, record.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
+			l.fetched = r.results[r.current].Fetched
+			l.unpacked = s.unpacked
 			return true, nil
 		}
 		if err := s.view.Err(); err != nil {

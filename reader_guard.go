@@ -3,126 +3,121 @@ package oncelog
 import (
 	"errors"
 	"fmt"
-	"iter"
-	"runtime"
-	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/internal/ordered"
 )
 
-// readerGuard refuses a second goroutine on a Reader. The zero value is that of an unused reader.
+// readerGuard refuses calls on a Reader that overlap. The zero value is that of an unused reader.
 //
-// Each call that moves the reader takes the guard. An iteration keeps it until its end, also while
-// the body of the loop runs, because a read by another goroutine would overwrite the record that the
-// body has, and because an atomic operation for each record would slow Scan down. The body itself may
-// still call the reader, for example to seek. Such a call finds the guard taken, and then looks at its
-// own stack to see whether it runs inside an iteration. Other calls never pay for that.
-type readerGuard struct{ state atomic.Int64 }
-
-// The states of a readerGuard.
-const (
-	guardFree int64 = iota
-	guardCall
-	guardIteration
-	// guardPulled is an iteration that iter.Pull drives. The calls between its records come from
-	// another stack, like those of a second goroutine, so all calls are admitted.
-	guardPulled
-)
+// A call holds the guard while it reads or changes the state of the reader. A loop releases it for
+// each run of its body, so it does not matter who calls the reader meanwhile. Such a call gets the
+// next records, and the loop continues after them. The record of the body is protected by a loan.
+//
+// The guard is not a mutex, because a read can wait for ever, and because unlocking would be a second
+// atomic operation for each record.
+type readerGuard struct {
+	taken      atomic.Int64 // 1 or 0
+	overlapped atomic.Bool  // a call was refused, so several goroutines use the reader
+	closeMu    sync.Mutex   // held while Close has the guard
+}
 
 var (
-	errConcurrentReader = errors.New("oncelog: concurrent use of a Reader: another goroutine is in one of its calls or loops; " +
+	errConcurrentReader = errors.New("oncelog: concurrent use of a Reader: another goroutine is in one of its calls; " +
 		"give each goroutine its own Reader, or use a Queue")
 	errReaderClosed = fmt.Errorf("read: the reader: %w", ErrClosed)
 )
 
 // take takes the guard if it is free, and reports whether it did.
-func (g *readerGuard) take(state int64) bool { return g.state.CompareAndSwap(guardFree, state) }
+func (g *readerGuard) take() bool { return g.taken.CompareAndSwap(0, 1) }
+
+// takeAfterClose does the same as take, but first waits for a Close that has the guard.
+func (g *readerGuard) takeAfterClose() bool {
+	g.closeMu.Lock()
+	defer g.closeMu.Unlock()
+	return g.take()
+}
 
 // release frees the guard.
-func (g *readerGuard) release() { ordered.Int64(&g.state, guardFree) }
+func (g *readerGuard) release() { ordered.Int64(&g.taken, 0) }
 
-// checkNested returns an error unless a caller that could not take the guard runs inside an iteration.
-func (g *readerGuard) checkNested() error {
-	state := g.state.Load()
-	if state == guardPulled || (state == guardIteration && isOnStack(iterationAddress())) {
-		return nil
+// enter takes the guard of an open reader. Call leave unless it returns an error.
+func (r *Reader) enter() error {
+	if r.closed.Load() || !r.guard.take() {
+		return r.refusal()
 	}
+	return nil
+}
+
+// refusal returns the error for a call that cannot have the guard.
+func (r *Reader) refusal() error {
+	if r.closed.Load() {
+		r.releaseIfFree()
+		return errReaderClosed
+	}
+	r.guard.overlapped.Store(true)
 	return errConcurrentReader
 }
 
-// notePull finds out whether iter.Pull drives the iteration. Call it before the first record.
-func (g *readerGuard) notePull() {
-	if isOnStack(pullAddress()) {
-		g.state.CompareAndSwap(guardIteration, guardPulled)
-	}
-}
-
-// guarded calls move, which uses the state of the reader, unless another goroutine uses the reader.
-// state is guardCall, or guardIteration if move calls a function of the program.
-func (r *Reader) guarded(state int64, move func() error) (err error) {
-	if r.guard.take(state) {
-		defer r.leave(state, &err)
-	} else if err := r.guard.checkNested(); err != nil {
-		return err
-	}
+// leave releases the guard, and completes a Close that has found the guard taken.
+func (r *Reader) leave() {
+	r.guard.release()
 	if r.closed.Load() {
-		return errReaderClosed
+		r.releaseIfFree()
 	}
-	if state == guardIteration {
-		return runIteration(move)
-	}
-	return move()
 }
 
-// leave releases the guard, and completes a Close that has found the guard taken. A call that has
-// succeeded leaves that to the next one, because it may be returning a record.
-func (r *Reader) leave(state int64, err *error) {
-	if r.closed.Load() && (*err != nil || state == guardIteration) {
+// releaseIfFree releases the memory of a closed reader. If a call has the guard, that call does it.
+func (r *Reader) releaseIfFree() {
+	r.guard.closeMu.Lock()
+	defer r.guard.closeMu.Unlock()
+	if r.guard.take() {
+		defer r.guard.release()
 		r.release()
 	}
+}
+
+// readerLoop is the state of one call of Scan, or of one loop over Records or Follow.
+type readerLoop struct {
+	loan
+	running  atomic.Bool // it is atomic because a loop can end without the guard
+	hasGuard bool        // false while the body runs; it changes only under the guard
+}
+
+// beginLoop takes the guard for a new loop. Call endLoop unless it returns an error.
+func (r *Reader) beginLoop() (*readerLoop, error) {
+	if err := r.enter(); err != nil {
+		return nil, err
+	}
+	l := r.loans.unusedLoop()
+	l.hasGuard = true
+	l.running.Store(true)
+	return l, nil
+}
+
+// pause releases the guard before the body of a loop runs.
+func (r *Reader) pause(l *readerLoop) {
+	l.hasGuard = false
 	r.guard.release()
 }
 
-// runIteration calls iteration. Its frame marks the stack of a goroutine that is inside an iteration.
-//
-//go:noinline
-func runIteration(iteration func() error) error { return iteration() }
+// resume takes the guard again after the body. If it cannot, end the loop with the error of refusal.
+func (r *Reader) resume(l *readerLoop) bool {
+	if r.closed.Load() || !r.guard.take() {
+		return false
+	}
+	l.hasGuard = true
+	return true
+}
 
-// iterationAddress returns the return address that runIteration leaves on the stack.
-var iterationAddress = sync.OnceValue(func() uintptr {
-	var addresses [1]uintptr
-	_ = runIteration(func() error { // It returns no error.
-		runtime.Callers(2, addresses[:])
-		return nil
-	})
-	return addresses[0]
-})
-
-// pullAddress returns a return address that is only on the stacks of the coroutines of iter.Pull and
-// iter.Pull2. It is that of the function which starts them, above the end that all stacks share.
-var pullAddress = sync.OnceValue(func() uintptr {
-	next, stop := iter.Pull(func(yield func(uintptr) bool) {
-		var addresses [16]uintptr
-		n := runtime.Callers(0, addresses[:])
-		yield(addresses[n-2])
-	})
-	defer stop()
-	address, _ := next()
-	return address
-})
-
-// isOnStack reports whether the stack of the calling goroutine has a return address.
-func isOnStack(address uintptr) bool {
-	var addresses [64]uintptr
-	for skip := 0; ; skip += len(addresses) {
-		n := runtime.Callers(skip, addresses[:])
-		if slices.Contains(addresses[:n], address) {
-			return true
-		}
-		if n < len(addresses) {
-			return false
-		}
+// endLoop ends a loop, with or without the guard.
+func (r *Reader) endLoop(l *readerLoop) {
+	hasGuard := l.hasGuard
+	l.running.Store(false)
+	if hasGuard {
+		r.leave()
+	} else if r.closed.Load() {
+		r.releaseIfFree()
 	}
 }

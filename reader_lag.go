@@ -22,14 +22,17 @@ func (r *Reader) Lag() (int64, error) { return r.behind(math.MaxInt64) }
 // behind counts the records that were not returned yet, up to approximately most. It does not
 // change the state of the reader.
 func (r *Reader) behind(most int64) (n int64, err error) {
+	r.guard.closeMu.Lock() // Close on another goroutine changes the view.
+	view := r.view()
+	r.guard.closeMu.Unlock()
 	for _, s := range r.sources {
 		for at := s.view.Position; n < most; {
-			more, next, err := grouplag.Records(r.view().reads(s.TopicPartition), at, r.options.Isolation, most-n)
+			more, next, err := grouplag.Records(view.reads(s.TopicPartition), at, r.options.Isolation, most-n)
 			if n += more; err == nil {
 				break
 			}
 			if to, resets := r.resetsTo(err); resets {
-				at, err = r.view().locate(s.TopicPartition, to, r.options.Isolation)
+				at, err = view.locate(s.TopicPartition, to, r.options.Isolation)
 			}
 			if err != nil {
 				return n, fmt.Errorf("read %s from offset %d: %w", s.TopicPartition, next, err)

@@ -22,17 +22,16 @@ const scanBytes = 256 << 10
 // Errors: the same as Records, ErrFault, and the first error of each. The reader then continues at
 // the record for which each has not succeeded, as it does after a panic of each.
 func (r *Reader) Scan(ctx context.Context, each func(*Record) error) error {
-	return r.guarded(guardIteration, func() error { return r.scan(ctx, each) })
-}
-
-func (r *Reader) scan(ctx context.Context, each func(*Record) error) error {
-	for first := true; ; first = false {
+	l, err := r.beginLoop()
+	if err != nil {
+		return err
+	}
+	defer r.endLoop(l)
+	l.fetched = nil
+	for {
 		results, any, err := r.fetchResults(ctx, readInPlace)
-		if first && any {
-			r.guard.notePull()
-		}
 		if err == nil {
-			err = r.scanResults(ctx, results, each)
+			err = r.scanResults(ctx, l, results, each)
 		}
 		if err != errMoved && (err != nil || !any) {
 			return err
@@ -40,20 +39,21 @@ func (r *Reader) scan(ctx context.Context, each func(*Record) error) error {
 	}
 }
 
-// errMoved ends the scan of results that are outdated, because the function of Scan has moved or
-// closed the reader.
+// errMoved ends the scan of results that are outdated, because the reader was moved while the function
+// of Scan ran.
 var errMoved = errors.New("oncelog: the reader was moved")
 
 // scanResults calls each for the records of the results, and closes them.
-func (r *Reader) scanResults(ctx context.Context, results []FetchResult, each func(*Record) error) error {
-	r.results = nil // the methods that each may call must not reuse them
+func (r *Reader) scanResults(ctx context.Context, l *readerLoop, results []FetchResult, each func(*Record) error) error {
+	r.results = nil // the methods that are called while each runs must not close or reuse them
 	defer func() {
-		if closeAll(results); r.results == nil {
+		closeAll(results)
+		if l.hasGuard && r.results == nil {
 			r.results = results[:0]
 		}
 	}()
 	for i := range results {
-		if err := r.scanResult(ctx, r.reading[i], results[i].Fetched, each); err != nil {
+		if err := r.scanResult(ctx, l, r.reading[i], results[i].Fetched, each); err != nil {
 			return err
 		}
 	}
@@ -65,23 +65,39 @@ func (r *Reader) scanResults(ctx context.Context, results []FetchResult, each fu
 type scanned struct{ done, given int64 }
 
 // scanResult calls each for the records of one result. After an error or a panic the source goes
-// back to the record for which each has not succeeded, unless each has moved that source.
-func (r *Reader) scanResult(ctx context.Context, s *source, f *Fetched, each func(*Record) error) error {
+// back to the record for which each has not succeeded, unless another call has moved that source or
+// is running.
+func (r *Reader) scanResult(ctx context.Context, l *readerLoop, s *source, f *Fetched, each func(*Record) error) (err error) {
 	at, drops, seeks, failed := scanned{s.view.Position, s.view.Position}, r.drops, s.seeks, true
 	defer func() {
-		if failed && (drops == r.drops || seeks == s.seeks && s.view.Position == at.given) {
+		if !failed {
+			return
+		}
+		if !l.hasGuard && !r.guard.takeAfterClose() {
+			err = errors.Join(err, errConcurrentReader)
+			return
+		}
+		l.hasGuard = true
+		unmoved := seeks == s.seeks && s.view.Position == at.given
+		if drops == r.drops || unmoved {
+			r.drop() // Another call may have fetched from the later position.
 			s.view.Position = at.done
+			r.markDue(s)
 		}
 	}()
-	err := f.View(func() error { return r.scanRecords(ctx, s, f, &at, each) })
+	err = f.View(func() error { return r.scanRecords(ctx, l, s, f, &at, each) })
 	failed = err != nil && err != errMoved
+	if err == errMoved && !l.hasGuard {
+		return r.refusal()
+	}
 	return err
 }
 
-// scanRecords is the part of scanResult that runs in the view.
-func (r *Reader) scanRecords(ctx context.Context, s *source, f *Fetched, at *scanned, each func(*Record) error) error {
+// scanRecords is the part of scanResult that runs in the view. It also returns errMoved if it cannot
+// take the guard again.
+func (r *Reader) scanRecords(ctx context.Context, l *readerLoop, s *source, f *Fetched, at *scanned, each func(*Record) error) error {
 	logs, drops, ended := hook.Log(nil), r.drops, ctx.Done()
-	record := &r.record
+	record := &l.record
 	record.TopicPartition = s.TopicPartition
 	for s.view.Reset(f); s.view.Next(); at.done = at.given {
 		at.given = s.view.Position
@@ -90,10 +106,12 @@ func (r *Reader) scanRecords(ctx context.Context, s *source, f *Fetched, at *sca
 		}
 		d := s.view.Record()
 		record.Offset, record.Timestamp, record.Key, record.Value, record.Headers = d.Offset, d.Timestamp, d.Key, d.Value, d.Headers
+		l.unpacked = s.unpacked
+		r.pause(l)
 		if err := each(record); err != nil {
 			return err
 		}
-		if drops != r.drops || r.closed.Load() {
+		if !r.resume(l) || drops != r.drops {
 			return errMoved
 		}
 		if err := logs.Intact(f); err != nil {

@@ -51,6 +51,9 @@ type View struct {
 	// Position must call Reset next.
 	Position int64
 	Skipped  Skipped
+	// Keep, if it is set, is called before the memory of decompressed records is overwritten or
+	// released. To keep that memory, it returns other records, which the View exchanges with its own.
+	Keep func() *batch.Records
 
 	asked int64  // Position at the last Reset
 	rest  []byte // batches of the result after batch
@@ -69,7 +72,20 @@ type View struct {
 
 // Close releases the memory of decompressed records. The View can be used again after
 // Reset.
-func (v *View) Close() { v.records.Close() }
+func (v *View) Close() {
+	v.offerRecords()
+	v.records.Close()
+}
+
+// offerRecords lets Keep take over the memory of the decompressed records.
+func (v *View) offerRecords() {
+	if v.Keep == nil {
+		return
+	}
+	if other := v.Keep(); other != nil {
+		v.records, *other = *other, v.records
+	}
+}
 
 // Reset begins with the next fetch result, which must stay open until Next returns false.
 func (v *View) Reset(f *log.Fetched) {
@@ -234,6 +250,9 @@ func (v *View) isAbortMarker(b batch.Batch) (bool, error) {
 
 // decode starts the iteration over the records of b.
 func (v *View) decode(b batch.Batch) {
+	if b.Codec() != batch.CodecNone {
+		v.offerRecords()
+	}
 	v.records.Limit = recordBytesMax
 	v.records.Reset(b)
 }

@@ -5,13 +5,18 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"maps"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
 )
 
 // readerLoop calls each for the records of a reader, and returns the first error.
@@ -67,59 +72,194 @@ func wantRefusedElsewhere(t *testing.T, r *oncelog.Reader) {
 	other.Wait()
 }
 
-func TestReader_SecondGoroutineDuringLoop(t *testing.T) {
-	s := newStore(t, 1, oncelog.Options{})
-	mustAppend(t, s, partition(0), "a", "b", "c", "d")
-	for name, loop := range readerLoops {
-		r := newReader(t, s, oncelog.ReaderOptions{Topic: "t"})
-		var got []string
-		err := loop(t.Context(), r, func(record *oncelog.Record) error {
-			if len(got) == 0 {
-				wantRefusedElsewhere(t, r)
+var lendingCodecs = []batch.Codec{batch.CodecNone, batch.CodecLZ4}
+
+func paddedOffset(offset int64) string { return fmt.Sprintf("%0100d", offset) }
+
+// offsetsStore returns a store with n records of paddedOffset, in batches of two.
+func offsetsStore(t *testing.T, n int64, codec batch.Codec) *oncelog.Store {
+	s := newStore(t, 1, oncelog.Options{Manual: true})
+	o := batch.Plain
+	o.Codec = codec
+	for i := int64(0); i < n; i += 2 {
+		succeed(t, errorOf(s.Append(t.Context(), partition(0), recordsOf(o, paddedOffset(i), paddedOffset(i+1)), oncelog.AppendOptions{})))
+	}
+	return s
+}
+
+// smallReads makes a reader use its buffers again after a few records.
+var smallReads = oncelog.ReaderOptions{Topic: "t", BytesMax: 600}
+
+// elsewhere calls f on another goroutine, and waits for it.
+func elsewhere(f func()) {
+	var other sync.WaitGroup
+	other.Go(f)
+	other.Wait()
+}
+
+func wantIntact(t *testing.T, what string, record *oncelog.Record, offset int64) {
+	t.Helper()
+	if record.Offset != offset || string(record.Value) != paddedOffset(offset) {
+		t.Errorf("%s: the record at offset %d has become offset %d with %q", what, offset, record.Offset, record.Value)
+	}
+}
+
+// A second goroutine reads 30 records while the body of a loop holds the first one.
+func TestReader_SecondGoroutineDuringBody(t *testing.T) {
+	others := maps.Clone(readerLoops)
+	others["Next"] = nextLoop
+	others["Poll"] = pollLoop
+	for _, codec := range lendingCodecs {
+		s := offsetsStore(t, 40, codec)
+		for name, loop := range readerLoops {
+			for otherName, other := range others {
+				what := fmt.Sprint(name, " and ", otherName, " with ", codec)
+				r, next := newReader(t, s, smallReads), int64(1)
+				until := func(last int64) func(*oncelog.Record) error {
+					return func(record *oncelog.Record) error {
+						wantIntact(t, what, record, next)
+						next++
+						if next > last {
+							return errLastRecord
+						}
+						return nil
+					}
+				}
+				var otherErr error
+				err := loop(t.Context(), r, func(record *oncelog.Record) error {
+					if next > 1 {
+						return until(39)(record)
+					}
+					elsewhere(func() { otherErr = other(t.Context(), r, until(30)) })
+					wantIntact(t, what, record, 0)
+					if otherName == "Scan" { // It returns the record of its error again.
+						next--
+					}
+					return nil
+				})
+				if err != errLastRecord || otherErr != errLastRecord {
+					t.Errorf("%s: %v and %v", what, err, otherErr)
+				}
 			}
-			if got = append(got, string(record.Value)); record.Offset == 3 {
-				return errLastRecord
-			}
-			return nil
-		})
-		if err != errLastRecord || !slices.Equal(got, []string{"a", "b", "c", "d"}) {
-			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}
 }
 
-// atDepth calls f below many frames.
-func atDepth(n int, f func() error) error {
-	if n == 0 {
-		return f()
+func nextLoop(ctx context.Context, r *oncelog.Reader, each func(*oncelog.Record) error) error {
+	return loopOver(func(yield func(*oncelog.Record, error) bool) {
+		for yield(r.Next(ctx)) {
+		}
+	}, each)
+}
+
+func pollLoop(ctx context.Context, r *oncelog.Reader, each func(*oncelog.Record) error) error {
+	for {
+		records, err := r.Poll(ctx, 1)
+		if err == nil {
+			err = each(&records[0])
+		}
+		if err != nil {
+			return err
+		}
 	}
-	return atDepth(n-1, f)
+}
+
+func TestReader_CloseLeavesRecordIntact(t *testing.T) {
+	loops := maps.Clone(readerLoops)
+	loops["Next"] = nextLoop
+	for _, codec := range lendingCodecs {
+		s := offsetsStore(t, 40, codec)
+		for name, loop := range loops {
+			r := newReader(t, s, smallReads)
+			err := loop(t.Context(), r, func(record *oncelog.Record) error {
+				r.Close() // On this goroutine, the pools would give the same memory to the next reader.
+				readAll(t, newReader(t, s, smallReads))
+				wantIntact(t, name, record, 0)
+				return nil
+			})
+			if !errors.Is(err, oncelog.ErrClosed) {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	}
+}
+
+func TestReader_LastRecordsOfNextStayIntact(t *testing.T) {
+	for _, codec := range lendingCodecs {
+		r := newReader(t, offsetsStore(t, 60, codec), smallReads)
+		var records []*oncelog.Record
+		for newest := range int64(60) {
+			records = append(records, must(r.Next(t.Context())))
+			for i := max(newest-7, 0); i <= newest; i++ {
+				wantIntact(t, codec.String(), records[i], i)
+			}
+		}
+	}
+}
+
+func TestReader_NextCopiesAfterOverlap(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newReader(t, offsetsStore(t, 40, batch.CodecNone), smallReads)
+		readAll(t, r)
+		ctx, cancel := context.WithCancel(t.Context())
+		go r.Next(ctx)
+		synctest.Wait()
+		wantRefusedElsewhere(t, r)
+		cancel()
+		synctest.Wait()
+		succeed(t, r.Seek(partition(0), 0))
+		first := must(r.Next(t.Context()))
+		for range 39 {
+			must(r.Next(t.Context()))
+		}
+		wantIntact(t, "Next", first, 0)
+	})
+}
+
+// The body of a loop returns while a second goroutine waits for a record.
+func TestReader_LoopEndsIfCallIsRunning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := offsetsStore(t, 2, batch.CodecNone)
+		for name, loop := range readerLoops {
+			r := newReader(t, s, smallReads)
+			err := loop(t.Context(), r, func(record *oncelog.Record) error {
+				if record.Offset == 1 {
+					go r.Next(t.Context())
+					synctest.Wait()
+				}
+				return nil
+			})
+			if !isConcurrentUse(err) {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+	})
 }
 
 func TestReader_CallsInsideLoop(t *testing.T) {
 	s := newStore(t, 1, oncelog.Options{})
 	mustAppend(t, s, partition(0), "a", "b", "c", "d", "e")
 	for name, loop := range readerLoops {
-		for depth := range 140 {
-			r := newReader(t, s, oncelog.ReaderOptions{Topic: "t"})
-			var got []string
-			err := loop(t.Context(), r, func(record *oncelog.Record) error {
-				got = append(got, string(record.Value))
-				switch record.Offset {
-				case 0:
-					return atDepth(depth, func() error { return r.Seek(partition(0), 2) })
-				case 2:
-					next, err := r.Poll(t.Context(), 1)
-					succeed(t, err)
-					got = append(got, string(next[0].Value))
-				case 4:
-					r.Close()
-				}
-				return nil
-			})
-			if !errors.Is(err, oncelog.ErrClosed) || !slices.Equal(got, []string{"a", "c", "d", "e"}) {
-				t.Fatalf("%s at depth %d: %q, %v", name, depth, got, err)
+		r := newReader(t, s, oncelog.ReaderOptions{Topic: "t"})
+		var got []string
+		err := loop(t.Context(), r, func(record *oncelog.Record) (err error) {
+			got = append(got, string(record.Value))
+			switch record.Offset {
+			case 0:
+				elsewhere(func() { err = r.Seek(partition(0), 2) })
+			case 2:
+				next, stop := iter.Pull2(r.Records(t.Context()))
+				defer stop()
+				ahead, err, _ := next()
+				succeed(t, err)
+				got = append(got, string(ahead.Value))
+			case 4:
+				r.Close()
 			}
+			return err
+		})
+		if !errors.Is(err, oncelog.ErrClosed) || !slices.Equal(got, []string{"a", "c", "d", "e"}) {
+			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}
 }
@@ -170,44 +310,47 @@ func TestReader_SecondGoroutineDuringWait(t *testing.T) {
 	})
 }
 
-func TestReader_CompetingPollsDeliverEachRecordOnce(t *testing.T) {
+// All kinds of reads compete, while a loop that iter.Pull2 drives holds the first record.
+func TestReader_CompetingReadsDeliverEachRecordOnce(t *testing.T) {
 	const total = 4000
-	s := newStore(t, 1, oncelog.Options{})
-	p := newProducer(t, s, oncelog.ProducerOptions{BatchBytes: 500})
-	for i := range total {
-		succeed(t, errorOf(p.Send(t.Context(), "t", message("", fmt.Sprint(i)))))
-	}
-	succeed(t, p.Close(t.Context()))
-	r := newReader(t, s, oncelog.ReaderOptions{Topic: "t", BytesMax: 1000})
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	var polled [4][]oncelog.Record
-	var pollers sync.WaitGroup
-	for i := range polled {
-		pollers.Go(func() {
-			for ctx.Err() == nil {
-				records, err := r.Poll(ctx, 7)
-				if err != nil && !isConcurrentUse(err) && ctx.Err() == nil {
-					t.Error(err)
-					cancel()
+	for _, codec := range lendingCodecs {
+		r := newReader(t, offsetsStore(t, total, codec), smallReads)
+		next, stop := iter.Pull2(r.Records(t.Context()))
+		first, err, _ := next()
+		succeed(t, err)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		var seen [total]atomic.Int32
+		var readers sync.WaitGroup
+		for _, loop := range []readerLoop{pollLoop, pollLoop, readerLoops["Scan"], readerLoops["Records"], readerLoops["Follow"]} {
+			readers.Go(func() {
+				for ctx.Err() == nil {
+					err := loop(ctx, r, func(record *oncelog.Record) error {
+						offset := record.Offset
+						runtime.Gosched()
+						wantIntact(t, codec.String(), record, offset)
+						seen[offset].Add(1)
+						if offset == total-1 {
+							cancel()
+						}
+						return nil
+					})
+					if err != nil && !isConcurrentUse(err) && ctx.Err() == nil {
+						t.Error(err)
+						cancel()
+					}
+					runtime.Gosched()
 				}
-				polled[i] = append(polled[i], records...)
-				if len(records) > 0 && records[len(records)-1].Offset == total-1 {
-					cancel()
-				}
-			}
-		})
-	}
-	pollers.Wait()
-	all, seen := slices.Concat(polled[:]...), map[int64]bool{}
-	for _, record := range all {
-		if seen[record.Offset] || string(record.Value) != fmt.Sprint(record.Offset) {
-			t.Fatalf("offset %d came twice or with the value %q", record.Offset, record.Value)
+			})
 		}
-		seen[record.Offset] = true
-	}
-	if len(all) != total {
-		t.Errorf("%d of %d records", len(all), total)
+		readers.Wait()
+		cancel()
+		wantIntact(t, codec.String(), first, 0)
+		stop()
+		for offset := 1; offset < total; offset++ {
+			if n := seen[offset].Load(); n != 1 {
+				t.Fatalf("%s: offset %d came %d times", codec, offset, n)
+			}
+		}
 	}
 }
 
@@ -215,18 +358,23 @@ func TestReader_GuardAllocatesNothing(t *testing.T) {
 	if raceEnabled {
 		t.Skip("pools drop entries under the race detector")
 	}
-	ctx, s := t.Context(), newStore(t, 1, oncelog.Options{Manual: true})
-	mustAppend(t, s, partition(0), "a", "b", "c")
-	r, n := newReader(t, s, oncelog.ReaderOptions{Topic: "t"}), 0
-	allocations := testing.AllocsPerRun(50, func() {
-		succeed(t, r.Seek(partition(0), 0))
-		succeed(t, errorOf(r.Next(ctx)))
-		for _, err := range r.Records(ctx) {
-			succeed(t, err)
-			n++
+	for _, codec := range lendingCodecs {
+		ctx, r, n := t.Context(), newReader(t, offsetsStore(t, 40, codec), smallReads), 0
+		allocations := testing.AllocsPerRun(50, func() {
+			succeed(t, r.Seek(partition(0), 0))
+			for range 20 {
+				succeed(t, errorOf(r.Next(ctx)))
+			}
+			for record, err := range r.Records(ctx) {
+				succeed(t, err)
+				n++
+				if record.Offset == 20 {
+					succeed(t, r.Seek(partition(0), 30))
+				}
+			}
+		})
+		if allocations > 0 || n != 11*51 {
+			t.Errorf("%s: %v allocations for %d records", codec, allocations, n)
 		}
-	})
-	if allocations > 0 || n != 2*51 {
-		t.Errorf("%v allocations for %d records", allocations, n)
 	}
 }
