@@ -98,7 +98,7 @@ func (a Ack) Wait(ctx context.Context) (offset int64, err error) {
 		return -1, pendingError(err)
 	}
 	if err := s.log.Await(ctx, s.end, l.producer.o.Durability); err != nil {
-		return -1, fmt.Errorf("%s, offset %d: %w", l.TopicPartition, s.base+int64(a.nth), err)
+		return -1, fmt.Errorf("%s, offset %d: %w", l.TopicPartition, s.base+int64(a.nth), l.producer.markIfStopped(err))
 	}
 	return s.base + int64(a.nth), nil
 }
@@ -137,7 +137,7 @@ func (l *accumulator) add(ctx context.Context, m *Message, identity batch.Produc
 	}
 	defer l.mu.Unlock()
 	if s := l.producer.store; s.producers.stopped.Load() {
-		return Ack{}, s.stoppedErr()
+		return Ack{}, l.producer.markIfStopped(s.stoppedErr())
 	}
 	var at int64
 	if m.Timestamp.IsZero() {
@@ -329,7 +329,7 @@ func (l *accumulator) renew(ctx context.Context) error {
 
 // lose drops the current batch with an error.
 func (l *accumulator) lose(err error) error {
-	err = fmt.Errorf("%d records to %s: %w", l.open.count, l.TopicPartition, err)
+	err = fmt.Errorf("%d records to %s: %w", l.open.count, l.TopicPartition, l.producer.markIfStopped(err))
 	l.open.err = err
 	if l.err == nil {
 		l.err = err
@@ -375,7 +375,7 @@ func (l *accumulator) await(ctx context.Context) error {
 		err = at.Await(ctx, end, l.producer.o.Durability)
 	}
 	if err != nil {
-		err = fmt.Errorf("%s: %w", l.TopicPartition, err)
+		err = fmt.Errorf("%s: %w", l.TopicPartition, l.producer.markIfStopped(err))
 		if ctx.Err() != nil {
 			return errors.Join(lost, err)
 		}

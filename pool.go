@@ -92,7 +92,8 @@ func defaultBackoff(attempt int) time.Duration {
 // With more than 10 stuck handlers for each worker, the pool stops and returns ErrHandlersStuck.
 //
 // An attempt does not count if no job has caused its failure: the store cannot write, for example because the disk
-// is full; a producer is closed, stopped or fenced; or package sqltx cannot begin a transaction. The job runs again
+// is full or a partition has failed to open; the attempt times out because the disk stalls; a producer that is older
+// than the attempt is closed, stopped or fenced; or package sqltx cannot begin a transaction. The job runs again
 // after 5 s. So handle should return or wrap the errors of its transactions.
 //
 // To change a database exactly once, accept the job in the transaction of package sqltx and send the records
@@ -121,7 +122,7 @@ func (s *Store) RunPool(ctx context.Context, o PoolOptions, handle func(ctx cont
 		return unlessCausedBy(ctx, err)
 	}
 	q.logger = cmp.Or(q.logger, o.Queue.label(slog.Default()))
-	p := &pool{store: s, queue: q, o: o, handle: handle, logger: q.logger}
+	p := &pool{store: s, queue: q, o: o, handle: handle, logger: q.logger, caller: ctx}
 	return p.run(ctx)
 }
 
@@ -140,6 +141,9 @@ type pool struct {
 	o      PoolOptions
 	handle func(context.Context, *Delivery, *Txn) error
 	logger *slog.Logger
+
+	caller context.Context // of RunPool
+	stalls stallMeter
 
 	// A stop ends these contexts one after the other.
 	receiving context.Context // workers take jobs

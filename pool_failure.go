@@ -1,20 +1,25 @@
 package oncelog
 
 import (
+	"cmp"
+	"context"
 	"errors"
+	"os"
 	"slices"
 	"time"
 
 	"github.com/oncelog/oncelog/txn"
 )
 
-// This file decides which failures cost a job of a pool an attempt.
+// This file decides which failures cost a job of a pool an attempt. The kind of an error is rarely enough for
+// that: a job gets ErrClosed from its own Reader too, and a partition can fail to open with any error. So the pool
+// asks where the error has come from, and whether that part of the store is unavailable.
 
 var (
-	// outages are the errors of a store that cannot work now.
-	outages = []error{ErrNoSpace, ErrLatched, txn.ErrUnavailable, ErrStateUnavailable, ErrTierUnavailable}
-	// stops are the errors of a producer that cannot be used any more, whichever job it gets.
-	stops = []error{ErrClosed, ErrNotLeader, ErrDiverged, ErrUnresolved}
+	// outages are the errors that only a store or a two-phase producer returns, and only while it cannot work.
+	outages = []error{ErrNoSpace, ErrLatched, txn.ErrUnavailable, ErrStateUnavailable, ErrTierUnavailable, ErrDiverged, ErrUnresolved}
+	// stops are the errors of something that was closed, or that does not lead any more.
+	stops = []error{ErrClosed, ErrNotLeader}
 	// fencings are the errors of a producer that a newer one has replaced, or whose transaction has timed out.
 	fencings = []error{txn.ErrProducerFenced, ErrFenced}
 )
@@ -25,34 +30,78 @@ type blamelessError interface {
 	NotCausedByJob()
 }
 
+// producerError is the error of a producer that was closed, stopped or fenced.
+type producerError struct {
+	error
+	producer *Producer
+}
+
+func (e *producerError) Unwrap() error { return e.error }
+
+// markIfStopped returns err as a *producerError if it says that the producer was closed, stopped or fenced.
+func (p *Producer) markIfStopped(err error) error {
+	if err != nil && (isAny(err, stops) || isAny(err, fencings)) {
+		return &producerError{err, p}
+	}
+	return err
+}
+
 // isBlameless reports whether an attempt has failed for a reason that its job has not caused. It returns false if
 // the handler has said what it wants for the job.
-func (j *poolJob) isBlameless(err error) bool {
+func (p *pool) isBlameless(j *poolJob, err error) bool {
 	if _, asked := errors.AsType[*jobError](err); asked || err == nil {
 		return false
 	}
-	if isAny(err, outages) {
+	if isAny(err, outages) || p.store.catalog.IsRefusal(err) {
 		return true
 	}
-	if j.ended() != nil { // the handler may have closed something because its context had ended
+	ended := j.ended()
+	timedOut := ended == context.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded)
+	if timedOut && p.stalls.hasDelayed(j.stalledBefore, p.o.JobTimeout) {
+		return true
+	}
+	if ended != nil { // the handler may have closed something because its context had ended
 		return false
 	}
-	if _, marked := errors.AsType[blamelessError](err); marked || isAny(err, stops) {
+	if _, marked := errors.AsType[blamelessError](err); marked {
 		return true
 	}
-	return isAny(err, fencings) && time.Since(j.began) < j.transactionTimeout()
+	if isAny(err, stops) && p.store.hasStopped() {
+		return true
+	}
+	stopped, found := errors.AsType[*producerError](err)
+	return found && !j.mayHaveStopped(stopped)
 }
 
-// transactionTimeout returns the time after which the transaction that accepts the job can fence its own producer.
-func (j *poolJob) transactionTimeout() time.Duration {
-	t := j.tx
-	if other := j.moved.Load(); other != nil {
-		t = other
+// mayHaveStopped reports whether the job may be the reason why a producer has stopped. That is so if the producer is
+// younger than the attempt, or if the attempt was so long that a transaction can have fenced it by its timeout.
+func (j *poolJob) mayHaveStopped(e *producerError) bool {
+	if e.producer.created.After(j.began) {
+		return true
 	}
-	if timeout := t.producer.o.TransactionTimeout; timeout != 0 {
-		return timeout
+	timeout := cmp.Or(e.producer.o.TransactionTimeout, time.Minute)
+	return isAny(e, fencings) && time.Since(j.began) >= timeout
+}
+
+// hasStopped reports whether the store is being closed, or its term as the leader of a cluster has ended.
+func (s *Store) hasStopped() bool {
+	return s.producers.stopped.Load() || s.participants.Term().Err() != nil
+}
+
+// isStop reports whether a handler's error only says that the pool stops. A handler gets such an error if it uses
+// the context of RunPool, which ends a moment before receiving does.
+func (p *pool) isStop(err error) bool {
+	cause := context.Cause(p.caller)
+	if cause != nil && errors.Is(err, cause) {
+		return true
 	}
-	return time.Minute
+	if errors.Is(err, context.Canceled) {
+		return cause != nil || p.receiving.Err() != nil
+	}
+	// A call that has taken its deadline from the context may notice it before the context does.
+	deadline, limited := p.caller.Deadline()
+	passed := limited && !time.Now().Before(deadline)
+	return passed && (errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded))
 }
 
 // isTemporary reports whether an error of the store may go away by itself.

@@ -38,6 +38,8 @@ type poolJob struct {
 	moved atomic.Pointer[Txn] // the other transaction in which the handler has accepted the job, or nil
 	began time.Time
 
+	stalledBefore int64 // the total of the pool's stallMeter when the attempt began
+
 	ctx    context.Context // of the attempt; set before the handler runs
 	inTime atomic.Bool     // the handler has returned nil before ctx ended, so the commit may take longer
 }

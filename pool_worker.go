@@ -45,7 +45,7 @@ var (
 // supervise starts work, and returns its result. It returns earlier if a handler is stuck, and leaves that behind.
 func (w *poolWorker) supervise() error {
 	// The interval is short even for long locks, because a broker can change the group's lock timeout.
-	ticker := time.NewTicker(min(w.store.shares.Config(w.o.Queue.Group).LockDuration/4, time.Second/2))
+	ticker := time.NewTicker(min(w.store.shares.Config(w.o.Queue.Group).LockDuration/4, stallPatience(w.o.JobTimeout)))
 	defer ticker.Stop()
 	ended := make(chan error, 1)
 	work := func() {
@@ -96,20 +96,33 @@ func (w *poolWorker) check() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if a := w.attempt; a.job != nil {
+		if patience := stallPatience(w.o.JobTimeout); time.Since(a.job.pool.began) >= patience/2 {
+			w.stalls.sample(w.store, patience)
+		}
 		err := a.ctx.Err()
 		if err == nil {
 			err = w.renew(a.job)
 		}
 		if err != nil {
-			err = w.failureOf(a, err)
-			a.cancel()
-			w.attempt = attempt{}
-			w.over = time.Now()
-			w.abort(a.job, err)
+			w.endAttempt(a, err)
 		}
 	} else if job := w.held.Load(); job != nil && !w.handling { // the worker may be waiting for the disk
 		_ = w.renew(job) // it fails as soon as the commit has pinned the lock
 	}
+}
+
+// endAttempt ends an attempt whose handler still runs. The caller holds mu.
+func (w *poolWorker) endAttempt(a attempt, cause error) {
+	failure := w.failureOf(a, cause)
+	blameless := w.isBlameless(&a.job.pool, failure)
+	a.cancel()
+	w.attempt = attempt{}
+	if blameless {
+		w.fail(w.postpone(a.job, failure))
+	} else {
+		w.abort(a.job, failure)
+	}
+	w.over = time.Now() // Until now the handler may have waited for the disk too, or for mu.
 }
 
 // enterHandler hands an attempt to supervise, unless the pool takes no more jobs.
@@ -192,6 +205,7 @@ func (w *poolWorker) receive() (*Delivery, error) {
 func (w *poolWorker) process(job *Delivery) error {
 	job.held.Kept = true
 	job.pool.began = time.Now()
+	job.pool.stalledBefore = w.stalls.total.Load()
 	w.held.Store(job)
 	defer w.held.Store(nil)
 	tx, err := w.producer.Begin(w.finishing)
@@ -218,11 +232,11 @@ func (w *poolWorker) process(job *Delivery) error {
 		failure = job.pool.ended()
 		job.pool.inTime.Store(failure == nil)
 	}
-	if job.pool.isBlameless(failure) {
+	if w.isBlameless(&job.pool, failure) {
 		return w.postpone(job, failure)
 	} else if failure != nil {
 		w.abort(job, w.failureOf(a, failure))
-	} else if err := tx.Commit(w.finishing); isTemporary(err) || job.pool.isBlameless(err) {
+	} else if err := tx.Commit(w.finishing); isTemporary(err) || w.isBlameless(&job.pool, err) {
 		return w.postpone(job, err)
 	} else if err != nil {
 		w.abort(job, err)
@@ -247,7 +261,7 @@ func (w *poolWorker) failureOf(a attempt, err error) error {
 	switch {
 	case a.job.pool.ended() == context.DeadlineExceeded:
 		return fmt.Errorf("the job has exceeded the JobTimeout of %v: %w", w.o.JobTimeout, err)
-	case w.working.Err() != nil, w.receiving.Err() != nil && errors.Is(err, context.Canceled):
+	case w.working.Err() != nil, w.isStop(err):
 		return errInterrupted
 	}
 	return err

@@ -61,8 +61,9 @@ const (
 //
 // In steady state a batch costs one small allocation, and a transaction another.
 type Producer struct {
-	store *Store
-	o     ProducerOptions
+	store   *Store
+	o       ProducerOptions
+	created time.Time
 
 	// gate is held for reading while records are added. Ending a transaction and Close hold it
 	// for writing, because no records may be added meanwhile.
@@ -118,7 +119,7 @@ func (s *Store) NewProducer(ctx context.Context, o ProducerOptions) (*Producer, 
 	if o.Linger == 0 {
 		o.Linger = defaultLinger
 	}
-	p := &Producer{store: s, o: o, accumulators: map[TopicPartition]*accumulator{}}
+	p := &Producer{store: s, o: o, created: time.Now(), accumulators: map[TopicPartition]*accumulator{}}
 	p.partitioner = partitioner{store: s, sticky: map[string]*stickiness{}}
 	var err error
 	if p.transactional() {
@@ -206,7 +207,7 @@ func (p *Producer) arm() {
 func (p *Producer) usable(t *Txn) error {
 	switch {
 	case p.closed:
-		return fmt.Errorf("producer: %w", ErrClosed)
+		return &producerError{fmt.Errorf("producer: %w", ErrClosed), p}
 	case p.failed != nil:
 		return p.failed
 	case t == nil || t.state == txnOpen && p.txn == t:
@@ -221,7 +222,7 @@ func (p *Producer) usable(t *Txn) error {
 
 // fail makes the producer unusable after a fatal error.
 func (p *Producer) fail(err error) error {
-	p.failed = fmt.Errorf("producer of %q: %w", p.o.TransactionalID, err)
+	p.failed = &producerError{fmt.Errorf("producer of %q: %w", p.o.TransactionalID, err), p}
 	return p.failed
 }
 

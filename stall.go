@@ -31,16 +31,32 @@ const (
 func (s *Store) watchStalls() {
 	tick := time.NewTicker(stallInterval)
 	defer tick.Stop()
-	begun := time.Now()
 	reported := map[WaitsFor]bool{}
 	for {
 		select {
 		case <-s.background.Done():
 			return
 		case <-tick.C:
-			s.reportStalls(time.Since(begun), reported)
+			s.reportStalls(s.stallTime(), reported)
 		}
 	}
+}
+
+// stallTime returns the time by which the logs measure their waits. It is above 0.
+func (s *Store) stallTime() time.Duration {
+	s.stallEpochOnce.Do(func() { s.stallEpoch = time.Now() })
+	return time.Since(s.stallEpoch) + 1
+}
+
+// longestWait returns how long the oldest operation that waits for the disk is known to have waited.
+func (s *Store) longestWait(now time.Duration) (longest time.Duration) {
+	s.catalog.Each(func(_ TopicPartition, l *log.Log, _ error) {
+		if l != nil {
+			_, since := hook.Log(l).Stalled(now)
+			longest = max(longest, now-since)
+		}
+	})
+	return longest
 }
 
 // reportStalls reports each reason once, until no operation stalls for it any more.

@@ -51,6 +51,8 @@ type Store struct {
 
 	fetches, waits  atomic.Int64
 	stalled, stalls atomic.Int64 // operations that stall now; how often operations began to stall
+	stallEpoch      time.Time    // see stallTime
+	stallEpochOnce  sync.Once
 }
 
 // Open opens a data directory that Kafka or oncelog has written, or an empty one. It creates the last

@@ -205,7 +205,7 @@ func (t *Txn) SendTo(ctx context.Context, tp TopicPartition, m Message) (Ack, er
 // Errors: ErrTxnEnded, ErrPrepared; those of Groups.CommitTransactional. After a retriable error call it
 // again, or abort: without the offsets the transaction cannot be committed.
 func (t *Txn) SendOffsets(ctx context.Context, group string, offsets ...OffsetCommit) error {
-	err := t.sendOffsets(ctx, group, offsets)
+	err := t.producer.markIfStopped(t.sendOffsets(ctx, group, offsets))
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if ClassOf(err) != ClassRetriable {

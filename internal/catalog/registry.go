@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -138,6 +139,19 @@ func (r *registry) Each(do func(tp topic.Partition, l *log.Log, err error)) {
 	for _, p := range r.all() {
 		do(p.Partition, p.log, p.err)
 	}
+}
+
+// IsRefusal reports whether err wraps the very error with which a partition is refused now.
+func (r *registry) IsRefusal(err error) bool {
+	var refusals []error
+	r.mu.RLock()
+	for _, p := range r.partitions {
+		if p.log == nil && p.err != nil {
+			refusals = append(refusals, p.err)
+		}
+	}
+	r.mu.RUnlock()
+	return slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
 }
 
 // current reports whether p has not been replaced or deleted.
