@@ -44,6 +44,8 @@ type accumulator struct {
 	log *log.Log // the log of the last appended batch
 	end int64    // offset after that batch, or 0 if it is known to be durable
 	err error    // the first loss since the last Flush, or in the transaction
+
+	began *sent // the first batch of the ongoing transaction in log; nil if there is none
 }
 
 // sent is a batch of an accumulator, whose lock guards it.
@@ -239,6 +241,9 @@ func (l *accumulator) publish(ctx context.Context) error {
 		}
 	}
 	if err != nil {
+		if p.transactional() && errors.Is(err, ErrFenced) {
+			p.noteNewerEpoch(l.identity)
+		}
 		if end, refused := errors.AsType[*UnexpectedEndError](err); refused {
 			p.conflict.Store(&conflict{l.TopicPartition, end.End})
 		}
@@ -249,6 +254,9 @@ func (l *accumulator) publish(ctx context.Context) error {
 		return l.lose(fmt.Errorf("%w: %w", ErrOutcomeUnknown, err))
 	}
 	s.base, s.end = a.BaseOffset, a.LastOffset+1
+	if p.transactional() && (l.began == nil || l.began.log != s.log) {
+		l.began = s
+	}
 	l.log, l.end = s.log, s.end
 	l.sequence = batch.AddSequence(l.sequence, s.count)
 	l.close()
@@ -352,6 +360,7 @@ func (l *accumulator) drop() {
 		_ = l.lose(ErrAborted)
 	}
 	l.err, l.end, l.expect = nil, 0, Expectation(0)
+	l.began = nil
 }
 
 // flush appends the current batch.

@@ -74,6 +74,7 @@ type Producer struct {
 	closed   bool
 	conflict atomic.Pointer[conflict]
 	touched  atomic.Bool // the transaction may have reached a log
+	idTaken  atomic.Bool // a partition has a foreign epoch for the producer id, so Begin gets a new one
 
 	twoPhase  twoPhase
 	accepting accepting

@@ -129,15 +129,19 @@ func (t *Txn) endAsRequested(ctx context.Context) error {
 
 // revive gets a new identity if the transactional id was unused for so long that the
 // coordinator removed it. If another producer has the id by then, this one is fenced.
+// It also replaces a producer id that a mirrored batch has taken.
 func (p *Producer) revive(ctx context.Context) error {
 	c := p.store.Transactions()
-	if err := c.Verify(ctx, p.o.TransactionalID, p.identity, nil); !errors.Is(err, txn.ErrInvalidIDMapping) {
+	err := c.Verify(ctx, p.o.TransactionalID, p.identity, nil)
+	taken := err == nil && p.idTaken.Load()
+	if !taken && !errors.Is(err, txn.ErrInvalidIDMapping) {
 		return nil // the transaction will return any other error, if it persists
 	}
 	identity, err := c.InitProducerID(ctx, p.o.TransactionalID, txn.InitOptions{Timeout: p.o.TransactionTimeout, Expected: &p.identity, Wait: true, TwoPhase: p.o.TwoPhase})
 	switch {
 	case err == nil:
 		p.identity = identity
+		p.idTaken.Store(false)
 	case txn.ClassOf(err) == txn.ClassFatal:
 		return p.fail(err)
 	}
@@ -294,7 +298,8 @@ func (p *Producer) enlist(ctx context.Context, others ...TopicPartition) bool {
 //
 // Retriable, and the error of ctx: nothing is decided. Try again or abort.
 //
-// Abortable: a record of the transaction was lost, or the lock of a delivery has expired. Abort.
+// Abortable: a record of the transaction was lost, the lock of a delivery has expired, or a mirrored batch
+// or marker has the producer's id. Abort.
 //
 // ErrOutcomeUnknown: the transaction may be committed. Call Commit again, or Begin, to find
 // out, unless the error is also fatal: then the outcome stays unknown.
@@ -348,6 +353,7 @@ func (t *Txn) sendRest(ctx context.Context) error {
 			return err
 		}
 		t.lose(l.lost())
+		t.lose(l.checkOngoing(ctx))
 	}
 	if err := t.stageAccepted(ctx, listed); err != nil { // last, because locks cannot expire from here on
 		return err
@@ -356,7 +362,7 @@ func (t *Txn) sendRest(ctx context.Context) error {
 		switch { // aborting is pointless in these cases
 		case errors.Is(*lost, txn.ErrProducerFenced):
 			return t.fail(ctx, *lost)
-		case errors.Is(*lost, ErrFenced): // a partition was the first to know
+		case errors.Is(*lost, ErrFenced) && !p.idTaken.Load(): // a partition was the first to know
 			return t.fail(ctx, fmt.Errorf("%w: %w", txn.ErrProducerFenced, *lost))
 		}
 		return fmt.Errorf("%w: %w", ErrAbortNeeded, *lost)
@@ -415,6 +421,7 @@ func (t *Txn) abortOpen(ctx context.Context) error {
 func (t *Txn) abort(ctx context.Context) error {
 	t.state = txnAborting // unsent records are dropped, so it cannot be committed any more
 	for _, l := range t.producer.all() {
+		l.abortIfTakenOver(ctx)
 		l.drop()
 	}
 	t.giveBackIfStopped(ctx)

@@ -183,6 +183,7 @@ func (s *Store) enlist(ctx context.Context, l *log.Log, tp TopicPartition, produ
 		return g, err
 	}
 	if g == 0 { // the producer is fenced or invalid: the log returns the error, and no transaction begins
+		hook.NoteNewerEpoch(s.transactions, o.TransactionalID, producer)
 		return 0, nil
 	}
 	if o.TransactionalID == "" {

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/wait"
 )
 
@@ -76,4 +77,27 @@ func (c *Coordinator) NewProducerID(ctx context.Context) (batch.Producer, error)
 		return none, err
 	}
 	return batch.Producer{ID: id}, nil
+}
+
+func init() {
+	hook.NoteNewerEpoch = func(coordinator any, id string, p batch.Producer) bool {
+		return coordinator.(*Coordinator).noteNewerEpoch(id, p)
+	}
+}
+
+// noteNewerEpoch is called if a partition has a newer epoch than a producer. If that is the current producer of
+// its transactional id, the coordinator has not assigned that epoch, so it came with a mirrored batch. The result
+// is then true, and the next InitProducerID assigns a new producer id, because the partition would refuse the next
+// epochs too. The note is not stored: after a restart, the next refusal renews it. To ask all partitions in each
+// InitProducerID instead would make that call as slow as the slowest of them.
+func (c *Coordinator) noteNewerEpoch(id string, p batch.Producer) (foreign bool) {
+	s := c.shard(id)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.entries[id]
+	if e == nil || e.t.client() != p || e.t.State.decided() {
+		return false
+	}
+	e.taken = true
+	return true
 }

@@ -86,7 +86,13 @@ func (c *Coordinator) init(ctx context.Context, id string, o InitOptions) (batch
 		if s.inDoubt() {
 			return decideTakeOver(s, *o.Expected, o.TwoPhase, int32(o.Timeout.Milliseconds()), c.now())
 		}
-		return decideInit(s, *o.Expected, int32(o.Timeout.Milliseconds()), c.now())
+		d, err := decideInit(s, *o.Expected, int32(o.Timeout.Milliseconds()), c.now())
+		if d.log && c.shard(id).entries[id].taken { // change holds the lock
+			d.fresh = true
+			d.target.Producer.Epoch = 0
+			d.target.PrevID = s.Producer.ID
+		}
+		return d, err
 	})
 	if err != nil {
 		return none, err

@@ -56,6 +56,7 @@ type entry struct {
 	// goroutine could otherwise write Complete for the next transaction.
 	completing bool
 	reported   bool // a failed marker was reported
+	taken      bool // a partition has a foreign epoch for the producer id; see noteNewerEpoch
 	// durable is decision.durable of the decided transaction. The log does not record that, so it
 	// is set for every decision that was read.
 	durable bool
@@ -175,6 +176,7 @@ func (c *Coordinator) change(ctx context.Context, id string, decide func(subject
 		}
 		e.apply(d.target, at.end-1)
 		e.stale, e.durable = e.stale && !d.renews, d.durable
+		e.taken = e.taken && !d.fresh
 		c.schedule(e)
 		if d.memory != nil || len(d.target.Partitions) == 0 {
 			e.hold(d.memory)

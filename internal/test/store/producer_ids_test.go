@@ -161,3 +161,134 @@ func TestTxn_IDTakenByAnotherProducer(t *testing.T) {
 		}
 	}
 }
+
+// sendToBoth returns a function for Transact that appends a value to the topics "other" and "t".
+func sendToBoth(value string) func(context.Context, *oncelog.Txn) error {
+	return func(ctx context.Context, tx *oncelog.Txn) error {
+		for _, topic := range []string{"other", "t"} {
+			ack, err := tx.Send(ctx, topic, message("", value))
+			if err != nil {
+				return err
+			}
+			_, _ = ack.Wait(ctx) // Commit must report a loss too.
+		}
+		return nil
+	}
+}
+
+// wantSettled compares the committed records of the topics "t" and "other". No transaction may be ongoing.
+func wantSettled(t *testing.T, s *oncelog.Store, inT, inOther []string) {
+	t.Helper()
+	for topic, want := range map[string][]string{"t": inT, "other": inOther} {
+		if ongoing := must(must(s.Find(oncelog.TopicPartition{Topic: topic})).Ongoing()); len(ongoing) > 0 {
+			t.Errorf("%v holds back the readers of %s", ongoing, topic)
+		}
+		var got []string
+		for r, err := range newReader(t, s, oncelog.ReaderOptions{Topic: topic, Isolation: oncelog.ReadCommitted}).Records(t.Context()) {
+			check(err)
+			got = append(got, string(r.Value))
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("%s has %q, want %q", topic, got, want)
+		}
+	}
+}
+
+// A mirrored batch with a newer epoch costs a transactional id one transaction, which holds nobody back.
+func TestTxn_IDTakenWithNewerEpoch(t *testing.T) {
+	for way, mirror := range mirrors {
+		for _, next := range []string{"same producer", "new producer", "restart"} {
+			t.Run(way+"/"+next, func(t *testing.T) {
+				ctx, o, id := t.Context(), oncelog.Options{FS: oncelog.NewMemFS()}, oncelog.ProducerOptions{TransactionalID: "x"}
+				s := newStore(t, 1, o)
+				check(s.CreateTopic(ctx, "other", oncelog.TopicConfig{}))
+				first := newProducer(t, s, id)
+				mirror(t, s, foreignBatch(batch.Producer{ID: first.ID().ID, Epoch: 50}, 0, "mirrored"))
+				if err := first.Transact(ctx, sendToBoth("refused")); oncelog.ClassOf(err) != oncelog.ClassAbortable {
+					t.Errorf("the first transaction returns %v", err)
+				}
+				wantSettled(t, s, []string{"mirrored"}, nil)
+
+				p := first
+				switch next {
+				case "new producer":
+					p = newProducer(t, s, id)
+					wantIs(t, first.Transact(ctx, sendToBoth("zombie")), txn.ErrProducerFenced)
+				case "restart":
+					mustCloseStore(t, s)
+					s = must(oncelog.Open("data", o))
+					defer mustCloseStore(t, s)
+					p = newProducer(t, s, id)
+					if err := p.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+						_, err := tx.Send(ctx, "t", message("", "refused"))
+						return err
+					}); err == nil {
+						t.Fatal("the transaction has committed, although the coordinator cannot know the mirrored epoch yet")
+					}
+				}
+				check(p.Transact(ctx, sendToBoth("own")))
+				wantSettled(t, s, []string{"mirrored", "own"}, []string{"own"})
+			})
+		}
+	}
+}
+
+// A producer that drives the coordinator itself gets a new producer id too, also if it repeats its request.
+func TestInitProducerID_IDTakenWithNewerEpoch(t *testing.T) {
+	ctx, s := t.Context(), newStore(t, 1, oncelog.Options{})
+	old := must(s.Transactions().InitProducerID(ctx, "x", txn.InitOptions{}))
+	replicate(t, s, foreignBatch(batch.Producer{ID: old.ID, Epoch: 50}, 0, "mirrored"))
+	appendAs := func(p batch.Producer) error {
+		b := recordsOf(batch.BuilderOptions{Producer: p, Transactional: true}, "own")
+		_, err := s.Append(ctx, partition(0), b, oncelog.AppendOptions{TransactionalID: "x"})
+		return err
+	}
+	wantIs(t, appendAs(old), oncelog.ErrFenced)
+	must(s.Transactions().InitProducerID(ctx, "x", txn.InitOptions{Expected: &old}))
+	check(appendAs(must(s.Transactions().InitProducerID(ctx, "x", txn.InitOptions{Expected: &old}))))
+}
+
+// Commit fails if a replica's batch has ended or taken over the transaction in one of its partitions.
+func TestTxn_ReplicaEndsOngoingTransaction(t *testing.T) {
+	for name, c := range map[string]struct {
+		epochs         int16 // above that of the transaction
+		marker, goesOn bool
+		inTransaction  bool
+	}{
+		"abort marker":                   {marker: true},
+		"abort marker between batches":   {marker: true, goesOn: true},
+		"abort marker with next epoch":   {marker: true, epochs: 1},
+		"abort marker with newer epoch":  {marker: true, epochs: 50},
+		"batch with newer epoch":         {epochs: 50},
+		"transaction with a newer epoch": {epochs: 50, inTransaction: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			ctx, s := t.Context(), newStore(t, 1, oncelog.Options{})
+			check(s.CreateTopic(ctx, "other", oncelog.TopicConfig{}))
+			p := newProducer(t, s, oncelog.ProducerOptions{TransactionalID: "x"})
+			foreign := p.ID()
+			foreign.Epoch += c.epochs
+			b := recordsOf(batch.BuilderOptions{Producer: foreign, Transactional: c.inTransaction}, "mirrored")
+			if c.marker {
+				b = batch.AppendMarker(nil, batch.Marker{Producer: foreign, Timestamp: b.MaxTimestamp()})
+			}
+			err := p.Transact(ctx, func(ctx context.Context, tx *oncelog.Txn) error {
+				check(sendToBoth("before")(ctx, tx))
+				replicate(t, s, b)
+				if c.goesOn {
+					return sendToBoth("after")(ctx, tx)
+				}
+				return nil
+			})
+			if oncelog.ClassOf(err) != oncelog.ClassAbortable {
+				t.Errorf("the transaction returns %v, want an abortable error", err)
+			}
+			check(p.Transact(ctx, sendToBoth("next")))
+			want := []string{"next"}
+			if !c.marker && !c.inTransaction {
+				want = []string{"mirrored", "next"}
+			}
+			wantSettled(t, s, want, []string{"next"})
+		})
+	}
+}
