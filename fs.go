@@ -19,9 +19,15 @@ import (
 // One protection depends on the FS. After a failed sync, Linux can keep cached pages whose later
 // writes never reach the disk, so recovery must replace those pages. Let Stat return the FileInfo
 // of the file that has the bytes, or one that embeds it. The store finds that file by the method
-// Sys, and may open it without the FS. Otherwise recovery uses direct writes, which are much
-// slower. For those, OpenFile must pass on all flags, and WriteAt must pass on its buffer. If an FS
-// does neither, mount the file system again after a failed sync, before you open the store.
+// Sys, and may open it without the FS. A method "Unwrap() File" of the wrapper's files serves too.
+// Otherwise recovery uses direct writes, which are much slower. For those, OpenFile must pass on
+// all flags, and WriteAt must pass on its buffer and keep its position aligned to 4,096 bytes.
+//
+// An FS that does none of this lacks the protection, and recovery logs one warning to slog.Default
+// when it notices. There is no warning for an FS that keeps a file in several files, such as a mirror,
+// of which only the one that Sys or Unwrap names is protected, or for one that moves bytes without
+// changing the length of the file. With such an FS, mount the file system again after a failed sync,
+// before you open the store, and do not call Store.Reopen. Otherwise acknowledged records can be lost.
 type FS = storage.FS
 
 // File is an open file of an FS: an io.ReaderAt, io.WriterAt and io.Closer with WriteVAt,
@@ -129,7 +135,8 @@ func (m *MemFS) SetPlace(p Place) { m.mem.SetPlace(p) }
 func (m *MemFS) Used() int64 { return m.mem.Used() }
 
 // LoseSyncDir simulates a SyncDir that fails: it makes some of the changes durable, and a power
-// loss undoes the others even after a later SyncDir.
+// loss undoes the others even after a later SyncDir. Such a loss is outside the guarantees of a
+// store: it can take whole files, with their acknowledged records.
 func (m *MemFS) LoseSyncDir(name string, o CrashOptions) { m.mem.LoseSyncDir(name, o) }
 
 // Open implements FS.

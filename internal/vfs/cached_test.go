@@ -3,6 +3,7 @@ package vfs
 import (
 	"errors"
 	"io/fs"
+	"log/slog"
 	"slices"
 	"strings"
 	"syscall"
@@ -14,7 +15,8 @@ import (
 // eachWrapper runs a test with each kind of wrapper, with and without a Guard above it.
 func eachWrapper(t *testing.T, test func(t *testing.T, wrap func(FS) FS)) {
 	nameless := wrapfs.Kind{Name: "changes the names of files", Wrap: func(inner FS) FS { return wrapfs.Nameless(wrapfs.Rooted(inner, "/")) }}
-	for _, kind := range append(slices.Clone(wrapfs.Kinds), nameless) {
+	unwrapping := wrapfs.Kind{Name: "has only Unwrap", Wrap: func(inner FS) FS { return wrapfs.Unwrapping(inner, "f", 0) }}
+	for _, kind := range append(slices.Clone(wrapfs.Kinds), nameless, unwrapping) {
 		t.Run(kind.Name, func(t *testing.T) { test(t, kind.Wrap) })
 		t.Run(kind.Name+", guarded", func(t *testing.T) { test(t, func(inner FS) FS { return Guard(kind.Wrap(inner)) }) })
 	}
@@ -46,6 +48,79 @@ func TestRewrite_ThroughAWrapperWithAHeader(t *testing.T) {
 	if onDisk(t, mem) != content {
 		t.Error("the disk lacks bytes")
 	}
+}
+
+func TestRewrite_UnwrapDoesNotPromiseEqualPositions(t *testing.T) {
+	for _, header := range []int64{100, pageSize} {
+		mem, content := afterFailedSync(t, sectionBytes+int(header)/2)
+		fsys := Guard(wrapfs.Unwrapping(mem, "f", header))
+		must(t, RewriteBytes(fsys, "f", reopen(t, fsys, "f"), []byte(content[header:]), 0))
+		if onDisk(t, mem) != content {
+			t.Errorf("with a header of %d bytes, the disk lacks bytes", header)
+		}
+	}
+}
+
+func TestRewrite_EmptyFileGetsItsHeaderLate(t *testing.T) {
+	mem := NewMem()
+	fsys := wrapfs.Unwrapping(mem, "f", pageSize)
+	f := create(t, fsys, "f")
+	must(t, mem.SyncDir("."))
+	must(t, RewriteBytes(fsys, "f", f, []byte("x"), 0))
+	if got := onDisk(t, mem)[pageSize:]; got != "x" {
+		t.Errorf("the disk has %q after the header", got)
+	}
+}
+
+// failingStat returns an error from Stat.
+type failingStat struct{ FS }
+
+func (failingStat) Stat(name string) (fs.FileInfo, error) {
+	return nil, &fs.PathError{Op: "stat", Path: name, Err: syscall.ENOMEM}
+}
+
+func TestRewrite_FailedSearchForTheFileIsAnError(t *testing.T) {
+	mem, content := afterFailedSync(t, 3*pageSize)
+	fsys := wrapfs.PlainFlags(mem)
+	f := reopen(t, fsys, "f")
+	if err := RewriteBytes(failingStat{fsys}, "f", f, []byte(content), 0); !errors.Is(err, syscall.ENOMEM) {
+		t.Errorf("Rewrite returns %v, want ENOMEM", err)
+	}
+	must(t, RewriteBytes(fsys, "f", f, []byte(content), 0))
+	if onDisk(t, mem) != content {
+		t.Error("after the second attempt, the disk lacks bytes")
+	}
+}
+
+// TestRewrite_WarnsWhereStalePagesStay checks that exactly the wrappers that lose bytes cause a warning.
+func TestRewrite_WarnsWhereStalePagesStay(t *testing.T) {
+	defer slog.SetDefault(slog.Default())
+	check := func(t *testing.T, wrap func(FS) FS, header, warnings int) {
+		var logged strings.Builder
+		slog.SetDefault(slog.New(slog.NewTextHandler(&logged, nil)))
+		warned.Store(false)
+		mem, content := afterFailedSync(t, 3*pageSize)
+		fsys := wrap(mem)
+		for range 2 {
+			must(t, RewriteBytes(fsys, "f", reopen(t, fsys, "f"), []byte(content[header:]), 0))
+		}
+		if got := strings.Count(logged.String(), "WARN"); got != warnings {
+			t.Errorf("%d warnings, want %d: %s", got, warnings, &logged)
+		}
+		if lost := onDisk(t, mem) != content; lost != (warnings > 0) {
+			t.Errorf("bytes are lost: %t", lost)
+		}
+	}
+	eachWrapper(t, func(t *testing.T, wrap func(FS) FS) { check(t, wrap, 0, 0) })
+	t.Run("misaligns", func(t *testing.T) {
+		check(t, func(inner FS) FS { return wrapfs.Opaque(wrapfs.WithHeader(inner, "f")) }, wrapfs.HeaderBytes, 1)
+	})
+	t.Run("drops the flag", func(t *testing.T) {
+		check(t, func(inner FS) FS { return wrapfs.Opaque(wrapfs.PlainFlags(inner)) }, 0, 1)
+	})
+	t.Run("refuses the flag", func(t *testing.T) {
+		check(t, func(inner FS) FS { return refusingDirect{wrapfs.Opaque(inner), syscall.EINVAL} }, 0, 1)
+	})
 }
 
 func TestDropStale_ThroughWrappers(t *testing.T) {

@@ -92,7 +92,7 @@ func (m *Mem) WriteBack(o CrashOptions) {
 	})
 }
 
-// LoseSyncDir is a SyncDir that fails like Loser.LoseSync.
+// LoseSyncDir is a SyncDir that fails like Loser.LoseSync. Such a loss is outside the guarantees of a store.
 func (m *Mem) LoseSyncDir(name string, o CrashOptions) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -17,7 +17,7 @@ func reopen(t *testing.T, fsys FS, name string) File {
 }
 
 // failWriteBack loses the unsynced pages of a file of a Mem, before any sync reports that.
-func failWriteBack(f File, err error) { cacheOf(f).(Loser).LoseWriteBack(CrashOptions{}, err) }
+func failWriteBack(f File, err error) { unwrapAll(f).(Loser).LoseWriteBack(CrashOptions{}, err) }
 
 // TestMem_ReportsErrorOncePerOpenFile takes its expected values from the documentation of errseq_t in Linux.
 func TestMem_ReportsErrorOncePerOpenFile(t *testing.T) {

@@ -52,6 +52,13 @@ type (
 		evict(pos, n int64) error
 	}
 
+	// ownWrapper is a wrapper of this module, which is known to keep the bytes at their positions; see
+	// SamePositions. Without it, Rewrite compares the file with the one that it wraps.
+	ownWrapper interface {
+		unwrapper
+		keepsPositions()
+	}
+
 	// writeWatcher is a result of FS.Lock that notices the failed writes that SyncAll misses. Without it,
 	// WriteWatch.Check refuses, and the caller syncs file by file.
 	writeWatcher interface {
@@ -91,7 +98,7 @@ type (
 
 // The absence of these interfaces costs only speed or space.
 type (
-	// unwrapper is a file that keeps its bytes in another one, at the same positions. Without it, Rewrite
+	// unwrapper is a file that keeps its bytes in another one. Without it, Rewrite
 	// has to search for that file.
 	unwrapper interface {
 		Unwrap() File

@@ -62,7 +62,16 @@ func Rewrite(fsys FS, name string, f File, write func(File) error) error {
 		if err := f.Datasync(); err != nil {
 			return err
 		}
-		if c.shifted || !slices.ContainsFunc(first.written, c.mayBeStale) {
+		if c.shifted {
+			return nil
+		}
+		if err := c.findShift(); err != nil { // an empty file may have got its header only now
+			return err
+		}
+		if c.shifted {
+			return c.renewAll()
+		}
+		if !slices.ContainsFunc(first.written, c.mayBeStale) {
 			return nil
 		}
 		if err := write(&renewingFile{File: f, cached: c, renewed: map[int64]bool{}}); err != nil {
@@ -224,6 +233,9 @@ func (s *section) store() error {
 	if evictErr != nil {
 		direct, directErr = s.writeDirect()
 	}
+	if evictErr == errNoCache && directErr == nil {
+		directErr = s.checkDirect(direct)
+	}
 	// This also follows a direct write, which may have dropped the pages and then failed.
 	_, err := s.file.WriteAt(s.stage[:s.n], s.pos)
 	if err = errors.Join(directErr, err); err == nil {
@@ -241,6 +253,29 @@ func (s *section) store() error {
 	return nil
 }
 
+// checkDirect warns unless the section of an unknown file was really written past the cache. A wrapper that
+// drops the flag gives itself away by accepting a write that is not aligned.
+func (s *section) checkDirect(written bool) error {
+	if s.n == 0 || warned.Load() {
+		return nil
+	}
+	if !written {
+		warnUnprotected(s.name)
+		return nil
+	}
+	direct, err := s.openDirect()
+	if direct == nil {
+		return err
+	}
+	_, err = direct.WriteAt(s.stage[:1], s.pos)
+	if err == nil {
+		warnUnprotected(s.name)
+	} else if errors.Is(err, syscall.EINVAL) {
+		err = nil
+	}
+	return errors.Join(err, direct.Close())
+}
+
 // writeDirect writes the section past the page cache, which drops even its mapped pages. It returns false
 // without an error if the file takes no direct writes.
 func (s *section) writeDirect() (written bool, err error) {
@@ -250,7 +285,7 @@ func (s *section) writeDirect() (written bool, err error) {
 	}
 	padded := (s.n + DirectAlign - 1) / DirectAlign * DirectAlign
 	_, err = direct.WriteAt(s.stage[:padded], s.pos)
-	if errors.Is(err, syscall.EINVAL) { // the device has larger blocks
+	if errors.Is(err, syscall.EINVAL) { // the device has larger blocks, or a wrapper has moved the bytes
 		return false, direct.Close()
 	}
 	if padded > s.n { // the file ends in this section

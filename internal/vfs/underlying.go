@@ -1,8 +1,11 @@
 package vfs
 
 import (
+	"cmp"
+	"errors"
 	"io/fs"
 	"os"
+	"syscall"
 )
 
 // This file finds what lies behind a wrapper that lacks an optional method.
@@ -12,24 +15,24 @@ import (
 // an unrelated file with the same name is never touched.
 
 // openUnderlying opens the file that has the bytes of f, for reading and writing. name is the name of f in fsys.
-// It returns nil if that file cannot be found or opened.
-func openUnderlying(fsys FS, name string, f File) File {
+// It returns nil without an error only if that file can never be found or opened.
+func openUnderlying(fsys FS, name string, f File) (File, error) {
 	info, err := fsys.Stat(name)
 	if err != nil {
-		return nil
+		return nil, err
 	}
 	if s, ok := info.Sys().(memStat); ok {
-		return s.open(name)
+		return s.open(name), nil
 	}
-	path := machinePath(info, f.Name(), name)
+	path, err := machinePath(info, f.Name(), name)
 	if path == "" {
-		return nil
+		return nil, err
 	}
 	under, err := Machine().OpenFile(path, os.O_RDWR, 0)
-	if err != nil {
-		return nil
+	if errors.Is(err, fs.ErrPermission) {
+		return nil, nil
 	}
-	return under
+	return under, err
 }
 
 // open opens the file for reading and writing. It returns nil for a directory.
@@ -53,12 +56,13 @@ func underlyingPath(fsys FS, name string) string {
 	if _, onMachine := machineID(info); !onMachine {
 		return ""
 	}
-	f, err := fsys.Open(name) // a file with a changed name is found only while it is open
-	if err != nil {
-		return machinePath(info, name)
+	likely := []string{name}
+	if f, err := fsys.Open(name); err == nil { // a file with a changed name is found only while it is open
+		defer f.Close()
+		likely = append(likely, f.Name())
 	}
-	defer f.Close()
-	return machinePath(info, name, f.Name())
+	path, _ := machinePath(info, likely...) // the callers treat every file that is not found alike
+	return path
 }
 
 // underlyingSpace is Space for the device on which a directory of fsys lies.
@@ -74,8 +78,8 @@ func underlyingSpace(fsys FS, dir string) (free, total int64) {
 	if !ok {
 		return -1, -1
 	}
-	path := findPath([]string{dir}, func(id fileID) bool { return id.device == want.device })
-	if path == "" {
+	path, err := findPath([]string{dir}, func(id fileID) bool { return id.device == want.device })
+	if err != nil || path == "" {
 		return -1, -1
 	}
 	return deviceSpace(path)
@@ -93,10 +97,10 @@ func isSameFile(a, b fs.FileInfo) bool {
 
 // machinePath returns a path on the machine of the file that info describes, or "". It tries some likely
 // paths, and then those of the files that the process has open.
-func machinePath(info fs.FileInfo, likely ...string) string {
+func machinePath(info fs.FileInfo, likely ...string) (string, error) {
 	want, ok := machineID(info)
 	if !ok {
-		return ""
+		return "", nil
 	}
 	return findPath(likely, func(id fileID) bool { return id == want })
 }
@@ -105,10 +109,18 @@ func machinePath(info fs.FileInfo, likely ...string) string {
 type fileID struct{ device, inode uint64 }
 
 // findPath returns the first of the likely paths, or else of the open files, whose identity matches, or "".
-func findPath(likely []string, matches func(fileID) bool) string {
+// It returns an error if it has found none, but could not examine them all.
+func findPath(likely []string, matches func(fileID) bool) (string, error) {
+	var unknown error
+	failed := func(err error) bool {
+		if err != nil && !leadsNowhere(err) {
+			unknown = cmp.Or(unknown, err)
+		}
+		return err != nil
+	}
 	isMatch := func(path string) bool {
 		info, err := os.Stat(path)
-		if err != nil {
+		if failed(err) {
 			return false
 		}
 		id, ok := machineID(info)
@@ -116,15 +128,24 @@ func findPath(likely []string, matches func(fileID) bool) string {
 	}
 	for _, path := range likely {
 		if isMatch(path) {
-			return path
+			return path, nil
 		}
 	}
 	const descriptors = "/proc/self/fd/"
-	entries, _ := os.ReadDir(descriptors) // without this directory only the likely paths are known
+	entries, err := os.ReadDir(descriptors)
+	if failed(err) { // without this directory only the likely paths are known
+		return "", unknown
+	}
 	for _, e := range entries {
-		if path, err := os.Readlink(descriptors + e.Name()); err == nil && isMatch(path) {
-			return path
+		if path, err := os.Readlink(descriptors + e.Name()); !failed(err) && isMatch(path) {
+			return path, nil
 		}
 	}
-	return ""
+	return "", unknown
+}
+
+// leadsNowhere reports whether an error proves that the process reaches no file by a path.
+func leadsNowhere(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) || errors.Is(err, syscall.ENOTDIR) ||
+		errors.Is(err, syscall.ENAMETOOLONG) || errors.Is(err, syscall.ELOOP) || errors.Is(err, syscall.EINVAL)
 }

@@ -15,7 +15,8 @@ func TestOpenUnderlying_Machine(t *testing.T) {
 	must(t, os.WriteFile("f", []byte("another file"), 0o644))
 	rooted := wrapfs.Rooted(machine{}, root)
 	for _, fsys := range []FS{rooted, wrapfs.Nameless(rooted)} {
-		under := openUnderlying(fsys, "f", create(t, fsys, "f"))
+		under, err := openUnderlying(fsys, "f", create(t, fsys, "f"))
+		must(t, err)
 		if under == nil {
 			t.Fatal("the file was not found")
 		}
@@ -25,7 +26,7 @@ func TestOpenUnderlying_Machine(t *testing.T) {
 		must(t, under.Close())
 	}
 	opaque := wrapfs.Opaque(rooted)
-	if under := openUnderlying(opaque, "f", create(t, opaque, "f")); under != nil {
-		t.Errorf("found %s without an identity", under.Name())
+	if under, err := openUnderlying(opaque, "f", create(t, opaque, "f")); under != nil || err != nil {
+		t.Errorf("without an identity, the result is %v, %v", under, err)
 	}
 }

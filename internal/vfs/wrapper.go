@@ -58,6 +58,14 @@ type FileWrapper struct{ File }
 
 var _ FullFile = FileWrapper{}
 
+// SamePositions marks a file of this module whose method Unwrap returns a file with the same bytes at the same
+// positions. A wrapper that does not embed FileWrapper embeds this. A program's wrapper can do neither.
+type SamePositions struct{}
+
+func (SamePositions) keepsPositions() {}
+
+func (FileWrapper) keepsPositions() {}
+
 // Unwrap returns the wrapped file.
 func (w FileWrapper) Unwrap() File { return w.File }
 

@@ -19,10 +19,10 @@ func smallBuffers(fsys oncelog.FS) oncelog.Options {
 
 // afterFailedSegmentSync returns what a new process finds after the syncs of a segment have failed, and the
 // records that were acknowledged.
-func afterFailedSegmentSync(t *testing.T) (mem *vfs.Mem, acknowledged []string) {
+func afterFailedSegmentSync(t *testing.T, wrap func(oncelog.FS) oncelog.FS) (mem *vfs.Mem, acknowledged []string) {
 	mem = vfs.NewMem()
 	failing := faultfs.New(mem, faultfs.Plan{})
-	s := newStore(t, 1, smallBuffers(failing))
+	s := newStore(t, 1, smallBuffers(wrap(failing)))
 	for i := range 500 {
 		acknowledged = append(acknowledged, fmt.Sprintf("%076d", i))
 	}
@@ -37,7 +37,7 @@ func afterFailedSegmentSync(t *testing.T) (mem *vfs.Mem, acknowledged []string) 
 
 // TestWrappedFS_AfterFailedSync restarts with a wrapper after a failed sync, and then cuts the power.
 func TestWrappedFS_AfterFailedSync(t *testing.T) {
-	failed, acknowledged := afterFailedSegmentSync(t)
+	failed, acknowledged := afterFailedSegmentSync(t, func(inner oncelog.FS) oncelog.FS { return inner })
 	rooted := wrapfs.Kind{Name: "changes names", Wrap: func(inner oncelog.FS) oncelog.FS { return wrapfs.Nameless(wrapfs.Rooted(inner, "/")) }}
 	for _, kind := range append(slices.Clone(wrapfs.Kinds), rooted) {
 		t.Run(kind.Name, func(t *testing.T) {
@@ -56,6 +56,32 @@ func TestWrappedFS_AfterFailedSync(t *testing.T) {
 				mustCloseStore(t, s)
 			}
 		})
+	}
+}
+
+// TestWrappedFS_UnwrapWithAHeader does the same with a wrapper whose Unwrap leads to a file with other positions.
+func TestWrappedFS_UnwrapWithAHeader(t *testing.T) {
+	for _, header := range []int64{100, 4096} {
+		wrap := func(inner oncelog.FS) oncelog.FS { return wrapfs.Unwrapping(inner, "", header) }
+		mem, want := afterFailedSegmentSync(t, wrap)
+		mustCloseStore(t, must(oncelog.Open("data", smallBuffers(wrap(mem)))))
+		s := must(oncelog.Open("data", smallBuffers(wrap(mem.CrashClone(vfs.CrashOptions{})))))
+		if got := valuesOf(t, s, oncelog.ReadUncommitted); !slices.Equal(got, want) {
+			t.Errorf("with a header of %d bytes, a power loss leaves %d of %d records", header, len(got), len(want))
+		}
+		mustCloseStore(t, s)
+	}
+}
+
+// TestWrappedFS_UnprotectedOpensAfterAKill checks that a wrapper that defeats every way to its pages can still recover.
+func TestWrappedFS_UnprotectedOpensAfterAKill(t *testing.T) {
+	wrap := func(inner oncelog.FS) oncelog.FS { return wrapfs.Opaque(wrapfs.PlainFlags(inner)) }
+	mem := vfs.NewMem()
+	mustAppend(t, newStore(t, 1, smallBuffers(wrap(mem))), partition(0), "a", "b")
+	s := must(oncelog.Open("data", smallBuffers(wrap(mem.KillClone()))))
+	defer mustCloseStore(t, s)
+	if got := valuesOf(t, s, oncelog.ReadUncommitted); !slices.Equal(got, []string{"a", "b"}) {
+		t.Errorf("the store has %q", got)
 	}
 }
 

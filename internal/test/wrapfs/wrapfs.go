@@ -40,8 +40,10 @@ func Embedding(inner storage.FS) storage.FS {
 
 // PlainFlags returns a wrapper that passes on only the flags that package os has.
 func PlainFlags(inner storage.FS) storage.FS {
-	return &wrapper{FS: inner, file: embed, dropped: ^(os.O_WRONLY | os.O_RDWR | os.O_CREATE | os.O_EXCL | os.O_TRUNC)}
+	return &wrapper{FS: inner, file: embed, dropped: unusualFlags}
 }
+
+const unusualFlags = ^(os.O_WRONLY | os.O_RDWR | os.O_CREATE | os.O_EXCL | os.O_TRUNC)
 
 // Opaque returns a wrapper whose descriptions of files do not identify them.
 func Opaque(inner storage.FS) storage.FS {
@@ -64,15 +66,29 @@ const HeaderBytes = 100
 // WithHeader returns a wrapper that keeps the bytes of the files with a suffix after a header, as one that
 // encrypts does. It does not map these files.
 func WithHeader(inner storage.FS, suffix string) storage.FS {
+	return withHeader(inner, suffix, HeaderBytes, func(f headerFile) storage.File { return f })
+}
+
+// Unwrapping is WithHeader for a header of any length. Only the method Unwrap of its files leads to those of inner,
+// because it hides Sys and drops flags.
+func Unwrapping(inner storage.FS, suffix string, header int64) storage.FS {
+	w := withHeader(inner, suffix, header, func(f headerFile) storage.File { return unwrappingFile{f} })
+	info := w.info
+	w.info = func(i fs.FileInfo) fs.FileInfo { return opaqueInfo{info(i)} }
+	w.dropped = unusualFlags
+	return w
+}
+
+func withHeader(inner storage.FS, suffix string, header int64, wrap func(headerFile) storage.File) *wrapper {
 	file := func(f storage.File) storage.File {
 		if strings.HasSuffix(f.Name(), suffix) {
-			return headerFile{f}
+			return wrap(headerFile{f, header})
 		}
 		return f
 	}
 	info := func(i fs.FileInfo) fs.FileInfo {
 		if strings.HasSuffix(i.Name(), suffix) {
-			return headerInfo{i}
+			return headerInfo{i, header}
 		}
 		return i
 	}
@@ -157,30 +173,40 @@ type namelessFile struct{ storage.File }
 
 func (f namelessFile) Name() string { return filepath.Base(f.File.Name()) }
 
-type headerInfo struct{ fs.FileInfo }
+type unwrappingFile struct{ headerFile }
 
-func (i headerInfo) Size() int64 { return max(i.FileInfo.Size()-HeaderBytes, 0) }
+func (f unwrappingFile) Unwrap() storage.File { return f.File }
 
-type headerFile struct{ storage.File }
+type headerInfo struct {
+	fs.FileInfo
+	header int64
+}
+
+func (i headerInfo) Size() int64 { return max(i.FileInfo.Size()-i.header, 0) }
+
+type headerFile struct {
+	storage.File
+	header int64
+}
 
 func (f headerFile) ReadAt(p []byte, pos int64) (int, error) {
-	return f.File.ReadAt(p, pos+HeaderBytes)
+	return f.File.ReadAt(p, pos+f.header)
 }
 
 func (f headerFile) WriteAt(p []byte, pos int64) (int, error) {
-	return f.File.WriteAt(p, pos+HeaderBytes)
+	return f.File.WriteAt(p, pos+f.header)
 }
 
 func (f headerFile) WriteVAt(bufs [][]byte, pos int64) (int, error) {
-	return f.File.WriteVAt(bufs, pos+HeaderBytes)
+	return f.File.WriteVAt(bufs, pos+f.header)
 }
 
-func (f headerFile) Truncate(size int64) error { return f.File.Truncate(size + HeaderBytes) }
-func (f headerFile) Allocate(size int64) error { return f.File.Allocate(size + HeaderBytes) }
+func (f headerFile) Truncate(size int64) error { return f.File.Truncate(size + f.header) }
+func (f headerFile) Allocate(size int64) error { return f.File.Allocate(size + f.header) }
 
 func (f headerFile) Size() (int64, error) {
 	size, err := f.File.Size()
-	return max(size-HeaderBytes, 0), err
+	return max(size-f.header, 0), err
 }
 
 func (f headerFile) Map(int64, bool) (storage.Mapping, error) {

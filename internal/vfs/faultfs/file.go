@@ -12,6 +12,8 @@ const sectorSize = 512
 
 // file is an open file of an FS.
 type file struct {
+	vfs.SamePositions
+
 	// Set by Open and OpenFile.
 	fs    *FS
 	inner vfs.File
