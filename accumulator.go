@@ -2,6 +2,7 @@ package oncelog
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -45,6 +46,8 @@ type accumulator struct {
 	end int64    // offset after that batch, or 0 if it is known to be durable
 	err error    // the first loss since the last Flush, or in the transaction
 
+	unseen *unseenLoss // of the last lost batch, for Store.Close
+
 	began *sent // the first batch of the ongoing transaction in log; nil if there is none
 }
 
@@ -55,7 +58,8 @@ type sent struct {
 	base        int64 // set when the batch is appended
 	end         int64
 	count       int32
-	err         error // why it was not appended
+	err         error       // why it was not appended
+	unseen      *unseenLoss // nil once Wait has returned err
 }
 
 // Ack refers to a record that was sent.
@@ -91,6 +95,8 @@ func (a Ack) Wait(ctx context.Context) (offset int64, err error) {
 	if l.open == a.sent {
 		err = l.publish(ctx)
 	}
+	l.producer.store.producers.noteSeen(a.sent.unseen, 1)
+	a.sent.unseen = nil
 	s := *a.sent
 	l.mu.Unlock()
 	switch {
@@ -342,6 +348,10 @@ func (l *accumulator) lose(err error) error {
 	if l.err == nil {
 		l.err = err
 	}
+	if p := l.producer; !p.transactional() { // A transaction cannot commit after a loss.
+		l.unseen = p.store.producers.noteLoss(l.unseen, err)
+		l.open.unseen = l.unseen
+	}
 	l.close()
 	return err
 }
@@ -377,7 +387,7 @@ func (l *accumulator) await(ctx context.Context) error {
 	if err := wait.Lock(ctx, &l.mu); err != nil {
 		return err
 	}
-	at, end, lost := l.log, l.end, l.err
+	at, end, lost := l.log, l.end, l.reportLoss()
 	l.mu.Unlock()
 	var err error
 	if end > 0 {
@@ -394,10 +404,18 @@ func (l *accumulator) await(ctx context.Context) error {
 	if l.end == end {
 		l.end = 0
 	}
-	if !l.producer.transactional() { // a commit must report the loss, even if it was returned before
+	lost = cmp.Or(lost, l.reportLoss()) // A batch may have been lost during the wait.
+	if !l.producer.transactional() {    // a commit must report the loss, even if it was returned before
 		l.err = nil // returned only once
 	}
 	return errors.Join(lost, err)
+}
+
+// reportLoss returns the first loss, which the caller must return to the program. The caller holds mu.
+func (l *accumulator) reportLoss() error {
+	l.producer.store.producers.noteSeen(l.unseen, math.MaxInt)
+	l.unseen = nil
+	return l.err
 }
 
 // idle reports whether there is nothing left to append. It returns false during an append.

@@ -156,7 +156,8 @@ func (s *Store) keepOffsets() {
 // Appends and fetches that are in progress either complete or return ErrClosed.
 //
 // Close first appends the records that open producers have not flushed, and returns an error if that
-// fails. It commits no transaction, so an ongoing one stays open until its timeout, as after a crash.
+// fails, or if a producer has lost records earlier and neither Ack.Wait nor Flush has reported it. It
+// commits no transaction, so an ongoing one stays open until its timeout, as after a crash.
 //
 // A store that writes restore points first tries to write a last one. That takes at most ten seconds,
 // and at most half of the time that ctx has left. If it fails, the store reports an event, and Close

@@ -25,6 +25,54 @@ type openProducers struct {
 	// The pointers are weak, so that a producer that is never closed can be collected. While it holds
 	// records, its linger timer keeps it alive.
 	all map[weak.Pointer[Producer]]struct{}
+	// losses are kept here, because their producer may be collected before the store is closed.
+	losses []*unseenLoss
+}
+
+// unseenLoss counts the lost batches of an accumulator that neither Ack.Wait nor Flush has reported.
+// The lock of openProducers guards it. It must not refer to the producer.
+type unseenLoss struct {
+	batches int
+	first   error
+}
+
+// noteLoss adds a lost batch to an earlier loss that is still unseen, or to a new one, and returns that.
+func (o *openProducers) noteLoss(loss *unseenLoss, err error) *unseenLoss {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if loss == nil || loss.batches == 0 {
+		loss = &unseenLoss{first: err}
+		o.losses = append(o.losses, loss)
+	}
+	loss.batches++
+	return loss
+}
+
+// noteSeen records that the program has got the error for some batches of a loss, which may be nil.
+func (o *openProducers) noteSeen(loss *unseenLoss, batches int) {
+	if loss == nil {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	loss.batches -= min(batches, loss.batches)
+	if loss.batches == 0 {
+		o.losses = slices.DeleteFunc(o.losses, func(l *unseenLoss) bool { return l == loss })
+	}
+}
+
+// unseen returns an error if batches were lost and no call has reported that.
+func (o *openProducers) unseen() error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.losses) == 0 {
+		return nil
+	}
+	batches := 0
+	for _, loss := range o.losses {
+		batches += loss.batches
+	}
+	return fmt.Errorf("%w (batches that have failed unnoticed: %d)", o.losses[0].first, batches)
 }
 
 // lastRecordsPatience is how long a store that is closing tries to append the records of its producers.
@@ -59,12 +107,8 @@ func removeProducer(r registration) {
 	delete(o.all, r.producer)
 }
 
-// stop makes all producers refuse new records, and returns those that hold some, in the order of their
-// ids. It returns none the second time.
-func (o *openProducers) stop() (holding []*Producer) {
-	if o.stopped.Swap(true) {
-		return nil
-	}
+// holding returns the producers that hold records, in the order of their ids.
+func (o *openProducers) holding() (holding []*Producer) {
 	o.mu.Lock()
 	var all []*Producer
 	for key := range o.all {
@@ -82,10 +126,23 @@ func (o *openProducers) stop() (holding []*Producer) {
 	return holding
 }
 
-// stopProducers appends the records that open producers still hold. They become durable when the
-// partitions are closed.
+// stopProducers makes all producers refuse new records, and appends those that they still hold. These
+// become durable when the partitions are closed. It also returns the earlier losses that the program
+// has not seen. A second call does nothing.
 func (s *Store) stopProducers(ctx context.Context) error {
-	holding := s.producers.stop()
+	if s.producers.stopped.Swap(true) {
+		return nil
+	}
+	unsent := s.appendLastRecords(ctx)
+	if err := errors.Join(s.producers.unseen(), unsent); err != nil {
+		return fmt.Errorf("a Producer was not closed before its store, and its last records may be lost: %w", err)
+	}
+	return nil
+}
+
+// appendLastRecords appends the records that producers hold, and returns an error if some are left.
+func (s *Store) appendLastRecords(ctx context.Context) error {
+	holding := s.producers.holding()
 	if len(holding) == 0 {
 		return nil
 	}
@@ -94,19 +151,16 @@ func (s *Store) stopProducers(ctx context.Context) error {
 	appendAll := func() (errs error) {
 		for _, p := range holding {
 			for _, l := range p.all() {
-				errs = errors.Join(errs, l.flush(ctx))
+				if err := l.flush(ctx); err != nil && !l.idle() { // A lost batch counts as an unseen loss.
+					errs = errors.Join(errs, err)
+				}
 			}
 		}
 		return errs
 	}
-	var err error
 	if s.options.Manual { // on this goroutine, so that simulations are deterministic
-		err = appendAll()
-	} else {
-		_, err = wait.Run(ctx, appendAll)
+		return appendAll()
 	}
-	if err != nil {
-		return fmt.Errorf("a Producer was not closed before its store, and its last records may be lost: %w", err)
-	}
-	return nil
+	_, err := wait.Run(ctx, appendAll)
+	return err
 }
