@@ -19,6 +19,7 @@ func init() {
 		s, c := store.(*Store), catalog.TopicConfig(config.(TopicConfig))
 		return cmp.Or(s.checkTiered(name, &c), s.catalog.CheckConfig(name, c))
 	}
+	hook.TopicDefaults = func(store any) any { return store.(*Store).defaults.Load() }
 	hook.FlusherTime = func(store any) time.Duration { return store.(*Store).catalog.JournalStats().Serial }
 	hook.Shares = func(store any) any { return store.(*Store).shares }
 	hook.TryReceive = func(ctx context.Context, queue any) (any, error) { return queue.(*Queue).tryReceive(ctx) }

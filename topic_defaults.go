@@ -29,13 +29,15 @@ type TopicDefaults struct {
 // defaultsProperty has the dynamic defaults, as JSON.
 const defaultsProperty = "topic.defaults"
 
-// TopicDefaults returns the defaults that are in effect. The caller must not modify the maps.
-// They are empty until Configure.
+// TopicDefaults returns the defaults that are in effect. The maps belong to the caller. They are empty
+// until Configure.
 func (s *Store) TopicDefaults() TopicDefaults {
-	if d := s.defaults.Load(); d != nil {
-		return TopicDefaults(*d)
+	var d TopicDefaults
+	if live := s.defaults.Load(); live != nil {
+		d = TopicDefaults(*live)
 	}
-	return TopicDefaults{}
+	d.Node, d.Cluster, d.Static = maps.Clone(d.Node), maps.Clone(d.Cluster), maps.Clone(d.Static)
+	return d
 }
 
 // ChangeTopicDefaults changes the defaults, and all topics that follow them, in one durable step.
@@ -54,7 +56,6 @@ func (s *Store) ChangeTopicDefaults(ctx context.Context, change func(*TopicDefau
 		return fmt.Errorf("%w: the store has no defaults of topics; call Configure first", ErrInvalidConfig)
 	}
 	d := s.TopicDefaults()
-	d.Node, d.Cluster, d.Static = maps.Clone(d.Node), maps.Clone(d.Cluster), maps.Clone(d.Static)
 	if err := change(&d); err != nil {
 		return err
 	}

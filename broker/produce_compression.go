@@ -3,6 +3,7 @@ package broker
 import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
@@ -18,7 +19,10 @@ func (m *compressions) changes(s *oncelog.Submission) bool {
 	if s.Partition.Topic != m.topic {
 		m.topic, m.Compression = s.Partition.Topic, topicconfig.Compression{}
 		if config, found := m.store.TopicConfig(m.topic); found && !s.Partition.Internal() {
-			d := topicconfig.Defaults(m.store.TopicDefaults())
+			var d topicconfig.Defaults
+			if live := hook.TopicDefaults(m.store).(*topicconfig.Defaults); live != nil {
+				d = *live
+			}
 			m.Compression = topicconfig.CompressionOf((*topicconfig.Config)(&config), &d)
 		}
 	}

@@ -47,6 +47,10 @@ var StoreLog func(store any, tp storage.TopicPartition) (*log.Log, error)
 // existing or new topic. It changes nothing.
 var CheckTopic func(store any, name string, config any) error
 
+// TopicDefaults returns the *topicconfig.Defaults of an *oncelog.Store without copying them, for paths
+// that must not allocate. They must not be modified. The pointer is nil until Configure.
+var TopicDefaults func(store any) any
+
 // FlusherTime returns how long the journal's flusher of an *oncelog.Store has worked since Open, apart
 // from waiting for the disk.
 var FlusherTime func(store any) time.Duration

@@ -220,6 +220,55 @@ func TestStore_DoesNotKeepForgottenProducers(t *testing.T) {
 	}
 }
 
+// A compacted topic refuses two batches without keys before the store is closed.
+func TestStore_CloseReportsUnseenLoss(t *testing.T) {
+	ctx := t.Context()
+	for name, c := range map[string]struct {
+		waits          int
+		flush, wantErr bool
+	}{
+		"nothing seen":   {wantErr: true},
+		"one batch seen": {waits: 1, wantErr: true},
+		"both seen":      {waits: 2},
+		"flushed":        {flush: true},
+	} {
+		s := newStore(t, 1, oncelog.Options{})
+		succeed(t, s.CreateTopic(ctx, "keyed", oncelog.TopicConfig{Cleanup: oncelog.CleanupCompact}))
+		p := must(s.NewProducer(ctx, oncelog.ProducerOptions{Linger: -1}))
+		for i := range 2 {
+			ack := must(p.Send(ctx, "keyed", message("", "lost")))
+			for range 2 { // A second Wait does not count for another batch.
+				if i < c.waits && errorOf(ack.Wait(ctx)) == nil {
+					t.Fatal("the record was stored")
+				}
+			}
+		}
+		if c.flush && p.Flush(ctx) == nil {
+			t.Fatal("the records were stored")
+		}
+		forgotten := weak.Make(p)
+		for deadline := time.Now().Add(10 * time.Second); forgotten.Value() != nil; time.Sleep(time.Millisecond) {
+			if time.Now().After(deadline) {
+				t.Fatal("the producer is not collected")
+			}
+			runtime.GC()
+		}
+		if err := s.Close(ctx); (err != nil) != c.wantErr {
+			t.Errorf("%s: %v", name, err)
+		}
+		succeed(t, s.Close(ctx))
+	}
+}
+
+func TestStore_TopicDefaultsAreACopy(t *testing.T) {
+	s := newStore(t, 1, oncelog.Options{})
+	succeed(t, s.Configure(t.Context(), oncelog.KafkaOptions{Defaults: map[string]string{"retention.ms": "5000000"}}))
+	clear(s.TopicDefaults().Static)
+	if got := s.TopicDefaults().Static["retention.ms"]; got != "5000000" {
+		t.Errorf("retention.ms is %q", got)
+	}
+}
+
 func TestPartition_EpochsAreACopy(t *testing.T) {
 	s := newStore(t, 1, oncelog.Options{})
 	mustAppend(t, s, partition(0), "intact")
