@@ -73,7 +73,7 @@ var OpenNode func(dir string, options, node any) (stores any, err error)
 // Reopened is what a store calls after it has reopened a partition, which may have lost records.
 type Reopened = func(ctx context.Context, tp storage.TopicPartition, lost bool) error
 
-// NoteNewerEpoch tells a *txn.Coordinator that a partition has a newer epoch than the producer p of a
+// NoteNewerEpoch records in a *txn.Coordinator that a partition has a newer epoch than the producer p of a
 // transactional id. It reports whether p is that id's current producer, so that the epoch is a foreign one.
 var NoteNewerEpoch func(coordinator any, id string, p batch.Producer) (foreign bool)
 

@@ -194,7 +194,7 @@ func wantSettled(t *testing.T, s *oncelog.Store, inT, inOther []string) {
 	}
 }
 
-// A mirrored batch with a newer epoch costs a transactional id one transaction, which holds nobody back.
+// A mirrored batch with a newer epoch costs a transactional id one transaction, which holds back no reader.
 func TestTxn_IDTakenWithNewerEpoch(t *testing.T) {
 	for way, mirror := range mirrors {
 		for _, next := range []string{"same producer", "new producer", "restart"} {
