@@ -23,11 +23,10 @@ import (
 // Otherwise recovery uses direct writes, which are much slower. For those, OpenFile must pass on
 // all flags, and WriteAt must pass on its buffer and keep its position aligned to 4,096 bytes.
 //
-// An FS that does none of this lacks the protection, and recovery logs one warning to slog.Default
-// when it notices. There is no warning for an FS that keeps a file in several files, such as a mirror,
-// of which only the one that Sys or Unwrap names is protected, or for one that moves bytes without
-// changing the length of the file. With such an FS, mount the file system again after a failed sync,
-// before you open the store, and do not call Store.Reopen. Otherwise acknowledged records can be lost.
+// With an FS that does none of this, recovery replaces whole segments by copies, which needs free
+// space. An FS that keeps a file in several files, such as a mirror, or that moves bytes without
+// changing the length of the file, should offer neither Sys nor Unwrap, because recovery would then
+// protect the wrong pages. docs/concepts/durability.md lists the cases that remain unprotected.
 type FS = storage.FS
 
 // File is an open file of an FS: an io.ReaderAt, io.WriterAt and io.Closer with WriteVAt,

@@ -45,7 +45,7 @@ func (c Config) validateStrictly() error {
 }
 
 func errNegative(field string, value any) error {
-	return fmt.Errorf("Config.%s is %v; use a positive value, or 0 for the default", field, value)
+	return fmt.Errorf("the field Config.%s is %v; use a positive value, or 0 for the default", field, value)
 }
 
 // validateForOpen returns an error that wraps ErrInvalidOptions if Open cannot follow the options.

@@ -84,6 +84,7 @@ func (p *loader) recover(ctx context.Context) (Recovery, error) {
 		p.writePieces,
 		p.finishSwaps,
 		func() error { return p.applyCuts(&r) },
+		func() error { return p.renew(ctx) },
 		func() error { return p.rewrite(ctx, &r) },
 		p.reopenWalked,
 		l.repairIndexes,

@@ -69,6 +69,35 @@ func (p *loader) rewrite(ctx context.Context, r *Recovery) error {
 	return nil
 }
 
+// renew replaces the segments with batches above the recovery point by copies, if a wrapper of the file system
+// allows no other way; see vfs.Renew. Recovery has not opened them for appends yet.
+func (p *loader) renew(ctx context.Context) error {
+	l := p.log
+	for i := range p.plan.Walked {
+		w := &p.plan.Walked[i]
+		if l.o.Clean || w.Durable == w.End.Pos {
+			continue
+		}
+		path := w.Files.Paths[segment.KindLog]
+		renewed, err := vfs.Renew(l.o.FS, path)
+		if renewed && err == nil { // The kernel may have dropped a stale page before it was copied.
+			err = checkFileAgain(ctx, l.o.FS, path, w.Durable, w.End.Pos)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func checkFileAgain(ctx context.Context, fsys vfs.FS, path string, from, to int64) error {
+	f, err := fsys.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(checkAgain(ctx, f, from, to), f.Close())
+}
+
 // postpone leaves a range to the next checkpoint.
 func (p *loader) postpone(s byteRange) {
 	l := p.log

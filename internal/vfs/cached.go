@@ -19,7 +19,7 @@ import (
 //     wrapper. If the wrapper stores them at other positions, as one with a header does, the sections of the
 //     underlying file are renewed as they are.
 //  3. Nothing is known, so every page counts as stale, and direct writes through the wrapper replace them all.
-//     If the wrapper spoils those too, stale pages stay; see warnUnprotected.
+//     If the wrapper spoils those too, stale pages stay, and only Renew helps.
 //
 // Direct writes alone would be simpler, but a wrapper can drop their flag or misalign them, and they make
 // every start write the whole journal.
@@ -152,14 +152,14 @@ func (unknownCache) evict(_, _ int64) error { return errNoCache }
 var warned atomic.Bool
 
 // warnUnprotected logs, once in a process, that the stale pages of a file cannot be replaced. An error would
-// stop every recovery on such a wrapper, because nothing shows whether a sync has failed. A copy under a new
-// name would have new pages, but the open descriptors of the file would still write to the old one.
+// stop every recovery on such a wrapper, because nothing shows whether a sync has failed. Renew protects
+// the segments if there is space, but not the files of a journal or a Raft log.
 func warnUnprotected(name string) {
 	if warned.Swap(true) {
 		return
 	}
 	slog.Warn("oncelog: the wrapped file system neither identifies its files nor takes direct writes, "+
-		"so records can be lost if a sync fails and the file system is not mounted again before the next start; "+
+		"so recovery has to copy whole segments, and cannot protect other files or a full disk after a failed sync; "+
 		"let Stat pass on the method Sys, as the documentation of oncelog.FS describes", "file", name)
 }
 

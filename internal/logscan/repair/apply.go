@@ -381,6 +381,13 @@ func (o Partition) Settle() error {
 	if err == nil && !o.Clean && len(o.Pieces) > 0 {
 		_, err = o.WritePieces(over.Pieces, logscan.WriteOptions{})
 	}
+	renewed := map[int64]bool{}
+	for _, piece := range over.Pieces {
+		if err == nil && !renewed[piece.Segment] {
+			renewed[piece.Segment] = true
+			_, err = vfs.Renew(o.FS, o.Path(piece.Segment, segment.KindLog))
+		}
+	}
 	if err != nil {
 		return fmt.Errorf("settle %s: %w", o.Partition, err)
 	}

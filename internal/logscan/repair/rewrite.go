@@ -38,6 +38,9 @@ func (o Partition) Harden() error {
 }
 
 func rewriteSegment(fsys vfs.FS, path string) error {
+	if _, err := vfs.Renew(fsys, path); err != nil {
+		return err
+	}
 	f, err := fsys.OpenFile(path, os.O_RDWR, 0)
 	if err != nil {
 		return err

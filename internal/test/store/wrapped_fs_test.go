@@ -73,15 +73,24 @@ func TestWrappedFS_UnwrapWithAHeader(t *testing.T) {
 	}
 }
 
-// TestWrappedFS_UnprotectedOpensAfterAKill checks that a wrapper that defeats every way to its pages can still recover.
-func TestWrappedFS_UnprotectedOpensAfterAKill(t *testing.T) {
-	wrap := func(inner oncelog.FS) oncelog.FS { return wrapfs.Opaque(wrapfs.PlainFlags(inner)) }
-	mem := vfs.NewMem()
-	mustAppend(t, newStore(t, 1, smallBuffers(wrap(mem))), partition(0), "a", "b")
-	s := must(oncelog.Open("data", smallBuffers(wrap(mem.KillClone()))))
-	defer mustCloseStore(t, s)
-	if got := valuesOf(t, s, oncelog.ReadUncommitted); !slices.Equal(got, []string{"a", "b"}) {
-		t.Errorf("the store has %q", got)
+// TestWrappedFS_HidesEverything does the same with wrappers that hide their files and prevent direct writes.
+func TestWrappedFS_HidesEverything(t *testing.T) {
+	for name, wrap := range map[string]func(oncelog.FS) oncelog.FS{
+		"drops flags": func(inner oncelog.FS) oncelog.FS { return wrapfs.Opaque(wrapfs.PlainFlags(inner)) },
+		"misaligns":   func(inner oncelog.FS) oncelog.FS { return wrapfs.Opaque(wrapfs.WithHeader(inner, "")) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			mem, want := afterFailedSegmentSync(t, wrap)
+			s := must(oncelog.Open("data", smallBuffers(wrap(mem))))
+			mustAppend(t, s, partition(0), "after the start")
+			want = append(want, "after the start")
+			mustCloseStore(t, s)
+			s = must(oncelog.Open("data", smallBuffers(wrap(mem.CrashClone(vfs.CrashOptions{})))))
+			defer mustCloseStore(t, s)
+			if got := valuesOf(t, s, oncelog.ReadUncommitted); !slices.Equal(got, want) {
+				t.Errorf("a power loss leaves %d of %d records", len(got), len(want))
+			}
+		})
 	}
 }
 
