@@ -143,6 +143,7 @@ func TestShareConfigs_Values(t *testing.T) {
 	want := share.Config{
 		LockDuration: 15 * time.Second, DeliveryLimit: 10, LocksMax: 100, Isolation: oncelog.ReadCommitted, NoRenew: true,
 		Reset: share.ResetByDuration, ResetAge: 26*time.Hour + 184500*time.Millisecond, DeadLetterTopic: "dlq.g", DeadLetterCopy: true,
+		UnfinishedMax: share.DefaultUnfinishedMax,
 	}
 	if got := b.role().queues.shares.Config("g"); got != want {
 		t.Errorf("the store has %+v, want %+v", got, want)
