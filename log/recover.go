@@ -240,11 +240,10 @@ func (p *loader) reopenWalked() error {
 func (p *loader) sealWalked(s *segment.Segment, end int64) error {
 	l := p.log
 	if p.pace != deferData && len(l.sealing) == 0 {
-		err := s.Trim()
-		if err == nil {
-			err = s.Seal()
+		if err := s.Trim(); err != nil { // It syncs the segment, and a failed sync cannot be repeated.
+			return err
 		}
-		if !p.leavesToCheckpoint(err) {
+		if err := s.Seal(); !p.leavesToCheckpoint(err) {
 			return err
 		}
 	}
