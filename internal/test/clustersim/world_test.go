@@ -227,7 +227,9 @@ func (w *world) tryBoot(m *machine) (*process, error) {
 	p.disk = rig.NewDisk(m.files, w.rng, p.wallTime)
 	p.disk.Before = p.beforeOperation
 	p.disk.Died = func(faultfs.Op) { p.died() }
-	o := node.Options{Node: m.number, Peers: m.peers, Transport: p, Scheduler: p, Store: w.storeOptions(rig.WrappingOf(w.seed).Wrap(p.disk.FS)),
+	// An opaque wrapper would hide the free space, which many stories expect the nodes to know.
+	wrapping := min(rig.WrappingOf(w.seed), rig.Embedded)
+	o := node.Options{Node: m.number, Peers: m.peers, Transport: p, Scheduler: p, Store: w.storeOptions(wrapping.Wrap(p.disk.FS)),
 		FreeBytesMin: freeBytesMin, CheckpointBytes: 256 << 10, KeepBytes: 512 << 10, LogFileBytes: 128 << 10,
 		Events: func(e node.Event) {
 			if !p.dead {
