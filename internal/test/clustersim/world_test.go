@@ -229,6 +229,9 @@ func (w *world) tryBoot(m *machine) (*process, error) {
 	p.disk.Died = func(faultfs.Op) { p.died() }
 	// An opaque wrapper would hide the free space, which many stories expect the nodes to know.
 	wrapping := min(rig.WrappingOf(w.seed), rig.Embedded)
+	if w.overlaps { // Any wrapper hides that the disk is to count as slow.
+		wrapping = rig.Unwrapped
+	}
 	o := node.Options{Node: m.number, Peers: m.peers, Transport: p, Scheduler: p, Store: w.storeOptions(wrapping.Wrap(p.disk.FS)),
 		FreeBytesMin: freeBytesMin, CheckpointBytes: 256 << 10, KeepBytes: 512 << 10, LogFileBytes: 128 << 10,
 		Events: func(e node.Event) {
