@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/cleaner"
 )
 
 // CompactionOptions configures the cleaner, which removes records whose key has a newer one from

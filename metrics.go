@@ -1,7 +1,7 @@
 package oncelog
 
 import (
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/log"
 )
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/ordered"
+	"github.com/oncelog/oncelog/internal/basics/ordered"
 )
 
 // readerGuard refuses calls on a Reader that overlap. The zero value is that of an unused reader.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/oncelog/oncelog/internal/grouplag"
+	"github.com/oncelog/oncelog/internal/store/grouplag"
 )
 
 // CaughtUp reports whether the reader has returned every record that the isolation level shows

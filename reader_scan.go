@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/store/hook"
 )
 
 // scanBytes is what Scan reads of a partition at once. The bytes are still in the cache of the

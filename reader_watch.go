@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/consumerview"
+	"github.com/oncelog/oncelog/internal/store/consumerview"
 	"github.com/oncelog/oncelog/log"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 	"weak"
 
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // openProducers has the producers of a store that may hold records which are in no log yet, so that

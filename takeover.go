@@ -4,8 +4,8 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/takeover"
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/store/takeover"
 )
 
 // KafkaOptions makes a store configure its topics as a Kafka node does. See Store.Configure.

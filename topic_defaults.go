@@ -7,9 +7,9 @@ import (
 	"maps"
 	"strconv"
 
-	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/topicconfig"
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
 )
 
 // TopicDefaults are the configurations of topics that do not set them, by Kafka's names, such as

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/oncelog/oncelog/internal/crc32c"
+	"github.com/oncelog/oncelog/internal/basics/crc32c"
 )
 
 // lengthMinV2 is the smallest batchLength of magic 2: a header without records.

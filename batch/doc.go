@@ -22,7 +22,7 @@
 //
 // # Not in this package
 //
-// Package internal/producerstate decides whether a batch may be appended: it checks
+// Package internal/partition/producerstate decides whether a batch may be appended: it checks
 // sequences, epochs and transactions. The log assigns offsets and leader epochs
 // (Batch.Stamp). To recompress a batch with the codec of a topic, callers combine Records
 // and Builder.

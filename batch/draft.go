@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 
-	"github.com/oncelog/oncelog/internal/crc32c"
+	"github.com/oncelog/oncelog/internal/basics/crc32c"
 )
 
 // Draft is a batch that is not encoded yet. It stands for the bytes that a Builder makes of its

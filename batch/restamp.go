@@ -3,7 +3,7 @@ package batch
 import (
 	"encoding/binary"
 
-	"github.com/oncelog/oncelog/internal/crc32c"
+	"github.com/oncelog/oncelog/internal/basics/crc32c"
 )
 
 // Restamp does the same as SetMaxTimestamp for a caller that must not write to the batch.

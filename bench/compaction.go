@@ -13,7 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/changelog"
+	"github.com/oncelog/oncelog/internal/measure/changelog"
 )
 
 // Units of compaction.

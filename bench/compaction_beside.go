@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // transfer is a reference for compaction: it reads so many bytes of the changelog, in pieces of

@@ -9,8 +9,8 @@ import (
 	"math"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/stats"
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/measure/stats"
 )
 
 // Errors of reading and comparing reports.

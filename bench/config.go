@@ -8,7 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/changelog"
+	"github.com/oncelog/oncelog/internal/measure/changelog"
 )
 
 // Workload is a kind of work that Run measures.

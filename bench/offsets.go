@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/store/hook"
 )
 
 // offsetsTopic is the topic that stores committed offsets.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/store/hook"
 )
 
 // queueSides returns the sides and the goal that compare exactly-once workers with plain transactions.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/stats"
+	"github.com/oncelog/oncelog/internal/measure/stats"
 )
 
 // Format is the version of a Report as JSON.

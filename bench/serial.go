@@ -3,7 +3,7 @@ package bench
 import (
 	"context"
 
-	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/store/hook"
 )
 
 // unitSerial is the time that the flusher needs for an append or a transaction, apart from the disk.

@@ -3,7 +3,7 @@ package bench
 import (
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/stats"
+	"github.com/oncelog/oncelog/internal/measure/stats"
 )
 
 // Spread summarises the figures of several rounds.

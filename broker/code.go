@@ -3,7 +3,7 @@ package broker
 import (
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // messageBytesMax limits the text of an error in a response. It can quote a name of any length, and

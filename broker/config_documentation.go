@@ -1,6 +1,6 @@
 package broker
 
-import "github.com/oncelog/oncelog/internal/topicconfig"
+import "github.com/oncelog/oncelog/internal/store/topicconfig"
 
 // configDocumentation describes the configurations of brokers and groups, for DescribeConfigs.
 // Package topicconfig describes those of topics.

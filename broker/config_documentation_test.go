@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
-	"github.com/oncelog/oncelog/internal/topicconfig"
 )
 
 // TestConfigs_Documented: every configuration that clients see says what it is.

@@ -4,7 +4,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 )
 
 // tlsBufferBytes is the size of the writes to the socket for a large response over TLS. Without a buffer, TLS makes

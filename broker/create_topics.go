@@ -12,7 +12,7 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/cluster/member"
-	"github.com/oncelog/oncelog/internal/topicconfig"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
 )
 
 // newPartitionsMax is how many partitions one request may create, as in Kafka.

@@ -11,7 +11,7 @@ import (
 	"github.com/oncelog/oncelog/broker/errorcode"
 	"github.com/oncelog/oncelog/broker/internal/membership"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/internal/txntag"
+	"github.com/oncelog/oncelog/internal/basics/txntag"
 	"github.com/oncelog/oncelog/txn"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/internal/txntag"
+	"github.com/oncelog/oncelog/internal/basics/txntag"
 	"github.com/oncelog/oncelog/txn"
 )
 

@@ -17,7 +17,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/persisted"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/share"
-	"github.com/oncelog/oncelog/internal/topicconfig"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
 )
 
 // groupConfigsProperty has the configurations of groups. They stay when a group is deleted, as in Kafka.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/persisted"
-	"github.com/oncelog/oncelog/internal/kraft"
+	"github.com/oncelog/oncelog/internal/store/kraft"
 )
 
 // takeOver adds the group configurations that the store has imported from a Kafka node. One that is already

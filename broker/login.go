@@ -14,7 +14,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/bearer"
 	"github.com/oncelog/oncelog/broker/internal/quota"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // A client logs in with SASL in two steps: SaslHandshake chooses the mechanism, and then the

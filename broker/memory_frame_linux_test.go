@@ -10,7 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 )
 
 // TestMemory_WaitingReplyKeepsNoFrame checks that a frame is garbage when its handler has returned. It is no longer

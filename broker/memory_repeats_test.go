@@ -14,7 +14,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/broker/internal/weight"
-	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 )
 
 // repeatLists repeats the element of each list at a depth of a message.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
-	"github.com/oncelog/oncelog/internal/txntag"
+	"github.com/oncelog/oncelog/internal/basics/txntag"
 )
 
 // leavePrepared prepares a transaction of the id "shop" in the topic "orders".

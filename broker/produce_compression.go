@@ -3,8 +3,8 @@ package broker
 import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/hook"
-	"github.com/oncelog/oncelog/internal/topicconfig"
+	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
 )
 
 // compressions looks up compression.type for the batches of a request, once for each topic.

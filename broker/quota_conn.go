@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/broker/internal/quota"
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // throttling is what a broker keeps for its quotas over all roles. Each node of a cluster has its own, as each

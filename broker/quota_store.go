@@ -17,7 +17,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/persisted"
 	"github.com/oncelog/oncelog/broker/internal/quota"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
-	"github.com/oncelog/oncelog/internal/kraft"
+	"github.com/oncelog/oncelog/internal/store/kraft"
 )
 
 // quotasProperty has the quotas, as a list of quota.Setting. Releases without quotas keep and replicate it unread.

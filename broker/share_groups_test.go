@@ -13,8 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/share"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
 
 func alterOrders(group string, offset int64) *kmsg.AlterShareGroupOffsetsRequest {

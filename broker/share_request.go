@@ -11,7 +11,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/broker/internal/sharesession"
 	"github.com/oncelog/oncelog/internal/cluster/member"
-	"github.com/oncelog/oncelog/internal/quorum"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/share"
 )
 

@@ -9,8 +9,8 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/internal/auth"
-	"github.com/oncelog/oncelog/internal/kraft"
-	"github.com/oncelog/oncelog/internal/topicconfig"
+	"github.com/oncelog/oncelog/internal/store/kraft"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
 )
 
 // kafka returns the options with which the store configures topics. The options count as those of

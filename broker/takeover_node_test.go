@@ -19,7 +19,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
-	"github.com/oncelog/oncelog/internal/kraft"
+	"github.com/oncelog/oncelog/internal/store/kraft"
 )
 
 const nodeFixture = "../testdata/kafka-4.1.2-node"

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/cluster/node"
-	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // ForwarderOptions configures a Forwarder. The zero value is valid. Give all nodes the same limits.

@@ -7,10 +7,10 @@ import (
 	"net"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
-	"github.com/oncelog/oncelog/internal/text"
 )
 
 // Options configures a Node. Node and Peers are needed.

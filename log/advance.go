@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 

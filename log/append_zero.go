@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 )
 
 // The zero value of batch.BuilderOptions makes the first batch of producer 0. A program that has

@@ -4,8 +4,8 @@ import (
 	"context"
 	"errors"
 
-	"github.com/oncelog/oncelog/internal/wait"
-	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // Checkpoint writes and syncs the published batches, then the indexes, the leader epochs and,

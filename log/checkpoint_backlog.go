@@ -3,7 +3,7 @@ package log
 import (
 	"context"
 
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // isBacklogFull reports whether Options.BacklogBytesMax is reached. At DurabilityFsync appends

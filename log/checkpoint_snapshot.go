@@ -1,6 +1,6 @@
 package log
 
-import "github.com/oncelog/oncelog/internal/producerstate"
+import "github.com/oncelog/oncelog/internal/partition/producerstate"
 
 // A checkpoint writes a producer snapshot when that saves recovery more than it costs. Without
 // one, recovery reads the active segment from its start, wherever the recovery point is.

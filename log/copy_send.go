@@ -6,12 +6,12 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/cleaner"
-	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/logscan/repair"
-	"github.com/oncelog/oncelog/internal/quorum"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/logscan"
+	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // sender hands a Copy to another node of a cluster. It checks every batch that it sends. The bytes

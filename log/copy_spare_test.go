@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // spareThree returns a log with three sealed segments whose records were deleted during a copy.

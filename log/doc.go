@@ -103,5 +103,5 @@ package log
 //
 // # Recovery
 //
-// Where a log ends is decided in internal/logscan, for Load, Verify and PlanRepair alike. This
+// Where a log ends is decided in internal/partition/logscan, for Load, Verify and PlanRepair alike. This
 // package builds its state in memory from that plan, and applies it to the files.

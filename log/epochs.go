@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/log/internal/epochs"
 )
 

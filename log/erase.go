@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/oncelog/oncelog/internal/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/cleaner"
 )
 
 // This file has what a store needs of its logs to erase removed records from all files.

@@ -3,7 +3,7 @@ package log
 import (
 	"sync"
 
-	"github.com/oncelog/oncelog/internal/eventlog"
+	"github.com/oncelog/oncelog/internal/partition/eventlog"
 	"github.com/oncelog/oncelog/log/storage"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // Allocating blocks can wait for the file system for a long time, so it happens without the append

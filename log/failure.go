@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/quorum"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // fail disables appends until the log is opened again, because the page cache may differ from

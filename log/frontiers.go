@@ -1,7 +1,7 @@
 package log
 
 import (
-	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 

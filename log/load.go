@@ -6,10 +6,10 @@ import (
 	"io"
 	"io/fs"
 
-	"github.com/oncelog/oncelog/internal/logdir"
-	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/internal/partition/logdir"
+	"github.com/oncelog/oncelog/internal/partition/logscan"
+	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/log/internal/snapshots"
 )
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // TestLoad_EndsBelowRecoveryPoint removes parts of the log that were durable: half a segment,

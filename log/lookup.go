@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // TimeOffset is the result of a search by time. Both fields are -1 if there is no such

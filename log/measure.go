@@ -4,7 +4,7 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // Measured is the amount of visible data in a log from an offset on.

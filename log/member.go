@@ -7,7 +7,7 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 )
 
 // This file has what differs for a log whose store is a member of a cluster. A leader appends as

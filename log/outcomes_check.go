@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // outcomesIndexed reports whether the aborted transactions of a result from the i-th segment are

@@ -7,8 +7,8 @@ import (
 	"os"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/logscan"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // Recovery is the result of Recover.

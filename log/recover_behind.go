@@ -8,10 +8,10 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/logscan"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/wait"
 )
 
 // pace says which syncs Recover leaves for later. A log without a store leaves none.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // A log is idle if it ends at its recovery point after a crash, and its files need no change.

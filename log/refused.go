@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 )
 
 // refusalsNow returns a copy of the refused batches that the log expects to be sent again, for

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/log/storage"
 )
 

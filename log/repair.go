@@ -5,9 +5,9 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/logscan/repair"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/logscan"
+	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/log/storage"
 )
 

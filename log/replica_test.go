@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 )
 
 // TestAppendReplica_Epochs checks that no batch may have an older leader epoch than the log or

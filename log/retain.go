@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // DeleteRecords raises the log start to offset and returns the new log start. -1 means

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/producerstate"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
 // sealingMax is how many rolled segments may wait to be sealed. They use memory and open files,

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"weak"
 
-	"github.com/oncelog/oncelog/internal/logdir"
+	"github.com/oncelog/oncelog/internal/partition/logdir"
 )
 
 // lockHolders has the logs of this process that have locked their directories. A program may go on reading a log

@@ -3,7 +3,7 @@ package log
 import (
 	"context"
 
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/log/internal/throttle"
 )
 

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/wait"
-	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 

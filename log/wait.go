@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 )
 
 // TestSubscribe_CancelTwice: the second cancel does not remove the next user of the

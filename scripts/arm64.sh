@@ -15,7 +15,7 @@ cd "$(dirname "$0")/.."
 go=${GO:-go}
 tags=$1
 histories=${HISTORIES:-500}
-packages=(internal/crc32c batch index internal/checkpoint internal/producerstate internal/topic internal/wal internal/wal/buffer internal/wal/journal)
+packages=(internal/basics/crc32c batch index internal/partition/checkpoint internal/partition/producerstate internal/partition/topic internal/partition/wal internal/partition/wal/buffer internal/partition/wal/journal)
 
 # find_emulator prints the path of the emulator.
 find_emulator() { command -v qemu-aarch64-static || command -v qemu-aarch64; }

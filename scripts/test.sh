@@ -58,14 +58,14 @@ start() {
 }
 
 # The slowest packages start first, so that the others use the processors meanwhile.
-mapfile -t slowest < <(selected ./broker ./cmd/oncelog ./internal/catalog ./log ./internal/test/store ./internal/test/sim ./bench)
+mapfile -t slowest < <(selected ./broker ./cmd/oncelog ./internal/store/catalog ./log ./internal/test/store ./internal/test/sim ./bench)
 failed=0
 echo "go test -vet=off -tags $tags $*"
 "$go" test -vet=off -tags "$tags" -p "$jobs" "${slowest[@]}" "$@" || failed=1
 
 # The remaining runs reuse what has been compiled, and run at the same time.
-if [[ -n $(selected ./internal/catalog) ]]; then
-	start test -vet=off -tags "$tags" ./internal/catalog -direct
+if [[ -n $(selected ./internal/store/catalog) ]]; then
+	start test -vet=off -tags "$tags" ./internal/store/catalog -direct
 fi
 if [[ -n $(selected ./log) ]]; then
 	start test -vet=off -tags "$tags" ./log -backed -skip TestVerify_FlippedBits
@@ -73,7 +73,7 @@ fi
 if [[ $mode == full && $* == ./... ]]; then
 	start test -C bench/peers -vet=off -tags few ./...
 fi
-mapfile -t seeded < <(selected ./internal/wal/buffer ./internal/replica ./internal/test/clustersim ./internal/test/stress)
+mapfile -t seeded < <(selected ./internal/partition/wal/buffer ./internal/cluster/replica ./internal/test/clustersim ./internal/test/stress)
 if [[ $mode == full && ${#seeded[@]} -gt 0 ]]; then
 	overlay=$("$go" run ./internal/test/bugs bin/bugs)
 	start test -vet=off -count=1 -tags "$tags,plant" -overlay "$overlay" -run Planted "${seeded[@]}"

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
 // wide returns a bed with n partitions of topic w.

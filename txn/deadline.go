@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // deadlines has the ongoing transactions in order of their timeout, so that a single

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
 // The tests of decisions have the rows of Kafka's decision tables. Unless a row differs,

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/statetopic"
+	"github.com/oncelog/oncelog/internal/store/statetopic"
 )
 
 // expiryInterval is the interval between searches for unused ids.

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
 // A store can have only a part of the transaction log, if other partitions are in another

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
 // TestTooManyPartitions: a transaction can have as many partitions as fit in a record. It

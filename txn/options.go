@@ -6,8 +6,8 @@ import (
 	"iter"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/clock"
-	"github.com/oncelog/oncelog/internal/statetopic"
+	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
 

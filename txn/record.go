@@ -7,9 +7,9 @@ import (
 	"math"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/statetopic"
-	"github.com/oncelog/oncelog/internal/topic"
-	"github.com/oncelog/oncelog/internal/wire"
+	"github.com/oncelog/oncelog/internal/basics/wire"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/statetopic"
 )
 
 // Records of __transaction_state, in both versions that Kafka's brokers write. Version 0

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // retries has the ids whose decided transactions could not be completed yet.

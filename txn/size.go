@@ -3,7 +3,7 @@ package txn
 import (
 	"unsafe"
 
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
 // entryBytes is the memory of an id without its name and partitions: the entry, and its places in

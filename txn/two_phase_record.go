@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/wire"
+	"github.com/oncelog/oncelog/internal/basics/wire"
 )
 
 // PreparedID identifies a prepared transaction. It has 32 hexadecimal digits, and "" means none. It is

@@ -11,7 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/bench/peers/internal/report"
-	"github.com/oncelog/oncelog/internal/stats"
+	"github.com/oncelog/oncelog/internal/measure/stats"
 )
 
 // metric returns the unit of the main figure of a work.

@@ -18,9 +18,9 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/internal/test/sample"
-	"github.com/oncelog/oncelog/internal/topic"
 )
 
 // consumerTruth is what Kafka's consumer and admin client returned for a partition.

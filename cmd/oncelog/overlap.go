@@ -5,7 +5,7 @@ package main
 import (
 	"os"
 
-	"github.com/oncelog/oncelog/internal/overlap"
+	"github.com/oncelog/oncelog/internal/basics/overlap"
 )
 
 // "make cluster-chaos OVERLAP=1" sets the variable, so that flushes overlap on any disk. A release is built

@@ -7,11 +7,11 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/datadir"
-	"github.com/oncelog/oncelog/internal/kraft"
-	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/logscan/repair"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/logscan"
+	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/log/storage"
 )
 

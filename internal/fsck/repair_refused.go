@@ -1,6 +1,6 @@
 package fsck
 
-import "github.com/oncelog/oncelog/internal/datadir"
+import "github.com/oncelog/oncelog/internal/store/datadir"
 
 // keepRefused records how the damaged partitions were left, before the repair removes the clean mark or
 // their part of the rescue file. A partition then stays refused if the repair is interrupted, or cannot

@@ -11,12 +11,12 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/datadir"
-	"github.com/oncelog/oncelog/internal/grouprecord"
 	"github.com/oncelog/oncelog/internal/share"
-	"github.com/oncelog/oncelog/internal/share/staterecord"
-	"github.com/oncelog/oncelog/internal/statetopic"
-	"github.com/oncelog/oncelog/internal/topicconfig"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
+	"github.com/oncelog/oncelog/internal/store/staterecord"
+	"github.com/oncelog/oncelog/internal/store/statetopic"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )

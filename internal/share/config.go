@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/share/staterecord"
+	"github.com/oncelog/oncelog/internal/store/staterecord"
 	"github.com/oncelog/oncelog/log"
 )
 

@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/grouplag"
 	"github.com/oncelog/oncelog/internal/share/delivery"
+	"github.com/oncelog/oncelog/internal/store/grouplag"
 	"github.com/oncelog/oncelog/log"
 )
 

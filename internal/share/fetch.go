@@ -5,8 +5,8 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/share/delivery"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log/storage"
 )
 

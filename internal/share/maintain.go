@@ -8,9 +8,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/hook"
-	"github.com/oncelog/oncelog/internal/statetopic"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log/storage"
 )
 

@@ -7,8 +7,8 @@ import (
 	"sync"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/consumerview"
 	"github.com/oncelog/oncelog/internal/share/delivery"
+	"github.com/oncelog/oncelog/internal/store/consumerview"
 	"github.com/oncelog/oncelog/log"
 )
 

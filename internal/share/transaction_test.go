@@ -10,7 +10,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/share/delivery"
-	"github.com/oncelog/oncelog/internal/share/staterecord"
+	"github.com/oncelog/oncelog/internal/store/staterecord"
 )
 
 // asKafka returns the window that Kafka would load: it applies every record, and ignores headers and markers.

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unsafe"
 
-	"github.com/oncelog/oncelog/internal/invariant"
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 )
 
 // content is the content of a file of a Mem: each page as readers see it and as it is on

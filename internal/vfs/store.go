@@ -1,7 +1,7 @@
 package vfs
 
 import (
-	"github.com/oncelog/oncelog/internal/invariant"
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 )
 
 // This file moves the content of files from the cache to the disk.

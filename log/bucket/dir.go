@@ -14,7 +14,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/storage"
 )

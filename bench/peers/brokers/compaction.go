@@ -18,7 +18,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/internal/changelog"
+	"github.com/oncelog/oncelog/internal/measure/changelog"
 )
 
 const (

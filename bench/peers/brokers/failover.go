@@ -13,7 +13,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/internal/loadgen"
+	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
 
 // probePause is the time between two tries to write, and so how exact a fail-over is measured.

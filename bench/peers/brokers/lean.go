@@ -13,7 +13,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/bench/peers/internal/model"
-	"github.com/oncelog/oncelog/internal/loadgen"
+	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
 
 const (

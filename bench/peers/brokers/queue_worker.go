@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/oncelog/oncelog/internal/loadgen"
+	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
 
 // queueWait is how long a broker waits for records for a worker.

@@ -17,7 +17,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/bench/peers/internal/model"
-	"github.com/oncelog/oncelog/internal/loadgen"
+	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
 
 // quotaWorks run only if -only names them, because kfake and earlier releases enforce no quotas.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog/broker/internal/persisted"
 	"github.com/oncelog/oncelog/broker/internal/scram"
-	"github.com/oncelog/oncelog/internal/kraft"
+	"github.com/oncelog/oncelog/internal/store/kraft"
 )
 
 // TakeOver adds the ACLs and users that the store has imported from a Kafka node. A user that already exists stays

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // lineRate allows a burst of lines, and then one line after each pause.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/grouprecord"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
 
 // settle has all members send heartbeats until nothing changes, and returns the partitions of

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/grouprecord"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
 
 // subscribe returns the metadata of a classic consumer, version 0.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/grouprecord"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
 
 // consumer is a KIP-848 group. It is what its records say, and changes in applyConsumer only.

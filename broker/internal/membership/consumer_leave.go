@@ -1,6 +1,6 @@
 package membership
 
-import "github.com/oncelog/oncelog/internal/grouprecord"
+import "github.com/oncelog/oncelog/internal/store/grouprecord"
 
 // removeConsumers removes members. If only classic members are left, the group becomes a classic
 // one.

@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 
-	"github.com/oncelog/oncelog/internal/grouprecord"
-	"github.com/oncelog/oncelog/internal/wire"
+	"github.com/oncelog/oncelog/internal/basics/wire"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
 
 // protocolConsumer is the protocol type of groups whose members are consumers. Members of such a

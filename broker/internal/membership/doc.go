@@ -31,6 +31,6 @@
 //
 // # Not in this package
 //
-// Committed offsets are those of internal/offsets, and the progress of share groups is that of
+// Committed offsets are those of internal/store/offsets, and the progress of share groups is that of
 // internal/share. Streams groups are recognised by their records, and refused.
 package membership

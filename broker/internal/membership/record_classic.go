@@ -3,7 +3,7 @@ package membership
 import (
 	"time"
 
-	"github.com/oncelog/oncelog/internal/grouprecord"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
 
 // ClassicGroup is the record of a classic group.

@@ -3,7 +3,7 @@ package membership
 import (
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/grouprecord"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
 
 // ShareEpoch is the record with the epoch of a share group and a hash of the topics that it reads.

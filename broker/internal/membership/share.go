@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/grouprecord"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
 
 // shareGroup is a share group (KIP-932). It is what its records say, and changes in applyShare only. Several

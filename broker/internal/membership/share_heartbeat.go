@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/grouprecord"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
 
 // ShareHeartbeat is a ShareGroupHeartbeat request. Fields that are nil are as before. ConsumerHeard answers it.

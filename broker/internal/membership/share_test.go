@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/grouprecord"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
 
 // shareBeat sends a heartbeat to a share group, and returns the answer as text.

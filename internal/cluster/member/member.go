@@ -16,10 +16,10 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/basics/version"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
-	"github.com/oncelog/oncelog/internal/version"
 )
 
 // Options has the fields of cluster.Options, which describes them.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/clock"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 

@@ -6,7 +6,7 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
-	"github.com/oncelog/oncelog/internal/replica"
+	"github.com/oncelog/oncelog/internal/cluster/replica"
 )
 
 // The cleaner removes a tombstone only when all nodes have cleaned past it long enough ago, so it asks

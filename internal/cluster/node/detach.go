@@ -7,7 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
-	"github.com/oncelog/oncelog/internal/replica"
+	"github.com/oncelog/oncelog/internal/cluster/replica"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 

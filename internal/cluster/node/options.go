@@ -8,7 +8,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
-	"github.com/oncelog/oncelog/internal/replica"
+	"github.com/oncelog/oncelog/internal/cluster/replica"
 )
 
 // LevelMax is the highest feature level that this program supports. Level 2 adds two-phase commit,

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
-	"github.com/oncelog/oncelog/internal/replica"
+	"github.com/oncelog/oncelog/internal/cluster/replica"
 )
 
 // A stream has frames of a length of four bytes and that many bytes. The first frame is a request, and

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
-	"github.com/oncelog/oncelog/internal/replica"
+	"github.com/oncelog/oncelog/internal/cluster/replica"
 )
 
 // term is the time in which one store leads: the replica.Quorum of that store.

@@ -17,8 +17,8 @@ import (
 	"os"
 	"slices"
 
+	"github.com/oncelog/oncelog/internal/basics/crc32c"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
-	"github.com/oncelog/oncelog/internal/crc32c"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/clock"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 )
 
 // ErrMalformed: bytes from another node are not what they should be.

@@ -7,8 +7,8 @@ import (
 
 	pb "go.etcd.io/raft/v3/raftpb"
 
-	"github.com/oncelog/oncelog/internal/crc32c"
-	"github.com/oncelog/oncelog/internal/wire"
+	"github.com/oncelog/oncelog/internal/basics/crc32c"
+	"github.com/oncelog/oncelog/internal/basics/wire"
 )
 
 // A message of Raft, big-endian:

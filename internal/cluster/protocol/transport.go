@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 )
 
 // Limits that a transport enforces in both directions, before it allocates.

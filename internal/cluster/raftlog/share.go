@@ -3,8 +3,8 @@ package raftlog
 import (
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/bufpool"
-	"github.com/oncelog/oncelog/internal/invariant"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/invariant"
 )
 
 // Share counts the users of a pooled buffer with the data of entries: the log, the keeper of the

@@ -10,7 +10,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 

@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 

@@ -4,7 +4,7 @@ import (
 	"math"
 	"sort"
 
-	"github.com/oncelog/oncelog/internal/share/staterecord"
+	"github.com/oncelog/oncelog/internal/store/staterecord"
 )
 
 // This file has the rules that only the library's queues use. Kafka has none of them.

@@ -3,7 +3,7 @@ package delivery
 import (
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/share/staterecord"
+	"github.com/oncelog/oncelog/internal/store/staterecord"
 )
 
 // TestQueue_Bounded: a window whose records all wait for long delays, between finished ones, fills up. Its snapshot

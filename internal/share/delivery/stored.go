@@ -3,7 +3,7 @@ package delivery
 import (
 	"math"
 
-	"github.com/oncelog/oncelog/internal/share/staterecord"
+	"github.com/oncelog/oncelog/internal/store/staterecord"
 )
 
 // Changed reports whether Changes may return something new.

@@ -20,8 +20,8 @@ import (
 	"slices"
 	"unsafe"
 
-	"github.com/oncelog/oncelog/internal/invariant"
-	"github.com/oncelog/oncelog/internal/share/staterecord"
+	"github.com/oncelog/oncelog/internal/basics/invariant"
+	"github.com/oncelog/oncelog/internal/store/staterecord"
 )
 
 // The states, under shorter names.

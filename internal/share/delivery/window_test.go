@@ -6,7 +6,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/share/staterecord"
+	"github.com/oncelog/oncelog/internal/store/staterecord"
 )
 
 var alice, bob = Owner{Member: "alice"}, Owner{Member: "bob"}

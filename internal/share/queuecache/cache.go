@@ -10,8 +10,8 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/consumerview"
 	"github.com/oncelog/oncelog/internal/share"
+	"github.com/oncelog/oncelog/internal/store/consumerview"
 	"github.com/oncelog/oncelog/log"
 )
 

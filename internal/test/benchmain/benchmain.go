@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/internal/stats"
+	"github.com/oncelog/oncelog/internal/measure/stats"
 )
 
 // Program is one benchmark. Its own flags are parsed before its functions are called.

@@ -1,7 +1,7 @@
 // Command bugs applies the seeded bugs to copies of the source files. It runs in the root of the module,
 // writes the copies into a directory, and prints the name of a file for the go command's flag -overlay:
 //
-//	go test -tags 'invariants plant' -overlay "$(go run ./internal/test/bugs bin/bugs)" -run Planted ./internal/replica
+//	go test -tags 'invariants plant' -overlay "$(go run ./internal/test/bugs bin/bugs)" -run Planted ./internal/cluster/replica
 //
 // One build has all bugs, and package plant activates one at a time. The patch files in this folder
 // consist of hunks:

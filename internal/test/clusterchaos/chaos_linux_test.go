@@ -22,7 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/oncelog/oncelog/cluster"
-	"github.com/oncelog/oncelog/internal/overlap"
+	"github.com/oncelog/oncelog/internal/basics/overlap"
 )
 
 var (

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/replica"
+	"github.com/oncelog/oncelog/internal/cluster/replica"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )

@@ -7,7 +7,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/cluster/protocol"
 )
 

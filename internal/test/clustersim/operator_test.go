@@ -12,7 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/cluster/node"
-	"github.com/oncelog/oncelog/internal/replica"
+	"github.com/oncelog/oncelog/internal/cluster/replica"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 

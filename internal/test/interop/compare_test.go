@@ -11,8 +11,8 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/producerstate"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 )
 

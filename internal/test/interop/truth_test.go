@@ -10,7 +10,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
 // truth has the answers of a broker about its partitions at one time.

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/overlap"
+	"github.com/oncelog/oncelog/internal/basics/overlap"
+	"github.com/oncelog/oncelog/internal/partition/wal/journal"
 	"github.com/oncelog/oncelog/internal/test/pipeline"
-	"github.com/oncelog/oncelog/internal/wal/journal"
 )
 
 // pipelineOrders has the instructions for a child that works on a pipeline.

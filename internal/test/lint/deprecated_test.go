@@ -34,7 +34,7 @@ func TestDeprecated_Unused(t *testing.T) {
 	for _, sources := range folders {
 		for _, complaint := range old.uses(t, from, sources) {
 			// The comment of hook.Log explains why it needs log.Hold.
-			if sources[0].pkg() != "internal/hook" || !strings.Contains(complaint, "/log Hold is") {
+			if sources[0].pkg() != "internal/store/hook" || !strings.Contains(complaint, "/log Hold is") {
 				t.Error(complaint)
 			}
 		}

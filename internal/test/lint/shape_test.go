@@ -183,7 +183,7 @@ func checkAtomics(s *source) (complaints []string) {
 // handOvers names, by package and lock, the only function that may unlock it. A
 // goroutine that failed to take such a lock waits to be woken by its release.
 var handOvers = map[[2]string]string{
-	{"internal/wal/journal", "flushMu"}: "release",
+	{"internal/partition/wal/journal", "flushMu"}: "release",
 }
 
 // checkHandOver reports locks of handOvers that another function unlocks.

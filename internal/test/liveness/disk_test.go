@@ -10,11 +10,11 @@ import (
 	"sync/atomic"
 	"syscall"
 
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
-	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // shortage is a way in which the disk refuses operations for a while.

@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // patience is the simulated time that a call may take. It allows for a few runs of the maintenance loop,

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
-	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // dataTopic has the partitions of a history.

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/cgroup"
+	"github.com/oncelog/oncelog/internal/basics/cgroup"
 	"github.com/oncelog/oncelog/internal/test/serveproc"
 )
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/store/hook"
 )
 
 // Found is an output record.

@@ -3,7 +3,7 @@ package queuesim
 import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/wire"
+	"github.com/oncelog/oncelog/internal/basics/wire"
 )
 
 // This file reads __share_group_state as Kafka's share coordinator does, without the store's own code for it.

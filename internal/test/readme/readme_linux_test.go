@@ -45,7 +45,7 @@ func TestReadme(t *testing.T) {
 		t.Fatalf("the README begins with %q, want make run", blocks[0])
 	}
 	checkScreen(t, outputs[0])
-	for _, want := range []string{"/internal/wire", "flat%", "func (s *Store) Append("} { // of make test, pprof and go doc
+	for _, want := range []string{"/internal/basics/wire", "flat%", "func (s *Store) Append("} { // of make test, pprof and go doc
 		if !slices.ContainsFunc(outputs, func(out string) bool { return strings.Contains(out, want) }) {
 			t.Errorf("no command prints %q", want)
 		}

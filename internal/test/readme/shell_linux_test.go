@@ -57,7 +57,7 @@ func newShell(t *testing.T) *shell {
 		"localhost:9092", broker, "localhost:19092", example, "127.0.0.1:19092", example)
 	bin := filepath.Join(root, "bin")
 	s.checkout, s.env = checkout, append(os.Environ(), "CHECKOUT="+checkout, "GOBIN="+bin, "PATH="+bin+":"+os.Getenv("PATH"),
-		"ONCELOG_PROFILE_DIR="+root, "MAKEFLAGS=", "MAKELEVEL=0", "PKG=./internal/wire")
+		"ONCELOG_PROFILE_DIR="+root, "MAKEFLAGS=", "MAKELEVEL=0", "PKG=./internal/basics/wire")
 	clone := filepath.Join(root, "oncelog")
 	if *full {
 		s.run(`git clone --quiet "$CHECKOUT" oncelog && git -C oncelog checkout --quiet -B main`)

@@ -8,8 +8,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/datadir"
+	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/test/plant"
 	"github.com/oncelog/oncelog/internal/test/verdict"
 	"github.com/oncelog/oncelog/internal/vfs"

@@ -7,10 +7,10 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
-	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // disk is a rig.Disk on which single operations fail too.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 )
 
 // failedWithJournal returns the partitions whose appends the failure of the journal has disabled.

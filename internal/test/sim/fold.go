@@ -5,7 +5,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 )
 
 // fold is the producer state that results from replaying a log, computed in the simplest way.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/wal"
 )
 
 // ctx never ends: an operation that waits for something else would hang the history.

@@ -3,8 +3,8 @@ package sim
 import (
 	"math/rand/v2"
 
-	"github.com/oncelog/oncelog/internal/cleaner"
-	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 )
 
 // setup is the configuration of a history.

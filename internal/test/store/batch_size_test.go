@@ -8,9 +8,9 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/partition/wal/buffer"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/wal"
-	"github.com/oncelog/oncelog/internal/wal/buffer"
 )
 
 // TestAppend_BoundarySizes appends batches on both sides of the sizes at which they take another path with the default

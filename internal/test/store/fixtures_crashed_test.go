@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log"
 )
 

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/checkpoint"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
 // handover compares the files of a partition with those that Kafka left, after it was opened

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/log"
 )
 

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
 	"github.com/oncelog/oncelog/log"
 )

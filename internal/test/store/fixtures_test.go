@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/test/kafkadir"
-	"github.com/oncelog/oncelog/internal/topic"
 )
 
 // fixturesDir has log directories that real brokers wrote, and what they and their clients

@@ -13,8 +13,8 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/hook"
 	"github.com/oncelog/oncelog/internal/share"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 

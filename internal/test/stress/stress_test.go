@@ -14,12 +14,12 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/overlap"
+	"github.com/oncelog/oncelog/internal/basics/overlap"
+	"github.com/oncelog/oncelog/internal/partition/wal/journal"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
-	"github.com/oncelog/oncelog/internal/wal/journal"
 )
 
 var (

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/internal/stats"
+	"github.com/oncelog/oncelog/internal/measure/stats"
 	"github.com/oncelog/oncelog/internal/test/benchmain"
 	"github.com/oncelog/oncelog/internal/test/s3test"
 )

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/catalog"
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"

@@ -12,7 +12,7 @@ import (
 	"testing/cryptotest"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/test/rig"
 	"github.com/oncelog/oncelog/internal/test/sample"
 	"github.com/oncelog/oncelog/internal/tier"

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/fsck"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log/storage"
 )
 

@@ -4,7 +4,7 @@ import (
 	"container/list"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/tier/object"
 )
 

@@ -7,9 +7,9 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/tier/object"
-	"github.com/oncelog/oncelog/internal/wait"
 )
 
 const (

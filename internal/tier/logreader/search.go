@@ -1,8 +1,8 @@
 package logreader
 
 import (
-	"github.com/oncelog/oncelog/internal/consumerview"
-	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/store/consumerview"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/tier/fetcher"
 	"github.com/oncelog/oncelog/log"
 )

@@ -3,7 +3,7 @@ package manager
 import (
 	"context"
 
-	"github.com/oncelog/oncelog/internal/catalog"
+	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )

@@ -3,7 +3,7 @@ package manager
 import (
 	"context"
 
-	"github.com/oncelog/oncelog/internal/hook"
+	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 

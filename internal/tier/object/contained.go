@@ -6,7 +6,7 @@ import (
 	"io"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 

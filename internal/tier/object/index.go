@@ -9,7 +9,7 @@ import (
 	"sort"
 
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/crc32c"
+	"github.com/oncelog/oncelog/internal/basics/crc32c"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/object"
-	"github.com/oncelog/oncelog/internal/topic"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 

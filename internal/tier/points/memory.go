@@ -7,9 +7,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/segment"
+	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/tier"
-	"github.com/oncelog/oncelog/internal/wal"
 	"github.com/oncelog/oncelog/log/bucket"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/clock"
+	"github.com/oncelog/oncelog/internal/basics/clock"
 )
 
 // A segment grows by a point each minute for a month, at steady and at changing rates.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/wal"
+	"github.com/oncelog/oncelog/internal/partition/wal"
 )
 
 // validText is a point as docs/reference/file-formats.md describes it.

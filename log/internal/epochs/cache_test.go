@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 )
 
 // TestCache checks Kafka's rules for assigning and truncating epochs.

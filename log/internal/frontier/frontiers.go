@@ -8,8 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/ordered"
-	"github.com/oncelog/oncelog/internal/producerstate"
+	"github.com/oncelog/oncelog/internal/basics/ordered"
+	"github.com/oncelog/oncelog/internal/partition/producerstate"
 )
 
 // Frontiers has the offsets of one log, their waiters, and the generations between its truncations. It is safe

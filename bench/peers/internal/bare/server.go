@@ -22,7 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"golang.org/x/sys/unix"
 
-	"github.com/oncelog/oncelog/internal/loadgen"
+	"github.com/oncelog/oncelog/internal/measure/loadgen"
 )
 
 const (

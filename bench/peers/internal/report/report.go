@@ -13,7 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/oncelog/oncelog/bench"
-	"github.com/oncelog/oncelog/internal/stats"
+	"github.com/oncelog/oncelog/internal/measure/stats"
 )
 
 // Spread returns the median and the range of samples, or zero if there are none.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker"
-	"github.com/oncelog/oncelog/internal/grouplag"
+	"github.com/oncelog/oncelog/internal/store/grouplag"
 	"github.com/oncelog/oncelog/log"
 )
 

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
 // link leads to the page of a topic or a group.

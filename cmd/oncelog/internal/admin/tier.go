@@ -6,7 +6,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // tierState sums up what the bucket has of a topic.

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/wait"
+	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // Limits of the trends. Together they hold about 8 MiB at most.

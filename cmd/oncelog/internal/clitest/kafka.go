@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/oncelog/oncelog/internal/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 )
 
 // KafkaDir has log directories that Kafka 4.1.2 wrote, and the output of its own tools for

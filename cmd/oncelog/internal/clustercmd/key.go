@@ -13,8 +13,8 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/keystore"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/basics/text"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
-	"github.com/oncelog/oncelog/internal/text"
 )
 
 func newKeyCommand() *cobra.Command {

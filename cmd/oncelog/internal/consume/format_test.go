@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
 // TestFormat_Terminal: a terminal gets the escape sequences of the format, and none of a record.

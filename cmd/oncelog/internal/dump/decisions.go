@@ -5,7 +5,7 @@ import (
 	"sort"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 

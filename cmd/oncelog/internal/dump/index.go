@@ -7,7 +7,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/offline"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/index"
-	"github.com/oncelog/oncelog/internal/logscan"
+	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/grouprecord"
-	"github.com/oncelog/oncelog/internal/share/staterecord"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
+	"github.com/oncelog/oncelog/internal/store/staterecord"
 )
 
 // recordDecoder decodes the keys and values of a state topic.

@@ -7,8 +7,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/oncelog/oncelog/internal/grouprecord"
-	"github.com/oncelog/oncelog/internal/wire"
+	"github.com/oncelog/oncelog/internal/basics/wire"
+	"github.com/oncelog/oncelog/internal/store/grouprecord"
 )
 
 // The types in this file are the JSON form of the records in __consumer_offsets. Package grouprecord

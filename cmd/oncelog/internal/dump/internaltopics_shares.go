@@ -5,7 +5,7 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/batch"
-	"github.com/oncelog/oncelog/internal/share/staterecord"
+	"github.com/oncelog/oncelog/internal/store/staterecord"
 )
 
 // The types in this file are the JSON form of the records in __share_group_state.

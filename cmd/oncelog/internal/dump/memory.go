@@ -8,14 +8,14 @@ import (
 	"strconv"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/datadir"
-	"github.com/oncelog/oncelog/internal/logscan"
-	"github.com/oncelog/oncelog/internal/segment"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/logscan"
+	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/partition/wal/buffer"
+	"github.com/oncelog/oncelog/internal/partition/wal/journal"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/wal"
-	"github.com/oncelog/oncelog/internal/wal/buffer"
-	"github.com/oncelog/oncelog/internal/wal/journal"
 	"github.com/oncelog/oncelog/log/storage"
 )
 

@@ -7,9 +7,9 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/clitest"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/partition/wal/journal"
 	"github.com/oncelog/oncelog/internal/vfs"
-	"github.com/oncelog/oncelog/internal/wal"
-	"github.com/oncelog/oncelog/internal/wal/journal"
 )
 
 func dumpIn(t testing.TB, fsys vfs.FS, paths ...string) (kinds map[string][]clitest.Object, stderr string, err error) {

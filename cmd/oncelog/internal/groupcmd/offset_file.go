@@ -14,9 +14,9 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/grouplag"
-	"github.com/oncelog/oncelog/internal/text"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/grouplag"
 )
 
 // offsetFile is the content of a file for --to-file or --undo.

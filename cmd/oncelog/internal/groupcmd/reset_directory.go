@@ -9,8 +9,8 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/source"
-	"github.com/oncelog/oncelog/internal/scan"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/scan"
 	"github.com/oncelog/oncelog/log"
 )
 

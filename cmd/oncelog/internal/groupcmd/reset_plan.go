@@ -6,9 +6,9 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/grouplag"
-	"github.com/oncelog/oncelog/internal/scan"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/grouplag"
+	"github.com/oncelog/oncelog/internal/store/scan"
 )
 
 // plan returns the move of each partition that the flags select, in order.

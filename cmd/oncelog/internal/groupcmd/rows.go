@@ -8,9 +8,9 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/grouplag"
-	"github.com/oncelog/oncelog/internal/offsets"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/grouplag"
+	"github.com/oncelog/oncelog/internal/store/offsets"
 )
 
 // group is a consumer group of any protocol.

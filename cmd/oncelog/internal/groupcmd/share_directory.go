@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/share"
-	"github.com/oncelog/oncelog/internal/topic"
 )
 
 // progress returns the partitions of a share group in order. It opens the state of share groups, and then also

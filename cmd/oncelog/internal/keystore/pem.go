@@ -11,7 +11,7 @@ import (
 
 	"github.com/youmark/pkcs8"
 
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 func pairOfPEM(chain, key []byte, password string) (tls.Certificate, error) {

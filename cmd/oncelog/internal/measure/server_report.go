@@ -8,8 +8,8 @@ import (
 
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/loadgen"
-	"github.com/oncelog/oncelog/internal/stats"
+	"github.com/oncelog/oncelog/internal/measure/loadgen"
+	"github.com/oncelog/oncelog/internal/measure/stats"
 )
 
 // result returns the rounds of a load in the form of the other benchmarks, so that they can be compared.

@@ -7,8 +7,8 @@ import (
 	"iter"
 
 	"github.com/oncelog/oncelog"
-	"github.com/oncelog/oncelog/internal/statetopic"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/txn"
 )

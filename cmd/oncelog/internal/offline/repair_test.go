@@ -10,7 +10,7 @@ import (
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/kraft"
+	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/log"
 )
 

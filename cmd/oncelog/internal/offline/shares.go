@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/share"
-	"github.com/oncelog/oncelog/internal/topic"
 )
 
 // Shares returns the coordinator of the share groups. Its state must be in one of the directories.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/bench"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/reference"
-	"github.com/oncelog/oncelog/internal/stats"
+	"github.com/oncelog/oncelog/internal/measure/stats"
 )
 
 // measurement has everything that the commands of a benchmark have reported.

@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/serve"
-	"github.com/oncelog/oncelog/internal/topicconfig"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
 )
 
 // BrokerConfiguration returns the page that lists the properties of "oncelog serve".
@@ -35,7 +35,7 @@ func BrokerConfiguration() string {
 
 // TopicConfiguration returns the page that lists the configurations of topics.
 func TopicConfiguration() string {
-	p := newPage("Topic configuration", "internal/topicconfig")
+	p := newPage("Topic configuration", "internal/store/topicconfig")
 	p.text("Topics accept the configurations that Kafka knows, with Kafka's names, defaults and value syntax. " +
 		"[Configure a broker](../how-to/configure.md#configure-topics) explains how to set them and which value applies.")
 	var applied, ignored [][]string

@@ -18,7 +18,7 @@ import (
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/client"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // mechanisms are those for which a broker stores passwords.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
-	"github.com/oncelog/oncelog/internal/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/cleaner"
 )
 
 // cleaner returns the properties of the cleaner that are no defaults of topics. No value is refused,

@@ -3,7 +3,7 @@ package serve
 import (
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/topicconfig"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
 )
 
 // Description documents a property for the manual. A test requires one for each property that has

@@ -7,7 +7,7 @@ import (
 
 	"github.com/oncelog/oncelog/broker"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/settings"
-	"github.com/oncelog/oncelog/internal/topicconfig"
+	"github.com/oncelog/oncelog/internal/store/topicconfig"
 )
 
 // declaration matches one topic of a list. Brackets keep the commas of a value, as in Kafka's tools.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // ofScripts are variables that Kafka's scripts and images use, and that are no properties.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // Module is an entry of Java's configuration of logins (JAAS):

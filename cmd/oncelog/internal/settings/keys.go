@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/keystore"
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // KeyStore returns the private key and its certificates. It reports false after a problem.

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // Properties has the properties of one run. The name of a property is Kafka's, or begins with

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // placeholder matches ${provider:key} and ${provider:path:key}.

@@ -16,7 +16,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/groupcmd"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/remote"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
-	"github.com/oncelog/oncelog/internal/topic"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 )
 
 // trim is one run of 'topic trim'.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/oncelog/oncelog/internal/text"
+	"github.com/oncelog/oncelog/internal/basics/text"
 )
 
 // errorsMax limits the errors that a list shows.

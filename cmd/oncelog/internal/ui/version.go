@@ -5,7 +5,7 @@ import (
 	"runtime"
 	"runtime/debug"
 
-	"github.com/oncelog/oncelog/internal/version"
+	"github.com/oncelog/oncelog/internal/basics/version"
 )
 
 // Version returns the version, the commit if it is known, and the platform of the build.

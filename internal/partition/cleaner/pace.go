@@ -1,0 +1,109 @@
+package cleaner
+
+import (
+	"context"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/bandwidth"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/segment"
+)
+
+const (
+	// stepBytes is how much is read and written between two looks at context, clock and progress.
+	stepBytes = 1 << 20
+	// busyStepBytes is the same while appends are flushed. A flush may have to wait for the processor
+	// until the step ends.
+	busyStepBytes = 256 << 10
+	// pauseFactor is how many times as long as it has worked the cleaner pauses while appends are
+	// flushed. pauseMax limits one such pause, since a step may have waited for something else.
+	pauseFactor = 3
+	pauseMax    = 100 * time.Millisecond
+	// busyPieceBytes is the size of a write while appends are flushed.
+	busyPieceBytes = 32 << 10
+	// busyFor is how long after a flush more are expected.
+	busyFor = 100 * time.Millisecond
+	// borrowedPause is the time between two looks at whether another process has ended its copy.
+	borrowedPause = 100 * time.Millisecond
+)
+
+// pace counts the bytes of a run, reports its progress, and slows it down.
+type pace struct {
+	ctx       context.Context
+	limit     int64              // Options.BytesPerSecond; negative: no pauses
+	bandwidth *bandwidth.Limiter // of all runs together; nil unless limit is positive
+	flushes   func() int64       // changes whenever appends are flushed
+	progress  func(done, total int64)
+
+	done, total int64 // bytes read
+	pending     int64 // bytes read and written in this step
+	began       time.Time
+	flushed     int64
+	busyUntil   time.Time
+}
+
+func (p *pace) read(n int) error {
+	p.done += int64(n)
+	return p.wrote(n)
+}
+
+func (p *pace) wrote(n int) error {
+	most := int64(stepBytes)
+	if p.began.Before(p.busyUntil) {
+		most = busyStepBytes
+	}
+	if p.pending += int64(n); p.pending < most && (p.limit <= 0 || p.pending < p.limit/10) {
+		return nil
+	}
+	return p.step()
+}
+
+// step ends a step, and returns an error if the run must end.
+func (p *pace) step() error {
+	if p.progress != nil {
+		p.total = max(p.total, p.done)
+		p.progress(p.done, p.total)
+	}
+	return p.sleep(p.pause(time.Now()))
+}
+
+// sleep waits before the next step, and returns an error if the run must end.
+func (p *pace) sleep(pause time.Duration) error {
+	if pause > 0 {
+		_ = wait.Sleep(p.ctx, pause) // The cause is returned below.
+	}
+	p.pending, p.began = 0, time.Now()
+	return context.Cause(p.ctx)
+}
+
+// pause returns how long to wait after the step that ends now.
+func (p *pace) pause(now time.Time) time.Duration {
+	switch {
+	case p.limit < 0:
+		return 0
+	case p.limit > 0:
+		return p.bandwidth.Reserve(int(p.pending), now.Sub(p.began))
+	}
+	if p.isBusy(now) {
+		return min(pauseFactor*now.Sub(p.began), pauseMax)
+	}
+	return 0
+}
+
+// isBusy reports whether appends were flushed lately.
+func (p *pace) isBusy(now time.Time) bool {
+	if flushed := p.flushes(); flushed != p.flushed {
+		p.flushed, p.busyUntil = flushed, now.Add(busyFor)
+	}
+	return now.Before(p.busyUntil)
+}
+
+// piece is called after each write to the device, and returns the size of the next one. A flush of
+// appends waits for all that the device got before it. So while there are flushes, the pieces are
+// small and each ends a step.
+func (p *pace) piece() (int, error) {
+	if p.limit < 0 || !p.isBusy(time.Now()) {
+		return segment.PieceBytesMax, nil
+	}
+	return busyPieceBytes, p.step()
+}

@@ -1,0 +1,227 @@
+package cleaner
+
+import (
+	"errors"
+	"math"
+	"sort"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/index"
+	"github.com/oncelog/oncelog/internal/partition/segment"
+)
+
+// segmentBytesMax is the size of the largest segment: positions in it have 32 bits.
+var segmentBytesMax int64 = math.MaxInt32
+
+// groupEnd returns the end of the group that begins with the i-th of the first n segments. A group
+// has as many segments as would fit into one if nothing were removed.
+func (s *State) groupEnd(i, n int) int {
+	entries := int64(s.IndexBytesMax / index.TimeEntrySize)
+	bytesMax := min(s.SegmentBytes, entries*int64(max(s.IndexIntervalBytes, batch.HeaderSize)))
+	base, bytes := s.Segments[i].Base, s.Segments[i].Size()
+	for i++; i < n; i++ {
+		size := s.Segments[i].Size()
+		if bytes += size; size > 0 && (bytes > bytesMax || s.endOf(i)-1-base > math.MaxInt32) {
+			break
+		}
+	}
+	return i
+}
+
+// group is the second pass of a round over the segments that become one.
+type group struct {
+	run  *run
+	old  []*segment.Segment
+	last *segment.Segment // of old, the last one with a batch
+
+	// unchanged is set while the only segment equals its replacement. Until then nothing is written.
+	unchanged bool
+	aborted   []index.AbortedTxn // the entries of the index up to then
+	cleaned   []*segment.Cleaned // more than one only if the result is too large for a segment
+	removed   int64              // records
+	read      int64              // bytes
+	bytes     int64              // of the result
+}
+
+// rewrite filters the segments that begin below end, and replaces those that change.
+func (r *run) rewrite(s *State, end int64) error {
+	c, n := r.newScan(s), s.below(end)
+	for i := 0; i < n; {
+		j, err := r.fittingEnd(c, i, s.groupEnd(i, n))
+		if err != nil {
+			return err
+		}
+		g := &group{run: r, old: s.Segments[i:j], unchanged: j == i+1}
+		if err := g.replace(&c, i); err != nil {
+			return errors.Join(err, g.discard())
+		}
+		i = j
+	}
+	return nil
+}
+
+// replace writes the replacement of the group, whose first segment is the i-th, and puts it in place.
+func (g *group) replace(c *scan, i int) error {
+	r := g.run
+	for _, s := range g.old {
+		if s.Size() > 0 {
+			g.last = s
+		}
+	}
+	if !g.unchanged {
+		if err := g.create(g.old[0].Base); err != nil {
+			return err
+		}
+	}
+	for j := range g.old {
+		if _, err := c.segment(i+j, g.batch); err != nil {
+			return err
+		}
+	}
+	if err := errors.Join(c.reach(i+len(g.old)), r.pace.step()); err != nil {
+		return err
+	}
+	if len(g.cleaned) > 0 {
+		if err := g.finish(); err != nil {
+			return err
+		}
+		r.result.BytesWritten += g.bytes
+	}
+	r.result.RecordsRemoved += g.removed
+	r.freed += g.read - g.bytes
+	return nil
+}
+
+// batch filters a batch, and writes what stays.
+func (g *group) batch(s *source, b batch.Batch) (more bool, err error) {
+	f := &g.run.filter
+	entry, indexed := index.AbortedTxn{}, false
+	if b.IsControl() && (f.isEnding(b) || b.BaseOffset() >= f.end) {
+		entry, indexed = abortedAt(s.handle.Txns, b.BaseOffset())
+	}
+	out, err := f.apply(b, s.Segment == g.last && s.pos+int64(len(b)) == s.size)
+	if err != nil {
+		return false, err
+	}
+	if g.run.DryRun && b.BaseOffset() < g.run.counted { // an earlier round has counted it
+		out = b
+	}
+	g.read += int64(len(b))
+	if g.bytes += int64(len(out)); !b.IsControl() {
+		if g.removed += int64(b.RecordCount()); out != nil {
+			g.removed -= int64(out.RecordCount())
+		}
+	}
+	if g.run.DryRun {
+		return true, nil
+	}
+	if g.unchanged && (out == nil || &out[0] != &b[0]) {
+		if err := g.catchUp(s); err != nil {
+			return false, err
+		}
+	}
+	if out != nil && !g.unchanged {
+		err = g.write(out)
+	}
+	if indexed && err == nil {
+		err = g.index(entry)
+	}
+	return true, err
+}
+
+// abortedAt returns the entry of an index for the marker at an offset.
+func abortedAt(txns *index.Txn, marker int64) (index.AbortedTxn, bool) {
+	i := sort.Search(txns.Len(), func(i int) bool { return txns.At(i).Last >= marker })
+	if i == txns.Len() || txns.At(i).Last != marker {
+		return index.AbortedTxn{}, false
+	}
+	return txns.At(i), true
+}
+
+// catchUp begins the replacement, with the batches before the current one as they are.
+func (g *group) catchUp(s *source) error {
+	g.unchanged = false
+	if err := g.create(s.Base); err != nil {
+		return err
+	}
+	batches, end := s.scanner(s.pos)
+	defer end()
+	for batches.Next() {
+		if err := g.write(batches.Batch()); err != nil {
+			return err
+		}
+	}
+	err := batches.Err()
+	for i := 0; i < len(g.aborted) && err == nil; i++ {
+		err = g.index(g.aborted[i])
+	}
+	return err
+}
+
+func (g *group) create(base int64) error {
+	if g.run.DryRun {
+		return nil
+	}
+	c, err := g.run.Log.Create(g.run.ctx, base)
+	if err == nil {
+		c.Pace = g.run.pace.piece
+		g.cleaned = append(g.cleaned, c)
+	}
+	return err
+}
+
+// write appends a batch. Horizons and other compression can make the result larger than its sources.
+func (g *group) write(b batch.Batch) error {
+	if c := g.cleaned[len(g.cleaned)-1]; c.Size() > 0 && c.Size()+int64(len(b)) > segmentBytesMax {
+		if err := g.create(c.Next()); err != nil {
+			return err
+		}
+	}
+	if err := g.cleaned[len(g.cleaned)-1].Append(b); err != nil {
+		return err
+	}
+	return g.run.pace.wrote(len(b))
+}
+
+// index adds an aborted transaction to the replacement that has its marker.
+func (g *group) index(t index.AbortedTxn) error {
+	if g.unchanged {
+		g.aborted = append(g.aborted, t)
+		return nil
+	}
+	i := len(g.cleaned) - 1
+	for g.cleaned[i].Base > t.Last {
+		i--
+	}
+	return g.cleaned[i].AddAborted(t)
+}
+
+// finish makes the replacement durable, and puts it in place.
+func (g *group) finish() error {
+	modified, err := g.run.Log.Modified(g.old[len(g.old)-1])
+	for i := 0; i < len(g.cleaned) && err == nil; i++ {
+		err = g.cleaned[i].Finish(modified)
+	}
+	for err == nil && g.run.cleaner.store.Borrowed() { // a swap would make that copy begin again
+		err = g.run.pace.sleep(borrowedPause)
+	}
+	if err == nil {
+		err = g.run.checkPolicy()
+	}
+	if err != nil {
+		return err
+	}
+	g.run.freeing.Wait()
+	return g.run.Log.Replace(g.run.ctx, g.old, g.cleaned, &g.run.freeing)
+}
+
+// discard removes a replacement after an error.
+func (g *group) discard() error {
+	for _, c := range g.cleaned {
+		c.Abandon()
+	}
+	if g.run.DryRun {
+		return nil
+	}
+	return g.run.Log.Discard()
+}

@@ -1,0 +1,83 @@
+// Package quorum has what the layers of a store share when it is a member of a cluster: the quorum
+// that commits its entries, the entries as bytes, and its role as a log sees it. It knows nothing of
+// how a quorum agrees.
+//
+// An entry is a version byte, a kind, and a body. Numbers are little-endian.
+//
+//	run      frames: topic id 16 B, partition u32, length u32, whole batches as they are stored
+//	change   a change of the manifest, as JSON; see datadir.Change
+//	start    topic id 16 B, partition u32, the new log start u64
+package quorum
+
+import (
+	"context"
+	"errors"
+
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/partition/wal"
+)
+
+// Errors of a member.
+var (
+	// ErrNotLeader: the store follows, or its term has ended.
+	ErrNotLeader = errors.New("oncelog: this node does not lead its cluster")
+	// ErrUnknownEntry: a newer program wrote the entry.
+	ErrUnknownEntry = errors.New("oncelog: unknown entry; this node needs a newer program")
+	// ErrNotAsAppended: a log cannot give a copy its batches as they were appended, only its files.
+	ErrNotAsAppended = errors.New("oncelog: the batches were deleted or compacted")
+)
+
+// Limits of sizes in a cluster.
+const (
+	BatchBytesMax = 64 << 20
+	// EntryBytesMax leaves room for the largest batch, or a whole manifest.
+	EntryBytesMax = BatchBytesMax + 1<<20
+)
+
+// LevelTwoPhase is the feature level of a cluster from which transactions may be prepared. A node that
+// supports only level 1 would abort them if it became the leader.
+const LevelTwoPhase = 2
+
+// LevelTier is the feature level of a cluster from which it may use a bucket. A node that supports less
+// cannot apply the configuration of a tiered topic, nor take a partition that begins in the bucket.
+const LevelTier = 3
+
+// LevelQueues is the feature level of a cluster from which it may store the progress of share groups. A node
+// that supports less would compact that topic like any other.
+const LevelQueues = 3
+
+// Quorum commits the entries of one term.
+type Quorum interface {
+	// Buffer returns an empty slice with room for size bytes. The store appends an entry to it,
+	// and passes that to Propose.
+	Buffer(size int) []byte
+	// Propose appends an entry after those of earlier calls, without waiting. It owns the entry, and is
+	// called by one goroutine at a time.
+	//
+	// wait returns once a majority has the entry and all earlier ones on its disks, or the term has ended.
+	// After an error the outcome is unknown. The waits of several entries may run at the same time.
+	Propose(entry []byte) (wait func() (index uint64, err error), err error)
+	// Confirm returns nil once a majority has shown that no later term had committed anything before the
+	// call. It fails only when the term or ctx has ended. It is safe for concurrent use.
+	Confirm(ctx context.Context) error
+}
+
+// LogStart is the new start of a partition.
+type LogStart struct {
+	Key    wal.Key
+	Offset int64
+}
+
+// Role is the store of a log, if that is a member of a cluster.
+type Role interface {
+	// Admit returns why the log may not append a batch of its own, or nil. Data is refused on
+	// full devices, and what ends transactions is not. It takes no lock.
+	Admit(data bool) error
+	// Backlog counts a large batch for which no caller waits, and reports whether too many bytes of such
+	// batches are not committed yet.
+	Backlog(size int) bool
+	// RaiseStarts commits new log starts, and then calls raise to apply them in memory.
+	RaiseStarts(starts []LogStart, raise func()) error
+	// ReadFailed reports the error of a reader, which may show damage. It does not wait.
+	ReadFailed(tp topic.Partition, err error)
+}

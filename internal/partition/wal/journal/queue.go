@@ -1,0 +1,176 @@
+package journal
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"github.com/oncelog/oncelog/internal/basics/invariant"
+	"github.com/oncelog/oncelog/internal/basics/wait"
+)
+
+// entry is a frame of one log that is not written yet. Data that follows the last entry in the
+// segment and in memory is merged into it.
+type entry struct {
+	handle *Handle
+	frame  Frame
+	data   []byte // of KindBytes: the publisher's memory
+	ticket int64  // place in the order of all entries that were ever queued, from 1
+}
+
+// runBytes returns how many bytes the entry takes in a run.
+func (e *entry) runBytes() int64 { return frameHeaderBytes + e.frame.dataBytes() }
+
+// queue has what was published and is in no run yet, in the order of publishing. It needs no
+// limit of its own: its bytes are in the memory of write buffers, which is bounded.
+type queue struct {
+	mu      sync.Mutex // a leaf; guards all below
+	entries []entry    // not yet taken by the flusher
+	bytes   int64      // of data in entries
+	last    int64      // ticket of the newest entry
+	done    int64      // all entries up to this ticket are durable or removed
+	begun   int64      // all entries up to this ticket are durable, removed or in flight
+	// A flush is wanted until begun reaches this ticket. Invariant: done ≤ begun ≤ last, wanted ≤ last.
+	wanted int64
+	err    error // final: nothing is queued after it
+	stats  Stats
+
+	// asked stands for a call of want by a waiter, which so takes no lock. See takeAskedLocked.
+	asked atomic.Bool
+
+	// Not guarded: they decide only how long the flusher yields; see yieldToWoken.
+	waiters atomic.Int32
+	arrived atomic.Int32 // waiters that came since the flusher last took the entries
+}
+
+// putResult is what publishing has to do for the journal's goroutine.
+type putResult uint8
+
+const (
+	putQuiet putResult = iota
+	putFirst           // the queue was empty: start the delay
+	putDue             // FlushBytes are queued: wake the goroutine
+)
+
+// put queues a frame and returns the ticket of its entry.
+func (q *queue) put(h *Handle, f *Frame, data []byte) (putResult, int64) {
+	if invariant.Enabled && (!f.valid() || f.dataBytes() != int64(len(data)) || f.dataBytes() > h.journal.batchMax) {
+		invariant.Check(false, "frame %+v published", *f)
+	}
+	q.mu.Lock()
+	if q.err != nil || h.left {
+		last := q.last
+		q.mu.Unlock()
+		return putQuiet, last
+	}
+	n := len(q.entries)
+	before := q.bytes
+	q.bytes += f.dataBytes()
+	if n == 0 || !q.entries[n-1].merge(h, f, data, h.journal.batchMax) {
+		q.last++
+		q.entries = append(q.entries, entry{})
+		e := &q.entries[n] // A literal would be built on the stack first, and then copied.
+		e.frame = *f
+		e.handle, e.data, e.ticket = h, data, q.last
+	}
+	s := putQuiet
+	switch {
+	case before < FlushBytes && q.bytes >= FlushBytes:
+		q.wanted = q.last
+		s = putDue
+	case n == 0:
+		s = putFirst
+	}
+	last := q.last
+	q.mu.Unlock()
+	return s, last
+}
+
+// merge adds f to the entry if its data follows in the same segment and in memory.
+func (e *entry) merge(h *Handle, f *Frame, data []byte, lengthMax int64) bool {
+	g := &e.frame
+	if e.handle != h || f.Kind != KindBytes || g.Kind != KindBytes || g.Segment != f.Segment ||
+		g.Pos+g.Length != f.Pos || g.Next != f.First || g.Length+f.Length > lengthMax {
+		return false
+	}
+	n := len(e.data)
+	if cap(e.data)-n < len(data) || &e.data[:n+1][n] != &data[0] {
+		return false
+	}
+	e.data = e.data[:n+len(data)]
+	g.Length += f.Length
+	g.Next = f.Next
+	return true
+}
+
+// want requests a flush of everything queued, and returns the last ticket.
+func (q *queue) want() int64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.wanted = q.last
+	return q.last
+}
+
+// ask does the same as want, once a holder of mu has called takeAskedLocked.
+func (q *queue) ask() {
+	if !q.asked.Load() {
+		q.asked.Store(true)
+	}
+}
+
+// takeAskedLocked raises wanted if ask was called. What that caller had queued is in last by now.
+func (q *queue) takeAskedLocked() {
+	if q.asked.Load() && q.asked.Swap(false) {
+		q.wanted = q.last
+	}
+}
+
+// isWanted reports whether a flush was requested and has not begun.
+func (q *queue) isWanted() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.takeAskedLocked()
+	return q.err == nil && q.wanted > q.begun
+}
+
+// checkDone returns nil if everything up to the ticket is durable, the error that has ended the queue, or
+// wait.ErrBlocked.
+func (q *queue) checkDone(ticket int64) error {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.err == nil && q.done < ticket {
+		return wait.ErrBlocked
+	}
+	return q.err // It counts even if done has reached the ticket, because nothing is queued after a failure.
+}
+
+// advanceLocked sets begun and done. flying are the entries of the oldest run in flight. taken are those
+// that the flusher has taken and that are in no run; they are older than the queued ones. The caller
+// holds flushMu too.
+func (q *queue) advanceLocked(flying, taken []entry) {
+	if q.err != nil { // The entries are gone because they were dropped, not because they are durable.
+		return
+	}
+	switch {
+	case len(taken) > 0:
+		q.begun = taken[0].ticket - 1
+	case len(q.entries) > 0:
+		q.begun = q.entries[0].ticket - 1
+	default:
+		q.begun = q.last
+	}
+	q.done = q.begun
+	if len(flying) > 0 {
+		q.done = flying[0].ticket - 1
+	}
+}
+
+// failLocked ends the queue with err. It reports false if it had ended before.
+func (q *queue) failLocked(err error) bool {
+	if q.err != nil {
+		return false
+	}
+	q.err = err
+	clear(q.entries)
+	q.entries, q.bytes = nil, 0
+	return true
+}

@@ -1,4 +1,0 @@
-// This file keeps the fixtures out of the module that users download. The tests need a clone.
-module github.com/oncelog/oncelog/internal/producerstate/testdata
-
-go 1.26.0

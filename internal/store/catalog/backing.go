@@ -1,0 +1,285 @@
+package catalog
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// backing gives the logs of a store its write-ahead path: it implements log.Backing. It
+// records in the manifest which files recovery needs.
+type backing struct {
+	*wal.Manager
+	c *Catalog
+}
+
+// newBacking returns the backing of a catalog.
+func newBacking(c *Catalog) *backing {
+	o := wal.Options{
+		FS: c.o.Log.FS, Dir: c.dir, MemoryBytes: c.o.MemoryBytes, MappedBytes: c.o.TailBytes, JournalBytes: c.o.JournalBytes,
+		Manual: c.o.Manual, Full: c.space.job.Schedule,
+	}
+	if c.member != nil {
+		o.Commit = c.member.commitRun
+	}
+	return &backing{c: c, Manager: wal.NewManager(o)}
+}
+
+// Writer implements log.Backing.
+func (b *backing) Writer(level log.Durability) (*wal.Writer, error) {
+	fsync := level == log.DurabilityFsync
+	if fsync && b.Journal() != nil || !fsync && b.IsMapped() {
+		return b.Manager.Writer(fsync), nil
+	}
+	b.c.changeMu.Lock()
+	defer b.c.changeMu.Unlock()
+	if err := b.c.changeable(); err != nil {
+		return nil, err
+	}
+	make, what := b.mapFile, "make the mapped tail"
+	if fsync {
+		make, what = b.startJournal, "start the journal"
+	}
+	if err := make(); err != nil {
+		return nil, fmt.Errorf("%s: %w%s", what, segment.NoSpace(err), datadir.Advice(err))
+	}
+	return b.Manager.Writer(fsync), nil
+}
+
+// Help implements log.Backing.
+func (b *backing) Help() { b.c.Work() }
+
+// FreeJournal implements log.Backing.
+func (b *backing) FreeJournal() { b.c.space.queue.RunDue() }
+
+// Unblock implements log.Backing.
+func (b *backing) Unblock() error {
+	j := b.Journal()
+	if j == nil {
+		return nil
+	}
+	if b.c.o.Manual {
+		b.FreeJournal()
+	} else if err := b.c.space.free(b.c.background); err != nil {
+		return segment.NoSpace(err)
+	}
+	if j.IsOutOfSpace() {
+		j.Retry()
+	}
+	if j.IsOutOfSpace() {
+		return fmt.Errorf("%w: the journal is full", log.ErrNoSpace)
+	}
+	return j.Err()
+}
+
+// release is wal.Manager.Release. b may be nil.
+func (b *backing) release(key wal.Key) {
+	if b != nil {
+		b.Release(key)
+	}
+}
+
+// state returns which files are in use. b may be nil.
+func (b *backing) state() wal.State {
+	if b == nil {
+		return wal.State{}
+	}
+	return b.State()
+}
+
+// journal returns the running journal, or nil.
+func (c *Catalog) journal() *wal.Journal {
+	if c.backing == nil {
+		return nil
+	}
+	return c.backing.Journal()
+}
+
+// startJournal starts the journal. The caller holds changeMu, or the catalog is not open yet.
+func (b *backing) startJournal() error {
+	if b.Journal() != nil {
+		return nil
+	}
+	s := b.c.manifest.InUse.Named()
+	err := b.StartJournal(s.Store, func() error {
+		if s.Journal && s.Store == b.c.manifest.InUse.Store {
+			return nil
+		}
+		// From now on recovery takes a missing file of recovery points for a lost one, so
+		// there must be one.
+		if !b.c.checkpoints.HasPoints() {
+			if err := b.c.checkpoints.Write(b.c.background, false); err != nil {
+				return fmt.Errorf("write the checkpoints: %w", err)
+			}
+		}
+		s.Journal, s.Durability = true, b.c.o.durability()
+		return b.c.commit(b.c.manifest.WithInUse(s))
+	})
+	if err != nil {
+		return err
+	}
+	if place, err := b.c.fs.Place(b.c.dir); err == nil && place.Copies {
+		b.c.reserve.forRecovery(b.c.o.JournalBytes)
+	}
+	return nil
+}
+
+// mapFile creates the mapped file, as startJournal does the journal. On file systems whose
+// mappings do not survive the process, appends go directly to the segments. An event reports a
+// directory whose files do not survive the machine or container.
+func (b *backing) mapFile() error {
+	if b.IsMapped() {
+		return nil
+	}
+	place, err := b.c.fs.Place(b.c.dir)
+	if err != nil {
+		return err
+	}
+	if place.Kind == vfs.PlaceRemote || place.NoBoot {
+		if place.Kind != vfs.PlaceRemote {
+			place.Name += " (no /proc/sys/kernel/random/boot_id)"
+		}
+		b.NoMapping()
+		b.c.event(Event{Kind: storage.EventNoTail, File: place.Name})
+		return b.dropMappedFile()
+	}
+	if place.Kind == vfs.PlaceVolatile {
+		b.c.event(Event{Kind: storage.EventVolatile, File: place.Name})
+	}
+	s := b.c.manifest.InUse.Named()
+	return b.MapFile(s.Store, place.Boot, !s.Mapped, func() error {
+		if s.Mapped && s.Store == b.c.manifest.InUse.Store {
+			return nil
+		}
+		s.Mapped, s.Durability = true, b.c.o.durability()
+		return b.c.commit(b.c.manifest.WithInUse(s))
+	})
+}
+
+// Starting reports whether an append may have to wait because a file of the write-ahead path
+// is being created, a log is not settled, or the device is full. It is for simulations.
+func (c *Catalog) Starting() bool {
+	b := c.backing
+	if c.workers != nil && c.workers.Room().IsShort() {
+		return true
+	}
+	if b == nil {
+		return false
+	}
+	unsettled := func(p *partition) bool { return p.log.Config().Durability == log.DurabilityFsync && isBehind(p) }
+	if b.IsMaking() || c.deferred.pending.Load() && slices.ContainsFunc(c.serving(), unsettled) {
+		return true
+	}
+	j := b.Journal()
+	if j != nil && j.IsOutOfSpace() {
+		return true
+	}
+	if j != nil && b.IsMapped() {
+		return false
+	}
+	if !c.changeMu.TryLock() {
+		return true
+	}
+	c.changeMu.Unlock()
+	return !c.checkpoints.HasPoints()
+}
+
+// resume takes over the files that a crash left. Everything in them must be in the segments
+// and durable.
+func (b *backing) resume() error {
+	s := b.c.manifest.InUse
+	if s.Journal || s.Mapped {
+		defer b.c.eraser.request() // some of their records may have been removed before the crash
+	}
+	if s.Journal {
+		if err := b.startJournal(); err != nil {
+			return err
+		}
+	}
+	if !s.Mapped {
+		return nil
+	}
+	// On a full device the space of the mapped file goes to the reserve, without which no
+	// topic could be deleted.
+	if b.c.reserve.Regain(); b.c.workers.Room().IsShort() || wal.IsSetAside(b.c.fs, b.c.dir) {
+		return b.yieldMappedFile()
+	}
+	err := b.mapFile()
+	if vfs.IsFull(err) || errors.Is(err, vfs.ErrFault) {
+		return b.dropMappedFile() // an append creates it again once there is space
+	}
+	return err
+}
+
+// end closes the files. If whole is set, it also removes them: then all logs were closed
+// cleanly and their points are durable. Otherwise the files stay, as after a crash.
+func (b *backing) end(whole bool) error {
+	unwritten, err := b.Close()
+	if err != nil || !whole || unwritten { // a partition has failed, and the mapped file has its appends
+		return err
+	}
+	return b.c.dropFiles()
+}
+
+// dropFiles removes journal and mapped file, whose contents are in the segments.
+func (c *Catalog) dropFiles() error {
+	s := c.manifest.InUse.State
+	if !s.Journal && !s.Mapped {
+		return nil
+	}
+	if err := c.commit(c.manifest.WithInUse(datadir.InUse{})); err != nil {
+		return err
+	}
+	return wal.Remove(c.fs, c.dir, s)
+}
+
+// dropMappedFile removes a mapped file that is not used again. What it had is in the segments.
+func (b *backing) dropMappedFile() error {
+	c := b.c
+	s := c.manifest.InUse
+	if !s.Mapped {
+		return nil
+	}
+	if s.Mapped = false; !s.Journal {
+		s = datadir.InUse{}
+	}
+	if err := c.commit(c.manifest.WithInUse(s)); err != nil {
+		return err
+	}
+	return datadir.RemoveFile(c.fs, filepath.Join(c.dir, wal.BufferFile))
+}
+
+// yieldMappedFile is dropMappedFile for a disk that has no space for a new manifest: it
+// first gives the space of the mapped file to the reserve.
+func (b *backing) yieldMappedFile() error {
+	c := b.c
+	path := filepath.Join(c.dir, wal.RecoveredFile)
+	err := c.fs.Rename(filepath.Join(c.dir, wal.BufferFile), path)
+	if err == nil {
+		err = c.fs.SyncDir(c.dir)
+	}
+	if err = ignoreMissing(err); err != nil {
+		return err
+	}
+	f, err := c.fs.OpenFile(path, os.O_RDWR, 0)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(f.Truncate(0), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	c.reserve.Regain()
+	if err := b.dropMappedFile(); err != nil {
+		return err
+	}
+	return datadir.RemoveFile(c.fs, path)
+}

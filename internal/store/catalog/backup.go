@@ -1,0 +1,227 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// SnapshotPartition is a partition of a snapshot.
+type SnapshotPartition struct {
+	topic.Partition
+	LogStart, LogEnd int64
+	Bytes            int64 // of its segments
+	Shared           int64 // of these, in files that it shares with the original
+	// Refused is the reason why the store does not serve the partition, or nil. Its files are
+	// copied as they are, and the copy is refused too.
+	Refused error
+}
+
+// Snapshot copies the store, while it is in use, into a new directory. The copy has all
+// partitions as readers saw them at one instant, and is closed cleanly. See
+// oncelog.Store.Snapshot.
+func (c *Catalog) Snapshot(ctx context.Context, dir string) ([]SnapshotPartition, error) {
+	b := &backup{c: c, fs: c.o.Log.FS} // not c.fs: the reserve is only for operations that free space
+	done, err := runningBackups.begin(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	err = c.finish(ctx, func() error {
+		defer done()
+		d := &backupDir{fs: b.fs, source: c.dir}
+		return d.create(c.dir, dir, func() error { return b.write(ctx, d.partial) })
+	})
+	if err != nil {
+		return nil, err
+	}
+	return b.partitions, nil
+}
+
+// backup is one call of Snapshot. It decides what the copy has, and writes that into a backupDir.
+type backup struct {
+	c       *Catalog
+	fs      vfs.FS // of the data directory and the copy
+	partial string // the directory that is written
+
+	manifest   *datadir.Manifest // of the copy
+	epochs     leaderepoch.Table // of the copy
+	members    []*partition
+	copies     []*log.Copy       // of members; nil for those that are not served
+	recorded   []log.Points      // of members
+	cleaned    []byte            // the cleaner's checkpoint at the cut; nil: there is none
+	durable    bool              // recorded is durable, so that recovery would start from it
+	left       datadir.Dir       // has the appends of the members that are not served
+	stops      *datadir.Refusals // of these members
+	partitions []SnapshotPartition
+	points     []log.Points // of partitions
+}
+
+// write writes the copy into a directory.
+func (b *backup) write(ctx context.Context, partial string) error {
+	b.partial = partial
+	if err := b.cut(ctx); err != nil {
+		return err
+	}
+	if err := b.copyPartitions(ctx); err != nil {
+		return err
+	}
+	if err := b.writeRoot(ctx); err != nil {
+		return err
+	}
+	return ctx.Err() // a caller that has given up does not expect the copy to appear
+}
+
+// cut decides what the copy has. No topic is created, changed or deleted during that:
+// otherwise the copy might have something that depends on records of a topic that it does not
+// have.
+func (b *backup) cut(ctx context.Context) error {
+	c := b.c
+	if err := c.lockAtInstant(ctx); err != nil {
+		return err
+	}
+	defer c.changeMu.Unlock()
+	if c.closed.Load() {
+		return log.ErrClosed
+	}
+	b.manifest = c.copiedManifest()
+	if err := b.findMembers(); err != nil {
+		return err
+	}
+	b.epochs = c.epochs.forCopy(b.manifest, b.members)
+	for _, p := range b.members {
+		b.recorded = append(b.recorded, c.checkpoints.Get(p.Partition))
+	}
+	// For example on a full disk the points cannot be written now. Then no files are shared.
+	b.durable = c.o.ReadOnly || c.checkpoints.Write(ctx, false) == nil
+	b.cleaned = c.checkpoints.Content(checkpoint.CleanerFile)
+	if err := b.cutRefused(); err != nil {
+		return err
+	}
+	var begun []*log.Copy
+	b.copies = make([]*log.Copy, len(b.members))
+	for i, p := range b.members {
+		if p.log != nil {
+			b.copies[i] = own(p.log).BeginCopy()
+			begun = append(begun, b.copies[i])
+		}
+	}
+	log.CutCopies(begun)
+	for i, p := range b.members {
+		if p.log != nil {
+			own(p.log).Send(b.copies[i]).AllowRemoval()
+		}
+	}
+	return nil
+}
+
+// findMembers lists the partitions of the copy. One whose directory is missing belongs to it, because the copy
+// must know how far its log reached. The caller holds changeMu.
+func (b *backup) findMembers() (err error) {
+	c, now := b.c, b.manifest
+	b.members = c.all()
+	if c.o.ReadOnly && slices.ContainsFunc(b.members, func(p *partition) bool { return p.missing }) {
+		if now, err = datadir.ReadManifest(b.fs, c.dir); err != nil { // another process may have deleted the topic
+			return err
+		}
+	}
+	b.members = slices.DeleteFunc(b.members, func(p *partition) bool {
+		if !p.missing {
+			return false
+		}
+		_, listed := now.Find(p.Topic)
+		return !listed || now.EpochKey(p.Partition) != b.manifest.EpochKey(p.Partition)
+	})
+	return nil
+}
+
+// copyPartitions copies the partitions in parallel. The first error ends all copies.
+func (b *backup) copyPartitions(ctx context.Context) error {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	copied := make([]SnapshotPartition, len(b.members))
+	points := make([]log.Points, len(b.members))
+	deleted := make([]bool, len(b.members))
+	bar := newProgress(&b.c.o, b.c.event, "copy", len(b.members))
+	_ = inParallel(len(b.members), b.c.o.Parallelism, func(i int) (err error) {
+		defer bar.step()
+		if b.copies[i] != nil {
+			defer b.copies[i].End()
+		}
+		if ctx.Err() != nil {
+			return nil
+		}
+		copied[i], points[i], err = b.copyPartition(ctx, i)
+		if deleted[i] = err != nil && !b.topicExists(b.members[i].Topic); err != nil && !deleted[i] {
+			fail(err)
+		}
+		return nil
+	})
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	for i, p := range b.members {
+		if deleted[i] {
+			b.manifest = b.manifest.Omitting(p.Topic)
+		}
+	}
+	for i, p := range b.members {
+		if _, kept := b.manifest.Find(p.Topic); kept {
+			b.partitions, b.points = append(b.partitions, copied[i]), append(b.points, points[i])
+		} else if err := removeTree(b.fs, filepath.Join(b.partial, p.String())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// copyPartition copies one partition.
+func (b *backup) copyPartition(ctx context.Context, i int) (SnapshotPartition, log.Points, error) {
+	p := b.members[i]
+	from, to := filepath.Join(b.c.dir, p.String()), filepath.Join(b.partial, p.String())
+	made := SnapshotPartition{Partition: p.Partition, Refused: p.err}
+	if p.log == nil {
+		b.c.event(Event{Kind: storage.EventPartitionRefused, Partition: p.Partition,
+			Err: fmt.Errorf("copied as it is: %w", p.err)})
+		if _, err := b.fs.Stat(from); errors.Is(err, fs.ErrNotExist) && b.topicExists(p.Topic) {
+			return made, b.recorded[i], nil
+		}
+		bytes, err := copyTree(ctx, b.fs, from, to)
+		made.Bytes = bytes
+		return made, b.recorded[i], err
+	}
+	if err := b.fs.Mkdir(to, 0o755); err != nil {
+		return made, log.Points{}, err
+	}
+	if err := copyMetadata(b.fs, from, to); err != nil {
+		return made, log.Points{}, err
+	}
+	o := log.CopyOptions{FS: b.fs, Dir: to}
+	if b.durable {
+		o.Recorded = b.recorded[i].RecoveryPoint
+	}
+	copied, err := b.copies[i].Write(ctx, o)
+	made.LogStart, made.LogEnd = copied.Points.LogStart, copied.Points.RecoveryPoint
+	made.Bytes, made.Shared = copied.Bytes, copied.Shared
+	return made, copied.Points, err
+}
+
+// topicExists reports whether a topic of the copy still exists.
+func (b *backup) topicExists(name string) bool {
+	c := b.c
+	i, found := b.manifest.Find(name)
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	now, there := c.topics[name]
+	return found && there && now.ID == b.manifest.Topics[i].ID
+}

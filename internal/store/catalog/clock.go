@@ -1,0 +1,124 @@
+package catalog
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math"
+	"path/filepath"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// ClockFile has the times in which the directory was in use, so that time during which no
+// program had it open does not count as idle time.
+const ClockFile = "oncelog.clock"
+
+// clockInterval is how often ClockFile is written. After a crash, up to this much time in use
+// may count as not in use.
+const clockInterval = 10 * time.Minute
+
+// clockSlack is how old ClockFile may be at a clean close: the clock ignores a gap of this
+// length.
+const clockSlack = time.Minute
+
+// clockVersion is the version that is written. A file of another version is ignored.
+const clockVersion = 1
+
+// lived is the content of ClockFile. Losing it costs no data, but what is old may expire at
+// once.
+type lived struct {
+	Version int          `json:"version"`
+	Spans   []clock.Span `json:"spans"`
+}
+
+// clockFile keeps ClockFile up to date with the clock for ages.
+type clockFile struct {
+	fs        vfs.FS
+	dir       string
+	clock     *clock.Clock
+	inCluster bool
+	report    func(Event)
+
+	spanSaved int64 // the value of Clock.Since that the file has
+	savedAt   int64 // when the file was written, in ms
+}
+
+// resume continues the clock for ages where the last program stopped.
+func (f *clockFile) resume() {
+	spans, saved := f.read()
+	if saved && len(spans) > 0 {
+		f.spanSaved, f.savedAt = spans[len(spans)-1].From, spans[len(spans)-1].To
+	}
+	f.clock.Resume(spans)
+	f.saveAfterGap() // writes the file if there is none
+}
+
+// read reads ClockFile. If there is none, saved is false and the spans are estimated.
+func (f *clockFile) read() (spans []clock.Span, saved bool) {
+	path := filepath.Join(f.dir, ClockFile)
+	b, err := vfs.ReadFile(f.fs, path, datadir.RootFileMax)
+	if errors.Is(err, fs.ErrNotExist) {
+		return f.usedBefore(), false
+	}
+	var l lived
+	if err == nil {
+		err = json.Unmarshal(b, &l)
+	}
+	if err == nil && l.Version != clockVersion {
+		err = fmt.Errorf("version %d, want %d", l.Version, clockVersion)
+	}
+	if err != nil {
+		f.report(Event{Kind: storage.EventCheckpointBad, File: path, Err: err})
+		return f.usedBefore(), false
+	}
+	return l.Spans, true
+}
+
+// usedBefore returns when Kafka or an older release last used the directory, which is when it
+// wrote the recovery points. It returns nil if that is not known. A node of a cluster learns
+// it from the other nodes.
+func (f *clockFile) usedBefore() []clock.Span {
+	if f.inCluster {
+		return clock.UnknownPast()
+	}
+	info, err := f.fs.Stat(filepath.Join(f.dir, checkpoint.RecoveryPointFile))
+	if err != nil {
+		return nil
+	}
+	return []clock.Span{{From: math.MinInt64, To: info.ModTime().UnixMilli()}}
+}
+
+// close writes ClockFile, unless it was written less than clockSlack ago.
+func (f *clockFile) close() {
+	if f.saveAfterGap(); f.clock.Now()-f.savedAt > clockSlack.Milliseconds() {
+		f.save()
+	}
+}
+
+// saveAfterGap writes ClockFile if there was a gap since it was written: otherwise the
+// gap would not be known after a crash.
+func (f *clockFile) saveAfterGap() {
+	if f.clock.Since() != f.spanSaved {
+		f.save()
+	}
+}
+
+// save writes ClockFile. A failure is reported as an event and otherwise ignored.
+func (f *clockFile) save() {
+	f.spanSaved, f.savedAt = f.clock.Since(), f.clock.Now()
+	path := filepath.Join(f.dir, ClockFile)
+	b, err := json.Marshal(lived{clockVersion, f.clock.Spans()})
+	if err == nil {
+		err = vfs.Replace(f.fs, path, append(b, '\n'))
+	}
+	if err != nil {
+		f.report(Event{Kind: storage.EventMaintenanceFailed, File: path, Err: err})
+	}
+}

@@ -1,0 +1,398 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/log"
+)
+
+const (
+	// eraseDelay is the default time from a removal to the erasure of its records. Meanwhile a busy store
+	// overwrites them anyway, and further removals are collected. An erasure makes checkpoints, so
+	// a shorter Options.CheckpointInterval shortens this time, and the next one.
+	eraseDelay = 5 * time.Second
+	// eraseRetry is the additional time until an erasure that failed is tried again.
+	eraseRetry = 30 * time.Second
+	// erasePause is the time between two pieces of the journal, in which appends are flushed.
+	erasePause = time.Millisecond
+	// eraseBytesPerSecond limits the average rate at which first segments are rewritten.
+	eraseBytesPerSecond = 16 << 20
+	// eraseSmallBytes is the size up to which first segments are rewritten in parallel.
+	eraseSmallBytes = 1 << 20
+)
+
+// eraser removes from all files the records that retention, compaction, DeleteRecords or the deletion
+// of their topic has removed from a log. It does nothing unless there was a removal or a crash.
+//
+// It has three tasks, each with a goroutine, so that a large segment does not delay the others. One
+// erases the copies of records in the journal, the mapped file and the rescue file. One erases the
+// records that lie below the log start in the first segment of a log. The third removes the copies of
+// unacknowledged appends that recovery has saved.
+type eraser struct {
+	o        *Options
+	registry *registry
+	cleaner  *cleaner.Cleaner
+	store    eraserStore
+
+	// Each has a token while its task is due.
+	copiesDue, segmentsDue, cutsDue chan struct{}
+	requests                        atomic.Int64
+
+	mu       sync.Mutex         // held while segments are erased
+	erased   map[*log.Log]int64 // no segment of the log has a record below this offset; guarded by mu
+	retrying bool               // the last run has left work, for which the next one waits only briefly; guarded by mu
+	waits    spaceWaits
+}
+
+// eraserStore is what an eraser needs of its catalog.
+type eraserStore interface {
+	journal() *wal.Journal
+	emptyJournal(context.Context) error
+	eraseMapped() error
+	eraseRescued() error
+	failed(tp topic.Partition, what string, err error)
+}
+
+func newEraser(o *Options, r *registry, c *cleaner.Cleaner, store eraserStore) *eraser {
+	e := &eraser{o: o, registry: r, cleaner: c, store: store}
+	e.copiesDue, e.segmentsDue, e.cutsDue = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	// The last store may have stopped before it was done.
+	wait.Notify(e.segmentsDue)
+	wait.Notify(e.cutsDue)
+	return e
+}
+
+// delay returns how long a task collects removals. One that comes just too late for a run waits for the
+// next one, so each gets half of what Options.ErasureTime adds to the default.
+func (e *eraser) delay() time.Duration {
+	if e.o.ErasureTime > DefaultErasureTime {
+		return eraseDelay + (e.o.ErasureTime-DefaultErasureTime)/2
+	}
+	return min(eraseDelay, e.o.CheckpointInterval)
+}
+
+// request makes all tasks due. It does not block.
+func (e *eraser) request() {
+	e.requests.Add(1)
+	wait.Notify(e.copiesDue)
+	wait.Notify(e.segmentsDue)
+	wait.Notify(e.cutsDue)
+}
+
+// eraseTask is one of the tasks of an eraser. run returns how long the next run must wait.
+type eraseTask struct {
+	due chan struct{}
+	run func(context.Context) time.Duration
+}
+
+func (e *eraser) tasks() [3]eraseTask {
+	return [...]eraseTask{{e.copiesDue, e.eraseCopies}, {e.segmentsDue, e.eraseSegments}, {e.cutsDue, e.eraseCuts}}
+}
+
+// start starts the goroutines, which end when ctx does.
+func (e *eraser) start(ctx context.Context, group *sync.WaitGroup) {
+	for _, task := range e.tasks() {
+		group.Go(func() {
+			for {
+				select {
+				case <-task.due:
+					_ = e.sleep(ctx, task.run(ctx)) // the select notices the end of ctx
+				case <-ctx.Done():
+					return
+				}
+			}
+		})
+	}
+}
+
+// sleep waits, unless the store has no background work. It returns the error of ctx.
+func (e *eraser) sleep(ctx context.Context, d time.Duration) error {
+	if d > 0 && !e.o.Manual {
+		_ = wait.Sleep(ctx, d)
+	}
+	return ctx.Err()
+}
+
+// eraseCopies erases the journal, the mapped file and the rescue file. It erases removed records and
+// others alike: all that were there at its start are in their segments afterwards.
+func (e *eraser) eraseCopies(ctx context.Context) time.Duration {
+	j := e.store.journal()
+	if j != nil && !j.HasFile() {
+		j = nil
+	}
+	if j != nil {
+		j.BeginErasure()
+	}
+	err := e.sleep(ctx, e.delay())
+	if err == nil {
+		err = errors.Join(e.store.eraseMapped(), e.eraseJournal(ctx, j), e.store.eraseRescued())
+	}
+	if err == nil {
+		return 0
+	}
+	e.store.failed(topic.Partition{}, "erasure", segment.NoSpace(err))
+	wait.Notify(e.copiesDue)
+	return min(eraseRetry, e.o.CheckpointInterval)
+}
+
+// eraseJournal overwrites what the journal had at BeginErasure. j may be nil.
+func (e *eraser) eraseJournal(ctx context.Context, j *wal.Journal) error {
+	for emptied := false; j != nil; {
+		done, err := j.EraseSome()
+		if errors.Is(err, wal.ErrNotFreed) && !emptied {
+			emptied, err = true, e.store.emptyJournal(ctx)
+		}
+		if done || err != nil {
+			return err
+		}
+		if err := e.sleep(ctx, erasePause); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// shortened is a log whose segments may have records below its start.
+type shortened struct {
+	*partition
+	start int64
+}
+
+// eraseSegments erases the records below the log starts. With the cleaner disabled it rewrites no
+// segment, and only removes whole ones.
+func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
+	if !e.mu.TryLock() { // another call of Erase
+		wait.Notify(e.segmentsDue)
+		return 0
+	}
+	defer e.mu.Unlock()
+	due := e.shortened()
+	e.waits.keepOnly(due)
+	if len(due) == 0 {
+		return 0
+	}
+	// Nothing is changed before the topics have their configuration.
+	delay := e.delay()
+	if e.retrying {
+		delay = min(eraseDelay, delay)
+	}
+	if e.retrying = e.sleep(ctx, delay) != nil || e.o.retentionHeld(); e.retrying {
+		wait.Notify(e.segmentsDue)
+		return 0
+	}
+	failed := func(s shortened, err error) {
+		e.retrying = true
+		wait.Notify(e.segmentsDue)
+		if errors.Is(err, cleaner.ErrBusy) || errors.Is(err, segment.ErrGone) || errors.Is(err, log.ErrClosed) {
+			return
+		}
+		if !errors.Is(err, log.ErrNoSpace) || e.waits.add(s, err) { // A wait for space is reported once.
+			e.store.failed(s.Partition, "erasure", err)
+		}
+		if !isRefusedCopy(err) {
+			pause = min(eraseRetry, e.o.CheckpointInterval)
+		}
+	}
+	lacks := make([]error, len(due))
+	for i, s := range due {
+		lacks[i] = e.waits.stillLacking(ctx, e.cleaner, s)
+	}
+	due = succeeded(due, lacks, failed)
+	if len(due) == 0 {
+		return pause
+	}
+	rewrites := !e.o.Compaction.Disabled
+	if rewrites {
+		errs := make([]error, len(due))
+		e.o.each(len(due), func(i int) { errs[i] = own(due[i].log).SealDeleted(ctx, due[i].start) })
+		due = succeeded(due, errs, failed)
+	}
+	due = e.sweep(ctx, due, rewrites, failed)
+	written := int64(0)
+	if rewrites {
+		var errs []error
+		written, errs = e.rewrite(ctx, due)
+		due = e.sweep(ctx, succeeded(due, errs, failed), false, failed) // a part may have only deleted batches
+	}
+	for _, s := range due {
+		e.erased[s.log] = s.start
+		e.waits.remove(s.log)
+	}
+	return max(pause, time.Duration(float64(written)/eraseBytesPerSecond*float64(time.Second)))
+}
+
+// rewritesMax limits the rewrites that run at once, because each may decompress a batch and competes with appends.
+const rewritesMax = 4
+
+// rewrite rewrites the first segments of logs, and returns the bytes written and an error or nil for each log.
+// Small segments are rewritten in parallel, because their time goes into syncs. Large ones follow one at a
+// time, because each needs space for its copy.
+func (e *eraser) rewrite(ctx context.Context, due []shortened) (int64, []error) {
+	// The first segments of all these logs have ended, so emptying the journal once serves all.
+	emptyOnce, turn := sync.OnceValue(func() error { return e.store.emptyJournal(ctx) }), make(chan struct{}, 1)
+	emptyJournal := func() error {
+		turn <- struct{}{} // A wait for the mutex of emptyOnce would stop a simulated clock.
+		defer func() { <-turn }()
+		return emptyOnce()
+	}
+	var written atomic.Int64
+	errs := make([]error, len(due))
+	erase := func(i int) {
+		s := due[i]
+		n, err := e.cleaner.EraseBelow(ctx, cleaner.Target{Partition: s.Partition, Log: own(s.log).Cleaning()}, s.start, emptyJournal)
+		errs[i] = err
+		written.Add(n)
+	}
+	large := make([]bool, len(due))
+	_ = inParallel(len(due), min(e.o.Parallelism, rewritesMax), func(i int) error {
+		state, err := own(due[i].log).Cleaning().State()
+		if err != nil {
+			errs[i] = err
+		} else if large[i] = state.Segments[0].Size() > eraseSmallBytes; !large[i] {
+			erase(i)
+		}
+		return nil // The error is in errs.
+	})
+	for i := range due {
+		if large[i] {
+			erase(i)
+		}
+	}
+	return written.Load(), errs
+}
+
+// sweep removes the whole segments below the starts of logs, and returns the logs for which that has worked.
+func (e *eraser) sweep(ctx context.Context, due []shortened, secure bool, failed func(shortened, error)) []shortened {
+	logs := make([]*log.Log, len(due))
+	for i, s := range due {
+		logs[i] = s.log
+	}
+	errs := own(nil).SweepAll(ctx, logs, secure, e.o.each)
+	for i, s := range due {
+		if errs[i] == nil {
+			errs[i] = own(s.log).CheckSwept(ctx, s.start)
+		}
+	}
+	return succeeded(due, errs, failed)
+}
+
+// succeeded returns the logs without an error, and calls failed for the others.
+func succeeded(list []shortened, errs []error, failed func(shortened, error)) (left []shortened) {
+	for i, s := range list {
+		if errs[i] != nil {
+			failed(s, errs[i])
+		} else {
+			left = append(left, s)
+		}
+	}
+	return left
+}
+
+// eraseCuts removes the copies of unacknowledged appends that may have a removed record. It returns how
+// long the next run must wait.
+func (e *eraser) eraseCuts(ctx context.Context) (pause time.Duration) {
+	pause = min(eraseDelay, e.o.CheckpointInterval) // further removals are collected
+	for _, p := range e.registry.all() {
+		if p.log == nil || p.log.Failed() != nil { // Reopen requests an erasure
+			continue
+		}
+		if err := own(p.log).EraseCuts(ctx); err != nil && !errors.Is(err, log.ErrClosed) {
+			e.store.failed(p.Partition, "erasure", err)
+			wait.Notify(e.cutsDue)
+			pause = min(eraseRetry, e.o.CheckpointInterval)
+		}
+	}
+	return pause
+}
+
+// shortened returns the logs whose start has moved since their segments were erased, and forgets
+// the logs that do not serve any more.
+func (e *eraser) shortened() (list []shortened) {
+	erased := map[*log.Log]int64{}
+	for _, p := range e.registry.all() {
+		if p.log == nil || p.log.Failed() != nil || p.Internal() {
+			continue
+		}
+		if start := p.log.Frontiers().LogStart; start > e.erased[p.log] {
+			list = append(list, shortened{p, start})
+		} else if start > 0 {
+			erased[p.log] = start
+		}
+	}
+	e.erased = erased
+	return list
+}
+
+// Removals returns a number that rises whenever records may have been removed from a topic that is no
+// state topic. It begins at 0 with each opening.
+func (c *Catalog) Removals() int64 { return c.eraser.requests.Load() }
+
+// Erase erases now the removed records that are due, if Options.Manual is set. It reports failures
+// as events.
+func (c *Catalog) Erase(ctx context.Context) {
+	if e := c.eraser; c.o.Manual && !c.o.ReadOnly && !c.closed.Load() {
+		for _, task := range e.tasks() {
+			select {
+			case <-task.due:
+				task.run(ctx)
+			default:
+			}
+		}
+	}
+}
+
+// emptyJournal frees both halves of the journal, so that recovery replays nothing that was there before.
+func (c *Catalog) emptyJournal(ctx context.Context) error {
+	j := c.journal()
+	if j == nil || !j.HasFile() {
+		return nil
+	}
+	if err := c.space.free(ctx); err != nil { // the other half
+		return segment.NoSpace(err)
+	}
+	j.CloseHalf()
+	return segment.NoSpace(c.space.free(ctx))
+}
+
+// eraseMapped has the logs release their slots of the mapped file, and erases that file.
+func (c *Catalog) eraseMapped() error {
+	if c.backing == nil {
+		return nil
+	}
+	return c.backing.EraseMapped(func() error {
+		var errs errorList
+		for _, p := range c.all() {
+			if p.log == nil || p.log.Failed() != nil { // its slots stay until Reopen, which requests an erasure
+				continue
+			}
+			if err := own(p.log).ReleaseSlots(); !errors.Is(err, log.ErrClosed) {
+				errs.add(err)
+			}
+		}
+		return errs.join()
+	})
+}
+
+// eraseRescued removes the partitions of deleted topics from the rescue file.
+func (c *Catalog) eraseRescued() error {
+	c.space.mu.Lock()
+	defer c.space.mu.Unlock()
+	present := map[wal.Key]bool{}
+	for _, p := range c.all() {
+		present[c.keyOf(p.Partition)] = true
+	}
+	if c.inDoubt.Load() { // a topic that is gone here may come back after a crash
+		return fmt.Errorf("%w: the manifest is in doubt", log.ErrOutcomeUnknown)
+	}
+	return wal.KeepRescued(c.fs, c.dir, func(key wal.Key) bool { return present[key] })
+}

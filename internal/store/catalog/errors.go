@@ -1,0 +1,53 @@
+package catalog
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// Errors of a catalog, in addition to log.ErrClosed, log.ErrReadOnly and vfs.ErrLocked. Test
+// with errors.Is.
+var (
+	// ErrUnknownPartition: there is no such topic, or the topic has no such partition in this
+	// directory.
+	ErrUnknownPartition = topic.ErrUnknownPartition
+	// ErrTopicExists: there is a topic of that name.
+	ErrTopicExists = errors.New("catalog: topic exists")
+	// ErrInvalidConfig: the configuration of a topic is invalid.
+	ErrInvalidConfig = datadir.ErrInvalidConfig
+	// ErrInternalTopic: the topic is one of Kafka's state topics, which cannot be changed in
+	// this way.
+	ErrInternalTopic = storage.ErrInternalTopic
+	// ErrPartitionMissing: the directory of a partition that was created here is gone, or
+	// belongs to another topic.
+	ErrPartitionMissing = datadir.ErrPartitionMissing
+	// ErrManifest: the manifest is damaged; see *ManifestError.
+	ErrManifest = storage.ErrManifest
+	// ErrJournalMissing: according to the manifest appends went through the commit journal,
+	// and the journal is gone.
+	ErrJournalMissing = wal.ErrJournalMissing
+	// ErrTailMissing: the same for the mapped file.
+	ErrTailMissing = wal.ErrMappedMissing
+	// ErrPartitionDir: the directory is that of one partition, not a data directory. The text
+	// names its parent.
+	ErrPartitionDir = errors.New("catalog: the directory holds the files of one partition")
+	// ErrNewerFormat: the directory was written by a newer version.
+	ErrNewerFormat = wal.ErrNewerFormat
+)
+
+// ManifestError describes the damage of a manifest. It wraps ErrManifest.
+type ManifestError = storage.ManifestError
+
+// repairable adds to the error of a damaged partition how to repair it.
+func repairable(dir string, err error) error {
+	if !errors.Is(err, log.ErrCorrupt) {
+		return err
+	}
+	return fmt.Errorf("%w; 'oncelog repair %s' shows how much of the partition can be kept, and makes it writable again", err, dir)
+}

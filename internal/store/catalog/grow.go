@@ -1,0 +1,254 @@
+package catalog
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"runtime"
+
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// growth is a change that creates the partitions of a topic from an index on. Its caller holds changeMu.
+type growth struct {
+	c       *Catalog
+	change  *datadir.Change
+	topic   datadir.Topic    // as it is after the change
+	from    int32            // the index of the first new partition
+	members []datadir.Member // the new partitions
+}
+
+// grow applies a change that creates the partitions of a topic from an index on.
+func (c *Catalog) grow(ctx context.Context, ch *datadir.Change, from int32) error {
+	g := &growth{c: c, change: ch, topic: ch.Topics[0], from: from}
+	for i := from; i < g.topic.Partitions; i++ {
+		tp := topic.Partition{Topic: g.topic.Name, Index: i}
+		g.members = append(g.members, datadir.Member{Partition: tp, Topic: g.topic})
+	}
+	return g.apply(ctx)
+}
+
+// apply creates the directories, then writes the manifest, and then opens the logs.
+func (g *growth) apply(ctx context.Context) error {
+	c := g.c
+	if err := g.prepare(); err != nil {
+		return err
+	}
+	if err := g.makeDirs(); err != nil {
+		g.unmakeDirs()
+		return err
+	}
+	before := c.manifest
+	if err := c.decide(g.change); err != nil {
+		if !c.inDoubt.Load() { // otherwise the file may name them
+			g.unmakeDirs()
+		}
+		return err
+	}
+	for _, m := range g.members {
+		c.checkpoints.Add(m.Partition, log.Points{})
+	}
+	var list []*partition
+	var err error
+	if !g.change.Committed {
+		err = c.reserve.roomForMore() // the manifest may have taken the space
+	}
+	if err == nil {
+		list, err = g.openLogs(ctx)
+	}
+	if err != nil && g.change.Committed {
+		return err
+	}
+	if err != nil {
+		return errors.Join(err, g.undo(before))
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.enterLocked(g.topic)
+	c.placeLocked(list...)
+	return nil
+}
+
+// prepare removes what a deleted topic of the same name, or an earlier attempt, has left.
+// A committed change cannot be refused, so it also gets the last space.
+func (g *growth) prepare() error {
+	c := g.c
+	if err := c.removeUndone(g.topic.Name); err != nil {
+		return err
+	}
+	if len(g.members) > 0 && g.members[0].Partition.Index == 0 {
+		if err := c.finishDeletions(g.topic.Name); err != nil {
+			return err
+		}
+	}
+	if c.member != nil {
+		if err := g.clearWay(); err != nil || g.change.Committed {
+			return err
+		}
+	}
+	return c.reserve.roomForMore()
+}
+
+// clearWay renames what is in the way of new partitions, as Kafka does with directories that it does
+// not know. A node that had lost its manifest has the directories of topics that were deleted meanwhile.
+func (g *growth) clearWay() error {
+	c := g.c
+	for _, m := range g.members {
+		dir := filepath.Join(c.dir, m.Partition.String())
+		var found datadir.PartitionDir
+		if err := ignoreMissing(found.Look(c.fs, dir)); err != nil {
+			return err
+		}
+		if !found.Segments && !found.Unrelated {
+			continue
+		}
+		var unique [16]byte
+		if _, err := rand.Read(unique[:]); err != nil {
+			return err
+		}
+		suffix := fmt.Sprintf("-%d.%s-stray", m.Partition.Index, hex.EncodeToString(unique[:]))
+		stray := filepath.Join(c.dir, m.Topic.Name[:min(len(m.Topic.Name), dirNameMax-len(suffix))]+suffix)
+		if err := errors.Join(c.checkpoints.SetCleaned(m.Partition, 0, nil), c.fs.Rename(dir, stray)); err != nil {
+			return err
+		}
+		c.event(Event{Kind: storage.EventSetAside, Partition: m.Partition, File: stray, Err: errors.New("it was in the way of a new partition; remove it")})
+	}
+	return nil
+}
+
+// makeDirs creates the directories of new partitions, durably.
+func (g *growth) makeDirs() error {
+	c := g.c
+	if c.syncsTogether(len(g.members)) && g.makeDirsTogether() == nil {
+		return c.fs.SyncDir(c.dir)
+	}
+	err := inParallel(len(g.members), c.o.Parallelism, func(i int) error {
+		return g.makeDir(&g.members[i], vfs.Replace)
+	})
+	if err != nil {
+		return err
+	}
+	return c.fs.SyncDir(c.dir)
+}
+
+// linksMax is how many partitions share one file with their topic id. File systems limit the names
+// of a file, ext4 to 65 000.
+const linksMax = 1000
+
+// makeDirsTogether is makeDirs with a few flushes. The file with the topic id is the same in all
+// partitions, and nothing changes it in place. So most get a link to one that is synced: that takes
+// no block, and no power loss leaves an empty file, which Kafka would refuse. After an error it can
+// be done again.
+func (g *growth) makeDirsTogether() error {
+	c := g.c
+	dirs := make([]string, len(g.members))
+	for i := range g.members {
+		dirs[i] = filepath.Join(c.dir, g.members[i].Partition.String())
+	}
+	for first := 0; first < len(g.members); first += linksMax {
+		if err := g.makeDir(&g.members[first], vfs.Replace); err != nil {
+			return err
+		}
+		synced := filepath.Join(dirs[first], checkpoint.PartitionMetadataFile)
+		link := func(fsys vfs.FS, path string, content []byte) error {
+			if vfs.Link(fsys, synced, path) == nil {
+				return nil
+			}
+			return vfs.Replace(fsys, path, content) // it succeeds, or names the cause
+		}
+		rest := g.members[first+1 : min(first+linksMax, len(g.members))]
+		err := inParallel(len(rest), g.unsyncedParallelism(), func(i int) error { return g.makeDir(&rest[i], link) })
+		if err != nil {
+			return err
+		}
+	}
+	return c.lock.SyncAll(c.o.Log.FS, dirs)
+}
+
+// unsyncedParallelism is Options.Parallelism for work that does not wait for the disk.
+func (g *growth) unsyncedParallelism() int { return min(g.c.o.Parallelism, runtime.GOMAXPROCS(0)) }
+
+// makeDir creates the directory of a new partition, and writes its topic id with write.
+func (g *growth) makeDir(m *datadir.Member, write func(fsys vfs.FS, path string, content []byte) error) error {
+	fsys := g.c.reserve.withoutReserve() // the reserve is only for operations that free space
+	dir := filepath.Join(g.c.dir, m.Partition.String())
+	if err := fsys.Mkdir(dir, 0o755); err == nil {
+		m.SetEmpty()
+	} else {
+		if !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+		// What an unfinished creation left is reused; anything else is not.
+		var found datadir.PartitionDir
+		if e := found.Look(fsys, dir); e != nil {
+			return e
+		}
+		if found.Segments || found.Unrelated {
+			return fmt.Errorf("%w: there is a directory %s that holds something; move it away", ErrTopicExists, dir)
+		}
+	}
+	path := filepath.Join(dir, checkpoint.PartitionMetadataFile)
+	if m.Topic.ID == (checkpoint.TopicID{}) { // an old topic of Kafka: its partitions have no such file
+		return datadir.RemoveFile(fsys, path)
+	}
+	return write(fsys, path, checkpoint.AppendPartitionMetadata(nil, checkpoint.PartitionMetadata{TopicID: m.Topic.ID}))
+}
+
+// unmakeDirs removes directories without segments, as far as possible. Open ignores those that
+// stay, and a later creation reuses them.
+func (g *growth) unmakeDirs() {
+	c := g.c
+	for _, m := range g.members {
+		dir := filepath.Join(c.dir, m.Partition.String())
+		if found := (datadir.PartitionDir{}); found.Look(c.fs, dir) != nil || found.Segments || found.Unrelated {
+			continue
+		}
+		_ = removeTree(c.fs, dir)
+	}
+}
+
+// openLogs opens the logs of new partitions.
+func (g *growth) openLogs(ctx context.Context) ([]*partition, error) {
+	c := g.c
+	ctx = context.WithoutCancel(ctx) // the manifest has the change, so it goes on
+	list, together := make([]*partition, len(g.members)), c.syncsTogether(len(g.members))
+	parallelism := c.o.Parallelism
+	if together {
+		parallelism = g.unsyncedParallelism()
+	}
+	err := inParallel(len(list), parallelism, func(i int) error {
+		// There is nothing to recover in a new partition, and nothing that a crash could take.
+		l, err := log.Load(loader{c: c, clean: true}.options(g.members[i], log.Points{}))
+		if err != nil {
+			return err
+		}
+		list[i] = &partition{Partition: g.members[i].Partition, log: l}
+		if together {
+			own(l).Defer(false, false)
+		}
+		_, err = l.Recover(ctx)
+		return err
+	})
+	if err == nil && together {
+		err = cmp.Or(c.settle(ctx, list)...)
+	}
+	if err != nil {
+		for _, p := range list {
+			if p != nil {
+				err = errors.Join(err, own(p.log).Abandon())
+			}
+		}
+		return nil, err
+	}
+	return list, nil
+}

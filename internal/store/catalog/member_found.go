@@ -1,0 +1,85 @@
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+
+	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/tier"
+	"github.com/oncelog/oncelog/log"
+)
+
+// EpochMax returns a leader epoch that is at least as great as any that a client of this plain store
+// has seen, or would get from it.
+func (c *Catalog) EpochMax() (greatest int32) {
+	c.changeMu.Lock()
+	defer c.changeMu.Unlock()
+	for _, e := range c.epochs.durable {
+		if greatest = max(greatest, e.Epoch); e.Need == leaderepoch.NeedRestored {
+			greatest = max(greatest, c.epochs.byClock())
+		}
+	}
+	for _, p := range c.serving() {
+		greatest = max(greatest, own(p.log).Found().Greatest)
+	}
+	return greatest
+}
+
+// CheckFounder returns why this plain store cannot found a cluster, or nil. The other nodes must be
+// able to copy all of it.
+func (c *Catalog) CheckFounder() error {
+	c.changeMu.Lock()
+	defer c.changeMu.Unlock()
+	var errs errorList
+	for _, t := range c.manifest.Topics {
+		switch here := int32(c.Width(t.Name)); {
+		case t.Unproven || here < max(t.Partitions, c.cluster[t.Name]):
+			errs.add(fmt.Errorf("topic %q has partitions in other directories: move them here, or delete it", t.Name))
+		case t.Former > 0:
+			errs.add(fmt.Errorf("records of %s must be moved: start the store once without a cluster", t.Name))
+		case t.Config != nil && c.o.checkBatchSize(*t.Config) != nil:
+			errs.add(fmt.Errorf("topic %q: %w", t.Name, c.o.checkBatchSize(*t.Config)))
+		}
+	}
+	table := tier.NewTable(func() (*log.Log, error) { return c.Partition(tier.StatePartition) })
+	for _, p := range c.all() {
+		if p.log == nil {
+			errs.add(p.err)
+		} else if start := p.log.Frontiers().LogStart; p.log.LocalStart() > start {
+			if covers, _ := table.Covers(tier.KeyOf(p.log), start, p.log.LocalStart()); covers && c.manifest.Member(p.Partition).Topic.Tiered {
+				continue // the other nodes read them from the bucket too
+			}
+			errs.add(fmt.Errorf("%s lacks the offsets from %d to %d, which may be in a remote store: delete these records", p.Partition, start, p.log.LocalStart()-1))
+		}
+	}
+	return errs.join()
+}
+
+// CheckDetach returns why the member cannot become a plain store, or nil.
+func (m *Member) CheckDetach() error {
+	if m.c.manifestLost {
+		return fmt.Errorf("%w: its manifest is lost; detach another node", ErrDamaged)
+	}
+	return m.followable()
+}
+
+// Detach makes the directory of a closed follower a plain store; see datadir.Detach.
+func (m *Member) Detach(ctx context.Context, term int32) error {
+	c := m.c
+	if err := m.Err(); err != nil { // it was not closed cleanly, so the points may lack entries
+		return err
+	}
+	// Without NodeFile the directory is a member that has no vote, and can be detached again.
+	if err := datadir.RemoveFile(c.o.Log.FS, filepath.Join(c.dir, datadir.NodeFile)); err != nil {
+		return err
+	}
+	if err := removeTree(c.o.Log.FS, filepath.Join(c.dir, datadir.RaftDir)); err != nil {
+		return err
+	}
+	if err := datadir.RemoveFile(c.o.Log.FS, filepath.Join(c.dir, VerifiedFile)); err != nil {
+		return err
+	}
+	return datadir.Detach(ctx, c.o.Log.FS, c.dir, term)
+}

@@ -1,0 +1,267 @@
+package catalog
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"iter"
+	"sync"
+
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/log"
+)
+
+// The target of a copy sends requests, and gets one answer to each. A request begins a stream of
+// bytes, and askMore continues it until an answer ends it. Numbers are little-endian.
+//
+//	request   version u8, kind u8, partition u32 (its place in the plan), offset u64
+//	answer    state u8, then bytes of the stream, or the text of an error
+//
+//	askCluster   the id of the cluster
+//	askPlan      a plan, as JSON; it fixes what the next streams have
+//	askBatches   the batches of a partition from the offset on
+//	askFiles     pieces of its files: length of the name u8, name, length u32, bytes
+//	askIntact    some of its batches from the offset on, as they are stored, also if it has damage elsewhere
+//	askMissed    the same as askBatches, also if they are compacted or below the log start
+const (
+	copyVersion  = 1
+	requestBytes = 2 + 4 + 8
+	// AnswerBytesMax limits an answer.
+	AnswerBytesMax = 1 + 1<<20
+)
+
+// Kinds of requests.
+const (
+	askMore byte = iota
+	askCluster
+	askPlan
+	askBatches
+	askFiles
+	askIntact
+	askMissed
+)
+
+// States of answers.
+const (
+	answerMore byte = iota
+	answerEnd
+	answerFailed
+	answerDamaged // the source cannot give this
+	answerFiles   // ask for the files instead
+)
+
+// plan is the state of a source at one instant.
+type plan struct {
+	Index      uint64 // it has all entries up to this one, and may have later ones
+	Manifest   []byte
+	Partitions []plannedPartition
+	Intact     bool // the source knows askIntact, which release 0.3.0 does not
+	Missed     bool // the source knows askMissed, which release 0.4.0 does not
+}
+
+type plannedPartition struct {
+	Topic      string
+	Index      int32
+	Start, End int64
+	Cleaned    int64          // its first dirty offset
+	Damage     datadir.Damage // with Behind the offsets are not set
+}
+
+// Source answers the requests of one target. From a plan until Close, the partitions that the target
+// has not passed keep their files.
+type Source struct {
+	m *Member
+
+	mu      sync.Mutex // guards all below; held during an answer
+	list    []*partition
+	copies  []*log.Copy // of list; nil for those that are behind or passed
+	opened  *partition  // see readable
+	next    func() ([]byte, bool)
+	stop    func()
+	err     error // with which the stream has ended
+	closed  bool
+	answers []byte
+}
+
+// Source returns the source of a copy. The member may have any role.
+func (m *Member) Source() *Source { return &Source{m: m} }
+
+// Close releases the files.
+func (s *Source) Close() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.closed = true
+	s.endStream()
+	s.pass(len(s.copies))
+	s.closeOpened()
+}
+
+func (s *Source) endStream() {
+	if s.stop != nil {
+		s.stop()
+	}
+	s.next, s.stop, s.err = nil, nil, nil
+}
+
+// pass ends the copies of the first n partitions.
+func (s *Source) pass(n int) {
+	for i, c := range s.copies[:n] {
+		if s.copies[i] = nil; c != nil {
+			c.End()
+		}
+	}
+}
+
+// Answer returns the answer to a request, whatever its bytes are. It is valid until the next call.
+func (s *Source) Answer(ctx context.Context, request []byte) []byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err := s.begin(ctx, request)
+	if err == nil {
+		if answer, more := s.next(); more {
+			return answer
+		}
+		err = s.err
+	}
+	s.endStream()
+	state := answerFailed
+	switch {
+	case err == nil:
+		s.answers[0] = answerEnd
+		return s.answers
+	case errors.Is(err, quorum.ErrNotAsAppended):
+		state = answerFiles
+	case errors.Is(err, ErrDamaged):
+		state = answerDamaged
+	}
+	return fmt.Appendf([]byte{state}, "%.2000s", err)
+}
+
+// begin begins the stream that a request asks for.
+func (s *Source) begin(ctx context.Context, request []byte) error {
+	switch {
+	case s.closed || s.m.c.closed.Load():
+		return log.ErrClosed
+	case len(request) != requestBytes || request[0] != copyVersion:
+		return errors.New("unknown request for a copy; one of the nodes may need a newer program")
+	case request[1] == askMore && s.next != nil:
+		return nil
+	}
+	s.endStream()
+	i, from := int64(binary.LittleEndian.Uint32(request[2:])), int64(binary.LittleEndian.Uint64(request[6:]))
+	switch kind := request[1]; {
+	case kind == askCluster:
+		s.stream(func(write func([]byte) error) error { return write(s.m.cluster[:]) })
+	case kind == askPlan:
+		text, err := s.plan(ctx)
+		if err != nil {
+			return err
+		}
+		s.stream(func(write func([]byte) error) error { return write(text) })
+	case kind == askIntact && i < int64(len(s.copies)):
+		s.stream(func(write func([]byte) error) error { return s.sendIntact(s.list[i], from, write) })
+	case kind != askBatches && kind != askMissed && kind != askFiles || i >= int64(len(s.copies)) || s.copies[i] == nil:
+		return fmt.Errorf("request %d for partition %d does not go with the plan", kind, i)
+	default:
+		s.pass(int(i))
+		p, c := s.list[i], s.copies[i]
+		s.stream(func(write func([]byte) error) error { return s.send(p, c, kind, from, write) })
+	}
+	return nil
+}
+
+// errStopped ends a stream that the target has left.
+var errStopped = errors.New("the stream was left")
+
+// stream runs produce step by step: it goes on until an answer is full.
+func (s *Source) stream(produce func(write func([]byte) error) error) {
+	s.answers = append(s.answers[:0], answerMore)
+	s.next, s.stop = iter.Pull(func(yield func([]byte) bool) {
+		stopped := false
+		s.err = produce(func(b []byte) error {
+			for len(b) > 0 && !stopped {
+				if len(s.answers) == AnswerBytesMax {
+					stopped = !yield(s.answers)
+					s.answers = s.answers[:1]
+				}
+				n := min(len(b), AnswerBytesMax-len(s.answers))
+				s.answers, b = append(s.answers, b[:n]...), b[n:]
+			}
+			if stopped {
+				return errStopped
+			}
+			return nil
+		})
+	})
+}
+
+// send writes the batches or the files of a partition.
+func (s *Source) send(p *partition, c *log.Copy, kind byte, from int64, write func([]byte) error) (err error) {
+	sender := own(p.log).Send(c)
+	if kind != askFiles {
+		err = sender.Batches(from, kind == askMissed, write)
+	} else {
+		var head []byte
+		err = sender.Files(func(name string, piece []byte) error {
+			head = binary.LittleEndian.AppendUint32(append(append(head[:0], byte(len(name))), name...), uint32(len(piece)))
+			if err := write(head); err != nil {
+				return err
+			}
+			return write(piece)
+		})
+	}
+	if isDamage(err) && s.m.c.current(p) {
+		s.m.ReadFailed(p.Partition, err)
+		return fmt.Errorf("%w: %w", ErrDamaged, err)
+	}
+	return err
+}
+
+// plan fixes what the copy has, as a snapshot does.
+func (s *Source) plan(ctx context.Context) (_ []byte, err error) {
+	m, c := s.m, s.m.c
+	s.pass(len(s.copies))
+	s.closeOpened()
+	p := plan{Index: m.Applied(), Intact: true, Missed: true}
+	if err := errors.Join(m.complete(), m.Settle(ctx)); err != nil {
+		return nil, err
+	}
+	if err := wait.Lock(ctx, &c.changeMu); err != nil {
+		return nil, err
+	}
+	defer c.changeMu.Unlock()
+	if err := errors.Join(c.changeable(), m.Err(), m.complete()); err != nil {
+		return nil, err
+	}
+	manifest := *c.manifest
+	manifest.Deletions = nil
+	if p.Manifest, err = manifest.Encode(c.texts); err != nil {
+		return nil, err
+	}
+	s.list = c.all()
+	s.copies = make([]*log.Copy, len(s.list))
+	var begun []*log.Copy
+	for i, part := range s.list {
+		damage := c.checkpoints.Damage(part.Partition)
+		if part.log == nil {
+			damage = datadir.Behind
+		}
+		p.Partitions = append(p.Partitions, plannedPartition{Topic: part.Topic, Index: part.Index, Cleaned: c.checkpoints.Cleaned(part.Partition), Damage: damage})
+		if damage != datadir.Behind {
+			s.copies[i] = own(part.log).BeginCopy()
+			begun = append(begun, s.copies[i])
+		}
+	}
+	log.CutCopies(begun)
+	for i, copied := range s.copies {
+		if copied != nil {
+			f := own(s.list[i].log).Send(copied).Frontiers()
+			p.Partitions[i].Start, p.Partitions[i].End = f.LogStart, f.HighWatermark
+		}
+	}
+	return json.Marshal(p)
+}

@@ -1,0 +1,60 @@
+package catalog
+
+import (
+	"errors"
+
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+)
+
+// Count calls do as Each does, and returns the counters (nothing else) of the logs that were
+// closed since Open because they were deleted or reopened. With those of the open logs added,
+// a counter never falls.
+func (c *Catalog) Count(do func(tp topic.Partition, l *log.Log, err error)) (closed log.Metrics) {
+	c.mu.RLock()
+	closed, leaving := c.retired, c.leaving
+	open := c.allLocked()
+	c.mu.RUnlock()
+	for _, p := range open {
+		do(p.Partition, p.log, p.err)
+	}
+	for _, p := range leaving {
+		addCounters(&closed, p.log.Metrics())
+	}
+	return closed
+}
+
+// retireLocked adds the final counters of a closed log. The caller must remove the log during
+// the same hold of mu.
+func (c *Catalog) retireLocked(final log.Metrics) { addCounters(&c.retired, final) }
+
+func addCounters(to *log.Metrics, m log.Metrics) {
+	to.Appends += m.Appends
+	to.AppendedBytes += m.AppendedBytes
+	to.Duplicates += m.Duplicates
+	to.Reads += m.Reads
+	to.ReadBytes += m.ReadBytes
+	to.Flushes += m.Flushes
+	to.Rolls += m.Rolls
+	to.Checkpoints += m.Checkpoints
+	to.NoSpace += m.NoSpace
+	to.IndexFallbacks += m.IndexFallbacks
+	to.MemoryWaits += m.MemoryWaits
+	to.ProducersEvicted += m.ProducersEvicted
+}
+
+// Room reports whether there is a shortage of space, and how many bytes are free, or -1.
+func (c *Catalog) Room() (short bool, free int64) {
+	free, _ = vfs.Space(c.fs, c.dir)
+	return c.workers != nil && c.workers.Room().IsShort(), free
+}
+
+// JournalErr returns the error with which the journal has failed, or nil.
+func (c *Catalog) JournalErr() error {
+	if j := c.journal(); j != nil && errors.Is(j.Err(), wal.ErrFailed) {
+		return j.Err()
+	}
+	return nil
+}

@@ -1,0 +1,286 @@
+package catalog
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"github.com/oncelog/oncelog/internal/basics/invariant"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/log"
+)
+
+// registry has the topics and partitions of a catalog as they are in memory. It does no I/O. The catalog
+// changes it, and background work only looks things up in it.
+type registry struct {
+	partitionMap partitionMap // look-up of partitions without a lock
+	closed       atomic.Bool  // written under mu
+
+	mu sync.RWMutex // only the lock of checkpoints is locked after it
+	// Guarded by mu. The values are never modified, only replaced.
+	topics     map[string]datadir.Topic
+	names      map[checkpoint.TopicID]string // of the topics that have an id
+	properties map[string]string             // of the manifest
+	partitions map[topic.Partition]*partition
+	leaving    []*partition // logs of topics whose deletion is not certain yet: they take no appends. Changed with changeMu held too
+	retired    log.Metrics  // counters of logs that were closed
+
+	lookups atomic.Int64 // calls of Partition
+}
+
+// partition is a partition with its open log, or with the reason why it has none.
+type partition struct {
+	topic.Partition
+	log     *log.Log // nil if the partition does not serve
+	err     error    // why it does not serve
+	around  *log.Log // for reading what is not damaged; nil if nothing is damaged or nothing can be read
+	visible int64    // the high watermark of the log that Reopen has closed
+	missing bool     // the directory is gone, and no file has anything of the partition
+	seen    seen     // only the maintenance loop uses it
+}
+
+// abandon closes the log of a partition without writing anything.
+func (p *partition) abandon() error {
+	switch {
+	case p.log != nil:
+		return own(p.log).Abandon()
+	case p.around != nil:
+		return own(p.around).Abandon()
+	}
+	return nil
+}
+
+// Partition returns the open log of a partition. Errors: ErrUnknownPartition; the error with
+// which the partition was refused at opening (*log.CorruptionError, batch.ErrLegacyMagic,
+// ErrPartitionMissing); log.ErrClosed. With a *log.CorruptionError it may also return a log,
+// which is read-only and has what is not damaged.
+func (r *registry) Partition(tp topic.Partition) (*log.Log, error) {
+	if invariant.Enabled {
+		r.lookups.Add(1)
+	}
+	p := r.partitionMap.find(tp)
+	switch {
+	case r.closed.Load():
+		return nil, log.ErrClosed
+	case p == nil:
+		return nil, fmt.Errorf("%w: %s", ErrUnknownPartition, tp)
+	}
+	if p.log == nil {
+		return p.around, p.err
+	}
+	return p.log, nil
+}
+
+// Lookups returns how often Partition was called. It only counts with the build tag
+// invariants.
+func (r *registry) Lookups() int64 { return r.lookups.Load() }
+
+// Width returns how many partitions of a topic are in this directory, 0 if there is no such
+// topic. Like Nth it takes no lock and allocates nothing.
+func (r *registry) Width(name string) int { return len(r.partitionMap.of(name)) }
+
+// Nth returns the partition of a topic that n others precede, of those in this directory. It
+// returns false if there are not so many.
+func (r *registry) Nth(name string, n int) (topic.Partition, bool) {
+	list := r.partitionMap.of(name)
+	if n < 0 || n >= len(list) {
+		return topic.Partition{}, false
+	}
+	return list[n].Partition, true
+}
+
+// Total returns how many partitions a topic has, including those in other directories; 0 if
+// there is no such topic.
+func (r *registry) Total(name string) int {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return int(r.topics[name].Partitions)
+}
+
+// all returns the partitions, in order.
+func (r *registry) all() []*partition {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.allLocked()
+}
+
+func (r *registry) allLocked() []*partition {
+	list := make([]*partition, 0, len(r.partitions))
+	for _, p := range r.partitions {
+		list = append(list, p)
+	}
+	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
+	return list
+}
+
+// serving returns the partitions that take appends. A failed one gets no maintenance until it
+// is reopened.
+func (r *registry) serving() []*partition {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	list := make([]*partition, 0, len(r.partitions))
+	for _, p := range r.partitions {
+		if p.log != nil && p.log.Failed() == nil {
+			list = append(list, p)
+		}
+	}
+	return list
+}
+
+// Each calls do for every partition, in order, with its log or the error with which it was
+// refused.
+func (r *registry) Each(do func(tp topic.Partition, l *log.Log, err error)) {
+	for _, p := range r.all() {
+		do(p.Partition, p.log, p.err)
+	}
+}
+
+// IsRefusal reports whether err wraps the very error with which a partition is refused now.
+func (r *registry) IsRefusal(err error) bool {
+	var refusals []error
+	r.mu.RLock()
+	for _, p := range r.partitions {
+		if p.log == nil && p.err != nil {
+			refusals = append(refusals, p.err)
+		}
+	}
+	r.mu.RUnlock()
+	return slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
+}
+
+// current reports whether p has not been replaced or deleted.
+func (r *registry) current(p *partition) bool {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.partitions[p.Partition] == p
+}
+
+// byKey returns the partition with a key, or nil.
+func (r *registry) byKey(key wal.Key) *partition {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	name := r.names[key.Topic]
+	if name == "" && len(r.names) < len(r.topics) { // old topics of Kafka have no id
+		for _, t := range r.topics {
+			if datadir.WALTopicID(t.Name, t.ID) == key.Topic {
+				name = t.Name
+			}
+		}
+	}
+	if list := r.partitionMap.of(name); key.Partition >= 0 && int(key.Partition) < len(list) {
+		return list[key.Partition]
+	}
+	return nil
+}
+
+func (r *registry) keyOf(tp topic.Partition) wal.Key {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return wal.Key{Topic: datadir.WALTopicID(tp.Topic, r.topics[tp.Topic].ID), Partition: tp.Index}
+}
+
+// Topics returns all topics, by name.
+func (r *registry) Topics() []TopicInfo {
+	r.mu.RLock()
+	topics := make([]TopicInfo, 0, len(r.topics))
+	for _, t := range r.topics {
+		topics = append(topics, r.infoLocked(t))
+	}
+	r.mu.RUnlock()
+	slices.SortFunc(topics, func(a, b TopicInfo) int { return strings.Compare(a.Name, b.Name) })
+	return topics
+}
+
+// TopicCount returns the number of topics.
+func (r *registry) TopicCount() int {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return len(r.topics)
+}
+
+// Strongest returns the strongest level of any topic that has one of its own, or
+// DurabilityDefault.
+func (r *registry) Strongest() (level log.Durability) {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	for _, t := range r.topics {
+		if t.Config != nil {
+			level = max(level, t.Config.Durability)
+		}
+	}
+	return level
+}
+
+// Topic returns one topic. It returns false if there is none of that name.
+func (r *registry) Topic(name string) (TopicInfo, bool) {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	t, found := r.topics[name]
+	if !found {
+		return TopicInfo{}, false
+	}
+	return r.infoLocked(t), true
+}
+
+// TopicName returns the name of the topic with an id, or "" if there is none.
+func (r *registry) TopicName(id checkpoint.TopicID) string {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.names[id]
+}
+
+func (r *registry) infoLocked(t datadir.Topic) TopicInfo {
+	info, here := infoWithoutPartitions(t), r.partitionMap.of(t.Name)
+	info.Partitions = slices.Grow(info.Partitions, len(here))
+	for _, p := range here {
+		info.Partitions = append(info.Partitions, p.Index)
+	}
+	return info
+}
+
+// setTopics replaces the topics and properties that other methods return by those of a
+// manifest.
+func (r *registry) setTopics(m *datadir.Manifest) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.topics = make(map[string]datadir.Topic, len(m.Topics))
+	r.names = make(map[checkpoint.TopicID]string, len(m.Topics))
+	r.properties = m.Properties
+	for _, t := range m.Topics {
+		r.enterLocked(t)
+	}
+}
+
+// enterLocked adds or replaces a topic.
+func (r *registry) enterLocked(t datadir.Topic) {
+	r.topics[t.Name] = t
+	if t.ID != (checkpoint.TopicID{}) {
+		r.names[t.ID] = t.Name
+	}
+}
+
+// entry returns a topic as the manifest has it, or the zero value if there is none of that name.
+func (r *registry) entry(name string) datadir.Topic {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return r.topics[name]
+}
+
+// namesOf returns the names of the chosen topics, in order. It calls chosen with mu held.
+func (r *registry) namesOf(chosen func(datadir.Topic) bool) (names []string) {
+	r.mu.RLock()
+	for name, t := range r.topics {
+		if chosen(t) {
+			names = append(names, name)
+		}
+	}
+	r.mu.RUnlock()
+	slices.Sort(names)
+	return names
+}

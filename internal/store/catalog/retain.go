@@ -1,0 +1,136 @@
+package catalog
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/log"
+)
+
+// sweepDelay is how long a follower collects further log starts before it removes their segments.
+const sweepDelay = 100 * time.Millisecond
+
+func logsOf(list []*partition) []*log.Log {
+	logs := make([]*log.Log, len(list))
+	for i, p := range list {
+		logs[i] = p.log
+	}
+	return logs
+}
+
+// DeleteRecords deletes the records below one offset in each of some logs of the catalog. It returns
+// an error or nil for each. If ctx ends first, the deletions may continue in the background.
+func (c *Catalog) DeleteRecords(ctx context.Context, logs []*log.Log, offsets []int64) []error {
+	var errs []error
+	run := func() error { errs = own(nil).DeleteAll(ctx, logs, offsets, c.o.each); return nil }
+	if c.o.Manual {
+		_ = run()
+	} else if done, err := wait.Run(ctx, run); !done {
+		return slices.Repeat([]error{fmt.Errorf("%w: the operation continues in the background: %w", log.ErrOutcomeUnknown, err)}, len(logs))
+	}
+	return errs
+}
+
+// keepRetained applies retention, and removes the segments below the starts that a follower has applied.
+// It has a goroutine of its own, because a pass can take long and run frees the journal. It ends when
+// background does.
+func (m *maintenance) keepRetained() {
+	c := m.c
+	var applied chan struct{}
+	if c.member != nil {
+		applied = c.member.applier.starts.due
+	}
+	timer := time.NewTimer(c.o.RetentionInterval)
+	defer timer.Stop()
+	for {
+		select {
+		case <-timer.C:
+			timer.Reset(c.o.RetentionInterval)
+			m.retain()
+		case <-applied:
+			if wait.Sleep(c.background, sweepDelay) == nil {
+				c.sweepApplied(c.background)
+			}
+		case <-c.background.Done():
+			return
+		}
+	}
+}
+
+// retain applies retention to all partitions, and tries pending deletions again. A follower only removes
+// segments that were kept for a copy.
+func (m *maintenance) retain() {
+	c := m.c
+	if c.o.retentionHeld() {
+		return
+	}
+	if list := c.serving(); c.member.follows() {
+		c.reportRetention(list, own(nil).SweepAll(c.background, logsOf(list), false, c.o.each))
+	} else {
+		c.reportRetention(list, own(nil).RetainAll(c.background, logsOf(list), c.o.each))
+	}
+	// TryLock, because Close waits for this goroutine with changeMu held.
+	if !c.changeMu.TryLock() {
+		return
+	}
+	defer c.changeMu.Unlock()
+	if c.changeable() == nil {
+		_ = c.finishDeletions("") // reports errors as events
+	}
+}
+
+// sweepApplied removes the segments below the starts that a follower has applied since the last call.
+// After a failure, erasure and retention try again.
+func (c *Catalog) sweepApplied(ctx context.Context) {
+	if m := c.member; m != nil {
+		m.applier.starts.sweepMu.Lock()
+		defer m.applier.starts.sweepMu.Unlock()
+		list := m.applier.starts.take()
+		c.reportRetention(list, own(nil).SweepAll(ctx, logsOf(list), false, c.o.each))
+	}
+}
+
+// reportRetention reports the error of each partition that has one.
+func (c *Catalog) reportRetention(list []*partition, errs []error) {
+	for i, err := range errs {
+		if err != nil {
+			c.failed(list[i].Partition, "retention", err)
+		}
+	}
+}
+
+// appliedStarts has the partitions whose start a follower has raised in memory only.
+type appliedStarts struct {
+	due     chan struct{} // has a token while there are some
+	sweepMu sync.Mutex    // held during a sweep, so that a caller who needs its space waits for it
+
+	mu  sync.Mutex // leaf
+	set map[topic.Partition]*partition
+}
+
+func (s *appliedStarts) add(p *partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.set == nil {
+		s.set = map[topic.Partition]*partition{}
+	}
+	s.set[p.Partition] = p
+	wait.Notify(s.due)
+}
+
+// take returns the partitions in order, and forgets them.
+func (s *appliedStarts) take() (list []*partition) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.set {
+		list = append(list, p)
+	}
+	s.set = nil
+	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
+	return list
+}

@@ -1,0 +1,267 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/partition/cleaner"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/store/kraft"
+	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// Open opens a data directory: one of Kafka, one of oncelog, or an empty one. If only the last
+// element of its path is missing, it creates the directory, unless read-only.
+//
+// Errors: vfs.ErrLocked, *ManifestError, ErrNewerFormat, ErrPartitionDir, those of the file
+// system. If Open fails before recovery begins, the directory is byte for byte as it was,
+// except for the id of a dead process in .lock.
+func Open(o Options) (*Catalog, error) {
+	o = o.withDefaults()
+	if err := o.absoluteDir(); err != nil {
+		return nil, err
+	}
+	if files := o.Log.Files; files != nil {
+		o.Log.FS = &vfs.Retry{FS: o.Log.FS, Relieve: files.Relieve}
+	}
+	s := &startup{c: newCatalog(o), suspects: suspects{}}
+	if err := s.run(); err != nil {
+		s.c.stop()
+		return nil, fmt.Errorf("open data directory %s: %w%s", o.Dir, err, datadir.Advice(err))
+	}
+	return s.c, nil
+}
+
+// newCatalog returns a catalog that has not touched its directory yet.
+func newCatalog(o Options) *Catalog {
+	c := &Catalog{o: o, fs: o.Log.FS, dir: o.Dir, texts: datadir.TopicTexts{}}
+	c.space = newJournalSpace(c)
+	c.shutdown = &shutdown{c: c, ended: make(chan struct{})}
+	if o.Node.Member {
+		c.member = newMember(c)
+	}
+	if !o.Direct && !o.ReadOnly {
+		c.backing = newBacking(c)
+	}
+	c.compaction = &compaction{o: &c.o, registry: &c.registry, store: c}
+	c.cleaner = cleaner.New(c.compaction, o.Log.Clock, o.Compaction)
+	c.eraser = newEraser(&c.o, &c.registry, c.cleaner, c)
+	c.background, c.stop = context.WithCancel(context.Background())
+	return c
+}
+
+// startup is one call of Open. It has the state that the catalog does not need once it is open.
+type startup struct {
+	c        *Catalog
+	madeDir  bool     // the directory did not exist before
+	suspects suspects // the damage that the reads so far have found
+	survey            // the result of the last read
+}
+
+// run locks, reads and recovers the directory, and starts the background work.
+func (s *startup) run() (err error) {
+	c := s.c
+	if s.madeDir, err = findDir(c.fs, c.dir, c.o.ReadOnly); err == nil && !s.madeDir {
+		err = s.refuseMember(nil)
+	}
+	if err != nil {
+		return err
+	}
+	if !c.o.ReadOnly {
+		if err := s.prepareWriting(); err != nil {
+			return errors.Join(err, s.removeMadeDir())
+		}
+	}
+	s.attachFiles()
+	if err = s.readWithRetries(); err == nil && !c.o.ReadOnly {
+		err = syncParent(c.fs, c.dir)
+	}
+	if err != nil {
+		err = errors.Join(err, s.abandonAll(), s.survey.close())
+		if c.lock != nil {
+			err = errors.Join(err, c.lock.Undo())
+		}
+		return errors.Join(err, s.removeMadeDir())
+	}
+	c.compaction.checkpoints = c.checkpoints
+	if c.o.ReadOnly {
+		if err := s.proveStates(); err != nil {
+			return errors.Join(err, s.abandonAll())
+		}
+		if c.found.Clean { // the table of a running store may be newer than the logs that were read
+			loader{c: c, clean: true}.uploaded().checkAll()
+		}
+		s.reportRefused()
+		return nil
+	}
+	if err := s.recover(); err != nil {
+		return errors.Join(err, s.abandonAll(), s.recovery.Close(), c.lock.Release())
+	}
+	s.reportRefused()
+	s.warnReplicated()
+	if !c.o.Manual {
+		m := &maintenance{c: c}
+		m.tick(time.Now())
+		c.loop.Go(m.run)           // ends when background does
+		c.loop.Go(c.keepCompacted) // likewise
+		c.loop.Go(c.deferred.run)  // likewise, or before
+		c.eraser.start(c.background, &c.loop)
+	}
+	return nil
+}
+
+// prepareWriting locks the directory, and creates the workers and the reserve.
+func (s *startup) prepareWriting() (err error) {
+	c := s.c
+	if c.lock, err = s.lockDir(); err != nil {
+		return err
+	}
+	if c.o.Manual {
+		c.workers = log.ManualWorkers()
+	} else {
+		c.workers = log.NewWorkers(workers)
+		own(nil).Throttle(c.workers, c.o.CheckpointBytes, backlogLimit())
+	}
+	own(nil).OnRemoval(c.workers, c.eraser.request)
+	c.deferred = &deferredSyncs{store: c, room: c.workers.Room(), background: c.background}
+	c.reserve = newReserve(&c.o, c.workers)
+	c.workers.Room().Keep(c.reserve)
+	c.fs = c.reserve.withReserve()
+	return nil
+}
+
+// attachFiles creates the owners of the small files at the root. It runs after prepareWriting, so that
+// they can use the reserve on a full disk.
+func (s *startup) attachFiles() {
+	c, inCluster := s.c, s.c.member != nil
+	c.clock = &clockFile{fs: c.fs, dir: c.dir, clock: c.o.Log.Clock, inCluster: inCluster, report: c.event}
+	c.boot = &bootFile{fs: c.fs, dir: c.dir, level: c.o.durability(), inCluster: inCluster, report: c.event}
+	c.epochs = &leaderEpochs{o: &c.o, fs: c.fs, report: c.event}
+}
+
+// readWithRetries reads the directory. It reads again if another process may have changed the files
+// meanwhile, and after it has set files aside for Options.AcceptForeign.
+func (s *startup) readWithRetries() error {
+	err := s.readConfirmed()
+	for try := 1; err != nil && s.c.o.ReadOnly && mayBeRunning(err) && try < datadir.LiveTries; try++ {
+		if err = s.abandonAll(); err == nil {
+			err = s.readConfirmed()
+		}
+	}
+	if !s.acceptsForeign(err) {
+		return err
+	}
+	if err := errors.Join(s.abandonLogs(), s.survey.close()); err != nil {
+		return err
+	}
+	if err := s.setFilesAside(); err != nil {
+		return err
+	}
+	return s.read()
+}
+
+// removeMadeDir removes the directory if this startup created it.
+func (s *startup) removeMadeDir() error {
+	if !s.madeDir {
+		return nil
+	}
+	return s.c.fs.Remove(s.c.dir)
+}
+
+// workers is how many goroutines seal segments.
+const workers = 2
+
+// abandonAll closes the files of a catalog that cannot be opened.
+func (s *startup) abandonAll() error {
+	if s.c.workers != nil {
+		s.c.workers.Close()
+	}
+	err := s.abandonLogs()
+	if s.c.backing != nil {
+		err = errors.Join(err, s.c.backing.end(false))
+	}
+	return err
+}
+
+func (s *startup) abandonLogs() error {
+	var err error
+	for _, p := range s.c.all() {
+		err = errors.Join(err, p.abandon())
+	}
+	return err
+}
+
+// lockDir locks the directory, unless its node has done that.
+func (s *startup) lockDir() (*datadir.Lock, error) {
+	c := s.c
+	if lock := c.o.Node.Lock; lock != nil {
+		return lock.Lent(), nil
+	}
+	return datadir.LockDir(c.fs, c.dir)
+}
+
+// refuseMember returns an error if a program opens the directory of a member as a plain store. m is
+// its manifest, or nil if that was not read yet.
+func (s *startup) refuseMember(m *datadir.Manifest) error {
+	c := s.c
+	if c.o.Node.Lock != nil || m != nil && !m.IsMember() {
+		return nil
+	}
+	return datadir.RefuseMember(c.fs, c.dir, m, !c.o.ReadOnly)
+}
+
+// warnReplicated reports partitions of this directory that have replicas on other brokers,
+// according to Kafka's metadata, if that is here. Kafka compares replicas by offset and leader
+// epoch, and does not notice records that only one of them has.
+func (s *startup) warnReplicated() {
+	c := s.c
+	if c.member != nil {
+		return
+	}
+	e := Event{Kind: storage.EventReplicated, File: filepath.Join(c.o.metadataDir(), kraft.Dir)}
+	list, err := kraft.ReadReplicated(c.fs, c.o.metadataDir())
+	if err != nil {
+		e.Err = fmt.Errorf("whether partitions have replicas on other brokers is not known: %w", err)
+		c.event(e)
+		return
+	}
+	list = slices.DeleteFunc(list, func(r kraft.Replicated) bool {
+		_, err := c.Partition(r.Partition)
+		return err != nil
+	})
+	if e.Count = len(list); e.Count == 0 {
+		return
+	}
+	e.Err = fmt.Errorf("%d partitions have replicas on other brokers (%s has %d): records that are appended here are missing there, and Kafka does not notice; "+
+		"write through the brokers, or reduce the topics to one replica first", e.Count, list[0].Partition, list[0].Replicas)
+	c.event(e)
+}
+
+// reportRefused reports the partitions that are not served.
+func (s *startup) reportRefused() {
+	for _, p := range s.c.all() {
+		if p.err != nil {
+			s.c.event(Event{Kind: storage.EventPartitionRefused, Partition: p.Partition, Err: p.err})
+		}
+	}
+}
+
+// forever is longer than every expiration.
+const forever = 100 * 365 * 24 * time.Hour
+
+// Recover opens a data directory and closes it, which rebuilds everything that can be derived.
+// Nothing expires.
+func Recover(ctx context.Context, o Options) error {
+	o.ReadOnly, o.AcceptForeign, o.RetentionInterval, o.ProducerExpiration = false, false, forever, forever
+	c, err := Open(o)
+	if err != nil {
+		return err
+	}
+	return c.Close(ctx)
+}

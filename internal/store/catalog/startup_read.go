@@ -1,0 +1,271 @@
+package catalog
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/store/kraft"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// survey is the result of reading a directory.
+type survey struct {
+	loaded   bool              // recovery reads from memory, not from files
+	manifest *datadir.Manifest // as it should be
+	changed  bool              // the file has something else
+	members  []datadir.Member
+	future   []topic.Partition // to which Kafka is moving replicas; it continues after a restart
+	recovery *wal.Recovery     // nil after a clean stop
+	// restarted is set if the machine may have stopped while the store was open. Then standard is
+	// the durability that topics without one of their own had.
+	restarted bool
+	standard  log.Durability
+	served    bool // see startup.hadServed
+}
+
+// close closes the files that recovery reads from.
+func (s *survey) close() error {
+	if s.recovery == nil || s.loaded {
+		return nil
+	}
+	return s.recovery.Close()
+}
+
+// read reads everything and changes nothing.
+func (s *startup) read() error {
+	c := s.c
+	s.survey = survey{}
+	d := datadir.Read(c.fs, c.dir, c.o.MetadataDir)
+	if err := s.readMember(d); err != nil {
+		return err
+	}
+	m := d.Manifest
+	if err := cmp.Or(d.Flaws.Of(datadir.ManifestFile), d.Flaws.Unreadable()); err != nil {
+		return err
+	}
+	if err := d.Flaws.Of(datadir.RefusedFile); err != nil && c.member == nil { // a member's points have a checksum
+		return fmt.Errorf("%w: %w; run 'oncelog repair %s'", log.ErrCorrupt, err, c.dir)
+	}
+	s.reportFlaws(d)
+	c.found, c.manifest, c.checkpoints = *d, m, d.Checkpoints
+	if err := s.readCluster(m); err != nil {
+		return err
+	}
+	each := func(n int, do func(int) error) error { return inParallel(n, c.o.Parallelism, do) }
+	dirs, future, err := d.List(datadir.ListOptions{Live: c.o.ReadOnly, Unchanged: !c.o.ReadOnly, Each: each})
+	if err != nil {
+		return err
+	}
+	c.unseen = c.manifestLost || len(future) > 0 && !d.Marked
+	s.future = future
+	s.manifest, s.members = datadir.Resolve(m, dirs)
+	s.changed = !datadir.EqualTopics(m, s.manifest)
+	s.refuseBehind(d)
+	s.reportLeftOut(dirs)
+	s.reportWrongIDs(dirs)
+	if !c.found.Clean {
+		s.loaded, s.served = c.o.ReadOnly, s.hadServed()
+		if !m.IsMember() && !c.boot.sameBoot() {
+			s.restarted, s.standard = true, c.boot.formerLevel(m)
+			var lost bool
+			s.manifest, lost = s.manifest.AfterPowerLoss(s.standard)
+			s.changed = s.changed || lost
+		}
+		if err := d.ReadRecovery(c.o.ReadOnly); err != nil {
+			return err
+		}
+	}
+	s.recovery, c.checkpoints = d.Recovery, d.Checkpoints
+	c.checkpoints.Replicated = c.o.Log.Replicated
+	if err := c.epochs.read(s.members); err != nil {
+		return err
+	}
+	if err := s.loadAll(); err != nil || !c.o.ReadOnly {
+		return err
+	}
+	if slices.ContainsFunc(c.all(), func(p *partition) bool { return p.log == nil }) {
+		c.found.Recovery = s.recovery // for a backup
+	}
+	return errors.Join(s.beginEpochs(), s.sameFiles(m), s.compactedBeyond())
+}
+
+// readMember checks that the directory belongs to a cluster exactly if it is opened for one. It also
+// handles the loss of the manifest of such a directory.
+func (s *startup) readMember(d *datadir.Dir) error {
+	c := s.c
+	if c.member == nil {
+		return s.refuseMember(d.Manifest)
+	}
+	damage := d.Flaws.Of(datadir.ManifestFile)
+	lost, err := d.AsMember()
+	if err != nil {
+		return err
+	}
+	if c.manifestLost = lost; lost {
+		c.event(Event{Kind: storage.EventCheckpointBad, File: filepath.Join(c.dir, datadir.ManifestFile),
+			Err: fmt.Errorf("%w; it will be copied from another node", cmp.Or(damage, fs.ErrNotExist))})
+	}
+	if !d.Manifest.IsMember() && damage == nil {
+		return errors.New("it is no member of a cluster")
+	}
+	return nil
+}
+
+// reportFlaws reports the damaged files of points, which count as empty.
+func (s *startup) reportFlaws(d *datadir.Dir) {
+	for _, name := range []string{checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile, datadir.AppliedFile, datadir.RefusedFile} {
+		err := d.Flaws.Of(name)
+		if err == nil && d.NoPoints && name == checkpoint.RecoveryPointFile {
+			err = errPointsLost
+		}
+		if err != nil {
+			s.c.event(Event{Kind: storage.EventCheckpointBad, File: filepath.Join(s.c.dir, name), Err: err})
+		}
+	}
+}
+
+// errPointsLost reports a missing file of recovery points, which is written before the journal
+// is used.
+var errPointsLost = errors.New("the file is missing or empty")
+
+// readCluster finds out whether the directory belongs to a Kafka node, and which topics the
+// cluster has.
+func (s *startup) readCluster(m *datadir.Manifest) error {
+	c := s.c
+	if m.IsMember() { // it has all partitions, wherever they came from
+		return nil
+	}
+	_, err := c.fs.Stat(filepath.Join(c.dir, checkpoint.MetaFile))
+	if c.node = err == nil; err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if c.node || c.o.MetadataDir != "" {
+		c.cluster = ClusterPartitions(c.fs, c.o.metadataDir())
+	}
+	if c.cluster == nil && c.o.MetadataDir != "" {
+		return fmt.Errorf("%s cannot be read or is not whole; MetadataDir is the directory that has it", filepath.Join(c.o.MetadataDir, kraft.Dir))
+	}
+	made := func(name string) bool { i, found := m.Find(name); return found && !m.Topics[i].Foreign }
+	if !Covers(c.cluster, c.checkpoints.StatePartitions(), made) {
+		c.cluster = nil
+	}
+	return nil
+}
+
+// refuseBehind gives the partitions that lack entries their error, before they are loaded. If the
+// points are lost, that is all of them: nothing shows which of their batches were committed.
+func (s *startup) refuseBehind(d *datadir.Dir) {
+	if !d.Manifest.IsMember() {
+		return
+	}
+	for i := range s.members {
+		m := &s.members[i]
+		if d.Flaws.Of(datadir.AppliedFile) != nil {
+			d.Checkpoints.AddDamage(m.Partition, datadir.Behind)
+		}
+		if d.Checkpoints.Damage(m.Partition) == datadir.Behind {
+			m.Err = fmt.Errorf("%s: %w", m.Partition, errBehind)
+		}
+	}
+}
+
+// reportLeftOut reports directories that cannot be inspected and are not in the manifest. They
+// may be partitions, cleanly closed or not.
+func (s *startup) reportLeftOut(dirs []datadir.PartitionDir) {
+	for _, d := range dirs {
+		known := func(m datadir.Member) bool { return m.Partition == d.Partition }
+		if d.Err == nil || slices.ContainsFunc(s.members, known) {
+			continue
+		}
+		s.c.unseen = true
+		s.c.event(Event{Kind: storage.EventPartitionRefused, Partition: d.Partition,
+			Err: fmt.Errorf("look into %s: %w; it is left out until the data directory is opened again", d.Partition, d.Err)})
+	}
+}
+
+// reportWrongIDs reports partitions whose topic id differs from that of their topic in one
+// bit.
+func (s *startup) reportWrongIDs(dirs []datadir.PartitionDir) {
+	datadir.EachWrongID(s.manifest, dirs, func(d datadir.PartitionDir, id checkpoint.TopicID) {
+		s.c.event(Event{Kind: storage.EventCheckpointBad, Partition: d.Partition,
+			File: filepath.Join(s.c.dir, d.Partition.String(), checkpoint.PartitionMetadataFile),
+			Err:  fmt.Errorf("it has topic id %s, and the topic %s: one bit differs; Kafka sets a partition with a wrong id aside, and 'oncelog repair' corrects it if it can be known", d.ID, id)})
+	})
+}
+
+// hadServed reports whether the last store stopped between its startup and its Close, because only
+// then does the reserve exist. On a full disk it does not.
+func (s *startup) hadServed() bool {
+	_, err := s.c.fs.Stat(filepath.Join(s.c.dir, ReserveFile))
+	return err == nil
+}
+
+// loadAll loads the logs in parallel. It sets the partitions also after an error, so that they
+// can be closed.
+func (s *startup) loadAll() error {
+	c := s.c
+	list := make([]*partition, len(s.members))
+	bar := newProgress(&c.o, c.event, "read", len(s.members))
+	err := inParallel(len(list), c.o.Parallelism, func(i int) error {
+		p, err := s.load(s.members[i])
+		list[i] = p
+		bar.step()
+		return err
+	})
+	c.setTopics(s.manifest)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.partitions = make(map[topic.Partition]*partition, len(list))
+	c.placeLocked(slices.DeleteFunc(list, func(p *partition) bool { return p == nil })...)
+	return err
+}
+
+// load loads one log. It returns an error only if the whole directory cannot be opened; an
+// error of the partition is in the result.
+func (s *startup) load(m datadir.Member) (*partition, error) {
+	c := s.c
+	p := &partition{Partition: m.Partition, err: m.Err, missing: m.Missing}
+	if m.Err != nil {
+		return p, nil
+	}
+	ld := loader{c: c, recovery: s.recovery, clean: c.found.Clean}
+	if err := ld.lostRescue(m); err != nil {
+		p.around, p.err = ld.readAround(m, err)
+		return p, nil
+	}
+	for try := 1; ; try++ {
+		p.log, p.err = log.Load(ld.options(m, c.checkpoints.Get(m.Partition)))
+		switch {
+		case p.err == nil && c.o.ReadOnly && try < datadir.LiveTries && p.log.LocalStart() > p.log.Frontiers().LogStart &&
+			s.changedMeanwhile(m.Partition, log.ErrCorrupt):
+			if p.err = own(p.log).Abandon(); p.err != nil { // retention moved the log start during the load
+				return nil, p.err
+			}
+			continue
+		case p.err == nil:
+			return p, nil
+		case c.o.ReadOnly && try < datadir.LiveTries && s.changedMeanwhile(m.Partition, p.err):
+			continue
+		case errors.Is(p.err, log.ErrCorrupt) || errors.Is(p.err, batch.ErrLegacyMagic):
+			p.around, p.err = ld.readAround(m, repairable(c.dir, p.err))
+			return p, nil
+		case c.o.ReadOnly && errors.Is(p.err, fs.ErrNotExist):
+			p.missing = true // its topic was deleted during the load
+			return p, nil
+		case datadir.ConcernsFile(p.err):
+			p.err = datadir.Unusable(m.Partition, p.err)
+			return p, nil
+		}
+		return nil, p.err
+	}
+}

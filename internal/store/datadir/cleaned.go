@@ -1,0 +1,109 @@
+package datadir
+
+import (
+	"errors"
+	"io/fs"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// CleanerMarkFile exists before oncelog's cleaner writes Kafka's checkpoint. It is empty until the
+// cleaner that runs in the background has met a compacted topic in the directory.
+const CleanerMarkFile = "oncelog.cleaner"
+
+// cleanerMark reports what is known of CleanerMarkFile.
+func (b *Checkpoints) cleanerMark() (exists, begun bool) {
+	info, err := b.FS.Stat(filepath.Join(b.Dir, CleanerMarkFile))
+	return err == nil, err == nil && info.Size() > 0
+}
+
+func (b *Checkpoints) writeCleanerMark(content string) error {
+	if err := vfs.WriteTemp(b.FS, filepath.Join(b.Dir, CleanerMarkFile), []byte(content)); err != nil {
+		return segment.NoSpace(err)
+	}
+	return segment.NoSpace(b.FS.SyncDir(b.Dir))
+}
+
+// CleanerHasBegun reports whether MarkCleanerBegun is known to have been called for the directory.
+func (b *Checkpoints) CleanerHasBegun() bool {
+	_, begun := b.cleanerMark()
+	return begun
+}
+
+// MarkCleanerBegun records that the cleaner in the background has met a compacted topic.
+func (b *Checkpoints) MarkCleanerBegun() error {
+	b.cleanerMu.Lock()
+	defer b.cleanerMu.Unlock()
+	return b.writeCleanerMark("begun\n")
+}
+
+// kafkaMayHaveRun reports whether an existing checkpoint of the cleaner may be Kafka's, which does
+// not start without a meta.properties.
+func (b *Checkpoints) kafkaMayHaveRun() bool {
+	_, err := b.FS.Stat(filepath.Join(b.Dir, checkpoint.MetaFile))
+	marked, _ := b.cleanerMark()
+	return !errors.Is(err, fs.ErrNotExist) || !marked
+}
+
+// Cleaned returns the first dirty offset of a partition, or 0.
+func (b *Checkpoints) Cleaned(p topic.Partition) int64 {
+	offset, _ := b.compactedTo(p)
+	return offset
+}
+
+// SetCleaned durably sets the first dirty offset of a partition; 0 removes it. It does nothing if
+// current, which may be nil, returns false: the name may belong to a later topic.
+func (b *Checkpoints) SetCleaned(p topic.Partition, offset int64, current func() bool) error {
+	b.cleanerMu.Lock()
+	defer b.cleanerMu.Unlock()
+	if current != nil && !current() || b.Cleaned(p) == offset {
+		return nil
+	}
+	if marked, _ := b.cleanerMark(); !marked {
+		if err := b.writeCleanerMark(""); err != nil {
+			return err
+		}
+	}
+	next := map[topic.Partition]int64{}
+	b.Mu.Lock()
+	maps.Copy(next, b.cleaned)
+	b.Mu.Unlock()
+	if next[p] = offset; offset == 0 {
+		delete(next, p)
+	}
+	content := renderCleaned(next)
+	if err := vfs.Replace(b.FS, filepath.Join(b.Dir, checkpoint.CleanerFile), content); err != nil {
+		return segment.NoSpace(err)
+	}
+	b.Mu.Lock()
+	defer b.Mu.Unlock()
+	b.cleaned, b.cleaner = next, content
+	return nil
+}
+
+// DropCleaned does the same as DropCleaner for a directory that is open.
+func (b *Checkpoints) DropCleaned(name string) error {
+	b.cleanerMu.Lock()
+	defer b.cleanerMu.Unlock()
+	b.Mu.Lock()
+	maps.DeleteFunc(b.cleaned, func(p topic.Partition, _ int64) bool { return p.Topic == name })
+	if b.cleaner != nil {
+		b.cleaner = renderCleaned(b.cleaned)
+	}
+	b.Mu.Unlock()
+	return DropCleaner(b.FS, b.Dir, name)
+}
+
+func renderCleaned(offsets map[topic.Partition]int64) []byte {
+	entries := make([]checkpoint.OffsetEntry, 0, len(offsets))
+	for _, p := range slices.SortedFunc(maps.Keys(offsets), topic.Partition.Compare) {
+		entries = append(entries, checkpoint.OffsetEntry{Partition: p, Offset: offsets[p]})
+	}
+	return checkpoint.AppendOffsets(nil, entries)
+}

@@ -1,0 +1,82 @@
+// Package hook gives the packages of this module the operations of the public packages that
+// programs must not call. Because the package is internal, they stay out of the public API.
+//
+// Most hooks are variables that the public package sets when it is initialized. This package
+// cannot import a package that sets a hook, so the types of that package appear as any. The hook
+// of package storage, which is below package log, is owner.SetChanges.
+package hook
+
+import (
+	"context"
+	"time"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// Log returns the methods of a log that only its store may call.
+//
+// Only this package uses log.Hold. A hook that package log sets would have to return an
+// interface, and the arguments of every append would then be allocated on the heap.
+var Log = owner.Bind(log.Hold)
+
+// The next three functions run in every append. They avoid the indirect calls of Log.
+
+// Ended is Log(l).Ended.
+func Ended(l *log.Log) bool { return log.Hold(l, owner.Store()).Ended() }
+
+// AppendTo is Log(l).AppendTo.
+func AppendTo(
+	ctx context.Context, l *log.Log, a *log.Appended, b batch.Batch, o *log.AppendOptions, built owner.Built,
+) error {
+	return log.Hold(l, owner.Store()).AppendTo(ctx, a, b, o, built)
+}
+
+// AppendDraft is Log(l).AppendDraft.
+func AppendDraft(ctx context.Context, l *log.Log, a *log.Appended, d *batch.Draft, o *log.AppendOptions) error {
+	return log.Hold(l, owner.Store()).AppendDraft(ctx, a, d, o)
+}
+
+// StoreLog returns the log of a partition of an *oncelog.Store, for tools and tests. If a damaged
+// partition can be read in part, it returns the log together with the error.
+var StoreLog func(store any, tp storage.TopicPartition) (*log.Log, error)
+
+// CheckTopic returns the error that an *oncelog.Store would return for giving an oncelog.TopicConfig to an
+// existing or new topic. It changes nothing.
+var CheckTopic func(store any, name string, config any) error
+
+// TopicDefaults returns the *topicconfig.Defaults of an *oncelog.Store without copying them, for paths
+// that must not allocate. They must not be modified. The pointer is nil until Configure.
+var TopicDefaults func(store any) any
+
+// FlusherTime returns how long the journal's flusher of an *oncelog.Store has worked since Open, apart
+// from waiting for the disk.
+var FlusherTime func(store any) time.Duration
+
+// Shares returns the *share.Coordinator of an *oncelog.Store. Call it as share.Of.
+var Shares func(store any) any
+
+// TryReceive is Receive of an *oncelog.Queue without the wait for a record, for simulators. It returns an
+// *oncelog.Delivery, which is nil if there is no record.
+var TryReceive func(ctx context.Context, queue any) (delivery any, err error)
+
+// RunJob makes one attempt of a worker pool at an *oncelog.Delivery on the caller's goroutine, for simulators. It
+// takes an oncelog.PoolOptions and an *oncelog.Producer, and handle gets an *oncelog.Txn. The lock is not renewed.
+var RunJob func(ctx context.Context, options, producer, job any, handle func(tx any) error) error
+
+// OpenNode opens the directory of a cluster node, given an oncelog.Options and a catalog.Node.
+// The result has the methods that package replica needs.
+var OpenNode func(dir string, options, node any) (stores any, err error)
+
+// Reopened is what a store calls after it has reopened a partition, which may have lost records.
+type Reopened = func(ctx context.Context, tp storage.TopicPartition, lost bool) error
+
+// NoteNewerEpoch records in a *txn.Coordinator that a partition has a newer epoch than the producer p of a
+// transactional id. It reports whether p is that id's current producer, so that the epoch is a foreign one.
+var NoteNewerEpoch func(coordinator any, id string, p batch.Producer) (foreign bool)
+
+// OwnCoordinator makes a store the owner of a *txn.Coordinator, whose Close method then does
+// nothing. It returns the functions that only the owner may call.
+var OwnCoordinator func(coordinator any) (close func(), reopened Reopened)

@@ -1,0 +1,18 @@
+// Package statetopic has what the state topics share: __transaction_state, which package txn reads
+// and writes, __consumer_offsets, of package internal/store/offsets, and __share_group_state, of package
+// internal/share. The last places its records by group, topic and partition, and has updates beside
+// whole values.
+//
+// Each holds a table. A key begins with its type and an id: a
+// transactional id or the name of a group. All records of an id are in one partition, and
+// the newest record of a key is current; a record without a value deletes the key.
+//
+//	where are the records of an id?     PartitionOf, Topic, Count
+//	what do they say?                   Reader
+//	write records                       Writer
+//	drop what newer records replaced    TrimPoint, Begin, Trim
+//
+// The tables themselves differ, and are with their owners. The transaction coordinator
+// decides on records that are not flushed yet, so it changes its table when it appends. The
+// committed offsets are those below the high watermark, so their table follows the log.
+package statetopic
