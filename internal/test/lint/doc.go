@@ -14,6 +14,6 @@
 //
 // TestDownload_NoFixtures keeps large fixtures out of the module that users download.
 //
-// Each complaint says how to fix it. A new package needs a row in the table of
-// imports_test.go.
+// Each complaint says how to fix it. The order of the layers, which decides what a package
+// may import, is in layers_test.go. A new package inside a layer's folder needs no entry.
 package lint

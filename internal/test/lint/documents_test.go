@@ -1,12 +1,13 @@
 package lint
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"os"
-	"path"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"unicode"
@@ -185,16 +186,52 @@ func TestDocuments(t *testing.T) {
 	}
 }
 
-// TestArchitecture_Packages checks that docs/internals/architecture.md names every package.
+// TestArchitecture_Packages checks that docs/internals/architecture.md has one row for each
+// layer.
 func TestArchitecture_Packages(t *testing.T) {
 	d, err := readDocument("docs/internals/architecture.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := strings.Join(d.lines, "\n")
-	for pkg := range allowedImports {
-		if last := path.Base(pkg); pkg != "" && !strings.Contains(text, "`"+pkg+"`") && !strings.Contains(text, "`"+last+"`") {
-			t.Errorf("docs/internals/architecture.md does not name %s: say what it is, in the table of packages", pkg)
+	for _, complaint := range checkLayerRows(d.lines, layers) {
+		t.Errorf("%s: %s", d.path, complaint)
+	}
+}
+
+// checkLayerRows requires one table row for each layer, in the order of the layers. The
+// row begins with the layer's name, and then lists its folders.
+func checkLayerRows(lines []string, layers []layer) (complaints []string) {
+	previous := -1
+	for _, l := range layers {
+		var folders []string
+		for _, folder := range l.folders {
+			folders = append(folders, "`"+cmp.Or(folder, ".")+"`")
+		}
+		start := fmt.Sprintf("| %s | %s |", l.name, strings.Join(folders, ", "))
+		row := slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, start) })
+		if row < 0 {
+			complaints = append(complaints, fmt.Sprintf("no row begins with %q", start))
+			continue
+		}
+		if row < previous {
+			complaints = append(complaints, fmt.Sprintf("the row of %q is out of order", l.name))
+		}
+		previous = row
+	}
+	return complaints
+}
+
+func TestArchitecture_WrongRows(t *testing.T) {
+	two := []layer{{"Low", []string{"a", "b"}}, {"High", []string{""}}}
+	for rows, want := range map[string]string{
+		"| Low | `a`, `b` | x |\n| High | `.` | y |": "",
+		"| Low | `a`, `b` | x |":                     "no row",
+		"| Low | `a` | x |\n| High | `.` | y |":      "no row",
+		"| High | `.` | y |\n| Low | `a`, `b` | x |": "out of order",
+	} {
+		got := strings.Join(checkLayerRows(strings.Split(rows, "\n"), two), "\n")
+		if (got == "") != (want == "") || !strings.Contains(got, want) {
+			t.Errorf("%q: got %q, want %q", rows, got, want)
 		}
 	}
 }

@@ -10,7 +10,11 @@ import (
 // TestPackages_DistinctNames checks that no two packages differ by one letter, which readers mix up.
 // The command bench/peers/brokers is left out: it keeps the path that a release gave it.
 func TestPackages_DistinctNames(t *testing.T) {
-	all := append(slices.Sorted(maps.Keys(allowedImports)), "bench/peers")
+	packages := map[string]bool{"bench/peers": true}
+	for _, s := range load(t) {
+		packages[s.pkg()] = true
+	}
+	all := slices.Sorted(maps.Keys(packages))
 	for i, a := range all {
 		for _, b := range all[:i] {
 			if alike(path.Base(a), path.Base(b)) {
