@@ -96,7 +96,8 @@ func (l *loop) load(stored uint64) error {
 	if !l.state.Begun {
 		return nil
 	}
-	if err := l.log.Load(originOf(l.state)); err != nil {
+	// Without room, startRaft makes the log durable later.
+	if err := l.log.Load(originOf(l.state)); err != nil && !errors.Is(err, raftlog.ErrNoRoom) {
 		return err
 	}
 	return l.checkLength(stored)

@@ -12,6 +12,9 @@ import (
 
 // startRaft starts Raft on what the node file and the log have, as after a crash.
 func (l *loop) startRaft() error {
+	if err := l.log.Settle(); err != nil {
+		return err
+	}
 	base, _ := l.log.Bounds()
 	l.commit = max(l.log.Progress().Applied, l.state.Members.Index, base.Index)
 	l.proven = 0

@@ -14,9 +14,12 @@
 // follow a torn one, so such a file is abandoned, and the log continues in another. Mark writes a
 // proof for the last entries.
 //
+// A full disk returns ErrNoRoom at every step, and leaves the log usable. Settle completes the step that
+// cannot be undone.
+//
 // Creating, allocating and deleting files is left to Prepare, Supply and Tidy, which other goroutines call.
 //
 // One goroutine calls the methods that change the log, and Entries, ShareOf and Tail. It calls Append,
-// Mark, Retire, Begin and Close only while no write is in flight. All other methods are safe for
+// Mark, Retire, Begin, Settle and Close only while no write is in flight. All other methods are safe for
 // concurrent use. docs/reference/file-formats.md describes the format.
 package raftlog

@@ -94,10 +94,7 @@ func (l *Log) recordEnd(newest *file, durably bool) (err error) {
 	if err == nil && durably {
 		err = e.file.Datasync()
 	}
-	if errors.Is(OrNoRoom(err), ErrNoRoom) {
-		return nil
-	}
-	return err
+	return unlessNoRoom(err)
 }
 
 func (e *endFile) close() error {
@@ -105,7 +102,7 @@ func (e *endFile) close() error {
 	if e.file = nil; f == nil {
 		return nil
 	}
-	return f.Close()
+	return closeFile(f)
 }
 
 // checkEnd returns an ErrDamaged if the log once reached beyond the end of its newest file. A file that

@@ -82,6 +82,20 @@ func OrNoRoom(err error) error {
 	return err
 }
 
+// lacksRoom reports whether an error is, or would be wrapped in, ErrNoRoom.
+func lacksRoom(err error) bool { return errors.Is(OrNoRoom(err), ErrNoRoom) }
+
+// unlessNoRoom returns the error of a step that the log can do without on a full disk.
+func unlessNoRoom(err error) error {
+	if lacksRoom(err) {
+		return nil
+	}
+	return err
+}
+
+// closeFile closes a file of which all that counts is synced. Some file systems report a full disk here.
+func closeFile(f vfs.File) error { return unlessNoRoom(f.Close()) }
+
 // names lists the files in the directory.
 func (l *Log) names() (names []string, err error) {
 	entries, err := l.fsys.ReadDir(l.dir)
@@ -128,7 +142,8 @@ func (l *Log) removeOthers() error {
 }
 
 // nextFile makes a file of at least need bytes the newest one, and if possible one of want bytes. Its header alone
-// places it in the log, so that costs no change of the directory.
+// places it in the log, so that costs no change of the directory. If the disk has no room for the header, the file
+// becomes the newest one too; see unstored.
 func (l *Log) nextFile(h header, need, want int64) (*file, error) {
 	l.checkIdle()
 	if err := l.writer.close(); err != nil {
@@ -142,25 +157,28 @@ func (l *Log) nextFile(h header, need, want int64) (*file, error) {
 		f, size, err = l.takeSpare(need, want)
 	}
 	if err != nil {
-		return nil, err
+		return nil, OrNoRoom(err)
 	}
 	h.size = size
 	var salt [4]byte
 	_, _ = rand.Read(salt[:]) // it never fails
 	h.salt = binary.BigEndian.Uint32(salt[:])
-	if err := writeHeader(f, h); err != nil {
+	err = writeHeader(f, h)
+	if lacksRoom(err) {
+		l.unstored = &unstored{bytes: h.encode()}
+	} else if err != nil {
 		// The log is not usable any more. As after a crash, Load rewrites a whole header or removes the file.
 		return nil, errors.Join(err, f.Close())
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	next := &file{File: f, header: h, end: blockBytes, before: l.volumeLocked(h.prev.Index)}
+	next := &file{File: f, header: h, end: blockBytes, before: l.volumeLocked(h.prev.Index), abandoned: err != nil}
 	if len(l.files) == 0 {
 		l.base = h.prev
 	}
 	l.truncateCacheLocked(h.prev.Index)
 	l.files, l.last, l.marked = append(l.files, next), h.prev, true
-	return next, nil
+	return next, OrNoRoom(err)
 }
 
 // reusableFile returns the oldest file if it can be written again, or nil.
@@ -219,7 +237,8 @@ func start(files []*file) ID {
 
 // trimmed reports whether none of the n oldest files has an entry that is needed.
 func (l *Log) trimmed(n int) bool {
-	return n < len(l.files) && start(l.files[n:]).Index <= l.reusable
+	files := l.storedFiles()
+	return n < len(files) && start(files[n:]).Index <= l.reusable
 }
 
 // takeTrimmed takes the oldest file out of the log, if it is trimmed.
@@ -240,7 +259,7 @@ func (l *Log) takeTrimmed() *file {
 // Trim gives up the entries up to an index. Their files stay readable until they are used again, as
 // far as they take at most spareBytes; the others are left to Tidy.
 func (l *Log) Trim(upTo uint64, spareBytes int64) error {
-	l.reusable = min(upTo, l.progress.Applied)
+	l.reusable = min(upTo, l.storedApplied())
 	if err := l.removeRetired(); err != nil {
 		return err
 	}

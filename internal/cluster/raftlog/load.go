@@ -18,7 +18,8 @@ import (
 // files it reads only the records; their data is checked when it is read.
 //
 // After ErrDamaged no file has changed, and the log has the entries before the damage as far as they
-// can be found. It can then only be read, closed or begun again.
+// can be found. It can then only be read, closed or begun again. After ErrNoRoom the log is loaded,
+// and Settle must make it durable.
 func (l *Log) Load(o Origin) error {
 	files, err := l.openFiles(o)
 	if err != nil {
@@ -45,16 +46,41 @@ func (l *Log) Load(o Origin) error {
 	if err != nil {
 		return err
 	}
-	if err := newest.rewrite(l.fsys, tail); err != nil {
+	return l.takeOver(newest, tail)
+}
+
+// takeOver makes the files of an earlier process durable and writable, and removes those that the log does not use.
+func (l *Log) takeOver(newest *file, tail int64) error {
+	// The unproven writes, or the header of an empty file, may be in the page cache only, even marked as clean.
+	b := make([]byte, newest.end-tail)
+	if _, err := newest.ReadAt(b, tail); err != nil {
 		return err
 	}
-	for _, f := range l.files { // later writes go into all of them
-		if err := vfs.DropStale(l.fsys, f.Name(), f.File); err != nil {
-			return err
-		}
+	l.unstored = &unstored{pos: tail, bytes: b}
+	if err := l.removeOthersSoon(); err != nil { // first, because it frees space
+		return err
 	}
 	l.supply.due.ring()
-	return l.removeOthers()
+	err := l.Settle()
+	for _, f := range l.files { // later writes go into all of them
+		if err == nil {
+			err = vfs.DropStale(l.fsys, f.Name(), f.File)
+		}
+		if err != nil {
+			f.abandoned = true
+		}
+	}
+	return OrNoRoom(err)
+}
+
+// removeOthersSoon is removeOthers, but leaves the files to Tidy if the disk is too full to remove them.
+func (l *Log) removeOthersSoon() error {
+	if err := l.removeOthers(); !lacksRoom(err) {
+		return err
+	}
+	names, err := l.names()
+	l.unwant(slices.DeleteFunc(names, l.uses)...)
+	return err
 }
 
 // openFiles opens the files of a log, in the order of their use.
@@ -163,16 +189,6 @@ func (f *file) lastID() ID {
 		return f.prev
 	}
 	return ID{f.prev.Index + uint64(len(f.slots)), f.slots[len(f.slots)-1].term}
-}
-
-// rewrite writes the unproven writes, or the header of an empty file, again and syncs them. They may be in
-// the page cache only, even marked as clean after a failed sync.
-func (f *file) rewrite(fsys vfs.FS, tail int64) error {
-	b := make([]byte, f.end-tail)
-	if _, err := f.ReadAt(b, tail); err != nil {
-		return err
-	}
-	return vfs.RewriteBytes(fsys, f.Name(), f.File, b, tail)
 }
 
 // scanner finds the whole writes of a file.

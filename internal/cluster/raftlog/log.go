@@ -19,7 +19,7 @@ var (
 	// ErrTrimmed: the entry is not in the log any more.
 	ErrTrimmed = errors.New("the entry was trimmed from the Raft log")
 	// ErrNoRoom: the disk is full, or the process has no free file descriptor. The log stays usable, which
-	// it does after no other error of a write.
+	// it does after no other error of a write. See also Settle.
 	ErrNoRoom = errors.New("there is no room")
 	// ErrNoFile is the ErrNoRoom of a write for which Supply has not prepared a file in time.
 	ErrNoFile = fmt.Errorf("%w: a new file of the Raft log is not ready", ErrNoRoom)
@@ -54,6 +54,7 @@ type Log struct {
 	fresh    uint64    // files with a lower sequence are retired: they are deleted instead of being used again
 	inline   write     // of Append and Mark
 	flights  []*Flight // oldest first
+	unstored *unstored // nil: the whole log is durable. Otherwise the newest file is abandoned
 	writer   writer
 	end      endFile
 
@@ -174,9 +175,10 @@ func (l *Log) Close() (err error) {
 	l.files, l.base, l.last = nil, ID{}, ID{}
 	l.mu.Unlock()
 	l.progress, l.reusable, l.fresh = Progress{}, 0, 0
+	l.unstored = nil
 	err = errors.Join(l.writer.close(), l.end.close())
 	for _, f := range files {
-		err = errors.Join(err, f.Close())
+		err = errors.Join(err, closeFile(f))
 	}
 	return err
 }

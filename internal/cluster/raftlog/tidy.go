@@ -55,7 +55,7 @@ func (l *Log) removeUnwanted() (bool, error) {
 
 // giveUp closes a file that is not part of the log, and leaves its deletion to Tidy.
 func (l *Log) giveUp(f vfs.File) error {
-	err := f.Close() // first, so that the deletion is what frees its blocks
+	err := closeFile(f) // first, so that the deletion is what frees its blocks
 	l.unwant(f.Name())
 	return err
 }

@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"errors"
 	"slices"
 
 	pb "go.etcd.io/raft/v3/raftpb"
@@ -162,17 +161,26 @@ func (l *Log) room(prev ID, size int64) (*file, error) {
 
 // roll begins the next file after an entry, with room for a write of size bytes, and seals the last one.
 func (l *Log) roll(prev ID, size, want int64) (*file, error) {
+	if err := l.Settle(); err != nil {
+		return nil, err
+	}
 	f := l.files[len(l.files)-1]
 	next, err := l.nextFile(header{sequence: f.sequence + 1, origin: f.origin, prev: prev, progress: l.progress}, blockBytes+size, min(want, l.fileBytes))
 	if err != nil {
 		return nil, err
 	}
-	if _, err := f.WriteAt(f.seal(), sealPos); err != nil {
-		return nil, err
+	return next, f.writeSeal()
+}
+
+// writeSeal records that a later file exists. A full disk leaves the file without a seal, as a crash before this
+// step does, because the next write may be the one that frees space. The file endName then proves the later file.
+func (f *file) writeSeal() error {
+	_, err := f.WriteAt(f.seal(), sealPos)
+	if err == nil {
+		err = f.Datasync()
 	}
-	err = f.Datasync()
-	if f.abandoned && errors.Is(OrNoRoom(err), ErrNoRoom) { // the failure for which the file was given up
-		err = nil
+	if err != nil {
+		f.abandoned = true // so that it is not used again
 	}
-	return next, err
+	return unlessNoRoom(err)
 }

@@ -98,10 +98,10 @@ func (w *writer) giveBack(f vfs.File) { w.idle = append(w.idle, f) }
 // close must be called before another file becomes the newest.
 func (w *writer) close() (err error) {
 	if w.direct != nil {
-		err = w.direct.Close()
+		err = closeFile(w.direct)
 	}
 	for _, f := range w.idle {
-		err = errors.Join(err, f.Close())
+		err = errors.Join(err, closeFile(f))
 	}
 	*w = writer{buffer: w.buffer}
 	return err
