@@ -5,6 +5,8 @@ import (
 	"weak"
 
 	"github.com/valyala/bytebufferpool"
+
+	"github.com/oncelog/oncelog/internal/basics/spill"
 )
 
 // buffer holds decompressed records, or records that will be compressed. The zero value has no
@@ -12,7 +14,8 @@ import (
 type buffer struct {
 	*bytebufferpool.ByteBuffer
 	pool *bytebufferpool.Pool
-	room int // capacity that its codec needs; 0: its length
+	room int         // capacity that its codec needs; 0: its length
+	loan *spill.Loan // of a buffer from borrowed; may be nil
 }
 
 // scratch has the buffers for one use. A pool learns the usual size, and drops buffers that are
@@ -44,8 +47,10 @@ const bufferKeepMax = 8 << 20
 
 // release gives the memory back, if there is any.
 func (b buffer) release() {
+	mapped := b.loan.Mapped() != nil
+	b.loan.End()
 	switch {
-	case b.ByteBuffer == nil:
+	case b.ByteBuffer == nil, mapped:
 	case cap(b.B) <= bufferKeepMax:
 		b.B = b.B[:min(max(len(b.B), b.room), cap(b.B))] // the pool learns from the length
 		b.pool.Put(b.ByteBuffer)
@@ -69,6 +74,25 @@ func (b buffer) enlarged(n int) buffer {
 		larger.ByteBuffer = &bytebufferpool.ByteBuffer{B: make([]byte, 0, n)}
 	}
 	b.release()
+	return larger
+}
+
+// borrowed is enlarged for decompressed records. If the process has no memory for a large buffer, the buffer is in a
+// file. If no file can be created either, it takes the memory all the same, because callers would take an error for
+// damage of the batch.
+func (b buffer) borrowed(n int) buffer {
+	if n <= bufferKeepMax {
+		return b.enlarged(n)
+	}
+	b.release()
+	larger := buffer{pool: b.pool}
+	loan, _ := spill.Take(n)
+	if mapped := loan.Mapped(); mapped != nil {
+		larger.ByteBuffer = &bytebufferpool.ByteBuffer{B: mapped[:0]}
+	} else {
+		larger = larger.enlarged(n)
+	}
+	larger.loan = loan
 	return larger
 }
 

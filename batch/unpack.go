@@ -65,7 +65,7 @@ func unpackLarge(b buffer, src []byte, c Codec, limit int, budget Budget) (_ buf
 	}
 	b = b.orFor(src, c)
 	if cap(b.B) < room {
-		b = b.enlarged(room)
+		b = b.borrowed(room)
 	}
 	b.B, err = Decompress(b.B[:0], src, c, max(size, 1))
 	b.room = room

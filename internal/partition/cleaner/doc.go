@@ -23,6 +23,6 @@
 //
 // All key maps together take at most Options.MapBytes. A batch is in at most three buffers: as it is
 // stored, and in the two between which its records go back and forth. Up to scratchBytes they are
-// kept for the next batch. The indexes of the segment that is written take as much as those of an
-// active one.
+// kept for the next batch, and larger ones are within the bound of package spill. The indexes of the
+// segment that is written take as much as those of an active one.
 package cleaner

@@ -51,7 +51,7 @@ func (r *recordReader) resetTo(body []byte, n, lastOffsetDelta int32) {
 }
 
 func (r *recordReader) decompress(src []byte, c batch.Codec) (body []byte, err error) {
-	for _, limit := range [...]int{scratchBytes, batch.DefaultDecompressedMax} {
+	for _, limit := range [...]int{scratchBytes, 4 * scratchBytes, batch.DefaultDecompressedMax} {
 		var room []byte
 		if room, err = r.unpacked.take(limit + codecSlack); err != nil {
 			return nil, err
