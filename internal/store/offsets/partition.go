@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 
@@ -22,7 +23,9 @@ type partition struct {
 	// appended. It is acquired before mu, and never held while waiting for a flush.
 	turn chan struct{}
 
-	memoryBytes atomic.Int64 // of the table
+	memoryBytes  atomic.Int64 // of the table
+	pendingBytes atomic.Int64 // the part of it that is for pending offsets
+	backlog      backlog
 	// recordsEnds has the offsets after the last records that PublishRecords appended, for groups
 	// by a hash of their name. Records waits for these, and not for every commit of the partition.
 	recordsEnds [64]atomic.Int64
@@ -66,6 +69,8 @@ func (s *Store) follow(ctx context.Context, p *partition) (*log.Log, error) {
 		p.mu.Lock()
 		done, err := p.step(l, until)
 		p.memoryBytes.Store(p.table.memoryBytes())
+		p.pendingBytes.Store(p.table.pendingBytes())
+		p.backlog.drop(p.next)
 		if done {
 			p.endShown(l)
 			return l, nil
@@ -92,6 +97,9 @@ func (s *Store) reopened(p *partition, l *log.Log, err error) bool {
 func (p *partition) step(l *log.Log, until int64) (done bool, err error) {
 	f := l.Frontiers()
 	if p.log != l || p.start < f.LogStart || p.next > f.HighWatermark {
+		if p.log != l && p.log != nil {
+			p.backlog.drop(math.MaxInt64) // The new log may lack these batches.
+		}
 		p.table.reset()
 		p.log, p.start, p.next, p.shown = l, f.LogStart, f.LogStart, 0
 	}

@@ -95,7 +95,9 @@ func (t *table) set(k *grouprecord.Key, producer int64, v *grouprecord.Offset, r
 		x.list = append(x.list, p)
 		t.pending++
 		t.size.values += len(p.metadata)
+		t.size.pendingValues += len(p.metadata)
 	}
+	t.size.pendingValues += len(v.Metadata) - len(p.metadata)
 	t.size.values += len(v.Metadata) - len(p.metadata)
 	p.set(v, record)
 }
@@ -192,6 +194,7 @@ func (t *table) deletePending(p *pending) {
 	p.of.list = list[:len(list)-1]
 	t.pending--
 	t.size.values -= len(p.metadata)
+	t.size.pendingValues -= len(p.metadata)
 	*p = pending{}
 	if len(t.freePendings) < freeMax {
 		t.freePendings = append(t.freePendings, p)
