@@ -50,6 +50,9 @@ type AppendOptions struct {
 	// Budget is charged for the memory that is needed to decompress the batch, unless it is nil. It
 	// may block. If it returns an error, Append returns that error.
 	Budget batch.Budget
+	// DecompressedMax refuses a batch whose records decompress to more bytes, with
+	// batch.ErrDecompressedTooLarge. The default and the maximum is batch.DefaultDecompressedMax.
+	DecompressedMax int
 	// listed is set if the partition was added to the transaction under the producer epoch of
 	// the batch. If a marker has ended the transaction since, it has raised the epoch, and the
 	// log refuses the batch.
@@ -115,6 +118,7 @@ func (s *Store) Append(ctx context.Context, tp TopicPartition, b batch.Batch, o 
 // copyTo sets the options for the log, except its guard. Returning them would cost a copy that stalls the processor.
 func (o *AppendOptions) copyTo(lo *log.AppendOptions) {
 	lo.Durability, lo.NoWait, lo.Expect, lo.Budget = o.Durability, o.NoWait, o.Expect, o.Budget
+	lo.DecompressedMax = o.DecompressedMax
 }
 
 // isTransactional reports whether b has to be enlisted in its transaction. Control batches, and

@@ -48,6 +48,7 @@ var (
 	ErrDuplicate        = producerstate.ErrDuplicateSequence    // stored before, but too long ago to return its offset
 	ErrFenced           = producerstate.ErrInvalidProducerEpoch // a newer instance of the producer has written
 	ErrTxnState         = producerstate.ErrInvalidTxnState      // the batch does not fit the state of its transaction
+	ErrTooManyProducers = producerstate.ErrTooManyProducers     // a broker's limit leaves no room for a new producer; try again later
 
 	// ErrNotLeader: the store belongs to a node of a cluster that follows, or whose term has ended.
 	// Nothing was written, unless the error is an ErrOutcomeUnknown too. Use the leader's store.

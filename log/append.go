@@ -42,6 +42,9 @@ type AppendOptions struct {
 	Reserve Reserve
 	// Budget is asked for the memory to decompress the batch; nil: none. It may wait.
 	Budget batch.Budget
+	// DecompressedMax refuses a batch whose records decompress to more bytes. The default and the maximum is
+	// batch.DefaultDecompressedMax.
+	DecompressedMax int
 }
 
 // Reserve says how much of the space that is kept for ends of transactions a batch may use.
@@ -206,12 +209,16 @@ func (l *Log) appendLocked(a *Appended, r *request, d *batch.Draft) error {
 		Header: &r.header, Marker: r.markerOrNil(), Origin: r.origin, Guard: r.guard, Refused: &l.refusals, Now: r.now, TV2: r.tv2,
 	})
 	if err != nil {
+		if err == producerstate.ErrTooManyProducers {
+			l.rememberOverLimitLocked(r.header.Producer, r.header.BaseSequence, r.now)
+		}
 		return err
 	}
 	start := l.front.LogStart()
 	switch verdict.Kind {
 	case producerstate.Duplicate:
 		l.metrics.duplicates.Add(1)
+		l.table.Retried(r.header.Producer.ID, r.now)
 		*a = Appended{BaseOffset: verdict.FirstOffset, LastOffset: verdict.LastOffset, Timestamp: verdict.Timestamp, LogStart: start, Duplicate: true}
 		r.safe.Offset = a.LastOffset + 1
 		return nil

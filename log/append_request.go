@@ -52,6 +52,7 @@ func (r *request) begin(l *Log, o *AppendOptions, rules *batch.Rules) {
 	}
 	c := l.config.Load()
 	rules.SizeMax, rules.KeysRequired, rules.Timestamps, rules.Budget = c.BatchBytesMax, c.Compact, c.Timestamps, o.Budget
+	rules.DecompressedMax = min(o.DecompressedMax, batch.DefaultDecompressedMax)
 	r.appendTime = c.Timestamps == batch.LogAppendTime
 	if r.appendTime || c.TimestampBeforeMax != 0 || c.TimestampAfterMax != 0 {
 		r.now = l.o.Now().UnixMilli()

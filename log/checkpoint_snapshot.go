@@ -24,6 +24,9 @@ func (l *Log) isSnapshotDue() bool {
 	if l.heldSnapshot.file != nil || len(l.sealing) > 0 || l.appendMu.frozen.Load() {
 		return false
 	}
+	if l.forgotten > l.table.Len()/2 { // A recovery would bring them back.
+		return true
+	}
 	least := int64(replayBytesMax)
 	if l.journal() != nil {
 		least = indexLagMax
@@ -40,6 +43,7 @@ func (l *Log) takeSnapshotIfDue() {
 		return
 	}
 	l.heldSnapshot.offset, l.snapshotBytes = l.front.LogEnd(), l.AppendedBytes()
+	l.forgotten = 0
 	begun := l.table.BeginSnapshot()
 	l.snapshotting = true // a roll meanwhile begins no snapshot
 	l.appendMu.Unlock()

@@ -78,6 +78,7 @@ type Log struct {
 	// snapshotting is set while snapshotNow runs: at most one snapshot of a table is made at a
 	// time.
 	snapshotting bool
+	forgotten    int  // producers that the limit of the store has removed since a checkpoint last took a snapshot
 	buffered     bool // the log is registered with Workers as having write buffer
 
 	outbox outbox
@@ -237,6 +238,10 @@ func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g producers
 	now := l.coarse()
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
+	if !l.table.HasRoomFor(p.ID) {
+		l.rememberOverLimitLocked(p, baseSequence, now)
+		return 0, false, producerstate.ErrTooManyProducers
+	}
 	g, needed = l.table.Verify(p, baseSequence, tv2, now)
 	return g, needed, nil
 }
@@ -246,19 +251,7 @@ func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g producers
 // removed.
 func (l *Log) ExpireProducers() int {
 	ago := l.o.Clock.Ago(l.config.Load().ProducerExpiration)
-	now := l.o.Now().UnixMilli()
-	const piece = 1024
-	total := 0
-	for {
-		l.appendMu.Lock()
-		n := l.table.ExpireSome(now, now-ago, piece)
-		l.opening.asLeft = l.opening.asLeft && n == 0 // the snapshot at the log end still has them
-		l.appendMu.Unlock()
-		total += n
-		if n < piece {
-			break
-		}
-	}
+	total := l.removeProducers(ago, (*producerstate.Table).ExpireSome)
 	if total > 0 {
 		l.event(Event{Kind: EventProducersExpired, Count: total})
 	}

@@ -34,7 +34,7 @@ type Metrics struct {
 	Bytes                  int64 // of all segments
 	Producers              int
 	ProducerBytes          int   // memory of the producer state
-	ProducersEvicted       int64 // producers removed because of Config.ProducersMax
+	ProducersEvicted       int64 // producers removed because of Config.ProducersMax, or of the limit of a broker
 	Full                   bool  // the last append that needed space was refused
 	OpenTransactions       bool
 	Failed                 error // the error that disabled appends; nil: none

@@ -321,6 +321,8 @@ func (l *Log) rebuildProducers(end int64) error {
 	if err != nil {
 		return err
 	}
+	table.SetLimit(l.table.Limit())
+	l.table.SetLimit(nil)
 	l.table = table
 	l.front.SetUndecided(firstUndecided(table))
 	return nil

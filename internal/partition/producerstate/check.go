@@ -74,8 +74,8 @@ type Verdict struct {
 
 // Check decides on a batch with the rules of the package comment. It changes nothing.
 // Errors: *EpochError (ErrInvalidProducerEpoch), *SequenceError (ErrOutOfOrderSequence,
-// ErrDuplicateSequence), ErrInvalidTxnState, ErrCoordinatorFenced. It allocates only to
-// refuse.
+// ErrDuplicateSequence), ErrInvalidTxnState, ErrCoordinatorFenced, ErrTooManyProducers. It
+// allocates only to refuse.
 func (t *Table) Check(r *Request) (Verdict, error) {
 	h := r.Header
 	switch {
@@ -108,6 +108,9 @@ func (t *Table) Check(r *Request) (Verdict, error) {
 		if err := t.checkSequence(r, e, known); err != nil {
 			return Verdict{}, err
 		}
+	}
+	if !known && client && !h.IsTransactional() && t.limit.isFull() { // D14
+		return Verdict{}, ErrTooManyProducers
 	}
 	if e.open() && !h.IsTransactional() { // D12
 		return Verdict{}, fmt.Errorf("%w: producer %d is in a transaction since offset %d, the batch is not",

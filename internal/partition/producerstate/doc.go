@@ -2,7 +2,8 @@
 // batches of each, to recognise retries; their epochs, to fence old producers; ongoing
 // transactions; and verification guards. It decides on appends and derives the state from
 // the log. The same method Apply serves appends of leaders and replicas, recovery and
-// loading. UsedIDs tracks the producer ids of all partitions of a store.
+// loading. UsedIDs tracks the producer ids of all partitions of a store, and Limit bounds
+// their entries.
 //
 // # Guarantees
 //
@@ -42,6 +43,7 @@
 //	D11  e = E.epoch, in sequence                                   accept
 //	D12  accepted, a transaction open, batch not transactional      ErrInvalidTxnState
 //	D13  accepted, none open, batch transactional                   begins one
+//	D14  accepted, id unknown, not transactional, the Limit is full ErrTooManyProducers
 //
 // Only D2–D4, D12 and D13 apply to batches of a coordinator (offset commits). Markers of
 // a coordinator:

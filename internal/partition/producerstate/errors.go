@@ -30,6 +30,9 @@ var (
 	// ErrCoordinatorFenced: the marker is from a coordinator that was replaced.
 	ErrCoordinatorFenced = errors.New("producerstate: transaction coordinator is fenced")
 
+	// ErrTooManyProducers: the partition does not know the producer, and the Limit is full.
+	ErrTooManyProducers = errors.New("producerstate: the store has too many producers")
+
 	// ErrSnapshot: the producer snapshot is damaged.
 	ErrSnapshot = errors.New("producerstate: damaged snapshot")
 )

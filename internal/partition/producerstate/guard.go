@@ -30,6 +30,7 @@ type verification struct {
 	prev, next uint32
 	epoch      int16
 	tv2        bool
+	unknown    bool // the producer had no entry, so the verification counts as one
 }
 
 // verifications has the verified producers that have not written yet, in the order of
@@ -39,6 +40,8 @@ type verifications struct {
 	all     pool[verification]
 	oldest  uint32
 	newest  uint32
+	unknown int // verifications that count for the limit
+	limit   *Limit
 }
 
 // Verify prepares the first batch of a transaction. The caller gets the guard, asks the
@@ -66,7 +69,7 @@ func (t *Table) Verify(p batch.Producer, baseSequence int32, tv2 bool, now int64
 	}
 	v := t.guards.find(p.ID)
 	if v == nil {
-		v = t.guards.add(p, now)
+		v = t.guards.add(p, !known, now)
 	}
 	if v.epoch < p.Epoch {
 		v.epoch, v.lowest = p.Epoch, batch.None
@@ -103,7 +106,7 @@ func (v *verifications) holds(id int64, g Guard) bool {
 	return found != nil && found.guard == g
 }
 
-func (v *verifications) add(p batch.Producer, now int64) *verification {
+func (v *verifications) add(p batch.Producer, unknown bool, now int64) *verification {
 	if v.all.n >= verificationsMax {
 		v.remove(v.all.at(v.oldest).id)
 	}
@@ -120,6 +123,11 @@ func (v *verifications) add(p batch.Producer, now int64) *verification {
 		lowest:  batch.None,
 		prev:    v.newest,
 		epoch:   p.Epoch,
+		unknown: unknown,
+	}
+	if unknown {
+		v.unknown++
+		v.limit.add(1)
 	}
 	if v.newest == 0 {
 		v.oldest = handle
@@ -141,6 +149,10 @@ func (v *verifications) remove(id int64) {
 	}
 	delete(v.handles, id)
 	gone := *v.all.at(handle)
+	if gone.unknown {
+		v.unknown--
+		v.limit.add(-1)
+	}
 	v.point(gone.prev, gone.next, gone.next, gone.prev)
 	if end := v.all.n; handle != end {
 		moved := *v.all.at(end)

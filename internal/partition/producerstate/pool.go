@@ -54,6 +54,27 @@ func (p *pool[T]) pop() {
 	}
 }
 
+// shrink frees the empty block, and the unused part of a first block that is at most a quarter full.
+func (p *pool[T]) shrink() {
+	used := max(int(p.n+blockLen-1)>>blockBits, 1)
+	if used < len(p.blocks) {
+		clear(p.blocks[used:])
+		p.blocks = p.blocks[:used]
+	}
+	if len(p.blocks) != 1 {
+		return
+	}
+	size := len(p.blocks[0])
+	for size > blockMin && int(p.n) <= size/4 {
+		size /= 2
+	}
+	if size < len(p.blocks[0]) {
+		smaller := make([]T, size)
+		copy(smaller, p.blocks[0])
+		p.blocks[0] = smaller
+	}
+}
+
 func (p *pool[T]) bytes() int {
 	size := cap(p.blocks) * int(unsafe.Sizeof([]T(nil)))
 	for _, b := range p.blocks {

@@ -36,11 +36,7 @@ func (r *Refusals) Add(h *batch.Header, now int64) {
 		return
 	}
 	if len(r.producers) >= refusalsMax {
-		for id, old := range r.producers {
-			if old.over(now) {
-				delete(r.producers, id)
-			}
-		}
+		r.Expire(now)
 	}
 	old, known := r.producers[h.Producer.ID]
 	switch {
@@ -54,6 +50,15 @@ func (r *Refusals) Add(h *batch.Header, now int64) {
 		lowest = min(lowest, old.lowest)
 	}
 	r.producers[h.Producer.ID] = refusedBatch{at: now, lowest: lowest, epoch: h.Producer.Epoch}
+}
+
+// Expire removes the refusals whose clients have stopped retrying, and returns the number of the others.
+func (r *Refusals) Expire(now int64) int {
+	maps.DeleteFunc(r.producers, func(_ int64, old refusedBatch) bool { return old.over(now) })
+	if len(r.producers) == 0 {
+		r.producers = nil
+	}
+	return len(r.producers)
 }
 
 // Clone returns an independent copy.

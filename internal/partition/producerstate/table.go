@@ -35,6 +35,7 @@ type Table struct {
 
 	guards       verifications
 	snapshot     *Snapshot // in progress; nil: none
+	limit        *Limit    // of the store; nil: none
 	producersMax int
 	evicted      uint64
 }
@@ -47,7 +48,7 @@ func New(o Options) *Table {
 // Len returns the number of known producers.
 func (t *Table) Len() int { return int(t.entries.n) }
 
-// Evicted returns the number of producers that were removed because of ProducersMax.
+// Evicted returns the number of producers that were removed because of ProducersMax or the Limit.
 func (t *Table) Evicted() uint64 { return t.evicted }
 
 // SetProducersMax changes the limit; 0: none. It removes nothing itself. Later calls of
@@ -129,6 +130,7 @@ func (t *Table) add(id int64) uint32 {
 	*e = absent
 	e.id = id
 	t.index.insert(&t.entries, handle)
+	t.limit.add(1)
 	return handle
 }
 
@@ -156,6 +158,7 @@ func (t *Table) remove(handle uint32) {
 		*e = *moved
 	}
 	t.entries.pop()
+	t.limit.add(-1)
 	if t.entries.n == 0 && t.index.depth > 0 {
 		// Release the memory of a burst of producers with the last one.
 		t.entries, t.older, t.index = pool[entry]{}, pool[olderBatches]{}, newIndex()

@@ -204,6 +204,13 @@ func (r *registry) TopicCount() int {
 	return len(r.topics)
 }
 
+// PartitionCount returns the number of partitions.
+func (r *registry) PartitionCount() int {
+	r.mu.RLock()
+	defer r.mu.RUnlock()
+	return len(r.partitions)
+}
+
 // Strongest returns the strongest level of any topic that has one of its own, or
 // DurabilityDefault.
 func (r *registry) Strongest() (level log.Durability) {

@@ -1,0 +1,129 @@
+package producerstate
+
+import (
+	"sync/atomic"
+	"time"
+)
+
+// Limit bounds the producer entries in all tables of a store. A producer has one entry in each partition that it has
+// written to, or in which it has been verified.
+//
+//	above 1/2 of the maximum   the store forgets the producers that can no longer retry a batch
+//	from 3/4 on                a broker assigns no new producer ids
+//	at the maximum             a partition refuses producers that it does not know
+//
+// The last quarter is for existing producers that reach further partitions. Batches of a leader, markers and batches
+// that are read from a log are never refused, so the entries can exceed the maximum.
+//
+// The zero value and nil only count, or not even that. All methods are safe for concurrent use, and take no lock.
+type Limit struct {
+	max     atomic.Int64 // 0: none
+	idleMin atomic.Int64 // a time.Duration
+	entries atomic.Int64
+	// refusals is the number of batches that were refused at the maximum and are remembered, or more than that.
+	refusals atomic.Int64
+}
+
+// Set sets the maximum, which is 0 for none, and the time after its last batch during which a producer may retry it.
+func (l *Limit) Set(entriesMax int64, idleMin time.Duration) {
+	if l.max.Load() != entriesMax || l.IdleMin() != idleMin {
+		l.idleMin.Store(int64(idleMin))
+		l.max.Store(entriesMax)
+	}
+}
+
+// IdleMin returns the time for which a producer must have been idle before it may be forgotten.
+func (l *Limit) IdleMin() time.Duration { return time.Duration(l.idleMin.Load()) }
+
+// Entries returns the number of entries.
+func (l *Limit) Entries() int64 { return l.entries.Load() }
+
+// IsCrowded reports whether idle producers should be forgotten.
+func (l *Limit) IsCrowded() bool {
+	most := l.max.Load()
+	return most > 0 && l.entries.Load() > most/2
+}
+
+// RefusesIDs reports whether new producers should get no id.
+func (l *Limit) RefusesIDs() bool {
+	most := l.max.Load()
+	return most > 0 && l.entries.Load() >= most-most/4
+}
+
+func (l *Limit) isFull() bool {
+	if l == nil {
+		return false
+	}
+	most := l.max.Load()
+	return most > 0 && l.entries.Load() >= most
+}
+
+func (l *Limit) add(entries int) {
+	if l != nil {
+		l.entries.Add(int64(entries))
+	}
+}
+
+// TakeRefusal reports whether one more batch that was refused at the maximum may be remembered, and counts it then.
+func (l *Limit) TakeRefusal() bool {
+	if l.refusals.Load() > l.max.Load()/4 {
+		return false
+	}
+	l.refusals.Add(1)
+	return true
+}
+
+// HasRefusals reports whether any refused batches may be remembered.
+func (l *Limit) HasRefusals() bool { return l.refusals.Load() > 0 }
+
+// SetRefusals sets the number of refused batches that all partitions remember.
+func (l *Limit) SetRefusals(n int) { l.refusals.Store(int64(n)) }
+
+// SetLimit makes the entries of the table count for a limit, and no longer for its former one. l may be nil.
+func (t *Table) SetLimit(l *Limit) {
+	if l == t.limit {
+		return
+	}
+	entries := t.Len() + t.guards.unknown
+	t.limit.add(-entries)
+	l.add(entries)
+	t.limit, t.guards.limit = l, l
+}
+
+// Limit returns the limit of the table, or nil.
+func (t *Table) Limit() *Limit { return t.limit }
+
+// HasRoomFor reports whether the limit allows the producer to begin a transaction here.
+func (t *Table) HasRoomFor(id int64) bool {
+	return !t.limit.isFull() || id < 0 || t.lookup(id) != &absent || t.guards.find(id) != nil
+}
+
+// Retried records that a producer has sent a stored batch again, so that it may do that once more.
+func (t *Table) Retried(id, now int64) {
+	if t.limit == nil || t.limit.max.Load() == 0 {
+		return
+	}
+	if e := t.lookup(id); e != &absent {
+		e.seen = now
+		t.touch(t.recentHandle)
+	}
+}
+
+// Forget is ExpireSome for producers that are removed because of the limit.
+func (t *Table) Forget(now, olderThan int64, n int) int {
+	forgotten := t.ExpireSome(now, olderThan, n)
+	t.evicted += uint64(forgotten)
+	return forgotten
+}
+
+// Shrink frees the memory that removed producers have left. Without it, each partition would keep the memory of the
+// last burst of producers, and the limit would not bound their sum.
+func (t *Table) Shrink() {
+	t.recent = nil
+	t.entries.shrink()
+	t.older.shrink()
+	t.guards.all.shrink()
+	if len(t.guards.handles) == 0 {
+		t.guards.handles = nil
+	}
+}
