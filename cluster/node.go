@@ -32,7 +32,7 @@ type Options struct {
 
 	Plaintext          bool         // accept all addresses without TLS: every program that reaches them can read and change the store
 	Listener           net.Listener // to use instead of listening at the node's address; the node closes it, also if Open fails
-	CopyBytesPerSecond int64        // of the copies that this node sends to others; 0: 100 MiB
+	CopyBytesPerSecond int64        // of the copies that this node sends, on top of the current writes; 0: 100 MiB
 	FreeBytesMin       int64        // records are refused while the leader's disk or those of a majority have less; 0: 512 MiB
 	BufferBytes        int64        // about the most memory for entries that are being replicated, 16 to 128 MiB; 0: 128 MiB
 }

@@ -47,6 +47,7 @@ type MemberStatus struct {
 	LevelMax    int       // the highest feature level that it supports
 	FreeBytes   int64     // on its disk; -1: unknown
 	Damaged     int       // partitions that wait to be healed
+	SlowCopy    bool      // it copies the store, and has not gained on the current writes for 15 s
 }
 
 // Status returns the status of the cluster, with the nodes sorted by number.
@@ -57,7 +58,7 @@ func (n *Node) Status() Status {
 	for _, m := range s.Members {
 		status.Members = append(status.Members, MemberStatus{Node: m.Node, Address: m.Address, Voter: m.Voter, Alive: m.Alive, InSync: m.InSync,
 			LastContact: m.LastContact, State: m.State.String(), Last: m.Last, Lag: m.Lag, Version: m.Version, LevelMax: m.LevelMax,
-			FreeBytes: m.FreeBytes, Damaged: m.Damaged, URL: m.URL})
+			FreeBytes: m.FreeBytes, Damaged: m.Damaged, SlowCopy: m.SlowCopy, URL: m.URL})
 	}
 	return status
 }

@@ -165,6 +165,13 @@ groups:
         annotations:
           summary: "Node {{ $labels.node }} is not in sync"
           description: "'oncelog cluster status' says how many more nodes may fail."
+      - alert: OncelogClusterCopySlow
+        expr: oncelog_cluster_node_slow_copy == 1 and on (instance) oncelog_cluster_leads == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Node {{ $labels.node }} does not catch up"
+          description: "Its copy is no faster than the writes of the clients. Check its disk, its link and the node that it copies from, or slow the producers down."
       - alert: OncelogClusterDisagrees
         expr: oncelog_cluster_disagreements > 0
         for: 30m

@@ -25,6 +25,8 @@ tests:
       - { series: 'oncelog_cluster_leads{instance="follower"}', values: 0x70 }
       - { series: 'oncelog_cluster_node_in_sync{instance="leader",node="3"}', values: 0x70 }
       - { series: 'oncelog_cluster_node_in_sync{instance="follower",node="3"}', values: 0x70 }
+      - { series: 'oncelog_cluster_node_slow_copy{instance="leader",node="3"}', values: 0x49 1x20 }
+      - { series: 'oncelog_cluster_node_slow_copy{instance="follower",node="3"}', values: 0x49 1x20 }
       - { series: 'oncelog_cluster_disagreements{instance="differs"}', values: 1x70 }
       - { series: 'oncelog_cluster_disagreements{instance="restarting"}', values: 0x49 1x20 }
       - { series: 'oncelog_tier_failing{instance="outage"}', values: 0x39 1x30 }
@@ -64,4 +66,5 @@ tests:
           - { labels: '{alertname="OncelogTierSegmentsUnused",instance="lost"}', value: 1 }
           - { labels: '{alertname="OncelogGroupStuck",instance="a",group="stopped"}', value: 1 }
           - { labels: '{alertname="OncelogClusterDegraded",instance="leader"}', value: 1 }
+          - { labels: '{alertname="OncelogClusterCopySlow",instance="leader"}', value: 1 }
           - { labels: '{alertname="OncelogClusterDisagrees",instance="differs"}', value: 1 }

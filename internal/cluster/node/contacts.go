@@ -136,7 +136,11 @@ func (l *loop) hear(x *contact, g *protocol.Greeting) {
 	if old := x.said; old == nil || old.State != g.State || old.Leads != g.Leads || old.Members.Index != g.Members.Index || !slices.Equal(old.InSync, g.InSync) {
 		l.touch()
 	}
+	old := x.said
 	x.update(g, l.now)
+	if l.isOurs(x.said) {
+		l.gain.hear(old, x.said)
+	}
 	l.learn(g)
 }
 

@@ -15,9 +15,6 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/replica"
 )
 
-// pieceBytes is how much of a copy is sent between two pauses.
-const pieceBytes = 256 << 10
-
 // serveCopy is the source of a copy, until the target hangs up or the store is closed.
 func (n *Node) serveCopy(raw *stream, r request) error {
 	if r.Kind == kindBackup {
@@ -34,13 +31,18 @@ func (n *Node) serveCopy(raw *stream, r request) error {
 	defer s.close()
 	source := o.Source()
 	defer source.Close()
+	var extra *allowance // a backup need not keep up with the writes
+	if r.Kind == kindCopy {
+		extra = n.pace.begin(r.From)
+		defer n.pace.end(r.From, extra)
+	}
 	err := s.writeJSON(reply{})
 	for question := []byte(nil); err == nil; {
 		if question, err = s.read(question, replica.RequestBytesMax); err == nil {
 			leave := n.tasks.alone()
 			answer := source.Answer(o.ctx, question)
 			leave()
-			err = n.writePaced(o.ctx, s, answer)
+			err = n.writePaced(o.ctx, s, extra, answer)
 		}
 	}
 	if err == io.EOF || o.ctx.Err() != nil {
@@ -49,18 +51,19 @@ func (n *Node) serveCopy(raw *stream, r request) error {
 	return fmt.Errorf("send a copy: %w", err)
 }
 
-func (n *Node) writePaced(ctx context.Context, s *stream, b []byte) error {
+func (n *Node) writePaced(ctx context.Context, s *stream, extra *allowance, b []byte) error {
 	if _, err := s.Write(binary.BigEndian.AppendUint32(nil, uint32(len(b)))); err != nil {
 		return err
 	}
-	for piece := range slices.Chunk(b, pieceBytes) {
-		// A little credit makes up for pauses that took too long.
-		if pause := n.pace.Reserve(len(piece), tickInterval); pause > 0 && !n.tasks.sleep(ctx, pause) {
+	for len(b) > 0 {
+		size, pause := n.pace.next(extra, len(b))
+		if pause > 0 && !n.tasks.sleep(ctx, pause) {
 			return ctx.Err()
 		}
-		if _, err := s.Write(piece); err != nil {
+		if _, err := s.Write(b[:size]); err != nil {
 			return err
 		}
+		b = b[size:]
 	}
 	return nil
 }
@@ -160,6 +163,7 @@ func (k *keeper) pullFrom(node int32, index uint64, got func(int), do func(conte
 	if _, err := s.begin(k.signed(request{Kind: kindCopy, Index: index})); err != nil {
 		return err
 	}
+	s.Stream = countedStream{s.Stream, &k.received}
 	peer, leave := s.asPeer(got), k.tasks.alone()
 	defer func() { leave() }()
 	return do(k.keeping, func(ctx context.Context, question []byte) ([]byte, error) {

@@ -17,6 +17,7 @@ const (
 	EventMembers        EventKind = "members"         // a change of the members was committed
 	EventCopy           EventKind = "copy"            // a copy from another node has begun or ended
 	EventCopyFailed     EventKind = "copy failed"     // it will be repeated
+	EventCopySlow       EventKind = "copy slow"       // it does not gain on the writes; repeated while that lasts
 	EventStoreFailed    EventKind = "store failed"    // it will be opened again
 	EventStranger       EventKind = "stranger"        // a node that does not fit this cluster was refused
 	EventDamage         EventKind = "damage"          // of partitions or old entries; other nodes have them

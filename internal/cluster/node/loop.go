@@ -74,6 +74,7 @@ type loop struct {
 	contacts  contacts
 	trust     trust
 	erasure   erasure
+	gain      gain
 	report    report
 	nextTick  time.Time
 	ticks     int
@@ -163,6 +164,7 @@ func (l *loop) tick() error {
 	if l.ticks++; l.ticks%greetTicks == 1 {
 		l.report.greet = true
 	}
+	l.watchCopy()
 	if l.preparation != nil {
 		return nil
 	}

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/basics/bandwidth"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/cluster/replica"
@@ -24,7 +23,7 @@ type Node struct {
 	log     *raftlog.Log
 	inbox   *inbox
 	keeper  bell
-	pace    *bandwidth.Limiter // of the copies that this node sends
+	pace    *pacer // of the copies that this node sends
 	idle    idleStreams
 	done    chan struct{} // closed when all files are
 	closing context.Context
@@ -40,6 +39,7 @@ type Node struct {
 	greeting atomic.Pointer[[]byte]
 	pointBy  atomic.Pointer[time.Time] // when a last restore point must leave the rest of its time to Close; nil: never
 	ranFull  atomic.Bool               // the store or the Raft log has lacked space since the last measurement
+	received atomic.Int64              // bytes that have arrived in copies
 	closeErr error                     // set before done is closed
 
 	mu sync.Mutex // leaf
@@ -103,7 +103,7 @@ func Open(dir string, o Options) (*Node, error) {
 	}
 	n := &Node{o: o, tasks: tasks{o.Scheduler}, dir: d, inbox: box, keeper: newBell(),
 		done: make(chan struct{}), info: slices.Clone(o.Info), holding: holding{state: StateWaiting, free: -1, workers: 2}}
-	n.pace = bandwidth.New(o.CopyBytesPerSecond, n.tasks.now)
+	n.pace = newPacer(o.CopyBytesPerSecond, n.tasks.now)
 	n.log = newLog(d, o.LogFileBytes, n.awaitFile)
 	d.Confirm, d.Settled = n.Confirm, n.settledElsewhere
 	d.Level = func() int { return n.Status().Level }

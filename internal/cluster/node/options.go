@@ -41,7 +41,7 @@ type Options struct {
 	Answer func(ctx context.Context, from int32, request []byte) ([]byte, error)
 	Events func(Event) // is called concurrently, and must not block; nil: none
 
-	CopyBytesPerSecond int64 // of all copies that this node sends; 0: 100 MiB
+	CopyBytesPerSecond int64 // of all copies that this node sends, on top of the current writes; 0: 100 MiB
 	FreeBytesMin       int64 // data is refused while the leader or a majority has less; 0: 512 MiB
 	BufferBytes        int64 // about the most memory for entries; 0: DefaultBufferBytes
 

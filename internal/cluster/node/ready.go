@@ -124,6 +124,7 @@ func (l *loop) store(rd raft.Ready, commit uint64) error {
 		}
 	}
 	for _, e := range rd.CommittedEntries {
+		l.pace.written.Add(int64(len(e.Data)))
 		if e.GetType() == pb.EntryConfChange {
 			if err := l.applyChange(e); err != nil {
 				return err

@@ -122,6 +122,8 @@ func (l *loop) newGreeting(h holding) *protocol.Greeting {
 		Leads: l.isLeader(), Last: last.Index, LastTerm: last.Term, Applied: h.applied, Needs: max(l.commit, l.offer.GetSnapshot().GetMetadata().GetIndex()),
 		Damaged: h.damaged, Version: l.o.Version, LevelMax: l.o.LevelMax, FreeBytes: h.free, Clock: l.dir.Clock().Reading(), Settings: l.report.settings}
 	g.URL = l.o.URL
+	g.Written = l.pace.written.Load()
+	g.SlowCopy = l.gain.losing
 	l.mu.Lock()
 	g.Info = l.info
 	l.mu.Unlock()
@@ -209,6 +211,7 @@ func (l *loop) newMemberStatus(m protocol.Member, own *protocol.Greeting) Member
 		s.Version, s.LevelMax, s.FreeBytes, s.Info, s.URL = g.Version, g.LevelMax, g.FreeBytes, g.Info, g.URL
 		if alive {
 			s.State = g.State
+			s.SlowCopy = g.SlowCopy
 		}
 	}
 	return s

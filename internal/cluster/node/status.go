@@ -89,6 +89,7 @@ type MemberStatus struct {
 	LevelMax    int
 	FreeBytes   int64 // -1: unknown
 	Damaged     int   // partitions
+	SlowCopy    bool  // it copies the store, and does not gain on the writes
 	Info        []byte
 	URL         string
 

@@ -59,6 +59,10 @@ type Greeting struct {
 	Needs    uint64  `json:"needs"`             // it needs no entry up to this index from others
 	Damaged  int     `json:"damaged,omitempty"` // partitions
 
+	// Release 0.5.0 sends neither field.
+	Written  int64 `json:"written,omitempty"`  // bytes of the entries that were committed since its start
+	SlowCopy bool  `json:"slowCopy,omitempty"` // it copies the store, and does not gain on the writes
+
 	Version   string `json:"version,omitempty"`
 	LevelMax  int    `json:"levelMax"`
 	FreeBytes int64  `json:"freeBytes"` // -1: unknown

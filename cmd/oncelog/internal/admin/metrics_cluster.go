@@ -40,6 +40,9 @@ func (e exposition) cluster(s cluster.Status) {
 	each("oncelog_cluster_node_damaged_partitions", "Partitions of the node that wait to be repaired.", func(m *cluster.MemberStatus) (float64, bool) {
 		return float64(m.Damaged), !m.LastContact.IsZero()
 	})
+	each("oncelog_cluster_node_slow_copy", "1 if the node copies the store, and does not gain on the current writes.", func(m *cluster.MemberStatus) (float64, bool) {
+		return oneIf(m.SlowCopy), m.Alive
+	})
 	each("oncelog_cluster_node_free_bytes", "Free space on the node's disk.", func(m *cluster.MemberStatus) (float64, bool) {
 		return float64(m.FreeBytes), !m.LastContact.IsZero() && m.FreeBytes >= 0
 	})

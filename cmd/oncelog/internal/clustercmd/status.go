@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/cluster"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/cluster/member"
+	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
 const (
@@ -180,6 +181,9 @@ func Problems(s cluster.Status) (list []string) {
 			"delete old records with 'oncelog topic trim', delete topics, or add space")
 	}
 	for _, m := range s.Members {
+		if m.SlowCopy {
+			list = append(list, node.DescribeSlowCopy(m.Node))
+		}
 		if m.Damaged == 1 {
 			list = append(list,
 				fmt.Sprintf("node %d has 1 damaged partition, which it repairs from other nodes", m.Node))

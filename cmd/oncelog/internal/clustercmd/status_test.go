@@ -1,10 +1,18 @@
 package clustercmd
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog/cluster"
 )
+
+func TestProblems_SlowCopy(t *testing.T) {
+	got := Problems(cluster.Status{Members: []cluster.MemberStatus{{Node: 1}, {Node: 2, SlowCopy: true}}})
+	if len(got) != 1 || !strings.HasPrefix(got[0], "node 2 does not catch up") {
+		t.Errorf("got %q", got)
+	}
+}
 
 func TestSummary_LeaderWithoutAMajorityInSync(t *testing.T) {
 	for leader, want := range map[int32]string{-1: "no leader with a majority", 2: "node 2 leads, but no majority is in sync"} {
