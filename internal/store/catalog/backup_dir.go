@@ -31,10 +31,14 @@ type backupDir struct {
 	// member is set if the copy is written as a member of a cluster, which needs its own manifest. That
 	// manifest marks it as incomplete too.
 	member bool
+	// restores is set if the copy becomes a data directory. That may have other files, such as the properties, and
+	// the store of a broker that was started too early. The target of a backup must be empty.
+	restores bool
 
 	path    string
 	partial string        // the directory that is written; path, if that existed
 	inPlace bool          // path existed
+	found   []fs.DirEntry // in path, if that existed
 	lock    *datadir.Lock // on partial
 }
 
@@ -121,7 +125,7 @@ func (d *backupDir) reserve() error {
 	return err
 }
 
-// takeExisting locks a target that exists, if it has no store.
+// takeExisting locks a target that exists, if checkVacant allows it.
 func (d *backupDir) takeExisting() error {
 	d.partial, d.inPlace = d.path, true
 	if err := d.checkVacant(); err != nil { // before the lock, so that a store gets no lock file
@@ -192,7 +196,7 @@ func (d *backupDir) discard() (err error) {
 	case d.inPlace && d.lock == nil: // it is complete, and another process may have opened it
 		return nil
 	case d.inPlace:
-		err = errors.Join(clearStore(d.fs, d.partial), d.lock.Undo())
+		err = errors.Join(d.removeCopiedFiles(), clearStore(d.fs, d.partial), d.lock.Undo())
 	case d.lock != nil:
 		err = d.lock.Release()
 		fallthrough

@@ -41,16 +41,24 @@ func isRunFile(e fs.DirEntry) bool {
 	return slices.Contains(runFiles, strings.TrimSuffix(e.Name(), ".tmp"))
 }
 
-// checkVacant returns an error unless Open would find no topic, user or setting in the target. Entries
-// that a store ignores, such as lost+found, may be there. So may an incomplete copy.
+// emptyEntries are those that an empty directory can have: what file systems put on a new volume, and what a copy
+// creates before it has marked the directory as incomplete.
+var emptyEntries = []string{"lost+found", ".snapshot", ".zfs", datadir.LockFile, datadir.ManifestFile + ".tmp"}
+
+// checkVacant returns an error unless the target is empty, or has an incomplete copy. For a restore it is enough
+// that Open would find no topic, user or setting there.
 func (d *backupDir) checkVacant() error {
 	entries, err := d.fs.ReadDir(d.path)
 	if err != nil {
 		return err
 	}
+	d.found = entries
+	other := slices.IndexFunc(entries, func(e fs.DirEntry) bool { return !slices.Contains(emptyEntries, e.Name()) })
 	m, err := datadir.ReadManifest(d.fs, d.path)
 	switch {
 	case errors.Is(err, datadir.ErrIncomplete):
+	case other >= 0 && !d.restores:
+		return fmt.Errorf("%w: the directory is not empty; name a new one (it has %s)", ErrSnapshotTarget, entries[other].Name())
 	case err != nil:
 		return fmt.Errorf("%w: the directory is not empty; name a new one (%v)", ErrSnapshotTarget, err)
 	case !isUnused(m) || slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return hasData(d.fs, d.path, e) }):
@@ -85,6 +93,26 @@ func (d *backupDir) wouldReplace(name string) bool {
 	ours, err := vfs.ReadFile(d.fs, filepath.Join(d.source, name), datadir.RootFileMax)
 	theirs, other := vfs.ReadFile(d.fs, filepath.Join(d.path, name), datadir.RootFileMax)
 	return err != nil || other != nil || !bytes.Equal(ours, theirs)
+}
+
+// removeCopiedFiles removes the files at the root that a backup has taken from its source without knowing them, so
+// that the next attempt finds the target empty.
+func (d *backupDir) removeCopiedFiles() error {
+	if d.source == "" {
+		return nil
+	}
+	entries, err := d.fs.ReadDir(d.path)
+	for _, e := range entries {
+		name := e.Name()
+		wasThere := slices.ContainsFunc(d.found, func(old fs.DirEntry) bool { return old.Name() == name })
+		if wasThere || !e.Type().IsRegular() || isRunFile(e) || hasData(d.fs, d.path, e) || name == datadir.LockFile {
+			continue
+		}
+		if _, missing := d.fs.Stat(filepath.Join(d.source, name)); missing == nil {
+			err = errors.Join(err, d.fs.Remove(filepath.Join(d.path, name)))
+		}
+	}
+	return err
 }
 
 // removeStoreEntries durably removes the files of a store from a directory, except for its manifest and its lock.

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"errors"
 	"math/rand/v2"
 	"path/filepath"
@@ -16,12 +17,10 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
-// newVolume creates copyDir with what a new volume may have.
+// newVolume creates copyDir as a new file system has it.
 func newVolume(t *testing.T, fsys vfs.FS) {
 	t.Helper()
-	err := errors.Join(fsys.Mkdir(copyDir, 0o755), fsys.Mkdir(filepath.Join(copyDir, "lost+found"), 0o700),
-		fsys.Mkdir(filepath.Join(copyDir, "notes-1"), 0o755), vfs.Replace(fsys, filepath.Join(copyDir, "notes-1", "text"), []byte("no partition")),
-		vfs.Replace(fsys, filepath.Join(copyDir, "oncelog.properties"), []byte("of the user")), fsys.SyncDir("."))
+	err := errors.Join(fsys.Mkdir(copyDir, 0o755), fsys.Mkdir(filepath.Join(copyDir, "lost+found"), 0o700), fsys.SyncDir("."))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -39,52 +38,90 @@ func namesIn(t *testing.T, fsys vfs.FS, dir string) (names []string) {
 	return names
 }
 
-func TestSnapshot_FillsWhatOpenTakesAsEmpty(t *testing.T) {
+// A backup needs an empty directory. A restore also takes a data directory in which Open would find nothing.
+func TestTarget_OfBackupAndRestore(t *testing.T) {
 	for name, c := range map[string]struct {
-		property, file string
-		topic          bool
-		refusal        string
+		property, file, dir string
+		topic               bool
+		backup, restore     bool // it is accepted
 	}{
-		"a store that was only started": {property: kraft.ClusterProperty},
-		"a store with a topic":          {topic: true, refusal: "not empty"},
-		"a store with users":            {property: "access.users", refusal: "not empty"},
-		"a formatted Kafka node":        {file: "meta.properties", refusal: "not empty"},
-		"a node of a cluster":           {file: datadir.NodeFile, refusal: "not empty"},
-		"a file that the source has":    {file: "README", refusal: "would replace the file README"},
+		"a new volume":                  {backup: true, restore: true},
+		"a volume that shows snapshots": {dir: ".zfs", backup: true, restore: true},
+		"a file of the user":            {file: "oncelog.properties", restore: true},
+		"a hidden file":                 {file: ".profile", restore: true},
+		"an earlier backup":             {dir: "monday", restore: true},
+		"a store that was only started": {property: kraft.ClusterProperty, restore: true},
+		"a store with a topic":          {topic: true},
+		"a store with users":            {property: "access.users"},
+		"a formatted Kafka node":        {file: "meta.properties"},
+		"a node of a cluster":           {file: datadir.NodeFile},
 	} {
 		t.Run(name, func(t *testing.T) {
 			mem := newMem(t)
 			source := busyStore(t, mem)
 			newVolume(t, mem)
-			o := on(mem)
-			o.Dir = copyDir
-			earlier := mustOpen(t, o)
-			if c.topic {
-				mustCreate(t, earlier, "a", TopicConfig{})
-			}
 			var err error
-			if c.property != "" {
-				err = earlier.SetProperty(t.Context(), c.property, "text")
-			}
-			if mustClose(t, earlier); c.file != "" {
-				err = errors.Join(vfs.Replace(mem, filepath.Join(copyDir, c.file), []byte("one")), vfs.Replace(mem, filepath.Join(dataDir, "README"), []byte("two")))
+			switch {
+			case c.file != "":
+				err = vfs.Replace(mem, filepath.Join(copyDir, c.file), []byte("text"))
+			case c.dir != "":
+				err = mem.Mkdir(filepath.Join(copyDir, c.dir), 0o755)
+			case c.topic || c.property != "":
+				err = leaveStore(t, mem, c.property)
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
 			before := namesIn(t, mem, copyDir)
-			_, err = source.Snapshot(t.Context(), copyDir)
-			if c.refusal != "" {
-				if !errors.Is(err, ErrSnapshotTarget) || !strings.Contains(err.Error(), c.refusal) || !slices.Equal(before, namesIn(t, mem, copyDir)) {
-					t.Errorf("it leaves %v of %v: %v", namesIn(t, mem, copyDir), before, err)
+			check := func(what string, fsys vfs.FS, accepted bool, err error) {
+				after := namesIn(t, fsys, copyDir)
+				refused := errors.Is(err, ErrSnapshotTarget) && strings.Contains(err.Error(), "not empty") && slices.Equal(before, after)
+				kept := err == nil && slices.Contains(after, cmp.Or(c.file, c.dir, "lost+found"))
+				if (accepted && !kept) || (!accepted && !refused) {
+					t.Fatalf("a %s leaves %v of %v: %v", what, after, before, err)
 				}
-				return
 			}
-			if names := namesIn(t, mem, copyDir); err != nil || !slices.Contains(names, "lost+found") || !slices.Contains(names, "oncelog.properties") {
-				t.Fatalf("it leaves %v: %v", names, err)
+			clone := mem.KillClone()
+			r := &Restoration{Root: Root{Manifest: &datadir.Manifest{}}, FS: clone, Parallelism: 1, Fill: func(string) error { return nil }}
+			check("restore", clone, c.restore, r.Write(t.Context(), "a bucket", copyDir))
+			_, err = source.Snapshot(t.Context(), copyDir)
+			check("backup", mem, c.backup, err)
+			if c.backup {
+				wantCopy(t, mem.CrashClone(vfs.CrashOptions{}), copyDir)
 			}
-			wantCopy(t, mem.CrashClone(vfs.CrashOptions{}), copyDir)
 		})
+	}
+}
+
+// leaveStore makes copyDir a store with a property, or without one a store with a topic.
+func leaveStore(t *testing.T, mem *vfs.Mem, property string) error {
+	o := on(mem)
+	o.Dir = copyDir
+	c := mustOpen(t, o)
+	defer mustClose(t, c)
+	if property != "" {
+		return c.SetProperty(t.Context(), property, "text")
+	}
+	mustCreate(t, c, "a", TopicConfig{})
+	return nil
+}
+
+// A backup that fails at its last step has copied the user's files too. The next one must find the volume empty.
+func TestSnapshot_RepeatedInAVolume(t *testing.T) {
+	mem := newMem(t)
+	fsys := faultfs.New(mem, faultfs.Plan{})
+	c := busyStore(t, fsys)
+	newVolume(t, mem)
+	if err := vfs.Replace(mem, filepath.Join(dataDir, "README"), []byte("text")); err != nil {
+		t.Fatal(err)
+	}
+	isManifest := func(op faultfs.Op) bool { return op.To == filepath.Join(copyDir, datadir.ManifestFile) }
+	fsys.SetPlan(faultfs.Plan{Faults: []faultfs.Fault{{N: 1, Match: isManifest}}})
+	if _, err := c.Snapshot(t.Context(), copyDir); !errors.Is(err, syscall.EIO) {
+		t.Fatalf("the first backup returns %v", err)
+	}
+	if _, err := c.Snapshot(t.Context(), copyDir); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -22,9 +22,17 @@ The copy of a store with tiered storage has only the local segments. It reads
 older records from the same bucket, as long as the original keeps them there.
 The command lists the partitions that have such records.
 
-TO must not exist, or have no store in it. It may be a mount point, and keeps
-its owner. What was written is removed if the backup fails or Ctrl-C stops it.
-Damaged partitions are copied as they are, and named.
+TO must not exist, or be empty. It may be a mount point with lost+found, and
+keeps its owner. A new directory gets the permissions of DIR. What was written
+is removed if the backup fails or Ctrl-C stops it. Damaged partitions are copied
+as they are, and named.
+
+Records that are deleted during the backup are still copied, and their space is
+freed afterwards. On a full disk they are deleted immediately, and the backup
+fails. A topic that is deleted meanwhile is copied whole or not at all.
+Compaction does not replace segments until they are copied. Kafka's cleaner, and
+oncelog's on systems other than Linux, does not wait for this command, which
+then starts over up to 20 times.
 
 Exit status: 0 complete, 1 complete, with partitions that are damaged in DIR
 too, 2 nothing was copied (no permission, no space, wrong usage), or stopped.`
