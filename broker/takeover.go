@@ -74,7 +74,7 @@ func (r *role) checkLost(ctx context.Context) error {
 	const what = "a repair has made the manifest anew, so that all stored access rules and users are lost"
 	if o := &r.options.Access; o.Enforce && o.AllowWithoutRule {
 		return fmt.Errorf("%w: %s, and with allow.everyone.if.no.acl.found=true all that they protected would be open: "+
-			"restore a backup, or start once with false and make the rules again", oncelog.ErrInvalidOptions, what)
+			"move the directory aside and restore a backup, or start once with false and make the rules again", oncelog.ErrInvalidOptions, what)
 	}
 	r.logger.Warn(what + ": make them again, if there were any")
 	if err := r.store.SetProperty(ctx, kraft.AccessLostProperty, ""); !errors.Is(err, oncelog.ErrReadOnly) {

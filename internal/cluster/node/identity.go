@@ -70,12 +70,12 @@ func newLoop(n *Node) (*loop, error) {
 		l.state.Founding = survey.Cluster
 		err = l.dropReplica(lost)
 	case state.Node != n.o.Node:
-		err = fmt.Errorf("%w: this is the directory of node %d, not of node %d; start it with its own number, or start node %[3]d on an empty directory",
+		err = fmt.Errorf("%w: this is the directory of node %d, not of node %d; start it with its own number, or keep it and give node %[3]d another directory",
 			ErrMisconfigured, state.Node, n.o.Node)
 	case state.Members.Level > n.o.LevelMax:
 		err = l.levelUnknown(state.Members.Level)
 	case survey.Member && survey.Cluster != state.Founding:
-		err = fmt.Errorf("%w: the store and %s are from different clusters; start the node on an empty directory", ErrMisconfigured, replica.NodeFile)
+		err = fmt.Errorf("%w: the store and %s are from different clusters; put the right file back, or move the directory aside and keep it, so that the node copies the store from the others", ErrMisconfigured, replica.NodeFile)
 	default:
 		if l.contacts.newest = state.Members; state.Founds && !state.Members.Forming {
 			l.plain.topics = max(survey.Topics, 1) // the others must go on waiting for this founder
@@ -225,7 +225,7 @@ func (l *loop) checkMember() error {
 	case l.state.Members.Index == 0:
 		return nil
 	case !listed:
-		return fmt.Errorf("%w: node %d is no member any more; delete its directory, or add it again with `oncelog cluster add`", ErrRemoved, l.o.Node)
+		return fmt.Errorf("%w: node %d is no member any more; keep its directory until the other nodes are in sync, or add it again with `oncelog cluster add`", ErrRemoved, l.o.Node)
 	case me.Replica != l.state.Replica:
 		return errReplaced
 	}

@@ -155,7 +155,7 @@ func (d *Dir) Found(id ID) error {
 func (d *Dir) Join(id ID) error {
 	return d.enroll(id, func(s Survey) error {
 		if s.Topics > 0 {
-			return fmt.Errorf("%w: it has %d; start the node on an empty directory", ErrHasData, s.Topics)
+			return fmt.Errorf("%w: it has %d; keep it, because no other node may have its records, and give the node another directory", ErrHasData, s.Topics)
 		}
 		o := d.options
 		o.Kafka = nil
@@ -176,7 +176,7 @@ func (d *Dir) enroll(id ID, prepare func(Survey) error, keep func(*datadir.Manif
 	case id == ID{}:
 		err = errors.New("the id of the cluster is zero")
 	case s.Member && s.Cluster != id:
-		err = fmt.Errorf("%w: the directory is of %x, not %x; start the node on an empty directory, or with the list of its own cluster", ErrOtherCluster, s.Cluster, id)
+		err = fmt.Errorf("%w: the directory is of %x, not %x; start the node with the list of its own cluster, or keep this directory and give the node another one", ErrOtherCluster, s.Cluster, id)
 	case s.Member:
 		err = datadir.DropPlainFiles(d.fs, d.path)
 	default:

@@ -121,7 +121,7 @@ func (g *growth) clearWay() error {
 		if err := errors.Join(c.checkpoints.SetCleaned(m.Partition, 0, nil), c.fs.Rename(dir, stray)); err != nil {
 			return err
 		}
-		c.event(Event{Kind: storage.EventSetAside, Partition: m.Partition, File: stray, Err: errors.New("it was in the way of a new partition; remove it")})
+		c.event(Event{Kind: storage.EventSetAside, Partition: m.Partition, File: stray, Err: errors.New("it was in the way of a new partition; keep it until you know that its records are not needed")})
 	}
 	return nil
 }
