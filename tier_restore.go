@@ -20,9 +20,9 @@ var (
 	// ErrNoRestorePoint: the bucket has no restore point, or not the requested one.
 	ErrNoRestorePoint = points.ErrNoPoint
 	// ErrRestorePointDamaged: an object of the restore point is missing or has changed. The text
-	// names an earlier point that can be tried.
+	// names the points that can be tried.
 	ErrRestorePointDamaged = points.ErrDamaged
-	// ErrSeveralStores: several stores have restore points in the bucket, such as a store and its copy.
+	// ErrSeveralStores: several stores have restore points in the bucket, and none continues all others.
 	// Set RestoreOptions.Store or Point.
 	ErrSeveralStores = points.ErrAmbiguous
 )
@@ -47,7 +47,7 @@ type RestorePoint struct {
 // RestoreFinding is something that Restore has noticed when it compared a point with the bucket.
 type RestoreFinding struct {
 	// Kind is one of these:
-	//   - "skipped": a newer point lacks objects, as it may in a mirror of a busy bucket.
+	//   - "skipped": a newer point lacks objects, whose records this one has.
 	//   - "missing": the bucket lacks a tiered segment of the point.
 	//   - "beyond": the original has uploaded segments with records that are newer than the point.
 	//   - "unlisted": the bucket has segments with older records that the point does not know.
@@ -84,9 +84,9 @@ func RestorePoints(ctx context.Context, b bucket.Bucket) ([]RestorePoint, error)
 
 // RestoreOptions configures Restore. The zero value restores the newest point.
 type RestoreOptions struct {
-	Point string // the ID of a RestorePoint; "": the newest whose objects the bucket has
-	// Store limits the choice to the points of one store. If several stores have points, Store or Point
-	// is necessary.
+	Point string // the ID of a RestorePoint; "": the newest, or an earlier one with the records that it lacks
+	// Store limits the choice to the points of one store. If several stores have points, Store or Point is
+	// necessary, unless one of them continues the others and still has all their records.
 	Store string
 	// Found, if it is not nil, is called with each finding before Restore returns successfully.
 	Found func(RestoreFinding)
@@ -161,7 +161,7 @@ func (s *Store) restorePoints() tier.Points {
 		return nil
 	}
 	off := o.RestorePointInterval < 0
-	w := points.NewWriter(points.Options{Cut: s.catalog.Cut, Table: s.tier.table, Now: s.now, Ages: s.clock, Off: off,
+	w := points.NewWriter(points.Options{Cut: s.catalog.Cut, Table: s.tier.table, Now: s.now, Ages: s.clock, Off: off, Cluster: s.catalog.Member() != nil,
 		Retention: cmp.Or(o.RestorePointRetention, 24*time.Hour), BufferBytes: o.RestorePointBufferBytes, Serial: s.options.Manual})
 	if !off {
 		s.tierWork.points, s.tierWork.lastTried = w, make(chan struct{})
@@ -213,6 +213,12 @@ func (s *Store) writeLastPoint(ctx context.Context) {
 	if err != nil && !errors.Is(context.Cause(ctx), ErrNotLeader) {
 		s.catalog.Report(storage.Event{Kind: storage.EventTierFailed, File: "write a last restore point",
 			Err: fmt.Errorf("the bucket may lack the newest records until the store runs again: %w", err)})
+	}
+	if err != nil {
+		return
+	}
+	if _, err := wait.Run(limited, func() error { return s.tier.manager.MarkStopped(limited) }); err != nil {
+		s.catalog.Report(storage.Event{Kind: storage.EventMaintenanceFailed, File: "record in the bucket that the store has stopped", Err: err})
 	}
 }
 

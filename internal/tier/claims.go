@@ -111,7 +111,27 @@ func seal(text []byte) []byte { return fmt.Appendf(slices.Clip(text), "\n%08x\n"
 
 // Put stores the claim, and reads it back.
 func (c Claim) Put(ctx context.Context, b bucket.Bucket, holds []Hold) error {
-	text, err := json.Marshal(append([]Hold{}, holds...))
+	return c.put(ctx, b, holds)
+}
+
+// PutStopped stores the claim again with the mark that its store has stopped. The next opening replaces the claim.
+func (c Claim) PutStopped(ctx context.Context, b bucket.Bucket, holds []Hold) error {
+	return c.put(ctx, b, holds, claimEntry{Stopped: true})
+}
+
+// claimEntry is an element of the content of a claim: a hold, or the mark of a stopped store. Earlier releases take
+// that mark for a hold of nothing.
+type claimEntry struct {
+	Hold
+	Stopped bool `json:"stopped,omitempty"`
+}
+
+func (c Claim) put(ctx context.Context, b bucket.Bucket, holds []Hold, marks ...claimEntry) error {
+	entries := append([]claimEntry{}, marks...)
+	for _, h := range holds {
+		entries = append(entries, claimEntry{Hold: h})
+	}
+	text, err := json.Marshal(entries)
 	if err != nil {
 		return err
 	}
@@ -125,6 +145,35 @@ func (c Claim) Put(ctx context.Context, b bucket.Bucket, holds []Hold) error {
 
 // Holds reads the holds of the claim. It returns bucket.ErrNotFound if the claim was replaced meanwhile.
 func (c Claim) Holds(ctx context.Context, b bucket.Bucket) (holds []Hold, err error) {
+	entries, err := c.read(ctx, b)
+	for _, e := range entries {
+		if !e.Stopped {
+			holds = append(holds, e.Hold)
+		}
+	}
+	return holds, err
+}
+
+// HasStopped reports whether a history has claims, and all of them have the mark of PutStopped.
+func HasStopped(ctx context.Context, b bucket.Bucket, history ID) (stopped bool, err error) {
+	claims, err := listClaims(ctx, b, true)
+	for _, c := range claims {
+		if c.History != history {
+			continue
+		}
+		entries, err := c.read(ctx, b)
+		if err != nil && !errors.Is(err, bucket.ErrNotFound) && !errors.Is(err, object.ErrDamaged) {
+			return false, err
+		}
+		stopped = slices.ContainsFunc(entries, func(e claimEntry) bool { return e.Stopped })
+		if !stopped {
+			break
+		}
+	}
+	return stopped, err
+}
+
+func (c Claim) read(ctx context.Context, b bucket.Bucket) (entries []claimEntry, err error) {
 	content := make([]byte, 4096)
 	n, size, err := b.Get(ctx, c.Name(), 0, content)
 	if err == nil && size > int64(n) && size <= holdsBytesMax {
@@ -135,10 +184,10 @@ func (c Claim) Holds(ctx context.Context, b bucket.Bucket) (holds []Hold, err er
 		return nil, err
 	}
 	text, _, _ := bytes.Cut(content[:n], []byte("\n"))
-	if !bytes.Equal(seal(text), content[:n]) || json.Unmarshal(text, &holds) != nil {
+	if !bytes.Equal(seal(text), content[:n]) || json.Unmarshal(text, &entries) != nil {
 		return nil, &storage.CorruptionError{File: fmt.Sprintf("%v/%s", b, c.Name()), Offset: -1, ReadableFrom: -1, Err: object.ErrDamaged}
 	}
-	return holds, nil
+	return entries, nil
 }
 
 // Adopt puts the first claim of a restored copy, before its directory exists.
@@ -170,6 +219,8 @@ func readHolds(ctx context.Context, b bucket.Bucket, match func(Claim) bool) (cl
 
 // Others is what the other histories in a bucket need.
 type Others struct {
+	Claims []Claim // of all histories, as they were listed
+
 	owned map[ID]bool // by a claim
 	all   map[ID]bool // held completely
 	held  map[heldPartition][]Hold
@@ -188,7 +239,7 @@ func ReadOthers(ctx context.Context, b bucket.Bucket, self ID, related ...ID) (*
 	if err != nil {
 		return nil, err
 	}
-	o := &Others{owned: map[ID]bool{}, all: map[ID]bool{}, held: map[heldPartition][]Hold{}}
+	o := &Others{Claims: claims, owned: map[ID]bool{}, all: map[ID]bool{}, held: map[heldPartition][]Hold{}}
 	for _, c := range claims {
 		o.owned[c.History] = c.History != self
 	}

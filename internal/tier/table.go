@@ -167,6 +167,12 @@ func (t *Table) LastSince(offset int64) (list []Entry, err error) {
 	return list, err
 }
 
+// RecordedAt returns the offset in the state topic at which a partition has last got a segment.
+func (t *Table) RecordedAt(k Key) (offset int64, err error) {
+	err = t.view(func(s *state) { offset = s.of(k).recorded })
+	return offset, err
+}
+
 // Deletions returns the topics that a user has asked to delete, with the times in ms.
 func (t *Table) Deletions() (topics map[storage.TopicID]int64, err error) {
 	err = t.view(func(s *state) { topics = maps.Clone(s.deletions) })

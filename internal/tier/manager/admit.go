@@ -23,7 +23,7 @@ func (m *Manager) Check(ctx context.Context) error {
 }
 
 func (m *Manager) checkOnce(ctx context.Context) error {
-	claims, err := tier.Claims(ctx, m.bucket)
+	claims, err := m.owner.claims(ctx)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ const sampleCount = 64
 //
 // The name of a claim says how much of the state topic its bucket has seen. A bucket that lacks a segment from
 // before that has lost it, which concerns one partition. One that lacks a later segment is another bucket, or an
-// old copy.
+// old copy. These rules are for the first claim of an opening; proof.go has the one for the time after it.
 func (m *Manager) admit(ctx context.Context, claims []tier.Claim) error {
 	id, recorded, err := m.identity()
 	if err != nil {
@@ -51,7 +51,7 @@ func (m *Manager) admit(ctx context.Context, claims []tier.Claim) error {
 		return fmt.Errorf("%w: the store %v uses %v. Give this store a prefix of its own, or run 'oncelog restore' to continue that store",
 			ErrOwner, claims[0].History, m.bucket)
 	}
-	claimed, own, last := recorded.Claimed && recorded.Identity == id, ofHistory(claims, id.History), m.owner.valid.Load()
+	claimed, own, last := recorded.Claimed && recorded.Identity == id, ofHistory(claims, id.History), m.owner.last.Load()
 	if m.o.AcceptIncomplete || related && !claimed || last != nil && isListed(last, own) {
 		return nil
 	}
@@ -73,12 +73,16 @@ func (m *Manager) admit(ctx context.Context, claims []tier.Claim) error {
 			break
 		}
 	}
-	if err != nil {
+	if err != nil || !claimed || len(own) > 0 || len(recent) > 0 {
 		return err
 	}
-	// A single store without segments may move to another bucket. A node must not move without the others.
-	if claimed && len(own) == 0 && len(recent) == 0 && m.o.Cluster != nil {
-		return m.require(ctx, id.History.String()+"/", fmt.Sprintf("has nothing of the store %v, which this cluster has claimed in another bucket", id.History))
+	// A single store without segments may move to another address. A node must not move without the others.
+	points := tier.PointsPrefix(id.History)
+	switch {
+	case m.o.Cluster != nil:
+		return m.require(ctx, points, fmt.Sprintf("has nothing of the store %v, which this cluster has claimed in another bucket", id.History))
+	case !related && hasClaimedAt(recorded, m.bucket):
+		return m.require(ctx, points, fmt.Sprintf("is not mounted, or was emptied: it has lost the claim of the store %v", id.History))
 	}
 	return nil
 }

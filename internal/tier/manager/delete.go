@@ -28,7 +28,13 @@ func (m *Manager) others(ctx context.Context, s tier.Session) (*tier.Others, err
 	if err != nil {
 		return nil, err
 	}
-	others, err := tier.ReadOthers(ctx, s.Bucket, s.History, owner.Ancestors...)
+	var others *tier.Others
+	err = m.owner.prove(func() ([]tier.Claim, error) { // in a wrong bucket no other store needs anything
+		if others, err = tier.ReadOthers(ctx, s.Bucket, s.History, owner.Ancestors...); err != nil {
+			return nil, err
+		}
+		return others.Claims, nil
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -92,6 +98,12 @@ func (d *deleter) deleteSome(ctx context.Context, s tier.Session, pass *pass, en
 		}
 		delete(d.refusals, n)
 		records = append(records, tier.Deleted(n))
+	}
+	if len(records) == 0 {
+		return err
+	}
+	if fenced := s.Fence(ctx); fenced != nil { // a wrong bucket accepts every deletion
+		return errors.Join(err, fenced)
 	}
 	return errors.Join(err, m.state.write(ctx, records...))
 }

@@ -204,9 +204,19 @@ func (j *judge) forgetDeletions(ctx context.Context) error {
 	if err != nil || len(done) == 0 {
 		return err
 	}
+	points := m.points.Load()
+	if points == nil {
+		return nil
+	}
+	saved, err := (*points).Topics(ctx, j.session)
+	if err != nil {
+		return err
+	}
 	var records []tier.Record
 	for _, topic := range slices.SortedFunc(maps.Keys(done), tier.CompareTopics) {
-		records = append(records, tier.Deletion(topic, 0))
+		if !saved[topic] {
+			records = append(records, tier.Deletion(topic, 0))
+		}
 	}
 	return m.state.write(ctx, records...)
 }

@@ -20,12 +20,15 @@ import (
 type owner struct {
 	m *Manager
 
-	valid  atomic.Pointer[tier.Claim] // the last claim that it has put; nil: none, or it is in doubt
+	last   atomic.Pointer[tier.Claim] // the last claim that it has put, which the bucket must show; nil: none
+	valid  atomic.Pointer[tier.Claim] // the same, or nil while it is in doubt
 	others atomic.Int64               // how many other histories the last listing had
 
 	mu    lock      // held while the claim is renewed; it comes before the lock of the recorder
 	token tier.ID   // of this opening in the present history; 0: none yet
 	mine  []tier.ID // all tokens of this opening
+	// compared is the history whose restore points have nothing that the store has lost.
+	compared tier.ID
 }
 
 // session returns the access to the bucket, and claims the prefix first if that is necessary.
@@ -60,7 +63,8 @@ func (o *owner) renewed(ctx context.Context) (tier.Session, error) {
 }
 
 func (o *owner) sessionOf(c *tier.Claim) tier.Session {
-	return tier.Session{Identity: c.Identity, Bucket: o.m.bucket, Fence: func(ctx context.Context) error { return o.fence(ctx, c, true) }}
+	return tier.Session{Identity: c.Identity, Bucket: o.m.bucket, Missing: o.m.sweeper.missingSegments,
+		Fence: func(ctx context.Context) error { return o.fence(ctx, c, true) }}
 }
 
 var errClaimLost = errors.New("the claim of this store in the bucket has changed; a copy of the store may be running")
@@ -68,7 +72,7 @@ var errClaimLost = errors.New("the claim of this store in the bucket has changed
 // fence implements tier.Session.Fence for the session of a claim. Without confirm it shows only that no
 // later leader has claimed the bucket yet.
 func (o *owner) fence(ctx context.Context, c *tier.Claim, confirm bool) error {
-	claims, err := tier.Claims(ctx, o.m.bucket)
+	claims, err := o.claims(ctx)
 	if err != nil {
 		return err
 	}
@@ -109,7 +113,7 @@ func (o *owner) renewLocked(ctx context.Context) (*tier.Claim, error) {
 	if err := m.o.Supported(); err != nil {
 		return nil, err
 	}
-	claims, err := tier.Claims(ctx, m.bucket)
+	claims, err := o.claims(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -149,16 +153,58 @@ func (o *owner) put(ctx context.Context, recorded tier.Owner, claims []tier.Clai
 	var current bool
 	err := m.state.update(ctx, func(end int64) (_ []tier.Record, err error) {
 		c.Progress = end
-		last := o.valid.Load()
+		last := o.last.Load()
 		if current = last != nil && *last == *c && isListed(c, claims); !current {
-			holds, err = m.o.Table.Holds()
+			holds, err = o.holds(c.History)
 		}
 		return nil, err
 	})
 	if err != nil || current {
 		return c, err
 	}
-	return c, c.Put(ctx, m.bucket, slices.DeleteFunc(holds, func(h tier.Hold) bool { return h.History == c.History }))
+	if err := c.Put(ctx, m.bucket, holds); err != nil {
+		return nil, err
+	}
+	return c, o.takeOver(ctx, c, claims)
+}
+
+// holds returns what the store needs of other histories than its own.
+func (o *owner) holds(own tier.ID) ([]tier.Hold, error) {
+	holds, err := o.m.o.Table.Holds()
+	return slices.DeleteFunc(holds, func(h tier.Hold) bool { return h.History == own }), err
+}
+
+// cover renews the claim unless it is newer than all segments of a partition. Then no copy of the bucket from
+// before their upload passes for the bucket.
+func (o *owner) cover(ctx context.Context, k tier.Key) error {
+	recorded, err := o.m.o.Table.RecordedAt(k)
+	if c := o.valid.Load(); err != nil || (c != nil && c.Progress > recorded) {
+		return err
+	}
+	_, err = o.renewed(ctx)
+	return err
+}
+
+// MarkStopped shows in the claim that a single store has stopped, so that deleting it needs no confirmation. Call it
+// after WriteLastPoint has succeeded. The leader of a cluster cannot know whether the other nodes continue.
+func (m *Manager) MarkStopped(ctx context.Context) error {
+	o := &m.owner
+	if m.o.Cluster != nil {
+		return nil
+	}
+	if err := o.mu.Lock(ctx); err != nil {
+		return err
+	}
+	defer o.mu.Unlock()
+	c := o.last.Load()
+	if err := o.fence(ctx, c, false); err != nil {
+		return err
+	}
+	holds, err := o.holds(c.History)
+	if err != nil {
+		return err
+	}
+	return c.PutStopped(ctx, m.bucket, holds)
 }
 
 // deleteOld deletes the claims that c replaces, and counts the other histories.
@@ -217,17 +263,26 @@ func (o *owner) record(ctx context.Context, claims []tier.Claim) (tier.Owner, er
 		return was, err
 	}
 	next := inHistory(was, id)
-	if reason := here.forks(&next, ofHistory(claims, id.History)); reason != nil {
+	reason := here.forks(&next, ofHistory(claims, id.History))
+	if reason == nil {
+		if reason = o.compare(ctx, next); reason != nil && !errors.Is(reason, tier.ErrBehind) {
+			return was, reason
+		}
+	}
+	if reason != nil {
 		o.valid.Store(nil)
 		if id, err = m.fork(ctx, id, reason); err != nil {
 			return was, err
 		}
 		next = inHistory(next, id)
+		if err := o.compare(ctx, next); err != nil {
+			return was, err
+		}
 	}
 	if o.token != 0 && slices.Contains(next.Tokens, o.token) {
 		return next, nil
 	}
-	o.token = tier.NewID()
+	o.token = newToken(m.bucket)
 	o.mine = append(o.mine[max(len(o.mine)-tokensKept, 0):], o.token)
 	listed := func(token tier.ID) bool {
 		return slices.ContainsFunc(claims, func(c tier.Claim) bool { return c.Token == token })
@@ -236,6 +291,23 @@ func (o *owner) record(ctx context.Context, claims []tier.Claim) (tier.Owner, er
 	next.Tokens = slices.Concat(slices.DeleteFunc(slices.Clone(next.Tokens[:old]), func(t tier.ID) bool { return !listed(t) }), next.Tokens[old:], []tier.ID{o.token})
 	next.Place, next.Cluster = here.place, here.cluster
 	return next, m.state.write(ctx, next.Record())
+}
+
+// compare compares the store with the newest restore point of its history, unless that is done. A damaged partition
+// must not stop the uploads of the others, so it only postpones the comparison, and with it the next point.
+func (o *owner) compare(ctx context.Context, recorded tier.Owner) error {
+	points := o.m.points.Load()
+	if points == nil || o.compared == recorded.History {
+		return nil
+	}
+	err := (*points).Compare(ctx, o.m.bucket, recorded)
+	if errors.Is(err, tier.ErrNotCompared) { // the task of the points reports it
+		return nil
+	}
+	if err == nil {
+		o.compared = recorded.History
+	}
+	return err
 }
 
 // Enroll prepares a single store that is about to found a cluster. The nodes have other directories, so

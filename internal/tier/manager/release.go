@@ -130,6 +130,9 @@ func (r *releaser) releaseSome(ctx context.Context, session func() (tier.Session
 		return false, err
 	}
 	if r.leads {
+		if err := m.owner.cover(ctx, p.key); err != nil {
+			return false, ofStore(err)
+		}
 		recorded, recordErr := m.recordRelease(ctx, p, from, checked)
 		if !recorded {
 			return false, errors.Join(err, recordErr)

@@ -29,8 +29,9 @@ type sweeper struct {
 	undecided error              // why the last comparison could not decide on all orphans
 	setbacks  setbacks
 
-	mu    sync.Mutex // leaf
+	mu    sync.Mutex // leaf; guards all below
 	found Comparison
+	lost  []tier.Entry // a copy of missing
 }
 
 // Comparison is the result of comparing the table with the listing of the bucket.
@@ -46,10 +47,18 @@ func (w *sweeper) result() Comparison {
 	return w.found
 }
 
+// missingSegments returns the segments that the bucket lacks. The caller must not change them.
+func (w *sweeper) missingSegments() []tier.Entry {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.lost
+}
+
 func (w *sweeper) publish(change func(*Comparison)) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	change(&w.found)
+	w.lost = slices.Clone(w.missing)
 }
 
 // followUps is how many comparisons there are in one delay while some orphans are not settled.
@@ -124,6 +133,15 @@ func (l listing) add(ctx context.Context, b bucket.Bucket, prefix string) error 
 	})
 }
 
+func (l listing) addHistories(ctx context.Context, b bucket.Bucket, histories []tier.ID) error {
+	for _, history := range histories {
+		if err := l.add(ctx, b, tier.SegmentsPrefix(history)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // compare lists the segments of this history, its ancestors and every other one that the table names.
 func (w *sweeper) compare(ctx context.Context, s tier.Session) error {
 	m := w.m
@@ -143,8 +161,15 @@ func (w *sweeper) compare(ctx context.Context, s tier.Session) error {
 		}
 	}
 	listed := listing{}
-	for _, history := range histories {
-		if err := listed.add(ctx, s.Bucket, tier.SegmentsPrefix(history)); err != nil {
+	if err := listed.addHistories(ctx, s.Bucket, histories); err != nil {
+		return err
+	}
+	// A segment is missing only if the store's own bucket lacks it, and the first listing may be that of another one.
+	if slices.ContainsFunc(entries, func(e tier.Entry) bool { return listed.of(e.Name) != sizesOf(&e) }) {
+		if err := s.Fence(ctx); err != nil {
+			return err
+		}
+		if err := listed.addHistories(ctx, s.Bucket, histories); err != nil {
 			return err
 		}
 	}

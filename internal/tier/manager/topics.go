@@ -11,12 +11,12 @@ import (
 )
 
 // DeleteTopic deletes a topic, and records that in the table. A topic that is only absent from the catalog keeps
-// its segments, because the disk may have lost it.
+// its segments and its restore points, because the disk may have lost it.
 func (m *Manager) DeleteTopic(ctx context.Context, name string) error {
 	c := m.o.Store
 	t, found := c.Topic(name)
 	id := storage.TopicID(t.MemoryID())
-	if !found || c.Total(storage.TierState) == 0 || !t.Tiered && !m.hasSegments(id) {
+	if !found || c.Total(storage.TierState) == 0 {
 		return c.DeleteTopic(ctx, name)
 	}
 	m.state.deleting.Store(id, nil)
@@ -26,9 +26,12 @@ func (m *Manager) DeleteTopic(ctx context.Context, name string) error {
 	if err := c.DeleteTopic(ctx, name); err != nil || unrecorded == nil {
 		return err
 	}
-	if err := m.state.write(ctx, tier.Deletion(id, m.now())); err != nil { // a full disk has room now
+	err := m.state.write(ctx, tier.Deletion(id, m.now())) // a full disk has room now
+	if err != nil && (t.Tiered || m.hasSegments(id)) {
 		c.Report(storage.Event{Kind: storage.EventDeletionPending, File: name,
 			Err: fmt.Errorf("its segments stay in the bucket until you delete the objects below segments/%v: %w", id, err)})
+	} else if err != nil {
+		c.Report(storage.Event{Kind: storage.EventMaintenanceFailed, File: "record the deletion of the topic " + name, Err: err})
 	}
 	return nil
 }

@@ -185,7 +185,11 @@ func (m *Manager) runJob(ctx context.Context, s tier.Session, j *job) error {
 	source.Name = e.Name.String()
 	m.state.pending.Store(e.Name, nil)
 	defer m.state.pending.Delete(e.Name)
+	source.Stored = func() error { return ofStore(s.Fence(ctx)) } // see proof.go
 	info, err := object.Write(ctx, s.Bucket, source)
+	if errors.Is(err, ErrOwner) || errors.Is(err, errClaimLost) {
+		_ = object.Delete(ctx, s.Bucket, source.Name) // an empty mount point is usually on a small disk
+	}
 	if err != nil {
 		return m.uploadError(j, err)
 	}

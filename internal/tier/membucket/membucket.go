@@ -4,6 +4,7 @@ package membucket
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,6 +76,8 @@ type Fault struct {
 	Hold    <-chan struct{} // the request waits until it is closed, before its effect
 	Flip    bool            // Get returns, or Put stores, the bytes with the last one changed
 	Cut     bool            // Put stores the object without its last byte
+	// Elsewhere gets the request instead, as the mount point of a disk does while that is not mounted.
+	Elsewhere *Bucket
 }
 
 // Forever is a Fault.Hold that makes a request hang until its context ends.
@@ -159,7 +162,7 @@ func (b *Bucket) Remove(name string) {
 func (b *Bucket) String() string { return "mem://bucket" }
 
 // serve counts a request, injects its fault, and calls apply if the request takes effect.
-func (b *Bucket) serve(ctx context.Context, r Request, count *int64, apply func(Fault) error) error {
+func (b *Bucket) serve(ctx context.Context, r Request, count *int64, apply func(*Bucket, Fault) error) error {
 	if r.Op != OpList {
 		if err := bucket.CheckName(r.Name); err != nil {
 			return err
@@ -175,7 +178,7 @@ func (b *Bucket) serve(ctx context.Context, r Request, count *int64, apply func(
 	}
 	err := f.wait(ctx)
 	if err == nil && (f.Err == nil || f.Applied) {
-		err = apply(f)
+		err = apply(cmp.Or(f.Elsewhere, b), f)
 	}
 	if err == nil {
 		err = f.Err
@@ -206,7 +209,7 @@ func (f *Fault) wait(ctx context.Context) error {
 
 // Put implements bucket.Bucket.
 func (b *Bucket) Put(ctx context.Context, name string, content io.ReaderAt, size int64) error {
-	return b.serve(ctx, Request{Op: OpPut, Name: name, Bytes: size}, &b.counts.Puts, func(f Fault) error {
+	return b.serve(ctx, Request{Op: OpPut, Name: name, Bytes: size}, &b.counts.Puts, func(b *Bucket, f Fault) error {
 		data := make([]byte, size)
 		if _, err := io.ReadFull(io.NewSectionReader(content, 0, size), data); err != nil {
 			return err
@@ -227,7 +230,7 @@ func (b *Bucket) Put(ctx context.Context, name string, content io.ReaderAt, size
 
 // Get implements bucket.Bucket.
 func (b *Bucket) Get(ctx context.Context, name string, pos int64, dst []byte) (n int, size int64, err error) {
-	err = b.serve(ctx, Request{Op: OpGet, Name: name, Pos: pos, Bytes: int64(len(dst))}, &b.counts.Gets, func(f Fault) error {
+	err = b.serve(ctx, Request{Op: OpGet, Name: name, Pos: pos, Bytes: int64(len(dst))}, &b.counts.Gets, func(b *Bucket, f Fault) error {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		o, ok := b.objects[name]
@@ -249,7 +252,7 @@ func (b *Bucket) Get(ctx context.Context, name string, pos int64, dst []byte) (n
 
 // List implements bucket.Bucket.
 func (b *Bucket) List(ctx context.Context, prefix, page string) (objects []bucket.Object, next string, err error) {
-	err = b.serve(ctx, Request{Op: OpList, Name: prefix}, &b.counts.Lists, func(Fault) error {
+	err = b.serve(ctx, Request{Op: OpList, Name: prefix}, &b.counts.Lists, func(b *Bucket, _ Fault) error {
 		b.mu.Lock()
 		defer b.mu.Unlock()
 		for name, o := range b.objects {
@@ -271,7 +274,7 @@ func (b *Bucket) List(ctx context.Context, prefix, page string) (objects []bucke
 
 // Delete implements bucket.Bucket.
 func (b *Bucket) Delete(ctx context.Context, name string) error {
-	return b.serve(ctx, Request{Op: OpDelete, Name: name}, &b.counts.Deletes, func(Fault) error {
+	return b.serve(ctx, Request{Op: OpDelete, Name: name}, &b.counts.Deletes, func(b *Bucket, _ Fault) error {
 		b.Remove(name)
 		return nil
 	})

@@ -28,6 +28,8 @@ type Source struct {
 	Aborted []index.AbortedTxn
 	// BlockBytes is the most that a block has, unless a batch is larger; 0: 1 MiB.
 	BlockBytes int
+	// Stored is called between the puts and the reading back, unless it is nil. Its error ends the upload.
+	Stored func() error
 }
 
 // blockBytesDefault is what a read at a new position downloads.
@@ -53,6 +55,11 @@ func Write(ctx context.Context, b bucket.Bucket, s Source) (Info, error) {
 	}
 	if err := b.Put(ctx, s.Name+IndexSuffix, bytes.NewReader(content), int64(len(content))); err != nil {
 		return Info{}, err
+	}
+	if s.Stored != nil {
+		if err := s.Stored(); err != nil {
+			return Info{}, err
+		}
 	}
 	// Only the whole object shows what a bucket has sent that read the batches out of order.
 	if err := Verify(ctx, b, info, !sent.complete()); err != nil {

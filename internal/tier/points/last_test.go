@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -28,9 +29,30 @@ func TestClose_WritesALastPoint(t *testing.T) {
 		copied.after(time.Minute)
 		synctest.Wait()
 		before := s.bucket.Counts()
-		if must(t, copied.Close(ctx)); s.bucket.Counts() != before {
-			t.Errorf("an idle store makes requests when it closes: %+v after %+v", s.bucket.Counts(), before)
+		if must(t, copied.Close(ctx)); s.bucket.Counts().Puts != before.Puts+1 {
+			t.Errorf("an idle store puts more than its claim when it closes: %+v after %+v", s.bucket.Counts(), before)
 		}
+	})
+}
+
+func TestClose_MarksTheClaimUntilTheNextStart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSite(t, false, oncelog.TopicConfig{})
+		id := idOf(t, s)
+		want := func(stopped bool) {
+			t.Helper()
+			got, err := tier.HasStopped(ctx, s.bucket, id)
+			if must(t, err); got != stopped {
+				t.Errorf("the bucket shows a stop: %v", got)
+			}
+		}
+		s.after(time.Minute)
+		want(false)
+		must(t, s.Close(ctx))
+		want(true)
+		s.open()
+		synctest.Wait()
+		want(false)
 	})
 }
 

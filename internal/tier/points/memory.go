@@ -3,9 +3,11 @@ package points
 import (
 	"context"
 	"errors"
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -21,6 +23,10 @@ type memory struct {
 	base    *point                  // the newest point that could be read; nil: there is none
 	earlier map[tier.Key]*partition // those of base
 	current bool                    // base is newest, has all its packs, and has exactly what is in saved
+	// unlisted is set until the points are listed after an upload, which may have gone to a wrong bucket.
+	unlisted bool
+	sequence int64 // the highest that a point has had
+	lost     error // reports a newest point that has vanished, until Write has returned it
 
 	usable     map[string]int64 // sizes of the packs that the next point may name
 	saved      map[tier.Key]*saved
@@ -54,10 +60,12 @@ func (m *memory) isWhole() bool {
 
 // follow lists the points. If the newest is not the expected one, it continues from the newest that
 // can be read. This happens at the start, and after a lost response.
-func (m *memory) follow(ctx context.Context, b bucket.Bucket) (names []Name, err error) {
-	if names, err = list(ctx, b, m.history); err != nil {
+func (m *memory) follow(ctx context.Context, s tier.Session) (names []Name, err error) {
+	b := s.Bucket
+	if names, err = listOwn(ctx, s, m.newest); err != nil {
 		return nil, err
 	}
+	m.unlisted = false
 	var newest Name
 	if len(names) > 0 {
 		newest = names[len(names)-1]
@@ -66,6 +74,10 @@ func (m *memory) follow(ctx context.Context, b bucket.Bucket) (names []Name, err
 		return names, nil
 	}
 	m.current = false
+	m.sequence = max(m.sequence, newest.Sequence)
+	if newest.Sequence < m.newest.Sequence {
+		m.lost = fmt.Errorf("%v had lost the newest restore point, %s, and has got a new one; make sure that it is not an old copy of the bucket", b, m.newest.ID())
+	}
 	for _, n := range slices.Backward(names) {
 		p, err := load(ctx, b, n)
 		if err == nil {
@@ -109,16 +121,44 @@ func (m *memory) listPacks(ctx context.Context, b bucket.Bucket) (names []string
 }
 
 func (m *memory) setBase(p *point) {
-	m.base, m.earlier = p, make(map[tier.Key]*partition, len(p.Partitions))
-	for _, part := range p.Partitions {
-		m.earlier[p.keyOf(part)] = part
+	m.base, m.earlier = p, p.byKey()
+}
+
+// checkNewPacks returns an error unless the bucket lists the packs of a point that its base does not have. They
+// were read back, but perhaps from a bucket that has stood in for the right one.
+func (m *memory) checkNewPacks(ctx context.Context, b bucket.Bucket, p *point) error {
+	unseen := maps.Clone(p.Packs)
+	if m.base != nil {
+		maps.DeleteFunc(unseen, func(name string, _ int64) bool { return m.base.Packs[name] != 0 })
 	}
+	if len(unseen) == 0 {
+		return nil
+	}
+	names := slices.Sorted(maps.Keys(unseen))
+	common := names[0]
+	for !strings.HasPrefix(names[len(names)-1], common) {
+		common = common[:len(common)-1]
+	}
+	prefix := tier.PacksPrefix(m.history)
+	err := bucket.Walk(ctx, b, prefix+common, func(o bucket.Object) error {
+		delete(unseen, o.Name[len(prefix):])
+		return nil
+	})
+	if err != nil || len(unseen) == 0 {
+		return err
+	}
+	for name := range unseen {
+		delete(m.usable, name)
+	}
+	return fmt.Errorf("%v lacks %d packs that were just uploaded; its disk may not have been mounted", b, len(unseen))
 }
 
 // published makes a new point the base, and forgets all that it does not have.
 func (m *memory) published(n Name, p *point, partitions map[tier.Key]*saved) {
 	m.setBase(p)
 	m.newest, m.current, m.removed, m.saved, m.usable = n, true, false, partitions, maps.Clone(p.Packs)
+	m.sequence = n.Sequence
+	m.unlisted = true
 	known := make(map[*segment.Segment]knownSegment, len(m.known))
 	for _, s := range partitions {
 		for _, in := range s.segments {

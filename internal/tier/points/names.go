@@ -67,6 +67,19 @@ func list(ctx context.Context, b bucket.Bucket, history tier.ID) (names []Name, 
 	return names, nil
 }
 
+// listOwn returns the points of a running store, whose newest is expected to be among them unless it is zero. A disk
+// that is not mounted lists none, so a listing without that point is repeated once the bucket has proved itself.
+func listOwn(ctx context.Context, s tier.Session, expected Name) ([]Name, error) {
+	names, err := list(ctx, s.Bucket, s.History)
+	if err != nil || slices.Contains(names, expected) || (expected == Name{} && len(names) > 0) {
+		return names, err
+	}
+	if err := s.Fence(ctx); err != nil {
+		return nil, err
+	}
+	return list(ctx, s.Bucket, s.History)
+}
+
 // newPackName returns a name that was never used, without the prefix of the history.
 func newPackName(now time.Time, number int) string {
 	return fmt.Sprintf(packFormat, now.UnixMilli(), number, uint32(tier.NewID()))

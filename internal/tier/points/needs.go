@@ -17,7 +17,7 @@ type lastPoint struct {
 // retirement. It is safe for concurrent use.
 func (w *Writer) Needs(ctx context.Context, s tier.Session) (func(tier.Entry) bool, error) {
 	writing := w.writing.Load() // first: a point that is finished afterwards is listed
-	names, err := list(ctx, s.Bucket, s.History)
+	names, err := listOwn(ctx, s, Name{})
 	if err != nil {
 		return nil, err
 	}

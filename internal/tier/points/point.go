@@ -38,6 +38,9 @@ type point struct {
 	Version int    `json:"version"`
 	Name    string `json:"name"`  // of its object
 	Began   int64  `json:"began"` // time of the first point of this history
+	// Follows names the objects of the last points of earlier histories, whose topics and records the store had
+	// when this history began.
+	Follows []string `json:"follows,omitempty"`
 	// Removed is the time of the oldest removal of records that unused parts of packs may still
 	// have, or 0.
 	Removed    int64            `json:"removed,omitempty"`
@@ -115,6 +118,14 @@ func (p *point) tierState() *partition {
 func (p *point) keyOf(part *partition) tier.Key {
 	m := p.manifest.Member(part.name())
 	return tier.Key{Topic: m.Key().Topic, Partition: part.Index}
+}
+
+func (p *point) byKey() map[tier.Key]*partition {
+	partitions := make(map[tier.Key]*partition, len(p.Partitions))
+	for _, part := range p.Partitions {
+		partitions[p.keyOf(part)] = part
+	}
+	return partitions
 }
 
 // extents yields the extents of a segment that have bytes.

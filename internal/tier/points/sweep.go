@@ -87,7 +87,7 @@ func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, now
 	if now.Sub(w.last).Abs() < w.interval() {
 		return nil
 	}
-	names, err := m.follow(ctx, s.Bucket)
+	names, err := m.follow(ctx, s)
 	if err != nil {
 		return err
 	}
@@ -117,7 +117,13 @@ func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, now
 	}
 	if m.current || off && m.isWhole() { // otherwise the newest point may be damaged, and an older one is all that is left
 		for _, n := range expired(names, w.ages, w.retention) {
-			doomed = append(doomed, n.object())
+			lastCopy, err := isLastCopy(ctx, s, n)
+			if err != nil {
+				return err
+			}
+			if !lastCopy {
+				doomed = append(doomed, n.object())
+			}
 		}
 	}
 	if err := deleteAll(ctx, s, doomed); err != nil {
@@ -125,6 +131,20 @@ func (w *sweeper) sweepIfDue(ctx context.Context, s tier.Session, m *memory, now
 	}
 	w.last = now
 	return unread
+}
+
+// isLastCopy reports whether a point has records of segments that the bucket has lost. Its successors have only
+// the names of these segments.
+func isLastCopy(ctx context.Context, s tier.Session, n Name) (bool, error) {
+	missing := s.Missing()
+	if len(missing) == 0 {
+		return false, nil
+	}
+	p, err := load(ctx, s.Bucket, n)
+	if unreadable(err) {
+		return false, nil
+	}
+	return err == nil && p.hasRecordsOf(missing), err
 }
 
 // unused returns the packs that none of the points names, and that the next one will not name. It

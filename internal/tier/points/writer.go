@@ -27,6 +27,8 @@ type Options struct {
 	Ages  *clock.Clock // decides how old a point is
 	// Off is set if the store writes no points, so that Write is never called.
 	Off bool
+	// Cluster is set if the store is a cluster.
+	Cluster bool
 	// Retention is how far back the store can be restored.
 	Retention time.Duration
 	// BufferBytes limits the memory for packs. It is at least BufferBytesMin, or 0 for BufferBytesMax.
@@ -50,6 +52,10 @@ type Writer struct {
 	memory  *memory
 	sweeper *sweeper
 	texts   datadir.TopicTexts
+
+	// Set by Compare.
+	follows    atomic.Pointer[[]string] // for the first point of a history
+	uncompared atomic.Pointer[error]    // why no point may follow the newest yet; nil: one may
 
 	last    atomic.Pointer[lastPoint] // cache of Needs
 	writing atomic.Bool
@@ -84,6 +90,9 @@ func (w *Writer) update(change func(*Stats)) {
 
 // Write writes a point if the store has changed since the last one.
 func (w *Writer) Write(ctx context.Context, s tier.Session) error {
+	if err := w.uncompared.Load(); err != nil {
+		return *err
+	}
 	w.writing.Store(true)
 	defer w.writing.Store(false)
 	w.enter(s.History)
@@ -92,6 +101,9 @@ func (w *Writer) Write(ctx context.Context, s tier.Session) error {
 		err = w.save(ctx, s)
 	}
 	w.update(func(t *Stats) { t.Newest = w.memory.newest.Time })
+	if err == nil {
+		err, w.memory.lost = w.memory.lost, nil
+	}
 	return err
 }
 
@@ -116,12 +128,14 @@ func (w *Writer) enter(history tier.ID) {
 // save makes one attempt. It holds no cut during the requests that come before the uploads.
 func (w *Writer) save(ctx context.Context, s tier.Session) error {
 	m := w.memory
+	idle := false
 	if m.current && !m.base.erasureDue(w.o.Now()) {
-		if idle, err := w.isIdle(ctx, s); idle || err != nil {
+		var err error
+		if idle, err = w.isIdle(ctx, s); err != nil || (idle && !m.unlisted) {
 			return err
 		}
 	}
-	if _, err := m.follow(ctx, s.Bucket); err != nil {
+	if _, err := m.follow(ctx, s); err != nil || (idle && m.current) {
 		return err
 	}
 	c, err := w.cut(ctx, s)
@@ -142,7 +156,7 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 	if err := c.Sync(ctx); err != nil {
 		return err
 	}
-	n := Name{History: s.History, Sequence: m.newest.Sequence + 1, Time: c.time, stateEnd: c.stateEnd, random: uint32(tier.NewID())}
+	n := Name{History: s.History, Sequence: m.sequence + 1, Time: c.time, stateEnd: c.stateEnd, random: uint32(tier.NewID())}
 	p.Name = n.object()
 	if err := w.publish(ctx, s, p); err != nil {
 		return err
@@ -182,7 +196,11 @@ func (p *point) erasureDue(now time.Time) bool {
 func (w *Writer) upload(ctx context.Context, s tier.Session, c *cut) (*point, map[tier.Key]*saved, error) {
 	m := w.memory
 	p := &point{Version: formatVersion, Began: c.time.UnixMilli(), Manifest: c.manifest, manifest: c.Manifest, Meta: c.Meta, Spans: c.Spans}
+	if follows := w.follows.Load(); follows != nil {
+		p.Follows = *follows
+	}
 	if m.base != nil {
+		p.Follows = m.base.Follows
 		erase := m.base.erasureDue(c.time)
 		if p.Began = m.base.Began; !erase {
 			p.Removed = m.base.Removed
@@ -253,6 +271,9 @@ func (w *Writer) publish(ctx context.Context, s tier.Session, p *point) error {
 		return err
 	}
 	if err := s.Fence(ctx); err != nil {
+		return err
+	}
+	if err := w.memory.checkNewPacks(ctx, s.Bucket, p); err != nil {
 		return err
 	}
 	err = putChecked(ctx, s.Bucket, p.Name, object, len(object))

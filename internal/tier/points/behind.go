@@ -1,0 +1,233 @@
+package points
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/tier"
+	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/bucket"
+	"github.com/oncelog/oncelog/log/storage"
+)
+
+// This file has the rule that lets a point expire: within a history, each point has all topics and records of the
+// one before it, except for deleted topics, records below a log start, and what compaction has removed.
+//
+// A running store keeps that rule by itself. A stopped one can break it, when its disk is set back to a snapshot
+// or a repair gives up records. So each opening compares the store with the newest point, before it claims the
+// bucket. A store that has less begins a new history, and nothing expires the points that it leaves behind.
+
+// Compare implements tier.Points.
+func (w *Writer) Compare(ctx context.Context, b bucket.Bucket, owner tier.Owner) error {
+	n, p, err := loadNewest(ctx, b, owner.History)
+	if err != nil {
+		return err
+	}
+	if p == nil {
+		w.follows.Store(new(w.predecessors(ctx, b, owner.Ancestors)))
+	} else if err := w.compareWith(ctx, n, p); err != nil {
+		w.uncompared.Store(&err)
+		return err
+	}
+	w.uncompared.Store(nil)
+	return nil
+}
+
+// followsMax limits point.Follows.
+const followsMax = 100
+
+// predecessors returns point.Follows for a history without points. If in doubt it returns nothing, which only makes
+// a restore ask for the store.
+func (w *Writer) predecessors(ctx context.Context, b bucket.Bucket, ancestors []tier.ID) []string {
+	for _, history := range slices.Backward(ancestors) {
+		n, p, err := loadNewest(ctx, b, history)
+		if err == nil && p == nil {
+			continue
+		}
+		if err != nil || w.compareWith(ctx, n, p) != nil {
+			return nil
+		}
+		return append([]string{p.Name}, p.Follows[:min(len(p.Follows), followsMax-1)]...)
+	}
+	return nil
+}
+
+// loadNewest returns the newest point of a history that can be read, or nil.
+func loadNewest(ctx context.Context, b bucket.Bucket, history tier.ID) (Name, *point, error) {
+	names, err := list(ctx, b, history)
+	if err != nil {
+		return Name{}, nil, err
+	}
+	for _, n := range slices.Backward(names) {
+		if p, err := load(ctx, b, n); !unreadable(err) {
+			return n, p, err
+		}
+	}
+	return Name{}, nil, nil
+}
+
+// Topics implements tier.Points.
+func (w *Writer) Topics(ctx context.Context, s tier.Session) (map[storage.TopicID]bool, error) {
+	_, p, err := loadNewest(ctx, s.Bucket, s.History)
+	if p == nil {
+		return nil, err
+	}
+	topics := map[storage.TopicID]bool{}
+	for _, part := range p.Partitions {
+		topics[p.keyOf(part).Topic] = true
+	}
+	return topics, nil
+}
+
+// compareWith returns tier.ErrBehind if the store lacks something of a point, and tier.ErrNotCompared if it cannot tell.
+func (w *Writer) compareWith(ctx context.Context, n Name, p *point) error {
+	c, err := w.o.Cut(ctx)
+	if err != nil {
+		return fmt.Errorf("%w: %w", tier.ErrNotCompared, err)
+	}
+	defer c.Release()
+	deleted, err := w.o.Table.Deletions() // after the cut: a deletion is recorded before it takes effect
+	if err != nil {
+		return err
+	}
+	present := make(map[tier.Key]*catalog.CutPartition, len(c.Partitions))
+	for _, local := range c.Partitions {
+		present[tier.KeyOf(local.Log)] = local
+	}
+	var undecided error
+	for _, part := range p.Partitions {
+		key, lost := p.keyOf(part), ""
+		local := present[key]
+		if local != nil {
+			lost, err = w.lostIn(local, part)
+		} else if deleted[key.Topic] == 0 {
+			lost = "this partition"
+		}
+		switch {
+		case err != nil:
+			return err
+		case lost == "":
+		case local != nil && local.Log.Failed() != nil: // a repair may still bring the records back
+			undecided = fmt.Errorf("%w: %s: %w", tier.ErrNotCompared, part.name(), local.Log.Failed())
+		default:
+			return fmt.Errorf("%w: %s: it has lost %s, which the restore point %s of %s has. That point stays until you delete the store %v "+
+				"with 'oncelog restore --forget'. To get its records, restore it into another directory",
+				tier.ErrBehind, part.name(), lost, n.ID(), n.Time.UTC().Format(time.RFC3339), n.History)
+		}
+	}
+	return undecided
+}
+
+// lostIn describes the first records that a point has of a partition and the store has not, or returns "". Offsets
+// that cannot be read are not lost yet: the next point takes them from this one, or fails.
+func (w *Writer) lostIn(local *catalog.CutPartition, part *partition) (string, error) {
+	l := local.Log
+	if end := l.Frontiers().LogEnd; end < part.End {
+		return fmt.Sprintf("the offsets from %d to %d", end, part.End-1), nil
+	}
+	for i, s := range part.Segments {
+		next := part.End
+		if i+1 < len(part.Segments) {
+			next = part.Segments[i+1].Base
+		}
+		onDisk := l.LocalStart() // first: a segment leaves the disk after its upload, or after the log start has passed it
+		uploaded, err := w.o.Table.Covers(tier.KeyOf(l), max(s.Base, l.Frontiers().LogStart), next)
+		if err != nil {
+			return "", err
+		}
+		// A cluster node is repaired from the others, which gives up no record but may leave empty batches.
+		if uploaded || len(s.Runs) == 0 || w.o.Cluster {
+			continue
+		}
+		nowhere := next <= onDisk && local.Files.Gapless()
+		if nowhere || hasGivenUp(local, part, s, next) {
+			return fmt.Sprintf("records between the offsets %d and %d", s.Base, next-1), nil
+		}
+	}
+	if offset, replaced := hasOtherEnd(local, part); replaced {
+		return fmt.Sprintf("the records that ended at offset %d", offset), nil
+	}
+	return "", nil
+}
+
+// hasGivenUp reports whether a repair has put empty batches in the place of records that a point has in a segment,
+// which ends at next.
+func hasGivenUp(local *catalog.CutPartition, part *partition, s savedSegment, next int64) bool {
+	var saved int64
+	for _, r := range s.Runs {
+		saved += r.Size
+	}
+	if size, err := hook.Log(local.Log).Tier().Bytes(s.Base, next); err != nil || size >= saved {
+		return false
+	}
+	from := max(s.Base, local.Start)
+	compactedSince := local.Cleaned > part.Cleaned || local.Files.Rewritten() > part.Rewritten
+	if compactedSince && !local.Files.Gapless() { // compaction leaves empty batches too
+		from = max(from, local.Cleaned, local.Files.Rewritten())
+	}
+	return hasEmptyBatch(local.Log, from, next)
+}
+
+// hasEmptyBatch reports whether some of the offsets [from, next) are in a batch without records.
+func hasEmptyBatch(l *log.Log, from, next int64) (found bool) {
+	for from < next && !found {
+		f, err := l.Read(from, log.ReadOptions{})
+		if err != nil {
+			return false
+		}
+		for b := range f.Batches() {
+			found = found || (b.BaseOffset() < next && b.RecordCount() == 0)
+		}
+		before := from
+		from = f.NextOffset()
+		f.Close()
+		if from <= before {
+			break
+		}
+	}
+	return found
+}
+
+// hasOtherEnd reports whether a log has another batch than a point at the point's last offset. Clients have then
+// written again to offsets that the log had lost.
+func hasOtherEnd(local *catalog.CutPartition, part *partition) (offset int64, replaced bool) {
+	var last run
+	for _, s := range part.Segments {
+		if len(s.Runs) > 0 {
+			last = s.Runs[len(s.Runs)-1]
+		}
+	}
+	unchanged := local.Start // erasure rewrites the batch with the log start
+	if !local.Files.Gapless() {
+		unchanged = max(unchanged, local.Cleaned, local.Files.Rewritten(), part.Cleaned, part.Rewritten)
+	}
+	offset = last.Next - 1
+	if offset < unchanged {
+		return offset, false
+	}
+	f, err := local.Log.Read(offset, log.ReadOptions{BytesMax: -1})
+	if err != nil {
+		return offset, false
+	}
+	defer f.Close()
+	for b := range f.Batches() {
+		return offset, b.BaseOffset() >= unchanged && xxhash.Sum64(b[:batch.HeaderSize]) != last.LastSum
+	}
+	return offset, false
+}
+
+// hasRecordsOf reports whether the packs of a point have some records of tiered segments.
+func (p *point) hasRecordsOf(segments []tier.Entry) bool {
+	partitions := p.byKey()
+	return slices.ContainsFunc(segments, func(e tier.Entry) bool {
+		part := partitions[e.Key]
+		return part != nil && max(e.Base, part.Segments[0].Base) < min(e.Next, part.End)
+	})
+}
