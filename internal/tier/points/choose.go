@@ -13,7 +13,7 @@ import (
 	"github.com/oncelog/oncelog/log/bucket"
 )
 
-// ErrAmbiguous reports that a bucket has the points of several stores.
+// ErrAmbiguous reports that a bucket has the points of several stores, and none of them continues all others.
 var ErrAmbiguous = errors.New("several stores have restore points here")
 
 // Store is a store that has a claim or a restore point in a bucket.
@@ -77,9 +77,8 @@ func Stores(ctx context.Context, b bucket.Bucket, history string) (stores []Stor
 func (s *Store) newest() Name { return s.Points[len(s.Points)-1] }
 
 // choose returns the store to restore, and the points that may be tried, oldest first: the one with an
-// id, or all if the id is empty. Nothing in a bucket distinguishes a successor from a trial copy beside an idle
-// original, so choose never picks one of several stores.
-func choose(b bucket.Bucket, stores []Store, id string) (*Store, []Name, error) {
+// id, or all if the id is empty.
+func choose(ctx context.Context, b bucket.Bucket, stores []Store, id string) (*Store, []Name, error) {
 	stores = slices.DeleteFunc(slices.Clone(stores), func(s Store) bool { return len(s.Points) == 0 })
 	switch {
 	case len(stores) == 0:
@@ -87,6 +86,11 @@ func choose(b bucket.Bucket, stores []Store, id string) (*Store, []Name, error) 
 	case id == "" && len(stores) == 1:
 		return &stores[0], stores[0].Points, nil
 	case id == "":
+		if s, err := successor(ctx, b, stores); err != nil {
+			return nil, nil, err
+		} else if s != nil {
+			return s, s.Points, nil
+		}
 		var texts []string
 		for _, s := range stores {
 			texts = append(texts, fmt.Sprintf("%s (newest point at %s)", s.History, s.newest().Time.UTC().Format(time.RFC3339)))
@@ -99,6 +103,41 @@ func choose(b bucket.Bucket, stores []Store, id string) (*Store, []Name, error) 
 		}
 	}
 	return nil, nil, fmt.Errorf("%w %.40q in %v: list the points to see their ids", ErrNoPoint, id, b)
+}
+
+// successor returns the store that continues all others, or nil. Nothing in a bucket distinguishes a successor from
+// a trial copy beside an idle original. So a store counts only if choosing it loses nothing: it began with all that the
+// newest points of the others have, and has deleted none of that.
+func successor(ctx context.Context, b bucket.Bucket, stores []Store) (*Store, error) {
+	newest := make([]*point, len(stores))
+	for i := range stores {
+		var err error
+		newest[i], err = load(ctx, b, stores[i].newest())
+		if unreadable(err) {
+			return nil, nil
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	for i, p := range newest {
+		if !slices.ContainsFunc(newest, func(other *point) bool { return other != p && !p.continues(other) }) {
+			return &stores[i], nil
+		}
+	}
+	return nil, nil
+}
+
+// continues reports whether a point follows one of another history, and still has its partitions from their starts on.
+func (p *point) continues(earlier *point) bool {
+	if !slices.Contains(p.Follows, earlier.Name) {
+		return false
+	}
+	partitions := p.byKey()
+	return !slices.ContainsFunc(earlier.Partitions, func(was *partition) bool {
+		now := partitions[earlier.keyOf(was)]
+		return !was.name().Internal() && (now == nil || now.Start > was.Start)
+	})
 }
 
 // advise adds to the error of a damaged point which other point can be tried.

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/tier"
@@ -48,80 +49,159 @@ func newInventory(b bucket.Bucket) *inventory {
 	return &inventory{bucket: b, packs: map[string]int64{}, segments: map[tier.Name]segmentSizes{}, listed: map[tier.ID]bool{}}
 }
 
-// candidate is a point that has all its packs.
+// candidate is a point that was compared with the listing.
 type candidate struct {
 	name     Name
 	point    *point
 	holds    []tier.Hold
 	findings []Finding
-	// uncopied has the missing objects of segments after which a partition has no other in the bucket.
-	// They look like what a mirror has not copied yet, and an earlier point may have their records in packs.
-	uncopied []string
+	// lacks has the records that the point names, and whose objects are not in the bucket.
+	lacks []lack
+	// uncopied has those of the segments after which a partition has no other in the bucket. They look like what
+	// a mirror has not copied yet, and an earlier point may have their records in packs.
+	uncopied []lack
+}
+
+// lack is the offsets [from, next) of a partition, which are in an object that is missing.
+type lack struct {
+	key        tier.Key
+	partition  topic.Partition
+	from, next int64
+	object     string
 }
 
 // errLacksPack marks a point with a pack that is missing or has another size.
 var errLacksPack = fmt.Errorf("%w", ErrDamaged)
 
-// best returns the newest of some points that has all its packs, and lacks the fewest of the last tiered
-// segments. A mirror of a busy bucket has such a point. A segment that is missing before others was lost,
-// which is no reason to give up the later records of all topics.
-func (v *inventory) best(ctx context.Context, s *Store, names []Name) (best *candidate, err error) {
-	err = bucket.Walk(ctx, v.bucket, tier.PacksPrefix(s.History), func(o bucket.Object) error {
+// choose returns the point to restore of some points. That is the newest, unless it lacks objects and an earlier one
+// has their records. Going back gives up the later records of all topics, so if the earlier point lacks these records
+// too, only the user can decide.
+func (v *inventory) choose(ctx context.Context, s *Store, names []Name) (*candidate, error) {
+	err := bucket.Walk(ctx, v.bucket, tier.PacksPrefix(s.History), func(o bucket.Object) error {
 		v.packs[o.Name] = o.Size
 		return nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("list the packs of the restore points: %w", err)
 	}
-	var skipped []Finding
-	var first error
-	for _, n := range slices.Backward(names) {
-		c, err := v.examine(ctx, n)
-		switch {
-		case err == nil:
-			if best == nil || len(c.uncopied) < len(best.uncopied) {
-				best, c.findings = c, slices.Concat(skipped, c.findings)
-			}
-			if len(c.uncopied) == 0 {
-				return c, nil
-			}
-			err = fmt.Errorf("%s is missing", c.uncopied[0])
-		case !unreadable(err), len(skipped) == 0 && !errors.Is(err, errLacksPack): // copying changes no object
-			return nil, s.advise(n, err)
-		case first == nil:
-			first = err
+	earlier, n := names[:len(names)-1], names[len(names)-1]
+	newest, problem := v.examine(ctx, n)
+	usable := problem == nil
+	switch {
+	case usable && len(newest.uncopied) == 0:
+		return newest, nil
+	case usable:
+		problem = fmt.Errorf("%w: %s is missing", ErrDamaged, newest.uncopied[0].object)
+	case !errors.Is(problem, errLacksPack), len(earlier) == 0: // copying changes no object
+		return nil, s.advise(n, problem)
+	}
+	best, err := v.mostComplete(ctx, s, earlier)
+	switch {
+	case err != nil:
+		return nil, err
+	case usable && (best == nil || len(best.uncopied) >= len(newest.uncopied)):
+		return newest, nil
+	case best == nil:
+		return nil, fmt.Errorf("point %s: %w; no earlier point is complete either", n.ID(), problem)
+	}
+	wanted := newest.lacks
+	if usable {
+		wanted = newest.uncopied
+	}
+	if l, found := best.firstAbsent(wanted); found {
+		choice := fmt.Sprintf("choose the point %s of %s, and lose all that came later", best.name.ID(), best.name.Time.UTC().Format(time.RFC3339))
+		if usable {
+			choice = fmt.Sprintf("choose the point %s, which lacks only the missing segments, or %s", n.ID(), choice)
 		}
-		skipped = append(skipped, Finding{Kind: Skipped, Text: fmt.Sprintf("point %s: %v", n.ID(), err)})
+		return nil, fmt.Errorf("point %s: %w, and no complete point has the offsets from %d to %d of %s. If the bucket is a mirror, bring it up to date. Otherwise %s",
+			n.ID(), problem, l.from, l.next-1, l.partition, choice)
 	}
-	switch newest := names[len(names)-1]; {
-	case best != nil:
-		return best, nil
-	case len(names) > 1:
-		return nil, fmt.Errorf("point %s: %w; no earlier point is complete either", newest.ID(), first)
-	default:
-		return nil, s.advise(newest, first)
-	}
+	best.findings = slices.Insert(best.findings, 0, skipped(n, problem))
+	return best, nil
 }
 
-// examine reads a point and its table, and compares them with the listing.
+func skipped(n Name, why error) Finding {
+	return Finding{Kind: Skipped, Text: fmt.Sprintf("point %s: %v", n.ID(), why)}
+}
+
+// mostComplete returns the newest of some points that has all its packs, and lacks the fewest of the last tiered
+// segments. It returns nil if none has all its packs.
+func (v *inventory) mostComplete(ctx context.Context, s *Store, names []Name) (best *candidate, _ error) {
+	var passed []Finding
+	for _, n := range slices.Backward(names) {
+		c, err := v.examine(ctx, n)
+		if err != nil && !unreadable(err) {
+			return nil, s.advise(n, err)
+		}
+		if err == nil {
+			if best == nil || len(c.uncopied) < len(best.uncopied) {
+				best = c
+				best.findings = slices.Concat(passed, c.findings)
+			}
+			if len(c.uncopied) == 0 {
+				break
+			}
+			err = fmt.Errorf("%s is missing", c.uncopied[0].object)
+		}
+		passed = append(passed, skipped(n, err))
+	}
+	return best, nil
+}
+
+// firstAbsent returns the first of some ranges that a store which is restored from the point cannot read.
+func (c *candidate) firstAbsent(wanted []lack) (lack, bool) {
+	partitions := c.point.byKey()
+	for _, l := range wanted {
+		part := partitions[l.key]
+		overlaps := func(own lack) bool { return own.key == l.key && own.from < l.next && l.from < own.next }
+		if part == nil || part.End < l.next || slices.ContainsFunc(c.lacks, overlaps) {
+			return l, true
+		}
+	}
+	return lack{}, false
+}
+
+// examine reads a point and its table, and compares them with the listing. With errLacksPack it returns the
+// candidate too.
 func (v *inventory) examine(ctx context.Context, n Name) (*candidate, error) {
 	p, err := load(ctx, v.bucket, n)
 	if err != nil {
 		return nil, err
 	}
-	for _, pack := range slices.Sorted(maps.Keys(p.Packs)) {
-		name := tier.PacksPrefix(n.History) + pack
-		if problem := sizeProblem(v.packs[name], p.Packs[pack]); problem != "" {
-			return nil, fmt.Errorf("%w: %s %s", errLacksPack, name, problem)
-		}
-	}
 	c := &candidate{name: n, point: p}
+	if err := v.comparePacks(c); err != nil {
+		return c, err
+	}
 	return c, withTable(ctx, v.bucket, n.History, p, func(t *tier.Table) (err error) {
 		if c.holds, err = t.Holds(); err != nil {
 			return err
 		}
 		return v.compare(ctx, c, t)
 	})
+}
+
+// comparePacks returns errLacksPack for the first pack that is not in the listing, and notes the records in all such packs.
+func (v *inventory) comparePacks(c *candidate) (err error) {
+	p, prefix := c.point, tier.PacksPrefix(c.name.History)
+	for _, pack := range slices.Sorted(maps.Keys(p.Packs)) {
+		if problem := sizeProblem(v.packs[prefix+pack], p.Packs[pack]); problem != "" {
+			err = fmt.Errorf("%w: %s %s", errLacksPack, prefix+pack, problem)
+			break
+		}
+	}
+	for _, part := range p.Partitions {
+		if err == nil || part.name() == tier.StatePartition { // every point has a table of its own
+			continue
+		}
+		for _, s := range part.Segments {
+			for _, r := range s.Runs {
+				if r.Next > part.Start && v.packs[prefix+r.Pack] != p.Packs[r.Pack] {
+					c.lacks = append(c.lacks, lack{p.keyOf(part), part.name(), max(r.From, part.Start), r.Next, prefix + r.Pack})
+				}
+			}
+		}
+	}
+	return err
 }
 
 // sizeProblem describes an object whose size in the listing is not the expected one, or returns "".
@@ -191,7 +271,7 @@ func (v *inventory) findMissing(c *candidate, part *partition, entries []tier.En
 				Text: fmt.Sprintf("the point knows no segment with the offsets from %d to %d", covered, offset-1)})
 		}
 	}
-	var uncopied []string
+	var uncopied []lack
 	for _, e := range entries {
 		if e.Next <= part.Start {
 			continue
@@ -210,7 +290,9 @@ func (v *inventory) findMissing(c *candidate, part *partition, entries []tier.En
 		case e.Base >= local:
 			effect = "the restored store has its records on the disk"
 		default:
-			uncopied = append(uncopied, name)
+			l := lack{e.Key, part.name(), max(e.Base, part.Start), min(e.Next, local), name}
+			uncopied = append(uncopied, l)
+			c.lacks = append(c.lacks, l)
 		}
 		c.findings = append(c.findings, Finding{Kind: Missing, Partition: part.name(), Object: name, Text: "the object " + problem + "; " + effect})
 	}

@@ -86,8 +86,12 @@ func TestRestore_MirrorOfABusyBucket(t *testing.T) {
 				}
 			}
 		}
-		copied, found := s.on(mirror).restoreFinding("")
-		skipped += len(found["skipped"])
+		point := ""
+		if _, err := s.on(mirror.Clone()).restore(oncelog.RestoreOptions{}); err != nil {
+			point = completePoint(t, err)
+			skipped++
+		}
+		copied, found := s.on(mirror).restoreFinding(point)
 		got, all := values(t, copied.Store, orders), values(t, s.Store, orders)
 		if len(got) < least || !slices.Equal(got, all[:len(got)]) {
 			t.Fatalf("seed %d: it has %d records, want a prefix of at least %d: %v", seed, len(got), least, found)
@@ -110,9 +114,8 @@ func TestRestore_NamedPointIsNeverReplaced(t *testing.T) {
 	if _, err := s.restore(oncelog.RestoreOptions{Point: points[len(points)-1].ID}); !errors.Is(err, oncelog.ErrRestorePointDamaged) || !strings.Contains(err.Error(), pack) {
 		t.Errorf("got %v, want an error that names %s", err, pack)
 	}
-	p, err := oncelog.Restore(ctx, s.bucket, "data", oncelog.RestoreOptions{FS: oncelog.NewMemFS()})
-	if must(t, err); p.Skipped != 1 || p.ID != points[len(points)-2].ID {
-		t.Errorf("it has restored %+v of %+v", p, points)
+	if _, err = s.restore(oncelog.RestoreOptions{}); completePoint(t, err) != points[len(points)-2].ID {
+		t.Errorf("of %+v it advises: %v", points, err)
 	}
 }
 

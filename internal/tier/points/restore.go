@@ -36,11 +36,11 @@ func Restore(ctx context.Context, b bucket.Bucket, dir string, o RestoreOptions)
 	if err != nil {
 		return Restored{}, err
 	}
-	s, names, err := choose(b, stores, o.Point)
+	s, names, err := choose(ctx, b, stores, o.Point)
 	if err != nil {
 		return Restored{}, err
 	}
-	c, err := newInventory(b).best(ctx, s, names)
+	c, err := newInventory(b).choose(ctx, s, names)
 	if err != nil {
 		return Restored{}, err
 	}

@@ -308,9 +308,8 @@ func TestRestore_ChoosesAmongStores(t *testing.T) {
 	must(t, err)
 	successor.append(orders, []byte("of the successor"))
 	successor.after(time.Minute)
-	// The copy may be a trial, and the original may be idle.
-	if _, err := s.restore(oncelog.RestoreOptions{}); !errors.Is(err, oncelog.ErrSeveralStores) {
-		t.Error(err)
+	if got := s.chosen(); got != successor.Metrics().Tier.Store {
+		t.Errorf("it chooses %q, and not the successor", got)
 	}
 	s.append(orders, []byte("the original still runs"))
 	s.after(time.Minute)

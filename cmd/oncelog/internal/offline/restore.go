@@ -38,7 +38,7 @@ func NewRestoreCommand() *cobra.Command {
 	f.StringVar(&r.store, "store", "", "only the points of the store with this `ID`")
 	f.StringVar(&r.forget, "forget", "", "show what the bucket has of the unused store with this `ID`; --apply deletes it")
 	f.BoolVar(&r.apply, "apply", false, "with --forget: delete; without it nothing is changed")
-	f.BoolVar(&r.stopped, "stopped", false, "with --apply: confirm that the store is not running, and never will")
+	f.BoolVar(&r.stopped, "stopped", false, "with --apply: confirm that a store without a clean stop is not running")
 	f.BoolVar(&r.force, "force", false, "like --stopped, but delete even the only store, or one that has just been active")
 	r.location.AddEndpointFlag(f)
 	return cmd
@@ -134,7 +134,7 @@ func (r *restore) restore(ctx context.Context, b bucket.Bucket, dir string) erro
 		return fmt.Errorf("%s is complete, but: write the output: %w", dir, err)
 	}
 	if p.Skipped > 0 {
-		ui.Note(r.Stderr, "this is not the newest point, because the bucket lacks objects of %d newer ones. If it is a mirror, "+
+		ui.Note(r.Stderr, "this is not the newest point, because the bucket lacks objects of %d newer ones, whose records this one has. If it is a mirror, "+
 			"bring it up to date and restore again", p.Skipped)
 	}
 	if p.Missing > 0 {
@@ -219,9 +219,14 @@ func (r *restore) forgetStore(ctx context.Context, b bucket.Bucket) error {
 		return fmt.Errorf("%s was active at %s and may be running, which would lose its tiered records; make sure that it is stopped, and add --force",
 			history, ui.TimeText(stores[i].Active.UnixMilli()))
 	}
-	// An idle store writes nothing, and neither does one that cannot reach the bucket.
-	if neverStarted := i >= 0 && stores[i].Active.IsZero(); r.apply && !r.force && !r.stopped && !neverStarted {
-		return fmt.Errorf("%s may be running, because an idle store writes nothing to the bucket, and it would lose its tiered records; "+
+	// An idle store writes nothing, so only a clean stop shows in the bucket.
+	stopped, err := tier.HasStopped(ctx, b, history)
+	if err != nil {
+		return err
+	}
+	neverStarted := i >= 0 && stores[i].Active.IsZero()
+	if r.apply && !r.force && !r.stopped && !stopped && !neverStarted {
+		return fmt.Errorf("%s may be running, because an idle store writes nothing to the bucket and it has recorded no stop, and it would lose its tiered records; "+
 			"make sure that no broker shows this id on its status page, and add --stopped", history)
 	}
 	left := before
@@ -246,7 +251,11 @@ func (r *restore) forgetStore(ctx context.Context, b bucket.Bucket) error {
 	if i >= 0 && !stores[i].Active.IsZero() {
 		ui.Note(r.Stderr, "it last wrote to the bucket at %s; an idle store writes nothing", ui.TimeText(stores[i].Active.UnixMilli()))
 	}
-	ui.Note(r.Stderr, "nothing was changed. If this store will never run again, add --apply --stopped: that deletes its restore points, and the tiered segments that no restored copy uses")
+	flags := "--apply --stopped"
+	if stopped || neverStarted {
+		flags = "--apply"
+	}
+	ui.Note(r.Stderr, "nothing was changed. If this store will never run again, add %s: that deletes its restore points, and the tiered segments that no restored copy uses", flags)
 	return nil
 }
 

@@ -10,13 +10,26 @@ Tiered segments stay in the bucket, so start the broker on DIR with the same
 --tier. The restored store gets an id of its own, and can run while the original
 does. To restore a cluster, make DIR the first node of a new cluster.
 
-If several stores have restore points, such as a store and its copy, choose one
-with --store. The bucket keeps the objects of each store, also of a lost one or
-of a trial restore, until you delete them with --forget.
+If several stores have restore points, the command takes the one that continues
+the others and still has all their records. Otherwise choose one with --store.
+The bucket keeps the objects of each store, also of a lost one or of a trial
+restore, until you delete them with --forget.
 
-The point is compared with the bucket's listing. The command reports missing
-segments, and segments beyond the point. Without --point it skips and reports
-the newest points if they lack objects, as in a mirror of a busy bucket.
+If the newest point lacks packs or the last segments of a partition, the command
+takes an earlier point that has their records. If there is only one that lacks
+them too, it stops and names the points, of which you choose one with --point.
+
+A row is printed for each difference between the point and the bucket:
+
+  skipped       A newer point lacks objects. Update a mirror, and restore again.
+  missing       A tiered segment is gone, and consumers get an error for its
+                offsets. Put it back from the versions or a backup of the bucket.
+  beyond        The original has uploaded newer records than the point has.
+                Keep it in the bucket if you may need them.
+  unlisted      The bucket has older records that the point does not know.
+                'oncelog repair DIR --tier URL' adds them.
+  unregistered  The bucket is read-only, so a running original may delete
+                segments that DIR needs. Start it with write access.
 
 DIR must not exist, or have no store in it. It may be a mount point, and keeps
 its owner. What was written is removed if the restore fails or Ctrl-C stops it.
@@ -34,4 +47,4 @@ const restoreExamples = `  oncelog restore s3://history/prod /var/lib/oncelog
   oncelog restore --point 1042-5c0f31d7 s3://history/prod /var/lib/oncelog
 
   # delete what the bucket has of a store that will never run again
-  oncelog restore --forget 3f9a1c07d2b8e645 --apply --stopped s3://history/prod`
+  oncelog restore --forget 3f9a1c07d2b8e645 --apply s3://history/prod`
