@@ -14,6 +14,12 @@ const (
 	PointForgotten Bug = "segments of a restore point deleted"
 	// RestoredProducersKept: the producers of the original can continue in a restored store.
 	RestoredProducersKept Bug = "producers not fenced by a restore"
+	// SnapshotUnnoticed: a store that is behind its newest restore point continues its history.
+	SnapshotUnnoticed Bug = "restore point expires after a disk snapshot"
+	// RepairUnnoticed: a restore point expires although a repair has given up its records.
+	RepairUnnoticed Bug = "restore point expires after a repair"
+	// PacksAstray: a restore point names packs that went to a wrong bucket.
+	PacksAstray Bug = "restore point with packs in a wrong bucket"
 )
 
 // Bugs in tiered segments.
@@ -24,10 +30,12 @@ const (
 	ReleasedUnrecorded Bug = "local segment removed before its upload"
 	// HoldIgnored: a store deletes tiered segments that a restored copy still reads.
 	HoldIgnored Bug = "segments of a restored copy deleted"
+	// BucketUnproved: a running store takes a bucket for its own because it has the segments that were just put there.
+	BucketUnproved Bug = "local segment removed for a copy in a wrong bucket"
 )
 
 // Tiered has the bugs of this file.
 var Tiered = []Bug{
 	PointUnsynced, PointTrustsTier, PointWithoutAborts, PointPacksSwept, PointForgotten, RestoredProducersKept,
-	LaterAbortsOmitted, ReleasedUnrecorded, HoldIgnored,
+	LaterAbortsOmitted, ReleasedUnrecorded, HoldIgnored, SnapshotUnnoticed, RepairUnnoticed, PacksAstray, BucketUnproved,
 }

@@ -12,6 +12,9 @@
 // The operator also restores points. A restored store continues beside its original, or replaces it
 // after a loss of the disk, and the lost store is then sometimes deleted from the bucket.
 //
+// While a store runs, an empty bucket or an old copy takes the place of its own, from any request on,
+// for a few requests or for some rounds. Its disk is also set back to a snapshot.
+//
 // At the end of a history, emergencies branch from copies of a disk and the bucket. In random order,
 // tiered partitions and the table of segments are damaged, lost or replaced with a backup, repairs run
 // or are killed, and the store serves for days. Repairs and starts may get no bucket, an empty one, that
@@ -34,6 +37,8 @@
 //     and the same records, also after damage;
 //   - a record that is intact in a segment or in the bucket stays so, unless a user or retention deletes
 //     it. A reader gets it or an error, and its offset is not used again;
+//   - a restore point counts as a copy: it stays while it has a record that the store has lost;
+//   - a wrong bucket shows in the metrics, and costs neither records nor points;
 //   - after the last repair every such record is read, found by time and restored, and uploaded
 //     transactions have their outcomes;
 //   - in the end an idle store uploads nothing, and the bucket has only objects that are needed.

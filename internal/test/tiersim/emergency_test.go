@@ -36,6 +36,7 @@ type emergency struct {
 	objects      map[string]bool // the data objects of all segments that the table has had
 	intact       copies          // after the last step
 	uploaded     copies          // when the emergency began
+	inPoints     inPoints
 	starts       map[oncelog.TopicPartition]int64
 	tableDamaged bool
 	misled       bool // a repair has used an old bucket, and neither the table nor the logs could show that
@@ -66,6 +67,7 @@ func (e *emergency) run() {
 	e.checkReads(true)
 	e.stop()
 	e.intact, e.uploaded = e.survey(), e.surveyBucket()
+	e.checkPoints("the first start", e.intact)
 	e.damage()
 	for range e.rng.IntN(6) {
 		switch n := e.rng.IntN(10); {

@@ -23,7 +23,7 @@ import (
 
 // counts is what histories have tested.
 type counts struct {
-	Histories, Sites, Rounds, Faults, Crashes, Points, Restores, Interrupted, Disasters, Tiered, Emergencies, Damages, Repairs int64
+	Histories, Sites, Rounds, Faults, Crashes, Points, Restores, Interrupted, Disasters, Swaps, SetBacks, Tiered, Emergencies, Damages, Repairs int64
 }
 
 func (c *counts) add(o counts) {
@@ -110,6 +110,10 @@ func (h *history) act(s *site) {
 		s.past = &past{s.disk.Mem.KillClone(), h.bucket.Clone()}
 	}
 	switch n := h.rng.IntN(100); {
+	case n < 4:
+		s.swapBucket()
+	case n < 5:
+		s.setBack()
 	case n < 45:
 		s.round(weather(h.rng.IntN(int(weathers))))
 	case n < 68:
@@ -183,11 +187,7 @@ func (h *history) settle() {
 		h.must(tier.Forget(ctx, h.bucket, id), "forget a lost store")
 	}
 	for _, s := range h.sites {
-		for i := range s.clients {
-			if s.clients[i].txn != 0 {
-				s.end(i, false)
-			}
-		}
+		s.finishTransactions()
 		for _, tp := range partitions { // an orphan stays until its offsets are uploaded again
 			l, err := hook.StoreLog(s.store, tp)
 			s.must(err, "%s", tp)

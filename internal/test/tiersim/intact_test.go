@@ -90,6 +90,7 @@ func (e *emergency) checkIntact(step string) {
 			}
 		}
 	}
+	e.checkPoints(step, now)
 	e.intact = now
 }
 

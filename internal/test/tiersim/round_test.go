@@ -82,6 +82,7 @@ func pointID(name string) (string, bool) {
 
 // fault decides on one request of a round.
 func (s *site) fault(w weather, r membucket.Request, o *origin) (f membucket.Fault) {
+	f.Elsewhere = s.detour.next()
 	if w == deadly && !s.disk.Dead && s.chance(0.05) {
 		s.disk.Die(faultfs.Op{})
 		return membucket.Fault{Err: rig.ErrCrashed, Applied: s.chance(0.5)}

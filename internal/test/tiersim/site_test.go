@@ -29,6 +29,8 @@ type site struct {
 	// saved is how many records of the partition with os durability a point has.
 	saved int
 	past  *past // nil: the operator has kept nothing
+
+	detour *detour // nil: the right bucket gets all requests
 }
 
 // client is a transactional producer.
@@ -60,6 +62,11 @@ func (s *site) open(files *vfs.Mem) {
 		Compaction:   oncelog.CompactionOptions{Disabled: true, MapBytes: 4 << 10},
 		Transactions: oncelog.TransactionOptions{StateRecords: s.stateRecords, Expiration: 1 << 62},
 		Tier:         tiering,
+		Events: func(e oncelog.Event) {
+			if e.Kind == oncelog.EventTierForked {
+				s.note("%s begins a new history: %v", s.name, e.Err)
+			}
+		},
 	})
 	s.must(err, "open %s", s.name)
 }
