@@ -8,12 +8,23 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/owner"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
 func init() {
 	hook.StoreLog = func(store any, tp TopicPartition) (*log.Log, error) {
 		return store.(*Store).catalog.Partition(tp)
+	}
+	hook.StoreFS = func(store any) FS {
+		o := &store.(*Store).options
+		if o.ReadOnly {
+			return nil
+		}
+		if o.FS == nil {
+			return vfs.Machine()
+		}
+		return o.FS
 	}
 	hook.CheckTopic = func(store any, name string, config any) error {
 		s, c := store.(*Store), catalog.TopicConfig(config.(TopicConfig))

@@ -152,6 +152,9 @@ type TimeSearch struct {
 	Timestamp int64 // search as OffsetForTime does
 	Greatest  bool  // search as MaxTimestamp does instead
 	Isolation Isolation
+	// DecompressedMax limits the memory for the decompressed records of one batch. A search that needs more
+	// returns batch.ErrDecompressedTooLarge. The default is batch.DefaultDecompressedMax.
+	DecompressedMax int
 }
 
 // TrySearch does the same as OffsetForTime or MaxTimestamp, but never waits for the bucket. If it

@@ -16,6 +16,17 @@ type TimeOffset struct {
 
 var noTimeOffset = TimeOffset{Timestamp: -1, Offset: -1}
 
+// timeSearch searches the segments of a log by time.
+type timeSearch struct {
+	log             *Log
+	decompressedMax int // of one batch; 0: batch.DefaultDecompressedMax
+}
+
+// exceeds reports whether an error only means that the search needs a higher limit than its caller has set.
+func (t timeSearch) exceeds(err error) bool {
+	return t.decompressedMax > 0 && errors.Is(err, batch.ErrDecompressedTooLarge)
+}
+
 // visibleEnd returns the first offset that is not visible to readers at an isolation level.
 func (l *Log) visibleEnd(i Isolation) int64 {
 	f := l.Frontiers()
@@ -38,7 +49,7 @@ func (l *Log) OffsetForTime(ms int64, i Isolation) (found TimeOffset, err error)
 	}
 	bound := l.visibleEnd(i) // before the list of segments: what lies below it does not change
 	err = l.withView(func(v *view) error {
-		found, err = l.offsetForTime(v.segments, ms, l.front.LogStart(), bound)
+		found, err = timeSearch{log: l}.offsetForTime(v.segments, ms, l.front.LogStart(), bound)
 		return err
 	})
 	return l.checkSearch(found, bound, err)
@@ -68,7 +79,7 @@ func (l *Log) checkSearch(found TimeOffset, bound int64, err error) (TimeOffset,
 	return found, nil
 }
 
-func (l *Log) offsetForTime(segments []*segment.Segment, ms, start, bound int64) (TimeOffset, error) {
+func (t timeSearch) offsetForTime(segments []*segment.Segment, ms, start, bound int64) (TimeOffset, error) {
 	for _, s := range segments {
 		times, err := s.Times()
 		if err != nil {
@@ -77,9 +88,9 @@ func (l *Log) offsetForTime(segments []*segment.Segment, ms, start, bound int64)
 		if times.Max.Timestamp < ms {
 			continue
 		}
-		found, err := l.searchTime(s, start, func(h *segment.Handle) int64 {
+		found, err := t.searchTime(s, start, func(h *segment.Handle) int64 {
 			return s.Seek(h, max(s.SeekTime(h, ms-1), start))
-		}, func(t int64) bool { return t >= ms })
+		}, func(at int64) bool { return at >= ms })
 		if err != nil {
 			return noTimeOffset, err
 		}
@@ -102,7 +113,7 @@ func (l *Log) MaxTimestamp(i Isolation) (found TimeOffset, err error) {
 	}
 	bound := l.visibleEnd(i)
 	err = l.withView(func(v *view) error {
-		found, err = l.maxTimestamp(v.segments, l.front.LogStart(), bound)
+		found, err = timeSearch{log: l}.maxTimestamp(v.segments, l.front.LogStart(), bound)
 		return err
 	})
 	if _, e := l.checkSearch(noTimeOffset, bound, err); e != nil {
@@ -111,7 +122,7 @@ func (l *Log) MaxTimestamp(i Isolation) (found TimeOffset, err error) {
 	return found, nil
 }
 
-func (l *Log) maxTimestamp(segments []*segment.Segment, start, bound int64) (TimeOffset, error) {
+func (t timeSearch) maxTimestamp(segments []*segment.Segment, start, bound int64) (TimeOffset, error) {
 	best, in := int64(-1), (*segment.Segment)(nil)
 	for _, s := range segments {
 		times, err := s.Times()
@@ -128,21 +139,21 @@ func (l *Log) maxTimestamp(segments []*segment.Segment, start, bound int64) (Tim
 	// Records before the log start do not count, so the greatest timestamp can differ
 	// from that in the index.
 	if in.Base < start {
-		return l.maxTimestampSince(segments, start, bound)
+		return t.maxTimestampSince(segments, start, bound)
 	}
-	found, err := l.searchTime(in, start, func(*segment.Handle) int64 { return 0 }, func(t int64) bool { return t >= best })
+	found, err := t.searchTime(in, start, func(*segment.Handle) int64 { return 0 }, func(at int64) bool { return at >= best })
 	if err != nil || found.Offset >= bound {
 		return noTimeOffset, err
 	}
 	if found.Offset < 0 { // compaction has left only the header of that batch
-		return l.maxTimestampSince(segments, start, bound)
+		return t.maxTimestampSince(segments, start, bound)
 	}
 	return found, nil
 }
 
 // maxTimestampSince scans each segment whose index has a greater timestamp than the records
 // before it, from the log start on.
-func (l *Log) maxTimestampSince(segments []*segment.Segment, start, bound int64) (TimeOffset, error) {
+func (t timeSearch) maxTimestampSince(segments []*segment.Segment, start, bound int64) (TimeOffset, error) {
 	best := noTimeOffset
 	for _, s := range segments {
 		times, err := s.Times()
@@ -152,7 +163,7 @@ func (l *Log) maxTimestampSince(segments []*segment.Segment, start, bound int64)
 		if times.Max.Timestamp <= best.Timestamp {
 			continue
 		}
-		if best, err = l.greatestTime(s, start, best); err != nil {
+		if best, err = t.greatestTime(s, start, best); err != nil {
 			return noTimeOffset, err
 		}
 	}
@@ -164,15 +175,15 @@ func (l *Log) maxTimestampSince(segments []*segment.Segment, start, bound int64)
 
 // greatestTime returns the first record of a segment with its greatest timestamp, from start on, or
 // best if none is greater.
-func (l *Log) greatestTime(s *segment.Segment, start int64, best TimeOffset) (TimeOffset, error) {
+func (t timeSearch) greatestTime(s *segment.Segment, start int64, best TimeOffset) (TimeOffset, error) {
 	h, err := s.Acquire()
 	if err != nil {
 		return noTimeOffset, err
 	}
 	defer h.Release()
-	var records batch.Records
+	records := batch.Records{Limit: t.decompressedMax}
 	defer records.Close()
-	err = batchWalk{log: l, checksums: true}.run(s, h.File, s.Seek(h, start), func(b batch.Batch) (more bool, err error) {
+	err = batchWalk{log: t.log, checksums: true}.run(s, h.File, s.Seek(h, start), func(b batch.Batch) (more bool, err error) {
 		if b.LastOffset() >= start && b.MaxTimestamp() > best.Timestamp {
 			for records.Reset(b); records.Next(); {
 				if r := records.Record(); r.Offset >= start && r.Timestamp > best.Timestamp {
@@ -187,16 +198,16 @@ func (l *Log) greatestTime(s *segment.Segment, start int64, best TimeOffset) (Ti
 
 // searchTime scans a segment from the position that from returns, and returns the first
 // record at or after start whose timestamp matches.
-func (l *Log) searchTime(s *segment.Segment, start int64, from func(*segment.Handle) int64, match func(int64) bool) (TimeOffset, error) {
+func (t timeSearch) searchTime(s *segment.Segment, start int64, from func(*segment.Handle) int64, match func(int64) bool) (TimeOffset, error) {
 	h, err := s.Acquire()
 	if err != nil {
 		return noTimeOffset, err
 	}
 	defer h.Release()
-	var records batch.Records
+	records := batch.Records{Limit: t.decompressedMax}
 	defer records.Close()
 	found := noTimeOffset
-	err = batchWalk{log: l, checksums: true}.run(s, h.File, from(h), func(b batch.Batch) (more bool, err error) {
+	err = batchWalk{log: t.log, checksums: true}.run(s, h.File, from(h), func(b batch.Batch) (more bool, err error) {
 		if b.LastOffset() >= start && match(b.MaxTimestamp()) {
 			found, err = searchBatch(&records, b, start, match)
 		}

@@ -41,13 +41,17 @@ func (t *tiering) Remote(at Frontiers, offset, next int64, batches []byte, abort
 func (t *tiering) IsFiller(f *Fetched) bool { return f.filler }
 
 // LocalOffsetForTime does the same as Log.OffsetForTime for the local segments, up to bound. The
-// caller must search the offsets before them.
-func (t *tiering) LocalOffsetForTime(ms, bound int64) (found TimeOffset, err error) {
+// caller must search the offsets before them. decompressedMax is the Limit of batch.Records.
+func (t *tiering) LocalOffsetForTime(ms, bound int64, decompressedMax int) (found TimeOffset, err error) {
 	l := t.log
+	search := timeSearch{log: l, decompressedMax: decompressedMax}
 	err = l.withView(func(v *view) error {
-		found, err = l.offsetForTime(v.segments, ms, l.front.LogStart(), bound)
+		found, err = search.offsetForTime(v.segments, ms, l.front.LogStart(), bound)
 		return err
 	})
+	if search.exceeds(err) {
+		return noTimeOffset, err
+	}
 	if _, err := l.checkSearch(found, bound, err); err != nil && !errors.Is(err, ErrRemote) {
 		return noTimeOffset, err
 	}
@@ -56,12 +60,16 @@ func (t *tiering) LocalOffsetForTime(ms, bound int64) (found TimeOffset, err err
 
 // LocalMaxTimestamp does the same as Log.MaxTimestamp for the local segments, but also returns a
 // record at or above bound. The caller must search the offsets before the segments.
-func (t *tiering) LocalMaxTimestamp(bound int64) (found TimeOffset, err error) {
+func (t *tiering) LocalMaxTimestamp(bound int64, decompressedMax int) (found TimeOffset, err error) {
 	l := t.log
+	search := timeSearch{log: l, decompressedMax: decompressedMax}
 	err = l.withView(func(v *view) error {
-		found, err = l.maxTimestamp(v.segments, l.front.LogStart(), math.MaxInt64)
+		found, err = search.maxTimestamp(v.segments, l.front.LogStart(), math.MaxInt64)
 		return err
 	})
+	if search.exceeds(err) {
+		return noTimeOffset, err
+	}
 	if _, err := l.checkSearch(noTimeOffset, bound, err); err != nil && !errors.Is(err, ErrRemote) {
 		return noTimeOffset, err
 	}

@@ -43,6 +43,9 @@ func AppendDraft(ctx context.Context, l *log.Log, a *log.Appended, d *batch.Draf
 // partition can be read in part, it returns the log together with the error.
 var StoreLog func(store any, tp storage.TopicPartition) (*log.Log, error)
 
+// StoreFS returns the file system of an *oncelog.Store as its options name it, or nil if the store is read-only.
+var StoreFS func(store any) storage.FS
+
 // CheckTopic returns the error that an *oncelog.Store would return for giving an oncelog.TopicConfig to an
 // existing or new topic. It changes nothing.
 var CheckTopic func(store any, name string, config any) error

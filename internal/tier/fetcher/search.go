@@ -17,6 +17,8 @@ var none = Found{-1, -1}
 type Range struct {
 	Segments Segments
 	From, To int64
+
+	DecompressedMax int // the Limit of batch.Records
 }
 
 // each calls visit for the segments of the range, until it returns false or an error.
@@ -47,7 +49,7 @@ func (r *Reader) First(g Range, ms int64) (Found, error) {
 		err = r.withIndex(info, func(x *object.Index) (err error) {
 			for block := x.Find(g.From); block < len(x.Blocks) && found == none && err == nil; block++ {
 				if x.Blocks[block].MaxTimestamp >= ms {
-					found, err = r.searchBlock(x, block, g.From, ms, false)
+					found, err = r.searchBlock(x, block, g, ms, false)
 				}
 			}
 			return err
@@ -77,16 +79,16 @@ func (r *Reader) Greatest(g Range, ms int64) (Found, error) {
 	best := none
 	for _, info := range []object.Info{first, later} {
 		if err == nil && info.MaxTimestamp >= max(ms, later.MaxTimestamp) && info.MaxTimestamp > best.Timestamp {
-			err = r.withIndex(info, func(x *object.Index) error { return r.improve(&best, x, g.From, ms) })
+			err = r.withIndex(info, func(x *object.Index) error { return r.improve(&best, x, g, ms) })
 		}
 	}
 	return best, err
 }
 
-// improve replaces best by the first record of a segment from an offset on with a greater timestamp
+// improve replaces best by the first record of a segment from g.From on with a greater timestamp
 // than all others, if that is at least ms.
-func (r *Reader) improve(best *Found, x *object.Index, from, ms int64) error {
-	first := x.Find(from)
+func (r *Reader) improve(best *Found, x *object.Index, g Range, ms int64) error {
+	first := x.Find(g.From)
 	later := min(first+1, len(x.Blocks)-1)
 	for block := later; block < len(x.Blocks); block++ {
 		if x.Blocks[block].MaxTimestamp > x.Blocks[later].MaxTimestamp {
@@ -97,7 +99,7 @@ func (r *Reader) improve(best *Found, x *object.Index, from, ms int64) error {
 		if greatest := x.Blocks[block].MaxTimestamp; greatest < max(ms, x.Blocks[later].MaxTimestamp) || greatest <= best.Timestamp {
 			continue
 		}
-		found, err := r.searchBlock(x, block, from, ms, true)
+		found, err := r.searchBlock(x, block, g, ms, true)
 		if err != nil {
 			return err
 		}
@@ -120,15 +122,15 @@ func (r *Reader) withIndex(info object.Info, use func(*object.Index) error) erro
 	return err
 }
 
-// searchBlock looks at the records of a block from an offset on whose timestamps are at least ms. It
+// searchBlock looks at the records of a block from g.From on whose timestamps are at least ms. It
 // returns the first one, or with greatest the first one with the greatest timestamp.
-func (r *Reader) searchBlock(x *object.Index, block int, from, ms int64, greatest bool) (Found, error) {
+func (r *Reader) searchBlock(x *object.Index, block int, g Range, ms int64, greatest bool) (Found, error) {
 	e, err := r.acquireBlock(x, block)
 	if err != nil {
 		return none, err
 	}
 	defer r.release(e, true)
-	var records batch.Records
+	records := batch.Records{Limit: g.DecompressedMax}
 	defer records.Close()
 	found, start := none, x.Blocks[e.span.From].Pos
 	for rest := e.buffer.B[x.Blocks[block].Pos-start : x.Blocks[block].End-start]; len(rest) > 0; {
@@ -136,11 +138,11 @@ func (r *Reader) searchBlock(x *object.Index, block int, from, ms int64, greates
 		if err != nil {
 			return none, fmt.Errorf("search %s: %w", x.Info.Name, err)
 		}
-		if rest = rest[len(b):]; b.LastOffset() < from || b.MaxTimestamp() < ms {
+		if rest = rest[len(b):]; b.LastOffset() < g.From || b.MaxTimestamp() < ms {
 			continue
 		}
 		for records.Reset(b); records.Next(); {
-			if k := records.Record(); k.Offset >= from && k.Timestamp >= ms && (found == none || k.Timestamp > found.Timestamp) {
+			if k := records.Record(); k.Offset >= g.From && k.Timestamp >= ms && (found == none || k.Timestamp > found.Timestamp) {
 				if found = (Found{k.Timestamp, k.Offset}); !greatest {
 					return found, nil
 				}

@@ -12,6 +12,8 @@ type Query struct {
 	Timestamp int64 // find the first record with at least this timestamp
 	Greatest  bool  // find the first record with the greatest timestamp instead
 	Isolation log.Isolation
+
+	DecompressedMax int // the Limit of batch.Records
 }
 
 var noRecord = log.TimeOffset{Timestamp: -1, Offset: -1}
@@ -28,7 +30,7 @@ func (r *Reader) TrySearch(l *log.Log, q Query) (log.TimeOffset, Download, error
 	}
 	for {
 		local, at := l.LocalStart(), l.Frontiers()
-		g := fetcher.Range{Segments: r.segmentsOf(l), From: at.LogStart, To: local}
+		g := fetcher.Range{Segments: r.segmentsOf(l), From: at.LogStart, To: local, DecompressedMax: q.DecompressedMax}
 		bound := consumerview.End(at, q.Isolation)
 		found, err := r.searchRange(l, g, q, bound)
 		if err == nil {
@@ -58,9 +60,9 @@ func (r *Reader) searchRange(l *log.Log, g fetcher.Range, q Query, bound int64) 
 		if old, err := r.fetcher.First(g, q.Timestamp); old.Offset >= 0 || err != nil {
 			return log.TimeOffset(old), err
 		}
-		return hook.Log(l).Tier().LocalOffsetForTime(q.Timestamp, bound)
+		return hook.Log(l).Tier().LocalOffsetForTime(q.Timestamp, bound, q.DecompressedMax)
 	}
-	found, err := hook.Log(l).Tier().LocalMaxTimestamp(bound)
+	found, err := hook.Log(l).Tier().LocalMaxTimestamp(bound, q.DecompressedMax)
 	if err != nil {
 		return noRecord, err
 	}
