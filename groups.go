@@ -135,8 +135,8 @@ func (g *Groups) prepare(ctx context.Context, group string, offsets []OffsetComm
 		return err
 	}
 	for i := range offsets {
-		if _, err := g.store.catalog.Partition(offsets[i].Partition); errors.Is(err, ErrUnknownPartition) {
-			return fmt.Errorf("commit an offset: %w", err)
+		if err := g.store.catalog.CheckOffset(&offsets[i]); err != nil {
+			return err
 		}
 	}
 	if _, err := g.store.catalog.StatePartitionOf(topic.ConsumerOffsets, group); !errors.Is(err, ErrUnknownPartition) {
@@ -307,16 +307,19 @@ func (g *Groups) PublishTransactional(ctx context.Context, c TransactionalCommit
 // publish calls commit with the offsets that can be committed.
 func (g *Groups) publish(offsets []OffsetCommit, commit func([]OffsetCommit) (published, error)) (Position, []error) {
 	errs := make([]error, len(offsets))
-	var possible []OffsetCommit
-	for i := range offsets {
-		if errs[i] = g.check(&offsets[i]); errs[i] == nil {
-			possible = append(possible, offsets[i])
-		}
-	}
+	possible := g.sift(offsets, errs)
 	if len(possible) == 0 {
 		return Position{}, errs
 	}
 	done, err := commit(possible)
+	for errors.Is(err, ErrUnknownPartition) { // A topic that was just deleted must not fail the offsets of the others.
+		left := g.sift(offsets, errs)
+		if len(left) == 0 || len(left) == len(possible) {
+			break
+		}
+		possible = left
+		done, err = commit(possible)
+	}
 	at := Position{TopicPartition: done.Partition, End: max(done.End, 0)}
 	if err == nil && len(possible) == len(offsets) {
 		return at, nil
@@ -327,10 +330,23 @@ func (g *Groups) publish(offsets []OffsetCommit, commit func([]OffsetCommit) (pu
 	return at, errs
 }
 
+// sift sets the errors of the offsets that cannot be committed, and returns those that have no error.
+func (g *Groups) sift(offsets []OffsetCommit, errs []error) (possible []OffsetCommit) {
+	for i := range offsets {
+		if errs[i] == nil {
+			errs[i] = g.check(&offsets[i])
+		}
+		if errs[i] == nil {
+			possible = append(possible, offsets[i])
+		}
+	}
+	return possible
+}
+
 // check returns why an offset cannot be committed, or nil.
 func (g *Groups) check(c *OffsetCommit) error {
-	if _, err := g.store.catalog.Partition(c.Partition); errors.Is(err, ErrUnknownPartition) {
-		return fmt.Errorf("commit an offset: %w", err)
+	if err := g.store.catalog.CheckOffset(c); err != nil {
+		return err
 	}
 	return g.offsets.Check(c)
 }

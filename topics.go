@@ -11,6 +11,7 @@ import (
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/catalog"
+	"github.com/oncelog/oncelog/internal/store/offsets"
 	"github.com/oncelog/oncelog/internal/store/topicconfig"
 	"github.com/oncelog/oncelog/internal/tier/manager"
 	"github.com/oncelog/oncelog/log/storage"
@@ -140,7 +141,9 @@ func (s *Store) CreateTopic(ctx context.Context, name string, c TopicConfig) err
 		return s.catalog.CreateTopic(ctx, name, manager.StateConfig)
 	}
 	if s.catalog.Total(name) == 0 { // DeleteTopic may have been interrupted by a crash before that
-		s.forgetOffsets(ctx, name)
+		if err := s.forgetOffsets(ctx, name); err != nil {
+			return fmt.Errorf("create topic %q: %w", name, err)
+		}
 	}
 	config, err := s.settled(name, c)
 	if err != nil {
@@ -236,15 +239,20 @@ func (s *Store) deleteTopic(ctx context.Context, name string) (TopicID, error) {
 		return TopicID{}, err
 	}
 	s.participants.deleted.Store(name, nil)
-	s.forgetOffsets(ctx, name)
+	_ = s.forgetOffsets(ctx, name) // CreateTopic tries again
 	return deleted.ID, nil
 }
 
 // forgetOffsets removes the offsets that groups committed for a topic that does not exist:
-// readers of a new topic with the same name would skip records. If it fails, the offsets are
-// removed when such a topic is created, or they expire.
-func (s *Store) forgetOffsets(ctx context.Context, name string) {
-	_, _ = s.groups.offsets.DeleteTopic(ctx, name)
+// readers of a new topic with the same name would skip records. It returns an error if it finds
+// offsets and cannot remove them. An unreadable partition of __consumer_offsets is no error,
+// because it would prevent the creation of all topics.
+func (s *Store) forgetOffsets(ctx context.Context, name string) error {
+	_, err := s.groups.offsets.DeleteTopic(ctx, name)
+	if errors.Is(err, offsets.ErrTopicRemains) {
+		return err
+	}
+	return nil
 }
 
 // Topics returns all topics ordered by name. After Close it returns the last ones.

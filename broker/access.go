@@ -187,7 +187,8 @@ func (a *access) mayFetch(req *kmsg.FetchRequest, topic string) error {
 
 // authorizeCommit returns the error of each offset that the user may not commit. A commit in a transaction has
 // a transactional id.
-func (a *access) authorizeCommit(transactionalID *string, group string, offsets []oncelog.OffsetCommit) []error {
+// If the request has topic ids, an offset without the name of its topic has an unknown id.
+func (a *access) authorizeCommit(transactionalID *string, group string, offsets []oncelog.OffsetCommit, byID bool) []error {
 	var denied error
 	if transactionalID != nil {
 		denied = a.mayTxn(kmsg.ACLOperationWrite, *transactionalID)
@@ -197,8 +198,13 @@ func (a *access) authorizeCommit(transactionalID *string, group string, offsets 
 	}
 	errs := make([]error, len(offsets))
 	for i := range offsets {
-		if errs[i] = denied; denied == nil {
-			errs[i] = a.mayTopic(kmsg.ACLOperationRead, offsets[i].Partition.Topic)
+		switch topic := offsets[i].Partition.Topic; {
+		case denied != nil:
+			errs[i] = denied
+		case byID && topic == "":
+			errs[i] = errUnknownTopicID
+		default:
+			errs[i] = a.mayTopic(kmsg.ACLOperationRead, topic)
 		}
 	}
 	return errs

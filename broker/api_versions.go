@@ -20,8 +20,8 @@ type feature struct {
 }
 
 // metadataVersion is the level of Kafka's feature metadata.version (KIP-778), by which tools name the release of a
-// cluster. It is 4.0-IV3, the newest level whose client-visible parts the broker has: ListOffsets version 10 and the
-// features below. The next levels stand for eligible leader replicas and Fetch version 18.
+// cluster. It is 4.0-IV3, the newest level up to which the broker has all client-visible parts. The next level
+// stands for eligible leader replicas.
 const metadataVersion = 25
 
 // features returns metadata.version, and the features that change how clients work. From group.version 1 on there is
@@ -57,6 +57,10 @@ func apiVersions(c *call, req *kmsg.ApiVersionsRequest) *kmsg.ApiVersionsRespons
 		resp.ErrorCode = errorcode.InvalidRequest
 		return resp
 	}
+	resp.ErrorCode = c.checkAddressee(req)
+	if resp.ErrorCode != errorcode.None {
+		return resp
+	}
 	resp.ApiKeys = slices.Clone(c.versions)
 	resp.FinalizedFeaturesEpoch = 1
 	for _, f := range c.topology.features() {
@@ -77,6 +81,24 @@ func apiVersions(c *call, req *kmsg.ApiVersionsRequest) *kmsg.ApiVersionsRespons
 		resp.FinalizedFeatures = append(resp.FinalizedFeatures, u)
 	}
 	return resp
+}
+
+// checkAddressee returns an error code if the client has meant to connect to another broker or cluster (KIP-1242).
+// The client then starts again with its bootstrap servers.
+func (c *call) checkAddressee(req *kmsg.ApiVersionsRequest) int16 {
+	namesCluster, namesNode := req.ClusterID != nil, req.NodeID != -1
+	if namesCluster != namesNode {
+		return errorcode.InvalidRequest
+	}
+	if !namesCluster {
+		return errorcode.None
+	}
+	otherNode := req.NodeID != c.topology.node()+int32(c.client.listener.node)
+	otherCluster := c.clusterID != "" && *req.ClusterID != c.clusterID // A node that is starting does not know its cluster.
+	if otherNode || otherCluster {
+		return errorcode.RebootstrapRequired
+	}
+	return errorcode.None
 }
 
 // listVersions returns the versions of APIs, sorted by key.

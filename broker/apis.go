@@ -3,7 +3,7 @@ package broker
 // apiTable has every Kafka API that the broker serves. The columns are the fields of apiEntry: the versions with
 // the handler, the three checks, the order within a connection, and the response to a request that a check refuses.
 var apiTable = []apiEntry{
-	{answer(0, 4, apiVersions), beforeLogin, ofNode, unrestricted, serial, nil},
+	{answer(0, 5, apiVersions), beforeLogin, ofNode, unrestricted, serial, nil},
 	{defers(0, 1, saslHandshake), beforeLogin, ofNode, unrestricted, serial, nil},
 	{defers(0, 2, saslAuthenticate), beforeLogin, ofNode, unrestricted, serial, nil},
 
@@ -13,8 +13,8 @@ var apiTable = []apiEntry{
 	{answer(0, 6, findCoordinator), afterLogin, forCoordinator, denies, serial, typed(refuseFindCoordinator)},
 
 	{defers(0, 13, produce), afterLogin, toPartition, denies, pipelined, typed(refuseProduce)},
-	{defers(4, 17, fetch), afterLogin, toPartition, denies, serial, typed(refuseFetch)},
-	{answer(1, 10, listOffsets), afterLogin, fromPartition, denies, serial, refuseEach},
+	{defers(4, 18, fetch), afterLogin, toPartition, denies, serial, typed(refuseFetch)},
+	{answer(1, 11, listOffsets), afterLogin, fromPartition, denies, serial, refuseEach},
 	{answer(2, 4, offsetForLeaderEpoch), afterLogin, fromPartition, denies, serial, refuseEach},
 	{answer(0, 2, deleteRecords), afterLogin, fromPartition, denies, serial, typed(refuseDeleteRecords)},
 	{answer(0, 0, describeProducers), afterLogin, fromPartition, denies, serial, refuseEach},
@@ -27,9 +27,9 @@ var apiTable = []apiEntry{
 	{answer(0, 0, describeTransactions), afterLogin, fromCoordinator, denies, serial, refuseEach},
 	{answer(0, 2, listTransactions), afterLogin, fromEach, filters, serial, refuseWhole},
 
-	{defers(0, 5, txnOffsetCommit), afterLogin, toCoordinator, denies, pipelined, typed(refuseTxnOffsetCommit)},
-	{defers(2, 9, offsetCommit), afterLogin, toCoordinator, denies, pipelined, refuseEach},
-	{answer(1, 9, offsetFetch), afterLogin, fromCoordinator, denies, serial, typed(refuseOffsetFetch)},
+	{defers(0, 6, txnOffsetCommit), afterLogin, toCoordinator, denies, pipelined, typed(refuseTxnOffsetCommit)},
+	{defers(2, 10, offsetCommit), afterLogin, toCoordinator, denies, pipelined, refuseEach},
+	{answer(1, 10, offsetFetch), afterLogin, fromCoordinator, denies, serial, typed(refuseOffsetFetch)},
 	{answer(0, 0, offsetDelete), afterLogin, fromCoordinator, denies, serial, refuseWhole},
 
 	{defers(0, 9, joinGroup), afterLogin, toCoordinator, denies, serial, refuseWhole},
@@ -39,7 +39,7 @@ var apiTable = []apiEntry{
 	{defers(0, 1, consumerGroupHeartbeat), afterLogin, toCoordinator, denies, serial, refuseWhole},
 	{answer(0, 6, describeGroups), afterLogin, fromCoordinator, denies, serial, refuseEach},
 	{answer(0, 1, consumerGroupDescribe), afterLogin, fromCoordinator, denies, serial, refuseEach},
-	{answer(0, 2, deleteGroups), afterLogin, fromCoordinator, denies, serial, refuseEach},
+	{answer(0, 3, deleteGroups), afterLogin, fromCoordinator, denies, serial, refuseEach},
 	{answer(0, 5, listGroups), afterLogin, fromEach, filters, serial, refuseWhole},
 
 	{defers(1, 1, shareGroupHeartbeat), afterLogin, toCoordinator, denies, serial, refuseWhole},
@@ -72,7 +72,7 @@ var apiTable = []apiEntry{
 	{answer(0, 1, alterQuotas), afterLogin, toController, denies, serial, typed(refuseAlterQuotas)},
 
 	{answer(0, 2, describeCluster), afterLogin, ofUsers, unrestricted, serial, nil},
-	{answer(0, 4, describeLogDirs), afterLogin, ofUsers, denies, serial, nil},
+	{answer(0, 5, describeLogDirs), afterLogin, ofUsers, denies, serial, nil},
 	{answer(1, 2, alterReplicaLogDirs), afterLogin, ofUsers, denies, serial, nil},
 	{answer(0, 2, describeQuorum), afterLogin, ofNode, denies, serial, nil},
 	{answer(0, 2, updateFeatures), afterLogin, ofUsers, denies, serial, nil},

@@ -147,14 +147,14 @@ func TestConn_Order(t *testing.T) {
 func TestAPIVersions_TooNew(t *testing.T) {
 	b := start(t, "", broker.Options{})
 	w := dial(t, b)
-	for _, version := range []byte{5, 6, 127} {
+	for _, version := range []byte{6, 7, 127} {
 		w.send([]byte{0, 0, 0, 12, 0, 18, 0, version, 0, 0, 0, 9, 0xff, 0xff, 0xaa, 0xbb})
 		_, body := w.response()
 		resp := kmsg.NewPtrApiVersionsResponse()
 		if err := resp.ReadFrom(body); err != nil {
 			t.Fatalf("version %d: %v in %x", version, err, body)
 		}
-		if resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) != 1 || resp.ApiKeys[0].ApiKey != 18 || resp.ApiKeys[0].MaxVersion != 4 {
+		if resp.ErrorCode != kerr.UnsupportedVersion.Code || len(resp.ApiKeys) != 1 || resp.ApiKeys[0].ApiKey != 18 || resp.ApiKeys[0].MaxVersion != 5 {
 			t.Errorf("version %d: %+v", version, resp)
 		}
 	}

@@ -98,7 +98,7 @@ func startHistory(t *testing.T) (*Broker, *membucket.Bucket, []string) {
 
 // listHistory returns a request with a timestamp for each partition of the history.
 func listHistory(timeout time.Duration, timestamps ...int64) *kmsg.ListOffsetsRequest {
-	req := &kmsg.ListOffsetsRequest{Version: 10, ReplicaID: -1, TimeoutMillis: int32(timeout.Milliseconds()), Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "history"}}}
+	req := &kmsg.ListOffsetsRequest{Version: 11, ReplicaID: -1, TimeoutMillis: int32(timeout.Milliseconds()), Topics: []kmsg.ListOffsetsRequestTopic{{Topic: "history"}}}
 	for i, ms := range timestamps {
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: int32(i), CurrentLeaderEpoch: -1, Timestamp: ms})
 	}
@@ -133,6 +133,9 @@ func TestTier_ClientsNoticeNothing(t *testing.T) {
 	local, tiered := list(earliestLocal, earliestLocal), list(latestTiered, latestTiered)
 	if local[0].Offset < 24 || tiered[0].Offset < local[0].Offset-1 || tiered[0].Offset > 35 || local[1].Offset != 0 || tiered[1].Offset != -1 {
 		t.Errorf("the first local offsets are %+v, and the last tiered ones %+v", local, tiered)
+	}
+	if pending := list(firstPending, firstPending); pending[0].Offset <= tiered[0].Offset || pending[0].Offset > 36 || pending[1].Offset != 0 {
+		t.Errorf("the first offsets to upload are %+v, after the tiered ones %+v", pending, tiered)
 	}
 	if !slices.ContainsFunc(remote.Names(), func(name string) bool { return strings.Contains(name, fmt.Sprintf("%d-", tiered[0].Offset+1)) }) {
 		t.Errorf("no object ends after offset %d: %q", tiered[0].Offset, remote.Names())

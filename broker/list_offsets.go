@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
@@ -21,15 +22,16 @@ const (
 	greatest      = -3 // the record with the greatest timestamp
 	earliestLocal = -4
 	latestTiered  = -5
+	firstPending  = -6 // the first offset that has yet to be uploaded
 )
 
-var timestampsSince = map[int64]int16{latest: 0, earliest: 0, greatest: 7, earliestLocal: 8, latestTiered: 9}
+var timestampsSince = map[int64]int16{latest: 0, earliest: 0, greatest: 7, earliestLocal: 8, latestTiered: 9, firstPending: 11}
 
 // listOffsetsTimeout is the first version of ListOffsets with a timeout.
 const listOffsetsTimeout = 10
 
-// searchBytes is charged for a search by time, which decompresses a batch of unknown size.
-const searchBytes = batch.DefaultDecompressedMax
+// searchFirst is the decompressed size of a batch for which a search by time reserves memory at first.
+const searchFirst = batch.DefaultDecompressedMax >> 8
 
 // bucketWaitMax limits the wait of a request for searches in the bucket. It is well below the timeouts
 // of clients, so that they get the answers for the other partitions.
@@ -135,19 +137,57 @@ func (c *call) listOffset(q *offsetQuery) error {
 		return err
 	}
 	found := log.TimeOffset{Timestamp: -1}
-	if timestamp >= 0 || timestamp == greatest {
-		defer c.memory.releaseTo(c.memory.claim.Held())
-		if err := c.memory.reserve(searchBytes); err != nil {
-			return err
-		}
-		found, q.retry, err = p.TrySearch(oncelog.TimeSearch{Timestamp: timestamp, Greatest: timestamp == greatest, Isolation: q.isolation})
-	} else {
+	switch {
+	case timestamp >= 0 || timestamp == greatest:
+		search := oncelog.TimeSearch{Timestamp: timestamp, Greatest: timestamp == greatest, Isolation: q.isolation}
+		found, q.retry, err = c.searchByTime(p, search)
+	case timestamp == firstPending:
+		config, _ := c.store.TopicConfig(q.partition.Topic)
+		found.Offset, err = firstPendingOf(p, config.Tiered)
+	default:
 		found.Offset, err = boundaryFor(p, timestamp, q.isolation)
 	}
 	if a.Timestamp, a.Offset = found.Timestamp, found.Offset; err == nil && a.Offset >= 0 {
 		a.LeaderEpoch, err = c.listedEpoch(p, timestamp, a.Offset)
 	}
 	return err
+}
+
+// searchByTime searches a partition within the memory of the request. The size of the batches is not known before they
+// are decompressed, so it begins with little memory, and searches again with more if that is not enough.
+func (c *call) searchByTime(p *oncelog.Partition, search oncelog.TimeSearch) (log.TimeOffset, <-chan struct{}, error) {
+	stored, err := p.BatchBytesMax()
+	if err != nil { // A partition that takes no appends may still be read.
+		stored = batch.DefaultSizeMax
+	}
+	held := c.memory.claim.Held()
+	for limit := searchFirst; ; limit *= 4 {
+		last := limit >= batch.DefaultDecompressedMax
+		search.DecompressedMax = limit
+		bytes := stored + 2*limit // The buffer grows in steps.
+		if last {
+			search.DecompressedMax = 0
+			bytes = stored + limit
+		}
+		if err := c.memory.reserve(bytes); err != nil {
+			return log.TimeOffset{}, nil, err
+		}
+		found, retry, err := p.TrySearch(search)
+		c.memory.releaseTo(held)
+		if last || !errors.Is(err, batch.ErrDecompressedTooLarge) {
+			return found, retry, err
+		}
+	}
+}
+
+// firstPendingOf returns the first offset of a partition that is not in the bucket yet, or -1 if it is not tiered.
+func firstPendingOf(p *oncelog.Partition, tiered bool) (int64, error) {
+	f, err := p.Offsets()
+	if err != nil || !tiered {
+		return -1, err
+	}
+	tier := p.Tier()
+	return max(tier.End, f.LogStart), tier.Err
 }
 
 // boundaryFor returns the offset for a timestamp that names a boundary of a partition, or -1 if there is none.

@@ -16,6 +16,12 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 )
 
+// The first versions that name topics by id.
+const (
+	offsetCommitByID = 10
+	txnOffsetByID    = 6
+)
+
 // offsetCommit answers OffsetCommit. Offsets are published while the membership of the group
 // cannot change, and acknowledged when they are durable.
 func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
@@ -24,21 +30,24 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 		now := time.Now().UnixMilli()
 		expires = now + min(req.RetentionTimeMillis, math.MaxInt64-now)
 	}
+	byID := req.Version >= offsetCommitByID
 	var offsets []oncelog.OffsetCommit
 	for _, t := range req.Topics {
+		name, _ := c.topicName(t.Topic, t.TopicID, byID) // authorizeCommit refuses an unknown id
 		for _, p := range t.Partitions {
-			offsets = append(offsets, oncelog.OffsetCommit{Partition: oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition},
-				Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: textOf(p.Metadata), ExpireMs: expires})
+			offsets = append(offsets, oncelog.OffsetCommit{Partition: oncelog.TopicPartition{Topic: name, Index: p.Partition},
+				TopicID: t.TopicID, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: textOf(p.Metadata), ExpireMs: expires})
 		}
 	}
 	by := &groups.Commit{
 		Group: req.Group, MemberID: req.MemberID, InstanceID: textOf(req.InstanceID), Generation: req.Generation,
 		Version: req.Version, Client: c.client.socket.RemoteAddr(),
-		Offsets: offsets, Errs: c.access.authorizeCommit(nil, req.Group, offsets),
+		Offsets: offsets, Errs: c.access.authorizeCommit(nil, req.Group, offsets, byID),
 	}
 	c.groups.Publish(c.ctx, by, func(some []oncelog.OffsetCommit) (oncelog.Position, []error) {
 		return c.store.Groups().Publish(c.ctx, req.Group, some)
 	})
+	c.reportDeletedIDs(by)
 	return later(func(ctx context.Context) kmsg.Response {
 		errs := c.groups.AwaitCommit(ctx, by)
 		if req.MemberID == "" {
@@ -47,7 +56,7 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 		resp := kmsg.NewPtrOffsetCommitResponse()
 		for _, t := range req.Topics {
 			answers := kmsg.NewOffsetCommitResponseTopic()
-			answers.Topic = t.Topic
+			answers.Topic, answers.TopicID = t.Topic, t.TopicID
 			for _, p := range t.Partitions {
 				a := kmsg.NewOffsetCommitResponseTopicPartition()
 				a.Partition, a.ErrorCode = p.Partition, groups.Code(errs[0])
@@ -58,6 +67,19 @@ func offsetCommit(c *call, req *kmsg.OffsetCommitRequest) reply {
 		}
 		return resp
 	})
+}
+
+// reportDeletedIDs replaces the error of each offset whose topic was deleted after the lookup of its id. The store
+// checks the id in one step with the commit, and reports an unknown partition, after which clients would retry.
+func (c *call) reportDeletedIDs(by *groups.Commit) {
+	for i, o := range by.Offsets {
+		if o.TopicID == (oncelog.TopicID{}) || groups.Code(by.Errs[i]) != errorcode.UnknownTopicOrPartition {
+			continue
+		}
+		if _, err := c.topicName("", o.TopicID, true); err != nil {
+			by.Errs[i] = err
+		}
+	}
 }
 
 // logReset logs the offsets that a client has committed without being a member of the group. Tools
@@ -82,11 +104,13 @@ func (a *auditor) logReset(group string, offsets []oncelog.OffsetCommit, errs []
 // txnOffsetCommit answers TxnOffsetCommit: offsets that count when a transaction commits.
 func txnOffsetCommit(c *call, req *kmsg.TxnOffsetCommitRequest) reply {
 	c.conn.offsetsArrived(req.TransactionalID)
+	byID := req.Version >= txnOffsetByID
 	var offsets []oncelog.OffsetCommit
 	for _, t := range req.Topics {
+		name, _ := c.topicName(t.Topic, t.TopicID, byID) // authorizeCommit refuses an unknown id
 		for _, p := range t.Partitions {
-			offsets = append(offsets, oncelog.OffsetCommit{Partition: oncelog.TopicPartition{Topic: t.Topic, Index: p.Partition},
-				Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: textOf(p.Metadata)})
+			offsets = append(offsets, oncelog.OffsetCommit{Partition: oncelog.TopicPartition{Topic: name, Index: p.Partition},
+				TopicID: t.TopicID, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Metadata: textOf(p.Metadata)})
 		}
 	}
 	commit := oncelog.TransactionalCommit{Group: req.Group, TransactionalID: req.TransactionalID,
@@ -94,18 +118,19 @@ func txnOffsetCommit(c *call, req *kmsg.TxnOffsetCommitRequest) reply {
 	by := &groups.Commit{
 		Group: req.Group, MemberID: req.MemberID, InstanceID: textOf(req.InstanceID), Generation: req.Generation,
 		Transactional: true, Version: req.Version, Client: c.client.socket.RemoteAddr(),
-		Offsets: offsets, Errs: c.access.authorizeCommit(&req.TransactionalID, req.Group, offsets),
+		Offsets: offsets, Errs: c.access.authorizeCommit(&req.TransactionalID, req.Group, offsets, byID),
 	}
 	c.groups.Publish(c.ctx, by, func(some []oncelog.OffsetCommit) (oncelog.Position, []error) {
 		commit.Offsets = some
 		return c.store.Groups().PublishTransactional(c.ctx, commit)
 	})
+	c.reportDeletedIDs(by)
 	return later(func(ctx context.Context) kmsg.Response {
 		errs := c.groups.AwaitCommit(ctx, by)
 		resp := kmsg.NewPtrTxnOffsetCommitResponse()
 		for _, t := range req.Topics {
 			answers := kmsg.NewTxnOffsetCommitResponseTopic()
-			answers.Topic = t.Topic
+			answers.Topic, answers.TopicID = t.Topic, t.TopicID
 			for _, p := range t.Partitions {
 				a := kmsg.NewTxnOffsetCommitResponseTopicPartition()
 				a.Partition, a.ErrorCode = p.Partition, txnOffsetCode(errs[0], req.Version)

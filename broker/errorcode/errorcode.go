@@ -118,6 +118,7 @@ const (
 	DuplicateVoter              Code = 126
 	VoterNotFound               Code = 127
 	InvalidRegularExpression    Code = 128
+	RebootstrapRequired         Code = 129
 	ShareSessionLimitReached    Code = 133
 )
 

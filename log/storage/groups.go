@@ -10,6 +10,9 @@ type OffsetCommit struct {
 	// it; 0: the store's retention of offsets applies. The leader epoch is not stored with
 	// it.
 	ExpireMs int64
+	// TopicID is the id of the topic that the records were read from, or zero for whichever topic has
+	// the name. If that topic has been deleted, the offset is refused, even if a new topic has its name.
+	TopicID TopicID
 }
 
 // OffsetCommitted is the offset that a group has committed for a partition.

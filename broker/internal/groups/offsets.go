@@ -88,8 +88,18 @@ func (by *Commit) refuse(err error) {
 	}
 }
 
-// commitEpochs is the first version of OffsetCommit whose generation may be an epoch.
-const commitEpochs = 9
+// The first versions of OffsetCommit and TxnOffsetCommit whose clients know the error codes for epochs.
+const (
+	commitEpochs    = 9
+	txnCommitEpochs = 6
+)
+
+func (by *Commit) knowsEpochs() bool {
+	if by.Transactional {
+		return by.Version >= txnCommitEpochs
+	}
+	return by.Version >= commitEpochs
+}
 
 // asMember calls publish with the group locked, if the client may commit these offsets now.
 func (c *Coordinator) asMember(ctx context.Context, by *Commit, offsets []oncelog.OffsetCommit, publish func()) error {
@@ -100,7 +110,7 @@ func (c *Coordinator) asMember(ctx context.Context, by *Commit, offsets []oncelo
 	defer c.unlock(g)
 	e := &membership.Commit{
 		MemberID: by.MemberID, InstanceID: by.InstanceID, Generation: by.Generation,
-		Transactional: by.Transactional, KnowsEpochs: by.Version >= commitEpochs,
+		Transactional: by.Transactional, KnowsEpochs: by.knowsEpochs(),
 	}
 	for i, topics := 0, c.topics.now().topics; i < len(offsets); i++ {
 		if t := topics.Named(offsets[i].Partition.Topic); t != nil {
@@ -127,7 +137,7 @@ func (c *Coordinator) asMember(ctx context.Context, by *Commit, offsets []oncelo
 
 // CheckRead returns an error if a member may not read the offsets of a group with its epoch.
 func (c *Coordinator) CheckRead(ctx context.Context, name string, member *string, epoch int32) error {
-	if member == nil || epoch < 0 {
+	if member == nil || (*member == "" && epoch < 0) {
 		return nil
 	}
 	g, err := c.lock(ctx, name)

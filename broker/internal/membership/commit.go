@@ -7,7 +7,7 @@ type Commit struct {
 	MemberID, InstanceID string
 	Generation           int32 // or member epoch; below 0: the caller is no member
 	Transactional        bool
-	KnowsEpochs          bool        // since version 9 of OffsetCommit a member may have an epoch
+	KnowsEpochs          bool        // the client knows the codes of KIP-848: OffsetCommit 9, TxnOffsetCommit 6
 	Partitions           []Partition // to be committed
 }
 
@@ -24,7 +24,7 @@ func (g *Group) checkCommit(e *Commit) Code {
 		return g.checkClassicCommit(e, stranger)
 	case e.Generation < 0:
 		return OK // only offsets are known of the group
-	case e.KnowsEpochs && !e.Transactional:
+	case e.KnowsEpochs:
 		return GroupIDNotFound
 	}
 	return IllegalGeneration
@@ -63,7 +63,7 @@ func (c *consumer) checkCommit(e *Commit, stranger bool) Code {
 		return UnsupportedVersion
 	case e.Generation == now.Epoch, e.Generation >= 0 && e.Generation < now.Epoch && now.hadAll(e.Partitions, e.Generation):
 		return OK
-	case m.Classic != nil || e.Transactional:
+	case m.Classic != nil || !e.KnowsEpochs:
 		return IllegalGeneration
 	}
 	return StaleMemberEpoch

@@ -1,10 +1,14 @@
 package catalog
 
 import (
+	"errors"
+	"fmt"
+
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
+	"github.com/oncelog/oncelog/log/storage"
 )
 
 // StateTopic returns which partitions of a state topic are present.
@@ -70,6 +74,22 @@ func (s StateLogs) Complete() error {
 
 // Partition is StateLog.
 func (s StateLogs) Partition(tp topic.Partition) (*log.Log, error) { return s.catalog.StateLog(tp) }
+
+// CheckOffset is Catalog.CheckOffset.
+func (s StateLogs) CheckOffset(o *storage.OffsetCommit) error { return s.catalog.CheckOffset(o) }
+
+// CheckOffset returns an ErrUnknownPartition if the partition of an offset does not exist, or if it
+// belongs to another topic than the one that was read.
+func (c *Catalog) CheckOffset(o *storage.OffsetCommit) error {
+	if _, err := c.Partition(o.Partition); errors.Is(err, ErrUnknownPartition) {
+		return fmt.Errorf("commit an offset: %w", err)
+	}
+	if o.TopicID != (storage.TopicID{}) && c.TopicName(o.TopicID) != o.Partition.Topic {
+		return fmt.Errorf("commit an offset: %w: the topic of %s does not have the id %s; read the new topic from its start",
+			ErrUnknownPartition, o.Partition, o.TopicID)
+	}
+	return nil
+}
 
 // vacant reports whether a state topic has no partition left, so that CreateTopic may create
 // it again. A state topic that was created here has one partition.

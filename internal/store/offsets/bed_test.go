@@ -32,6 +32,8 @@ type bed struct {
 	logs []*log.Log
 	s    *Store
 
+	checked func(*Commit) error // answers CheckOffset; nil: all partitions exist
+
 	mu     sync.Mutex
 	now    time.Time
 	broken error    // that Partition answers
@@ -122,6 +124,13 @@ func (b *bed) Nth(n int) (topic.Partition, bool) {
 }
 
 func (b *bed) Complete() error { return nil }
+
+func (b *bed) CheckOffset(c *Commit) error {
+	if b.checked == nil {
+		return nil
+	}
+	return b.checked(c)
+}
 
 func (b *bed) Partition(tp topic.Partition) (*log.Log, error) {
 	b.mu.Lock()

@@ -49,7 +49,8 @@ func (s *Store) Check(c *Commit) error {
 // Durability are used. Commit does not keep commits.
 //
 // Errors: *CommitError, ErrInvalidGroup; topic.ErrUnknownPartition if __consumer_offsets does
-// not exist; *DamageError if the partition cannot be read; those of log.Log.Append.
+// not exist; *DamageError if the partition cannot be read; those of Logs.CheckOffset and of
+// log.Log.Append.
 func (s *Store) Commit(ctx context.Context, group string, commits []Commit, o log.AppendOptions) (Published, error) {
 	return s.publish(ctx, group, commits, batch.Plain, o)
 }
@@ -113,12 +114,26 @@ func (s *Store) publish(ctx context.Context, group string, commits []Commit, hea
 	if err := p.lockTurn(ctx); err != nil {
 		return nothing, err
 	}
-	done, err := p.append(ctx, l, b, o)
+	done := nothing
+	err = s.checkExist(commits)
+	if err == nil {
+		done, err = p.append(ctx, l, b, o)
+	}
 	p.unlockTurn()
 	if err != nil || o.NoWait {
 		return done, err
 	}
 	return done, l.Await(ctx, done.End, o.Durability)
+}
+
+// checkExist returns the first error of Logs.CheckOffset. The caller holds the turn.
+func (s *Store) checkExist(commits []Commit) error {
+	for i := range commits {
+		if err := s.logs.CheckOffset(&commits[i]); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // append appends a batch. The caller holds the turn.

@@ -66,23 +66,39 @@ func (s *Store) DeleteGroup(ctx context.Context, group string) error {
 
 // DeleteTopic deletes the offsets of all groups for a topic that was deleted, including
 // pending ones: they mean nothing in a new topic of the same name. It returns how many it
-// deleted. It continues after an error of a partition.
+// deleted. It continues after an error of a partition. If it has found offsets that it cannot
+// delete, the error wraps ErrTopicRemains.
 func (s *Store) DeleteTopic(ctx context.Context, name string) (n int, err error) {
 	for p := range s.present() {
-		e := s.flushed(ctx, p)
-		if e == nil {
-			var names []string
-			if names, e = s.names(ctx, p, func(g *groupState) bool { return g.topic(name) != nil }); e == nil {
-				var deleted int
-				deleted, e = s.rewrite(ctx, p, names, func(g *groupState, r *rewrite) {
-					r.deleteEntries(g, func(e *entry) bool { return e.topic.name == name })
-				})
-				n += deleted
-			}
-		}
+		deleted, e := s.deleteTopicIn(ctx, p, name)
+		n += deleted
 		err = errors.Join(err, e)
 	}
 	return n, err
+}
+
+// deleteTopicIn is DeleteTopic for one partition.
+func (s *Store) deleteTopicIn(ctx context.Context, p *partition, name string) (int, error) {
+	// A commit that has found the topic before its deletion holds the turn until it has appended.
+	// Later commits do not find the topic.
+	if err := p.lockTurn(ctx); err != nil {
+		return 0, err
+	}
+	p.unlockTurn()
+	if err := s.flushed(ctx, p); err != nil {
+		return 0, err
+	}
+	names, err := s.names(ctx, p, func(g *groupState) bool { return g.topic(name) != nil })
+	if err != nil {
+		return 0, err
+	}
+	deleted, err := s.rewrite(ctx, p, names, func(g *groupState, r *rewrite) {
+		r.deleteEntries(g, func(e *entry) bool { return e.topic.name == name })
+	})
+	if err != nil {
+		return deleted, fmt.Errorf("%w: %w", ErrTopicRemains, err)
+	}
+	return deleted, nil
 }
 
 // flushedGroup returns the partition of a group once all records appended before are below

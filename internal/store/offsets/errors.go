@@ -31,6 +31,9 @@ var (
 	// Options.MetadataBytesMax; see *CommitError.
 	ErrMetadataTooLong = errors.New("groups: metadata too long")
 
+	// ErrTopicRemains: groups still have offsets of a topic that was deleted.
+	ErrTopicRemains = errors.New("groups: the offsets of a deleted topic of this name cannot be deleted now, and would apply to the new topic")
+
 	// ErrDamaged: a part of the log of committed offsets cannot be read; see *DamageError.
 	ErrDamaged = errors.New("groups: damaged log of committed offsets")
 )

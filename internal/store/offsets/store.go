@@ -30,6 +30,9 @@ type Logs interface {
 	// Partition returns the open log of a partition. Another log than before means that
 	// the partition was opened again or created anew.
 	Partition(topic.Partition) (*log.Log, error)
+	// CheckOffset returns an error if the partition that an offset belongs to does not exist. It is
+	// called in one step with the append of the offset, so that DeleteTopic misses none. It must not wait.
+	CheckOffset(*Commit) error
 }
 
 // Options of a Store. The zero value uses all defaults.

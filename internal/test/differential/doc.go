@@ -10,7 +10,8 @@
 // made. Kafka answers some requests before they take effect, so the run asks Kafka until they
 // have. It never waits for oncelog in this way: there a request takes effect before its answer.
 //
-// Share groups have sequences of their own, because they need Kafka 4.4.
+// Share groups and the newest versions of other APIs, such as offsets by topic id, have sequences of
+// their own, because they need Kafka 4.4.
 //
 // TestCleaners compares compaction. It writes random histories with ongoing transactions to a
 // compacted topic of both brokers, and judges each pass of the cleaners with package cleanmodel.

@@ -21,6 +21,7 @@ type gen struct {
 // model is what a sequence has learnt. Values are as in recordings, such as "$pid1".
 type model struct {
 	topicIDs  map[string]any
+	deletedID any             // of the last topic that recreateTopic has deleted
 	anchored  map[string]bool // groups
 	producers [3]producer
 	members   []member
@@ -52,10 +53,13 @@ func newModel(members int) *model {
 // version returns one of the versions in which oncelog serves an API.
 func (g *gen) version(api string) int { return g.between(api, 0, 1<<15) }
 
-// between returns a served version from least to most.
+// between returns a served version from least to most. It prefers those of newVersions.
 func (g *gen) between(api string, least, most int) int {
 	served := g.trial.run.served[api]
 	least, most = max(least, served.min), min(most, served.max)
+	if first, ok := newVersions[api]; ok && most >= first && g.percent(70) {
+		least = max(least, first)
+	}
 	return least + g.IntN(most-least+1)
 }
 

@@ -27,7 +27,7 @@ var (
 	shrinksFlag  = flag.Int("differential.shrinks", 60, "how many sequences are played to shrink one difference")
 	outFlag      = flag.String("differential.out", "../../../bin/differential", "the directory for the recordings of differences")
 	portFlag     = flag.Int("differential.port", 0, "the first of seven ports to use; 0: free ones")
-	sharesFlag   = flag.Bool("differential.shares", false, "play the sequences of share groups, which need Kafka 4.4, and not the others")
+	sharesFlag   = flag.Bool("differential.shares", false, "play the sequences of share groups and new versions, which need Kafka 4.4, and not the others")
 	keepFlag     = flag.String("differential.keep", "", "a directory for Kafka, which then goes on running for the next run; needs the port")
 )
 

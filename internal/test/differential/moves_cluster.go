@@ -3,10 +3,18 @@ package differential
 var clusterMoves = family{apiVersions, describeCluster, describeQuorum, findCoordinator, findCoordinator, describeLogDirs, alterLogDirs,
 	electLeaders, reassign, listReassignments, updateFeatures}
 
+// addresseeVersion is the first version of ApiVersions in which a client names the cluster and the broker that it expects.
+const addresseeVersion = 5
+
 func apiVersions(g *gen) {
-	g.ask("ApiVersions", object{
+	request := object{
 		"ClientSoftwareName": g.odd("client", "", "a b", "-a", "a.b-c"), "ClientSoftwareVersion": g.odd("1.0", "", "1_0", "1."),
-	}, object{"only": []any{"ErrorCode"}})
+	}
+	version := g.version("ApiVersions")
+	if version >= addresseeVersion {
+		request["ClusterID"], request["NodeID"] = g.one(nil, nil, "another"), g.one(-1, -1, 1, 2)
+	}
+	g.send("ApiVersions", version, request, object{"only": []any{"ErrorCode"}})
 }
 
 func describeCluster(g *gen) {

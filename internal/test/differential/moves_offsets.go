@@ -8,6 +8,12 @@ import (
 
 var offsetMoves = family{commitOffsets, commitOffsets, fetchOffsets, fetchOffsets, deleteOffsets}
 
+// The first versions that name topics by id.
+const (
+	offsetsByID    = 10 // of OffsetCommit and OffsetFetch
+	txnOffsetsByID = 6
+)
+
 // group returns the id of a group: $g may have members, $o has only offsets.
 func (g *gen) group() string { return g.odd(g.one("$g", "$g", "$o"), "$none", "$none", "").(string) }
 
@@ -38,8 +44,27 @@ func (g *gen) anchor(group string) {
 	g.anchored[group] = code(answer, "Topics", 0, "Partitions", 0) == errorcode.None
 }
 
-func (g *gen) offsets() []any {
-	return g.byTopic(false, func(_ string, i int) any {
+// offsetTopics is byTopic, in which an id is now and then zero or that of a deleted topic.
+func (g *gen) offsetTopics(byID bool, partition func(topic string, index int) any) []any {
+	list := g.byTopic(byID, partition)
+	if byID && len(list) > 0 && g.percent(25) {
+		list[0].(object)["TopicID"] = g.one(nil, g.deletedID, g.deletedID)
+	}
+	return list
+}
+
+// recreateTopic deletes a topic and creates it again.
+func recreateTopic(g *gen) {
+	a := g.administrator()
+	a.deletedID = a.topicID("$u")
+	a.send("DeleteTopics", 5, object{"TopicNames": []any{"$u"}, "TimeoutMillis": timeout})
+	a.send("CreateTopics", 5, object{"Topics": []any{object{"Topic": "$u", "NumPartitions": 1, "ReplicationFactor": 1}}, "TimeoutMillis": timeout},
+		object{"ignore": []any{"Configs"}})
+	a.learnTopics()
+}
+
+func (g *gen) offsets(byID bool) []any {
+	return g.offsetTopics(byID, func(_ string, i int) any {
 		return object{"Partition": i, "Offset": g.odd(g.IntN(100), 0, 0, 0, 1<<31, 1<<62, -1), "LeaderEpoch": g.one(-1, 0, 7),
 			"Metadata": g.odd(g.one(nil, "", "note"), "é", "é", strings.Repeat("m", 4097))}
 	})
@@ -47,14 +72,16 @@ func (g *gen) offsets() []any {
 
 func commitOffsets(g *gen) {
 	request := g.committer(g.group())
-	request["Topics"], request["RetentionTimeMillis"] = g.offsets(), g.one(-1, 100*long)
-	g.ask("OffsetCommit", request)
+	version := g.version("OffsetCommit")
+	request["Topics"], request["RetentionTimeMillis"] = g.offsets(version >= offsetsByID), g.one(-1, 100*long)
+	g.send("OffsetCommit", version, request)
 }
 
 func fetchOffsets(g *gen) {
 	version := g.version("OffsetFetch")
 	of := func(group string) any {
-		r := object{"Group": group, "Topics": g.orNull(g.partitions())}
+		topics := g.offsetTopics(version >= offsetsByID, func(_ string, i int) any { return i })
+		r := object{"Group": group, "Topics": g.orNull(topics)}
 		if m := g.member(); g.percent(30) && version >= 9 {
 			r["MemberID"], r["MemberEpoch"] = m.identity(g)
 		}

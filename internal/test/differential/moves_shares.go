@@ -5,6 +5,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"strings"
 
 	"github.com/oncelog/oncelog/broker/errorcode"
 )
@@ -16,24 +17,31 @@ var (
 	// besideShares are the moves of other groups and of topics that meet a share group.
 	besideShares = family{describeGroups, describeConsumers, listShares, fetchOffsets, commitBesideShares, deleteShares, growTopic, renewTopic}
 
+	// topicIDMoves commit and fetch offsets while their topic is replaced.
+	topicIDMoves = slices.Concat(offsetMoves, offsetMoves, family{recreateTopic, consumerHeartbeat, consumerHeartbeat,
+		commitInTransaction, commitInTransaction, commitInTransaction, endTransaction})
+
 	shareThemes = map[string]family{
-		"deliveries":   slices.Concat(deliveryMoves, family{describeShareOffsets}),
-		"aborts":       slices.Concat(deliveryMoves, family{enqueueInTransaction, enqueueInTransaction, endEnqueuing, endEnqueuing}),
-		"log start":    slices.Concat(deliveryMoves, family{trimQueue}),
-		"share groups": slices.Concat(shareMoves, shareMoves, besideShares, family{enqueue, shareFetch, shareAcknowledge}),
-		"share users":  slices.Concat(shareMoves, deliveryMoves),
-		"queues":       slices.Concat(shareMoves, besideShares, deliveryMoves, deliveryMoves),
+		"deliveries":          slices.Concat(deliveryMoves, family{describeShareOffsets}),
+		"aborts":              slices.Concat(deliveryMoves, family{enqueueInTransaction, enqueueInTransaction, endEnqueuing, endEnqueuing}),
+		"log start":           slices.Concat(deliveryMoves, family{trimQueue}),
+		"share groups":        slices.Concat(shareMoves, shareMoves, besideShares, family{enqueue, shareFetch, shareAcknowledge}),
+		"share users":         slices.Concat(shareMoves, deliveryMoves),
+		"topic ids":           topicIDMoves,
+		"topic ids and users": topicIDMoves,
+		"new versions":        {apiVersions, listOffsets, produce, describeLogDirs, commitOffsets, deleteGroups},
+		"queues":              slices.Concat(shareMoves, besideShares, deliveryMoves, deliveryMoves),
 	}
 	shareThemeNames = slices.Sorted(maps.Keys(shareThemes))
 )
 
-// newShareSequence returns the sequence of a seed for share groups.
+// newShareSequence returns the sequence of a seed for share groups or for new versions.
 func newShareSequence(seed uint64) sequence {
 	r := rand.New(rand.NewPCG(seed, 2))
 	s := sequence{seed: seed, theme: shareThemeNames[seed%uint64(len(shareThemeNames))], members: 1 + r.IntN(2)}
 	s.add(r, family{configureShares}, 1)
 	s.add(r, family{enqueue}, 2)
-	if s.theme != "share users" {
+	if !strings.HasSuffix(s.theme, "users") {
 		s.add(r, shareThemes[s.theme], 2*sequenceMoves)
 		return s
 	}

@@ -162,7 +162,7 @@ const commitEnlists = 5
 
 // refusalsOfGroups are the error codes for metadata that is too long, and for a wrong generation,
 // member id and instance id.
-var refusalsOfGroups = []int64{12, 22, 25, 82}
+var refusalsOfGroups = []int64{12, 22, 25, 69, 82, 113}
 
 func commitInTransaction(g *gen) {
 	p, group := g.transactional(), g.group()
@@ -170,14 +170,14 @@ func commitInTransaction(g *gen) {
 		g.ask("AddOffsetsToTxn", p.request(g, object{"Group": group}))
 	}
 	request := p.request(g, g.committer(group))
-	request["Topics"] = g.offsets()
 	version := p.version(g, "TxnOffsetCommit", commitEnlists)
+	request["Topics"] = g.offsets(version >= txnOffsetsByID)
 	answer := g.send("TxnOffsetCommit", version, request)
 	byGroup := func(code int64) bool { return slices.Contains(refusalsOfGroups, code) }
 	if version >= commitEnlists && replay.HasCode(answer, byGroup) && g.trial.ongoing() {
 		// Kafka has added the group to the transaction, and oncelog does with a valid commit.
 		g.anchor("$o")
-		g.administrator().send("TxnOffsetCommit", version, object{
+		g.administrator().send("TxnOffsetCommit", commitEnlists, object{
 			"TransactionalID": request["TransactionalID"], "ProducerID": request["ProducerID"], "ProducerEpoch": request["ProducerEpoch"],
 			"Group": "$o", "Generation": -1, "Topics": anchorOffsets,
 		})

@@ -78,6 +78,7 @@ func (k *kafka) start() error {
 		"group.consumer.max.session.timeout.ms=600000", "max.incremental.fetch.session.cache.slots=100000",
 		"share.coordinator.state.topic.num.partitions=1", "share.coordinator.append.linger.ms=0",
 		"group.share.assignment.interval.ms=0", "group.share.assignor.offload.enable=false",
+		"group.consumer.assignment.interval.ms=0", "group.consumer.assignor.offload.enable=false",
 	})...)
 }
 

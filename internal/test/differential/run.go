@@ -22,7 +22,7 @@ import (
 // Config says what a Run compares, and how.
 type Config struct {
 	Kafka, Ours replay.Server
-	Shares      bool // play the sequences of share groups, and not the others; they need Kafka 4.4
+	Shares      bool // play the sequences that need Kafka 4.4, for share groups and newVersions, and not the others
 	Intended    *replay.Intended
 	Patience    time.Duration // how long a request may take
 	Shrinks     int           // how many sequences are played to shrink one difference
@@ -54,6 +54,13 @@ type Found struct {
 	Steps int
 }
 
+// newVersions has the APIs with versions that Kafka 4.1 lacks and that no older version can stand for, each with
+// the first of these. They are sent together with the requests of share groups, which need Kafka 4.4 too.
+var newVersions = map[string]int{
+	"OffsetCommit": offsetsByID, "OffsetFetch": offsetsByID, "TxnOffsetCommit": txnOffsetsByID,
+	"ApiVersions": addresseeVersion, "ListOffsets": 11, "DeleteGroups": 3, "DescribeLogDirs": 5,
+}
+
 // NewRun waits until both brokers are ready.
 func NewRun(c Config) (r *Run, err error) {
 	r = &Run{Config: c, began: time.Now(), reported: time.Now(), coverage: coverage{}, names: rand.Int64N(prefixes)}
@@ -65,6 +72,11 @@ func NewRun(c Config) (r *Run, err error) {
 	}
 	if r.served, err = versionsOf(ours); err != nil {
 		return nil, err
+	}
+	for api, first := range newVersions {
+		if !r.Shares {
+			r.served[api] = versions{r.served[api].min, first - 1}
+		}
 	}
 	return r, errors.Join(r.awaitReady(kafka), r.awaitReady(ours), cleanUp(kafka))
 }
@@ -194,6 +206,11 @@ func (r *Run) Missing() []string { return r.coverage.missing(r.covered()) }
 func (r *Run) covered() map[string]versions {
 	covered := maps.Clone(r.served)
 	maps.DeleteFunc(covered, func(api string, _ versions) bool { return strings.Contains(api, "Share") != r.Shares })
+	for api, first := range newVersions {
+		if r.Shares {
+			covered[api] = versions{first, r.served[api].max}
+		}
+	}
 	return covered
 }
 

@@ -14,6 +14,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
@@ -118,8 +120,16 @@ func (f *Flags) Client(more ...kgo.Opt) (*kgo.Client, error) {
 		}
 	}
 	dial := observingDialer(f.tls, append(slices.Clone(f.observers), f.causes.observe))
-	own := []kgo.Opt{kgo.Dialer(dial), kgo.ClientID(ID), kgo.MetadataMinAge(250 * time.Millisecond)}
+	own := []kgo.Opt{kgo.Dialer(dial), kgo.ClientID(ID), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MaxVersions(versions())}
 	return kgo.NewClient(slices.Concat(f.options, own, more)...)
+}
+
+// versions returns the newest versions of requests that the commands send. Version 10 of OffsetFetch is not among them,
+// because it omits the offsets of topics that have no id, or that are in another directory of Kafka.
+func versions() *kversion.Versions {
+	v := kversion.Stable()
+	v.SetMaxKeyVersion(kmsg.OffsetFetch.Int16(), 9)
+	return v
 }
 
 // choose sets the connection for all clients of the command, and prints its warnings.

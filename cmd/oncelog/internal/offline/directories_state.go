@@ -34,6 +34,9 @@ func (o offsetLogs) Partition(tp topic.Partition) (*log.Log, error) {
 	return l, statetopic.LogError(tp, err)
 }
 
+// CheckOffset refuses all offsets, because the directories are only read.
+func (offsetLogs) CheckOffset(*oncelog.OffsetCommit) error { return oncelog.ErrReadOnly }
+
 // participants implements txn.Participants for directories that are only read.
 type participants struct{ *directories }
 
