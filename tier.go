@@ -39,7 +39,7 @@ type TierOptions struct {
 	// store compares its segments with the listing of the bucket. A copy of the data directory that is
 	// started by mistake must be noticed within that time. 0: 24 h.
 	DeleteDelay time.Duration
-	// AcceptIncomplete lets the store continue with an empty bucket or an old copy of its own, which it
+	// AcceptIncomplete lets the store start with an empty bucket or an old copy of its own, which it
 	// otherwise refuses with ErrTierOwner. Set it for one start after the bucket was lost. The store uploads
 	// again what its disk has, and TierMetrics.MissingSegments counts the rest.
 	AcceptIncomplete bool

@@ -14,4 +14,25 @@
 // A history writes only below its own name. It deletes only there, and below the names of its
 // ancestors that have no claim. It never deletes a segment that another claim holds.
 // docs/internals/decisions/tiering.md gives the reasons.
+//
+// # How a store gets a history of its own
+//
+//   - A prefix with the claims of an unrelated store is refused. If two new stores claim it at the same
+//     moment, both work, each in its own history.
+//   - A restore gives the copy a new history, and puts its claim before it downloads the records.
+//     Without write access, the store puts the claim when it can.
+//   - A backup has a new history, and puts its claim when it is first started. Until then the original
+//     may delete the segments that it refers to.
+//   - A copied directory or a detached node forks, which means that it begins a new history. The inode
+//     of its state topic's directory differs from the recorded one.
+//   - A store forks if it has less of the state topic than its claim names, or fewer topics or records
+//     than its newest restore point. That is an old disk snapshot, or what a repair has left.
+//   - A current disk snapshot and a copy of a whole cluster are told apart by the token in the claim's
+//     name. The store that finds an unknown token forks. It looks every minute, and before every
+//     deletion. A snapshot that runs while the original is stopped cannot be told from a restart, and
+//     the delay of deletions is the only protection of the original then.
+//
+// A deposed leader cannot record its uploads, which become orphans, and it confirms its lead between
+// listing and deleting. A history that has restore points counts as a store even without a claim, as in a
+// mirror. Its holds are unknown, so its copies delete none of the segments that they have inherited.
 package tier

@@ -32,7 +32,8 @@ A row is printed for each difference between the point and the bucket:
                 segments that DIR needs. Start it with write access.
 
 DIR must not exist, or have no store in it. It may be a mount point, and keeps
-its owner. What was written is removed if the restore fails or Ctrl-C stops it.
+its owner, which the restored files get too. Entries such as lost+found stay.
+What was written is removed if the restore fails or Ctrl-C stops it.
 Credentials come from the same places as for 'oncelog serve', and need only
 read access.
 
