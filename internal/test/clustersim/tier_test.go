@@ -22,6 +22,8 @@ const tieredOneIn = 5
 type storage struct {
 	*membucket.Bucket
 	stormy bool // requests fail, and uploads take long enough for their node to lose the lead
+	// wrong gets the requests of all nodes instead, unless it is nil.
+	wrong *membucket.Bucket
 }
 
 // addBucket gives the nodes that start from now on a bucket, and makes newModel tier the topic events.
@@ -34,6 +36,7 @@ func (w *world) addBucket() {
 func (w *world) bucketOf(p *process) bucket.Bucket {
 	b := w.storage.Handle()
 	b.SetFaults(func(r membucket.Request) (f membucket.Fault) {
+		f.Elsewhere = w.storage.wrong
 		if r.Op == membucket.OpGet && strings.Contains(r.Name, "/segments/") { // the ledger reads outside of any task
 			return f
 		}
@@ -158,6 +161,43 @@ func TestTier_NewLeaderContinuesRestorePoints(t *testing.T) {
 			w.fail("the new leader has added %d bytes to the %d in the bucket", size()-before, before)
 		}
 		w.startAll()
+		m.check()
+		m.loseAllDisks()
+	})
+}
+
+// Neither the leader nor its successor removes a segment while the disk of the bucket is not mounted.
+func TestTier_UnmountedBucketCostsNothing(t *testing.T) {
+	play(t, func(w *world) {
+		w.addBucket()
+		m, p := running3(w)
+		fill := func() {
+			for range 8 {
+				p.write(events[0], "", 10<<10)
+			}
+		}
+		fill()
+		store := w.syncTier()
+		w.storage.wrong = membucket.New()
+		for range 2 {
+			fill()
+			w.sleep(time.Minute)
+			refused := insist(w, "sync the wrong bucket", func(s *oncelog.Store) (bool, error) {
+				err := s.SyncTier(ctx)
+				return err != nil, err
+			}, oncelog.ErrTierOwner)
+			if !refused || len(w.storage.wrong.Names()) > 0 {
+				w.fail("the mount point has %q, and is refused: %v", w.storage.wrong.Names(), refused)
+			}
+			old := w.leader()
+			old.kill()
+			w.awaitLeader(time.Minute, old)
+			w.startAll()
+		}
+		w.storage.wrong = nil
+		if now := w.syncTier(); now != store {
+			w.fail("the store %s continues as %s", store, now)
+		}
 		m.check()
 		m.loseAllDisks()
 	})

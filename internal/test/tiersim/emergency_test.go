@@ -33,13 +33,15 @@ type emergency struct {
 	*site
 	files *vfs.Mem // of the stopped store
 
-	objects      map[string]bool // the data objects of all segments that the table has had
-	intact       copies          // after the last step
-	uploaded     copies          // when the emergency began
-	inPoints     inPoints
-	starts       map[oncelog.TopicPartition]int64
-	tableDamaged bool
-	misled       bool // a repair has used an old bucket, and neither the table nor the logs could show that
+	objects         map[string]bool // the data objects of all segments that the table has had
+	intact          copies          // after the last step
+	uploaded        copies          // when the emergency began
+	inPoints        inPoints
+	starts          map[oncelog.TopicPartition]int64
+	tableDamaged    bool
+	ranWithoutTable bool
+	unproved        map[oncelog.TopicPartition]bool // the last repair could not prove that some objects belong to the partition
+	misled          bool                            // a repair has used an old bucket, and neither the table nor the logs could show that
 }
 
 // rehearse runs an emergency that begins with the present state of a store.
@@ -185,6 +187,7 @@ func (e *emergency) serve() {
 	if !e.tableDamaged { // only the table shows that a bucket is wrong
 		b = e.someBucket()
 	}
+	e.ranWithoutTable = e.ranWithoutTable || e.tableDamaged
 	e.start(b)
 	e.checkReads(false)
 	for range 1 + e.rng.IntN(3) {
@@ -242,6 +245,7 @@ func (e *emergency) repair(b *membucket.Bucket, interrupt bool) *oncelog.RepairR
 // recover follows the manual, after which the store must serve every intact record, and keep it.
 func (e *emergency) recover() {
 	e.note("the last repair")
+	e.unproved = map[oncelog.TopicPartition]bool{}
 	report, whole := e.repair(e.history.bucket, false), true
 	for _, p := range report.Partitions {
 		// Offsets that are missing between the bucket and the disk stay an error if nothing shows that they were never uploaded.
@@ -249,6 +253,8 @@ func (e *emergency) recover() {
 			e.fail("%s cannot be repaired: %v", p.Partition, p.Err)
 		}
 		whole = whole && p.Err == nil
+		// A store that has run without its table has begun a new history, whose claim cannot name what it has inherited.
+		e.unproved[p.Partition] = p.Err != nil && e.ranWithoutTable
 	}
 	again, err := oncelog.Repair(ctx, dir, oncelog.RepairOptions{FS: e.files, Bucket: e.history.bucket})
 	if err != nil || again.Needed() || report.Sound != whole {

@@ -120,7 +120,7 @@ func (e *emergency) checkReads(healthy bool) {
 			case ok && found != want:
 				e.fail("offset %d of %s has %+v, want %+v", r.offset, tp, found, want)
 			case ok || r.offset < f.LogStart || !e.intact[r.time]:
-			case healthy:
+			case healthy && !e.unproved[tp]:
 				e.fail("offset %d of %s is intact, but cannot be read: %v", r.offset, tp, failed[r.offset])
 			case failed[r.offset] == nil && r.offset < f.HighWatermark:
 				e.fail("a reader of %s skips the intact offset %d without an error", tp, r.offset)
