@@ -27,9 +27,9 @@
 //     of its state topic's directory differs from the recorded one.
 //   - A store forks if it has less of the state topic than its claim names, or fewer topics or records
 //     than its newest restore point. That is an old disk snapshot, or what a repair has left.
-//   - A current disk snapshot and a copy of a whole cluster are told apart by the token in the claim's
+//   - A current disk snapshot and a copy of a whole cluster differ from the original by the token in the claim's
 //     name. The store that finds an unknown token forks. It looks every minute, and before every
-//     deletion. A snapshot that runs while the original is stopped cannot be told from a restart, and
+//     deletion. A snapshot that runs while the original is stopped looks like a restart, and
 //     the delay of deletions is the only protection of the original then.
 //
 // A deposed leader cannot record its uploads, which become orphans, and it confirms its lead between

@@ -86,7 +86,7 @@ func (w *Writer) Topics(ctx context.Context, s tier.Session) (map[storage.TopicI
 	return topics, nil
 }
 
-// compareWith returns tier.ErrBehind if the store lacks something of a point, and tier.ErrNotCompared if it cannot tell.
+// compareWith returns tier.ErrBehind if the store lacks something of a point, and tier.ErrNotCompared if that is not known.
 func (w *Writer) compareWith(ctx context.Context, n Name, p *point) error {
 	c, err := w.o.Cut(ctx)
 	if err != nil {
