@@ -33,6 +33,8 @@ func init() {
 	hook.TopicDefaults = func(store any) any { return store.(*Store).defaults.Load() }
 	hook.FlusherTime = func(store any) time.Duration { return store.(*Store).catalog.JournalStats().Serial }
 	hook.Shares = func(store any) any { return store.(*Store).shares }
+	hook.Catalog = func(store any) any { return store.(*Store).catalog }
+	hook.Offsets = func(store any) any { return store.(*Store).groups.offsets }
 	hook.TryReceive = func(ctx context.Context, queue any) (any, error) { return queue.(*Queue).tryReceive(ctx) }
 	hook.OpenNode = func(dir string, options, node any) (any, error) {
 		return openNode(dir, options.(Options), node.(catalog.Node))

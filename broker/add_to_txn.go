@@ -92,11 +92,13 @@ func (c *call) addAll(t *kmsg.AddPartitionsToTxnRequestTransaction, list []oncel
 	if len(own) > 0 {
 		return own, errorcode.OperationNotAttempted
 	}
-	apply := c.store.Transactions().AddPartitions
+	producer, apply := batch.Producer{ID: t.ProducerID, Epoch: t.ProducerEpoch}, c.store.Transactions().AddPartitions
 	if t.VerifyOnly {
 		apply = c.store.Transactions().Verify
+	} else if err := c.reserveProducer(producer, list...); err != nil {
+		return nil, refusal.CodeOf(c.noteLimit(err, "transactional_id", t.TransactionalID))
 	}
-	err := apply(c.ctx, t.TransactionalID, batch.Producer{ID: t.ProducerID, Epoch: t.ProducerEpoch}, list)
+	err := apply(c.ctx, t.TransactionalID, producer, list)
 	if err == nil && !t.VerifyOnly {
 		err = c.store.Transactions().AwaitAdded(c.ctx, t.TransactionalID)
 	}
@@ -125,11 +127,16 @@ func addOffsetsToTxn(c *call, req *kmsg.AddOffsetsToTxnRequest) *kmsg.AddOffsets
 	if err == nil {
 		err = c.access.mayGroup(kmsg.ACLOperationRead, req.Group)
 	}
+	producer := batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
+	if err == nil {
+		err = c.reserveProducer(producer, c.store.Transactions().OffsetsPartition(req.Group))
+		err = c.noteLimit(err, "transactional_id", req.TransactionalID)
+	}
 	if err != nil {
 		resp.ErrorCode = refusal.CodeOf(err)
 		return resp
 	}
-	err = c.store.Transactions().AddOffsets(c.ctx, req.TransactionalID, batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}, req.Group)
+	err = c.store.Transactions().AddOffsets(c.ctx, req.TransactionalID, producer, req.Group)
 	if err == nil {
 		err = c.store.Transactions().AwaitAdded(c.ctx, req.TransactionalID)
 	}

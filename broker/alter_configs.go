@@ -169,7 +169,7 @@ func (c *call) alterTopic(a *alteration, validateOnly bool) error {
 	}
 	info, absent := c.store.Topic(a.name)
 	if absent == nil && !validateOnly {
-		return c.changeSettings(c.ctx, a.name, change)
+		return c.noteLimit(c.changeSettings(c.ctx, a.name, change), "topic", a.name)
 	}
 	s := settingsOf(&info)
 	if err := change(&s); err != nil { // as in Kafka, a wrong value is named before a missing topic

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/memory"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
@@ -52,6 +53,7 @@ type Broker struct {
 
 	refused        atomic.Int64 // connections
 	loginsRefused  atomic.Int64
+	limitRefusals  refusal.Counts
 	received, sent atomic.Int64 // bytes
 
 	mu sync.Mutex // leaf

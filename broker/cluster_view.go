@@ -15,7 +15,8 @@ import (
 // nodeInfo is what the brokers of a cluster know of each other.
 type nodeInfo struct {
 	Rack      string                  `json:"rack,omitempty"`
-	Listeners map[string]nodeListener `json:"listeners"` // by entrance.key
+	Listeners map[string]nodeListener `json:"listeners"`       // by entrance.key
+	Limits    nodeLimits              `json:"limits,omitzero"` // older versions send none
 }
 
 // nodeListener is where clients reach a node. Without a host it is the one at which nodes do.
@@ -34,7 +35,7 @@ type listenerID struct {
 // ownInfo gives the listeners their keys, and returns what other nodes have to know of this one. A key
 // is the security protocol, and the position among the listeners with that protocol.
 func (b *Broker) ownInfo() nodeInfo {
-	info, seen, named := nodeInfo{b.options.Rack, map[string]nodeListener{}}, map[string]int{}, map[string]int{}
+	info, seen, named := nodeInfo{b.options.Rack, map[string]nodeListener{}, b.options.Limits.ofNode()}, map[string]int{}, map[string]int{}
 	for _, l := range b.listeners {
 		named[l.Name]++
 	}
@@ -54,6 +55,7 @@ type view struct {
 	*node.Status
 	infos      []nodeInfo // of the members
 	lastLeader int32      // the newest leader that this node has known; -1: none
+	limits     nodeLimits // the lowest of the members, also of those that have stopped answering
 }
 
 // look returns the present view.
@@ -62,7 +64,7 @@ func (k *clusterNode) look() *view {
 	if old != nil && old.Status == status {
 		return old
 	}
-	v := &view{status, make([]nodeInfo, len(status.Members)), status.Leader}
+	v := &view{Status: status, infos: make([]nodeInfo, len(status.Members)), lastLeader: status.Leader}
 	if status.Leader < 0 && old != nil {
 		v.lastLeader = old.lastLeader
 	}
@@ -72,6 +74,7 @@ func (k *clusterNode) look() *view {
 		} else if json.Unmarshal(m.Info, &v.infos[i]) != nil { // it has not answered yet, or runs no broker
 			v.infos[i] = nodeInfo{}
 		}
+		v.limits = v.limits.lowest(v.infos[i].Limits)
 	}
 	k.view.Store(v)
 	return v

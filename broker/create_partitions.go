@@ -29,6 +29,8 @@ func createPartitions(c *call, req *kmsg.CreatePartitionsRequest) *kmsg.CreatePa
 		}
 		if left -= added; err == nil && !req.ValidateOnly {
 			err = c.grow(&t, added)
+		} else if err == nil {
+			err = c.checkPartitions(added)
 		}
 		named[t.Topic] = 0
 		a := kmsg.NewCreatePartitionsResponseTopic()
@@ -77,8 +79,8 @@ func (c *call) checkGrowth(t *kmsg.CreatePartitionsRequestTopic, most int) (adde
 func (c *call) grow(t *kmsg.CreatePartitionsRequestTopic, added int) error {
 	err := c.metering.mutate(added, c.version >= createPartitionsStrict, func() error {
 		defer c.groups.TopicsChanged()
-		return c.audit.logChange(c.store.AddPartitions(c.ctx, t.Topic, int(t.Count)), partitionsAdded, "topic", t.Topic,
-			"partitions", t.Count)
+		err := c.addingPartitions(c.ctx, added, func() error { return c.store.AddPartitions(c.ctx, t.Topic, int(t.Count)) })
+		return c.audit.logChange(c.noteLimit(err, "topic", t.Topic), partitionsAdded, "topic", t.Topic, "partitions", t.Count)
 	})
 	if errors.Is(err, oncelog.ErrInvalidConfig) { // there are more than are possible, or another client was faster
 		return refusal.New(errorcode.InvalidPartitions, err.Error())

@@ -100,6 +100,8 @@ func (c *creation) create(t *kmsg.CreateTopicsRequestTopic, a *kmsg.CreateTopics
 		} else if err != nil {
 			return err
 		}
+	} else if err := c.checkPartitions(partitions); err != nil {
+		return err
 	}
 	if info, err := c.store.Topic(t.Topic); err == nil {
 		a.TopicID = info.ID

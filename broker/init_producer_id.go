@@ -36,16 +36,16 @@ func (c *call) identify(req *kmsg.InitProducerIDRequest) (batch.Producer, error)
 		if (req.ProducerID < 0) != (req.ProducerEpoch < 0) {
 			return batch.Producer{}, refusal.New(errorcode.InvalidRequest, "a producer id needs an epoch")
 		}
+		if err := c.admitProducer(); err != nil {
+			return batch.Producer{}, c.noteLimit(err)
+		}
 		return c.store.Transactions().NewProducerID(c.ctx)
 	}
 	if err := c.access.mayTxn(kmsg.ACLOperationWrite, *req.TransactionalID); err != nil {
 		return batch.Producer{}, err
 	}
-	if err := c.ids.admit(c.ctx, *req.TransactionalID); err != nil {
-		if errors.Is(err, errIDsMemory) {
-			c.refusedLog.Warn(c.client.socket.RemoteAddr(), err, "transactional_id", *req.TransactionalID)
-		}
-		return batch.Producer{}, err
+	if err := c.admitID(c.ctx, *req.TransactionalID); err != nil {
+		return batch.Producer{}, c.noteLimit(err, "transactional_id", *req.TransactionalID)
 	}
 	o := txn.InitOptions{Timeout: time.Duration(req.TransactionTimeoutMillis) * time.Millisecond}
 	if o.Timeout == 0 { // the default of InitOptions, and invalid in a request

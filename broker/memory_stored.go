@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync"
@@ -15,7 +16,8 @@ import (
 const storedLeast = 64 << 20
 
 // storedMax returns how much memory clients may add to the store in groups and offsets, and again
-// in transactional ids. What the store has at the start does not count, so every store can be served.
+// in transactional ids. It applies where Options.Limits sets no limit. What the store has at the start
+// does not count.
 func (o *Options) storedMax() int64 {
 	const most = 1 << 60 // a sum with it does not overflow
 	return min(max(int64(o.MemoryMax), storedLeast), most)
@@ -26,7 +28,7 @@ func (o *Options) storedMax() int64 {
 type transactionalIDs struct {
 	// Set by init.
 	coordinator *txn.Coordinator
-	fullAt      int64
+	fullAt      int64 // without a limit
 
 	mu sync.Mutex // before the locks of the coordinator
 	// Guarded by mu.
@@ -39,9 +41,9 @@ const (
 	measurePause = time.Second
 )
 
-var errIDsMemory = refusal.New(errorcode.CoordinatorNotAvailable,
+var errIDsMemory = refusal.AtLimit(refusal.TransactionalIDs, errorcode.CoordinatorNotAvailable,
 	"transactional ids use all the memory that they may; "+
-		"lower transactional.id.expiration.ms, or raise queued.max.request.bytes")
+		"lower transactional.id.expiration.ms, or raise the memory limit or oncelog.transactional.ids.max.bytes")
 
 // init sets by how many bytes the ids may grow.
 func (l *transactionalIDs) init(c *txn.Coordinator, growth int64) {
@@ -49,28 +51,33 @@ func (l *transactionalIDs) init(c *txn.Coordinator, growth int64) {
 	l.fullAt = l.bytes + growth
 }
 
-// take reports whether there is room for a new id, and counts it then.
-func (l *transactionalIDs) take(id string) bool {
+// take reports whether there is room for a new id, and counts it then. limit is 0 if there is none.
+func (l *transactionalIDs) take(id string, limit int64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.bytes > l.fullAt && time.Since(l.measured) >= measurePause {
+	fullAt := cmp.Or(limit, l.fullAt)
+	if l.bytes > fullAt && time.Since(l.measured) >= measurePause {
 		l.bytes, l.measured = l.coordinator.MemoryBytes(), time.Now()
 	}
-	if l.bytes > l.fullAt {
+	if l.bytes > fullAt {
 		return false
 	}
 	l.bytes += int64(idBytes + len(id))
 	return true
 }
 
-// admit returns errIDsMemory for a new transactional id for which there is no memory.
-func (l *transactionalIDs) admit(ctx context.Context, id string) error {
-	if l.take(id) {
+// admitID returns an error for a new transactional id if there is no memory for it or for its producer.
+func (r *role) admitID(ctx context.Context, id string) error {
+	refused := r.admitProducer()
+	if refused == nil && !r.ids.take(id, int64(r.limits().TransactionalIDBytes)) {
+		refused = errIDsMemory
+	}
+	if refused == nil {
 		return nil
 	}
-	_, err := l.coordinator.Describe(ctx, id)
+	_, err := r.ids.coordinator.Describe(ctx, id)
 	if errors.Is(err, txn.ErrUnknownID) {
-		return errIDsMemory
+		return refused
 	}
 	return err
 }

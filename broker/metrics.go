@@ -22,6 +22,10 @@ type Metrics struct {
 
 	ConnectionsThrottled int            // that are not read now, because of a quota
 	Quotas               []QuotaMetrics // one for each kind of quota
+
+	// LimitRefusals counts what was refused at each limit of Options.Limits: "producers", "groups",
+	// "transactional_ids", "partitions" and "decompressed_bytes".
+	LimitRefusals map[string]int64
 }
 
 // RequestMetrics are those of one API. The duration of a request ends when its response is sent,
@@ -72,6 +76,7 @@ func (b *Broker) Metrics() Metrics {
 	m.Connections = len(b.conns)
 	b.mu.Unlock()
 	m.MemoryBytes = b.account.Used()
+	m.LimitRefusals = b.limitRefusals.ByName()
 	m.ConnectionsThrottled, m.Quotas = int(b.throttling.muted.Load()), b.quotaMetrics()
 	for key, a := range b.apis {
 		r := RequestMetrics{API: kmsg.NameForKey(key), Count: a.stats.count.Load(), Duration: time.Duration(a.stats.nanos.Load())}

@@ -85,6 +85,8 @@ type Options struct {
 	Groups GroupOptions
 	Shares ShareOptions
 	Quotas QuotaOptions
+	// Limits bounds the producers, offsets, transactional ids and partitions that clients can make the broker keep.
+	Limits LimitOptions
 
 	// RequestBytesMax is the largest size of a request. The broker closes a connection that announces
 	// a larger one. The default is 100 MiB.
@@ -135,6 +137,7 @@ func (o Options) withDefaults() Options {
 	o.MemoryMax = cmp.Or(o.MemoryMax, max(512<<20, o.RequestBytesMax))
 	o.ConnectionsMax = cmp.Or(o.ConnectionsMax, connectionsMax())
 	o.Shares = o.Shares.withDefaults()
+	o.Limits = o.Limits.withDefaults()
 	o.IdleMax = cmp.Or(o.IdleMax, 10*time.Minute)
 	return o
 }
@@ -175,7 +178,7 @@ func (o Options) Validate() error {
 			return err
 		}
 	}
-	return cmp.Or(o.Groups.validate(), o.Shares.validate())
+	return cmp.Or(o.Groups.validate(), o.Shares.validate(), o.Limits.validate())
 }
 
 // connectionsMax returns the default of ConnectionsMax. The store needs files too.

@@ -115,6 +115,7 @@ func (c *call) appendAll(req *kmsg.ProduceRequest) *appended {
 	var room [8]oncelog.Submission
 	list := c.submissions(req, a, room[:0])
 	o := oncelog.AppendOptions{NoWait: true, Verify: req.Version < produceEnlists, Budget: &c.memory}
+	o.DecompressedMax = c.limitProducers().DecompressedBytes
 	if req.TransactionID != nil {
 		o.TransactionalID = *req.TransactionID
 	}
@@ -237,7 +238,7 @@ func (c *call) answerBatch(a *appended, s *oncelog.Submission, answer *kmsg.Prod
 		if len(bad) > 0 && c.memory.tryTake(badRecordBytes*len(bad)) {
 			answer.ErrorRecords = bad
 		}
-		a.refuse(answer, s.Err, version)
+		a.refuse(answer, c.explainAppend(s.Partition, s.Err), version)
 		return
 	}
 	done := &s.Appended

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/clientlog"
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/groups"
+	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 )
 
@@ -23,14 +24,15 @@ import (
 // Handlers can use every field, so a role has only the parts of the Broker that they need.
 type role struct {
 	// The same in all roles.
-	options    *Options
-	logger     *slog.Logger
-	refusedLog *clientlog.Log
-	topology   *topology
-	cluster    *clusterNode // nil: none
-	sessions   *fetchsession.Cache
-	versions   []kmsg.ApiVersionsResponseApiKey // of all APIs, by key
-	stopping   context.Context                  // ends when the broker begins to stop
+	options       *Options
+	logger        *slog.Logger
+	refusedLog    *clientlog.Log
+	limitRefusals *refusal.Counts
+	topology      *topology
+	cluster       *clusterNode // nil: none
+	sessions      *fetchsession.Cache
+	versions      []kmsg.ApiVersionsResponseApiKey // of all APIs, by key
+	stopping      context.Context                  // ends when the broker begins to stop
 
 	// Set before the role is served.
 	store     *oncelog.Store
@@ -55,6 +57,8 @@ type role struct {
 	levels       logLevels
 	quotas       storedQuotas
 
+	partitionsMu sync.Mutex // held from the check of the limit until the partitions are created
+
 	ending context.Context // ends with the role, or when the broker stops: long waits end then
 	finish context.CancelFunc
 	tasks  sync.WaitGroup
@@ -67,7 +71,7 @@ func (b *Broker) role() *role { return b.present.Load() }
 func (b *Broker) newRole(store *oncelog.Store, policy AccessOptions) (r *role, err error) {
 	r = &role{
 		options: &b.options, logger: b.logger, refusedLog: b.refusedLog, topology: &b.topology,
-		cluster:  b.topology.cluster,
+		cluster: b.topology.cluster, limitRefusals: &b.limitRefusals,
 		sessions: b.sessions, versions: listVersions(b.apis), stopping: b.stopping, store: store,
 		serial: b.roles.Add(1),
 		levels: logLevels{topology: &b.topology, logger: b.logger, level: b.options.LogLevel, first: b.firstLevel},
@@ -124,7 +128,9 @@ func (b *Broker) begin(ctx context.Context, r *role) {
 	r.groups = groups.New(b.running, r.store, groups.Options{
 		Logger: r.logger, Defaults: r.groupConfigs.defaults, ConfigOf: r.groupConfigs.of,
 		Memory: b.groupMemory, StoredMax: b.options.storedMax(),
+		Limit: func() int64 { return int64(r.limits().GroupBytes) }, Refusals: r.limitRefusals,
 	})
+	r.limitProducers()
 	r.queues.begin(r, b.groupMemory, b.shareMemory)
 	r.levels.apply()
 }

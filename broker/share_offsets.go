@@ -176,7 +176,7 @@ func alterShareGroupOffsets(c *call, req *kmsg.AlterShareGroupOffsetsRequest) km
 	}
 	err := c.topology.checkShares()
 	if err == nil {
-		err = c.groups.AlterShareOffsets(c.ctx, req.GroupID, list)
+		err = c.noteLimit(c.groups.AlterShareOffsets(c.ctx, req.GroupID, list), "group", req.GroupID)
 	}
 	if err != nil {
 		return errorResponse(req, groupRefusal(err))

@@ -97,7 +97,9 @@ func (r *role) createDeadLetterTopic(ctx context.Context, topic string) error {
 	if err := s.Apply(&config, r.defaults()); err != nil {
 		return fmt.Errorf("%w: %w", share.ErrDeadLetterTopic, err)
 	}
-	if err := r.store.CreateTopic(ctx, topic, oncelog.TopicConfig(config)); err != nil {
+	create := func() error { return r.store.CreateTopic(ctx, topic, oncelog.TopicConfig(config)) }
+	if err := r.addingPartitions(ctx, config.Partitions, create); err != nil {
+		r.limitRefusals.Add(err)
 		return err
 	}
 	r.groups.TopicsChanged()

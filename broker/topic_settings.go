@@ -36,7 +36,10 @@ func (r *role) changeSettings(ctx context.Context, name string, change func(*top
 		if err := change(&s); err != nil {
 			return err
 		}
-		return s.Apply((*topicconfig.Config)(c), r.defaults())
+		if err := s.Apply((*topicconfig.Config)(c), r.defaults()); err != nil {
+			return err
+		}
+		return r.checkSettingsSize(info.Config.Settings, c.Settings)
 	})
 }
 

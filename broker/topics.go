@@ -23,8 +23,13 @@ func (c *call) createTopic(name string, partitions int, s *topicconfig.Settings)
 		return err
 	}
 	defer c.groups.TopicsChanged()
-	return c.audit.logChange(c.store.CreateTopic(c.ctx, name, oncelog.TopicConfig(config)), topicCreated, "topic", name,
-		"partitions", partitions, configsAttr(s))
+	err := c.addingPartitions(c.ctx, partitions, func() error {
+		if err := c.checkSettingsSize("", config.Settings); err != nil {
+			return err
+		}
+		return c.store.CreateTopic(c.ctx, name, oncelog.TopicConfig(config))
+	})
+	return c.audit.logChange(c.noteLimit(err, "topic", name), topicCreated, "topic", name, "partitions", partitions, configsAttr(s))
 }
 
 // configsAttr returns the values that are set for a topic, for the log.

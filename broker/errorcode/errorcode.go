@@ -145,6 +145,7 @@ var table = []struct {
 	{oncelog.ErrFenced, InvalidProducerEpoch},
 	{oncelog.ErrTxnState, InvalidTxnState},
 	{oncelog.ErrCoordinatorFenced, CoordinatorFenced},
+	{oncelog.ErrTooManyProducers, CoordinatorNotAvailable},
 
 	// Committed offsets. Another broker may have the partition with the state of a group.
 	{oncelog.ErrStateUnavailable, CoordinatorNotAvailable},

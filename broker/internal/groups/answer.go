@@ -102,6 +102,7 @@ func (c *Coordinator) awaitDurable(ctx context.Context, w *Answer) error {
 // responses have room for a code only.
 func (c *Coordinator) logRefusal(client net.Addr, group string, reason error) {
 	if reason != nil {
+		c.counts.Add(reason)
 		c.refusals.Warn(client, reason, "group", group)
 	}
 }

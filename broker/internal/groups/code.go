@@ -13,12 +13,9 @@ import (
 // Transient errors of the coordinator. Clients retry after them.
 var (
 	errStopped     = refusal.New(errorcode.CoordinatorNotAvailable, "the broker stops")
-	errGroupMemory = refusal.New(errorcode.CoordinatorNotAvailable,
+	errGroupMemory = refusal.AtLimit(refusal.Groups, errorcode.CoordinatorNotAvailable,
 		"groups use all the memory that they may; delete groups, or raise queued.max.request.bytes")
 )
-
-// errOffsetsMemory refuses an offset that would take more memory.
-var errOffsetsMemory = refusal.New(errorcode.InvalidCommitOffsetSize, errGroupMemory.Text)
 
 // Code returns the code for an error of a request about groups or committed offsets. Clients
 // expect the codes of a log only from Produce and Fetch, and give up after them elsewhere. So

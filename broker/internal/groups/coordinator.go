@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"maps"
@@ -15,6 +16,8 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
 	"github.com/oncelog/oncelog/internal/share"
+	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/store/offsets"
 )
 
 // Coordinator runs the state machines of all groups: it passes them requests and timers, stores
@@ -26,6 +29,7 @@ type Coordinator struct {
 	// Set by New.
 	store     *oncelog.Store
 	shares    *share.Coordinator // of store
+	offsets   *offsets.Store     // of store
 	logger    *slog.Logger
 	config    membership.Config
 	configOf  func(group string) *membership.Config
@@ -33,6 +37,10 @@ type Coordinator struct {
 	started   time.Time
 	memory    *memory.Share // for the groups in the map
 	storedMax int64         // see Options.StoredMax
+	limit     func() int64  // see Options.Limit
+	counts    *refusal.Counts
+	loaded    chan struct{} // closed by setLoaded
+	setLoaded func()        // is called when KeepLoaded has read the store, or by Close
 
 	closed atomic.Bool
 	// memory of the store for groups and offsets, above which there are no new ones; 0: not known yet
@@ -54,11 +62,22 @@ type Options struct {
 	Memory *memory.Share
 	// StoredMax is how much memory clients may add to the store in groups and offsets.
 	StoredMax int64
+	// Limit returns the memory that groups and offsets may take in the store. Unless the result is 0, it replaces
+	// StoredMax, and requests then wait for KeepLoaded. It may be nil.
+	Limit func() int64
+	// Refusals counts the requests that are refused at a limit. It may be nil.
+	Refusals *refusal.Counts
 }
 
 // New returns the coordinator of a store's groups. ctx must last until Close.
 func New(ctx context.Context, store *oncelog.Store, o Options) *Coordinator {
+	if o.Limit == nil {
+		o.Limit = func() int64 { return 0 }
+	}
+	loaded := make(chan struct{})
 	return &Coordinator{
+		offsets: hook.Offsets(store).(*offsets.Store), limit: o.Limit, counts: cmp.Or(o.Refusals, new(refusal.Counts)),
+		loaded: loaded, setLoaded: sync.OnceFunc(func() { close(loaded) }),
 		store: store, shares: share.Of(store), logger: o.Logger, config: o.Defaults, configOf: o.ConfigOf,
 		ctx: ctx, started: time.Now(), memory: o.Memory, storedMax: o.StoredMax, topics: topicsCache{store: store},
 		refusals: clientlog.Warnings(o.Logger, "refused a request of a group"), groups: map[string]*liveGroup{},
@@ -161,7 +180,11 @@ func (c *Coordinator) KeepLoaded(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		groups, _ := c.store.Groups().List(ctx) // what cannot be read is tried again, and fails when it is used
+		if c.limit() > 0 {
+			_ = c.shares.Load(ctx) // likewise
+		}
 		c.fullAt.CompareAndSwap(0, c.storedBytes()+c.storedMax)
+		c.setLoaded()
 		for _, info := range groups {
 			if info.Members == 0 || ctx.Err() != nil {
 				continue
@@ -178,21 +201,6 @@ func (c *Coordinator) KeepLoaded(ctx context.Context) {
 	}
 }
 
-// FullAt returns the memory of the store's groups and offsets above which new ones are refused. It is 0 until
-// KeepLoaded has read the store.
-func (c *Coordinator) FullAt() int64 { return c.fullAt.Load() }
-
-// isFull reports whether the groups and offsets of the store take all the memory that they may.
-func (c *Coordinator) isFull() bool {
-	fullAt := c.FullAt()
-	return fullAt > 0 && c.storedBytes() > fullAt
-}
-
-// storedBytes returns the memory that the store has for groups, their offsets, and the progress of share groups.
-func (c *Coordinator) storedBytes() int64 {
-	return c.store.Groups().MemoryBytes() + c.shares.MemoryBytes()
-}
-
 // names returns the names of the groups in memory.
 func (c *Coordinator) names() []string {
 	c.mu.Lock()
@@ -203,6 +211,7 @@ func (c *Coordinator) names() []string {
 // Close stops all timers. When it returns, the coordinator does not use the store any more.
 func (c *Coordinator) Close() {
 	c.closed.Store(true)
+	c.setLoaded()
 	for _, name := range c.names() {
 		g := c.enter(name)
 		c.drop(g, errStopped)

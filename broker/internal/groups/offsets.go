@@ -37,15 +37,16 @@ type Commit struct {
 // locked during write, so write must not wait for the disk.
 func (c *Coordinator) Publish(ctx context.Context, by *Commit,
 	write func([]oncelog.OffsetCommit) (oncelog.Position, []error)) {
+	defer c.noteOverLimit(by)
 	var some []oncelog.OffsetCommit
-	full := c.isFull()
+	room := c.room()
 	for i, o := range by.Offsets {
 		err := by.Errs[i]
 		if err == nil {
 			err = c.checkExists(o.Partition)
 		}
-		if err == nil && full {
-			err = c.checkReplaces(ctx, by, &o)
+		if err == nil {
+			err = c.checkRoom(ctx, room, by, &o)
 		}
 		if by.Errs[i] = err; err == nil {
 			some = append(some, o)
@@ -149,19 +150,6 @@ func (c *Coordinator) CheckRead(ctx context.Context, name string, member *string
 		return refusal.New(int16(code), "the client is no member of the group in this epoch")
 	}
 	return nil
-}
-
-// metadataFree is how many bytes of metadata an offset may have however full the memory is.
-const metadataFree = 64
-
-// checkReplaces returns an error unless an offset replaces one that takes about as much memory.
-func (c *Coordinator) checkReplaces(ctx context.Context, by *Commit, o *oncelog.OffsetCommit) error {
-	before, err := c.store.Groups().Fetch(ctx, nil, by.Group, []oncelog.TopicPartition{o.Partition}, false)
-	if err == nil && (before[0].Offset < 0 || len(o.Metadata) > max(len(before[0].Metadata), metadataFree)) {
-		err = errOffsetsMemory
-		c.logRefusal(by.Client, by.Group, err)
-	}
-	return err
 }
 
 // errSubscribed refuses the deletion of an offset.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/broker/errorcode"
@@ -36,6 +37,10 @@ func (c *Coordinator) trackQueues(g *liveGroup, topics []membership.TopicID) err
 	for i, id := range topics {
 		ids[i] = id
 	}
+	isNew := func(id oncelog.TopicID) bool { return !c.shares.HasTopic(g.name, id) }
+	if c.sharesAreFull() && slices.ContainsFunc(ids, isNew) {
+		return errSharesStored
+	}
 	return c.shares.Initialize(c.ctx, g.name, ids...)
 }
 
@@ -61,7 +66,7 @@ func (c *Coordinator) whileEmpty(ctx context.Context, name string, create bool, 
 	case !known && !create:
 		return refusal.New(errorcode.GroupIDNotFound, fmt.Sprintf("Share group %.1000s not found.", name))
 	case !known && c.isFull():
-		return errGroupMemory
+		return errGroupsStored
 	case g.machine.Summary().Members > 0:
 		return errNotEmpty
 	}
@@ -73,6 +78,10 @@ func (c *Coordinator) AlterShareOffsets(ctx context.Context, name string, starts
 	return c.whileEmpty(ctx, name, true, func() error {
 		if len(starts) == 0 {
 			return nil
+		}
+		isNew := func(s share.Start) bool { return !c.shares.Has(share.Key{Group: name, Topic: s.Topic, Index: s.Index}) }
+		if c.sharesAreFull() && slices.ContainsFunc(starts, isNew) {
+			return errSharesStored
 		}
 		return c.shares.Alter(ctx, name, starts)
 	})

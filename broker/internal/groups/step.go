@@ -27,6 +27,8 @@ func (c *Coordinator) run(g *liveGroup, e membership.Event) error {
 	case err != nil:
 		c.arm(g, out.Timers)
 		out = g.machine.Step(env, membership.Refused{Code: MemberCode(err), Cause: err.Error()})
+	case out.Short && !g.machine.Known() && c.isFull():
+		err = errGroupsStored
 	case out.Short:
 		err = errGroupMemory
 	}

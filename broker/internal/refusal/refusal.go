@@ -11,10 +11,12 @@ import (
 type Error struct {
 	Code errorcode.Code
 	Text string
+
+	limit Limit
 }
 
 // New returns an error that a response reports with this code and message.
-func New(code errorcode.Code, text string) *Error { return &Error{code, text} }
+func New(code errorcode.Code, text string) *Error { return &Error{Code: code, Text: text} }
 
 func (e *Error) Error() string { return e.Text }
 

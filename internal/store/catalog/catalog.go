@@ -45,7 +45,8 @@ type Catalog struct {
 	epochs      *leaderEpochs
 	shutdown    *shutdown
 
-	usedIDs producerstate.UsedIDs // the producer ids in the logs
+	usedIDs   producerstate.UsedIDs // the producer ids in the logs
+	producers producerstate.Limit   // counts their entries
 
 	// What startup has found.
 	found        datadir.Dir      // as it was read
@@ -78,6 +79,9 @@ func (c *Catalog) place(list ...*partition) {
 func (c *Catalog) placeLocked(list ...*partition) {
 	for _, p := range list {
 		p.reportIDs(&c.usedIDs)
+		if p.log != nil {
+			own(p.log).LimitProducers(&c.producers)
+		}
 		c.partitions[p.Partition] = p
 	}
 	c.member.stamp(list)

@@ -61,6 +61,12 @@ var FlusherTime func(store any) time.Duration
 // Shares returns the *share.Coordinator of an *oncelog.Store. Call it as share.Of.
 var Shares func(store any) any
 
+// Catalog returns the *catalog.Catalog of an *oncelog.Store.
+var Catalog func(store any) any
+
+// Offsets returns the *offsets.Store of an *oncelog.Store.
+var Offsets func(store any) any
+
 // TryReceive is Receive of an *oncelog.Queue without the wait for a record, for simulators. It returns an
 // *oncelog.Delivery, which is nil if there is no record.
 var TryReceive func(ctx context.Context, queue any) (delivery any, err error)

@@ -143,6 +143,7 @@ func (p *partition) append(ctx context.Context, l *log.Log, b batch.Batch, o log
 	if err != nil {
 		return Published{Partition: p.Partition, End: unknown}, err
 	}
+	p.backlog.add(b, a.LastOffset+1)
 	return Published{Partition: p.Partition, End: a.LastOffset + 1}, nil
 }
 

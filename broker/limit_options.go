@@ -1,0 +1,84 @@
+package broker
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+)
+
+// LimitOptions bounds the state that clients can make a broker keep. The limits are absolute, so they include what
+// the store had at startup. At a limit, the broker refuses what is new, and goes on serving what exists. In a cluster,
+// the lowest limit of all nodes applies. A field that is left at zero sets no limit, unless its comment says otherwise.
+type LimitOptions struct {
+	// Producers limits the producers in all partitions together. A producer counts once for each partition that it
+	// has written to, and takes up to 200 bytes there. Above half of the limit, the longest idle producers are
+	// forgotten. From three quarters on, new producers get no id. At the limit, partitions refuse producers that
+	// they do not know. That also applies to a program that appends to the store itself.
+	Producers int
+	// ProducerIdleMin is the time for which a producer may send a batch again. Until it has been idle for so long, it
+	// is not forgotten because of Producers. The default is 10 minutes.
+	ProducerIdleMin time.Duration
+	// GroupBytes limits the memory of groups, their committed offsets, and the progress of share groups. By default,
+	// that memory may grow by Options.MemoryMax after each start, but at least by 64 MiB.
+	GroupBytes int
+	// TransactionalIDBytes limits the memory of transactional ids. Its default is like that of GroupBytes.
+	TransactionalIDBytes int
+	// Partitions limits the partitions of all topics, and their configurations to 1 KiB for each allowed partition.
+	// Internal and declared topics count, but they are never refused.
+	Partitions int
+	// DecompressedBytes limits the size of a batch's records after decompression. The default and the maximum is
+	// 128 MiB.
+	DecompressedBytes int
+}
+
+// producerIdleDefault is twice the longest default delivery timeout of Kafka's clients, which is librdkafka's.
+const producerIdleDefault = 10 * time.Minute
+
+func (o LimitOptions) withDefaults() LimitOptions {
+	o.ProducerIdleMin = cmp.Or(o.ProducerIdleMin, producerIdleDefault)
+	return o
+}
+
+func (o LimitOptions) validate() error {
+	switch {
+	case min(o.Producers, o.GroupBytes, o.TransactionalIDBytes, o.Partitions, o.DecompressedBytes) < 0 || o.ProducerIdleMin < 0:
+		return fmt.Errorf("%w: Limits is %+v, want 0 (default) or more in each field", oncelog.ErrInvalidOptions, o)
+	case o.DecompressedBytes > batch.DefaultDecompressedMax:
+		return fmt.Errorf("%w: Limits.DecompressedBytes is %d, want at most %d", oncelog.ErrInvalidOptions,
+			o.DecompressedBytes, batch.DefaultDecompressedMax)
+	}
+	return nil
+}
+
+// nodeLimits are the limits that a node sends to the other nodes. 0 means none.
+type nodeLimits struct {
+	Producers            int `json:"producers,omitempty"`
+	GroupBytes           int `json:"group_bytes,omitempty"`
+	TransactionalIDBytes int `json:"transactional_id_bytes,omitempty"`
+	Partitions           int `json:"partitions,omitempty"`
+	DecompressedBytes    int `json:"decompressed_bytes,omitempty"`
+}
+
+func (o *LimitOptions) ofNode() nodeLimits {
+	return nodeLimits{o.Producers, o.GroupBytes, o.TransactionalIDBytes, o.Partitions, o.DecompressedBytes}
+}
+
+// lowest returns the lower value of each limit.
+func (l nodeLimits) lowest(other nodeLimits) nodeLimits {
+	lower := func(a, b int) int {
+		if a > 0 && b > 0 {
+			return min(a, b)
+		}
+		return max(a, b, 0)
+	}
+	return nodeLimits{
+		Producers:            lower(l.Producers, other.Producers),
+		GroupBytes:           lower(l.GroupBytes, other.GroupBytes),
+		TransactionalIDBytes: lower(l.TransactionalIDBytes, other.TransactionalIDBytes),
+		Partitions:           lower(l.Partitions, other.Partitions),
+		DecompressedBytes:    lower(l.DecompressedBytes, other.DecompressedBytes),
+	}
+}

@@ -1,0 +1,238 @@
+package broker
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/broker/errorcode"
+)
+
+// bounded is a broker with limits, on a disk that outlives it, and with a clock that the test moves.
+type bounded struct {
+	*Broker
+	t       *testing.T
+	p       *pipeline
+	options Options
+	now     atomic.Int64 // ms
+
+	mu  sync.Mutex
+	log bytes.Buffer
+}
+
+func newBounded(t *testing.T, limits LimitOptions, partitions int) *bounded {
+	b := &bounded{t: t}
+	b.now.Store(time.Now().UnixMilli())
+	b.options = Options{Limits: limits, Store: oncelog.Options{FS: oncelog.NewMemFS(), Durability: oncelog.DurabilityOS,
+		CheckpointInterval: 20 * time.Millisecond, Logger: slog.New(slog.NewTextHandler(b, nil)),
+		Now: func() time.Time { return time.UnixMilli(b.now.Load()) }}}
+	b.Broker = withOrders(t, b.options, partitions)
+	b.p = newPipeline(t, b.Broker)
+	return b
+}
+
+func (b *bounded) Write(line []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.log.Write(line)
+}
+
+// restart starts the broker again. If ctx has ended, the store is left as after a crash.
+func (b *bounded) restart(ctx context.Context) {
+	b.t.Helper()
+	if err := b.Close(ctx); err != nil && ctx.Err() == nil {
+		b.t.Fatal(err)
+	}
+	b.Broker = limited(b.t, b.options)
+	b.p = newPipeline(b.t, b.Broker)
+}
+
+// want sends a request, and checks that the response has an error code, or none for 0.
+func (b *bounded) want(code int16, what string, req kmsg.Request) {
+	b.t.Helper()
+	if got := firstCode(roundTrip[kmsg.Response](b.p, req)); got != code {
+		b.t.Errorf("%s: the code is %d, want %d", what, got, code)
+	}
+}
+
+func firstCode(resp kmsg.Response) int16 {
+	for code := int16(-1); code <= errorcode.ShareSessionLimitReached; code++ {
+		if code != 0 && hasCode(resp, code) {
+			return code
+		}
+	}
+	return 0
+}
+
+// wantReported checks the metric and the log line of a limit.
+func (b *bounded) wantReported(limit, property string) {
+	b.t.Helper()
+	counted := b.Metrics().LimitRefusals[limit]
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if logged := strings.Contains(b.log.String(), property); counted == 0 || !logged {
+		b.t.Errorf("%d refusals are counted for %s, and the log names %s: %t", counted, limit, property, logged)
+	}
+}
+
+func idempotent(t *testing.T, id int64, sequence int32) *kmsg.ProduceRequest {
+	return produceOrders(zeros(t, batch.BuilderOptions{Producer: batch.Producer{ID: id}, BaseSequence: sequence}, 1))
+}
+
+// TestLimits_ProducersInCluster: the leader keeps to the limit of the smallest node, also after a failover.
+func TestLimits_ProducersInCluster(t *testing.T) {
+	k := newBed(t, Options{})
+	small := k.follower(k.inSync())
+	k.adjust = func(id int32, o *Options) {
+		if id == small {
+			o.Limits.Producers = 4
+		}
+	}
+	k.kill(small)
+	k.start(small)
+	leader := k.inSync()
+	for id := range int64(4) {
+		if code := firstCode(atTheLeader[kmsg.Response](k, idempotent(t, 100+id, 0))); code != 0 {
+			t.Fatalf("producer %d gets the code %d", id, code)
+		}
+	}
+	for range 2 {
+		if code := firstCode(atTheLeader[kmsg.Response](k, idempotent(t, 200, 0))); code != errorcode.NotEnoughReplicas {
+			t.Errorf("a fifth producer gets the code %d", code)
+		}
+		if a := atTheLeader[*kmsg.ProduceResponse](k, idempotent(t, 102, 0)).Topics[0].Partitions[0]; a.ErrorCode != 0 || a.BaseOffset != 2 {
+			t.Errorf("a retry gets the offset %d and the code %d", a.BaseOffset, a.ErrorCode)
+		}
+		if len(k.running) == 3 {
+			k.kill(leader)
+		}
+	}
+}
+
+// fill sends requests until one is refused with the code, and returns how many were not.
+func (b *bounded) fill(code int16, next func(i int) kmsg.Request) (n int) {
+	b.t.Helper()
+	for ; n < 1000; n++ {
+		if got := firstCode(roundTrip[kmsg.Response](b.p, next(n))); got == code {
+			return n
+		} else if got != 0 {
+			b.t.Fatalf("request %d has the code %d, want %d", n, got, code)
+		}
+	}
+	b.t.Fatal("nothing is refused")
+	return n
+}
+
+func pendingOffset(id string, p batch.Producer, group, metadata string) *kmsg.TxnOffsetCommitRequest {
+	return &kmsg.TxnOffsetCommitRequest{Version: 5, TransactionalID: id, ProducerID: p.ID, ProducerEpoch: p.Epoch, Group: group, Generation: -1,
+		Topics: []kmsg.TxnOffsetCommitRequestTopic{{Topic: "orders", Partitions: []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: 1, LeaderEpoch: -1, Metadata: &metadata}}}}}
+}
+
+func TestLimits_Offsets(t *testing.T) {
+	const limit = 100_000
+	b, metadata := newBounded(t, LimitOptions{GroupBytes: limit}, 1), strings.Repeat("m", 4000)
+	n := b.fill(errorcode.InvalidCommitOffsetSize, func(i int) kmsg.Request { return commitOrders(fmt.Sprint("g", i), 1, metadata) })
+	if n < limit/4500 || n > limit/4000 {
+		t.Errorf("%d offsets of 4 kB fit into 100 kB", n)
+	}
+	b.options.Limits.GroupBytes = limit / 2 // The store is then far above its limit.
+	b.restart(t.Context())
+	b.want(errorcode.InvalidCommitOffsetSize, "a new offset after a restart", commitOrders("new", 1, ""))
+	b.want(errorcode.CoordinatorNotAvailable, "a new group", &kmsg.JoinGroupRequest{Version: 3, Group: "new", SessionTimeoutMillis: 10_000,
+		RebalanceTimeoutMillis: 10_000, ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}}})
+	b.want(0, "an existing offset", commitOrders("g0", 2, metadata))
+	b.wantReported("groups", "oncelog.groups.max.bytes")
+
+	var producers []batch.Producer
+	n = b.fill(errorcode.CoordinatorNotAvailable, func(i int) kmsg.Request {
+		producers = append(producers, b.p.newProducer(fmt.Sprint("t", i)))
+		return pendingOffset(fmt.Sprint("t", i), producers[i], "g0", metadata)
+	})
+	if n != 4 {
+		t.Errorf("%d pending offsets of 4 kB are taken, want those that exceed 12.5 kB", n)
+	}
+	b.want(0, "a commit", &kmsg.EndTxnRequest{Version: 5, TransactionalID: "t0", ProducerID: producers[0].ID, ProducerEpoch: producers[0].Epoch, Commit: true})
+	b.want(0, "the refused offset", pendingOffset(fmt.Sprint("t", n), producers[n], "g0", metadata))
+
+	deletion := &kmsg.DeleteGroupsRequest{}
+	for i := 1; i < 20; i++ {
+		deletion.Groups = append(deletion.Groups, fmt.Sprint("g", i))
+	}
+	b.want(0, "a deletion", deletion)
+	b.want(0, "a new offset after the deletion", commitOrders("new", 1, ""))
+}
+
+func TestLimits_ShareGroups(t *testing.T) {
+	b := newBounded(t, LimitOptions{GroupBytes: 100_000}, 10)
+	join := func(i int) kmsg.Request {
+		return &kmsg.ShareGroupHeartbeatRequest{Version: 1, GroupID: fmt.Sprint("g", i), MemberID: "m", SubscribedTopicNames: []string{"orders"}}
+	}
+	n := b.fill(errorcode.CoordinatorNotAvailable, join)
+	if n < 2 || n > 5 {
+		t.Errorf("%d groups with 10 partitions of more than 1 kB fit into 50 kB", n)
+	}
+	b.restart(t.Context())
+	b.want(errorcode.CoordinatorNotAvailable, "a new group after a restart", join(n))
+	b.want(errorcode.CoordinatorNotAvailable, "the offsets of a new group", &kmsg.AlterShareGroupOffsetsRequest{GroupID: "new",
+		Topics: []kmsg.AlterShareGroupOffsetsRequestTopic{{Topic: "orders", Partitions: []kmsg.AlterShareGroupOffsetsRequestTopicPartition{{}}}}})
+	b.want(0, "an existing group", join(0))
+	b.want(0, "an offset of a consumer group", commitOrders("other", 1, ""))
+	b.wantReported("groups", "share groups use all")
+}
+
+func TestLimits_TransactionalIDs(t *testing.T) {
+	b := newBounded(t, LimitOptions{TransactionalIDBytes: 300_000}, 1)
+	if n := b.fill(errorcode.CoordinatorNotAvailable, func(i int) kmsg.Request { return initProducer(longName(i)) }); n != 10 {
+		t.Errorf("%d ids of 32 kB are taken, want those that exceed 300 kB", n)
+	}
+	b.restart(t.Context())
+	b.want(errorcode.CoordinatorNotAvailable, "a new id after a restart", initProducer("new"))
+	b.want(0, "an existing id", initProducer(longName(0)))
+	b.wantReported("transactional_ids", "oncelog.transactional.ids.max.bytes")
+}
+
+func TestLimits_Partitions(t *testing.T) {
+	b := newBounded(t, LimitOptions{Partitions: 5}, 2)
+	create := func(name string, partitions int32, configs ...kmsg.CreateTopicsRequestTopicConfig) *kmsg.CreateTopicsRequest {
+		return &kmsg.CreateTopicsRequest{Version: 4, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: partitions, ReplicationFactor: 1, Configs: configs}}}
+	}
+	replicas := strings.Join(slices.Repeat([]string{"0:1"}, 2000), ",")
+	b.want(errorcode.InvalidConfig, "a long configuration", create("a", 1, kmsg.CreateTopicsRequestTopicConfig{Name: "leader.replication.throttled.replicas", Value: &replicas}))
+	b.want(errorcode.PolicyViolation, "too many partitions", create("a", 4))
+	b.want(0, "the last partitions", create("a", 3))
+	b.restart(t.Context())
+	dry := create("b", 1)
+	dry.ValidateOnly = true
+	b.want(errorcode.PolicyViolation, "a validation", dry)
+	b.want(errorcode.PolicyViolation, "more partitions", &kmsg.CreatePartitionsRequest{Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: "a", Count: 4}}})
+	b.want(errorcode.PolicyViolation, "a topic that is created on use", &kmsg.MetadataRequest{Version: 9, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new("b")}}})
+	b.want(errorcode.TopicAlreadyExists, "an existing topic", create("a", 3))
+	b.want(0, "a commit that creates its internal topic", commitOrders("g", 1, ""))
+	b.wantReported("partitions", "oncelog.partitions.max")
+}
+
+func TestLimits_Decompressed(t *testing.T) {
+	for _, compression := range []string{"producer", "lz4"} {
+		b := newBounded(t, LimitOptions{DecompressedBytes: 100_000}, 1)
+		b.options.Topics = map[string]string{"compression.type": compression}
+		b.restart(t.Context())
+		for _, codec := range []batch.Codec{batch.CodecGzip, batch.CodecSnappy, batch.CodecLZ4, batch.CodecZstd} {
+			o := batch.Plain
+			o.Codec = codec
+			b.want(0, fmt.Sprint("99 kB with ", codec), produceOrders(zeros(t, o, 99_000)))
+			b.want(errorcode.MessageTooLarge, fmt.Sprint("101 kB with ", codec), produceOrders(zeros(t, o, 101_000)))
+		}
+		b.wantReported("decompressed_bytes", "oncelog.decompressed.max.bytes")
+	}
+}
