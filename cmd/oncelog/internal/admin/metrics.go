@@ -89,6 +89,10 @@ func oneIf(is bool) float64 {
 func (e exposition) broker(m *broker.Metrics) {
 	e.number("oncelog_connections", gauge, "Open client connections.", float64(m.Connections))
 	e.number("oncelog_connections_refused_total", counter, "Connections closed because there were too many.", float64(m.ConnectionsRefused))
+	refusals := e.family("oncelog_limit_refusals_total", counter, "Requests or batches refused at a limit of what clients can make the broker keep.", "limit")
+	for limit, n := range m.LimitRefusals {
+		refusals(float64(n), limit)
+	}
 	e.number("oncelog_logins_refused_total", counter, "Failed authentication attempts.", float64(m.LoginsRefused))
 	e.number("oncelog_request_memory_bytes", gauge, "Memory charged to queued.max.request.bytes.", float64(m.MemoryBytes))
 	e.number("oncelog_received_bytes_total", counter, "Bytes of requests.", float64(m.ReceivedBytes))
@@ -132,6 +136,7 @@ func (e exposition) store(c *counters) {
 	e.number("oncelog_stalled", gauge, "Partitions and transactions with an operation that takes longer than 5 s.", float64(m.Stalled))
 	e.number("oncelog_transactions_ongoing", gauge, "Partitions with an ongoing transaction.", float64(m.OpenTransactions))
 	e.number("oncelog_producers", gauge, "Producer entries in all partitions.", float64(m.Producers))
+	e.number("oncelog_producers_forgotten_total", counter, "Entries of idle producers removed because of oncelog.producers.max.", float64(m.ProducersEvicted))
 	e.number("oncelog_compactions_total", counter, "Completed compaction runs.", float64(m.Compactions))
 	e.number("oncelog_compaction_read_bytes_total", counter, "Bytes that the cleaner has read.", float64(m.CompactionReadBytes))
 	e.number("oncelog_compaction_freed_bytes_total", counter, "Bytes that the cleaner has freed.", float64(m.CompactionFreedBytes))

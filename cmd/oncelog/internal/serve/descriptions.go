@@ -27,6 +27,7 @@ func Sections() []Section {
 	return []Section{
 		{"Data and identity", dataProperties},
 		{"Write buffers", bufferProperties},
+		{"Limits of stored state", limitProperties},
 		{"Listeners and connections", listenerProperties},
 		{"Topics", topicProperties},
 		{"Topic defaults", slices.Concat(topicDefaultProperties(), topicTimeProperties)},
@@ -103,7 +104,7 @@ var listenerProperties = []Description{
 	{"advertised.listeners", "list", "", "Addresses that clients are told to use, if they differ from `listeners`.", ""},
 	{"listener.security.protocol.map", "list", "", "Security protocol of each listener that is not named after its protocol.", ""},
 	{"controller.listener.names", "list", "", "Listeners of Kafka's controller.", "oncelog does not open these listeners."},
-	{"max.connections", "integer", "", "Maximum number of connections. The default is half of the open-file limit, at most 20,000.", "Kafka has no default limit."},
+	{"max.connections", "integer", "", "Maximum number of connections. The default is half of the open-file limit, at most 20,000. A [memory limit](limits.md#what-clients-can-make-the-broker-keep) lowers it.", "Kafka has no default limit."},
 	{"max.connections.per.ip", "integer", "", "Maximum number of connections from one IP address. With 0, only the hosts in the overrides are served.", ""},
 	{"max.connections.per.ip.overrides", "list", "", "Limits for single hosts, as `HOST:COUNT`.", ""},
 	{"connections.max.idle.ms", "integer", "600000", "Idle time after which a connection is closed. -1 means never.", ""},

@@ -137,6 +137,7 @@ func (s *serving) fit() {
 			}
 		}
 	}
+	s.fitLimits()
 	if s.tier.URL != "" {
 		needed += manager.CheckMemory(s.options.Store.Tier.CacheBytes)
 	}

@@ -92,6 +92,7 @@ func TestFit_DefaultsStay(t *testing.T) {
 		mustSucceed(t, err)
 		for _, limit := range []any{"max", int64(32 << 30), int64(1 << 50)} {
 			s := fitted(t, limit, "", flags)
+			s.options.Limits = plain.options.Limits // They have no default without a limit.
 			if !reflect.DeepEqual(s.options, plain.options) {
 				t.Errorf("a limit of %v changes the options to %+v", limit, s.options)
 			}
@@ -101,7 +102,7 @@ func TestFit_DefaultsStay(t *testing.T) {
 }
 
 func TestFit_ExplicitWins(t *testing.T) {
-	const file = "queued.max.request.bytes=8388608\nsocket.request.max.bytes=4194304\noncelog.socket.buffer.bytes=-1\noncelog.write.buffer.bytes=33554432\n" +
+	const file = limitsFile + "queued.max.request.bytes=8388608\nsocket.request.max.bytes=4194304\noncelog.socket.buffer.bytes=-1\noncelog.write.buffer.bytes=33554432\n" +
 		"oncelog.mapped.bytes=1073741824\nlog.cleaner.dedupe.buffer.size=4096\noncelog.tier.cache.bytes=67108864\noncelog.tier.checkpoint.buffer.bytes=25165824\n"
 	for flags, more := range map[string]string{"": "oncelog.tail.bytes=67108864", asNode: "oncelog.cluster.buffer.bytes=67108864"} {
 		flags += "--tier s3://logs/a"

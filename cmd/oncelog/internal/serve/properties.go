@@ -24,7 +24,7 @@ type property struct {
 func (s *serving) effective() []property {
 	const ms = time.Millisecond
 	o := &s.options
-	return slices.Concat(s.topicDefaults(), s.buffers(), s.cleaner(), s.groups(), s.shares(), s.tierRows(), oauthRows(), []property{
+	return slices.Concat(s.topicDefaults(), s.buffers(), s.limits(), s.cleaner(), s.groups(), s.shares(), s.tierRows(), oauthRows(), []property{
 		{"log.dir", s.setDir},
 		{"log.dirs", s.setDirs},
 		{"metadata.log.dir", s.setMetadataDir},

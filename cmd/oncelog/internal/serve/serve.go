@@ -112,6 +112,7 @@ func (s *serving) run(ctx context.Context, stdout, stderr io.Writer) error {
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
 	}
+	defer s.limit.spillTo(dir)()
 	s.options.Store.Logger, s.options.Store.Transactions.Events = logger, logTransactions(logger)
 	s.options.LogLevel = &s.log.level
 	var recovered atomic.Int64 // partitions
