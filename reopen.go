@@ -3,8 +3,6 @@ package oncelog
 import (
 	"context"
 	"time"
-
-	"github.com/oncelog/oncelog/internal/basics/wait"
 )
 
 // Reopen opens a partition again after an I/O error disabled its appends, or after it failed to
@@ -28,13 +26,6 @@ func (s *Store) Reopen(ctx context.Context, tp TopicPartition) error {
 
 // reopenInterval is how often the store tries to reopen the partitions that a shortage has made unavailable.
 const reopenInterval = time.Second
-
-// keepReopening calls reopenStarved until Close.
-func (s *Store) keepReopening() {
-	for wait.Sleep(s.background, reopenInterval) == nil {
-		s.reopenStarved(s.background)
-	}
-}
 
 // reopenStarved tries once to reopen the partitions that a shortage has made unavailable.
 func (s *Store) reopenStarved(ctx context.Context) {

@@ -1,6 +1,7 @@
 package oncelog
 
 import (
+	"context"
 	"fmt"
 	"time"
 
@@ -26,20 +27,11 @@ const (
 	stallInterval = stallAfter / 2  // time between two checks
 )
 
-// watchStalls reports operations that have waited for too long, until Close. It checks the
+// stallDetector returns the function that reports operations that have waited for too long. It checks the
 // lists of waiting operations, so that these need not read the clock.
-func (s *Store) watchStalls() {
-	tick := time.NewTicker(stallInterval)
-	defer tick.Stop()
+func (s *Store) stallDetector() func(context.Context) {
 	reported := map[WaitsFor]bool{}
-	for {
-		select {
-		case <-s.background.Done():
-			return
-		case <-tick.C:
-			s.reportStalls(s.stallTime(), reported)
-		}
-	}
+	return func(context.Context) { s.reportStalls(s.stallTime(), reported) }
 }
 
 // stallTime returns the time by which the logs measure their waits. It is above 0.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
-	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/share"
 	"github.com/oncelog/oncelog/internal/store/catalog"
@@ -42,6 +42,7 @@ type Store struct {
 
 	defaults atomic.Pointer[topicconfig.Defaults] // of topics; nil until Configure. Replaced with topicsMu held
 
+	tasks      work.Tasks      // see declareTasks
 	background context.Context // context of background work; ends with Close
 	stop       context.CancelFunc
 	work       sync.WaitGroup
@@ -112,44 +113,8 @@ func (s *Store) start(ctx context.Context) (err error) {
 		s.closeTransactions()
 		return err
 	}
-	if !o.ReadOnly && !o.Manual {
-		s.background, s.stop = context.WithCancel(context.Background())
-		s.startTier()
-		s.work.Go(s.keepOffsets)   // ends with background
-		s.work.Go(s.keepReopening) // likewise
-		if !s.follows {
-			s.work.Go(s.watchStalls) // likewise
-		}
-	}
+	s.startWork()
 	return nil
-}
-
-// offsetsInterval is how often expired offsets are removed.
-const offsetsInterval = 10 * time.Minute
-
-// trimInterval is how often superseded records are removed from the log of committed offsets.
-const trimInterval = 10 * time.Second
-
-// keepOffsets removes expired offsets and superseded records, and unmaps idle windows, until Close.
-func (s *Store) keepOffsets() {
-	tick, trim := time.NewTicker(offsetsInterval), time.NewTicker(trimInterval)
-	defer tick.Stop()
-	defer trim.Stop()
-	for {
-		select {
-		case <-s.background.Done():
-			return
-		case <-tick.C:
-			// After an error it is tried again at the next tick.
-			_, _ = s.groups.Expire(s.background)
-		case <-trim.C:
-			s.files.UnmapIdle()
-			if !s.follows {
-				_ = s.groups.offsets.Trim(s.background)
-				s.shares.Maintain(s.background)
-			}
-		}
-	}
 }
 
 // Close closes every partition, so that oncelog and Kafka can open the directory without recovery.
@@ -196,55 +161,6 @@ func (s *Store) close(ctx context.Context) error {
 	}
 	s.tier.fetcher.Close(ctx)
 	return s.catalog.Close(ctx)
-}
-
-// stopWork ends the coordinator and the background work.
-func (s *Store) stopWork(ctx context.Context) {
-	if s.stop == nil { // there is no background work
-		s.closeTransactions()
-		return
-	}
-	ended := make(chan struct{})
-	go func() { // ends with the last call of the file system
-		defer close(ended)
-		s.stop()
-		s.closeTransactions()
-		s.work.Wait()
-		s.tierWork.wait()
-	}()
-	select {
-	case <-ended:
-	case <-ctx.Done(): // a call that hangs will find the logs closed
-	}
-}
-
-// Work does the pending background work. It is needed only with Options.Manual.
-func (s *Store) Work(ctx context.Context) {
-	if s.stop == nil { // on this goroutine, so that a simulation is deterministic
-		s.workOnce(ctx)
-		return
-	}
-	_, _ = wait.Run(ctx, func() error { // it returns no error: the rest is done later
-		s.workOnce(ctx)
-		return nil
-	})
-}
-
-func (s *Store) workOnce(ctx context.Context) {
-	defer s.catalog.Erase(ctx)
-	s.catalog.Work()
-	s.reopenStarved(ctx)
-	if s.tierWork.active {
-		_ = s.tier.manager.Round(ctx, !s.follows, false) // it reports its errors
-	}
-	if s.follows {
-		return
-	}
-	s.transactions.Work(ctx)
-	_, _ = s.groups.Expire(ctx) // after an error it is tried again
-	_ = s.groups.offsets.Trim(ctx)
-	s.shares.Work(ctx)
-	s.catalog.CompactDue(ctx)
 }
 
 // Partition returns the log of a partition. The log returns ErrClosed after DeleteTopic, Reopen

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/owner"
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/log"
@@ -34,6 +35,7 @@ type Coordinator struct {
 	someStale  atomic.Bool    // an id could not be renewed at once; see entry.stale
 	held       atomic.Bool    // by a store
 	work       sync.WaitGroup // the loops, and goroutines that wait for a partition
+	tasks      work.Tasks
 	retries    retries
 	slow       chan struct{} // has a token for each goroutine that waits for a partition
 	expiredAt  atomic.Int64  // time of the last search for unused ids, in ms of running time
@@ -81,6 +83,7 @@ func Open(ctx context.Context, o Options, p Participants) (*Coordinator, error) 
 	c.background, c.stop = context.WithCancel(termOf(p))
 	c.halted, c.halt = context.WithCancelCause(context.Background())
 	c.ids.p = p
+	c.tasks = c.declareTasks()
 	c.deadlines.sooner = make(chan struct{}, 1)
 	c.retries.wake, c.retries.urgent = make(chan struct{}, 1), make(chan struct{}, 1)
 	c.states = make([]statePartition, p.StatePartitions())
@@ -96,8 +99,8 @@ func Open(ctx context.Context, o Options, p Participants) (*Coordinator, error) 
 	}
 	c.expiredAt.Store(c.o.Clock.Lived())
 	if !c.o.Manual && !c.o.ReadOnly && c.o.Unplaced == nil {
-		c.work.Go(c.loop) // both end with background
-		c.work.Go(c.trimLoop)
+		c.work.Go(c.loop) // ends with background
+		c.tasks.Start(c.background, &c.work)
 	}
 	return c, nil
 }
@@ -252,7 +255,7 @@ func (c *Coordinator) Work(ctx context.Context) {
 		c.retries.signal(false) // the loop may have found an empty list meanwhile
 	}
 	c.look(ctx)
-	c.trimAll(ctx)
+	c.tasks.RunDue(ctx)
 }
 
 // look aborts expired transactions and removes unused ids.

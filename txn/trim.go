@@ -2,8 +2,8 @@ package txn
 
 import (
 	"context"
-	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -12,19 +12,11 @@ import (
 // of each id is current. Trimming writes the current records of the oldest part again and
 // moves the log start. Otherwise opening would take longer with every transaction.
 
-// trimLoop trims the transaction log periodically until Close. It is separate from loop
-// because it waits for the disk, which would delay timeouts.
-func (c *Coordinator) trimLoop() {
-	tick := time.NewTicker(c.o.AbortInterval)
-	defer tick.Stop()
-	for {
-		select {
-		case <-c.background.Done():
-			return
-		case <-tick.C:
-			c.trimAll(c.background)
-		}
-	}
+// declareTasks returns the background work that is separate from loop. Trimming waits for the disk, which
+// would delay timeouts there.
+func (c *Coordinator) declareTasks() work.Tasks {
+	trim := &work.Task{Name: "trim the transaction log", Interval: c.o.AbortInterval, Run: work.Infallible(c.trimAll)}
+	return work.Owner{Now: c.o.Now}.Own(trim)
 }
 
 // trimAll trims the partitions of the transaction log that have grown too long.

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
@@ -21,8 +22,9 @@ const tendInterval = 50 * time.Millisecond
 // worker does what no caller does: it expires locks, reads markers, stores changes and writes dead letters.
 type worker struct {
 	c       *Coordinator
-	tend    chan int // signals that a partition has become busy
-	letters chan int // signals that letters may be waiting
+	tend    *work.Task // woken while a partition is busy
+	letters *work.Task // woken when letters may be waiting
+	tasks   work.Tasks // both
 	running sync.WaitGroup
 
 	mu      sync.Mutex // leaf
@@ -32,7 +34,14 @@ type worker struct {
 }
 
 func (w *worker) init(c *Coordinator) {
-	w.c, w.tend, w.letters, w.busy = c, make(chan int, 1), make(chan int, 1), map[*Partition]struct{}{}
+	w.c = c
+	w.busy = map[*Partition]struct{}{}
+	w.tend = &work.Task{
+		Name: "tend partitions", OnWake: true, Interval: tendInterval, Run: work.Infallible(w.tendAll),
+		End: c.wakeAll, // Waiting consumers have to learn that the term has ended.
+	}
+	w.letters = &work.Task{Name: "write dead letters", OnWake: true, Run: work.Infallible(w.writeLetters)}
+	w.tasks = work.Owner{Now: c.o.Now}.Own(w.tend, w.letters)
 }
 
 // start starts the goroutines, unless they run or must not.
@@ -42,8 +51,7 @@ func (w *worker) start() {
 	if w.cancel == nil && !w.stopped && !w.c.o.Manual {
 		var ctx context.Context
 		ctx, w.cancel = context.WithCancel(w.c.term)
-		w.running.Go(func() { w.keepTending(ctx) }) // both end with stop, or with the term
-		w.running.Go(func() { w.keepWritingLetters(ctx) })
+		w.tasks.Start(ctx, &w.running) // They end with stop, or with the term.
 	}
 }
 
@@ -52,7 +60,7 @@ func (w *worker) add(p *Partition) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.busy[p] = struct{}{}
-	send(w.tend)
+	w.tend.Wake()
 }
 
 func (w *worker) remove(p *Partition) {
@@ -62,7 +70,7 @@ func (w *worker) remove(p *Partition) {
 }
 
 // wake makes the worker look for dead letters.
-func (w *worker) wake() { send(w.letters) }
+func (w *worker) wake() { w.letters.Wake() }
 
 func (w *worker) stop() {
 	w.mu.Lock()
@@ -83,52 +91,26 @@ func (w *worker) busyPartitions() []*Partition {
 	return list
 }
 
-func (w *worker) keepTending(ctx context.Context) {
-	defer w.c.wakeAll() // waiting consumers have to learn that the term has ended
-	timer := time.NewTimer(tendInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-timer.C:
-		}
-		list := w.busyPartitions()
-		for _, p := range list {
-			p.report(ctx, p.tend(ctx))
-		}
-		w.c.reportLosses(false)
-		if len(list) == 0 {
-			select {
-			case <-ctx.Done():
-			case <-w.tend:
-			}
-		}
-		timer.Reset(tendInterval)
-	}
-}
-
-func (w *worker) keepWritingLetters(ctx context.Context) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-w.letters:
-		}
-		for _, p := range w.busyPartitions() {
-			p.tendLetters(ctx)
-		}
-	}
-}
-
-// Work does the pending background work. It is needed only with Options.Manual.
-func (c *Coordinator) Work(ctx context.Context) {
-	for _, p := range c.worker.busyPartitions() {
+// tendAll visits the partitions on the list, and makes sure that it is called again while there are some.
+func (w *worker) tendAll(ctx context.Context) {
+	list := w.busyPartitions()
+	for _, p := range list {
 		p.report(ctx, p.tend(ctx))
+	}
+	w.c.reportLosses(false)
+	if len(list) > 0 {
+		w.tend.Wake()
+	}
+}
+
+func (w *worker) writeLetters(ctx context.Context) {
+	for _, p := range w.busyPartitions() {
 		p.tendLetters(ctx)
 	}
-	c.Maintain(ctx)
 }
+
+// Work runs the coordinator's tasks once, which do not include Maintain. It is needed only with Options.Manual.
+func (c *Coordinator) Work(ctx context.Context) { c.worker.tasks.RunDue(ctx) }
 
 // tend does the background work of a partition except for its letters, and takes it off the list if it has none.
 func (p *Partition) tend(ctx context.Context) error {

@@ -1,7 +1,3 @@
-// Package work has a queue for background jobs that keeps each job until it has succeeded.
-//
-// A store runs its queues on goroutines, with Serve. A simulation calls RunDue instead, and so runs the same
-// jobs under the same rules, in a reproducible order.
 package work
 
 import (

@@ -56,7 +56,7 @@ func (b *backing) Writer(level log.Durability) (*wal.Writer, error) {
 }
 
 // Help implements log.Backing.
-func (b *backing) Help() { b.c.Work() }
+func (b *backing) Help() { b.c.help() }
 
 // FreeJournal implements log.Backing.
 func (b *backing) FreeJournal() { b.c.space.queue.RunDue() }

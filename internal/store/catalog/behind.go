@@ -5,7 +5,6 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
@@ -28,15 +27,6 @@ type syncStore interface {
 	failed(tp topic.Partition, what string, err error)
 }
 
-// run does what recovery has left, on a goroutine of its own, because maintenance must be
-// free for the journal. It begins after a tick, so that the flushes of the rest of startup and
-// of the first requests do not wait behind it. It ends when nothing is left, or with background.
-func (d *deferredSyncs) run() {
-	for pause := tickBusy; d.pending.Load() && wait.Sleep(d.background, pause) == nil; pause = tickIdle {
-		d.work()
-	}
-}
-
 // work tries once to do what recovery has left. Failures are reported.
 func (d *deferredSyncs) work() {
 	if !d.pending.Load() {
@@ -44,7 +34,7 @@ func (d *deferredSyncs) work() {
 	}
 	d.catchUp(func(*log.Log) bool { return true })
 	list := d.store.serving()
-	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
+	sortPartitions(list)
 	for i, err := range d.store.settle(d.background, list) {
 		if err != nil {
 			d.store.failed(list[i].Partition, "sync", err)
@@ -68,7 +58,7 @@ func (d *deferredSyncs) catchUp(chosen func(*log.Log) bool) {
 	if len(due) == 0 {
 		return
 	}
-	slices.SortFunc(due, func(a, b *partition) int { return a.Compare(b.Partition) })
+	sortPartitions(due)
 	for tp, err := range d.store.checkpointSome(d.background, due) {
 		d.store.failed(tp, "checkpoint", err) // the next checkpoint tries it again
 	}

@@ -27,7 +27,8 @@ type Catalog struct {
 	lock       *datadir.Lock // nil if read-only
 	background context.Context
 	stop       context.CancelFunc // ends background
-	loop       sync.WaitGroup     // the goroutines of the background work
+	tasks      tasks
+	loop       sync.WaitGroup // the goroutines of the background work
 
 	// The parts that have state of their own. Open sets them.
 	checkpoints *datadir.Checkpoints

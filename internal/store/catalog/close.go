@@ -82,6 +82,7 @@ func (s *shutdown) run(ctx context.Context) error {
 	defer c.changeMu.Unlock()
 	c.stop()
 	c.loop.Wait()
+	c.tasks.all().Stop() // A caller of Work may be running one.
 	c.cleaner.Wait()
 	spent := c.reserve.close() // first: the next steps may need the space
 	doubt := s.endChanges(ctx)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
@@ -126,14 +125,6 @@ func (c *Catalog) AnnounceCompaction() {
 func (k *compaction) mark() {
 	if !k.o.Compaction.Disabled && len(k.topics()) > 0 && !k.checkpoints.CleanerHasBegun() && len(k.Targets()) > 0 {
 		_ = k.checkpoints.MarkCleanerBegun() // without it the next start announces the topics again
-	}
-}
-
-// keepCompacted cleans what is due, until background ends. It has a goroutine of its own, because
-// checkpoints must not wait for it.
-func (c *Catalog) keepCompacted() {
-	for wait.Sleep(c.background, c.cleaner.Interval()) == nil {
-		c.CompactDue(c.background)
 	}
 }
 

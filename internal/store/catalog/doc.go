@@ -24,7 +24,7 @@
 //	growth          grow.go           one change that creates partitions
 //	backup          backup*.go        one call of Snapshot
 //	shutdown        close.go          the first call of Close
-//	maintenance     maintain.go       the loop for checkpoints, retention and expiry
+//	maintenance     maintain.go       checkpoints, retention and the expiry of producers
 //	backing         backing.go        the journal and the mapped file
 //	journalSpace    journal.go        frees the journal, and writes the rescue file
 //	Member          member.go         the role of a cluster node, and its commits
@@ -32,8 +32,8 @@
 //	Source, Healer  member_*.go       copy and repair partitions between nodes
 //
 // New background work belongs to the first kind. In another package it defines the interface that it needs,
-// as the cleaner and the manager of tiered storage do. newCatalog creates a part, startup.run starts it, and
-// shutdown.run waits for it.
+// as the cleaner and the manager of tiered storage do. newCatalog creates a part, and declareTasks in tasks.go
+// lists its task.
 //
 // # Opening
 //
@@ -86,7 +86,6 @@
 // All methods are safe for concurrent use. Locks are taken in this order: changeMu, for one change
 // of topics at a time; journalSpace.mu, for one goroutine that frees the journal or writes the rescue
 // file; the locks of a log. registry.mu guards maps, and with it held only the checkpoints are called,
-// whose lock is a leaf. One goroutine does checkpoints and expiry, one does retention, and one frees the
-// journal. The workers of package log do the other background work. Close waits for all of them until its
-// context ends.
+// whose lock is a leaf. Each task in tasks.go has a goroutine, and one more frees the journal. The
+// workers of package log do the other background work. Close waits for all of them until its context ends.
 package catalog

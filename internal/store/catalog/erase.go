@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/cleaner"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -44,13 +45,13 @@ type eraser struct {
 	cleaner  *cleaner.Cleaner
 	store    eraserStore
 
-	// Each has a token while its task is due.
-	copiesDue, segmentsDue, cutsDue chan struct{}
-	requests                        atomic.Int64
+	copies, segments, cuts *work.Task
+	tasks                  work.Tasks // those three
+	requests               atomic.Int64
 
-	mu       sync.Mutex         // held while segments are erased
-	erased   map[*log.Log]int64 // no segment of the log has a record below this offset; guarded by mu
-	retrying bool               // the last run has left work, for which the next one waits only briefly; guarded by mu
+	// Only the task segments uses these.
+	erased   map[*log.Log]int64 // no segment of the log has a record below this offset
+	retrying bool               // the last run has left work, for which the next one waits only briefly
 	waits    spaceWaits
 }
 
@@ -61,14 +62,18 @@ type eraserStore interface {
 	eraseMapped() error
 	eraseRescued() error
 	failed(tp topic.Partition, what string, err error)
+	Own(...*work.Task) work.Tasks
 }
 
 func newEraser(o *Options, r *registry, c *cleaner.Cleaner, store eraserStore) *eraser {
 	e := &eraser{o: o, registry: r, cleaner: c, store: store}
-	e.copiesDue, e.segmentsDue, e.cutsDue = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	e.copies = eraseTask(e.eraseCopies)
+	e.segments = eraseTask(e.eraseSegments)
+	e.cuts = eraseTask(e.eraseCuts)
+	e.tasks = store.Own(e.copies, e.segments, e.cuts)
 	// The last store may have stopped before it was done.
-	wait.Notify(e.segmentsDue)
-	wait.Notify(e.cutsDue)
+	e.segments.Wake()
+	e.cuts.Wake()
 	return e
 }
 
@@ -84,34 +89,18 @@ func (e *eraser) delay() time.Duration {
 // request makes all tasks due. It does not block.
 func (e *eraser) request() {
 	e.requests.Add(1)
-	wait.Notify(e.copiesDue)
-	wait.Notify(e.segmentsDue)
-	wait.Notify(e.cutsDue)
+	e.copies.Wake()
+	e.segments.Wake()
+	e.cuts.Wake()
 }
 
-// eraseTask is one of the tasks of an eraser. run returns how long the next run must wait.
-type eraseTask struct {
-	due chan struct{}
-	run func(context.Context) time.Duration
-}
-
-func (e *eraser) tasks() [3]eraseTask {
-	return [...]eraseTask{{e.copiesDue, e.eraseCopies}, {e.segmentsDue, e.eraseSegments}, {e.cutsDue, e.eraseCuts}}
-}
-
-// start starts the goroutines, which end when ctx does.
-func (e *eraser) start(ctx context.Context, group *sync.WaitGroup) {
-	for _, task := range e.tasks() {
-		group.Go(func() {
-			for {
-				select {
-				case <-task.due:
-					_ = e.sleep(ctx, task.run(ctx)) // the select notices the end of ctx
-				case <-ctx.Done():
-					return
-				}
-			}
-		})
+// eraseTask returns the task for a function that reports its own errors, and returns how long its next run must wait.
+func eraseTask(erase func(context.Context) time.Duration) *work.Task {
+	var pause time.Duration
+	return &work.Task{
+		Name: "erasure", OnWake: true, OnlyIfDue: true,
+		Run:   work.Infallible(func(ctx context.Context) { pause = erase(ctx) }),
+		Pause: func(error) time.Duration { return pause },
 	}
 }
 
@@ -141,7 +130,7 @@ func (e *eraser) eraseCopies(ctx context.Context) time.Duration {
 		return 0
 	}
 	e.store.failed(topic.Partition{}, "erasure", segment.NoSpace(err))
-	wait.Notify(e.copiesDue)
+	e.copies.Wake()
 	return min(eraseRetry, e.o.CheckpointInterval)
 }
 
@@ -171,11 +160,6 @@ type shortened struct {
 // eraseSegments erases the records below the log starts. With the cleaner disabled it rewrites no
 // segment, and only removes whole ones.
 func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
-	if !e.mu.TryLock() { // another call of Erase
-		wait.Notify(e.segmentsDue)
-		return 0
-	}
-	defer e.mu.Unlock()
 	due := e.shortened()
 	e.waits.keepOnly(due)
 	if len(due) == 0 {
@@ -187,12 +171,12 @@ func (e *eraser) eraseSegments(ctx context.Context) (pause time.Duration) {
 		delay = min(eraseDelay, delay)
 	}
 	if e.retrying = e.sleep(ctx, delay) != nil || e.o.retentionHeld(); e.retrying {
-		wait.Notify(e.segmentsDue)
+		e.segments.Wake()
 		return 0
 	}
 	failed := func(s shortened, err error) {
 		e.retrying = true
-		wait.Notify(e.segmentsDue)
+		e.segments.Wake()
 		if errors.Is(err, cleaner.ErrBusy) || errors.Is(err, segment.ErrGone) || errors.Is(err, log.ErrClosed) {
 			return
 		}
@@ -308,7 +292,7 @@ func (e *eraser) eraseCuts(ctx context.Context) (pause time.Duration) {
 		}
 		if err := own(p.log).EraseCuts(ctx); err != nil && !errors.Is(err, log.ErrClosed) {
 			e.store.failed(p.Partition, "erasure", err)
-			wait.Notify(e.cutsDue)
+			e.cuts.Wake()
 			pause = min(eraseRetry, e.o.CheckpointInterval)
 		}
 	}
@@ -340,14 +324,8 @@ func (c *Catalog) Removals() int64 { return c.eraser.requests.Load() }
 // Erase erases now the removed records that are due, if Options.Manual is set. It reports failures
 // as events.
 func (c *Catalog) Erase(ctx context.Context) {
-	if e := c.eraser; c.o.Manual && !c.o.ReadOnly && !c.closed.Load() {
-		for _, task := range e.tasks() {
-			select {
-			case <-task.due:
-				task.run(ctx)
-			default:
-			}
-		}
+	if !c.o.ReadOnly {
+		c.eraser.tasks.RunDue(ctx)
 	}
 }
 

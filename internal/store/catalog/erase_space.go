@@ -10,8 +10,8 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// spaceWaits has the logs whose segments cannot be erased until the disk has more space. eraser.mu guards it,
-// except for count.
+// spaceWaits has the logs whose segments cannot be erased until the disk has more space. Only the task
+// eraser.segments uses it, except for count.
 type spaceWaits struct {
 	logs  map[*log.Log]spaceWait // set by keepOnly
 	count atomic.Int64

@@ -1,17 +1,17 @@
 package catalog
 
 import (
-	"errors"
+	"context"
+	"slices"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// The maintenance loop runs more often while there are appends, since a fast writer appends
+// Maintenance runs more often while there are appends, since a fast writer appends
 // CheckpointBytes in a short time.
 const (
 	tickBusy = 100 * time.Millisecond
@@ -28,62 +28,77 @@ func backlogLimit() int64 {
 	return usual
 }
 
-// maintenance is the loop that does the periodic work. Only its goroutine uses the fields.
+// maintenance is the task that makes checkpoints and expires producers. Only its runs use the fields.
 type maintenance struct {
-	c      *Catalog
-	expiry time.Time // of the last round
-	clock  time.Time
+	c *Catalog
+	// now is the machine's clock, or that of the logs with Options.Manual. It can go back, so only the distance
+	// between two of its times counts.
+	now func() time.Time
+
+	lastRun, lastExpiry, lastClockSave time.Time
+	isBusy                             bool // The last run has seen appends that no checkpoint covers.
 }
 
-// seen is what the loop last saw of one log.
+func newMaintenance(c *Catalog) *maintenance {
+	m := &maintenance{c: c, now: time.Now}
+	if c.o.Manual {
+		m.now = c.o.Log.Now
+	}
+	now := m.now()
+	m.lastRun, m.lastExpiry, m.lastClockSave = now, now, now
+	return m
+}
+
+// seen is what maintenance last saw of one log.
 type seen struct {
 	bytes    int64     // appended before its last checkpoint
-	since    time.Time // when the first append after that was noticed; zero: there was none
-	notUntil time.Time // no checkpoint before this time, after a failure
+	since    time.Time // the last run before the first append after that; zero: there was none
+	failedAt time.Time // of the last checkpoint that failed; the next one waits for an interval
 	// early is set if the journal lacked some of those bytes, so that the checkpoint may have left them out.
 	early bool
 }
 
-// run starts retention and the freeing of the journal, and does everything else that is due by time: checkpoints, and the
-// expiry of producers. An error is reported and the work tried again later; other partitions
-// are not affected. It ends when background does.
-func (m *maintenance) run() {
+// run does what is due by time. An error is reported and the work tried again later; other partitions are not
+// affected.
+func (m *maintenance) run(context.Context) {
 	c := m.c
-	timer := time.NewTimer(tickIdle)
-	defer timer.Stop()
-	m.expiry, m.clock = time.Now(), time.Now()
-	c.loop.Go(m.keepRetained)
-	c.loop.Go(func() { c.space.queue.Serve(c.background) })
-	for {
-		select {
-		case <-timer.C:
-		case <-c.background.Done():
-			return
-		}
-		now := time.Now()
-		m.tick(now)
-		c.tryResolveDoubt()
-		c.regainRoom()
-		busy := m.checkpointDue(now)
-		if now.Sub(m.expiry) >= c.o.ExpiryInterval {
-			m.expiry = now
-			m.expire()
-		}
-		if now.Sub(m.clock) >= clockInterval {
-			m.clock = now
-			c.clock.save()
-		}
-		if busy {
-			timer.Reset(min(tickBusy, c.o.CheckpointInterval))
-		} else {
-			timer.Reset(min(tickIdle, c.o.CheckpointInterval, c.o.RetentionInterval, c.o.ExpiryInterval))
-		}
+	now := m.now()
+	c.tick(now)
+	c.endShortages()
+	m.isBusy = m.checkpointDue(now)
+	if hasPassed(c.o.ExpiryInterval, m.lastExpiry, now) {
+		m.lastExpiry = now
+		m.expire()
 	}
+	if hasPassed(clockInterval, m.lastClockSave, now) {
+		m.lastClockSave = now
+		c.clock.save()
+	}
+	m.lastRun = now
+}
+
+// hasPassed reports whether two times are at least an interval apart.
+func hasPassed(interval time.Duration, since, now time.Time) bool {
+	return now.Sub(since).Abs() >= interval
+}
+
+// pause returns the time until the next run.
+func (m *maintenance) pause(error) time.Duration {
+	o := &m.c.o
+	if m.isBusy {
+		return min(tickBusy, o.CheckpointInterval)
+	}
+	return min(tickIdle, o.CheckpointInterval, o.RetentionInterval, o.ExpiryInterval)
+}
+
+// endShortages repeats what a full disk has interrupted.
+func (c *Catalog) endShortages() {
+	c.tryResolveDoubt()
+	c.regainRoom()
 }
 
 // tick passes the time to the logs, unless Options.Log has a clock.
-func (m *maintenance) tick(now time.Time) {
-	c := m.c
+func (c *Catalog) tick(now time.Time) {
 	c.clock.saveAfterGap()
 	if c.o.machineClock {
 		c.workers.Tick(time.UnixMilli(c.o.Log.Clock.Correct(now.UnixMilli())))
@@ -105,13 +120,16 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 		case appended == s.bytes:
 			s.since = time.Time{}
 		case s.since.IsZero():
-			s.since = now
+			s.since = m.lastRun
 		}
 		waiting := !s.since.IsZero()
 		busy = busy || waiting || s.early
 		isDue := s.early && !awaitsJournal(p.log) // No later append will cause the checkpoint of the rest.
 		if waiting {
-			isDue = !now.Before(s.notUntil) && (appended-s.bytes >= c.o.CheckpointBytes || now.Sub(s.since) >= c.o.CheckpointInterval)
+			isLarge := appended-s.bytes >= c.o.CheckpointBytes
+			isOld := hasPassed(c.o.CheckpointInterval, s.since, now)
+			mayRetry := hasPassed(c.o.CheckpointInterval, s.failedAt, now)
+			isDue = mayRetry && (isLarge || isOld)
 		}
 		if isDue {
 			due = append(due, p)
@@ -121,10 +139,12 @@ func (m *maintenance) checkpointDue(now time.Time) (busy bool) {
 	if len(due) == 0 {
 		return busy
 	}
+	sortPartitions(due)
 	failed := c.checkpointSome(c.background, due)
 	for _, p := range due {
 		if err := failed[p.Partition]; err != nil {
-			p.seen.bytes, p.seen.notUntil = -1, now.Add(c.o.CheckpointInterval)
+			p.seen.bytes = -1
+			p.seen.failedAt = now
 			c.failed(p.Partition, "checkpoint", err)
 		}
 	}
@@ -137,25 +157,9 @@ func awaitsJournal(l *log.Log) bool {
 	return l.Ordered() && f.Durable < f.LogEnd
 }
 
-// Work runs the background work that is due, if Options.Manual is set: flushes that no caller
-// waits for, sealing and preparing segments, syncs that recovery has left.
-func (c *Catalog) Work() {
-	if c.o.ReadOnly {
-		return
-	}
-	if c.o.Manual { // Otherwise the file belongs to the maintenance loop.
-		c.clock.saveAfterGap()
-	}
-	c.tryResolveDoubt()
-	c.regainRoom()
-	if j := c.journal(); j != nil {
-		j.Run()
-		c.space.queue.RunDue()
-		j.Run()
-	}
-	c.sweepApplied(c.background)
-	c.workers.Run()
-	c.deferred.work()
+// sortPartitions puts partitions in a fixed order, so that simulations are reproducible.
+func sortPartitions(list []*partition) {
+	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
 }
 
 func (m *maintenance) expire() {
@@ -167,7 +171,7 @@ func (m *maintenance) expire() {
 // failed reports an error of background work, unless the store was closed or the topic
 // deleted.
 func (c *Catalog) failed(tp topic.Partition, what string, err error) {
-	if errors.Is(err, log.ErrClosed) || errors.Is(err, quorum.ErrNotLeader) || c.background.Err() != nil {
+	if c.isEnd(err) {
 		return
 	}
 	c.event(Event{Kind: storage.EventMaintenanceFailed, Partition: tp, File: what, Err: err})

@@ -19,9 +19,9 @@ func TestCheckpoint_IsRepeatedIfItOvertookTheJournal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &maintenance{c: c}
+	m := newMaintenance(c)
 	m.checkpointDue(time.Now())
-	c.Work()
+	c.runQueues()
 	m.checkpointDue(time.Now())
 	if got := c.checkpoints.Get(at("t", 0)).RecoveryPoint; got != 1 {
 		t.Errorf("the recovery point is %d, want 1", got)

@@ -72,7 +72,7 @@ const (
 
 func newMember(c *Catalog) *Member {
 	m := &Member{c: c}
-	m.applier = &applier{c: c, member: m, starts: appliedStarts{due: make(chan struct{}, 1)}}
+	m.applier = &applier{c: c, member: m}
 	m.leads, m.endTerm = context.WithCancelCause(context.Background())
 	return m
 }

@@ -125,6 +125,7 @@ func (a *applier) applyBatches(ctx context.Context, p *partition, batches []byte
 func (a *applier) raiseStart(ctx context.Context, p *partition, start int64) (fits bool, err error) {
 	if fits, err = own(p.log).ApplyStart(ctx, start); err == nil {
 		a.starts.add(p)
+		a.c.tasks.sweep.Wake()
 	}
 	return fits, err
 }

@@ -54,7 +54,7 @@ type Options struct {
 	RetentionInterval  time.Duration // 0: 5 min
 	ErasureTime        time.Duration // from a removal until no file has the record; 0: 15 s
 	ExpiryInterval     time.Duration // of producers; 0: 10 min, and at most a tenth of their expiration
-	// Manual starts no goroutines: Work and Checkpoint do what is due. It is for simulations.
+	// Manual starts no goroutines: Work and Clean do what is due. It is for simulations.
 	Manual       bool
 	machineClock bool
 	// HoldRetention postpones retention and compaction until the first Reconfigure, which may change it.

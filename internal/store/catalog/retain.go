@@ -36,32 +36,6 @@ func (c *Catalog) DeleteRecords(ctx context.Context, logs []*log.Log, offsets []
 	return errs
 }
 
-// keepRetained applies retention, and removes the segments below the starts that a follower has applied.
-// It has a goroutine of its own, because a pass can take long and run frees the journal. It ends when
-// background does.
-func (m *maintenance) keepRetained() {
-	c := m.c
-	var applied chan struct{}
-	if c.member != nil {
-		applied = c.member.applier.starts.due
-	}
-	timer := time.NewTimer(c.o.RetentionInterval)
-	defer timer.Stop()
-	for {
-		select {
-		case <-timer.C:
-			timer.Reset(c.o.RetentionInterval)
-			m.retain()
-		case <-applied:
-			if wait.Sleep(c.background, sweepDelay) == nil {
-				c.sweepApplied(c.background)
-			}
-		case <-c.background.Done():
-			return
-		}
-	}
-}
-
 // retain applies retention to all partitions, and tries pending deletions again. A follower only removes
 // segments that were kept for a copy.
 func (m *maintenance) retain() {
@@ -69,12 +43,14 @@ func (m *maintenance) retain() {
 	if c.o.retentionHeld() {
 		return
 	}
-	if list := c.serving(); c.member.follows() {
+	list := c.serving()
+	sortPartitions(list)
+	if c.member.follows() {
 		c.reportRetention(list, own(nil).SweepAll(c.background, logsOf(list), false, c.o.each))
 	} else {
 		c.reportRetention(list, own(nil).RetainAll(c.background, logsOf(list), c.o.each))
 	}
-	// TryLock, because Close waits for this goroutine with changeMu held.
+	// TryLock, because Close waits for this task with changeMu held.
 	if !c.changeMu.TryLock() {
 		return
 	}
@@ -106,8 +82,7 @@ func (c *Catalog) reportRetention(list []*partition, errs []error) {
 
 // appliedStarts has the partitions whose start a follower has raised in memory only.
 type appliedStarts struct {
-	due     chan struct{} // has a token while there are some
-	sweepMu sync.Mutex    // held during a sweep, so that a caller who needs its space waits for it
+	sweepMu sync.Mutex // held during a sweep, so that a caller who needs its space waits for it
 
 	mu  sync.Mutex // leaf
 	set map[topic.Partition]*partition
@@ -120,7 +95,6 @@ func (s *appliedStarts) add(p *partition) {
 		s.set = map[topic.Partition]*partition{}
 	}
 	s.set[p.Partition] = p
-	wait.Notify(s.due)
 }
 
 // take returns the partitions in order, and forgets them.
@@ -131,6 +105,6 @@ func (s *appliedStarts) take() (list []*partition) {
 		list = append(list, p)
 	}
 	s.set = nil
-	slices.SortFunc(list, func(a, b *partition) int { return a.Compare(b.Partition) })
+	sortPartitions(list)
 	return list
 }

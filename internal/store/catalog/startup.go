@@ -53,6 +53,7 @@ func newCatalog(o Options) *Catalog {
 	c.cleaner = cleaner.New(c.compaction, o.Log.Clock, o.Compaction)
 	c.eraser = newEraser(&c.o, &c.registry, c.cleaner, c)
 	c.background, c.stop = context.WithCancel(context.Background())
+	c.declareTasks()
 	return c
 }
 
@@ -106,12 +107,7 @@ func (s *startup) run() (err error) {
 	s.reportRefused()
 	s.warnReplicated()
 	if !c.o.Manual {
-		m := &maintenance{c: c}
-		m.tick(time.Now())
-		c.loop.Go(m.run)           // ends when background does
-		c.loop.Go(c.keepCompacted) // likewise
-		c.loop.Go(c.deferred.run)  // likewise, or before
-		c.eraser.start(c.background, &c.loop)
+		c.startTasks()
 	}
 	return nil
 }

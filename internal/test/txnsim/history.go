@@ -145,7 +145,8 @@ func (h *history) setUp() {
 	h.identities = map[batch.Producer]bool{}
 	h.options = oncelog.Options{
 		Manual: true, SegmentBytes: 64 << 10, Now: func() time.Time { return time.UnixMilli(h.now) },
-		OffsetsRetention: 1 << 62, ProducerExpiration: expiration, Compaction: oncelog.CompactionOptions{Disabled: true, MapBytes: 1 << 10},
+		RetentionInterval: 1 << 62, // The model must know what retention removes, so it is an act of its own.
+		OffsetsRetention:  1 << 62, ProducerExpiration: expiration, Compaction: oncelog.CompactionOptions{Disabled: true, MapBytes: 1 << 10},
 		Transactions: oncelog.TransactionOptions{Expiration: expiration, Events: func(e txn.Event) {
 			h.tracef("  event: %v, %s %v %v", e.Kind, e.TransactionalID, e.Partition, e.Err)
 		}},

@@ -23,6 +23,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/basics/clock"
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/vfs"
@@ -84,7 +85,7 @@ func New(o Options) *Manager {
 	}
 	m.tasks = m.newTasks()
 	for _, t := range m.tasks {
-		t.running = newLock()
+		m.prepare(t)
 	}
 	return m
 }
@@ -124,7 +125,7 @@ func (m *Manager) Claim(ctx context.Context) error {
 func (m *Manager) Start(ctx context.Context, leads bool, group *sync.WaitGroup) {
 	for _, t := range m.tasks {
 		if leads != t.follows {
-			group.Go(func() { t.loop(ctx, m) })
+			work.Tasks{&t.Task}.Start(ctx, group)
 		}
 	}
 }
@@ -137,7 +138,7 @@ func (m *Manager) Round(ctx context.Context, leads, force bool) error {
 		if leads == t.follows || !force && t.waits(m.o.Clock.Time()) {
 			continue
 		}
-		if _, err := t.once(ctx, m, true); err != nil {
+		if err := t.runAll(ctx); err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", t.what, err))
 		}
 	}

@@ -67,10 +67,10 @@ func (m *Manager) checkTable() error {
 // one is not written, so it never follows a point with more records.
 func (m *Manager) WriteLastPoint(ctx context.Context) error {
 	t := m.tasks[slices.IndexFunc(m.tasks, func(t *task) bool { return t.what == writesPoints })]
-	if err := t.running.Lock(ctx); err != nil {
+	if err := t.Lock(ctx); err != nil {
 		return err
 	}
-	defer t.running.Unlock()
+	defer t.Unlock()
 	s, err := m.owner.session(ctx)
 	if err == nil {
 		err = m.checkTable()

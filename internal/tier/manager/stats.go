@@ -33,7 +33,7 @@ func (m *Manager) Stats() Stats {
 	s := Stats{Others: int(m.owner.others.Load()), Comparison: m.sweeper.result(),
 		Uploads: m.uploads.Load(), UploadedBytes: m.uploadedBytes.Load(), Deleted: m.deleted.Load(), Failures: m.failures.Load()}
 	for _, t := range m.tasks {
-		if since, err := t.failure(); err != nil && (s.Err == nil || since.Before(s.Since)) {
+		if since, err := t.Failure(); err != nil && (s.Err == nil || since.Before(s.Since)) {
 			s.Err, s.Since = err, since
 		}
 	}

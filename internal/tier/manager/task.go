@@ -3,20 +3,19 @@ package manager
 import (
 	"context"
 	"errors"
-	"fmt"
 	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/basics/work"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// task is one kind of periodic work, with its back-off.
+// task is one kind of periodic work. It adds to a work.Task the back-off that requests to a bucket need.
 type task struct {
-	// Set by New.
+	// Set by newTasks.
 	what     string // completes "failed to"
 	interval time.Duration
 	// run does the work. With all set it includes what is due less often.
@@ -25,13 +24,14 @@ type task struct {
 	follows  bool          // it runs on followers, and on no leader
 	end      func()        // waits for the work that runs have left, after their context has ended; may be nil
 
-	running lock // held during a run
+	work.Task // set by prepare
 
-	mu      sync.Mutex // leaf; guards all below
-	err     error      // of the last run
-	since   time.Time  // of the first failure in a row
-	backoff time.Duration
-	retryAt time.Time
+	// Only runs use these.
+	progressed bool // The last run has achieved something.
+	backoff    time.Duration
+
+	mu      sync.Mutex // leaf
+	retryAt time.Time  // guarded by mu
 }
 
 // The wait after a failure doubles from backoffMin, or the interval if that is shorter, up to backoffMax.
@@ -45,40 +45,48 @@ func nextBackoff(last, interval time.Duration) time.Duration {
 	return min(max(2*last, min(backoffMin, interval)), backoffMax)
 }
 
-// loop runs the task until ctx ends.
-func (t *task) loop(ctx context.Context, m *Manager) {
-	if m.bucket == nil { // a tool that opens the directory for a moment must delete nothing
-		_ = wait.Sleep(ctx, t.interval)
+// prepare makes a task ready to run.
+func (m *Manager) prepare(t *task) {
+	t.Name = t.what
+	t.Interval = t.interval
+	t.AtOnce = m.bucket != nil // A tool that opens the directory for a moment must delete nothing.
+	t.Run = func(ctx context.Context) error { return t.measure(ctx, false) }
+	t.End = t.end
+	t.Pause = func(err error) time.Duration {
+		if err != nil {
+			m.failures.Add(1)
+		}
+		pause := t.pauseAfter(m.o.Clock.Time(), err)
+		return pause - rand.N(pause/8+1)
 	}
-	for ctx.Err() == nil {
-		pause, _ := t.once(ctx, m, false) // it has reported the error
-		_ = wait.Sleep(ctx, pause-rand.N(pause/8+1))
-	}
-	if t.end != nil {
-		t.end()
-	}
+	work.Owner{Now: m.o.Clock.Time, IsEnd: m.isEnd, Report: m.reportTask}.Own(&t.Task)
 }
 
-// once runs the task, reports a change of its health, and returns the time until the next run.
-func (t *task) once(ctx context.Context, m *Manager, all bool) (wait time.Duration, err error) {
-	if err := t.running.Lock(ctx); err != nil {
-		return t.interval, err
+// isEnd reports whether an error only means that the store or its term as a leader ends.
+func (m *Manager) isEnd(err error) bool {
+	return errors.Is(err, quorum.ErrNotLeader) || m.o.Store.Background().Err() != nil
+}
+
+// reportTask reports that a task has begun to fail, or has recovered if err is nil.
+func (m *Manager) reportTask(name string, err error) {
+	kind := storage.EventTierFailed
+	if err == nil {
+		kind = storage.EventTierRecovered
 	}
-	defer t.running.Unlock()
+	m.o.Store.Report(storage.Event{Kind: kind, File: name, Err: err})
+}
+
+// runAll runs the task now, including what is due less often.
+func (t *task) runAll(ctx context.Context) error {
+	return t.RunWith(ctx, func(ctx context.Context) error { return t.measure(ctx, true) })
+}
+
+// measure calls run, and records whether that has achieved something.
+func (t *task) measure(ctx context.Context, all bool) error {
 	before := t.achieved()
-	if err = t.run(ctx, all); err != nil && (ctx.Err() != nil || errors.Is(err, quorum.ErrNotLeader) || m.o.Store.Background().Err() != nil) {
-		return t.interval, err // the caller has left, or the store ends
-	}
-	wait, changed := t.note(m.o.Clock.Time(), err, t.achieved() > before)
-	if err != nil {
-		m.failures.Add(1)
-	}
-	if changed && err != nil {
-		m.o.Store.Report(storage.Event{Kind: storage.EventTierFailed, File: t.what, Err: err})
-	} else if changed {
-		m.o.Store.Report(storage.Event{Kind: storage.EventTierRecovered, File: t.what})
-	}
-	return wait, err
+	err := t.run(ctx, all)
+	t.progressed = t.achieved() > before
+	return err
 }
 
 func (t *task) achieved() int64 {
@@ -88,27 +96,23 @@ func (t *task) achieved() int64 {
 	return t.progress.Load()
 }
 
-// note records the result of a run. changed is set if the last run had the other result.
-func (t *task) note(now time.Time, err error, progressed bool) (wait time.Duration, changed bool) {
+// pauseAfter updates the back-off with the result of a run, and returns the time until the next run.
+func (t *task) pauseAfter(now time.Time, err error) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if changed = (err == nil) != (t.err == nil); changed {
-		t.since = now
-	}
-	t.err = err
 	if some, ok := errors.AsType[*partitionErrors](err); err == nil || ok { // the other partitions keep their pace
 		t.backoff, t.retryAt = 0, time.Time{}
 		if ok && some.retry > 0 {
-			return min(t.interval, some.retry+some.retry/4), changed // the loop wakes up to an eighth earlier
+			return min(t.interval, some.retry+some.retry/4) // the loop wakes up to an eighth earlier
 		}
-		return t.interval, changed
+		return t.interval
 	}
-	if progressed {
+	if t.progressed {
 		t.backoff = 0
 	}
 	t.backoff = nextBackoff(t.backoff, t.interval)
 	t.retryAt = now.Add(t.backoff)
-	return t.backoff, changed
+	return t.backoff
 }
 
 // waits reports whether the task backs off.
@@ -116,14 +120,4 @@ func (t *task) waits(now time.Time) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return now.Before(t.retryAt) && t.retryAt.Sub(now) <= backoffMax // the clock may have gone back
-}
-
-// failure returns the error of the last run, and since when the task fails.
-func (t *task) failure() (since time.Time, err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.err == nil {
-		return time.Time{}, nil
-	}
-	return t.since, fmt.Errorf("%s: %w", t.what, t.err)
 }

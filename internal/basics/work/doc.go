@@ -1,0 +1,13 @@
+// Package work runs the background work of a store. There are two kinds.
+//
+// A Job is a short piece of work that an append may be waiting for, such as a write-back. The many jobs of a
+// store share a few Queues, which keep each job until it has succeeded.
+//
+// A Task is a standing duty, such as retention, that runs at an interval or after it is woken. Each task has
+// a goroutine of its own, so that a slow one delays no other.
+//
+// Both kinds are declared once, and can be run in two ways. A store starts goroutines, with Queue.Serve and
+// Tasks.Start. A store with Options.Manual calls Queue.RunDue and Tasks.RunDue instead. A simulation therefore
+// runs the same work as a real store, in a reproducible order. The reasons are in
+// docs/internals/decisions/waits.md.
+package work

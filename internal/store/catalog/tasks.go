@@ -1,0 +1,112 @@
+package catalog
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/oncelog/oncelog/internal/basics/work"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/internal/partition/topic"
+	"github.com/oncelog/oncelog/log"
+)
+
+// tasks is the background work of a catalog. Each task gets a goroutine, unless Options.Manual is set. Work and
+// Clean run the same tasks on the caller's goroutine.
+type tasks struct {
+	upkeep  work.Tasks // keeps the logs writable and their recovery short
+	removal work.Tasks // removes records
+
+	// The tasks of upkeep that other parts wake.
+	sweep, deferred *work.Task
+}
+
+// declareTasks sets c.tasks. To add background work to the catalog, add a task here.
+func (c *Catalog) declareTasks() {
+	t, m := &c.tasks, newMaintenance(c)
+	t.sweep = &work.Task{Name: "sweep", OnWake: true, Interval: sweepDelay, Run: work.Infallible(c.sweepApplied)}
+	// The first run waits for a tick, so that the flushes of the first requests do not queue up behind it.
+	t.deferred = &work.Task{Name: "sync", OnWake: true, Interval: tickBusy, Run: work.Infallible(c.syncDeferred),
+		Pause: func(error) time.Duration { return tickIdle - tickBusy }}
+	t.upkeep = c.Own(
+		&work.Task{Name: "maintenance", Interval: tickIdle, Run: work.Infallible(m.run), Pause: m.pause},
+		&work.Task{Name: "queues", Served: true, Run: work.Infallible(func(context.Context) { c.runQueues() })},
+		t.sweep,
+		t.deferred,
+	)
+	t.removal = c.Own(
+		&work.Task{Name: "retention", Interval: c.o.RetentionInterval, OnlyIfDue: true, Run: work.Infallible(func(context.Context) { m.retain() })},
+		&work.Task{Name: "compaction", Interval: c.cleaner.Interval(), Run: work.Infallible(c.CompactDue)},
+	)
+	t.removal = append(t.removal, c.eraser.tasks...)
+}
+
+func (t *tasks) all() work.Tasks { return slices.Concat(t.upkeep, t.removal) }
+
+// startTasks starts the goroutines, which end with background.
+func (c *Catalog) startTasks() {
+	c.tick(time.Now())
+	if c.deferred.pending.Load() {
+		c.tasks.deferred.Wake()
+	}
+	c.tasks.all().Start(c.background, &c.loop)
+	c.loop.Go(func() { c.space.queue.Serve(c.background) })
+}
+
+// Own prepares tasks that work on the catalog. It reports the first of a series of failures as an event.
+func (c *Catalog) Own(tasks ...*work.Task) work.Tasks {
+	report := func(name string, err error) {
+		if err != nil {
+			c.failed(topic.Partition{}, name, err)
+		}
+	}
+	return work.Owner{Now: c.o.Log.Now, IsEnd: c.isEnd, Report: report}.Own(tasks...)
+}
+
+// Work runs the tasks that remove no records, such as flushes that no caller waits for, sealing and checkpoints.
+// It is needed only with Options.Manual.
+func (c *Catalog) Work() {
+	if !c.o.ReadOnly {
+		c.tasks.upkeep.RunDue(c.background)
+	}
+}
+
+// Clean runs retention, compaction and erasure, as far as they are due. It is needed only with Options.Manual.
+func (c *Catalog) Clean(ctx context.Context) {
+	if !c.o.ReadOnly {
+		c.tasks.removal.RunDue(ctx)
+	}
+}
+
+// help takes the steps that an append may be waiting for. It calls their functions and not the tasks, because
+// the append may itself belong to a run of a task.
+func (c *Catalog) help() {
+	c.endShortages()
+	c.runQueues()
+	c.sweepApplied(c.background)
+	c.deferred.work()
+}
+
+// runQueues does the work of the journal's goroutine, and runs the jobs of all queues.
+func (c *Catalog) runQueues() {
+	if j := c.journal(); j != nil {
+		j.Run()
+		c.space.queue.RunDue()
+		j.Run()
+	}
+	c.workers.Run()
+}
+
+// syncDeferred tries once to do what recovery has left, and wakes its task again if something remains.
+func (c *Catalog) syncDeferred(context.Context) {
+	c.deferred.work()
+	if c.deferred.pending.Load() {
+		c.tasks.deferred.Wake()
+	}
+}
+
+// isEnd reports whether an error only means that the store was closed, the topic deleted, or the lead lost.
+func (c *Catalog) isEnd(err error) bool {
+	return errors.Is(err, log.ErrClosed) || errors.Is(err, quorum.ErrNotLeader) || c.background.Err() != nil
+}
