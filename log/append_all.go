@@ -103,9 +103,8 @@ func (l *Log) appendGroup(ctx context.Context, list []Submission, group []reques
 				err = l.appendLocked(&list[done].Appended, &group[done], nil)
 			}
 			if err != nil {
-				hasTurn := d.hasTurn
-				d = group[done].demand()
-				d.hasTurn = hasTurn
+				d.size = group[done].header.Size
+				d.reserve = group[done].reserve
 				return err
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
+	"github.com/oncelog/oncelog/log/internal/appendlock"
 )
 
 // unbufferedBed returns a log without a write buffer that calls hook before each operation on a file.
@@ -88,19 +89,15 @@ func TestSmallWrite_OvertakesACallerOnlyAFewTimes(t *testing.T) {
 				writes.Add(1)
 			}
 		})
-		go func() {
-			_ = b.l.until(t.Context(), &condition{signals: signals{&b.l.appendMu.thawed}}, func() error {
-				time.Sleep(time.Minute)
-				return nil
-			})
-		}()
-		synctest.Wait()
+		var slow appendlock.Ticket
+		b.l.appendMu.Join(&slow, false)
+		time.AfterFunc(time.Minute, func() { b.l.appendMu.Leave(&slow) })
 		time.AfterFunc(time.Second, func() {
-			if n := writes.Load(); n != overtakesMax {
-				t.Errorf("%d writes have overtaken the caller, want %d", n, overtakesMax)
+			if n := writes.Load(); n != appendlock.OvertakesMax {
+				t.Errorf("%d writes have overtaken the caller, want %d", n, appendlock.OvertakesMax)
 			}
 		})
-		for range 3 * overtakesMax {
+		for range 3 * appendlock.OvertakesMax {
 			b.append(valueOf(10))
 		}
 		time.Sleep(time.Minute)

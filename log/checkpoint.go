@@ -239,7 +239,7 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 	l.appendMu.Lock()
 	l.life.enter(stageClosed)
 	l.table.SetLimit(nil)
-	l.appendMu.endLocked()
+	l.appendMu.CloseLocked()
 	l.appendMu.Unlock()
 	l.front.WakeAll()
 	return l.points(), l.closeFiles(err)
@@ -248,7 +248,7 @@ func (l *Log) shut(ctx context.Context) (Points, error) {
 // refuseAppends makes new appends fail with ErrClosed. If ctx ends before all earlier
 // appends are published, it returns the error of ctx.
 func (l *Log) refuseAppends(ctx context.Context) error {
-	err := l.lockThawed(ctx)
+	err := l.appendMu.LockWhenFree(ctx)
 	l.life.enter(stageClosing)
 	if err == nil {
 		l.appendMu.Unlock()
@@ -351,7 +351,7 @@ func (l *Log) abandon() error {
 	l.appendMu.Lock()
 	already := l.life.enter(stageClosed)
 	l.table.SetLimit(nil)
-	l.appendMu.endLocked()
+	l.appendMu.CloseLocked()
 	l.appendMu.Unlock()
 	l.front.WakeAll()
 	if already {

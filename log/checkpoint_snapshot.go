@@ -21,7 +21,7 @@ type heldSnapshot struct {
 func (l *Log) isSnapshotDue() bool {
 	// A rolled segment brings its own snapshot. During a truncation the table is not that of the
 	// log end.
-	if l.heldSnapshot.file != nil || len(l.sealing) > 0 || l.appendMu.frozen.Load() {
+	if l.heldSnapshot.file != nil || len(l.sealing) > 0 || l.appendMu.IsFrozen() {
 		return false
 	}
 	if l.forgotten > l.table.Len()/2 { // A recovery would bring them back.

@@ -66,7 +66,7 @@ func (l *Log) BeginEpoch(epoch int32) error {
 	if err := cmp.Or(l.writable(), l.refuseInCluster("begin a leader epoch in")); err != nil {
 		return err
 	}
-	if err := l.lockThawed(context.Background()); err != nil {
+	if err := l.appendMu.LockWhenFree(context.Background()); err != nil {
 		return err
 	}
 	latest, ok := l.epochs.Latest()

@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/log/internal/appendlock"
 )
 
 // Allocating blocks can wait for the file system for a long time, so it happens without the append
@@ -23,7 +24,7 @@ func (l *Log) extendLocked(need int64) (err error) {
 	if s.Claim(need) {
 		return nil
 	}
-	l.unlockedIO(ioWrite, func() { err = l.advance.extend(s, need) })
+	l.unlockedIO(appendlock.Write, func() { err = l.advance.extend(s, need) })
 	if l.life.is(stageClosed) {
 		return ErrClosed
 	}

@@ -73,7 +73,7 @@ func (h held) Ended() bool { return h.log.life.ended() }
 
 // Frozen reports whether a Freeze keeps appends out. The configuration may have changed
 // when it ends.
-func (h held) Frozen() bool { return h.log.appendMu.frozen.Load() }
+func (h held) Frozen() bool { return h.log.appendMu.IsFrozen() }
 
 // BeginCopy begins a copy; see Copy. Until Copy.End the log removes no segments and no producer
 // snapshots, unless the disk is full.

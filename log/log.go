@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
+	"github.com/oncelog/oncelog/log/internal/appendlock"
 	"github.com/oncelog/oncelog/log/internal/epochs"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 	"github.com/oncelog/oncelog/log/internal/snapshots"
@@ -62,7 +63,7 @@ type Log struct {
 	unsyncedNames atomic.Int64 // changes of the directory, such as a new segment, that are not durable yet
 
 	gate     throttle.Gate // makes appends pause while they outrun the disk
-	appendMu appendLock
+	appendMu appendlock.Lock
 	// Guarded by appendMu.
 	table     *producerstate.Table
 	shown     []batch.Marker // of the transactions that ShowEnded ended
@@ -148,7 +149,7 @@ func (l *Log) level() Durability { return l.config.Load().Durability }
 // setConfig does the same as SetConfig, also for a log that belongs to a store.
 func (l *Log) setConfig(c Config) {
 	c = c.withDefaults()
-	l.appendMu.lockAfterBriefIO()
+	l.appendMu.LockAfterBriefIO()
 	changed := c.Durability != l.level()
 	if w := l.writer.Load(); w != nil && changed {
 		w.Leave()

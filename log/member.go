@@ -131,6 +131,6 @@ func (l *Log) roomForRunLocked(h batch.Header, run *replicaRun, now int64) error
 
 // AwaitAppends returns once the appends that have passed the check of the role are published.
 func (h held) AwaitAppends() {
-	h.log.appendMu.lockAfterBriefIO() // No append of a member syncs its own batch.
+	h.log.appendMu.LockAfterBriefIO() // No append of a member syncs its own batch.
 	h.log.appendMu.Unlock()
 }

@@ -66,7 +66,7 @@ func (l *Log) Metrics() Metrics {
 	for _, s := range l.view.Load().segments {
 		m.MemoryBytes += s.Buffer().MemoryBytes()
 	}
-	l.appendMu.lockAfterBriefIO() // A health check notices a hanging write because this call does not return.
+	l.appendMu.LockAfterBriefIO() // A health check notices a hanging write because this call does not return.
 	defer l.appendMu.Unlock()
 	m.Appends, m.Full = l.appends, l.noSpace
 	m.Producers, m.ProducerBytes, m.ProducersEvicted = l.table.Len(), l.table.Bytes(), int64(l.table.Evicted())

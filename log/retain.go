@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/log/internal/appendlock"
 )
 
 // DeleteRecords raises the log start to offset and returns the new log start. -1 means
@@ -57,8 +58,8 @@ func (l *Log) Retain(ctx context.Context) (int, error) {
 
 func (l *Log) rollForRetention() error {
 	now := l.o.Now().UnixMilli()
-	l.appendMu.lockAfterBriefIO()
-	if l.appendMu.busy { // the operation that blocks appends may be waiting for maintainMu: try another time
+	l.appendMu.LockAfterBriefIO()
+	if l.appendMu.HolderLocked() != appendlock.None { // the operation that blocks appends may be waiting for maintainMu: try another time
 		l.appendMu.Unlock()
 		return nil
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/producerstate"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/log/internal/appendlock"
 )
 
 // sealingMax is how many rolled segments may wait to be sealed. They use memory and open files,
@@ -95,7 +96,7 @@ func (l *Log) rollLocked(base, now, room int64) error {
 // createNextLocked creates the segment at base. Even a prepared file must get its name now, which can take long
 // on a busy file system. It therefore releases appendMu meanwhile, and keeps other appends out.
 func (l *Log) createNextLocked(base int64, prepared bool, room int64) (s *segment.Segment, err error) {
-	l.unlockedIO(ioRoll, func() { s, err = l.createSegment(base, prepared, room) })
+	l.unlockedIO(appendlock.Roll, func() { s, err = l.createSegment(base, prepared, room) })
 	switch {
 	case !l.life.is(stageClosed):
 		return s, err

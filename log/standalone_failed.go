@@ -40,7 +40,7 @@ func (l *Log) unlockAfterFailure() error {
 	l.advance.end()
 	l.flushMu.Lock()
 	defer l.flushMu.Unlock()
-	l.appendMu.lockAfterBriefIO()
+	l.appendMu.LockAfterBriefIO()
 	l.appendMu.Unlock()
 	for _, s := range l.view.Load().segments {
 		s.EndGrowth()

@@ -22,8 +22,6 @@ type condition struct {
 	// noSpace is set if the caller waits for background jobs. It is the attempt's error for a disk that is too
 	// full for them.
 	noSpace error
-	// waiter is set by until, for the attempts.
-	waiter *wait.Waiter
 }
 
 // signals has those of one wait. Unused ones are nil.
@@ -42,7 +40,7 @@ func newSleeper() any {
 	return &sleeper{frontier.Waiter{Ready: ready}, wait.Waiter{Ready: ready}}
 }
 
-// until is the one place where a caller of the log sleeps. It subscribes to c, and then repeats attempt for as
+// until is the one place where an append or a reader sleeps. It subscribes to c, and then repeats attempt for as
 // long as that returns wait.ErrBlocked. It returns the first other result, or the error of ctx, and allocates
 // nothing in steady state.
 func (l *Log) until(ctx context.Context, c *condition, attempt func() error) error {
@@ -51,7 +49,6 @@ func (l *Log) until(ctx context.Context, c *condition, attempt func() error) err
 	}
 	s := l.sleepers.Get().(*sleeper)
 	s.entry.Kind, s.entry.Offset, s.entry.WaitsFor = frontier.Kind(c.frontier), cmp.Or(c.offset, frontier.NoOffset), c.waitsFor
-	c.waiter = &s.loop
 	l.front.Add(&s.entry)
 	err := s.loop.Until(ctx, attempt, c.signals[:]...)
 	l.front.Remove(&s.entry)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"syscall"
 
 	"github.com/oncelog/oncelog/batch"
@@ -13,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/internal/appendlock"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
@@ -86,9 +86,9 @@ func (l *Log) reserveLocked(offset int64, size int) (wal.Target, error) {
 	switch {
 	case noMemory && at == wal.TargetBuffer:
 		return 0, lackMemory
-	case at == wal.TargetSynced && l.appendMu.mustYieldLocked(math.MaxInt):
+	case at == wal.TargetSynced && l.appendMu.MustYieldLocked(false):
 		return 0, lackThaw
-	case at == wal.TargetSegment && l.appendMu.mustYieldLocked(size):
+	case at == wal.TargetSegment && l.appendMu.MustYieldLocked(size <= wal.LargeBytes):
 		return 0, lackTurn
 	case noMemory && at == wal.TargetSynced: // Idle logs keep their memory until they are asked for it.
 		l.o.Workers.requestMemory()
@@ -175,7 +175,7 @@ func (l *Log) writeLocked(at wal.Target, head, rest []byte) (err error) {
 func (l *Log) writeCached(bufs [][]byte) (err error) {
 	s := l.active
 	s.Buffer().Skip() // Erasure closes the current chunk too, so this needs the lock.
-	l.unlockedIO(ioWrite, func() { err = writeTo(s, bufs) })
+	l.unlockedIO(appendlock.Write, func() { err = writeTo(s, bufs) })
 	if l.life.is(stageClosed) {
 		return ErrClosed
 	}
@@ -186,8 +186,8 @@ func (l *Log) writeCached(bufs [][]byte) (err error) {
 // other appends out. Whatever can lack a descriptor comes before the write; see syncLargeBatch.
 func (l *Log) writeSynced(bufs [][]byte) error {
 	s := l.active
-	l.beginWritingLocked(ioSync)
-	defer l.endWritingLocked()
+	l.appendMu.HoldLocked(appendlock.Sync)
+	defer l.releaseLocked(appendlock.Sync)
 	if l.unsyncedNames.Load() > 0 {
 		l.appendMu.Unlock()
 		err := l.flushNames()
@@ -196,12 +196,9 @@ func (l *Log) writeSynced(bufs [][]byte) error {
 			return err
 		}
 	}
-	return s.KeepOpen(func() error {
-		l.appendMu.write.Lock()
-		l.appendMu.Unlock()
+	return s.KeepOpen(func() (err error) {
+		l.appendMu.UnlockAndWrite(func() { err = writeTo(s, bufs) })
 		defer l.appendMu.Lock()
-		err := writeTo(s, bufs)
-		l.appendMu.write.Unlock()
 		if err != nil {
 			return err
 		}

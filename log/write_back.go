@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/oncelog/oncelog/internal/vfs"
+	"github.com/oncelog/oncelog/log/internal/appendlock"
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
@@ -71,7 +72,7 @@ func (l *Log) releaseBuffer() error {
 	}
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if !l.life.is(stageClosed) && l.appendMu.io == ioNone && l.active.Buffer().Drop() && l.unsealed.Load() == 0 {
+	if !l.life.is(stageClosed) && !l.appendMu.HolderLocked().IsIO() && l.active.Buffer().Drop() && l.unsealed.Load() == 0 {
 		l.buffered = false
 		l.o.Workers.setHolder(l, false)
 	}
@@ -88,7 +89,7 @@ func (l *Log) evict() {
 	}
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
-	if l.life.is(stageClosed) || l.appendMu.busy { // thawLocked asks again
+	if l.life.is(stageClosed) || l.appendMu.HolderLocked() != appendlock.None { // releaseLocked asks again
 		return
 	}
 	at := l.flushLimit()

@@ -12,7 +12,6 @@ type Signal struct {
 
 	mu          sync.Mutex // leaf
 	first, last *listener  // in the order of their arrival
-	eager       int        // the number of listeners without onlyFirst
 	next        chan struct{}
 }
 
@@ -20,8 +19,6 @@ type Signal struct {
 type listener struct {
 	ready      chan struct{}
 	prev, next *listener
-	wantsFirst bool // It is woken when it becomes the first one.
-	onlyFirst  bool // Notify skips it until then.
 }
 
 // Notify wakes all goroutines that wait. Call it after the change. It never blocks, and costs one atomic load
@@ -33,12 +30,7 @@ func (s *Signal) Notify() {
 	s.mu.Lock()
 	defer s.unlock()
 	for l := s.first; l != nil; l = l.next {
-		if !l.onlyFirst || l == s.first {
-			Notify(l.ready)
-		}
-		if s.eager == 0 { // A long queue costs no more than a short one.
-			break
-		}
+		Notify(l.ready)
 	}
 	if s.next != nil {
 		close(s.next)
@@ -61,21 +53,6 @@ func (s *Signal) Next() <-chan struct{} {
 // Signal.
 func (s *Signal) IsAwaited() bool { return s != nil && s.awaited.Load() }
 
-// IsFirst reports whether w has listened to s for longer than all other waiters. If not, w is woken when that
-// changes, and after a call with onlyFirst, s does not wake it earlier. Only an attempt of w.Until may call it, with the first
-// of its signals.
-func (w *Waiter) IsFirst(s *Signal, onlyFirst bool) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	l := &w.listeners[0]
-	if onlyFirst && !l.onlyFirst {
-		l.onlyFirst = true
-		s.eager--
-	}
-	l.wantsFirst = true
-	return s.first == l
-}
-
 func (s *Signal) add(l *listener, ready chan struct{}) {
 	s.mu.Lock()
 	defer s.unlock()
@@ -86,16 +63,13 @@ func (s *Signal) add(l *listener, ready chan struct{}) {
 		s.last.next = l
 	}
 	s.last = l
-	s.eager++
 }
 
 func (s *Signal) remove(l *listener) {
 	s.mu.Lock()
 	defer s.unlock()
 	if l.prev == nil {
-		if s.first = l.next; s.first != nil && s.first.wantsFirst {
-			Notify(s.first.ready)
-		}
+		s.first = l.next
 	} else {
 		l.prev.next = l.next
 	}
@@ -103,9 +77,6 @@ func (s *Signal) remove(l *listener) {
 		s.last = l.prev
 	} else {
 		l.next.prev = l.prev
-	}
-	if !l.onlyFirst {
-		s.eager--
 	}
 	*l = listener{}
 }

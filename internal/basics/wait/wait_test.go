@@ -58,39 +58,6 @@ func TestSignal_WaitersLeaveInAnyOrder(t *testing.T) {
 	})
 }
 
-// TestWaiter_IsFirst lets each waiter leave as soon as it is the first. Only the cancellation of the oldest one
-// starts that, so a lost wake-up is a deadlock of the bubble.
-func TestWaiter_IsFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var s Signal
-		ctx, cancel := context.WithCancel(t.Context())
-		go func() { _ = Until(ctx, func() error { return ErrBlocked }, &s) }()
-		turns := make(chan int, 5)
-		for i := range cap(turns) {
-			synctest.Wait()
-			w := Waiter{Ready: make(chan struct{}, 1)}
-			go func() {
-				_ = w.Until(t.Context(), func() error {
-					if !w.IsFirst(&s, i%2 == 0) {
-						return ErrBlocked
-					}
-					turns <- i
-					return nil
-				}, &s)
-			}()
-		}
-		if synctest.Wait(); len(turns) > 0 {
-			t.Error("a waiter was the first while an older one listened")
-		}
-		cancel()
-		for want := range cap(turns) {
-			if got := <-turns; got != want {
-				t.Errorf("waiter %d had turn %d", got, want)
-			}
-		}
-	})
-}
-
 func TestSignal_Next(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s Signal
