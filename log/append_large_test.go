@@ -14,10 +14,14 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs/faultfs"
 )
 
-// hangLargeWrite starts an append of 1 MB that blocks in its write, behind one buffered record. finish lets it
+// hangLargeWrite starts an append of about 1 MiB that blocks in its write, behind one buffered record. finish lets it
 // continue, and returns its error.
 func hangLargeWrite(t *testing.T) (b *bed, finish func() error) {
-	b, fsys := newHangingBed(t, Config{Durability: DurabilityOS, SegmentBytes: 4 << 20})
+	return hangLargeWriteAt(t, DurabilityOS)
+}
+
+func hangLargeWriteAt(t *testing.T, level Durability) (b *bed, finish func() error) {
+	b, fsys := newHangingBed(t, Config{Durability: level, SegmentBytes: 4 << 20})
 	b.append(valueOf(10))
 	synctest.Wait()
 	released, result := make(chan struct{}), make(chan error, 1)
@@ -29,7 +33,7 @@ func hangLargeWrite(t *testing.T) (b *bed, finish func() error) {
 		return nil
 	}})
 	go func() {
-		_, err := b.l.Append(context.Background(), valueOf(1_000_000), AppendOptions{})
+		_, err := b.l.Append(context.Background(), valueOf(unbufferedBytes), AppendOptions{})
 		result <- err
 	}()
 	synctest.Wait()
@@ -156,4 +160,17 @@ func TestLargeWrite_OvertakesNoCaller(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLargeSync_IsNotPublishedAfterAFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, finish := hangLargeWriteAt(t, DurabilityFsync)
+		_ = b.l.fail("sync", errors.New("the disk has lost a write"))
+		if err := finish(); !errors.Is(err, ErrLatched) || !errors.Is(err, ErrOutcomeUnknown) {
+			t.Errorf("the append returned %v, want ErrLatched with an unknown outcome", err)
+		}
+		if end := b.l.Frontiers().LogEnd; end != 1 {
+			t.Errorf("the failed log ends at %d, want 1", end)
+		}
+	})
 }

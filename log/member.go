@@ -129,8 +129,10 @@ func (l *Log) roomForRunLocked(h batch.Header, run *replicaRun, now int64) error
 	return l.extendLocked(int64(run.Size))
 }
 
-// AwaitAppends returns once the appends that have passed the check of the role are published.
+// AwaitAppends returns once the appends that have begun are published, so that none follows if the log has failed or
+// its role refuses them. It does not wait for an append that syncs its own batch. A member has none, and such an
+// append is not published after a failure.
 func (h held) AwaitAppends() {
-	h.log.appendMu.LockAfterBriefIO() // No append of a member syncs its own batch.
+	h.log.appendMu.LockAfterBriefIO()
 	h.log.appendMu.Unlock()
 }

@@ -196,7 +196,7 @@ func (l *Log) writeSynced(bufs [][]byte) error {
 			return err
 		}
 	}
-	return s.KeepOpen(func() (err error) {
+	err := s.KeepOpen(func() (err error) {
 		l.appendMu.UnlockAndWrite(func() { err = writeTo(s, bufs) })
 		defer l.appendMu.Lock()
 		if err != nil {
@@ -204,4 +204,6 @@ func (l *Log) writeSynced(bufs [][]byte) error {
 		}
 		return l.syncLargeBatch(s)
 	})
+	// If the log has failed meanwhile, the sync proves nothing, and the journal may have been read for a Reopen.
+	return cmp.Or(err, l.life.stopped(FrontierDurable))
 }

@@ -44,6 +44,8 @@ func (c *Catalog) reopenLocked(ctx context.Context, tp topic.Partition) error {
 		return fmt.Errorf("%w: a node of a cluster opens or copies its partitions by itself", log.ErrOwned)
 	}
 	if p.log != nil {
+		// An append that began before the failure can still be acknowledged. The new log must have it.
+		own(p.log).AwaitAppends()
 		if err := c.rescueFailed(ctx, tp); err != nil {
 			return err
 		}
