@@ -35,6 +35,12 @@ full) ;;
 esac
 
 module=$("$go" list -m)
+# Most tests of the root package have a folder of their own.
+for pattern; do
+	if [[ $pattern == . || $pattern == ./ || $pattern == "$module" ]]; then
+		set -- "$@" ./internal/test/store
+	fi
+done
 packages=$("$go" list "$@")
 
 # selected FOLDER...: prints those of the folders whose packages are to be tested.
