@@ -53,3 +53,37 @@
 // Close, and a record of a Reader until the next read, unless it is from Poll. All other slices and
 // maps that a method returns belong to the caller, and stay valid.
 package oncelog
+
+// The rest of this file describes the implementation.
+//
+// # Commits
+//
+// Txn.Commit appends its remaining batches and calls Coordinator.End. That computes the decision with a pure
+// function, and waits once; see docs/internals/decisions/transactions.md. Groups.Commit appends the offsets as one
+// batch, and Groups.Fetch reads them back from the log; see docs/internals/decisions/internal-topics.md.
+//
+// # Locks
+//
+// These locks may be held during I/O or waits. They are taken in this order:
+//
+//	those of tiered storage  see internal/tier/manager
+//	Producer.gate            sends, against the end of their transaction
+//	Queue.turn               a queue's cached read and its wait for records; never held with a gate
+//	Store.topicsMu           a topic together with its committed offsets, and changes to configurations
+//	those of the catalog     see internal/store/catalog
+//	those of a log           see package log
+//
+// The coordinator's lock for producer ids comes before those of the catalog. The turns of the share coordinator are
+// held during reads and appends, so they come before those of a log. A Producer holds the lock of a partition's
+// batch during Store.Append, but not while it waits for the flush. All other locks are leaves, or are documented at
+// their field.
+//
+// # Goroutines
+//
+// A partition has no goroutine of its own. background.go lists the tasks of a store, and Close waits for all of
+// their goroutines. A cancellable call that waits for the disk runs on a temporary goroutine. So do the markers
+// for blocked partitions, at most eight at a time.
+//
+// A call of RunPool has two goroutines for each worker. One runs the jobs, and the other renews their locks and ends
+// attempts that take too long. One more aborts the transactions that an earlier pool has left. A stuck handler keeps
+// its goroutine, and another one waits for it, even after RunPool has returned.

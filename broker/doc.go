@@ -39,3 +39,46 @@
 // requests to the leader, and answers most others with the error code that sends the client there.
 // A node serves only while a majority has recently confirmed that it is up to date; see Broker.Health.
 package broker
+
+// The rest of this file describes the implementation. The broker uses the store through its public API, and also
+// imports a few internal packages. docs/internals/architecture.md shows how to add a Kafka API.
+//
+// # The checks of a request
+//
+// A request passes three checks, which apiTable declares for each API:
+//
+//   - conn.checkAuthentication runs before the request is decoded. If it fails, the connection is closed.
+//   - request.checkLeadership runs in a cluster. If it fails, the handler does not run. The node forwards the
+//     request to the leader, or the API's refuser answers with the code that sends the client to another node.
+//   - The handler calls c.access for each resource. If that fails, the handler reports the error for that resource,
+//     and the audit log records it.
+//
+// Quotas refuse no request as a whole. request.charge charges each request after its handler, and a throttled
+// connection waits between two requests, where it holds no memory and no lock. Only Fetch, ShareFetch and the
+// handlers that create or delete partitions ask c.metering themselves.
+//
+// # What a handler can use
+//
+// A handler gets a call, which does not lead to the Broker or to its connections. Each piece of state has one owner:
+//
+//	client              one request     the user, the address and the listener
+//	access, audit       one request     authorization, and the lines of the audit log
+//	memory              one request     the memory that is charged to the request
+//	metering            one request     the charges to quotas, and the throttle time; nil without quotas
+//	conn                one connection  the few operations that a handler may perform on it
+//	store, groups       one role        the data, and the group coordinator, which alone locks a group
+//	acls, users, quotas one role        the ACLs, the passwords and the quotas
+//	queues              one role        the records of share groups, the share sessions, and their memory
+//	topology, sessions  the broker      the brokers that clients see, and the fetch sessions
+//
+// A single broker has one role for its whole life. A cluster node gets a new one whenever its store or its leadership
+// changes, and a request keeps the role with which it was admitted.
+//
+// # Goroutines
+//
+// The broker has one goroutine for each listener, one or two for each connection, one for memory and fetch sessions,
+// one that loads the groups, and one for the keys of each listener that accepts tokens. In a cluster, it adds one that
+// follows the node's role, one that renews the lease, one that frees stuck producers for up to ten seconds after an
+// election, and one that ends overdue requests without ever touching the store.
+//
+// The reasons for the design are in broker-io.md, quotas.md and forwarding.md in docs/internals/decisions.

@@ -56,6 +56,7 @@ package log
 //
 //	append.go   the checks and changes of one append, under the append lock
 //	admit.go    what an append can lack, and the one loop that retries it
+//	turn.go     the waits for the append lock, and the operations that hold it
 //	wal.go      where the bytes go
 //	await.go    waiting for durability
 //	wait.go     the one place where a caller sleeps
@@ -70,7 +71,6 @@ package log
 //
 //	Log            the segments, the producer table, and the order of operations on them
 //	lifecycle      whether the log is opened, closing, closed, or has failed
-//	appendLock     the order of appends, and keeping them out
 //	swaps          how far segments were replaced by cleaned ones; cleaning has the methods for that
 //	removal        the log start, and the removal of the oldest segments
 //	startPass      the steps in which the starts of many logs rise together
@@ -81,25 +81,56 @@ package log
 //	Workers        background work and the reserve for a full disk, for all logs of a store
 //	held           the methods that only the store may call
 //
-// The frontiers with their waiters, the leader epochs and the files of producer snapshots have packages of their
-// own, below internal, which never see a Log.
+// The append lock, the frontiers with their waiters, the leader epochs and the files of producer snapshots have
+// packages of their own, below internal, which never see a Log.
+//
+// # The read path
+//
+// A read loads the frontiers and the segment list, looks up the offset in the index, takes whole batches from the
+// buffer or the file, and verifies them. At ReadCommitted, the result lists the aborted transactions, which the
+// caller filters out. A waiting fetch watches the frontiers. An offset before the first local segment gets a
+// RemoteError, with which internal/tier/logreader continues. docs/internals/decisions/reads.md has the reasons for
+// mappings and sendfile.
 //
 // # Locks
 //
-// Lock order: maintainMu (one seal, checkpoint, retention, truncation or close at a time) →
-// flushMu (one flush at a time) → appendMu (order of appends) → the two locks of frontiers (leaves).
+// These locks may be held during I/O or waits. They are taken in this order, after those of the catalog:
 //
-// No append does I/O with appendMu held. One that writes to its segment, allocates blocks or creates
-// the next segment releases the lock meanwhile, and keeps other appends out with a flag. Such writes
-// wait behind the callers that were kept out earlier, except for a few small ones. Only a truncation
-// flushes under the lock: it changes what the next append builds on, so it records and syncs with all
-// three locks held. It keeps appends out before it takes the locks (Freeze), so that no
-// goroutine queues up for them.
+//	the holder of appendMu  keeps appends out during a truncation, a mode change, a roll or an unbuffered append
+//	maintainMu              one seal, checkpoint, retention, truncation, segment swap or close at a time
+//	swaps.mu                a segment swap, against the start of a backup
+//	flushMu                 syncs of the segments and of their names; unlocking it wakes all who wait to flush
+//	appendMu                the active segment, the producer table and publishing
+//	the locks of wal        the journal's flushMu, and then the writeMu of a buffer
+//	advanceSet.givingMu     giving back the space in advance of all logs
+//	advance.fileMu          the prepared file of one log
+//	growth.mu               the length of an active segment's file, in package segment
+//
+// The holder of maintainMu never waits for the journal, which may be waiting for a checkpoint. Retention rolls while
+// it holds maintainMu, so it waits only for those holders of appendMu that take no further lock. To write a portion,
+// the journal's flusher tries flushMu without waiting. The two locks of the frontiers are leaves.
+//
+// No append does I/O with appendMu held; package appendlock has the rules for those that need I/O. Only truncations
+// and mode changes flush or wait under the lock. A truncation changes what the next append builds on, so it records
+// and syncs with maintainMu, flushMu and appendMu held. It keeps appends out before it takes them (Freeze), so that
+// no goroutine queues up for them.
 //
 // Readers take no lock: they load the frontiers, then the list of segments, which is replaced
 // and never changed, and pin the segments that they read. A segment is removed from the list
 // before it is retired. Only a reader above the high watermark can read what a truncation
 // removes meanwhile: it detects that by the generation, and reads again.
+//
+// # Goroutines
+//
+// A log has no goroutine of its own. Workers has them for all logs of a store:
+//
+//	flush queue, 1             flushes the appends that have neither a journal nor a waiting caller
+//	write-back queues, 2 to 16 write buffers to segments, extend large segments, and reclaim memory from idle logs
+//	seal queue, 2              seal segments, write producer snapshots, and prepare the next segments
+//
+// One more starts only to wake a crowd of waiters in steps, and never blocks. A log that holds much space in advance
+// has a timer, which frees that space when the log has become quiet. A log from Open has one queue of each kind, and
+// one goroutine for checkpoints, retention and the expiry of producers.
 //
 // # Recovery
 //

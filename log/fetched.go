@@ -30,7 +30,7 @@ type Fetched struct {
 // fetchState is the memory of a result, which a pool keeps for later reads.
 //
 // A read must not allocate, so its *Fetched is used again too, and a second Close of an old result
-// could then close a new one. Each state therefore has several handles, and uses them in turn. A
+// could then close a new one. Each state therefore has several handles, and rotates through them. A
 // second Close almost always finds its handle closed, and sets closedTwice. From then on the process
 // uses no handle twice, so only programs with that mistake pay for new ones.
 type fetchState struct {

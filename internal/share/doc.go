@@ -36,4 +36,6 @@
 // The first use starts two goroutines, unless Options.Manual is set. One expires locks, reads markers and
 // stores what no caller has stored, and the other writes dead letters. Both sleep while no partition has
 // such work.
+//
+// docs/internals/decisions/queues.md has the reasons for the design.
 package share

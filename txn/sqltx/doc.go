@@ -32,3 +32,5 @@
 // synchronous_commit=off in its own transactions. On SQLite, Open refuses a synchronous setting
 // that is too weak. Nothing protects against fsync=off or a failover to an asynchronous replica.
 package sqltx
+
+// docs/internals/decisions/two-phase-commit.md has the reasons for the design.

@@ -7,4 +7,6 @@
 // long pauses. A Meter keeps a credit instead, which grows at the rate of the quota up to what Kafka allows in one
 // burst. A client is throttled until its debt is repaid. It therefore gets its quota with requests of any size and
 // any number of connections, as long as its debt of bytes stays below [DebtMax]. What exceeds that is not charged.
+//
+// docs/internals/decisions/quotas.md has the reasons for the design.
 package quota

@@ -4,6 +4,8 @@
 // To wait for a state, give it a Signal, call Notify after every change, and pass a check of the state to
 // Until. A wake-up only means "check again": it carries no result and no duty, so a needless one does no
 // harm, and a goroutine that stops waiting has nothing to pass on.
+//
+// docs/internals/decisions/waits.md has the reasons for the design.
 package wait
 
 import (

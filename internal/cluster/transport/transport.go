@@ -9,6 +9,8 @@
 //
 //	preamble: "ONCE" | version:uint8 | kind:uint8
 //	frame:    length of the body:uint32 | type:uint8 | body
+//
+// One goroutine accepts connections. Each accepted connection has one more, and each link to another node has two.
 package transport
 
 import (

@@ -25,4 +25,6 @@
 // stored, and in the two between which its records go back and forth. Up to scratchBytes they are
 // kept for the next batch, and larger ones are within the bound of package spill. The indexes of the
 // segment that is written take as much as those of an active one.
+//
+// docs/internals/decisions/compaction.md has the reasons for the design.
 package cleaner

@@ -14,4 +14,6 @@
 //
 // Only Source.WritePieces changes files. No type is safe for concurrent use, but a Source can be read
 // by several goroutines.
+//
+// docs/internals/decisions/recovery.md has the reasons for the design.
 package logscan

@@ -81,4 +81,6 @@
 //
 // A producer needs 80 bytes in a dense array of blocks, 104 more bytes from its second
 // batch on, and about 11 bytes in the index.
+//
+// docs/internals/decisions/indexes-and-producer-state.md has the reasons for the design.
 package producerstate

@@ -83,9 +83,22 @@
 //
 // # Concurrency
 //
-// All methods are safe for concurrent use. Locks are taken in this order: changeMu, for one change
-// of topics at a time; journalSpace.mu, for one goroutine that frees the journal or writes the rescue
-// file; the locks of a log. registry.mu guards maps, and with it held only the checkpoints are called,
-// whose lock is a leaf. Each task in tasks.go has a goroutine, and one more frees the journal. The
-// workers of package log do the other background work. Close waits for all of them until its context ends.
+// All methods are safe for concurrent use. These locks may be held during I/O, and are taken in this order:
+//
+//	changeMu            the directory's structure: one change of topics, reopening or closing at a time
+//	Member.startsMu     log starts that are proposed and not yet applied, against checkpoints, copies and closing
+//	journalSpace.mu     freeing half of the journal, and the rescue file
+//	the locks of a log  see package log
+//	Member.proposeMu    the order of Raft entries; held while an entry is encoded, but not while it is committed
+//
+// A follower's appliedStarts.sweepMu is held while it removes segments, and comes before the locks of a log. The lock
+// of wal.Manager comes after changeMu, and is never held together with the lock of a log. registry.mu guards maps, and
+// with it held only the checkpoints are called, whose lock is a leaf. A task never waits for changeMu, because Close
+// waits for the tasks with that lock held.
+//
+// Each task in tasks.go has a goroutine, and one more makes the checkpoints that free half of the journal. The
+// workers of package log do the other background work. Close waits for all of them until its context ends. Temporary
+// goroutines recover, checkpoint, shorten, erase, compact and close partitions in parallel.
+//
+// The reasons for the design are in fast-startup.md, backups.md and erasure.md in docs/internals/decisions.
 package catalog

@@ -15,4 +15,6 @@
 // The tables themselves differ, and are with their owners. The transaction coordinator
 // decides on records that are not flushed yet, so it changes its table when it appends. The
 // committed offsets are those below the high watermark, so their table follows the log.
+//
+// docs/internals/decisions/internal-topics.md has the reasons for the design.
 package statetopic

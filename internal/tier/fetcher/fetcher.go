@@ -7,6 +7,8 @@
 // A download is tried a few times. If it fails, the next call that needs it gets the error, and the
 // call after that starts it again. A reader that continues through a segment causes read-ahead,
 // which grows as long as the reader has to wait. A reader that may be slow uses a Hold.
+//
+// Up to 32 temporary goroutines download at a time. docs/internals/decisions/tiering.md has the reasons for the cache.
 package fetcher
 
 import (

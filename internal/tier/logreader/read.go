@@ -1,5 +1,8 @@
 // Package logreader reads and searches a log whose records may be on the disk, in the bucket, or in both. It
 // decides which copy serves an offset. Package fetcher downloads and caches what is in the bucket.
+//
+// A log returns a RemoteError for an offset before its first segment. This package then looks the offset up in the
+// table of uploaded segments, and reads from the fetcher's cache.
 package logreader
 
 import (

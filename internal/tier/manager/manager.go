@@ -12,6 +12,9 @@
 //
 // Each kind of work is a task with a goroutine of its own, so that a request that hangs delays no other
 // kind. Only the check and the removal run on followers. No task holds a lock of the store during a request.
+//
+// Uploads use up to three more goroutines, and slow releases up to eight. The locks are taken in this order, before
+// all locks of the store: that of a task, owner.mu, recorder.mu. Only the first two are held during a request.
 package manager
 
 import (

@@ -51,4 +51,6 @@
 // may bring back batches that were drained before: they are still genuine and
 // still stand where the segment has them. Only a truncation makes them wrong, and
 // before it is answered Slots.Sync makes the headers durable.
+//
+// docs/internals/decisions/write-buffer.md has the reasons for the design.
 package buffer

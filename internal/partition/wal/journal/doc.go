@@ -60,4 +60,9 @@
 //
 // See Journal. Lock order: flushMu, then queue.mu, which is a leaf. Members are called with
 // flushMu held.
+//
+// The journal has one goroutine, which flushes when no caller does. Temporary ones write large portions and
+// overlapping runs, and initialize a new file.
+//
+// The reasons for the design are in journal.md and write-once.md in docs/internals/decisions.
 package journal
