@@ -216,7 +216,7 @@ func (s *Store) SetProperty(ctx context.Context, name, value string) error {
 	return s.catalog.SetProperty(ctx, name, value)
 }
 
-// ErrSnapshotTarget: the target of a snapshot is invalid, because it has a store already or is
+// ErrSnapshotTarget: the target of a snapshot is invalid, because it is not empty or is
 // inside the store's own directory. The text says what to do.
 var ErrSnapshotTarget = catalog.ErrSnapshotTarget
 
@@ -230,7 +230,7 @@ var ErrSnapshotTarget = catalog.ErrSnapshotTarget
 // if the file system supports that. The others are copied. Appends continue meanwhile. Records
 // that are deleted while the copy is made keep their space until they are copied.
 //
-// dir must not exist, or have no store in it; it may be a mount point. The copy is complete and
+// dir must not exist, or be empty; it may be a mount point with lost+found. The copy is complete and
 // durable when Snapshot returns nil, and a part of it never opens. A new directory is written as
 // dir+".partial" first. Snapshot removes what it has written if it fails or ctx ends. If
 // the disk is too slow for that, the error is also an ErrOutcomeUnknown: the cleanup continues in
