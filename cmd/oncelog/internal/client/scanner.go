@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -19,14 +20,14 @@ import (
 	"github.com/oncelog/oncelog/log"
 )
 
-// Scanner reads partitions from their leaders, without changing what its client consumes. It is not safe
-// for concurrent use.
+// Scanner reads partitions from their leaders, without changing what its client consumes. Several
+// partitions may be scanned at the same time.
 type Scanner struct {
 	Flags     *Flags // Its timeout applies to each fetch.
 	Client    *kgo.Client
 	Isolation log.Isolation
 
-	topics map[string]kadm.TopicDetail
+	topics sync.Map // a kadm.TopicDetail by name
 }
 
 // Level returns an isolation level as the client library names it.
@@ -80,21 +81,19 @@ func (s *Scanner) fetchFromLeader(ctx context.Context, tp topic.Partition, from,
 	records []*kgo.Record, next int64, err error,
 ) {
 	for {
-		d, known := s.topics[tp.Topic]
+		cached, _ := s.topics.Load(tp.Topic)
+		d, known := cached.(kadm.TopicDetail)
 		if _, has := d.Partitions[tp.Index]; !known || !has {
 			if d, err = TopicDetail(ctx, kadm.NewClient(s.Client), tp.Topic); err != nil {
 				return nil, from, err
 			}
-			if s.topics == nil {
-				s.topics = map[string]kadm.TopicDetail{}
-			}
-			s.topics[tp.Topic] = d
+			s.topics.Store(tp.Topic, d)
 		}
 		records, next, err = s.fetch(ctx, &d, tp.Index, from, to)
 		if _, lost := errors.AsType[unreachedError](err); !lost && !isLeaderChange(err) {
 			return records, next, err
 		}
-		delete(s.topics, tp.Topic)
+		s.topics.Delete(tp.Topic)
 		if wait.Sleep(ctx, retryPause) != nil {
 			return nil, from, err
 		}

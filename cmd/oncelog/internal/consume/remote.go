@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -194,16 +196,29 @@ func timestampsOf(k *kgo.Record) batch.TimestampType {
 
 // skipHidden moves past offsets that have nothing for a consumer, because their records are aborted
 // or compacted. The client skips those without notice, so an end behind them would never be reached.
+// It begins no more scans once the client has records, since the broker was only slow then.
 func (r *remoteConsumer) skipHidden(ctx context.Context) error {
-	for tp, left := range r.left {
-		visible, err := r.scanner.Partition(tp).First(ctx, left.next, left.end, scan.Any)
+	partitions := slices.Collect(maps.Keys(r.left))
+	visible := slices.Repeat([]int64{-1}, len(partitions)) // -1: it was not scanned
+	err := scanEach(ctx, len(partitions), func(ctx context.Context, i int) error {
+		if r.client.BufferedFetchRecords() > 0 {
+			return nil
+		}
+		tp := partitions[i]
+		found, err := r.scanner.Partition(tp).First(ctx, r.left[tp].next, r.left[tp].end, scan.Any)
 		if err != nil {
 			return fmt.Errorf("read %s: %w", tp, err)
 		}
-		if visible.Offset > left.next {
+		visible[i] = found.Offset
+		return nil
+	})
+	for i, tp := range partitions {
+		if visible[i] > r.left[tp].next {
 			r.moved = time.Now()
 		}
-		r.moveTo(tp, visible.Offset)
+		if visible[i] >= 0 {
+			r.moveTo(tp, visible[i])
+		}
 	}
-	return nil
+	return err
 }

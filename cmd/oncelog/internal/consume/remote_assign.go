@@ -53,11 +53,9 @@ func (r *remoteConsumer) assign(ctx context.Context) error {
 	for _, err := range outside {
 		r.note("%v", err)
 	}
-	ranges := map[topic.Partition]unprinted{}
-	for _, p := range partitions {
-		if ranges[p.Partition], err = r.rangeOf(ctx, p); err != nil {
-			return fmt.Errorf("read %s: %w", p, err)
-		}
+	ranges, err := r.rangesOf(ctx, partitions)
+	if err != nil {
+		return err
 	}
 	if r.group != nil {
 		r.group.ranges = ranges
@@ -80,6 +78,22 @@ func setByTopic[V any](m map[string]map[int32]V, tp topic.Partition, value V) {
 		m[tp.Topic] = map[int32]V{}
 	}
 	m[tp.Topic][tp.Index] = value
+}
+
+// rangesOf returns the result of rangeOf for each partition.
+func (r *remoteConsumer) rangesOf(ctx context.Context, partitions []listedPartition) (map[topic.Partition]unprinted, error) {
+	found := make([]unprinted, len(partitions))
+	err := scanEach(ctx, len(partitions), func(ctx context.Context, i int) (err error) {
+		if found[i], err = r.rangeOf(ctx, partitions[i]); err != nil {
+			return fmt.Errorf("read %s: %w", partitions[i], err)
+		}
+		return nil
+	})
+	ranges := make(map[topic.Partition]unprinted, len(partitions))
+	for i, p := range partitions {
+		ranges[p.Partition] = found[i]
+	}
+	return ranges, err
 }
 
 // rangeOf returns the offsets that --from and --until select in a partition.
