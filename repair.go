@@ -74,7 +74,12 @@ type PartitionRepair = storage.PartitionRepair
 //
 // No uploaded offset counts as lost. With o.Bucket, Repair downloads what the disk has lost, and rebuilds
 // a damaged table of segments from the objects. Without it, readers get those offsets from the bucket
-// later. If that is not certain to work, Repair changes nothing, and PartitionRepair.Err asks for the bucket.
+// later. The partition then works, but it is not sound until a repair with the bucket has downloaded them,
+// and its PartitionRepair.Err says so. If that is not certain to work, Repair changes nothing, and the error
+// asks for the bucket.
+//
+// Repair takes no records from restore points. A step of the kind RepairLeave names the point that has lost
+// offsets, which stays in the bucket.
 //
 // Repair may be interrupted at any time and called again. An undamaged directory does not
 // change.
@@ -94,8 +99,12 @@ func Repair(ctx context.Context, dir string, o RepairOptions) (*RepairReport, er
 		return &RepairReport{}, fmt.Errorf("%w: RepairOptions has AcceptIncomplete, but no Bucket", ErrInvalidOptions)
 	}
 	options := catalog.Options{Dir: dir, Log: log.Options{FS: o.FS}}
+	findPoints := func(ctx context.Context, history tier.ID, wanted []tier.Hold) ([]string, error) {
+		return points.Find(ctx, o.Bucket, history, wanted)
+	}
 	report, err := fsck.Repair(ctx, fsck.RepairOptions{FS: o.FS, Dir: dir, Now: time.Now, Apply: o.Apply, Progress: o.Progress, State: watchState, Bucket: o.Bucket,
 		AcceptIncomplete: o.AcceptIncomplete,
+		FindPoints:       findPoints,
 		Recover:          func(ctx context.Context) error { return catalog.Recover(ctx, options) },
 		Record:           func(ctx context.Context, records []tier.Record) error { return recordSegments(ctx, options, records) }})
 	if errors.Is(err, salvage.ErrWrongBucket) {

@@ -29,6 +29,9 @@ type tiering struct {
 // Tier returns the methods for tiered storage.
 func (h held) Tier() *tiering { return &h.log.tier }
 
+// NoteUploads records that the bucket has segments of the log, whatever its options say.
+func (t *tiering) NoteUploads() { t.on.Store(true) }
+
 // StartRose reports whether the log start has risen since the log was opened. Until then it is only what a
 // checkpoint file says, which has no checksum.
 func (t *tiering) StartRose() bool { return t.log.front.LogStart() > t.log.opening.start }

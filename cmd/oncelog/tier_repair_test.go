@@ -102,3 +102,36 @@ func fillSegments(t *testing.T, s *oncelog.Store, tp oncelog.TopicPartition) {
 func bucketURL(path string) string {
 	return "file:///" + strings.TrimPrefix(filepath.ToSlash(path), "/")
 }
+
+// A repair without the bucket succeeds, but nothing calls its result sound.
+func TestRepair_Hole(t *testing.T) {
+	dir, objects, ctx, tp := t.TempDir(), t.TempDir(), t.Context(), oncelog.TopicPartition{Topic: "history"}
+	b, err := bucket.NewDir(nil, objects)
+	noError(t, err)
+	s, err := oncelog.Open(dir, oncelog.Options{Tier: oncelog.TierOptions{Bucket: b, Interval: time.Hour, RestorePointInterval: -1}})
+	noError(t, err)
+	defer s.Close(ctx)
+	noError(t, s.CreateTopic(ctx, tp.Topic, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete, SegmentBytes: 300, Tiered: true}))
+	fillSegments(t, s, tp)
+	noError(t, s.SyncTier(ctx))
+	noError(t, s.Close(ctx))
+	noError(t, os.Remove(filepath.Join(dir, "history-0", "00000000000000000001.log")))
+	for _, c := range []struct {
+		line string
+		code int
+		want string
+	}{
+		{"repair %s --apply", 0, "once more with --tier"},
+		{"repair %s --apply", 1, "only empty batches for the uploaded offsets 1 to 1"},
+		{"verify %s", 1, "only empty batches for the uploaded offsets 1 to 1"},
+		{"backup %s " + filepath.Join(t.TempDir(), "copy"), 0, "lacks records of history-0 that only the bucket has, first at offset 1"},
+		{"repair %s --apply --tier " + bucketURL(objects), 0, "the offsets 1 to 1 are downloaded from the bucket"},
+		{"verify %s", 0, "sound"},
+		{"consume %s --topic history --format <%%o>", 0, "<0><1><2><3>"},
+	} {
+		var out strings.Builder
+		if code := run(strings.Fields(fmt.Sprintf(c.line, dir)), &out, &out); code != c.code || !strings.Contains(out.String(), c.want) {
+			t.Errorf("%s: exit status %d, want %d and %q:\n%s", c.line, code, c.code, c.want, &out)
+		}
+	}
+}

@@ -40,6 +40,8 @@ type RepairOptions struct {
 	AcceptIncomplete bool
 	// Record does the same as Recover, and appends records to the table of uploaded segments.
 	Record func(context.Context, []tier.Record) error
+	// FindPoints is points.Find for Bucket. It may be nil.
+	FindPoints func(ctx context.Context, history tier.ID, wanted []tier.Hold) ([]string, error)
 }
 
 // StateWatch finds the names (transactional ids, groups) whose newest record may be lost from
@@ -75,6 +77,7 @@ func Repair(ctx context.Context, o RepairOptions) (*storage.RepairReport, error)
 		}
 	}
 	r.reportFound()
+	r.reportPoints(ctx)
 	if err != nil {
 		return r.report, fmt.Errorf("repair data directory %s: %w%s", o.Dir, err, datadir.Advice(err))
 	}
@@ -89,6 +92,7 @@ type repairer struct {
 	looked  bool                                         // the report has the partitions
 	sound   map[topic.Partition]*storage.PartitionRepair // partitions without damage, which need not be read again
 	uploads uploads
+	keys    map[topic.Partition]tier.Key // of all partitions
 }
 
 // round reads the directory and, with Apply, does the next step. again reports that the
@@ -114,6 +118,7 @@ func (r *repairer) round(ctx context.Context, last bool) (again bool, err error)
 	}
 	defer func() { err = errors.Join(err, v.close()) }()
 	if !r.looked {
+		r.keys = v.tierKeys()
 		r.report.Files, r.report.Partitions, r.looked = slices.Concat(r.ids, v.files), slices.Clone(v.partitions), true
 	}
 	if slices.ContainsFunc(v.partitions, needsBucket) { // even a recovery could cut what the bucket would complete
@@ -145,7 +150,11 @@ func (r *repairer) round(ctx context.Context, last bool) (again bool, err error)
 	}
 	if !needed || !r.o.Apply || last {
 		r.reportErrors(v)
-		r.report.Sound = !needed && !slices.ContainsFunc(v.partitions, func(p storage.PartitionRepair) bool { return p.Err != nil })
+		isDone := !needed && !slices.ContainsFunc(v.partitions, func(p storage.PartitionRepair) bool { return p.Err != nil })
+		if !needed {
+			r.reportHoles()
+		}
+		r.report.Sound = isDone && len(r.uploads.holes) == 0
 		return false, nil
 	}
 	if !v.salvaged { // The next steps copy the last runs into some partitions only, so these runs must not be lost.

@@ -86,7 +86,7 @@ func (r *repairer) look(ctx context.Context) (*repairView, error) {
 	for _, i := range wrong {
 		v.files = append(v.files, v.wrongID(dirs[i]))
 	}
-	v.Manifest, v.members = datadir.Resolve(v.Manifest, dirs)
+	v.Manifest, v.members = datadir.Resolve(v.Manifest, dirs, v.Own)
 	kept := make([]topic.Partition, len(v.members))
 	for i, m := range v.members {
 		kept[i] = m.Partition

@@ -11,6 +11,7 @@ import (
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/repair"
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
@@ -25,7 +26,8 @@ import (
 type uploads struct {
 	store     *salvage.Store
 	histories map[topic.Partition]*salvage.History
-	due       bool // the next step records the segments that were found
+	holes     map[topic.Partition]error // of the partitions that need no other repair
+	due       bool                      // the next step records the segments that were found
 	recorded  bool
 }
 
@@ -57,7 +59,7 @@ func (r *repairer) readTable(ctx context.Context, v *repairView) error {
 	}
 	w := &tableWatch{store: salvage.New(b, v.Manifest.Properties[tier.Property])}
 	w.store.Accept = r.o.AcceptIncomplete
-	r.uploads = uploads{store: w.store, histories: map[topic.Partition]*salvage.History{}}
+	r.uploads = uploads{store: w.store, histories: map[topic.Partition]*salvage.History{}, holes: map[topic.Partition]error{}}
 	if i := slices.IndexFunc(v.members, func(m datadir.Member) bool { return m.Partition == tier.StatePartition }); i >= 0 {
 		m := v.members[i]
 		err := v.written(m).Salvage(ctx, storage.RepairOptions{Refused: v.load(m), Watch: w})
@@ -87,13 +89,29 @@ func (r *repairer) history(ctx context.Context, m datadir.Member, o *repair.Part
 	if !found && o.Points.RecoveryPoint < math.MaxInt64 {
 		first = o.Points.RecoveryPoint
 	}
-	local := salvage.Local{Name: m.Partition.String(), Tiered: m.Topic.Tiered, Start: o.Points.LogStart, First: first, Batch: o.BatchAt, Gone: !found}
+	start, err := logStart(&o.Source, first)
+	if err != nil {
+		return nil, false, err
+	}
+	local := salvage.Local{Name: m.Partition.String(), Tiered: m.Topic.Tiered, Start: start, First: first, Batch: o.BatchAt, Gone: !found}
 	h, err = r.uploads.store.History(ctx, tierKey(m), local)
 	if err != nil || !m.Topic.Tiered && h.Empty() {
 		return nil, false, err
 	}
 	r.uploads.histories[m.Partition] = h
 	return h, false, nil
+}
+
+// logStart returns the log start with which a partition opens, also if the checkpoint file lacks it. first is
+// the base of its first segment.
+func logStart(s *logscan.Source, first int64) (int64, error) {
+	epochs, err := s.ReadEpochs()
+	if err != nil {
+		return 0, err
+	}
+	tiered := *s
+	tiered.Gaps.OwnTier = true
+	return tiered.Start(first, epochs.Entries), nil
 }
 
 // planTiered plans the repair of a partition with regard to the bucket.
@@ -114,7 +132,7 @@ func (r *repairer) planTiered(ctx context.Context, v *repairView, m datadir.Memb
 		return nil, fmt.Errorf("the table of uploaded segments has lost records; %w", repair.ErrNeedsBucket)
 	}
 	if h == nil {
-		return plan, r.checkUntiered(m, plan)
+		return plan, r.checkUntiered(ctx, m, o.Source, plan)
 	}
 	// A crash leaves uploads without a record, which matter only if something else is damaged.
 	if damaged := plan.Needed() || m.Missing; !known && (damaged || incomplete) {
@@ -123,7 +141,7 @@ func (r *repairer) planTiered(ctx context.Context, v *repairView, m datadir.Memb
 			until = math.MaxInt64
 		}
 		more, err := h.Extend(ctx, until, !damaged)
-		if more && damaged && err == nil {
+		if more && err == nil {
 			plan, err = v.planSettled(ctx, o, ro)
 		}
 		if err != nil {
@@ -138,21 +156,26 @@ func (r *repairer) planTiered(ctx context.Context, v *repairView, m datadir.Memb
 			return nil, err
 		}
 	}
-	return plan, checkGaps(m, h, &o)
+	if err := checkGaps(v, m, h, &o); err != nil {
+		return plan, err
+	}
+	return plan, r.uploads.noteHoles(ctx, m.Partition, h)
 }
 
 func tierKey(m datadir.Member) tier.Key {
 	return tier.Key{Topic: m.Key().Topic, Partition: m.Partition.Index}
 }
 
-// checkUntiered returns an error if a plan may fill uploaded offsets of a topic that is not tiered according to
-// the manifest, which then is an old copy. Readers of such a topic would skip the records in the bucket.
-func (r *repairer) checkUntiered(m datadir.Member, plan *storage.RepairPlan) error {
-	if plan.LostOffsets() == 0 {
-		return nil
-	}
+// checkUntiered returns an error if the disk lacks uploaded offsets of a topic that is not tiered according to
+// the manifest, which then is an old copy. The plan would give them up.
+func (r *repairer) checkUntiered(ctx context.Context, m datadir.Member, s logscan.Source, plan *storage.RepairPlan) error {
 	if uploaded, err := r.uploads.store.HasSegments(tierKey(m)); !uploaded {
 		return err
+	}
+	if plan.LostOffsets() == 0 {
+		if holes, err := findHoles(ctx, r.uploads.store, tierKey(m), s, plan.LogStart); len(holes) == 0 {
+			return err
+		}
 	}
 	return fmt.Errorf("%w: the partition has segments in the bucket, but %s is from before its topic was tiered; start the broker with --tier, "+
 		"set remote.storage.enable=true and the retention that the topic had, and then repair again", storage.ErrCorrupt, datadir.ManifestFile)
@@ -164,10 +187,10 @@ func (v *repairView) mayBeTiered() bool {
 }
 
 // checkGaps returns an error if offsets before the first local segment are in no known segment.
-func checkGaps(m datadir.Member, h *salvage.History, o *repair.Partition) error {
+func checkGaps(v *repairView, m datadir.Member, h *salvage.History, o *repair.Partition) error {
 	first, _, err := o.FirstBase()
 	gaps := h.Gaps(first)
-	if m.Topic.Foreign && len(gaps) > 0 && gaps[0].First == o.Points.LogStart { // Kafka may have tiered them
+	if m.Topic.Foreign && !v.Own && len(gaps) > 0 && gaps[0].First == h.Start() { // Kafka may have tiered them
 		gaps = gaps[1:]
 	}
 	if err != nil || len(gaps) == 0 {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/logscan/verify"
@@ -15,6 +16,7 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/tier/salvage"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/storage"
 )
@@ -33,6 +35,8 @@ type Verifier struct {
 
 	root *datadir.Dir          // nil before ReadRoot
 	ids  map[string]identified // of topics with a checked partition
+
+	table *salvage.Store // nil until a partition has an empty batch
 }
 
 // identified is the id of a topic and the file that has it.
@@ -70,7 +74,7 @@ func (v *Verifier) ReadRoot() {
 	}
 	// If the directory cannot be listed, the manifest alone describes the topics.
 	if dirs, _, err := d.List(datadir.ListOptions{Live: true}); err == nil {
-		d.Manifest, _ = datadir.Resolve(d.Manifest, dirs)
+		d.Manifest, _ = datadir.Resolve(d.Manifest, dirs, d.Own)
 	}
 }
 
@@ -144,6 +148,7 @@ func (v *Verifier) Partition(ctx context.Context, path string, tp topic.Partitio
 			again := Verifier{FS: v.FS, Dir: v.Dir, Found: func(string, storage.Finding) {}, Unreadable: v.Unreadable}
 			again.ReadRoot()
 			v.root = again.root
+			v.table = nil
 		}
 	}
 	return storage.VerifyReport{Partition: tp}, fmt.Errorf("verify %s: %w", tp, segment.ErrReplaced)
@@ -193,7 +198,11 @@ func (v *Verifier) partition(ctx context.Context, path string, tp topic.Partitio
 		}
 	}
 	s.Dir = path
-	r, err := verify.Partition(ctx, s, o)
+	hasEmpty := false
+	r, err := verify.Watch(ctx, s, o, func(b batch.Batch) { hasEmpty = hasEmpty || b.RecordCount() == 0 })
+	if err == nil && hasEmpty {
+		err = v.checkHoles(ctx, s, &r)
+	}
 	if s.Clean && v.Clean() && (err != nil || r.Damage > 0) && v.gone(filepath.Join(v.Dir, checkpoint.CleanShutdownFile)) {
 		// Another program has opened the directory. The log may have changed meanwhile, so
 		// verify it as one in use.
@@ -212,13 +221,16 @@ func (v *Verifier) gone(path string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// CheckID checks that a partition has the same topic id as the others of its topic that were
+// CheckID checks that a partition has the topic id of the manifest, and of the others of its topic that were
 // checked. Partition reports a file that cannot be read.
 func (v *Verifier) CheckID(dir string, tp topic.Partition) {
 	path := filepath.Join(dir, checkpoint.PartitionMetadataFile)
 	m, err := checkpoint.ReadPartitionMetadata(new(datadir.Flaws).Read(v.FS, dir, checkpoint.PartitionMetadataFile))
 	switch first, known := v.ids[tp.Topic]; {
 	case err != nil:
+	case v.belongsElsewhere(tp, m.TopicID):
+		d := datadir.PartitionDir{Partition: tp, ID: m.TopicID}
+		v.Found(tp.String(), damage(storage.FindingFile, path, "%v", d.BelongsElsewhere(v.root.Manifest.Member(tp).Topic.ID)))
 	case v.ids == nil:
 		v.ids = map[string]identified{tp.Topic: {m.TopicID, path}}
 	case !known:
@@ -226,6 +238,21 @@ func (v *Verifier) CheckID(dir string, tp topic.Partition) {
 	case first.id != m.TopicID:
 		v.Found(tp.String(), damage(storage.FindingFile, path, "the topic id is %s, %s says %s: Kafka would not start", m.TopicID, first.path, first.id))
 	}
+}
+
+// belongsElsewhere reports whether a partition has another topic id than the manifest, in a directory in which
+// only the store creates topics.
+func (v *Verifier) belongsElsewhere(tp topic.Partition, id checkpoint.TopicID) bool {
+	if v.root == nil || !v.root.Own {
+		return false
+	}
+	d := datadir.PartitionDir{Partition: tp, ID: id}
+	want := v.root.Manifest.Member(tp).Topic.ID
+	if want == (checkpoint.TopicID{}) || !d.Contradicts(want) {
+		return false
+	}
+	// A running store may have deleted the topic meanwhile, and created it again.
+	return datadir.Read(v.FS, v.Dir, "").Manifest.Member(tp).Topic.ID == want
 }
 
 // CheckMeta checks the identity of a Kafka node, if the directory has one.

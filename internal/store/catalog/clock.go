@@ -18,7 +18,7 @@ import (
 
 // ClockFile has the times in which the directory was in use, so that time during which no
 // program had it open does not count as idle time.
-const ClockFile = "oncelog.clock"
+const ClockFile = datadir.ClockFile
 
 // clockInterval is how often ClockFile is written. After a crash, up to this much time in use
 // may count as not in use.

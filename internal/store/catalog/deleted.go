@@ -4,7 +4,6 @@ import (
 	"context"
 	"slices"
 
-	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 )
 
@@ -12,17 +11,13 @@ import (
 // in another. The manifest keeps the names of topics that were deleted here, as deletions
 // without partitions, for the transactions that were ongoing in them.
 
-// partOfBroker reports whether partitions may be in other directories. The caller holds
-// changeMu.
-func (c *Catalog) partOfBroker() bool {
-	i, found := c.manifest.Find(topic.TransactionState)
-	return c.node || c.member == nil && found && c.manifest.Topics[i].Foreign
-}
+// partOfBroker reports whether partitions may be in other directories.
+func (c *Catalog) partOfBroker() bool { return c.node }
 
 // Elsewhere reports whether partitions of a topic that are not here may be in another
 // directory of the cluster. If the cluster's metadata is not here, it returns true.
 func (c *Catalog) Elsewhere(name string) bool {
-	return c.member == nil && (c.cluster == nil || c.cluster[name] > 0)
+	return c.partOfBroker() && (c.cluster == nil || c.cluster[name] > 0)
 }
 
 // Deleted returns the names of deleted topics that the manifest keeps.

@@ -68,7 +68,8 @@ func (s *startup) read() error {
 	}
 	c.unseen = c.manifestLost || len(future) > 0 && !d.Marked
 	s.future = future
-	s.manifest, s.members = datadir.Resolve(m, dirs)
+	c.found.Own = d.Own
+	s.manifest, s.members = datadir.Resolve(m, dirs, d.Own)
 	s.changed = !datadir.EqualTopics(m, s.manifest)
 	s.refuseBehind(d)
 	s.reportLeftOut(dirs)

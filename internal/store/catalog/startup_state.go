@@ -16,7 +16,8 @@ func (s *startup) proveStates() error {
 	if s.manifest.IsMember() {
 		return nil
 	}
-	c.node = c.node || slices.ContainsFunc(s.manifest.Topics, func(t datadir.Topic) bool { return t.Foreign })
+	hasForeign := slices.ContainsFunc(s.manifest.Topics, func(t datadir.Topic) bool { return t.Foreign })
+	c.node = c.node || (hasForeign && !c.found.Own)
 	for _, name := range [...]string{topic.ConsumerOffsets, topic.TransactionState, topic.ShareGroupState} {
 		i, found := s.manifest.Find(name)
 		if !found || !s.manifest.Topics[i].Foreign {
@@ -41,6 +42,9 @@ func (s *startup) proveStates() error {
 // assumed is set if others may be in another directory.
 func (s *startup) countPartitions(t datadir.Topic) (total int32, assumed bool) {
 	c := s.c
+	if c.found.Own { // the store has created the topic, and has lost its manifest since
+		return 1, false
+	}
 	if total := c.cluster[t.Name]; total > 0 {
 		return total, false
 	}

@@ -46,6 +46,7 @@ func (u uploaded) checkAll() {
 func (u uploaded) check(p *partition) *partition {
 	next := *p
 	if p.log != nil {
+		u.noteUploads(p.log)
 		err := u.table.Check(p.log)
 		if !errors.Is(err, tier.ErrShortLog) && !errors.Is(err, tier.ErrOtherRecords) {
 			return p // tiered storage repeats a check that has failed, and reports the error
@@ -66,4 +67,12 @@ func (u uploaded) check(p *partition) *partition {
 		own(next.around).Tier().Extend(x.End, err)
 	}
 	return &next
+}
+
+// noteUploads makes the readers of a log with uploaded segments ask the bucket for the offsets of empty batches.
+// An old or rebuilt manifest does not show that the topic is tiered.
+func (u uploaded) noteUploads(l *log.Log) {
+	if x, _ := u.table.Extent(tier.KeyOf(l)); x.Segments > 0 { // tiered storage reports the error of the table
+		own(l).Tier().NoteUploads()
+	}
 }

@@ -39,7 +39,13 @@ type Dir struct {
 	// called first. It returns nil without a complete log.
 	Cluster func() map[string]kraft.Topic
 
+	// Own is set by List if a single store has used the directory, and nothing shows that Kafka has. Then no
+	// partition is in another directory, and a Foreign topic is one whose entry in the manifest was lost.
+	Own bool
+
 	Recovery *wal.Recovery // what journal, rescue file and mapped file have; nil before ReadRecovery
+
+	hasMetadataDir bool // the caller of Read has named one
 }
 
 // Flaw is what is wrong with a file at the root.
@@ -98,7 +104,7 @@ func (f *Flaws) readOffsets(fsys vfs.FS, dir, name string) (content []byte, entr
 // decides what their flaws mean. metadataDir has the metadata log of the cluster; "": path, if it
 // has one.
 func Read(fsys vfs.FS, path, metadataDir string) *Dir {
-	d := &Dir{FS: fsys, Path: path, BrokerEpoch: -1}
+	d := &Dir{FS: fsys, Path: path, BrokerEpoch: -1, hasMetadataDir: metadataDir != ""}
 	d.Cluster = sync.OnceValue(func() map[string]kraft.Topic {
 		topics, err := kraft.ReadTopics(fsys, cmp.Or(metadataDir, path))
 		if err != nil { // other files decide instead
@@ -150,9 +156,12 @@ type ListOptions struct {
 // List returns the directories of partitions, and the partitions to which Kafka is moving a replica
 // here. Resolve decides which of the directories count.
 func (d *Dir) List(o ListOptions) (dirs []PartitionDir, future []topic.Partition, err error) {
-	if dirs, future, err = listPartitions(d.FS, d.Path); err != nil {
+	entries, err := d.FS.ReadDir(d.Path)
+	if err != nil {
 		return nil, nil, err
 	}
+	dirs, future = listPartitions(d.FS, d.Path, entries)
+	d.Own = d.isOwn(entries, dirs)
 	inspect := func(i int) error {
 		err := dirs[i].Inspect(d.FS, d.Path)
 		if !o.Unchanged {

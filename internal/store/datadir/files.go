@@ -66,11 +66,7 @@ type PartitionDir struct {
 
 // listPartitions returns the directories with names of partitions, and the partitions to which
 // Kafka is moving a replica here, which have a log too.
-func listPartitions(fsys vfs.FS, dir string) (found []PartitionDir, future []topic.Partition, err error) {
-	entries, err := fsys.ReadDir(dir)
-	if err != nil {
-		return nil, nil, err
-	}
+func listPartitions(fsys vfs.FS, dir string, entries []fs.DirEntry) (found []PartitionDir, future []topic.Partition) {
 	for _, e := range entries {
 		if p, ok := ParseFuture(e.Name()); ok && e.IsDir() {
 			future = append(future, p)
@@ -88,7 +84,7 @@ func listPartitions(fsys vfs.FS, dir string) (found []PartitionDir, future []top
 			found = append(found, PartitionDir{Partition: p})
 		}
 	}
-	return found, future, nil
+	return found, future
 }
 
 // ParseFuture parses <topic>-<n>.<unique>-future. Kafka shortens long names. Then p may be a

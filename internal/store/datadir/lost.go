@@ -68,10 +68,11 @@ func (d *Dir) LoseRecords(list []topic.Partition) error {
 
 // LoseAllRecords is LoseRecords for every partition that has a directory.
 func (d *Dir) LoseAllRecords() error {
-	dirs, _, err := listPartitions(d.FS, d.Path)
+	entries, err := d.FS.ReadDir(d.Path)
 	if err != nil {
 		return err
 	}
+	dirs, _ := listPartitions(d.FS, d.Path, entries)
 	list := make([]topic.Partition, len(dirs))
 	for i, p := range dirs {
 		list[i] = p.Partition

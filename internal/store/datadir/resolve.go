@@ -33,12 +33,14 @@ func (d *PartitionDir) Contradicts(id checkpoint.TopicID) bool {
 	return d.ID != (checkpoint.TopicID{}) && d.ID != id && !OneBitApart(d.ID, id)
 }
 
+// BelongsElsewhere returns the error for a directory that contradicts the id of its topic.
 func (d *PartitionDir) BelongsElsewhere(id checkpoint.TopicID) error {
-	return fmt.Errorf("%w: the directory %s belongs to a topic with id %s, not %s; move it away or put the right one back", ErrPartitionMissing, d.Partition, d.ID, id)
+	return fmt.Errorf("%w: the directory %s belongs to a topic with id %s, not %s; move it away or put the right one back. "+
+		"If it is the right one and %s is an old copy, move that file away instead, and run 'oncelog repair'", ErrPartitionMissing, d.Partition, d.ID, id, ManifestFile)
 }
 
 // Resolve decides which topics and partitions exist, from the manifest and the directories. It
-// does no I/O. Members are in order.
+// does no I/O. Members are in order. own is Dir.Own.
 //
 //   - A directory of a topic that is being deleted does not count.
 //   - A directory without segments that is not in the manifest was left by an unfinished
@@ -47,15 +49,15 @@ func (d *PartitionDir) BelongsElsewhere(id checkpoint.TopicID) error {
 //     left out.
 //   - A directory with segments that is not in the manifest is a topic that Kafka created, or
 //     a partition that Kafka added to it.
-//   - A topic whose id is not the one in the manifest is another topic: what is stored under
-//     its name does not apply to it.
+//   - A topic whose id is not the one in the manifest is one that Kafka has created again: what is
+//     stored under its name does not apply to it. Where Kafka never ran, its directories are refused.
 //   - Of a state topic that Kafka created, every partition with a directory counts, also if it
 //     cannot be inspected: the number of partitions determines where an id belongs.
 //     The catalog decides on that. The topic stays known when no partition of it is left, as
 //     others may be in other directories.
 //   - A topic that was created here must have all its partitions. Of one that Kafka created,
 //     those that are missing were never here, or were moved away.
-func Resolve(m *Manifest, dirs []PartitionDir) (*Manifest, []Member) {
+func Resolve(m *Manifest, dirs []PartitionDir, own bool) (*Manifest, []Member) {
 	if m.IsMember() {
 		return m, m.resolveCommitted(dirs)
 	}
@@ -79,7 +81,9 @@ func Resolve(m *Manifest, dirs []PartitionDir) (*Manifest, []Member) {
 	for _, t := range m.Topics {
 		found := byTopic[t.Name]
 		delete(byTopic, t.Name)
-		if len(found) > 0 && !slices.ContainsFunc(found, func(d PartitionDir) bool { return !d.Contradicts(t.ID) }) {
+		isAnother := len(found) > 0 && !slices.ContainsFunc(found, func(d PartitionDir) bool { return !d.Contradicts(t.ID) })
+		isKnown := own && t.ID != (checkpoint.TopicID{})
+		if isAnother && !isKnown {
 			t = Topic{Name: t.Name, ID: CommonID(found), Foreign: true}
 		}
 		enter(t, found)

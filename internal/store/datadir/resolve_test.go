@@ -55,6 +55,9 @@ func TestResolve(t *testing.T) {
 		{"ours, unfinished growth", []Topic{own}, nil, []string{"t-0 A", "t-1 A", "t-2 A empty"}, "t:2+own+config | t-0 t-1"},
 		{"ours, more by hand", []Topic{own}, nil, []string{"t-0 A", "t-1 A", "t-2 A"}, "t:3+own+config | t-0 t-1 t-2"},
 		{"another of the name", []Topic{own}, nil, []string{"t-0 B"}, "t:1 | t-0"},
+		{"without Kafka, another of the name", []Topic{own}, nil, []string{"t-0 B", "t-1 B"}, "t:2+own+config | t-0! t-1!"},
+		{"without Kafka, another of a found topic", []Topic{foreign}, nil, []string{"t-0 B"}, "t:3+config | t-0!"},
+		{"without Kafka, not in the manifest", nil, nil, []string{"t-0 B"}, "t:1 | t-0"},
 		{"foreign", []Topic{foreign}, nil, []string{"t-2 A"}, "t:3+config | t-2"},
 		{"foreign, grown", []Topic{foreign}, nil, []string{"t-0 A", "t-3 A", "t-4 A empty"}, "t:4+config | t-0 t-3"},
 		{"foreign, gone", []Topic{foreign}, nil, nil, "|"},
@@ -75,7 +78,7 @@ func TestResolve(t *testing.T) {
 			for _, d := range c.dirs {
 				dirs = append(dirs, dirOf(d))
 			}
-			next, members := Resolve(m, dirs)
+			next, members := Resolve(m, dirs, strings.HasPrefix(c.name, "without Kafka"))
 			var got []string
 			for _, topic := range next.Topics {
 				s := fmt.Sprintf("%s:%d", topic.Name, topic.Partitions)

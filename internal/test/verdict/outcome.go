@@ -78,7 +78,7 @@ func lacksEntries(mem *vfs.Mem, dir string, tp topic.Partition) bool {
 func (d Directory) list() (root *datadir.Dir, partitions []topic.Partition, err error) {
 	root = datadir.Read(d.Mem, d.Dir, "")
 	dirs, _, err := root.List(datadir.ListOptions{})
-	_, members := datadir.Resolve(root.Manifest, dirs)
+	_, members := datadir.Resolve(root.Manifest, dirs, root.Own)
 	for _, m := range members {
 		partitions = append(partitions, m.Partition)
 	}

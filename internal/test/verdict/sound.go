@@ -75,3 +75,16 @@ func (d Directory) Sound() error {
 	}
 	return nil
 }
+
+// Verified returns an error if verify fails, or calls the directory damaged.
+func (d Directory) Verified() error {
+	_, partitions, err := d.list()
+	if err != nil {
+		return err
+	}
+	found, err := d.verify(partitions...)
+	if err == nil && len(found.damage) > 0 {
+		return fmt.Errorf("verify finds damage: %+v", found.damage)
+	}
+	return err
+}

@@ -133,7 +133,9 @@ func (r *retainer) findGap(p partition, whole map[tier.Key]int64) error {
 	return err
 }
 
-// disable deletes the records that only the bucket has, after tiered storage was turned off for a topic.
+// disable deletes the records before the first local segment, after tiered storage was turned off for a topic.
+// The later segments stay in the bucket from the first one on that the disk does not have intact. Otherwise
+// consumers would skip a hole in the middle of the log.
 func (r *retainer) disable(ctx context.Context, p partition) error {
 	m := r.m
 	x, err := m.o.Table.Extent(p.key)
@@ -144,9 +146,21 @@ func (r *retainer) disable(ctx context.Context, p partition) error {
 		return err
 	}
 	// A release that was under way may have raised its offset since. Then the next run continues.
-	return m.state.forget(ctx, p.key, func() bool {
+	isOff := func() bool {
 		x, err := m.o.Table.Extent(p.key)
 		f := p.log.Frontiers()
 		return err == nil && !m.isTiered(p.log) && min(max(x.Released, p.log.LocalStart()), f.HighWatermark) <= f.LogStart
-	})
+	}
+	hole, err := m.o.Table.FirstHole(ctx, p.log, true)
+	if err != nil {
+		return err
+	}
+	if hole == nil {
+		return m.state.forget(ctx, p.key, isOff)
+	}
+	if err := m.state.retire(ctx, p.key, func(e *tier.Entry) bool { return e.Next <= hole.Segment.Base && isOff() }); err != nil {
+		return err
+	}
+	return fmt.Errorf("tiered storage is turned off, but the segments from offset %d on stay in the bucket, because this disk has lost offset %d; "+
+		"run 'oncelog repair' with --tier, or delete the records below offset %d", hole.Segment.Base, hole.Offset, hole.Segment.Next)
 }

@@ -1,6 +1,7 @@
 package salvage_test
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
 	"github.com/oncelog/oncelog/internal/tier/membucket"
@@ -200,16 +202,22 @@ func (b *bed) mustRepair(with bucket.Bucket) (lost int64) {
 		b.Fatal("the preview has changed the directory")
 	}
 	report, err := b.repair(with, true)
-	if b.ok(err); !report.Sound || preview.Sound == report.Needed() {
+	if b.ok(err); !isRepaired(report) || preview.Sound == report.Needed() {
 		b.Fatalf("the preview is %+v, and the repair %+v", preview, report)
 	}
-	if again, err := b.repair(with, false); err != nil || !again.Sound {
+	if again, err := b.repair(with, false); err != nil || !isRepaired(again) || again.Needed() {
 		b.Fatalf("the next repair finds %+v: %v", again, err)
 	}
 	if lost = lostOffsets(report); lost != lostOffsets(preview) {
 		b.Fatalf("the repair loses %d offsets, and its preview %d", lost, lostOffsets(preview))
 	}
 	return lost
+}
+
+// isRepaired reports whether a directory is sound, except for holes that a repair with the bucket would fill.
+func isRepaired(r *oncelog.RepairReport) bool {
+	failed := slices.DeleteFunc(slices.Clone(r.Partitions), func(p oncelog.PartitionRepair) bool { return p.Err == nil })
+	return r.Sound || (len(failed) == 1 && errors.Is(failed[0].Err, fsck.ErrHole))
 }
 
 func lostOffsets(r *oncelog.RepairReport) int64 {

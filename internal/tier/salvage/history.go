@@ -34,17 +34,27 @@ type History struct {
 	local    Local
 	entries  []tier.Entry // with Found, in order
 	released int64
+	survey   survey
 }
 
-// History returns the segments of a partition that have a record, and those in the bucket that belong
-// between them or before the first local segment.
-func (s *Store) History(ctx context.Context, k tier.Key, local Local) (*History, error) {
+// Recorded returns the segments of a partition that have a record.
+func (s *Store) Recorded(k tier.Key, local Local) (*History, error) {
 	x, err := s.table.Extent(k)
 	if err != nil {
 		return nil, err
 	}
 	h := &History{s: s, key: k, local: local, released: x.Released}
 	if h.entries, err = s.table.Entries(k, -1, math.MaxInt); err != nil {
+		return nil, err
+	}
+	return h, nil
+}
+
+// History returns the segments of a partition that have a record, and those in the bucket that belong
+// between them or before the first local segment.
+func (s *Store) History(ctx context.Context, k tier.Key, local Local) (*History, error) {
+	h, err := s.Recorded(k, local)
+	if err != nil {
 		return nil, err
 	}
 	if err := h.closeGaps(ctx); err != nil {
@@ -63,6 +73,9 @@ func (h *History) Empty() bool { return len(h.entries) == 0 && h.released == 0 }
 
 // Readable reports whether the repair has the bucket.
 func (h *History) Readable() bool { return h.s.bucket != nil }
+
+// Start returns the log start.
+func (h *History) Start() int64 { return h.local.Start }
 
 // Released returns the offset below which the store has decided to remove its local segments.
 func (h *History) Released() int64 { return h.released }

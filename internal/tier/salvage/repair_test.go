@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/oncelog/oncelog"
@@ -199,6 +200,10 @@ func TestRepair_AcceptIncomplete(t *testing.T) {
 
 // A request that fails ends the repair. It does not count as a lost object.
 func TestRepair_FailingBucket(t *testing.T) {
+	synctest.Test(t, testFailingBucket) // a refused request is repeated for many seconds
+}
+
+func testFailingBucket(t *testing.T) {
 	b := newBed(t)
 	b.removeSegments("events-0", 12)
 	b.damageRecord(3)

@@ -113,6 +113,13 @@ func (s *Store) Check(ctx context.Context) (err error) {
 	return s.checkNewest(ctx)
 }
 
+// Histories returns the histories under which the store has written restore points since it was restored or
+// copied. There is none if it has never had a bucket.
+func (s *Store) Histories() []tier.ID {
+	all := slices.Compact([]tier.ID{s.id.History, s.owner.History})
+	return slices.DeleteFunc(all, func(id tier.ID) bool { return id == 0 })
+}
+
 // HasSegments reports whether the table has segments of a partition.
 func (s *Store) HasSegments(k tier.Key) (bool, error) {
 	x, err := s.table.Extent(k)

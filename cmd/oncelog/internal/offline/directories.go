@@ -152,7 +152,7 @@ func (d *directories) stateTopic(name string, cluster map[string]int32, named []
 			continue
 		}
 		state.Exists, state.Total, state.Here = true, int32(t.Total), t.Partitions
-		if t.Foreign {
+		if t.Foreign && node {
 			total, proven := statetopic.Count(state, named, func(tp topic.Partition) *log.Log {
 				l, _ := d.Partition(tp)
 				return l
@@ -180,7 +180,12 @@ func holdsKafkas(fsys vfs.FS, dir string) bool {
 		return false
 	}
 	made := m.MadeHere()
-	return slices.ContainsFunc(c.Partitions, func(tp topic.Partition) bool { return !slices.Contains(made, tp) })
+	if !slices.ContainsFunc(c.Partitions, func(tp topic.Partition) bool { return !slices.Contains(made, tp) }) {
+		return false
+	}
+	root := datadir.Read(fsys, dir, "")
+	_, _, err = root.List(datadir.ListOptions{Live: true})
+	return err != nil || !root.Own // a store's own topics are missing from a manifest that was lost
 }
 
 // CheckOneCluster returns an error for log directories of different clusters. It reports

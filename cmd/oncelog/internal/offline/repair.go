@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/bucketurl"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/basics/text"
+	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/store/kraft"
 	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/bucket"
@@ -110,14 +111,27 @@ func (r *repair) warnReplicated() {
 	}
 	for _, other := range list {
 		if slices.ContainsFunc(r.report.Partitions, func(p oncelog.PartitionRepair) bool { return p.Partition == other.Partition && p.Needed() }) {
-			fmt.Fprintf(r.Stderr, "oncelog: %s has %d replicas: a repaired one differs from the others, and Kafka does not notice; if another is undamaged, remove this one instead, and Kafka copies it\n",
+			fmt.Fprintf(r.Stderr, "oncelog: %s has %d replicas: a repaired one differs from the others, and Kafka does not notice; if another is undamaged, move this one out of the log directory instead, and Kafka copies the other\n",
 				other.Partition, other.Replicas)
 		}
 	}
 }
 
+// leftOnlyHoles reports whether the run has repaired all that a repair without the bucket can. That counts as a
+// success, so that a script which starts the broker afterwards needs no --tier.
+func (r *repair) leftOnlyHoles() bool {
+	hasHole := func(p oncelog.PartitionRepair) bool { return errors.Is(p.Err, fsck.ErrHole) }
+	isRefused := func(p oncelog.PartitionRepair) bool { return p.Err != nil && !hasHole(p) }
+	partitions := r.report.Partitions
+	return r.apply && r.report.Needed() && slices.ContainsFunc(partitions, hasHole) && !slices.ContainsFunc(partitions, isRefused)
+}
+
 // verdict returns the error of a completed run, or nil if nothing is damaged.
 func (r *repair) verdict() error {
+	if r.leftOnlyHoles() {
+		ui.Note(r.Stderr, "the directory works again, but some of its records are only in the bucket: repair it once more with --tier, which downloads them")
+		return nil
+	}
 	unrepairable := 0
 	for i := range r.report.Partitions {
 		if r.report.Partitions[i].Err != nil {

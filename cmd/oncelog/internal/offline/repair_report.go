@@ -1,11 +1,13 @@
 package offline
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/batch"
+	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -46,7 +48,7 @@ func (r *repair) show(err error) {
 	switch {
 	case err != nil:
 		verdict = stateFailed
-	case r.report.Sound && r.report.Needed():
+	case r.report.Sound && r.report.Needed(), r.leftOnlyHoles():
 		verdict = stateRepaired
 	case r.report.Sound:
 		verdict = stateSound
@@ -66,18 +68,20 @@ func (r *repair) show(err error) {
 func (r *repair) partition(p *oncelog.PartitionRepair, sums *repairSums) {
 	sums.keptBytes += p.Bytes
 	state := stateDamaged
+	isRefused := p.Err != nil && !errors.Is(p.Err, fsck.ErrHole)
 	switch {
-	case p.Err != nil:
+	case isRefused:
 		sums.refused++
 		state = stateRefused
+	case p.Err != nil: // it stays damaged until a repair has the bucket
 	case !p.Needed() && len(p.Steps) == 0:
 		return
 	case !p.Needed():
 		state = stateSound
-	case len(p.Kept) > 0 || r.apply && r.report.Sound:
+	case len(p.Kept) > 0 || (r.apply && r.report.Sound) || r.leftOnlyHoles():
 		state = stateRepaired
 	}
-	if p.Err == nil && p.Needed() {
+	if !isRefused && (p.Needed() || p.Err != nil) {
 		sums.damaged++
 	}
 	sums.lostBytes, sums.lostOffsets = sums.lostBytes+p.LostBytes(), sums.lostOffsets+p.LostOffsets()
@@ -85,8 +89,8 @@ func (r *repair) partition(p *oncelog.PartitionRepair, sums *repairSums) {
 	w.Begin("partition")
 	w.String("partition", p.Partition.String())
 	w.String("state", state)
-	w.OptionalInt("log_start", p.LogStart, p.Err == nil)
-	w.OptionalInt("log_end", p.LogEnd, p.Err == nil)
+	w.OptionalInt("log_start", p.LogStart, !isRefused)
+	w.OptionalInt("log_end", p.LogEnd, !isRefused)
 	w.Int("kept_batches", p.Batches)
 	w.Size("kept_bytes", p.Bytes)
 	w.Size("lost_bytes", p.LostBytes())

@@ -22,7 +22,7 @@ import (
 // This file has what backup and verify do for stores with tiered storage.
 
 // withTiered calls use with the tiered partitions of a log directory, if it has any.
-func withTiered(ctx context.Context, fsys vfs.FS, dir string, use func(*tier.Table, []points.Stored) error) error {
+func withTiered(ctx context.Context, fsys vfs.FS, dir string, use func(*catalog.Catalog, *tier.Table, []points.Stored) error) error {
 	manifest, err := datadir.ReadManifest(fsys, dir)
 	if err != nil || manifest.Properties[tier.Property] == "" {
 		return err
@@ -43,7 +43,7 @@ func withTiered(ctx context.Context, fsys vfs.FS, dir string, use func(*tier.Tab
 		}
 	})
 	if len(stored) > 0 {
-		err = use(table, stored)
+		err = use(c, table, stored)
 	}
 	return errors.Join(err, c.Close(context.WithoutCancel(ctx)))
 }
@@ -51,8 +51,11 @@ func withTiered(ctx context.Context, fsys vfs.FS, dir string, use func(*tier.Tab
 // showTiered writes a row for each partition of the copy whose oldest records are only in the bucket.
 func (b *backup) showTiered(ctx context.Context) {
 	partitions := 0
-	err := withTiered(ctx, b.fs, b.to, func(_ *tier.Table, stored []points.Stored) error {
+	err := withTiered(ctx, b.fs, b.to, func(c *catalog.Catalog, t *tier.Table, stored []points.Stored) error {
 		for _, p := range stored {
+			if err := b.noteHole(ctx, c, t, p.Partition); err != nil {
+				return err
+			}
 			if p.LocalStart > p.Start {
 				partitions++
 				b.Out.Begin("tiered")
@@ -70,6 +73,20 @@ func (b *backup) showTiered(ctx context.Context) {
 		ui.Note(b.Stderr, "the copy does not contain the records below LOCAL_START of %d tiered partitions. It reads them from the bucket, "+
 			"where they stay only as long as the original keeps them", partitions)
 	}
+}
+
+// noteHole warns if the local segments of a partition of the copy lack records that are in the bucket.
+func (b *backup) noteHole(ctx context.Context, c *catalog.Catalog, t *tier.Table, tp topic.Partition) error {
+	l, err := c.Partition(tp)
+	if err != nil { // the copy has reported that it is refused
+		return nil
+	}
+	hole, err := t.FirstHole(ctx, l, false)
+	if hole != nil {
+		ui.Note(b.Stderr, "like the original, the copy lacks records of %s that only the bucket has, first at offset %d: "+
+			"'oncelog repair' with --tier downloads them", tp, hole.Offset)
+	}
+	return err
 }
 
 func (v *verification) checkArguments(cmd *cobra.Command, args []string) error {
@@ -111,7 +128,9 @@ func (v *verification) bucket(ctx context.Context, dirs []string) error {
 		}
 	}
 	for _, dir := range dirs {
-		err := withTiered(ctx, v.fs, holderOf(v.fs, dir), func(t *tier.Table, stored []points.Stored) error { return check.Tiered(ctx, t, stored) })
+		err := withTiered(ctx, v.fs, holderOf(v.fs, dir), func(_ *catalog.Catalog, t *tier.Table, stored []points.Stored) error {
+			return check.Tiered(ctx, t, stored)
+		})
 		if err != nil && ctx.Err() == nil {
 			v.report(fmt.Errorf("the tiered segments of %s: %w", dir, err))
 		}

@@ -15,7 +15,8 @@ Findings are of three kinds, and only damage makes the exit status 1:
   note     a harmless finding, such as a torn tail that recovery will cut
 
 If the directory was not closed cleanly, invalid bytes above the recovery point
-are a torn tail, and are not damage.
+are a torn tail, and are not damage. Empty batches at offsets whose records are
+in the bucket are damage, which 'oncelog repair' with --tier fixes.
 
 With --tier, also download and check every restore point in the bucket, and the
 tiered segments of the newest point and of each DIR. If an object of a restore

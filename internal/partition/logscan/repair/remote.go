@@ -28,7 +28,10 @@ type Remote interface {
 	LostFrom(first int64) int64
 	Run(offset int64) (first, next int64)
 	Contradicts(ctx context.Context, b batch.Batch) (bool, error)
+	Survey() func(batch.Batch)
+	Fillable(ctx context.Context) (bool, error)
 	// These need Readable.
+	FirstRecords(ctx context.Context, first, next int64) (base int64, _ error)
 	Batches(ctx context.Context, first, next int64, do func(batch.Batch) error) error
 	Aborted(ctx context.Context, offset int64) (_ *index.Txn, base int64, _ error)
 }
@@ -194,7 +197,7 @@ func (s *scan) cover(step storage.RepairStep, of *batch.Header) {
 
 // leaveRemote covers uploaded offsets with empty batches, in whose place readers get the records in the bucket.
 func (s *scan) leaveRemote(step storage.RepairStep, next int64, of *batch.Header) {
-	s.noteRemote(step, s.next, next, "are read from the bucket")
+	s.noteRemote(step, s.next, next, "are read from the bucket until a repair with --tier downloads them")
 	if step.First != s.next || step.Next != next {
 		of = nil
 	}

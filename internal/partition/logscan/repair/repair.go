@@ -62,7 +62,11 @@ func (o Partition) Plan(ctx context.Context, ro storage.RepairOptions) (*storage
 	if p, err := o.PlanNames(ctx); p != nil || err != nil {
 		return p, err
 	}
-	report, err := verify.Partition(ctx, o.Source, storage.VerifyOptions{Progress: ro.Progress})
+	var survey func(batch.Batch)
+	if o.Remote != nil {
+		survey = o.Remote.Survey()
+	}
+	report, err := verify.Watch(ctx, o.Source, storage.VerifyOptions{Progress: ro.Progress}, survey)
 	if err != nil {
 		return nil, err
 	}
@@ -76,6 +80,11 @@ func (o Partition) Plan(ctx context.Context, ro storage.RepairOptions) (*storage
 	needed := report.Damage > 0 || errors.Is(ro.Refused, storage.ErrCorrupt) || o.start != (remoteStart{})
 	if !needed {
 		if needed, err = o.savesCut(&report); err != nil {
+			return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
+		}
+	}
+	if !needed && o.Remote != nil {
+		if needed, err = o.Remote.Fillable(ctx); err != nil {
 			return nil, fmt.Errorf("repair %s: %w", o.Partition, err)
 		}
 	}

@@ -33,6 +33,7 @@ type scan struct {
 	txns      transactions
 
 	next      int64 // next expected offset
+	refilled  int64 // where the last local batch ended that the bucket's have replaced; -1: none
 	exchanged bool  // a segment had the name of another one
 	err       error // of the bucket; it ends the scan
 
@@ -47,7 +48,7 @@ type scan struct {
 }
 
 func newScan(ctx context.Context, p *plan, report *storage.VerifyReport, ro storage.RepairOptions) (*scan, error) {
-	s := &scan{ctx: ctx, watch: ro.Watch, o: p.o, plan: p, compacted: report.Compacted && !p.o.Gaps.None(), point: p.o.Durable(), end: -1}
+	s := &scan{ctx: ctx, watch: ro.Watch, o: p.o, plan: p, compacted: report.Compacted && !p.o.Gaps.None(), point: p.o.Durable(), end: -1, refilled: -1}
 	if cutsSound(&s.o.Source, report) {
 		s.point = math.MaxInt64
 	}
@@ -216,6 +217,9 @@ func (s *scan) lacksSegment(next int64) bool {
 // batch processes a batch with a valid checksum. The checksum covers neither the base offset
 // nor the leader epoch.
 func (s *scan) batch(b batch.Batch, pos int64) error {
+	if replaced, err := s.refill(b, pos); replaced || err != nil {
+		return err
+	}
 	base, size, due := b.BaseOffset(), b.NextOffset()-b.BaseOffset(), s.next
 	if base != due {
 		after, err := s.offsetAt(pos + int64(len(b)))

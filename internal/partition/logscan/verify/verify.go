@@ -20,7 +20,14 @@ import (
 
 // Partition checks a partition at rest; log.Verify describes it.
 func Partition(ctx context.Context, s logscan.Source, o storage.VerifyOptions) (storage.VerifyReport, error) {
+	return Watch(ctx, s, o, nil)
+}
+
+// Watch does the same as Partition, and passes the whole batches to each, in order. A batch is valid until each
+// returns.
+func Watch(ctx context.Context, s logscan.Source, o storage.VerifyOptions, each func(batch.Batch)) (storage.VerifyReport, error) {
 	v := newVerifier(ctx, s, o)
+	v.each = each
 	v.walk.Gone = v.deletedMeanwhile
 	for _, step := range []func() error{v.overlay, v.list, v.readFiles, v.run} {
 		if err := step(); err != nil {
@@ -87,6 +94,7 @@ type verifier struct {
 	ctx    context.Context
 	src    logscan.Source
 	vo     storage.VerifyOptions
+	each   func(batch.Batch) // may be nil
 	report storage.VerifyReport
 
 	walk   logscan.Walk

@@ -151,6 +151,9 @@ func (v *verifier) Batch(b batch.Batch, pos int64) (next int64, err error) {
 func (v *verifier) checkBatch(b batch.Batch, at position) error {
 	v.report.Batches++
 	v.report.Bytes += int64(len(b))
+	if v.each != nil {
+		v.each(b)
+	}
 	v.epochs.check(v, b, at)
 	v.records.check(v, b, at)
 	v.indexes.batch(b, at.pos)
