@@ -20,6 +20,9 @@
 // or are killed, and the store serves for days. Repairs and starts may get no bucket, an empty one, that
 // of another store or an old copy. A last repair with the right bucket and a restore end the emergency.
 //
+// In one more emergency, the files at the root of the data directory are damaged, removed or replaced with
+// older ones, and a segment is lost. Repairs run with and without the bucket, and then tiering is turned off.
+//
 // # What is checked
 //
 //   - every store shows exactly the records of its model at both isolation levels, and finds them by
@@ -41,6 +44,9 @@
 //   - a wrong bucket shows in the metrics, and costs neither records nor points;
 //   - after the last repair every such record is read, found by time and restored, and uploaded
 //     transactions have their outcomes;
+//   - verify and repair call no directory sound whose segments lack records that the bucket has, and a
+//     repair names the restore point with the offsets that it gives up;
+//   - a store without its manifest creates state topics, and the partition of a deleted topic is refused;
 //   - in the end an idle store uploads nothing, and the bucket has only objects that are needed.
 //
 // Prepared transactions are restored in package txnsim, and clusters use a bucket in package

@@ -45,7 +45,7 @@ type emergency struct {
 }
 
 // rehearse runs an emergency that begins with the present state of a store.
-func (s *site) rehearse(seed uint64) {
+func (s *site) rehearse(seed uint64, run func(*emergency)) {
 	h := *s.history
 	h.rng, h.trace, h.count = rand.New(rand.NewPCG(seed, 12)), slices.Clip(h.trace), counts{}
 	h.bucket, h.origins, h.owners = h.bucket.Clone(), maps.Clone(h.origins), map[int64]*site{}
@@ -56,7 +56,7 @@ func (s *site) rehearse(seed uint64) {
 		e.past = &past{e.past.files, e.past.bucket.Clone()}
 	}
 	h.sites = []*site{e.site}
-	e.run()
+	run(e)
 	h.count.Sites = 0
 	s.count.add(h.count)
 }

@@ -97,8 +97,9 @@ func (h *history) run() {
 		h.act(pick(h, h.sites))
 	}
 	for i := range uint64(emergencies) {
-		h.sites[int(i)%len(h.sites)].rehearse(h.seed*emergencies + i)
+		h.sites[int(i)%len(h.sites)].rehearse(h.seed*emergencies+i, (*emergency).run)
 	}
+	h.sites[0].rehearse(h.seed, (*emergency).runRoot)
 	h.settle()
 }
 

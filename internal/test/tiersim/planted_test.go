@@ -3,6 +3,7 @@
 package tiersim
 
 import (
+	"slices"
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/test/plant"
@@ -15,7 +16,7 @@ const plantedHistories = 200
 // TestPlanted checks that the model finds each seeded bug, and that the same history passes
 // without it.
 func TestPlanted(t *testing.T) {
-	runner.FindBugs(t, plant.Tiered, func(t *testing.T, _ plant.Bug) rig.Search {
+	runner.FindBugs(t, slices.Concat(plant.Tiered, plant.Repairing), func(t *testing.T, _ plant.Bug) rig.Search {
 		running = t
 		return rig.Search{Histories: plantedHistories}
 	})
