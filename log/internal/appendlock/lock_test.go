@@ -231,6 +231,7 @@ func TestLock_TurnsFollowTheArrival(t *testing.T) {
 		synctest.Wait()
 		release()
 		time.Sleep(time.Minute)
+		synctest.Wait()
 		if want := []int{1, 2, 3, 5, 6}; !slices.Equal(order, want) {
 			t.Errorf("the appends entered in the order %v, want %v", order, want)
 		}
