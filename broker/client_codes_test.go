@@ -32,7 +32,7 @@ func TestCodes_Failures(t *testing.T) {
 		check(kmsg.Produce, 4, produceCode(err, 4), 56, 7, 19)
 		check(kmsg.Fetch, 5, fetchCode(refusal.CodeOf(err), 5), 6)
 		check(kmsg.Fetch, 6, fetchCode(refusal.CodeOf(err), 6), 56)
-		for key := range transactionCodes {
+		for _, key := range []kmsg.Key{kmsg.InitProducerID, kmsg.AddPartitionsToTxn, kmsg.AddOffsetsToTxn, kmsg.EndTxn} {
 			check(key, 0, transactionCode(err, key, 0), 15)
 			check(key, 3, transactionCode(fmt.Errorf("%w: %w", txn.ErrUnavailable, err), key, 3), 15)
 		}

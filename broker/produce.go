@@ -23,10 +23,9 @@ const produceOldest = 3
 
 // Versions of Produce that change what a client knows or does.
 const (
-	produceZstd      = 7  // a client knows zstd
-	produceAbortable = 11 // it knows the code TransactionAbortable
-	produceEnlists   = 12 // it leaves it to the broker to add partitions to a transaction
-	produceByID      = 13 // it names topics by id
+	produceZstd    = 7  // a client knows zstd
+	produceEnlists = 12 // it leaves it to the broker to add partitions to a transaction
+	produceByID    = 13 // it names topics by id
 )
 
 // appended is the response to Produce while its batches wait to be durable.

@@ -1,9 +1,6 @@
-// Package errorcode translates the store's errors into the error codes of Kafka's protocol, for
-// programs that serve Kafka clients. Of returns the code for an error, and Older adapts it for old
-// versions of some requests.
-//
-// A client accepts only certain codes in each kind of response, and gives up after the others. The
-// guide docs/how-to/build-a-broker.md lists the codes that a broker should replace.
+// Package errorcode translates the store's errors into the error codes of Kafka's protocol, for programs that
+// serve Kafka clients. [Of] returns the code for an error. A client accepts only certain codes in each kind of
+// response, so pass that code through [For] before you send it.
 package errorcode
 
 import (

@@ -41,7 +41,7 @@ func (s session) handle(ctx context.Context, req kmsg.Request) (kmsg.Response, e
 	case *kmsg.EndTxnRequest:
 		producer := batch.Producer{ID: req.ProducerID, Epoch: req.ProducerEpoch}
 		next, err := s.store.Transactions().End(ctx, req.TransactionalID, producer, txn.EndOptions{Commit: req.Commit, TV2: req.Version >= 5})
-		return &kmsg.EndTxnResponse{ErrorCode: coordinatorCode(err, req.Version < 2), ProducerID: next.ID, ProducerEpoch: next.Epoch}, nil
+		return &kmsg.EndTxnResponse{ErrorCode: codeFor(req, err), ProducerID: next.ID, ProducerEpoch: next.Epoch}, nil
 	}
 	return nil, errors.ErrUnsupported
 }
@@ -78,7 +78,7 @@ func (s session) produce(ctx context.Context, req *kmsg.ProduceRequest) (kmsg.Re
 			tp, a := partition(t.Topic, p.Partition), &partitions[i]
 			done, err := s.store.Append(ctx, tp, p.Records, o)
 			a.Default()
-			a.Partition, a.ErrorCode, a.BaseOffset = p.Partition, produceCode(err, req.Version), -1
+			a.Partition, a.ErrorCode, a.BaseOffset = p.Partition, codeFor(req, err), -1
 			if failed = cmp.Or(failed, err); err == nil {
 				a.BaseOffset, a.LogAppendTime, a.LogStartOffset = done.BaseOffset, done.Timestamp, done.LogStart
 				positions, answers = append(positions, oncelog.Position{TopicPartition: tp, End: done.LastOffset + 1}), append(answers, a)
@@ -89,7 +89,7 @@ func (s session) produce(ctx context.Context, req *kmsg.ProduceRequest) (kmsg.Re
 		return nil, failed
 	}
 	for i, err := range s.store.Await(ctx, positions, oncelog.DurabilityDefault) {
-		answers[i].ErrorCode = produceCode(err, req.Version)
+		answers[i].ErrorCode = codeFor(req, err)
 	}
 	return resp, nil
 }
@@ -112,7 +112,7 @@ func (s session) fetch(ctx context.Context, req *kmsg.FetchRequest) (kmsg.Respon
 		topic := kmsg.FetchResponseTopic{Topic: t.Topic}
 		for _, r := range results[:len(t.Partitions)] {
 			a := kmsg.NewFetchResponseTopicPartition()
-			a.Partition, a.ErrorCode = r.Index, errorcode.Of(r.Err)
+			a.Partition, a.ErrorCode = r.Index, codeFor(req, r.Err)
 			a.RecordBatches = append([]byte{}, r.Bytes()...) // The result's own bytes are valid only until Close.
 			if r.Err == nil {
 				a.HighWatermark, a.LastStableOffset, a.LogStartOffset = r.HighWatermark, r.LastStable, r.LogStart
@@ -168,7 +168,7 @@ func (s session) initProducerID(ctx context.Context, req *kmsg.InitProducerIDReq
 		o := txn.InitOptions{Timeout: time.Duration(req.TransactionTimeoutMillis) * time.Millisecond, Expected: new(p), Wait: true}
 		p, err = s.store.Transactions().InitProducerID(ctx, *req.TransactionalID, o)
 	}
-	return &kmsg.InitProducerIDResponse{ErrorCode: coordinatorCode(err, req.Version < 4), ProducerID: p.ID, ProducerEpoch: p.Epoch}
+	return &kmsg.InitProducerIDResponse{ErrorCode: codeFor(req, err), ProducerID: p.ID, ProducerEpoch: p.Epoch}
 }
 
 // addPartitions serves the clients that use version 1 of the transaction protocol.
@@ -190,33 +190,16 @@ func (s session) addPartitions(ctx context.Context, req *kmsg.AddPartitionsToTxn
 	for _, t := range req.Topics {
 		topic := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}
 		for _, index := range t.Partitions {
-			topic.Partitions = append(topic.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition{Partition: index, ErrorCode: coordinatorCode(err, req.Version < 2)})
+			topic.Partitions = append(topic.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition{Partition: index, ErrorCode: codeFor(req, err)})
 		}
 		resp.Topics = append(resp.Topics, topic)
 	}
 	return resp
 }
 
-// produceCode replaces the codes that a producer does not expect in a Produce response.
-func produceCode(err error, version int16) int16 {
-	code := errorcode.Older(errorcode.Of(err))
-	if code == errorcode.CoordinatorNotAvailable || code == errorcode.ConcurrentTransactions && version < 12 {
-		return errorcode.NotEnoughReplicas // Every producer retries after this code.
-	} else if code == errorcode.TransactionAbortable && version < 11 {
-		return errorcode.InvalidTxnState
-	}
-	return code
-}
-
-// coordinatorCode does the same for the coordinator's responses. Old versions lack ProducerFenced.
-func coordinatorCode(err error, old bool) int16 {
-	code := errorcode.Of(err)
-	if code == errorcode.StorageError || code == errorcode.RequestTimedOut {
-		return errorcode.CoordinatorNotAvailable // Every producer retries after this code.
-	} else if old {
-		return errorcode.Older(code)
-	}
-	return code
+// codeFor returns the code for an error that the client expects in the response to its request.
+func codeFor(req kmsg.Request, err error) int16 {
+	return errorcode.For(errorcode.Request{Key: req.Key(), Version: req.GetVersion()}, errorcode.Of(err))
 }
 
 func partition(topic string, index int32) oncelog.TopicPartition {
