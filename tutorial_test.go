@@ -4,6 +4,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/test/tutorial"
@@ -23,21 +24,22 @@ func TestLogTutorial(t *testing.T) {
 	runPage(t, "docs/getting-started/log.md", filepath.Join(t.TempDir(), "notes"), 3)
 }
 
-// TestQueueGuide does the same for the worker pool.
+// TestQueueGuide checks that the guide of the worker pool shows the code of its example.
 func TestQueueGuide(t *testing.T) {
 	const page = "docs/how-to/queues.md"
-	blocks, err := tutorial.Blocks(page, "go")
-	if err != nil || len(blocks) != 3 {
-		t.Fatalf("%s has %d blocks of Go code: %v", page, len(blocks), err)
+	example, err := os.ReadFile("example_pool_test.go")
+	if err != nil {
+		t.Fatal(err)
 	}
-	dir := t.TempDir()
-	files := []string{filepath.Join(dir, "program.go"), filepath.Join(dir, "resend.go")}
-	for i, file := range files {
-		if err := os.WriteFile(file, []byte(blocks[i+1]), 0o644); err != nil {
-			t.Fatal(err)
+	blocks, err := tutorial.Blocks(page, "go")
+	if err != nil || len(blocks) == 0 {
+		t.Fatalf("%s has no Go code: %v", page, err)
+	}
+	for _, block := range blocks {
+		if !strings.Contains(string(example), block) {
+			t.Errorf("example_pool_test.go lacks this code of %s:\n%s", page, block)
 		}
 	}
-	runPage(t, page, filepath.Join(dir, "workers"), 4, files...)
 }
 
 // runPage builds the first Go code of a page and other files into a program. It then runs the page's commands,
