@@ -181,7 +181,23 @@ var (
 	ErrAborted = errors.New("oncelog: the transaction was aborted")
 )
 
-// ClassOf returns the class of an error of a producer, transaction, group, queue or append.
+// ClassOf returns the class of an error of a producer, transaction, group, queue or append. The class
+// determines what to do next:
+//   - After ClassRetriable, repeat the call. Examples are txn.ErrConcurrent, txn.ErrUnavailable, ErrNoSpace and
+//     ErrUnstable.
+//   - After ClassAbortable, call Abort, and then begin a new transaction. Examples are ErrAbortNeeded and
+//     ErrLockExpired.
+//   - After ClassFatal, create a new producer or correct the program. Examples are txn.ErrProducerFenced and
+//     ErrTxnEnded.
+//   - After ClassUnknown, the call may have succeeded. For example, the context of Commit ended after the
+//     decision was appended.
+//
+// After a Commit with an unknown outcome, the coordinator completes the decision by itself. Call Commit again
+// on the same Txn, or call Begin, which waits for the outcome. Do not send the records again until you know it.
+// If the store has closed or a newer producer has taken the id, the group's committed offsets show what
+// happened.
+//
+// After a failed Abort, call Abort again or call Begin.
 func ClassOf(err error) Class {
 	switch {
 	case errors.Is(err, ErrNotLeader) && !errors.Is(err, ErrOutcomeUnknown): // this store never leads again

@@ -35,6 +35,22 @@ type twoPhase struct {
 //
 // After an error no id exists that the database could have, so Abort is always right. Errors:
 // ErrNotTwoPhase, and those of Commit. After ErrOutcomeUnknown, call Prepare again or Abort.
+//
+// Store the id of every prepared transaction that you commit. A transaction that does not involve the database
+// needs no Prepare. If the context of Commit or Abort ends before the decision of a prepared transaction, the
+// call continues for up to a second. If that is not enough, the next Begin or Close finishes it.
+//
+// A new producer fences the old one in the log, but not in the database. An old instance could therefore commit
+// its id after Resolve has aborted the transaction. Package sqltx prevents that for PostgreSQL and SQLite. With
+// any other database that has durable transactions and row locks, take the same steps yourself:
+//  1. At startup, create a producer with TwoPhase. In one SQL transaction, make this instance the owner of a
+//     row and read the id in that row. Commit, and call Producer.Resolve with the id. An empty id aborts the
+//     prepared transaction, so treat an empty row as the wrong database if Coordinator.Describe reports a
+//     LastCommitted.
+//  2. For each change, call Prepare. Store its id in the row only if this instance is still the owner, in the
+//     SQL transaction of the change. Commit that, and then call Commit.
+//  3. If the SQL commit returns an error, lock the row and read it. Call Commit if it has the new id, and Abort
+//     if it has the previous id. A read without the lock can miss a commit that is still in flight.
 func (t *Txn) Prepare(ctx context.Context) (PreparedID, error) {
 	p := t.producer
 	if !p.o.TwoPhase {

@@ -32,12 +32,16 @@ func tableOfGuide(t *testing.T) string { return blockOfGuide(t, "sql", 0) }
 func TestGuide(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	check(t, os.WriteFile(filepath.Join(dir, "main.go"), []byte(blockOfGuide(t, "go", 0)), 0o644))
-	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, "orders"), filepath.Join(dir, "main.go"))
+	service, err := os.ReadFile("orders/main.go")
+	check(t, err)
+	if !strings.Contains(string(service), blockOfGuide(t, "go", 0)) {
+		t.Fatal("the function placeOrder differs from that of the guide")
+	}
+	build := exec.CommandContext(t.Context(), "go", "build", "-o", filepath.Join(dir, "orders"), "./orders")
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	_, err := connect(t, "postgres", postgres.DataSource(shared.Sockets)).ExecContext(t.Context(), "DROP TABLE IF EXISTS orders, oncelog_transactions")
+	_, err = connect(t, "postgres", postgres.DataSource(shared.Sockets)).ExecContext(t.Context(), "DROP TABLE IF EXISTS orders, oncelog_transactions")
 	check(t, err)
 	ports, err := port.Reserve(1)
 	check(t, err)
