@@ -20,6 +20,8 @@ type AppendOptions struct {
 	// NoWait returns as soon as the batch has its offsets, before it is durable. Call Store.Await or
 	// Partition.Await before you acknowledge it. With DurabilityFsync, the append of a batch that is
 	// too large for the write buffer, by default above 1 MiB, still waits for a flush of its segment.
+	// Without a call of Await, the flush follows within 5 ms or 1 MiB with DurabilityFsync, and at
+	// the next checkpoint with DurabilityOS.
 	NoWait bool
 	// Expect makes the append conditional. The batch is appended only if it gets this offset, and
 	// otherwise the error is an *UnexpectedEndError. A writer that has read everything before the

@@ -26,7 +26,21 @@ import (
 // With an FS that does none of this, recovery replaces whole segments by copies, which needs free
 // space. An FS that keeps a file in several files, such as a mirror, or that moves bytes without
 // changing the length of the file, should offer neither Sys nor Unwrap, because recovery would then
-// protect the wrong pages. docs/concepts/durability.md lists the cases that remain unprotected.
+// protect the wrong pages.
+//
+// If a wrapper hides its files and prevents direct writes, recovery logs one warning to slog.Default. Recovery
+// from a failed sync is unprotected in these cases:
+//   - The wrapper is of that kind, and either the disk has no space for the copy of a segment, or the sync was
+//     that of the journal's first initialization or of a Raft log.
+//   - The wrapper keeps a file in several files, and names one of them through Sys or Unwrap. Only that one is
+//     protected.
+//   - The wrapper names its file, and moves bytes within the file without changing its length.
+//
+// A restart or Reopen then succeeds, but acknowledged records can be lost later. To prevent that, close the
+// store and mount the file system again first. Crashes and power losses without a failed sync are safe.
+//
+// A wrapper that hides its files also hides the free space, so a store or a node notices a full disk only when
+// a write fails.
 type FS = storage.FS
 
 // File is an open file of an FS: an io.ReaderAt, io.WriterAt and io.Closer with WriteVAt,

@@ -3,7 +3,7 @@ package vfs
 import "sync/atomic"
 
 // Feature is a system call or a property of a file system that the program can do without.
-// docs/concepts/durability.md lists what it does instead.
+// The package comment lists what it does instead.
 type Feature string
 
 // The optional features of Linux.

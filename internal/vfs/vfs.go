@@ -8,6 +8,24 @@
 //
 // Many functions use a method that FS or File lacks. optional.go lists these methods, and what happens
 // without each. The module's own wrappers embed Wrapper and FileWrapper, which pass them on.
+//
+// # Missing features
+//
+// The kernel, a sandbox or the file system may lack any [Feature]. The program then works as follows:
+//   - Without fallocate, it appends zeros to reserve space, so data is written twice.
+//   - Without O_DIRECT, or with blocks above 4 KiB, all writes use the page cache. After a failed sync,
+//     recovery may refuse a segment until no reader has it mapped.
+//   - Without FIEMAP, recovery assumes that a sync has failed, and replaces the cached pages that it writes.
+//   - Without posix_fadvise, recovery replaces pages with direct writes.
+//   - Without sync_file_range, the next sync writes everything at once.
+//   - Without a syncfs that reports errors, files are synced one by one.
+//   - Without SEEK_HOLE, recovery reads the unused space of segments too.
+//   - Without mmap of segments, or without sendfile, reads copy the records.
+//   - Without MADV_POPULATE_READ, it touches each page of a mapping to load it.
+//   - Without reflinks, backups use hard links. Without those, they copy the files.
+//   - Without utimensat, a compacted segment gets a new modification time.
+//   - Without /proc/sys/kernel/random/boot_id, appends with os durability go directly to their segments, and
+//     every crash counts as a power loss.
 package vfs
 
 import (
