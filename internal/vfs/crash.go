@@ -35,6 +35,18 @@ const sectorSize = 512
 // file can be missing if its directory was not synced, and a removed file can exist
 // again. The clone has no open files or locks and shares no state with m, which does not
 // change.
+//
+// Mem simulates the weakest behavior that the assumptions of docs/internals/crash-recovery.md allow, because
+// code that survives any subset of writes also survives any ordering:
+//   - Each unsynced page, or optionally each sector, survives or not, and so does each directory change. One
+//     file in four survives entirely or not at all, which independent pages would almost never produce.
+//   - A file's length is anywhere between its synced and its current length. Lost pages contain their old data
+//     or zeros.
+//   - The kernel may write back anything at any time, and a failed sync may lose pages that reads still show.
+//   - A failed write-back is reported once to each open file, so one sync can take the error of another. A lost
+//     page whose block was never written loses all later writes too, until it is evicted or written directly.
+//   - Direct writes must be aligned, and are no safer than others until they are synced. What a failed sync
+//     loses of them disappears from reads too.
 func (m *Mem) CrashClone(o CrashOptions) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -33,4 +33,11 @@
 //
 // The seed fixes the faults and their order, not their moments. A kill leaves the page cache, so
 // power losses are left to package clustersim.
+//
+// "make cluster-chaos" plays every fault at least once, and continues for CHAOSTIME. It simulates hanging disks
+// with seccomp notifications on Linux 5.7 or later, and its report marks the faults that the machine cannot
+// play as skipped. Porcupine checks linearizability. The logs of passing runs are in bin/clients/cluster-chaos.
+//
+// TestUpgrade lets each version lead, copies data in both directions, and downgrades a node before it finishes
+// the upgrade.
 package clusterchaos

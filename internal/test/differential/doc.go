@@ -15,4 +15,14 @@
 //
 // TestCleaners compares compaction. It writes random histories with ongoing transactions to a
 // compacted topic of both brokers, and judges each pass of the cleaners with package cleanmodel.
+//
+// The requests cover every served API version, ACLs, quotas, both group protocols, transactions, pipelining and
+// restarts. Error messages, timeouts, throttle times, TLS, groups with more than two members and valid regular
+// expressions are not compared. A sequence that Kafka itself answers inconsistently is reported as unreliable,
+// and more than a few of those fail the run.
+//
+// No lock expires in the sequences of share groups. Deleted records hold Kafka's start offset back, so a group
+// with few locks loses no records after its first fetch, and a sequence ends if that start changes the answer
+// to a wrong acknowledgement. Dead letters are compared by "make clients SUITE=share", which KAFKA=4.4.0 runs
+// against Kafka.
 package differential

@@ -10,4 +10,13 @@
 // wraps the file system.
 //
 // The node is the only one of its cluster, so that no other node can hide a loss.
+//
+// These are the faults, each with its next steps:
+//   - A thin volume runs full, so that syncs of segments, the journal or the Raft log fail. A restart follows,
+//     or a restart while the volume still fails, or Reopen. The commands and four wrappers follow only for
+//     segments on ext4.
+//   - The kernel fails to write the pages of a killed process, and another program takes the error. A restart
+//     follows.
+//   - The file system runs full. The store restarts before and after space is freed.
+//   - The power is cut. A restart follows.
 package kernel

@@ -25,4 +25,10 @@
 //
 // A life is the history of one directory: several kills, a clean stop, and a verification
 // of all files. The seed determines its operations, but not their timing.
+//
+// "make power-loss" sets -kill.power. The image is a file in a second loop-mounted file system, whose page
+// cache acts as the disk's volatile cache. The test shuts that file system down without a flush, so it loses
+// both the page cache and the writes that the disk has not flushed. It then mounts both again, and checks the
+// guarantees and the files. Two more tests show that the disk really loses an unflushed write, and that a
+// portion without its sync is found. Unlike the simulators, this test does not tear single writes on purpose.
 package kill

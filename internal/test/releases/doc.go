@@ -5,4 +5,7 @@
 //
 // Package clusterchaos runs an earlier release together with this one.
 // The tests TestOld… do that for two-phase commit and tiered storage, and need the command of that release.
+//
+// The stored nodes know each other by the local ports 26391 to 26393, so runs on one machine exclude each other
+// by listening on port 26390.
 package releases

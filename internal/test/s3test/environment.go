@@ -3,6 +3,19 @@
 //
 // Every process that can open an S3 bucket must call [Isolate] first, or be started with [Environment]. The AWS SDK
 // then finds only fixed keys, and contacts neither AWS nor a metadata service.
+//
+// "make test" runs the client against the model only, and no test runs against Amazon S3. The client relies on
+// these statements of Amazon's documentation, which the model implements:
+//   - User guide, data consistency model: gets and listings see every completed put and delete. The ownership
+//     of a prefix and reading an upload back rely on that.
+//   - User guide, uploading objects: one put takes up to 5 GB. So there are no multipart uploads.
+//   - PutObject: no partial object is stored, and a body that differs from Content-MD5 is refused. So only the
+//     end of an upload is read back.
+//   - GetObject: a missing key is status 403 without s3:ListBucket. So after a 403, a listing decides whether
+//     the object is missing.
+//   - Error responses: a range beyond the end is status 416, throttling is 503, and an expired token is 400.
+//   - ListObjectsV2: keys are in order, a page may be short, and a response with status 200 may be invalid. So
+//     a listing ends only with IsTruncated set to false.
 package s3test
 
 import (

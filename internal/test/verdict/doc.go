@@ -8,4 +8,7 @@
 //
 // The checks work on copies. The package does not import the catalog, so that the catalog's tests can use
 // it. Other tests get a Directory from package rig.
+//
+// The simulators check the second property on every directory that a stop or a crash leaves. They check the
+// first on a quarter of them, mostly after damaging a segment of a copy.
 package verdict
