@@ -34,6 +34,12 @@ const (
 // traffic has ended. On a full disk, advanceSet takes it back from all logs. Neither takes a lock of the log,
 // so they can run while the log appends, and any caller may start them.
 // docs/internals/decisions/disk-space.md has the rejected alternatives.
+//
+// A step of the active segment and the next segment each get twice what the log has appended in the last 5 to
+// 10 seconds, between segment.ClaimBytes and stepMax. Without traffic, a step is the size of the segment, up to
+// quietStepMax. Neither exceeds 1/freeShare of the free space, except that a segment always grows by one claim.
+// Neither exceeds the size of the active segment or twice that of the previous one, whichever is more, because
+// segments that are rolled by age stay small.
 type advance struct {
 	// Set by init.
 	log *Log

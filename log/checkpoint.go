@@ -48,6 +48,9 @@ func (l *Log) checkpointTo(ctx context.Context, enter func(Points)) error {
 	return err
 }
 
+// checkpoint seals the finished segments, writes the write buffer as far as the journal has it, and syncs. It
+// then updates the indexes and the leader epochs, and writes a producer snapshot if one is due. Its caller
+// records the points.
 func (l *Log) checkpoint(ctx context.Context) (Points, error) {
 	if err := ctx.Err(); err != nil {
 		return Points{}, err

@@ -8,6 +8,21 @@ import (
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
+// This file has the reads through a mapping. Each of their risks has a protection:
+//   - A truncated file or a failing disk raises SIGBUS. Mapped bytes are used only inside Fetched.View or
+//     Reader.Scan, which turn a fault into ErrFault. Reader.Next and Reader.Records copy the batches, and the
+//     broker passes mapped bytes only to the kernel.
+//   - The rest of a truncated file's last page reads as zeros. The last nonzero byte of the result is read
+//     again after each use.
+//   - A page fault blocks a runtime thread. A range is mapped only if mincore reports it as cached.
+//   - Mappings consume page tables. Their total is limited, and idle windows are unmapped.
+//   - A segment may be deleted during a read. The result keeps its window until it is closed.
+//   - A truncation replaces bytes. It cuts only above the high watermark, and replicas get copies.
+//   - Reopen, or a cluster node that reopens its store, rewrites a segment. Outstanding results then fail with
+//     ErrFault. The broker checks this before it sends the last byte of a response, and otherwise closes the
+//     connection.
+//   - A program may append mapped bytes that fault. The append returns ErrFault, and the log does not fail.
+
 // ErrFault: batches that were read in place became unreadable while they were in use, because
 // their file was cut or its disk failed. Read them again: that succeeds, or names the cause.
 var ErrFault = vfs.ErrFault

@@ -33,6 +33,16 @@ func (l *Log) Recover(ctx context.Context) (Recovery, error) {
 	return finished(ctx, l, func() (Recovery, error) { return l.recover(ctx) })
 }
 
+// recover performs Recover. Load has skipped the pieces and references below the log start or the recovery
+// point, and has rebuilt index entries, leader epochs and producer state in the pass that checked the batches.
+// These steps remain:
+//  1. Write and sync the pieces.
+//  2. Finish interrupted deletions and swaps.
+//  3. Save and sync a copy of everything that will be cut, and then cut from the last segment backward.
+//  4. Rewrite and sync everything above the recovery point. If the disk may be full, a log with DurabilityOS
+//     leaves this to its next checkpoint.
+//  5. Remove the producer snapshots above the log end.
+//  6. Sync the indexes, the leader epochs and the directory, and move the recovery point to the log end.
 func (l *Log) recover(ctx context.Context) (Recovery, error) {
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()

@@ -188,6 +188,12 @@ func (l *Log) sealAll() error {
 // seal syncs the log up to the end of a rolled segment, and writes its indexes and then the
 // producer snapshot, which is never ahead of the synced log. After ErrNoSpace, or if no
 // descriptor was left, it can be called again.
+//
+// It takes these steps:
+//  1. Write the write buffer to the segment, and sync.
+//  2. Truncate the preallocated space.
+//  3. Write the indexes.
+//  4. Write the producer snapshot for the end of the segment.
 func (l *Log) seal(s sealing) error {
 	unsealed := s.segment.Unsealed() // if it is sealed, only the directory has to be synced
 	l.flushMu.Lock()

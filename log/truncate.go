@@ -34,6 +34,13 @@ func (l *Log) Truncate(ctx context.Context, offset int64) error {
 	return l.finish(ctx, func() error { return l.truncateAt(ctx, offset) })
 }
 
+// truncateAt performs Truncate in these steps:
+//  1. Seal the finished segments, and record the lowered recovery point. Callers that wait for removed appends
+//     get ErrTruncated.
+//  2. Remove the appends from the journal's queue, and durably append a truncation frame.
+//  3. Write the remaining data to the files, and sync oncelog.tail.
+//  4. Remove later producer snapshots, and then later segments from last to first.
+//  5. Cut and sync the segment and its indexes, and rebuild the leader epochs and the producer state.
 func (l *Log) truncateAt(ctx context.Context, offset int64) error {
 	if err := l.writable(); err != nil {
 		return err

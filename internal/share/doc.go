@@ -12,7 +12,8 @@
 //
 // A record is delivered again only when its release is durable, and a partition delivers nothing until
 // its first start offset is. Records are read below the high watermark, so the state is never ahead of
-// the data, unless the data is lost afterwards; see Rewind.
+// the data, unless the data is lost afterwards. Rewind then moves the state back before the store accepts
+// appends, and stores that earlier transactions no longer accept those offsets.
 //
 // # Transactions
 //
@@ -21,8 +22,37 @@
 //
 // # Crashes
 //
-// A queue's deliveries are stored as running with the next change, without a wait. Running records that a start
-// finds have met a crash. The gate lets those that meet crashes repeatedly run alone.
+// A queue stores that a partition is open, and takes that back at a clean stop or a handover. Its deliveries
+// are stored as running with the next update, within 50 ms and without a wait. Running records that a start
+// finds have met a crash. A job can kill the process sooner than that, so after a crash the next 2,000 offsets
+// of each open partition wait until their marks are durable. Redeliveries always do. A deferred Close also runs
+// in a panic, so it looks for that in its call stack, and then counts as a crash.
+//
+// The gate lets the records that meet crashes repeatedly run alone. Such a suspect waits up to gatePatience for
+// the running records, and then runs next to them. Its own queue waits as long for it, but during its last
+// delivery until that ends.
+//
+// A lock does not run while a record waits for a flush before its delivery, and a pool renews it until the
+// commit has pinned it. A stalled disk therefore uses up no attempts.
+//
+// # Dead letters
+//
+// A broker's rules for dead-letter topics do not apply to one that a queue has named. The state names that
+// topic while letters are waiting, so they go there even if the next queue names none. The handler's last error
+// is stored together with the acknowledgement, so a crash before the letter does not lose it. One record holds
+// 64 KiB of errors, and further ones are only in memory.
+//
+// # What Kafka needs to continue
+//
+//   - Kafka erases the progress in a partition that __consumer_offsets does not list for the group. The
+//     coordinator writes that list, also for the library's queues.
+//   - Kafka refuses state with a leader epoch or a state epoch above its own. The leader epoch is always 0
+//     here, and the state epoch never rises.
+//   - Kafka finds state by the hash of "group:topic id:partition". The same hash selects the partition of a
+//     topic that Kafka created.
+//
+// Snapshots are written when the topic is pruned, because startup reads all of it anyway. Pruning stops at the
+// oldest record of an ongoing transaction.
 //
 // # Locks
 //

@@ -48,6 +48,10 @@ var ErrNotStored = errors.New("an earlier sync has failed, and the kernel does n
 //
 // If the device may lack some of the bytes after their sync, Rewrite calls write a second time, and replaces
 // the stale pages. Other writes to the file may run meanwhile only through the Guard that opened f.
+//
+// On ext4 and XFS, FIEMAP reports whether the blocks are written. An extent is also unwritten while its pages
+// are dirty, and a volatile overlay or a sandbox skips syncs. So Rewrite makes the kernel write those pages
+// before it believes that answer.
 func Rewrite(fsys FS, name string, f File, write func(File) error) error {
 	return withCache(fsys, name, f, func(c *cachedFile) error {
 		if c.shifted { // the positions of the writes say nothing about the pages

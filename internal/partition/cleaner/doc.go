@@ -26,5 +26,26 @@
 // kept for the next batch, and larger ones are within the bound of package spill. The indexes of the
 // segment that is written take as much as those of an active one.
 //
+// # Steps against crashes
+//
+//  1. Note the last stable offset, and make a checkpoint, so that the markers below it are on the disk.
+//  2. Read the new records with their checksums, and compare the transaction index with the markers. Damage
+//     ends the cleaning of this log.
+//  3. Empty the journal if it may have batches of these segments. Make a producer snapshot durable at or above
+//     their end, and write that end to oncelog.compacted.
+//  4. For each group of segments, oldest first, write and sync the replacement as .cleaned, and remove the
+//     snapshots below its end. Rename the indexes and then the .log to .swap. Remove the old files, and rename
+//     the .log and then the indexes into place. Sync the directory between these steps.
+//  5. Record the first dirty offset in cleaner-offset-checkpoint.
+//
+// A replacement below 256 KiB may use the space that the cleaner otherwise leaves to appends.
+//
+// # The key map
+//
+// A key is known by its SipHash-1-3 with 128 bits of output. An entry has 20 bytes. The table takes 15/16 of
+// Options.MapBytes, is filled to 90%, and lives outside the Go heap on Linux. The rest is a bitmap of the
+// surviving offsets, with which the second pass drops a batch without decompressing it. By default, the bitmap
+// ends a round after 67 million offsets.
+//
 // docs/internals/decisions/compaction.md has the reasons for the design.
 package cleaner

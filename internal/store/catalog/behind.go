@@ -88,6 +88,9 @@ func (c *Catalog) settle(ctx context.Context, list []*partition) []error {
 
 // settleTogether settles many logs with a few flushes. If anything fails they stay unsettled, and
 // each finds out by itself whether it is concerned.
+//
+// Another program may have consumed a write error, so the sync is repeated on the descriptor of .lock, which
+// has been open since startup.
 func (c *Catalog) settleTogether(ctx context.Context, list []*partition) {
 	list = slices.DeleteFunc(slices.Clone(list), func(p *partition) bool {
 		return p.log == nil || p.log.Failed() != nil || !own(p.log).Unsettled()

@@ -19,6 +19,17 @@ import (
 )
 
 // recover recovers the directory that read has loaded. From here on the directory changes.
+//
+// It takes these steps:
+//  1. Record the refused partitions if the clean-shutdown marker is valid. Then remove the marker, sync the
+//     directory, and record new leader epochs.
+//  2. Rewrite and sync the journal's runs that are not proven.
+//  3. Recover all logs in parallel.
+//  4. Record the refused partitions and the recovery points. Write the manifest if there are new topics, or if
+//     ongoing transactions may have lost records.
+//  5. Write the data that failed partitions could not take to a new rescue file.
+//  6. Empty the journal and oncelog.tail.
+//  7. Record the boot id in oncelog.boot if anything uses os durability.
 func (s *startup) recover() error {
 	c := s.c
 	if err := s.removeMark(); err != nil {

@@ -3,6 +3,10 @@
 // Without it, their backlog grows until the kernel writes hundreds of MiB at once, and an append that needs the
 // disk for any reason waits behind all of them. A Throttle instead limits the rate of the logs that are behind. The
 // limit falls as their backlog grows, so it settles at the rate of the disk without having to measure it.
+//
+// A store takes the limit from nr_dirty_background_threshold in /proc/vmstat when it opens. It assumes at least
+// 512 MiB, or 2 GiB if that is unknown. Only the bytes of a log beyond its CheckpointBytes count, and markers
+// never pause.
 package throttle
 
 import (
