@@ -46,7 +46,7 @@ func (c *Coordinator) AddOffsets(ctx context.Context, id string, p batch.Produce
 	return c.add(ctx, id, p, []storage.TopicPartition{tp}, false)
 }
 
-// OffsetsPartition returns the partition with the committed offsets of a group.
+// OffsetsPartition returns the partition of __consumer_offsets that stores the committed offsets of a group.
 func (c *Coordinator) OffsetsPartition(group string) storage.TopicPartition {
 	return storage.TopicPartition{Topic: topic.ConsumerOffsets, Index: int32(PartitionOf(group, c.p.OffsetsPartitions()))}
 }

@@ -70,14 +70,17 @@ type counters struct {
 	committed, aborted, fenced, timedOut, expired atomic.Int64
 }
 
-// Open reads the transaction log, completes decided transactions, and aborts ongoing ones
-// that are in partitions but not in the transaction log. When it returns, the records for
-// this are published, and the aborts of transactions that lost records are durable. If the
-// transaction log itself may have lost records, every id gets a new producer id.
+// Open creates a coordinator for the partitions of p. Only a program that manages its own logs calls Open,
+// because a store has a coordinator already. The caller must call Close.
 //
-// Open succeeds even if a partition of the transaction log cannot be read. Requests for
-// its ids return ErrUnavailable, with the reason (a *RecordError, or an error of the
-// log), until it can be read. Hanging transactions are then left to the next Open.
+// Open reads the transaction log, and completes the transactions that were decided. It aborts the transactions
+// that are ongoing in a partition but missing from the transaction log, and those that may have lost records.
+// The aborts of the second kind are durable when Open returns. If the transaction log itself may have lost
+// records, every transactional id gets a new producer id.
+//
+// Open succeeds even if a partition of the transaction log cannot be read. Until it can, requests for its ids
+// return ErrUnavailable, which wraps a *RecordError or an error of the log. Hanging transactions are then left
+// to the next Open.
 func Open(ctx context.Context, o Options, p Participants) (*Coordinator, error) {
 	c := &Coordinator{o: o.withDefaults(), p: p, seed: maphash.MakeSeed(), slow: make(chan struct{}, slowMax)}
 	c.background, c.stop = context.WithCancel(termOf(p))
@@ -244,9 +247,8 @@ func (c *Coordinator) loop() {
 	}
 }
 
-// Work aborts transactions after their timeout, removes unused ids, retries failed
-// completions, and trims the transaction log. The coordinator does this in the background
-// unless Options.Manual is set.
+// Work aborts the transactions that have timed out, removes unused ids, retries failed markers, and prunes the
+// transaction log. The coordinator does this in the background unless Options.Manual is set.
 func (c *Coordinator) Work(ctx context.Context) {
 	if c.closed.Load() || c.o.ReadOnly || c.o.Unplaced != nil {
 		return
@@ -282,13 +284,19 @@ func (c *Coordinator) writable() error {
 	return nil
 }
 
-// Metrics of a coordinator.
+// Metrics has the counts of a coordinator.
 type Metrics struct {
-	IDs, Ongoing, Completing                      int   // known ids; ids with an ongoing transaction; ids with a decided transaction that is not complete
-	Committed, Aborted, Fenced, TimedOut, Expired int64 // since Open
+	// IDs is the number of transactional ids. Ongoing counts those with an ongoing transaction, and Completing
+	// those with a decided transaction that is not complete yet.
+	IDs, Ongoing, Completing int
+	// These fields count events since Open. Committed and Aborted count decisions. Aborted includes Fenced, which
+	// counts the aborts by a newer producer or by Abort, and TimedOut. Expired counts the ids that were removed.
+	Committed, Aborted, Fenced, TimedOut, Expired int64
 
-	Prepared       int       // ongoing transactions that are prepared
-	OldestPrepared time.Time // when the first of them was prepared; zero: there is none
+	// Prepared is the number of ongoing transactions that are prepared.
+	Prepared int
+	// OldestPrepared is when the first of them was prepared. It is zero if there is none.
+	OldestPrepared time.Time
 }
 
 // Metrics returns the current metrics. It iterates over all ids.

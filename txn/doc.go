@@ -1,6 +1,12 @@
-// Package txn is the transaction coordinator. It assigns producer ids and epochs, records
-// the partitions of each transaction, decides to commit or abort, and writes the markers
-// to all partitions. Its state is in the topic __transaction_state, in Kafka's format.
+// Package txn is the transaction coordinator. It assigns producer ids and epochs, records the partitions of
+// each transaction, decides to commit or abort, and writes the markers to all partitions. It keeps its state in
+// the transaction log, which is the topic __transaction_state in Kafka's format.
+//
+// Use this package to build a broker, or to inspect and end transactions as an operator. A store has a
+// coordinator, which oncelog.Store.Transactions returns. A program that only writes transactions uses
+// oncelog.Producer instead.
+//
+// A transactional id goes through these states:
 //
 //	Empty ─▶ Ongoing ─▶ PrepareCommit ─▶ CompleteCommit ─┐
 //	  ▲         │  ▲                                     │
@@ -9,10 +15,10 @@
 //
 // # Committing and aborting
 //
-// The coordinator publishes the decision (Prepare…), a marker in each partition, and the
+// The coordinator appends the decision (Prepare…), a marker in each partition, and the
 // completion (Complete…), and then waits once for all of them. A transaction is decided
 // when the Prepare record is durable. That record is never durable without the data that
-// it commits: either one commit journal orders all records, or Participants.Barrier waits
+// it commits: either the store's journal orders all records, or Participants.Barrier waits
 // between the stages. After a crash, Open completes the decided transactions.
 //
 // Only one goroutine at a time completes a decided transaction. It skips partitions that
@@ -39,9 +45,9 @@
 //
 // # Epochs
 //
-// A producer's epoch rises when the producer is initialised. With transactions of version
-// 2 it also rises with every transaction, so that a late batch, marker, commit or abort
-// cannot affect the next transaction. After its last epoch, a transactional id gets
-// a new producer id. An id also gets a new producer id if the transaction log may have lost
-// its records in a power loss; see Options.Torn.
+// A producer's identity is its producer id and its epoch. The epoch rises when a producer initializes the
+// transactional id. With version 2 of Kafka's transaction protocol it also rises with every transaction, so
+// that a late batch, marker, commit or abort cannot affect the next transaction. A transactional id gets a new
+// producer id when its epochs run out, and when the transaction log may have lost records in a power loss; see
+// Options.Torn.
 package txn

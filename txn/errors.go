@@ -9,80 +9,80 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// Errors of the coordinator. The comments say how to react.
+// These are the errors of the coordinator. Test for them with errors.Is. ClassOf returns what to do after an
+// error.
 var (
-	// ErrConcurrent: the last transaction of this id is not complete yet, or another
-	// request for the id is in progress. Try again soon.
+	// ErrConcurrent means that the last transaction of the id is not complete yet, or that another request for
+	// the id is in progress. Try again soon.
 	ErrConcurrent = errors.New("txn: another request for this transactional id is in progress")
 
-	// ErrUnavailable: the transaction log or a partition is not available. Try again
+	// ErrUnavailable means that the transaction log or a partition cannot be used at the moment. Try again
 	// later.
 	ErrUnavailable = errors.New("txn: not available")
 
-	// ErrNotInTransaction: the partition was not added to the transaction. Abort the
-	// transaction.
+	// ErrNotInTransaction means that a partition was not added to the transaction. Abort the transaction.
 	ErrNotInTransaction = errors.New("txn: partition is not part of the transaction")
 
-	// ErrTooManyPartitions: the partitions do not fit in a record of the transaction log.
-	// Abort the transaction and use smaller ones.
+	// ErrTooManyPartitions means that the partitions of the transaction do not fit in one record of the
+	// transaction log. Abort the transaction, and use smaller ones.
 	ErrTooManyPartitions = errors.New("txn: too many partitions in a transaction")
 
-	// ErrProducerFenced: a newer producer with the same transactional id was initialised,
-	// or the coordinator aborted the producer's transaction. Fatal.
+	// ErrProducerFenced means that a newer producer has initialized the transactional id, or that the
+	// coordinator has aborted the producer's transaction. The producer cannot continue.
 	ErrProducerFenced = errors.New("txn: producer is fenced: its epoch is not the current one")
 
-	// ErrInvalidState: there is no transaction that can be committed or aborted in this
-	// way. Fatal.
+	// ErrInvalidState means that the id has no transaction that can be committed or aborted in the requested
+	// way. Repeating the call does not help.
 	ErrInvalidState = errors.New("txn: not possible in this state of the transaction")
 
-	// ErrPrepared: the transaction is prepared, so only its producer, a new two-phase producer or
-	// Force can end it, and nothing can be added to it. Nothing has changed. Fatal.
+	// ErrPrepared means that the transaction is prepared, and that the call has changed nothing. Nothing can be
+	// added to a prepared transaction. Only its producer, a new two-phase producer or Force can end it.
 	ErrPrepared = errors.New("txn: the transaction is prepared")
 
-	// ErrDiverged: the id that Resolve got does not fit the transaction log. Nothing has changed, and
-	// the text says how to continue. Fatal.
+	// ErrDiverged means that the id that was passed to Resolve does not match the transaction log, or that a
+	// prepared transaction has lost records. Nothing has changed, and the message says how an operator can
+	// continue.
 	ErrDiverged = errors.New("txn: the database and the log disagree")
 
-	// ErrFeatureLevel: the cluster may have nodes of a release that would abort prepared
-	// transactions. Fatal: upgrade it.
+	// ErrFeatureLevel means that the cluster may have nodes of a release that would abort prepared
+	// transactions. Upgrade the cluster.
 	ErrFeatureLevel = errors.New("txn: the feature level of the cluster is too low")
 
-	// ErrInvalidIDMapping: the transactional id is unknown, or has another producer id.
-	// Fatal: initialise the producer again.
+	// ErrInvalidIDMapping means that the transactional id is unknown, or has another producer id. Initialize
+	// the producer again.
 	ErrInvalidIDMapping = errors.New("txn: producer id is not that of the transactional id")
 
-	// ErrInvalidTimeout: the transaction timeout is not above 0 and at most
-	// Options.TimeoutMax. Fatal.
+	// ErrInvalidTimeout means that the transaction timeout is below 1 ms or above Options.TimeoutMax.
 	ErrInvalidTimeout = errors.New("txn: transaction timeout out of range")
 
-	// ErrInvalidRequest: an argument of the call is invalid. The text says which. Fatal.
+	// ErrInvalidRequest means that an argument of the call is invalid. The message names it.
 	ErrInvalidRequest = errors.New("txn: invalid request")
 
-	// ErrUnknownID: the transactional id does not exist.
+	// ErrUnknownID means that the transactional id does not exist.
 	ErrUnknownID = errors.New("txn: unknown transactional id")
 
-	// ErrOutcomeUnknown: the call ended before the outcome of the transaction was known.
-	// The transaction may be committed, and is completed then. It wraps
-	// log.ErrOutcomeUnknown.
+	// ErrOutcomeUnknown means that the call ended before the outcome of the transaction was known. If the
+	// transaction was decided, the coordinator completes it. Repeat the call to learn the outcome. The error
+	// wraps log.ErrOutcomeUnknown.
 	ErrOutcomeUnknown = fmt.Errorf("txn: the outcome of the transaction is unknown: %w", log.ErrOutcomeUnknown)
 
-	// ErrCorrupt: a record of the transaction log cannot be decoded; see *RecordError.
+	// ErrCorrupt means that a record of the transaction log cannot be decoded. A *RecordError has the details.
 	ErrCorrupt = errors.New("txn: damaged transaction log")
 
-	// ErrClosed: the coordinator is closed.
+	// ErrClosed means that the coordinator is closed. It wraps log.ErrClosed.
 	ErrClosed = fmt.Errorf("txn: coordinator: %w", log.ErrClosed)
 )
 
-// ErrPartitionGone is returned by Participants for a partition whose topic was deleted.
-// It needs no marker.
+// ErrPartitionGone is the error of Participants for a partition whose topic was deleted or never created. Such
+// a partition needs no marker.
 var ErrPartitionGone = errors.New("txn: the partition is gone")
 
-// ErrPartitionElsewhere is returned by Participants for a partition that may be in
-// another directory or on another broker. Its records and transactions exist, but are not
-// available here. Fatal: use the directory that has the partition.
+// ErrPartitionElsewhere is the error of Participants for a partition that may be in another directory or on
+// another broker. Its records and transactions exist, but are not available here. Use the directory that has
+// the partition.
 var ErrPartitionElsewhere = errors.New("txn: the partition lies elsewhere")
 
-// ElsewhereError wraps ErrPartitionElsewhere. Its text has the partition, and what to do.
+// ElsewhereError wraps ErrPartitionElsewhere. Its message names the partition, and says what to do.
 type ElsewhereError struct{ Err error }
 
 func (e *ElsewhereError) Error() string { return e.Err.Error() }
@@ -126,16 +126,21 @@ func (e *RecordError) Error() string {
 
 func (e *RecordError) Unwrap() error { return ErrCorrupt }
 
-// Class is the way in which a caller can react to an error.
+// Class is what a caller can do about an error.
 type Class uint8
 
-// The classes.
+// These are the classes of errors.
 const (
-	ClassFatal     Class = iota // create a new producer, or correct the program
-	ClassRetriable              // try the same again
-	ClassAbortable              // abort the transaction, then continue
-	ClassUnknown                // the request may have succeeded: repeat it, or create a new producer
-	ClassNone                   // there is no error
+	// ClassFatal means that repeating the call does not help. Create a new producer, or correct the program.
+	ClassFatal Class = iota
+	// ClassRetriable means that the same call can succeed later.
+	ClassRetriable
+	// ClassAbortable means that the producer can continue after it has aborted the transaction.
+	ClassAbortable
+	// ClassUnknown means that the call may have succeeded. Repeat it to find out, or create a new producer.
+	ClassUnknown
+	// ClassNone is the class of a nil error.
+	ClassNone
 )
 
 // String returns the name of the class for errors and logs.
@@ -147,8 +152,8 @@ func (c Class) String() string {
 	return names[c]
 }
 
-// ClassOf returns the class of an error of this package, or of a log that refused a
-// transactional batch.
+// ClassOf returns the class of an error of this package, or of a log that refused a transactional batch. An
+// error that it does not know is fatal. For the errors of a store, use oncelog.ClassOf.
 func ClassOf(err error) Class {
 	switch {
 	case err == nil:

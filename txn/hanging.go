@@ -15,17 +15,19 @@ import (
 type Hanging struct {
 	Partition storage.TopicPartition
 	Producer  batch.Producer
-	First     int64     // offset of its first batch, which limits the last stable offset
-	Last      time.Time // timestamp of its last batch
+	// First is the offset of the transaction's first batch. The last stable offset cannot pass it.
+	First int64
+	// Last is the timestamp of the transaction's last batch.
+	Last time.Time
 }
 
-// Hanging returns the ongoing transactions in partitions for which the transaction log
-// does not list them. It returns only those older than age, because younger ones may just
-// be beginning. 0 means the largest transaction timeout plus five minutes.
+// Hanging returns the transactions that are ongoing in a partition although the transaction log does not list
+// them there. It returns only those whose last batch is older than age, because younger ones may just be
+// beginning. An age of 0 means Options.TimeoutMax plus five minutes.
 //
-// Whether the transaction of an unknown producer is hanging is certain only if the whole
-// transaction log is available. Otherwise Hanging omits these transactions, and returns
-// an ErrUnavailable with the reason together with the others.
+// The transaction of an unknown producer is certainly hanging only if the whole transaction log is available.
+// Otherwise Hanging omits such transactions, and returns the others together with an error that wraps
+// ErrUnavailable.
 func (c *Coordinator) Hanging(ctx context.Context, age time.Duration) ([]Hanging, error) {
 	if age == 0 {
 		age = c.o.TimeoutMax + 5*time.Minute
@@ -86,11 +88,12 @@ func (t *Transaction) ends(tp storage.TopicPartition) bool {
 	return t.has(tp) && (t.State == Ongoing || t.State.decided())
 }
 
-// EndHanging aborts a hanging transaction in its partition, with the epoch that its
-// producer has there. It returns when the last stable offset can advance. Errors:
-// ErrInvalidState (the transaction is not ongoing any more, or belongs to a transactional
-// id), ErrUnavailable (it may belong to an id that is not available, see Missing), those
-// of the log, log.ErrReadOnly, ErrClosed.
+// EndHanging aborts a transaction that Hanging has returned. It appends a marker with the epoch that the
+// producer has in that partition, and returns when the marker is as durable as the partition requires.
+//
+// It returns ErrInvalidState if the transaction is no longer ongoing, or if a transactional id will end it. It
+// returns ErrUnavailable if the transaction may belong to an id that is unavailable; see Missing. The other
+// errors are those of Participants.Partition and log.Log.AppendMarker, log.ErrReadOnly and ErrClosed.
 func (c *Coordinator) EndHanging(ctx context.Context, h Hanging) error {
 	if err := c.writable(); err != nil {
 		return err

@@ -107,9 +107,9 @@ func (c *Coordinator) read(ctx context.Context, n int) error {
 // errNewer: records of a newer Kafka were skipped, so their ids are unknown here.
 var errNewer = errors.New("it has records of an unknown version; use a newer release to read them")
 
-// Missing returns nil if every transactional id is known. Otherwise List may omit some
-// ids. The error is an ErrUnavailable that names the first partition of the transaction
-// log that is not available, the reason, and what to do.
+// Missing returns nil if the whole transaction log is available, so that List omits no id. Otherwise it returns
+// an error that wraps ErrUnavailable. The message names the first unavailable partition of the transaction log,
+// the reason, and what to do.
 func (c *Coordinator) Missing(ctx context.Context) error {
 	if c.o.Unplaced != nil {
 		return fmt.Errorf("%w: %w", ErrUnavailable, c.o.Unplaced)

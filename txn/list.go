@@ -19,15 +19,18 @@ type Description struct {
 	Producer        batch.Producer
 	State           State
 	Timeout         time.Duration
-	Start           time.Time // of the ongoing or last transaction; zero: none
-	Updated         time.Time
-	// Partitions has the partitions of an ongoing transaction, or those of a decided one
-	// that have no marker yet.
+	// Start is when the ongoing or last transaction began. It is zero if there is none.
+	Start time.Time
+	// Updated is the time of the last change.
+	Updated time.Time
+	// Partitions lists the partitions of an ongoing transaction. For a decided transaction, it lists those that
+	// have no marker yet.
 	Partitions []storage.TopicPartition
 
-	// Prepared is the id of the ongoing transaction if that is prepared, and waits for its outcome.
-	Prepared   PreparedID
-	PreparedAt time.Time // zero: it is not prepared
+	// Prepared is the id of the prepared transaction, or "" if the transaction is not prepared.
+	Prepared PreparedID
+	// PreparedAt is when the transaction was prepared. It is zero if the transaction is not prepared.
+	PreparedAt time.Time
 	// LastCommitted is the id of the last prepared transaction that was committed, or "".
 	LastCommitted PreparedID
 }
@@ -50,9 +53,12 @@ func (e *entry) describe() Description {
 	return d
 }
 
-// Describe returns the state of a transactional id after that state is durable. If it
-// returns a complete transaction, readers see all of it. Errors: ErrUnknownID,
-// ErrInvalidRequest, ErrUnavailable, ErrClosed; log.ErrOutcomeUnknown if ctx ended.
+// Describe returns the state of a transactional id, and first waits until that state is durable. If the
+// transaction is complete, readers see all of it.
+//
+// It returns ErrUnknownID if the id does not exist, and the error of ctx if that ends first. The other errors
+// are ErrInvalidRequest, ErrUnavailable and ErrClosed, and ErrOutcomeUnknown if the transaction log fails
+// during the wait.
 func (c *Coordinator) Describe(ctx context.Context, id string) (Description, error) {
 	if err := c.current(ctx, id); err != nil {
 		return Description{}, err
@@ -91,13 +97,20 @@ func (c *Coordinator) describeMatch(id string, f *Filter, now int64) (Descriptio
 	return e.describe(), true
 }
 
-// Filter selects ids for List. An id must match all fields that are set.
+// Filter selects transactional ids for List and All. An id must match all fields that are set, so the zero
+// value selects every id.
 type Filter struct {
-	States      []State
+	// States selects the ids that are in one of these states.
+	States []State
+	// ProducerIDs selects the ids that have one of these producer ids.
 	ProducerIDs []int64
-	Longer      time.Duration  // ongoing for longer; ids without a transaction match too, as in Kafka
-	Pattern     *regexp.Regexp // must match the whole id
-	Prepared    bool           // has a prepared transaction
+	// Longer selects the ids whose ongoing or last transaction began more than this long ago. As in Kafka, ids
+	// without a transaction match too.
+	Longer time.Duration
+	// Pattern selects the ids that it matches as a whole.
+	Pattern *regexp.Regexp
+	// Prepared selects the ids that have a prepared transaction.
+	Prepared bool
 }
 
 func (f *Filter) fits(e *entry, now int64) bool {
@@ -125,15 +138,15 @@ func (f *Filter) hasProducer(id int64) bool {
 	return found
 }
 
-// List describes the matching ids in order. It omits ids that are not available; see
-// Missing.
+// List returns the descriptions of the transactional ids that match f, sorted by id. It omits the ids whose
+// part of the transaction log is unavailable. Call Missing to find out whether there are any.
 func (c *Coordinator) List(f Filter) []Description {
 	all, most := c.matching(f)
 	return slices.AppendSeq(slices.Grow([]Description(nil), most), all)
 }
 
-// All iterates over what List returns, without the memory for all descriptions. It describes
-// each id when the iteration reaches it, and omits ids that no longer match then.
+// All iterates over the descriptions that List would return, without holding all of them in memory. It
+// describes each id when the iteration reaches it, and omits the ids that no longer match by then.
 func (c *Coordinator) All(f Filter) iter.Seq[Description] {
 	all, _ := c.matching(f)
 	return all
@@ -169,10 +182,15 @@ func (c *Coordinator) matching(f Filter) (iter.Seq[Description], int) {
 	}, len(ids)
 }
 
-// Abort aborts the ongoing transaction of an id and fences its producer. It returns when
-// the decision is durable. Errors: ErrUnknownID, ErrInvalidState (no transaction is
-// ongoing, or it ended meanwhile), ErrPrepared (see Force), ErrConcurrent, ErrUnavailable,
-// log.ErrReadOnly, ErrClosed.
+// Abort aborts the ongoing transaction of a transactional id, and fences its producer. It is meant for
+// operators. It returns when the decision is durable.
+//
+// Abort returns these errors:
+//   - ErrUnknownID if the id does not exist.
+//   - ErrInvalidState if no transaction is ongoing, or if it ended during the call.
+//   - ErrPrepared if the transaction is prepared. Use Force instead.
+//   - ErrOutcomeUnknown if the wait for the decision ended early.
+//   - ErrInvalidRequest, ErrConcurrent, ErrUnavailable, log.ErrReadOnly and ErrClosed.
 func (c *Coordinator) Abort(ctx context.Context, id string) error {
 	if err := c.writable(); err != nil {
 		return err

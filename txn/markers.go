@@ -10,20 +10,25 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// MarkerRequest is a request to write a marker of one producer to some partitions.
+// MarkerRequest asks WriteMarkers to write the marker of one producer to some partitions.
 type MarkerRequest struct {
 	batch.Marker
+	// TV2 is set if the producer uses version 2 of the transaction protocol; see log.MarkerOptions.
 	TV2        bool
 	Partitions []storage.TopicPartition
 }
 
-// WriteMarkers writes markers without a decision in the transaction log. It is for operators
-// that end a hanging transaction, and for coordinators in other processes. It publishes
-// all markers first, and then waits until they are visible. It returns an error or nil
-// for each partition of each request.
+// WriteMarkers writes markers without a decision in the transaction log. It serves Kafka's WriteTxnMarkers
+// request, which operators use to end a hanging transaction, and coordinators in other processes. It appends
+// all markers first, and then waits until they are visible.
 //
-// Errors: ErrPartitionGone, ErrPrepared (see Force), producerstate's (the epoch or the coordinator epoch of
-// the marker is stale), log.ErrOutcomeUnknown, those of the logs.
+// The result has one element for each partition of each request, which is nil or one of these errors:
+//   - ErrPartitionGone if the partition does not exist.
+//   - ErrPrepared if the transaction is prepared. Use Force instead.
+//   - oncelog.ErrFenced if the marker's producer epoch is out of date, and oncelog.ErrCoordinatorFenced if its
+//     coordinator epoch is.
+//   - log.ErrOutcomeUnknown if the marker may or may not be stored.
+//   - Another error of Participants.Partition or log.Log.AppendMarker, log.ErrReadOnly, or ErrClosed.
 func (c *Coordinator) WriteMarkers(ctx context.Context, requests []MarkerRequest) [][]error {
 	answers := make([][]error, len(requests))
 	ends := make([][]position, len(requests))

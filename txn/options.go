@@ -12,30 +12,34 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// Options of a coordinator. The zero value takes every default.
+// Options configures a coordinator. The zero value is ready to use: a field that is left at zero takes its
+// default.
 type Options struct {
-	TimeoutMax    time.Duration // largest transaction timeout; 0: 15 min. The limit is 2³¹−1 ms, which means no timeout
-	Expiration    time.Duration // time after which an unused transactional id is removed; 0: 7 days
-	AbortInterval time.Duration // time until a failed abort after a timeout is retried; 0: 10 s
-	ExpiryBatch   int           // number of ids that are removed at a time; 0: 1000
-	// StateRecords is the smallest number of records that trimming leaves in a partition
-	// of the transaction log. A partition is trimmed when it has more than twice as many
-	// records, and more than eight times as many as ids. 0: 30 000. Large records are trimmed
-	// earlier: when they take more than 32 MiB, and eight times as much as the current ones.
+	// TimeoutMax is the longest transaction timeout that a producer may request. The default is 15 minutes. The
+	// limit is 2³¹−1 ms, and a producer that requests it has no timeout.
+	TimeoutMax time.Duration
+	// Expiration is the time after which an unused transactional id is removed. The default is 7 days.
+	Expiration time.Duration
+	// AbortInterval is the time after which the coordinator tries again if it could not abort a transaction
+	// that has timed out. The default is 10 s.
+	AbortInterval time.Duration
+	// ExpiryBatch is the number of unused ids that are removed at a time. The default is 1,000.
+	ExpiryBatch int
+	// StateRecords is the smallest number of records that pruning leaves in a partition of the transaction log.
+	// A partition is pruned when it has more than twice this many records, and more than eight records for each
+	// id. It is also pruned when it has more than 32 MiB, and eight times the size of its current records. The
+	// default is 30,000.
 	StateRecords int
-	// TV1 makes the coordinator fence ongoing transactions like a cluster at
-	// transaction.version 1: their clients cannot continue. It does not affect which
-	// version producers use.
+	// TV1 makes the coordinator fence an ongoing transaction as Kafka does with transaction.version 1, so that
+	// its client cannot continue. It does not affect which protocol version producers use.
 	TV1 bool
 
-	// Foreign is set if Kafka created the transaction log. Records are written in the
-	// version of the newest existing record. If there is none, Foreign selects version 0,
-	// which every Kafka can read.
+	// Foreign is set if Kafka created the transaction log. The coordinator writes records in the version of the
+	// newest existing record. If there is none, Foreign selects version 0, which every Kafka can read.
 	Foreign bool
 
-	// Unplaced is set if a part of the transaction log is in another directory, so that
-	// the partition of an id cannot be determined. It is the reason, and the coordinator
-	// changes nothing then.
+	// Unplaced is set if a part of the transaction log is in another directory, so that the partition of an id
+	// cannot be determined. The coordinator then changes nothing, and reports this error as the reason.
 	Unplaced error
 	// Assumed is set if the transaction log is assumed to be complete without proof. A
 	// partition may then have an ongoing transaction whose record is in another
@@ -45,22 +49,26 @@ type Options struct {
 	// ReadOnly makes the coordinator read the transaction log without changing anything.
 	// Calls that would change something return log.ErrReadOnly.
 	ReadOnly bool
-	// CompleteDecided makes Open complete decided transactions even with ReadOnly. It is
-	// for programs that prepare a directory for another program. If partitions are Torn, Open
-	// also ends what may have lost records, which that program could not know.
+	// CompleteDecided makes Open complete the decided transactions even with ReadOnly. Use it to prepare a
+	// directory for another program. If Torn reports partitions, Open also aborts the transactions that may
+	// have lost records, because the other program could not know about the loss.
 	CompleteDecided bool
-	// Torn reports whether a partition may have lost published records, because they were
-	// only in the page cache when the power was lost. Open aborts the ongoing
-	// transactions in such partitions. The ids in such a partition of the transaction log get
-	// new producer ids, which fences their producers. nil: none.
+	// Torn reports whether a partition may have lost records that were only in the page cache when the power
+	// failed. Open aborts the ongoing transactions in such partitions. If the partition belongs to the
+	// transaction log, its ids get new producer ids, which fences their producers. If Torn is nil, no partition
+	// has lost records.
 	Torn func(storage.TopicPartition) bool
-	// Whole is called by Open after the records for all of that are
-	// durable. Torn need not report these partitions at the next Open. May be nil.
+	// Whole is called by Open when those aborts and new producer ids are durable, unless it is nil. Torn need
+	// not report the same partitions at the next Open.
 	Whole func()
 
-	Now    func() time.Time // nil: time.Now
-	Clock  *clock.Clock     // for timeouts and expiration; nil: a clock based on Now
-	Events func(Event)      // called without locks; must not call the coordinator; may be nil
+	// Now returns the current time. The default is time.Now.
+	Now func() time.Time
+	// Clock measures timeouts and expiration. A store sets it. The default is a clock that uses Now.
+	Clock *clock.Clock
+	// Events is called for each event, unless it is nil. It runs without a lock held, but must not call the
+	// coordinator.
+	Events func(Event)
 	// Manual disables background work. The program must call Work instead.
 	Manual bool
 }
@@ -103,22 +111,22 @@ func (o Options) withDefaults() Options {
 // Participants gives the coordinator access to partitions, including those of the
 // transaction log and of committed offsets. Its methods must be safe for concurrent use.
 type Participants interface {
-	// Partition returns the open log of a partition. ErrPartitionGone: its topic was
-	// deleted or never created. ErrPartitionElsewhere: the partition exists, but not
-	// here. All other errors are considered temporary.
+	// Partition returns the open log of a partition. It returns ErrPartitionGone if the topic was deleted or
+	// never created, and ErrPartitionElsewhere if the partition exists but is not here. The coordinator treats
+	// all other errors as temporary.
 	Partition(storage.TopicPartition) (*log.Log, error)
 	// Create creates an internal topic if it does not exist.
 	Create(ctx context.Context, name string) error
 	// All iterates over the available partitions.
 	All() iter.Seq[storage.TopicPartition]
-	// StatePartitions and OffsetsPartitions return the numbers of partitions of the two
-	// state topics. They must not change.
+	// StatePartitions and OffsetsPartitions return the partition counts of __transaction_state and
+	// __consumer_offsets. The counts must not change.
 	StatePartitions() int
 	OffsetsPartitions() int
-	// Barrier orders durability. After it returns, records that are published in the
-	// transaction log or in the partitions next cannot survive a crash without the
-	// records that were published in the partitions set before. With a commit journal
-	// that orders all of them, it returns at once. It must not keep the lists.
+	// Barrier orders writes across a crash. A record that is appended after the call, to the transaction log or
+	// to a partition in next, must not survive a crash without the records that were appended to the partitions
+	// in set before the call. If one journal orders all these partitions, Barrier can return at once. It must
+	// not keep the slices.
 	Barrier(ctx context.Context, set, next []storage.TopicPartition) error
 	// ReserveIDs durably reserves n consecutive new producer ids, and returns the first.
 	ReserveIDs(ctx context.Context, n int) (first int64, err error)
@@ -126,29 +134,43 @@ type Participants interface {
 	Reserved(id int64) bool
 }
 
-// Event reports something that can be of interest to an operator.
+// Event reports something that an operator may want to know. The fields that do not apply to its kind are zero.
 type Event struct {
 	Kind            EventKind
 	TransactionalID string
-	Producer        int64 // id
-	Partition       storage.TopicPartition
-	Err             error
+	// Producer is the producer id.
+	Producer  int64
+	Partition storage.TopicPartition
+	Err       error
 }
 
 // EventKind is the kind of an Event.
 type EventKind uint8
 
 const (
-	EventTimedOut     EventKind = iota + 1 // an ongoing transaction was aborted after its timeout
-	EventFenced                            // an ongoing transaction was aborted because of a newer producer with the same id
-	EventExpired                           // an unused id was removed
-	EventResumed                           // a transaction that was decided before the start is being completed
-	EventOrphanEnded                       // an ongoing transaction that is not in the transaction log was aborted
-	EventMarkerFailed                      // a marker could not be written and will be retried
-	EventMarkerVoid                        // a partition has a newer epoch than the marker, and needs no marker
-	EventTorn                              // an ongoing transaction was aborted because it may have lost records
-	EventUnreadable                        // a partition of the transaction log cannot be read; of several in other directories only the first is reported
-	EventSkipped                           // a record of the transaction log has an unknown version
+	// EventTimedOut reports that an ongoing transaction was aborted after its timeout.
+	EventTimedOut EventKind = iota + 1
+	// EventFenced reports that an ongoing transaction was aborted by a newer producer with the same id, or by
+	// Abort.
+	EventFenced
+	// EventExpired reports that an unused transactional id was removed.
+	EventExpired
+	// EventResumed reports that a transaction that was decided before startup is being completed.
+	EventResumed
+	// EventOrphanEnded reports that an ongoing transaction was aborted because the transaction log does not
+	// list it.
+	EventOrphanEnded
+	// EventMarkerFailed reports that a marker could not be written. The coordinator tries again.
+	EventMarkerFailed
+	// EventMarkerVoid reports that a partition needs no marker, because it has a newer epoch than the marker.
+	EventMarkerVoid
+	// EventTorn reports that an ongoing transaction was aborted because it may have lost records.
+	EventTorn
+	// EventUnreadable reports that a partition of the transaction log cannot be read. If several are in other
+	// directories, only the first is reported.
+	EventUnreadable
+	// EventSkipped reports that a record of the transaction log was skipped, because its version is unknown.
+	EventSkipped
 )
 
 // String returns the name of the kind for logs.

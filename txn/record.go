@@ -37,16 +37,17 @@ const (
 // an upgrade that was rolled back.
 var errVersion = errors.New("unknown version")
 
-// PartitionOf returns the partition, out of n, in which Kafka stores the state of a
-// transactional id (in __transaction_state) or a group (in __consumer_offsets).
+// PartitionOf returns the partition in which Kafka stores the state of an id, if the topic has n partitions. It
+// applies to the transactional ids in __transaction_state, and to the groups in __consumer_offsets.
 func PartitionOf(id string, n int) int { return statetopic.PartitionOf(id, n) }
 
-// AppendKey appends the key of a transactional id's records.
+// AppendKey appends to dst the key that the records of a transactional id have in the transaction log, and
+// returns the result.
 func AppendKey(dst []byte, id string) []byte {
 	return statetopic.AppendKey(dst, keyVersion, id)
 }
 
-// ReadKey decodes a key.
+// ReadKey decodes the key of a record of the transaction log, and returns its transactional id.
 func ReadKey(b []byte) (id string, err error) {
 	r := wire.Reader{Rest: b}
 	if v := r.Int16(); r.Err == nil && v != keyVersion {
@@ -56,8 +57,8 @@ func ReadKey(b []byte) (id string, err error) {
 	return id, r.EndOf("key")
 }
 
-// AppendValue appends the value for t, in version 0 if t.V0 is set and in version 1
-// otherwise.
+// AppendValue appends to dst the value of the record for t, and returns the result. It writes version 0 of the
+// format if t.V0 is set, and version 1 otherwise.
 func AppendValue(dst []byte, t *Transaction) []byte {
 	version := uint16(valueVersion)
 	if t.V0 {
@@ -189,7 +190,7 @@ func (t *Transaction) usualLastEpoch() int16 {
 	return -1
 }
 
-// ReadValue decodes a value of any version that Kafka writes.
+// ReadValue decodes the value of a record of the transaction log, in any version that Kafka writes.
 func ReadValue(b []byte) (Transaction, error) {
 	r := wire.Reader{Rest: b}
 	version := r.Int16()

@@ -257,8 +257,9 @@ func breaks(from, to *Transaction) string {
 	return ""
 }
 
-// Settle waits until no change of a transactional id is in progress. Then its next
-// transaction can begin.
+// Settle waits until no change of a transactional id is in progress, so that its next transaction can begin.
+// Call it after ErrConcurrent instead of polling. It returns an error if ctx ends first, or if the change can
+// no longer be completed.
 func (c *Coordinator) Settle(ctx context.Context, id string) error {
 	s := c.shard(id)
 	for {

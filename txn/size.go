@@ -10,7 +10,7 @@ import (
 // the shard and among the deadlines.
 const entryBytes = int(unsafe.Sizeof(entry{})) + 96
 
-// MemoryBytes returns about how much memory the transactional ids take. It iterates over all ids.
+// MemoryBytes returns an estimate of the memory that the transactional ids take. It iterates over all ids.
 func (c *Coordinator) MemoryBytes() (n int64) {
 	c.each(func(e *entry) {
 		n += int64(entryBytes + len(e.id) + cap(e.t.Partitions)*int(unsafe.Sizeof(topic.Partition{})))

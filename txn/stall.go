@@ -36,9 +36,9 @@ func (w *waits) end(key int) {
 	delete(w.underway, key)
 }
 
-// Stalled returns the number of calls that have waited longer than after for the end of a
-// transaction. For the longest of them it returns the duration, and a partition without a
-// marker, or none if the call waits for the transaction log itself.
+// Stalled returns the number of calls that have been waiting for the end of a transaction for longer than
+// after. It also returns the longest of these waits, and a partition in which that transaction has no marker
+// yet. The partition is the zero value if the call waits for the transaction log itself.
 func (c *Coordinator) Stalled(after time.Duration) (n int, longest time.Duration, unmarked storage.TopicPartition) {
 	c.waits.mu.Lock()
 	var id string

@@ -5,10 +5,10 @@ import "fmt"
 // State is the state of a transactional id. The numbers are those in the transaction log.
 type State int8
 
-// The states. A transaction in PrepareCommit or PrepareAbort is decided, and will be
+// These are the states. A transaction in PrepareCommit or PrepareAbort is decided, and will be
 // completed even after a crash. Dead and PrepareEpochFence are never logged.
 const (
-	Empty             State = 0 // no transaction since the producer was initialised
+	Empty             State = 0 // no transaction since the producer was initialized
 	Ongoing           State = 1
 	PrepareCommit     State = 2 // committed; markers are being written
 	PrepareAbort      State = 3 // aborted; markers are being written
@@ -28,7 +28,7 @@ func (s State) String() string {
 	return stateNames[s]
 }
 
-// ParseState returns the state with a name, or false if there is none.
+// ParseState returns the state that has this name in Kafka. It returns false if there is none.
 func ParseState(name string) (State, bool) {
 	for i, n := range stateNames {
 		if n == name {

@@ -10,26 +10,31 @@ import (
 // Transaction is the record of a transactional id in the transaction log: its producer
 // and its last transaction.
 type Transaction struct {
-	Producer batch.Producer // epoch -1: new and not logged yet
-	// PrevID is the producer id before the last transition. It differs from Producer.ID
-	// only if that transition assigned a new one, and identifies repeated requests then.
+	// Producer is the identity in the records and markers of the transaction. Its epoch is -1 while a new id
+	// has no record yet.
+	Producer batch.Producer
+	// PrevID is the producer id before the last change. It differs from Producer.ID only if that change
+	// assigned a new id, and then identifies repeated requests.
 	PrevID int64
-	// NextID is the producer id from the completion on, if the decision used the last
-	// epoch. With NextEpoch it is the current producer id of the client. -1: none.
+	// NextID is the producer id that applies after the completion, if the decision used the last epoch. If
+	// NextEpoch is set too, NextID is the client's current producer id. Otherwise it is -1.
 	NextID int64
-	// LastEpoch is the epoch before the last one that the same client requested; -1 after
-	// another producer was fenced.
+	// LastEpoch is the previous epoch, if the same client has requested the current one. It is -1 after another
+	// producer was fenced.
 	LastEpoch int16
-	// NextEpoch is set if a client took over an ongoing transaction that waits for an
-	// external decision (KIP-939). The client's identity is NextID with this epoch, while
-	// Producer remains the identity in the records and markers. -1: none.
+	// NextEpoch is the epoch of a client that has taken over a prepared transaction (KIP-939). That client's
+	// identity is NextID with this epoch. Otherwise it is -1.
 	NextEpoch int16
-	TimeoutMs int32 // noTimeout: never
+	// TimeoutMs is the transaction timeout in milliseconds. The value 2³¹−1 means no timeout.
+	TimeoutMs int32
 
-	State      State
-	Partitions []storage.TopicPartition // sorted; of an ongoing or decided transaction
-	StartMs    int64                    // when the first partition was added; -1: no transaction
-	UpdatedMs  int64
+	State State
+	// Partitions lists the partitions of an ongoing or decided transaction, in sorted order.
+	Partitions []storage.TopicPartition
+	// StartMs is when the first partition was added, in Unix milliseconds. It is -1 if there is no transaction.
+	StartMs int64
+	// UpdatedMs is the time of the last change, in Unix milliseconds.
+	UpdatedMs int64
 	// ClientVersion is 2 if the client's epoch rises with every transaction.
 	ClientVersion int16
 

@@ -12,23 +12,24 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// PrepareOptions of Prepare.
+// PrepareOptions configures Coordinator.Prepare.
 type PrepareOptions struct {
 	// Consumed has the partitions whose offsets the transaction commits. Prepare makes them durable
 	// too, so that no power loss leaves these offsets beyond the end of their partition.
 	Consumed []storage.TopicPartition
 }
 
-// Prepare is the first phase of a two-phase commit, for producers that use Enlist. It makes the
-// ongoing transaction durable at DurabilityFsync, and returns its new id. Without an ongoing
-// transaction it prepares an empty one. If the call is repeated, it returns the same id.
+// Prepare is the first phase of a two-phase commit, for producers that use version 2 of the transaction
+// protocol. It makes the ongoing transaction durable with log.DurabilityFsync, and returns a new id for it. If
+// no transaction is ongoing, it prepares an empty one. A repeated call returns the same id.
 //
-// A prepared transaction takes no more partitions and has no timeout. Only End with
-// EndOptions.Prepared, Resolve and Force end it.
+// A prepared transaction takes no more partitions and has no timeout. Only Resolve, Force, and End with
+// EndOptions.Prepared can end it.
 //
-// Errors: ErrInvalidIDMapping, ErrProducerFenced, ErrPrepared (the transaction is that of an earlier
-// producer), ErrTooManyPartitions, ErrNotInTransaction (a marker has ended it in a partition),
-// ErrFeatureLevel, ErrUnavailable, ErrOutcomeUnknown, ErrClosed.
+// It returns ErrPrepared if an earlier producer has prepared the transaction, and ErrNotInTransaction if a
+// marker has already ended the transaction in a partition. The other errors are ErrInvalidRequest,
+// ErrInvalidIDMapping, ErrProducerFenced, ErrTooManyPartitions, ErrFeatureLevel, ErrUnavailable,
+// ErrOutcomeUnknown and ErrClosed.
 func (c *Coordinator) Prepare(ctx context.Context, id string, p batch.Producer, o PrepareOptions) (PreparedID, error) {
 	if err := c.usable(ctx, id); err != nil {
 		return "", err
@@ -54,15 +55,16 @@ func (c *Coordinator) Prepare(ctx context.Context, id string, p batch.Producer, 
 	return d.target.twoPhase.prepared, nil
 }
 
-// Resolve ends the transaction that a producer has taken over with InitOptions.TwoPhase, and returns
-// the producer's next identity. stored is the last id that the other system has committed, or "".
+// Resolve ends the transaction that a producer has taken over with InitOptions.TwoPhase, and returns the
+// producer's next identity. stored is the last id that the database has committed, or "" if it has none.
 //
-// If stored is the id of the prepared transaction, Resolve commits that. If it is the id of the last
-// one that was committed, or "", Resolve aborts the transaction, if there is one. When it returns,
+// If stored is the id of the prepared transaction, Resolve commits that transaction. If stored is the id of the
+// last committed transaction, or "", Resolve aborts the prepared transaction, if there is one. When it returns,
 // the outcome is durable and visible. The call can be repeated.
 //
-// Errors: ErrDiverged (nothing has changed), ErrInvalidIDMapping, ErrProducerFenced, ErrUnavailable,
-// ErrOutcomeUnknown, ErrClosed.
+// Resolve returns ErrDiverged, and changes nothing, for any other id, for "" after a commit by Force, and if
+// the transaction to commit has lost records. The other errors are ErrInvalidRequest, ErrInvalidIDMapping,
+// ErrProducerFenced, ErrUnavailable, ErrOutcomeUnknown and ErrClosed.
 func (c *Coordinator) Resolve(ctx context.Context, id string, p batch.Producer, stored PreparedID) (batch.Producer, error) {
 	d, at, err := c.changeInTurn(ctx, id, func(s subject) (decision, error) { return decideResolve(s, p, stored, c.now()) })
 	if leader, ok := c.p.(confirmer); ok && errors.Is(err, ErrDiverged) {
@@ -75,15 +77,16 @@ func (c *Coordinator) Resolve(ctx context.Context, id string, p batch.Producer, 
 	return c.conclude(ctx, id, &d, at, EndOptions{Durability: log.DurabilityFsync})
 }
 
-// Force commits or aborts the prepared transaction of an id if that is the given one, and fences its
-// producer. It is for operators, when no producer will resolve the transaction. If the other system
-// has the opposite outcome, the next Resolve returns ErrDiverged.
+// Force commits or aborts a prepared transaction, and fences its producer. It is meant for operators, when no
+// producer will resolve the transaction. If the database has the opposite outcome, the next Resolve returns
+// ErrDiverged.
 //
-// When Force returns, the outcome is durable. It is also visible, unless a partition is not available.
-// If the transaction already has this outcome, Force changes nothing.
+// When Force returns, the outcome is durable. It is also visible, unless a partition is unavailable. If the
+// transaction already has this outcome, Force changes nothing.
 //
-// Errors: ErrUnknownID, ErrInvalidState (the id has no prepared transaction, or another one),
-// ErrUnavailable, ErrOutcomeUnknown, log.ErrReadOnly, ErrClosed.
+// It returns ErrUnknownID if the transactional id does not exist, and ErrInvalidState if prepared is not the id
+// of its prepared transaction. The other errors are ErrInvalidRequest, ErrUnavailable, ErrOutcomeUnknown,
+// log.ErrReadOnly and ErrClosed.
 func (c *Coordinator) Force(ctx context.Context, id string, prepared PreparedID, commit bool) error {
 	var partitions []storage.TopicPartition
 	d, at, err := c.changeInTurn(ctx, id, func(s subject) (decision, error) {
