@@ -15,48 +15,57 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/wal"
 )
 
-// Origin says who appends.
+// Origin identifies the kind of writer that appends a batch.
 type Origin uint8
 
 const (
-	OriginClient      Origin = iota // a producer: validated completely, deduplicated, fenced
-	OriginCoordinator               // a group's offsets: without sequences
+	// OriginClient is a producer. Its batches are fully validated, deduplicated and fenced.
+	OriginClient Origin = iota
+	// OriginCoordinator is a coordinator, which writes records such as a group's offsets. Its batches have no
+	// sequence numbers, and are not deduplicated.
+	OriginCoordinator
 )
 
-// AppendOptions are the options of Append.
+// AppendOptions configures Log.Append. With the zero value, the append waits until the batch is as durable as
+// Config.Durability requires.
 type AppendOptions struct {
+	// Origin is the kind of writer. The default is OriginClient.
 	Origin Origin
-	// Guard protects the first batch of a transaction in this partition; see Log.Guard.
+	// Guard is the result of Log.Guard. A transaction's first batch in this log needs it.
 	Guard producerstate.Guard
-	// Durability strengthens the acknowledgement of this append beyond the
-	// topic's. It does not change when readers see it.
+	// Durability makes this append wait for a stronger mode than that of the log. It does not change when
+	// readers see the batch.
 	Durability Durability
-	// NoWait returns once the batch is published. The caller can wait for FrontierDurable
-	// or FrontierHighWatermark. With a journal, a batch that is too large for the write buffer
-	// is synced before that.
+	// NoWait makes Append return as soon as the batch has its offsets, before it is durable. Call Await before
+	// you acknowledge it. In a store with a journal, a batch that is too large for the write buffer is still
+	// flushed first.
 	NoWait bool
-	// Expect refuses the batch with an *UnexpectedEndError unless it gets the expected
-	// offset. A batch that is in the log already is still a duplicate.
+	// Expect makes the append conditional. The batch is appended only if it gets this offset, and otherwise the
+	// error is an *UnexpectedEndError. A batch that is already in the log is still reported as a duplicate.
 	Expect Expectation
-	// Reserve allows the batch space that is kept for a full disk.
+	// Reserve lets the batch use space that is kept for a full disk. Only a transaction coordinator needs it.
 	Reserve Reserve
-	// Budget is asked for the memory to decompress the batch; nil: none. It may wait.
+	// Budget is charged for the memory that is needed to decompress the batch, unless it is nil. It may block.
 	Budget batch.Budget
 	// DecompressedMax refuses a batch whose records decompress to more bytes. The default and the maximum is
 	// batch.DefaultDecompressedMax.
 	DecompressedMax int
 }
 
-// Reserve says how much of the space that is kept for ends of transactions a batch may use.
-// A batch that may use any also gets the space that the store keeps for what frees a full
-// disk.
+// Reserve selects how much a batch may use of the space that each segment keeps, so that transactions can end
+// on a full disk. With any value but ReserveNone, the batch may also use the space that a store keeps for a
+// full disk.
 type Reserve uint8
 
 const (
-	ReserveNone    Reserve = iota
-	ReserveQuarter         // a new producer of a transactional id
-	ReserveHalf            // a decision: the markers that follow have the other half
-	ReserveAll             // markers, and the record that completes them
+	// ReserveNone is for ordinary records.
+	ReserveNone Reserve = iota
+	// ReserveQuarter is for the record of a transactional id's new producer.
+	ReserveQuarter
+	// ReserveHalf is for the decision of a transaction. It leaves the other half to the markers.
+	ReserveHalf
+	// ReserveAll is for markers, and for the record that completes a transaction.
+	ReserveAll
 )
 
 // roomFor returns the room that a batch needs in its segment, with the part of that space that it must leave.
@@ -64,12 +73,12 @@ func (r Reserve) roomFor(size int) int64 { return int64(size) + reserveLeft[r] }
 
 var reserveLeft = [...]int64{segment.MarkerReserve, segment.MarkerReserve * 3 / 4, segment.MarkerReserve / 2, 0}
 
-// Expectation is an offset that a batch must get, or none. ExpectOffset returns one.
+// Expectation is the condition of AppendOptions.Expect. Create one with ExpectOffset. The zero value is no
+// condition.
 type Expectation int64
 
-// ExpectOffset returns the expectation that the log ends at an offset. With it a writer that
-// has read everything below appends only if no other writer has appended meanwhile. No log ends
-// at a negative offset, so such an expectation is never met.
+// ExpectOffset returns the condition that the log ends at offset. A writer that has read everything before that
+// offset thus appends only if no other writer has appended since. A negative offset is never met.
 func ExpectOffset(offset int64) Expectation {
 	if offset < 0 { // -1 must not become the zero value, which expects nothing
 		return Expectation(offset)
@@ -85,29 +94,42 @@ func (e Expectation) offset() int64 {
 	return int64(e) - 1
 }
 
-// Appended is the place of a batch in its log.
+// Appended is the result of an append.
 type Appended struct {
+	// BaseOffset and LastOffset are the offsets of the first and the last record.
 	BaseOffset, LastOffset int64
-	// Timestamp is the log's append time in ms where the topic stamps it, else -1. Of a
-	// duplicate it is the greatest timestamp of the original.
+	// Timestamp is the append time in Unix milliseconds if the log uses batch.LogAppendTime, and otherwise -1.
+	// For a duplicate, it is the greatest timestamp of the original batch.
 	Timestamp int64
-	LogStart  int64
-	Duplicate bool // the batch was in the log already, and nothing was written
+	// LogStart is the first offset of the log at the time of the append.
+	LogStart int64
+	// Duplicate is set if the batch was already in the log, so that nothing was written.
+	Duplicate bool
 }
 
-// Append gives b, exactly one batch as a producer built it, the next offsets and appends it.
-// It neither modifies nor keeps b. It returns when the batch is safe at the level of the
-// topic, or of o if that is stronger. It allocates nothing in steady state.
+// Append appends b, which must be exactly one record batch, and gives its records the next offsets. It returns
+// when the batch is as durable as Config.Durability requires, or as o requires if that is stronger. Append
+// neither modifies nor keeps b, and allocates nothing in steady state.
 //
-// A batch that the producer sent before is not written again: Append returns the place of
-// the original once that is safe. A batch with the zero batch.BuilderOptions counts as sent before
-// only if it has the same keys, values and headers, and otherwise gets batch.ErrInvalidRecord.
+// If an idempotent producer sends a batch again, the batch is not stored again. Append returns the original
+// offsets with Duplicate set, once the original is durable. A batch with the zero batch.BuilderOptions, which
+// mean producer 0, must also have the same keys, values and headers. Otherwise it is refused with
+// batch.ErrInvalidRecord.
 //
-// Errors: ErrInvalidOptions; those of batch.Rules and of the producer checks; ErrNoSpace if nothing was written
-// and a later call can succeed; ErrBatchTooLarge, ErrLatched, ErrClosed, ErrReadOnly;
-// ErrTruncated if a truncation removed the batch before it was durable; ErrOutcomeUnknown,
-// with the reason, if the write failed, or if ctx ended, appends were disabled or the log was
-// closed before the batch was durable: it may be there when the log is opened again.
+// Append returns these errors:
+//   - ErrInvalidOptions if a field of o has an unknown value.
+//   - An error of package batch if b is invalid, and ErrBatchTooLarge if it is larger than a segment.
+//   - oncelog.ErrOutOfOrder, oncelog.ErrDuplicate, oncelog.ErrFenced or oncelog.ErrTxnState if b conflicts with
+//     its producer's state.
+//   - oncelog.ErrInternalTopic for an internal topic of a store.
+//   - ErrUnexpectedEnd if the condition of o.Expect is not met.
+//   - ErrNoSpace if the disk is full. Nothing was stored, so try again later.
+//   - ErrTruncated if a truncation removed the batch before it was durable.
+//   - ErrOutcomeUnknown if the batch may or may not be stored. Either its write failed, or the wait for
+//     durability ended because ctx ended or the log failed or was closed.
+//   - ErrFault if b was read in place from a file that has since failed. Nothing was stored.
+//   - The error of ctx if that ended before the batch was written.
+//   - ErrLatched if an earlier I/O error has disabled appends, ErrReadOnly, and ErrClosed.
 func (l *Log) Append(ctx context.Context, b batch.Batch, o AppendOptions) (a Appended, err error) {
 	if err = l.checkNotInternalTopic(); err == nil {
 		err = l.appendBatch(ctx, &a, b, &o, owner.Built{})
@@ -125,22 +147,27 @@ func (l *Log) appendBatch(ctx context.Context, a *Appended, b batch.Batch, o *Ap
 	return l.append(ctx, a, &r, nil)
 }
 
-// MarkerOptions of AppendMarker.
+// MarkerOptions configures Log.AppendMarker.
 type MarkerOptions struct {
-	// TV2 says that the producer's epoch rises with every transaction, so that
-	// a marker must carry a newer epoch than the batches it ends.
-	TV2        bool
+	// TV2 selects version 2 of Kafka's transaction protocol, in which the producer's epoch rises with every
+	// transaction. The marker must then have a newer epoch than the batches that it ends.
+	TV2 bool
+	// Durability and NoWait are as in AppendOptions.
 	Durability Durability
 	NoWait     bool
-	// Try returns ErrBusy if the append would have to wait for memory, or until appends are
-	// allowed again. A caller with markers for many logs appends to the others first.
+	// Try makes AppendMarker return ErrBusy instead of waiting for memory, or for an operation that blocks
+	// appends. A caller with markers for many logs can then append to the other logs first.
 	Try bool
 }
 
-// AppendMarker ends the ongoing transaction of a producer in this partition, if there is one,
-// and fences writes of older epochs. Only the transaction coordinator appends markers. With
-// TV2 a repeated marker is recognised and not written again: once the first one is safe,
-// AppendMarker returns Duplicate and offsets of -1. With NoWait it may return before.
+// AppendMarker appends a commit or abort marker. The marker ends the producer's ongoing transaction in this
+// log, if there is one, and fences the producer's older epochs. Only a transaction coordinator appends markers.
+//
+// With TV2, a repeated marker is not stored again. AppendMarker then returns Duplicate and offsets of -1.
+// Unless NoWait is set, it first waits until the original is durable.
+//
+// It returns oncelog.ErrFenced if the marker's producer epoch is out of date, and oncelog.ErrCoordinatorFenced
+// if its coordinator epoch is. Otherwise it fails as Append does.
 func (l *Log) AppendMarker(ctx context.Context, m batch.Marker, o MarkerOptions) (a Appended, err error) {
 	if err := o.Durability.check(); err != nil {
 		return a, err

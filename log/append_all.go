@@ -9,12 +9,12 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// Submission is one of the batches of Store.AppendAll, and what became of it.
+// Submission is one batch of Store.AppendAll, together with its result.
 type Submission struct {
 	Partition storage.TopicPartition
 	Batch     batch.Batch
 
-	// Set by AppendAll: the results of Append.
+	// Appended and Err are the results of the append. AppendAll sets them.
 	Appended Appended
 	Err      error
 

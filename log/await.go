@@ -9,9 +9,12 @@ import (
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
-// Wait returns once the frontier is at least offset. It fails when ctx ends, when the log
-// is closed, and, for every frontier but the log start, when an I/O error has disabled
-// appends. It allocates nothing in steady state.
+// Wait waits until the frontier f has reached offset. To wait for the record at offset n, wait for
+// FrontierHighWatermark to reach n+1. Wait starts no flush, and allocates nothing in steady state.
+//
+// It returns the error of ctx if that ends first, ErrClosed if the log is closed, and ErrInvalidOptions for an
+// unknown frontier. Except for FrontierLogStart, it also returns ErrLatched once an I/O error has disabled
+// appends.
 func (l *Log) Wait(ctx context.Context, f Frontier, offset int64) error {
 	if err := f.check(); err != nil {
 		return err
@@ -40,14 +43,14 @@ func (l *Log) Sync(ctx context.Context) error {
 	}
 }
 
-// Await waits until all records below end are visible and, if level is stronger than that
-// of the topic, durable. Unlike Wait it flushes itself if no other goroutine does. Call
-// it after appends with NoWait. If these went to several logs of a store, the first call
-// flushes all of them.
+// Await waits until all records before the offset end are visible to readers, and as durable as
+// Config.Durability requires. If level is stronger than that, Await waits for level. Call it after appends with
+// NoWait. Unlike Wait, it starts a flush if no other goroutine does. If the appends went to several logs that
+// share the journal of a store, the first call flushes all of them. Await allocates nothing in steady state.
 //
-// Errors: ErrInvalidOptions; ErrOutcomeUnknown, with the reason, if ctx ended or the log failed or was
-// closed; ErrTruncated if a truncation removed the records, unless others took their offsets
-// before the call. Await allocates nothing in steady state.
+// It returns ErrOutcomeUnknown if ctx ends first, or if the log fails or is closed. It returns ErrTruncated if
+// a truncation has removed the records, unless other records took their offsets before the call. An unknown
+// level gets ErrInvalidOptions.
 func (l *Log) Await(ctx context.Context, end int64, level Durability) error {
 	if err := level.check(); err != nil {
 		return err

@@ -9,10 +9,12 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
-// Checkpoint writes and syncs the published batches, then the indexes, the leader epochs and,
-// if much was appended since the last one, a producer snapshot, without stopping appends. Recovery
-// after a crash starts there. Checkpoint returns the points, which the log has stored in its directory.
-// A caller that keeps the points itself must make them durable before they take effect.
+// Checkpoint moves the recovery point, so that recovery after a crash has less to check. It syncs the appended
+// batches, the indexes and the leader epochs. It also writes a producer snapshot if much was appended since the
+// last one. Appends continue meanwhile. A log from Open does this in the background.
+//
+// Checkpoint returns the points, which the log has stored in its directory. A program that keeps the points
+// itself must make them durable before they take effect.
 func (l *Log) Checkpoint(ctx context.Context) (p Points, err error) {
 	return finished(ctx, l, func() (p Points, err error) {
 		err = l.checkpointTo(ctx, func(now Points) { p = now })
@@ -199,8 +201,8 @@ func (l *Log) points() Points {
 	return p
 }
 
-// Points returns the positions to record for this log. Before Recover, the recovery point
-// is the one that the log was loaded with.
+// Points returns the points that a program must record if it keeps them itself. Before Recover, the recovery
+// point is the one with which the log was loaded.
 func (l *Log) Points() Points {
 	l.maintainMu.Lock()
 	defer l.maintainMu.Unlock()

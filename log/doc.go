@@ -34,11 +34,11 @@
 //
 //	log start ≤ high watermark ≤ log end,   last stable ≤ high watermark,   durable ≤ log end
 //
-// Readers stop at the high watermark, and at read_committed at the last stable offset. At
-// DurabilityFsync the high watermark is the end of the flushed records, and at
-// DurabilityOS the log end. In a replicated log the caller moves it. The last stable
-// offset is the high watermark or, if earlier, the first offset of the earliest
-// transaction whose marker is not below the high watermark.
+// The frontiers are the offsets that bound a log. Readers stop at the high watermark, or with ReadCommitted at
+// the last stable offset. With DurabilityFsync the high watermark is the end of the flushed records, and with
+// DurabilityOS it is the log end. In a replicated log, the caller moves it. The last stable offset is the first
+// offset of the oldest transaction that has no marker below the high watermark. If there is no such transaction
+// below the high watermark, the two are equal.
 //
 // # Startup
 //

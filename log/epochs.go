@@ -14,8 +14,10 @@ import (
 // Deprecated: only a store needs this.
 const EpochsName = epochs.FileName
 
-// EpochEnd describes the end of a leader epoch. Epoch is the greatest known epoch that is not
-// above the requested one, and EndOffset is where it ends. Both are -1 if unknown.
+// EpochEnd is the result of Log.EpochEnd. Epoch is the greatest known leader epoch that is not above the
+// requested one, and EndOffset is the offset at which the next epoch begins, or the log end. If the requested
+// epoch is older than all known ones, Epoch is that epoch, and EndOffset is where the first known one begins.
+// Both fields are -1 if it is newer than all known ones.
 type EpochEnd struct {
 	Epoch     int32
 	EndOffset int64
@@ -51,17 +53,16 @@ func (l *Log) EpochFor(offset int64) int32 {
 	return -1
 }
 
-// Epochs returns the known leader epochs and where they began, ascending. The slice is a copy that
-// belongs to the caller.
+// Epochs returns the known leader epochs and their first offsets, oldest first. The slice belongs to the
+// caller.
 func (l *Log) Epochs() []checkpoint.EpochEntry { return slices.Clone(l.epochs.Shown(l.front.LogEnd())) }
 
-// BeginEpoch durably begins a leader epoch at the log end: batches appended from now on have
-// it. Beginning the current epoch again changes nothing. It returns ErrStaleLeaderEpoch for an
-// older one. After ErrNoSpace the epoch applies, but is not durable until BeginEpoch succeeds
-// for it.
+// BeginEpoch begins a leader epoch at the log end, and returns when that is durable. All later batches get this
+// epoch. Beginning the current epoch again changes nothing, and an older epoch gets ErrStaleLeaderEpoch. After
+// ErrNoSpace the epoch applies, but it is not durable until a repeated call succeeds.
 //
-// A store begins an epoch by itself after a loss of records. Until a batch has that epoch,
-// BeginEpoch and AppendReplica take a lower one in its place.
+// A store begins an epoch by itself after a loss of records. Until a batch has that epoch, BeginEpoch and
+// AppendReplica may replace it with a lower one.
 func (l *Log) BeginEpoch(epoch int32) error {
 	if err := cmp.Or(l.writable(), l.refuseInCluster("begin a leader epoch in")); err != nil {
 		return err

@@ -8,61 +8,64 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// Errors of the operations of a log. Test them with errors.Is. Invalid batches are
-// refused with the errors of package batch, and producers with errors that the root
-// package exports (fenced epoch, sequence, transaction state).
+// These are the errors of a log. Test for them with errors.Is. An invalid batch gets an error of package batch.
+// A batch that conflicts with its producer's state gets an error that package oncelog exports, such as
+// oncelog.ErrFenced.
 var (
-	// ErrClosed: the log was closed, or its topic deleted.
+	// ErrClosed means that the log is closed, or that its topic was deleted.
 	ErrClosed = errors.New("log: closed")
-	// ErrLocked: another writer has the directory, in this process or another. The text names it.
+	// ErrLocked means that another writer has the directory, in this process or in another one. The message
+	// names that writer.
 	ErrLocked = storage.ErrLocked
-	// ErrReadOnly: the log was opened for reading only.
+	// ErrReadOnly means that the call would change a log that was opened with Options.ReadOnly.
 	ErrReadOnly = errors.New("log: opened read-only")
-	// ErrInvalidOptions: an option is invalid. The text says which, and what is valid. It is the same
-	// value as oncelog.ErrInvalidOptions.
+	// ErrInvalidOptions means that an option is invalid. The message names the option and its valid values. It
+	// is the same value as oncelog.ErrInvalidOptions.
 	ErrInvalidOptions = errors.New("oncelog: invalid options")
-	// ErrNotReadOnly: the operation works only on a log that is open read-only.
+	// ErrNotReadOnly means that the call works only on a log that was opened with Options.ReadOnly.
 	ErrNotReadOnly = errors.New("log: opened for writing")
-	// ErrOffsetOutOfRange: the offset is outside the log; see *OffsetError.
+	// ErrOffsetOutOfRange means that an offset is outside the log. An *OffsetError has the valid range.
 	ErrOffsetOutOfRange = errors.New("log: offset out of range")
-	// ErrOutcomeUnknown: the wait for durability ended early. The append is in
-	// the log and may survive a crash or not.
+	// ErrOutcomeUnknown means that an append may or may not be stored, because its write failed or the wait for
+	// durability ended early. The error wraps the cause. Only a batch with a producer id and a sequence number
+	// can be sent again without the risk of a duplicate.
 	ErrOutcomeUnknown = errors.New("log: outcome unknown")
-	// ErrTruncated: a truncation removed the append before it was durable or, for Await,
-	// visible. It is not in the log.
+	// ErrTruncated means that a truncation removed the records before they were durable, or for Await before
+	// they were visible. They are not in the log.
 	ErrTruncated = errors.New("log: truncated before it was safe")
-	// ErrUnexpectedEnd: another writer has appended since; see *UnexpectedEndError.
+	// ErrUnexpectedEnd means that the condition of AppendOptions.Expect is not met. An *UnexpectedEndError has
+	// the actual log end.
 	ErrUnexpectedEnd = errors.New("log: the log does not end where the append expects it")
-	// ErrBusy: the append would have to wait, and its options do not allow that. Nothing
-	// was written.
+	// ErrBusy means that an append would have to wait, which MarkerOptions.Try does not allow. Nothing was
+	// written.
 	ErrBusy = errors.New("log: busy")
-	// ErrLatched: the log has failed. After a failed write or flush, appends are disabled
-	// until the log is reopened. It wraps that failure.
+	// ErrLatched means that an earlier write or flush has failed. Appends are disabled until the log is opened
+	// again. The error wraps that failure.
 	ErrLatched = errors.New("log: latched by an earlier I/O error")
-	// ErrNoSpace: the disk is full. Nothing was written, and appends succeed again when
-	// there is space.
+	// ErrNoSpace means that the disk is full. Nothing was written, unless the error also wraps
+	// ErrOutcomeUnknown. Appends succeed again when there is space.
 	ErrNoSpace = segment.ErrNoSpace
-	// ErrBatchTooLarge: the append is larger than a segment may be.
+	// ErrBatchTooLarge means that an append is larger than Config.SegmentBytes.
 	ErrBatchTooLarge = errors.New("log: append larger than a segment")
-	// ErrUnexpectedOffset: a replica's batches do not continue the log.
+	// ErrUnexpectedOffset means that the batches of AppendReplica do not continue at the log end.
 	ErrUnexpectedOffset = segment.ErrUnexpectedOffset
-	// ErrStaleLeaderEpoch: the leader epoch is older than one already seen.
+	// ErrStaleLeaderEpoch means that a leader epoch is older than one that the log already has.
 	ErrStaleLeaderEpoch = segment.ErrStaleLeaderEpoch
-	// ErrNotBatchBoundary: the offset of a truncation is inside a batch.
+	// ErrNotBatchBoundary means that the offset of a truncation is inside a batch.
 	ErrNotBatchBoundary = errors.New("log: offset lies inside a batch")
-	// ErrBelowHighWatermark: a truncation would remove records that readers may have
-	// seen.
+	// ErrBelowHighWatermark means that a truncation would remove records that readers may have seen.
 	ErrBelowHighWatermark = errors.New("log: offset lies below the high watermark")
-	// ErrNotDeletable: the topic is only compacted, so its records cannot be deleted by
-	// offset.
+	// ErrNotDeletable means that records cannot be deleted by offset, because Config.Compact is set and
+	// Config.Delete is not.
 	ErrNotDeletable = errors.New("log: cleanup policy does not allow deleting records")
-	// ErrRemote: the offset is not on this disk; see *RemoteError.
+	// ErrRemote means that an offset is in the log, but not on this disk. A *RemoteError has the first local
+	// offset.
 	ErrRemote = errors.New("log: offset is not on this disk")
-	// ErrCorrupt: bytes that were durable are damaged; see *CorruptionError.
+	// ErrCorrupt means that bytes that were durable are damaged. A *CorruptionError has the details.
 	ErrCorrupt = storage.ErrCorrupt
 )
 
-// OffsetError has the range of the log. It wraps ErrOffsetOutOfRange.
+// OffsetError reports an offset outside the log, together with the valid range. It wraps ErrOffsetOutOfRange.
 type OffsetError struct {
 	Requested, LogStart, LogEnd int64
 }
@@ -72,9 +75,8 @@ func (e *OffsetError) Error() string {
 }
 func (e *OffsetError) Unwrap() error { return ErrOffsetOutOfRange }
 
-// RemoteError reports that the first offsets of the log are before the first local
-// segment. For topics with tiered storage, Kafka has them in the remote store. It wraps
-// ErrRemote.
+// RemoteError reports a read of an offset that lies before the first local segment. If the topic has tiered
+// storage, the records are in the remote store. Otherwise their segments are lost. It wraps ErrRemote.
 type RemoteError struct {
 	Requested, LogStart int64
 	LocalStart          int64 // the first offset that can be read here
@@ -92,8 +94,9 @@ func (e *RemoteError) Unwrap() error { return ErrRemote }
 // [storage.CorruptionError] describes the fields: File, Pos, Offset, ReadableFrom, Err.
 type CorruptionError = storage.CorruptionError
 
-// UnexpectedEndError has the actual log end. Read from Expected on, decide again, and
-// expect End. It wraps ErrUnexpectedEnd, and nothing was written.
+// UnexpectedEndError reports that the log ends at End instead of Expected, so that nothing was written. To
+// continue, read the records from Expected on, decide again, and append with ExpectOffset(End). It wraps
+// ErrUnexpectedEnd.
 type UnexpectedEndError struct{ Expected, End int64 }
 
 func (e *UnexpectedEndError) Error() string {
@@ -102,9 +105,9 @@ func (e *UnexpectedEndError) Error() string {
 
 func (e *UnexpectedEndError) Unwrap() error { return ErrUnexpectedEnd }
 
-// ForeignWriterError reports that another program wrote into a log after a crash: where the
-// commit journal or oncelog.tail has a batch of this log, the segment has another valid
-// one. Using either would lose the other.
+// ForeignWriterError reports that another program wrote to a log after a crash. The journal or
+// oncelog.tail has a batch for a position at which the segment has a different valid batch. Using
+// either would lose the other.
 //
 // [storage.ForeignWriterError] describes the fields: File, Pos, Offset, Reason.
 type ForeignWriterError = storage.ForeignWriterError

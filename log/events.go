@@ -10,32 +10,47 @@ import (
 // EventKind is the kind of an Event.
 type EventKind uint8
 
-// Kinds of events.
+// These are the kinds of events.
 const (
-	EventRecovered         = EventKind(storage.EventRecovered)         // a log was recovered after an unclean stop
-	EventTailCut           = EventKind(storage.EventTailCut)           // a torn tail was removed; File is the file that keeps it, or "" if it was zeros before segments that were removed too
-	EventIndexRebuilt      = EventKind(storage.EventIndexRebuilt)      // an index could not be used and was rebuilt
-	EventSnapshotBad       = EventKind(storage.EventSnapshotBad)       // a producer snapshot was ignored
-	EventProducerStateLost = EventKind(storage.EventProducerStateLost) // there is no snapshot, and the start of the log is missing
-	EventLatched           = EventKind(storage.EventLatched)           // an I/O error disabled appends
-	EventNoSpace           = EventKind(storage.EventNoSpace)           // the disk is full; once per shortage
-	EventSegmentsDeleted   = EventKind(storage.EventSegmentsDeleted)   // retention or DeleteRecords removed segments
-	EventProducersExpired  = EventKind(storage.EventProducersExpired)  // the state of idle producers was removed
-	EventPointBeyondEnd    = EventKind(storage.EventPointBeyondEnd)    // the recovery point is after the log end
-	EventTransactionCut    = EventKind(storage.EventTransactionCut)    // DeleteRecords removed the records [From, To) of Count ongoing transactions
+	// EventRecovered reports that the log was recovered after an unclean stop.
+	EventRecovered = EventKind(storage.EventRecovered)
+	// EventTailCut reports that a torn tail was removed. File is its copy, or "" if there is none.
+	EventTailCut = EventKind(storage.EventTailCut)
+	// EventIndexRebuilt reports that an index could not be used, and was rebuilt.
+	EventIndexRebuilt = EventKind(storage.EventIndexRebuilt)
+	// EventSnapshotBad reports that a producer snapshot could not be used, and was ignored.
+	EventSnapshotBad = EventKind(storage.EventSnapshotBad)
+	// EventProducerStateLost reports that the state of earlier producers is unknown, because there is no
+	// producer snapshot and the start of the log is missing.
+	EventProducerStateLost = EventKind(storage.EventProducerStateLost)
+	// EventLatched reports that an I/O error has disabled appends.
+	EventLatched = EventKind(storage.EventLatched)
+	// EventNoSpace reports that the disk is full. It occurs once for each shortage.
+	EventNoSpace = EventKind(storage.EventNoSpace)
+	// EventSegmentsDeleted reports that retention or DeleteRecords has removed segments.
+	EventSegmentsDeleted = EventKind(storage.EventSegmentsDeleted)
+	// EventProducersExpired reports that the state of Count idle producers was removed.
+	EventProducersExpired = EventKind(storage.EventProducersExpired)
+	// EventPointBeyondEnd reports that the recorded recovery point is beyond the log end.
+	EventPointBeyondEnd = EventKind(storage.EventPointBeyondEnd)
+	// EventTransactionCut reports that DeleteRecords has removed records of Count ongoing transactions, between
+	// the offsets From and To.
+	EventTransactionCut = EventKind(storage.EventTransactionCut)
 )
 
 func (k EventKind) String() string { return storage.EventKind(k).String() }
 
-// Event reports something that can be of interest to an operator or the embedding
-// program. A store passes it on as an oncelog.Event, which has more fields.
+// Event reports something that an operator or the program may want to know. The fields that do not apply to its
+// kind are zero. A store passes it on as an oncelog.Event, which has more fields.
 type Event struct {
 	Kind      EventKind
 	Partition storage.TopicPartition
 	File      string
-	From, To  int64 // offsets, if they apply; equal if only the start is known
-	Bytes     int64
-	Count     int
+	// From and To are the offsets that the event concerns, without To. They are equal if only the first offset
+	// is known.
+	From, To int64
+	Bytes    int64
+	Count    int
 	// ValidAfter is set if complete batches follow the damage in a removed tail.
 	ValidAfter bool
 	// Unacknowledged is set if a removed tail has only appends that the crash interrupted, so that nothing

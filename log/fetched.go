@@ -14,11 +14,11 @@ import (
 // Fetched is the result of a read: whole batches, as stored. Its contents are valid until
 // Close. It is not safe for concurrent use. A nil or closed Fetched is empty.
 type Fetched struct {
-	// Frontiers when the read began.
+	// Frontiers are those of the log when the read began.
 	Frontiers
-	// Aborted has, at read_committed, the aborted transactions that overlap the batches,
-	// ordered by the offset of their marker. Skip the batches of such a producer from First to
-	// its ABORT marker.
+	// Aborted lists the aborted transactions that overlap the batches, in the order of their markers. It is set
+	// only with ReadCommitted. Skip the batches of each listed producer from the offset First to its abort
+	// marker.
 	Aborted []index.AbortedTxn
 
 	*fetchState          // nil unless the result is open
@@ -167,7 +167,7 @@ func (f *Fetched) NextOffset() int64 {
 	return f.next
 }
 
-// WriteTo writes the batches.
+// WriteTo writes the batches to w, and returns the number of bytes written.
 func (f *Fetched) WriteTo(w io.Writer) (int64, error) {
 	n, err := w.Write(f.Bytes())
 	return int64(n), err

@@ -17,19 +17,26 @@ const (
 	FrontierDurable       = Frontier(frontier.Durable)
 )
 
-// Frontiers are the offsets that bound a log. All but LogStart are exclusive.
+// Frontiers are the offsets that bound a log. All but LogStart are exclusive: they are the offset after the
+// last record that they cover.
 type Frontiers struct {
-	LogStart      int64 // first offset that may be read
-	LastStable    int64 // read_committed stops here
-	HighWatermark int64 // every reader stops here
-	LogEnd        int64 // offset of the next append
-	Durable       int64 // everything below is on the disk
+	// LogStart is the first offset that can be read.
+	LogStart int64
+	// LastStable is where reads with ReadCommitted stop.
+	LastStable int64
+	// HighWatermark is where reads with ReadUncommitted stop.
+	HighWatermark int64
+	// LogEnd is the offset that the next appended record gets.
+	LogEnd int64
+	// Durable is the offset before which all records are on the disk.
+	Durable int64
 }
 
 // Of returns one of the frontiers.
 func (f Frontiers) Of(which Frontier) int64 { return frontier.Offsets(f).Of(frontier.Kind(which)) }
 
-// Frontiers returns the current frontiers. Their order is right even if they move meanwhile.
+// Frontiers returns the current frontiers. They are in the order that the package comment shows, even if they
+// move during the call.
 func (l *Log) Frontiers() Frontiers { return Frontiers(l.front.Now()) }
 
 // AdvanceHighWatermark raises the high watermark of a replicated log to offset, but not

@@ -88,8 +88,8 @@ func (g *gapCheck) isCompacted(around []*segment.Segment, from, next int64) (boo
 	return false, nil
 }
 
-// LocalStart returns the first offset that can be read here. It is above the log start if the
-// segments between them are in a remote store (reading them returns ErrRemote) or lost.
+// LocalStart returns the first offset that is on this disk. It is above the log start if the earlier segments
+// are in a remote store or lost.
 func (l *Log) LocalStart() int64 {
 	start := l.front.LogStart()
 	if segments := l.view.Load().segments; len(segments) > 0 {
@@ -104,9 +104,8 @@ func (l *Log) remote(segments []*segment.Segment) bool {
 		(l.tier.on.Load() || l.gaps.source.Before(segments[0].Base) == logscan.GapRemote)
 }
 
-// Damage returns what cannot be read of a log that was opened with Options.ReadAround, ordered
-// by offset.
-// The slice and its errors are copies that belong to the caller.
+// Damage returns the unreadable parts of a log that was opened with Options.ReadAround, ordered by offset. The
+// slice and its errors belong to the caller.
 func (l *Log) Damage() (damage []*CorruptionError) {
 	for _, d := range l.gaps.damage {
 		damage = append(damage, new(*d))

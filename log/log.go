@@ -185,23 +185,23 @@ func (l *Log) whyUnwritable() error {
 // Failed returns the I/O error that disabled appends, or nil.
 func (l *Log) Failed() error { return l.life.latched() }
 
-// Producers returns the state of every producer id that the partition remembers, in no order.
-// It holds the append lock meanwhile, so it is meant for tools.
+// Producers returns the state of every producer that the log remembers, in no particular order. Appends wait
+// meanwhile, so it is meant for tools.
 func (l *Log) Producers() []producerstate.Info {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	return slices.Collect(l.table.All())
 }
 
-// Producer returns the state of one producer id.
+// Producer returns the state of the producer with this id. It returns false if the log does not know the id.
 func (l *Log) Producer(id int64) (producerstate.Info, bool) {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	return l.table.Info(id)
 }
 
-// Ongoing returns the ongoing transactions, ordered by first offset. It holds the append lock,
-// for milliseconds if there are very many.
+// Ongoing returns the ongoing transactions, ordered by their first offsets. Appends wait meanwhile, which can
+// take milliseconds if there are very many.
 func (l *Log) Ongoing() []producerstate.OngoingTxn {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
@@ -220,18 +220,20 @@ func (l *Log) FirstOngoing() (first producerstate.OngoingTxn, open bool) {
 	return first, false
 }
 
-// HasOngoing reports whether this producer and epoch has an ongoing transaction here.
+// HasOngoing reports whether the producer has an ongoing transaction in this log with this epoch.
 func (l *Log) HasOngoing(p batch.Producer) bool {
 	l.appendMu.Lock()
 	defer l.appendMu.Unlock()
 	return l.table.HasOngoing(p)
 }
 
-// Guard prepares the first batch of a transaction in this partition. The caller gets a guard,
-// has the coordinator confirm that the partition belongs to the transaction, and appends with
-// the guard. needed is false if the transaction is ongoing here already. tv2 is for producers
-// whose epoch increases with every transaction. Any transactional write or marker of the
-// producer invalidates the guard.
+// Guard returns the value for AppendOptions.Guard, which a transaction's first batch in this log needs. Get the
+// guard, have the coordinator confirm that the partition belongs to the transaction, and then append. Any
+// transactional batch or marker of the producer invalidates the guard, so the append fails if the transaction
+// has ended in between.
+//
+// needed is false if the transaction is already ongoing in this log. Set tv2 for a producer that uses version 2
+// of Kafka's transaction protocol.
 func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g producerstate.Guard, needed bool, err error) {
 	if err := l.writable(); err != nil {
 		return 0, false, err
@@ -247,9 +249,9 @@ func (l *Log) Guard(p batch.Producer, baseSequence int32, tv2 bool) (g producers
 	return g, needed, nil
 }
 
-// ExpireProducers removes the state of producers that were idle for longer than the configured
-// time. It locks appends for a limited number of producers at a time, and returns how many it
-// removed.
+// ExpireProducers removes the state of the producers that have been idle for longer than
+// Config.ProducerExpiration, and returns their number. A log from Open does this in the background. It works in
+// small steps, so that appends wait only briefly.
 func (l *Log) ExpireProducers() int {
 	ago := l.o.Clock.Ago(l.config.Load().ProducerExpiration)
 	total := l.removeProducers(ago, (*producerstate.Table).ExpireSome)
@@ -259,7 +261,7 @@ func (l *Log) ExpireProducers() int {
 	return total
 }
 
-// Segments describes the segments, oldest first.
+// Segments iterates over the segments, oldest first.
 func (l *Log) Segments() iter.Seq[SegmentInfo] {
 	v := l.view.Load()
 	return func(yield func(SegmentInfo) bool) {
@@ -274,8 +276,12 @@ func (l *Log) Segments() iter.Seq[SegmentInfo] {
 
 // SegmentInfo describes one segment.
 type SegmentInfo struct {
-	Base   int64  // base offset
-	Bytes  int64  // of whole batches
-	Sealed bool   // takes no more appends
-	Path   string // of the .log file
+	// Base is the base offset, after which the segment's files are named.
+	Base int64
+	// Bytes is the size of the segment's batches.
+	Bytes int64
+	// Sealed is set if the segment takes no more appends.
+	Sealed bool
+	// Path is the path of the .log file.
+	Path string
 }

@@ -10,7 +10,8 @@ import (
 // TimeOffset is the result of a search by time. Both fields are -1 if there is no such
 // record.
 type TimeOffset struct {
-	Timestamp int64 // ms
+	// Timestamp is the record's timestamp in Unix milliseconds.
+	Timestamp int64
 	Offset    int64
 }
 
@@ -36,13 +37,13 @@ func (l *Log) visibleEnd(i Isolation) int64 {
 	return f.HighWatermark
 }
 
-// OffsetForTime returns the first record whose timestamp is at least ms, including
-// control records. It returns none if that record is not visible at the isolation level.
+// OffsetForTime returns the first record whose timestamp is at least ms, in Unix milliseconds. The record may
+// be a transaction marker. Both fields of the result are -1 if there is no such record, or if it is not visible
+// at the isolation level.
 //
-// If the records directly before the result cannot be read, because their segments are
-// lost, damaged or in a remote store, one of them could be the right result.
-// OffsetForTime then returns the error of reading them. It assumes that records before
-// others older than ms are older too.
+// If the records directly before the result are lost, damaged or in a remote store, one of them could be the
+// right answer. OffsetForTime then returns the error of reading them. If a readable record that is older than
+// ms follows them, it assumes that they are older too.
 func (l *Log) OffsetForTime(ms int64, i Isolation) (found TimeOffset, err error) {
 	if err := i.check(); err != nil {
 		return noTimeOffset, err
@@ -104,9 +105,10 @@ func (t timeSearch) offsetForTime(segments []*segment.Segment, ms, start, bound 
 	return noTimeOffset, nil
 }
 
-// MaxTimestamp returns the first record with the greatest timestamp of the log, including
-// control records. It returns none if that record is not visible at the isolation level.
-// If the last records of the log cannot be read, it returns the error of reading them.
+// MaxTimestamp returns the first record that has the greatest timestamp of the log. The record may be a
+// transaction marker. Both fields of the result are -1 if the log is empty, or if that record is not visible at
+// the isolation level. If the last records of the log cannot be read, MaxTimestamp returns the error of reading
+// them.
 func (l *Log) MaxTimestamp(i Isolation) (found TimeOffset, err error) {
 	if err := i.check(); err != nil {
 		return noTimeOffset, err

@@ -7,11 +7,14 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
-// Measured is the amount of visible data in a log from an offset on.
+// Measured is the result of Log.Measure.
 type Measured struct {
-	Bytes int64 // of whole batches
-	Next  int64 // offset after these batches
-	Bound int64 // first offset that is not visible at the isolation level
+	// Bytes is the size of the visible batches from the offset on.
+	Bytes int64
+	// Next is the offset after these batches.
+	Next int64
+	// Bound is the first offset that is not visible at the isolation level.
+	Bound int64
 }
 
 // Measure returns how much there is to read from offset on, in all segments. It reads

@@ -18,26 +18,43 @@ type counters struct {
 	damage foundDamage
 }
 
-// Metrics has the counts and sizes of a log at one time.
+// Metrics has the counts and sizes of a log at one moment. The counts of events start at zero when the log is
+// opened.
 type Metrics struct {
 	Frontiers
-	Appends, AppendedBytes int64 // batches (replica appends count once) and bytes
-	Duplicates             int64 // appends of batches that were already stored
-	Reads, ReadBytes       int64
-	Flushes, Rolls         int64
-	Checkpoints            int64
-	NoSpace                int64 // appends refused because the disk was full
-	IndexFallbacks         int64 // number of wrong index entries, which required a scan of the log
-	MemoryWaits            int64 // number of times that an append waited for memory
-	MemoryBytes            int64 // memory of the write buffer in use
-	Segments               int
-	Bytes                  int64 // of all segments
-	Producers              int
-	ProducerBytes          int   // memory of the producer state
-	ProducersEvicted       int64 // producers removed because of Config.ProducersMax, or of the limit of a broker
-	Full                   bool  // the last append that needed space was refused
-	OpenTransactions       bool
-	Failed                 error // the error that disabled appends; nil: none
+	// Appends counts the appended batches, and AppendedBytes their bytes. A call of AppendReplica counts as
+	// one.
+	Appends, AppendedBytes int64
+	// Duplicates counts the appends of batches that were already stored.
+	Duplicates       int64
+	Reads, ReadBytes int64
+	Flushes, Rolls   int64
+	Checkpoints      int64
+	// NoSpace counts the appends that were refused because the disk was full.
+	NoSpace int64
+	// IndexFallbacks counts the wrong index entries, each of which required a scan of the log.
+	IndexFallbacks int64
+	// MemoryWaits counts how often an append has waited for the write buffer.
+	MemoryWaits int64
+	// MemoryBytes is how much of the write buffer the log uses.
+	MemoryBytes int64
+	// Segments is the number of segments.
+	Segments int
+	// Bytes is the size of all segments.
+	Bytes int64
+	// Producers is the number of producers whose state the log keeps.
+	Producers int
+	// ProducerBytes is the memory that this state takes.
+	ProducerBytes int
+	// ProducersEvicted counts the producers that were removed because of Config.ProducersMax, or because of
+	// the limit of a broker.
+	ProducersEvicted int64
+	// Full is set if the last append that needed disk space was refused.
+	Full bool
+	// OpenTransactions is set if the log has an ongoing transaction.
+	OpenTransactions bool
+	// Failed is the error that has disabled appends, or nil.
+	Failed error
 	// Damage is the error of a read that found damage since the log was opened, until the log start
 	// passes it. It is nil in a read-only log, and in a cluster, whose status reports damage.
 	Damage error

@@ -18,17 +18,17 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// Durability is the level of durability that an append has when it returns. Greater values are
-// stronger.
+// Durability is a durability mode, which determines what an append survives once it has returned. Greater
+// values are stronger.
 type Durability uint8
 
 const (
-	// DurabilityDefault is the level of the topic; for a topic it is DurabilityFsync.
+	// DurabilityDefault selects the mode of the log. In a Config it means DurabilityFsync.
 	DurabilityDefault Durability = iota
-	// DurabilityOS: the append is in the page cache. It survives the death of the process, but
-	// not a power loss.
+	// DurabilityOS means that the append is in the page cache. It survives a crash of the process, but not a
+	// power loss.
 	DurabilityOS
-	// DurabilityFsync: the append is on the disk. It survives power loss.
+	// DurabilityFsync means that the append is on the disk. It survives a power loss.
 	DurabilityFsync
 )
 
@@ -44,7 +44,7 @@ func (d Durability) String() string {
 	}
 }
 
-// Defaults of Config, the same as Kafka's.
+// These are the defaults of Config, which are the same as Kafka's.
 const (
 	DefaultSegmentBytes       = 1 << 30
 	DefaultSegmentAge         = 7 * 24 * time.Hour
@@ -55,24 +55,46 @@ const (
 	SegmentBytesLimit = 1<<31 - 1
 )
 
-// Config is the part of a topic's configuration that a partition needs. The zero value selects
-// every default, and deletes nothing.
+// Config has the settings of a log, which in a store come from its topic. The zero value selects every default,
+// and deletes nothing.
 type Config struct {
-	Durability         Durability          // of appends that do not set a level
-	SegmentBytes       int64               // maximum size of a segment; 0: 1 GiB
-	SegmentAge         time.Duration       // maximum time from the first record of a segment to the next segment; 0: 7 days
-	IndexIntervalBytes int                 // bytes of log between two index entries; 0: 4096
-	IndexBytesMax      int                 // maximum size of an index file; a full one ends its segment; 0: 10 MiB
-	BatchBytesMax      int                 // largest batch a client may append; 0: 1 MiB + 12
-	Timestamps         batch.TimestampType // CreateTime or LogAppendTime
-	TimestampBeforeMax time.Duration       // how much older than the clock a record may be; 0: any
-	TimestampAfterMax  time.Duration       // how much newer it may be; 0: any
-	Delete             bool                // delete old segments by age and size
-	Compact            bool                // records must have a key; they can be deleted by offset only if Delete is set as well
-	RetentionAge       time.Duration       // with Delete; 0: no limit
-	RetentionBytes     int64               // with Delete; 0: no limit
-	ProducerExpiration time.Duration       // until the state of an idle producer is removed; 0: 24 hours
-	ProducersMax       int                 // maximum number of remembered producers; the longest idle are removed first; 0: no limit
+	// Durability selects when an append is acknowledged and visible. The default is DurabilityFsync.
+	Durability Durability
+	// SegmentBytes is the maximum size of a segment, and therefore of an append. The default is 1 GiB.
+	SegmentBytes int64
+	// SegmentAge is the age of the active segment at which the next append starts a new one. The default is 7
+	// days.
+	SegmentAge time.Duration
+	// IndexIntervalBytes is the number of log bytes between two index entries. The default is 4096.
+	IndexIntervalBytes int
+	// IndexBytesMax is the maximum size of an index file. A full index starts a new segment. The default is 10
+	// MiB.
+	IndexBytesMax int
+	// BatchBytesMax is the size of the largest batch that Append accepts. The default is 1 MiB plus 12 bytes.
+	BatchBytesMax int
+	// Timestamps is batch.CreateTime, which is the default, or batch.LogAppendTime.
+	Timestamps batch.TimestampType
+	// TimestampBeforeMax limits how far a record's timestamp may lie before the clock. By default there is no
+	// limit.
+	TimestampBeforeMax time.Duration
+	// TimestampAfterMax limits how far it may lie after the clock. By default there is no limit.
+	TimestampAfterMax time.Duration
+	// Delete turns retention on, which removes old segments by RetentionAge and RetentionBytes.
+	Delete bool
+	// Compact marks the log as compacted. Its records must have keys, and DeleteRecords works only if Delete is
+	// set too. Only a store performs the compaction.
+	Compact bool
+	// RetentionAge is the age at which a segment is removed, if Delete is set. By default there is no limit.
+	RetentionAge time.Duration
+	// RetentionBytes is the size of the log above which its oldest segments are removed, if Delete is set. By
+	// default there is no limit.
+	RetentionBytes int64
+	// ProducerExpiration is the time after which the state of an idle producer is removed. The default is 24
+	// hours.
+	ProducerExpiration time.Duration
+	// ProducersMax limits the number of producers whose state the log keeps. Those that have been idle longest
+	// are removed first, but never one with an ongoing transaction. By default there is no limit.
+	ProducersMax int
 }
 
 func (c Config) withDefaults() Config {
@@ -89,8 +111,8 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// BatchMost returns the size of the largest batch that can be appended. It has to fit into a
-// segment too.
+// BatchMost returns the size of the largest batch that can be appended, which is the smaller of BatchBytesMax
+// and SegmentBytes. It does not fill in defaults, so call it on the result of Log.Config.
 func (c Config) BatchMost() int { return int(min(int64(c.BatchBytesMax), c.SegmentBytes)) }
 
 func orDefault[T int | int64 | time.Duration](v, otherwise T) T {
@@ -124,7 +146,8 @@ type Options struct {
 	Replicated bool
 	// Logger receives a line for each event. The default discards them.
 	Logger *slog.Logger
-	// Events is called for each event, without a lock held and possibly late. It may be nil.
+	// Events is called for each event, unless it is nil. It runs without a lock held, and possibly some time
+	// after the event.
 	Events func(Event)
 	// FS is the file system, such as an oncelog.MemFS in a test. The default is that of the machine.
 	FS vfs.FS
@@ -154,7 +177,7 @@ type Options struct {
 	Points Points
 	// Clean is set if the log was closed cleanly, so that all of it is on the disk.
 	Clean bool
-	// Checkpoints records the points before a deletion or a truncation takes effect.
+	// Checkpoints is called to record the points before a deletion or a truncation takes effect.
 	Checkpoints Checkpoints
 
 	// The next four fields say who has written the log. They allow recovery to recognize more kinds of damage.

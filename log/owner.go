@@ -12,12 +12,12 @@ import (
 // or configure it.
 var ErrOwned = errors.New("log: the log belongs to a store: use the methods of the store")
 
-// Close ends the log cleanly: it flushes everything, trims the active segment, and writes
-// and syncs indexes, producer snapshot and leader epochs. It stores the points and unlocks
-// the directory. Only a caller that keeps the points itself needs the returned ones. If appends are
-// disabled, Close only closes the files, and returns why. Waiters and a second Close get ErrClosed.
+// Close makes all appends durable, writes the indexes, the producer snapshot, the leader epochs and the points,
+// and unlocks the directory. Only a program that keeps the points itself needs the returned ones. Waiting
+// calls, and a second Close, get ErrClosed.
 //
-// A log of a store returns ErrOwned: close the store.
+// If an I/O error has disabled appends, Close only closes the files, and returns that error. For a log of a
+// store it returns ErrOwned, so close the store instead.
 func (l *Log) Close(ctx context.Context) (Points, error) {
 	return finished(ctx, l, func() (Points, error) {
 		if l.o.Owned {
@@ -27,8 +27,8 @@ func (l *Log) Close(ctx context.Context) (Points, error) {
 	})
 }
 
-// Abandon closes the files without writing and unlocks the directory, as after an I/O error or before the directory
-// is removed. Waiters get ErrClosed. A log of a store returns ErrOwned.
+// Abandon closes the files without writing anything, and unlocks the directory. Use it after an I/O error, or
+// before you remove the directory. Waiting calls get ErrClosed. For a log of a store it returns ErrOwned.
 func (l *Log) Abandon() error {
 	if l.o.Owned {
 		return ErrOwned
@@ -75,11 +75,12 @@ func (l *Log) StopAppends() {
 	}
 }
 
-// SetConfig changes the configuration from the next operation on. If the durability level
-// rises, older appends may be visible without being on the disk until the next flush. If
-// it falls, readers see at once what waited for a flush. On a log of a store it does
-// nothing: use Store.AlterTopic. If Open or Load would refuse c, the log keeps its
-// configuration and reports an event with ErrInvalidOptions.
+// SetConfig changes the configuration for all later operations. After a change to DurabilityFsync, earlier
+// appends may be visible without being on the disk until the next flush. After a change to DurabilityOS,
+// readers at once see the records that were waiting for a flush.
+//
+// If Open or Load would refuse c, the log keeps its configuration, and reports an event with ErrInvalidOptions.
+// For a log of a store SetConfig does nothing, so use Store.AlterTopic instead.
 func (l *Log) SetConfig(c Config) {
 	if l.o.Owned {
 		return

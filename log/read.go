@@ -10,12 +10,15 @@ import (
 	"github.com/oncelog/oncelog/internal/partition/segment"
 )
 
-// Isolation is the isolation level of a reader: the offset it can read up to.
+// Isolation is the isolation level of a read, which determines how far it reaches.
 type Isolation uint8
 
 const (
-	ReadUncommitted Isolation = iota // up to the high watermark
-	ReadCommitted                    // up to the last stable offset, with the aborted transactions to leave out
+	// ReadUncommitted reads up to the high watermark.
+	ReadUncommitted Isolation = iota
+	// ReadCommitted reads up to the last stable offset. The caller must skip the batches of the transactions in
+	// Fetched.Aborted.
+	ReadCommitted
 )
 
 // String returns the name that Kafka's clients use.
@@ -32,37 +35,39 @@ func (i Isolation) String() string {
 // DefaultReadBytes is the default of ReadOptions.BytesMax.
 const DefaultReadBytes = 1 << 20
 
-// ReadOptions of Log.Read.
+// ReadOptions configures Log.Read. The zero value reads up to 1 MiB with ReadUncommitted.
 type ReadOptions struct {
 	Isolation Isolation
-	// BytesMax limits the bytes returned; the first batch is returned whole even if it is
-	// larger. 0: 1 MiB; negative: nothing but the first batch.
+	// BytesMax limits the size of the result, but the first batch is returned whole even if it is larger. The
+	// default is 1 MiB. A negative value returns only the first batch.
 	BytesMax int
-	// NoOversize returns nothing if the first batch exceeds BytesMax.
+	// NoOversize makes the result empty if the first batch exceeds BytesMax.
 	NoOversize bool
-	// Unchecked skips the CRC check of the returned batches, for a caller that checks them
-	// itself. Do not pass such batches to Kafka's clients: many verify no checksums.
+	// Unchecked skips the checksums of the batches, for a caller that verifies them itself. Do not pass such
+	// batches to Kafka's clients, because many of them verify no checksums.
 	Unchecked bool
-	// InPlace leaves the batches in the mapped segment if they are many, written back and in the
-	// page cache. Use them in Fetched.View. Such a result takes nothing of the Budget, and keeps
-	// the disk space of a deleted segment until Close. Only the logs of a store are mapped, and
-	// never for a Replica, whose batches a truncation can replace.
+	// InPlace avoids a copy of a large result that is in the page cache, by leaving it in the memory-mapped
+	// segment. Use the batches inside Fetched.View. Such a result is not charged to Budget, and keeps the disk
+	// space of a deleted segment in use until Close. InPlace has no effect on a log that the program has opened
+	// with Load, or together with Replica, because a truncation can replace those batches.
 	InPlace bool
-	// Replica reads to the log end, as a replica that copies the log does.
+	// Replica reads up to the log end instead of the high watermark, as a follower needs.
 	Replica bool
-	// Budget is asked for the memory of the result; nil: none. It must not wait, because the
-	// read keeps its segment open. Read returns its error.
+	// Budget is charged for the memory of the result, unless it is nil. It must not block, because the read
+	// keeps its segment open. If it returns an error, Read returns that error.
 	Budget batch.Budget
 }
 
-// Read returns whole batches, as stored and from one segment, starting with the batch
-// that holds offset: it may begin below offset. At the bound of the isolation level the
-// result is empty; Wait returns when there is more.
+// Read returns whole batches from one segment, as they are stored. The first batch contains offset, so it may
+// begin with earlier records. The result is empty if there are no more visible records; call Wait to wait for
+// some. The caller must close the result. Read takes no lock, and allocates nothing in steady state.
 //
-// Errors: *OffsetError outside of the log; *CorruptionError if the first batch is damaged, or its
-// file is too short or missing (the whole batches before it are returned); ErrInvalidOptions;
-// ErrClosed. The batches are valid until the result is closed, which releases its memory. Read takes
-// no lock and allocates nothing in steady state.
+// Read returns these errors:
+//   - An *OffsetError if offset is before the log start or beyond the log end.
+//   - A *CorruptionError if the first batch is damaged, or if its file is too short or missing. If a later
+//     batch is damaged, Read returns the batches before it, and the next read returns the error.
+//   - A *RemoteError if the offset is not on this disk.
+//   - ErrInvalidOptions for an unknown isolation level, and ErrClosed.
 func (l *Log) Read(offset int64, o ReadOptions) (*Fetched, error) {
 	if err := o.Isolation.check(); err != nil {
 		return nil, err
@@ -203,10 +208,10 @@ func aborted(dst []index.AbortedTxn, segments []*segment.Segment, from, upper in
 	return dst, nil
 }
 
-// Aborted returns the aborted transactions that overlap [from, upper), by the offset of their
-// marker. If the range has records from before the log was opened, Aborted reads its segments to
-// verify their transaction indexes. Read returns the same at a lower cost. The slice belongs to the
-// caller.
+// Aborted returns the aborted transactions that overlap the offsets [from, upper), in the order of their
+// markers. The slice belongs to the caller. If the range has records from before the log was opened, Aborted
+// reads its segments to verify their transaction indexes. A read with ReadCommitted returns the same list at a
+// lower cost.
 func (l *Log) Aborted(from, upper int64) (found []index.AbortedTxn, err error) {
 	f := l.Frontiers()
 	err = l.withView(func(v *view) error {

@@ -23,8 +23,8 @@ import (
 //     connection.
 //   - A program may append mapped bytes that fault. The append returns ErrFault, and the log does not fail.
 
-// ErrFault: batches that were read in place became unreadable while they were in use, because
-// their file was cut or its disk failed. Read them again: that succeeds, or names the cause.
+// ErrFault means that batches that were read in place became unreadable while they were in use, because their
+// file was truncated or its disk failed. Read them again, which either succeeds or reports the cause.
 var ErrFault = vfs.ErrFault
 
 // inPlace is the state of a result whose bytes are in a mapped segment.

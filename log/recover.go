@@ -13,22 +13,29 @@ import (
 
 // Recovery is the result of Recover.
 type Recovery struct {
-	Unclean      bool
-	CheckedBytes int64 // checked from the recovery point on
-	CutBytes     int64 // removed, without unwritten space
-	CutFiles     []string
-	ValidAfter   bool // whole batches were among the removed bytes
-	StateLost    bool // there is no producer snapshot, and the start of the log is missing
+	// Unclean is set if the log was not closed cleanly.
+	Unclean bool
+	// CheckedBytes is how much was checked, from the recovery point on.
+	CheckedBytes int64
+	// CutBytes is how much was cut off, without preallocated space.
+	CutBytes int64
+	// CutFiles lists the files that keep what was cut off.
+	CutFiles []string
+	// ValidAfter is set if whole batches were among the bytes that were cut off.
+	ValidAfter bool
+	// StateLost is set if there is no producer snapshot and the start of the log is missing, so that earlier
+	// producers are unknown.
+	StateLost bool
 }
 
-// Recover performs what Load decided and opens the log for appends. It can be interrupted at
-// any point: the next Load and Recover do it again. What is cut is saved first. Data that may
-// not be on the disk is written again in place, because after a failed flush the page cache
-// can show bytes that the disk does not have. Then everything is synced. A caller that keeps the
-// points records Log.Points before it relies on them.
+// Recover performs the recovery that Load has planned, and opens the log for appends. It saves a copy of
+// everything that it cuts off. It writes the records above the recovery point again and syncs them, because
+// after a failed flush the page cache can show bytes that the disk does not have. If Recover is interrupted,
+// the next Load and Recover repeat it. A program that keeps the points itself should then record the result of
+// Points.
 //
-// Recover first locks the directory, until Close or Abandon. It returns ErrLocked if another writer has
-// the directory or has changed the log since Load, and refuses the partitions of a store as Open does.
+// Recover locks the directory until Close or Abandon. It returns ErrLocked if another writer has the directory
+// or has changed the log since Load. It refuses the partitions of a store as Open does.
 func (l *Log) Recover(ctx context.Context) (Recovery, error) {
 	return finished(ctx, l, func() (Recovery, error) { return l.recover(ctx) })
 }

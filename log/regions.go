@@ -13,8 +13,11 @@ import (
 // readable until Release, even if the segment is deleted. Replication and uploads can
 // copy a Region without decoding it.
 type Region struct {
-	Base  int64 // base offset of the segment
-	Pos   int64 // byte position of the first batch
+	// Base is the base offset of the segment.
+	Base int64
+	// Pos is the byte position of the first batch in the segment.
+	Pos int64
+	// Bytes is the length of the region.
 	Bytes int64
 
 	handle   *segment.Handle

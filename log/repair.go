@@ -57,7 +57,7 @@ type RepairPlan = storage.RepairPlan
 // [storage.PreparedRepair] describes the methods and the field Kept.
 type PreparedRepair = storage.PreparedRepair
 
-// RepairOptions of PlanRepair.
+// RepairOptions configures PlanRepair.
 //
 // [storage.RepairOptions] describes the fields: Refused, Progress, Watch.
 type RepairOptions = storage.RepairOptions
@@ -77,7 +77,7 @@ type RepairWatch = storage.RepairWatch
 // Applying the plan locks the directory. It returns ErrLocked if the log is open for writing, or has changed
 // since the plan was made.
 //
-// Errors: those of Verify; ErrCorrupt if the recovery point is impossible.
+// PlanRepair returns the errors of Verify, and ErrCorrupt if the recorded recovery point is impossible.
 func PlanRepair(ctx context.Context, o Options, ro RepairOptions) (*RepairPlan, error) {
 	p, err := o.repaired()
 	if err != nil {
@@ -86,9 +86,9 @@ func PlanRepair(ctx context.Context, o Options, ro RepairOptions) (*RepairPlan, 
 	return p.Plan(ctx, ro)
 }
 
-// PlanNames plans to rename segment files that have each other's names. It returns nil if there
-// are none. Other damage can be found only with the right names, so this is done first, before
-// anything writes to a segment by its name.
+// PlanNames returns a plan that renames segment files whose names have been swapped, or nil if there are none.
+// Apply it before PlanRepair and before anything else writes to a segment, because other damage can be found
+// only if the names are right.
 func PlanNames(ctx context.Context, o Options) (*RepairPlan, error) {
 	p, err := o.repaired()
 	if err != nil {

@@ -14,18 +14,24 @@ import (
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
-// ReplicaOptions are the options of AppendReplica.
+// ReplicaOptions configures Log.AppendReplica.
 type ReplicaOptions struct {
-	NoWait bool // return once the batches are published
+	// NoWait makes AppendReplica return as soon as the batches are in the log, before they are durable.
+	NoWait bool
 }
 
-// AppendReplica appends complete batches from a leader byte for byte, with the leader's
-// offsets. The first must start at the log end, and each later one where the previous one
-// ends, or after that if the log is or may be compacted. AppendReplica checks CRC,
-// offsets and leader epochs, but not the records, because the leader has checked them.
-// The effect on producer state, indexes and epochs is the same as on the leader. Either
-// all batches are appended or none. Only an I/O error or a crash can leave the first ones
-// in the log, each complete. For a state topic of a store it returns ErrInternalTopic.
+// AppendReplica appends whole batches from a leader byte for byte, with the leader's offsets. It verifies their
+// checksums, offsets and leader epochs, but not their records, because the leader has done that. The producer
+// state, the indexes and the leader epochs change as they did on the leader.
+//
+// The first batch must start at the log end, and each later one where the previous one ends. Gaps are allowed
+// only if the log may be compacted, which for a log from Open means that Config.Compact is set. Either all
+// batches are appended or none. Only an I/O error or a crash can leave the first batches in the log without the
+// rest.
+//
+// It returns ErrUnexpectedOffset if the batches do not continue the log, ErrStaleLeaderEpoch if one has an
+// older leader epoch than the log, ErrBatchTooLarge if they do not fit into one segment together, and an error
+// of package batch if one is damaged. For an internal topic of a store it returns oncelog.ErrInternalTopic.
 func (l *Log) AppendReplica(ctx context.Context, raw []byte, o ReplicaOptions) (Appended, error) {
 	if err := cmp.Or(l.stateOfStore(), l.refuseInCluster("append a replica's batches to")); err != nil {
 		return Appended{}, err

@@ -9,17 +9,19 @@ import (
 	"github.com/oncelog/oncelog/log/internal/appendlock"
 )
 
-// DeleteRecords raises the log start to offset and returns the new log start. -1 means
-// the high watermark. When it returns, the log start is durable, so deleted records do
-// not reappear. The offset may be inside a batch. Producer state is kept. Segments that
-// are completely below the offset are removed.
+// DeleteRecords deletes the records before offset, and returns the new log start. An offset of -1 means the
+// high watermark. The offset may be inside a batch. Segments that lie completely before it are removed, and the
+// producer state is kept.
 //
-// As in Kafka, the offset may be inside an ongoing transaction. If that is committed,
-// readers see only its remaining records, and EventTransactionCut reports this. To keep
-// ongoing transactions complete, delete only up to Frontiers().LastStable.
+// When it returns, the new log start is durable, so the deleted records do not reappear. A program that keeps
+// the points itself must store them in Options.Checkpoints for that, and pass them to the next Load.
 //
-// Errors: *OffsetError above the high watermark, ErrNotDeletable where only
-// compaction may remove records.
+// As in Kafka, the offset may be inside an ongoing transaction. If that transaction commits, readers see only
+// its remaining records, and EventTransactionCut reports this. To keep ongoing transactions complete, delete
+// only up to Frontiers().LastStable.
+//
+// It returns an *OffsetError for an offset above the high watermark or below -1, and ErrNotDeletable if
+// Config.Compact is set without Config.Delete.
 func (l *Log) DeleteRecords(ctx context.Context, offset int64) (int64, error) {
 	return finished(ctx, l, func() (int64, error) { return l.removal.deleteBelow(ctx, offset, false) })
 }
@@ -44,11 +46,12 @@ func (r *removal) deleteBelow(ctx context.Context, offset int64, superseded bool
 	return l.front.LogStart(), err
 }
 
-// Retain removes the oldest segments as configured: those below the log start, then by
-// size, then by age. It removes nothing at or above the last stable offset, because
-// transactions must be complete when they are committed, and nothing from a log that
-// begins in a remote store. It returns the number of removed segments. A second call at
-// the same time removes nothing.
+// Retain applies retention once, and returns the number of segments that it has removed. A log from Open does
+// this in the background. Retain removes the oldest segments if they lie before the log start, or exceed
+// Config.RetentionBytes or Config.RetentionAge.
+//
+// It removes nothing from the last stable offset on, because a transaction must be complete when it commits. It
+// also removes nothing from a log that begins in a remote store, or while another call of Retain is running.
 func (l *Log) Retain(ctx context.Context) (int, error) {
 	return finished(ctx, l, func() (int, error) {
 		m := startPass{choose: func(_ int, m *startMove) (int64, error) { return m.retain() }}.run(ctx, []*Log{l})[0]

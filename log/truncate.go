@@ -14,16 +14,20 @@ import (
 	"github.com/oncelog/oncelog/log/internal/frontier"
 )
 
-// Truncate removes the suffix of the log from offset on. Files, indexes, leader epochs,
-// producer state and transactions return to their former state. offset must be the base
-// offset of a batch (otherwise ErrNotBatchBoundary), at or above the high watermark
-// (ErrBelowHighWatermark). At or after the log end only leader epochs without a batch are
-// removed. On return the truncation is durable.
+// Truncate removes the records from offset on, and returns when that is durable. The indexes, the leader
+// epochs, the producer state and the transactions return to their state at that offset. At or beyond the log
+// end, Truncate removes only the leader epochs that have no batch.
 //
-// Appends wait meanwhile. Those that are removed before they were durable return
-// ErrTruncated. An I/O error disables appends (ErrLatched), and so does a disk that fills up after the
-// truncation has begun. If ctx ends after that, the error is ErrOutcomeUnknown: it continues, and appends wait until it is done.
-// For a state topic of a store it returns ErrInternalTopic.
+// Appends wait meanwhile. An append that is removed before it was durable returns ErrTruncated.
+//
+// Truncate returns these errors:
+//   - ErrNotBatchBoundary if offset is inside a batch.
+//   - ErrBelowHighWatermark if offset is below the high watermark.
+//   - ErrLatched after an I/O error, or if the disk fills up once the truncation has begun. Appends are then
+//     disabled.
+//   - ErrOutcomeUnknown if ctx ends once the truncation has begun. The truncation continues, and appends wait
+//     until it is done.
+//   - oncelog.ErrInternalTopic for an internal topic of a store.
 func (l *Log) Truncate(ctx context.Context, offset int64) error {
 	if err := l.stateOfStore(); err != nil {
 		return err

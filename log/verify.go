@@ -14,7 +14,7 @@ import (
 	"github.com/oncelog/oncelog/log/storage"
 )
 
-// Severity is how bad a Finding is. Greater is worse.
+// Severity is the seriousness of a Finding. Greater values are more serious.
 type Severity = storage.Severity
 
 // Severities; package storage describes them.
@@ -47,7 +47,7 @@ const (
 // [storage.Finding] describes the fields: Severity, Kind, File, Pos, Offset, Text.
 type Finding = storage.Finding
 
-// VerifyOptions of Verify.
+// VerifyOptions configures Verify.
 //
 // [storage.VerifyOptions] describes the fields: Compacted, LogStart, FindingsMax, Progress.
 type VerifyOptions = storage.VerifyOptions
@@ -61,20 +61,23 @@ const DefaultFindingsMax = storage.DefaultFindingsMax
 // LogStart, LogEnd, Open, Aborted, Producers, Compacted, Findings, Damage, Warnings, Notes.
 type VerifyReport = storage.VerifyReport
 
-// Verify reads everything in the directory of a partition and checks whether it is consistent:
-// each batch with its checksum, its records and its neighbours; leader epochs with their file;
-// the three indexes, the producer snapshots and the aborted transactions with a replay of the
-// log; the recorded points with the log end. It writes nothing, takes no lock, and works on
-// directories that are in use or were left by a crash. Idle producers do not expire.
+// Verify reads all files of the log in o.Dir, and checks that they are consistent. It writes nothing and takes
+// no lock, so it also works on a directory that is in use or was left by a crash. It checks:
+//   - The checksum and the records of each batch, and its offsets against those of its neighbors.
+//   - The leader epochs of the batches against the file of leader epochs.
+//   - The three indexes and the producer snapshots against a replay of the log, in which no producer expires.
+//   - The recorded points against the log end.
 //
-// Of o it uses Config.Compact, and the options that describe the files: from FS to JournalEnd.
-// An inconsistency below the recovery point is damage, or anywhere if o.Clean is set. Above it,
-// it is a normal consequence of a crash and reported as a note, or as a warning if whole batches
-// follow. The log end in the report is the one that Recover leaves.
+// An inconsistency below the recovery point is damage. In a log that was closed cleanly, every inconsistency
+// is. Above the recovery point it is a normal result of a crash, and is reported as a note, or as a warning if
+// whole batches follow. The log end in the report is the one that recovery would leave.
 //
-// An error means that Verify could not finish: an error of the file system,
-// batch.ErrLegacyMagic for a log in a format older than record batches, or the error of ctx.
-// The report has what was found until then.
+// Set Options.Dir, and Config.Compact for a compacted log. Verify also uses FS, Partition and the options that
+// describe the files, such as Points and Clean.
+//
+// An error means that Verify could not finish, and the report has what it found until then. The error is that
+// of ctx or of the file system, ErrInvalidOptions if Dir is missing, or batch.ErrLegacyMagic for a log in a
+// format older than record batches.
 func Verify(ctx context.Context, o Options, vo VerifyOptions) (VerifyReport, error) {
 	source, _, err := o.storedSource()
 	if err != nil {
@@ -89,10 +92,9 @@ func Verify(ctx context.Context, o Options, vo VerifyOptions) (VerifyReport, err
 	return verify.Partition(ctx, source, vo)
 }
 
-// Check does the same as Verify for an open log, up to its log end, and compares the state in
-// memory with a replay. Appends wait only while the write buffer is written to the files;
-// maintenance of the log waits until the end. It returns nil, the first damage as a
-// *CorruptionError, or the error of ctx.
+// Check does the same as Verify for an open log, and also compares its state in memory with a replay. Appends
+// wait only while the write buffer is written to the files, but checkpoints and retention wait until Check
+// returns. It returns the first damage as a *CorruptionError, or another error if it could not finish.
 func (l *Log) Check(ctx context.Context) error {
 	return l.finish(ctx, func() error { return l.check(ctx) })
 }

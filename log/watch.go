@@ -36,10 +36,12 @@ func (w *Watch) Stop() {
 	}
 }
 
-// Subscribe sends a token to ready once the frontier has reached offset, and when the log
-// is closed. It never blocks on ready. A token can arrive at once, and sometimes without
-// need. One channel of capacity 1 can serve many logs, so that a long poll over many
-// partitions waits in one place. cancel ends the subscription and can be called repeatedly.
+// Subscribe sends a value to ready once the frontier f has reached offset, and when the log is closed. The
+// value may arrive before Subscribe returns, and sometimes without a reason, so check the frontier afterwards.
+// The send never blocks. One channel with a capacity of 1 can serve many logs, so that a reader of many
+// partitions waits in one place.
+//
+// Call cancel to end the subscription. It is safe to call it more than once.
 func (l *Log) Subscribe(f Frontier, offset int64, ready chan struct{}) (cancel func()) {
 	w := &frontier.Waiter{Kind: frontier.Kind(f), Offset: offset, Ready: ready}
 	l.front.Add(w)

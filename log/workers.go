@@ -13,9 +13,9 @@ import (
 	"github.com/oncelog/oncelog/log/internal/throttle"
 )
 
-// Workers has the background goroutines for all logs of a store: a flusher for appends
-// without a waiting caller, some that write memory to segments, and a few that seal
-// rolled segments and prepare the next ones. A log has no goroutines itself.
+// Workers has background goroutines that several logs can share through Options.Workers. They flush the appends
+// for which no caller waits, write buffered data to the segments, seal finished segments and prepare the next
+// ones.
 type Workers struct {
 	flushes *work.Queue
 	seals   *work.Queue
@@ -34,8 +34,7 @@ type Workers struct {
 	flushCount atomic.Int64 // of files of logs, for appends that no journal has
 }
 
-// NewWorkers starts the goroutines, n of them for sealing and preparing segments. Close
-// waits for all.
+// NewWorkers starts the goroutines, of which n seal and prepare segments. The caller must call Close.
 func NewWorkers(n int) *Workers { return startWorkers(n, writeShards()) }
 
 func startWorkers(sealers, shards int) *Workers {
@@ -52,8 +51,8 @@ func startWorkers(sealers, shards int) *Workers {
 	return w
 }
 
-// ManualWorkers returns Workers without goroutines. Run does the pending work. They are
-// for simulations, which must be reproducible.
+// ManualWorkers returns Workers without goroutines, for simulations that must be reproducible. Call Run to do
+// the pending work.
 func ManualWorkers() *Workers { return newWorkers(1) }
 
 func newWorkers(shards int) *Workers {
