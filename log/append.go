@@ -122,6 +122,7 @@ type Appended struct {
 //   - oncelog.ErrOutOfOrder, oncelog.ErrDuplicate, oncelog.ErrFenced or oncelog.ErrTxnState if b conflicts with
 //     its producer's state.
 //   - oncelog.ErrInternalTopic for an internal topic of a store.
+//   - oncelog.ErrTooManyProducers if the producer is new, and a broker's limit has no room for it.
 //   - ErrUnexpectedEnd if the condition of o.Expect is not met.
 //   - ErrNoSpace if the disk is full. Nothing was stored, so try again later.
 //   - ErrTruncated if a truncation removed the batch before it was durable.
