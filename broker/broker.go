@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,7 +17,10 @@ import (
 	"github.com/oncelog/oncelog/broker/internal/fetchsession"
 	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/broker/internal/refusal"
+	"github.com/oncelog/oncelog/broker/internal/spool"
 	"github.com/oncelog/oncelog/internal/basics/wait"
+	"github.com/oncelog/oncelog/internal/store/hook"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // Broker serves one store. All methods are safe for concurrent use.
@@ -38,11 +42,14 @@ type Broker struct {
 	throttling  throttling
 	patient     atomic.Int64 // patientMax, except in tests
 
+	spool         *spool.Spool // of slow transfers; set by New
+	spoolFailedAt atomic.Int64 // when it last refused one, in ns since 1970
+
 	present atomic.Pointer[role]
 	roles   atomic.Int64 // that were made
 
-	closedLog, loginLog, refusedLog *clientlog.Log
-	audit                           auditLog
+	closedLog, loginLog, refusedLog, spoolLog *clientlog.Log
+	audit                                     auditLog
 
 	stopBy   atomic.Int64    // time in ns since 1970 at which clients that do not read are given up; set before stopping ends
 	stopping context.Context // ends when Close begins: nothing waits for records any more
@@ -87,7 +94,10 @@ func Start(dir string, o Options) (*Broker, error) {
 	}
 	saveKeysIn(listeners, o.Store.FS, dir)
 	if o.Cluster != nil {
-		b, err := serve(listeners, o, func(b *Broker) error { return b.join(dir) })
+		b, err := serve(listeners, o, func(b *Broker) error {
+			b.spool = o.newSpool(cmp.Or(o.Store.FS, vfs.Machine()), dir)
+			return b.join(dir)
+		})
 		if err != nil {
 			return nil, errors.Join(err, closeAll(listeners))
 		}
@@ -133,6 +143,7 @@ func New(store *oncelog.Store, o Options) (*Broker, error) {
 // alone returns the function that gives a broker without a cluster its role.
 func alone(store *oncelog.Store) func(*Broker) error {
 	return func(b *Broker) error {
+		b.spool = b.options.newSpool(hook.StoreFS(store), store.Dir())
 		r, err := b.lead(b.stopping, store)
 		b.present.Store(r)
 		return err
@@ -155,6 +166,7 @@ func serve(listeners []*listener, o Options, begin func(*Broker) error) (*Broker
 	b.closedLog = clientlog.Warnings(b.logger, "closed a connection")
 	b.loginLog = clientlog.Warnings(b.logger, "refused a login")
 	b.refusedLog = clientlog.Warnings(b.logger, "refused a request")
+	b.spoolLog = clientlog.Warnings(b.logger, "a slow client keeps its memory, and may delay others")
 	b.audit.init(b.logger, b.options.LogLevel)
 	var err error
 	if b.passwords, err = auth.HashPasswords(o.Users); err != nil {
@@ -277,6 +289,7 @@ func (b *Broker) Close(ctx context.Context) error {
 	b.closedLog.Flush()
 	b.loginLog.Flush()
 	b.refusedLog.Flush()
+	b.spoolLog.Flush()
 	b.audit.flush()
 	b.kill()
 	return errors.Join(closeStore(), closeAll(b.listeners))

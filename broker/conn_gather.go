@@ -71,8 +71,11 @@ func (c *conn) flushLocked() error {
 }
 
 // flushOrClose flushes for a goroutine that does not read. That which reads notices a failure.
-func (c *conn) flushOrClose() {
-	if err := c.flush(); err != nil {
+func (c *conn) flushOrClose() { c.closeAfter(c.flush()) }
+
+// closeAfter closes the connection if a write has failed.
+func (c *conn) closeAfter(err error) {
+	if err != nil {
 		c.logEnd(err)
 		c.close()
 	}
@@ -87,8 +90,8 @@ func (c *conn) afterRequest(more bool) error {
 	switch {
 	case writing: // that goroutine flushes, and may be waiting for the client
 		return nil
-	case !more:
-		return c.flush()
+	case !more, c.out.spooling.Load():
+		return c.finishWriting()
 	}
 	g := &c.gathered
 	g.mu.Lock()

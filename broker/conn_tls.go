@@ -14,7 +14,7 @@ const tlsBufferBytes = 256 << 10
 // writePart writes a part of a response. Over TLS, a large one gets a buffer if the broker has memory to spare.
 func (c *conn) writePart(part net.Buffers) (int64, error) {
 	if c.belowTLS == nil {
-		return part.WriteTo(c.net)
+		return c.out.writeBuffers(part)
 	}
 	size := 0
 	for _, b := range part {

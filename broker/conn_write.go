@@ -85,8 +85,25 @@ func (c *conn) writeAll(frame net.Buffers) error {
 }
 
 func (c *conn) writeLocked(frame net.Buffers) error {
-	defer c.sending.end()
+	defer c.endMessage()
 	return c.writeParts(frame)
+}
+
+// endMessage is called when the socket or the spool has all bytes of a message.
+func (c *conn) endMessage() {
+	c.out.unwatch()
+	c.sending.end()
+}
+
+// finishWriting flushes, and sends what is in the spool. That can take long, so the connection must hold no memory.
+func (c *conn) finishWriting() error {
+	c.gathered.mu.Lock()
+	defer c.gathered.mu.Unlock()
+	if err := c.flushLocked(); err != nil || !c.out.spooling.Load() {
+		return err
+	}
+	defer c.sending.end()
+	return c.out.drain()
 }
 
 // writeParts writes in parts, so that the broker knows whether the client receives them.
@@ -113,14 +130,17 @@ func (c *conn) beginPart() (most int, err error) {
 		most = frameStep
 	}
 	c.sending.step(now)
+	if c.charged.Load() {
+		c.out.watch(now)
+	}
 	return most, c.writeUntil(now.Add(c.broker.options.IdleMax))
 }
 
 // writeUntil sets the time by which writes must end. If the broker stops, it sets an earlier one.
 func (c *conn) writeUntil(t time.Time) error {
-	err := c.net.SetWriteDeadline(t)
+	err := c.out.SetWriteDeadline(t)
 	if err == nil && c.broker.stopping.Err() != nil { // read after the deadline was set, which Close sets again
-		err = c.net.SetWriteDeadline(time.Unix(0, c.broker.stopBy.Load()))
+		err = c.out.SetWriteDeadline(time.Unix(0, c.broker.stopBy.Load()))
 	}
 	return err
 }

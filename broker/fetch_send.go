@@ -23,7 +23,7 @@ type largeRecords struct {
 func (c *conn) writeFetch(frame net.Buffers, large []largeRecords, r interface{ intact() error }) error {
 	c.gathered.mu.Lock()
 	defer c.gathered.mu.Unlock()
-	defer c.sending.end()
+	defer c.endMessage()
 	var last net.Buffers
 	if c.broker.cluster != nil && len(large) > 0 {
 		end := &frame[len(frame)-1]
@@ -56,10 +56,24 @@ func (c *conn) sendParts(f largeRecords, n int) (sent int, err error) {
 	for err == nil && sent < n {
 		var part int
 		if part, err = c.beginPart(); err == nil {
-			part, err = f.SendFile(c.socket, f.from+sent, min(part, n-sent))
+			part, err = c.sendPart(f, sent, min(part, n-sent))
 			sent += part
 			c.broker.sent.Add(int64(part))
 		}
+	}
+	return sent, err
+}
+
+// sendPart sends n bytes of records from a position on. It returns errors.ErrUnsupported if the rest goes to the spool.
+func (c *conn) sendPart(f largeRecords, pos, n int) (sent int, err error) {
+	for err == nil && sent < n {
+		if c.out.spooling.Load() {
+			return sent, errors.ErrUnsupported
+		}
+		var more int
+		more, err = f.SendFile(c.socket, f.from+pos+sent, n-sent)
+		sent += more
+		err = c.out.afterWrite(int64(more), err)
 	}
 	return sent, err
 }

@@ -5,8 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -67,34 +65,6 @@ func nextFrameSize(size, sent int) int {
 	return min(size, next)
 }
 
-// readFrame reads a frame into q.frame.
-func (q *request) readFrame(r *bufio.Reader, size int) error {
-	receiving := &q.conn.receiving
-	defer receiving.end()
-	for have := 0; q.frame == nil || have < size; {
-		receiving.end() // a wait for memory is not the client's delay
-		if err := q.growFrame(nextFrameSize(size, max(have, q.conn.largest))); err != nil {
-			return err
-		}
-		if r.Buffered() < size-have {
-			if err := q.conn.readWithin(q.conn.idleMax()); err != nil {
-				return err
-			}
-		}
-		for b := q.frame.B; have < len(b); {
-			if q.call.memory.claim.Charged() {
-				receiving.step(time.Now())
-			}
-			n, err := io.ReadAtLeast(r, b[have:], min(len(b)-have, frameStep))
-			if have += n; err != nil {
-				return err
-			}
-		}
-	}
-	q.conn.latest, q.conn.largest = size, max(q.conn.largest, size)
-	return nil
-}
-
 // frameWeight returns the most that a buffer of the pool takes for a frame.
 func frameWeight(size int) int { return size + size/4 }
 
@@ -103,13 +73,18 @@ func (q *request) growFrame(size int) error {
 	if err := q.call.memory.Take(frameWeight(size)); err != nil {
 		return err
 	}
+	q.replaceFrame(size)
+	return nil
+}
+
+// replaceFrame is growFrame for a frame that is charged already.
+func (q *request) replaceFrame(size int) {
 	larger := bufpool.Get(size)
 	if q.frame != nil {
 		copy(larger.B, q.frame.B)
 	}
 	q.dropFrame()
 	q.frame = larger
-	return nil
 }
 
 // dropFrame releases the frame, if there is one. A connection keeps no buffer between requests.

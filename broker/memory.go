@@ -88,7 +88,7 @@ const (
 
 // reclaim frees the memory that does not come back by itself, until the broker stops. While requests
 // wait, it first gives up what clients do not miss. If that is not enough, it closes the
-// connections that have stalled.
+// connections that have stalled. These have usually moved to the spool, and then stay unless it is full.
 func (b *Broker) reclaim() {
 	timer := time.NewTimer(sweepPause)
 	defer timer.Stop()
@@ -120,14 +120,16 @@ func (b *Broker) reclaimOnce(now time.Time, waited time.Duration) {
 	}
 	patient := time.Duration(b.patient.Load())
 	b.sessions.Expire(now.Add(-patient / 5))
+	spoolFull := now.UnixNano()-b.spoolFailedAt.Load() < int64(2*spoolPause)
 	var all []*conn
 	b.eachConn(func(c *conn) { all = append(all, c) })
 	for _, c := range all {
 		if c.charged.Load() {
 			c.hurry()
 		}
-		stalled := c.sending.stalled(now, patient) || c.receiving.stalled(now, patient)
-		if stalled && waited >= patient/5 && c.ctx.Err() == nil {
+		sends := c.sending.stalled(now, patient) && (spoolFull || !c.out.spooling.Load())
+		receives := c.receiving.stalled(now, patient) && (spoolFull || !c.spoolsRequest.Load())
+		if (sends || receives) && waited >= patient/5 && c.ctx.Err() == nil {
 			c.logClosed(errStalled)
 			c.abort()
 		}
@@ -149,6 +151,15 @@ func (t *transfer) step(now time.Time) {
 }
 
 func (t *transfer) end() { t.began.Store(0) }
+
+// age returns for how long the message has been on its way.
+func (t *transfer) age(now time.Time) time.Duration {
+	began := t.began.Load()
+	if began == 0 {
+		return 0
+	}
+	return time.Duration(now.UnixNano() - began)
+}
 
 // stalled reports whether the current part, or the whole message, takes too long.
 func (t *transfer) stalled(now time.Time, patient time.Duration) bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/oncelog/oncelog/broker/internal/memory"
 	"github.com/oncelog/oncelog/broker/internal/weight"
@@ -31,6 +32,20 @@ func (b *budget) Take(bytes int) error {
 		collectFor(bytes)
 	}
 	return err
+}
+
+// takeWithin is Take with a limit on the wait, after which it returns context.DeadlineExceeded.
+func (b *budget) takeWithin(bytes int, wait time.Duration) error {
+	if !b.tryTake(bytes) {
+		ctx, cancel := context.WithTimeout(b.ctx, wait)
+		defer cancel()
+		if err := b.claim.Take(ctx, bytes); err != nil {
+			return err
+		}
+		b.charged.Store(true)
+	}
+	collectFor(bytes)
+	return nil
 }
 
 // reserve is Take for an upper bound that is rarely allocated, so it collects no garbage to make room.

@@ -34,13 +34,13 @@ func client(t *testing.T, b *Broker, o ...kgo.Opt) *kgo.Client {
 }
 
 // TestMemory_HalfFrames: clients that send a half request and stop lose their connections when the
-// memory is needed, and others are served.
+// memory is needed and the spool is full, and others are served.
 func TestMemory_HalfFrames(t *testing.T) {
 	const size = 1 << 20
 	b := limited(t, Options{RequestBytesMax: 2 * size, MemoryMax: 4 * size})
 	b.patient.Store(int64(300 * time.Millisecond))
 	var half []net.Conn
-	for range 6 {
+	for range 12 {
 		c, err := net.Dial("tcp", b.Addr())
 		if err != nil {
 			t.Fatal(err)

@@ -35,6 +35,7 @@ type Account struct {
 	used    atomic.Int64 // without the overdraft
 	tickets atomic.Int64 // the last Claim.ticket
 	waiting atomic.Int64 // len(waiters); raised before a waiter looks at used for the last time
+	lacking atomic.Int64 // the sum of the bytes of waiters
 
 	mu sync.Mutex // leaf
 	// Guarded by mu.
@@ -77,6 +78,9 @@ func (a *Account) Room() int {
 // Scarce reports whether a claim waits.
 func (a *Account) Scarce() bool { return a.waiting.Load() > 0 }
 
+// Lacking returns the bytes for which claims wait.
+func (a *Account) Lacking() int { return int(a.lacking.Load()) }
+
 // Waited returns how long the longest current wait has lasted.
 func (a *Account) Waited() (longest time.Duration) {
 	now := time.Now()
@@ -111,6 +115,7 @@ func (a *Account) await(ctx context.Context, c *Claim, bytes int64) error {
 	at, _ := slices.BinarySearchFunc(a.waiters, c.ticket, func(w *waiter, ticket int64) int { return cmp.Compare(w.claim.ticket, ticket) })
 	a.waiters = slices.Insert(a.waiters, at, w)
 	a.waiting.Add(1)
+	a.lacking.Add(bytes)
 	a.grantLocked()
 	a.mu.Unlock()
 	select {
@@ -131,6 +136,7 @@ func (a *Account) await(ctx context.Context, c *Claim, bytes int64) error {
 	}
 	a.waiters = slices.Delete(a.waiters, at, at+1)
 	a.waiting.Add(-1)
+	a.lacking.Add(-bytes)
 	return ctx.Err()
 }
 
@@ -147,6 +153,7 @@ func (a *Account) grantLocked() {
 			a.debtor, w.claim.overdrew = w.claim, true
 			a.overdraft += w.bytes
 		}
+		a.lacking.Add(-w.bytes)
 		close(w.granted)
 		return true
 	})

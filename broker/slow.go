@@ -1,0 +1,70 @@
+package broker
+
+import (
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/broker/internal/spool"
+)
+
+// A request or a response holds memory while it is on its way, and the client decides how long that takes. No way of
+// sharing the memory helps against enough slow clients, because each needs its whole message before it gives anything
+// back. So a transfer that is slow while memory is short moves to the spool, and continues from there without memory.
+// See upload and outlet for the two directions, and docs/internals/decisions/broker-io.md for the alternatives.
+//
+// The goroutine of a transfer notices the delay itself, through the deadline of its socket. A fast transfer therefore
+// costs no more than that deadline.
+
+// A transfer is slow if paceBytes, or the rest of it, take longer than its grace.
+const (
+	paceBytes  = 1 << 20
+	graceMost  = 100 * time.Millisecond
+	graceLeast = 10 * time.Millisecond
+	// turnsMax is the time within which all requests that wait for memory shall have had their grace.
+	turnsMax = 250 * time.Millisecond
+	// holdMax is the time after which a long transfer gets only graceLeast, while others wait.
+	holdMax = time.Second
+	// spoolPause is the time for which a transfer stays in memory after the spool has refused it.
+	spoolPause = time.Second
+)
+
+// spoolBytesMax limits the spool on a disk.
+const spoolBytesMax = 16 << 30
+
+// newSpool returns the spool of a data directory. fsys is nil if nothing may be written there.
+func (o *Options) newSpool(fsys oncelog.FS, dir string) *spool.Spool {
+	switch fsys.(type) {
+	case nil:
+		return spool.New(nil, dir, 0)
+	case *oncelog.MemFS:
+		return spool.New(fsys, dir, int64(o.MemoryMax))
+	}
+	return spool.New(fsys, dir, spoolBytesMax)
+}
+
+// shortOfMemory reports whether slow transfers must give their memory back. They do so before the account is full, so
+// that other requests usually find room at once.
+func (b *Broker) shortOfMemory() bool { return b.account.Room() < b.account.Max()/2 }
+
+// grace returns how long a transfer that holds memory may take for the next paceBytes. It is shorter when many requests
+// wait, because each of them may be slow too, and a fast one must not wait in proportion to their number.
+func (b *Broker) grace(t *transfer, now time.Time) time.Duration {
+	lacking := b.account.Lacking()
+	if lacking == 0 {
+		return graceMost
+	}
+	if t.age(now) > holdMax {
+		return graceLeast
+	}
+	turns := float64(lacking) / float64(b.account.Max())
+	grace := min(float64(turnsMax)/turns, float64(graceMost))
+	return max(time.Duration(grace), graceLeast)
+}
+
+// spoolFailed reports that a transfer has to stay in memory. It returns when the transfer may try the spool again.
+func (c *conn) spoolFailed(err error) (retry time.Time) {
+	now := time.Now()
+	c.broker.spoolFailedAt.Store(now.UnixNano())
+	c.broker.spoolLog.Warn(c.net.RemoteAddr(), err)
+	return now.Add(spoolPause)
+}
