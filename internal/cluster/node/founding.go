@@ -33,8 +33,8 @@ const (
 func (l *loop) discover() error {
 	allHere := cmp.Or(l.contacts.allHere, l.now)
 	l.contacts.allHere = time.Time{}
-	var member *protocol.Greeting // the one that knows the newest members
-	var others []*protocol.Greeting
+	var member *protocol.Greeting             // the one that knows the newest members
+	var others, enrolled []*protocol.Greeting // without and with a cluster
 	var reasons []string
 	for _, m := range l.report.listed.List {
 		if m.Node == l.o.Node {
@@ -47,16 +47,22 @@ func (l *loop) discover() error {
 			if others = append(others, g); g.Called != "" {
 				reasons = append(reasons, describeCall(g.Called, g.Node))
 			}
-		case member == nil || member.Members.Index < g.Members.Index:
-			member = g
+		default:
+			enrolled = append(enrolled, g)
+			if member == nil || member.Members.Index < g.Members.Index {
+				member = g
+			}
 		}
 	}
 	// The cluster that has this node comes first. Of one cluster, the newest members count.
 	if inviter := l.contacts.inviter; inviter != nil && (member == nil || member.Founding != inviter.Founding || member.Members.Index < inviter.Members.Index) {
 		member = inviter
 	}
+	if member != nil && l.plain.topics > 0 {
+		return l.keepTopics(append(enrolled, member))
+	}
 	if member != nil {
-		return l.join(member, reasons)
+		return l.join(member, others, reasons)
 	}
 	if called := l.calledFrom(); called != "" {
 		l.report.wanted = l.admission() + "; " + describeCall(called, l.o.Node)
@@ -116,15 +122,19 @@ func (l *loop) misfit(g *protocol.Greeting) error {
 	case g.Started == l.started.UnixNano() && g.Replica == l.state.Replica: // this node, under another address
 		return nil
 	case !fresh && !otherFresh && g.Founding != l.state.Founding:
-		return errors.New("it belongs to another cluster; correct its list of nodes, or start it on an empty directory")
+		return errors.New("it belongs to another cluster; correct its list of nodes, or stop it and move its directory aside, so that it joins this cluster")
 	case g.Node == l.o.Node:
 		return fmt.Errorf("the nodes at %q and %q both have the number %d; give each node its own", l.o.Peers[l.o.Node], g.Address, g.Node)
 	case fresh && otherFresh && !slices.Equal(g.Listed.List, l.report.listed.List):
 		return fmt.Errorf("node %d has the list %q, but node %d has %q; start all nodes with the same list", l.o.Node, l.report.listed, g.Node, g.Listed)
 	case fresh && otherFresh && g.Topics > 0 && l.plain.topics > 0:
-		return fmt.Errorf("the directories of nodes %d and %d both have topics, and only one store can become the cluster; start the other node on an empty directory", l.o.Node, g.Node)
+		return fmt.Errorf("the directories of nodes %d and %d both have topics, and only one store can become the cluster; move the directory of the other node aside, and keep it", l.o.Node, g.Node)
+	case !fresh && otherFresh && g.Topics > 0 && isBlank(l.report.said):
+		return fmt.Errorf("the directory of node %d has topics, and node %d has no data but belongs to an earlier cluster; "+
+			"to found a new cluster with those topics, stop node %[2]d, move its directory aside, and start it again", g.Node, l.o.Node)
 	case !fresh && otherFresh && g.Topics > 0:
-		return fmt.Errorf("the directory of node %d has topics, and the cluster exists; start it on an empty directory", g.Node)
+		return fmt.Errorf("the directory of node %d has topics, which cannot be added to a cluster that exists; "+
+			"keep that directory, because no other node may have its records", g.Node)
 	case !fresh && otherFresh && known && recorded.Address != g.Address:
 		return fmt.Errorf("its number %d belongs to the node at %s", g.Node, recorded.Address)
 	}
@@ -150,16 +160,41 @@ func (l *loop) found(others []*protocol.Greeting) error {
 	return nil
 }
 
-// join takes the id of the cluster of another node, if this node is one of its members.
-func (l *loop) join(g *protocol.Greeting, reasons []string) error {
+// isBlank reports whether a node has neither entries nor a store that has applied any.
+func isBlank(g *protocol.Greeting) bool { return g.Applied == 0 && g.Last == 0 }
+
+// keepTopics handles a node with topics that meets nodes of a cluster, which it cannot join. If none of them has
+// data, it may have the only copy, and waits until they have left that cluster.
+func (l *loop) keepTopics(enrolled []*protocol.Greeting) error {
+	var blank []string
+	for _, g := range enrolled {
+		if !isBlank(g) {
+			return fmt.Errorf("%w: the directory has topics, and node %d already belongs to a cluster that has data. "+
+				"To found a new cluster with these topics, stop the other nodes and move their directories aside. "+
+				"To join their cluster instead, move this directory aside and keep it, because no other node may have its records",
+				ErrMisconfigured, g.Node)
+		}
+		if name := fmt.Sprintf("node %d", g.Node); !slices.Contains(blank, name) {
+			blank = append(blank, name)
+		}
+	}
+	l.report.wanted = "the nodes that have no data but belong to an earlier cluster: " + strings.Join(blank, ", ") +
+		". Stop all of those, move their directories aside, and start them again. Keep the directory of this node, which has the topics"
+	return nil
+}
+
+// join takes the id of the cluster of another node, if this node is one of its members. others are the nodes
+// without a cluster.
+func (l *loop) join(g *protocol.Greeting, others []*protocol.Greeting, reasons []string) error {
 	me, listed := g.Members.ByNode(l.o.Node)
 	switch {
-	case l.plain.topics > 0:
-		return fmt.Errorf("%w: the directory has topics, and node %d already belongs to a cluster; start this node on an empty directory, or without the list of nodes",
-			ErrMisconfigured, g.Node)
 	case g.Members.Index == 0:
 		reasons = append(reasons, fmt.Sprintf("node %d belongs to the cluster, but has not got its data yet", g.Node))
-		l.report.wanted = "a node that has the cluster's data: " + strings.Join(reasons, "; ") + "; if no node has it any more, start all on empty directories"
+		advice := fmt.Sprintf("; if no node has it any more, stop node %d, move its directory aside, and start it again", g.Node)
+		if i := slices.IndexFunc(others, func(g *protocol.Greeting) bool { return g.Topics > 0 }); i >= 0 {
+			advice += fmt.Sprintf(", so that node %d can found a cluster with its topics", others[i].Node)
+		}
+		l.report.wanted = "a node that has the cluster's data: " + strings.Join(reasons, "; ") + advice
 		return nil
 	case !listed:
 		l.report.wanted = l.admission()
