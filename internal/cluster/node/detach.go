@@ -4,10 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 
 	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/cluster/nodefile"
 	"github.com/oncelog/oncelog/internal/cluster/raftlog"
 	"github.com/oncelog/oncelog/internal/cluster/replica"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -20,17 +24,19 @@ type Detached struct {
 	Lost error
 	// Damaged has the partitions that the node had not healed. They may lack records.
 	Damaged []oncelog.TopicPartition
+	// RolledBack is set if an unfinished copy from another node was undone.
+	RolledBack bool
+	// Torn has the lines of datadir.TornFile. Unless it is empty, the store may have parts of transactions.
+	Torn []string
 }
 
-// Detach makes the directory of a stopped member a plain store, with all entries of its Raft log. If
-// it is interrupted, call it again before anything else is done with the directory.
+// Detach makes the directory of a stopped member a plain store, with all entries of its Raft log. The store has whole
+// transactions, unless the result says what is missing. If Detach is interrupted, call it again before anything else
+// is done with the directory.
 //
-// Errors: ErrRefused if the directory is no member's or lacks a copy, those of oncelog.Open.
+// Errors: ErrRefused if the directory is no member's or has no data, those of oncelog.Open.
 func Detach(ctx context.Context, dir string, o oncelog.Options) (found Detached, err error) {
-	if err := checkExists(dir, o); err != nil {
-		return found, err
-	}
-	d, err := replica.OpenDir(dir, o)
+	d, err := openStopped(dir, o)
 	if err != nil {
 		return found, err
 	}
@@ -40,58 +46,189 @@ func Detach(ctx context.Context, dir string, o oncelog.Options) (found Detached,
 	return found, errors.Join(err, d.Close())
 }
 
-func detach(ctx context.Context, d *replica.Dir) (found Detached, err error) {
-	if survey, err := d.Survey(); err != nil {
-		return found, err
-	} else if !survey.Member {
-		return found, fmt.Errorf("%w: the directory is a plain store already", ErrRefused)
-	}
-	state, lost, err := readState(d)
+// BackupStopped writes the plain store that Detach would make of a directory into a new one, and leaves the member
+// as it is.
+//
+// Errors: oncelog.ErrSnapshotTarget, those of Detach.
+func BackupStopped(ctx context.Context, dir, to string, o oncelog.Options) (found Detached, err error) {
+	d, err := openStopped(dir, o)
 	if err != nil {
 		return found, err
 	}
-	log := newLog(d, 0, nil)
-	defer log.Close() // it is closed before it is removed
-	if found.Lost = lost; state.Begun {
-		if found.Lost = log.Load(originOf(state)); found.Lost != nil && !errors.Is(found.Lost, raftlog.ErrDamaged) {
-			return found, found.Lost
-		}
-	}
-	r, err := d.Open(nil)
-	if err != nil {
-		return found, err
-	}
-	_, last := log.Bounds()
-	found.Term, found.Commit = max(state.Term, last.Term), max(log.Progress().Commit, r.Applied())
-	if r.NeedsCopy() || r.Applied() == 0 {
-		err = fmt.Errorf("%w: the node has not completed a copy of the store; detach another one", ErrRefused)
-	} else {
-		lost, err = applyAll(ctx, r, log)
-	}
-	if err = errors.Join(err, log.Close()); err != nil {
-		return found, errors.Join(err, r.Close(ctx))
-	}
-	if found.Last, found.Damaged = r.Applied(), r.Damaged(); found.Lost == nil {
-		found.Lost = lost
-	}
-	return found, r.Detach(ctx, int32(found.Term))
+	err = d.Backup(ctx, to, func(copied *replica.Dir) (err error) {
+		found, err = detach(ctx, copied)
+		return err
+	})
+	return found, errors.Join(err, d.Close())
 }
 
-// applyAll applies the entries of a log as far as they can be read, and returns why it could not
-// read on.
-func applyAll(ctx context.Context, r *replica.Replica, log *raftlog.Log) (lost, err error) {
-	for _, last := log.Bounds(); r.Applied() < last.Index; {
-		entries, lost := log.Entries(r.Applied()+1, last.Index+1, applyBytes)
-		if lost != nil {
-			return fmt.Errorf("the entries %d to %d: %w", r.Applied()+1, last.Index, lost), nil
+// RefuseUntracked returns an oncelog.ErrMember if only the node file shows that a stopped member may have parts of
+// transactions.
+func RefuseUntracked(fsys vfs.FS, dir string) error {
+	if state, err := nodefile.Read(fsys, filepath.Join(dir, replica.NodeFile)); err == nil && state.MayBeTorn() {
+		return datadir.RefuseCopying(dir)
+	}
+	return nil // reading the partitions does not depend on that file
+}
+
+func openStopped(dir string, o oncelog.Options) (*replica.Dir, error) {
+	if err := checkExists(dir, o); err != nil {
+		return nil, err
+	}
+	return replica.OpenDir(dir, o)
+}
+
+var errNoData = fmt.Errorf("%w: the node has no data, because it has not got any from its cluster yet; use another node or a backup", ErrRefused)
+
+// detachment is one call of detach.
+type detachment struct {
+	Detached
+	dir     *replica.Dir
+	state   nodefile.State
+	resumed bool // an earlier call has applied the log, and was interrupted
+	log     *raftlog.Log
+}
+
+func detach(ctx context.Context, dir *replica.Dir) (Detached, error) {
+	if err := dir.CorrectManifest(); err != nil {
+		return Detached{}, err
+	}
+	survey, err := dir.Survey()
+	if err != nil {
+		return Detached{}, err
+	}
+	d := &detachment{dir: dir, log: newLog(dir, 0, nil)}
+	defer d.log.Close() // it is closed before it is removed
+	if err := d.readState(); err != nil {
+		return Detached{}, err
+	}
+	if survey.Member {
+		err = d.convert(ctx)
+	} else {
+		err = d.release(survey)
+	}
+	if err == nil {
+		d.Torn, err = dir.Torn()
+	}
+	return d.Detached, err
+}
+
+// readState reads the node file, under its own name or under the one that it has during a detach.
+func (d *detachment) readState() (err error) {
+	if d.state, d.Lost, err = readState(d.dir); err != nil || !errors.Is(d.Lost, fs.ErrNotExist) {
+		d.Term = d.state.Term
+		return err
+	}
+	earlier, err := nodefile.Read(d.dir.FS(), filepath.Join(d.dir.Path(), datadir.DetachingFile))
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return nil
+	case err != nil && !errors.Is(err, nodefile.ErrDamaged):
+		return err
+	}
+	d.resumed = true
+	d.Lost = nil
+	d.Term = earlier.Term
+	return nil
+}
+
+// release removes the files of a node from a plain store. An interrupted detach leaves them, and so does a founder
+// that stops before its store has become a member's.
+func (d *detachment) release(survey replica.Survey) error {
+	switch {
+	case errors.Is(d.Lost, fs.ErrNotExist):
+		return fmt.Errorf("%w: the directory is a plain store already", ErrRefused)
+	case survey.Topics == 0 && !d.resumed:
+		return errNoData
+	case d.state.Begun:
+		if err := d.addTorn("The manifest and " + datadir.AppliedFile + " are lost, so the Raft log was not applied."); err != nil {
+			return err
+		}
+	}
+	d.Lost = nil
+	return datadir.EndDetach(d.dir.FS(), d.dir.Path())
+}
+
+// convert brings the partitions of a member to one instant, and makes it a plain store.
+func (d *detachment) convert(ctx context.Context) (err error) {
+	clean := datadir.Read(d.dir.FS(), d.dir.Path(), "").Clean
+	if d.state.Begun {
+		if d.Lost = d.log.Load(originOf(d.state)); d.Lost != nil && !errors.Is(d.Lost, raftlog.ErrDamaged) {
+			return d.Lost
+		}
+	}
+	if d.RolledBack, err = d.dir.RollBack(ctx, d.hasCommitted); err != nil {
+		return err
+	}
+	r, err := d.dir.Open(nil)
+	if err != nil {
+		return err
+	}
+	err = d.applyLog(ctx, r)
+	if err == nil {
+		err = d.recordDoubts(clean && !d.RolledBack)
+	}
+	if err = errors.Join(err, d.log.Close()); err != nil {
+		return errors.Join(err, r.Close(ctx))
+	}
+	d.Last, d.Damaged = r.Applied(), r.Damaged()
+	return r.Detach(ctx, int32(d.Term))
+}
+
+// hasCommitted reports whether the log has the entries after one index up to another, and knows them as committed.
+func (d *detachment) hasCommitted(after, upTo uint64) bool {
+	base, last := d.log.Bounds()
+	return d.Lost == nil && base.Index <= after && upTo <= min(d.log.Progress().Commit, last.Index)
+}
+
+// applyLog applies the entries of the log as far as they can be read. If it cannot read on, it sets Lost.
+func (d *detachment) applyLog(ctx context.Context, r *replica.Replica) error {
+	store, err := r.Follower()
+	if err != nil {
+		return err
+	}
+	if r.Applied() == 0 && len(store.Topics()) == 0 {
+		return errNoData
+	}
+	_, last := d.log.Bounds()
+	d.Term, d.Commit = max(d.Term, last.Term), max(d.log.Progress().Commit, r.Applied())
+	end := last.Index
+	if int64(last.Term) < int64(r.LastEpoch()) { // A copy has brought a later term, which may have replaced the other entries.
+		end = min(end, d.Commit)
+	}
+	for r.Applied() < end && !r.NeedsCopy() {
+		entries, err := d.log.Entries(r.Applied()+1, end+1, applyBytes)
+		if err != nil {
+			if d.Lost == nil {
+				d.Lost = fmt.Errorf("the entries %d to %d: %w", r.Applied()+1, end, err)
+			}
+			return nil
 		}
 		for _, e := range entries {
 			if err := r.Apply(ctx, e.GetIndex(), raftlog.Content(e)); err != nil {
-				return nil, err
+				return err
 			}
 		}
 	}
-	return nil, nil
+	return nil
+}
+
+// recordDoubts records why the partitions may not be as of one instant, as far as the store does not know that
+// itself. After an unclean stop each partition ends at its own last checkpoint, until the entries are applied.
+func (d *detachment) recordDoubts(clean bool) error {
+	switch {
+	case d.state.MayBeTorn():
+		return d.addTorn("The node had lost its Raft log, or an earlier release was copying from another node. " +
+			"It has not been in sync since, so any partition may lack records that belong to transactions in the others.")
+	case d.Lost != nil && !clean:
+		return d.addTorn("The node was not stopped cleanly, and its Raft log is damaged or lost. " +
+			"Any partition may lack its newest records, which may belong to transactions in the others.")
+	}
+	return nil
+}
+
+func (d *detachment) addTorn(line string) error {
+	return datadir.AddTorn(d.dir.FS(), d.dir.Path(), line)
 }
 
 // checkExists keeps a wrong path from being created.

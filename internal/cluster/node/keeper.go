@@ -156,8 +156,12 @@ func (k *keeper) show() (applied uint64, damaged []oncelog.TopicPartition) {
 		k.damaged = k.store.Damaged()
 	}
 	applied, damaged = k.store.Applied(), k.damaged
-	more := false
+	more, lacks := false, uint64(0)
+	if goal := k.store.Goal(); goal > 0 || k.store.NeedsCopy() {
+		lacks = max(goal, applied+1) - applied
+	}
 	k.hold(func(h *holding) {
+		h.lacks = lacks
 		if more = len(damaged) > h.damaged; more {
 			k.untriedSince = k.tasks.now()
 		} else if len(damaged) == 0 {
@@ -191,10 +195,11 @@ func (k *keeper) serve() error {
 		if goal == 0 || p.commit == 0 {
 			goal = p.commit
 		}
+		rollbackUntil, mayRollBack := k.store.RollbackUntil()
 		var err error
 		switch {
 		case p.offer > h.checkpoint || p.commit > 0 && (applied < base.Index || k.store.NeedsCopy()):
-			k.copyStore(max(p.offer, applied, base.Index))
+			k.copyStore(max(p.offer, applied, base.Index, k.store.Goal()))
 			goal = 0
 		case k.crowded && applied < p.commit && len(k.sources()) > 0:
 			k.copyStore(p.commit)
@@ -203,6 +208,10 @@ func (k *keeper) serve() error {
 			k.endRole()
 			k.setState(StateWaiting)
 			k.tasks.wait(k.keeping, k.keeper, never)
+		case mayRollBack && p.commit < rollbackUntil:
+			k.awaitEntries(p, applied, rollbackUntil)
+		case mayRollBack:
+			err = k.dropRollbackPoint()
 		case k.stopRole == nil && applied >= goal:
 			err = k.beginFollowing()
 		case len(damaged) > 0 && !k.tasks.now().Before(k.healAt) && !p.mayLead:
@@ -224,6 +233,23 @@ func (k *keeper) serve() error {
 		}
 	}
 	return nil
+}
+
+// awaitEntries waits for entries without applying them. Some partitions are ahead of the others, and until the log
+// has the entry with an index, only the store's rollback point leads to whole transactions. If the log cannot take
+// that many entries, a copy reaches that index instead.
+func (k *keeper) awaitEntries(p progress, applied, index uint64) {
+	if p.cramped != k.cramped || k.log.Volume(applied, p.commit) >= backlogBytesMax {
+		k.cramped = p.cramped
+		k.copyStore(index)
+		return
+	}
+	k.tasks.wait(k.keeping, k.keeper, never)
+}
+
+func (k *keeper) dropRollbackPoint() error {
+	defer k.tasks.alone()()
+	return k.store.DropRollbackPoint()
 }
 
 func (k *keeper) wakeAt(heals bool) time.Time {

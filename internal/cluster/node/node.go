@@ -72,6 +72,7 @@ type holding struct {
 	state      State
 	applied    uint64
 	checkpoint uint64 // the store needs no entry up to this one after a crash
+	lacks      uint64 // entries, until the store is as of one instant again
 	overtakes  bool   // a copy may be taking the store beyond the end of the log
 	damaged    int
 	trouble    string // why the store does not work, or ""

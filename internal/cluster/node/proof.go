@@ -33,6 +33,7 @@ func (k *keeper) overtakeLog(do func() error) error {
 	recorded := false
 	ran := k.inLoop(k.keeping, func(l *loop) {
 		l.guard(func() error {
+			l.state.StoreTracked = !l.state.MayBeTorn()
 			l.state.StoreAhead = true
 			err := l.save()
 			recorded = err == nil
@@ -42,7 +43,16 @@ func (k *keeper) overtakeLog(do func() error) error {
 	if !ran || !recorded {
 		return errors.New("the node file could not be saved")
 	}
-	return do()
+	if err := do(); err != nil {
+		return err
+	}
+	k.inLoop(k.keeping, func(l *loop) {
+		if l.state.MayBeTorn() { // a complete copy is as of one instant
+			l.state.StoreTracked = true
+			l.guard(l.trySave)
+		}
+	})
+	return nil
 }
 
 // endStoreAhead removes the exception once the log has all entries of the store. A copy that has failed may
@@ -58,6 +68,10 @@ func (l *loop) endStoreAhead() error {
 	if store == nil || !h.serves() || h.overtakes || last.Index < max(store.Applied(), store.Changes()) {
 		return nil
 	}
+	if l.state.MayBeTorn() && !l.Status().InSync() { // only a leader knows how far the partitions may reach
+		return nil
+	}
 	l.state.StoreAhead = false
+	l.state.StoreTracked = false
 	return l.trySave()
 }

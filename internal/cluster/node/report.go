@@ -122,6 +122,10 @@ func (l *loop) newGreeting(h holding) *protocol.Greeting {
 		Leads: l.isLeader(), Last: last.Index, LastTerm: last.Term, Applied: h.applied, Needs: max(l.commit, l.offer.GetSnapshot().GetMetadata().GetIndex()),
 		Damaged: h.damaged, Version: l.o.Version, LevelMax: l.o.LevelMax, FreeBytes: h.free, Clock: l.dir.Clock().Reading(), Settings: l.report.settings}
 	g.URL = l.o.URL
+	g.Lacks = h.lacks
+	if l.state.MayBeTorn() {
+		g.Lacks = max(g.Lacks, 1)
+	}
 	g.Written = l.pace.written.Load()
 	g.SlowCopy = l.gain.losing
 	l.mu.Lock()
@@ -167,7 +171,7 @@ func (l *loop) newStatus(own *protocol.Greeting, h holding) *Status {
 	for _, m := range members.List {
 		one := l.newMemberStatus(m, own)
 		one.InSync = slices.Contains(leader.InSync, m.Node)
-		one.Lag = max(leader.Applied, one.Applied) - one.Applied
+		one.Lag = max(max(leader.Applied, one.Applied)-one.Applied, one.lagMin)
 		if one.InSync {
 			s.Tolerates++
 		}
@@ -207,6 +211,7 @@ func (l *loop) newMemberStatus(m protocol.Member, own *protocol.Greeting) Member
 	if x != nil {
 		g := x.said
 		s.lastTerm = g.LastTerm
+		s.lagMin = lagOfCopy(g)
 		s.Alive, s.LastContact, s.Last, s.Applied, s.Damaged = alive, x.heard, g.Last, g.Applied, g.Damaged
 		s.Version, s.LevelMax, s.FreeBytes, s.Info, s.URL = g.Version, g.LevelMax, g.FreeBytes, g.Info, g.URL
 		if alive {

@@ -84,6 +84,7 @@ type MemberStatus struct {
 	Applied     uint64
 	Lag         uint64 // entries that the leader has applied, and it has not; without a leader see compareLogs
 	lastTerm    uint64
+	lagMin      uint64    // see lagOfCopy
 	LastContact time.Time // zero: never
 	Version     string
 	LevelMax    int
@@ -126,8 +127,19 @@ func compareLogs(members []MemberStatus) {
 	}
 	for i := range members {
 		m := &members[i]
-		if m.Lag = max(last, m.Last) - m.Last; m.lastTerm < term {
+		m.Lag = max(max(last, m.Last)-m.Last, m.lagMin)
+		if m.lastTerm < term {
 			m.Lag = max(m.Lag, 1)
 		}
 	}
+}
+
+// lagOfCopy returns how many entries a node is known to lack because it has not finished a copy. That remains
+// known when the nodes that have those entries are gone.
+func lagOfCopy(g *protocol.Greeting) uint64 {
+	lag := max(g.Lacks, max(g.Needs, g.Last)-g.Last)
+	if g.State == StateCopying {
+		return max(lag, 1)
+	}
+	return lag
 }

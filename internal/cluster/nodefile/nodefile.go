@@ -53,9 +53,16 @@ type State struct {
 	Founds bool `json:"founds,omitempty"`
 	// StoreAhead is set while the store may have entries that the log never had, as after a copy.
 	StoreAhead bool `json:"storeAhead,omitempty"`
+	// StoreTracked is set with StoreAhead if the partitions are as of one instant, or the store records what they
+	// lack. Releases up to 0.5.0 record nothing, and drop this field when they start.
+	StoreTracked bool `json:"storeTracked,omitempty"`
 	// Dismissed has the addresses in the node's own list that were found not to be those of members.
 	Dismissed []string `json:"dismissed,omitempty"`
 }
+
+// MayBeTorn reports whether some partitions may be ahead of the others without any record of that. An earlier
+// release may have been copying, or the Raft log that would bring them to one instant is lost.
+func (s State) MayBeTorn() bool { return s.StoreAhead && !s.StoreTracked }
 
 // Read returns the state in a file. Errors: fs.ErrNotExist, ErrDamaged, ErrNewer, those of the file
 // system. The state may not be durable yet: save it before acting on it.

@@ -63,6 +63,9 @@ type Greeting struct {
 	Written  int64 `json:"written,omitempty"`  // bytes of the entries that were committed since its start
 	SlowCopy bool  `json:"slowCopy,omitempty"` // it copies the store, and does not gain on the writes
 
+	// Lacks is how many entries its store is known to lack for being as of one instant. Release 0.5.0 sends none.
+	Lacks uint64 `json:"lacks,omitempty"`
+
 	Version   string `json:"version,omitempty"`
 	LevelMax  int    `json:"levelMax"`
 	FreeBytes int64  `json:"freeBytes"` // -1: unknown

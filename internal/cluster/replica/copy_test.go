@@ -87,6 +87,7 @@ func TestCopy_EveryCrash(t *testing.T) {
 			}
 			wantEqual(n.catchUp().store(), s)
 			want(len(n.Damaged()) == 0 && !n.NeedsCopy(), "damage is left: %v", n.Damaged())
+			must(n.Checkpoint(ctx))
 			for _, e := range must(n.mem.ReadDir(dirName)) {
 				want(!e.IsDir() || !strings.HasPrefix(e.Name(), "oncelog."), "%s is left", e.Name())
 			}

@@ -171,7 +171,7 @@ func TestDetach_EveryCrash(t *testing.T) {
 		manifest := must(vfs.ReadFile(n.mem, dirName+"/oncelog.manifest", 1<<20))
 		want(bytes.HasPrefix(manifest, []byte("{\n  \"version\": 1,\n  \"topics\"")), "the manifest is %s", manifest)
 		for _, e := range must(n.mem.ReadDir(dirName)) {
-			want(!slices.Contains([]string{NodeFile, LogDir, "oncelog.applied"}, e.Name()), "%s is left", e.Name())
+			want(!slices.Contains([]string{NodeFile, NodeFile + ".detaching", LogDir, "oncelog.applied"}, e.Name()), "%s is left", e.Name())
 		}
 	})
 }

@@ -185,12 +185,27 @@ func (r *Replica) RecordDamage(ctx context.Context) error { return r.member.Reco
 // NeedsCopy reports whether the member can neither apply entries nor lead until Copy succeeds.
 func (r *Replica) NeedsCopy() bool { return r.member.NeedsCopy() }
 
+// Goal returns the index of an entry that the member must reach before its partitions are as of one instant
+// again, or 0 if they are. An interrupted Copy leaves some of them ahead, and so can Heal.
+func (r *Replica) Goal() uint64 { return r.member.Goal() }
+
+// RollbackUntil reports whether Dir.RollBack could return to the state before such a Copy or Heal. Apply ends that,
+// so do not call it until the entries up to the returned index are committed in the node's own log.
+func (r *Replica) RollbackUntil() (index uint64, ok bool) { return r.member.RollbackUntil() }
+
+// DropRollbackPoint gives up that state, and frees its space.
+func (r *Replica) DropRollbackPoint() error { return r.member.DropRollbackPoint() }
+
+// LastEpoch returns the greatest leader epoch in the partitions.
+func (r *Replica) LastEpoch() int32 { return r.member.LastEpoch() }
+
 // Verify reads all partitions, and adds those with wrong bytes to Damaged. The member
 // does that once a week, unless Options.Manual is set.
 func (r *Replica) Verify(ctx context.Context) error { return r.member.Verify(ctx) }
 
 // Detach closes a follower, removes NodeFile and LogDir, and makes the directory a plain store. Its
-// leader epochs will be above term. It can be interrupted; then open and detach the member again.
+// leader epochs will be above term. If its partitions are not as of one instant, Dir.Torn says what they lack.
+// It can be interrupted; then open and detach the member again.
 func (r *Replica) Detach(ctx context.Context, term int32) error {
 	if err := r.member.CheckDetach(); err != nil {
 		return errors.Join(err, r.Close(ctx))

@@ -34,7 +34,12 @@ func hasData(fsys vfs.FS, dir string, e fs.DirEntry) bool {
 		return p.Look(fsys, filepath.Join(dir, e.Name())) != nil || !p.Unrelated
 	}
 	_, future := datadir.ParseFuture(e.Name())
-	return future && e.IsDir() || slices.Contains([]string{checkpoint.MetaFile, wal.RescueFile, datadir.AppliedFile, datadir.NodeFile}, e.Name())
+	return (future && e.IsDir()) || slices.Contains(dataEntries, e.Name()) || datadir.IsReplaced(e.Name())
+}
+
+// dataEntries are the entries with fixed names for which hasData reports true.
+var dataEntries = []string{
+	checkpoint.MetaFile, wal.RescueFile, datadir.AppliedFile, datadir.NodeFile, datadir.DetachingFile, datadir.RaftDir, datadir.ReplacedDir, datadir.TornFile,
 }
 
 func isRunFile(e fs.DirEntry) bool {

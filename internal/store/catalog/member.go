@@ -45,6 +45,8 @@ type Member struct {
 	leads   context.Context // see Term
 	endTerm context.CancelCauseFunc
 
+	transit transit
+
 	role    atomic.Uint32
 	term    atomic.Int32  // 0 while it follows
 	retains atomic.Bool   // it leads, and its topics are configured

@@ -44,6 +44,9 @@ func (a *applier) apply(ctx context.Context, index uint64, entry []byte) error {
 	if err := errors.Join(a.member.followable(), a.member.complete()); err != nil {
 		return err
 	}
+	if err := a.member.DropRollbackPoint(); err != nil { // an entry may remove its records
+		return a.member.fail(err)
+	}
 	if err := a.applyEntry(ctx, index, entry); err != nil {
 		err = fmt.Errorf("apply entry %d: %w", index, err)
 		if !errors.Is(err, quorum.ErrUnknownEntry) && (ctx.Err() == nil || !errors.Is(err, ctx.Err())) {
@@ -190,6 +193,9 @@ func (a *applier) checkpoint(ctx context.Context, copied bool) (index uint64, er
 	if err = errors.Join(err, a.member.Err()); err == nil {
 		c.checkpoints.SetApplied(index, copied)
 		err = c.recordPoints(ctx, list, false)
+	}
+	if err == nil {
+		err = a.member.endTransit()
 	}
 	if err != nil {
 		return 0, fmt.Errorf("checkpoint %s: %w", c.dir, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/partition/quorum"
+	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/partition/wal"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 )
@@ -25,13 +26,40 @@ var (
 )
 
 // target is one copy to a member. It takes committed bytes only, so a crash at any step leaves
-// partitions that are right as far as they reach.
+// partitions that are right as far as they reach. See transit for the store as a whole.
 type target struct {
 	*Member
 	peer     Peer
 	plan     *plan
 	manifest *datadir.Manifest // of the source
 	buffer   []byte            // for batches
+	cause    error             // with which it has ended the member, or nil
+}
+
+// fail is Member.fail, and keeps the cause that the returned error hides.
+func (t *target) fail(cause error) error {
+	t.cause = cause
+	return t.Member.fail(cause)
+}
+
+// goal returns the instant of the plan.
+func (t *target) goal() *datadir.Goal {
+	g := &datadir.Goal{Index: max(t.plan.Index, t.plan.Last), Changes: t.manifest.Membership.Index, Ends: map[topic.Partition]int64{}}
+	for _, p := range t.plan.Partitions {
+		if p.End > 0 {
+			g.Ends[topic.Partition{Topic: p.Topic, Index: p.Index}] = p.End
+		}
+	}
+	return g
+}
+
+// freeIfFull returns the error of an attempt. If that has found no space, it gives up the rollback point, so that
+// the next attempt can delete first.
+func (t *target) freeIfFull(err error) error {
+	if isFull(err) || isFull(t.cause) {
+		return errors.Join(err, t.DropRollbackPoint())
+	}
+	return err
 }
 
 func (m *Member) newTarget(ctx context.Context, peer Peer) (t *target, err error) {
@@ -58,25 +86,74 @@ func (m *Member) newTarget(ctx context.Context, peer Peer) (t *target, err error
 func (m *Member) Copy(ctx context.Context, peer Peer) (index uint64, err error) {
 	t, err := m.newTarget(ctx, peer)
 	if err == nil {
-		err = t.takeManifest(ctx)
-	}
-	if err == nil { // first, because it frees space
-		err = t.raiseStarts(ctx)
-	}
-	if err == nil {
-		err = t.each(func(i int, p *partition) error { return t.catchUp(ctx, i, p) })
-	}
-	if err == nil { // some partitions have only now reached their start
-		err = t.raiseStarts(ctx)
-	}
-	if err == nil {
-		m.applier.advance(t.plan.Index)
-		index, err = m.applier.checkpoint(ctx, true)
+		index, err = t.copy(ctx)
+		err = t.freeIfFull(err)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("copy to %s: %w", m.c.dir, err)
 	}
 	return index, nil
+}
+
+func (t *target) copy(ctx context.Context) (index uint64, err error) {
+	if err := t.begin(ctx); err != nil {
+		return 0, err
+	}
+	if err := t.takeManifest(ctx); err != nil {
+		return 0, err
+	}
+	if _, ok := t.RollbackUntil(); !ok { // first, because it frees space
+		if err := t.raiseStarts(ctx); err != nil {
+			return 0, err
+		}
+	}
+	if err := t.each(func(i int, p *partition) error { return t.catchUp(ctx, i, p) }); err != nil {
+		return 0, err
+	}
+	if err := t.arrive(ctx); err != nil {
+		return 0, err
+	}
+	if err := t.raiseStarts(ctx); err != nil {
+		return 0, err
+	}
+	t.applier.advance(t.plan.Index)
+	return t.applier.checkpoint(ctx, true)
+}
+
+// begin checks that the plan leads to one instant, and begins the transit to it.
+func (t *target) begin(ctx context.Context) error {
+	if t.plan.InTransit {
+		return fmt.Errorf("%w: it has not finished a copy or a repair of its own", ErrBehind)
+	}
+	goal := t.goal()
+	if old := t.transit.goal.Load(); old != nil && goal.Index < old.Index && !t.hasReached(old) {
+		return fmt.Errorf("%w: it is at entry %d, and this node has parts of entry %d", ErrBehind, goal.Index, old.Index)
+	}
+	if t.LacksSpace() {
+		if err := t.DropRollbackPoint(); err != nil {
+			return err
+		}
+	}
+	err := t.beginTransit(ctx, goal, true)
+	if isFull(err) { // The copy may be the only way to get space, and this mark needs less than the goal.
+		t.c.checkpoints.SetIncomplete()
+		if err := errors.Join(t.DropRollbackPoint(), t.c.checkpoints.Write(ctx, false)); err != nil {
+			return err
+		}
+		return datadir.RemoveGoal(t.c.fs, t.c.dir) // an earlier one
+	}
+	return err
+}
+
+// arrive gives up the rollback point of a member whose partitions have all reached the goal.
+func (t *target) arrive(ctx context.Context) error {
+	if _, ok := t.RollbackUntil(); !ok {
+		return nil
+	}
+	if _, err := t.applier.checkpoint(ctx, false); err != nil {
+		return err
+	}
+	return t.DropRollbackPoint()
 }
 
 // Heal repairs the damaged partitions of a follower from a source. It returns ErrDamaged if some are
@@ -94,13 +171,16 @@ func (h *Healer) Heal(ctx context.Context, peer Peer) error {
 			if !t.isDamaged(p) {
 				return nil
 			}
-			err := healing{t, h}.heal(ctx, i, p)
+			err := t.freeIfFull(healing{t, h}.heal(ctx, i, p))
 			if !errors.Is(err, ErrDamaged) || m.Err() != nil {
 				return err
 			}
 			cause = cmp.Or(cause, fmt.Errorf("%s: %w", p.Partition, err))
 			return nil
 		})
+	}
+	if err == nil && m.Goal() == 0 {
+		err = errors.Join(t.arrive(ctx), m.endTransit())
 	}
 	if left := m.Damaged(); err == nil && len(left) > 0 {
 		err = fmt.Errorf("%d partitions stay damaged, such as %w", len(left), cmp.Or(cause, fmt.Errorf("%s: %w", left[0], ErrDamaged)))
@@ -176,8 +256,25 @@ func (t *target) takeManifest(ctx context.Context) error {
 		if i == len(steps)-1 {
 			mine = theirs
 		}
+		if err := t.keepDropped(ch); err != nil {
+			return t.fail(err)
+		}
 		if err := t.applier.applyChange(ch, mine); err != nil {
 			return t.fail(err)
+		}
+	}
+	return nil
+}
+
+// keepDropped keeps the partitions that a change deletes for the rollback point. The caller holds changeMu.
+func (t *target) keepDropped(ch *datadir.Change) error {
+	if _, ok := t.RollbackUntil(); !ok || ch.Drop == "" {
+		return nil
+	}
+	for _, p := range slices.Clone(t.c.partitionMap.of(ch.Drop)) {
+		t.takeOut(p, fmt.Errorf("%s: %w", p.Partition, ErrUnknownPartition))
+		if _, err := t.keepForRollback(t.c.manifest.Member(p.Partition)); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -211,12 +308,12 @@ func stepsTo(from, to *datadir.Manifest) (steps []*datadir.Change) {
 func (t *target) catchUp(ctx context.Context, i int, p *partition) error {
 	damaged, err := t.isDamaged(p), errSourceDamaged
 	if damaged {
-		err = t.replace(ctx, i, p)
+		err = t.replace(ctx, i, p, nil)
 	}
 	// The newest batches of a source with damage are likely to be right.
 	if errors.Is(err, errSourceDamaged) && p.log != nil && t.plan.Partitions[i].Damage != datadir.Behind {
 		if err = t.appendBatches(ctx, i, p); errors.Is(err, quorum.ErrNotAsAppended) {
-			err = t.replace(ctx, i, p)
+			err = t.replace(ctx, i, p, nil)
 		}
 	}
 	if errors.Is(err, errSourceDamaged) { // it may lack entries, and another node must give them

@@ -57,29 +57,38 @@ func (c *Catalog) CheckFounder() error {
 	return errs.join()
 }
 
-// CheckDetach returns why the member cannot become a plain store, or nil.
-func (m *Member) CheckDetach() error {
-	if m.c.manifestLost {
-		return fmt.Errorf("%w: its manifest is lost; detach another node", ErrDamaged)
+// LastEpoch returns the greatest leader epoch of the batches in the partitions of the member.
+func (m *Member) LastEpoch() (last int32) {
+	for _, p := range m.c.serving() {
+		end := p.log.Frontiers().LogEnd
+		for _, e := range p.log.Epochs() {
+			if e.Start < end { // a log without records can keep the epoch of batches that were cut
+				last = max(last, e.Epoch)
+			}
+		}
 	}
-	return m.followable()
+	return last
 }
+
+// CheckDetach returns why the member cannot become a plain store, or nil.
+func (m *Member) CheckDetach() error { return m.followable() }
 
 // Detach makes the directory of a closed follower a plain store; see datadir.Detach.
 func (m *Member) Detach(ctx context.Context, term int32) error {
-	c := m.c
+	fsys, dir := m.c.o.Log.FS, m.c.dir
 	if err := m.Err(); err != nil { // it was not closed cleanly, so the points may lack entries
 		return err
 	}
-	// Without NodeFile the directory is a member that has no vote, and can be detached again.
-	if err := datadir.RemoveFile(c.o.Log.FS, filepath.Join(c.dir, datadir.NodeFile)); err != nil {
+	if err := datadir.BeginDetach(fsys, dir); err != nil {
 		return err
 	}
-	if err := removeTree(c.o.Log.FS, filepath.Join(c.dir, datadir.RaftDir)); err != nil {
+	for _, name := range []string{datadir.RaftDir, datadir.ReplacedDir} {
+		if err := removeTree(fsys, filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	if err := datadir.RemoveFile(fsys, filepath.Join(dir, VerifiedFile)); err != nil {
 		return err
 	}
-	if err := datadir.RemoveFile(c.o.Log.FS, filepath.Join(c.dir, VerifiedFile)); err != nil {
-		return err
-	}
-	return datadir.Detach(ctx, c.o.Log.FS, c.dir, term)
+	return datadir.Detach(ctx, fsys, dir, term)
 }

@@ -17,7 +17,7 @@ func (m *Member) start() error {
 	c := m.c
 	m.cluster = c.manifest.Membership.Cluster
 	m.applier.resume()
-	if err := removeStaged(c.fs, c.dir); err != nil {
+	if err := m.resumeTransit(); err != nil {
 		return err
 	}
 	return c.backing.StartJournal([16]byte{}, func() error { return nil })

@@ -64,8 +64,11 @@ func (t healing) heal(ctx context.Context, i int, p *partition) error {
 		p = t.c.partitionMap.find(p.Partition) // it may have been opened again
 	}
 	err := t.checkPolicy(p)
-	if err == nil {
-		err = t.replace(ctx, i, p)
+	if err == nil && t.plan.InTransit { // nothing shows how far ahead its partition is
+		err = errSourceDamaged
+	}
+	if err == nil { // A return to a partition that cannot be opened would lose more than it saves.
+		err = t.replace(ctx, i, p, func() error { return t.beginTransit(ctx, t.goal(), p.log != nil) })
 	}
 	if err != nil && patchErr != nil {
 		return fmt.Errorf("%w; %w", patchErr, err)
@@ -188,6 +191,7 @@ func (t healing) loadPatched(p *partition) (*partition, error) {
 	if err != nil {
 		opened.around, opened.err = loader{c: c}.readAround(m, err)
 	}
+	t.pin(opened)
 	c.place(opened)
 	c.eraser.request() // the damage may have kept deleted records from being erased
 	return opened, err

@@ -18,8 +18,8 @@ import (
 )
 
 // replace replaces a partition by the files of the source. They are received and checked in
-// datadir.IncomingDir, and the old ones serve until then.
-func (t *target) replace(ctx context.Context, i int, p *partition) (err error) {
+// datadir.IncomingDir, and the old ones serve until then. beforeSwap is called at that point, unless it is nil.
+func (t *target) replace(ctx context.Context, i int, p *partition, beforeSwap func() error) (err error) {
 	c, fsys, planned := t.c, t.c.o.Log.FS, &t.plan.Partitions[i] // not c.fs: the reserve is for what frees space
 	if planned.Damage != datadir.Sound {
 		return errSourceDamaged
@@ -53,6 +53,11 @@ func (t *target) replace(ctx context.Context, i int, p *partition) (err error) {
 	} else if err != nil {
 		return err
 	}
+	if beforeSwap != nil {
+		if err := beforeSwap(); err != nil {
+			return err
+		}
+	}
 	c.changeMu.Lock()
 	defer c.changeMu.Unlock()
 	if err := c.changeable(); err != nil {
@@ -68,7 +73,17 @@ func (t *target) replace(ctx context.Context, i int, p *partition) (err error) {
 // removeStaged removes the directories that replace uses.
 func removeStaged(fsys vfs.FS, dir string) error {
 	return errors.Join(removeTree(fsys, filepath.Join(dir, datadir.IncomingDir)),
-		removeTree(fsys, filepath.Join(dir, datadir.ReplacedDir)))
+		removeTree(fsys, filepath.Join(dir, datadir.DiscardedDir)))
+}
+
+// discard gives the directory of a closed partition the name under which removeStaged removes it.
+func (t *target) discard(path string) error {
+	c := t.c
+	err := ignoreMissing(c.fs.Rename(path, filepath.Join(c.dir, datadir.DiscardedDir)))
+	if errors.Is(err, syscall.EXDEV) { // it is in a lower layer of overlayfs
+		return removeInPlace(c.fs, path)
+	}
+	return err
 }
 
 // receiveFiles writes the pieces of a stream into new files, and syncs them.
@@ -143,6 +158,7 @@ func checkIncoming(ctx context.Context, o log.Options) error {
 // recorded as behind, so that after a crash it is copied again. The caller holds changeMu.
 func (t *target) swap(p *partition, m datadir.Member, points log.Points, cleaned int64) error {
 	c, ctx := t.c, context.Background()
+	covered := covers(m, points, p)
 	c.checkpoints.AddDamage(p.Partition, datadir.Behind)
 	t.takeOut(p, fmt.Errorf("%s: %w", p.Partition, errBehind))
 	if err := c.checkpoints.Write(ctx, false); err != nil {
@@ -152,9 +168,9 @@ func (t *target) swap(p *partition, m datadir.Member, points log.Points, cleaned
 		return err
 	}
 	place := filepath.Join(c.dir, p.Partition.String())
-	err := ignoreMissing(c.fs.Rename(place, filepath.Join(c.dir, datadir.ReplacedDir)))
-	if errors.Is(err, syscall.EXDEV) { // it is in a lower layer of overlayfs
-		err = removeInPlace(c.fs, place)
+	kept, err := t.keepForRollback(m)
+	if err == nil && !kept {
+		err = t.discard(place)
 	}
 	if err == nil {
 		err = c.fs.Rename(filepath.Join(c.dir, datadir.IncomingDir), place)
@@ -174,7 +190,19 @@ func (t *target) swap(p *partition, m datadir.Member, points log.Points, cleaned
 		return err
 	}
 	c.checkpoints.Healed(p.Partition)
-	c.place(&partition{Partition: p.Partition, log: l})
+	opened := &partition{Partition: p.Partition, log: l}
+	t.pin(opened)
+	c.place(opened)
 	c.eraser.request() // the source may not have erased its deleted records yet
-	return c.checkpoints.Write(ctx, false)
+	if err := c.checkpoints.Write(ctx, false); err != nil || !kept || !covered {
+		return err
+	}
+	// A rollback can cut the new files, which may be the repaired ones.
+	return errors.Join(t.discard(filepath.Join(c.dir, datadir.ReplacedName(m))), c.fs.SyncDir(c.dir))
+}
+
+// covers reports whether received files with some points have every record of a partition.
+func covers(m datadir.Member, points log.Points, p *partition) bool {
+	mayLackRecords := m.Topic.Tiered || (m.Topic.Compacted && !p.Internal())
+	return p.log != nil && !mayLackRecords && points.LogStart <= p.log.Frontiers().LogStart
 }

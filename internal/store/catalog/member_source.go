@@ -61,6 +61,10 @@ type plan struct {
 	Partitions []plannedPartition
 	Intact     bool // the source knows askIntact, which release 0.3.0 does not
 	Missed     bool // the source knows askMissed, which release 0.4.0 does not
+
+	// Release 0.5.0 sends neither of these.
+	Last      uint64 // it has no whole entry after this one
+	InTransit bool   // its partitions are not as of one instant
 }
 
 type plannedPartition struct {
@@ -256,7 +260,9 @@ func (s *Source) plan(ctx context.Context) (_ []byte, err error) {
 			begun = append(begun, s.copies[i])
 		}
 	}
+	p.InTransit = m.Goal() > 0 // changeMu keeps a transit from beginning
 	log.CutCopies(begun)
+	p.Last = m.Applied()
 	for i, copied := range s.copies {
 		if copied != nil {
 			f := own(s.list[i].log).Send(copied).Frontiers()

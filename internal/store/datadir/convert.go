@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"path/filepath"
 	"slices"
@@ -63,21 +64,79 @@ func DropPlainFiles(fsys vfs.FS, dir string) error {
 // them to producers that still run.
 const idsSkipped = 1_000_000
 
-// Detach makes a member a plain store. Its partitions begin leader epochs above term, since it may
-// lack records that clients have read. Transactions in partitions that are behind will be aborted.
-func Detach(ctx context.Context, fsys vfs.FS, dir string, term int32) error {
-	d, err := readWhole(fsys, dir)
+// BeginDetach is the first step that makes a member a plain store. It records in TornFile what the partitions lack
+// of their goal, and renames NodeFile. The directory is then a member without a vote, and can be detached again.
+func BeginDetach(fsys vfs.FS, dir string) error {
+	d := Read(fsys, dir, "")
+	manifestLost, err := d.AsMember()
 	if err != nil {
+		return err
+	}
+	t, err := ReadTransit(fsys, dir)
+	if err != nil {
+		return err
+	}
+	if err := AddTorn(fsys, dir, d.missing(t, manifestLost)...); err != nil {
+		return err
+	}
+	if err := RemoveGoal(fsys, dir); err != nil {
+		return err
+	}
+	if err := fsys.Rename(filepath.Join(dir, NodeFile), filepath.Join(dir, DetachingFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return fsys.SyncDir(dir)
+}
+
+// missing returns the lines for TornFile that say why the partitions of a member are not as of one instant.
+func (d *Dir) missing(t Transit, manifestLost bool) (lines []string) {
+	switch {
+	case manifestLost:
+		return []string{"The manifest is lost, so the Raft log was not applied. Run 'oncelog repair' to rebuild the manifest."}
+	case t.Goal == nil && d.Checkpoints.Incomplete():
+		return []string{fmt.Sprintf("The node was waiting for a copy, because it had not finished one or had lost %s. "+
+			"Its Raft log was not applied, and any partition may lack records.", AppliedFile)}
+	case t.Goal == nil:
+		return nil
+	}
+	_, short := d.Compare(t.Goal)
+	if d.Manifest.Membership.Index < t.Goal.Changes {
+		lines = append(lines, fmt.Sprintf("The topics and settings lack changes up to entry %d, which the node was copying.", t.Goal.Changes))
+	}
+	for _, s := range short {
+		lines = append(lines, fmt.Sprintf("%s lacks the offsets %d to %d, which the node was copying.", s.Partition, s.End, s.Goal-1))
+	}
+	return lines
+}
+
+// Detach makes a member a plain store. Its partitions begin leader epochs above term, since it may
+// lack records that clients have read. Ongoing transactions will be aborted in the partitions that are behind,
+// and in all partitions if the directory has a TornFile.
+func Detach(ctx context.Context, fsys vfs.FS, dir string, term int32) error {
+	d := Read(fsys, dir, "")
+	manifestLost, err := d.AsMember()
+	if err = cmp.Or(err, d.Flaws.Of(ManifestFile), d.Flaws.Unreadable()); err != nil {
 		return err
 	}
 	if !d.Manifest.IsMember() {
 		return fmt.Errorf("%s is no member of a cluster", dir)
 	}
-	behind := map[string]bool{}
-	for _, tp := range d.Checkpoints.Damaged() {
-		behind[tp.Topic] = behind[tp.Topic] || d.Checkpoints.Damage(tp) == Behind
+	torn, err := ReadTorn(fsys, dir)
+	if err != nil {
+		return err
 	}
-	m, _ := d.Manifest.WithLost(func(t *Topic) bool { return t.Lost || behind[t.Name] })
+	behind := map[string]bool{}
+	var lines []string
+	for _, tp := range slices.SortedFunc(slices.Values(d.Checkpoints.Damaged()), topic.Partition.Compare) {
+		if d.Checkpoints.Damage(tp) == Behind {
+			behind[tp.Topic] = true
+			lines = append(lines, fmt.Sprintf("%s may lack the offsets from %d on, because it was damaged.", tp, d.Checkpoints.Get(tp).RecoveryPoint))
+		}
+	}
+	if err := AddTorn(fsys, dir, lines...); err != nil {
+		return err
+	}
+	m, _ := d.Manifest.WithLost(func(t *Topic) bool { return t.Lost || behind[t.Name] || len(torn) > 0 })
 	m.Membership = Membership{}
 	m.IDs.End = min(m.IDs.End, math.MaxInt64-idsSkipped) + idsSkipped
 	epochs := leaderepoch.Table{}
@@ -90,10 +149,22 @@ func Detach(ctx context.Context, fsys vfs.FS, dir string, term int32) error {
 	if err := errors.Join(d.Checkpoints.Rewrite(ctx), epochs.Write(fsys, dir)); err != nil {
 		return err
 	}
-	if err := m.Write(fsys, dir); err != nil {
-		return err
+	if !manifestLost { // otherwise a repair rebuilds it
+		if err := m.Write(fsys, dir); err != nil {
+			return err
+		}
 	}
-	return RemoveFile(fsys, filepath.Join(dir, AppliedFile))
+	return EndDetach(fsys, dir)
+}
+
+// EndDetach is the last step of Detach: it removes the files of a node from a plain store.
+func EndDetach(fsys vfs.FS, dir string) error {
+	for _, name := range []string{AppliedFile, NodeFile, DetachingFile} {
+		if err := RemoveFile(fsys, filepath.Join(dir, name)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // ClusterOf returns the cluster of which a directory is a member, or zero. It also returns the highest

@@ -21,7 +21,10 @@ const (
 	NodeFile    = logdir.NodeName    // term, vote and members; written before the directory becomes a member
 	RaftDir     = "oncelog.raft"     // the entries
 	IncomingDir = "oncelog.incoming" // a partition that is being copied from another node
-	ReplacedDir = "oncelog.replaced" // the one that it replaces, until that is removed
+	ReplacedDir = "oncelog.replaced" // the state that a copy replaces, until the copy is complete; see Transit
+
+	DiscardedDir  = "oncelog.discarded"     // a replaced partition, until it is removed
+	DetachingFile = NodeFile + ".detaching" // NodeFile during a detach
 )
 
 // ErrMember: the directory is that of a member of a cluster, and is used as a plain store.
@@ -87,8 +90,8 @@ func (m *Manifest) resolveCommitted(dirs []PartitionDir) (members []Member) {
 }
 
 // RefuseMember returns an ErrMember if the files of a member are in a directory that is about to
-// be used as a plain store. One that was stopped cleanly may be read. m is its manifest; nil: it is
-// read if that is needed.
+// be used as a plain store. One that was stopped cleanly, and not during a copy, may be read. m is
+// its manifest; nil: it is read if that is needed.
 func RefuseMember(fsys vfs.FS, dir string, m *Manifest, writes bool) error {
 	var has [3]bool
 	for i, name := range [...]string{NodeFile, AppliedFile, checkpoint.CleanShutdownFile} {
@@ -115,7 +118,18 @@ func RefuseMember(fsys vfs.FS, dir string, m *Manifest, writes bool) error {
 			"start the node if it is down, stop it cleanly, and try again. "+
 			"To make it a plain store for good: oncelog cluster detach %s", ErrMember, text.ShellWord(dir))
 	}
-	return nil
+	copying, err := wasCopying(fsys, dir)
+	if copying {
+		return RefuseCopying(dir)
+	}
+	return err
+}
+
+// RefuseCopying returns the ErrMember for reading a member whose partitions may not be as of one instant.
+func RefuseCopying(dir string) error {
+	return fmt.Errorf("%w, which has not finished a copy from another node, so it may have parts of transactions: "+
+		"start the node, and wait until it is in sync. If the other nodes are lost, 'oncelog backup' gives what it has as a plain store, "+
+		"and so does: oncelog cluster detach %s", ErrMember, text.ShellWord(dir))
 }
 
 // readOwnManifest is ReadManifest, and returns nil if the file is missing or damaged.

@@ -5,12 +5,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 	"github.com/oncelog/oncelog/internal/cluster/node"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 )
 
 func newDetachCommand() *cobra.Command {
@@ -31,19 +36,35 @@ func newDetachCommand() *cobra.Command {
 		}
 		fmt.Fprintf(s.Stderr, "oncelog: %s is a plain store. What the cluster acknowledged without this node is lost in it. "+
 			"Keep the other nodes stopped, or clients will see two histories\n", args[0])
+		if d.RolledBack {
+			fmt.Fprintf(s.Stderr, "oncelog: %s\n", DescribeRollback(args[0]))
+		}
 		s.Out.Begin("detached")
 		s.Out.String("dir", args[0])
 		s.Out.Int("term", int64(d.Term))
 		s.Out.Int("last_entry", int64(d.Last))
 		s.Out.Int("unconfirmed_entries", int64(d.Last-min(d.Commit, d.Last)))
 		s.Out.End()
-		return cmp.Or(s.Out.Flush(), lossOf(d))
+		return cmp.Or(s.Out.Flush(), LossOf(args[0], d))
 	})
 	return cmd
 }
 
-// lossOf returns an error if the store lacks something that the node had acknowledged.
-func lossOf(d node.Detached) error {
+// DescribeRollback returns the note for a store in which a detach has undone a copy.
+func DescribeRollback(dir string) string {
+	note := "the node had not finished a copy from another node, so the store is as it was before that copy, with whole transactions"
+	if kept, _ := fs.Glob(os.DirFS(dir), datadir.CopiedPattern); len(kept) > 0 { // the pattern is valid
+		note += fmt.Sprintf(". The partitions that it had copied whole are in %s; remove them if you do not need them", filepath.Join(dir, datadir.CopiedPattern))
+	}
+	return note
+}
+
+// tornLinesMax limits the lines of datadir.TornFile that an error repeats.
+const tornLinesMax = 10
+
+// LossOf returns an error if the detached store in a directory lacks something that the node had acknowledged, or
+// may have parts of transactions.
+func LossOf(dir string, d node.Detached) error {
 	var errs []error
 	if d.Lost != nil {
 		errs = append(errs, fmt.Errorf("what came after entry %d is lost, because the node's files were damaged: %w", d.Last, d.Lost))
@@ -51,8 +72,13 @@ func lossOf(d node.Detached) error {
 	if len(d.Damaged) > 0 {
 		errs = append(errs, fmt.Errorf("%d partitions, such as %s, were damaged and may lack records", len(d.Damaged), d.Damaged[0]))
 	}
+	if len(d.Torn) > 0 {
+		shown := d.Torn[:min(len(d.Torn), tornLinesMax)]
+		errs = append(errs, fmt.Errorf("transactions may be incomplete. %s lists what is missing, and 'oncelog verify' reports damage until you remove it:\n  %s",
+			filepath.Join(dir, datadir.TornFile), strings.Join(shown, "\n  ")))
+	}
 	if len(errs) == 0 {
 		return nil
 	}
-	return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%w\nIf there is another node, detach and use that one; else see 'oncelog verify' and 'oncelog repair'", errors.Join(errs...))}
+	return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%w\nIf there is another node, use that one, and keep this directory; else see 'oncelog verify' and 'oncelog repair'", errors.Join(errs...))}
 }

@@ -86,12 +86,19 @@ directory cannot return to its cluster.
 To leave a cluster without loss, stop its clients, wait for 'oncelog cluster
 status --wait', stop all nodes, and detach any one.
 
-If a majority is permanently lost, choose a running node whose lag is 0, stop
-all nodes, and detach that node. Writes that the cluster acknowledged without it
-are lost, and unacknowledged records may appear. A million producer ids are
-skipped.
+If a majority is permanently lost, choose the running node with the lowest lag,
+stop all nodes, and detach that node. Writes that the cluster acknowledged
+without it are lost, and unacknowledged records may appear. A million producer
+ids are skipped.
 
-Exit status: 0 done, 1 done, but the node had damage and the store may lack
-records, 2 any error: the node runs, or DIR is not a node's directory.`
+A node that was copying from another one returns to its state before that copy,
+so that transactions are whole. If it has no such state, it keeps all that it
+has, and the file oncelog.torn lists what is missing.
+
+If the command is interrupted, run it again before you start the node.
+
+Exit status: 0 done, 1 done, but the store may lack records or have parts of
+transactions, 2 any error: the node runs, has no data, or DIR is not a node's
+directory.`
 
 const detachExamples = `  oncelog cluster detach /var/lib/oncelog`

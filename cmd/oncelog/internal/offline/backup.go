@@ -60,8 +60,7 @@ func (b *backup) run(ctx context.Context) error {
 	}
 	b.watch.done()
 	if errors.Is(err, datadir.ErrMember) {
-		err = fmt.Errorf("%s belongs to a node of a cluster that is running or was not stopped cleanly, so its files may lack records. "+
-			"Copy from a running node instead: oncelog backup --peer HOST:PORT TO, with the node's address in --cluster, and its --cluster-key if it has one", b.dir)
+		return b.fromStoppedNode(ctx)
 	}
 	if err != nil {
 		return &ui.ExitError{Code: ui.ExitFailed, Err: err}
@@ -74,7 +73,7 @@ func (b *backup) run(ctx context.Context) error {
 	if refused > 0 {
 		return &ui.ExitError{Code: ui.ExitDamaged, Err: fmt.Errorf("%d of %d partitions are damaged: they are copied as they are, the others are in order", refused, len(made))}
 	}
-	return nil
+	return b.checkTorn()
 }
 
 // copy copies the directory.

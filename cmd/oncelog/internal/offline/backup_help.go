@@ -16,7 +16,9 @@ transactions or committed offsets matter. A program that has the store open can
 copy all topics as of one instant with Store.Snapshot.
 
 With --peer, there is no DIR, and the copy comes over the network from a running
-cluster node. It is a plain store with all topics as of one instant.
+cluster node. It is a plain store with all topics as of one instant. If DIR is
+a stopped node that has crashed or was copying from another one, the copy is
+what 'oncelog cluster detach' would make of DIR, with the same exit status.
 
 The copy of a store with tiered storage has only the local segments. It reads
 older records from the same bucket, as long as the original keeps them there.

@@ -13,6 +13,7 @@ import (
 	"github.com/oncelog/oncelog/internal/cluster/member"
 	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/cluster/transport"
+	"github.com/oncelog/oncelog/internal/store/datadir"
 )
 
 // peerFlags name the node of a cluster that a backup comes from.
@@ -64,6 +65,42 @@ func (b *backup) fromPeer(ctx context.Context) error {
 	if err := node.Backup(ctx, dialer, b.peer.address, b.to, oncelog.Options{}); err != nil {
 		return stoppedBackup(ctx, err)
 	}
+	return b.showCopy(ctx)
+}
+
+// fromStoppedNode copies a node whose partitions cannot be read as they are, because it has crashed or was copying.
+// The result is what a detach would give.
+func (b *backup) fromStoppedNode(ctx context.Context) error {
+	found, err := node.BackupStopped(ctx, b.dir, b.to, oncelog.Options{})
+	if errors.Is(err, oncelog.ErrLocked) && !errors.Is(err, oncelog.ErrSnapshotTarget) {
+		err = fmt.Errorf("%s belongs to a node of a cluster that is running or was not stopped cleanly, so its files may lack records. "+
+			"Copy from a running node instead: oncelog backup --peer HOST:PORT TO, with the node's address in --cluster, and its --cluster-key if it has one. "+
+			"If the cluster has no leader, stop the node first", b.dir)
+	}
+	if err != nil {
+		return &ui.ExitError{Code: ui.ExitFailed, Err: stoppedBackup(ctx, err)}
+	}
+	if found.RolledBack {
+		fmt.Fprintf(b.Stderr, "oncelog: %s\n", clustercmd.DescribeRollback(b.to))
+	}
+	shown := b.showCopy(ctx)
+	if loss := clustercmd.LossOf(b.to, found); loss != nil { // such a copy may need a repair before it opens
+		return loss
+	}
+	return shown
+}
+
+// checkTorn returns an error if the copy is that of a detached store with parts of transactions.
+func (b *backup) checkTorn() error {
+	lines, err := datadir.ReadTorn(b.fs, b.to)
+	if err != nil {
+		return fmt.Errorf("the copy is complete, but: %w", err)
+	}
+	return clustercmd.LossOf(b.to, node.Detached{Torn: lines})
+}
+
+// showCopy writes the sums of a copy that a node has given.
+func (b *backup) showCopy(ctx context.Context) error {
 	store, err := oncelog.Open(b.to, oncelog.Options{ReadOnly: true})
 	if err != nil {
 		return fmt.Errorf("the copy is complete, but: %w", err)

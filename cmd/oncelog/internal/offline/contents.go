@@ -11,6 +11,7 @@ import (
 	"syscall"
 
 	"github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
+	"github.com/oncelog/oncelog/internal/cluster/node"
 	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/segment"
 	"github.com/oncelog/oncelog/internal/partition/topic"
@@ -89,7 +90,11 @@ func RefuseMember(fsys vfs.FS, dir string) error { return memberRefusal(fsys, di
 // memberRefusal returns an error if dir is that of a running or crashed member of a cluster. For a
 // command that writes, any member counts.
 func memberRefusal(fsys vfs.FS, dir string, writes bool) error {
-	if err := datadir.RefuseMember(fsys, dir, nil, writes); errors.Is(err, datadir.ErrMember) {
+	err := datadir.RefuseMember(fsys, dir, nil, writes)
+	if err == nil {
+		err = node.RefuseUntracked(fsys, dir)
+	}
+	if errors.Is(err, datadir.ErrMember) {
 		return fmt.Errorf("%s: %w", dir, err)
 	}
 	return nil // the reader of the directory reports what else is wrong with it

@@ -163,6 +163,7 @@ func (v *verification) logDirectory(ctx context.Context, dir string, c *Contents
 	root := v.verifier(dir)
 	root.ReadRoot()
 	v.directoryRow(dir, root, len(chosen))
+	root.CheckTorn()
 	v.measure(paths)
 	for i, tp := range chosen {
 		err := v.partition(ctx, root, paths[i], tp)
