@@ -18,6 +18,10 @@
 // the end the faults stop: the clients must finish, all members must be in sync and equal, and have
 // exactly what was acknowledged, and exactly the orders that the database has.
 //
+// At random moments, and at random steps of copies, a history also keeps the files of one node as if all others were
+// lost. In the end each of those survivors is backed up, or detached with a crash in between. The result must have
+// whole transactions and all that the node had shown, and must found a new cluster.
+//
 // The other tests here play single situations: those in which other systems have lost data, and the
 // tasks and mistakes of an operator.
 package clustersim

@@ -34,6 +34,7 @@ func isOfNode(name string) bool {
 // beforeOperation is called before each operation on the disk.
 func (p *process) beforeOperation(op faultfs.Op) error {
 	p.checkNotOnLoop(op)
+	p.countToSurvival()
 	if isOfNode(op.Name) {
 		if before := p.w.beforeLogFlush; before != nil && p.node != nil && isLogFlush(op) {
 			before(p, op)

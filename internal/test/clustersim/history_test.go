@@ -30,6 +30,7 @@ type counts struct {
 	Promotions, Copies, DroppedReplicas, Damage                   int
 	ZeroedEnds, SkewedClocks, HangingDisks, CredentialChanges     int
 	Overlapping, Prepared, Zombies, Restores, FailedSyncs         int
+	Survivors, Rollbacks                                          int
 }
 
 func (c *counts) count(e node.Event) {
@@ -89,6 +90,7 @@ type history struct {
 func runHistory(w *world) {
 	h := &history{world: w, stormy: true, highest: pick(w, []int32{3, 3, 3, 3, 5})}
 	w.counts.Histories++
+	w.losesMajority = true
 	w.build(h.highest)
 	w.weather = pick(w, []weather{{}, {lost: 0.02, doubled: 0.02, late: 0.01, flipped: 0.002}, {lost: 0.1, doubled: 0.1, late: 0.05, flipped: 0.01}})
 	w.overlaps = w.chance(0.3) || w.overlaps
@@ -129,6 +131,7 @@ func runHistory(w *world) {
 		h.model.loseAllDisks()
 	}
 	h.detachOne()
+	w.checkSurvivors()
 }
 
 func (h *history) spawn(f func()) {
@@ -205,7 +208,8 @@ func (h *history) strike() {
 		return
 	}
 	faults := []func(*process){h.crash, h.crash, h.crash, h.blackout, h.pause, h.cutLinks, h.cutLinks, h.restart, h.moveLead,
-		h.wipe, h.wipe, h.flip, h.flip, h.fillDisk, h.changeMembers, h.zeroEnd, h.skewClock, h.hangDisk, h.failSyncs, h.failSyncs}
+		h.wipe, h.wipe, h.flip, h.flip, h.fillDisk, h.changeMembers, h.zeroEnd, h.skewClock, h.hangDisk, h.failSyncs, h.failSyncs,
+		h.loseMajority, h.outlastRaftLog}
 	fault := pick(h.world, faults)
 	h.spawn(func() {
 		if !p.dead {
@@ -318,7 +322,7 @@ func (h *history) wipe(p *process) {
 		h.counts.Wipes++
 		m.process.kill()
 		h.note("wipe node %d", m.number)
-		m.files, m.rotten = vfs.NewMem(), false
+		m.files, m.rotten, m.shown = vfs.NewMem(), false, nil
 		h.downtime()
 		h.revive(m)
 	})
@@ -401,6 +405,7 @@ func (h *history) fillDisk(p *process) {
 	for _, m := range victims {
 		h.note("leave %d bytes on the disk of node %d", left, m.number)
 		m.files.SetCapacity(m.files.Used() + left + 1)
+		m.wasFull = true
 	}
 	h.sleep(h.duration(6 * time.Second))
 	h.note("the disks have space")
@@ -456,8 +461,8 @@ func (h *history) detachOne() {
 		p.stop()
 	}
 	found, err := node.Detach(ctx, dir, h.storeOptions(p.files))
-	if h.must(err); found.Lost != nil {
-		h.fail("detach node %d: %v", p.number, found.Lost)
+	if h.must(err); found.Lost != nil || len(found.Torn) > 0 {
+		h.fail("detach node %d: %+v", p.number, found)
 	}
 	s, err := oncelog.Open(dir, h.storeOptions(p.files))
 	h.must(err)

@@ -111,6 +111,10 @@ func (w *world) observePartition(p *process, in partition, compacted bool) {
 		return
 	}
 	v.next[in] = end
+	if p.shown == nil {
+		p.shown = map[partition]int64{}
+	}
+	p.shown[in] = max(p.shown[in], end)
 	err = scan(part, next, end, log.ReadOptions{Replica: !v.role.Leads}, func(b batch.Batch, r *batch.Record, _ []index.AbortedTxn) {
 		if r.Offset != next && !compacted {
 			w.fail("node %d has offset %d of %s after offset %d", p.number, r.Offset, in.TopicPartition, next-1)

@@ -27,6 +27,7 @@ func TestPlanted_Stories(t *testing.T) {
 		plant.PromotedEarly:      TestOthers_RetryAtNewLeaderIsDuplicate,
 		plant.MembersUnsaved:     TestOthers_CrashAfterChangeOfMembers,
 		plant.CopySkipped:        TestFounding_FromPlainStore,
+		plant.CopyUnrecorded:     TestSurvivor_DuringCopy,
 		plant.AnsweredOutOfOrder: TestOverlap_LaterWriteEndsFirst,
 		plant.HoleTakenForDamage: TestOverlap_LaterWriteEndsFirst,
 		plant.AppliedAhead:       TestOthers_CrashBetweenIndexAndData,

@@ -51,6 +51,9 @@ type world struct {
 	weather   weather
 	drops     func(from *process, to string, message []byte) bool // may be nil
 
+	losesMajority bool // nodes that copy become survivors
+	survivors     []*survivor
+
 	overlaps       bool                       // nodes overlap their entries and flushes, however fast the disks are
 	beforeLogFlush func(*process, faultfs.Op) // may suspend the task that writes or syncs a Raft log; may be nil
 }
@@ -67,6 +70,9 @@ type machine struct {
 	mayStop  bool          // the test expects the node to stop by itself
 	skew     time.Duration // of its clock
 	events   []node.Event
+
+	wasFull bool                // its disk has had little space
+	shown   map[partition]int64 // the ends of the partitions that it has shown since its disk was new
 }
 
 // process is one start of a node. It is its Scheduler and its Transport.
@@ -86,6 +92,7 @@ type process struct {
 	missed       []func() // while it was paused
 	entered      bool     // a task is inside the store
 	view         view
+	survivesIn   int   // operations on the disk until it becomes a survivor; 0: it does not
 	loop         *task // the first task, which runs the Raft loop
 }
 
@@ -238,6 +245,7 @@ func (w *world) tryBoot(m *machine) (*process, error) {
 			if !p.dead {
 				m.events = append(m.events, e)
 				w.counts.count(e)
+				p.noticeCopy(e)
 				w.note("node %d: %v", m.number, e)
 			}
 		}}

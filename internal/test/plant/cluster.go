@@ -28,6 +28,8 @@ const (
 	MembersUnsaved Bug = "change of members not saved"
 	// CopySkipped: a node takes a snapshot of Raft without copying the store.
 	CopySkipped Bug = "snapshot taken without a copy"
+	// CopyUnrecorded: a node takes partitions from another one without recording its goal and its earlier state.
+	CopyUnrecorded Bug = "copy without a rollback point"
 )
 
 // Clustered lists the bugs that random histories of clusters must find. The others need several
