@@ -90,6 +90,82 @@ func idempotent(t *testing.T, id int64, sequence int32) *kmsg.ProduceRequest {
 	return produceOrders(zeros(t, batch.BuilderOptions{Producer: batch.Producer{ID: id}, BaseSequence: sequence}, 1))
 }
 
+func newIdempotent() *kmsg.InitProducerIDRequest {
+	return &kmsg.InitProducerIDRequest{Version: 4, ProducerID: -1, ProducerEpoch: -1}
+}
+
+func inTransaction(t *testing.T, id string, p batch.Producer, partition int32) *kmsg.ProduceRequest {
+	req := produceOrders(zeros(t, batch.BuilderOptions{Producer: p, Transactional: true}, 1))
+	req.Version, req.TransactionID, req.Topics[0].Partitions[0].Partition = 12, &id, partition
+	return req
+}
+
+func TestLimits_Producers(t *testing.T) {
+	b := newBounded(t, LimitOptions{Producers: 8, ProducerIdleMin: 10 * time.Second}, 2)
+	ongoing, idle := b.p.newProducer("ongoing"), b.p.newProducer("idle")
+	b.want(0, "a commit that creates the topic of offsets", commitOrders("g", 1, ""))
+	b.want(0, "a transaction", inTransaction(t, "ongoing", ongoing, 0))
+	for id := int64(101); id <= 105; id++ {
+		b.want(0, "an id below three quarters", newIdempotent())
+		b.want(0, "a first batch", idempotent(t, id, 0))
+	}
+	b.want(errorcode.CoordinatorLoadInProgress, "an id at three quarters", newIdempotent())
+	b.want(errorcode.CoordinatorNotAvailable, "a new transactional id", initProducer("new"))
+	b.want(0, "a transaction in another partition", inTransaction(t, "ongoing", ongoing, 1))
+	b.want(0, "the last entry", idempotent(t, 106, 0))
+
+	b.restart(t.Context())
+	b.want(errorcode.NotEnoughReplicas, "a first batch at the limit", idempotent(t, 107, 0))
+	b.want(errorcode.NotEnoughReplicas, "a first transactional batch", inTransaction(t, "idle", idle, 0))
+	b.want(errorcode.CoordinatorNotAvailable, "a partition of a transaction", addOrders("idle", idle, 1))
+	b.want(errorcode.CoordinatorNotAvailable, "a group of a transaction",
+		&kmsg.AddOffsetsToTxnRequest{Version: 3, TransactionalID: "idle", ProducerID: idle.ID, ProducerEpoch: idle.Epoch, Group: "g"})
+	b.want(0, "an existing transactional id", initProducer("idle"))
+	b.wantReported("producers", "oncelog.producers.max")
+
+	// Only the producer that retries and the one with a transaction stay.
+	b.now.Add(6000)
+	b.want(0, "a retry", idempotent(t, 101, 0))
+	time.Sleep(100 * time.Millisecond) // some rounds of the maintenance
+	if m := b.Store().Metrics(); m.Duplicates != 1 || m.Producers != 8 {
+		t.Fatalf("there are %d duplicates and %d producers, want 1 and 8", m.Duplicates, m.Producers)
+	}
+	b.now.Add(6000)
+	until(t, "the idle producers are forgotten", func() bool { return b.Store().Metrics().ProducersEvicted == 5 })
+	b.want(0, "the next retry", idempotent(t, 101, 0))
+	if m := b.Store().Metrics(); m.Duplicates != 2 || m.OpenTransactions != 2 {
+		t.Errorf("there are %d duplicates and %d transactions, want 2 and 2", m.Duplicates, m.OpenTransactions)
+	}
+	b.want(errorcode.OutOfOrderSequence, "a batch that overtakes a refused one", idempotent(t, 107, 1))
+	b.want(0, "the refused batch", idempotent(t, 107, 0))
+	b.want(0, "an id", newIdempotent())
+
+	if err := b.Store().DeleteTopic(t.Context(), "orders"); err != nil {
+		t.Fatal(err)
+	}
+	until(t, "the producers of a deleted topic do not count", func() bool { return b.role().catalog().ProducerLimit().Entries() == 0 })
+}
+
+// TestLimits_ForgottenProducersAfterCrash: a partition without further appends does not get its producers back.
+func TestLimits_ForgottenProducersAfterCrash(t *testing.T) {
+	b := newBounded(t, LimitOptions{Producers: 8, ProducerIdleMin: 10 * time.Second}, 1)
+	for id := range int64(8) {
+		b.want(0, "a first batch", idempotent(t, 100+id, 0))
+	}
+	b.restart(t.Context())
+	b.now.Add(11_000)
+	until(t, "the producers are forgotten, and a checkpoint follows", func() bool {
+		m := b.Store().Metrics()
+		return m.Producers == 0 && m.Checkpoints > 0
+	})
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	b.restart(ended)
+	if n := b.Store().Metrics().Producers; n != 0 {
+		t.Errorf("%d producers are back", n)
+	}
+}
+
 // TestLimits_ProducersInCluster: the leader keeps to the limit of the smallest node, also after a failover.
 func TestLimits_ProducersInCluster(t *testing.T) {
 	k := newBed(t, Options{})

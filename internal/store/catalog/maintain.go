@@ -65,6 +65,7 @@ func (m *maintenance) run(context.Context) {
 	now := m.now()
 	c.tick(now)
 	c.endShortages()
+	m.forget()
 	m.isBusy = m.checkpointDue(now)
 	if hasPassed(c.o.ExpiryInterval, m.lastExpiry, now) {
 		m.lastExpiry = now
