@@ -160,7 +160,7 @@ tier: ## tiered storage and restores under kills and faults, against SeaweedFS, 
 		$(GO) test -count=1 -tags $(TAGS) -timeout 30m -parallel 8 -v ./internal/test/tiered \
 			-tiered.oncelog=$(CURDIR)/bin/tier/oncelog -tiered.dir=$(CURDIR)/bin/tier -tiered.kills=$(TIERKILLS)
 
-memory: ## 64 bulk producers and 64 consumers against brokers that may use MEMORY (256) MiB, in a control group if possible: DIR=dir
+memory: ## bulk clients, and floods of producers, offsets, connections and more, against brokers that may use MEMORY (256) MiB, in a control group if possible: DIR=dir
 	$(GO) build -o bin/memory/ ./cmd/oncelog
 	$(GO) test -count=1 -timeout 0 -v ./internal/test/memoryfit -memoryfit.oncelog=$(CURDIR)/bin/memory/oncelog \
 		-memoryfit.dir='$(abspath $(DIR))' -memoryfit.limit=$(MEMORY) -memoryfit.duration=$(MEMORYTIME)
