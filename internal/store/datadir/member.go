@@ -165,7 +165,7 @@ func (d *Dir) AsMember() (lost bool, err error) {
 	}
 	a, _, err := decodeApplied(b)
 	if err != nil {
-		return false, fmt.Errorf("%w: so is %s: %w; empty the directory, and the node gets a copy from the others", storage.ErrManifest, AppliedFile, err)
+		return false, fmt.Errorf("%w: so is %s: %w; move the directory aside and keep it, and the node gets a copy from the others", storage.ErrManifest, AppliedFile, err)
 	}
 	d.Flaws = nil
 	d.readApplied(a.cluster)

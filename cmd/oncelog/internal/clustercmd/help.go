@@ -5,7 +5,8 @@ import "github.com/oncelog/oncelog/cmd/oncelog/internal/ui"
 const clusterHelp = `Three or five brokers form a cluster if each is started with its own --node and
 the same --cluster. Every acknowledged write is on the disks of a majority, and
 another node takes over when the leader fails. To replace a disk, start its node
-with an empty directory. docs/how-to/cluster.md has the procedures.
+with an empty directory, and keep the old disk until the node is in sync.
+docs/how-to/cluster.md has the procedures.
 
 --server takes the client address of any node, or of several nodes.
 
