@@ -83,7 +83,7 @@ func (r *rootEmergency) prepare() {
 	}
 	for range 3 {
 		r.append(events)
-		r.hasPoint = r.work(r.chance(0.7)) == nil // a damaged point makes it fail
+		r.hasPoint = r.work(r.chance(0.7) && !r.losesNewest()) == nil // a damaged point makes it fail
 	}
 	r.checkReads(true)
 	r.localFrom = max(r.logOf(events).LocalStart(), r.starts[events], r.extent(events).Released)
@@ -145,6 +145,9 @@ func hasError(report *oncelog.RepairReport, target error) bool {
 	return slices.ContainsFunc(report.Partitions, func(p oncelog.PartitionRepair) bool { return errors.Is(p.Err, target) })
 }
 
+// losesNewest reports whether the lost segment is the active one, whose records only a restore point has.
+func (r *rootEmergency) losesNewest() bool { return r.seed%4 == 1 }
+
 // loseSegment removes a segment of events other than the first.
 func (r *rootEmergency) loseSegment() {
 	listing, err := segment.List(r.files, filepath.Join(dir, events.String()))
@@ -153,6 +156,9 @@ func (r *rootEmergency) loseSegment() {
 	}
 	r.count.Damages++
 	name := pick(r.history, listing.Segments[1:]).Paths[segment.KindLog]
+	if r.losesNewest() {
+		name = listing.Segments[len(listing.Segments)-1].Paths[segment.KindLog]
+	}
 	r.note("%s is lost", name)
 	r.must(r.files.Remove(name), "remove %s", name)
 }
@@ -201,6 +207,16 @@ func (r *rootEmergency) repairWith(b *membucket.Bucket) bool {
 		r.must(r.files.Remove(filepath.Join(dir, datadir.ManifestFile)), "remove the manifest")
 		return r.repairWith(b)
 	}
+	isHopeless := func(p oncelog.PartitionRepair) bool {
+		return strings.Contains(fmt.Sprint(p.Err), "no repair is possible")
+	}
+	if slices.ContainsFunc(report.Partitions, isHopeless) {
+		r.note("the old recovery points are moved away, as the manual advises")
+		r.must(r.files.Remove(filepath.Join(dir, checkpoint.RecoveryPointFile)), "remove the recovery points")
+		if report = r.repair(b, false); slices.ContainsFunc(report.Partitions, isHopeless) {
+			r.fail("no repair is possible, even without the recovery points")
+		}
+	}
 	for _, p := range report.Partitions {
 		if p.Err != nil && !errors.Is(p.Err, oncelog.ErrCorrupt) {
 			return false
@@ -208,8 +224,8 @@ func (r *rootEmergency) repairWith(b *membucket.Bucket) bool {
 		if b != nil && p.Err != nil && !r.startsWrong {
 			r.fail("%s cannot be repaired: %v", p.Partition, p.Err)
 		}
-		if b != nil && p.Partition == events {
-			r.checkNamesPoint(&p)
+		if p.Partition == events {
+			r.checkNamesPoint(&p, b != nil)
 		}
 	}
 	offset, hasHole := r.findHole()
@@ -230,9 +246,14 @@ func (r *rootEmergency) mustRepair() {
 	}
 }
 
-// checkNamesPoint checks that a repair which gives up offsets names the restore point that has them.
-func (r *rootEmergency) checkNamesPoint(p *oncelog.PartitionRepair) {
-	names := func(s log.RepairStep) bool { return strings.Contains(s.Reason, "--point ") }
+// checkNamesPoint checks that a repair which gives up offsets names the restore point that has them. Without
+// the bucket it can only say that there may be one.
+func (r *rootEmergency) checkNamesPoint(p *oncelog.PartitionRepair, hasBucket bool) {
+	want := "a restore point may have"
+	if hasBucket {
+		want = "--point "
+	}
+	names := func(s log.RepairStep) bool { return strings.Contains(s.Reason, want) }
 	loses := func(s log.RepairStep) bool { return max(s.First, r.localFrom) < s.Next }
 	if r.hasPoint && slices.ContainsFunc(p.Steps, loses) && !slices.ContainsFunc(p.Steps, names) {
 		r.fail("a repair gives up offsets of %s, and does not name the restore point that has them", p.Partition)
