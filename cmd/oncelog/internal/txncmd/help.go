@@ -204,13 +204,18 @@ that waits for commits in flight. With sqltx, for the id orders-3:
   UPDATE oncelog_transactions SET owner = 'operator'
       WHERE name = 'orders' AND slot = 3 RETURNING prepared;
 
-Commit that statement, and compare its result with the prepared id:
+A plain SELECT is not enough, because it misses a commit in flight. Commit that
+statement, and compare its result with the ids that 'oncelog txn list
+--prepared' shows:
 
-  the database has the id       --force commit
-  it has another id, or none    --force abort
+  the database has PREPARED_ID          --force commit
+  it has LAST_COMMITTED_ID, or no id    --force abort
+
+Any other id means that one side was restored from a backup, so compare the data
+before you decide.
 
 --prepared-id names the transaction that you looked up, so that the command
-cannot end a later one. 'oncelog txn list --prepared' shows the id.
+cannot end a later one.
 
 With --server, the user needs the ACLs alter on the cluster and write on the
 transactional id, and the broker writes the change to its audit log. After a
