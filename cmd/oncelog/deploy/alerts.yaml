@@ -81,7 +81,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} cannot use its bucket"
-          description: "Segments stay on the disk, and restore points may be missing. The status page has the error. See docs/how-to/tiering.md."
+          description: "Segments stay on the disk, and restore points may be missing. The status page has the error. See docs/how-to/troubleshoot.md."
       - alert: OncelogTierBacklog
         expr: min_over_time(oncelog_tier_backlog_bytes[30m]) > 0 and oncelog_tier_backlog_bytes >= oncelog_tier_backlog_bytes offset 30m unless on (instance) oncelog_cluster_leads == 0
         for: 15m
@@ -116,14 +116,14 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The bucket of {{ $labels.instance }} has lost {{ $value }} segments"
-          description: "The log names them. Put their objects back while the bucket still has older versions of them. See docs/how-to/tiering.md."
+          description: "The log names them. Put their objects back while the bucket still has older versions of them. See docs/how-to/troubleshoot.md."
       - alert: OncelogTierSegmentsUnused
         expr: oncelog_tier_unused_segments > 0
         for: 1h
         labels: { severity: warning }
         annotations:
           summary: "The bucket of {{ $labels.instance }} has {{ $value }} segments that no partition serves"
-          description: "The store may have lost a topic, or a part of its list of segments. It keeps the objects. See docs/how-to/tiering.md."
+          description: "The store may have lost a topic, or a part of its list of segments. It keeps the objects. See docs/how-to/troubleshoot.md."
       - alert: OncelogGroupStuck
         expr: oncelog_group_lag_offsets > 0 and on (instance, group) oncelog_group_members == 0 and on (instance, group) max_over_time(oncelog_group_members[2h]) > 0
         for: 15m
