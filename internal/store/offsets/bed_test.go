@@ -260,6 +260,7 @@ func (t *table) sizeAnew() (s size) {
 				s.keys, s.values = s.keys+len(name)+len(of.name), s.values+len(e.committed.metadata)
 				for p := e.pending; p != nil; p = p.next {
 					s.values += len(p.metadata)
+					s.pendingValues += len(p.metadata)
 				}
 			}
 		}
