@@ -48,7 +48,7 @@ Only the application's database knows whether a prepared transaction must commit
 application, which then ends the transaction correctly. A wrong outcome cannot be undone: readers get events
 for a change that never happened, or miss the events of a change that did.
 Otherwise fence the application in its database, and read the prepared id there, as the help describes.
-Add '--force commit' if the database has this id, and '--force abort' if it does not`)
+Add '--force commit' if the database has this id, and '--force abort' if it has the last committed id or none`)
 
 func newResolveCommand() *cobra.Command {
 	var r run
