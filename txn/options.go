@@ -171,12 +171,16 @@ const (
 	EventUnreadable
 	// EventSkipped reports that a record of the transaction log was skipped, because its version is unknown.
 	EventSkipped
+	// EventPruningFailed reports the first of a series of failures to shorten the transaction log. The coordinator
+	// tries again, and the log grows meanwhile.
+	EventPruningFailed
 )
 
 // String returns the name of the kind for logs.
 func (k EventKind) String() string {
 	names := [...]string{"", "transaction timed out", "producer fenced", "transactional id expired", "decision resumed",
-		"orphaned transaction ended", "marker failed", "marker void", "torn transaction aborted", "transaction log unreadable", "record skipped"}
+		"orphaned transaction ended", "marker failed", "marker void", "torn transaction aborted", "transaction log unreadable", "record skipped",
+		"pruning of the transaction log failed"}
 	if int(k) >= len(names) {
 		return fmt.Sprintf("EventKind(%d)", k)
 	}

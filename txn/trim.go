@@ -2,8 +2,11 @@ package txn
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"github.com/oncelog/oncelog/internal/basics/work"
+	"github.com/oncelog/oncelog/internal/partition/quorum"
 	"github.com/oncelog/oncelog/internal/store/statetopic"
 	"github.com/oncelog/oncelog/log"
 )
@@ -15,12 +18,19 @@ import (
 // declareTasks returns the background work that is separate from loop. Trimming waits for the disk, which
 // would delay timeouts there.
 func (c *Coordinator) declareTasks() work.Tasks {
-	trim := &work.Task{Name: "trim the transaction log", Interval: c.o.AbortInterval, Run: work.Infallible(c.trimAll)}
-	return work.Owner{Now: c.o.Now}.Own(trim)
+	trim := &work.Task{Name: "trim the transaction log", Interval: c.o.AbortInterval, Run: c.trimAll}
+	isEnd := func(err error) bool { return errors.Is(err, log.ErrClosed) || errors.Is(err, quorum.ErrNotLeader) }
+	report := func(_ string, err error) {
+		if err != nil {
+			c.o.Events(Event{Kind: EventPruningFailed, Err: err})
+		}
+	}
+	return work.Owner{Now: c.o.Now, IsEnd: isEnd, Report: report}.Own(trim)
 }
 
-// trimAll trims the partitions of the transaction log that have grown too long.
-func (c *Coordinator) trimAll(ctx context.Context) {
+// trimAll trims the partitions of the transaction log that have grown too long. It continues after an error,
+// and returns the first one.
+func (c *Coordinator) trimAll(ctx context.Context) (first error) {
 	var live []statetopic.Live // by partition
 	for n := range c.states {
 		l := c.states[n].log.Load()
@@ -35,10 +45,13 @@ func (c *Coordinator) trimAll(ctx context.Context) {
 			live = c.live()
 		}
 		if until, due := statetopic.TrimPoint(l, end, live[n], c.o.StateRecords); due {
-			// Ignore the error: the next round tries again.
-			_ = c.trim(ctx, n, l, until)
+			err := c.trim(ctx, n, l, until)
+			if err != nil && first == nil {
+				first = fmt.Errorf("prune %s: %w", l.Partition(), err)
+			}
 		}
 	}
+	return first
 }
 
 // live returns about what the current records take in each partition.

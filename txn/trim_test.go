@@ -2,6 +2,7 @@ package txn
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -80,5 +81,26 @@ func TestTrim_LongIDs(t *testing.T) {
 	}
 	if b.crash(); len(b.c.List(Filter{})) != 2 {
 		t.Errorf("%d ids are known, want 2", len(b.c.List(Filter{})))
+	}
+}
+
+// TestTrim_ReportsFailure: a series of failures is reported once, and trimming continues when the disk has space.
+func TestTrim_ReportsFailure(t *testing.T) {
+	b := newBed(t, Options{StateRecords: 1})
+	b.init(strings.Repeat("idle", 5000))
+	for range 100 {
+		b.init("busy")
+	}
+	b.logs[stateLog].SetConfig(log.Config{Durability: log.DurabilityOS, SegmentBytes: 21_000}) // the next record needs a segment
+	b.fs.SetCapacity(1)
+	b.c.Work(ctx)
+	b.c.Work(ctx)
+	if got := b.events(EventPruningFailed); len(got) != 1 || !errors.Is(got[0].Err, log.ErrNoSpace) {
+		t.Errorf("reported %+v", got)
+	}
+	b.fs.SetCapacity(0)
+	b.c.Work(ctx)
+	if f := b.logs[stateLog].Frontiers(); f.LogStart == 0 || len(b.events(EventPruningFailed)) != 1 {
+		t.Errorf("%+v, reported %+v", f, b.events(EventPruningFailed))
 	}
 }
