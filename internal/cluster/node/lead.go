@@ -132,6 +132,7 @@ func (l *loop) yieldIfUnsound() {
 			l.beginHandover(to)
 		}
 	}
+	l.yieldAfterRefusal()
 	l.yieldToRepair()
 }
 

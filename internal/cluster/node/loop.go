@@ -66,6 +66,7 @@ type loop struct {
 	change   *outcome    // the change of members in flight, or nil
 	reading  *read       // for which the leader was asked, or nil
 	handover *handover
+	refusal  refusal
 	suspect  *suspect
 	ranOff   bool // see planRunoff
 

@@ -97,7 +97,7 @@ func Open(dir string, o Options) (*Node, error) {
 	}
 	o = o.withDefaults()
 	box := newInbox(o.queueBytes())
-	o.Store.Events = noteStalls(box, o.Store.Events)
+	o.Store.Events = noteRefusals(box, noteStalls(box, o.Store.Events))
 	d, err := replica.OpenDir(dir, o.Store)
 	if err != nil {
 		return nil, err
