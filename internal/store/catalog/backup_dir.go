@@ -28,8 +28,8 @@ type backupDir struct {
 	fs     vfs.FS
 	source string      // the data directory; "" if that is on another node
 	mode   fs.FileMode // of a new directory
-	// member is set if the copy is written as a member of a cluster, which needs its own manifest. That
-	// manifest marks it as incomplete too.
+	// member is set if the copy is written as a member of a cluster, which needs its own manifest. Then
+	// datadir.ReceivingFile marks it as incomplete.
 	member bool
 	// restores is set if the copy becomes a data directory. That may have other files, such as the properties, and
 	// the store of a broker that was started too early. The target of a backup must be empty.
@@ -146,13 +146,14 @@ func (d *backupDir) takeExisting() error {
 
 // begin marks the directory as incomplete, and removes what an earlier attempt or an unused store has left.
 func (d *backupDir) begin() error {
-	if d.member {
-		return clearStore(d.fs, d.partial)
+	err := datadir.MarkIncomplete(d.fs, d.partial)
+	if err == nil && d.inPlace {
+		err = removeStoreEntries(d.fs, d.partial)
 	}
-	if err := datadir.MarkIncomplete(d.fs, d.partial); err != nil || !d.inPlace {
-		return err
+	if err == nil && d.member {
+		err = datadir.MarkReceiving(d.fs, d.partial)
 	}
-	return removeStoreEntries(d.fs, d.partial)
+	return err
 }
 
 // take locks the directory that the copy is written to. If several snapshots have the same

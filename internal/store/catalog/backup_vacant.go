@@ -23,7 +23,7 @@ import (
 
 // runFiles are the files at the root that a store may leave even if it never had a topic.
 var runFiles = []string{
-	datadir.ManifestFile, datadir.CleanerMarkFile, datadir.RefusedFile, ClockFile, BootFile, ReserveFile, VerifiedFile, leaderepoch.File, wal.JournalFile, wal.BufferFile,
+	datadir.ManifestFile, datadir.CleanerMarkFile, datadir.RefusedFile, datadir.ReceivingFile, ClockFile, BootFile, ReserveFile, VerifiedFile, leaderepoch.File, wal.JournalFile, wal.BufferFile,
 	checkpoint.CleanShutdownFile, checkpoint.RecoveryPointFile, checkpoint.LogStartFile, checkpoint.HighWatermarkFile, checkpoint.CleanerFile,
 }
 
@@ -40,10 +40,12 @@ func hasData(fsys vfs.FS, dir string, e fs.DirEntry) bool {
 // dataEntries are the entries with fixed names for which hasData reports true.
 var dataEntries = []string{
 	checkpoint.MetaFile, wal.RescueFile, datadir.AppliedFile, datadir.NodeFile, datadir.DetachingFile, datadir.RaftDir, datadir.ReplacedDir, datadir.TornFile,
+	datadir.IncomingDir, datadir.DiscardedDir,
 }
 
 func isRunFile(e fs.DirEntry) bool {
-	return slices.Contains(runFiles, strings.TrimSuffix(e.Name(), ".tmp"))
+	name := strings.TrimSuffix(e.Name(), ".tmp")
+	return slices.Contains(runFiles, name) || e.Name() == datadir.AppliedFile+".tmp"
 }
 
 // emptyEntries are those that an empty directory can have: what file systems put on a new volume, and what a copy
@@ -62,6 +64,7 @@ func (d *backupDir) checkVacant() error {
 	m, err := datadir.ReadManifest(d.fs, d.path)
 	switch {
 	case errors.Is(err, datadir.ErrIncomplete):
+	case err == nil && wasReceiving(m, entries):
 	case other >= 0 && !d.restores:
 		return fmt.Errorf("%w: the directory is not empty; name a new one (it has %s)", ErrSnapshotTarget, entries[other].Name())
 	case err != nil:
@@ -75,6 +78,16 @@ func (d *backupDir) checkVacant() error {
 		}
 	}
 	return nil
+}
+
+// wasReceiving reports whether a directory has an interrupted backup of a running node, and nothing else. The mark
+// alone does not prove that, because the backup may be complete, or a node or a store may have used the directory since.
+func wasReceiving(m *datadir.Manifest, entries []fs.DirEntry) bool {
+	has := func(name string) bool {
+		return slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return e.Name() == name })
+	}
+	isOfNode := has(datadir.NodeFile) || has(datadir.DetachingFile) || has(datadir.RaftDir)
+	return has(datadir.ReceivingFile) && !isOfNode && (m.IsMember() || isUnused(m))
 }
 
 // isUnused reports whether a manifest has no more than a broker records when it starts in an empty directory.
@@ -143,7 +156,7 @@ func removeStoreEntries(fsys vfs.FS, dir string) error {
 
 // clearStore removes a copy from a directory. The manifest goes last, and marks it as incomplete until then.
 func clearStore(fsys vfs.FS, dir string) error {
-	if m, err := datadir.ReadManifest(fsys, dir); err == nil && len(m.Topics) > 0 {
+	if m, err := datadir.ReadManifest(fsys, dir); err == nil && (len(m.Topics) > 0 || m.IsMember()) {
 		_ = datadir.MarkIncomplete(fsys, dir) // on a full disk the real manifest stays, and names what is missing
 	}
 	if err := removeStoreEntries(fsys, dir); err != nil {

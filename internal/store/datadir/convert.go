@@ -159,7 +159,7 @@ func Detach(ctx context.Context, fsys vfs.FS, dir string, term int32) error {
 
 // EndDetach is the last step of Detach: it removes the files of a node from a plain store.
 func EndDetach(fsys vfs.FS, dir string) error {
-	for _, name := range []string{AppliedFile, NodeFile, DetachingFile} {
+	for _, name := range []string{AppliedFile, NodeFile, DetachingFile, ReceivingFile} {
 		if err := RemoveFile(fsys, filepath.Join(dir, name)); err != nil {
 			return err
 		}

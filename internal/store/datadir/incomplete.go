@@ -20,3 +20,15 @@ const incompleteManifest = "This directory is incomplete, because a restore was 
 func MarkIncomplete(fsys vfs.FS, dir string) error {
 	return vfs.Replace(fsys, filepath.Join(dir, ManifestFile), []byte(incompleteManifest))
 }
+
+// ReceivingFile is an empty file that marks the incomplete backup of a running node. Such a backup is written as a
+// member of the cluster, which needs a real manifest. EndDetach removes the file.
+const ReceivingFile = "oncelog.receiving"
+
+// MarkReceiving replaces the mark of MarkIncomplete with ReceivingFile.
+func MarkReceiving(fsys vfs.FS, dir string) error {
+	if err := vfs.Replace(fsys, filepath.Join(dir, ReceivingFile), nil); err != nil {
+		return err
+	}
+	return RemoveFile(fsys, filepath.Join(dir, ManifestFile))
+}
