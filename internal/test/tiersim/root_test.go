@@ -207,17 +207,10 @@ func (r *rootEmergency) repairWith(b *membucket.Bucket) bool {
 		r.must(r.files.Remove(filepath.Join(dir, datadir.ManifestFile)), "remove the manifest")
 		return r.repairWith(b)
 	}
-	isHopeless := func(p oncelog.PartitionRepair) bool {
-		return strings.Contains(fmt.Sprint(p.Err), "no repair is possible")
-	}
-	if slices.ContainsFunc(report.Partitions, isHopeless) {
-		r.note("the old recovery points are moved away, as the manual advises")
-		r.must(r.files.Remove(filepath.Join(dir, checkpoint.RecoveryPointFile)), "remove the recovery points")
-		if report = r.repair(b, false); slices.ContainsFunc(report.Partitions, isHopeless) {
-			r.fail("no repair is possible, even without the recovery points")
-		}
-	}
 	for _, p := range report.Partitions {
+		if strings.Contains(fmt.Sprint(p.Err), "no repair is possible") {
+			r.fail("%s: %v", p.Partition, p.Err)
+		}
 		if p.Err != nil && !errors.Is(p.Err, oncelog.ErrCorrupt) {
 			return false
 		}

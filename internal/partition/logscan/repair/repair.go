@@ -157,9 +157,24 @@ func (o Partition) planSteps(ctx context.Context, ro storage.RepairOptions, repo
 			leave := p.Steps[0]
 			return nil, &storage.CorruptionError{File: leave.File, Pos: leave.Pos, Offset: leave.First, ReadableFrom: -1, Err: errors.New(leave.Reason)}
 		}
-		return nil, fmt.Errorf("no repair is possible: %w", report.Err())
+		if !p.raisePoint() {
+			return nil, fmt.Errorf("no repair is possible: %w", report.Err())
+		}
 	}
 	return p, nil
+}
+
+// raisePoint plans the recovery of a cleanly closed log whose batches are all valid, and continue after its recovery
+// point. It reports whether this is such a log. The point is then an old one, and the recovery that follows every
+// repair moves it to the log end. No batch changes.
+func (p *plan) raisePoint() bool {
+	point := p.o.Points.RecoveryPoint
+	if !p.o.Clean || point <= 0 || point >= p.LogEnd {
+		return false
+	}
+	reason := fmt.Sprintf("the log ends at offset %d, and %s has the old end %d: all batches are kept", p.LogEnd, checkpoint.RecoveryPointFile, point)
+	p.Steps = append(p.Steps, storage.RepairStep{Kind: storage.RepairRebuild, File: p.o.Dir, Producer: batch.NoProducer, Reason: reason})
+	return true
 }
 
 // cutsSound reports whether recovery would cut valid batches because of damage before them.
