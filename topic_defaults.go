@@ -103,7 +103,17 @@ func (s *Store) reconfigure(ctx context.Context, c *configuring) error {
 			return err
 		}
 	}
-	return s.catalog.Reconfigure(ctx, r)
+	if err := s.catalog.Reconfigure(ctx, r); err != nil {
+		return err
+	}
+	var turnedOff []string
+	for name, config := range r.Topics {
+		if turnsTieringOff(config) {
+			turnedOff = append(turnedOff, name)
+		}
+	}
+	s.tier.manager.RecordTurnOff(ctx, turnedOff...)
+	return nil
 }
 
 // changedTopics returns the configurations that differ after a change.

@@ -193,7 +193,18 @@ func (s *Store) alterLocked(ctx context.Context, name string, c TopicConfig) err
 	if err != nil {
 		return err
 	}
-	return s.catalog.AlterTopic(ctx, name, config)
+	if err := s.catalog.AlterTopic(ctx, name, config); err != nil {
+		return err
+	}
+	if turnsTieringOff(config) {
+		s.tier.manager.RecordTurnOff(ctx, name)
+	}
+	return nil
+}
+
+// turnsTieringOff reports whether a new configuration deletes the records that only the bucket has.
+func turnsTieringOff(c catalog.TopicConfig) bool {
+	return !c.Tiered && c.TierDeleteOnDisable
 }
 
 // AddPartitions increases the number of partitions of a topic to total. Errors:

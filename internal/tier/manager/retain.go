@@ -133,6 +133,11 @@ func (r *retainer) findGap(p partition, whole map[tier.Key]int64) error {
 	return err
 }
 
+// localFrom returns the offset from which every node has the records of a log on its disk.
+func localFrom(l *log.Log, x tier.Extent) int64 {
+	return min(max(x.Released, l.LocalStart()), l.Frontiers().HighWatermark)
+}
+
 // disable deletes the records before the first local segment, after tiered storage was turned off for a topic.
 // The later segments stay in the bucket from the first one on that the disk does not have intact. Otherwise
 // consumers would skip a hole in the middle of the log.
@@ -142,14 +147,19 @@ func (r *retainer) disable(ctx context.Context, p partition) error {
 	if err != nil || x.Segments == 0 && x.Released == 0 || m.isTiered(p.log) {
 		return err
 	}
-	if _, err := p.log.DeleteRecords(ctx, min(max(x.Released, p.log.LocalStart()), p.log.Frontiers().HighWatermark)); err != nil {
+	until := localFrom(p.log, x)
+	losesRecords := x.Segments > 0 && until > p.log.Frontiers().LogStart
+	if losesRecords && until > x.Trimmed {
+		return fmt.Errorf("tiered storage is turned off, but %s has no record of that decision, so the manifest may be an old copy. "+
+			"The records stay in the bucket: set remote.storage.enable=true (Tiered) to keep them, or delete the records below offset %d", tier.StatePartition, until)
+	}
+	if _, err := p.log.DeleteRecords(ctx, until); err != nil {
 		return err
 	}
 	// A release that was under way may have raised its offset since. Then the next run continues.
 	isOff := func() bool {
 		x, err := m.o.Table.Extent(p.key)
-		f := p.log.Frontiers()
-		return err == nil && !m.isTiered(p.log) && min(max(x.Released, p.log.LocalStart()), f.HighWatermark) <= f.LogStart
+		return err == nil && !m.isTiered(p.log) && localFrom(p.log, x) <= p.log.Frontiers().LogStart
 	}
 	hole, err := m.o.Table.FirstHole(ctx, p.log, true)
 	if err != nil {

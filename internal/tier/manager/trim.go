@@ -2,6 +2,7 @@ package manager
 
 import (
 	"context"
+	"slices"
 
 	"github.com/oncelog/oncelog/internal/store/hook"
 	"github.com/oncelog/oncelog/internal/tier"
@@ -10,7 +11,8 @@ import (
 )
 
 // This file has the rule that a log start alone deletes no segment. It is read from Kafka's checkpoint
-// file, in which one wrong digit would otherwise empty the bucket.
+// file, in which one wrong digit would otherwise empty the bucket. Neither does a manifest in which tiering is
+// turned off, since it may be an old copy.
 
 // RecordTrims records that a user is about to delete the records of logs below some offsets, so that their
 // segments are retired even after a crash. Deleting must work on a full disk, so a failure is only reported.
@@ -36,6 +38,43 @@ func (m *Manager) RecordTrims(ctx context.Context, logs []*log.Log, offsets []in
 	}
 	if err := m.state.write(ctx, records...); err != nil && ctx.Err() == nil {
 		m.o.Store.Report(storage.Event{Kind: storage.EventMaintenanceFailed, File: "record a deletion of uploaded records", Err: err})
+	}
+}
+
+// RecordTurnOff records that a user has turned tiering off for some topics, and so has deleted the records that only
+// the bucket has. Call it after the change, when the released offsets no longer rise. If the record is not written,
+// the records stay, and the task of retention says how to delete them.
+func (m *Manager) RecordTurnOff(ctx context.Context, topics ...string) {
+	if len(topics) == 0 || m.o.Store.Total(storage.TierState) == 0 {
+		return
+	}
+	err := m.state.update(ctx, func(int64) (records []tier.Record, err error) {
+		keys, err := m.o.Table.Keys()
+		if err != nil {
+			return nil, err
+		}
+		names, _ := m.topics()
+		for _, k := range keys {
+			if !slices.Contains(topics, names[k.Topic]) {
+				continue
+			}
+			x, err := m.o.Table.Extent(k)
+			if err != nil {
+				return nil, err
+			}
+			below := x.Released
+			tp := storage.TopicPartition{Topic: names[k.Topic], Index: k.Partition}
+			if l, err := m.o.Store.Partition(tp); err == nil { // Otherwise the released offset is all that is known.
+				below = max(below, l.LocalStart())
+			}
+			if x.Segments > 0 && below > x.Trimmed {
+				records = append(records, tier.Trimmed(k, below))
+			}
+		}
+		return records, nil
+	})
+	if err != nil && ctx.Err() == nil {
+		m.o.Store.Report(storage.Event{Kind: storage.EventMaintenanceFailed, File: "record that tiered storage was turned off", Err: err})
 	}
 }
 

@@ -1,0 +1,140 @@
+package salvage_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/oncelog/oncelog"
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/tier/membucket"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+func (b *bed) turnOn() {
+	b.ok(b.store.AlterTopic(b.Context(), events.Topic, oncelog.TopicConfig{Tiered: true, SegmentBytes: 1024, LocalRetentionBytes: 2900, Cleanup: oncelog.CleanupDelete}))
+}
+
+// passRounds does the background work until everything that was retired is deleted, and returns the last error.
+func (b *bed) passRounds() (err error) {
+	for range 4 {
+		b.now = b.now.Add(25 * time.Hour)
+		b.store.Work(b.Context())
+		err = b.store.SyncTier(b.Context())
+	}
+	return err
+}
+
+// newBedWithOldManifest returns a stopped store that has its offsets below 9 only in the bucket. Its manifest is
+// from a time when tiering was off, and the topic had been tiered before or not.
+func newBedWithOldManifest(t *testing.T, wasTiered bool) *bed {
+	b := &bed{T: t, files: vfs.NewMem(), bucket: membucket.New(), now: time.UnixMilli(1_700_000_000_000), values: map[int64]string{}, times: map[int64]int64{}}
+	manifest := filepath.Join(dir, datadir.ManifestFile)
+	b.open()
+	b.ok(b.store.CreateTopic(t.Context(), events.Topic, oncelog.TopicConfig{Tiered: wasTiered, SegmentBytes: 1024, Cleanup: oncelog.CleanupDelete}))
+	b.turnOff()
+	b.close()
+	old := b.read(b.files, manifest)
+	b.open()
+	b.turnOn()
+	b.fill(19)
+	b.sync()
+	if p := b.partition().Tier(); p.LocalStart != 9 {
+		t.Fatalf("the partition has %+v", p)
+	}
+	b.close()
+	b.change(manifest, func([]byte) []byte { return old })
+	return b
+}
+
+func TestOldManifest_DoesNotTurnTieringOff(t *testing.T) {
+	start := newBedWithOldManifest(t, true)
+	for range 2 {
+		start.open()
+		err := start.passRounds()
+		start.check()
+		if !strings.Contains(fmt.Sprint(err), "delete the records below offset 9") {
+			t.Fatalf("a round returns %v", err)
+		}
+		start.close()
+	}
+	t.Run("keep the records", func(t *testing.T) {
+		b := start.on(t)
+		b.open()
+		defer b.close()
+		b.turnOn()
+		b.ok(b.passRounds())
+		b.check()
+	})
+	t.Run("delete the records", func(t *testing.T) {
+		b := start.on(t)
+		b.open()
+		defer b.close()
+		_, err := b.partition().DeleteRecords(t.Context(), 9)
+		b.ok(err)
+		b.ok(b.passRounds())
+		b.lost(0, 9)
+		b.check()
+		if p := b.partition().Tier(); p.Segments > 0 {
+			t.Errorf("the partition has %+v", p)
+		}
+	})
+}
+
+func TestOldManifest_FromBeforeTiering(t *testing.T) {
+	b := newBedWithOldManifest(t, false)
+	b.open()
+	b.ok(b.passRounds())
+	b.close()
+	report, err := b.repair(b.bucket, true)
+	if b.ok(err); !strings.Contains(fmt.Sprint(reportOf(report).Err), "remote.storage.enable=true") {
+		t.Errorf("a repair reports %+v", report)
+	}
+	b.open()
+	b.turnOn()
+	b.close()
+	b.open()
+	defer b.close()
+	b.ok(b.passRounds())
+	b.check()
+}
+
+// The decision lasts although the store stops before its next round.
+func TestTurnOff_BeforeRestart(t *testing.T) {
+	b := newBed(t)
+	b.open()
+	b.turnOff()
+	b.close()
+	b.open()
+	defer b.close()
+	b.ok(b.passRounds())
+	b.lost(0, 9)
+	b.check()
+	if p := b.partition().Tier(); p.Segments > 0 {
+		t.Errorf("the partition has %+v", p)
+	}
+}
+
+func TestRepair_OldRecoveryPoints(t *testing.T) {
+	start := newBed(t)
+	path := filepath.Join(dir, checkpoint.RecoveryPointFile)
+	for name, damage := range map[string]func(*bed){
+		"alone":                func(*bed) {},
+		"with a lost segment":  func(b *bed) { b.removeSegments("events-0", 12) },
+		"with a damaged batch": func(b *bed) { b.change(segmentPath("events-0", 15), flipAt(500)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := start.on(t)
+			b.change(path, func([]byte) []byte { return b.read(b.backup, path) })
+			damage(b)
+			if lost := b.mustRepair(b.bucket); lost != 0 {
+				t.Errorf("the repair loses %d offsets", lost)
+			}
+			b.ok(b.verify())
+			b.live()
+		})
+	}
+}
