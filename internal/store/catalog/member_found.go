@@ -52,9 +52,25 @@ func (c *Catalog) CheckFounder() error {
 				continue // the other nodes read them from the bucket too
 			}
 			errs.add(fmt.Errorf("%s lacks the offsets from %d to %d, which may be in a remote store: delete these records", p.Partition, start, p.log.LocalStart()-1))
+		} else if err := c.checkHoles(table, p); err != nil {
+			errs.add(err)
 		}
 	}
 	return errs.join()
+}
+
+// checkHoles returns an error if a partition has a hole, and the manifest does not show that its topic is tiered. A
+// node opens its partitions without the table, so its readers could skip the records that only the bucket has.
+func (c *Catalog) checkHoles(table *tier.Table, p *partition) error {
+	if c.Width(tier.StatePartition.Topic) == 0 || p.Internal() || c.manifest.Member(p.Partition).Topic.Tiered {
+		return nil
+	}
+	hole, err := table.FirstHole(c.background, p.log, false)
+	if hole == nil {
+		return err
+	}
+	return fmt.Errorf("only the bucket has offset %d of %s, but %s is an old or rebuilt one in which the topic is not tiered: "+
+		"start the store once without a cluster, and set remote.storage.enable=true for the topic", hole.Offset, p.Partition, datadir.ManifestFile)
 }
 
 // LastEpoch returns the greatest leader epoch of the batches in the partitions of the member.
