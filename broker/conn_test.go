@@ -22,7 +22,8 @@ import (
 // wire is a connection without a client library.
 type wire struct {
 	net.Conn
-	t *testing.T
+	t     *testing.T
+	fixed bool // The test has set its own deadline.
 }
 
 func dial(t *testing.T, b *broker.Broker) *wire {
@@ -32,14 +33,31 @@ func dial(t *testing.T, b *broker.Broker) *wire {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	if err := c.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
-		t.Fatal(err)
+	w := &wire{Conn: c, t: t}
+	w.renewDeadline()
+	return w
+}
+
+// SetDeadline sets a deadline that later requests do not move.
+func (w *wire) SetDeadline(deadline time.Time) error {
+	w.fixed = true
+	return w.Conn.SetDeadline(deadline)
+}
+
+// renewDeadline gives the next request ten seconds. One deadline for all requests would depend on the machine's speed.
+func (w *wire) renewDeadline() {
+	w.t.Helper()
+	if w.fixed {
+		return
 	}
-	return &wire{c, t}
+	if err := w.Conn.SetDeadline(time.Now().Add(10 * time.Second)); err != nil {
+		w.t.Fatal(err)
+	}
 }
 
 func (w *wire) send(b []byte) {
 	w.t.Helper()
+	w.renewDeadline()
 	if _, err := w.Write(b); err != nil {
 		w.t.Fatal(err)
 	}
