@@ -23,7 +23,7 @@ A row is printed for each difference between the point and the bucket:
 
   skipped       A newer point lacks objects. Update a mirror, and restore again.
   missing       A tiered segment is gone, and consumers get an error for its
-                offsets. Put it back from the versions or a backup of the bucket.
+                offsets. Put it back from the bucket's versions or a backup.
   beyond        The original has uploaded newer records than the point has.
                 Keep it in the bucket if you may need them.
   unlisted      The bucket has older records that the point does not know.
