@@ -2,8 +2,10 @@ package batch
 
 import (
 	"bytes"
+	"os"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
 
 	"github.com/oncelog/oncelog/internal/basics/spill"
@@ -40,5 +42,68 @@ func TestRecords_BeyondTheMemory(t *testing.T) {
 		if with, without := allocated(dir), allocated(filepath.Join(dir, "absent")); with >= 32<<20 || without < 32<<20 {
 			t.Errorf("%v: 32 MiB of records take %d MiB of the heap with a file, and %d MiB without", codec, with>>20, without>>20)
 		}
+	}
+}
+
+// largeBatch returns a batch whose only value is too large for a pool.
+func largeBatch(t *testing.T, codec Codec) (b Batch, value []byte) {
+	value = bytes.Repeat([]byte("0123456789abcdef"), (bufferKeepMax+1<<20)/16)
+	var w Builder
+	o := Plain
+	o.Codec = codec
+	w.Reset(nil, o)
+	w.Add(1, nil, value)
+	b, err := w.Finish()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return b, value
+}
+
+// openIn returns paths for the open files of a directory, which need no names.
+func openIn(dir string) (paths []string) {
+	all, _ := filepath.Glob("/proc/self/fd/*")
+	for _, path := range all {
+		if target, _ := os.Readlink(path); strings.HasPrefix(target, dir+"/") {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
+// TestRecords_TemporaryFileFails: a file that was cut faults as one on a full or failed disk does.
+func TestRecords_TemporaryFileFails(t *testing.T) {
+	dir := t.TempDir()
+	defer spill.Limit(dir, 1<<20)()
+	for _, codec := range []Codec{CodecGzip, CodecSnappy, CodecLZ4, CodecZstd} {
+		b, value := largeBatch(t, codec)
+		var records Records
+		records.Reset(b)
+		files := openIn(dir)
+		if len(files) != 1 {
+			t.Fatalf("%v: the records are in %d files", codec, len(files))
+		}
+		if err := os.Truncate(files[0], 1<<20); err != nil {
+			t.Fatal(err)
+		}
+		records.Reset(b)
+		if !records.Next() || !bytes.Equal(records.Record().Value, value) {
+			t.Errorf("%v: the record is not read: %v", codec, records.Err())
+		}
+		records.Close()
+	}
+}
+
+type endlessBudget struct{}
+
+func (endlessBudget) Take(int) error { return nil }
+
+func TestUnpack_NoFileWithBudget(t *testing.T) {
+	defer spill.Limit(t.TempDir(), 1<<20)()
+	b, _ := largeBatch(t, CodecZstd)
+	records, err := unpack(buffer{}, b[HeaderSize:], CodecZstd, 0, endlessBudget{})
+	defer records.release()
+	if err != nil || records.loan != nil {
+		t.Errorf("records that a budget has paid for have the loan %p: %v", records.loan, err)
 	}
 }

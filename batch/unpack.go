@@ -40,8 +40,7 @@ func unpack(b buffer, src []byte, c Codec, limit int, budget Budget) (buffer, er
 		}
 	}
 	b = b.orFor(src, c)
-	var err error
-	b.B, err = Decompress(b.B[:0], src, c, usual)
+	b, err := b.decompress(src, c, usual)
 	if b.room = roomFor(src, c, len(b.B)); usual == limit || !errors.Is(err, ErrDecompressedTooLarge) {
 		return b, err
 	}
@@ -64,11 +63,28 @@ func unpackLarge(b buffer, src []byte, c Codec, limit int, budget Budget) (_ buf
 		}
 	}
 	b = b.orFor(src, c)
-	if cap(b.B) < room {
+	switch {
+	case cap(b.B) >= room:
+	case budget != nil: // The budget bounds the memory, so new records need not depend on a temporary file.
+		b = b.enlarged(room)
+	default:
 		b = b.borrowed(room)
 	}
-	b.B, err = Decompress(b.B[:0], src, c, max(size, 1))
+	b, err = b.decompress(src, c, max(size, 1))
 	b.room = room
+	return b, err
+}
+
+// decompress replaces the content of b by the records of src. If the file of b fails, it returns a buffer in memory.
+func (b buffer) decompress(src []byte, c Codec, limit int) (_ buffer, err error) {
+	if mapped := b.loan.Mapped(); mapped != nil {
+		failed := b.loan.Guard(func() { b.B, err = Decompress(b.B[:0], src, c, limit) })
+		if failed == nil {
+			return b, err
+		}
+		b = b.enlarged(len(mapped))
+	}
+	b.B, err = Decompress(b.B[:0], src, c, limit)
 	return b, err
 }
 

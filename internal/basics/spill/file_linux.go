@@ -10,32 +10,49 @@ import (
 // freeBytesMin is the space that a file leaves to appends.
 const freeBytesMin = 64 << 20
 
-// mapFile maps a new file of n bytes. Its blocks are allocated first, because a full disk would otherwise turn a
-// write to the mapping into a crash.
-func mapFile(dir string, n int) ([]byte, error) {
+// mapFile maps a new file of n bytes.
+func mapFile(dir string, n int) ([]byte, *os.File, error) {
 	var disk unix.Statfs_t
 	if err := unix.Statfs(dir, &disk); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if int64(disk.Bavail)*int64(disk.Bsize) < int64(n)+freeBytesMin {
-		return nil, unix.ENOSPC
+		return nil, nil, unix.ENOSPC
 	}
 	f, err := createUnnamed(dir)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	defer f.Close() // The mapping keeps the file.
-	err = unix.EINTR
-	for errors.Is(err, unix.EINTR) {
-		err = unix.Fallocate(int(f.Fd()), 0, 0, int64(n))
-	}
-	if errors.Is(err, unix.EOPNOTSUPP) {
-		err = f.Truncate(int64(n))
+	var mapped []byte
+	err = allocate(f, int64(n))
+	if err == nil {
+		mapped, err = unix.Mmap(int(f.Fd()), 0, n, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
 	}
 	if err != nil {
-		return nil, err
+		return nil, nil, errors.Join(err, f.Close())
 	}
-	return unix.Mmap(int(f.Fd()), 0, n, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	return mapped, f, nil
+}
+
+// allocate gives a file its size. If the file system can reserve the blocks, a full disk causes no fault later.
+func allocate(f *os.File, size int64) error {
+	var err error = unix.EINTR
+	for errors.Is(err, unix.EINTR) {
+		err = unix.Fallocate(int(f.Fd()), 0, 0, size)
+	}
+	if errors.Is(err, unix.EOPNOTSUPP) {
+		return f.Truncate(size)
+	}
+	return err
+}
+
+// writeBackErr returns the error of a write-back of the file that has failed. Unlike a sync, it starts no write.
+func writeBackErr(f *os.File) error {
+	err := unix.SyncFileRange(int(f.Fd()), 0, 0, unix.SYNC_FILE_RANGE_WAIT_BEFORE)
+	if errors.Is(err, unix.ENOSYS) {
+		return f.Sync()
+	}
+	return err
 }
 
 // createUnnamed creates a file that is gone when it is closed and unmapped, also after a crash.
@@ -54,6 +71,7 @@ func createUnnamed(dir string) (*os.File, error) {
 	return f, nil
 }
 
-func unmap(b []byte) {
+func unmap(b []byte, f *os.File) {
 	_ = unix.Munmap(b) // It fails only for what is no mapping.
+	_ = f.Close()      // Its bytes are no longer needed.
 }

@@ -2,7 +2,11 @@
 
 package spill
 
-// mapFile returns memory, because these systems are only for development.
-func mapFile(_ string, n int) ([]byte, error) { return make([]byte, n), nil }
+import "os"
 
-func unmap([]byte) {}
+// mapFile returns memory, because these systems are only for development.
+func mapFile(_ string, n int) ([]byte, *os.File, error) { return make([]byte, n), nil, nil }
+
+func writeBackErr(*os.File) error { return nil }
+
+func unmap([]byte, *os.File) {}

@@ -6,12 +6,19 @@
 // it had more memory, and the cleaner, searches by time and share groups must still read them. Decoding them as
 // streams would not bound the memory, because snappy and zstd can refer back to the start of the batch.
 //
+// A mapping reports a failed disk in two ways. An access may fault, also on a full disk that copies on write, so Guard
+// or vfs.CatchFault must surround it. And a page whose write-back has failed may later be read with other bytes, so
+// a caller checks Loan.Err before it stores anything that it has made from the buffer.
+//
 // The bound belongs to the process, as its memory limit does. Only the broker command sets one.
 package spill
 
 import (
 	"fmt"
+	"os"
+	"runtime/debug"
 	"sync/atomic"
+	"unsafe"
 )
 
 // bound is the state of one call of Limit.
@@ -35,6 +42,8 @@ type Loan struct {
 	from   *bound
 	bytes  int64 // that count as memory
 	mapped []byte
+	file   *os.File // of mapped
+	failed error    // The kernel reports a failure only once.
 }
 
 // Take returns a loan for a buffer of n bytes. It returns nil if there is no limit, and an error if the buffer needs
@@ -48,11 +57,11 @@ func Take(n int) (*Loan, error) {
 		return &Loan{from: b, bytes: int64(n)}, nil
 	}
 	b.used.Add(-int64(n))
-	mapped, err := mapFile(b.dir, n)
+	mapped, file, err := mapFile(b.dir, n)
 	if err != nil {
 		return nil, fmt.Errorf("create a temporary file of %d bytes in %s for a batch that does not fit into memory: %w", n, b.dir, err)
 	}
-	return &Loan{from: b, mapped: mapped}, nil
+	return &Loan{from: b, mapped: mapped, file: file}, nil
 }
 
 // Mapped returns the buffer if it is in a file. If it returns nil, the caller allocates the buffer.
@@ -63,6 +72,42 @@ func (l *Loan) Mapped() []byte {
 	return l.mapped
 }
 
+// Guard calls use, and returns an error if an access to the mapped buffer faults, or the error of Err.
+func (l *Loan) Guard(use func()) (err error) {
+	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
+	defer func() {
+		cause := recover()
+		if cause == nil {
+			return
+		}
+		fault, ok := cause.(interface{ Addr() uintptr })
+		if !ok || !l.contains(fault.Addr()) {
+			panic(cause)
+		}
+		err = fmt.Errorf("a temporary file in %s cannot be read or written, because its disk is full or has failed", l.from.dir)
+	}()
+	use()
+	return l.Err()
+}
+
+func (l *Loan) contains(address uintptr) bool {
+	start := uintptr(unsafe.Pointer(unsafe.SliceData(l.Mapped())))
+	return address >= start && address-start < uintptr(len(l.Mapped()))
+}
+
+// Err returns an error if the disk has lost bytes of the buffer, so that what was read from it so far may be wrong.
+func (l *Loan) Err() error {
+	if l == nil {
+		return nil
+	}
+	if l.failed == nil && l.file != nil {
+		if err := writeBackErr(l.file); err != nil {
+			l.failed = fmt.Errorf("write a temporary file in %s for a batch that does not fit into memory: %w", l.from.dir, err)
+		}
+	}
+	return l.failed
+}
+
 // End ends the loan. Any later access to a mapped buffer crashes the process. A second call does nothing.
 func (l *Loan) End() {
 	if l == nil {
@@ -70,7 +115,7 @@ func (l *Loan) End() {
 	}
 	l.from.used.Add(-l.bytes)
 	if l.mapped != nil {
-		unmap(l.mapped)
+		unmap(l.mapped, l.file)
 	}
-	l.bytes, l.mapped = 0, nil
+	l.bytes, l.mapped, l.file = 0, nil, nil
 }

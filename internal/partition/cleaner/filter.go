@@ -1,6 +1,7 @@
 package cleaner
 
 import (
+	"cmp"
 	"encoding/binary"
 	"math"
 
@@ -62,6 +63,9 @@ func (f *filter) close() {
 	f.records.unpacked.close()
 	f.second.close()
 }
+
+// err returns an error if a buffer of the filter has lost bytes.
+func (f *filter) err() error { return cmp.Or(f.records.unpacked.err(), f.second.err()) }
 
 // isEnding reports whether a control batch follows batches of its transaction.
 func (f *filter) isEnding(b batch.Batch) bool {

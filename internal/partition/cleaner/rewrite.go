@@ -139,19 +139,19 @@ func abortedAt(txns *index.Txn, marker int64) (index.AbortedTxn, bool) {
 }
 
 // catchUp begins the replacement, with the batches before the current one as they are.
-func (g *group) catchUp(s *source) error {
+func (g *group) catchUp(s *source) (err error) {
 	g.unchanged = false
 	if err := g.create(s.Base); err != nil {
 		return err
 	}
 	batches, end := s.scanner(s.pos)
-	defer end()
+	defer end(&err)
 	for batches.Next() {
 		if err := g.write(batches.Batch()); err != nil {
 			return err
 		}
 	}
-	err := batches.Err()
+	err = batches.Err()
 	for i := 0; i < len(g.aborted) && err == nil; i++ {
 		err = g.index(g.aborted[i])
 	}

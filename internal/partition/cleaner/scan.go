@@ -1,12 +1,14 @@
 package cleaner
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math"
 
 	"github.com/oncelog/oncelog/batch"
 	"github.com/oncelog/oncelog/internal/partition/segment"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log/storage"
 )
 
@@ -29,12 +31,17 @@ type source struct {
 	pos    int64 // of the current batch
 }
 
-// scanner returns a scanner for the first n bytes, and the function that ends it.
-func (s *source) scanner(n int64) (batches *segment.Scanner, end func()) {
+// scanner returns a scanner for the first n bytes, and the function that ends it. If the buffer of the scanner has
+// lost bytes, that function replaces *err, which may have taken the loss for damage of the segment.
+func (s *source) scanner(n int64) (batches *segment.Scanner, end func(err *error)) {
 	var large scratch
 	batches = segment.NewScanner(s.handle.File, 0, n, true)
 	batches.Room = large.take
-	return batches, func() { batches.Close(); large.close() }
+	return batches, func(err *error) {
+		batches.Close()
+		large.close()
+		*err = cmp.Or(large.err(), *err)
+	}
 }
 
 // damage returns the error for the current batch, which should have this offset.
@@ -42,8 +49,11 @@ func (s *source) damage(offset int64, cause error) error {
 	return &storage.CorruptionError{File: s.Path(segment.KindLog), Pos: s.pos, Offset: offset, ReadableFrom: -1, Err: cause}
 }
 
-// segment calls each for the batches of the i-th segment, until it returns false or an error.
+// segment calls each for the batches of the i-th segment, until it returns false or an error. The buffers of large
+// batches may be temporary files, which are used only during this call. It returns an error if one of them fails.
 func (c *scan) segment(i int, each func(*source, batch.Batch) (bool, error)) (more bool, err error) {
+	defer func() { err = cmp.Or(c.run.filter.err(), err) }()
+	defer vfs.CatchFault(vfs.ExpectFault(), &err)
 	s := &source{Segment: c.state.Segments[i]}
 	if err := c.reach(i); err != nil || c.next >= c.state.End {
 		return false, err
@@ -58,7 +68,7 @@ func (c *scan) segment(i int, each func(*source, batch.Batch) (bool, error)) (mo
 		until = c.state.Segments[i+1].Base
 	}
 	batches, end := s.scanner(s.size)
-	defer end()
+	defer end(&err)
 	// What follows End may be truncated meanwhile. A segment below it is read to its last byte,
 	// whatever offsets its batches claim.
 	for (until <= c.state.End || c.next < c.state.End) && batches.Next() {

@@ -1,6 +1,10 @@
 package cleaner
 
-import "github.com/oncelog/oncelog/internal/basics/spill"
+import (
+	"cmp"
+
+	"github.com/oncelog/oncelog/internal/basics/spill"
+)
 
 const (
 	// scratchBytes is the size of a batch for which buffers are kept.
@@ -13,6 +17,7 @@ const (
 type scratch struct {
 	block []byte
 	loan  *spill.Loan // of a large block; may be nil
+	lost  error       // of an earlier loan
 }
 
 // take returns an empty slice with room for n bytes. It ends the use of the previous one.
@@ -45,7 +50,11 @@ func (s *scratch) shrink() {
 	}
 }
 
+// err returns an error if the file of any block so far has lost bytes. Nothing that was made from them may be stored.
+func (s *scratch) err() error { return cmp.Or(s.lost, s.loan.Err()) }
+
 func (s *scratch) close() {
+	s.lost = s.err()
 	if s.loan.Mapped() == nil {
 		release(s.block)
 	}
