@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/crc32"
 
+	"github.com/oncelog/oncelog/internal/basics/bufpool"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
 
@@ -19,7 +20,8 @@ type Queue struct {
 type block struct {
 	index int32
 	size  int32
-	sum   uint32
+	sum   uint32 // of the encrypted bytes
+	nonce uint64
 }
 
 func (b *block) pos() int64 { return int64(b.index) * BlockBytes }
@@ -34,6 +36,8 @@ func (q *Queue) Empty() bool { return len(q.blocks) == 0 }
 
 // Write appends p. After an error, the queue has the first n bytes of p, and can still be used.
 func (q *Queue) Write(p []byte) (n int, err error) {
+	encrypted := bufpool.Get(min(len(p), BlockBytes))
+	defer bufpool.Put(encrypted)
 	for n < len(p) {
 		if q.Empty() || q.blocks[len(q.blocks)-1].size == BlockBytes {
 			file, index, err := q.spool.take()
@@ -41,11 +45,12 @@ func (q *Queue) Write(p []byte) (n int, err error) {
 				return n, err
 			}
 			q.file = file
-			q.blocks = append(q.blocks, block{index: index})
+			q.blocks = append(q.blocks, block{index: index, nonce: q.spool.nonces.Add(1)})
 		}
 		last := len(q.blocks) - 1
 		b := &q.blocks[last]
-		part := p[n:min(len(p), n+BlockBytes-int(b.size))]
+		part := encrypted.B[:min(len(p)-n, BlockBytes-int(b.size))]
+		q.spool.crypt(part, p[n:n+len(part)], b, b.size)
 		if _, err := q.file.WriteAt(part, b.pos()+int64(b.size)); err != nil {
 			if b.size == 0 {
 				q.spool.release(q.blocks[last:])
@@ -71,6 +76,7 @@ func (q *Queue) Next(p []byte) (int, error) {
 	if crc32.Checksum(p, castagnoli) != b.sum {
 		return 0, fmt.Errorf("%w, in %s", ErrDamaged, q.spool.dir)
 	}
+	q.spool.crypt(p, p, b, 0)
 	q.spool.release(q.blocks[:1])
 	q.blocks = q.blocks[1:]
 	return len(p), nil

@@ -88,3 +88,19 @@ func TestQueue_LeavesSpaceToTheStore(t *testing.T) {
 		t.Errorf("the spool has taken %d of %d free bytes: %v", n, capacity, err)
 	}
 }
+
+func TestQueue_NoPlainTextOnDisk(t *testing.T) {
+	q := New(vfs.NewMem(), "/", 2*BlockBytes).Queue()
+	defer q.Close()
+	secret := []byte("password")
+	if _, err := q.Write(bytes.Repeat(secret, 2*BlockBytes/len(secret))); err != nil {
+		t.Fatal(err)
+	}
+	stored := make([]byte, 2*BlockBytes)
+	if n, err := q.file.ReadAt(stored, 0); n < len(stored) {
+		t.Fatal(err)
+	}
+	if bytes.Contains(stored, secret) || bytes.Equal(stored[:BlockBytes], stored[BlockBytes:]) {
+		t.Error("the file has the secret, or has the same key stream in two blocks")
+	}
+}

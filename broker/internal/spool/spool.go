@@ -7,9 +7,16 @@
 //
 // The kernel reports a failed write-back only to a sync, and a later read may then return the bytes of another
 // client. Each block therefore has a checksum in memory, which is verified before its bytes are used.
+//
+// Transfers can hold passwords, records that TLS protects, and records that are erased later. A disk keeps the blocks
+// of a deleted file, so all bytes are encrypted with a random key that exists only in memory.
 package spool
 
 import (
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"os"
@@ -41,8 +48,10 @@ type Spool struct {
 	fs        vfs.FS
 	dir       string
 	blocksMax int32
+	cipher    cipher.Block
 
-	used atomic.Int64 // blocks; written under mu
+	used   atomic.Int64  // blocks; written under mu
+	nonces atomic.Uint64 // the last one that a block has got
 
 	mu sync.Mutex // leaf; held while the file is created or the free space is read
 	// Guarded by mu.
@@ -55,7 +64,20 @@ type Spool struct {
 // New returns a spool whose file is in dir, and takes at most bytesMax and a quarter of the free space. It does
 // no I/O. With a bytesMax of 0, the spool is always full.
 func New(fsys vfs.FS, dir string, bytesMax int64) *Spool {
-	return &Spool{fs: fsys, dir: dir, blocksMax: int32(min(bytesMax/BlockBytes, 1<<30))}
+	var key [32]byte
+	_, _ = rand.Read(key[:])          // It never fails.
+	keyed, _ := aes.NewCipher(key[:]) // It fails only for a key of a wrong size.
+	return &Spool{fs: fsys, dir: dir, blocksMax: int32(min(bytesMax/BlockBytes, 1<<30)), cipher: keyed}
+}
+
+// crypt encrypts or decrypts the bytes that a block has from a position on.
+func (s *Spool) crypt(to, from []byte, b *block, pos int32) {
+	var counter, skipped [aes.BlockSize]byte
+	binary.BigEndian.PutUint64(counter[:], b.nonce)
+	binary.BigEndian.PutUint64(counter[8:], uint64(pos/aes.BlockSize))
+	stream := cipher.NewCTR(s.cipher, counter[:])
+	stream.XORKeyStream(skipped[:], skipped[:pos%aes.BlockSize])
+	stream.XORKeyStream(to, from)
 }
 
 // Used returns the bytes of the blocks that are in use.
