@@ -166,6 +166,53 @@ func TestLimits_ForgottenProducersAfterCrash(t *testing.T) {
 	}
 }
 
+// TestLimits_ForgottenProducerContinues: a producer that is forgotten after it has added a partition to its
+// transaction continues there with its next sequence.
+func TestLimits_ForgottenProducerContinues(t *testing.T) {
+	b := newBounded(t, LimitOptions{Producers: 4, ProducerIdleMin: 10 * time.Second}, 1)
+	p := b.p.newProducer("t")
+	write := func(sequence int32) kmsg.Request {
+		req := produceOrders(zeros(t, batch.BuilderOptions{Producer: p, Transactional: true, BaseSequence: sequence}, 1))
+		req.Version, req.TransactionID = 9, new("t")
+		return req
+	}
+	add := addOrders("t", p, 1)
+	commit := &kmsg.EndTxnRequest{Version: 3, TransactionalID: "t", ProducerID: p.ID, ProducerEpoch: p.Epoch, Commit: true}
+	for _, req := range []kmsg.Request{add, write(0), commit, add, idempotent(t, 100, 0), idempotent(t, 101, 0)} {
+		b.want(0, kmsg.NameForKey(req.Key()), req)
+	}
+	b.now.Add(11_000)
+	until(t, "the producers are forgotten", func() bool { return b.Store().Metrics().ProducersEvicted == 3 })
+	for _, req := range []kmsg.Request{write(1), write(1), commit, idempotent(t, 100, 1), idempotent(t, 100, 1)} {
+		b.want(0, kmsg.NameForKey(req.Key()), req)
+	}
+	if duplicates, entries := b.Store().Metrics().Duplicates, b.role().catalog().ProducerLimit().Entries(); duplicates != 2 || entries != 2 {
+		t.Errorf("there are %d duplicates and %d entries, want 2 and 2", duplicates, entries)
+	}
+}
+
+// TestLimits_FollowersForget: each node forgets producers on its own, and keeps their batches. A new leader delays
+// the next batch of such a producer, because it might overtake a first one.
+func TestLimits_FollowersForget(t *testing.T) {
+	k := newBed(t, Options{Limits: LimitOptions{Producers: 4, ProducerIdleMin: time.Millisecond},
+		Store: oncelog.Options{CheckpointInterval: 20 * time.Millisecond}})
+	for id := range int64(3) {
+		if code := firstCode(atTheLeader[kmsg.Response](k, idempotent(t, 100+id, 0))); code != 0 {
+			t.Fatalf("producer %d gets the code %d", id, code)
+		}
+	}
+	for _, b := range k.running {
+		until(t, "each node has forgotten a producer", func() bool { return b.Store().Metrics().ProducersEvicted > 0 })
+	}
+	k.kill(k.inSync())
+	if code := firstCode(atTheLeader[kmsg.Response](k, idempotent(t, 100, 1))); code != errorcode.NotEnoughReplicas {
+		t.Errorf("a forgotten producer gets the code %d", code)
+	}
+	if a := atTheLeader[*kmsg.ProduceResponse](k, idempotent(t, 200, 0)).Topics[0].Partitions[0]; a.ErrorCode != 0 || a.BaseOffset != 3 {
+		t.Errorf("a new producer gets the offset %d and the code %d", a.BaseOffset, a.ErrorCode)
+	}
+}
+
 // TestLimits_ProducersInCluster: the leader keeps to the limit of the smallest node, also after a failover.
 func TestLimits_ProducersInCluster(t *testing.T) {
 	k := newBed(t, Options{})
