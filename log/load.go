@@ -5,7 +5,9 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"slices"
 
+	"github.com/oncelog/oncelog/internal/partition/checkpoint"
 	"github.com/oncelog/oncelog/internal/partition/logdir"
 	"github.com/oncelog/oncelog/internal/partition/logscan"
 	"github.com/oncelog/oncelog/internal/partition/segment"
@@ -155,6 +157,9 @@ func (p *loader) load() error {
 	if err := p.checkCommitted(); err != nil {
 		return err
 	}
+	if err := p.checkStart(); err != nil {
+		return err
+	}
 	if l.o.ReadOnly {
 		l.env.Listed = p.plan.Listing
 	}
@@ -185,6 +190,20 @@ func (p *loader) load() error {
 	l.swaps.rewritten.Store(min(over.Gaps.Rewritten, end))
 	l.startFrontiers(end)
 	return nil
+}
+
+// checkStart returns an error if recovery would delete all records because of a log start that the log has never
+// reached. Only a replica moves its start past its end, and the file of log starts has no checksum.
+func (p *loader) checkStart() error {
+	o, plan := &p.log.o, p.plan
+	mayBeReplica := o.Replicated || o.role != nil || p.source.Gaps.Scope == logscan.GapsAnywhere
+	hasBytes := func(f segment.SegmentFiles) bool { return f.Size > 0 }
+	if !plan.Emptied || o.ReadOnly || mayBeReplica || plan.Start <= o.Points.RecoveryPoint || !slices.ContainsFunc(plan.Listing.Segments, hasBytes) {
+		return nil
+	}
+	return &CorruptionError{File: o.Dir, Pos: -1, Offset: plan.Start, ReadableFrom: -1,
+		Err: fmt.Errorf("the recorded log start is %d, which is beyond the end of the log; stop the store, and correct the entry in %s",
+			plan.Start, checkpoint.LogStartFile)}
 }
 
 // openSegments builds the list of segments for readers.
