@@ -124,6 +124,8 @@ func TestRepair_Hole(t *testing.T) {
 		{"repair %s --apply", 0, "once more with --tier"},
 		{"repair %s --apply", 1, "only empty batches for the uploaded offsets 1 to 1"},
 		{"verify %s", 1, "only empty batches for the uploaded offsets 1 to 1"},
+		{"consume %s --topic history --format <%%o>", 2, "only the bucket has the offsets from 1 to 1"},
+		{"consume %s --topic history --from 2 --format <%%o>", 0, "<2><3>"},
 		{"backup %s " + filepath.Join(t.TempDir(), "copy"), 0, "lacks records of history-0 that only the bucket has, first at offset 1"},
 		{"repair %s --apply --tier " + bucketURL(objects), 0, "the offsets 1 to 1 are downloaded from the bucket"},
 		{"verify %s", 0, "sound"},

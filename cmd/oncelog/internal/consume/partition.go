@@ -8,12 +8,14 @@ import (
 
 	"github.com/oncelog/oncelog/internal/partition/topic"
 	"github.com/oncelog/oncelog/internal/store/consumerview"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
 // partitionReader reads the records of one partition.
 type partitionReader struct {
 	topic.Partition
+	fs     vfs.FS
 	dir    string // the log directory
 	single bool   // no other partition is read
 	named  bool   // other topics are read too
@@ -48,6 +50,10 @@ func (p *partitionReader) next(ctx context.Context, bytes int) (bool, error) {
 			f, err := p.log.Read(p.view.Position, log.ReadOptions{Isolation: p.view.Isolation, BytesMax: bytes})
 			if err != nil {
 				return false, p.explain(err)
+			}
+			if err := p.checkHole(f); err != nil {
+				f.Close()
+				return false, err
 			}
 			p.fetched = f
 			p.view.Reset(f)

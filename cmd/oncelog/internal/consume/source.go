@@ -178,7 +178,7 @@ func (s *source) enter(found []loadedPartition) error {
 		}
 		i, known := slices.BinarySearchFunc(s.partitions, f.Partition, func(p *partitionReader, tp topic.Partition) int { return p.Compare(tp) })
 		if !known {
-			s.partitions = slices.Insert(s.partitions, i, &partitionReader{Partition: f.Partition, fresh: true})
+			s.partitions = slices.Insert(s.partitions, i, &partitionReader{Partition: f.Partition, fs: s.fs, fresh: true})
 		}
 		if p := s.partitions[i]; p.failed == nil {
 			p.dir, p.log, p.failed, p.loaded = f.dir, f.log, f.err, true
