@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"path/filepath"
 	"slices"
 
 	"github.com/oncelog/oncelog/internal/partition/leaderepoch"
@@ -56,9 +57,18 @@ func (m *Manifest) EpochKey(tp topic.Partition) leaderepoch.Key {
 	return k
 }
 
-// LoseRecords makes partitions begin a new leader epoch at the next opening. Call it before their
-// files change.
+// ReceiptFile names the newest restore point of which the directory has lost nothing.
+const ReceiptFile = "oncelog.point"
+
+// LoseRecords makes partitions begin a new leader epoch at the next opening, and removes ReceiptFile. Call it
+// before their files change.
 func (d *Dir) LoseRecords(list []topic.Partition) error {
+	if len(list) == 0 {
+		return nil
+	}
+	if err := RemoveFile(d.FS, filepath.Join(d.Path, ReceiptFile)); err != nil {
+		return err
+	}
 	keys := make([]leaderepoch.Key, len(list))
 	for i, tp := range list {
 		keys[i] = d.Manifest.EpochKey(tp)

@@ -2,6 +2,7 @@ package points
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -32,7 +33,7 @@ func (w *Writer) Compare(ctx context.Context, b bucket.Bucket, owner tier.Owner)
 	}
 	if p == nil {
 		w.follows.Store(new(w.predecessors(ctx, b, owner.Ancestors)))
-	} else if err := w.compareWith(ctx, n, p); err != nil {
+	} else if err := w.compareWith(ctx, n, p, w.lacksReceipt(n, p)); err != nil {
 		w.uncompared.Store(&err)
 		return err
 	}
@@ -51,7 +52,7 @@ func (w *Writer) predecessors(ctx context.Context, b bucket.Bucket, ancestors []
 		if err == nil && p == nil {
 			continue
 		}
-		if err != nil || w.compareWith(ctx, n, p) != nil {
+		if err != nil || w.compareWith(ctx, n, p, false) != nil {
 			return nil
 		}
 		return append([]string{p.Name}, p.Follows[:min(len(p.Follows), followsMax-1)]...)
@@ -87,7 +88,8 @@ func (w *Writer) Topics(ctx context.Context, s tier.Session) (map[storage.TopicI
 }
 
 // compareWith returns tier.ErrBehind if the store lacks something of a point, and tier.ErrNotCompared if that is not known.
-func (w *Writer) compareWith(ctx context.Context, n Name, p *point) error {
+// With suspect, records that the store has removed since the point count as lost, because they cannot be compared.
+func (w *Writer) compareWith(ctx context.Context, n Name, p *point, suspect bool) error {
 	c, err := w.o.Cut(ctx)
 	if err != nil {
 		return fmt.Errorf("%w: %w", tier.ErrNotCompared, err)
@@ -110,6 +112,10 @@ func (w *Writer) compareWith(ctx context.Context, n Name, p *point) error {
 		} else if deleted[key.Topic] == 0 {
 			lost = "this partition"
 		}
+		verb := "has lost"
+		if suspect && local != nil && lost == "" && isRemovedSince(local, part) {
+			verb, lost = "was set back or repaired, and may have lost", fmt.Sprintf("records before offset %d", part.End)
+		}
 		switch {
 		case err != nil:
 			return err
@@ -117,9 +123,9 @@ func (w *Writer) compareWith(ctx context.Context, n Name, p *point) error {
 		case local != nil && local.Log.Failed() != nil: // a repair may still bring the records back
 			undecided = fmt.Errorf("%w: %s: %w", tier.ErrNotCompared, part.name(), local.Log.Failed())
 		default:
-			return fmt.Errorf("%w: %s: it has lost %s, which the restore point %s of %s has. That point stays until you delete the store %v "+
+			return fmt.Errorf("%w: %s: it %s %s, which the restore point %s of %s has. That point stays until you delete the store %v "+
 				"with 'oncelog restore --forget'. To get its records, restore it into another directory",
-				tier.ErrBehind, part.name(), lost, n.ID(), n.Time.UTC().Format(time.RFC3339), n.History)
+				tier.ErrBehind, part.name(), verb, lost, n.ID(), n.Time.UTC().Format(time.RFC3339), n.History)
 		}
 	}
 	return undecided
@@ -146,7 +152,7 @@ func (w *Writer) lostIn(local *catalog.CutPartition, part *partition) (string, e
 		if uploaded || len(s.Runs) == 0 || w.o.Cluster {
 			continue
 		}
-		nowhere := next <= onDisk && local.Files.Gapless()
+		nowhere := next <= onDisk && (local.Files.Gapless() || checkGap(l, s.Base, next) != nil)
 		if nowhere || hasGivenUp(local, part, s, next) {
 			return fmt.Sprintf("records between the offsets %d and %d", s.Base, next-1), nil
 		}
@@ -168,11 +174,36 @@ func hasGivenUp(local *catalog.CutPartition, part *partition, s savedSegment, ne
 		return false
 	}
 	from := max(s.Base, local.Start)
-	compactedSince := local.Cleaned > part.Cleaned || local.Files.Rewritten() > part.Rewritten
-	if compactedSince && !local.Files.Gapless() { // compaction leaves empty batches too
+	if isCompactedSince(local, part) { // compaction leaves empty batches too
 		from = max(from, local.Cleaned, local.Files.Rewritten())
 	}
 	return hasEmptyBatch(local.Log, from, next)
+}
+
+func isCompactedSince(local *catalog.CutPartition, part *partition) bool {
+	return !local.Files.Gapless() && (local.Cleaned > part.Cleaned || local.Files.Rewritten() > part.Rewritten)
+}
+
+// isRemovedSince reports whether compaction or a deletion has removed the batches that would show a loss.
+func isRemovedSince(local *catalog.CutPartition, part *partition) bool {
+	return part.Start < part.End && (local.Start >= part.End || isCompactedSince(local, part))
+}
+
+// checkGap returns the error that a reader gets for the offsets [from, next), which have no batch. It returns
+// nil if compaction or a deletion has removed them.
+func checkGap(l *log.Log, from, next int64) error {
+	from = max(from, l.Frontiers().LogStart)
+	if from >= next {
+		return nil
+	}
+	f, err := l.Read(from, log.ReadOptions{BytesMax: -1})
+	if err == nil {
+		f.Close()
+	}
+	if _, deleted := errors.AsType[*log.OffsetError](err); deleted {
+		return nil
+	}
+	return err
 }
 
 // hasEmptyBatch reports whether some of the offsets [from, next) are in a batch without records.

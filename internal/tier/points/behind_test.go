@@ -10,6 +10,7 @@ import (
 
 	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/tier"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 func (s *site) deleteBelow(tp oncelog.TopicPartition, below int64) {
@@ -118,6 +119,83 @@ func TestCompare_RepairKeepsThePointWithTheLostRecords(t *testing.T) {
 	}
 }
 
+// loseSegment stops the store, and removes all files of a segment of orders.
+func (s *site) loseSegment(base int64) {
+	must(s.t, s.Close(ctx))
+	entries, err := s.disk().ReadDir("data/orders-0")
+	must(s.t, err)
+	for _, e := range entries {
+		if strings.HasPrefix(e.Name(), fmt.Sprintf("%020d.", base)) {
+			must(s.t, s.disk().Remove("data/orders-0/"+e.Name()))
+		}
+	}
+}
+
+func (s *site) compact() {
+	_, err := s.Compact(ctx, orders, oncelog.CompactOptions{Active: true})
+	must(s.t, err)
+}
+
+// Nobody repairs the store, and only a reader of the lost offsets would notice.
+func TestWrite_KeepsThePointWithALostSegment(t *testing.T) {
+	for kind, cleanup := range cleanups {
+		for _, base := range []int64{0, 1} {
+			t.Run(fmt.Sprint(kind, "/", base), func(t *testing.T) {
+				s := newSite(t, true, oncelog.TopicConfig{Cleanup: cleanup, SegmentBytes: 2 << 10})
+				s.fill(orders, 6<<10, 1<<10)
+				s.after(time.Minute)
+				newest := s.newestPoint()
+				s.loseSegment(base)
+				s.open()
+				for range 30 {
+					s.append(quiet, []byte("a later record"))
+					s.Work(ctx)
+					s.now.Add(time.Hour.Milliseconds())
+					if err := s.SyncTier(ctx); err != nil && !errors.Is(err, oncelog.ErrCorrupt) {
+						t.Fatal(err)
+					}
+				}
+				if !s.hasPoint(newest) {
+					t.Error("the only copy of the records has expired")
+				}
+			})
+		}
+	}
+}
+
+// The store runs without its bucket after the loss, and removes the batches that would show it.
+func TestCompare_RemovalDoesNotHideALoss(t *testing.T) {
+	for loss, lose := range map[string]func(s *site, snapshot *oncelog.MemFS) *oncelog.MemFS{
+		"snapshot": func(_ *site, snapshot *oncelog.MemFS) *oncelog.MemFS { return snapshot },
+		"repair": func(s *site, _ *oncelog.MemFS) *oncelog.MemFS {
+			s.loseSegment(2)
+			_, err := oncelog.Repair(ctx, "data", oncelog.RepairOptions{FS: s.disk(), Apply: true})
+			must(s.t, err)
+			return s.disk()
+		},
+	} {
+		for removal, remove := range map[string]func(*site){"compaction": (*site).compact, "trim": func(s *site) { s.deleteBelow(orders, -1) }} {
+			t.Run(loss+"/"+removal, func(t *testing.T) {
+				s := newSite(t, true, oncelog.TopicConfig{Cleanup: oncelog.CleanupDelete | oncelog.CleanupCompact, SegmentBytes: 2 << 10})
+				s.grow()
+				snapshot := s.disk().KillClone()
+				s.grow()
+				newest, withBucket := s.newestPoint(), s.options.Tier
+				s.options.Tier = oncelog.TierOptions{}
+				s.startOn(lose(s, snapshot))
+				s.fill(orders, 8<<10, 1<<10)
+				remove(s)
+				s.options.Tier = withBucket
+				forks := s.startOn(s.disk())
+				s.outlastRetention()
+				if len(*forks) != 1 || !s.hasPoint(newest) {
+					t.Errorf("the point stays: %v; the warnings are %v", s.hasPoint(newest), *forks)
+				}
+			})
+		}
+	}
+}
+
 // The store is killed before a point has recorded the removal.
 func TestCompare_RemovedRecordsAreNotLost(t *testing.T) {
 	deleteTopic := func(s *site) {
@@ -137,9 +215,14 @@ func TestCompare_RemovedRecordsAreNotLost(t *testing.T) {
 			s.deleteBelow(orders, 3)
 			s.Work(ctx)
 		},
-		"compaction": func(s *site) {
-			_, err := s.Compact(ctx, orders, oncelog.CompactOptions{Active: true})
-			must(s.t, err)
+		"compaction": (*site).compact,
+		"compaction without the bucket": func(s *site) {
+			withBucket := s.options.Tier
+			s.options.Tier = oncelog.TierOptions{}
+			s.restart()
+			s.fill(orders, 8<<10, 1<<10)
+			s.compact()
+			s.options.Tier = withBucket
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -155,6 +238,31 @@ func TestCompare_RemovedRecordsAreNotLost(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestOpen_LogStartBeyondTheEndDeletesNothing(t *testing.T) {
+	s := newSite(t, true, oncelog.TopicConfig{})
+	s.write(2, time.Minute)
+	newest, want := s.newestPoint(), values(t, s.Store, orders)
+	startAt := func(offset int) {
+		must(t, s.Close(ctx))
+		must(t, vfs.Replace(s.disk(), "data/log-start-offset-checkpoint", fmt.Appendf(nil, "0\n1\norders 0 %d\n", offset)))
+		s.open()
+	}
+	startAt(900)
+	for range 2 {
+		if err := s.SyncTier(ctx); !errors.Is(err, oncelog.ErrCorrupt) || s.newestPoint() != newest {
+			t.Errorf("the round writes the point %s after %s, and returns %v", s.newestPoint(), newest, err)
+		}
+		s.restart()
+	}
+	startAt(0)
+	if got := values(t, s.Store, orders); !slices.Equal(got, want) {
+		t.Errorf("with the right log start it has %q, want %q", got, want)
+	}
+	s.append(orders, []byte("one more"))
+	s.after(time.Minute)
+	s.checkRestores()
 }
 
 func TestExpire_KeepsThePointWithTheRecordsOfAMissingSegment(t *testing.T) {

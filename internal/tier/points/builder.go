@@ -222,7 +222,7 @@ func (r *segmentReader) runs() error {
 		return &log.CorruptionError{File: r.in.Path(segment.KindLog), Pos: pos, Offset: offset, ReadableFrom: r.next,
 			Err: fmt.Errorf("%w: the segment ends at offset %d, and not at %d", log.ErrUnexpectedOffset, offset, r.next)}
 	}
-	return nil
+	return checkGap(r.src.Log, offset, r.next) // a compacted log can lose a segment too
 }
 
 // hasRun reports whether the segment has a run at a position. Without compaction, the header of the

@@ -15,6 +15,7 @@ import (
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/tier"
+	"github.com/oncelog/oncelog/internal/vfs"
 	"github.com/oncelog/oncelog/log"
 )
 
@@ -23,6 +24,8 @@ type Options struct {
 	// Cut fixes the state of the store at one instant.
 	Cut   func(context.Context) (*catalog.Cut, error)
 	Table *tier.Table
+	FS    vfs.FS
+	Dir   string // of the store
 	Now   func() time.Time
 	Ages  *clock.Clock // decides how old a point is
 	// Off is set if the store writes no points, so that Write is never called.
@@ -158,6 +161,10 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 	}
 	n := Name{History: s.History, Sequence: m.sequence + 1, Time: c.time, stateEnd: c.stateEnd, random: uint32(tier.NewID())}
 	p.Name = n.object()
+	if err := ctx.Err(); err != nil { // the directory may no longer belong to this store
+		return err
+	}
+	p.Receipt = w.writeReceipt(n)
 	if err := w.publish(ctx, s, p); err != nil {
 		return err
 	}

@@ -1,0 +1,40 @@
+package points
+
+import (
+	"fmt"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/vfs"
+)
+
+// Before a single store publishes a point, it writes a receipt to its directory. An older snapshot of the disk has
+// an older receipt, and a repair removes it. So the receipt shows that the disk has lost nothing of a point, even
+// after compaction has removed the records that could be compared.
+
+// receiptBytesMax limits what is read of the file.
+const receiptBytesMax = 1 << 10
+
+func (w *Writer) receiptPath() string { return filepath.Join(w.o.Dir, datadir.ReceiptFile) }
+
+// writeReceipt records that the disk has all of a point, and reports whether it could. A point matters most when
+// the disk is full or fails, so it is then published without a receipt.
+func (w *Writer) writeReceipt(n Name) bool {
+	return !w.o.Cluster && vfs.Replace(w.o.FS, w.receiptPath(), fmt.Appendf(nil, "%v %d\n", n.History, n.Sequence)) == nil
+}
+
+// lacksReceipt reports whether a point has left a receipt, and the disk shows neither that nor a later one.
+func (w *Writer) lacksReceipt(n Name, p *point) bool {
+	if w.o.Cluster || !p.Receipt {
+		return false
+	}
+	text, err := vfs.ReadFile(w.o.FS, w.receiptPath(), receiptBytesMax)
+	if err != nil {
+		return true
+	}
+	history, number, _ := strings.Cut(strings.TrimSpace(string(text)), " ")
+	sequence, err := strconv.ParseInt(number, 10, 64)
+	return err != nil || history != n.History.String() || sequence < n.Sequence
+}
