@@ -196,6 +196,34 @@ func TestCluster_DetachReportsLoss(t *testing.T) {
 	}
 }
 
+// TestCluster_BackupAppliesRaftLog: a node can stop cleanly with acknowledged records that only its Raft log has.
+func TestCluster_BackupAppliesRaftLog(t *testing.T) {
+	s := newSite(t)
+	start := func() {
+		s.serve(1, " --cluster 1=HOST:19191 --create-topics")
+		s.want(0, "", "cluster status --wait --timeout 2m --server HOST:19091")
+	}
+	start()
+	s.produce(1, "apples")
+	s.stop(1, syscall.SIGTERM)
+	s.want(0, `orders-0\s+copied`, "backup DIR/n1 DIR/first")
+	later, behind := filepath.Join(s.dir, "n1"), filepath.Join(s.dir, "behind")
+	if err := os.CopyFS(behind, os.DirFS(later)); err != nil {
+		t.Fatal(err)
+	}
+	start()
+	s.produce(1, "pears")
+	s.stop(1, syscall.SIGTERM)
+	for _, name := range []string{"oncelog.raft", "oncelog.node"} {
+		target := filepath.Join(behind, name)
+		if err := errors.Join(os.RemoveAll(target), os.Rename(filepath.Join(later, name), target)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.want(0, "", "backup DIR/behind DIR/second")
+	s.want(0, `(?s)apples.*pears`, "consume DIR/second --topic orders")
+}
+
 // TestCluster_KeepsKafkasRecords: --node is no sign that Kafka's default retention is right.
 func TestCluster_KeepsKafkasRecords(t *testing.T) {
 	s := newSite(t)

@@ -36,7 +36,10 @@ type Detached struct {
 //
 // Errors: ErrRefused if the directory is no member's or has no data, those of oncelog.Open.
 func Detach(ctx context.Context, dir string, o oncelog.Options) (found Detached, err error) {
-	d, err := openStopped(dir, o)
+	if err := checkExists(dir, o); err != nil {
+		return found, err
+	}
+	d, err := replica.OpenDir(dir, o)
 	if err != nil {
 		return found, err
 	}
@@ -47,19 +50,36 @@ func Detach(ctx context.Context, dir string, o oncelog.Options) (found Detached,
 }
 
 // BackupStopped writes the plain store that Detach would make of a directory into a new one, and leaves the member
-// as it is.
+// as it is. The directory may be on a read-only file system.
 //
 // Errors: oncelog.ErrSnapshotTarget, those of Detach.
 func BackupStopped(ctx context.Context, dir, to string, o oncelog.Options) (found Detached, err error) {
-	d, err := openStopped(dir, o)
-	if err != nil {
+	if err := checkExists(dir, o); err != nil {
 		return found, err
 	}
-	err = d.Backup(ctx, to, func(copied *replica.Dir) (err error) {
+	err = replica.BackupDir(ctx, dir, to, o, func(copied *replica.Dir) (err error) {
 		found, err = detach(ctx, copied)
 		return err
 	})
-	return found, errors.Join(err, d.Close())
+	return found, err
+}
+
+// HasUnapplied reports whether dir is a stopped member whose Raft log has entries that its partitions lack. The
+// cluster may have acknowledged them, because a follower learns of a commit after the client does.
+func HasUnapplied(fsys vfs.FS, dir string) (bool, error) {
+	state, err := nodefile.Read(fsys, filepath.Join(dir, replica.NodeFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil || !state.Begun {
+		return false, err
+	}
+	root := datadir.Read(fsys, dir, "")
+	if !root.Manifest.IsMember() {
+		return false, nil
+	}
+	last, err := raftlog.LastData(fsys, filepath.Join(dir, replica.LogDir), originOf(state))
+	return last > root.Checkpoints.Applied(), err
 }
 
 // RefuseUntracked returns an oncelog.ErrMember if only the node file shows that a stopped member may have parts of
@@ -69,13 +89,6 @@ func RefuseUntracked(fsys vfs.FS, dir string) error {
 		return datadir.RefuseCopying(dir)
 	}
 	return nil // reading the partitions does not depend on that file
-}
-
-func openStopped(dir string, o oncelog.Options) (*replica.Dir, error) {
-	if err := checkExists(dir, o); err != nil {
-		return nil, err
-	}
-	return replica.OpenDir(dir, o)
 }
 
 var errNoData = fmt.Errorf("%w: the node has no data, because it has not got any from its cluster yet; use another node or a backup", ErrRefused)

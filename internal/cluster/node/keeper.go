@@ -47,6 +47,8 @@ type opening struct {
 	ctx context.Context // ends before that
 	end context.CancelFunc
 
+	logged uint64 // the last index of the Raft log when the store was opened
+
 	// Guarded by Node.mu.
 	users        int
 	repairs      int       // above 0: the store is being repaired, and is a source for other nodes meanwhile
@@ -118,7 +120,8 @@ func (k *keeper) open() error {
 	if err != nil {
 		return err
 	}
-	k.store = &opening{Replica: r}
+	_, last := k.log.Bounds()
+	k.store = &opening{Replica: r, logged: last.Index}
 	k.store.ctx, k.store.end = context.WithCancel(k.keeping)
 	applied := r.Applied()
 	k.hold(func(h *holding) { k.opening, h.applied, h.checkpoint = k.store, applied, applied })
@@ -130,6 +133,8 @@ func (k *keeper) close() error {
 	k.hold(func(h *holding) { k.opening, h.state = nil, StateOpening })
 	k.store.end()
 	k.until(k.closing, never, func() bool { return k.store.users == 0 })
+	p, _ := k.shared()
+	k.store.SetReplayEnd(min(k.store.logged, p.commit))
 	defer k.tasks.alone()()
 	return k.store.Close(k.closing)
 }

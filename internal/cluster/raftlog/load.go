@@ -21,15 +21,43 @@ import (
 // can be found. It can then only be read, closed or begun again. After ErrNoRoom the log is loaded,
 // and Settle must make it durable.
 func (l *Log) Load(o Origin) error {
-	files, err := l.openFiles(o)
+	newest, tail, err := l.scanFiles(o, os.O_RDWR)
 	if err != nil {
 		return err
 	}
-	if len(files) == 0 {
-		return fmt.Errorf("%w: %s has none of its files", ErrDamaged, l.dir)
+	return l.takeOver(newest, tail)
+}
+
+// LastData returns the index of the last entry that is not empty in the log of a stopped node, or 0 if there is
+// none. It changes no file. Errors: ErrDamaged, those of the file system.
+func LastData(fsys vfs.FS, dir string, o Origin) (uint64, error) {
+	l := New(fsys, dir, 0, nil)
+	defer l.Close() // nothing was written
+	if _, _, err := l.scanFiles(o, os.O_RDONLY); err != nil {
+		return 0, err
 	}
-	newest := files[len(files)-1]
-	tail, err := l.scanNewest(newest)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for index := l.last.Index; index > l.base.Index; index-- {
+		if f, _ := l.fileOfLocked(index); f.slot(index).size > 0 {
+			return index, nil
+		}
+	}
+	return 0, nil
+}
+
+// scanFiles opens the files with a flag of package os, and finds their entries. It returns the newest file and
+// the result of scanNewest.
+func (l *Log) scanFiles(o Origin, flag int) (newest *file, tail int64, err error) {
+	files, err := l.openFiles(o, flag)
+	if err != nil {
+		return nil, 0, err
+	}
+	if len(files) == 0 {
+		return nil, 0, fmt.Errorf("%w: %s has none of its files", ErrDamaged, l.dir)
+	}
+	newest = files[len(files)-1]
+	tail, err = l.scanNewest(newest)
 	n := 0
 	if err == nil || errors.Is(err, ErrDamaged) {
 		var older error
@@ -43,10 +71,7 @@ func (l *Log) Load(o Origin) error {
 	if err == nil && l.base.Index > l.progress.Applied {
 		err = fmt.Errorf("%w: the entries before %s are missing", ErrDamaged, files[n].Name())
 	}
-	if err != nil {
-		return err
-	}
-	return l.takeOver(newest, tail)
+	return newest, tail, err
 }
 
 // takeOver makes the files of an earlier process durable and writable, and removes those that the log does not use.
@@ -84,13 +109,13 @@ func (l *Log) removeOthersSoon() error {
 }
 
 // openFiles opens the files of a log, in the order of their use.
-func (l *Log) openFiles(o Origin) (files []*file, err error) {
+func (l *Log) openFiles(o Origin, flag int) (files []*file, err error) {
 	names, err := l.names()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
 	for _, name := range names {
-		f, openErr := l.openFile(name, o)
+		f, openErr := l.openFile(name, o, flag)
 		if err = errors.Join(err, openErr); f != nil {
 			files = append(files, f)
 		}
@@ -106,8 +131,8 @@ func (l *Log) openFiles(o Origin) (files []*file, err error) {
 }
 
 // openFile returns nil for a file without a valid header of this log.
-func (l *Log) openFile(name string, o Origin) (*file, error) {
-	f, err := l.fsys.OpenFile(name, os.O_RDWR, 0)
+func (l *Log) openFile(name string, o Origin, flag int) (*file, error) {
+	f, err := l.fsys.OpenFile(name, flag, 0)
 	if err != nil {
 		return nil, err
 	}

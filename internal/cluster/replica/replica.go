@@ -96,6 +96,10 @@ func (d *Dir) Open(notify func()) (*Replica, error) {
 // its last checkpoint. It may be above the end of the node's log.
 func (r *Replica) Applied() uint64 { return r.member.Applied() }
 
+// SetReplayEnd gives the index up to which the member may have had entries before it was opened. After an unclean
+// stop, Close marks the directory as clean only if they are applied again.
+func (r *Replica) SetReplayEnd(index uint64) { r.member.SetReplayEnd(index) }
+
 // Apply applies a committed entry, unless the member has it. It neither keeps nor changes it. Pass
 // nil for the entries that are not those of a store, and while the member leads for the commit
 // index of its term.

@@ -2,10 +2,16 @@ package replica
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"syscall"
 
+	"github.com/oncelog/oncelog"
 	"github.com/oncelog/oncelog/internal/fsck"
 	"github.com/oncelog/oncelog/internal/store/catalog"
 	"github.com/oncelog/oncelog/internal/store/datadir"
+	"github.com/oncelog/oncelog/internal/vfs"
 )
 
 // This file has what a detach needs for a member that may be the last one of its cluster. No Replica may be open.
@@ -60,4 +66,39 @@ func (d *Dir) Backup(ctx context.Context, to string, detach func(*Dir) error) er
 	return catalog.CopyMember(ctx, d.fs, d.path, to, func(partial string, lock *datadir.Lock) error {
 		return detach(&Dir{path: partial, options: d.options, fs: d.fs, lock: lock})
 	})
+}
+
+// BackupDir locks a directory and calls Backup. A failing disk or a snapshot may be mounted read-only, where no lock
+// can be taken. It is then enough that no node has the lock before or after the files are copied.
+//
+// Errors: those of OpenDir and Backup.
+func BackupDir(ctx context.Context, dir, to string, o oncelog.Options, detach func(*Dir) error) error {
+	d, err := OpenDir(dir, o)
+	if err == nil {
+		return errors.Join(d.Backup(ctx, to, detach), d.Close())
+	}
+	if !errors.Is(err, syscall.EROFS) {
+		return err
+	}
+	d = &Dir{path: dir, options: o, fs: o.FS}
+	if d.fs == nil {
+		d.fs = vfs.Machine()
+	}
+	if err := d.checkUnused(); err != nil {
+		return err
+	}
+	return d.Backup(ctx, to, func(copied *Dir) error {
+		if err := d.checkUnused(); err != nil {
+			return err
+		}
+		return detach(copied)
+	})
+}
+
+// checkUnused returns an oncelog.ErrLocked if a process has the lock of the directory.
+func (d *Dir) checkUnused() error {
+	if holder := vfs.Holder(d.fs, filepath.Join(d.path, datadir.LockFile)); holder != "" {
+		return fmt.Errorf("%w: %s is in use by %s", oncelog.ErrLocked, d.path, holder)
+	}
+	return nil
 }

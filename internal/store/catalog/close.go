@@ -114,7 +114,7 @@ func (s *shutdown) run(ctx context.Context) error {
 	if whole && err == nil {
 		err = wal.RemoveRescue(c.fs, c.dir)
 	}
-	if whole && err == nil {
+	if whole && err == nil && !c.member.isReplaying() {
 		if e := s.markClean(); e != nil {
 			err = fmt.Errorf("write the clean mark of %s: %w", c.dir, e)
 		}

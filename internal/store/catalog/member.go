@@ -54,6 +54,8 @@ type Member struct {
 	backlog atomic.Int64  // see Backlog
 	plans   atomic.Uint64 // how many copies to this member have begun
 
+	replayEnd atomic.Uint64 // see SetReplayEnd
+
 	ended  atomic.Pointer[error] // why nothing is committed or applied any more; it wraps ErrNotLeader
 	broken atomic.Bool           // the logs or the manifest may differ from the entries
 

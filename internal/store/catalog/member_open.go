@@ -43,6 +43,15 @@ func (m *Member) closed(err error) {
 	}
 }
 
+// SetReplayEnd gives the index up to which the member may have had entries before it was opened.
+func (m *Member) SetReplayEnd(index uint64) { m.replayEnd.Store(index) }
+
+// isReplaying reports whether the member has not yet recovered from an unclean stop. Startup has cut each partition
+// at its own last checkpoint, so they lack records and may have parts of transactions. It is false for nil.
+func (m *Member) isReplaying() bool {
+	return m != nil && !m.c.found.Clean && m.Applied() < m.replayEnd.Load()
+}
+
 // checkBatchSize returns an error for a limit of batches that no entry could hold.
 func (o *Options) checkBatchSize(t TopicConfig) error {
 	if o.Node.Lock != nil && t.BatchBytesMax > quorum.BatchBytesMax {

@@ -115,8 +115,8 @@ func RefuseMember(fsys vfs.FS, dir string, m *Manifest, writes bool) error {
 			"and the other nodes repair any damage. To make it a plain store for good: oncelog cluster detach %s", ErrMember, text.ShellWord(dir))
 	case !clean:
 		return fmt.Errorf("%w, which is running or was not stopped cleanly, so its partitions may lack records: "+
-			"start the node if it is down, stop it cleanly, and try again. "+
-			"To make it a plain store for good: oncelog cluster detach %s", ErrMember, text.ShellWord(dir))
+			"start the node if it is down, let it apply its Raft log, stop it cleanly, and try again. "+
+			"'oncelog backup' copies a stopped node with all its records. To make it a plain store for good: oncelog cluster detach %s", ErrMember, text.ShellWord(dir))
 	}
 	copying, err := wasCopying(fsys, dir)
 	if copying {

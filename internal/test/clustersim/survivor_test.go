@@ -3,11 +3,13 @@ package clustersim
 import (
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -32,7 +34,18 @@ type survivor struct {
 	bucket *membucket.Bucket   // nil: the cluster has none
 	shown  map[partition]int64 // the ends of the partitions that the node had shown
 	// excused is set if the node had no whole state to return to, so that the detach may report a loss instead.
-	excused bool
+	excused  bool
+	readOnly bool // its disk cannot be written, so it needs a backup
+}
+
+// readOnlyNode is a file system in which the directory "node" cannot be locked, as on a read-only mount.
+type readOnlyNode struct{ vfs.Wrapper }
+
+func (r readOnlyNode) Lock(name string) (io.Closer, error) {
+	if path.Base(path.Dir(name)) == "node" {
+		return nil, syscall.EROFS
+	}
+	return r.FS.Lock(name)
 }
 
 // survivorsMax limits the survivors of one history, because each takes a detach and a check.
@@ -110,9 +123,13 @@ func (w *world) rescue(s *survivor) (whole bool) {
 	}
 	var found node.Detached
 	var err error
-	if w.chance(0.3) {
+	if w.chance(0.3) || s.readOnly {
 		w.must(s.files.Rename(dir, "node"))
-		found, err = node.BackupStopped(ctx, "node", dir, options(s.files))
+		var files vfs.FS = s.files
+		if s.readOnly {
+			files = readOnlyNode{vfs.Wrapper{FS: files}}
+		}
+		found, err = node.BackupStopped(ctx, "node", dir, options(files))
 	} else {
 		disk := rig.NewDisk(s.files, rand.New(rand.NewPCG(w.seed, w.rng.Uint64())), func() time.Time { return w.now })
 		disk.Died = func(faultfs.Op) { s.files = disk.AfterCrash(w.chance(0.5), false) }
@@ -337,6 +354,58 @@ func TestSurvivor_RestartedAlone(t *testing.T) {
 			w.fail("the survivor was not rolled back")
 		}
 	})
+}
+
+// The disk of the last node has become read-only.
+func TestSurvivor_ReadOnlyDisk(t *testing.T) {
+	play(t, func(w *world) {
+		_, away := absence(w)
+		w.loseOthersDuringCopy(away)
+		s := w.survive(away)
+		s.readOnly = true
+		if !w.rescue(s) {
+			w.fail("the backup is not whole")
+		}
+	})
+}
+
+// The last node has crashed. It is started alone, and stopped before it has replayed its Raft log. Its partitions
+// must not pass for those of a clean node until they have the records again.
+func TestSurvivor_StoppedDuringReplay(t *testing.T) {
+	play(t, func(w *world) {
+		m, writer := running3(w)
+		writer.writeSome(30)
+		w.sleep(time.Second)
+		last := w.followers()[0].machine
+		for _, p := range w.processes() {
+			p.kill()
+		}
+		for range 2 {
+			p := w.boot(last)
+			p.hangs = hangsStore
+			w.sleep(time.Second)
+			w.after(5*time.Second, func() { p.hangs = hangsNot })
+			p.stop()
+			w.wantUnapplied(last, true)
+			w.wantError("reading the node", datadir.RefuseMember(last.files, dir, nil, false), oncelog.ErrMember)
+		}
+		w.boot(last)
+		w.sleep(5 * time.Second)
+		last.process.stop()
+		w.must(datadir.RefuseMember(last.files, dir, nil, false))
+
+		w.startAll()
+		m.check()
+		last.process.stop()
+		w.wantUnapplied(last, false)
+	})
+}
+
+func (w *world) wantUnapplied(m *machine, want bool) {
+	has, err := node.HasUnapplied(m.files, dir)
+	if w.must(err); has != want {
+		w.fail("node %d has entries that its partitions lack: %v, want %v", m.number, has, want)
+	}
 }
 
 // Release 0.5.0 records nothing of a copy, and removes what a later release has recorded. An upgrade must not hide that.

@@ -54,6 +54,9 @@ type backup struct {
 
 func (b *backup) run(ctx context.Context) error {
 	err := checkLogDirectory(b.fs, b.dir)
+	if err == nil && b.needsRaftLog() {
+		return b.fromStoppedNode(ctx)
+	}
 	var made []catalog.SnapshotPartition
 	if err == nil {
 		made, err = b.copy(ctx)

@@ -17,8 +17,9 @@ copy all topics as of one instant with Store.Snapshot.
 
 With --peer, there is no DIR, and the copy comes over the network from a running
 cluster node. It is a plain store with all topics as of one instant. If DIR is
-a stopped node that has crashed or was copying from another one, the copy is
-what 'oncelog cluster detach' would make of DIR, with the same exit status.
+a stopped node that has crashed, was copying from another one, or has records
+only in its Raft log, the copy is what 'oncelog cluster detach' would make of
+DIR, with the same exit status.
 
 The copy of a store with tiered storage has only the local segments. It reads
 older records from the same bucket, as long as the original keeps them there.

@@ -68,8 +68,17 @@ func (b *backup) fromPeer(ctx context.Context) error {
 	return b.showCopy(ctx)
 }
 
-// fromStoppedNode copies a node whose partitions cannot be read as they are, because it has crashed or was copying.
-// The result is what a detach would give.
+// needsRaftLog reports whether the directory is a node that has stopped with records that only its Raft log has.
+func (b *backup) needsRaftLog() bool {
+	needs, err := node.HasUnapplied(b.fs, b.dir)
+	if err != nil {
+		fmt.Fprintf(b.Stderr, "oncelog: the copy may lack the newest records, because the Raft log of %s cannot be read: %v\n", b.dir, err)
+	}
+	return needs
+}
+
+// fromStoppedNode copies a node whose partitions cannot be used as they are, because it has crashed, was copying, or
+// had not applied its whole Raft log. The result is what a detach would give.
 func (b *backup) fromStoppedNode(ctx context.Context) error {
 	found, err := node.BackupStopped(ctx, b.dir, b.to, oncelog.Options{})
 	if errors.Is(err, oncelog.ErrLocked) && !errors.Is(err, oncelog.ErrSnapshotTarget) {
