@@ -1,11 +1,13 @@
 package points
 
 import (
+	"context"
 	"fmt"
 	"path/filepath"
 	"strconv"
 	"strings"
 
+	"github.com/oncelog/oncelog/internal/basics/wait"
 	"github.com/oncelog/oncelog/internal/store/datadir"
 	"github.com/oncelog/oncelog/internal/vfs"
 )
@@ -21,8 +23,19 @@ func (w *Writer) receiptPath() string { return filepath.Join(w.o.Dir, datadir.Re
 
 // writeReceipt records that the disk has all of a point, and reports whether it could. A point matters most when
 // the disk is full or fails, so it is then published without a receipt.
-func (w *Writer) writeReceipt(n Name) bool {
-	return !w.o.Cluster && vfs.Replace(w.o.FS, w.receiptPath(), fmt.Appendf(nil, "%v %d\n", n.History, n.Sequence)) == nil
+//
+// If the disk hangs, the write goes on alone when ctx ends. No other one begins until it has returned, so an older
+// receipt never replaces a newer one.
+func (w *Writer) writeReceipt(ctx context.Context, n Name) bool {
+	if w.o.Cluster || !w.writingReceipt.CompareAndSwap(false, true) {
+		return false
+	}
+	text := fmt.Appendf(nil, "%v %d\n", n.History, n.Sequence)
+	_, err := wait.Run(ctx, func() error {
+		defer w.writingReceipt.Store(false)
+		return vfs.Replace(w.o.FS, w.receiptPath(), text)
+	})
+	return err == nil
 }
 
 // lacksReceipt reports whether a point has left a receipt, and the disk shows neither that nor a later one.

@@ -60,6 +60,8 @@ type Writer struct {
 	follows    atomic.Pointer[[]string] // for the first point of a history
 	uncompared atomic.Pointer[error]    // why no point may follow the newest yet; nil: one may
 
+	writingReceipt atomic.Bool
+
 	last    atomic.Pointer[lastPoint] // cache of Needs
 	writing atomic.Bool
 	mu      sync.Mutex // leaf
@@ -164,7 +166,10 @@ func (w *Writer) save(ctx context.Context, s tier.Session) error {
 	if err := ctx.Err(); err != nil { // the directory may no longer belong to this store
 		return err
 	}
-	p.Receipt = w.writeReceipt(n)
+	p.Receipt = w.writeReceipt(ctx, n)
+	if err := ctx.Err(); err != nil {
+		return err
+	}
 	if err := w.publish(ctx, s, p); err != nil {
 		return err
 	}
