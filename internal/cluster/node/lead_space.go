@@ -10,7 +10,8 @@ import (
 
 // A disk can refuse data although its free space is unknown or looks sufficient, as it does under a quota. No node
 // then knows which of them has space, so the leader hands over to the next one in the list of members. The lead thus
-// reaches every node in turn. The node does not count as full, because only a write can show that it has space again.
+// reaches one node after the other. The node does not count as full, because only a write can show that it has
+// space again.
 
 // refusalPause is how long a node keeps the lead after it has handed it over for this reason. If all disks refuse
 // data, the lead stays where it is for that time, so that topics and records can be deleted.

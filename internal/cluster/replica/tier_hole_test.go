@@ -12,7 +12,7 @@ import (
 
 // A repair without the bucket has left empty batches at uploaded offsets, and the store then founds a cluster. The
 // topic sorts before the state topic, so a new node opens it before it has that one. Only a manifest in which the
-// topic is tiered tells a node to ask the bucket.
+// topic is tiered makes a node ask the bucket.
 func TestTier_HoleOnNewNode(t *testing.T) {
 	for _, manifest := range []string{"current", "rebuilt", "old"} {
 		runTiered(t, 0, func(c *tieredCluster) {

@@ -40,7 +40,7 @@ const sampleCount = 64
 //
 // The name of a claim says how much of the state topic its bucket has seen. A bucket that lacks a segment from
 // before that has lost it, which concerns one partition. One that lacks a later segment is another bucket, or an
-// old copy. These rules are for the first claim of an opening; proof.go has the one for the time after it.
+// old copy. These rules are for the first claim after a start; proof.go has the one for the time after it.
 func (m *Manager) admit(ctx context.Context, claims []tier.Claim) error {
 	id, recorded, err := m.identity()
 	if err != nil {

@@ -136,7 +136,7 @@ func (s *site) compact() {
 	must(s.t, err)
 }
 
-// Nobody repairs the store, and only a reader of the lost offsets would notice.
+// The store is not repaired, and only a reader of the lost offsets would notice.
 func TestWrite_KeepsThePointWithALostSegment(t *testing.T) {
 	for kind, cleanup := range cleanups {
 		for _, base := range []int64{0, 1} {
