@@ -20,6 +20,9 @@ import (
 // continues at each step of Reopen. If it is acknowledged, the new log must have its record.
 func TestReopen_KeepsAnAppendThatWasRunning(t *testing.T) {
 	for _, level := range []log.Durability{log.DurabilityOS, log.DurabilityFsync} {
+		if *direct && level == log.DurabilityFsync {
+			continue // Each append has synced the segment, so the checkpoint has no sync that could fail.
+		}
 		for step, more := 0, true; more && !t.Failed(); step++ {
 			synctest.Test(t, func(t *testing.T) { more = reopenDuringAppend(t, level, step) })
 		}
