@@ -138,3 +138,16 @@ func TestRepair_OldRecoveryPoints(t *testing.T) {
 		})
 	}
 }
+
+func TestRepair_HighWatermarkBeyondTheEnd(t *testing.T) {
+	b := newBed(t)
+	b.change(filepath.Join(dir, checkpoint.HighWatermarkFile), func([]byte) []byte { return []byte("0\n1\nevents 0 1000\n") })
+	if b.verify() == nil {
+		t.Fatal("verify has not found the wrong high watermark")
+	}
+	if lost := b.mustRepair(b.bucket); lost != 0 {
+		t.Errorf("the repair loses %d offsets", lost)
+	}
+	b.ok(b.verify())
+	b.live()
+}

@@ -157,7 +157,7 @@ func (o Partition) planSteps(ctx context.Context, ro storage.RepairOptions, repo
 			leave := p.Steps[0]
 			return nil, &storage.CorruptionError{File: leave.File, Pos: leave.Pos, Offset: leave.First, ReadableFrom: -1, Err: errors.New(leave.Reason)}
 		}
-		if !p.raisePoint() {
+		if !p.raisePoint() && !p.lowerWatermark() {
 			return nil, fmt.Errorf("no repair is possible: %w", report.Err())
 		}
 	}
@@ -173,6 +173,19 @@ func (p *plan) raisePoint() bool {
 		return false
 	}
 	reason := fmt.Sprintf("the log ends at offset %d, and %s has the old end %d: all batches are kept", p.LogEnd, checkpoint.RecoveryPointFile, point)
+	p.Steps = append(p.Steps, storage.RepairStep{Kind: storage.RepairRebuild, File: p.o.Dir, Producer: batch.NoProducer, Reason: reason})
+	return true
+}
+
+// lowerWatermark is like raisePoint, for a cleanly closed log that ends at its recovery point and before its recorded
+// high watermark. That entry is then damaged, or it is an old one of a deleted topic with the same name.
+func (p *plan) lowerWatermark() bool {
+	points := p.o.Points
+	if !p.o.Clean || points.RecoveryPoint != p.LogEnd || points.HighWatermark <= p.LogEnd {
+		return false
+	}
+	reason := fmt.Sprintf("the log ends at its recovery point %d, and %s has the wrong end %d: all batches are kept",
+		p.LogEnd, checkpoint.HighWatermarkFile, points.HighWatermark)
 	p.Steps = append(p.Steps, storage.RepairStep{Kind: storage.RepairRebuild, File: p.o.Dir, Producer: batch.NoProducer, Reason: reason})
 	return true
 }
