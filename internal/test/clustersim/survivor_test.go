@@ -136,10 +136,13 @@ func (w *world) rescue(s *survivor) (whole bool) {
 		disk.CrashIn(w.rng.IntN(1500), false)
 		if found, err = node.Detach(ctx, dir, options(disk.FS)); disk.Dead {
 			w.note("the detach of %s has crashed", s.name)
+			first := found
 			found, err = node.Detach(ctx, dir, options(s.files))
 			if err != nil && strings.Contains(err.Error(), "a plain store already") {
+				found = first // It has crashed after its last change, and a refusal has no result.
 				found.Torn, err = datadir.ReadTorn(s.files, dir)
 			}
+			found.RolledBack = found.RolledBack || first.RolledBack
 		}
 	}
 	lacks := errors.Is(err, node.ErrRefused) || errors.Is(err, oncelog.ErrManifest) || found.Lost != nil || len(found.Torn) > 0 || len(found.Damaged) > 0
