@@ -64,7 +64,9 @@ func (g *gain) update(now time.Time, copies, inSync bool, received int64) {
 // watchCopy warns while the copy of the store does not gain.
 func (l *loop) watchCopy() {
 	_, h := l.shared()
-	l.gain.update(l.now, h.overtakes, l.Status().InSync(), l.received.Load())
+	status := l.Status()
+	copies := h.overtakes && status.Leader >= 0 // Without a leader there are no writes to gain on.
+	l.gain.update(l.now, copies, status.InSync(), l.received.Load())
 	if l.gain.losing {
 		l.warn(EventCopySlow, DescribeSlowCopy(l.o.Node))
 	}

@@ -350,6 +350,9 @@ func TestSurvivor_RestartedAlone(t *testing.T) {
 		w.boot(away)
 		w.sleep(40 * time.Second)
 		away.process.wantLag()
+		if away.saw(node.EventCopySlow, "does not catch up") {
+			w.fail("the last node blames the writes of clients for its unfinished copy")
+		}
 		away.process.stop()
 		w.mendLinks()
 		w.survivors = append(w.survivors, w.survive(away))
