@@ -62,6 +62,8 @@ SAVE ?=
 WITH ?=
 # make bench-kafka: not empty: three nodes of each broker.
 CLUSTER ?=
+# make bench-model: flags such as -cores 64, -drive 10 or -rows 16384/256/512; -h lists them.
+MODELFLAGS ?=
 # make bench-publish: the benchmarks to run, by their names in bench/results.json (empty: all), and
 # the minutes that they may take together (0: no limit).
 ONLY ?=
@@ -92,7 +94,7 @@ BUG_TESTS = ./internal/cluster/raftlog ./internal/partition/wal/buffer ./interna
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full bugs test-bugs test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim liveness stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-tier bench-programs bench-publish cover clean
+.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full bugs test-bugs test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim liveness stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-tier bench-model model-programs bench-programs bench-publish cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { line = sprintf("  make %-16s", $$1); n = split($$2, words, " "); \
@@ -273,7 +275,15 @@ bench-kafka: ## oncelog serve beside Apache Kafka and kfake, with the same clien
 bench-tier: ## tiered storage beside the bare S3 client, with a SeaweedFS on loopback: DIR=dir
 	@weed=$$(scripts/tools.sh --path weed) && WEED=$$weed $(GO) run ./internal/test/tierbench -dir '$(DIR)'
 
-bench-programs: ## build what bench-publish runs, in bin/bench; needs Maven and Java
+bench-model: model-programs ## the engine on a modelled NVMe server, in virtual time; fails if a row misses its share: MODELFLAGS="-cores 64"
+	@bin/bench/servermodel $(MODELFLAGS)
+
+# Go's virtual clock never moves in a program that uses cgo.
+model-programs:
+	@CGO_ENABLED=0 $(GO) build -tags faketime -o bin/bench/ ./internal/test/servermodel/modelround
+	@$(GO) build -o bin/bench/ ./internal/test/servermodel
+
+bench-programs: model-programs ## build what bench-publish runs, in bin/bench; needs Maven and Java
 	$(GO) build -o bin/bench/ ./cmd/oncelog ./cmd/oncelog/internal/publish
 	cd bench/peers && $(GO) build -o ../../bin/bench/ . ./brokers ./stalls
 	$(GO) build -o bin/bench/ ./internal/test/tierbench
