@@ -64,8 +64,8 @@ WITH ?=
 CLUSTER ?=
 # make bench-model: flags such as -cores 64, -drive 10 or -rows 16384/256/512; -h lists them.
 MODELFLAGS ?=
-# make bench-publish: the benchmarks to run, by their names in bench/results.json (empty: all), and
-# the minutes that they may take together (0: no limit).
+# make bench-publish and bench-tables: the benchmarks, by their names in bench/results.json (empty: all);
+# bench-publish: the minutes that they may take together (0: no limit).
 ONLY ?=
 MINUTES ?= 0
 # make differential: the seed of its first sequence (empty: a random one), how long it plays
@@ -94,7 +94,7 @@ BUG_TESTS = ./internal/cluster/raftlog ./internal/partition/wal/buffer ./interna
 STATICCHECK ?= honnef.co/go/tools/cmd/staticcheck@v0.8.2
 
 .DEFAULT_GOAL := help
-.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full bugs test-bugs test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim liveness stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-tier bench-model model-programs bench-programs bench-publish cover clean
+.PHONY: memory docs portable lint-deploy release profile help run cluster cluster-chaos cluster-resume cluster-upgrade clients chaos test test-full bugs test-bugs test-readme test-peers test-sql kill-sql tier test-arm64 race fuzz sim liveness stress stress-fallbacks kill power-loss kernels interop-kafka differential lint vet tidy staticcheck api bench bench-suite bench-peers bench-kafka bench-tier bench-model model-programs bench-programs bench-publish bench-tables cover clean
 
 help: ## list the targets
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { line = sprintf("  make %-16s", $$1); n = split($$2, words, " "); \
@@ -295,6 +295,9 @@ bench-programs: model-programs ## build what bench-publish runs, in bin/bench; n
 bench-publish: bench-programs ## measure the tables of the benchmark page again, on an idle machine: DIR=dir ONLY=broker,suite MINUTES=30
 	@KAFKA_VERSION=$(firstword $(KAFKA_VERSION)) bin/bench/publish -dir '$(DIR)' -only '$(ONLY)' -minutes $(MINUTES); \
 		status=$$?; $(MAKE) docs && exit $$status
+
+bench-tables: ## print the published tables with their methods, including those that the benchmark page leaves out: ONLY=queues,tier
+	@$(GO) run ./cmd/oncelog/internal/publish -print -only '$(ONLY)'
 
 release: ## archives for Linux, macOS and Windows in bin/release; then try the one for this machine
 	VERSION=$$(git describe --tags --always --dirty | sed 's/^v//') COMMIT_DATE=$$(git log -1 --format=%cI) \

@@ -14,8 +14,9 @@ import (
 
 // measurement has everything that the commands of a benchmark have reported.
 type measurement struct {
-	hardware string
-	figures  []*figure // in the order in which they were reported
+	hardware    string
+	flushMillis float64
+	figures     []*figure // in the order in which they were reported
 }
 
 // figure is the source of one row.
@@ -50,8 +51,8 @@ func (m *measurement) find(name string) *figure {
 // addReport adds the figures that the command with this index in a step has reported.
 func (m *measurement) addReport(step *reference.Step, command int, r *bench.Report) {
 	if h := &r.Machine; m.hardware == "" {
-		m.hardware = fmt.Sprintf("%s, %d cores, %s on a disk that flushes in %.2g ms",
-			h.CPU, h.Cores, h.FileSystem, h.FlushP50/1e3)
+		m.hardware = fmt.Sprintf("%s, %d cores and %s", h.CPU, h.Cores, h.FileSystem)
+		m.flushMillis = round(h.FlushP50 / 1e3)
 	}
 	if slices.Contains([]bench.Profile{bench.Quick, bench.Standard, bench.NVMe}, bench.Profile(r.Profile)) {
 		m.addSuite(step.Label, r.Rows)

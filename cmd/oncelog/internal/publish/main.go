@@ -1,5 +1,6 @@
 // Command publish runs the benchmarks that bench/results.json lists, and writes their values into
-// the tables of that file. "make bench-publish" builds the programs and runs it.
+// the tables of that file. "make bench-publish" builds the programs and runs it. With -print, it only prints the
+// tables that the file has, as "make bench-tables" does.
 //
 // A benchmark's tables are written as soon as it has finished. A benchmark that fails leaves its
 // tables unchanged, and the next one runs.
@@ -40,19 +41,45 @@ func main() {
 	flag.StringVar(&p.dir, "dir", ".", "a directory on the disk to measure")
 	only := flag.String("only", "", "names of the benchmarks to run, separated by commas (default all)")
 	minutes := flag.Uint("minutes", 0, "skip the benchmarks that are not expected to end within this time")
+	printOnly := flag.Bool("print", false, "print the saved tables of the benchmarks, and run none")
 	flag.Parse()
 	p.only = strings.FieldsFunc(*only, func(r rune) bool { return r == ',' })
 	p.limit = time.Duration(*minutes) * time.Minute
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	var err error
-	if p.version, err = checkedOutVersion(ctx); err == nil {
-		err = p.run(ctx)
+	job := p.runCheckedOut
+	if *printOnly {
+		job = p.printTables
 	}
-	if err != nil {
+	if err := job(ctx); err != nil {
 		fmt.Fprintln(os.Stderr, "publish:", err)
 		os.Exit(1)
 	}
+}
+
+// runCheckedOut runs the benchmarks, and publishes their values as those of the current commit.
+func (p *publisher) runCheckedOut(ctx context.Context) (err error) {
+	if p.version, err = checkedOutVersion(ctx); err != nil {
+		return err
+	}
+	return p.run(ctx)
+}
+
+// printTables prints the tables of the chosen benchmarks, or all tables if none is chosen.
+func (p *publisher) printTables(context.Context) error {
+	if _, err := p.choose(); err != nil {
+		return err
+	}
+	r, err := p.load()
+	if err != nil {
+		return err
+	}
+	for i := range r.Tables {
+		if t := &r.Tables[i]; len(p.only) == 0 || slices.Contains(p.only, t.Benchmark) {
+			fmt.Fprint(p.out, t.Section())
+		}
+	}
+	return nil
 }
 
 // checkedOutVersion describes the commit from which the programs were built.
@@ -160,7 +187,11 @@ func (p *publisher) save(b *reference.Benchmark, m *measurement) error {
 	}
 	m.fill(tables)
 	for _, t := range tables {
-		t.Version, t.Hardware, t.Commands = p.version, m.hardware, nil
+		t.Version = p.version
+		t.Commands = nil
+		if !b.Modelled {
+			t.Hardware, t.FlushMillis = m.hardware, m.flushMillis
+		}
 		fmt.Fprintf(p.out, "\n%s\n%s", t.Title, t.Markdown())
 	}
 	for _, step := range b.Steps {

@@ -32,7 +32,7 @@ func (p *publisher) measure(ctx context.Context, b *reference.Benchmark) (*measu
 					i = len(step.Commands) - 1 - i
 				}
 				runs++
-				r, err := p.runCommand(ctx, step.Commands[i], fmt.Sprintf("%s-%d", b.Name, runs))
+				r, err := p.runCommand(ctx, p.arguments(b, step.Commands[i]), fmt.Sprintf("%s-%d", b.Name, runs))
 				if err != nil {
 					return nil, fmt.Errorf("%s: %w", step.Commands[i], err)
 				}
@@ -43,9 +43,18 @@ func (p *publisher) measure(ctx context.Context, b *reference.Benchmark) (*measu
 	return m, nil
 }
 
+// arguments returns the words of a command of a benchmark, with the flags that all its commands get.
+func (p *publisher) arguments(b *reference.Benchmark, command string) []string {
+	words := strings.Fields(command)
+	if !b.Modelled {
+		words = append(words, "--dir", p.dir)
+	}
+	return append(words, "-o", "json")
+}
+
 // runCommand runs a command and returns its report. It leaves the report in the file NAME.json, and
 // the command's progress and errors in NAME.log.
-func (p *publisher) runCommand(ctx context.Context, command, name string) (*bench.Report, error) {
+func (p *publisher) runCommand(ctx context.Context, command []string, name string) (*bench.Report, error) {
 	programs, err := filepath.Abs(p.programs)
 	if err != nil {
 		return nil, err
@@ -56,7 +65,7 @@ func (p *publisher) runCommand(ctx context.Context, command, name string) (*benc
 		return nil, err
 	}
 	path := "PATH=" + programs + string(os.PathListSeparator) + os.Getenv("PATH")
-	arguments := append(append([]string{path}, strings.Fields(command)...), "--dir", p.dir, "-o", "json")
+	arguments := append([]string{path}, command...)
 	c := exec.CommandContext(ctx, "env", arguments...) // A command may begin with variables.
 	c.Stderr, c.WaitDelay = log, stopMax
 	c.Cancel = func() error { return c.Process.Signal(syscall.SIGTERM) }

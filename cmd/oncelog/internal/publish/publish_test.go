@@ -20,10 +20,13 @@ const before = `{"columns": ["New"], "benchmarks": [
 	{"name": "good", "seconds": 1, "steps": [
 		{"label": "model", "commands": ["show brokers"]},
 		{"label": "writers", "commands": ["A=1 show ours", "show theirs"], "rounds": 2},
-		{"commands": ["show suite"]}]}],
+		{"commands": ["show suite"]}]},
+	{"name": "model", "seconds": 1, "modelled": true, "steps": [{"commands": ["diskless"]}]}],
 	"tables": [
 	{"title": "Kept", "benchmark": "broken", "version": "1", "hardware": "h", "method": "m", "columns": ["New"],
 		"sides": ["engine"], "rows": [{"name": "Rate", "figure": "append", "values": [5], "headline": "higher"}]},
+	{"title": "Modelled", "benchmark": "model", "version": "1", "hardware": "a model", "method": "m", "columns": ["New"],
+		"sides": ["engine"], "rows": [{"name": "Rate", "figure": "append", "values": [5]}]},
 	{"title": "Measured", "benchmark": "good", "version": "1", "hardware": "h", "method": "m", "ratio": "Ratio",
 		"columns": ["New", "Old"], "sides": ["oncelog|command 1|engine", "baseline|command 2|reference"], "rows": [
 		{"name": "Latency", "figure": "model: p50", "values": [1, 1]},
@@ -61,6 +64,7 @@ func newPublisher(t *testing.T) (*publisher, *strings.Builder) {
 		write(name, text.Bytes())
 	}
 	write("show", []byte("#!/bin/sh\nexec cat \"${0%/*}/$1\"\n"))
+	write("diskless", []byte("#!/bin/sh\n[ \"$*\" = '-o json' ] && exec show ours\n"))
 	write("results", []byte(before))
 	results := filepath.Join(dir, "results")
 	return &publisher{results: results, programs: dir, dir: dir, limit: time.Hour, version: "2", out: out}, out
@@ -74,15 +78,14 @@ func TestRun_WritesFinishedTablesOnly(t *testing.T) {
 	if !strings.Contains(out.String(), "long: skipped") {
 		t.Errorf("the benchmark that exceeds the limit has run:\n%s", out)
 	}
-	r, err := p.load()
-	if err != nil {
+	out.Reset()
+	if err := p.printTables(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for _, want := range []string{`
 | Rate | 5 |
 
-- Version: 1
-- Hardware: h
+These values are from 1, on h.
 `, `
 | Latency | 3 ms | 8 ms | 0.5× (0.25–1) |
 | Writers | 123,000/s | 100,000/s | 1.23× |
@@ -90,12 +93,28 @@ func TestRun_WritesFinishedTablesOnly(t *testing.T) {
 | Gone | – | – | – |
 | model: written | 1.15 | – | – |
 
-- Version: 2
-- Hardware: Z80, 2 cores, ext4 on a disk that flushes in 0.12 ms
+These values are from 2, on Z80, 2 cores and ext4, with flushes of 0.12 ms.
+
 - Command: ` + "`show brokers`"} {
-		if !strings.Contains(r.Page(), want) {
-			t.Errorf("got %s\nwant %s", r.Page(), want)
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("got %s\nwant %s", out, want)
 		}
+	}
+}
+
+func TestRun_ModelledTableKeepsItsHardware(t *testing.T) {
+	p, out := newPublisher(t)
+	p.only = []string{"model"}
+	if err := p.run(t.Context()); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	out.Reset()
+	if err := p.printTables(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	const want = "| Rate | 123,000/s |\n\nThese values are from 2, on a model.\n"
+	if !strings.Contains(out.String(), want) || strings.Count(out.String(), "## ") != 1 {
+		t.Errorf("got %s\nwant only the table with %s", out, want)
 	}
 }
 

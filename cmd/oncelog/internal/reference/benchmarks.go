@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// headlines returns the rows that the README shows, with their values in the README's columns.
+// headlines returns the rows that the README's chart shows, with their values in the order of its bars.
 func (r *Results) headlines() (columns []string, rows []Row) {
 	for _, table := range r.Tables {
 		for _, row := range table.Rows {
@@ -34,30 +34,55 @@ func (t *Table) isMeasured() bool {
 	})
 }
 
-// Page returns the benchmark page. It leaves out the tables that were never measured.
+// Page returns the benchmark page. It leaves out the tables that were never measured, and states the version
+// and the hardware again only where they differ from the usual ones.
 func (r *Results) Page() string {
+	var tables []*Table
+	for i := range r.Tables {
+		if t := &r.Tables[i]; t.Page && t.isMeasured() {
+			tables = append(tables, t)
+		}
+	}
 	p := newPage("Benchmarks", "bench/results.json")
 	for _, paragraph := range r.About {
 		p.text(paragraph)
 	}
-	for i := range r.Tables {
-		table := &r.Tables[i]
-		if !table.isMeasured() {
-			continue
+	usual := usualSetup(tables)
+	if len(usual) > 0 {
+		p.text("Unless a section says otherwise, the values are from " + setupText(usual...) + ".")
+	}
+	for _, t := range tables {
+		p.section(t)
+		if !slices.Contains(usual, t) {
+			p.text("These values are from " + setupText(t) + ".")
 		}
-		p.text("## " + table.Title)
-		p.text(table.Method)
-		p.results(table.Columns, table.Ratio, table.Rows)
-		for _, note := range table.Notes {
-			p.text(note)
-		}
-		setup := fmt.Sprintf("- Version: %s\n- Hardware: %s", table.Version, table.Hardware)
-		for _, command := range table.Commands {
-			setup += "\n- Command: " + code(command)
-		}
-		p.text(setup)
 	}
 	return p.String()
+}
+
+// Section returns a table with its method, its setup and its commands.
+func (t *Table) Section() string {
+	p := &page{}
+	p.section(t)
+	p.text("These values are from " + setupText(t) + ".")
+	var commands []string
+	for _, command := range t.Commands {
+		commands = append(commands, "- Command: "+code(command))
+	}
+	if len(commands) > 0 {
+		p.text(strings.Join(commands, "\n"))
+	}
+	return p.String()
+}
+
+// section adds a table with its heading, its method and its notes.
+func (p *page) section(t *Table) {
+	p.text("## " + t.Title)
+	p.text(t.Method)
+	p.results(t.Columns, t.Ratio, t.Rows)
+	for _, note := range t.Notes {
+		p.text(note)
+	}
 }
 
 // libraryRows returns the library's figures for the README.
@@ -72,7 +97,7 @@ func (r *Results) libraryRows() (rows []Row) {
 	return rows
 }
 
-// Headlines returns the README's tables for the library and the broker, with the paragraphs around them.
+// Headlines returns the README's table for the library and its chart for the broker, with the paragraphs around them.
 func (r *Results) Headlines() string {
 	p := &page{}
 	if rows := r.libraryRows(); len(rows) > 0 {
@@ -80,8 +105,7 @@ func (r *Results) Headlines() string {
 		p.results([]string{"oncelog"}, "", rows)
 	}
 	p.text(r.Setup)
-	columns, rows := r.headlines()
-	p.results(columns, "", rows)
+	p.text("![Bar charts of the broker's results](docs/images/benchmarks.svg)")
 	p.text(r.Caveats)
 	return p.String()
 }

@@ -9,13 +9,13 @@ import (
 	"slices"
 )
 
-// Results is the content of bench/results.json. It has all figures of the benchmark page, of the
-// README's table and of its chart, and the commands that measure them.
+// Results is the content of bench/results.json. It has all figures of the benchmark page and of the README,
+// further tables that only "make bench-tables" prints, and the commands that measure them.
 type Results struct {
 	Library    string      `json:"library"`    // the README's paragraph before the library's figures
-	Setup      string      `json:"setup"`      // the README's paragraph before the broker's table
-	Caveats    string      `json:"caveats"`    // the README's paragraph after its table
-	Columns    []string    `json:"columns"`    // of the README's table
+	Setup      string      `json:"setup"`      // the README's paragraph before the broker's chart
+	Caveats    string      `json:"caveats"`    // the README's paragraph after that chart
+	Columns    []string    `json:"columns"`    // the bars of that chart
 	About      []string    `json:"about"`      // paragraphs at the top of the page
 	Benchmarks []Benchmark `json:"benchmarks"` // the most important first
 	Tables     []Table     `json:"tables"`
@@ -25,7 +25,9 @@ type Results struct {
 type Benchmark struct {
 	Name    string `json:"name"`
 	Seconds int    `json:"seconds"` // that it takes on two cores, approximately
-	Steps   []Step `json:"steps"`
+	// Modelled is set if the commands use no disk. Their tables then keep the hardware that was entered by hand.
+	Modelled bool   `json:"modelled,omitempty"`
+	Steps    []Step `json:"steps"`
 }
 
 // Step is one command that compares several sides itself, or one command for each side.
@@ -37,13 +39,15 @@ type Step struct {
 
 // Table has results that share a method and a machine.
 type Table struct {
-	Title     string   `json:"title"`
-	Benchmark string   `json:"benchmark,omitempty"` // empty if the values are entered by hand
-	Version   string   `json:"version"`             // of oncelog
-	Hardware  string   `json:"hardware"`
-	Commands  []string `json:"commands,omitempty"` // that measured the values
-	Method    string   `json:"method"`
-	Columns   []string `json:"columns"`
+	Title       string   `json:"title"`
+	Page        bool     `json:"page,omitempty"`      // the benchmark page shows the table
+	Benchmark   string   `json:"benchmark,omitempty"` // empty if the values are entered by hand
+	Version     string   `json:"version"`             // of oncelog
+	Hardware    string   `json:"hardware"`
+	FlushMillis float64  `json:"flush_ms,omitempty"` // the median time of a flush on that hardware
+	Commands    []string `json:"commands,omitempty"` // that measured the values
+	Method      string   `json:"method"`
+	Columns     []string `json:"columns"`
 	// Sides has the benchmark's name for each column, or several names that are separated by "|".
 	Sides []string `json:"sides,omitempty"`
 	// Ratio is the title of a last column, which divides the first by the second. It is optional.
@@ -59,7 +63,7 @@ type Row struct {
 	Unit   string     `json:"unit"`
 	Values []*float64 `json:"values"`
 	Ratio  []float64  `json:"ratio,omitempty"` // the median of the rounds, and optionally their minimum and maximum
-	// Headline is "higher" or "lower" for a row that the README shows, and says which is better.
+	// Headline is "higher" or "lower" for a row that the README's chart shows, and says which is better.
 	Headline string `json:"headline,omitempty"`
 	// Library is the name under which the README shows the row's first value among the library's figures.
 	Library string `json:"library,omitempty"`
