@@ -90,7 +90,7 @@ type Producer struct {
 	order        []*accumulator // the same accumulators, in the order of their creation
 	partitioner  partitioner
 
-	linger *time.Timer
+	linger atomic.Pointer[time.Timer] // nil until arm needs it
 	armed  atomic.Bool
 	ctx    context.Context // of the work of the timer; ends with Close
 	cancel context.CancelFunc
@@ -132,8 +132,6 @@ func (s *Store) NewProducer(ctx context.Context, o ProducerOptions) (*Producer, 
 		return nil, fmt.Errorf("new producer: %w", err)
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
-	p.linger = time.AfterFunc(time.Hour, p.lingered)
-	p.linger.Stop()
 	if !p.transactional() {
 		s.producers.add(p)
 	}
@@ -198,10 +196,19 @@ func (p *Producer) send(ctx context.Context, t *Txn, topic string, to *TopicPart
 
 // arm starts the timer that appends incomplete batches. With Linger below 0 it is needed if a
 // batch could not be appended at once.
+//
+// The timer is not created in advance. The runtime can keep a stopped timer until the time for which it was
+// set, and the timer would keep the producer in memory for as long.
 func (p *Producer) arm() {
-	if !p.armed.Load() && !p.armed.Swap(true) {
-		p.linger.Reset(cmp.Or(max(p.o.Linger, 0), defaultLinger))
+	if p.armed.Load() || p.armed.Swap(true) {
+		return
 	}
+	delay := cmp.Or(max(p.o.Linger, 0), defaultLinger)
+	if timer := p.linger.Load(); timer != nil {
+		timer.Reset(delay)
+		return
+	}
+	p.linger.Store(time.AfterFunc(delay, p.lingered))
 }
 
 // usable returns why nothing can be sent, in t if that is not nil.
@@ -320,7 +327,9 @@ func (p *Producer) Close(ctx context.Context) error {
 	}
 	defer p.gate.Unlock()
 	p.closed = true
-	p.linger.Stop()
+	if timer := p.linger.Load(); timer != nil {
+		timer.Stop()
+	}
 	p.cancel()
 	if p.txn != nil {
 		p.txn.followRequest()

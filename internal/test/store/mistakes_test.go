@@ -208,10 +208,19 @@ func TestStoreClose_ReportsRecordsThatItCannotAppend(t *testing.T) {
 }
 
 func TestStore_DoesNotKeepForgottenProducers(t *testing.T) {
-	p, err := newStore(t, 1, oncelog.Options{}).NewProducer(context.Background(), oncelog.ProducerOptions{})
+	s := newStore(t, 1, oncelog.Options{})
+	// The runtime keeps a stopped timer that lies among many running ones.
+	startTimers := func() {
+		for range 1000 {
+			timer := time.AfterFunc(time.Minute, func() {})
+			t.Cleanup(func() { timer.Stop() })
+		}
+	}
+	startTimers()
+	p, err := s.NewProducer(context.Background(), oncelog.ProducerOptions{})
 	succeed(t, err)
+	startTimers()
 	forgotten := weak.Make(p)
-	// The runtime drops a stopped timer only when it next looks at its timers.
 	for deadline := time.Now().Add(10 * time.Second); forgotten.Value() != nil; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the producer is not collected")
