@@ -30,6 +30,7 @@ type Mem struct {
 
 	directBytes int64 // see SetDirect
 	slow        bool  // see SetSlow
+	cutBytes    int64 // see SetCut
 
 	windows map[cuttable]*content // the open ones, with their files; nil before SetWindows
 }
@@ -115,7 +116,7 @@ func (s *space) give(n int) { s.used -= n }
 
 // cloneLocked returns a Mem with a cloned tree of m.
 func (m *Mem) cloneLocked(root *node) *Mem {
-	c := &Mem{root: root, clock: m.clock, place: m.place, directBytes: m.directBytes, slow: m.slow}
+	c := &Mem{root: root, clock: m.clock, place: m.place, directBytes: m.directBytes, slow: m.slow, cutBytes: m.cutBytes}
 	if m.windows != nil {
 		c.windows = map[cuttable]*content{}
 	}

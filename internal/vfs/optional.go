@@ -164,5 +164,6 @@ type (
 // simulator is a Mem that makes tests take the paths for other disks. Its absence costs only their coverage.
 type simulator interface {
 	SimulatedDirectBytes() int64
+	SimulatedCutBytes() int64
 	SimulatesSlowDisk() bool
 }

@@ -49,6 +49,9 @@ func (w Wrapper) SyncAll(dirs []string) error { return SyncAll(w.FS, dirs) }
 // SimulatedDirectBytes implements the function SimulatedDirectBytes.
 func (w Wrapper) SimulatedDirectBytes() int64 { return SimulatedDirectBytes(w.FS) }
 
+// SimulatedCutBytes implements the function SimulatedCutBytes.
+func (w Wrapper) SimulatedCutBytes() int64 { return SimulatedCutBytes(w.FS) }
+
 // SimulatesSlowDisk implements the function SimulatesSlowDisk.
 func (w Wrapper) SimulatesSlowDisk() bool { return SimulatesSlowDisk(w.FS) }
 

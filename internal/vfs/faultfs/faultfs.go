@@ -225,5 +225,8 @@ func (f *FS) Chmod(name string, mode fs.FileMode) error { return vfs.Chmod(f.inn
 // SimulatedDirectBytes returns that of the inner file system.
 func (f *FS) SimulatedDirectBytes() int64 { return vfs.SimulatedDirectBytes(f.inner) }
 
+// SimulatedCutBytes returns that of the inner file system.
+func (f *FS) SimulatedCutBytes() int64 { return vfs.SimulatedCutBytes(f.inner) }
+
 // SimulatesSlowDisk returns that of the inner file system.
 func (f *FS) SimulatesSlowDisk() bool { return vfs.SimulatesSlowDisk(f.inner) }

@@ -125,6 +125,11 @@ func (s *spy) SimulatedDirectBytes() int64 {
 	return 0
 }
 
+func (s *spy) SimulatedCutBytes() int64 {
+	_ = s.record("SimulatedCutBytes")
+	return 0
+}
+
 // spyFile is a file of a spy.
 type spyFile struct {
 	vfs.File
